@@ -50,7 +50,7 @@ func TestLongNamesOfBefore(t *testing.T) {
 	long := strings.Repeat("n", datatype.NameMax+1)
 	var tx store.Tx
 	b.Node.Data.Namespace(commandtest.AID).Begin(&tx, store.Run{Exclusive: true})
-	space := datatype.Space{Tx: &tx, DB: tx.DB(0), Limits: datatype.DefaultLimits, Buf: new(datatype.Buffers)}
+	space := datatype.Space{Tx: &tx, DB: tx.DB(0), Limits: &datatype.DefaultLimits, Buf: new(datatype.Buffers)}
 	for _, key := range []string{long, "set"} {
 		set := space.FreshSet([]byte(key))
 		set.Append([]byte(long))

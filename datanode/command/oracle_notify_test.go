@@ -41,7 +41,7 @@ func TestOracleOfEventsNotices(t *testing.T) {
 	dial := compare.RedisDial(t, append(oneNode, "--notify-keyspace-events", everyEvent)...)
 	setChecks(t, max(1, len(families)/4))
 	silent := func(c *family.Ctx) datatype.Space {
-		return datatype.Space{Tx: c.Tx, DB: c.DB, Limits: c.Env.Limits, Buf: new(datatype.Buffers)}
+		return datatype.Space{Tx: c.Tx, DB: c.DB, Limits: c.Env.Packing(), Buf: new(datatype.Buffers)}
 	}
 	answer := func(c *family.Ctx, yes bool) {
 		if yes {

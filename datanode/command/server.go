@@ -92,7 +92,7 @@ func settings(c *Ctx) [][2]string {
 
 // packedSettings are how many members a collection has at most that is one row, and how long one can be, by Redis' names, new
 // and old.
-func packedSettings(l datatype.Limits) [][2]string {
+func packedSettings(l *datatype.Limits) [][2]string {
 	text := func(l datatype.Limit) (members, size string) { return strconv.Itoa(l.Members), strconv.Itoa(l.Bytes) }
 	hash, hashSize := text(l.Hash)
 	list, _ := text(l.List) // of a list Redis has either, as one number

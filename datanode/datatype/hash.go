@@ -18,10 +18,9 @@ type Hash struct {
 }
 
 // Hash opens the hash at key, an empty one when nothing is there.
-func (s Space) Hash(key []byte) (Hash, error) {
-	c, err := s.collection(key, store.TypeHash)
-	h := Hash{collection: c}
-	if c.row.NextMS != 0 {
+func (s Space) Hash(key []byte) (h Hash, err error) {
+	err = h.open(&s, key, store.TypeHash)
+	if h.row.NextMS != 0 {
 		h.openTimed()
 	}
 	return h, err

@@ -18,9 +18,9 @@ const (
 )
 
 // List opens the list at key, an empty one when nothing is there.
-func (s Space) List(key []byte) (List, error) {
-	c, err := s.collection(key, store.TypeList)
-	return List{c}, err
+func (s Space) List(key []byte) (l List, err error) {
+	err = l.open(&s, key, store.TypeList)
+	return l, err
 }
 
 // FreshList begins a list that is to take the place of whatever is at key.

@@ -39,7 +39,7 @@ func (b *bench) write(t interface{ Fatal(...any) }, f func(s datatype.Space)) {
 }
 
 func (b *bench) space() datatype.Space {
-	return datatype.Space{Tx: &b.tx, DB: b.tx.DB(0), Limits: b.limits, Buf: &b.buf}
+	return datatype.Space{Tx: &b.tx, DB: b.tx.DB(0), Limits: &b.limits, Buf: &b.buf}
 }
 
 func name(t *rapid.T) []byte {

@@ -59,21 +59,22 @@ var DefaultLimits = func() Limits {
 }()
 
 func (l *Limits) string() StringLimit {
-	if l.String == (StringLimit{}) {
+	if l == nil || l.String == (StringLimit{}) {
 		return DefaultLimits.String
 	}
 	return l.String
 }
 
 func (l *Limits) of(t store.Type) Limit {
-	switch t {
-	case store.TypeHash:
+	switch {
+	case l == nil:
+	case t == store.TypeHash:
 		return l.Hash
-	case store.TypeList:
+	case t == store.TypeList:
 		return l.List
-	case store.TypeSet:
+	case t == store.TypeSet:
 		return l.Set
-	case store.TypeZSet:
+	case t == store.TypeZSet:
 		return l.ZSet
 	}
 	return Limit{} // is never packed

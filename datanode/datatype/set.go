@@ -8,9 +8,9 @@ import (
 type Set struct{ collection }
 
 // Set opens the set at key, an empty one when nothing is there.
-func (s Space) Set(key []byte) (Set, error) {
-	c, err := s.collection(key, store.TypeSet)
-	return Set{c}, err
+func (s Space) Set(key []byte) (set Set, err error) {
+	err = set.open(&s, key, store.TypeSet)
+	return set, err
 }
 
 // FreshSet begins a set that is to take the place of whatever is at key.

@@ -17,7 +17,7 @@ const NameMax = 1 << 20
 type Space struct {
 	Tx     *store.Tx
 	DB     store.DB
-	Limits Limits
+	Limits *Limits // nil: nothing that is changed stays packed
 	Buf    *Buffers
 	// Longest is what a string may grow to, in bytes; 0: MaxStringBytes.
 	Longest int64
@@ -31,14 +31,14 @@ type Space struct {
 type Looks struct{ Hits, Misses uint64 }
 
 // Row returns the row of a key.
-func (s Space) Row(key []byte) (store.Row, bool) {
-	row, ok := s.Tx.Get(s.DB, key)
+func (s Space) Row(key []byte) (row store.Row, ok bool) {
+	ok = s.Tx.Read(s.DB, key, &row)
 	s.looked(key, ok)
 	return row, ok
 }
 
 // looked counts a key that was looked up.
-func (s Space) looked(key []byte, here bool) {
+func (s *Space) looked(key []byte, here bool) {
 	switch {
 	case s.Looks == nil:
 	case here:
@@ -80,8 +80,9 @@ func (b *Buffers) Trim() {
 }
 
 // get returns the row of a key that must have that type if it is there.
-func (s Space) get(key []byte, t store.Type) (store.Row, bool, error) {
-	row, ok := s.Row(key)
+func (s Space) get(key []byte, t store.Type) (row store.Row, ok bool, err error) {
+	ok = s.Tx.Read(s.DB, key, &row)
+	s.looked(key, ok)
 	if ok && row.Type != t {
 		return store.Row{}, false, ErrWrongType
 	}
@@ -101,21 +102,21 @@ type collection struct {
 // emptyPacked is the packed form of a collection that isn't there yet.
 var emptyPacked = [packedHeader]byte{}
 
-func (s Space) collection(key []byte, t store.Type) (collection, error) {
-	row, ok, err := s.get(key, t)
-	if err != nil {
-		return collection{}, err
+// open makes a zero collection the one at key. It fills the caller's, since a collection is too large to be returned by every command.
+func (c *collection) open(s *Space, key []byte, t store.Type) error {
+	ok := s.Tx.Read(s.DB, key, &c.row)
+	s.looked(key, ok)
+	switch {
+	case !ok:
+		c.row.Type, c.packed = t, emptyPacked[:]
+	case c.row.Type != t:
+		c.row = store.Row{}
+		return ErrWrongType
+	case !c.row.Spread:
+		c.packed = c.row.Data
 	}
-	c := collection{Space: s, key: key, row: row}
-	if !ok {
-		c.row = store.Row{Type: t}
-		c.packed = emptyPacked[:]
-		return c, nil
-	}
-	if !row.Spread {
-		c.packed = row.Data
-	}
-	return c, nil
+	c.Space, c.key = *s, key
+	return nil
 }
 
 // fresh is a collection that is to take the place of whatever is at key: nobody looks at that. Until it is saved, or given up, the

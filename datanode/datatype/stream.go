@@ -59,16 +59,15 @@ func readStreamInfo(b []byte) (i StreamInfo, err error) {
 }
 
 // Stream opens the stream at key, an empty one when nothing is there.
-func (s Space) Stream(key []byte) (Stream, error) {
-	c, err := s.collection(key, store.TypeStream)
-	st := Stream{collection: c}
-	if err != nil || c.row.Version == 0 {
+func (s Space) Stream(key []byte) (st Stream, err error) {
+	err = st.open(&s, key, store.TypeStream)
+	if err != nil || st.row.Version == 0 {
 		return st, err
 	}
-	if !c.row.Spread {
+	if !st.row.Spread {
 		st.check(errCorrupt)
 	}
-	st.StreamInfo, err = readStreamInfo(c.row.Data)
+	st.StreamInfo, err = readStreamInfo(st.row.Data)
 	st.check(err)
 	return st, nil
 }

@@ -9,9 +9,9 @@ import (
 type ZSet struct{ collection }
 
 // ZSet opens the sorted set at key, an empty one when nothing is there.
-func (s Space) ZSet(key []byte) (ZSet, error) {
-	c, err := s.collection(key, store.TypeZSet)
-	return ZSet{c}, err
+func (s Space) ZSet(key []byte) (z ZSet, err error) {
+	err = z.open(&s, key, store.TypeZSet)
+	return z, err
 }
 
 // FreshZSet begins a sorted set that is to take the place of whatever is at key.

@@ -29,16 +29,13 @@ func (tx *Tx) ExpectMember(db DB, key []byte, version uint64, name []byte) {
 }
 
 func (tx *Tx) expect(row []byte) {
-	n := tx.store.rowCache.name(xxhash.Sum64(row), row)
-	tx.store.rowCache.prefetchSlots(n)
-	tx.expected = append(tx.expected, n)
+	tx.expected = append(tx.expected, tx.store.rowCache.name(xxhash.Sum64(row), row))
 }
 
-// Gather asks for the values of the rows that are expected.
+// Gather asks for the slots and the values of the rows that are expected.
 func (tx *Tx) Gather() {
-	for _, n := range tx.expected {
-		tx.store.rowCache.prefetchValue(n)
-	}
+	tx.store.rowCache.prefetchSlots(tx.expected)
+	tx.store.rowCache.prefetchValues(tx.expected)
 	tx.expected = tx.expected[:0]
 }
 

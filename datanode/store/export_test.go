@@ -311,10 +311,16 @@ func (r RowCache) Check() (values int, err error) {
 			return 0, fmt.Errorf("%d slabs, the limit is %d", len(s.slabs.slabs), s.slabs.limit)
 		}
 		places, taken := map[uint32]bool{}, uint64(0)
-		for j := range s.slots {
-			e := &s.slots[j]
+		if s.table == nil {
+			continue
+		}
+		for j, tag := range s.table.tags {
+			e := &s.table.slots[j]
 			if e.flags != 0 {
 				taken++
+			}
+			if (tag != 0) != (e.flags != 0) || tag != 0 && s.table.find(rowName{e.b, e.a}) != e {
+				return 0, errors.New("a slot and its tag disagree")
 			}
 			switch {
 			case e.flags == 0 || e.at == 0:

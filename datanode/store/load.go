@@ -67,7 +67,8 @@ func (tx *Tx) fill(p *pending, userKey int) {
 	}
 	if tx.still != nil {
 		if p.value, p.here = tx.fetch(&tx.keys, p.key); p.here {
-			r := mustDecode(p.value)
+			var r Row
+			r.mustDecode(p.value)
 			p.old, _ = metaOf(userKey, p.value, &r)
 		}
 		return
@@ -80,7 +81,8 @@ func (tx *Tx) fill(p *pending, userKey int) {
 	}
 	kind := keyRow
 	if p.here {
-		r := mustDecode(p.value)
+		var r Row
+		r.mustDecode(p.value)
 		p.old, kind = metaOf(userKey, p.value, &r)
 	}
 	if !found.known {
@@ -194,14 +196,6 @@ func (tx *Tx) read(s *rowSet, key []byte) ([]byte, bool) {
 	}
 	tx.holds(len(v))
 	return s.keep(v), true
-}
-
-func mustDecode(v []byte) Row {
-	r, err := decodeRow(v)
-	if err != nil {
-		panic(Damage{err})
-	}
-	return r
 }
 
 // stopReading lets go of the files and write buffers that the run has read.

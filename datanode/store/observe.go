@@ -16,7 +16,6 @@ const cachedAtOnce = 32
 type cachedRow struct {
 	key, value []byte
 	hash       uint64
-	name       rowName
 	userKey    int // bytes of a key row's name
 	member     bool
 	set        bool
@@ -48,9 +47,8 @@ func (s *Store) observe(payload []byte, index uint64) error {
 			s.observeSystem(k, value, set)
 		case k.kind == kindKey || k.kind == kindMember:
 			hash := xxhash.Sum64(key)
-			name := s.rowCache.name(hash, key)
-			s.rowCache.prefetchSlots(name)
-			rows = append(rows, cachedRow{key: key, value: value, hash: hash, name: name, userKey: len(k.rest), member: k.kind == kindMember, set: set})
+			s.observedNames[len(rows)] = s.rowCache.name(hash, key)
+			rows = append(rows, cachedRow{key: key, value: value, hash: hash, userKey: len(k.rest), member: k.kind == kindMember, set: set})
 			if k.kind == kindKey && k.ks == functionsDB { // whose writer has the namespace to itself
 				s.Namespace(k.ns).derived.Store(nil)
 			}
@@ -62,10 +60,15 @@ func (s *Store) observe(payload []byte, index uint64) error {
 
 // cache writes rows through the row cache, and tells the filter and the gaps of the new ones.
 func (s *Store) cache(rows []cachedRow) {
+	names := s.observedNames[:len(rows)]
+	s.rowCache.prefetchSlots(names)
+	s.rowCache.prefetchValues(names)
 	for i := range rows {
-		r := &rows[i]
-		if r.fresh = !s.update(r) && r.set; r.fresh {
-			s.filter.prefetch(r.hash)
+		rows[i].fresh = !s.update(names[i], &rows[i]) && rows[i].set
+	}
+	for i := range rows {
+		if rows[i].fresh {
+			s.filter.prefetch(rows[i].hash)
 		}
 	}
 	for i := range rows {
@@ -83,20 +86,20 @@ func (s *Store) cache(rows []cachedRow) {
 }
 
 // update gives a row to the row cache, and reports whether the row was known to be there before.
-func (s *Store) update(r *cachedRow) (was bool) {
+func (s *Store) update(n rowName, r *cachedRow) (was bool) {
 	switch {
 	case r.member:
-		return s.rowCache.update(r.name, r.key, r.value, memberMeta(r.value, r.set), memberRow)
+		return s.rowCache.update(n, r.key, r.value, memberMeta(r.value, r.set), memberRow)
 	case !r.set:
-		return s.rowCache.update(r.name, r.key, nil, rowMeta{}, keyRow)
+		return s.rowCache.update(n, r.key, nil, rowMeta{}, keyRow)
 	}
-	row, err := decodeRow(r.value)
-	if err != nil { // a read will say so
-		s.rowCache.drop(r.name)
+	var row Row
+	if row.decode(r.value) != nil { // a read will say so
+		s.rowCache.drop(n)
 		return false
 	}
 	m, kind := metaOf(r.userKey, r.value, &row)
-	return s.rowCache.update(r.name, r.key, r.value, m, kind)
+	return s.rowCache.update(n, r.key, r.value, m, kind)
 }
 
 // observeOther takes a tenant's row of a kind that the row cache doesn't hold.

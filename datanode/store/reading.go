@@ -33,7 +33,10 @@ func (s *Store) Read() (r Reading, ok bool) {
 		h.mu.Lock()
 		r.RowHits += h.hits
 		r.RowMisses += h.misses
-		r.RowBytes += int64(len(h.slabs.slabs))*slabBytes + int64(len(h.slots))*rowSlotBytes
+		r.RowBytes += int64(len(h.slabs.slabs)) * slabBytes
+		if h.table != nil {
+			r.RowBytes += int64(len(h.table.slots)) * (rowSlotBytes + rowTagBytes)
+		}
 		h.mu.Unlock()
 	}
 	return r, true

@@ -120,72 +120,86 @@ func (r *Row) readTimes(b []byte) ([]byte, error) {
 	return b[8+n:], nil
 }
 
-// decodeRow parses a key row's value; Data points into v. Most rows are a type and data, which is quick.
-func decodeRow(v []byte) (Row, error) {
-	if len(v) > 0 && v[0]-1 < tagType {
-		return Row{Type: Type(v[0]), Data: v[1:]}, nil
-	}
-	return decodeFlagged(v)
+// decodeRow parses a key row's value; Data points into v.
+func decodeRow(v []byte) (r Row, err error) {
+	err = r.decode(v)
+	return r, err
 }
 
-func decodeFlagged(v []byte) (Row, error) {
-	if len(v) == 0 || v[0]&^byte(tagKnown) != 0 || v[0]&tagType == 0 {
-		return Row{}, fmt.Errorf("%w: key row with an unknown tag", ErrDamage)
+// decode is decodeRow into a zero Row, for the path of every command: to copy a Row that was just filled takes longer than to fill it. Most rows are a type and
+// data, which is quick.
+func (r *Row) decode(v []byte) error {
+	if len(v) > 0 && v[0]-1 < tagType {
+		r.Type, r.Data = Type(v[0]), v[1:]
+		return nil
 	}
-	r := Row{Type: Type(v[0] & tagType), Spread: v[0]&tagSpread != 0}
+	return r.decodeFlagged(v)
+}
+
+// mustDecode is decode in a run: it panics with a Damage.
+func (r *Row) mustDecode(v []byte) {
+	if err := r.decode(v); err != nil {
+		panic(Damage{err})
+	}
+}
+
+func (r *Row) decodeFlagged(v []byte) error {
+	if len(v) == 0 || v[0]&^byte(tagKnown) != 0 || v[0]&tagType == 0 {
+		return fmt.Errorf("%w: key row with an unknown tag", ErrDamage)
+	}
+	r.Type, r.Spread = Type(v[0]&tagType), v[0]&tagSpread != 0
 	b := v[1:]
 	if v[0]&tagExpiry != 0 {
 		if len(b) < 8 {
-			return Row{}, fmt.Errorf("%w: key row is cut short", ErrDamage)
+			return fmt.Errorf("%w: key row is cut short", ErrDamage)
 		}
 		r.ExpireMS, b = int64(binary.BigEndian.Uint64(b)), b[8:]
 	}
 	if v[0]&tagTimed != 0 {
 		var err error
 		if b, err = r.readTimes(b); err != nil {
-			return Row{}, err
+			return err
 		}
 	}
 	if !r.Spread {
 		r.Data = b
-		return r, nil
+		return nil
 	}
 	if len(b) < 10 {
-		return Row{}, fmt.Errorf("%w: key row is cut short", ErrDamage)
+		return fmt.Errorf("%w: key row is cut short", ErrDamage)
 	}
 	r.Version, b = binary.BigEndian.Uint64(b), b[8:]
 	var n int
 	if r.Count, n = binary.Uvarint(b); n <= 0 {
-		return Row{}, fmt.Errorf("%w: key row is cut short", ErrDamage)
+		return fmt.Errorf("%w: key row is cut short", ErrDamage)
 	}
 	b = b[n:]
 	if r.Bytes, n = binary.Uvarint(b); n <= 0 {
-		return Row{}, fmt.Errorf("%w: key row is cut short", ErrDamage)
+		return fmt.Errorf("%w: key row is cut short", ErrDamage)
 	}
 	b = b[n:]
 	if r.Type == TypeString {
-		err := r.readPieces(b)
-		return r, err
+		return r.readPieces(b)
 	}
 	if r.Type == TypeStream {
 		if r.Groups, n = binary.Uvarint(b); n <= 0 || r.Groups > r.Bytes {
-			return Row{}, fmt.Errorf("%w: key row of a stream with groups of a wrong size", ErrDamage)
+			return fmt.Errorf("%w: key row of a stream with groups of a wrong size", ErrDamage)
 		}
 		r.Data = b[n:]
-		return r, nil
+		return nil
 	}
 	if r.NextMS != 0 {
 		if r.Timed, n = binary.Uvarint(b); n <= 0 || r.Timed == 0 || r.Timed > r.Count {
-			return Row{}, fmt.Errorf("%w: key row of a hash with a wrong number of fields that run out", ErrDamage)
+			return fmt.Errorf("%w: key row of a hash with a wrong number of fields that run out", ErrDamage)
 		}
 		b = b[n:]
 	}
 	if r.Type == TypeList && len(b) == headSize {
 		r.Head, b = binary.BigEndian.Uint64(b), nil
 	} else if r.Type == TypeList || len(b) > 0 {
-		return Row{}, fmt.Errorf("%w: key row of a wrong length", ErrDamage)
+		return fmt.Errorf("%w: key row of a wrong length", ErrDamage)
 	}
-	return r, nil
+	return nil
 }
 
 // pieceMax is the most that Piece may be.

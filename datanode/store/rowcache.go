@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"hash/maphash"
-	"slices"
 	"sync"
 	"sync/atomic"
 )
@@ -28,10 +27,9 @@ type rowCache struct {
 
 const (
 	rowShards    = 128 // at most
-	rowWays      = 8   // of a cache that is half full, one row in a hundred finds no slot
 	rowSlotBytes = 32
 	rowInline    = 8 // bytes of a value that fit into its slot
-	rowGroups    = 8 // of a shard at first
+	rowGroups    = 4 // of a shard at first
 	doorSlots    = 4096
 	writtenMax   = 1 << 10 // a longer value is kept when it is read: a few large ones that are written would push out thousands
 )
@@ -82,21 +80,21 @@ type rowName struct {
 	a uint32
 }
 
-// rowShard has slots in groups of rowWays, and the slabs of their values.
+// rowShard has slots, and the slabs of their values.
 type rowShard struct {
 	mu    sync.Mutex
 	seq   uint64                    // writes seen
 	limit uint64                    // of groups
 	taken uint64                    // slots in use
-	slots []rowSlot                 // a power of two; nil before the first row
-	shown atomic.Pointer[[]rowSlot] // slots, for those who only need their addresses and take no lock
+	table *slotTable                // nil before the first lock
+	shown atomic.Pointer[slotTable] // table, for those who only need addresses and take no lock
 	door  []uint32                  // fingerprints of rows that were lately refused
 	slabs slabs
 
 	hits, misses uint64 // of get
 }
 
-// newRowCache makes a cache with so many bytes for values and for slots.
+// newRowCache makes a cache with so many bytes for values and for slots. The slots' tags take from the values'.
 func newRowCache(values, slots int) *rowCache {
 	n, shift := 1, uint(64)
 	for n < rowShards && values/(2*n) >= 4*slabBytes {
@@ -109,7 +107,7 @@ func newRowCache(values, slots int) *rowCache {
 		for s.limit*2*rowWays*rowSlotBytes <= uint64(slots/n) {
 			s.limit *= 2
 		}
-		s.slabs.limit = max(values/n/slabBytes, 2)
+		s.slabs.limit = max((values-slots/rowSlotBytes*rowTagBytes)/n/slabBytes, 2)
 	}
 	return c
 }
@@ -125,94 +123,45 @@ func (c *rowCache) shard(n rowName) *rowShard { return &c.shards[n.b>>c.shift] }
 func (c *rowCache) lock(n rowName) *rowShard {
 	s := c.shard(n)
 	s.mu.Lock()
+	if s.table == nil {
+		s.resize(newSlotTable(min(rowGroups, s.limit)))
+		s.door = make([]uint32, doorSlots)
+	}
 	return s
 }
 
-func (s *rowShard) group(b uint64) []rowSlot {
-	if s.slots == nil {
-		s.resize(min(rowGroups, s.limit))
-		s.door = make([]uint32, doorSlots)
-	}
-	return groupOf(s.slots, b)
+// resize gives the shard another table.
+func (s *rowShard) resize(t *slotTable) {
+	s.table = t
+	s.shown.Store(t)
 }
 
-func groupOf(slots []rowSlot, b uint64) []rowSlot {
-	at := b * rowWays & uint64(len(slots)-1)
-	return slots[at : at+rowWays : at+rowWays]
-}
-
-func (s *rowShard) groups() uint64 { return uint64(len(s.slots) / rowWays) }
-
-// resize gives the shard so many empty groups.
-func (s *rowShard) resize(groups uint64) {
-	slots := make([]rowSlot, groups*rowWays)
-	s.slots = slots
-	s.shown.Store(&slots)
-}
-
-func (s *rowShard) find(n rowName) *rowSlot {
-	group := s.group(n.b)
-	for i := range group {
-		if e := &group[i]; e.b == n.b && e.a == n.a && e.flags != 0 {
-			return e
-		}
-	}
-	return nil
-}
-
-// grow doubles the groups. The last time takes one to two milliseconds where the cache has 128 MiB for slots.
-func (s *rowShard) grow() {
-	old := s.slots
-	s.resize(2 * s.groups())
-	for i := range old {
-		if e := &old[i]; e.flags != 0 {
-			group := s.group(e.b) // takes from one old group alone, so there is room
-			group[slices.IndexFunc(group, func(e rowSlot) bool { return e.flags == 0 })] = *e
-		}
-	}
-}
-
-// claim returns the row's slot: its own, a free one, or that of a row that nobody asked for lately. The slots grow long before they are full, since
-// a row that finds no slot costs a read from Pebble, which takes as long as ten commands.
+// claim returns the row's slot: its own, a free one, or that of a row that nobody asked for lately.
 func (s *rowShard) claim(n rowName) *rowSlot {
-	if e := s.find(n); e != nil {
+	if e := s.table.find(n); e != nil {
 		return e
 	}
-	if s.taken > uint64(len(s.slots)/3) && s.groups() < s.limit {
-		s.grow()
+	if slots := uint64(len(s.table.slots)); s.taken > slots/2 && slots < s.limit*rowWays {
+		s.resize(s.table.doubled())
 	}
-	e := victim(s.group(n.b), n.a)
-	if e.flags == 0 {
+	e, free := s.table.take(n)
+	if free {
 		s.taken++
 	}
-	*e = rowSlot{b: n.b, a: n.a}
 	return e
 }
 
-// victim returns a free slot of a group, or else an unused one. The search for that begins at a place that differs from row to row. If it always began at
-// the same place, new rows would take one slot from each other, and seven old rows would stay for good.
-func victim(group []rowSlot, from uint32) *rowSlot {
-	for i := range group {
-		if group[i].flags == 0 {
-			return &group[i]
-		}
-	}
-	for i := range uint32(rowWays) {
-		if e := &group[(from+i)%rowWays]; e.flags&rowUsed == 0 {
-			return e
-		}
-	}
-	for i := range group {
-		group[i].flags &^= rowUsed
-	}
-	return &group[from%rowWays]
+// free takes a slot away from its row.
+func (s *rowShard) free(e *rowSlot) {
+	s.table.free(e)
+	s.taken--
 }
 
 // meta returns what is known of a row, if that is enough for an overwrite.
 func (c *rowCache) meta(n rowName) (rowMeta, bool) {
 	s := c.lock(n)
 	defer s.mu.Unlock()
-	e := s.find(n)
+	e := s.table.find(n)
 	if e == nil || e.flags&rowValued != 0 {
 		return rowMeta{}, false
 	}
@@ -232,7 +181,7 @@ type rowFound struct {
 func (c *rowCache) get(n rowName, key []byte, into *rowSet) rowFound {
 	s := c.lock(n)
 	defer s.mu.Unlock()
-	e := s.find(n)
+	e := s.table.find(n)
 	switch {
 	case e == nil:
 	case e.flags&rowAbsent != 0:
@@ -324,7 +273,7 @@ func (c *rowCache) update(n rowName, key, value []byte, m rowMeta, k rowKind) (w
 	s := c.lock(n)
 	defer s.mu.Unlock()
 	s.seq++
-	if !m.here && k == memberRow && s.find(n) == nil {
+	if !m.here && k == memberRow && s.table.find(n) == nil {
 		return false
 	}
 	e := s.claim(n)
@@ -345,9 +294,8 @@ func (c *rowCache) drop(n rowName) {
 	s := c.lock(n)
 	defer s.mu.Unlock()
 	s.seq++
-	if e := s.find(n); e != nil {
-		*e = rowSlot{}
-		s.taken--
+	if e := s.table.find(n); e != nil {
+		s.free(e)
 	}
 }
 
@@ -372,27 +320,22 @@ func (s *rowShard) forget(e *rowSlot) {
 	e.at = 0
 	e.flags &^= rowHot
 	if e.flags&rowValued != 0 {
-		*e = rowSlot{}
-		s.taken--
+		s.free(e)
 	}
 }
 
 // turn says where a record goes whose slab is about to be written anew: to its new place, if it was read since
 // the last time and there is room, or away.
 func (s *rowShard) turn(b uint64, from, to uint32) bool {
-	group := s.group(b)
-	for i := range group {
-		e := &group[i]
-		if e.at != from || e.b != b {
-			continue
-		}
-		if to == 0 || e.flags&rowHot == 0 {
-			s.forget(e)
-			return false
-		}
-		e.at = to
-		e.flags &^= rowHot
-		return true
+	e := s.table.holder(b, from)
+	if e == nil { // overwritten elsewhere
+		return false
 	}
-	return false // overwritten elsewhere
+	if to == 0 || e.flags&rowHot == 0 {
+		s.forget(e)
+		return false
+	}
+	e.at = to
+	e.flags &^= rowHot
+	return true
 }

@@ -2,35 +2,59 @@ package store
 
 import "github.com/atolldb/atoll/datanode/store/prefetch"
 
-// recordAhead is how much of a record is asked for, in bytes. While more than that is copied, the processor fetches ahead by itself.
-const recordAhead = 192
+const (
+	// recordAhead is how much of a record is asked for, in bytes. While more than that is copied, the processor fetches ahead by itself.
+	recordAhead = 192
+	// prefetchAtOnce rows are about as many as the processor waits for at a time.
+	prefetchAtOnce = 32
+)
 
-// prefetchSlots asks the processor for the slots among which a row is. It takes no lock.
-func (c *rowCache) prefetchSlots(n rowName) {
-	if slots := c.shard(n).shown.Load(); slots != nil {
-		prefetch.Slice(groupOf(*slots, n.b))
+// prefetchSlots asks the processor for the slots of rows. It takes no lock.
+func (c *rowCache) prefetchSlots(names []rowName) {
+	for _, n := range names {
+		if t := c.shard(n).shown.Load(); t != nil {
+			t.prefetch(n)
+		}
 	}
 }
 
-// prefetchValue asks the processor for the record of a row, if the row has one.
-func (c *rowCache) prefetchValue(n rowName) {
+// prefetchValues asks the processor for the records of those rows that have one. It looks for all of them first, since each lock would wait for the record before.
+func (c *rowCache) prefetchValues(names []rowName) {
+	var records [prefetchAtOnce][]byte
+	for len(names) > 0 {
+		some := names[:min(len(names), prefetchAtOnce)]
+		for i, n := range some {
+			records[i] = c.record(n)
+		}
+		for _, r := range records[:len(some)] {
+			prefetch.Slice(r)
+		}
+		names = names[len(some):]
+	}
+}
+
+// record returns where the start of a row's record is, which nobody may read; nil if there is none.
+func (c *rowCache) record(n rowName) []byte {
 	s := c.lock(n)
 	defer s.mu.Unlock()
-	if e := s.find(n); e != nil && e.at != 0 {
-		r := s.slabs.at(e.at)
-		prefetch.Slice(r[:min(len(r), recordAhead)])
+	e := s.table.find(n)
+	if e == nil || e.at == 0 {
+		return nil
 	}
+	r := s.slabs.at(e.at)
+	return r[:min(len(r), recordAhead)]
 }
 
 // version returns the version that the key row of a spread value names. It counts as no use of the row.
 func (c *rowCache) version(n rowName) (uint64, bool) {
 	s := c.lock(n)
 	defer s.mu.Unlock()
-	e := s.find(n)
+	e := s.table.find(n)
 	if e == nil || e.flags&rowValued == 0 || e.at == 0 {
 		return 0, false
 	}
 	_, value := s.slabs.read(e.at)
-	r, err := decodeRow(value)
+	var r Row
+	err := r.decode(value)
 	return r.Version, err == nil && r.Spread
 }

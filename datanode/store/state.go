@@ -20,9 +20,11 @@ func (tx *Tx) State(db DB, key []byte) State {
 	if !p.here {
 		return Missing
 	}
-	r := Row{ExpireMS: p.old.expire}
+	var r Row
 	if p.known {
-		r = mustDecode(p.value)
+		r.mustDecode(p.value)
+	} else {
+		r.ExpireMS = p.old.expire
 	}
 	tx.ran(db, key, &r)
 	return r.state(tx.now)

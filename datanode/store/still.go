@@ -73,14 +73,16 @@ func (tx *Tx) visit(db DB, yield func(key []byte, r Row) bool) {
 		if visits++; visits%yieldVisits == 0 {
 			tx.store.opts.Yield()
 		}
-		r := mustDecode(v)
+		var r Row
+		r.mustDecode(v)
 		if r.expired(tx.now) {
 			continue
 		}
 		tx.Forget()
 		p := tx.keys.add(xxhash.Sum64(k), k)
 		p.value, p.here, p.known = tx.keys.keep(v), true, true
-		if r = mustDecode(p.value); !yield(p.key[len(prefix):], r) {
+		r = Row{}
+		if r.mustDecode(p.value); !yield(p.key[len(prefix):], r) {
 			return
 		}
 	}

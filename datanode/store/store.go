@@ -121,14 +121,15 @@ type Store struct {
 	applyMu   sync.Mutex              // serializes appliers on a replica and changes of role; taken before the gate
 	claims    claims                  // of the entry that a replica applies; applyMu guards it
 
-	applying sync.Mutex  // held while an entry is applied; guards the list of layers, and what follows
-	changed  []*keyspace // since the last position
-	observed [cachedAtOnce]cachedRow
-	sealed   uint64        // index of the last entry that a sealed write buffer holds, or Pebble
-	rested   uint64        // index of the entry that was the last one when retireLoop looked
-	handing  chan struct{} // a write buffer was sealed
-	handover chan struct{} // held by whoever writes to Pebble
-	handed   chan struct{} // Pebble has got one
+	applying      sync.Mutex  // held while an entry is applied; guards the list of layers, and what follows
+	changed       []*keyspace // since the last position
+	observed      [cachedAtOnce]cachedRow
+	observedNames [cachedAtOnce]rowName
+	sealed        uint64        // index of the last entry that a sealed write buffer holds, or Pebble
+	rested        uint64        // index of the entry that was the last one when retireLoop looked
+	handing       chan struct{} // a write buffer was sealed
+	handover      chan struct{} // held by whoever writes to Pebble
+	handed        chan struct{} // Pebble has got one
 
 	waitMu   sync.Mutex
 	waiting  atomic.Bool

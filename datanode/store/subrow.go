@@ -211,7 +211,8 @@ func (tx *Tx) Keys(db DB, b KeyBounds) iter.Seq2[[]byte, Row] {
 			rows = tx.keyRows(own, lower, upper)
 		}
 		for k, v := range rows {
-			r := mustDecode(v)
+			var r Row
+			r.mustDecode(v)
 			if !r.expired(tx.now) && !yield(k[n:], r) {
 				break
 			}

@@ -318,7 +318,7 @@ func (s *Store) sweepExpired(tx *Tx, ks *keyspace, now int64) (done int, next in
 				continue
 			}
 			fields := p.old.expire == 0 || p.old.expire > tx.now
-			if !fields || p.known && new(mustDecode(p.value)).expired(tx.now) {
+			if !fields || p.known && p.expired(tx.now) {
 				tx.Delete(db, r.key)
 			} else if !s.opts.DropFields(tx, db, r.key) {
 				next = now

@@ -318,33 +318,48 @@ func (p *pending) now(userKey int) rowMeta {
 	if !p.here {
 		return rowMeta{}
 	}
-	r := mustDecode(p.value)
+	var r Row
+	r.mustDecode(p.value)
 	return rowMeta{here: true, bytes: rowBytes(userKey, p.value, &r), expire: r.ExpireMS, next: r.NextMS}
+}
+
+// expired reports whether a key row whose value is known has run out.
+func (p *pending) expired(now int64) bool {
+	var r Row
+	r.mustDecode(p.value)
+	return r.expired(now)
 }
 
 // Get returns the live row of a key; an expired one is absent. Data must not be modified, and is valid
 // until End.
-func (tx *Tx) Get(db DB, key []byte) (Row, bool) {
+func (tx *Tx) Get(db DB, key []byte) (r Row, ok bool) {
+	ok = tx.Read(db, key, &r)
+	return r, ok
+}
+
+// Read is Get into a zero Row of the caller's, which stays zero if there is no live row.
+func (tx *Tx) Read(db DB, key []byte, r *Row) bool {
 	p := tx.load(db, key)
 	if !p.here {
-		return Row{}, false
+		return false
 	}
-	r := mustDecode(p.value)
-	tx.ran(db, key, &r)
+	r.mustDecode(p.value)
+	tx.ran(db, key, r)
 	if r.expired(tx.now) {
-		return Row{}, false
+		*r = Row{}
+		return false
 	}
-	return r, true
+	return true
 }
 
 // Put inserts or replaces a row. It copies key and Data. A spread collection that it replaces by
 // another version, or by a row that isn't spread, is swept behind.
 func (tx *Tx) Put(db DB, key []byte, r Row) {
-	tx.put(db, key, r)
+	tx.put(db, key, &r)
 	tx.tell(db, key, Written)
 }
 
-func (tx *Tx) put(db DB, key []byte, r Row) {
+func (tx *Tx) put(db DB, key []byte, r *Row) {
 	if db.i == functionsDB {
 		tx.changesFunctions()
 	}
@@ -358,7 +373,7 @@ func (tx *Tx) put(db DB, key []byte, r Row) {
 		}
 	}
 	tx.holds(len(r.Data))
-	p.value = tx.keys.keepRow(&r)
+	p.value = tx.keys.keepRow(r)
 	p.here, p.known, p.dirty, p.quiet = true, true, true, false
 }
 
@@ -366,7 +381,7 @@ func (tx *Tx) put(db DB, key []byte, r Row) {
 func (tx *Tx) PutQuiet(db DB, key []byte, r Row) {
 	p := tx.peek(db, key)
 	quiet := !p.dirty || p.quiet
-	tx.put(db, key, r)
+	tx.put(db, key, &r)
 	tx.peek(db, key).quiet = quiet
 }
 
@@ -381,7 +396,8 @@ func (tx *Tx) Delete(db DB, key []byte) bool {
 	}
 	over := p.old.expire != 0 && p.old.expire <= tx.now
 	if p.known {
-		r := mustDecode(p.value)
+		var r Row
+		r.mustDecode(p.value)
 		tx.retire(db, key, p.value, false, 0)
 		over = r.expired(tx.now)
 	}
@@ -392,7 +408,8 @@ func (tx *Tx) Delete(db DB, key []byte) bool {
 
 // retire counts the fields of a hash that all had run out, and leaves a note for the sweeper if the row's sub rows lose their owner.
 func (tx *Tx) retire(db DB, key, value []byte, spread bool, version uint64) {
-	old := mustDecode(value)
+	var old Row
+	old.mustDecode(value)
 	if count := tx.store.opts.CountFields; count != nil && old.state(tx.now) == Emptied {
 		tx.fields += count(old)
 	}

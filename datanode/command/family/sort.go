@@ -141,7 +141,7 @@ func sortUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	if code != "" || s.target == 0 {
 		return 0, 0
 	}
-	space := datatype.Space{Tx: tx, DB: tx.DB(db), Limits: datatype.DefaultLimits, Buf: new(datatype.Buffers)}
+	space := datatype.Space{Tx: tx, DB: tx.DB(db), Limits: &datatype.DefaultLimits, Buf: new(datatype.Buffers)}
 	o := sorter{sortCall: s, space: space}
 	if o.open(args[1]) != nil {
 		return 0, 0

@@ -100,11 +100,11 @@ func (w *work) again() datatype.Space {
 }
 
 // Packing returns how long a collection stays one packed row.
-func (e *Env) Packing() datatype.Limits {
+func (e *Env) Packing() *datatype.Limits {
 	if e.Limits == (datatype.Limits{}) {
-		return datatype.DefaultLimits
+		return &datatype.DefaultLimits
 	}
-	return e.Limits
+	return &e.Limits
 }
 
 // random returns a number below n, which is positive.

@@ -2,6 +2,9 @@
 //
 // A table of millions of rows is far larger than the processor's caches, so each look-up waits for memory, and one look-up after the other waits each
 // time. A processor can wait for many places at once if it is told of them early. A plain read can't tell it: the next lock waits for that read.
+//
+// Ask for many places in a loop that does nothing else. A request for a page that the processor has to look up holds up the instructions behind it, so with a
+// hash or a lock between two requests they are served one after the other.
 package prefetch
 
 import "unsafe"
@@ -15,4 +18,10 @@ func Slice[T any](s []T) {
 		from := uintptr(unsafe.Pointer(&s[0]))
 		lines(from&^(lineBytes-1), from+uintptr(len(s))*unsafe.Sizeof(s[0]))
 	}
+}
+
+// Line asks for the line in which p begins.
+func Line[T any](p *T) {
+	at := uintptr(unsafe.Pointer(p))
+	lines(at, at)
 }

@@ -1,0 +1,112 @@
+package store
+
+import "github.com/atolldb/atoll/datanode/store/prefetch"
+
+// slotTable is the slots of one shard of the row cache. A row lies in one group of rowWays slots, at its home there or as close behind as there was room.
+//
+// Each slot has a tag of two bytes in an array of its own, so a search reads half a line of the processor's cache and then the one slot that matches. Searching
+// the slots themselves would allow only small groups, and these overflow early: half full, groups of 8 lose one row in a hundred, groups of 16 one in a thousand.
+// A row without a slot costs a read from Pebble, which takes as long as ten commands.
+type slotTable struct {
+	tags  []uint16  // 0: the slot is free
+	slots []rowSlot // a power of two
+}
+
+const (
+	rowWays     = 16
+	rowTagBytes = 2
+)
+
+func newSlotTable(groups uint64) *slotTable {
+	return &slotTable{make([]uint16, groups*rowWays), make([]rowSlot, groups*rowWays)}
+}
+
+func (n rowName) tag() uint16 { return uint16(n.a) | 1 }
+
+// home returns the number of the first slot that a row may have. The others follow, round within the group.
+func (t *slotTable) home(b uint64) uint64 {
+	const homeShift = 40 // between the bits that choose the group and those that choose the shard
+	return b*rowWays&uint64(len(t.slots)-1) | b>>homeShift%rowWays
+}
+
+// way returns the number of the slot that lies so many behind a home.
+func way(home, behind uint64) uint64 { return home&^(rowWays-1) | (home+behind)%rowWays }
+
+// prefetch asks the processor for what a search for a row reads, as a rule.
+func (t *slotTable) prefetch(n rowName) {
+	at := t.home(n.b)
+	prefetch.Line(&t.tags[at])
+	prefetch.Line(&t.slots[at])
+}
+
+// find returns a row's slot, or nil.
+func (t *slotTable) find(n rowName) *rowSlot {
+	home, tag := t.home(n.b), n.tag()
+	for i := range uint64(rowWays) {
+		if at := way(home, i); t.tags[at] == tag {
+			if e := &t.slots[at]; e.b == n.b && e.a == n.a {
+				return e
+			}
+		}
+	}
+	return nil
+}
+
+// holder returns the slot whose value is the record at a place, or nil. b is that of the record.
+func (t *slotTable) holder(b uint64, record uint32) *rowSlot {
+	home := t.home(b)
+	for i := range uint64(rowWays) {
+		if e := &t.slots[way(home, i)]; e.at == record && e.b == b {
+			return e
+		}
+	}
+	return nil
+}
+
+// take gives a row that has no slot an empty one, and reports whether that slot was free. Otherwise another row has lost it.
+func (t *slotTable) take(n rowName) (e *rowSlot, free bool) {
+	at := t.victim(t.home(n.b))
+	free = t.tags[at] == 0
+	t.tags[at], t.slots[at] = n.tag(), rowSlot{b: n.b, a: n.a}
+	return &t.slots[at], free
+}
+
+// victim returns a free slot of a group, or else an unused one. The search begins at the row's home. If it always began at the same place, new rows would take
+// one slot from each other, and the old rows in the other slots would stay for good.
+func (t *slotTable) victim(home uint64) uint64 {
+	for i := range uint64(rowWays) {
+		if at := way(home, i); t.tags[at] == 0 {
+			return at
+		}
+	}
+	for i := range uint64(rowWays) {
+		if at := way(home, i); t.slots[at].flags&rowUsed == 0 {
+			return at
+		}
+	}
+	for i := range uint64(rowWays) {
+		t.slots[way(home, i)].flags &^= rowUsed
+	}
+	return home
+}
+
+// free takes a slot away from its row.
+func (t *slotTable) free(e *rowSlot) {
+	at := t.home(e.b)
+	for &t.slots[at] != e {
+		at = way(at, 1)
+	}
+	t.tags[at], *e = 0, rowSlot{}
+}
+
+// doubled returns a table of twice the size with the same rows. The last time takes one to two milliseconds where the cache has 128 MiB for slots.
+func (t *slotTable) doubled() *slotTable {
+	next := newSlotTable(2 * uint64(len(t.slots)/rowWays))
+	for i, tag := range t.tags {
+		if old := &t.slots[i]; tag != 0 {
+			e, _ := next.take(rowName{old.b, old.a}) // a new group takes from one old group alone, so there is room
+			*e = *old
+		}
+	}
+	return next
+}
