@@ -138,6 +138,8 @@ type segment struct {
 	fresh bool   // its directory entry has not been fsynced
 	bornM int64  // Unix milliseconds of the last write, for retention by age
 
+	uncached uint64 // offset up to which the kernel was told to forget the file
+
 	lastSum *uint32 // Checksum of the last body, once this process has filled the segment; writeMu guards it
 }
 

@@ -41,8 +41,10 @@ func (s *Store) syncLog() bool {
 	}
 	if err != nil {
 		_ = s.fatal(err)
+		return false
 	}
-	return err == nil
+	s.log.Uncache(s.applied.Load().Index)
+	return true
 }
 
 // syncSoon has the log fsynced now.
