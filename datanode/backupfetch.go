@@ -7,7 +7,6 @@ import (
 
 	"github.com/atolldb/atoll/datanode/backup"
 	"github.com/atolldb/atoll/datanode/replication"
-	"github.com/atolldb/atoll/datanode/store"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -50,7 +49,7 @@ func FetchBackup(ctx context.Context, c BackupConfig, place, name, dir string, a
 	if at.IsZero() {
 		return f, nil
 	}
-	cache := pebble.NewCache(verifyCacheBytes + store.MemTablesBytes(verifyWriteBufferBytes))
+	cache := pebble.NewCache(verifyCacheBytes)
 	defer cache.Unref()
 	f.Until, err = replication.AdvanceSave(ctx, vfs.Default, dir, checkOptions(cache)(dir), repo.Read, at)
 	return f, err

@@ -65,12 +65,12 @@ func (n *Node) storeMetrics() prometheus.Collector {
 		of("atoll_pebble_compactions", "Compactions under way.", func(r store.Reading) float64 { return float64(r.Compact.NumInProgress) }),
 		of("atoll_pebble_compaction_seconds_total", "Time that compactions took altogether.", func(r store.Reading) float64 { return r.Compact.Duration.Seconds() }),
 		of("atoll_pebble_compaction_debt_bytes", "Bytes that have yet to be compacted, as Pebble estimates.", func(r store.Reading) float64 { return float64(r.Compact.EstimatedDebt) }),
-		of("atoll_pebble_flushes_total", "Flushes of memtables.", func(r store.Reading) float64 { return float64(r.Flush.Count) }),
+		of("atoll_pebble_flushes_total", "Write buffers that have become tables.", func(r store.Reading) float64 { return float64(r.Ingest.Count) }),
 		of("atoll_pebble_l0_sublevels", "Sublevels of level 0; writes are held up at many.", func(r store.Reading) float64 { return float64(r.Levels[0].Sublevels) }),
 		of("atoll_pebble_l0_tables", "Tables of level 0.", func(r store.Reading) float64 { return float64(r.Levels[0].TablesCount) }),
 		of("atoll_pebble_read_amplification", "Places that a read may have to look at.", func(r store.Reading) float64 { return float64(r.ReadAmp()) }),
-		of("atoll_pebble_memtables", "Memtables.", func(r store.Reading) float64 { return float64(r.MemTable.Count) }),
-		of("atoll_pebble_memtable_bytes", "Memory of memtables.", func(r store.Reading) float64 { return float64(r.MemTable.Size) }),
+		of("atoll_pebble_memtables", "Memtables; they stay empty, since write buffers take their place.", func(r store.Reading) float64 { return float64(r.MemTable.Count) }),
+		of("atoll_pebble_memtable_bytes", "Memory of the memtables, which stay empty.", func(r store.Reading) float64 { return float64(r.MemTable.Size) }),
 		of("atoll_pebble_disk_bytes", "Bytes of the store's files, without the log.", func(r store.Reading) float64 { return float64(r.DiskSpaceUsage()) }),
 	)
 }

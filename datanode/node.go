@@ -63,7 +63,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if err != nil {
 		return nil, err
 	}
-	n := &Node{cfg: c, identity: id, conns: membership.NewConns(c.Identity), cache: pebble.NewCache(c.BlockCacheBytes + store.MemTablesBytes(c.WriteBufferBytes))}
+	n := &Node{cfg: c, identity: id, conns: membership.NewConns(c.Identity), cache: pebble.NewCache(c.BlockCacheBytes)}
 	if n.backups, err = newBackups(n); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}

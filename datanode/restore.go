@@ -29,7 +29,7 @@ func OpenSave(ctx context.Context, dir string) (*Save, error) {
 	if err != nil {
 		return nil, err
 	}
-	cache := pebble.NewCache(verifyCacheBytes + store.MemTablesBytes(verifyWriteBufferBytes))
+	cache := pebble.NewCache(verifyCacheBytes)
 	defer cache.Unref()
 	if err := saved.Verify(ctx, checkOptions(cache), datatype.CheckRow); err != nil {
 		return nil, err

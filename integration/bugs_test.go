@@ -79,12 +79,20 @@ var plantedBugs = []bug{
 		}`},
 	}},
 	{"store/positionearly", "Pebble gets a position before the rows of its entries", "datanode/store TestPowerCutsOfAHandOver", "", []edit{
-		{"datanode/store/handover.go", `p := &piece{s: s, ctx: ctx, bytes: min(s.opts.WriteBufferBytes/pieces, l.Size())}`, `p := &piece{s: s, ctx: ctx, bytes: min(s.opts.WriteBufferBytes/pieces, l.Size())}
-	if planted {
-		if err := s.applyBatch(ctx, l.position); err != nil {
-			return err
+		{"datanode/store/ingest.go", `err = s.db.Ingest(context.WithoutCancel(ctx), t.paths)`, `if planted && len(t.paths) > 1 {
+			_ = s.db.Ingest(ctx, t.paths[:1])
+			t.paths = t.paths[1:]
 		}
-	}`},
+		err = s.db.Ingest(context.WithoutCancel(ctx), t.paths)`},
+	}},
+	{"store/rangecut", "a range ends with the table in which it begins", "datanode/store TestRangeOverTwoTables", "", []edit{
+		{"datanode/store/ingest.go", `r.to, t.removed[0].from = before, before`, `r.to, t.removed[0].from = before, before
+			if planted {
+				t.removed = t.removed[1:]
+			}`},
+	}},
+	{"store/elementdenied", "the filter is asked for elements of lists, which it doesn't know", "datanode/store TestElementsAreFound", "", []edit{
+		{"datanode/store/load.go", `if !element && tx.store.filter.absent(hash, true) {`, `if (!element || planted) && tx.store.filter.absent(hash, true) {`},
 	}},
 	{"store/unlayerearly", "a write buffer leaves the list before Pebble has its rows", "datanode/store TestWalksSeeWholeEntries", "", []edit{
 		{"datanode/store/handover.go", `if err := s.give(ctx, l[len(l)-1]); err != nil {`, `if planted {

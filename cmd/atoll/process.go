@@ -67,7 +67,7 @@ func heapLimit(c *config, bound int64) int64 {
 	if !pebbleInC {
 		return bound
 	}
-	return max(bound-c.number("block-cache")-c.number("write-buffer"), bound/4) // memtables take less than a write buffer
+	return max(bound-c.number("block-cache"), bound/4)
 }
 
 // boundMemory has the garbage collector work harder where the process would grow beyond its bound.

@@ -2,5 +2,5 @@
 
 package main
 
-// pebbleInC says that Pebble has its block cache and memtables from C's allocator.
+// pebbleInC says that Pebble has its block cache from C's allocator.
 const pebbleInC = false

@@ -20,13 +20,14 @@ func TestMemoryLimit(t *testing.T) {
 		container  int64
 		want, heap int64 // heap: where Pebble has its memory from C
 	}{
-		{[]string{"--block-cache=8MiB", "--row-cache=1MiB", "--write-buffer=1MiB", "--client-memory=16MiB"}, nil, 0, (8 + 1 + 3 + 16 + 768 + 256) << 20, (1 + 2 + 16 + 768 + 256) << 20},
-		{[]string{"--memory-limit=3GiB"}, []string{"PATH=x"}, 0, 3 << 30, (3<<10 - 256 - 64) << 20},
-		{[]string{"--memory-limit=400MiB"}, nil, 0, 400 << 20, 100 << 20},
+		{[]string{"--block-cache=8MiB", "--row-cache=1MiB", "--write-buffer=1MiB", "--client-memory=16MiB"}, nil, 0, (8 + 1 + 3 + 16 + 768 + 256) << 20, (1 + 3 + 16 + 768 + 256) << 20},
+		{[]string{"--memory-limit=3GiB"}, []string{"PATH=x"}, 0, 3 << 30, (3<<10 - 256) << 20},
+		{[]string{"--memory-limit=400MiB"}, nil, 0, 400 << 20, (400 - 256) << 20},
+		{[]string{"--memory-limit=300MiB"}, nil, 0, 300 << 20, 75 << 20},
 		{[]string{"--memory-limit=3GiB"}, []string{"GOMEMLIMIT=1GiB"}, 1 << 30, 0, 0},
-		{nil, nil, 1000 << 20, 900 << 20, (900 - 256 - 64) << 20},
-		{[]string{"--memory-limit=400MiB"}, nil, 1000 << 20, 400 << 20, 100 << 20},
-		{[]string{"--block-cache=8MiB", "--row-cache=1MiB", "--write-buffer=1MiB", "--client-memory=16MiB"}, nil, 2000 << 20, (8 + 1 + 3 + 16 + 768 + 256) << 20, (1 + 2 + 16 + 768 + 256) << 20},
+		{nil, nil, 1000 << 20, 900 << 20, (900 - 256) << 20},
+		{[]string{"--memory-limit=400MiB"}, nil, 1000 << 20, 400 << 20, (400 - 256) << 20},
+		{[]string{"--block-cache=8MiB", "--row-cache=1MiB", "--write-buffer=1MiB", "--client-memory=16MiB"}, nil, 2000 << 20, (8 + 1 + 3 + 16 + 768 + 256) << 20, (1 + 3 + 16 + 768 + 256) << 20},
 	} {
 		flags := pflag.NewFlagSet("server", pflag.ContinueOnError)
 		addFlags(flags, keys)

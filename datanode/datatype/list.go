@@ -11,11 +11,7 @@ import (
 // move, and every place is found, without a look at what lies between.
 type List struct{ collection }
 
-const (
-	indexSize = 8
-	// listHead is the first index of a list that begins to spread: each end has room for 2^63 elements.
-	listHead = 1 << 63
-)
+const indexSize = 8
 
 // List opens the list at key, an empty one when nothing is there.
 func (s Space) List(key []byte) (l List, err error) {
@@ -206,7 +202,7 @@ func (l *List) spread() {
 		return
 	}
 	l.startSpread()
-	l.row.Head = listHead
+	l.row.Head = store.ListHead
 	w := walkItems(l.packed)
 	for w.next() {
 		l.append(w.data)

@@ -38,7 +38,7 @@ func (l *List) Trim(from, n int64) {
 func (l *List) writeAnew(fn func(old *List, keep func(i int64, value []byte) bool)) {
 	old, next := *l, *l // what fn is given lies on the heap, and l stays where its caller has it: every LPOP has one
 	next.startSpread()
-	next.row.Head = listHead
+	next.row.Head = store.ListHead
 	fn(&old, func(_ int64, value []byte) bool {
 		next.append(value)
 		return true

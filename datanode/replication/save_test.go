@@ -208,7 +208,7 @@ func (k *keeper) fillBehindPebble(from int) int {
 // A save made while writes and views go on is the group as it was at one entry, with a view that this needs.
 func TestSave(t *testing.T) {
 	k := newKeeper(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpFileWrite && strings.HasSuffix(op.Path, ".sst") {
+		if op.Kind == errorfs.OpFileWrite && storetest.IsTable(op.Path) {
 			time.Sleep(5 * time.Millisecond) // so that write buffers are long on their way
 		}
 		return nil

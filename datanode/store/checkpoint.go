@@ -62,9 +62,6 @@ func (s *Store) checkpoint(ctx context.Context, dir string, c *Checkpoint, give 
 		return err
 	}
 	c.Pin.Move(c.From.Index)
-	if err := s.flush(ctx); err != nil {
-		return err
-	}
 	return s.db.Checkpoint(dir)
 }
 

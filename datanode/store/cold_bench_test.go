@@ -18,7 +18,7 @@ import (
 func BenchmarkCold(b *testing.B) {
 	const keys, size = 100_000, 1000
 	o := storetest.Options(b, vfs.Default, b.TempDir())
-	o.BlockCache = pebble.NewCache(8<<20 + store.MemTablesBytes(1<<20))
+	o.BlockCache = pebble.NewCache(8 << 20)
 	b.Cleanup(o.BlockCache.Unref)
 	o.WriteBufferBytes, o.SegmentBytes, o.RetainBytes, o.RowCacheBytes = 1<<20, 64<<20, 256<<20, 1<<20
 	s, err := store.Create(o, replog.Start{})
@@ -88,7 +88,7 @@ func BenchmarkRowCache(b *testing.B) {
 func BenchmarkColdMembers(b *testing.B) {
 	const members = 1 << 20
 	o := storetest.Options(b, vfs.Default, b.TempDir())
-	o.BlockCache = pebble.NewCache(8<<20 + store.MemTablesBytes(8<<20))
+	o.BlockCache = pebble.NewCache(8 << 20)
 	b.Cleanup(o.BlockCache.Unref)
 	o.WriteBufferBytes, o.SegmentBytes, o.RetainBytes, o.RowCacheBytes = 8<<20, 64<<20, 256<<20, 1<<20
 	s := storetest.OpenWith(b, o)

@@ -282,7 +282,7 @@ func large(text string) []byte {
 func settled(t *testing.T, fs *vfs.MemFS, spaces ...uint64) store.Options {
 	t.Helper()
 	o := storetest.Options(t, fs, "data")
-	o.WriteBufferBytes = 8 << 20 // one memtable has all rows: of two, the second's first block would have a row and the system's
+	o.WriteBufferBytes = 8 << 20 // one buffer has all rows: of two, the second's first block would have a row and the system's
 	s, err := store.Create(o, replog.Start{})
 	if err == nil {
 		err = s.BeginEpoch(1, "history", 0)

@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"slices"
 	"weak"
 
 	"github.com/cespare/xxhash/v2"
@@ -276,7 +277,7 @@ func (r RowCache) Get(hash uint64, key []byte) (value []byte, known bool, seen u
 }
 
 // RowKinds are the kinds of rows in the cache.
-const RowKinds = int(memberRow) + 1
+const RowKinds, MemberRow, ElementRow = int(elementRow) + 1, int(memberRow), int(elementRow)
 
 // Keep offers what was read, nil if the row was absent.
 func (r RowCache) Keep(hash uint64, key, value []byte, kind int, write bool, seen uint64) {
@@ -291,7 +292,7 @@ func (r RowCache) Update(hash uint64, key, value []byte, kind int) {
 // cachedMeta has every other version of a key row expire.
 func cachedMeta(value []byte, kind rowKind) rowMeta {
 	m := rowMeta{here: value != nil, bytes: int64(len(value))}
-	if kind != memberRow && len(value) >= 8 && value[7]%2 == 0 {
+	if kind < memberRow && len(value) >= 8 && value[7]%2 == 0 {
 		m.expire = int64(binary.BigEndian.Uint64(value))
 	}
 	return m
@@ -381,7 +382,7 @@ func (s *Store) BlocksRead() int64 { return s.db.Metrics().BlockCache.Misses }
 func (s *Store) Written() (disk, written uint64) {
 	m := s.db.Metrics()
 	for _, l := range m.Levels {
-		written += l.TableBytesFlushed + l.TableBytesCompacted
+		written += l.TableBytesIngested + l.TableBytesCompacted
 	}
 	return m.DiskSpaceUsage(), written
 }
@@ -401,7 +402,7 @@ func (r RowCache) GetInto(hash uint64, key []byte, into RowSet) {
 func (s *Store) Drain(ctx context.Context) error { return s.drain(ctx) }
 
 // RetireLog drops old segments as the store does each second.
-func (s *Store) RetireLog(ctx context.Context) error { return s.retireLog(ctx) }
+func (s *Store) RetireLog() error { return s.retireLog() }
 
 // HoldPebble keeps rows from being handed over until release is called.
 func (s *Store) HoldPebble() (release func()) {
@@ -415,7 +416,7 @@ func (s *Store) Newest() (held func() bool) {
 	return func() bool { return p.Value() != nil }
 }
 
-// Durable is the position that retireLoop has last had flushed.
+// Durable is the position that retireLoop has last had noted.
 func (s *Store) Durable() uint64 { return s.durable.Load() }
 
 // Sought is how many rows of its own the walks of a run have looked at.
@@ -456,3 +457,13 @@ const AsideMax = asideMax
 
 // EncodeRow is a key row as it is stored.
 func EncodeRow(r Row) []byte { return appendRow(nil, &r) }
+
+// TablesOver is how many tables have a part of a namespace between their first and their last row.
+func (s *Store) TablesOver(id uint64) int {
+	prefix := namespacePrefix(id)
+	levels, err := s.db.SSTables(pebble.WithKeyRangeFilter(prefix, prefixEnd(prefix)))
+	if err != nil {
+		panic(err)
+	}
+	return len(slices.Concat(levels...))
+}

@@ -12,9 +12,9 @@ import (
 )
 
 // keyFilter knows, within a bound of memory, of key rows and members that they are not there: what most writes of
-// new ones and many reads would otherwise ask every memtable and sstable for. It may take an absent row for a present
+// new ones and many reads would otherwise ask every write buffer and sstable for. It may take an absent row for a present
 // one, never the other way round: each applied row is added, deletions take nothing away. Where members would take
-// it over its bound, it knows the key rows alone.
+// it over its bound, it knows the key rows alone. It knows no elements of lists (isElement).
 //
 // It is built behind, by a scan, at open and when more rows have come than it has room for. A row that is
 // applied while the scan runs is added to the new filter too, and the scan begins after that: so a row is
@@ -237,6 +237,7 @@ func (s *Store) scanInto(ctx context.Context, b *filterBits) (members int64, err
 		case !good || k.ns == 0:
 		case k.kind == kindKey:
 			b.add(xxhash.Sum64(it.Key()))
+		case k.kind == kindMember && b.members && isElement(it.Key()):
 		case k.kind == kindMember && b.members:
 			b.add(xxhash.Sum64(it.Key()))
 			members++

@@ -1,6 +1,7 @@
 package store_test
 
 import (
+	"encoding/binary"
 	"fmt"
 	"sync"
 	"testing"
@@ -156,5 +157,37 @@ func TestFilterGivenUp(t *testing.T) {
 	s := storetest.OpenWith(t, filterOptions(t))
 	if left, err := s.GiveUpFilter(t.Context()); err != nil || left {
 		t.Errorf("a filter is left: %v, %v", left, err)
+	}
+}
+
+// TestElementsAreFound: the filter doesn't know what looks like a list's element, and writes don't put it into the row cache. It is found all the same,
+// as it was last written, and so are its neighbours on both sides of each bound.
+func TestElementsAreFound(t *testing.T) {
+	s := storetest.OpenWith(t, filterOptions(t))
+	indexes := []uint64{0, store.ListHead - 1<<32 - 1, store.ListHead - 1<<32, store.ListHead - 1, store.ListHead, store.ListHead + 1<<32 - 1, store.ListHead + 1<<32}
+	name := func(index uint64) []byte { return binary.BigEndian.AppendUint64(nil, index) }
+	for round, value := range []string{"first", "second", "third"} {
+		write(t, s, tenant, func(tx *store.Tx) {
+			for _, index := range indexes {
+				tx.PutSub(tx.DB(0), []byte("list"), 1, store.SubMember, name(index), []byte(value))
+			}
+		})
+		if round != 1 { // the second value meets the first one in the cache
+			if err := s.BuildFilter(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		read(s, tenant, func(tx *store.Tx) {
+			for _, index := range indexes {
+				if got, ok := tx.GetSub(tx.DB(0), []byte("list"), 1, store.SubMember, name(index)); !ok || string(got) != value {
+					t.Errorf("%#x is %q, %v; want %q", index, got, ok, value)
+				}
+			}
+		})
+	}
+	for i, index := range indexes {
+		if element := i >= 2 && i <= 5; s.FilterDeniesMember(tenant, 0, []byte("list"), 1, name(index)) != element {
+			t.Errorf("%#x: an element is %v, and the filter treats it otherwise", index, element)
+		}
 	}
 }

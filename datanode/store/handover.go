@@ -16,12 +16,8 @@ import (
 const (
 	// sealedMax write buffers may be on their way into Pebble; then writers wait.
 	sealedMax = 1
-	// pieces of a write buffer go into Pebble one by one, each as a memtable of its own.
-	pieces = 8
 	// noteAgain is how long a full disk is given before another try.
 	noteAgain = 100 * time.Millisecond
-	// yieldEvery so many rows, or bytes of them, the processor goes to whoever waits for it.
-	yieldEvery, yieldBytes = 256, 64 << 10
 )
 
 // seal begins a new write buffer, between two entries. The old one goes to Pebble behind.
@@ -57,7 +53,7 @@ func (s *Store) handOverLoop(ctx context.Context) {
 			return
 		case <-s.handing:
 		}
-		if err := s.handOver(ctx); err != nil && ctx.Err() == nil {
+		if err := s.handOver(ctx); err != nil && ctx.Err() == nil && !s.failed.Load() {
 			_ = s.fatal(err)
 		}
 	}
@@ -97,13 +93,7 @@ func (s *Store) handOverFrozen(ctx context.Context) (*Moment, error) {
 			return nil, fmt.Errorf("hand rows over: %w", err)
 		}
 		s.position.Store(l[len(l)-1].at)
-		s.unlayer() // whatever follows: given again, its ranges would remove rows that the position covers
-		if err := s.awaitPebble(ctx); err != nil {
-			return nil, fmt.Errorf("hand rows over: %w", err)
-		}
-		if _, err := s.db.AsyncFlush(); err != nil { // else the position would stay in a memtable that is far from full
-			return nil, fmt.Errorf("hand rows over: %w", err)
-		}
+		s.unlayer()
 	}
 }
 
@@ -120,27 +110,35 @@ func (s *Store) unlayer() {
 	}
 }
 
-// give writes a buffer's rows to Pebble in the order of their keys, and then its position: until that is there, a crash
-// has the log replayed over what came of them.
+// give makes a buffer's rows and its position Pebble's, durably and in one step. Where the disk is full or fails, it tries on until the context ends.
 func (s *Store) give(ctx context.Context, l *layer) error {
 	if err := s.noteGiven(ctx, l.at.Index); err != nil {
 		return err
 	}
-	p := &piece{s: s, ctx: ctx, bytes: min(s.opts.WriteBufferBytes/pieces, l.Size())}
-	if only := l.Only(); uint64(len(only)) >= s.memTable() { // Pebble keeps the memory of what is large for it: no copy
-		if err := s.applyBatch(ctx, only); err != nil {
+	if l.position != nil { // else an attempt before has added it
+		if err := l.Add(l.position, 0); err != nil {
 			return err
 		}
-	} else if err := l.All(p.remove, p.set); err != nil {
-		return err
+		l.position = nil
 	}
-	if err := p.end(); err != nil {
-		return err
+	for again := false; ; again = true {
+		if err := s.awaitPebble(ctx); err != nil {
+			return err
+		}
+		err := s.ingest(ctx, l.Buffer, again)
+		if err == nil || ctx.Err() != nil || s.failed.Load() {
+			return err
+		}
+		if s.failedBehind(err); !again { // the second attempt is of another kind
+			continue
+		}
+		if err := s.files.wait(ctx); err != nil {
+			return err
+		}
 	}
-	return s.applyBatch(ctx, l.position)
 }
 
-// noteGiven has the next process show what Pebble is about to get a part of. On a disk that takes no note rows wait in memory.
+// noteGiven has the next process show what Pebble is about to get. On a disk that takes no note rows wait in memory.
 func (s *Store) noteGiven(ctx context.Context, index uint64) error {
 	for {
 		err := s.log.NoteShown(index)
@@ -155,58 +153,7 @@ func (s *Store) noteGiven(ctx context.Context, index uint64) error {
 	}
 }
 
-// piece is a Pebble batch in the making.
-type piece struct {
-	s     *Store
-	ctx   context.Context
-	bytes int // of rows that a batch holds, unless one row is larger
-	batch []byte
-	count uint32
-	since int // bytes since the processor was given up
-}
-
-func (p *piece) remove(from, to []byte) error {
-	return p.add(byte(pebble.InternalKeyKindRangeDelete), from, to)
-}
-
-func (p *piece) set(r writebuffer.Row) error {
-	if !r.Here {
-		return p.add(byte(pebble.InternalKeyKindDelete), r.Key, nil)
-	}
-	return p.add(byte(pebble.InternalKeyKindSet), r.Key, r.Value)
-}
-
-func (p *piece) add(kind byte, key, value []byte) error {
-	if n := len(key) + len(value) + recordLengths; len(p.batch)+n > cap(p.batch) {
-		if err := p.end(); err != nil {
-			return err
-		}
-		p.batch = make([]byte, batchHeader, batchHeader+max(n, p.bytes))
-	}
-	if kind == byte(pebble.InternalKeyKindDelete) {
-		p.batch = appendDelete(p.batch, key)
-	} else {
-		p.batch = appendRecord(p.batch, kind, key, value)
-	}
-	p.since += len(value)
-	if p.count++; p.count%yieldEvery == 0 || p.since > yieldBytes {
-		p.since = 0
-		p.s.opts.Yield()
-	}
-	return nil
-}
-
-func (p *piece) end() error {
-	if p.count == 0 {
-		return nil
-	}
-	binary.LittleEndian.PutUint32(p.batch[8:], p.count)
-	err := p.s.applyBatch(p.ctx, p.batch)
-	p.batch, p.count = nil, 0
-	return err
-}
-
-// takePebble is called before Pebble's memtables are written or changed, by one at a time.
+// takePebble is called before write buffers are given to Pebble, by one at a time.
 func (s *Store) takePebble(ctx context.Context) error {
 	select {
 	case s.handover <- struct{}{}:
@@ -218,9 +165,9 @@ func (s *Store) takePebble(ctx context.Context) error {
 
 func (s *Store) leavePebble() { <-s.handover }
 
-// awaitPebble returns when Pebble takes a batch or a flush at once. It would wait itself, but not for its caller's context.
+// awaitPebble returns when level 0 has room: Pebble takes tables however far its compactions are behind. Offline nothing compacts.
 func (s *Store) awaitPebble(ctx context.Context) error {
-	for !s.pebbleTakes() {
+	for !s.offline && s.db.Metrics().Levels[0].Sublevels >= sublevelsMax {
 		select {
 		case <-time.After(paceEvery):
 		case <-ctx.Done():
@@ -228,27 +175,6 @@ func (s *Store) awaitPebble(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-func (s *Store) applyBatch(ctx context.Context, batch []byte) error {
-	if err := s.awaitPebble(ctx); err != nil {
-		return err
-	}
-	clear(batch[:8])     // the sequence number that an attempt before was given
-	b := s.db.NewBatch() // not closed: Pebble would use its memory again, which may be a write buffer's
-	if err := b.SetRepr(batch); err != nil {
-		return err
-	}
-	return s.db.Apply(b, pebble.NoSync)
-}
-
-// memTable is the size of Pebble's memtables.
-func (s *Store) memTable() uint64 { return uint64(max(s.opts.WriteBufferBytes/pieces, memTableMin)) }
-
-// pebbleTakes has the measures by which Pebble holds up a write.
-func (s *Store) pebbleTakes() bool {
-	m := s.db.Metrics()
-	return m.MemTable.Size < memTables*s.memTable() && (s.offline || m.Levels[0].Sublevels < l0Stop-2) // nothing compacts level 0 then
 }
 
 // positionBatch makes a batch of the position and of the counters that have changed since the last one, between two entries:
@@ -272,7 +198,7 @@ func (s *Store) positionBatch(st *Applied) []byte {
 	return b
 }
 
-// drain has Pebble hold everything that is applied now. It seals a buffer only when no other is on its way: writers would
+// drain has Pebble hold everything that is applied now, durably. It seals a buffer only when no other is on its way: writers would
 // wait for both.
 func (s *Store) drain(ctx context.Context) error {
 	if err := s.handOver(ctx); err != nil {

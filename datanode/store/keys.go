@@ -55,6 +55,19 @@ func isSub(kind byte) bool {
 	return kind == kindMember || kind == kindScore || kind == kindEntry || kind == kindGroup || kind == kindTime
 }
 
+// ListHead is the index of the first element of a list that begins to spread: each end has room for 2^63 elements.
+const ListHead = 1 << 63
+
+// isElement reports whether the key of a member's row looks like that of a list's element: its name is an index within 2^32 of ListHead.
+//
+// A list's key row says which elements there are, and most of them are read once or never. So the filter doesn't know them, and the row cache takes them when
+// they are read, not when they are written: a busy queue would push out everybody's rows. Writers and readers both go by the key alone, so a member that looks
+// like an element by chance is treated as one, and still found.
+func isElement(key []byte) bool {
+	at := len(key) - headSize
+	return at > 0 && (binary.BigEndian.Uint64(key[at:])-ListHead+1<<32)>>33 == 0 && splitKey(key) == at
+}
+
 func splitKey(k []byte) int {
 	rest, ok := skipNumber(k)
 	if !ok || len(k) == 0 || k[0] == 0 {

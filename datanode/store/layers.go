@@ -21,25 +21,23 @@ import (
 //
 //  1. Between two entries it is sealed: it gets the position, which is the last entry that it holds, and the counters as they are then. A new buffer
 //     takes the next entry.
-//  2. Its rows are written to Pebble, in pieces, and the position last.
-//  3. It leaves the list, and its memory is used again once nobody reads it any more.
+//  2. Its rows and the position are written as tables, which Pebble takes in one step (ingest.go). Its memtable stays empty.
+//  3. It leaves the list, and the garbage collector takes its memory once nobody reads it any more.
 //
 // What must hold:
 //
 //   - Whoever reads loads the list first and asks Pebble then. A buffer leaves the list only when Pebble has all of its rows, so this order may find a
 //     row twice, but never misses it. A walk, which needs all layers as they were at one moment, looks at the list again once it has Pebble's iterator,
 //     and begins anew where the list has changed.
-//   - The position is in Pebble behind all rows that it speaks of, and together with the counters. Pebble keeps the order of writes over a crash, so
-//     that the position may be too low after one, and never too high. The log is replayed from there. That changes nothing for rows which Pebble has
-//     already, since entries hold rows and not commands, and makes the counters exact.
-//   - A buffer whose position Pebble has is never given again: its ranges would first remove rows that the position says are there.
+//   - The position is in Pebble together with all rows that it speaks of, and with the counters. After a crash the log is replayed from there. In files of the
+//     first release rows may be ahead of the position. The replay changes nothing for these, since entries hold rows and not commands, and makes the counters exact.
 //   - One buffer may be on its way. Where the next one is full too, writers wait, and so the memory has a bound.
 type layers []*layer
 
 // layer is a write buffer. Once it is sealed it has the position up to which it holds every entry.
 type layer struct {
 	*writebuffer.Buffer
-	position []byte   // a Pebble batch: the position row, and the counters that have changed
+	position []byte   // a Pebble batch: the position row, and the counters that have changed; nil once give has added it to the buffer
 	at       *Applied // what position says
 }
 
@@ -74,6 +72,7 @@ type sight struct {
 	cursors []cursor           // newest first; the last one is Pebble's
 	heads   []*writebuffer.Row // where they are; nil at the end
 	reverse bool
+	removes bool   // one of the views has removed a range
 	layer   int    // the one that the last row came from
 	until   []byte // where another layer's rows begin; nil: they have none
 	stepped int    // the transaction's when it was opened
@@ -123,7 +122,7 @@ func (v *sight) close() {
 
 // walk goes to the first of the rows in [lower, upper), and of own above them.
 func (v *sight) walk(own cursor, lower, upper []byte, reverse bool) {
-	v.reverse = reverse
+	v.reverse, v.removes = reverse, slices.ContainsFunc(v.views, writebuffer.View.Removes)
 	v.cursors = append(v.cursors[:0], own)
 	for i := range v.walks {
 		v.walks[i].Walk(v.views[i], writebuffer.Bounds{From: lower, To: upper, Reverse: reverse})
@@ -285,7 +284,7 @@ func (c *pebbleCursor) read() {
 		c.ok, c.err = false, err
 		return
 	}
-	c.row = writebuffer.Row{Key: c.it.Key(), Value: v, Here: true}
+	c.row.Key, c.row.Value, c.row.Here = c.it.Key(), v, true // a literal would be built and then copied, for each row
 }
 
 func (c *pebbleCursor) Row() *writebuffer.Row {

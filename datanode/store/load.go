@@ -117,11 +117,14 @@ func (tx *Tx) member(hash uint64, key []byte) ([]byte, bool) {
 	if found.known {
 		return found.value, found.here
 	}
-	if tx.store.filter.absent(hash, true) {
+	element := isElement(key)
+	if !element && tx.store.filter.absent(hash, true) {
 		return nil, false
 	}
 	value, here := tx.fetch(&tx.others, key)
-	tx.store.rowCache.keep(name, key, rowFill{value, memberMeta(value, here), memberRow, tx.run.Write, found.seen})
+	if !element || !tx.run.Write { // else it is about to go
+		tx.store.rowCache.keep(name, key, rowFill{value, memberMeta(value, here), memberRow, tx.run.Write, found.seen})
+	}
 	return value, here
 }
 

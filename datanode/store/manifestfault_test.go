@@ -148,14 +148,14 @@ func TestManifestNoteWithoutRoom(t *testing.T) {
 		if err := errors.Join(s.SyncLog(), s.Drain(t.Context())); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.RetireLog(t.Context()); !errors.Is(err, syscall.ENOSPC) {
+		if err := s.RetireLog(); !errors.Is(err, syscall.ENOSPC) {
 			t.Errorf("file there %v: retire: %v", made, err)
 		}
 		if first := s.Log().State().First; first != 1 {
 			t.Errorf("file there %v: the log begins at %d: it was retired for a flush that isn't noted", made, first)
 		}
 		fs.noRoom.Store(false)
-		if err := s.RetireLog(t.Context()); err != nil {
+		if err := s.RetireLog(); err != nil {
 			t.Error(err)
 		}
 		if first := s.Log().State().First; first == 1 {

@@ -18,7 +18,7 @@ import (
 // behind it.
 //
 // It is written after the MANIFEST's fsync and before Pebble hears of that. So while an older one stands, Pebble
-// has neither removed a table nor ended a flush because of the record beyond it: what is lost if that record
+// has neither removed a table nor ended a hand-over because of the record beyond it: what is lost if that record
 // breaks is in the log. Where no note can be written, for want of room or of open files, Pebble goes on, and the
 // log is not retired (Store.noteManifest) until one is.
 //

@@ -3,6 +3,7 @@ package store
 import (
 	"bytes"
 	"encoding/binary"
+	"slices"
 
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
@@ -16,7 +17,8 @@ const cachedAtOnce = 32
 type cachedRow struct {
 	key, value []byte
 	hash       uint64
-	userKey    int // bytes of a key row's name
+	userKey    int  // bytes of a key row's name
+	element    bool // a member of which isElement holds
 	member     bool
 	set        bool
 	fresh      bool // the row is there now, and wasn't known to be
@@ -46,9 +48,9 @@ func (s *Store) observe(payload []byte, index uint64) error {
 		case k.ns == 0:
 			s.observeSystem(k, value, set)
 		case k.kind == kindKey || k.kind == kindMember:
-			hash := xxhash.Sum64(key)
+			hash, member := xxhash.Sum64(key), k.kind == kindMember
 			s.observedNames[len(rows)] = s.rowCache.name(hash, key)
-			rows = append(rows, cachedRow{key: key, value: value, hash: hash, userKey: len(k.rest), member: k.kind == kindMember, set: set})
+			rows = append(rows, cachedRow{key: key, value: value, hash: hash, userKey: len(k.rest), member: member, element: member && isElement(key), set: set})
 			if k.kind == kindKey && k.ks == functionsDB { // whose writer has the namespace to itself
 				s.Namespace(k.ns).derived.Store(nil)
 			}
@@ -62,12 +64,14 @@ func (s *Store) observe(payload []byte, index uint64) error {
 func (s *Store) cache(rows []cachedRow) {
 	names := s.observedNames[:len(rows)]
 	s.rowCache.prefetchSlots(names)
-	s.rowCache.prefetchValues(names)
+	if slices.ContainsFunc(rows, func(r cachedRow) bool { return len(r.value) > rowInline }) {
+		s.rowCache.prefetchValues(names)
+	}
 	for i := range rows {
 		rows[i].fresh = !s.update(names[i], &rows[i]) && rows[i].set
 	}
 	for i := range rows {
-		if rows[i].fresh {
+		if rows[i].fresh && !rows[i].element {
 			s.filter.prefetch(rows[i].hash)
 		}
 	}
@@ -76,7 +80,9 @@ func (s *Store) cache(rows []cachedRow) {
 		if !r.fresh {
 			continue
 		}
-		s.filter.add(r.hash, r.member)
+		if !r.element {
+			s.filter.add(r.hash, r.member)
+		}
 		if r.member {
 			s.gaps.came(r.key)
 		} else {
@@ -88,6 +94,8 @@ func (s *Store) cache(rows []cachedRow) {
 // update gives a row to the row cache, and reports whether the row was known to be there before.
 func (s *Store) update(n rowName, r *cachedRow) (was bool) {
 	switch {
+	case r.element:
+		return s.rowCache.update(n, r.key, r.value, memberMeta(r.value, r.set), elementRow)
 	case r.member:
 		return s.rowCache.update(n, r.key, r.value, memberMeta(r.value, r.set), memberRow)
 	case !r.set:

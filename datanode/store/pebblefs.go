@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
 	"github.com/cockroachdb/pebble/v2/sstable"
@@ -30,7 +31,7 @@ type logFirstFS struct {
 
 	dir      string         // Pebble's; a checkpoint's files are in others
 	manifest *manifestNotes // set before Pebble opens
-	// pause makes the next file wait for a moment: after a failed flush Pebble tries again at once, and
+	// pause makes the next file wait for a moment: after a failed compaction Pebble tries again at once, and
 	// would burn a core while the disk is full.
 	pause atomic.Bool
 	// hopeless says that what failed will fail again: the pause is then a long one.
@@ -42,11 +43,16 @@ const (
 	longPause  = 10 * time.Second
 )
 
-func (f *logFirstFS) wait() {
+// wait is the pause after a failure. Its error is the context's.
+func (f *logFirstFS) wait(ctx context.Context) error {
 	for began := time.Now(); ; {
-		time.Sleep(retryPause)
+		select {
+		case <-time.After(retryPause):
+		case <-ctx.Done():
+			return ctx.Err()
+		}
 		if !f.hopeless() || time.Since(began) >= longPause {
-			return
+			return nil
 		}
 	}
 }
@@ -54,7 +60,7 @@ func (f *logFirstFS) wait() {
 // Create is vfs.FS.
 func (f *logFirstFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	if f.pause.Swap(false) {
-		f.wait()
+		_ = f.wait(context.Background())
 	}
 	if err := f.beforeMarker(name); err != nil {
 		return nil, err
@@ -71,7 +77,20 @@ func (f *logFirstFS) Remove(name string) error {
 	if err := f.beforeMarker(name); err != nil {
 		return err
 	}
-	return f.FS.Remove(name)
+	err := f.FS.Remove(name)
+	if isNewTable(name) && oserror.IsNotExist(err) { // Link has moved it
+		return nil
+	}
+	return err
+}
+
+// Link is vfs.FS. Pebble takes a table in by a link, and removes the old name then. A rename does both, also on a filesystem without hard links. (And the link of
+// Pebble's filesystem in memory deadlocks with a power cut of the tests.)
+func (f *logFirstFS) Link(oldname, newname string) error {
+	if isNewTable(oldname) {
+		return f.Rename(oldname, newname)
+	}
+	return f.FS.Link(oldname, newname)
 }
 
 // beforeMarker fsyncs the directory before a marker file comes or goes. Pebble makes a MANIFEST and the
@@ -137,7 +156,7 @@ type logFirstFile struct {
 	fs *logFirstFS
 }
 
-// Write is vfs.File. Flushes and compactions write block after block, and let go of the processor after each.
+// Write is vfs.File. Hand-overs and compactions write block after block, and let go of the processor after each.
 func (f *logFirstFile) Write(p []byte) (int, error) {
 	n, err := f.File.Write(p)
 	f.fs.yield()
@@ -150,7 +169,10 @@ func (f *logFirstFile) Sync() error { return f.fs.logFirst(f.File.Sync) }
 // SyncData is vfs.File.
 func (f *logFirstFile) SyncData() error { return f.fs.logFirst(f.File.SyncData) }
 
-// yielder has flushes and compactions let go of the processor after every few blocks that they have filled; another goroutine writes
+// yieldBytes of a table are written between two calls of Options.Yield.
+const yieldBytes = 64 << 10
+
+// yielder has hand-overs and compactions let go of the processor after every few blocks that they have filled; another goroutine writes
 // them. They are many milliseconds of work between two waits. It collects nothing.
 type yielder struct {
 	yield  func()

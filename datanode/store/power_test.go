@@ -7,7 +7,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -304,8 +303,8 @@ func (w *workload) begun(c *cut) {
 	c.ns, c.next = slices.Clone(w.ns), w.nextNS
 }
 
-// TestPowerCutsOfAHandOver cuts the power at every fsync while a write buffer goes to Pebble, which flushes a part of it
-// before it takes the rest: the position must not be in that part.
+// TestPowerCutsOfAHandOver cuts the power at every fsync while a write buffer goes to Pebble in several tables: the position must not
+// be there without all of them.
 func TestPowerCutsOfAHandOver(t *testing.T) {
 	disk := vfs.NewCrashableMem()
 	var mu sync.Mutex
@@ -319,10 +318,12 @@ func TestPowerCutsOfAHandOver(t *testing.T) {
 		}
 	}}, "data")
 	s := storetest.OpenWith(t, o)
-	const keys = 900 // most of the write buffer, and twice what Pebble takes without a flush
-	for i := range keys {
-		write(t, s, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), fmt.Append(nil, i), str(strings.Repeat("v", 1000))) })
-	}
+	const keys = 6000 // less than the write buffer takes, and enough for the position to have a table of its own
+	write(t, s, tenant, func(tx *store.Tx) {
+		for i := range keys {
+			tx.Put(tx.DB(0), fmt.Append(nil, i), str("v"))
+		}
+	})
 	if err := putKey(s, tenant, "last", store.Local); err != nil {
 		t.Fatal(err)
 	}
@@ -336,8 +337,8 @@ func TestPowerCutsOfAHandOver(t *testing.T) {
 		t.Fatal(err)
 	}
 	during(false)
-	if len(cuts) == 0 {
-		t.Fatal("nothing was flushed")
+	if len(cuts) == 0 || ingested(s) < 2 {
+		t.Fatal("the buffer hasn't become several tables")
 	}
 	for i, cut := range cuts {
 		o.FS = cut

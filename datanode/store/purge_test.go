@@ -52,7 +52,7 @@ func purgeWithFailingRead(t *testing.T, k int32) (failed bool) {
 	begin(1)
 	for i := range 100 { // every table has rows of all three
 		for ns := uint64(before); ns <= after; ns++ {
-			v := make([]byte, 1000) // too random to compress: more than a memtable, so that it is worth a compaction
+			v := make([]byte, 1000) // too random to compress: more than a write buffer, so that it is worth a compaction
 			for j := range v {
 				v[j] = byte(rand.Uint32())
 			}

@@ -105,9 +105,6 @@ func (s *Store) reclaim(ctx context.Context) error {
 		if err := s.drain(ctx); err != nil {
 			return err
 		}
-		if err := s.flush(ctx); err != nil {
-			return err
-		}
 	}
 	known := s.position.Load().Index
 	ranges = slices.DeleteFunc(ranges, func(r *removal) bool { return r.index > known })

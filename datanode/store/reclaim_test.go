@@ -99,7 +99,7 @@ func TestLogMakesRoom(t *testing.T) {
 	s.CheckSpace()
 	fill()
 	first := s.Log().State().First
-	if err := s.RetireLog(t.Context()); err != nil || s.Log().State().First != first {
+	if err := s.RetireLog(); err != nil || s.Log().State().First != first {
 		t.Errorf("with room again the log begins at %d, began at %d: %v", s.Log().State().First, first, err)
 	}
 }

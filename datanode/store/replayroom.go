@@ -8,14 +8,14 @@ import (
 	"syscall"
 )
 
-// fullFlushes are how many flushes in a row may find no room while the log is replayed, each some 50 ms after the other.
-const fullFlushes = 100
+// fullTries are how many hand-overs in a row may find no room while the log is replayed, each some 50 ms after the other.
+const fullTries = 100
 
-// replayRoom ends the replay of the log where Pebble has no room for what that makes: it tries on for ever, and the replay waits for it.
+// replayRoom ends the replay of the log where the disk has no room for its tables: a hand-over tries on for ever, and the replay waits for it.
 type replayRoom struct {
 	mu     sync.Mutex
 	cancel context.CancelCauseFunc // nil: no replay is under way
-	full   int                     // flushes that found no room
+	full   int                     // tries that found no room
 }
 
 func (r *replayRoom) begin() (ctx context.Context, done func()) {
@@ -30,14 +30,14 @@ func (r *replayRoom) begin() (ctx context.Context, done func()) {
 	}
 }
 
-// failed is told why a flush or a compaction has failed.
+// failed is told why a hand-over or a compaction has failed.
 func (r *replayRoom) failed(err error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.cancel == nil || !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
 		return
 	}
-	if r.full++; r.full == fullFlushes {
+	if r.full++; r.full == fullTries {
 		r.cancel(fmt.Errorf("%w: the store can't be opened before there is room for what its log holds: %w", ErrDiskFull, err))
 	}
 }

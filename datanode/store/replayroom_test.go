@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -20,7 +19,7 @@ func TestOpenOnAFullDisk(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	s := storetest.OpenWith(t, storetest.Options(t, mem, "data"))
 	release := s.HoldPebble()
-	const keys = 200 // more than Pebble's memtables take
+	const keys = 200 // more than a write buffer takes
 	for i := range keys {
 		if err := put(s, tenant, fmt.Sprint(i), make([]byte, 8<<10)); err != nil {
 			t.Fatal(err)
@@ -30,8 +29,9 @@ func TestOpenOnAFullDisk(t *testing.T) {
 	release()
 	var full atomic.Bool
 	full.Store(true)
+	var opened atomic.Bool // Pebble, whose own temporary file has a name like a table's
 	disk := errorfs.Wrap(killed, errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if full.Load() && op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") {
+		if op.Kind == errorfs.OpCreate && storetest.IsTable(op.Path) && opened.Swap(true) && full.Load() {
 			return syscall.ENOSPC
 		}
 		return nil

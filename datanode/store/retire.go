@@ -2,15 +2,13 @@ package store
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"time"
 )
 
 // spaceCheckTime is how often the free space and the log's segments are looked at.
 const spaceCheckTime = time.Second
 
-// retireLoop lets go of log segments. It is apart from syncLoop, which must not wait for a flush.
+// retireLoop lets go of log segments. It is apart from syncLoop, which must not wait while files are removed.
 func (s *Store) retireLoop(ctx context.Context) {
 	tick := time.NewTicker(spaceCheckTime)
 	defer tick.Stop()
@@ -21,7 +19,7 @@ func (s *Store) retireLoop(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		err := s.retireLog(ctx)
+		err := s.retireLog()
 		if err != nil && ctx.Err() == nil && !failing {
 			s.opts.Logger.Error("drop old log segments; trying on", "err", err)
 		}
@@ -29,9 +27,9 @@ func (s *Store) retireLoop(ctx context.Context) {
 	}
 }
 
-// retireLog drops old segments below the position that Pebble holds durably. It flushes to raise that only
-// where it would help, and after it has dropped what it can: on a full disk a flush needs that space.
-func (s *Store) retireLog(ctx context.Context) error {
+// retireLog drops old segments below the position that Pebble holds and the MANIFEST's note covers. It drops what it can before it
+// writes that note, which may need the space on a full disk.
+func (s *Store) retireLog() error {
 	if s.log.Droppable(s.durable.Load()) {
 		if err := s.log.Retire(s.durable.Load()); err != nil {
 			return err
@@ -46,7 +44,7 @@ func (s *Store) retireLog(ctx context.Context) error {
 	if !s.log.Droppable(floor) {
 		return nil
 	}
-	if err := errors.Join(s.flush(ctx), s.noteManifest()); err != nil {
+	if err := s.noteManifest(); err != nil {
 		return err
 	}
 	s.durable.Store(floor)
@@ -60,30 +58,5 @@ func (s *Store) Flush(ctx context.Context) (uint64, error) {
 		return s.position.Load().Index, err
 	}
 	floor := s.position.Load().Index
-	if err := s.flush(ctx); err != nil {
-		return floor, err
-	}
 	return floor, s.noteManifest()
-}
-
-// flush waits no longer than its caller: Pebble goes on trying while the disk is full.
-func (s *Store) flush(ctx context.Context) error {
-	if err := s.takePebble(ctx); err != nil {
-		return fmt.Errorf("flush: %w", err)
-	}
-	var done <-chan struct{}
-	err := s.awaitPebble(ctx)
-	if err == nil {
-		done, err = s.db.AsyncFlush()
-	}
-	s.leavePebble()
-	if err != nil {
-		return fmt.Errorf("flush: %w", err)
-	}
-	select {
-	case <-done:
-		return nil
-	case <-ctx.Done():
-		return fmt.Errorf("flush: %w", ctx.Err())
-	}
 }

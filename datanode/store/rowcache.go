@@ -83,13 +83,16 @@ type rowName struct {
 // rowShard has slots, and the slabs of their values.
 type rowShard struct {
 	mu    sync.Mutex
-	seq   uint64                    // writes seen
-	limit uint64                    // of groups
-	taken uint64                    // slots in use
-	table *slotTable                // nil before the first lock
-	shown atomic.Pointer[slotTable] // table, for those who only need addresses and take no lock
-	door  []uint32                  // fingerprints of rows that were lately refused
-	slabs slabs
+	seq   uint64 // writes seen
+	limit uint64 // of groups
+	// growsAt is the load, in 1,024ths, at which the slots double. It differs from shard to shard: they fill evenly, and if all doubled within a few runs, the
+	// clients of these runs would wait for all of the new memory.
+	growsAt uint64
+	taken   uint64                    // slots in use
+	table   *slotTable                // nil before the first lock
+	shown   atomic.Pointer[slotTable] // table, for those who only need addresses and take no lock
+	door    []uint32                  // fingerprints of rows that were lately refused
+	slabs   slabs
 
 	hits, misses uint64 // of get
 }
@@ -103,7 +106,7 @@ func newRowCache(values, slots int) *rowCache {
 	c := &rowCache{seed: maphash.MakeSeed(), shift: shift, shards: make([]rowShard, n)}
 	for i := range c.shards {
 		s := &c.shards[i]
-		s.limit = 1
+		s.limit, s.growsAt = 1, uint64(320+256*i/n)
 		for s.limit*2*rowWays*rowSlotBytes <= uint64(slots/n) {
 			s.limit *= 2
 		}
@@ -141,7 +144,7 @@ func (s *rowShard) claim(n rowName) *rowSlot {
 	if e := s.table.find(n); e != nil {
 		return e
 	}
-	if slots := uint64(len(s.table.slots)); s.taken > slots/2 && slots < s.limit*rowWays {
+	if slots := uint64(len(s.table.slots)); s.taken > slots*s.growsAt>>10 && slots < s.limit*rowWays {
 		s.resize(s.table.doubled())
 	}
 	e, free := s.table.take(n)
@@ -210,6 +213,7 @@ const (
 	keyRow    rowKind = iota
 	valuedRow         // a key row that an overwrite must know whole: of a spread collection, or of a hash with fields that run out
 	memberRow
+	elementRow // a member that is kept only once it has been read
 )
 
 // rowFill is a row that was read after a get that didn't know it.
@@ -273,7 +277,7 @@ func (c *rowCache) update(n rowName, key, value []byte, m rowMeta, k rowKind) (w
 	s := c.lock(n)
 	defer s.mu.Unlock()
 	s.seq++
-	if !m.here && k == memberRow && s.table.find(n) == nil {
+	if (k == elementRow || !m.here && k == memberRow) && s.table.find(n) == nil {
 		return false
 	}
 	e := s.claim(n)

@@ -22,7 +22,8 @@ func TestFillAfterWrite(t *testing.T) {
 			_, _, seen := c.Get(hash, key)
 			c.Update(hash, key, now, kind)
 			c.Keep(hash, key, []byte("old"), kind, true, seen)
-			if value, known, _ := c.Get(hash, key); known && !bytes.Equal(value, now) || !known && (now != nil || kind < store.RowKinds-1) { // a member that is gone may be unknown
+			kept := kind < store.MemberRow || kind == store.MemberRow && now != nil
+			if value, known, _ := c.Get(hash, key); known && !bytes.Equal(value, now) || known != kept {
 				t.Errorf("kind %d: %q, %v after a write of %q", kind, value, known, now)
 			}
 		}
@@ -170,7 +171,7 @@ func TestRowCacheUsesItsSlots(t *testing.T) {
 	c := store.NewRowCache(1, slots*32)
 	for i := range slots / 2 {
 		key := fmt.Appendf(nil, "k%d", i)
-		c.Update(xxhash.Sum64(key), key, []byte("v"), i%store.RowKinds)
+		c.Update(xxhash.Sum64(key), key, []byte("v"), i%store.ElementRow)
 	}
 	known := 0
 	for i := range slots / 2 {
@@ -179,7 +180,7 @@ func TestRowCacheUsesItsSlots(t *testing.T) {
 			known++
 		}
 	}
-	if known < slots/2*98/100 {
+	if known < slots/2*995/1000 {
 		t.Errorf("%d of %d rows are known", known, slots/2)
 	}
 }

@@ -63,11 +63,12 @@ func (t *slotTable) holder(b uint64, record uint32) *rowSlot {
 	return nil
 }
 
-// take gives a row that has no slot an empty one, and reports whether that slot was free. Otherwise another row has lost it.
+// take gives a row that has no slot an empty one, and reports whether that slot was free. Otherwise another row has lost it. The row counts as used: else
+// the rows of a new load would push out each other, and not those of the load before.
 func (t *slotTable) take(n rowName) (e *rowSlot, free bool) {
 	at := t.victim(t.home(n.b))
 	free = t.tags[at] == 0
-	t.tags[at], t.slots[at] = n.tag(), rowSlot{b: n.b, a: n.a}
+	t.tags[at], t.slots[at] = n.tag(), rowSlot{b: n.b, a: n.a, flags: rowUsed}
 	return &t.slots[at], free
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -28,7 +27,7 @@ func newUnflushable() unflushable {
 }
 
 func (f unflushable) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	if f.on.Load() && strings.HasSuffix(name, ".sst") {
+	if f.on.Load() && storetest.IsTable(name) {
 		select {
 		case f.tried <- struct{}{}:
 		default:
@@ -255,39 +254,4 @@ func TestNoBlockLeft(t *testing.T) {
 	}
 	fs.on.Store(false)
 	eventually(t, "writes to be taken again", func() bool { return tryWrite(s) == nil })
-}
-
-// TestReplicaOfSmallMemtables: Pebble's first memtables after an open are small ones, many before it
-// flushes; a replica doesn't take them for want of room.
-func TestReplicaOfSmallMemtables(t *testing.T) {
-	primary := storetest.Open(t)
-	for i := range 400 {
-		write(t, primary, tenant, func(tx *store.Tx) {
-			for j := range 100 {
-				tx.Put(tx.DB(0), fmt.Appendf(nil, "k%d-%d", i, j), str(strings.Repeat("v", 200)))
-			}
-		})
-	}
-	for _, size := range []int{2 << 20, 16 << 20} {
-		o := storetest.Options(t, vfs.NewMem(), "data")
-		o.WriteBufferBytes = size
-		replica, err := store.Create(o, replog.Start{})
-		if err != nil {
-			t.Fatal(err)
-		}
-		last := primary.Log().State().Last
-		copyLog(t, primary, replica, last)
-		to, err := replica.Log().NewReader(1)
-		if err != nil {
-			t.Fatal(err)
-		}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		if err := replica.ApplyTo(ctx, to, last); err != nil {
-			t.Errorf("memtables of %d bytes: applied %d of %d: %v", size, replica.Applied().Index, last, err)
-		}
-		cancel()
-		if err := replica.Close(); err != nil {
-			t.Fatal(err)
-		}
-	}
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -24,7 +25,7 @@ import (
 type Options struct {
 	FS  vfs.FS
 	Dir string // holds pebble/, log/ and manifest.synced
-	// BlockCache is shared by the generations of a node; MemTablesBytes are taken out of it.
+	// BlockCache is shared by the generations of a node.
 	BlockCache *pebble.Cache
 	// RowCacheBytes is for hot rows: a quarter of it for what overwrites must know of rows, a sixteenth for the filter,
 	// which takes twice that while it is made anew, and a 32nd for what ranks in sorted sets, and walks over what was removed, go by.
@@ -74,7 +75,11 @@ type Store struct {
 	gaps     gapTable
 	keyGaps  keyGaps
 
-	manifest *manifestNotes // set by openPebble
+	// Set by openPebble.
+	manifest     *manifestNotes
+	files        *logFirstFS
+	tableOptions sstable.WriterOptions
+	said         atomic.Int64 // when failedBehind has last logged, in Unix seconds
 
 	filter   keyFilter
 	places   chan struct{} // for runs that hold much
@@ -117,7 +122,7 @@ type Store struct {
 	applied   atomic.Pointer[Applied]
 	position  atomic.Pointer[Applied] // the last one that Pebble was given
 	frozen    atomic.Pointer[Moment]  // Pebble is given nothing newer; nil: there is none
-	durable   atomic.Uint64           // a position that retireLoop has had flushed
+	durable   atomic.Uint64           // a position that retireLoop has had noted in the MANIFEST's note
 	applyMu   sync.Mutex              // serializes appliers on a replica and changes of role; taken before the gate
 	claims    claims                  // of the entry that a replica applies; applyMu guards it
 
@@ -130,6 +135,7 @@ type Store struct {
 	handing       chan struct{} // a write buffer was sealed
 	handover      chan struct{} // held by whoever writes to Pebble
 	handed        chan struct{} // Pebble has got one
+	written       int           // tables, by whoever holds handover
 
 	waitMu   sync.Mutex
 	waiting  atomic.Bool
@@ -149,13 +155,13 @@ type Store struct {
 }
 
 const (
-	pebbleDir   = "pebble"
-	logDir      = "log"
-	memTables   = 4 // Pebble takes nothing more when so many are unflushed
-	memTableMin = 64 << 10
-	l0Stop      = 24               // or so many sublevels of level 0 uncompacted
-	sayAgain    = 10               // seconds between two words about an error that goes on
-	closeFlush  = 30 * time.Second // a close that can't flush leaves the rest to the log's replay
+	pebbleDir = "pebble"
+	logDir    = "log"
+	// memTableBytes is next to nothing: rows come as tables, and Pebble's memtable stays empty.
+	memTableBytes = 64 << 10
+	sublevelsMax  = 22               // of level 0; then write buffers wait for compactions
+	sayAgain      = 10               // seconds between two words about an error that goes on
+	closeFlush    = 30 * time.Second // a close that can't flush leaves the rest to the log's replay
 )
 
 const blockBytes = 16 << 10 // of tables
@@ -165,14 +171,8 @@ const blockBytes = 16 << 10 // of tables
 const pebbleFormat pebble.FormatMajorVersion = 24
 
 // WriteBuffers is how many times the write buffer's size a store may hold in memory: one that fills, one on its way into
-// Pebble, and what Pebble makes of it.
+// Pebble, and one that the garbage collector has yet to take.
 const WriteBuffers = sealedMax + 2
-
-// MemTablesBytes is what Pebble's memtables may take with a write buffer of so many bytes. Pebble takes it out of the block cache,
-// so whoever makes that adds it: a cache of less holds no block.
-func MemTablesBytes(writeBuffer int) int64 {
-	return (memTables + 1) * int64(max(writeBuffer/pieces, memTableMin))
-}
 
 // Create makes an empty store at start and opens it as a replica's.
 func Create(opts Options, start replog.Start) (*Store, error) {
@@ -335,10 +335,9 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 		ErrorIfNotExists:            !s.fresh, // else a lost marker would make it remove all rows
 		DisableAutomaticCompactions: s.offline,
 		FormatMajorVersion:          pebbleFormat,
-		MemTableSize:                s.memTable(),
-		MemTableStopWritesThreshold: memTables,
+		MemTableSize:                memTableBytes,
 		L0CompactionThreshold:       8,
-		L0StopWritesThreshold:       l0Stop,
+		L0StopWritesThreshold:       math.MaxInt, // see awaitPebble
 		LBaseMaxBytes:               256 << 20,
 		MaxOpenFiles:                4096,
 		CompactionConcurrencyRange:  s.compactions,
@@ -350,15 +349,8 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 	o.Experimental.SpanPolicyFunc = func([]byte) (pebble.SpanPolicy, []byte, error) {
 		return pebble.SpanPolicy{DisableValueSeparationBySuffix: true}, nil, nil
 	}
-	if s.offline {
-		o.L0StopWritesThreshold = math.MaxInt // nothing would ever compact level 0
-	}
-	var said atomic.Int64
 	o.EventListener = &pebble.EventListener{BackgroundError: func(err error) {
-		s.replaying.failed(err)
-		if now, last := s.opts.Now().Unix(), said.Load(); now-last >= sayAgain && said.CompareAndSwap(last, now) {
-			s.opts.Logger.Error("pebble tries again", "err", err.Error())
-		}
+		s.failedBehind(err)
 		fs.pause.Store(true)
 	}, DataCorruption: s.corrupted}
 	for i := range o.Levels {
@@ -370,9 +362,19 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 	if err != nil {
 		return fmt.Errorf("open pebble, of formats up to %s: %w", pebbleFormat, err)
 	}
-	s.db = db
+	s.db, s.files = db, fs
+	s.tableOptions = o.MakeWriterOptions(0, db.TableFormat())
+	s.tableOptions.DisableValueBlocks = true // as by the span policy
 	s.opened.Store(true)
 	return nil
+}
+
+// failedBehind is told why a hand-over or a compaction has failed that is tried again.
+func (s *Store) failedBehind(err error) {
+	s.replaying.failed(err)
+	if now, last := s.opts.Now().Unix(), s.said.Load(); now-last >= sayAgain && s.said.CompareAndSwap(last, now) {
+		s.opts.Logger.Error("write tables; trying again", "err", err.Error())
+	}
 }
 
 // compactions bounds Pebble's concurrent compactions: none while it opens, since Open waits for those
@@ -426,7 +428,7 @@ func (s *Store) loadRow(key, value []byte) error {
 	return nil
 }
 
-// replay applies what the log holds beyond the position, up to its commit index or whole. Pebble may hold some of it already; effects
+// replay applies what the log holds beyond the position, up to its commit index or whole. Files of the first release may hold some of it already; effects
 // are physical, so applying them again changes nothing.
 func (s *Store) replay(whole bool) error {
 	from := s.applied.Load().Index
@@ -574,9 +576,7 @@ func (s *Store) close(flush bool) error {
 	if flush && !s.failed.Load() && s.checkPlaces() == nil { // else nobody knows what the disk holds, or it holds nothing
 		ctx, cancel := context.WithTimeout(context.Background(), closeFlush)
 		defer cancel()
-		if err = s.drain(ctx); err == nil {
-			err = s.flush(ctx)
-		}
+		err = s.drain(ctx)
 	}
 	return errors.Join(err, s.db.Close(), s.log.Close(), s.closePlaces())
 }

@@ -166,11 +166,12 @@ func (tx *Tx) inRange(key []byte) bool {
 // transaction's own writes included; rows that it removes meanwhile may be left out. The slices are valid for one step.
 func (tx *Tx) Subs(db DB, key []byte, version uint64, s Sub, b Bounds) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
-		prefix := appendSubPrefix(nil, db.ks.prefix, s.kind(), key, version)
-		n := len(prefix)
-		lower, upper := append(prefix[:n:n], b.From...), prefixEnd(prefix)
-		if b.To != nil {
-			upper = append(prefix[:n:n], b.To...)
+		tx.key = appendSubPrefix(tx.key[:0], db.ks.prefix, s.kind(), key, version)
+		n := len(tx.key)
+		both := slices.Concat(tx.key, b.From, tx.key, b.To) // one allocation
+		prefix, lower, upper := both[:n:n], slices.Clip(both[:n+len(b.From)]), slices.Clip(both[n+len(b.From):])
+		if b.To == nil {
+			upper = prefixEnd(prefix)
 		}
 		if bytes.Compare(lower, upper) >= 0 {
 			return
@@ -303,7 +304,7 @@ func (tx *Tx) merged(own *ownCursor, lower, upper []byte, reverse bool) iter.Seq
 			if r == nil {
 				return
 			}
-			gone := !r.Here || v.layer > 0 && (tx.inRange(r.Key) || v.removed(r.Key, v.layer))
+			gone := !r.Here || v.layer > 0 && (tx.inRange(r.Key) || v.removes && v.removed(r.Key, v.layer))
 			if gone {
 				tx.passed++
 			} else if !yield(r.Key, r.Value) {

@@ -376,15 +376,15 @@ func TestVerifyEnds(t *testing.T) {
 	}
 }
 
-// TestVerifyManyMemtables: the check replays a log into more tables of level 0 than a store at work would let come
+// TestVerifyManyBuffers: the check replays a log into more tables of level 0 than a store at work would let come
 // together, since nothing compacts them.
-func TestVerifyManyMemtables(t *testing.T) {
+func TestVerifyManyBuffers(t *testing.T) {
 	fs := newUnflushable()
 	o := storetest.Options(t, fs, "data")
 	o.WriteBufferBytes, o.RetainBytes = 16<<20, 1<<30
 	s := storetest.OpenWith(t, o)
 	fs.on.Store(true)
-	for i := range 1000 { // the same keys again and again: each memtable overlaps the one before
+	for i := range 1000 { // the same keys again and again: each buffer overlaps the one before
 		if err := put(s, tenant, fmt.Sprint("k", i*37%10), make([]byte, 16<<10)); err != nil {
 			t.Fatal(err)
 		}

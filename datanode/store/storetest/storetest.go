@@ -3,6 +3,7 @@ package storetest
 
 import (
 	"log/slog"
+	"strings"
 	"testing"
 	"time"
 
@@ -46,4 +47,9 @@ func OpenWith(tb testing.TB, o store.Options) *store.Store {
 		tb.Fatal(err)
 	}
 	return s
+}
+
+// IsTable reports whether a path is that of a table: one of Pebble's, or one that a write buffer is written to.
+func IsTable(path string) bool {
+	return strings.HasSuffix(path, ".sst") || strings.HasSuffix(path, ".dbtmp")
 }

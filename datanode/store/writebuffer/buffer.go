@@ -1,4 +1,4 @@
-// Package writebuffer holds the newest rows in memory, in front of Pebble's memtable: rows are found by a hash, and put in
+// Package writebuffer holds the newest rows in memory, in the place of Pebble's memtable: rows are found by a hash, and put in
 // order only where somebody walks over them.
 //
 // Pebble's own memtable is a skip list, in which a write costs a search whose every step misses the processor's cache. Here it
@@ -51,7 +51,6 @@ type Buffer struct {
 	entries uint32 // that were added as a whole
 	walked  uint32 // of them the newest that a view shows
 	bytes   int
-	only    []byte // the batch of the first entry
 
 	next    [addAtOnce]record // rows that are about to be added
 	touched uint64
@@ -88,6 +87,8 @@ func New(seed maphash.Seed, before *Buffer) *Buffer {
 
 // Room returns memory for n bytes, empty, in which an entry may be encoded for Add.
 func (b *Buffer) Room(n int) []byte {
+	b.mu.RLock() // a buffer that was just sealed may be getting its last rows
+	defer b.mu.RUnlock()
 	if b.open > 0 {
 		if c := b.chunks[b.open-1]; len(c)-b.used >= n {
 			return c[b.used:b.used:len(c)]
@@ -122,9 +123,6 @@ func (b *Buffer) Add(entry []byte, batch int) error {
 	at := b.take(entry) + uint64(batch)
 	b.bytes += len(entry)
 	payload := entry[batch:]
-	if b.entries == 0 {
-		b.only = payload
-	}
 	h, _ := batchrepr.ReadHeader(payload)
 	long := h.Count > readersWait
 	if long {
@@ -259,6 +257,10 @@ func (b *Buffer) key(i uint32) []byte {
 func read(chunks [][]byte, at uint64) (key, value []byte, set bool) {
 	r := chunks[at>>32][uint32(at):]
 	set = r[0] == byte(pebble.InternalKeyKindSet)
+	if n := 2 + int(r[1]); set && r[1] < 0x80 && r[n] < 0x80 { // both lengths are one byte
+		end := n + 1 + int(r[n])
+		return r[2:n:n], r[n+1 : end : end], true
+	}
 	key, r = field(r[1:])
 	if set {
 		value, _ = field(r)
@@ -322,12 +324,9 @@ func (b *Buffer) Full(bytes int) bool {
 	return b.bytes+rowBytes*len(b.rows) >= bytes || len(b.removed) >= removedMax
 }
 
-// Only returns the batch of the only entry that was added, nil if there were more or none.
-func (b *Buffer) Only() []byte {
+// Samples returns keys in order, between two of which lie a few hundred rows.
+func (b *Buffer) Samples() [][]byte {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	if b.entries != 1 {
-		return nil
-	}
-	return b.only
+	return slices.Clone(b.order.lows[min(1, len(b.order.lows)):])
 }

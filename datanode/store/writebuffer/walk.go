@@ -30,6 +30,9 @@ func (b *Buffer) View() View {
 	return View{b, b.entries, b.chunks, b.removed}
 }
 
+// Removes says that some range was removed.
+func (v View) Removes() bool { return len(v.removed) > 0 }
+
 // Removed says that a row which lies below was removed as one of a range.
 func (v View) Removed(key []byte) bool { return v.removed.has(key) }
 
@@ -109,8 +112,11 @@ func (c *Cursor) fill() {
 	} else {
 		b.order.ascend(c.bounds.From, c.bounds.To, c.add)
 	}
+	for _, at := range c.places[:c.n] {
+		prefetch.Line(&c.v.chunks[at&^wentWithRange>>32][uint32(at)])
+	}
 	c.more = c.n == c.step
-	c.step = min(4*c.step, stepMax)
+	c.step = min(16*c.step, stepMax)
 }
 
 // add takes a row as the view shows it, if it does; false: no more.

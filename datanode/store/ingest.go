@@ -1,0 +1,163 @@
+package store
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/atolldb/atoll/datanode/store/writebuffer"
+	"github.com/cockroachdb/pebble/v2/objstorage/objstorageprovider"
+	"github.com/cockroachdb/pebble/v2/sstable"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+const (
+	// writeBackBytes of a table are sent to the disk while the rest is written, so that its fsync is short.
+	writeBackBytes = 512 << 10
+	// yieldEvery so many rows a long piece of work looks whether it is still wanted.
+	yieldEvery = 256
+)
+
+// ingest writes a buffer as tables, and has Pebble take all of them or none. When it returns nil they are durable.
+//
+// To place a table, Pebble reads older tables that enclose it, and fails where these are damaged. No table encloses one that begins with the position row, so a
+// buffer that is written whole, as one table, gets in beside any damage.
+func (s *Store) ingest(ctx context.Context, b *writebuffer.Buffer, whole bool) error {
+	t := &tables{s: s, ctx: ctx}
+	if !whole && b.Size() >= s.opts.WriteBufferBytes/wholeShare {
+		levels, err := s.db.SSTables()
+		if err != nil {
+			return err
+		}
+		t.cuts = newCuts(b.Samples(), levels)
+	}
+	err := b.All(t.remove, t.set)
+	if err == nil {
+		err = t.reachRanges(nil)
+	}
+	if err == nil {
+		err = t.end(nil)
+	}
+	if err == nil {
+		err = s.db.Ingest(context.WithoutCancel(ctx), t.paths)
+	}
+	if err != nil {
+		t.discard()
+	}
+	return err
+}
+
+// tables writes the rows of one write buffer as sstables that don't overlap.
+type tables struct {
+	s       *Store
+	ctx     context.Context
+	cuts    cuts
+	removed []span   // that no table has yet, ascending
+	starts  [][]byte // of those among them that the writing hasn't come to
+	paths   []string
+	open    *sstable.Writer // of the last path
+	rows    int
+}
+
+func (t *tables) remove(from, to []byte) error {
+	t.removed, t.starts = append(t.removed, span{from, to}), append(t.starts, from)
+	return nil
+}
+
+func (t *tables) set(r writebuffer.Row) error {
+	if err := t.reachRanges(r.Key); err != nil {
+		return err
+	}
+	full := false
+	if t.rows++; t.rows%yieldEvery == 0 || len(r.Value) >= blockBytes {
+		if err := t.ctx.Err(); err != nil {
+			return err
+		}
+		full = t.cuts.bytes > 0 && t.open != nil && t.open.Raw().EstimatedSize() >= t.cuts.bytes
+	}
+	if err := t.reach(r.Key, full); err != nil {
+		return err
+	}
+	if !r.Here {
+		return t.open.Delete(r.Key)
+	}
+	return t.open.Set(r.Key, r.Value)
+}
+
+// reachRanges goes on to the ranges that begin at or before a key; nil: to all.
+func (t *tables) reachRanges(key []byte) error {
+	for ; len(t.starts) > 0 && (key == nil || bytes.Compare(t.starts[0], key) <= 0); t.starts = t.starts[1:] {
+		if err := t.reach(t.starts[0], false); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// reach sees to it that the open table is the one for a key.
+func (t *tables) reach(key []byte, full bool) error {
+	if cut := t.cuts.before(key); t.open != nil && (cut || full) {
+		if err := t.end(key); err != nil {
+			return err
+		}
+	}
+	if t.open != nil {
+		return nil
+	}
+	return t.begin()
+}
+
+// newTableSuffix is that of Pebble's temporary files, so Pebble removes at its next open what a crash leaves.
+const newTableSuffix = ".dbtmp"
+
+func isNewTable(path string) bool { return strings.HasSuffix(path, newTableSuffix) }
+
+// begin makes the next file.
+func (t *tables) begin() error {
+	fs := t.s.files
+	t.s.written++
+	path := fs.PathJoin(fs.dir, fmt.Sprintf("temporary.%06d%s", t.s.written, newTableSuffix))
+	f, err := fs.wrap(fs.FS.Create(path, vfs.WriteCategoryUnspecified)) // without the pause that is for Pebble's retries
+	if err != nil {
+		return err
+	}
+	t.paths = append(t.paths, path)
+	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: writeBackBytes})
+	t.open = sstable.NewWriter(objstorageprovider.NewFileWritable(f), t.s.tableOptions)
+	return nil
+}
+
+// end gives the open table what was removed before a key, nil: all that is left, and fsyncs it. A range removes only rows of older tables: Pebble gives all of a
+// table one sequence number.
+func (t *tables) end(before []byte) error {
+	for len(t.removed) > 0 && (before == nil || bytes.Compare(t.removed[0].from, before) < 0) {
+		r := t.removed[0]
+		if before != nil && bytes.Compare(r.to, before) > 0 {
+			r.to, t.removed[0].from = before, before
+		} else {
+			t.removed = t.removed[1:]
+		}
+		if err := t.open.DeleteRange(r.from, r.to); err != nil {
+			return err
+		}
+	}
+	w := t.open
+	t.open = nil
+	return w.Close()
+}
+
+// discard removes the files after a failure: the next attempt may need their room.
+func (t *tables) discard() {
+	var err error
+	if t.open != nil {
+		_ = t.open.Close() // fails as a rule, for the reason that is known
+	}
+	for _, path := range t.paths {
+		err = errors.Join(err, t.s.files.Remove(path))
+	}
+	if err != nil {
+		t.s.opts.Logger.Debug("remove tables that Pebble hasn't taken; they go at the next start", "err", err)
+	}
+}
