@@ -265,29 +265,51 @@ func (j *Joint) Execute(sc *JointScratch, waits func(), done func(r JointRun)) {
 			return
 		}
 		g := &j.groups[i]
-		sc.waits, sc.unsettled, sc.looked, sc.stalls = 0, &g.unsettled, false, waits
-		j.ex.guarded(&sc.scratch, g.shares, j.lease)
-		for k := range g.shares {
-			sh := &g.shares[k]
-			j.ex.logOverflowed(sh.session)
-			g.Rests = append(g.Rests, sh.rest)
-			g.Replies[k] -= len(sh.rest)
-			sh.session.count.Add(-uint64(len(sh.rest))) // they are counted again
-		}
-		g.Cold = sc.waits*coldShare > g.commands
 		if !g.write {
 			g.level |= store.Seen
 		}
-		st, looked := j.lease.Store(), g.write && sc.looked
-		if !st.IsSettled(g.unsettled, g.level) || looked && !st.IsSettled(0, store.Async) {
-			g.Unsettled = &Unsettled{j.share(), g.unsettled, g.level, looked}
+		for from := 0; from < len(g.shares); {
+			to := g.partEnd(from)
+			done(j.executePart(sc, g, from, to, waits))
+			from = to
 		}
-		if sc.tx.Held() > jointKeep {
-			sc.scratch = scratch{}
-		}
-		sc.unsettled, sc.stalls = nil, nil
-		done(g.JointRun)
 	}
+}
+
+// partEnd returns up to which share a group is executed before replies are sent. Reads end behind a session whose last replies were large: those it gets now are
+// likely to be, and are sent while the processor still has them in its cache.
+func (g *group) partEnd(from int) int {
+	for k := from; k < len(g.shares) && !g.write; k++ {
+		if g.shares[k].session.Out.Large() {
+			return k + 1
+		}
+	}
+	return len(g.shares)
+}
+
+// executePart executes the shares of a group from one on to before another.
+func (j *Joint) executePart(sc *JointScratch, g *group, from, to int, waits func()) JointRun {
+	sc.waits, sc.unsettled, sc.looked, sc.stalls = 0, &g.unsettled, false, waits
+	j.ex.guarded(&sc.scratch, g.shares[from:to], j.lease)
+	commands := 0
+	for k := from; k < to; k++ {
+		sh := &g.shares[k]
+		j.ex.logOverflowed(sh.session)
+		commands += g.Replies[k]
+		g.Rests = append(g.Rests, sh.rest)
+		g.Replies[k] -= len(sh.rest)
+		sh.session.count.Add(-uint64(len(sh.rest))) // they are counted again
+	}
+	r := JointRun{Numbers: g.Numbers[from:to], Rests: g.Rests[from:to], Replies: g.Replies[from:to], Cold: sc.waits*coldShare > commands}
+	st, looked := j.lease.Store(), g.write && sc.looked
+	if !st.IsSettled(g.unsettled, g.level) || looked && !st.IsSettled(0, store.Async) {
+		r.Unsettled = &Unsettled{j.share(), g.unsettled, g.level, looked}
+	}
+	if sc.tx.Held() > jointKeep {
+		sc.scratch = scratch{}
+	}
+	sc.unsettled, sc.stalls = nil, nil
+	return r
 }
 
 // share returns the batch's lease for one more holder.

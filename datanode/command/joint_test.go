@@ -372,3 +372,38 @@ func TestPanicOutsideOfACommand(t *testing.T) {
 		t.Errorf("after that INCR n answers %q", got)
 	}
 }
+
+// TestLargeRepliesAreSentAtOnce: a session whose reads have large replies is answered before the next one's are made. Another namespace's short run
+// still comes before all of them.
+func TestLargeRepliesAreSentAtOnce(t *testing.T) {
+	x := commandtest.New(t)
+	j := x.Executor.NewJoint()
+	var sessions []*command.Session
+	for range 4 {
+		sessions = append(sessions, x.Session(t, commandtest.AWriteSecret))
+	}
+	sessions = append(sessions, x.Session(t, commandtest.BWriteSecret))
+	x.Do(t, sessions[0], "SET", "large", strings.Repeat("v", 40<<10))
+	pipelines := [][]redcon.Command{pipelineOf("GET large"), pipelineOf("GET small"), pipelineOf("GET large"), pipelineOf("GET small"), pipelineOf("GET a", "GET b")}
+	first := together(t, j, sessions, pipelines)
+	if !j.Begin() {
+		t.Fatal("no lease")
+	}
+	defer j.End()
+	for i, s := range sessions {
+		if s.Out.Reset(1 << 20); !j.Add(s, pipelines[i]) {
+			t.Fatal("it doesn't join")
+		}
+	}
+	j.Order()
+	var runs []string
+	j.Execute(new(command.JointScratch), nil, func(r command.JointRun) { runs = append(runs, fmt.Sprint(r.Numbers)) })
+	if want := []string{"[4]", "[0]", "[1 2]", "[3]"}; !slices.Equal(runs, want) {
+		t.Errorf("runs %v, want %v", runs, want)
+	}
+	for i, s := range sessions {
+		if string(s.Out.Bytes()) != first[i] {
+			t.Errorf("session %d has another reply", i)
+		}
+	}
+}

@@ -85,6 +85,9 @@ func (r *Reply) Len() int { return len(r.buf) }
 // Overflowed reports whether something was dropped at the limit since the last Reset.
 func (r *Reply) Overflowed() bool { return r.over }
 
+// Large reports whether the last replies that were sent took tens of kilobytes or more.
+func (r *Reply) Large() bool { return r.large }
+
 // Reset empties the buffer, and lets go of one that is larger than keep bytes, which it reports.
 func (r *Reply) Reset(keep int) (letGo bool) {
 	r.over, r.room = false, firstRoom(r.limit)
