@@ -42,6 +42,9 @@ type loop struct {
 	ep     int // of epoll. Go's own poller doesn't know it: it would wake a thread for each event, also while the loop works
 	bell   int // an eventfd among the polled, which wakes the one that polls
 
+	// Replies have a batcher of their own, since syncers send them while a worker reads.
+	reads, writes *batcher
+
 	turns   atomic.Int32 // that are being taken
 	mu      sync.Mutex
 	conns   []*conn // by file descriptor
@@ -72,12 +75,28 @@ func newLoops(s *Server) []*loop {
 		}
 		loops = append(loops, l)
 	}
+	if err := openBatchers(loops); err != nil {
+		s.Log.Info("transfers on sockets are made one by one, which costs up to a fifth of the speed", "err", err)
+	}
 	s.raised.Store(leaveProcessor(len(loops)))
 	for _, l := range loops {
 		l.workers.Add(1)
 		go newWorker(l).run(nil)
 	}
 	return loops
+}
+
+// openBatchers gives loops their batchers, until there is none to be had.
+func openBatchers(loops []*loop) (err error) {
+	for _, l := range loops {
+		if l.reads, err = openBatcher(l.server.Log); err != nil {
+			return err
+		}
+		if l.writes, err = openBatcher(l.server.Log); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func newLoop(s *Server) (*loop, error) {
@@ -113,6 +132,8 @@ func (l *loop) add(fd int) error {
 }
 
 func (l *loop) shut() {
+	l.reads.close()
+	l.writes.close()
 	_ = syscall.Close(l.ep)
 	if l.bell >= 0 {
 		_ = syscall.Close(l.bell)
@@ -121,13 +142,15 @@ func (l *loop) shut() {
 
 // closeLoops ends loops whose connections have all ended.
 func closeLoops(loops []*loop) {
+	var shutting sync.WaitGroup // the kernel takes tens of milliseconds to close a batcher
+	defer shutting.Wait()
 	for _, l := range loops {
 		l.mu.Lock()
 		l.closed = true
 		l.ring()
 		l.mu.Unlock()
 		l.workers.Wait()
-		l.shut()
+		shutting.Go(l.shut)
 	}
 }
 

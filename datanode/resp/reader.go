@@ -127,6 +127,34 @@ func (r *Reader) recycle() {
 
 // fill reads once. Nothing refers to the buffer then.
 func (r *Reader) fill() error {
+	room, err := r.room()
+	if err != nil {
+		return err
+	}
+	n, err := r.src.Read(room)
+	if r.got(n); n > 0 {
+		return nil
+	}
+	if err == nil {
+		err = io.ErrNoProgress
+	}
+	return err
+}
+
+// hungry reports whether Next would begin with a read. Then the source's owner may make that read itself: room, got.
+func (r *Reader) hungry() bool { return !r.capped && r.err == nil }
+
+// putOff notes that Next won't be called for a while after got: the source isn't to be read before.
+func (r *Reader) putOff() { r.capped = true }
+
+// got notes that n bytes were read into the room.
+func (r *Reader) got(n int) {
+	r.end += n
+	r.filled = r.end == len(r.buf)
+}
+
+// room returns where the next bytes go. Commands that were returned before are dead.
+func (r *Reader) room() ([]byte, error) {
 	pending := r.end - r.start
 	switch {
 	case len(r.buf) > keepBytes && pending < startBytes && r.want() <= keepBytes:
@@ -139,25 +167,16 @@ func (r *Reader) fill() error {
 	}
 	if r.end == len(r.buf) {
 		if r.end >= r.limits.QueryBytes {
-			return ProtocolError("too big query")
+			return nil, ProtocolError("too big query")
 		}
 		r.resize(min(r.larger(), r.limits.QueryBytes))
 	}
 	if r.grown != nil {
 		if err := r.grown(); err != nil {
-			return err
+			return nil, err
 		}
 	}
-	n, err := r.src.Read(r.buf[r.end:])
-	r.end += n
-	r.filled = r.end == len(r.buf)
-	if n > 0 {
-		return nil
-	}
-	if err == nil {
-		err = io.ErrNoProgress
-	}
-	return err
+	return r.buf[r.end:], nil
 }
 
 // larger returns the size of the buffer that comes after a full one. It follows what has arrived, however much was announced: four times

@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
-	"github.com/tidwall/redcon"
 )
 
 // syncer sends the replies that have to wait for an fsync, or for the members of the group. Its loop goes on meanwhile, and what that executes shares the
@@ -17,14 +16,8 @@ type syncer struct {
 	replies []reply
 	entries []*command.Unsettled // what they wait for
 	runs    bool
-}
 
-// reply is a claimed connection whose replies are there.
-type reply struct {
-	conn *conn
-	rest []redcon.Command // that were not executed
-	n    int              // of the others, each of which has a reply
-	cold bool
+	sockets sockets // of the goroutine that runs
 }
 
 // send sends replies as soon as what they wait for is on the disk.
@@ -61,14 +54,16 @@ func (s *syncer) run(l *loop) {
 			}
 			failed = u.Settled()
 		}
-		now := time.Now()
-		for _, r := range replies {
-			if failed != nil && !r.conn.session.Unsure(r.n, failed) {
-				r.conn.drop()
-				continue
-			}
-			l.answer(r, now)
+		if failed != nil {
+			replies = slices.DeleteFunc(replies, func(r reply) bool {
+				ends := !r.conn.session.Unsure(r.n, failed)
+				if ends {
+					r.conn.drop()
+				}
+				return ends
+			})
 		}
+		l.answer(replies, &s.sockets, time.Now())
 		clear(replies)
 		clear(entries)
 		replies, entries = replies[:0], entries[:0]

@@ -23,6 +23,7 @@ type worker struct {
 	claimed []*conn
 	tenants []*loopTenant // of these; the loop's mutex guards it
 	replies []reply
+	sockets sockets
 	batch   []*conn // whose commands are executed
 	taken   int     // of these
 	alarm   *time.Timer
@@ -148,10 +149,19 @@ func (w *worker) turn() {
 	now := time.Now()
 	ready := w.joint.Begin()
 	w.taken = 0
-	for _, c := range w.claimed {
-		if w.taken < turnCommands {
+	read := 0 // connections
+	for i, c := range w.claimed {
+		if i == read && w.taken < turnCommands {
+			read += w.read(w.claimed[i:])
+		}
+		switch {
+		case c.state.Load() == stateAway: // it has panicked
+		case w.taken < turnCommands:
 			w.take(c, ready, now)
-		} else {
+		default:
+			if i < read && c.hasRead {
+				c.reader.putOff()
+			}
 			w.loop.repeat(c)
 		}
 	}
@@ -194,22 +204,54 @@ func (w *worker) serve(of *worker) {
 		if r.Unsettled != nil {
 			w.loop.syncers[r.Unsettled.Level()].send(w.loop, w.replies, r.Unsettled)
 		} else {
-			for _, r := range w.replies {
-				w.loop.answer(r, now)
-			}
+			w.loop.answer(w.replies, &w.sockets, now)
 		}
 		clear(w.replies)
 	})
 }
 
-// take reads what has arrived on a connection, into the batch if its commands can be.
+// read reads from the first connections together, and returns from how many. Where it gets nothing, take reads once more, and finds out why.
+func (w *worker) read(conns []*conn) (n int) {
+	s := &w.sockets
+	for ; n < min(len(conns), batchMax) && !s.full(); n++ {
+		if room := conns[n].room(); room != nil {
+			s.add(reply{conn: conns[n]}, room)
+		}
+	}
+	w.loop.reads.transfer(syscall.SYS_READ, s.list[:s.n])
+	for i, t := range s.list[:s.n] {
+		c := s.of[i].conn
+		c.reader.got(max(t.n, 0))
+		if c.hasRead = t.n > 0; !harmless(t.err) {
+			c.reader.err = t.err
+		}
+	}
+	s.clear()
+	return n
+}
+
+// room begins a connection's turn, and returns what to read into; nil where take has to decide.
+func (c *conn) room() []byte {
+	defer c.guard()
+	c.hasRead = false
+	if !c.reader.hungry() || c.server.draining.Load() {
+		return nil
+	}
+	room, err := c.reader.room()
+	if err != nil || len(room) > briefBytes {
+		return nil
+	}
+	c.arrival.take(true)
+	return room
+}
+
+// take puts what has arrived on a connection into the batch, if its commands can be there.
 func (w *worker) take(c *conn, ready bool, now time.Time) {
 	defer c.guard()
 	if c.server.draining.Load() {
 		c.unpark(nil)
 		return
 	}
-	c.hasRead = false
 	cmds, err := c.reader.Next(c.trusted || c.session.Authenticated())
 	switch {
 	case errors.Is(err, errTurn): // a part of a command
@@ -227,7 +269,7 @@ func (w *worker) take(c *conn, ready bool, now time.Time) {
 		if p := c.session.Pushes(); p != nil {
 			p.Leave() // others may have made them
 			if c.session.TakePushes() {
-				w.loop.answer(reply{conn: c}, now)
+				w.loop.answer([]reply{{conn: c}}, &w.sockets, now)
 				return
 			}
 			p.Release()
@@ -264,37 +306,6 @@ func (c *conn) guard() {
 			c.drop()
 		}
 	}
-}
-
-// answer writes a connection's replies.
-func (l *loop) answer(r reply, now time.Time) {
-	c := r.conn
-	defer c.guard()
-	closing, drop := c.session.Closing()
-	if drop || !closing && c.account() != nil {
-		c.drop()
-		return
-	}
-	out := c.session.Out
-	n, err := transfer(syscall.SYS_WRITE, c.fd, out.Bytes())
-	if n = max(n, 0); n < out.Len() && err != nil && !errors.Is(err, syscall.EAGAIN) && !errors.Is(err, syscall.EINTR) {
-		c.drop()
-		return
-	}
-	c.session.Touch(now)
-	if whole := n == out.Len(); !whole || closing || r.cold || len(r.rest) > 0 {
-		out.Skip(n)
-		c.unpark(r.rest)
-		return
-	}
-	c.busy.Store(false)
-	if out.Reset(keepOutput) {
-		_ = c.account() // of less; one that was cut ends by itself
-	}
-	if p := c.session.Pushes(); p != nil {
-		p.Release()
-	}
-	l.rest(c)
 }
 
 // rest lets go of a connection that has been served, unless there is more to do.
