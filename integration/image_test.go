@@ -14,30 +14,29 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// TestImage runs the image with nothing but a published port, as the one line of deploy/README.md does: who comes from outside needs a
-// token, which one command inside makes, and who shares the container's loopback needs none.
-func TestImage(t *testing.T) {
-	if !*testCompose {
-		t.Skip("containers are started with -compose")
+func runDocker(t *testing.T, args ...string) (string, error) {
+	out, err := exec.CommandContext(t.Context(), "docker", args...).CombinedOutput()
+	if err != nil {
+		err = fmt.Errorf("docker %s: %w\n%s", strings.Join(args, " "), err, out)
 	}
+	return string(out), err
+}
+
+func mustDocker(t *testing.T, args ...string) string {
+	t.Helper()
+	out, err := runDocker(t, args...)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return out
+}
+
+// buildImage builds the image NAME:test and returns NAME. The test's end removes the image, and the container of that name.
+func buildImage(t *testing.T) (name string) {
+	t.Helper()
 	needProgram(t, "docker")
 	need(t, "docker", exec.Command("docker", "info").Run())
-	name := fmt.Sprintf("atoll-image-%d", os.Getpid())
-	docker := func(args ...string) (string, error) {
-		out, err := exec.CommandContext(t.Context(), "docker", args...).CombinedOutput()
-		if err != nil {
-			err = fmt.Errorf("docker %s: %w\n%s", strings.Join(args, " "), err, out)
-		}
-		return string(out), err
-	}
-	must := func(args ...string) string {
-		t.Helper()
-		out, err := docker(args...)
-		if err != nil {
-			t.Fatal(err)
-		}
-		return out
-	}
+	name = fmt.Sprintf("atoll-image-%d", os.Getpid())
 	if out, err := exec.Command("../deploy/image", name+":test").CombinedOutput(); err != nil {
 		t.Fatalf("build the image: %v\n%s", err, out)
 	}
@@ -47,9 +46,23 @@ func TestImage(t *testing.T) {
 			t.Errorf("remove the image: %v\n%s", err, out)
 		}
 	})
+	return name
+}
+
+// TestImage runs the image with nothing but a published port, as the one line of deploy/README.md does: who comes from outside needs a
+// token, which one command inside makes, and who shares the container's loopback needs none.
+func TestImage(t *testing.T) {
+	if !*testCompose {
+		t.Skip("containers are started with -compose")
+	}
+	name := buildImage(t)
+	must := func(args ...string) string {
+		t.Helper()
+		return mustDocker(t, args...)
+	}
 	addr := porttest.Addr(t)
 	must("run", "-d", "--name", name, "-p", addr+":6379", name+":test")
-	waitFor(t, func() bool { _, err := docker("exec", name, "/atoll", "health", "--writes"); return err == nil })
+	waitFor(t, func() bool { _, err := runDocker(t, "exec", name, "/atoll", "health", "--writes"); return err == nil })
 
 	client := func(token string) *redis.Client {
 		c := redis.NewClient(&redis.Options{Addr: addr, Password: token, MaxRetries: -1, Protocol: 3, DisableIdentity: true})

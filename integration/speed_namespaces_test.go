@@ -94,5 +94,5 @@ func residentMiB(t *testing.T, p *process) float64 { return memoryMiB(t, p, "VmR
 // memoryMiB reads a field of a running process's status.
 func memoryMiB(t *testing.T, p *process, field string) float64 {
 	t.Helper()
-	return float64(p.kernelCount("status", field)) / 1024
+	return float64(kernelCount(p.t, fmt.Sprint(p.cmd.Process.Pid), "status", field)) / 1024
 }

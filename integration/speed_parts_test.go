@@ -25,7 +25,7 @@ func timeParts() []timePart {
 		return timePart{name, regexp.MustCompile(`(` + functions + `)$`)}
 	}
 	return []timePart{
-		part("socket", `resp\.transfer|resp\.\(\*loop\)\.wait|net\.\(\*conn\)\.(Read|Write)|net\.\(\*rawConn\)\.(Read|Write)`),
+		part("socket", `resp\.transfer|resp\.\(\*batcher\)\.transfer|resp\.\(\*loop\)\.wait|net\.\(\*conn\)\.(Read|Write)|net\.\(\*rawConn\)\.(Read|Write)`),
 		part("parse", `resp\.\(\*Reader\)\.Next`),
 		part("gates", `\(\*Executor\)\.plan`),
 		part("locks", `\(\*Executor\)\.lockPlan|\(\*Namespace\)\.(lock|unlock)`),
@@ -35,7 +35,7 @@ func timeParts() []timePart {
 		part("log", `replog\.\(\*Log\)\.\w+`),
 		part("write buffer", `\(\*Buffer\)\.Add`),
 		part("row cache and filter", `\(\*Store\)\.(observe|buildFilter)`),
-		part("hand-over", `\(\*Store\)\.handOver|\(\*DB\)\.flush`),
+		part("hand-over", `\(\*Store\)\.handOver`),
 		part("compaction", `\(\*DB\)\.compact|drainWriteQueue`),
 		part("collector", `runtime\.(gcBgMarkWorker|gcAssistAlloc|bgsweep|bgscavenge)`),
 	}

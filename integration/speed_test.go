@@ -32,6 +32,7 @@ var (
 	speedRedisLoad   = flag.String("speed.redis-load", "disabled", "redis-server's repl-diskless-load in the full sync")
 	speedRestartKeys = flag.Int("speed.restart-keys", 5_000_000, "keys of the restarts, of the failover, and of the full sync that cp is compared with")
 	speedNamespaces  = flag.Int("speed.namespaces", 100_000, "namespaces to create")
+	speedRedis       = flag.String("speed.redis", "redis-server", "the program to compare with, such as valkey-server")
 	speedBeside      = flag.String("speed.beside", "", "another build of the program, to be measured in the same run as this one")
 )
 
@@ -109,7 +110,7 @@ func startRedisAt(t *testing.T, addr string, args ...string) (stop func()) {
 		t.Fatal(err)
 	}
 	args = append([]string{"--bind", host, "--port", port, "--save", "", "--appendonly", "no", "--dir", t.TempDir()}, args...)
-	cmd := exec.Command("redis-server", args...)
+	cmd := exec.Command(*speedRedis, args...)
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
