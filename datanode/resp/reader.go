@@ -147,6 +147,9 @@ func (r *Reader) hungry() bool { return !r.capped && r.err == nil }
 // putOff notes that Next won't be called for a while after got: the source isn't to be read before.
 func (r *Reader) putOff() { r.capped = true }
 
+// unparsed returns what was read and isn't among the commands that were returned.
+func (r *Reader) unparsed() []byte { return r.buf[r.start:r.end] }
+
 // got notes that n bytes were read into the room.
 func (r *Reader) got(n int) {
 	r.end += n

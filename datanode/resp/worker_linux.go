@@ -159,8 +159,8 @@ func (w *worker) turn() {
 		case w.taken < turnCommands:
 			w.take(c, ready, now)
 		default:
-			if i < read && c.hasRead {
-				c.reader.putOff()
+			if i < read {
+				c.putOff()
 			}
 			w.loop.repeat(c)
 		}
@@ -243,6 +243,16 @@ func (c *conn) room() []byte {
 	}
 	c.arrival.take(true)
 	return room
+}
+
+// putOff leaves what room and read have begun to the connection's next turn. Meanwhile a PUBLISH waits for the connection only if a SUBSCRIBE may have come.
+func (c *conn) putOff() {
+	if c.hasRead {
+		c.reader.putOff()
+	}
+	if c.arrival.taken.Load() && !mentionsSubscribe(c.reader.unparsed()) {
+		c.arrival.take(false)
+	}
 }
 
 // take puts what has arrived on a connection into the batch, if its commands can be there.
