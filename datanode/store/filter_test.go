@@ -3,6 +3,7 @@ package store_test
 import (
 	"encoding/binary"
 	"fmt"
+	"strings"
 	"sync"
 	"testing"
 
@@ -160,19 +161,20 @@ func TestFilterGivenUp(t *testing.T) {
 	}
 }
 
-// TestElementsAreFound: the filter doesn't know what looks like a list's element, and writes don't put it into the row cache. It is found all the same,
+// TestElementsAreFound: the filter doesn't know what looks like a list's element, and the row cache may not. It is found all the same,
 // as it was last written, and so are its neighbours on both sides of each bound.
 func TestElementsAreFound(t *testing.T) {
 	s := storetest.OpenWith(t, filterOptions(t))
+	long := strings.Repeat("v", 2<<10) // the row cache keeps no such value when it is written
 	indexes := []uint64{0, store.ListHead - 1<<32 - 1, store.ListHead - 1<<32, store.ListHead - 1, store.ListHead, store.ListHead + 1<<32 - 1, store.ListHead + 1<<32}
 	name := func(index uint64) []byte { return binary.BigEndian.AppendUint64(nil, index) }
-	for round, value := range []string{"first", "second", "third"} {
+	for round, value := range []string{long, "second", "third"} {
 		write(t, s, tenant, func(tx *store.Tx) {
 			for _, index := range indexes {
 				tx.PutSub(tx.DB(0), []byte("list"), 1, store.SubMember, name(index), []byte(value))
 			}
 		})
-		if round != 1 { // the second value meets the first one in the cache
+		if round != 1 {
 			if err := s.BuildFilter(t.Context()); err != nil {
 				t.Fatal(err)
 			}

@@ -60,7 +60,7 @@ const ListHead = 1 << 63
 
 // isElement reports whether the key of a member's row looks like that of a list's element: its name is an index within 2^32 of ListHead.
 //
-// A list's key row says which elements there are, and most of them are read once or never. So the filter doesn't know them, and the row cache takes them when
+// A list's key row says which elements there are, and most of them are read once or never. So the filter doesn't know them, and a full row cache takes them when
 // they are read, not when they are written: a busy queue would push out everybody's rows. Writers and readers both go by the key alone, so a member that looks
 // like an element by chance is treated as one, and still found.
 func isElement(key []byte) bool {

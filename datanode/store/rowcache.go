@@ -38,6 +38,7 @@ const (
 const (
 	rowUsed   = 1 << iota // asked for since the hand last came by
 	rowHot                // its value was
+	rowNew                // has got its slot since the hand last came by
 	rowHere               // the row is there
 	rowAbsent             // it isn't
 	rowValued             // known only as long as the value is (valuedRow)
@@ -213,7 +214,7 @@ const (
 	keyRow    rowKind = iota
 	valuedRow         // a key row that an overwrite must know whole: of a spread collection, or of a hash with fields that run out
 	memberRow
-	elementRow // a member that is kept only once it has been read
+	elementRow // a member that pushes out no other row when it is written
 )
 
 // rowFill is a row that was read after a get that didn't know it.
@@ -247,7 +248,7 @@ func (c *rowCache) keep(n rowName, key []byte, f rowFill) {
 
 // set takes what is known of a row without its value. A record that its slot has is stored over, or is its value still.
 func (e *rowSlot) set(m rowMeta, k rowKind) {
-	e.flags &= rowUsed | rowHot
+	e.flags &= rowUsed | rowNew | rowHot
 	switch {
 	case !m.here:
 		e.flags |= rowAbsent
@@ -260,6 +261,9 @@ func (e *rowSlot) set(m rowMeta, k rowKind) {
 	e.bytes = uint32(m.bytes)
 	binary.LittleEndian.PutUint64(e.word[:], uint64(m.expire))
 }
+
+// roomy reports whether a new row would take the place of no other, as a rule.
+func (s *rowShard) roomy() bool { return !s.slabs.full() && s.taken < s.limit*rowWays/2 }
 
 // admit says whether a row may push another out.
 func (s *rowShard) admit(n rowName) bool {
@@ -277,7 +281,7 @@ func (c *rowCache) update(n rowName, key, value []byte, m rowMeta, k rowKind) (w
 	s := c.lock(n)
 	defer s.mu.Unlock()
 	s.seq++
-	if (k == elementRow || !m.here && k == memberRow) && s.table.find(n) == nil {
+	if unwanted := !m.here && k >= memberRow || k == elementRow && !s.roomy(); unwanted && s.table.find(n) == nil {
 		return false
 	}
 	e := s.claim(n)

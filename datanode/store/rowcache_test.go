@@ -22,7 +22,7 @@ func TestFillAfterWrite(t *testing.T) {
 			_, _, seen := c.Get(hash, key)
 			c.Update(hash, key, now, kind)
 			c.Keep(hash, key, []byte("old"), kind, true, seen)
-			kept := kind < store.MemberRow || kind == store.MemberRow && now != nil
+			kept := kind < store.MemberRow || now != nil
 			if value, known, _ := c.Get(hash, key); known && !bytes.Equal(value, now) || known != kept {
 				t.Errorf("kind %d: %q, %v after a write of %q", kind, value, known, now)
 			}
@@ -157,7 +157,7 @@ func TestRowCacheKeepsWhatIsRead(t *testing.T) {
 			served++
 		}
 	}
-	if served < 90_000 { // where rows lie is random, so a few may find their slots crowded and go
+	if served < 95_000 { // where rows lie is random, so a few may find their slots crowded and go
 		t.Errorf("%d of 100000 reads of 100 rows were served", served)
 	}
 	if _, err := c.Check(); err != nil {
@@ -182,6 +182,31 @@ func TestRowCacheUsesItsSlots(t *testing.T) {
 	}
 	if known < slots/2*995/1000 {
 		t.Errorf("%d of %d rows are known", known, slots/2)
+	}
+}
+
+// TestElementsPushNoRowOut: however many elements of lists are written, short or long ones, other rows keep their values.
+func TestElementsPushNoRowOut(t *testing.T) {
+	const slots, rows = 1 << 14, 100
+	for _, size := range []int{1, 100} {
+		c, value := store.NewRowCache(1, slots*32), make([]byte, size)
+		for i := range rows + 4*slots {
+			key, kind := fmt.Appendf(nil, "k%d", i), store.ElementRow
+			if i < rows {
+				kind = store.MemberRow
+			}
+			c.Update(xxhash.Sum64(key), key, value, kind)
+		}
+		known := 0
+		for i := range rows {
+			key := fmt.Appendf(nil, "k%d", i)
+			if _, ok, _ := c.Get(xxhash.Sum64(key), key); ok {
+				known++
+			}
+		}
+		if known < rows*9/10 { // a group may overflow by chance
+			t.Errorf("values of %d bytes: %d of %d rows are left", size, known, rows)
+		}
 	}
 }
 

@@ -63,12 +63,12 @@ func (t *slotTable) holder(b uint64, record uint32) *rowSlot {
 	return nil
 }
 
-// take gives a row that has no slot an empty one, and reports whether that slot was free. Otherwise another row has lost it. The row counts as used: else
+// take gives a row that has no slot an empty one, and reports whether that slot was free. Otherwise another row has lost it. The row is spared like a used one: else
 // the rows of a new load would push out each other, and not those of the load before.
 func (t *slotTable) take(n rowName) (e *rowSlot, free bool) {
 	at := t.victim(t.home(n.b))
 	free = t.tags[at] == 0
-	t.tags[at], t.slots[at] = n.tag(), rowSlot{b: n.b, a: n.a, flags: rowUsed}
+	t.tags[at], t.slots[at] = n.tag(), rowSlot{b: n.b, a: n.a, flags: rowNew}
 	return &t.slots[at], free
 }
 
@@ -81,14 +81,19 @@ func (t *slotTable) victim(home uint64) uint64 {
 		}
 	}
 	for i := range uint64(rowWays) {
-		if at := way(home, i); t.slots[at].flags&rowUsed == 0 {
+		if at := way(home, i); t.slots[at].flags&(rowUsed|rowNew) == 0 {
 			return at
 		}
 	}
-	for i := range uint64(rowWays) {
-		t.slots[way(home, i)].flags &^= rowUsed
+	victim := home
+	for i := uint64(rowWays); i > 0; i-- { // of the rows that were only written, the nearest goes
+		at := way(home, i-1)
+		if t.slots[at].flags&rowUsed == 0 {
+			victim = at
+		}
+		t.slots[at].flags &^= rowUsed | rowNew
 	}
-	return home
+	return victim
 }
 
 // free takes a slot away from its row.
