@@ -20,6 +20,7 @@ const (
 	PaceMax       = paceMax
 	HeavyBytes    = heavyBytes
 	CloseFlush    = closeFlush
+	SublevelsMax  = sublevelsMax
 )
 
 // Free is free.

@@ -36,7 +36,7 @@ func entries(s *store.Store, ns uint64) (list []int) {
 
 func drain(t *testing.T, s *store.Store) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	defer cancel()
 	if err := s.Drain(ctx); err != nil {
 		t.Fatal(err)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
 // unflushable refuses to make sstables while on is set, as a disk without room does.
@@ -254,4 +256,29 @@ func TestNoBlockLeft(t *testing.T) {
 	}
 	fs.on.Store(false)
 	eventually(t, "writes to be taken again", func() bool { return tryWrite(s) == nil })
+}
+
+// TestCompactionsGoOnAfterFailures: Pebble leaves the tables of a failed compaction alone for 30 s, and looks at them again only when something happens. Nothing does
+// once level 0 is full, and write buffers would wait for ever.
+func TestCompactionsGoOnAfterFailures(t *testing.T) {
+	t.Parallel()
+	var full atomic.Bool
+	disk := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if full.Load() && op.Kind == errorfs.OpCreate && strings.HasSuffix(op.Path, ".sst") { // of compactions alone
+			return syscall.ENOSPC
+		}
+		return nil
+	}))
+	s := storetest.OpenWith(t, storetest.Options(t, disk, "data"))
+	handOver := func() {
+		write(t, s, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), []byte("k"), str("v")) })
+		drain(t, s)
+	}
+	full.Store(true)
+	for s.Metrics().Levels[0].Sublevels < store.SublevelsMax {
+		handOver()
+	}
+	eventually(t, "compactions to have failed", func() bool { m := s.Metrics().Compact; return m.FailedCount > 0 && m.NumInProgress == 0 })
+	full.Store(false)
+	handOver()
 }
