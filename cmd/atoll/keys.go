@@ -78,7 +78,7 @@ func keys() []key {
 		{name: "replica-writes", kind: kindWord, byDef: "forward", words: []string{"forward", "refuse"}, help: "what a replica does with writes: pass them to the primary, or answer READONLY"},
 		{name: memoryKey, kind: kindSize, byDef: "0", min: "0", max: "64TiB", help: "what the process may take in all, such as its container's memory: block-cache, row-cache, write-buffer, client-memory and memory-limit have their shares of it where they aren't set; 0: each has its own default"},
 		{name: "block-cache", kind: kindSize, byDef: "256MiB", min: "8MiB", max: "1TiB", help: "memory for blocks of sstables"},
-		{name: "row-cache", kind: kindSize, byDef: "512MiB", min: "1MiB", max: "1TiB", help: "memory for hot rows; up to a quarter of it spares overwriting a row from reading it, for one row in each 32 bytes"},
+		{name: "row-cache", kind: kindSize, byDef: "512MiB", min: "1MiB", max: "1TiB", help: "memory for hot rows; up to about half of it spares overwriting a row from reading it, for one row in each 34 bytes"},
 		{name: "write-buffer", kind: kindSize, byDef: "64MiB", min: "1MiB", max: "1GiB", help: "size of the write buffer: rows are collected in memory, beside the log, before they go to Pebble; a larger one writes less to the disk where rows are overwritten, and takes three times its size"},
 		{name: "log-segment", kind: kindSize, byDef: "64MiB", min: "1MiB", max: "4GiB", help: "size of a segment of the replicated log"},
 		{name: "log-retain", kind: kindSize, byDef: "1GiB", min: "1MiB", max: "1024TiB", help: "size up to which the log is kept for replicas that come back; one that is connected or in a full sync holds more, while the disk has room"},

@@ -82,12 +82,13 @@ func (h *Hash) put(field, value []byte) bool {
 }
 
 func (h *Hash) setSub(field, value []byte) bool {
-	size, ok := h.memberSize(field)
+	name := h.rowName(field)
+	size, ok := h.sizeSub(name)
 	if !ok {
 		h.row.Count++
 		h.changed = true
 	}
-	h.putSub(store.SubMember, h.rowName(field), value, size)
+	h.putSub(store.SubMember, name, value, size)
 	return !ok
 }
 

@@ -35,7 +35,7 @@ func (tx *Tx) expect(row []byte) {
 // Gather asks for the slots and the values of the rows that are expected.
 func (tx *Tx) Gather() {
 	tx.store.rowCache.prefetchSlots(tx.expected)
-	tx.store.rowCache.prefetchValues(tx.expected)
+	tx.store.prefetchValues(tx.expected)
 	tx.expected = tx.expected[:0]
 }
 

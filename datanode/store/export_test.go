@@ -277,12 +277,12 @@ func (r RowCache) Get(hash uint64, key []byte) (value []byte, known bool, seen u
 	return f.value, f.known, f.seen
 }
 
-// RowKinds are the kinds of rows in the cache.
+// RowKinds are the kinds of rows that come into the cache when they are written.
 const RowKinds, MemberRow, ElementRow = int(elementRow) + 1, int(memberRow), int(elementRow)
 
 // Keep offers what was read, nil if the row was absent.
 func (r RowCache) Keep(hash uint64, key, value []byte, kind int, write bool, seen uint64) {
-	r.c.keep(r.c.name(hash, key), key, rowFill{value, cachedMeta(value, rowKind(kind)), rowKind(kind), write, seen})
+	r.c.keep(r.c.name(hash, key), key, rowFill{value, cachedMeta(value, rowKind(kind)), rowKind(kind), write, write, seen})
 }
 
 // Update takes a row that was applied, nil if it was deleted.
@@ -305,6 +305,16 @@ func (r RowCache) Meta(hash uint64, key []byte, kind int) (fits func(value []byt
 	return func(value []byte) bool { return m == cachedMeta(value, rowKind(kind)) }, known
 }
 
+// Bytes is the memory of slots and slabs.
+func (r RowCache) Bytes() (n int) {
+	for i := range r.c.shards {
+		if s := &r.c.shards[i]; s.table != nil {
+			n += slotsBytes(s.table.groups()) + len(s.slabs.slabs)*slabBytes
+		}
+	}
+	return n
+}
+
 // Check holds every slot against its record.
 func (r RowCache) Check() (values int, err error) {
 	for i := range r.c.shards {
@@ -321,7 +331,7 @@ func (r RowCache) Check() (values int, err error) {
 			if e.flags != 0 {
 				taken++
 			}
-			if (tag != 0) != (e.flags != 0) || tag != 0 && s.table.find(rowName{e.b, e.a}) != e {
+			if (tag != 0) != (e.flags != 0) || tag != 0 && s.table.find(rowName{e.b, uint64(e.a)}) != e {
 				return 0, errors.New("a slot and its tag disagree")
 			}
 			switch {

@@ -68,6 +68,12 @@ func isElement(key []byte) bool {
 	return at > 0 && (binary.BigEndian.Uint64(key[at:])-ListHead+1<<32)>>33 == 0 && splitKey(key) == at
 }
 
+// isPiece reports whether the key of a member's row looks like that of a string's piece: its name is a number below 2^32. Only the row cache asks.
+func isPiece(key []byte) bool {
+	at := len(key) - headSize
+	return at > 0 && binary.BigEndian.Uint32(key[at:]) == 0 && splitKey(key) == at
+}
+
 func splitKey(k []byte) int {
 	rest, ok := skipNumber(k)
 	if !ok || len(k) == 0 || k[0] == 0 {

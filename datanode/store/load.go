@@ -86,7 +86,7 @@ func (tx *Tx) fill(p *pending, userKey int) {
 		p.old, kind = metaOf(userKey, p.value, &r)
 	}
 	if !found.known {
-		tx.store.rowCache.keep(name, p.key, rowFill{p.value, p.old, kind, tx.run.Write, found.seen})
+		tx.store.rowCache.keep(name, p.key, rowFill{p.value, p.old, kind, tx.run.Write, tx.peeks, found.seen})
 	}
 }
 
@@ -103,8 +103,8 @@ func memberMeta(value []byte, here bool) rowMeta {
 	return rowMeta{here: here, bytes: int64(len(value))}
 }
 
-// member reads the row of a member of a spread collection.
-func (tx *Tx) member(hash uint64, key []byte) ([]byte, bool) {
+// member reads the row of a member of a spread collection. blind says that only its length is wanted.
+func (tx *Tx) member(hash uint64, key []byte, blind bool) ([]byte, bool) {
 	if tx.purged {
 		return nil, false
 	}
@@ -123,7 +123,7 @@ func (tx *Tx) member(hash uint64, key []byte) ([]byte, bool) {
 	}
 	value, here := tx.fetch(&tx.others, key)
 	if !element || !tx.run.Write { // else it is about to go
-		tx.store.rowCache.keep(name, key, rowFill{value, memberMeta(value, here), memberRow, tx.run.Write, found.seen})
+		tx.store.rowCache.keep(name, key, rowFill{value, memberMeta(value, here), memberRow, tx.run.Write, blind, found.seen})
 	}
 	return value, here
 }
@@ -133,7 +133,7 @@ func (tx *Tx) memberSize(hash uint64, key []byte) (int, bool) {
 	if m, known := tx.store.rowCache.meta(tx.store.rowCache.name(hash, key)); known && !tx.purged && tx.still == nil {
 		return int(m.bytes), m.here
 	}
-	value, here := tx.member(hash, key)
+	value, here := tx.member(hash, key, true)
 	return len(value), here
 }
 

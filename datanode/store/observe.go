@@ -64,8 +64,8 @@ func (s *Store) observe(payload []byte, index uint64) error {
 func (s *Store) cache(rows []cachedRow) {
 	names := s.observedNames[:len(rows)]
 	s.rowCache.prefetchSlots(names)
-	if slices.ContainsFunc(rows, func(r cachedRow) bool { return len(r.value) > rowInline }) {
-		s.rowCache.prefetchValues(names)
+	if slices.ContainsFunc(rows, func(r cachedRow) bool { return len(r.value) > rowInline && !r.element }) {
+		s.prefetchValues(names)
 	}
 	for i := range rows {
 		rows[i].fresh = !s.update(names[i], &rows[i]) && rows[i].set
@@ -96,6 +96,8 @@ func (s *Store) update(n rowName, r *cachedRow) (was bool) {
 	switch {
 	case r.element:
 		return s.rowCache.update(n, r.key, r.value, memberMeta(r.value, r.set), elementRow)
+	case r.member && len(r.value) > writtenMax && isPiece(r.key):
+		return s.rowCache.update(n, r.key, r.value, memberMeta(r.value, r.set), pieceRow)
 	case r.member:
 		return s.rowCache.update(n, r.key, r.value, memberMeta(r.value, r.set), memberRow)
 	case !r.set:

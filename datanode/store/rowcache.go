@@ -77,15 +77,17 @@ func (m rowMeta) fits(value []byte) bool { return len(value) <= rowInline && m.e
 
 // rowName is a row's name in the cache.
 type rowName struct {
-	b uint64
-	a uint32
+	b    uint64
+	hash uint64 // the xxhash of its key, of which slots keep the lower half
 }
 
 // rowShard has slots, and the slabs of their values.
 type rowShard struct {
 	mu    sync.Mutex
 	seq   uint64 // writes seen
-	limit uint64 // of groups
+	limit uint64 // of groups, unless they have taken room from values (rowroom.go)
+	trade int    // slabs whose room doubles them once more; 0: too few would be left
+	lean  int    // recent misses for want of a slot, less those for want of a value
 	// growsAt is the load, in 1,024ths, at which the slots double. It differs from shard to shard: they fill evenly, and if all doubled within a few runs, the
 	// clients of these runs would wait for all of the new memory.
 	growsAt uint64
@@ -112,6 +114,9 @@ func newRowCache(values, slots int) *rowCache {
 			s.limit *= 2
 		}
 		s.slabs.limit = max((values-slots/rowSlotBytes*rowTagBytes)/n/slabBytes, 2)
+		if trade := (slotsBytes(s.limit) + slabBytes - 1) / slabBytes; s.slabs.limit-trade >= max(trade, 2) {
+			s.trade = trade
+		}
 	}
 	return c
 }
@@ -128,16 +133,10 @@ func (c *rowCache) lock(n rowName) *rowShard {
 	s := c.shard(n)
 	s.mu.Lock()
 	if s.table == nil {
-		s.resize(newSlotTable(min(rowGroups, s.limit)))
-		s.door = make([]uint32, doorSlots)
+		s.table, s.door = newSlotTable(min(rowGroups, s.limit)), make([]uint32, doorSlots)
+		s.shown.Store(s.table)
 	}
 	return s
-}
-
-// resize gives the shard another table.
-func (s *rowShard) resize(t *slotTable) {
-	s.table = t
-	s.shown.Store(t)
 }
 
 // claim returns the row's slot: its own, a free one, or that of a row that nobody asked for lately.
@@ -145,9 +144,7 @@ func (s *rowShard) claim(n rowName) *rowSlot {
 	if e := s.table.find(n); e != nil {
 		return e
 	}
-	if slots := uint64(len(s.table.slots)); s.taken > slots*s.growsAt>>10 && slots < s.limit*rowWays {
-		s.resize(s.table.doubled())
-	}
+	s.grow()
 	e, free := s.table.take(n)
 	if free {
 		s.taken++
@@ -214,7 +211,8 @@ const (
 	keyRow    rowKind = iota
 	valuedRow         // a key row that an overwrite must know whole: of a spread collection, or of a hash with fields that run out
 	memberRow
-	elementRow // a member that pushes out no other row when it is written
+	elementRow // a member that pushes out no other row when it is written; to keep, a page
+	pieceRow   // a piece of a long string, which comes in only when it is read: one value has thousands
 )
 
 // rowFill is a row that was read after a get that didn't know it.
@@ -223,6 +221,7 @@ type rowFill struct {
 	meta  rowMeta
 	kind  rowKind
 	write bool // by a run that writes: what it read it is about to replace
+	blind bool // the run would have done without the value
 	seen  uint64
 }
 
@@ -231,6 +230,9 @@ type rowFill struct {
 func (c *rowCache) keep(n rowName, key []byte, f rowFill) {
 	s := c.lock(n)
 	defer s.mu.Unlock()
+	if f.meta.here && f.kind != elementRow && len(f.value) < recordMax { // pages miss mostly because of writes, and long values never fit
+		s.missed(f.blind && f.kind != valuedRow || f.meta.fits(f.value))
+	}
 	if s.seq != f.seen {
 		return
 	}
@@ -268,10 +270,10 @@ func (s *rowShard) roomy() bool { return !s.slabs.full() && s.taken < s.limit*ro
 // admit says whether a row may push another out.
 func (s *rowShard) admit(n rowName) bool {
 	door := &s.door[n.b/rowShards%doorSlots]
-	if *door == n.a|1 {
+	if *door == uint32(n.hash)|1 {
 		return true
 	}
-	*door = n.a | 1
+	*door = uint32(n.hash) | 1
 	return false
 }
 
@@ -281,7 +283,7 @@ func (c *rowCache) update(n rowName, key, value []byte, m rowMeta, k rowKind) (w
 	s := c.lock(n)
 	defer s.mu.Unlock()
 	s.seq++
-	if unwanted := !m.here && k >= memberRow || k == elementRow && !s.roomy(); unwanted && s.table.find(n) == nil {
+	if unwanted := !m.here && k >= memberRow || k == elementRow && !s.roomy() || k == pieceRow; unwanted && s.table.find(n) == nil {
 		return false
 	}
 	e := s.claim(n)
@@ -290,6 +292,8 @@ func (c *rowCache) update(n rowName, key, value []byte, m rowMeta, k rowKind) (w
 	switch {
 	case !m.here:
 	case len(value) > writtenMax && e.at == 0:
+		s.forget(e)
+	case k >= memberRow && e.at == 0 && !m.fits(value) && s.slabs.full(): // it comes in when it is read, from the write buffer as a rule
 		s.forget(e)
 	default:
 		s.store(e, key, value, m)
@@ -316,7 +320,7 @@ func (s *rowShard) store(e *rowSlot, key, value []byte, m rowMeta) {
 	}
 	if e.at == 0 || !s.slabs.overwrite(e.at, key, value) {
 		e.at = 0 // before others move
-		e.at = s.slabs.append(e.b, key, value, s.turn)
+		e.at = s.slabs.append(e.b, key, value, s)
 	}
 	if e.at == 0 {
 		s.forget(e)
@@ -331,6 +335,9 @@ func (s *rowShard) forget(e *rowSlot) {
 		s.free(e)
 	}
 }
+
+// expect asks the processor for the slot that turn will look for.
+func (s *rowShard) expect(b uint64) { s.table.prefetch(b) }
 
 // turn says where a record goes whose slab is about to be written anew: to its new place, if it was read since
 // the last time and there is room, or away.

@@ -1,6 +1,10 @@
 package store
 
-import "github.com/atolldb/atoll/datanode/store/prefetch"
+import (
+	"slices"
+
+	"github.com/atolldb/atoll/datanode/store/prefetch"
+)
 
 const (
 	// recordAhead is how much of a record is asked for, in bytes. While more than that is copied, the processor fetches ahead by itself.
@@ -13,36 +17,40 @@ const (
 func (c *rowCache) prefetchSlots(names []rowName) {
 	for _, n := range names {
 		if t := c.shard(n).shown.Load(); t != nil {
-			t.prefetch(n)
+			t.prefetch(n.b)
 		}
 	}
 }
 
-// prefetchValues asks the processor for the records of those rows that have one. It looks for all of them first, since each lock would wait for the record before.
-func (c *rowCache) prefetchValues(names []rowName) {
+// prefetchValues asks the processor for the records of those rows that have one, and for the filter's blocks of those that have no slot. It looks for all of them
+// first, since each lock would wait for the memory that was asked for before.
+func (s *Store) prefetchValues(names []rowName) {
 	var records [prefetchAtOnce][]byte
-	for len(names) > 0 {
-		some := names[:min(len(names), prefetchAtOnce)]
+	var known [prefetchAtOnce]bool
+	for some := range slices.Chunk(names, prefetchAtOnce) {
 		for i, n := range some {
-			records[i] = c.record(n)
+			records[i], known[i] = s.rowCache.record(n)
 		}
-		for _, r := range records[:len(some)] {
-			prefetch.Slice(r)
+		for i, n := range some {
+			if known[i] {
+				prefetch.Slice(records[i])
+			} else {
+				s.filter.prefetch(n.hash)
+			}
 		}
-		names = names[len(some):]
 	}
 }
 
-// record returns where the start of a row's record is, which nobody may read; nil if there is none.
-func (c *rowCache) record(n rowName) []byte {
+// record returns where the start of a row's record is, which nobody may read; nil if there is none. known says that the row has a slot.
+func (c *rowCache) record(n rowName) (start []byte, known bool) {
 	s := c.lock(n)
 	defer s.mu.Unlock()
 	e := s.table.find(n)
 	if e == nil || e.at == 0 {
-		return nil
+		return nil, e != nil
 	}
 	r := s.slabs.at(e.at)
-	return r[:min(len(r), recordAhead)]
+	return r[:min(len(r), recordAhead)], true
 }
 
 // version returns the version that the key row of a spread value names. It counts as no use of the row.

@@ -21,7 +21,7 @@ func newSlotTable(groups uint64) *slotTable {
 	return &slotTable{make([]uint16, groups*rowWays), make([]rowSlot, groups*rowWays)}
 }
 
-func (n rowName) tag() uint16 { return uint16(n.a) | 1 }
+func (n rowName) tag() uint16 { return uint16(n.hash) | 1 }
 
 // home returns the number of the first slot that a row may have. The others follow, round within the group.
 func (t *slotTable) home(b uint64) uint64 {
@@ -33,8 +33,8 @@ func (t *slotTable) home(b uint64) uint64 {
 func way(home, behind uint64) uint64 { return home&^(rowWays-1) | (home+behind)%rowWays }
 
 // prefetch asks the processor for what a search for a row reads, as a rule.
-func (t *slotTable) prefetch(n rowName) {
-	at := t.home(n.b)
+func (t *slotTable) prefetch(b uint64) {
+	at := t.home(b)
 	prefetch.Line(&t.tags[at])
 	prefetch.Line(&t.slots[at])
 }
@@ -44,7 +44,7 @@ func (t *slotTable) find(n rowName) *rowSlot {
 	home, tag := t.home(n.b), n.tag()
 	for i := range uint64(rowWays) {
 		if at := way(home, i); t.tags[at] == tag {
-			if e := &t.slots[at]; e.b == n.b && e.a == n.a {
+			if e := &t.slots[at]; e.b == n.b && e.a == uint32(n.hash) {
 				return e
 			}
 		}
@@ -68,7 +68,7 @@ func (t *slotTable) holder(b uint64, record uint32) *rowSlot {
 func (t *slotTable) take(n rowName) (e *rowSlot, free bool) {
 	at := t.victim(t.home(n.b))
 	free = t.tags[at] == 0
-	t.tags[at], t.slots[at] = n.tag(), rowSlot{b: n.b, a: n.a, flags: rowNew}
+	t.tags[at], t.slots[at] = n.tag(), rowSlot{b: n.b, a: uint32(n.hash), flags: rowNew}
 	return &t.slots[at], free
 }
 
@@ -105,14 +105,21 @@ func (t *slotTable) free(e *rowSlot) {
 	t.tags[at], *e = 0, rowSlot{}
 }
 
-// doubled returns a table of twice the size with the same rows. The last time takes one to two milliseconds where the cache has 128 MiB for slots.
-func (t *slotTable) doubled() *slotTable {
-	next := newSlotTable(2 * uint64(len(t.slots)/rowWays))
+func (t *slotTable) groups() uint64 { return uint64(len(t.slots) / rowWays) }
+
+// resized returns a table of so many groups with the same rows, and how many of its slots are taken. A larger table has room for all, since each of its groups takes
+// from one old group alone. Where the cache has 128 MiB for slots, this takes one to two milliseconds.
+func (t *slotTable) resized(groups uint64) (next *slotTable, taken uint64) {
+	next = newSlotTable(groups)
 	for i, tag := range t.tags {
-		if old := &t.slots[i]; tag != 0 {
-			e, _ := next.take(rowName{old.b, old.a}) // a new group takes from one old group alone, so there is room
-			*e = *old
+		if tag == 0 {
+			continue
+		}
+		old := &t.slots[i]
+		e, free := next.take(rowName{old.b, uint64(old.a)})
+		if *e = *old; free {
+			taken++
 		}
 	}
-	return next
+	return next, taken
 }

@@ -61,15 +61,15 @@ func (s *slabs) overwrite(place uint32, key, value []byte) bool {
 	return true
 }
 
-// append writes a record and returns its place, 0 if it is too large. turn is asked about each record of a slab
+// append writes a record and returns its place, 0 if it is too large. The owner is asked about each record of a slab
 // that is about to be written anew: whether it moves from one place to another, 0 meaning that it can't.
-func (s *slabs) append(b uint64, key, value []byte, turn func(b uint64, from, to uint32) bool) uint32 {
+func (s *slabs) append(b uint64, key, value []byte, owner *rowShard) uint32 {
 	need := (recordHeader + len(key) + len(value) + recordUnit - 1) / recordUnit * recordUnit
 	if need > recordMax {
 		return 0
 	}
 	if len(s.slabs) == 0 || s.ends[s.head]+need > slabBytes {
-		s.next(turn)
+		s.next(owner)
 	}
 	at := s.ends[s.head]
 	r := s.slabs[s.head][at:]
@@ -84,25 +84,46 @@ func (s *slabs) append(b uint64, key, value []byte, turn func(b uint64, from, to
 
 // next goes to another slab: a new one while there may be more, else the oldest, whose records that were
 // read lately move to its start.
-func (s *slabs) next(turn func(b uint64, from, to uint32) bool) {
+func (s *slabs) next(owner *rowShard) {
 	if len(s.slabs) < s.limit {
 		s.slabs, s.ends = append(s.slabs, make([]byte, slabBytes)), append(s.ends, 0)
 		s.head = len(s.slabs) - 1
 		return
 	}
 	s.head = (s.head + 1) % s.limit
-	slab, kept := s.slabs[s.head], 0
-	for at := 0; at < s.ends[s.head]; {
+	s.sift(s.head, survivors, owner)
+}
+
+// sift leaves of a slab's records those that the owner wants, up to so many bytes.
+func (s *slabs) sift(i, room int, owner *rowShard) {
+	slab, kept := s.slabs[i], 0
+	for at := 0; at < s.ends[i]; at += recordSize(slab[at:]) {
+		owner.expect(binary.LittleEndian.Uint64(slab[at:]))
+	}
+	for at := 0; at < s.ends[i]; {
 		size := recordSize(slab[at:])
 		to := uint32(0)
-		if kept+size <= survivors {
-			to = s.place(s.head, kept)
+		if kept+size <= room {
+			to = s.place(i, kept)
 		}
-		if turn(binary.LittleEndian.Uint64(slab[at:]), s.place(s.head, at), to) {
+		if owner.turn(binary.LittleEndian.Uint64(slab[at:]), s.place(i, at), to) {
 			copy(slab[kept:], slab[at:at+size])
 			kept += size
 		}
 		at += size
 	}
-	s.ends[s.head] = kept
+	s.ends[i] = kept
+}
+
+// shrink lowers the limit. The owner is told of each record that goes.
+func (s *slabs) shrink(limit int, owner *rowShard) {
+	s.limit = limit
+	if len(s.slabs) <= limit {
+		return
+	}
+	for i := limit; i < len(s.slabs); i++ {
+		s.sift(i, 0, owner)
+	}
+	clear(s.slabs[limit:])
+	s.slabs, s.ends, s.head = s.slabs[:limit], s.ends[:limit], min(s.head, limit-1)
 }

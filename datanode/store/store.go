@@ -27,7 +27,7 @@ type Options struct {
 	Dir string // holds pebble/, log/ and manifest.synced
 	// BlockCache is shared by the generations of a node.
 	BlockCache *pebble.Cache
-	// RowCacheBytes is for hot rows: a quarter of it for what overwrites must know of rows, a sixteenth for the filter,
+	// RowCacheBytes is for hot rows: a quarter to about a half of it for what overwrites must know of rows, a sixteenth for the filter,
 	// which takes twice that while it is made anew, and a 32nd for what ranks in sorted sets, and walks over what was removed, go by.
 	RowCacheBytes int
 	// WriteBufferBytes of rows are collected before they go to Pebble. So many more may be on their way.
