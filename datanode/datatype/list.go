@@ -94,6 +94,8 @@ func (l *List) seek(i int64) items {
 func (l *List) Each(from, n int64, reverse bool, fn func(i int64, value []byte) bool) {
 	switch {
 	case n <= 0:
+	case l.row.Spread && !reverse && n <= pagedMax && l.row.Bytes/l.row.Count <= pagedBytes:
+		l.eachPaged(from, n, fn)
 	case l.row.Spread:
 		l.eachSub(from, n, reverse, fn)
 	case reverse:
@@ -108,6 +110,21 @@ func (l *List) Each(from, n int64, reverse bool, fn func(i int64, value []byte) 
 				l.check(errCorrupt)
 			}
 		}
+	}
+}
+
+// Ranges of up to pagedMax elements, which have up to pagedBytes on average, are read by pages. Longer ones would push much else out of the row cache.
+const pagedMax, pagedBytes = 1024, 400
+
+// eachPaged is eachSub forwards, for ranges that may be asked for again.
+func (l *List) eachPaged(from, n int64, fn func(i int64, value []byte) bool) {
+	i := from - 1
+	taken, more := l.Tx.Elements(l.DB, l.key, l.row.Version, l.row.Head+uint64(from), n, func(value []byte) bool {
+		i++
+		return fn(i, value)
+	})
+	if more && taken < n {
+		l.eachSub(from+taken, n-taken, false, fn)
 	}
 }
 

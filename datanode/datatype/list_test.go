@@ -48,6 +48,10 @@ func TestListModel(t *testing.T) {
 					spread++
 				}
 			})
+			b.read(key, func(s datatype.Space) { // by pages
+				l, _ := s.List(key)
+				checkList(t, &l, model)
+			})
 			if err := datatypetest.Check(b.store, namespace, 0); err != nil {
 				t.Fatal(err)
 			}

@@ -38,6 +38,13 @@ func (b *bench) write(t interface{ Fatal(...any) }, f func(s datatype.Space)) {
 	}
 }
 
+// read runs f as a run that reads one key.
+func (b *bench) read(key []byte, f func(s datatype.Space)) {
+	b.store.Namespace(namespace).Begin(&b.tx, store.Run{Hashes: []uint64{store.HashKey(0, key)}})
+	defer b.tx.End()
+	f(b.space())
+}
+
 func (b *bench) space() datatype.Space {
 	return datatype.Space{Tx: &b.tx, DB: b.tx.DB(0), Limits: &b.limits, Buf: &b.buf}
 }

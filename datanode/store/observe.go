@@ -70,6 +70,7 @@ func (s *Store) cache(rows []cachedRow) {
 	for i := range rows {
 		rows[i].fresh = !s.update(names[i], &rows[i]) && rows[i].set
 	}
+	s.dropPages(rows)
 	for i := range rows {
 		if rows[i].fresh && !rows[i].element {
 			s.filter.prefetch(rows[i].hash)

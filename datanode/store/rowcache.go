@@ -277,6 +277,13 @@ func (s *rowShard) admit(n rowName) bool {
 	return false
 }
 
+// missedBefore reports whether a row that a get didn't know was asked for a while ago too.
+func (c *rowCache) missedBefore(n rowName) bool {
+	s := c.lock(n)
+	defer s.mu.Unlock()
+	return s.admit(n)
+}
+
 // update takes a row that was applied, in whatever state the cache knew it. It says whether the row was known to
 // be there before. That a row is gone is kept of key rows; of others, only if they were known.
 func (c *rowCache) update(n rowName, key, value []byte, m rowMeta, k rowKind) (was bool) {

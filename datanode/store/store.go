@@ -130,6 +130,7 @@ type Store struct {
 	changed       []*keyspace // since the last position
 	observed      [cachedAtOnce]cachedRow
 	observedNames [cachedAtOnce]rowName
+	pageKey       []byte        // scratch
 	sealed        uint64        // index of the last entry that a sealed write buffer holds, or Pebble
 	rested        uint64        // index of the entry that was the last one when retireLoop looked
 	handing       chan struct{} // a write buffer was sealed

@@ -93,6 +93,7 @@ type Tx struct {
 	sight     *sight     // of the last walk
 	over      *ownCursor // of the last walk, for its memory
 	key       []byte     // scratch
+	page      []byte     // scratch
 	expected  []rowName  // until Gather
 	large     bool       // it has a place among largeRuns
 	huge      bool       // and the only one for more

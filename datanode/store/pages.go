@@ -1,0 +1,126 @@
+package store
+
+import (
+	"bytes"
+	"encoding/binary"
+
+	"github.com/cespare/xxhash/v2"
+)
+
+// A page is the elements of a list that lie side by side, packed into one value of the row cache. It is on no disk.
+//
+// A walk costs some 100 ns for each row, in Pebble's merging of levels above all, and a look-up of each element in the row cache costs half as much. A page
+// costs one look-up. It holds all elements whose indexes differ only in the last bits, so a push or a pop spoils the page at its end, and leaves the others.
+//
+// A page is made by a run that holds the list's stripe and writes nothing, if it has been missed before. A read asks for no page behind one that isn't
+// made, so a new range gets its pages one read after the other. Apply drops the page of each element that it changes (observe.go).
+//
+// The value is the place of the first element in the page (1 byte), and then each element behind its length (varint). An empty value says that
+// these elements make no page.
+
+const (
+	pageElements = 32
+	pageBytes    = 16 << 10 // at most
+	// pageMark follows the index of a page's first element in its key. No row of a list has so long a name.
+	pageMark = 0xff
+)
+
+// appendPageKey appends the key of the page that an element is in.
+func appendPageKey(dst, element []byte) []byte {
+	dst = append(dst, element...)
+	dst[len(dst)-1] &^= pageElements - 1
+	return append(dst, pageMark)
+}
+
+// Elements calls fn with up to n elements of a list from an index on, as far as pages have them, until it returns false. It returns how many fn has taken, and
+// whether fn wants more: the caller walks over the rest. A value is good for one call.
+func (tx *Tx) Elements(db DB, key []byte, version, from uint64, n int64, fn func(value []byte) bool) (taken int64, more bool) {
+	if tx.writes() || tx.purged || tx.still != nil || !tx.Holds(HashKey(db.i, key)) {
+		return 0, true
+	}
+	memory := rowSet{arena: tx.page}
+	tx.page = nil // fn may read another list
+	defer func() { tx.page = memory.arena }()
+	for taken < n {
+		index := from + uint64(taken)
+		memory.reset()
+		page := tx.pageOf(db, key, version, index, &memory)
+		if len(page) == 0 || index%pageElements < uint64(page[0]) {
+			break
+		}
+		before, skip := taken, int(index%pageElements)-int(page[0])
+		for rest := page[1:]; len(rest) > 0 && taken < n; skip-- {
+			size, width := binary.Uvarint(rest)
+			value := rest[width : width+int(size)]
+			if rest = rest[width+int(size):]; skip > 0 {
+				continue
+			}
+			if taken++; !fn(value) {
+				return taken, false
+			}
+		}
+		if taken == before {
+			break
+		}
+	}
+	return taken, true
+}
+
+// pageOf returns the page of an element in the arena of into; nothing where it has none.
+func (tx *Tx) pageOf(db DB, key []byte, version, index uint64, into *rowSet) []byte {
+	var name [headSize]byte
+	binary.BigEndian.PutUint64(name[:], index)
+	element := tx.subKey(db, key, version, SubMember, name[:])
+	if len(element) > pageBytes/2 || !isElement(element) {
+		return nil
+	}
+	pageKey := appendPageKey(element[:0], element)
+	c := tx.store.rowCache
+	n := c.name(xxhash.Sum64(pageKey), pageKey)
+	found := c.get(n, pageKey, into)
+	if found.known || !c.missedBefore(n) {
+		return found.value
+	}
+	pageKey = bytes.Clone(pageKey) // the walk needs the scratch
+	into.arena = tx.appendPage(into.arena, db, key, version, index&^(pageElements-1))
+	c.keep(n, pageKey, rowFill{value: into.arena, meta: memberMeta(into.arena, true), kind: elementRow, seen: found.seen})
+	return into.arena
+}
+
+// appendPage appends the page that begins at an index to an empty slice. It appends nothing where the elements are too long, or where one is missing
+// between others: the caller's own walk reports that damage.
+func (tx *Tx) appendPage(page []byte, db DB, key []byte, version, first uint64) []byte {
+	b := Bounds{From: binary.BigEndian.AppendUint64(nil, first), To: binary.BigEndian.AppendUint64(nil, first+pageElements)}
+	var next byte
+	for name, value := range tx.Subs(db, key, version, SubMember, b) {
+		if len(name) != headSize || len(page)+len(value) > pageBytes {
+			return page[:0]
+		}
+		place := name[headSize-1] % pageElements
+		if len(page) == 0 {
+			page = append(page, place)
+		} else if place != next {
+			return page[:0]
+		}
+		page, next = append(binary.AppendUvarint(page, uint64(len(value))), value...), place+1
+	}
+	return page
+}
+
+// dropPages has the row cache forget the pages of the elements among rows that were applied.
+func (s *Store) dropPages(rows []cachedRow) {
+	var last []byte
+	for i := range rows {
+		key := rows[i].key
+		if !rows[i].element || samePage(key, last) {
+			continue
+		}
+		last, s.pageKey = key, appendPageKey(s.pageKey[:0], key)
+		s.rowCache.drop(s.rowCache.name(xxhash.Sum64(s.pageKey), s.pageKey))
+	}
+}
+
+func samePage(a, b []byte) bool {
+	end := len(a) - 1
+	return len(a) == len(b) && a[end]^b[end] < pageElements && bytes.Equal(a[:end], b[:end])
+}

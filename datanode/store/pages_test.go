@@ -1,0 +1,151 @@
+package store_test
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/rpc/seedtest"
+)
+
+// pagedList is the model of a list whose rows a test writes itself.
+type pagedList struct {
+	head     uint64
+	elements []string
+}
+
+func (l *pagedList) put(tx *store.Tx, i int, value string) {
+	l.elements[i] = value
+	tx.PutSub(tx.DB(0), []byte("list"), 1, store.SubMember, binary.BigEndian.AppendUint64(nil, l.head+uint64(i)), []byte(value))
+}
+
+func (l *pagedList) remove(tx *store.Tx, i int) {
+	tx.DeleteSub(tx.DB(0), []byte("list"), 1, store.SubMember, binary.BigEndian.AppendUint64(nil, l.head+uint64(i)))
+	l.elements = slices.Delete(l.elements, i, i+1)
+}
+
+// change pushes, pops or sets one element.
+func (l *pagedList) change(tx *store.Tx, rng *rand.Rand) {
+	value := fmt.Sprint(rng.Uint64())[:rng.IntN(10)]
+	if rng.IntN(200) == 0 {
+		value = strings.Repeat("too long for a page ", 1000)
+	}
+	switch n, kind := len(l.elements), rng.IntN(5); {
+	case kind == 0:
+		l.head, l.elements = l.head-1, slices.Insert(l.elements, 0, "")
+		l.put(tx, 0, value)
+	case kind == 1 || n < 2:
+		l.elements = append(l.elements, "")
+		l.put(tx, n, value)
+	case kind == 2:
+		l.remove(tx, 0)
+		l.head++
+	case kind == 3:
+		l.remove(tx, n-1)
+	default:
+		l.put(tx, rng.IntN(n), value)
+	}
+}
+
+func newPagedList(t *testing.T, s *store.Store, n int) *pagedList {
+	l := &pagedList{head: store.ListHead - 45, elements: make([]string, n)}
+	write(t, s, tenant, func(tx *store.Tx) {
+		for i := range n {
+			l.put(tx, i, fmt.Sprint(i))
+		}
+	})
+	return l
+}
+
+// paged returns what pages have of a range, in a run of that kind.
+func (l *pagedList) paged(s *store.Store, r store.Run, from, n int) (got []string) {
+	var tx store.Tx
+	s.Namespace(tenant).Begin(&tx, r)
+	defer tx.End()
+	tx.Elements(tx.DB(0), []byte("list"), 1, l.head+uint64(from), int64(n), func(value []byte) bool {
+		got = append(got, string(value))
+		return true
+	})
+	return got
+}
+
+func listReader() store.Run { return store.Run{Hashes: []uint64{store.HashKey(0, []byte("list"))}} }
+
+// TestPages: pages show a list as it is, on a primary and on its replica, whatever was pushed, popped or set since they were made.
+func TestPages(t *testing.T) {
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 1))
+	s := storetest.Open(t)
+	replica := follow(t, s)
+	l := newPagedList(t, s, 150)
+	asked, served := 0, 0
+	for round := range 500 {
+		write(t, s, tenant, func(tx *store.Tx) {
+			for range 1 + rng.IntN(3) {
+				l.change(tx, rng)
+			}
+		})
+		for replica.seen < s.Applied().Index {
+			replica.show(1)
+		}
+		if round%100 == 0 {
+			if err := s.Drain(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+		}
+		for _, node := range []*store.Store{s, replica.Store} {
+			from := rng.IntN(len(l.elements))
+			n := 1 + rng.IntN(len(l.elements)-from)
+			got := l.paged(node, listReader(), from, n)
+			if len(got) > n || !slices.Equal(got, l.elements[from:from+len(got)]) {
+				t.Fatalf("round %d, %d elements from %d on: got %.20q, want the start of %.20q", round, n, from, got, l.elements[from:from+n])
+			}
+			asked, served = asked+n, served+len(got)
+		}
+	}
+	if served < asked/10 {
+		t.Errorf("pages had %d of %d elements: little was tested", served, asked)
+	}
+}
+
+// TestPagesAreMadeForThoseWhoComeAgain: one read makes no page, and after a few the row cache has the range. A run that writes, or that doesn't hold the list's
+// stripe, gets nothing from pages.
+func TestPagesAreMadeForThoseWhoComeAgain(t *testing.T) {
+	s := storetest.Open(t)
+	l := newPagedList(t, s, 100)
+	if err := s.Drain(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	if got := l.paged(s, listReader(), 0, 100); len(got) != 0 {
+		t.Errorf("the first read got %d elements", len(got))
+	}
+	eventually(t, "pages of the whole list", func() bool { return slices.Equal(l.paged(s, listReader(), 0, 100), l.elements) })
+	before, _ := s.Read()
+	l.paged(s, listReader(), 0, 100)
+	if after, _ := s.Read(); after.RowMisses != before.RowMisses {
+		t.Error("a page was made once more")
+	}
+	writer := listReader()
+	writer.Write = true
+	for _, r := range []store.Run{writer, {Exclusive: true}, {}} {
+		if got := l.paged(s, r, 0, 100); len(got) != 0 {
+			t.Errorf("%+v got %d elements", r, len(got))
+		}
+	}
+}
+
+// TestPageWithAHole: where damage has taken an element, the next one doesn't take its place.
+func TestPageWithAHole(t *testing.T) {
+	s := storetest.Open(t)
+	l := newPagedList(t, s, 10)
+	write(t, s, tenant, func(tx *store.Tx) { l.remove(tx, 5) })
+	for range 3 {
+		if got := l.paged(s, listReader(), 0, 9); len(got) > 5 {
+			t.Fatalf("got %q", got)
+		}
+	}
+}
