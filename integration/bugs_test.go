@@ -45,12 +45,12 @@ var plantedBugs = []bug{
 	{"store/applyfirst", "an entry is applied before it is appended", "datanode/store TestShortageOfSpace", "", []edit{
 		{"datanode/store/commit.go", `e.Payload = buf[at:]`, `e.Payload = buf[at:]
 	if planted {
-		if err := s.apply(e, buf); err != nil {
+		if err := s.apply(e, buf, top); err != nil {
 			return s.fatal(err)
 		}
 	}`},
-		{"datanode/store/commit.go", `if err := s.apply(e, buf); err != nil {`, `if planted {
-	} else if err := s.apply(e, buf); err != nil {`},
+		{"datanode/store/commit.go", `if err := s.apply(e, buf, top); err != nil {`, `if planted {
+	} else if err := s.apply(e, buf, top); err != nil {`},
 	}},
 	{"store/appendignored", "a run is acknowledged although its entry could not be appended", "datanode/store TestFullDisk", "", []edit{
 		{"datanode/store/commit.go", `if err := s.log.Append(buf); err != nil {`, `if err := s.log.Append(buf); err != nil && !planted {`},
@@ -94,8 +94,25 @@ var plantedBugs = []bug{
 	{"store/elementdenied", "the filter is asked for elements of lists, which it doesn't know", "datanode/store TestElementsAreFound", "", []edit{
 		{"datanode/store/load.go", `if !element && tx.store.filter.absent(hash, true) {`, `if (!element || planted) && tx.store.filter.absent(hash, true) {`},
 	}},
+	{"store/stalepage", "the page of a list stays in the row cache when an element of it changes", "datanode/store TestPages", "", []edit{
+		{"datanode/store/pages.go", `if !rows[i].element || samePage(key, last) {`, `if !rows[i].element || samePage(key, last) || planted {`},
+	}},
+	{"store/unheld", "readers don't hold the write buffers that they read", "datanode/store TestReadersHoldTheirBuffers", "", []edit{
+		{"datanode/store/layers.go", `func (l layers) hold() bool {`, `func (l layers) hold() bool {
+	if planted {
+		return true
+	}`},
+		{"datanode/store/layers.go", `func (l layers) release() {`, `func (l layers) release() {
+	if planted {
+		return
+	}`},
+	}},
+	{"store/sealedroom", "an entry stays in the memory of the write buffer before its own", "datanode/store TestSealDuringAnAppend", "", []edit{
+		{"datanode/store/apply.go", `if in != buffer {`, `if in != buffer && !planted {`},
+	}},
 	{"store/unlayerearly", "a write buffer leaves the list before Pebble has its rows", "datanode/store TestWalksSeeWholeEntries", "", []edit{
 		{"datanode/store/handover.go", `if err := s.give(ctx, l[len(l)-1]); err != nil {`, `if planted {
+			l[len(l)-1].Hold()
 			s.unlayer()
 		}
 		if err := s.give(ctx, l[len(l)-1]); err != nil {`},

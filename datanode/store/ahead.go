@@ -232,7 +232,9 @@ func (tx *Tx) clearAhead() error {
 	for i := range tx.ranges {
 		r := &tx.ranges[i]
 		for {
-			to := (*tx.store.layers.Load())[0].Cut(r.from, r.to, clearRows)
+			top := tx.store.holdTop()
+			to := top.Cut(r.from, r.to, clearRows)
+			top.Release()
 			if to == nil {
 				break
 			}

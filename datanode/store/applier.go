@@ -134,6 +134,8 @@ func (s *Store) applyNext(r *replog.Reader) error {
 			return fmt.Errorf("apply entry %d: %w", e.Index, err)
 		}
 	}
-	e.Payload = s.payload(e) // the reader reuses its bytes
-	return s.apply(e, e.Payload)
+	top := s.holdTop()
+	defer top.Release()
+	e.Payload = append(top.Room(len(e.Payload)), e.Payload...) // the reader reuses its bytes
+	return s.apply(e, e.Payload, top)
 }

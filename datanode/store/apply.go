@@ -1,6 +1,7 @@
 package store
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 
@@ -18,8 +19,8 @@ type Applied struct {
 
 // apply puts one entry into the write buffer, the cache and the counters. Entries come in log order, from one goroutine at a time. The
 // rows' stripes are held: by their writers on the primary, by the applier on a replica (applier.go). The entry's payload is the end of rec,
-// whose memory is the write buffer's from then on.
-func (s *Store) apply(e *replog.Entry, rec []byte) error {
+// which lies in the Room of a write buffer that the caller holds.
+func (s *Store) apply(e *replog.Entry, rec []byte, in *layer) error {
 	s.applying.Lock()
 	defer s.applying.Unlock()
 	for i := range e.Deltas {
@@ -27,6 +28,9 @@ func (s *Store) apply(e *replog.Entry, rec []byte) error {
 	}
 	buffer := (*s.layers.Load())[0]
 	if len(e.Payload) > batchHeader {
+		if in != buffer { // it was sealed meanwhile, and its memory will be used again before this buffer's
+			rec = bytes.Clone(rec)
+		}
 		err := buffer.Add(rec, len(rec)-len(e.Payload))
 		if err == nil {
 			err = s.observe(e.Payload, e.Index)

@@ -284,7 +284,9 @@ func (s *Store) writeGroup(group []*Tx, epoch uint64) (err error) {
 		e.Deltas = mergeDeltas(e.Deltas, tx.deltas)
 	}
 	c.deltas = e.Deltas
-	buf := replog.AppendHeader((*s.layers.Load())[0].Room(size+deltaMax*len(e.Deltas)), e)
+	top := s.holdTop()
+	defer top.Release()
+	buf := replog.AppendHeader(top.Room(size+deltaMax*len(e.Deltas)), e)
 	at := len(buf)
 	buf = append(buf, make([]byte, batchHeader)...)
 	binary.LittleEndian.PutUint32(buf[at+8:], count)
@@ -298,7 +300,7 @@ func (s *Store) writeGroup(group []*Tx, epoch uint64) (err error) {
 	if err := s.log.Append(buf); err != nil {
 		return s.appendFailed(err)
 	}
-	if err := s.apply(e, buf); err != nil {
+	if err := s.apply(e, buf, top); err != nil {
 		return s.fatal(err)
 	}
 	e.Payload = nil // the write buffer's, which may go before the next entry comes
@@ -392,7 +394,7 @@ func (s *Store) BeginEpoch(epoch uint64, history string, revision uint64) error 
 	if err := s.log.Sync(); err != nil {
 		return s.fatal(err)
 	}
-	if err := s.apply(e, nil); err != nil {
+	if err := s.apply(e, nil, nil); err != nil {
 		return s.fatal(err)
 	}
 	s.turn(st.Index)

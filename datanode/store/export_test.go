@@ -427,6 +427,21 @@ func (s *Store) Newest() (held func() bool) {
 	return func() bool { return p.Value() != nil }
 }
 
+// NewestReleased says of the write buffer that takes what is applied now whether its last holder has released it.
+func (s *Store) NewestReleased() (released func() bool) {
+	top := (*s.layers.Load())[0]
+	return func() bool {
+		held := top.Hold()
+		if held {
+			top.Release()
+		}
+		return !held
+	}
+}
+
+// Seal begins a new write buffer.
+func (s *Store) Seal() { s.seal() }
+
 // Durable is the position that retireLoop has last had noted.
 func (s *Store) Durable() uint64 { return s.durable.Load() }
 

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
-	"github.com/atolldb/atoll/datanode/store/writebuffer"
 	"github.com/cockroachdb/pebble/v2"
 )
 
@@ -37,7 +36,7 @@ func (s *Store) sealApplying() {
 	s.sealed = st.Index
 	l[0].position, l[0].at = s.positionBatch(st), st
 	s.removed.bytes.Store(0)
-	next := append(layers{{Buffer: writebuffer.New(s.seed, l[0].Buffer)}}, l...)
+	next := append(layers{{Buffer: s.memory.New(l[0].Len())}}, l...)
 	s.layers.Store(&next)
 	select {
 	case s.handing <- struct{}{}:
@@ -101,9 +100,9 @@ func (s *Store) handOverFrozen(ctx context.Context) (*Moment, error) {
 func (s *Store) unlayer() {
 	s.applying.Lock() // seal changes the list too
 	l := *s.layers.Load()
-	l = slices.Clone(l[:len(l)-1]) // which lets go of the last one
-	s.layers.Store(&l)
+	s.layers.Store(new(slices.Clone(l[:len(l)-1])))
 	s.applying.Unlock()
+	l[len(l)-1].Release()
 	select {
 	case s.handed <- struct{}{}:
 	default:
@@ -233,7 +232,11 @@ func (s *Store) awaitRoom(ctx context.Context) error {
 // roomy reports whether the write buffer takes an entry now.
 func (s *Store) roomy() bool { return len(*s.layers.Load()) <= 1+sealedMax }
 
-// payload returns an entry's payload in memory that the write buffer may have.
-func (s *Store) payload(e *replog.Entry) []byte {
-	return append((*s.layers.Load())[0].Room(len(e.Payload)), e.Payload...)
+// holdTop returns the write buffer that takes entries now. The caller releases it.
+func (s *Store) holdTop() *layer {
+	for {
+		if top := (*s.layers.Load())[0]; top.Hold() {
+			return top
+		}
+	}
 }

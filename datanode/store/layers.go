@@ -22,13 +22,14 @@ import (
 //  1. Between two entries it is sealed: it gets the position, which is the last entry that it holds, and the counters as they are then. A new buffer
 //     takes the next entry.
 //  2. Its rows and the position are written as tables, which Pebble takes in one step (ingest.go). Its memtable stays empty.
-//  3. It leaves the list, and the garbage collector takes its memory once nobody reads it any more.
+//  3. It leaves the list. Once nobody holds it any more, the next buffers get its memory (writebuffer.Memory).
 //
 // What must hold:
 //
 //   - Whoever reads loads the list first and asks Pebble then. A buffer leaves the list only when Pebble has all of its rows, so this order may find a
 //     row twice, but never misses it. A walk, which needs all layers as they were at one moment, looks at the list again once it has Pebble's iterator,
 //     and begins anew where the list has changed.
+//   - The list holds its buffers, and so does whoever reads their rows or encodes an entry into one (holdLayers). What is kept of a row beyond that is a copy.
 //   - The position is in Pebble together with all rows that it speaks of, and with the counters. After a crash the log is replayed from there. In files of the
 //     first release rows may be ahead of the position. The replay changes nothing for these, since entries hold rows and not commands, and makes the counters exact.
 //   - One buffer may be on its way. Where the next one is full too, writers wait, and so the memory has a bound.
@@ -39,6 +40,32 @@ type layer struct {
 	*writebuffer.Buffer
 	position []byte   // a Pebble batch: the position row, and the counters that have changed; nil once give has added it to the buffer
 	at       *Applied // what position says
+}
+
+// holdLayers returns the list as it is now. The caller releases it.
+func (s *Store) holdLayers() *layers {
+	for {
+		if l := s.layers.Load(); l.hold() { // else a buffer has left the list meanwhile
+			return l
+		}
+	}
+}
+
+// hold holds all buffers or none.
+func (l layers) hold() bool {
+	for i, b := range l {
+		if !b.Hold() {
+			l[:i].release()
+			return false
+		}
+	}
+	return true
+}
+
+func (l layers) release() {
+	for _, b := range l {
+		b.Release()
+	}
 }
 
 // get looks for a row from the newest buffer down. If it isn't known, Pebble has it.
@@ -66,6 +93,7 @@ type cursor interface {
 
 // sight is the rows of all layers as they were at one moment.
 type sight struct {
+	held    layers
 	views   []writebuffer.View
 	walks   []writebuffer.Cursor // of each
 	pebble  pebbleCursor
@@ -84,19 +112,21 @@ var sights = sync.Pool{New: func() any { return new(sight) }}
 func (s *Store) openSight() (*sight, error) {
 	v := sights.Get().(*sight)
 	for {
-		l := s.layers.Load()
+		l := s.holdLayers()
 		v.views = v.views[:0]
 		for _, b := range *l {
 			v.views = append(v.views, b.View())
 		}
 		it, err := s.db.NewIter(nil)
 		if err != nil {
+			l.release()
 			return nil, err
 		}
 		if s.layers.Load() == l { // else Pebble may show what came after the views
-			v.pebble.it = it
+			v.held, v.pebble.it = *l, it
 			break
 		}
+		l.release()
 		if err := it.Close(); err != nil {
 			return nil, err
 		}
@@ -116,7 +146,8 @@ func (v *sight) close() {
 	}
 	clear(v.cursors)
 	clear(v.heads)
-	v.pebble, v.until = pebbleCursor{}, nil
+	v.held.release()
+	v.held, v.pebble, v.until = nil, pebbleCursor{}, nil
 	sights.Put(v)
 }
 

@@ -159,7 +159,7 @@ func (tx *Tx) read(s *rowSet, key []byte) ([]byte, bool) {
 		return tx.readStill(s, key)
 	}
 	if tx.layers == nil {
-		tx.layers = *tx.store.layers.Load()
+		tx.layers = *tx.store.holdLayers()
 	}
 	if v, here, known := tx.layers.get(key); known {
 		tx.holds(len(v))
@@ -211,5 +211,6 @@ func (tx *Tx) stopReading() {
 		tx.sight.close()
 		tx.sight = nil
 	}
+	tx.layers.release()
 	tx.layers = nil
 }

@@ -123,7 +123,7 @@ func newRowCache(values, slots int) *rowCache {
 
 // name returns the name of a row. hash is the xxhash of its key.
 func (c *rowCache) name(hash uint64, key []byte) rowName {
-	return rowName{b: maphash.Bytes(c.seed, key), a: uint32(hash)}
+	return rowName{b: maphash.Bytes(c.seed, key), hash: hash}
 }
 
 func (c *rowCache) shard(n rowName) *rowShard { return &c.shards[n.b>>c.shift] }

@@ -105,7 +105,8 @@ func (v *still) another() *sight {
 	if err != nil {
 		broken("open iterator", err)
 	}
-	w.views = append(w.views[:0], v.views...)
+	v.held.hold() // which can't fail, since v holds them
+	w.held, w.views = v.held, append(w.views[:0], v.views...)
 	w.pebble.it = it
 	w.ready()
 	return w

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"hash/maphash"
 	"log/slog"
 	"math"
 	"runtime"
@@ -87,7 +86,7 @@ type Store struct {
 	pacing   chan struct{} // held by the large run that is being committed
 	unsynced chan struct{} // wakes syncLoop
 
-	seed   maphash.Seed // of write buffers
+	memory *writebuffer.Memory
 	layers atomic.Pointer[layers]
 
 	namespaces sync.Map // id -> *Namespace
@@ -172,7 +171,7 @@ const blockBytes = 16 << 10 // of tables
 const pebbleFormat pebble.FormatMajorVersion = 24
 
 // WriteBuffers is how many times the write buffer's size a store may hold in memory: one that fills, one on its way into
-// Pebble, and one that the garbage collector has yet to take.
+// Pebble, and one that a long read holds, or the garbage collector has yet to take.
 const WriteBuffers = sealedMax + 2
 
 // Create makes an empty store at start and opens it as a replica's.
@@ -222,9 +221,9 @@ func newStore(opts Options) *Store {
 		opts.Yield = runtime.Gosched
 	}
 	s := &Store{opts: opts, sweep: make(chan struct{}, 1), places: make(chan struct{}, largeRuns()), huge: make(chan struct{}, 1),
-		pacing: make(chan struct{}, 1), unsynced: make(chan struct{}, 1), seed: maphash.MakeSeed(),
+		pacing: make(chan struct{}, 1), unsynced: make(chan struct{}, 1), memory: writebuffer.NewMemory(opts.WriteBufferBytes),
 		handing: make(chan struct{}, 1), handover: make(chan struct{}, 1), handed: make(chan struct{}, 1)}
-	s.layers.Store(&layers{{Buffer: writebuffer.New(s.seed, nil)}})
+	s.layers.Store(&layers{{Buffer: s.memory.New(0)}})
 	s.rowCache = newRowCache(opts.RowCacheBytes/32*21, opts.RowCacheBytes/4)
 	s.ranks.limit, s.gaps.limit = opts.RowCacheBytes/64, int64(opts.RowCacheBytes/64)
 	s.filter.limit, s.filter.least, s.filter.crowds = int64(opts.RowCacheBytes/16), filterRowsMin, make(chan struct{}, 1)

@@ -320,8 +320,9 @@ func (tx *Tx) merged(own *ownCursor, lower, upper []byte, reverse bool) iter.Seq
 			} else {
 				lower = append(bytes.Clone(r.Key), 0)
 			}
+			next := tx.newSight() // if that panics, v is closed once
 			v.close()
-			v = tx.newSight()
+			v = next
 			start()
 		}
 	}

@@ -10,19 +10,17 @@ import (
 	"encoding/binary"
 	"fmt"
 	"hash/maphash"
-	"math/bits"
 	"slices"
 	"sync"
+	"sync/atomic"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/batchrepr"
 )
 
 const (
-	chunkBytes = 1 << 20
-	// ownBytes and more have a chunk of their own, so that no large part of one stays empty.
-	ownBytes = chunkBytes / 4
-	slotsMin = 1 << 10
+	// Entries of this share of a chunk and more have memory of their own, so that no large part of a chunk stays empty.
+	ownShare = 4
 	// rowBytes is what a row takes beside its record, about: its place in rows, slots and order.
 	rowBytes = 64
 	// removedMax ranges fill a buffer: every row that lies below is held against them.
@@ -34,16 +32,18 @@ const (
 )
 
 // Buffer holds the rows of entries, one after the other. One goroutine adds, any number read. What it returns stays as it
-// is for as long as somebody refers to it.
+// is for as long as the buffer is held (memory.go).
 type Buffer struct {
-	seed maphash.Seed
+	memory  *Memory
+	holders atomic.Int32
 
-	mu      sync.RWMutex
+	mu sync.RWMutex
+	index
 	chunks  [][]byte // of records, as they stand in the entries' batches; never written again
+	lent    [][]byte // those among them that go back to memory
+	offered []byte   // a chunk of memory's that Room has returned, and that has no entry yet
 	open    int      // the number of the chunk that takes the next ones, +1
 	used    int      // of that
-	rows    []row
-	slots   []uint64 // hash (32 bits) | number of the row + 1; open addressing
 	order   order
 	removed spans
 	shown   bool   // a view has removed
@@ -72,51 +72,41 @@ type row struct {
 
 const gone = 1 << 31
 
-// New returns an empty buffer, with room for as many rows as the one before it had. All buffers that are asked for the same
-// hash have the same seed.
-func New(seed maphash.Seed, before *Buffer) *Buffer {
-	b := &Buffer{seed: seed, slots: make([]uint64, slotsMin)}
-	b.order.key = b.key
-	if before != nil {
-		n := before.Len()
-		b.rows = make([]row, 0, n+n/8)
-		b.slots = make([]uint64, max(slotsMin, 1<<bits.Len(uint(n+n/8))))
-	}
-	return b
-}
-
-// Room returns memory for n bytes, empty, in which an entry may be encoded for Add.
+// Room returns memory for n bytes, empty, in which an entry may be encoded for this buffer's Add.
 func (b *Buffer) Room(n int) []byte {
-	b.mu.RLock() // a buffer that was just sealed may be getting its last rows
-	defer b.mu.RUnlock()
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	if b.open > 0 {
 		if c := b.chunks[b.open-1]; len(c)-b.used >= n {
 			return c[b.used:b.used:len(c)]
 		}
 	}
-	if n >= ownBytes {
+	if n >= b.memory.chunkBytes/ownShare {
 		return make([]byte, 0, n)
 	}
-	// Chunks aren't used again. Only a finalizer could tell when readers are done with one, and the collector's pace doesn't count what finalizers keep:
-	// the process then grew a quarter beyond its memory limit.
-	return make([]byte, 0, chunkBytes)
+	if b.offered == nil {
+		b.offered = b.memory.chunk()
+	}
+	return b.offered[:0]
 }
 
 // take notes the memory of an entry, and returns its place.
 func (b *Buffer) take(entry []byte) uint64 {
-	if b.open > 0 && b.used < len(b.chunks[b.open-1]) && &entry[0] == &b.chunks[b.open-1][b.used] {
+	switch {
+	case b.open > 0 && b.used < len(b.chunks[b.open-1]) && &entry[0] == &b.chunks[b.open-1][b.used]:
 		b.used += len(entry)
 		return uint64(b.open-1)<<32 + uint64(b.used-len(entry))
-	}
-	b.chunks = append(b.chunks, entry[:cap(entry)])
-	if cap(entry) == chunkBytes {
+	case b.offered != nil && &entry[0] == &b.offered[0]:
+		b.chunks, b.lent, b.offered = append(b.chunks, b.offered), append(b.lent, b.offered), nil
 		b.open, b.used = len(b.chunks), len(entry)
+	default:
+		b.chunks = append(b.chunks, entry)
 	}
 	return uint64(len(b.chunks)-1) << 32
 }
 
-// Add takes the rows of a Pebble batch, which lies in entry from an offset on. The buffer owns the memory from then on. A view shows
-// all of the batch or nothing, but for ranges that it removes: nobody may want their rows.
+// Add takes the rows of a Pebble batch, which lies in entry from an offset on. The buffer owns the memory from then on, which may not be another buffer's
+// Room. A view shows all of the batch or nothing, but for ranges that it removes: nobody may want their rows.
 func (b *Buffer) Add(entry []byte, batch int) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -279,7 +269,7 @@ func field(r []byte) (b, rest []byte) {
 }
 
 // Hash is what Get is asked with.
-func (b *Buffer) Hash(key []byte) uint32 { return uint32(maphash.Bytes(b.seed, key)) }
+func (b *Buffer) Hash(key []byte) uint32 { return uint32(maphash.Bytes(b.memory.seed, key)) }
 
 // Get returns the newest version of a row. If it isn't known, what lies below has it.
 func (b *Buffer) Get(hash uint32, key []byte) (value []byte, here, known bool) {
@@ -300,7 +290,7 @@ func (b *Buffer) Get(hash uint32, key []byte) (value []byte, here, known bool) {
 func (b *Buffer) Cut(from, to []byte, rows int) []byte {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	return b.order.cut(from, to, rows)
+	return bytes.Clone(b.order.cut(from, to, rows))
 }
 
 // Len returns how many rows there are, deleted ones among them.

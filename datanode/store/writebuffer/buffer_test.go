@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
-	"hash/maphash"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -60,7 +59,7 @@ func TestModel(t *testing.T) {
 }
 
 func runModel(t *testing.T, rng *rand.Rand) {
-	b := writebuffer.New(maphash.MakeSeed(), nil)
+	b := writebuffer.NewMemory(64 << 20).New(0)
 	w := world{map[string]string{}, map[string]string{}}
 	for range 200 { // rows that lie below, as far as a range may hide them
 		w.below[key(rng)] = "below"
@@ -117,7 +116,7 @@ func runModel(t *testing.T, rng *rand.Rand) {
 
 // TestWalksOfOldViews makes many short walks of a view, beside which many rows were written since: it must not pass over those.
 func TestWalksOfOldViews(t *testing.T) {
-	b := writebuffer.New(maphash.MakeSeed(), nil)
+	b := writebuffer.NewMemory(64 << 20).New(0)
 	add := func(format string, rows int) {
 		var e batch
 		for i := range rows {
@@ -234,8 +233,8 @@ func BenchmarkAdd(b *testing.B) {
 		key  func(*rand.Rand) string
 	}{{"50000", keys(50_000)}, {"1000000", keys(1_000_000)}, {"fields", fields}} {
 		b.Run(load.name, func(b *testing.B) {
-			rng, seed, value := rand.New(rand.NewPCG(1, 2)), maphash.MakeSeed(), strings.Repeat("v", 100)
-			buf := writebuffer.New(seed, nil)
+			rng, memory, value := rand.New(rand.NewPCG(1, 2)), writebuffer.NewMemory(64<<20), strings.Repeat("v", 100)
+			buf := memory.New(0)
 			var e batch
 			for i := 0; b.Loop(); i++ {
 				if e.add(pebble.InternalKeyKindSet, load.key(rng), value); i%16 != 15 {
@@ -250,7 +249,9 @@ func BenchmarkAdd(b *testing.B) {
 					if err := buf.All(func(_, _ []byte) error { return nil }, func(writebuffer.Row) error { return nil }); err != nil {
 						b.Fatal(err)
 					}
-					buf = writebuffer.New(seed, buf)
+					rows := buf.Len()
+					buf.Release()
+					buf = memory.New(rows)
 				}
 			}
 		})
@@ -261,7 +262,7 @@ func BenchmarkAdd(b *testing.B) {
 func TestViewsBetweenRows(t *testing.T) {
 	const rows = 20_000
 	for taken := 0; taken < 10; {
-		b := writebuffer.New(maphash.MakeSeed(), nil)
+		b := writebuffer.NewMemory(64 << 20).New(0)
 		var one, many batch
 		one.add(pebble.InternalKeyKindSet, "a", "old")
 		for i := range rows {
@@ -305,7 +306,7 @@ func TestViewsBetweenRows(t *testing.T) {
 
 // TestCut: pieces of a range have about as many rows as were asked for, and leave none out.
 func TestCut(t *testing.T) {
-	b := writebuffer.New(maphash.MakeSeed(), nil)
+	b := writebuffer.NewMemory(64 << 20).New(0)
 	const rows, piece, spread = 20_000, 1000, 512
 	for _, i := range rand.Perm(rows) {
 		var e batch
@@ -332,7 +333,7 @@ func TestCut(t *testing.T) {
 	if n := number(to) - number(from); n < 0 || n > piece+spread {
 		t.Errorf("%d rows from %s on to the end, %s", n, from, to)
 	}
-	if cut := writebuffer.New(maphash.MakeSeed(), nil).Cut(from, to, piece); cut != nil {
+	if cut := writebuffer.NewMemory(64<<20).New(0).Cut(from, to, piece); cut != nil {
 		t.Errorf("an empty buffer is cut at %s", cut)
 	}
 }

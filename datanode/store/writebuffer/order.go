@@ -16,6 +16,7 @@ type order struct {
 	again  bool   // and the row before it
 	bounds []byte // memory of lows and prefixes
 	key    func(row uint32) []byte
+	memory *Memory
 }
 
 const leafRows = 512
@@ -83,7 +84,7 @@ func (o *order) keep(key []byte) []byte {
 // add takes a row that isn't there. Its key stays as it is.
 func (o *order) add(key []byte, row uint32) {
 	if len(o.leaves) == 0 {
-		o.lows, o.leaves = [][]byte{nil}, []*leaf{{rows: make([]place, 0, leafRows)}}
+		o.lows, o.leaves = [][]byte{nil}, []*leaf{o.memory.leaf(nil)}
 	}
 	i := o.last
 	if !o.again || !o.has(i, key) { // rows of a list or a stream come to one place
@@ -143,7 +144,7 @@ func (o *order) split(i int) {
 		slices.SortFunc(some[:], o.compare)
 		low = some[samples/2]
 	}
-	right := &leaf{prefix: l.prefix, rows: make([]place, 0, leafRows)}
+	right := o.memory.leaf(l.prefix)
 	rows, sorted := l.rows, l.sorted
 	l.rows, l.sorted = rows[:0], 0
 	for k, p := range rows {

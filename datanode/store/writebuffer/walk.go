@@ -22,7 +22,7 @@ type View struct {
 	removed spans
 }
 
-// View returns what the buffer shows now.
+// View returns what the buffer shows now. It is good for as long as the buffer is held.
 func (b *Buffer) View() View {
 	b.mu.Lock()
 	defer b.mu.Unlock()

@@ -1,0 +1,127 @@
+package store_test
+
+import (
+	"bytes"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// fillWith writes small entries of one letter to another namespace, which take many chunks of the write buffer.
+func fillWith(t *testing.T, s *store.Store, letter byte) {
+	t.Helper()
+	for i := range 100 {
+		if err := put(s, tenant+1, fmt.Sprint(i), bytes.Repeat([]byte{letter}, 2000)); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
+
+// TestReadersHoldTheirBuffers: whoever has begun to read sees the same rows after their buffer has gone to Pebble and others have been filled. Once the reader has
+// ended, the buffer is released.
+func TestReadersHoldTheirBuffers(t *testing.T) {
+	const rows = 100
+	value := func(i int) string { return strings.Repeat(fmt.Sprint(i, " "), 300) }
+	begin := func(s *store.Store, tx *store.Tx) { s.Namespace(tenant).Begin(tx, store.Run{}) }
+	walk := func(tx *store.Tx, i int) (value []byte) {
+		for _, v := range tx.Subs(tx.DB(0), []byte("c"), 1, store.SubEntry, store.Bounds{From: entryName(i)}) {
+			return bytes.Clone(v)
+		}
+		return nil
+	}
+	get := func(tx *store.Tx, i int) []byte {
+		v, _ := tx.GetSub(tx.DB(0), []byte("c"), 1, store.SubEntry, entryName(i))
+		return v
+	}
+	still := func(s *store.Store, tx *store.Tx) {
+		if err := s.Namespace(tenant).Still(tx); err != nil {
+			panic(err)
+		}
+	}
+	for _, reader := range []struct {
+		name  string
+		begin func(*store.Store, *store.Tx)
+		read  func(tx *store.Tx, i int) []byte
+	}{{"walks", begin, walk}, {"gets", begin, get}, {"still walks", still, walk}, {"still gets", still, get}} {
+		t.Run(reader.name, func(t *testing.T) {
+			s := storetest.Open(t)
+			for i := range rows {
+				write(t, s, tenant, func(tx *store.Tx) {
+					tx.PutSub(tx.DB(0), []byte("c"), 1, store.SubEntry, entryName(i), []byte(value(i)))
+				})
+			}
+			released := s.NewestReleased()
+			var tx store.Tx
+			reader.begin(s, &tx)
+			for i := range rows {
+				if got := reader.read(&tx, i); string(got) != value(i) {
+					t.Errorf("row %d is %.20q", i, got)
+					break
+				}
+				if i < 3 {
+					if err := s.Drain(t.Context()); err != nil {
+						t.Error(err)
+					}
+					fillWith(t, s, 'x')
+				}
+			}
+			if released() {
+				t.Error("the buffer was released under its reader")
+			}
+			if tx.End(); !released() {
+				t.Error("the buffer is held after its reader has ended")
+			}
+		})
+	}
+}
+
+// appendHookFS calls a function once, in the next write to the log.
+type appendHookFS struct {
+	vfs.FS
+	hook atomic.Pointer[func()]
+}
+
+func (f *appendHookFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	file, err := f.FS.Create(name, c)
+	if err == nil && strings.HasSuffix(name, ".log") {
+		file = appendHookFile{file, f}
+	}
+	return file, err
+}
+
+type appendHookFile struct {
+	vfs.File
+	fs *appendHookFS
+}
+
+func (f appendHookFile) WriteAt(p []byte, at int64) (int, error) {
+	if hook := f.fs.hook.Swap(nil); hook != nil {
+		(*hook)()
+	}
+	return f.File.WriteAt(p, at)
+}
+
+// TestSealDuringAnAppend: an entry that was encoded in one write buffer and applied to the next outlives the first.
+func TestSealDuringAnAppend(t *testing.T) {
+	fs := &appendHookFS{FS: vfs.NewMem()}
+	s := storetest.OpenWith(t, storetest.Options(t, fs, "data"))
+	for round := range 10 { // which chunk is used again, and when, is up to chance
+		fillWith(t, s, 'x')
+		released, want := s.NewestReleased(), strings.Repeat(fmt.Sprint(round), 100)
+		fs.hook.Store(new(s.Seal))
+		if err := put(s, tenant, "k", []byte(want)); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "the sealed buffer's release", released)
+		fillWith(t, s, 'y')
+		fillWith(t, s, 'z')
+		if got := dump(s, tenant, 0); len(got) != 1 || got["k"] != want {
+			t.Fatalf("round %d: %.20q", round, got)
+		}
+	}
+}

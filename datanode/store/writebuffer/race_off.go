@@ -1,0 +1,6 @@
+//go:build !race
+
+package writebuffer
+
+// clearsChunks: see Memory.
+const clearsChunks = false
