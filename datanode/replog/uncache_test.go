@@ -27,8 +27,8 @@ func TestUncache(t *testing.T) {
 	want := func(floor, upTo uint64, why string) {
 		t.Helper()
 		for _, p := range l.uncachable(floor) {
-			if p.to <= forgotten {
-				t.Errorf("%s: offset %d once more", why, p.to)
+			if p.from != forgotten || p.to <= p.from {
+				t.Errorf("%s: from offset %d to %d, after %d", why, p.from, p.to, forgotten)
 			}
 			forgotten = p.to
 		}
@@ -44,5 +44,15 @@ func TestUncache(t *testing.T) {
 	want(160, starts[81], "entry 80 is fsynced")
 	must(t, l.Sync())
 	want(160, l.State().EndOffset-cachedBytes, "nobody needs any")
-	l.Uncache(160)
+	must(t, l.Append(record(161, 1, "", make([]byte, uncacheMax+cachedBytes))))
+	must(t, l.Sync())
+	forgotten += uncacheMax
+	steps := 0
+	if more := l.Uncache(161, func() { steps++ }); !more || steps < uncacheMax/uncacheStep {
+		t.Errorf("%d bytes were forgotten in %d steps; there is more: %v", uncacheMax, steps, more)
+	}
+	want(161, l.State().EndOffset-cachedBytes, "one call has left the rest")
+	if l.Uncache(161, func() {}) {
+		t.Error("there is more after all was forgotten")
+	}
 }

@@ -89,7 +89,7 @@ func (s *Server) admit(l Listener, nc net.Conn) (c, ousted *conn) {
 	c.in.begin(c.raw, &c.arrival)
 	c.out.try.begin(c.raw)
 	c.reader = NewReader(c, s.Limits.Reader)
-	c.reader.grown = c.account
+	c.reader.grown, c.reader.yield = c.account, s.Yield
 	c.newSession(peer)
 	s.conns[c] = struct{}{}
 	if !c.trusted {

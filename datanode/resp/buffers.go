@@ -38,13 +38,14 @@ func freeBuffer(b []byte) {
 }
 
 // pieceMax is how much is copied at once, in bytes: while it copies, a goroutine can't be stopped, and the collector has everybody wait
-// until all are.
-const pieceMax = 256 << 10
+// until all are. Into memory that the kernel has yet to map, a piece may take a third of a millisecond.
+const pieceMax = 128 << 10
 
-// copyPieces is copy for what may be large.
-func copyPieces(dst, src []byte) (n int) {
-	for n < len(src) {
-		n += copy(dst[n:], src[n:min(len(src), n+pieceMax)])
+// copyPieces is copy for what may be large. It calls between after each piece except the last.
+func copyPieces(dst, src []byte, between func()) (n int) {
+	for len(src)-n > pieceMax {
+		n += copy(dst[n:], src[n:n+pieceMax])
+		between()
 	}
-	return n
+	return n + copy(dst[n:], src[n:])
 }

@@ -61,7 +61,8 @@ type conn struct {
 	out    sender
 	pushes bool // one of out's routines sends what others do
 
-	hasRead bool // in this turn of the loop
+	hasRead   bool // in this turn of the loop
+	readSince int  // bytes since its goroutine has let others go first
 
 	arrival arrival
 
@@ -242,11 +243,19 @@ func (c *conn) wake() {
 	_ = c.raw.SetReadDeadline(time.Unix(1, 0))
 }
 
+// readStep bytes are read between two calls of Yield: a peer that sends large values always has more, and one read of megabytes takes a millisecond.
+const readStep = 256 << 10
+
 // Read reads from the peer for the reader. A command that takes its time to arrive is no idle connection.
 func (c *conn) Read(b []byte) (int, error) {
 	if c.fd > 0 {
 		return c.readParked(b)
 	}
+	if c.readSince >= readStep {
+		c.readSince = 0
+		c.server.Yield()
+	}
+	b = b[:min(len(b), readStep)]
 	var n int
 	var err error
 	if c.in.raw != nil && c.meter == nil {
@@ -255,6 +264,7 @@ func (c *conn) Read(b []byte) (int, error) {
 		n, err = c.nc.Read(b)
 	}
 	if n > 0 {
+		c.readSince += n
 		c.session.Touch(time.Now())
 	}
 	return n, err

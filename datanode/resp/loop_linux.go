@@ -45,7 +45,7 @@ type loop struct {
 	// Replies have a batcher of their own, since syncers send them while a worker reads.
 	reads, writes *batcher
 
-	turns   atomic.Int32 // that are being taken
+	turned  atomic.Int64 // when the last turn began, in nanoseconds after the server was born
 	mu      sync.Mutex
 	conns   []*conn // by file descriptor
 	tenants map[uint64]*loopTenant

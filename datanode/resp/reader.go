@@ -68,6 +68,7 @@ type Reader struct {
 	capped bool // the last batch has ended before what was read
 	err    error
 	grown  func() error // called before a read, when the buffers may have grown; an error ends the reading
+	yield  func()       // called between the pieces of a long copy
 
 	// The command in progress. Positions count from start, so that the buffer may move.
 	pos   int   // the next byte to look at
@@ -83,7 +84,7 @@ type Reader struct {
 // NewReader returns a Reader of src.
 func NewReader(src io.Reader, limits ReaderLimits) *Reader {
 	limits.setDefaults()
-	return &Reader{src: src, limits: limits, buf: make([]byte, startBytes), bulk: -1}
+	return &Reader{src: src, limits: limits, buf: make([]byte, startBytes), bulk: -1, yield: func() {}}
 }
 
 // Next returns every whole command that has been read, at least one. They are good until the next
@@ -231,7 +232,7 @@ func (r *Reader) slim() {
 // resize moves what is pending to a new buffer. Nothing refers to the old one.
 func (r *Reader) resize(size int) {
 	old, b := r.buf, newBuffer(max(size, r.end-r.start))
-	r.end, r.start, r.buf = copyPieces(b, old[r.start:r.end]), 0, b
+	r.end, r.start, r.buf = copyPieces(b, old[r.start:r.end], r.yield), 0, b
 	freeBuffer(old)
 }
 

@@ -78,16 +78,17 @@ type Server struct {
 	conns    map[*conn]struct{}
 	draining atomic.Bool
 	// strangers are the connections that had not authenticated when a place was last looked for, oldest first.
-	strangers list.List
-	wg        sync.WaitGroup          // of connections
-	loops     atomic.Pointer[[]*loop] // since begun, when the first connection was parked
-	raised    atomic.Bool             // the number of processors was set for them
-	begun     sync.Once
-	gaveWay   atomic.Int64    // Unix nanoseconds; see Yield
-	parked    atomic.Uint32   // connections, ever: the loops take turns
-	arrivals  sync.Map        // by namespace
-	settles   atomic.Uint64   // PUBLISHes that have waited
-	commands  context.Context // of what they execute
+	strangers  list.List
+	wg         sync.WaitGroup          // of connections
+	loops      atomic.Pointer[[]*loop] // since begun, when the first connection was parked
+	raised     atomic.Bool             // the number of processors was set for them
+	begun      sync.Once
+	born       time.Time
+	keepsUntil atomic.Int64    // nanoseconds after born; see giveWay
+	parked     atomic.Uint32   // connections, ever: the loops take turns
+	arrivals   sync.Map        // by namespace
+	settles    atomic.Uint64   // PUBLISHes that have waited
+	commands   context.Context // of what they execute
 
 	cutLines, crossLines, pushLines, stuckLines rarely
 }
@@ -117,7 +118,7 @@ func NewServer(c Config) *Server {
 	l := c.Limits.WithDefaults()
 	c.Limits = l
 	c.Executor.Edge().Begin(l.MaxClients, l.MemoryBytes, l.IdleTimeout, l.ClientsMost)
-	return &Server{Config: c, conns: make(map[*conn]struct{})}
+	return &Server{Config: c, born: time.Now(), conns: make(map[*conn]struct{})}
 }
 
 // Run serves until ctx ends. Then it accepts nothing more, lets every connection finish and answer the

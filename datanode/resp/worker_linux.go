@@ -144,9 +144,8 @@ func (w *worker) help(stuck *worker) {
 
 // turn serves the claimed connections.
 func (w *worker) turn() {
-	w.loop.turns.Add(1)
-	defer w.loop.turns.Add(-1)
 	now := time.Now()
+	w.loop.turned.Store(int64(now.Sub(w.loop.server.born)))
 	ready := w.joint.Begin()
 	w.taken = 0
 	read := 0 // connections

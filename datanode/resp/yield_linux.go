@@ -7,32 +7,39 @@ import (
 	"unsafe"
 )
 
-// giveWayEvery is how often Yield may leave the processor to other threads: it may come back some milliseconds later.
-const giveWayEvery = time.Millisecond
+const (
+	// clientsFor is how long after a loop's last turn Yield expects another one.
+	clientsFor = 100 * time.Millisecond
+	// keepMax bounds how long Yield keeps the processor from other threads.
+	keepMax = time.Millisecond
+)
 
 // Yield lets others have the processor, clients first. Who works for long, on data of one namespace or on files, calls it every few
 // hundred microseconds. Where all processors are busy, the kernel and Go keep a loop whose clients have sent something waiting for one
 // of them, for some milliseconds each. Here its next turn comes at once.
 func (s *Server) Yield() {
 	if loops := s.loops.Load(); loops != nil {
-		turns := int32(0)
+		var turned int64
 		for _, l := range *loops {
 			l.attend()
-			turns += l.turns.Load()
+			turned = max(turned, l.turned.Load())
 		}
-		if turns > 0 {
-			s.giveWay()
-		}
+		s.giveWay(turned)
 	}
 	runtime.Gosched() // to the workers that were just started
 }
 
-// giveWay lets the kernel run another thread: that of a turn may wait for this one's processor.
-func (s *Server) giveWay() {
-	now, last := time.Now().UnixNano(), s.gaveWay.Load()
-	if now-last >= int64(giveWayEvery) && s.gaveWay.CompareAndSwap(last, now) {
-		_, _, _ = syscall.Syscall(syscall.SYS_SCHED_YIELD, 0, 0, 0) // always succeeds
+// giveWay lets the kernel run another thread, if there has been a turn lately. A thread that waits for this processor may have taken a client's event, or hold
+// a lock that the client's run needs, and the kernel would switch only at its next tick. Other programs may keep the processor for milliseconds, so after each
+// time all long work goes on for half as long as this one has waited, up to keepMax.
+func (s *Server) giveWay(turned int64) {
+	began := time.Since(s.born)
+	if began-time.Duration(turned) > clientsFor || began < time.Duration(s.keepsUntil.Load()) {
+		return
 	}
+	_, _, _ = syscall.Syscall(syscall.SYS_SCHED_YIELD, 0, 0, 0) // always succeeds
+	now := time.Since(s.born)
+	s.keepsUntil.Store(int64(now + min((now-began)/2, keepMax)))
 }
 
 // attend has a worker take turns if something has come to the loop, and nobody is at it: the one that polls may have been woken, and be

@@ -2,6 +2,7 @@ package resp
 
 import (
 	"io"
+	"strings"
 	"testing"
 	"time"
 )
@@ -54,6 +55,33 @@ func TestYieldServesALoop(t *testing.T) {
 		t.Error("a loop was served beside the worker that polls")
 	}
 	state(false, false)
+	l.workers.Add(1)
+	go newWorker(l).run(nil)
+	if reply := <-got; reply != "+PONG\r\n" {
+		t.Errorf("got %q", reply)
+	}
+}
+
+// TestLongReadsYield: a connection that has much to read serves a loop that has no processor meanwhile.
+func TestLongReadsYield(t *testing.T) {
+	r := start(t, true, Limits{})
+	l, err := newLoop(r.server)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r.server.begun.Do(func() { r.server.loops.Store(&[]*loop{l}) })
+	quiet, loud := r.dial(t), r.dial(t)
+	quiet.say("PING\r\n", 1)
+	r.parked(t, 1)
+	got := make(chan string, 1)
+	go func() { got <- quiet.say("PING\r\n", 1) }()
+	nothing := strings.Repeat("*0\r\n", readStep/4) // no command, so the connection keeps its goroutine
+	for sent := 0; len(got) == 0 && sent < 1000; sent++ {
+		loud.say(nothing, 0)
+	}
+	if len(got) == 0 {
+		t.Error("the loop wasn't served")
+	}
 	l.workers.Add(1)
 	go newWorker(l).run(nil)
 	if reply := <-got; reply != "+PONG\r\n" {

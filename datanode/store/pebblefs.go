@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -113,6 +114,15 @@ func (f *logFirstFS) OpenDir(name string) (vfs.File, error) {
 	return f.wrap(f.FS.OpenDir(name))
 }
 
+// Open is vfs.FS. Pebble opens a table anew to read on and on in it, as a compaction does, or a command's long walk.
+func (f *logFirstFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	file, err := f.FS.Open(name, opts...)
+	if err != nil || !slices.Contains(opts, vfs.SequentialReadsOption) {
+		return file, err
+	}
+	return &yieldingReader{File: file, yield: f.yield}, nil
+}
+
 // OpenReadWrite is vfs.FS.
 func (f *logFirstFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
 	return f.wrap(f.FS.OpenReadWrite(name, c, opts...))
@@ -171,6 +181,24 @@ func (f *logFirstFile) SyncData() error { return f.fs.logFirst(f.File.SyncData) 
 
 // yieldBytes of a table are written between two calls of Options.Yield.
 const yieldBytes = 64 << 10
+
+// yieldReads blocks are read between two calls of Options.Yield.
+const yieldReads = 16
+
+// yieldingReader lets go of the processor after every few blocks. A compaction of removed rows writes nothing for many milliseconds.
+type yieldingReader struct {
+	vfs.File
+	yield func()
+	reads atomic.Uint32
+}
+
+// ReadAt is vfs.File.
+func (f *yieldingReader) ReadAt(p []byte, offset int64) (int, error) {
+	if f.reads.Add(1)%yieldReads == 0 {
+		f.yield()
+	}
+	return f.File.ReadAt(p, offset)
+}
 
 // yielder has hand-overs and compactions let go of the processor after every few blocks that they have filled; another goroutine writes
 // them. They are many milliseconds of work between two waits. It collects nothing.

@@ -123,9 +123,9 @@ func (s *Store) worthFlush(ranges []*removal) (worth bool, err error) {
 		if worth = worth || r.purged != 0; r.sized || r.purged != 0 {
 			continue
 		}
-		size, err := s.db.EstimateDiskUsage(r.from, r.to)
+		size, err := s.estimate(r)
 		if err != nil {
-			return false, fmt.Errorf("estimate the space of removed rows: %w", err)
+			return false, err
 		}
 		r.sized = true // only this goroutine uses it
 		s.removed.bytes.Add(int64(size))
@@ -137,14 +137,21 @@ func (s *Store) worthFlush(ranges []*removal) (worth bool, err error) {
 	return worth || s.removed.bytes.Load() >= int64(s.opts.WriteBufferBytes/share), nil
 }
 
-// compactEdges rewrites the sstables that have rows of a removed range beside others.
-func (s *Store) compactEdges(ctx context.Context, r *removal) error {
+// estimate returns what a removed range takes of the disk. It reads tables, and is called for up to rangesMax ranges in a row.
+func (s *Store) estimate(r *removal) (uint64, error) {
+	s.opts.Yield()
 	size, err := s.db.EstimateDiskUsage(r.from, r.to)
 	if err != nil {
-		return fmt.Errorf("estimate the space of removed rows: %w", err)
+		return 0, fmt.Errorf("estimate the space of removed rows: %w", err)
 	}
-	if size < uint64(s.opts.WriteBufferBytes) {
-		return nil
+	return size, nil
+}
+
+// compactEdges rewrites the sstables that have rows of a removed range beside others.
+func (s *Store) compactEdges(ctx context.Context, r *removal) error {
+	size, err := s.estimate(r)
+	if err != nil || size < uint64(s.opts.WriteBufferBytes) {
+		return err
 	}
 	if err := s.db.Compact(ctx, r.from, r.to, false); err != nil {
 		return fmt.Errorf("compact removed rows: %w", err)

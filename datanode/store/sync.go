@@ -43,7 +43,9 @@ func (s *Store) syncLog() bool {
 		_ = s.fatal(err)
 		return false
 	}
-	s.log.Uncache(s.applied.Load().Index)
+	if s.log.Uncache(s.applied.Load().Index, s.opts.Yield) {
+		s.syncSoon()
+	}
 	return true
 }
 
