@@ -9,11 +9,11 @@ import (
 
 // A page is the elements of a list that lie side by side, packed into one value of the row cache. It is on no disk.
 //
-// A walk costs some 100 ns for each row, in Pebble's merging of levels above all, and a look-up of each element in the row cache costs half as much. A page
-// costs one look-up. It holds all elements whose indexes differ only in the last bits, so a push or a pop spoils the page at its end, and leaves the others.
+// A walk costs some 100 ns for each row, in Pebble's merging of levels above all, and a page costs one look-up. It holds all elements whose indexes differ only in
+// the last bits, so a push or a pop spoils the page at its end, and leaves the others. Apply drops the page of each element that it changes (observe.go).
 //
-// A page is made by a run that holds the list's stripe and writes nothing, if it has been missed before. A read asks for no page behind one that isn't
-// made, so a new range gets its pages one read after the other. Apply drops the page of each element that it changes (observe.go).
+// A run that holds the list's stripe and writes nothing makes a page that has been missed since its last change. So the end of a busy queue is walked, and pushes
+// nothing out of the cache. A read asks for no page behind one that isn't made, so a new range gets its pages one read after the other.
 //
 // The value is the place of the first element in the page (1 byte), and then each element behind its length (varint). An empty value says that
 // these elements make no page.

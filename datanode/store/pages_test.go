@@ -138,6 +138,18 @@ func TestPagesAreMadeForThoseWhoComeAgain(t *testing.T) {
 	}
 }
 
+// TestNoPageOfWhatChangesBetweenReads: a page that each write spoils isn't made anew by each read.
+func TestNoPageOfWhatChangesBetweenReads(t *testing.T) {
+	s := storetest.Open(t)
+	l := newPagedList(t, s, 10)
+	for round := range 5 {
+		if got := l.paged(s, listReader(), 0, 1); len(got) != 0 {
+			t.Fatalf("round %d has made a page", round)
+		}
+		write(t, s, tenant, func(tx *store.Tx) { l.put(tx, 1, fmt.Sprint(round)) })
+	}
+}
+
 // TestPageWithAHole: where damage has taken an element, the next one doesn't take its place.
 func TestPageWithAHole(t *testing.T) {
 	s := storetest.Open(t)

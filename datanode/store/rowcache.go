@@ -269,13 +269,18 @@ func (s *rowShard) roomy() bool { return !s.slabs.full() && s.taken < s.limit*ro
 
 // admit says whether a row may push another out.
 func (s *rowShard) admit(n rowName) bool {
-	door := &s.door[n.b/rowShards%doorSlots]
-	if *door == uint32(n.hash)|1 {
+	door := s.doorOf(n)
+	if *door == n.print() {
 		return true
 	}
-	*door = uint32(n.hash) | 1
+	*door = n.print()
 	return false
 }
+
+func (s *rowShard) doorOf(n rowName) *uint32 { return &s.door[n.b/rowShards%doorSlots] }
+
+// print is a row's fingerprint at the door; it is never 0.
+func (n rowName) print() uint32 { return uint32(n.hash) | 1 }
 
 // missedBefore reports whether a row that a get didn't know was asked for a while ago too.
 func (c *rowCache) missedBefore(n rowName) bool {
@@ -308,11 +313,14 @@ func (c *rowCache) update(n rowName, key, value []byte, m rowMeta, k rowKind) (w
 	return was
 }
 
-// drop forgets a row that was applied.
+// drop forgets a row that was applied, and that it was missed.
 func (c *rowCache) drop(n rowName) {
 	s := c.lock(n)
 	defer s.mu.Unlock()
 	s.seq++
+	if door := s.doorOf(n); *door == n.print() {
+		*door = 0
+	}
 	if e := s.table.find(n); e != nil {
 		s.free(e)
 	}
