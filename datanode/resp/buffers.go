@@ -38,7 +38,7 @@ func freeBuffer(b []byte) {
 }
 
 // pieceMax is how much is copied at once, in bytes: while it copies, a goroutine can't be stopped, and the collector has everybody wait
-// until all are. Into memory that the kernel has yet to map, a piece may take a third of a millisecond.
+// until all are. It is small because the kernel may have yet to map each page of it.
 const pieceMax = 128 << 10
 
 // copyPieces is copy for what may be large. It calls between after each piece except the last.
