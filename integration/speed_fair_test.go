@@ -9,7 +9,7 @@ import (
 	"net"
 	"os"
 	"os/exec"
-	"slices"
+	"regexp"
 	"strconv"
 	"strings"
 	"sync"
@@ -56,47 +56,84 @@ func respOf(words ...string) string {
 // testSpeedFair measures the latency of one namespace's commands while another storms, without limits. The server has one processor
 // for itself, and the clients the other, as if they ran on machines of their own: else they would wait for each other. The
 // same storm on redis-server, where nobody is kept from anybody, shows what a server costs that does one thing after the
-// other.
+// other. The floor is what the machine adds: the storm goes to Atoll, and the quiet client to a redis-server of its own, which takes the
+// processor from Atoll at once.
 func testSpeedFair(t *testing.T) {
 	var p *process
-	var redisAddr string
+	var redis, apart fairTarget
 	onProcessor(t, 0, func() {
 		p = startServer(t)
-		redisAddr, _ = startRedis(t)
+		redis.addr, _ = startRedis(t)
+		apart.addr, _ = startRedis(t)
 	})
-	loud, quiet := p.createNamespace("loud"), p.createNamespace("quiet")
-	w := table(t, "storm of another namespace\tcommands/s\tp50 of SET, us\tp99, us\ttimes\tredis: commands/s\tp50, us\tp99, us\ttimes\ttarget of times")
-	var alone, redisAlone weather
+	preferRedis(t, apart.addr)
+	loud, quiet := fairTarget{p.respAddr, p.createNamespace("loud")}, fairTarget{p.respAddr, p.createNamespace("quiet")}
+	w := table(t, "storm of another namespace\tcommands/s\tp50 of SET, us\tp99, us\ttimes\tfloor: p99, us\ttimes\tredis: commands/s\tp50, us\tp99, us\ttimes\ttarget of times")
+	var alone []weather
 	for i, s := range storms() {
-		here, there := s.weather(t, i, p.respAddr, loud, quiet), s.weather(t, i, redisAddr, "", "")
+		all := s.weathers(t, i, [][2]fairTarget{{loud, quiet}, {loud, apart}, {redis, redis}})
 		if s.conns == 0 {
-			alone, redisAlone = here, there
+			alone = all
 		}
-		fmt.Fprintf(w, "%s\t%.0f\t%.0f\t%.0f\t%.1f\t%.0f\t%.0f\t%.0f\t%.1f\tat most 3\n", s.name, here.rate, here.p50, here.p99, here.p99/alone.p99,
-			there.rate, there.p50, there.p99, there.p99/redisAlone.p99)
+		here, floor, there := all[0], all[1], all[2]
+		fmt.Fprintf(w, "%s\t%.0f\t%.0f\t%.0f\t%.1f\t%.0f\t%.1f\t%.0f\t%.0f\t%.0f\t%.1f\tat most 3\n", s.name, here.rate, here.p50, here.p99, here.p99/alone[0].p99,
+			floor.p99, floor.p99/alone[1].p99, there.rate, there.p50, there.p99, there.p99/alone[2].p99)
 	}
 }
+
+// preferRedis has the kernel run a redis-server before all that isn't of a real-time policy.
+func preferRedis(t *testing.T, addr string) {
+	t.Helper()
+	c, err := dialRESP(addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.close()
+	info, err := c.do("INFO", "server")
+	pid := regexp.MustCompile(`process_id:(\d+)`).FindStringSubmatch(fmt.Sprint(info))
+	if pid == nil {
+		t.Fatalf("INFO has no process id: %v, %v", info, err)
+	}
+	if out, err := exec.Command("chrt", "--fifo", "--pid", "1", pid[1]).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+}
+
+// fairTarget is where a client sends its commands.
+type fairTarget struct{ addr, token string }
 
 // weather is the storm's commands a second, and the latencies of another connection's SETs beside it, in microseconds.
 type weather struct{ rate, p50, p99 float64 }
 
-func (s *storm) weather(t *testing.T, i int, addr, loud, quiet string) weather {
+// weathers returns the medians for each pair of the storm's target and the quiet client's. The pairs take turns.
+func (s *storm) weathers(t *testing.T, i int, pairs [][2]fairTarget) (medians []weather) {
 	t.Helper()
-	var rates, p50s, p99s []float64
+	all := make([]struct{ rates, p50s, p99s []float64 }, len(pairs))
 	for range *speedRounds {
-		var storm, gauge *fairClient
-		onProcessor(t, 1, func() {
-			storm = startFairClient(t, "--idle", addr, loud, "-speed.storm", strconv.Itoa(i))
-			time.Sleep(500 * time.Millisecond) // until all are connected
-			gauge = startFairClient(t, "--fifo", addr, quiet, "-speed.gauge")
-		})
-		time.Sleep(*speedRun)
-		var rate, p50, p99 float64
-		gauge.end(t, "latencies: %g %g", &p50, &p99)
-		storm.end(t, "rounds: %g", &rate)
-		rates, p50s, p99s = append(rates, rate*float64(max(1, bytes.Count(s.send, []byte("SET\r\n"))))), append(p50s, p50), append(p99s, p99)
+		for k, pair := range pairs {
+			w, of := s.weather(t, i, pair[0], pair[1]), &all[k]
+			of.rates, of.p50s, of.p99s = append(of.rates, w.rate), append(of.p50s, w.p50), append(of.p99s, w.p99)
+		}
 	}
-	return weather{median(rates), median(p50s), median(p99s)}
+	for _, of := range all {
+		medians = append(medians, weather{median(of.rates), median(of.p50s), median(of.p99s)})
+	}
+	return medians
+}
+
+func (s *storm) weather(t *testing.T, i int, loud, quiet fairTarget) (w weather) {
+	t.Helper()
+	var storm, gauge *fairClient
+	onProcessor(t, 1, func() {
+		storm = startFairClient(t, "--idle", loud, "-speed.storm", strconv.Itoa(i))
+		time.Sleep(500 * time.Millisecond) // until all are connected
+		gauge = startFairClient(t, "--fifo", quiet, "-speed.gauge")
+	})
+	time.Sleep(*speedRun)
+	gauge.end(t, "latencies: %g %g", &w.p50, &w.p99)
+	storm.end(t, "rounds: %g", &w.rate)
+	w.rate *= float64(max(1, bytes.Count(s.send, []byte("SET\r\n"))))
+	return w
 }
 
 // fairClient is a process of this test's binary that puts load on a server until its stdin ends.
@@ -107,14 +144,14 @@ type fairClient struct {
 }
 
 // startFairClient starts one with a scheduling policy: the storm must not keep the one that measures from the processor.
-func startFairClient(t *testing.T, policy, addr, token string, args ...string) *fairClient {
+func startFairClient(t *testing.T, policy string, to fairTarget, args ...string) *fairClient {
 	t.Helper()
 	priority := "0"
 	if policy == "--fifo" {
 		priority = "1"
 	}
 	c := &fairClient{cmd: exec.Command("chrt", append([]string{policy, priority, os.Args[0], "-test.run", "^TestFairClient$"}, args...)...)}
-	c.cmd.Env = append(environ(), "CLIENT_ADDR="+addr, "CLIENT_TOKEN="+token)
+	c.cmd.Env = append(environ(), "CLIENT_ADDR="+to.addr, "CLIENT_TOKEN="+to.token)
 	c.cmd.Stdout, c.cmd.Stderr = &c.out, &c.out
 	in, err := c.cmd.StdinPipe()
 	if err == nil {
@@ -180,28 +217,6 @@ func TestFairClient(t *testing.T) {
 	}
 	done.Wait()
 	fmt.Printf("rounds: %g a second\n", float64(rounds.Load())/time.Since(began).Seconds())
-}
-
-// gauge sends a SET every millisecond. Where it can't, since it still waits for the one before, the next ones count from when
-// they were due: each of them would have met the same server.
-func gauge(t *testing.T, stopping *atomic.Bool) {
-	t.Helper()
-	c := fairConn(t)
-	set, reply := []byte(respOf("SET", "k", strings.Repeat("v", 100))), make([]byte, len("+OK\r\n"))
-	took := []float64{}
-	for due := time.Now(); !stopping.Load(); due = due.Add(time.Millisecond) {
-		began := due
-		if wait := time.Until(due); wait > 0 {
-			time.Sleep(wait)
-			began = time.Now() // the sleep may have been longer
-		}
-		if !exchange(t, c, set, reply) {
-			return
-		}
-		took = append(took, float64(time.Since(began).Nanoseconds())/1e3)
-	}
-	slices.Sort(took)
-	fmt.Printf("latencies: %g %g\n", took[len(took)/2], took[len(took)*99/100])
 }
 
 // exchange sends commands and reads their replies, the first of which must be no error.
