@@ -40,7 +40,7 @@ func (n *Node) buildEdge() error {
 	limits.BulkBytes, limits.Threads = edge.Reader.BulkBytes, edge.Threads
 	ex := command.NewExecutor(command.Config{
 		Node: n, Sessions: sessions, Specs: command.All(), Env: env, Limits: limits, Version: n.cfg.Version, Shutdown: n.cfg.Shutdown,
-		Log: n.cfg.Log,
+		Yield: n.yield, Log: n.cfg.Log,
 	})
 	n.relay = relay.New(relay.Config{
 		GroupID: n.member.GroupID(), NodeID: n.cfg.NodeID, ClusterID: n.identity.ClusterID, Views: n.views, Conn: n.conns.Get,

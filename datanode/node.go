@@ -137,13 +137,16 @@ func (n *Node) storeOptions(dir string) store.Options {
 			return n.cfg.FlushGrace
 		},
 		DropFields: datatype.DropFields, CountFields: datatype.CountFields,
-		Yield: func() {
-			if edge := n.serving.Load(); edge != nil {
-				edge.Yield()
-			} else {
-				runtime.Gosched()
-			}
-		},
+		Yield: n.yield,
+	}
+}
+
+// yield lets others have the processor, clients first.
+func (n *Node) yield() {
+	if edge := n.serving.Load(); edge != nil {
+		edge.Yield()
+	} else {
+		runtime.Gosched()
 	}
 }
 

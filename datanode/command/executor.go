@@ -89,6 +89,7 @@ type Config struct {
 	Limits   Limits
 	Version  string // Atoll's
 	Shutdown func() // begins to stop the process, and doesn't wait for that; nil refuses SHUTDOWN
+	Yield    func() // lets others have the processor; long scripts call it
 	Log      *slog.Logger
 }
 
@@ -112,7 +113,7 @@ func NewExecutor(c Config) *Executor {
 		log: c.Log, version: c.Version, shutdown: c.Shutdown, started: c.Env.Clock(),
 	}
 	e.gates, e.guard, e.flushes = gates(), guess.NewGuard(), newFlushes()
-	e.scripts = script.NewEngine(l.ScriptBytes)
+	e.scripts = script.NewEngine(l.ScriptBytes, c.Yield)
 	for i := range e.unkept {
 		e.unkept[i].ready = make(chan struct{}, 1)
 	}

@@ -41,7 +41,8 @@ type Execution struct {
 // is stopped every some 10 µs to look at three things:
 //
 //   - Time: one that takes longer than slice is long. Long scripts share places, one fewer than there are processors, and hand theirs on
-//     after each slice. So however many of them there are, one processor is for everybody else.
+//     after each slice. So however many of them there are, one processor is for everybody else. The kernel may run two of Go's
+//     processors on one of its own, so every script also lets clients go first several times in a slice.
 //   - Memory: a script has memoryFree without asking. Beyond that it takes from what all scripts may have together, and one may take a
 //     quarter of it.
 //   - Its host, which knows why it should end.
@@ -49,7 +50,8 @@ type Engine struct {
 	bytes  int           // that all scripts may take beyond memoryFree
 	held   atomic.Int64  // of these
 	places chan struct{} // of long scripts
-	states sync.Pool     // of *state
+	yield  func()
+	states sync.Pool // of *state
 	since  time.Time
 }
 
@@ -57,14 +59,15 @@ const (
 	memoryFree = 1 << 20
 	memoryPart = 4 // a script may take one of so many parts
 	slice      = time.Millisecond
+	yieldEvery = slice / 5
 )
 
 // ErrMemory is the reply to a script that needs more memory than there is for it.
 var ErrMemory = family.Error("ERR the script needs more memory than there is for it: a quarter of client-memory is for all scripts; nothing was written")
 
-// NewEngine returns an engine whose scripts take so many bytes together, about.
-func NewEngine(bytes int) *Engine {
-	return &Engine{bytes: bytes, places: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)-1)), since: time.Now()}
+// NewEngine returns an engine whose scripts take so many bytes together, about. They call yield, which lets others have the processor.
+func NewEngine(bytes int, yield func()) *Engine {
+	return &Engine{bytes: bytes, yield: yield, places: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)-1)), since: time.Now()}
 }
 
 // Held returns how many bytes the scripts hold that run now, beyond what each may have without asking.
@@ -127,6 +130,7 @@ type state struct {
 	loading *loading // of a library whose code runs
 
 	began, paused time.Duration // when the script began, and last had its time looked at
+	yielded       time.Duration // when it last let others have the processor
 	long          bool          // it has a place
 	allowed       int           // bytes that its values may take
 	limits        lua.Limits
@@ -151,7 +155,7 @@ func (e *Engine) state() (*state, error) {
 func (s *state) begin(h Host) {
 	s.host, s.resp, s.ended, s.sound = h, 2, nil, false
 	s.began = time.Since(s.engine.since)
-	s.paused, s.allowed = s.began, memoryFree
+	s.paused, s.yielded, s.allowed = s.began, s.began, memoryFree
 	s.lua.Seed(rand.Int32()) // Redis' generator goes on from script to script
 }
 
@@ -196,6 +200,10 @@ func (s *state) more(live int) int {
 func (s *state) pause() error {
 	now := time.Since(s.engine.since)
 	if now-s.paused < slice {
+		if now-s.yielded >= yieldEvery {
+			s.engine.yield()
+			s.yielded = time.Since(s.engine.since)
+		}
 		return nil
 	}
 	s.rest()
@@ -203,9 +211,10 @@ func (s *state) pause() error {
 		s.ended = err
 		return err
 	}
-	runtime.Gosched()
+	s.engine.yield()
 	s.engine.places <- struct{}{}
 	s.long, s.paused = true, time.Since(s.engine.since)
+	s.yielded = s.paused
 	return nil
 }
 

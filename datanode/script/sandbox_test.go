@@ -3,6 +3,7 @@ package script
 import (
 	"errors"
 	"math/rand/v2"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
@@ -17,11 +18,11 @@ func FuzzSandbox(f *testing.F) {
 		f.Add(seed)
 	}
 	look := compile(f, lookAround)
-	untouched := run(f, NewEngine(memoryTest), look, time.Minute)
+	untouched := run(f, NewEngine(memoryTest, runtime.Gosched), look, time.Minute)
 	if !strings.Contains(untouched, "_G.redis.call=function") || !strings.Contains(untouched, "string#.__index=table") {
 		f.Fatalf("the script sees %s", untouched)
 	}
-	e := NewEngine(memoryTest)
+	e := NewEngine(memoryTest, runtime.Gosched)
 	f.Fuzz(func(t *testing.T, seed uint64) {
 		source := hostile(rand.New(rand.NewPCG(seed, 0)))
 		run(t, e, compile(t, source), 5*time.Millisecond)
