@@ -243,17 +243,18 @@ func (c *conn) wake() {
 	_ = c.raw.SetReadDeadline(time.Unix(1, 0))
 }
 
-// readStep bytes are read between two calls of Yield: a peer that sends large values always has more, and one read of megabytes takes a millisecond.
-const readStep = 256 << 10
+const (
+	// readStep bytes are read at once: a peer that sends large values always has more, and one read of megabytes takes a millisecond.
+	readStep = 128 << 10
+	// After readYields bytes Yield is called, behind the read. A goroutine that has a whole command then may wait for its turn, and Go goes on with the next
+	// connection that has much to read: without a yield for each, a loop would wait for all of them.
+	readYields = 32 << 10
+)
 
 // Read reads from the peer for the reader. A command that takes its time to arrive is no idle connection.
 func (c *conn) Read(b []byte) (int, error) {
 	if c.fd > 0 {
 		return c.readParked(b)
-	}
-	if c.readSince >= readStep {
-		c.readSince = 0
-		c.server.Yield()
 	}
 	b = b[:min(len(b), readStep)]
 	var n int
@@ -266,6 +267,10 @@ func (c *conn) Read(b []byte) (int, error) {
 	if n > 0 {
 		c.readSince += n
 		c.session.Touch(time.Now())
+	}
+	if c.readSince >= readYields {
+		c.readSince = 0
+		c.server.Yield()
 	}
 	return n, err
 }
