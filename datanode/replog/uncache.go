@@ -11,7 +11,7 @@ const cachedBytes = 4 << 20
 
 const (
 	// uncacheStep bytes are forgotten by one system call.
-	uncacheStep = 1 << 20
+	uncacheStep = 256 << 10
 	// uncacheMax bytes are forgotten by one Uncache, and the rest by the next ones: its caller has the log's next fsync to make.
 	uncacheMax = 32 << 20
 )

@@ -20,8 +20,8 @@ import (
 // a garbage row, which the entry that has the key row removes: whatever ends the run in between, the sweeper finds what it has left.
 
 // aheadBytes of rows make a step; a value of less than two is committed with its key row. It is a small part of the write buffer, of
-// whose chunks four steps fill one.
-func (s *Store) aheadBytes() int { return min(s.opts.WriteBufferBytes/256, 240<<10) }
+// whose chunks eight steps fill one. Other tenants' writes wait for a whole step.
+func (s *Store) aheadBytes() int { return min(s.opts.WriteBufferBytes/256, 120<<10) }
 
 const (
 	// MaxAheadBytes is what one run may commit ahead. Its rows have the key's name each, so that a short command may ask for any number of them.

@@ -18,7 +18,7 @@ const (
 	aheadSize = 4 << 10
 )
 
-// aheadStore has steps of 240 KiB.
+// aheadStore has steps of 120 KiB.
 func aheadStore(t *testing.T, fs vfs.FS) *store.Store {
 	o := storetest.Options(t, fs, "data")
 	o.WriteBufferBytes = 64 << 20

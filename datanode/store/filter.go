@@ -57,6 +57,16 @@ func newFilterBits(rows int64, members bool) *filterBits {
 	return &filterBits{words: make([]atomic.Uint32, blocks*blockWords), room: blocks * blockRows, members: members}
 }
 
+// touch has the kernel map the filter's memory. Else the first rows would each wait for a page, in commits that all tenants wait for.
+func (b *filterBits) touch(yield func()) {
+	const pageWords, stepPages = 4 << 10 / 4, 16
+	for page := 0; page*pageWords < len(b.words); page++ {
+		if b.words[page*pageWords].Store(0); page%stepPages == stepPages-1 {
+			yield()
+		}
+	}
+}
+
 func filterBytes(rows int64) int64 { return rows / blockRows * blockWords * 4 }
 
 // block returns the words of a row's block; hash is the xxhash of its key.
@@ -178,6 +188,7 @@ func (s *Store) buildFilter(ctx context.Context) error {
 			return nil
 		}
 		b := newFilterBits(max(rows, grown), members)
+		b.touch(s.opts.Yield)
 		saw, err := s.scanInto(ctx, b)
 		if err != nil {
 			f.whole.Store(nil)
@@ -225,12 +236,10 @@ func (s *Store) scanInto(ctx context.Context, b *filterBits) (members int64, err
 			err = fmt.Errorf("scan rows: %w", e)
 		}
 	}()
-	for ok, n := it.First(), 0; ok; n++ {
-		if n%1024 == 0 {
-			if ctx.Err() != nil {
-				return 0, ctx.Err()
-			}
-			s.opts.Yield()
+	work := stint{yield: s.opts.Yield}
+	for ok := it.First(); ok; {
+		if v := it.LazyValue(); work.add(v.Len()) && ctx.Err() != nil {
+			return 0, ctx.Err()
 		}
 		k, good := parseRowKey(it.Key())
 		switch {

@@ -89,7 +89,7 @@ func (l *Look) Digest(ctx context.Context, from []byte, rows, size uint64) (d Di
 		if bytes.Compare(from, lower) > 0 {
 			lower = from
 		}
-		read, since := uint64(0), 0
+		read, work := uint64(0), stint{yield: l.store.opts.Yield}
 		v := l.sight
 		for v.walk(new(ownCursor), lower, within.to, false); ; v.next() {
 			r := v.row()
@@ -101,11 +101,8 @@ func (l *Look) Digest(ctx context.Context, from []byte, rows, size uint64) (d Di
 			if r == nil {
 				break
 			}
-			if since++; since%yieldEvery == 0 {
-				l.store.opts.Yield()
-				if ctx.Err() != nil {
-					return d, ctx.Err()
-				}
+			if work.add(len(r.Value)) && ctx.Err() != nil {
+				return d, ctx.Err()
 			}
 			if !r.Here || v.layer > 0 && v.removed(r.Key, v.layer) {
 				continue

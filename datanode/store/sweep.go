@@ -261,6 +261,7 @@ func (s *Store) sweepCollection(tx *Tx, ks *keyspace, row, key []byte) {
 		return
 	}
 	version := binary.BigEndian.Uint64(row[len(row)-8:])
+	work := stint{yield: s.opts.Yield}
 	for _, kind := range [...]byte{kindMember, kindScore, kindEntry, kindGroup, kindTime} {
 		prefix := appendSubPrefix(nil, ks.prefix, kind, key, version)
 		n, bytes := 0, 0
@@ -269,6 +270,7 @@ func (s *Store) sweepCollection(tx *Tx, ks *keyspace, row, key []byte) {
 				break
 			}
 			tx.remove(k)
+			work.add(len(v))
 		}
 		if n > sweepSubRows || bytes > sweepSubBytes {
 			tx.ranges = append(tx.ranges, span{prefix, prefixEnd(prefix)})

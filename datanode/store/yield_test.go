@@ -1,6 +1,10 @@
 package store_test
 
 import (
+	"errors"
+	"runtime/debug"
+	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -36,5 +40,40 @@ func TestCompactionOfRemovedRowsYields(t *testing.T) {
 	}
 	if n := yields.Load() - before; n < rows/32 {
 		t.Errorf("%d yields for %d blocks", n, rows)
+	}
+}
+
+// TestWalksOverLargeRowsYield: few rows may be much work.
+func TestWalksOverLargeRowsYield(t *testing.T) {
+	const rows, rowsEach = 60, 16 // between two yields
+	var mu sync.Mutex
+	var stacks []string
+	o := filterOptions(t)
+	o.WriteBufferBytes, o.Yield = 64<<20, func() {
+		mu.Lock()
+		defer mu.Unlock()
+		stacks = append(stacks, string(debug.Stack()))
+	}
+	s := storetest.OpenWith(t, o)
+	if err := errors.Join(putLarge(s, "large", rows, nil), s.Drain(t.Context()), s.BuildFilter(t.Context())); err != nil {
+		t.Fatal(err)
+	}
+	look, err := s.Look(7, func(uint64) bool { return true })
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, err = look.Digest(t.Context(), nil, 2*rows, 1<<20)
+	if look.Close(); err != nil {
+		t.Fatal(err)
+	}
+	write(t, s, 7, func(tx *store.Tx) { tx.Delete(tx.DB(0), []byte("large")) })
+	s.Sweep(t.Context(), new(store.Tx))
+
+	mu.Lock()
+	defer mu.Unlock()
+	for _, walk := range []string{"scanInto", "Digest", "sweepCollection"} {
+		if n := strings.Count(strings.Join(stacks, ""), ")."+walk+"("); n < rows/rowsEach {
+			t.Errorf("%s has yielded %d times for %d rows of %d bytes", walk, n, rows, aheadSize)
+		}
 	}
 }

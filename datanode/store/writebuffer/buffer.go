@@ -47,7 +47,6 @@ type Buffer struct {
 	order   order
 	removed spans
 	shown   bool   // a view has removed
-	old     []row  // versions that views show
 	entries uint32 // that were added as a whole
 	walked  uint32 // of them the newest that a view shows
 	bytes   int

@@ -34,6 +34,7 @@ type Memory struct {
 type index struct {
 	rows  []row
 	slots []uint64 // hash (32 bits) | number of the row + 1; open addressing
+	old   []row    // versions that views show
 }
 
 const (
@@ -60,7 +61,7 @@ func (m *Memory) index(rows int) index {
 	if x := m.spare.Swap(nil); x != nil && cap(x.rows) >= rows+rows/16 && len(x.slots) >= slots && len(x.slots) <= 4*slots {
 		return *x
 	}
-	return index{make([]row, 0, rows+rows/4), make([]uint64, slots)}
+	return index{rows: make([]row, 0, rows+rows/4), slots: make([]uint64, slots)}
 }
 
 func (m *Memory) chunk() []byte {
@@ -97,7 +98,7 @@ func (b *Buffer) Release() {
 	case n == 0:
 		b.mu.Lock()
 		chunks, leaves, x := b.lent, b.order.leaves, b.index
-		b.chunks, b.lent, b.offered, b.order, b.index, b.removed, b.old, b.bytes = nil, nil, nil, order{}, index{}, nil, nil, 0
+		b.chunks, b.lent, b.offered, b.order, b.index, b.removed, b.bytes = nil, nil, nil, order{}, index{}, nil, 0
 		b.mu.Unlock()
 		b.memory.takeBack(chunks, leaves, x)
 	}
@@ -115,5 +116,8 @@ func (m *Memory) takeBack(chunks [][]byte, leaves []*leaf, x index) {
 		m.leaves.Put(l)
 	}
 	clear(x.slots)
-	m.spare.Store(&index{x.rows[:0], x.slots})
+	if len(x.old) < cap(x.old)/4 { // an earlier load has needed so much
+		x.old = nil
+	}
+	m.spare.Store(&index{x.rows[:0], x.slots, x.old[:0]})
 }

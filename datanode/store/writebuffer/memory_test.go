@@ -58,3 +58,31 @@ func TestIndexIsUsedAgain(t *testing.T) {
 		t.Errorf("%d bytes were allocated", made)
 	}
 }
+
+// TestOldVersionsAreKeptAgain: where a released buffer has kept rows for a view, the next one needs no memory for that.
+func TestOldVersionsAreKeptAgain(t *testing.T) {
+	const rows = 50_000
+	memory := writebuffer.NewMemory(64 << 20)
+	var sets, removal batch
+	for i := range rows {
+		sets.add(pebble.InternalKeyKindSet, fmt.Sprint("key:", i), "v")
+	}
+	removal.add(pebble.InternalKeyKindRangeDelete, "k", "l")
+	var before, after runtime.MemStats
+	for range 2 {
+		b := memory.New(rows)
+		if err := b.Add(append(make([]byte, 12), sets.b...), 0); err != nil {
+			t.Fatal(err)
+		}
+		b.View()
+		runtime.ReadMemStats(&before)
+		if err := b.Add(append(make([]byte, 12), removal.b...), 0); err != nil {
+			t.Fatal(err)
+		}
+		runtime.ReadMemStats(&after)
+		b.Release()
+	}
+	if made := after.TotalAlloc - before.TotalAlloc; made > rows {
+		t.Errorf("%d bytes were allocated", made)
+	}
+}

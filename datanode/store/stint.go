@@ -1,0 +1,24 @@
+package store
+
+const (
+	// stintBytes of rows are passed between two calls of Options.Yield. Where they lie in tables, that takes some 100 µs.
+	stintBytes = 64 << 10
+	// rowWork is what passing a row costs beside its value, in bytes of a value.
+	rowWork = 128
+)
+
+// stint lets others have the processor during a long walk. It counts bytes as well as rows: a thousand pieces of a string take milliseconds.
+type stint struct {
+	yield func()
+	bytes int
+}
+
+// add counts a row with a value of so many bytes, and reports whether it has yielded.
+func (s *stint) add(valueBytes int) (yielded bool) {
+	if s.bytes += rowWork + valueBytes; s.bytes < stintBytes {
+		return false
+	}
+	s.bytes = 0
+	s.yield()
+	return true
+}
