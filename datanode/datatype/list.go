@@ -90,11 +90,11 @@ func (l *List) seek(i int64) items {
 }
 
 // Each calls fn for the n elements from a position on, from the last of them in reverse, until it returns false.
-// They must be there. The slice is good for one call, and fn must not move elements.
+// They must be there. The slice is good for one call. In a run that writes a spread list is one walk, which doesn't see the rows that fn writes meanwhile.
 func (l *List) Each(from, n int64, reverse bool, fn func(i int64, value []byte) bool) {
 	switch {
 	case n <= 0:
-	case l.row.Spread && !reverse && n <= pagedMax && l.row.Bytes/l.row.Count <= pagedBytes:
+	case l.row.Spread && !reverse && n <= pagedMax && l.row.Bytes/l.row.Count <= pagedBytes && l.Tx.Paged(l.DB, l.key):
 		l.eachPaged(from, n, fn)
 	case l.row.Spread:
 		l.eachSub(from, n, reverse, fn)
@@ -116,15 +116,25 @@ func (l *List) Each(from, n int64, reverse bool, fn func(i int64, value []byte) 
 // Ranges of up to pagedMax elements, which have up to pagedBytes on average, are read by pages. Longer ones would push much else out of the row cache.
 const pagedMax, pagedBytes = 1024, 400
 
-// eachPaged is eachSub forwards, for ranges that may be asked for again.
+// eachPaged is eachSub forwards, for ranges that may be asked for again. It may take several walks, so fn must write nothing.
 func (l *List) eachPaged(from, n int64, fn func(i int64, value []byte) bool) {
-	i := from - 1
-	taken, more := l.Tx.Elements(l.DB, l.key, l.row.Version, l.row.Head+uint64(from), n, func(value []byte) bool {
+	i, end, more := from, from+n, true
+	next := func(value []byte) bool {
+		more = fn(i, value)
 		i++
-		return fn(i, value)
-	})
-	if more && taken < n {
-		l.eachSub(from+taken, n-taken, false, fn)
+		return more
+	}
+	paged := func() { l.Tx.Elements(l.DB, l.key, l.row.Version, l.row.Head+uint64(i), end-i, next) }
+	paged()
+	// A list that is pushed to between reads has no first page, but it may have those behind.
+	if second := int64(store.PageElements - l.row.Head%store.PageElements); more && i < second && second+store.PageElements <= end {
+		l.eachSub(i, second-i, false, func(_ int64, value []byte) bool { return next(value) })
+		if more {
+			paged()
+		}
+	}
+	if more && i < end {
+		l.eachSub(i, end-i, false, fn)
 	}
 }
 

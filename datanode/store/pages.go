@@ -13,13 +13,14 @@ import (
 // the last bits, so a push or a pop spoils the page at its end, and leaves the others. Apply drops the page of each element that it changes (observe.go).
 //
 // A run that holds the list's stripe and writes nothing makes a page that has been missed since its last change. So the end of a busy queue is walked, and pushes
-// nothing out of the cache. A read asks for no page behind one that isn't made, so a new range gets its pages one read after the other.
+// nothing out of the cache. Elements asks for no page behind one that isn't made, so a new range gets its pages one read after the other.
 //
 // The value is the place of the first element in the page (1 byte), and then each element behind its length (varint). An empty value says that
 // these elements make no page.
 
 const (
-	pageElements = 32
+	// PageElements are in a page, whose first index is a multiple of that.
+	PageElements = 32
 	pageBytes    = 16 << 10 // at most
 	// pageMark follows the index of a page's first element in its key. No row of a list has so long a name.
 	pageMark = 0xff
@@ -28,27 +29,32 @@ const (
 // appendPageKey appends the key of the page that an element is in.
 func appendPageKey(dst, element []byte) []byte {
 	dst = append(dst, element...)
-	dst[len(dst)-1] &^= pageElements - 1
+	dst[len(dst)-1] &^= PageElements - 1
 	return append(dst, pageMark)
 }
 
-// Elements calls fn with up to n elements of a list from an index on, as far as pages have them, until it returns false. It returns how many fn has taken, and
-// whether fn wants more: the caller walks over the rest. A value is good for one call.
-func (tx *Tx) Elements(db DB, key []byte, version, from uint64, n int64, fn func(value []byte) bool) (taken int64, more bool) {
-	if tx.writes() || tx.purged || tx.still != nil || !tx.Holds(HashKey(db.i, key)) {
-		return 0, true
+// Paged reports whether the run may read a list by pages. Such a run writes nothing.
+func (tx *Tx) Paged(db DB, key []byte) bool {
+	return !tx.writes() && !tx.purged && tx.still == nil && tx.Holds(HashKey(db.i, key))
+}
+
+// Elements calls fn with up to n elements of a list from an index on, as far as pages have them, until it returns false. The caller walks over the rest.
+// A value is good for one call.
+func (tx *Tx) Elements(db DB, key []byte, version, from uint64, n int64, fn func(value []byte) bool) {
+	if !tx.Paged(db, key) {
+		return
 	}
 	memory := rowSet{arena: tx.page}
 	tx.page = nil // fn may read another list
 	defer func() { tx.page = memory.arena }()
-	for taken < n {
+	for taken := int64(0); taken < n; {
 		index := from + uint64(taken)
 		memory.reset()
 		page := tx.pageOf(db, key, version, index, &memory)
-		if len(page) == 0 || index%pageElements < uint64(page[0]) {
+		if len(page) == 0 || index%PageElements < uint64(page[0]) {
 			break
 		}
-		before, skip := taken, int(index%pageElements)-int(page[0])
+		before, skip := taken, int(index%PageElements)-int(page[0])
 		for rest := page[1:]; len(rest) > 0 && taken < n; skip-- {
 			size, width := binary.Uvarint(rest)
 			value := rest[width : width+int(size)]
@@ -56,14 +62,13 @@ func (tx *Tx) Elements(db DB, key []byte, version, from uint64, n int64, fn func
 				continue
 			}
 			if taken++; !fn(value) {
-				return taken, false
+				return
 			}
 		}
 		if taken == before {
 			break
 		}
 	}
-	return taken, true
 }
 
 // pageOf returns the page of an element in the arena of into; nothing where it has none.
@@ -82,7 +87,7 @@ func (tx *Tx) pageOf(db DB, key []byte, version, index uint64, into *rowSet) []b
 		return found.value
 	}
 	pageKey = bytes.Clone(pageKey) // the walk needs the scratch
-	into.arena = tx.appendPage(into.arena, db, key, version, index&^(pageElements-1))
+	into.arena = tx.appendPage(into.arena, db, key, version, index&^(PageElements-1))
 	c.keep(n, pageKey, rowFill{value: into.arena, meta: memberMeta(into.arena, true), kind: elementRow, seen: found.seen})
 	return into.arena
 }
@@ -90,13 +95,13 @@ func (tx *Tx) pageOf(db DB, key []byte, version, index uint64, into *rowSet) []b
 // appendPage appends the page that begins at an index to an empty slice. It appends nothing where the elements are too long, or where one is missing
 // between others: the caller's own walk reports that damage.
 func (tx *Tx) appendPage(page []byte, db DB, key []byte, version, first uint64) []byte {
-	b := Bounds{From: binary.BigEndian.AppendUint64(nil, first), To: binary.BigEndian.AppendUint64(nil, first+pageElements)}
+	b := Bounds{From: binary.BigEndian.AppendUint64(nil, first), To: binary.BigEndian.AppendUint64(nil, first+PageElements)}
 	var next byte
 	for name, value := range tx.Subs(db, key, version, SubMember, b) {
 		if len(name) != headSize || len(page)+len(value) > pageBytes {
 			return page[:0]
 		}
-		place := name[headSize-1] % pageElements
+		place := name[headSize-1] % PageElements
 		if len(page) == 0 {
 			page = append(page, place)
 		} else if place != next {
@@ -122,5 +127,5 @@ func (s *Store) dropPages(rows []cachedRow) {
 
 func samePage(a, b []byte) bool {
 	end := len(a) - 1
-	return len(a) == len(b) && a[end]^b[end] < pageElements && bytes.Equal(a[:end], b[:end])
+	return len(a) == len(b) && a[end]^b[end] < PageElements && bytes.Equal(a[:end], b[:end])
 }
