@@ -164,6 +164,7 @@ type share struct {
 	session *Session
 	cmds    []redcon.Command
 	plan    []planned // of the first commands
+	keys    int       // that these name; lockPlan counts them
 	from    int       // where its replies begin
 	done    int       // how many of the planned commands were called
 	most    int       // of them are to be; 0: all

@@ -7,15 +7,24 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// expectMin is how many keys a run has at least if naming them ahead is to pay.
-const expectMin = 4
+const (
+	// expectMin is how many keys a run has at least if naming them ahead is to pay.
+	expectMin = 4
+	// expectEach keys end a part of a run that is named at once; a share isn't divided. A run may have thousands, and the first ones would have left
+	// the processor's nearest caches before their commands are called.
+	expectEach = 128
+)
 
-// expect tells the run's transaction which rows its commands will ask for: the keys first, since their rows say where members are. A wrong guess,
-// as after a SELECT in a transaction, costs only time.
-func (sc *scratch) expect(shares []share) {
-	if len(sc.hashes) < expectMin {
-		return
+// expect tells the run's transaction which rows the first shares will ask for, and returns the number of these shares. The keys come first, since their rows say
+// where members are. A wrong guess, as after a SELECT in a transaction, costs only time.
+func (sc *scratch) expect(shares []share) (n int) {
+	if sc.ctx.Tx == nil || len(sc.hashes) < expectMin {
+		return len(shares)
 	}
+	for keys := 0; n < len(shares) && keys < expectEach; n++ {
+		keys += shares[n].keys
+	}
+	shares = shares[:n]
 	tx, members := &sc.tx, false
 	var last []byte // commands on one key often follow each other
 	for db, c := range dataCalls(tx, shares) {
@@ -29,7 +38,7 @@ func (sc *scratch) expect(shares []share) {
 		}
 	}
 	if tx.Gather(); !members {
-		return
+		return n
 	}
 	for db, c := range dataCalls(tx, shares) {
 		if sc.positions = c.cmd.Members.Positions(c.args, sc.positions[:0]); len(sc.positions) > 0 {
@@ -37,6 +46,7 @@ func (sc *scratch) expect(shares []share) {
 		}
 	}
 	tx.Gather()
+	return n
 }
 
 // dataCall is a planned command on rows.

@@ -50,7 +50,6 @@ func (e *Executor) transact(sc *scratch, shares []share, lease Lease, data bool)
 		}
 		sc.ctx.Tx = &sc.tx
 		sc.listen(shares[0].session.stats)
-		sc.expect(shares)
 	}
 	e.watch(&sc.ctx)
 	err := e.callAll(sc, shares)
@@ -138,6 +137,7 @@ func (e *Executor) lockPlan(sc *scratch, shares []share, lease Lease) store.Run 
 		if sh.whole {
 			sc.hashes = sh.wholeLocks(sc.hashes)
 		}
+		sh.keys = 0
 		for k := range sh.plan {
 			p, args := &sh.plan[k], sh.cmds[k].Args
 			r.Bytes += len(sh.cmds[k].Raw)
@@ -151,6 +151,7 @@ func (e *Executor) lockPlan(sc *scratch, shares []share, lease Lease) store.Run 
 			r.Frees = r.Frees && !p.cmd.adds()
 			sc.positions = p.cmd.Keys.Positions(args, sc.positions[:0])
 			r.Walks = r.Walks || len(sc.positions) == 0
+			sh.keys += len(sc.positions)
 			for _, at := range sc.positions {
 				sc.hashes = append(sc.hashes, store.HashKey(db, args[at]))
 			}
@@ -197,8 +198,11 @@ func (e *Executor) callAll(sc *scratch, shares []share) (err error) {
 			}
 		}
 	}()
-	replies := 0
+	replies, expected := 0, 0
 	for i := range shares {
+		if i == expected {
+			expected += sc.expect(shares[i:])
+		}
 		sh := &shares[i]
 		more, err := e.call(sc, sh, e.limits.RunBytes-replies)
 		if err != nil {

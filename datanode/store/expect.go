@@ -3,11 +3,11 @@ package store
 import "github.com/cespare/xxhash/v2"
 
 // A run knows its keys before it calls its first command. Finding a row in the row cache takes two waits for memory, one for the slot and one for the
-// value, which together take longer than the rest of a short command. So the run names its rows first, and the processor fetches all their slots at the
+// value, which together take longer than the rest of a short command. So the run names its next rows first, and the processor fetches all their slots at the
 // same time, and then all their values. None of this changes what a command finds, reads the disk, or can fail.
 
 const (
-	// expectedMax rows are about what the processor's caches hold until the run comes to them.
+	// expectedMax rows are named at once at most: about so many stay in any of the processor's caches until the run comes to them.
 	expectedMax = 2048
 	// ExpectedNameMax bounds the names that are worth hashing twice, in bytes.
 	ExpectedNameMax = 256
