@@ -166,24 +166,29 @@ func (b *Buffer) putAll(n int) {
 			b.touched += uint64(b.chunks[at>>32][uint32(at)])
 		}
 	}
+	var keys [addAtOnce][]byte
+	fresh, first := keys[:0], uint32(len(b.rows))
 	for i := range b.next[:n] {
-		b.put(b.next[i].hash, b.next[i].key, b.next[i].at)
+		if r := &b.next[i]; b.put(r.hash, r.key, r.at) {
+			fresh = append(fresh, r.key)
+		}
 	}
+	b.order.addAll(fresh, first)
 }
 
-// put sets a row to the record at a place.
-func (b *Buffer) put(h uint32, key []byte, at uint64) {
+// put sets a row to the record at a place, and reports whether the row is new: then the caller gives it to the order.
+func (b *Buffer) put(h uint32, key []byte, at uint64) (fresh bool) {
 	slot, i := b.find(h, key)
 	if i < 0 {
 		b.rows = append(b.rows, row{at: at, entry: b.entries + 1})
 		b.slots[slot] = uint64(h)<<32 | uint64(len(b.rows))
-		b.order.add(key, uint32(len(b.rows)-1))
 		if 4*len(b.rows) > 3*len(b.slots) {
 			b.grow()
 		}
-		return
+		return true
 	}
 	b.rewrite(&b.rows[i], row{at: at, entry: b.entries + 1})
+	return false
 }
 
 // rewrite gives a row another version, and keeps the present one if a view shows it.

@@ -39,7 +39,9 @@ func (w world) clone() world { return world{w.below, maps.Clone(w.rows)} }
 
 // key draws keys that share beginnings of many lengths.
 func key(rng *rand.Rand) string {
-	switch rng.IntN(4) {
+	switch rng.IntN(5) {
+	case 3:
+		return fmt.Sprint(strings.Repeat("long:", 5), rng.IntN(2000))
 	case 0:
 		return strings.Repeat("a", rng.IntN(30)) + fmt.Sprint(rng.IntN(5))
 	case 1:

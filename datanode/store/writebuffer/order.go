@@ -4,13 +4,17 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/binary"
+	"math/bits"
 	"slices"
+
+	"github.com/atolldb/atoll/datanode/store/prefetch"
 )
 
 // order keeps rows in the order of their keys, as far as somebody wants to know it: leaves of rows lie in order, and within a
 // leaf rows lie as they came until somebody walks there.
 type order struct {
 	lows   [][]byte // no key of a leaf is below; the first one's is empty
+	heads  []head   // of lows
 	leaves []*leaf
 	last   int    // the leaf that has got the last row
 	again  bool   // and the row before it
@@ -48,17 +52,28 @@ func word(b []byte) uint64 {
 	return binary.BigEndian.Uint64(w[:])
 }
 
-// find returns the leaf that a key belongs to.
-func (o *order) find(key []byte) int {
-	from, to := 1, len(o.lows)
-	for from < to {
-		if mid := (from + to) / 2; bytes.Compare(o.lows[mid], key) <= 0 {
-			from = mid + 1
-		} else {
-			to = mid
+// head is the first bytes of a key as numbers, with zeros behind a shorter key. Keys whose heads differ are in the order of their heads.
+type head struct{ a, b, c uint64 }
+
+func headOf(key []byte) head {
+	return head{word(key), word(key[min(8, len(key)):]), word(key[min(16, len(key)):])}
+}
+
+// find returns the leaf that a key belongs to. No branch depends on which of two heads is the lower: the processor would guess half of them wrong.
+func (o *order) find(key []byte) (leaf int) {
+	h := headOf(key)
+	for n := len(o.heads); n > 1; n -= n / 2 {
+		mid := leaf + n/2
+		low := &o.heads[mid]
+		c, below := bits.Sub64(h.c, low.c, 0)
+		b, below := bits.Sub64(h.b, low.b, below)
+		a, below := bits.Sub64(h.a, low.a, below)
+		if a|b|c == 0 && bytes.Compare(key, o.lows[mid]) < 0 {
+			below = 1
 		}
+		leaf += n / 2 & int(below-1)
 	}
-	return from - 1
+	return leaf
 }
 
 // has reports whether a key belongs to a leaf.
@@ -66,7 +81,7 @@ func (o *order) has(leaf int, key []byte) bool {
 	return bytes.Compare(o.lows[leaf], key) <= 0 && (leaf+1 == len(o.lows) || bytes.Compare(key, o.lows[leaf+1]) < 0)
 }
 
-// keep returns a copy of a short key beside other such copies. Each new row is compared with a dozen lows, and in their records each of these would
+// keep returns a copy of a short key beside other such copies. A new row is compared with its leaf's prefix, and with the lows that have its head; in their records each of these would
 // lie on a page of its own.
 func (o *order) keep(key []byte) []byte {
 	const short, block = 128, 16 << 10
@@ -81,16 +96,40 @@ func (o *order) keep(key []byte) []byte {
 	return slices.Clip(o.bounds[at:])
 }
 
-// add takes a row that isn't there. Its key stays as it is.
-func (o *order) add(key []byte, row uint32) {
-	if len(o.leaves) == 0 {
-		o.lows, o.leaves = [][]byte{nil}, []*leaf{o.memory.leaf(nil)}
+// addAll takes up to addAtOnce rows that aren't there, whose numbers follow each other from first on. Their keys stay as they are. A leaf and its last row
+// are seldom in the processor's cache, so it asks for those of all rows first.
+func (o *order) addAll(keys [][]byte, first uint32) {
+	if len(o.leaves) == 0 && len(keys) > 0 {
+		o.lows, o.heads, o.leaves = [][]byte{nil}, []head{{}}, []*leaf{o.memory.leaf(nil)}
 	}
-	i := o.last
-	if !o.again || !o.has(i, key) { // rows of a list or a stream come to one place
-		i = o.find(key)
+	var found [addAtOnce]int
+	for k, key := range keys {
+		i := o.last
+		if !o.again || !o.has(i, key) { // rows of a list or a stream come to one place
+			i = o.find(key)
+		}
+		found[k], o.last, o.again = i, i, i == o.last
 	}
-	o.last, o.again = i, i == o.last
+	for _, i := range found[:len(keys)] {
+		prefetch.Line(o.leaves[i])
+	}
+	for _, i := range found[:len(keys)] {
+		l := o.leaves[i]
+		prefetch.Slice(l.rows[len(l.rows) : len(l.rows)+1])
+		prefetch.Slice(l.prefix[:min(len(l.prefix), 1)])
+	}
+	leaves := len(o.leaves)
+	for k, key := range keys {
+		i := found[k]
+		if len(o.leaves) != leaves { // a split has moved them
+			i = o.find(key)
+		}
+		o.add(i, key, first+uint32(k))
+	}
+}
+
+// add puts a row into its leaf.
+func (o *order) add(i int, key []byte, row uint32) {
 	l := o.leaves[i]
 	if len(l.rows) == 0 {
 		l.prefix = key
@@ -157,6 +196,7 @@ func (o *order) split(i int) {
 		}
 	}
 	o.lows = slices.Insert(o.lows, i+1, o.keep(o.key(low.row)))
+	o.heads = slices.Insert(o.heads, i+1, headOf(o.lows[i+1]))
 	o.leaves = slices.Insert(o.leaves, i+1, right)
 	o.lengthen(i)
 	o.lengthen(i + 1)
