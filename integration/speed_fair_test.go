@@ -68,16 +68,15 @@ func testSpeedFair(t *testing.T) {
 	})
 	preferRedis(t, apart.addr)
 	loud, quiet := fairTarget{p.respAddr, p.createNamespace("loud")}, fairTarget{p.respAddr, p.createNamespace("quiet")}
-	w := table(t, "storm of another namespace\tcommands/s\tp50 of SET, us\tp99, us\ttimes\tfloor: p99, us\ttimes\tredis: commands/s\tp50, us\tp99, us\ttimes\ttarget of times")
+	w := table(t, "storm of another namespace\tcommands/s\tp50 of SET, us\tp99, us\ttimes\tfloor: commands/s\tp99, us\ttimes\tredis: commands/s\tp50, us\tp99, us\ttimes\ttarget of times")
 	var alone []weather
 	for i, s := range storms() {
-		all := s.weathers(t, i, [][2]fairTarget{{loud, quiet}, {loud, apart}, {redis, redis}})
+		here, floor, there := s.weather(t, i, loud, quiet), s.weather(t, i, loud, apart), s.weather(t, i, redis, redis)
 		if s.conns == 0 {
-			alone = all
+			alone = []weather{here, floor, there}
 		}
-		here, floor, there := all[0], all[1], all[2]
-		fmt.Fprintf(w, "%s\t%.0f\t%.0f\t%.0f\t%.1f\t%.0f\t%.1f\t%.0f\t%.0f\t%.0f\t%.1f\tat most 3\n", s.name, here.rate, here.p50, here.p99, here.p99/alone[0].p99,
-			floor.p99, floor.p99/alone[1].p99, there.rate, there.p50, there.p99, there.p99/alone[2].p99)
+		fmt.Fprintf(w, "%s\t%.0f\t%.0f\t%.0f\t%.1f\t%.0f\t%.0f\t%.1f\t%.0f\t%.0f\t%.0f\t%.1f\tat most 3\n", s.name, here.rate, here.p50, here.p99, here.p99/alone[0].p99,
+			floor.rate, floor.p99, floor.p99/alone[1].p99, there.rate, there.p50, there.p99, there.p99/alone[2].p99)
 	}
 }
 
@@ -105,23 +104,18 @@ type fairTarget struct{ addr, token string }
 // weather is the storm's commands a second, and the latencies of another connection's SETs beside it, in microseconds.
 type weather struct{ rate, p50, p99 float64 }
 
-// weathers returns the medians for each pair of the storm's target and the quiet client's. The pairs take turns.
-func (s *storm) weathers(t *testing.T, i int, pairs [][2]fairTarget) (medians []weather) {
+// weather returns the medians of several rounds. Of redis-server's rounds only the first meets what a storm has left Atoll to do.
+func (s *storm) weather(t *testing.T, i int, loud, quiet fairTarget) weather {
 	t.Helper()
-	all := make([]struct{ rates, p50s, p99s []float64 }, len(pairs))
+	var rates, p50s, p99s []float64
 	for range *speedRounds {
-		for k, pair := range pairs {
-			w, of := s.weather(t, i, pair[0], pair[1]), &all[k]
-			of.rates, of.p50s, of.p99s = append(of.rates, w.rate), append(of.p50s, w.p50), append(of.p99s, w.p99)
-		}
+		w := s.round(t, i, loud, quiet)
+		rates, p50s, p99s = append(rates, w.rate), append(p50s, w.p50), append(p99s, w.p99)
 	}
-	for _, of := range all {
-		medians = append(medians, weather{median(of.rates), median(of.p50s), median(of.p99s)})
-	}
-	return medians
+	return weather{median(rates), median(p50s), median(p99s)}
 }
 
-func (s *storm) weather(t *testing.T, i int, loud, quiet fairTarget) (w weather) {
+func (s *storm) round(t *testing.T, i int, loud, quiet fairTarget) (w weather) {
 	t.Helper()
 	var storm, gauge *fairClient
 	onProcessor(t, 1, func() {

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"slices"
 	"strings"
@@ -14,7 +15,7 @@ import (
 	"time"
 )
 
-// gaugeEvery is the pause between two commands of the quiet client.
+// gaugeEvery is the mean pause between two commands of the quiet client. Pauses differ, so that commands don't fall into step with the server's own pauses.
 const gaugeEvery = time.Millisecond
 
 // gauge sends one SET after each pause, and prints the latencies in microseconds.
@@ -32,7 +33,7 @@ func gauge(t *testing.T, stopping *atomic.Bool) {
 	set := []byte(respOf("SET", "k", strings.Repeat("v", 100)))
 	var took []time.Duration
 	for !stopping.Load() {
-		time.Sleep(gaugeEvery)
+		time.Sleep(gaugeEvery/2 + rand.N(gaugeEvery))
 		sent := time.Now()
 		if _, err := c.Write(set); err != nil {
 			t.Fatal(err)
@@ -41,9 +42,15 @@ func gauge(t *testing.T, stopping *atomic.Bool) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		if arrived.IsZero() && len(took) > 0 {
+			t.Fatal("a reply has no stamp")
+		}
 		for d := arrived.Sub(sent); d > 0; d -= gaugeEvery {
 			took = append(took, d)
 		}
+	}
+	if len(took) == 0 {
+		t.Fatal("no reply has a stamp")
 	}
 	slices.Sort(took)
 	fmt.Printf("latencies: %d %d\n", took[len(took)/2].Microseconds(), took[len(took)*99/100].Microseconds())
@@ -62,7 +69,7 @@ func stamping(c net.Conn) (syscall.RawConn, error) {
 	return raw, errors.Join(err, refused)
 }
 
-// awaitOK reads the reply OK, and returns when it has arrived. The kernel begins to stamp a moment after it was asked to: until then that is now.
+// awaitOK reads the reply OK, and returns when it has arrived. The kernel begins to stamp a moment after it was asked to: until then the time is zero.
 func awaitOK(raw syscall.RawConn) (time.Time, error) {
 	var reply, control [64]byte
 	var n, controlBytes int
@@ -79,7 +86,7 @@ func awaitOK(raw syscall.RawConn) (time.Time, error) {
 	}
 	messages, err := syscall.ParseSocketControlMessage(control[:controlBytes])
 	if err != nil || len(messages) == 0 {
-		return time.Now(), err
+		return time.Time{}, err
 	}
 	var stamp syscall.Timeval
 	err = binary.Read(bytes.NewReader(messages[0].Data), binary.NativeEndian, &stamp)
