@@ -246,9 +246,10 @@ func (c *conn) wake() {
 const (
 	// readStep bytes are read at once: a peer that sends large values always has more, and one read of megabytes takes a millisecond.
 	readStep = 128 << 10
-	// After readYields bytes Yield is called, behind the read. A goroutine that has a whole command then may wait for its turn, and Go goes on with the next
-	// connection that has much to read: without a yield for each, a loop would wait for all of them.
-	readYields = 32 << 10
+	// Yield is called after yieldBytes, and after yieldLargeBytes of a large command. Many connections may each have a part of one to read before they wait for
+	// each other, and a loop would wait for all these reads.
+	yieldBytes      = 256 << 10
+	yieldLargeBytes = 32 << 10
 )
 
 // Read reads from the peer for the reader. A command that takes its time to arrive is no idle connection.
@@ -268,7 +269,7 @@ func (c *conn) Read(b []byte) (int, error) {
 		c.readSince += n
 		c.session.Touch(time.Now())
 	}
-	if c.readSince >= readYields {
+	if c.readSince >= yieldBytes || c.readSince >= yieldLargeBytes && c.reader.large() {
 		c.readSince = 0
 		c.server.Yield()
 	}

@@ -62,30 +62,37 @@ func TestYieldServesALoop(t *testing.T) {
 	}
 }
 
-// TestLongReadsYield: a connection that has much to read serves a loop that has no processor meanwhile.
+// TestLongReadsYield: connections that have much to read serve a loop that has no processor meanwhile.
 func TestLongReadsYield(t *testing.T) {
-	r := start(t, true, Limits{})
-	l, err := newLoop(r.server)
-	if err != nil {
-		t.Fatal(err)
-	}
-	r.server.begun.Do(func() { r.server.loops.Store(&[]*loop{l}) })
-	quiet, loud := r.dial(t), r.dial(t)
-	quiet.say("PING\r\n", 1)
-	r.parked(t, 1)
-	got := make(chan string, 1)
-	go func() { got <- quiet.say("PING\r\n", 1) }()
-	nothing := strings.Repeat("*0\r\n", readStep/4) // no command, so the connection keeps its goroutine
-	for sent := 0; len(got) == 0 && sent < 1000; sent++ {
-		loud.say(nothing, 0)
-	}
-	if len(got) == 0 {
-		t.Error("the loop wasn't served")
-	}
-	l.workers.Add(1)
-	go newWorker(l).run(nil)
-	if reply := <-got; reply != "+PONG\r\n" {
-		t.Errorf("got %q", reply)
+	for name, text := range map[string]string{
+		"many bytes":                strings.Repeat("*0\r\n", yieldBytes/4), // no command, so the connection keeps its goroutine
+		"a part of a large command": "*2\r\n$4\r\nECHO\r\n$1000000\r\n" + strings.Repeat("v", yieldBytes*3/4),
+	} {
+		t.Run(name, func(t *testing.T) {
+			r := start(t, true, Limits{})
+			l, err := newLoop(r.server)
+			if err != nil {
+				t.Fatal(err)
+			}
+			r.server.begun.Do(func() { r.server.loops.Store(&[]*loop{l}) })
+			quiet := r.dial(t)
+			quiet.say("PING\r\n", 1)
+			r.parked(t, 1)
+			got := make(chan string, 1)
+			go func() { got <- quiet.say("PING\r\n", 1) }()
+			for sent := 0; len(got) == 0 && sent < 200; sent++ {
+				r.dial(t).say(text, 0)
+				time.Sleep(time.Duration(sent) * time.Millisecond)
+			}
+			if len(got) == 0 {
+				t.Error("the loop wasn't served")
+			}
+			l.workers.Add(1)
+			go newWorker(l).run(nil)
+			if reply := <-got; reply != "+PONG\r\n" {
+				t.Errorf("got %q", reply)
+			}
+		})
 	}
 }
 

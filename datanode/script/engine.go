@@ -37,12 +37,12 @@ type Execution struct {
 
 // Engine runs the scripts of a node.
 //
-// A script may be anybody's, and may never end. So it runs on the goroutine of its own connection, never on one that serves others, and
-// is stopped every some 10 µs to look at three things:
+// A script may be anybody's, and may never end. So unless it ends within the few steps that a shared run allows, it runs on the goroutine of its own
+// connection. Every script is stopped every some 10 µs to look at three things:
 //
 //   - Time: one that takes longer than slice is long. Long scripts share places, one fewer than there are processors, and hand theirs on
 //     after each slice. So however many of them there are, one processor is for everybody else. The kernel may run two of Go's
-//     processors on one of its own, so every script also lets clients go first several times in a slice.
+//     processors on one of its own, so a long script also lets clients go first several times in a slice.
 //   - Memory: a script has memoryFree without asking. Beyond that it takes from what all scripts may have together, and one may take a
 //     quarter of it.
 //   - Its host, which knows why it should end.
@@ -130,7 +130,7 @@ type state struct {
 	loading *loading // of a library whose code runs
 
 	began, paused time.Duration // when the script began, and last had its time looked at
-	yielded       time.Duration // when it last let others have the processor
+	yielded       time.Duration // when the long script last let others have the processor
 	long          bool          // it has a place
 	allowed       int           // bytes that its values may take
 	limits        lua.Limits
@@ -155,7 +155,7 @@ func (e *Engine) state() (*state, error) {
 func (s *state) begin(h Host) {
 	s.host, s.resp, s.ended, s.sound = h, 2, nil, false
 	s.began = time.Since(s.engine.since)
-	s.paused, s.yielded, s.allowed = s.began, s.began, memoryFree
+	s.paused, s.allowed = s.began, memoryFree
 	s.lua.Seed(rand.Int32()) // Redis' generator goes on from script to script
 }
 
@@ -200,7 +200,7 @@ func (s *state) more(live int) int {
 func (s *state) pause() error {
 	now := time.Since(s.engine.since)
 	if now-s.paused < slice {
-		if now-s.yielded >= yieldEvery {
+		if s.long && now-s.yielded >= yieldEvery {
 			s.engine.yield()
 			s.yielded = time.Since(s.engine.since)
 		}

@@ -19,8 +19,8 @@ import (
 // committed while the run goes on, in steps, and the run forgets them: it finds them where it finds all others. Before the first of them goes
 // a garbage row, which the entry that has the key row removes: whatever ends the run in between, the sweeper finds what it has left.
 
-// aheadBytes of rows make a step; a value of less than two is committed with its key row. It is a small part of the write buffer, of
-// whose chunks eight steps fill one. Other tenants' writes wait for a whole step.
+// aheadBytes of rows make a step; a value of less than two is committed with its key row. It is a small part of the write buffer, so
+// that several steps fit into one of its chunks. Other tenants' writes wait for a whole step.
 func (s *Store) aheadBytes() int { return min(s.opts.WriteBufferBytes/256, 120<<10) }
 
 const (

@@ -238,7 +238,7 @@ func (s *Store) scanInto(ctx context.Context, b *filterBits) (members int64, err
 	}()
 	work := stint{yield: s.opts.Yield}
 	for ok := it.First(); ok; {
-		if v := it.LazyValue(); work.add(v.Len()) && ctx.Err() != nil {
+		if v := it.LazyValue(); work.add(len(it.Key())+v.Len()) && ctx.Err() != nil {
 			return 0, ctx.Err()
 		}
 		k, good := parseRowKey(it.Key())

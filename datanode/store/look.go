@@ -101,7 +101,7 @@ func (l *Look) Digest(ctx context.Context, from []byte, rows, size uint64) (d Di
 			if r == nil {
 				break
 			}
-			if work.add(len(r.Value)) && ctx.Err() != nil {
+			if work.add(len(r.Key)+len(r.Value)) && ctx.Err() != nil {
 				return d, ctx.Err()
 			}
 			if !r.Here || v.layer > 0 && v.removed(r.Key, v.layer) {

@@ -3,7 +3,7 @@ package store
 const (
 	// stintBytes of rows are passed between two calls of Options.Yield. Where they lie in tables, that takes some 100 µs.
 	stintBytes = 64 << 10
-	// rowWork is what passing a row costs beside its value, in bytes of a value.
+	// rowWork is what passing a row costs beside its bytes, counted as bytes.
 	rowWork = 128
 )
 
@@ -13,9 +13,9 @@ type stint struct {
 	bytes int
 }
 
-// add counts a row with a value of so many bytes, and reports whether it has yielded.
-func (s *stint) add(valueBytes int) (yielded bool) {
-	if s.bytes += rowWork + valueBytes; s.bytes < stintBytes {
+// add counts a row whose key and value have so many bytes, and reports whether it has yielded.
+func (s *stint) add(size int) (yielded bool) {
+	if s.bytes += rowWork + size; s.bytes < stintBytes {
 		return false
 	}
 	s.bytes = 0

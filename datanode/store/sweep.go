@@ -270,7 +270,7 @@ func (s *Store) sweepCollection(tx *Tx, ks *keyspace, row, key []byte) {
 				break
 			}
 			tx.remove(k)
-			work.add(len(v))
+			work.add(len(k) + len(v))
 		}
 		if n > sweepSubRows || bytes > sweepSubBytes {
 			tx.ranges = append(tx.ranges, span{prefix, prefixEnd(prefix)})

@@ -14,7 +14,7 @@ import (
 // table of slots, which is touched all over at once, made the first turns behind each seal the slowest. Finalizers were tried too: the collector's pace doesn't count
 // what they keep, and the process grew a quarter beyond its limit.
 //
-// So a buffer counts its holders, and the last one to release it gives its chunks, leaves and slots to the next buffers. What must hold:
+// So a buffer counts its holders, and the last one to release it gives its chunks, leaves and index to the next buffers. What must hold:
 //
 //   - Whoever uses a buffer's rows, keys or Room holds the buffer until then. Bytes that are to live longer are copied. A holder that forgets to release
 //     costs only the reuse.
@@ -30,7 +30,7 @@ type Memory struct {
 	spare          atomic.Pointer[index] // a pool would keep a single one for the processor that has put it there
 }
 
-// index is how a buffer finds its rows.
+// index is how a buffer finds its rows and their earlier versions.
 type index struct {
 	rows  []row
 	slots []uint64 // hash (32 bits) | number of the row + 1; open addressing
@@ -116,7 +116,7 @@ func (m *Memory) takeBack(chunks [][]byte, leaves []*leaf, x index) {
 		m.leaves.Put(l)
 	}
 	clear(x.slots)
-	if len(x.old) < cap(x.old)/4 { // an earlier load has needed so much
+	if len(x.old) < cap(x.old)/4 { // it has grown under an earlier load, and is mostly unused now
 		x.old = nil
 	}
 	m.spare.Store(&index{x.rows[:0], x.slots, x.old[:0]})
