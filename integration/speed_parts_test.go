@@ -45,6 +45,9 @@ func timeParts() []timePart {
 func testSpeedParts(t *testing.T) {
 	workloads := []string{"set", "incr", "hset", "sadd", "lpush", "mset"}
 	seconds := 5 * max(1, int(speedRun.Seconds()))
+	if out, err := exec.Command("go", "tool", "-n", "pprof").CombinedOutput(); err != nil { // builds it: else the first profile would begin after its load
+		t.Fatalf("build pprof: %v\n%s", err, out)
+	}
 	parts := timeParts()
 	var rows []string
 	for _, p := range parts {
