@@ -81,8 +81,8 @@ func (o *order) has(leaf int, key []byte) bool {
 	return bytes.Compare(o.lows[leaf], key) <= 0 && (leaf+1 == len(o.lows) || bytes.Compare(key, o.lows[leaf+1]) < 0)
 }
 
-// keep returns a copy of a short key beside other such copies. A new row is compared with its leaf's prefix, and with the lows that have its head; in their records each of these would
-// lie on a page of its own.
+// keep returns a copy of a short key beside other such copies. A new row is compared with its leaf's prefix, and with the lows that have its head. In their
+// records each of these would lie on a page of its own.
 func (o *order) keep(key []byte) []byte {
 	const short, block = 128, 16 << 10
 	if len(key) > short {
