@@ -125,8 +125,11 @@ func (s *Store) give(ctx context.Context, l *layer) error {
 			return err
 		}
 		err := s.ingest(ctx, l.Buffer, again)
-		if err == nil || ctx.Err() != nil || s.failed.Load() {
+		if err == nil || s.failed.Load() {
 			return err
+		}
+		if ctx.Err() != nil { // that is why there is no other attempt, whatever this one has met
+			return ctx.Err()
 		}
 		if s.failedBehind(err); !again { // the second attempt is of another kind
 			continue

@@ -76,6 +76,35 @@ func TestStuckCheckpoint(t *testing.T) {
 	fs.on.Store(false)
 }
 
+// cancelingDisk ends a context while it refuses a table.
+type cancelingDisk struct {
+	unflushable
+	cancel context.CancelFunc
+}
+
+func (f cancelingDisk) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	file, err := f.unflushable.Create(name, c)
+	if err != nil {
+		f.cancel()
+	}
+	return file, err
+}
+
+// TestCheckpointEndsDuringAnAttempt: its error is its caller's then too, and not the disk's. In some rounds the store's own loop makes the attempt.
+func TestCheckpointEndsDuringAnAttempt(t *testing.T) {
+	for range 5 {
+		ctx, cancel := context.WithCancel(t.Context())
+		fs := cancelingDisk{newUnflushable(), cancel}
+		s := storetest.OpenWith(t, storetest.Options(t, fs, "data"))
+		write(t, s, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), []byte("k"), str("v")) })
+		fs.on.Store(true)
+		if _, err := s.Checkpoint(ctx, "cp"); !errors.Is(err, context.Canceled) {
+			t.Errorf("the checkpoint ended with %v", err)
+		}
+		fs.on.Store(false)
+	}
+}
+
 // TestStuckReplica: a replica that can't flush goes on serving what it shows, and on applying when it can.
 func TestStuckReplica(t *testing.T) {
 	primary := storetest.Open(t)
