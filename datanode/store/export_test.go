@@ -23,6 +23,15 @@ const (
 	SublevelsMax  = sublevelsMax
 )
 
+// Crowded is crowded.
+func Crowded(m *pebble.Metrics) bool { return crowded(m) }
+
+// EndWorkers leaves the store as it is during a replay: nothing happens behind.
+func (s *Store) EndWorkers() {
+	s.stop()
+	s.worker.Wait()
+}
+
 // Free is free.
 func (n *Namespace) Free() bool { return n.free() }
 

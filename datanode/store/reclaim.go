@@ -59,7 +59,8 @@ func (s *Store) notePurged(id uint64) {
 	}
 }
 
-// reclaimLoop gives the space of removed rows back. They are hidden already, and a crash keeps that, so this may come late.
+// reclaimLoop gives the space of removed rows back. They are hidden already, and a crash keeps that, so this may come late. It also has stairs
+// compacted (stairs.go).
 func (s *Store) reclaimLoop(ctx context.Context) {
 	tick := time.NewTicker(spaceCheckTime)
 	defer tick.Stop()
@@ -73,6 +74,9 @@ func (s *Store) reclaimLoop(ctx context.Context) {
 		err := s.reclaim(ctx)
 		if err == nil {
 			err = s.compactEmptied(ctx)
+		}
+		if err == nil {
+			err = s.compactStairs(ctx)
 		}
 		if err != nil && ctx.Err() == nil {
 			s.opts.Logger.Error("reclaim the space of removed rows", "err", err, "retry_in", sweepAgain)
