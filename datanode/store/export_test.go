@@ -26,6 +26,12 @@ const (
 // Crowded is crowded.
 func Crowded(m *pebble.Metrics) bool { return crowded(m) }
 
+// CompactStairs is compactStairs on a disk with so many bytes free.
+func (s *Store) CompactStairs(ctx context.Context, free uint64) error {
+	s.free.Store(free)
+	return s.compactStairs(ctx)
+}
+
 // EndWorkers leaves the store as it is during a replay: nothing happens behind.
 func (s *Store) EndWorkers() {
 	s.stop()

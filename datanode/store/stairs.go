@@ -28,9 +28,14 @@ func compacts(m *pebble.Metrics) bool {
 // crowded reports whether level 0 has no room, and Pebble may yet make some.
 func crowded(m *pebble.Metrics) bool { return m.Levels[0].Sublevels >= sublevelsMax && compacts(m) }
 
-// compactStairs compacts the longest stairs of level 0, if there are many sublevels and Pebble rests.
+// compactStairs compacts the longest stairs of level 0, if there are many sublevels and Pebble rests. On a disk that may have no room for a copy of the level
+// they stay: they only slow reads, and a full disk ends writing.
 func (s *Store) compactStairs(ctx context.Context) error {
-	if m := s.db.Metrics(); m.Levels[0].Sublevels < stairsMax || compacts(m) || s.Damaged() != nil {
+	m := s.db.Metrics()
+	if m.Levels[0].Sublevels < stairsMax || compacts(m) || s.Damaged() != nil {
+		return nil
+	}
+	if s.scarce.Load() || uint64(m.Levels[0].TablesSize) > s.free.Load()/2 {
 		return nil
 	}
 	levels, err := s.db.SSTables()

@@ -51,6 +51,20 @@ func TestStairsAreCompacted(t *testing.T) {
 	}
 }
 
+// TestStairsStayOnAFullDisk: their compaction would take the room that writes need.
+func TestStairsStayOnAFullDisk(t *testing.T) {
+	s := storetest.Open(t)
+	s.EndWorkers()
+	writeStairs(t, s)
+	eventually(t, "Pebble to rest", func() bool { m := s.Metrics(); return m.Compact.NumInProgress == 0 && m.Levels[0].FillFactor < 1 })
+	if err := s.CompactStairs(t.Context(), uint64(s.Metrics().Levels[0].TablesSize)); err != nil {
+		t.Fatal(err)
+	}
+	if n := s.Metrics().Levels[0].Sublevels; n <= store.SublevelsMax {
+		t.Errorf("%d sublevels are left", n)
+	}
+}
+
 // TestCrowded: write buffers wait while a compaction runs or is sure to come. Beside a full level below, a fill of 1 makes none.
 func TestCrowded(t *testing.T) {
 	const most = store.SublevelsMax
