@@ -90,7 +90,7 @@ func (l *List) seek(i int64) items {
 }
 
 // Each calls fn for the n elements from a position on, from the last of them in reverse, until it returns false.
-// They must be there. The slice is good for one call. In a run that writes a spread list is one walk, which doesn't see the rows that fn writes meanwhile.
+// They must be there. The slice is good for one call. If the run writes, a spread list is read by one walk, which doesn't see what fn writes meanwhile.
 func (l *List) Each(from, n int64, reverse bool, fn func(i int64, value []byte) bool) {
 	switch {
 	case n <= 0:
