@@ -50,7 +50,7 @@ func TestConfigLayers(t *testing.T) {
 	if len(c.unknown) != 0 {
 		t.Errorf("unknown variables %q", c.unknown)
 	}
-	if c, err := load(t, "", []string{"ATOLL_RESP_ADR=x", "ATOLL_REQUIRE=y"}); err != nil || strings.Join(c.unknown, " ") != "ATOLL_RESP_ADR" {
+	if c, err := load(t, "", []string{"ATOLL_RESP_ADR=x", "ATOLL_REQUIRE=y", sourcePassword + "=z"}); err != nil || strings.Join(c.unknown, " ") != "ATOLL_RESP_ADR" {
 		t.Errorf("a mistyped variable: %v, %v", c, err)
 	}
 	if c.number("max-clients") != 7 || !c.flag("discard-data") || c.number("write-buffer") != 32<<20 || c.duration("drain-wait") != 10*time.Second {

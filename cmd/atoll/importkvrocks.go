@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/spf13/pflag"
+
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/kvrocks"
 	"github.com/atolldb/atoll/datanode/importer/scan"
@@ -325,4 +327,12 @@ func (p *program) runKvrocks(ctx context.Context, s *kvrocks.Source, f *importFl
 		all = append(all, t)
 	}
 	return p.imported(ctx, err, all)
+}
+
+// kvrocksFlags are the options that only kvrocks:// has.
+type kvrocksFlags struct{ renames, newTokens []string }
+
+func (f *kvrocksFlags) add(flags *pflag.FlagSet) {
+	flags.StringArrayVar(&f.renames, "rename", nil, "of kvrocks://: import the namespace OLD as NEW, and all others under their own names (OLD=NEW, repeatable)")
+	flags.StringArrayVar(&f.newTokens, "new-token", nil, "of kvrocks://: give this namespace a new token in place of its Kvrocks token, and print it once (repeatable)")
 }
