@@ -244,6 +244,10 @@ func TestRestoreFromBackups(t *testing.T) {
 	if err == nil || !strings.Contains(stderr, "can't be had back") {
 		t.Errorf("before the first backup: %v, %s", err, stderr)
 	}
+	future := time.Now().Add(time.Hour).UTC().Format(time.RFC3339)
+	if _, stderr, err := s.cli("ns", "restore", "acme", "--at", future, "--into", "none"); err == nil || !strings.Contains(stderr, "in the future") {
+		t.Errorf("in the future: %v, %s", err, stderr)
+	}
 	s.until("the log is stored, and a restore uses it", func(context.Context) error {
 		if _, stderr, err := s.cli("ns", "restore", "acme", "--timeout", "60s", "--at", at, "--yes"); err != nil {
 			return fmt.Errorf("%w: %s", err, stderr)

@@ -17,10 +17,7 @@ import (
 
 // The rows of an earlier moment are those of the newest save before it, with the log from there on up to the moment. They are made in a directory of their
 // own, from links to the save's tables and to the log, and opened as a store that nobody else sees. A start removes what a crash has left of it.
-//
-// Which entry is the last one before a moment? Entries have the times of their primary's clock. Each epoch has one clock, but the next primary's may be
-// behind the last one's, and a clock may be set. So the last epoch that had begun by then is looked for first, by the time of its first entry, and in that
-// the first entry after the moment ends it. A clock that was wrong for a while therefore spoils the moments of its own epoch, and no others.
+// Entries.replay decides which entry is the last one before a moment.
 const (
 	pastDir        = "past"    // in checkpoints/
 	pastLogDir     = "entries" // in that: links to the log's segments
@@ -42,14 +39,22 @@ var ErrNoPast = errors.New("this moment can't be had back")
 
 // Past is an earlier moment that this node can go back to. Close ends it. There is one at a time.
 type Past struct {
-	m     *Member
-	save  *Saved // nil: the present
-	log   *replog.Files
-	turns []replog.Turn // of log
-	turn  uint64        // the entry by which the last epoch began that had begun by then
-	ms    int64         // the moment in Unix milliseconds
-	read  Entries       // of a backup, in the place of log; nil: there is none
-	rows  *store.Store  // once it is open
+	m    *Member
+	save *Saved       // nil: the present
+	ms   int64        // the moment in Unix milliseconds
+	read Entries      // the log that continues the save
+	end  *logEnd      // of the node's log; nil: Open takes it
+	rows *store.Store // once it is open
+}
+
+// logEnd is the last entry that a node had applied some time after the moment. A log that ends before the moment is complete only if it has this entry.
+type logEnd struct {
+	epoch, index uint64
+}
+
+func logEndOf(s *store.Store) *logEnd {
+	at := s.Applied()
+	return &logEnd{at.Epoch, at.Index}
 }
 
 func (m *Member) pastPath(elem ...string) string {
@@ -63,7 +68,7 @@ func (m *Member) Past(ctx context.Context, at time.Time) (*Past, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &Past{m: m, ms: at.UnixMilli()}
+	p := &Past{m: m, ms: at.UnixMilli(), end: logEndOf(s)}
 	if at.IsZero() {
 		return p, nil
 	}
@@ -148,26 +153,23 @@ func (p *Past) from(ctx context.Context, c *pastSave) (ok bool, err error) {
 	if err := p.linkLog(c); err != nil {
 		return false, err
 	}
-	if p.log, err = replog.OpenFiles(p.m.cfg.FS, p.m.pastPath(pastLogDir)); err != nil {
+	log, err := replog.OpenFiles(p.m.cfg.FS, p.m.pastPath(pastLogDir))
+	if err != nil {
 		return false, err
 	}
-	if p.turns, err = p.log.Turns(ctx); err != nil {
+	turns, err := log.Turns(ctx)
+	if err != nil {
 		return false, err
 	}
-	if p.epochOf(p.save.man.To) != p.save.man.Epoch { // an epoch has one primary, so that it is the same entry
+	if epochOf(turns, p.save.man.To) != p.save.man.Epoch { // an epoch has one primary, so that it is the same entry
 		return false, nil
 	}
-	p.turn = 0
-	for _, t := range p.turns {
-		if t.TimeMS != 0 && t.TimeMS <= p.ms {
-			p.turn = t.Index
-		}
-	}
+	p.read = log.Read
 	if c.present {
 		return true, nil
 	}
 	// The node had another log since. Where this one ends before the moment, nobody knows what is missing.
-	err = p.each(ctx, func(*replog.Entry) error { return nil })
+	err = p.read.replay(ctx, p.save.man, p.ms, func(*replog.Entry) error { return nil })
 	return errors.Is(err, errBeyond), ignoreBeyond(err)
 }
 
@@ -203,40 +205,13 @@ func (p *Past) linkLog(c *pastSave) error {
 }
 
 // epochOf returns the epoch of an entry, 0 if that isn't known.
-func (p *Past) epochOf(index uint64) uint64 {
-	for _, t := range slices.Backward(p.turns) {
+func epochOf(turns []replog.Turn, index uint64) uint64 {
+	for _, t := range slices.Backward(turns) {
 		if t.Index <= index {
 			return t.Epoch
 		}
 	}
 	return 0
-}
-
-// errBeyond says that an entry is later than the moment.
-var errBeyond = errors.New("the entry is later")
-
-func ignoreBeyond(err error) error {
-	if errors.Is(err, errBeyond) {
-		return nil
-	}
-	return err
-}
-
-// each calls f for the entries from the save up to the moment. It returns errBeyond once one is later, and nil at the log's end.
-func (p *Past) each(ctx context.Context, f func(e *replog.Entry) error) error {
-	if p.read != nil {
-		return p.read.upTo(ctx, p.save.man.To, p.ms, f)
-	}
-	var e replog.Entry
-	return p.log.Read(ctx, p.save.man.To, func(body []byte) error {
-		if err := e.Decode(body); err != nil {
-			return err
-		}
-		if e.Index > p.turn && e.TimeMS > p.ms {
-			return errBeyond
-		}
-		return f(&e)
-	})
 }
 
 // View returns the view of the save, or the present one.
@@ -341,15 +316,24 @@ func (p *Past) advance(ctx context.Context, namespace uint64, progress func(done
 	if err != nil {
 		return err
 	}
+	if p.end == nil {
+		s, err := p.m.savable()
+		if err != nil {
+			return err
+		}
+		p.end = logEndOf(s)
+	}
 	a := &advancer{rows: p.rows, shown: shown, namespace: namespace, last: from}
-	err = p.each(ctx, func(e *replog.Entry) error {
+	epoch, reachedMS := p.save.man.Epoch, p.save.man.MadeMs
+	err = p.read.replay(ctx, p.save.man, p.ms, func(e *replog.Entry) error {
 		if e.Index%pastTellsEvery == 0 {
 			progress(e.Index - from)
 		}
+		epoch, reachedMS = e.Epoch, e.TimeMS
 		return a.take(ctx, e)
 	})
-	if s := p.m.current.Load(); err == nil && p.read != nil && s != nil && s.Applied().Index > a.last {
-		return fmt.Errorf("%w yet: the log that is stored beside the backups ends before it", ErrNoPast)
+	if err == nil && (epoch < p.end.epoch || a.last < p.end.index) {
+		return fmt.Errorf("%w: the log ends before it, at %s, and later entries are missing or not stored yet", ErrNoPast, time.UnixMilli(reachedMS).UTC().Format(time.RFC3339))
 	}
 	if err := ignoreBeyond(err); err != nil {
 		return fmt.Errorf("entry %d: %w", a.last+1, err)

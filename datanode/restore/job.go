@@ -31,6 +31,9 @@ type job struct {
 
 // find looks for the moment and for the namespaces. An error is one of gRPC.
 func (o *job) find(ctx context.Context) error {
+	if now := o.jobs.cfg.Now(); o.at.After(now) { // here, since the newest backup is older than any such moment
+		return refusal(fmt.Errorf("%w: it is in the future: the primary's clock shows %s", replication.ErrNoPast, now.UTC().Format(time.RFC3339)))
+	}
 	if o.ask.GetTargetId() != 0 { // else it is to be made, once there can be a restore
 		if o.target = o.view.Namespace(o.ask.GetTargetId()); o.target == nil || !o.target.Active() {
 			return status.Error(codes.NotFound, "the namespace that is to get the data is deleted")

@@ -1,0 +1,88 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/replog"
+)
+
+// clockSkewMax is how far the clocks of two healthy primaries may differ.
+const clockSkewMax = time.Minute
+
+// errBeyond ends a read of the log at an entry that is later than the moment.
+var errBeyond = errors.New("the entry is later")
+
+func ignoreBeyond(err error) error {
+	if errors.Is(err, errBeyond) {
+		return nil
+	}
+	return err
+}
+
+// replay calls take for the entries that follow a save, up to a moment in Unix milliseconds. Every point-in-time restore uses it, from the node's own
+// log and from a stored one. It returns errBeyond if the log continues past the moment. It returns nil if the log ends first: the caller must then
+// know from elsewhere that no entry is missing, or report the time of the last entry in place of the moment.
+//
+// The simple rule is to stop at the first entry that is later than the moment. But entries carry the time of their primary's clock, and time can
+// step back at a failover. Writes that the new primary acknowledged before the moment would then be left out. So the replay goes on if a later epoch
+// began at or before the moment. Two limits keep a clock that is far off from spoiling the moments of other epochs:
+//
+//   - An epoch is ignored if it claims to have begun more than clockSkewMax before the save or the last replayed entry. Its clock was behind, as after
+//     a boot without a time source, and it would otherwise pull in the entries that the restore is meant to undo.
+//   - The search ends once the epoch of the moment has run clockSkewMax past it, so it normally reads one more minute of log. An epoch that begins
+//     later than the moment doesn't end the search, because its clock may have been ahead.
+//
+// Where one clock showed the moment twice, the first time counts.
+func (r Entries) replay(ctx context.Context, save *saveManifest, ms int64, take func(e *replog.Entry) error) error {
+	var e replog.Entry
+	after, afterMS := save.To, save.MadeMs
+	for epochStart := uint64(0); ; {
+		err := r(ctx, after, func(body []byte) error {
+			if err := e.Decode(body); err != nil {
+				return err
+			}
+			if e.Index > epochStart && e.TimeMS > ms {
+				return errBeyond
+			}
+			after, afterMS = e.Index, e.TimeMS
+			return take(&e)
+		})
+		if !errors.Is(err, errBeyond) {
+			return err
+		}
+		if epochStart, err = r.epochBegunBetween(ctx, after, afterMS-clockSkewMax.Milliseconds(), ms); err != nil {
+			return err
+		}
+		if epochStart == 0 {
+			return errBeyond
+		}
+	}
+}
+
+// epochBegunBetween returns the index of the next entry after an index that begins an epoch between two times, or 0. See replay for where it stops.
+func (r Entries) epochBegunBetween(ctx context.Context, after uint64, fromMS, toMS int64) (index uint64, err error) {
+	var e replog.Entry
+	beganLater := false // the epoch being read began after toMS
+	err = r(ctx, after, func(body []byte) error {
+		if err := e.Decode(body); err != nil {
+			return err
+		}
+		if e.Kind == replog.KindEpoch {
+			if fromMS <= e.TimeMS && e.TimeMS <= toMS {
+				index = e.Index
+				return errBeyond
+			}
+			beganLater = e.TimeMS > toMS
+		}
+		if !beganLater && e.TimeMS-clockSkewMax.Milliseconds() > toMS {
+			return errBeyond
+		}
+		return nil
+	})
+	if errors.Is(err, replog.ErrGone) { // a gap after the moment doesn't affect it
+		return 0, nil
+	}
+	return index, ignoreBeyond(err)
+}

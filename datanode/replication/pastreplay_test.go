@@ -1,0 +1,84 @@
+package replication
+
+import (
+	"context"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// timedLog returns a log whose entries have these times in seconds, one list for each epoch. Its first entry has index 1.
+func timedLog(epochs ...[]int64) Entries {
+	return func(_ context.Context, after uint64, take func([]byte) error) error {
+		var e replog.Entry
+		for epoch, times := range epochs {
+			for i, seconds := range times {
+				e.Kind, e.Epoch, e.Index, e.TimeMS = replog.KindData, uint64(epoch+1), e.Index+1, seconds*1000
+				if i == 0 {
+					e.Kind = replog.KindEpoch
+				}
+				if e.Index <= after {
+					continue
+				}
+				if err := take(replog.AppendHeader(nil, &e)[replog.RecordHeader:]); err != nil {
+					return err
+				}
+			}
+		}
+		return nil
+	}
+}
+
+func TestReplayWithClocksThatDiffer(t *testing.T) {
+	for _, c := range []struct {
+		name   string
+		log    Entries
+		at     int64
+		last   uint64
+		beyond bool
+	}{
+		{"one clock", timedLog([]int64{9000, 9010, 9020}), 9010, 2, true},
+		{"the log ends first", timedLog([]int64{9000, 9010}), 9020, 2, false},
+		{"the next clock is a little behind", timedLog([]int64{9000, 9010, 9030}, []int64{9015, 9018, 9025}), 9020, 5, true},
+		{"the next clock is an hour behind", timedLog([]int64{9000, 9010, 9030}, []int64{5440, 5450}), 9020, 2, true},
+		{"an hour behind, and nothing follows the save", timedLog([]int64{9000, 9030}, []int64{5440, 5450}), 9020, 1, true},
+		{"a clock in between was an hour ahead", timedLog([]int64{9000, 9010}, []int64{12620, 12900}, []int64{9310, 9320, 9340}), 9330, 6, true},
+		{"one clock was set back", timedLog([]int64{9000, 9010, 9030, 9015}), 9020, 2, true},
+	} {
+		last := uint64(1)
+		err := c.log.replay(t.Context(), &saveManifest{To: 1, MadeMs: 9000_000}, c.at*1000, func(e *replog.Entry) error {
+			last = e.Index
+			return nil
+		})
+		if last != c.last || errors.Is(err, errBeyond) != c.beyond || ignoreBeyond(err) != nil {
+			t.Errorf("%s: replayed up to entry %d, want %d: %v", c.name, last, c.last, err)
+		}
+	}
+}
+
+// A log that ends before the moment is refused if the node has entries that it lacks.
+func TestPastRefusesAShortLog(t *testing.T) {
+	k := newKeeper(t, vfs.NewMem())
+	k.fill(0, 10)
+	k.mustSave()
+	k.fill(10, 20)
+	k.now.Store(time.Now().Add(time.Hour).UnixMilli()) // the store has the real clock
+	p, err := k.m.Past(t.Context(), time.UnixMilli(k.now.Load()))
+	must(t, err)
+	defer func() { must(t, p.Close()) }()
+	whole, last := p.read, k.s.Applied().Index
+	p.read = func(ctx context.Context, after uint64, take func([]byte) error) error {
+		return whole(ctx, after, func(body []byte) error {
+			if replog.BodyIndex(body) == last { // as if the last record were damaged
+				return nil
+			}
+			return take(body)
+		})
+	}
+	if _, err := p.Open(t.Context(), 0, func(uint64) {}); !errors.Is(err, ErrNoPast) {
+		t.Errorf("without the last entry: %v", err)
+	}
+}
