@@ -31,10 +31,20 @@ const notEverywhere = 4
 // errNotEverywhere marks what ends with that code.
 var errNotEverywhere = errors.New("it is made, but not everywhere")
 
+// incomplete is the exit code of a command that ran to its end, and left something out.
+const incomplete = 5
+
+// errIncomplete marks the errors that end with that code.
+var errIncomplete = errors.New("the result is incomplete")
+
 // run executes one command line and returns the process's exit code. What goes wrong is one line on
 // stderr.
 func run(ctx context.Context, args, environ []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	p := &program{environ: environ, stdin: stdin, stdout: stdout, stderr: visible{stderr}}
+	if f, ok := stderr.(*os.File); ok && isTerminal(f) {
+		p.screen = &screen{file: f}
+		p.stderr = visible{p.screen}
+	}
 	root := newRoot(p)
 	root.SetArgs(args)
 	if err := root.ExecuteContext(ctx); err != nil {
@@ -44,6 +54,9 @@ func run(ctx context.Context, args, environ []string, stdin io.Reader, stdout, s
 		}
 		if errors.Is(err, errNotEverywhere) {
 			return notEverywhere
+		}
+		if errors.Is(err, errIncomplete) {
+			return incomplete
 		}
 		return 1
 	}
@@ -55,6 +68,7 @@ type program struct {
 	environ        []string
 	stdin          io.Reader
 	stdout, stderr io.Writer
+	screen         *screen // nil unless stderr is a terminal
 }
 
 func newRoot(p *program) *cobra.Command {

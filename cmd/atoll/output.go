@@ -72,8 +72,9 @@ func layout(c byte) bool { return c == '\n' || c == '\t' }
 
 // table is what a command prints as aligned columns.
 type table struct {
-	head []string
-	rows [][]string
+	head  []string
+	rows  [][]string
+	times map[string]bool // the cells that are times
 }
 
 func (t *table) add(cells ...any) {
@@ -81,7 +82,11 @@ func (t *table) add(cells ...any) {
 	for i, c := range cells {
 		switch c := c.(type) {
 		case time.Time:
-			row[i] = c.Format(time.DateTime)
+			row[i] = c.UTC().Format(time.DateTime)
+			if t.times == nil {
+				t.times = make(map[string]bool)
+			}
+			t.times[row[i]] = true
 		case []string:
 			row[i] = strings.Join(c, ",")
 		default:
@@ -114,7 +119,14 @@ func (p *program) print(c *config, v any, t *table) error {
 	}
 	w := tabwriter.NewWriter(p.stdout, 0, 0, 2, ' ', 0)
 	fmt.Fprintln(w, strings.Join(t.head, "\t"))
+	terminal := isTerminal(p.stdout)
 	for _, row := range t.rows {
+		row = slices.Clone(row)
+		for i, cell := range row {
+			if terminal && t.times[cell] { // programs that read the columns get the released form
+				row[i] += " UTC"
+			}
+		}
 		fmt.Fprintln(w, strings.Join(row, "\t"))
 	}
 	return w.Flush()
