@@ -22,4 +22,4 @@ func CheckWire(got uint32) error {
 // version: what needs a later one is not written, and refused where somebody asks for it. Once every node has told the leader that
 // it reads a later version, raftfsm.RaiseFormat sets it. There is no way back: what is written from then on may be unreadable for the
 // earlier program.
-const FormatNewest = 2
+const FormatNewest = 3
