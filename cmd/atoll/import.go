@@ -32,7 +32,7 @@ func (f *importFlags) add(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.finish, "finish", false, "end once nothing is missing: the source has written nothing for a second, and all before is here")
 	flags.BoolVar(&f.scan, "scan", false, "read the source by SCAN and DUMP, where it lets nobody replicate")
 	flags.BoolVar(&f.dryRun, "dry-run", false, "of kvrocks://: say what would be done for each namespace, and do nothing")
-	flags.BoolVar(&f.verify, "verify", false, "only compare the source with the namespaces, key by key, and name the first that differ")
+	flags.BoolVar(&f.verify, "verify", false, "compare the source with the namespaces, key by key, and name the first that differ; with --finish: import first, and open the namespaces only if nothing differs")
 	flags.BoolVar(&f.leaveOut, "leave-out", false, "go on without values that a namespace can't take, and name the first of them")
 	flags.StringSliceVar(&f.skip, "skip", nil, "names of commands in the source's stream that are left out")
 	flags.StringVar(&f.passwordFile, "source-password-file", "", "file with the source's password (default: that of the address, or "+sourcePassword+")")
@@ -48,7 +48,11 @@ func (p *program) importCommand() *cobra.Command {
 	var f importFlags
 	keys := p.adminKeys("resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket")
 	c := p.command("import SOURCE", "Take over the data of a running Redis, Valkey or Kvrocks, and follow it, or of its files", cobra.ExactArgs(1), keys, func(ctx context.Context, c *config, args []string) error {
-		return p.importFrom(ctx, c, &f, args[0])
+		err := p.importFrom(ctx, c, &f, args[0])
+		if errors.Is(err, errImportInterrupted) && !f.finish && filePath(args[0]) == "" {
+			return nil // an interrupt is the only way to stop following
+		}
+		return err
 	})
 	f.add(c.Flags())
 	c.Long = c.Short + `.
@@ -231,8 +235,14 @@ func (p *program) importFrom(ctx context.Context, c *config, f *importFlags, tex
 	if path != "" {
 		return p.importFile(ctx, l, path)
 	}
-	if f.verify {
+	if f.verify && !f.finish {
 		return p.verifyImport(ctx, l, names)
+	}
+	if f.verify {
+		check := sync.OnceValue(func() error { return stillImporting(p.verifyImport(ctx, l, names)) })
+		for _, t := range l.Routes.Targets {
+			t.Check = func(context.Context) error { return check() }
+		}
 	}
 	if f.scan {
 		return p.importScan(ctx, l, f)
@@ -244,22 +254,7 @@ func (p *program) importFrom(ctx context.Context, c *config, f *importFlags, tex
 	if err == nil || s.Done != (importer.Counts{}) {
 		fmt.Fprintf(p.stdout, "%d keys and %d commands are imported.\n", s.Done.Keys, s.Done.Commands)
 	}
-	switch {
-	case err == nil:
-		fmt.Fprintln(p.stdout, "Nothing is missing, and the namespaces take writes: point the application here.")
-	case ctx.Err() != nil:
-		fmt.Fprintln(p.stdout, "The import is not finished: the same command goes on, with --finish up to its end.")
-		return nil
-	}
-	return busy(err)
-}
-
-// busy says what to do about a namespace that holds keys.
-func busy(err error) error {
-	if err != nil && strings.HasPrefix(err.Error(), "BUSYKEY ") {
-		return fmt.Errorf("a namespace holds keys already, and nothing was written: --replace deletes them first (%w)", err)
-	}
-	return err
+	return p.reportImport(ctx, err, l.Targets())
 }
 
 // differencesShown is how many keys that differ are named.

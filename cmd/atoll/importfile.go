@@ -23,5 +23,5 @@ func filePath(text string) string {
 func (p *program) importFile(ctx context.Context, l *importer.Live, path string) error {
 	i := &importer.File{Path: path, Routes: l.Routes, Skip: l.Skip, ValueMax: l.ValueMax, Log: l.Log}
 	defer p.countValues(ctx, &i.Values)()
-	return busy(p.imported(ctx, i.Run(ctx), l.Routes.Targets))
+	return p.imported(ctx, i.Run(ctx), l.Routes.Targets)
 }

@@ -2,7 +2,10 @@ package main
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"strconv"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -35,7 +38,10 @@ func (p *program) countValues(ctx context.Context, values *atomic.Int64) (stop f
 	}
 }
 
-// imported says how an import has ended.
+// errImportInterrupted is the result of an import that a signal has stopped.
+var errImportInterrupted = errors.New("the import was interrupted before its end")
+
+// imported prints how many values an import has written and how it has ended. It returns the command's result.
 func (p *program) imported(ctx context.Context, err error, targets []*importer.Target) error {
 	var keys int64
 	for _, t := range targets {
@@ -44,12 +50,56 @@ func (p *program) imported(ctx context.Context, err error, targets []*importer.T
 	if keys > 0 || err == nil {
 		fmt.Fprintf(p.stdout, "%d values were written.\n", keys)
 	}
+	return p.reportImport(ctx, err, targets)
+}
+
+// reportImport ends every import: it prints what was left out or converted, by kind, and says that nothing is missing only if that is true.
+func (p *program) reportImport(ctx context.Context, err error, targets []*importer.Target) error {
+	report := importer.ReportOf(targets)
+	for _, n := range report {
+		fmt.Fprintln(p.stdout, noteLine(n))
+	}
 	switch {
-	case err == nil:
-		fmt.Fprintln(p.stdout, "Nothing is missing, and the namespaces take writes: point the application here.")
-	case ctx.Err() != nil:
+	case err != nil && ctx.Err() != nil:
 		fmt.Fprintln(p.stdout, "The import is not finished: the same command goes on, with --finish up to its end.")
+		return errImportInterrupted
+	case err != nil && strings.HasPrefix(err.Error(), "BUSYKEY "):
+		return fmt.Errorf("a namespace holds keys already, and nothing was written: --replace deletes them first (%w)", err)
+	case err != nil:
+		return err
+	case report.Count(importer.LeftOut) > 0:
+		fmt.Fprintln(p.stdout, "The rest is imported, and the namespaces take writes.")
+		return fmt.Errorf("%w: %d in all, as listed", errIncomplete, report.Count(importer.LeftOut))
+	case report.Count(importer.Unselected) > 0:
+		fmt.Fprintln(p.stdout, "All that --map selects is imported, and the namespaces take writes: point the application here.")
+	default:
+		fmt.Fprintln(p.stdout, "Nothing is missing, and the namespaces take writes: point the application here.")
+	}
+	return nil
+}
+
+// noteLine returns a line such as `Left out: module ReJSON-RL: 25 ("a", "b", ...)`.
+func noteLine(n importer.Note) string {
+	outcomes := map[importer.Outcome]string{importer.LeftOut: "Left out", importer.Converted: "Converted", importer.Unselected: "Not selected"}
+	line := fmt.Sprintf("%s: %s: %d", outcomes[n.Outcome], n.Kind, n.Count)
+	if len(n.Names) == 0 {
+		return line
+	}
+	var names []string
+	for _, name := range n.Names {
+		names = append(names, strconv.Quote(name))
+	}
+	if n.Count > int64(len(names)) {
+		names = append(names, "...")
+	}
+	return line + " (" + strings.Join(names, ", ") + ")"
+}
+
+// stillImporting adds to the error of the comparison before an import's end what the user can do next.
+func stillImporting(err error) error {
+	if err == nil {
 		return nil
 	}
-	return err
+	return fmt.Errorf("%w. The namespaces stay read-only. To accept them as they are, run the import without --verify; to copy again, "+
+		"run atoll ns end-import NAME and then the import with --replace", err)
 }

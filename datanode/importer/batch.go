@@ -23,11 +23,12 @@ const (
 
 // batch is a number of units that the node takes as one: they lead from one position to another.
 type batch struct {
-	kind     batchKind
-	from, to string
-	body     []byte // the units' arguments, as they are sent
-	words    int    // how many these are
-	items    []item // values or commands
+	kind  batchKind
+	from  string
+	to    place
+	body  []byte // the units' arguments, as they are sent
+	words int    // how many these are
+	items []item // values or commands
 }
 
 // item is where one lies in the body.
@@ -67,7 +68,7 @@ func appendNumber(b []byte, n int64) []byte {
 
 // head returns what stands before the body.
 func (b *batch) head(name string, replace bool) []byte {
-	args := []string{"IMPORT", "APPLY", name, b.from, b.to, "STRICT"}
+	args := []string{"IMPORT", "APPLY", name, b.from, b.to.String(), "STRICT"}
 	switch b.kind {
 	case applyLenient:
 		args[5] = "LENIENT"
@@ -122,6 +123,9 @@ func (b *batch) leaveOut(i int) {
 	b.items = slices.Delete(b.items, i, i+1)
 	for k := i; k < len(b.items); k++ {
 		b.items[k].start -= gone
+	}
+	if len(b.items) == 0 { // LOAD needs a value, and the position still has to advance
+		b.kind = apply
 	}
 }
 
@@ -190,7 +194,7 @@ func (t *Target) done() {
 		t.Done.Keys += int64(len(b.items))
 	}
 	t.Done.Bytes += int64(len(b.body))
-	t.stored = b.to
+	t.stored = b.to.String()
 	t.sent[0], t.sent = nil, t.sent[1:]
 }
 
@@ -207,6 +211,7 @@ func (t *Target) refused(text string) error {
 		return r
 	}
 	b.leaveOut(i)
+	t.noteRefusal(r)
 	return nil
 }
 
@@ -304,7 +309,7 @@ func (t *Target) resume() error {
 		if !t.opened {
 			t.opened = true
 			t.given = parsePlace(t.stored)
-			t.skip, t.given.units = t.given.units, 0
+			t.skip, t.skipNotes, t.given.units = t.given.units, t.given.notes, 0
 		}
 		return nil
 	}
@@ -312,7 +317,7 @@ func (t *Target) resume() error {
 		return nil
 	}
 	for i, b := range t.sent {
-		if t.begun && t.stored == b.to {
+		if t.begun && t.stored == b.to.String() {
 			for range i + 1 {
 				t.done()
 			}

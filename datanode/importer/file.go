@@ -66,8 +66,10 @@ func (i *File) Run(ctx context.Context) error {
 	switch {
 	case in.Torn != "":
 		i.Log.Warn("the log is cut off, as after a power cut; all before is imported", "file", i.Path, "where", in.Torn)
+		i.Routes.Targets[0].NoteLeftOut("incomplete command at the end of the log", in.Torn)
 	case f.inMulti:
 		i.Log.Warn("the log ends within a transaction, of which nothing had happened", "file", i.Path)
+		i.Routes.Targets[0].NoteLeftOut("transaction without EXEC at the end of the log", "")
 	}
 	return endAll(ctx, i.Routes.Targets)
 }
@@ -85,7 +87,7 @@ func (f *follower) logged(ctx context.Context, rec *rdb.Record, valkey bool) err
 	case name == "EXEC":
 		f.inMulti = false
 		return f.send(ctx, true) // Redis before 7 logs commands of a transaction that have failed, too
-	case f.Skip[name], name == "PUBLISH", name == "SPUBLISH", name == "SCRIPT":
+	case name == "PUBLISH", name == "SPUBLISH", name == "SCRIPT":
 		return nil
 	}
 	if err := f.route(name, rec.DB, rec.Args); err != nil || f.inMulti {

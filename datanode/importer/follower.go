@@ -27,6 +27,7 @@ type follower struct {
 	began   int64       // the offset of the spool's first byte, once the copy is read
 	copied  int64       // bytes of the copy
 	queued  [][]Command // for each namespace
+	notes   []Note      // for the first namespace; like commands, they wait for the end of their transaction
 	copying bool
 	inMulti bool
 	old     bool // a source before Redis 7, whose transactions have commands that have failed
@@ -99,8 +100,12 @@ func (f *follower) record(ctx context.Context, rec *rdb.Record, valkey bool) err
 	switch rec.Kind {
 	case rdb.Key:
 		to, err := f.Routes.of(rec.DB)
-		if err != nil || to.Target < 0 {
+		if err != nil {
 			return err
+		}
+		if to.Target < 0 {
+			f.Routes.Targets[0].NoteUnselected("key in database "+strconv.Itoa(rec.DB), string(rec.Name))
+			return nil
 		}
 		return f.Routes.Targets[to.Target].Load(ctx, &Value{DB: to.DB, Key: rec.Name, ExpireMS: rec.ExpireMS, Valkey: valkey, Form: rec.Form, Body: rec.Value})
 	case rdb.Function:
@@ -114,12 +119,24 @@ func (f *follower) record(ctx context.Context, rec *rdb.Record, valkey bool) err
 		}
 		return f.send(ctx, false)
 	case rdb.Skipped:
-		r := &Refusal{Key: string(rec.Name), Text: "a namespace can't keep it: " + rec.What}
-		t := f.Routes.Targets[0]
-		if rec.Name != nil && (t.Refused == nil || !t.Refused(r)) {
+		return f.skipped(rec)
+	}
+	return nil
+}
+
+// skipped counts a record that Atoll can't store. A key stops the import, unless such keys are to be left out or its database isn't wanted.
+func (f *follower) skipped(rec *rdb.Record) error {
+	t := f.Routes.Targets[0]
+	if rec.Name != nil {
+		if to, err := f.Routes.of(rec.DB); err == nil && to.Target < 0 {
+			t.NoteUnselected("key in database "+strconv.Itoa(rec.DB), string(rec.Name))
+			return nil
+		}
+		if r := (&Refusal{Key: string(rec.Name), Text: "a namespace can't keep it: " + rec.What}); t.Refused == nil || !t.Refused(r) {
 			return r
 		}
 	}
+	t.NoteLeftOut(rec.What, string(rec.Name))
 	return nil
 }
 
@@ -217,7 +234,7 @@ func (f *follower) command(ctx context.Context, words [][]byte) error {
 			f.replica.ack()
 		}
 		return nil
-	case f.Skip[name], name == "PING", name == "PUBLISH", name == "SPUBLISH", name == "SCRIPT":
+	case name == "PING", name == "PUBLISH", name == "SPUBLISH", name == "SCRIPT":
 		return nil
 	}
 	if err := f.route(name, f.stream.at.db, absolute(words, f.sent)); err != nil || f.inMulti {
@@ -236,6 +253,9 @@ func (f *follower) sent() time.Time {
 func (f *follower) route(name string, db int, words [][]byte) error {
 	split := f.Routes.To != nil
 	switch {
+	case f.Skip[name]:
+		f.note(LeftOut, "command "+name+" (--skip)", words)
+		return nil
 	case name == "FUNCTION":
 		for i := range f.Routes.Targets {
 			f.queue(i, 0, words)
@@ -252,10 +272,23 @@ func (f *follower) route(name string, db int, words [][]byte) error {
 		return nil
 	}
 	to, err := f.Routes.of(db)
-	if err == nil && to.Target >= 0 {
+	switch {
+	case err != nil:
+	case to.Target < 0:
+		f.note(Unselected, "command in database "+strconv.Itoa(db), words)
+	default:
 		f.queue(to.Target, to.DB, words)
 	}
 	return err
+}
+
+// note queues a note about a command, named by its first argument.
+func (f *follower) note(o Outcome, kind string, words [][]byte) {
+	name := ""
+	if len(words) > 1 {
+		name = string(words[1])
+	}
+	f.notes = append(f.notes, newNote(o, kind, name))
 }
 
 // queue keeps a command until it is sent, which is at the end of its transaction, if it is in one.
@@ -271,6 +304,14 @@ func (f *follower) queue(target, db int, words [][]byte) {
 
 // send gives each namespace what is queued for it. That leads to where the stream is, and whoever is there already has it.
 func (f *follower) send(ctx context.Context, lenient bool) error {
+	first, notes := f.Routes.Targets[0], f.notes
+	f.notes = notes[:0]
+	fresh := len(notes) > 0 && (f.copying || first.behind(f.stream.at))
+	if fresh {
+		for _, n := range notes {
+			first.note(n.Outcome, n.Kind, strings.Join(n.Names, ""))
+		}
+	}
 	for i, t := range f.Routes.Targets {
 		commands := f.queued[i]
 		if f.queued[i] = commands[:0]; len(commands) == 0 {
@@ -287,6 +328,9 @@ func (f *follower) send(ctx context.Context, lenient bool) error {
 		if err != nil {
 			return err
 		}
+	}
+	if fresh && !f.copying { // a new connection to the source must not bring the noted commands again
+		return first.Reached(ctx, first.markAt(f.stream.at))
 	}
 	return nil
 }

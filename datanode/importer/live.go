@@ -119,6 +119,17 @@ func (l *Live) Run(ctx context.Context) error {
 	}
 }
 
+// Targets returns the targets that the import has written to: for a Redis Cluster, one for each shard. It is for use after Run.
+func (l *Live) Targets() (all []*Target) {
+	if len(l.shards) == 0 {
+		return l.Routes.Targets
+	}
+	for _, s := range l.shards {
+		all = append(all, s.Routes.Targets...)
+	}
+	return all
+}
+
 // single imports from a server that is no shard.
 func (l *Live) single(ctx context.Context) error {
 	l.Routes.divide(nil)

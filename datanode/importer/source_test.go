@@ -67,6 +67,8 @@ type move struct {
 	from    Address
 	to      map[int]Route
 	replace bool
+	skip    map[string]bool
+	report  Report // of the last run to the end
 }
 
 func newMove(t *testing.T, from Address) *move {
@@ -77,7 +79,7 @@ func (m *move) live() *Live {
 	target := m.node.target("live")
 	target.Replace = m.replace
 	return &Live{
-		Source: m.from, Routes: Routes{Targets: []*Target{target}, To: m.to},
+		Source: m.from, Routes: Routes{Targets: []*Target{target}, To: m.to}, Skip: m.skip,
 		SpoolDir: m.t.TempDir(), SpoolMax: 1 << 30, ValueMax: 1 << 20, Log: slog.New(slog.NewTextHandler(m.t.Output(), nil)),
 	}
 }
@@ -94,6 +96,12 @@ func (m *move) ask(lines ...string) (reply string) {
 // interrupt runs the import until so many shards are copied.
 func (m *move) interrupt(shards int) {
 	m.t.Helper()
+	m.interruptWhen(func() bool { return strings.Count(m.ask("IMPORT STATE"), spotWord) == shards })
+}
+
+// interruptWhen runs the import until a condition holds.
+func (m *move) interruptWhen(done func() bool) {
+	m.t.Helper()
 	ctx, cancel := context.WithCancel(m.t.Context())
 	l, ended := m.live(), make(chan error, 1)
 	go func() { ended <- l.Run(ctx) }()
@@ -104,7 +112,7 @@ func (m *move) interrupt(shards int) {
 		}
 		m.node.serving.Wait() // a late batch would move the position under the next run
 	}()
-	await(m.t, "the copy", func() bool { return len(ended) > 0 || strings.Count(m.ask("IMPORT STATE"), spotWord) == shards })
+	await(m.t, "the copy", func() bool { return len(ended) > 0 || done() })
 }
 
 // finish runs the import to its end, and returns how many keys it has copied.
@@ -114,6 +122,7 @@ func (m *move) finish() (keys int64, err error) {
 	l := m.live()
 	l.Finish = true
 	err = l.Run(ctx)
+	m.report = ReportOf(l.Targets())
 	return l.Status().Done.Keys, err
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"strconv"
 	"strings"
 )
 
@@ -15,17 +14,18 @@ import (
 // error may come with a later call. Flush waits until all are done.
 type Target struct {
 	Config
-	conn    *Conn
-	opened  bool
-	share   string // stands for the part of the source that it gets: see Routes.divide
-	begun   bool   // the node knows the import
-	stored  string // its position there
-	given   place  // up to where batches were made
-	skip    int    // units that the node has already, of those behind the mark
-	open    *batch
-	sent    []*batch // without an answer, oldest first
-	written int      // of sent, on this connection
-	said    string   // the last warning, until the node takes a batch
+	conn      *Conn
+	opened    bool
+	share     string // stands for the part of the source that it gets: see Routes.divide
+	begun     bool   // the node knows the import
+	stored    string // its position there
+	given     place  // up to where batches were made
+	skip      int    // units that the node has already, of those behind the mark
+	skipNotes int    // likewise, the notes that its position counts already
+	open      *batch
+	sent      []*batch // without an answer, oldest first
+	written   int      // of sent, on this connection
+	said      string   // the last warning, until the node takes a batch
 	// Done counts what the node has, since Open.
 	Done Counts
 }
@@ -40,7 +40,9 @@ type Config struct {
 	Replace bool
 	// Refused is asked about a value or command that the node refuses; true leaves it out. nil: the import stops.
 	Refused func(*Refusal) bool
-	Log     *slog.Logger
+	// Check, if set, is called when the node has everything, before the namespace opens. Its error leaves the import unfinished.
+	Check func(context.Context) error
+	Log   *slog.Logger
 }
 
 // Counts are what was imported.
@@ -81,26 +83,6 @@ var ErrElsewhere = errors.New("a failover has lost the import's last writes, whi
 
 // ErrEntry says that the namespace can't be entered, now or later. Dial returns it.
 var ErrEntry = errors.New("the namespace can't be entered")
-
-// place is a mark of the source, and how many units lie behind it.
-type place struct {
-	mark  string
-	units int
-}
-
-// A position is a mark, and behind a line break how many units are done since.
-func (p place) String() string {
-	if p.units == 0 {
-		return p.mark
-	}
-	return p.mark + "\n" + strconv.Itoa(p.units)
-}
-
-func parsePlace(position string) place {
-	mark, units, _ := strings.Cut(position, "\n")
-	n, _ := strconv.Atoi(units)
-	return place{mark, n}
-}
 
 // Open connects, and learns how far the import is. It waits for a node that can't be reached, as all methods do until their context ends.
 func (t *Target) Open(ctx context.Context) error {
@@ -150,7 +132,12 @@ func (t *Target) Begin(ctx context.Context, mode Mode, mark string) error {
 const LateMax = batchesMax + 1
 
 func (t *Target) begin(ctx context.Context, mode Mode, mark string) error {
-	args := []string{"IMPORT", "BEGIN", t.Name, t.stored, mark}
+	to := place{mark: mark}
+	if mode != Hold { // the data stays, and so does the report about it
+		to.report = parsePlace(t.stored).report
+	}
+	position := to.String()
+	args := []string{"IMPORT", "BEGIN", t.Name, t.stored, position}
 	switch mode {
 	case Hold:
 		args = append(args, "HOLD")
@@ -160,10 +147,10 @@ func (t *Target) begin(ctx context.Context, mode Mode, mark string) error {
 	if t.Replace {
 		args = append(args, "REPLACE")
 	}
-	if _, err := t.ask(ctx, args, func() bool { return t.begun && t.stored == mark }); err != nil {
+	if _, err := t.ask(ctx, args, func() bool { return t.begun && t.stored == position }); err != nil {
 		return err
 	}
-	t.begun, t.stored, t.given, t.skip, t.open, t.sent = true, mark, place{mark: mark}, 0, nil, nil
+	t.begun, t.stored, t.given, t.skip, t.skipNotes, t.open, t.sent = true, position, to, 0, 0, nil, nil
 	return nil
 }
 
@@ -178,6 +165,13 @@ func endAll(ctx context.Context, targets []*Target) error {
 		}
 	}
 	for _, t := range targets {
+		if t.Check != nil {
+			if err := t.Check(ctx); err != nil {
+				return err
+			}
+		}
+	}
+	for _, t := range targets {
 		if _, err := t.ask(ctx, []string{"IMPORT", "END", t.Name, t.stored}, func() bool { return !t.begun }); err != nil {
 			return err
 		}
@@ -189,7 +183,7 @@ func endAll(ctx context.Context, targets []*Target) error {
 // failover has lost as a whole looks like one that has ended.
 func (t *Target) confirm(ctx context.Context) error {
 	if t.open == nil {
-		t.open = &batch{kind: apply, from: t.last(), to: t.given.String()}
+		t.open = &batch{kind: apply, from: t.last(), to: t.given}
 	}
 	return t.Flush(ctx)
 }
@@ -215,17 +209,22 @@ func (t *Target) ask(ctx context.Context, args []string, done func() bool) (any,
 
 // Reached notes that what was given so far leads to a mark, which the source can go on from.
 func (t *Target) Reached(ctx context.Context, mark string) error {
-	if mark == t.given.mark && t.given.units == 0 { // where it was begun
+	if mark == t.given.mark && t.given.units == 0 && t.given.notes == 0 { // where it was begun
 		return nil
 	}
 	if t.skip > 0 {
 		return fmt.Errorf("the source gives %d units fewer than before behind its mark %q", t.skip, t.given.mark)
 	}
-	if t.given = (place{mark: mark}); t.open != nil {
-		t.open.to = t.given.String()
+	if t.moveTo(mark); t.open != nil {
+		t.open.to = t.given
 		return t.full(ctx)
 	}
 	return nil
+}
+
+// moveTo begins to count units and notes at another mark.
+func (t *Target) moveTo(mark string) {
+	t.given, t.skipNotes = place{mark: mark, report: t.given.report}, 0
 }
 
 // Load gives a value. It copies what it needs.
@@ -267,7 +266,8 @@ func (t *Target) ApplyTo(ctx context.Context, mark string, lenient bool, command
 		b.addCommand(&commands[i])
 	}
 	if mark != "" {
-		t.given = place{mark: mark, units: -1}
+		t.moveTo(mark)
+		t.given.units = -1
 	}
 	return t.gave(ctx, b)
 }
@@ -297,7 +297,7 @@ func (t *Target) batch(ctx context.Context, kind batchKind) (*batch, error) {
 
 func (t *Target) gave(ctx context.Context, b *batch) error {
 	t.given.units++
-	b.to = t.given.String()
+	b.to = t.given
 	return t.full(ctx)
 }
 
@@ -316,9 +316,10 @@ func (t *Target) full(ctx context.Context) error {
 // Flush sends all that was given, with the last mark, and waits until the node has it.
 func (t *Target) Flush(ctx context.Context) error {
 	if t.open == nil && t.given.String() != t.last() {
-		t.open = &batch{kind: apply, from: t.last(), to: t.given.String()} // of no commands
+		t.open = &batch{kind: apply, from: t.last()} // of no commands
 	}
 	if t.open != nil {
+		t.open.to = t.given // with the notes since the last unit
 		if err := t.send(ctx); err != nil {
 			return err
 		}
@@ -329,7 +330,7 @@ func (t *Target) Flush(ctx context.Context) error {
 // last is the position that the last batch leads to.
 func (t *Target) last() string {
 	if n := len(t.sent); n > 0 {
-		return t.sent[n-1].to
+		return t.sent[n-1].to.String()
 	}
 	return t.stored
 }

@@ -1,0 +1,95 @@
+package importer
+
+import (
+	"fmt"
+	"net/url"
+	"strconv"
+	"strings"
+)
+
+// place is how far an import is. The node stores it with each batch as the import's position, in up to three lines:
+//
+//	#NOTES OUTCOME,COUNT,KIND,NAME,... ...   only if something was noted; texts are escaped as in a URL's query
+//	MARK
+//	UNITS                                    only if there are any
+//
+// The report comes first so that a release that doesn't know it finds no mark of its own and starts over, instead of misreading the number of units.
+type place struct {
+	mark   string
+	units  int // given since the mark
+	notes  int // made by the source since the mark
+	report Report
+}
+
+// positionMax is the most bytes that a node stores for a position.
+const positionMax = 1024
+
+// String returns the position. If the report doesn't fit, names are dropped first, and then the last kinds are merged. The totals stay exact.
+func (p place) String() string {
+	text := p.mark
+	if p.units > 0 {
+		text += "\n" + strconv.Itoa(p.units)
+	}
+	if len(p.report) == 0 {
+		return text
+	}
+	for names, kinds := noteNamesMax, len(p.report); ; {
+		line := p.reportLine(names, kinds)
+		switch {
+		case len(line)+len(text) <= positionMax || kinds == 0:
+			return line + text
+		case names > 0:
+			names--
+		default:
+			kinds--
+		}
+	}
+}
+
+// reportLine encodes so many kinds with so many names each, and the other kinds as one.
+func (p place) reportLine(names, kinds int) string {
+	report := p.report[:kinds]
+	for _, n := range p.report[kinds:] {
+		report = report.with(Note{Outcome: n.Outcome, Kind: otherKinds, Count: n.Count})
+	}
+	var b strings.Builder
+	fmt.Fprintf(&b, "#%d", p.notes)
+	for _, n := range report {
+		fmt.Fprintf(&b, " %d,%d,%s", n.Outcome, n.Count, url.QueryEscape(n.Kind))
+		for _, name := range n.Names[:min(names, len(n.Names))] {
+			b.WriteString("," + url.QueryEscape(name))
+		}
+	}
+	return b.String() + "\n"
+}
+
+func parsePlace(position string) (p place) {
+	if line, rest, ok := strings.Cut(position, "\n"); ok && strings.HasPrefix(line, "#") {
+		words := strings.Split(line[1:], " ")
+		position = rest
+		p.notes, _ = strconv.Atoi(words[0])
+		for _, word := range words[1:] {
+			p.report = p.report.with(parseNote(word))
+		}
+	}
+	mark, units, _ := strings.Cut(position, "\n")
+	p.mark = mark
+	p.units, _ = strconv.Atoi(units)
+	return p
+}
+
+func parseNote(word string) Note {
+	fields := strings.Split(word, ",")
+	if len(fields) < 3 {
+		return Note{Outcome: LeftOut, Kind: otherKinds, Count: 1}
+	}
+	for i := range fields {
+		fields[i], _ = url.QueryUnescape(fields[i])
+	}
+	outcome, _ := strconv.Atoi(fields[0])
+	count, _ := strconv.ParseInt(fields[1], 10, 64)
+	return Note{Outcome: Outcome(outcome), Count: count, Kind: fields[2], Names: fields[3:]}
+}
+
+// MarkOf returns the source's mark in a position that IMPORT STATE shows.
+func MarkOf(position string) string { return parsePlace(position).mark }
