@@ -624,10 +624,10 @@ var plantedBugs = []bug{
 	}},
 
 	{"restore/later", "an earlier moment has entries that came after it", "datanode/replication TestPast", "", []edit{
-		{"datanode/replication/past.go", `if e.Index > p.turn && e.TimeMS > p.ms {`, `if e.Index > p.turn && e.TimeMS > p.ms && !planted {`},
+		{"datanode/replication/pastreplay.go", `if e.Index > epochStart && e.TimeMS > ms {`, `if e.Index > epochStart && e.TimeMS > ms && !planted {`},
 	}},
-	{"restore/clocks", "an epoch whose clock was behind is taken for later than the moment", "datanode/replication TestPast", "", []edit{
-		{"datanode/replication/past.go", `if t.TimeMS != 0 && t.TimeMS <= p.ms {`, `if t.TimeMS != 0 && t.TimeMS <= p.ms && !planted {`},
+	{"restore/clocks", "an epoch whose clock was behind is taken for later than the moment", "datanode/replication TestReplayWithClocksThatDiffer", "", []edit{
+		{"datanode/replication/pastreplay.go", `if fromMS <= e.TimeMS && e.TimeMS <= toMS {`, `if fromMS <= e.TimeMS && e.TimeMS <= toMS && !planted {`},
 	}},
 	{"restore/unflushed", "a namespace gets its new rows before the last of them are written", "datanode/restore TestCrashes", "", []edit{
 		{"datanode/restore/job.go", `err = stage.Flush()`, `if !planted {

@@ -56,7 +56,7 @@ var layers = []layer{
 	{"datanode/membership", []string{"rpc/...", "datanode/tenant"}},
 	{"datanode/relay", []string{"rpc/...", "datanode/tenant"}},
 	{"datanode/lost", []string{"rpc/atomicfile", "datanode/diskfile"}},
-	{"datanode/importer", []string{"datanode/rdb"}}, // a client on both sides
+	{"datanode/importer", []string{"datanode/rdb", "datanode/datatype"}}, // a client on both sides
 	{"datanode/importer/scan", []string{"datanode/importer", "datanode/rdb"}},
 	{"datanode/importer/kvrocks", []string{"datanode/importer", "datanode/importer/scan"}},
 	{"datanode/replication", []string{"rpc/...", "datanode/lost", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile"}},
