@@ -50,7 +50,7 @@ func streamDumps() []olderDump {
 	}
 	for name, dump := range map[string]string{
 		"stream with an odd id": sealed(10, "\x13\x01\x03abc"+listpack(24, nodeParts), info7, "\x00"), "stream cut in a node": sealed(10, "\x13", nodes[:40]), "stream cut in its ids": sealed(10, "\x13", nodes, info5),
-		"stream with a node twice": sealed(10, "\x13\x02", nodes[1:], nodes[1:], info7, "\x00"), "stream that has fewer entries": sealed(10, "\x13", nodes, "\x03", info7[1:], "\x00"),
+		"stream with a node twice":               sealed(10, "\x13\x02", nodes[1:], nodes[1:], info7, "\x00"),
 		"stream that ends before its last entry": sealed(10, "\x13", nodes, "\x02\x05\x03", info7[3:], "\x00"), "stream with more parts": sealed(10, "\x13", "\x01\x10"+rawID(5, 0)+listpack(25, nodeParts+"\x01\x01"), info7, "\x00"),
 		"stream with a wrong number of parts": sealed(10, "\x13\x01\x10"+rawID(5, 0)+listpack(24, nodeParts[:len(nodeParts)-2]+"\x07\x01"), info7, "\x00"),
 		"stream with more deleted":            sealed(10, "\x13\x01\x10"+rawID(5, 0)+listpack(24, packedNumbers(2, 2)+nodeParts[4:]), info7, "\x00"),
@@ -62,6 +62,18 @@ func streamDumps() []olderDump {
 		list = append(list, olderDump{name, dump, false})
 	}
 	return list
+}
+
+// A stream whose stored length differs from the entries in its nodes has those entries. Redis loads such files too.
+func TestRestoreStreamWithWrongLength(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	for _, dump := range []string{sealed(9, "\x0f", nodes, "\x04", info5[1:], "\x00"), sealed(10, "\x13", nodes, "\x03", info7[1:], "\x00")} {
+		if got := b.Do(t, s, "RESTORE", "k", "0", dump, "REPLACE"); got != "+OK\r\n" {
+			t.Fatalf("%q answers %q", dump, got)
+		}
+		expect(t, b, s, "XLEN k", ":2", "XRANGE k - +", "*2")
+	}
 }
 
 // TestRestoreStreamOf72: Redis 7.2 adds when a consumer last got something, and that is -1 if it never did. DUMP writes what 7.0 reads.

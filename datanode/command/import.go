@@ -1,6 +1,7 @@
 package command
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 
@@ -184,6 +185,17 @@ func stopImport(at int, text string) {
 	panic(store.Refusal{Err: Error(fmt.Sprintf("IMPORTAT %d %s", at, text))})
 }
 
+// nameTooLarge is deferred by a step of an import. Where the store refuses the value or command at *at for its size, the importer learns which it was.
+func nameTooLarge(at *int) {
+	r := recover()
+	if refused, ok := r.(store.Refusal); ok && errors.Is(refused.Err, store.ErrTooLarge) {
+		stopImport(*at, ErrorText(refused.Err))
+	}
+	if r != nil {
+		panic(r)
+	}
+}
+
 // importDB returns the database of a value or a command, into which clients must get, too.
 func (c *Ctx) importDB(at int, arg []byte) int {
 	db, refusal := family.ParseDB(arg)
@@ -214,18 +226,20 @@ func importLoad(c *Ctx) {
 	}
 	l := loader{ctx: c, form: form, fresh: fresh}
 	l.Space = datatype.Space{Tx: c.Tx, Limits: c.Env.Data.Packing(), Buf: new(datatype.Buffers), Events: c.Events, Longest: c.Longest}
-	for i := 0; i < len(items); i += each {
-		db := c.importDB(i/each, items[i])
-		at, ok := datatype.ParseInt(items[i+2])
-		if !ok || at < 0 || len(items[i+3]) == 0 {
-			stopImport(i/each, string(errImportShape))
+	n := 0
+	defer nameTooLarge(&n)
+	for ; len(items) > 0; n, items = n+1, items[each:] {
+		db := c.importDB(n, items[0])
+		at, ok := datatype.ParseInt(items[2])
+		if !ok || at < 0 || len(items[3]) == 0 {
+			stopImport(n, string(errImportShape))
 		}
 		l.DB = c.Tx.DB(db)
-		if err := l.load(items[i+1], items[i+3], at); err != nil {
-			stopImport(i/each, ErrorText(err))
+		if err := l.load(items[1], items[3], at); err != nil {
+			stopImport(n, ErrorText(err))
 		}
 	}
-	c.Out.Int(int64(len(items) / each))
+	c.Out.Int(int64(n))
 }
 
 // importApply has `name from to (STRICT|LENIENT)`, and for each command its database, the number of its words, and these. Commands with errors stop the
@@ -249,6 +263,7 @@ func importApply(c *Ctx) {
 		s.selectDB(db)
 	}()
 	rest, n := c.Args[6:], 0
+	defer nameTooLarge(&n)
 	for ; len(rest) > 0; n++ {
 		if len(rest) < 3 {
 			stopImport(n, string(errImportShape))

@@ -90,6 +90,7 @@ func (l *loader) load(key, value []byte, expireMS int64) error {
 		return err
 	}
 	if r := c.Session.rules; r != nil && r.counted {
+		d.CountIn(c.Tx)
 		c.scratch.positions = append(c.scratch.positions[:0], 0)
 		if refusal := r.reserve(c.scratch, c.Session.stats, l.DB.Index(), c.planned.cmd, [][]byte{key}, 1, int64(len(key))+d.Bytes()); refusal != noRefusal {
 			return refusal

@@ -2,6 +2,7 @@ package datatype
 
 import (
 	"encoding/binary"
+	"fmt"
 	"hash/maphash"
 	"slices"
 
@@ -77,7 +78,41 @@ type Dump struct {
 	form uint16
 	kind store.Type
 	body []byte
+
+	memory *dumpMemory // nil: buffers count for no run
+	// split lifts the bounds of one run, for a value that is written by many.
+	split bool
 }
+
+// dumpMemory counts the buffers of one pass over a dump against the memory of a run. LZF can expand 88 times, so each buffer is counted
+// at its real size, before it is allocated.
+type dumpMemory struct {
+	tx    *store.Tx
+	bytes int
+}
+
+// grow counts n more bytes. It panics with a store.Refusal if the run may not hold them.
+func (m *dumpMemory) grow(n int) {
+	if m != nil {
+		m.bytes += n
+		m.tx.Hold(m.bytes)
+	}
+}
+
+// CountIn makes the buffers that reading the dump allocates count against the memory of a run.
+func (d *Dump) CountIn(tx *store.Tx) { d.memory = &dumpMemory{tx: tx} }
+
+// reader begins a pass over the dump. The buffers of the previous pass are garbage by now.
+func (d *Dump) reader() dumpReader {
+	if d.memory != nil {
+		d.memory.bytes = 0
+	}
+	return dumpReader{b: d.body, memory: d.memory, unbounded: d.split}
+}
+
+// errDumpTooLarge is for a value that one command can't write.
+var errDumpTooLarge = fmt.Errorf("%w: one command restores a value of at most %d bytes, or %d with the key's name counted for each element",
+	store.ErrTooLarge, store.MaxRunBytes, store.MaxAheadBytes)
 
 // openFooter returns what stands before a dump's footer, and who has written it, or ErrDumpFooter if the footer is wrong.
 func openFooter(b []byte) ([]byte, rdb.Flavour, error) {
@@ -154,7 +189,10 @@ func (d *Dump) size(i *dumpItem) int {
 }
 
 // dumpSize is what a dump holds: its items with what they take, but for those that have run out.
-type dumpSize struct{ items, bytes, over int }
+type dumpSize struct {
+	items, bytes, over int
+	largest            int // bytes of the largest item
+}
 
 // measure reads all of a dump. It is ErrDump where anything is wrong, and store.ErrTooLarge where one run could not write it.
 func (d *Dump) measure(key []byte, now int64) (size dumpSize, err error) {
@@ -171,6 +209,7 @@ func (d *Dump) measure(key []byte, now int64) (size dumpSize, err error) {
 		} else {
 			size.items++
 			size.bytes += d.size(i)
+			size.largest = max(size.largest, d.size(i))
 		}
 		rows := 1
 		if d.kind == store.TypeZSet {
@@ -189,10 +228,15 @@ func (d *Dump) measure(key []byte, now int64) (size dumpSize, err error) {
 			return ErrMemberTimes
 		case len(i.name) > NameMax && d.kind != store.TypeString && d.kind != store.TypeList:
 			return ErrLongName
-		case size.bytes > store.MaxRunBytes || written > store.MaxAheadBytes:
-			return store.ErrTooLarge
+		case !d.split && (size.bytes > store.MaxRunBytes || written > store.MaxAheadBytes):
+			return errDumpTooLarge
 		}
 		if d.kind != store.TypeString && d.kind != store.TypeList {
+			if n := len(hashes); n == cap(hashes) {
+				more := max(n, 16)
+				d.memory.grow(8 * more)
+				hashes = slices.Grow(hashes, more)
+			}
 			hashes = append(hashes, maphash.Bytes(seed, i.name))
 		}
 		return nil
@@ -223,6 +267,7 @@ func (d *Dump) repeats(seed maphash.Seed, hashes []uint64) bool {
 		if seen[string(i.name)] {
 			return ErrDump
 		}
+		d.memory.grow(len(i.name))
 		seen[string(i.name)] = true
 		return nil
 	}) != nil
@@ -240,7 +285,7 @@ func (d *Dump) Bytes() int64 {
 // Restore puts a dump's value at key, in the place of whatever is there, and tells of it. All of it is read before anything is written.
 // Errors are ErrDump, ErrMemberTimes, ErrLongName, ErrTooLongHere and store.ErrTooLarge. expireMS is its expiry in Unix milliseconds (0: none); if that has passed, the key is deleted.
 func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
-	s.Tx.Hold(min(len(d.body)*rdb.LZFGrowth, MaxStringBytes)) // which one string may take
+	d.CountIn(s.Tx)
 	size, err := d.measure(key, s.Tx.Now())
 	if err == nil && d.kind == store.TypeString {
 		err = s.mayGrow(&store.Row{}, int64(size.bytes))
@@ -252,7 +297,10 @@ func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
 		s.RemoveKey(key)
 		return nil
 	}
-	s.Tx.Hold(size.bytes)
+	// Rows are counted as they are written, and are committed ahead in steps. Only one item is in memory twice: unpacked, and as a row.
+	if d.kind != store.TypeString || !s.spreads(key, int64(size.bytes), s.Limits.string().Whole) {
+		d.memory.grow(size.largest)
+	}
 	s.DeleteKey(key)
 	gone := size.over > 0 && size.items == 0
 	if gone {

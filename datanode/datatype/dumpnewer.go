@@ -31,7 +31,6 @@ func withoutMetadata(b []byte, f rdb.Flavour) []byte {
 
 // moduleParts passes over what a module has written, whose parts say what they are.
 func (r *dumpReader) moduleParts() {
-	var buf []byte
 	for r.err == nil {
 		switch r.plain() {
 		case 0:
@@ -43,7 +42,7 @@ func (r *dumpReader) moduleParts() {
 		case 4:
 			r.take(8)
 		case 5:
-			r.text(&buf)
+			r.skipText()
 		default:
 			r.fail()
 		}

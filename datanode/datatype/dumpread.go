@@ -14,6 +14,9 @@ type dumpReader struct {
 	b        []byte
 	err      error
 	unpacked uint64 // bytes of all compressed strings so far
+
+	memory    *dumpMemory
+	unbounded bool // unpacked may exceed what one run writes
 }
 
 // fail ends the reading; what went wrong first stays.
@@ -121,9 +124,13 @@ func (r *dumpReader) text(buf *[]byte) []byte {
 			r.fail()
 			return nil
 		}
-		if r.unpacked += size; r.unpacked > store.MaxRunBytes { // before there is memory for it, as a field may be as large as its value
-			r.b, r.err = nil, store.ErrTooLarge
+		if r.unpacked += size; r.unpacked > store.MaxRunBytes && !r.unbounded { // before there is memory for it, as a field may be as large as its value
+			r.b, r.err = nil, errDumpTooLarge
 			return nil
+		}
+		if more := int(size) - cap(*buf); more > 0 {
+			r.memory.grow(more)
+			*buf = make([]byte, 0, size)
 		}
 		var ok bool
 		if *buf, ok = rdb.AppendUnLZF((*buf)[:0], p, int(size)); !ok {
@@ -134,6 +141,22 @@ func (r *dumpReader) text(buf *[]byte) []byte {
 	}
 	r.fail()
 	return nil
+}
+
+// skipText reads past a string without unpacking it.
+func (r *dumpReader) skipText() {
+	switch n, special := r.length(); {
+	case !special:
+		r.take(n)
+	case n < 3:
+		r.take(1 << n)
+	case n == 3:
+		packed := r.plain()
+		r.plain()
+		r.take(packed)
+	default:
+		r.fail()
+	}
 }
 
 // score reads a score, binary or as text.
@@ -163,7 +186,8 @@ func textScore(b []byte) float64 {
 
 // each calls fn for the items of a dump, until it returns an error.
 func (d *Dump) each(fn func(*dumpItem) error) error {
-	r := &dumpReader{b: d.body}
+	reader := d.reader()
+	r := &reader
 	var err error
 	switch d.form {
 	case dumpString:

@@ -30,9 +30,15 @@ type streamDump struct {
 	form uint16
 	to   *Stream
 	key  int // bytes of its name
+	// onEntry and onGroup, unless nil, are called for each entry and each group. An error of onEntry ends the reading.
+	onEntry func(id StreamID, row []byte) error
+	onGroup func(name []byte, last StreamID)
+
+	info   StreamInfo
+	groups []byte // the rest of the dump, from its groups on
 
 	bytes   int // of all rows, without the key's name
-	run     int // what they take of a run
+	run     int // with it
 	entries uint64
 	last    StreamID      // of the last entry
 	row     []byte        // its
@@ -45,32 +51,35 @@ type streamDump struct {
 // stream reads all of a stream's dump, and returns what its rows take. It is ErrDump where anything is wrong, and store.ErrTooLarge where one
 // run could not write it.
 func (d *Dump) stream(key int, to *Stream) (bytes int, err error) {
-	s := streamDump{r: dumpReader{b: d.body}, form: d.form, key: key, to: to}
+	s := streamDump{r: d.reader(), form: d.form, key: key, to: to}
 	if to != nil {
 		to.Create()
 	}
+	err = s.read()
+	return s.bytes, err
+}
+
+func (s *streamDump) read() error {
 	for n := s.r.count(); n > 0 && s.r.err == nil; n-- {
 		s.readNode()
 	}
 	s.readInfo()
+	s.groups = s.r.b
 	for i, n := uint64(0), s.r.count(); i < n && s.r.err == nil; i++ {
 		s.readGroup(i == 0)
 	}
 	if s.form >= dumpStream86 {
 		s.readProducers()
 	}
-	return s.bytes, s.r.err
+	return s.r.err
 }
-
-// dumpRow is about what a row takes of a run's memory beside its name and value, and the key's name.
-const dumpRow = 256
 
 // counts adds rows to what a run would have to write.
 func (s *streamDump) counts(rows, bytes int) {
 	s.bytes += bytes
-	s.run += bytes + rows*(dumpRow+s.key)
-	if s.run > store.MaxRunBytes && s.r.err == nil {
-		s.r.b, s.r.err = nil, store.ErrTooLarge
+	s.run += bytes + rows*s.key
+	if (s.bytes > store.MaxRunBytes || s.run > store.MaxAheadBytes) && !s.r.unbounded && s.r.err == nil {
+		s.r.b, s.r.err = nil, errDumpTooLarge
 	}
 }
 
@@ -118,7 +127,7 @@ func (s *streamDump) readEntry(p *dumpParts, from StreamID, shared dumpParts, fi
 		parts += 1 + fields
 	}
 	deleted := flags&entryDeleted != 0
-	keep := s.to != nil && !deleted // one that isn't there may have a long name, which takes it no bytes
+	keep := (s.to != nil || s.onEntry != nil) && !deleted // one that isn't there may have a long name, which takes it no bytes
 	size := 0
 	s.row = binary.AppendUvarint(s.row[:0], 2*uint64(fields))
 	for i := int64(0); i < fields && p.r.err == nil; i++ {
@@ -135,10 +144,15 @@ func (s *streamDump) readEntry(p *dumpParts, from StreamID, shared dumpParts, fi
 		p.r.fail()
 	}
 	s.last = id
-	s.entries++
+	if s.entries++; s.entries == 1 {
+		s.info.First = id
+	}
 	s.counts(1, streamIDSize+size)
 	if s.to != nil {
 		s.to.add(id, s.row)
+	}
+	if s.onEntry != nil && s.r.err == nil {
+		s.r.err = s.onEntry(id, s.row)
 	}
 	return true
 }
@@ -152,20 +166,25 @@ func (s *streamDump) chunk(text []byte, keep bool) int {
 }
 
 // readInfo reads what the stream knows of itself. The first entry is known already; Redis before 7 has counted nothing else.
+// The stored length is ignored: some files have one that differs from the entries in their nodes, and Redis loads them.
 func (s *streamDump) readInfo() {
-	count, last := s.r.plain(), s.r.streamID()
-	added, deleted := count, StreamID{}
+	s.r.plain()
+	i := &s.info
+	i.Last, i.Added = s.r.streamID(), s.entries
 	if s.form != dumpStream5 {
 		s.r.streamID()
-		deleted, added = s.r.streamID(), s.r.plain()
+		i.MaxDeleted, i.Added = s.r.streamID(), s.r.plain()
 	}
-	if count != s.entries || last.Less(s.last) {
+	if i.Last.Less(s.last) {
 		s.r.fail()
 	}
 	if s.to != nil {
-		s.to.SetID(last, &added, deleted)
+		s.to.SetID(i.Last, &i.Added, i.MaxDeleted)
 	}
 }
+
+// dumpPendingBytes is the size of a dumpPending in memory.
+const dumpPendingBytes = 40
 
 // dumpPending is an entry that is pending in a group. Whose it is comes with the consumers.
 type dumpPending struct {
@@ -182,6 +201,9 @@ func (s *streamDump) readGroup(first bool) {
 	}
 	s.readPending()
 	s.counts(1, len(s.groupName)+groupRowBytes)
+	if s.onGroup != nil {
+		s.onGroup(s.groupName, last)
+	}
 	var g *Group
 	if s.to != nil {
 		if s.form == dumpStream5 {
@@ -224,6 +246,9 @@ func (s *streamDump) readPending() {
 	}
 	if s.counts(2*int(n), int(n)*pendingRowsBytes); s.r.err != nil { // before there is memory for them
 		n = 0
+	}
+	if more := int(n) - cap(s.pending); more > 0 {
+		s.r.memory.grow(more * dumpPendingBytes)
 	}
 	s.pending = slices.Grow(s.pending[:0], int(n))
 	for i := range n {

@@ -40,6 +40,8 @@ var (
 	ErrDumpNoFunction = errors.New("dump has something that is no function")
 	// ErrDumpEarly: a dump of functions is from a preview of Redis 7.0.
 	ErrDumpEarly = errors.New("dump of a preview's functions")
+	// ErrSource: the store that a key is copied from is damaged or unreadable.
+	ErrSource = errors.New("read the key's rows")
 
 	// errCorrupt: a packed value does not parse. It never leaves the package: damage panics with store.Damage.
 	errCorrupt = errors.New("packed value is damaged")

@@ -1,6 +1,10 @@
 package datatype
 
-import "github.com/atolldb/atoll/datanode/store"
+import (
+	"fmt"
+
+	"github.com/atolldb/atoll/datanode/store"
+)
 
 // ExpireMSMax is the latest expiry in Unix milliseconds that is taken.
 const ExpireMSMax = 1<<63 - 1
@@ -93,17 +97,55 @@ func (s Space) Copy(from []byte, db store.DB, to []byte) bool {
 }
 
 func (s Space) copyRow(from []byte, row store.Row, db store.DB, to []byte) {
-	old := row.Version
-	if row.Spread {
-		row.Version = s.Tx.NewVersion()
-		for _, kind := range subsOf(row.Type) {
-			for name, value := range s.Tx.Subs(s.DB, from, old, kind, store.Bounds{}) {
-				s.Tx.PutSub(db, to, row.Version, kind, name, value)
-			}
-		}
-	}
+	row = s.copySubs(s, from, row, db, to)
 	s.writes(db, to, true)
 	s.Tx.Put(db, to, row)
+}
+
+// copySubs writes the sub rows of a key of src under a new version, and returns the key row that names it.
+func (s Space) copySubs(src Space, from []byte, row store.Row, db store.DB, to []byte) store.Row {
+	if !row.Spread {
+		return row
+	}
+	old := row.Version
+	row.Version = s.Tx.NewVersion()
+	for _, kind := range subsOf(row.Type) {
+		for name, value := range src.Tx.Subs(src.DB, from, old, kind, store.Bounds{}) {
+			s.Tx.PutSub(db, to, row.Version, kind, name, value)
+		}
+	}
+	return row
+}
+
+// RestoreFrom is Restore of a key of another store, where row is its key row. The sub rows are committed ahead in steps, so it needs little memory
+// for a value of any size up to store.MaxAheadBytes. Errors are ErrTooLongHere and ErrSource.
+func (s Space) RestoreFrom(src Space, key []byte, row store.Row) (err error) {
+	if row.Type == store.TypeString {
+		if err := s.mayGrow(&store.Row{}, StringLen(&row)); err != nil {
+			return err
+		}
+	}
+	if row, err = s.copyForeignSubs(src, key, row); err != nil {
+		return err
+	}
+	s.DeleteKey(key)
+	s.put(key, row)
+	s.Tell("restore", key)
+	return nil
+}
+
+// copyForeignSubs returns damage of the other store as an error. As a panic it would count as damage of this one, which would stop its writes.
+func (s Space) copyForeignSubs(src Space, key []byte, row store.Row) (_ store.Row, err error) {
+	defer func() {
+		switch r := recover().(type) {
+		case nil:
+		case store.Damage:
+			err = fmt.Errorf("%w: %s", ErrSource, r.Err.Error())
+		default:
+			panic(r)
+		}
+	}()
+	return s.copySubs(src, key, row, s.DB, key), nil
 }
 
 // subsOf names the kinds of sub rows that a type has.

@@ -25,11 +25,12 @@ func dumpCommand(c *Ctx, w *work) {
 }
 
 // restoreUnsent is what a dump has compressed.
-func restoreUnsent(_ *store.Tx, _ int, args [][]byte) (keys, bytes int64) {
+func restoreUnsent(tx *store.Tx, _ int, args [][]byte) (keys, bytes int64) {
 	d, err := datatype.OpenDump(args[3])
 	if err != nil {
 		return 0, 0
 	}
+	d.CountIn(tx)
 	return 0, max(0, d.Bytes()-int64(len(args[3])))
 }
 

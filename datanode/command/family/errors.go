@@ -3,6 +3,7 @@ package family
 import (
 	"errors"
 	"fmt"
+	"strings"
 
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
@@ -85,7 +86,6 @@ var failures = [...]struct {
 	{datatype.ErrDump, errDump},
 	{datatype.ErrDumpFooter, errDumpFooter},
 	{datatype.ErrMemberTimes, errMemberTimes},
-	{store.ErrTooLarge, errTooLarge},
 }
 
 // ErrorText returns the RESP error for err: its own text when it is an Error, else the table's, else a text that says nothing
@@ -94,6 +94,10 @@ func ErrorText(err error) string {
 	var e Error
 	if errors.As(err, &e) {
 		return string(e)
+	}
+	if errors.Is(err, store.ErrTooLarge) { // with the bound, where the error names it
+		_, bound, _ := strings.Cut(err.Error(), store.ErrTooLarge.Error())
+		return string(errTooLarge) + bound
 	}
 	for i := range failures {
 		if errors.Is(err, failures[i].err) {

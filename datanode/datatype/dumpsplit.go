@@ -1,0 +1,202 @@
+package datatype
+
+import (
+	"slices"
+	"strconv"
+
+	"github.com/atolldb/atoll/datanode/store"
+)
+
+// A value that is too large for one command is imported as ordinary commands, much as Redis rewrites an append-only file. Each of them needs little
+// memory on the node and makes a small log entry, so the size of a value is bounded by the disk alone.
+
+const (
+	// splitAbove is the largest dump that is loaded by one command. However well it is compressed, it unpacks to less than store.MaxRunBytes.
+	splitAbove = 4 << 20
+	// A command ends at splitBytes of elements, or at splitWords arguments.
+	splitBytes = 256 << 10
+	splitWords = 8 << 10
+)
+
+// Large reports whether the value should be sent by Split: its dump has more than 4 MiB, or it is a string that unpacks to more.
+func (d *Dump) Large() bool {
+	if len(d.body) > splitAbove {
+		return true
+	}
+	r := dumpReader{b: d.body}
+	if kind, special := r.length(); d.form != dumpString || !special || kind != 3 { // not a compressed string
+		return false
+	}
+	r.plain()
+	return r.plain() > splitAbove
+}
+
+// Split turns the value into a head and commands that complete it. The head is a small value in the dump's flavour, to be loaded at key without an
+// expiry: that step refuses or replaces an existing key, as loading the whole value would. The commands follow in order, and the last one sets
+// expireMS (Unix milliseconds, 0: none). Arguments are valid during the call only. The sequence depends on nothing but the dump.
+//
+// The whole value is validated before the first call. Errors are ErrDump, ErrMemberTimes, ErrLongName, and those of the two functions.
+func (d *Dump) Split(key []byte, expireMS int64, head func(form byte, body []byte) error, command func(args [][]byte) error) error {
+	whole := Dump{form: d.form, kind: d.kind, body: d.body, split: true}
+	s := splitter{dump: &whole, key: key, head: head, command: command}
+	var err error
+	if d.kind == store.TypeStream {
+		err = s.stream()
+	} else {
+		err = s.items()
+	}
+	if err != nil || expireMS == 0 {
+		return err
+	}
+	return s.send("PEXPIREAT", strconv.AppendInt(nil, expireMS, 10))
+}
+
+// splitter holds the state of one Split.
+type splitter struct {
+	dump    *Dump
+	key     []byte
+	head    func(form byte, body []byte) error
+	command func(args [][]byte) error
+
+	// The command that is being collected.
+	words [][]byte
+	bytes []byte // backs words; earlier slices stay valid when it grows
+	ms    int64  // the expiry that all its fields have
+}
+
+// send sends a command on the key.
+func (s *splitter) send(name string, args ...[]byte) error {
+	return s.command(append([][]byte{[]byte(name), s.key}, args...))
+}
+
+// items splits every type but streams. The head is an empty string.
+func (s *splitter) items() error {
+	d := s.dump
+	if _, err := d.measure(s.key, 0); err != nil {
+		return err
+	}
+	if err := s.head(dumpString, []byte{0}); err != nil {
+		return err
+	}
+	if d.kind == store.TypeString {
+		return d.each(s.text)
+	}
+	if err := s.send("DEL"); err != nil {
+		return err
+	}
+	if err := d.each(s.item); err != nil {
+		return err
+	}
+	return s.flush()
+}
+
+func (s *splitter) text(i *dumpItem) error {
+	for part := range slices.Chunk(i.name, splitBytes) {
+		if err := s.send("APPEND", part); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *splitter) item(i *dumpItem) error {
+	if len(s.bytes)+len(i.name)+len(i.value) > splitBytes || len(s.words) >= splitWords || i.ms != s.ms {
+		if err := s.flush(); err != nil {
+			return err
+		}
+	}
+	s.ms = i.ms
+	if s.dump.kind == store.TypeZSet {
+		var text [32]byte
+		s.add(appendScoreText(text[:0], i.score))
+	}
+	s.add(i.name)
+	if s.dump.kind == store.TypeHash {
+		s.add(i.value)
+	}
+	return nil
+}
+
+func (s *splitter) add(word []byte) {
+	at := len(s.bytes)
+	s.bytes = append(s.bytes, word...)
+	s.words = append(s.words, s.bytes[at:])
+}
+
+// flush sends the elements that were collected.
+func (s *splitter) flush() error {
+	words := s.words
+	if len(words) == 0 {
+		return nil
+	}
+	s.words, s.bytes = s.words[:0], s.bytes[:0]
+	switch s.dump.kind {
+	case store.TypeList:
+		return s.send("RPUSH", words...)
+	case store.TypeSet:
+		return s.send("SADD", words...)
+	case store.TypeZSet:
+		return s.send("ZADD", words...)
+	}
+	if err := s.send("HSET", words...); err != nil || s.ms == 0 {
+		return err
+	}
+	args := [][]byte{strconv.AppendInt(nil, s.ms, 10), []byte("FIELDS"), strconv.AppendInt(nil, int64(len(words)/2), 10)}
+	for i := 0; i < len(words); i += 2 {
+		args = append(args, words[i])
+	}
+	return s.send("HPEXPIREAT", args...)
+}
+
+// stream splits a stream. Its head is the stream without entries but with its groups: no command could restore when a consumer was last seen,
+// or a pending entry that has been deleted.
+func (s *splitter) stream() error {
+	d := s.dump
+	type group struct {
+		name []byte
+		last StreamID
+	}
+	var groups []group
+	checked := streamDump{r: d.reader(), form: d.form}
+	zeros := 9 // nodes, length, three ids, and entries added
+	if d.form == dumpStream5 {
+		zeros = 4 // nodes, length, and the last id
+		checked.onGroup = func(name []byte, last StreamID) { groups = append(groups, group{slices.Clone(name), last}) }
+	}
+	if err := checked.read(); err != nil {
+		return err
+	}
+	if err := s.head(byte(d.form), append(make([]byte, zeros), checked.groups...)); err != nil {
+		return err
+	}
+	entries := streamDump{r: d.reader(), form: d.form, onEntry: s.entry}
+	if err := entries.read(); err != nil {
+		return err
+	}
+	info := &checked.info
+	added := strconv.AppendUint(nil, max(info.Added, checked.entries), 10)
+	if err := s.send("XSETID", info.Last.AppendText(nil), []byte("ENTRIESADDED"), added, []byte("MAXDELETEDID"), info.MaxDeleted.AppendText(nil)); err != nil {
+		return err
+	}
+	// Redis before 7 doesn't store how many entries a group has read. That is derived from the entries, which the head lacked.
+	whole := Stream{collection: collection{row: store.Row{Count: checked.entries}}, StreamInfo: *info}
+	for _, g := range groups {
+		read := strconv.AppendInt(nil, whole.distance(g.last), 10)
+		if err := s.command([][]byte{[]byte("XGROUP"), []byte("SETID"), s.key, g.name, g.last.AppendText(nil), []byte("ENTRIESREAD"), read}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *splitter) entry(id StreamID, row []byte) error {
+	f, err := readFields(row)
+	if err != nil {
+		return ErrDump
+	}
+	s.words = append(s.words[:0], id.AppendText(nil))
+	for f.Len() > 0 {
+		s.words = append(s.words, f.Next())
+	}
+	return s.send("XADD", s.words...)
+}
