@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -23,6 +24,7 @@ type importFlags struct {
 	into, ca, passwordFile, spoolDir, spoolMax      string
 	routes, skip                                    []string
 	replace, finish, leaveOut, verify, scan, dryRun bool
+	kvrocksFlags
 }
 
 func (f *importFlags) add(flags *pflag.FlagSet) {
@@ -39,6 +41,7 @@ func (f *importFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.ca, "source-ca", "", "PEM file of the authorities that the source's certificate may be from (default: the system's)")
 	flags.StringVar(&f.spoolDir, "spool-dir", os.TempDir(), "directory for what the source writes while its data is copied")
 	flags.StringVar(&f.spoolMax, "spool-max", "16GiB", "the most that may wait there; when it is more, the import ends")
+	f.kvrocksFlags.add(flags)
 }
 
 // sourcePassword is the variable with the source's password, which nobody else sees there.
@@ -92,6 +95,7 @@ func (d *destination) dial(ctx context.Context) (*importer.Conn, error) {
 			return nil, err
 		}
 		c := importer.NewConn(raw)
+		c.LimitSilence(importer.Patience)
 		_, err = c.Do(ctx, "AUTH", d.namespace, d.token)
 		if err == nil {
 			return c, nil
@@ -291,13 +295,13 @@ type leftOut struct {
 const leftOutShown = 20
 
 func (l *leftOut) refused(r *importer.Refusal) bool {
-	if !l.all || r.Command != "" {
+	if !l.all || r.Command != "" && !strings.HasPrefix(strings.ToUpper(r.Command), "FUNCTION LOAD") {
 		return false
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.n++; l.n <= leftOutShown {
-		l.log.Warn("left out", "key", r.Key, "reason", r.Text)
+		l.log.Warn("left out", "key", cmp.Or(r.Key, r.Command), "reason", r.Text)
 	}
 	return true
 }

@@ -1,6 +1,7 @@
 package importer
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -19,8 +20,9 @@ type Address struct {
 	Host     string // host:port, or the path of a socket
 	User     string // empty: the default one
 	Password string
-	TLS      *tls.Config // nil: none
-	aliases  []string    // other names than that of TLS, for which the certificate may be
+	TLS      *tls.Config   // nil: none
+	Patience time.Duration // how long the server may be silent or unreachable; 0: the constant Patience
+	aliases  []string      // other names than that of TLS, for which the certificate may be
 }
 
 // dialTimeout bounds how long a server may take to answer a new connection.
@@ -38,6 +40,7 @@ func ParseAddress(text string, private *tls.Config) (a Address, err error) {
 	}
 	a = Address{Network: "tcp", User: u.User.Username()}
 	a.Password, _ = u.User.Password()
+	db := strings.Trim(u.Path, "/") // applications' URLs name database 0, which is the same as naming none
 	switch {
 	case u.Scheme == "unix" && u.Path != "" && u.Host == "":
 		a.Network, a.Host = "unix", u.Path
@@ -46,7 +49,7 @@ func ParseAddress(text string, private *tls.Config) (a Address, err error) {
 		return a, fmt.Errorf("the source's address begins with %s://: want redis://, rediss:// or unix://", u.Scheme)
 	case u.Hostname() == "":
 		return a, fmt.Errorf("the source's address has no host")
-	case strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != "":
+	case db != "" && db != "0" || u.RawQuery != "" || u.Fragment != "":
 		return a, fmt.Errorf("the source's address ends in %q: all databases are imported; --map says where to", u.RequestURI())
 	}
 	port := u.Port()
@@ -84,6 +87,7 @@ func (a *Address) Dial(ctx context.Context) (*Conn, error) {
 		return nil, err
 	}
 	c := NewConn(raw)
+	c.LimitSilence(cmp.Or(a.Patience, Patience))
 	if err := c.login(ctx, a.User, a.Password); err != nil {
 		_ = c.Close()
 		return nil, fmt.Errorf("log in at %s: %w", a.Host, err)

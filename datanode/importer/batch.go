@@ -8,7 +8,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 )
 
 // batchKind is what a batch holds, and how it is to be executed.
@@ -108,6 +107,14 @@ func (b *batch) refusal(i int, text string) *Refusal {
 		first, _ := b.word(at)
 		r.Command += " " + string(first[:min(len(first), 100)])
 	}
+	if strings.EqualFold(r.Command, "FUNCTION LOAD") { // the first line of the code names the library
+		var code []byte
+		for range b.items[i].words - 3 {
+			code, at = b.word(at)
+		}
+		line, _, _ := bytes.Cut(code[:min(len(code), 100)], []byte("\n"))
+		r.Command += " " + string(line)
+	}
 	return r
 }
 
@@ -187,7 +194,7 @@ func (t *Target) answer(ctx context.Context) error {
 // done lets go of the oldest batch, which the node has.
 func (t *Target) done() {
 	b := t.sent[0]
-	t.said = ""
+	t.retry.Reset()
 	if b.kind == apply || b.kind == applyLenient {
 		t.Done.Commands += int64(len(b.items))
 	} else {
@@ -221,54 +228,29 @@ const (
 	codeMoved   = "IMPORTPOS "
 )
 
-// passes reports whether an error is none of the import's: it may go on once the connection, or the node, is back.
-func passes(err error) bool {
-	var reply ReplyError
-	if !errors.As(err, &reply) {
-		return !errors.Is(err, ErrEntry)
-	}
-	code, rest, _ := strings.Cut(string(reply), " ")
-	switch code {
-	case "TRYAGAIN", "LOADING", "MAYBE", "READONLY", "MISCONF", "NOREPLICAS", "BUSY", "STALEVIEW":
-		return true
-	case "LIMIT": // a rate; others name a value or a command
-		return strings.Contains(rest, "per second") || strings.HasPrefix(rest, "connections")
-	}
-	return false
-}
-
-// retryEvery is how long a node that can't take a batch is left alone.
-const retryEvery = 200 * time.Millisecond
-
-// again connects anew after an error that passes, and finds out which batches the node has.
+// again reconnects after an error, unless that ends the import, and finds out which batches the node has.
 func (t *Target) again(ctx context.Context, cause error) error {
 	t.Close()
-	var reply ReplyError
-	if errors.As(cause, &reply) && strings.HasPrefix(string(reply), codeRefused) {
+	t.retry.Peer, t.retry.Log, t.retry.Patience = "Atoll", t.Log, t.Patience
+	reply, _ := errors.AsType[ReplyError](cause)
+	switch {
+	case strings.HasPrefix(string(reply), codeRefused):
 		if err := t.refused(string(reply)); err != nil {
 			return err
 		}
 		cause = nil
+	case strings.HasPrefix(string(reply), codeMoved): // resume finds out whether a batch of ours has moved it
+		cause = errors.New(string(reply))
 	}
-	first := cause == nil
 	for {
-		if !first && ctx.Err() == nil {
-			if !passes(cause) && !strings.HasPrefix(cause.Error(), codeMoved) {
-				return cause
-			}
-			if cause.Error() != t.said {
-				t.said = cause.Error()
-				t.Log.Warn("the node doesn't take data, trying again", "import", t.Name, "err", cause)
-			}
-			select {
-			case <-ctx.Done():
-			case <-time.After(retryEvery):
+		if cause != nil {
+			if err := t.retry.Wait(ctx, cause); err != nil {
+				return err
 			}
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		first = false
 		if cause = t.connect(ctx); cause == nil {
 			return t.resume()
 		}
@@ -278,9 +260,13 @@ func (t *Target) again(ctx context.Context, cause error) error {
 // connect opens a connection, and asks for the import's state.
 func (t *Target) connect(ctx context.Context) error {
 	c, err := t.Dial(ctx)
+	if err != nil && !t.reached && !busy(err) {
+		return unreachable("Atoll", err)
+	}
 	if err != nil {
 		return err
 	}
+	t.reached = true
 	v, err := c.Do(ctx, "IMPORT", "STATE")
 	if err != nil {
 		_ = c.Close()

@@ -60,6 +60,16 @@ func shardsOf(ctx context.Context, a *Address) ([]shard, error) {
 	return parseShards(string(text), host)
 }
 
+// Primaries returns the addresses of the primaries of the cluster that this server is a node of, in the order of their slots.
+func (a *Address) Primaries(ctx context.Context) ([]Address, error) {
+	list, err := shardsOf(ctx, a)
+	var all []Address
+	for _, s := range list {
+		all = append(all, s.address(*a))
+	}
+	return all, err
+}
+
 func parseShards(nodes, host string) (list []shard, err error) {
 	for line := range strings.Lines(nodes) {
 		words := strings.Fields(line)
@@ -112,6 +122,7 @@ func (l *Live) cluster(ctx context.Context) error {
 	shards := make([]*Live, len(list))
 	for i, s := range list {
 		one := &Live{Source: l.Source, Shard: true, Skip: l.Skip, SpoolDir: l.SpoolDir, SpoolMax: l.SpoolMax / int64(len(list)), ValueMax: l.ValueMax, Log: l.Log, Finish: l.Finish}
+		one.retry = Retry{Peer: "the shard " + s.addr, Log: l.Log, Patience: l.Source.Patience}
 		config := l.Routes.Targets[0].Config
 		config.Name += " " + strconv.Itoa(s.first)
 		one.Routes.Targets = []*Target{{Config: config}}

@@ -16,11 +16,16 @@ type ReplyError string
 
 func (e ReplyError) Error() string { return string(e) }
 
+// errReply is for a server that doesn't speak RESP.
+var errReply = errors.New("the server sends what is no Redis reply")
+
 // Conn speaks RESP2 with a server. It is for one goroutine that writes and one that reads.
 type Conn struct {
 	net.Conn
 	R *bufio.Reader
 	W *bufio.Writer
+
+	watchdog *watchdog
 }
 
 // connBuffer is large, since values are copied through it.
@@ -28,7 +33,8 @@ const connBuffer = 256 << 10
 
 // NewConn speaks over an open connection.
 func NewConn(c net.Conn) *Conn {
-	return &Conn{Conn: c, R: bufio.NewReaderSize(c, connBuffer), W: bufio.NewWriterSize(c, connBuffer)}
+	w := &watchdog{conn: c}
+	return &Conn{Conn: c, R: bufio.NewReaderSize(w, connBuffer), W: bufio.NewWriterSize(w, connBuffer), watchdog: w}
 }
 
 // appendCommand appends a command as it is sent.
@@ -94,7 +100,7 @@ func (c *Conn) reply(depth int) (any, error) {
 		return nil, err
 	}
 	if line == "" || depth > replyDepthMax {
-		return nil, fmt.Errorf("a reply that is none: %q", line)
+		return nil, fmt.Errorf("%w: %.100q", errReply, line)
 	}
 	kind, rest := line[0], line[1:]
 	switch kind {
@@ -106,7 +112,7 @@ func (c *Conn) reply(depth int) (any, error) {
 	n, err := strconv.ParseInt(rest, 10, 64)
 	switch {
 	case err != nil:
-		return nil, fmt.Errorf("a reply that is none: %.100q", line)
+		return nil, fmt.Errorf("%w: %.100q", errReply, line)
 	case kind == ':':
 		return n, nil
 	case n == -1:
@@ -124,7 +130,7 @@ func (c *Conn) reply(depth int) (any, error) {
 		}
 		return list, nil
 	}
-	return nil, fmt.Errorf("a reply that is none: %.100q", line)
+	return nil, fmt.Errorf("%w: %.100q", errReply, line)
 }
 
 // bulk reads a string in steps: its length may lie.
@@ -158,7 +164,7 @@ func (c *Conn) Line() (string, error) {
 			break
 		}
 		if len(line) > lineMax {
-			return "", fmt.Errorf("a line of more than %d bytes", lineMax)
+			return "", fmt.Errorf("%w: a line of more than %d bytes", errReply, lineMax)
 		}
 	}
 	line = line[:len(line)-1]

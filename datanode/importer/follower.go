@@ -118,8 +118,22 @@ func (f *follower) record(ctx context.Context, rec *rdb.Record, valkey bool) err
 			return err
 		}
 		return f.send(ctx, false)
+	case rdb.Aux:
+		return f.aux(string(rec.Name), string(rec.Value))
 	case rdb.Skipped:
 		return f.skipped(rec)
+	}
+	return nil
+}
+
+// aux takes a field in which an RDB file describes its server.
+func (f *follower) aux(name, value string) error {
+	if name == "repl-stream-db" && f.stream != nil { // a replica passes on its primary's stream, which doesn't repeat its last SELECT
+		db, err := strconv.Atoi(value)
+		if err != nil {
+			return fmt.Errorf("%w: repl-stream-db is %.20q", rdb.ErrFormat, value)
+		}
+		f.stream.at.db = max(db, 0) // -1: a SELECT comes first
 	}
 	return nil
 }
@@ -298,6 +312,9 @@ func (f *follower) queue(target, db int, words [][]byte) {
 		for i := range words {
 			words[i] = bytes.Clone(words[i])
 		}
+	}
+	if !f.copying {
+		f.progress.written.Store(f.stream.at.offset)
 	}
 	f.queued[target] = append(f.queued[target], Command{db, words})
 }

@@ -3,16 +3,12 @@ package importer
 import (
 	"bufio"
 	"context"
-	"crypto/tls"
 	"errors"
 	"fmt"
 	"hash/fnv"
 	"io"
 	"log/slog"
 	"strings"
-	"time"
-
-	"github.com/atolldb/atoll/datanode/rdb"
 )
 
 // Live imports from a running server, as if it were its replica: all values, and then each write.
@@ -36,10 +32,11 @@ type Live struct {
 	// Finish has the import end once nothing is missing.
 	Finish bool
 
-	source   facts
-	progress progress
-	said     string // the last warning
-	emptied  bool   // this run has emptied the namespaces
+	source    facts
+	progress  progress
+	retry     Retry
+	cutCopies int  // begun since the last one that was complete
+	emptied   bool // this run has emptied the namespaces
 	// Of a cluster's shard:
 	locate func(context.Context) (Address, error) // finds its primary
 	all    *together
@@ -103,8 +100,9 @@ var errStream = errors.New("the source sends what is no command")
 // errFinished ends an import that has everything.
 var errFinished = errors.New("the import has everything")
 
-// Run imports until the context ends, or, with Finish, until nothing is missing. Errors of the source that pass are only logged.
+// Run imports until the context ends, or, with Finish, until nothing is missing. The first connection must succeed; later ones are retried as Retry says.
 func (l *Live) Run(ctx context.Context) error {
+	l.retry = Retry{Peer: "the source " + l.Source.Host, Log: l.Log, Patience: l.Source.Patience}
 	for {
 		err := l.ask(ctx)
 		if errors.Is(err, errCluster) {
@@ -112,6 +110,9 @@ func (l *Live) Run(ctx context.Context) error {
 		}
 		if err == nil {
 			return l.single(ctx)
+		}
+		if !busy(err) && ctx.Err() == nil {
+			return unreachable(l.retry.Peer, err)
 		}
 		if err := l.wait(ctx, err); err != nil {
 			return err
@@ -177,42 +178,26 @@ func (l *Live) replaces(err error) bool {
 	return !l.emptied && l.Routes.Targets[0].Replace && (refused || errors.Is(err, errCommand))
 }
 
-// wait waits after an error that passes, and returns any other.
+// cutCopiesMax is how many copies in a row may be cut before the import gives up.
+const cutCopiesMax = 5
+
+// wait pauses after a session that has failed, or returns the error that ends the import.
 func (l *Live) wait(ctx context.Context, err error) error {
-	switch {
-	case ctx.Err() != nil:
-		return context.Cause(ctx)
-	case lasts(err):
-		return err
+	if l.cutCopies >= cutCopiesMax && ctx.Err() == nil && !Permanent(err) {
+		return fmt.Errorf("%w: the source has cut its copy %d times, see its log and its client-output-buffer-limit for replicas: %w", ErrGaveUp, l.cutCopies, err)
 	}
-	if err.Error() != l.said {
-		l.said = err.Error()
-		l.Log.Warn("the source can't be read, trying again", "source", l.Source.Host, "err", err)
+	if errors.Is(err, ErrSilent) && l.answers(ctx) { // only this connection is dead, or the source is idle and rarely pings its replicas
+		err = errors.New("the connection was idle for too long")
 	}
-	select {
-	case <-ctx.Done():
-	case <-time.After(time.Second):
-	}
-	return nil
+	return l.retry.Wait(ctx, err)
 }
 
-// lasts reports whether it makes no sense to try again.
-func lasts(err error) bool {
-	if _, refused := errors.AsType[*Refusal](err); refused {
-		return true
-	}
-	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
-		return true
-	}
-	if reply, ok := errors.AsType[ReplyError](err); ok {
-		return !passes(reply) && !strings.HasPrefix(string(reply), "NOMASTERLINK") && !strings.HasPrefix(string(reply), "MASTERDOWN")
-	}
-	for _, e := range []error{errRefused, errDatabase, errStream, errSpool, errSpoolFull, errAnew, errSlots, errNoShards, ErrEntry, ErrElsewhere, errCommand, rdb.ErrFormat, rdb.ErrVersion, rdb.ErrTooLarge} {
-		if errors.Is(err, e) {
-			return true
-		}
-	}
-	return false
+// answers reports whether the source answers on a new connection.
+func (l *Live) answers(ctx context.Context) bool {
+	ctx, done := context.WithTimeout(ctx, dialTimeout/2)
+	defer done()
+	err := l.ask(ctx)
+	return err == nil || busy(err)
 }
 
 // start returns from where on the source is to send: the lowest place of all namespaces, or the zero value if one of them has none.
@@ -252,6 +237,7 @@ func (l *Live) session(ctx context.Context) (err error) {
 		return err
 	}
 	defer r.close()
+	l.retry.Reset()
 	defer context.AfterFunc(ctx, func() { s.drop(context.Cause(ctx)) })()
 	l.progress.begin(r, s)
 	defer l.progress.end()
@@ -263,9 +249,11 @@ func (l *Live) session(ctx context.Context) (err error) {
 		if from.id != "" {
 			l.Log.Warn("the source has no longer what it has written since the last connection, everything is copied again: a larger repl-backlog-size there avoids that")
 		}
+		l.cutCopies++
 		if in.in, err = f.copyAll(ctx); err != nil {
 			return err
 		}
+		l.cutCopies = 0
 	} else {
 		in.in = bufio.NewReaderSize(s, connBuffer)
 		l.Log.Info("the import goes on", "source", l.Source.Host, "offset", r.at.offset)

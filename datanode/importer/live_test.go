@@ -38,7 +38,7 @@ func TestEndsWithoutPlace(t *testing.T) {
 func TestEndsWithoutRoom(t *testing.T) {
 	s := newSpool(filepath.Join(t.TempDir(), "gone"), 1<<40)
 	s.held = spoolMemory
-	if _, err := s.Write([]byte("x")); err == nil || !lasts(err) {
+	if _, err := s.Write([]byte("x")); err == nil || !Permanent(err) {
 		t.Errorf("after %v the copy begins again", err)
 	}
 }

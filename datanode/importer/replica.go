@@ -102,7 +102,7 @@ func (r *replica) shake(ctx context.Context) error {
 	case len(words) == 3 && words[0] == "+FULLRESYNC":
 		r.full, r.at = true, spot{id: words[1]}
 		if r.at.offset, err = strconv.ParseInt(words[2], 10, 64); err != nil || r.at.offset < 0 {
-			return fmt.Errorf("the source answers PSYNC with %.100q", line)
+			return fmt.Errorf("%w: it answers PSYNC with %.100q", errRefused, line)
 		}
 		return r.copyComes()
 	case strings.HasPrefix(line, "+CONTINUE") && r.at.id != "":
@@ -110,12 +110,12 @@ func (r *replica) shake(ctx context.Context) error {
 			r.at.id = words[1]
 		}
 		return nil
-	case strings.HasPrefix(line, "-NOMASTERLINK"), strings.HasPrefix(line, "-LOADING"), strings.HasPrefix(line, "-MASTERDOWN"):
+	case line[0] == '-' && ReplyError(line[1:]).temporary():
 		return ReplyError(line[1:])
 	case line[0] == '-':
 		return noReplica(line[1:])
 	}
-	return fmt.Errorf("the source answers PSYNC with %.100q", line)
+	return fmt.Errorf("%w: it answers PSYNC with %.100q", errRefused, line)
 }
 
 // line skips the empty ones by which a source that saves its data says that it is there.
@@ -141,7 +141,7 @@ func (r *replica) copyComes() (err error) {
 		return nil
 	}
 	if r.size, err = strconv.ParseInt(strings.TrimPrefix(line, "$"), 10, 64); err != nil || line[0] != '$' || r.size < 0 {
-		return fmt.Errorf("the source begins its data with %.100q", line)
+		return fmt.Errorf("%w: it begins its data with %.100q", errStream, line)
 	}
 	return nil
 }
@@ -150,7 +150,7 @@ func (r *replica) copyComes() (err error) {
 func (r *replica) run() {
 	r.runs.Go(func() {
 		_, err := io.Copy(r.spool, r.conn.R)
-		if err == nil {
+		if err == nil || errors.Is(err, io.ErrUnexpectedEOF) { // TLS reports a cut record so, which the RDB reader would take for a truncated file
 			err = errCut
 		}
 		r.spool.end(err)

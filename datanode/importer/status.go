@@ -18,6 +18,7 @@ type Status struct {
 	Done     Counts
 	Copied   int64 // bytes of the source's copy that were read
 	Size     int64 // of them in all; 0: the source doesn't say
+	Keys     int64 // that the source had in the imported databases when the copy began; 0: unknown
 	LagBytes int64 // of the stream that came and isn't written yet
 	Lag      time.Duration
 }
@@ -25,6 +26,7 @@ type Status struct {
 // progress is what Status is made of.
 type progress struct {
 	copied, applied atomic.Int64
+	written         atomic.Int64 // the stream's offset after the last command for a namespace
 	mu              sync.Mutex
 	replica         *replica
 	spool           *spool
@@ -32,6 +34,7 @@ type progress struct {
 	following       bool
 	bytes           int64 // of the copy, behind which the stream begins in the spool
 	done            Counts
+	keys            atomic.Int64
 }
 
 func (p *progress) begin(r *replica, s *spool) {
@@ -39,6 +42,7 @@ func (p *progress) begin(r *replica, s *spool) {
 	defer p.mu.Unlock()
 	p.replica, p.spool, p.began, p.following, p.bytes = r, s, r.at.offset, !r.full, 0
 	p.copied.Store(0)
+	p.written.Store(0)
 	p.applied.Store(r.at.offset)
 }
 
@@ -76,7 +80,7 @@ func (l *Live) Status() Status {
 	if len(l.shards) > 0 {
 		return sumOf(l.shards)
 	}
-	s := Status{Phase: "waiting", Done: p.done}
+	s := Status{Phase: "waiting", Done: p.done, Keys: p.keys.Load()}
 	if p.replica == nil {
 		return s
 	}
@@ -104,6 +108,7 @@ func sumOf(shards []*Live) (sum Status) {
 		sum.Done.Commands += s.Done.Commands
 		sum.Done.Bytes += s.Done.Bytes
 		sum.Copied += s.Copied
+		sum.Keys += s.Keys
 		sum.LagBytes += s.LagBytes
 		sum.Lag = max(sum.Lag, s.Lag)
 	}
@@ -127,7 +132,7 @@ func (l *Live) ask(ctx context.Context) error {
 	}
 	defer func() { _ = c.Close() }()
 	info, err := infoOf(ctx, c)
-	if _, refused := errors.AsType[ReplyError](err); refused && lasts(err) {
+	if _, refused := errors.AsType[ReplyError](err); refused && Permanent(err) {
 		if l.Finish {
 			return fmt.Errorf("--finish needs the source's INFO, and its user the right +info: %w", err)
 		}
@@ -140,6 +145,13 @@ func (l *Live) ask(ctx context.Context) error {
 	major, _, _ := strings.Cut(info["redis_version"], ".")
 	n, _ := strconv.Atoi(major)
 	l.source.old = n < 7
+	total := int64(0)
+	for db, keys := range keyspace(info) {
+		if to, err := l.Routes.of(db); err == nil && to.Target >= 0 {
+			total += keys
+		}
+	}
+	l.progress.keys.Store(total)
 	switch {
 	case info["kvrocks_version"] != "":
 		return fmt.Errorf("%w: it is Kvrocks", errRefused)
@@ -147,6 +159,19 @@ func (l *Live) ask(ctx context.Context) error {
 		return errCluster
 	}
 	return nil
+}
+
+// keyspace returns the number of keys in each database that INFO lists.
+func keyspace(info map[string]string) map[int]int64 {
+	all := make(map[int]int64)
+	for name, value := range info {
+		var db int
+		var keys int64
+		if _, err := fmt.Sscanf(name+" "+value, "db%d keys=%d", &db, &keys); err == nil {
+			all[db] = keys
+		}
+	}
+	return all
 }
 
 // infoOf reads what INFO says.
@@ -163,73 +188,4 @@ func infoOf(ctx context.Context, c *Conn) (map[string]string, error) {
 		}
 	}
 	return info, nil
-}
-
-// quiet is how long the source must have written nothing for an import to be complete. Its signs of life count as something written, and come each 10 s.
-const quiet = time.Second
-
-// watch ends the import once it has everything, if that is wanted: the source has written nothing for a while, and all before that is here.
-func (l *Live) watch(ctx context.Context, s *spool) (stop func()) {
-	if !l.Finish {
-		return func() {}
-	}
-	ctx, cancel := context.WithCancel(ctx)
-	var runs sync.WaitGroup
-	runs.Go(func() {
-		tick := time.NewTicker(quiet / 10)
-		defer tick.Stop()
-		offset, since := int64(-1), time.Now()
-		var c *Conn
-		defer func() {
-			if c != nil {
-				_ = c.Close()
-			}
-		}()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-tick.C:
-			}
-			now, err := l.offset(ctx, &c)
-			if err != nil { // the import's own connection says what is wrong
-				continue
-			}
-			if now != offset {
-				offset, since = now, time.Now()
-			}
-			complete := l.Status().Phase == "following" && l.progress.applied.Load() >= offset && time.Since(since) >= quiet
-			if l.all != nil {
-				complete = l.all.ready(l, complete)
-			}
-			if complete {
-				s.end(errFinished)
-				return
-			}
-		}
-	})
-	return func() {
-		cancel()
-		runs.Wait()
-		if l.all != nil { // without a connection nobody knows what the shard writes
-			l.all.ready(l, false)
-		}
-	}
-}
-
-// offset asks the source for the end of its stream, on a connection that is opened where there is none.
-func (l *Live) offset(ctx context.Context, c **Conn) (offset int64, err error) {
-	if *c == nil {
-		if *c, err = l.Source.Dial(ctx); err != nil {
-			*c = nil
-			return 0, err
-		}
-	}
-	info, err := infoOf(ctx, *c)
-	if err != nil {
-		_ = (*c).Close()
-		*c = nil
-		return 0, err
-	}
-	return strconv.ParseInt(info["master_repl_offset"], 10, 64)
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"strings"
+	"time"
 )
 
 // Target is one namespace that data is imported to. Its methods are for one goroutine.
@@ -25,7 +26,8 @@ type Target struct {
 	open      *batch
 	sent      []*batch // without an answer, oldest first
 	written   int      // of sent, on this connection
-	said      string   // the last warning, until the node takes a batch
+	retry     Retry
+	reached   bool // a connection has succeeded
 	// Done counts what the node has, since Open.
 	Done Counts
 }
@@ -42,7 +44,9 @@ type Config struct {
 	Refused func(*Refusal) bool
 	// Check, if set, is called when the node has everything, before the namespace opens. Its error leaves the import unfinished.
 	Check func(context.Context) error
-	Log   *slog.Logger
+	// Patience is how long the node may be unreachable; 0: the constant Patience. Dial limits the silence of its connections itself.
+	Patience time.Duration
+	Log      *slog.Logger
 }
 
 // Counts are what was imported.
@@ -84,9 +88,10 @@ var ErrElsewhere = errors.New("a failover has lost the import's last writes, whi
 // ErrEntry says that the namespace can't be entered, now or later. Dial returns it.
 var ErrEntry = errors.New("the namespace can't be entered")
 
-// Open connects, and learns how far the import is. It waits for a node that can't be reached, as all methods do until their context ends.
+// Open connects, and learns how far the import is. The first connection must succeed; later ones are retried by all methods, as Retry says.
 func (t *Target) Open(ctx context.Context) error {
 	t.Close()
+	t.retry.Reset()
 	t.opened, t.open, t.sent, t.skip = false, nil, nil, 0
 	return t.again(ctx, nil)
 }
@@ -195,8 +200,9 @@ func (t *Target) ask(ctx context.Context, args []string, done func() bool) (any,
 		if err != nil && strings.HasPrefix(err.Error(), codeMoved) {
 			return nil, ErrElsewhere
 		}
-		if err == nil || !passes(err) {
-			return v, err
+		if err == nil {
+			t.retry.Reset()
+			return v, nil
 		}
 		if err := t.again(ctx, err); err != nil {
 			return nil, err

@@ -1,0 +1,106 @@
+package importer
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"sync"
+	"time"
+)
+
+// quiet is how long the source must have written nothing for an import to be complete.
+const quiet = time.Second
+
+// lull finds out whether the source has stopped writing. The source's offset alone doesn't tell, since pings, published messages (Sentinels send some every
+// two seconds) and databases that aren't imported advance it too. So the offset is sampled, and the stream between two samples must hold no write.
+type lull struct{ first, last sample }
+
+// sample is the end of the source's stream at some time. The zero value is no sample.
+type sample struct {
+	offset int64
+	at     time.Time
+}
+
+// complete reports whether the samples span the quiet time, the stream is applied up to the last one, and its last write precedes the first one.
+func (u *lull) complete(applied, written int64) bool {
+	return u.last.at.Sub(u.first.at) >= quiet && applied >= u.last.offset && written <= u.first.offset
+}
+
+func (u *lull) add(s sample, written int64) {
+	if u.last = s; u.first.at.IsZero() || written > u.first.offset {
+		u.first = s
+	}
+}
+
+// watch ends the import once it has everything, if that is wanted.
+func (l *Live) watch(ctx context.Context, s *spool) (stop func()) {
+	if !l.Finish {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(ctx)
+	var runs sync.WaitGroup
+	runs.Go(func() {
+		if l.awaitLull(ctx) {
+			s.end(errFinished)
+		}
+	})
+	return func() {
+		cancel()
+		runs.Wait()
+		if l.all != nil { // without a connection nobody knows what the shard writes
+			l.all.ready(l, false)
+		}
+	}
+}
+
+// awaitLull returns true once the source has written nothing for a while and all before that is here, and false when the context ends.
+func (l *Live) awaitLull(ctx context.Context) bool {
+	tick := time.NewTicker(quiet / 10)
+	defer tick.Stop()
+	var c *Conn
+	defer func() {
+		if c != nil {
+			_ = c.Close()
+		}
+	}()
+	for u := (lull{}); ; {
+		select {
+		case <-ctx.Done():
+			return false
+		case <-tick.C:
+		}
+		following, applied := l.Status().Phase == "following", l.progress.applied.Load()
+		written := l.progress.written.Load() // after applied, so that it covers all that was applied
+		complete := following && u.complete(applied, written)
+		if l.all != nil {
+			complete = l.all.ready(l, complete)
+		}
+		if complete {
+			return true
+		}
+		if offset, err := l.offset(ctx, &c); err == nil {
+			u.add(sample{offset, time.Now()}, written)
+		} else { // the import's own connection says what is wrong
+			u = lull{}
+		}
+	}
+}
+
+// offset asks the source for the end of its stream, on a connection that is opened where there is none.
+func (l *Live) offset(ctx context.Context, c **Conn) (offset int64, err error) {
+	if *c == nil {
+		if *c, err = l.Source.Dial(ctx); err != nil {
+			return 0, err
+		}
+	}
+	info, err := infoOf(ctx, *c)
+	if err != nil {
+		_ = (*c).Close()
+		*c = nil
+		return 0, err
+	}
+	if info["master_link_status"] == "down" {
+		return 0, errors.New("the source is a replica that has lost its primary, which may still take writes")
+	}
+	return strconv.ParseInt(info["master_repl_offset"], 10, 64)
+}
