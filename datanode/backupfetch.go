@@ -1,58 +1,202 @@
 package datanode
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
+	"math"
+	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
 	"github.com/atolldb/atoll/datanode/replication"
+	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// FetchedBackup is a backup that FetchBackup has brought.
+// FetchedBackup is the result of a fetch.
 type FetchedBackup struct {
 	Name  string
 	Made  time.Time
-	Index uint64 // of the last entry in it
+	Index uint64 // of the backup's last entry
 	Files int
 	Bytes int64
-	Until time.Time // of the last entry that a later moment has added; zero: there was none
+	Until time.Time // of the last entry that the stored log has added; zero: there was none
+
+	// DataUntil and MetadataUntil are the times up to which no write, and no change of namespaces, tokens and settings, is missing.
+	DataUntil, MetadataUntil time.Time
+	// Broken is a gap or a damaged object that has ended the data or the metadata early.
+	Broken error
+	// UnknownNamespaces are the ids of namespaces that have data and no record. A cluster that begins from the save adopts them: see Save.Adopted.
+	UnknownNamespaces []uint64
 }
 
-// FetchBackup writes a backup into a directory, which OpenSave then takes; an empty name is the newest. With a moment that isn't zero it is the newest before
-// that, and is brought up to the moment by the entries that are stored beside it; a call that was cut short there needs another directory. The directory exists, and is empty or was left by
-// a call that was cut short. It needs no cluster: the place and the keys are the caller's.
-func FetchBackup(ctx context.Context, c BackupConfig, place, name, dir string, at time.Time) (f FetchedBackup, err error) {
-	repo, err := openRepo(c, place)
-	if err != nil {
-		return f, err
+// Reached is the moment that the save stands for.
+func (f FetchedBackup) Reached() time.Time {
+	if f.DataUntil.Before(f.MetadataUntil) {
+		return f.DataUntil
 	}
-	var b backup.Backup
-	if at.IsZero() {
-		b, err = repo.Find(ctx, name)
-	} else {
-		var ok bool
-		if b, ok, err = newestBefore(ctx, repo, at); err == nil && !ok {
-			err = fmt.Errorf("%w: no backup was made by %s", backup.ErrNotFound, at.UTC().Format(time.RFC3339))
+	return f.MetadataUntil
+}
+
+// Fetch writes a backup into a directory as a save, which OpenSave takes. It needs no cluster. With neither Name nor At it takes the newest
+// backup and applies the stored log to its end.
+type Fetch struct {
+	Config BackupConfig
+	Place  string
+	Name   string    // take this backup as it is
+	At     time.Time // take the newest backup before this moment, and apply the stored log up to it
+
+	files              backup.Progress
+	entries, entriesOf atomic.Int64
+}
+
+// Progress returns the bytes of the backup that are fetched, or, once log is true, the entries that are applied. It may be called during Run.
+func (f *Fetch) Progress() (log bool, done, total int64) {
+	if total := f.entriesOf.Load(); total > 0 {
+		return true, f.entries.Load(), total
+	}
+	return false, f.files.Bytes.Load(), 0
+}
+
+// FetchBackup is Fetch.Run for callers that show no progress.
+func FetchBackup(ctx context.Context, c BackupConfig, place, name, dir string, at time.Time) (FetchedBackup, error) {
+	return (&Fetch{Config: c, Place: place, Name: name, At: at}).Run(ctx, dir)
+}
+
+// Run fetches into dir, which exists, and is empty or was left by a Run that was cut short. Without an error dir holds a usable save, but it
+// may be of an earlier moment than was asked for: the caller has to look at the result.
+func (f *Fetch) Run(ctx context.Context, dir string) (got FetchedBackup, err error) {
+	if f.At.After(time.Now()) {
+		return got, fmt.Errorf("%s is in the future", f.At.UTC().Format(time.RFC3339))
+	}
+	repo, err := openRepo(f.Config, f.Place)
+	if err != nil {
+		return got, err
+	}
+	b, err := f.find(ctx, repo)
+	if err != nil {
+		return got, fmt.Errorf("%s: %w", f.Place, err)
+	}
+	if err := replication.DiscardUnfinished(vfs.Default, dir); err != nil {
+		return got, err
+	}
+	m, err := repo.Fetch(ctx, b, dir, &f.files)
+	if err != nil {
+		return got, err
+	}
+	got = FetchedBackup{Name: b.Name, Made: b.Made, Index: b.Index, Files: len(m.Files), Bytes: m.Bytes, DataUntil: b.Made, MetadataUntil: b.Made}
+	if f.Name != "" && f.At.IsZero() {
+		return got, nil
+	}
+	err = f.advance(ctx, repo, dir, &got)
+	return got, err
+}
+
+func (f *Fetch) find(ctx context.Context, repo *backup.Repo) (backup.Backup, error) {
+	if f.At.IsZero() {
+		return repo.Find(ctx, f.Name)
+	}
+	b, ok, err := newestBefore(ctx, repo, f.At)
+	if err == nil && !ok {
+		err = fmt.Errorf("%w: no backup was made by %s", backup.ErrNotFound, f.At.UTC().Format(time.RFC3339))
+	}
+	return b, err
+}
+
+// advance applies the stored log and the stored metadata to the backup in dir, and notes in got how far they went.
+func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, dir string, got *FetchedBackup) error {
+	toMS := int64(math.MaxInt64)
+	if !f.At.IsZero() {
+		toMS = f.At.UnixMilli()
+	}
+	// The metadata is listed before and after the log is read, since the cluster may still run. The first list has a mark that fits the
+	// log, and the second one has the views that the log needs.
+	before, err := repo.Metadata(ctx, got.Made.UnixMilli())
+	if err != nil {
+		return err
+	}
+	spans, err := repo.Spans(ctx)
+	if err != nil {
+		return err
+	}
+	f.entriesOf.Store(entriesUpTo(spans, got, toMS))
+	var broken error // why the last read of the log ended early
+	read := func(ctx context.Context, after uint64, take func(body []byte) error) error {
+		err := repo.Read(ctx, after, func(body []byte) error {
+			f.entries.Store(max(f.entries.Load(), int64(replog.BodyIndex(body)-got.Index)))
+			return take(body)
+		})
+		if broken = nil; unreadable(err) {
+			broken, err = err, nil
 		}
-	}
-	if err != nil {
-		return f, fmt.Errorf("%s: %w", place, err)
-	}
-	m, err := repo.Fetch(ctx, b, dir, new(backup.Progress))
-	if err != nil {
-		return f, err
-	}
-	f = FetchedBackup{Name: b.Name, Made: b.Made, Index: b.Index, Files: len(m.Files), Bytes: m.Bytes}
-	if at.IsZero() {
-		return f, nil
+		return err
 	}
 	cache := pebble.NewCache(verifyCacheBytes)
 	defer cache.Unref()
-	f.Until, err = replication.AdvanceSave(ctx, vfs.Default, dir, checkOptions(cache)(dir), repo.Read, at)
-	return f, err
+	err = replication.Advance(ctx, vfs.Default, dir, checkOptions(cache)(dir), read, toMS, func(r replication.Replayed) (*tenant.View, time.Time, error) {
+		series, err := repo.Metadata(ctx, got.Made.UnixMilli())
+		if err != nil {
+			return nil, time.Time{}, err
+		}
+		if r.Beyond {
+			broken = nil
+		}
+		search := viewSearch{repo: repo, view: r.View, knownMS: r.Made.UnixMilli(), need: r.MinRevision, atMS: dataUntil(r, slices.Concat(before, series), toMS)}
+		if err := search.run(ctx, series); err != nil {
+			return nil, time.Time{}, err
+		}
+		got.Until, got.DataUntil, got.MetadataUntil = r.Last, time.UnixMilli(search.atMS), time.UnixMilli(search.knownMS)
+		got.Broken = cmp.Or(broken, search.broken)
+		got.UnknownNamespaces = slices.DeleteFunc(r.Namespaces, func(id uint64) bool { return search.view.Namespace(id) != nil })
+		return search.view, got.Reached(), nil
+	})
+	if errors.Is(err, replication.ErrForked) && len(spans) > 0 && spans[len(spans)-1].ToMS < got.Made.UnixMilli() {
+		return nil // the backup is newer than all of that log
+	}
+	return err
+}
+
+// unreadable reports whether an error is about one stored object, and would come again: what precedes the object can still be used.
+func unreadable(err error) bool {
+	_, damaged := errors.AsType[*backup.Damaged](err)
+	return damaged || errors.Is(err, replog.ErrGone) || errors.Is(err, backup.ErrNotFound) || errors.Is(err, backup.ErrKey)
+}
+
+// entriesUpTo estimates how many stored entries lead from a backup to a moment, as if they had been written at a steady rate.
+func entriesUpTo(spans []replog.Span, from *FetchedBackup, toMS int64) int64 {
+	for _, s := range spans {
+		if s.First > from.Index+1 || s.Last <= from.Index {
+			continue
+		}
+		n, madeMS := int64(s.Last-from.Index), from.Made.UnixMilli()
+		if toMS < s.ToMS {
+			return int64(float64(n) * float64(toMS-madeMS) / float64(s.ToMS-madeMS))
+		}
+		return n
+	}
+	return 0
+}
+
+// dataUntil returns the time up to which a replay has all writes, at most toMS. The last entry alone doesn't tell how long the cluster
+// was idle after it; the stored metadata does.
+func dataUntil(r replication.Replayed, series []backup.Series, toMS int64) int64 {
+	if r.Beyond {
+		return toMS
+	}
+	ms := max(r.Made.UnixMilli(), r.Last.UnixMilli())
+	for _, s := range series {
+		for _, end := range s.LogEnds {
+			if end.Index == r.Index && end.Epoch == r.Epoch {
+				ms = max(ms, end.AtMS)
+			}
+		}
+	}
+	return min(ms, toMS)
 }
 
 // openRepo opens a place with the keys of a configuration.

@@ -2,28 +2,25 @@ package datanode
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// shipLog stores the log's new entries while this node is named.
+// errLogAhead is why a primary can't continue a stored log.
+var errLogAhead = errors.New("the stored log is ahead of the primary's, as after a data directory was put back: schedule the backups to another place or prefix")
+
+// shipLog stores the log's new entries and the changes of the metadata while this node is named.
 func (b *backups) shipLog(ctx context.Context) {
 	tick := time.NewTicker(tendTick)
 	defer tick.Stop()
-	var shipper *backup.Shipper
-	var of *store.Store
-	var at string
+	var w *logWriter
 	var next time.Time
-	end := func() {
-		if shipper != nil {
-			shipper.Close()
-			shipper = nil
-		}
-	}
-	defer end()
+	defer func() { w.close() }()
 	for {
 		select {
 		case <-ctx.Done():
@@ -31,12 +28,14 @@ func (b *backups) shipLog(ctx context.Context) {
 		case <-tick.C:
 		}
 		s, rows := b.schedule(), b.n.member.Store()
-		if s == nil || rows == nil {
-			end()
+		if w != nil && (s == nil || w.rows != rows || w.place != s.Place) {
+			w.close()
+			w, next = nil, time.Time{}
+		}
+		if s == nil || rows == nil || time.Now().Before(next) {
 			continue
 		}
-		if shipper == nil || of != rows || at != s.Place {
-			end()
+		if w == nil {
 			repo, err := b.open(s)
 			if err == nil {
 				err = repo.Claim(ctx, b.n.identity.ClusterID())
@@ -46,12 +45,9 @@ func (b *backups) shipLog(ctx context.Context) {
 				b.update(func(*atollpb.BackupState) { b.begun = s.Place }) // the backup says it, too
 				continue
 			}
-			shipper, of, at, next = repo.Ship(rows.Log(), func() uint64 { return rows.Applied().Index }), rows, s.Place, time.Time{}
+			w = newLogWriter(b.n, repo, s.Place, rows)
 		}
-		if time.Now().Before(next) {
-			continue
-		}
-		gap, err := shipper.Step(ctx)
+		gap, err := w.step(ctx)
 		if ctx.Err() != nil {
 			return
 		}
@@ -64,9 +60,84 @@ func (b *backups) shipLog(ctx context.Context) {
 				b.asks++
 			}
 			b.begun = s.Place
-			if err == nil {
+			if err == nil && !w.entries.Waiting() {
 				state.LogMs = time.Now().UnixMilli()
 			}
 		})
 	}
+}
+
+// logWriter stores the entries of one store, and the node's views, in one place.
+type logWriter struct {
+	n       *Node
+	repo    *backup.Repo
+	place   string
+	rows    *store.Store
+	entries *backup.Shipper
+	limit   uint64 // the last entry of this step
+
+	series   *backup.SeriesWriter // nil: the next step begins one
+	revision uint64               // of the last view in series
+}
+
+func newLogWriter(n *Node, repo *backup.Repo, place string, rows *store.Store) *logWriter {
+	w := &logWriter{n: n, repo: repo, place: place, rows: rows}
+	w.entries = repo.Ship(rows.Log(), func() uint64 { return min(w.limit, rows.Applied().Index) })
+	return w
+}
+
+func (w *logWriter) close() {
+	if w != nil {
+		w.entries.Close()
+	}
+}
+
+// step stores what is new. The end of the log is fixed first, and the views are stored before the entries. So whenever the node stops, the
+// storage has the views that its entries need (P1). The entries are stored even if the views couldn't be: a restore adopts their data.
+func (w *logWriter) step(ctx context.Context) (gap bool, err error) {
+	end := w.logEnd()
+	w.limit = end.Index
+	if err := w.rows.SyncLog(); err != nil {
+		return false, err
+	}
+	viewsErr := w.storeViews(ctx, end)
+	gap, err = w.entries.Step(ctx)
+	if err == nil && w.entries.Waiting() && w.rows.Role() == store.Primary {
+		err = errLogAhead
+	}
+	return gap, errors.Join(viewsErr, err)
+}
+
+// logEnd returns the last entry of this node's log, and the latest time at which the group had no later one.
+func (w *logWriter) logEnd() backup.LogEnd {
+	at := w.n.member.Status().CaughtUp
+	if w.rows.Role() == store.Primary {
+		at = time.Now()
+	}
+	log := w.rows.Log().State()
+	return backup.LogEnd{Index: log.Last, Epoch: log.LastEpoch, AtMS: max(at.UnixMilli(), 0)}
+}
+
+func (w *logWriter) storeViews(ctx context.Context, end backup.LogEnd) (err error) {
+	if w.series == nil || w.series.Full() {
+		w.revision = 0
+	}
+	h, ok := w.n.views.History(w.revision)
+	if !ok {
+		return nil
+	}
+	var changes []byte
+	if len(h.Steps) > 0 {
+		if changes, err = tenant.EncodeSteps(h.Steps); err != nil {
+			return err
+		}
+	}
+	if h.Whole {
+		w.series = w.repo.NewSeries(h.Steps[0].AtMS)
+	}
+	w.revision = h.Revision
+	if err = w.series.Append(ctx, changes, h.UntilMS, end); err != nil {
+		w.series = nil
+	}
+	return err
 }

@@ -1,10 +1,13 @@
 package datanode
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"iter"
 	"log/slog"
+	"slices"
+	"strconv"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/datatype"
@@ -37,11 +40,44 @@ func OpenSave(ctx context.Context, dir string) (*Save, error) {
 	return &Save{saved, membership.NewIncarnation()}, nil
 }
 
-// View returns what the save holds of the metadata.
-func (s *Save) View() iter.Seq[*atollpb.ViewFrame] { return s.saved.View().Full().Frames() }
+// AdoptedPrefix begins the name of a namespace of which a save has the rows, and no record. Its id follows.
+const AdoptedPrefix = "adopted-"
 
-// Floor is at or above every revision in the save.
-func (s *Save) Floor() uint64 { return s.saved.Floor() }
+// Adopted returns new records for the namespaces of which the save has only rows. They keep their ids, and have no tokens. Without a record
+// the data would be on the disk and not be listed (P1). That is so where a backup was brought to a later moment without stored metadata.
+func (s *Save) Adopted() (list []*atollpb.Namespace) {
+	view, now := s.saved.View(), time.Now().UnixMilli()
+	for _, id := range s.saved.Unknown() {
+		name := AdoptedPrefix + strconv.FormatUint(id, 10)
+		for view.NamespaceByName(name) != nil {
+			name += "_"
+		}
+		list = append(list, &atollpb.Namespace{
+			Id: id, Name: name, State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE, ModifiedRevision: id, CreatedMs: now, ModifiedMs: now,
+			Durability: cmp.Or(view.Cluster().GetDefaultDurability(), atollpb.Durability_DURABILITY_ASYNC),
+		})
+	}
+	return list
+}
+
+// View returns what the save holds of the metadata, with the adopted namespaces.
+func (s *Save) View() iter.Seq[*atollpb.ViewFrame] {
+	return func(yield func(*atollpb.ViewFrame) bool) {
+		for f := range s.saved.View().Full().Frames() {
+			if f.Last {
+				f.Namespaces = append(f.Namespaces, s.Adopted()...)
+			}
+			if !yield(f) {
+				return
+			}
+		}
+	}
+}
+
+// Floor is at or above every revision and every namespace id in the save. The new cluster's ids begin above it.
+func (s *Save) Floor() uint64 {
+	return slices.Max(append([]uint64{s.saved.Floor()}, s.saved.Unknown()...))
+}
 
 // History is that of the rows.
 func (s *Save) History() string { return s.saved.History() }

@@ -218,6 +218,9 @@ func (r *Repo) Ship(l *replog.Log, shown func() uint64) *Shipper {
 	return &Shipper{repo: r, log: l, shown: shown}
 }
 
+// Waiting reports whether the last Step stored nothing because the stored log is ahead of this node's.
+func (s *Shipper) Waiting() bool { return !s.began }
+
 // limit is the last entry that may be stored.
 func (s *Shipper) limit() uint64 {
 	shown := s.shown() // first: the log has it
@@ -328,8 +331,11 @@ func (s *Shipper) store(ctx context.Context, limit uint64) error {
 	return nil
 }
 
-// tidyEntries removes the parts that the oldest backup already has.
+// tidyEntries removes the parts and the stored metadata that the oldest backup already has.
 func (r *Repo) tidyEntries(ctx context.Context, oldest Backup) error {
+	if err := r.tidyMetadata(ctx, oldest); err != nil {
+		return err
+	}
 	parts, err := r.parts(ctx)
 	if err != nil || len(parts) == 0 {
 		return err

@@ -4,77 +4,44 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // Entries hands over the entries of a log behind an index, as replog.Files does.
 type Entries func(ctx context.Context, after uint64, take func(body []byte) error) error
 
-// clocksDiffer is more than the clocks of a cluster's nodes may differ.
-const clocksDiffer = time.Minute
-
-// upTo calls take for the entries up to a moment: see Past. It returns errBeyond once one is later, and nil at the log's end.
-func (r Entries) upTo(ctx context.Context, after uint64, ms int64, take func(e *replog.Entry) error) error {
-	var e replog.Entry
-	for turn := uint64(0); ; {
-		err := r(ctx, after, func(body []byte) error {
-			if err := e.Decode(body); err != nil {
-				return err
-			}
-			if e.Index > turn && e.TimeMS > ms {
-				return errBeyond
-			}
-			after = e.Index
-			return take(&e)
-		})
-		if !errors.Is(err, errBeyond) {
-			return err
-		}
-		if turn, err = r.turnBy(ctx, after, ms); err != nil {
-			return err
-		} else if turn == 0 {
-			return errBeyond
-		}
-	}
-}
-
-// turnBy looks for an epoch that begins behind an entry and had begun by a moment, since its clock was behind that of the one before; 0: there is none.
-func (r Entries) turnBy(ctx context.Context, after uint64, ms int64) (turn uint64, err error) {
-	var e replog.Entry
-	err = r(ctx, after, func(body []byte) error {
-		if err := e.Decode(body); err != nil {
-			return err
-		}
-		if e.Kind == replog.KindEpoch && e.TimeMS <= ms {
-			turn = e.Index
-		}
-		if e.TimeMS > ms+clocksDiffer.Milliseconds() {
-			return errBeyond
-		}
-		return nil
-	})
-	return turn, ignoreBeyond(err)
-}
-
-// follows returns an error where the entries aren't those that a save goes on with: a failover has lost the last ones of the save.
-func (r Entries) follows(ctx context.Context, man *saveManifest) error {
-	epoch := man.Epoch
+// follows returns ErrForked if the log has another entry at the index where a save ends. The epochs are compared, and the checksums where
+// the save has one: a data directory that was put back uses epochs and indexes a second time.
+func (r Entries) follows(ctx context.Context, save *Saved) error {
+	man := save.man
+	epoch, sum := man.Epoch, uint32(0)
 	err := r(ctx, man.To-1, func(body []byte) error {
-		epoch = replog.BodyEpoch(body)
+		epoch, sum = replog.BodyEpoch(body), replog.Checksum(body)
 		return errBeyond
 	})
-	if err = ignoreBeyond(err); err != nil && !errors.Is(err, replog.ErrGone) { // the log may begin behind the save
+	if !errors.Is(err, errBeyond) {
+		if errors.Is(err, replog.ErrGone) { // the log may begin after the save
+			return nil
+		}
 		return err
 	}
-	if epoch != man.Epoch {
-		return fmt.Errorf("%w: the log doesn't go on from entry %d of the save: take another backup", ErrNoPast, man.To)
+	log, err := replog.OpenFiles(save.fs, save.fs.PathJoin(save.dir, "log"))
+	if err != nil {
+		return err
 	}
-	return nil
+	own, err := log.Sum(ctx, man.To)
+	if err == nil && (epoch != man.Epoch || differ(own, &sum)) {
+		return fmt.Errorf("%w, which ends with entry %d: take another backup", ErrForked, man.To)
+	}
+	return err
 }
 
 // FetchDir makes an empty directory for the save of a backup, which PastOf takes.
@@ -87,7 +54,7 @@ func (m *Member) FetchDir() (string, error) {
 func (m *Member) PastOf(ctx context.Context, read Entries, at time.Time) (*Past, error) {
 	save, err := OpenSave(m.cfg.FS, m.pastPath(pastFetchedDir))
 	if err == nil {
-		err = read.follows(ctx, save.man)
+		err = read.follows(ctx, save)
 	}
 	if err != nil {
 		return nil, err
@@ -95,68 +62,135 @@ func (m *Member) PastOf(ctx context.Context, read Entries, at time.Time) (*Past,
 	return &Past{m: m, ms: at.UnixMilli(), save: save, read: read}, nil
 }
 
-// AdvanceSave makes of a save one of a later moment, by the entries from there on, and returns the time of the last one. The directory is the caller's, who
-// starts over with another copy after an error or a crash: it is no save until the end. Namespaces that were made after the save aren't in its view.
-func AdvanceSave(ctx context.Context, fs vfs.FS, dir string, o store.Options, read Entries, at time.Time) (last time.Time, err error) {
+// advancingFile is a save's manifest while Advance changes the other files. The directory is no save then.
+const advancingFile = saveFile + ".advancing"
+
+// Replayed is the state of a save after Advance has applied entries to it.
+type Replayed struct {
+	store.Applied
+	View       *tenant.View // of the save
+	Made       time.Time    // of the save
+	Last       time.Time    // of the last entry; zero: there was none
+	Beyond     bool         // the log continues past the moment
+	Namespaces []uint64     // ids of the namespaces that have data, ascending
+}
+
+// ErrForked says that the stored log has another entry where a save ends: a failover has lost the save's last entries, or a data directory was put back.
+var ErrForked = fmt.Errorf("%w: the log doesn't go on from the save", ErrNoPast)
+
+// Advance turns the save in dir into one of a later moment, by applying the entries up to toMS, in Unix milliseconds. finish is told how far that
+// got, and returns the view and the time that the save is to have. After ErrForked the save is unchanged. After another error or a crash the
+// directory is no save, and DiscardUnfinished empties it.
+func Advance(ctx context.Context, fs vfs.FS, dir string, o store.Options, read Entries, toMS int64, finish func(Replayed) (*tenant.View, time.Time, error)) error {
 	saved, err := OpenSave(fs, dir)
 	if err != nil {
-		return last, err
+		return err
 	}
 	man := saved.man
-	if made := time.UnixMilli(man.MadeMs); at.Before(made) {
-		return last, fmt.Errorf("%w: the save was made after it, at %s", ErrNoPast, made.UTC().Format(time.RFC3339))
+	r := Replayed{View: saved.view, Made: time.UnixMilli(man.MadeMs)}
+	if toMS < man.MadeMs {
+		return fmt.Errorf("%w: the save was made after it, at %s", ErrNoPast, r.Made.UTC().Format(time.RFC3339))
 	}
-	if err := read.follows(ctx, man); err != nil {
-		return last, err
+	if err := read.follows(ctx, saved); err != nil {
+		return err
 	}
-	if err := errors.Join(fs.Remove(fs.PathJoin(dir, saveFile)), diskfile.SyncDir(fs, dir)); err != nil {
-		return last, err
+	if err := errors.Join(fs.Rename(fs.PathJoin(dir, saveFile), fs.PathJoin(dir, advancingFile)), diskfile.SyncDir(fs, dir)); err != nil {
+		return err
 	}
+	if err := r.apply(ctx, o, read, man, toMS); err != nil {
+		return fmt.Errorf("bring a save up to the moment: %w", err)
+	}
+	view, made, err := finish(r)
+	if err != nil {
+		return err
+	}
+	if err := errors.Join(tenant.WriteView(fs, dir, view), removeUnsaved(fs, dir)); err != nil {
+		return err
+	}
+	man.Floor = max(saved.Floor(), r.MinRevision, r.Epoch)
+	man.MadeMs, man.History, man.Epoch, man.From, man.To = made.UnixMilli(), r.History, r.Epoch, r.Index, r.Index
+	// A view older than the data is all that a place of an earlier release has. The new cluster begins above Floor, so it serves the data.
+	man.View, man.MinRevision = view.Revision(), min(r.MinRevision, view.Revision())
+	if man.Files, err = listSave(fs, dir); err != nil {
+		return err
+	}
+	man.Files = slices.DeleteFunc(man.Files, func(f savedFile) bool { return f.Name == advancingFile })
+	b, err := man.seal()
+	if err != nil {
+		return err
+	}
+	if err := diskfile.Write(fs, fs.PathJoin(dir, saveFile), b); err != nil {
+		return err
+	}
+	return errors.Join(fs.Remove(fs.PathJoin(dir, advancingFile)), diskfile.SyncDir(fs, dir))
+}
+
+// AdvanceSave is Advance to a moment, which keeps the save's view. It returns the time of the last entry.
+//
+// Deprecated: use Advance, which can bring the view up to the moment too.
+func AdvanceSave(ctx context.Context, fs vfs.FS, dir string, o store.Options, read Entries, at time.Time) (last time.Time, err error) {
+	err = Advance(ctx, fs, dir, o, read, at.UnixMilli(), func(r Replayed) (*tenant.View, time.Time, error) {
+		last = r.Last
+		return r.View, at, nil
+	})
+	return last, err
+}
+
+// DiscardUnfinished removes the files of a save that an Advance has left unfinished in dir. It leaves any other directory alone.
+func DiscardUnfinished(fs vfs.FS, dir string) error {
+	if notThere(fs, fs.PathJoin(dir, advancingFile)) {
+		return nil
+	}
+	names, err := fs.List(dir)
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		if store.Owns(name) || tenant.Owns(name) || strings.TrimSuffix(name, temporary) == saveFile {
+			if err := fs.RemoveAll(fs.PathJoin(dir, name)); err != nil {
+				return err
+			}
+		}
+	}
+	if err := diskfile.SyncDir(fs, dir); err != nil {
+		return err
+	}
+	return fs.Remove(fs.PathJoin(dir, advancingFile))
+}
+
+// apply opens a save's store, applies the entries up to a moment, and closes it.
+func (r *Replayed) apply(ctx context.Context, o store.Options, read Entries, man *saveManifest, toMS int64) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	o.Fatal = func(err error) { cancel(err) }
 	rows, err := store.Open(o)
 	if err != nil {
-		return last, err
+		return err
 	}
-	last, err = advanceTo(ctx, rows, read, at)
-	now := rows.Applied()
-	if err = errors.Join(err, context.Cause(ctx), rows.Close()); err != nil {
-		return last, fmt.Errorf("bring a save up to the moment: %w", err)
+	defer func() { err = errors.Join(err, context.Cause(ctx), rows.Close()) }()
+	if at := rows.Applied(); at.Index != man.To {
+		return fmt.Errorf("%w: it goes up to entry %d, and went up to %d", ErrSaveDamage, at.Index, man.To)
 	}
-	man.MadeMs, man.History, man.Epoch, man.From, man.To = at.UnixMilli(), now.History, now.Epoch, now.Index, now.Index
-	man.Floor = max(saved.Floor(), now.MinRevision, now.Epoch)
-	if err := removeUnsaved(fs, dir); err != nil {
-		return last, err
-	}
-	if man.Files, err = listSave(fs, dir); err != nil {
-		return last, err
-	}
-	b, err := man.seal()
-	if err != nil {
-		return last, err
-	}
-	return last, errors.Join(diskfile.Write(fs, fs.PathJoin(dir, saveFile), b), diskfile.SyncDir(fs, dir))
-}
-
-func advanceTo(ctx context.Context, rows *store.Store, read Entries, at time.Time) (last time.Time, err error) {
 	if err := rows.Log().Follow(); err != nil {
-		return last, err
+		return err
 	}
-	from := rows.Applied().Index
-	shown, err := rows.Log().NewReader(from + 1)
+	shown, err := rows.Log().NewReader(man.To + 1)
 	if err != nil {
-		return last, err
+		return err
 	}
-	a := &advancer{rows: rows, shown: shown, last: from}
-	err = read.upTo(ctx, from, at.UnixMilli(), func(e *replog.Entry) error {
-		last = time.UnixMilli(e.TimeMS)
+	a := &advancer{rows: rows, shown: shown, last: man.To}
+	err = read.replay(ctx, man, toMS, func(e *replog.Entry) error {
+		r.Last = time.UnixMilli(e.TimeMS)
 		return a.take(ctx, e)
 	})
-	if err := ignoreBeyond(err); err != nil {
-		return last, fmt.Errorf("entry %d: %w", a.last+1, err)
+	if r.Beyond = errors.Is(err, errBeyond); err != nil && !r.Beyond {
+		return fmt.Errorf("entry %d: %w", a.last+1, err)
 	}
-	return last, rows.ApplyTo(ctx, shown, a.last)
+	if err := rows.ApplyTo(ctx, shown, a.last); err != nil {
+		return err
+	}
+	r.Applied, r.Namespaces = rows.Applied(), rows.NamespacesWithData()
+	return nil
 }
 
 // removeUnsaved removes what an open store has beside the files that a save has.

@@ -104,6 +104,9 @@ func (in *intake) take(cancel context.CancelFunc, acks chan<- struct{}) error {
 				poke(in.syncs)
 			}
 		case *atollpb.SourceMessage_Heartbeat:
+			if in.store == in.f.m.current.Load() && in.store.Log().State().Last >= k.Heartbeat.GetLastIndex() {
+				in.f.m.update(func(s *Status) { s.CaughtUp = s.Heard })
+			}
 			in.heed(k.Heartbeat)
 			in.confirm(k.Heartbeat.GetAsked())
 			in.advance(k.Heartbeat.GetCommitIndex())

@@ -106,6 +106,7 @@ type Status struct {
 	Syncing  bool
 	SourceUp bool
 	Heard    time.Time // when the source was last heard
+	CaughtUp time.Time // when this replica last had all of the source's log
 	Quiesced uint64    // revision of the promotion that the node has quiesced for
 }
 

@@ -126,7 +126,11 @@ func (s *Store) CopyLog(ctx context.Context, dir string, from Applied, index uin
 	if err := o.FS.MkdirAll(o.Dir, 0o755); err != nil {
 		return fmt.Errorf("copy the log: %w", err)
 	}
-	to, err := replog.Create(o, replog.Start{History: from.History, Epoch: from.Epoch, Index: from.Index})
+	sum, err := s.log.Sum(from.Index) // by which a restore tells whether a stored log continues this one
+	if err != nil {
+		return fmt.Errorf("copy the log: %w", err)
+	}
+	to, err := replog.Create(o, replog.Start{History: from.History, Epoch: from.Epoch, Index: from.Index, Sum: sum})
 	if err != nil {
 		return fmt.Errorf("copy the log: %w", err)
 	}

@@ -3,6 +3,7 @@ package tenant
 import (
 	"context"
 	"fmt"
+	"iter"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -37,6 +38,7 @@ type Views struct {
 	spare     int64     // bytes that spareName is known to have
 	ring      []*Change // deltas, each from the revision of the one before; ends at the current view
 	ringItems int
+	history   history
 	broken    error // of a write: what is on disk is unknown, the process must end
 	buf       []byte
 }
@@ -144,6 +146,7 @@ func (s *Views) Install(changes ...*Change) (*View, error) {
 		return nil, s.broken
 	}
 	s.remember(old.view, fresh)
+	s.history.record(v, fresh, time.Now().UnixMilli())
 	s.state.Store(&viewState{view: v, changed: make(chan struct{})})
 	close(old.changed)
 	if s.holds {
@@ -186,15 +189,7 @@ func (s *Views) begin(v *View, base bool) (err error) {
 
 func (s *Views) append(changes []*Change) error {
 	var err error
-	s.buf, err = appendRecord(s.buf[:0], func(yield func(*atollpb.ViewFrame) bool) {
-		for _, c := range changes {
-			for f := range c.Frames() {
-				if !yield(f) {
-					return
-				}
-			}
-		}
-	})
+	s.buf, err = appendRecord(s.buf[:0], framesOf(changes))
 	if err != nil {
 		return err
 	}
@@ -209,6 +204,19 @@ func (s *Views) append(changes []*Change) error {
 		s.buf = nil
 	}
 	return nil
+}
+
+// framesOf yields the frames of changes, one after the other.
+func framesOf(changes []*Change) iter.Seq[*atollpb.ViewFrame] {
+	return func(yield func(*atollpb.ViewFrame) bool) {
+		for _, c := range changes {
+			for f := range c.Frames() {
+				if !yield(f) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // remember keeps the changes for Since.

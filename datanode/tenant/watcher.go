@@ -181,6 +181,9 @@ func (w *Watcher) install(frames <-chan *atollpb.ViewFrame, failed <-chan error)
 		if !ok {
 			return progress, <-failed
 		}
+		if a.change == nil {
+			w.Views.confirm()
+		}
 		silence.Reset(watchSilenceMax)
 	}
 }

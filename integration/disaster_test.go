@@ -1,0 +1,276 @@
+package integration
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// backedUp is a server that makes encrypted backups in a directory.
+type backedUp struct {
+	*process
+	t     *testing.T
+	place string
+	keys  []string // flags with which the place is read
+	acme  string   // token of a namespace that the backup has, with the key "before"
+}
+
+func startBackedUp(t *testing.T) *backedUp {
+	t.Helper()
+	key, err := exec.Command(atoll(t), "backup", "key").Output()
+	must(t, err)
+	b := &backedUp{t: t, place: t.TempDir(), keys: []string{"--backup-key", strings.TrimSpace(string(key))}}
+	b.process = startServer(t, append([]string{"--backup-log-every", "1s"}, b.keys...)...)
+	b.acme = b.createNamespace("acme")
+	b.set(b.acme, "before")
+	return b
+}
+
+func (b *backedUp) backUp() {
+	b.t.Helper()
+	b.mustCLI("backup", "schedule", "--to", b.place, "--every", "24h")
+	b.mustCLI("backup", "run")
+}
+
+func (b *backedUp) set(token, key string) {
+	b.t.Helper()
+	_, err := b.do(b.t.Context(), token, "SET", key, "v")
+	must(b.t, err)
+}
+
+// createToken returns a new token of acme.
+func (b *backedUp) createToken() adminapi.CreatedToken {
+	b.t.Helper()
+	out, err := b.admin().CreateToken(b.t.Context(), "acme", adminapi.CreateToken{}, adminapi.WaitApplied(readyWait))
+	must(b.t, err)
+	return out.Token
+}
+
+// fetched is the outcome of atoll backup fetch.
+type fetched struct {
+	ReachedAt time.Time `json:"reached_at"`
+	Unknown   []uint64  `json:"unknown_namespaces"`
+	Directory string    `json:"directory"`
+	code      int
+	stderr    string
+}
+
+func fetchBackup(t *testing.T, place string, args ...string) (f fetched) {
+	t.Helper()
+	stdout, stderr, err := newProcess(t, "server").cli(append([]string{"backup", "fetch", place, filepath.Join(t.TempDir(), "fetched"), "--output", "json"}, args...)...)
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		f.code = exit.ExitCode()
+	} else {
+		must(t, err)
+	}
+	if f.stderr = stderr; stdout != "" {
+		must(t, json.Unmarshal([]byte(stdout), &f))
+	}
+	return f
+}
+
+func (b *backedUp) fetch(args ...string) fetched {
+	b.t.Helper()
+	return fetchBackup(b.t, b.place, append(args, b.keys...)...)
+}
+
+// fetchAt repeats a fetch of a moment until the cluster has stored enough for it.
+func (b *backedUp) fetchAt(at time.Time) (f fetched) {
+	b.t.Helper()
+	b.until("storing the moment", func(context.Context) error {
+		if f = b.fetch("--at", at.Format(time.RFC3339Nano)); f.code != 0 {
+			return errors.New(f.stderr)
+		}
+		return nil
+	})
+	return f
+}
+
+// momentBetween returns a time that is later than all that has happened, and earlier than all that follows, in whole milliseconds.
+func momentBetween() time.Time {
+	at := time.Now().Truncate(time.Millisecond).Add(time.Millisecond)
+	time.Sleep(time.Until(at.Add(time.Millisecond)))
+	return at
+}
+
+// wantKeys requires that a token sees exactly these keys.
+func wantKeys(t *testing.T, p *process, token string, want ...string) {
+	t.Helper()
+	got, err := p.redis(token).Keys(t.Context(), "*").Result()
+	if slices.Sort(got); err != nil || !slices.Equal(got, want) {
+		t.Errorf("the keys are %q, %v; want %q", got, err, want)
+	}
+}
+
+func wantRefused(t *testing.T, p *process, what, token string) {
+	t.Helper()
+	if _, err := p.do(t.Context(), token, "DBSIZE"); err == nil || !strings.Contains(err.Error(), "WRONGPASS") {
+		t.Errorf("%s: %v, want WRONGPASS", what, err)
+	}
+}
+
+// A restore to a moment has the namespaces and tokens of that moment: neither those of the backup, nor later ones.
+func TestFetchHasTheMetadataOfTheMoment(t *testing.T) {
+	t.Parallel()
+	b := startBackedUp(t)
+	early, idle := b.createToken(), b.createToken()
+	b.backUp()
+	late := b.createNamespace("late")
+	b.set(late, "first")
+	b.mustCLI("token", "revoke", "acme", early.ID, "--wait", "30s")
+	at := momentBetween()
+	b.set(late, "second")
+	b.mustCLI("ns", "delete", "late", "--now", "--wait", "30s")
+	last := b.createNamespace("last")
+	b.set(last, "third")
+	b.mustCLI("token", "revoke", "acme", idle.ID, "--wait", "30s") // no entry follows
+	end := momentBetween()
+	b.fetchAt(end)
+	b.kill()
+
+	f := b.fetch("--at", at.Format(time.RFC3339Nano))
+	if f.code != 0 || !f.ReachedAt.Equal(at) {
+		t.Fatalf("the fetch of %v: %+v", at, f)
+	}
+	then := startServer(t, "--from", f.Directory)
+	wantKeys(t, then, late, "first")
+	wantKeys(t, then, idle.Secret, "before")
+	wantRefused(t, then, "a token that was revoked before the moment", early.Secret)
+	wantRefused(t, then, "a token that was made after the moment", last)
+	then.kill()
+
+	if f = b.fetch(); f.code != 0 || f.ReachedAt.Before(end) {
+		t.Fatalf("the fetch up to the end, after %v: %+v", end, f)
+	}
+	newest := startServer(t, "--from", f.Directory)
+	wantKeys(t, newest, last, "third")
+	wantRefused(t, newest, "a token that was revoked on an idle cluster", idle.Secret)
+	wantRefused(t, newest, "the token of a deleted namespace", late)
+
+	objects, err := filepath.Glob(filepath.Join(b.place, "metadata", "*"))
+	must(t, err)
+	for _, name := range objects {
+		if !strings.HasSuffix(name, ".age") || strings.Contains(readText(name), "acme") {
+			t.Errorf("%s isn't encrypted", name)
+		}
+	}
+}
+
+// The node that takes over the backups stores what happened while none did.
+func TestAnotherNodeGoesOnWithTheMetadata(t *testing.T) {
+	t.Parallel()
+	b := startBackedUp(t)
+	b.keepPrimary()
+	replica := b.joinData(b.args...)
+	id := b.idOf(replica)
+	b.until("having a replica in sync", func(ctx context.Context) error {
+		g, _, err := b.groupOf(ctx)
+		if err == nil && !slices.Contains(g.InSync, id) {
+			err = errors.New("it isn't")
+		}
+		return err
+	})
+	token := b.createToken()
+	b.backUp()
+	if all, err := b.admin().Backups(t.Context()); err != nil || all.State.Node != id {
+		t.Fatalf("the replica doesn't make the backups: %+v, %v", all.State, err)
+	}
+	b.fetchAt(momentBetween()) // a replica knows that the cluster is idle
+	replica.kill()
+	_, _, _ = b.cli("token", "revoke", "acme", token.ID, "--wait", "0s")
+	waitFor(t, func() bool {
+		_, err := b.do(t.Context(), token.Secret, "DBSIZE")
+		return err != nil
+	})
+	at := momentBetween()
+	_, _, _ = b.cli("ns", "delete", "acme", "--wait", "0s")
+	then := startServer(t, "--from", b.fetchAt(at).Directory)
+	wantKeys(t, then, b.acme, "before")
+	wantRefused(t, then, "a token that was revoked between two nodes", token.Secret)
+}
+
+// A fetch that doesn't reach what was asked for says so, and its exit code isn't 0.
+func TestFetchTellsWhatIsMissing(t *testing.T) {
+	t.Parallel()
+	b := startBackedUp(t)
+	b.backUp()
+	var moments []time.Time
+	for i := range 3 { // one part of the log for each
+		b.set(b.acme, fmt.Sprint("k", i))
+		moments = append(moments, momentBetween())
+		b.fetchAt(moments[i])
+	}
+	b.kill()
+	want := func(what string, f fetched, code int, says string) {
+		t.Helper()
+		if f.code != code || !strings.Contains(f.stderr, says) {
+			t.Errorf("%s: exit code %d and %q, want %d and %q", what, f.code, f.stderr, code, says)
+		}
+	}
+	want("the future", b.fetch("--at", time.Now().Add(time.Hour).Format(time.RFC3339)), 1, "in the future")
+	want("after the end", b.fetch("--at", "now"), 5, "writes are known only up to")
+
+	stdout, stderr, err := b.cli(append([]string{"backup", "fetch", b.place, filepath.Join(t.TempDir(), "x")}, b.keys...)...)
+	head, _, _ := strings.Cut(stdout, "\n")
+	if err != nil || strings.Join(strings.Fields(head), " ") != "NAME MADE FILES BYTES DIRECTORY" || !strings.Contains(stderr, "the moment reached is 20") {
+		t.Errorf("a plain fetch: %v\n%s%s", err, stdout, stderr)
+	}
+	named := b.fetch("--name", strings.Fields(stdout)[5])
+	wantKeys(t, startServer(t, "--from", named.Directory), b.acme, "before")
+
+	parts, err := filepath.Glob(filepath.Join(b.place, "log", "*"))
+	must(t, err)
+	middle := parts[len(parts)-2]
+	must(t, os.Remove(middle))
+	gap := b.fetch()
+	want("a gap", gap, 5, "is missing")
+	if gap.ReachedAt.After(moments[1]) {
+		t.Errorf("with a gap before %v it claims %v", moments[1], gap.ReachedAt)
+	}
+	wantKeys(t, startServer(t, "--from", gap.Directory), b.acme, "before", "k0")
+	must(t, os.WriteFile(middle, []byte("damaged"), 0o600))
+	want("a damaged part", b.fetch(), 5, filepath.Base(middle))
+
+	must(t, os.RemoveAll(filepath.Join(b.place, "metadata")))
+	want("no metadata", b.fetch("--at", gap.ReachedAt.Format(time.RFC3339Nano)), 5, "namespaces and tokens are known only up to")
+}
+
+// testdata/place-8e4d95e.tgz is a place that release 8e4d95e wrote. Its backup has the namespace acme (id 9, token acme-token-of-8e4d95e) with the
+// key "before". Its log has the key "after" in acme, and the key "orphan" in a namespace that was created after the backup, with id 11.
+func TestPlaceOfAnEarlierRelease(t *testing.T) {
+	t.Parallel()
+	const acme = "acme-token-of-8e4d95e"
+	place := t.TempDir()
+	if out, err := exec.Command("tar", "-xzf", "testdata/place-8e4d95e.tgz", "-C", place).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	f := fetchBackup(t, place)
+	if f.code != 5 || !slices.Equal(f.Unknown, []uint64{11}) || !strings.Contains(f.stderr, "ids 11 ") {
+		t.Fatalf("the fetch: %+v", f)
+	}
+	p := startServer(t, "--from", f.Directory)
+	wantKeys(t, p, acme, "after", "before")
+	p.mustCLI("ns", "rename", "adopted-11", "late", "--wait", "30s")
+	p.mustCLI("token", "create", "late", "--secret", "a-new-token-of-late", "--wait", "30s")
+	wantKeys(t, p, "a-new-token-of-late", "orphan")
+	if id := number(t, p, p.createNamespace("new"), "namespace_id"); id <= 11 {
+		t.Errorf("a new namespace has the id %d", id)
+	}
+
+	names, err := filepath.Glob(filepath.Join(place, "backups", "*.json"))
+	must(t, err)
+	if f = fetchBackup(t, place, "--name", strings.TrimSuffix(filepath.Base(names[0]), ".json")); f.code != 0 {
+		t.Fatalf("the fetch by name: %+v", f)
+	}
+	wantKeys(t, startServer(t, "--from", f.Directory), acme, "before")
+}
