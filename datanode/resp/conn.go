@@ -284,8 +284,9 @@ func (c *conn) refuse(err error) {
 		if !c.session.Silenced() {
 			c.session.Out.Error(p.Error())
 		}
+		c.reader.rest()
 		if c.flush() == nil {
-			c.hangUp()
+			c.readAway(0)
 		}
 	case errors.Is(err, errCut):
 		if !c.session.Silenced() {
@@ -304,12 +305,13 @@ func (c *conn) refuse(err error) {
 	}
 }
 
-// hangUpWait is how long a connection that ends reads on, and hangUpBytes how much; readAwayWait is for the rest of a command that was
-// refused while it came.
+// hangUpWait is how long a connection that ends reads on, and hangUpBytes how much. The rest of a command that was refused while it came
+// is read for readAwayMax, until the peer pauses for readAwayWait.
 const (
 	hangUpWait   = 100 * time.Millisecond
 	hangUpBytes  = 256 << 10
 	readAwayWait = 5 * time.Second
+	readAwayMax  = time.Minute
 )
 
 // hangUp ends the writing side once the peer has taken all replies, and reads away a little of what is still coming, so that the
@@ -320,10 +322,35 @@ func (c *conn) hangUp() {
 	}
 }
 
-// readAway is hangUp for a peer that is sending so many bytes more: most clients read no reply before they have sent all.
+// readAway is hangUp for a peer whose command was refused while it came. Most clients read no reply before they have sent everything, and would
+// see a broken pipe instead of the error. Of an unauthenticated peer, it reads only the rest of the current argument, which has so many bytes.
 func (c *conn) readAway(rest int) {
-	if c.finishSending() {
+	switch {
+	case !c.finishSending():
+	case c.trusted || c.session.Authenticated():
+		c.discardInput()
+	case rest > 0:
 		c.endWriting(int64(rest)+hangUpBytes, readAwayWait)
+	default:
+		c.endWriting(hangUpBytes, hangUpWait)
+	}
+}
+
+// discardInput ends the writing side, and reads until the peer closes or pauses, or the server stops.
+func (c *conn) discardInput() {
+	half, ok := c.nc.(interface{ CloseWrite() error })
+	if !ok || half.CloseWrite() != nil {
+		return
+	}
+	for end := time.Now().Add(readAwayMax); time.Now().Before(end) && !c.server.draining.Load(); {
+		idle := time.Now().Add(readAwayWait)
+		_ = c.nc.SetReadDeadline(idle)
+		n, err := io.CopyN(io.Discard, c.nc, readStep)
+		woken := time.Now().Before(idle) // by wake, which sets a deadline
+		if err != nil && (!errors.Is(err, os.ErrDeadlineExceeded) || n == 0 && !woken) {
+			return
+		}
+		c.server.Yield()
 	}
 }
 
