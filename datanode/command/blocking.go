@@ -219,11 +219,8 @@ func (b *waiting) strike(w *waiter, state waiterState) {
 		if q.Len() == 0 {
 			delete(b.keys, k)
 		}
-		for el := q.Front(); pass && el != nil; el = el.Next() {
-			next := el.Value.(*waiter)
-			if next.again(); next.cmd.Flags&family.FlagWrite != 0 {
-				break // its own run serves those behind it, as one that only reads does not
-			}
+		if pass {
+			q.retryFirst()
 		}
 	}
 	b.kinds[w.on.Type]--

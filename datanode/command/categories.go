@@ -162,7 +162,7 @@ func tipsOf(cmd *command) []string {
 		return []string{everyShard, succeeded}
 	case "mget":
 		return []string{byKey}
-	case "mset":
+	case "mset", "msetex":
 		return []string{byKey, succeeded}
 	case "msetnx":
 		return []string{byKey, least}

@@ -86,6 +86,9 @@ func (c *candidate) flags(st *store.Store) family.Flags {
 }
 
 func checkKnown(c *candidate) string {
+	if c.cmd = c.session.only; c.cmd != nil {
+		return ""
+	}
 	if c.cmd = find(c.ex.table.byName, c.args[0]); c.cmd == nil {
 		return unknownCommand(c.args)
 	}

@@ -3,6 +3,7 @@ package command
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
@@ -35,7 +36,7 @@ const (
 	errImportMany   = Error("ERR the namespace has as many imports as there may be: IMPORT STATE names them, IMPORT END ends one")
 	errImportDB     = Error("ERR the namespace ignores SELECT, so nobody would find what is in another database than 0")
 	errImportFormat = Error("ERR data can be imported once every node of the cluster runs this version of Atoll: atoll status names those that don't")
-	errHeld         = Error("NSREADONLY the namespace is being imported, nothing was written: it takes writes once that has ended")
+	errHeld         = Error("NSREADONLY the namespace is being imported, nothing was written: it takes writes once that has ended; after an import that has failed, run atoll ns end-import NAME")
 )
 
 // importsMax is how many imports a namespace may have, which every node keeps in memory: one for each shard of the largest clusters.
@@ -64,8 +65,16 @@ func importSpecs() []family.Spec {
 // importPrefix begins the full names of the subcommands.
 const importPrefix = "import|"
 
-// importing reports whether a call belongs to an import that has the namespace to itself: who waits for a key is served at its end.
-func (c *Ctx) importing() bool { return c.NS.Held() && c.planned.cmd.full != importPrefix+"end" }
+// importing reports whether an import still holds the namespace after this call. Blocked clients are served when the last such import ends.
+func (c *Ctx) importing() bool {
+	if !c.NS.Held() {
+		return false
+	}
+	if c.planned.cmd.full != importPrefix+"end" || c.planned.failed {
+		return true
+	}
+	return slices.ContainsFunc(c.NS.Imports(), func(i store.Import) bool { return i.Held && i.Name != c.Arg(2) })
+}
 
 // importState writes nothing, and still is a write: so the primary answers, which has every position.
 func importState(c *Ctx) {

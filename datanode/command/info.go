@@ -303,6 +303,7 @@ func infoNamespace(w *infoWriter) {
 	w.line("namespace_connections_received", w.Session.stats.connections.Load())
 	w.line("namespace_limited_commands", w.Session.stats.limited.Load())
 	w.line("namespace_read_only", boolInt(ns.ReadOnly))
+	w.line("namespace_importing", boolInt(w.Session.namespaceIn(w.lease.Store()).Held()))
 	if l := ns.Limits; l != nil {
 		for _, bound := range []struct {
 			name string

@@ -39,7 +39,7 @@ func writeUse(out *Reply, u *family.KeyUse) {
 	case u.Unknown:
 		search("find_keys", "unknown")
 	case u.Number:
-		search("find_keys", "keynum", "keynumidx", 0, "firstkey", 1, "keystep", 1)
+		search("find_keys", "keynum", "keynumidx", 0, "firstkey", 1, "keystep", u.Step)
 	default:
 		search("find_keys", "range", "lastkey", u.Last, "keystep", u.Step, "limit", u.Limit)
 	}

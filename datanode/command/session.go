@@ -25,24 +25,26 @@ type Session struct {
 	Out  *Reply
 	Peer Peer
 
-	grant       tenant.Grant
-	view        *tenant.View // that the grant was last renewed in
-	ns          *store.Namespace
-	nsStore     *store.Store // that ns belongs to
-	durability  store.Durability
-	stats       *namespaceStats
-	rules       *rules                  // nil: the namespace asks for nothing
-	wants       func(event string) bool // is one of notify
-	oneDB       bool                    // its namespace ignores SELECT
-	notify      keyevent.Classes        // of events that its namespace has told; 0: none
-	countedIn   uint64                  // the namespace that counted this connection last
-	replies     replyMode
-	again       bool // its command waits, as before
-	multi       transaction
-	turn        turn
-	visit       visiting
-	guest       bool                  // it belongs to a session of another node
-	inside      bool                  // it is an insider's, which no other node holds
+	grant      tenant.Grant
+	view       *tenant.View // that the grant was last renewed in
+	ns         *store.Namespace
+	nsStore    *store.Store // that ns belongs to
+	durability store.Durability
+	stats      *namespaceStats
+	rules      *rules                  // nil: the namespace asks for nothing
+	wants      func(event string) bool // is one of notify
+	oneDB      bool                    // its namespace ignores SELECT
+	notify     keyevent.Classes        // of events that its namespace has told; 0: none
+	countedIn  uint64                  // the namespace that counted this connection last
+	replies    replyMode
+	again      bool // its command waits, as before
+	multi      transaction
+	turn       turn
+	visit      visiting
+	guest      bool // it belongs to a session of another node
+	inside     bool // it is an insider's, which no other node holds
+	// only, unless nil, is the command that an inside session executes in place of the one that its arguments name.
+	only        *command
 	unblocked   atomic.Pointer[Error] // by CLIENT UNBLOCK there
 	wait        written               // the last forwarded write: reads on a replica wait for it
 	lastWrite   written               // WAIT waits for it

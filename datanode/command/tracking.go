@@ -377,8 +377,8 @@ func (e *Executor) Follow() {
 	}
 }
 
-// Listeners is for store.Options: it returns who is told of what an entry changes on a replica, and what to call behind its last row.
-func (e *Executor) Listeners() (of func(namespace uint64) store.Listener, done func()) {
+// trackingListeners is the part of Listeners that sends invalidations.
+func (e *Executor) trackingListeners() (of func(namespace uint64) store.Listener, done func()) {
 	if e.sessions.tracked.clients.Load() == 0 {
 		return nil, nil
 	}

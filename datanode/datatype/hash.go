@@ -68,6 +68,12 @@ func (h *Hash) Set(field, value []byte) bool {
 	return !there
 }
 
+// SetKeepTTL is Set that leaves the field's expiry as it is.
+func (h *Hash) SetKeepTTL(field, value []byte) {
+	_, there := h.Time(field)
+	h.replace(there, field, value)
+}
+
 // put is Set of a field that keeps its time.
 func (h *Hash) put(field, value []byte) bool {
 	if h.row.Spread {

@@ -121,6 +121,7 @@ func newIn(tb testing.TB, now func() time.Time, specs []family.Spec, limits comm
 	o.Expired = func(namespace uint64, keys, fields int) { b.Executor.Expired(namespace, keys, fields) }
 	o.Swept = func(swept store.Swept) { b.Executor.Swept(b.Node.Views.Current(), swept) }
 	o.Paused = func(namespace uint64) bool { return b.Executor != nil && b.Executor.Paused(namespace) }
+	o.Listeners = func() (func(uint64) store.Listener, func()) { return b.Executor.Listeners() }
 	o.DropFields, o.CountFields = datatype.DropFields, datatype.CountFields
 	b = newOn(tb, storetest.OpenWith(tb, o), specs, limits)
 	return b

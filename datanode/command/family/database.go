@@ -10,7 +10,10 @@ import (
 func databaseSpecs() []Spec {
 	return []Spec{
 		// DBSIZE is a run of its own: counters don't show what an unfinished run has written.
-		{Name: "dbsize", Arity: 1, Flags: flagsReadFast, Since: "1.0.0", Summary: "Counts the keys of the selected database.", Run: onData(dbsizeCommand)},
+		{Name: "dbsize", Arity: 1, Flags: flagsReadFast, Since: "1.0.0", Summary: "Counts the keys of the selected database.", Run: onData(dbsizeCommand), Subs: []Spec{
+			Help("none"),
+			{Name: "scan", Arity: 2, Flags: flagsReadFast, Since: "none", Summary: "Does nothing. Kvrocks recounts its keys on it; DBSIZE is always exact here.", Run: func(c *Ctx) { c.Out.OK() }},
+		}},
 		{Name: "flushall", Arity: -1, Flags: FlagWrite | FlagExclusive, Since: "1.0.0", Summary: "Deletes every key of the namespace, in all databases.", Run: onData(flushallCommand)},
 		{Name: "flushdb", Arity: -1, Flags: FlagWrite | FlagExclusive, Since: "1.0.0", Summary: "Deletes every key of the selected database.", Run: onData(flushdbCommand)},
 		{Name: "unflush", Arity: -1, Flags: FlagWrite | FlagExclusive, Since: "none", Summary: "Brings back what FLUSHALL or FLUSHDB has deleted.", Run: onData(unflushCommand)},

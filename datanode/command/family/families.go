@@ -16,6 +16,7 @@ func Specs() []Spec {
 		Group("server", databaseSpecs()),
 		Group("hash", hashSpecs()),
 		Group("hash", hashExpireSpecs()),
+		Group("hash", hashExSpecs()),
 		Group("set", setSpecs()),
 		Group("set", setOperationSpecs()),
 		Group("list", listSpecs()),

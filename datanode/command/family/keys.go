@@ -40,7 +40,7 @@ type KeyUse struct {
 //
 //	2         the argument
 //	2..5      it and those up to another, negative from the end; 2..-1%2 has every other one, 2..-1/2 the first half
-//	2#        the keys behind their number, which is there
+//	2#        the keys behind their number, which is there; 2%2# has a value behind each
 //	STORE>6   the argument behind a word that comes at 6 or later, and so on as above
 //	?         nobody can say
 //
@@ -154,7 +154,7 @@ func (u *KeyUse) Positions(args [][]byte, dst []int) []int {
 		return dst
 	}
 	if u.Number {
-		return numberedKeys(args, at, dst)
+		return numberedKeys(args, at, u.Step, dst)
 	}
 	last := at + u.Last
 	if u.Last < 0 {
@@ -169,14 +169,14 @@ func (u *KeyUse) Positions(args [][]byte, dst []int) []int {
 	return dst
 }
 
-// numberedKeys finds the keys behind their number, which is in args[at].
-func numberedKeys(args [][]byte, at int, dst []int) []int {
+// numberedKeys finds the keys behind their number, which is in args[at]. Each key has step arguments.
+func numberedKeys(args [][]byte, at, step int, dst []int) []int {
 	n, ok := datatype.ParseInt(args[at])
-	if !ok || n <= 0 || n > int64(len(args)-at-1) {
+	if !ok || n <= 0 || n > int64((len(args)-at-1)/step) {
 		return dst
 	}
 	for i := range int(n) {
-		dst = append(dst, at+1+i)
+		dst = append(dst, at+1+i*step)
 	}
 	return dst
 }

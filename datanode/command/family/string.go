@@ -24,6 +24,7 @@ func stringSpecs() []Spec {
 		{Name: "lcs", Arity: -3, Flags: flagsRead, Keys: At("1..2 RO access"), Since: "7.0.0", Summary: "Finds the longest subsequence that two strings share.", Run: onData(lcsCommand)},
 		{Name: "mget", Arity: -2, Flags: flagsReadFast, Keys: At("1..-1 RO access"), Since: "1.0.0", Summary: "Reads several strings; nil stands for a missing one.", Run: onData(mgetCommand)},
 		{Name: "mset", Arity: -3, Flags: flagsGrowShort, Keys: At("1..-1%2 OW update"), Since: "1.0.1", Summary: "Writes several strings at once.", Run: onData(msetCommand)},
+		{Name: "msetex", Arity: -4, Flags: flagsGrowShort, Keys: At("1%2# OW update"), Since: "8.4.0", Summary: "Writes several strings at once; options make them expire, or write only on a condition.", Run: onData(msetexCommand)},
 		{Name: "msetnx", Arity: -3, Flags: flagsGrowShort, Keys: At("1..-1%2 OW insert"), Since: "1.0.1", Summary: "Writes several strings at once, unless one of the keys exists.", Run: onData(msetnxCommand)},
 		{Name: "psetex", Arity: 4, Flags: flagsGrowShort, Keys: At("1 OW update"), Since: "2.6.0", Summary: "Old form of SET with PX.", Run: onData(psetexCommand)},
 		{Name: "set", Arity: -3, Flags: flagsGrowShort, Keys: At("1 RW access update variable_flags"), Since: "1.0.0", Summary: "Writes a string; options make it expire, or write only on a condition.", Run: onData(setCommand), UsesOf: setUses},
@@ -175,6 +176,52 @@ func msetnxCommand(c *Ctx, w *work) {
 		}
 	}
 	setPairs(c, w)
+	c.Out.Int(1)
+}
+
+func msetexCommand(c *Ctx, w *work) {
+	n, ok := datatype.ParseInt(c.Args[1])
+	switch {
+	case !ok || n < 1 || n > math.MaxInt32:
+		c.fail("ERR invalid numkeys value")
+		return
+	case n > int64(len(c.Args)-2)/2:
+		c.fail("ERR wrong number of key-value pairs")
+		return
+	}
+	pairs := c.Args[2:][:2*n]
+	o, ok := parseSetOptions(c.Args, 2+len(pairs), true)
+	if !ok || o.get || o.when.given() {
+		c.fail(ErrSyntax)
+		return
+	}
+	var at int64
+	if o.expire != expireNone {
+		if at, ok = c.expiry(o.expireArg, o.expire); !ok {
+			return
+		}
+	}
+	for i := 0; i < len(pairs) && (o.absent || o.present); i += 2 {
+		if w.Exists(pairs[i]) != o.present {
+			c.Out.Int(0)
+			return
+		}
+	}
+	for pair := range slices.Chunk(pairs, 2) {
+		key := pair[0]
+		if o.keepTTL {
+			old, _ := w.Tx.Get(w.DB, key)
+			at = old.ExpireMS
+		}
+		w.LendString(key, pair[1], at)
+		if o.expire != expireNone {
+			w.Tell("expire", key) // before "set", unlike SET
+		}
+		w.Tell("set", key)
+		if o.expire != expireNone && at <= w.Tx.Now() {
+			w.Tell(datatype.EventExpired, key)
+		}
+	}
 	c.Out.Int(1)
 }
 

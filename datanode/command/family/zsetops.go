@@ -26,7 +26,7 @@ func zsetOperationSpecs() []Spec {
 // numberedUnsent is what all the sources hold: the result is no larger. A set's members get scores, and where they have
 // rows of their own two of those.
 func numberedUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
-	for _, at := range numberedKeys(args, 2, nil) {
+	for _, at := range numberedKeys(args, 2, 1, nil) {
 		row, _ := tx.Get(tx.DB(db), args[at])
 		held := int64(len(row.Data)) + int64(row.Bytes)
 		if row.Type == store.TypeSet {

@@ -1,0 +1,208 @@
+package family
+
+import (
+	"math"
+
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/store"
+)
+
+// hashExSpecs are the commands of Redis 8 that read or write fields together with their expiry.
+func hashExSpecs() []Spec {
+	return []Spec{
+		{Name: "hgetdel", Arity: -5, Flags: flagsWriteFast, Keys: At("1 RW access delete"), Members: At("4..-1"), Since: "8.0.0", Summary: "Reads fields and deletes them.", Run: onData(hgetdelCommand)},
+		{Name: "hgetex", Arity: -5, Flags: flagsWriteFast, Keys: At("1 RW access update"), Since: "8.0.0", Summary: "Reads fields and changes when they expire.", Run: onData(hgetexCommand), Grows: hgetexGrows},
+		{Name: "hsetex", Arity: -6, Flags: flagsGrowFast, Keys: At("1 RW update"), Names: At("FIELDS>2%2#"), Since: "8.0.0", Summary: "Writes fields; options make them expire, or write only on a condition.", Run: onData(hsetexCommand)},
+	}
+}
+
+// fieldOptions are the arguments of HSETEX and HGETEX. They may come in any order, as in Redis 8.4 and later.
+type fieldOptions struct {
+	fields          [][]byte // for HSETEX, each followed by its value
+	absent, present bool     // FNX, FXX
+	keepTTL         bool
+	persist         bool
+	expires         bool
+	at              int64 // Unix milliseconds
+}
+
+// parse reads the arguments behind the key, or answers with the error. set says that they are HSETEX's.
+func (o *fieldOptions) parse(c *Ctx, set bool) bool {
+	step, noExpiry := 1, "PERSIST"
+	if set {
+		step, noExpiry = 2, "KEEPTTL"
+	}
+	for i := 2; i < len(c.Args); i++ {
+		arg := c.Args[i]
+		unit, ok := expireWord(arg), false
+		switch {
+		case is(arg, "FIELDS"):
+			ok = o.parseFields(c, i, step)
+			i += 1 + len(o.fields)
+		case set && (is(arg, "FNX") || is(arg, "FXX")):
+			if ok = !o.absent && !o.present; !ok {
+				c.fail("ERR Only one of FXX or FNX arguments can be specified")
+			}
+			o.absent, o.present = is(arg, "FNX"), is(arg, "FXX")
+		case unit == expireUnknown && !is(arg, noExpiry):
+			c.Out.Error("ERR unknown argument: " + string(arg[:min(len(arg), 128)]))
+		case o.expires || o.keepTTL || o.persist:
+			c.Out.Error("ERR Only one of EX, PX, EXAT, PXAT or " + noExpiry + " arguments can be specified")
+		case unit == expireUnknown:
+			o.keepTTL, o.persist, ok = set, !set, true
+		case i+1 == len(c.Args):
+			c.fail("ERR missing expire time")
+		default:
+			i++
+			o.at, ok = c.fieldTime(i, unit)
+			o.expires = true
+		}
+		if !ok {
+			return false
+		}
+	}
+	if o.fields == nil {
+		c.fail("ERR missing FIELDS argument")
+	}
+	return o.fields != nil
+}
+
+// parseFields reads "FIELDS n field ..." at Args[at], with step arguments for each field, or answers with the error.
+func (o *fieldOptions) parseFields(c *Ctx, at, step int) bool {
+	if o.fields != nil {
+		c.fail("ERR FIELDS keyword specified multiple times")
+		return false
+	}
+	if at+1 == len(c.Args) {
+		c.failArity()
+		return false
+	}
+	rest := c.Args[at+2:]
+	switch n, ok := datatype.ParseInt(c.Args[at+1]); {
+	case !ok || n < 1 || n > math.MaxInt32:
+		c.fail("ERR invalid number of fields")
+	case n > int64(len(rest)/step):
+		c.fail("ERR wrong number of arguments")
+	default:
+		o.fields = rest[:int(n)*step]
+	}
+	return o.fields != nil
+}
+
+// expiryEvent names what setting the expiry does to fields: a time that has passed deletes them.
+func (o *fieldOptions) expiryEvent(c *Ctx) string {
+	if o.at <= c.Tx.Now() {
+		return "hdel"
+	}
+	return "hexpire"
+}
+
+func hsetexCommand(c *Ctx, w *work) {
+	var o fieldOptions
+	if !o.parse(c, true) {
+		return
+	}
+	h, ok := openHash(c, w)
+	if !ok {
+		return
+	}
+	for i := 0; i < len(o.fields) && (o.absent || o.present); i += 2 {
+		if _, there := h.Time(o.fields[i]); there != o.present {
+			c.Out.Int(0)
+			return
+		}
+	}
+	for i := 0; i < len(o.fields); i += 2 {
+		field, value := o.fields[i], o.fields[i+1]
+		if o.keepTTL {
+			h.SetKeepTTL(field, value)
+		} else {
+			h.Set(field, value)
+		}
+		if o.expires {
+			h.ExpireField(field, o.at, 0)
+		}
+	}
+	key, gone := c.Args[1], h.Save()
+	w.Tell("hset", key)
+	if o.expires {
+		w.Tell(o.expiryEvent(c), key)
+	}
+	if gone {
+		w.Tell("del", key)
+	}
+	c.Out.Int(1)
+}
+
+func hgetexCommand(c *Ctx, w *work) {
+	h, ok := openHash(c, w)
+	var o fieldOptions
+	if !ok || !o.parse(c, false) {
+		return
+	}
+	event := "hpersist"
+	if o.expires {
+		event = o.expiryEvent(c)
+	}
+	changed := replyAndChange(c, &h, o.fields, func(field []byte) bool {
+		if o.expires {
+			return h.ExpireField(field, o.at, 0) > 0
+		}
+		if !o.persist {
+			return false
+		}
+		ms, _ := h.Time(field)
+		if ms != 0 {
+			h.PersistField(field)
+		}
+		return ms != 0
+	})
+	saveIf(&h, changed, event)
+}
+
+// hgetexGrows is what the expiry times take that HGETEX adds. Reading, and refreshing an expiry, go on in a full namespace.
+func hgetexGrows(tx *store.Tx, db int, args [][]byte) (bytes int64, names [][]byte) {
+	const timeRowsBytes = 32 // beside the field's name, which both rows of an expiry have
+	fields := args[4:]
+	switch n, _ := datatype.ParseInt(args[3]); {
+	case expireWord(args[2]) != expireUnknown && len(args) > 6:
+		fields = args[6:]
+	case n > 0 && n == int64(len(fields)-2): // the option follows the fields
+		fields = fields[:n]
+	default:
+		return 0, nil
+	}
+	h, err := datatype.Space{Tx: tx, DB: tx.DB(db), Buf: new(datatype.Buffers)}.Hash(args[1])
+	if err != nil {
+		return 0, nil
+	}
+	for _, field := range fields {
+		if ms, there := h.Time(field); there && ms == 0 {
+			bytes += 2*int64(len(field)) + timeRowsBytes
+		}
+	}
+	return bytes, nil
+}
+
+func hgetdelCommand(c *Ctx, w *work) {
+	h, ok := openHash(c, w)
+	if !ok {
+		return
+	}
+	if fields, ok := c.fields(2, errFieldsRange); ok {
+		saveIf(&h, replyAndChange(c, &h, fields, h.Delete), "hdel")
+	}
+}
+
+// replyAndChange answers with the value of each field and then calls change on it. It reports whether any call has changed something.
+// It stops at a value that doesn't fit into the reply, so that this field isn't deleted unread.
+func replyAndChange(c *Ctx, h *datatype.Hash, fields [][]byte, change func(field []byte) bool) (changed bool) {
+	c.Out.Array(len(fields))
+	for _, field := range fields {
+		if replyField(c, h, field); c.Out.Overflowed() {
+			break
+		}
+		changed = change(field) || changed
+	}
+	return changed
+}

@@ -1,0 +1,107 @@
+package command_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// redis8 starts the redis-server on the path, and skips the test if that is older than Redis 8.4.
+func redis8(t *testing.T, options ...string) func() compare.Conn {
+	t.Helper()
+	dial := compare.Redis(t, options...)
+	if replies, err := dial().Do([]string{"MSETEX"}); err != nil || strings.Contains(replies[0].Text, "unknown command") {
+		t.Skipf("redis-server is older than 8.4: %v, %v", replies, err)
+	}
+	return dial
+}
+
+func TestTranscripts8(t *testing.T) {
+	const dir = "testdata/transcript8"
+	for name, limits := range map[string]datatype.Limits{"packed": datatype.DefaultLimits, "spread": datatype.LimitsOf(1, 40)} {
+		t.Run(name, func(t *testing.T) {
+			compare.Transcripts(t, dir, func(t *testing.T) compare.Conn { return newMemoryServer(t, limits) })
+		})
+	}
+	t.Run("redis", func(t *testing.T) {
+		compare.Transcripts(t, dir, func(t *testing.T) compare.Conn { return redis8(t)() })
+	})
+}
+
+// The events are those of Redis 8, in its order.
+func TestEventsOfRedis8(t *testing.T) {
+	b := commandtest.New(t)
+	notify(t, b, "EA")
+	l, s := listener(t, b, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret)
+	for _, step := range [][2]string{
+		{"HSETEX h FIELDS 3 a 1 b 2 c 3", "hset h"},
+		{"HSETEX h FNX FIELDS 1 a 1", ""},
+		{"HSETEX h EX 1000 FIELDS 1 a 1", "hset h, hexpire h"},
+		{"HSETEX h KEEPTTL FIELDS 1 a 2", "hset h"},
+		{"HSETEX h PXAT 1 FIELDS 1 c 1", "hset h, hdel h"},
+		{"HGETEX h FIELDS 1 a", ""},
+		{"HGETEX h PERSIST FIELDS 1 b", ""},
+		{"HGETEX h PERSIST FIELDS 2 a b", "hpersist h"},
+		{"HGETEX h EX 1000 FIELDS 1 x", ""},
+		{"HGETEX h EX 1000 FIELDS 1 a", "hexpire h"},
+		{"HGETEX h EX 0 FIELDS 1 a", "hdel h"},
+		{"HGETDEL h FIELDS 1 x", ""},
+		{"HGETDEL h FIELDS 1 b", "hdel h, del h"},
+		{"HSETEX h PXAT 1 FIELDS 1 a 1", "hset h, hdel h, del h"},
+		{"MSETEX 2 a 1 b 2 EX 1000", "expire a, set a, expire b, set b"},
+		{"MSETEX 1 a 1 KEEPTTL", "set a"},
+		{"MSETEX 1 a 1 NX", ""},
+	} {
+		b.Do(t, s, strings.Fields(step[0])...)
+		if got := strings.Join(toldOf(l), ", "); got != step[1] {
+			t.Errorf("%s: the events are %q, want %q", step[0], got, step[1])
+		}
+	}
+}
+
+func TestLimitsOfRedis8(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	long := strings.Repeat("x", datatype.NameMax+1)
+	expect(t, b, s, "HSETEX h EX 1000 FIELDS 2 a 1 "+long+" 1", "-ERR a name is too long", "MSETEX 2 a 1 "+long+" 1", "-ERR a name is too long",
+		"HSETEX h EX 1000 FIELDS 1 a "+long, ":1", "MSETEX 1 a "+long, ":1", "HSETEX h FIELDS 2 a 1 b 2", ":1", "HGETEX h EX 1000 FIELDS 1 a", "*1")
+	bound(t, b, &atollpb.Limits{Keys: hard(3)})
+	expect(t, b, s, "MSETEX 2 b 1 c 1", "-LIMIT keys", "MSETEX 2 a 1 b 1 EX 1000", ":1", "HSETEX other FIELDS 1 a 1", "-LIMIT keys")
+	bound(t, b, &atollpb.Limits{Bytes: hard(1)})
+	expect(t, b, s, "HSETEX h FIELDS 1 c 1", "-LIMIT bytes", "MSETEX 1 a 1", "-LIMIT bytes", "HGETEX h EX 1000 FIELDS 1 b", "-LIMIT bytes", "HGETEX h FIELDS 1 b EX 1000", "-LIMIT bytes",
+		"HGETEX h EX 2000 FIELDS 1 a", "*1", "HGETEX h FIELDS 1 b", "*1", "HGETEX h PERSIST FIELDS 1 a", "*1", "HGETDEL h FIELDS 1 b", "*1",
+		"HGETEX h FIELDS -1 a", "-ERR invalid number", "HGETEX h EX 1 FIELDS", "-ERR wrong number")
+	expect(t, b, b.Session(t, commandtest.AReadSecret), "HGETEX h FIELDS 1 a", "-NOPERM")
+}
+
+// While an import holds the namespace, KEEPTTL keeps a time that has passed by this node's clock: the source may still extend it.
+func TestImportOfRedis8(t *testing.T) {
+	now := time.UnixMilli(1_800_000_000_000)
+	b := commandtest.NewClocked(t, func() time.Time { return now })
+	past, later := fmt.Sprint(now.UnixMilli()-1), fmt.Sprint(now.UnixMilli()+1e6)
+	importing(t, b,
+		[]string{"IMPORT", "BEGIN", "i", "", "0", "HOLD", "+OK"},
+		line("IMPORT APPLY i 0 1 STRICT 0 10 HSETEX h PXAT "+past+" FIELDS 2 a 1 b 2 0 6 MSETEX 1 k v PXAT "+past, ":2"),
+		line("IMPORT APPLY i 1 2 STRICT 0 7 HSETEX h KEEPTTL FIELDS 1 a 1.5 0 5 MSETEX 1 k w KEEPTTL", ":2"),
+		line("EXISTS h k", ":0"),
+		line("IMPORT APPLY i 2 3 STRICT 0 7 HGETEX h PXAT "+later+" FIELDS 1 a 0 5 HGETDEL h FIELDS 1 b 0 3 PEXPIREAT k "+later, ":3"),
+		line("HGETEX h FIELDS 1 a", "-NSREADONLY"),
+		line("IMPORT END i", "+OK"),
+		line("HGETALL h", "*2\r\n$1\r\na\r\n$3\r\n1.5\r\n"),
+		line("HPEXPIRETIME h FIELDS 1 a", "*1\r\n:"+later),
+		line("GET k", "$1\r\nw"),
+	)
+}
+
+// Kvrocks counts its keys on DBSIZE SCAN, and its users send that before DBSIZE.
+func TestDBSizeScan(t *testing.T) {
+	b := commandtest.New(t)
+	expect(t, b, b.Session(t, commandtest.AWriteSecret), "SET k v", "+OK")
+	expect(t, b, b.Session(t, commandtest.AReadSecret), "DBSIZE SCAN", "+OK", "dbsize scan", "+OK", "DBSIZE", ":1", "DBSIZE x", "-ERR wrong number of arguments for 'dbsize' command")
+}

@@ -1,0 +1,154 @@
+package command_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// restoreFromB gives namespace a the data of namespace b, as a restore of a whole namespace does: outside of any session.
+func restoreFromB(t *testing.T, b *commandtest.Bench) {
+	data := b.Node.Data
+	stage := data.Stage(commandtest.AID, 0, 0)
+	if _, err := data.EachRow(t.Context(), commandtest.BID, stage.Add); err != nil {
+		t.Fatal(err)
+	}
+	if err := stage.Flush(); err != nil {
+		t.Fatal(err)
+	}
+	defer data.Enter().Leave()
+	var tx store.Tx
+	data.Namespace(commandtest.AID).Begin(&tx, store.Run{Write: true, Exclusive: true, Patient: true})
+	defer tx.End()
+	defer tx.ListenForAll()()
+	if err := tx.AdoptStage(stage); err != nil {
+		t.Fatal(err)
+	}
+	if err := tx.Commit(store.Async); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// copyFromB writes a key of namespace b into namespace a, as a restore of some keys does.
+func copyFromB(t *testing.T, b *commandtest.Bench, key string) (refused string) {
+	var tx store.Tx
+	b.Node.Data.Namespace(commandtest.BID).Begin(&tx, store.Run{})
+	defer tx.End()
+	return b.Executor.CopyIn(t.Context(), commandtest.AID, datatype.Space{Tx: &tx, DB: tx.DB(0)}, []byte(key))
+}
+
+// However a namespace gets other data, its blocked clients are served in their order, WATCH fails, and tracking clients are told.
+func TestSwappedDataIsNoticed(t *testing.T) {
+	fill := []string{"RPUSH jobs one two", "XADD events 1-1 f v", "SET k v"}
+	for name, swap := range map[string]func(*testing.T, *commandtest.Bench){
+		"restore": restoreFromB,
+		"restore of keys": func(t *testing.T, b *commandtest.Bench) {
+			for _, key := range []string{"jobs", "events", "k"} {
+				if refused := copyFromB(t, b, key); refused != "" {
+					t.Fatal(refused)
+				}
+			}
+		},
+		"unflush": func(t *testing.T, b *commandtest.Bench) {
+			if refused := b.Executor.Unflush(t.Context(), commandtest.AID, b.Node.Data.Namespace(commandtest.AID).Aside()[0].Flush); refused != "" {
+				t.Fatal(refused)
+			}
+		},
+		"import of two shards": func(t *testing.T, b *commandtest.Bench) {
+			importing(t, b, []string{"IMPORT", "BEGIN", "i", "", "0", "HOLD", "+OK"}, []string{"IMPORT", "BEGIN", "j", "", "0", "BESIDE", "+OK"})
+			for _, l := range fill {
+				importing(t, b, line(fmt.Sprint("IMPORT APPLY i 0 0 STRICT 0 ", len(strings.Fields(l)), " ", l), ":1"))
+			}
+			importing(t, b, line("IMPORT END none", "-IMPORTPOS"), line("IMPORT END i", "+OK"), line("LLEN jobs", ":2"), line("IMPORT END j", "+OK"))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := commandtest.New(t)
+			watcher, tracker, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AReadSecret), b.Session(t, commandtest.BWriteSecret)
+			for _, l := range fill {
+				b.Do(t, watcher, strings.Fields(l)...)
+				b.Do(t, other, strings.Fields(l)...)
+			}
+			expect(t, b, watcher, "FLUSHALL", "+OK", "WATCH k", "+OK")
+			expect(t, b, tracker, "HELLO 3", "%", "CLIENT TRACKING ON", "+OK", "GET k", "_")
+			w := &waiters{t: t, b: b}
+			for _, l := range []string{"BZPOPMIN jobs 0", "BLPOP jobs 0", "BLPOP jobs 0", "BLPOP jobs 0", "XREAD BLOCK 0 STREAMS events 5-0", "XREAD BLOCK 0 STREAMS events 0"} {
+				w.wait(commandtest.AWriteSecret, l)
+			}
+			swap(t, b)
+			w.blocked(3)
+			for i, want := range map[int]string{1: "one", 2: "two", 5: "1-1"} {
+				if got := <-w.replies[i]; !strings.Contains(got, want) {
+					t.Errorf("waiter %d got %q, want %s", i, got, want)
+				}
+			}
+			expect(t, b, watcher, "MULTI", "+OK", "EXEC", "*-1")
+			if got := pushed(tracker); !strings.Contains(got, "invalidate") {
+				t.Errorf("the tracking client was sent %q", got)
+			}
+		})
+	}
+}
+
+// A key that is copied in needn't fit into the memory of a run, and counts against the namespace's limits.
+func TestCopyIn(t *testing.T) {
+	b := withRunMemory(t, 12<<20)
+	a, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
+	for i := range 16 {
+		b.Do(t, other, "RPUSH", "list", strings.Repeat(fmt.Sprint(i%10), 1<<20))
+	}
+	for i := range 200 {
+		b.Do(t, other, "ZADD", "zset", fmt.Sprint(i%7), fmt.Sprint(i))
+		b.Do(t, other, "HSETEX", "hash", "EXAT", fmt.Sprint(33177117420+i), "FIELDS", "1", fmt.Sprint(i), "v")
+		b.Do(t, other, "XADD", "stream", "*", "f", "v")
+	}
+	expect(t, b, other, "XGROUP CREATE stream g 0", "+OK", "XREADGROUP GROUP g c COUNT 5 STREAMS stream >", "*1", "SETBIT bits 20000000 1", ":0", "EXPIREAT list 33177117420", ":1")
+	expect(t, b, a, "SET list old", "+OK")
+
+	bound(t, b, &atollpb.Limits{Bytes: hard(1 << 20), ValueBytes: hard(1 << 20)})
+	for key, want := range map[string]string{"list": "LIMIT bytes", "bits": "LIMIT value bytes"} {
+		if refused := copyFromB(t, b, key); !strings.HasPrefix(refused, want) {
+			t.Errorf("%s is refused with %q, want %s", key, refused, want)
+		}
+	}
+	expect(t, b, a, "GET list", "$3\r\nold")
+
+	bound(t, b, nil)
+	for _, key := range []string{"list", "zset", "hash", "stream", "bits"} {
+		if refused := copyFromB(t, b, key); refused != "" {
+			t.Errorf("%s: %s", key, refused)
+		}
+		for _, read := range []string{"DUMP", "PEXPIRETIME"} {
+			if got, want := b.Do(t, a, read, key), b.Do(t, other, read, key); got != want || got[0] == '-' {
+				t.Errorf("%s %s answers %.100q, want %.100q", read, key, got, want)
+			}
+		}
+	}
+	expect(t, b, a, "HLEN hash", ":200", "HEXPIRETIME hash FIELDS 1 199", "*1\r\n:33177117619")
+	if err := datatypetest.Check(b.Node.Data, commandtest.AID, 0); err != nil {
+		t.Error(err)
+	}
+}
+
+func TestInfoShowsImport(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	for _, step := range []struct {
+		words       []string
+		info, write string
+	}{
+		{[]string{"IMPORT", "BEGIN", "i", "", "0", "HOLD"}, "namespace_importing:1\r\n", "atoll ns end-import NAME"},
+		{[]string{"IMPORT", "END", "i"}, "namespace_importing:0\r\n", "+OK"},
+	} {
+		b.Do(t, s, step.words...)
+		if info, write := b.Do(t, s, "INFO", "namespace"), b.Do(t, s, "SET", "k", "v"); !strings.Contains(info, step.info) || !strings.Contains(write, step.write) {
+			t.Errorf("after %q INFO answers %q, and SET %q", step.words, info, write)
+		}
+	}
+}
