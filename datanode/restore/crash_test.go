@@ -196,3 +196,38 @@ func TestFullDisk(t *testing.T) {
 		}
 	}
 }
+
+// A save or a backup may be taken at any step of a restore. Its half-filled stage isn't damage.
+func TestVerifyDuringRestore(t *testing.T) {
+	from := storetest.Open(t)
+	var tx store.Tx
+	from.Namespace(source).Begin(&tx, store.Run{Write: true, Exclusive: true})
+	db, key := tx.DB(0), []byte("hash")
+	hash := store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewVersion(), Count: 3, ExpireMS: math.MaxInt64 / 2}
+	for _, field := range [][]byte{{'a'}, {'b'}, {'c'}} {
+		tx.PutSub(db, key, hash.Version, store.SubMember, field, field)
+		hash.Bytes += store.SubSize(field, field)
+	}
+	tx.Put(db, key, hash)
+	err := tx.Commit(store.Local)
+	tx.End()
+	if err != nil {
+		t.Fatal(err)
+	}
+
+	disk := vfs.NewCrashableMem()
+	s := storetest.OpenWith(t, storetest.Options(t, disk, dir))
+	stage, rows := s.Stage(target, from.Applied().Versions, 0), 0
+	_, err = from.EachRow(t.Context(), source, func(db int, row, value []byte) error {
+		rows++
+		if err := errors.Join(stage.Add(db, row, value), stage.Flush(), s.SyncLog()); err != nil {
+			return err
+		}
+		check := store.Check{Say: func(f replog.Finding) { t.Errorf("after %d rows: %s", rows, f.What) }}
+		_, err := store.Verify(t.Context(), storetest.Options(t, disk.CrashClone(vfs.CrashCloneCfg{}), dir), check)
+		return err
+	})
+	if err != nil || rows != 5 {
+		t.Errorf("%d rows: %v", rows, err)
+	}
+}

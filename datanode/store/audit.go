@@ -191,6 +191,8 @@ type spaceAudit struct {
 	v      *verifier
 	ks     *keyspace
 	nobody bool // emptied by FLUSHDB, or no database's: what is left of it counts for nothing
+	// staged is set while a restore fills the keyspace. Rows arrive in key order, so a key row may lack its sub rows and its index row.
+	staged bool
 	said   int
 
 	keys, bytes, expires, timed, garbage int64
@@ -204,12 +206,18 @@ const findingsMax = 20 // of one keyspace
 func (v *verifier) newAudit(ks *keyspace) *spaceAudit {
 	a := &spaceAudit{v: v, ks: ks, nobody: ks.dropped.Load()}
 	v.audited[ks] = true
+	if set := ks.aside.Load(); set != nil {
+		a.staged = set.flush == 0
+	}
 	if _, ok := ks.database(); !ok && !a.nobody && ks.number != functionsDB && ks.aside.Load() == nil {
 		a.nobody = true
 		a.say("keyspace %d has rows, is no database's, and no sweep removes it", ks.number)
 	}
 	return a
 }
+
+// complete reports whether the rows of the keyspace must agree with each other.
+func (a *spaceAudit) complete() bool { return !a.nobody && !a.staged }
 
 func (a *spaceAudit) say(format string, args ...any) {
 	if a.said++; a.said <= findingsMax {
@@ -237,7 +245,7 @@ func (a *spaceAudit) add(k rowKey, key, value []byte) {
 		name := k.rest[w+int(n)+8:]
 		if group := key[:len(key)-len(name)]; !bytes.Equal(group, a.group) {
 			a.group = bytes.Clone(group)
-			if !a.nobody {
+			if a.complete() {
 				a.addGroup(k, k.rest[w:w+int(n)], binary.BigEndian.Uint64(k.rest[w+int(n):]))
 			}
 		}
@@ -282,7 +290,7 @@ func (a *spaceAudit) addKey(k rowKey, value []byte) {
 // addExpiry checks that an index row's key has its time. With equal numbers of both, the index is right.
 func (a *spaceAudit) addExpiry(k rowKey) {
 	a.indexed++
-	if len(k.rest) < 8 || a.nobody {
+	if len(k.rest) < 8 || !a.complete() {
 		if len(k.rest) < 8 {
 			a.say("row %x of the expiry index can't be read", k.rest)
 		}
@@ -425,7 +433,7 @@ func (a *spaceAudit) finish() {
 	}
 	ks := a.ks
 	have, want := a.counts()
-	if !a.nobody {
+	if a.complete() {
 		if a.indexed != a.due {
 			a.say("keyspace %d has %d keys that expire, and its index %d", ks.number, a.due, a.indexed)
 		}
@@ -454,7 +462,7 @@ func (a *spaceAudit) counts() (have, want [5]int64) {
 // agrees says whether all rows of the keyspace were met.
 func (a *spaceAudit) agrees() bool {
 	have, want := a.counts()
-	return have == want && (a.nobody || a.indexed == a.due && a.spread == a.groups)
+	return have == want && (!a.complete() || a.indexed == a.due && a.spread == a.groups)
 }
 
 // quote shows the start of a key.
