@@ -115,7 +115,10 @@ type autosaver struct {
 	making  <-chan error // nil: no save is being made
 	retry   time.Time    // no new save before
 	failing bool
-	sized   time.Time // their size was looked at
+
+	sized     time.Time // when limitSize last measured the saves
+	belowHalf bool      // they took at most half of their limit then
+	early     bool      // limitSize has asked for a save ahead of the schedule
 }
 
 func newAutosaver(m *Member) *autosaver { return &autosaver{m: m} }
@@ -152,6 +155,7 @@ func (a *autosaver) sweep() {
 
 // step does what is due: it ends a save, makes room, or begins a save.
 func (a *autosaver) step() error {
+	defer a.noteWindow()
 	now := a.m.cfg.Now()
 	list, err := a.m.disk.autoSaves()
 	if err != nil {
@@ -179,15 +183,15 @@ func (a *autosaver) step() error {
 		a.retry = now.Add(autoShortWait)
 		return a.makeRoom(list)
 	}
-	if large, err := a.large(list, now); err != nil || large {
-		return errors.Join(err, a.pruneOldest(list))
+	if removed, err := a.limitSize(list, now); err != nil || removed {
+		return err
 	}
 	s := a.m.current.Load()
 	if s == nil {
 		return a.link()
 	}
 	generation := a.m.generationOf(s)
-	if !now.Before(a.retry) && a.due(list, generation, s.Applied().Index, now) {
+	if !now.Before(a.retry) && (a.early || a.due(list, generation, s.Applied().Index, now)) {
 		return a.begin(s, now)
 	}
 	if slices.ContainsFunc(list, func(g AutoSaves) bool { return g.Generation == generation && len(g.Saves) > 0 }) {
@@ -237,7 +241,7 @@ func (a *autosaver) begin(s *store.Store, now time.Time) error {
 		a.retry = now.Add(autoRetry)
 		return errors.Join(ignoreAsked(err), a.prune(a.m.cfg.AutoSavesKept))
 	}
-	a.making = making
+	a.making, a.early = making, false
 	return nil
 }
 
@@ -268,10 +272,7 @@ func (a *autosaver) short() bool {
 
 // makeRoom removes the oldest saves, and the log before the next, until the disk isn't short.
 func (a *autosaver) makeRoom(list []AutoSaves) error {
-	had := 0
-	for _, g := range list {
-		had += len(g.Saves)
-	}
+	had := countSaves(list)
 	if len(list) == 0 {
 		return nil
 	}
@@ -289,28 +290,13 @@ func (a *autosaver) makeRoom(list []AutoSaves) error {
 	return nil
 }
 
-// pruneOldest removes the oldest save, with the log that only that one needs. Where it was the only one, another one comes at its time.
-func (a *autosaver) pruneOldest(list []AutoSaves) error {
-	have := 0
-	for _, g := range list {
-		have += len(g.Saves)
-	}
-	if have <= 1 {
-		a.retry = a.m.cfg.Now().Add(a.m.cfg.AutoSavesEvery)
-	}
-	return a.prune(max(have-1, 0))
-}
-
 // prune removes all but the newest saves, and the log that none of them needs. A generation that has none left goes with its log.
 func (a *autosaver) prune(kept int) error {
 	list, err := a.m.disk.autoSaves()
 	if err != nil {
 		return err
 	}
-	have := 0
-	for _, g := range list {
-		have += len(g.Saves)
-	}
+	have := countSaves(list)
 	for _, g := range list {
 		dir := a.m.disk.path(autoDir, strconv.FormatUint(g.Generation, 10))
 		for len(g.Saves) > 0 && have > kept {

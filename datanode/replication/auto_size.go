@@ -25,8 +25,11 @@ func (s sizes) sum() (n int64) {
 	return n
 }
 
-// large says whether the saves take too much of the disk. It looks seldom.
-func (a *autosaver) large(list []AutoSaves, now time.Time) (bool, error) {
+// limitSize keeps the saves within their part of the disk, and reports whether it has removed one. It measures at most every autoSizeEvery while they fit.
+//
+// It never removes the last save, since nobody could restore until the next one. Instead it asks for an early save: when the saves pass half of their
+// limit, so that the window keeps that much of the log once the older ones go, and when a single save is over the limit.
+func (a *autosaver) limitSize(list []AutoSaves, now time.Time) (removed bool, err error) {
 	if now.Sub(a.sized).Abs() < autoSizeEvery {
 		return false, nil
 	}
@@ -38,12 +41,22 @@ func (a *autosaver) large(list []AutoSaves, now time.Time) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	if taken <= int64(u.TotalBytes/autoTakesShare) {
-		a.sized = now
-		return false, nil
+	limit, saves := int64(u.TotalBytes/autoTakesShare), countSaves(list)
+	if taken > limit && saves > 1 {
+		a.m.cfg.Logger.Info("removing the oldest automatic save: the saves exceed their part of the disk", "bytes", taken, "limit", limit)
+		a.belowHalf = true // the rest may pass the half anew
+		return true, a.prune(saves - 1)
 	}
-	a.m.cfg.Logger.Info("removes the oldest automatic save: they take more of the disk than they may", "bytes", taken, "most", u.TotalBytes/autoTakesShare)
-	return true, nil
+	a.early = a.early || taken > limit || taken > limit/2 && a.belowHalf
+	a.sized, a.belowHalf = now, taken <= limit/2
+	return false, nil
+}
+
+func countSaves(list []AutoSaves) (n int) {
+	for _, g := range list {
+		n += len(g.Saves)
+	}
+	return n
 }
 
 // takes returns how many bytes would be free without the saves: those of tables and segments that the node's store has no more.

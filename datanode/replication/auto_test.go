@@ -213,6 +213,48 @@ func TestAutoSavesAreBounded(t *testing.T) {
 	}
 }
 
+// Writes that make the saves exceed their part of the disk shrink the restore window, but never empty it.
+func TestChurnKeepsARestoreWindow(t *testing.T) {
+	const total = 1 << 22
+	for _, kept := range []int{1, 4} {
+		k, a := autoKeeper(t, roomyDisk{vfs.NewMem(), func() uint64 { return total / 2 }, total})
+		k.m.cfg.AutoSavesEvery, k.m.cfg.AutoSavesKept = 6*time.Hour, kept
+		must(t, a.rest())
+		first := k.autoSaves(k.fs)[0].Saves[0]
+		for round := range 6 {
+			k.churn()
+			k.now.Add(autoSizeEvery.Milliseconds())
+			for range 3 {
+				must(t, a.rest())
+				p, err := k.m.Past(t.Context(), k.m.cfg.Now())
+				if err != nil {
+					t.Fatalf("%d kept, round %d: %v", kept, round, err)
+				}
+				must(t, p.Close())
+			}
+		}
+		oldest := k.autoSaves(k.fs)[0].Saves[0]
+		if oldest == first {
+			t.Errorf("%d kept: the first save is still there", kept)
+		}
+		if got := k.m.RestoreWindow(); !got.Equal(oldest.Made) {
+			t.Errorf("%d kept: the window begins at %s, the oldest save was made at %s", kept, got, oldest.Made)
+		}
+	}
+}
+
+// churn overwrites one key until the store has dropped log segments that only the automatic saves retain.
+func (k *keeper) churn() {
+	k.t.Helper()
+	for last := k.s.Log().State().Last; k.s.Log().State().First <= last+2; {
+		k.s.Namespace(1).Begin(&k.tx, store.Run{Write: true, Exclusive: true, Patient: true})
+		k.tx.Put(k.tx.DB(0), saveKey(0), store.Row{Type: store.TypeString, Data: make([]byte, 1<<19)})
+		err := k.tx.Commit(store.Local)
+		k.tx.End()
+		must(k.t, err)
+	}
+}
+
 // TestAutoSavePowerCuts cuts the power at each operation on the files: what is listed then is whole, and the log goes on from each save without a
 // gap.
 func TestAutoSavePowerCuts(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
@@ -59,6 +60,8 @@ type saver struct {
 	closed bool
 	status SaveStatus
 	auto   *autoRun // the automatic save that is being made; nil: none
+
+	windowMS atomic.Int64 // see RestoreWindow; Unix milliseconds, 0: there is none
 }
 
 func newSaver(m *Member) *saver {
