@@ -2,6 +2,7 @@ package datanode
 
 import (
 	"slices"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/relay"
@@ -16,7 +17,7 @@ import (
 // scrape, which may come at any time from Open to Close.
 func (n *Node) Metrics(namespaces int) []prometheus.Collector {
 	return slices.Concat(
-		[]prometheus.Collector{n.stateMetrics(), n.storeMetrics()},
+		[]prometheus.Collector{n.stateMetrics(), n.storeMetrics(), n.importMetrics(), n.restoreMetrics()},
 		relay.Metrics(func() *relay.Relay { return n.relay }),
 		replication.Metrics(func() *replication.Member { return n.member }),
 		tenant.Metrics(func() *tenant.Views { return n.views }),
@@ -34,6 +35,25 @@ func (n *Node) stateMetrics() prometheus.Collector {
 			emit(state == now, state)
 		}
 	}, metric.Of("atoll_node_state", "1 for the state that the node is in, as in atoll node list, 0 for the others.", metric.Bool))
+}
+
+func (n *Node) importMetrics() prometheus.Collector {
+	return metric.New(nil, func(emit func(float64, ...string)) {
+		if s := n.member.Store(); s != nil {
+			emit(float64(len(s.Importing())))
+		}
+	}, metric.Of("atoll_namespaces_importing", "Namespaces that refuse writes until their import ends; atoll status names them.", func(n float64) float64 { return n }))
+}
+
+func (n *Node) restoreMetrics() prometheus.Collector {
+	return metric.New(nil, func(emit func(time.Time, ...string)) { emit(n.member.RestoreWindow()) },
+		metric.Of("atoll_restore_window_start_timestamp_seconds",
+			"Unix time of the earliest moment that the node's automatic saves can restore; 0 while there is none.", func(t time.Time) float64 {
+				if t.IsZero() {
+					return 0
+				}
+				return float64(t.UnixMilli()) / 1000
+			}))
 }
 
 func (n *Node) storeMetrics() prometheus.Collector {

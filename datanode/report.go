@@ -109,6 +109,10 @@ func (n *Node) buildReport(purges *purgeReport) *atollpb.NodeReport {
 	log, applied := s.Log().State(), s.Applied()
 	r.Written = &atollpb.Position{HistoryId: applied.History, Epoch: log.LastEpoch, Index: log.Last}
 	r.SyncedIndex, r.CommitIndex, r.AppliedIndex = log.SyncedIndex, log.Committed, applied.Index
+	r.ImportingNamespaces = s.Importing()
+	if from := n.member.RestoreWindow(); !from.IsZero() {
+		r.RestoreWindowMs = from.UnixMilli()
+	}
 	if v != nil {
 		r.PurgedNamespaces = purges.update(s, v, n.cfg.NodeID+"/"+n.identity.Incarnation())
 	}

@@ -2,15 +2,18 @@ package integration
 
 import (
 	"context"
+	"errors"
 	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/rpc/porttest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/redis/go-redis/v9"
 )
@@ -271,4 +274,45 @@ func TestRestoreFromBackups(t *testing.T) {
 	if v := p.verify(); len(v.Findings) > 0 {
 		t.Errorf("the new cluster's rows are damaged: %+v", v)
 	}
+}
+
+// Keys that a limit refuses make the result incomplete, and the exit code says so.
+func TestRestoreOfSomeKeysReportsRefusals(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	acme := s.createNamespace("acme")
+	s.untilOutput(`restore window on \S+ +begins`, "status")
+	_, err := s.do(t.Context(), acme, "MSET", "a", "1", "b", strings.Repeat("x", 2000), "c", "3")
+	must(t, err)
+	at := time.Now().UTC().Format(time.RFC3339Nano)
+	s.mustCLI("ns", "update", "acme", "--limit", "value_bytes=1000", "--wait", "10s")
+	_, err = s.do(t.Context(), acme, "FLUSHALL")
+	must(t, err)
+	s.mustCLI("ns", "create", "small", "--limit", "keys=1", "--wait", "10s")
+	for _, args := range [][]string{{"ns", "restore", "acme", "--at", at, "--only", "*"}, {"ns", "clone", "acme", "small", "--only", "*"}} {
+		stdout, stderr, err := s.cli(args...)
+		if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 5 || !strings.Contains(stderr, "1 keys were refused") || !strings.Contains(stdout, "KEYS") {
+			t.Errorf("%v: %v: %s%s", args, err, stdout, stderr)
+		}
+	}
+}
+
+// atoll status and a metric say what there is to go back to.
+func TestStatusShowsRecovery(t *testing.T) {
+	t.Parallel()
+	place := t.TempDir() // removed after the server has ended
+	metrics := porttest.Addr(t)
+	s := startServer(t, "--metrics-addr", metrics)
+	begins := s.untilOutput(`restore window on \S+ +begins (\S+ \S+ UTC)`, "status")[1]
+	s.wantMetric(metrics, `atoll_restore_window_start_timestamp_seconds 1\.\d+e\+09`)
+	s.until("a restore takes the printed moment", func(context.Context) error { // which is up to a second ahead
+		_, _, err := s.cli("ns", "restore", "default", "--at", begins, "--into", "copy")
+		return err
+	})
+	if _, stderr, err := s.cli("ns", "restore", "default", "--at", "1970-01-01T00:00:00Z", "--into", "old"); err == nil { // on the wire, 0 is now
+		t.Errorf("a restore to the start of Unix time succeeded: %s", stderr)
+	}
+	s.untilOutput(`backups +no backup schedule`, "status")
+	s.mustCLI("backup", "schedule", "--to", place)
+	s.untilOutput(`backups +scheduled`, "status")
 }

@@ -166,6 +166,8 @@ type status struct {
 	Cluster adminapi.Cluster `json:"cluster"`
 	Groups  []adminapi.Group `json:"groups"`
 	Nodes   []adminapi.Node  `json:"nodes"`
+
+	Importing []adminapi.Namespace `json:"importing,omitempty"`
 }
 
 func (p *program) statusCommand() *cobra.Command {
@@ -182,11 +184,23 @@ func (p *program) statusCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		var importing []adminapi.Namespace
+		if slices.ContainsFunc(nodes.Nodes, func(n adminapi.Node) bool { return reportOf(n).ImportingNamespaces > 0 }) {
+			if importing, err = a.client.Namespaces(ctx, adminapi.WithState(adminapi.StateImporting)); err != nil {
+				return err
+			}
+		}
 		a.warnOfTwo(cluster.Voters)
 		if a.asRecords() {
-			return a.print(status{cluster, groups.Groups, nodes.Nodes}, nil)
+			return a.print(status{cluster, groups.Groups, nodes.Nodes, importing}, nil)
 		}
 		tables := []*table{clusterTable(cluster), failoverTable(groups.Groups), nodeTable(nodes.Nodes)}
+		if cluster.BackupsScheduled != nil { // an earlier release reports neither
+			tables = append(tables, recoveryTable(*cluster.BackupsScheduled, nodes.Nodes))
+		}
+		if len(importing) > 0 {
+			tables = append(tables, importingTable(importing))
+		}
 		if len(cluster.WaitsFor) > 0 {
 			tables = append(tables, behindTable(cluster.WaitsFor))
 		}
@@ -198,6 +212,36 @@ func (p *program) statusCommand() *cobra.Command {
 		}
 		return nil
 	})
+}
+
+// recoveryTable shows what there is to go back to: the restore window of each primary, and whether backups are made.
+func recoveryTable(scheduled bool, nodes []adminapi.Node) *table {
+	t := &table{head: []string{"RECOVERY", "STATE"}}
+	for _, n := range nodes {
+		if n.Role != "primary" {
+			continue
+		}
+		if from := reportOf(n).RestoreWindowStart; from != nil {
+			// Rounded up, so that ns restore --at takes the time as it is printed.
+			t.add("restore window on "+n.ID, "begins "+momentText(from.Add(time.Second-1).Truncate(time.Second)))
+		} else {
+			t.add("restore window on "+n.ID, "none: it reports no automatic save")
+		}
+	}
+	if scheduled {
+		t.add("backups", "scheduled: see atoll backup list")
+	} else {
+		t.add("backups", "no backup schedule: set one with atoll backup schedule --to PLACE")
+	}
+	return t
+}
+
+func importingTable(list []adminapi.Namespace) *table {
+	t := &table{head: []string{"NAMESPACE", "STATE", "NOTE"}}
+	for _, n := range list {
+		t.add(n.Name, adminapi.StateImporting, "refuses writes until its import finishes, or atoll ns end-import ends it")
+	}
+	return t
 }
 
 // warnOfTwo says that two metadata nodes are no better than one.

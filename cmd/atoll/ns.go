@@ -18,15 +18,23 @@ import (
 
 func (p *program) nsCommand() *cobra.Command {
 	return group("ns", "Manage namespaces", p.nsCreate(), p.nsList(), p.nsShow(), p.nsUpdate(), p.nsApply(), p.nsRename(), p.nsSuspend(),
-		p.nsResume(), p.nsReadOnly(), p.nsDelete(), p.nsUndelete(), p.nsPurge(), p.nsUnflush(), p.nsRestore(), p.nsClone(), p.nsRestores())
+		p.nsResume(), p.nsReadOnly(), p.nsDelete(), p.nsUndelete(), p.nsPurge(), p.nsUnflush(), p.nsRestore(), p.nsClone(), p.nsRestores(), p.nsEndImport())
 }
 
 func namespaceTable(list ...adminapi.Namespace) *table {
 	t := &table{head: []string{"NAME", "ID", "STATE", "DURABILITY", "CREATED"}}
 	for _, n := range list {
-		t.add(n.Name, n.ID, n.State, n.Durability, n.CreatedAt)
+		t.add(n.Name, n.ID, stateText(n), n.Durability, n.CreatedAt)
 	}
 	return t
+}
+
+// stateText is the state of a namespace as tables show it.
+func stateText(n adminapi.Namespace) string {
+	if n.Importing && n.State == adminapi.StateActive {
+		return adminapi.StateImporting
+	}
+	return n.State
 }
 
 // tokenFlags are the flags that describe a new token.
@@ -192,7 +200,7 @@ With -o yaml it prints them as atoll ns apply takes them, with all settings and 
 back in this cluster, and in one that was restored from its metadata; elsewhere ns apply makes new ones.`
 	c.Flags().BoolVar(&deleted, "deleted", false, "list the deleted ones: those in grace, and those that some node has yet to purge")
 	c.Flags().StringArrayVar(&labels, "label", nil, "only those with this label, KEY=VALUE; may be repeated")
-	c.Flags().StringVar(&state, "state", "", "only those in this state: active, suspended or in-grace")
+	c.Flags().StringVar(&state, "state", "", "only those in this state: active, importing, suspended or in-grace")
 	return c
 }
 

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -33,14 +34,11 @@ func (p *program) nsRestore() *cobra.Command {
 	var flags copyFlags
 	var when, into string
 	var yes bool
+	var at time.Time
 	var c *cobra.Command
 	c = p.callingCommand("restore NAME", "Bring back what a namespace had at an earlier moment", cobra.ExactArgs(1), nil,
 		func(ctx context.Context, a *adminCall, args []string) error {
-			at, err := momentOf(when, a.from())
-			if err != nil {
-				return err
-			}
-			return a.restore(ctx, c, args[0], adminapi.RestoreNamespace{At: &at, Into: into, Only: flags.only}, &flags)
+			return a.restore(ctx, c, args[0], adminapi.RestoreNamespace{At: new(at.UTC()), Into: into, Only: flags.only}, &flags)
 		})
 	c.Long = c.Short + `.
 
@@ -48,7 +46,7 @@ Without --into all databases get the data of that moment in one step; what they 
 Tokens, limits and functions stay as they are. A new namespace gets the settings and the functions, and a token of its own. The restore goes on where
 this command is ended: ns restores shows it.`
 	flags.add(c)
-	c.Flags().StringVar(&when, "at", "", "the moment: a time such as 2026-12-22T09:30:00Z, or how long ago, such as 15m")
+	c.Flags().StringVar(&when, "at", "", "the moment: "+momentForms)
 	c.Flags().StringVar(&into, "into", "", "a new namespace that gets the data, or an empty one (default: NAME's own data is replaced)")
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask at a terminal whether the data of NAME is to be replaced")
 	before := c.PreRunE
@@ -59,8 +57,17 @@ this command is ended: ns restores shows it.`
 		if when == "" {
 			return errors.New("--at is missing: it is the moment to go back to")
 		}
-		if in := p.terminal(); in != nil && !yes && into == "" {
-			return p.confirm(in, fmt.Sprintf("Replace data of %q by that of %s?", args[0], when))
+		in, now := p.terminal(), time.Now()
+		ask := in != nil && !yes && into == ""
+		if ask { // the prompt shows whole seconds
+			now = now.Truncate(time.Second)
+		}
+		var err error
+		if at, err = momentOf(when, now); err != nil { // once, so that the request has the moment that the prompt shows
+			return err
+		}
+		if ask {
+			return p.confirm(in, fmt.Sprintf("Replace data of %q by that of %s?", args[0], momentText(at)))
 		}
 		return nil
 	}
@@ -117,12 +124,11 @@ func (a *adminCall) restore(ctx context.Context, c *cobra.Command, name string, 
 
 // awaitRestore waits for the end of a restore, and tells a terminal how far it is.
 func (a *adminCall) awaitRestore(ctx context.Context, r adminapi.Restore) (adminapi.Restore, error) {
-	said := ""
+	var latest atomic.Pointer[progress]
+	latest.Store(new(progress))
+	defer a.showProgress(ctx, func() progress { return *latest.Load() })()
 	for r.State == adminapi.RestoreRunning {
-		if now := progressOf(r); a.terminal() != nil && now != said {
-			said = now
-			fmt.Fprintln(a.stderr, "atoll: "+now)
-		}
+		latest.Store(&progress{text: r.Step, done: int64(r.Done), total: int64(r.Most)})
 		select {
 		case <-ctx.Done():
 			return r, fmt.Errorf("the restore goes on without this command: see ns restores: %w", ctx.Err())
@@ -179,10 +185,10 @@ func (a *adminCall) printRestored(out restored) error {
 		of = *out.At
 	}
 	t.add(out.Into, of, out.Keys, secret)
-	if out.Refused > 0 {
-		fmt.Fprintf(a.stderr, "atoll: %d keys were not taken, the first one since %s\n", out.Refused, out.Why)
+	if err := a.print(out, t); err != nil || out.Refused == 0 {
+		return err
 	}
-	return a.print(out, t)
+	return fmt.Errorf("%w: %d keys were refused; the first: %s", errIncomplete, out.Refused, out.Why)
 }
 
 func (p *program) nsRestores() *cobra.Command {

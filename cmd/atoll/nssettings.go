@@ -167,7 +167,7 @@ func describeNamespace(n adminapi.Namespace) *table {
 	t := &table{head: []string{"FIELD", "VALUE"}}
 	t.add("name", n.Name)
 	t.add("id", n.ID)
-	t.add("state", n.State)
+	t.add("state", stateText(n))
 	t.add("read-only", n.ReadOnly)
 	t.add("durability", n.Durability)
 	t.add("notify-events", n.NotifyEvents)

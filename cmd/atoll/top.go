@@ -107,7 +107,7 @@ func (a *adminCall) topOnce(ctx context.Context, labels []string, less func(x, y
 	t := &table{head: []string{"NAMESPACE", "STATE", "KEYS", "BYTES", "CONNECTIONS", "COMMANDS/S", "IN/S", "OUT/S", "LIMITED", "OVER"}}
 	for _, n := range list {
 		u := n.Usage
-		t.add(n.Name, n.State, orZero(u.Keys), orZero(u.Bytes), u.Connections, u.CommandsPerSecond, u.InBytesPerSecond, u.OutBytesPerSecond, u.Limited, u.OverSoft)
+		t.add(n.Name, stateText(n), orZero(u.Keys), orZero(u.Bytes), u.Connections, u.CommandsPerSecond, u.InBytesPerSecond, u.OutBytesPerSecond, u.Limited, u.OverSoft)
 	}
 	if err := shown.print(a.config, list, t); err != nil {
 		return err

@@ -80,5 +80,6 @@ func (r *Reporter) urgent(told, now *atollpb.NodeReport) bool {
 	return told == nil || told.GetViewRevision() != now.GetViewRevision() || told.GetState() != now.GetState() ||
 		told.GetQuiescedRevision() != now.GetQuiescedRevision() || told.GetWritten().GetEpoch() != now.GetWritten().GetEpoch() ||
 		told.GetNote() != now.GetNote() || !slices.Equal(told.GetPurgedNamespaces(), now.GetPurgedNamespaces()) ||
+		!slices.Equal(told.GetImportingNamespaces(), now.GetImportingNamespaces()) ||
 		((told.GetAppliedIndex() != now.GetAppliedIndex() || told.GetSyncedIndex() != now.GetSyncedIndex()) && r.Subject.Awaited())
 }

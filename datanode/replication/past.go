@@ -45,6 +45,8 @@ type Past struct {
 	read Entries      // the log that continues the save
 	end  *logEnd      // of the node's log; nil: Open takes it
 	rows *store.Store // once it is open
+
+	reachedMS int64 // time of the last entry that Open has replayed
 }
 
 // logEnd is the last entry that a node had applied some time after the moment. A log that ends before the moment is complete only if it has this entry.
@@ -255,6 +257,12 @@ func (p *Past) Open(ctx context.Context, namespace uint64, progress func(done ui
 	return p.rows, nil
 }
 
+// Replayed returns how many of the milliseconds from the save to the moment Open has replayed. It is for the progress function of Open to call.
+func (p *Past) Replayed() (done, total uint64) {
+	from := p.save.man.MadeMs
+	return uint64(max(p.reachedMS-from, 0)), uint64(max(p.ms-from, 0))
+}
+
 // copyPresent makes a store's files of the rows that this node has now.
 func (m *Member) copyPresent(ctx context.Context, dir string) error {
 	s, err := m.savable()
@@ -324,16 +332,17 @@ func (p *Past) advance(ctx context.Context, namespace uint64, progress func(done
 		p.end = logEndOf(s)
 	}
 	a := &advancer{rows: p.rows, shown: shown, namespace: namespace, last: from}
-	epoch, reachedMS := p.save.man.Epoch, p.save.man.MadeMs
+	epoch := p.save.man.Epoch
+	p.reachedMS = p.save.man.MadeMs
 	err = p.read.replay(ctx, p.save.man, p.ms, func(e *replog.Entry) error {
 		if e.Index%pastTellsEvery == 0 {
 			progress(e.Index - from)
 		}
-		epoch, reachedMS = e.Epoch, e.TimeMS
+		epoch, p.reachedMS = e.Epoch, e.TimeMS
 		return a.take(ctx, e)
 	})
 	if err == nil && (epoch < p.end.epoch || a.last < p.end.index) {
-		return fmt.Errorf("%w: the log ends before it, at %s, and later entries are missing or not stored yet", ErrNoPast, time.UnixMilli(reachedMS).UTC().Format(time.RFC3339))
+		return fmt.Errorf("%w: the log ends before it, at %s, and later entries are missing or not stored yet", ErrNoPast, time.UnixMilli(p.reachedMS).UTC().Format(time.RFC3339))
 	}
 	if err := ignoreBeyond(err); err != nil {
 		return fmt.Errorf("entry %d: %w", a.last+1, err)

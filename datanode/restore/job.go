@@ -113,8 +113,8 @@ func (o *job) run(ctx context.Context) (err error) {
 		}
 	}()
 	o.step("bring the save up to the moment")
-	rows, err := o.past.Open(ctx, o.source, func(done uint64) {
-		o.jobs.note(func(r *atollpb.RestoreResponse) { r.Done = done })
+	rows, err := o.past.Open(ctx, o.source, func(uint64) {
+		o.jobs.note(func(r *atollpb.RestoreResponse) { r.Done, r.Most = o.past.Replayed() })
 	})
 	if err != nil {
 		return err

@@ -55,6 +55,25 @@ func (n *Namespace) Imports() []Import {
 // Held reports whether an import has the namespace to itself.
 func (n *Namespace) Held() bool { return n.held.Load() }
 
+func (n *Namespace) setHeld(held bool) (was bool) {
+	if held {
+		n.store.importing.Store(n.id, nil)
+	} else {
+		n.store.importing.Delete(n.id)
+	}
+	return n.held.Swap(held)
+}
+
+// Importing returns the ids of the namespaces that an import holds, ascending.
+func (s *Store) Importing() []uint64 {
+	var ids []uint64
+	for id := range s.importing.Range {
+		ids = append(ids, id.(uint64))
+	}
+	slices.Sort(ids)
+	return ids
+}
+
 // Imports makes the run, an exclusive one, a part of an import: it may change a namespace that is held. In such a namespace the source says which keys
 // have run out, and it may have given a key more time in a write that is still to come. So with still nothing has run out for the run.
 func (tx *Tx) Imports(still bool) {
@@ -98,7 +117,7 @@ func (n *Namespace) observeImport(name, value []byte, set bool) {
 	for _, i := range n.imports {
 		held = held || i.Held
 	}
-	if n.held.Swap(held) && !held {
+	if n.setHeld(held) && !held {
 		for _, ks := range n.spaces { // has keys that have run out meanwhile
 			ks.wake(0)
 		}

@@ -21,7 +21,7 @@ func (s *Store) forget(id uint64) {
 	}
 	clear(n.spaces)
 	clear(n.imports)
-	n.held.Store(false)
+	n.setHeld(false)
 	n.mu.Unlock()
 	for i := range n.dbs {
 		n.dbs[i].Store(nil)

@@ -90,6 +90,7 @@ type Store struct {
 	layers atomic.Pointer[layers]
 
 	namespaces sync.Map // id -> *Namespace
+	importing  sync.Map // ids of the namespaces that an import holds
 	committer  committer
 	versions   atomic.Uint64
 	making     sync.Map     // versions that runs commit rows of ahead

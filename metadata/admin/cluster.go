@@ -69,6 +69,7 @@ func (a *api) describeCluster(ctx context.Context, state *raftfsm.State) adminap
 		}
 		out.Voters = append(out.Voters, voter)
 	}
+	out.BackupsScheduled = new(state.Cluster().GetBackups() != nil)
 	out.TokenKey = consensus.TokenKeyID(state.Cluster().GetTokenKey())
 	out.FormatVersion, out.RequireToken = state.Format(), state.Cluster().GetRequireToken()
 	out.DefaultDurability = durabilityWord(max(state.Cluster().GetDefaultDurability(), atollpb.Durability_DURABILITY_ASYNC))

@@ -111,12 +111,16 @@ func reportJSON(r control.Report) *adminapi.NodeReport {
 	if r.State != atollpb.NodeState_NODE_STATE_UNSPECIFIED {
 		state = word(r.State.String(), "NODE_STATE_")
 	}
-	return &adminapi.NodeReport{
+	out := &adminapi.NodeReport{
 		AgeMs: r.Age.Milliseconds(), State: state, Note: r.Note, ViewRevision: r.ViewRevision,
 		Written: adminapi.Position{
 			HistoryID: r.Written.GetHistoryId(), Epoch: r.Written.GetEpoch(), Index: r.Written.GetIndex(),
 		},
 		SyncedIndex: r.SyncedIndex, CommitIndex: r.CommitIndex, AppliedIndex: r.AppliedIndex,
-		Keys: r.Keys, Bytes: r.Bytes, LostKeys: r.LostKeys,
+		Keys: r.Keys, Bytes: r.Bytes, LostKeys: r.LostKeys, ImportingNamespaces: len(r.ImportingNamespaces),
 	}
+	if r.RestoreWindowMs != 0 {
+		out.RestoreWindowStart = new(timeOf(r.RestoreWindowMs))
+	}
+	return out
 }

@@ -97,7 +97,7 @@ func etagOf(ctx context.Context, n *adminapi.Namespace) string {
 type listNamespacesInput struct {
 	PageParams
 	Label []string `query:"label,explode" maxItems:"64" doc:"key=value: only namespaces with that label; several: with each of them" example:"[\"env=prod\"]"`
-	State string   `query:"state" enum:"active,suspended,in-grace" doc:"only namespaces in that state; absent: those that are not deleted"`
+	State string   `query:"state" enum:"active,suspended,in-grace,importing" doc:"only namespaces in that state, or those that an import holds; absent: those that are not deleted"`
 	Usage bool     `query:"usage" doc:"true: with what the live nodes told of each"`
 }
 
@@ -115,12 +115,20 @@ func (a *api) listNamespaces(ctx context.Context, in *listNamespacesInput) (*rep
 		}
 		rows, name = state.InGrace(after), func(n adminapi.Namespace) string { return strconv.FormatUint(n.ID, 10) }
 	}
+	reports, err := a.Control.Reports(ctx)
+	if err != nil && in.State == adminapi.StateImporting { // any other list is useful without them
+		return nil, a.problem(err)
+	}
 	out := adminapi.NamespaceList{Revision: state.Revision()}
 	out.Namespaces, out.Next = fill(rows, in.Limit, func(n *atollpb.Namespace) (adminapi.Namespace, bool) {
-		if in.State != "" && stateWord(n) != in.State || !raftfsm.HasLabels(n, labels) {
+		held := importing(state, reports, n)
+		inState := in.State == "" || in.State == stateWord(n) || in.State == adminapi.StateImporting && held
+		if !inState || !raftfsm.HasLabels(n, labels) {
 			return adminapi.Namespace{}, false
 		}
-		return namespaceJSON(n), true
+		one := namespaceJSON(n)
+		one.Importing = held
+		return one, true
 	}, name)
 	if in.Usage {
 		if err := a.addUsage(ctx, out.Namespaces); err != nil {
@@ -159,6 +167,7 @@ func (a *api) getNamespace(ctx context.Context, in *NamespaceInput) (*tagged[adm
 		return nil, a.problem(err)
 	}
 	out := namespaceJSON(n)
+	out.Importing = importing(callerOf(ctx).state, reports, n)
 	out.Usage = usageJSON(callerOf(ctx).state.GroupWith(n).GetPrimary(), reports, n.Id)
 	return &tagged[adminapi.Namespace]{adminapi.ETag(n.ModifiedRevision), out}, nil
 }
@@ -221,6 +230,9 @@ func (a *api) updateNamespace(ctx context.Context, in *updateNamespaceInput) (*t
 	}
 
 	out := adminapi.UpdatedNamespace{Namespace: namespaceJSON(n)}
+	if reports, err := a.Control.Reports(ctx); err == nil { // the change is made either way
+		out.Namespace.Importing = importing(callerOf(ctx).state, reports, n)
+	}
 	out.Change = a.change(ctx, result, in.ChangeParams)
 	return &tagged[adminapi.UpdatedNamespace]{etagOf(ctx, &out.Namespace), out}, nil
 }

@@ -56,7 +56,9 @@ func (a *api) restoreNamespace(ctx context.Context, in *restoreNamespaceInput) (
 		command.ID = target.Id
 	}
 	if in.Body.At != nil {
-		command.AtMs = in.Body.At.UnixMilli()
+		if command.AtMs = in.Body.At.UnixMilli(); command.AtMs <= 0 { // 0 would mean now
+			return nil, invalidAt("body.at", "at must be after the start of 1970")
+		}
 	}
 	ask := &atollpb.RestoreRequest{
 		Op: atollpb.RestoreOp_RESTORE_OP_CHECK, Source: command.Source, AtMs: command.AtMs, TargetId: command.ID, Copy: in.Body.Into != "" && command.Only == "", Only: command.Only,

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -37,6 +38,15 @@ func usageJSON(primary string, reports []control.Report, id uint64) *adminapi.Na
 		out.OverSoft = slices.Compact(out.OverSoft)
 	}
 	return out
+}
+
+// importing reports whether an import holds a namespace, by the last report of its primary.
+func importing(state *raftfsm.State, reports []control.Report, n *atollpb.Namespace) bool {
+	primary := state.GroupWith(n).GetPrimary()
+	return slices.ContainsFunc(reports, func(r control.Report) bool {
+		_, held := slices.BinarySearch(r.GetImportingNamespaces(), n.Id)
+		return held && r.GetNodeId() == primary
+	})
 }
 
 // addUsage puts what the live nodes told into a page of namespaces.

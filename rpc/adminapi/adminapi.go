@@ -74,6 +74,9 @@ type NodeReport struct {
 	Keys         uint64   `json:"keys"`
 	Bytes        uint64   `json:"bytes"`
 	LostKeys     uint64   `json:"lost_keys,omitempty" doc:"keys of writes that a failover has lost, which the node keeps"`
+
+	RestoreWindowStart  *time.Time `json:"restore_window_start,omitempty" doc:"the earliest moment that its automatic saves can restore; absent: there is none"`
+	ImportingNamespaces int        `json:"importing_namespaces,omitempty" doc:"how many namespaces an import holds"`
 }
 
 // NodeList is one page of the registered data nodes by id.
@@ -99,6 +102,7 @@ type Cluster struct {
 	DefaultDurability  string  `json:"default_durability" enum:"async,local,replicated,durable" doc:"of namespaces that are made without one"`
 	RequireToken       bool    `json:"require_token" doc:"no client gets into the default namespace without a token; else those on a node's own machine do"`
 	TokenKey           string  `json:"token_key" doc:"names the key of tokens' hashes: a cluster that was restored from this one's metadata has the same"`
+	BackupsScheduled   *bool   `json:"backups_scheduled,omitempty" doc:"there is a backup schedule; absent: the metadata node is of an earlier release"`
 	// WaitsFor is absent while no node is behind, and where no leader can be asked.
 	WaitsFor []BehindNode `json:"waits_for,omitempty" doc:"nodes without which the format version can't grow: what needs a later one is refused with upgrade_pending until they are upgraded, started or removed"`
 }

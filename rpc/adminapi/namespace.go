@@ -7,6 +7,7 @@ type Namespace struct {
 	ID               uint64            `json:"id" doc:"never reused" example:"42"`
 	Name             string            `json:"name" example:"acme"`
 	State            string            `json:"state" enum:"active,suspended,in-grace" doc:"suspended: no session gets in, and none stays; in-grace: deleted, see deleted-namespaces"`
+	Importing        bool              `json:"importing,omitempty" doc:"an import holds it, running or not, as its primary last reported: writes are refused until that ends. Not set in the events of a watch"`
 	Durability       string            `json:"durability" enum:"async,local,replicated,durable" doc:"before a write is answered, async: it is in the primary's kernel; local: fsynced there; replicated: written by every in-sync member; durable: fsynced by them"`
 	Labels           map[string]string `json:"labels,omitempty" example:"{\"env\":\"prod\"}"`
 	Limits           map[string]Limit  `json:"limits,omitempty" doc:"by name: keys, bytes, connections, commands_per_second, in_bytes_per_second, out_bytes_per_second, value_bytes; those of connections and rates hold on each node by itself" example:"{\"keys\":{\"soft\":800,\"hard\":1000}}"`
@@ -26,6 +27,9 @@ const (
 	StateInGrace   = "in-grace"
 	StateDeleted   = "deleted"
 )
+
+// StateImporting selects the namespaces with Importing in a list. It is never a Namespace's State, which an import doesn't change.
+const StateImporting = "importing"
 
 // Limit bounds one thing that a namespace uses; 0 is no bound.
 type Limit struct {

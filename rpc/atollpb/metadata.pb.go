@@ -1249,22 +1249,24 @@ type NodeReport struct {
 	AppliedIndex     uint64                 `protobuf:"varint,8,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	PurgedNamespaces []uint64               `protobuf:"varint,9,rep,packed,name=purged_namespaces,json=purgedNamespaces,proto3" json:"purged_namespaces,omitempty"` // purged and flushed, not yet acknowledged by the view
 	// Set by a primary that has stopped acknowledging writes for the promotion of that revision.
-	QuiescedRevision uint64            `protobuf:"varint,10,opt,name=quiesced_revision,json=quiescedRevision,proto3" json:"quiesced_revision,omitempty"`
-	Keys             uint64            `protobuf:"varint,11,opt,name=keys,proto3" json:"keys,omitempty"`
-	Bytes            uint64            `protobuf:"varint,12,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	Note             string            `protobuf:"bytes,13,opt,name=note,proto3" json:"note,omitempty"`                                         // why the state is what it is; at most 256 bytes
-	TokenUses        []*TokenUse       `protobuf:"bytes,14,rep,name=token_uses,json=tokenUses,proto3" json:"token_uses,omitempty"`              // those that changed since the last report; bounded
-	NamespaceUses    []*NamespaceUse   `protobuf:"bytes,15,rep,name=namespace_uses,json=namespaceUses,proto3" json:"namespace_uses,omitempty"`  // those that changed since the last report; bounded
-	UsesBegin        bool              `protobuf:"varint,16,opt,name=uses_begin,json=usesBegin,proto3" json:"uses_begin,omitempty"`             // on the first report after the node's start: what was known of its uses is void
-	Syncing          bool              `protobuf:"varint,17,opt,name=syncing,proto3" json:"syncing,omitempty"`                                  // a full sync is under way: what the node shows is older than the log reaches back
-	TimeMs           int64             `protobuf:"varint,18,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`                      // Unix milliseconds of the node's clock when it sent this
-	ClusterAddr      string            `protobuf:"bytes,19,opt,name=cluster_addr,json=clusterAddr,proto3" json:"cluster_addr,omitempty"`        // that the reporting process registers
-	FormatVersion    uint64            `protobuf:"varint,20,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"` // the latest that the node's program reads; 0 is 1
-	LostKeys         uint64            `protobuf:"varint,30,opt,name=lost_keys,json=lostKeys,proto3" json:"lost_keys,omitempty"`                // keys of lost writes that the node keeps, and that weren't written back
-	Followers        []*FollowerReport `protobuf:"bytes,31,rep,name=followers,proto3" json:"followers,omitempty"`                               // of a primary
-	Backup           *BackupState      `protobuf:"bytes,33,opt,name=backup,proto3" json:"backup,omitempty"`                                     // of the node that makes the backups, or has made some
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	QuiescedRevision    uint64            `protobuf:"varint,10,opt,name=quiesced_revision,json=quiescedRevision,proto3" json:"quiesced_revision,omitempty"`
+	Keys                uint64            `protobuf:"varint,11,opt,name=keys,proto3" json:"keys,omitempty"`
+	Bytes               uint64            `protobuf:"varint,12,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Note                string            `protobuf:"bytes,13,opt,name=note,proto3" json:"note,omitempty"`                                                                  // why the state is what it is; at most 256 bytes
+	TokenUses           []*TokenUse       `protobuf:"bytes,14,rep,name=token_uses,json=tokenUses,proto3" json:"token_uses,omitempty"`                                       // those that changed since the last report; bounded
+	NamespaceUses       []*NamespaceUse   `protobuf:"bytes,15,rep,name=namespace_uses,json=namespaceUses,proto3" json:"namespace_uses,omitempty"`                           // those that changed since the last report; bounded
+	UsesBegin           bool              `protobuf:"varint,16,opt,name=uses_begin,json=usesBegin,proto3" json:"uses_begin,omitempty"`                                      // on the first report after the node's start: what was known of its uses is void
+	Syncing             bool              `protobuf:"varint,17,opt,name=syncing,proto3" json:"syncing,omitempty"`                                                           // a full sync is under way: what the node shows is older than the log reaches back
+	TimeMs              int64             `protobuf:"varint,18,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"`                                               // Unix milliseconds of the node's clock when it sent this
+	ClusterAddr         string            `protobuf:"bytes,19,opt,name=cluster_addr,json=clusterAddr,proto3" json:"cluster_addr,omitempty"`                                 // that the reporting process registers
+	FormatVersion       uint64            `protobuf:"varint,20,opt,name=format_version,json=formatVersion,proto3" json:"format_version,omitempty"`                          // the latest that the node's program reads; 0 is 1
+	LostKeys            uint64            `protobuf:"varint,30,opt,name=lost_keys,json=lostKeys,proto3" json:"lost_keys,omitempty"`                                         // keys of lost writes that the node keeps, and that weren't written back
+	Followers           []*FollowerReport `protobuf:"bytes,31,rep,name=followers,proto3" json:"followers,omitempty"`                                                        // of a primary
+	Backup              *BackupState      `protobuf:"bytes,33,opt,name=backup,proto3" json:"backup,omitempty"`                                                              // of the node that makes the backups, or has made some
+	RestoreWindowMs     int64             `protobuf:"varint,34,opt,name=restore_window_ms,json=restoreWindowMs,proto3" json:"restore_window_ms,omitempty"`                  // Unix milliseconds from which its automatic saves and log reach the present; 0: there is no save, or it doesn't say
+	ImportingNamespaces []uint64          `protobuf:"varint,35,rep,packed,name=importing_namespaces,json=importingNamespaces,proto3" json:"importing_namespaces,omitempty"` // that an import holds, ascending
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *NodeReport) Reset() {
@@ -1454,6 +1456,20 @@ func (x *NodeReport) GetFollowers() []*FollowerReport {
 func (x *NodeReport) GetBackup() *BackupState {
 	if x != nil {
 		return x.Backup
+	}
+	return nil
+}
+
+func (x *NodeReport) GetRestoreWindowMs() int64 {
+	if x != nil {
+		return x.RestoreWindowMs
+	}
+	return 0
+}
+
+func (x *NodeReport) GetImportingNamespaces() []uint64 {
+	if x != nil {
+		return x.ImportingNamespaces
 	}
 	return nil
 }
@@ -3715,7 +3731,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	" \x03(\tR\rremovedTokens\x12$\n" +
 	"\x05nodes\x18\v \x03(\v2\x0e.atoll.v1.NodeR\x05nodes\x12#\n" +
 	"\rremoved_nodes\x18\f \x03(\tR\fremovedNodes\x12'\n" +
-	"\x06groups\x18\r \x03(\v2\x0f.atoll.v1.GroupR\x06groups\"\xda\x06\n" +
+	"\x06groups\x18\r \x03(\v2\x0f.atoll.v1.GroupR\x06groups\"\xb9\a\n" +
 	"\n" +
 	"NodeReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
@@ -3743,7 +3759,9 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x0eformat_version\x18\x14 \x01(\x04R\rformatVersion\x12\x1b\n" +
 	"\tlost_keys\x18\x1e \x01(\x04R\blostKeys\x126\n" +
 	"\tfollowers\x18\x1f \x03(\v2\x18.atoll.v1.FollowerReportR\tfollowers\x12-\n" +
-	"\x06backup\x18! \x01(\v2\x15.atoll.v1.BackupStateR\x06backup\"\xd0\x03\n" +
+	"\x06backup\x18! \x01(\v2\x15.atoll.v1.BackupStateR\x06backup\x12*\n" +
+	"\x11restore_window_ms\x18\" \x01(\x03R\x0frestoreWindowMs\x121\n" +
+	"\x14importing_namespaces\x18# \x03(\x04R\x13importingNamespaces\"\xd0\x03\n" +
 	"\vBackupState\x12\x14\n" +
 	"\x05tends\x18\x01 \x01(\bR\x05tends\x12\x18\n" +
 	"\arunning\x18\x02 \x01(\bR\arunning\x12\x14\n" +
