@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
+	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/datanode/restore"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -19,6 +20,9 @@ func (n *Node) restores() *restore.Jobs {
 		Past: n.member.Past, Stored: n.storesPast, Fetch: n.fetchPast, Views: n.views, Now: time.Now, Logger: n.cfg.Log,
 		Write: func(ctx context.Context, v *atollpb.LostValue) (atollpb.PutBackResult, string) {
 			return n.executor.PutBack(ctx, v, func() (bool, error) { return true, nil })
+		},
+		Copy: func(ctx context.Context, namespace uint64, from datatype.Space, key []byte) string {
+			return n.executor.CopyIn(ctx, namespace, from, key)
 		},
 	})
 }

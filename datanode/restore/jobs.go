@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -25,7 +26,9 @@ type Config struct {
 	Fetch  func(ctx context.Context, at time.Time, progress func(bytes uint64)) (*replication.Past, error)
 	Views  *tenant.Views
 	// Write writes a key over what is there, as a client of its namespace.
-	Write  func(ctx context.Context, v *atollpb.LostValue) (atollpb.PutBackResult, string)
+	Write func(ctx context.Context, v *atollpb.LostValue) (atollpb.PutBackResult, string)
+	// Copy does the same for a large key, row by row, and returns why the write was refused.
+	Copy   func(ctx context.Context, namespace uint64, from datatype.Space, key []byte) (refused string)
 	Now    func() time.Time
 	Logger *slog.Logger
 }
