@@ -98,6 +98,7 @@ func (b *backups) open(s *atollpb.BackupSchedule) (*backup.Repo, error) {
 	if err != nil {
 		return nil, err
 	}
+	repo.Cluster = b.n.identity.ClusterID()
 	b.repo, b.place = repo, s.Place
 	b.state.LastMs, b.state.LogMs = 0, 0
 	return b.repo, nil
@@ -113,12 +114,15 @@ func (b *backups) update(f func(s *atollpb.BackupState)) {
 func (b *backups) failed(place, what string, err error) {
 	b.n.cfg.Log.Error(what, "err", err)
 	b.update(func(s *atollpb.BackupState) {
-		if place != b.plan().GetPlace() {
-			return
+		if place == b.plan().GetPlace() {
+			s.Error, s.ErrorMs = backupErrorText(err), time.Now().UnixMilli()
 		}
-		text := err.Error()
-		s.Error, s.ErrorMs = strings.ToValidUTF8(text[:min(len(text), backupErrMax)], ""), time.Now().UnixMilli()
 	})
+}
+
+func backupErrorText(err error) string {
+	text := err.Error()
+	return strings.ToValidUTF8(text[:min(len(text), backupErrMax)], "")
 }
 
 // State is what the reports tell; nil: this node has never had to do with backups.
@@ -184,21 +188,34 @@ func wantsAgain(err error) bool {
 	return errors.Is(err, replication.ErrSaving) || errors.Is(err, context.Canceled) || errors.Is(err, store.ErrFrozen)
 }
 
+// newest checks the place, and returns and reports its newest backup, if any. A backup dated in the future doesn't count: after a clock was set back, none
+// would be due until then.
+func (b *backups) newest(ctx context.Context, repo *backup.Repo, s *atollpb.BackupSchedule) (backup.Backup, error) {
+	if err := b.checkPlace(ctx, repo, s); err != nil {
+		return backup.Backup{}, err
+	}
+	last, ok, err := newestBefore(ctx, repo, time.Now())
+	if err != nil {
+		return last, err
+	}
+	b.update(func(state *atollpb.BackupState) {
+		if state.LastMs = 0; ok {
+			state.LastMs = last.Made.UnixMilli()
+		}
+	})
+	return last, nil
+}
+
 // backupIfDue makes a backup if the newest is old enough, or somebody has asked, and returns when the newest was made.
 func (b *backups) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, asked bool) (made time.Time, err error) {
 	repo, err := b.open(s)
 	if err != nil {
 		return made, err
 	}
-	last, err := repo.Find(ctx, "")
-	if err != nil && !errors.Is(err, backup.ErrNotFound) {
+	last, err := b.newest(ctx, repo, s)
+	if err != nil {
 		return made, err
 	}
-	b.update(func(state *atollpb.BackupState) {
-		if !last.Made.IsZero() {
-			state.LastMs = last.Made.UnixMilli()
-		}
-	})
 	if !asked && time.Since(last.Made) < time.Duration(s.EveryMs)*time.Millisecond {
 		return last.Made, nil
 	}
@@ -230,9 +247,6 @@ func (b *backups) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, as
 // backup makes a save and copies it away.
 func (b *backups) backup(ctx context.Context, repo *backup.Repo, p *backup.Progress) (made backup.Backup, err error) {
 	began := time.Now()
-	if err := repo.Claim(ctx, b.n.identity.ClusterID()); err != nil {
-		return made, err
-	}
 	save, err := b.n.member.SaveAside(ctx)
 	if err != nil {
 		return made, err
@@ -304,7 +318,7 @@ func (b *backups) verifyAsked(ctx context.Context) {
 			b.verify, b.checking = nil, nil
 			s.Verified, s.VerifiedMs, s.Damaged, s.VerifyError = of.Name, time.Now().UnixMilli(), nil, ""
 			if err != nil {
-				s.VerifyError = s.Error
+				s.VerifyError = backupErrorText(err)
 			}
 			for _, d := range damaged[:min(len(damaged), damagedMax)] {
 				s.Damaged = append(s.Damaged, d.Object+" "+d.What)

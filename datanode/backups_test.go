@@ -46,6 +46,9 @@ func TestBackupAskedDuringOne(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	if err := repo.Claim(t.Context(), repo.Cluster); err != nil {
+		t.Fatal(err)
+	}
 	repo.Storage = watchedStorage{repo.Storage, sync.OnceFunc(func() {
 		if err := b.answer(t.Context(), &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_RUN}, new(atollpb.BackupsResponse)); err != nil {
 			t.Error(err)

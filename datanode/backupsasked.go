@@ -26,7 +26,10 @@ func (s *replicationServer) Backups(ctx context.Context, r *atollpb.BackupsReque
 	if r.ClusterId != s.n.identity.ClusterID() || r.ToNodeId != s.n.cfg.NodeID {
 		return nil, status.Errorf(codes.FailedPrecondition, "this is node %q of cluster %q", s.n.cfg.NodeID, s.n.identity.ClusterID())
 	}
-	out := &atollpb.BackupsResponse{}
+	if r.Place != "" {
+		return b.tryPlace(ctx, r)
+	}
+	out := &atollpb.BackupsResponse{AskedMs: time.Now().UnixMilli()}
 	if r.Op == atollpb.BackupsOp_BACKUPS_OP_TEND || r.Op == atollpb.BackupsOp_BACKUPS_OP_RUN {
 		b.mu.Lock()
 		b.until = time.Now().Add(tendFor)
@@ -40,7 +43,17 @@ func (s *replicationServer) Backups(ctx context.Context, r *atollpb.BackupsReque
 	if r.Op != atollpb.BackupsOp_BACKUPS_OP_LIST {
 		out.State = b.State()
 	}
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	out.Run, out.Verify = backupProgress(b.progress), backupProgress(b.checking)
 	return out, nil
+}
+
+func backupProgress(p *backup.Progress) *atollpb.BackupProgress {
+	if p == nil {
+		return nil
+	}
+	return &atollpb.BackupProgress{Done: uint64(p.Done.Load()), Total: uint64(p.Total.Load())}
 }
 
 // answer does what an operator has asked for.
@@ -59,17 +72,24 @@ func (b *backups) answer(ctx context.Context, r *atollpb.BackupsRequest, out *at
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
 	if r.Op == atollpb.BackupsOp_BACKUPS_OP_RUN {
+		if err := b.checkPlace(ctx, repo, plan); err != nil {
+			return asStatus(err)
+		}
 		b.n.cfg.Log.Info("a backup was asked for", "token", r.TokenId)
 		b.update(func(s *atollpb.BackupState) { b.asks, s.Error, s.ErrorMs = b.asks+1, "", 0 })
 		return nil
 	}
 	if r.Op == atollpb.BackupsOp_BACKUPS_OP_LIST {
 		out.State = b.State() // first, so that the list has the backup that the state tells of
-		return asStatus(listStored(ctx, repo, out))
+		err := listStored(ctx, repo, out)
+		if errors.Is(err, backup.ErrUnclaimed) && b.mayClaim(plan) {
+			return nil
+		}
+		return asStatus(inPlace(plan.Place, err))
 	}
 	of, err := repo.Find(ctx, r.Name)
 	if err != nil {
-		return asStatus(err)
+		return asStatus(inPlace(plan.Place, err))
 	}
 	one := storedBackup(of)
 	out.Backups = append(out.Backups, one)
@@ -117,7 +137,7 @@ func asStatus(err error) error {
 		return nil
 	}
 	code := codes.Unavailable
-	if _, damaged := errors.AsType[*backup.Damaged](err); damaged || errors.Is(err, backup.ErrKey) {
+	if _, damaged := errors.AsType[*backup.Damaged](err); damaged || errors.Is(err, backup.ErrKey) || errors.Is(err, backup.ErrOwned) || errors.Is(err, backup.ErrUnclaimed) {
 		code = codes.FailedPrecondition
 	} else if errors.Is(err, backup.ErrNotFound) {
 		code = codes.NotFound

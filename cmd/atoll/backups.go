@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 	"time"
@@ -12,12 +11,6 @@ import (
 	"github.com/atolldb/atoll/datanode"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
-
-// backupPoll is how often a command that waits asks how far it is.
-const backupPoll = 500 * time.Millisecond
-
-// backupSilence is how long such a command goes on without an answer.
-const backupSilence = 30 * time.Second
 
 // backupCommand is about the backups of the data. That of the metadata alone is meta backup.
 func (p *program) backupCommand() *cobra.Command {
@@ -75,6 +68,9 @@ PLACE is an absolute path that every data node has, such as a mounted volume, or
 is for a server without TLS, and ?region=NAME for one with regions. The keys of the storage, and the one that encrypts the backups, are in the configuration
 of each data node: backup-access-key, backup-secret-key and backup-key.
 
+Every live data node tries the place first. It is refused if a node can't write there, if the nodes don't see the same directory or have different backup
+keys, or if it belongs to another cluster.
+
 One data node makes the backups, a replica if there is one. Between them it stores the log, so that any moment since the oldest backup can be had back.`
 	f := c.Flags()
 	f.StringVar(&in.Place, "to", "", "PLACE where backups go")
@@ -120,7 +116,10 @@ func (a *adminCall) listBackups(ctx context.Context) error {
 
 func (a *adminCall) tellBackupError(s adminapi.BackupState) {
 	if s.Error != "" {
-		fmt.Fprintf(a.stderr, "atoll: %s: %s (%s)\n", s.Node, s.Error, s.ErrorAt.Format(time.DateTime))
+		fmt.Fprintf(a.stderr, "atoll: %s: %s (%s)\n", s.Node, s.Error, momentText(s.ErrorAt))
+	}
+	if len(s.Damaged) > 0 {
+		fmt.Fprintf(a.stderr, "atoll: the last verification found the backup %s damaged: %s\n", s.Verified, s.Damaged[0])
 	}
 }
 
@@ -136,89 +135,6 @@ func backupDetails(b adminapi.Backup) *table {
 	t.add("bytes", b.Bytes)
 	t.add("new bytes", b.NewBytes)
 	return t
-}
-
-// await asks for the state of the backups until done says that it is what the command has waited for.
-func (a *adminCall) await(ctx context.Context, done func(adminapi.BackupState) (bool, error)) (adminapi.Backups, error) {
-	for heard := time.Now(); ; {
-		all, err := timed(ctx, a, a.client.Backups)
-		if err == nil {
-			heard = time.Now()
-			if ended, err := done(all.State); ended || err != nil {
-				return all, err
-			}
-		} else if time.Since(heard) > backupSilence { // else another node may be taking over
-			return all, err
-		}
-		select {
-		case <-time.After(backupPoll):
-		case <-ctx.Done():
-			return all, ctx.Err()
-		}
-	}
-}
-
-func (p *program) backupRun() *cobra.Command {
-	c := p.callingCommand("run", "Make a backup now, and wait for it", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
-		began, err := timed(ctx, a, a.client.RunBackup)
-		if err != nil {
-			return err
-		}
-		all, err := a.await(ctx, func(s adminapi.BackupState) (bool, error) {
-			if s.Error != "" {
-				return false, fmt.Errorf("%s: %s", s.Node, s.Error)
-			}
-			return !s.Running && s.LastAt.After(began.LastAt), nil
-		})
-		if err != nil {
-			return err
-		}
-		b, err := timed(ctx, a, func(ctx context.Context) (adminapi.Backup, error) {
-			return a.client.ShowBackup(ctx, all.Backups[0].Name)
-		})
-		if err != nil {
-			return err
-		}
-		return a.print(b, backupDetails(b))
-	})
-	c.Long = c.Short + ".\nA command that is ended doesn't end the backup."
-	return c
-}
-
-func (p *program) backupVerify() *cobra.Command {
-	c := p.callingCommand("verify [NAME]", "Read a backup back, or the newest, and compare it with its checksums", cobra.MaximumNArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
-		b, err := timed(ctx, a, func(ctx context.Context) (adminapi.Backup, error) { return a.client.ShowBackup(ctx, backupNamed(args)) })
-		if err != nil {
-			return err
-		}
-		began, err := timed(ctx, a, func(ctx context.Context) (adminapi.BackupState, error) { return a.client.VerifyBackup(ctx, b.Name) })
-		if err != nil {
-			return err
-		}
-		all, err := a.await(ctx, func(s adminapi.BackupState) (bool, error) {
-			return s.Verified == b.Name && s.VerifiedAt.After(began.VerifiedAt) && s.Verifying == "", nil
-		})
-		if err != nil {
-			return err
-		}
-		if all.State.VerifyError != "" {
-			return fmt.Errorf("%s could not be read to the end: %s", b.Name, all.State.VerifyError)
-		}
-		t := &table{head: []string{"NAME", "FILES", "BYTES", "DAMAGED"}}
-		t.add(b.Name, b.Files, b.Bytes, len(all.State.Damaged))
-		if err := a.print(all.State, t); err != nil {
-			return err
-		}
-		for _, d := range all.State.Damaged {
-			fmt.Fprintf(a.stderr, "atoll: %s\n", d)
-		}
-		if len(all.State.Damaged) > 0 {
-			return errors.New("the backup is damaged: make another one")
-		}
-		return nil
-	})
-	c.Long = c.Short + ".\nThe data node that makes the backups reads it. A command that is ended doesn't end that."
-	return c
 }
 
 func (p *program) backupKey() *cobra.Command {

@@ -9,7 +9,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
+	"syscall"
 	"time"
 
 	"github.com/atolldb/atoll/rpc/atomicfile"
@@ -18,26 +20,29 @@ import (
 // directory is a Storage in a directory, such as a mounted volume. Objects are files below it.
 type directory struct{ root string }
 
-const (
-	partialDir = "partial" // files that are being written
-	partialMax = 24 * time.Hour
-)
+const partialDir = "partial" // files that are being written
 
 func (d *directory) path(name string) string { return filepath.Join(d.root, filepath.FromSlash(name)) }
 
-// Put writes a file aside, fsyncs it, and renames it.
+// partialName matches the temporary files of Put.
+var partialName = regexp.MustCompile(`^[a-z2-7]{26}$`)
+
+// Put writes a temporary file, fsyncs it, and renames it.
 func (d *directory) Put(ctx context.Context, name string, r io.Reader, size int64) (err error) {
-	if err := d.there(); err != nil {
+	defer func() { err = d.explain(err) }()
+	mode, err := d.mode()
+	if err != nil {
 		return err
 	}
 	temp := d.path(partialDir + "/" + strings.ToLower(rand.Text()))
-	if err := makeDirs(d.root, filepath.Dir(temp), filepath.Dir(d.path(name))); err != nil {
+	if err := makeDirs(d.root, mode, filepath.Dir(temp), filepath.Dir(d.path(name))); err != nil {
 		return err
 	}
 	f, err := os.OpenFile(temp, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
+	setMode(temp, mode&^0o111)
 	n, err := io.Copy(f, contextReader{ctx, r})
 	if err == nil && n != size {
 		err = fmt.Errorf("write %s: %d bytes came, and %d were announced", name, n, size)
@@ -54,35 +59,56 @@ func (d *directory) Put(ctx context.Context, name string, r io.Reader, size int6
 	return atomicfile.SyncDir(filepath.Dir(d.path(name)))
 }
 
-// there refuses a directory that is missing: a volume that isn't mounted would be written beside.
-func (d *directory) there() error {
+// mode returns the permissions of new directories, or an error if the root is missing. They follow the root's, so that the operator decides whether
+// nodes with different user ids share the place. Other users get access only where they may write to the root: a default of 0755 doesn't publish the data.
+func (d *directory) mode() (fs.FileMode, error) {
 	info, err := os.Stat(d.root)
-	if err == nil && !info.IsDir() {
-		err = fs.ErrInvalid
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
+		return 0, settled{fmt.Errorf("directory for backups: %w: make it, or mount what belongs there", err)}
+	case err != nil:
+		return 0, fmt.Errorf("directory for backups: %w", err)
+	case !info.IsDir():
+		return 0, settled{fmt.Errorf("directory for backups: %s is not a directory", d.root)}
+	case info.Mode()&0o002 == 0:
+		return info.Mode()&0o070 | 0o700, nil
 	}
-	if err != nil {
-		return settled{fmt.Errorf("directory for backups: %w: make it, or mount what belongs there", err)}
-	}
-	return nil
+	return info.Mode().Perm() | 0o700, nil
 }
 
-// makeDirs makes directories below root, and each name in its parent durable.
-func makeDirs(root string, dirs ...string) error {
+// setMode overrides the umask, and keeps an inherited setgid bit. It is best effort: some network filesystems have fixed modes.
+func setMode(path string, mode fs.FileMode) {
+	if info, err := os.Stat(path); err == nil && info.Mode().Perm() != mode {
+		_ = os.Chmod(path, mode|info.Mode()&fs.ModeSetgid)
+	}
+}
+
+// explain adds advice to the errors that only an operator can fix.
+func (d *directory) explain(err error) error {
+	switch {
+	case errors.Is(err, syscall.EROFS):
+		return settled{fmt.Errorf("%w: mount it for writing; under systemd, add ReadWritePaths=%s to the unit", err, d.root)}
+	case errors.Is(err, fs.ErrPermission):
+		return settled{fmt.Errorf("%w: this process has user id %d and group id %d; for several users, give %s a common group and mode 2770", err, os.Getuid(), os.Getgid(), d.root)}
+	}
+	return err
+}
+
+// makeDirs creates directories below root, which must exist, and fsyncs the parent of each new one.
+func makeDirs(root string, mode fs.FileMode, dirs ...string) error {
 	for _, dir := range dirs {
-		var missing []string
-		for at := dir; at != root; at = filepath.Dir(at) {
-			if _, err := os.Stat(at); err == nil {
-				break
-			}
-			missing = append(missing, at)
+		if _, err := os.Stat(dir); err == nil || dir == filepath.Clean(root) {
+			continue
 		}
-		if err := os.MkdirAll(dir, 0o700); err != nil {
+		if err := makeDirs(root, mode, filepath.Dir(dir)); err != nil {
 			return err
 		}
-		for _, made := range missing {
-			if err := atomicfile.SyncDir(filepath.Dir(made)); err != nil {
-				return err
-			}
+		if err := os.Mkdir(dir, mode); err != nil && !errors.Is(err, fs.ErrExist) {
+			return err
+		}
+		setMode(dir, mode)
+		if err := atomicfile.SyncDir(filepath.Dir(dir)); err != nil {
+			return err
 		}
 	}
 	return nil
@@ -90,26 +116,30 @@ func makeDirs(root string, dirs ...string) error {
 
 // Get opens the file.
 func (d *directory) Get(_ context.Context, name string) (io.ReadCloser, error) {
-	f, err := os.Open(d.path(name))
-	if errors.Is(err, fs.ErrNotExist) {
-		return nil, errors.Join(fmt.Errorf("%w: %s", ErrNotFound, name), d.there())
+	if parent, err := os.Open(filepath.Dir(d.path(name))); err == nil { // makes an NFS client revalidate a cached "no such file"
+		_ = parent.Close()
 	}
-	return f, err
+	f, err := os.Open(d.path(name))
+	if err == nil {
+		return f, nil
+	}
+	if _, err := d.mode(); err != nil {
+		return nil, err
+	}
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("%w: %s", ErrNotFound, name)
+	}
+	return nil, d.explain(err)
 }
 
-// List walks the directory. What a process that was killed has left half written goes after a day.
+// List walks the directory. It skips subdirectories that this user can't read, such as another cluster's place.
 func (d *directory) List(ctx context.Context, prefix string, each func(Object)) error {
-	if err := d.there(); err != nil {
+	if _, err := d.mode(); err != nil {
 		return err
 	}
-	left, _ := os.ReadDir(d.path(partialDir)) // none, mostly
-	for _, e := range left {
-		if info, err := e.Info(); err == nil && time.Since(info.ModTime()) > partialMax {
-			_ = os.Remove(d.path(partialDir + "/" + e.Name()))
-		}
-	}
-	return filepath.WalkDir(d.path(prefix), func(path string, e fs.DirEntry, err error) error {
-		if errors.Is(err, fs.ErrNotExist) {
+	top := d.path(prefix) + string(filepath.Separator) // follows a symbolic link
+	return d.explain(filepath.WalkDir(top, func(path string, e fs.DirEntry, err error) error {
+		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission) && path != top {
 			return nil
 		}
 		if err != nil || ctx.Err() != nil || e.IsDir() {
@@ -127,15 +157,25 @@ func (d *directory) List(ctx context.Context, prefix string, each func(Object)) 
 			each(Object{Name: filepath.ToSlash(name), Size: info.Size(), Put: info.ModTime()})
 		}
 		return err
-	})
+	}))
 }
 
 // Delete removes the file.
 func (d *directory) Delete(_ context.Context, name string) error {
 	if err := os.Remove(d.path(name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return err
+		return d.explain(err)
 	}
-	return d.there()
+	_, err := d.mode()
+	return err
+}
+
+func (d *directory) cleanUploads(ctx context.Context, before time.Time, _ func(string) bool) (failed error) {
+	err := d.List(ctx, partialDir+"/", func(o Object) {
+		if partialName.MatchString(strings.TrimPrefix(o.Name, partialDir+"/")) && o.Put.Before(before) {
+			failed = errors.Join(failed, d.Delete(ctx, o.Name))
+		}
+	})
+	return errors.Join(err, failed)
 }
 
 // contextReader ends with its context.

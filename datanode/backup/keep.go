@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -39,42 +40,38 @@ func (k Keep) kept(list []Backup) map[string]bool {
 	return stay
 }
 
-// Tidy removes the backups that the rules don't want, and what only these needed. Nothing that another backup may need goes: where a manifest can't
-// be read, only backups do. It returns the names of those that went.
+// Tidy removes the cluster's backups that the rules don't keep, and once a day the objects that no backup needs. It returns the names of the removed
+// backups. It removes only what ownership proves to be the cluster's.
 func (r *Repo) Tidy(ctx context.Context, k Keep) (gone []string, err error) {
 	list, err := r.List(ctx)
 	if err != nil || len(list) == 0 {
 		return nil, err
 	}
-	stay := k.kept(list)
+	own, err := r.ownership(ctx, list)
+	if err != nil {
+		return nil, err
+	}
+	stay := k.kept(slices.DeleteFunc(slices.Clone(list), func(b Backup) bool { return !own.backups[b.object] }))
+	stay[r.last] = true // it isn't the newest by its name if a clock was set back
 	var left []Backup
+	disks := map[string]bool{} // that still have a backup
 	for _, b := range list {
-		if stay[b.Name] {
-			left = append(left, b)
+		if stay[b.Name] || !own.backups[b.object] {
+			left, disks[diskOf(b.Name)] = append(left, b), true
 			continue
 		}
-		if err := r.delete(ctx, b.object); err != nil { // first: what names objects has them
+		if err := r.delete(ctx, b.object); err != nil { // before its objects: a listed backup is whole
 			return gone, err
 		}
 		gone = append(gone, b.Name)
 	}
-	if !r.swept.IsZero() && r.Now().Sub(r.swept) < sweepEvery {
+	// With a disk's last manifest goes the proof that its objects of earlier releases are the cluster's.
+	retired := slices.ContainsFunc(gone, func(name string) bool { return !disks[diskOf(name)] })
+	if !retired && !r.swept.IsZero() && r.Now().Sub(r.swept) < sweepEvery {
 		return gone, nil
 	}
-	used := map[string]bool{}
-	for _, b := range left {
-		m, err := r.Manifest(ctx, b)
-		if err != nil {
-			return gone, fmt.Errorf("what no backup needs stays, since %s can't be read: %w", b.Name, err)
-		}
-		for _, f := range m.Files {
-			used[f.Object], used[damagedDir+f.Object] = true, true
-		}
-	}
-	for _, dir := range [...]string{tablesDir, savesDir, damagedDir} {
-		if err := r.sweep(ctx, dir, used); err != nil {
-			return gone, err
-		}
+	if err := r.sweep(ctx, left, own); err != nil {
+		return gone, err
 	}
 	if err := r.tidyEntries(ctx, left[0]); err != nil {
 		return gone, err
@@ -83,22 +80,49 @@ func (r *Repo) Tidy(ctx context.Context, k Keep) (gone []string, err error) {
 	return gone, nil
 }
 
-// sweep removes objects that nothing uses, once they are older than grace.
-func (r *Repo) sweep(ctx context.Context, dir string, used map[string]bool) error {
-	var names []string
-	err := r.try(ctx, func(ctx context.Context, moved func()) error {
-		names = nil
-		return r.Storage.List(ctx, dir, func(o Object) {
-			moved()
-			if !used[o.Name] && r.Now().Sub(o.Put) > grace {
-				names = append(names, o.Name)
+// sweep removes the cluster's objects that no backup names, and its unfinished uploads, once they are older than grace.
+func (r *Repo) sweep(ctx context.Context, backups []Backup, own ownership) error {
+	used, otherKeys := map[string]bool{}, map[string]bool{}
+	for _, b := range backups {
+		m, err := r.Manifest(ctx, b)
+		if errors.Is(err, ErrKey) { // it names only objects with its own key's suffix
+			otherKeys[b.KeyID] = true
+			continue
+		}
+		if err != nil {
+			return fmt.Errorf("unused objects stay, since the backup %s can't be read: %w", b.Name, err)
+		}
+		for _, f := range m.Files {
+			used[f.Object] = true
+		}
+	}
+	before := r.Now().Add(-grace)
+	for _, dir := range [...]string{tablesDir, savesDir, damagedDir} {
+		objects, err := r.objects(ctx, dir)
+		if err != nil {
+			return err
+		}
+		for _, o := range objects {
+			name := strings.TrimPrefix(o.Name, damagedDir) // a mark goes with its table
+			if _, key := cutSuffix(name); used[name] || otherKeys[key] || !own.object(name) || !o.Put.Before(before) {
+				continue
 			}
+			if err := r.delete(ctx, o.Name); err != nil {
+				return err
+			}
+		}
+	}
+	cleaner, ok := r.Storage.(uploadCleaner)
+	if !ok {
+		return nil
+	}
+	return r.try(ctx, func(ctx context.Context, moved func()) error {
+		return cleaner.cleanUploads(ctx, before, func(name string) bool {
+			moved()
+			_, isPart := parsePart(name)
+			return isPart || own.object(name)
 		})
 	})
-	for _, name := range names {
-		err = errors.Join(err, r.delete(ctx, name))
-	}
-	return err
 }
 
 func (r *Repo) delete(ctx context.Context, name string) error {

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"bytes"
+	"crypto/hmac"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -67,6 +68,16 @@ func (k *Key) ID() string {
 		return ""
 	}
 	return k.id
+}
+
+// blind returns the digest that names an object with a checksum. With a key it is an HMAC, so that a name doesn't confirm a guess of the content.
+func (k *Key) blind(sum string) string {
+	if k == nil {
+		return sum
+	}
+	mac := hmac.New(sha256.New, []byte(k.identity.String()))
+	mac.Write([]byte(sum))
+	return hex.EncodeToString(mac.Sum(nil))
 }
 
 // suffix is what the names of sealed objects end in.

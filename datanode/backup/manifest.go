@@ -8,7 +8,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"path"
 	"regexp"
 	"slices"
 	"strconv"
@@ -21,8 +20,8 @@ import (
 // What is in a storage. A manifest is written last: what none names is no backup.
 const (
 	manifestsDir = "backups/" // TIME-INDEX-NODE.json
-	tablesDir    = "tables/"  // INCARNATION/GENERATION/NUMBER.sst, by any number of backups
-	savesDir     = "saves/"   // the other files of each save, below its backup's name
+	tablesDir    = "tables/"  // CLUSTER/DIGEST-COPY-NUMBER.sst, for any number of backups; names.go
+	savesDir     = "saves/"   // CLUSTER/DIGEST-COPY-FILE: a save's other files
 	damagedDir   = "damaged/" // a mark for each table that is to be sent again, by its object's name
 	entriesDir   = "log/"     // entries.go
 
@@ -31,7 +30,7 @@ const (
 	nameTime       = "20060102t150405.000z"
 )
 
-// Store is what a save was made of. Two saves of one store have the same tables by the same names.
+// Store identifies the store that a save was made of. Table numbers can repeat within it, if its directory is put back from a copy.
 type Store struct {
 	NodeID      string `json:"node_id"`
 	Incarnation string `json:"incarnation"`
@@ -85,11 +84,19 @@ func nameOf(s Store, at At) string {
 
 // List returns the backups that there are, oldest first. It opens none.
 func (r *Repo) List(ctx context.Context) (list []Backup, err error) {
+	if err := r.checkOwner(ctx); err != nil {
+		return nil, err
+	}
+	return r.list(ctx)
+}
+
+// list is List for a place that may be unclaimed.
+func (r *Repo) list(ctx context.Context) (list []Backup, err error) {
 	err = r.try(ctx, func(ctx context.Context, moved func()) error {
 		list = nil
 		return r.Storage.List(ctx, manifestsDir, func(o Object) {
 			moved()
-			base, id := cutSuffix(path.Base(o.Name))
+			base, id := cutSuffix(strings.TrimPrefix(o.Name, manifestsDir)) // a name in a subfolder doesn't match
 			name, ok := strings.CutSuffix(base, ".json")
 			parts := backupName.FindStringSubmatch(name)
 			if !ok || parts == nil {

@@ -36,7 +36,7 @@ func (r *Repo) Fetch(ctx context.Context, b Backup, dir string, p *Progress) (*M
 	if err := atomicfile.Write(mark, []byte(b.Name)); err != nil {
 		return nil, err
 	}
-	p.Files.Store(int64(len(m.Files)))
+	p.begin(m)
 	var last *File // names the others, and makes a save of them
 	for i := range m.Files {
 		if m.Files[i].Name == saveFile {
@@ -66,15 +66,17 @@ const saveFile = "save.json"
 func (r *Repo) fetch(ctx context.Context, f *File, dir string, p *Progress) error {
 	path := filepath.Join(dir, filepath.FromSlash(f.Name))
 	defer p.FilesDone.Add(1)
+	done := p.meter()
 	if info, err := os.Stat(path); err == nil && info.Size() == f.Size {
-		if sum, err := sumOf(ctx, path); err == nil && sum == f.SHA256 {
+		if sum, err := sumOf(ctx, fileContent(path)); err == nil && sum == f.SHA256 {
+			p.Total.Add(-f.Size)
 			return nil
 		}
 	}
-	if err := makeDirs(dir, filepath.Dir(path)); err != nil {
+	if err := makeDirs(dir, 0o700, filepath.Dir(path)); err != nil {
 		return err
 	}
-	if err := r.check(ctx, f, func() (io.WriteCloser, error) { return createSynced(path + ".tmp") }); err != nil {
+	if err := r.check(ctx, f, done.writing(func() (io.WriteCloser, error) { return createSynced(path + ".tmp") })); err != nil {
 		return errors.Join(err, os.RemoveAll(path+".tmp"))
 	}
 	p.Bytes.Add(f.Size)
@@ -139,6 +141,9 @@ func discard() (io.WriteCloser, error) { return nowhere{io.Discard}, nil }
 
 // Verify reads all objects of a backup back, and returns those that are damaged. It marks the tables among them, which the next backup then sends again.
 func (r *Repo) Verify(ctx context.Context, b Backup, p *Progress) (damaged []*Damaged, err error) {
+	if err := r.checkOwner(ctx); err != nil {
+		return nil, err
+	}
 	m, err := r.Manifest(ctx, b)
 	if d, ok := errors.AsType[*Damaged](err); ok {
 		return []*Damaged{d}, nil
@@ -146,9 +151,9 @@ func (r *Repo) Verify(ctx context.Context, b Backup, p *Progress) (damaged []*Da
 	if err != nil {
 		return nil, err
 	}
-	p.Files.Store(int64(len(m.Files)))
+	p.begin(m)
 	for i := range m.Files {
-		err := r.check(ctx, &m.Files[i], discard)
+		err := r.check(ctx, &m.Files[i], p.meter().writing(discard))
 		if d, ok := errors.AsType[*Damaged](err); ok {
 			damaged = append(damaged, d)
 		} else if err != nil {
@@ -163,10 +168,10 @@ func (r *Repo) Verify(ctx context.Context, b Backup, p *Progress) (damaged []*Da
 // mark leaves a mark for each damaged table. The table itself stays: most of its rows may be readable, and nowhere else.
 func (r *Repo) mark(ctx context.Context, damaged []*Damaged) error {
 	for _, d := range damaged {
-		if !strings.HasPrefix(d.Object, tablesDir) { // other objects belong to one backup
+		if !strings.HasPrefix(d.Object, tablesDir) { // every backup reads its other objects back
 			continue
 		}
-		if _, err := r.put(ctx, damagedDir+d.Object, int64(len(d.What)), content([]byte(d.What))); err != nil {
+		if _, err := r.write(ctx, damagedDir+d.Object, int64(len(d.What)), content([]byte(d.What))); err != nil {
 			return fmt.Errorf("mark a damaged table: %w", err)
 		}
 	}

@@ -8,7 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
+	"os"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -17,14 +17,20 @@ import (
 // Repo is a storage with all that makes and reads backups there.
 type Repo struct {
 	Storage Storage
+	// Cluster is the id of the cluster that uses the place. If it is set, listing and writing fail unless the cluster has claimed the place.
+	Cluster string
 	Key     *Key  // nil: nothing is encrypted
 	Rate    int64 // bytes per second that are sent or read back; 0: no bound
 	// Pause is that before the second attempt at an object; it doubles. Stall ends an attempt that has moved nothing for so long.
 	Pause, Stall time.Duration
 	Now          func() time.Time
 
-	pace  pace
-	swept time.Time // Tidy alone uses it
+	pace pace
+	// The rest belongs to Run and Tidy, which one goroutine calls.
+	sums    map[string]fileSum // of the files of the last save, by their names in it
+	last    string             // name of the backup that Run made last
+	origins map[string]madeBy  // of the manifests that Tidy has read, by object name
+	swept   time.Time
 }
 
 const (
@@ -80,20 +86,63 @@ func lasts(err error) bool {
 // errStalled is why an attempt ended that has moved nothing.
 var errStalled = errors.New("the storage has taken or given nothing for a while")
 
+// movedKey is the context key of an attempt's moved function, for a Storage that buffers what it reads.
+type movedKey struct{}
+
 func (r *Repo) once(ctx context.Context, f func(ctx context.Context, moved func()) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timer := time.AfterFunc(r.Stall, func() { cancel(errStalled) })
 	defer timer.Stop()
-	err := f(ctx, func() { timer.Reset(r.Stall) })
+	moved := func() { timer.Reset(r.Stall) }
+	err := f(context.WithValue(ctx, movedKey{}, moved), moved)
 	if err != nil && errors.Is(context.Cause(ctx), errStalled) {
 		return fmt.Errorf("%w: %w", errStalled, err)
 	}
 	return err
 }
 
-// put stores what open returns, which has a size, under a name with the key's suffix. It returns the content's checksum.
+// put is write for an object that must never be replaced. If the name exists, it succeeds only if the content is the same.
 func (r *Repo) put(ctx context.Context, name string, size int64, open func() (io.ReadCloser, error)) (sum string, err error) {
+	var stored string
+	err = r.get(ctx, name, func(in io.Reader) (err error) {
+		stored, err = digest(in)
+		return err
+	})
+	if errors.Is(err, ErrNotFound) {
+		return r.write(ctx, name, size, open)
+	}
+	if err != nil {
+		return "", err
+	}
+	if sum, err = sumOf(ctx, open); err == nil && sum != stored {
+		err = fmt.Errorf("store %s: an object of that name exists with other content", name)
+	}
+	return sum, err
+}
+
+// digest returns the SHA-256 of a stream in hex.
+func digest(in io.Reader) (string, error) {
+	h := sha256.New()
+	_, err := io.Copy(h, in)
+	return hex.EncodeToString(h.Sum(nil)), err
+}
+
+// sumOf returns the digest of what open returns.
+func sumOf(ctx context.Context, open func() (io.ReadCloser, error)) (string, error) {
+	in, err := open()
+	if err != nil {
+		return "", err
+	}
+	sum, err := digest(contextReader{ctx, in})
+	return sum, errors.Join(err, in.Close())
+}
+
+// write stores what open returns, which has a size, under a name with the key's suffix. It returns the content's checksum.
+func (r *Repo) write(ctx context.Context, name string, size int64, open func() (io.ReadCloser, error)) (sum string, err error) {
+	if err := r.checkOwner(ctx); err != nil { // the volume may have been unmounted since the last object
+		return "", err
+	}
 	err = r.try(ctx, func(ctx context.Context, moved func()) (err error) {
 		in, err := open()
 		if err != nil {
@@ -121,6 +170,26 @@ func (r *Repo) put(ctx context.Context, name string, size int64, open func() (io
 // content is what put opens for bytes in memory.
 func content(data []byte) func() (io.ReadCloser, error) {
 	return func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(data)), nil }
+}
+
+// fileContent is what put opens for a file.
+func fileContent(path string) func() (io.ReadCloser, error) {
+	return func() (io.ReadCloser, error) { return os.Open(path) }
+}
+
+// objects returns the objects below a prefix, by name.
+func (r *Repo) objects(ctx context.Context, prefix string) (all map[string]Object, err error) {
+	err = r.try(ctx, func(ctx context.Context, moved func()) error {
+		all = map[string]Object{}
+		return r.Storage.List(ctx, prefix, func(o Object) {
+			moved()
+			all[o.Name] = o
+		})
+	})
+	if err != nil {
+		return nil, fmt.Errorf("list %s: %w", prefix, err)
+	}
+	return all, nil
 }
 
 // get hands an object's content to take, which may be called again, from the start. An error of take alone is no damage.
@@ -217,28 +286,4 @@ func (p *pacedReader) Read(b []byte) (int, error) {
 		}
 	}
 	return n, err
-}
-
-// ownerObject names the cluster whose backups a storage has.
-const ownerObject = "cluster"
-
-// ErrOwned is returned where a storage has another cluster's backups: the two logs would be taken for one.
-var ErrOwned = errors.New("this place has the backups of another cluster: give another one, or another prefix")
-
-// Claim makes the storage a cluster's, unless it is another one's.
-func (r *Repo) Claim(ctx context.Context, clusterID string) error {
-	var owner []byte
-	err := r.get(ctx, ownerObject, func(in io.Reader) (err error) {
-		owner, err = io.ReadAll(io.LimitReader(in, 1<<10))
-		return err
-	})
-	if errors.Is(err, ErrNotFound) {
-		return r.try(ctx, func(ctx context.Context, _ func()) error {
-			return r.Storage.Put(ctx, ownerObject, strings.NewReader(clusterID), int64(len(clusterID)))
-		})
-	}
-	if err == nil && string(owner) != clusterID {
-		return fmt.Errorf("%w (%q)", ErrOwned, owner)
-	}
-	return err
 }

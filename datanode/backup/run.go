@@ -2,184 +2,226 @@ package backup
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"os"
 	"path/filepath"
-	"strconv"
-	"strings"
-	"sync/atomic"
+	"slices"
 )
 
-// Progress is how far a backup is, or its check.
-type Progress struct {
-	Files, FilesDone atomic.Int64
-	Bytes            atomic.Int64 // moved
-}
-
-// Run copies a save to the storage, and returns its backup. It may be begun again at any point: what is there isn't sent again, and nobody sees a
-// backup before all of it is there and was read back. The error is *Damaged where an object keeps coming back otherwise than it was sent.
+// Run copies a save to the storage, and returns its backup. It may be repeated after a failure at any point: stored objects aren't sent again, and the backup
+// is listed only once all of it is stored and was read back. The error is *Damaged if an object keeps coming back different from what was sent.
 func (r *Repo) Run(ctx context.Context, dir string, of Store, at At, p *Progress) (*Manifest, Backup, error) {
 	m := &Manifest{Format: manifestFormat, Store: of, At: at}
 	b := Backup{Name: nameOf(of, at), Index: at.Index, KeyID: r.Key.ID()}
-	had, err := r.inventory(ctx, of)
+	b.object = manifestsDir + b.Name + ".json" + r.Key.suffix()
+	had, err := r.inventory(ctx, m)
 	if err != nil {
 		return nil, b, err
 	}
-	var files []string
-	err = filepath.WalkDir(dir, func(path string, e fs.DirEntry, err error) error {
-		if err == nil && !e.IsDir() {
-			files = append(files, path)
-		}
-		return err
-	})
+	infos, err := listSave(dir, m)
 	if err != nil {
 		return nil, b, fmt.Errorf("list the save: %w", err)
 	}
-	p.Files.Store(int64(len(files)))
-	for _, path := range files {
-		rel, err := filepath.Rel(dir, path)
+	p.begin(m)
+	maps.DeleteFunc(r.sums, func(name string, _ fileSum) bool { return infos[name] == nil })
+	for i := range m.Files {
+		f := &m.Files[i]
+		sent, err := r.add(ctx, f, filepath.Join(dir, filepath.FromSlash(f.Name)), infos[f.Name], had, p.meter())
 		if err != nil {
 			return nil, b, err
 		}
-		f := File{Name: filepath.ToSlash(rel)}
-		sent, err := r.add(ctx, &f, path, of, b.Name, had)
-		if err != nil {
-			return nil, b, err
+		if sent {
+			m.NewBytes += f.Size
+			p.Bytes.Add(f.Size)
+		} else {
+			p.Total.Add(-f.Size)
 		}
-		m.Files, m.Bytes, m.NewBytes = append(m.Files, f), m.Bytes+f.Size, m.NewBytes+sent
 		p.FilesDone.Add(1)
-		p.Bytes.Add(sent)
 	}
-	data, err := m.seal()
-	if err != nil {
+	if err := r.commit(ctx, m, b.object); err != nil {
 		return nil, b, err
 	}
-	b.object = manifestsDir + b.Name + ".json" + r.Key.suffix()
-	return m, b, r.send(ctx, &File{Object: b.object, Size: int64(len(data))}, content(data))
+	r.last = b.Name
+	return m, b, nil
 }
 
-// tablesOf is where the tables of a store are.
-func tablesOf(of Store) string {
-	return tablesDir + strings.ToLower(of.Incarnation) + "/" + strconv.FormatUint(of.Generation, 10) + "/"
-}
-
-// inventory is what a storage has of a store's tables, by the names of objects.
-type inventory struct {
-	stored map[string]int64 // sizes
-	marks  map[string]int64 // that Verify has left in damagedDir
-	known  map[string]File  // what an earlier backup names, and so has read back
-}
-
-// sizes returns those of the objects below a prefix.
-func (r *Repo) sizes(ctx context.Context, prefix string) (all map[string]int64, err error) {
-	err = r.try(ctx, func(ctx context.Context, moved func()) error {
-		all = map[string]int64{}
-		return r.Storage.List(ctx, prefix, func(o Object) {
-			moved()
-			all[o.Name] = o.Size
-		})
+// listSave enters the names and sizes of a save's files into a manifest.
+func listSave(dir string, m *Manifest) (map[string]fs.FileInfo, error) {
+	infos := map[string]fs.FileInfo{}
+	return infos, fs.WalkDir(os.DirFS(dir), ".", func(name string, e fs.DirEntry, err error) error {
+		if err != nil || e.IsDir() {
+			return err
+		}
+		info, err := e.Info()
+		if err == nil {
+			infos[name], m.Files, m.Bytes = info, append(m.Files, File{Name: name, Size: info.Size()}), m.Bytes+info.Size()
+		}
+		return err
 	})
-	if err != nil {
-		return nil, fmt.Errorf("list %s: %w", prefix, err)
+}
+
+// inventory is what the storage has of a cluster's files, by object name.
+type inventory struct {
+	cluster string
+	stored  map[string]Object // including the marks of damaged tables
+	known   map[string]bool   // named by an earlier backup, which has read it back
+}
+
+// stored lists a cluster's objects.
+func (r *Repo) stored(ctx context.Context, cluster string) (map[string]Object, error) {
+	all := map[string]Object{}
+	for _, dir := range [...]string{tablesDir, savesDir, damagedDir + tablesDir} {
+		objects, err := r.objects(ctx, dir+cluster+"/")
+		if err != nil {
+			return nil, err
+		}
+		maps.Copy(all, objects)
 	}
 	return all, nil
 }
 
-func (r *Repo) inventory(ctx context.Context, of Store) (had inventory, err error) {
-	if had.stored, err = r.sizes(ctx, tablesOf(of)); err != nil {
-		return had, err
-	}
-	if had.marks, err = r.sizes(ctx, damagedDir+tablesOf(of)); err != nil {
-		return had, err
-	}
-	had.known = map[string]File{}
+func (r *Repo) inventory(ctx context.Context, next *Manifest) (had inventory, err error) {
+	had = inventory{cluster: next.ClusterID, known: map[string]bool{}}
 	list, err := r.List(ctx)
-	if err != nil || len(had.stored) == 0 {
+	if err == nil && r.Key == nil {
+		err = r.checkKey(ctx, list)
+	}
+	if err == nil {
+		had.stored, err = r.stored(ctx, had.cluster)
+	}
+	if err != nil {
 		return had, err
 	}
-	for i := len(list) - 1; i >= 0; i-- { // the newest of this store has nearly all that the next one will have
-		m, err := r.Manifest(ctx, list[i])
-		if err != nil {
-			continue // its tables are read again, and compared
-		}
-		if m.Store != of {
-			continue
+	for _, b := range slices.Backward(list) { // the newest backup of this store has nearly all tables of the next one
+		m, err := r.Manifest(ctx, b)
+		if err != nil || m.Store != next.Store {
+			continue // its tables are read back before they are used
 		}
 		for _, f := range m.Files {
-			had.known[f.Object] = f
+			had.known[f.Object] = true
 		}
 		break
 	}
 	return had, nil
 }
 
-// add makes sure that a file is stored, and returns how many bytes were sent for that.
-func (r *Repo) add(ctx context.Context, f *File, path string, of Store, backup string, had inventory) (sent int64, err error) {
-	info, err := os.Stat(path)
+// fileSum is the checksum of a file as it was at info.
+type fileSum struct {
+	info fs.FileInfo
+	sum  string
+}
+
+// checksum returns a file's checksum. A save's tables are hard links, so an unchanged table has the inode, size and modification time that it had in the last
+// save, and isn't read again. The cache is in memory only: a data directory can be replaced only while the process is stopped.
+func (r *Repo) checksum(ctx context.Context, f *File, path string, info fs.FileInfo) (string, error) {
+	if old, ok := r.sums[f.Name]; ok && isTable(f) && os.SameFile(old.info, info) && old.info.Size() == info.Size() && old.info.ModTime().Equal(info.ModTime()) {
+		return old.sum, nil
+	}
+	sum, err := sumOf(ctx, fileContent(path))
 	if err != nil {
-		return 0, fmt.Errorf("read the save: %w", err)
+		return "", fmt.Errorf("read the save: %w", err)
 	}
-	f.Size = info.Size()
-	if f.Size == 0 { // some servers refuse such an object
-		return 0, nil
+	if r.sums == nil {
+		r.sums = map[string]fileSum{}
 	}
-	open := func() (io.ReadCloser, error) { return os.Open(path) }
-	if !strings.HasSuffix(f.Name, ".sst") {
-		f.Object = savesDir + backup + "/" + f.Name + r.Key.suffix()
-		return f.Size, r.send(ctx, f, open)
+	r.sums[f.Name] = fileSum{info, sum}
+	return sum, nil
+}
+
+// add makes sure that a file is stored, sets its checksum and object, and reports whether it had to be sent.
+func (r *Repo) add(ctx context.Context, f *File, path string, info fs.FileInfo, had inventory, done meter) (sent bool, err error) {
+	if f.Size == 0 { // some servers refuse an empty object
+		return false, nil
 	}
-	f.Object = tablesOf(of) + filepath.Base(path) + r.Key.suffix()
-	_, marked := had.marks[damagedDir+f.Object]
-	if !marked && had.stored[f.Object] == r.Key.size(f.Size) {
-		if known := had.known[f.Object]; known.Size == f.Size {
-			f.SHA256 = known.SHA256
-			return 0, nil
+	if f.SHA256, err = r.checksum(ctx, f, path, info); err != nil {
+		return false, err
+	}
+	intact := false
+	for n := 0; ; n++ {
+		f.Object = r.objectName(had.cluster, f, n)
+		if intact, err = r.intact(ctx, f, had); !errors.Is(err, errArchived) {
+			break
 		}
-		if f.SHA256, err = sumOf(ctx, path); err != nil { // a backup that was cut short has sent it
-			return 0, err
-		}
-		if err := r.check(ctx, f, discard); !isDamaged(err) {
-			return 0, err
-		}
 	}
-	if err := r.send(ctx, f, open); err != nil || !marked {
-		return f.Size, err
+	if err == nil && !intact {
+		err = r.send(ctx, f, done.reading(fileContent(path)))
 	}
-	return f.Size, r.delete(ctx, damagedDir+f.Object)
+	if _, marked := had.stored[damagedDir+f.Object]; err == nil && marked {
+		err = r.delete(ctx, damagedDir+f.Object)
+	}
+	return !intact, err
+}
+
+// intact reports whether a file's object is stored with the right content. It returns errArchived for an object that no backup may count on.
+func (r *Repo) intact(ctx context.Context, f *File, had inventory) (bool, error) {
+	o, stored := had.stored[f.Object]
+	_, marked := had.stored[damagedDir+f.Object]
+	var err error
+	switch {
+	case !stored:
+		return false, nil
+	case o.Archived():
+		return false, errArchived
+	case marked || !isTable(f) || !had.known[f.Object] || o.Size != r.Key.size(f.Size):
+		err = r.check(ctx, f, discard)
+	case o.Class == "INTELLIGENT_TIERING": // a listing doesn't show whether it is in an archive tier
+		err = r.get(ctx, f.Object, func(io.Reader) error { return nil })
+	}
+	if isDamaged(err) {
+		return false, nil
+	}
+	return err == nil, err
 }
 
 // sendsMax is how often an object is sent that comes back damaged.
 const sendsMax = 2
 
-// send stores a file's object, sets its checksum, and reads the object back. A table that stays damaged is marked, so that no new backup counts on it. It isn't
-// removed: earlier backups may name it, and the fault may be on the way back. Other objects belong to this backup alone, and go.
+// send stores an object that is missing or damaged, and reads it back. Restoring the content that its name stands for is the only way in which an object is
+// ever replaced. A table that stays damaged is marked and not removed: earlier backups may name it, and the fault may be on the way back.
 func (r *Repo) send(ctx context.Context, f *File, open func() (io.ReadCloser, error)) (err error) {
 	for range sendsMax {
-		if f.SHA256, err = r.put(ctx, f.Object, f.Size, open); err != nil {
+		if _, err = r.write(ctx, f.Object, f.Size, open); err != nil {
 			return err
 		}
 		if err = r.check(ctx, f, discard); !isDamaged(err) {
 			return err
 		}
 	}
-	if !strings.HasPrefix(f.Object, tablesDir) {
-		return errors.Join(err, r.delete(ctx, f.Object))
-	}
+	delete(r.sums, f.Name) // the local file may have changed
 	return errors.Join(err, r.mark(ctx, []*Damaged{{Object: f.Object, What: err.Error()}}))
 }
 
-// sumOf returns a file's checksum.
-func sumOf(ctx context.Context, path string) (string, error) {
-	f, err := os.Open(path)
+// commit stores a manifest, which makes the backup visible. It first checks that the objects are still there: the volume may have been exchanged, or
+// another node may have swept an old object that this backup reuses.
+func (r *Repo) commit(ctx context.Context, m *Manifest, object string) error {
+	stored, err := r.stored(ctx, m.ClusterID)
 	if err != nil {
-		return "", err
+		return err
 	}
-	h := sha256.New()
-	_, err = io.Copy(h, contextReader{ctx, f})
-	return hex.EncodeToString(h.Sum(nil)), errors.Join(err, f.Close())
+	for _, f := range m.Files {
+		if _, ok := stored[f.Object]; !ok && f.Size > 0 {
+			return &Damaged{f.Object, "has disappeared during the backup"}
+		}
+	}
+	data, err := m.seal()
+	if err != nil {
+		return err
+	}
+	f := &File{Object: object, Size: int64(len(data))}
+	for range sendsMax {
+		if f.SHA256, err = r.put(ctx, object, f.Size, content(data)); err != nil {
+			return err
+		}
+		if err = r.check(ctx, f, discard); !isDamaged(err) {
+			return err
+		}
+		if failed := r.delete(ctx, object); failed != nil {
+			return errors.Join(err, failed)
+		}
+	}
+	return err
 }

@@ -6,11 +6,14 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/url"
 	"strings"
+	"time"
 
 	"github.com/atolldb/atoll/rpc/place"
 	"github.com/minio/minio-go/v7"
 	"github.com/minio/minio-go/v7/pkg/credentials"
+	"github.com/minio/minio-go/v7/pkg/s3utils"
 )
 
 const (
@@ -33,7 +36,7 @@ func openS3(p place.Place, c Credentials) (Storage, error) {
 	client, err := minio.New(p.Host, &minio.Options{
 		// Nothing else is tried: a search for credentials would ask the network's metadata addresses.
 		Creds:  credentials.NewStaticV4(c.AccessKey, c.SecretKey, ""),
-		Secure: p.TLS, Region: cmp.Or(p.Region, s3Region), Transport: http.RoundTripper(transport), MaxRetries: 1, // repo.go tries again
+		Secure: p.TLS, Region: regionOf(p), Transport: http.RoundTripper(transport), MaxRetries: 1, // repo.go tries again
 	})
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", place.ErrInvalid, err)
@@ -41,27 +44,41 @@ func openS3(p place.Place, c Credentials) (Storage, error) {
 	return &bucket{client, p.Bucket, p.Prefix}, nil
 }
 
+// regionOf returns the region that requests are signed for. For an AWS host, minio-go also derives the endpoint from it.
+func regionOf(p place.Place) string {
+	return cmp.Or(p.Region, s3utils.GetRegionFromURL(url.URL{Host: strings.ToLower(p.Host)}), s3Region)
+}
+
 // Put uploads the object. The server shows it once it is complete.
 func (b *bucket) Put(ctx context.Context, name string, r io.Reader, size int64) error {
 	_, err := b.client.PutObject(ctx, b.name, b.prefix+name, contextReader{ctx, r}, size, minio.PutObjectOptions{
 		ContentType: "application/octet-stream", PartSize: s3PartSize,
+		SendContentMd5: true,                // a bucket with object locks refuses an upload without a checksum
+		Progress:       uploadProgress{ctx}, // r is read a whole part ahead of the network
 	})
 	return b.explain(err)
 }
 
+// uploadProgress is read by minio-go for every block that it sends, and resets the stall timer.
+type uploadProgress struct{ ctx context.Context }
+
+func (u uploadProgress) Read(b []byte) (int, error) {
+	if moved, ok := u.ctx.Value(movedKey{}).(func()); ok {
+		moved()
+	}
+	return len(b), nil
+}
+
 // Get begins to read the object.
 func (b *bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
-	o, err := b.client.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
-	if err == nil {
-		if _, err = o.Stat(); err == nil {
-			return o, nil
-		}
-		_ = o.Close() // nothing was read of it
-	}
-	if minio.ToErrorResponse(err).Code == minio.NoSuchKey {
+	body, _, _, err := minio.Core{Client: b.client}.GetObject(ctx, b.name, b.prefix+name, minio.GetObjectOptions{})
+	switch minio.ToErrorResponse(err).Code {
+	case minio.NoSuchKey:
 		return nil, fmt.Errorf("%w: %s", ErrNotFound, name)
+	case "InvalidObjectState":
+		return nil, settled{fmt.Errorf("%s: %w", name, errArchived)}
 	}
-	return nil, b.explain(err)
+	return body, b.explain(err)
 }
 
 // List asks for the objects, a thousand at a time.
@@ -70,7 +87,7 @@ func (b *bucket) List(ctx context.Context, prefix string, each func(Object)) err
 		if o.Err != nil {
 			return b.explain(o.Err)
 		}
-		each(Object{Name: strings.TrimPrefix(o.Key, b.prefix), Size: o.Size, Put: o.LastModified})
+		each(Object{Name: strings.TrimPrefix(o.Key, b.prefix), Size: o.Size, Put: o.LastModified, Class: o.StorageClass})
 	}
 	return ctx.Err()
 }
@@ -80,7 +97,30 @@ func (b *bucket) Delete(ctx context.Context, name string) error {
 	return b.explain(b.client.RemoveObject(ctx, b.name, b.prefix+name, minio.RemoveObjectOptions{}))
 }
 
-// explain says what to do about the errors that an operator can mend.
+// cleanUploads aborts multipart uploads. Credentials that may not list them leave that to the bucket's lifecycle rules.
+func (b *bucket) cleanUploads(ctx context.Context, before time.Time, own func(string) bool) error {
+	core := minio.Core{Client: b.client}
+	for page := (minio.ListMultipartUploadsResult{IsTruncated: true}); page.IsTruncated; {
+		var err error
+		page, err = core.ListMultipartUploads(ctx, b.name, b.prefix, page.NextKeyMarker, page.NextUploadIDMarker, "", 1000)
+		if code := minio.ToErrorResponse(err).Code; code == minio.AccessDenied || code == minio.NotImplemented || code == minio.NoSuchUpload {
+			return nil
+		} else if err != nil {
+			return b.explain(err)
+		}
+		for _, u := range page.Uploads {
+			if !u.Initiated.Before(before) || !own(strings.TrimPrefix(u.Key, b.prefix)) {
+				continue
+			}
+			if err := core.AbortMultipartUpload(ctx, b.name, u.Key, u.UploadID); err != nil && minio.ToErrorResponse(err).Code != minio.NoSuchUpload {
+				return b.explain(err)
+			}
+		}
+	}
+	return nil
+}
+
+// explain adds advice to the errors that only an operator can fix.
 func (b *bucket) explain(err error) error {
 	if err == nil {
 		return nil
@@ -88,6 +128,8 @@ func (b *bucket) explain(err error) error {
 	switch minio.ToErrorResponse(err).Code {
 	case minio.AccessDenied, "InvalidAccessKeyId", "SignatureDoesNotMatch":
 		return settled{fmt.Errorf("bucket %s: %w: look at backup-access-key and backup-secret-key in the configuration of this node", b.name, err)}
+	case "AuthorizationHeaderMalformed", "PermanentRedirect":
+		return settled{fmt.Errorf("bucket %s: %w: add the bucket's region to the place, as in ?region=eu-central-1", b.name, err)}
 	case minio.NoSuchBucket:
 		return settled{fmt.Errorf("bucket %s: %w: make it first", b.name, err)}
 	}

@@ -23,13 +23,27 @@ type Storage interface {
 
 // Object is one that is stored.
 type Object struct {
-	Name string
-	Size int64
-	Put  time.Time // by the storage's clock
+	Name  string
+	Size  int64
+	Put   time.Time // by the storage's clock
+	Class string    // S3 storage class; empty in a directory
 }
 
-// ErrNotFound is returned for an object that there isn't.
-var ErrNotFound = errors.New("there is no such object")
+// Archived reports whether the object is in a storage class that can't be read without a restore request.
+func (o Object) Archived() bool { return o.Class == "GLACIER" || o.Class == "DEEP_ARCHIVE" }
+
+// uploadCleaner is a Storage in which a process that is killed during Put leaves an unfinished upload.
+type uploadCleaner interface {
+	// cleanUploads removes the unfinished uploads that began before a time. Where an upload has its object's name, own must accept it.
+	cleanUploads(ctx context.Context, before time.Time, own func(name string) bool) error
+}
+
+var (
+	// ErrNotFound is returned for an object that doesn't exist.
+	ErrNotFound = errors.New("there is no such object")
+	// errArchived is returned for an object that a lifecycle rule has moved to an archive.
+	errArchived = errors.New("the object is archived: restore it in the bucket first")
+)
 
 // Credentials are a node's own for S3-compatible storage. Without an access key requests are not signed.
 type Credentials struct{ AccessKey, SecretKey string }

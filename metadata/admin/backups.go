@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"net/http"
+	"strings"
 	"time"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -56,6 +57,11 @@ func (a *api) scheduleBackups(ctx context.Context, in *scheduleBackupsInput) (*r
 		if _, err := backupplace.Parse(command.Place); err != nil {
 			return nil, invalidAt("body.place", "%s", err)
 		}
+		if body.Place != "" {
+			if err := a.tryPlace(ctx, body.Place, strings.TrimRight(body.Place, "/") != strings.TrimRight(old.GetPlace(), "/")); err != nil {
+				return nil, err
+			}
+		}
 		if old == nil {
 			old = &atollpb.BackupSchedule{EveryMs: backupEvery.Milliseconds(), KeepLast: backupKeepLast, KeepDaily: backupKeepDaily, KeepWeekly: backupKeepWeekly}
 		}
@@ -91,7 +97,7 @@ func (a *api) listBackups(ctx context.Context, _ *struct{}) (*reply[adminapi.Bac
 	if err != nil {
 		return nil, err
 	}
-	out.State = backupStateJSON(node, got.State)
+	out.State = backupStateJSON(node, got)
 	for _, b := range got.Backups {
 		out.Backups = append(out.Backups, backupJSON(b))
 	}
@@ -106,7 +112,7 @@ func (a *api) runBackup(ctx context.Context, _ *struct{}) (*reply[adminapi.Backu
 	if err != nil {
 		return nil, err
 	}
-	return &reply[adminapi.BackupState]{backupStateJSON(node, got.State)}, nil
+	return &reply[adminapi.BackupState]{backupStateJSON(node, got)}, nil
 }
 
 // BackupInput names a backup.
@@ -135,7 +141,7 @@ func (a *api) verifyBackup(ctx context.Context, in *BackupInput) (*reply[adminap
 	if err != nil {
 		return nil, err
 	}
-	return &reply[adminapi.BackupState]{backupStateJSON(node, got.State)}, nil
+	return &reply[adminapi.BackupState]{backupStateJSON(node, got)}, nil
 }
 
 // askBackups asks the data node that makes the backups.
@@ -152,24 +158,31 @@ func (a *api) askBackups(ctx context.Context, op atollpb.BackupsOp, name string)
 	if n == nil {
 		return "", nil, newProblem(adminapi.CodeUnavailable, "no data node is live and serves: none can look after the backups")
 	}
+	got, err = a.askNode(ctx, n, &atollpb.BackupsRequest{Op: op, Name: name})
+	return n.Id, got, err
+}
+
+// askNode completes a request about backups, and sends it to a data node.
+func (a *api) askNode(ctx context.Context, n *atollpb.Node, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
 	conn, err := a.DataConn(n.ClusterAddr)
 	if err != nil {
-		return "", nil, a.problem(err)
+		return nil, a.problem(err)
 	}
+	caller := callerOf(ctx)
+	r.ClusterId, r.ToNodeId, r.WireVersion, r.TokenId, r.Revision = caller.state.Cluster().GetClusterId(), n.Id, rpc.WireVersion, caller.tokenID, caller.state.Revision()
 	ctx, cancel := context.WithTimeout(ctx, backupsWait)
 	defer cancel()
-	got, err = atollpb.NewReplicationClient(conn).Backups(ctx, &atollpb.BackupsRequest{
-		ClusterId: state.Cluster().GetClusterId(), ToNodeId: n.Id, WireVersion: rpc.WireVersion, Op: op, Name: name, TokenId: callerOf(ctx).tokenID, Revision: state.Revision(),
-	}, grpc.WaitForReady(false)) // one that has just ended counts as live for a while, and another takes its place then
+	// Don't wait for a connection: a node that has just stopped counts as live for a while, and then another takes over.
+	got, err := atollpb.NewReplicationClient(conn).Backups(ctx, r, grpc.WaitForReady(false))
 	switch said := status.Convert(err); said.Code() {
 	case codes.OK:
-		return n.Id, got, nil
+		return got, nil
 	case codes.NotFound:
-		return "", nil, newProblem(adminapi.CodeNotFound, "%s", said.Message())
+		return nil, newProblem(adminapi.CodeNotFound, "%s", said.Message())
 	case codes.FailedPrecondition:
-		return "", nil, newProblem(adminapi.CodePrecondition, "data node %q: %s", n.Id, said.Message())
+		return nil, newProblem(adminapi.CodePrecondition, "data node %q: %s", n.Id, said.Message())
 	default:
-		return "", nil, newProblem(adminapi.CodeUnavailable, "ask data node %q for the backups: %s", n.Id, said.Message())
+		return nil, newProblem(adminapi.CodeUnavailable, "ask data node %q for the backups: %s", n.Id, said.Message())
 	}
 }
 
@@ -189,7 +202,8 @@ func backupJSON(b *atollpb.StoredBackup) adminapi.Backup {
 	}
 }
 
-func backupStateJSON(node string, s *atollpb.BackupState) adminapi.BackupState {
+func backupStateJSON(node string, got *atollpb.BackupsResponse) adminapi.BackupState {
+	s := got.GetState()
 	at := func(ms int64) time.Time {
 		if ms == 0 {
 			return time.Time{}
@@ -200,5 +214,7 @@ func backupStateJSON(node string, s *atollpb.BackupState) adminapi.BackupState {
 		Node: node, Running: s.GetRunning(), Files: s.GetFiles(), FilesDone: s.GetFilesDone(), Bytes: s.GetBytes(), LastAt: at(s.GetLastMs()), LogAt: at(s.GetLogMs()),
 		Error: s.GetError(), ErrorAt: at(s.GetErrorMs()), Verifying: s.GetVerifying(), VerifyFiles: s.GetVerifyFiles(), VerifyFilesDone: s.GetVerifyFilesDone(),
 		Verified: s.GetVerified(), VerifiedAt: at(s.GetVerifiedMs()), VerifyError: s.GetVerifyError(), Damaged: s.GetDamaged(),
+		AskedAt: at(got.GetAskedMs()), BytesDone: got.GetRun().GetDone(), BytesTotal: got.GetRun().GetTotal(),
+		VerifyBytesDone: got.GetVerify().GetDone(), VerifyBytesTotal: got.GetVerify().GetTotal(),
 	}
 }

@@ -43,6 +43,12 @@ type BackupState struct {
 	VerifiedAt      time.Time `json:"verified_at,omitzero"`
 	VerifyError     string    `json:"verify_error,omitempty" doc:"why it could not be read to the end"`
 	Damaged         []string  `json:"damaged,omitempty" doc:"the objects of it that are damaged, 20 at most"`
+
+	AskedAt          time.Time `json:"asked_at,omitzero" doc:"when the node got this request, by its own clock"`
+	BytesDone        uint64    `json:"bytes_done,omitempty" doc:"of bytes_total"`
+	BytesTotal       uint64    `json:"bytes_total,omitempty" doc:"that the backup under way has to send at most"`
+	VerifyBytesDone  uint64    `json:"verify_bytes_done,omitempty" doc:"of verify_bytes_total"`
+	VerifyBytesTotal uint64    `json:"verify_bytes_total,omitempty" doc:"of the backup that is being read back"`
 }
 
 // Backup is one in the storage.

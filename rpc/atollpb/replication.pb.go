@@ -402,6 +402,10 @@ const (
 	BackupsOp_BACKUPS_OP_SHOW        BackupsOp = 3 // one, with its size
 	BackupsOp_BACKUPS_OP_RUN         BackupsOp = 4 // make one now
 	BackupsOp_BACKUPS_OP_VERIFY      BackupsOp = 5 // begin to read one back
+	// These are about the place in the request, before it is scheduled. Since format version 3.
+	BackupsOp_BACKUPS_OP_PROBE   BackupsOp = 6 // check that the node can use it
+	BackupsOp_BACKUPS_OP_CLAIM   BackupsOp = 7 // make it the cluster's
+	BackupsOp_BACKUPS_OP_UNCLAIM BackupsOp = 8 // undo CLAIM
 )
 
 // Enum value maps for BackupsOp.
@@ -413,6 +417,9 @@ var (
 		3: "BACKUPS_OP_SHOW",
 		4: "BACKUPS_OP_RUN",
 		5: "BACKUPS_OP_VERIFY",
+		6: "BACKUPS_OP_PROBE",
+		7: "BACKUPS_OP_CLAIM",
+		8: "BACKUPS_OP_UNCLAIM",
 	}
 	BackupsOp_value = map[string]int32{
 		"BACKUPS_OP_UNSPECIFIED": 0,
@@ -421,6 +428,9 @@ var (
 		"BACKUPS_OP_SHOW":        3,
 		"BACKUPS_OP_RUN":         4,
 		"BACKUPS_OP_VERIFY":      5,
+		"BACKUPS_OP_PROBE":       6,
+		"BACKUPS_OP_CLAIM":       7,
+		"BACKUPS_OP_UNCLAIM":     8,
 	}
 )
 
@@ -4282,6 +4292,7 @@ type BackupsRequest struct {
 	Name          string                 `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`                      // empty: the newest
 	TokenId       string                 `protobuf:"bytes,6,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"` // of the operator, for the log
 	Revision      uint64                 `protobuf:"varint,7,opt,name=revision,proto3" json:"revision,omitempty"`             // of a view that has the schedule in question
+	Place         string                 `protobuf:"bytes,8,opt,name=place,proto3" json:"place,omitempty"`                    // of PROBE, CLAIM and UNCLAIM
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4365,11 +4376,23 @@ func (x *BackupsRequest) GetRevision() uint64 {
 	return 0
 }
 
+func (x *BackupsRequest) GetPlace() string {
+	if x != nil {
+		return x.Place
+	}
+	return ""
+}
+
 type BackupsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	State         *BackupState           `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`
-	Backups       []*StoredBackup        `protobuf:"bytes,2,rep,name=backups,proto3" json:"backups,omitempty"` // oldest first
-	Log           []*StoredLog           `protobuf:"bytes,3,rep,name=log,proto3" json:"log,omitempty"`         // oldest first; there is a gap between two
+	Backups       []*StoredBackup        `protobuf:"bytes,2,rep,name=backups,proto3" json:"backups,omitempty"`                 // oldest first
+	Log           []*StoredLog           `protobuf:"bytes,3,rep,name=log,proto3" json:"log,omitempty"`                         // oldest first; there is a gap between two
+	AskedMs       int64                  `protobuf:"varint,4,opt,name=asked_ms,json=askedMs,proto3" json:"asked_ms,omitempty"` // when the request arrived, by the node's clock; Unix milliseconds
+	Run           *BackupProgress        `protobuf:"bytes,5,opt,name=run,proto3" json:"run,omitempty"`                         // of the backup under way
+	Verify        *BackupProgress        `protobuf:"bytes,6,opt,name=verify,proto3" json:"verify,omitempty"`                   // of the verification under way
+	Unclaimed     bool                   `protobuf:"varint,7,opt,name=unclaimed,proto3" json:"unclaimed,omitempty"`            // PROBE: the node sees no claim in the place
+	KeyId         string                 `protobuf:"bytes,8,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`        // PROBE: of the node's backup-key; empty: it has none
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4425,6 +4448,94 @@ func (x *BackupsResponse) GetLog() []*StoredLog {
 	return nil
 }
 
+func (x *BackupsResponse) GetAskedMs() int64 {
+	if x != nil {
+		return x.AskedMs
+	}
+	return 0
+}
+
+func (x *BackupsResponse) GetRun() *BackupProgress {
+	if x != nil {
+		return x.Run
+	}
+	return nil
+}
+
+func (x *BackupsResponse) GetVerify() *BackupProgress {
+	if x != nil {
+		return x.Verify
+	}
+	return nil
+}
+
+func (x *BackupsResponse) GetUnclaimed() bool {
+	if x != nil {
+		return x.Unclaimed
+	}
+	return false
+}
+
+func (x *BackupsResponse) GetKeyId() string {
+	if x != nil {
+		return x.KeyId
+	}
+	return ""
+}
+
+// BackupProgress is in bytes. The total shrinks by each file that turns out to be stored already.
+type BackupProgress struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Done          uint64                 `protobuf:"varint,1,opt,name=done,proto3" json:"done,omitempty"`
+	Total         uint64                 `protobuf:"varint,2,opt,name=total,proto3" json:"total,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BackupProgress) Reset() {
+	*x = BackupProgress{}
+	mi := &file_atoll_v1_replication_proto_msgTypes[47]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BackupProgress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BackupProgress) ProtoMessage() {}
+
+func (x *BackupProgress) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_replication_proto_msgTypes[47]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BackupProgress.ProtoReflect.Descriptor instead.
+func (*BackupProgress) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{47}
+}
+
+func (x *BackupProgress) GetDone() uint64 {
+	if x != nil {
+		return x.Done
+	}
+	return 0
+}
+
+func (x *BackupProgress) GetTotal() uint64 {
+	if x != nil {
+		return x.Total
+	}
+	return 0
+}
+
 // StoredBackup is one in the storage.
 type StoredBackup struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -4444,7 +4555,7 @@ type StoredBackup struct {
 
 func (x *StoredBackup) Reset() {
 	*x = StoredBackup{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[47]
+	mi := &file_atoll_v1_replication_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4456,7 +4567,7 @@ func (x *StoredBackup) String() string {
 func (*StoredBackup) ProtoMessage() {}
 
 func (x *StoredBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[47]
+	mi := &file_atoll_v1_replication_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4469,7 +4580,7 @@ func (x *StoredBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredBackup.ProtoReflect.Descriptor instead.
 func (*StoredBackup) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{47}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *StoredBackup) GetName() string {
@@ -4548,7 +4659,7 @@ type StoredLog struct {
 
 func (x *StoredLog) Reset() {
 	*x = StoredLog{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[48]
+	mi := &file_atoll_v1_replication_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4560,7 +4671,7 @@ func (x *StoredLog) String() string {
 func (*StoredLog) ProtoMessage() {}
 
 func (x *StoredLog) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[48]
+	mi := &file_atoll_v1_replication_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4573,7 +4684,7 @@ func (x *StoredLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredLog.ProtoReflect.Descriptor instead.
 func (*StoredLog) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{48}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *StoredLog) GetFirst() uint64 {
@@ -4963,7 +5074,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\arefused\x18\v \x01(\x04R\arefused\x12\x10\n" +
 	"\x03why\x18\f \x01(\tR\x03why\x12\x19\n" +
 	"\bbegan_ms\x18\r \x01(\x03R\abeganMs\x12\x19\n" +
-	"\bended_ms\x18\x0e \x01(\x03R\aendedMs\"\xe0\x01\n" +
+	"\bended_ms\x18\x0e \x01(\x03R\aendedMs\"\xf6\x01\n" +
 	"\x0eBackupsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1c\n" +
@@ -4973,11 +5084,20 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x02op\x18\x04 \x01(\x0e2\x13.atoll.v1.BackupsOpR\x02op\x12\x12\n" +
 	"\x04name\x18\x05 \x01(\tR\x04name\x12\x19\n" +
 	"\btoken_id\x18\x06 \x01(\tR\atokenId\x12\x1a\n" +
-	"\brevision\x18\a \x01(\x04R\brevision\"\x97\x01\n" +
+	"\brevision\x18\a \x01(\x04R\brevision\x12\x14\n" +
+	"\x05place\x18\b \x01(\tR\x05place\"\xc5\x02\n" +
 	"\x0fBackupsResponse\x12+\n" +
 	"\x05state\x18\x01 \x01(\v2\x15.atoll.v1.BackupStateR\x05state\x120\n" +
 	"\abackups\x18\x02 \x03(\v2\x16.atoll.v1.StoredBackupR\abackups\x12%\n" +
-	"\x03log\x18\x03 \x03(\v2\x13.atoll.v1.StoredLogR\x03log\"\xe9\x01\n" +
+	"\x03log\x18\x03 \x03(\v2\x13.atoll.v1.StoredLogR\x03log\x12\x19\n" +
+	"\basked_ms\x18\x04 \x01(\x03R\aaskedMs\x12*\n" +
+	"\x03run\x18\x05 \x01(\v2\x18.atoll.v1.BackupProgressR\x03run\x120\n" +
+	"\x06verify\x18\x06 \x01(\v2\x18.atoll.v1.BackupProgressR\x06verify\x12\x1c\n" +
+	"\tunclaimed\x18\a \x01(\bR\tunclaimed\x12\x15\n" +
+	"\x06key_id\x18\b \x01(\tR\x05keyId\":\n" +
+	"\x0eBackupProgress\x12\x12\n" +
+	"\x04done\x18\x01 \x01(\x04R\x04done\x12\x14\n" +
+	"\x05total\x18\x02 \x01(\x04R\x05total\"\xe9\x01\n" +
 	"\fStoredBackup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x17\n" +
 	"\amade_ms\x18\x02 \x01(\x03R\x06madeMs\x12\x14\n" +
@@ -5032,14 +5152,17 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x12RESTORE_STATE_NONE\x10\x00\x12\x19\n" +
 	"\x15RESTORE_STATE_RUNNING\x10\x01\x12\x16\n" +
 	"\x12RESTORE_STATE_DONE\x10\x02\x12\x18\n" +
-	"\x14RESTORE_STATE_FAILED\x10\x03*\x91\x01\n" +
+	"\x14RESTORE_STATE_FAILED\x10\x03*\xd5\x01\n" +
 	"\tBackupsOp\x12\x1a\n" +
 	"\x16BACKUPS_OP_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fBACKUPS_OP_TEND\x10\x01\x12\x13\n" +
 	"\x0fBACKUPS_OP_LIST\x10\x02\x12\x13\n" +
 	"\x0fBACKUPS_OP_SHOW\x10\x03\x12\x12\n" +
 	"\x0eBACKUPS_OP_RUN\x10\x04\x12\x15\n" +
-	"\x11BACKUPS_OP_VERIFY\x10\x052\xc9\x06\n" +
+	"\x11BACKUPS_OP_VERIFY\x10\x05\x12\x14\n" +
+	"\x10BACKUPS_OP_PROBE\x10\x06\x12\x14\n" +
+	"\x10BACKUPS_OP_CLAIM\x10\a\x12\x16\n" +
+	"\x12BACKUPS_OP_UNCLAIM\x10\b2\xc9\x06\n" +
 	"\vReplication\x12<\n" +
 	"\x06Follow\x12\x15.atoll.v1.SinkMessage\x1a\x17.atoll.v1.SourceMessage(\x010\x01\x12@\n" +
 	"\bSnapshot\x12\x19.atoll.v1.SnapshotRequest\x1a\x17.atoll.v1.SnapshotFrame0\x01\x12B\n" +
@@ -5068,7 +5191,7 @@ func file_atoll_v1_replication_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_replication_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_atoll_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
+var file_atoll_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_atoll_v1_replication_proto_goTypes = []any{
 	(FollowAction)(0),        // 0: atoll.v1.FollowAction
 	(SessionUnblock)(0),      // 1: atoll.v1.SessionUnblock
@@ -5125,38 +5248,39 @@ var file_atoll_v1_replication_proto_goTypes = []any{
 	(*RestoreResponse)(nil),  // 52: atoll.v1.RestoreResponse
 	(*BackupsRequest)(nil),   // 53: atoll.v1.BackupsRequest
 	(*BackupsResponse)(nil),  // 54: atoll.v1.BackupsResponse
-	(*StoredBackup)(nil),     // 55: atoll.v1.StoredBackup
-	(*StoredLog)(nil),        // 56: atoll.v1.StoredLog
-	nil,                      // 57: atoll.v1.PutBackResponse.RefusalsEntry
-	(*Position)(nil),         // 58: atoll.v1.Position
-	(*Member)(nil),           // 59: atoll.v1.Member
-	(*EpochStart)(nil),       // 60: atoll.v1.EpochStart
-	(*ViewFrame)(nil),        // 61: atoll.v1.ViewFrame
-	(*BackupState)(nil),      // 62: atoll.v1.BackupState
+	(*BackupProgress)(nil),   // 55: atoll.v1.BackupProgress
+	(*StoredBackup)(nil),     // 56: atoll.v1.StoredBackup
+	(*StoredLog)(nil),        // 57: atoll.v1.StoredLog
+	nil,                      // 58: atoll.v1.PutBackResponse.RefusalsEntry
+	(*Position)(nil),         // 59: atoll.v1.Position
+	(*Member)(nil),           // 60: atoll.v1.Member
+	(*EpochStart)(nil),       // 61: atoll.v1.EpochStart
+	(*ViewFrame)(nil),        // 62: atoll.v1.ViewFrame
+	(*BackupState)(nil),      // 63: atoll.v1.BackupState
 }
 var file_atoll_v1_replication_proto_depIdxs = []int32{
-	58, // 0: atoll.v1.SinkHello.written:type_name -> atoll.v1.Position
-	59, // 1: atoll.v1.SinkHello.member:type_name -> atoll.v1.Member
-	60, // 2: atoll.v1.SinkHello.epochs:type_name -> atoll.v1.EpochStart
+	59, // 0: atoll.v1.SinkHello.written:type_name -> atoll.v1.Position
+	60, // 1: atoll.v1.SinkHello.member:type_name -> atoll.v1.Member
+	61, // 2: atoll.v1.SinkHello.epochs:type_name -> atoll.v1.EpochStart
 	8,  // 3: atoll.v1.SinkMessage.hello:type_name -> atoll.v1.SinkHello
 	9,  // 4: atoll.v1.SinkMessage.ack:type_name -> atoll.v1.SinkAck
 	0,  // 5: atoll.v1.FollowDecision.action:type_name -> atoll.v1.FollowAction
-	59, // 6: atoll.v1.FollowDecision.source:type_name -> atoll.v1.Member
+	60, // 6: atoll.v1.FollowDecision.source:type_name -> atoll.v1.Member
 	14, // 7: atoll.v1.SourceHeartbeat.compare:type_name -> atoll.v1.Comparison
 	15, // 8: atoll.v1.SourceHeartbeat.compared:type_name -> atoll.v1.Compared
 	11, // 9: atoll.v1.SourceMessage.decision:type_name -> atoll.v1.FollowDecision
 	12, // 10: atoll.v1.SourceMessage.log:type_name -> atoll.v1.LogChunk
 	13, // 11: atoll.v1.SourceMessage.heartbeat:type_name -> atoll.v1.SourceHeartbeat
-	61, // 12: atoll.v1.SourceMessage.view:type_name -> atoll.v1.ViewFrame
-	58, // 13: atoll.v1.PromiseRequest.reach:type_name -> atoll.v1.Position
-	59, // 14: atoll.v1.PromiseResponse.member:type_name -> atoll.v1.Member
-	60, // 15: atoll.v1.PromiseResponse.epochs:type_name -> atoll.v1.EpochStart
-	59, // 16: atoll.v1.AttendResponse.member:type_name -> atoll.v1.Member
-	58, // 17: atoll.v1.AttendResponse.written:type_name -> atoll.v1.Position
-	58, // 18: atoll.v1.SnapshotHeader.from:type_name -> atoll.v1.Position
+	62, // 12: atoll.v1.SourceMessage.view:type_name -> atoll.v1.ViewFrame
+	59, // 13: atoll.v1.PromiseRequest.reach:type_name -> atoll.v1.Position
+	60, // 14: atoll.v1.PromiseResponse.member:type_name -> atoll.v1.Member
+	61, // 15: atoll.v1.PromiseResponse.epochs:type_name -> atoll.v1.EpochStart
+	60, // 16: atoll.v1.AttendResponse.member:type_name -> atoll.v1.Member
+	59, // 17: atoll.v1.AttendResponse.written:type_name -> atoll.v1.Position
+	59, // 18: atoll.v1.SnapshotHeader.from:type_name -> atoll.v1.Position
 	22, // 19: atoll.v1.SnapshotHeader.files:type_name -> atoll.v1.SnapshotFile
 	23, // 20: atoll.v1.SnapshotFrame.header:type_name -> atoll.v1.SnapshotHeader
-	61, // 21: atoll.v1.SnapshotFrame.view:type_name -> atoll.v1.ViewFrame
+	62, // 21: atoll.v1.SnapshotFrame.view:type_name -> atoll.v1.ViewFrame
 	24, // 22: atoll.v1.SnapshotFrame.chunk:type_name -> atoll.v1.FileChunk
 	25, // 23: atoll.v1.SnapshotFrame.end:type_name -> atoll.v1.SnapshotEnd
 	27, // 24: atoll.v1.SessionRequest.of:type_name -> atoll.v1.ForwardRequest
@@ -5167,7 +5291,7 @@ var file_atoll_v1_replication_proto_depIdxs = []int32{
 	37, // 29: atoll.v1.EditsResponse.databases:type_name -> atoll.v1.EditedDatabase
 	39, // 30: atoll.v1.PutBackRequest.keys:type_name -> atoll.v1.LostValue
 	3,  // 31: atoll.v1.PutBackResponse.results:type_name -> atoll.v1.PutBackResult
-	57, // 32: atoll.v1.PutBackResponse.refusals:type_name -> atoll.v1.PutBackResponse.RefusalsEntry
+	58, // 32: atoll.v1.PutBackResponse.refusals:type_name -> atoll.v1.PutBackResponse.RefusalsEntry
 	2,  // 33: atoll.v1.PutBackResponse.known:type_name -> atoll.v1.Known
 	43, // 34: atoll.v1.UnflushResponse.flushed:type_name -> atoll.v1.Flushed
 	44, // 35: atoll.v1.Flushed.databases:type_name -> atoll.v1.FlushedDatabase
@@ -5179,40 +5303,42 @@ var file_atoll_v1_replication_proto_depIdxs = []int32{
 	5,  // 41: atoll.v1.RestoreRequest.op:type_name -> atoll.v1.RestoreOp
 	6,  // 42: atoll.v1.RestoreResponse.state:type_name -> atoll.v1.RestoreState
 	7,  // 43: atoll.v1.BackupsRequest.op:type_name -> atoll.v1.BackupsOp
-	62, // 44: atoll.v1.BackupsResponse.state:type_name -> atoll.v1.BackupState
-	55, // 45: atoll.v1.BackupsResponse.backups:type_name -> atoll.v1.StoredBackup
-	56, // 46: atoll.v1.BackupsResponse.log:type_name -> atoll.v1.StoredLog
-	10, // 47: atoll.v1.Replication.Follow:input_type -> atoll.v1.SinkMessage
-	21, // 48: atoll.v1.Replication.Snapshot:input_type -> atoll.v1.SnapshotRequest
-	27, // 49: atoll.v1.Replication.Forward:input_type -> atoll.v1.ForwardRequest
-	17, // 50: atoll.v1.Replication.Promise:input_type -> atoll.v1.PromiseRequest
-	19, // 51: atoll.v1.Replication.Attend:input_type -> atoll.v1.AttendRequest
-	29, // 52: atoll.v1.Replication.Session:input_type -> atoll.v1.SessionRequest
-	33, // 53: atoll.v1.Replication.Publish:input_type -> atoll.v1.PublishRequest
-	35, // 54: atoll.v1.Replication.Edits:input_type -> atoll.v1.EditsRequest
-	38, // 55: atoll.v1.Replication.PutBack:input_type -> atoll.v1.PutBackRequest
-	45, // 56: atoll.v1.Replication.Lost:input_type -> atoll.v1.LostRequest
-	41, // 57: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
-	51, // 58: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
-	53, // 59: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
-	16, // 60: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
-	26, // 61: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
-	31, // 62: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
-	18, // 63: atoll.v1.Replication.Promise:output_type -> atoll.v1.PromiseResponse
-	20, // 64: atoll.v1.Replication.Attend:output_type -> atoll.v1.AttendResponse
-	30, // 65: atoll.v1.Replication.Session:output_type -> atoll.v1.SessionResponse
-	34, // 66: atoll.v1.Replication.Publish:output_type -> atoll.v1.PublishResponse
-	36, // 67: atoll.v1.Replication.Edits:output_type -> atoll.v1.EditsResponse
-	40, // 68: atoll.v1.Replication.PutBack:output_type -> atoll.v1.PutBackResponse
-	46, // 69: atoll.v1.Replication.Lost:output_type -> atoll.v1.LostResponse
-	42, // 70: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
-	52, // 71: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
-	54, // 72: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
-	60, // [60:73] is the sub-list for method output_type
-	47, // [47:60] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	63, // 44: atoll.v1.BackupsResponse.state:type_name -> atoll.v1.BackupState
+	56, // 45: atoll.v1.BackupsResponse.backups:type_name -> atoll.v1.StoredBackup
+	57, // 46: atoll.v1.BackupsResponse.log:type_name -> atoll.v1.StoredLog
+	55, // 47: atoll.v1.BackupsResponse.run:type_name -> atoll.v1.BackupProgress
+	55, // 48: atoll.v1.BackupsResponse.verify:type_name -> atoll.v1.BackupProgress
+	10, // 49: atoll.v1.Replication.Follow:input_type -> atoll.v1.SinkMessage
+	21, // 50: atoll.v1.Replication.Snapshot:input_type -> atoll.v1.SnapshotRequest
+	27, // 51: atoll.v1.Replication.Forward:input_type -> atoll.v1.ForwardRequest
+	17, // 52: atoll.v1.Replication.Promise:input_type -> atoll.v1.PromiseRequest
+	19, // 53: atoll.v1.Replication.Attend:input_type -> atoll.v1.AttendRequest
+	29, // 54: atoll.v1.Replication.Session:input_type -> atoll.v1.SessionRequest
+	33, // 55: atoll.v1.Replication.Publish:input_type -> atoll.v1.PublishRequest
+	35, // 56: atoll.v1.Replication.Edits:input_type -> atoll.v1.EditsRequest
+	38, // 57: atoll.v1.Replication.PutBack:input_type -> atoll.v1.PutBackRequest
+	45, // 58: atoll.v1.Replication.Lost:input_type -> atoll.v1.LostRequest
+	41, // 59: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
+	51, // 60: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
+	53, // 61: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
+	16, // 62: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
+	26, // 63: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
+	31, // 64: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
+	18, // 65: atoll.v1.Replication.Promise:output_type -> atoll.v1.PromiseResponse
+	20, // 66: atoll.v1.Replication.Attend:output_type -> atoll.v1.AttendResponse
+	30, // 67: atoll.v1.Replication.Session:output_type -> atoll.v1.SessionResponse
+	34, // 68: atoll.v1.Replication.Publish:output_type -> atoll.v1.PublishResponse
+	36, // 69: atoll.v1.Replication.Edits:output_type -> atoll.v1.EditsResponse
+	40, // 70: atoll.v1.Replication.PutBack:output_type -> atoll.v1.PutBackResponse
+	46, // 71: atoll.v1.Replication.Lost:output_type -> atoll.v1.LostResponse
+	42, // 72: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
+	52, // 73: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
+	54, // 74: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
+	62, // [62:75] is the sub-list for method output_type
+	49, // [49:62] is the sub-list for method input_type
+	49, // [49:49] is the sub-list for extension type_name
+	49, // [49:49] is the sub-list for extension extendee
+	0,  // [0:49] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_replication_proto_init() }
@@ -5246,7 +5372,7 @@ func file_atoll_v1_replication_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_replication_proto_rawDesc), len(file_atoll_v1_replication_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   50,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

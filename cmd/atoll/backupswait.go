@@ -1,0 +1,167 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+const (
+	backupPoll    = 500 * time.Millisecond // how often a waiting command asks for the state
+	backupSilence = 30 * time.Second       // how long it goes on without an answer
+	backupAsksMax = 5                      // how often it makes a request that data nodes keep losing
+)
+
+// backupJob is work that a data node does in the background. The node keeps the request in memory only, so a restart or a failover loses it.
+type backupJob struct {
+	ask      func(context.Context) (adminapi.BackupState, error)
+	busy     func(now adminapi.BackupState) bool
+	done     func(began, now adminapi.BackupState) (bool, error)
+	progress func(now adminapi.BackupState) progress
+}
+
+// await asks for a job, and polls until the node that was asked has done it. It asks again if the request was lost.
+func (a *adminCall) await(ctx context.Context, job backupJob) (all adminapi.Backups, err error) {
+	began, err := timed(ctx, a, job.ask)
+	if err != nil {
+		return all, err
+	}
+	var shown atomic.Pointer[progress]
+	shown.Store(new(job.progress(began)))
+	defer a.showProgress(ctx, func() progress { return *shown.Load() })()
+	for heard, asks := time.Now(), 1; ; {
+		if all, err = timed(ctx, a, a.client.Backups); err == nil {
+			now := all.State
+			shown.Store(new(job.progress(now)))
+			if all.Schedule == nil {
+				return all, errors.New("backups were turned off meanwhile")
+			}
+			if done, err := job.done(began, now); now.Node == began.Node && (done || err != nil) {
+				return all, err
+			}
+			if heard = time.Now(); now.Node != began.Node || !job.busy(now) {
+				if asks++; asks > backupAsksMax {
+					return all, fmt.Errorf("the data nodes have lost the request %d times: see atoll status", backupAsksMax)
+				}
+				if began, err = timed(ctx, a, job.ask); err != nil {
+					return all, err
+				}
+			}
+		} else if p, ok := errors.AsType[*adminapi.Problem](err); ok && p.Code() == adminapi.CodePrecondition || time.Since(heard) > backupSilence {
+			return all, err // after other errors, another node may be taking over
+		}
+		select {
+		case <-time.After(backupPoll):
+		case <-ctx.Done():
+			return all, ctx.Err()
+		}
+	}
+}
+
+// filesProgress counts bytes, or files for a data node of an earlier release.
+func filesProgress(verb string, filesDone, files, bytesDone, bytes uint64) progress {
+	if bytes == 0 {
+		bytesDone, bytes = filesDone, files
+	}
+	if files == 0 {
+		return progress{text: verb}
+	}
+	return progress{text: fmt.Sprintf("%s: %d of %d files", verb, filesDone, files), done: int64(bytesDone), total: int64(bytes)}
+}
+
+// runBackup waits for a backup that begins after the call, and returns its name.
+func (a *adminCall) runBackup(ctx context.Context) (string, error) {
+	all, err := a.await(ctx, backupJob{
+		ask:  a.client.RunBackup,
+		busy: func(s adminapi.BackupState) bool { return s.Running },
+		done: func(began, s adminapi.BackupState) (bool, error) {
+			if s.Error != "" {
+				return false, fmt.Errorf("%s: %s", s.Node, s.Error)
+			}
+			return !s.Running && s.LastAt.After(began.LastAt) && !s.LastAt.Before(began.AskedAt), nil
+		},
+		progress: func(s adminapi.BackupState) progress {
+			return filesProgress("backing up", s.FilesDone, s.Files, s.BytesDone, s.BytesTotal)
+		},
+	})
+	if err != nil {
+		return "", err
+	}
+	i := slices.IndexFunc(all.Backups, func(b adminapi.Backup) bool { return b.MadeAt.Equal(all.State.LastAt) })
+	if i < 0 {
+		return "", fmt.Errorf("the backup of %s was made, and is no longer in the place", momentText(all.State.LastAt))
+	}
+	return all.Backups[i].Name, nil
+}
+
+func (p *program) backupRun() *cobra.Command {
+	c := p.callingCommand("run", "Make a backup now, and wait for it", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+		name, err := a.runBackup(ctx)
+		if err != nil {
+			return err
+		}
+		b, err := timed(ctx, a, func(ctx context.Context) (adminapi.Backup, error) { return a.client.ShowBackup(ctx, name) })
+		if err != nil {
+			return err
+		}
+		return a.print(b, backupDetails(b))
+	})
+	c.Long = c.Short + ".\nEnding the command doesn't end the backup."
+	return c
+}
+
+// verifyBackup waits for a verification that ends after the call, and returns the state that has its result.
+func (a *adminCall) verifyBackup(ctx context.Context, name string) (adminapi.BackupState, error) {
+	all, err := a.await(ctx, backupJob{
+		ask:  func(ctx context.Context) (adminapi.BackupState, error) { return a.client.VerifyBackup(ctx, name) },
+		busy: func(s adminapi.BackupState) bool { return s.Verifying != "" },
+		done: func(began, s adminapi.BackupState) (bool, error) {
+			if s.Verified != name || s.Verifying == name || !s.VerifiedAt.After(cmp.Or(began.AskedAt, began.VerifiedAt)) {
+				return false, nil
+			}
+			if s.VerifyError != "" {
+				return true, fmt.Errorf("%s could not be read to the end: %s", name, s.VerifyError)
+			}
+			return true, nil
+		},
+		progress: func(s adminapi.BackupState) progress {
+			return filesProgress("verifying", s.VerifyFilesDone, s.VerifyFiles, s.VerifyBytesDone, s.VerifyBytesTotal)
+		},
+	})
+	return all.State, err
+}
+
+func (p *program) backupVerify() *cobra.Command {
+	c := p.callingCommand("verify [NAME]", "Read a backup back, or the newest, and compare it with its checksums", cobra.MaximumNArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
+		b, err := timed(ctx, a, func(ctx context.Context) (adminapi.Backup, error) { return a.client.ShowBackup(ctx, backupNamed(args)) })
+		if err != nil {
+			return err
+		}
+		state, err := a.verifyBackup(ctx, b.Name)
+		if err != nil {
+			return err
+		}
+		t := &table{head: []string{"NAME", "FILES", "BYTES", "DAMAGED"}}
+		t.add(b.Name, b.Files, b.Bytes, len(state.Damaged))
+		if err := a.print(state, t); err != nil {
+			return err
+		}
+		for _, d := range state.Damaged {
+			fmt.Fprintf(a.stderr, "atoll: %s\n", d)
+		}
+		if len(state.Damaged) > 0 {
+			return errors.New("the backup is damaged: make another one")
+		}
+		return nil
+	})
+	c.Long = c.Short + ".\nThe data node that makes the backups reads it. Ending the command doesn't end the verification."
+	return c
+}

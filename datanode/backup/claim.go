@@ -1,0 +1,216 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	mathrand "math/rand/v2"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// A place belongs to the cluster whose id is in ownerObject. The object also proves that the right volume is mounted, so only Claim writes it.
+//
+// Many S3-compatible servers ignore If-None-Match, and many network filesystems have no hard links. So Claim needs only that a listing shows earlier
+// writes: it announces itself below claimsDir, lists that folder, and writes ownerObject only if it sees no announcement of another cluster and still no
+// owner. Of two clusters, the one that lists later sees the other's announcement or, once that is withdrawn, its ownerObject. If both see each other, both
+// withdraw and retry after a random pause.
+const (
+	ownerObject = "cluster"
+	claimsDir   = "claims/" // CLUSTER-RANDOM
+
+	claimAttempts = 10
+	claimWait     = time.Minute      // bounds one attempt
+	claimExpiry   = 10 * time.Minute // of the announcement of a process that was killed
+)
+
+var claimName = regexp.MustCompile(`^claims/([^/]+)-[a-z2-7]{26}$`)
+
+var (
+	// ErrOwned is returned where a storage has another cluster's backups: the two logs would be taken for one.
+	ErrOwned = errors.New("this place has the backups of another cluster: give another one, or another prefix")
+	// ErrUnclaimed is returned where a place lacks the object that names its cluster, as an empty mount point does.
+	ErrUnclaimed = errors.New(`this place lacks the file "cluster" that was written when backups were scheduled: mount what belongs there; ` +
+		"to begin anew in an empty place, run atoll backup schedule --off, and then schedule it again")
+	// errContended is returned while another cluster is claiming the place.
+	errContended = errors.New("another cluster is claiming this place: give another one, or try again in ten minutes")
+)
+
+// owner returns the id of the cluster that has claimed the place; empty: none has.
+func (r *Repo) owner(ctx context.Context) (string, error) {
+	var id []byte
+	err := r.get(ctx, ownerObject, func(in io.Reader) (err error) {
+		id, err = io.ReadAll(io.LimitReader(in, 1<<10))
+		return err
+	})
+	if errors.Is(err, ErrNotFound) {
+		return "", nil
+	}
+	if id = bytes.TrimSpace(id); err == nil && len(id) == 0 {
+		err = fmt.Errorf("%w (its file %q is empty)", ErrOwned, ownerObject)
+	}
+	return string(id), err
+}
+
+// ownedBy returns ErrUnclaimed or ErrOwned unless a cluster has claimed the place.
+func (r *Repo) ownedBy(ctx context.Context, cluster string) error {
+	switch owner, err := r.owner(ctx); {
+	case err != nil:
+		return err
+	case owner == "":
+		return ErrUnclaimed
+	case owner != cluster:
+		return fmt.Errorf("%w (%q)", ErrOwned, owner)
+	}
+	return nil
+}
+
+func (r *Repo) checkOwner(ctx context.Context) error {
+	if r.Cluster == "" {
+		return nil
+	}
+	return r.ownedBy(ctx, r.Cluster)
+}
+
+// checkKey returns ErrKey if the newest encrypted backup has another key than this node, or this node has none. Before the first backup the log counts.
+func (r *Repo) checkKey(ctx context.Context, list []Backup) error {
+	var ids []string
+	for _, b := range list {
+		ids = append(ids, b.KeyID)
+	}
+	if len(list) == 0 {
+		parts, err := r.parts(ctx)
+		if err != nil {
+			return err
+		}
+		for _, p := range parts {
+			_, id := cutSuffix(p.object)
+			ids = append(ids, id)
+		}
+	}
+	ids = slices.DeleteFunc(ids, func(id string) bool { return id == "" })
+	switch {
+	case len(ids) == 0 || ids[len(ids)-1] == r.Key.ID():
+		return nil
+	case r.Key == nil:
+		return fmt.Errorf("%w: the backups in this place are encrypted with the key %s, and this node has no backup-key", ErrKey, ids[len(ids)-1])
+	}
+	return fmt.Errorf("%w: the backups in this place are encrypted with the key %s, and this node's backup-key is %s; a new key needs a new place", ErrKey, ids[len(ids)-1], r.Key.ID())
+}
+
+// Check returns nil if this node may add to the place: Cluster has claimed it, and the node has the key of its backups. Errors are ErrUnclaimed, ErrOwned,
+// ErrKey and the storage's.
+func (r *Repo) Check(ctx context.Context) error {
+	list, err := r.List(ctx)
+	if err != nil {
+		return err
+	}
+	return r.checkKey(ctx, list)
+}
+
+// Probe is Check, and also writes, lists and deletes an object. It returns ErrUnclaimed only for a place that is otherwise usable.
+func (r *Repo) Probe(ctx context.Context) error {
+	checked := r.Check(ctx)
+	if checked != nil && !errors.Is(checked, ErrUnclaimed) {
+		return checked
+	}
+	if err := r.announce(ctx, r.Cluster, func(bool) error { return nil }); err != nil {
+		return err
+	}
+	return checked
+}
+
+// Claim makes the place a cluster's, unless it is another one's. Of several clusters that call it at once, at most one succeeds.
+func (r *Repo) Claim(ctx context.Context, clusterID string) error {
+	for i := 1; ; i++ {
+		if err := r.ownedBy(ctx, clusterID); !errors.Is(err, ErrUnclaimed) {
+			return err
+		}
+		err := r.claim(ctx, clusterID)
+		if !errors.Is(err, errContended) || i == claimAttempts {
+			return err
+		}
+		select {
+		case <-time.After(mathrand.N(time.Duration(i) * 100 * time.Millisecond)):
+		case <-ctx.Done():
+			return err
+		}
+	}
+}
+
+// claim is one attempt of Claim.
+func (r *Repo) claim(ctx context.Context, cluster string) error {
+	ctx, cancel := context.WithTimeout(ctx, claimWait)
+	defer cancel()
+	if err := r.checkLeftovers(ctx, cluster); err != nil {
+		return err
+	}
+	return r.announce(ctx, cluster, func(contended bool) error {
+		if contended {
+			return errContended
+		}
+		if err := r.ownedBy(ctx, cluster); !errors.Is(err, ErrUnclaimed) {
+			return err
+		}
+		return r.putText(ctx, ownerObject, cluster)
+	})
+}
+
+// checkLeftovers refuses a place that has lost its ownerObject, and whose newest backup is another cluster's or can't be read.
+func (r *Repo) checkLeftovers(ctx context.Context, cluster string) error {
+	list, err := r.list(ctx)
+	if err != nil || len(list) == 0 {
+		return err
+	}
+	m, err := r.Manifest(ctx, list[len(list)-1])
+	if err == nil && m.ClusterID != cluster {
+		err = fmt.Errorf("%w (%q)", ErrOwned, m.ClusterID)
+	}
+	return err
+}
+
+// announce calls f while an announcement of a cluster is stored, and tells it whether another cluster has one too.
+func (r *Repo) announce(ctx context.Context, cluster string, f func(contended bool) error) (err error) {
+	name := claimsDir + cluster + "-" + strings.ToLower(rand.Text())
+	if err := r.putText(ctx, name, cluster); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, r.delete(ctx, name)) }()
+	all, err := r.objects(ctx, claimsDir)
+	if err != nil {
+		return err
+	}
+	own, ok := all[name]
+	if !ok {
+		return fmt.Errorf("the storage doesn't list %s, which was just written", name)
+	}
+	for _, o := range all {
+		if m := claimName.FindStringSubmatch(o.Name); m != nil && m[1] != cluster && own.Put.Sub(o.Put) < claimExpiry {
+			return f(true)
+		}
+	}
+	return f(false)
+}
+
+// putText stores a small object that isn't encrypted.
+func (r *Repo) putText(ctx context.Context, name, text string) error {
+	return r.try(ctx, func(ctx context.Context, _ func()) error {
+		return r.Storage.Put(ctx, name, strings.NewReader(text), int64(len(text)))
+	})
+}
+
+// Unclaim undoes a Claim of Cluster that wasn't followed by a schedule. A place with backups stays claimed.
+func (r *Repo) Unclaim(ctx context.Context) error {
+	if err := r.ownedBy(ctx, r.Cluster); err != nil {
+		return err
+	}
+	if list, err := r.list(ctx); err != nil || len(list) > 0 {
+		return err
+	}
+	return r.delete(ctx, ownerObject)
+}

@@ -1,0 +1,93 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"sync"
+
+	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// tryPlace has the data nodes try a place for backups, and claim it if it is new to the schedule. One node writes the claim and all must see it, which shows
+// that they share the place. The current place is never claimed again: without its claim, its volume isn't mounted.
+func (a *api) tryPlace(ctx context.Context, place string, isNew bool) error {
+	if callerOf(ctx).state.Format() < 3 { // nodes of earlier releases can't; the node that makes the first backup claims the place
+		return nil
+	}
+	nodes, err := a.placeUsers(ctx)
+	if err != nil {
+		return err
+	}
+	seeing, blind, err := a.probePlace(ctx, nodes, place)
+	switch {
+	case err != nil || blind == "":
+		return err
+	case seeing != "":
+		return notShared(place, seeing, blind)
+	case !isNew:
+		return newProblem(adminapi.CodePrecondition, "%s has lost the cluster's backups: mount what belongs there; to begin anew in it, run atoll backup schedule --off first", place)
+	}
+	if _, err := a.askNode(ctx, nodes[0], &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_CLAIM, Place: place}); err != nil {
+		return err
+	}
+	if _, blind, err = a.probePlace(ctx, nodes, place); err == nil && blind != "" {
+		err = notShared(place, nodes[0].Id, blind)
+	}
+	if err != nil { // the first node may be the one with the empty mount point; if this fails too, the next trial reports the claim
+		_, _ = a.askNode(ctx, nodes[0], &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_UNCLAIM, Place: place})
+	}
+	return err
+}
+
+func notShared(place, seeing, blind string) error {
+	return newProblem(adminapi.CodePrecondition, "data node %q doesn't see what %q sees in %s: mount the same volume on every data node", blind, seeing, place)
+}
+
+// placeUsers returns the data nodes that try a place: the live ones, or all before any has reported.
+func (a *api) placeUsers(ctx context.Context) ([]*atollpb.Node, error) {
+	reports, err := a.Control.Reports(ctx)
+	if err != nil {
+		return nil, a.problem(err)
+	}
+	nodes := slices.Collect(callerOf(ctx).state.Nodes())
+	if len(nodes) == 0 {
+		return nil, newProblem(adminapi.CodePrecondition, "the cluster has no data node yet that could try the place")
+	}
+	live := slices.DeleteFunc(slices.Clone(nodes), func(n *atollpb.Node) bool {
+		return !slices.ContainsFunc(reports, func(r control.Report) bool { return r.NodeId == n.Id && r.Live })
+	})
+	if len(live) > 0 {
+		return live, nil
+	}
+	return nodes, nil
+}
+
+// probePlace asks the nodes at once. It returns a node that sees the cluster's claim in the place, and one that doesn't; either may be empty.
+func (a *api) probePlace(ctx context.Context, nodes []*atollpb.Node, place string) (seeing, blind string, err error) {
+	got, errs := make([]*atollpb.BackupsResponse, len(nodes)), make([]error, len(nodes))
+	var all sync.WaitGroup
+	for i, n := range nodes {
+		all.Go(func() {
+			got[i], errs[i] = a.askNode(ctx, n, &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_PROBE, Place: place})
+		})
+	}
+	all.Wait()
+	if err := cmp.Or(errs...); err != nil {
+		return "", "", err
+	}
+	for i, n := range nodes {
+		if got[i].KeyId != got[0].KeyId {
+			return "", "", newProblem(adminapi.CodePrecondition, "data nodes %q and %q have different backup keys (%s and %s): give all the same backup-key",
+				nodes[0].Id, n.Id, cmp.Or(got[0].KeyId, "none"), cmp.Or(got[i].KeyId, "none"))
+		}
+		if got[i].Unclaimed {
+			blind = n.Id
+		} else {
+			seeing = n.Id
+		}
+	}
+	return seeing, blind, nil
+}
