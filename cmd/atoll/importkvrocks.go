@@ -1,12 +1,15 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/pflag"
@@ -37,261 +40,192 @@ func kvrocksAddress(text string) (address string, ok bool) {
 	return "", false
 }
 
-// move is one namespace of the source, and where it goes to.
-type move struct {
-	from kvrocks.Namespace
-	to   string
-	plan string // what has to be done: create, token, continue or nothing
-	*destination
+// kvrocksFlags are the options that only kvrocks:// has.
+type kvrocksFlags struct{ renames, newTokens []string }
 
-	refusal error
-	holds   bool // it is refused since there are keys
-	ending  bool // an earlier attempt had everything, and only had to open the namespaces
+func (f *kvrocksFlags) add(flags *pflag.FlagSet) {
+	flags.StringArrayVar(&f.renames, "rename", nil, "of kvrocks://: import the namespace OLD as NEW, and all others under their own names (OLD=NEW, repeatable)")
+	flags.StringArrayVar(&f.newTokens, "new-token", nil, "of kvrocks://: give this namespace a new token in place of its Kvrocks token, and print it once (repeatable)")
 }
 
-// The plans of a move.
-const (
-	planCreate   = "create"
-	planToken    = "add the token"
-	planContinue = "go on"
-	planUse      = "use it, it is empty"
-	planReplace  = "empty it"
-	planDone     = "nothing, it is open"
-)
+// kvrocksRun is one run of atoll import kvrocks://.
+type kvrocksRun struct {
+	*program
+	config *config
+	flags  *importFlags
+	admin  *adminapi.Client
+	token  string // the admin's
+	source *kvrocks.Source
+	left   leftOut
 
-// importKvrocks brings a Kvrocks' namespaces, with their tokens. All that can be refused is looked at before anything is written.
+	// By the source's name of a namespace.
+	only, renamed map[string]string // from --map, and from --rename
+	known         map[string]*move  // all that this run has looked at
+
+	moves     []*move // the namespaces that are imported now
+	verifying atomic.Pointer[progress]
+}
+
+// importKvrocks imports the namespaces of a Kvrocks with their tokens. Everything that can be refused is checked before anything is written.
 func (p *program) importKvrocks(ctx context.Context, c *config, f *importFlags, address string) error {
-	if f.into != "" || f.scan || f.verify {
-		return errors.New("namespaces of Kvrocks keep their names: leave --into, --scan and --verify out; --map OLD=NEW,... takes some of them, and may rename them")
+	if f.into != "" || f.scan {
+		return errors.New("--into and --scan are for redis://: the namespaces of a Kvrocks keep their names, unless --rename or --map gives others")
 	}
+	log := slog.New(slog.NewTextHandler(p.stderr, nil))
+	k := &kvrocksRun{program: p, config: c, flags: f, left: leftOut{log: log, all: f.leaveOut}, known: map[string]*move{}}
 	source, err := f.source(c, address)
 	if err != nil {
 		return err
 	}
-	token, err := adminToken(c)
-	if err != nil {
+	if k.token, err = adminToken(c); err != nil {
 		return err
 	}
-	admin, err := apiClient(c, token)
-	if err != nil {
+	if k.admin, err = apiClient(c, k.token); err != nil {
 		return err
 	}
-	defer admin.Close()
-	log := slog.New(slog.NewTextHandler(p.stderr, nil))
+	defer k.close(ctx)
+	if err := k.connect(ctx, source, log); err != nil {
+		return err
+	}
+	if err := k.readNames(); err != nil {
+		return err
+	}
+	if k.moves, err = k.choose(ctx, k.source.Server); err != nil {
+		return err
+	}
+	if len(k.moves) == 0 {
+		return errors.New("the source has no namespaces, and no keys in its default one")
+	}
+	if f.verify && !f.finish {
+		defer k.logProgress(ctx, k.progress)()
+		return k.verify(ctx, false)
+	}
+	if err := planMoves(ctx, k.admin, k.moves, f.replace); err != nil {
+		return fmt.Errorf("nothing was written, since these namespaces can't be imported:\n%w", err)
+	}
+	if err := p.printMoves(c, k.moves); err != nil || f.dryRun {
+		return err
+	}
+	if err := k.prepare(ctx, k.moves); err != nil {
+		return err
+	}
+	return k.run(ctx)
+}
+
+func (k *kvrocksRun) close(ctx context.Context) {
+	for _, m := range k.known {
+		m.close(ctx)
+	}
+	k.admin.Close()
+}
+
+// connect looks at the source. This first connection is not retried.
+func (k *kvrocksRun) connect(ctx context.Context, source importer.Address, log *slog.Logger) error {
 	conn, err := source.Dial(ctx)
 	if err != nil {
 		return fmt.Errorf("the source: %w", err)
 	}
 	defer func() { _ = conn.Close() }()
 	server, err := kvrocks.Look(ctx, conn)
-	if err != nil {
-		return err
+	k.source = &kvrocks.Source{
+		Server: server, Admin: source.Password, Replace: k.flags.replace, Finish: k.flags.finish, Log: log, Now: time.Now, Select: k.update,
+		Dial: func(ctx context.Context, token string) (*importer.Conn, error) {
+			a := source
+			a.User, a.Password = "", token
+			return a.Dial(ctx)
+		},
+		Target: func(n kvrocks.Namespace) *importer.Target { return k.known[n.Name].target },
+		Left:   func(_ string, l scan.Left) error { return k.flags.allowLeft(l) },
+		Told:   func() { log.Info("all namespaces are copied, and what changes follows") },
 	}
-	s := &kvrocks.Source{Server: server, Admin: source.Password, Replace: f.replace, Finish: f.finish, Log: log, Now: time.Now}
-	s.Dial = func(ctx context.Context, token string) (*importer.Conn, error) {
-		a := source
-		a.User, a.Password = "", token
-		return a.Dial(ctx)
-	}
-	moves, err := f.moves(ctx, s)
-	if err != nil {
-		return err
-	}
-	for _, m := range moves {
-		m.destination = &destination{config: c, namespace: m.to, token: m.from.Token, admin: admin}
-		defer m.close(ctx)
-	}
-	if err := planMoves(ctx, moves, f.replace); err != nil {
-		return err
-	}
-	if err := p.printMoves(c, moves); err != nil || f.dryRun {
-		return err
-	}
-	if err := makeMoves(ctx, moves); err != nil {
-		return err
-	}
-	return p.runKvrocks(ctx, s, f, moves)
+	return err
 }
 
-// moves returns the namespaces to bring. The default one is left out while it has no keys.
-func (f *importFlags) moves(ctx context.Context, s *kvrocks.Source) (moves []*move, err error) {
-	names := map[string]string{}
-	for _, route := range f.routes {
-		from, to, ok := strings.Cut(route, "=")
-		if _, twice := names[from]; twice || !ok || to == "" {
-			return nil, fmt.Errorf("--map %s: want OLD=NEW, each namespace of the source once", route)
-		}
-		names[from] = to
+// readNames reads the options that name namespaces of the source.
+func (k *kvrocksRun) readNames() (err error) {
+	exists := func(name string) bool {
+		return slices.ContainsFunc(k.source.Server.Namespaces, func(n kvrocks.Namespace) bool { return n.Name == name })
 	}
-	for _, n := range s.Server.Namespaces {
-		to, named := names[n.Name]
-		delete(names, n.Name)
-		if !named {
-			to = n.Name
+	pairs := func(flag string, list []string) (map[string]string, error) {
+		names := map[string]string{}
+		for _, pair := range list {
+			i := strings.LastIndexByte(pair, '=') // Kvrocks allows it in a name, and Atoll doesn't
+			if i < 0 || i == len(pair)-1 || names[pair[:i]] != "" {
+				return nil, fmt.Errorf("%s %s: want OLD=NEW, each namespace of the source once", flag, pair)
+			}
+			if names[pair[:i]] = pair[i+1:]; !exists(pair[:i]) {
+				return nil, fmt.Errorf("%s %s: the source has no such namespace", flag, pair)
+			}
 		}
-		if len(f.routes) > 0 && !named {
+		return names, nil
+	}
+	if len(k.flags.routes) > 0 && len(k.flags.renames) > 0 {
+		return errors.New("--map names the namespaces to import and their new names: leave --rename out")
+	}
+	for _, name := range k.flags.newTokens {
+		if !exists(name) {
+			return fmt.Errorf("--new-token %s: the source has no such namespace", name)
+		}
+	}
+	if k.only, err = pairs("--map", k.flags.routes); err == nil {
+		k.renamed, err = pairs("--rename", k.flags.renames)
+	}
+	return err
+}
+
+// choose returns the namespaces to import.
+func (k *kvrocksRun) choose(ctx context.Context, server *kvrocks.Server) (moves []*move, err error) {
+	sources := map[string]string{} // by the name here
+	for _, n := range server.Namespaces {
+		to := cmp.Or(k.only[n.Name], k.renamed[n.Name])
+		if len(k.only) > 0 && to == "" {
 			continue
 		}
-		if n.Name == kvrocks.Default && !named {
-			if some, err := s.HasKeys(ctx, n); err != nil || !some {
-				if err != nil {
-					return nil, err
-				}
+		m := k.known[n.Name]
+		if m == nil {
+			m = k.newMove(n, cmp.Or(to, n.Name))
+		}
+		if m.from = n; n.Name == kvrocks.Default && to == "" {
+			if wanted, err := k.wantsDefault(ctx, m); err != nil {
+				return nil, err
+			} else if !wanted {
 				continue
 			}
 		}
-		moves = append(moves, &move{from: n, to: to})
-	}
-	for name := range names {
-		return nil, fmt.Errorf("--map %s=%s: the source has no such namespace", name, names[name])
-	}
-	if len(moves) == 0 {
-		return nil, errors.New("the source has no namespaces, and no keys in its default one")
+		if other, taken := sources[m.to]; taken {
+			return nil, fmt.Errorf("the namespaces %s and %s of the source would both become %s", other, n.Name, m.to)
+		}
+		sources[m.to], moves = n.Name, append(moves, m)
 	}
 	return moves, nil
 }
 
-// planMoves finds out what has to be done for each namespace, and returns everything that is in the way.
-func planMoves(ctx context.Context, moves []*move, replace bool) error {
-	list, err := moves[0].admin.Namespaces(ctx)
-	if err != nil {
-		return err
+func (k *kvrocksRun) newMove(n kvrocks.Namespace, to string) *move {
+	m := &move{from: n, to: to, newToken: slices.Contains(k.flags.newTokens, n.Name)}
+	m.destination = &destination{config: k.config, namespace: to, token: n.Token, admin: k.admin}
+	if m.newToken || n.Token == "" || to == kvrocks.Default {
+		m.token = k.token
 	}
+	m.target = &importer.Target{Config: importer.Config{Name: kvrocksImport, Dial: m.dial, Refused: k.left.refused, Log: k.source.Log}}
+	k.known[n.Name] = m
+	return m
+}
+
+// wantsDefault reports whether the default namespace has keys at the source, or an unfinished import here from when it had.
+func (k *kvrocksRun) wantsDefault(ctx context.Context, m *move) (bool, error) {
+	if some, err := k.source.HasKeys(ctx, m.from); some || err != nil {
+		return some, err
+	}
+	err := m.inspect(ctx)
+	return m.plan == planContinue, err
+}
+
+// prepare creates namespaces and tokens. What was made before an error stays, and the same command goes on with it.
+func (k *kvrocksRun) prepare(ctx context.Context, moves []*move) error {
 	for _, m := range moves {
-		m.plan = planCreate
-		if slices.ContainsFunc(list, func(n adminapi.Namespace) bool { return n.Name == m.to }) {
-			m.refusal = m.existing(ctx, replace)
-		} else {
-			_, m.refusal = m.admin.CreateNamespace(ctx, m.creation(), adminapi.DryRun())
-		}
-	}
-	var refusals []error
-	ending := slices.ContainsFunc(moves, func(m *move) bool { return m.ending })
-	for _, m := range moves {
-		switch {
-		case m.holds && ending:
-			m.plan = planDone
-		case m.refusal != nil:
-			refusals = append(refusals, fmt.Errorf("%s: %w", m.from.Name, m.refusal))
-		}
-	}
-	if len(refusals) > 0 {
-		return fmt.Errorf("nothing was written, since these namespaces can't be brought:\n%w", errors.Join(refusals...))
-	}
-	return nil
-}
-
-// creation has clients stay in database 0: so Kvrocks' SELECT has it, and the data is all there.
-func (m *move) creation() adminapi.CreateNamespace {
-	return adminapi.CreateNamespace{Name: m.to, IgnoreSelect: true, Token: &adminapi.CreateToken{Secret: m.from.Token, Label: "from Kvrocks", AllowShort: true}}
-}
-
-// existing looks at a namespace that is there already: an earlier attempt's, an empty one, or one with data of its own.
-func (m *move) existing(ctx context.Context, replace bool) error {
-	raw, err := dialTrusted(ctx, m.config)
-	if err != nil {
-		return err
-	}
-	c := importer.NewConn(raw)
-	defer func() { _ = c.Close() }()
-	m.plan = planUse
-	if _, err = c.Do(ctx, "AUTH", m.to, m.from.Token); err != nil {
-		return m.foreign(ctx, c, replace)
-	}
-	v, err := c.Do(ctx, "IMPORT", "STATE")
-	if err != nil {
-		return err
-	}
-	imports, _ := v.([]any)
-	for _, one := range imports {
-		if row, _ := one.([]any); len(row) > 0 {
-			if name, _ := row[0].([]byte); string(name) == kvrocksImport {
-				m.plan = planContinue
-				if len(row) > 1 {
-					position, _ := row[1].([]byte)
-					m.ending = kvrocks.Ending(string(position))
-				}
-				return nil
-			}
-		}
-	}
-	info, err := c.Do(ctx, "INFO", "keyspace")
-	if err != nil {
-		return err
-	}
-	text, _ := info.([]byte)
-	if !strings.Contains(string(text), "keys=") {
-		return nil
-	}
-	if !replace {
-		return m.holdsKeys()
-	}
-	m.plan = planReplace
-	return nil
-}
-
-func (m *move) holdsKeys() error {
-	m.holds = true
-	return fmt.Errorf("the namespace %s is there, and holds keys: --replace deletes them first, --map %s=NEW brings it under another name", m.to, m.from.Name)
-}
-
-// foreign looks at a namespace that the token isn't good for: it may be another one's. Keys of the last second may not be known yet; then the node refuses the
-// import of this namespace.
-func (m *move) foreign(ctx context.Context, c *importer.Conn, replace bool) error {
-	if m.from.Token != "" {
-		m.plan = planToken
-		if _, err := c.Do(ctx, "AUTH", "default", m.from.Token); err == nil {
-			return errors.New("its token is that of another namespace here: replace it there, or give it another one in Kvrocks, with NAMESPACE SET")
-		}
-	}
-	n, err := m.admin.Namespace(ctx, m.to)
-	if err != nil {
-		return err
-	}
-	if n.Usage != nil && n.Usage.Keys != nil && *n.Usage.Keys > 0 && !replace {
-		return m.holdsKeys()
-	}
-	return nil
-}
-
-func (p *program) printMoves(c *config, moves []*move) error {
-	t := &table{head: []string{"FROM KVROCKS", "TO", "TOKEN", "TO DO"}}
-	short := 0
-	for _, m := range moves {
-		length := "none"
-		if n := len(m.from.Token); n > 0 {
-			length = fmt.Sprintf("%d bytes", n)
-			if n < secretBytesUsual {
-				short++
-			}
-		}
-		t.add(m.from.Name, m.to, length, m.plan)
-	}
-	if err := p.print(c, t.rows, t); err != nil {
-		return err
-	}
-	if short > 0 {
-		fmt.Fprintf(p.stderr, "%d tokens are shorter than %d bytes. They work here, too, and are easier to guess: replace them when you can, with atoll token rotate.\n", short, secretBytesUsual)
-	}
-	return nil
-}
-
-// secretBytesUsual is how long Atoll wants chosen secrets to be, unless it is told otherwise.
-const secretBytesUsual = 16
-
-// makeMoves makes namespaces and tokens. What was made before an error stays, and the same command goes on with it.
-func makeMoves(ctx context.Context, moves []*move) error {
-	for _, m := range moves {
-		var err error
-		switch m.plan {
-		case planCreate:
-			_, err = m.admin.CreateNamespace(ctx, m.creation(), newKey(), adminapi.WaitApplied(importTokenWait))
-		case planToken:
-			_, err = m.admin.CreateToken(ctx, m.to, *m.creation().Token, newKey(), adminapi.WaitApplied(importTokenWait))
-		}
-		if err == nil && m.plan != planCreate && m.plan != planContinue && m.plan != planDone {
-			on := true
-			_, err = m.admin.UpdateNamespace(ctx, m.to, adminapi.UpdateNamespace{IgnoreSelect: &on}, newKey())
+		secret, err := m.prepare(ctx)
+		if secret != "" {
+			fmt.Fprintf(k.stdout, "The new token of %s, shown only now: %s\n", m.to, secret)
 		}
 		if err != nil {
 			return fmt.Errorf("%s: %w. The namespaces before it are made: the same command goes on", m.to, err)
@@ -300,39 +234,70 @@ func makeMoves(ctx context.Context, moves []*move) error {
 	return nil
 }
 
-func (p *program) runKvrocks(ctx context.Context, s *kvrocks.Source, f *importFlags, moves []*move) error {
-	left, out := leftKeys{log: s.Log, all: f.leaveOut}, leftOut{log: s.Log, all: f.leaveOut}
-	targets := map[string]*importer.Target{}
-	for _, m := range moves {
-		s.Namespaces = append(s.Namespaces, m.from)
+// update follows a change of the source's namespaces or tokens.
+func (k *kvrocksRun) update(ctx context.Context, server *kvrocks.Server) ([]kvrocks.Namespace, error) {
+	before := k.namespaces()
+	moves, err := k.choose(ctx, server)
+	if err != nil {
+		return nil, err
 	}
-	refused := func(r *importer.Refusal) bool {
-		left.mu.Lock()
-		defer left.mu.Unlock()
-		return out.refused(r)
+	changed := slices.DeleteFunc(slices.Clone(moves), func(m *move) bool { return slices.Contains(before, m.from) })
+	if err := planMoves(ctx, k.admin, changed, k.flags.replace); err != nil {
+		return nil, fmt.Errorf("the source has changed, and these namespaces can't be imported; the others keep what they have:\n%w", err)
 	}
-	s.Left = func(namespace string, k scan.Left) error { return left.key(namespace, k) }
-	s.Target = func(n kvrocks.Namespace) *importer.Target {
-		i := slices.IndexFunc(moves, func(m *move) bool { return m.from.Name == n.Name })
-		t := &importer.Target{Config: importer.Config{Name: kvrocksImport, Dial: moves[i].dial, Refused: refused, Log: s.Log}}
-		targets[n.Name] = t
-		return t
+	for _, m := range changed {
+		k.source.Log.Info("the source has a new namespace or token", "namespace", m.from.Name, "to", m.to)
 	}
-	s.Told = func() { s.Log.Info("all namespaces are copied, and what changes follows") }
-	stop := p.countValues(ctx, &s.Values)
-	err := s.Run(ctx)
-	stop()
-	all := []*importer.Target{}
-	for _, t := range targets {
-		all = append(all, t)
-	}
-	return p.imported(ctx, err, all)
+	k.moves = moves
+	return k.namespaces(), k.prepare(ctx, changed)
 }
 
-// kvrocksFlags are the options that only kvrocks:// has.
-type kvrocksFlags struct{ renames, newTokens []string }
+func (k *kvrocksRun) namespaces() (list []kvrocks.Namespace) {
+	for _, m := range k.moves {
+		if m.plan != planLate {
+			list = append(list, m.from)
+		}
+	}
+	return list
+}
 
-func (f *kvrocksFlags) add(flags *pflag.FlagSet) {
-	flags.StringArrayVar(&f.renames, "rename", nil, "of kvrocks://: import the namespace OLD as NEW, and all others under their own names (OLD=NEW, repeatable)")
-	flags.StringArrayVar(&f.newTokens, "new-token", nil, "of kvrocks://: give this namespace a new token in place of its Kvrocks token, and print it once (repeatable)")
+func (k *kvrocksRun) run(ctx context.Context) error {
+	k.source.Namespaces = k.namespaces()
+	if k.flags.verify {
+		if slices.ContainsFunc(k.moves, func(m *move) bool { return m.ending }) {
+			return errors.New("an earlier run has begun to open the namespaces, so they can't be compared before that: run the import without --verify")
+		}
+		k.source.Check = func(ctx context.Context) error { return stillImporting(k.verify(ctx, k.flags.leaveOut)) }
+	}
+	stop := k.logProgress(ctx, k.progress)
+	err := k.source.Run(ctx)
+	stop()
+	var targets []*importer.Target
+	for _, name := range slices.Sorted(maps.Keys(k.known)) {
+		switch m := k.known[name]; {
+		case slices.Contains(k.moves, m):
+			if targets = append(targets, m.target); m.plan == planLate {
+				m.target.NoteLeftOut("namespace that was added after the import had begun to end (import it with --map)", name)
+			}
+		case name != kvrocks.Default:
+			fmt.Fprintf(k.stdout, "The source has deleted the namespace %s. Its copy stays read-only: atoll ns delete %s removes it.\n", name, m.to)
+		}
+	}
+	return k.imported(ctx, err, targets)
+}
+
+func (k *kvrocksRun) progress() progress {
+	if p := k.verifying.Load(); p != nil {
+		return *p
+	}
+	s, values := k.source.Status(), k.source.Values.Load()
+	switch {
+	case s.Namespaces == 0:
+		return progress{}
+	case !s.Following || s.Copied < s.Namespaces:
+		return progress{text: fmt.Sprintf("copying: %d of %d namespaces, %d values written, %d changed keys to read", s.Copied, s.Namespaces, values, s.Waiting)}
+	case s.Lag == 0:
+		return progress{text: fmt.Sprintf("copied: %d values written; later changes come with --finish", values)}
+	}
+	return progress{text: fmt.Sprintf("following: %d values written, %d changed keys to read, %s behind", values, s.Waiting, s.Lag.Round(100*time.Millisecond))}
 }

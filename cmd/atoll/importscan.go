@@ -2,21 +2,32 @@ package main
 
 import (
 	"context"
-	"errors"
 	"fmt"
-	"log/slog"
-	"sync"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/scan"
 )
 
-// importScan reads a source that lets nobody replicate.
+// importScan reads a source that doesn't allow replication.
 func (p *program) importScan(ctx context.Context, l *importer.Live, f *importFlags) error {
-	left := leftKeys{log: l.Log, all: f.leaveOut}
-	s := &scan.Source{
-		Dial: l.Source.Dial, Targets: l.Routes.Targets, Finish: f.finish, Log: l.Log, Now: time.Now, Left: func(k scan.Left) error { return left.key("", k) },
+	s := scanSource(l)
+	s.Left = f.allowLeft
+	stop := p.logProgress(ctx, func() progress {
+		phase := "copying"
+		if s.Copied.Load() {
+			phase = "following"
+		}
+		return progress{text: fmt.Sprintf("%s: %d values written", phase, s.Values.Load())}
+	})
+	err := s.Run(ctx)
+	stop()
+	return p.imported(ctx, err, l.Routes.Targets)
+}
+
+func scanSource(l *importer.Live) *scan.Source {
+	return &scan.Source{
+		Dial: l.Source.Dial, Primaries: l.Source.Primaries, Targets: l.Routes.Targets, Finish: l.Finish, Log: l.Log, Now: time.Now,
 		Route: func(db int) (target, to int, err error) {
 			route, wanted := l.Routes.To[db]
 			switch {
@@ -30,37 +41,12 @@ func (p *program) importScan(ctx context.Context, l *importer.Live, f *importFla
 			return 0, db, nil
 		},
 	}
-	defer p.countValues(ctx, &s.Values)()
-	return p.imported(ctx, s.Run(ctx), l.Routes.Targets)
 }
 
-// leftKeys names the first keys that were left out, or have become something else.
-type leftKeys struct {
-	log *slog.Logger
-	all bool
-	mu  sync.Mutex
-	n   int
-}
-
-func (l *leftKeys) key(namespace string, k scan.Left) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if k.As == "" && !l.all {
-		return fmt.Errorf("%w: %.200q is of the type %s. All before is kept: the same command with --leave-out goes on without such keys", errNoSuchType, k.Key, k.Type)
-	}
-	if l.n++; l.n > leftOutShown {
-		return nil
-	}
-	args := []any{"key", k.Key, "type", k.Type}
-	if namespace != "" {
-		args = append(args, "namespace", namespace)
-	}
-	if k.As == "" {
-		l.log.Warn("left out: no command of the source shows such a value", args...)
-	} else {
-		l.log.Warn("brought as another type", append(args, "as", k.As)...)
+// allowLeft stops the import at a key that can't be imported, unless --leave-out is given.
+func (f *importFlags) allowLeft(k scan.Left) error {
+	if k.As == "" && !f.leaveOut {
+		return fmt.Errorf("can't import %.200q (%s): the same command with --leave-out goes on without such values, and counts them", k.Key, k.Kind())
 	}
 	return nil
 }
-
-var errNoSuchType = errors.New("a key can't be brought")

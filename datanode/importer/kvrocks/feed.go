@@ -13,36 +13,35 @@ import (
 	"github.com/atolldb/atoll/datanode/importer/scan"
 )
 
-// errAnew says that nobody knows any more what has changed: all has to be copied again.
-var errAnew = errors.New("all has to be copied anew")
+// errAnew says that the log no longer tells what has changed.
+var errAnew = errors.New("everything has to be copied again")
 
-// pollMost is how many batches are asked for at once, the most that there may be: for each call the source reads a file of its log from the start.
+// pollMost is the most batches that one POLLUPDATES may ask for. Few large polls are best, since each reads a log file from its start.
 const pollMost = 1000
 
-// feed follows the source's log, and notes for each namespace what has changed.
+// feed follows the source's log, and collects the changed keys of each namespace.
 type feed struct {
-	dial    func(context.Context) (*importer.Conn, error)
+	link    scan.Link // as the admin
 	now     func() time.Time
-	follows bool // there is a log to read
+	follows bool // the source has POLLUPDATES
 	decoder decoder
-
-	conn *importer.Conn
-	at   process
+	at      process
+	writes  string // without a log: scan.Info.Writes at the last poll
 
 	mu      sync.Mutex
-	seen    uint64 // of the log, up to where changes are noted
+	seen    uint64 // the sequence number up to which changes are collected
 	changes map[string]*changes
 }
 
-// changes are those of one namespace that were not read again yet.
+// changes are those of one namespace that have not been read again yet.
 type changes struct {
 	keys map[string]struct{}
-	all  bool // more than anybody has counted
+	all  bool // a range of keys was deleted
 }
 
 func newChanges() *changes { return &changes{keys: map[string]struct{}{}} }
 
-// take returns a namespace's changes, and up to where in the log they are all.
+// take returns a namespace's changes, and the sequence number up to which they are complete. The first call begins to collect them.
 func (f *feed) take(namespace string) (*changes, uint64) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -51,15 +50,23 @@ func (f *feed) take(namespace string) (*changes, uint64) {
 	return c, f.seen
 }
 
-// back returns changes that could not be read.
-func (f *feed) back(namespace string, c *changes) {
+// forget stops collecting a namespace's changes.
+func (f *feed) forget(namespace string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	now := f.changes[namespace]
-	now.all = now.all || c.all
-	for key := range c.keys {
-		now.keys[key] = struct{}{}
+	delete(f.changes, namespace)
+}
+
+// waiting returns how many changes have been collected and not taken.
+func (f *feed) waiting() (n int64) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, c := range f.changes {
+		if n += int64(len(c.keys)); c.all {
+			n++
+		}
 	}
+	return n
 }
 
 // note adds a change to those of the namespaces that are followed.
@@ -77,108 +84,113 @@ func (f *feed) note(c change) {
 	}
 }
 
-// begin connects, and finds out whose log it is. Where nothing was followed before it begins at the present end.
+// begin notes which process the log belongs to, and where the log ends now.
 func (f *feed) begin(ctx context.Context) error {
-	f.close()
-	var err error
-	if f.conn, err = f.dial(ctx); err != nil {
-		return err
-	}
-	info, err := infoOf(ctx, f.conn)
-	if err != nil {
-		return loading(err)
-	}
-	at := processOf(info, f.now())
-	if f.at.ID != "" && !f.at.same(at) {
-		return fmt.Errorf("the source has been restarted, or has another role: %w", errAnew)
-	}
-	if f.at = at; f.follows && f.seen == 0 {
+	return f.link.Do(ctx, func(c *importer.Conn) error {
+		info, err := scan.ReadInfo(ctx, c)
+		if err != nil {
+			return err
+		}
+		if info["loading"] == "1" {
+			return importer.ReplyError("LOADING the source is in a full sync")
+		}
+		f.at = processOf(info, f.now())
 		if f.seen, err = strconv.ParseUint(info["sequence"], 10, 64); err != nil {
 			return fmt.Errorf("the source's INFO has no sequence: %w", err)
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
-// loading finds that the source replaces all that it has.
+// loading turns the refusal of a replica that replaces all its data into errAnew.
 func loading(err error) error {
-	if strings.Contains(err.Error(), "LOADING") {
-		return fmt.Errorf("%w: %w", err, errAnew)
+	if e, ok := errors.AsType[importer.ReplyError](err); ok && strings.HasPrefix(string(e), "LOADING") {
+		return fmt.Errorf("the source is in a full sync: %w", errAnew)
 	}
 	return err
 }
 
-// poll notes what has changed up to now.
-func (f *feed) poll(ctx context.Context) error {
-	if f.conn == nil {
-		if err := f.begin(ctx); err != nil {
+// poll collects what had changed when it was called, so it returns even if writers are faster than it. It reports whether there are changes to read.
+func (f *feed) poll(ctx context.Context) (changed bool, err error) {
+	if !f.follows {
+		err := f.link.Do(ctx, func(c *importer.Conn) error {
+			info, err := scan.ReadInfo(ctx, c)
+			if err == nil {
+				changed, f.writes = info.Writes() != f.writes || info.Writes() == "", info.Writes()
+			}
 			return err
-		}
+		})
+		return changed, err
 	}
-	for {
-		more, err := f.step(ctx)
-		if err != nil {
-			f.close()
-		}
-		if err != nil || !more {
-			return err
-		}
-	}
-}
-
-func (f *feed) close() {
-	if f.conn != nil {
-		_ = f.conn.Close()
-		f.conn = nil
-	}
-}
-
-// step asks once. The process is asked in the same breath: a replica that takes over all data of another one keeps its connections.
-func (f *feed) step(ctx context.Context) (more bool, err error) {
-	var answer, text any
-	ask := [][]string{{"POLLUPDATES", strconv.FormatUint(f.seen, 10), "MAX", strconv.Itoa(pollMost), "STRICT", "FORMAT", "RAW"}, {"INFO"}}
-	err = scan.Pipeline(ctx, f.conn, ask, func(i int, v any) error {
-		if i == 0 {
-			answer = v
-		} else {
-			text = v
-		}
-		return nil
-	})
-	if err != nil {
-		return false, err
-	}
-	if refused, ok := answer.(importer.ReplyError); ok {
-		if lower := strings.ToLower(string(refused)); strings.Contains(lower, "sequence") || strings.Contains(lower, "wal iterator") || strings.Contains(lower, "loading") {
-			return false, fmt.Errorf("POLLUPDATES: %w: %w", refused, errAnew)
-		}
-		return false, fmt.Errorf("POLLUPDATES: %w", refused)
-	}
-	info, ok := text.([]byte)
-	if !ok {
-		return false, loading(fmt.Errorf("INFO: %v", text))
-	}
-	if !f.at.same(processOf(infoLines(string(info)), f.now())) {
-		return false, fmt.Errorf("the source has another role: %w", errAnew)
-	}
-	list, _ := answer.([]any)
-	if len(list) != 6 {
-		return false, fmt.Errorf("POLLUPDATES answers %d parts, and not 6", len(list))
-	}
-	latest, isLatest := list[1].(int64)
-	updates, isUpdates := list[3].([]any)
-	next, isNext := list[5].(int64)
-	if !isLatest || !isUpdates || !isNext {
-		return false, errors.New("POLLUPDATES answers something else than its updates")
-	}
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	for _, one := range updates {
-		digits, _ := one.([]byte)
-		if err := f.decoder.batch(digits, f.note); err != nil {
+	for end := uint64(0); ; {
+		var u updates
+		if err := f.link.Do(ctx, func(c *importer.Conn) (err error) { u, err = f.ask(ctx, c); return loading(err) }); err != nil {
 			return false, err
 		}
+		if err := f.collect(u); err != nil {
+			return false, err
+		}
+		if end == 0 {
+			end = u.latest
+		}
+		if u.next >= end || len(u.batches) == 0 {
+			return f.waiting() > 0 || u.next < end, nil
+		}
 	}
-	f.seen = uint64(next)
-	return next < latest && len(updates) > 0, nil
+}
+
+// updates is a reply to POLLUPDATES.
+type updates struct {
+	next, latest uint64
+	batches      []any
+}
+
+// ask polls once, and checks afterwards that the same process has answered: a replica keeps its connections when it takes over another primary's data.
+func (f *feed) ask(ctx context.Context, c *importer.Conn) (u updates, err error) {
+	v, err := c.Do(ctx, "POLLUPDATES", strconv.FormatUint(f.seen, 10), "MAX", strconv.Itoa(pollMost), "STRICT", "FORMAT", "RAW")
+	if e, ok := errors.AsType[importer.ReplyError](err); ok && importer.Permanent(e) {
+		// Look has shown that the command is allowed, so this is one of RocksDB's many ways to say that the log doesn't reach back that far.
+		return u, fmt.Errorf("POLLUPDATES: %s: %w", string(e), errAnew)
+	}
+	if err != nil {
+		return u, fmt.Errorf("POLLUPDATES: %w", err)
+	}
+	info, err := scan.ReadInfo(ctx, c)
+	if err != nil {
+		return u, err
+	}
+	if !f.at.same(processOf(info, f.now())) {
+		return u, fmt.Errorf("the source has been restarted, or has another role: %w", errAnew)
+	}
+	return parseUpdates(v)
+}
+
+// parseUpdates takes the fields by name: the server sends them in the order of a hash map.
+func parseUpdates(v any) (updates, error) {
+	list, _ := v.([]any)
+	fields := map[string]any{}
+	for i := 0; i+1 < len(list); i += 2 {
+		name, _ := list[i].([]byte)
+		fields[string(name)] = list[i+1]
+	}
+	next, hasNext := fields["next_sequence"].(int64)
+	latest, hasLatest := fields["latest_sequence"].(int64)
+	batches, hasBatches := fields["updates"].([]any)
+	if !hasNext || !hasLatest || !hasBatches {
+		return updates{}, errors.New("the reply to POLLUPDATES lacks next_sequence, latest_sequence or updates")
+	}
+	return updates{uint64(next), uint64(latest), batches}, nil
+}
+
+func (f *feed) collect(u updates) error {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, one := range u.batches {
+		digits, _ := one.([]byte)
+		if err := f.decoder.batch(digits, f.note); err != nil {
+			return err
+		}
+	}
+	f.seen = u.next
+	return nil
 }

@@ -1,6 +1,7 @@
 package kvrocks
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -9,6 +10,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/importer/scan"
 )
 
 // Default is the namespace of clients that have requirepass, or need no password.
@@ -25,74 +27,60 @@ type Server struct {
 	Follows bool
 }
 
-// Look asks a server who it is and what namespaces it has. The connection must be an admin's.
+// Look asks a server for its version and its namespaces. The connection must be the admin's.
 func Look(ctx context.Context, c *importer.Conn) (*Server, error) {
-	info, err := infoOf(ctx, c)
+	info, err := scan.ReadInfo(ctx, c)
 	if err != nil {
-		return nil, err
+		return nil, asAdmin(err)
+	}
+	if !info.Kvrocks() {
+		return nil, errors.New("the source is not a Kvrocks, since its INFO has no kvrocks_version: import it as redis://")
+	}
+	const byScan = "import it as redis://HOST:PORT with --scan"
+	if enabled, err := scan.Setting(ctx, c, "cluster-enabled"); err != nil || enabled == "yes" {
+		return nil, cmp.Or(err, errors.New("the source is a cluster, which has slots and no namespaces: "+byScan+" --into NAMESPACE, which reads all its nodes"))
+	}
+	if n, err := scan.Setting(ctx, c, "redis-databases"); err != nil || n != "" && n != "0" {
+		return nil, cmp.Or(err, fmt.Errorf("the source has %s numbered databases instead of namespaces (redis-databases): %s, and --into or --map", n, byScan))
 	}
 	s := &Server{Version: info["kvrocks_version"]}
-	if s.Version == "" {
-		return nil, fmt.Errorf("the source is no Kvrocks: its INFO has no kvrocks_version")
+	if s.Namespaces, err = namespacesOf(ctx, c); err != nil {
+		return nil, asAdmin(err)
 	}
+	_, err = c.Do(ctx, "POLLUPDATES", info["sequence"], "MAX", "1", "STRICT", "FORMAT", "RAW")
+	if _, refused := errors.AsType[importer.ReplyError](err); err != nil && (!refused || !importer.Permanent(err)) {
+		return nil, fmt.Errorf("POLLUPDATES: %w", err)
+	}
+	s.Follows = err == nil
+	return s, nil
+}
+
+// asAdmin adds advice to an error that the admin would not have got.
+func asAdmin(err error) error {
+	if strings.Contains(err.Error(), "NOAUTH") || strings.Contains(err.Error(), "admin") {
+		return fmt.Errorf("%w: give the admin's password, which is requirepass", err)
+	}
+	return err
+}
+
+func namespacesOf(ctx context.Context, c *importer.Conn) (all []Namespace, err error) {
 	v, err := c.Do(ctx, "NAMESPACE", "GET", "*")
 	if err != nil {
-		return nil, fmt.Errorf("NAMESPACE GET *: %w; it takes the admin's password, which is requirepass", err)
+		return nil, fmt.Errorf("NAMESPACE GET *: %w", err)
 	}
 	list, _ := v.([]any)
 	for i := 0; i+1 < len(list); i += 2 {
 		name, _ := list[i].([]byte)
 		token, _ := list[i+1].([]byte)
-		s.Namespaces = append(s.Namespaces, Namespace{string(name), string(token)})
+		all = append(all, Namespace{string(name), string(token)})
 	}
-	if len(s.Namespaces) == 0 {
-		s.Namespaces = []Namespace{{Name: Default}}
+	if !named(all, Default) { // old versions don't list it
+		all = append(all, Namespace{Name: Default})
 	}
-	_, err = c.Do(ctx, "POLLUPDATES", info["sequence"], "MAX", "1", "STRICT", "FORMAT", "RAW")
-	if _, refused := errors.AsType[importer.ReplyError](err); err != nil && !refused {
-		return nil, err
-	}
-	s.Follows = err == nil
-	if setting(ctx, c, "cluster-enabled") == "yes" || setting(ctx, c, "slot-id-encoded") == "yes" { // SCAN has them by slots then, and not in the order of their names
-		return nil, errors.New("the source keeps its keys by the slots of a cluster (cluster-enabled, slot-id-encoded): import it as a server that is read by SCAN")
-	}
-	if n := setting(ctx, c, "redis-databases"); n != "" && n != "0" {
-		return nil, fmt.Errorf("the source has %s numbered databases instead of namespaces (redis-databases): import it as a server that is read by SCAN", n)
-	}
-	return s, nil
+	return all, nil
 }
 
-// setting returns what CONFIG GET says of a key; empty where there is none.
-func setting(ctx context.Context, c *importer.Conn, name string) string {
-	v, err := c.Do(ctx, "CONFIG", "GET", name)
-	if pair, ok := v.([]any); err == nil && ok && len(pair) == 2 {
-		value, _ := pair[1].([]byte)
-		return string(value)
-	}
-	return ""
-}
-
-// infoOf returns the lines of INFO.
-func infoOf(ctx context.Context, c *importer.Conn) (map[string]string, error) {
-	v, err := c.Do(ctx, "INFO")
-	if err != nil {
-		return nil, fmt.Errorf("INFO: %w", err)
-	}
-	text, _ := v.([]byte)
-	return infoLines(string(text)), nil
-}
-
-func infoLines(text string) map[string]string {
-	info := map[string]string{}
-	for line := range strings.Lines(text) {
-		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
-			info[name] = value
-		}
-	}
-	return info
-}
-
-// process is who the numbers of a log belong to.
+// process identifies the server process that a log's sequence numbers belong to.
 type process struct {
 	ID    string    `json:"id"` // its role, whose replica it is, and the number of the process
 	Start time.Time `json:"start"`

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"net"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -18,32 +19,66 @@ import (
 	"github.com/atolldb/atoll/datanode/importer/importertest"
 	"github.com/atolldb/atoll/datanode/importer/kvrocks"
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
+	"github.com/atolldb/atoll/datanode/importer/scan"
 )
 
-// world is a Kvrocks with three namespaces, and a node in memory that has them, too.
+// world is a Kvrocks with three namespaces, and a node in memory that has them too.
 type world struct {
-	t       *testing.T
-	source  *kvrockstest.Server
-	server  *kvrocks.Server // nil before look
-	node    *commandtest.Bench
-	loading atomic.Bool  // the next question about the log is answered so
-	cuts    atomic.Int32 // one of so many commands ends its connection; 0: none
-	log     *slog.Logger
+	t      *testing.T
+	source *kvrockstest.Instance
+	server *kvrocks.Server // nil before look
+	node   *commandtest.Bench
+	log    *slog.Logger
+	cuts   atomic.Int32 // one in so many commands ends its connection; 0: none
+	// before, if set, sees each write to the source. A result is given to the importer as the reply, and the source gets nothing.
+	before func(request string) (reply string)
+	adjust func(*kvrocks.Source)
 
 	dying atomic.Bool // the importer dies when it has opened a namespace
 	ends  atomic.Int32
 	kill  context.CancelFunc
 }
 
+var tokens = map[string]string{kvrockstest.Default: "admin", "a": "ta", "b": "tb"}
+
 var secrets = map[string]string{kvrockstest.Default: commandtest.AdminSecret, "a": commandtest.AWriteSecret, "b": commandtest.BWriteSecret}
 
-func newWorld(t *testing.T) *world {
-	w := &world{t: t, source: kvrockstest.New(t), node: commandtest.New(t), log: slog.New(slog.NewTextHandler(t.Output(), nil))}
-	w.source.Password = "admin"
-	w.source.Add("a", "ta")
-	w.source.Add("b", "tb")
+func newWorld(t *testing.T, o kvrockstest.Options) *world {
+	o.Password = "admin"
+	w := &world{t: t, source: kvrockstest.Start(t, o), node: commandtest.New(t), log: slog.New(slog.NewTextHandler(t.Output(), nil))}
+	w.source.Lines("admin", "NAMESPACE ADD a ta", "NAMESPACE ADD b tb")
 	return w
 }
+
+// sourceConn is a connection to the source, with the world's faults.
+type sourceConn struct {
+	net.Conn
+	w     *world
+	reply strings.Reader
+}
+
+func (c *sourceConn) Write(p []byte) (int, error) {
+	for range strings.Count(string(p), "*") {
+		if c.w.cut() {
+			_ = c.Close()
+		}
+	}
+	if c.w.before != nil {
+		if c.reply.Reset(c.w.before(string(p))); c.reply.Len() > 0 {
+			return len(p), nil
+		}
+	}
+	return c.Conn.Write(p)
+}
+
+func (c *sourceConn) Read(p []byte) (int, error) {
+	if c.reply.Len() > 0 {
+		return c.reply.Read(p)
+	}
+	return c.Conn.Read(p)
+}
+
+func asks(request, command string) bool { return strings.Contains(request, "\r\n"+command+"\r\n") }
 
 // cutNode also ends the importer once it has opened a namespace, if a test wants that.
 func (w *world) cutNode(words []string) bool {
@@ -64,7 +99,7 @@ func (w *world) dialSource(ctx context.Context, token string) (*importer.Conn, e
 	if err != nil {
 		return nil, err
 	}
-	c := importer.NewConn(raw)
+	c := importer.NewConn(&sourceConn{Conn: raw, w: w})
 	if _, err = c.Do(ctx, "AUTH", token); err != nil {
 		_ = c.Close()
 	}
@@ -92,31 +127,50 @@ func (w *world) run(ctx context.Context, finish bool, copied func()) error {
 	}
 	src := &kvrocks.Source{
 		Server: w.server, Dial: w.dialSource, Admin: "admin", Namespaces: w.server.Namespaces, Finish: finish, Log: w.log, Now: time.Now,
-		Target: func(n kvrocks.Namespace) *importer.Target {
-			return &importer.Target{Config: importer.Config{Name: "kvrocks", Log: w.log, Dial: func(context.Context) (*importer.Conn, error) {
-				return importertest.Dial(w.t, w.node, secrets[n.Name], w.cutNode)
-			}}}
-		},
-		Told: copied,
+		Target: func(n kvrocks.Namespace) *importer.Target { return w.target(n.Name) }, Told: copied,
+	}
+	if w.adjust != nil {
+		w.adjust(src)
 	}
 	return src.Run(ctx)
 }
 
-// compare looks whether each namespace has exactly what the source has. All values are strings.
+func (w *world) target(namespace string) *importer.Target {
+	return &importer.Target{Config: importer.Config{Name: "kvrocks", Log: w.log, Dial: func(context.Context) (*importer.Conn, error) {
+		return importertest.Dial(w.t, w.node, secrets[namespace], w.cutNode)
+	}}}
+}
+
+// keysMax bounds the numbers of the tests' keys.
+const keysMax = 3000
+
+// compare checks that each namespace has exactly what the source has, and takes writes. All values are strings.
 func (w *world) compare() {
 	w.t.Helper()
 	for name, secret := range secrets {
-		s, keys := w.node.Session(w.t, secret), w.source.Strings(name)
-		if got, want := w.node.Do(w.t, s, "DBSIZE"), fmt.Sprintf(":%d\r\n", len(keys)); got != want {
-			w.t.Errorf("%s has %s keys, want %s", name, got, want)
+		c, err := w.source.Dial(w.t.Context(), tokens[name])
+		if err != nil {
+			w.t.Fatal(err)
 		}
-		wrong := 0
-		for key, text := range keys {
-			if got, want := w.node.Do(w.t, s, "GET", key), fmt.Sprintf("$%d\r\n%s\r\n", len(text), text); got != want {
+		gets := make([][]string, keysMax)
+		for i := range gets {
+			gets[i] = []string{"GET", fmt.Sprint("k", i)}
+		}
+		s, wrong := w.node.Session(w.t, secret), 0
+		err = scan.Pipeline(w.t.Context(), c, gets, func(i int, v any) error {
+			want := "$-1\r\n"
+			if text, ok := v.([]byte); ok {
+				want = fmt.Sprintf("$%d\r\n%s\r\n", len(text), text)
+			}
+			if got := w.node.Do(w.t, s, gets[i]...); got != want {
 				if wrong++; wrong < 5 {
-					w.t.Errorf("%s has %s at %q, want %q", name, key, got, want)
+					w.t.Errorf("%s has %s at %q, want %q", name, gets[i][1], got, want)
 				}
 			}
+			return nil
+		})
+		if _ = c.Close(); err != nil {
+			w.t.Fatal(err)
 		}
 		if got := w.node.Do(w.t, s, "SET", "mine", "1"); got != "+OK\r\n" {
 			w.t.Errorf("%s takes no writes afterwards: %s", name, got)
@@ -124,47 +178,59 @@ func (w *world) compare() {
 	}
 }
 
-// write changes keys until the context ends.
-func (w *world) write(ctx context.Context) {
-	names := []string{kvrockstest.Default, "a", "b"}
-	for i := 0; ctx.Err() == nil; i++ {
-		name, key := names[rand.IntN(3)], fmt.Sprint("k", rand.IntN(6000))
-		switch rand.IntN(500) {
-		case 0:
-			if rand.IntN(20) == 0 {
-				w.source.Flush(name)
-			}
-		case 1, 2, 3, 4, 5, 6, 7, 8, 9, 10:
-			w.source.Delete(name, key)
-		default:
-			w.source.Put(name, key, kvrockstest.Text(fmt.Sprint(i)), 0)
+func (w *world) fill(keys int) {
+	for _, token := range tokens {
+		var lines []string
+		for i := range keys {
+			lines = append(lines, fmt.Sprintf("SET k%d %03d", i, i))
 		}
-		time.Sleep(50 * time.Microsecond) // else it is emptied faster than anybody can copy
+		w.source.Lines(token, lines...)
 	}
 }
 
-// TestFollows copies while clients write and connections break, in several lives of the importer. In the end nothing is missing, and nothing too much.
+// write changes keys until the context ends.
+func (w *world) write(ctx context.Context) {
+	for i := 0; ctx.Err() == nil; i++ {
+		var lines []string
+		for range 20 {
+			switch key := fmt.Sprint("k", rand.IntN(keysMax)); {
+			case rand.IntN(5000) == 0:
+				lines = append(lines, "FLUSHDB")
+			case rand.IntN(5) == 0:
+				lines = append(lines, "DEL "+key)
+			default:
+				lines = append(lines, fmt.Sprintf("SET %s 0%d", key, i))
+			}
+		}
+		w.source.Lines([]string{"admin", "ta", "tb"}[rand.IntN(3)], lines...)
+		time.Sleep(5 * time.Millisecond) // or it is emptied faster than anybody can copy
+	}
+}
+
+// TestFollows copies while clients write and connections break, in several runs of the importer. In the end both sides are equal.
 func TestFollows(t *testing.T) {
-	w := newWorld(t)
+	w := newWorld(t, kvrockstest.Options{})
 	var kill atomic.Pointer[context.CancelCauseFunc]
 	var scans atomic.Int32
 	killed := errors.New("killed")
-	w.source.Answer = func(_ string, args []string) kvrockstest.Fault {
-		if end := kill.Load(); end != nil && args[0] == "SCAN" && scans.Add(1)%9 == 0 { // some way into the copy
+	w.before = func(request string) string {
+		if end := kill.Load(); end != nil && asks(request, "SCAN") && scans.Add(1)%6 == 0 { // some way into the copy
 			(*end)(killed)
 		}
-		return kvrockstest.Fault{Cut: w.cut()}
+		return ""
 	}
-	w.fill(5000)
+	w.fill(2500)
 	w.look(t.Context()) // before connections break
 	writing, stop := context.WithCancel(t.Context())
 	var writer sync.WaitGroup
+	defer writer.Wait()
+	defer stop()
 	writer.Go(func() { w.write(writing) })
 	for range 3 {
 		ctx, end := context.WithCancelCause(t.Context())
 		kill.Store(&end)
 		w.cuts.Store(5000)
-		// If flushes have left too few keys for nine SCANs, the importer is killed at the end of the copy.
+		// If flushes have left too few keys for six SCANs, the importer is killed at the end of the copy.
 		if err := w.run(ctx, true, func() { end(killed) }); !errors.Is(err, killed) {
 			t.Fatalf("the import ends with %v", err)
 		}
@@ -177,55 +243,78 @@ func TestFollows(t *testing.T) {
 	w.compare()
 }
 
-// TestRefusesSlots: where keys lie by slots, SCAN doesn't name them in the order that the copy rests on, and some would be passed over.
-func TestRefusesSlots(t *testing.T) {
-	w := newWorld(t)
-	w.source.Slots = true
-	conn, err := w.dialSource(t.Context(), "admin")
+// TestCopiedMeansStored: when the import says that all is copied, the node has the last page too.
+func TestCopiedMeansStored(t *testing.T) {
+	w := newWorld(t, kvrockstest.Options{})
+	w.fill(2500)
+	err := w.run(t.Context(), true, func() {
+		for name, secret := range secrets {
+			if got := w.node.Do(t, w.node.Session(t, secret), "DBSIZE"); got != ":2500\r\n" {
+				t.Errorf("%s has %q keys", name, got)
+			}
+		}
+	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer func() { _ = conn.Close() }()
-	if _, err := kvrocks.Look(t.Context(), conn); err == nil || !strings.Contains(err.Error(), "slots") {
-		t.Errorf("a source with slots answers %v", err)
-	}
 }
 
-func (w *world) fill(keys int) {
-	for name := range secrets {
-		for i := range keys {
-			w.source.Load(name, fmt.Sprint("k", i), kvrockstest.Text(fmt.Sprint("old", i)), 0)
+// TestRefusesOtherLayouts: a cluster and numbered databases have no namespaces. The message says what to do, and doesn't ask for a password.
+func TestRefusesOtherLayouts(t *testing.T) {
+	cluster := kvrockstest.Start(t, kvrockstest.Options{Config: map[string]string{"cluster-enabled": "yes"}})
+	databases := kvrockstest.StartStandIn(t, kvrockstest.Options{Config: map[string]string{"redis-databases": "16"}}) // only Kvrocks 2.15 and later has them
+	for want, k := range map[string]*kvrockstest.Instance{"slots": cluster, "numbered databases": databases} {
+		c, err := k.Dial(t.Context(), "")
+		if err != nil {
+			t.Fatal(err)
 		}
+		if _, err := kvrocks.Look(t.Context(), c); err == nil || !strings.Contains(err.Error(), want) || !strings.Contains(err.Error(), "--scan") {
+			t.Errorf("a source with %s is refused with %v", want, err)
+		}
+		_ = c.Close()
 	}
 }
 
-// TestCopiesAnew: what a log said before is worth nothing once it is another process', has ended, or its server takes over another one's data.
+// withoutLogArchive has FLUSHMEMTABLE delete the log.
+var withoutLogArchive = kvrockstest.Options{Config: map[string]string{"rocksdb.wal_ttl_seconds": "0", "rocksdb.wal_size_limit_mb": "0"}}
+
+// dropLog deletes the source's log. RocksDB removes the file in the background.
+func (w *world) dropLog() {
+	c, err := w.source.Dial(w.t.Context(), "admin")
+	if err != nil {
+		w.t.Error(err)
+		return
+	}
+	defer func() { _ = c.Close() }()
+	for err == nil {
+		w.source.Lines("admin", "FLUSHMEMTABLE")
+		_, err = c.Do(w.t.Context(), "POLLUPDATES", "0", "STRICT")
+	}
+}
+
+// TestCopiesAnew: a position in the log is worthless in another process, when the log is gone, and after a full sync.
 func TestCopiesAnew(t *testing.T) {
+	var loading atomic.Bool
 	for name, harm := range map[string]func(*world){
-		"a failover": func(w *world) { w.source.Replace(3) },
-		"a short log": func(w *world) {
-			w.source.Logs = 5
-			for range 20 {
-				w.source.Put("a", "k1", kvrockstest.Text("x"), 0)
-			}
-		},
-		"a full sync": func(w *world) { w.loading.Store(true) },
+		"a restart":              func(w *world) { w.source.Restart() },
+		"no log and idle source": (*world).dropLog,
+		"a gap in the log":       func(w *world) { w.dropLog(); w.source.Lines("ta", "SET k1 x") },
+		"a full sync":            func(*world) { loading.Store(true) },
 	} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t)
+			w := newWorld(t, withoutLogArchive)
 			w.fill(300)
-			w.source.Answer = func(_ string, args []string) kvrockstest.Fault {
-				if args[0] == "POLLUPDATES" && w.loading.CompareAndSwap(true, false) {
-					return kvrockstest.Fault{Error: "LOADING kvrocks is restoring the db from backup"}
+			w.before = func(request string) string {
+				if asks(request, "POLLUPDATES") && loading.CompareAndSwap(true, false) {
+					return "-LOADING kvrocks is restoring the db from backup\r\n"
 				}
-				return kvrockstest.Fault{}
+				return ""
 			}
 			copied := 0
 			err := w.run(t.Context(), true, func() {
 				if copied++; copied == 1 {
-					w.source.Forget("a", "k7") // without a word in the log
+					w.source.Lines("ta", "DEL k7")
 					harm(w)
-					w.source.Cut()
 				}
 			})
 			if err != nil || copied != 2 {
@@ -236,15 +325,41 @@ func TestCopiesAnew(t *testing.T) {
 	}
 }
 
-// TestWithoutLog: a Kvrocks before 2.10 doesn't tell what changes, so all is read twice.
+// TestLogAlwaysGone: the import doesn't copy for ever if the log is always gone before the copy is complete.
+func TestLogAlwaysGone(t *testing.T) {
+	w := newWorld(t, kvrockstest.Options{})
+	w.fill(1)
+	w.look(t.Context())
+	w.before = func(request string) string {
+		if asks(request, "POLLUPDATES") {
+			return "-ERR iterator is not valid\r\n"
+		}
+		return ""
+	}
+	if err := w.run(t.Context(), true, nil); err == nil || !strings.Contains(err.Error(), "wal_ttl_seconds") {
+		t.Errorf("the import ends with %v", err)
+	}
+}
+
+// TestWithoutLog: a Kvrocks before 2.10 doesn't tell what changes, so everything is read again until no write falls into a pass.
 func TestWithoutLog(t *testing.T) {
-	w := newWorld(t)
-	w.source.Version = "2.9.0"
-	w.fill(1500)
+	w := newWorld(t, kvrockstest.Options{Without: []string{"POLLUPDATES", "DUMP", "PEXPIRETIME"}})
+	w.fill(1200)
+	var late sync.Once
+	w.before = func(request string) string {
+		if asks(request, "EXISTS") { // the end of a second pass
+			late.Do(func() {
+				w.source.Lines("admin", "SET k0 late")
+				w.source.Lines("ta", "SET k0 late")
+				w.source.Lines("tb", "SET k0 late")
+			})
+		}
+		return ""
+	}
 	err := w.run(t.Context(), true, func() {
-		w.source.Delete("a", "k3")
-		w.source.Put("b", "k4", kvrockstest.Text("new"), 0)
-		w.source.Flush(kvrockstest.Default)
+		w.source.Lines("ta", "DEL k3")
+		w.source.Lines("tb", "SET k4 new")
+		w.source.Lines("admin", "FLUSHDB")
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -252,10 +367,78 @@ func TestWithoutLog(t *testing.T) {
 	w.compare()
 }
 
+// TestWritersOutrunTheLog: under writers that are faster than the log can be read, changes still arrive, and Status tells the lag.
+func TestWritersOutrunTheLog(t *testing.T) {
+	w := newWorld(t, kvrockstest.Options{})
+	w.fill(1)
+	w.look(t.Context())
+	var src *kvrocks.Source
+	var busy atomic.Bool
+	polls, arrived, lag := 0, false, time.Duration(0)
+	w.adjust = func(s *kvrocks.Source) { src = s }
+	w.before = func(request string) string {
+		if busy.Load() && asks(request, "POLLUPDATES") {
+			arrived, lag = w.node.Do(t, w.node.Session(t, secrets["a"]), "EXISTS", "k5") == ":1\r\n", src.Status().Lag
+			polls++
+			busy.Store(!arrived && polls < 10)
+			w.source.Lines("ta", slices.Repeat([]string{"SET k5 x"}, 1100)...) // more than one poll returns
+		}
+		return ""
+	}
+	if err := w.run(t.Context(), true, func() { busy.Store(true) }); err != nil {
+		t.Fatal(err)
+	}
+	if !arrived || lag <= 0 {
+		t.Errorf("after %d polls the change has arrived: %t, and the lag is %s", polls, arrived, lag)
+	}
+	w.compare()
+}
+
+// TestEarlierReleaseIsNotResumed: release 8e4d95e read values by DUMP, so its half-finished copies may hold 7 for "007".
+func TestEarlierReleaseIsNotResumed(t *testing.T) {
+	w := newWorld(t, kvrockstest.Options{Without: []string{"POLLUPDATES"}})
+	w.fill(10)
+	s := w.node.Session(t, secrets["a"])
+	const mark = `{"process":{"id":"master///1","start":"2026-12-26T07:00:00Z"},"seen":30,"at":"azk=","last":"azk=","whole":true}`
+	w.node.Do(t, s, "IMPORT", "BEGIN", "kvrocks", "", mark, "HOLD")
+	w.node.Do(t, s, "IMPORT", "APPLY", "kvrocks", mark, mark, "STRICT", "0", "3", "SET", "k7", "7")
+	err := w.run(t.Context(), true, func() {
+		if got := w.node.Do(t, s, "GET", "k7"); got != "$3\r\n007\r\n" {
+			t.Errorf("after the copy the key is %q", got)
+		}
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestCheckBeforeOpening: a check during which the source was written to doesn't count, and one that fails leaves the namespaces closed.
+func TestCheckBeforeOpening(t *testing.T) {
+	w := newWorld(t, kvrockstest.Options{})
+	w.fill(3)
+	checks, differs := 0, errors.New("they differ")
+	w.adjust = func(s *kvrocks.Source) {
+		s.Check = func(context.Context) error {
+			if checks++; checks == 1 {
+				w.source.Lines("ta", "SET k1 late")
+				return nil
+			}
+			return differs
+		}
+	}
+	if err := w.run(t.Context(), true, nil); !errors.Is(err, differs) || checks != 2 {
+		t.Errorf("after %d checks the import ends with %v", checks, err)
+	}
+	if got := w.node.Do(t, w.node.Session(t, secrets["a"]), "SET", "mine", "1"); !strings.HasPrefix(got, "-NSREADONLY") {
+		t.Errorf("a write answers %q", got)
+	}
+}
+
 // TestEndsWhatHasBegunToEnd: an importer that dies after it has opened a namespace opens the others the next time, and copies nothing.
 func TestEndsWhatHasBegunToEnd(t *testing.T) {
-	w := newWorld(t)
+	w := newWorld(t, kvrockstest.Options{})
 	w.fill(100)
+	w.source.Do("admin", []string{"FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('seven', function() return 7 end)"})
 	ctx, kill := context.WithCancel(t.Context())
 	w.kill = kill
 	w.dying.Store(true)
@@ -263,19 +446,21 @@ func TestEndsWhatHasBegunToEnd(t *testing.T) {
 		t.Fatalf("the import ends with %v", err)
 	}
 	w.dying.Store(false)
-	scans := w.source.Commands("scan")
+	w.before = func(request string) string {
+		if asks(request, "SCAN") {
+			t.Error("it reads the source again")
+		}
+		return ""
+	}
 	if err := w.run(t.Context(), true, nil); err != nil {
 		t.Fatal(err)
-	}
-	if w.source.Commands("scan") != scans {
-		t.Error("it has read the source again")
 	}
 	w.compare()
 }
 
 // TestKeepsWhatIsThere: a namespace that has keys is left alone, and the others with it.
 func TestKeepsWhatIsThere(t *testing.T) {
-	w := newWorld(t)
+	w := newWorld(t, kvrockstest.Options{})
 	w.fill(3)
 	s := w.node.Session(t, commandtest.BWriteSecret)
 	w.node.Do(t, s, "SET", "mine", "1")

@@ -1,328 +1,240 @@
 package kvrocks
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
-	"log/slog"
 	"maps"
 	"slices"
-	"strconv"
-	"strings"
-	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/scan"
 )
 
-// tenant copies one namespace.
+// tenant copies one namespace. One goroutine uses it at a time.
 type tenant struct {
-	name   string
-	dial   func(context.Context) (*importer.Conn, error) // to the source, with the namespace's token
-	target *importer.Target
-	feed   *feed // nil: the source doesn't tell what changes
-	log    *slog.Logger
-	reader scan.Reader
+	name    string
+	attempt *attempt
+	link    scan.Link
+	reader  scan.Reader
+	target  *importer.Target
+	tally   scan.Tally
+	deleted bool // at the source
 
 	place
-	marked time.Time
-	values *atomic.Int64 // of all namespaces
-	told   int64         // what it has of this one
-	cursor string        // of the next SCAN
-	count  int           // of names that it asks for: fewer after errors, so that a bad connection brings something, too
+	cursor  scan.Cursor
+	marked  time.Time // when the target last got a mark
+	counted int64     // the part of target.Done.Keys that Source.Values includes
+	count   int       // keys to ask for at once: fewer after errors, so that a bad connection makes progress too
 }
 
-// place is how far a namespace is: what the import goes on from.
-type place struct {
-	Process process `json:"process"`
-	// Seen is up to where the log's changes are in the target, of keys up to At.
-	Seen uint64 `json:"seen"`
-	At   []byte `json:"at,omitempty"`
-	// Last is the last key that SCAN has answered. Keys up to it may be in the target.
-	Last  []byte `json:"last,omitempty"`
-	Whole bool   `json:"whole,omitempty"` // all keys were copied
-	// Ending says that the import is over, and only has to open the namespaces to their clients. Some of them may be open already.
-	Ending bool `json:"ending,omitempty"`
-}
-
-// Ending reports whether an import at a position has everything, and only has to open its namespaces. Some may be open already.
-func Ending(position string) bool {
-	mark, _, _ := strings.Cut(position, "\n")
-	var p place
-	return json.Unmarshal([]byte(mark), &p) == nil && p.Ending
-}
-
-// markKey is how much of a key's name a mark has.
-const markKey = 250
-
-func (t *tenant) mark() string {
-	p := t.place
-	p.At = p.At[:min(len(p.At), markKey)] // up to there all keys are copied, too
-	if len(p.Last) > markKey {
-		p.Last = behind(p.Last[:markKey])
-	}
-	b, err := json.Marshal(p)
-	if err != nil {
-		panic(err) // there is nothing in it that JSON hasn't
-	}
-	return string(b)
-}
-
-// behind returns a name that comes after all that begin with a prefix.
-func behind(prefix []byte) []byte {
-	b := slices.Clone(prefix)
-	for len(b) > 0 && b[len(b)-1] == 0xff {
-		b = b[:len(b)-1]
-	}
-	if len(b) == 0 {
-		return bytes.Repeat([]byte{0xff}, markKey+1)
-	}
-	b[len(b)-1]++
-	return b
-}
-
-// scanCount is how many names are asked for at once, at the most.
+// scanCount is the most keys that are asked for at once.
 const scanCount = 1000
 
-// copy reads all keys behind the place, and in between again those that have changed.
+func (t *tenant) close() {
+	t.link.Close()
+	t.target.Close()
+}
+
+// open reads how far an earlier attempt has come.
+func (t *tenant) open(ctx context.Context) error {
+	if err := t.target.Open(ctx); err != nil {
+		return err
+	}
+	if mark, begun := t.target.Mark(); begun && json.Unmarshal([]byte(mark), &t.place) != nil {
+		return fmt.Errorf("it has another import, at %.100q", mark)
+	}
+	return nil
+}
+
+// start empties the target, and begins a copy that the log continues after the sequence number seen.
+func (t *tenant) start(ctx context.Context, seen uint64) error {
+	t.place = place{Version: placeVersion, Process: t.attempt.feed.at, Seen: seen}
+	return t.begin(ctx, importer.Hold)
+}
+
+// resume goes on at the stored place. What the target got beyond that place may now come in another order, and is safe to repeat.
+func (t *tenant) resume(ctx context.Context) error {
+	if t.Whole {
+		t.attempt.copied.Add(1)
+	}
+	return t.begin(ctx, importer.Beside)
+}
+
+func (t *tenant) begin(ctx context.Context, mode importer.Mode) error {
+	if err := t.target.Begin(ctx, mode, t.mark()); err != nil {
+		return err
+	}
+	t.target.Replace = true // from here on the target has only keys of this import
+	return nil
+}
+
+// rewind has the next copy begin at the first key.
+func (t *tenant) rewind() {
+	if t.Whole {
+		t.attempt.copied.Add(-1)
+	}
+	t.At, t.Last, t.Whole, t.cursor = nil, nil, false, scan.Cursor{}
+}
+
+// do calls fn until the source has answered it.
+func (t *tenant) do(ctx context.Context, fn func() error) error {
+	return t.link.Do(ctx, func(c *importer.Conn) error {
+		t.reader.Conn = c
+		err := fn()
+		if t.count = min(2*t.count, scanCount); err != nil {
+			t.count = max(t.count/16, 1)
+		}
+		t.attempt.Values.Add(t.target.Done.Keys - t.counted)
+		t.counted = t.target.Done.Keys
+		return loading(err)
+	})
+}
+
+func (t *tenant) left(l scan.Left) error {
+	if left := t.attempt.Left; left != nil {
+		if err := left(t.name, l); err != nil {
+			return err
+		}
+	}
+	t.tally.Add(l)
+	return nil
+}
+
+// copy reads all keys after the place, and between pages those that have changed. When it returns, the target has them.
 func (t *tenant) copy(ctx context.Context) error {
 	for !t.Whole {
-		err := t.connect(ctx)
-		if err == nil {
-			err = t.page(ctx)
-		}
+		err := t.do(ctx, func() error {
+			return t.reader.Next(ctx, &t.cursor, t.count, func(keys []string) error { return t.page(ctx, keys) })
+		})
 		if err != nil {
-			if err := t.again(ctx, err); err != nil {
-				return err
-			}
-			continue
+			return err
 		}
-		if err := t.follow(ctx, false); err != nil {
+		if t.Whole = t.cursor.Done; t.Whole {
+			t.attempt.copied.Add(1)
+		}
+		if _, err := t.reread(ctx); err != nil {
+			return err
+		}
+		if err := t.reached(ctx, t.Whole); err != nil {
 			return err
 		}
 		if t.Whole {
-			t.log.Info("a namespace is copied", "namespace", t.name, "values", t.target.Done.Keys)
+			t.attempt.Log.Info("a namespace is copied", "namespace", t.name, "values", t.target.Done.Keys)
 		}
 	}
 	return nil
 }
 
-func (t *tenant) connect(ctx context.Context) (err error) {
-	if t.reader.Conn == nil {
-		t.reader.Conn, err = t.dial(ctx)
+// upTo returns how many of the sorted keys are not greater than last.
+func upTo(keys []string, last []byte) int {
+	i, found := slices.BinarySearch(keys, string(last))
+	if found {
+		i++
 	}
-	return err
+	return i
 }
 
-// retryEvery is how long a source that can't be reached is left alone.
-const retryEvery = 500 * time.Millisecond
-
-// again lets go of the connection to the source after an error, if that may pass.
-func (t *tenant) again(ctx context.Context, err error) error {
-	t.close()
-	t.count = max(t.count/8, 1)
-	if ctx.Err() != nil {
-		return context.Cause(ctx)
+// page copies the keys of one page, which are sorted. A resumed import scans from the beginning, and skips the keys that it has.
+func (t *tenant) page(ctx context.Context, keys []string) error {
+	if len(t.At) > 0 {
+		keys = keys[upTo(keys, t.At):]
 	}
-	err = fmt.Errorf("namespace %s: %w", t.name, err)
-	if _, ours := errors.AsType[*scan.TargetError](err); ours {
-		return err
-	}
-	if err := loading(err); errors.Is(err, errAnew) {
-		return err
-	}
-	if _, answered := errors.AsType[importer.ReplyError](err); answered {
-		return err
-	}
-	t.log.Warn("the source can't be read, trying again", "err", err)
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(retryEvery):
+	if len(keys) == 0 {
 		return nil
 	}
-}
-
-func (t *tenant) close() {
-	if t.reader.Conn != nil {
-		_ = t.reader.Conn.Close()
-		t.reader.Conn = nil
-	}
-	t.cursor = "0" // the next process would not know it
-}
-
-// page copies the keys that one SCAN answers. Names come in their order. The server keeps the places of the last 16,384 cursors of all clients together:
-// one that it has forgotten begins anew, and then the keys up to the place are passed over.
-func (t *tenant) page(ctx context.Context) error {
-	v, err := t.reader.Conn.Do(ctx, "SCAN", t.cursor, "COUNT", strconv.Itoa(t.count))
-	if err != nil {
-		return fmt.Errorf("SCAN: %w", err)
-	}
-	next, keys, err := scan.Page(v)
-	if err != nil {
-		return err
-	}
-	if len(t.At) > 0 {
-		i, found := slices.BinarySearch(keys, string(t.At))
-		if found {
-			i++
-		}
-		keys = keys[i:]
-	}
-	if n := len(keys); n > 0 && keys[n-1] > string(t.Last) {
-		t.Last = []byte(keys[n-1])
-		if err := t.target.Reached(ctx, t.mark()); err != nil { // before one of them is there: whoever goes on must look for those that are deleted meanwhile
+	last := []byte(keys[len(keys)-1])
+	if string(last) > string(t.Last) {
+		// The mark comes before the keys: after a resume, changes to any key that the target may have must be read again.
+		t.Last = last
+		if err := t.target.Reached(ctx, t.mark()); err != nil {
 			return &scan.TargetError{Err: err}
 		}
 	}
 	if err := t.reader.Read(ctx, keys); err != nil {
 		return err
 	}
-	if len(keys) > 0 {
-		t.At = []byte(keys[len(keys)-1])
-	}
-	t.cursor, t.Whole, t.count = next, next == "0", min(2*t.count, scanCount)
+	t.At = last
 	return nil
 }
 
-// idleMark is how long a namespace in which nothing happens goes without a new mark: the source keeps its log for some hours.
+// idleMark is how long an idle namespace goes without a new mark. The mark must keep up, since the source keeps its log for a few hours only.
 const idleMark = time.Minute
 
-// follow reads again what has changed of the keys that were copied, and says so to the target. now has the target write all.
-func (t *tenant) follow(ctx context.Context, now bool) error {
-	if t.feed == nil {
-		return t.reached(ctx, now)
+// catchUp brings a copied namespace up to the changes that the feed has collected.
+func (t *tenant) catchUp(ctx context.Context) error {
+	changed, err := t.reread(ctx)
+	if err == nil && (changed || t.attempt.Now().Sub(t.marked) > idleMark) {
+		err = t.reached(ctx, true)
 	}
-	for {
-		c, seen := t.feed.take(t.name)
-		busy := len(c.keys) > 0 || c.all || !t.Whole
-		err := t.reread(ctx, c)
-		if err == nil {
-			t.Seen = seen
-			if busy || now || t.reader.Now().Sub(t.marked) > idleMark {
-				err = t.reached(ctx, now || t.Whole)
-			}
-			return err
-		}
-		t.feed.back(t.name, c)
-		if err := t.again(ctx, err); err != nil {
-			return err
-		}
+	if err != nil {
+		return err
 	}
+	return t.copy(ctx) // if it was emptied
 }
 
-func (t *tenant) reached(ctx context.Context, flush bool) error {
-	t.marked = t.reader.Now()
-	t.values.Add(t.target.Done.Keys - t.told)
-	t.told = t.target.Done.Keys
-	err := t.target.Reached(ctx, t.mark())
-	if err == nil && flush {
-		err = t.target.Flush(ctx)
-	}
-	return err
-}
-
-func (t *tenant) reread(ctx context.Context, c *changes) error {
-	if c.all { // somebody has emptied it, or deleted much at once
-		return t.begin(ctx)
+// reread reads the changed keys again, and reports whether there were any.
+func (t *tenant) reread(ctx context.Context) (changed bool, err error) {
+	c, seen := t.attempt.feed.take(t.name)
+	if c.all {
+		t.rewind()
+		t.Seen = seen
+		return true, t.target.Apply(ctx, false, importer.Command{Args: [][]byte{[]byte("FLUSHALL")}})
 	}
 	keys := slices.Sorted(maps.Keys(c.keys))
-	if !t.Whole { // those behind are read when it is their turn
-		i, found := slices.BinarySearch(keys, string(t.Last))
-		if found {
-			i++
+	if !t.Whole { // later keys are read when the copy gets to them
+		keys = keys[:upTo(keys, t.Last)]
+	}
+	t.attempt.taken.Add(int64(len(keys)))
+	defer func() { t.attempt.taken.Add(-int64(len(keys))) }()
+	for len(keys) > 0 {
+		n := 0
+		err := t.do(ctx, func() error {
+			n = min(len(keys), t.count)
+			return t.reader.Read(ctx, keys[:n])
+		})
+		if err != nil {
+			return false, err
 		}
-		keys = keys[:i]
+		t.attempt.taken.Add(-int64(n))
+		keys = keys[n:]
 	}
-	if len(keys) == 0 {
-		return nil
-	}
-	if err := t.connect(ctx); err != nil {
+	t.Seen = max(t.Seen, seen)
+	return len(c.keys) > 0, nil
+}
+
+// reached gives the target the current mark, together with the notes about the keys before it. With flush it waits until the node has all that.
+func (t *tenant) reached(ctx context.Context, flush bool) error {
+	t.marked = t.attempt.Now()
+	t.tally.Report(t.target)
+	if err := t.target.Reached(ctx, t.mark()); err != nil || !flush {
 		return err
 	}
-	for some := range slices.Chunk(keys, t.count) {
-		if err := t.reader.Read(ctx, some); err != nil {
-			return err
-		}
-		for _, key := range some {
-			delete(c.keys, key)
-		}
-	}
-	t.count = min(2*t.count, scanCount)
-	return nil
+	return t.target.Flush(ctx)
 }
 
-// begin empties the target, and copies from the first key on.
-func (t *tenant) begin(ctx context.Context) error {
-	t.rewind()
-	if err := t.target.Apply(ctx, false, importer.Command{Args: [][]byte{[]byte("FLUSHALL")}}); err != nil {
-		return &scan.TargetError{Err: err}
-	}
-	return nil
-}
-
-// rewind has the next copy begin at the first key.
-func (t *tenant) rewind() { t.At, t.Last, t.Whole, t.cursor = nil, nil, false, "0" }
-
-// open finds out how far an earlier attempt has come, and begins where there was none that a log still tells the rest of.
-func (t *tenant) open(ctx context.Context) error {
-	if err := t.target.Open(ctx); err != nil {
-		return err
-	}
-	mark, begun := t.target.Mark()
-	if !begun {
-		return nil
-	}
-	if err := json.Unmarshal([]byte(mark), &t.place); err != nil {
-		return fmt.Errorf("namespace %s has another import, at %.100q", t.name, mark)
-	}
-	return nil
-}
-
-// start begins the import at the place, or goes on there: what was given behind it may come in another order now, and is harmless twice.
-func (t *tenant) start(ctx context.Context, resume bool) error {
-	mode := importer.Hold
-	if resume {
-		mode = importer.Beside
-	}
-	if err := t.target.Begin(ctx, mode, t.mark()); err != nil {
-		return fmt.Errorf("namespace %s: %w", t.name, err)
-	}
-	t.target.Replace = true // from here on there is nothing but the import's own
-	return nil
-}
-
-// second reads all again, and deletes what is gone: for a source that doesn't tell what changes.
+// second reads everything again, and deletes what is gone. It is for a source without a log.
 func (t *tenant) second(ctx context.Context) error {
 	t.rewind()
 	if err := t.copy(ctx); err != nil {
 		return err
 	}
-	for {
-		err := t.prune(ctx)
-		if err == nil {
-			return t.target.Flush(ctx)
-		}
-		if err := t.again(ctx, err); err != nil {
-			return err
-		}
+	if err := t.do(ctx, func() error { return t.reader.PruneTarget(ctx, t.target) }); err != nil {
+		return err
 	}
+	return t.target.Flush(ctx)
 }
 
-func (t *tenant) prune(ctx context.Context) error {
-	if err := t.target.Flush(ctx); err != nil {
-		return &scan.TargetError{Err: err}
-	}
-	there, err := t.target.Dial(ctx)
+// extras loads the function libraries, which all namespaces of a Kvrocks share, and notes the namespace's search indexes.
+func (t *tenant) extras(ctx context.Context) error {
+	var extras scan.Extras
+	err := t.do(ctx, func() (err error) {
+		extras, err = scan.ReadExtras(ctx, t.reader.Conn)
+		return err
+	})
 	if err != nil {
 		return err
 	}
-	defer func() { _ = there.Close() }()
-	if err := t.connect(ctx); err != nil {
-		return err
-	}
-	return t.reader.Prune(ctx, there)
+	return extras.Give(ctx, t.target)
 }

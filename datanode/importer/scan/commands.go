@@ -1,13 +1,17 @@
 package scan
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
+	"errors"
+	"fmt"
 	"math"
+	"slices"
 	"strconv"
+	"strings"
 
 	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/rdb"
 )
 
 // The forms of values in RDB files that are made here.
@@ -20,69 +24,181 @@ const (
 	formStream = 21
 )
 
-// byCommands reads a value by the commands of its type, and says as what it is brought: empty if nothing can show it.
-func (r *Reader) byCommands(ctx context.Context, key, kind string) (v importer.Value, as string, err error) {
-	var items []string
-	switch kind {
-	case "string", "ReJSON-RL":
-		command := "GET"
-		if kind != "string" {
-			command = "JSON.GET"
-		}
-		answer, err := r.ask(ctx, command, key)
-		if err != nil {
-			return v, "", err
-		}
-		text, there := answer.([]byte)
-		if !there {
-			return v, "", errGone
-		}
-		return importer.Value{Form: formString, Body: appendText(nil, string(text))}, "string", nil
-	case "list":
-		v.Form = formList
-		items, err = r.list(ctx, "LRANGE", key, "0", "-1")
-	case "set":
-		v.Form = formSet
-		items, err = r.list(ctx, "SMEMBERS", key)
-	case "hash":
-		v.Form = formHash
-		items, err = r.list(ctx, "HGETALL", key)
-	case "zset":
-		items, err = r.list(ctx, "ZRANGE", key, "0", "-1", "WITHSCORES")
-		if err != nil || len(items) == 0 {
-			return v, "", orGone(err)
-		}
-		v, err = scored(items)
-		return v, kind, err
-	case "sortedint": // as its newer versions' DUMP has it
-		v.Form, as = formSet, "set"
-		items, err = r.sortedInts(ctx, key)
-	case "stream":
-		v, err = r.stream(ctx, key)
-		return v, kind, err
-	default:
-		return v, "", nil
-	}
-	if err != nil || len(items) == 0 {
-		return v, "", orGone(err)
-	}
-	count := len(items)
-	if v.Form == formHash {
-		count /= 2
-	}
-	v.Body = appendLength(nil, uint64(count))
-	for _, item := range items {
-		v.Body = appendText(v.Body, item)
-	}
-	return v, cmp.Or(as, kind), nil
+// plainType is a type whose whole value one command returns.
+type plainType struct {
+	command string
+	args    []string // after the key
+	form    byte
+	as      string // the type in the target, if clients see a difference
 }
 
-// orGone is for collections, of which there is none that is empty.
-func orGone(err error) error {
-	if err == nil {
-		return errGone
+var plainTypes = map[string]plainType{
+	"string":    {"GET", nil, formString, ""},
+	"bitmap":    {"GET", nil, formString, ""},
+	"ReJSON-RL": {"JSON.GET", nil, formString, "string"},
+	"list":      {"LRANGE", []string{"0", "-1"}, formList, ""},
+	"set":       {"SMEMBERS", nil, formSet, ""},
+	"hash":      {"HGETALL", nil, formHash, ""},
+	"zset":      {"ZRANGE", []string{"0", "-1", "WITHSCORES"}, formZSet, ""},
+}
+
+// errChanged says that a key was deleted, or got another type, while it was read.
+var errChanged = errors.New("the key changes while it is read")
+
+// changedMost bounds how often such a key is read again at once.
+const changedMost = 100
+
+// typed is a key with the answer to TYPE.
+type typed struct{ key, kind string }
+
+// byType reads keys by the commands of their types.
+func (r *Reader) byType(ctx context.Context, keys []string) error {
+	for try := 0; len(keys) > 0; try++ {
+		if try == changedMost {
+			return fmt.Errorf("key %.100q: %w", keys[0], errChanged)
+		}
+		plain, others, err := r.types(ctx, keys)
+		if err != nil {
+			return err
+		}
+		changed, large, err := r.readPlain(ctx, plain)
+		if err != nil {
+			return err
+		}
+		for _, k := range append(others, large...) {
+			switch err := r.readOther(ctx, k); {
+			case errors.Is(err, errChanged):
+				changed = append(changed, k.key)
+			case err != nil && !elsewhere(err):
+				return fmt.Errorf("key %.100q: %w", k.key, err)
+			}
+		}
+		keys = changed
 	}
-	return err
+	return nil
+}
+
+// types sorts keys into those of a plainType and others. Keys that don't exist are deleted in the target.
+func (r *Reader) types(ctx context.Context, keys []string) (plain, others []typed, err error) {
+	commands := make([][]string, len(keys))
+	for i, key := range keys {
+		commands[i] = []string{"TYPE", key}
+	}
+	err = Pipeline(ctx, r.Conn, commands, func(i int, v any) error {
+		kind, ok := v.(string)
+		switch _, isPlain := plainTypes[kind]; {
+		case !ok && elsewhere(unexpected(v)):
+		case !ok:
+			return fmt.Errorf("TYPE %.100q: %w", keys[i], unexpected(v))
+		case kind == "none":
+			return r.gone(ctx, keys[i])
+		case isPlain:
+			plain = append(plain, typed{keys[i], kind})
+		default:
+			others = append(others, typed{keys[i], kind})
+		}
+		return nil
+	})
+	return plain, others, err
+}
+
+// readPlain reads values and expiries in one pipeline. It returns the keys whose type has changed, and the bitmaps that GET refuses.
+func (r *Reader) readPlain(ctx context.Context, keys []typed) (changed []string, large []typed, err error) {
+	commands := make([][]string, 0, 2*len(keys))
+	for _, k := range keys {
+		t := plainTypes[k.kind]
+		commands = append(commands, append([]string{t.command, k.key}, t.args...), []string{r.expiryCommand(), k.key})
+	}
+	var items []string
+	var refusal error
+	err = pipeline(ctx, r.Conn, commands, func(i int) (err error) {
+		k := keys[i/2]
+		if i%2 == 0 {
+			if items, refusal = readItems(r.Conn); !forbidden(refusal) {
+				return refusal
+			}
+			return nil
+		}
+		expiry, err := reply(r.Conn)
+		switch t := plainTypes[k.kind]; {
+		case err != nil, elsewhere(refusal):
+			return err
+		case wrongType(refusal):
+			changed = append(changed, k.key)
+		case bitmapTooLarge(refusal):
+			large = append(large, typed{k.key, "bitmap"})
+		case refusal != nil:
+			return fmt.Errorf("%s %.100q: %w", t.command, k.key, refusal)
+		case len(items) == 0: // no collection is empty: it has just lost its last element
+			return r.gone(ctx, k.key)
+		default:
+			v, err := r.encode(t.form, items)
+			if err != nil {
+				return fmt.Errorf("%s %.100q: %w", t.command, k.key, err)
+			}
+			return r.load(ctx, k, t.as, v, expiry)
+		}
+		return nil
+	})
+	return changed, large, err
+}
+
+// readItems reads a reply that is a string, nil, or an array of strings. Unlike Conn.Reply, it takes an array of any length.
+func readItems(c *importer.Conn) (items []string, err error) {
+	n := 1
+	if first, err := c.R.Peek(1); err != nil {
+		return nil, err
+	} else if first[0] == '*' {
+		line, err := c.Line()
+		if err != nil {
+			return nil, err
+		}
+		if n, err = strconv.Atoi(line[1:]); err != nil {
+			return nil, unexpected(line)
+		}
+	}
+	for range n {
+		v, err := c.Reply()
+		if err != nil || v == nil && n == 1 {
+			return nil, err
+		}
+		b, ok := v.([]byte)
+		if !ok {
+			return nil, unexpected(v)
+		}
+		items = append(items, string(b))
+	}
+	return items, nil
+}
+
+// readOther reads a value that takes several commands, or reports that it can't be read.
+func (r *Reader) readOther(ctx context.Context, k typed) error {
+	v, as, err := importer.Value{}, "", errUnreadable
+	switch k.kind {
+	case "stream":
+		v, err = r.stream(ctx, k.key)
+	case "sortedint":
+		as = "set"
+		v, err = r.sortedInts(ctx, k.key)
+	case "bitmap":
+		var b []byte
+		b, err = r.largeBitmap(ctx, k.key)
+		v = importer.Value{Form: formString, Body: append(rdb.AppendLength(nil, uint64(len(b))), b...)}
+	}
+	if errors.Is(err, errUnreadable) {
+		if err := r.gone(ctx, k.key); err != nil { // the target may have an earlier value of another type
+			return err
+		}
+		return r.left(k, "")
+	}
+	if err != nil {
+		return err
+	}
+	expiry, err := r.ask(ctx, r.expiryCommand(), k.key)
+	if err != nil {
+		return err
+	}
+	return r.load(ctx, k, as, v, expiry)
 }
 
 // list returns an answer of strings.
@@ -113,45 +229,55 @@ func texts(v any) ([]string, error) {
 // pageSize is how much of a long value is asked for at once.
 const pageSize = 1000
 
-// sortedInts reads Kvrocks' sorted integers.
-func (r *Reader) sortedInts(ctx context.Context, key string) (items []string, err error) {
-	for from := "-inf"; ; {
+// sortedInts reads Kvrocks' sorted integers as a set.
+func (r *Reader) sortedInts(ctx context.Context, key string) (importer.Value, error) {
+	var items []string
+	for from := "-inf"; ; from = "(" + items[len(items)-1] {
 		page, err := r.list(ctx, "SIRANGEBYVALUE", key, from, "+inf", "LIMIT", "0", strconv.Itoa(pageSize))
 		if err != nil {
-			return nil, err
+			return importer.Value{}, err
 		}
-		items = append(items, page...)
+		if items = append(items, page...); len(items) == 0 {
+			return importer.Value{}, errChanged
+		}
 		if len(page) < pageSize {
-			return items, nil
+			return r.encode(formSet, items)
 		}
-		from = "(" + page[len(page)-1]
 	}
 }
 
-// scored is a sorted set of members and scores by turns.
-func scored(items []string) (importer.Value, error) {
-	v := importer.Value{Form: formZSet, Body: appendLength(nil, uint64(len(items)/2))}
-	for i := 0; i+1 < len(items); i += 2 {
-		score, err := strconv.ParseFloat(items[i+1], 64)
-		if err != nil {
-			return v, err
+// encode writes the reply of a plainType as an RDB file has the value. No string is written as a number.
+func (r *Reader) encode(form byte, items []string) (importer.Value, error) {
+	v, width := importer.Value{Form: form}, 1
+	if form == formHash || form == formZSet {
+		width = 2
+	}
+	if len(items)%width != 0 {
+		return v, errors.New("the source answers an odd number of items")
+	}
+	if form != formString {
+		v.Body = rdb.AppendLength(nil, uint64(len(items)/width))
+	}
+	elements := slices.Chunk(items, width)
+	if r.canonical && form != formList {
+		elements = slices.Values(slices.SortedFunc(elements, func(a, b []string) int { return strings.Compare(a[0], b[0]) }))
+	}
+	for e := range elements {
+		switch v.Body = appendText(v.Body, e[0]); form {
+		case formHash:
+			v.Body = appendText(v.Body, e[1])
+		case formZSet:
+			score, err := strconv.ParseFloat(e[1], 64)
+			if err != nil {
+				return v, err
+			}
+			if r.canonical && score == 0 {
+				score = 0 // -0 is the same score
+			}
+			v.Body = binary.LittleEndian.AppendUint64(v.Body, math.Float64bits(score))
 		}
-		v.Body = binary.LittleEndian.AppendUint64(appendText(v.Body, items[i]), math.Float64bits(score))
 	}
 	return v, nil
 }
 
-// appendLength writes a length as RDB files have it.
-func appendLength(b []byte, n uint64) []byte {
-	switch {
-	case n < 1<<6:
-		return append(b, byte(n))
-	case n < 1<<14:
-		return append(b, byte(n>>8)|0x40, byte(n))
-	case n <= math.MaxUint32:
-		return binary.BigEndian.AppendUint32(append(b, 0x80), uint32(n))
-	}
-	return binary.BigEndian.AppendUint64(append(b, 0x81), n)
-}
-
-func appendText(b []byte, s string) []byte { return append(appendLength(b, uint64(len(s))), s...) }
+func appendText(b []byte, s string) []byte { return append(rdb.AppendLength(b, uint64(len(s))), s...) }

@@ -28,6 +28,7 @@ type events struct {
 	conn    *importer.Conn // that is subscribed
 	changed map[place]struct{}
 	missed  bool          // some were perhaps published while nobody listened
+	failed  error         // why it has stopped subscribing
 	pong    chan struct{} // closed when all that was published before a question was heard
 }
 
@@ -60,6 +61,7 @@ func (e *events) subscribe(ctx context.Context) error {
 		_ = c.Close()
 		return err
 	}
+	c.LimitSilence(0) // an idle source publishes nothing
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.conn = c
@@ -69,19 +71,22 @@ func (e *events) subscribe(ctx context.Context) error {
 // listen notes what is published until the context ends, and subscribes again where the connection is lost.
 func (e *events) listen(ctx context.Context) {
 	defer context.AfterFunc(ctx, e.close)()
+	defer e.close()
 	for {
 		err := e.hear()
-		for err != nil && ctx.Err() == nil {
+		if ctx.Err() == nil {
 			e.log.Warn("the source's events were lost: all is read once more", "err", err)
-			if err = wait(ctx, retryEvery); err == nil {
-				err = e.subscribe(ctx)
-			}
-			e.mu.Lock()
-			e.missed = true // also what was written while nobody listened, and somebody has read meanwhile
-			e.mu.Unlock()
 		}
-		if ctx.Err() != nil {
-			e.close()
+		retry := importer.Retry{Peer: "the source's events", Log: e.log}
+		for err = e.subscribe(ctx); err != nil; err = e.subscribe(ctx) {
+			if err = retry.Wait(ctx, err); err != nil {
+				break
+			}
+		}
+		e.mu.Lock()
+		e.missed, e.failed = true, err // only now: a pass that began while nobody listened doesn't make up for the gap
+		e.mu.Unlock()
+		if err != nil || ctx.Err() != nil {
 			return
 		}
 	}
@@ -151,27 +156,25 @@ func (e *events) heard(ctx context.Context) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	case <-time.After(heardWithin):
-		return fmt.Errorf("the source's events have come to a halt")
+		_ = conn.Close() // listen subscribes again
+		return fmt.Errorf("the subscription hasn't answered for %s", heardWithin)
 	}
 }
 
 const heardWithin = 10 * time.Second
 
 // take returns what has changed, and whether more has that nobody heard of.
-func (e *events) take() (changed map[place]struct{}, missed bool) {
+func (e *events) take() (changed map[place]struct{}, missed bool, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	changed, missed = e.changed, e.missed
 	e.changed, e.missed = map[place]struct{}{}, false
-	return changed, missed
+	return changed, missed, e.failed
 }
 
-// wait lets some time go by.
-func wait(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	case <-time.After(d):
-		return nil
-	}
+// waiting returns how many changed keys have not been taken.
+func (e *events) waiting() int {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return len(e.changed)
 }

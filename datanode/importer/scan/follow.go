@@ -2,118 +2,121 @@ package scan
 
 import (
 	"context"
-	"errors"
-	"maps"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
 )
 
-// follow reads what changes until there is nothing more to read, if the import is to finish.
+const (
+	lookEvery = 200 * time.Millisecond
+	quiet     = time.Second // how long a source must have written nothing to count as stopped
+)
+
+// follow reads what changes. With Finish it returns once the source has stopped writing and the targets have everything.
 func (s *Source) follow(ctx context.Context) error {
-	since, last := s.Now(), ""
+	if err := s.flush(ctx); err != nil {
+		return err
+	}
+	s.Copied.Store(true)
 	if s.Finish {
-		s.Log.Info("all is copied: the import ends once the source is written to no more")
+		s.Log.Info("all is copied: the import ends once the source has stopped writing")
 	} else {
 		s.Log.Info("all is copied")
 	}
-	for {
-		if s.heard != nil {
-			n, err := s.changes(ctx)
-			if err != nil {
+	for since, last := s.Now(), ""; ; {
+		for _, n := range s.nodes {
+			if changed, err := n.changes(ctx); err != nil {
 				return err
-			}
-			if n > 0 {
-				since = s.Now()
-			}
-			if err := s.flush(ctx); err != nil {
-				return err
-			}
-		}
-		if s.Finish {
-			info, err := s.info(ctx)
-			if err != nil {
-				return err
-			}
-			if now := writes(info); now != last {
-				since, last = s.Now(), now
-			}
-			if s.Now().Sub(since) >= quiet {
-				done, err := s.settle(ctx, info)
-				if err != nil || done {
-					return err
-				}
+			} else if changed > 0 {
 				since = s.Now()
 			}
 		}
-		if err := wait(ctx, lookEvery); err != nil {
+		if err := s.flush(ctx); err != nil {
+			return err
+		}
+		writes, err := s.writes(ctx) // also without Finish, to notice a source that is gone
+		if err != nil {
+			return err
+		}
+		if writes != last {
+			since, last = s.Now(), writes
+		}
+		if s.Finish && s.Now().Sub(since) >= quiet {
+			if done, err := s.settle(ctx, writes); err != nil || done {
+				return err
+			}
+			since = s.Now()
+		}
+		if err := Wait(ctx, lookEvery); err != nil {
 			return err
 		}
 	}
 }
 
-// settle reads what no event has told of, once the source is quiet: all, unless every change was heard. It is done if nobody has written since info.
-func (s *Source) settle(ctx context.Context, info map[string]string) (done bool, err error) {
-	before, whole := writes(info), s.heard != nil && !s.lost && emptied(info) == s.emptied
-	if err := s.functions(ctx); err != nil {
-		return false, err
-	}
-	if whole {
-		err = s.keys(ctx, maps.Clone(s.streams)) // XACK and XREADGROUP have no events
-	} else {
-		err = s.all(ctx, true)
-	}
-	if err != nil {
-		return false, err
-	}
-	if s.heard != nil {
-		if err := s.heard.heard(ctx); err != nil {
-			s.Log.Warn("the source's events are late", "err", err)
-			return false, nil
+// writes joins Info.Writes of all nodes. It is empty if one of them has no counter.
+func (s *Source) writes(ctx context.Context) (string, error) {
+	var all []string
+	for _, n := range s.nodes {
+		info, err := n.info(ctx)
+		if err != nil || info.Writes() == "" {
+			return "", err
 		}
-		n, err := s.changes(ctx)
-		if err != nil || n > 0 || s.lost {
+		all = append(all, info.Writes())
+	}
+	return strings.Join(all, "\n"), nil
+}
+
+// settle makes the last pass over a source that seems to have stopped. It is done if the write counters are still those of before.
+func (s *Source) settle(ctx context.Context, before string) (done bool, err error) {
+	for _, n := range s.nodes {
+		if done, err := n.settle(ctx); err != nil || !done {
 			return false, err
 		}
 	}
-	if info, err = s.info(ctx); err != nil {
+	after, err := s.writes(ctx)
+	if err != nil || after != before {
 		return false, err
 	}
-	return writes(info) == before, s.flush(ctx)
+	if after == "" && slices.ContainsFunc(s.nodes, func(n *node) bool { return n.heard == nil }) {
+		s.Targets[0].NoteLeftOut("any writes during the last pass, since the source's INFO has no counter of writes", "")
+	}
+	return true, s.flush(ctx)
 }
 
-// functions brings the libraries, if the source has any and shows them.
-func (s *Source) functions(ctx context.Context) error {
-	return s.try(ctx, func() error {
-		c, err := s.connect(ctx, s.at)
+// complete adds what is not a key, and runs the targets' checks. A failed check leaves an import that starts over, and not one that only has to end.
+func (s *Source) complete(ctx context.Context) error {
+	if s.hosts != nil {
+		primaries, err := s.Primaries(ctx)
 		if err != nil {
 			return err
 		}
-		v, err := c.Do(ctx, "FUNCTION", "LIST", "WITHCODE")
-		if refused, ok := errors.AsType[importer.ReplyError](err); ok {
-			s.Log.Warn("the source shows no functions", "err", refused)
-			return nil
+		if !slices.Equal(hostsOf(primaries), s.hosts) {
+			return errLayout
 		}
-		if err != nil {
-			return err
-		}
-		libraries, _ := v.([]any)
-		for _, one := range libraries {
-			library, err := tableOf(one)
-			if err != nil {
-				return err
-			}
-			code, _ := library["library_code"].([]byte)
-			for _, t := range s.Targets {
-				if err := t.Apply(ctx, false, importer.Command{Args: [][]byte{[]byte("FUNCTION"), []byte("LOAD"), []byte("REPLACE"), code}}); err != nil {
-					return ours(err)
-				}
-			}
-		}
-		return nil
+	}
+	var extras Extras
+	err := s.nodes[0].in(ctx, 0, func(c *importer.Conn) (err error) {
+		extras, err = ReadExtras(ctx, c)
+		return err
 	})
+	for _, t := range s.Targets {
+		if err == nil {
+			err = extras.Give(ctx, t)
+		}
+		extras.indexes, extras.hidden = nil, "" // counted once
+	}
+	for _, t := range s.Targets {
+		if err == nil && t.Check != nil {
+			err = t.Check(ctx)
+		}
+	}
+	return err
 }
 
 func (s *Source) flush(ctx context.Context) error {
+	defer s.count()
 	for _, t := range s.Targets {
 		if err := t.Flush(ctx); err != nil {
 			return err
@@ -126,10 +129,7 @@ func (s *Source) flush(ctx context.Context) error {
 func (s *Source) end(ctx context.Context) error {
 	for _, t := range s.Targets {
 		if mark, begun := t.Mark(); begun && mark != markEnding {
-			if err := t.Reached(ctx, markEnding); err != nil {
-				return err
-			}
-			if err := t.Flush(ctx); err != nil {
+			if err := t.Begin(ctx, importer.Beside, markEnding); err != nil {
 				return err
 			}
 		}

@@ -1,10 +1,8 @@
 package scan_test
 
 import (
-	"bytes"
 	"context"
 	"log/slog"
-	"net"
 	"testing"
 	"time"
 
@@ -14,19 +12,6 @@ import (
 	"github.com/atolldb/atoll/datanode/importer/importertest"
 	"github.com/atolldb/atoll/datanode/importer/scan"
 )
-
-// infoConn calls before ahead of each INFO that it sends.
-type infoConn struct {
-	net.Conn
-	before func()
-}
-
-func (c infoConn) Write(p []byte) (int, error) {
-	if bytes.Contains(p, []byte("\r\nINFO\r\n")) {
-		c.before()
-	}
-	return c.Conn.Write(p)
-}
 
 // TestFlushBeforeEachLook: FLUSHDB has no event, and only INFO tells of it. Whichever INFO is the first to do so, the flushed keys leave the target.
 func TestFlushBeforeEachLook(t *testing.T) {
@@ -47,7 +32,7 @@ func TestFlushBeforeEachLook(t *testing.T) {
 		}
 		s := &scan.Source{
 			Dial: func(context.Context) (*importer.Conn, error) {
-				return importer.NewConn(infoConn{dialRaw(), before}), nil
+				return importer.NewConn(hookConn{dialRaw(), "INFO", before}), nil
 			},
 			Targets: []*importer.Target{{Config: importer.Config{Name: "scan", Log: log, Dial: func(context.Context) (*importer.Conn, error) {
 				return importertest.Dial(t, node, commandtest.AWriteSecret, func([]string) bool { return false })

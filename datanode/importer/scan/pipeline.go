@@ -10,6 +10,26 @@ import (
 
 // Pipeline sends commands at once, and calls fn for each answer; an error reply is one, too. After an error the connection is good for nothing.
 func Pipeline(ctx context.Context, c *importer.Conn, commands [][]string, fn func(i int, v any) error) error {
+	return pipeline(ctx, c, commands, func(i int) error {
+		v, err := reply(c)
+		if err != nil {
+			return err
+		}
+		return fn(i, v)
+	})
+}
+
+// reply reads a reply. An error reply is returned as a value.
+func reply(c *importer.Conn) (any, error) {
+	v, err := c.Reply()
+	if e, ok := errors.AsType[importer.ReplyError](err); ok {
+		return e, nil
+	}
+	return v, err
+}
+
+// pipeline sends commands at once, and calls read to take each reply from the connection.
+func pipeline(ctx context.Context, c *importer.Conn, commands [][]string, read func(i int) error) error {
 	ended := context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
 	defer ended()
 	for _, words := range commands {
@@ -21,14 +41,7 @@ func Pipeline(ctx context.Context, c *importer.Conn, commands [][]string, fn fun
 		return err
 	}
 	for i := range commands {
-		v, err := c.Reply()
-		if e, ok := errors.AsType[importer.ReplyError](err); ok {
-			v, err = e, nil
-		}
-		if err != nil {
-			return err
-		}
-		if err := fn(i, v); err != nil {
+		if err := read(i); err != nil {
 			return err
 		}
 	}

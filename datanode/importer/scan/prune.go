@@ -7,50 +7,60 @@ import (
 	"github.com/atolldb/atoll/datanode/importer"
 )
 
-// pruneCount is how many names are compared at once.
-const pruneCount = 500
-
-// Prune deletes in the target what the source has no more. It asks the source about each key that a connection to the target shows.
+// Prune deletes from the target the keys that the source no longer has. there is a connection to the target.
 func (r *Reader) Prune(ctx context.Context, there *importer.Conn) error {
-	if r.DB != 0 {
-		if _, err := there.Do(ctx, "SELECT", strconv.Itoa(r.DB)); err != nil {
-			return err
-		}
+	if err := selectDB(ctx, there, r.DB); err != nil {
+		return err
 	}
-	for cursor := "0"; ; {
-		v, err := there.Do(ctx, "SCAN", cursor, "COUNT", strconv.Itoa(pruneCount))
-		if err != nil {
-			return err
-		}
-		next, keys, err := Page(v)
-		if err != nil {
-			return err
-		}
-		for len(keys) > 0 {
-			n := r.batch(keys)
-			if err := r.prune(ctx, keys[:n]); err != nil {
+	target := Reader{Conn: there, probed: true}
+	return target.walk(ctx, func(keys []string) error {
+		absent, err := r.absent(ctx, keys)
+		for _, key := range absent {
+			if err := r.gone(ctx, key); err != nil {
 				return err
 			}
-			keys = keys[n:]
 		}
-		if cursor = next; cursor == "0" {
-			return nil
-		}
-	}
+		return err
+	})
 }
 
-func (r *Reader) prune(ctx context.Context, keys []string) error {
-	ask := make([][]string, len(keys))
-	for i, key := range keys {
-		ask[i] = []string{"EXISTS", key}
+// selectDB selects a database on a new connection.
+func selectDB(ctx context.Context, c *importer.Conn, db int) (err error) {
+	if db != 0 {
+		_, err = c.Do(ctx, "SELECT", strconv.Itoa(db))
 	}
-	return Pipeline(ctx, r.Conn, ask, func(i int, v any) error {
-		switch v {
-		case int64(1):
-			return nil
-		case int64(0):
-			return r.gone(ctx, keys[i])
+	return err
+}
+
+// absent returns the keys that the source doesn't have. A node of a cluster answers only for its own slots.
+func (r *Reader) absent(ctx context.Context, keys []string) (absent []string, err error) {
+	for len(keys) > 0 && err == nil {
+		commands := make([][]string, r.batch(keys))
+		for i := range commands {
+			commands[i] = []string{"EXISTS", keys[i]}
 		}
-		return unexpected(v)
-	})
+		err = Pipeline(ctx, r.Conn, commands, func(i int, v any) error {
+			if v == int64(0) {
+				absent = append(absent, keys[i])
+			} else if v != int64(1) && !elsewhere(unexpected(v)) {
+				return unexpected(v)
+			}
+			return nil
+		})
+		keys = keys[len(commands):]
+	}
+	return absent, err
+}
+
+// PruneTarget is Prune with a connection of its own, once the target has all that it was given.
+func (r *Reader) PruneTarget(ctx context.Context, t *importer.Target) error {
+	if err := t.Flush(ctx); err != nil {
+		return ours(err)
+	}
+	there, err := t.Dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = there.Close() }()
+	return r.Prune(ctx, there)
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
@@ -31,26 +32,25 @@ func ours(err error) error {
 }
 
 // Reader reads keys of one database, and gives them to a target.
+//
+// It uses DUMP if it can, and otherwise the commands of each type. It never uses Kvrocks' DUMP, which writes "007" as the integer 7, fails on a
+// collection that is emptied while it runs, and knows only some of the types.
 type Reader struct {
 	Conn   *importer.Conn
 	Target Target
 	DB     int
-	// Relative says that the source has no PEXPIRETIME: it came with Redis 7.
+	// Relative says that the source has no PEXPIRETIME (before Redis 7 and Kvrocks 2.8). The first read finds that out by itself.
 	Relative bool
-	// Left is told of keys that can't be brought as they are; its error ends the reading.
+	// Left, if set, is called each time a key is left out or converted. Its error ends the read.
 	Left func(Left) error
 	Now  func() time.Time
 
-	large int // what the keys took lately, on average
-}
-
-// Left is a key that was not brought, or not as what it was.
-type Left struct {
-	DB   int
-	Key  string
-	Type string
-	// As is what it has become; empty: nothing.
-	As string
+	probed    bool
+	kvrocks   bool
+	noPending bool // the source has no XPENDING
+	canonical bool // equal values get equal bytes, for a Comparison: elements are sorted, and the idle times in streams are dropped
+	large     int  // the recent average size of a value, in bytes
+	bytes     int  // of the values in the current batch
 }
 
 const (
@@ -76,79 +76,109 @@ func (r *Reader) batch(keys []string) int {
 	return most
 }
 
-// Read gives the target what the keys have now. Those that are gone are deleted there.
+// probe finds out once what kind of server the source is.
+func (r *Reader) probe(ctx context.Context) error {
+	if r.probed {
+		return nil
+	}
+	info, err := ReadInfo(ctx, r.Conn)
+	if err != nil && !forbidden(err) {
+		return err
+	}
+	if _, err = r.Conn.Do(ctx, "PEXPIRETIME", ""); err != nil && !forbidden(err) {
+		return err
+	}
+	r.probed, r.kvrocks, r.Relative = true, info.Kvrocks(), r.Relative || err != nil && !elsewhere(err)
+	return nil
+}
+
+// Read gives the target the current values of keys, and deletes there those that don't exist. It ignores keys that another node of a cluster serves.
 func (r *Reader) Read(ctx context.Context, keys []string) error {
+	if err := r.probe(ctx); err != nil {
+		return err
+	}
+	read := r.byDump
+	if r.kvrocks || r.canonical {
+		read = r.byType
+	}
 	for len(keys) > 0 {
 		n := r.batch(keys)
-		if err := r.read(ctx, keys[:n]); err != nil {
+		if err := read(ctx, keys[:n]); err != nil {
 			return err
 		}
-		keys = keys[n:]
+		keys, r.large, r.bytes = keys[n:], (r.large+r.bytes/n)/2, 0
 	}
 	return nil
 }
 
-func (r *Reader) read(ctx context.Context, keys []string) error {
-	expiry := "PEXPIRETIME"
-	if r.Relative {
-		expiry = "PTTL"
-	}
+// byDump reads keys by DUMP, and by type those for which DUMP is refused.
+func (r *Reader) byDump(ctx context.Context, keys []string) error {
 	commands := make([][]string, 0, 2*len(keys))
 	for _, key := range keys {
-		commands = append(commands, []string{"DUMP", key}, []string{expiry, key}) // a string that is gone may have an empty dump, so the time is asked for after it
+		commands = append(commands, []string{"DUMP", key}, []string{r.expiryCommand(), key})
 	}
-	var others []string
+	var refused []string
 	var dump any
-	bytes := 0
 	err := Pipeline(ctx, r.Conn, commands, func(i int, v any) error {
 		if i%2 == 0 {
 			dump = v
 			return nil
 		}
 		key := keys[i/2]
-		if refused, ok := dump.(importer.ReplyError); ok {
-			if !noDump(refused) {
-				return fmt.Errorf("DUMP %.100q: %w", key, refused)
-			}
-			others = append(others, key)
-			return nil
-		}
-		at, gone, err := r.expiry(v)
-		if err != nil {
-			return fmt.Errorf("%s %.100q: %w", expiry, key, err)
-		}
-		b, there := dump.([]byte)
-		if dump = nil; gone || !there {
+		switch dump := dump.(type) {
+		case nil:
 			return r.gone(ctx, key)
+		case []byte:
+			value, err := openDump(key, dump)
+			if err != nil {
+				return fmt.Errorf("key %.100q: %w", key, err)
+			}
+			return r.load(ctx, typed{key: key}, "", value, v)
 		}
-		bytes += len(b)
-		value, err := openDump(key, b)
-		if err != nil {
-			return fmt.Errorf("key %.100q: %w", key, err)
+		if err := unexpected(dump); !forbidden(err) {
+			return fmt.Errorf("DUMP %.100q: %w", key, err)
 		}
-		value.DB, value.ExpireMS = r.DB, at
-		return ours(r.Target.Load(ctx, &value))
+		refused = append(refused, key)
+		return nil
 	})
 	if err != nil {
 		return err
 	}
-	r.large = (r.large + bytes/len(keys)) / 2
-	for _, key := range others {
-		if err := r.other(ctx, key, expiry); err != nil {
-			return fmt.Errorf("key %.100q: %w", key, err)
+	return r.byType(ctx, refused)
+}
+
+// load gives the target a value. expiry is the reply to the expiryCommand, asked after the value. as names the value's type if it is converted.
+func (r *Reader) load(ctx context.Context, k typed, as string, v importer.Value, expiry any) error {
+	at, gone, err := r.expiry(expiry)
+	switch {
+	case elsewhere(err):
+		return nil
+	case err != nil:
+		return fmt.Errorf("%s %.100q: %w", r.expiryCommand(), k.key, err)
+	case gone:
+		return r.gone(ctx, k.key)
+	case as != "":
+		if err := r.left(k, as); err != nil {
+			return err
 		}
 	}
-	return nil
+	r.bytes += len(v.Body)
+	v.DB, v.Key, v.ExpireMS = r.DB, []byte(k.key), at
+	return ours(r.Target.Load(ctx, &v))
 }
 
-// noDump reports whether DUMP refuses the type of a key, or everybody.
-func noDump(e importer.ReplyError) bool {
-	text := strings.ToLower(string(e))
-	return strings.Contains(text, "not supported object type") || noCommand(e) || strings.HasPrefix(text, "noperm")
+func (r *Reader) left(k typed, as string) error {
+	if r.Left == nil {
+		return nil
+	}
+	return ours(r.Left(Left{r.DB, k.key, k.kind, as}))
 }
 
-func noCommand(e importer.ReplyError) bool {
-	return strings.HasPrefix(strings.ToLower(string(e)), "err unknown command")
+func (r *Reader) expiryCommand() string {
+	if r.Relative {
+		return "PTTL"
+	}
+	return "PEXPIRETIME"
 }
 
 // expiry reads the answer to PEXPIRETIME or PTTL.
@@ -179,59 +209,26 @@ func (r *Reader) gone(ctx context.Context, key string) error {
 	return ours(r.Target.Apply(ctx, false, importer.Command{DB: r.DB, Args: [][]byte{[]byte("DEL"), []byte(key)}}))
 }
 
-// errGone says that a key went while it was read, or became one of another type: who tells of changes tells of that, too.
-var errGone = errors.New("the key has changed while it was read")
-
-// other reads a key by the commands of its type.
-func (r *Reader) other(ctx context.Context, key, expiry string) error {
-	for {
-		kind, err := r.ask(ctx, "TYPE", key)
-		if err != nil {
-			return err
-		}
-		name, _ := kind.(string)
-		if name == "none" {
-			return r.gone(ctx, key)
-		}
-		value, as, err := r.byCommands(ctx, key, name)
-		if errors.Is(err, errGone) {
-			continue
-		}
-		if err != nil {
-			return err
-		}
-		if as != name && r.Left != nil {
-			if err := r.Left(Left{r.DB, key, name, as}); err != nil {
-				return ours(err)
-			}
-		}
-		if as == "" {
-			return r.gone(ctx, key) // what it was before is no more either
-		}
-		v, err := r.ask(ctx, expiry, key)
-		if err != nil {
-			return err
-		}
-		at, gone, err := r.expiry(v)
-		if err != nil {
-			return err
-		}
-		if gone {
-			return r.gone(ctx, key)
-		}
-		value.DB, value.Key, value.ExpireMS = r.DB, []byte(key), at
-		return ours(r.Target.Load(ctx, &value))
-	}
+// elsewhere reports whether an error says that another node of a cluster serves the key.
+func elsewhere(err error) bool {
+	e, ok := errors.AsType[importer.ReplyError](err)
+	return ok && hasCode(e, "MOVED", "ASK")
 }
 
-// ask sends one command. A key of another type than before is errGone.
+// wrongType reports whether an error says that a key is gone or has another type. Kvrocks puts these words behind "ERR".
+func wrongType(err error) bool {
+	e, ok := errors.AsType[importer.ReplyError](err)
+	return ok && slices.ContainsFunc([]string{"WRONGTYPE", "no such key", "NOGROUP", "NotFound"}, func(words string) bool { return strings.Contains(string(e), words) })
+}
+
+// ask sends one command about a key. It returns errChanged if the key is gone or has another type.
 func (r *Reader) ask(ctx context.Context, words ...string) (any, error) {
 	v, err := r.Conn.Do(ctx, words...)
-	if e, ok := errors.AsType[importer.ReplyError](err); ok {
-		if strings.HasPrefix(string(e), "WRONGTYPE") || strings.Contains(string(e), "no such key") {
-			return nil, errGone
-		}
-		return nil, fmt.Errorf("%s: %w", words[0], e)
+	switch {
+	case wrongType(err):
+		return nil, errChanged
+	case err != nil:
+		return nil, fmt.Errorf("%s: %w", words[0], err)
 	}
-	return v, err
+	return v, nil
 }

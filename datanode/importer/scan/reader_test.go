@@ -5,8 +5,14 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"maps"
+	"math/rand/v2"
 	"net"
+	"regexp"
+	"slices"
+	"strconv"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -16,6 +22,7 @@ import (
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
 	"github.com/atolldb/atoll/datanode/importer/scan"
 	"github.com/atolldb/atoll/datanode/rdb"
+	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
 // restorer is a target that has a node take each value by RESTORE.
@@ -50,85 +57,212 @@ func (r *restorer) Apply(_ context.Context, _ bool, commands ...importer.Command
 	return nil
 }
 
-func dial(t *testing.T, addr, password string) *importer.Conn {
+func (r *restorer) expect(steps [][2]string) {
+	r.t.Helper()
+	for _, step := range steps {
+		got := strings.Join(strings.Fields(lengths.ReplaceAllString(r.b.Do(r.t, r.s, strings.Fields(step[0])...), "")), " ")
+		if got != step[1] {
+			r.t.Errorf("%s: %.200q, want %.200q", step[0], got, step[1])
+		}
+	}
+}
+
+// lengths matches the lines of a reply that hold no data.
+var lengths = regexp.MustCompile(`(?m)^[*$]\d+\r$`)
+
+func dial(t *testing.T, k *kvrockstest.Instance) *importer.Conn {
 	t.Helper()
-	raw, err := net.Dial("tcp", addr)
+	c, err := k.Dial(t.Context(), "")
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := importer.NewConn(raw)
 	t.Cleanup(func() { _ = c.Close() })
-	if _, err := c.Do(t.Context(), "AUTH", password); err != nil {
-		t.Fatal(err)
-	}
 	return c
 }
 
-// TestReadsEveryType reads what Kvrocks has, of a version whose DUMP knows most types, and of one that has none.
+// read reads keys into a node, and returns the kinds of those that were left out or converted.
+func (r *restorer) read(c *importer.Conn, keys ...string) map[string]string {
+	r.t.Helper()
+	left := map[string]string{}
+	reader := scan.Reader{Conn: c, Target: r, Now: time.Now, Left: func(l scan.Left) error { left[l.Key] = l.Kind(); return nil }}
+	if err := reader.Read(r.t.Context(), keys); err != nil {
+		r.t.Fatal(err)
+	}
+	return left
+}
+
+// TestReadsEveryType reads a current Kvrocks, and old ones without some commands.
 func TestReadsEveryType(t *testing.T) {
 	long := strings.Repeat("long", 5000)
 	at := time.Now().Add(time.Hour).UnixMilli()
-	pendingAt := time.Now().Add(-time.Minute).UnixMilli()
-	entries := []kvrockstest.Entry{}
-	for i := range uint64(250) {
-		entries = append(entries, kvrockstest.Entry{ID: kvrockstest.ID{MS: 1000 + i/2, Seq: 5 - i%2*5 + i%2*6}, Fields: []string{"n", fmt.Sprint(i), "text", long[:i*7]}})
+	lines := []string{
+		"SET string v", "SET long " + long, "RPUSH list b a " + long, "HSET hash f v g " + long, "SADD set 1 2 x", "ZADD zset 0.1 m -0.25 n inf o", "SETBIT bits 9 1",
+		"SIADD ints 7 0 1099511627776", `JSON.SET json $ {"a":1}`, "BF.ADD bloom x", "PFADD hll x", "TDIGEST.CREATE digest", "TS.CREATE series",
+		fmt.Sprint("PEXPIREAT hash ", at), fmt.Sprint("PEXPIREAT json ", at),
 	}
-	stream := kvrockstest.Stream{
-		Entries: entries, Last: kvrockstest.ID{MS: 5000, Seq: 1}, MaxDeleted: kvrockstest.ID{MS: 7, Seq: 0}, Added: 300,
-		Groups: []kvrockstest.Group{
-			{Name: "b", Last: entries[3].ID, Read: -1, Consumers: []kvrockstest.Consumer{{Name: "y"}, {Name: "x", Idle: 5}}, Pending: []kvrockstest.Pending{
-				{ID: entries[1].ID, Consumer: "y", DeliveredMS: pendingAt, Count: 2}, {ID: entries[2].ID, Consumer: "x", DeliveredMS: pendingAt, Count: 1},
-			}}, {Name: "a", Read: 3},
-		},
+	for i := range 250 {
+		lines = append(lines, fmt.Sprintf("XADD stream %d-%d n %d text t%s", 1000+i/2, 5+i%2, i, long[:i*7]))
 	}
-	for _, version := range []string{"2.15.0", "2.8.0"} {
+	lines = append(lines, "XADD stream 5000-1 a b", "XDEL stream 5000-1", "XGROUP CREATE stream g 0", "XREADGROUP GROUP g y COUNT 2 STREAMS stream >")
+	for version, without := range map[string][]string{"current": nil, "2.9": {"XPENDING"}, "2.7": {"XPENDING", "DUMP", "PEXPIRETIME", "BITFIELD_RO"}} {
 		t.Run(version, func(t *testing.T) {
-			k := kvrockstest.New(t)
-			k.Version, k.Password = version, "secret"
-			values := map[string]kvrockstest.Value{
-				"string": kvrockstest.Text("v"), "empty": kvrockstest.Text(""), "long": kvrockstest.Text(long), "list": kvrockstest.List("b", "a", long, long[:100]),
-				"hash": kvrockstest.Hash(map[string]string{"f": "v", "g": long}), "set": kvrockstest.Set("1", "2", "x"), "zset": kvrockstest.ZSet(map[string]float64{"m": 1.5, "n": -0.25}),
-				"ints": kvrockstest.SortedInts(7, 5, 1<<40), "json": kvrockstest.Document(`{"a":1}`), "bloom": kvrockstest.Opaque("MBbloom--"), "stream": kvrockstest.StreamOf(stream),
-			}
-			keys := []string{"nobody"}
-			for key, v := range values {
-				expires := int64(0)
-				if key == "hash" || key == "json" {
-					expires = at
-				}
-				k.Put(kvrockstest.Default, key, v, expires)
-				keys = append(keys, key)
-			}
-			to, left := newRestorer(t), map[string]string{}
-			for _, key := range []string{"nobody", "bloom"} {
-				to.b.Do(t, to.s, "SET", key, "old")
-			}
-			r := scan.Reader{Conn: dial(t, k.Addr(), "secret"), Target: to, Now: time.Now, Left: func(l scan.Left) error { left[l.Key] = l.Type + " " + l.As; return nil }}
-			if err := r.Read(t.Context(), keys); err != nil {
-				t.Fatal(err)
-			}
-			for _, step := range []struct{ line, want string }{
-				{"GET string", "$1\r\nv\r\n"}, {"GET empty", "$0\r\n\r\n"}, {"STRLEN long", ":20000\r\n"}, {"LRANGE list 0 1", "*2\r\n$1\r\nb\r\n$1\r\na\r\n"}, {"LLEN list", ":4\r\n"},
-				{"HGET hash f", "$1\r\nv\r\n"}, {"HSTRLEN hash g", ":20000\r\n"}, {"PEXPIRETIME hash", fmt.Sprintf(":%d\r\n", at)}, {"PEXPIRETIME json", fmt.Sprintf(":%d\r\n", at)},
-				{"SMISMEMBER set 1 2 x y", "*4\r\n:1\r\n:1\r\n:1\r\n:0\r\n"}, {"ZRANGE zset 0 -1 WITHSCORES", "*4\r\n$1\r\nn\r\n$5\r\n-0.25\r\n$1\r\nm\r\n$3\r\n1.5\r\n"},
-				{"SMISMEMBER ints 5 7 1099511627776 6", "*4\r\n:1\r\n:1\r\n:1\r\n:0\r\n"}, {"GET json", "$7\r\n{\"a\":1}\r\n"}, {"EXISTS bloom nobody", ":0\r\n"}, {"PTTL string", ":-1\r\n"}, {"XLEN stream", ":250\r\n"},
-				{"XRANGE stream 1001-5 + COUNT 1", "*1\r\n*2\r\n$6\r\n1001-5\r\n*4\r\n$1\r\nn\r\n$1\r\n2\r\n$4\r\ntext\r\n$14\r\nlonglonglonglo\r\n"},
-			} {
-				if got := to.b.Do(t, to.s, strings.Fields(step.line)...); got != step.want {
-					t.Errorf("%s: %.200q, want %q", step.line, got, step.want)
+			k, to := kvrockstest.Start(t, kvrockstest.Options{Without: without}), newRestorer(t)
+			k.Lines("", lines...)
+			k.Do("", []string{"SET", "empty", ""})
+			to.expect([][2]string{{"MSET nobody old bloom old", "+OK"}})
+			left := to.read(dial(t, k), strings.Fields("nobody string empty long list hash set zset bits ints json bloom hll digest series stream")...)
+			to.expect([][2]string{
+				{"GET string", "v"}, {"EXISTS empty", ":1"}, {"STRLEN empty", ":0"}, {"GET long", long}, {"LRANGE list 0 -1", "b a " + long}, {"HMGET hash f g", "v " + long},
+				{"SORT set ALPHA", "1 2 x"}, {"ZRANGE zset 0 -1", "n m o"}, {"ZRANGEBYSCORE zset 0.1 0.1", "m"}, {"ZSCORE zset o", "inf"}, {"GET bits", "\x00@"},
+				{"SORT ints", "0 7 1099511627776"}, {"GET json", `{"a":1}`}, {"EXISTS bloom nobody", ":0"}, {"PTTL string", ":-1"},
+				{"XLEN stream", ":250"}, {"XRANGE stream 1001-5 + COUNT 1", "1001-5 n 2 text tlonglonglonglo"},
+			})
+			for _, key := range []string{"hash", "json"} {
+				got, _ := strconv.ParseInt(strings.Trim(to.b.Do(t, to.s, "PEXPIRETIME", key), ":\r\n"), 10, 64)
+				if got != at && (version != "2.7" || got < at-1 || got > at+60_000) { // PTTL's answer is some time on its way
+					t.Errorf("%s expires at %d, want %d", key, got, at)
 				}
 			}
-			if version == "2.8.0" {
-				return // which tells of no pending entries
-			}
-			info := to.b.Do(t, to.s, "XINFO", "STREAM", "stream", "FULL", "COUNT", "1")
-			for _, want := range []string{"5000-1", "$3\r\n7-0", "entries-added\r\n:300", "$1\r\na\r\n", "$1\r\nb\r\n", "1000-6\r\n$1\r\ny\r\n:" + fmt.Sprint(pendingAt) + "\r\n:2"} {
+			info := to.b.Do(t, to.s, "XINFO", "STREAM", "stream")
+			for _, want := range []string{"last-generated-id\r\n$6\r\n5000-1", "max-deleted-entry-id\r\n$6\r\n5000-1", "entries-added\r\n:251", "groups\r\n:1"} {
 				if !strings.Contains(info, want) {
-					t.Errorf("the stream lacks %q: %q", want, info)
+					t.Errorf("the stream lacks %q: %.400q", want, info)
 				}
 			}
-			if fmt.Sprint(left) != "map[bloom:MBbloom--  ints:sortedint set json:ReJSON-RL string]" {
-				t.Errorf("told as left: %v", left)
+			want := map[string]string{
+				"bloom": "Bloom filter", "hll": "HyperLogLog", "digest": "t-digest", "series": "time series", "ints": "sorted integers as set", "json": "JSON document as string",
+			}
+			if without == nil {
+				to.expect([][2]string{{"XPENDING stream g", ":2 1000-5 1000-6 y 2"}, {"XPENDING stream g IDLE 600000 - + 10", ""}})
+			} else {
+				want["stream"] = "pending entries of a stream, since the source has no XPENDING"
+			}
+			if !maps.Equal(left, want) {
+				t.Errorf("left out or converted: %v, want %v", left, want)
+			}
+		})
+	}
+}
+
+// TestNumbersStayText: Kvrocks' DUMP writes all of these as integers.
+func TestNumbersStayText(t *testing.T) {
+	k, to := kvrockstest.Start(t, kvrockstest.Options{}), newRestorer(t)
+	k.Lines("", "SET a 007", "SET b 0612345678", "SET c -0", "SET d 00", "SET e +5", "HSET h 007 x zip 01234", "SADD s 1 01", "ZADD z 1 1 2 01", "RPUSH l 007",
+		"SETBIT bits 2 1", "SETBIT bits 3 1", "SETBIT bits 10 1", "SETBIT bits 11 1")
+	to.read(dial(t, k), "a", "b", "c", "d", "e", "h", "s", "z", "l", "bits")
+	to.expect([][2]string{
+		{"MGET a b c d e bits", "007 0612345678 -0 00 +5 00"}, {"HMGET h 007 zip", "x 01234"}, {"SORT s ALPHA", "01 1"}, {"ZRANGE z 0 -1", "1 01"}, {"LRANGE l 0 -1", "007"},
+	})
+}
+
+// TestConsumersStayInTheirGroups: Kvrocks' XINFO CONSUMERS also lists those of later groups.
+func TestConsumersStayInTheirGroups(t *testing.T) {
+	k, to := kvrockstest.Start(t, kvrockstest.Options{}), newRestorer(t)
+	k.Lines("", "XADD st 1-1 a b", "XGROUP CREATE st g1 0", "XGROUP CREATE st g2 0", "XGROUP CREATE st a-long-name 0", "XGROUP CREATE st e 0",
+		"XREADGROUP GROUP g1 reader COUNT 1 STREAMS st >", "XGROUP CREATECONSUMER st g1 both", "XGROUP CREATECONSUMER st g2 both", "XGROUP CREATECONSUMER st g2 second",
+		"XGROUP CREATECONSUMER st a-long-name third")
+	to.read(dial(t, k), "st")
+	for group, want := range map[string]string{"e": "", "g1": "both reader", "g2": "both second", "a-long-name": "third"} {
+		var got []string
+		for _, m := range regexp.MustCompile(`name\r\n\$\d+\r\n(\w+)`).FindAllStringSubmatch(to.b.Do(t, to.s, "XINFO", "CONSUMERS", "st", group), -1) {
+			got = append(got, m[1])
+		}
+		if strings.Join(got, " ") != want {
+			t.Errorf("%s has the consumers %q, want %q", group, got, want)
+		}
+	}
+}
+
+// hookConn calls before ahead of each write that holds a command.
+type hookConn struct {
+	net.Conn
+	command string
+	before  func()
+}
+
+func (c hookConn) Write(p []byte) (int, error) {
+	if strings.Contains(string(p), "\r\n"+c.command+"\r\n") {
+		c.before()
+	}
+	return c.Conn.Write(p)
+}
+
+// TestKeysChangeWhileRead: between TYPE and the read of the value, a list empties, and other keys get new types.
+func TestKeysChangeWhileRead(t *testing.T) {
+	k, to := kvrockstest.Start(t, kvrockstest.Options{}), newRestorer(t)
+	k.Lines("", "RPUSH queue job", "HSET other f v", "XADD stream 1-1 f v")
+	to.expect([][2]string{{"RPUSH queue old", ":1"}})
+	change := sync.OnceFunc(func() { k.Lines("", "LPOP queue", "DEL other stream", "SADD other m", "SET stream text") })
+	to.read(importer.NewConn(hookConn{dial(t, k).Conn, "LRANGE", change}), "queue", "other", "stream")
+	to.expect([][2]string{{"EXISTS queue", ":0"}, {"SMEMBERS other", "m"}, {"GET stream", "text"}})
+}
+
+// TestLargeBitmap: GET and DUMP refuse a bitmap above max-bitmap-to-string-mb.
+func TestLargeBitmap(t *testing.T) {
+	small := map[string]string{"max-bitmap-to-string-mb": "1"}
+	k, to := kvrockstest.Start(t, kvrockstest.Options{Config: small}), newRestorer(t)
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
+	lines := []string{"SETBIT bm 20000000 1", "SETBIT bm 0 1", "SETBIT bm 65535 1", "SETBIT bm 65536 1", "SETBIT tail 9000000 1", "SETBIT tail 9100001 0"}
+	for range 40 {
+		lines = append(lines, fmt.Sprintf("SETBIT bm %d 1", rng.IntN([]int{200, 20_000, 20_000_000}[rng.IntN(3)])))
+	}
+	k.Lines("", append(lines, "SETBIT zeros 9000000 0")...)
+	left := to.read(dial(t, k), "bm", "tail", "zeros")
+	for _, line := range lines {
+		to.b.Do(t, to.s, strings.Fields(strings.Replace(line, " ", " want-", 1))...)
+	}
+	for _, key := range []string{"bm", "tail"} {
+		if got, want := to.b.Do(t, to.s, "GET", key), to.b.Do(t, to.s, "GET", "want-"+key); got != want {
+			t.Errorf("%s is %.20q..., want %.20q...", key, got, want)
+		}
+	}
+	if len(left) != 1 || !strings.Contains(left["zeros"], "max-bitmap-to-string-mb") {
+		t.Errorf("left out: %v", left)
+	}
+	old := kvrockstest.Start(t, kvrockstest.Options{Config: small, Without: []string{"BITFIELD_RO"}})
+	old.Lines("", lines[0])
+	if left := to.read(dial(t, old), "bm"); left["bm"] == "" {
+		t.Error("without BITFIELD_RO the bitmap isn't reported")
+	}
+}
+
+// TestWalkWhileKeysAreDeleted: Kvrocks' SCAN skips a key if the key that its cursor names has been deleted.
+func TestWalkWhileKeysAreDeleted(t *testing.T) {
+	const keys, count = 300, 20
+	name := func(i int) string { return fmt.Sprintf("k%03d", i) }
+	for pattern, doomed := range map[string]func(page []string) []string{
+		"the last key":      func(page []string) []string { return page[len(page)-1:] },
+		"the whole page":    func(page []string) []string { return page },
+		"all but the first": func(page []string) []string { return page[1:] },
+		"random keys": func(page []string) []string {
+			return slices.DeleteFunc(slices.Clone(page), func(string) bool { return rand.IntN(4) == 0 })
+		},
+	} {
+		t.Run(pattern, func(t *testing.T) {
+			k, lines := kvrockstest.Start(t, kvrockstest.Options{}), []string{}
+			for i := range keys {
+				lines = append(lines, "SET "+name(i)+" v")
+			}
+			k.Lines("", lines...)
+			r, visited := scan.Reader{Conn: dial(t, k)}, map[string]bool{}
+			for c := (scan.Cursor{}); !c.Done; {
+				err := r.Next(t.Context(), &c, count, func(page []string) error {
+					for _, key := range page {
+						visited[key] = true
+					}
+					if len(page) > 0 {
+						k.Do("", append([]string{"DEL", "none"}, doomed(page)...))
+					}
+					return nil
+				})
+				if err != nil {
+					t.Fatal(err)
+				}
+			}
+			for i := range keys {
+				if !visited[name(i)] {
+					t.Errorf("%s was skipped", name(i))
+				}
 			}
 		})
 	}

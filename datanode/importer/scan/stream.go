@@ -4,14 +4,13 @@ import (
 	"cmp"
 	"context"
 	"encoding/binary"
-	"errors"
 	"fmt"
 	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/rdb"
 )
 
 // streamID is the id of an entry.
@@ -76,16 +75,20 @@ func (r *Reader) stream(ctx context.Context, key string) (v importer.Value, err 
 		added = max(added, uint64(n))
 	}
 	for _, n := range []uint64{count, last.ms, last.seq, first.ms, first.seq, deleted.ms, deleted.seq, added} {
-		v.Body = appendLength(v.Body, n)
+		v.Body = rdb.AppendLength(v.Body, n)
 	}
 	groups, err := r.tables(ctx, "XINFO", "GROUPS", key)
 	if err != nil {
 		return v, err
 	}
-	v.Body = appendLength(v.Body, uint64(len(groups)))
+	v.Body = rdb.AppendLength(v.Body, uint64(len(groups)))
+	consumers, err := r.consumers(ctx, key, groups)
+	if err != nil {
+		return v, err
+	}
 	slices.SortFunc(groups, byName)
 	for _, g := range groups {
-		if v.Body, err = r.group(ctx, v.Body, key, g); err != nil {
+		if v.Body, err = r.group(ctx, v.Body, key, g, consumers[nameOf(g)]); err != nil {
 			return v, err
 		}
 	}
@@ -168,118 +171,16 @@ func (r *Reader) entries(ctx context.Context, key string) (body []byte, count ui
 		body = appendText(appendText(body, string(start.raw())), string(node.end()))
 		pages++
 		count += uint64(len(list))
-		if len(list) < streamPage {
+		if len(list) < streamPage || last.next() == (streamID{}) {
 			break
 		}
 		from = last.next().String()
 	}
-	return append(appendLength(nil, pages), body...), count, first, last, nil
+	return append(rdb.AppendLength(nil, pages), body...), count, first, last, nil
 }
 
 // streamPage is how many entries a node gets.
 const streamPage = 100
-
-// group writes a group. The source's consumers go on reading meanwhile, so who has what pending is asked first, and consumers are those known then or later.
-func (r *Reader) group(ctx context.Context, b []byte, key string, g map[string]any) ([]byte, error) {
-	name := nameOf(g)
-	last, err := parseID(g["last-delivered-id"])
-	if err != nil {
-		return nil, err
-	}
-	read := ^uint64(0) // nobody knows
-	if n, ok := g["entries-read"].(int64); ok {
-		read = uint64(n)
-	}
-	pending, err := r.pending(ctx, key, name)
-	if err != nil {
-		return nil, err
-	}
-	consumers, err := r.tables(ctx, "XINFO", "CONSUMERS", key, name)
-	if err != nil {
-		return nil, err
-	}
-	idle := map[string]int64{}
-	for _, c := range consumers {
-		idle[nameOf(c)], _ = c["idle"].(int64)
-	}
-	owned := map[string][]streamID{}
-	b = appendText(b, name)
-	for _, n := range []uint64{last.ms, last.seq, read, uint64(len(pending))} {
-		b = appendLength(b, n)
-	}
-	for _, p := range pending {
-		b = binary.LittleEndian.AppendUint64(append(b, p.id.raw()...), uint64(p.at))
-		b = appendLength(b, uint64(p.count))
-		owned[p.consumer] = append(owned[p.consumer], p.id)
-		if _, known := idle[p.consumer]; !known {
-			idle[p.consumer] = 0
-		}
-	}
-	names := make([]string, 0, len(idle))
-	for name := range idle {
-		names = append(names, name)
-	}
-	slices.Sort(names)
-	b = appendLength(b, uint64(len(names)))
-	for _, name := range names {
-		seen := uint64(r.Now().UnixMilli() - idle[name])
-		b = binary.LittleEndian.AppendUint64(appendText(b, name), seen)
-		b = binary.LittleEndian.AppendUint64(b, seen)
-		b = appendLength(b, uint64(len(owned[name])))
-		for _, id := range owned[name] {
-			b = append(b, id.raw()...)
-		}
-	}
-	return b, nil
-}
-
-// delivered is an entry that a consumer has not acknowledged.
-type delivered struct {
-	id       streamID
-	consumer string
-	at       int64 // Unix milliseconds
-	count    int64
-}
-
-// longAgo tells the two meanings of XPENDING's third number apart: Redis says how many milliseconds ago it was, Kvrocks when.
-const longAgo = int64(20 * 365 * 24 * time.Hour / time.Millisecond)
-
-func (r *Reader) pending(ctx context.Context, key, group string) (all []delivered, err error) {
-	for from := "-"; ; {
-		v, err := r.ask(ctx, "XPENDING", key, group, from, "+", strconv.Itoa(pageSize))
-		if e, ok := errors.AsType[importer.ReplyError](err); ok && noCommand(e) { // Kvrocks before 2.10 can't say
-			return nil, nil
-		}
-		if err != nil {
-			return nil, err
-		}
-		list, ok := v.([]any)
-		if !ok {
-			return nil, unexpected(v)
-		}
-		for _, one := range list {
-			row, ok := one.([]any)
-			if !ok || len(row) != 4 {
-				return nil, unexpected(one)
-			}
-			id, err := parseID(row[0])
-			consumer, _ := row[1].([]byte)
-			at, isTime := row[2].(int64)
-			count, isCount := row[3].(int64)
-			if err != nil || !isTime || !isCount {
-				return nil, unexpected(one)
-			}
-			if at < longAgo {
-				at = r.Now().UnixMilli() - at
-			}
-			all = append(all, delivered{id, string(consumer), at, count})
-		}
-		if len(list) < pageSize {
-			return all, nil
-		}
-		from = all[len(all)-1].id.next().String()
-	}
-}
 
 // pack is the listpack of a stream's node.
 type pack struct{ b []byte }

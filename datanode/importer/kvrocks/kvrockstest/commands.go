@@ -3,6 +3,8 @@ package kvrockstest
 import (
 	"encoding/hex"
 	"fmt"
+	"maps"
+	"math"
 	"slices"
 	"strconv"
 	"strings"
@@ -19,7 +21,7 @@ type command struct {
 
 // commands returns them by name.
 func commands() map[string]command {
-	return map[string]command{
+	table := map[string]command{
 		"ping":           {1, false, 0, func(_ *Server, c *client, _ []string) { c.simple("PONG") }},
 		"select":         {2, false, 0, func(_ *Server, c *client, _ []string) { c.simple("OK") }},
 		"info":           {1, false, 0, (*Server).info},
@@ -31,17 +33,22 @@ func commands() map[string]command {
 		"pexpiretime":    {2, false, 208, onKey(expireTime)},
 		"dump":           {2, false, 209, onKey(dump)},
 		"pollupdates":    {2, true, 210, (*Server).pollUpdates},
-		"get":            {2, false, 0, ofKind("string", func(c *client, v *Value, _ []string) { c.bulk(v.text) })},
+		"get":            {2, false, 0, onKey(get)},
 		"lrange":         {4, false, 0, ofKind("list", items)},
 		"smembers":       {2, false, 0, ofKind("set", items)},
 		"hgetall":        {2, false, 0, ofKind("hash", items)},
 		"zrange":         {5, false, 0, ofKind("zset", scored)},
 		"json.get":       {2, false, 207, ofKind("ReJSON-RL", func(c *client, v *Value, _ []string) { c.bulk(v.text) })},
 		"sirangebyvalue": {7, false, 0, ofKind("sortedint", sortedInts)},
-		"xrange":         {6, false, 0, ofKind("stream", func(c *client, v *Value, args []string) { v.stream.entries(c.writer, args) })},
+		"xrange":         {6, false, 0, ofKind("stream", func(c *client, v *Value, args []string) { v.stream.entries(c.writer, args[2], int(number(args[5]))) })},
 		"xpending":       {6, false, 210, ofKind("stream", func(c *client, v *Value, args []string) { v.stream.group(args[2]).pending(c.writer, args) })},
 		"xinfo":          {3, false, 0, (*Server).streamInfo},
+		"pttl":           {2, false, 0, onKey(timeLeft)},
+		"bitcount":       {4, false, 0, ofKind("bitmap", bitCount)},
+		"bitfield_ro":    {5, false, 208, ofKind("bitmap", bitField)},
 	}
+	maps.Copy(table, writeCommands())
+	return table
 }
 
 func (s *Server) execute(c *client, args []string) {
@@ -56,7 +63,7 @@ func (s *Server) execute(c *client, args []string) {
 	cmd, known := s.table[name]
 	switch {
 	case !known || cmd.since > s.version():
-		c.fail("ERR unknown command `" + args[0] + "`, with args beginning with: ")
+		c.fail("ERR unknown command `" + args[0] + "`, with args beginning with: " + quoted(args[1:]))
 	case c.in == nil:
 		c.fail("NOAUTH Authentication required.")
 	case len(args) < cmd.args:
@@ -66,6 +73,14 @@ func (s *Server) execute(c *client, args []string) {
 	default:
 		cmd.run(s, c, args)
 	}
+}
+
+func quoted(args []string) string {
+	var b strings.Builder
+	for _, arg := range args {
+		b.WriteString("`" + arg + "`, ")
+	}
+	return b.String()
 }
 
 func (s *Server) auth(c *client, args []string) {
@@ -93,28 +108,58 @@ func (s *Server) info(c *client, _ []string) {
 	}
 	c.bulk(fmt.Sprintf("# Server\r\nversion:%s\r\nkvrocks_version:%[1]s\r\nredis_version:4.0.0\r\nredis_mode:standalone\r\nprocess_id:%d\r\nuptime_in_seconds:%d\r\n\r\n"+
 		"# Persistence\r\nloading:0\r\nis_compacting:no\r\n\r\n# Replication\r\nrole:master\r\nconnected_slaves:0\r\n\r\n"+
-		"# Keyspace\r\n# Last scan db time: Thu Jan  1 00:00:00 1970\r\ndb0:keys=0,expires=0,avg_ttl=0,expired=0\r\nsequence:%d\r\n", version, s.process, int(time.Since(s.started).Seconds()), s.sequence))
+		"# CommandStats\r\ncmdstat_publish:calls=%d,usec=0,usec_per_call=0\r\n\r\n# Cluster\r\ncluster_enabled:0\r\n\r\n"+
+		"# Keyspace\r\nlast_dbsize_scan_timestamp:0\r\ndb0:keys=0,expires=0,avg_ttl=0,expired=0\r\nsequence:%d\r\n",
+		version, s.process, int(time.Since(s.started).Seconds()), s.commands["publish"], s.sequence))
+}
+
+// setting returns a value of the configuration, or "" if Kvrocks has no such key.
+func (s *Server) setting(name string) string {
+	if value, set := s.settings[name]; set {
+		return value
+	}
+	return map[string]string{"cluster-enabled": map[bool]string{true: "yes", false: "no"}[s.Slots], "max-bitmap-to-string-mb": "16"}[name]
 }
 
 func (s *Server) config(c *client, args []string) {
-	value, known := map[string]string{"cluster-enabled": "no", "slot-id-encoded": map[bool]string{true: "yes", false: "no"}[s.Slots]}[args[2]]
-	if !known {
-		c.array(0)
+	if value := s.setting(args[2]); value != "" {
+		c.bulks(args[2], value)
 		return
 	}
-	c.bulks(args[2], value)
+	c.array(0)
 }
 
 func (s *Server) namespaceCommand(c *client, args []string) {
-	if !strings.EqualFold(args[1], "get") || args[2] != "*" {
-		c.fail("ERR NAMESPACE subcommand must be one of GET, SET, DEL, ADD")
-		return
+	i := slices.IndexFunc(s.namespaces, func(n *namespace) bool { return n.name == args[2] })
+	switch verb := strings.ToLower(args[1]); {
+	case s.setting("redis-databases") != "":
+		c.fail("ERR namespace command is not allowed when redis-databases > 0")
+	case verb == "get" && args[2] == "*":
+		list := []string{}
+		for _, n := range slices.SortedFunc(slices.Values(s.namespaces[1:]), func(a, b *namespace) int { return strings.Compare(a.token, b.token) }) {
+			list = append(list, n.name, n.token)
+		}
+		c.bulks(append(list, Default, s.Password)...)
+	case verb == "get" && i > 0:
+		c.bulk(s.namespaces[i].token)
+	case verb == "get":
+		c.null()
+	case verb == "del" && i > 0:
+		s.namespaces = slices.Delete(s.namespaces, i, i+1)
+		c.simple("OK")
+	case len(args) != 4 || verb != "add" && verb != "set":
+		c.fail("ERR NAMESPACE subcommand must be one of GET, SET, DEL, ADD and CURRENT")
+	case s.Password == "":
+		c.fail("ERR forbidden to add namespace when requirepass was empty")
+	case i < 0:
+		s.namespaces = append(s.namespaces, &namespace{name: args[2], token: args[3], rows: map[string]row{}})
+		c.simple("OK")
+	case verb == "add" && s.namespaces[i].token != args[3]:
+		c.fail("ERR the namespace already exists")
+	default:
+		s.namespaces[i].token = args[3]
+		c.simple("OK")
 	}
-	list := []string{}
-	for _, n := range s.namespaces[1:] {
-		list = append(list, n.name, n.token)
-	}
-	c.bulks(append(list, Default, s.Password)...)
 }
 
 // scan answers the keys in order, with a cursor that is an entry of the server's one ring.
@@ -129,10 +174,8 @@ func (s *Server) scan(c *client, args []string) {
 	if number, err := strconv.ParseUint(args[1], 10, 64); err == nil && number != 0 {
 		if at := s.cursors[number%cursorsMax]; at.number == number {
 			after = at.key
-			i, found := slices.BinarySearch(c.in.keys, after)
-			if from = i; found {
-				from++
-			}
+			i, _ := slices.BinarySearch(c.in.keys, after)
+			from = min(i+1, len(c.in.keys)) // Kvrocks steps over one row, even if the cursor's key has been deleted
 		}
 	}
 	keys := []string{}
@@ -174,7 +217,7 @@ func onKey(run func(*Server, *client, row, []string)) func(*Server, *client, []s
 			run(s, c, r, args)
 		case strings.EqualFold(args[0], "type"):
 			c.simple("none")
-		case strings.EqualFold(args[0], "pexpiretime"):
+		case strings.EqualFold(args[0], "pexpiretime"), strings.EqualFold(args[0], "pttl"):
 			c.integer(-2)
 		default:
 			c.null()
@@ -190,7 +233,32 @@ func expireTime(_ *Server, c *client, r row, _ []string) {
 	c.integer(r.expireMS)
 }
 
+func timeLeft(_ *Server, c *client, r row, _ []string) {
+	if r.expireMS == 0 {
+		c.integer(-1)
+		return
+	}
+	c.integer(r.expireMS - time.Now().UnixMilli())
+}
+
+const wrongType = "ERR Invalid argument: WRONGTYPE Operation against a key holding the wrong kind of value"
+
+func get(s *Server, c *client, r row, _ []string) {
+	switch {
+	case s.tooLarge(&r.value):
+		c.fail(bitmapTooLarge)
+	case r.value.kind == "string", r.value.kind == "bitmap":
+		c.bulk(r.value.text)
+	default:
+		c.fail(wrongType)
+	}
+}
+
 func dump(s *Server, c *client, r row, _ []string) {
+	if s.tooLarge(&r.value) {
+		c.fail(bitmapTooLarge)
+		return
+	}
 	b, ok := r.value.dump(s.version())
 	if !ok {
 		c.fail("ERR Invalid or Not supported object type")
@@ -204,12 +272,14 @@ func ofKind(kind string, run func(*client, *Value, []string)) func(*Server, *cli
 	return func(_ *Server, c *client, args []string) {
 		r, ok := c.in.row(args[1])
 		switch {
-		case !ok && (kind == "string" || kind == "ReJSON-RL"):
+		case !ok && kind == "ReJSON-RL":
 			c.null()
+		case !ok && kind == "bitmap":
+			run(c, &Value{}, args)
 		case !ok:
 			c.array(0)
 		case r.value.kind != kind:
-			c.fail("WRONGTYPE Operation against a key holding the wrong kind of value")
+			c.fail(wrongType)
 		default:
 			run(c, &r.value, args)
 		}
@@ -222,7 +292,11 @@ func items(c *client, v *Value, _ []string) { c.bulks(v.items...) }
 func scored(c *client, v *Value, _ []string) {
 	c.array(2 * len(v.items))
 	for i, item := range v.items {
-		c.bulks2(item, strconv.FormatFloat(v.scores[i], 'g', 17, 64))
+		score := strconv.FormatFloat(v.scores[i], 'g', 17, 64)
+		if math.IsInf(v.scores[i], 0) {
+			score = strings.ToLower(strings.TrimPrefix(score, "+"))
+		}
+		c.bulks2(item, score)
 	}
 }
 
@@ -251,7 +325,7 @@ func (s *Server) streamInfo(c *client, args []string) {
 	case "groups":
 		st.groups(c.writer)
 	default:
-		st.group(args[3]).consumers(c.writer)
+		st.consumers(c.writer, args[3])
 	}
 }
 
@@ -276,15 +350,17 @@ func (s *Server) pollUpdates(c *client, args []string) {
 		c.fail(refusal)
 		return
 	}
+	if n := len(batches); n > 0 {
+		after = batches[n-1].sequence + uint64(batches[n-1].count) - 1
+	}
 	c.array(6)
+	c.bulk("next_sequence")
+	c.integer(int64(after))
 	c.bulk("latest_sequence")
 	c.integer(int64(s.sequence))
 	c.bulk("updates")
 	c.array(len(batches))
 	for _, b := range batches {
-		c.bulk(hex.EncodeToString(b.bytes()))
-		after = b.sequence + uint64(b.count) - 1
+		c.bulk(strings.ToUpper(hex.EncodeToString(b.bytes())))
 	}
-	c.bulk("next_sequence")
-	c.integer(int64(after))
 }

@@ -24,9 +24,10 @@ const (
 	tagDeleteRange = 14
 	tagLog         = 3
 
-	familyMembers = 0
-	familyKeys    = 1
-	familyStreams = 5
+	familyMembers  = 0
+	familyKeys     = 1
+	familyMessages = 3
+	familyStreams  = 5
 )
 
 func appendString(b []byte, s []byte) []byte {
@@ -65,6 +66,7 @@ func (s *Server) memberKey(namespace, key, member string) []byte {
 func (s *Server) written(namespace, key string, v *Value, expireMS int64, known bool) {
 	b, row := &batch{}, binary.BigEndian.AppendUint64([]byte{0x80 + v.number()}, uint64(expireMS))
 	if v.kind == "string" {
+		b.note("1")
 		b.record(tagPut, familyKeys, s.rowKey(namespace, key), append(row, v.text...))
 		s.append(b)
 		return
@@ -105,7 +107,7 @@ func (s *Server) since(after uint64, most int, strict bool) ([]*batch, string) {
 		return 1
 	})
 	if i == len(s.log) {
-		return nil, "ERR unable to get WAL iterator"
+		return nil, "ERR iterator is not valid"
 	}
 	if got := s.log[i].sequence; strict && got != next {
 		return nil, "ERR mismatched sequence number, expected " + u64(next) + " but got " + u64(got)

@@ -1,4 +1,6 @@
-// Package kvrockstest is a server that answers as Kvrocks does what an importer asks of it, on a loopback port, from keys that tests give it.
+// Package kvrockstest gives tests a Kvrocks. Start runs the real server if ATOLL_KVROCKS names its program. Otherwise it runs Server, a stand-in that
+// answers what the import asks and the write commands that tests use, with the real server's faults. TestConformance compares the two reply by reply:
+// whatever is added to the stand-in needs a line there.
 package kvrockstest
 
 import (
@@ -14,7 +16,7 @@ import (
 // Default is the namespace of whoever has the password.
 const Default = "__namespace"
 
-// Server is one Kvrocks. What is exported is set before it is first used.
+// Server is the stand-in. Set its exported fields before it is first used.
 type Server struct {
 	Password string // requirepass
 	Version  string // 2.15.0 if it is empty
@@ -37,6 +39,8 @@ type Server struct {
 	cursor     uint64
 	commands   map[string]int
 	table      map[string]command
+	settings   map[string]string // of the configuration file
+	libraries  []string          // code of functions
 }
 
 // Fault is what happens in place of a command.
@@ -49,6 +53,7 @@ type namespace struct {
 	name, token string
 	keys        []string // in order
 	rows        map[string]row
+	indexes     []string // for search
 }
 
 type row struct {
@@ -146,12 +151,15 @@ func (n *namespace) put(key string, v Value, expireMS int64) (was row) {
 func (s *Server) Delete(namespace, key string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n := s.find(namespace)
+	s.remove(s.find(namespace), key)
+}
+
+func (s *Server) remove(n *namespace, key string) {
 	if i, found := slices.BinarySearch(n.keys, key); found {
 		n.keys = slices.Delete(n.keys, i, i+1)
 		delete(n.rows, key)
 		b := &batch{}
-		b.record(tagDelete, familyKeys, s.rowKey(namespace, key))
+		b.record(tagDelete, familyKeys, s.rowKey(n.name, key))
 		s.append(b)
 	}
 }
@@ -171,9 +179,12 @@ func (s *Server) Forget(namespace, key string) {
 func (s *Server) Flush(namespace string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	n := s.find(namespace)
+	s.flush(s.find(namespace))
+}
+
+func (s *Server) flush(n *namespace) {
 	n.keys, n.rows = nil, map[string]row{}
-	b, from := &batch{}, s.rowKey(namespace, "")
+	b, from := &batch{}, s.rowKey(n.name, "")
 	to := slices.Clone(from)
 	to[len(to)-1]++
 	b.record(tagDeleteRange, familyKeys, from, to)
@@ -217,9 +228,11 @@ type client struct {
 func (s *Server) serve(conn net.Conn) {
 	r := bufio.NewReaderSize(conn, 64<<10)
 	c := &client{writer: &writer{bufio.NewWriterSize(conn, 64<<10)}}
+	s.mu.Lock()
 	if s.Password == "" {
 		c.in, c.admin = s.namespaces[0], true
 	}
+	s.mu.Unlock()
 	for {
 		if r.Buffered() == 0 && c.Flush() != nil {
 			return

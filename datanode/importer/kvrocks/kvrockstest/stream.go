@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 )
 
 // ID is one of a stream's entry.
@@ -68,10 +69,8 @@ func rangeStart(text string) (id ID, out bool) {
 	return id, out
 }
 
-func (s *Stream) entries(w *writer, args []string) {
-	from, out := rangeStart(args[2])
-	most, _ := strconv.Atoi(args[5])
-	var found []Entry
+func (s *Stream) entries(w *writer, start string, most int) (found []Entry) {
+	from, out := rangeStart(start)
 	for _, e := range s.Entries {
 		if c := e.ID.compare(from); (c > 0 || c == 0 && !out) && len(found) < most {
 			found = append(found, e)
@@ -83,6 +82,7 @@ func (s *Stream) entries(w *writer, args []string) {
 		w.bulk(e.ID.String())
 		w.bulks(e.Fields...)
 	}
+	return found
 }
 
 func (s *Stream) info(w *writer) {
@@ -139,8 +139,20 @@ func (s *Stream) group(name string) *Group {
 	return &s.Groups[i]
 }
 
+// consumers answers XINFO CONSUMERS. Kvrocks also lists the consumers of all later groups.
+func (s *Stream) consumers(w *writer, group string) {
+	n := 0
+	groups := slices.DeleteFunc(slices.Clone(s.Groups), func(g Group) bool { return compareNames(g.Name, group) < 0 })
+	for _, g := range groups {
+		n += len(g.Consumers)
+	}
+	w.array(n)
+	for _, g := range groups {
+		g.consumers(w)
+	}
+}
+
 func (g *Group) consumers(w *writer) {
-	w.array(len(g.Consumers))
 	for _, c := range g.Consumers {
 		w.array(8)
 		w.bulks2("name", c.Name)
@@ -159,7 +171,7 @@ func (g *Group) consumers(w *writer) {
 	}
 }
 
-// pending answers XPENDING key group start + count, whose third number is a time, and not how long ago it was as in Redis.
+// pending answers XPENDING key group start + count.
 func (g *Group) pending(w *writer, args []string) {
 	from, _ := rangeStart(args[3])
 	most, _ := strconv.Atoi(args[5])
@@ -173,7 +185,7 @@ func (g *Group) pending(w *writer, args []string) {
 	for _, p := range found {
 		w.array(4)
 		w.bulks2(p.ID.String(), p.Consumer)
-		w.integer(p.DeliveredMS)
+		w.integer(time.Now().UnixMilli() - p.DeliveredMS)
 		w.integer(p.Count)
 	}
 }

@@ -88,7 +88,7 @@ func (v *Value) dump(version int) (b []byte, ok bool) {
 		}
 	case v.kind == "zset":
 		b = appendLength([]byte{5}, len(v.items))
-		for i, item := range v.items {
+		for i, item := range slices.Backward(v.items) {
 			b = binary.LittleEndian.AppendUint64(appendText(b, item), math.Float64bits(v.scores[i]))
 		}
 	case v.kind == "list":
@@ -121,7 +121,19 @@ func appendLength(b []byte, n int) []byte {
 	return binary.BigEndian.AppendUint32(append(b, 0x80), uint32(n))
 }
 
-func appendText(b []byte, s string) []byte { return append(appendLength(b, len(s)), s...) }
+// appendText writes whatever parses as a 32-bit number as that number, as Kvrocks does: "007" becomes 7.
+func appendText(b []byte, s string) []byte {
+	n, err := strconv.ParseInt(s, 10, 32)
+	switch {
+	case err != nil || len(s) > 11 || s[0] == '+':
+		return append(appendLength(b, len(s)), s...)
+	case n == int64(int8(n)):
+		return append(b, 0xc0, byte(n))
+	case n == int64(int16(n)):
+		return binary.LittleEndian.AppendUint16(append(b, 0xc1), uint16(n))
+	}
+	return binary.LittleEndian.AppendUint32(append(b, 0xc2), uint32(n))
+}
 
 // ziplist is one of a single element: its length, where the last element is, how many there are, the element and the end.
 func ziplist(element string) string {

@@ -1,0 +1,263 @@
+package kvrocks
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/importer/scan"
+)
+
+// attempt is the import for as long as one log tells what changes.
+type attempt struct {
+	*Source
+	feed        *feed
+	tenants     []*tenant
+	defaultKeys bool // the default namespace had keys at the last sync
+
+	// For Status.
+	copied, namespaces atomic.Int64
+	taken              atomic.Int64              // changed keys that tenants have taken from the feed and not read yet
+	current            atomic.Pointer[time.Time] // when the source had the state that the targets have; nil during the first copy
+}
+
+func (s *Source) attempt() *attempt {
+	a := &attempt{Source: s, feed: &feed{link: s.link(Default), now: s.Now, follows: s.Server.Follows, changes: map[string]*changes{}}}
+	s.running.Store(a)
+	return a
+}
+
+// run resumes where the targets are, unless anew is set.
+func (a *attempt) run(ctx context.Context, anew bool) error {
+	defer func() {
+		a.feed.link.Close()
+		for _, t := range a.tenants {
+			t.close()
+		}
+	}()
+	for _, n := range a.Namespaces {
+		a.add(n)
+		a.defaultKeys = a.defaultKeys || n.Name == Default
+	}
+	if err := each(ctx, a.tenants, (*tenant).open); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(a.tenants, func(t *tenant) bool { return t.Ending }) {
+		return a.end(ctx)
+	}
+	began := a.Now()
+	if err := a.begin(ctx, anew); errors.Is(err, importer.ErrElsewhere) {
+		return lateError{err}
+	} else if err != nil {
+		return err
+	}
+	if err := a.copy(ctx); err != nil {
+		return err
+	}
+	if a.Told != nil {
+		a.Told()
+	}
+	if err := a.follow(ctx, began); err != nil {
+		return err
+	}
+	if err := each(ctx, a.tenants, (*tenant).extras); err != nil {
+		return err
+	}
+	return a.end(ctx)
+}
+
+// add makes the tenant of a namespace, and has the feed collect its changes from now on.
+func (a *attempt) add(n Namespace) *tenant {
+	t := &tenant{name: n.Name, attempt: a, link: a.link(n.Name), target: a.Target(n), count: scanCount}
+	t.target.Replace, t.counted = a.Replace, t.target.Done.Keys
+	t.reader = scan.Reader{Target: t.target, Now: a.Now, Left: t.left}
+	a.feed.take(n.Name)
+	a.tenants = append(a.tenants, t)
+	a.namespaces.Add(1)
+	return t
+}
+
+// begin begins or resumes the import of each namespace. The log's position is noted before the first key is read.
+func (a *attempt) begin(ctx context.Context, anew bool) error {
+	f := a.feed
+	if err := f.begin(ctx); err != nil {
+		return err
+	}
+	first := f.seen
+	resumes := func(t *tenant) bool {
+		return !anew && t.Version == placeVersion && (!f.follows || t.Process.same(f.at))
+	}
+	for _, t := range a.tenants {
+		if resumes(t) {
+			f.seen = min(f.seen, t.Seen)
+		}
+	}
+	return each(ctx, a.tenants, func(t *tenant, ctx context.Context) error {
+		if resumes(t) {
+			return t.resume(ctx)
+		}
+		return t.start(ctx, first)
+	})
+}
+
+// copy copies the namespaces that aren't copied yet, while the feed goes on.
+func (a *attempt) copy(ctx context.Context) error {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	copied := make(chan struct{})
+	var polling sync.WaitGroup
+	polling.Go(func() {
+		for a.feed.follows {
+			if _, err := a.feed.poll(ctx); err != nil {
+				cancel(err)
+				return
+			}
+			select {
+			case <-copied:
+				return
+			case <-time.After(pollCopying):
+			}
+		}
+	})
+	err := each(ctx, a.tenants, (*tenant).copy)
+	close(copied)
+	if polling.Wait(); err == nil {
+		err = context.Cause(ctx)
+	}
+	return err
+}
+
+// follow reads what changes. With Finish it returns once the source has stopped writing and the targets have everything.
+func (a *attempt) follow(ctx context.Context, began time.Time) error {
+	a.current.Store(&began)
+	switch {
+	case a.Finish:
+		a.Log.Info("all is copied: the import ends once the source has stopped writing")
+	case !a.feed.follows:
+		a.Log.Warn("this Kvrocks doesn't tell what changes: stop its writes, and --finish reads everything a second time", "version", a.Server.Version)
+	}
+	for since := a.Now(); ; {
+		now := a.Now()
+		changed, err := a.changed(ctx)
+		if err == nil {
+			err = each(ctx, a.tenants, (*tenant).catchUp)
+		}
+		if err != nil {
+			return err
+		}
+		if a.current.Store(&now); changed {
+			since = a.Now()
+		} else if a.Finish && now.Sub(since) >= quiet {
+			if done, err := a.settle(ctx); done || err != nil {
+				return err
+			}
+			since = a.Now()
+		}
+		if err := scan.Wait(ctx, pollEvery); err != nil {
+			return err
+		}
+	}
+}
+
+// changed reports whether keys, namespaces or tokens have changed since the last call.
+func (a *attempt) changed(ctx context.Context) (bool, error) {
+	keys, err := a.feed.poll(ctx)
+	if err != nil {
+		return false, err
+	}
+	namespaces, err := a.sync(ctx)
+	return keys || namespaces, err
+}
+
+// settle completes and checks the targets of a source that seems to have stopped. It is done if the source hasn't changed meanwhile.
+func (a *attempt) settle(ctx context.Context) (done bool, err error) {
+	if !a.feed.follows {
+		if err := each(ctx, a.tenants, (*tenant).second); err != nil {
+			return false, err
+		}
+	}
+	var verdict error
+	if a.Check != nil {
+		verdict = a.Check(ctx)
+	}
+	if changed, err := a.changed(ctx); changed || err != nil {
+		return false, err
+	}
+	return true, verdict
+}
+
+// sync adopts the source's current namespaces and tokens, and reports whether they have changed.
+func (a *attempt) sync(ctx context.Context) (changed bool, err error) {
+	server, defaultKeys := *a.Server, false
+	err = a.feed.link.Do(ctx, func(c *importer.Conn) (err error) {
+		if server.Namespaces, err = namespacesOf(ctx, c); err == nil && !a.defaultKeys {
+			defaultKeys, err = scan.HasKeys(ctx, c)
+		}
+		return loading(err)
+	})
+	deleted := slices.ContainsFunc(a.tenants, func(t *tenant) bool { return t.deleted })
+	if err != nil || !deleted && !defaultKeys && slices.Equal(server.Namespaces, a.Server.Namespaces) {
+		return false, err
+	}
+	a.defaultKeys = a.defaultKeys || defaultKeys
+	wanted := slices.DeleteFunc(slices.Clone(a.Namespaces), func(n Namespace) bool { return !named(server.Namespaces, n.Name) })
+	if a.Select != nil {
+		if wanted, err = a.Select(ctx, &server); err != nil {
+			return false, err
+		}
+	}
+	a.Server, a.Namespaces = &server, wanted
+	a.tenants = slices.DeleteFunc(a.tenants, func(t *tenant) bool {
+		if named(wanted, t.name) && !t.deleted {
+			return false
+		}
+		t.close()
+		t.rewind()
+		a.feed.forget(t.name)
+		a.namespaces.Add(-1)
+		return true
+	})
+	var added []*tenant
+	for _, n := range wanted {
+		if !slices.ContainsFunc(a.tenants, func(t *tenant) bool { return t.name == n.Name }) {
+			added = append(added, a.add(n))
+		}
+	}
+	err = each(ctx, added, func(t *tenant, ctx context.Context) error {
+		if err := t.open(ctx); err != nil {
+			return err
+		}
+		return t.start(ctx, a.feed.seen)
+	})
+	if err == nil && len(added) > 0 {
+		err = a.copy(ctx)
+	}
+	return true, err
+}
+
+func named(list []Namespace, name string) bool {
+	return slices.ContainsFunc(list, func(n Namespace) bool { return n.Name == name })
+}
+
+// end opens the namespaces. All of them store that decision before the first one takes writes.
+func (a *attempt) end(ctx context.Context) error {
+	held := slices.DeleteFunc(slices.Clone(a.tenants), func(t *tenant) bool {
+		_, begun := t.target.Mark()
+		return !begun // an earlier run has opened it
+	})
+	err := each(ctx, held, func(t *tenant, ctx context.Context) error {
+		if t.Ending {
+			return nil
+		}
+		t.Ending = true
+		return t.begin(ctx, importer.Beside)
+	})
+	if err != nil {
+		return err
+	}
+	return each(ctx, held, func(t *tenant, ctx context.Context) error { return t.target.End(ctx) })
+}

@@ -1,0 +1,239 @@
+package kvrockstest_test
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
+	"github.com/atolldb/atoll/datanode/importer/scan"
+)
+
+// script has one request a line, for a server with the password admin. In a request, CURSOR is the cursor of the last SCAN, and ~ is a line break
+// followed by a function. After " | " comes a pattern for the parts of the reply that may differ.
+const script = `
+PING
+AUTH wrong
+AUTH admin
+NAMESPACE ADD b t1
+NAMESPACE ADD a t2
+NAMESPACE ADD a t3
+NAMESPACE GET *
+NAMESPACE GET a
+NAMESPACE GET nobody
+NAMESPACE SET b t4
+NAMESPACE DEL a
+NAMESPACE GET *
+CONFIG GET slot-id-encoded
+CONFIG GET redis-databases
+CONFIG GET notify-keyspace-events
+CONFIG GET cluster-enabled
+NOSUCH a b
+POLLUPDATES 0 MAX 1000 STRICT FORMAT RAW
+AUTH t4
+NAMESPACE GET *
+POLLUPDATES 0
+SELECT 3
+SET g-last 2
+DEL g-last
+FLUSHDB
+PUBLISH channel text
+AUTH admin
+INFO all
+POLLUPDATES 0 MAX 1000 STRICT FORMAT RAW
+POLLUPDATES 1 MAX 1 STRICT FORMAT RAW
+POLLUPDATES 99 MAX 1 STRICT FORMAT RAW
+FLUSHMEMTABLE
+POLLUPDATES 1 MAX 1 STRICT FORMAT RAW
+SET a 007
+POLLUPDATES 1 MAX 1 STRICT FORMAT RAW
+SET b 0612345678
+SET c -0
+SET d +5
+SET e 12345678901
+SET f text PXAT 4102444800123
+SCAN 0 COUNT 2
+DEL b
+SCAN CURSOR COUNT 2
+SCAN CURSOR COUNT 2
+SCAN 12345 COUNT 3
+SCAN 0 COUNT 5
+SCAN CURSOR COUNT 5
+SET b 0612345678
+DUMP a
+DUMP b
+DUMP c
+DUMP d
+DUMP e
+DUMP f
+DUMP nobody
+GET a
+GET nobody
+EXISTS a nobody
+PEXPIRETIME a
+PEXPIRETIME f
+PEXPIRETIME nobody
+PTTL a
+PTTL nobody
+PTTL f | \d{6}$
+TYPE a
+TYPE nobody
+HSET h zip 01234 007 x
+HGETALL h
+DUMP h
+PEXPIREAT h 4102444800123
+PEXPIRETIME h
+GET h
+LRANGE h 0 -1
+XINFO STREAM h
+SADD s 1 01 x
+SMEMBERS s
+SMEMBERS nobody
+DUMP s
+ZADD z 0.1 007 -2 m inf n 1e20 o
+ZRANGE z 0 -1 WITHSCORES
+DUMP z
+RPUSH l 007 b
+LRANGE l 0 -1
+DUMP l
+LPOP l
+LPOP l
+LPOP l
+TYPE l
+LRANGE l 0 -1
+SETBIT bits 9 1
+TYPE bits
+GET bits
+DUMP bits
+SETBIT bits 9000000 1
+SETBIT bits 9000100 0
+GET bits
+DUMP bits
+BITCOUNT bits 0 -1
+BITCOUNT bits 8192 16383
+BITCOUNT bits -12 -1
+BITCOUNT bits -13 -1
+BITCOUNT bits 2000000 2008191
+BITFIELD_RO bits GET i64 0 GET i64 64 GET i64 9000000 GET i64 9900032
+SIADD ints 10 0 9
+TYPE ints
+SIRANGEBYVALUE ints -inf +inf LIMIT 0 2
+SIRANGEBYVALUE ints (9 +inf LIMIT 0 2
+DUMP ints
+JSON.SET json $ {"a":1}
+JSON.GET json
+JSON.GET nobody
+TYPE json
+DUMP json
+BF.ADD bloom x
+TYPE bloom
+PFADD hll x
+TYPE hll
+TDIGEST.CREATE digest
+TYPE digest
+TS.CREATE series
+TYPE series
+XADD st 1-1 f 007
+XADD st 2-1 f v
+XADD st 3-1 f v
+XADD st 3-1 f v
+XGROUP CREATE st g2 $
+XGROUP CREATE st g1 0
+XGROUP CREATE st a-long-name 0
+XGROUP CREATECONSUMER st g2 second
+XGROUP CREATECONSUMER st a-long-name third
+XREADGROUP GROUP g1 first COUNT 2 STREAMS st >
+XACK st g1 1-1
+XINFO GROUPS st | "lag" [^\]]*
+XINFO CONSUMERS st g1 | "(idle|inactive)" \d+
+XINFO CONSUMERS st g2 | "(idle|inactive)" \d+
+XPENDING st g1 - + 10 | "first" \d{1,5}
+XDEL st 3-1
+XRANGE st - + COUNT 1
+XRANGE st 1-2 + COUNT 100
+XINFO STREAM st
+XINFO STREAM nobody
+DUMP st
+FUNCTION LIST WITHCODE
+FUNCTION LOAD #!lua~
+FUNCTION LIST WITHCODE
+FT.CREATE index ON HASH PREFIX 1 doc: SCHEMA n NUMERIC
+FT._LIST
+AUTH t4
+FT._LIST
+FUNCTION LIST WITHCODE
+`
+
+// TestConformance sends the same requests to a real Kvrocks and to the stand-in, and compares the replies.
+func TestConformance(t *testing.T) {
+	o := kvrockstest.Options{Password: "admin", Config: map[string]string{"max-bitmap-to-string-mb": "1", "rocksdb.wal_ttl_seconds": "0", "rocksdb.wal_size_limit_mb": "0"}}
+	original, standIn := connect(t, kvrockstest.StartReal(t, o)), connect(t, kvrockstest.StartStandIn(t, o))
+	for line := range strings.Lines(strings.TrimSpace(script)) {
+		request, pattern, _ := strings.Cut(strings.TrimSpace(line), " | ")
+		free := regexp.MustCompile(pattern)
+		if got, want := standIn.ask(request), original.ask(request); free.ReplaceAllString(got, "") != free.ReplaceAllString(want, "") {
+			t.Errorf("%s:\nthe stand-in answers %s\nand Kvrocks answers  %s", request, got, want)
+		}
+	}
+}
+
+type client struct {
+	t      *testing.T
+	conn   *importer.Conn
+	cursor string
+}
+
+func connect(t *testing.T, k *kvrockstest.Instance) *client {
+	c, err := k.Dial(t.Context(), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() })
+	return &client{t: t, conn: c}
+}
+
+// ask returns the reply to a request as text. Of INFO it returns the fields that the import reads, and of a cursor whether it is the last.
+func (c *client) ask(request string) (text string) {
+	words := strings.Fields(strings.Replace(request, "CURSOR", c.cursor, 1))
+	words[len(words)-1] = strings.Replace(words[len(words)-1], "~", " name=lib\nredis.register_function('seven', function() return 7 end)", 1)
+	if words[0] == "INFO" {
+		info, err := scan.ReadInfo(c.t.Context(), c.conn)
+		_, writes, _ := strings.Cut(info.Writes(), " ")
+		text = fmt.Sprint(err, info.Kvrocks(), writes, info["process_id"] != "", info["uptime_in_seconds"] != "")
+		for _, name := range strings.Fields("sequence role loading redis_mode cluster_enabled db0 run_id rdb_changes_since_last_save") {
+			text += " " + name + "=" + info[name]
+		}
+		return text
+	}
+	err := scan.Pipeline(c.t.Context(), c.conn, [][]string{words}, func(_ int, v any) error {
+		if text = show(v); words[0] == "SCAN" {
+			cursor, keys, err := scan.Page(v)
+			c.cursor, text = cursor, fmt.Sprint(cursor == "0", keys, err)
+		}
+		return nil
+	})
+	if err != nil {
+		c.t.Fatalf("%s: %v", request, err)
+	}
+	return text
+}
+
+func show(v any) string {
+	switch v := v.(type) {
+	case []byte:
+		return fmt.Sprintf("%q", v)
+	case string:
+		return "+" + v
+	case importer.ReplyError:
+		return "-" + string(v)
+	case []any:
+		parts := make([]string, len(v))
+		for i := range v {
+			parts[i] = show(v[i])
+		}
+		return "[" + strings.Join(parts, " ") + "]"
+	}
+	return fmt.Sprint(v)
+}

@@ -1,0 +1,85 @@
+package kvrockstest
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+)
+
+// streamAdd is XADD key id field value ...
+func streamAdd(c *client, v *Value, args []string) {
+	s := v.stream
+	id, _ := rangeStart(args[2])
+	if args[2] == "*" {
+		if id = (ID{MS: uint64(time.Now().UnixMilli())}); id.compare(s.Last) <= 0 {
+			id = ID{s.Last.MS, s.Last.Seq + 1}
+		}
+	}
+	if id.compare(s.Last) <= 0 {
+		c.fail("ERR Invalid argument: The ID specified in XADD is equal or smaller than the target stream top item")
+		return
+	}
+	s.Entries, s.Last = append(s.Entries, Entry{id, args[3:]}), id
+	s.Added++
+	c.bulk(id.String())
+}
+
+// streamDelete is XDEL key id.
+func streamDelete(c *client, v *Value, args []string) {
+	s, before := v.stream, len(v.stream.Entries)
+	id, _ := rangeStart(args[2])
+	s.Entries = slices.DeleteFunc(s.Entries, func(e Entry) bool { return e.ID == id })
+	if len(s.Entries) < before && id.compare(s.MaxDeleted) > 0 {
+		s.MaxDeleted = id
+	}
+	c.integer(int64(before - len(s.Entries)))
+}
+
+// streamAck is XACK key group id.
+func streamAck(c *client, v *Value, args []string) {
+	g := v.stream.group(args[2])
+	id, _ := rangeStart(args[3])
+	before := len(g.Pending)
+	g.Pending = slices.DeleteFunc(g.Pending, func(p Pending) bool { return p.ID == id })
+	c.integer(int64(before - len(g.Pending)))
+}
+
+// compareNames is the order of groups and consumers: their rows begin with the name's length.
+func compareNames(a, b string) int { return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b)) }
+
+// streamGroup has, after the key, CREATE key group id or CREATECONSUMER key group consumer.
+func streamGroup(c *client, v *Value, args []string) {
+	s := v.stream
+	if strings.EqualFold(args[2], "createconsumer") {
+		s.group(args[4]).join(args[5])
+		c.integer(1)
+		return
+	}
+	last, _ := rangeStart(args[5])
+	if args[5] == "$" {
+		last = s.Last
+	}
+	s.Groups = append(s.Groups, Group{Name: args[4], Last: last, Read: -1})
+	slices.SortFunc(s.Groups, func(a, b Group) int { return compareNames(a.Name, b.Name) })
+	c.simple("OK")
+}
+
+func (g *Group) join(consumer string) {
+	if i, found := slices.BinarySearchFunc(g.Consumers, consumer, func(c Consumer, name string) int { return compareNames(c.Name, name) }); !found {
+		g.Consumers = slices.Insert(g.Consumers, i, Consumer{Name: consumer})
+	}
+}
+
+// streamRead has, after the key, GROUP group consumer COUNT n STREAMS key >.
+func streamRead(c *client, v *Value, args []string) {
+	g := v.stream.group(args[3])
+	g.join(args[4])
+	c.array(1)
+	c.array(2)
+	c.bulk(args[1])
+	for _, e := range v.stream.entries(c.writer, "("+g.Last.String(), int(number(args[6]))) {
+		g.Pending, g.Last = append(g.Pending, Pending{e.ID, args[4], time.Now().UnixMilli(), 1}), e.ID
+		g.Read = max(g.Read, 0) + 1
+	}
+}

@@ -1,0 +1,191 @@
+package kvrockstest
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// The commands that write. They know only the forms that tests use, and trust their arguments.
+
+func writeCommands() map[string]command {
+	return map[string]command{
+		"set":            {3, false, 0, (*Server).set},
+		"del":            {2, false, 0, (*Server).del},
+		"pexpireat":      {3, false, 0, (*Server).expireAt},
+		"flushdb":        {1, false, 0, func(s *Server, c *client, _ []string) { s.flush(c.in); c.simple("OK") }},
+		"flushmemtable":  {1, false, 0, (*Server).flushMemTable},
+		"publish":        {3, false, 0, (*Server).publish},
+		"hset":           {4, false, 0, update("hash", hashSet)},
+		"rpush":          {3, false, 0, update("list", push)},
+		"lpop":           {2, false, 0, update("list", pop)},
+		"sadd":           {3, false, 0, update("set", addSorted(strings.Compare))},
+		"siadd":          {3, false, 0, update("sortedint", addSorted(compareNumbers))},
+		"zadd":           {4, false, 0, update("zset", addScored)},
+		"setbit":         {4, false, 0, update("bitmap", setBit)},
+		"json.set":       {4, false, 207, update("ReJSON-RL", func(c *client, v *Value, args []string) { v.text = args[3]; c.simple("OK") })},
+		"bf.add":         {3, false, 0, update("MBbloom--", func(c *client, _ *Value, _ []string) { c.integer(1) })},
+		"pfadd":          {3, false, 0, update("hyperloglog", func(c *client, _ *Value, _ []string) { c.integer(1) })},
+		"tdigest.create": {2, false, 0, update("TDIS-TYPE", func(c *client, _ *Value, _ []string) { c.simple("OK") })},
+		"ts.create":      {2, false, 0, update("timeseries", func(c *client, _ *Value, _ []string) { c.simple("OK") })},
+		"xadd":           {5, false, 0, update("stream", streamAdd)},
+		"xdel":           {3, false, 0, update("stream", streamDelete)},
+		"xack":           {4, false, 0, update("stream", streamAck)},
+		"xgroup":         {5, false, 0, keyAt(2, update("stream", streamGroup))},
+		"xreadgroup":     {9, false, 0, keyAt(7, update("stream", streamRead))},
+		"function":       {2, false, 0, (*Server).function},
+		"ft.create": {2, false, 0, func(_ *Server, c *client, args []string) {
+			c.in.indexes = append(c.in.indexes, args[1])
+			c.simple("OK")
+		}},
+		"ft._list": {1, false, 0, func(_ *Server, c *client, _ []string) { c.bulks(c.in.indexes...) }},
+	}
+}
+
+// update makes a command that changes the key args[1], or creates it. A collection that ends up empty is deleted.
+func update(kind string, change func(*client, *Value, []string)) func(*Server, *client, []string) {
+	return func(s *Server, c *client, args []string) {
+		r, exists := c.in.row(args[1])
+		if !exists {
+			if r.value.kind = kind; kind == "stream" {
+				r.value.stream = &Stream{}
+			}
+		}
+		if r.value.kind != kind {
+			c.fail(wrongType)
+			return
+		}
+		size := len(r.value.items)
+		if change(c, &r.value, args); kind == "list" && len(r.value.items) == 0 {
+			s.remove(c.in, args[1])
+			return
+		}
+		c.in.put(args[1], r.value, r.expireMS)
+		s.written(c.in.name, args[1], &r.value, r.expireMS, exists && size == len(r.value.items))
+	}
+}
+
+// keyAt adapts a command whose key isn't its first argument: run gets the key, and then all arguments.
+func keyAt(i int, run func(*Server, *client, []string)) func(*Server, *client, []string) {
+	return func(s *Server, c *client, args []string) {
+		run(s, c, append([]string{args[0], args[i]}, args[1:]...))
+	}
+}
+
+func number(text string) int64 {
+	n, _ := strconv.ParseInt(text, 10, 64)
+	return n
+}
+
+// set is SET key value [EX|PX|PXAT n].
+func (s *Server) set(c *client, args []string) {
+	v, at := Text(args[2]), int64(0)
+	if len(args) == 5 {
+		n, now := number(args[4]), time.Now().UnixMilli()
+		at = map[string]int64{"EX": now + 1000*n, "PX": now + n, "PXAT": n}[strings.ToUpper(args[3])]
+	}
+	c.in.put(args[1], v, at)
+	s.written(c.in.name, args[1], &v, at, false)
+	c.simple("OK")
+}
+
+func (s *Server) del(c *client, args []string) {
+	n := int64(0)
+	for _, key := range args[1:] {
+		if _, ok := c.in.row(key); ok {
+			s.remove(c.in, key)
+			n++
+		}
+	}
+	c.integer(n)
+}
+
+func (s *Server) expireAt(c *client, args []string) {
+	r, ok := c.in.row(args[1])
+	if !ok {
+		c.integer(0)
+		return
+	}
+	c.in.put(args[1], r.value, number(args[2]))
+	s.written(c.in.name, args[1], &r.value, number(args[2]), false)
+	c.integer(1)
+}
+
+// flushMemTable deletes the log if the configuration retains none of it.
+func (s *Server) flushMemTable(c *client, _ []string) {
+	if s.settings["rocksdb.wal_ttl_seconds"] == "0" {
+		s.log = nil
+	}
+	c.simple("OK")
+}
+
+// publish writes to the log, which is how replicas get the message.
+func (s *Server) publish(c *client, args []string) {
+	b := &batch{}
+	b.record(tagPut, familyMessages, []byte(args[1]), []byte(args[2]))
+	s.append(b)
+	c.integer(0)
+}
+
+// function is FUNCTION LOAD code, and FUNCTION LIST WITHCODE. All namespaces share the libraries.
+func (s *Server) function(c *client, args []string) {
+	name := func(code string) string { return strings.Fields(strings.TrimPrefix(code, "#!lua name="))[0] }
+	if strings.EqualFold(args[1], "load") {
+		s.libraries = append(s.libraries, args[len(args)-1])
+		c.simple(name(args[len(args)-1]))
+		return
+	}
+	c.array(len(s.libraries))
+	for _, code := range s.libraries {
+		c.bulks("library_name", name(code), "library_code", code)
+	}
+}
+
+func hashSet(c *client, v *Value, args []string) {
+	fields := map[string]string{}
+	for pair := range slices.Chunk(slices.Concat(v.items, args[2:]), 2) {
+		fields[pair[0]] = pair[1]
+	}
+	c.integer(int64(len(fields) - len(v.items)/2))
+	*v = Hash(fields)
+}
+
+func push(c *client, v *Value, args []string) {
+	v.items = append(v.items, args[2:]...)
+	c.integer(int64(len(v.items)))
+}
+
+func pop(c *client, v *Value, _ []string) {
+	if len(v.items) == 0 {
+		c.null()
+		return
+	}
+	c.bulk(v.items[0])
+	v.items = v.items[1:]
+}
+
+func compareNumbers(a, b string) int {
+	return cmp.Or(cmp.Compare(len(a), len(b)), strings.Compare(a, b))
+}
+
+func addSorted(compare func(a, b string) int) func(*client, *Value, []string) {
+	return func(c *client, v *Value, args []string) {
+		before := len(v.items)
+		v.items = slices.Compact(slices.SortedFunc(slices.Values(slices.Concat(v.items, args[2:])), compare))
+		c.integer(int64(len(v.items) - before))
+	}
+}
+
+func addScored(c *client, v *Value, args []string) {
+	members := map[string]float64{}
+	for i, member := range v.items {
+		members[member] = v.scores[i]
+	}
+	for pair := range slices.Chunk(args[2:], 2) {
+		members[pair[1]], _ = strconv.ParseFloat(pair[0], 64)
+	}
+	c.integer(int64(len(members) - len(v.items)))
+	*v = ZSet(members)
+}

@@ -1,0 +1,127 @@
+package scan
+
+import (
+	"context"
+	"encoding/binary"
+	"errors"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// Kvrocks' GET and DUMP refuse a bitmap above max-bitmap-to-string-mb (16 by default), and STRLEN and GETRANGE refuse all bitmaps. Such a bitmap is read
+// in chunks: BITCOUNT tells which chunks have bits, and BITFIELD_RO reads those. BITPOS would be quicker, but a range that ends beyond the stored part
+// of a segment fails an assertion in the server.
+const (
+	bitmapChunk  = 8 << 10 // bytes
+	bitmapChunks = 256     // counted in one round trip
+	bitmapMax    = 512 << 20
+)
+
+// errUnreadable says that no command of this source shows a value.
+var errUnreadable = errors.New("the source can't show the value")
+
+func bitmapTooLarge(err error) bool {
+	return err != nil && strings.Contains(err.Error(), "max-bitmap-to-string-mb")
+}
+
+// largeBitmap returns the bytes of a bitmap. If it changes meanwhile, the result may be a mixture: the key is then read again, as any changed key is.
+func (r *Reader) largeBitmap(ctx context.Context, key string) ([]byte, error) {
+	left, err := r.bitCount(ctx, key, 0)
+	if err != nil {
+		return nil, err
+	}
+	if left == 0 { // the length can only be measured from a set bit
+		return nil, errUnreadable
+	}
+	var b []byte
+	for start := 0; left > 0 && start < bitmapMax; start += bitmapChunk * bitmapChunks {
+		commands, counts := make([][]string, bitmapChunks), make([]int64, bitmapChunks)
+		for i := range commands {
+			commands[i] = []string{"BITCOUNT", key, strconv.Itoa(start + i*bitmapChunk), strconv.Itoa(start + (i+1)*bitmapChunk - 1)}
+		}
+		if err := Pipeline(ctx, r.Conn, commands, func(i int, v any) error { counts[i], _ = v.(int64); return nil }); err != nil {
+			return nil, err
+		}
+		for i, n := range counts {
+			if n == 0 {
+				continue
+			}
+			left -= n
+			if b, err = r.appendChunk(ctx, grow(b, start+i*bitmapChunk), key); err != nil {
+				return nil, err
+			}
+		}
+	}
+	for len(b) > 0 && b[len(b)-1] == 0 {
+		b = b[:len(b)-1]
+	}
+	if left > 0 || len(b) == 0 {
+		return nil, errChanged
+	}
+	zeros, err := r.trailingZeros(ctx, key)
+	return grow(b, len(b)+zeros), err
+}
+
+func grow(b []byte, size int) []byte { return append(b, make([]byte, size-len(b))...) }
+
+// bitCount counts the bits from a byte on. A negative start counts from the end.
+func (r *Reader) bitCount(ctx context.Context, key string, start int) (int64, error) {
+	v, err := r.ask(ctx, "BITCOUNT", key, strconv.Itoa(start), "-1")
+	n, ok := v.(int64)
+	if err == nil && !ok {
+		err = unexpected(v)
+	}
+	return n, err
+}
+
+// appendChunk reads the chunk that begins where b ends.
+func (r *Reader) appendChunk(ctx context.Context, b []byte, key string) ([]byte, error) {
+	words := []string{"BITFIELD_RO", key}
+	for at := len(b); at < len(b)+bitmapChunk; at += 8 {
+		words = append(words, "GET", "i64", strconv.FormatInt(8*int64(at), 10))
+	}
+	v, err := r.ask(ctx, words...)
+	if noCommand(err) { // before 2.8
+		return nil, errUnreadable
+	}
+	if err != nil {
+		return nil, err
+	}
+	list, _ := v.([]any)
+	if len(list) != bitmapChunk/8 {
+		return nil, unexpected(v)
+	}
+	b = slices.Grow(b, bitmapChunk)
+	for _, one := range list {
+		n, ok := one.(int64)
+		if !ok {
+			return nil, unexpected(one)
+		}
+		b = binary.BigEndian.AppendUint64(b, uint64(n))
+	}
+	return b, nil
+}
+
+// trailingZeros finds by bisection how many bytes follow the last set bit.
+func (r *Reader) trailingZeros(ctx context.Context, key string) (int, error) {
+	empty, filled := 0, 0 // lengths of a tail without bits, and of one with bits (0: none is known yet)
+	for filled != empty+1 {
+		tail := 2*empty + 1
+		if filled > 0 {
+			tail = (empty + filled) / 2
+		}
+		n, err := r.bitCount(ctx, key, -tail)
+		switch {
+		case err != nil:
+			return 0, err
+		case n > 0:
+			filled = tail
+		case tail > bitmapMax:
+			return 0, errChanged
+		default:
+			empty = tail
+		}
+	}
+	return empty, nil
+}

@@ -1,0 +1,171 @@
+package scan
+
+import (
+	"context"
+	"hash/maphash"
+	"slices"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/importer"
+)
+
+// Comparison compares a source with a namespace by reading each key on both sides with the commands of its type. Types that the import converts
+// are compared in their converted form.
+type Comparison struct {
+	// Keys counts the source's keys, and Different the keys that differ.
+	importer.Verified
+	// First holds the first differences.
+	First []importer.Difference
+	// IgnoreUnreadable accepts keys that no command of the source shows, because the import has reported them as left out.
+	IgnoreUnreadable bool
+}
+
+const (
+	differencesMax = 100    // in Comparison.First
+	suspectsMax    = 10_000 // keys that are compared again; any further ones count as different at once
+	// Writes may be on their way to the namespace, so keys that differ are compared again a few times.
+	recheckTimes = 3
+	recheckEvery = time.Second
+	// expirySlack is how far expiries may differ if the source only tells the time that is left.
+	expirySlack = 5 * time.Second
+)
+
+// digest stands for a key's value. The zero value is a key that doesn't exist.
+type digest struct {
+	exists, unreadable bool
+	form               byte
+	sum                uint64
+	expireMS           int64
+}
+
+// side is the Target of a Reader, and turns values into digests.
+type side struct {
+	Reader
+	seed    maphash.Seed
+	digests map[string]digest
+}
+
+func newSide(c *importer.Conn, seed maphash.Seed) *side {
+	s := &side{seed: seed}
+	s.Reader = Reader{Conn: c, Target: s, Now: time.Now, canonical: true, Left: func(l Left) error {
+		if l.As == "" && l.Type != pendingEntries {
+			s.digests[l.Key] = digest{unreadable: true}
+		}
+		return nil
+	}}
+	return s
+}
+
+func (s *side) Load(_ context.Context, v *importer.Value) error {
+	s.digests[string(v.Key)] = digest{exists: true, form: v.Form, sum: maphash.Bytes(s.seed, v.Body), expireMS: v.ExpireMS}
+	return nil
+}
+
+func (s *side) Apply(_ context.Context, _ bool, deletes ...importer.Command) error {
+	s.digests[string(deletes[0].Args[1])] = digest{}
+	return nil
+}
+
+// comparer compares one database.
+type comparer struct {
+	*Comparison
+	db             int
+	source, target *side
+	suspects       []importer.Difference
+}
+
+// Add compares the database db, which source has selected, with the database to of a target. If the source is a node of a cluster, the keys of other
+// nodes are ignored.
+func (c *Comparison) Add(ctx context.Context, source *importer.Conn, db int, t *importer.Target, to int) error {
+	target, err := t.Dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = target.Close() }()
+	if err := selectDB(ctx, target, to); err != nil {
+		return err
+	}
+	seed := maphash.MakeSeed()
+	result := *c // unchanged after an error, so that the caller can retry
+	x := &comparer{Comparison: &result, db: db, source: newSide(source, seed), target: newSide(target, seed)}
+	err = x.source.walk(ctx, func(keys []string) error {
+		err := x.compare(ctx, keys)
+		x.Keys += int64(len(x.source.digests))
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	err = x.target.walk(ctx, func(keys []string) error {
+		absent, err := x.source.absent(ctx, keys)
+		if err != nil {
+			return err
+		}
+		return x.compare(ctx, absent)
+	})
+	for try := 0; err == nil && try < recheckTimes && len(x.suspects) > 0; try++ {
+		var keys []string
+		for _, d := range x.suspects {
+			keys = append(keys, d.Key)
+		}
+		if x.suspects, err = nil, Wait(ctx, recheckEvery); err == nil {
+			err = x.compare(ctx, slices.Compact(slices.Sorted(slices.Values(keys))))
+		}
+	}
+	if err != nil {
+		return err
+	}
+	for _, d := range x.suspects {
+		x.differs(d)
+	}
+	*c = result
+	return nil
+}
+
+func (x *comparer) compare(ctx context.Context, keys []string) error {
+	x.source.digests, x.target.digests = map[string]digest{}, map[string]digest{}
+	if err := x.source.Read(ctx, keys); err != nil {
+		return err
+	}
+	keys = slices.DeleteFunc(keys, func(key string) bool { _, served := x.source.digests[key]; return !served })
+	x.target.noPending = x.source.noPending
+	if err := x.target.Read(ctx, keys); err != nil {
+		return err
+	}
+	for _, key := range keys {
+		want, got := x.source.digests[key], x.target.digests[key]
+		if gap := time.Duration(want.expireMS-got.expireMS) * time.Millisecond; x.source.Relative && gap.Abs() < expirySlack {
+			got.expireMS = want.expireMS
+		}
+		d := importer.Difference{DB: x.db, Key: key, What: describe(want, got)}
+		switch {
+		case want == got, want.unreadable && !got.exists && x.IgnoreUnreadable:
+		case want.unreadable, len(x.suspects) == suspectsMax:
+			x.differs(d)
+		default:
+			x.suspects = append(x.suspects, d)
+		}
+	}
+	return nil
+}
+
+// describe says how two digests differ, with %s for the namespace's name.
+func describe(want, got digest) string {
+	switch {
+	case want.unreadable:
+		return "its type can't be imported into %s"
+	case !got.exists:
+		return "it is missing in %s"
+	case !want.exists:
+		return "%s has it, and the source doesn't"
+	case want.form == got.form && want.sum == got.sum:
+		return "it has another expiry in %s"
+	}
+	return "it has another value in %s"
+}
+
+func (c *Comparison) differs(d importer.Difference) {
+	if c.Different++; len(c.First) < differencesMax {
+		c.First = append(c.First, d)
+	}
+}

@@ -1,0 +1,146 @@
+package scan
+
+import (
+	"context"
+	"encoding/binary"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/rdb"
+)
+
+// consumers returns the consumers of each group. groups is the reply to XINFO GROUPS, in its order.
+//
+// Kvrocks lists after a group's own consumers those of all later groups, and its count in XINFO GROUPS may be too low. So if a list is longer than that
+// count, the next group's list is cut from its end.
+func (r *Reader) consumers(ctx context.Context, key string, groups []map[string]any) (map[string][]map[string]any, error) {
+	byGroup, later := map[string][]map[string]any{}, 0
+	for _, g := range slices.Backward(groups) {
+		list, err := r.tables(ctx, "XINFO", "CONSUMERS", key, nameOf(g))
+		if err != nil {
+			return nil, err
+		}
+		own := len(list)
+		if count, _ := g["consumers"].(int64); r.kvrocks && int64(own) > count {
+			own = max(own-later, 0)
+		}
+		byGroup[nameOf(g)], later = list[:own], len(list)
+	}
+	return byGroup, nil
+}
+
+// pendingEntries is the Left.Type of a stream whose source has no XPENDING.
+const pendingEntries = "pending entries of a stream, since the source has no XPENDING"
+
+// group appends a group as an RDB file has it. A consumer that has appeared since consumers was read is known from its pending entries.
+func (r *Reader) group(ctx context.Context, b []byte, key string, g map[string]any, consumers []map[string]any) ([]byte, error) {
+	name := nameOf(g)
+	last, err := parseID(g["last-delivered-id"])
+	if err != nil {
+		return nil, err
+	}
+	read := ^uint64(0) // nobody knows
+	if n, ok := g["entries-read"].(int64); ok {
+		read = uint64(n)
+	}
+	pending, err := r.pending(ctx, key, name)
+	if err != nil {
+		return nil, err
+	}
+	if count, _ := g["pending"].(int64); r.noPending && count > 0 {
+		if err := r.left(typed{key, pendingEntries}, ""); err != nil {
+			return nil, err
+		}
+	}
+	idle := map[string]int64{}
+	for _, c := range consumers {
+		idle[nameOf(c)], _ = c["idle"].(int64)
+	}
+	owned := map[string][]streamID{}
+	b = appendText(b, name)
+	for _, n := range []uint64{last.ms, last.seq, read, uint64(len(pending))} {
+		b = rdb.AppendLength(b, n)
+	}
+	for _, p := range pending {
+		b = binary.LittleEndian.AppendUint64(append(b, p.id.raw()...), r.stamp(p.at))
+		b = rdb.AppendLength(b, uint64(p.count))
+		owned[p.consumer] = append(owned[p.consumer], p.id)
+		if _, known := idle[p.consumer]; !known {
+			idle[p.consumer] = 0
+		}
+	}
+	names := make([]string, 0, len(idle))
+	for name := range idle {
+		names = append(names, name)
+	}
+	slices.Sort(names)
+	b = rdb.AppendLength(b, uint64(len(names)))
+	for _, name := range names {
+		seen := r.stamp(r.Now().UnixMilli() - idle[name])
+		b = binary.LittleEndian.AppendUint64(appendText(b, name), seen)
+		b = binary.LittleEndian.AppendUint64(b, seen)
+		b = rdb.AppendLength(b, uint64(len(owned[name])))
+		for _, id := range owned[name] {
+			b = append(b, id.raw()...)
+		}
+	}
+	return b, nil
+}
+
+// stamp returns a time that was computed from an idle time. No two reads agree on it, so a comparison leaves it out.
+func (r *Reader) stamp(ms int64) uint64 {
+	if r.canonical {
+		return 0
+	}
+	return uint64(ms)
+}
+
+// delivered is an entry that a consumer has not acknowledged.
+type delivered struct {
+	id       streamID
+	consumer string
+	at       int64 // Unix milliseconds
+	count    int64
+}
+
+// longAgo tells the two meanings of XPENDING's third number apart: Redis says how many milliseconds ago it was, older versions of Kvrocks when.
+const longAgo = int64(20 * 365 * 24 * time.Hour / time.Millisecond)
+
+func (r *Reader) pending(ctx context.Context, key, group string) (all []delivered, err error) {
+	for from := "-"; !r.noPending; {
+		v, err := r.ask(ctx, "XPENDING", key, group, from, "+", strconv.Itoa(pageSize))
+		if r.noPending = noCommand(err); r.noPending { // Kvrocks before 2.10
+			break
+		}
+		if err != nil {
+			return nil, err
+		}
+		list, ok := v.([]any)
+		if !ok {
+			return nil, unexpected(v)
+		}
+		for _, one := range list {
+			row, ok := one.([]any)
+			if !ok || len(row) != 4 {
+				return nil, unexpected(one)
+			}
+			id, err := parseID(row[0])
+			consumer, _ := row[1].([]byte)
+			at, isTime := row[2].(int64)
+			count, isCount := row[3].(int64)
+			if err != nil || !isTime || !isCount {
+				return nil, unexpected(one)
+			}
+			if at < longAgo {
+				at = r.Now().UnixMilli() - at
+			}
+			all = append(all, delivered{id, string(consumer), at, count})
+		}
+		if len(list) < pageSize {
+			return all, nil
+		}
+		from = all[len(all)-1].id.next().String()
+	}
+	return nil, nil
+}

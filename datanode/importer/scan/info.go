@@ -1,0 +1,73 @@
+package scan
+
+import (
+	"context"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/atolldb/atoll/datanode/importer"
+)
+
+// Info holds the fields of a server's INFO.
+type Info map[string]string
+
+// ReadInfo asks a server for all sections of INFO.
+func ReadInfo(ctx context.Context, c *importer.Conn) (Info, error) {
+	v, err := c.Do(ctx, "INFO", "all")
+	if err != nil {
+		return nil, fmt.Errorf("INFO: %w", err)
+	}
+	text, _ := v.([]byte)
+	info := Info{}
+	for line := range strings.Lines(string(text)) {
+		if name, value, ok := strings.Cut(strings.TrimSpace(line), ":"); ok {
+			info[name] = value
+		}
+	}
+	return info, nil
+}
+
+// Kvrocks reports whether the server is an Apache Kvrocks.
+func (i Info) Kvrocks() bool { return i["kvrocks_version"] != "" }
+
+// cluster reports whether the server is a node of a cluster.
+func (i Info) cluster() bool { return i["cluster_enabled"] == "1" || i["redis_mode"] == "cluster" }
+
+// calls returns how often a command has been called.
+func (i Info) calls(command string) uint64 {
+	text, _, _ := strings.Cut(strings.TrimPrefix(i["cmdstat_"+command], "calls="), ",")
+	n, _ := strconv.ParseUint(text, 10, 64)
+	return n
+}
+
+// Writes returns a text that changes with every write, and with a restart. It is empty if the server shows no counter of writes.
+func (i Info) Writes() string {
+	if sequence, err := strconv.ParseUint(i["sequence"], 10, 64); err == nil && i.Kvrocks() {
+		if i["role"] == "master" { // PUBLISH takes a sequence number too, and Sentinels never stop publishing
+			sequence -= i.calls("publish")
+		}
+		return fmt.Sprint(i["process_id"], " ", sequence)
+	}
+	if changes := i["rdb_changes_since_last_save"]; changes != "" {
+		return i["run_id"] + " " + changes + " " + i["rdb_last_save_time"]
+	}
+	return ""
+}
+
+// flushes returns a text that changes when databases are flushed or swapped, for which there are no events.
+func (i Info) flushes() string {
+	return fmt.Sprint(i["run_id"], " ", i.calls("flushall"), i.calls("flushdb"), i.calls("swapdb"))
+}
+
+// Setting returns a value of the server's configuration. It is empty if the server has no such key, or refuses CONFIG.
+func Setting(ctx context.Context, c *importer.Conn, name string) (string, error) {
+	v, err := c.Do(ctx, "CONFIG", "GET", name)
+	if err != nil && !forbidden(err) {
+		return "", fmt.Errorf("CONFIG GET: %w", err)
+	}
+	if pair, err := texts(v); err == nil && len(pair) == 2 {
+		return pair[1], nil
+	}
+	return "", nil
+}

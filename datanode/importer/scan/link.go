@@ -1,0 +1,98 @@
+package scan
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/importer"
+)
+
+// Link is a connection to a source that is opened when needed, and opened again after a temporary error. It is for one goroutine.
+type Link struct {
+	Dial func(context.Context) (*importer.Conn, error)
+	// Patience is how long attempts may fail in a row. 0 means importer.Patience.
+	Patience time.Duration
+	Log      *slog.Logger
+
+	conn *importer.Conn
+}
+
+// Do calls fn until it succeeds, its error is permanent, or the source is given up. fn must be safe to repeat.
+func (l *Link) Do(ctx context.Context, fn func(*importer.Conn) error) error {
+	retry := importer.Retry{Peer: "the source", Log: l.Log, Patience: l.Patience}
+	for {
+		err := l.Open(ctx)
+		if err == nil {
+			if err = fn(l.conn); err == nil {
+				return nil
+			}
+		}
+		if l.Close(); ctx.Err() == nil && !fromConnection(err) {
+			return err
+		}
+		if err := retry.Wait(ctx, err); err != nil {
+			return err
+		}
+	}
+}
+
+// Open connects, without a retry, unless the link is connected.
+func (l *Link) Open(ctx context.Context) error {
+	if l.conn != nil {
+		return nil
+	}
+	c, err := l.Dial(ctx)
+	if err == nil {
+		l.conn = c
+	}
+	return err
+}
+
+// Close ends the connection. The next Do opens another one.
+func (l *Link) Close() {
+	if l.conn != nil {
+		_ = l.conn.Close()
+		l.conn = nil
+	}
+}
+
+// fromConnection reports whether an error is the source's reply or a failure of the connection. Only those may go away by themselves.
+func fromConnection(err error) bool {
+	_, ours := errors.AsType[*TargetError](err)
+	_, replied := errors.AsType[importer.ReplyError](err)
+	_, network := errors.AsType[net.Error](err)
+	return !ours && (replied || network || errors.Is(err, io.ErrUnexpectedEOF) || errors.Is(err, io.EOF) || errors.Is(err, importer.ErrSilent))
+}
+
+// forbidden reports whether an error is the server's permanent refusal of a command.
+func forbidden(err error) bool {
+	_, refused := errors.AsType[importer.ReplyError](err)
+	return refused && importer.Permanent(err)
+}
+
+func hasCode(e importer.ReplyError, codes ...string) bool {
+	code, _, _ := strings.Cut(string(e), " ")
+	return slices.Contains(codes, code)
+}
+
+// noCommand reports whether the server doesn't know a command.
+func noCommand(err error) bool {
+	e, ok := errors.AsType[importer.ReplyError](err)
+	return ok && strings.HasPrefix(strings.ToLower(string(e)), "err unknown command")
+}
+
+// Wait returns after d, or with the context's cause.
+func Wait(ctx context.Context, d time.Duration) error {
+	select {
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	case <-time.After(d):
+		return nil
+	}
+}

@@ -1,0 +1,262 @@
+package scan
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/atolldb/atoll/datanode/importer"
+)
+
+// node is one server of a source: the only one, or a primary of a cluster.
+type node struct {
+	*Source
+	dial     func(context.Context) (*importer.Conn, error)
+	link     Link
+	selected int // the database of the link's connection
+	readers  map[int]*Reader
+	heard    *events            // nil if the server publishes no events
+	streams  map[place]struct{} // their groups may change without an event
+	flushes  string             // Info.flushes before the last full pass
+	lost     bool               // events were lost since then
+}
+
+func (s *Source) node(dial func(context.Context) (*importer.Conn, error)) *node {
+	n := &node{Source: s, dial: dial, readers: map[int]*Reader{}, streams: map[place]struct{}{}}
+	n.link = Link{Patience: s.Patience, Log: s.Log, Dial: func(ctx context.Context) (*importer.Conn, error) {
+		n.selected = 0
+		return dial(ctx)
+	}}
+	return n
+}
+
+// in calls fn with a connection that has selected a database.
+func (n *node) in(ctx context.Context, db int, fn func(*importer.Conn) error) error {
+	return n.link.Do(ctx, func(c *importer.Conn) error {
+		if n.selected != db {
+			if _, err := c.Do(ctx, "SELECT", strconv.Itoa(db)); err != nil {
+				return fmt.Errorf("SELECT %d: %w", db, err)
+			}
+			n.selected = db
+		}
+		return fn(c)
+	})
+}
+
+func (n *node) info(ctx context.Context) (info Info, err error) {
+	err = n.link.Do(ctx, func(c *importer.Conn) error {
+		info, err = ReadInfo(ctx, c)
+		return err
+	})
+	return info, err
+}
+
+func (n *node) setting(ctx context.Context, name string) (value string, err error) {
+	err = n.link.Do(ctx, func(c *importer.Conn) error {
+		value, err = Setting(ctx, c, name)
+		return err
+	})
+	return value, err
+}
+
+// subscribe subscribes to the server's events, if it publishes them.
+func (n *node) subscribe(ctx context.Context) error {
+	setting, err := n.setting(ctx, "notify-keyspace-events")
+	if err != nil {
+		return err
+	}
+	e := &events{dial: n.dial, pattern: patternOf(setting), log: n.Log, changed: map[place]struct{}{}}
+	if e.pattern == "" {
+		n.Log.Warn("the source publishes no events of its keys, so all is read twice: on Redis, notify-keyspace-events EA avoids that")
+		return nil
+	}
+	if err := e.subscribe(ctx); err != nil {
+		return fmt.Errorf("PSUBSCRIBE: %w", err)
+	}
+	n.heard = e
+	return nil
+}
+
+// databases returns the databases that have keys, or had some earlier in this import.
+func (n *node) databases(ctx context.Context, info Info) ([]int, error) {
+	dbs := slices.Collect(maps.Keys(n.readers))
+	if !info.Kvrocks() {
+		for name := range info {
+			if number, ok := strings.CutPrefix(name, "db"); ok {
+				if db, err := strconv.Atoi(number); err == nil {
+					dbs = append(dbs, db)
+				}
+			}
+		}
+		return slices.Compact(slices.Sorted(slices.Values(dbs))), nil
+	}
+	// Kvrocks' INFO shows the counts of the last DBSIZE SCAN, so each database is asked.
+	setting, err := n.setting(ctx, "redis-databases")
+	count, _ := strconv.Atoi(setting)
+	for db := 1; db < count && err == nil; db++ {
+		err = n.in(ctx, db, func(c *importer.Conn) error {
+			some, err := HasKeys(ctx, c)
+			if some {
+				dbs = append(dbs, db)
+			}
+			return err
+		})
+	}
+	return slices.Compact(slices.Sorted(slices.Values(append(dbs, 0)))), err
+}
+
+// reader returns the reader of a database, or nil if that is not selected.
+func (n *node) reader(db int) (*Reader, error) {
+	if r, known := n.readers[db]; known {
+		return r, nil
+	}
+	i, to, err := n.Route(db)
+	if err != nil {
+		return nil, err
+	}
+	if n.readers[db] = nil; i < 0 {
+		n.Targets[0].NoteUnselected("database", strconv.Itoa(db))
+		return nil, nil
+	}
+	n.readers[db] = &Reader{Target: &watcher{n.Targets[i], db, n.streams}, DB: to, Now: n.Now, Left: func(l Left) error {
+		if n.Left != nil {
+			if err := n.Left(l); err != nil {
+				return err
+			}
+		}
+		n.tallies[i].Add(l)
+		n.tallies[i].Report(n.Targets[i])
+		return nil
+	}}
+	return n.readers[db], nil
+}
+
+// watcher notes which keys are streams.
+type watcher struct {
+	Target
+	db      int
+	streams map[place]struct{}
+}
+
+func (w *watcher) Load(ctx context.Context, v *importer.Value) error {
+	if slices.Contains([]byte{15, 19, 21, 26, 27}, v.Form) {
+		w.streams[place{w.db, string(v.Key)}] = struct{}{}
+	}
+	return w.Target.Load(ctx, v)
+}
+
+// with calls fn with the reader of a database, unless that is not selected.
+func (n *node) with(ctx context.Context, db int, fn func(*Reader) error) error {
+	r, err := n.reader(db)
+	if r == nil {
+		return err
+	}
+	defer n.count()
+	return n.in(ctx, db, func(c *importer.Conn) error {
+		r.Conn = c
+		return fn(r)
+	})
+}
+
+// changedMax is how many changed keys may wait while the copy goes on.
+const changedMax = 100_000
+
+// all reads all keys. With prune it also deletes from the targets the keys that the source no longer has.
+func (n *node) all(ctx context.Context, prune bool) error {
+	info, err := n.info(ctx)
+	if err != nil {
+		return err
+	}
+	n.flushes, n.lost = info.flushes(), false
+	dbs, err := n.databases(ctx, info)
+	if err != nil {
+		return err
+	}
+	if prune && len(n.nodes) > 1 && len(dbs) == 0 { // its slots may have had keys on another node
+		dbs = []int{0}
+	}
+	for _, db := range dbs {
+		if r, err := n.reader(db); err != nil {
+			return err
+		} else if r == nil {
+			continue
+		}
+		for c := (Cursor{}); !c.Done; {
+			err := n.with(ctx, db, func(r *Reader) error {
+				return r.Next(ctx, &c, batchKeys, func(keys []string) error { return r.Read(ctx, keys) })
+			})
+			if err == nil && n.heard != nil && n.heard.waiting() > changedMax {
+				_, err = n.changes(ctx)
+			}
+			if err != nil {
+				return err
+			}
+		}
+		if prune {
+			if err := n.prune(ctx, db); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+func (n *node) prune(ctx context.Context, db int) error {
+	return n.with(ctx, db, func(r *Reader) error {
+		i, _, _ := n.Route(db)
+		return r.PruneTarget(ctx, n.Targets[i])
+	})
+}
+
+// changes reads the keys that events have named, and returns how many they were.
+func (n *node) changes(ctx context.Context) (int, error) {
+	if n.heard == nil {
+		return 0, nil
+	}
+	changed, missed, err := n.heard.take()
+	if err != nil {
+		return 0, err
+	}
+	n.lost = n.lost || missed // then everything is read again at the end
+	return len(changed), n.keys(ctx, changed)
+}
+
+func (n *node) keys(ctx context.Context, places map[place]struct{}) error {
+	byDB := map[int][]string{}
+	for p := range places {
+		byDB[p.db] = append(byDB[p.db], p.key)
+	}
+	for db, keys := range byDB {
+		for some := range slices.Chunk(keys, batchKeys) {
+			if err := n.with(ctx, db, func(r *Reader) error { return r.Read(ctx, some) }); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// settle reads what no event has reported: the streams if all events arrived, and otherwise everything. It is done if no further event has come.
+func (n *node) settle(ctx context.Context) (done bool, err error) {
+	info, err := n.info(ctx)
+	if err != nil {
+		return false, err
+	}
+	if n.heard != nil && !n.lost && info.flushes() == n.flushes {
+		err = n.keys(ctx, maps.Clone(n.streams)) // XACK and XREADGROUP have no events
+	} else {
+		err = n.all(ctx, true)
+	}
+	if err != nil || n.heard == nil {
+		return err == nil, err
+	}
+	if err := n.heard.heard(ctx); err != nil {
+		n.Log.Warn("the source's events are late", "err", err)
+		return false, nil
+	}
+	changed, err := n.changes(ctx)
+	return changed == 0 && !n.lost, err
+}
