@@ -2,6 +2,7 @@ package restore
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"fmt"
 	"math"
@@ -13,94 +14,106 @@ import (
 )
 
 const (
-	// valueMax bounds a value that is written by itself: DUMP has all of it in memory.
-	valueMax = 512 << 20
+	// dumpMax is the largest value that is written as a dump, which is compared with today's first. Larger ones are copied row by row.
+	dumpMax = 1 << 20
 	// namesMax keys are looked for at a time.
 	namesMax = 1000
 )
 
-// writeKeys writes the keys that match the pattern over those of today. Keys that weren't there then stay.
+// writeKeys writes the keys that match the pattern over those of today. Keys that weren't there then stay. Its progress counts the keys that were
+// looked at, of all in the namespace.
 func (o *job) writeKeys(ctx context.Context, rows *store.Store) error {
-	n := rows.Namespace(o.source)
+	n, pattern := rows.Namespace(o.source), []byte(o.ask.GetOnly())
+	prefix, _ := datatype.GlobPrefix(pattern)
+	o.jobs.note(func(r *atollpb.RestoreResponse) { r.Most = uint64(n.Counters().Keys) })
 	for db := range store.Databases {
 		for from := []byte{}; from != nil; {
 			var keys [][]byte
-			keys, from = matching(n, db, []byte(o.ask.GetOnly()), from)
+			keys, from = keysFrom(n, db, store.KeyBounds{Prefix: prefix, From: from})
 			for _, key := range keys {
 				if err := ctx.Err(); err != nil {
 					return err
 				}
-				if v := valueOf(n, db, key); v != nil {
-					v.NamespaceId = o.target.ID
-					if err := o.write(ctx, v); err != nil {
-						return err
-					}
+				steps := math.MaxInt
+				if match, _ := datatype.Glob(pattern, key, &steps); !match {
+					continue
+				}
+				if err := o.writeKey(ctx, n, db, key); err != nil {
+					return err
 				}
 			}
+			o.jobs.note(func(r *atollpb.RestoreResponse) { r.Done += uint64(len(keys)) })
 		}
 	}
 	return nil
 }
 
-// matching returns some keys of a database from one on that match a pattern, and where to go on; nil: that was all.
-func matching(n *store.Namespace, db int, pattern, from []byte) (list [][]byte, next []byte) {
-	prefix, _ := datatype.GlobPrefix(pattern)
+// keysFrom returns the next keys of a database, and where to go on; nil: that was all.
+func keysFrom(n *store.Namespace, db int, bounds store.KeyBounds) (list [][]byte, next []byte) {
 	var tx store.Tx
 	n.Begin(&tx, store.Run{})
 	defer tx.End()
-	for key := range tx.Keys(tx.DB(db), store.KeyBounds{Prefix: prefix, From: from}) {
+	for key := range tx.Keys(tx.DB(db), bounds) {
 		if len(list) == namesMax {
 			return list, bytes.Clone(key)
 		}
-		steps := math.MaxInt
-		if match, _ := datatype.Glob(pattern, key, &steps); match {
-			list = append(list, bytes.Clone(key))
-		}
+		list = append(list, bytes.Clone(key))
 	}
 	return list, nil
 }
 
-// valueOf returns a key with its value as DUMP has it, or nil if its time has run out meanwhile. A value that is too large is left out.
-func valueOf(n *store.Namespace, db int, key []byte) *atollpb.LostValue {
+// writeKey writes a key unless it has expired meanwhile, or counts it as refused where a limit is in its way. Any other refusal, as by a switchover or a
+// full disk, is an error: the keys that follow would fare no better.
+func (o *job) writeKey(ctx context.Context, n *store.Namespace, db int, key []byte) error {
 	var tx store.Tx
 	n.Begin(&tx, store.Run{})
 	defer tx.End()
-	space := datatype.Space{Tx: &tx, DB: tx.DB(db), Buf: new(datatype.Buffers)}
-	row, ok := space.Row(key)
+	from := datatype.Space{Tx: &tx, DB: tx.DB(db), Buf: new(datatype.Buffers)}
+	row, ok := from.Row(key)
 	if !ok {
 		return nil
 	}
-	dump, _ := space.Dump(nil, key, func(n int) bool { return n <= valueMax })
-	if len(dump) > valueMax {
-		dump = nil
-	}
-	return &atollpb.LostValue{Db: uint32(db), Key: key, Dump: dump, ExpireMs: row.ExpireMS, Overwrite: true, Changed: true}
-}
-
-// byLimit reports whether a refusal is by a limit of the namespace, or by the bound of one write.
-func byLimit(refused string) bool {
-	return strings.HasPrefix(refused, "LIMIT ") || strings.Contains(refused, "the write is too large")
-}
-
-// write writes a key, or counts it as refused where a limit is in its way. Any other refusal, as by a hand-over or a full disk, is an error: the keys
-// that follow would fare no better.
-func (o *job) write(ctx context.Context, v *atollpb.LostValue) error {
-	result, refused := atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED, fmt.Sprintf("its value has more than %d bytes: restore the whole namespace into a new one", valueMax)
-	if v.GetDump() != nil {
-		result, refused = o.jobs.cfg.Write(ctx, v)
-		if result == atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED && !byLimit(refused) {
-			return fmt.Errorf("write %q: %s", v.GetKey(), refused)
-		}
+	refused := o.put(ctx, from, key, &row)
+	if refused != "" && !byLimit(refused) {
+		return fmt.Errorf("write %q: %s", key, refused)
 	}
 	o.jobs.note(func(r *atollpb.RestoreResponse) {
-		switch result {
-		case atollpb.PutBackResult_PUT_BACK_RESULT_DONE, atollpb.PutBackResult_PUT_BACK_RESULT_SAME:
+		if refused == "" {
 			r.Keys++
-		default:
-			if r.Refused++; r.GetWhy() == "" {
-				r.Why = fmt.Sprintf("%q: %s", v.GetKey(), refused)
-			}
+		} else if r.Refused++; r.GetWhy() == "" {
+			r.Why = fmt.Sprintf("%q: %s", key, refused)
 		}
 	})
 	return nil
+}
+
+// put writes a key over today's, or says why not.
+func (o *job) put(ctx context.Context, from datatype.Space, key []byte, row *store.Row) (refused string) {
+	switch size := max(int64(row.Bytes), datatype.StringLen(row)); {
+	case size > store.MaxAheadBytes:
+		return fmt.Sprintf("%s: the value has %d bytes, and the bound is %d; restore the whole namespace into a new one", tooLarge, size, store.MaxAheadBytes)
+	case size > dumpMax:
+		return o.jobs.cfg.Copy(ctx, o.target.ID, from, key)
+	}
+	dump, _ := from.Dump(nil, key, func(int) bool { return true })
+	v := &atollpb.LostValue{NamespaceId: o.target.ID, Db: uint32(from.DB.Index()), Key: key, Dump: dump, ExpireMs: row.ExpireMS, Overwrite: true, Changed: true}
+	switch result, refused := o.jobs.cfg.Write(ctx, v); result {
+	case atollpb.PutBackResult_PUT_BACK_RESULT_DONE, atollpb.PutBackResult_PUT_BACK_RESULT_SAME:
+		return ""
+	case atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED:
+		return keptChanging
+	default:
+		return cmp.Or(refused, "the write was not answered")
+	}
+}
+
+// Refusals that concern one key.
+const (
+	tooLarge     = "the write is too large"
+	keptChanging = "clients kept writing the key"
+)
+
+// byLimit reports whether a refusal concerns this key alone: by a limit of the namespace, by the bound of one write, or by contention.
+func byLimit(refused string) bool {
+	return strings.HasPrefix(refused, "LIMIT ") || strings.Contains(refused, tooLarge) || refused == keptChanging
 }

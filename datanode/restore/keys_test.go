@@ -49,6 +49,20 @@ func TestRefusedKeys(t *testing.T) {
 	}
 }
 
+// The progress of a restore of some keys counts all that were looked at.
+func TestKeysProgress(t *testing.T) {
+	from := storetest.Open(t)
+	write(t, from, source, 0, 2500)
+	o := keysJob("LIMIT keys")
+	o.ask.Only = "*7"
+	if err := o.take(t.Context(), from); err != nil {
+		t.Fatal(err)
+	}
+	if r := o.jobs.last; r.GetDone() != 2500 || r.GetMost() != 2500 || r.GetKeys()+r.GetRefused() != 250 {
+		t.Errorf("it ends with %v", r)
+	}
+}
+
 // A block of the save that can't be read ends the restore, and not the process.
 func TestUnreadableSave(t *testing.T) {
 	var broken atomic.Bool
