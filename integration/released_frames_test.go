@@ -24,7 +24,7 @@ import (
 
 // releasedFrames has a frame of each form that nodes of the released program have sent each other: a primary to its replica,
 // the metadata service to a data node, and so on.
-const releasedFrames = releasedDir + "/frames.jsonl.gz"
+const releasedFrames = "frames.jsonl.gz"
 
 // frame is a message as the released program has sent it, and the fields that it means by that.
 type frame struct {
@@ -35,8 +35,10 @@ type frame struct {
 }
 
 // TestReleasedFrames reads what nodes of the released program send: each field must still be there, under its number and its name.
-func TestReleasedFrames(t *testing.T) {
-	data, err := os.ReadFile(releasedFrames)
+func TestReleasedFrames(t *testing.T) { forEachRelease(t, checkReleasedFrames) }
+
+func checkReleasedFrames(t *testing.T, r release) {
+	data, err := os.ReadFile(r.file(releasedFrames))
 	must(t, err)
 	z, err := gzip.NewReader(bytes.NewReader(data))
 	must(t, err)
@@ -79,9 +81,9 @@ func readFrames(t *testing.T, r io.Reader) []frame {
 }
 
 // releasedRecorder returns the released program with testdata/released/record.go in it, and the directory of its source.
-func releasedRecorder(t *testing.T) (program, source string) {
+func releasedRecorder(t *testing.T, r release) (program, source string) {
 	t.Helper()
-	source = releasedSource(t)
+	source = r.source(t)
 	recorder, err := os.ReadFile(filepath.Join(releasedDir, "record.go"))
 	must(t, err)
 	must(t, os.WriteFile(filepath.Join(source, "cmd", "atoll", "record.go"), recorder, 0o600))
@@ -89,8 +91,8 @@ func releasedRecorder(t *testing.T) (program, source string) {
 }
 
 // writeFrames has a cluster of the released program do what makes its nodes talk, and keeps the shortest frame of each form.
-func writeFrames(t *testing.T) {
-	program, _ := releasedRecorder(t)
+func writeFrames(t *testing.T, r release) {
+	program, _ := releasedRecorder(t, r)
 	dir := t.TempDir()
 	t.Setenv("FRAMES_DIR", dir)
 	talk(t, program)
@@ -111,7 +113,7 @@ func writeFrames(t *testing.T) {
 		must(t, json.NewEncoder(z).Encode(f))
 	}
 	must(t, z.Close())
-	must(t, os.WriteFile(releasedFrames, b.Bytes(), 0o644))
+	must(t, os.WriteFile(r.file(releasedFrames), b.Bytes(), 0o644))
 	t.Logf("frames: %d bytes, %d forms", b.Len(), len(frames))
 }
 

@@ -24,12 +24,8 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-const (
-	// releasedDir holds an archive of each form of what the released program wrote. released_write_test.go makes them.
-	releasedDir = "testdata/released"
-	// contentsFile is in each archive: a line for each thing that the released program itself read from the rest.
-	contentsFile = "contents.txt"
-)
+// contentsFile is in each archive: a line for each thing that the released program itself read from the rest.
+const contentsFile = "contents.txt"
 
 // releasedGraceEnds is when the released data loses its deleted namespace for good.
 var releasedGraceEnds = time.Date(2027, 12, 1, 0, 0, 0, 0, time.UTC)
@@ -56,12 +52,14 @@ var releasedForms = []struct {
 
 // TestReleasedData opens what the released program has stored, and compares every namespace, token, audit record and key with
 // what the released program read from it.
-func TestReleasedData(t *testing.T) {
+func TestReleasedData(t *testing.T) { forEachRelease(t, checkReleasedData) }
+
+func checkReleasedData(t *testing.T, r release) {
 	for _, form := range releasedForms {
 		t.Run(form.name, func(t *testing.T) {
 			t.Parallel()
 			dir := t.TempDir()
-			must(t, unpack(filepath.Join(releasedDir, form.name+".tgz"), dir))
+			must(t, unpack(r.file(form.name+".tgz"), dir))
 			want := strings.Split(strings.TrimSpace(readText(filepath.Join(dir, contentsFile))), "\n")
 			got := form.open(t, "", dir)
 			if len(want) < 10 {

@@ -19,29 +19,30 @@ import (
 	"github.com/redis/go-redis/v9"
 )
 
-// What testdata/released holds is made by the released program, built from git or given by -upgrade.from:
+// To record a release, add it to releases, and have its program, built from git, write its directory below testdata/released:
 //
-//	go test ./integration -run TestWriteReleased -released.write -v
-//
-// Data that another release has stored gets a directory of its own beside it: what is there stays.
-var writeReleased = flag.Bool("released.write", false, "have the released program write testdata/released anew")
+//	go test ./integration -run TestWriteReleased -released.write COMMIT -v
+var writeReleased = flag.String("released.write", "", "the commit of the release that is to write its directory below testdata/released")
 
 // farAway is when what expires in the released data does: in the year 2200.
 const farAway = 7258118400
 
 func TestWriteReleased(t *testing.T) {
-	if !*writeReleased {
-		t.Skip("needs -released.write")
+	i := slices.IndexFunc(releases, func(r release) bool { return r.commit == *writeReleased })
+	if i < 0 {
+		t.Skip("needs -released.write with the commit of a release")
 	}
-	t.Run("data", func(t *testing.T) { writeData(t, released(t)) })
-	t.Run("frames", writeFrames)
-	t.Run("surface", writeSurface)
+	r := releases[i]
+	must(t, os.MkdirAll(r.file(""), 0o755))
+	t.Run("data", func(t *testing.T) { writeData(t, r) })
+	t.Run("frames", func(t *testing.T) { writeFrames(t, r) })
+	t.Run("surface", func(t *testing.T) { writeSurface(t, r) })
 }
 
 // writeData makes an archive of each form of stored data.
-func writeData(t *testing.T, old string) {
+func writeData(t *testing.T, r release) {
 	t.Helper()
-	out := t.TempDir()
+	old, out := r.build(t), t.TempDir()
 	writeServer(t, old, out)
 	writeCluster(t, old, filepath.Join(out, "cluster"))
 	for _, form := range releasedForms {
@@ -51,7 +52,7 @@ func writeData(t *testing.T, old string) {
 		lines := withoutRecordsSince(t, form.open(t, old, copied), begun)
 		must(t, os.WriteFile(filepath.Join(dir, contentsFile), []byte(strings.Join(lines, "\n")+"\n"), 0o600))
 		data := pack(t, dir)
-		must(t, os.WriteFile(filepath.Join(releasedDir, form.name+".tgz"), data, 0o644))
+		must(t, os.WriteFile(r.file(form.name+".tgz"), data, 0o644))
 		t.Logf("%s: %d bytes, %d lines", form.name, len(data), len(lines))
 	}
 }

@@ -27,7 +27,7 @@ import (
 )
 
 // releasedSurface has a line for each thing that the released program offered to those who use it, and its nodes to each other.
-const releasedSurface = releasedDir + "/surface.txt"
+const releasedSurface = "surface.txt"
 
 // mustNotAppear begins the lines of what is asked of callers: where a new one came, those of the released program would be refused.
 const mustNotAppear = "required "
@@ -35,8 +35,13 @@ const mustNotAppear = "required "
 // TestReleasedSurface finds what this program has no more of what the released one offered, or has in another form.
 func TestReleasedSurface(t *testing.T) {
 	t.Parallel()
-	want := strings.Split(strings.TrimSpace(readText(releasedSurface)), "\n")
 	got := surfaceOf(t, atoll(t), "..", protoregistry.GlobalFiles)
+	forEachRelease(t, func(t *testing.T, r release) {
+		checkSurface(t, strings.Split(strings.TrimSpace(readText(r.file(releasedSurface))), "\n"), got)
+	})
+}
+
+func checkSurface(t *testing.T, want, got []string) {
 	for _, bad := range surfaceLoss(want, got) {
 		t.Error(bad)
 	}
@@ -91,8 +96,8 @@ func TestSurfaceLoss(t *testing.T) {
 }
 
 // writeSurface makes the list anew. The program has written its messages' forms beside its frames.
-func writeSurface(t *testing.T) {
-	program, source := releasedRecorder(t)
+func writeSurface(t *testing.T, r release) {
+	program, source := releasedRecorder(t, r)
 	dir := t.TempDir()
 	t.Setenv("FRAMES_DIR", dir)
 	must(t, exec.Command(program, "version").Run())
@@ -102,7 +107,7 @@ func writeSurface(t *testing.T) {
 	must(t, err)
 	t.Setenv("FRAMES_DIR", "")
 	lines := surfaceOf(t, program, source, files)
-	must(t, os.WriteFile(releasedSurface, []byte(strings.Join(lines, "\n")+"\n"), 0o644))
+	must(t, os.WriteFile(r.file(releasedSurface), []byte(strings.Join(lines, "\n")+"\n"), 0o644))
 	t.Logf("surface: %d lines", len(lines))
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"slices"
@@ -20,55 +19,15 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// Clusters of the released program, upgraded node by node under clients, in two minutes:
+// Clusters of each released program, upgraded node by node under clients:
 //
 //	go test ./integration -run TestUpgrade -upgrade -v
-var (
-	upgrades    = flag.Bool("upgrade", false, "upgrade clusters of the released program")
-	upgradeFrom = flag.String("upgrade.from", "", "path of the released program; empty: it is built from git")
-)
-
-// releasedCommit is the program of format version 1.
-const releasedCommit = "c6888c0"
-
-// released returns the path of the released program.
-func released(t *testing.T) string {
-	t.Helper()
-	if *upgradeFrom != "" {
-		return *upgradeFrom
-	}
-	return buildReleased(t, releasedSource(t))
-}
-
-// releasedSource returns a directory with the source of the released program.
-func releasedSource(t *testing.T) string {
-	t.Helper()
-	dir := t.TempDir()
-	out, err := exec.Command("sh", "-c", "cd .. && git archive "+releasedCommit+" | tar -x -C "+dir).CombinedOutput()
-	if err == nil && len(out) > 0 { // the pipe hides how git ended
-		err = errors.New("git archive")
-	}
-	if err != nil {
-		need(t, "released-program", fmt.Errorf("%w: %s", err, out))
-	}
-	return dir
-}
-
-// buildReleased builds the program of a directory with released source.
-func buildReleased(t *testing.T, source string) string {
-	t.Helper()
-	path := filepath.Join(t.TempDir(), "atoll-released")
-	build := exec.Command("go", "build", "-trimpath", "-buildvcs=false", "-o", path, "./cmd/atoll")
-	build.Dir, build.Env = source, append(os.Environ(), "CGO_ENABLED=0")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build the released program: %v\n%s", err, out)
-	}
-	return path
-}
+var upgrades = flag.Bool("upgrade", false, "upgrade clusters of the released programs")
 
 // mixed is a cluster of two programs.
 type mixed struct {
 	t          *testing.T
+	format     uint64 // of the released program
 	meta, data []*process
 	made       int
 	cancel     context.CancelFunc
@@ -78,9 +37,9 @@ type mixed struct {
 }
 
 // newMixed starts a cluster of the released program, with writers on its data nodes.
-func newMixed(t *testing.T, old string) *mixed {
+func newMixed(t *testing.T, old string, format uint64) *mixed {
 	t.Helper()
-	m := &mixed{t: t}
+	m := &mixed{t: t, format: format}
 	start := func(kind string, args ...string) *process {
 		p := newProcess(t, kind, args...)
 		p.program = old
@@ -188,20 +147,23 @@ func (m *mixed) waitsFor(at *process, want ...string) {
 		for _, n := range c.WaitsFor {
 			names = append(names, n.ID)
 		}
-		if err == nil && (!slices.Equal(names, want) || c.FormatVersion != 1) {
+		if err == nil && (!slices.Equal(names, want) || c.FormatVersion != m.format) {
 			err = fmt.Errorf("format version %d, waiting for %v", c.FormatVersion, names)
 		}
 		return err
 	})
-	_, stderr, err := at.cli("cluster", "update", "--require-token", "on")
-	if exit := new(exec.ExitError); !errors.As(err, &exit) || exit.ExitCode() != 3 || !strings.Contains(stderr, "it waits for "+strings.Join(want, ", ")) {
-		m.t.Errorf("what needs the next format version: %v, %q", err, stderr)
-	}
 	status := at.mustCLI("status")
 	for _, id := range want {
 		if !strings.Contains(status[strings.Index(status, "UPGRADE WAITS FOR"):], id) {
 			m.t.Errorf("atoll status doesn't name %s:\n%s", id, status)
 		}
+	}
+	if m.format > 1 {
+		return
+	}
+	_, stderr, err := at.cli("cluster", "update", "--require-token", "on")
+	if exit := new(exec.ExitError); !errors.As(err, &exit) || exit.ExitCode() != 3 || !strings.Contains(stderr, "it waits for "+strings.Join(want, ", ")) {
+		m.t.Errorf("what needs format version 2: %v, %q", err, stderr)
 	}
 	for i, d := range m.data {
 		var err error
@@ -267,24 +229,28 @@ func (m *mixed) finish(old string) {
 			}
 		}
 	}
+	refusal := fmt.Sprintf("reads format versions up to %d, and the cluster has version %d", m.format, rpc.FormatNewest)
 	late := newProcess(m.t, "data", "--join", first.cluster)
 	late.program = old
 	late.start()
-	late.ends("reads format versions up to 1, and the cluster has version 2")
+	late.ends(refusal)
 	voter := newProcess(m.t, "meta", "--join", first.cluster)
 	voter.program = old
 	voter.start()
-	voter.waitLog("reads format versions up to 1, and the cluster has version 2")
+	voter.waitLog(refusal)
 }
 
 func TestUpgrade(t *testing.T) {
 	if !*upgrades {
-		t.Skip("needs -upgrade: it takes two minutes")
+		t.Skip("needs -upgrade: it takes some minutes")
 	}
-	old := released(t)
+	forEachRelease(t, func(t *testing.T, r release) { upgradeFrom(t, r.build(t), r.format) })
+}
+
+func upgradeFrom(t *testing.T, old string, format uint64) {
 	t.Run("metadata nodes first", func(t *testing.T) {
 		t.Parallel()
-		m := newMixed(t, old)
+		m := newMixed(t, old, format)
 		m.check()
 		m.upgrade(m.meta[0])
 		m.upgrade(m.meta[1])
@@ -307,7 +273,7 @@ func TestUpgrade(t *testing.T) {
 	})
 	t.Run("data nodes first", func(t *testing.T) {
 		t.Parallel()
-		m := newMixed(t, old)
+		m := newMixed(t, old, format)
 		m.upgrade(m.data[0])
 		m.meta[0].handTo("data-1")
 		m.check()
@@ -317,11 +283,11 @@ func TestUpgrade(t *testing.T) {
 		}
 		m.finish(old)
 	})
-	t.Run("snapshots", func(t *testing.T) { upgradeBySnapshots(t, old) })
+	t.Run("snapshots", func(t *testing.T) { upgradeBySnapshots(t, old, format) })
 }
 
 // upgradeBySnapshots has each program take the metadata from the other's snapshot: a restored node has nothing else to send.
-func upgradeBySnapshots(t *testing.T, old string) {
+func upgradeBySnapshots(t *testing.T, old string, format uint64) {
 	t.Parallel()
 	server := newProcess(t, "server", "--node-id", "lost")
 	server.program = old
@@ -337,7 +303,7 @@ func upgradeBySnapshots(t *testing.T, old string) {
 		t.Fatalf("restore: %v\n%s%s", err, out, stderr)
 	}
 	first.restart()
-	m := &mixed{t: t, meta: []*process{first}}
+	m := &mixed{t: t, format: format, meta: []*process{first}}
 	join := func(program string) {
 		t.Helper()
 		id := fmt.Sprint("meta-", len(m.meta))
