@@ -233,7 +233,7 @@ func copyDir(t *testing.T, from, to string) {
 	must(t, os.CopyFS(to, os.DirFS(from)))
 }
 
-// pack returns an archive of a directory's files, without the disk space that a data node keeps in reserve for its view: noise, which
+// pack returns an archive of a directory's files, without the disk space that nodes keep in reserve: noise, which
 // the node writes anew.
 func pack(t *testing.T, dir string) []byte {
 	t.Helper()
@@ -243,7 +243,7 @@ func pack(t *testing.T, dir string) []byte {
 	w := tar.NewWriter(z)
 	files := os.DirFS(dir)
 	must(t, fs.WalkDir(files, ".", func(path string, e fs.DirEntry, err error) error {
-		if err != nil || e.IsDir() || e.Name() == "view.spare" {
+		if err != nil || e.IsDir() || filepath.Ext(path) == ".spare" {
 			return err
 		}
 		data, err := fs.ReadFile(files, path)
