@@ -19,6 +19,16 @@ import (
 // typed is a terminal at which somebody has typed a line.
 func typed(t *testing.T, line string) *os.File {
 	t.Helper()
+	keyboard, terminal := pseudoTerminal(t)
+	if _, err := keyboard.WriteString(line + "\n"); err != nil {
+		t.Fatal(err)
+	}
+	return terminal
+}
+
+// pseudoTerminal returns the user's end of a terminal, and the program's.
+func pseudoTerminal(t *testing.T) (keyboard, terminal *os.File) {
+	t.Helper()
 	keyboard, err := os.OpenFile("/dev/ptmx", os.O_RDWR, 0)
 	if err != nil {
 		t.Skipf("there is no pseudo-terminal: %v", err)
@@ -31,15 +41,12 @@ func typed(t *testing.T, line string) *os.File {
 	if err != nil {
 		t.Fatal(err)
 	}
-	terminal, err := os.OpenFile(fmt.Sprintf("/dev/pts/%d", n), os.O_RDWR|unix.O_NOCTTY, 0)
+	terminal, err = os.OpenFile(fmt.Sprintf("/dev/pts/%d", n), os.O_RDWR|unix.O_NOCTTY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = terminal.Close() })
-	if _, err := keyboard.WriteString(line + "\n"); err != nil {
-		t.Fatal(err)
-	}
-	return terminal
+	return keyboard, terminal
 }
 
 // What nothing brings back is asked about, where there is somebody to ask.

@@ -10,11 +10,12 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/rpc/adminapi"
@@ -93,7 +94,7 @@ func (e *export) file(ctx context.Context, name string) (done exported, err erro
 	if err != nil {
 		return done, fmt.Errorf("export: %w", plain(err))
 	}
-	keys, size, err := readRDB(ctx, f, nil)
+	keys, size, err := e.read(ctx, f, "reading the file back", done.Keys)
 	if err == nil && (keys != done.Keys || size != done.Bytes) {
 		err = errors.New("it isn't what was written")
 	}
@@ -115,7 +116,11 @@ func (e *export) to(ctx context.Context, out io.Writer) (done exported, err erro
 	}
 	defer conn.Close()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	if err := ask(conn, in, "REPLCONF", "capa", "eof"); err != nil {
+	total, err := countKeys(conn, in)
+	if err == nil {
+		err = ask(conn, in, "REPLCONF", "capa", "eof")
+	}
+	if err != nil {
 		return done, fmt.Errorf("export %s: %w", e.namespace, err)
 	}
 	line, err := askRESP(conn, in, "SYNC")
@@ -127,7 +132,7 @@ func (e *export) to(ctx context.Context, out io.Writer) (done exported, err erro
 		return done, fmt.Errorf("export %s: %w", e.namespace, err)
 	}
 	tail := &beforeMark{out: out, mark: []byte(mark)}
-	done.Keys, done.Bytes, err = readRDB(ctx, io.TeeReader(in, tail), e.progress())
+	done.Keys, done.Bytes, err = e.read(ctx, io.TeeReader(in, tail), "exporting", total)
 	if err == nil {
 		err = tail.end(in)
 	}
@@ -143,8 +148,34 @@ func (e *export) to(ctx context.Context, out io.Writer) (done exported, err erro
 // exportValue is the most of a value that is looked at: it is written whatever its size.
 const exportValue = 64 << 20
 
-// readRDB reads a file to its end, whose checksum must be right, and tells of the way.
-func readRDB(ctx context.Context, in io.Reader, tell func(keys int, size int64)) (keys int, size int64, err error) {
+// countKeys returns how many keys the namespace has in all databases, for the progress display; 0 if the node refuses to say.
+func countKeys(conn net.Conn, in *bufio.Reader) (keys int, err error) {
+	line, err := askRESP(conn, in, "INFO", "keyspace")
+	size, bulk := strings.CutPrefix(line, "$")
+	n, bad := strconv.ParseUint(size, 10, 16)
+	if err != nil || !bulk || bad != nil {
+		return 0, err
+	}
+	info := make([]byte, n+2)
+	if _, err := io.ReadFull(in, info); err != nil {
+		return 0, err
+	}
+	for line := range strings.Lines(string(info)) {
+		var db, count int
+		if _, err := fmt.Sscanf(line, "db%d:keys=%d", &db, &count); err == nil {
+			keys += count
+		}
+	}
+	return keys, nil
+}
+
+// read reads an RDB file of about total keys to its end, whose checksum must be right, and shows its progress.
+func (e *export) read(ctx context.Context, in io.Reader, step string, total int) (keys int, size int64, err error) {
+	var keysRead, bytesRead atomic.Int64
+	defer e.showProgress(ctx, func() progress {
+		n := keysRead.Load()
+		return progress{text: fmt.Sprintf("%s: %d keys, %d MiB", step, n, bytesRead.Load()>>20), done: n, total: int64(total)}
+	})()
 	r := rdb.NewReader(in, exportValue)
 	for {
 		rec, err := r.Next()
@@ -158,9 +189,8 @@ func readRDB(ctx context.Context, in io.Reader, tell func(keys int, size int64))
 		case rec.Kind == rdb.Key || rec.Kind == rdb.Skipped:
 			keys++
 		}
-		if tell != nil {
-			tell(keys, r.Offset())
-		}
+		keysRead.Store(int64(keys))
+		bytesRead.Store(r.Offset())
 	}
 }
 
@@ -191,25 +221,6 @@ func (w *beforeMark) end(in io.Reader) error {
 		}
 	}
 	return nil
-}
-
-// exportTell is how often a person hears of an export.
-const exportTell = time.Second
-
-// progress tells a terminal how far the export is, nobody else.
-func (e *export) progress() func(keys int, size int64) {
-	screen, ok := e.stderr.(*os.File)
-	if !ok || !term.IsTerminal(int(screen.Fd())) {
-		return nil
-	}
-	last := time.Now()
-	return func(keys int, size int64) {
-		if keys%1024 != 0 && size < 1<<20 || time.Since(last) < exportTell {
-			return
-		}
-		last = time.Now()
-		fmt.Fprintf(screen, "%d keys, %d MiB\n", keys, size>>20)
-	}
 }
 
 // dial connects to a node as a client of the namespace. An admin's token is good for the admin's own namespace alone, so that makes another one.
@@ -266,16 +277,9 @@ func (e *export) revoke(ctx context.Context) {
 }
 
 // ask sends a command that is answered with OK, or an error.
-func ask(conn io.Writer, in *bufio.Reader, words ...string) error {
-	b := fmt.Appendf(nil, "*%d\r\n", len(words))
-	for _, w := range words {
-		b = fmt.Appendf(b, "$%d\r\n%s\r\n", len(w), w)
-	}
-	if _, err := conn.Write(b); err != nil {
-		return err
-	}
-	line, err := in.ReadString('\n')
-	if line = strings.TrimSpace(line); err == nil && line != "+OK" {
+func ask(conn net.Conn, in *bufio.Reader, words ...string) error {
+	line, err := askRESP(conn, in, words...)
+	if err == nil && line != "+OK" {
 		err = errors.New(strings.TrimPrefix(line, "-"))
 	}
 	return err

@@ -157,8 +157,12 @@ func checkRESP(ctx context.Context, c *config, writes bool) (refusal, err error)
 }
 
 // askRESP sends a command of one word, and returns the line that answers it.
-func askRESP(conn net.Conn, r *bufio.Reader, word string) (string, error) {
-	if _, err := fmt.Fprintf(conn, "*1\r\n$%d\r\n%s\r\n", len(word), word); err != nil {
+func askRESP(conn net.Conn, r *bufio.Reader, words ...string) (string, error) {
+	b := fmt.Appendf(nil, "*%d\r\n", len(words))
+	for _, w := range words {
+		b = fmt.Appendf(b, "$%d\r\n%s\r\n", len(w), w)
+	}
+	if _, err := conn.Write(b); err != nil {
 		return "", err
 	}
 	line, err := r.ReadString('\n')

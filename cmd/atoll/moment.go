@@ -16,7 +16,7 @@ const momentForms = `"2026-12-22 09:30:00" (UTC, as tables print it), 09:30 or 2
 
 var (
 	clockForm = regexp.MustCompile(`^(?:(\d{4}-\d\d-\d\d|(?i:today|yesterday))([Tt ]))?(\d\d?:\d\d)(:\d\d(?:[.,]\d+)?)? ?(.*)$`)
-	agoPart   = regexp.MustCompile(`(\d+|\ban?\b) ?(sec|min|hour|day|week)(?:ond|ute)?s?\b`)
+	agoPart   = regexp.MustCompile(`([\d.]+|\ban?\b) ?(sec|min|hour|day|week)(?:ond|ute)?s?\b`)
 )
 
 // momentOf parses the value of --at. Local times are in the location of now.
@@ -120,7 +120,7 @@ func parseAgo(s string) (time.Duration, bool) {
 	}
 	s = agoPart.ReplaceAllStringFunc(strings.TrimSuffix(s, " ago"), func(part string) string {
 		m := agoPart.FindStringSubmatch(part)
-		if !digits(m[1]) {
+		if m[1][0] == 'a' {
 			m[1] = "1"
 		}
 		if weeks, err := strconv.Atoi(m[1]); m[2] == "week" && err == nil && weeks < math.MaxInt/7 {
