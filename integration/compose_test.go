@@ -2,6 +2,7 @@ package integration
 
 import (
 	"context"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"flag"
@@ -31,14 +32,15 @@ type composed struct {
 	ports   []string // of data-1 to data-4, on the loopback
 	env     []string
 	join    string // directory of the join token
+	backups string // directory that the data nodes have as /backups
 }
 
 func newComposed(t *testing.T) *composed {
 	t.Helper()
 	addrs := porttest.Addrs(t, 5)
-	c := &composed{t: t, project: fmt.Sprintf("atoll-test-%d", os.Getpid()), join: t.TempDir()}
+	c := &composed{t: t, project: fmt.Sprintf("atoll-test-%d", os.Getpid()), join: t.TempDir(), backups: t.TempDir()}
 	image := c.project + ":test"
-	c.env = append(os.Environ(), "ATOLL_IMAGE="+image, "ATOLL_JOIN_DIR="+c.join)
+	c.env = append(os.Environ(), "ATOLL_IMAGE="+image, "ATOLL_JOIN_DIR="+c.join, "ATOLL_BACKUP_DIR="+c.backups, "ATOLL_BACKUP_LOG_EVERY=1s")
 	for i, addr := range addrs {
 		_, port, err := net.SplitHostPort(addr)
 		if err != nil {
@@ -216,9 +218,9 @@ func (c *composed) sentinel(token string) {
 	}
 }
 
-// TestCompose is an operator with docker-compose: a cluster, tenants, a fourth data node that lists them all from its
-// first answer, and a container of each kind that dies under load. What was acknowledged is there in the end.
-func TestCompose(t *testing.T) {
+// startComposed starts a new cluster as the compose file's comment says.
+func startComposed(t *testing.T) *composed {
+	t.Helper()
 	if !*testCompose {
 		t.Skip("containers are started with -compose")
 	}
@@ -235,6 +237,48 @@ func TestCompose(t *testing.T) {
 	c.invite("--role", "server", "--uses", "6")
 	c.compose("up", "-d")
 	c.serving(3)
+	return c
+}
+
+// TestComposeRestore loses every volume of the cluster, and gets it back by one command, with what was created after the backup.
+func TestComposeRestore(t *testing.T) {
+	c := startComposed(t)
+	restore := func() (string, error) {
+		cmd := exec.Command("../deploy/compose/restore", "/backups/first")
+		cmd.Env = append(c.env, "COMPOSE_PROJECT_NAME="+c.project)
+		out, err := cmd.CombinedOutput()
+		return string(out), err
+	}
+	place := filepath.Join(c.backups, "first")
+	must(t, errors.Join(os.Mkdir(place, 0o700), os.Chmod(place, 0o777), os.Chmod(c.backups, 0o755)))
+	c.atoll("backup", "schedule", "--to", "/backups/first", "--every", "24h")
+	c.atoll("backup", "run")
+	late := c.create("late")
+	must(t, c.client(1, late).Set(t.Context(), "k", "v", 0).Err())
+	at := momentBetween().Format(time.RFC3339Nano)
+	c.until("the moment is stored", func() error {
+		_, err := c.tryCompose("exec", "-T", "data-1", "/atoll", "backup", "fetch", "/backups/first", "/tmp/"+rand.Text(), "--at", at)
+		return err
+	})
+	if out, err := restore(); err == nil || !strings.Contains(out, "holds a node already") {
+		t.Fatalf("a restore over the running cluster: %v\n%s", err, out)
+	}
+	c.compose("down", "-v", "--timeout", "1")
+
+	if out, err := restore(); err != nil || !strings.Contains(out, "no backup schedule") {
+		t.Fatalf("%v\n%s", err, out)
+	}
+	for node := 1; node <= 3; node++ {
+		if got, err := c.client(node, late).Get(t.Context(), "k").Result(); err != nil || got != "v" {
+			t.Errorf("data-%d has %q, %v", node, got, err)
+		}
+	}
+}
+
+// TestCompose is an operator with docker-compose: a cluster, tenants, a fourth data node that lists them all from its
+// first answer, and a container of each kind that dies under load. What was acknowledged is there in the end.
+func TestCompose(t *testing.T) {
+	c := startComposed(t)
 
 	const namespaces = 20
 	tokens := map[string]string{}

@@ -1,9 +1,11 @@
 package metadata
 
 import (
+	"context"
 	"io"
 	"iter"
 	"log/slog"
+	"time"
 
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
@@ -35,10 +37,11 @@ func Restore(c RestoreConfig) (Restored, error) {
 	})
 }
 
-// SaveConfig says what the metadata of a new cluster is made of. Every field is required.
+// SaveConfig says what the metadata of a new cluster is made of. Every field but DataNodeID is required.
 type SaveConfig struct {
 	Dir            string // exists, and is empty
-	NodeID         string // also of the data node that has the save's rows
+	NodeID         string
+	DataNodeID     string // of the data node that has the save's rows; empty: NodeID
 	ClusterAddr    string // advertised host:port
 	HTTPAddr       string
 	AdminTokenFile string                       // gets a new admin token
@@ -55,8 +58,22 @@ func RestoreSave(c SaveConfig) (Restored, error) {
 		Config: consensus.Config{
 			Dir: c.Dir, NodeID: c.NodeID, ClusterAddr: c.ClusterAddr, HTTPAddr: c.HTTPAddr, AdminTokenFile: c.AdminTokenFile, Log: c.Log,
 		},
-		View: c.View, Floor: c.Floor, Incarnation: c.Incarnation, DataHistoryID: c.DataHistoryID,
+		View: c.View, Floor: c.Floor, DataNodeID: c.DataNodeID, Incarnation: c.Incarnation, DataHistoryID: c.DataHistoryID,
 	})
+}
+
+// LacksBackupSchedule waits until the cluster has a leader, and reports whether it has no backup schedule. It is false if ctx ends first.
+func (n *Node) LacksBackupSchedule(ctx context.Context) bool {
+	for {
+		if state, err := n.consensus.Read(ctx); err == nil {
+			return state.Cluster().GetBackups() == nil
+		}
+		select {
+		case <-ctx.Done():
+			return false
+		case <-time.After(time.Second):
+		}
+	}
 }
 
 // AskedSuffix ends the name of the file by which an admin token is asked for.

@@ -90,6 +90,11 @@ func (c *RegisterNode) apply(t *txn) (Result, *Error) {
 	if err := c.validatePrimary(group, node); err != nil {
 		return Result{}, err
 	}
+	// BeginFromSave names the primary before it has registered. An empty disk in its place would serve every namespace as empty.
+	if node == nil && group.Primary == c.NodeID && group.PrimaryIncarnation != c.Incarnation && t.Format() >= 3 {
+		return Result{}, refuse(CodePrecondition, "incarnation",
+			"node %q is to bring the restored data, and this is another disk: start it on the data directory that the restore has written", c.NodeID)
+	}
 	if c.HasData {
 		group = t.learnHistory(group, c.DataHistoryID)
 	}

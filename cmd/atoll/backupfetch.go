@@ -76,7 +76,10 @@ stored, or there is data of namespaces whose names and tokens weren't stored.`
 
 // newFetch prepares a fetch from a place, up to the moment that the value of --at names.
 func newFetch(c *config, place, when string) (f *datanode.Fetch, err error) {
-	f = &datanode.Fetch{Place: place}
+	f = new(datanode.Fetch)
+	if f.Place, err = sourcePath(place); err != nil {
+		return nil, err
+	}
 	if f.Config, err = backupKeys(c); err != nil || when == "" {
 		return f, err
 	}

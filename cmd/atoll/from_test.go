@@ -29,6 +29,7 @@ func TestFrom(t *testing.T) {
 		{"made from it", made(save), save, false, ""},
 		{"made from it, which is gone", made("/nowhere/save"), "/nowhere/save", false, ""},
 		{"made from another", made(other), save, false, "was made from another save, " + other},
+		{"made for another moment", map[string]string{fromFile: `{"format":1,"from":"` + save + `","moment":"1h"}`}, save, false, "another moment, 1h"},
 		{"another format", map[string]string{fromFile: `{"format":2}`}, save, false, "can't be read"},
 		{"damaged", map[string]string{fromFile: `{"form`}, save, false, "can't be read"},
 		{"a metadata node", map[string]string{"meta/x": ""}, save, false, "holds a node already"},
@@ -77,5 +78,5 @@ func TestFrom(t *testing.T) {
 }
 
 func fromNode(dir, from string) *node {
-	return &node{log: slog.New(slog.DiscardHandler), config: &config{values: map[string]any{"data-dir": dir, "from": from, "join": []string(nil)}}}
+	return &node{log: slog.New(slog.DiscardHandler), config: &config{values: map[string]any{"data-dir": dir, "from": from, "from-at": "", "join": []string(nil)}}}
 }

@@ -29,12 +29,13 @@ import (
 )
 
 func (p *program) serverCommand() *cobra.Command {
-	c := p.nodeCommandOf("server", "Run a metadata node and a data node in one process", p.dataKeys(append(metaKeys(), "from")...), true, true)
+	c := p.nodeCommandOf("server", "Run a metadata node and a data node in one process", p.dataKeys(append(metaKeys(), "from", "from-at", "from-accept-loss")...), true, true)
 	c.Long = c.Short + `.
 
-With --from it begins a new cluster on an empty data directory, with the namespaces, tokens and data of a save, which BGSAVE has
-made below DATA-DIR/data/saves of a data node. The save is checked, and only read. The cluster gets an id of its own, and may run
-beside the one that was saved. Tokens of the save work, also those that were revoked only after it; a new admin token is written, too.
+With --from it begins a new cluster on an empty data directory, with the namespaces, tokens and data of a place with backups, or of a
+save. A place is read as backup fetch does: up to the end of its stored log, or to --from-at. BGSAVE makes saves below DATA-DIR/data/saves.
+The source is checked, and only read. The cluster gets an id of its own, and may run beside the original one. It has no backup schedule.
+Tokens of the restored moment work, also those that were revoked after it; a new admin token is written, too.
 Later starts may have the same --from: they go on with what the data directory has by then.`
 	return c
 }
@@ -55,7 +56,7 @@ func (p *program) nodeCommandOf(use, short string, keys []string, meta, data boo
 		if !meta && len(c.list("join")) == 0 {
 			return errors.New("--join (ATOLL_JOIN): a data node needs the cluster address of a metadata node")
 		}
-		n := &node{config: c, log: newLog(c, p.stderr)}
+		n := &node{program: p, config: c, log: newLog(c, p.stderr)}
 		for _, name := range c.unknown {
 			n.log.Warn("there is no such variable: see CONFIG.md", "name", name)
 		}
@@ -87,15 +88,16 @@ func newLog(c *config, w io.Writer) *slog.Logger {
 
 // node is one process of the cluster: a metadata node, a data node or both, behind one cluster port.
 type node struct {
-	config *config
-	log    *slog.Logger
-	dir    *dataDir
-	lis    listeners
-	mux    *rpc.Mux
-	grpc   *grpc.Server
-	meta   *metadata.Node
-	data   *datanode.Node
-	stop   context.CancelFunc // of run
+	program *program
+	config  *config
+	log     *slog.Logger
+	dir     *dataDir
+	lis     listeners
+	mux     *rpc.Mux
+	grpc    *grpc.Server
+	meta    *metadata.Node
+	data    *datanode.Node
+	stop    context.CancelFunc // of run
 
 	identity   *mtls.Identity
 	roles      []mtls.Role
@@ -108,9 +110,9 @@ type node struct {
 // open takes the directory and the ports, in this order, and builds what serves them.
 func (n *node) open(ctx context.Context, meta, data bool) (err error) {
 	c := n.config
-	var save *datanode.Save
+	var source *restoration
 	if meta && data {
-		if save, err = n.openSave(ctx); err != nil {
+		if source, err = n.openSource(ctx); err != nil {
 			return err
 		}
 	}
@@ -120,7 +122,7 @@ func (n *node) open(ctx context.Context, meta, data bool) (err error) {
 	if n.dir, err = openDataDir(c.text("data-dir"), c.text("node-id")); err != nil {
 		return err
 	}
-	if save == nil {
+	if source == nil {
 		if err := n.dir.whole(); err != nil {
 			return err
 		}
@@ -135,8 +137,8 @@ func (n *node) open(ctx context.Context, meta, data bool) (err error) {
 		return err
 	}
 	n.secure(data)
-	if save != nil {
-		if err := n.restore(ctx, save); err != nil {
+	if source != nil {
+		if err := n.restore(ctx, source); err != nil {
 			return fmt.Errorf("--from (%s): %w", envName("from"), err)
 		}
 	}
@@ -317,11 +319,14 @@ func (n *node) run(ctx context.Context) error {
 	})
 	reloaded := n.start(cancel, "reload certificates", func() error { n.reload(ctx); return nil })
 	metaDone, dataDone := closed(), closed()
+	var warning sync.WaitGroup
+	defer warning.Wait()
 	if n.meta != nil {
 		if n.emptied { // it has a certificate, and would be refused before the cluster knows of the invitation
 			<-invited
 		}
 		metaDone = n.start(cancel, "run the metadata node", func() error { return n.meta.Run(metaCtx) })
+		warning.Go(func() { n.warnUnscheduled(ctx) })
 	}
 	if n.data != nil {
 		dataDone = n.start(cancel, "run the data node", func() error { return n.data.Run(dataCtx) })

@@ -7,6 +7,9 @@
 #   docker-compose exec meta-1 /atoll ns create acme
 #   redis-cli -a <token>
 #
+# Backups: `atoll backup schedule --to /backups/NAME` writes below ./backups or ATOLL_BACKUP_DIR, which user 65532 must be able to write to. For a bucket
+# or encryption, put ATOLL_BACKUP_ACCESS_KEY, ATOLL_BACKUP_SECRET_KEY and ATOLL_BACKUP_KEY into an .env file. `./restore PLACE` begins a cluster from backups.
+#
 # `docker-compose --profile grow up -d` adds a fourth data node, `--profile monitoring` Prometheus with Atoll's alerts, and
 # Grafana with a dashboard: on 127.0.0.1:9090 and 127.0.0.1:3000 (admin, admin).
 # Clients that ask the nodes where the primary is, as Sentinel's do, are told the containers' names. Where they run outside, say in an .env file by
@@ -56,8 +59,15 @@ x-joining-environment: &joining-environment
   ATOLL_JOIN_TOKEN_FILE: /join/token
   ATOLL_JOIN_TOKEN: ${ATOLL_JOIN_TOKEN:-} # of an .env that has it: the file does as well
 
-x-data-environment: &data-environment
+x-backup-environment: &backup-environment
   <<: *environment
+  ATOLL_BACKUP_ACCESS_KEY: ${ATOLL_BACKUP_ACCESS_KEY:-}
+  ATOLL_BACKUP_SECRET_KEY: ${ATOLL_BACKUP_SECRET_KEY:-}
+  ATOLL_BACKUP_KEY: ${ATOLL_BACKUP_KEY:-}
+
+x-data-environment: &data-environment
+  <<: *backup-environment
+  ATOLL_BACKUP_LOG_EVERY: ${ATOLL_BACKUP_LOG_EVERY:-1m}
   ATOLL_RESP_ADDR: 0.0.0.0:6379
   ATOLL_JOIN: meta-1:7379,meta-2:7379,meta-3:7379
   ATOLL_JOIN_TOKEN_FILE: /join/token
@@ -99,7 +109,7 @@ services:
     environment:
       <<: *data-environment
       ATOLL_ADVERTISE_RESP_ADDR: ${ATOLL_RESP_ADVERTISE_1:-}
-    volumes: ["data-1:/data", "${ATOLL_JOIN_DIR:-./join}:/join:ro"]
+    volumes: ["data-1:/data", "${ATOLL_JOIN_DIR:-./join}:/join:ro", "${ATOLL_BACKUP_DIR:-./backups}:/backups"]
     ports: ["127.0.0.1:${ATOLL_RESP_PORT_1:-6379}:6379"]
   data-2:
     <<: *data
@@ -107,7 +117,7 @@ services:
     environment:
       <<: *data-environment
       ATOLL_ADVERTISE_RESP_ADDR: ${ATOLL_RESP_ADVERTISE_2:-}
-    volumes: ["data-2:/data", "${ATOLL_JOIN_DIR:-./join}:/join:ro"]
+    volumes: ["data-2:/data", "${ATOLL_JOIN_DIR:-./join}:/join:ro", "${ATOLL_BACKUP_DIR:-./backups}:/backups"]
     ports: ["127.0.0.1:${ATOLL_RESP_PORT_2:-6380}:6379"]
     depends_on:
       data-1:
@@ -118,7 +128,7 @@ services:
     environment:
       <<: *data-environment
       ATOLL_ADVERTISE_RESP_ADDR: ${ATOLL_RESP_ADVERTISE_3:-}
-    volumes: ["data-3:/data", "${ATOLL_JOIN_DIR:-./join}:/join:ro"]
+    volumes: ["data-3:/data", "${ATOLL_JOIN_DIR:-./join}:/join:ro", "${ATOLL_BACKUP_DIR:-./backups}:/backups"]
     ports: ["127.0.0.1:${ATOLL_RESP_PORT_3:-6381}:6379"]
     depends_on:
       data-1:
@@ -130,8 +140,17 @@ services:
     environment:
       <<: *data-environment
       ATOLL_ADVERTISE_RESP_ADDR: ${ATOLL_RESP_ADVERTISE_4:-}
-    volumes: ["data-4:/data", "${ATOLL_JOIN_DIR:-./join}:/join:ro"]
+    volumes: ["data-4:/data", "${ATOLL_JOIN_DIR:-./join}:/join:ro", "${ATOLL_BACKUP_DIR:-./backups}:/backups"]
     ports: ["127.0.0.1:${ATOLL_RESP_PORT_4:-6382}:6379"]
+
+  restore: # run by ./restore: fills the empty volumes of meta-1 and data-1
+    <<: *atoll
+    profiles: [restore]
+    restart: "no"
+    entrypoint: [/atoll, backup, restore, --meta-dir, /meta, --meta-node-id, meta-1, --node-id, data-1]
+    environment:
+      <<: *backup-environment
+    volumes: ["meta-1:/meta", "data-1:/data", "${ATOLL_BACKUP_DIR:-./backups}:/backups:ro"]
 
   prometheus:
     image: ${PROMETHEUS_IMAGE:-prom/prometheus:v3.5.0}

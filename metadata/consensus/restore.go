@@ -1,6 +1,7 @@
 package consensus
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -91,8 +92,8 @@ type SaveConfig struct {
 	View iter.Seq[*atollpb.ViewFrame]
 	// Floor is at or above every revision in the save: ids and revisions go on above it.
 	Floor uint64
-	// Incarnation is that of the data node of this node's id, which has the save's rows; DataHistoryID is theirs.
-	Incarnation, DataHistoryID string
+	// DataNodeID and Incarnation name the data node that has the save's rows; an empty id is this node's. DataHistoryID is that of the rows.
+	DataNodeID, Incarnation, DataHistoryID string
 }
 
 // RestoreSave builds the directory of the one metadata node of a new cluster with the namespaces and tokens of a save.
@@ -114,7 +115,7 @@ func RestoreSave(c SaveConfig) (Restored, error) {
 	return c.rebuild(fsm, id, max(fsm.State().Applied(), c.Floor)+1, secret, func(node raftfsm.MetadataNode, admin raftfsm.NewToken) raftfsm.Command {
 		return &raftfsm.BeginFromSave{
 			ClusterID: id, MetadataHistoryID: newID(), MetadataNode: node, AdminToken: admin,
-			NodeID: c.NodeID, Incarnation: c.Incarnation, DataHistoryID: c.DataHistoryID, NewHistoryID: newID(),
+			NodeID: cmp.Or(c.DataNodeID, c.NodeID), Incarnation: c.Incarnation, DataHistoryID: c.DataHistoryID, NewHistoryID: newID(),
 			GraceUntilMs: time.Now().Add(graceMin).UnixMilli(), FormatVersion: rpc.FormatNewest,
 		}
 	})
