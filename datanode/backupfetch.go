@@ -60,7 +60,7 @@ func (f *Fetch) Progress() (log bool, done, total int64) {
 	if total := f.entriesOf.Load(); total > 0 {
 		return true, f.entries.Load(), total
 	}
-	return false, f.files.Bytes.Load(), 0
+	return false, f.files.Done.Load(), f.files.Total.Load()
 }
 
 // FetchBackup is Fetch.Run for callers that show no progress.

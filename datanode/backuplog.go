@@ -11,6 +11,9 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
+// placeRetry is the longest pause before a place that was refused is tried again.
+const placeRetry = 5 * time.Second
+
 // errLogAhead is why a primary can't continue a stored log.
 var errLogAhead = errors.New("the stored log is ahead of the primary's, as after a data directory was put back: schedule the backups to another place or prefix")
 
@@ -20,6 +23,7 @@ func (b *backups) shipLog(ctx context.Context) {
 	defer tick.Stop()
 	var w *logWriter
 	var next time.Time
+	var place string // that w and next are for
 	defer func() { w.close() }()
 	for {
 		select {
@@ -28,9 +32,9 @@ func (b *backups) shipLog(ctx context.Context) {
 		case <-tick.C:
 		}
 		s, rows := b.schedule(), b.n.member.Store()
-		if w != nil && (s == nil || w.rows != rows || w.place != s.Place) {
+		if s.GetPlace() != place || w != nil && w.rows != rows {
 			w.close()
-			w, next = nil, time.Time{}
+			w, next, place = nil, time.Time{}, s.GetPlace()
 		}
 		if s == nil || rows == nil || time.Now().Before(next) {
 			continue
@@ -38,14 +42,15 @@ func (b *backups) shipLog(ctx context.Context) {
 		if w == nil {
 			repo, err := b.open(s)
 			if err == nil {
-				err = repo.Claim(ctx, b.n.identity.ClusterID())
+				err = b.checkPlace(ctx, repo, s)
 			}
 			if err != nil {
 				b.failed(s.Place, "can't store the log", err)
 				b.update(func(*atollpb.BackupState) { b.begun = s.Place }) // the backup says it, too
+				next = time.Now().Add(min(b.n.cfg.Backup.LogEvery, placeRetry))
 				continue
 			}
-			w = newLogWriter(b.n, repo, s.Place, rows)
+			w = newLogWriter(b.n, repo, rows)
 		}
 		gap, err := w.step(ctx)
 		if ctx.Err() != nil {
@@ -71,7 +76,6 @@ func (b *backups) shipLog(ctx context.Context) {
 type logWriter struct {
 	n       *Node
 	repo    *backup.Repo
-	place   string
 	rows    *store.Store
 	entries *backup.Shipper
 	limit   uint64 // the last entry of this step
@@ -80,8 +84,8 @@ type logWriter struct {
 	revision uint64               // of the last view in series
 }
 
-func newLogWriter(n *Node, repo *backup.Repo, place string, rows *store.Store) *logWriter {
-	w := &logWriter{n: n, repo: repo, place: place, rows: rows}
+func newLogWriter(n *Node, repo *backup.Repo, rows *store.Store) *logWriter {
+	w := &logWriter{n: n, repo: repo, rows: rows}
 	w.entries = repo.Ship(rows.Log(), func() uint64 { return min(w.limit, rows.Applied().Index) })
 	return w
 }
