@@ -1,7 +1,9 @@
 package rdb
 
 import (
+	"bufio"
 	"bytes"
+	"errors"
 	"fmt"
 	"strconv"
 )
@@ -55,6 +57,10 @@ func (r *Reader) count(mark byte) int64 {
 func (r *Reader) line() []byte {
 	line, err := r.in.ReadSlice('\n')
 	r.read += int64(len(line))
+	if errors.Is(err, bufio.ErrBufferFull) {
+		r.fail("a line that begins with %.40q has no end", line)
+		return nil
+	}
 	if r.sum = Sum(r.sum, line); err != nil {
 		r.ended(err)
 		return nil

@@ -2,6 +2,7 @@ package rdb
 
 import (
 	"bufio"
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -22,6 +23,10 @@ type Log struct {
 	Flavour Flavour
 	// Torn says where the last file ends within a command, once Next has returned io.EOF; empty: it is whole. All before that was handed on.
 	Torn string
+	// Manifest says that a manifest names the files, as from Redis 7 on.
+	Manifest bool
+	// Open opens a file of records. It may be replaced before the first Next, to unpack files for example.
+	Open func(name string) (io.ReadCloser, error)
 
 	files fs.FS
 	names []string // still to be read
@@ -31,9 +36,9 @@ type Log struct {
 	r     *Reader
 }
 
-// OpenLog opens the log in a folder: in itself, or in its appendonlydir. What the folder holds beside the log isn't read.
+// OpenLog opens what a server would load from a folder: the log, in the folder itself or in its appendonlydir, or else the RDB file. Nothing else is read.
 func OpenLog(folder fs.FS, valueMax int) (*Log, error) {
-	l := &Log{files: folder, max: valueMax}
+	l := OpenLogFile(folder, "", valueMax)
 	for _, dir := range []string{".", "appendonlydir"} {
 		names, err := fs.Glob(folder, path.Join(dir, "*.manifest"))
 		switch {
@@ -42,20 +47,30 @@ func OpenLog(folder fs.FS, valueMax int) (*Log, error) {
 		case len(names) > 1:
 			return nil, fmt.Errorf("%w: there are several logs: %s", ErrFormat, strings.Join(names, ", "))
 		case len(names) == 1:
+			l.names, l.Manifest = nil, true
 			return l, l.readManifest(names[0])
 		}
 	}
-	names, err := fs.Glob(folder, "*.aof")
-	if err == nil && len(names) != 1 {
-		err = fmt.Errorf("%w: there is no manifest, and not one file *.aof but %d", ErrFormat, len(names))
+	for _, pattern := range []string{"*.aof", "dump.rdb", "*.rdb"} {
+		l.names = nil
+		for _, packed := range []string{"", ".gz", ".zst", ".bz2"} {
+			if len(l.names) == 0 {
+				l.names, _ = fs.Glob(folder, pattern+packed) // the patterns are valid
+			}
+		}
+		switch {
+		case len(l.names) == 1:
+			return l, nil
+		case len(l.names) > 1:
+			return nil, fmt.Errorf("%w: there are several files, name one: %s", ErrFormat, strings.Join(l.names, ", "))
+		}
 	}
-	l.names = names
-	return l, err
+	return nil, fmt.Errorf("%w: there is no manifest, no file *.aof and no file *.rdb", ErrFormat)
 }
 
 // OpenLogFile opens a single file of commands.
 func OpenLogFile(folder fs.FS, name string, valueMax int) *Log {
-	return &Log{files: folder, names: []string{name}, max: valueMax}
+	return &Log{files: folder, names: []string{name}, max: valueMax, Open: func(name string) (io.ReadCloser, error) { return folder.Open(name) }}
 }
 
 // manifestMax bounds a manifest, which has a line for each file.
@@ -105,23 +120,25 @@ func (l *Log) readManifest(name string) error {
 	return nil
 }
 
+// manifestLine reads the pairs of a line in any order, and ignores those that it doesn't know, as Redis does: Redis 8 adds startoffset and endoffset.
 func manifestLine(line string) (name string, seq int, kind string, ok bool) {
-	rest, found := strings.CutPrefix(line, "file ")
-	if !found {
-		return "", 0, "", false
+	var words []string
+	for line != "" {
+		word, rest, _ := strings.Cut(line, " ")
+		if quoted, err := strconv.QuotedPrefix(line); err == nil {
+			word, _ = strconv.Unquote(quoted)
+			rest = line[len(quoted):]
+		}
+		words, line = append(words, word), strings.TrimLeft(rest, " ")
 	}
-	if quoted, err := strconv.QuotedPrefix(rest); err == nil {
-		name, err = strconv.Unquote(quoted)
-		rest, ok = rest[len(quoted):], err == nil
-	} else {
-		name, rest, ok = strings.Cut(rest, " ")
+	pairs := make(map[string]string)
+	for i := 0; i+1 < len(words); i += 2 {
+		pairs[strings.ToLower(words[i])] = words[i+1]
 	}
-	words := strings.Fields(rest)
-	if !ok || len(words) != 4 || words[0] != "seq" || words[2] != "type" || !fs.ValidPath(name) || strings.Contains(name, "/") || name == "." {
-		return "", 0, "", false
-	}
-	seq, err := strconv.Atoi(words[1])
-	return name, seq, words[3], err == nil && seq >= 0 && len(words[3]) == 1 && strings.Contains("bih", words[3])
+	name, kind = pairs["file"], pairs["type"]
+	seq, err := strconv.Atoi(pairs["seq"])
+	ok = len(words)%2 == 0 && fs.ValidPath(name) && !strings.Contains(name, "/") && name != "."
+	return name, seq, kind, ok && err == nil && seq >= 0 && len(kind) == 1 && strings.Contains("bih", kind)
 }
 
 // Files returns the names of the files that are still to be read, the present one not among them.
@@ -135,7 +152,7 @@ func (l *Log) Next() (Record, error) {
 				return Record{}, io.EOF
 			}
 			l.name, l.names = l.names[0], l.names[1:]
-			f, err := l.files.Open(l.name)
+			f, err := l.Open(l.name)
 			if err != nil {
 				return Record{}, err
 			}
@@ -146,6 +163,8 @@ func (l *Log) Next() (Record, error) {
 		switch {
 		case err == nil:
 			return rec, nil
+		case !l.r.valid && !l.Manifest && (errors.Is(err, io.EOF) || errors.Is(err, errTorn)):
+			return Record{}, fmt.Errorf("%s: %w: it has %d bytes, and neither an RDB header nor a whole command", l.name, ErrFormat, l.r.read)
 		case errors.Is(err, errTorn) && len(l.names) == 0:
 			l.Torn = fmt.Sprintf("%s ends within the command that begins at byte %d", l.name, l.r.whole)
 		case !errors.Is(err, io.EOF):
@@ -177,14 +196,25 @@ func (r *Reader) logged() (rec Record, err error) {
 		if len(head) == 0 && errors.Is(err, io.EOF) {
 			return rec, io.EOF
 		}
-		if s := string(head); !strings.HasPrefix(s, "REDIS") && s != "VALKEY" {
+		switch s := string(head); {
+		case strings.HasPrefix(s, "REDIS") || s == "VALKEY":
+			r.valid = true
+		case len(head) == 0:
+			return rec, err
+		case s[0] == '*' || s[0] == '#' || s[0] == 0: // a power cut can leave zeros
 			r.begun, r.logs = true, true
+		default:
+			head, _ = r.in.Peek(512)
+			return rec, fmt.Errorf("%w, and no append-only file: %s", ErrFormat, describe(head))
 		}
 	}
 	if !r.logs {
 		rec, err := r.Next()
 		if !errors.Is(err, io.EOF) {
 			return rec, err
+		}
+		if tail, _ := r.in.Peek(eofMarkBytes + 1); len(tail) == eofMarkBytes && len(bytes.Trim(tail, "0123456789abcdef")) == 0 {
+			return Record{}, io.EOF
 		}
 		r.err, r.logs, r.db = nil, true, 0
 	}
@@ -199,7 +229,7 @@ func (r *Reader) logged() (rec Record, err error) {
 		if r.command(&rec); r.err != nil {
 			break
 		}
-		if len(rec.Args) != 2 || !strings.EqualFold(string(rec.Args[0]), "select") {
+		if r.valid = true; len(rec.Args) != 2 || !strings.EqualFold(string(rec.Args[0]), "select") {
 			return rec, nil
 		}
 		if r.db, err = strconv.Atoi(string(rec.Args[1])); err != nil || r.db < 0 {
@@ -210,6 +240,23 @@ func (r *Reader) logged() (rec Record, err error) {
 		r.err = errTorn
 	}
 	return Record{}, r.err
+}
+
+// eofMarkBytes is the length of the random text that ends a diskless transfer. `redis-cli --rdb -` leaves it behind the file.
+const eofMarkBytes = 40
+
+// describe says what a file is that begins with these bytes.
+func describe(head []byte) string {
+	const tarMagicAt = 257
+	if len(head) > tarMagicAt && bytes.HasPrefix(head[tarMagicAt:], []byte("ustar")) {
+		return "it is a tar archive, unpack it first"
+	}
+	for magic, kind := range map[string]string{"PK\x03\x04": "zip", "\xfd7zXZ": "xz", "\x04\x22\x4d\x18": "lz4", "7z\xbc\xaf": "7z"} {
+		if bytes.HasPrefix(head, []byte(magic)) {
+			return "it is packed with " + kind + ", unpack it first"
+		}
+	}
+	return fmt.Sprintf("it begins with %.60q", head)
 }
 
 func atEnd(in *bufio.Reader) bool {

@@ -64,7 +64,11 @@ func TestLog(t *testing.T) {
 		{"damage", map[string]string{"appendonly.aof": words("SET a b") + "\x00\x00\x00\x00\n"}, `0 [SET a b] | appendonly.aof: not a whole RDB file: at byte 32: a command has "\x00\x00\x00\x00" where * and a number belong`},
 		{"a bad manifest", map[string]string{"x.manifest": "file ../a seq 1 type i"}, `not a whole RDB file: line 1 of x.manifest is "file ../a seq 1 type i"`},
 		{"an empty manifest", map[string]string{"x.manifest": "# nothing\n"}, `not a whole RDB file: x.manifest names 0 bases and 0 increments`},
-		{"nothing", map[string]string{"dump.rdb": base}, `not a whole RDB file: there is no manifest, and not one file *.aof but 0`},
+		{"offsets in the manifest", map[string]string{"x.manifest": "file a seq 1 type i startoffset 0 endoffset 9\r\nseq 2 type i file \"b c\"", "a": words("DEL a"), "b c": ""}, `0 [DEL a]`},
+		{"an RDB file", map[string]string{"dump.rdb": base, "temp-12.rdb": ""}, `2 a="\x01v"`},
+		{"one from redis-cli --rdb -", map[string]string{"x.rdb": base + strings.Repeat("0a", 20)}, `2 a="\x01v"`},
+		{"two RDB files", map[string]string{"a.rdb": base, "b.rdb": base}, `not a whole RDB file: there are several files, name one: a.rdb, b.rdb`},
+		{"nothing", map[string]string{"redis.conf": ""}, `not a whole RDB file: there is no manifest, no file *.aof and no file *.rdb`},
 	} {
 		folder := fstest.MapFS{}
 		for name, data := range test.files {

@@ -151,12 +151,14 @@ func (r *Reader) slotImport(rec *Record) {
 	rec.Kind, rec.What = Skipped, "import that hadn't ended, of the keys in slots "+strings.Join(slots, " ")
 }
 
-// earlyFunction reads a name, an engine, a description, if there is one, and code.
-func (r *Reader) earlyFunction() {
-	r.string(&r.content)
-	r.string(&r.content)
+// earlyFunction reads a library as the previews of Redis 7.0 wrote it: a name, an engine, an optional description, and code. Later versions have the name
+// and the engine in the code's first line, and no description.
+func (r *Reader) earlyFunction(rec *Record) {
+	rec.Kind, rec.Name, rec.Changed = Function, r.string(&r.name), "function library of a preview of Redis 7.0"
+	r.raw = fmt.Appendf(r.raw[:0], "#!%s name=%s\n", r.string(&r.content), rec.Name)
 	if r.length() != 0 {
 		r.string(&r.content)
 	}
-	r.string(&r.content)
+	r.raw = append(r.raw, r.string(&r.content)...)
+	rec.Value = r.raw
 }

@@ -41,7 +41,7 @@ func TestNewerFiles(t *testing.T) {
 		{"a damaged command", "VALKEY081\xf2*1\r\n$3\r\nSETTT" + noSum, `not a whole RDB file: at byte 23: a word of a command isn't followed by a new line`},
 		{"a command of another kind", "VALKEY081\xf2PING\r\n" + noSum, `not a whole RDB file: at byte 16: a command has "PING" where * and a number belong`},
 		{"slots on their way", "VALKEY080\xf3\x03job\x02\x01\x05\x07\x07\x00\x01a\x01v" + noSum, `0 : no import that hadn't ended, of the keys in slots 1-5 7-7 | 0 a: 0 "\x01v"`},
-		{"an early function", "REDIS0010\xf6\x01n\x03lua\x01\x01d\x04code\x00\x01a\x01v" + noSum, `0 : no function of a preview of Redis 7.0 | 0 a: 0 "\x01v"`},
+		{"an early function", "REDIS0010\xf6\x01n\x03lua\x01\x01d\x04code\x00\x01a\x01v" + noSum, "2 n=#!lua name=n\ncode | " + `0 a: 0 "\x01v"`},
 		{"an unknown form", "REDIS0017\x25\x03key\x01v" + noSum, `not a whole RDB file: at byte 14: the key "key" has a value of form 37, whose end isn't known`},
 		{"an opcode of the other", "VALKEY080\xf1\x00\x01a\x01v" + noSum, `not a whole RDB file: at byte 10: an opcode 241, which isn't known`},
 		{"no such template", "REDIS0015\xf2\x01\x01\x01a\x20\x03key\x02\x01v" + noSum, `not a whole RDB file: at byte 20: the key "key" refers to a template 2, which isn't there`},

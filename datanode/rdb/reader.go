@@ -63,6 +63,8 @@ type Record struct {
 	ExpireMS int64  // in Unix milliseconds; 0: never
 	What     string // where Kind is Skipped, such as "module ReJSON-RL"
 	Args     [][]byte
+	Lost     string // where Kind is Key: a part of it that Atoll doesn't keep, if any
+	Changed  string // where Kind is Key or Function: what Atoll keeps in another form, if anything
 }
 
 // Flavour says whose forms those are that Redis and Valkey number alike.
@@ -80,23 +82,25 @@ type Reader struct {
 	Flavour Flavour
 	Version int
 
-	in      *bufio.Reader
-	max     int    // bytes of a value
-	raw     []byte // of the value that is read
-	keeps   bool   // what is read belongs to raw
-	drops   bool   // it is for nobody
-	name    []byte
-	text    []byte // what take returns
-	content []byte
-	args    [][]byte
-	shared  templates
-	sum     uint64
-	db      int
-	read    int64
-	begun   bool
-	logs    bool  // the RDB file is over, if there was one, and commands follow
-	whole   int64 // where the last one began
-	err     error
+	in            *bufio.Reader
+	max           int    // bytes of a value
+	raw           []byte // of the value that is read
+	keeps         bool   // what is read belongs to raw
+	drops         bool   // it is for nobody
+	name          []byte
+	text          []byte // what take returns
+	content       []byte
+	args          [][]byte
+	shared        templates
+	lost, changed string // of the value that is read: see Record
+	sum           uint64
+	db            int
+	read          int64
+	begun         bool
+	logs          bool  // the RDB file is over, if there was one, and commands follow
+	whole         int64 // where the last one began
+	valid         bool  // the file has had an RDB header or a whole command
+	err           error
 }
 
 // NewReader returns a reader that leaves out values above so many bytes.
@@ -209,6 +213,7 @@ func (r *Reader) record(rec *Record) bool {
 			return true
 		}
 		r.metadata()
+		rec.Lost = "metadata that modules keep for a key"
 	case opIdle:
 		r.length()
 	case opResize:
@@ -232,8 +237,7 @@ func (r *Reader) record(rec *Record) bool {
 		rec.Kind, rec.Value = Function, r.string(&r.content)
 		return true
 	case opFunction7:
-		r.earlyFunction()
-		rec.Kind, rec.What = Skipped, "function of a preview of Redis 7.0"
+		r.earlyFunction(rec)
 		return true
 	case opModuleAux:
 		rec.Kind, rec.What = Skipped, "data of "+r.moduleValue()
@@ -246,7 +250,9 @@ func (r *Reader) record(rec *Record) bool {
 		}
 		rec.DB, rec.Name = r.db, r.string(&r.name)
 		r.raw, r.keeps = r.raw[:0], true
+		r.lost, r.changed = rec.Lost, ""
 		rec.Form, rec.What = r.value(op)
+		rec.Lost, rec.Changed = r.lost, r.changed
 		if r.drops && rec.What == "" {
 			rec.What = fmt.Sprintf("value above %d bytes", r.max)
 		}

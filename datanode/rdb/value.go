@@ -1,6 +1,10 @@
 package rdb
 
-import "strings"
+import (
+	"errors"
+	"fmt"
+	"strings"
+)
 
 // The forms of values, as datatype/dump.go has them, and those of which only the end is known here. Redis and Valkey number theirs alike from 22 on.
 const (
@@ -10,6 +14,7 @@ const (
 	formZSetText     = 3
 	formHash         = 4
 	formZSet         = 5
+	formModuleEarly  = 6 // previews of Redis 4.0
 	formModule       = 7
 	formZipmap       = 9
 	formHashZiplist  = 13
@@ -75,6 +80,11 @@ func (r *Reader) value(form byte) (read byte, unknown string) {
 		r.each(r.plain, r.skip)
 	case formStream5, formStream7, formStream72:
 		r.stream(form)
+	case formModuleEarly: // only the module knows where it ends
+		if id := r.length(); r.err == nil {
+			r.err = fmt.Errorf("%w: the key %.100q is a value of the module %s, in an early form that can't be read or skipped without the module: delete the key at the source",
+				errors.ErrUnsupported, r.name, moduleName(id))
+		}
 	case formModule:
 		return 0, r.moduleValue()
 	default:
@@ -205,13 +215,15 @@ func (r *Reader) stream(form byte) {
 			r.each(r.rawID)
 		})
 		if form == formStream88 {
-			r.each(r.rawID) // that XNACK has given back
+			r.each(r.rawID, func() { r.changed = "stream whose entries released by XNACK get a consumer" })
 		}
 	})
 	if form >= formStream86 { // who has added what, so that nobody adds it twice
 		r.length()
 		r.length()
-		r.each(r.skip, func() { r.each(r.skip, r.streamID) })
+		r.each(r.skip, func() {
+			r.each(r.skip, r.streamID, func() { r.lost = "idempotency ids of a stream" })
+		})
 		r.length()
 		r.length()
 	}
