@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"math"
 	"os"
 	"strconv"
 	"strings"
@@ -39,7 +40,7 @@ func (f *importFlags) add(flags *pflag.FlagSet) {
 	flags.StringSliceVar(&f.skip, "skip", nil, "names of commands in the source's stream that are left out")
 	flags.StringVar(&f.passwordFile, "source-password-file", "", "file with the source's password (default: that of the address, or "+sourcePassword+")")
 	flags.StringVar(&f.ca, "source-ca", "", "PEM file of the authorities that the source's certificate may be from (default: the system's)")
-	flags.StringVar(&f.spoolDir, "spool-dir", os.TempDir(), "directory for what the source writes while its data is copied")
+	flags.StringVar(&f.spoolDir, "spool-dir", os.TempDir(), "directory for what the source writes while its data is copied, and for a copy of standard input")
 	flags.StringVar(&f.spoolMax, "spool-max", "16GiB", "the most that may wait there; when it is more, the import ends")
 	f.kvrocksFlags.add(flags)
 }
@@ -64,7 +65,10 @@ SOURCE is redis://[user:password@]host[:port], rediss://... with TLS, or unix://
 data, and then executes each write, until it is interrupted or --finish finds that nothing is missing. The same command goes on where the last one
 ended. Until the import has finished, clients may read the namespaces, and not write.
 
-SOURCE may also be an RDB file, or a directory with append-only files. An import from files ends with them.
+SOURCE may also be an RDB file, an append-only file, a server's directory, or - for standard input. Files may be compressed with gzip, zstd or bzip2.
+An import from files ends with them.
+
+Every import ends with a count, by kind, of what was converted or left out. The exit code is 5 if anything was left out.
 
 From kvrocks://[:password@]host[:port] come all namespaces, with their names and tokens. The password is requirepass.
 
@@ -242,8 +246,12 @@ func (p *program) importFrom(ctx context.Context, c *config, f *importFlags, tex
 	if f.verify && !f.finish {
 		return p.verifyImport(ctx, l, names)
 	}
+	stop := func() {} // ends the import's progress display, before the comparison shows its own
 	if f.verify {
-		check := sync.OnceValue(func() error { return stillImporting(p.verifyImport(ctx, l, names)) })
+		check := sync.OnceValue(func() error {
+			stop()
+			return stillImporting(p.verifyImport(ctx, l, names))
+		})
 		for _, t := range l.Routes.Targets {
 			t.Check = func(context.Context) error { return check() }
 		}
@@ -251,7 +259,7 @@ func (p *program) importFrom(ctx context.Context, c *config, f *importFlags, tex
 	if f.scan {
 		return p.importScan(ctx, l, f)
 	}
-	stop := p.showImport(ctx, l)
+	stop = p.logProgress(ctx, func() progress { return liveProgress(l.Status()) })
 	err = l.Run(ctx)
 	stop()
 	s := l.Status()
@@ -265,12 +273,22 @@ func (p *program) importFrom(ctx context.Context, c *config, f *importFlags, tex
 const differencesShown = 20
 
 func (p *program) verifyImport(ctx context.Context, l *importer.Live, names []string) error {
+	var lines []string
 	shown := 0
+	stop := p.logProgress(ctx, func() progress { return liveProgress(l.Status()) })
 	v, err := l.Verify(ctx, func(d importer.Difference) {
+		place := fmt.Sprintf("%q in database %d", d.Key, d.DB)
+		if d.Library {
+			place = fmt.Sprintf("function library %q", d.Key)
+		}
 		if shown++; shown <= differencesShown {
-			fmt.Fprintf(p.stdout, "%q in database %d: %s\n", d.Key, d.DB, fmt.Sprintf(d.What, names[d.Namespace]))
+			lines = append(lines, place+": "+fmt.Sprintf(d.What, names[d.Namespace]))
 		}
 	})
+	stop()
+	for _, line := range lines {
+		fmt.Fprintln(p.stdout, line)
+	}
 	if err != nil {
 		return err
 	}
@@ -281,8 +299,8 @@ func (p *program) verifyImport(ctx context.Context, l *importer.Live, names []st
 	return nil
 }
 
-// importValueMax is the most that one value may have: an entry of the log takes no more.
-const importValueMax = 768 << 20
+// importValueMax is the most bytes that one value may have in a dump. This process holds it in memory while it sends the pieces.
+const importValueMax = min(16<<30, math.MaxInt/2)
 
 // leftOut names the first values that are left out.
 type leftOut struct {
@@ -306,39 +324,17 @@ func (l *leftOut) refused(r *importer.Refusal) bool {
 	return true
 }
 
-// showImport says each few seconds how far the import is.
-func (p *program) showImport(ctx context.Context, l *importer.Live) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
-	go func() {
-		defer close(done)
-		tick := time.NewTicker(importTells)
-		defer tick.Stop()
-		for {
-			select {
-			case <-ctx.Done():
-				return
-			case <-tick.C:
-				fmt.Fprintln(p.stderr, importLine(l.Status()))
-			}
-		}
-	}()
-	return func() {
-		cancel()
-		<-done
-	}
-}
-
-const importTells = 5 * time.Second
-
-func importLine(s importer.Status) string {
+// liveProgress describes an import from a server. A diskless source doesn't say how many bytes it sends, so its number of keys stands in.
+func liveProgress(s importer.Status) progress {
 	switch {
 	case s.Phase == "copying" && s.Size > 0:
-		return fmt.Sprintf("copying: %d keys, %d of %d MiB (%d%%)", s.Done.Keys, s.Copied>>20, s.Size>>20, 100*s.Copied/s.Size)
+		return progress{fmt.Sprintf("copying: %d keys, %d of %d MiB (%d%%)", s.Done.Keys, s.Copied>>20, s.Size>>20, 100*s.Copied/s.Size), s.Copied, s.Size}
 	case s.Phase == "copying":
-		return fmt.Sprintf("copying: %d keys, %d MiB", s.Done.Keys, s.Copied>>20)
+		return progress{fmt.Sprintf("copying: %d keys, %d MiB", s.Done.Keys, s.Copied>>20), s.Done.Keys, s.Keys}
+	case s.Phase == "comparing":
+		return progress{fmt.Sprintf("comparing: %d keys", s.Compared), s.Compared, s.Keys}
 	case s.Phase == "following":
-		return fmt.Sprintf("following: %d keys and %d commands are here, %d bytes and %s behind", s.Done.Keys, s.Done.Commands, s.LagBytes, s.Lag.Round(time.Millisecond))
+		return progress{text: fmt.Sprintf("following: %d keys and %d commands are here, %d bytes and %s behind", s.Done.Keys, s.Done.Commands, s.LagBytes, s.Lag.Round(time.Millisecond))}
 	}
-	return "waiting for the source"
+	return progress{text: "waiting for the source"}
 }

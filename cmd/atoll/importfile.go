@@ -2,7 +2,11 @@ package main
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"os"
+	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/importer"
@@ -14,14 +18,33 @@ func filePath(text string) string {
 		return ""
 	}
 	_, err := os.Stat(text)
-	if err == nil || strings.ContainsRune(text, os.PathSeparator) || strings.HasSuffix(text, ".rdb") || strings.HasSuffix(text, ".aof") {
+	isFile := slices.Contains([]string{".rdb", ".aof", ".manifest", ".gz", ".zst", ".bz2"}, filepath.Ext(text))
+	if err == nil || isFile || text == importer.Stdin {
 		return text
 	}
-	return ""
+	if host, db, _ := strings.Cut(text, "/"); !strings.ContainsRune(text, os.PathSeparator) || db == "0" && strings.Contains(host, ":") {
+		return ""
+	}
+	return text
 }
 
 func (p *program) importFile(ctx context.Context, l *importer.Live, path string) error {
-	i := &importer.File{Path: path, Routes: l.Routes, Skip: l.Skip, ValueMax: l.ValueMax, Log: l.Log}
-	defer p.countValues(ctx, &i.Values)()
-	return p.imported(ctx, i.Run(ctx), l.Routes.Targets)
+	if f, ok := p.stdin.(*os.File); ok && path == importer.Stdin && isTerminal(f) {
+		return errors.New("- reads a dump from standard input, which is a terminal: pipe a file into the command")
+	}
+	i := &importer.File{Path: path, Stdin: p.stdin, SpoolDir: l.SpoolDir, SpoolMax: l.SpoolMax, Routes: l.Routes, Skip: l.Skip, ValueMax: l.ValueMax, Log: l.Log}
+	stop := p.logProgress(ctx, func() progress {
+		read, size := i.Progress()
+		text := fmt.Sprintf("%d values are written", i.Values.Load())
+		switch {
+		case size == 0:
+			text = fmt.Sprintf("reading the input: %d MiB", read>>20)
+		case i.Values.Load() == 0:
+			text = "checking the file"
+		}
+		return progress{text: text, done: read, total: size}
+	})
+	err := i.Run(ctx)
+	stop()
+	return p.imported(ctx, err, l.Routes.Targets)
 }

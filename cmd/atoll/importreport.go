@@ -18,7 +18,7 @@ func (p *program) countValues(ctx context.Context, values *atomic.Int64) (stop f
 	ctx, cancel := context.WithCancel(ctx)
 	var counting sync.WaitGroup
 	counting.Go(func() {
-		tick := time.NewTicker(importTells)
+		tick := time.NewTicker(progressLog)
 		defer tick.Stop()
 		for last := int64(0); ; {
 			select {

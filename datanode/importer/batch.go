@@ -22,12 +22,13 @@ const (
 
 // batch is a number of units that the node takes as one: they lead from one position to another.
 type batch struct {
-	kind  batchKind
-	from  string
-	to    place
-	body  []byte // the units' arguments, as they are sent
-	words int    // how many these are
-	items []item // values or commands
+	kind      batchKind
+	from      string
+	to        place
+	body      []byte // the units' arguments, as they are sent
+	words     int    // how many these are
+	items     []item // values or commands
+	uncounted int    // items that are pieces of a value
 }
 
 // item is where one lies in the body.
@@ -118,12 +119,17 @@ func (b *batch) refusal(i int, text string) *Refusal {
 	return r
 }
 
+// end is where an item ends in the body.
+func (b *batch) end(i int) int {
+	if i+1 < len(b.items) {
+		return b.items[i+1].start
+	}
+	return len(b.body)
+}
+
 // leaveOut removes a value or a command.
 func (b *batch) leaveOut(i int) {
-	end := len(b.body)
-	if i+1 < len(b.items) {
-		end = b.items[i+1].start
-	}
+	end := b.end(i)
 	gone := end - b.items[i].start
 	b.body = slices.Delete(b.body, b.items[i].start, end)
 	b.words -= b.items[i].words
@@ -152,6 +158,8 @@ func (t *Target) settle(ctx context.Context, most int) error {
 		}
 		if err == nil {
 			err = t.answer(ctx)
+		} else {
+			err = t.explain(ctx, err)
 		}
 		if err == nil {
 			continue
@@ -179,6 +187,20 @@ func (t *Target) write(ctx context.Context) error {
 	return t.conn.W.Flush()
 }
 
+// explain returns the node's reason for a failed write, if it sent one before it closed the connection.
+func (t *Target) explain(ctx context.Context, writeErr error) error {
+	for len(t.sent) > 0 {
+		err := t.answer(ctx)
+		if _, replied := errors.AsType[ReplyError](err); replied {
+			return err
+		}
+		if err != nil {
+			break
+		}
+	}
+	return writeErr
+}
+
 // answer reads the reply to the oldest batch. An error ends what the connection is good for: those behind it were refused, since they go on from where it
 // leads to.
 func (t *Target) answer(ctx context.Context) error {
@@ -196,9 +218,9 @@ func (t *Target) done() {
 	b := t.sent[0]
 	t.retry.Reset()
 	if b.kind == apply || b.kind == applyLenient {
-		t.Done.Commands += int64(len(b.items))
+		t.Done.Commands += int64(len(b.items) - b.uncounted)
 	} else {
-		t.Done.Keys += int64(len(b.items))
+		t.Done.Keys += int64(len(b.items) - b.uncounted)
 	}
 	t.Done.Bytes += int64(len(b.body))
 	t.stored = b.to.String()
@@ -206,15 +228,13 @@ func (t *Target) done() {
 }
 
 // refused asks about a value or a command that the node has refused. The error is nil if it is left out.
-func (t *Target) refused(text string) error {
-	at, text, _ := strings.Cut(strings.TrimPrefix(text, codeRefused), " ")
-	b := t.sent[0]
-	i, err := strconv.Atoi(at)
-	if err != nil || i < 0 || i >= len(b.items) {
-		return fmt.Errorf("the node answers %q", text)
+func (t *Target) refused(i int, text string) error {
+	if len(t.sent) == 0 || i < 0 || i >= len(t.sent[0].items) {
+		return fmt.Errorf("%w: the node refuses item %d with %q", errReply, i, text)
 	}
+	b := t.sent[0]
 	r := b.refusal(i, text)
-	if t.Refused == nil || !t.Refused(r) {
+	if t.splitting || t.Refused == nil || !t.Refused(r) {
 		return r
 	}
 	b.leaveOut(i)
@@ -226,6 +246,7 @@ func (t *Target) refused(text string) error {
 const (
 	codeRefused = "IMPORTAT "
 	codeMoved   = "IMPORTPOS "
+	codeMemory  = "LIMIT client-memory"
 )
 
 // again reconnects after an error, unless that ends the import, and finds out which batches the node has.
@@ -233,13 +254,23 @@ func (t *Target) again(ctx context.Context, cause error) error {
 	t.Close()
 	t.retry.Peer, t.retry.Log, t.retry.Patience = "Atoll", t.Log, t.Patience
 	reply, _ := errors.AsType[ReplyError](cause)
-	switch {
-	case strings.HasPrefix(string(reply), codeRefused):
-		if err := t.refused(string(reply)); err != nil {
+	item, oversized := t.oversized(reply)
+	switch rest, refused := strings.CutPrefix(string(reply), codeRefused); {
+	case refused:
+		at, text, _ := strings.Cut(rest, " ")
+		if item, cause = strconv.Atoi(at); cause != nil {
+			return reply
+		}
+		if err := t.refused(item, text); err != nil {
+			return err
+		}
+	case oversized:
+		if err := t.refused(item, "too large for the node: "+string(reply)); err != nil {
 			return err
 		}
 		cause = nil
-	case strings.HasPrefix(string(reply), codeMoved): // resume finds out whether a batch of ours has moved it
+	case strings.HasPrefix(string(reply), codeMoved), strings.HasPrefix(string(reply), codeMemory):
+		// Both are retried: a batch of ours may have moved the position, which resume finds out, and other clients may free their memory.
 		cause = errors.New(string(reply))
 	}
 	for {

@@ -2,15 +2,12 @@ package importer
 
 import (
 	"bufio"
-	"bytes"
 	"context"
 	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/rdb"
@@ -19,11 +16,11 @@ import (
 // errCommand is a command that the import can't go on with.
 var errCommand = errors.New("the import has stopped at a command of the source")
 
-// follower is the work on one connection to the source.
+// follower is the work on one connection to the source, or on files.
 type follower struct {
 	*Live
-	replica *replica
-	stream  *stream
+	replica *replica    // nil for files
+	stream  *stream     // nil for files
 	began   int64       // the offset of the spool's first byte, once the copy is read
 	copied  int64       // bytes of the copy
 	queued  [][]Command // for each namespace
@@ -107,19 +104,26 @@ func (f *follower) record(ctx context.Context, rec *rdb.Record, valkey bool) err
 			f.Routes.Targets[0].NoteUnselected("key in database "+strconv.Itoa(rec.DB), string(rec.Name))
 			return nil
 		}
-		return f.Routes.Targets[to.Target].Load(ctx, &Value{DB: to.DB, Key: rec.Name, ExpireMS: rec.ExpireMS, Valkey: valkey, Form: rec.Form, Body: rec.Value})
+		t := f.Routes.Targets[to.Target]
+		if rec.Lost != "" {
+			t.NoteLeftOut(rec.Lost, string(rec.Name))
+		}
+		if rec.Changed != "" {
+			t.NoteConverted(rec.Changed, string(rec.Name))
+		}
+		return t.Load(ctx, &Value{DB: to.DB, Key: rec.Name, ExpireMS: rec.ExpireMS, Valkey: valkey, Form: rec.Form, Body: rec.Value})
 	case rdb.Function:
+		if rec.Changed != "" {
+			f.Routes.Targets[0].NoteConverted(rec.Changed, string(rec.Name))
+		}
 		for i := range f.Routes.Targets {
 			f.queue(i, 0, [][]byte{[]byte("FUNCTION"), []byte("LOAD"), []byte("REPLACE"), rec.Value})
 		}
 		return f.send(ctx, false)
 	case rdb.Command:
-		if err := f.route(strings.ToUpper(string(rec.Args[0])), rec.DB, rec.Args); err != nil {
-			return err
-		}
-		return f.send(ctx, false)
+		return f.command(ctx, nameOf(rec.Args), rec.DB, rec.Args)
 	case rdb.Aux:
-		return f.aux(string(rec.Name), string(rec.Value))
+		return f.aux(string(rec.Name), rec.Value)
 	case rdb.Skipped:
 		return f.skipped(rec)
 	}
@@ -127,9 +131,14 @@ func (f *follower) record(ctx context.Context, rec *rdb.Record, valkey bool) err
 }
 
 // aux takes a field in which an RDB file describes its server.
-func (f *follower) aux(name, value string) error {
-	if name == "repl-stream-db" && f.stream != nil { // a replica passes on its primary's stream, which doesn't repeat its last SELECT
-		db, err := strconv.Atoi(value)
+func (f *follower) aux(name string, value []byte) error {
+	switch {
+	case name == "lua":
+		f.scripts.add(value)
+	case name == "redis-ver":
+		f.old = beforeRedis7(string(value))
+	case name == "repl-stream-db" && f.stream != nil: // a replica passes on its primary's stream, which doesn't repeat its last SELECT
+		db, err := strconv.Atoi(string(value))
 		if err != nil {
 			return fmt.Errorf("%w: repl-stream-db is %.20q", rdb.ErrFormat, value)
 		}
@@ -208,7 +217,7 @@ func (f *follower) execute(ctx context.Context) error {
 		if len(words) == 0 {
 			continue
 		}
-		if err := f.command(ctx, words); err != nil {
+		if err := f.replicated(ctx, words); err != nil {
 			return err
 		}
 		if f.inMulti {
@@ -223,9 +232,9 @@ func (f *follower) execute(ctx context.Context) error {
 	}
 }
 
-// command takes the next one.
-func (f *follower) command(ctx context.Context, words [][]byte) error {
-	name := strings.ToUpper(string(words[0][:min(len(words[0]), 64)]))
+// replicated takes the next command of the source's stream.
+func (f *follower) replicated(ctx context.Context, words [][]byte) error {
+	name := nameOf(words)
 	switch {
 	case name == "SELECT" && len(words) == 2:
 		db, err := strconv.Atoi(string(words[1]))
@@ -234,120 +243,14 @@ func (f *follower) command(ctx context.Context, words [][]byte) error {
 		}
 		f.stream.at.db = db
 		return nil
-	case name == "MULTI":
-		f.inMulti = true
-		return nil
-	case name == "EXEC":
-		f.inMulti = false
-		return f.send(ctx, f.old)
 	case name == "REPLCONF":
-		if len(words) > 1 && named(words[1], "GETACK") {
+		if len(words) > 1 && named(words[1], "GETACK") && !f.inMulti {
 			if err := f.reached(ctx, true); err != nil {
 				return err
 			}
 			f.replica.ack()
 		}
 		return nil
-	case name == "PING", name == "PUBLISH", name == "SPUBLISH", name == "SCRIPT":
-		return nil
 	}
-	if err := f.route(name, f.stream.at.db, absolute(words, f.sent)); err != nil || f.inMulti {
-		return err
-	}
-	return f.send(ctx, false)
-}
-
-// sent is when the source has sent the last command, about.
-func (f *follower) sent() time.Time {
-	at, _ := f.replica.spool.since(f.copied + f.stream.at.offset - f.began)
-	return at
-}
-
-// route queues a command for the namespaces that it is for.
-func (f *follower) route(name string, db int, words [][]byte) error {
-	split := f.Routes.To != nil
-	switch {
-	case f.Skip[name]:
-		f.note(LeftOut, "command "+name+" (--skip)", words)
-		return nil
-	case name == "FUNCTION":
-		for i := range f.Routes.Targets {
-			f.queue(i, 0, words)
-		}
-		return nil
-	case f.Shard && name == "RESTORE-ASKING": // what MIGRATE sends to another shard
-		return fmt.Errorf("%w: %w", errCommand, errSlots)
-	case f.Shard && (name == "FLUSHALL" || name == "FLUSHDB"), split && (name == "SWAPDB" || name == "MOVE" || name == "COPY" && len(words) > 4):
-		return fmt.Errorf("%w: %.200s reaches beyond one namespace, or one shard. Once the source has settled, begin anew with --replace", errCommand, bytes.Join(words, []byte(" ")))
-	case name == "FLUSHALL" && split:
-		for _, to := range f.Routes.To {
-			f.queue(to.Target, to.DB, [][]byte{[]byte("FLUSHDB")})
-		}
-		return nil
-	}
-	to, err := f.Routes.of(db)
-	switch {
-	case err != nil:
-	case to.Target < 0:
-		f.note(Unselected, "command in database "+strconv.Itoa(db), words)
-	default:
-		f.queue(to.Target, to.DB, words)
-	}
-	return err
-}
-
-// note queues a note about a command, named by its first argument.
-func (f *follower) note(o Outcome, kind string, words [][]byte) {
-	name := ""
-	if len(words) > 1 {
-		name = string(words[1])
-	}
-	f.notes = append(f.notes, newNote(o, kind, name))
-}
-
-// queue keeps a command until it is sent, which is at the end of its transaction, if it is in one.
-func (f *follower) queue(target, db int, words [][]byte) {
-	if f.inMulti { // the words lie in the stream's buffer
-		words = slices.Clone(words)
-		for i := range words {
-			words[i] = bytes.Clone(words[i])
-		}
-	}
-	if !f.copying {
-		f.progress.written.Store(f.stream.at.offset)
-	}
-	f.queued[target] = append(f.queued[target], Command{db, words})
-}
-
-// send gives each namespace what is queued for it. That leads to where the stream is, and whoever is there already has it.
-func (f *follower) send(ctx context.Context, lenient bool) error {
-	first, notes := f.Routes.Targets[0], f.notes
-	f.notes = notes[:0]
-	fresh := len(notes) > 0 && (f.copying || first.behind(f.stream.at))
-	if fresh {
-		for _, n := range notes {
-			first.note(n.Outcome, n.Kind, strings.Join(n.Names, ""))
-		}
-	}
-	for i, t := range f.Routes.Targets {
-		commands := f.queued[i]
-		if f.queued[i] = commands[:0]; len(commands) == 0 {
-			continue
-		}
-		var err error
-		switch {
-		case f.copying:
-			err = t.Apply(ctx, lenient, commands...)
-		case t.behind(f.stream.at):
-			err = t.ApplyTo(ctx, t.markAt(f.stream.at), lenient, commands...)
-		}
-		clear(commands)
-		if err != nil {
-			return err
-		}
-	}
-	if fresh && !f.copying { // a new connection to the source must not bring the noted commands again
-		return first.Reached(ctx, first.markAt(f.stream.at))
-	}
-	return nil
+	return f.command(ctx, name, f.stream.at.db, words)
 }

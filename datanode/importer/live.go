@@ -34,6 +34,7 @@ type Live struct {
 
 	source    facts
 	progress  progress
+	scripts   scripts
 	retry     Retry
 	cutCopies int  // begun since the last one that was complete
 	emptied   bool // this run has emptied the namespaces

@@ -9,15 +9,17 @@ import (
 
 // place is how far an import is. The node stores it with each batch as the import's position, in up to three lines:
 //
-//	#NOTES OUTCOME,COUNT,KIND,NAME,... ...   only if something was noted; texts are escaped as in a URL's query
+//	#NOTES,PIECES,OF OUTCOME,COUNT,KIND,NAME,... ...   only if there are notes or pieces; texts are escaped as in a URL's query
 //	MARK
-//	UNITS                                    only if there are any
+//	UNITS                                              only if there are any
 //
 // The report comes first so that a release that doesn't know it finds no mark of its own and starts over, instead of misreading the number of units.
 type place struct {
 	mark   string
 	units  int // given since the mark
 	notes  int // made by the source since the mark
+	pieces int // given of the next unit, which is split
+	of     int // commands of that unit, if it is a transaction
 	report Report
 }
 
@@ -30,7 +32,7 @@ func (p place) String() string {
 	if p.units > 0 {
 		text += "\n" + strconv.Itoa(p.units)
 	}
-	if len(p.report) == 0 {
+	if len(p.report) == 0 && p.pieces == 0 {
 		return text
 	}
 	for names, kinds := noteNamesMax, len(p.report); ; {
@@ -53,7 +55,7 @@ func (p place) reportLine(names, kinds int) string {
 		report = report.with(Note{Outcome: n.Outcome, Kind: otherKinds, Count: n.Count})
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "#%d", p.notes)
+	fmt.Fprintf(&b, "#%d,%d,%d", p.notes, p.pieces, p.of)
 	for _, n := range report {
 		fmt.Fprintf(&b, " %d,%d,%s", n.Outcome, n.Count, url.QueryEscape(n.Kind))
 		for _, name := range n.Names[:min(names, len(n.Names))] {
@@ -67,7 +69,7 @@ func parsePlace(position string) (p place) {
 	if line, rest, ok := strings.Cut(position, "\n"); ok && strings.HasPrefix(line, "#") {
 		words := strings.Split(line[1:], " ")
 		position = rest
-		p.notes, _ = strconv.Atoi(words[0])
+		_, _ = fmt.Sscanf(words[0], "%d,%d,%d", &p.notes, &p.pieces, &p.of)
 		for _, word := range words[1:] {
 			p.report = p.report.with(parseNote(word))
 		}

@@ -62,13 +62,14 @@ func await(t *testing.T, what string, done func() bool) {
 
 // move is the arguments of an import that is run several times.
 type move struct {
-	t       *testing.T
-	node    *node
-	from    Address
-	to      map[int]Route
-	replace bool
-	skip    map[string]bool
-	report  Report // of the last run to the end
+	t        *testing.T
+	node     *node
+	from     Address
+	to       map[int]Route
+	replace  bool
+	valueMax int
+	skip     map[string]bool
+	report   Report // of the last run to the end
 }
 
 func newMove(t *testing.T, from Address) *move {
@@ -80,7 +81,7 @@ func (m *move) live() *Live {
 	target.Replace = m.replace
 	return &Live{
 		Source: m.from, Routes: Routes{Targets: []*Target{target}, To: m.to}, Skip: m.skip,
-		SpoolDir: m.t.TempDir(), SpoolMax: 1 << 30, ValueMax: 1 << 20, Log: slog.New(slog.NewTextHandler(m.t.Output(), nil)),
+		SpoolDir: m.t.TempDir(), SpoolMax: 1 << 30, ValueMax: max(m.valueMax, 1<<20), Log: slog.New(slog.NewTextHandler(m.t.Output(), nil)),
 	}
 }
 

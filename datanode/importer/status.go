@@ -14,7 +14,8 @@ import (
 
 // Status is how far an import from a live server is.
 type Status struct {
-	Phase    string // waiting, copying, following
+	Phase    string // waiting, copying, following, comparing
+	Compared int64  // keys
 	Done     Counts
 	Copied   int64 // bytes of the source's copy that were read
 	Size     int64 // of them in all; 0: the source doesn't say
@@ -26,6 +27,8 @@ type Status struct {
 // progress is what Status is made of.
 type progress struct {
 	copied, applied atomic.Int64
+	comparing       atomic.Bool
+	compared        atomic.Int64 // keys
 	written         atomic.Int64 // the stream's offset after the last command for a namespace
 	mu              sync.Mutex
 	replica         *replica
@@ -77,6 +80,9 @@ func (l *Live) Status() Status {
 	p := &l.progress
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.comparing.Load() {
+		return Status{Phase: "comparing", Compared: p.compared.Load(), Keys: p.keys.Load()}
+	}
 	if len(l.shards) > 0 {
 		return sumOf(l.shards)
 	}
@@ -142,16 +148,8 @@ func (l *Live) ask(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	major, _, _ := strings.Cut(info["redis_version"], ".")
-	n, _ := strconv.Atoi(major)
-	l.source.old = n < 7
-	total := int64(0)
-	for db, keys := range keyspace(info) {
-		if to, err := l.Routes.of(db); err == nil && to.Target >= 0 {
-			total += keys
-		}
-	}
-	l.progress.keys.Store(total)
+	l.source.old = beforeRedis7(info["redis_version"])
+	l.countKeys(info)
 	switch {
 	case info["kvrocks_version"] != "":
 		return fmt.Errorf("%w: it is Kvrocks", errRefused)
@@ -159,6 +157,23 @@ func (l *Live) ask(ctx context.Context) error {
 		return errCluster
 	}
 	return nil
+}
+
+// countKeys records how many keys the imported databases have, as the total of the progress.
+func (l *Live) countKeys(info map[string]string) {
+	total := int64(0)
+	for db, keys := range keyspace(info) {
+		if to, err := l.Routes.of(db); err == nil && to.Target >= 0 {
+			total += keys
+		}
+	}
+	l.progress.keys.Store(total)
+}
+
+func beforeRedis7(version string) bool {
+	major, _, _ := strings.Cut(version, ".")
+	n, _ := strconv.Atoi(major)
+	return n < 7
 }
 
 // keyspace returns the number of keys in each database that INFO lists.

@@ -7,7 +7,6 @@ import (
 	"io"
 	"strconv"
 	"strings"
-	"time"
 )
 
 // stream reads the commands that a source sends to its replicas, and counts their bytes.
@@ -95,64 +94,4 @@ func (s *stream) word(size int) error {
 // named reports whether a word is a name, in whatever case.
 func named(word []byte, name string) bool {
 	return len(word) == len(name) && strings.EqualFold(string(word), name)
-}
-
-// times are the commands that may say how long a key is still to live, as Redis before 7 sends them, and what says when that is over instead.
-var times = map[string]struct {
-	at      string // the other name
-	seconds bool
-}{
-	"EXPIRE": {"PEXPIREAT", true}, "PEXPIRE": {"PEXPIREAT", false}, "SETEX": {"SET", true}, "PSETEX": {"SET", false},
-	"SET": {"SET", false}, "GETEX": {"GETEX", false}, "RESTORE": {"RESTORE", false},
-}
-
-// absolute returns a command with the time of its expiry where it has the time until then. By when it is executed here, long may have gone by since the source
-// has sent it.
-func absolute(words [][]byte, sent func() time.Time) [][]byte {
-	t, ok := times[strings.ToUpper(string(words[0][:min(len(words[0]), 16)]))]
-	if !ok || len(words) < 3 {
-		return words
-	}
-	when := func(word []byte, seconds bool) []byte {
-		n, err := strconv.ParseInt(string(word), 10, 64)
-		if err != nil || n > 1<<50 {
-			return word
-		}
-		if seconds {
-			n *= 1000
-		}
-		return strconv.AppendInt(nil, n+sent().UnixMilli(), 10)
-	}
-	name, key := []byte(t.at), words[1]
-	switch {
-	case t.at == "PEXPIREAT":
-		return append([][]byte{name, key, when(words[2], t.seconds)}, words[3:]...)
-	case t.at == "RESTORE":
-		for _, w := range words[3:] {
-			if named(w, "ABSTTL") {
-				return words
-			}
-		}
-		if len(words) < 4 || string(words[2]) == "0" {
-			return words
-		}
-		return append([][]byte{name, key, when(words[2], false), words[3], []byte("ABSTTL")}, words[4:]...)
-	case !named(words[0], t.at): // SETEX, PSETEX
-		if len(words) != 4 {
-			return words
-		}
-		return [][]byte{name, key, words[3], []byte("PXAT"), when(words[2], t.seconds)}
-	}
-	from := 3
-	if t.at == "GETEX" {
-		from = 2
-	}
-	for i := from; i+1 < len(words); i++ {
-		if seconds := named(words[i], "EX"); seconds || named(words[i], "PX") {
-			words = append([][]byte(nil), words...)
-			words[i], words[i+1] = []byte("PXAT"), when(words[i+1], seconds)
-			return words
-		}
-	}
-	return words
 }

@@ -11,7 +11,7 @@ import (
 
 // Target is one namespace that data is imported to. Its methods are for one goroutine.
 //
-// Each Load and each Apply is a unit: it happens as a whole, once. Units are sent in batches of some 64 KiB, several of which are under way at a time, so an
+// Each Load and each Apply is a unit: it happens once, and as a whole unless it has several MiB (see pieces.go). Units are sent in batches of some 64 KiB, several of which are under way at a time, so an
 // error may come with a later call. Flush waits until all are done.
 type Target struct {
 	Config
@@ -27,6 +27,7 @@ type Target struct {
 	sent      []*batch // without an answer, oldest first
 	written   int      // of sent, on this connection
 	retry     Retry
+	splitting bool // the batches are pieces of one value
 	reached   bool // a connection has succeeded
 	// Done counts what the node has, since Open.
 	Done Counts
@@ -230,7 +231,9 @@ func (t *Target) Reached(ctx context.Context, mark string) error {
 
 // moveTo begins to count units and notes at another mark.
 func (t *Target) moveTo(mark string) {
-	t.given, t.skipNotes = place{mark: mark, report: t.given.report}, 0
+	if t.given.mark, t.given.units = mark, 0; t.given.pieces == 0 { // else the notes belong to the unit that is still to be repeated
+		t.given.notes, t.skipNotes = 0, 0
+	}
 }
 
 // Load gives a value. It copies what it needs.
@@ -242,6 +245,9 @@ func (t *Target) Load(ctx context.Context, v *Value) error {
 	if v.Valkey {
 		kind = loadValkey
 	}
+	if d, large := v.large(); large {
+		return t.loadInPieces(ctx, kind, v, d)
+	}
 	b, err := t.batch(ctx, kind)
 	if err != nil {
 		return err
@@ -250,7 +256,7 @@ func (t *Target) Load(ctx context.Context, v *Value) error {
 	return t.gave(ctx, b)
 }
 
-// Apply gives commands, all of which happen or none. lenient is for those that the source may have answered with an error, and sent nevertheless.
+// Apply gives commands, which are one unit. lenient is for those that the source may have answered with an error, and sent nevertheless.
 func (t *Target) Apply(ctx context.Context, lenient bool, commands ...Command) error {
 	return t.ApplyTo(ctx, "", lenient, commands...)
 }
@@ -264,6 +270,12 @@ func (t *Target) ApplyTo(ctx context.Context, mark string, lenient bool, command
 	if lenient {
 		kind = applyLenient
 	}
+	if t.given.pieces > 0 || len(commands) > 1 && encodedSize(commands) > transactionBytes {
+		var err error
+		if commands, err = t.applyInPieces(ctx, kind, commands); err != nil {
+			return err
+		}
+	}
 	b, err := t.batch(ctx, kind)
 	if err != nil {
 		return err
@@ -272,6 +284,7 @@ func (t *Target) ApplyTo(ctx context.Context, mark string, lenient bool, command
 		b.addCommand(&commands[i])
 	}
 	if mark != "" {
+		t.given.pieces = 0
 		t.moveTo(mark)
 		t.given.units = -1
 	}
@@ -303,6 +316,7 @@ func (t *Target) batch(ctx context.Context, kind batchKind) (*batch, error) {
 
 func (t *Target) gave(ctx context.Context, b *batch) error {
 	t.given.units++
+	t.given.pieces, t.given.of = 0, 0
 	b.to = t.given
 	return t.full(ctx)
 }

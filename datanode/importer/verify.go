@@ -1,21 +1,22 @@
 package importer
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"hash/maphash"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 )
 
-// Difference is a key that isn't the same at the source and in a namespace.
+// Difference is a key or a function library that isn't the same at the source and in a namespace.
 type Difference struct {
 	DB        int // of the source
 	Key       string
+	Library   bool   // Key is the name of a function library
 	Namespace int    // its place among the targets
 	What      string // with %s for the namespace's name
 }
@@ -24,261 +25,289 @@ type Difference struct {
 type Verified struct{ Keys, Different int64 }
 
 const (
-	verifyKeys  = 500 // compared at a time
-	verifyAgain = 3   // times that a difference is looked at again: writes are on their way
-	// verifySlack is how much two expiries may differ, which are read one after the other.
+	verifyKeys     = 500     // compared at a time
+	verifyAgain    = 3       // times that a difference is looked at again: writes are on their way
+	verifySuspects = 100_000 // keys that are collected for that, so that one pause serves them all
+	// verifySlack is how much two expiries may differ if the source only tells the time that is left.
 	verifySlack = 5 * time.Second
 )
 
-// Verify reads every key on both sides, and calls tell for each that differs. What it compares are the contents, since their packed forms differ between
-// versions. It changes nothing, and may run beside the import.
-func (l *Live) Verify(ctx context.Context, tell func(Difference)) (v Verified, err error) {
-	source, err := l.Source.Dial(ctx)
+// Verify reads every key on both sides, and calls tell for each that differs: in its type, value or expiry, the expiries of its fields, or its consumer groups.
+// It compares function libraries too. It changes nothing, and may run beside the import.
+func (l *Live) Verify(ctx context.Context, tell func(Difference)) (Verified, error) {
+	c := comparison{Live: l, ctx: ctx, seed: maphash.MakeSeed(), tell: tell}
+	defer c.close()
+	l.progress.comparing.Store(true)
+	defer l.progress.comparing.Store(false)
+	var err error
+	if c.source, err = c.connect(l.Source.Dial); err != nil {
+		return c.sum, fmt.Errorf("the source: %w", err)
+	}
+	info, err := infoOf(ctx, c.source.conn)
 	if err != nil {
-		return v, err
+		return c.sum, fmt.Errorf("the source: %w", err)
 	}
-	defer func() { _ = source.Close() }()
-	info, err := infoOf(ctx, source)
-	if err != nil {
-		return v, err
-	}
-	if info["cluster_enabled"] == "1" {
-		return l.verifyShards(ctx, tell)
-	}
-	targets := make([]*Conn, len(l.Routes.Targets))
+	l.countKeys(info)
 	for i, t := range l.Routes.Targets {
-		if targets[i], err = t.Dial(ctx); err != nil {
-			return v, err
+		if c.target, err = c.connect(t.Dial); err != nil {
+			return c.sum, err
 		}
-		defer func() { _ = targets[i].Close() }()
-	}
-	for name := range info {
-		number, ok := strings.CutPrefix(name, "db")
-		db, err := strconv.Atoi(number)
-		if !ok || err != nil {
-			continue
+		c.at.Namespace = i
+		if err := c.compareLibraries(); err != nil {
+			return c.sum, err
 		}
-		to, err := l.Routes.of(db)
-		if err != nil || to.Target < 0 {
-			continue
+		if info["cluster_enabled"] == "1" {
+			err = c.compareShards()
+			return c.sum, err
 		}
-		c := comparison{ctx: ctx, source: source, target: targets[to.Target], seed: maphash.MakeSeed(), at: Difference{DB: db, Namespace: to.Target}, tell: tell, sum: &v}
-		if err := errors.Join(selects(ctx, source, db), selects(ctx, c.target, to.DB)); err != nil {
-			return v, err
-		}
-		if err := c.walk(source, "%s hasn't the same"); err != nil {
-			return v, err
-		}
-		if err := c.walk(c.target, "%s has it, and the source hasn't"); err != nil {
-			return v, err
+		if err := c.compareDatabases(keyspace(info)); err != nil {
+			return c.sum, err
 		}
 	}
-	return v, nil
+	return c.sum, nil
 }
 
-// verifyShards compares what each shard has. What the namespace has beyond that is only counted.
-func (l *Live) verifyShards(ctx context.Context, tell func(Difference)) (v Verified, err error) {
-	list, err := shardsOf(ctx, &l.Source)
-	if err != nil {
-		return v, err
-	}
-	target, err := l.Routes.Targets[0].Dial(ctx)
-	if err != nil {
-		return v, err
-	}
-	defer func() { _ = target.Close() }()
-	for _, s := range list {
-		a := s.address(l.Source)
-		source, err := a.Dial(ctx)
-		if err != nil {
-			return v, err
-		}
-		c := comparison{ctx: ctx, source: source, target: target, seed: maphash.MakeSeed(), tell: tell, sum: &v}
-		err = c.walk(source, "%s hasn't the same")
-		if _ = source.Close(); err != nil {
-			return v, err
-		}
-	}
-	size, err := target.Do(ctx, "DBSIZE")
-	if n, _ := size.(int64); err == nil && n > v.Keys {
-		v.Different += n - v.Keys
-		tell(Difference{What: fmt.Sprintf("%%s has %d keys more than all shards", n-v.Keys)})
-	}
-	return v, err
-}
-
-func selects(ctx context.Context, c *Conn, db int) error {
-	_, err := c.Do(ctx, "SELECT", strconv.Itoa(db))
-	return err
-}
-
-// comparison is that of one database.
+// comparison is the state of one Verify.
 type comparison struct {
+	*Live
 	ctx            context.Context
-	source, target *Conn
 	seed           maphash.Seed
-	at             Difference
+	conns          []*Conn
+	source, target *inspector
+	at             Difference // where the comparison is
 	tell           func(Difference)
-	sum            *Verified
+	sum            Verified
 }
 
-// walk compares the keys that one side has.
-func (c *comparison) walk(side *Conn, what string) error {
-	for cursor := "0"; ; {
-		v, err := side.Do(c.ctx, "SCAN", cursor, "COUNT", strconv.Itoa(verifyKeys))
-		if err != nil {
-			return err
-		}
-		parts, _ := v.([]any)
-		if len(parts) != 2 {
-			return errors.New("SCAN answers with no cursor")
-		}
-		next, _ := parts[0].([]byte)
-		list, _ := parts[1].([]any)
-		var keys []string
-		for _, k := range list {
-			name, _ := k.([]byte)
-			keys = append(keys, string(name))
-		}
-		if side == c.source {
-			c.sum.Keys += int64(len(keys))
-		}
-		if err := c.compare(keys, side != c.source, what); err != nil {
-			return err
-		}
-		if cursor = string(next); cursor == "0" {
-			return nil
-		}
+func (c *comparison) connect(dial func(context.Context) (*Conn, error)) (*inspector, error) {
+	conn, err := dial(c.ctx)
+	if err != nil {
+		return nil, err
+	}
+	c.conns = append(c.conns, conn)
+	return newInspector(c.ctx, conn, c.seed)
+}
+
+func (c *comparison) close() {
+	for _, conn := range c.conns {
+		_ = conn.Close()
 	}
 }
 
-// compare looks at keys on both sides; absent says that only those are of interest that the source hasn't, since all others were compared.
-func (c *comparison) compare(keys []string, absent bool, what string) error {
-	for try := 0; len(keys) > 0; try++ {
-		if try > 0 {
-			select {
-			case <-c.ctx.Done():
-				return context.Cause(c.ctx)
-			case <-time.After(time.Second):
-			}
-		}
-		want, err := c.read(c.source, keys)
-		if err != nil {
-			return fmt.Errorf("read the source: %w", err)
-		}
-		got, err := c.read(c.target, keys)
-		if err != nil {
-			return fmt.Errorf("read the namespace: %w", err)
-		}
-		var differ []string
-		for i, k := range keys {
-			if same := want[i].same(got[i]); !same && (!absent || want[i].kind == "none") {
-				differ = append(differ, k)
-			}
-		}
-		if keys = differ; try == verifyAgain {
-			break
-		}
+func (c *comparison) differs(key, what string, library bool) {
+	c.sum.Different++
+	c.tell(Difference{DB: c.at.DB, Namespace: c.at.Namespace, Key: key, Library: library, What: what})
+}
+
+// The differences.
+const (
+	differsExtra = "%s has it, and the source hasn't"
+	differsValue = "%s hasn't the same"
+)
+
+func (c *comparison) compareLibraries() error {
+	want, err := c.source.libraries(c.ctx)
+	if reply, _ := errors.AsType[ReplyError](err); strings.HasPrefix(string(reply), "NOPERM") {
+		c.Log.Warn("function libraries are not compared: the source's user lacks the right +function|list")
+		return nil
 	}
-	for _, k := range keys {
-		c.sum.Different++
-		d := c.at
-		d.Key, d.What = k, what
-		c.tell(d)
+	if err != nil {
+		return fmt.Errorf("read the source's functions: %w", err)
+	}
+	got, err := c.target.libraries(c.ctx)
+	if err != nil {
+		return fmt.Errorf("read the namespace's functions: %w", err)
+	}
+	for _, name := range slices.Sorted(maps.Keys(want)) {
+		if got[name] != want[name] {
+			c.differs(name, differsValue, true)
+		}
+		delete(got, name)
+	}
+	for _, name := range slices.Sorted(maps.Keys(got)) {
+		c.differs(name, differsExtra, true)
 	}
 	return nil
 }
 
-// content stands for a key's value.
-type content struct {
-	kind string
-	sum  uint64
-	ends time.Time // zero: never
-}
-
-func (a content) same(b content) bool {
-	return a.kind == b.kind && a.sum == b.sum && a.ends.IsZero() == b.ends.IsZero() && a.ends.Sub(b.ends).Abs() < verifySlack
-}
-
-// readers are the commands that read a value whole, around the key. Those of sets and hashes answer in any order.
-var readers = map[string][]string{
-	"string": {"GET", ""}, "list": {"LRANGE", "", "0", "-1"}, "set": {"SMEMBERS", ""}, "hash": {"HGETALL", ""},
-	"zset": {"ZRANGE", "", "0", "-1", "WITHSCORES"}, "stream": {"XRANGE", "", "-", "+"},
-}
-
-func (c *comparison) read(conn *Conn, keys []string) ([]content, error) {
-	defer conn.bound(c.ctx)()
-	list := make([]content, len(keys))
-	for _, k := range keys {
-		if err := errors.Join(conn.Send("TYPE", k), conn.Send("PTTL", k)); err != nil {
-			return nil, err
+// compareDatabases compares the databases of one namespace that have keys on either side.
+func (c *comparison) compareDatabases(atSource map[int]int64) error {
+	info, err := infoOf(c.ctx, c.target.conn)
+	if err != nil {
+		return err
+	}
+	here := keyspace(info)
+	dbs := slices.Collect(maps.Keys(atSource))
+	dbs = slices.AppendSeq(slices.AppendSeq(dbs, maps.Keys(here)), maps.Keys(c.Routes.To))
+	slices.Sort(dbs)
+	for _, db := range slices.Compact(dbs) {
+		c.at.DB = db
+		to, err := c.Routes.of(db)
+		switch {
+		case err != nil:
+			c.differs("", fmt.Sprintf("%%s has no such database, and the source has %d keys there", atSource[db]), false)
+		case to.Target == c.at.Namespace && atSource[db]+here[to.DB] > 0:
+			if err := c.compareDatabase(db, to.DB); err != nil {
+				return err
+			}
 		}
 	}
-	if err := conn.W.Flush(); err != nil {
-		return nil, err
+	return nil
+}
+
+func (c *comparison) compareDatabase(from, to int) error {
+	if _, err := c.target.conn.Do(c.ctx, "SELECT", strconv.Itoa(to)); err != nil {
+		return fmt.Errorf("select database %d of the namespace: %w", to, err)
 	}
-	now := time.Now()
-	for i := range keys {
-		kind, err := conn.Reply()
+	_, err := c.source.conn.Do(c.ctx, "SELECT", strconv.Itoa(from))
+	if reply, _ := errors.AsType[ReplyError](err); strings.Contains(string(reply), "out of range") {
+		c.differs("", "%s has keys there, and the source has no such database", false)
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("select database %d of the source: %w", from, err)
+	}
+	if err := c.walk(c.source, c.different); err != nil {
+		return err
+	}
+	return c.walk(c.target, c.extra)
+}
+
+// compareShards compares what each shard has. What the namespace has beyond that is only counted.
+func (c *comparison) compareShards() error {
+	primaries, err := c.Source.Primaries(c.ctx)
+	if err != nil {
+		return err
+	}
+	c.progress.keys.Store(0) // that was one shard's
+	for _, a := range primaries {
+		if c.source, err = c.connect(a.Dial); err != nil {
+			return err
+		}
+		if err := c.walk(c.source, c.different); err != nil {
+			return err
+		}
+	}
+	info, err := infoOf(c.ctx, c.target.conn)
+	extra := -c.sum.Keys
+	for _, keys := range keyspace(info) {
+		extra += keys
+	}
+	if extra > 0 {
+		c.sum.Different += extra
+		c.tell(Difference{What: fmt.Sprintf("%%s has %d keys more than all shards", extra)})
+	}
+	return err
+}
+
+// A check returns the differences among some keys: for each key, the text of Difference.What.
+type check func(keys []string) (map[string]string, error)
+
+// walk checks the keys that one side has.
+func (c *comparison) walk(side *inspector, check check) error {
+	suspects := make(map[string]string)
+	for cursor, first := "0", true; first || cursor != "0"; first = false {
+		v, err := side.conn.Do(c.ctx, "SCAN", cursor, "COUNT", strconv.Itoa(verifyKeys))
 		if err != nil {
-			return nil, err
+			return err
 		}
-		left, err := conn.Reply()
+		page := listOf(v)
+		if len(page) != 2 {
+			return errors.New("SCAN answers with no cursor")
+		}
+		var keys []string
+		for _, k := range listOf(page[1]) {
+			keys = append(keys, string(textOf(k)))
+		}
+		if side == c.source {
+			c.sum.Keys += int64(len(keys))
+			c.progress.compared.Store(c.sum.Keys)
+		}
+		found, err := check(keys)
 		if err != nil {
-			return nil, err
+			return err
 		}
-		list[i].kind, _ = kind.(string)
-		if ms, _ := left.(int64); ms >= 0 {
-			list[i].ends = now.Add(time.Duration(ms) * time.Millisecond)
-		}
-	}
-	for i, k := range keys { // one at a time: each may be large
-		words := slices.Clone(readers[list[i].kind])
-		if len(words) == 0 {
-			continue
-		}
-		words[1] = k
-		if err := conn.Send(words...); err != nil {
-			return nil, err
+		maps.Copy(suspects, found)
+		if cursor = string(textOf(page[0])); cursor == "0" || len(suspects) > verifySuspects {
+			if err := c.confirm(suspects, check); err != nil {
+				return err
+			}
+			clear(suspects)
 		}
 	}
-	if err := conn.W.Flush(); err != nil {
-		return nil, err
-	}
-	for i := range keys {
-		if len(readers[list[i].kind]) == 0 {
-			continue
-		}
-		v, err := conn.Reply()
-		if _, changed := errors.AsType[ReplyError](err); err != nil && !changed {
-			return nil, err
-		}
-		list[i].sum = c.digest(v, list[i].kind)
-	}
-	return list, nil
+	return nil
 }
 
-// digest stands for a reply. Members of a set, and fields with their values, count in any order.
-func (c *comparison) digest(v any, kind string) (sum uint64) {
-	list, ok := v.([]any)
-	if !ok {
-		b, _ := v.([]byte)
-		return maphash.Bytes(c.seed, b)
-	}
-	each := 1
-	if kind == "hash" {
-		each = 2
-	}
-	for i := 0; i+each <= len(list); i += each {
-		var b bytes.Buffer
-		for _, part := range list[i : i+each] {
-			fmt.Fprintf(&b, "%x ", c.digest(part, ""))
+// confirm checks keys again, and tells of those that differ every time.
+func (c *comparison) confirm(suspects map[string]string, check check) error {
+	for try := 0; try < verifyAgain && len(suspects) > 0; try++ {
+		select {
+		case <-c.ctx.Done():
+			return context.Cause(c.ctx)
+		case <-time.After(time.Second):
 		}
-		if h := maphash.Bytes(c.seed, b.Bytes()); kind == "set" || kind == "hash" {
-			sum += h
-		} else {
-			sum = sum*0x9e3779b97f4a7c15 + h
+		still := make(map[string]string)
+		for keys := range slices.Chunk(slices.Collect(maps.Keys(suspects)), verifyKeys) {
+			found, err := check(keys)
+			if err != nil {
+				return err
+			}
+			maps.Copy(still, found)
+		}
+		suspects = still
+	}
+	for _, key := range slices.Sorted(maps.Keys(suspects)) {
+		c.differs(key, suspects[key], false)
+	}
+	return nil
+}
+
+// different is the check of the source's keys.
+func (c *comparison) different(keys []string) (map[string]string, error) {
+	want, err := c.source.read(c.ctx, keys)
+	if err != nil {
+		return nil, fmt.Errorf("read the source: %w", err)
+	}
+	got, err := c.target.read(c.ctx, keys)
+	if err != nil {
+		return nil, fmt.Errorf("read the namespace: %w", err)
+	}
+	slackMS := int64(0)
+	if !c.source.expireTime {
+		slackMS = verifySlack.Milliseconds()
+	}
+	found := make(map[string]string)
+	for i, key := range keys {
+		switch a, b := want[i], got[i]; {
+		case a.kind != b.kind || a.value != b.value:
+			found[key] = differsValue
+		case a.groups != b.groups:
+			found[key] = "%s has other consumer groups, pending entries or another last id"
+		case max(a.expireMS-b.expireMS, b.expireMS-a.expireMS) > slackMS:
+			found[key] = "%s has another expiry"
+		case a.fieldTimes != b.fieldTimes:
+			found[key] = "%s has other expiries of its fields"
 		}
 	}
-	return sum + uint64(len(list))
+	return found, nil
+}
+
+// extra is the check of the namespace's keys. Those that the source has too were compared before.
+func (c *comparison) extra(keys []string) (map[string]string, error) {
+	found := make(map[string]string)
+	for _, key := range keys {
+		c.source.ask(func(atSource any) {
+			if atSource == "none" {
+				c.target.ask(func(here any) {
+					if here != "none" {
+						found[key] = differsExtra
+					}
+				}, "TYPE", key)
+			}
+		}, "TYPE", key)
+	}
+	if err := c.source.run(c.ctx); err != nil {
+		return nil, fmt.Errorf("read the source: %w", err)
+	}
+	return found, c.target.run(c.ctx)
 }

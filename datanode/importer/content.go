@@ -1,0 +1,311 @@
+package importer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"hash/maphash"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// content stands for a key's value. Dumps can't be compared, since their encodings differ between versions.
+type content struct {
+	kind       string
+	value      uint64 // digest of the string or the elements
+	groups     uint64 // digest of a stream's last id, consumer groups and pending entries
+	fieldTimes uint64 // digest of the expiries of a hash's fields
+	expireMS   int64  // Unix milliseconds; 0: never
+}
+
+// inspector reads the contents of keys from one server. It reads values in pages, since a server bounds the size of a reply, and pipelines the pages of many keys.
+type inspector struct {
+	conn *Conn
+	seed maphash.Seed
+	// What the server has: PEXPIRETIME came with Redis 7.0, and expiries of fields with 7.4.
+	expireTime, fieldTimes bool
+
+	queue []request
+}
+
+// request is a command, and what to do with its reply.
+type request struct {
+	args []string
+	take func(reply any)
+}
+
+func newInspector(ctx context.Context, c *Conn, seed maphash.Seed) (*inspector, error) {
+	in := &inspector{conn: c, seed: seed}
+	for has, args := range map[*bool][]string{&in.expireTime: {"PEXPIRETIME", ""}, &in.fieldTimes: {"HPEXPIRETIME", "", "FIELDS", "1", ""}} {
+		_, err := c.Do(ctx, args...)
+		reply, answered := errors.AsType[ReplyError](err)
+		if err != nil && !answered {
+			return nil, err
+		}
+		*has = !strings.HasPrefix(string(reply), "ERR") && !strings.HasPrefix(string(reply), "NOPERM")
+	}
+	return in, nil
+}
+
+func (in *inspector) ask(take func(reply any), args ...string) {
+	in.queue = append(in.queue, request{args, take})
+}
+
+// run sends the queued requests, and those that their replies lead to.
+func (in *inspector) run(ctx context.Context) error {
+	const pipelineBytes = 64 << 10 // so few that sending never waits for a server that waits for us to read
+	defer in.conn.bound(ctx)()
+	for len(in.queue) > 0 {
+		var text []byte
+		n := 0
+		for ; n < len(in.queue) && len(text) < pipelineBytes; n++ {
+			text = appendCommand(text, in.queue[n].args...)
+		}
+		sent := in.queue[:n]
+		in.queue = in.queue[n:]
+		if _, err := in.conn.W.Write(text); err != nil {
+			return err
+		}
+		if err := in.conn.W.Flush(); err != nil {
+			return err
+		}
+		for _, r := range sent {
+			v, err := in.conn.Reply()
+			if err != nil && !keyChanged(err) {
+				return fmt.Errorf("%.100q: %w", r.args[:min(len(r.args), 3)], err)
+			}
+			r.take(v)
+		}
+	}
+	return nil
+}
+
+// keyChanged reports whether an error says that a key was changed while it was read. Then the key differs, and is compared again.
+func keyChanged(err error) bool {
+	reply, _ := errors.AsType[ReplyError](err)
+	return strings.HasPrefix(string(reply), "WRONGTYPE") || strings.HasPrefix(string(reply), "NOGROUP") || strings.HasPrefix(string(reply), "ERR no such key")
+}
+
+func (in *inspector) read(ctx context.Context, keys []string) ([]content, error) {
+	list := make([]content, len(keys))
+	for i, key := range keys {
+		c := &list[i]
+		in.ask(func(v any) {
+			c.kind, _ = v.(string)
+			in.value(c, key)
+		}, "TYPE", key)
+		command, base := "PEXPIRETIME", int64(0)
+		if !in.expireTime {
+			command, base = "PTTL", time.Now().UnixMilli()
+		}
+		in.ask(func(v any) {
+			if ms, _ := v.(int64); ms >= 0 {
+				c.expireMS = base + ms
+			}
+		}, command, key)
+	}
+	return list, in.run(ctx)
+}
+
+func (in *inspector) value(c *content, key string) {
+	switch c.kind {
+	case "string":
+		in.text(c, key, 0)
+	case "list", "zset":
+		in.ranked(c, key, 0, firstPage)
+	case "set", "hash":
+		in.scanned(c, key, "0", firstPage, make(map[uint64]bool))
+	case "stream":
+		in.entries(c, key, "-", firstPage)
+		in.groups(c, key)
+	}
+}
+
+const (
+	pageBytes = 1 << 20
+	firstPage = 32 // elements
+)
+
+// nextPage returns how many elements to ask for, after a page of so many was this reply.
+func nextPage(count int, reply any) int {
+	return min(max(count*pageBytes/(replyBytes(reply)+1), 1), 8*count, 4096)
+}
+
+func replyBytes(v any) int {
+	n := len(textOf(v))
+	for _, part := range listOf(v) {
+		n += replyBytes(part)
+	}
+	return n
+}
+
+func textOf(v any) []byte {
+	b, _ := v.([]byte)
+	return b
+}
+
+func listOf(v any) []any {
+	list, _ := v.([]any)
+	return list
+}
+
+// fieldsOf reads a reply of names and values.
+func fieldsOf(v any) map[string]any {
+	list, fields := listOf(v), make(map[string]any)
+	for i := 0; i+1 < len(list); i += 2 {
+		fields[string(textOf(list[i]))] = list[i+1]
+	}
+	return fields
+}
+
+// digest continues a digest with parts of replies, in order.
+func (in *inspector) digest(sum uint64, parts ...any) uint64 {
+	for _, part := range parts {
+		var h uint64
+		switch v := part.(type) {
+		case []byte:
+			h = maphash.Bytes(in.seed, v)
+		case []any:
+			h = in.digest(1, v...)
+		default:
+			h = maphash.Comparable(in.seed, v)
+		}
+		sum = maphash.Comparable(in.seed, [2]uint64{sum, h})
+	}
+	return sum
+}
+
+func (in *inspector) text(c *content, key string, from int) {
+	in.ask(func(v any) {
+		if c.value = in.digest(c.value, v); len(textOf(v)) == pageBytes {
+			in.text(c, key, from+pageBytes)
+		}
+	}, "GETRANGE", key, strconv.Itoa(from), strconv.Itoa(from+pageBytes-1))
+}
+
+// ranked reads a list or a sorted set.
+func (in *inspector) ranked(c *content, key string, from, count int) {
+	args, each := []string{"LRANGE", key, strconv.Itoa(from), strconv.Itoa(from + count - 1)}, 1
+	if c.kind == "zset" {
+		args, each = append(args, "WITHSCORES"), 2
+		args[0] = "ZRANGE"
+	}
+	in.ask(func(v any) {
+		list := listOf(v)
+		for i, part := range list {
+			if i%each == 1 { // versions print the same score with different digits
+				part, _ = strconv.ParseFloat(string(textOf(part)), 64)
+			}
+			c.value = in.digest(c.value, part)
+		}
+		if len(list) == count*each {
+			in.ranked(c, key, from+count, nextPage(count, v))
+		}
+	}, args...)
+}
+
+// scanned reads a set or a hash, whose elements come in any order, and possibly twice.
+func (in *inspector) scanned(c *content, key, cursor string, count int, seen map[uint64]bool) {
+	command, each := "SSCAN", 1
+	if c.kind == "hash" {
+		command, each = "HSCAN", 2
+	}
+	in.ask(func(v any) {
+		page := listOf(v)
+		if len(page) != 2 {
+			return
+		}
+		var fields []string
+		for list := listOf(page[1]); len(list) >= each; list = list[each:] {
+			if h := in.digest(0, list[:each]...); !seen[h] {
+				seen[h] = true
+				c.value += h
+				fields = append(fields, string(textOf(list[0])))
+			}
+		}
+		if c.kind == "hash" && in.fieldTimes && len(fields) > 0 {
+			in.times(c, key, fields)
+		}
+		if next := string(textOf(page[0])); next != "0" {
+			in.scanned(c, key, next, nextPage(count, v), seen)
+		}
+	}, command, key, cursor, "COUNT", strconv.Itoa(count))
+}
+
+func (in *inspector) times(c *content, key string, fields []string) {
+	in.ask(func(v any) {
+		for i, at := range listOf(v) {
+			if ms, _ := at.(int64); ms >= 0 && i < len(fields) {
+				c.fieldTimes += in.digest(0, fields[i], ms)
+			}
+		}
+	}, append([]string{"HPEXPIRETIME", key, "FIELDS", strconv.Itoa(len(fields))}, fields...)...)
+}
+
+func (in *inspector) entries(c *content, key, from string, count int) {
+	in.ask(func(v any) {
+		c.value = in.digest(c.value, listOf(v)...)
+		if next, more := nextID(v, count); more {
+			in.entries(c, key, next, nextPage(count, v))
+		}
+	}, "XRANGE", key, from, "+", "COUNT", strconv.Itoa(count))
+}
+
+// nextID returns the id that follows a full page of stream entries. Redis before 6.2 has no exclusive ranges.
+func nextID(page any, count int) (id string, more bool) {
+	list := listOf(page)
+	if len(list) < count || len(listOf(list[count-1])) == 0 {
+		return "", false
+	}
+	var ms, seq uint64
+	if _, err := fmt.Sscanf(string(textOf(listOf(list[count-1])[0])), "%d-%d", &ms, &seq); err != nil {
+		return "", false
+	}
+	if seq == math.MaxUint64 {
+		return fmt.Sprint(ms+1, "-0"), ms < math.MaxUint64
+	}
+	return fmt.Sprint(ms, "-", seq+1), true
+}
+
+// groups reads what Redis replicates of a stream's consumer groups. Delivery counts, idle times and consumers without pending entries differ between
+// a primary and its own replicas, too.
+func (in *inspector) groups(c *content, key string) {
+	in.ask(func(v any) { c.groups += in.digest(0, fieldsOf(v)["last-generated-id"]) }, "XINFO", "STREAM", key)
+	in.ask(func(v any) {
+		for _, group := range listOf(v) {
+			fields := fieldsOf(group)
+			c.groups += in.digest(0, fields["name"], fields["last-delivered-id"])
+			in.pending(c, key, string(textOf(fields["name"])), "-")
+		}
+	}, "XINFO", "GROUPS", key)
+}
+
+func (in *inspector) pending(c *content, key, group, from string) {
+	const count = 1000
+	in.ask(func(v any) {
+		for _, entry := range listOf(v) {
+			if parts := listOf(entry); len(parts) >= 2 { // the id and the consumer
+				c.groups += in.digest(0, group, parts[0], parts[1])
+			}
+		}
+		if next, more := nextID(v, count); more {
+			in.pending(c, key, group, next)
+		}
+	}, "XPENDING", key, group, from, "+", strconv.Itoa(count))
+}
+
+// libraries returns the code of each function library by its name. A server without functions has none.
+func (in *inspector) libraries(ctx context.Context) (map[string]string, error) {
+	v, err := in.conn.Do(ctx, "FUNCTION", "LIST", "WITHCODE")
+	if reply, _ := errors.AsType[ReplyError](err); strings.HasPrefix(string(reply), "ERR unknown command") {
+		err = nil
+	}
+	all := make(map[string]string)
+	for _, library := range listOf(v) {
+		fields := fieldsOf(library)
+		all[string(textOf(fields["library_name"]))] = string(textOf(fields["library_code"]))
+	}
+	return all, err
+}

@@ -1,0 +1,64 @@
+package importer
+
+import (
+	"slices"
+	"strconv"
+	"time"
+)
+
+// absolute rewrites a command that has a relative expiry, as Redis before 7 sends and logs them, to one with a Unix time counted from base. The node executes
+// an import's commands with its clock stopped, and possibly long after the source did. name is the command's, in capitals. It returns nil for other commands.
+func absolute(name string, words [][]byte, base func() time.Time) [][]byte {
+	if len(words) < 3 {
+		return nil
+	}
+	when := func(word []byte, seconds bool) []byte {
+		n, err := strconv.ParseInt(string(word), 10, 64)
+		if err != nil || n > 1<<50 || n < -1<<50 {
+			return word
+		}
+		if seconds {
+			n *= 1000
+		}
+		return strconv.AppendInt(nil, n+base().UnixMilli(), 10)
+	}
+	key, options := words[1], 0
+	switch name {
+	case "EXPIRE", "PEXPIRE":
+		return append([][]byte{[]byte("PEXPIREAT"), key, when(words[2], name == "EXPIRE")}, words[3:]...)
+	case "HEXPIRE", "HPEXPIRE":
+		return append([][]byte{[]byte("HPEXPIREAT"), key, when(words[2], name == "HEXPIRE")}, words[3:]...)
+	case "SETEX", "PSETEX":
+		if len(words) != 4 {
+			return nil
+		}
+		return [][]byte{[]byte("SET"), key, words[3], []byte("PXAT"), when(words[2], name == "SETEX")}
+	case "RESTORE":
+		if len(words) < 4 || string(words[2]) == "0" || slices.ContainsFunc(words[4:], func(w []byte) bool { return named(w, "ABSTTL") }) {
+			return nil
+		}
+		return append([][]byte{words[0], key, when(words[2], false), words[3], []byte("ABSTTL")}, words[4:]...)
+	case "SET":
+		options = 3
+	case "GETEX", "HGETEX", "HSETEX":
+		options = 2
+	case "MSETEX":
+		n, err := strconv.Atoi(string(words[1]))
+		if err != nil || n < 0 || n > len(words) {
+			return nil
+		}
+		options = 2 + 2*n
+	default:
+		return nil
+	}
+	for i := options; i+1 < len(words) && !named(words[i], "FIELDS"); i++ {
+		if named(words[i], "IFEQ") || named(words[i], "IFNE") { // a value follows
+			i++
+		} else if seconds := named(words[i], "EX"); seconds || named(words[i], "PX") {
+			words = slices.Clone(words)
+			words[i], words[i+1] = []byte("PXAT"), when(words[i+1], seconds)
+			return words
+		}
+	}
+	return nil
+}

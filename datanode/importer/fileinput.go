@@ -1,0 +1,192 @@
+package importer
+
+import (
+	"bufio"
+	"bytes"
+	"compress/bzip2"
+	"compress/gzip"
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+
+	"github.com/atolldb/atoll/datanode/rdb"
+	"github.com/klauspost/compress/zstd"
+)
+
+// Stdin is the path that stands for standard input.
+const Stdin = "-"
+
+// input is the files of an import. They can be read more than once.
+type input struct {
+	files fs.FS
+	name  string   // of the only file; empty: the files are a server's directory
+	copy  *os.File // of a pipe; it stands for every name
+	mark  string   // stands for the content
+	size  int64    // bytes on the disk
+	read  *atomic.Int64
+}
+
+// markMax is where a mark stops to describe further files, so that it fits into a position.
+const markMax = 900
+
+// openInput finds the files. What comes through a pipe is copied first, so that it can be checked and resumed like a file.
+func (i *File) openInput(ctx context.Context) (*input, error) {
+	if i.Path == Stdin {
+		return i.copyInput(ctx, i.Stdin)
+	}
+	path := i.Path
+	info, err := os.Stat(path)
+	switch {
+	case err != nil:
+		return nil, err
+	case info.IsDir():
+	case !info.Mode().IsRegular():
+		pipe, err := os.Open(path)
+		if err != nil {
+			return nil, err
+		}
+		defer func() { _ = pipe.Close() }()
+		return i.copyInput(ctx, pipe)
+	case strings.HasSuffix(path, ".manifest"):
+		path = filepath.Dir(path)
+	default:
+		return &input{files: os.DirFS(filepath.Dir(path)), name: filepath.Base(path), mark: markOf("file", info), size: info.Size(), read: &i.read}, nil
+	}
+	in := &input{files: os.DirFS(path), mark: "files", read: &i.read}
+	log, err := rdb.OpenLog(in.files, i.ValueMax)
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", path, err)
+	}
+	for _, name := range log.Files() {
+		info, err := fs.Stat(in.files, name)
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", path, err)
+		}
+		if in.size += info.Size(); len(in.mark) <= markMax {
+			in.mark = markOf(in.mark, info)
+		}
+	}
+	i.Log.Info("reading files of the directory", "directory", path, "files", strings.Join(log.Files(), " "))
+	return in, nil
+}
+
+func markOf(before string, info fs.FileInfo) string {
+	return fmt.Sprintf("%s %d %d", before, info.Size(), info.ModTime().UnixNano())
+}
+
+func (i *File) copyInput(ctx context.Context, pipe io.Reader) (*input, error) {
+	f, err := os.CreateTemp(i.SpoolDir, "atoll-import-")
+	if err != nil {
+		return nil, fmt.Errorf("--spool-dir: %w", err)
+	}
+	_ = os.Remove(f.Name()) // its space is free once it is closed, however this process ends
+	sum := sha256.New()
+	// A read of standard input can't be interrupted, so it happens in a goroutine that ends with the input or with the process.
+	r, w := io.Pipe()
+	defer func() { _ = r.Close() }()
+	defer context.AfterFunc(ctx, func() { w.CloseWithError(context.Cause(ctx)) })()
+	go func() {
+		_, err := io.Copy(w, io.LimitReader(pipe, i.SpoolMax+1))
+		w.CloseWithError(err)
+	}()
+	size, err := io.Copy(io.MultiWriter(f, sum), counter{r, &i.read})
+	if err == nil && size > i.SpoolMax {
+		err = fmt.Errorf("it has more than the %d bytes of --spool-max", i.SpoolMax)
+	}
+	if err != nil {
+		_ = f.Close()
+		return nil, fmt.Errorf("copy the input to %s: %w", i.SpoolDir, err)
+	}
+	return &input{name: "the input", copy: f, mark: fmt.Sprintf("pipe %x", sum.Sum(nil)), size: size, read: &i.read}, nil
+}
+
+func (in *input) close() {
+	if in.copy != nil {
+		_ = in.copy.Close()
+	}
+}
+
+// log begins to read the records.
+func (in *input) log(valueMax int) (l *rdb.Log, err error) {
+	in.read.Store(0)
+	if in.name != "" {
+		l = rdb.OpenLogFile(in.files, in.name, valueMax)
+	} else if l, err = rdb.OpenLog(in.files, valueMax); err != nil {
+		return nil, err
+	}
+	l.Open = in.open
+	return l, nil
+}
+
+// open opens one of the files, and unpacks it if its first bytes say that it is compressed.
+func (in *input) open(name string) (_ io.ReadCloser, err error) {
+	var file io.ReadCloser
+	if in.copy != nil {
+		file = io.NopCloser(io.NewSectionReader(in.copy, 0, in.size))
+	} else if file, err = in.files.Open(name); err != nil {
+		return nil, err
+	}
+	raw := bufio.NewReader(counter{file, in.read})
+	head, _ := raw.Peek(4) // Read reports the error
+	u := &unpacker{in: raw, file: file}
+	switch {
+	case bytes.HasPrefix(head, []byte("\x1f\x8b")):
+		u.in, err = gzip.NewReader(raw)
+	case bytes.HasPrefix(head, []byte("BZh")):
+		u.in = bzip2.NewReader(raw)
+	case bytes.Equal(head, []byte("\x28\xb5\x2f\xfd")), bytes.Equal(head, []byte("\x50\x2a\x4d\x18")): // pzstd begins with a skippable frame
+		u.zstd, err = zstd.NewReader(raw)
+		u.in = u.zstd
+	}
+	if err != nil {
+		_ = file.Close()
+		return nil, fmt.Errorf("%s: unpack: %w", name, err)
+	}
+	return u, nil
+}
+
+// unpacker reads a file's content.
+type unpacker struct {
+	in   io.Reader
+	file io.Closer
+	zstd *zstd.Decoder
+	err  error
+}
+
+// errPackedCut is kept apart from io.ErrUnexpectedEOF, which would pass for a log that a power cut has torn.
+var errPackedCut = errors.New("the compressed file is cut off")
+
+func (u *unpacker) Read(b []byte) (n int, err error) {
+	if u.err == nil {
+		if n, u.err = u.in.Read(b); errors.Is(u.err, io.ErrUnexpectedEOF) {
+			u.err = errPackedCut
+		}
+	}
+	return n, u.err
+}
+
+func (u *unpacker) Close() error {
+	if u.zstd != nil {
+		u.zstd.Close()
+	}
+	return u.file.Close()
+}
+
+// counter counts the bytes that are read.
+type counter struct {
+	in io.Reader
+	n  *atomic.Int64
+}
+
+func (c counter) Read(b []byte) (int, error) {
+	n, err := c.in.Read(b)
+	c.n.Add(int64(n))
+	return n, err
+}

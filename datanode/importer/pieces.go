@@ -1,0 +1,145 @@
+package importer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/rdb"
+)
+
+// A unit that is too large for one batch is sent in pieces: a value as a head and commands that complete it, a transaction as its commands. Readers may see
+// a part of it meanwhile, but the namespace is held, so nobody writes in between. The position counts the pieces apart from the units. So the import
+// resumes within the unit, and units are numbered alike whether or not they are split.
+
+// transactionBytes is the largest transaction that is sent whole. It keeps a batch below the node's bound of 1,048,576 arguments, too.
+const transactionBytes = 4 << 20
+
+// encodedSize is about how many bytes commands take in a batch.
+func encodedSize(commands []Command) (n int) {
+	const wordOverhead = 8
+	for _, c := range commands {
+		n += (2 + len(c.Args)) * wordOverhead
+		for _, a := range c.Args {
+			n += len(a)
+		}
+	}
+	return n
+}
+
+// piece gives the i-th piece of a unit, unless the node has it already.
+func (t *Target) piece(ctx context.Context, i int, kind batchKind, add func(*batch)) error {
+	if i < t.given.pieces {
+		return nil
+	}
+	b, err := t.batch(ctx, kind)
+	if err != nil {
+		return err
+	}
+	add(b)
+	t.given.pieces++
+	b.to = t.given
+	return t.full(ctx)
+}
+
+// applyInPieces gives all commands of a transaction but the last, which completes the unit.
+func (t *Target) applyInPieces(ctx context.Context, kind batchKind, commands []Command) (rest []Command, err error) {
+	if t.given.pieces > 0 && t.given.of != len(commands) {
+		return nil, fmt.Errorf("%w: an earlier run stopped within a transaction of %d commands, which has %d now. Give the same --skip as before, or begin anew with --replace",
+			errCommand, t.given.of, len(commands))
+	}
+	t.given.of = len(commands)
+	last := max(len(commands)-1, 0)
+	for i := range commands[:last] {
+		if err := t.piece(ctx, i, kind, func(b *batch) { b.addCommand(&commands[i]) }); err != nil {
+			return nil, err
+		}
+	}
+	return commands[last:], nil
+}
+
+// large returns the dump of a value that has to be split.
+func (v *Value) large() (d datatype.Dump, ok bool) {
+	flavour := rdb.Redis
+	if v.Valkey {
+		flavour = rdb.Valkey
+	}
+	d, err := datatype.OpenValue(v.Form, v.Body, flavour)
+	return d, err == nil && d.Large()
+}
+
+// loadInPieces gives a large value. If the node refuses a piece, that is a refusal of the key, and no part of a key that is left out stays.
+func (t *Target) loadInPieces(ctx context.Context, kind batchKind, v *Value, d datatype.Dump) error {
+	if err := t.Flush(ctx); err != nil { // from here on, every refusal is this value's
+		return err
+	}
+	t.splitting = true
+	err := t.split(ctx, kind, v, &d)
+	t.splitting = false
+	var last []Command
+	if r, refused := errors.AsType[*Refusal](err); refused {
+		if r = (&Refusal{Key: string(v.Key), Text: r.Text}); t.Refused == nil || !t.Refused(r) {
+			return r
+		}
+		t.open, t.sent = nil, nil
+		if parsePlace(t.stored).pieces > 0 {
+			last = []Command{{v.DB, [][]byte{[]byte("DEL"), v.Key}}}
+		}
+		t.noteRefusal(r)
+		err = t.again(ctx, nil)
+	} else if err == nil {
+		t.Done.Keys++
+	}
+	if err != nil {
+		return err
+	}
+	b, err := t.batch(ctx, apply)
+	if err != nil {
+		return err
+	}
+	for i := range last {
+		b.addCommand(&last[i])
+		b.uncounted++
+	}
+	return t.gave(ctx, b)
+}
+
+// split sends the pieces of a value, and waits until the node has them.
+func (t *Target) split(ctx context.Context, kind batchKind, v *Value, d *datatype.Dump) error {
+	n := 0
+	next := func(kind batchKind, add func(*batch)) error {
+		n++
+		return t.piece(ctx, n-1, kind, func(b *batch) {
+			add(b)
+			b.uncounted++
+		})
+	}
+	err := d.Split(v.Key, v.ExpireMS, func(form byte, body []byte) error {
+		return next(kind, func(b *batch) { b.addValue(&Value{DB: v.DB, Key: v.Key, Form: form, Body: body}) })
+	}, func(args [][]byte) error {
+		return next(apply, func(b *batch) { b.addCommand(&Command{v.DB, args}) })
+	})
+	switch {
+	case err != nil && n == 0: // the value is invalid
+		return &Refusal{Text: err.Error()}
+	case err != nil:
+		return err
+	}
+	return t.Flush(ctx)
+}
+
+// oversized returns the item of the oldest batch for whose size the node has refused the batch unread.
+func (t *Target) oversized(reply ReplyError) (item int, ok bool) {
+	if len(t.sent) == 0 || !strings.HasPrefix(string(reply), "ERR Protocol error") && !strings.HasPrefix(string(reply), codeMemory) {
+		return 0, false
+	}
+	b := t.sent[0]
+	for i := range b.items {
+		if b.end(i)-b.items[i].start > batchBytes { // there is at most one: it closes the batch
+			return i, true
+		}
+	}
+	return 0, false
+}

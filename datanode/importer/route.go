@@ -1,0 +1,137 @@
+package importer
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// nameOf returns a command's name in capitals.
+func nameOf(words [][]byte) string { return strings.ToUpper(string(words[0][:min(len(words[0]), 64)])) }
+
+// command takes a command of a stream or of a file.
+func (f *follower) command(ctx context.Context, name string, db int, words [][]byte) error {
+	words = f.scripts.resolve(name, words)
+	switch name {
+	case "MULTI":
+		f.inMulti = true
+		return nil
+	case "EXEC":
+		f.inMulti = false
+		return f.send(ctx, f.old)
+	case "PING", "PUBLISH", "SPUBLISH", "SCRIPT":
+		return nil
+	}
+	if timed := absolute(name, words, f.sent); timed != nil {
+		if f.replica == nil && !f.Skip[name] {
+			f.note(Converted, "relative expiry, counted from now", words)
+		}
+		words = timed
+	}
+	if err := f.route(name, db, words); err != nil || f.inMulti {
+		return err
+	}
+	return f.send(ctx, false)
+}
+
+// sent is about when the source has sent the last command. A file doesn't say: Redis counts its relative expiries from the time of loading, too.
+func (f *follower) sent() time.Time {
+	if f.replica == nil {
+		return time.Now()
+	}
+	at, _ := f.replica.spool.since(f.copied + f.stream.at.offset - f.began)
+	return at
+}
+
+// route queues a command for the namespaces that it is for.
+func (f *follower) route(name string, db int, words [][]byte) error {
+	split := f.Routes.To != nil
+	switch {
+	case f.Skip[name]:
+		f.note(LeftOut, "command "+name+" (--skip)", words)
+		return nil
+	case name == "FUNCTION":
+		for i := range f.Routes.Targets {
+			f.queue(i, 0, words)
+		}
+		return nil
+	case f.Shard && name == "RESTORE-ASKING": // what MIGRATE sends to another shard
+		return fmt.Errorf("%w: %w", errCommand, errSlots)
+	case f.Shard && (name == "FLUSHALL" || name == "FLUSHDB"), split && (name == "SWAPDB" || name == "MOVE" || name == "COPY" && len(words) > 4):
+		return fmt.Errorf("%w: %.200s reaches beyond one namespace, or one shard. Once the source has settled, begin anew with --replace", errCommand, bytes.Join(words, []byte(" ")))
+	case name == "FLUSHALL" && split:
+		for _, to := range f.Routes.To {
+			f.queue(to.Target, to.DB, [][]byte{[]byte("FLUSHDB")})
+		}
+		return nil
+	}
+	to, err := f.Routes.of(db)
+	switch {
+	case err != nil:
+	case to.Target < 0:
+		f.note(Unselected, "command in database "+strconv.Itoa(db), words)
+	default:
+		f.queue(to.Target, to.DB, words)
+	}
+	return err
+}
+
+// note queues a note about a command, named by its first argument.
+func (f *follower) note(o Outcome, kind string, words [][]byte) {
+	name := ""
+	if len(words) > 1 {
+		name = string(words[1])
+	}
+	f.notes = append(f.notes, newNote(o, kind, name))
+}
+
+// queue keeps a command until it is sent, which is at the end of its transaction, if it is in one.
+func (f *follower) queue(target, db int, words [][]byte) {
+	if f.inMulti { // the words lie in the stream's buffer
+		words = slices.Clone(words)
+		for i := range words {
+			words[i] = bytes.Clone(words[i])
+		}
+	}
+	if !f.copying {
+		f.progress.written.Store(f.stream.at.offset)
+	}
+	f.queued[target] = append(f.queued[target], Command{db, words})
+}
+
+// send gives each namespace what is queued for it. That leads to where the stream is, and whoever is there already has it.
+func (f *follower) send(ctx context.Context, lenient bool) error {
+	first, notes := f.Routes.Targets[0], f.notes
+	f.notes = notes[:0]
+	fresh := len(notes) > 0 && (f.copying || first.behind(f.stream.at))
+	if fresh {
+		for _, n := range notes {
+			first.note(n.Outcome, n.Kind, strings.Join(n.Names, ""))
+		}
+	}
+	for i, t := range f.Routes.Targets {
+		commands := f.queued[i]
+		if f.queued[i] = commands[:0]; len(commands) == 0 {
+			continue
+		}
+		var err error
+		switch {
+		case f.copying:
+			err = t.Apply(ctx, lenient, commands...)
+		case t.behind(f.stream.at):
+			err = t.ApplyTo(ctx, t.markAt(f.stream.at), lenient, commands...)
+		}
+		clear(commands)
+		if err != nil {
+			return err
+		}
+	}
+	if fresh && !f.copying { // a new connection to the source must not bring the noted commands again
+		return first.Reached(ctx, first.markAt(f.stream.at))
+	}
+	return nil
+}
