@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/binary"
 	"errors"
+	"math/bits"
 	"slices"
 	"strconv"
 	"strings"
@@ -53,6 +54,9 @@ func (r *Reader) largeBitmap(ctx context.Context, key string) ([]byte, error) {
 			}
 		}
 	}
+	if err := r.orderBits(ctx, key, b); err != nil {
+		return nil, err
+	}
 	for len(b) > 0 && b[len(b)-1] == 0 {
 		b = b[:len(b)-1]
 	}
@@ -61,6 +65,27 @@ func (r *Reader) largeBitmap(ctx context.Context, key string) ([]byte, error) {
 	}
 	zeros, err := r.trailingZeros(ctx, key)
 	return grow(b, len(b)+zeros), err
+}
+
+// orderBits corrects the words that BITFIELD_RO has returned. In Redis the first bit of a field is its highest, and in Kvrocks' bitmaps its lowest.
+// That may be fixed one day, so one bit that tells the two orders apart is checked by GETBIT.
+func (r *Reader) orderBits(ctx context.Context, key string, b []byte) error {
+	for at := 0; at < len(b); at += 8 {
+		word := binary.BigEndian.Uint64(b[at:])
+		i := bits.LeadingZeros64(word ^ bits.Reverse64(word))
+		if i == 64 {
+			continue
+		}
+		v, err := r.ask(ctx, "GETBIT", key, strconv.FormatInt(8*int64(at)+int64(i), 10))
+		if err != nil || v == int64(word>>(63-i)&1) {
+			return err
+		}
+		for word := range slices.Chunk(b, 8) {
+			binary.BigEndian.PutUint64(word, bits.Reverse64(binary.BigEndian.Uint64(word)))
+		}
+		break
+	}
+	return nil
 }
 
 func grow(b []byte, size int) []byte { return append(b, make([]byte, size-len(b))...) }

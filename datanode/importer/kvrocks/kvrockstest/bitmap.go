@@ -24,6 +24,14 @@ func setBit(c *client, v *Value, args []string) {
 	v.text = string(b)
 }
 
+func getBit(c *client, v *Value, args []string) {
+	at, bit := number(args[2]), byte(0)
+	if at/8 < int64(len(v.text)) {
+		bit = v.text[at/8] >> (7 - at%8) & 1
+	}
+	c.integer(int64(bit))
+}
+
 // bitCount is BITCOUNT key first last, in bytes.
 func bitCount(c *client, v *Value, args []string) {
 	size := int64(len(v.text))
@@ -41,12 +49,12 @@ func bitCount(c *client, v *Value, args []string) {
 	c.integer(int64(n))
 }
 
-// bitField is BITFIELD_RO key, and any number of GET i64 offset with offsets of whole bytes.
+// bitField is BITFIELD_RO key, and any number of GET i64 offset with offsets of whole bytes. Unlike in Redis, a field's first bit is its lowest.
 func bitField(c *client, v *Value, args []string) {
 	c.array((len(args) - 2) / 3)
 	for i := 4; i < len(args); i += 3 {
 		var word [8]byte
 		copy(word[:], v.text[min(int(number(args[i])/8), len(v.text)):])
-		c.integer(int64(binary.BigEndian.Uint64(word[:])))
+		c.integer(int64(bits.Reverse64(binary.BigEndian.Uint64(word[:]))))
 	}
 }

@@ -44,6 +44,7 @@ func commands() map[string]command {
 		"xpending":       {6, false, 210, ofKind("stream", func(c *client, v *Value, args []string) { v.stream.group(args[2]).pending(c.writer, args) })},
 		"xinfo":          {3, false, 0, (*Server).streamInfo},
 		"pttl":           {2, false, 0, onKey(timeLeft)},
+		"getbit":         {3, false, 0, ofKind("bitmap", getBit)},
 		"bitcount":       {4, false, 0, ofKind("bitmap", bitCount)},
 		"bitfield_ro":    {5, false, 208, ofKind("bitmap", bitField)},
 	}
@@ -76,11 +77,10 @@ func (s *Server) execute(c *client, args []string) {
 }
 
 func quoted(args []string) string {
-	var b strings.Builder
-	for _, arg := range args {
-		b.WriteString("`" + arg + "`, ")
+	if len(args) == 0 {
+		return ""
 	}
-	return b.String()
+	return "`" + strings.Join(args, "`, `") + "`"
 }
 
 func (s *Server) auth(c *client, args []string) {
@@ -315,8 +315,12 @@ func sortedInts(c *client, v *Value, args []string) {
 
 func (s *Server) streamInfo(c *client, args []string) {
 	r, ok := c.in.row(args[2])
-	if !ok || r.value.stream == nil {
+	if !ok {
 		c.fail("ERR no such key")
+		return
+	}
+	if r.value.stream == nil {
+		c.fail(wrongType)
 		return
 	}
 	switch st := r.value.stream; strings.ToLower(args[1]) {

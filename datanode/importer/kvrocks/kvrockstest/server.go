@@ -159,6 +159,7 @@ func (s *Server) remove(n *namespace, key string) {
 		n.keys = slices.Delete(n.keys, i, i+1)
 		delete(n.rows, key)
 		b := &batch{}
+		b.note("0")
 		b.record(tagDelete, familyKeys, s.rowKey(n.name, key))
 		s.append(b)
 	}

@@ -80,6 +80,6 @@ func streamRead(c *client, v *Value, args []string) {
 	c.bulk(args[1])
 	for _, e := range v.stream.entries(c.writer, "("+g.Last.String(), int(number(args[6]))) {
 		g.Pending, g.Last = append(g.Pending, Pending{e.ID, args[4], time.Now().UnixMilli(), 1}), e.ID
-		g.Read = max(g.Read, 0) + 1
+		g.Read++ // from -1, so Kvrocks counts one too few
 	}
 }

@@ -134,7 +134,7 @@ func (s *Server) function(c *client, args []string) {
 	name := func(code string) string { return strings.Fields(strings.TrimPrefix(code, "#!lua name="))[0] }
 	if strings.EqualFold(args[1], "load") {
 		s.libraries = append(s.libraries, args[len(args)-1])
-		c.simple(name(args[len(args)-1]))
+		c.simple("")
 		return
 	}
 	c.array(len(s.libraries))
