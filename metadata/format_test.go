@@ -98,7 +98,7 @@ func TestFormatIsRaised(t *testing.T) {
 	}
 
 	_, err = p.metadata().Join(t.Context(), old.join)
-	if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "reads format versions up to 1, and the cluster has version 2") {
+	if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "reads format versions up to 1, and the cluster has version 3") {
 		t.Errorf("an earlier program joins: %v", err)
 	}
 	upgraded.joins(p)

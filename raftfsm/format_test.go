@@ -141,7 +141,7 @@ func TestLaterProgramsLog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := m.Apply(m.index+1, data); !errors.Is(err, ErrUnknownCommand) || !strings.Contains(err.Error(), "this program reads versions up to 2") {
+	if _, err := m.Apply(m.index+1, data); !errors.Is(err, ErrUnknownCommand) || !strings.Contains(err.Error(), "this program reads versions up to 3") {
 		t.Error(err)
 	}
 	if m.State() != before {

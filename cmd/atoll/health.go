@@ -156,7 +156,7 @@ func checkRESP(ctx context.Context, c *config, writes bool) (refusal, err error)
 	return errors.New(strings.TrimPrefix(line, "-")), nil
 }
 
-// askRESP sends a command of one word, and returns the line that answers it.
+// askRESP sends a command, and returns the first line of its reply.
 func askRESP(conn net.Conn, r *bufio.Reader, words ...string) (string, error) {
 	b := fmt.Appendf(nil, "*%d\r\n", len(words))
 	for _, w := range words {
