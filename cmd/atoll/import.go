@@ -273,6 +273,9 @@ func (p *program) importFrom(ctx context.Context, c *config, f *importFlags, tex
 const differencesShown = 20
 
 func (p *program) verifyImport(ctx context.Context, l *importer.Live, names []string) error {
+	if done, err := p.verifyKvrocks(ctx, l, names); done {
+		return err
+	}
 	var lines []string
 	shown := 0
 	stop := p.logProgress(ctx, func() progress { return liveProgress(l.Status()) })

@@ -6,37 +6,9 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"sync"
-	"sync/atomic"
-	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
 )
-
-// countValues says each few seconds how many values are written, while there are more of them.
-func (p *program) countValues(ctx context.Context, values *atomic.Int64) (stop func()) {
-	ctx, cancel := context.WithCancel(ctx)
-	var counting sync.WaitGroup
-	counting.Go(func() {
-		tick := time.NewTicker(progressLog)
-		defer tick.Stop()
-		for last := int64(0); ; {
-			select {
-			case <-ctx.Done():
-				return
-			case <-tick.C:
-			}
-			if now := values.Load(); now != last {
-				fmt.Fprintf(p.stderr, "%d values are written\n", now)
-				last = now
-			}
-		}
-	})
-	return func() {
-		cancel()
-		counting.Wait()
-	}
-}
 
 // errImportInterrupted is the result of an import that a signal has stopped.
 var errImportInterrupted = errors.New("the import was interrupted before its end")
