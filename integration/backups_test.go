@@ -94,7 +94,9 @@ func TestBackups(t *testing.T) {
 	})
 	p.mustCLI("backup", "run")
 	dir := filepath.Join(t.TempDir(), "fetched")
-	p.mustCLI("backup", "fetch", place, dir, "--backup-key", key)
+	if _, stderr, err := p.cli("backup", "fetch", place, dir, "--backup-key", key); err != nil {
+		t.Fatalf("%v: %s", err, stderr)
+	}
 	if _, stderr, err := p.cli("backup", "fetch", place, filepath.Join(t.TempDir(), "x")); err == nil || !strings.Contains(stderr, "backup-key") {
 		t.Errorf("without the key: %s", stderr)
 	}

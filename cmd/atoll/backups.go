@@ -26,7 +26,7 @@ func (p *program) backupCommand() *cobra.Command {
 			}
 			return a.print(b, backupDetails(b))
 		}),
-		p.backupRun(), p.backupVerify(), p.backupFetch(), p.backupKey())
+		p.backupRun(), p.backupVerify(), p.backupFetch(), p.backupRestore(), p.backupKey())
 }
 
 func backupNamed(args []string) string {

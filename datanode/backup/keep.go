@@ -120,7 +120,8 @@ func (r *Repo) sweep(ctx context.Context, backups []Backup, own ownership) error
 		return cleaner.cleanUploads(ctx, before, func(name string) bool {
 			moved()
 			_, isPart := parsePart(name)
-			return isPart || own.object(name)
+			_, isMetadata := parseMetadata(name)
+			return isPart || isMetadata || own.object(name)
 		})
 	})
 }

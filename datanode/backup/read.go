@@ -11,6 +11,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/atolldb/atoll/rpc/atomicfile"
@@ -139,7 +140,7 @@ func (nowhere) Close() error { return nil }
 
 func discard() (io.WriteCloser, error) { return nowhere{io.Discard}, nil }
 
-// Verify reads all objects of a backup back, and returns those that are damaged. It marks the tables among them, which the next backup then sends again.
+// Verify reads all objects of a backup back, and the log up to the next backup, and returns those that are damaged. It marks the tables among them, which the next backup then sends again.
 func (r *Repo) Verify(ctx context.Context, b Backup, p *Progress) (damaged []*Damaged, err error) {
 	if err := r.checkOwner(ctx); err != nil {
 		return nil, err
@@ -162,7 +163,35 @@ func (r *Repo) Verify(ctx context.Context, b Backup, p *Progress) (damaged []*Da
 		p.FilesDone.Add(1)
 		p.Bytes.Add(m.Files[i].Size)
 	}
-	return damaged, r.mark(ctx, damaged)
+	if err := r.mark(ctx, damaged); err != nil {
+		return damaged, err
+	}
+	inLog, err := r.verifyAfter(ctx, m)
+	return append(damaged, inLog...), err
+}
+
+// verifyAfter checks the log between a backup and the next one. A gap is damage only after the newest backup: a node that leaves one makes a backup at once.
+func (r *Repo) verifyAfter(ctx context.Context, m *Manifest) ([]*Damaged, error) {
+	list, err := r.List(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if i := slices.IndexFunc(list, func(b Backup) bool { return b.Made.UnixMilli() > m.MadeMs }); i >= 0 {
+		return r.verifyLog(ctx, m, list[i].Made.UnixMilli())
+	}
+	damaged, err := r.verifyLog(ctx, m, 0)
+	if err != nil {
+		return damaged, err
+	}
+	spans, err := r.Spans(ctx)
+	next := m.Index + 1
+	for _, s := range spans {
+		if s.First > next && s.FromMS >= m.MadeMs {
+			damaged = append(damaged, &Damaged{entriesDir, fmt.Sprintf("lacks the entries %d to %d", next, s.First-1)})
+		}
+		next = max(next, s.Last+1)
+	}
+	return damaged, err
 }
 
 // mark leaves a mark for each damaged table. The table itself stays: most of its rows may be readable, and nowhere else.

@@ -140,7 +140,8 @@ func sumOf(ctx context.Context, open func() (io.ReadCloser, error)) (string, err
 
 // write stores what open returns, which has a size, under a name with the key's suffix. It returns the content's checksum.
 func (r *Repo) write(ctx context.Context, name string, size int64, open func() (io.ReadCloser, error)) (sum string, err error) {
-	if err := r.checkOwner(ctx); err != nil { // the volume may have been unmounted since the last object
+	// A volume can be unmounted at any time. The check before keeps objects out of the empty mount point, and the one after keeps them from counting.
+	if err := r.checkOwner(ctx); err != nil {
 		return "", err
 	}
 	err = r.try(ctx, func(ctx context.Context, moved func()) (err error) {
@@ -164,7 +165,10 @@ func (r *Repo) write(ctx context.Context, name string, size int64, open func() (
 		sum = hex.EncodeToString(h.Sum(nil))
 		return nil
 	})
-	return sum, err
+	if err != nil {
+		return "", err
+	}
+	return sum, r.checkOwner(ctx)
 }
 
 // content is what put opens for bytes in memory.

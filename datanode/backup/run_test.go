@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/atolldb/atoll/datanode/replog"
 )
 
 // flipping is a storage that flips a bit of so many objects whose names contain a text.
@@ -64,6 +66,29 @@ func TestLeftTableIsReadBack(t *testing.T) {
 	must(t, r.delete(t.Context(), b.object))
 	rot(t, r, m.Files[0].Object, m.Files[0].Size)
 	run(t, r, 2, save)
+}
+
+// A backup isn't good if the log after it is damaged or has a gap.
+func TestVerifyReadsTheLog(t *testing.T) {
+	r, l := newRepo(t, t.TempDir(), ""), newLog(t, replog.Start{History: "h"})
+	s := r.Ship(l, func() uint64 { return l.State().Last })
+	defer s.Close()
+	step(t, s, true)
+	_, b, err := r.Run(t.Context(), fakeSave(t, 1), origin, At{MadeMs: 1, ClusterID: "c", History: "h", Epoch: 1}, new(Progress))
+	must(t, err)
+	for _, last := range []uint64{10, 20, 30} {
+		add(t, l, 1, last)
+		step(t, s, false)
+	}
+	verifyAll(t, r, 1)
+	parts, err := r.parts(t.Context())
+	must(t, err)
+	must(t, r.delete(t.Context(), parts[1].object))
+	must(t, r.Storage.Put(t.Context(), parts[2].object, strings.NewReader("x"), 1))
+	damaged, err := r.Verify(t.Context(), b, new(Progress))
+	if err != nil || len(damaged) != 2 || damaged[0].Object != parts[2].object || damaged[1].What != "lacks the entries 11 to 20" {
+		t.Errorf("found %v, %v", damaged, err)
+	}
 }
 
 // What arrives damaged is sent again. Where that doesn't help, there is no backup.

@@ -53,8 +53,9 @@ func regionOf(p place.Place) string {
 func (b *bucket) Put(ctx context.Context, name string, r io.Reader, size int64) error {
 	_, err := b.client.PutObject(ctx, b.name, b.prefix+name, contextReader{ctx, r}, size, minio.PutObjectOptions{
 		ContentType: "application/octet-stream", PartSize: s3PartSize,
-		SendContentMd5: true,                // a bucket with object locks refuses an upload without a checksum
-		Progress:       uploadProgress{ctx}, // r is read a whole part ahead of the network
+		SendContentMd5:       true,                // a bucket with object locks refuses an upload without a checksum
+		DisableContentSha256: true,                // the signature covers that checksum, and not every server decodes signed chunks
+		Progress:             uploadProgress{ctx}, // r is read a whole part ahead of the network
 	})
 	return b.explain(err)
 }

@@ -1,6 +1,7 @@
 package admin
 
 import (
+	"strings"
 	"testing"
 
 	"google.golang.org/grpc/codes"
@@ -58,5 +59,44 @@ func TestBackups(t *testing.T) {
 	}
 	if off, err := w.client.ScheduleBackups(ctx, adminapi.ScheduleBackups{Off: true}); err != nil || off.Schedule != nil {
 		t.Errorf("after its end: %+v, %v", off, err)
+	}
+}
+
+// A place is scheduled only if all live data nodes see the same volume there and have the same key. A refusal leaves no claim.
+func TestBackupPlaceOnAllNodes(t *testing.T) {
+	w := newWorld(t)
+	if _, err := w.client.ScheduleBackups(t.Context(), adminapi.ScheduleBackups{Place: "/b"}); err == nil {
+		t.Error("it was scheduled without a data node")
+	}
+	for i, id := range []string{"a", "b", "down"} {
+		w.must(&raftfsm.RegisterNode{NodeID: id, Incarnation: id, RESPAddr: id + ":1", ClusterAddr: id + ":2", Version: "1", NewHistoryID: "h1", FormatVersion: rpc.FormatNewest})
+		w.reports = append(w.reports, control.Report{NodeReport: &atollpb.NodeReport{NodeId: id}, Live: i < 2})
+	}
+	for _, c := range []struct {
+		volumes, keys map[string]string // by node
+		claimed       string            // the volume that has the claim before
+		refusal       string
+	}{
+		{volumes: map[string]string{"a": "empty"}, refusal: `"b" doesn't see what "a" sees`},
+		{volumes: map[string]string{"a": "nfs"}, claimed: "nfs", refusal: `"b" doesn't see what "a" sees`},
+		{keys: map[string]string{"a": "1234"}, refusal: "different backup keys (1234 and none)"},
+		{volumes: map[string]string{"down": "empty"}},
+		{refusal: "mount what belongs there"}, // the place that is scheduled by now
+	} {
+		claims := map[string]bool{c.claimed: c.claimed != ""}
+		w.lost.place = func(r *atollpb.BackupsRequest) *atollpb.BackupsResponse {
+			volume := c.volumes[r.ToNodeId]
+			if r.Op != atollpb.BackupsOp_BACKUPS_OP_PROBE {
+				claims[volume] = r.Op == atollpb.BackupsOp_BACKUPS_OP_CLAIM
+			}
+			return &atollpb.BackupsResponse{Unclaimed: !claims[volume], KeyId: c.keys[r.ToNodeId]}
+		}
+		_, err := w.client.ScheduleBackups(t.Context(), adminapi.ScheduleBackups{Place: "/b"})
+		if (err == nil) != (c.refusal == "") || err != nil && !strings.Contains(err.Error(), c.refusal) {
+			t.Errorf("%+v: %v", c, err)
+		}
+		if claims[""] != (err == nil) || claims["empty"] {
+			t.Errorf("%+v leaves the claims %v", c, claims)
+		}
 	}
 }

@@ -25,6 +25,8 @@ type lostNode struct {
 	backups *atollpb.BackupsRequest
 	answer  *atollpb.LostResponse
 	err     error
+	// place answers the trial of a place for backups.
+	place func(*atollpb.BackupsRequest) *atollpb.BackupsResponse
 	// restore answers what is asked of restores.
 	restore func(*atollpb.RestoreRequest) (*atollpb.RestoreResponse, error)
 }
@@ -41,6 +43,10 @@ func (n *lostNode) Invoke(_ context.Context, _ string, args, reply any, _ ...grp
 		got, err := n.restore(r)
 		proto.Merge(reply.(proto.Message), got)
 		return err
+	}
+	if r, ok := args.(*atollpb.BackupsRequest); ok && r.Place != "" && n.place != nil {
+		proto.Merge(reply.(proto.Message), n.place(r))
+		return nil
 	}
 	if r, ok := args.(*atollpb.BackupsRequest); ok {
 		n.backups = r

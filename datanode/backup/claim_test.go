@@ -1,0 +1,171 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// hooked is a storage that calls a function before each Put.
+type hooked struct {
+	Storage
+	put func(name string)
+}
+
+func (s hooked) Put(ctx context.Context, name string, r io.Reader, size int64) error {
+	s.put(name)
+	return s.Storage.Put(ctx, name, r, size)
+}
+
+// Clusters that have all found a place unclaimed: exactly one gets it.
+func TestClaimsAtOnce(t *testing.T) {
+	each(t, func(t *testing.T, place *Repo) {
+		var errs [3]error
+		var looked, all sync.WaitGroup
+		looked.Add(len(errs))
+		for i := range errs {
+			wait := sync.OnceFunc(func() { looked.Done(); looked.Wait() })
+			r := &Repo{Storage: hooked{place.Storage, func(string) { wait() }}, Stall: Stall}
+			all.Go(func() { errs[i] = r.Claim(t.Context(), fmt.Sprint("c", i)) })
+		}
+		all.Wait()
+		winners := 0
+		for i, err := range errs {
+			if err == nil {
+				winners++
+				must(t, place.Claim(t.Context(), fmt.Sprint("c", i)))
+			} else if !errors.Is(err, ErrOwned) {
+				t.Errorf("cluster %d: %v", i, err)
+			}
+		}
+		if winners != 1 {
+			t.Errorf("%d clusters have claimed the place", winners)
+		}
+	})
+}
+
+// A claim that was killed at any step leaves the place to the same cluster at once, and to another one after a while.
+func TestClaimEndsAtEachStep(t *testing.T) {
+	for steps := 0; ; steps++ {
+		dir, second := t.TempDir(), t.TempDir()
+		if failFrom(t, dir, steps, errEnded).Claim(t.Context(), "c") == nil {
+			break
+		}
+		must(t, os.CopyFS(second, os.DirFS(dir)))
+		must(t, newRepo(t, dir, "").Claim(t.Context(), "c"))
+		left := files(t, second)
+		for name := range left {
+			must(t, os.Chtimes(second+name, time.Time{}, time.Now().Add(-time.Hour)))
+		}
+		if err := newRepo(t, second, "").Claim(t.Context(), "d"); (err == nil) != (left["/cluster"] == "") {
+			t.Errorf("after %d steps, with %v: %v", steps, left, err)
+		}
+	}
+}
+
+func TestClaimOfBackupsWithoutOwner(t *testing.T) {
+	r := newRepo(t, t.TempDir(), "")
+	run(t, r, 1, fakeSave(t, 1))
+	if err := r.Claim(t.Context(), "other"); !errors.Is(err, ErrOwned) {
+		t.Errorf("another cluster's claim: %v", err)
+	}
+	must(t, r.Claim(t.Context(), "c"))
+}
+
+func TestNoPlainTextBesideEncryptedBackups(t *testing.T) {
+	key, err := NewKey()
+	must(t, err)
+	dir, save := t.TempDir(), fakeSave(t, 1)
+	run(t, newRepo(t, dir, ""), 1, save) // encryption may be turned on later
+	run(t, newRepo(t, dir, key), 2, save)
+	before := len(files(t, dir))
+	if _, _, err := newRepo(t, dir, "").Run(t.Context(), fakeSave(t, 2), origin, moment(3), new(Progress)); !errors.Is(err, ErrKey) || len(files(t, dir)) != before {
+		t.Errorf("without the key: %v", err)
+	}
+}
+
+// An object that goes away while a backup counts on it fails that backup.
+func TestObjectDisappearsDuringBackup(t *testing.T) {
+	r := newRepo(t, t.TempDir(), "")
+	m, _ := run(t, r, 1, fakeSave(t, 1))
+	r.Storage = hooked{r.Storage, func(string) { must(t, r.delete(t.Context(), m.Files[0].Object)) }}
+	if _, _, err := r.Run(t.Context(), fakeSave(t, 1, 2), origin, moment(2), new(Progress)); !isDamaged(err) {
+		t.Errorf("the backup ended with %v", err)
+	}
+}
+
+// The volume is unmounted before each object of a backup in turn, and leaves an empty directory. No backup is made in that.
+func TestEmptyMountPoint(t *testing.T) {
+	for steps := range 4 {
+		dir := filepath.Join(t.TempDir(), "mnt")
+		must(t, os.Mkdir(dir, 0o700))
+		r := newRepo(t, dir, "")
+		r.Cluster = "c"
+		must(t, r.Claim(t.Context(), "c"))
+		r.Storage = hooked{r.Storage, func(string) {
+			if steps--; steps == -1 {
+				must(t, errors.Join(os.Rename(dir, dir+".volume"), os.Mkdir(dir, 0o700)))
+			}
+		}}
+		_, b, ran := r.Run(t.Context(), fakeSave(t, 1), origin, moment(1), new(Progress))
+		_, listed := r.List(t.Context())
+		_, verified := r.Verify(t.Context(), b, new(Progress))
+		_, put := r.put(t.Context(), "log/x", 1, content([]byte("x")))
+		for i, err := range []error{ran, listed, verified, put, r.Check(t.Context()), r.Probe(t.Context())} {
+			if !errors.Is(err, ErrUnclaimed) {
+				t.Errorf("call %d: %v", i, err)
+			}
+		}
+	}
+}
+
+func TestCheckRefusesOtherKeys(t *testing.T) {
+	dir := t.TempDir()
+	var keys [3]string // the last is none
+	for i := range 2 {
+		var err error
+		keys[i], err = NewKey()
+		must(t, err)
+	}
+	r := newRepo(t, dir, keys[0])
+	must(t, r.Claim(t.Context(), "c"))
+	for _, store := range []func(){
+		func() { writeFile(t, filepath.Join(dir, (&part{first: 1, last: 1}).name()+r.Key.suffix()), "x") },
+		func() { run(t, r, 1, fakeSave(t, 1)) },
+	} {
+		store()
+		for i, key := range keys {
+			node := newRepo(t, dir, key)
+			node.Cluster = "c"
+			if err := node.Check(t.Context()); i == 0 && err != nil || i > 0 && (!errors.Is(err, ErrKey) || !strings.Contains(err.Error(), r.Key.ID())) {
+				t.Errorf("with key %d: %v", i, err)
+			}
+		}
+	}
+}
+
+// Done reaches Total, which counts only what has to be transferred, also when an object is sent twice.
+func TestProgress(t *testing.T) {
+	r := newRepo(t, t.TempDir(), "")
+	run(t, r, 1, fakeSave(t, 1))
+	r.Storage = &flipping{r.Storage, tablesDir, 1}
+	var ran, verified, fetched Progress
+	m, b, err := r.Run(t.Context(), fakeSave(t, 1, 2), origin, moment(2), &ran)
+	must(t, err)
+	_, err = r.Verify(t.Context(), b, &verified)
+	must(t, err)
+	_, err = r.Fetch(t.Context(), b, t.TempDir(), &fetched)
+	must(t, err)
+	for p, want := range map[*Progress]int64{&ran: m.NewBytes, &verified: m.Bytes, &fetched: m.Bytes} {
+		if p.Done.Load() != want || p.Total.Load() != want {
+			t.Errorf("%d of %d bytes, want %d", p.Done.Load(), p.Total.Load(), want)
+		}
+	}
+}
