@@ -1,0 +1,351 @@
+package integration
+
+import (
+	"context"
+	"flag"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/seedtest"
+)
+
+var roundTrips = flag.Int("roundtrip.rounds", 1, "data sets that TestRoundTrip sends through each way")
+
+// TestRoundTrip sends random data with awkward values through each way into and out of Atoll. The result must have the same keys, namespaces and
+// tokens, or else the command must exit non-zero and name what differs. Imports are run a second time with a key that Atoll can't hold, so that
+// both halves of that rule are exercised.
+func TestRoundTrip(t *testing.T) {
+	needProgram(t, "redis-server")
+	seed := seedtest.Seed(t)
+	for _, way := range []struct {
+		name    string
+		run     func(*trip)
+		imports bool
+	}{
+		{"live", (*trip).fromPrimary, true},
+		{"replica", (*trip).fromReplica, true},
+		{"scan", (*trip).byScan, true},
+		{"rdb", (*trip).fromRDB, true},
+		{"aof", (*trip).fromAOF, true},
+		{"kvrocks", (*trip).fromKvrocks, true},
+		{"export", (*trip).throughExport, false},
+		{"backup", (*trip).throughBackup, false},
+	} {
+		for round := range uint64(*roundTrips) {
+			for _, oversized := range []bool{false, true} {
+				if oversized && !way.imports {
+					continue
+				}
+				t.Run(fmt.Sprintf("%s/round=%d/oversized=%t", way.name, round, oversized), func(t *testing.T) {
+					t.Parallel()
+					way.run(newTrip(t, rand.New(rand.NewPCG(seed, round)), oversized))
+				})
+			}
+		}
+	}
+}
+
+// tripTenant is one of the data sets of a trip: a database in Redis, and a namespace in Atoll and Kvrocks.
+type tripTenant struct {
+	name, token string
+	db          int
+	// before is written before the copy or the backup is made, and after follows it.
+	before, after [][]string
+}
+
+type trip struct {
+	*testing.T
+	server    *process
+	tenants   []*tripTenant
+	oversized bool
+	// The outcome of the command that ends the trip.
+	output string
+	err    error
+}
+
+// oversizedPrefix begins the name of the key that Atoll can't hold. Messages shorten the rest.
+const oversizedPrefix = "oversized-key-"
+
+func newTrip(t *testing.T, rng *rand.Rand, oversized bool) *trip {
+	r := &trip{T: t, server: startServer(t, "--backup-log-every", "1s"), oversized: oversized}
+	g := &dataGenerator{rng: rng}
+	for i, name := range []string{"acme", "beta"} {
+		n := &tripTenant{name: name, token: "the-secret-of-" + name, db: 2 * i}
+		n.before, n.after = g.writes(300), g.writes(100)
+		r.tenants = append(r.tenants, n)
+	}
+	if oversized {
+		r.tenants[0].before = append(r.tenants[0].before, []string{"SET", oversizedPrefix + strings.Repeat("x", datatype.NameMax), "v"})
+	}
+	last := r.tenants[1]
+	last.before = append(last.before, []string{"SET", "copied", "yes"})
+	return r
+}
+
+func (r *trip) createNamespace(n *tripTenant) {
+	_, err := r.server.admin().CreateNamespace(r.Context(), adminapi.CreateNamespace{Name: n.name, Token: &adminapi.CreateToken{Secret: n.token}}, adminapi.WaitApplied(readyWait))
+	must(r.T, err)
+}
+
+// clients connects a tenant to a server.
+type clients func(*tripTenant) *redis.Client
+
+func (r *trip) client(o *redis.Options) *redis.Client {
+	o.Protocol, o.DisableIdentity, o.ReadTimeout = 2, true, readyWait
+	c := redis.NewClient(o)
+	r.Cleanup(func() { _ = c.Close() })
+	return c
+}
+
+func (r *trip) byDatabase(addr string) clients {
+	return func(n *tripTenant) *redis.Client { return r.client(&redis.Options{Addr: addr, DB: n.db}) }
+}
+
+func (r *trip) byToken(addr string) clients {
+	return func(n *tripTenant) *redis.Client { return r.client(&redis.Options{Addr: addr, Password: n.token}) }
+}
+
+func (r *trip) writeBefore(to clients) {
+	for _, n := range r.tenants {
+		applyWrites(r.T, to(n), n.before)
+	}
+}
+
+// writeAfter begins in the database of the last write, so that a replication stream goes on without a SELECT.
+func (r *trip) writeAfter(to clients) {
+	for _, n := range slices.Backward(r.tenants) {
+		applyWrites(r.T, to(n), n.after)
+	}
+}
+
+// check holds the trip to the rule.
+func (r *trip) check(source, result clients) {
+	r.Helper()
+	if (r.err != nil) != r.oversized || r.oversized && strings.Contains(r.output, "Nothing is missing") {
+		r.Fatalf("the command ended with %v:\n%s", r.err, tail(r.output))
+	}
+	for _, n := range r.tenants {
+		want, got := contentsOf(r.T, source(n)), contentsOf(r.T, result(n))
+		if len(want) < 50 {
+			r.Fatalf("%s has only %d keys at the source", n.name, len(want))
+		}
+		all := maps.Clone(want)
+		maps.Copy(all, got)
+		for _, key := range slices.Sorted(maps.Keys(all)) {
+			named := strings.HasPrefix(key, oversizedPrefix) && strings.Contains(r.output, oversizedPrefix)
+			if got[key] != want[key] && !named {
+				r.Errorf("%s: %.50q is\n%.400s\nwant\n%.400s", n.name, key, got[key], want[key])
+			}
+		}
+	}
+}
+
+func (r *trip) importCommand(source string, flags ...string) *importRun {
+	args := append([]string{"import", source, "--spool-dir", r.TempDir()}, flags...)
+	if r.oversized {
+		args = append(args, "--leave-out")
+	}
+	return &importRun{server: r.server, args: args}
+}
+
+// importRedis makes the namespaces, and returns the command that puts each database into one.
+func (r *trip) importRedis(source string, flags ...string) *importRun {
+	var routes []string
+	for _, n := range r.tenants {
+		r.createNamespace(n)
+		routes = append(routes, fmt.Sprint(n.db, "=", n.name))
+	}
+	return r.importCommand(source, append(flags, "--map", strings.Join(routes, ","))...)
+}
+
+func (r *trip) finish(run *importRun, flags ...string) {
+	run.start(flags...)
+	defer time.AfterFunc(2*readyWait, func() { _ = run.cmd.Process.Kill() }).Stop() // an import that never ends fails the test
+	r.err = run.cmd.Wait()
+	r.output = run.out.String()
+}
+
+// follow copies, has the source written to while the import follows it, kills the import, and finishes it with a second command. Only the output
+// of that command counts, as for an operator who has closed the first terminal.
+func (r *trip) follow(run *importRun, write func()) {
+	run.start()
+	defer run.kill()
+	r.server.until("copied", func(ctx context.Context) error {
+		_, err := r.server.do(ctx, r.tenants[1].token, "GET", "copied")
+		return err
+	})
+	write()
+	run.kill()
+	run.out.Reset()
+	r.finish(run, "--finish")
+}
+
+func (r *trip) startRedis(args ...string) (addr string, c clients) {
+	addr, _ = startRedis(r.T, append(args, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")...)
+	return addr, r.byDatabase(addr)
+}
+
+func (r *trip) fromPrimary() {
+	addr, source := r.startRedis()
+	r.writeBefore(source)
+	r.follow(r.importRedis("redis://"+addr), func() { r.writeAfter(source) })
+	r.check(source, r.byToken(r.server.respAddr))
+}
+
+func (r *trip) fromReplica() {
+	primaryAddr, primary := r.startRedis()
+	host, port, err := net.SplitHostPort(primaryAddr)
+	must(r.T, err)
+	addr, replica := r.startRedis("--replicaof", host, port)
+	last := replica(r.tenants[1])
+	waitFor(r.T, func() bool {
+		return strings.Contains(last.Info(r.Context(), "replication").Val(), "master_link_status:up")
+	})
+	replicated := func(mark string) {
+		must(r.T, primary(r.tenants[1]).Set(r.Context(), mark, "yes", 0).Err())
+		waitFor(r.T, func() bool { return last.Exists(r.Context(), mark).Val() == 1 })
+	}
+	r.writeBefore(primary)
+	replicated("before")
+	r.follow(r.importRedis("redis://"+addr), func() {
+		r.writeAfter(primary)
+		replicated("after")
+	})
+	r.check(primary, r.byToken(r.server.respAddr))
+}
+
+func (r *trip) byScan() {
+	addr, source := r.startRedis("--notify-keyspace-events", "EA")
+	r.writeBefore(source)
+	r.follow(r.importRedis("redis://"+addr, "--scan"), func() { r.writeAfter(source) })
+	r.check(source, r.byToken(r.server.respAddr))
+}
+
+func (r *trip) fromRDB() {
+	dir := r.TempDir()
+	_, source := r.startRedis("--dir", dir)
+	r.writeBefore(source)
+	r.writeAfter(source)
+	must(r.T, source(r.tenants[0]).Save(r.Context()).Err())
+	r.finish(r.importRedis(filepath.Join(dir, "dump.rdb")))
+	r.check(source, r.byToken(r.server.respAddr))
+}
+
+func (r *trip) fromAOF() {
+	dir := r.TempDir()
+	_, source := r.startRedis("--dir", dir, "--appendonly", "yes", "--appendfsync", "always")
+	r.writeBefore(source)
+	c := source(r.tenants[0])
+	must(r.T, c.BgRewriteAOF(r.Context()).Err())
+	waitFor(r.T, func() bool {
+		info := c.Info(r.Context(), "persistence").Val()
+		return strings.Contains(info, "aof_rewrite_in_progress:0") && strings.Contains(info, "aof_rewrite_scheduled:0")
+	})
+	r.writeAfter(source)
+	r.finish(r.importRedis(filepath.Join(dir, "appendonlydir")))
+	r.check(source, r.byToken(r.server.respAddr))
+}
+
+func (r *trip) fromKvrocks() {
+	k := kvrockstest.Start(r.T, kvrockstest.Options{Password: "admin"})
+	for _, n := range r.tenants {
+		k.Do("admin", []string{"NAMESPACE", "ADD", n.name, n.token})
+	}
+	source := r.byToken(k.Addr())
+	r.writeBefore(source)
+	r.follow(r.importCommand("kvrocks://:admin@"+k.Addr()), func() {
+		r.writeAfter(source)
+		late := &tripTenant{name: "late", token: "the-secret-of-late"}
+		k.Do("admin", []string{"NAMESPACE", "ADD", late.name, late.token})
+		applyWrites(r.T, source(late), r.tenants[1].before)
+		r.tenants = append(r.tenants, late)
+	})
+	r.check(source, r.byToken(r.server.respAddr))
+	if got, want := slices.Sorted(maps.Keys(r.tokens(r.server))), []string{"acme", "beta", "late"}; !slices.Equal(got, want) {
+		r.Errorf("the namespaces are %q, want %q", got, want)
+	}
+}
+
+func (r *trip) throughExport() {
+	for _, n := range r.tenants {
+		r.createNamespace(n)
+	}
+	source := r.byToken(r.server.respAddr)
+	r.writeBefore(source)
+	r.writeAfter(source)
+	r.check(source, func(n *tripTenant) *redis.Client {
+		dir := r.TempDir()
+		r.server.mustCLI("export", n.name, "--rdb", filepath.Join(dir, "dump.rdb"), "--resp-addr", r.server.respAddr)
+		addr, _ := r.startRedis("--dir", dir)
+		return r.client(&redis.Options{Addr: addr})
+	})
+}
+
+// throughBackup restores a moment between two rounds of changes to data, namespaces and tokens, both made after the backup. A redis-server that
+// gets the writes up to that moment is the reference.
+func (r *trip) throughBackup() {
+	b := &backedUp{process: r.server, t: r.T, place: r.TempDir()}
+	_, reference := r.startRedis()
+	source := r.byToken(r.server.respAddr)
+	for _, n := range r.tenants {
+		r.createNamespace(n)
+	}
+	revokedBefore, revokedAfter := r.server.tokenOf("acme", "revoked-before-the-moment"), r.server.tokenOf("acme", "revoked-after-the-moment")
+	r.writeBefore(source)
+	b.backUp()
+
+	late := &tripTenant{name: "late", token: "the-secret-of-late", db: 5, after: r.tenants[1].before}
+	r.createNamespace(late)
+	r.tenants = append(r.tenants, late)
+	r.writeAfter(source)
+	r.server.mustCLI("token", "revoke", "acme", revokedBefore)
+	want := r.tokens(r.server)
+	moment := momentBetween()
+
+	r.server.createNamespace("too-late")
+	r.server.mustCLI("token", "revoke", "acme", revokedAfter)
+	must(r.T, source(late).FlushAll(r.Context()).Err())
+	b.fetchAt(momentBetween()) // the later changes are stored too
+	restored := startServer(r.T, "--from", b.fetchAt(moment).Directory)
+	r.writeBefore(reference)
+	r.writeAfter(reference)
+	r.check(reference, r.byToken(restored.respAddr))
+	if got := r.tokens(restored); !maps.EqualFunc(got, want, slices.Equal) {
+		r.Errorf("the namespaces and their tokens are %v, want %v", got, want)
+	}
+	if _, err := restored.do(r.Context(), "revoked-before-the-moment", "PING"); err == nil {
+		r.Error("a token that was revoked before the moment works")
+	}
+}
+
+// tokens returns the ids of the tokens of each tenant's namespace.
+func (r *trip) tokens(p *process) map[string][]string {
+	namespaces, err := p.admin().Namespaces(r.Context())
+	must(r.T, err)
+	ids := map[string][]string{}
+	for _, n := range namespaces {
+		if n.Name == "__namespace" {
+			continue
+		}
+		tokens, err := p.admin().Tokens(r.Context(), n.Name)
+		must(r.T, err)
+		ids[n.Name] = nil
+		for _, token := range tokens {
+			ids[n.Name] = append(ids[n.Name], token.ID)
+		}
+		slices.Sort(ids[n.Name])
+	}
+	return ids
+}
