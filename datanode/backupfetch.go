@@ -153,7 +153,8 @@ func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, dir string, got 
 		got.Until, got.DataUntil, got.MetadataUntil = r.Last, time.UnixMilli(search.atMS), time.UnixMilli(search.knownMS)
 		got.Broken = cmp.Or(broken, search.broken)
 		got.UnknownNamespaces = slices.DeleteFunc(r.Namespaces, func(id uint64) bool { return search.view.Namespace(id) != nil })
-		return search.view, got.Reached(), nil
+		view, err := withoutPurged(search.view, r.Purged)
+		return view, got.Reached(), err
 	})
 	if errors.Is(err, replication.ErrForked) && len(spans) > 0 && spans[len(spans)-1].ToMS < got.Made.UnixMilli() {
 		return nil // the backup is newer than all of that log

@@ -6,6 +6,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/backup"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // viewSearch finds the view of a moment in the stored metadata, beginning with the view of a backup.
@@ -97,4 +98,27 @@ func (s *viewSearch) take(step tenant.Step, v *tenant.View) bool {
 		return true
 	}
 	return same
+}
+
+// withoutPurged removes the namespaces, with their tokens, that the log has purged and that a view still has as living ones. That happens
+// where the deletion wasn't stored. They would be served as empty, to tokens that the deletion had revoked.
+func withoutPurged(v *tenant.View, purged []uint64) (*tenant.View, error) {
+	f := &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true} // the deletion's revision is at least that
+	for _, id := range purged {
+		if n := v.Namespace(id); n == nil || n.Deleted() {
+			continue
+		}
+		f.RemovedNamespaces = append(f.RemovedNamespaces, id)
+		for token := range v.Tokens(id) {
+			f.RemovedTokens = append(f.RemovedTokens, token.ID)
+		}
+	}
+	if len(f.RemovedNamespaces) == 0 {
+		return v, nil
+	}
+	change, err := new(tenant.Assembler).Add(f)
+	if err != nil {
+		return nil, err
+	}
+	return v.Apply(tenant.Step{Changes: []*tenant.Change{change}})
 }

@@ -203,7 +203,11 @@ func TestAnotherNodeGoesOnWithTheMetadata(t *testing.T) {
 func TestFetchTellsWhatIsMissing(t *testing.T) {
 	t.Parallel()
 	b := startBackedUp(t)
+	gone := b.createNamespace("gone")
+	b.set(gone, "k")
 	b.backUp()
+	b.mustCLI("ns", "delete", "gone", "--now", "--wait", "30s")
+	b.waitLog("purged a deleted namespace")
 	var moments []time.Time
 	for i := range 3 { // one part of the log for each
 		b.set(b.acme, fmt.Sprint("k", i))
@@ -242,7 +246,40 @@ func TestFetchTellsWhatIsMissing(t *testing.T) {
 	want("a damaged part", b.fetch(), 5, filepath.Base(middle))
 
 	must(t, os.RemoveAll(filepath.Join(b.place, "metadata")))
-	want("no metadata", b.fetch("--at", gap.ReachedAt.Format(time.RFC3339Nano)), 5, "namespaces and tokens are known only up to")
+	logAlone := b.fetch("--at", gap.ReachedAt.Format(time.RFC3339Nano))
+	want("no metadata", logAlone, 5, "known only up to")
+	wantRefused(t, startServer(t, "--from", logAlone.Directory), "the token of a namespace that the log has purged", gone)
+}
+
+// A data directory that was put back gives the same numbers to other entries. The stored log of its first life isn't applied to a backup of
+// its second one.
+func TestLogOfAnotherLife(t *testing.T) {
+	t.Parallel()
+	b := startBackedUp(t)
+	b.backUp()
+	b.stop()
+	copied := filepath.Join(t.TempDir(), "copy")
+	must(t, os.CopyFS(copied, os.DirFS(b.dir)))
+	live := func(keys ...string) {
+		must(t, errors.Join(os.RemoveAll(b.dir), os.CopyFS(b.dir, os.DirFS(copied))))
+		b.restart()
+		for _, key := range keys {
+			b.until("taking writes", func(ctx context.Context) error { return b.redis(b.acme).Set(ctx, key, "v", 0).Err() })
+		}
+	}
+	live("a1", "a2", "a3", "a4", "a5", "a6")
+	b.fetchAt(momentBetween())
+	b.stop()
+	live("b1")
+	b.waitLog("the stored log is ahead of the primary's")
+	_, _, _ = b.cli("backup", "run") // which may report that error
+	b.waitLog("made a backup")
+	b.kill()
+	f := b.fetch()
+	if f.code != 0 {
+		t.Fatalf("%+v", f)
+	}
+	wantKeys(t, startServer(t, "--from", f.Directory), b.acme, "b1", "before")
 }
 
 // testdata/place-8e4d95e.tgz is a place that release 8e4d95e wrote. Its backup has the namespace acme (id 9, token acme-token-of-8e4d95e) with the

@@ -46,6 +46,7 @@ type part struct {
 	sum         uint64 // CRC-32C of the last entry's body
 	from, to    int64  // Unix milliseconds of the first entry and the last
 	object      string
+	archived    bool // it can't be read until it is restored in the bucket
 }
 
 func (p *part) name() string {
@@ -66,6 +67,7 @@ func (r *Repo) parts(ctx context.Context) (list []part, err error) {
 		return r.Storage.List(ctx, entriesDir, func(o Object) {
 			moved()
 			if p, ok := parsePart(o.Name); ok {
+				p.archived = o.Archived()
 				list = append(list, p)
 			}
 		})
@@ -101,7 +103,7 @@ func line(parts []part) []part {
 	return list
 }
 
-// Spans returns what is stored of the log, a span for each part without a gap.
+// Spans returns what is stored of the log, a span for each part without a gap. Archived parts count as gaps.
 func (r *Repo) Spans(ctx context.Context) ([]replog.Span, error) {
 	parts, err := r.parts(ctx)
 	if err != nil {
@@ -109,6 +111,9 @@ func (r *Repo) Spans(ctx context.Context) ([]replog.Span, error) {
 	}
 	var list []replog.Span
 	for _, p := range line(parts) {
+		if p.archived {
+			continue
+		}
 		if n := len(list); n > 0 && list[n-1].Last+1 == p.first {
 			list[n-1].Last, list[n-1].ToMS = p.last, p.to
 			continue

@@ -73,6 +73,7 @@ type Replayed struct {
 	Last       time.Time    // of the last entry; zero: there was none
 	Beyond     bool         // the log continues past the moment
 	Namespaces []uint64     // ids of the namespaces that have data, ascending
+	Purged     []uint64     // ids of the namespaces in View whose data was deleted for good
 }
 
 // ErrForked says that the stored log has another entry where a save ends: a failover has lost the save's last entries, or a data directory was put back.
@@ -190,6 +191,11 @@ func (r *Replayed) apply(ctx context.Context, o store.Options, read Entries, man
 		return err
 	}
 	r.Applied, r.Namespaces = rows.Applied(), rows.NamespacesWithData()
+	for n := range r.View.AllNamespaces() {
+		if rows.WasPurged(n.ID) {
+			r.Purged = append(r.Purged, n.ID)
+		}
+	}
 	return nil
 }
 

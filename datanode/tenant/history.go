@@ -150,7 +150,7 @@ func EncodeSteps(steps []Step) (b []byte, err error) {
 	b = appendHeader(nil, stepsMagic)
 	for _, step := range steps {
 		b = le.AppendUint64(le.AppendUint64(b, uint64(step.SinceMS)), uint64(step.AtMS))
-		if b, err = appendRecord(b, framesOf(step.Changes)); err != nil {
+		if b, err = appendRecord(b, changeFrames(step.Changes)); err != nil {
 			return nil, err
 		}
 	}

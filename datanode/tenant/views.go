@@ -189,7 +189,7 @@ func (s *Views) begin(v *View, base bool) (err error) {
 
 func (s *Views) append(changes []*Change) error {
 	var err error
-	s.buf, err = appendRecord(s.buf[:0], framesOf(changes))
+	s.buf, err = appendRecord(s.buf[:0], changeFrames(changes))
 	if err != nil {
 		return err
 	}
@@ -206,8 +206,8 @@ func (s *Views) append(changes []*Change) error {
 	return nil
 }
 
-// framesOf yields the frames of changes, one after the other.
-func framesOf(changes []*Change) iter.Seq[*atollpb.ViewFrame] {
+// changeFrames yields the frames of changes, one after the other.
+func changeFrames(changes []*Change) iter.Seq[*atollpb.ViewFrame] {
 	return func(yield func(*atollpb.ViewFrame) bool) {
 		for _, c := range changes {
 			for f := range c.Frames() {
