@@ -19,6 +19,10 @@ const (
 	bitmapMax    = 512 << 20
 )
 
+// mirrored is the Left.Type of a bitmap in a Kvrocks whose clients use BITFIELD. The import preserves what GET and GETBIT show, and Atoll, like Redis, shows
+// the same bits to BITFIELD. Kvrocks doesn't (see orderBits), and a bitmap doesn't tell which command has written it.
+const mirrored = "bitmap whose bytes BITFIELD sees mirrored"
+
 // errUnreadable says that no command of this source shows a value.
 var errUnreadable = errors.New("the source can't show the value")
 
@@ -67,12 +71,12 @@ func (r *Reader) largeBitmap(ctx context.Context, key string) ([]byte, error) {
 	return grow(b, len(b)+zeros), err
 }
 
-// orderBits corrects the words that BITFIELD_RO has returned. In Redis the first bit of a field is its highest, and in Kvrocks' bitmaps its lowest.
-// That may be fixed one day, so one bit that tells the two orders apart is checked by GETBIT.
+// orderBits corrects the words that BITFIELD_RO has returned. Kvrocks stores each byte of a bitmap mirrored, and unlike GET and GETBIT,
+// BITFIELD doesn't undo that. That may be fixed one day, so one bit that tells the two orders apart is checked by GETBIT.
 func (r *Reader) orderBits(ctx context.Context, key string, b []byte) error {
 	for at := 0; at < len(b); at += 8 {
 		word := binary.BigEndian.Uint64(b[at:])
-		i := bits.LeadingZeros64(word ^ bits.Reverse64(word))
+		i := bits.LeadingZeros64(word ^ bits.ReverseBytes64(bits.Reverse64(word)))
 		if i == 64 {
 			continue
 		}
@@ -80,8 +84,8 @@ func (r *Reader) orderBits(ctx context.Context, key string, b []byte) error {
 		if err != nil || v == int64(word>>(63-i)&1) {
 			return err
 		}
-		for word := range slices.Chunk(b, 8) {
-			binary.BigEndian.PutUint64(word, bits.Reverse64(binary.BigEndian.Uint64(word)))
+		for k := range b {
+			b[k] = bits.Reverse8(b[k])
 		}
 		break
 	}
@@ -100,11 +104,11 @@ func (r *Reader) bitCount(ctx context.Context, key string, start int) (int64, er
 	return n, err
 }
 
-// appendChunk reads the chunk that begins where b ends.
+// appendChunk reads the chunk that begins where b ends. It avoids i64, for which Kvrocks answers -1 whenever the sign bit is set.
 func (r *Reader) appendChunk(ctx context.Context, b []byte, key string) ([]byte, error) {
 	words := []string{"BITFIELD_RO", key}
-	for at := len(b); at < len(b)+bitmapChunk; at += 8 {
-		words = append(words, "GET", "i64", strconv.FormatInt(8*int64(at), 10))
+	for at := len(b); at < len(b)+bitmapChunk; at += 4 {
+		words = append(words, "GET", "u32", strconv.FormatInt(8*int64(at), 10))
 	}
 	v, err := r.ask(ctx, words...)
 	if noCommand(err) { // before 2.8
@@ -114,7 +118,7 @@ func (r *Reader) appendChunk(ctx context.Context, b []byte, key string) ([]byte,
 		return nil, err
 	}
 	list, _ := v.([]any)
-	if len(list) != bitmapChunk/8 {
+	if len(list) != bitmapChunk/4 {
 		return nil, unexpected(v)
 	}
 	b = slices.Grow(b, bitmapChunk)
@@ -123,7 +127,7 @@ func (r *Reader) appendChunk(ctx context.Context, b []byte, key string) ([]byte,
 		if !ok {
 			return nil, unexpected(one)
 		}
-		b = binary.BigEndian.AppendUint64(b, uint64(n))
+		b = binary.BigEndian.AppendUint32(b, uint32(n))
 	}
 	return b, nil
 }

@@ -47,6 +47,7 @@ type Reader struct {
 
 	probed    bool
 	kvrocks   bool
+	bitfields bool // the source is a Kvrocks that has executed BITFIELD
 	noPending bool // the source has no XPENDING
 	canonical bool // equal values get equal bytes, for a Comparison: elements are sorted, and the idle times in streams are dropped
 	large     int  // the recent average size of a value, in bytes
@@ -89,6 +90,7 @@ func (r *Reader) probe(ctx context.Context) error {
 		return err
 	}
 	r.probed, r.kvrocks, r.Relative = true, info.Kvrocks(), r.Relative || err != nil && !elsewhere(err)
+	r.bitfields = r.kvrocks && info.calls("bitfield") > 0
 	return nil
 }
 
@@ -149,6 +151,9 @@ func (r *Reader) byDump(ctx context.Context, keys []string) error {
 
 // load gives the target a value. expiry is the reply to the expiryCommand, asked after the value. as names the value's type if it is converted.
 func (r *Reader) load(ctx context.Context, k typed, as string, v importer.Value, expiry any) error {
+	if k.kind == "bitmap" && r.bitfields {
+		k.kind, as = mirrored, "string"
+	}
 	at, gone, err := r.expiry(expiry)
 	switch {
 	case elsewhere(err):

@@ -202,7 +202,7 @@ func TestLargeBitmap(t *testing.T) {
 	small := map[string]string{"max-bitmap-to-string-mb": "1"}
 	k, to := kvrockstest.Start(t, kvrockstest.Options{Config: small}), newRestorer(t)
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
-	lines := []string{"SETBIT bm 20000000 1", "SETBIT bm 0 1", "SETBIT bm 65535 1", "SETBIT bm 65536 1", "SETBIT tail 9000000 1", "SETBIT tail 9100001 0"}
+	lines := []string{"SETBIT bm 20000000 1", "SETBIT bm 0 1", "SETBIT bm 7 1", "SETBIT bm 65535 1", "SETBIT bm 65536 1", "SETBIT tail 9000000 1", "SETBIT tail 9100001 0"}
 	for range 40 {
 		lines = append(lines, fmt.Sprintf("SETBIT bm %d 1", rng.IntN([]int{200, 20_000, 20_000_000}[rng.IntN(3)])))
 	}
@@ -213,7 +213,11 @@ func TestLargeBitmap(t *testing.T) {
 	}
 	for _, key := range []string{"bm", "tail"} {
 		if got, want := to.b.Do(t, to.s, "GET", key), to.b.Do(t, to.s, "GET", "want-"+key); got != want {
-			t.Errorf("%s is %.20q..., want %.20q...", key, got, want)
+			at := 0
+			for at < min(len(got), len(want)) && got[at] == want[at] {
+				at++
+			}
+			t.Errorf("at byte %d of the reply %s is %.20q, want %.20q", at, key, got[at:], want[at:])
 		}
 	}
 	if len(left) != 1 || !strings.Contains(left["zeros"], "max-bitmap-to-string-mb") {
@@ -224,6 +228,18 @@ func TestLargeBitmap(t *testing.T) {
 	if left := to.read(dial(t, old), "bm"); left["bm"] == "" {
 		t.Error("without BITFIELD_RO the bitmap isn't reported")
 	}
+}
+
+// TestBitfieldsAreReported: Kvrocks' BITFIELD and GETBIT disagree about a bitmap, so one of them has to change.
+func TestBitfieldsAreReported(t *testing.T) {
+	k, to := kvrockstest.StartReal(t, kvrockstest.Options{}), newRestorer(t)
+	if got := k.Lines("", "BITFIELD counters SET u8 0 1", "GETBIT counters 0"); got != int64(1) {
+		t.Skip("this Kvrocks orders bits as Redis does")
+	}
+	if left := to.read(dial(t, k), "counters"); !strings.Contains(left["counters"], "BITFIELD") {
+		t.Errorf("reported: %v", left)
+	}
+	to.expect([][2]string{{"GETBIT counters 0", ":1"}, {"BITFIELD counters GET u8 0", ":128"}})
 }
 
 // TestWalkWhileKeysAreDeleted: Kvrocks' SCAN skips a key if the key that its cursor names has been deleted.

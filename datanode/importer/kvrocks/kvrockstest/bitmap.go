@@ -49,12 +49,12 @@ func bitCount(c *client, v *Value, args []string) {
 	c.integer(int64(n))
 }
 
-// bitField is BITFIELD_RO key, and any number of GET i64 offset with offsets of whole bytes. Unlike in Redis, a field's first bit is its lowest.
+// bitField is BITFIELD_RO key, and any number of GET u32 offset with offsets of whole bytes. Unlike in Redis, each byte is mirrored.
 func bitField(c *client, v *Value, args []string) {
 	c.array((len(args) - 2) / 3)
 	for i := 4; i < len(args); i += 3 {
-		var word [8]byte
+		var word [4]byte
 		copy(word[:], v.text[min(int(number(args[i])/8), len(v.text)):])
-		c.integer(int64(bits.Reverse64(binary.BigEndian.Uint64(word[:]))))
+		c.integer(int64(bits.Reverse32(binary.LittleEndian.Uint32(word[:]))))
 	}
 }
