@@ -1,120 +1,173 @@
 package integration
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"flag"
 	"fmt"
+	"io"
+	"math/rand/v2"
+	"net"
+	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
+	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-var kvrocksKeys = flag.Int("kvrocks.keys", 17_000, "keys of TestFromKvrocks, over its 17 namespaces")
+var kvrocksKeys = flag.Int("kvrocks.keys", 3400, "keys of TestFromKvrocks, over its 17 namespaces")
 
-// kvrocksSource has 17 namespaces whose tokens are as short as Kvrocks allows.
-func kvrocksSource(t *testing.T) (k *kvrockstest.Server, tokens map[string]string) {
-	k = kvrockstest.New(t)
-	k.Password, tokens = "admin", map[string]string{}
-	for i := range tenants {
-		name, token := fmt.Sprintf("tenant-%02d", i), fmt.Sprint("t", i)
-		tokens[name] = token
-		k.Add(name, token)
-		for n := range *kvrocksKeys / tenants {
-			key, v := fmt.Sprintf("key:%06d", n), kvrockstest.Text(valueOf(name, n))
-			if n%100 == 1 {
-				v = kvrockstest.Hash(map[string]string{"f": valueOf(name, n)})
-			}
-			k.Load(name, key, v, 0)
+// awkward are values that look like numbers, and must stay text.
+var awkward = []string{"007", "0612345678", "-0", "00", "+5", "1", "01", "1e3", "text"}
+
+// kvrocksKey returns the commands that make the n-th key of a namespace. The keys cover all types that can be imported.
+func kvrocksKey(n int) []string {
+	key, a, b := fmt.Sprintf("key:%07d", n), awkward[n%len(awkward)], awkward[(n+1)%len(awkward)]
+	var lines []string
+	switch n % 20 {
+	case 1, 2:
+		lines = []string{"HSET KEY " + a + " " + b + " zip 01234"}
+	case 3:
+		lines = []string{"RPUSH KEY " + a + " " + b}
+	case 4:
+		lines = []string{"SADD KEY " + a + " " + b}
+	case 5:
+		lines = []string{"ZADD KEY 0.1 " + a + " -inf " + b}
+	case 6:
+		lines = []string{fmt.Sprint("SETBIT KEY ", n%3000, " 1")}
+	case 7:
+		lines = []string{fmt.Sprint("SIADD KEY 0 ", n)}
+	case 8:
+		lines = []string{`JSON.SET KEY $ {"n":"` + a + `"}`}
+	case 9:
+		if lines = []string{"XADD KEY 1-1 " + a + " " + b}; n%100 == 9 {
+			lines = append(lines, "XADD KEY 2-1 f v", "XGROUP CREATE KEY g1 0", "XGROUP CREATE KEY g2 $", "XREADGROUP GROUP g1 c COUNT 1 STREAMS KEY >", "XGROUP CREATECONSUMER KEY g2 d")
 		}
+	default:
+		lines = []string{"SET KEY " + a}
 	}
-	return k, tokens
+	if n%7 == 0 {
+		lines = append(lines, fmt.Sprint("PEXPIREAT KEY ", 4102444800000+n))
+	}
+	for i := range lines {
+		lines[i] = strings.Replace(lines[i], "KEY", key, 1)
+	}
+	return lines
 }
 
-// TestFromKvrocks moves 17 namespaces that are written to, and has a new node take a full sync: applications change nothing but the address.
-func TestFromKvrocks(t *testing.T) {
-	k, tokens := kvrocksSource(t)
-	server := startServer(t)
-	source := "kvrocks://:admin@" + k.Addr()
-	var used time.Duration // of the importer's processor time
-	run := func(args ...string) string {
-		r := &importRun{server: server, args: append([]string{"import", source}, args...)}
-		r.start()
-		if err := r.cmd.Wait(); err != nil {
-			t.Fatalf("%v\n%s", err, tail(r.out.String()))
+// kvrocksTraffic returns what clients do during the copy: they delete and rewrite keys, and use queues that run empty.
+func kvrocksTraffic(rng *rand.Rand, keys int) (lines []string) {
+	for range 10 {
+		n, queue := rng.IntN(keys), fmt.Sprint("queue:", rng.IntN(12))
+		lines = append(lines, fmt.Sprintf("DEL key:%07d", n), "RPUSH "+queue+" 007", "LPOP queue:"+fmt.Sprint(rng.IntN(12)), "LPOP "+queue)
+		if rng.IntN(2) == 0 {
+			lines = append(append(lines, kvrocksKey(n)...), "RPUSH "+queue+" 0042")
 		}
-		used = r.cmd.ProcessState.UserTime() + r.cmd.ProcessState.SystemTime()
-		return r.out.String()
 	}
-	// What is in the way is said before anything is made.
-	taken := server.createNamespace("tenant-03")
-	if _, err := server.do(t.Context(), taken, "SET", "mine", "1"); err != nil {
+	return lines
+}
+
+// gatePolls forwards connections to addr, and holds the import's polls while gate is locked. The import can't finish without a poll.
+func gatePolls(t *testing.T, addr string, gate *sync.Mutex) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
 		t.Fatal(err)
 	}
-	server.until("telling of the key", func(ctx context.Context) error {
-		n, err := server.admin().Namespace(ctx, "tenant-03")
-		if err == nil && (n.Usage == nil || n.Usage.Keys == nil || *n.Usage.Keys == 0) {
-			return errors.New("it has told of none")
+	var work sync.WaitGroup
+	t.Cleanup(func() { _ = l.Close(); work.Wait() })
+	work.Go(func() {
+		for client, err := l.Accept(); err == nil; client, err = l.Accept() {
+			server, err := net.Dial("tcp", addr)
+			if err != nil {
+				_ = client.Close()
+				continue
+			}
+			work.Go(func() { _, _ = io.Copy(client, server); _ = client.Close() })
+			work.Go(func() { _, _ = io.Copy(gatedWriter{server, gate}, client); _ = server.Close() })
 		}
-		return err
 	})
-	k.Add("bad/name", "tb")
-	refused := &importRun{server: server, args: []string{"import", source}}
-	refused.start()
-	if err := refused.cmd.Wait(); err == nil || !strings.Contains(refused.out.String(), "tenant-03 is there, and holds keys") || !strings.Contains(refused.out.String(), "bad/name: ") {
-		t.Errorf("%v\n%s", err, refused.out.String())
-	}
-	if list := server.mustCLI("ns", "list"); strings.Contains(list, "tenant-01") {
-		t.Errorf("a namespace was made:\n%s", list)
-	}
-	server.mustCLI("ns", "delete", "tenant-03", "--now")
-	some := []string{}
-	for name := range tokens {
-		some = append(some, name+"="+name)
-	}
-	chosen := "--map=" + strings.Join(some, ",")
-	if out := run(chosen, "--dry-run"); strings.Count(out, "create") != tenants || !strings.Contains(out, "17 tokens are shorter") {
-		t.Errorf("a dry run says\n%s", out)
-	}
-
-	began := time.Now()
-	out := run(chosen, "--finish")
-	t.Logf("%d keys of 17 namespaces came in %s, a second of which is to see that nobody writes; the importer took %s of a processor",
-		*kvrocksKeys, time.Since(began).Round(time.Millisecond), used.Round(time.Millisecond))
-	if !strings.Contains(out, "Nothing is missing") {
-		t.Errorf("the import says\n%s", out)
-	}
-	holdsAll(t, server, tokens)
-
-	replica := server.joinData()
-	replica.until("answering", func(ctx context.Context) error {
-		_, err := replica.do(ctx, "t0", "DBSIZE")
-		if err != nil && !strings.HasPrefix(err.Error(), "LOADING") && !errors.Is(err, context.DeadlineExceeded) && strings.HasPrefix(err.Error(), "WRONGPASS") {
-			t.Errorf("before it has all namespaces it answers %v", err)
-		}
-		return err
-	})
-	holdsAll(t, replica, tokens)
+	return l.Addr().String()
 }
 
-// holdsAll looks whether each token of Kvrocks leads to its namespace, in which SELECT changes nothing.
-func holdsAll(t *testing.T, p *process, tokens map[string]string) {
-	t.Helper()
+type gatedWriter struct {
+	to   io.Writer
+	gate *sync.Mutex
+}
+
+func (w gatedWriter) Write(p []byte) (int, error) {
+	if bytes.Contains(p, []byte("MAX\r\n$4\r\n1000\r\n")) {
+		w.gate.Lock()
+		defer w.gate.Unlock()
+	}
+	return w.to.Write(p)
+}
+
+// TestFromKvrocks imports 17 namespaces with --finish --verify while clients write, a namespace is added and a token is replaced. A comparison that shares no
+// code with the import finds no difference, and a new node lists every namespace in its first answer.
+func TestFromKvrocks(t *testing.T) {
+	k, server := kvrockstest.Start(t, kvrockstest.Options{Password: "admin"}), startServer(t)
+	each, tokens := *kvrocksKeys/tenants+1, map[string]string{}
+	var list []string
+	for i := range tenants {
+		name, token := fmt.Sprintf("tenant-%02d", i), fmt.Sprint("t", i)
+		k.Lines("admin", "NAMESPACE ADD "+name+" "+token)
+		var lines []string
+		for n := range each {
+			lines = append(lines, kvrocksKey(n)...)
+		}
+		k.Lines(token, lines...)
+		tokens[name], list = token, append(list, name)
+	}
+	var gate sync.Mutex
+	gate.Lock()
+	began := time.Now()
+	run := startImport(t, server, "kvrocks://:admin@"+gatePolls(t, k.Addr(), &gate), "--finish", "--verify")
+	func() {
+		defer gate.Unlock()
+		run.await("a namespace is copied")
+		k.Lines("admin", "NAMESPACE ADD late tlate", "NAMESPACE SET tenant-16 replaced", "SET first 007")
+		k.Lines("tlate", "SET key 007")
+		tokens["late"], tokens["tenant-16"], tokens[kvrockstest.Default] = "tlate", "replaced", "admin"
+	}()
+	rng, writes := rand.New(rand.NewPCG(seedtest.Seed(t), 0)), 0
+	for copied := false; !copied; time.Sleep(5 * time.Millisecond) { // the pause limits the rate
+		gate.Lock()
+		if copied = run.ended() || strings.Contains(run.output(), "all namespaces are copied"); !copied {
+			lines := kvrocksTraffic(rng, each)
+			k.Lines(tokens[list[rng.IntN(len(list))]], lines...)
+			writes += len(lines)
+		}
+		gate.Unlock()
+	}
+	out := run.expect(0, " 0 differ", "Converted: JSON document as string", "Nothing is missing")
+	t.Logf("%d keys and %d writes took %s:\n%s", each*tenants, writes, time.Since(began).Round(time.Second), tail(out))
+	if _, err := server.do(t.Context(), "t16", "PING"); err == nil {
+		t.Error("the replaced token works")
+	}
+	compared := 0
 	for name, token := range tokens {
-		c, err := dialRESP(p.respAddr)
-		if err != nil {
-			t.Fatal(err)
+		compared += sameAsKvrocks(t, name, k.Addr(), server.respAddr, token)
+	}
+	t.Logf("the independent comparison has read %d keys", compared)
+
+	fresh := server.joinData()
+	fresh.until("answering", func(ctx context.Context) error {
+		names, err := fresh.do(ctx, server.adminToken(), "NAMESPACE", "GET", "*")
+		if _, down := errors.AsType[net.Error](err); down || errors.Is(err, io.EOF) || err != nil && strings.HasPrefix(err.Error(), "LOADING") {
+			return err
 		}
-		want := map[string]string{
-			"AUTH " + token: "OK", "SELECT 3": "OK", "DBSIZE": fmt.Sprint(*kvrocksKeys / tenants), "GET key:000000": valueOf(name, 0), "HGET key:000001 f": valueOf(name, 1),
-		}
-		for _, line := range []string{"AUTH " + token, "SELECT 3", "DBSIZE", "GET key:000000", "HGET key:000001 f"} {
-			if got, err := c.do(strings.Fields(line)...); err != nil || got[0] != want[line] {
-				t.Errorf("%s: %s: %q, %v, want %q", name, line, got, err, want[line])
+		listed, _ := names.([]any)
+		for name := range tokens {
+			if !slices.Contains(listed, any(name)) {
+				t.Errorf("the first answer lacks %s: %v, %v", name, names, err)
 			}
 		}
-		c.close()
-	}
+		return nil
+	})
+	sameAsKvrocks(t, "late, on the new node", k.Addr(), fresh.respAddr, "tlate")
+	sameAsKvrocks(t, "tenant-16, on the new node", k.Addr(), fresh.respAddr, "replaced")
 }

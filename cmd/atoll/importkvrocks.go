@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -273,17 +272,32 @@ func (k *kvrocksRun) run(ctx context.Context) error {
 	err := k.source.Run(ctx)
 	stop()
 	var targets []*importer.Target
-	for _, name := range slices.Sorted(maps.Keys(k.known)) {
-		switch m := k.known[name]; {
-		case slices.Contains(k.moves, m):
-			if targets = append(targets, m.target); m.plan == planLate {
-				m.target.NoteLeftOut("namespace that was added after the import had begun to end (import it with --map)", name)
-			}
-		case name != kvrocks.Default:
-			fmt.Fprintf(k.stdout, "The source has deleted the namespace %s. Its copy stays read-only: atoll ns delete %s removes it.\n", name, m.to)
+	for _, m := range k.moves {
+		if targets = append(targets, m.target); m.plan == planLate {
+			m.target.NoteLeftOut("namespace that was added after the import had begun to end (import it with --map)", m.from.Name)
 		}
 	}
+	if err == nil {
+		k.printOrphans(ctx)
+	}
 	return k.imported(ctx, err, targets)
+}
+
+// printOrphans names the copies of namespaces that the source has deleted, during this run or before it.
+func (k *kvrocksRun) printOrphans(ctx context.Context) {
+	list, err := k.admin.Namespaces(ctx)
+	if err != nil {
+		k.source.Log.Warn("the namespaces can't be listed", "err", err)
+	}
+	for _, n := range list {
+		if !n.Importing || slices.ContainsFunc(k.moves, func(m *move) bool { return m.to == n.Name }) {
+			continue
+		}
+		orphan := move{to: n.Name, destination: &destination{admin: k.admin}}
+		if tokens, _ := orphan.tokens(ctx); len(tokens) > 0 {
+			fmt.Fprintf(k.stdout, "The namespace %s has an unfinished import from a Kvrocks, and was not part of this run. If the source has deleted it: atoll ns delete %[1]s\n", n.Name)
+		}
+	}
 }
 
 func (k *kvrocksRun) progress() progress {

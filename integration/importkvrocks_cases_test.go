@@ -1,0 +1,193 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
+)
+
+// withKvrocks starts a Kvrocks with the namespace acme, whose token is ta, and an Atoll.
+func withKvrocks(t *testing.T) (k *kvrockstest.Instance, server *process, source string) {
+	t.Parallel()
+	k = kvrockstest.Start(t, kvrockstest.Options{Password: "admin"})
+	k.Lines("admin", "NAMESPACE ADD acme ta")
+	return k, startServer(t), "kvrocks://:admin@" + k.Addr()
+}
+
+func (p *process) answers(token, line, want string) {
+	p.t.Helper()
+	var args []any
+	for word := range strings.FieldsSeq(line) {
+		args = append(args, word)
+	}
+	got, err := p.do(p.t.Context(), token, args...)
+	if err != nil {
+		got = err
+	}
+	if !strings.HasPrefix(fmt.Sprint(got), want) {
+		p.t.Errorf("%s with the token %s answers %v, want %s", line, token, got, want)
+	}
+}
+
+// TestKvrocksNamesAndTokens: what is in the way is listed before anything is made, with the option that gets round it.
+func TestKvrocksNamesAndTokens(t *testing.T) {
+	k, server, source := withKvrocks(t)
+	tokens := map[string]string{"acme": "ta", "default": "t1", "a b,c=d": "t2", "__x": "t3", "spaced": "a b", "long": strings.Repeat("t", 600), "binary": "\xff\xfe"}
+	for name, token := range tokens {
+		k.Do("admin", []string{"NAMESPACE", "SET", name, token})
+		k.Do(token, []string{"SET", "name", name})
+	}
+	server.answers(server.createNamespace("acme"), "SET mine 1", "OK")
+	server.until("reporting the key", func(ctx context.Context) error {
+		n, err := server.admin().Namespace(ctx, "acme")
+		if err == nil && (n.Usage == nil || n.Usage.Keys == nil || *n.Usage.Keys == 0) {
+			return errors.New("it has reported none")
+		}
+		return err
+	})
+	startImport(t, server, source).expect(1, "acme is there, and holds keys", `--rename "default=NEW"`, `--rename "__x=NEW"`, `--new-token "spaced"`, `--new-token "long"`, `--new-token "binary"`)
+	startImport(t, server, source, "--rename", "nobody=x").expect(1, "no such namespace")
+	startImport(t, server, source, "--rename", "default=long").expect(1, "would both become long")
+	args := []string{source, "--rename=acme=acme2", "--rename=default=one", "--rename=a b,c=d=two", "--rename=__x=three", "--new-token=spaced", "--new-token=long", "--new-token=binary"}
+	if out := startImport(t, server, append(args, "--dry-run")...).expect(0, "4 tokens are shorter"); strings.Count(out, "create") != len(tokens) {
+		t.Errorf("a dry run says\n%s", out)
+	}
+	if list := server.mustCLI("ns", "list"); strings.Contains(list, "spaced") {
+		t.Errorf("a namespace was made:\n%s", list)
+	}
+	first := startImport(t, server, args...)
+	first.await("all namespaces are copied")
+	first.kill()
+	if out := startImport(t, server, append(args, "--finish", "--verify")...).expect(0, "Nothing is missing"); strings.Contains(out, "The new token") {
+		t.Errorf("the second run makes tokens again:\n%s", out)
+	}
+	for _, m := range regexp.MustCompile(`The new token of (\w+), shown only now: (\S+)`).FindAllStringSubmatch(first.output(), -1) {
+		tokens[m[1]] = m[2]
+	}
+	for name, token := range tokens {
+		server.answers(token, "GET name", name)
+	}
+	server.answers("ta", "SET more 1", "OK")
+}
+
+// TestKvrocksReport: everything that is converted or stays behind is counted, also by a run that resumes.
+func TestKvrocksReport(t *testing.T) {
+	k, server, source := withKvrocks(t)
+	lines := []string{"BF.ADD x-bloom a", "PFADD x-hll a", "TDIGEST.CREATE x-digest", "TS.CREATE x-series", "SIADD ints 1", "FT.CREATE index ON HASH PREFIX 1 doc: SCHEMA n NUMERIC"}
+	for i := range 25 {
+		lines = append(lines, fmt.Sprintf("JSON.SET json%d $ [%d]", i, i))
+	}
+	k.Lines("ta", lines...)
+	k.Do("admin", []string{"FUNCTION", "LOAD", "#!lua name=lib\nredis.register_function('seven', function() return 7 end)"})
+	startImport(t, server, source, "--finish").expect(1, "Bloom filter", "--leave-out")
+	first := startImport(t, server, source, "--leave-out")
+	first.await("all namespaces are copied")
+	k.Lines("ta", "JSON.SET json0 $ [7]", "BF.ADD x-bloom b")
+	first.await("changed keys to read") // progress and lag
+	first.kill()
+	report := []string{
+		"Left out: Bloom filter: 1 ", "Left out: HyperLogLog: 1 ", "Left out: t-digest: 1 ", "Left out: time series: 1 ", `Left out: search index: 1 ("index")`,
+		"Converted: JSON document as string: 25 ", "Converted: sorted integers as set: 1 ",
+	}
+	startImport(t, server, source, "--leave-out", "--finish", "--verify").expect(5, report...)
+	server.answers("ta", "FCALL seven 0", "7")
+	server.answers("ta", "GET json0", "[7]")
+	startImport(t, server, source, "--verify").expect(1, `"x-bloom" in database 0: its type can't be imported`, "4 differ")
+
+	token := server.createNamespace("scanned")
+	startImport(t, server, "redis://:ta@"+k.Addr(), "--scan", "--into", "scanned", "--leave-out", "--finish").expect(5, report...)
+	server.answers(token, "FCALL seven 0", "7")
+}
+
+// TestKvrocksAllRefused: with --leave-out the import goes on even if the namespace refuses every value of a batch.
+func TestKvrocksAllRefused(t *testing.T) {
+	k, server, source := withKvrocks(t)
+	k.Lines("ta", "SET a "+strings.Repeat("a", 5000), "SET b "+strings.Repeat("b", 5000))
+	server.mustCLI("ns", "create", "acme", "--limit", "value_bytes=1024")
+	startImport(t, server, source, "--leave-out", "--finish").expect(5, "Left out: key refused", "2 in all")
+}
+
+// TestKvrocksChangesBetweenRuns: while no import runs, a token is replaced and the default namespace is emptied. During the next run a namespace is deleted.
+func TestKvrocksChangesBetweenRuns(t *testing.T) {
+	k, server, source := withKvrocks(t)
+	k.Lines("admin", "SET k v", "NAMESPACE ADD doomed td")
+	k.Lines("ta", "SET k v")
+	run := startImport(t, server, source)
+	run.await("all namespaces are copied")
+	run.kill()
+	k.Lines("admin", "DEL k", "NAMESPACE SET acme tb")
+	run = startImport(t, server, source)
+	run.await("all namespaces are copied")
+	k.Lines("admin", "NAMESPACE DEL doomed", "NAMESPACE ADD refused/name tr")
+	run.expect(1, "go on, and replace the token", `--rename "refused/name=NEW"`)
+	startImport(t, server, source, "--finish", "--rename", "refused/name=late").expect(0, "atoll ns delete doomed")
+	server.answers("ta", "PING", "WRONGPASS")
+	server.answers("tb", "GET k", "v")
+	server.answers("tr", "SET k v", "OK")
+	server.answers("admin", "SETNX k new", "1")
+}
+
+// TestKvrocksWithoutPassword: the default namespace has no token to resume with.
+func TestKvrocksWithoutPassword(t *testing.T) {
+	t.Parallel()
+	k, server := kvrockstest.Start(t, kvrockstest.Options{}), startServer(t)
+	k.Lines("", "SET k 007")
+	run := startImport(t, server, "kvrocks://"+k.Addr())
+	run.await("all namespaces are copied")
+	run.kill()
+	startImport(t, server, "kvrocks://"+k.Addr(), "--finish", "--verify").expect(0, "go on", "Nothing is missing")
+	server.answers(server.adminToken(), "GET k", "007")
+}
+
+// TestKvrocksVerify: through both kinds of address, converted types are equal, and each kind of difference is found.
+func TestKvrocksVerify(t *testing.T) {
+	k, server, source := withKvrocks(t)
+	for n := range 20 {
+		k.Lines("ta", kvrocksKey(n)...)
+	}
+	startImport(t, server, source, "--finish").expect(0)
+	sources := [][]string{{source, "--verify"}, {"redis://:ta@" + k.Addr(), "--into", "acme", "--verify"}}
+	for _, args := range sources {
+		startImport(t, server, args...).expect(0, "20 keys are compared, 0 differ")
+	}
+	for _, line := range []string{"PERSIST key:0000000", "SETBIT key:0000006 0 1", "XGROUP DESTROY key:0000009 g2", "DEL key:0000010", "SET extra 1"} {
+		server.answers("ta", line, "")
+	}
+	for _, args := range sources {
+		startImport(t, server, args...).expect(1, "5 differ", "another expiry in acme", "another value in acme", "missing in acme", "acme has it, and the source doesn't")
+	}
+	k.Lines("admin", "NAMESPACE ADD late tl", "NAMESPACE SET acme tb")
+	startImport(t, server, source, "--verify").expect(1, "the namespace late is missing", "acme doesn't accept its Kvrocks token")
+}
+
+// TestKvrocksCluster: --scan reads all nodes into one namespace.
+func TestKvrocksCluster(t *testing.T) {
+	t.Parallel()
+	o := kvrockstest.Options{Config: map[string]string{"cluster-enabled": "yes"}}
+	nodes := []*kvrockstest.Instance{kvrockstest.StartReal(t, o), kvrockstest.StartReal(t, o)}
+	layout := ""
+	for i, k := range nodes {
+		host, port, _ := net.SplitHostPort(k.Addr())
+		layout += fmt.Sprintf("%040d %s %s master - %d-%d\n", i, host, port, i*8192, i*8192+8191)
+	}
+	for i, k := range nodes {
+		k.Do("", []string{"CLUSTERX", "SETNODEID", fmt.Sprintf("%040d", i)}, []string{"CLUSTERX", "SETNODES", layout, "1"})
+		var lines []string
+		for n := range 1500 {
+			lines = append(lines, fmt.Sprintf("SET {%c}%d 007", "ba"[i], n)) // the slots 3300 and 15495
+		}
+		k.Lines("", lines...)
+	}
+	server := startServer(t)
+	token := server.createNamespace("acme")
+	startImport(t, server, "kvrocks://"+nodes[0].Addr()).expect(1, "--scan")
+	startImport(t, server, "redis://"+nodes[1].Addr(), "--scan", "--into", "acme", "--finish", "--verify").expect(0, "3000 keys are compared, 0 differ")
+	server.answers(token, "DBSIZE", "3000")
+	server.answers(token, "MGET {a}7 {b}1499", "[007 007]")
+}

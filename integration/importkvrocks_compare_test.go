@@ -1,0 +1,208 @@
+package integration
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+)
+
+// backgroundImport is an `atoll import` whose output can be read while it runs.
+type backgroundImport struct {
+	t    *testing.T
+	cmd  *exec.Cmd
+	path string
+	done chan struct{}
+}
+
+func startImport(t *testing.T, server *process, args ...string) *backgroundImport {
+	t.Helper()
+	r := &backgroundImport{t: t, cmd: exec.Command(atoll(t), append([]string{"import"}, args...)...), path: filepath.Join(t.TempDir(), "output"), done: make(chan struct{})}
+	out, err := os.Create(r.path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer out.Close()
+	r.cmd.Env = environ("ATOLL_ADMIN_ADDR="+server.httpAddr, "ATOLL_DATA_DIR="+server.tokenDir, "ATOLL_RESP_ADDR="+server.respAddr)
+	r.cmd.Stdout, r.cmd.Stderr = out, out
+	if err := r.cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	go func() {
+		defer close(r.done)
+		_ = r.cmd.Wait() // expect looks at the exit code
+	}()
+	t.Cleanup(r.kill)
+	return r
+}
+
+func (r *backgroundImport) kill() {
+	_ = r.cmd.Process.Kill() // it may have ended
+	<-r.done
+}
+
+func (r *backgroundImport) output() string { return readText(r.path) }
+
+func (r *backgroundImport) ended() bool {
+	select {
+	case <-r.done:
+		return true
+	default:
+		return false
+	}
+}
+
+// await waits until the import has printed a text.
+func (r *backgroundImport) await(text string) {
+	r.t.Helper()
+	for ended := false; !strings.Contains(r.output(), text); time.Sleep(pollEvery) {
+		if ended {
+			r.t.Fatalf("the import has ended without %q:\n%s", text, tail(r.output()))
+		}
+		ended = r.ended()
+	}
+}
+
+// expect waits for the import's end, checks its exit code and output, and returns the output.
+func (r *backgroundImport) expect(code int, texts ...string) string {
+	r.t.Helper()
+	<-r.done
+	out := r.output()
+	if got := r.cmd.ProcessState.ExitCode(); got != code {
+		r.t.Fatalf("%q ends with code %d, want %d:\n%s", r.cmd.Args[1:], got, code, tail(out))
+	}
+	for _, text := range texts {
+		if !strings.Contains(out, text) {
+			r.t.Errorf("%q doesn't print %q:\n%s", r.cmd.Args[1:], text, tail(out))
+		}
+	}
+	if code != 0 && strings.Contains(out, "Nothing is missing") {
+		r.t.Errorf("%q says that nothing is missing:\n%s", r.cmd.Args[1:], tail(out))
+	}
+	return out
+}
+
+// plainReader reads a namespace with the commands that an application would use.
+type plainReader struct {
+	t *testing.T
+	c *respClient
+}
+
+func openPlain(t *testing.T, addr, token string) plainReader {
+	t.Helper()
+	c, err := dialRESP(addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	r := plainReader{t, c}
+	r.ask([]string{"AUTH", token}, []string{"SELECT", "3"}) // which changes nothing, in Kvrocks and in an imported namespace
+	return r
+}
+
+func (r plainReader) ask(commands ...[]string) (replies [][]string) {
+	r.t.Helper()
+	for _, words := range commands {
+		if err := r.c.send(words...); err != nil {
+			r.t.Fatal(err)
+		}
+	}
+	for _, words := range commands {
+		reply, err := r.c.reply()
+		if err != nil || words[0] == "AUTH" && reply[0] != "OK" {
+			r.t.Fatalf("%q: %q, %v", words, reply, err)
+		}
+		replies = append(replies, reply)
+	}
+	return replies
+}
+
+func (r plainReader) keys() []string {
+	keys := map[string]bool{}
+	for cursor := "0"; ; {
+		page := r.ask([]string{"SCAN", cursor, "COUNT", "5000"})[0]
+		for _, key := range page[1:] {
+			keys[key] = true
+		}
+		if cursor = page[0]; cursor == "0" {
+			return slices.Sorted(maps.Keys(keys))
+		}
+	}
+}
+
+// plainCommands read a value, by its TYPE.
+var plainCommands = map[string]string{
+	"string": "GET KEY", "bitmap": "GET KEY", "ReJSON-RL": "JSON.GET KEY", "list": "LRANGE KEY 0 -1", "set": "SMEMBERS KEY", "hash": "HGETALL KEY",
+	"sortedint": "SIRANGEBYVALUE KEY -inf +inf LIMIT 0 1000", "zset": "ZRANGE KEY 0 -1 WITHSCORES", "stream": "XRANGE KEY - + COUNT 1000",
+}
+
+// values returns type, expiry and value of each key as text, with Kvrocks' own types as the docs say they arrive.
+func (r plainReader) values(keys []string) (values []string) {
+	var commands [][]string
+	for _, key := range keys {
+		commands = append(commands, []string{"TYPE", key}, []string{"PEXPIRETIME", key})
+	}
+	facts := r.ask(commands...)
+	commands = nil
+	for i, key := range keys {
+		words := strings.Fields(plainCommands[facts[2*i][0]])
+		if len(words) == 0 {
+			r.t.Fatalf("%s has the type %s", key, facts[2*i][0])
+		}
+		words[1], commands = key, append(commands, words)
+	}
+	for i, items := range r.ask(commands...) {
+		kind := facts[2*i][0]
+		switch kind {
+		case "bitmap", "ReJSON-RL":
+			kind = "string"
+		case "set", "sortedint":
+			kind = "set"
+			slices.Sort(items)
+		case "hash":
+			items = slices.Concat(slices.SortedFunc(slices.Chunk(items, 2), slices.Compare)...)
+		case "zset":
+			for k := 1; k < len(items); k += 2 {
+				score, err := strconv.ParseFloat(items[k], 64)
+				items[k] = fmt.Sprint(score, err)
+			}
+		case "stream":
+			for g := range slices.Chunk(r.ask([]string{"XINFO", "GROUPS", keys[i]})[0], 12) {
+				items = append(items, g[:8]...) // name, consumers, pending, last-delivered-id
+				for p := range slices.Chunk(r.ask([]string{"XPENDING", keys[i], g[1], "-", "+", "1000"})[0], 4) {
+					items = append(items, p[0], p[1], p[3])
+				}
+			}
+		}
+		values = append(values, fmt.Sprintf("%s %s %q", kind, facts[2*i+1], items))
+	}
+	return values
+}
+
+// sameAsKvrocks checks that a token leads to the same data in Kvrocks and in Atoll, and returns the number of keys.
+func sameAsKvrocks(t *testing.T, name, kvrocksAddr, atollAddr, token string) int {
+	t.Helper()
+	source, target := openPlain(t, kvrocksAddr, token), openPlain(t, atollAddr, token)
+	defer source.c.close()
+	defer target.c.close()
+	keys := source.keys()
+	if got := target.keys(); !slices.Equal(got, keys) {
+		t.Errorf("%s has %d keys, and other ones than the source's %d", name, len(got), len(keys))
+		return 0
+	}
+	for some := range slices.Chunk(keys, 200) {
+		got := target.values(some)
+		for i, want := range source.values(some) {
+			if got[i] != want {
+				t.Errorf("%s: %s is %.200s, want %.200s", name, some[i], got[i], want)
+				return 0
+			}
+		}
+	}
+	return len(keys)
+}
