@@ -62,6 +62,7 @@ func examples() map[string]string {
 		"backup run":      "atoll backup run",
 		"backup verify":   "atoll backup verify",
 		"backup fetch":    "atoll backup fetch $PWD/store fetched",
+		"backup restore":  "atoll backup restore $PWD/store --meta-dir meta-1 --data-dir data-1 --node-id data-1",
 		"backup key":      "atoll backup key",
 
 		"lost list":    "atoll lost list",
