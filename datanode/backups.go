@@ -43,17 +43,19 @@ func NewBackupKey() (string, error) { return backup.NewKey() }
 type backups struct {
 	n *Node
 
-	mu       sync.Mutex
-	until    time.Time // it was named until then
-	asks     uint64    // how often somebody has wanted a backup now
-	answered uint64    // how many of these came before the start of a backup that has ended
-	begun    string    // the place where the log's storing has begun
-	verify   *backup.Backup
-	state    *atollpb.BackupState
-	progress *backup.Progress // of what is running
-	checking *backup.Progress
-	repo     *backup.Repo
-	place    string // of repo
+	mu         sync.Mutex
+	until      time.Time // it was named until then
+	asks       uint64    // how often somebody has wanted a backup now
+	answered   uint64    // how many of these came before the start of a backup that has ended
+	begun      string    // the place where the log's storing has begun
+	verify     *backup.Backup
+	state      *atollpb.BackupState
+	logError   string // why the log wasn't stored at logErrorMs; it is reported until the log is stored again
+	logErrorMs int64
+	progress   *backup.Progress // of what is running
+	checking   *backup.Progress
+	repo       *backup.Repo
+	place      string // of repo
 }
 
 func newBackups(n *Node) (*backups, error) {
@@ -100,7 +102,7 @@ func (b *backups) open(s *atollpb.BackupSchedule) (*backup.Repo, error) {
 	}
 	repo.Cluster = b.n.identity.ClusterID()
 	b.repo, b.place = repo, s.Place
-	b.state.LastMs, b.state.LogMs = 0, 0
+	b.state.LastMs, b.state.LogMs, b.state.Error, b.state.ErrorMs, b.logError = 0, 0, "", 0, ""
 	return b.repo, nil
 }
 
@@ -120,6 +122,16 @@ func (b *backups) failed(place, what string, err error) {
 	})
 }
 
+// logFailed is failed for the log, whose failure a successful backup doesn't end.
+func (b *backups) logFailed(place string, err error) {
+	b.n.cfg.Log.Error("can't store the log", "err", err)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if place == b.plan().GetPlace() {
+		b.logError, b.logErrorMs = backupErrorText(fmt.Errorf("store the log: %w", err)), time.Now().UnixMilli()
+	}
+}
+
 func backupErrorText(err error) string {
 	text := err.Error()
 	return strings.ToValidUTF8(text[:min(len(text), backupErrMax)], "")
@@ -134,6 +146,9 @@ func (b *backups) State() *atollpb.BackupState {
 		s.Running, s.Files, s.FilesDone, s.Bytes = true, uint64(b.progress.Files.Load()), uint64(b.progress.FilesDone.Load()), uint64(b.progress.Bytes.Load())
 	}
 	s.Running = s.Running || s.Tends && b.asks > b.answered // who has asked waits for a backup that begins afterwards
+	if s.Error == "" && b.logError != "" && b.logErrorMs >= s.LogMs {
+		s.Error, s.ErrorMs = b.logError, b.logErrorMs
+	}
 	if b.checking != nil {
 		s.Verifying, s.VerifyFiles, s.VerifyFilesDone = b.verify.Name, uint64(b.checking.Files.Load()), uint64(b.checking.FilesDone.Load())
 	}

@@ -68,3 +68,17 @@ func TestBackupAskedDuringOne(t *testing.T) {
 		t.Errorf("there is %v, %v", list, err)
 	}
 }
+
+// A failure of the log is reported until the log is stored again, whatever the backups do.
+func TestLogErrorOutlastsBackup(t *testing.T) {
+	b := open(t, config(t, t.TempDir())).backups
+	b.logFailed("", io.ErrShortWrite)
+	b.update(func(s *atollpb.BackupState) { s.LastMs, s.Error = time.Now().UnixMilli(), "" })
+	if got := b.State().GetError(); !strings.Contains(got, "store the log: short write") {
+		t.Errorf("after a backup the error is %q", got)
+	}
+	b.update(func(s *atollpb.BackupState) { s.LogMs = b.logErrorMs + 1 })
+	if got := b.State().GetError(); got != "" {
+		t.Errorf("after the log was stored the error is %q", got)
+	}
+}

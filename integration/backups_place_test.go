@@ -122,7 +122,11 @@ func TestBackupAfterDirectoryIsPutBack(t *testing.T) {
 			if _, err := p.do(t.Context(), token, "SET", "k", value); err != nil {
 				t.Fatal(err)
 			}
-			values[strings.Fields(p.mustCLI("backup", "run"))[3]] = value
+			stdout, stderr, err := p.cli("backup", "run") // it may warn that the stored log is ahead
+			if err != nil {
+				t.Fatalf("%v: %s", err, stderr)
+			}
+			values[strings.Fields(stdout)[3]] = value
 		}
 		p.stop()
 		if err := errors.Join(os.RemoveAll(p.dir), os.CopyFS(p.dir, os.DirFS(saved))); err != nil {

@@ -34,6 +34,9 @@ func TestUnits(t *testing.T) {
 		if !strings.Contains(text, "ExecStart=/bin/true\n") {
 			t.Errorf("%s starts something else", kind)
 		}
+		if kind != "meta" && !strings.Contains(text, "\nReadWritePaths=-/var/backups -/mnt ") {
+			t.Errorf("%s can't write backups under ProtectSystem=strict", kind)
+		}
 		if out, err := exec.Command("systemd-analyze", "verify", path).CombinedOutput(); err != nil || len(out) > 0 {
 			t.Errorf("verify %s: %v\n%s", kind, err, out)
 		}

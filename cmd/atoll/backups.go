@@ -99,6 +99,9 @@ func (a *adminCall) listBackups(ctx context.Context) error {
 		fmt.Fprintln(a.stderr, "atoll: no backups are made: atoll backup schedule --to PLACE")
 	}
 	a.tellBackupError(all.State)
+	if s := all.State; len(s.Damaged) > 0 {
+		fmt.Fprintf(a.stderr, "atoll: the last verification found the backup %s damaged: %s\n", s.Verified, s.Damaged[0])
+	}
 	t := &table{head: []string{"NAME", "MADE", "INDEX", "KEY"}}
 	for _, b := range all.Backups {
 		t.add(b.Name, b.MadeAt, b.Index, b.KeyID)
@@ -117,9 +120,6 @@ func (a *adminCall) listBackups(ctx context.Context) error {
 func (a *adminCall) tellBackupError(s adminapi.BackupState) {
 	if s.Error != "" {
 		fmt.Fprintf(a.stderr, "atoll: %s: %s (%s)\n", s.Node, s.Error, momentText(s.ErrorAt))
-	}
-	if len(s.Damaged) > 0 {
-		fmt.Fprintf(a.stderr, "atoll: the last verification found the backup %s damaged: %s\n", s.Verified, s.Damaged[0])
 	}
 }
 

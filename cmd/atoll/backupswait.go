@@ -83,10 +83,11 @@ func (a *adminCall) runBackup(ctx context.Context) (string, error) {
 		ask:  a.client.RunBackup,
 		busy: func(s adminapi.BackupState) bool { return s.Running },
 		done: func(began, s adminapi.BackupState) (bool, error) {
-			if s.Error != "" {
+			made := s.LastAt.After(began.LastAt) && !s.LastAt.Before(began.AskedAt)
+			if !s.Running && !made && s.Error != "" {
 				return false, fmt.Errorf("%s: %s", s.Node, s.Error)
 			}
-			return !s.Running && s.LastAt.After(began.LastAt) && !s.LastAt.Before(began.AskedAt), nil
+			return !s.Running && made, nil
 		},
 		progress: func(s adminapi.BackupState) progress {
 			return filesProgress("backing up", s.FilesDone, s.Files, s.BytesDone, s.BytesTotal)
@@ -95,6 +96,7 @@ func (a *adminCall) runBackup(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
+	a.tellBackupError(all.State) // of the log, or of removing old backups
 	i := slices.IndexFunc(all.Backups, func(b adminapi.Backup) bool { return b.MadeAt.Equal(all.State.LastAt) })
 	if i < 0 {
 		return "", fmt.Errorf("the backup of %s was made, and is no longer in the place", momentText(all.State.LastAt))

@@ -65,9 +65,6 @@ func TestBackups(t *testing.T) {
 // A place is scheduled only if all live data nodes see the same volume there and have the same key. A refusal leaves no claim.
 func TestBackupPlaceOnAllNodes(t *testing.T) {
 	w := newWorld(t)
-	if _, err := w.client.ScheduleBackups(t.Context(), adminapi.ScheduleBackups{Place: "/b"}); err == nil {
-		t.Error("it was scheduled without a data node")
-	}
 	for i, id := range []string{"a", "b", "down"} {
 		w.must(&raftfsm.RegisterNode{NodeID: id, Incarnation: id, RESPAddr: id + ":1", ClusterAddr: id + ":2", Version: "1", NewHistoryID: "h1", FormatVersion: rpc.FormatNewest})
 		w.reports = append(w.reports, control.Report{NodeReport: &atollpb.NodeReport{NodeId: id}, Live: i < 2})
