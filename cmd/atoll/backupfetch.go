@@ -52,7 +52,8 @@ func (p *program) backupFetch() *cobra.Command {
 			if err := p.print(c, out, t); err != nil {
 				return err
 			}
-			if !c.asRecords() {
+			// A script that got the backup or the moment it named needn't be told.
+			if named := name != "" || f.Reached().Equal(fetch.At.Truncate(time.Millisecond)); !c.asRecords() && (!named || p.screen != nil) {
 				fmt.Fprintf(p.stderr, "atoll: %s\n", reachedText(f))
 			}
 			if missing := missingFrom(f, fetch.At); missing != "" {
