@@ -3,13 +3,18 @@ package command_test
 import (
 	"fmt"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
 // restoreFromB gives namespace a the data of namespace b, as a restore of a whole namespace does: outside of any session.
@@ -134,6 +139,37 @@ func TestCopyIn(t *testing.T) {
 	if err := datatypetest.Check(b.Node.Data, commandtest.AID, 0); err != nil {
 		t.Error(err)
 	}
+}
+
+// Where the other store can't be read, the key stays as it was, and this store goes on taking writes.
+func TestCopyInFromUnreadableStore(t *testing.T) {
+	var broken atomic.Bool
+	o := storetest.Options(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+		if broken.Load() && op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".sst") {
+			return errorfs.ErrInjected
+		}
+		return nil
+	})), "data")
+	o.BlockCache = pebble.NewCache(0)
+	defer o.BlockCache.Unref()
+	source, b := commandtest.NewOver(t, storetest.OpenWith(t, o)), commandtest.New(t)
+	expect(t, source, source.Session(t, commandtest.AWriteSecret), "RPUSH list a "+strings.Repeat("x", 1<<16), ":2")
+	if _, err := source.Node.Data.Flush(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	s := b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, s, "SET list old", "+OK")
+	var tx store.Tx
+	source.Node.Data.Namespace(commandtest.AID).Begin(&tx, store.Run{})
+	defer tx.End()
+	from := datatype.Space{Tx: &tx, DB: tx.DB(0)}
+	from.Row([]byte("list")) // the key row is read before the disk fails
+	broken.Store(true)
+	defer broken.Store(false)
+	if refused := b.Executor.CopyIn(t.Context(), commandtest.AID, from, []byte("list")); !strings.HasPrefix(refused, "ERR read the key's rows") {
+		t.Errorf("it is refused with %q", refused)
+	}
+	expect(t, b, s, "GET list", "$3\r\nold", "SET k v", "+OK")
 }
 
 func TestInfoShowsImport(t *testing.T) {
