@@ -10,5 +10,7 @@
 // Where a source can't do that, since it reads keys in no order that lasts, units have to be harmless when they are repeated: a Load that replaces, or a
 // DEL. It marks only what it can go on from.
 //
+// Whatever doesn't arrive unchanged is noted in the Target, which stores the counts with the position (Report).
+//
 // Begin reading at Target.
 package importer

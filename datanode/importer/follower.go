@@ -53,7 +53,7 @@ func (f *follower) copyAll(ctx context.Context) (*bufio.Reader, error) {
 		if err != nil {
 			return nil, err
 		}
-		if f.looked++; f.looked%1024 == 0 {
+		if f.looked++; f.looked%1024 == 0 || len(rec.Value) > batchBytes {
 			f.progress.copied.Store(in.Offset())
 			f.progress.count(f.Routes.Targets)
 		}
