@@ -25,10 +25,14 @@ const (
 	pastFetchedDir = "fetched" // the save of a backup
 	pastBatch      = 1 << 20   // bytes of entries that are shown together
 	pastRowCache   = 1 << 20
-	pastBuffer     = 16 << 20
 	pastSegment    = 64 << 20
 	pastSyncEvery  = time.Hour // a crash is the end of the directory
 	pastTellsEvery = 256       // entries
+
+	// The second store's write buffers are a part of the node's own in size, and so follow its memory. It shares the node's block cache.
+	pastBufferShare = 4
+	pastBufferMin   = 1 << 20
+	pastBufferMax   = 16 << 20
 
 	// pastRoom is how many times the bytes of what is restored are on the disk for a while: in the log, and in tables.
 	pastRoom = 2
@@ -242,7 +246,8 @@ func (p *Past) Open(ctx context.Context, namespace uint64, progress func(done ui
 		return nil, err
 	}
 	o := p.m.cfg.Options(dir)
-	o.RowCacheBytes, o.WriteBufferBytes, o.SegmentBytes, o.RetainBytes, o.SyncEvery = pastRowCache, pastBuffer, pastSegment, pastSegment, pastSyncEvery
+	o.WriteBufferBytes = min(max(o.WriteBufferBytes/pastBufferShare, pastBufferMin), pastBufferMax)
+	o.RowCacheBytes, o.SegmentBytes, o.RetainBytes, o.SyncEvery = pastRowCache, pastSegment, pastSegment, pastSyncEvery
 	o.Expired, o.Swept, o.Listeners, o.Paused = nil, nil, nil, nil
 	o.Fatal = func(err error) { cancel(err) }
 	if p.rows, err = store.Open(o); err != nil {

@@ -15,7 +15,8 @@ type Stage struct {
 	revision uint64
 	spaces   [Databases]*keyspace
 	until    int64 // of the rows that say that they are staged; 0: one isn't written yet
-	tx       Tx
+	tx       Tx    // collects the rows
+	run      Tx    // commits them; reused, so that its buffers are
 }
 
 // Stage begins a stage of a namespace. Versions is the highest one that the other store has handed out: this group's go on above it. The revision is that of
@@ -78,7 +79,7 @@ func (g *Stage) Flush() error {
 		return ErrClosed
 	}
 	defer in.Leave()
-	run := new(Tx)
+	run := &g.run
 	if !g.ns.Begin(run, Run{Write: true, Revision: g.revision, Patient: true}) {
 		return errScript
 	}
