@@ -17,7 +17,7 @@ import (
 // restores makes what brings namespaces back to an earlier moment.
 func (n *Node) restores() *restore.Jobs {
 	return restore.New(restore.Config{
-		Past: n.member.Past, Stored: n.storesPast, Fetch: n.fetchPast, Views: n.views, Now: time.Now, Logger: n.cfg.Log,
+		Past: n.member.Past, Stored: n.storesPast, Download: n.fetchPast, Views: n.views, Now: time.Now, Logger: n.cfg.Log,
 		Write: func(ctx context.Context, v *atollpb.LostValue) (atollpb.PutBackResult, string) {
 			return n.executor.PutBack(ctx, v, func() (bool, error) { return true, nil })
 		},
@@ -59,8 +59,8 @@ func (n *Node) storesPast(ctx context.Context, at time.Time) (bool, error) {
 	return repo != nil, err
 }
 
-// fetchPast is restore.Config.Fetch.
-func (n *Node) fetchPast(ctx context.Context, at time.Time, progress func(bytes uint64)) (*replication.Past, error) {
+// fetchPast is restore.Config.Download.
+func (n *Node) fetchPast(ctx context.Context, at time.Time, progress func(done, total uint64)) (*replication.Past, error) {
 	repo, b, err := n.backupBefore(ctx, at)
 	if err != nil {
 		return nil, err
@@ -82,7 +82,7 @@ func (n *Node) fetchPast(ctx context.Context, at time.Time, progress func(bytes 
 			case <-done:
 				return
 			case <-tick.C:
-				progress(uint64(p.Bytes.Load()))
+				progress(uint64(p.Done.Load()), uint64(p.Total.Load()))
 			}
 		}
 	})

@@ -260,10 +260,18 @@ func TestRestoreFromBackups(t *testing.T) {
 		}
 		return nil
 	})
-	dir := t.TempDir()
-	if out := s.mustCLI("backup", "fetch", store, dir, "--at", at); !strings.Contains(out, "LAST ENTRY") {
-		t.Errorf("it doesn't tell how far the log goes: %s", out)
-	}
+	var dir string
+	s.until("the metadata is stored up to the moment too", func(context.Context) error {
+		dir = t.TempDir()
+		out, stderr, err := s.cli("backup", "fetch", store, dir, "--at", at)
+		if err != nil {
+			return fmt.Errorf("%w: %s", err, stderr)
+		}
+		if !strings.Contains(out, "LAST ENTRY") {
+			t.Errorf("it doesn't tell how far the log goes: %s", out)
+		}
+		return nil
+	})
 	p := newProcess(t, "server", "--from", dir)
 	p.start()
 	p.waitReady()

@@ -222,6 +222,9 @@ func TestPast(t *testing.T) {
 		}
 		s, err := p.Open(t.Context(), only, func(uint64) {})
 		must(t, err)
+		if done, total := p.Replayed(); total != uint64(at-p.save.man.MadeMs) || done > total {
+			t.Errorf("%d of %d ms are replayed", done, total)
+		}
 		got := make(pastState)
 		want, latest := w.at(at)
 		for _, n := range pastNamespaces {

@@ -70,8 +70,8 @@ func (o *job) use(past *replication.Past) (err error) {
 // fetch gets the moment from a backup.
 func (o *job) fetch(ctx context.Context) error {
 	o.step("fetch the backup")
-	past, err := o.jobs.cfg.Fetch(ctx, o.at, func(bytes uint64) {
-		o.jobs.note(func(r *atollpb.RestoreResponse) { r.Done = bytes })
+	past, err := o.jobs.cfg.Download(ctx, o.at, func(done, total uint64) {
+		o.jobs.note(func(r *atollpb.RestoreResponse) { r.Done, r.Most = done, total })
 	})
 	if err != nil {
 		return fmt.Errorf("fetch the backup: %w", err)

@@ -18,13 +18,17 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Config is what the jobs of a node stand on; every field must be set.
+// Config is what the jobs of a node stand on; every field but Fetch must be set.
 type Config struct {
 	Past func(ctx context.Context, at time.Time) (*replication.Past, error)
-	// Stored reports whether a backup has a moment that Past can't have back, and Fetch fetches that.
-	Stored func(ctx context.Context, at time.Time) (bool, error)
-	Fetch  func(ctx context.Context, at time.Time, progress func(bytes uint64)) (*replication.Past, error)
-	Views  *tenant.Views
+	// Stored reports whether a backup has a moment that Past can't have back, and Download fetches that. Its progress is in bytes.
+	Stored   func(ctx context.Context, at time.Time) (bool, error)
+	Download func(ctx context.Context, at time.Time, progress func(done, total uint64)) (*replication.Past, error)
+	// Fetch is used where Download is nil.
+	//
+	// Deprecated: it can't report the total. Set Download.
+	Fetch func(ctx context.Context, at time.Time, progress func(bytes uint64)) (*replication.Past, error)
+	Views *tenant.Views
 	// Write writes a key over what is there, as a client of its namespace.
 	Write func(ctx context.Context, v *atollpb.LostValue) (atollpb.PutBackResult, string)
 	// Copy does the same for a large key, row by row, and returns why the write was refused.
@@ -50,6 +54,11 @@ type Jobs struct {
 
 // New returns the jobs of a node. Close ends them.
 func New(c Config) *Jobs {
+	if c.Download == nil {
+		c.Download = func(ctx context.Context, at time.Time, progress func(done, total uint64)) (*replication.Past, error) {
+			return c.Fetch(ctx, at, func(bytes uint64) { progress(bytes, 0) })
+		}
+	}
 	j := &Jobs{cfg: c, last: new(atollpb.RestoreResponse)}
 	j.ctx, j.stop = context.WithCancel(context.Background())
 	return j

@@ -29,7 +29,7 @@ type Restore struct {
 	At        *time.Time `json:"at,omitempty" doc:"absent: as it was when the restore began"`
 	Only      string     `json:"only,omitempty"`
 	Step      string     `json:"step" doc:"what it does, or did last"`
-	Done      uint64     `json:"done" doc:"of the step: entries of the log, or bytes"`
+	Done      uint64     `json:"done" doc:"of the step: milliseconds of the log, keys or bytes"`
 	Most      uint64     `json:"most" doc:"that done comes to, about; 0: not known"`
 	Keys      uint64     `json:"keys" doc:"that it restores"`
 	Refused   uint64     `json:"refused" doc:"keys of only that were not taken"`
