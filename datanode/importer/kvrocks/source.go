@@ -100,17 +100,32 @@ func (s *Source) enter(ctx context.Context, namespace string) (*importer.Conn, e
 	if err != nil || namespace == Default {
 		return c, err
 	}
-	v, err := c.Do(ctx, "NAMESPACE", "GET", namespace)
-	if token, exists := v.([]byte); exists {
-		_, err = c.Do(ctx, "AUTH", string(token))
-	} else if err == nil {
-		err = errDeleted
-	}
-	if err != nil {
+	if err := login(ctx, c, namespace); err != nil {
 		_ = c.Close()
 		return nil, err
 	}
 	return c, nil
+}
+
+// login turns the admin's connection into one of a namespace.
+func login(ctx context.Context, c *importer.Conn, namespace string) (refusal error) {
+	for tried := ""; ; {
+		v, err := c.Do(ctx, "NAMESPACE", "GET", namespace)
+		token, exists := v.([]byte)
+		switch {
+		case err != nil:
+			return err
+		case !exists:
+			return errDeleted
+		case refusal != nil && string(token) == tried:
+			return refusal
+		}
+		tried = string(token)
+		_, refusal = c.Do(ctx, "AUTH", tried)
+		if _, refused := errors.AsType[importer.ReplyError](refusal); !refused { // otherwise the token may just have been replaced
+			return refusal
+		}
+	}
 }
 
 func (s *Source) link(namespace string) scan.Link {

@@ -394,6 +394,24 @@ func TestWritersOutrunTheLog(t *testing.T) {
 	w.compare()
 }
 
+// TestTokenReplacedAtLogin: a token is replaced after the import has asked for it, and before it logs in.
+func TestTokenReplacedAtLogin(t *testing.T) {
+	w := newWorld(t, kvrockstest.Options{})
+	w.fill(3)
+	replace := sync.OnceFunc(func() { w.source.Lines("admin", "NAMESPACE SET a new") })
+	w.before = func(request string) string {
+		if asks(request, "AUTH") && asks(request, "ta") {
+			replace()
+		}
+		return ""
+	}
+	if err := w.run(t.Context(), true, nil); err != nil {
+		t.Fatal(err)
+	}
+	w.source.Lines("admin", "NAMESPACE SET a ta")
+	w.compare()
+}
+
 // TestEarlierReleaseIsNotResumed: release 8e4d95e read values by DUMP, so its half-finished copies may hold 7 for "007".
 func TestEarlierReleaseIsNotResumed(t *testing.T) {
 	w := newWorld(t, kvrockstest.Options{Without: []string{"POLLUPDATES"}})
