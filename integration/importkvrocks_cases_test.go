@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"path/filepath"
 	"regexp"
 	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
+	"github.com/atolldb/atoll/rpc/porttest"
 )
 
 // withKvrocks starts a Kvrocks with the namespace acme, whose token is ta, and an Atoll.
@@ -190,4 +192,29 @@ func TestKvrocksCluster(t *testing.T) {
 	startImport(t, server, "redis://"+nodes[1].Addr(), "--scan", "--into", "acme", "--finish", "--verify").expect(0, "3000 keys are compared, 0 differ")
 	server.answers(token, "DBSIZE", "3000")
 	server.answers(token, "MGET {a}7 {b}1499", "[007 007]")
+}
+
+// TestScanRedisCluster: the same for a Redis Cluster.
+func TestScanRedisCluster(t *testing.T) {
+	needProgram(t, "redis-server")
+	t.Parallel()
+	var nodes []*process // for their addresses
+	var bus string
+	for i := range 2 {
+		_, bus, _ = net.SplitHostPort(porttest.Addr(t))
+		addr, _ := startRedis(t, "--cluster-enabled", "yes", "--cluster-port", bus, "--cluster-config-file", filepath.Join(t.TempDir(), "nodes.conf"))
+		nodes = append(nodes, &process{t: t, respAddr: addr})
+		nodes[i].answers("", fmt.Sprint("CLUSTER ADDSLOTSRANGE ", i*8192, " ", i*8192+8191), "OK")
+	}
+	nodes[0].answers("", "CLUSTER MEET "+strings.Replace(nodes[1].respAddr, ":", " ", 1)+" "+bus, "OK")
+	server := startServer(t)
+	for i, n := range nodes {
+		server.until("beside a cluster", func(ctx context.Context) error {
+			_, err := n.do(ctx, "", "SET", "ba"[i:i+1], "007")
+			return err
+		})
+	}
+	token := server.createNamespace("acme")
+	startImport(t, server, "redis://"+nodes[0].respAddr, "--scan", "--into", "acme", "--finish").expect(0, "Nothing is missing")
+	server.answers(token, "MGET a b", "[007 007]")
 }

@@ -23,7 +23,7 @@ type command struct {
 func commands() map[string]command {
 	table := map[string]command{
 		"ping":           {1, false, 0, func(_ *Server, c *client, _ []string) { c.simple("PONG") }},
-		"select":         {2, false, 0, func(_ *Server, c *client, _ []string) { c.simple("OK") }},
+		"select":         {2, false, 0, (*Server).selectDB},
 		"info":           {1, false, 0, (*Server).info},
 		"namespace":      {3, true, 0, (*Server).namespaceCommand},
 		"config":         {3, true, 0, (*Server).config},
@@ -40,7 +40,7 @@ func commands() map[string]command {
 		"zrange":         {5, false, 0, ofKind("zset", scored)},
 		"json.get":       {2, false, 207, ofKind("ReJSON-RL", func(c *client, v *Value, _ []string) { c.bulk(v.text) })},
 		"sirangebyvalue": {7, false, 0, ofKind("sortedint", sortedInts)},
-		"xrange":         {6, false, 0, ofKind("stream", func(c *client, v *Value, args []string) { v.stream.entries(c.writer, args[2], int(number(args[5]))) })},
+		"xrange":         {4, false, 0, ofKind("stream", streamRange)},
 		"xpending":       {6, false, 210, ofKind("stream", func(c *client, v *Value, args []string) { v.stream.group(args[2]).pending(c.writer, args) })},
 		"xinfo":          {3, false, 0, (*Server).streamInfo},
 		"pttl":           {2, false, 0, onKey(timeLeft)},
@@ -99,6 +99,18 @@ func (s *Server) auth(c *client, args []string) {
 		c.in, c.admin = s.namespaces[0], true
 		c.simple("OK")
 	}
+}
+
+// selectDB changes nothing, unless redis-databases is set. Kvrocks 2.15 then keeps each database in a hidden namespace.
+func (s *Server) selectDB(c *client, args []string) {
+	if s.setting("redis-databases") != "" {
+		name := strings.Replace("db"+args[1], "db0", Default, 1)
+		if !slices.ContainsFunc(s.namespaces, func(n *namespace) bool { return n.name == name }) {
+			s.namespaces = append(s.namespaces, &namespace{name: name, rows: map[string]row{}})
+		}
+		c.in = s.find(name)
+	}
+	c.simple("OK")
 }
 
 func (s *Server) info(c *client, _ []string) {

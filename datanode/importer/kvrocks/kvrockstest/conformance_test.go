@@ -154,6 +154,7 @@ XINFO CONSUMERS st g1 | "(idle|inactive)" \d+
 XINFO CONSUMERS st g2 | "(idle|inactive)" \d+
 XPENDING st g1 - + 10 | "first" \d{1,5}
 XDEL st 3-1
+XRANGE st - +
 XRANGE st - + COUNT 1
 XRANGE st 1-2 + COUNT 100
 XINFO STREAM st

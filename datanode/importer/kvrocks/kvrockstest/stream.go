@@ -69,6 +69,15 @@ func rangeStart(text string) (id ID, out bool) {
 	return id, out
 }
 
+// streamRange is XRANGE key start + [COUNT n].
+func streamRange(c *client, v *Value, args []string) {
+	most := len(v.stream.Entries)
+	if len(args) == 6 {
+		most = int(number(args[5]))
+	}
+	v.stream.entries(c.writer, args[2], most)
+}
+
 func (s *Stream) entries(w *writer, start string, most int) (found []Entry) {
 	from, out := rangeStart(start)
 	for _, e := range s.Entries {

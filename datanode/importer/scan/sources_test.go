@@ -1,0 +1,145 @@
+package scan_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/importer/importertest"
+	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
+	"github.com/atolldb/atoll/datanode/importer/scan"
+)
+
+// finishing returns an import with Finish into a new node. Its clock runs so fast that only the source's counter of writes can hold it back.
+func finishing(t *testing.T, dial func(context.Context) (*importer.Conn, error)) (*scan.Source, *restorer) {
+	to, log, now := newRestorer(t), slog.New(slog.NewTextHandler(t.Output(), nil)), time.Now()
+	return &scan.Source{
+		Dial: dial, Finish: true, Log: log, Route: func(db int) (int, int, error) { return 0, db, nil },
+		Now: func() time.Time { now = now.Add(time.Minute); return now },
+		Targets: []*importer.Target{{Config: importer.Config{Name: "scan", Log: log, Dial: func(context.Context) (*importer.Conn, error) {
+			return importertest.Dial(t, to.b, commandtest.AWriteSecret, func([]string) bool { return false })
+		}}}},
+	}, to
+}
+
+func hooked(t *testing.T, k *kvrockstest.Instance, command string, before func()) func(context.Context) (*importer.Conn, error) {
+	return func(context.Context) (*importer.Conn, error) {
+		return importer.NewConn(hookConn{dial(t, k).Conn, command, before}), nil
+	}
+}
+
+// TestFinishWaitsForKvrocks: Kvrocks' INFO has none of Redis' counters. A write at the end of each of the first passes must not be lost.
+func TestFinishWaitsForKvrocks(t *testing.T) {
+	k, passes := kvrockstest.Start(t, kvrockstest.Options{}), 0
+	k.Lines("", "SET k 0")
+	s, to := finishing(t, hooked(t, k, "EXISTS", func() {
+		if passes++; passes <= 3 {
+			k.Lines("", fmt.Sprint("SET k ", passes))
+		}
+	}))
+	if err := s.Run(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	to.expect([][2]string{{"GET k", "3"}})
+}
+
+// TestFinishIgnoresMessages: Sentinels publish for ever, and in Kvrocks each message takes a sequence number.
+func TestFinishIgnoresMessages(t *testing.T) {
+	k, looks := kvrockstest.Start(t, kvrockstest.Options{}), 0
+	ctx, giveUp := context.WithCancel(t.Context())
+	s, _ := finishing(t, hooked(t, k, "INFO", func() {
+		if k.Lines("", "PUBLISH __sentinel__:hello text"); looks == 30 {
+			giveUp()
+		}
+		looks++
+	}))
+	if err := s.Run(ctx); err != nil {
+		t.Errorf("the import ends with %v", err)
+	}
+}
+
+// TestKvrocksDatabases: with redis-databases, INFO doesn't tell which databases have keys.
+func TestKvrocksDatabases(t *testing.T) {
+	k := kvrockstest.StartStandIn(t, kvrockstest.Options{Config: map[string]string{"redis-databases": "20"}}) // only Kvrocks 2.15 and later has them
+	k.Lines("", "SET k zero", "SELECT 5", "SET k five")
+	s, to := finishing(t, func(ctx context.Context) (*importer.Conn, error) { return k.Dial(ctx, "") })
+	if err := s.Run(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	to.expect([][2]string{{"GET k", "zero"}, {"SELECT 5", "+OK"}, {"GET k", "five"}})
+}
+
+// TestSourceFails: a first connection that fails, and a permanent error, are not retried. A source that is gone or silent is given up.
+func TestSourceFails(t *testing.T) {
+	refused := &net.OpError{Op: "dial", Err: errors.New("connection refused")}
+	for name, tt := range map[string]struct {
+		fault     kvrockstest.Fault // in place of GET
+		silent    bool
+		reachable int // for so many connections
+		dials     int // 0: several
+		want      string
+	}{
+		"first connection": {dials: 1, want: "connection refused"},
+		"permanent error":  {fault: kvrockstest.Fault{Error: "ERR IO error"}, reachable: 9, dials: 1, want: "IO error"},
+		"gone":             {fault: kvrockstest.Fault{Cut: true}, reachable: 1, want: importer.ErrGaveUp.Error()},
+		"silent":           {silent: true, reachable: 9, dials: 1, want: importer.ErrGaveUp.Error()},
+	} {
+		t.Run(name, func(t *testing.T) {
+			k := kvrockstest.New(t)
+			var conn atomic.Pointer[importer.Conn]
+			k.Answer = func(_ string, args []string) kvrockstest.Fault {
+				if args[0] != "GET" {
+					return kvrockstest.Fault{}
+				}
+				if tt.silent {
+					<-t.Context().Done()
+				}
+				return tt.fault
+			}
+			k.Put(kvrockstest.Default, "k", kvrockstest.Text("v"), 0)
+			dials := 0
+			s, _ := finishing(t, func(context.Context) (*importer.Conn, error) {
+				if dials++; dials > tt.reachable {
+					return nil, refused
+				}
+				raw, err := net.Dial("tcp", k.Addr())
+				conn.Store(importer.NewConn(hookConn{raw, "TYPE", func() {
+					if tt.silent {
+						conn.Load().LimitSilence(200 * time.Millisecond)
+					}
+				}}))
+				return conn.Load(), err
+			})
+			s.Patience = 300 * time.Millisecond
+			if err := s.Run(t.Context()); err == nil || !strings.Contains(err.Error(), tt.want) || tt.dials != 0 && dials != tt.dials {
+				t.Errorf("after %d connections the import ends with %v", dials, err)
+			}
+		})
+	}
+}
+
+// TestHiddenFunctions: what a source refuses to list is reported, and without DUMP the values still arrive.
+func TestHiddenFunctions(t *testing.T) {
+	dialRaw := compare.RedisDial(t)
+	large := strings.Repeat("x", 3<<20)
+	if _, err := compare.NewConn(dialRaw()).Do([]string{"SET", "k", large}, []string{"ACL", "SETUSER", "default", "-dump", "-function"}); err != nil {
+		t.Fatal(err)
+	}
+	s, to := finishing(t, func(context.Context) (*importer.Conn, error) { return importer.NewConn(dialRaw()), nil })
+	if err := s.Run(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	to.expect([][2]string{{"GET k", large}})
+	if report := importer.ReportOf(s.Targets); report.Count(importer.LeftOut) != 1 || !strings.Contains(report[0].Kind, "FUNCTION LIST") {
+		t.Errorf("the report is %v", report)
+	}
+}
