@@ -151,7 +151,7 @@ func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, dir string, got 
 			return nil, time.Time{}, err
 		}
 		got.Until, got.DataUntil, got.MetadataUntil = r.Last, time.UnixMilli(search.atMS), time.UnixMilli(search.knownMS)
-		got.Broken = cmp.Or(broken, search.broken)
+		got.Broken = cmp.Or(broken, search.broken, missingTail(r, before, search.atMS, toMS))
 		got.UnknownNamespaces = slices.DeleteFunc(r.Namespaces, func(id uint64) bool { return search.view.Namespace(id) != nil })
 		view, err := withoutPurged(search.view, r.Purged)
 		return view, got.Reached(), err
@@ -198,6 +198,23 @@ func dataUntil(r replication.Replayed, series []backup.Series, toMS int64) int64
 		}
 	}
 	return min(ms, toMS)
+}
+
+// missingTail returns an error if the stored metadata shows that the cluster went on writing long after the stored log ends at endMS: the
+// last parts are gone, or storing them kept failing. A short lead is normal, since each step stores the metadata first.
+func missingTail(r replication.Replayed, series []backup.Series, endMS, toMS int64) error {
+	const leadMax = 10 * time.Minute
+	if endMS >= toMS {
+		return nil
+	}
+	for _, s := range series {
+		for _, end := range s.LogEnds {
+			if end.Index > r.Index && end.AtMS-endMS > leadMax.Milliseconds() {
+				return fmt.Errorf("entries %d to %d were written by %s, and aren't stored", r.Index+1, end.Index, time.UnixMilli(end.AtMS).UTC().Format(time.RFC3339))
+			}
+		}
+	}
+	return nil
 }
 
 // openRepo opens a place with the keys of a configuration.

@@ -1,9 +1,12 @@
 package datanode
 
 import (
+	"math"
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/backup"
+	"github.com/atolldb/atoll/datanode/replication"
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -79,5 +82,25 @@ func TestViewOfAMoment(t *testing.T) {
 				t.Errorf("revision %d, known until %d, %v; want %d until %d", got, search.knownMS, search.broken, c.revision, c.knownMS)
 			}
 		})
+	}
+}
+
+// The stored log ends with entry 10, at the time 1000.
+func TestMissingTail(t *testing.T) {
+	const hour = 3_600_000
+	for name, c := range map[string]struct {
+		end     backup.LogEnd
+		toMS    int64
+		missing bool
+	}{
+		"the node stopped within a step": {backup.LogEnd{Index: 20, AtMS: 61_000}, math.MaxInt64, false},
+		"it went on for an hour":         {backup.LogEnd{Index: 20, AtMS: hour}, math.MaxInt64, true},
+		"it was idle for an hour":        {backup.LogEnd{Index: 10, AtMS: hour}, math.MaxInt64, false},
+		"the moment was reached":         {backup.LogEnd{Index: 20, AtMS: hour}, 1000, false},
+	} {
+		err := missingTail(replication.Replayed{Applied: store.Applied{Index: 10}}, []backup.Series{{LogEnds: []backup.LogEnd{c.end}}}, 1000, c.toMS)
+		if (err != nil) != c.missing {
+			t.Errorf("%s: %v", name, err)
+		}
 	}
 }

@@ -45,7 +45,7 @@ func (b *backups) shipLog(ctx context.Context) {
 				err = b.checkPlace(ctx, repo, s)
 			}
 			if err != nil {
-				b.failed(s.Place, "can't store the log", err)
+				b.logFailed(s.Place, err)
 				b.update(func(*atollpb.BackupState) { b.begun = s.Place }) // the backup says it, too
 				next = time.Now().Add(min(b.n.cfg.Backup.LogEvery, placeRetry))
 				continue
@@ -58,7 +58,7 @@ func (b *backups) shipLog(ctx context.Context) {
 		}
 		next = time.Now().Add(b.n.cfg.Backup.LogEvery)
 		if err != nil {
-			b.failed(s.Place, "can't store the log", err)
+			b.logFailed(s.Place, err)
 		}
 		b.update(func(state *atollpb.BackupState) {
 			if gap { // any moment is to be had back again from the next backup on

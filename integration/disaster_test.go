@@ -272,8 +272,10 @@ func TestLogOfAnotherLife(t *testing.T) {
 	b.stop()
 	live("b1")
 	b.waitLog("the stored log is ahead of the primary's")
-	_, _, _ = b.cli("backup", "run") // which may report that error
-	b.waitLog("made a backup")
+	_, stderr, err := b.cli("backup", "run")
+	if err != nil {
+		t.Fatalf("%v: %s", err, stderr)
+	}
 	b.kill()
 	f := b.fetch()
 	if f.code != 0 {

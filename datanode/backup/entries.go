@@ -76,18 +76,26 @@ func (r *Repo) parts(ctx context.Context) (list []part, err error) {
 		return nil, fmt.Errorf("list the log's parts: %w", err)
 	}
 	slices.SortFunc(list, func(a, b part) int {
-		return cmp.Or(cmp.Compare(a.epoch, b.epoch), cmp.Compare(a.last, b.last), strings.Compare(a.object, b.object))
+		return cmp.Or(cmp.Compare(a.epoch, b.epoch), cmp.Compare(a.last, b.last), cmp.Compare(a.to, b.to), strings.Compare(a.object, b.object))
 	})
 	return list, nil
 }
 
 // line returns the parts that count, ascending and cut where a later one overrides them.
 func line(parts []part) []part {
+	ends := map[[2]uint64]bool{}
+	for _, p := range parts {
+		ends[[2]uint64{p.epoch, p.last}] = true
+	}
 	var list []part
 	for _, p := range slices.Backward(parts) {
 		if len(list) > 0 {
 			next := list[len(list)-1]
 			if p.epoch > next.before || p.first >= next.first {
+				continue
+			}
+			// A part that ends exactly before the next one is preferred: a longer one may be from before a data directory was put back.
+			if p.last >= next.first && ends[[2]uint64{next.before, next.first - 1}] {
 				continue
 			}
 			p.last = min(p.last, next.first-1)
@@ -268,12 +276,19 @@ func (s *Shipper) begin(ctx context.Context) (gap, waits bool, err error) {
 	}
 	st := s.log.State()
 	after, found := s.limit(), false
+	reused := false // the stored log has other entries in this node's epoch, and the backups may have them too
 	s.next = part{}
 	if len(parts) > 0 {
 		after = st.First - 1
+	} else if b, err := s.repo.Find(ctx, ""); err == nil && b.Index > 0 {
+		// Nothing was written between that backup and the last node's end. The backup's own last entry is stored too, so that a
+		// restore can tell whether this log continues it.
+		after = min(after, max(b.Index, st.First)-1)
+	} else if err != nil && !errors.Is(err, ErrNotFound) {
+		return false, false, err
 	}
 	for _, p := range slices.Backward(parts) {
-		if p.last > st.Last && st.LastEpoch <= p.epoch {
+		if st.LastEpoch < p.epoch || st.LastEpoch == p.epoch && st.Last < p.last {
 			return false, true, nil
 		}
 		sum, err := s.log.Sum(p.last)
@@ -287,13 +302,14 @@ func (s *Shipper) begin(ctx context.Context) (gap, waits bool, err error) {
 		if p.last < st.First {
 			break
 		}
+		reused = reused || st.LastEpoch == p.epoch
 	}
 	s.Close()
 	if s.pin, err = s.log.Pin(after); err != nil {
 		return false, false, err
 	}
 	s.next.first = after + 1
-	return !found, false, nil
+	return !found || reused, false, nil
 }
 
 // store stores one part of what there is up to an index.

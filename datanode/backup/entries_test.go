@@ -3,6 +3,7 @@ package backup
 import (
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/replog"
@@ -74,5 +75,53 @@ func TestLostEntriesFillNoGap(t *testing.T) {
 	step(t, second, true)
 	if _, err := stored(t, r, 0); !errors.Is(err, replog.ErrGone) {
 		t.Errorf("from one log into the other: %v", err)
+	}
+}
+
+// A data directory that was put back writes other entries under the same indexes, in the same epoch or a lower one.
+func TestLogOfADirectoryThatWasPutBack(t *testing.T) {
+	r := newRepo(t, t.TempDir(), "")
+	// life returns the shipper of a log that shares its first 10 entries with the others, and a function that writes up to an index.
+	life := func(name byte, epoch uint64) (*Shipper, func(to uint64)) {
+		l := newLog(t, replog.Start{History: "h"})
+		add(t, l, 1, 10)
+		s := r.Ship(l, func() uint64 { return l.State().Last })
+		t.Cleanup(s.Close)
+		return s, func(to uint64) {
+			for i := l.State().Last + 1; i <= to; i++ {
+				must(t, l.Append(replog.AppendHeader(nil, &replog.Entry{Kind: replog.KindData, Epoch: epoch, Index: i, TimeMS: int64(name), Note: []byte{name}})))
+			}
+			must(t, l.Sync())
+		}
+	}
+	a, write := life('a', 3)
+	step(t, a, true)
+	for _, to := range []uint64{15, 30} {
+		write(to)
+		step(t, a, false)
+	}
+
+	lower, write := life('b', 2)
+	write(40)
+	if step(t, lower, false); !lower.Waiting() {
+		t.Error("it stores entries that will never count, and doesn't say so")
+	}
+
+	same, write := life('c', 3)
+	write(40)
+	limit := uint64(20)
+	same.shown = func() uint64 { return limit }
+	step(t, same, true) // the backups may be of the first life, so another one is needed
+	limit = 40
+	step(t, same, false)
+	var names []byte
+	must(t, r.Read(t.Context(), 10, func(body []byte) error {
+		var e replog.Entry
+		err := e.Decode(body)
+		names = append(names, e.Note...)
+		return err
+	}))
+	if want := strings.Repeat("c", 30); string(names) != want {
+		t.Errorf("the entries are of the lives %s", names)
 	}
 }
