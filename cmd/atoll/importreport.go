@@ -43,7 +43,7 @@ func (p *program) reportImport(ctx context.Context, err error, targets []*import
 		fmt.Fprintln(p.stdout, "The rest is imported, and the namespaces take writes.")
 		return fmt.Errorf("%w: %d in all, as listed", errIncomplete, report.Count(importer.LeftOut))
 	case report.Count(importer.Unselected) > 0:
-		fmt.Fprintln(p.stdout, "All that --map selects is imported, and the namespaces take writes: point the application here.")
+		fmt.Fprintln(p.stdout, "All that was selected is imported, and the namespaces take writes: point the application here.")
 	default:
 		fmt.Fprintln(p.stdout, "Nothing is missing, and the namespaces take writes: point the application here.")
 	}

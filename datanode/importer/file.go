@@ -47,6 +47,9 @@ func (i *File) Run(ctx context.Context) error {
 	if err := i.begin(ctx, in.mark); err != nil {
 		return err
 	}
+	for _, name := range in.siblings() {
+		i.Routes.Targets[0].NoteUnselected("other file of the same log (name the directory to import all)", name)
+	}
 	log, err := in.log(i.ValueMax)
 	if err != nil {
 		return err

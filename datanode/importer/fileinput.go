@@ -13,6 +13,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -111,6 +112,21 @@ func (in *input) close() {
 	if in.copy != nil {
 		_ = in.copy.Close()
 	}
+}
+
+// siblings returns the other files with data in a manifest that names the only file: the user has named one part of a log.
+func (in *input) siblings() []string {
+	if in.name == "" || in.copy != nil {
+		return nil
+	}
+	log, err := rdb.OpenLog(in.files, 0)
+	if err != nil || !slices.Contains(log.Files(), in.name) {
+		return nil
+	}
+	return slices.DeleteFunc(log.Files(), func(name string) bool {
+		info, err := fs.Stat(in.files, name)
+		return name == in.name || err == nil && info.Size() == 0
+	})
 }
 
 // log begins to read the records.

@@ -191,3 +191,12 @@ func TestFileReport(t *testing.T) {
 		t.Errorf("the function answers %q", got)
 	}
 }
+
+// TestOnePartOfLog: the other parts are named, since the import of one part lacks their data.
+func TestOnePartOfLog(t *testing.T) {
+	m := newMove(t, Address{})
+	files := map[string]string{"a.manifest": "file base seq 1 type b\nfile one seq 1 type i\nfile two seq 2 type i\n", "base": dumpOf(""), "one": logOf("SET k v"), "two": ""}
+	if err := m.importFiles("one", files); err != nil || m.report.Count(Unselected) != 1 || m.report[0].Names[0] != "base" {
+		t.Errorf("%v, report %v", err, m.report)
+	}
+}
