@@ -2,6 +2,7 @@ package datanode
 
 import (
 	"context"
+	"errors"
 	"io"
 	"strings"
 	"sync"
@@ -32,17 +33,10 @@ func (s watchedStorage) Put(ctx context.Context, name string, r io.Reader, size 
 func TestBackupAskedDuringOne(t *testing.T) {
 	n := open(t, config(t, t.TempDir()))
 	n.lead(t)
-	cluster, revision := proto.CloneOf(n.views.Current().Cluster()), n.views.Current().Revision()
-	cluster.Backups = &atollpb.BackupSchedule{Place: t.TempDir(), EveryMs: 3_600_000, KeepLast: 10}
-	change, err := new(tenant.Assembler).Add(&atollpb.ViewFrame{FromRevision: revision, Revision: revision + 1, Last: true, Cluster: cluster})
-	if err == nil {
-		_, err = n.views.Install(change)
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+	s := &atollpb.BackupSchedule{Place: t.TempDir(), EveryMs: 3_600_000, KeepLast: 10}
+	setCluster(t, n, func(cluster *atollpb.ClusterInfo) { cluster.Backups = s })
 	b := n.backups
-	repo, err := b.open(cluster.Backups)
+	repo, err := b.open(s)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -54,7 +48,7 @@ func TestBackupAskedDuringOne(t *testing.T) {
 			t.Error(err)
 		}
 	})}
-	b.until, b.begun = time.Now().Add(time.Hour), cluster.Backups.Place
+	b.until, b.begun = time.Now().Add(time.Hour), s.Place
 	var work sync.WaitGroup
 	work.Go(func() { b.makeBackups(t.Context()) })
 	t.Cleanup(work.Wait)
@@ -80,5 +74,40 @@ func TestLogErrorOutlastsBackup(t *testing.T) {
 	b.update(func(s *atollpb.BackupState) { s.LogMs = b.logErrorMs + 1 })
 	if got := b.State().GetError(); got != "" {
 		t.Errorf("after the log was stored the error is %q", got)
+	}
+}
+
+// A node claims a place by itself only just after a cluster below format version 3 has scheduled it.
+func TestLateClaim(t *testing.T) {
+	n := open(t, config(t, t.TempDir()))
+	n.lead(t)
+	for _, c := range []struct {
+		format uint64
+		age    time.Duration
+		want   error
+	}{{2, 0, nil}, {2, time.Hour, backup.ErrUnclaimed}, {3, 0, backup.ErrUnclaimed}} {
+		s := &atollpb.BackupSchedule{Place: t.TempDir(), SetMs: time.Now().Add(-c.age).UnixMilli()}
+		setCluster(t, n, func(cluster *atollpb.ClusterInfo) { cluster.FormatVersion, cluster.Backups = c.format, s })
+		repo, err := n.backups.open(s)
+		if err == nil {
+			err = n.backups.checkPlace(t.Context(), repo, s)
+		}
+		if !errors.Is(err, c.want) {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+// setCluster installs a view with changed settings.
+func setCluster(t *testing.T, n *Node, edit func(*atollpb.ClusterInfo)) {
+	t.Helper()
+	cluster, revision := proto.CloneOf(n.views.Current().Cluster()), n.views.Current().Revision()
+	edit(cluster)
+	change, err := new(tenant.Assembler).Add(&atollpb.ViewFrame{FromRevision: revision, Revision: revision + 1, Last: true, Cluster: cluster})
+	if err == nil {
+		_, err = n.views.Install(change)
+	}
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -163,7 +163,7 @@ func TestProgress(t *testing.T) {
 	must(t, err)
 	_, err = r.Fetch(t.Context(), b, t.TempDir(), &fetched)
 	must(t, err)
-	for p, want := range map[*Progress]int64{&ran: m.NewBytes, &verified: m.Bytes, &fetched: m.Bytes} {
+	for p, want := range map[*Progress]int64{&ran: 2 * m.NewBytes, &verified: m.Bytes, &fetched: m.Bytes} {
 		if p.Done.Load() != want || p.Total.Load() != want {
 			t.Errorf("%d of %d bytes, want %d", p.Done.Load(), p.Total.Load(), want)
 		}

@@ -9,7 +9,8 @@ import (
 type Progress struct {
 	Files, FilesDone atomic.Int64
 	Bytes            atomic.Int64 // of the files that were transferred completely
-	// Done and Total are bytes, for a percentage. Done includes the file in transfer. Total shrinks by each file that turns out to need no transfer.
+	// Done and Total are bytes transferred in either direction, for a percentage. Done includes the file in transfer.
+	// Total shrinks by each file that turns out to need no transfer.
 	Done, Total atomic.Int64
 }
 

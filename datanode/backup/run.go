@@ -27,10 +27,11 @@ func (r *Repo) Run(ctx context.Context, dir string, of Store, at At, p *Progress
 		return nil, b, fmt.Errorf("list the save: %w", err)
 	}
 	p.begin(m)
+	p.Total.Add(m.Bytes) // what is sent is also read back
 	maps.DeleteFunc(r.sums, func(name string, _ fileSum) bool { return infos[name] == nil })
 	for i := range m.Files {
 		f := &m.Files[i]
-		sent, err := r.add(ctx, f, filepath.Join(dir, filepath.FromSlash(f.Name)), infos[f.Name], had, p.meter())
+		sent, err := r.add(ctx, f, filepath.Join(dir, filepath.FromSlash(f.Name)), infos[f.Name], had, p)
 		if err != nil {
 			return nil, b, err
 		}
@@ -38,7 +39,7 @@ func (r *Repo) Run(ctx context.Context, dir string, of Store, at At, p *Progress
 			m.NewBytes += f.Size
 			p.Bytes.Add(f.Size)
 		} else {
-			p.Total.Add(-f.Size)
+			p.Total.Add(-2 * f.Size)
 		}
 		p.FilesDone.Add(1)
 	}
@@ -133,7 +134,7 @@ func (r *Repo) checksum(ctx context.Context, f *File, path string, info fs.FileI
 }
 
 // add makes sure that a file is stored, sets its checksum and object, and reports whether it had to be sent.
-func (r *Repo) add(ctx context.Context, f *File, path string, info fs.FileInfo, had inventory, done meter) (sent bool, err error) {
+func (r *Repo) add(ctx context.Context, f *File, path string, info fs.FileInfo, had inventory, p *Progress) (sent bool, err error) {
 	if f.Size == 0 { // some servers refuse an empty object
 		return false, nil
 	}
@@ -148,7 +149,7 @@ func (r *Repo) add(ctx context.Context, f *File, path string, info fs.FileInfo, 
 		}
 	}
 	if err == nil && !intact {
-		err = r.send(ctx, f, done.reading(fileContent(path)))
+		err = r.send(ctx, f, path, p)
 	}
 	if _, marked := had.stored[damagedDir+f.Object]; err == nil && marked {
 		err = r.delete(ctx, damagedDir+f.Object)
@@ -182,12 +183,13 @@ const sendsMax = 2
 
 // send stores an object that is missing or damaged, and reads it back. Restoring the content that its name stands for is the only way in which an object is
 // ever replaced. A table that stays damaged is marked and not removed: earlier backups may name it, and the fault may be on the way back.
-func (r *Repo) send(ctx context.Context, f *File, open func() (io.ReadCloser, error)) (err error) {
+func (r *Repo) send(ctx context.Context, f *File, path string, p *Progress) (err error) {
+	open := p.meter().reading(fileContent(path))
 	for range sendsMax {
 		if _, err = r.write(ctx, f.Object, f.Size, open); err != nil {
 			return err
 		}
-		if err = r.check(ctx, f, discard); !isDamaged(err) {
+		if err = r.check(ctx, f, p.meter().writing(discard)); !isDamaged(err) {
 			return err
 		}
 	}

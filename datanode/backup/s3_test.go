@@ -124,3 +124,25 @@ func TestArchivedObjects(t *testing.T) {
 		}
 	}
 }
+
+// archiving is a storage that lists all its objects as archived.
+type archiving struct{ Storage }
+
+func (s archiving) List(ctx context.Context, prefix string, each func(Object)) error {
+	return s.Storage.List(ctx, prefix, func(o Object) {
+		o.Class = "GLACIER"
+		each(o)
+	})
+}
+
+func TestArchivedLogIsNotOffered(t *testing.T) {
+	dir := t.TempDir()
+	writeFile(t, filepath.Join(dir, (&part{first: 1, last: 1}).name()), "x")
+	r := newRepo(t, dir, "")
+	for _, want := range []int{1, 0} {
+		if spans, err := r.Spans(t.Context()); err != nil || len(spans) != want {
+			t.Errorf("got %v, want %d spans: %v", spans, want, err)
+		}
+		r.Storage = archiving{r.Storage}
+	}
+}

@@ -46,7 +46,7 @@ type BackupState struct {
 
 	AskedAt          time.Time `json:"asked_at,omitzero" doc:"when the node got this request, by its own clock"`
 	BytesDone        uint64    `json:"bytes_done,omitempty" doc:"of bytes_total"`
-	BytesTotal       uint64    `json:"bytes_total,omitempty" doc:"that the backup under way has to send at most"`
+	BytesTotal       uint64    `json:"bytes_total,omitempty" doc:"that the backup under way has to send and read back at most"`
 	VerifyBytesDone  uint64    `json:"verify_bytes_done,omitempty" doc:"of verify_bytes_total"`
 	VerifyBytesTotal uint64    `json:"verify_bytes_total,omitempty" doc:"of the backup that is being read back"`
 }
