@@ -166,6 +166,9 @@ func TestKvrocksVerify(t *testing.T) {
 	}
 	k.Lines("admin", "NAMESPACE ADD late tl", "NAMESPACE SET acme tb")
 	startImport(t, server, source, "--verify").expect(1, "the namespace late is missing", "acme doesn't accept its Kvrocks token")
+	if out := startImport(t, server, source, "--map", "late=later", "--finish").expect(0, `Not selected: namespace: 1 ("acme")`); strings.Contains(out, "Nothing is missing") {
+		t.Errorf("an import of one namespace says\n%s", out)
+	}
 }
 
 // TestKvrocksCluster: --scan reads all nodes into one namespace.

@@ -62,6 +62,7 @@ type kvrocksRun struct {
 	known         map[string]*move  // all that this run has looked at
 
 	moves     []*move // the namespaces that are imported now
+	total     int64   // an estimate of the values that this run copies; 0 if there is none
 	verifying atomic.Pointer[progress]
 }
 
@@ -215,8 +216,11 @@ func (k *kvrocksRun) wantsDefault(ctx context.Context, m *move) (bool, error) {
 	if some, err := k.source.HasKeys(ctx, m.from); some || err != nil {
 		return some, err
 	}
-	err := m.inspect(ctx)
-	return m.plan == planContinue, err
+	if m.inspect(ctx) == nil {
+		return m.plan == planContinue, nil
+	}
+	n, err := k.admin.Namespace(ctx, m.to) // the token may be one for the admin API only
+	return n.Importing, err
 }
 
 // prepare creates namespaces and tokens. What was made before an error stays, and the same command goes on with it.
@@ -268,6 +272,9 @@ func (k *kvrocksRun) run(ctx context.Context) error {
 		}
 		k.source.Check = func(ctx context.Context) error { return stillImporting(k.verify(ctx, k.flags.leaveOut)) }
 	}
+	if len(k.only) == 0 && !slices.ContainsFunc(k.moves, func(m *move) bool { return m.plan == planContinue }) {
+		k.total = k.source.Server.Keys
+	}
 	stop := k.logProgress(ctx, k.progress)
 	err := k.source.Run(ctx)
 	stop()
@@ -277,10 +284,28 @@ func (k *kvrocksRun) run(ctx context.Context) error {
 			m.target.NoteLeftOut("namespace that was added after the import had begun to end (import it with --map)", m.from.Name)
 		}
 	}
+	if err == nil && len(targets) > 0 {
+		k.noteUnselected(ctx, targets[0])
+	}
 	if err == nil {
 		k.printOrphans(ctx)
 	}
 	return k.imported(ctx, err, targets)
+}
+
+// noteUnselected counts the namespaces that --map doesn't name.
+func (k *kvrocksRun) noteUnselected(ctx context.Context, t *importer.Target) {
+	for _, n := range k.source.Server.Namespaces {
+		if len(k.only) == 0 || k.only[n.Name] != "" {
+			continue
+		}
+		if n.Name == kvrocks.Default {
+			if some, err := k.source.HasKeys(ctx, n); err == nil && !some {
+				continue
+			}
+		}
+		t.NoteUnselected("namespace", n.Name)
+	}
 }
 
 // printOrphans names the copies of namespaces that the source has deleted, during this run or before it.
@@ -309,7 +334,11 @@ func (k *kvrocksRun) progress() progress {
 	case s.Namespaces == 0:
 		return progress{}
 	case !s.Following || s.Copied < s.Namespaces:
-		return progress{text: fmt.Sprintf("copying: %d of %d namespaces, %d values written, %d changed keys to read", s.Copied, s.Namespaces, values, s.Waiting)}
+		text := fmt.Sprintf("copying: %d of %d namespaces, %d values written, %d changed keys to read", s.Copied, s.Namespaces, values, s.Waiting)
+		if values < k.total {
+			return progress{text: text, done: values, total: k.total}
+		}
+		return progress{text: text, done: s.Copied, total: s.Namespaces}
 	case s.Lag == 0:
 		return progress{text: fmt.Sprintf("copied: %d values written; later changes come with --finish", values)}
 	}

@@ -5,43 +5,71 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"sync"
+	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/scan"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
+// verifyTogether is how many namespaces are compared at once. With --finish the applications' writes are stopped meanwhile.
+const verifyTogether = 8
+
 // verify compares each namespace with the source, and checks that it accepts the source's token. ignoreLeft accepts keys of types that can't be imported.
 func (k *kvrocksRun) verify(ctx context.Context, ignoreLeft bool) error {
 	defer k.verifying.Store(nil)
-	c := scan.Comparison{IgnoreUnreadable: ignoreLeft}
-	var names []string
-	var faults []error
+	show := func(done int64) {
+		k.verifying.Store(&progress{text: fmt.Sprintf("comparing: %d of %d namespaces", done, len(k.moves)), done: done, total: int64(len(k.moves))})
+	}
+	show(0)
+	results, faults := make([]scan.Comparison, len(k.moves)), make([]error, len(k.moves))
+	var done atomic.Int64
+	var work sync.WaitGroup
+	slots := make(chan struct{}, verifyTogether)
 	for i, m := range k.moves {
-		k.verifying.Store(&progress{text: fmt.Sprintf("comparing: %d of %d namespaces, %d keys", i, len(k.moves), c.Keys), done: int64(i), total: int64(len(k.moves))})
-		names = append(names, m.to)
-		tokens, err := m.tokens(ctx)
-		if problem, ok := errors.AsType[*adminapi.Problem](err); ok && problem.Status == http.StatusNotFound {
-			faults = append(faults, fmt.Errorf("the namespace %s is missing", m.to))
-			continue
-		}
-		if err == nil {
-			if _, err = m.checkToken(ctx, tokens); m.needsToken {
-				faults = append(faults, fmt.Errorf("the namespace %s doesn't accept its Kvrocks token", m.to))
-			}
-		}
-		known := len(c.First)
-		if err == nil {
-			err = k.source.Compare(ctx, m.from, &c)
-		}
-		if err != nil {
-			return fmt.Errorf("compare the namespace %s: %w", m.to, err)
-		}
-		for ; known < len(c.First); known++ {
-			c.First[known].Namespace = i
+		slots <- struct{}{}
+		work.Go(func() {
+			results[i].IgnoreUnreadable = ignoreLeft
+			faults[i] = k.compare(ctx, m, &results[i])
+			show(done.Add(1))
+			<-slots
+		})
+	}
+	if work.Wait(); ctx.Err() != nil {
+		return context.Cause(ctx)
+	}
+	var sum scan.Comparison
+	var names []string
+	for i, c := range results {
+		names, sum.Keys, sum.Different = append(names, k.moves[i].to), sum.Keys+c.Keys, sum.Different+c.Different
+		for _, d := range c.First {
+			d.Namespace = i
+			sum.First = append(sum.First, d)
 		}
 	}
-	return errors.Join(append(faults, k.printComparison(&c, names))...)
+	return errors.Join(append(faults, k.printComparison(&sum, names))...)
+}
+
+// compare compares the keys of one namespace. Its error also tells of a namespace or a token that is missing.
+func (k *kvrocksRun) compare(ctx context.Context, m *move, c *scan.Comparison) error {
+	tokens, err := m.tokens(ctx)
+	if problem, ok := errors.AsType[*adminapi.Problem](err); ok && problem.Status == http.StatusNotFound {
+		return fmt.Errorf("the namespace %s is missing", m.to)
+	}
+	if err == nil {
+		_, err = m.checkToken(ctx, tokens)
+	}
+	if err == nil {
+		err = k.source.Compare(ctx, m.from, c)
+	}
+	switch {
+	case err != nil:
+		return fmt.Errorf("compare the namespace %s: %w", m.to, err)
+	case m.needsToken:
+		return fmt.Errorf("the namespace %s doesn't accept its Kvrocks token", m.to)
+	}
+	return nil
 }
 
 // verifyKvrocks is --verify for a redis:// source that is a Kvrocks. done is false for any other source.

@@ -14,11 +14,11 @@ func (p *program) importScan(ctx context.Context, l *importer.Live, f *importFla
 	s := scanSource(l)
 	s.Left = f.allowLeft
 	stop := p.logProgress(ctx, func() progress {
-		phase := "copying"
+		values, total := s.Values.Load(), s.Total.Load()
 		if s.Copied.Load() {
-			phase = "following"
+			return progress{text: fmt.Sprintf("following: %d values written", values)}
 		}
-		return progress{text: fmt.Sprintf("%s: %d values written", phase, s.Values.Load())}
+		return progress{text: fmt.Sprintf("copying: %d values written", values), done: min(values, total), total: total}
 	})
 	err := s.Run(ctx)
 	stop()

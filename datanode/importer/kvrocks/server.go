@@ -23,8 +23,10 @@ type Namespace struct{ Name, Token string }
 type Server struct {
 	Version    string
 	Namespaces []Namespace // the default one last
-	// Follows says that it tells what changes.
+	// Follows says that it has POLLUPDATES, which tells what changes.
 	Follows bool
+	// Keys estimates the keys of all namespaces.
+	Keys int64
 }
 
 // Look asks a server for its version and its namespaces. The connection must be the admin's.
@@ -43,7 +45,7 @@ func Look(ctx context.Context, c *importer.Conn) (*Server, error) {
 	if n, err := scan.Setting(ctx, c, "redis-databases"); err != nil || n != "" && n != "0" {
 		return nil, cmp.Or(err, fmt.Errorf("the source has %s numbered databases instead of namespaces (redis-databases): %s, and --into or --map", n, byScan))
 	}
-	s := &Server{Version: info["kvrocks_version"]}
+	s := &Server{Version: info["kvrocks_version"], Keys: info.Keys()}
 	if s.Namespaces, err = namespacesOf(ctx, c); err != nil {
 		return nil, asAdmin(err)
 	}

@@ -132,7 +132,7 @@ func (s *Source) link(namespace string) scan.Link {
 	return scan.Link{Log: s.Log, Dial: func(ctx context.Context) (*importer.Conn, error) { return s.enter(ctx, namespace) }}
 }
 
-// Compare compares a namespace with its target, and changes nothing.
+// Compare compares a namespace with its target, and changes nothing. Several goroutines may call it.
 func (s *Source) Compare(ctx context.Context, n Namespace, c *scan.Comparison) error {
 	link, target := s.link(n.Name), s.Target(n)
 	defer link.Close()

@@ -55,6 +55,21 @@ func (i Info) Writes() string {
 	return ""
 }
 
+// Keys estimates the number of keys. For a Kvrocks it covers all namespaces.
+func (i Info) Keys() (keys int64) {
+	if i.Kvrocks() {
+		keys, _ = strconv.ParseInt(i["estimate_keys[metadata]"], 10, 64)
+		return keys
+	}
+	for name, value := range i {
+		var db, n int64
+		if _, err := fmt.Sscanf(name+" "+value, "db%d keys=%d", &db, &n); err == nil {
+			keys += n
+		}
+	}
+	return keys
+}
+
 // flushes returns a text that changes when databases are flushed or swapped, for which there are no events.
 func (i Info) flushes() string {
 	return fmt.Sprint(i["run_id"], " ", i.calls("flushall"), i.calls("flushdb"), i.calls("swapdb"))

@@ -34,6 +34,8 @@ type Source struct {
 
 	// Values counts the values that have been written.
 	Values atomic.Int64
+	// Total estimates how many values the first pass writes. It is 0 if that is unknown.
+	Total atomic.Int64
 	// Copied is set once every key has been read once.
 	Copied atomic.Bool
 
@@ -78,6 +80,13 @@ func (s *Source) Run(ctx context.Context) error {
 		}
 		if n.heard != nil {
 			listening.Go(func() { n.heard.listen(ctx) })
+		}
+		info, err := n.info(ctx)
+		if err != nil {
+			return err
+		}
+		if !info.Kvrocks() || info.cluster() { // otherwise it counts other namespaces too
+			s.Total.Add(info.Keys())
 		}
 	}
 	s.tallies = make([]Tally, len(s.Targets))

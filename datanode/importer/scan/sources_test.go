@@ -139,6 +139,9 @@ func TestHiddenFunctions(t *testing.T) {
 		t.Fatal(err)
 	}
 	to.expect([][2]string{{"GET k", large}})
+	if s.Total.Load() != 1 || s.Values.Load() < 1 {
+		t.Errorf("the progress is %d of %d", s.Values.Load(), s.Total.Load())
+	}
 	if report := importer.ReportOf(s.Targets); report.Count(importer.LeftOut) != 1 || !strings.Contains(report[0].Kind, "FUNCTION LIST") {
 		t.Errorf("the report is %v", report)
 	}

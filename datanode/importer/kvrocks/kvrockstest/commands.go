@@ -118,11 +118,15 @@ func (s *Server) info(c *client, _ []string) {
 	if version == "" {
 		version = "2.15.0"
 	}
+	keys := 0
+	for _, n := range s.namespaces {
+		keys += len(n.keys)
+	}
 	c.bulk(fmt.Sprintf("# Server\r\nversion:%s\r\nkvrocks_version:%[1]s\r\nredis_version:4.0.0\r\nredis_mode:standalone\r\nprocess_id:%d\r\nuptime_in_seconds:%d\r\n\r\n"+
 		"# Persistence\r\nloading:0\r\nis_compacting:no\r\n\r\n# Replication\r\nrole:master\r\nconnected_slaves:0\r\n\r\n"+
 		"# CommandStats\r\ncmdstat_publish:calls=%d,usec=0,usec_per_call=0\r\n\r\n# Cluster\r\ncluster_enabled:0\r\n\r\n"+
-		"# Keyspace\r\nlast_dbsize_scan_timestamp:0\r\ndb0:keys=0,expires=0,avg_ttl=0,expired=0\r\nsequence:%d\r\n",
-		version, s.process, int(time.Since(s.started).Seconds()), s.commands["publish"], s.sequence))
+		"# Keyspace\r\nlast_dbsize_scan_timestamp:0\r\ndb0:keys=0,expires=0,avg_ttl=0,expired=0\r\nsequence:%d\r\n\r\n# RocksDB\r\nestimate_keys[metadata]:%d\r\n",
+		version, s.process, int(time.Since(s.started).Seconds()), s.commands["publish"], s.sequence, keys))
 }
 
 // setting returns a value of the configuration, or "" if Kvrocks has no such key.
