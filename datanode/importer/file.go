@@ -68,6 +68,7 @@ func (i *File) check(ctx context.Context, in *input) error {
 		return err
 	}
 	defer func() { _ = log.Close() }()
+	log.KeepMax = min(log.KeepMax, 16<<20) // the checksum covers a larger value all the same
 	for ctx.Err() == nil {
 		rec, err := log.Next()
 		switch {

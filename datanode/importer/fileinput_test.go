@@ -133,7 +133,7 @@ func TestRelativeExpiriesInLog(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, key := range strings.Fields("a b c d e f g h i") {
+	for key := range strings.FieldsSeq("a b c d e f g h i") {
 		line := "PEXPIRETIME " + key
 		if key >= "h" {
 			line = "H" + line + " FIELDS 1 f"

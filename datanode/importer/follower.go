@@ -69,10 +69,10 @@ func (f *follower) copyAll(ctx context.Context) (*bufio.Reader, error) {
 		return nil, fmt.Errorf("%w: the source's data ends elsewhere than it says", errStream)
 	}
 	f.copying = false
-	f.progress.follows(f.copied)
 	if err := f.reached(ctx, true); err != nil {
 		return nil, err
 	}
+	f.progress.follows(f.copied)
 	f.replica.ack()
 	f.Log.Info("all data is copied, the writes since then follow", "source", f.Source.Host)
 	return rest, nil

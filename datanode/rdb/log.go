@@ -25,6 +25,8 @@ type Log struct {
 	Torn string
 	// Manifest says that a manifest names the files, as from Redis 7 on.
 	Manifest bool
+	// KeepMax is the size above which a key's value is Skipped, without being held in memory. It may be lowered before the first Next.
+	KeepMax int
 	// Open opens a file of records. It may be replaced before the first Next, to unpack files for example.
 	Open func(name string) (io.ReadCloser, error)
 
@@ -70,7 +72,7 @@ func OpenLog(folder fs.FS, valueMax int) (*Log, error) {
 
 // OpenLogFile opens a single file of commands.
 func OpenLogFile(folder fs.FS, name string, valueMax int) *Log {
-	return &Log{files: folder, names: []string{name}, max: valueMax, Open: func(name string) (io.ReadCloser, error) { return folder.Open(name) }}
+	return &Log{files: folder, names: []string{name}, max: valueMax, KeepMax: valueMax, Open: func(name string) (io.ReadCloser, error) { return folder.Open(name) }}
 }
 
 // manifestMax bounds a manifest, which has a line for each file.
@@ -157,6 +159,7 @@ func (l *Log) Next() (Record, error) {
 				return Record{}, err
 			}
 			l.in, l.r = f, NewReader(f, l.max)
+			l.r.keepMax = l.KeepMax
 		}
 		rec, err := l.r.logged()
 		l.Flavour = l.r.Flavour

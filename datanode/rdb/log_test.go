@@ -101,3 +101,13 @@ func FuzzLog(f *testing.F) {
 		}
 	})
 }
+
+// TestKeepMax: it bounds values, and not commands.
+func TestKeepMax(t *testing.T) {
+	long := strings.Repeat("x", 50)
+	l := OpenLogFile(fstest.MapFS{"a": {Data: []byte("REDIS0010\x00\x01a\x32" + long + noSum + words("DEL "+long))}}, "a", 1<<20)
+	l.KeepMax = 20
+	if got := strings.Join(logRecords(l), " | "); got != `0 a="" | 0 [DEL `+long+"]" {
+		t.Error(got)
+	}
+}

@@ -84,6 +84,7 @@ type Reader struct {
 
 	in            *bufio.Reader
 	max           int    // bytes of a value
+	keepMax       int    // likewise, where less is wanted of keys' values
 	raw           []byte // of the value that is read
 	keeps         bool   // what is read belongs to raw
 	drops         bool   // it is for nobody
@@ -105,7 +106,7 @@ type Reader struct {
 
 // NewReader returns a reader that leaves out values above so many bytes.
 func NewReader(in io.Reader, valueMax int) *Reader {
-	return &Reader{in: bufio.NewReaderSize(in, 256<<10), max: valueMax}
+	return &Reader{in: bufio.NewReaderSize(in, 256<<10), max: valueMax, keepMax: valueMax}
 }
 
 // Offset is how many bytes of the file have been read.
@@ -254,7 +255,7 @@ func (r *Reader) record(rec *Record) bool {
 		rec.Form, rec.What = r.value(op)
 		rec.Lost, rec.Changed = r.lost, r.changed
 		if r.drops && rec.What == "" {
-			rec.What = fmt.Sprintf("value above %d bytes", r.max)
+			rec.What = fmt.Sprintf("value above %d bytes", r.keepMax)
 		}
 		rec.Kind, rec.Value = Key, r.raw
 		if r.keeps, r.drops = false, false; rec.What != "" {
@@ -288,7 +289,7 @@ func (r *Reader) take(n uint64) []byte {
 	if r.err != nil {
 		return nil
 	}
-	if r.keeps && (n > uint64(r.max) || uint64(len(r.raw))+n > uint64(r.max)) { // a sum alone may begin again at 0
+	if r.keeps && (n > uint64(r.keepMax) || uint64(len(r.raw))+n > uint64(r.keepMax)) { // a sum alone may begin again at 0
 		r.drops = true
 	}
 	switch {
