@@ -120,7 +120,7 @@ func OpenSave(fs vfs.FS, dir string) (*Saved, error) {
 	path := fs.PathJoin(dir, saveFile)
 	b, err := readFile(fs, path)
 	if isNotExist(err) {
-		return nil, fmt.Errorf("%w: there is no %s: give a directory that BGSAVE has made, as it has made it", ErrNoSave, path)
+		return nil, fmt.Errorf("%w: there is no %s: give a directory that BGSAVE or backup fetch has made, unchanged, or a place that has backups", ErrNoSave, path)
 	}
 	if err != nil {
 		return nil, err
