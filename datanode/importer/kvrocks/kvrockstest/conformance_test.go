@@ -206,7 +206,7 @@ func (c *client) ask(request string) (text string) {
 		info, err := scan.ReadInfo(c.t.Context(), c.conn)
 		_, writes, _ := strings.Cut(info.Writes(), " ")
 		text = fmt.Sprint(err, info.Kvrocks(), writes, info["process_id"] != "", info["uptime_in_seconds"] != "", info["estimate_keys[metadata]"] != "")
-		for _, name := range strings.Fields("sequence role loading redis_mode cluster_enabled db0 run_id rdb_changes_since_last_save") {
+		for name := range strings.FieldsSeq("sequence role loading redis_mode cluster_enabled db0 run_id rdb_changes_since_last_save") {
 			text += " " + name + "=" + info[name]
 		}
 		return text
