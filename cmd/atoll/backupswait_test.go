@@ -14,7 +14,7 @@ import (
 func TestBackupCommandsWaitForTheirOwnWork(t *testing.T) {
 	at := func(second int64) time.Time { return time.Unix(1000+second, 0).UTC() }
 	type state = adminapi.BackupState
-	list := []adminapi.Backup{{Name: "future", MadeAt: at(99)}, {Name: "new", MadeAt: at(8)}, {Name: "old", MadeAt: at(1)}}
+	list := []adminapi.Backup{{Name: "future", MadeAt: at(99)}, {Name: "fresh", MadeAt: at(8)}, {Name: "old", MadeAt: at(1)}}
 	for _, c := range []struct {
 		name, verb     string
 		states         []state
@@ -23,10 +23,10 @@ func TestBackupCommandsWaitForTheirOwnWork(t *testing.T) {
 	}{
 		{"a restart loses the request", "run", []state{
 			{Node: "a", Running: true, AskedAt: at(5)}, {Node: "a", LastAt: at(1)}, {Node: "a", Running: true, AskedAt: at(7)}, {Node: "a", LastAt: at(8)},
-		}, 0, "new", ""},
+		}, 0, "fresh", ""},
 		{"only the log fails", "run", []state{
 			{Node: "a", Running: true, AskedAt: at(5)}, {Node: "a", Running: true, Error: "store the log"}, {Node: "a", LastAt: at(8), Error: "store the log"},
-		}, 0, "new", "store the log"},
+		}, 0, "fresh", "store the log"},
 		{"the backup fails", "run", []state{{Node: "a", Running: true, AskedAt: at(5)}, {Node: "a", LastAt: at(1), Error: "no space"}}, 1, "", "no space"},
 		{"another node has an old result", "verify", []state{
 			{Node: "a", Verifying: "latest", AskedAt: at(5)}, {Node: "b", Verified: "latest", VerifiedAt: at(2)},
