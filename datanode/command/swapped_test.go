@@ -2,6 +2,8 @@ package command_test
 
 import (
 	"fmt"
+	"math"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -141,19 +143,23 @@ func TestCopyIn(t *testing.T) {
 	}
 }
 
-// Where the other store can't be read, the key stays as it was, and this store goes on taking writes.
+// If the other store fails in the middle of a value, the key stays as it was, none of the copied rows remain, and this store keeps taking writes.
 func TestCopyInFromUnreadableStore(t *testing.T) {
-	var broken atomic.Bool
+	var readsLeft atomic.Int64
+	readsLeft.Store(math.MaxInt64)
 	o := storetest.Options(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if broken.Load() && op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".sst") {
+		if op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".sst") && readsLeft.Add(-1) < 0 {
 			return errorfs.ErrInjected
 		}
 		return nil
 	})), "data")
 	o.BlockCache = pebble.NewCache(0)
 	defer o.BlockCache.Unref()
-	source, b := commandtest.NewOver(t, storetest.OpenWith(t, o)), commandtest.New(t)
-	expect(t, source, source.Session(t, commandtest.AWriteSecret), "RPUSH list a "+strings.Repeat("x", 1<<16), ":2")
+	target := storetest.Options(t, vfs.NewMem(), "data")
+	target.WriteBufferBytes = 32 << 20 // so that the first rows aren't committed ahead, which would leave them to the sweeper
+	source, b := commandtest.NewOver(t, storetest.OpenWith(t, o)), commandtest.NewOver(t, storetest.OpenWith(t, target))
+	writer := source.Session(t, commandtest.AWriteSecret)
+	source.Do(t, writer, append([]string{"RPUSH", "list"}, slices.Repeat([]string{strings.Repeat("x", 1<<10)}, 1000)...)...)
 	if _, err := source.Node.Data.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -164,12 +170,23 @@ func TestCopyInFromUnreadableStore(t *testing.T) {
 	defer tx.End()
 	from := datatype.Space{Tx: &tx, DB: tx.DB(0)}
 	from.Row([]byte("list")) // the key row is read before the disk fails
-	broken.Store(true)
-	defer broken.Store(false)
-	if refused := b.Executor.CopyIn(t.Context(), commandtest.AID, from, []byte("list")); !strings.HasPrefix(refused, "ERR read the key's rows") {
-		t.Errorf("it is refused with %q", refused)
+	defer readsLeft.Store(math.MaxInt64)
+	for reads := int64(0); ; reads = 2*reads + 1 {
+		readsLeft.Store(reads)
+		refused := b.Executor.CopyIn(t.Context(), commandtest.AID, from, []byte("list"))
+		if refused == "" && reads > 0 {
+			break
+		}
+		if !strings.HasPrefix(refused, "ERR read the key's rows") {
+			t.Fatalf("after %d reads it is refused with %q", reads, refused)
+		}
+		rows := 0
+		if _, err := b.Node.Data.EachRow(t.Context(), commandtest.AID, func(int, []byte, []byte) error { rows++; return nil }); err != nil || rows != 1 {
+			t.Fatalf("after %d reads the namespace has %d rows, want 1: %v", reads, rows, err)
+		}
+		expect(t, b, s, "GET list", "$3\r\nold")
 	}
-	expect(t, b, s, "GET list", "$3\r\nold", "SET k v", "+OK")
+	expect(t, b, s, "LLEN list", ":1000")
 }
 
 func TestInfoShowsImport(t *testing.T) {

@@ -97,15 +97,15 @@ func (s Space) Copy(from []byte, db store.DB, to []byte) bool {
 }
 
 func (s Space) copyRow(from []byte, row store.Row, db store.DB, to []byte) {
-	row = s.copySubs(s, from, row, db, to)
+	s.copySubs(s, from, &row, db, to)
 	s.writes(db, to, true)
 	s.Tx.Put(db, to, row)
 }
 
-// copySubs writes the sub rows of a key of src under a new version, and returns the key row that names it.
-func (s Space) copySubs(src Space, from []byte, row store.Row, db store.DB, to []byte) store.Row {
+// copySubs writes the sub rows of a key of src under a new version, which it first sets in row.
+func (s Space) copySubs(src Space, from []byte, row *store.Row, db store.DB, to []byte) {
 	if !row.Spread {
-		return row
+		return
 	}
 	old := row.Version
 	row.Version = s.Tx.NewVersion()
@@ -114,18 +114,17 @@ func (s Space) copySubs(src Space, from []byte, row store.Row, db store.DB, to [
 			s.Tx.PutSub(db, to, row.Version, kind, name, value)
 		}
 	}
-	return row
 }
 
 // RestoreFrom is Restore of a key of another store, where row is its key row. The sub rows are committed ahead in steps, so it needs little memory
 // for a value of any size up to store.MaxAheadBytes. Errors are ErrTooLongHere and ErrSource.
-func (s Space) RestoreFrom(src Space, key []byte, row store.Row) (err error) {
+func (s Space) RestoreFrom(src Space, key []byte, row store.Row) error {
 	if row.Type == store.TypeString {
 		if err := s.mayGrow(&store.Row{}, StringLen(&row)); err != nil {
 			return err
 		}
 	}
-	if row, err = s.copyForeignSubs(src, key, row); err != nil {
+	if err := s.copyForeignSubs(src, key, &row); err != nil {
 		return err
 	}
 	s.DeleteKey(key)
@@ -135,17 +134,19 @@ func (s Space) RestoreFrom(src Space, key []byte, row store.Row) (err error) {
 }
 
 // copyForeignSubs returns damage of the other store as an error. As a panic it would count as damage of this one, which would stop its writes.
-func (s Space) copyForeignSubs(src Space, key []byte, row store.Row) (_ store.Row, err error) {
+func (s Space) copyForeignSubs(src Space, key []byte, row *store.Row) (err error) {
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
 		case store.Damage:
+			s.Tx.DropVersion(row.Version) // or the rows copied so far would be committed without a key, and never swept
 			err = fmt.Errorf("%w: %s", ErrSource, r.Err.Error())
 		default:
 			panic(r)
 		}
 	}()
-	return s.copySubs(src, key, row, s.DB, key), nil
+	s.copySubs(src, key, row, s.DB, key)
+	return nil
 }
 
 // subsOf names the kinds of sub rows that a type has.
