@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -78,6 +79,20 @@ func TestLimitsOfRedis8(t *testing.T) {
 		"HGETEX h EX 2000 FIELDS 1 a", "*1", "HGETEX h FIELDS 1 b", "*1", "HGETEX h PERSIST FIELDS 1 a", "*1", "HGETDEL h FIELDS 1 b", "*1",
 		"HGETEX h FIELDS -1 a", "-ERR invalid number", "HGETEX h EX 1 FIELDS", "-ERR wrong number")
 	expect(t, b, b.Session(t, commandtest.AReadSecret), "HGETEX h FIELDS 1 a", "-NOPERM")
+}
+
+// A reply that doesn't fit is dropped whole, so the command must delete none of the fields, as LPOP takes no element.
+func TestOversizedReplyDeletesNoField(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	for _, l := range []string{"HGETDEL h FIELDS 2 small large", "HGETEX h PXAT 1 FIELDS 2 small large"} {
+		b.Do(t, s, "HSET", "h", "small", "v", "large", strings.Repeat("x", 2<<10))
+		reader := b.Session(t, commandtest.AWriteSecret)
+		reader.Out = family.NewReply(1 << 10)
+		expect(t, b, reader, l, "-MAYBE")
+		expect(t, b, s, "HLEN h", ":2")
+	}
+	expect(t, b, s, "HGETEX h PXAT 1 FIELDS 2 small small", "*2\r\n$1\r\nv\r\n$-1\r\n")
 }
 
 // While an import holds the namespace, KEEPTTL keeps a time that has passed by this node's clock: the source may still extend it.

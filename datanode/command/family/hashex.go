@@ -144,7 +144,7 @@ func hgetexCommand(c *Ctx, w *work) {
 	if o.expires {
 		event = o.expiryEvent(c)
 	}
-	changed := replyAndChange(c, &h, o.fields, func(field []byte) bool {
+	changed := replyAndChange(c, &h, o.fields, event == "hdel", func(field []byte) bool {
 		if o.expires {
 			return h.ExpireField(field, o.at, 0) > 0
 		}
@@ -190,18 +190,32 @@ func hgetdelCommand(c *Ctx, w *work) {
 		return
 	}
 	if fields, ok := c.fields(2, errFieldsRange); ok {
-		saveIf(&h, replyAndChange(c, &h, fields, h.Delete), "hdel")
+		saveIf(&h, replyAndChange(c, &h, fields, true, h.Delete), "hdel")
 	}
 }
 
-// replyAndChange answers with the value of each field and then calls change on it. It reports whether any call has changed something.
-// It stops at a value that doesn't fit into the reply, so that this field isn't deleted unread.
-func replyAndChange(c *Ctx, h *datatype.Hash, fields [][]byte, change func(field []byte) bool) (changed bool) {
+// replyAndChange answers with the values of the fields and then calls change on each. It reports whether any call has changed something.
+// A reply that doesn't fit is dropped whole, so in that case it changes nothing. If change deletes, a repeated field is null the second time.
+func replyAndChange(c *Ctx, h *datatype.Hash, fields [][]byte, deletes bool, change func(field []byte) bool) (changed bool) {
 	c.Out.Array(len(fields))
+	const seenEntryBytes = 48 // about, beside the name
+	seen, seenBytes := map[string]bool{}, 0
 	for _, field := range fields {
-		if replyField(c, h, field); c.Out.Overflowed() {
-			break
+		if seen[string(field)] {
+			c.Out.Null()
+		} else {
+			replyField(c, h, field)
 		}
+		if c.Out.Overflowed() {
+			return false
+		}
+		if deletes {
+			seenBytes += seenEntryBytes + len(field)
+			c.Tx.Hold(seenBytes)
+			seen[string(field)] = true
+		}
+	}
+	for _, field := range fields {
 		changed = change(field) || changed
 	}
 	return changed
