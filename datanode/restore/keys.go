@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"iter"
 	"math"
 	"strings"
 
@@ -20,32 +21,60 @@ const (
 	namesMax = 1000
 )
 
-// writeKeys writes the keys that match the pattern over those of today. Keys that weren't there then stay. Its progress counts the keys that were
-// looked at, of all in the namespace.
+// writeKeys writes the keys that match the pattern over those of today. Keys that weren't there then stay. Its progress counts the keys that it
+// scans: those that begin with the pattern's literal prefix.
 func (o *job) writeKeys(ctx context.Context, rows *store.Store) error {
 	n, pattern := rows.Namespace(o.source), []byte(o.ask.GetOnly())
 	prefix, _ := datatype.GlobPrefix(pattern)
-	o.jobs.note(func(r *atollpb.RestoreResponse) { r.Most = uint64(n.Counters().Keys) })
-	for db := range store.Databases {
-		for from := []byte{}; from != nil; {
-			var keys [][]byte
-			keys, from = keysFrom(n, db, store.KeyBounds{Prefix: prefix, From: from})
-			for _, key := range keys {
-				if err := ctx.Err(); err != nil {
-					return err
-				}
-				steps := math.MaxInt
-				if match, _ := datatype.Glob(pattern, key, &steps); !match {
-					continue
-				}
-				if err := o.writeKey(ctx, n, db, key); err != nil {
-					return err
-				}
+	total, err := countKeys(ctx, n, prefix)
+	if err != nil {
+		return err
+	}
+	o.jobs.note(func(r *atollpb.RestoreResponse) { r.Most = total })
+	for db, keys := range keyPages(n, prefix) {
+		for _, key := range keys {
+			if err := ctx.Err(); err != nil {
+				return err
 			}
-			o.jobs.note(func(r *atollpb.RestoreResponse) { r.Done += uint64(len(keys)) })
+			steps := math.MaxInt
+			if match, _ := datatype.Glob(pattern, key, &steps); !match {
+				continue
+			}
+			if err := o.writeKey(ctx, n, db, key); err != nil {
+				return err
+			}
 		}
+		o.jobs.note(func(r *atollpb.RestoreResponse) { r.Done += uint64(len(keys)) })
 	}
 	return nil
+}
+
+// countKeys returns how many keys of a namespace begin with a prefix.
+func countKeys(ctx context.Context, n *store.Namespace, prefix []byte) (count uint64, err error) {
+	if len(prefix) == 0 {
+		return uint64(n.Counters().Keys), nil
+	}
+	for _, keys := range keyPages(n, prefix) {
+		if err := ctx.Err(); err != nil {
+			return 0, err
+		}
+		count += uint64(len(keys))
+	}
+	return count, nil
+}
+
+// keyPages yields the keys that begin with a prefix, at most namesMax at a time, with their database.
+func keyPages(n *store.Namespace, prefix []byte) iter.Seq2[int, [][]byte] {
+	return func(yield func(int, [][]byte) bool) {
+		for db := range store.Databases {
+			for from := []byte{}; from != nil; {
+				var keys [][]byte
+				if keys, from = keysFrom(n, db, store.KeyBounds{Prefix: prefix, From: from}); !yield(db, keys) {
+					return
+				}
+			}
+		}
+	}
 }
 
 // keysFrom returns the next keys of a database, and where to go on; nil: that was all.
@@ -74,7 +103,7 @@ func (o *job) writeKey(ctx context.Context, n *store.Namespace, db int, key []by
 		return nil
 	}
 	refused := o.put(ctx, from, key, &row)
-	if refused != "" && !byLimit(refused) {
+	if refused != "" && !concernsOneKey(refused) {
 		return fmt.Errorf("write %q: %s", key, refused)
 	}
 	o.jobs.note(func(r *atollpb.RestoreResponse) {
@@ -113,7 +142,7 @@ const (
 	keptChanging = "clients kept writing the key"
 )
 
-// byLimit reports whether a refusal concerns this key alone: by a limit of the namespace, by the bound of one write, or by contention.
-func byLimit(refused string) bool {
+// concernsOneKey reports whether a refusal leaves other keys a chance: it is by a limit of the namespace, by the bound of one write, or by contention.
+func concernsOneKey(refused string) bool {
 	return strings.HasPrefix(refused, "LIMIT ") || strings.Contains(refused, tooLarge) || refused == keptChanging
 }

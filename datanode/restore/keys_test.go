@@ -49,17 +49,19 @@ func TestRefusedKeys(t *testing.T) {
 	}
 }
 
-// The progress of a restore of some keys counts all that were looked at.
+// The progress of a restore of some keys counts those that are looked at: all that begin with the pattern's literal prefix.
 func TestKeysProgress(t *testing.T) {
 	from := storetest.Open(t)
 	write(t, from, source, 0, 2500)
-	o := keysJob("LIMIT keys")
-	o.ask.Only = "*7"
-	if err := o.take(t.Context(), from); err != nil {
-		t.Fatal(err)
-	}
-	if r := o.jobs.last; r.GetDone() != 2500 || r.GetMost() != 2500 || r.GetKeys()+r.GetRefused() != 250 {
-		t.Errorf("it ends with %v", r)
+	for pattern, want := range map[string]struct{ scanned, matched uint64 }{"*7": {2500, 250}, "k24*7": {111, 11}} {
+		o := keysJob("LIMIT keys")
+		o.ask.Only = pattern
+		if err := o.take(t.Context(), from); err != nil {
+			t.Fatal(err)
+		}
+		if r := o.jobs.last; r.GetDone() != want.scanned || r.GetMost() != want.scanned || r.GetKeys()+r.GetRefused() != want.matched {
+			t.Errorf("%s ends with %v", pattern, r)
+		}
 	}
 }
 
