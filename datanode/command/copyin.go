@@ -37,7 +37,7 @@ func (e *Executor) CopyIn(ctx context.Context, namespace uint64, from datatype.S
 		i.s.only = &restore
 		if refused = i.enter(namespace); refused == "" {
 			if out := i.run(words("RESTORE", key, []byte("0"), nil)); !bytes.Equal(out, []byte("+OK\r\n")) {
-				refused = cmp.Or(string(bytes.TrimSpace(bytes.TrimPrefix(out, []byte("-")))), "the namespace has changed meanwhile")
+				refused = cmp.Or(refusalText(out), "the namespace has changed meanwhile")
 			}
 		}
 		again := refused != "" && i.s.closing // a change of the view ends a session without a token

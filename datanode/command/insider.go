@@ -63,6 +63,11 @@ func (i *insider) run(cmds ...[][]byte) []byte {
 	return i.s.Out.Bytes()
 }
 
+// refusalText returns the text of an error reply.
+func refusalText(reply []byte) string {
+	return string(bytes.TrimSpace(bytes.TrimPrefix(reply, []byte("-"))))
+}
+
 // Unflush brings back what a flush has deleted, or says why not.
 func (e *Executor) Unflush(ctx context.Context, namespace, flush uint64) (refused string) {
 	i := e.insider(ctx, 0)
@@ -71,7 +76,7 @@ func (e *Executor) Unflush(ctx context.Context, namespace, flush uint64) (refuse
 		return refused
 	}
 	if out := i.run(words("UNFLUSH", strconv.AppendUint(nil, flush, 10))); len(out) == 0 || out[0] == '-' {
-		return string(bytes.TrimSpace(bytes.TrimPrefix(out, []byte("-"))))
+		return refusalText(out)
 	}
 	return ""
 }

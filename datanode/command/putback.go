@@ -80,8 +80,7 @@ func (w *backWriter) write(changed func() (bool, error)) (result atollpb.PutBack
 
 // refused is an error reply. A change of the view ends a session that no token has let in: then it is done again.
 func (w *backWriter) refused(out []byte) (atollpb.PutBackResult, string, bool) {
-	text := string(bytes.TrimSpace(bytes.TrimPrefix(out, []byte("-"))))
-	return atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED, strings.TrimPrefix(text, execAborted), w.s.closing
+	return atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED, strings.TrimPrefix(refusalText(out), execAborted), w.s.closing
 }
 
 // same reports whether the cluster has what was lost.

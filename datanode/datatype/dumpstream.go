@@ -38,7 +38,7 @@ type streamDump struct {
 	groups []byte // the rest of the dump, from its groups on
 
 	bytes   int // of all rows, without the key's name
-	run     int // with it
+	run     int // of all rows, with the key's name in each
 	entries uint64
 	last    StreamID      // of the last entry
 	row     []byte        // its
