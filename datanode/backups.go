@@ -221,7 +221,7 @@ func (b *backups) newest(ctx context.Context, repo *backup.Repo, s *atollpb.Back
 	return last, nil
 }
 
-// backupIfDue makes a backup if the newest is old enough, or somebody has asked, and returns when the newest was made.
+// backupIfDue makes a backup if the newest is old enough, has another key, or somebody has asked, and returns when the newest was made.
 func (b *backups) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, asked bool) (made time.Time, err error) {
 	repo, err := b.open(s)
 	if err != nil {
@@ -231,7 +231,8 @@ func (b *backups) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, as
 	if err != nil {
 		return made, err
 	}
-	if !asked && time.Since(last.Made) < time.Duration(s.EveryMs)*time.Millisecond {
+	newKey := last.KeyID != "" && last.KeyID != repo.Key.ID() // no single key reads both that backup and the log from now on
+	if !asked && !newKey && time.Since(last.Made) < time.Duration(s.EveryMs)*time.Millisecond {
 		return last.Made, nil
 	}
 	p := new(backup.Progress)
@@ -249,6 +250,10 @@ func (b *backups) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, as
 	b.update(func(state *atollpb.BackupState) {
 		state.LastMs, state.Error, state.ErrorMs = last.Made.UnixMilli(), "", 0
 	})
+	repo.Incarnations = nil
+	for node := range b.n.views.Current().Nodes() {
+		repo.Incarnations = append(repo.Incarnations, node.Incarnation)
+	}
 	gone, err := repo.Tidy(ctx, backup.Keep{Last: int(s.KeepLast), Daily: int(s.KeepDaily), Weekly: int(s.KeepWeekly)})
 	if len(gone) > 0 {
 		b.n.cfg.Log.Info("removed old backups", "names", gone)

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 )
@@ -77,7 +78,7 @@ func awaitBackupNode(p *process) {
 	})
 }
 
-// A node that has lost its key adds nothing to encrypted backups, and nodes with different keys can't be scheduled.
+// A node that has lost its key adds nothing to encrypted backups.
 func TestBackupWithoutTheKey(t *testing.T) {
 	t.Parallel()
 	p, place := startServer(t), t.TempDir()
@@ -100,6 +101,39 @@ func TestBackupWithoutTheKey(t *testing.T) {
 		if !strings.HasSuffix(name, ".age") && filepath.Base(name) != "cluster" && !strings.Contains(name, "/partial/") {
 			t.Errorf("%s isn't encrypted", name)
 		}
+	}
+}
+
+// A new key works in the same place. A backup follows at once, since the log with the new key continues no backup that this key reads.
+func TestBackupWithANewKey(t *testing.T) {
+	t.Parallel()
+	p, place := startServer(t), t.TempDir()
+	plain, token := slices.Clip(p.args), p.createNamespace("acme")
+	var key string
+	for i := range 2 {
+		key = strings.TrimSpace(p.mustCLI("backup", "key"))
+		if _, err := p.do(t.Context(), token, "SET", "k", i); err != nil {
+			t.Fatal(err)
+		}
+		p.stop()
+		p.args = append(plain, "--backup-key", key)
+		p.restart()
+		p.mustCLI("backup", "schedule", "--to", place)
+		p.until("a backup with the key", func(ctx context.Context) error {
+			all, err := p.admin().Backups(ctx)
+			if err == nil && (len(all.Backups) <= i || all.State.Running) {
+				err = fmt.Errorf("there is %+v", all)
+			}
+			return err
+		})
+	}
+	p.mustCLI("backup", "verify")
+	dir := filepath.Join(t.TempDir(), "fetched")
+	if _, stderr, err := p.cli("backup", "fetch", place, dir, "--backup-key", key); err != nil {
+		t.Fatalf("%v: %s", err, stderr)
+	}
+	if got, err := startServer(t, "--from", dir).do(t.Context(), token, "GET", "k"); err != nil || got != "1" {
+		t.Errorf("the backup has %v: %v", got, err)
 	}
 }
 

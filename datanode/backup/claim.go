@@ -9,7 +9,6 @@ import (
 	"io"
 	mathrand "math/rand/v2"
 	"regexp"
-	"slices"
 	"strings"
 	"time"
 )
@@ -77,34 +76,32 @@ func (r *Repo) checkOwner(ctx context.Context) error {
 	return r.ownedBy(ctx, r.Cluster)
 }
 
-// checkKey returns ErrKey if the newest encrypted backup has another key than this node, or this node has none. Before the first backup the log counts.
+// checkKey returns ErrKey if this node has no key, and the newest backup or the log after it is encrypted. Older backups don't count, since earlier releases
+// could turn encryption off in a place. Any key is accepted: that is how an operator changes it.
 func (r *Repo) checkKey(ctx context.Context, list []Backup) error {
-	var ids []string
-	for _, b := range list {
-		ids = append(ids, b.KeyID)
-	}
-	if len(list) == 0 {
-		parts, err := r.parts(ctx)
-		if err != nil {
-			return err
-		}
-		for _, p := range parts {
-			_, id := cutSuffix(p.object)
-			ids = append(ids, id)
-		}
-	}
-	ids = slices.DeleteFunc(ids, func(id string) bool { return id == "" })
-	switch {
-	case len(ids) == 0 || ids[len(ids)-1] == r.Key.ID():
+	if r.Key != nil {
 		return nil
-	case r.Key == nil:
-		return fmt.Errorf("%w: the backups in this place are encrypted with the key %s, and this node has no backup-key", ErrKey, ids[len(ids)-1])
 	}
-	return fmt.Errorf("%w: the backups in this place are encrypted with the key %s, and this node's backup-key is %s; a new key needs a new place", ErrKey, ids[len(ids)-1], r.Key.ID())
+	var newest Backup
+	if len(list) > 0 {
+		newest = list[len(list)-1]
+	}
+	parts, err := r.parts(ctx)
+	if err != nil {
+		return err
+	}
+	id := newest.KeyID
+	if n := len(parts); id == "" && n > 0 && parts[n-1].last > newest.Index {
+		_, id = cutSuffix(parts[n-1].object)
+	}
+	if id == "" {
+		return nil
+	}
+	return fmt.Errorf("%w: the backups in this place are encrypted with the key %s, and this node has no backup-key; to turn encryption off, schedule a new place", ErrKey, id)
 }
 
-// Check returns nil if this node may add to the place: Cluster has claimed it, and the node has the key of its backups. Errors are ErrUnclaimed, ErrOwned,
-// ErrKey and the storage's.
+// Check returns nil if this node may add to the place: Cluster has claimed it, and the node wouldn't put plain text beside encrypted backups. Errors are
+// ErrUnclaimed, ErrOwned, ErrKey and the storage's.
 func (r *Repo) Check(ctx context.Context) error {
 	list, err := r.List(ctx)
 	if err != nil {

@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -80,9 +79,7 @@ func TestClaimOfBackupsWithoutOwner(t *testing.T) {
 }
 
 func TestNoPlainTextBesideEncryptedBackups(t *testing.T) {
-	key, err := NewKey()
-	must(t, err)
-	dir, save := t.TempDir(), fakeSave(t, 1)
+	key, dir, save := newKey(t), t.TempDir(), fakeSave(t, 1)
 	run(t, newRepo(t, dir, ""), 1, save) // encryption may be turned on later
 	run(t, newRepo(t, dir, key), 2, save)
 	before := len(files(t, dir))
@@ -126,29 +123,40 @@ func TestEmptyMountPoint(t *testing.T) {
 	}
 }
 
-func TestCheckRefusesOtherKeys(t *testing.T) {
-	dir := t.TempDir()
-	var keys [3]string // the last is none
-	for i := range 2 {
-		var err error
-		keys[i], err = NewKey()
-		must(t, err)
+// A node with any key may add to a place. A node without one may not if the newest backup, or the log after it, is encrypted.
+func TestCheckRefusesOnlyPlainText(t *testing.T) {
+	dir, one, two := t.TempDir(), newKey(t), newKey(t)
+	must(t, newRepo(t, dir, "").Claim(t.Context(), "c"))
+	storePart := func(key string, index uint64) {
+		writeFile(t, filepath.Join(dir, (&part{first: index, last: index}).name()+newRepo(t, dir, key).Key.suffix()), "x")
 	}
-	r := newRepo(t, dir, keys[0])
-	must(t, r.Claim(t.Context(), "c"))
-	for _, store := range []func(){
-		func() { writeFile(t, filepath.Join(dir, (&part{first: 1, last: 1}).name()+r.Key.suffix()), "x") },
-		func() { run(t, r, 1, fakeSave(t, 1)) },
-	} {
-		store()
-		for i, key := range keys {
+	check := func(after string, withoutKey error) {
+		t.Helper()
+		for key, want := range map[string]error{one: nil, two: nil, "": withoutKey} {
 			node := newRepo(t, dir, key)
 			node.Cluster = "c"
-			if err := node.Check(t.Context()); i == 0 && err != nil || i > 0 && (!errors.Is(err, ErrKey) || !strings.Contains(err.Error(), r.Key.ID())) {
-				t.Errorf("with key %d: %v", i, err)
+			if err := node.Check(t.Context()); !errors.Is(err, want) {
+				t.Errorf("after %s, with the key %q: %v, want %v", after, node.Key.ID(), err, want)
 			}
 		}
 	}
+	storePart(one, 1)
+	check("an encrypted log", ErrKey)
+	run(t, newRepo(t, dir, one), 1, fakeSave(t, 1))
+	check("an encrypted backup", ErrKey)
+	storePart("", 101)
+	check("a plain log of an earlier release", ErrKey)
+	storePart(one, 102)
+	storeNumbered(t, dir, origin, moment(2), 1)
+	check("an earlier release has turned encryption off", nil)
+	storePart(two, 201)
+	check("encryption was turned on again", ErrKey)
+}
+
+func newKey(t *testing.T) string {
+	key, err := NewKey()
+	must(t, err)
+	return key
 }
 
 // Done reaches Total, which counts only what has to be transferred, also when an object is sent twice.

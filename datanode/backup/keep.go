@@ -73,7 +73,9 @@ func (r *Repo) Tidy(ctx context.Context, k Keep) (gone []string, err error) {
 	if err := r.sweep(ctx, left, own); err != nil {
 		return gone, err
 	}
-	if err := r.tidyEntries(ctx, left[0]); err != nil {
+	// A backup with another key and an unknown disk stays for ever, and the log must not stay with it.
+	oldest := slices.IndexFunc(left, func(b Backup) bool { return own.backups[b.object] || b.KeyID == "" || b.KeyID == r.Key.ID() })
+	if err := r.tidyEntries(ctx, left[max(oldest, 0)]); err != nil {
 		return gone, err
 	}
 	r.swept = r.Now()

@@ -170,12 +170,7 @@ func TestTidyKeepsTheBackupJustMade(t *testing.T) {
 // Backups with a key that the node no longer has keep their objects, and don't keep those of the current key from being swept.
 func TestTidyWithAnEarlierKey(t *testing.T) {
 	dir := t.TempDir()
-	var repos [2]*Repo
-	for i := range repos {
-		key, err := NewKey()
-		must(t, err)
-		repos[i] = newRepo(t, dir, key)
-	}
+	repos := [...]*Repo{newRepo(t, dir, newKey(t)), newRepo(t, dir, newKey(t))}
 	_, first := run(t, repos[0], 1, fakeSave(t, 1))
 	run(t, repos[1], 2, fakeSave(t, 1))
 	want := files(t, dir)
@@ -186,6 +181,29 @@ func TestTidyWithAnEarlierKey(t *testing.T) {
 		t.Errorf("%d objects are left, want %d: %v", len(files(t, dir)), len(want), err)
 	}
 	if gone, err := repos[1].Tidy(t.Context(), Keep{Last: 1}); err != nil || len(gone) != 1 || gone[0] != first.Name {
+		t.Errorf("removed %v, %v", gone, err)
+	}
+}
+
+// After a change of the key another node makes the backups. Those with the old key are pruned if their disk is known to be the cluster's. If not they stay,
+// and the log is pruned all the same.
+func TestTidyWithAnEarlierKeyOfAnotherDisk(t *testing.T) {
+	dir, other := t.TempDir(), Store{NodeID: "b", Incarnation: "KLMNOPQRST"}
+	_, first, err := newRepo(t, dir, newKey(t)).Run(t.Context(), fakeSave(t, 1), other, moment(1), new(Progress))
+	must(t, err)
+	for _, index := range []uint64{101, 501} {
+		writeFile(t, filepath.Join(dir, (&part{first: index, last: index}).name()), "x")
+	}
+	r := newRepo(t, dir, newKey(t))
+	run(t, r, 5, fakeSave(t, 1))
+	if gone, err := r.Tidy(t.Context(), Keep{}); err != nil || len(gone) > 0 {
+		t.Errorf("without proof, removed %v, %v", gone, err)
+	}
+	if parts, err := r.parts(t.Context()); err != nil || len(parts) != 1 {
+		t.Errorf("the log has the parts %v, %v", parts, err)
+	}
+	r.Incarnations = []string{other.Incarnation}
+	if gone, err := r.Tidy(t.Context(), Keep{}); err != nil || len(gone) != 1 || gone[0] != first.Name {
 		t.Errorf("removed %v, %v", gone, err)
 	}
 }

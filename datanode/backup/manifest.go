@@ -78,8 +78,7 @@ var backupName = regexp.MustCompile(`^(\d{8}t\d{6}\.\d{3}z)-(\d+)-[0-9a-z]+$`)
 
 // nameOf names a backup. Two nodes never give the same name.
 func nameOf(s Store, at At) string {
-	tail := strings.ToLower(s.Incarnation)
-	return time.UnixMilli(at.MadeMs).UTC().Format(nameTime) + "-" + strconv.FormatUint(at.Index, 10) + "-" + tail[:min(len(tail), 8)]
+	return time.UnixMilli(at.MadeMs).UTC().Format(nameTime) + "-" + strconv.FormatUint(at.Index, 10) + "-" + diskName(s.Incarnation)
 }
 
 // List returns the backups that there are, oldest first. It opens none.

@@ -32,7 +32,12 @@ func (r *Repo) objectName(cluster string, f *File, copyNumber int) string {
 
 func isTable(f *File) bool { return strings.HasSuffix(f.Name, ".sst") }
 
-// diskOf returns the last part of a backup's name: the start of the incarnation of the disk that it was made from.
+// diskName returns the start of a disk's incarnation, with which the names of its backups end.
+func diskName(incarnation string) string {
+	return strings.ToLower(incarnation[:min(len(incarnation), 8)])
+}
+
+// diskOf returns the diskName in a backup's name.
 func diskOf(backup string) string { return backup[strings.LastIndexByte(backup, '-')+1:] }
 
 // madeBy is what a manifest says about where it was made.
@@ -42,12 +47,13 @@ type madeBy struct{ cluster, incarnation string }
 // of a second cluster from a release whose claim wasn't atomic.
 type ownership struct {
 	cluster      string
-	incarnations map[string]bool // that the cluster's manifests name, in lower case
+	incarnations map[string]bool // of the cluster's disks, in lower case
 	disks        map[string]bool // the same, as diskOf returns them
 	backups      map[string]bool // object names of the cluster's manifests
 }
 
-// ownership finds out which of the listed backups are the cluster's. A manifest that can't be read is the cluster's if a readable one has the same disk.
+// ownership finds out which of the listed backups are the cluster's. A manifest that can't be read is the cluster's if its disk is in Incarnations, or
+// a readable one has the same disk.
 func (r *Repo) ownership(ctx context.Context, list []Backup) (ownership, error) {
 	own := ownership{r.Cluster, map[string]bool{}, map[string]bool{}, map[string]bool{}}
 	origins, newest := map[string]madeBy{}, ""
@@ -61,7 +67,7 @@ func (r *Repo) ownership(ctx context.Context, list []Backup) (ownership, error) 
 			if err != nil {
 				return own, err
 			}
-			o = madeBy{m.ClusterID, strings.ToLower(m.Incarnation)}
+			o = madeBy{m.ClusterID, m.Incarnation}
 		}
 		origins[b.object], newest = o, o.cluster
 	}
@@ -73,9 +79,12 @@ func (r *Repo) ownership(ctx context.Context, list []Backup) (ownership, error) 
 		}
 		own.cluster = cmp.Or(owner, newest)
 	}
-	for _, b := range list {
-		if o, ok := origins[b.object]; ok && o.cluster == own.cluster {
-			own.incarnations[o.incarnation], own.disks[diskOf(b.Name)] = true, true
+	for _, incarnation := range r.Incarnations {
+		own.addDisk(incarnation)
+	}
+	for _, o := range origins {
+		if o.cluster == own.cluster {
+			own.addDisk(o.incarnation)
 		}
 	}
 	for _, b := range list {
@@ -83,6 +92,10 @@ func (r *Repo) ownership(ctx context.Context, list []Backup) (ownership, error) 
 		own.backups[b.object] = ok && o.cluster == own.cluster || !ok && own.disks[diskOf(b.Name)]
 	}
 	return own, nil
+}
+
+func (o ownership) addDisk(incarnation string) {
+	o.incarnations[strings.ToLower(incarnation)], o.disks[diskName(incarnation)] = true, true
 }
 
 // object reports whether the cluster has stored a file of a save under a name.

@@ -24,6 +24,8 @@ type Repo struct {
 	// Pause is that before the second attempt at an object; it doubles. Stall ends an attempt that has moved nothing for so long.
 	Pause, Stall time.Duration
 	Now          func() time.Time
+	// Incarnations are those of the cluster's data nodes. They prove to Tidy that a backup with an earlier key is the cluster's.
+	Incarnations []string
 
 	pace pace
 	// The rest belongs to Run and Tidy, which one goroutine calls.

@@ -88,7 +88,7 @@ func (r *Repo) stored(ctx context.Context, cluster string) (map[string]Object, e
 func (r *Repo) inventory(ctx context.Context, next *Manifest) (had inventory, err error) {
 	had = inventory{cluster: next.ClusterID, known: map[string]bool{}}
 	list, err := r.List(ctx)
-	if err == nil && r.Key == nil {
+	if err == nil {
 		err = r.checkKey(ctx, list)
 	}
 	if err == nil {
