@@ -247,7 +247,12 @@ func TestFollows(t *testing.T) {
 func TestCopiedMeansStored(t *testing.T) {
 	w := newWorld(t, kvrockstest.Options{})
 	w.fill(2500)
+	var src *kvrocks.Source
+	w.adjust = func(s *kvrocks.Source) { src = s }
 	err := w.run(t.Context(), true, func() {
+		if got := src.Values.Load(); got != 3*2500 {
+			t.Errorf("the progress shows %d values", got)
+		}
 		for name, secret := range secrets {
 			if got := w.node.Do(t, w.node.Session(t, secret), "DBSIZE"); got != ":2500\r\n" {
 				t.Errorf("%s has %q keys", name, got)

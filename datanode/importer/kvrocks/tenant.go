@@ -86,10 +86,14 @@ func (t *tenant) do(ctx context.Context, fn func() error) error {
 		if t.count = min(2*t.count, scanCount); err != nil {
 			t.count = max(t.count/16, 1)
 		}
-		t.attempt.Values.Add(t.target.Done.Keys - t.counted)
-		t.counted = t.target.Done.Keys
+		t.countValues()
 		return loading(err)
 	})
+}
+
+func (t *tenant) countValues() {
+	t.attempt.Values.Add(t.target.Done.Keys - t.counted)
+	t.counted = t.target.Done.Keys
 }
 
 func (t *tenant) left(l scan.Left) error {
@@ -206,6 +210,7 @@ func (t *tenant) reread(ctx context.Context) (changed bool, err error) {
 
 // reached gives the target the current mark, together with the notes about the keys before it. With flush it waits until the node has all that.
 func (t *tenant) reached(ctx context.Context, flush bool) error {
+	defer t.countValues()
 	t.marked = t.attempt.Now()
 	t.tally.Report(t.target)
 	if err := t.target.Reached(ctx, t.mark()); err != nil || !flush {
