@@ -21,7 +21,7 @@ var (
 
 // momentOf parses the value of --at. Local times are in the location of now.
 func momentOf(text string, now time.Time) (time.Time, error) {
-	s := strings.Join(strings.Fields(text), " ")
+	s, _, _ := strings.Cut(strings.Join(strings.Fields(text), " "), " (") // momentText may add the local time in parentheses
 	if m := clockForm.FindStringSubmatch(s); m != nil {
 		at, err := parseClock(strings.ToLower(m[1]), m[2], m[3], m[4], m[5], now)
 		if err != nil {
