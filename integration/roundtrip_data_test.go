@@ -172,17 +172,18 @@ func streamText(t *testing.T, c *redis.Client, key string) string {
 	must(t, err)
 	info, err := c.Do(ctx, "XINFO", "STREAM", key).Slice()
 	must(t, err)
-	text := fmt.Sprintf("stream up to %v", info[slices.Index(info, "last-generated-id")+1])
+	var text strings.Builder
+	fmt.Fprintf(&text, "stream up to %v", info[slices.Index(info, "last-generated-id")+1])
 	groups, err := c.XInfoGroups(ctx, key).Result()
 	must(t, err)
 	slices.SortFunc(groups, func(a, b redis.XInfoGroup) int { return cmp.Compare(a.Name, b.Name) })
 	for _, g := range groups {
-		text += fmt.Sprintf(", %s at %s with %d consumers", g.Name, g.LastDeliveredID, g.Consumers)
+		fmt.Fprintf(&text, ", %s at %s with %d consumers", g.Name, g.LastDeliveredID, g.Consumers)
 		pending, err := c.XPendingExt(ctx, &redis.XPendingExtArgs{Stream: key, Group: g.Name, Start: "-", End: "+", Count: 100}).Result()
 		must(t, err)
 		for _, e := range pending {
-			text += fmt.Sprintf(", %s pending at %s", e.ID, e.Consumer)
+			fmt.Fprintf(&text, ", %s pending at %s", e.ID, e.Consumer)
 		}
 	}
-	return fmt.Sprintf("%s, %#v", text, entries)
+	return fmt.Sprintf("%s, %#v", &text, entries)
 }
