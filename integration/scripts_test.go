@@ -3,6 +3,7 @@ package integration
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -200,6 +201,11 @@ func watch(ctx context.Context, ts *testscript.TestScript, out *watched, args []
 	cmd.Stdout, cmd.Stderr = out, out
 	for _, name := range []string{"ATOLL_ADMIN_ADDR", "ATOLL_DATA_DIR"} {
 		cmd.Env = append(cmd.Env, name+"="+ts.Getenv(name))
+	}
+	// Without these a command would connect to the default ports, where somebody else's server may listen.
+	for _, kind := range []string{"RESP", "HTTP"} {
+		name := "ATOLL_" + kind + "_ADDR"
+		cmd.Env = append(cmd.Env, name+"="+cmp.Or(ts.Getenv(name), ts.Getenv(kind)))
 	}
 	if err := cmd.Start(); err != nil {
 		return err
