@@ -105,7 +105,8 @@ func (m *Member) Past(ctx context.Context, at time.Time) (*Past, error) {
 	}
 	for _, c := range slices.Backward(list) {
 		if ok, err := p.from(ctx, &c); ok && err == nil {
-			return nil, errors.Join(fmt.Errorf("%w: the window is from %s to now", ErrNoPast, c.made.UTC().Format(time.RFC3339)), p.Close())
+			begins := c.made.Add(time.Second - 1).Truncate(time.Second) // rounded up, so that the printed moment is in the window
+			return nil, errors.Join(fmt.Errorf("%w: the window is from %s to now", ErrNoPast, begins.UTC().Format(time.RFC3339)), p.Close())
 		}
 	}
 	return nil, errors.Join(fmt.Errorf("%w: this node has no save yet that its log goes on from", ErrNoPast), p.Close())

@@ -3,6 +3,7 @@ package replication
 import (
 	"context"
 	"errors"
+	"regexp"
 	"testing"
 	"time"
 
@@ -81,4 +82,23 @@ func TestPastRefusesAShortLog(t *testing.T) {
 	if _, err := p.Open(t.Context(), 0, func(uint64) {}); !errors.Is(err, ErrNoPast) {
 		t.Errorf("without the last entry: %v", err)
 	}
+}
+
+// The error for a moment before the window names a moment that can be restored.
+func TestPastNamesAMomentInTheWindow(t *testing.T) {
+	k := newKeeper(t, vfs.NewMem())
+	made := time.Now().Add(time.Hour).Truncate(time.Second).Add(500 * time.Millisecond) // the store has the real clock
+	k.m.cfg.Now = func() time.Time { return made }
+	k.fill(0, 10)
+	k.mustSave()
+	k.m.cfg.Now = func() time.Time { return made.Add(time.Minute) }
+	_, err := k.m.Past(t.Context(), made.Add(-time.Minute))
+	if !errors.Is(err, ErrNoPast) {
+		t.Fatalf("before the save: %v", err)
+	}
+	named, err := time.Parse(time.RFC3339, regexp.MustCompile(`\S+Z`).FindString(err.Error()))
+	must(t, err)
+	p, err := k.m.Past(t.Context(), named)
+	must(t, err)
+	must(t, p.Close())
 }
