@@ -79,6 +79,10 @@ func (p *program) nsClone() *cobra.Command {
 	var c *cobra.Command
 	c = p.callingCommand("clone NAME NEW", "Copy a namespace as it is now into a new one", cobra.ExactArgs(2), nil,
 		func(ctx context.Context, a *adminCall, args []string) error {
+			source, err := timed(ctx, a, func(ctx context.Context) (adminapi.Namespace, error) { return a.client.Namespace(ctx, args[0]) })
+			if err == nil && source.Importing { // the request for the copy reports any error
+				fmt.Fprintf(a.stderr, "atoll: %s is importing, so the copy may be incomplete\n", args[0])
+			}
 			return a.restore(ctx, c, args[0], adminapi.RestoreNamespace{Into: args[1], Only: flags.only}, &flags)
 		})
 	c.Long = c.Short + `.
@@ -145,7 +149,7 @@ func (a *adminCall) awaitRestore(ctx context.Context, r adminapi.Restore) (admin
 			}
 		}
 		if !found {
-			return r, errors.New("the restore has ended with its node, or another node leads now, and nothing has changed: the same command starts over")
+			return r, errors.New("the primary no longer lists the restore, as after a restart or a failover, so its outcome is unknown: check the data, or run the same command again")
 		}
 	}
 	if r.State == adminapi.RestoreFailed {

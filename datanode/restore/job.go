@@ -38,6 +38,9 @@ func (o *job) find(ctx context.Context) error {
 		if o.target = o.view.Namespace(o.ask.GetTargetId()); o.target == nil || !o.target.Active() {
 			return status.Error(codes.NotFound, "the namespace that is to get the data is deleted")
 		}
+		if o.store.Namespace(o.target.ID).Held() { // the commit would be refused, but only after all rows are copied
+			return status.Errorf(codes.FailedPrecondition, "namespace %s is importing: finish the import, or give it up with atoll ns end-import %[1]s", o.target.Name)
+		}
 		if c := o.store.Namespace(o.target.ID).Counters(); o.ask.GetCopy() && c.Keys > 0 {
 			return status.Errorf(codes.AlreadyExists, "namespace %s is there already, and has %d keys: give a new name, or that of an empty one", o.target.Name, c.Keys)
 		}
