@@ -195,14 +195,14 @@ func (p *program) statusCommand() *cobra.Command {
 			return a.print(status{cluster, groups.Groups, nodes.Nodes, importing}, nil)
 		}
 		tables := []*table{clusterTable(cluster), failoverTable(groups.Groups), nodeTable(nodes.Nodes)}
+		if len(cluster.WaitsFor) > 0 {
+			tables = append(tables, behindTable(cluster.WaitsFor))
+		}
 		if cluster.BackupsScheduled != nil { // an earlier release reports neither
 			tables = append(tables, recoveryTable(*cluster.BackupsScheduled, nodes.Nodes))
 		}
 		if len(importing) > 0 {
 			tables = append(tables, importingTable(importing))
-		}
-		if len(cluster.WaitsFor) > 0 {
-			tables = append(tables, behindTable(cluster.WaitsFor))
 		}
 		for _, t := range tables {
 			if err := a.print(nil, t); err != nil {
