@@ -17,7 +17,8 @@ const (
 	loadRedis batchKind = iota
 	loadValkey
 	apply
-	applyLenient
+	applyLenient // commands that may fail: see lenient.go
+	applyCounted // the same, once their failures are counted
 )
 
 // batch is a number of units that the node takes as one: they lead from one position to another.
@@ -28,7 +29,8 @@ type batch struct {
 	body      []byte // the units' arguments, as they are sent
 	words     int    // how many these are
 	items     []item // values or commands
-	uncounted int    // items that are pieces of a value
+	uncounted int    // items that are pieces of a value, or that fail
+	whole     *batch // during a trial: the commands as they were given
 }
 
 // item is where one lies in the body.
@@ -70,7 +72,7 @@ func appendNumber(b []byte, n int64) []byte {
 func (b *batch) head(name string, replace bool) []byte {
 	args := []string{"IMPORT", "APPLY", name, b.from, b.to.String(), "STRICT"}
 	switch b.kind {
-	case applyLenient:
+	case applyCounted:
 		args[5] = "LENIENT"
 	case loadRedis, loadValkey:
 		args[1], args[5] = "LOAD", "REDIS"
@@ -217,7 +219,7 @@ func (t *Target) answer(ctx context.Context) error {
 func (t *Target) done() {
 	b := t.sent[0]
 	t.retry.Reset()
-	if b.kind == apply || b.kind == applyLenient {
+	if b.kind != loadRedis && b.kind != loadValkey {
 		t.Done.Commands += int64(len(b.items) - b.uncounted)
 	} else {
 		t.Done.Keys += int64(len(b.items) - b.uncounted)
@@ -234,6 +236,10 @@ func (t *Target) refused(i int, text string) error {
 	}
 	b := t.sent[0]
 	r := b.refusal(i, text)
+	if b.kind == applyLenient && !strings.HasPrefix(text, "LIMIT") && !strings.HasPrefix(text, tooLarge) { // those are not the source's failures
+		t.commandFailed(i, r)
+		return nil
+	}
 	if t.splitting || t.Refused == nil || !t.Refused(r) {
 		return r
 	}
@@ -241,6 +247,9 @@ func (t *Target) refused(i int, text string) error {
 	t.noteRefusal(r)
 	return nil
 }
+
+// tooLarge begins the text of a refusal for which the node has closed the connection.
+const tooLarge = "too large for the node: "
 
 // The codes of errors that mean something here.
 const (
@@ -265,7 +274,7 @@ func (t *Target) again(ctx context.Context, cause error) error {
 			return err
 		}
 	case oversized:
-		if err := t.refused(item, "too large for the node: "+string(reply)); err != nil {
+		if err := t.refused(item, tooLarge+string(reply)); err != nil {
 			return err
 		}
 		cause = nil

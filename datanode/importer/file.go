@@ -50,6 +50,9 @@ func (i *File) Run(ctx context.Context) error {
 	for _, name := range in.siblings() {
 		i.Routes.Targets[0].NoteUnselected("other file of the same log (name the directory to import all)", name)
 	}
+	if in.unreadDump != "" {
+		i.Routes.Targets[0].NoteUnselected("RDB file beside the append-only files (name it to import it instead)", in.unreadDump)
+	}
 	log, err := in.log(i.ValueMax)
 	if err != nil {
 		return err

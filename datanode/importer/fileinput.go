@@ -32,6 +32,8 @@ type input struct {
 	mark  string   // stands for the content
 	size  int64    // bytes on the disk
 	read  *atomic.Int64
+
+	unreadDump string // an RDB file of the directory, where append-only files take precedence
 }
 
 // markMax is where a mark stops to describe further files, so that it fits into a position.
@@ -73,6 +75,10 @@ func (i *File) openInput(ctx context.Context) (*input, error) {
 		if in.size += info.Size(); len(in.mark) <= markMax {
 			in.mark = markOf(in.mark, info)
 		}
+	}
+	const dump = "dump.rdb"
+	if _, err := fs.Stat(in.files, dump); err == nil && !slices.Contains(log.Files(), dump) {
+		in.unreadDump = dump
 	}
 	i.Log.Info("reading files of the directory", "directory", path, "files", strings.Join(log.Files(), " "))
 	return in, nil

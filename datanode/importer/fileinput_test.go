@@ -6,6 +6,7 @@ import (
 	"crypto/sha1"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -14,6 +15,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/klauspost/compress/zstd"
 )
 
@@ -170,6 +172,24 @@ func TestFailureInTransaction(t *testing.T) {
 	}
 }
 
+// TestFailuresInOldTransactionsAreCounted: each is counted once although connections break, and a script keeps what it wrote before it failed.
+func TestFailuresInOldTransactionsAreCounted(t *testing.T) {
+	m := newMove(t, Address{})
+	m.node.rand, m.node.breaks = rand.New(rand.NewPCG(seedtest.Seed(t), 0)), 20
+	failing := logOf("MULTI", "INCR n", "LPUSH n x", "SET a v NEWOPTION", "INCR n", "EXEC")
+	script := logOf("MULTI", "EVAL redis.call('INCR','n')_error('late') 0", "EXEC")
+	if err := m.importFile(failing + failing + logOf("INCR n") + failing + script); err != nil {
+		t.Fatal(err)
+	}
+	if got := m.ask("GET n"); got != "$1\r\n8\r\n" || m.report.Count(LeftOut) != 7 || len(m.report) != 3 {
+		t.Errorf("n is %q, report %v", got, m.report)
+	}
+	err := newMove(t, Address{}).importFile(logOf("MULTI", "SET a v NEWOPTION", "NOSUCH a", "EXEC"))
+	if r, _ := errors.AsType[*Refusal](err); r == nil || r.Command != "NOSUCH a" {
+		t.Errorf("an unknown command: %v", err)
+	}
+}
+
 // TestFileReport: whatever a file has that doesn't arrive unchanged is counted.
 func TestFileReport(t *testing.T) {
 	const module = "\x81\x85\xe9\x65\xa2\xdc\xa9\x78\x00"
@@ -197,6 +217,15 @@ func TestOnePartOfLog(t *testing.T) {
 	m := newMove(t, Address{})
 	files := map[string]string{"a.manifest": "file base seq 1 type b\nfile one seq 1 type i\nfile two seq 2 type i\n", "base": dumpOf(""), "one": logOf("SET k v"), "two": ""}
 	if err := m.importFiles("one", files); err != nil || m.report.Count(Unselected) != 1 || m.report[0].Names[0] != "base" {
+		t.Errorf("%v, report %v", err, m.report)
+	}
+}
+
+// TestDumpBesideLog: the files don't say which of the two the server used, so the one that isn't read is named.
+func TestDumpBesideLog(t *testing.T) {
+	m := newMove(t, Address{})
+	err := m.importFiles(".", map[string]string{"appendonly.aof": logOf("SET k stale"), "dump.rdb": dumpOf("\x00\x01k\x01v")})
+	if err != nil || m.report.Count(Unselected) != 1 || m.report[0].Names[0] != "dump.rdb" {
 		t.Errorf("%v, report %v", err, m.report)
 	}
 }

@@ -99,12 +99,17 @@ func (t *Target) note(o Outcome, kind, name string) {
 	t.given.report = t.given.report.with(newNote(o, kind, name))
 }
 
-// noteRefusal counts a unit of the oldest batch that is left out. Every later position includes it.
+// noteRefusal counts a unit of the oldest batch that is left out.
 func (t *Target) noteRefusal(r *Refusal) {
 	n := newNote(LeftOut, "key refused with "+r.Text, r.Key)
 	if r.Command != "" {
 		n = newNote(LeftOut, "command refused with "+r.Text, r.Command)
 	}
+	t.noteInSent(n)
+}
+
+// noteInSent adds a note about the oldest batch to its position, and to every later one.
+func (t *Target) noteInSent(n Note) {
 	t.given.report = t.given.report.with(n)
 	pending := t.sent
 	if t.open != nil {

@@ -256,7 +256,8 @@ func (t *Target) Load(ctx context.Context, v *Value) error {
 	return t.gave(ctx, b)
 }
 
-// Apply gives commands, which are one unit. lenient is for those that the source may have answered with an error, and sent nevertheless.
+// Apply gives commands, which are one unit. lenient is for those that the source may have answered with an error, and sent nevertheless:
+// one that fails is counted as left out, and the import goes on.
 func (t *Target) Apply(ctx context.Context, lenient bool, commands ...Command) error {
 	return t.ApplyTo(ctx, "", lenient, commands...)
 }
