@@ -31,6 +31,8 @@ type batch struct {
 	items     []item // values or commands
 	uncounted int    // items that are pieces of a value, or that fail
 	whole     *batch // during a trial: the commands as they were given
+
+	memoryRetries int
 }
 
 // item is where one lies in the body.

@@ -130,16 +130,25 @@ func (t *Target) split(ctx context.Context, kind batchKind, v *Value, d *datatyp
 	return t.Flush(ctx)
 }
 
-// oversized returns the item of the oldest batch for whose size the node has refused the batch unread.
+// memoryRetriesMax is how often a batch is sent again after the node had no memory for it, before its size counts as the cause. Other clients share that memory.
+const memoryRetriesMax = 5
+
+// oversized returns the largest item of the oldest batch, if the node has refused the batch unread because of its size.
 func (t *Target) oversized(reply ReplyError) (item int, ok bool) {
-	if len(t.sent) == 0 || !strings.HasPrefix(string(reply), "ERR Protocol error") && !strings.HasPrefix(string(reply), codeMemory) {
+	noMemory := strings.HasPrefix(string(reply), codeMemory)
+	if len(t.sent) == 0 || !noMemory && !strings.HasPrefix(string(reply), "ERR Protocol error") {
 		return 0, false
 	}
 	b := t.sent[0]
+	if noMemory && b.memoryRetries < memoryRetriesMax {
+		b.memoryRetries++
+		return 0, false
+	}
+	largest := batchBytes
 	for i := range b.items {
-		if b.end(i)-b.items[i].start > batchBytes { // there is at most one: it closes the batch
-			return i, true
+		if size := b.end(i) - b.items[i].start; size > largest {
+			item, largest, ok = i, size, true
 		}
 	}
-	return 0, false
+	return item, ok
 }

@@ -9,6 +9,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
@@ -144,6 +145,25 @@ func TestPieceRefused(t *testing.T) {
 		want := Report{{LeftOut, "key refused with LIMIT bytes", 1, []string{"list"}}}
 		if report := ReportOf([]*Target{target}); got != "*1\r\n$4\r\nnext\r\n" || !reflect.DeepEqual(report, want) || target.Done.Keys != 1 || target.Done.Commands != 0 {
 			t.Errorf("keys %q, report %v, done %+v", got, report, target.Done)
+		}
+	}
+}
+
+// TestMemoryOfOtherClients: a value isn't taken for too large because the node's memory for clients was in use for a moment.
+func TestMemoryOfOtherClients(t *testing.T) {
+	t.Parallel()
+	for refusals, arrives := range map[int64]bool{2: true, 1000: false} {
+		n := &node{tb: t, bench: commandtest.New(t)}
+		var attempts atomic.Int64
+		target := n.refusing(t, func(words []string) string {
+			if words[1] == "LOAD" && attempts.Add(1) <= refusals {
+				return codeMemory + ": the buffers of all clients hold too much"
+			}
+			return ""
+		})
+		err := errors.Join(target.Load(t.Context(), largeList("list", 100)), target.Flush(t.Context()))
+		if r, _ := errors.AsType[*Refusal](err); arrives && err != nil || !arrives && (r == nil || r.Key != "list") {
+			t.Errorf("after %d refusals the import ends with %v", refusals, err)
 		}
 	}
 }
