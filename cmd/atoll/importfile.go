@@ -46,5 +46,12 @@ func (p *program) importFile(ctx context.Context, l *importer.Live, path string)
 	})
 	err := i.Run(ctx)
 	stop()
+	var commands int64
+	for _, t := range l.Routes.Targets {
+		commands += t.Done.Commands
+	}
+	if commands > 0 { // an append-only file may hold nothing else
+		fmt.Fprintf(p.stdout, "%d commands were executed.\n", commands)
+	}
 	return p.imported(ctx, err, l.Routes.Targets)
 }
