@@ -112,16 +112,16 @@ func TestBackupWithANewKey(t *testing.T) {
 	var key string
 	for i := range 2 {
 		key = strings.TrimSpace(p.mustCLI("backup", "key"))
-		if _, err := p.do(t.Context(), token, "SET", "k", i); err != nil {
-			t.Fatal(err)
-		}
 		p.stop()
-		p.args = append(plain, "--backup-key", key)
+		p.args = append(plain, "--backup-key", key, "--backup-log-every", "1s")
 		p.restart()
 		p.mustCLI("backup", "schedule", "--to", place)
 		p.until("a backup with the key", func(ctx context.Context) error {
+			if _, err := p.do(ctx, token, "SET", "k", i); err != nil {
+				return err
+			}
 			all, err := p.admin().Backups(ctx)
-			if err == nil && (len(all.Backups) <= i || all.State.Running) {
+			if err == nil && (len(all.Backups) <= i || all.State.Running || len(all.Log) == 0) { // without a stored log, every start brings a backup
 				err = fmt.Errorf("there is %+v", all)
 			}
 			return err
