@@ -19,7 +19,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// kvrocksPort is where a Kvrocks listens that nobody has told another port.
+// kvrocksPort is Kvrocks' default port.
 const kvrocksPort = "6666"
 
 // kvrocksImport is the name of the import in each namespace.
@@ -89,6 +89,10 @@ func (p *program) importKvrocks(ctx context.Context, c *config, f *importFlags, 
 	}
 	if err := k.readNames(); err != nil {
 		return err
+	}
+	if k.source.Server.OwnNamespaces && len(k.only) == 0 {
+		return errors.New("the source is a replica without repl-namespace-enabled, so it may lack namespaces and tokens of its primary: " +
+			"import from the primary, or give the replica the same tokens and name each namespace with --map NAME=NAME")
 	}
 	if k.moves, err = k.choose(ctx, k.source.Server); err != nil {
 		return err
@@ -295,6 +299,9 @@ func (k *kvrocksRun) run(ctx context.Context) error {
 
 // noteUnselected counts the namespaces that --map doesn't name.
 func (k *kvrocksRun) noteUnselected(ctx context.Context, t *importer.Target) {
+	if k.source.Server.OwnNamespaces {
+		t.NoteUnselected("any namespaces that only the primary lists", "")
+	}
 	for _, n := range k.source.Server.Namespaces {
 		if len(k.only) == 0 || k.only[n.Name] != "" {
 			continue

@@ -1,6 +1,7 @@
 package kvrocks
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -115,7 +116,7 @@ func (f *feed) poll(ctx context.Context) (changed bool, err error) {
 	if !f.follows {
 		err := f.link.Do(ctx, func(c *importer.Conn) error {
 			info, err := scan.ReadInfo(ctx, c)
-			if err == nil {
+			if err = cmp.Or(err, info.Stale()); err == nil {
 				changed, f.writes = info.Writes() != f.writes || info.Writes() == "", info.Writes()
 			}
 			return err
@@ -161,6 +162,9 @@ func (f *feed) ask(ctx context.Context, c *importer.Conn) (u updates, err error)
 	}
 	if !f.at.same(processOf(info, f.now())) {
 		return u, fmt.Errorf("the source has been restarted, or has another role: %w", errAnew)
+	}
+	if err := info.Stale(); err != nil {
+		return u, err
 	}
 	return parseUpdates(v)
 }

@@ -25,6 +25,8 @@ type Server struct {
 	Namespaces []Namespace // the default one last
 	// Follows says that it has POLLUPDATES, which tells what changes.
 	Follows bool
+	// OwnNamespaces says that it is a replica without repl-namespace-enabled. It has all keys, but its namespaces and tokens may not be its primary's.
+	OwnNamespaces bool
 	// Keys estimates the keys of all namespaces.
 	Keys int64
 }
@@ -38,6 +40,9 @@ func Look(ctx context.Context, c *importer.Conn) (*Server, error) {
 	if !info.Kvrocks() {
 		return nil, errors.New("the source is not a Kvrocks, since its INFO has no kvrocks_version: import it as redis://")
 	}
+	if err := info.Stale(); err != nil {
+		return nil, err
+	}
 	const byScan = "import it as redis://HOST:PORT with --scan"
 	if enabled, err := scan.Setting(ctx, c, "cluster-enabled"); err != nil || enabled == "yes" {
 		return nil, cmp.Or(err, errors.New("the source is a cluster, which has slots and no namespaces: "+byScan+" --into NAMESPACE, which reads all its nodes"))
@@ -48,6 +53,13 @@ func Look(ctx context.Context, c *importer.Conn) (*Server, error) {
 	s := &Server{Version: info["kvrocks_version"], Keys: info.Keys()}
 	if s.Namespaces, err = namespacesOf(ctx, c); err != nil {
 		return nil, asAdmin(err)
+	}
+	if info.Replica() {
+		replicated, err := scan.Setting(ctx, c, "repl-namespace-enabled")
+		if err != nil {
+			return nil, err
+		}
+		s.OwnNamespaces = replicated != "yes"
 	}
 	_, err = c.Do(ctx, "POLLUPDATES", info["sequence"], "MAX", "1", "STRICT", "FORMAT", "RAW")
 	if _, refused := errors.AsType[importer.ReplyError](err); err != nil && (!refused || !importer.Permanent(err)) {

@@ -22,6 +22,8 @@ const (
 	formHash   = 4
 	formZSet   = 5
 	formStream = 21
+
+	formHashTimed = 24
 )
 
 // plainType is a type whose whole value one command returns.
@@ -92,7 +94,7 @@ func (r *Reader) types(ctx context.Context, keys []string) (plain, others []type
 			return fmt.Errorf("TYPE %.100q: %w", keys[i], unexpected(v))
 		case kind == "none":
 			return r.gone(ctx, keys[i])
-		case isPlain:
+		case isPlain && (kind != "hash" || !r.fieldExpiries()):
 			plain = append(plain, typed{keys[i], kind})
 		default:
 			others = append(others, typed{keys[i], kind})
@@ -177,6 +179,8 @@ func (r *Reader) readOther(ctx context.Context, k typed) error {
 	switch k.kind {
 	case "stream":
 		v, err = r.stream(ctx, k.key)
+	case "hash":
+		v, err = r.timedHash(ctx, k.key)
 	case "sortedint":
 		as = "set"
 		v, err = r.sortedInts(ctx, k.key)

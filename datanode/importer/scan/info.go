@@ -31,6 +31,18 @@ func ReadInfo(ctx context.Context, c *importer.Conn) (Info, error) {
 // Kvrocks reports whether the server is an Apache Kvrocks.
 func (i Info) Kvrocks() bool { return i["kvrocks_version"] != "" }
 
+// Replica reports whether the server is a replica.
+func (i Info) Replica() bool { return i["role"] == "slave" }
+
+// Stale returns an error if the server is a replica that has lost its primary: it looks idle while the primary may take writes. Link.Do retries on
+// that error as on an unreachable server.
+func (i Info) Stale() error {
+	if i.Replica() && i["master_link_status"] == "down" {
+		return importer.ReplyError("MASTERDOWN the source is a replica that is not connected to its primary, and may lack writes (if the primary is gone, promote it)")
+	}
+	return nil
+}
+
 // cluster reports whether the server is a node of a cluster.
 func (i Info) cluster() bool { return i["cluster_enabled"] == "1" || i["redis_mode"] == "cluster" }
 
@@ -70,9 +82,9 @@ func (i Info) Keys() (keys int64) {
 	return keys
 }
 
-// flushes returns a text that changes when databases are flushed or swapped, for which there are no events.
+// flushes returns a text that changes when databases are flushed or swapped, for which there are no events, or the server gets another role.
 func (i Info) flushes() string {
-	return fmt.Sprint(i["run_id"], " ", i.calls("flushall"), i.calls("flushdb"), i.calls("swapdb"))
+	return fmt.Sprint(i["run_id"], i["role"], " ", i.calls("flushall"), i.calls("flushdb"), i.calls("swapdb"))
 }
 
 // Setting returns a value of the server's configuration. It is empty if the server has no such key, or refuses CONFIG.

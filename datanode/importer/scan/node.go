@@ -48,8 +48,10 @@ func (n *node) in(ctx context.Context, db int, fn func(*importer.Conn) error) er
 
 func (n *node) info(ctx context.Context) (info Info, err error) {
 	err = n.link.Do(ctx, func(c *importer.Conn) error {
-		info, err = ReadInfo(ctx, c)
-		return err
+		if info, err = ReadInfo(ctx, c); err != nil {
+			return err
+		}
+		return info.Stale()
 	})
 	return info, err
 }
@@ -240,12 +242,13 @@ func (n *node) keys(ctx context.Context, places map[place]struct{}) error {
 }
 
 // settle reads what no event has reported: the streams if all events arrived, and otherwise everything. It is done if no further event has come.
+// A replica is always read again, since a full sync replaces its keys without an event.
 func (n *node) settle(ctx context.Context) (done bool, err error) {
 	info, err := n.info(ctx)
 	if err != nil {
 		return false, err
 	}
-	if n.heard != nil && !n.lost && info.flushes() == n.flushes {
+	if n.heard != nil && !n.lost && !info.Replica() && info.flushes() == n.flushes {
 		err = n.keys(ctx, maps.Clone(n.streams)) // XACK and XREADGROUP have no events
 	} else {
 		err = n.all(ctx, true)

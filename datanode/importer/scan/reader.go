@@ -45,13 +45,14 @@ type Reader struct {
 	Left func(Left) error
 	Now  func() time.Time
 
-	probed    bool
-	kvrocks   bool
-	bitfields bool // the source is a Kvrocks that has executed BITFIELD
-	noPending bool // the source has no XPENDING
-	canonical bool // equal values get equal bytes, for a Comparison: elements are sorted, and the idle times in streams are dropped
-	large     int  // the recent average size of a value, in bytes
-	bytes     int  // of the values in the current batch
+	probed          bool
+	kvrocks         bool
+	bitfields       bool // the source is a Kvrocks that has executed BITFIELD, or a replica, whose primary may have
+	noPending       bool // the source has no XPENDING
+	noFieldExpiries bool // the source has no HPEXPIRETIME
+	canonical       bool // equal values get equal bytes, for a Comparison: elements are sorted, and the idle times in streams are dropped
+	large           int  // the recent average size of a value, in bytes
+	bytes           int  // of the values in the current batch
 }
 
 const (
@@ -90,7 +91,7 @@ func (r *Reader) probe(ctx context.Context) error {
 		return err
 	}
 	r.probed, r.kvrocks, r.Relative = true, info.Kvrocks(), r.Relative || err != nil && !elsewhere(err)
-	r.bitfields = r.kvrocks && info.calls("bitfield") > 0
+	r.bitfields = r.kvrocks && (info.calls("bitfield") > 0 || info.Replica())
 	return nil
 }
 

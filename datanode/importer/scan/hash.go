@@ -1,0 +1,64 @@
+package scan
+
+import (
+	"context"
+	"encoding/binary"
+	"slices"
+	"strconv"
+
+	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/rdb"
+)
+
+// fieldExpiries reports whether the source's hashes may have fields that expire, as from Redis 7.4 on. HGETALL doesn't show those times. Kvrocks has none,
+// and a Comparison is only used with Kvrocks.
+func (r *Reader) fieldExpiries() bool { return !r.kvrocks && !r.canonical && !r.noFieldExpiries }
+
+// timedHash reads a hash with the expiries of its fields.
+func (r *Reader) timedHash(ctx context.Context, key string) (v importer.Value, err error) {
+	var items []string
+	err = pipeline(ctx, r.Conn, [][]string{{"HGETALL", key}}, func(int) (err error) {
+		items, err = readItems(r.Conn)
+		return err
+	})
+	if wrongType(err) || err == nil && len(items) == 0 {
+		return v, errChanged
+	}
+	if err != nil {
+		return v, err
+	}
+	// Times are stored relative to a base, plus 1. With the base 1 they are Unix milliseconds, and 0 means none.
+	body, timed := rdb.AppendLength(binary.LittleEndian.AppendUint64(nil, 1), uint64(len(items)/2)), false
+	for page := range slices.Chunk(items, 2*pageSize) {
+		words := []string{"HPEXPIRETIME", key, "FIELDS", strconv.Itoa(len(page) / 2)}
+		for pair := range slices.Chunk(page, 2) {
+			words = append(words, pair[0])
+		}
+		reply, err := r.ask(ctx, words...)
+		if r.noFieldExpiries = noCommand(err); r.noFieldExpiries {
+			break
+		}
+		if err != nil {
+			return v, err
+		}
+		times, _ := reply.([]any)
+		if 2*len(times) != len(page) {
+			return v, unexpected(reply)
+		}
+		for i, one := range times {
+			at, ok := one.(int64)
+			switch {
+			case !ok:
+				return v, unexpected(one)
+			case at == -2: // the field has just gone: a time in the past drops it
+				at = 1
+			}
+			timed = timed || at > 0
+			body = appendText(appendText(rdb.AppendLength(body, uint64(max(at, 0))), page[2*i]), page[2*i+1])
+		}
+	}
+	if !timed {
+		return r.encode(formHash, items)
+	}
+	return importer.Value{Form: formHashTimed, Body: body}, nil
+}

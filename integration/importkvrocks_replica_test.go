@@ -1,0 +1,72 @@
+package integration
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
+)
+
+// kvrocksPair starts a real Kvrocks with the namespace acme, its replica, and an Atoll. replicated is the value of repl-namespace-enabled.
+func kvrocksPair(t *testing.T, replicated string) (primary, replica *kvrockstest.Instance, server *process) {
+	t.Parallel()
+	primary = kvrockstest.StartReal(t, kvrockstest.Options{Password: "admin", Config: map[string]string{"repl-namespace-enabled": replicated}})
+	primary.Lines("admin", "NAMESPACE ADD acme ta", "SET k default")
+	primary.Lines("ta", "SET k 007", "SET gone 1", "BITFIELD counter SET u8 0 1")
+	replica = kvrockstest.StartReal(t, kvrockstest.Options{Password: "admin", Config: map[string]string{
+		"repl-namespace-enabled": replicated, "masterauth": "admin", "slaveof": strings.Replace(primary.Addr(), ":", " ", 1),
+	}})
+	server = startServer(t)
+	primary.Lines("admin", "SET last 1")
+	awaitReply(server, replica.Addr(), "admin", "1", "EXISTS", "last")
+	return primary, replica, server
+}
+
+// awaitReply waits until the reply of the server at addr contains want.
+func awaitReply(server *process, addr, token, want string, command ...any) {
+	server.t.Helper()
+	source := &process{t: server.t, respAddr: addr}
+	server.until("beside a source that answers "+want, func(ctx context.Context) error {
+		got, err := source.do(ctx, token, command...)
+		if err == nil && !strings.Contains(fmt.Sprint(got), want) {
+			return fmt.Errorf("%v answers %v", command, got)
+		}
+		return err
+	})
+}
+
+// TestKvrocksReplica: a replica may be the source. One that has lost its primary looks idle, and the import must not end with its stale data.
+func TestKvrocksReplica(t *testing.T) {
+	primary, replica, server := kvrocksPair(t, "yes")
+	source := "kvrocks://:admin@" + replica.Addr()
+	run := startImport(t, server, source)
+	run.await("all namespaces are copied")
+	primary.Lines("admin", "NAMESPACE ADD late tl")
+	primary.Lines("tl", "SET k late")
+	awaitReply(server, server.respAddr, "tl", "late", "GET", "k")
+
+	replica.Lines("admin", "CONFIG SET masterauth wrong")
+	primary.Lines("admin", "CLIENT KILL TYPE slave")
+	awaitReply(server, replica.Addr(), "admin", "master_link_status:down", "INFO", "replication")
+	primary.Lines("ta", "SET k 008", "DEL gone")
+	startImport(t, server, source, "--finish").expect(1, "not connected to its primary")
+	run.await("not connected to its primary")
+	run.kill()
+
+	replica.Lines("admin", "CONFIG SET masterauth admin")
+	awaitReply(server, replica.Addr(), "ta", "008", "GET", "k")
+	startImport(t, server, source, "--finish", "--verify").expect(0, "go on", "BITFIELD", "0 differ")
+	server.answers("ta", "MGET k gone", "[008 <nil>]")
+}
+
+// TestKvrocksReplicaWithoutNamespaces: by default a replica has the keys of its primary's namespaces, but doesn't list those namespaces.
+func TestKvrocksReplicaWithoutNamespaces(t *testing.T) {
+	_, replica, server := kvrocksPair(t, "no")
+	source := "kvrocks://:admin@" + replica.Addr()
+	startImport(t, server, source, "--finish", "--verify").expect(1, "repl-namespace-enabled", "--map")
+	replica.Lines("admin", "NAMESPACE ADD acme ta")
+	startImport(t, server, source, "--finish", "--map", "acme=acme").expect(0, "Not selected: any namespaces that only the primary lists")
+	server.answers("ta", "GET k", "007")
+}
