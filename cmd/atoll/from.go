@@ -156,10 +156,10 @@ func (n *node) warnUnscheduled(ctx context.Context) {
 	}
 }
 
-// empty removes the parts of a node.
+// empty removes the parts of a node, and the file that says they were restored.
 func (d *dataDir) empty() error {
 	var err error
-	for _, part := range partsOfANode() {
+	for _, part := range append(partsOfANode(), fromFile) {
 		err = errors.Join(err, os.RemoveAll(filepath.Join(d.path, part)))
 	}
 	return errors.Join(err, atomicfile.SyncDir(d.path))

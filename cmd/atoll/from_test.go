@@ -1,12 +1,14 @@
 package main
 
 import (
+	"io"
 	"log/slog"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/atolldb/atoll/datanode"
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 
@@ -74,6 +76,27 @@ func TestFrom(t *testing.T) {
 	}
 	if _, _, err := fromNode(filepath.Join(dir, "copy"), filepath.Join(dir, "..copy")).from(); err != nil {
 		t.Errorf("beside it: %v", err)
+	}
+}
+
+// A restore that was cut short at its very end, and fails when it is repeated, leaves nothing that passes for a restored node.
+func TestFailedRepeatOfARestore(t *testing.T) {
+	dir, from := t.TempDir(), filepath.Join(t.TempDir(), "unmounted")
+	for name, text := range map[string]string{restoringFile: from, fromFile: `{"format":1,"from":"` + from + `"}`} {
+		if err := atomicfile.Write(filepath.Join(dir, name), []byte(text)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	d := &dataDir{path: dir}
+	r := &restoration{
+		program: &program{stderr: io.Discard}, log: slog.New(slog.DiscardHandler),
+		origin: origin{From: from}, fetch: &datanode.Fetch{Place: from}, meta: d, data: d,
+	}
+	if _, err := r.run(t.Context()); err == nil {
+		t.Fatal("it restored from a place that doesn't exist")
+	}
+	if begins, err := r.origin.begins(dir); err != nil || !begins {
+		t.Errorf("the next start would serve an empty cluster: begins %v, %v", begins, err)
 	}
 }
 
