@@ -91,6 +91,27 @@ func TestBeginFromSave(t *testing.T) {
 	newMachine(t).refused(CodePrecondition, saveCommand())
 }
 
+// Another disk can't register in the name of a restored primary. Logs of earlier format versions keep their outcome.
+func TestEmptyDiskAsRestoredPrimary(t *testing.T) {
+	for _, format := range []uint64{2, 3} {
+		view := viewOf(newCluster(t).State())
+		view[0].Cluster = clone(view[0].Cluster)
+		view[0].Cluster.FormatVersion = format
+		f, err := FromView(slices.Values(view))
+		if err != nil {
+			t.Fatal(err)
+		}
+		m := &machine{FSM: f, t: t, index: 100}
+		m.do(saveCommand())
+		empty := &RegisterNode{NodeID: "n9", FormatVersion: format, Incarnation: "empty", RESPAddr: "x:1", ClusterAddr: "x:2", NewHistoryID: "other"}
+		if format < 3 {
+			m.do(empty)
+		} else {
+			m.refused(CodePrecondition, empty)
+		}
+	}
+}
+
 // An operator may bring the old cluster's admin token along.
 func TestBeginFromSaveWithAKnownToken(t *testing.T) {
 	f, err := FromView(slices.Values(viewOf(newCluster(t).State())))
