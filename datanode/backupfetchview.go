@@ -64,7 +64,17 @@ func (s *viewSearch) read(ctx context.Context, series backup.Series) error {
 		}
 		steps, err := tenant.DecodeSteps(data)
 		for i := 0; err == nil && i < len(steps); i++ {
-			if v, err = v.Apply(steps[i]); err == nil && !s.take(steps[i], v) {
+			first := v == nil
+			if v, err = v.Apply(steps[i]); err != nil {
+				break
+			}
+			// A series that began after all that is known replaces the view, whatever its revision: a metadata directory that was put
+			// back uses revisions and namespace ids a second time, for other tenants.
+			if first && s.knownMS < series.StartMS && series.StartMS <= s.atMS {
+				s.view = v
+				s.knownUntil(series.StartMS)
+			}
+			if !s.take(steps[i], v) {
 				return nil
 			}
 		}

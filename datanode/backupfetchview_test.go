@@ -53,6 +53,7 @@ func TestViewOfAMoment(t *testing.T) {
 		"a restart without a change":          {[]series{{300, []seen{base}}, {900, []seen{{0, 700, 11, 10}}}}, 10, 10, 500},
 		"a change between two series":         {[]series{{300, []seen{base}}, {900, []seen{{0, 700, 11, 11}}}}, 10, 10, 300},
 		"the data needs a view after the gap": {[]series{{300, []seen{base}}, {900, []seen{{0, 700, 12, 12}}}}, 11, 12, 300},
+		"the metadata was put back":           {[]series{{300, []seen{base, {200, 200, 12, 12}}}, {900, []seen{{0, 400, 10, 10}, {450, 450, 11, 11}, {600, 600, 13, 13}}}}, 11, 11, 500},
 		"a node that lags behind the backup":  {[]series{{900, []seen{{0, 50, 9, 9}}}}, 10, 10, 100},
 	} {
 		t.Run(name, func(t *testing.T) {
