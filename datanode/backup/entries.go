@@ -274,18 +274,20 @@ func (s *Shipper) begin(ctx context.Context) (gap, waits bool, err error) {
 	if err != nil {
 		return false, false, err
 	}
+	newest, err := s.repo.Find(ctx, "")
+	if err != nil && !errors.Is(err, ErrNotFound) {
+		return false, false, err
+	}
 	st := s.log.State()
 	after, found := s.limit(), false
-	reused := false // the stored log has other entries in this node's epoch, and the backups may have them too
+	forked := false // the newest backup may have entries that this log doesn't have
 	s.next = part{}
 	if len(parts) > 0 {
 		after = st.First - 1
-	} else if b, err := s.repo.Find(ctx, ""); err == nil && b.Index > 0 {
+	} else if newest.Index > 0 {
 		// Nothing was written between that backup and the last node's end. The backup's own last entry is stored too, so that a
 		// restore can tell whether this log continues it.
-		after = min(after, max(b.Index, st.First)-1)
-	} else if err != nil && !errors.Is(err, ErrNotFound) {
-		return false, false, err
+		after = min(after, max(newest.Index, st.First)-1)
 	}
 	for _, p := range slices.Backward(parts) {
 		if st.LastEpoch < p.epoch || st.LastEpoch == p.epoch && st.Last < p.last {
@@ -302,14 +304,14 @@ func (s *Shipper) begin(ctx context.Context) (gap, waits bool, err error) {
 		if p.last < st.First {
 			break
 		}
-		reused = reused || st.LastEpoch == p.epoch
+		forked = forked || st.LastEpoch == p.epoch || newest.Index >= p.first
 	}
 	s.Close()
 	if s.pin, err = s.log.Pin(after); err != nil {
 		return false, false, err
 	}
 	s.next.first = after + 1
-	return !found || reused, false, nil
+	return !found || forked, false, nil
 }
 
 // store stores one part of what there is up to an index.

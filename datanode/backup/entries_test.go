@@ -2,6 +2,7 @@ package backup
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -75,6 +76,27 @@ func TestLostEntriesFillNoGap(t *testing.T) {
 	step(t, second, true)
 	if _, err := stored(t, r, 0); !errors.Is(err, replog.ErrGone) {
 		t.Errorf("from one log into the other: %v", err)
+	}
+}
+
+// When a new epoch overrides entries that the newest backup has, the log no longer continues that backup, and another one is needed.
+func TestOverriddenBackupIsAGap(t *testing.T) {
+	for index, gap := range map[uint64]bool{10: false, 25: true} {
+		r := newRepo(t, t.TempDir(), "")
+		a, b := newLog(t, replog.Start{History: "h"}), newLog(t, replog.Start{History: "h"})
+		first, second := r.Ship(a, func() uint64 { return a.State().Last }), r.Ship(b, func() uint64 { return b.State().Last })
+		defer first.Close()
+		defer second.Close()
+		step(t, first, true)
+		for _, to := range []uint64{10, 30} {
+			add(t, a, 1, to)
+			step(t, first, false)
+		}
+		_, err := r.put(t.Context(), fmt.Sprintf("backups/20261226t090149.179z-%d-fgy73sjl.json", index), 2, content([]byte("{}")))
+		must(t, err)
+		add(t, b, 1, 10)
+		add(t, b, 2, 15)
+		step(t, second, gap)
 	}
 }
 
