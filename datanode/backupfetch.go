@@ -78,23 +78,59 @@ func (f *Fetch) Run(ctx context.Context, dir string) (got FetchedBackup, err err
 	if err != nil {
 		return got, err
 	}
-	b, err := f.find(ctx, repo)
+	newest, err := f.find(ctx, repo)
 	if err != nil {
 		return got, fmt.Errorf("%s: %w", f.Place, err)
 	}
 	if err := replication.DiscardUnfinished(vfs.Default, dir); err != nil {
 		return got, err
 	}
+	if f.Name != "" && f.At.IsZero() {
+		return f.download(ctx, repo, newest, dir)
+	}
+	// A failover that loses entries, or a data directory that is put back, leaves backups that the stored log doesn't continue. The log
+	// then goes on from an earlier backup.
+	for b := newest; ; {
+		got, err = f.advance(ctx, repo, b, dir)
+		if !errors.Is(err, replication.ErrForked) || !f.forkedInTime(ctx, repo, b) {
+			return got, err
+		}
+		if err := replication.DiscardSave(vfs.Default, dir); err != nil {
+			return got, err
+		}
+		var ok bool
+		if b, ok, err = newestBefore(ctx, repo, b.Made.Add(-time.Millisecond)); err != nil {
+			return got, err
+		}
+		if !ok {
+			got, err = f.download(ctx, repo, newest, dir)
+			got.Broken = fmt.Errorf("it doesn't go on from the backup %s, or from an earlier one", newest.Name)
+			return got, err
+		}
+	}
+}
+
+// forkedInTime reports whether the stored log had replaced a backup's last entry by the moment. If not, the backup may have writes of the
+// moment that the log lacks.
+func (f *Fetch) forkedInTime(ctx context.Context, repo *backup.Repo, b backup.Backup) bool {
+	if f.At.IsZero() {
+		return true
+	}
+	var e replog.Entry
+	errRead := errors.New("the entry is read")
+	err := repo.Read(ctx, b.Index-1, func(body []byte) error { return cmp.Or(e.Decode(body), errRead) })
+	return errors.Is(err, errRead) && e.TimeMS <= f.At.UnixMilli()
+}
+
+// download writes a backup into dir as it is.
+func (f *Fetch) download(ctx context.Context, repo *backup.Repo, b backup.Backup, dir string) (FetchedBackup, error) {
+	f.entriesOf.Store(0) // the progress starts over with each backup
+	f.files.Done.Store(0)
 	m, err := repo.Fetch(ctx, b, dir, &f.files)
 	if err != nil {
-		return got, err
+		return FetchedBackup{}, err
 	}
-	got = FetchedBackup{Name: b.Name, Made: b.Made, Index: b.Index, Files: len(m.Files), Bytes: m.Bytes, DataUntil: b.Made, MetadataUntil: b.Made}
-	if f.Name != "" && f.At.IsZero() {
-		return got, nil
-	}
-	err = f.advance(ctx, repo, dir, &got)
-	return got, err
+	return FetchedBackup{Name: b.Name, Made: b.Made, Index: b.Index, Files: len(m.Files), Bytes: m.Bytes, DataUntil: b.Made, MetadataUntil: b.Made}, nil
 }
 
 func (f *Fetch) find(ctx context.Context, repo *backup.Repo) (backup.Backup, error) {
@@ -108,23 +144,27 @@ func (f *Fetch) find(ctx context.Context, repo *backup.Repo) (backup.Backup, err
 	return b, err
 }
 
-// advance applies the stored log and the stored metadata to the backup in dir, and notes in got how far they went.
-func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, dir string, got *FetchedBackup) error {
+// advance writes a backup into dir, and applies the stored log and the stored metadata to it.
+func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, b backup.Backup, dir string) (got FetchedBackup, err error) {
 	toMS := int64(math.MaxInt64)
 	if !f.At.IsZero() {
 		toMS = f.At.UnixMilli()
 	}
 	// The metadata is listed before and after the log is read, since the cluster may still run. The first list has a mark that fits the
 	// log, and the second one has the views that the log needs.
-	before, err := repo.Metadata(ctx, got.Made.UnixMilli())
+	before, err := repo.Metadata(ctx, b.Made.UnixMilli())
 	if err != nil {
-		return err
+		return got, err
 	}
 	spans, err := repo.Spans(ctx)
 	if err != nil {
-		return err
+		return got, err
 	}
-	f.entriesOf.Store(entriesUpTo(spans, got, toMS))
+	// Nothing may fail between the download and Advance: dir would be left as a valid save, without the log.
+	if got, err = f.download(ctx, repo, b, dir); err != nil {
+		return got, err
+	}
+	f.entriesOf.Store(entriesUpTo(spans, b, toMS))
 	var broken error // why the last read of the log ended early
 	read := func(ctx context.Context, after uint64, take func(body []byte) error) error {
 		err := repo.Read(ctx, after, func(body []byte) error {
@@ -157,9 +197,9 @@ func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, dir string, got 
 		return view, got.Reached(), err
 	})
 	if errors.Is(err, replication.ErrForked) && len(spans) > 0 && spans[len(spans)-1].ToMS < got.Made.UnixMilli() {
-		return nil // the backup is newer than all of that log
+		return got, nil // the backup is newer than all of that log
 	}
-	return err
+	return got, err
 }
 
 // unreadable reports whether an error is about one stored object, and would come again: what precedes the object can still be used.
@@ -169,7 +209,7 @@ func unreadable(err error) bool {
 }
 
 // entriesUpTo estimates how many stored entries lead from a backup to a moment, as if they had been written at a steady rate.
-func entriesUpTo(spans []replog.Span, from *FetchedBackup, toMS int64) int64 {
+func entriesUpTo(spans []replog.Span, from backup.Backup, toMS int64) int64 {
 	for _, s := range spans {
 		if s.First > from.Index+1 || s.Last <= from.Index {
 			continue

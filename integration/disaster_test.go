@@ -251,23 +251,33 @@ func TestFetchTellsWhatIsMissing(t *testing.T) {
 	wantRefused(t, startServer(t, "--from", logAlone.Directory), "the token of a namespace that the log has purged", gone)
 }
 
+// copyDirectory stops the server and copies its data directory. Each call of live puts the copy back, starts the server, and sets keys of acme.
+func (b *backedUp) copyDirectory() (live func(keys ...string)) {
+	b.stop()
+	copied := filepath.Join(b.t.TempDir(), "copy")
+	must(b.t, os.CopyFS(copied, os.DirFS(b.dir)))
+	return func(keys ...string) {
+		must(b.t, errors.Join(os.RemoveAll(b.dir), os.CopyFS(b.dir, os.DirFS(copied))))
+		b.restart()
+		for _, key := range keys {
+			b.until("taking writes", func(ctx context.Context) error { return b.redis(b.acme).Set(ctx, key, "v", 0).Err() })
+		}
+	}
+}
+
 // A data directory that was put back gives the same numbers to other entries. The stored log of its first life isn't applied to a backup of
 // its second one.
 func TestLogOfAnotherLife(t *testing.T) {
 	t.Parallel()
 	b := startBackedUp(t)
 	b.backUp()
-	b.stop()
-	copied := filepath.Join(t.TempDir(), "copy")
-	must(t, os.CopyFS(copied, os.DirFS(b.dir)))
-	live := func(keys ...string) {
-		must(t, errors.Join(os.RemoveAll(b.dir), os.CopyFS(b.dir, os.DirFS(copied))))
-		b.restart()
-		for _, key := range keys {
-			b.until("taking writes", func(ctx context.Context) error { return b.redis(b.acme).Set(ctx, key, "v", 0).Err() })
-		}
+	live := b.copyDirectory()
+	// Each life begins an epoch, whose number is a revision. Changes of the metadata make sure that the first life's is the higher one.
+	b.restart()
+	for range 10 {
+		b.createToken()
 	}
-	live("a1", "a2", "a3", "a4", "a5", "a6")
+	b.copyDirectory()("a1", "a2", "a3", "a4", "a5", "a6")
 	b.fetchAt(momentBetween())
 	b.stop()
 	live("b1")
@@ -282,6 +292,60 @@ func TestLogOfAnotherLife(t *testing.T) {
 		t.Fatalf("%+v", f)
 	}
 	wantKeys(t, startServer(t, "--from", f.Directory), b.acme, "b1", "before")
+}
+
+// The cluster is lost after its data directory was put back, and before its next backup. The stored log continues an earlier backup than the
+// newest, and both lives have given the same id to different namespaces.
+func TestNewestBackupOfAnotherLife(t *testing.T) {
+	t.Parallel()
+	b := startBackedUp(t)
+	b.backUp()
+	live := b.copyDirectory()
+	b.restart()
+	b.until("taking writes", func(ctx context.Context) error { return b.redis(b.acme).Set(ctx, "a1", "v", 0).Err() })
+	first := b.createNamespace("first")
+	b.mustCLI("backup", "run")
+	firstEnd := momentBetween()
+	b.fetchAt(firstEnd)
+	b.stop()
+	manifests := func() []string {
+		names, err := filepath.Glob(filepath.Join(b.place, "backups", "*"))
+		must(t, err)
+		return names
+	}
+	ofFirstLife := manifests()
+	live("b1", "b2", "b3")
+	second := b.createNamespace("second")
+	b.set(second, "secret")
+	at := momentBetween()
+	b.fetchAt(at)
+	b.kill()
+	for _, name := range manifests()[len(ofFirstLife):] {
+		must(t, os.Remove(name))
+	}
+
+	if f := b.fetch("--at", firstEnd.Format(time.RFC3339Nano)); f.code == 0 {
+		t.Errorf("a moment of the first life, whose log is replaced: %+v", f)
+	}
+	if f := b.fetch("--at", at.Format(time.RFC3339Nano)); f.code != 0 {
+		t.Errorf("a moment of the second life: %+v", f)
+	}
+	f := b.fetch()
+	if f.code != 0 {
+		t.Fatalf("%+v", f)
+	}
+	p := startServer(t, "--from", f.Directory)
+	wantKeys(t, p, b.acme, "b1", "b2", "b3", "before")
+	wantKeys(t, p, second, "secret")
+	wantRefused(t, p, "the token of the first life's namespace", first)
+
+	for _, name := range ofFirstLife[:len(ofFirstLife)-1] {
+		must(t, os.Remove(name))
+	}
+	if f = b.fetch(); f.code != 5 || !strings.Contains(f.stderr, "doesn't go on from") {
+		t.Fatalf("without an earlier backup: %+v", f)
+	}
+	wantKeys(t, startServer(t, "--from", f.Directory), b.acme, "a1", "before")
 }
 
 // testdata/place-8e4d95e.tgz is a place that release 8e4d95e wrote. Its backup has the namespace acme (id 9, token acme-token-of-8e4d95e) with the

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -92,10 +93,12 @@ func Advance(ctx context.Context, fs vfs.FS, dir string, o store.Options, read E
 	if toMS < man.MadeMs {
 		return fmt.Errorf("%w: the save was made after it, at %s", ErrNoPast, r.Made.UTC().Format(time.RFC3339))
 	}
-	if err := read.follows(ctx, saved); err != nil {
+	if err := renameManifest(fs, dir, saveFile, advancingFile); err != nil { // before the first read, which may fail or be interrupted
 		return err
 	}
-	if err := errors.Join(fs.Rename(fs.PathJoin(dir, saveFile), fs.PathJoin(dir, advancingFile)), diskfile.SyncDir(fs, dir)); err != nil {
+	if err := read.follows(ctx, saved); errors.Is(err, ErrForked) {
+		return cmp.Or(renameManifest(fs, dir, advancingFile, saveFile), err)
+	} else if err != nil {
 		return err
 	}
 	if err := r.apply(ctx, o, read, man, toMS); err != nil {
@@ -126,6 +129,10 @@ func Advance(ctx context.Context, fs vfs.FS, dir string, o store.Options, read E
 	return errors.Join(fs.Remove(fs.PathJoin(dir, advancingFile)), diskfile.SyncDir(fs, dir))
 }
 
+func renameManifest(fs vfs.FS, dir, from, to string) error {
+	return errors.Join(fs.Rename(fs.PathJoin(dir, from), fs.PathJoin(dir, to)), diskfile.SyncDir(fs, dir))
+}
+
 // AdvanceSave is Advance to a moment, which keeps the save's view. It returns the time of the last entry.
 //
 // Deprecated: use Advance, which can bring the view up to the moment too.
@@ -135,6 +142,14 @@ func AdvanceSave(ctx context.Context, fs vfs.FS, dir string, o store.Options, re
 		return r.View, at, nil
 	})
 	return last, err
+}
+
+// DiscardSave removes the files of the save in dir. If it is interrupted, DiscardUnfinished removes the rest.
+func DiscardSave(fs vfs.FS, dir string) error {
+	if err := renameManifest(fs, dir, saveFile, advancingFile); err != nil {
+		return err
+	}
+	return DiscardUnfinished(fs, dir)
 }
 
 // DiscardUnfinished removes the files of a save that an Advance has left unfinished in dir. It leaves any other directory alone.

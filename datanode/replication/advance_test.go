@@ -98,6 +98,21 @@ func TestAdvanceOnAFullDisk(t *testing.T) {
 	}
 }
 
+// A save that failed to get its log must not pass for the result, and must not be in the way of another attempt.
+func TestAdvanceWithoutTheStorage(t *testing.T) {
+	k := newKeeper(t, vfs.NewMem())
+	k.fill(0, 20)
+	dir := k.mustSave()
+	read := func(context.Context, uint64, func([]byte) error) error { return syscall.ETIMEDOUT }
+	if err := Advance(t.Context(), k.fs, dir, k.options(dir), read, math.MaxInt64, nil); !errors.Is(err, syscall.ETIMEDOUT) {
+		t.Fatal(err)
+	}
+	if _, err := OpenSave(k.fs, dir); !errors.Is(err, ErrNoSave) {
+		t.Errorf("the directory opens with %v, want ErrNoSave", err)
+	}
+	k.usableOrDiscarded(k.fs, dir)
+}
+
 // Two lives of one data directory have the same epoch and indexes, and other entries.
 func TestAdvanceRefusesAnotherLog(t *testing.T) {
 	k, other := newKeeper(t, vfs.NewMem()), newKeeper(t, vfs.NewMem())
