@@ -18,7 +18,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// FetchedBackup is the result of a fetch.
+// FetchedBackup is the backup that a fetch has taken.
 type FetchedBackup struct {
 	Name  string
 	Made  time.Time
@@ -26,7 +26,11 @@ type FetchedBackup struct {
 	Files int
 	Bytes int64
 	Until time.Time // of the last entry that the stored log has added; zero: there was none
+}
 
+// FetchResult is a fetched backup, and how far the stored log and metadata have brought it.
+type FetchResult struct {
+	FetchedBackup
 	// DataUntil and MetadataUntil are the times up to which no write, and no change of namespaces, tokens and settings, is missing.
 	DataUntil, MetadataUntil time.Time
 	// Broken is a gap or a damaged object that has ended the data or the metadata early.
@@ -36,7 +40,7 @@ type FetchedBackup struct {
 }
 
 // Reached is the moment that the save stands for.
-func (f FetchedBackup) Reached() time.Time {
+func (f FetchResult) Reached() time.Time {
 	if f.DataUntil.Before(f.MetadataUntil) {
 		return f.DataUntil
 	}
@@ -63,14 +67,17 @@ func (f *Fetch) Progress() (log bool, done, total int64) {
 	return false, f.files.Done.Load(), f.files.Total.Load()
 }
 
-// FetchBackup is Fetch.Run for callers that show no progress.
+// FetchBackup is Fetch.Run, with FetchResult.Broken as an error.
+//
+// Deprecated: use Fetch, which also tells the moment reached and what is missing.
 func FetchBackup(ctx context.Context, c BackupConfig, place, name, dir string, at time.Time) (FetchedBackup, error) {
-	return (&Fetch{Config: c, Place: place, Name: name, At: at}).Run(ctx, dir)
+	got, err := (&Fetch{Config: c, Place: place, Name: name, At: at}).Run(ctx, dir)
+	return got.FetchedBackup, cmp.Or(err, got.Broken)
 }
 
 // Run fetches into dir, which exists, and is empty or was left by a Run that was cut short. Without an error dir holds a usable save, but it
 // may be of an earlier moment than was asked for: the caller has to look at the result.
-func (f *Fetch) Run(ctx context.Context, dir string) (got FetchedBackup, err error) {
+func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error) {
 	if f.At.After(time.Now()) {
 		return got, fmt.Errorf("%s is in the future", f.At.UTC().Format(time.RFC3339))
 	}
@@ -123,14 +130,15 @@ func (f *Fetch) forkedInTime(ctx context.Context, repo *backup.Repo, b backup.Ba
 }
 
 // download writes a backup into dir as it is.
-func (f *Fetch) download(ctx context.Context, repo *backup.Repo, b backup.Backup, dir string) (FetchedBackup, error) {
+func (f *Fetch) download(ctx context.Context, repo *backup.Repo, b backup.Backup, dir string) (FetchResult, error) {
 	f.entriesOf.Store(0) // the progress starts over with each backup
 	f.files.Done.Store(0)
 	m, err := repo.Fetch(ctx, b, dir, &f.files)
 	if err != nil {
-		return FetchedBackup{}, err
+		return FetchResult{}, err
 	}
-	return FetchedBackup{Name: b.Name, Made: b.Made, Index: b.Index, Files: len(m.Files), Bytes: m.Bytes, DataUntil: b.Made, MetadataUntil: b.Made}, nil
+	fetched := FetchedBackup{Name: b.Name, Made: b.Made, Index: b.Index, Files: len(m.Files), Bytes: m.Bytes}
+	return FetchResult{FetchedBackup: fetched, DataUntil: b.Made, MetadataUntil: b.Made}, nil
 }
 
 func (f *Fetch) find(ctx context.Context, repo *backup.Repo) (backup.Backup, error) {
@@ -145,7 +153,7 @@ func (f *Fetch) find(ctx context.Context, repo *backup.Repo) (backup.Backup, err
 }
 
 // advance writes a backup into dir, and applies the stored log and the stored metadata to it.
-func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, b backup.Backup, dir string) (got FetchedBackup, err error) {
+func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, b backup.Backup, dir string) (got FetchResult, err error) {
 	toMS := int64(math.MaxInt64)
 	if !f.At.IsZero() {
 		toMS = f.At.UnixMilli()

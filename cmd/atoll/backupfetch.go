@@ -92,9 +92,9 @@ func newFetch(c *config, place, when string) (f *datanode.Fetch, err error) {
 }
 
 // fetch runs a fetch into a directory, and shows its progress.
-func (p *program) fetch(ctx context.Context, f *datanode.Fetch, dir string) (datanode.FetchedBackup, error) {
+func (p *program) fetch(ctx context.Context, f *datanode.Fetch, dir string) (datanode.FetchResult, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
-		return datanode.FetchedBackup{}, err
+		return datanode.FetchResult{}, err
 	}
 	defer p.showProgress(ctx, func() progress {
 		log, done, total := f.Progress()
@@ -110,7 +110,7 @@ func (p *program) fetch(ctx context.Context, f *datanode.Fetch, dir string) (dat
 const metadataLagMax = 3 * time.Second
 
 // reachedText says which moment a fetch has reached.
-func reachedText(f datanode.FetchedBackup) string {
+func reachedText(f datanode.FetchResult) string {
 	text := "the moment reached is " + momentText(f.Reached())
 	if f.DataUntil.Sub(f.MetadataUntil) > metadataLagMax || len(f.UnknownNamespaces) > 0 {
 		text += fmt.Sprintf("; the data goes on to %s, but no later change of namespaces and tokens is stored: a token that was revoked in between works again", momentText(f.DataUntil))
@@ -119,7 +119,7 @@ func reachedText(f datanode.FetchedBackup) string {
 }
 
 // missingFrom says what a fetch lacks of what was asked for; empty: nothing. at is zero for the end of the stored log.
-func missingFrom(f datanode.FetchedBackup, at time.Time) string {
+func missingFrom(f datanode.FetchResult, at time.Time) string {
 	var missing []string
 	if f.Broken != nil {
 		missing = append(missing, fmt.Sprintf("the stored log can't be followed to its end (%v)", f.Broken))

@@ -29,7 +29,7 @@ type restoration struct {
 
 	fetch   *datanode.Fetch // nil: the source is a save
 	save    *datanode.Save
-	fetched datanode.FetchedBackup
+	fetched datanode.FetchResult
 
 	meta, data            *dataDir // the same for a server
 	clusterAddr, httpAddr string   // of the metadata node; a start with others corrects them

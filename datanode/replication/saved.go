@@ -111,7 +111,7 @@ type Saved struct {
 	man  *saveManifest
 	view *tenant.View
 
-	unknown []uint64 // set by Verify
+	unknown *[]uint64 // set by Verify; a pointer keeps Saved comparable
 }
 
 // OpenSave reads a save, but for its tables and entries, which Verify does. Errors are ErrNoSave and
@@ -197,12 +197,17 @@ func (s *Saved) Verify(ctx context.Context, options func(dir string) store.Optio
 	if at := got.Applied; at.Index != s.man.To || at.History != s.man.History || at.Epoch != s.man.Epoch {
 		return fmt.Errorf("%s: %w: it goes up to entry %d of epoch %d, and went up to %d of %d", s.dir, ErrSaveDamage, at.Index, at.Epoch, s.man.To, s.man.Epoch)
 	}
-	s.unknown = slices.DeleteFunc(got.Namespaces, func(id uint64) bool { return s.view.Namespace(id) != nil })
+	s.unknown = new(slices.DeleteFunc(got.Namespaces, func(id uint64) bool { return s.view.Namespace(id) != nil }))
 	return nil
 }
 
 // Unknown returns the ids of the namespaces whose rows Verify has found, and which the view doesn't have, ascending.
-func (s *Saved) Unknown() []uint64 { return s.unknown }
+func (s *Saved) Unknown() []uint64 {
+	if s.unknown == nil {
+		return nil
+	}
+	return *s.unknown
+}
 
 // names says whether a finding is of one of the save's files.
 func (s *Saved) names(found replog.Finding) bool {
