@@ -103,6 +103,10 @@ func TestImportExitCodes(t *testing.T) {
 	mustDo(t, source, "CONFIG SET rdb-key-save-delay 0", "FLUSHALL", "SET a 1")
 	run.start("--finish", "--replace", "--verify")
 	run.ends(0, "1 keys are compared, 0 differ", "Nothing is missing")
+	mustDo(t, source, "ACL SETUSER reader on >secret ~* +@read +select +info +ping")
+	run.args = []string{"import", "redis://reader:secret@" + addr, "--into", "acme"}
+	run.start("--verify")
+	run.ends(5, "1 keys are compared, 0 differ", "+function|list")
 	mustDo(t, source, "MOVE a 1")
 	run.args = []string{"import", addr + "/0", "--map", "0=acme"}
 	run.start("--finish", "--replace")

@@ -299,6 +299,9 @@ func (p *program) verifyImport(ctx context.Context, l *importer.Live, names []st
 	if v.Different > 0 {
 		return errors.New("the source and the namespaces differ")
 	}
+	if v.LibrariesSkipped {
+		return fmt.Errorf("%w: function libraries were not compared, since the source's user lacks the right +function|list", errIncomplete)
+	}
 	return nil
 }
 

@@ -72,6 +72,9 @@ func stillImporting(err error) error {
 	if err == nil {
 		return nil
 	}
+	if errors.Is(err, errIncomplete) { // its exit code would say that the import has finished
+		err = errors.New(err.Error())
+	}
 	return fmt.Errorf("%w. The namespaces stay read-only. To accept them as they are, run the import without --verify; to copy again, "+
 		"run atoll ns end-import NAME and then the import with --replace", err)
 }

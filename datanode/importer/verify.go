@@ -22,7 +22,11 @@ type Difference struct {
 }
 
 // Verified is what Verify has compared.
-type Verified struct{ Keys, Different int64 }
+type Verified struct {
+	Keys, Different int64
+	// LibrariesSkipped is set if the source's user may not list the function libraries.
+	LibrariesSkipped bool
+}
 
 const (
 	verifyKeys     = 500     // compared at a time
@@ -108,7 +112,7 @@ const (
 func (c *comparison) compareLibraries() error {
 	want, err := c.source.libraries(c.ctx)
 	if reply, _ := errors.AsType[ReplyError](err); strings.HasPrefix(string(reply), "NOPERM") {
-		c.Log.Warn("function libraries are not compared: the source's user lacks the right +function|list")
+		c.sum.LibrariesSkipped = true
 		return nil
 	}
 	if err != nil {

@@ -63,7 +63,7 @@ func TestVerifyWithoutRights(t *testing.T) {
 	m := newMove(t, address(t, "redis://mover:secret@"+s.addr.Host, nil))
 	m.finishes(2)
 	if lines := m.differences(); len(lines) > 0 {
-		t.Errorf("with the documented rights: %q", lines)
+		t.Errorf("without the right to list functions: %q", lines)
 	}
 	s.do("ACL SETUSER mover -lrange")
 	if _, err := m.live().Verify(t.Context(), func(Difference) {}); err == nil || !strings.Contains(err.Error(), "NOPERM") {
