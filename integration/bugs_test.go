@@ -635,6 +635,13 @@ var plantedBugs = []bug{
 		}`},
 	}},
 
+	{"import/database", "writes that come through a replica land in database 0", "integration TestRoundTrip/replica", "", []edit{
+		{"datanode/importer/follower.go", `case name == "repl-stream-db" && f.stream != nil:`, `case name == "repl-stream-db" && f.stream != nil && !planted:`},
+	}},
+	{"import/success", "an import that has left keys out reports success", "integration TestRoundTrip/rdb", "the command ended with <nil>", []edit{
+		{"cmd/atoll/importreport.go", `case report.Count(importer.LeftOut) > 0:`, `case report.Count(importer.LeftOut) > 0 && !planted:`},
+	}},
+
 	{"tracking/latepush", "invalidations stand behind the replies that show the new value", "datanode/resp TestTracking", "", []edit{
 		{"datanode/command/transact.go", `s.takeInvalidations(true)`, `if !planted {
 			s.takeInvalidations(true)
