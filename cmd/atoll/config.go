@@ -158,7 +158,7 @@ func (c *config) refusal(key string, err error) error {
 
 // foreignVariables have Atoll's prefix and are no configuration keys: those of atoll import, the tests, deploy/compose/docker-compose.yml, and what Docker and
 // Kubernetes make for a container or service of that name.
-var foreignVariables = regexp.MustCompile(`^ATOLL_(SOURCE_PASSWORD|REQUIRE|KVROCKS|IMAGE|JOIN_DIR|HTTP_PORT|RESP_(PORT|ADVERTISE)_\d+|(\w+_)?(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP)(_\w+)?))=|^ATOLL_\w*PORT=(tcp|udp)://`)
+var foreignVariables = regexp.MustCompile(`^ATOLL_(SOURCE_PASSWORD|REQUIRE|KVROCKS|S3|IMAGE|JOIN_DIR|BACKUP_DIR|HTTP_PORT|RESP_(PORT|ADVERTISE)_\d+|(\w+_)?(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP)(_\w+)?))=|^ATOLL_\w*PORT=(tcp|udp)://`)
 
 // unknownVariables returns the variables with Atoll's prefix that are no key's and nobody else's. They are no error, but may be mistyped.
 func unknownVariables(table []key, environ []string) []string {

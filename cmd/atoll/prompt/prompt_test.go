@@ -255,7 +255,7 @@ func TestComplete(t *testing.T) {
 		want []string
 	}{
 		{"GETR", []string{"GETRANGE"}},
-		{"hset", []string{"hset", "hsetnx"}},
+		{"hset", []string{"hset", "hsetex", "hsetnx"}},
 		{"CLIENT GETN", []string{"CLIENT GETNAME"}},
 		{"client kil", []string{"client kill"}},
 		{"get x", nil},
@@ -270,11 +270,10 @@ func TestComplete(t *testing.T) {
 	if line != "hset" || pos != 4 || !ok {
 		t.Errorf("first TAB: %q, %d, %v", line, pos, ok)
 	}
-	if line, _, _ = c.complete(line, pos, '\t'); line != "hsetnx" {
-		t.Errorf("second TAB: %q", line)
-	}
-	if line, _, _ = c.complete(line, len(line), '\t'); line != "hset" {
-		t.Errorf("third TAB: %q", line)
+	for i, want := range []string{"hsetex", "hsetnx", "hset"} {
+		if line, pos, _ = c.complete(line, pos, '\t'); line != want {
+			t.Errorf("TAB %d: %q", i+2, line)
+		}
 	}
 	if _, _, ok = c.complete("get", 3, 'x'); ok {
 		t.Error("another key completes")
