@@ -177,7 +177,7 @@ func (h *scriptCall) pass(args [][]byte) Error {
 	*gate = candidate{ex: c.ex, session: c.Session, args: args, primary: c.lease.Primary()}
 	defer func() { *gate = candidate{} }()
 	h.call = planned{}
-	if checkKnown(gate) != "" || gate.cmd.subs != nil && len(args) > 1 {
+	if checkKnown(gate) != "" || gate.cmd.subs != nil && len(args) > 1 && gate.cmd.ArityOK(len(args)) {
 		return errScriptUnknown
 	}
 	cmd := gate.cmd
