@@ -177,16 +177,21 @@ func (r *trip) finish(run *importRun, flags ...string) {
 	r.output = run.out.String()
 }
 
-// follow copies, has the source written to while the import follows it, kills the import, and finishes it with a second command. Only the output
-// of that command counts, as for an operator who has closed the first terminal.
-func (r *trip) follow(run *importRun, write func()) {
+// follow copies, writes to the source while the import follows it, kills the import, and finishes it with a second command. Only the output
+// of that command counts, since the first one's may be long gone.
+func (r *trip) follow(run *importRun, source clients, write func()) {
+	await := func(key string) {
+		r.server.until(key, func(ctx context.Context) error {
+			_, err := r.server.do(ctx, r.tenants[1].token, "GET", key)
+			return err
+		})
+	}
 	run.start()
 	defer run.kill()
-	r.server.until("copied", func(ctx context.Context) error {
-		_, err := r.server.do(ctx, r.tenants[1].token, "GET", "copied")
-		return err
-	})
+	await("copied")
 	write()
+	must(r.T, source(r.tenants[1]).Set(r.Context(), "followed", "yes", 0).Err())
+	await("followed") // otherwise the second command might copy everything again, and no write would have come through the stream
 	run.kill()
 	run.out.Reset()
 	r.finish(run, "--finish")
@@ -200,7 +205,7 @@ func (r *trip) startRedis(args ...string) (addr string, c clients) {
 func (r *trip) fromPrimary() {
 	addr, source := r.startRedis()
 	r.writeBefore(source)
-	r.follow(r.importRedis("redis://"+addr), func() { r.writeAfter(source) })
+	r.follow(r.importRedis("redis://"+addr), source, func() { r.writeAfter(source) })
 	r.check(source, r.byToken(r.server.respAddr))
 }
 
@@ -213,23 +218,16 @@ func (r *trip) fromReplica() {
 	waitFor(r.T, func() bool {
 		return strings.Contains(last.Info(r.Context(), "replication").Val(), "master_link_status:up")
 	})
-	replicated := func(mark string) {
-		must(r.T, primary(r.tenants[1]).Set(r.Context(), mark, "yes", 0).Err())
-		waitFor(r.T, func() bool { return last.Exists(r.Context(), mark).Val() == 1 })
-	}
 	r.writeBefore(primary)
-	replicated("before")
-	r.follow(r.importRedis("redis://"+addr), func() {
-		r.writeAfter(primary)
-		replicated("after")
-	})
+	waitFor(r.T, func() bool { return last.Exists(r.Context(), "copied").Val() == 1 })
+	r.follow(r.importRedis("redis://"+addr), primary, func() { r.writeAfter(primary) })
 	r.check(primary, r.byToken(r.server.respAddr))
 }
 
 func (r *trip) byScan() {
 	addr, source := r.startRedis("--notify-keyspace-events", "EA")
 	r.writeBefore(source)
-	r.follow(r.importRedis("redis://"+addr, "--scan"), func() { r.writeAfter(source) })
+	r.follow(r.importRedis("redis://"+addr, "--scan"), source, func() { r.writeAfter(source) })
 	r.check(source, r.byToken(r.server.respAddr))
 }
 
@@ -265,7 +263,7 @@ func (r *trip) fromKvrocks() {
 	}
 	source := r.byToken(k.Addr())
 	r.writeBefore(source)
-	r.follow(r.importCommand("kvrocks://:admin@"+k.Addr()), func() {
+	r.follow(r.importCommand("kvrocks://:admin@"+k.Addr()), source, func() {
 		r.writeAfter(source)
 		late := &tripTenant{name: "late", token: "the-secret-of-late"}
 		k.Do("admin", []string{"NAMESPACE", "ADD", late.name, late.token})

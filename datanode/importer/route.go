@@ -103,7 +103,7 @@ func (f *follower) queue(target, db int, words [][]byte) {
 	f.queued[target] = append(f.queued[target], Command{db, words})
 }
 
-// send gives each namespace what is queued for it. That leads to where the stream is, and whoever is there already has it.
+// send gives each namespace the commands queued for it, unless its position shows that it has them already.
 func (f *follower) send(ctx context.Context, lenient bool) error {
 	first, notes := f.Routes.Targets[0], f.notes
 	f.notes = notes[:0]
