@@ -44,7 +44,11 @@ func (p *pair) do(dial func() net.Conn, lines ...string) (last any) {
 }
 
 func (p *pair) awaitLink(status string) {
+	deadline := time.Now().Add(time.Minute)
 	for !strings.Contains(fmt.Sprintf("%s", p.do(p.replica, "INFO replication")), "master_link_status:"+status) {
+		if time.Now().After(deadline) {
+			p.t.Fatalf("the replica's link is not %s after a minute", status)
+		}
 		time.Sleep(10 * time.Millisecond)
 	}
 }
