@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"sync"
 	"testing"
 
 	"google.golang.org/grpc"
@@ -21,6 +22,7 @@ import (
 // lostNode is a data node that keeps lost writes.
 type lostNode struct {
 	grpc.ClientConnInterface
+	mu      sync.Mutex // the API calls several nodes at once
 	asked   *atollpb.LostRequest
 	backups *atollpb.BackupsRequest
 	answer  *atollpb.LostResponse
@@ -33,6 +35,8 @@ type lostNode struct {
 
 // Invoke is grpc.ClientConnInterface.
 func (n *lostNode) Invoke(_ context.Context, _ string, args, reply any, _ ...grpc.CallOption) error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
 	if r, ok := args.(*atollpb.UnflushRequest); ok {
 		return n.unflush(r, reply)
 	}
