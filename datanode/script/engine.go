@@ -126,6 +126,8 @@ type state struct {
 	resp   int    // the protocol that it wants of commands' replies
 	ended  error  // by the host
 
+	textHeld int // bytes of text that are charged to the script
+
 	worlds  worlds
 	loading *loading // of a library whose code runs
 
@@ -155,7 +157,7 @@ func (e *Engine) state() (*state, error) {
 func (s *state) begin(h Host) {
 	s.host, s.resp, s.ended, s.sound = h, 2, nil, false
 	s.began = time.Since(s.engine.since)
-	s.paused, s.allowed = s.began, memoryFree
+	s.paused, s.allowed, s.textHeld = s.began, memoryFree, 0
 	s.lua.Seed(rand.Int32()) // Redis' generator goes on from script to script
 }
 

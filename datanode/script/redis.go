@@ -163,7 +163,9 @@ func setRepl(c *lua.Call) error {
 }
 
 func (s *state) aclCheck(c *lua.Call) error {
-	if reason := s.read(c); reason != "" {
+	if reason, err := s.read(c); err != nil {
+		return err
+	} else if reason != "" {
 		return fail(c, reason)
 	}
 	allowed, known := s.host.Allows(s.args)
@@ -173,10 +175,10 @@ func (s *state) aclCheck(c *lua.Call) error {
 	return c.Return(lua.Bool(allowed))
 }
 
-// read takes the words of a command from the arguments, or returns what is wrong with them.
-func (s *state) read(c *lua.Call) (reason string) {
+// read takes the words of a command from the arguments, or returns what is wrong with them. An error ends the script.
+func (s *state) read(c *lua.Call) (reason string, err error) {
 	if c.Len() == 0 {
-		return "ERR Please specify at least one argument for this redis lib call"
+		return "ERR Please specify at least one argument for this redis lib call", nil
 	}
 	size := 0
 	for i := 1; i <= c.Len(); i++ {
@@ -186,12 +188,16 @@ func (s *state) read(c *lua.Call) (reason string) {
 		} else if _, ok := v.AsNumber(); ok {
 			size += numberMax
 		} else {
-			return "ERR Lua redis lib command arguments must be strings or integers"
+			return "ERR Lua redis lib command arguments must be strings or integers", nil
 		}
 	}
 	// No byte is written twice: what a command has stored points to its words until the run is committed, which is after the script's end.
 	if cap(s.text)-len(s.text) < size {
-		s.text = make([]byte, 0, max(size, textBytes))
+		room := max(size, textBytes)
+		if err := c.Hold(room - s.textHeld); err != nil {
+			return "", err
+		}
+		s.text, s.textHeld = make([]byte, 0, room), room
 	}
 	s.args, s.size = s.args[:0], size
 	for i := 1; i <= c.Len(); i++ {
@@ -204,7 +210,7 @@ func (s *state) read(c *lua.Call) (reason string) {
 		}
 		s.args = append(s.args, s.text[from:len(s.text):len(s.text)])
 	}
-	return ""
+	return "", nil
 }
 
 // textBytes is how much room for the words of commands is made at once.
@@ -226,7 +232,10 @@ const callSteps = 200
 
 // call is redis.call, and redis.pcall, which returns an error reply instead of raising it.
 func (s *state) call(c *lua.Call, protected bool) error {
-	reason := s.read(c)
+	reason, err := s.read(c)
+	if err != nil {
+		return err
+	}
 	if reason == "" {
 		s.rest() // a command may wait for another run, which may be waiting for the place
 		s.out.Reset(keptReply)
