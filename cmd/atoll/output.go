@@ -1,10 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
+	"math"
 	"slices"
+	"strconv"
 	"strings"
 	"text/tabwriter"
 	"time"
@@ -72,31 +75,102 @@ func layout(c byte) bool { return c == '\n' || c == '\t' }
 
 // table is what a command prints as aligned columns.
 type table struct {
-	head  []string
-	rows  [][]string
-	times map[string]bool // the cells that are times
+	head     []string
+	rows     [][]string        // as a pipe gets them
+	terminal map[[2]int]string // by row and column: the cells that a terminal gets in another form
 }
 
-func (t *table) add(cells ...any) {
-	row := make([]string, len(cells))
-	for i, c := range cells {
-		switch c := c.(type) {
-		case time.Time:
-			row[i] = c.UTC().Format(time.DateTime)
-			if t.times == nil {
-				t.times = make(map[string]bool)
-			}
-			t.times[row[i]] = true
-		case []string:
-			row[i] = strings.Join(c, ",")
-		default:
-			row[i] = fmt.Sprint(c)
+// cell is a table cell in its two forms. Scripts parse piped output, so that form must stay stable; a terminal gets units and time zones.
+type cell struct{ piped, terminal string }
+
+// byteSize is a number of bytes. A table prints it with a unit on a terminal, and as plain digits to a pipe.
+type byteSize uint64
+
+// String rounds to three significant digits, in a form that parseSize accepts: 512B, 1.5KiB, 12.3MiB, 800GiB.
+func (n byteSize) String() string {
+	value, unit := float64(n), "B"
+	for _, u := range sizeUnits {
+		if value < 1023.5 {
+			break
 		}
-		if row[i] = shown(row[i]); row[i] == "" {
-			row[i] = "-"
+		value, unit = value/1024, u.name
+	}
+	return threeDigits(value) + unit
+}
+
+// threeDigits formats a number with as many decimals as make three digits, without trailing zeros.
+func threeDigits(value float64) string {
+	decimals := 0
+	switch {
+	case value < 10:
+		decimals = 2
+	case value < 100:
+		decimals = 1
+	}
+	scale := math.Pow10(decimals)
+	return strconv.FormatFloat(math.Round(value*scale)/scale, 'f', -1, 64)
+}
+
+// cellOf formats a value for a table.
+func cellOf(v any) cell {
+	var text string
+	switch v := v.(type) {
+	case cell:
+		return v
+	case byteSize:
+		return cell{piped: strconv.FormatUint(uint64(v), 10), terminal: v.String()}
+	case time.Time:
+		text = v.UTC().Format(time.DateTime)
+		return cell{piped: text, terminal: text + " UTC"}
+	case []string:
+		text = strings.Join(v, ",")
+	default:
+		text = fmt.Sprint(v)
+	}
+	return cell{piped: text, terminal: text}
+}
+
+// joined concatenates values into one cell, such as joined(byteSize(used), " of ", byteSize(limit)).
+func joined(values ...any) cell {
+	var all cell
+	for _, v := range values {
+		c := cellOf(v)
+		all.piped += c.piped
+		all.terminal += c.terminal
+	}
+	return all
+}
+
+func (t *table) add(values ...any) {
+	row := make([]string, len(values))
+	for i, v := range values {
+		c := cellOf(v)
+		row[i] = cmp.Or(shown(c.piped), "-")
+		if c.terminal == c.piped {
+			continue
 		}
+		if t.terminal == nil {
+			t.terminal = map[[2]int]string{}
+		}
+		t.terminal[[2]int{len(t.rows), i}] = cmp.Or(shown(c.terminal), "-")
 	}
 	t.rows = append(t.rows, row)
+}
+
+// write prints the table in the form for a terminal or for a pipe.
+func (t *table) write(to io.Writer, terminal bool) error {
+	w := tabwriter.NewWriter(to, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, strings.Join(t.head, "\t"))
+	for r, row := range t.rows {
+		row = slices.Clone(row)
+		for i := range row {
+			if text, ok := t.terminal[[2]int{r, i}]; ok && terminal {
+				row[i] = text
+			}
+		}
+		fmt.Fprintln(w, strings.Join(row, "\t"))
+	}
+	return w.Flush()
 }
 
 // printJSON writes a value as the API's JSON.
@@ -117,17 +191,5 @@ func (p *program) print(c *config, v any, t *table) error {
 	case "yaml":
 		return p.printYAML(v)
 	}
-	w := tabwriter.NewWriter(p.stdout, 0, 0, 2, ' ', 0)
-	fmt.Fprintln(w, strings.Join(t.head, "\t"))
-	terminal := isTerminal(p.stdout)
-	for _, row := range t.rows {
-		row = slices.Clone(row)
-		for i, cell := range row {
-			if terminal && t.times[cell] { // programs that read the columns get the released form
-				row[i] += " UTC"
-			}
-		}
-		fmt.Fprintln(w, strings.Join(row, "\t"))
-	}
-	return w.Flush()
+	return t.write(p.stdout, isTerminal(p.stdout))
 }

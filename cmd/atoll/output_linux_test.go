@@ -1,0 +1,67 @@
+package main
+
+import (
+	"bytes"
+	"io"
+	"strings"
+	"sync"
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+// onTerminal runs an operator's command with stdout on a terminal of 80 by 24, and returns what the terminal received.
+func (a *api) onTerminal(args ...string) (screen, stderr string, code int) {
+	a.t.Helper()
+	display, terminal := pseudoTerminal(a.t)
+	if err := unix.IoctlSetWinsize(int(terminal.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: 24, Col: 80}); err != nil {
+		a.t.Fatal(err)
+	}
+	var out, errs bytes.Buffer
+	var reader sync.WaitGroup
+	reader.Go(func() { _, _ = io.Copy(&out, display) }) // ends with EIO when the terminal is closed
+	code = run(a.t.Context(), args, []string{"ATOLL_ADMIN_ADDR=" + a.url, "ATOLL_TOKEN=admin-token"}, strings.NewReader(""), terminal, &errs)
+	terminal.Close()
+	reader.Wait()
+	return strings.ReplaceAll(out.String(), "\r\n", "\n"), errs.String(), code
+}
+
+func TestByteSize(t *testing.T) {
+	for n, want := range map[byteSize]string{
+		0: "0B", 1023: "1023B", 1024: "1KiB", 1536: "1.5KiB", 12_900_000: "12.3MiB", 1<<20 - 1: "1MiB", 800 << 30: "800GiB", 5 << 50: "5120TiB",
+	} {
+		if _, err := parseSize(n.String()); n.String() != want || err != nil {
+			t.Errorf("%d is %q, want %q; parseSize: %v", uint64(n), n, want, err)
+		}
+	}
+}
+
+func TestSizesHaveUnitsOnATerminal(t *testing.T) {
+	const namespace = `{"name":"acme","limits":{"bytes":{"hard":10737418240,"soft":8589934592},"keys":{"hard":3145728},"value_bytes":{"hard":1048576}},
+		"usage":{"keys":3145728,"bytes":3145728,"in_bytes_per_second":2048}}`
+	for _, tt := range []struct {
+		line, body      string
+		terminal, piped []string
+	}{
+		{
+			"ns show acme", namespace,
+			[]string{"keys 3145728 of 3145728", "bytes 3MiB of 10GiB (soft 8GiB)", "in_bytes_per_second 2KiB", "value_bytes - of 1MiB"},
+			[]string{"keys 3145728 of 3145728", "bytes 3145728 of 10737418240 (soft 8589934592)", "in_bytes_per_second 2048", "value_bytes - of 1048576"},
+		},
+		{
+			"backup show", `{"files":2048,"bytes":3145728,"new_bytes":2048}`,
+			[]string{"files 2048", "bytes 3MiB", "new bytes 2KiB"}, []string{"files 2048", "bytes 3145728", "new bytes 2048"},
+		},
+	} {
+		a := newAPI(t, answer(200, tt.body))
+		screen, _, _ := a.onTerminal(strings.Fields(tt.line)...)
+		piped, _, _ := a.cli("", strings.Fields(tt.line)...)
+		for got, wants := range map[*string][]string{&screen: tt.terminal, &piped: tt.piped} {
+			for _, want := range wants {
+				if !strings.Contains(strings.Join(strings.Fields(*got), " ")+" ", want+" ") {
+					t.Errorf("%s: %q is missing from\n%s", tt.line, want, *got)
+				}
+			}
+		}
+	}
+}
