@@ -241,6 +241,7 @@ const (
 	LostOp_LOST_OP_LIST        LostOp = 1
 	LostOp_LOST_OP_RESTORE     LostOp = 2
 	LostOp_LOST_OP_REMOVE      LostOp = 3
+	LostOp_LOST_OP_COPY        LostOp = 4 // write the lost values of one namespace into another. Format version 3
 )
 
 // Enum value maps for LostOp.
@@ -250,12 +251,14 @@ var (
 		1: "LOST_OP_LIST",
 		2: "LOST_OP_RESTORE",
 		3: "LOST_OP_REMOVE",
+		4: "LOST_OP_COPY",
 	}
 	LostOp_value = map[string]int32{
 		"LOST_OP_UNSPECIFIED": 0,
 		"LOST_OP_LIST":        1,
 		"LOST_OP_RESTORE":     2,
 		"LOST_OP_REMOVE":      3,
+		"LOST_OP_COPY":        4,
 	}
 )
 
@@ -3050,6 +3053,7 @@ type LostValue struct {
 	ExpireMs      int64                  `protobuf:"varint,6,opt,name=expire_ms,json=expireMs,proto3" json:"expire_ms,omitempty"` // Unix milliseconds; 0: none
 	Overwrite     bool                   `protobuf:"varint,7,opt,name=overwrite,proto3" json:"overwrite,omitempty"`               // also if the key was changed since
 	Changed       bool                   `protobuf:"varint,8,opt,name=changed,proto3" json:"changed,omitempty"`                   // it was, as the sender knows: only find out whether the value is the same
+	IfAbsent      bool                   `protobuf:"varint,9,opt,name=if_absent,json=ifAbsent,proto3" json:"if_absent,omitempty"` // a copy into another namespace: the key counts as changed if it exists. Format version 3
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3136,6 +3140,13 @@ func (x *LostValue) GetOverwrite() bool {
 func (x *LostValue) GetChanged() bool {
 	if x != nil {
 		return x.Changed
+	}
+	return false
+}
+
+func (x *LostValue) GetIfAbsent() bool {
+	if x != nil {
+		return x.IfAbsent
 	}
 	return false
 }
@@ -3466,18 +3477,20 @@ func (x *FlushedDatabase) GetBytes() uint64 {
 }
 
 type LostRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	ToNodeId      string                 `protobuf:"bytes,2,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
-	WireVersion   uint32                 `protobuf:"varint,3,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // another one is refused
-	Op            LostOp                 `protobuf:"varint,4,opt,name=op,proto3,enum=atoll.v1.LostOp" json:"op,omitempty"`
-	NamespaceId   uint64                 `protobuf:"varint,5,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"` // 0: all
-	After         string                 `protobuf:"bytes,6,opt,name=after,proto3" json:"after,omitempty"`                                 // next of the answer before
-	Limit         uint32                 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`                                // keys
-	Overwrite     bool                   `protobuf:"varint,8,opt,name=overwrite,proto3" json:"overwrite,omitempty"`
-	TokenId       string                 `protobuf:"bytes,9,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"` // of the operator, for the log
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId       string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	ToNodeId        string                 `protobuf:"bytes,2,opt,name=to_node_id,json=toNodeId,proto3" json:"to_node_id,omitempty"`
+	WireVersion     uint32                 `protobuf:"varint,3,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // another one is refused
+	Op              LostOp                 `protobuf:"varint,4,opt,name=op,proto3,enum=atoll.v1.LostOp" json:"op,omitempty"`
+	NamespaceId     uint64                 `protobuf:"varint,5,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"` // 0: all
+	After           string                 `protobuf:"bytes,6,opt,name=after,proto3" json:"after,omitempty"`                                 // next of the answer before
+	Limit           uint32                 `protobuf:"varint,7,opt,name=limit,proto3" json:"limit,omitempty"`                                // keys
+	Overwrite       bool                   `protobuf:"varint,8,opt,name=overwrite,proto3" json:"overwrite,omitempty"`
+	TokenId         string                 `protobuf:"bytes,9,opt,name=token_id,json=tokenId,proto3" json:"token_id,omitempty"`                             // of the operator, for the log
+	IntoNamespaceId uint64                 `protobuf:"varint,10,opt,name=into_namespace_id,json=intoNamespaceId,proto3" json:"into_namespace_id,omitempty"` // destination of LOST_OP_COPY
+	Values          bool                   `protobuf:"varint,11,opt,name=values,proto3" json:"values,omitempty"`                                            // list the keys with their values
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *LostRequest) Reset() {
@@ -3571,6 +3584,20 @@ func (x *LostRequest) GetTokenId() string {
 		return x.TokenId
 	}
 	return ""
+}
+
+func (x *LostRequest) GetIntoNamespaceId() uint64 {
+	if x != nil {
+		return x.IntoNamespaceId
+	}
+	return 0
+}
+
+func (x *LostRequest) GetValues() bool {
+	if x != nil {
+		return x.Values
+	}
+	return false
 }
 
 type LostResponse struct {
@@ -3845,6 +3872,7 @@ type LostKey struct {
 	TimeMs        int64                  `protobuf:"varint,7,opt,name=time_ms,json=timeMs,proto3" json:"time_ms,omitempty"` // of the last lost write, in Unix milliseconds
 	State         string                 `protobuf:"bytes,8,opt,name=state,proto3" json:"state,omitempty"`
 	Refused       string                 `protobuf:"bytes,9,opt,name=refused,proto3" json:"refused,omitempty"` // why it wasn't written back
+	Value         string                 `protobuf:"bytes,10,opt,name=value,proto3" json:"value,omitempty"`    // as text, cut if it is long; only if the request asks for values
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3938,6 +3966,13 @@ func (x *LostKey) GetState() string {
 func (x *LostKey) GetRefused() string {
 	if x != nil {
 		return x.Refused
+	}
+	return ""
+}
+
+func (x *LostKey) GetValue() string {
+	if x != nil {
+		return x.Value
 	}
 	return ""
 }
@@ -4954,7 +4989,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\vafter_index\x18\x05 \x01(\x04R\n" +
 	"afterIndex\x12\x1b\n" +
 	"\tafter_sum\x18\x06 \x01(\aR\bafterSum\x12'\n" +
-	"\x04keys\x18\a \x03(\v2\x13.atoll.v1.LostValueR\x04keys\"\xd3\x01\n" +
+	"\x04keys\x18\a \x03(\v2\x13.atoll.v1.LostValueR\x04keys\"\xf0\x01\n" +
 	"\tLostValue\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x0e\n" +
 	"\x02db\x18\x02 \x01(\rR\x02db\x12\x10\n" +
@@ -4963,7 +4998,8 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x04dump\x18\x05 \x01(\fR\x04dump\x12\x1b\n" +
 	"\texpire_ms\x18\x06 \x01(\x03R\bexpireMs\x12\x1c\n" +
 	"\toverwrite\x18\a \x01(\bR\toverwrite\x12\x18\n" +
-	"\achanged\x18\b \x01(\bR\achanged\"\xed\x01\n" +
+	"\achanged\x18\b \x01(\bR\achanged\x12\x1b\n" +
+	"\tif_absent\x18\t \x01(\bR\bifAbsent\"\xed\x01\n" +
 	"\x0fPutBackResponse\x121\n" +
 	"\aresults\x18\x01 \x03(\x0e2\x17.atoll.v1.PutBackResultR\aresults\x12C\n" +
 	"\brefusals\x18\x02 \x03(\v2'.atoll.v1.PutBackResponse.RefusalsEntryR\brefusals\x12%\n" +
@@ -4991,7 +5027,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x0fFlushedDatabase\x12\x0e\n" +
 	"\x02db\x18\x01 \x01(\rR\x02db\x12\x12\n" +
 	"\x04keys\x18\x02 \x01(\x04R\x04keys\x12\x14\n" +
-	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\x97\x02\n" +
+	"\x05bytes\x18\x03 \x01(\x04R\x05bytes\"\xdb\x02\n" +
 	"\vLostRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1c\n" +
@@ -5003,7 +5039,10 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x05after\x18\x06 \x01(\tR\x05after\x12\x14\n" +
 	"\x05limit\x18\a \x01(\rR\x05limit\x12\x1c\n" +
 	"\toverwrite\x18\b \x01(\bR\toverwrite\x12\x19\n" +
-	"\btoken_id\x18\t \x01(\tR\atokenId\"\xe4\x01\n" +
+	"\btoken_id\x18\t \x01(\tR\atokenId\x12*\n" +
+	"\x11into_namespace_id\x18\n" +
+	" \x01(\x04R\x0fintoNamespaceId\x12\x16\n" +
+	"\x06values\x18\v \x01(\bR\x06values\"\xe4\x01\n" +
 	"\fLostResponse\x12(\n" +
 	"\x05lists\x18\x01 \x03(\v2\x12.atoll.v1.LostListR\x05lists\x12%\n" +
 	"\x04keys\x18\x02 \x03(\v2\x11.atoll.v1.LostKeyR\x04keys\x12\x12\n" +
@@ -5028,7 +5067,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x04save\x18\v \x01(\tR\x04save\"B\n" +
 	"\tLostCount\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x12\n" +
-	"\x04keys\x18\x02 \x01(\x04R\x04keys\"\xd5\x01\n" +
+	"\x04keys\x18\x02 \x01(\x04R\x04keys\"\xeb\x01\n" +
 	"\aLostKey\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x0e\n" +
 	"\x02db\x18\x02 \x01(\rR\x02db\x12\x10\n" +
@@ -5038,7 +5077,9 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x05bytes\x18\x06 \x01(\x04R\x05bytes\x12\x17\n" +
 	"\atime_ms\x18\a \x01(\x03R\x06timeMs\x12\x14\n" +
 	"\x05state\x18\b \x01(\tR\x05state\x12\x18\n" +
-	"\arefused\x18\t \x01(\tR\arefused\"K\n" +
+	"\arefused\x18\t \x01(\tR\arefused\x12\x14\n" +
+	"\x05value\x18\n" +
+	" \x01(\tR\x05value\"K\n" +
 	"\bRestored\x12\x16\n" +
 	"\x06source\x18\x01 \x01(\tR\x06source\x12\x13\n" +
 	"\x05at_ms\x18\x02 \x01(\x03R\x04atMs\x12\x12\n" +
@@ -5136,12 +5177,13 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x14PUT_BACK_RESULT_DONE\x10\x01\x12\x18\n" +
 	"\x14PUT_BACK_RESULT_SAME\x10\x02\x12\x1b\n" +
 	"\x17PUT_BACK_RESULT_CHANGED\x10\x03\x12\x1b\n" +
-	"\x17PUT_BACK_RESULT_REFUSED\x10\x04*\\\n" +
+	"\x17PUT_BACK_RESULT_REFUSED\x10\x04*n\n" +
 	"\x06LostOp\x12\x17\n" +
 	"\x13LOST_OP_UNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fLOST_OP_LIST\x10\x01\x12\x13\n" +
 	"\x0fLOST_OP_RESTORE\x10\x02\x12\x12\n" +
-	"\x0eLOST_OP_REMOVE\x10\x03*}\n" +
+	"\x0eLOST_OP_REMOVE\x10\x03\x12\x10\n" +
+	"\fLOST_OP_COPY\x10\x04*}\n" +
 	"\tRestoreOp\x12\x1a\n" +
 	"\x16RESTORE_OP_UNSPECIFIED\x10\x00\x12\x14\n" +
 	"\x10RESTORE_OP_BEGIN\x10\x01\x12\x13\n" +
