@@ -50,7 +50,7 @@ type Config struct {
 	BlockCacheBytes  int64
 	RowCacheBytes    int
 	WriteBufferBytes int
-	RunsBytes        int           // that the commands under way may hold together; 0: as many as each may write
+	RunsBytes        int           // the memory budget of commands and scripts; 0: budget.DefaultBytes
 	SegmentBytes     int64         // of the log
 	RetainBytes      int64         // of the log
 	RetainAge        time.Duration // of the log

@@ -37,7 +37,7 @@ func (n *Node) buildEdge() error {
 	env := &command.Env{Clock: time.Now, Elapsed: func() time.Duration { return time.Since(began) }, Data: family.Env{Limits: n.cfg.Packed}}
 	sessions := command.NewRegistry()
 	limits := n.cfg.Run
-	limits.BulkBytes, limits.Threads = edge.Reader.BulkBytes, edge.Threads
+	limits.BulkBytes, limits.Threads, limits.BudgetBytes = edge.Reader.BulkBytes, edge.Threads, n.cfg.RunsBytes
 	ex := command.NewExecutor(command.Config{
 		Node: n, Sessions: sessions, Specs: command.All(), Env: env, Limits: limits, Version: n.cfg.Version, Shutdown: n.cfg.Shutdown,
 		Yield: n.yield, Log: n.cfg.Log,

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/guess"
@@ -34,6 +35,7 @@ type Executor struct {
 	placed   places // where the group was when it was looked at last
 	callers  strangers
 	scripts  *script.Engine
+	budget   *budget.Node
 	cursors  cursorTables
 	blocked  atomic.Int64 // sessions that wait for keys
 	lapse    lapse
@@ -68,6 +70,8 @@ type Limits struct {
 	ViewStaleMax time.Duration
 	// ScriptTime is after which a script is ended, and what it has written is dropped; default 1 min.
 	ScriptTime time.Duration
+	// BudgetBytes is the node's memory budget, which the namespaces' commands and scripts share; default budget.DefaultBytes.
+	BudgetBytes int
 	// ScriptBytes is what all scripts may take together, about; default 256 MiB.
 	ScriptBytes int
 	// SentinelNames are the names of the primary that SENTINEL MASTERS lists; default mymaster.
@@ -104,13 +108,14 @@ func NewExecutor(c Config) *Executor {
 	setDefault(&l.NamespaceTimeout, 10*time.Second)
 	setDefault(&l.SecretBytesMin, 1)
 	setDefault(&l.ScriptTime, time.Minute)
+	setDefault(&l.BudgetBytes, budget.DefaultBytes)
 	setDefault(&l.ScriptBytes, 256<<20)
 	if len(l.SentinelNames) == 0 {
 		l.SentinelNames = []string{"mymaster"}
 	}
 	e := &Executor{
 		node: c.Node, table: NewTable(c.Specs), sessions: c.Sessions, env: c.Env, limits: *l,
-		log: c.Log, version: c.Version, shutdown: c.Shutdown, started: c.Env.Clock(),
+		log: c.Log, version: c.Version, shutdown: c.Shutdown, started: c.Env.Clock(), budget: budget.New(l.BudgetBytes),
 	}
 	e.gates, e.guard, e.flushes = gates(), guess.NewGuard(), newFlushes()
 	e.scripts = script.NewEngine(l.ScriptBytes, c.Yield)

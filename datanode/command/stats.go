@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/tenant"
 )
@@ -13,6 +14,7 @@ import (
 // namespaceStats counts what one namespace did on this node since its start, and has what its sessions share.
 type namespaceStats struct {
 	id          uint64
+	memory      *budget.Account
 	commands    atomic.Uint64
 	connections atomic.Uint64                            // that authenticated
 	in, out     atomic.Uint64                            // bytes of requests and replies
@@ -70,7 +72,7 @@ func (e *Executor) namespaceStats(id uint64) *namespaceStats {
 	if s, ok := e.stats.namespaces.Load(id); ok {
 		return s.(*namespaceStats)
 	}
-	made := &namespaceStats{id: id}
+	made := &namespaceStats{id: id, memory: e.budget.NewAccount()}
 	made.hub.account.whole = &e.sessions.pushed
 	made.scripts.All, made.libraries.All = &e.stats.scripts, &e.stats.scripts
 	s, _ := e.stats.namespaces.LoadOrStore(id, made)

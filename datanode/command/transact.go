@@ -130,7 +130,7 @@ func (e *Executor) withoutScript(sc *scratch, shares []share, lease Lease, data 
 // lockPlan names the locks that the run needs.
 func (e *Executor) lockPlan(sc *scratch, shares []share, lease Lease) store.Run {
 	sc.hashes = sc.hashes[:0]
-	r := store.Run{Revision: lease.View().Revision(), Frees: true, Gathered: sc.unsettled != nil, Waits: sc.stalls}
+	r := store.Run{Revision: lease.View().Revision(), Frees: true, Gathered: sc.unsettled != nil, Waits: sc.stalls, Memory: shares[0].session.Memory()}
 	for i := range shares {
 		sh := &shares[i]
 		db := sh.session.DB

@@ -35,6 +35,8 @@ type Namespace struct {
 	scripts  atomic.Int32  // runs of them that have locks, or wait for some
 	applies  atomic.Int32  // a replica's applier waits for locks
 	heavy    chan struct{} // has a place for each heavy run
+	large    chan struct{} // has a place for each large run
+	huge     chan struct{} // has a place for the one huge run
 	purged   atomic.Bool   // by an entry that was applied; no run writes from then on
 	due      alarm         // of its keyspaces
 	watches  watches
@@ -108,7 +110,8 @@ func (s *Store) Namespace(id uint64) *Namespace {
 	if n, ok := s.namespaces.Load(id); ok {
 		return n.(*Namespace)
 	}
-	n := &Namespace{id: id, store: s, stripes: make([]stripe, fewStripes), spaces: make(map[uint64]*keyspace, 1), heavy: make(chan struct{}, heavyRuns())}
+	n := &Namespace{id: id, store: s, stripes: make([]stripe, fewStripes), spaces: make(map[uint64]*keyspace, 1),
+		heavy: make(chan struct{}, heavyRuns()), large: make(chan struct{}, largeRuns()), huge: make(chan struct{}, 1)}
 	got, _ := s.namespaces.LoadOrStore(id, n)
 	return got.(*Namespace)
 }

@@ -81,8 +81,6 @@ type Store struct {
 	said         atomic.Int64 // when failedBehind has last logged, in Unix seconds
 
 	filter   keyFilter
-	places   chan struct{} // for runs that hold much
-	huge     chan struct{} // for the one that holds more
 	pacing   chan struct{} // held by the large run that is being committed
 	unsynced chan struct{} // wakes syncLoop
 
@@ -211,7 +209,7 @@ func newStore(opts Options) *Store {
 	if opts.Yield == nil {
 		opts.Yield = runtime.Gosched
 	}
-	s := &Store{opts: opts, sweep: make(chan struct{}, 1), places: make(chan struct{}, largeRuns()), huge: make(chan struct{}, 1),
+	s := &Store{opts: opts, sweep: make(chan struct{}, 1),
 		pacing: make(chan struct{}, 1), unsynced: make(chan struct{}, 1), memory: writebuffer.NewMemory(opts.WriteBufferBytes),
 		handing: make(chan struct{}, 1), handover: make(chan struct{}, 1), handed: make(chan struct{}, 1)}
 	s.layers.Store(&layers{{Buffer: s.memory.New(0)}})

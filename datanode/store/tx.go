@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
@@ -42,6 +43,8 @@ type Run struct {
 	Patient   bool     // it waits for a script's locks as long as that takes; else Begin gives up after a few milliseconds
 	// Waits, if not nil, is called before the run waits for another one or for Pebble, and after a read that took long.
 	Waits func()
+	// Memory is charged for what the run holds; nil: nothing is charged.
+	Memory *budget.Account
 
 	freed chan struct{} // see Tx.Freed
 }
@@ -90,19 +93,21 @@ type Tx struct {
 	still     *still // nil: it sees the present
 	layers    layers // as they were before Pebble was first asked
 	iter      *pebble.Iterator
-	sight     *sight     // of the last walk
-	over      *ownCursor // of the last walk, for its memory
-	key       []byte     // scratch
-	page      []byte     // scratch
-	expected  []rowName  // until Gather
-	large     bool       // it has a place among largeRuns
-	huge      bool       // and the only one for more
-	peeks     bool       // it reads a row whose value it doesn't keep
-	listener  Listener   // nil: nobody listens
-	heard     []byte     // the name that it is told
-	heavy     bool       // it has one among heavyRuns
-	slowReads int        // reads that took long
-	passed    int        // removed rows that walks have met, but for those that Pebble has passed over itself
+	sight     *sight       // of the last walk
+	over      *ownCursor   // of the last walk, for its memory
+	key       []byte       // scratch
+	page      []byte       // scratch
+	expected  []rowName    // until Gather
+	large     bool         // it has a place among largeRuns
+	huge      bool         // and the only one for more
+	memory    budget.Meter // the most that the run has held so far
+	commits   bool         // Commit has begun: memory is no longer refused
+	peeks     bool         // it reads a row whose value it doesn't keep
+	listener  Listener     // nil: nobody listens
+	heard     []byte       // the name that it is told
+	heavy     bool         // it has one among heavyRuns
+	slowReads int          // reads that took long
+	passed    int          // removed rows that walks have met, but for those that Pebble has passed over itself
 	own       []ownGaps
 	counts    bool     // the next walk counts what Pebble passes over to get to each row
 	sought    int      // own rows that walks have looked at
@@ -159,7 +164,8 @@ func (n *Namespace) Begin(tx *Tx, r Run) bool {
 		tx.letGo()
 		return false
 	}
-	tx.locked, tx.peeks = true, false
+	tx.locked, tx.peeks, tx.commits = true, false, false
+	tx.memory.Reset(r.Memory)
 	tx.promise = Durability(n.promise.Load())
 	tx.purged = n.purged.Load()
 	tx.clock, tx.imports = n.store.opts.Now().UnixMilli(), false
@@ -487,6 +493,7 @@ func (tx *Tx) Commit(d Durability) error {
 	if tx.ns.held.Load() && !tx.imports {
 		return ErrHeld
 	}
+	tx.commits = true
 	if err := tx.commitAhead(); err != nil {
 		return err
 	}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -94,6 +95,9 @@ func ErrorText(err error) string {
 	var e Error
 	if errors.As(err, &e) {
 		return string(e)
+	}
+	if refused, ok := errors.AsType[*budget.Error](err); ok {
+		return refused.Error()
 	}
 	if errors.Is(err, store.ErrTooLarge) { // with the bound, where the error names it
 		_, bound, _ := strings.Cut(err.Error(), store.ErrTooLarge.Error())

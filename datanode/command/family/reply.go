@@ -7,19 +7,22 @@ import (
 	"strconv"
 	"sync"
 
+	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/tidwall/redcon"
 )
 
 // Reply writes RESP into a connection's output buffer, in the session's protocol. Past its limit it
 // drops what is written and says so with Overflowed; the connection then ends.
 type Reply struct {
-	buf   []byte
-	proto int // 2 or 3
-	limit int // bytes; 0 is none
-	room  int // bytes that need no asking
-	grow  func() bool
-	over  bool
-	large bool // the last reply nearly filled what there is room for
+	buf     []byte
+	proto   int // 2 or 3
+	limit   int // bytes; 0 is none
+	room    int // bytes that need no asking
+	grow    func() bool
+	over    bool
+	memory  budget.Meter // of the buffer, if ChargeTo has given it an account
+	refused error        // why the budget had no room
+	large   bool         // the last reply nearly filled what there is room for
 
 	failed bool // errors holds something
 	fresh  bool // an error was written that no command was asked about by erred
@@ -62,6 +65,13 @@ func firstRoom(limit int) int {
 // answers false, the Reply has overflowed.
 func (r *Reply) OnGrow(ask func() bool) { r.grow = ask }
 
+// ChargeTo has the Reply charge its buffer to a before it grows, for a reply that is in no connection's buffers. If a has no room, the Reply
+// overflows, and Err returns the reason. Reset releases the charge, and so does the next ChargeTo: call it with nil when the Reply is done.
+func (r *Reply) ChargeTo(a *budget.Account) { r.memory.Reset(a) }
+
+// Err returns the *budget.Error for which the Reply has overflowed, or nil.
+func (r *Reply) Err() error { return r.refused }
+
 // Held returns the size of the buffer, in bytes.
 func (r *Reply) Held() int {
 	if r.room > replyRoom {
@@ -90,7 +100,8 @@ func (r *Reply) Large() bool { return r.large }
 
 // Reset empties the buffer, and lets go of one that is larger than keep bytes, which it reports.
 func (r *Reply) Reset(keep int) (letGo bool) {
-	r.over, r.room = false, firstRoom(r.limit)
+	r.over, r.refused, r.room = false, nil, firstRoom(r.limit)
+	r.memory.Reset(r.memory.Account())
 	if len(r.buf) > 0 {
 		r.large = len(r.buf) > replyRoom/2
 	}
@@ -122,7 +133,7 @@ func (r *Reply) Skip(n int) {
 // EndWith replaces what was written from at on, of which some was dropped, by an error, for which there is always room.
 func (r *Reply) EndWith(at int, text string) {
 	r.Truncate(at)
-	r.over = false
+	r.over, r.refused = false, nil
 	r.note(text)
 	r.buf = redcon.AppendError(r.buf, text)
 }
@@ -166,7 +177,7 @@ func (r *Reply) extend(n int) bool {
 	if r.limit > 0 {
 		r.room = min(r.room, r.limit)
 	}
-	if r.grow != nil && !r.grow() {
+	if r.refused = r.memory.Reach(r.room); r.refused != nil || r.grow != nil && !r.grow() {
 		r.over = true
 		return false
 	}
