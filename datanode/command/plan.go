@@ -16,6 +16,7 @@ type planned struct {
 	asked   bool           // its session's rules have let it through
 	failed  bool           // it was executed, and answered with an error
 	again   bool           // it has waited, and was counted when it came
+	shown   bool           // it has shown itself to monitors, or a script has
 	end     int            // of its reply
 	script  *script.Script // of a FlagScript command; nil: there is none, for which refusal may have a reason
 }

@@ -15,34 +15,17 @@ const (
 // unflushCommand answers LIST with an array for each flush: its number, when it was, up to when it is kept, and for each database its number, keys and bytes.
 // Else it brings a flush back, and answers with the same of that one.
 func unflushCommand(c *Ctx, w *work) {
-	list := w.Tx.Aside()
 	if len(c.Args) == 2 && is(c.Args[1], "LIST") {
+		list := w.Tx.Aside()
 		c.Out.Array(len(list))
 		for i := range list {
 			replyAside(c, &list[i])
 		}
 		return
 	}
-	if len(list) == 0 {
-		c.fail(errNotFlushed)
-		return
-	}
-	chosen := &list[0]
-	if len(c.Args) == 2 {
-		number, ok := datatype.ParseInt(c.Args[1])
-		if !ok || number <= 0 {
-			c.fail(ErrNotInteger)
-			return
-		}
-		chosen = nil
-		for i := range list {
-			if list[i].Flush == uint64(number) {
-				chosen = &list[i]
-			}
-		}
-	}
-	if chosen == nil {
-		c.fail(errFlushGone)
+	chosen, refusal := chooseFlush(w.Tx, c.Args)
+	if refusal != "" {
+		c.fail(refusal)
 		return
 	}
 	switch err := w.Tx.Adopt(chosen.Databases); {
@@ -51,6 +34,42 @@ func unflushCommand(c *Ctx, w *work) {
 	default:
 		replyAside(c, chosen)
 	}
+}
+
+// chooseFlush returns the flush that a call of UNFLUSH names, or the newest one.
+func chooseFlush(tx *store.Tx, args [][]byte) (*store.Aside, Error) {
+	list := tx.Aside()
+	switch {
+	case len(args) > 2:
+		return nil, ErrSyntax
+	case len(list) == 0:
+		return nil, errNotFlushed
+	case len(args) == 1:
+		return &list[0], ""
+	}
+	number, ok := datatype.ParseInt(args[1])
+	if !ok || number <= 0 {
+		return nil, ErrNotInteger
+	}
+	for i := range list {
+		if list[i].Flush == uint64(number) {
+			return &list[i], ""
+		}
+	}
+	return nil, errFlushGone
+}
+
+// unflushExchange is what comes back, less what the same databases have now.
+func unflushExchange(tx *store.Tx, args [][]byte) (keys, bytes int64) {
+	chosen, refusal := chooseFlush(tx, args)
+	if refusal != "" {
+		return 0, 0
+	}
+	for _, d := range chosen.Databases {
+		now := tx.Counters(tx.DB(d.DB))
+		keys, bytes = keys+d.Keys-now.Keys, bytes+d.Bytes-now.Bytes
+	}
+	return keys, bytes
 }
 
 func replyAside(c *Ctx, a *store.Aside) {
