@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
+	"regexp"
 	"runtime"
 	"runtime/debug"
 	"strings"
@@ -11,7 +12,7 @@ import (
 )
 
 // version is what nodes report to each other and to operators.
-const version = "0.1.0"
+const version = "0.2.0"
 
 // build is what the version command prints as JSON.
 type build struct {
@@ -25,13 +26,26 @@ type build struct {
 func thisBuild() build {
 	b := build{Version: version, Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH}
 	if info, ok := debug.ReadBuildInfo(); ok {
-		for _, s := range info.Settings {
-			if s.Key == "vcs.revision" {
-				b.Commit = s.Value
-			}
-		}
+		b.Commit = commitOf(info)
 	}
 	return b
+}
+
+// commitOf returns the commit that the program was built from, or "" if the build doesn't tell. A build in a checkout records it. "go install ...@version"
+// records only the module's version: a pseudo-version, which ends in the commit's first 12 digits, or a tag, which names the commit as well.
+func commitOf(info *debug.BuildInfo) string {
+	for _, s := range info.Settings {
+		if s.Key == "vcs.revision" {
+			return s.Value
+		}
+	}
+	if m := regexp.MustCompile(`[-.]\d{14}-([0-9a-f]{12})$`).FindStringSubmatch(info.Main.Version); m != nil {
+		return m[1]
+	}
+	if strings.HasPrefix(info.Main.Version, "v") {
+		return info.Main.Version
+	}
+	return ""
 }
 
 func (b build) String() string {
