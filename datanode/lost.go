@@ -13,11 +13,23 @@ import (
 // lostValues is how the lists of lost writes get at values.
 func (n *Node) lostValues() *replication.LostValues {
 	return &replication.LostValues{
-		Read: readLost,
+		Read:    readLost,
+		Preview: previewLost,
 		Write: func(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, string) {
 			return n.executor.PutBack(ctx, v, changed)
 		},
 	}
+}
+
+// lostPreviewBytes is how much of a lost value is shown to an operator.
+const lostPreviewBytes = 200
+
+func previewLost(dump []byte) (string, error) {
+	d, err := datatype.OpenDump(dump)
+	if err != nil {
+		return "", err
+	}
+	return d.Preview(lostPreviewBytes)
 }
 
 // readLost reads a value from a store that nobody else uses. Functions have a form of their own, which is left to the save.

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -24,6 +25,54 @@ func (p *process) lostShown(node string) (list []string) {
 	}
 	slices.Sort(list)
 	return list
+}
+
+// checkLostValues shows the values that TestLostWrites has lost in acme, and copies them into another namespace.
+func checkLostValues(t *testing.T, meta, primary *process, acme string) {
+	t.Helper()
+	shown := meta.mustCLI("lost", "show", "data-1", "--namespace", "acme", "--values")
+	for _, want := range []string{`"lost"`, `{"f": "lost", "g": "2"}`, `["a", "b", "c"]`, `["x", "y"]`, `{"m": 1, "n": 2}`, `{1-1: ["f", "v"]}`} {
+		if !strings.Contains(shown, " "+want+"\n") {
+			t.Errorf("lost show --values lacks %s:\n%s", want, shown)
+		}
+	}
+	if plain := meta.mustCLI("lost", "show", "data-1"); strings.Contains(plain, "VALUE") {
+		t.Errorf("lost show has a new column:\n%s", plain)
+	}
+
+	rescue := meta.createNamespace("rescue")
+	expect := func(token, key, want string) {
+		t.Helper()
+		if got, err := primary.do(t.Context(), token, "GET", key); err != nil || got != want {
+			t.Errorf("%s is %v, %v; want %s", key, got, err, want)
+		}
+	}
+	for flags, want := range map[string]string{
+		"--into rescue": "name the namespace", "--namespace acme --into acme": "name another one", "--namespace acme --into nowhere": "create it first",
+	} {
+		if _, stderr, err := meta.cli(strings.Fields("lost restore data-1 " + flags)...); err == nil || !strings.Contains(stderr, want) {
+			t.Errorf("%s: %v, %s", flags, err, stderr)
+		}
+	}
+	if _, err := primary.do(t.Context(), rescue, "SET", "timed", "mine"); err != nil {
+		t.Fatal(err)
+	}
+	into := strings.Fields("lost restore data-1 --namespace acme --into rescue")
+	out, stderr, err := meta.cli(into...)
+	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 5 || !strings.Contains(stderr, "7 lost writes were copied into rescue, and 1 were not") {
+		t.Errorf("a copy beside a key of the destination: %v\n%s%s", err, out, stderr)
+	}
+	expect(rescue, "changed", "lost")
+	expect(rescue, "timed", "mine")
+	if out, stderr, err := meta.cli(append(into, "--overwrite")...); err != nil {
+		t.Errorf("a copy that overwrites: %v\n%s%s", err, out, stderr)
+	}
+	expect(rescue, "timed", "lost")
+	expect(acme, "changed", "newer")
+	expect(acme, "removed", "1")
+	if n, err := primary.do(t.Context(), rescue, "DBSIZE"); err != nil || n != int64(7) {
+		t.Errorf("the destination has %v keys, %v; want acme's 7", n, err)
+	}
 }
 
 // TestLostWrites: a primary is killed whose last writes no replica has, another one takes its place, and clients go on. Once the old one is back, one
@@ -97,6 +146,10 @@ func TestLostWrites(t *testing.T) {
 			}
 			return nil
 		})
+	}
+	checkLostValues(t, meta, b, acme)
+	if got := meta.lostShown("data-1"); !slices.Equal(got, want) {
+		t.Errorf("after a copy the list is\n%s", strings.Join(got, "\n"))
 	}
 	out, stderr, err := meta.cli("lost", "restore", "data-1")
 	if err != nil || !strings.Contains(stderr, "the cluster has 8 keys again, and 2 were left") || !strings.Contains(out, "taken") {

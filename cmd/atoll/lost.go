@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -81,28 +82,49 @@ func namespacesOf(l adminapi.LostList) []string {
 
 func (p *program) lostShow() *cobra.Command {
 	var namespace string
-	c := p.callingCommand("show NODE", "Show the keys of the lost writes that a node keeps", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
-		keys := []adminapi.LostKey{}
-		for after := ""; ; {
-			page, err := timed(ctx, a, func(ctx context.Context) (adminapi.LostWrites, error) {
-				return a.client.LostWrites(ctx, args[0], namespace, after, lostPage)
-			})
-			if err != nil {
-				return err
-			}
-			keys = append(keys, page.Keys...)
-			if after = page.Next; after == "" {
-				a.tellSaves(page)
-				return a.print(keys, lostTable(keys))
-			}
+	var values bool
+	var c *cobra.Command
+	c = p.callingCommand("show NODE", "Show the lost writes that a node keeps", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
+		asked := c.Flags().Changed("values")
+		if !asked { // a table in a pipe keeps its released columns
+			values = a.asRecords() || isTerminal(a.stdout)
 		}
+		err := a.showLost(ctx, args[0], namespace, values)
+		if problem, ok := errors.AsType[*adminapi.Problem](err); ok && problem.Code() == adminapi.CodeUpgradePending && !asked {
+			fmt.Fprintln(a.stderr, "atoll: values are shown once every node is upgraded")
+			return a.showLost(ctx, args[0], namespace, false)
+		}
+		return err
 	})
 	c.Long = c.Short + `.
 
 Each key is listed once, with the time of its last lost write. STATE tells of the cluster since the failover: unchanged (nobody has changed the
-key: lost restore writes it back), changed, unknown (the primary's log no longer reaches back), or restored.`
+key: lost restore writes it back), changed, unknown (the primary's log no longer reaches back), or restored.
+
+VALUE has the first 200 bytes of the value, as text. To read whole values, copy them into another namespace: atoll lost restore --into.`
+	c.Flags().BoolVar(&values, "values", false, "show the beginning of each value (the default, except in a table that goes to a file or a pipe)")
 	c.Flags().StringVar(&namespace, "namespace", "", "only keys of this namespace")
 	return c
+}
+
+func (a *adminCall) showLost(ctx context.Context, node, namespace string, values bool) error {
+	keys, list := []adminapi.LostKey{}, a.client.LostWrites
+	if values {
+		list = a.client.LostValues
+	}
+	for after := ""; ; {
+		page, err := timed(ctx, a, func(ctx context.Context) (adminapi.LostWrites, error) {
+			return list(ctx, node, namespace, after, lostPage)
+		})
+		if err != nil {
+			return err
+		}
+		keys = append(keys, page.Keys...)
+		if after = page.Next; after == "" {
+			a.tellSaves(page)
+			return a.print(keys, lostTable(keys))
+		}
+	}
 }
 
 // timed makes one of many calls within the time that a command's call may take.
@@ -112,17 +134,23 @@ func timed[T any](ctx context.Context, a *adminCall, call func(context.Context) 
 	return call(ctx)
 }
 
+func lostRefused(k adminapi.LostKey) bool { return k.Refused != "" }
+
 func lostTable(keys []adminapi.LostKey) *table {
 	t := &table{head: []string{"NAMESPACE", "DB", "KEY", "LOST", "TYPE", "BYTES", "AT", "STATE"}}
-	refused := false
-	for _, k := range keys {
-		refused = refused || k.Refused != ""
+	values := slices.ContainsFunc(keys, func(k adminapi.LostKey) bool { return k.Value != "" })
+	refused := slices.ContainsFunc(keys, lostRefused)
+	if values {
+		t.head = append(t.head, "VALUE")
 	}
 	if refused {
 		t.head = append(t.head, "REFUSED")
 	}
 	for _, k := range keys {
-		row := []any{k.Namespace, k.DB, k.Key, k.What, k.Type, k.Bytes, k.At, k.State}
+		row := []any{k.Namespace, k.DB, k.Key, k.What, k.Type, byteSize(k.Bytes), k.At, k.State}
+		if values {
+			row = append(row, k.Value)
+		}
 		if refused {
 			row = append(row, k.Refused)
 		}
@@ -151,22 +179,41 @@ func (p *program) lostRestore() *cobra.Command {
 			}
 			restored, left = restored+page.Restored, append(left, page.Keys...)
 			if in.After = page.Next; in.After == "" {
-				fmt.Fprintf(a.stderr, "atoll: the cluster has %d keys again, and %d were left as they are\n", restored, len(left))
 				a.tellSaves(page)
-				return a.print(struct {
-					Restored uint64             `json:"restored"`
-					Left     []adminapi.LostKey `json:"left"`
-				}{restored, left}, lostTable(left))
+				return a.printRestoredLost(in.Into, restored, left)
 			}
 		}
 	})
 	c.Long = c.Short + `.
 
 They are ordinary writes on the primary, within the namespace's limits. Keys that somebody has changed since the failover are left as they are,
-and listed. The command may be repeated, also after it was cut short.`
+and listed. The command may be repeated, also after it was cut short.
+
+With --into, all lost values of one namespace are copied into another existing namespace, also those of changed keys, so that the tenant can compare
+and merge them. The tenant's own namespace isn't touched.
+
+The exit code is 5 if a key was refused: by a limit, because the list doesn't have its value, or because the destination has another value for it.`
+	c.Flags().StringVar(&in.Into, "into", "", "copy the values into this existing namespace instead; needs --namespace")
 	c.Flags().StringVar(&in.Namespace, "namespace", "", "only keys of this namespace")
 	c.Flags().BoolVar(&in.Overwrite, "overwrite", false, "also keys that somebody has changed since: what they have now is gone then")
 	return c
+}
+
+// printRestoredLost reports the outcome of lost restore. Keys that clients have changed are left by design; refused keys make the result incomplete.
+func (a *adminCall) printRestoredLost(into string, restored uint64, left []adminapi.LostKey) error {
+	if into == "" {
+		fmt.Fprintf(a.stderr, "atoll: the cluster has %d keys again, and %d were left as they are\n", restored, len(left))
+	} else {
+		fmt.Fprintf(a.stderr, "atoll: %d lost writes were copied into %s, and %d were not\n", restored, into, len(left))
+	}
+	err := a.print(struct {
+		Restored uint64             `json:"restored"`
+		Left     []adminapi.LostKey `json:"left"`
+	}{restored, left}, lostTable(left))
+	if err == nil && slices.ContainsFunc(left, lostRefused) {
+		return fmt.Errorf("%w: some keys were refused; the list says why", errIncomplete)
+	}
+	return err
 }
 
 func (p *program) lostRemove() *cobra.Command {

@@ -47,7 +47,9 @@ func (w *backWriter) write(changed func() (bool, error)) (result atollpb.PutBack
 	}
 	if !w.v.GetOverwrite() {
 		was, err := w.v.GetChanged(), error(nil)
-		if !was {
+		if w.v.GetIfAbsent() {
+			was = !w.absent()
+		} else if !was {
 			was, err = changed()
 		}
 		switch {
@@ -83,10 +85,14 @@ func (w *backWriter) refused(out []byte) (atollpb.PutBackResult, string, bool) {
 	return atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED, strings.TrimPrefix(refusalText(out), execAborted), w.s.closing
 }
 
+func (w *backWriter) absent() bool {
+	return bytes.Equal(w.run(words("EXISTS", w.v.GetKey())), []byte(":0\r\n"))
+}
+
 // same reports whether the cluster has what was lost.
 func (w *backWriter) same() bool {
 	if w.v.GetRemoved() {
-		return bytes.Equal(w.run(words("EXISTS", w.v.GetKey())), []byte(":0\r\n"))
+		return w.absent()
 	}
 	expires := cmp.Or(w.v.GetExpireMs(), -1)
 	if !bytes.Equal(w.run(words("PEXPIRETIME", w.v.GetKey())), fmt.Appendf(nil, ":%d\r\n", expires)) {

@@ -209,6 +209,30 @@ func TestLostWrites(t *testing.T) {
 	}
 }
 
+// A key that a node has lost twice ends with the value that was lost last, also when the operator overwrites.
+func TestLostWritesOverwriteInOrder(t *testing.T) {
+	c, a, b := failedOver(t)
+	follows := func() {
+		a.start()
+		a.see()
+		eventually(t, "the old primary to follow", func() bool { return a.ready() && a.equal(b) })
+	}
+	follows()
+	b.stop()
+	c.force(a, "h3", a)
+	eventually(t, "the first primary again", a.writable)
+	a.set("k3", "lost last")
+	a.stop()
+	b.start()
+	c.force(b, "h4", b)
+	eventually(t, "the second primary again", b.writable)
+	follows()
+	lists, _, _ := a.lostOf(atollpb.LostOp_LOST_OP_RESTORE, func(r *atollpb.LostRequest) { r.Overwrite = true })
+	if len(lists) != 2 || lists[0].GetKeys() != 1 || b.get("k3") != "lost last" {
+		t.Errorf("the key has %q after the restore of %v", b.get("k3"), lists)
+	}
+}
+
 // TestLostWritesOfAFullSync: a node that has all of a primary's data, and hasn't shown it yet, keeps what it alone has when another node leads instead.
 func TestLostWritesOfAFullSync(t *testing.T) {
 	c := newCluster(t)

@@ -35,6 +35,8 @@ type LostValues struct {
 	// Read returns a key's type, its value in the form of DUMP, and when it runs out, in Unix milliseconds. The type is 0 where there is none, and the
 	// value empty where it has more than most bytes.
 	Read func(s *store.Store, e store.Edit, most int) (t store.Type, value []byte, expireMS int64, err error)
+	// Preview returns the beginning of a value in the form of DUMP as one line of text.
+	Preview func(dump []byte) (string, error)
 	// Write writes a value on the primary, as a client of the namespace does, unless changed says that somebody has written the key since. It is asked
 	// when nobody can any more.
 	Write func(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (result atollpb.PutBackResult, refused string)

@@ -23,6 +23,7 @@ const (
 	lostPageMax  = 1000            // keys of an answer
 	lostNameMax  = 1024            // bytes of a key that are shown
 	lostPageSize = 1 << 20         // bytes of keys in an answer, which metadata nodes take up to 4 MiB of
+	lostValueMax = 1 << 20         // bytes of a value that is read to show its beginning
 	backKeys     = 256             // of one request to the primary
 	backBytes    = 8 << 20         // or of so many bytes
 	backTime     = 3 * time.Second // after which an answer says how far it has come
@@ -46,7 +47,10 @@ func (m *Member) Lost(ctx context.Context, r *atollpb.LostRequest) (*atollpb.Los
 	switch r.GetOp() {
 	case atollpb.LostOp_LOST_OP_REMOVE:
 		err = m.removeLost(names, r)
-	case atollpb.LostOp_LOST_OP_LIST, atollpb.LostOp_LOST_OP_RESTORE:
+	case atollpb.LostOp_LOST_OP_LIST, atollpb.LostOp_LOST_OP_RESTORE, atollpb.LostOp_LOST_OP_COPY:
+		if r.GetValues() {
+			m.cfg.Logger.Info("showing the values of lost writes to an operator", "token_id", r.GetTokenId(), "namespace_id", r.GetNamespaceId())
+		}
 		err = w.walk(names)
 	default:
 		return nil, status.Error(codes.InvalidArgument, "op is unknown")
@@ -111,6 +115,10 @@ type lostWalk struct {
 
 // walk describes every list, and goes over the keys from the place that the caller has come to, as far as an answer goes.
 func (w *lostWalk) walk(names []string) error {
+	if w.ask.GetOverwrite() { // oldest first, so that a key in several lists ends with its newest value
+		slices.Reverse(names)
+		defer func() { slices.Reverse(w.out.Lists) }()
+	}
 	first, place := 0, 0
 	if w.ask.GetAfter() != "" {
 		name, at, _ := strings.Cut(w.ask.GetAfter(), "/")
@@ -149,7 +157,7 @@ func (w *lostWalk) one(name string, from int, done bool) (err error) {
 			return errors.Join(err, w.list.Save())
 		}
 	}
-	if w.ask.GetOp() == atollpb.LostOp_LOST_OP_RESTORE && !done {
+	if w.ask.GetOp() != atollpb.LostOp_LOST_OP_LIST && !done {
 		err = errors.Join(w.send(), w.list.Save())
 		delete(w.m.kept.lists.counts, name)
 	}
@@ -163,11 +171,41 @@ func (w *lostWalk) key(i int) error {
 		return err
 	}
 	w.out.LookedAt++
-	if w.ask.GetOp() == atollpb.LostOp_LOST_OP_RESTORE {
+	if w.ask.GetOp() != atollpb.LostOp_LOST_OP_LIST {
 		return w.restore(i, k)
 	}
-	w.show(i, k, "")
-	return nil
+	shown := w.show(i, k, "")
+	if w.ask.GetValues() && k.What == lost.Written {
+		shown.Value, err = w.preview(i, k)
+		w.size += len(shown.GetValue())
+	}
+	return err
+}
+
+// preview returns the beginning of a key's lost value as text, or in parentheses why it isn't shown.
+func (w *lostWalk) preview(i int, k lost.Key) (string, error) {
+	switch {
+	case k.Bytes == 0:
+		return "(only in the save)", nil
+	case k.Bytes > lostValueMax:
+		return "(too large to show)", nil
+	}
+	k, err := w.list.Key(i, true)
+	if err != nil {
+		return "", err
+	}
+	return w.m.cfg.Lost.Preview(k.Value)
+}
+
+// copying reports whether the values go into another namespace. That doesn't restore them, so their states in the list stay as they are.
+func (w *lostWalk) copying() bool { return w.ask.GetOp() == atollpb.LostOp_LOST_OP_COPY }
+
+// destination returns the namespace that a key is written to.
+func (w *lostWalk) destination(k lost.Key) uint64 {
+	if w.copying() {
+		return w.ask.GetIntoNamespaceId()
+	}
+	return k.Namespace
 }
 
 // full says that the answer ends here.
@@ -177,19 +215,20 @@ func (w *lostWalk) full() bool {
 }
 
 // show adds a key to the answer.
-func (w *lostWalk) show(i int, k lost.Key, refused string) {
+func (w *lostWalk) show(i int, k lost.Key, refused string) *atollpb.LostKey {
 	out := &atollpb.LostKey{
 		NamespaceId: k.Namespace, Db: uint32(k.DB), Key: shownKey(k.Name), What: k.What.String(), Type: typeName(k), Bytes: k.Bytes,
 		TimeMs: k.TimeMS, State: w.list.State(i).String(), Refused: refused,
 	}
 	w.size += len(out.GetKey()) + len(refused) + 64
 	w.out.Keys = append(w.out.Keys, out)
+	return out
 }
 
 // restore has a key written back, in a batch with others.
 func (w *lostWalk) restore(i int, k lost.Key) error {
 	switch {
-	case w.list.State(i) == lost.Back:
+	case w.list.State(i) == lost.Back && !w.copying():
 		return nil
 	case k.What == lost.Emptied:
 		w.show(i, k, "the database was emptied, or swapped with another one: nobody but you can say whether that is still right")
@@ -221,8 +260,8 @@ func (w *lostWalk) send() error {
 			return err
 		}
 		r.Keys = append(r.Keys, &atollpb.LostValue{
-			NamespaceId: k.Namespace, Db: uint32(k.DB), Key: k.Name, Removed: k.What == lost.Removed, Dump: k.Value, ExpireMs: k.ExpireMS,
-			Overwrite: w.ask.GetOverwrite(), Changed: w.list.State(i) != lost.Unchanged,
+			NamespaceId: w.destination(k), Db: uint32(k.DB), Key: k.Name, Removed: k.What == lost.Removed, Dump: k.Value, ExpireMs: k.ExpireMS,
+			Overwrite: w.ask.GetOverwrite(), Changed: w.copying() || w.list.State(i) != lost.Unchanged, IfAbsent: w.copying(),
 		})
 	}
 	e, err := w.m.editor()
@@ -246,13 +285,17 @@ func (w *lostWalk) took(batch []int, got *atollpb.PutBackResponse) error {
 		i, refused := batch[at], got.GetRefusals()[uint32(at)]
 		switch result {
 		case atollpb.PutBackResult_PUT_BACK_RESULT_DONE, atollpb.PutBackResult_PUT_BACK_RESULT_SAME:
-			w.list.Set(i, lost.Back)
+			if !w.copying() {
+				w.list.Set(i, lost.Back)
+			}
 			if err := w.count(i); err != nil {
 				return err
 			}
 			continue
 		case atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED:
-			if w.list.State(i) == lost.Unchanged && got.GetKnown() == atollpb.Known_KNOWN_SAME {
+			if w.copying() {
+				refused = "the destination has another value for this key"
+			} else if w.list.State(i) == lost.Unchanged && got.GetKnown() == atollpb.Known_KNOWN_SAME {
 				w.list.Set(i, lost.Changed)
 			} else if w.list.State(i) == lost.Unchanged {
 				w.list.Set(i, lost.Unknown)
@@ -274,10 +317,10 @@ func (w *lostWalk) count(i int) error {
 	if err != nil {
 		return err
 	}
-	at := slices.IndexFunc(w.out.WrittenBack, func(c *atollpb.LostCount) bool { return c.NamespaceId == k.Namespace })
+	at := slices.IndexFunc(w.out.WrittenBack, func(c *atollpb.LostCount) bool { return c.NamespaceId == w.destination(k) })
 	if at < 0 {
 		at = len(w.out.WrittenBack)
-		w.out.WrittenBack = append(w.out.WrittenBack, &atollpb.LostCount{NamespaceId: k.Namespace})
+		w.out.WrittenBack = append(w.out.WrittenBack, &atollpb.LostCount{NamespaceId: w.destination(k)})
 	}
 	w.out.WrittenBack[at].Keys++
 	return nil

@@ -29,10 +29,13 @@ type listLostInput struct {
 	NodeInput
 	PageParams
 	Namespace string `query:"namespace" doc:"only keys of this one"`
+	Values    bool   `query:"values" doc:"with the beginning of each value; needs format version 3"`
 }
 
 func (a *api) listLost(ctx context.Context, in *listLostInput) (*reply[adminapi.LostWrites], error) {
-	return a.askLost(ctx, in.ID, in.Namespace, "query.namespace", &atollpb.LostRequest{Op: atollpb.LostOp_LOST_OP_LIST, After: in.After, Limit: uint32(in.Limit)})
+	return a.askLost(ctx, in.ID, in.Namespace, "query.namespace", &atollpb.LostRequest{
+		Op: atollpb.LostOp_LOST_OP_LIST, After: in.After, Limit: uint32(in.Limit), Values: in.Values,
+	})
 }
 
 type restoreLostInput struct {
@@ -41,9 +44,20 @@ type restoreLostInput struct {
 }
 
 func (a *api) restoreLost(ctx context.Context, in *restoreLostInput) (*reply[adminapi.LostWrites], error) {
-	return a.askLost(ctx, in.ID, in.Body.Namespace, "body.namespace", &atollpb.LostRequest{
-		Op: atollpb.LostOp_LOST_OP_RESTORE, After: in.Body.After, Overwrite: in.Body.Overwrite,
-	})
+	r := &atollpb.LostRequest{Op: atollpb.LostOp_LOST_OP_RESTORE, After: in.Body.After, Overwrite: in.Body.Overwrite}
+	if in.Body.Into != "" {
+		into := callerOf(ctx).state.NamespaceByName(in.Body.Into)
+		switch {
+		case in.Body.Namespace == "":
+			return nil, invalidAt("body.namespace", "name the namespace whose lost writes go into %q", in.Body.Into)
+		case in.Body.Namespace == in.Body.Into:
+			return nil, invalidAt("body.into", "%q is the namespace that lost the writes: name another one, or none", in.Body.Into)
+		case into == nil:
+			return nil, invalidAt("body.into", "namespace %q was not found: create it first", in.Body.Into)
+		}
+		r.Op, r.IntoNamespaceId = atollpb.LostOp_LOST_OP_COPY, into.Id
+	}
+	return a.askLost(ctx, in.ID, in.Body.Namespace, "body.namespace", r)
 }
 
 // recordWrittenBack puts into the audit whose keys the caller has written back. They are back whether that succeeds or not, so its failure is logged.
@@ -70,6 +84,9 @@ func (a *api) askLost(ctx context.Context, id, namespace, field string, r *atoll
 	n := state.Node(id)
 	if n == nil {
 		return nil, newProblem(adminapi.CodeNotFound, "node %q was not found", id)
+	}
+	if (r.Values || r.IntoNamespaceId != 0) && state.Format() < 3 {
+		return nil, newProblem(adminapi.CodeUpgradePending, "the values of lost writes can be shown or copied once every node is upgraded")
 	}
 	if namespace != "" {
 		ns := state.NamespaceByName(namespace)
@@ -115,7 +132,7 @@ func lostJSON(s *raftfsm.State, r *atollpb.LostResponse) adminapi.LostWrites {
 	for _, k := range r.Keys {
 		out.Keys = append(out.Keys, adminapi.LostKey{
 			Namespace: name(k.NamespaceId), DB: k.Db, Key: k.Key, What: k.What, Type: k.Type, Bytes: k.Bytes, At: time.UnixMilli(k.TimeMs).UTC(),
-			State: k.State, Refused: k.Refused,
+			State: k.State, Value: k.Value, Refused: k.Refused,
 		})
 	}
 	return out

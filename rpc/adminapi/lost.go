@@ -46,6 +46,7 @@ type LostKey struct {
 	Bytes     uint64    `json:"bytes" doc:"of the value as DUMP has it"`
 	At        time.Time `json:"at" doc:"of the last lost write"`
 	State     string    `json:"state" enum:"unchanged,changed,unknown,restored"`
+	Value     string    `json:"value,omitempty" doc:"the first 200 bytes of the value as text, if values were asked for; in parentheses, why it isn't shown"`
 	Refused   string    `json:"refused,omitempty" doc:"why it was not written back"`
 }
 
@@ -53,6 +54,7 @@ type LostKey struct {
 type RestoreLost struct {
 	Namespace string `json:"namespace,omitempty" doc:"only of this one"`
 	Overwrite bool   `json:"overwrite,omitempty" doc:"also keys that somebody has changed since"`
+	Into      string `json:"into,omitempty" doc:"an existing namespace that gets the values in place of their own; needs namespace"`
 	After     string `json:"after,omitempty" doc:"next of the answer before"`
 }
 
@@ -60,7 +62,15 @@ func lostOf(id string) target { return node(id).then("/lost") }
 
 // LostWrites returns a page of what a data node keeps of lost writes, of one namespace unless that is empty.
 func (c *Client) LostWrites(ctx context.Context, id, namespace, after string, limit int) (LostWrites, error) {
-	q := url.Values{"limit": {strconv.Itoa(limit)}}
+	return c.lostWrites(ctx, id, namespace, after, url.Values{"limit": {strconv.Itoa(limit)}})
+}
+
+// LostValues is LostWrites with the beginning of each key's value.
+func (c *Client) LostValues(ctx context.Context, id, namespace, after string, limit int) (LostWrites, error) {
+	return c.lostWrites(ctx, id, namespace, after, url.Values{"limit": {strconv.Itoa(limit)}, "values": {"true"}})
+}
+
+func (c *Client) lostWrites(ctx context.Context, id, namespace, after string, q url.Values) (LostWrites, error) {
 	for name, value := range map[string]string{"namespace": namespace, "after": after} {
 		if value != "" {
 			q.Set(name, value)

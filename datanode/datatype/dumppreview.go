@@ -1,0 +1,96 @@
+package datatype
+
+import (
+	"errors"
+	"strconv"
+	"strings"
+
+	"github.com/atolldb/atoll/datanode/store"
+)
+
+// errPreviewFull stops reading a dump once its preview is long enough.
+var errPreviewFull = errors.New("the preview is full")
+
+// Preview returns the beginning of the value as one line for an operator: "text" for a string, ["a", "b"] for a list or a set, {"field": "value"} for a
+// hash, {"member": 1.5} for a sorted set, and {1-1: ["field", "value"]} for a stream. Strings are quoted as in Go. A preview that would be longer than
+// limit bytes is cut there and ends in "...". The error is ErrDump.
+func (d *Dump) Preview(limit int) (string, error) {
+	p := preview{limit: limit}
+	var err error
+	switch d.kind {
+	case store.TypeString:
+		err = d.each(func(i *dumpItem) error { return p.quote("", i.name) })
+	case store.TypeList, store.TypeSet:
+		err = p.enclose("[", "]", func() error {
+			return d.each(func(i *dumpItem) error { return p.quote(p.separator(), i.name) })
+		})
+	case store.TypeStream:
+		entries := streamDump{r: d.reader(), form: d.form, onEntry: p.entry}
+		err = p.enclose("{", "}", entries.read)
+	default:
+		err = p.enclose("{", "}", func() error {
+			return d.each(func(i *dumpItem) error { return p.pair(d.kind, i) })
+		})
+	}
+	if len(p.text) > limit {
+		return strings.ToValidUTF8(string(p.text[:limit]), "") + "...", nil
+	}
+	return string(p.text), err
+}
+
+// preview is the text of a Preview so far.
+type preview struct {
+	text  []byte
+	limit int
+	empty bool // the innermost open bracket has no element yet
+}
+
+// separator returns what goes before the next element.
+func (p *preview) separator() string {
+	if p.empty {
+		p.empty = false
+		return ""
+	}
+	return ", "
+}
+
+func (p *preview) quote(prefix string, s []byte) error {
+	p.text = strconv.AppendQuote(append(p.text, prefix...), string(s[:min(len(s), p.limit)]))
+	if len(p.text) > p.limit {
+		return errPreviewFull
+	}
+	return nil
+}
+
+func (p *preview) enclose(opening, closing string, elements func() error) error {
+	p.text, p.empty = append(p.text, opening...), true
+	err := elements()
+	p.text, p.empty = append(p.text, closing...), false
+	return err
+}
+
+// pair adds a field of a hash, or a member of a sorted set.
+func (p *preview) pair(kind store.Type, i *dumpItem) error {
+	if err := p.quote(p.separator(), i.name); err != nil {
+		return err
+	}
+	if kind == store.TypeHash {
+		return p.quote(": ", i.value)
+	}
+	p.text = appendScoreText(append(p.text, ": "...), i.score)
+	return nil
+}
+
+func (p *preview) entry(id StreamID, row []byte) error {
+	f, err := readFields(row)
+	if err != nil {
+		return ErrDump
+	}
+	p.text = id.AppendText(append(p.text, p.separator()...))
+	return p.enclose(": [", "]", func() (err error) {
+		for err == nil && f.Len() > 0 {
+			err = p.quote(p.separator(), f.Next())
+		}
+		return err
+	})
+}
