@@ -40,11 +40,13 @@ var layers = []layer{
 	{"metadata/watch", []string{"raftfsm", "rpc/...", "metadata/consensus"}},
 	{"metadata/control", []string{"raftfsm", "rpc/...", "metadata/consensus"}},
 	{"metadata/admin", []string{"raftfsm", "rpc/...", "metadata/consensus", "metadata/control"}},
+	{"metadata/internal/diagnosis", []string{"raftfsm", "rpc/...", "metadata/control"}},
 	{"metadata", []string{"raftfsm", "rpc/...", "metadata/..."}},
 
 	{"datanode/diskfile", nil},
 	{"datanode/replog", []string{"datanode/diskfile", "rpc/group"}},
 	{"datanode/rdb", nil},
+	{"datanode/internal/diskuse", nil},
 	{"datanode/store/fence", nil},
 	{"datanode/store/prefetch", nil},
 	{"datanode/store/writebuffer", []string{"datanode/store/prefetch"}},
