@@ -92,3 +92,5 @@ func (s *functionSet) collides(lib *datatype.Library) string {
 
 // find returns the function of a name, in whatever case, or nil.
 func (s *functionSet) find(name []byte) *function { return s.functions[strings.ToLower(string(name))] }
+
+func (s *functionSet) libraryCount() int { return len(s.libraries) }

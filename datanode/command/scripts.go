@@ -226,3 +226,8 @@ func (s *Session) withSource(cmd *command, args [][]byte) [][]byte {
 	}
 	return args
 }
+
+// initScripts prepares the script caches of a new namespace.
+func (e *Executor) initScripts(st *namespaceStats) {
+	st.scripts.All, st.libraries.All = &e.stats.scripts, &e.stats.scripts
+}
