@@ -482,7 +482,8 @@ type SinkHello struct {
 	AppliedSum *uint32 `protobuf:"fixed32,12,opt,name=applied_sum,json=appliedSum,proto3,oneof" json:"applied_sum,omitempty"`
 	// What follows is there where the group has a record (types.proto).
 	Member        *Member       `protobuf:"bytes,13,opt,name=member,proto3" json:"member,omitempty"`
-	Epochs        []*EpochStart `protobuf:"bytes,14,rep,name=epochs,proto3" json:"epochs,omitempty"` // of the sink's log
+	Epochs        []*EpochStart `protobuf:"bytes,14,rep,name=epochs,proto3" json:"epochs,omitempty"`                                 // of the sink's log
+	SentinelAddr  string        `protobuf:"bytes,15,opt,name=sentinel_addr,json=sentinelAddr,proto3" json:"sentinel_addr,omitempty"` // see RosterEntry
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -615,6 +616,13 @@ func (x *SinkHello) GetEpochs() []*EpochStart {
 	return nil
 }
 
+func (x *SinkHello) GetSentinelAddr() string {
+	if x != nil {
+		return x.SentinelAddr
+	}
+	return ""
+}
+
 type SinkAck struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	WrittenIndex uint64                 `protobuf:"varint,1,opt,name=written_index,json=writtenIndex,proto3" json:"written_index,omitempty"`
@@ -623,7 +631,8 @@ type SinkAck struct {
 	ViewRevision uint64                 `protobuf:"varint,4,opt,name=view_revision,json=viewRevision,proto3" json:"view_revision,omitempty"`
 	// The last question for a lease that the sink has answered with yes; 0: none. See SourceHeartbeat.
 	Asked         int64  `protobuf:"varint,5,opt,name=asked,proto3" json:"asked,omitempty"`
-	Epoch         uint64 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"` // that the sink follows
+	Epoch         uint64 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`     // that the sink follows
+	Loading       bool   `protobuf:"varint,7,opt,name=loading,proto3" json:"loading,omitempty"` // the sink answers its clients with LOADING
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -698,6 +707,13 @@ func (x *SinkAck) GetEpoch() uint64 {
 		return x.Epoch
 	}
 	return 0
+}
+
+func (x *SinkAck) GetLoading() bool {
+	if x != nil {
+		return x.Loading
+	}
+	return false
 }
 
 type SinkMessage struct {
@@ -977,7 +993,8 @@ type SourceHeartbeat struct {
 	ViewRevision  uint64                 `protobuf:"varint,4,opt,name=view_revision,json=viewRevision,proto3" json:"view_revision,omitempty"`
 	Compare       *Comparison            `protobuf:"bytes,5,opt,name=compare,proto3" json:"compare,omitempty"` // comes right behind the entry that it names
 	Compared      *Compared              `protobuf:"bytes,6,opt,name=compared,proto3" json:"compared,omitempty"`
-	Asked         int64                  `protobuf:"varint,7,opt,name=asked,proto3" json:"asked,omitempty"` // asks for a lease; nanoseconds on the source's own clock, which the sink sends back
+	Asked         int64                  `protobuf:"varint,7,opt,name=asked,proto3" json:"asked,omitempty"`  // asks for a lease; nanoseconds on the source's own clock, which the sink sends back
+	Roster        []*RosterEntry         `protobuf:"bytes,8,rep,name=roster,proto3" json:"roster,omitempty"` // the source first, then its followers; only in periodic heartbeats
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1061,6 +1078,74 @@ func (x *SourceHeartbeat) GetAsked() int64 {
 	return 0
 }
 
+func (x *SourceHeartbeat) GetRoster() []*RosterEntry {
+	if x != nil {
+		return x.Roster
+	}
+	return nil
+}
+
+// RosterEntry tells replicas what they need to answer Sentinel clients about another node.
+type RosterEntry struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	SentinelAddr  string                 `protobuf:"bytes,2,opt,name=sentinel_addr,json=sentinelAddr,proto3" json:"sentinel_addr,omitempty"` // host:port of its Sentinel port; empty: it has none
+	Serving       bool                   `protobuf:"varint,3,opt,name=serving,proto3" json:"serving,omitempty"`                              // false for a primary whose lease has expired, and for a replica that is silent or loading
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RosterEntry) Reset() {
+	*x = RosterEntry{}
+	mi := &file_atoll_v1_replication_proto_msgTypes[6]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RosterEntry) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RosterEntry) ProtoMessage() {}
+
+func (x *RosterEntry) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_replication_proto_msgTypes[6]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RosterEntry.ProtoReflect.Descriptor instead.
+func (*RosterEntry) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{6}
+}
+
+func (x *RosterEntry) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
+}
+
+func (x *RosterEntry) GetSentinelAddr() string {
+	if x != nil {
+		return x.SentinelAddr
+	}
+	return ""
+}
+
+func (x *RosterEntry) GetServing() bool {
+	if x != nil {
+		return x.Serving
+	}
+	return false
+}
+
 // Comparison asks a sink to digest rows as they are once it shows an entry, and before it shows the next one.
 type Comparison struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1076,7 +1161,7 @@ type Comparison struct {
 
 func (x *Comparison) Reset() {
 	*x = Comparison{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[6]
+	mi := &file_atoll_v1_replication_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1088,7 +1173,7 @@ func (x *Comparison) String() string {
 func (*Comparison) ProtoMessage() {}
 
 func (x *Comparison) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[6]
+	mi := &file_atoll_v1_replication_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1101,7 +1186,7 @@ func (x *Comparison) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Comparison.ProtoReflect.Descriptor instead.
 func (*Comparison) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{6}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Comparison) GetIndex() uint64 {
@@ -1160,7 +1245,7 @@ type Compared struct {
 
 func (x *Compared) Reset() {
 	*x = Compared{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[7]
+	mi := &file_atoll_v1_replication_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1172,7 +1257,7 @@ func (x *Compared) String() string {
 func (*Compared) ProtoMessage() {}
 
 func (x *Compared) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[7]
+	mi := &file_atoll_v1_replication_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1185,7 +1270,7 @@ func (x *Compared) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Compared.ProtoReflect.Descriptor instead.
 func (*Compared) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{7}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Compared) GetId() uint64 {
@@ -1238,7 +1323,7 @@ type SourceMessage struct {
 
 func (x *SourceMessage) Reset() {
 	*x = SourceMessage{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[8]
+	mi := &file_atoll_v1_replication_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1250,7 +1335,7 @@ func (x *SourceMessage) String() string {
 func (*SourceMessage) ProtoMessage() {}
 
 func (x *SourceMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[8]
+	mi := &file_atoll_v1_replication_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1263,7 +1348,7 @@ func (x *SourceMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SourceMessage.ProtoReflect.Descriptor instead.
 func (*SourceMessage) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{8}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *SourceMessage) GetKind() isSourceMessage_Kind {
@@ -1352,7 +1437,7 @@ type PromiseRequest struct {
 
 func (x *PromiseRequest) Reset() {
 	*x = PromiseRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[9]
+	mi := &file_atoll_v1_replication_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1364,7 +1449,7 @@ func (x *PromiseRequest) String() string {
 func (*PromiseRequest) ProtoMessage() {}
 
 func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[9]
+	mi := &file_atoll_v1_replication_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1377,7 +1462,7 @@ func (x *PromiseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseRequest.ProtoReflect.Descriptor instead.
 func (*PromiseRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{9}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PromiseRequest) GetClusterId() string {
@@ -1437,7 +1522,7 @@ type PromiseResponse struct {
 
 func (x *PromiseResponse) Reset() {
 	*x = PromiseResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[10]
+	mi := &file_atoll_v1_replication_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1449,7 +1534,7 @@ func (x *PromiseResponse) String() string {
 func (*PromiseResponse) ProtoMessage() {}
 
 func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[10]
+	mi := &file_atoll_v1_replication_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1462,7 +1547,7 @@ func (x *PromiseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromiseResponse.ProtoReflect.Descriptor instead.
 func (*PromiseResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{10}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PromiseResponse) GetMember() *Member {
@@ -1525,7 +1610,7 @@ type AttendRequest struct {
 
 func (x *AttendRequest) Reset() {
 	*x = AttendRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[11]
+	mi := &file_atoll_v1_replication_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1537,7 +1622,7 @@ func (x *AttendRequest) String() string {
 func (*AttendRequest) ProtoMessage() {}
 
 func (x *AttendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[11]
+	mi := &file_atoll_v1_replication_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1550,7 +1635,7 @@ func (x *AttendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttendRequest.ProtoReflect.Descriptor instead.
 func (*AttendRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{11}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *AttendRequest) GetClusterId() string {
@@ -1588,7 +1673,7 @@ type AttendResponse struct {
 
 func (x *AttendResponse) Reset() {
 	*x = AttendResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[12]
+	mi := &file_atoll_v1_replication_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1600,7 +1685,7 @@ func (x *AttendResponse) String() string {
 func (*AttendResponse) ProtoMessage() {}
 
 func (x *AttendResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[12]
+	mi := &file_atoll_v1_replication_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1613,7 +1698,7 @@ func (x *AttendResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttendResponse.ProtoReflect.Descriptor instead.
 func (*AttendResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{12}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *AttendResponse) GetMember() *Member {
@@ -1666,7 +1751,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[13]
+	mi := &file_atoll_v1_replication_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1678,7 +1763,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[13]
+	mi := &file_atoll_v1_replication_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1691,7 +1776,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{13}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *SnapshotRequest) GetClusterId() string {
@@ -1754,7 +1839,7 @@ type SnapshotFile struct {
 
 func (x *SnapshotFile) Reset() {
 	*x = SnapshotFile{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[14]
+	mi := &file_atoll_v1_replication_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1766,7 +1851,7 @@ func (x *SnapshotFile) String() string {
 func (*SnapshotFile) ProtoMessage() {}
 
 func (x *SnapshotFile) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[14]
+	mi := &file_atoll_v1_replication_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1779,7 +1864,7 @@ func (x *SnapshotFile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFile.ProtoReflect.Descriptor instead.
 func (*SnapshotFile) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{14}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SnapshotFile) GetName() string {
@@ -1819,7 +1904,7 @@ type SnapshotHeader struct {
 
 func (x *SnapshotHeader) Reset() {
 	*x = SnapshotHeader{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[15]
+	mi := &file_atoll_v1_replication_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1831,7 +1916,7 @@ func (x *SnapshotHeader) String() string {
 func (*SnapshotHeader) ProtoMessage() {}
 
 func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[15]
+	mi := &file_atoll_v1_replication_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1844,7 +1929,7 @@ func (x *SnapshotHeader) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotHeader.ProtoReflect.Descriptor instead.
 func (*SnapshotHeader) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{15}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SnapshotHeader) GetSnapshotId() string {
@@ -1915,7 +2000,7 @@ type FileChunk struct {
 
 func (x *FileChunk) Reset() {
 	*x = FileChunk{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[16]
+	mi := &file_atoll_v1_replication_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1927,7 +2012,7 @@ func (x *FileChunk) String() string {
 func (*FileChunk) ProtoMessage() {}
 
 func (x *FileChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[16]
+	mi := &file_atoll_v1_replication_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1940,7 +2025,7 @@ func (x *FileChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FileChunk.ProtoReflect.Descriptor instead.
 func (*FileChunk) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{16}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *FileChunk) GetFile() uint32 {
@@ -1980,7 +2065,7 @@ type SnapshotEnd struct {
 
 func (x *SnapshotEnd) Reset() {
 	*x = SnapshotEnd{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[17]
+	mi := &file_atoll_v1_replication_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1992,7 +2077,7 @@ func (x *SnapshotEnd) String() string {
 func (*SnapshotEnd) ProtoMessage() {}
 
 func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[17]
+	mi := &file_atoll_v1_replication_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2005,7 +2090,7 @@ func (x *SnapshotEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotEnd.ProtoReflect.Descriptor instead.
 func (*SnapshotEnd) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{17}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SnapshotEnd) GetFileCrcs() []uint32 {
@@ -2030,7 +2115,7 @@ type SnapshotFrame struct {
 
 func (x *SnapshotFrame) Reset() {
 	*x = SnapshotFrame{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[18]
+	mi := &file_atoll_v1_replication_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2042,7 +2127,7 @@ func (x *SnapshotFrame) String() string {
 func (*SnapshotFrame) ProtoMessage() {}
 
 func (x *SnapshotFrame) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[18]
+	mi := &file_atoll_v1_replication_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2055,7 +2140,7 @@ func (x *SnapshotFrame) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFrame.ProtoReflect.Descriptor instead.
 func (*SnapshotFrame) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{18}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SnapshotFrame) GetKind() isSnapshotFrame_Kind {
@@ -2149,7 +2234,7 @@ type ForwardRequest struct {
 
 func (x *ForwardRequest) Reset() {
 	*x = ForwardRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[19]
+	mi := &file_atoll_v1_replication_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2161,7 +2246,7 @@ func (x *ForwardRequest) String() string {
 func (*ForwardRequest) ProtoMessage() {}
 
 func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[19]
+	mi := &file_atoll_v1_replication_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2174,7 +2259,7 @@ func (x *ForwardRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardRequest.ProtoReflect.Descriptor instead.
 func (*ForwardRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{19}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ForwardRequest) GetClusterId() string {
@@ -2270,7 +2355,7 @@ type SessionCall struct {
 
 func (x *SessionCall) Reset() {
 	*x = SessionCall{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[20]
+	mi := &file_atoll_v1_replication_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2282,7 +2367,7 @@ func (x *SessionCall) String() string {
 func (*SessionCall) ProtoMessage() {}
 
 func (x *SessionCall) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[20]
+	mi := &file_atoll_v1_replication_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2295,7 +2380,7 @@ func (x *SessionCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionCall.ProtoReflect.Descriptor instead.
 func (*SessionCall) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{20}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SessionCall) GetArgs() [][]byte {
@@ -2320,7 +2405,7 @@ type SessionRequest struct {
 
 func (x *SessionRequest) Reset() {
 	*x = SessionRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[21]
+	mi := &file_atoll_v1_replication_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2332,7 +2417,7 @@ func (x *SessionRequest) String() string {
 func (*SessionRequest) ProtoMessage() {}
 
 func (x *SessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[21]
+	mi := &file_atoll_v1_replication_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2345,7 +2430,7 @@ func (x *SessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRequest.ProtoReflect.Descriptor instead.
 func (*SessionRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{21}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SessionRequest) GetOf() *ForwardRequest {
@@ -2410,7 +2495,7 @@ type SessionResponse struct {
 
 func (x *SessionResponse) Reset() {
 	*x = SessionResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[22]
+	mi := &file_atoll_v1_replication_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2422,7 +2507,7 @@ func (x *SessionResponse) String() string {
 func (*SessionResponse) ProtoMessage() {}
 
 func (x *SessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[22]
+	mi := &file_atoll_v1_replication_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2435,7 +2520,7 @@ func (x *SessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionResponse.ProtoReflect.Descriptor instead.
 func (*SessionResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{22}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SessionResponse) GetReply() []byte {
@@ -2485,7 +2570,7 @@ type ForwardResponse struct {
 
 func (x *ForwardResponse) Reset() {
 	*x = ForwardResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[23]
+	mi := &file_atoll_v1_replication_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2497,7 +2582,7 @@ func (x *ForwardResponse) String() string {
 func (*ForwardResponse) ProtoMessage() {}
 
 func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[23]
+	mi := &file_atoll_v1_replication_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2510,7 +2595,7 @@ func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardResponse.ProtoReflect.Descriptor instead.
 func (*ForwardResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{23}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ForwardResponse) GetReply() []byte {
@@ -2554,7 +2639,7 @@ type PublishedMessage struct {
 
 func (x *PublishedMessage) Reset() {
 	*x = PublishedMessage{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[24]
+	mi := &file_atoll_v1_replication_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2566,7 +2651,7 @@ func (x *PublishedMessage) String() string {
 func (*PublishedMessage) ProtoMessage() {}
 
 func (x *PublishedMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[24]
+	mi := &file_atoll_v1_replication_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2579,7 +2664,7 @@ func (x *PublishedMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishedMessage.ProtoReflect.Descriptor instead.
 func (*PublishedMessage) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{24}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *PublishedMessage) GetNamespaceId() uint64 {
@@ -2630,7 +2715,7 @@ type PublishRequest struct {
 
 func (x *PublishRequest) Reset() {
 	*x = PublishRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[25]
+	mi := &file_atoll_v1_replication_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2642,7 +2727,7 @@ func (x *PublishRequest) String() string {
 func (*PublishRequest) ProtoMessage() {}
 
 func (x *PublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[25]
+	mi := &file_atoll_v1_replication_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2655,7 +2740,7 @@ func (x *PublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishRequest.ProtoReflect.Descriptor instead.
 func (*PublishRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{25}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *PublishRequest) GetClusterId() string {
@@ -2701,7 +2786,7 @@ type PublishResponse struct {
 
 func (x *PublishResponse) Reset() {
 	*x = PublishResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[26]
+	mi := &file_atoll_v1_replication_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2713,7 +2798,7 @@ func (x *PublishResponse) String() string {
 func (*PublishResponse) ProtoMessage() {}
 
 func (x *PublishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[26]
+	mi := &file_atoll_v1_replication_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2726,7 +2811,7 @@ func (x *PublishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishResponse.ProtoReflect.Descriptor instead.
 func (*PublishResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{26}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{27}
 }
 
 // EditsRequest names an entry of the sender's log.
@@ -2745,7 +2830,7 @@ type EditsRequest struct {
 
 func (x *EditsRequest) Reset() {
 	*x = EditsRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[27]
+	mi := &file_atoll_v1_replication_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2757,7 +2842,7 @@ func (x *EditsRequest) String() string {
 func (*EditsRequest) ProtoMessage() {}
 
 func (x *EditsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[27]
+	mi := &file_atoll_v1_replication_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2770,7 +2855,7 @@ func (x *EditsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditsRequest.ProtoReflect.Descriptor instead.
 func (*EditsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{27}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *EditsRequest) GetClusterId() string {
@@ -2835,7 +2920,7 @@ type EditsResponse struct {
 
 func (x *EditsResponse) Reset() {
 	*x = EditsResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[28]
+	mi := &file_atoll_v1_replication_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2847,7 +2932,7 @@ func (x *EditsResponse) String() string {
 func (*EditsResponse) ProtoMessage() {}
 
 func (x *EditsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[28]
+	mi := &file_atoll_v1_replication_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2860,7 +2945,7 @@ func (x *EditsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditsResponse.ProtoReflect.Descriptor instead.
 func (*EditsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{28}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *EditsResponse) GetKnown() Known {
@@ -2909,7 +2994,7 @@ type EditedDatabase struct {
 
 func (x *EditedDatabase) Reset() {
 	*x = EditedDatabase{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[29]
+	mi := &file_atoll_v1_replication_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2921,7 +3006,7 @@ func (x *EditedDatabase) String() string {
 func (*EditedDatabase) ProtoMessage() {}
 
 func (x *EditedDatabase) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[29]
+	mi := &file_atoll_v1_replication_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2934,7 +3019,7 @@ func (x *EditedDatabase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditedDatabase.ProtoReflect.Descriptor instead.
 func (*EditedDatabase) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{29}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *EditedDatabase) GetNamespaceId() uint64 {
@@ -2966,7 +3051,7 @@ type PutBackRequest struct {
 
 func (x *PutBackRequest) Reset() {
 	*x = PutBackRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[30]
+	mi := &file_atoll_v1_replication_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2978,7 +3063,7 @@ func (x *PutBackRequest) String() string {
 func (*PutBackRequest) ProtoMessage() {}
 
 func (x *PutBackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[30]
+	mi := &file_atoll_v1_replication_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2991,7 +3076,7 @@ func (x *PutBackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBackRequest.ProtoReflect.Descriptor instead.
 func (*PutBackRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{30}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *PutBackRequest) GetClusterId() string {
@@ -3060,7 +3145,7 @@ type LostValue struct {
 
 func (x *LostValue) Reset() {
 	*x = LostValue{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[31]
+	mi := &file_atoll_v1_replication_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3072,7 +3157,7 @@ func (x *LostValue) String() string {
 func (*LostValue) ProtoMessage() {}
 
 func (x *LostValue) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[31]
+	mi := &file_atoll_v1_replication_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3085,7 +3170,7 @@ func (x *LostValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostValue.ProtoReflect.Descriptor instead.
 func (*LostValue) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{31}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *LostValue) GetNamespaceId() uint64 {
@@ -3162,7 +3247,7 @@ type PutBackResponse struct {
 
 func (x *PutBackResponse) Reset() {
 	*x = PutBackResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[32]
+	mi := &file_atoll_v1_replication_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3174,7 +3259,7 @@ func (x *PutBackResponse) String() string {
 func (*PutBackResponse) ProtoMessage() {}
 
 func (x *PutBackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[32]
+	mi := &file_atoll_v1_replication_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3187,7 +3272,7 @@ func (x *PutBackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBackResponse.ProtoReflect.Descriptor instead.
 func (*PutBackResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{32}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *PutBackResponse) GetResults() []PutBackResult {
@@ -3225,7 +3310,7 @@ type UnflushRequest struct {
 
 func (x *UnflushRequest) Reset() {
 	*x = UnflushRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[33]
+	mi := &file_atoll_v1_replication_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3237,7 +3322,7 @@ func (x *UnflushRequest) String() string {
 func (*UnflushRequest) ProtoMessage() {}
 
 func (x *UnflushRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[33]
+	mi := &file_atoll_v1_replication_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3250,7 +3335,7 @@ func (x *UnflushRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnflushRequest.ProtoReflect.Descriptor instead.
 func (*UnflushRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{33}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *UnflushRequest) GetClusterId() string {
@@ -3305,7 +3390,7 @@ type UnflushResponse struct {
 
 func (x *UnflushResponse) Reset() {
 	*x = UnflushResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[34]
+	mi := &file_atoll_v1_replication_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3317,7 +3402,7 @@ func (x *UnflushResponse) String() string {
 func (*UnflushResponse) ProtoMessage() {}
 
 func (x *UnflushResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[34]
+	mi := &file_atoll_v1_replication_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3330,7 +3415,7 @@ func (x *UnflushResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnflushResponse.ProtoReflect.Descriptor instead.
 func (*UnflushResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{34}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *UnflushResponse) GetFlushed() []*Flushed {
@@ -3360,7 +3445,7 @@ type Flushed struct {
 
 func (x *Flushed) Reset() {
 	*x = Flushed{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[35]
+	mi := &file_atoll_v1_replication_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3372,7 +3457,7 @@ func (x *Flushed) String() string {
 func (*Flushed) ProtoMessage() {}
 
 func (x *Flushed) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[35]
+	mi := &file_atoll_v1_replication_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3385,7 +3470,7 @@ func (x *Flushed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Flushed.ProtoReflect.Descriptor instead.
 func (*Flushed) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{35}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Flushed) GetFlush() uint64 {
@@ -3427,7 +3512,7 @@ type FlushedDatabase struct {
 
 func (x *FlushedDatabase) Reset() {
 	*x = FlushedDatabase{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[36]
+	mi := &file_atoll_v1_replication_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3439,7 +3524,7 @@ func (x *FlushedDatabase) String() string {
 func (*FlushedDatabase) ProtoMessage() {}
 
 func (x *FlushedDatabase) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[36]
+	mi := &file_atoll_v1_replication_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3452,7 +3537,7 @@ func (x *FlushedDatabase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlushedDatabase.ProtoReflect.Descriptor instead.
 func (*FlushedDatabase) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{36}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *FlushedDatabase) GetDb() uint32 {
@@ -3495,7 +3580,7 @@ type LostRequest struct {
 
 func (x *LostRequest) Reset() {
 	*x = LostRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[37]
+	mi := &file_atoll_v1_replication_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3507,7 +3592,7 @@ func (x *LostRequest) String() string {
 func (*LostRequest) ProtoMessage() {}
 
 func (x *LostRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[37]
+	mi := &file_atoll_v1_replication_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3520,7 +3605,7 @@ func (x *LostRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRequest.ProtoReflect.Descriptor instead.
 func (*LostRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{37}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *LostRequest) GetClusterId() string {
@@ -3614,7 +3699,7 @@ type LostResponse struct {
 
 func (x *LostResponse) Reset() {
 	*x = LostResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[38]
+	mi := &file_atoll_v1_replication_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3626,7 +3711,7 @@ func (x *LostResponse) String() string {
 func (*LostResponse) ProtoMessage() {}
 
 func (x *LostResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[38]
+	mi := &file_atoll_v1_replication_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3639,7 +3724,7 @@ func (x *LostResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostResponse.ProtoReflect.Descriptor instead.
 func (*LostResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{38}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *LostResponse) GetLists() []*LostList {
@@ -3704,7 +3789,7 @@ type LostList struct {
 
 func (x *LostList) Reset() {
 	*x = LostList{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[39]
+	mi := &file_atoll_v1_replication_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3716,7 +3801,7 @@ func (x *LostList) String() string {
 func (*LostList) ProtoMessage() {}
 
 func (x *LostList) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[39]
+	mi := &file_atoll_v1_replication_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3729,7 +3814,7 @@ func (x *LostList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostList.ProtoReflect.Descriptor instead.
 func (*LostList) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{39}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *LostList) GetName() string {
@@ -3819,7 +3904,7 @@ type LostCount struct {
 
 func (x *LostCount) Reset() {
 	*x = LostCount{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[40]
+	mi := &file_atoll_v1_replication_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3831,7 +3916,7 @@ func (x *LostCount) String() string {
 func (*LostCount) ProtoMessage() {}
 
 func (x *LostCount) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[40]
+	mi := &file_atoll_v1_replication_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3844,7 +3929,7 @@ func (x *LostCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostCount.ProtoReflect.Descriptor instead.
 func (*LostCount) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{40}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *LostCount) GetNamespaceId() uint64 {
@@ -3879,7 +3964,7 @@ type LostKey struct {
 
 func (x *LostKey) Reset() {
 	*x = LostKey{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[41]
+	mi := &file_atoll_v1_replication_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3891,7 +3976,7 @@ func (x *LostKey) String() string {
 func (*LostKey) ProtoMessage() {}
 
 func (x *LostKey) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[41]
+	mi := &file_atoll_v1_replication_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3904,7 +3989,7 @@ func (x *LostKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostKey.ProtoReflect.Descriptor instead.
 func (*LostKey) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{41}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LostKey) GetNamespaceId() uint64 {
@@ -3989,7 +4074,7 @@ type Restored struct {
 
 func (x *Restored) Reset() {
 	*x = Restored{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[42]
+	mi := &file_atoll_v1_replication_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4001,7 +4086,7 @@ func (x *Restored) String() string {
 func (*Restored) ProtoMessage() {}
 
 func (x *Restored) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[42]
+	mi := &file_atoll_v1_replication_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4014,7 +4099,7 @@ func (x *Restored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restored.ProtoReflect.Descriptor instead.
 func (*Restored) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{42}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *Restored) GetSource() string {
@@ -4058,7 +4143,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[43]
+	mi := &file_atoll_v1_replication_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4070,7 +4155,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[43]
+	mi := &file_atoll_v1_replication_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4083,7 +4168,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{43}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *RestoreRequest) GetClusterId() string {
@@ -4192,7 +4277,7 @@ type RestoreResponse struct {
 
 func (x *RestoreResponse) Reset() {
 	*x = RestoreResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[44]
+	mi := &file_atoll_v1_replication_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4204,7 +4289,7 @@ func (x *RestoreResponse) String() string {
 func (*RestoreResponse) ProtoMessage() {}
 
 func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[44]
+	mi := &file_atoll_v1_replication_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4217,7 +4302,7 @@ func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreResponse.ProtoReflect.Descriptor instead.
 func (*RestoreResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{44}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *RestoreResponse) GetId() string {
@@ -4334,7 +4419,7 @@ type BackupsRequest struct {
 
 func (x *BackupsRequest) Reset() {
 	*x = BackupsRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[45]
+	mi := &file_atoll_v1_replication_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4346,7 +4431,7 @@ func (x *BackupsRequest) String() string {
 func (*BackupsRequest) ProtoMessage() {}
 
 func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[45]
+	mi := &file_atoll_v1_replication_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4359,7 +4444,7 @@ func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupsRequest.ProtoReflect.Descriptor instead.
 func (*BackupsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{45}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *BackupsRequest) GetClusterId() string {
@@ -4434,7 +4519,7 @@ type BackupsResponse struct {
 
 func (x *BackupsResponse) Reset() {
 	*x = BackupsResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[46]
+	mi := &file_atoll_v1_replication_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4446,7 +4531,7 @@ func (x *BackupsResponse) String() string {
 func (*BackupsResponse) ProtoMessage() {}
 
 func (x *BackupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[46]
+	mi := &file_atoll_v1_replication_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4459,7 +4544,7 @@ func (x *BackupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupsResponse.ProtoReflect.Descriptor instead.
 func (*BackupsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{46}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *BackupsResponse) GetState() *BackupState {
@@ -4529,7 +4614,7 @@ type BackupProgress struct {
 
 func (x *BackupProgress) Reset() {
 	*x = BackupProgress{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[47]
+	mi := &file_atoll_v1_replication_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4541,7 +4626,7 @@ func (x *BackupProgress) String() string {
 func (*BackupProgress) ProtoMessage() {}
 
 func (x *BackupProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[47]
+	mi := &file_atoll_v1_replication_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4554,7 +4639,7 @@ func (x *BackupProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupProgress.ProtoReflect.Descriptor instead.
 func (*BackupProgress) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{47}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *BackupProgress) GetDone() uint64 {
@@ -4590,7 +4675,7 @@ type StoredBackup struct {
 
 func (x *StoredBackup) Reset() {
 	*x = StoredBackup{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[48]
+	mi := &file_atoll_v1_replication_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4602,7 +4687,7 @@ func (x *StoredBackup) String() string {
 func (*StoredBackup) ProtoMessage() {}
 
 func (x *StoredBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[48]
+	mi := &file_atoll_v1_replication_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4615,7 +4700,7 @@ func (x *StoredBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredBackup.ProtoReflect.Descriptor instead.
 func (*StoredBackup) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{48}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *StoredBackup) GetName() string {
@@ -4694,7 +4779,7 @@ type StoredLog struct {
 
 func (x *StoredLog) Reset() {
 	*x = StoredLog{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[49]
+	mi := &file_atoll_v1_replication_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4706,7 +4791,7 @@ func (x *StoredLog) String() string {
 func (*StoredLog) ProtoMessage() {}
 
 func (x *StoredLog) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[49]
+	mi := &file_atoll_v1_replication_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4719,7 +4804,7 @@ func (x *StoredLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredLog.ProtoReflect.Descriptor instead.
 func (*StoredLog) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{49}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *StoredLog) GetFirst() uint64 {
@@ -4754,7 +4839,7 @@ var File_atoll_v1_replication_proto protoreflect.FileDescriptor
 
 const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\n" +
-	"\x1aatoll/v1/replication.proto\x12\batoll.v1\x1a\x14atoll/v1/types.proto\x1a\x17atoll/v1/metadata.proto\"\xa6\x04\n" +
+	"\x1aatoll/v1/replication.proto\x12\batoll.v1\x1a\x14atoll/v1/types.proto\x1a\x17atoll/v1/metadata.proto\"\xcb\x04\n" +
 	"\tSinkHello\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x17\n" +
@@ -4774,16 +4859,18 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\vapplied_sum\x18\f \x01(\aH\x01R\n" +
 	"appliedSum\x88\x01\x01\x12(\n" +
 	"\x06member\x18\r \x01(\v2\x10.atoll.v1.MemberR\x06member\x12,\n" +
-	"\x06epochs\x18\x0e \x03(\v2\x14.atoll.v1.EpochStartR\x06epochsB\x0e\n" +
+	"\x06epochs\x18\x0e \x03(\v2\x14.atoll.v1.EpochStartR\x06epochs\x12#\n" +
+	"\rsentinel_addr\x18\x0f \x01(\tR\fsentinelAddrB\x0e\n" +
 	"\f_written_sumB\x0e\n" +
-	"\f_applied_sum\"\xc7\x01\n" +
+	"\f_applied_sum\"\xe1\x01\n" +
 	"\aSinkAck\x12#\n" +
 	"\rwritten_index\x18\x01 \x01(\x04R\fwrittenIndex\x12!\n" +
 	"\fsynced_index\x18\x02 \x01(\x04R\vsyncedIndex\x12#\n" +
 	"\rapplied_index\x18\x03 \x01(\x04R\fappliedIndex\x12#\n" +
 	"\rview_revision\x18\x04 \x01(\x04R\fviewRevision\x12\x14\n" +
 	"\x05asked\x18\x05 \x01(\x03R\x05asked\x12\x14\n" +
-	"\x05epoch\x18\x06 \x01(\x04R\x05epoch\"i\n" +
+	"\x05epoch\x18\x06 \x01(\x04R\x05epoch\x12\x18\n" +
+	"\aloading\x18\a \x01(\bR\aloading\"i\n" +
 	"\vSinkMessage\x12+\n" +
 	"\x05hello\x18\x01 \x01(\v2\x13.atoll.v1.SinkHelloH\x00R\x05hello\x12%\n" +
 	"\x03ack\x18\x02 \x01(\v2\x11.atoll.v1.SinkAckH\x00R\x03ackB\x06\n" +
@@ -4805,7 +4892,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\n" +
 	"last_index\x18\x03 \x01(\x04R\tlastIndex\x12\x14\n" +
 	"\x05asked\x18\x04 \x01(\x03R\x05asked\x12\x12\n" +
-	"\x04sync\x18\x05 \x01(\bR\x04sync\"\x84\x02\n" +
+	"\x04sync\x18\x05 \x01(\bR\x04sync\"\xb3\x02\n" +
 	"\x0fSourceHeartbeat\x12!\n" +
 	"\fcommit_index\x18\x01 \x01(\x04R\vcommitIndex\x12\x1d\n" +
 	"\n" +
@@ -4814,7 +4901,12 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\rview_revision\x18\x04 \x01(\x04R\fviewRevision\x12.\n" +
 	"\acompare\x18\x05 \x01(\v2\x14.atoll.v1.ComparisonR\acompare\x12.\n" +
 	"\bcompared\x18\x06 \x01(\v2\x12.atoll.v1.ComparedR\bcompared\x12\x14\n" +
-	"\x05asked\x18\a \x01(\x03R\x05asked\"\x93\x01\n" +
+	"\x05asked\x18\a \x01(\x03R\x05asked\x12-\n" +
+	"\x06roster\x18\b \x03(\v2\x15.atoll.v1.RosterEntryR\x06roster\"e\n" +
+	"\vRosterEntry\x12\x17\n" +
+	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12#\n" +
+	"\rsentinel_addr\x18\x02 \x01(\tR\fsentinelAddr\x12\x18\n" +
+	"\aserving\x18\x03 \x01(\bR\aserving\"\x93\x01\n" +
 	"\n" +
 	"Comparison\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
@@ -5233,7 +5325,7 @@ func file_atoll_v1_replication_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_replication_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_atoll_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_atoll_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
 var file_atoll_v1_replication_proto_goTypes = []any{
 	(FollowAction)(0),        // 0: atoll.v1.FollowAction
 	(SessionUnblock)(0),      // 1: atoll.v1.SessionUnblock
@@ -5249,138 +5341,140 @@ var file_atoll_v1_replication_proto_goTypes = []any{
 	(*FollowDecision)(nil),   // 11: atoll.v1.FollowDecision
 	(*LogChunk)(nil),         // 12: atoll.v1.LogChunk
 	(*SourceHeartbeat)(nil),  // 13: atoll.v1.SourceHeartbeat
-	(*Comparison)(nil),       // 14: atoll.v1.Comparison
-	(*Compared)(nil),         // 15: atoll.v1.Compared
-	(*SourceMessage)(nil),    // 16: atoll.v1.SourceMessage
-	(*PromiseRequest)(nil),   // 17: atoll.v1.PromiseRequest
-	(*PromiseResponse)(nil),  // 18: atoll.v1.PromiseResponse
-	(*AttendRequest)(nil),    // 19: atoll.v1.AttendRequest
-	(*AttendResponse)(nil),   // 20: atoll.v1.AttendResponse
-	(*SnapshotRequest)(nil),  // 21: atoll.v1.SnapshotRequest
-	(*SnapshotFile)(nil),     // 22: atoll.v1.SnapshotFile
-	(*SnapshotHeader)(nil),   // 23: atoll.v1.SnapshotHeader
-	(*FileChunk)(nil),        // 24: atoll.v1.FileChunk
-	(*SnapshotEnd)(nil),      // 25: atoll.v1.SnapshotEnd
-	(*SnapshotFrame)(nil),    // 26: atoll.v1.SnapshotFrame
-	(*ForwardRequest)(nil),   // 27: atoll.v1.ForwardRequest
-	(*SessionCall)(nil),      // 28: atoll.v1.SessionCall
-	(*SessionRequest)(nil),   // 29: atoll.v1.SessionRequest
-	(*SessionResponse)(nil),  // 30: atoll.v1.SessionResponse
-	(*ForwardResponse)(nil),  // 31: atoll.v1.ForwardResponse
-	(*PublishedMessage)(nil), // 32: atoll.v1.PublishedMessage
-	(*PublishRequest)(nil),   // 33: atoll.v1.PublishRequest
-	(*PublishResponse)(nil),  // 34: atoll.v1.PublishResponse
-	(*EditsRequest)(nil),     // 35: atoll.v1.EditsRequest
-	(*EditsResponse)(nil),    // 36: atoll.v1.EditsResponse
-	(*EditedDatabase)(nil),   // 37: atoll.v1.EditedDatabase
-	(*PutBackRequest)(nil),   // 38: atoll.v1.PutBackRequest
-	(*LostValue)(nil),        // 39: atoll.v1.LostValue
-	(*PutBackResponse)(nil),  // 40: atoll.v1.PutBackResponse
-	(*UnflushRequest)(nil),   // 41: atoll.v1.UnflushRequest
-	(*UnflushResponse)(nil),  // 42: atoll.v1.UnflushResponse
-	(*Flushed)(nil),          // 43: atoll.v1.Flushed
-	(*FlushedDatabase)(nil),  // 44: atoll.v1.FlushedDatabase
-	(*LostRequest)(nil),      // 45: atoll.v1.LostRequest
-	(*LostResponse)(nil),     // 46: atoll.v1.LostResponse
-	(*LostList)(nil),         // 47: atoll.v1.LostList
-	(*LostCount)(nil),        // 48: atoll.v1.LostCount
-	(*LostKey)(nil),          // 49: atoll.v1.LostKey
-	(*Restored)(nil),         // 50: atoll.v1.Restored
-	(*RestoreRequest)(nil),   // 51: atoll.v1.RestoreRequest
-	(*RestoreResponse)(nil),  // 52: atoll.v1.RestoreResponse
-	(*BackupsRequest)(nil),   // 53: atoll.v1.BackupsRequest
-	(*BackupsResponse)(nil),  // 54: atoll.v1.BackupsResponse
-	(*BackupProgress)(nil),   // 55: atoll.v1.BackupProgress
-	(*StoredBackup)(nil),     // 56: atoll.v1.StoredBackup
-	(*StoredLog)(nil),        // 57: atoll.v1.StoredLog
-	nil,                      // 58: atoll.v1.PutBackResponse.RefusalsEntry
-	(*Position)(nil),         // 59: atoll.v1.Position
-	(*Member)(nil),           // 60: atoll.v1.Member
-	(*EpochStart)(nil),       // 61: atoll.v1.EpochStart
-	(*ViewFrame)(nil),        // 62: atoll.v1.ViewFrame
-	(*BackupState)(nil),      // 63: atoll.v1.BackupState
+	(*RosterEntry)(nil),      // 14: atoll.v1.RosterEntry
+	(*Comparison)(nil),       // 15: atoll.v1.Comparison
+	(*Compared)(nil),         // 16: atoll.v1.Compared
+	(*SourceMessage)(nil),    // 17: atoll.v1.SourceMessage
+	(*PromiseRequest)(nil),   // 18: atoll.v1.PromiseRequest
+	(*PromiseResponse)(nil),  // 19: atoll.v1.PromiseResponse
+	(*AttendRequest)(nil),    // 20: atoll.v1.AttendRequest
+	(*AttendResponse)(nil),   // 21: atoll.v1.AttendResponse
+	(*SnapshotRequest)(nil),  // 22: atoll.v1.SnapshotRequest
+	(*SnapshotFile)(nil),     // 23: atoll.v1.SnapshotFile
+	(*SnapshotHeader)(nil),   // 24: atoll.v1.SnapshotHeader
+	(*FileChunk)(nil),        // 25: atoll.v1.FileChunk
+	(*SnapshotEnd)(nil),      // 26: atoll.v1.SnapshotEnd
+	(*SnapshotFrame)(nil),    // 27: atoll.v1.SnapshotFrame
+	(*ForwardRequest)(nil),   // 28: atoll.v1.ForwardRequest
+	(*SessionCall)(nil),      // 29: atoll.v1.SessionCall
+	(*SessionRequest)(nil),   // 30: atoll.v1.SessionRequest
+	(*SessionResponse)(nil),  // 31: atoll.v1.SessionResponse
+	(*ForwardResponse)(nil),  // 32: atoll.v1.ForwardResponse
+	(*PublishedMessage)(nil), // 33: atoll.v1.PublishedMessage
+	(*PublishRequest)(nil),   // 34: atoll.v1.PublishRequest
+	(*PublishResponse)(nil),  // 35: atoll.v1.PublishResponse
+	(*EditsRequest)(nil),     // 36: atoll.v1.EditsRequest
+	(*EditsResponse)(nil),    // 37: atoll.v1.EditsResponse
+	(*EditedDatabase)(nil),   // 38: atoll.v1.EditedDatabase
+	(*PutBackRequest)(nil),   // 39: atoll.v1.PutBackRequest
+	(*LostValue)(nil),        // 40: atoll.v1.LostValue
+	(*PutBackResponse)(nil),  // 41: atoll.v1.PutBackResponse
+	(*UnflushRequest)(nil),   // 42: atoll.v1.UnflushRequest
+	(*UnflushResponse)(nil),  // 43: atoll.v1.UnflushResponse
+	(*Flushed)(nil),          // 44: atoll.v1.Flushed
+	(*FlushedDatabase)(nil),  // 45: atoll.v1.FlushedDatabase
+	(*LostRequest)(nil),      // 46: atoll.v1.LostRequest
+	(*LostResponse)(nil),     // 47: atoll.v1.LostResponse
+	(*LostList)(nil),         // 48: atoll.v1.LostList
+	(*LostCount)(nil),        // 49: atoll.v1.LostCount
+	(*LostKey)(nil),          // 50: atoll.v1.LostKey
+	(*Restored)(nil),         // 51: atoll.v1.Restored
+	(*RestoreRequest)(nil),   // 52: atoll.v1.RestoreRequest
+	(*RestoreResponse)(nil),  // 53: atoll.v1.RestoreResponse
+	(*BackupsRequest)(nil),   // 54: atoll.v1.BackupsRequest
+	(*BackupsResponse)(nil),  // 55: atoll.v1.BackupsResponse
+	(*BackupProgress)(nil),   // 56: atoll.v1.BackupProgress
+	(*StoredBackup)(nil),     // 57: atoll.v1.StoredBackup
+	(*StoredLog)(nil),        // 58: atoll.v1.StoredLog
+	nil,                      // 59: atoll.v1.PutBackResponse.RefusalsEntry
+	(*Position)(nil),         // 60: atoll.v1.Position
+	(*Member)(nil),           // 61: atoll.v1.Member
+	(*EpochStart)(nil),       // 62: atoll.v1.EpochStart
+	(*ViewFrame)(nil),        // 63: atoll.v1.ViewFrame
+	(*BackupState)(nil),      // 64: atoll.v1.BackupState
 }
 var file_atoll_v1_replication_proto_depIdxs = []int32{
-	59, // 0: atoll.v1.SinkHello.written:type_name -> atoll.v1.Position
-	60, // 1: atoll.v1.SinkHello.member:type_name -> atoll.v1.Member
-	61, // 2: atoll.v1.SinkHello.epochs:type_name -> atoll.v1.EpochStart
+	60, // 0: atoll.v1.SinkHello.written:type_name -> atoll.v1.Position
+	61, // 1: atoll.v1.SinkHello.member:type_name -> atoll.v1.Member
+	62, // 2: atoll.v1.SinkHello.epochs:type_name -> atoll.v1.EpochStart
 	8,  // 3: atoll.v1.SinkMessage.hello:type_name -> atoll.v1.SinkHello
 	9,  // 4: atoll.v1.SinkMessage.ack:type_name -> atoll.v1.SinkAck
 	0,  // 5: atoll.v1.FollowDecision.action:type_name -> atoll.v1.FollowAction
-	60, // 6: atoll.v1.FollowDecision.source:type_name -> atoll.v1.Member
-	14, // 7: atoll.v1.SourceHeartbeat.compare:type_name -> atoll.v1.Comparison
-	15, // 8: atoll.v1.SourceHeartbeat.compared:type_name -> atoll.v1.Compared
-	11, // 9: atoll.v1.SourceMessage.decision:type_name -> atoll.v1.FollowDecision
-	12, // 10: atoll.v1.SourceMessage.log:type_name -> atoll.v1.LogChunk
-	13, // 11: atoll.v1.SourceMessage.heartbeat:type_name -> atoll.v1.SourceHeartbeat
-	62, // 12: atoll.v1.SourceMessage.view:type_name -> atoll.v1.ViewFrame
-	59, // 13: atoll.v1.PromiseRequest.reach:type_name -> atoll.v1.Position
-	60, // 14: atoll.v1.PromiseResponse.member:type_name -> atoll.v1.Member
-	61, // 15: atoll.v1.PromiseResponse.epochs:type_name -> atoll.v1.EpochStart
-	60, // 16: atoll.v1.AttendResponse.member:type_name -> atoll.v1.Member
-	59, // 17: atoll.v1.AttendResponse.written:type_name -> atoll.v1.Position
-	59, // 18: atoll.v1.SnapshotHeader.from:type_name -> atoll.v1.Position
-	22, // 19: atoll.v1.SnapshotHeader.files:type_name -> atoll.v1.SnapshotFile
-	23, // 20: atoll.v1.SnapshotFrame.header:type_name -> atoll.v1.SnapshotHeader
-	62, // 21: atoll.v1.SnapshotFrame.view:type_name -> atoll.v1.ViewFrame
-	24, // 22: atoll.v1.SnapshotFrame.chunk:type_name -> atoll.v1.FileChunk
-	25, // 23: atoll.v1.SnapshotFrame.end:type_name -> atoll.v1.SnapshotEnd
-	27, // 24: atoll.v1.SessionRequest.of:type_name -> atoll.v1.ForwardRequest
-	28, // 25: atoll.v1.SessionRequest.calls:type_name -> atoll.v1.SessionCall
-	1,  // 26: atoll.v1.SessionRequest.unblock:type_name -> atoll.v1.SessionUnblock
-	32, // 27: atoll.v1.PublishRequest.messages:type_name -> atoll.v1.PublishedMessage
-	2,  // 28: atoll.v1.EditsResponse.known:type_name -> atoll.v1.Known
-	37, // 29: atoll.v1.EditsResponse.databases:type_name -> atoll.v1.EditedDatabase
-	39, // 30: atoll.v1.PutBackRequest.keys:type_name -> atoll.v1.LostValue
-	3,  // 31: atoll.v1.PutBackResponse.results:type_name -> atoll.v1.PutBackResult
-	58, // 32: atoll.v1.PutBackResponse.refusals:type_name -> atoll.v1.PutBackResponse.RefusalsEntry
-	2,  // 33: atoll.v1.PutBackResponse.known:type_name -> atoll.v1.Known
-	43, // 34: atoll.v1.UnflushResponse.flushed:type_name -> atoll.v1.Flushed
-	44, // 35: atoll.v1.Flushed.databases:type_name -> atoll.v1.FlushedDatabase
-	4,  // 36: atoll.v1.LostRequest.op:type_name -> atoll.v1.LostOp
-	47, // 37: atoll.v1.LostResponse.lists:type_name -> atoll.v1.LostList
-	49, // 38: atoll.v1.LostResponse.keys:type_name -> atoll.v1.LostKey
-	48, // 39: atoll.v1.LostResponse.written_back:type_name -> atoll.v1.LostCount
-	48, // 40: atoll.v1.LostList.namespaces:type_name -> atoll.v1.LostCount
-	5,  // 41: atoll.v1.RestoreRequest.op:type_name -> atoll.v1.RestoreOp
-	6,  // 42: atoll.v1.RestoreResponse.state:type_name -> atoll.v1.RestoreState
-	7,  // 43: atoll.v1.BackupsRequest.op:type_name -> atoll.v1.BackupsOp
-	63, // 44: atoll.v1.BackupsResponse.state:type_name -> atoll.v1.BackupState
-	56, // 45: atoll.v1.BackupsResponse.backups:type_name -> atoll.v1.StoredBackup
-	57, // 46: atoll.v1.BackupsResponse.log:type_name -> atoll.v1.StoredLog
-	55, // 47: atoll.v1.BackupsResponse.run:type_name -> atoll.v1.BackupProgress
-	55, // 48: atoll.v1.BackupsResponse.verify:type_name -> atoll.v1.BackupProgress
-	10, // 49: atoll.v1.Replication.Follow:input_type -> atoll.v1.SinkMessage
-	21, // 50: atoll.v1.Replication.Snapshot:input_type -> atoll.v1.SnapshotRequest
-	27, // 51: atoll.v1.Replication.Forward:input_type -> atoll.v1.ForwardRequest
-	17, // 52: atoll.v1.Replication.Promise:input_type -> atoll.v1.PromiseRequest
-	19, // 53: atoll.v1.Replication.Attend:input_type -> atoll.v1.AttendRequest
-	29, // 54: atoll.v1.Replication.Session:input_type -> atoll.v1.SessionRequest
-	33, // 55: atoll.v1.Replication.Publish:input_type -> atoll.v1.PublishRequest
-	35, // 56: atoll.v1.Replication.Edits:input_type -> atoll.v1.EditsRequest
-	38, // 57: atoll.v1.Replication.PutBack:input_type -> atoll.v1.PutBackRequest
-	45, // 58: atoll.v1.Replication.Lost:input_type -> atoll.v1.LostRequest
-	41, // 59: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
-	51, // 60: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
-	53, // 61: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
-	16, // 62: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
-	26, // 63: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
-	31, // 64: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
-	18, // 65: atoll.v1.Replication.Promise:output_type -> atoll.v1.PromiseResponse
-	20, // 66: atoll.v1.Replication.Attend:output_type -> atoll.v1.AttendResponse
-	30, // 67: atoll.v1.Replication.Session:output_type -> atoll.v1.SessionResponse
-	34, // 68: atoll.v1.Replication.Publish:output_type -> atoll.v1.PublishResponse
-	36, // 69: atoll.v1.Replication.Edits:output_type -> atoll.v1.EditsResponse
-	40, // 70: atoll.v1.Replication.PutBack:output_type -> atoll.v1.PutBackResponse
-	46, // 71: atoll.v1.Replication.Lost:output_type -> atoll.v1.LostResponse
-	42, // 72: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
-	52, // 73: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
-	54, // 74: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
-	62, // [62:75] is the sub-list for method output_type
-	49, // [49:62] is the sub-list for method input_type
-	49, // [49:49] is the sub-list for extension type_name
-	49, // [49:49] is the sub-list for extension extendee
-	0,  // [0:49] is the sub-list for field type_name
+	61, // 6: atoll.v1.FollowDecision.source:type_name -> atoll.v1.Member
+	15, // 7: atoll.v1.SourceHeartbeat.compare:type_name -> atoll.v1.Comparison
+	16, // 8: atoll.v1.SourceHeartbeat.compared:type_name -> atoll.v1.Compared
+	14, // 9: atoll.v1.SourceHeartbeat.roster:type_name -> atoll.v1.RosterEntry
+	11, // 10: atoll.v1.SourceMessage.decision:type_name -> atoll.v1.FollowDecision
+	12, // 11: atoll.v1.SourceMessage.log:type_name -> atoll.v1.LogChunk
+	13, // 12: atoll.v1.SourceMessage.heartbeat:type_name -> atoll.v1.SourceHeartbeat
+	63, // 13: atoll.v1.SourceMessage.view:type_name -> atoll.v1.ViewFrame
+	60, // 14: atoll.v1.PromiseRequest.reach:type_name -> atoll.v1.Position
+	61, // 15: atoll.v1.PromiseResponse.member:type_name -> atoll.v1.Member
+	62, // 16: atoll.v1.PromiseResponse.epochs:type_name -> atoll.v1.EpochStart
+	61, // 17: atoll.v1.AttendResponse.member:type_name -> atoll.v1.Member
+	60, // 18: atoll.v1.AttendResponse.written:type_name -> atoll.v1.Position
+	60, // 19: atoll.v1.SnapshotHeader.from:type_name -> atoll.v1.Position
+	23, // 20: atoll.v1.SnapshotHeader.files:type_name -> atoll.v1.SnapshotFile
+	24, // 21: atoll.v1.SnapshotFrame.header:type_name -> atoll.v1.SnapshotHeader
+	63, // 22: atoll.v1.SnapshotFrame.view:type_name -> atoll.v1.ViewFrame
+	25, // 23: atoll.v1.SnapshotFrame.chunk:type_name -> atoll.v1.FileChunk
+	26, // 24: atoll.v1.SnapshotFrame.end:type_name -> atoll.v1.SnapshotEnd
+	28, // 25: atoll.v1.SessionRequest.of:type_name -> atoll.v1.ForwardRequest
+	29, // 26: atoll.v1.SessionRequest.calls:type_name -> atoll.v1.SessionCall
+	1,  // 27: atoll.v1.SessionRequest.unblock:type_name -> atoll.v1.SessionUnblock
+	33, // 28: atoll.v1.PublishRequest.messages:type_name -> atoll.v1.PublishedMessage
+	2,  // 29: atoll.v1.EditsResponse.known:type_name -> atoll.v1.Known
+	38, // 30: atoll.v1.EditsResponse.databases:type_name -> atoll.v1.EditedDatabase
+	40, // 31: atoll.v1.PutBackRequest.keys:type_name -> atoll.v1.LostValue
+	3,  // 32: atoll.v1.PutBackResponse.results:type_name -> atoll.v1.PutBackResult
+	59, // 33: atoll.v1.PutBackResponse.refusals:type_name -> atoll.v1.PutBackResponse.RefusalsEntry
+	2,  // 34: atoll.v1.PutBackResponse.known:type_name -> atoll.v1.Known
+	44, // 35: atoll.v1.UnflushResponse.flushed:type_name -> atoll.v1.Flushed
+	45, // 36: atoll.v1.Flushed.databases:type_name -> atoll.v1.FlushedDatabase
+	4,  // 37: atoll.v1.LostRequest.op:type_name -> atoll.v1.LostOp
+	48, // 38: atoll.v1.LostResponse.lists:type_name -> atoll.v1.LostList
+	50, // 39: atoll.v1.LostResponse.keys:type_name -> atoll.v1.LostKey
+	49, // 40: atoll.v1.LostResponse.written_back:type_name -> atoll.v1.LostCount
+	49, // 41: atoll.v1.LostList.namespaces:type_name -> atoll.v1.LostCount
+	5,  // 42: atoll.v1.RestoreRequest.op:type_name -> atoll.v1.RestoreOp
+	6,  // 43: atoll.v1.RestoreResponse.state:type_name -> atoll.v1.RestoreState
+	7,  // 44: atoll.v1.BackupsRequest.op:type_name -> atoll.v1.BackupsOp
+	64, // 45: atoll.v1.BackupsResponse.state:type_name -> atoll.v1.BackupState
+	57, // 46: atoll.v1.BackupsResponse.backups:type_name -> atoll.v1.StoredBackup
+	58, // 47: atoll.v1.BackupsResponse.log:type_name -> atoll.v1.StoredLog
+	56, // 48: atoll.v1.BackupsResponse.run:type_name -> atoll.v1.BackupProgress
+	56, // 49: atoll.v1.BackupsResponse.verify:type_name -> atoll.v1.BackupProgress
+	10, // 50: atoll.v1.Replication.Follow:input_type -> atoll.v1.SinkMessage
+	22, // 51: atoll.v1.Replication.Snapshot:input_type -> atoll.v1.SnapshotRequest
+	28, // 52: atoll.v1.Replication.Forward:input_type -> atoll.v1.ForwardRequest
+	18, // 53: atoll.v1.Replication.Promise:input_type -> atoll.v1.PromiseRequest
+	20, // 54: atoll.v1.Replication.Attend:input_type -> atoll.v1.AttendRequest
+	30, // 55: atoll.v1.Replication.Session:input_type -> atoll.v1.SessionRequest
+	34, // 56: atoll.v1.Replication.Publish:input_type -> atoll.v1.PublishRequest
+	36, // 57: atoll.v1.Replication.Edits:input_type -> atoll.v1.EditsRequest
+	39, // 58: atoll.v1.Replication.PutBack:input_type -> atoll.v1.PutBackRequest
+	46, // 59: atoll.v1.Replication.Lost:input_type -> atoll.v1.LostRequest
+	42, // 60: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
+	52, // 61: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
+	54, // 62: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
+	17, // 63: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
+	27, // 64: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
+	32, // 65: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
+	19, // 66: atoll.v1.Replication.Promise:output_type -> atoll.v1.PromiseResponse
+	21, // 67: atoll.v1.Replication.Attend:output_type -> atoll.v1.AttendResponse
+	31, // 68: atoll.v1.Replication.Session:output_type -> atoll.v1.SessionResponse
+	35, // 69: atoll.v1.Replication.Publish:output_type -> atoll.v1.PublishResponse
+	37, // 70: atoll.v1.Replication.Edits:output_type -> atoll.v1.EditsResponse
+	41, // 71: atoll.v1.Replication.PutBack:output_type -> atoll.v1.PutBackResponse
+	47, // 72: atoll.v1.Replication.Lost:output_type -> atoll.v1.LostResponse
+	43, // 73: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
+	53, // 74: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
+	55, // 75: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
+	63, // [63:76] is the sub-list for method output_type
+	50, // [50:63] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_replication_proto_init() }
@@ -5395,14 +5489,14 @@ func file_atoll_v1_replication_proto_init() {
 		(*SinkMessage_Hello)(nil),
 		(*SinkMessage_Ack)(nil),
 	}
-	file_atoll_v1_replication_proto_msgTypes[8].OneofWrappers = []any{
+	file_atoll_v1_replication_proto_msgTypes[9].OneofWrappers = []any{
 		(*SourceMessage_Decision)(nil),
 		(*SourceMessage_Log)(nil),
 		(*SourceMessage_Heartbeat)(nil),
 		(*SourceMessage_View)(nil),
 	}
-	file_atoll_v1_replication_proto_msgTypes[15].OneofWrappers = []any{}
-	file_atoll_v1_replication_proto_msgTypes[18].OneofWrappers = []any{
+	file_atoll_v1_replication_proto_msgTypes[16].OneofWrappers = []any{}
+	file_atoll_v1_replication_proto_msgTypes[19].OneofWrappers = []any{
 		(*SnapshotFrame_Header)(nil),
 		(*SnapshotFrame_View)(nil),
 		(*SnapshotFrame_Chunk)(nil),
@@ -5414,7 +5508,7 @@ func file_atoll_v1_replication_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_replication_proto_rawDesc), len(file_atoll_v1_replication_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   51,
+			NumMessages:   52,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
