@@ -2228,6 +2228,7 @@ type ForwardRequest struct {
 	WireVersion   uint32                 `protobuf:"varint,10,opt,name=wire_version,json=wireVersion,proto3" json:"wire_version,omitempty"` // another one is refused
 	InOrder       bool                   `protobuf:"varint,12,opt,name=in_order,json=inOrder,proto3" json:"in_order,omitempty"`             // once one of the stream is refused, so are those behind it
 	Probe         bool                   `protobuf:"varint,11,opt,name=probe,proto3" json:"probe,omitempty"`                                // asks, without args, whether a write would be taken; who doesn't know the field refuses the empty args
+	Client        *ForwardClient         `protobuf:"bytes,13,opt,name=client,proto3" json:"client,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2346,6 +2347,237 @@ func (x *ForwardRequest) GetProbe() bool {
 	return false
 }
 
+func (x *ForwardRequest) GetClient() *ForwardClient {
+	if x != nil {
+		return x.Client
+	}
+	return nil
+}
+
+// ForwardClient is the state of the client's session that the primary needs for a forwarded command.
+type ForwardClient struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Addr          string                 `protobuf:"bytes,1,opt,name=addr,proto3" json:"addr,omitempty"`                                      // for MONITOR and SLOWLOG
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                      // of CLIENT SETNAME
+	ReportReads   bool                   `protobuf:"varint,3,opt,name=report_reads,json=reportReads,proto3" json:"report_reads,omitempty"`    // the client tracks the keys that it reads
+	ReportWrites  bool                   `protobuf:"varint,4,opt,name=report_writes,json=reportWrites,proto3" json:"report_writes,omitempty"` // the client has asked for NOLOOP
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ForwardClient) Reset() {
+	*x = ForwardClient{}
+	mi := &file_atoll_v1_replication_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForwardClient) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForwardClient) ProtoMessage() {}
+
+func (x *ForwardClient) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_replication_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForwardClient.ProtoReflect.Descriptor instead.
+func (*ForwardClient) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *ForwardClient) GetAddr() string {
+	if x != nil {
+		return x.Addr
+	}
+	return ""
+}
+
+func (x *ForwardClient) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *ForwardClient) GetReportReads() bool {
+	if x != nil {
+		return x.ReportReads
+	}
+	return false
+}
+
+func (x *ForwardClient) GetReportWrites() bool {
+	if x != nil {
+		return x.ReportWrites
+	}
+	return false
+}
+
+// ForwardOutcome is what the primary knows about a forwarded command besides its reply. Earlier releases send none.
+type ForwardOutcome struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	TookNs int64                  `protobuf:"varint,1,opt,name=took_ns,json=tookNs,proto3" json:"took_ns,omitempty"` // execution time, without waiting for other clients, scripts or replicas
+	Keys   *KeyReport             `protobuf:"bytes,2,opt,name=keys,proto3" json:"keys,omitempty"`                    // only if the client's session asks for it
+	// What the command's scripts have called, to be charged to the rate limits on the client's node.
+	ScriptCommands uint64 `protobuf:"varint,3,opt,name=script_commands,json=scriptCommands,proto3" json:"script_commands,omitempty"`
+	ScriptInBytes  uint64 `protobuf:"varint,4,opt,name=script_in_bytes,json=scriptInBytes,proto3" json:"script_in_bytes,omitempty"`
+	ScriptOutBytes uint64 `protobuf:"varint,5,opt,name=script_out_bytes,json=scriptOutBytes,proto3" json:"script_out_bytes,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *ForwardOutcome) Reset() {
+	*x = ForwardOutcome{}
+	mi := &file_atoll_v1_replication_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ForwardOutcome) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ForwardOutcome) ProtoMessage() {}
+
+func (x *ForwardOutcome) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_replication_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ForwardOutcome.ProtoReflect.Descriptor instead.
+func (*ForwardOutcome) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *ForwardOutcome) GetTookNs() int64 {
+	if x != nil {
+		return x.TookNs
+	}
+	return 0
+}
+
+func (x *ForwardOutcome) GetKeys() *KeyReport {
+	if x != nil {
+		return x.Keys
+	}
+	return nil
+}
+
+func (x *ForwardOutcome) GetScriptCommands() uint64 {
+	if x != nil {
+		return x.ScriptCommands
+	}
+	return 0
+}
+
+func (x *ForwardOutcome) GetScriptInBytes() uint64 {
+	if x != nil {
+		return x.ScriptInBytes
+	}
+	return 0
+}
+
+func (x *ForwardOutcome) GetScriptOutBytes() uint64 {
+	if x != nil {
+		return x.ScriptOutBytes
+	}
+	return 0
+}
+
+// KeyReport lists the keys that a command has accessed, for client-side caching.
+type KeyReport struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`            // the keys have no change by another client between the command and this entry of the log
+	Read          [][]byte               `protobuf:"bytes,2,rep,name=read,proto3" json:"read,omitempty"`               // read, and not changed by the command afterwards
+	Overwritten   [][]byte               `protobuf:"bytes,3,rep,name=overwritten,proto3" json:"overwritten,omitempty"` // read, and changed by the command afterwards
+	Written       [][]byte               `protobuf:"bytes,4,rep,name=written,proto3" json:"written,omitempty"`         // changed in entry index, and by this command alone
+	Incomplete    bool                   `protobuf:"varint,5,opt,name=incomplete,proto3" json:"incomplete,omitempty"`  // there were too many keys, and none is listed
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeyReport) Reset() {
+	*x = KeyReport{}
+	mi := &file_atoll_v1_replication_proto_msgTypes[23]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeyReport) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeyReport) ProtoMessage() {}
+
+func (x *KeyReport) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_replication_proto_msgTypes[23]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeyReport.ProtoReflect.Descriptor instead.
+func (*KeyReport) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{23}
+}
+
+func (x *KeyReport) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *KeyReport) GetRead() [][]byte {
+	if x != nil {
+		return x.Read
+	}
+	return nil
+}
+
+func (x *KeyReport) GetOverwritten() [][]byte {
+	if x != nil {
+		return x.Overwritten
+	}
+	return nil
+}
+
+func (x *KeyReport) GetWritten() [][]byte {
+	if x != nil {
+		return x.Written
+	}
+	return nil
+}
+
+func (x *KeyReport) GetIncomplete() bool {
+	if x != nil {
+		return x.Incomplete
+	}
+	return false
+}
+
 type SessionCall struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Args          [][]byte               `protobuf:"bytes,1,rep,name=args,proto3" json:"args,omitempty"`
@@ -2355,7 +2587,7 @@ type SessionCall struct {
 
 func (x *SessionCall) Reset() {
 	*x = SessionCall{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[21]
+	mi := &file_atoll_v1_replication_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2367,7 +2599,7 @@ func (x *SessionCall) String() string {
 func (*SessionCall) ProtoMessage() {}
 
 func (x *SessionCall) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[21]
+	mi := &file_atoll_v1_replication_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2380,7 +2612,7 @@ func (x *SessionCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionCall.ProtoReflect.Descriptor instead.
 func (*SessionCall) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{21}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *SessionCall) GetArgs() [][]byte {
@@ -2399,13 +2631,14 @@ type SessionRequest struct {
 	WaitedMs      uint64                 `protobuf:"varint,5,opt,name=waited_ms,json=waitedMs,proto3" json:"waited_ms,omitempty"`            // how long the command has waited for other clients before
 	LastIndex     uint64                 `protobuf:"varint,6,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`         // of the session's last write, which WAIT asks for
 	Unblock       SessionUnblock         `protobuf:"varint,7,opt,name=unblock,proto3,enum=atoll.v1.SessionUnblock" json:"unblock,omitempty"` // ends the waiting of the command under way; such a message has no calls
+	Client        *ForwardClient         `protobuf:"bytes,8,opt,name=client,proto3" json:"client,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SessionRequest) Reset() {
 	*x = SessionRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[22]
+	mi := &file_atoll_v1_replication_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2417,7 +2650,7 @@ func (x *SessionRequest) String() string {
 func (*SessionRequest) ProtoMessage() {}
 
 func (x *SessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[22]
+	mi := &file_atoll_v1_replication_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2430,7 +2663,7 @@ func (x *SessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRequest.ProtoReflect.Descriptor instead.
 func (*SessionRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{22}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SessionRequest) GetOf() *ForwardRequest {
@@ -2482,6 +2715,13 @@ func (x *SessionRequest) GetUnblock() SessionUnblock {
 	return SessionUnblock_SESSION_UNBLOCK_UNSPECIFIED
 }
 
+func (x *SessionRequest) GetClient() *ForwardClient {
+	if x != nil {
+		return x.Client
+	}
+	return nil
+}
+
 type SessionResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reply         []byte                 `protobuf:"bytes,1,opt,name=reply,proto3" json:"reply,omitempty"`     // RESP in the asked protocol
@@ -2489,13 +2729,14 @@ type SessionResponse struct {
 	Refused       string                 `protobuf:"bytes,3,opt,name=refused,proto3" json:"refused,omitempty"` // set when nothing was executed: why
 	Args          [][]byte               `protobuf:"bytes,4,rep,name=args,proto3" json:"args,omitempty"`       // of a refused command that has waited: what to ask the next primary, with ids in the place of $
 	Epoch         uint64                 `protobuf:"varint,5,opt,name=epoch,proto3" json:"epoch,omitempty"`    // of the log that index is in; 0: that of the asking node's view
+	Outcome       *ForwardOutcome        `protobuf:"bytes,6,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *SessionResponse) Reset() {
 	*x = SessionResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[23]
+	mi := &file_atoll_v1_replication_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2507,7 +2748,7 @@ func (x *SessionResponse) String() string {
 func (*SessionResponse) ProtoMessage() {}
 
 func (x *SessionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[23]
+	mi := &file_atoll_v1_replication_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2520,7 +2761,7 @@ func (x *SessionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionResponse.ProtoReflect.Descriptor instead.
 func (*SessionResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{23}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SessionResponse) GetReply() []byte {
@@ -2558,19 +2799,27 @@ func (x *SessionResponse) GetEpoch() uint64 {
 	return 0
 }
 
+func (x *SessionResponse) GetOutcome() *ForwardOutcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return nil
+}
+
 type ForwardResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reply         []byte                 `protobuf:"bytes,1,opt,name=reply,proto3" json:"reply,omitempty"`     // RESP in the asked protocol
 	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`    // the replica answers later reads of the session after applying it
 	Refused       string                 `protobuf:"bytes,3,opt,name=refused,proto3" json:"refused,omitempty"` // set when nothing was executed: why
 	Epoch         uint64                 `protobuf:"varint,4,opt,name=epoch,proto3" json:"epoch,omitempty"`    // of the log that index is in; 0: that of the asking node's view
+	Outcome       *ForwardOutcome        `protobuf:"bytes,5,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ForwardResponse) Reset() {
 	*x = ForwardResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[24]
+	mi := &file_atoll_v1_replication_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2582,7 +2831,7 @@ func (x *ForwardResponse) String() string {
 func (*ForwardResponse) ProtoMessage() {}
 
 func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[24]
+	mi := &file_atoll_v1_replication_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2595,7 +2844,7 @@ func (x *ForwardResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForwardResponse.ProtoReflect.Descriptor instead.
 func (*ForwardResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{24}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ForwardResponse) GetReply() []byte {
@@ -2626,6 +2875,13 @@ func (x *ForwardResponse) GetEpoch() uint64 {
 	return 0
 }
 
+func (x *ForwardResponse) GetOutcome() *ForwardOutcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return nil
+}
+
 type PublishedMessage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NamespaceId   uint64                 `protobuf:"varint,1,opt,name=namespace_id,json=namespaceId,proto3" json:"namespace_id,omitempty"`
@@ -2639,7 +2895,7 @@ type PublishedMessage struct {
 
 func (x *PublishedMessage) Reset() {
 	*x = PublishedMessage{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[25]
+	mi := &file_atoll_v1_replication_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2651,7 +2907,7 @@ func (x *PublishedMessage) String() string {
 func (*PublishedMessage) ProtoMessage() {}
 
 func (x *PublishedMessage) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[25]
+	mi := &file_atoll_v1_replication_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2664,7 +2920,7 @@ func (x *PublishedMessage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishedMessage.ProtoReflect.Descriptor instead.
 func (*PublishedMessage) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{25}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PublishedMessage) GetNamespaceId() uint64 {
@@ -2715,7 +2971,7 @@ type PublishRequest struct {
 
 func (x *PublishRequest) Reset() {
 	*x = PublishRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[26]
+	mi := &file_atoll_v1_replication_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2727,7 +2983,7 @@ func (x *PublishRequest) String() string {
 func (*PublishRequest) ProtoMessage() {}
 
 func (x *PublishRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[26]
+	mi := &file_atoll_v1_replication_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2740,7 +2996,7 @@ func (x *PublishRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishRequest.ProtoReflect.Descriptor instead.
 func (*PublishRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{26}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PublishRequest) GetClusterId() string {
@@ -2786,7 +3042,7 @@ type PublishResponse struct {
 
 func (x *PublishResponse) Reset() {
 	*x = PublishResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[27]
+	mi := &file_atoll_v1_replication_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2798,7 +3054,7 @@ func (x *PublishResponse) String() string {
 func (*PublishResponse) ProtoMessage() {}
 
 func (x *PublishResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[27]
+	mi := &file_atoll_v1_replication_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2811,7 +3067,7 @@ func (x *PublishResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PublishResponse.ProtoReflect.Descriptor instead.
 func (*PublishResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{27}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{30}
 }
 
 // EditsRequest names an entry of the sender's log.
@@ -2830,7 +3086,7 @@ type EditsRequest struct {
 
 func (x *EditsRequest) Reset() {
 	*x = EditsRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[28]
+	mi := &file_atoll_v1_replication_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2842,7 +3098,7 @@ func (x *EditsRequest) String() string {
 func (*EditsRequest) ProtoMessage() {}
 
 func (x *EditsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[28]
+	mi := &file_atoll_v1_replication_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2855,7 +3111,7 @@ func (x *EditsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditsRequest.ProtoReflect.Descriptor instead.
 func (*EditsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{28}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *EditsRequest) GetClusterId() string {
@@ -2920,7 +3176,7 @@ type EditsResponse struct {
 
 func (x *EditsResponse) Reset() {
 	*x = EditsResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[29]
+	mi := &file_atoll_v1_replication_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2932,7 +3188,7 @@ func (x *EditsResponse) String() string {
 func (*EditsResponse) ProtoMessage() {}
 
 func (x *EditsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[29]
+	mi := &file_atoll_v1_replication_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2945,7 +3201,7 @@ func (x *EditsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditsResponse.ProtoReflect.Descriptor instead.
 func (*EditsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{29}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *EditsResponse) GetKnown() Known {
@@ -2994,7 +3250,7 @@ type EditedDatabase struct {
 
 func (x *EditedDatabase) Reset() {
 	*x = EditedDatabase{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[30]
+	mi := &file_atoll_v1_replication_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3006,7 +3262,7 @@ func (x *EditedDatabase) String() string {
 func (*EditedDatabase) ProtoMessage() {}
 
 func (x *EditedDatabase) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[30]
+	mi := &file_atoll_v1_replication_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3019,7 +3275,7 @@ func (x *EditedDatabase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditedDatabase.ProtoReflect.Descriptor instead.
 func (*EditedDatabase) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{30}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *EditedDatabase) GetNamespaceId() uint64 {
@@ -3051,7 +3307,7 @@ type PutBackRequest struct {
 
 func (x *PutBackRequest) Reset() {
 	*x = PutBackRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[31]
+	mi := &file_atoll_v1_replication_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3063,7 +3319,7 @@ func (x *PutBackRequest) String() string {
 func (*PutBackRequest) ProtoMessage() {}
 
 func (x *PutBackRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[31]
+	mi := &file_atoll_v1_replication_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3076,7 +3332,7 @@ func (x *PutBackRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBackRequest.ProtoReflect.Descriptor instead.
 func (*PutBackRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{31}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *PutBackRequest) GetClusterId() string {
@@ -3145,7 +3401,7 @@ type LostValue struct {
 
 func (x *LostValue) Reset() {
 	*x = LostValue{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[32]
+	mi := &file_atoll_v1_replication_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3157,7 +3413,7 @@ func (x *LostValue) String() string {
 func (*LostValue) ProtoMessage() {}
 
 func (x *LostValue) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[32]
+	mi := &file_atoll_v1_replication_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3170,7 +3426,7 @@ func (x *LostValue) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostValue.ProtoReflect.Descriptor instead.
 func (*LostValue) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{32}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *LostValue) GetNamespaceId() uint64 {
@@ -3247,7 +3503,7 @@ type PutBackResponse struct {
 
 func (x *PutBackResponse) Reset() {
 	*x = PutBackResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[33]
+	mi := &file_atoll_v1_replication_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3259,7 +3515,7 @@ func (x *PutBackResponse) String() string {
 func (*PutBackResponse) ProtoMessage() {}
 
 func (x *PutBackResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[33]
+	mi := &file_atoll_v1_replication_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3272,7 +3528,7 @@ func (x *PutBackResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutBackResponse.ProtoReflect.Descriptor instead.
 func (*PutBackResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{33}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *PutBackResponse) GetResults() []PutBackResult {
@@ -3310,7 +3566,7 @@ type UnflushRequest struct {
 
 func (x *UnflushRequest) Reset() {
 	*x = UnflushRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[34]
+	mi := &file_atoll_v1_replication_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3322,7 +3578,7 @@ func (x *UnflushRequest) String() string {
 func (*UnflushRequest) ProtoMessage() {}
 
 func (x *UnflushRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[34]
+	mi := &file_atoll_v1_replication_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3335,7 +3591,7 @@ func (x *UnflushRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnflushRequest.ProtoReflect.Descriptor instead.
 func (*UnflushRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{34}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *UnflushRequest) GetClusterId() string {
@@ -3390,7 +3646,7 @@ type UnflushResponse struct {
 
 func (x *UnflushResponse) Reset() {
 	*x = UnflushResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[35]
+	mi := &file_atoll_v1_replication_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3402,7 +3658,7 @@ func (x *UnflushResponse) String() string {
 func (*UnflushResponse) ProtoMessage() {}
 
 func (x *UnflushResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[35]
+	mi := &file_atoll_v1_replication_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3415,7 +3671,7 @@ func (x *UnflushResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnflushResponse.ProtoReflect.Descriptor instead.
 func (*UnflushResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{35}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *UnflushResponse) GetFlushed() []*Flushed {
@@ -3445,7 +3701,7 @@ type Flushed struct {
 
 func (x *Flushed) Reset() {
 	*x = Flushed{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[36]
+	mi := &file_atoll_v1_replication_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3457,7 +3713,7 @@ func (x *Flushed) String() string {
 func (*Flushed) ProtoMessage() {}
 
 func (x *Flushed) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[36]
+	mi := &file_atoll_v1_replication_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3470,7 +3726,7 @@ func (x *Flushed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Flushed.ProtoReflect.Descriptor instead.
 func (*Flushed) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{36}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *Flushed) GetFlush() uint64 {
@@ -3512,7 +3768,7 @@ type FlushedDatabase struct {
 
 func (x *FlushedDatabase) Reset() {
 	*x = FlushedDatabase{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[37]
+	mi := &file_atoll_v1_replication_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3524,7 +3780,7 @@ func (x *FlushedDatabase) String() string {
 func (*FlushedDatabase) ProtoMessage() {}
 
 func (x *FlushedDatabase) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[37]
+	mi := &file_atoll_v1_replication_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3537,7 +3793,7 @@ func (x *FlushedDatabase) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FlushedDatabase.ProtoReflect.Descriptor instead.
 func (*FlushedDatabase) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{37}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *FlushedDatabase) GetDb() uint32 {
@@ -3580,7 +3836,7 @@ type LostRequest struct {
 
 func (x *LostRequest) Reset() {
 	*x = LostRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[38]
+	mi := &file_atoll_v1_replication_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3592,7 +3848,7 @@ func (x *LostRequest) String() string {
 func (*LostRequest) ProtoMessage() {}
 
 func (x *LostRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[38]
+	mi := &file_atoll_v1_replication_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3605,7 +3861,7 @@ func (x *LostRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostRequest.ProtoReflect.Descriptor instead.
 func (*LostRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{38}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *LostRequest) GetClusterId() string {
@@ -3699,7 +3955,7 @@ type LostResponse struct {
 
 func (x *LostResponse) Reset() {
 	*x = LostResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[39]
+	mi := &file_atoll_v1_replication_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3711,7 +3967,7 @@ func (x *LostResponse) String() string {
 func (*LostResponse) ProtoMessage() {}
 
 func (x *LostResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[39]
+	mi := &file_atoll_v1_replication_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3724,7 +3980,7 @@ func (x *LostResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostResponse.ProtoReflect.Descriptor instead.
 func (*LostResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{39}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *LostResponse) GetLists() []*LostList {
@@ -3789,7 +4045,7 @@ type LostList struct {
 
 func (x *LostList) Reset() {
 	*x = LostList{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[40]
+	mi := &file_atoll_v1_replication_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3801,7 +4057,7 @@ func (x *LostList) String() string {
 func (*LostList) ProtoMessage() {}
 
 func (x *LostList) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[40]
+	mi := &file_atoll_v1_replication_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3814,7 +4070,7 @@ func (x *LostList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostList.ProtoReflect.Descriptor instead.
 func (*LostList) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{40}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LostList) GetName() string {
@@ -3904,7 +4160,7 @@ type LostCount struct {
 
 func (x *LostCount) Reset() {
 	*x = LostCount{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[41]
+	mi := &file_atoll_v1_replication_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3916,7 +4172,7 @@ func (x *LostCount) String() string {
 func (*LostCount) ProtoMessage() {}
 
 func (x *LostCount) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[41]
+	mi := &file_atoll_v1_replication_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3929,7 +4185,7 @@ func (x *LostCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostCount.ProtoReflect.Descriptor instead.
 func (*LostCount) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{41}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *LostCount) GetNamespaceId() uint64 {
@@ -3964,7 +4220,7 @@ type LostKey struct {
 
 func (x *LostKey) Reset() {
 	*x = LostKey{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[42]
+	mi := &file_atoll_v1_replication_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3976,7 +4232,7 @@ func (x *LostKey) String() string {
 func (*LostKey) ProtoMessage() {}
 
 func (x *LostKey) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[42]
+	mi := &file_atoll_v1_replication_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3989,7 +4245,7 @@ func (x *LostKey) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostKey.ProtoReflect.Descriptor instead.
 func (*LostKey) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{42}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *LostKey) GetNamespaceId() uint64 {
@@ -4074,7 +4330,7 @@ type Restored struct {
 
 func (x *Restored) Reset() {
 	*x = Restored{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[43]
+	mi := &file_atoll_v1_replication_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4086,7 +4342,7 @@ func (x *Restored) String() string {
 func (*Restored) ProtoMessage() {}
 
 func (x *Restored) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[43]
+	mi := &file_atoll_v1_replication_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4099,7 +4355,7 @@ func (x *Restored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restored.ProtoReflect.Descriptor instead.
 func (*Restored) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{43}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *Restored) GetSource() string {
@@ -4143,7 +4399,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[44]
+	mi := &file_atoll_v1_replication_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4155,7 +4411,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[44]
+	mi := &file_atoll_v1_replication_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4168,7 +4424,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{44}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RestoreRequest) GetClusterId() string {
@@ -4277,7 +4533,7 @@ type RestoreResponse struct {
 
 func (x *RestoreResponse) Reset() {
 	*x = RestoreResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[45]
+	mi := &file_atoll_v1_replication_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4289,7 +4545,7 @@ func (x *RestoreResponse) String() string {
 func (*RestoreResponse) ProtoMessage() {}
 
 func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[45]
+	mi := &file_atoll_v1_replication_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4302,7 +4558,7 @@ func (x *RestoreResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreResponse.ProtoReflect.Descriptor instead.
 func (*RestoreResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{45}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RestoreResponse) GetId() string {
@@ -4419,7 +4675,7 @@ type BackupsRequest struct {
 
 func (x *BackupsRequest) Reset() {
 	*x = BackupsRequest{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[46]
+	mi := &file_atoll_v1_replication_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4431,7 +4687,7 @@ func (x *BackupsRequest) String() string {
 func (*BackupsRequest) ProtoMessage() {}
 
 func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[46]
+	mi := &file_atoll_v1_replication_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4444,7 +4700,7 @@ func (x *BackupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupsRequest.ProtoReflect.Descriptor instead.
 func (*BackupsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{46}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *BackupsRequest) GetClusterId() string {
@@ -4519,7 +4775,7 @@ type BackupsResponse struct {
 
 func (x *BackupsResponse) Reset() {
 	*x = BackupsResponse{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[47]
+	mi := &file_atoll_v1_replication_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4531,7 +4787,7 @@ func (x *BackupsResponse) String() string {
 func (*BackupsResponse) ProtoMessage() {}
 
 func (x *BackupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[47]
+	mi := &file_atoll_v1_replication_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4544,7 +4800,7 @@ func (x *BackupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupsResponse.ProtoReflect.Descriptor instead.
 func (*BackupsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{47}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *BackupsResponse) GetState() *BackupState {
@@ -4614,7 +4870,7 @@ type BackupProgress struct {
 
 func (x *BackupProgress) Reset() {
 	*x = BackupProgress{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[48]
+	mi := &file_atoll_v1_replication_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4626,7 +4882,7 @@ func (x *BackupProgress) String() string {
 func (*BackupProgress) ProtoMessage() {}
 
 func (x *BackupProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[48]
+	mi := &file_atoll_v1_replication_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4639,7 +4895,7 @@ func (x *BackupProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupProgress.ProtoReflect.Descriptor instead.
 func (*BackupProgress) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{48}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *BackupProgress) GetDone() uint64 {
@@ -4675,7 +4931,7 @@ type StoredBackup struct {
 
 func (x *StoredBackup) Reset() {
 	*x = StoredBackup{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[49]
+	mi := &file_atoll_v1_replication_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4687,7 +4943,7 @@ func (x *StoredBackup) String() string {
 func (*StoredBackup) ProtoMessage() {}
 
 func (x *StoredBackup) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[49]
+	mi := &file_atoll_v1_replication_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4700,7 +4956,7 @@ func (x *StoredBackup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredBackup.ProtoReflect.Descriptor instead.
 func (*StoredBackup) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{49}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *StoredBackup) GetName() string {
@@ -4779,7 +5035,7 @@ type StoredLog struct {
 
 func (x *StoredLog) Reset() {
 	*x = StoredLog{}
-	mi := &file_atoll_v1_replication_proto_msgTypes[50]
+	mi := &file_atoll_v1_replication_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4791,7 +5047,7 @@ func (x *StoredLog) String() string {
 func (*StoredLog) ProtoMessage() {}
 
 func (x *StoredLog) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_replication_proto_msgTypes[50]
+	mi := &file_atoll_v1_replication_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4804,7 +5060,7 @@ func (x *StoredLog) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StoredLog.ProtoReflect.Descriptor instead.
 func (*StoredLog) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{50}
+	return file_atoll_v1_replication_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *StoredLog) GetFirst() uint64 {
@@ -4996,7 +5252,7 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\x04view\x18\x02 \x01(\v2\x13.atoll.v1.ViewFrameH\x00R\x04view\x12+\n" +
 	"\x05chunk\x18\x03 \x01(\v2\x13.atoll.v1.FileChunkH\x00R\x05chunk\x12)\n" +
 	"\x03end\x18\x04 \x01(\v2\x15.atoll.v1.SnapshotEndH\x00R\x03endB\x06\n" +
-	"\x04kind\"\xd8\x02\n" +
+	"\x04kind\"\x89\x03\n" +
 	"\x0eForwardRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x1c\n" +
@@ -5012,9 +5268,29 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\fwire_version\x18\n" +
 	" \x01(\rR\vwireVersion\x12\x19\n" +
 	"\bin_order\x18\f \x01(\bR\ainOrder\x12\x14\n" +
-	"\x05probe\x18\v \x01(\bR\x05probe\"!\n" +
+	"\x05probe\x18\v \x01(\bR\x05probe\x12/\n" +
+	"\x06client\x18\r \x01(\v2\x17.atoll.v1.ForwardClientR\x06client\"\x7f\n" +
+	"\rForwardClient\x12\x12\n" +
+	"\x04addr\x18\x01 \x01(\tR\x04addr\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
+	"\freport_reads\x18\x03 \x01(\bR\vreportReads\x12#\n" +
+	"\rreport_writes\x18\x04 \x01(\bR\freportWrites\"\xcd\x01\n" +
+	"\x0eForwardOutcome\x12\x17\n" +
+	"\atook_ns\x18\x01 \x01(\x03R\x06tookNs\x12'\n" +
+	"\x04keys\x18\x02 \x01(\v2\x13.atoll.v1.KeyReportR\x04keys\x12'\n" +
+	"\x0fscript_commands\x18\x03 \x01(\x04R\x0escriptCommands\x12&\n" +
+	"\x0fscript_in_bytes\x18\x04 \x01(\x04R\rscriptInBytes\x12(\n" +
+	"\x10script_out_bytes\x18\x05 \x01(\x04R\x0escriptOutBytes\"\x91\x01\n" +
+	"\tKeyReport\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
+	"\x04read\x18\x02 \x03(\fR\x04read\x12 \n" +
+	"\voverwritten\x18\x03 \x03(\fR\voverwritten\x12\x18\n" +
+	"\awritten\x18\x04 \x03(\fR\awritten\x12\x1e\n" +
+	"\n" +
+	"incomplete\x18\x05 \x01(\bR\n" +
+	"incomplete\"!\n" +
 	"\vSessionCall\x12\x12\n" +
-	"\x04args\x18\x01 \x03(\fR\x04args\"\x8e\x02\n" +
+	"\x04args\x18\x01 \x03(\fR\x04args\"\xbf\x02\n" +
 	"\x0eSessionRequest\x12(\n" +
 	"\x02of\x18\x01 \x01(\v2\x18.atoll.v1.ForwardRequestR\x02of\x12!\n" +
 	"\fmin_revision\x18\x02 \x01(\x04R\vminRevision\x12+\n" +
@@ -5023,18 +5299,21 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	"\twaited_ms\x18\x05 \x01(\x04R\bwaitedMs\x12\x1d\n" +
 	"\n" +
 	"last_index\x18\x06 \x01(\x04R\tlastIndex\x122\n" +
-	"\aunblock\x18\a \x01(\x0e2\x18.atoll.v1.SessionUnblockR\aunblock\"\x81\x01\n" +
+	"\aunblock\x18\a \x01(\x0e2\x18.atoll.v1.SessionUnblockR\aunblock\x12/\n" +
+	"\x06client\x18\b \x01(\v2\x17.atoll.v1.ForwardClientR\x06client\"\xb5\x01\n" +
 	"\x0fSessionResponse\x12\x14\n" +
 	"\x05reply\x18\x01 \x01(\fR\x05reply\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x18\n" +
 	"\arefused\x18\x03 \x01(\tR\arefused\x12\x12\n" +
 	"\x04args\x18\x04 \x03(\fR\x04args\x12\x14\n" +
-	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\"m\n" +
+	"\x05epoch\x18\x05 \x01(\x04R\x05epoch\x122\n" +
+	"\aoutcome\x18\x06 \x01(\v2\x18.atoll.v1.ForwardOutcomeR\aoutcome\"\xa1\x01\n" +
 	"\x0fForwardResponse\x12\x14\n" +
 	"\x05reply\x18\x01 \x01(\fR\x05reply\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x18\n" +
 	"\arefused\x18\x03 \x01(\tR\arefused\x12\x14\n" +
-	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\"\xa0\x01\n" +
+	"\x05epoch\x18\x04 \x01(\x04R\x05epoch\x122\n" +
+	"\aoutcome\x18\x05 \x01(\v2\x18.atoll.v1.ForwardOutcomeR\aoutcome\"\xa0\x01\n" +
 	"\x10PublishedMessage\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x18\n" +
 	"\achannel\x18\x02 \x01(\fR\achannel\x12\x18\n" +
@@ -5325,7 +5604,7 @@ func file_atoll_v1_replication_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_replication_proto_enumTypes = make([]protoimpl.EnumInfo, 8)
-var file_atoll_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 52)
+var file_atoll_v1_replication_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_atoll_v1_replication_proto_goTypes = []any{
 	(FollowAction)(0),        // 0: atoll.v1.FollowAction
 	(SessionUnblock)(0),      // 1: atoll.v1.SessionUnblock
@@ -5356,125 +5635,133 @@ var file_atoll_v1_replication_proto_goTypes = []any{
 	(*SnapshotEnd)(nil),      // 26: atoll.v1.SnapshotEnd
 	(*SnapshotFrame)(nil),    // 27: atoll.v1.SnapshotFrame
 	(*ForwardRequest)(nil),   // 28: atoll.v1.ForwardRequest
-	(*SessionCall)(nil),      // 29: atoll.v1.SessionCall
-	(*SessionRequest)(nil),   // 30: atoll.v1.SessionRequest
-	(*SessionResponse)(nil),  // 31: atoll.v1.SessionResponse
-	(*ForwardResponse)(nil),  // 32: atoll.v1.ForwardResponse
-	(*PublishedMessage)(nil), // 33: atoll.v1.PublishedMessage
-	(*PublishRequest)(nil),   // 34: atoll.v1.PublishRequest
-	(*PublishResponse)(nil),  // 35: atoll.v1.PublishResponse
-	(*EditsRequest)(nil),     // 36: atoll.v1.EditsRequest
-	(*EditsResponse)(nil),    // 37: atoll.v1.EditsResponse
-	(*EditedDatabase)(nil),   // 38: atoll.v1.EditedDatabase
-	(*PutBackRequest)(nil),   // 39: atoll.v1.PutBackRequest
-	(*LostValue)(nil),        // 40: atoll.v1.LostValue
-	(*PutBackResponse)(nil),  // 41: atoll.v1.PutBackResponse
-	(*UnflushRequest)(nil),   // 42: atoll.v1.UnflushRequest
-	(*UnflushResponse)(nil),  // 43: atoll.v1.UnflushResponse
-	(*Flushed)(nil),          // 44: atoll.v1.Flushed
-	(*FlushedDatabase)(nil),  // 45: atoll.v1.FlushedDatabase
-	(*LostRequest)(nil),      // 46: atoll.v1.LostRequest
-	(*LostResponse)(nil),     // 47: atoll.v1.LostResponse
-	(*LostList)(nil),         // 48: atoll.v1.LostList
-	(*LostCount)(nil),        // 49: atoll.v1.LostCount
-	(*LostKey)(nil),          // 50: atoll.v1.LostKey
-	(*Restored)(nil),         // 51: atoll.v1.Restored
-	(*RestoreRequest)(nil),   // 52: atoll.v1.RestoreRequest
-	(*RestoreResponse)(nil),  // 53: atoll.v1.RestoreResponse
-	(*BackupsRequest)(nil),   // 54: atoll.v1.BackupsRequest
-	(*BackupsResponse)(nil),  // 55: atoll.v1.BackupsResponse
-	(*BackupProgress)(nil),   // 56: atoll.v1.BackupProgress
-	(*StoredBackup)(nil),     // 57: atoll.v1.StoredBackup
-	(*StoredLog)(nil),        // 58: atoll.v1.StoredLog
-	nil,                      // 59: atoll.v1.PutBackResponse.RefusalsEntry
-	(*Position)(nil),         // 60: atoll.v1.Position
-	(*Member)(nil),           // 61: atoll.v1.Member
-	(*EpochStart)(nil),       // 62: atoll.v1.EpochStart
-	(*ViewFrame)(nil),        // 63: atoll.v1.ViewFrame
-	(*BackupState)(nil),      // 64: atoll.v1.BackupState
+	(*ForwardClient)(nil),    // 29: atoll.v1.ForwardClient
+	(*ForwardOutcome)(nil),   // 30: atoll.v1.ForwardOutcome
+	(*KeyReport)(nil),        // 31: atoll.v1.KeyReport
+	(*SessionCall)(nil),      // 32: atoll.v1.SessionCall
+	(*SessionRequest)(nil),   // 33: atoll.v1.SessionRequest
+	(*SessionResponse)(nil),  // 34: atoll.v1.SessionResponse
+	(*ForwardResponse)(nil),  // 35: atoll.v1.ForwardResponse
+	(*PublishedMessage)(nil), // 36: atoll.v1.PublishedMessage
+	(*PublishRequest)(nil),   // 37: atoll.v1.PublishRequest
+	(*PublishResponse)(nil),  // 38: atoll.v1.PublishResponse
+	(*EditsRequest)(nil),     // 39: atoll.v1.EditsRequest
+	(*EditsResponse)(nil),    // 40: atoll.v1.EditsResponse
+	(*EditedDatabase)(nil),   // 41: atoll.v1.EditedDatabase
+	(*PutBackRequest)(nil),   // 42: atoll.v1.PutBackRequest
+	(*LostValue)(nil),        // 43: atoll.v1.LostValue
+	(*PutBackResponse)(nil),  // 44: atoll.v1.PutBackResponse
+	(*UnflushRequest)(nil),   // 45: atoll.v1.UnflushRequest
+	(*UnflushResponse)(nil),  // 46: atoll.v1.UnflushResponse
+	(*Flushed)(nil),          // 47: atoll.v1.Flushed
+	(*FlushedDatabase)(nil),  // 48: atoll.v1.FlushedDatabase
+	(*LostRequest)(nil),      // 49: atoll.v1.LostRequest
+	(*LostResponse)(nil),     // 50: atoll.v1.LostResponse
+	(*LostList)(nil),         // 51: atoll.v1.LostList
+	(*LostCount)(nil),        // 52: atoll.v1.LostCount
+	(*LostKey)(nil),          // 53: atoll.v1.LostKey
+	(*Restored)(nil),         // 54: atoll.v1.Restored
+	(*RestoreRequest)(nil),   // 55: atoll.v1.RestoreRequest
+	(*RestoreResponse)(nil),  // 56: atoll.v1.RestoreResponse
+	(*BackupsRequest)(nil),   // 57: atoll.v1.BackupsRequest
+	(*BackupsResponse)(nil),  // 58: atoll.v1.BackupsResponse
+	(*BackupProgress)(nil),   // 59: atoll.v1.BackupProgress
+	(*StoredBackup)(nil),     // 60: atoll.v1.StoredBackup
+	(*StoredLog)(nil),        // 61: atoll.v1.StoredLog
+	nil,                      // 62: atoll.v1.PutBackResponse.RefusalsEntry
+	(*Position)(nil),         // 63: atoll.v1.Position
+	(*Member)(nil),           // 64: atoll.v1.Member
+	(*EpochStart)(nil),       // 65: atoll.v1.EpochStart
+	(*ViewFrame)(nil),        // 66: atoll.v1.ViewFrame
+	(*BackupState)(nil),      // 67: atoll.v1.BackupState
 }
 var file_atoll_v1_replication_proto_depIdxs = []int32{
-	60, // 0: atoll.v1.SinkHello.written:type_name -> atoll.v1.Position
-	61, // 1: atoll.v1.SinkHello.member:type_name -> atoll.v1.Member
-	62, // 2: atoll.v1.SinkHello.epochs:type_name -> atoll.v1.EpochStart
+	63, // 0: atoll.v1.SinkHello.written:type_name -> atoll.v1.Position
+	64, // 1: atoll.v1.SinkHello.member:type_name -> atoll.v1.Member
+	65, // 2: atoll.v1.SinkHello.epochs:type_name -> atoll.v1.EpochStart
 	8,  // 3: atoll.v1.SinkMessage.hello:type_name -> atoll.v1.SinkHello
 	9,  // 4: atoll.v1.SinkMessage.ack:type_name -> atoll.v1.SinkAck
 	0,  // 5: atoll.v1.FollowDecision.action:type_name -> atoll.v1.FollowAction
-	61, // 6: atoll.v1.FollowDecision.source:type_name -> atoll.v1.Member
+	64, // 6: atoll.v1.FollowDecision.source:type_name -> atoll.v1.Member
 	15, // 7: atoll.v1.SourceHeartbeat.compare:type_name -> atoll.v1.Comparison
 	16, // 8: atoll.v1.SourceHeartbeat.compared:type_name -> atoll.v1.Compared
 	14, // 9: atoll.v1.SourceHeartbeat.roster:type_name -> atoll.v1.RosterEntry
 	11, // 10: atoll.v1.SourceMessage.decision:type_name -> atoll.v1.FollowDecision
 	12, // 11: atoll.v1.SourceMessage.log:type_name -> atoll.v1.LogChunk
 	13, // 12: atoll.v1.SourceMessage.heartbeat:type_name -> atoll.v1.SourceHeartbeat
-	63, // 13: atoll.v1.SourceMessage.view:type_name -> atoll.v1.ViewFrame
-	60, // 14: atoll.v1.PromiseRequest.reach:type_name -> atoll.v1.Position
-	61, // 15: atoll.v1.PromiseResponse.member:type_name -> atoll.v1.Member
-	62, // 16: atoll.v1.PromiseResponse.epochs:type_name -> atoll.v1.EpochStart
-	61, // 17: atoll.v1.AttendResponse.member:type_name -> atoll.v1.Member
-	60, // 18: atoll.v1.AttendResponse.written:type_name -> atoll.v1.Position
-	60, // 19: atoll.v1.SnapshotHeader.from:type_name -> atoll.v1.Position
+	66, // 13: atoll.v1.SourceMessage.view:type_name -> atoll.v1.ViewFrame
+	63, // 14: atoll.v1.PromiseRequest.reach:type_name -> atoll.v1.Position
+	64, // 15: atoll.v1.PromiseResponse.member:type_name -> atoll.v1.Member
+	65, // 16: atoll.v1.PromiseResponse.epochs:type_name -> atoll.v1.EpochStart
+	64, // 17: atoll.v1.AttendResponse.member:type_name -> atoll.v1.Member
+	63, // 18: atoll.v1.AttendResponse.written:type_name -> atoll.v1.Position
+	63, // 19: atoll.v1.SnapshotHeader.from:type_name -> atoll.v1.Position
 	23, // 20: atoll.v1.SnapshotHeader.files:type_name -> atoll.v1.SnapshotFile
 	24, // 21: atoll.v1.SnapshotFrame.header:type_name -> atoll.v1.SnapshotHeader
-	63, // 22: atoll.v1.SnapshotFrame.view:type_name -> atoll.v1.ViewFrame
+	66, // 22: atoll.v1.SnapshotFrame.view:type_name -> atoll.v1.ViewFrame
 	25, // 23: atoll.v1.SnapshotFrame.chunk:type_name -> atoll.v1.FileChunk
 	26, // 24: atoll.v1.SnapshotFrame.end:type_name -> atoll.v1.SnapshotEnd
-	28, // 25: atoll.v1.SessionRequest.of:type_name -> atoll.v1.ForwardRequest
-	29, // 26: atoll.v1.SessionRequest.calls:type_name -> atoll.v1.SessionCall
-	1,  // 27: atoll.v1.SessionRequest.unblock:type_name -> atoll.v1.SessionUnblock
-	33, // 28: atoll.v1.PublishRequest.messages:type_name -> atoll.v1.PublishedMessage
-	2,  // 29: atoll.v1.EditsResponse.known:type_name -> atoll.v1.Known
-	38, // 30: atoll.v1.EditsResponse.databases:type_name -> atoll.v1.EditedDatabase
-	40, // 31: atoll.v1.PutBackRequest.keys:type_name -> atoll.v1.LostValue
-	3,  // 32: atoll.v1.PutBackResponse.results:type_name -> atoll.v1.PutBackResult
-	59, // 33: atoll.v1.PutBackResponse.refusals:type_name -> atoll.v1.PutBackResponse.RefusalsEntry
-	2,  // 34: atoll.v1.PutBackResponse.known:type_name -> atoll.v1.Known
-	44, // 35: atoll.v1.UnflushResponse.flushed:type_name -> atoll.v1.Flushed
-	45, // 36: atoll.v1.Flushed.databases:type_name -> atoll.v1.FlushedDatabase
-	4,  // 37: atoll.v1.LostRequest.op:type_name -> atoll.v1.LostOp
-	48, // 38: atoll.v1.LostResponse.lists:type_name -> atoll.v1.LostList
-	50, // 39: atoll.v1.LostResponse.keys:type_name -> atoll.v1.LostKey
-	49, // 40: atoll.v1.LostResponse.written_back:type_name -> atoll.v1.LostCount
-	49, // 41: atoll.v1.LostList.namespaces:type_name -> atoll.v1.LostCount
-	5,  // 42: atoll.v1.RestoreRequest.op:type_name -> atoll.v1.RestoreOp
-	6,  // 43: atoll.v1.RestoreResponse.state:type_name -> atoll.v1.RestoreState
-	7,  // 44: atoll.v1.BackupsRequest.op:type_name -> atoll.v1.BackupsOp
-	64, // 45: atoll.v1.BackupsResponse.state:type_name -> atoll.v1.BackupState
-	57, // 46: atoll.v1.BackupsResponse.backups:type_name -> atoll.v1.StoredBackup
-	58, // 47: atoll.v1.BackupsResponse.log:type_name -> atoll.v1.StoredLog
-	56, // 48: atoll.v1.BackupsResponse.run:type_name -> atoll.v1.BackupProgress
-	56, // 49: atoll.v1.BackupsResponse.verify:type_name -> atoll.v1.BackupProgress
-	10, // 50: atoll.v1.Replication.Follow:input_type -> atoll.v1.SinkMessage
-	22, // 51: atoll.v1.Replication.Snapshot:input_type -> atoll.v1.SnapshotRequest
-	28, // 52: atoll.v1.Replication.Forward:input_type -> atoll.v1.ForwardRequest
-	18, // 53: atoll.v1.Replication.Promise:input_type -> atoll.v1.PromiseRequest
-	20, // 54: atoll.v1.Replication.Attend:input_type -> atoll.v1.AttendRequest
-	30, // 55: atoll.v1.Replication.Session:input_type -> atoll.v1.SessionRequest
-	34, // 56: atoll.v1.Replication.Publish:input_type -> atoll.v1.PublishRequest
-	36, // 57: atoll.v1.Replication.Edits:input_type -> atoll.v1.EditsRequest
-	39, // 58: atoll.v1.Replication.PutBack:input_type -> atoll.v1.PutBackRequest
-	46, // 59: atoll.v1.Replication.Lost:input_type -> atoll.v1.LostRequest
-	42, // 60: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
-	52, // 61: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
-	54, // 62: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
-	17, // 63: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
-	27, // 64: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
-	32, // 65: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
-	19, // 66: atoll.v1.Replication.Promise:output_type -> atoll.v1.PromiseResponse
-	21, // 67: atoll.v1.Replication.Attend:output_type -> atoll.v1.AttendResponse
-	31, // 68: atoll.v1.Replication.Session:output_type -> atoll.v1.SessionResponse
-	35, // 69: atoll.v1.Replication.Publish:output_type -> atoll.v1.PublishResponse
-	37, // 70: atoll.v1.Replication.Edits:output_type -> atoll.v1.EditsResponse
-	41, // 71: atoll.v1.Replication.PutBack:output_type -> atoll.v1.PutBackResponse
-	47, // 72: atoll.v1.Replication.Lost:output_type -> atoll.v1.LostResponse
-	43, // 73: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
-	53, // 74: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
-	55, // 75: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
-	63, // [63:76] is the sub-list for method output_type
-	50, // [50:63] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	29, // 25: atoll.v1.ForwardRequest.client:type_name -> atoll.v1.ForwardClient
+	31, // 26: atoll.v1.ForwardOutcome.keys:type_name -> atoll.v1.KeyReport
+	28, // 27: atoll.v1.SessionRequest.of:type_name -> atoll.v1.ForwardRequest
+	32, // 28: atoll.v1.SessionRequest.calls:type_name -> atoll.v1.SessionCall
+	1,  // 29: atoll.v1.SessionRequest.unblock:type_name -> atoll.v1.SessionUnblock
+	29, // 30: atoll.v1.SessionRequest.client:type_name -> atoll.v1.ForwardClient
+	30, // 31: atoll.v1.SessionResponse.outcome:type_name -> atoll.v1.ForwardOutcome
+	30, // 32: atoll.v1.ForwardResponse.outcome:type_name -> atoll.v1.ForwardOutcome
+	36, // 33: atoll.v1.PublishRequest.messages:type_name -> atoll.v1.PublishedMessage
+	2,  // 34: atoll.v1.EditsResponse.known:type_name -> atoll.v1.Known
+	41, // 35: atoll.v1.EditsResponse.databases:type_name -> atoll.v1.EditedDatabase
+	43, // 36: atoll.v1.PutBackRequest.keys:type_name -> atoll.v1.LostValue
+	3,  // 37: atoll.v1.PutBackResponse.results:type_name -> atoll.v1.PutBackResult
+	62, // 38: atoll.v1.PutBackResponse.refusals:type_name -> atoll.v1.PutBackResponse.RefusalsEntry
+	2,  // 39: atoll.v1.PutBackResponse.known:type_name -> atoll.v1.Known
+	47, // 40: atoll.v1.UnflushResponse.flushed:type_name -> atoll.v1.Flushed
+	48, // 41: atoll.v1.Flushed.databases:type_name -> atoll.v1.FlushedDatabase
+	4,  // 42: atoll.v1.LostRequest.op:type_name -> atoll.v1.LostOp
+	51, // 43: atoll.v1.LostResponse.lists:type_name -> atoll.v1.LostList
+	53, // 44: atoll.v1.LostResponse.keys:type_name -> atoll.v1.LostKey
+	52, // 45: atoll.v1.LostResponse.written_back:type_name -> atoll.v1.LostCount
+	52, // 46: atoll.v1.LostList.namespaces:type_name -> atoll.v1.LostCount
+	5,  // 47: atoll.v1.RestoreRequest.op:type_name -> atoll.v1.RestoreOp
+	6,  // 48: atoll.v1.RestoreResponse.state:type_name -> atoll.v1.RestoreState
+	7,  // 49: atoll.v1.BackupsRequest.op:type_name -> atoll.v1.BackupsOp
+	67, // 50: atoll.v1.BackupsResponse.state:type_name -> atoll.v1.BackupState
+	60, // 51: atoll.v1.BackupsResponse.backups:type_name -> atoll.v1.StoredBackup
+	61, // 52: atoll.v1.BackupsResponse.log:type_name -> atoll.v1.StoredLog
+	59, // 53: atoll.v1.BackupsResponse.run:type_name -> atoll.v1.BackupProgress
+	59, // 54: atoll.v1.BackupsResponse.verify:type_name -> atoll.v1.BackupProgress
+	10, // 55: atoll.v1.Replication.Follow:input_type -> atoll.v1.SinkMessage
+	22, // 56: atoll.v1.Replication.Snapshot:input_type -> atoll.v1.SnapshotRequest
+	28, // 57: atoll.v1.Replication.Forward:input_type -> atoll.v1.ForwardRequest
+	18, // 58: atoll.v1.Replication.Promise:input_type -> atoll.v1.PromiseRequest
+	20, // 59: atoll.v1.Replication.Attend:input_type -> atoll.v1.AttendRequest
+	33, // 60: atoll.v1.Replication.Session:input_type -> atoll.v1.SessionRequest
+	37, // 61: atoll.v1.Replication.Publish:input_type -> atoll.v1.PublishRequest
+	39, // 62: atoll.v1.Replication.Edits:input_type -> atoll.v1.EditsRequest
+	42, // 63: atoll.v1.Replication.PutBack:input_type -> atoll.v1.PutBackRequest
+	49, // 64: atoll.v1.Replication.Lost:input_type -> atoll.v1.LostRequest
+	45, // 65: atoll.v1.Replication.Unflush:input_type -> atoll.v1.UnflushRequest
+	55, // 66: atoll.v1.Replication.Restore:input_type -> atoll.v1.RestoreRequest
+	57, // 67: atoll.v1.Replication.Backups:input_type -> atoll.v1.BackupsRequest
+	17, // 68: atoll.v1.Replication.Follow:output_type -> atoll.v1.SourceMessage
+	27, // 69: atoll.v1.Replication.Snapshot:output_type -> atoll.v1.SnapshotFrame
+	35, // 70: atoll.v1.Replication.Forward:output_type -> atoll.v1.ForwardResponse
+	19, // 71: atoll.v1.Replication.Promise:output_type -> atoll.v1.PromiseResponse
+	21, // 72: atoll.v1.Replication.Attend:output_type -> atoll.v1.AttendResponse
+	34, // 73: atoll.v1.Replication.Session:output_type -> atoll.v1.SessionResponse
+	38, // 74: atoll.v1.Replication.Publish:output_type -> atoll.v1.PublishResponse
+	40, // 75: atoll.v1.Replication.Edits:output_type -> atoll.v1.EditsResponse
+	44, // 76: atoll.v1.Replication.PutBack:output_type -> atoll.v1.PutBackResponse
+	50, // 77: atoll.v1.Replication.Lost:output_type -> atoll.v1.LostResponse
+	46, // 78: atoll.v1.Replication.Unflush:output_type -> atoll.v1.UnflushResponse
+	56, // 79: atoll.v1.Replication.Restore:output_type -> atoll.v1.RestoreResponse
+	58, // 80: atoll.v1.Replication.Backups:output_type -> atoll.v1.BackupsResponse
+	68, // [68:81] is the sub-list for method output_type
+	55, // [55:68] is the sub-list for method input_type
+	55, // [55:55] is the sub-list for extension type_name
+	55, // [55:55] is the sub-list for extension extendee
+	0,  // [0:55] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_replication_proto_init() }
@@ -5508,7 +5795,7 @@ func file_atoll_v1_replication_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_replication_proto_rawDesc), len(file_atoll_v1_replication_proto_rawDesc)),
 			NumEnums:      8,
-			NumMessages:   52,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   1,
 		},
