@@ -30,7 +30,7 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) {
 	if c.Tx != nil && c.Flags&family.FlagWrite != 0 && s.stats.waiting.any.Load() > 0 && !c.importing() {
 		s.stats.waiting.written(sc, c, p.cmd)
 	}
-	if !c.Waited && e.sessions.monitors.any.Load() { // else it was shown when it came
+	if !c.Waited && !p.shown && e.sessions.monitors.any.Load() { // else it was shown when it came
 		e.feed(s, p.cmd, c.Args)
 	}
 }

@@ -19,7 +19,7 @@ import (
 //
 // So a restore in the place of what is there and the end of a flush's grace need neither room for a large entry nor work that a crash could cut in two.
 type aside struct {
-	flush uint64 // a version: what one command has emptied has the same; 0: staged
+	flush uint64 // see flushNumber: what one command has emptied has the same; 0: staged
 	db    int    // that had it
 	since int64  // Unix milliseconds
 }
@@ -87,6 +87,7 @@ func (n *Namespace) drop(number uint64, value []byte, set bool) {
 		n.store.sweepSoon()
 		return
 	}
+	raise(&n.lastFlush, a.flush)
 	ks.until.Store(until)
 	ks.aside.Store(a)
 	ks.wake(until)
@@ -152,12 +153,23 @@ func (tx *Tx) setAside(db DB) bool {
 		return false
 	}
 	if tx.flush == 0 {
-		tx.flush = tx.NewVersion()
+		tx.flush = tx.flushNumber()
 	}
 	a := aside{flush: tx.flush, db: db.i, since: tx.now}
 	tx.write(systemRow(sysDropped, tx.ns.id, db.ks.number), a.encode(tx.now+grace.Milliseconds()))
 	tx.ns.endOldest(asideMax)
 	return true
+}
+
+// flushNumber returns the number of a new flush, which is above those of the namespace's earlier ones. Tenants see it, so it is the time in Unix
+// milliseconds: a version would tell how many collections other namespaces have made. Versions are used only while a node that numbers flushes by them
+// may become the primary, since its later flushes would be listed as the older ones.
+func (tx *Tx) flushNumber() uint64 {
+	if byTime := tx.store.opts.FlushesByTime; byTime == nil || !byTime() {
+		return tx.NewVersion()
+	}
+	raise(&tx.ns.lastFlush, uint64(max(tx.now-1, 0)))
+	return tx.ns.lastFlush.Add(1)
 }
 
 // flushed returns what flushes have left of the namespace, and nobody has given up yet.

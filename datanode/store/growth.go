@@ -1,7 +1,7 @@
 package store
 
-// Growth is how the namespace's counters would change if the transaction were committed now, but for dropped
-// databases. It walks over the rows that the transaction has read.
+// Growth is how the namespace's counters would change if the transaction were committed now, databases that it has
+// emptied or adopted included. It walks over the rows that the transaction has read.
 func (tx *Tx) Growth() Counters {
 	var c Counters
 	for i := range tx.keys.rows {
@@ -14,6 +14,11 @@ func (tx *Tx) Growth() Counters {
 				c.Keys = keys
 			}
 		}
+	}
+	for _, r := range tx.remap {
+		now, before := r.ks.counters(), tx.ns.database(r.db).counters()
+		c.Keys, c.Bytes = c.Keys+now.Keys-before.Keys, c.Bytes+now.Bytes-before.Bytes
+		c.Expires, c.Timed = c.Expires+now.Expires-before.Expires, c.Timed+now.Timed-before.Timed
 	}
 	return c
 }

@@ -45,6 +45,8 @@ type Namespace struct {
 	held     atomic.Bool         // an import has it to itself
 	imports  map[string]Import   // by name; mu guards them
 
+	lastFlush atomic.Uint64 // the highest number of a flush that this process has seen
+
 	dbs [Databases]atomic.Pointer[keyspace]
 	mu  sync.Mutex // guards spaces and since
 	// spaces has every keyspace that was used or has counters, also dropped ones.

@@ -56,6 +56,8 @@ type Options struct {
 	Paused func(namespace uint64) bool
 	// FlushGrace, unless nil, returns for how long what FLUSHDB takes away can be adopted again; 0: not at all.
 	FlushGrace func() time.Duration
+	// FlushesByTime, unless nil, reports whether new flushes are numbered by their time: see flushNumber.
+	FlushesByTime func() bool
 	// DropFields removes fields of a hash that have run out, as many as are good for one run, and reports whether that was all.
 	// Only a store that nobody writes such hashes to may be without.
 	DropFields func(tx *Tx, db DB, key []byte) bool

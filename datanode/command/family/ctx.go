@@ -29,6 +29,8 @@ type Ctx struct {
 	Bounded bool
 	Longest int64
 
+	// Scripted says that a script calls the command.
+	Scripted bool
 	// Waited says that the command has waited already: then a key of another type is none that it waits for.
 	Waited bool
 	// Served says that another client's run calls the command, since it has written ServedKey, the only key that the command may

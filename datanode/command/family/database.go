@@ -16,7 +16,7 @@ func databaseSpecs() []Spec {
 		}},
 		{Name: "flushall", Arity: -1, Flags: FlagWrite | FlagExclusive, Since: "1.0.0", Summary: "Deletes every key of the namespace, in all databases.", Run: onData(flushallCommand)},
 		{Name: "flushdb", Arity: -1, Flags: FlagWrite | FlagExclusive, Since: "1.0.0", Summary: "Deletes every key of the selected database.", Run: onData(flushdbCommand)},
-		{Name: "unflush", Arity: -1, Flags: FlagWrite | FlagExclusive, Since: "none", Summary: "Brings back what FLUSHALL or FLUSHDB has deleted.", Run: onData(unflushCommand)},
+		{Name: "unflush", Arity: -1, Flags: FlagWrite | FlagExclusive, Since: "none", Summary: "Brings back what FLUSHALL or FLUSHDB has deleted.", Run: onData(unflushCommand), Exchange: unflushExchange, CountsKeys: true},
 		{Name: "swapdb", Arity: 3, Flags: FlagWrite | FlagFast | FlagExclusive, Since: "4.0.0", Summary: "Exchanges the contents of two databases, for all clients at once.", Run: onData(swapdbCommand)},
 	}
 }

@@ -245,7 +245,7 @@ func sortCommand(c *Ctx, w *work) {
 		c.Fail(err)
 		return
 	}
-	if o.unsorted && o.kind == store.TypeSet && o.target > 0 { // what is stored doesn't depend on how a set lies
+	if o.unsorted && o.kind == store.TypeSet && (o.target > 0 || c.Scripted) { // what is stored, or what a script does, must not depend on the set's internal order
 		o.unsorted, o.alpha, o.by = false, true, nil
 	}
 	start := min(max(o.offset, 0), o.size)

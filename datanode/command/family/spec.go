@@ -104,6 +104,9 @@ type Spec struct {
 	// Grows, for commands that go on in a full namespace unless they make it larger, returns how many bytes they would add, and
 	// the arguments that nothing is called yet.
 	Grows func(tx *store.Tx, db int, args [][]byte) (bytes int64, names [][]byte)
+	// Exchange, for exclusive commands that put other data in the place of whole databases, returns by how many keys and bytes the namespace
+	// would change. Either may be negative.
+	Exchange func(tx *store.Tx, args [][]byte) (keys, bytes int64)
 	// More, for commands whose flags depend on their arguments, returns those that a call has besides.
 	More func(args [][]byte) Flags
 	// UsesOf, for commands whose use of their key depends on their arguments, returns Redis' words for it.

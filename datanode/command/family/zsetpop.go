@@ -8,7 +8,7 @@ import (
 // The sorted sets' commands that pop from the first one that isn't empty, and those that wait for one.
 
 func zsetPopSpecs() []Spec {
-	const pops = FlagWrite | FlagFast | FlagNoScript | FlagBlocking
+	const pops = FlagWrite | FlagFast | FlagBlocking
 	return []Spec{
 		{Name: "bzmpop", Arity: -5, Flags: FlagWrite | FlagBlocking, Keys: At("2# RW access delete"), Since: "7.0.0", Summary: "ZMPOP that waits while all sorted sets are empty.", Run: onData(bzmpopCommand)},
 		{Name: "bzpopmax", Arity: -3, Flags: pops, Keys: At("1..-2 RW access delete"), Since: "5.0.0", Summary: "Takes the highest member out of the first sorted set that has one, or waits for it.", Run: onData(bzpopmaxCommand)},
