@@ -1,0 +1,106 @@
+package store_test
+
+import (
+	"errors"
+	"flag"
+	"math/rand/v2"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/rpc/seedtest"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+var failovers = flag.Int("failovers", 12, "how often TestRejoin replaces the primary")
+
+// member is a store with the options that open it again.
+type member struct {
+	*store.Store
+	opts store.Options
+}
+
+func newMember(t *testing.T, w *workload) *member {
+	t.Helper()
+	m := &member{opts: storetest.Options(t, vfs.NewMem(), "data")}
+	m.opts.Now, m.opts.WriteBufferBytes, m.opts.RetainBytes = w.clock, 64<<10, 1<<30
+	m.opts.DropFields, m.opts.FlushGrace = dropFirst, flushGrace
+	var err error
+	if m.Store, err = store.Create(m.opts, replog.Start{}); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := m.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return m
+}
+
+// TestRejoin: a primary loses a random tail of its log in a failover, reopens its store, cuts the tail and follows its successor. Then both have the same
+// rows, counters and digests, and the former primary reads what the model has.
+func TestRejoin(t *testing.T) {
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
+	w := newWorkload(t, rng)
+	primary, replica := newMember(t, w), newMember(t, w)
+	cuts := 0
+	for epoch := range uint64(*failovers) {
+		if err := errors.Join(primary.Log().Reign(), primary.BeginEpoch(epoch+1, "history", 0)); err != nil {
+			t.Fatal(err)
+		}
+		w.s = primary.Store
+		for range 1 + rng.IntN(20) {
+			w.step()
+		}
+		primary.Stop(store.Quiesced)
+		catchUp(t, primary.Store, replica.Store, rng)
+		sameRows(t, primary.Store, replica.Store)
+		sameDigests(t, primary.Store, replica.Store, rng)
+		w.s = replica.Store
+		w.compare()
+
+		fork, common := replica.Applied().Index, len(w.ops)
+		primary.Log().Commit(fork - min(fork, rng.Uint64N(3)))
+		loseTail(t, w, primary)
+		w.lose(common)
+		if shown := primary.Applied().Index; shown > fork { // a flush has stored some of the tail: it takes a full sync
+			primary = newMember(t, w)
+		} else if err := errors.Join(primary.Log().Cut(shown), primary.Log().Follow()); err != nil {
+			t.Fatal(err)
+		} else {
+			cuts++
+		}
+		primary, replica = replica, primary
+	}
+	t.Logf("%d of %d former primaries have cut their logs", cuts, *failovers)
+}
+
+// loseTail writes entries that no replica gets, and opens the primary's store again without a flush. A snapshot from before the tail doesn't change meanwhile.
+func loseTail(t *testing.T, w *workload, primary *member) {
+	t.Helper()
+	look, err := primary.Look(0, func(uint64) bool { return true })
+	if err != nil {
+		t.Fatal(err)
+	}
+	before, errBefore := look.Digest(t.Context(), []byte{1}, 1<<40, 1<<40)
+	primary.Resume()
+	w.s = primary.Store
+	for range 1 + w.rng.IntN(8) {
+		w.step()
+	}
+	after, errAfter := look.Digest(t.Context(), []byte{1}, 1<<40, 1<<40)
+	look.Close()
+	if err := errors.Join(errBefore, errAfter); err != nil || before.Sum != after.Sum {
+		t.Fatalf("a snapshot of %d rows has changed to %d rows: %v", before.Rows, after.Rows, err)
+	}
+	primary.Stop(store.Replica)
+	if err := primary.CloseUnflushed(); err != nil {
+		t.Fatal(err)
+	}
+	reopened, err := store.Open(primary.opts)
+	if err != nil {
+		t.Fatal(err)
+	}
+	primary.Store = reopened
+}
