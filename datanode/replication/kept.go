@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -30,8 +31,9 @@ const (
 
 // keptSaves is what the metrics and the janitor know of such saves.
 type keptSaves struct {
-	counting sync.Mutex // keeps an older count from replacing a newer one
+	counting sync.Mutex // keeps an older count from replacing a newer one, and guards listing
 	diverged atomic.Int64
+	listing  *string   // name of the save that a list of lost writes is being made from; diverged doesn't count it
 	looked   time.Time // by the janitor, which alone uses it
 	lists    lostLists
 }
@@ -187,8 +189,20 @@ func (m *Member) keptNames(prefix string) (list []string) {
 func (m *Member) countKept() {
 	m.kept.counting.Lock()
 	defer m.kept.counting.Unlock()
-	m.kept.diverged.Store(int64(len(m.keptNames(divergedPrefix))))
+	names := m.keptNames(divergedPrefix)
+	if temporary := m.kept.listing; temporary != nil {
+		names = slices.DeleteFunc(names, func(name string) bool { return name == *temporary })
+	}
+	m.kept.diverged.Store(int64(len(names)))
 	m.countLost()
+}
+
+// setListing names the save that a list is being made from, or none.
+func (m *Member) setListing(name *string) {
+	m.kept.counting.Lock()
+	m.kept.listing = name
+	m.kept.counting.Unlock()
+	m.countKept()
 }
 
 // dropReplaced removes the saves that are kept for a while only, unless they are of what a store has now, and says whether there were any.

@@ -152,6 +152,8 @@ func (m *Member) listKey(w *lost.Writer, from *store.Store, e *replog.Entry, edi
 // keepList has what only this node has in a list. It returns false where a save of all has to do, which is made then.
 func (m *Member) keepList(ctx context.Context, s *store.Store, suffix, reason string) (listed bool, err error) {
 	saved, name := divergedPrefix+suffix, lostPrefix+suffix
+	m.setListing(&saved)
+	defer m.setListing(nil)
 	about, err := lost.Read(m.cfg.FS, m.disk.path(savesDir, name))
 	if err == nil { // the last process ended before the data was replaced
 		return true, m.dropListed(about, saved)
@@ -185,7 +187,6 @@ func (m *Member) keepTail(ctx context.Context, s *store.Store, t tail, suffix, r
 		return err
 	}
 	about, whole, err := m.list(ctx, s, t, saved, name, reason)
-	m.countKept()
 	switch {
 	case err == nil:
 	case ctx.Err() != nil, noSpace(err), errors.Is(err, ErrSaving):
