@@ -1,7 +1,5 @@
 package replication
 
-import "slices"
-
 // Acks is how many of the group's replicas, of those that follow this node's log now, have an entry.
 type Acks struct {
 	Primary bool // else the rest says nothing
@@ -28,21 +26,28 @@ func (m *Member) Acks(index uint64) Acks {
 	log := o.store.Log().State()
 	index = min(index, log.Last)
 	a.LocalSynced = log.SyncedIndex >= index
-	replicas := m.placement().Group.GetReplicas()
-	for k := range o.followers {
-		if !slices.Contains(replicas, k.nodeID) {
-			continue
-		}
-		k.mu.Lock()
-		if k.ack.GetWrittenIndex() >= index {
+	for _, id := range m.placement().Group.GetReplicas() {
+		written, synced := o.has(id, index)
+		if written {
 			a.Written++
 		}
-		if k.ack.GetSyncedIndex() >= index {
+		if synced {
 			a.Synced++
 		}
-		k.mu.Unlock()
 	}
 	return a
+}
+
+// has reports whether a node has acknowledged an entry. A node that has reconnected has two streams for a while. The source's lock is held.
+func (o *source) has(nodeID string, index uint64) (written, synced bool) {
+	for k := range o.followers {
+		if k.nodeID == nodeID {
+			k.mu.Lock()
+			written, synced = written || k.ack.GetWrittenIndex() >= index, synced || k.ack.GetSyncedIndex() >= index
+			k.mu.Unlock()
+		}
+	}
+	return written, synced
 }
 
 // announce wakes those who wait for acknowledgements. The source's lock is held.

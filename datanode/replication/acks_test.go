@@ -49,3 +49,18 @@ func TestAcks(t *testing.T) {
 	eventually(t, "the end of the role", func() bool { return !a.member.Acks(index).Primary })
 	<-changed
 }
+
+// TestAcksCountNodes: a replica that has reconnected has two streams until the primary gives up the old one. It is still one copy.
+func TestAcksCountNodes(t *testing.T) {
+	c, a, b := pair(t)
+	c.change(func() { c.group.Replicas = []string{"b"} }, a, b)
+	index := a.member.Store().Applied().Index
+	eventually(t, "the replica's acknowledgement", func() bool { return a.member.Acks(index).Written == 1 })
+	stale := &followerState{nodeID: "b"}
+	stale.ack.WrittenIndex, stale.ack.SyncedIndex = index, index
+	a.member.source.add(stale)
+	defer a.member.source.remove(stale)
+	if acks := a.member.Acks(index); acks.Written != 1 || acks.Synced != 1 {
+		t.Errorf("one replica counts as %d that have written and %d that have fsynced", acks.Written, acks.Synced)
+	}
+}
