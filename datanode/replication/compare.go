@@ -95,11 +95,12 @@ func (c *comparer) step(ctx context.Context) {
 	now.found = &atollpb.Compared{Id: now.ask.GetId(), Sum: d.Sum, Rows: d.Rows, To: d.To, Counters: countersOf(look.Counters)}
 }
 
-// look takes a look while the log ends with the last entry that is shown: what follows is sent behind the question.
+// look takes a snapshot while the log ends with the last applied entry, so that later entries are sent after the request. The request is published before
+// that is checked, and a follower may get one that is then withdrawn. Each attempt therefore has its own id.
 func (c *comparer) look(ctx context.Context, s *store.Store) (*store.Look, *comparison) {
 	c.namespace = c.nextNamespace()
-	id := c.m.source.comparisons.Add(1)
 	for range compareTries {
+		id := c.m.source.comparisons.Add(1)
 		var now *comparison
 		look, err := s.Look(c.namespace, func(index uint64) bool {
 			now = &comparison{done: make(chan struct{}), began: time.Now(), ask: &atollpb.Comparison{
@@ -182,7 +183,20 @@ func (f *feed) askFollower(m *Member) error {
 type followerComparer struct {
 	in    *intake
 	looks chan followerLook
-	found chan *atollpb.Compared
+	found chan rangeDigest // the primary's
+
+	lastAsk *atollpb.Comparison // only the stream's receiver uses it
+}
+
+// rangeDigest is one side's result for a request. Results are paired by the request and not by its id, since earlier releases repeat a withdrawn request
+// at a later entry under the same id.
+type rangeDigest struct {
+	ask    *atollpb.Comparison
+	result *atollpb.Compared
+}
+
+func newFollowerComparer(in *intake) *followerComparer {
+	return &followerComparer{in: in, looks: make(chan followerLook, 1), found: make(chan rangeDigest, 1)}
 }
 
 type followerLook struct {
@@ -192,13 +206,12 @@ type followerLook struct {
 
 // run digests what the applier has looked at, and compares it with what the primary has found.
 func (c *followerComparer) run(ctx context.Context) {
-	var mine, theirs *atollpb.Compared
-	var ask *atollpb.Comparison
+	var mine, theirs rangeDigest
 	var first []byte
 	for {
-		if mine != nil && theirs != nil && mine.GetId() == theirs.GetId() {
-			c.in.f.m.differences.judge(c.in.f.m, ask, mine, theirs, first)
-			mine, theirs = nil, nil
+		if mine.ask != nil && mine.ask == theirs.ask {
+			c.in.f.m.differences.judge(c.in.f.m, mine.ask, mine.result, theirs.result, first)
+			mine, theirs = rangeDigest{}, rangeDigest{}
 		}
 		select {
 		case <-ctx.Done():
@@ -211,9 +224,9 @@ func (c *followerComparer) run(ctx context.Context) {
 		case l := <-c.looks:
 			d, err := l.look.Digest(ctx, l.ask.GetFrom(), l.ask.GetRows(), l.ask.GetBytes())
 			l.look.Close()
-			mine = nil
+			mine = rangeDigest{}
 			if err == nil {
-				ask, first, mine = l.ask, d.First, &atollpb.Compared{Id: l.ask.GetId(), Sum: d.Sum, Rows: d.Rows, To: d.To, Counters: countersOf(l.look.Counters)}
+				first, mine = d.First, rangeDigest{l.ask, &atollpb.Compared{Sum: d.Sum, Rows: d.Rows, To: d.To, Counters: countersOf(l.look.Counters)}}
 			}
 		case theirs = <-c.found:
 		}

@@ -44,7 +44,7 @@ func (f *follower) receive(ctx context.Context, cancel context.CancelFunc, strea
 		in.confirm(d.GetAsked())
 		poke(in.syncs) // the source waits for that before the node is in sync
 	}
-	in.comparer = &followerComparer{in: in, looks: make(chan followerLook, 1), found: make(chan *atollpb.Compared, 1)}
+	in.comparer = newFollowerComparer(in)
 	if err := s.Log().Follow(); err != nil {
 		return fmt.Errorf("%w: %w", errLocal, err)
 	}
@@ -216,10 +216,11 @@ func (in *intake) heed(h *atollpb.SourceHeartbeat) {
 		in.mu.Lock()
 		in.ask = h.GetCompare()
 		in.mu.Unlock()
+		in.comparer.lastAsk = h.GetCompare()
 	}
-	if h.GetCompared() != nil {
+	if ask, result := in.comparer.lastAsk, h.GetCompared(); result != nil && result.GetId() == ask.GetId() {
 		select {
-		case in.comparer.found <- h.GetCompared():
+		case in.comparer.found <- rangeDigest{ask, result}:
 		default: // one that wasn't looked at in time
 		}
 	}
