@@ -47,6 +47,9 @@ type lagging struct {
 // behind is how many entries there are beyond index.
 func (l lagging) behind(index uint64) float64 { return float64(l.last - min(l.last, index)) }
 
+// DivergedSaves returns the number of saves that hold data which only this node had.
+func (m *Member) DivergedSaves() int64 { return m.kept.diverged.Load() }
+
 // saveMetrics tells of the node's saves. Where there is none, there is no age.
 func saveMetrics(member func() *Member) prometheus.Collector {
 	of := metric.Of[time.Duration]
@@ -99,7 +102,7 @@ func Metrics(member func() *Member) []prometheus.Collector {
 				return
 			}
 			r := &reading{status: m.Status(), log: s.Log().State(), applied: s.Applied(), primary: s.Role() == store.Primary, syncs: &m.syncs, now: m.cfg.Now()}
-			r.kept, r.lost = m.kept.diverged.Load(), m.LostKeys()
+			r.kept, r.lost = m.DivergedSaves(), m.LostKeys()
 			r.compared, r.differing = m.differences.counts()
 			emit(r)
 		}, rows...),
