@@ -32,6 +32,8 @@ const (
 	stuckAfter  = 2 * time.Second        // it is said why nobody can become the primary
 )
 
+const startOneOf = "only nodes that have everything may lead, and none of them answers: start one of "
+
 // cause returns why the primary's epoch has to end, with the reason in words; empty: it needn't.
 func (k *keeper) cause(r group.Record) (Cause, string) {
 	revision := k.state().Revision()
@@ -205,7 +207,7 @@ func (k *keeper) note(r group.Record) {
 			missing = append(missing, m.Node)
 		}
 	}
-	why := "only nodes that have everything may lead, and none of them answers: start one of " + strings.Join(missing, ", ")
+	why := startOneOf + strings.Join(missing, ", ")
 	switch {
 	case r.AllMarked() && len(missing) > 0:
 		why = "all nodes that had everything have restarted with their machines, and only all of them together tell who has most: start " + strings.Join(missing, ", ")
@@ -236,5 +238,7 @@ func (k *keeper) notePrimary(r group.Record) {
 		k.stick("")
 	case r.Failover == group.Off:
 		k.stick(fmt.Sprintf("failover is off, and the primary, node %s, can't be reached: start it, or promote another node", r.Primary.Node))
+	case r.Alone():
+		k.stick(startOneOf + r.Primary.Node)
 	}
 }

@@ -167,7 +167,7 @@ func (k *keeper) step(ctx context.Context) (wait time.Duration, busy bool) {
 	}
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if r.Failover == group.On {
+	if r.Failover == group.On && !r.Alone() {
 		return min(stepMax, max(0, r.FailoverAfter-(k.now()-k.watch.Leased))), false
 	}
 	return stepMax, false

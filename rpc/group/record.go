@@ -267,6 +267,9 @@ func (r Record) sure(without string) (n int) {
 	return n
 }
 
+// Alone reports whether the primary is the only member of the in-sync set, so that no other node may lead.
+func (r Record) Alone() bool { return len(r.InSync) == 1 && r.InSync[0] == r.Primary }
+
 // AllMarked reports whether no member of the in-sync set is sure to have everything.
 func (r Record) AllMarked() bool {
 	return !slices.ContainsFunc(r.InSync, func(m Member) bool { return !r.Marked(m) })

@@ -37,9 +37,9 @@ func (w Watch) Lost(r Record, node string) Watch {
 
 // Due reports whether the members have to promise the end of the epoch. refused says that a node has promised that already, to an earlier
 // leader perhaps: it can't come back to the set, or keeps every guaranteed write from it, until a new epoch begins, which may be the same primary's. What was
-// begun is brought to an end for the same reason.
+// begun is brought to an end for the same reason. A primary that is gone or silent keeps its epoch where nobody could replace it.
 func (w Watch) Due(r Record, refused bool, now time.Duration) bool {
-	return w.Proposed || refused || r.Marked(r.Primary) || w.Gone && r.Failover != Off || w.silent(r, now)
+	return w.Proposed || refused || r.Marked(r.Primary) || !r.Alone() && (w.Gone && r.Failover != Off || w.silent(r, now))
 }
 
 // silent reports whether the primary has had no lease for so long that it answers nothing any more. One that may not know yet that it needs a lease is never

@@ -1,0 +1,39 @@
+package control
+
+import (
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/rpc/group"
+)
+
+// TestOnlyMemberKeepsItsEpoch: nobody can replace a primary that is alone in the in-sync set, so it is not asked to end its epoch. After such a promise it
+// would need the metadata quorum to write again.
+func TestOnlyMemberKeepsItsEpoch(t *testing.T) {
+	for _, fault := range []string{"no lease requests", "killed"} {
+		t.Run(fault, func(t *testing.T) {
+			inRig(t, func(r *rig) {
+				for _, id := range []string{"b", "c"} {
+					r.do(r.change(group.Change{Kind: group.Remove, Member: r.nodes[id].member, Operator: true}))
+				}
+				k, end := r.leads()
+				defer end()
+				r.leases(k, 2*time.Second)
+				a, epoch, s := r.nodes["a"], r.record().Epoch, &GroupState{}
+				if fault == "killed" {
+					a.kill()
+					time.Sleep(time.Minute)
+					if k.tell(s); s.Stuck == "" {
+						t.Errorf("the state doesn't say that the group waits for its primary: %v", s)
+					}
+					a.start()
+				}
+				time.Sleep(time.Minute)
+				if k.tell(s); r.record().Epoch != epoch || a.promised() > epoch || s.Stuck != "" {
+					t.Errorf("epoch %d, was %d; the primary obeys %d; the state is %v", r.record().Epoch, epoch, a.promised(), s)
+				}
+				r.settles(k)
+			})
+		})
+	}
+}
