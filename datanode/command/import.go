@@ -19,7 +19,8 @@ import (
 // replicas. It could do that with RESTORE and the commands themselves. But then it would not know after a lost connection, a crash or a failover which
 // of them have been executed, and an INCR that is sent again counts twice. So each LOAD and APPLY says from which position of the source to which it leads,
 // and is executed only where the namespace is at the first. What it writes and the new position are one entry of the log. An importer that doesn't know
-// asks for the position (STATE), and goes on behind it.
+// asks for the position (STATE), and goes on behind it. A new importer first changes the position by an APPLY of no commands, so that batches of its
+// predecessor that are still on their way are refused.
 //
 // An import that follows a live server holds the namespace (HOLD), as if it were a replica. Otherwise two things would go wrong:
 //

@@ -334,11 +334,6 @@ func (t *Target) connect(ctx context.Context) error {
 // resume lets go of the batches that the node has.
 func (t *Target) resume() error {
 	if len(t.sent) == 0 {
-		if !t.opened {
-			t.opened = true
-			t.given = parsePlace(t.stored)
-			t.skip, t.skipNotes, t.given.units = t.given.units, t.given.notes, 0
-		}
 		return nil
 	}
 	if t.begun && t.stored == t.sent[0].from {

@@ -2,6 +2,7 @@ package importer
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
@@ -29,19 +30,46 @@ func TestEndAfterLoss(t *testing.T) {
 	}
 }
 
-// TestBeginBehindALateBatch: the node executes a batch of an earlier connection between Open and Begin.
-func TestBeginBehindALateBatch(t *testing.T) {
+// TestBeginBehindALateBegin: the node executes the BEGIN of an earlier connection between Open and Begin.
+func TestBeginBehindALateBegin(t *testing.T) {
 	for mode, want := range map[Mode]error{Hold: nil, Beside: ErrElsewhere} {
 		n := &node{tb: t, bench: commandtest.New(t)}
 		earlier, target := n.bench.Session(t, commandtest.AWriteSecret), n.target("s")
-		n.bench.Do(t, earlier, "IMPORT", "BEGIN", "s", "", "0", "HOLD")
 		if err := target.Open(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		n.bench.Do(t, earlier, "IMPORT", "APPLY", "s", "0", "1", "STRICT")
+		n.bench.Do(t, earlier, "IMPORT", "BEGIN", "s", "", "0", "HOLD")
 		if err := target.Begin(t.Context(), mode, "anew"); !errors.Is(err, want) {
 			t.Errorf("mode %d begins with %v, want %v", mode, err, want)
 		}
 		target.Close()
+	}
+}
+
+// TestLateBatchIsRefused: once an importer has opened the import, the node refuses its predecessor's commands, also if it begins anew at the same mark.
+func TestLateBatchIsRefused(t *testing.T) {
+	n := &node{tb: t, bench: commandtest.New(t)}
+	ctx, earlier, first, second := t.Context(), n.bench.Session(t, commandtest.AWriteSecret), n.target("s"), n.target("s")
+	defer first.Close()
+	defer second.Close()
+	if err := errors.Join(first.Open(ctx), first.Begin(ctx, Hold, "0"), second.Open(ctx)); err != nil {
+		t.Fatal(err)
+	}
+	for _, mode := range []Mode{Beside, Hold} {
+		for _, late := range [][]string{
+			{"IMPORT", "APPLY", "s", first.stored, "1", "STRICT", "0", "2", "INCR", "n"},
+			{"IMPORT", "BEGIN", "s", first.stored, "1", "HOLD"},
+			{"IMPORT", "END", "s", first.stored},
+		} {
+			if got := n.bench.Do(t, earlier, late...); !strings.HasPrefix(got, "-IMPORTPOS") {
+				t.Fatalf("%q is answered with %q", late, got)
+			}
+		}
+		if err := second.Begin(ctx, mode, "0"); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if second.stored == first.stored {
+		t.Errorf("both importers begin at %q", first.stored)
 	}
 }

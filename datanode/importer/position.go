@@ -9,12 +9,13 @@ import (
 
 // place is how far an import is. The node stores it with each batch as the import's position, in up to three lines:
 //
-//	#NOTES,PIECES,OF OUTCOME,COUNT,KIND,NAME,... ...   only if there are notes or pieces; texts are escaped as in a URL's query
+//	#NOTES,PIECES,OF,FENCE OUTCOME,COUNT,KIND,NAME,... ...   absent in positions of earlier releases; texts are escaped as in a URL's query
 //	MARK
-//	UNITS                                              only if there are any
+//	UNITS                                                    only if there are any
 //
 // The report comes first so that a release that doesn't know it finds no mark of its own and starts over, instead of misreading the number of units.
 type place struct {
+	fence  string // of the importer that wrote the position: see Target.Open
 	mark   string
 	units  int // given since the mark
 	notes  int // made by the source since the mark
@@ -32,7 +33,7 @@ func (p place) String() string {
 	if p.units > 0 {
 		text += "\n" + strconv.Itoa(p.units)
 	}
-	if len(p.report) == 0 && p.pieces == 0 {
+	if len(p.report) == 0 && p.pieces == 0 && p.fence == "" {
 		return text
 	}
 	for names, kinds := noteNamesMax, len(p.report); ; {
@@ -55,7 +56,7 @@ func (p place) reportLine(names, kinds int) string {
 		report = report.with(Note{Outcome: n.Outcome, Kind: otherKinds, Count: n.Count})
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "#%d,%d,%d", p.notes, p.pieces, p.of)
+	fmt.Fprintf(&b, "#%d,%d,%d,%s", p.notes, p.pieces, p.of, p.fence)
 	for _, n := range report {
 		fmt.Fprintf(&b, " %d,%d,%s", n.Outcome, n.Count, url.QueryEscape(n.Kind))
 		for _, name := range n.Names[:min(names, len(n.Names))] {
@@ -69,7 +70,7 @@ func parsePlace(position string) (p place) {
 	if line, rest, ok := strings.Cut(position, "\n"); ok && strings.HasPrefix(line, "#") {
 		words := strings.Split(line[1:], " ")
 		position = rest
-		_, _ = fmt.Sscanf(words[0], "%d,%d,%d", &p.notes, &p.pieces, &p.of)
+		_, _ = fmt.Sscanf(words[0], "%d,%d,%d,%s", &p.notes, &p.pieces, &p.of, &p.fence)
 		for _, word := range words[1:] {
 			p.report = p.report.with(parseNote(word))
 		}

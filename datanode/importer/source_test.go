@@ -111,7 +111,7 @@ func (m *move) interruptWhen(done func() bool) {
 		if err := <-ended; !errors.Is(err, context.Canceled) {
 			m.t.Fatalf("the import ends with %v", err)
 		}
-		m.node.serving.Wait() // a late batch would move the position under the next run
+		m.node.serving.Wait()
 	}()
 	await(m.t, "the copy", func() bool { return len(ended) > 0 || done() })
 }

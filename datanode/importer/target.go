@@ -2,6 +2,7 @@ package importer
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -16,7 +17,6 @@ import (
 type Target struct {
 	Config
 	conn      *Conn
-	opened    bool
 	share     string // stands for the part of the source that it gets: see Routes.divide
 	begun     bool   // the node knows the import
 	stored    string // its position there
@@ -89,12 +89,42 @@ var ErrElsewhere = errors.New("a failover has lost the import's last writes, whi
 // ErrEntry says that the namespace can't be entered, now or later. Dial returns it.
 var ErrEntry = errors.New("the namespace can't be entered")
 
-// Open connects, and learns how far the import is. The first connection must succeed; later ones are retried by all methods, as Retry says.
+// Open connects, learns how far the import is, and fences off earlier importers. The first connection must succeed; later ones are retried by all
+// methods, as Retry says.
+//
+// Batches of an importer that was killed may still be in a socket, or held by a replica for the next primary. The node executes a batch only at the
+// position that the batch starts from, so Open adds a random fence to the stored position, and every later position has it too. From then on the node
+// refuses what earlier importers have sent, also after a restart or a failover.
 func (t *Target) Open(ctx context.Context) error {
+	err := t.takeOver(ctx)
+	for late := 0; late < LateMax && errors.Is(err, ErrElsewhere); late++ { // a late batch came before the fence
+		err = t.takeOver(ctx)
+	}
+	return err
+}
+
+// fenceLength is in characters, of five random bits each.
+const fenceLength = 10
+
+func (t *Target) takeOver(ctx context.Context) error {
 	t.Close()
 	t.retry.Reset()
-	t.opened, t.open, t.sent, t.skip = false, nil, nil, 0
-	return t.again(ctx, nil)
+	t.open, t.sent = nil, nil
+	if err := t.again(ctx, nil); err != nil {
+		return err
+	}
+	at := parsePlace(t.stored)
+	at.fence = rand.Text()[:fenceLength]
+	if t.begun {
+		fenced := at.String()
+		if _, err := t.ask(ctx, []string{"IMPORT", "APPLY", t.Name, t.stored, fenced, "STRICT"}, func() bool { return t.stored == fenced }); err != nil {
+			return err
+		}
+		t.stored = fenced
+	}
+	t.skip, t.skipNotes, at.units = at.units, at.notes, 0
+	t.given = at
+	return nil
 }
 
 // Close ends the connection, and forgets what the node hasn't yet.
@@ -122,8 +152,8 @@ const (
 	Beside
 )
 
-// Begin begins an import at a mark, or anew. The position may have changed since Open, by batches of an earlier connection that the node was still
-// executing. Hold empties the namespace, so that this doesn't matter. The other modes return ErrElsewhere, since their mark may rest on that position.
+// Begin begins an import at a mark, or anew. If Open found no import, it had no position to fence, and an earlier importer's own Begin
+// may have arrived since. Hold empties the namespace, so that this doesn't matter. The other modes return ErrElsewhere, since their mark may rest on that position.
 func (t *Target) Begin(ctx context.Context, mode Mode, mark string) error {
 	err := t.begin(ctx, mode, mark)
 	for late := 0; late < LateMax && mode == Hold && errors.Is(err, ErrElsewhere); late++ {
@@ -138,7 +168,7 @@ func (t *Target) Begin(ctx context.Context, mode Mode, mark string) error {
 const LateMax = batchesMax + 1
 
 func (t *Target) begin(ctx context.Context, mode Mode, mark string) error {
-	to := place{mark: mark}
+	to := place{fence: t.given.fence, mark: mark}
 	if mode != Hold { // the data stays, and so does the report about it
 		to.report = parsePlace(t.stored).report
 	}

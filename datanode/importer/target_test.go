@@ -175,7 +175,6 @@ func TestTargetOnce(t *testing.T) {
 		}
 		err := give()
 		target.Close()
-		n.serving.Wait() // a process takes longer to start than a node to execute the last batches
 		if err == nil {
 			break
 		}

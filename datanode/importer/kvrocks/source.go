@@ -56,7 +56,7 @@ const (
 	anewMax = 3
 )
 
-// lateError says that a position has changed between reading it and resuming there: the node was still executing an earlier importer's batches.
+// lateError says that a position has changed between reading it and beginning there: an earlier importer's own beginning has arrived late.
 type lateError struct{ error }
 
 // Run returns once the namespaces are open to their clients.
