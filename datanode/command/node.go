@@ -73,6 +73,10 @@ type ForwardSession struct {
 	MinRevision uint64
 	// Probe asks whether the primary would take a write. Its one call has no words, and nothing is executed.
 	Probe bool
+	// Client is the rest of the session's state. A replica of an earlier release sends none.
+	Client *atollpb.ForwardClient
+	// SilenceMax ends a call whose primary has shown no sign of life for so long; 0 is no bound. It is not sent.
+	SilenceMax time.Duration
 }
 
 // Visit is a replica's session at the primary. It is for one goroutine, but for Unblock.
@@ -91,6 +95,8 @@ type VisitOptions struct {
 	MinRevision uint64
 	Waited      time.Duration // that the command has already waited for other clients
 	LastWrite   uint64        // the index of the session's last write
+	SilenceMax  time.Duration // as in ForwardSession
+	Client      *atollpb.ForwardClient
 }
 
 // ForwardReply is the primary's answer to one forwarded command.
@@ -101,6 +107,8 @@ type ForwardReply struct {
 	Refused string // why nothing was executed; empty when it was
 	// Args are what to ask the next primary instead of a refused command that has waited; nil: the same.
 	Args [][]byte
+	// Outcome is nil if the command was refused, or the primary runs an earlier release.
+	Outcome *atollpb.ForwardOutcome
 }
 
 // NamespaceOp is a change of the namespaces that RESP's NAMESPACE makes, or a tenant's CONFIG SET.
