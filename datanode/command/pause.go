@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/script"
 )
 
 // pause is a CLIENT PAUSE that is under way.
@@ -170,7 +171,29 @@ func (p *planned) pausable(all bool) bool {
 	case "client|pause", "client|unpause", "auth", "hello":
 		return false
 	}
-	return all || writesOrPublishes(p.flags)
+	return all || p.kind == kindForward || writesOrPublishes(p.flags)
+}
+
+// queuedMayWrite reports whether the session's transaction has a command without FlagWrite that may write all the same: PFCOUNT, or a script
+// that doesn't say no-writes. A script that isn't known yet counts too.
+func (c *candidate) queuedMayWrite() bool {
+	s := c.session
+	if s.multi.flags&(family.FlagNotes|family.FlagScript) == 0 || !s.grant.MayWrite() {
+		return false
+	}
+	for i := range s.multi.cmds {
+		q := candidate{ex: c.ex, session: s, args: s.multi.cmds[i].Args, store: c.store}
+		switch q.cmd = c.ex.called(s, q.args); {
+		case q.cmd == nil:
+		case q.cmd.Flags&family.FlagNotes != 0:
+			return true
+		case q.cmd.Flags&(family.FlagScript|family.FlagReadOnly) == family.FlagScript:
+			if found, _ := q.findScript(); found == nil || found.Flags&script.NoWrites == 0 {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // writesOrPublishes reports whether a pause of writes holds up a command with these flags.

@@ -70,7 +70,7 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, lease Lease, cm
 		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: lease.Store(), primary: primary, unfit: unfit}
 		p := c.planned(lease.Store())
 		alone := p.kind == kindAlone || p.kind == kindVisit || p.kind == kindData && (p.flags&family.FlagExclusive != 0 || p.script != nil && s.apart)
-		if s.executes(&p) && s.multi.writes {
+		if s.executes(&p) && (s.multi.writes || e.pauses.any.Load() && c.queuedMayWrite()) {
 			p.flags |= family.FlagWrite // a pause of writes holds it up
 		}
 		// What WATCH watches changes with what its run has written; and what was answered is sent before one waits.

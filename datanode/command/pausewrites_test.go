@@ -1,0 +1,84 @@
+package command_test
+
+import (
+	"runtime"
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+)
+
+// heldByPause sends all but the last line, pauses writes, and reports whether the last line waits until the pause is over.
+func heldByPause(t *testing.T, b *commandtest.Bench, s *command.Session, lines ...[]string) bool {
+	t.Helper()
+	pauser := b.Session(t, commandtest.AWriteSecret)
+	b.Pipeline(t, s, lines[:len(lines)-1]...)
+	expect(t, b, pauser, "CLIENT PAUSE 3600000 WRITE", "+OK")
+	done := make(chan string, 1)
+	go func() { done <- b.Do(t, s, lines[len(lines)-1]...) }()
+	for len(done) == 0 && !s.Waiting() {
+		runtime.Gosched()
+	}
+	held := len(done) == 0
+	expect(t, b, pauser, "CLIENT UNPAUSE", "+OK")
+	if got := <-done; strings.Contains("\n"+got, "\n-") {
+		t.Errorf("%q answered %q", lines, got)
+	}
+	return held
+}
+
+// CLIENT PAUSE WRITE holds whatever may write or publish, alone and in a transaction, and nothing else.
+func TestPauseHoldsWhatMayWrite(t *testing.T) {
+	const library = "#!lua name=l\nredis.register_function('w', function() return 1 end)\n" +
+		"redis.register_function{function_name='r', callback=function() return 1 end, flags={'no-writes'}}"
+	for _, tt := range []struct {
+		call []string
+		held bool
+	}{
+		{[]string{"EVAL", "return redis.call('set','k',1)", "1", "k"}, true},
+		{[]string{"EVAL", "#!lua\nreturn 1", "0"}, true},
+		{[]string{"EVALSHA", "e0e1f9fabfc9d4800c877a703b823ac0578ff8db", "0"}, true},
+		{[]string{"FCALL", "w", "0"}, true},
+		{[]string{"PUBLISH", "c", "m"}, true},
+		{[]string{"SPUBLISH", "c", "m"}, true},
+		{[]string{"PFCOUNT", "p"}, true},
+		{[]string{"SET", "k", "v"}, true},
+		{[]string{"EVAL", "#!lua flags=no-writes\nreturn 1", "0"}, false},
+		{[]string{"EVAL_RO", "return 1", "0"}, false},
+		{[]string{"FCALL", "r", "0"}, false},
+		{[]string{"FCALL_RO", "r", "0"}, false},
+		{[]string{"GET", "k"}, false},
+	} {
+		b := commandtest.New(t)
+		s := b.Session(t, commandtest.AWriteSecret)
+		b.Pipeline(t, s, []string{"FUNCTION", "LOAD", library}, []string{"SCRIPT", "LOAD", "return 1"}, []string{"FCALL", "r", "0"})
+		if got := heldByPause(t, b, s, tt.call); got != tt.held {
+			t.Errorf("%q held: %v", tt.call, got)
+		}
+		if got := heldByPause(t, b, s, []string{"MULTI"}, []string{"GET", "k"}, tt.call, []string{"EXEC"}); got != tt.held {
+			t.Errorf("%q in MULTI held: %v", tt.call, got)
+		}
+	}
+}
+
+// What isn't known yet when EXEC comes may write.
+func TestPauseHoldsUnknownScripts(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	if !heldByPause(t, b, s, []string{"MULTI"}, []string{"SCRIPT", "LOAD", "return 1"}, []string{"EVALSHA", "e0e1f9fabfc9d4800c877a703b823ac0578ff8db", "0"}, []string{"EXEC"}) {
+		t.Error("a script that the transaction loads isn't held")
+	}
+	b.Do(t, s, "FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('w', function() return 1 end)")
+	if !heldByPause(t, b, s, []string{"MULTI"}, []string{"FCALL", "w", "0"}, []string{"EXEC"}) {
+		t.Error("the first call of a function isn't held")
+	}
+}
+
+// A paused replica forwards no script, as it forwards no other write.
+func TestPauseHoldsForwardedScripts(t *testing.T) {
+	_, replica, _ := pair(t)
+	if !heldByPause(t, replica, replica.Session(t, commandtest.AWriteSecret), []string{"EVAL", "return redis.call('set','k',1)", "1", "k"}) {
+		t.Error("the script isn't held")
+	}
+}
