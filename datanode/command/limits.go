@@ -220,8 +220,11 @@ func refuseAdding(shares []share, frees bool) bool {
 }
 
 // free reports whether no rate is asked of a command of that size. What ECHO sends back is not for nothing; what anybody
-// may send is no namespace's.
+// may send is no namespace's. A tenant whose scripts have used up a rate must be able to end those that still run.
 func (c *command) free(size int) bool {
+	if c.full == "script|kill" || c.full == "function|kill" {
+		return true
+	}
 	return c.Group == freeGroup && c.Flags&family.FlagPaid == 0 && (size <= freeBytes || c.Scope == family.ScopeConnection)
 }
 
@@ -260,6 +263,10 @@ func (r *rules) room(sc *scratch, st *namespaceStats, db int, cmd *command, args
 			return refusal
 		}
 		return r.reserve(sc, st, db, cmd, args, 0, bytes)
+	case r.counted && cmd.Exchange != nil:
+		if keys, bytes := cmd.Exchange(&sc.tx, args); keys > 0 || bytes > 0 {
+			return r.reserve(sc, st, db, cmd, args, keys, bytes)
+		}
 	case r.counted && cmd.adds():
 		keys, bytes := sc.expected(db, cmd, args)
 		return r.reserve(sc, st, db, cmd, args, keys, bytes)

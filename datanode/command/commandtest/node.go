@@ -115,6 +115,7 @@ func newIn(tb testing.TB, now func() time.Time, specs []family.Spec, limits comm
 	tb.Helper()
 	o := storetest.Options(tb, vfs.NewMem(), "data")
 	o.FlushGrace = func() time.Duration { return time.Hour }
+	o.FlushesByTime = func() bool { return true }
 	if now != nil {
 		o.Now = now
 	}

@@ -1,0 +1,80 @@
+package command_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"regexp"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/family"
+)
+
+// TestRepliesDontDependOnNeighbours sends every command to two nodes with the same clock. On one of them another tenant is busy. A reply that
+// differs shows a counter that namespaces share.
+func TestRepliesDontDependOnNeighbours(t *testing.T) {
+	ids := regexp.MustCompile(`\b(id|age|idle)=-?\d+|^\$\d+|uptime_in_\w+:\d+|rdb_last_save_time:\d+|expired_\w+:\d+|FULLRESYNC \w+`) // random, or by real time
+	var replies [2][]string
+	for world := range replies {
+		var step atomic.Int64
+		now := func() time.Time { return time.Unix(1_800_000_000+step.Load(), 0) }
+		b := commandtest.NewClocked(t, now)
+		b.Env.Clock, b.Env.Elapsed = now, func() time.Duration { return 0 }
+		everythingIsSlow(t, b)
+		neighbour, rng := b.Session(t, commandtest.BWriteSecret), rand.New(rand.NewPCG(3, 3))
+		for i, l := range leaves() {
+			if l.spec.Scope == family.ScopeAdmin || slices.Contains(unrepeatable, l.String()) {
+				continue
+			}
+			if world == 1 {
+				fill(t, b, neighbour, "busy")
+				b.Pipeline(t, neighbour, []string{"EVAL", fmt.Sprint("return ", i), "0"}, []string{"SCAN", "0", "COUNT", "1"}, []string{"PUBLISH", "c", "m"}, []string{"NOSUCH"})
+				b.Session(t, commandtest.BWriteSecret)
+			}
+			s := b.Session(t, commandtest.AWriteSecret)
+			fill(t, b, s, "own")
+			step.Add(1)
+			lines := l.lines(rng)
+			lines = slices.Concat([][]string{{"FLUSHALL"}, {"UNFLUSH"}, {"MEMORY", "USAGE", "k:hash"}}, lines[:min(len(lines), 6)], [][]string{{"SLOWLOG", "GET", "1"}})
+			if l.String() == "info" {
+				lines = append(lines, []string{"INFO", "everything"})
+			}
+			for _, line := range lines {
+				replies[world] = append(replies[world], fmt.Sprintf("%q: %s", line, ids.ReplaceAllString(b.Do(t, s, line...), "")))
+			}
+			b.Registry.Remove(s)
+		}
+	}
+	differing := 0
+	for i, idle := range replies[0] {
+		if busy := replies[1][i]; idle != busy && differing < 10 {
+			differing++
+			a, b := strings.Split(idle, "\n"), strings.Split(busy, "\n")
+			at := 0
+			for at < min(len(a), len(b))-1 && a[at] == b[at] {
+				at++
+			}
+			t.Errorf("%s has %q beside an idle tenant, and %q beside a busy one", a[0], a[at], b[at])
+		}
+	}
+}
+
+// unrepeatable commands answer at random, with a connection's id, which is a time, or wait for a clock that stands. UNFLUSH is called in every step.
+var unrepeatable = []string{
+	"randomkey", "srandmember", "spop", "hrandfield", "zrandmember", "scan", "hscan", "sscan", "zscan", "acl genpass",
+	"client id", "hello", "lastsave", "client pause", "wait", "waitaof", "monitor", "unflush",
+}
+
+// A flush's number is its time, and a later flush has a higher one, also in the same millisecond.
+func TestFlushNumbers(t *testing.T) {
+	now := time.UnixMilli(1_800_000_000_000)
+	b := commandtest.NewClocked(t, func() time.Time { return now })
+	s := b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, s, "SET a 1", "+OK", "SELECT 1", "+OK", "SET b 1", "+OK", "MULTI", "+OK", "FLUSHDB", "+QUEUED", "SELECT 0", "+QUEUED", "FLUSHDB", "+QUEUED", "EXEC", "*3",
+		"UNFLUSH 1800000000001", "*4\r\n:1800000000001\r\n", "GET a", "$1", "FLUSHDB", "+OK", "UNFLUSH 1800000000001", "-ERR no flush",
+		"UNFLUSH", "*4\r\n:1800000000002\r\n", "UNFLUSH", "*4\r\n:1800000000000\r\n")
+}
