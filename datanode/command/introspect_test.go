@@ -167,6 +167,9 @@ func TestCommandInfo(t *testing.T) {
 		for i, what := range map[int]string{2: "flags", 6: "categories", 7: "tips"} {
 			a, b := want[i], got[i]
 			add := func(s string) { a.List = append(slices.Clone(a.List), compare.Value{Kind: '+', Text: s}) }
+			if i == 2 && slices.Contains(scriptableSince72, name) {
+				a.List = slices.DeleteFunc(slices.Clone(a.List), func(v compare.Value) bool { return v.Text == "noscript" })
+			}
 			switch {
 			case i == 2 && slices.Contains(refusedInMulti, name):
 				add("no_multi")

@@ -85,7 +85,7 @@ func (c *Ctx) keysOfCall() (args [][]byte, keys []usedKey, ok bool) {
 		c.Out.Error("ERR The command has no key arguments")
 	case !cmd.ArityOK(len(args)):
 		c.Out.Error("ERR Invalid number of arguments specified for command")
-	case len(cmd.Keys.Positions(args, nil)) == 0:
+	case len(cmd.Keys.Positions(args, nil)) == 0 && cmd.Flags&family.FlagScript == 0: // a script needs no keys
 		c.Out.Error("ERR Invalid arguments specified for command")
 	default:
 		return args, cmd.usedKeys(args), true

@@ -95,12 +95,88 @@ func checkMonitor(c *candidate) string {
 	return ""
 }
 
-// feed shows monitors a command that a session has executed. As in Redis, operators' commands are not shown. A tenant
-// sees what CLIENT LIST would show it the session of. The run's locks may be held: it does not log.
-func (e *Executor) feed(s *Session, cmd *command, args [][]byte) {
+// monitored is a command as it was executed, cut to what monitors are shown.
+type monitored struct {
+	at       time.Time
+	db       int
+	scripted bool   // a script has called it
+	args     []byte // quoted, each behind a space
+}
+
+// monitored returns a command that the session executes now. As in Redis, operators' commands are not shown.
+func (e *Executor) monitored(s *Session, cmd *command, args [][]byte) (m monitored, shown bool) {
 	if cmd.Flags&family.FlagAdmin != 0 {
+		return m, false
+	}
+	m = monitored{at: e.env.Clock(), db: s.DB, scripted: s.scripted}
+	n := 0
+	for a := range monitorShown.of(cmd, args) {
+		if len(m.args) > monitorLineMax {
+			m.args = fmt.Appendf(m.args, ` "... (%d more arguments)"`, len(args)-n)
+			break
+		}
+		m.args = appendQuoted(append(m.args, ' '), a)
+		n++
+	}
+	return m, true
+}
+
+// feed shows monitors a command that a session has executed.
+func (e *Executor) feed(s *Session, cmd *command, args [][]byte) {
+	if !e.sessions.monitors.see(s) {
 		return
 	}
+	if m, shown := e.monitored(s, cmd, args); shown {
+		e.show(s, &m)
+	}
+}
+
+// see reports whether any monitor is shown the session's commands.
+func (m *monitors) see(s *Session) bool {
+	if !m.any.Load() {
+		return false
+	}
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	for to := range m.sessions {
+		if g := to.sharedGrant(); s.visibleTo(&g) {
+			return true
+		}
+	}
+	return false
+}
+
+// visibleTo reports whether a monitor with grant g is shown the session's commands. A tenant sees the sessions that CLIENT LIST shows it.
+func (s *Session) visibleTo(g *tenant.Grant) bool {
+	return g.Admin() || g.Valid() && g.NamespaceID == s.grant.NamespaceID && !s.grant.Admin()
+}
+
+// scriptTrace holds back the lines of a script and its commands, so that monitors don't see a try that is given up and repeated. It holds at most
+// two long lines' worth: a script that passes this is shown as it goes, and once more if it begins anew.
+type scriptTrace struct {
+	lines []monitored
+	bytes int
+}
+
+func (t *scriptTrace) add(c *Ctx, cmd *command, args [][]byte) {
+	if m, shown := c.ex.monitored(c.Session, cmd, args); shown {
+		t.lines = append(t.lines, m)
+		t.bytes += len(m.args) + messageFrame
+	}
+	if t.bytes > monitorLineMax {
+		t.flush(c)
+	}
+}
+
+func (t *scriptTrace) flush(c *Ctx) {
+	for i := range t.lines {
+		c.ex.show(c.Session, &t.lines[i])
+	}
+	*t = scriptTrace{}
+}
+
+// show sends a session's command to the monitors that may see it. The run's locks may be held: it does not log.
+func (e *Executor) show(s *Session, cmd *monitored) {
 	var line, named *message // for the namespace's own, and for admins
 	defer func() {
 		for _, text := range []*message{line, named} {
@@ -109,21 +185,20 @@ func (e *Executor) feed(s *Session, cmd *command, args [][]byte) {
 			}
 		}
 	}()
-	now := e.env.Clock()
 	m := &e.sessions.monitors
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	for to := range m.sessions {
 		g := to.sharedGrant()
-		text := &line
-		switch {
-		case g.Admin():
-			text = &named
-		case !g.Valid() || g.NamespaceID != s.grant.NamespaceID || s.grant.Admin():
+		if !s.visibleTo(&g) {
 			continue
 		}
+		text := &line
+		if g.Admin() {
+			text = &named
+		}
 		if *text == nil {
-			*text = newMessage(to.Pushes().of.Load(), monitorLine(s, &g, now, cmd, args))
+			*text = newMessage(to.Pushes().of.Load(), monitorLine(s, &g, cmd))
 		}
 		if !to.Pushes().add(*text, monitorBytesMax) {
 			e.cutSlow(to)
@@ -132,10 +207,10 @@ func (e *Executor) feed(s *Session, cmd *command, args [][]byte) {
 }
 
 // monitorLine is a command as MONITOR shows it to one with grant g. To admins the namespace stands before the address.
-func monitorLine(s *Session, g *tenant.Grant, now time.Time, cmd *command, args [][]byte) []byte {
+func monitorLine(s *Session, g *tenant.Grant, cmd *monitored) []byte {
 	addr := s.Peer.Remote
 	switch {
-	case s.scripted:
+	case cmd.scripted:
 		addr = "lua"
 	case addr == "":
 		addr = "replica:0" // that has passed it on
@@ -150,17 +225,7 @@ func monitorLine(s *Session, g *tenant.Grant, now time.Time, cmd *command, args 
 			addr = name + " " + addr
 		}
 	}
-	b := fmt.Appendf(nil, "+%d.%06d [%d %s]", now.Unix(), now.Nanosecond()/1000, s.DB, addr)
-	shown := 0
-	for a := range monitorShown.of(cmd, args) {
-		if len(b) > monitorLineMax {
-			b = fmt.Appendf(b, ` "... (%d more arguments)"`, len(args)-shown)
-			break
-		}
-		b = appendQuoted(append(b, ' '), a)
-		shown++
-	}
-	return append(b, '\r', '\n')
+	return fmt.Appendf(nil, "+%d.%06d [%d %s]%s\r\n", cmd.at.Unix(), cmd.at.Nanosecond()/1000, cmd.db, addr, cmd.args)
 }
 
 // appendQuoted appends a in quotes, as Redis' sdscatrepr does.

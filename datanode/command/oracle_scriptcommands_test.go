@@ -39,7 +39,7 @@ func TestEveryCommandInAScript(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if len(known[0].List[0].List) == 0 {
+			if len(known[0].List[0].List) == 0 || slices.Contains(scriptableSince72, specs[i].Name) {
 				continue
 			}
 			args := []string{"x", "1", "y", "2"}

@@ -73,6 +73,8 @@ type scriptCall struct {
 	panicked  any
 	again     bool // it has given up
 	long      longScript
+	cost      ScriptCost // counted only if the namespace has rules
+	trace     scriptTrace
 }
 
 // ScriptBytes is how much memory scripts hold beyond what each may have, in bytes.
@@ -86,21 +88,32 @@ func (c *Ctx) runScript(x *script.Execution) {
 		h = new(scriptCall)
 	}
 	h.ctx, h.run, h.script, h.writes = *c, c, x.Script, c.Flags&family.FlagWrite != 0
-	h.ctx.Client, h.ctx.watched = &h.ctx, notWatched
+	h.ctx.Client, h.ctx.Scripted = &h.ctx, true
 	x.Host = h
 	if c.shared {
 		x.Steps = sharedSteps
 	}
+	if c.planned.shown = c.ex.sessions.monitors.see(c.Session); c.planned.shown {
+		h.trace.add(c, c.planned.cmd, c.Args)
+	}
+	from := c.Out.Len()
 	err := h.execute(x)
 	panicked, again := h.panicked, h.again
+	if panicked == nil && err != nil && !again && c.shared {
+		x.Script.SetAlone()
+		again = true
+	}
+	if !again { // else the next try is shown and charged
+		h.trace.flush(c)
+		if c.Session.rules != nil {
+			c.chargeScript(h.cost, c.Out.Len()-from)
+		}
+	}
 	*h = scriptCall{positions: h.positions[:0]}
 	sc.script = h
 	switch {
 	case panicked != nil:
 		panic(panicked)
-	case err != nil && !again && c.shared:
-		x.Script.SetAlone()
-		fallthrough
 	case again:
 		panic(store.Refusal{Err: errGivenUp})
 	case err != nil:
@@ -161,9 +174,19 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 		c.Tx.Adds()
 	}
 	c.Out = out
-	began := c.ex.elapsed()
+	began, from := c.ex.elapsed(), out.Len()
+	c.since, p.shown = began, true
 	c.ex.invoke(c.scratch, c, p, args)
-	c.ex.count(s, p.cmd, 1, int(bit(p.failed)), c.ex.elapsed()-began)
+	if c.watched == notWatched { // else invoke has read the clock
+		c.since = c.ex.elapsed()
+	}
+	c.ex.count(s, p.cmd, 1, int(bit(p.failed)), c.since-began)
+	if h.run.planned.shown {
+		h.trace.add(c, p.cmd, args)
+	}
+	if s.rules != nil {
+		h.cost.add(ScriptCost{1, argumentBytes(args), uint64(max(out.Len()-from, 0))})
+	}
 	if c.Tx.Size() > store.MaxRunBytes {
 		return store.ErrTooLarge
 	}
@@ -185,7 +208,7 @@ func (h *scriptCall) pass(args [][]byte) Error {
 	switch {
 	case checkArity(gate) != "":
 		return errScriptArity
-	case cmd.Flags&(family.FlagNoScript|family.FlagNetwork) != 0:
+	case cmd.Flags&family.FlagNoScript != 0, cmd.Flags&(family.FlagNetwork|family.FlagBlocking) == family.FlagNetwork: // WAIT only counts here
 		return errScriptCommand
 	case cmd.Waits != nil && cmd.Blocks(args): // the others answer as in a transaction
 		return Error("ERR " + printable(args[0], 128) + " command is not allowed with BLOCK option from scripts")
@@ -295,6 +318,9 @@ func (h *scriptCall) Goes(on time.Duration) error {
 		h.long.begin(h, on)
 		c.Session.stats.long.add(&h.long)
 		c.ex.stats.longScripts.Add(1)
+	}
+	if on > scriptPatience {
+		h.trace.flush(c) // an operator who looks for an endless script must see it
 	}
 	switch {
 	case h.long.killed.Load() && h.long.isFunction():

@@ -5,7 +5,7 @@ import "github.com/atolldb/atoll/datanode/store"
 // The list commands that wait for an element.
 
 func listBlockSpecs() []Spec {
-	const pops = FlagWrite | FlagNoScript | FlagBlocking
+	const pops = FlagWrite | FlagBlocking
 	return []Spec{
 		{Name: "blmove", Arity: 6, Flags: pops | FlagDenyOOM, Keys: At("1 RW access delete; 2 RW insert"), Since: "6.2.0", Summary: "LMOVE that waits while the source is empty.", Run: onData(blmoveCommand)},
 		{Name: "blmpop", Arity: -5, Flags: FlagWrite | FlagBlocking, Keys: At("2# RW access delete"), Since: "7.0.0", Summary: "LMPOP that waits while all lists are empty.", Run: onData(blmpopCommand)},

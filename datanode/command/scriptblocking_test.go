@@ -1,0 +1,41 @@
+package command_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+)
+
+// scriptableSince72 are the commands that Redis 7.0 refuses to scripts, and 7.2 doesn't.
+var scriptableSince72 = []string{"blpop", "brpop", "blmove", "brpoplpush", "bzpopmin", "bzpopmax", "wait"}
+
+// Blocking commands take what there is, and otherwise answer at once.
+func TestScriptsCallBlockingCommands(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	call := func(line string) string {
+		return b.Do(t, s, slices.Concat([]string{"EVAL", "return redis.call(unpack(ARGV))", "3", "l", "to", "z"}, strings.Fields(line))...)
+	}
+	for line, want := range map[string]string{
+		"BLPOP l 0": frame("*", "l", "a"), "BRPOP l 0": frame("*", "l", "b"), "BLMOVE l to LEFT LEFT 0": "$1\r\na\r\n", "BRPOPLPUSH l to 0": "$1\r\nb\r\n",
+		"BZPOPMIN z 0": frame("*", "z", "a", "1"), "BZPOPMAX z 0": frame("*", "z", "b", "2"),
+	} {
+		expect(t, b, s, "FLUSHALL", "+OK")
+		if got := call(line); got != "$-1\r\n" {
+			t.Errorf("%s without elements: %q", line, got)
+		}
+		expect(t, b, s, "RPUSH l a b", ":2", "ZADD z 1 a 2 b", ":2")
+		if got := call(line); got != want {
+			t.Errorf("%s: got %q, want %q", line, got, want)
+		}
+	}
+	b.Node.Ack(1, 0)
+	for line, want := range map[string]string{"WAIT 5 0": ":1\r\n", "WAIT x 0": "-ERR value is not an integer", "WAITAOF 0 1 0": "-ERR This Redis command is not allowed"} {
+		if got := call(line); !strings.HasPrefix(got, want) {
+			t.Errorf("%s: got %q, want %q", line, got, want)
+		}
+	}
+	expect(t, b, s, "EVAL_RO redis.call('blpop','l',0) 1 l", "-ERR Write commands are not allowed")
+}

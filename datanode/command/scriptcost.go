@@ -1,0 +1,46 @@
+package command
+
+import "math"
+
+// ScriptCost is what the commands that scripts have called count for a namespace's rates.
+//
+// A script is atomic, so it can't be refused or slowed down halfway. Its cost is charged when it has ended, as a debt that later commands wait for.
+// Bytes count only beyond the script's own request and reply, which are paid as those of any command: a value that it only passes on is paid once.
+type ScriptCost struct{ Commands, InBytes, OutBytes uint64 }
+
+func (c *ScriptCost) add(more ScriptCost) {
+	c.Commands, c.InBytes, c.OutBytes = c.Commands+more.Commands, c.InBytes+more.InBytes, c.OutBytes+more.OutBytes
+}
+
+// argumentBytes is the size of a command without its framing.
+func argumentBytes(args [][]byte) (n uint64) {
+	for _, a := range args {
+		n += uint64(len(a))
+	}
+	return n
+}
+
+// chargeScript charges what the script of this call has called. Its reply has so many bytes.
+func (c *Ctx) chargeScript(called ScriptCost, reply int) {
+	called.InBytes -= min(called.InBytes, argumentBytes(c.Args))
+	called.OutBytes -= min(called.OutBytes, uint64(max(reply, 0)))
+	if c.Session.registry != nil { // else it was forwarded, and rates are counted on the client's node
+		c.ex.charge(c.Session, called)
+	}
+}
+
+// charge adds a cost to the debts of a session's namespace on this node.
+func (e *Executor) charge(s *Session, c ScriptCost) {
+	if s.rules == nil || c == (ScriptCost{}) {
+		return
+	}
+	l, st, now := &s.rules.limits, s.stats, e.env.Clock().UnixNano()
+	owe := func(b *bucket, n, rate uint64) {
+		if rate != 0 && n != 0 {
+			b.owe(int(min(n, math.MaxInt)), rate, now)
+		}
+	}
+	owe(&st.callRate, c.Commands, l.Commands.Hard)
+	owe(&st.inRate, c.InBytes, l.InBytes.Hard)
+	owe(&st.outRate, c.OutBytes, l.OutBytes.Hard)
+}

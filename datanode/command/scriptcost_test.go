@@ -1,0 +1,88 @@
+package command_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// scriptCallers are the ways to run a script's body, which has the key k.
+var scriptCallers = map[string]func(body string) (prepare, call [][]string){
+	"EVAL": func(body string) (_, call [][]string) { return nil, [][]string{{"EVAL", body, "1", "k"}} },
+	"EVAL with an undeclared key": func(body string) (_, call [][]string) {
+		return nil, [][]string{{"EVAL", body + " redis.call('exists','undeclared')", "1", "k"}}
+	},
+	"EVAL that raises an error": func(body string) (_, call [][]string) {
+		return nil, [][]string{{"EVAL", body + " error('x')", "1", "k"}}
+	},
+	"EVAL in MULTI": func(body string) (_, call [][]string) {
+		return nil, [][]string{{"MULTI"}, {"EVAL", body, "1", "k"}, {"EXEC"}}
+	},
+	"FCALL": func(body string) (prepare, call [][]string) {
+		return [][]string{{"FUNCTION", "LOAD", "#!lua name=l\nredis.register_function('f', function() " + body + " end)"}}, [][]string{{"FCALL", "f", "1", "k"}}
+	},
+}
+
+// Each script uses five seconds of one rate. With a second of burst, commands are refused for four.
+func TestScriptsPayForTheirCommands(t *testing.T) {
+	for _, tt := range []struct {
+		refusal, body string
+		limits        *atollpb.Limits
+	}{
+		{"-LIMIT commands per second", "for i=1,500 do redis.call('strlen','k') end", &atollpb.Limits{CommandsPerSecond: hard(100)}},
+		{"-LIMIT request bytes per second", "for i=1,5 do redis.call('set','k',string.rep('v',1e4)) end", &atollpb.Limits{InBytesPerSecond: hard(10_000)}},
+		{"-LIMIT reply bytes per second", "for i=1,5 do redis.call('get','k') end", &atollpb.Limits{OutBytesPerSecond: hard(10_000)}},
+	} {
+		for how, caller := range scriptCallers {
+			t.Run(tt.refusal[len("-LIMIT "):]+"/"+how, func(t *testing.T) {
+				b := commandtest.New(t)
+				now := clock(b)
+				s, second := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AReadSecret)
+				prepare, call := caller(tt.body)
+				b.Pipeline(t, s, append(prepare, []string{"SET", "k", strings.Repeat("v", 10_000)})...)
+				bound(t, b, tt.limits)
+				if got := b.Pipeline(t, s, call...); strings.Contains(got, "LIMIT") {
+					t.Fatalf("the script answered %q", got)
+				}
+				expect(t, b, b.Session(t, commandtest.BWriteSecret), "EXISTS k", ":0")
+				*now = now.Add(3500 * time.Millisecond)
+				expect(t, b, second, "EXISTS k", tt.refusal)
+				expect(t, b, s, "SCRIPT KILL", "-NOTBUSY", "FUNCTION KILL", "-NOTBUSY") // a tenant in debt can still end its scripts
+				*now = now.Add(time.Second)
+				expect(t, b, second, "EXISTS k", ":1")
+			})
+		}
+	}
+}
+
+// The next script of the same pipeline finds the debt, and a script that was ended has to pay too.
+func TestScriptDebtHoldsAtOnce(t *testing.T) {
+	b := commandtest.New(t)
+	now := clock(b)
+	s := b.Session(t, commandtest.AWriteSecret)
+	bound(t, b, &atollpb.Limits{CommandsPerSecond: hard(10), Keys: hard(1)})
+	call := []string{"EVAL", "for i=1,30 do redis.call('incr','k') end", "1", "k"}
+	if got := b.Pipeline(t, s, call, call, call); strings.Count(got, "-LIMIT commands per second") != 2 {
+		t.Errorf("three scripts answered %q", got)
+	}
+	*now = now.Add(time.Minute)
+	if got := b.Do(t, s, "EVAL", call[1]+" redis.call('set','other',1)", "2", "k", "other"); !strings.HasPrefix(got, "-LIMIT keys") {
+		t.Errorf("the script answered %q", got)
+	}
+	expect(t, b, s, "GET k", "-LIMIT commands per second")
+	*now = now.Add(time.Minute)
+	expect(t, b, s, "GET k", "$2\r\n30")
+}
+
+// Bytes that a script only passes on are paid once.
+func TestScriptsPayBytesOnce(t *testing.T) {
+	b := commandtest.New(t)
+	clock(b)
+	s := b.Session(t, commandtest.AWriteSecret)
+	bound(t, b, &atollpb.Limits{InBytesPerSecond: hard(10_000), OutBytesPerSecond: hard(10_000)})
+	b.Do(t, s, "EVAL", "redis.call('set','k',ARGV[1]) return redis.call('get','k')", "1", "k", strings.Repeat("v", 8000))
+	expect(t, b, s, "STRLEN k", ":8000")
+}
