@@ -243,7 +243,7 @@ func (f *follower) once(ctx context.Context) error {
 func (f *follower) hello(ctx context.Context, s *store.Store) *atollpb.SinkHello {
 	h := &atollpb.SinkHello{
 		ClusterId: f.m.cfg.ClusterID(), NodeId: f.m.cfg.NodeID, Incarnation: f.m.cfg.Incarnation,
-		ToNodeId: f.primary, Written: &atollpb.Position{}, WireVersion: rpc.WireVersion,
+		ToNodeId: f.primary, Written: &atollpb.Position{}, WireVersion: rpc.WireVersion, SentinelAddr: f.m.cfg.SentinelAddr,
 	}
 	if v := f.m.cfg.Views.Current(); v != nil {
 		h.ViewRevision = v.Revision()

@@ -107,6 +107,7 @@ func (in *intake) take(cancel context.CancelFunc, acks chan<- struct{}) error {
 			if in.store == in.f.m.current.Load() && in.store.Log().State().Last >= k.Heartbeat.GetLastIndex() {
 				in.f.m.update(func(s *Status) { s.CaughtUp = s.Heard })
 			}
+			in.f.m.noteRoster(k.Heartbeat.GetRoster())
 			in.heed(k.Heartbeat)
 			in.confirm(k.Heartbeat.GetAsked())
 			in.advance(k.Heartbeat.GetCommitIndex())
@@ -313,6 +314,7 @@ func (in *intake) acknowledge(ctx context.Context, acks <-chan struct{}) error {
 		if in.store == in.f.m.current.Load() { // what is staged would be taken anew after a restart
 			a.Epoch = in.epoch
 		}
+		a.Loading = in.f.m.Store() == nil || in.f.m.Blocked() != nil
 		if v := in.f.m.cfg.Views.Current(); v != nil {
 			a.ViewRevision = v.Revision()
 		}

@@ -42,6 +42,8 @@ type Config struct {
 	ChangeGroup func(ctx context.Context, r *atollpb.ChangeGroupRequest) (*atollpb.ChangeGroupResponse, error)
 	// Conn returns a shared connection to a cluster address; the callee keeps it open.
 	Conn func(address string) (grpc.ClientConnInterface, error)
+	// SentinelAddr is where clients reach this node's Sentinel port; empty: it has none.
+	SentinelAddr string
 	// BytesPerSecond bounds what one snapshot sends; 0 is no bound.
 	BytesPerSecond int64
 	// SnapshotIdle is how long a checkpoint waits for its follower to come back.
@@ -87,8 +89,9 @@ type Member struct {
 	leaving  leaving
 	source   *source
 	follow   *follower
-	silent   atomic.Pointer[string] // the primary that has said nothing for a while, though a stream to it is open
-	closers  sync.WaitGroup         // generations being closed behind
+	silent   atomic.Pointer[string]                 // the primary that has said nothing for a while, though a stream to it is open
+	roster   atomic.Pointer[[]*atollpb.RosterEntry] // of the last heartbeat that had one
+	closers  sync.WaitGroup                         // generations being closed behind
 	syncs    syncCounts
 	saver    *saver
 	kept     keptSaves

@@ -53,6 +53,8 @@ type followerState struct {
 	nodeID string
 	disk   string // node id and incarnation
 	member group.Member
+	// sentinelAddr is where clients reach the follower's Sentinel port; empty: it has none.
+	sentinelAddr string
 	// demoted is closed once the node is no longer the primary that the follower follows.
 	demoted <-chan struct{}
 	mu      sync.Mutex
@@ -183,6 +185,7 @@ func (m *Member) Follow(stream followStream) error {
 	}
 	k := &followerState{nodeID: hello.GetNodeId(), disk: diskOf(hello), member: group.MemberOf(hello.GetMember()), demoted: demoted, heard: m.cfg.Now()}
 	k.ack.AppliedIndex, k.ack.ViewRevision = hello.GetAppliedIndex(), hello.GetViewRevision()
+	k.sentinelAddr, k.ack.Loading = hello.GetSentinelAddr(), true // until its first acknowledgement
 	m.source.add(k)
 	defer m.source.remove(k)
 	ctx, cancel := context.WithCancel(stream.Context())
@@ -289,7 +292,7 @@ func (k *followerState) receive(m *Member, stream followStream) {
 			k.mu.Lock()
 			k.ack.WrittenIndex, k.ack.SyncedIndex = a.GetWrittenIndex(), a.GetSyncedIndex()
 			k.ack.AppliedIndex, k.ack.ViewRevision = a.GetAppliedIndex(), a.GetViewRevision()
-			k.heard = m.cfg.Now()
+			k.ack.Loading, k.heard = a.GetLoading(), m.cfg.Now()
 			k.mu.Unlock()
 			if r := m.reign.Load(); r != nil {
 				r.acknowledged(k.member, a)
@@ -465,7 +468,7 @@ func (f *feed) heartbeat(m *Member) error {
 			return err
 		}
 	}
-	return f.beat(m, &atollpb.SourceHeartbeat{})
+	return f.beat(m, &atollpb.SourceHeartbeat{Roster: m.Roster()})
 }
 
 func (f *feed) beat(m *Member, h *atollpb.SourceHeartbeat) error {

@@ -1,0 +1,48 @@
+package replication
+
+import (
+	"time"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// downAfter is how long a follower may be silent before clients are no longer sent to it.
+const downAfter = 3 * time.Second
+
+// Roster lists the primary, and then the replicas that are connected to it. A replica returns what a primary has told it last, which may be out of
+// date, and is empty if that primary runs an earlier release. The caller must not change the result.
+func (m *Member) Roster() []*atollpb.RosterEntry {
+	m.source.mu.Lock()
+	defer m.source.mu.Unlock()
+	if m.source.store == nil {
+		if told := m.roster.Load(); told != nil {
+			return *told
+		}
+		return nil
+	}
+	now := m.cfg.Now()
+	list := []*atollpb.RosterEntry{{NodeId: m.cfg.NodeID, SentinelAddr: m.cfg.SentinelAddr, Serving: !m.leaseExpired()}}
+	for k := range m.source.followers {
+		k.mu.Lock()
+		serving := !k.ack.GetLoading() && now.Sub(k.heard) < downAfter
+		k.mu.Unlock()
+		list = append(list, &atollpb.RosterEntry{NodeId: k.nodeID, SentinelAddr: k.sentinelAddr, Serving: serving})
+	}
+	return list
+}
+
+func (m *Member) noteRoster(roster []*atollpb.RosterEntry) {
+	if len(roster) > 0 {
+		m.roster.Store(new(roster))
+	}
+}
+
+// leaseExpired reports whether this node leads by a lease that has ended. A new primary that has yet to get its first lease doesn't count.
+func (m *Member) leaseExpired() bool {
+	r := m.reign.Load()
+	if r == nil {
+		return false
+	}
+	until := r.until.Load()
+	return until != 0 && int64(r.clock()) >= until
+}
