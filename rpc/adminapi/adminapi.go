@@ -77,6 +77,18 @@ type NodeReport struct {
 
 	RestoreWindowStart  *time.Time `json:"restore_window_start,omitempty" doc:"the earliest moment that its automatic saves can restore; absent: there is none"`
 	ImportingNamespaces int        `json:"importing_namespaces,omitempty" doc:"how many namespaces an import holds"`
+	Disk                *DiskUse   `json:"disk,omitempty" doc:"absent: not measured yet, or the node runs an earlier release"`
+}
+
+// DiskUse is the disk space that a data node's directory takes, by part. A file that several parts share counts once, in the first of them.
+type DiskUse struct {
+	DataBytes       uint64 `json:"data_bytes" doc:"the storage engine's files"`
+	LogBytes        uint64 `json:"log_bytes" doc:"the replication log"`
+	LostWritesBytes uint64 `json:"lost_writes_bytes" doc:"what was set aside when the primary's data replaced the node's"`
+	SavesBytes      uint64 `json:"saves_bytes" doc:"manual and automatic saves, with the older log that only they need"`
+	OtherBytes      uint64 `json:"other_bytes" doc:"the view, and temporary files of full syncs and restores"`
+	FreeBytes       uint64 `json:"free_bytes" doc:"of the filesystem"`
+	CapacityBytes   uint64 `json:"capacity_bytes" doc:"of the filesystem"`
 }
 
 // NodeList is one page of the registered data nodes by id.

@@ -46,7 +46,7 @@ type GroupStatus struct {
 	WaitsFor     []string       `json:"waits_for,omitempty" doc:"nodes that failover waits for"`
 	Stuck        string         `json:"stuck,omitempty" doc:"why the group has no primary that answers, and can't get one by itself"`
 	Members      []GroupMember  `json:"members" doc:"by id"`
-	LastFailover *GroupFailover `json:"last_failover,omitempty" doc:"the newest change of the primary since the metadata service has its present leader"`
+	LastFailover *GroupFailover `json:"last_failover,omitempty" doc:"the newest change of the primary since the metadata service has its present leader, or the forced promotion that began the epoch"`
 }
 
 // GroupMember is a node of a group.
@@ -54,7 +54,7 @@ type GroupMember struct {
 	ID            string  `json:"id"`
 	Role          string  `json:"role" enum:"primary,replica"`
 	State         string  `json:"state" enum:"silent,unknown,loading,syncing,serving,read-only"`
-	InSync        bool    `json:"in_sync"`
+	InSync        bool    `json:"in_sync" doc:"it is in the in-sync set; a silent or restarted member can stay there without having the newest writes"`
 	Restarted     bool    `json:"restarted,omitempty" doc:"its machine was restarted or it has lost its disk: it may lack writes until the primary has added it again"`
 	NeverLeads    bool    `json:"never_leads,omitempty"`
 	Draining      bool    `json:"draining,omitempty"`
@@ -66,7 +66,7 @@ type GroupMember struct {
 
 // GroupFailover is a change of a group's primary, with how long after it was noticed each phase ended.
 type GroupFailover struct {
-	Cause       string    `json:"cause" enum:"gone,silent,restarted,refused,planned"`
+	Cause       string    `json:"cause" enum:"gone,silent,restarted,refused,planned,forced"`
 	Reason      string    `json:"reason"`
 	From        string    `json:"from"`
 	To          string    `json:"to,omitempty" doc:"from itself where it goes on in a new epoch; absent until one is chosen"`
@@ -75,7 +75,8 @@ type GroupFailover struct {
 	PromisedMs  float64   `json:"promised_ms,omitempty" doc:"until enough members had promised to follow the former primary no more"`
 	ChosenMs    float64   `json:"chosen_ms,omitempty"`
 	DecidedMs   float64   `json:"decided_ms,omitempty" doc:"until the metadata service had the change"`
-	LostEntries uint64    `json:"lost_entries,omitempty" doc:"that the former primary had told of, and the new one hasn't: async or local writes"`
+	LostEntries uint64    `json:"lost_entries,omitempty" doc:"that the former primary had reported, and the new one lacks: async or local writes, unless the cause is forced"`
+	LostUnknown bool      `json:"lost_unknown,omitempty" doc:"the former primary may have written more than it reported: lost_entries is a lower bound"`
 	Failed      string    `json:"failed,omitempty" doc:"why nothing came of it"`
 }
 
@@ -109,7 +110,7 @@ type UpdatedNode struct {
 type Promote struct {
 	Target     string `json:"target,omitempty" minLength:"1" doc:"node id of a replica; absent: the best one" example:"data-2"`
 	AcceptLoss bool   `json:"accept_loss,omitempty" doc:"at once, without the primary: what the target has not written is lost"`
-	Insist     bool   `json:"insist,omitempty" doc:"with accept_loss: also where a live node has more than the target"`
+	Insist     bool   `json:"insist,omitempty" doc:"with accept_loss: also where a live node or a silent replica has, or may have, more than the target"`
 }
 
 // PromoteReply answers Promote. A planned promotion has then begun: follow the group until its
@@ -117,5 +118,6 @@ type Promote struct {
 type PromoteReply struct {
 	Change
 	LostEntries uint64 `json:"lost_entries,omitempty" doc:"with accept_loss: entries that other nodes have told of, and the target hasn't"`
+	LostUnknown bool   `json:"lost_unknown,omitempty" doc:"other nodes may have written more than they reported: lost_entries is a lower bound"`
 	Group       Group  `json:"group"`
 }

@@ -1265,6 +1265,8 @@ type NodeReport struct {
 	Backup              *BackupState      `protobuf:"bytes,33,opt,name=backup,proto3" json:"backup,omitempty"`                                                              // of the node that makes the backups, or has made some
 	RestoreWindowMs     int64             `protobuf:"varint,34,opt,name=restore_window_ms,json=restoreWindowMs,proto3" json:"restore_window_ms,omitempty"`                  // Unix milliseconds from which its automatic saves and log reach the present; 0: there is no save, or it doesn't say
 	ImportingNamespaces []uint64          `protobuf:"varint,35,rep,packed,name=importing_namespaces,json=importingNamespaces,proto3" json:"importing_namespaces,omitempty"` // that an import holds, ascending
+	Health              *DataHealth       `protobuf:"bytes,36,opt,name=health,proto3" json:"health,omitempty"`                                                              // unset: the node runs an earlier release
+	Disk                *DiskUse          `protobuf:"bytes,37,opt,name=disk,proto3" json:"disk,omitempty"`                                                                  // unset: not measured yet, or the node runs an earlier release
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -1474,6 +1476,352 @@ func (x *NodeReport) GetImportingNamespaces() []uint64 {
 	return nil
 }
 
+func (x *NodeReport) GetHealth() *DataHealth {
+	if x != nil {
+		return x.Health
+	}
+	return nil
+}
+
+func (x *NodeReport) GetDisk() *DiskUse {
+	if x != nil {
+		return x.Disk
+	}
+	return nil
+}
+
+// DataHealth is what only a data node itself can know about its problems.
+type DataHealth struct {
+	state             protoimpl.MessageState `protogen:"open.v1"`
+	DiskFull          bool                   `protobuf:"varint,1,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"` // writes that add data are refused
+	DiskLow           bool                   `protobuf:"varint,2,opt,name=disk_low,json=diskLow,proto3" json:"disk_low,omitempty"`    // automatic saves are being removed to free space
+	Damaged           bool                   `protobuf:"varint,3,opt,name=damaged,proto3" json:"damaged,omitempty"`
+	DirectoryLost     bool                   `protobuf:"varint,4,opt,name=directory_lost,json=directoryLost,proto3" json:"directory_lost,omitempty"`                                                                           // the data directory was removed or replaced
+	Differs           string                 `protobuf:"bytes,5,opt,name=differs,proto3" json:"differs,omitempty"`                                                                                                             // how this replica's rows differ from the primary's; empty: no difference was found
+	DivergedSaves     uint64                 `protobuf:"varint,6,opt,name=diverged_saves,json=divergedSaves,proto3" json:"diverged_saves,omitempty"`                                                                           // saves with data that only this node had
+	RefusesReplicated bool                   `protobuf:"varint,7,opt,name=refuses_replicated,json=refusesReplicated,proto3" json:"refuses_replicated,omitempty"`                                                               // on a primary: too few in-sync members answer for replicated and durable writes
+	Following         bool                   `protobuf:"varint,8,opt,name=following,proto3" json:"following,omitempty"`                                                                                                        // on a replica: it receives the primary's log
+	ImportIdleMs      map[uint64]int64       `protobuf:"bytes,9,rep,name=import_idle_ms,json=importIdleMs,proto3" json:"import_idle_ms,omitempty" protobuf_key:"varint,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"` // by importing namespace: time since its imports last advanced
+	Certificates      []*CertificateLife     `protobuf:"bytes,10,rep,name=certificates,proto3" json:"certificates,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
+}
+
+func (x *DataHealth) Reset() {
+	*x = DataHealth{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DataHealth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DataHealth) ProtoMessage() {}
+
+func (x *DataHealth) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DataHealth.ProtoReflect.Descriptor instead.
+func (*DataHealth) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *DataHealth) GetDiskFull() bool {
+	if x != nil {
+		return x.DiskFull
+	}
+	return false
+}
+
+func (x *DataHealth) GetDiskLow() bool {
+	if x != nil {
+		return x.DiskLow
+	}
+	return false
+}
+
+func (x *DataHealth) GetDamaged() bool {
+	if x != nil {
+		return x.Damaged
+	}
+	return false
+}
+
+func (x *DataHealth) GetDirectoryLost() bool {
+	if x != nil {
+		return x.DirectoryLost
+	}
+	return false
+}
+
+func (x *DataHealth) GetDiffers() string {
+	if x != nil {
+		return x.Differs
+	}
+	return ""
+}
+
+func (x *DataHealth) GetDivergedSaves() uint64 {
+	if x != nil {
+		return x.DivergedSaves
+	}
+	return 0
+}
+
+func (x *DataHealth) GetRefusesReplicated() bool {
+	if x != nil {
+		return x.RefusesReplicated
+	}
+	return false
+}
+
+func (x *DataHealth) GetFollowing() bool {
+	if x != nil {
+		return x.Following
+	}
+	return false
+}
+
+func (x *DataHealth) GetImportIdleMs() map[uint64]int64 {
+	if x != nil {
+		return x.ImportIdleMs
+	}
+	return nil
+}
+
+func (x *DataHealth) GetCertificates() []*CertificateLife {
+	if x != nil {
+		return x.Certificates
+	}
+	return nil
+}
+
+// MetadataHealth is what only a metadata node itself can know about its problems.
+type MetadataHealth struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	DiskFull      bool                   `protobuf:"varint,1,opt,name=disk_full,json=diskFull,proto3" json:"disk_full,omitempty"`
+	Stopped       string                 `protobuf:"bytes,2,opt,name=stopped,proto3" json:"stopped,omitempty"` // why the node has stopped for good; empty: it hasn't
+	Certificates  []*CertificateLife     `protobuf:"bytes,3,rep,name=certificates,proto3" json:"certificates,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MetadataHealth) Reset() {
+	*x = MetadataHealth{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MetadataHealth) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MetadataHealth) ProtoMessage() {}
+
+func (x *MetadataHealth) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MetadataHealth.ProtoReflect.Descriptor instead.
+func (*MetadataHealth) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *MetadataHealth) GetDiskFull() bool {
+	if x != nil {
+		return x.DiskFull
+	}
+	return false
+}
+
+func (x *MetadataHealth) GetStopped() string {
+	if x != nil {
+		return x.Stopped
+	}
+	return ""
+}
+
+func (x *MetadataHealth) GetCertificates() []*CertificateLife {
+	if x != nil {
+		return x.Certificates
+	}
+	return nil
+}
+
+// CertificateLife is the validity period of a certificate that a node presents.
+type CertificateLife struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Port          string                 `protobuf:"bytes,1,opt,name=port,proto3" json:"port,omitempty"`                                     // cluster, resp or http
+	NotBeforeMs   int64                  `protobuf:"varint,2,opt,name=not_before_ms,json=notBeforeMs,proto3" json:"not_before_ms,omitempty"` // Unix milliseconds
+	NotAfterMs    int64                  `protobuf:"varint,3,opt,name=not_after_ms,json=notAfterMs,proto3" json:"not_after_ms,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CertificateLife) Reset() {
+	*x = CertificateLife{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[13]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CertificateLife) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CertificateLife) ProtoMessage() {}
+
+func (x *CertificateLife) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[13]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CertificateLife.ProtoReflect.Descriptor instead.
+func (*CertificateLife) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{13}
+}
+
+func (x *CertificateLife) GetPort() string {
+	if x != nil {
+		return x.Port
+	}
+	return ""
+}
+
+func (x *CertificateLife) GetNotBeforeMs() int64 {
+	if x != nil {
+		return x.NotBeforeMs
+	}
+	return 0
+}
+
+func (x *CertificateLife) GetNotAfterMs() int64 {
+	if x != nil {
+		return x.NotAfterMs
+	}
+	return 0
+}
+
+// DiskUse is the disk space that a data node's directory takes. A file with several hard links counts once, in the first part that has it.
+type DiskUse struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	DataBytes       uint64                 `protobuf:"varint,1,opt,name=data_bytes,json=dataBytes,proto3" json:"data_bytes,omitempty"`
+	LogBytes        uint64                 `protobuf:"varint,2,opt,name=log_bytes,json=logBytes,proto3" json:"log_bytes,omitempty"`
+	LostWritesBytes uint64                 `protobuf:"varint,3,opt,name=lost_writes_bytes,json=lostWritesBytes,proto3" json:"lost_writes_bytes,omitempty"`
+	SavesBytes      uint64                 `protobuf:"varint,4,opt,name=saves_bytes,json=savesBytes,proto3" json:"saves_bytes,omitempty"`
+	OtherBytes      uint64                 `protobuf:"varint,5,opt,name=other_bytes,json=otherBytes,proto3" json:"other_bytes,omitempty"`
+	FreeBytes       uint64                 `protobuf:"varint,6,opt,name=free_bytes,json=freeBytes,proto3" json:"free_bytes,omitempty"` // of the filesystem, as is the next
+	CapacityBytes   uint64                 `protobuf:"varint,7,opt,name=capacity_bytes,json=capacityBytes,proto3" json:"capacity_bytes,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *DiskUse) Reset() {
+	*x = DiskUse{}
+	mi := &file_atoll_v1_metadata_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DiskUse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DiskUse) ProtoMessage() {}
+
+func (x *DiskUse) ProtoReflect() protoreflect.Message {
+	mi := &file_atoll_v1_metadata_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DiskUse.ProtoReflect.Descriptor instead.
+func (*DiskUse) Descriptor() ([]byte, []int) {
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *DiskUse) GetDataBytes() uint64 {
+	if x != nil {
+		return x.DataBytes
+	}
+	return 0
+}
+
+func (x *DiskUse) GetLogBytes() uint64 {
+	if x != nil {
+		return x.LogBytes
+	}
+	return 0
+}
+
+func (x *DiskUse) GetLostWritesBytes() uint64 {
+	if x != nil {
+		return x.LostWritesBytes
+	}
+	return 0
+}
+
+func (x *DiskUse) GetSavesBytes() uint64 {
+	if x != nil {
+		return x.SavesBytes
+	}
+	return 0
+}
+
+func (x *DiskUse) GetOtherBytes() uint64 {
+	if x != nil {
+		return x.OtherBytes
+	}
+	return 0
+}
+
+func (x *DiskUse) GetFreeBytes() uint64 {
+	if x != nil {
+		return x.FreeBytes
+	}
+	return 0
+}
+
+func (x *DiskUse) GetCapacityBytes() uint64 {
+	if x != nil {
+		return x.CapacityBytes
+	}
+	return 0
+}
+
 // BackupState is what a node knows of the backups that it makes.
 type BackupState struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
@@ -1493,13 +1841,14 @@ type BackupState struct {
 	VerifiedMs      int64                  `protobuf:"varint,14,opt,name=verified_ms,json=verifiedMs,proto3" json:"verified_ms,omitempty"`
 	Damaged         []string               `protobuf:"bytes,15,rep,name=damaged,proto3" json:"damaged,omitempty"`                            // what that has found; at most 20
 	VerifyError     string                 `protobuf:"bytes,16,opt,name=verify_error,json=verifyError,proto3" json:"verify_error,omitempty"` // why it could not be read to the end
+	PruneError      string                 `protobuf:"bytes,17,opt,name=prune_error,json=pruneError,proto3" json:"prune_error,omitempty"`    // why old backups could not be removed after the last one; empty: they could
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
 
 func (x *BackupState) Reset() {
 	*x = BackupState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[11]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1511,7 +1860,7 @@ func (x *BackupState) String() string {
 func (*BackupState) ProtoMessage() {}
 
 func (x *BackupState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[11]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1524,7 +1873,7 @@ func (x *BackupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupState.ProtoReflect.Descriptor instead.
 func (*BackupState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{11}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *BackupState) GetTends() bool {
@@ -1639,6 +1988,13 @@ func (x *BackupState) GetVerifyError() string {
 	return ""
 }
 
+func (x *BackupState) GetPruneError() string {
+	if x != nil {
+		return x.PruneError
+	}
+	return ""
+}
+
 // FollowerReport is what a follower hasn't written yet of its primary's log.
 type FollowerReport struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1652,7 +2008,7 @@ type FollowerReport struct {
 
 func (x *FollowerReport) Reset() {
 	*x = FollowerReport{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[12]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1664,7 +2020,7 @@ func (x *FollowerReport) String() string {
 func (*FollowerReport) ProtoMessage() {}
 
 func (x *FollowerReport) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[12]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1677,7 +2033,7 @@ func (x *FollowerReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowerReport.ProtoReflect.Descriptor instead.
 func (*FollowerReport) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{12}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *FollowerReport) GetNodeId() string {
@@ -1720,7 +2076,7 @@ type TokenUse struct {
 
 func (x *TokenUse) Reset() {
 	*x = TokenUse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[13]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1732,7 +2088,7 @@ func (x *TokenUse) String() string {
 func (*TokenUse) ProtoMessage() {}
 
 func (x *TokenUse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[13]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1745,7 +2101,7 @@ func (x *TokenUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TokenUse.ProtoReflect.Descriptor instead.
 func (*TokenUse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{13}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TokenUse) GetTokenId() string {
@@ -1779,15 +2135,16 @@ type NamespaceUse struct {
 	CommandsPerSecond uint64                 `protobuf:"varint,5,opt,name=commands_per_second,json=commandsPerSecond,proto3" json:"commands_per_second,omitempty"` // over the last second
 	InBytesPerSecond  uint64                 `protobuf:"varint,6,opt,name=in_bytes_per_second,json=inBytesPerSecond,proto3" json:"in_bytes_per_second,omitempty"`
 	OutBytesPerSecond uint64                 `protobuf:"varint,7,opt,name=out_bytes_per_second,json=outBytesPerSecond,proto3" json:"out_bytes_per_second,omitempty"`
-	Limited           uint64                 `protobuf:"varint,8,opt,name=limited,proto3" json:"limited,omitempty"`                  // commands that a hard limit refused or delayed, since the node's start
-	OverSoft          []string               `protobuf:"bytes,9,rep,name=over_soft,json=overSoft,proto3" json:"over_soft,omitempty"` // names of the limits whose soft bound it is beyond
+	Limited           uint64                 `protobuf:"varint,8,opt,name=limited,proto3" json:"limited,omitempty"`                       // commands that a hard limit refused or delayed, since the node's start
+	OverSoft          []string               `protobuf:"bytes,9,rep,name=over_soft,json=overSoft,proto3" json:"over_soft,omitempty"`      // names of the limits whose soft bound it is beyond
+	LimitedMs         int64                  `protobuf:"varint,10,opt,name=limited_ms,json=limitedMs,proto3" json:"limited_ms,omitempty"` // when limited last grew, in Unix milliseconds of the node's clock; 0: never
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
 
 func (x *NamespaceUse) Reset() {
 	*x = NamespaceUse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[14]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1799,7 +2156,7 @@ func (x *NamespaceUse) String() string {
 func (*NamespaceUse) ProtoMessage() {}
 
 func (x *NamespaceUse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[14]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1812,7 +2169,7 @@ func (x *NamespaceUse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespaceUse.ProtoReflect.Descriptor instead.
 func (*NamespaceUse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{14}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *NamespaceUse) GetNamespaceId() uint64 {
@@ -1878,6 +2235,13 @@ func (x *NamespaceUse) GetOverSoft() []string {
 	return nil
 }
 
+func (x *NamespaceUse) GetLimitedMs() int64 {
+	if x != nil {
+		return x.LimitedMs
+	}
+	return 0
+}
+
 type ReportRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -1889,7 +2253,7 @@ type ReportRequest struct {
 
 func (x *ReportRequest) Reset() {
 	*x = ReportRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[15]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1901,7 +2265,7 @@ func (x *ReportRequest) String() string {
 func (*ReportRequest) ProtoMessage() {}
 
 func (x *ReportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[15]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1914,7 +2278,7 @@ func (x *ReportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportRequest.ProtoReflect.Descriptor instead.
 func (*ReportRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{15}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *ReportRequest) GetClusterId() string {
@@ -1947,7 +2311,7 @@ type ReportResponse struct {
 
 func (x *ReportResponse) Reset() {
 	*x = ReportResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[16]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1959,7 +2323,7 @@ func (x *ReportResponse) String() string {
 func (*ReportResponse) ProtoMessage() {}
 
 func (x *ReportResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[16]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1972,7 +2336,7 @@ func (x *ReportResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportResponse.ProtoReflect.Descriptor instead.
 func (*ReportResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{16}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *ReportResponse) GetRevision() uint64 {
@@ -1998,7 +2362,7 @@ type BeginEpochRequest struct {
 
 func (x *BeginEpochRequest) Reset() {
 	*x = BeginEpochRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[17]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2010,7 +2374,7 @@ func (x *BeginEpochRequest) String() string {
 func (*BeginEpochRequest) ProtoMessage() {}
 
 func (x *BeginEpochRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[17]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2023,7 +2387,7 @@ func (x *BeginEpochRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginEpochRequest.ProtoReflect.Descriptor instead.
 func (*BeginEpochRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{17}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *BeginEpochRequest) GetClusterId() string {
@@ -2091,7 +2455,7 @@ type BeginEpochResponse struct {
 
 func (x *BeginEpochResponse) Reset() {
 	*x = BeginEpochResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[18]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2103,7 +2467,7 @@ func (x *BeginEpochResponse) String() string {
 func (*BeginEpochResponse) ProtoMessage() {}
 
 func (x *BeginEpochResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[18]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2116,7 +2480,7 @@ func (x *BeginEpochResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginEpochResponse.ProtoReflect.Descriptor instead.
 func (*BeginEpochResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{18}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *BeginEpochResponse) GetRevision() uint64 {
@@ -2147,7 +2511,7 @@ type NamespacesRequest struct {
 
 func (x *NamespacesRequest) Reset() {
 	*x = NamespacesRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[19]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2159,7 +2523,7 @@ func (x *NamespacesRequest) String() string {
 func (*NamespacesRequest) ProtoMessage() {}
 
 func (x *NamespacesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[19]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2172,7 +2536,7 @@ func (x *NamespacesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespacesRequest.ProtoReflect.Descriptor instead.
 func (*NamespacesRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{19}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *NamespacesRequest) GetClusterId() string {
@@ -2273,7 +2637,7 @@ type Flushes struct {
 
 func (x *Flushes) Reset() {
 	*x = Flushes{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[20]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2285,7 +2649,7 @@ func (x *Flushes) String() string {
 func (*Flushes) ProtoMessage() {}
 
 func (x *Flushes) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[20]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2298,7 +2662,7 @@ func (x *Flushes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Flushes.ProtoReflect.Descriptor instead.
 func (*Flushes) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{20}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Flushes) GetNamespaceId() uint64 {
@@ -2347,7 +2711,7 @@ type WrittenBack struct {
 
 func (x *WrittenBack) Reset() {
 	*x = WrittenBack{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[21]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2359,7 +2723,7 @@ func (x *WrittenBack) String() string {
 func (*WrittenBack) ProtoMessage() {}
 
 func (x *WrittenBack) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[21]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2372,7 +2736,7 @@ func (x *WrittenBack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WrittenBack.ProtoReflect.Descriptor instead.
 func (*WrittenBack) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{21}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *WrittenBack) GetCount() uint64 {
@@ -2401,7 +2765,7 @@ type NamespacesResponse struct {
 
 func (x *NamespacesResponse) Reset() {
 	*x = NamespacesResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[22]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2413,7 +2777,7 @@ func (x *NamespacesResponse) String() string {
 func (*NamespacesResponse) ProtoMessage() {}
 
 func (x *NamespacesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[22]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2426,7 +2790,7 @@ func (x *NamespacesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NamespacesResponse.ProtoReflect.Descriptor instead.
 func (*NamespacesResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{22}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *NamespacesResponse) GetResult() NamespacesResult {
@@ -2467,7 +2831,7 @@ type ProposeRequest struct {
 
 func (x *ProposeRequest) Reset() {
 	*x = ProposeRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2479,7 +2843,7 @@ func (x *ProposeRequest) String() string {
 func (*ProposeRequest) ProtoMessage() {}
 
 func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[23]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2492,7 +2856,7 @@ func (x *ProposeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeRequest.ProtoReflect.Descriptor instead.
 func (*ProposeRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{23}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ProposeRequest) GetClusterId() string {
@@ -2519,7 +2883,7 @@ type ProposeResponse struct {
 
 func (x *ProposeResponse) Reset() {
 	*x = ProposeResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2531,7 +2895,7 @@ func (x *ProposeResponse) String() string {
 func (*ProposeResponse) ProtoMessage() {}
 
 func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[24]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2544,7 +2908,7 @@ func (x *ProposeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProposeResponse.ProtoReflect.Descriptor instead.
 func (*ProposeResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{24}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ProposeResponse) GetRevision() uint64 {
@@ -2574,7 +2938,7 @@ type ReadIndexRequest struct {
 
 func (x *ReadIndexRequest) Reset() {
 	*x = ReadIndexRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2586,7 +2950,7 @@ func (x *ReadIndexRequest) String() string {
 func (*ReadIndexRequest) ProtoMessage() {}
 
 func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[25]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2599,7 +2963,7 @@ func (x *ReadIndexRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexRequest.ProtoReflect.Descriptor instead.
 func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{25}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ReadIndexRequest) GetClusterId() string {
@@ -2643,7 +3007,7 @@ type ReadIndexResponse struct {
 
 func (x *ReadIndexResponse) Reset() {
 	*x = ReadIndexResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2655,7 +3019,7 @@ func (x *ReadIndexResponse) String() string {
 func (*ReadIndexResponse) ProtoMessage() {}
 
 func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[26]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2668,7 +3032,7 @@ func (x *ReadIndexResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadIndexResponse.ProtoReflect.Descriptor instead.
 func (*ReadIndexResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{26}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReadIndexResponse) GetIndex() uint64 {
@@ -2722,7 +3086,7 @@ type AddVoterRequest struct {
 
 func (x *AddVoterRequest) Reset() {
 	*x = AddVoterRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2734,7 +3098,7 @@ func (x *AddVoterRequest) String() string {
 func (*AddVoterRequest) ProtoMessage() {}
 
 func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[27]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2747,7 +3111,7 @@ func (x *AddVoterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterRequest.ProtoReflect.Descriptor instead.
 func (*AddVoterRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{27}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *AddVoterRequest) GetClusterId() string {
@@ -2815,7 +3179,7 @@ type AddVoterResponse struct {
 
 func (x *AddVoterResponse) Reset() {
 	*x = AddVoterResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2827,7 +3191,7 @@ func (x *AddVoterResponse) String() string {
 func (*AddVoterResponse) ProtoMessage() {}
 
 func (x *AddVoterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[28]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2840,7 +3204,7 @@ func (x *AddVoterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddVoterResponse.ProtoReflect.Descriptor instead.
 func (*AddVoterResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{28}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *AddVoterResponse) GetClusterId() string {
@@ -2863,7 +3227,7 @@ type ChangeVotersRequest struct {
 
 func (x *ChangeVotersRequest) Reset() {
 	*x = ChangeVotersRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2875,7 +3239,7 @@ func (x *ChangeVotersRequest) String() string {
 func (*ChangeVotersRequest) ProtoMessage() {}
 
 func (x *ChangeVotersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[29]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2888,7 +3252,7 @@ func (x *ChangeVotersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeVotersRequest.ProtoReflect.Descriptor instead.
 func (*ChangeVotersRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{29}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ChangeVotersRequest) GetClusterId() string {
@@ -2934,7 +3298,7 @@ type ChangeVotersResponse struct {
 
 func (x *ChangeVotersResponse) Reset() {
 	*x = ChangeVotersResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2946,7 +3310,7 @@ func (x *ChangeVotersResponse) String() string {
 func (*ChangeVotersResponse) ProtoMessage() {}
 
 func (x *ChangeVotersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[30]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2959,7 +3323,7 @@ func (x *ChangeVotersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeVotersResponse.ProtoReflect.Descriptor instead.
 func (*ChangeVotersResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{30}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{34}
 }
 
 type ReportsRequest struct {
@@ -2973,7 +3337,7 @@ type ReportsRequest struct {
 
 func (x *ReportsRequest) Reset() {
 	*x = ReportsRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2985,7 +3349,7 @@ func (x *ReportsRequest) String() string {
 func (*ReportsRequest) ProtoMessage() {}
 
 func (x *ReportsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[31]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2998,7 +3362,7 @@ func (x *ReportsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsRequest.ProtoReflect.Descriptor instead.
 func (*ReportsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{31}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReportsRequest) GetClusterId() string {
@@ -3031,7 +3395,7 @@ type ReportsResponse struct {
 
 func (x *ReportsResponse) Reset() {
 	*x = ReportsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3043,7 +3407,7 @@ func (x *ReportsResponse) String() string {
 func (*ReportsResponse) ProtoMessage() {}
 
 func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[32]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3056,7 +3420,7 @@ func (x *ReportsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse.ProtoReflect.Descriptor instead.
 func (*ReportsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{32}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *ReportsResponse) GetEntries() []*ReportsResponse_Entry {
@@ -3078,7 +3442,7 @@ type FormatOf struct {
 
 func (x *FormatOf) Reset() {
 	*x = FormatOf{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3090,7 +3454,7 @@ func (x *FormatOf) String() string {
 func (*FormatOf) ProtoMessage() {}
 
 func (x *FormatOf) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[33]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3103,7 +3467,7 @@ func (x *FormatOf) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FormatOf.ProtoReflect.Descriptor instead.
 func (*FormatOf) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{33}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *FormatOf) GetNodeId() string {
@@ -3131,13 +3495,14 @@ type FollowsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Term          uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
+	Health        bool                   `protobuf:"varint,3,opt,name=health,proto3" json:"health,omitempty"` // the answer includes the node's health
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FollowsRequest) Reset() {
 	*x = FollowsRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3149,7 +3514,7 @@ func (x *FollowsRequest) String() string {
 func (*FollowsRequest) ProtoMessage() {}
 
 func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[34]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3162,7 +3527,7 @@ func (x *FollowsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsRequest.ProtoReflect.Descriptor instead.
 func (*FollowsRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{34}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *FollowsRequest) GetClusterId() string {
@@ -3179,16 +3544,24 @@ func (x *FollowsRequest) GetTerm() uint64 {
 	return 0
 }
 
+func (x *FollowsRequest) GetHealth() bool {
+	if x != nil {
+		return x.Health
+	}
+	return false
+}
+
 type FollowsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Follows       bool                   `protobuf:"varint,1,opt,name=follows,proto3" json:"follows,omitempty"`
+	Health        *MetadataHealth        `protobuf:"bytes,2,opt,name=health,proto3" json:"health,omitempty"` // unset: not asked for, or the node runs an earlier release
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *FollowsResponse) Reset() {
 	*x = FollowsResponse{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3200,7 +3573,7 @@ func (x *FollowsResponse) String() string {
 func (*FollowsResponse) ProtoMessage() {}
 
 func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[35]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3213,7 +3586,7 @@ func (x *FollowsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FollowsResponse.ProtoReflect.Descriptor instead.
 func (*FollowsResponse) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{35}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *FollowsResponse) GetFollows() bool {
@@ -3221,6 +3594,13 @@ func (x *FollowsResponse) GetFollows() bool {
 		return x.Follows
 	}
 	return false
+}
+
+func (x *FollowsResponse) GetHealth() *MetadataHealth {
+	if x != nil {
+		return x.Health
+	}
+	return nil
 }
 
 type GroupRequest struct {
@@ -3233,7 +3613,7 @@ type GroupRequest struct {
 
 func (x *GroupRequest) Reset() {
 	*x = GroupRequest{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3245,7 +3625,7 @@ func (x *GroupRequest) String() string {
 func (*GroupRequest) ProtoMessage() {}
 
 func (x *GroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[36]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3258,7 +3638,7 @@ func (x *GroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupRequest.ProtoReflect.Descriptor instead.
 func (*GroupRequest) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{36}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *GroupRequest) GetClusterId() string {
@@ -3289,7 +3669,7 @@ type GroupState struct {
 
 func (x *GroupState) Reset() {
 	*x = GroupState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3301,7 +3681,7 @@ func (x *GroupState) String() string {
 func (*GroupState) ProtoMessage() {}
 
 func (x *GroupState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[37]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3314,7 +3694,7 @@ func (x *GroupState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState.ProtoReflect.Descriptor instead.
 func (*GroupState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{37}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *GroupState) GetGroupId() uint32 {
@@ -3363,7 +3743,7 @@ type MemberState struct {
 
 func (x *MemberState) Reset() {
 	*x = MemberState{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3375,7 +3755,7 @@ func (x *MemberState) String() string {
 func (*MemberState) ProtoMessage() {}
 
 func (x *MemberState) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[38]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3388,7 +3768,7 @@ func (x *MemberState) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberState.ProtoReflect.Descriptor instead.
 func (*MemberState) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{38}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *MemberState) GetNodeId() string {
@@ -3471,7 +3851,7 @@ type ReportsResponse_Entry struct {
 
 func (x *ReportsResponse_Entry) Reset() {
 	*x = ReportsResponse_Entry{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3483,7 +3863,7 @@ func (x *ReportsResponse_Entry) String() string {
 func (*ReportsResponse_Entry) ProtoMessage() {}
 
 func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[40]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3496,7 +3876,7 @@ func (x *ReportsResponse_Entry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportsResponse_Entry.ProtoReflect.Descriptor instead.
 func (*ReportsResponse_Entry) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{32, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{36, 0}
 }
 
 func (x *ReportsResponse_Entry) GetReport() *NodeReport {
@@ -3526,13 +3906,14 @@ type GroupState_Failover struct {
 	DecidedUs     int64                  `protobuf:"varint,9,opt,name=decided_us,json=decidedUs,proto3" json:"decided_us,omitempty"`    // until it was committed
 	Lost          uint64                 `protobuf:"varint,10,opt,name=lost,proto3" json:"lost,omitempty"`                              // entries that the primary before had told of, and the new one hasn't; none of them guaranteed
 	Failed        string                 `protobuf:"bytes,11,opt,name=failed,proto3" json:"failed,omitempty"`                           // why nothing came of it
+	LostExact     bool                   `protobuf:"varint,12,opt,name=lost_exact,json=lostExact,proto3" json:"lost_exact,omitempty"`   // the former primary stopped and reported the end of its log; otherwise lost is a lower bound
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GroupState_Failover) Reset() {
 	*x = GroupState_Failover{}
-	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3544,7 +3925,7 @@ func (x *GroupState_Failover) String() string {
 func (*GroupState_Failover) ProtoMessage() {}
 
 func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
-	mi := &file_atoll_v1_metadata_proto_msgTypes[41]
+	mi := &file_atoll_v1_metadata_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3557,7 +3938,7 @@ func (x *GroupState_Failover) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupState_Failover.ProtoReflect.Descriptor instead.
 func (*GroupState_Failover) Descriptor() ([]byte, []int) {
-	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{37, 0}
+	return file_atoll_v1_metadata_proto_rawDescGZIP(), []int{41, 0}
 }
 
 func (x *GroupState_Failover) GetCause() string {
@@ -3635,6 +4016,13 @@ func (x *GroupState_Failover) GetFailed() string {
 		return x.Failed
 	}
 	return ""
+}
+
+func (x *GroupState_Failover) GetLostExact() bool {
+	if x != nil {
+		return x.LostExact
+	}
+	return false
 }
 
 var File_atoll_v1_metadata_proto protoreflect.FileDescriptor
@@ -3731,7 +4119,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	" \x03(\tR\rremovedTokens\x12$\n" +
 	"\x05nodes\x18\v \x03(\v2\x0e.atoll.v1.NodeR\x05nodes\x12#\n" +
 	"\rremoved_nodes\x18\f \x03(\tR\fremovedNodes\x12'\n" +
-	"\x06groups\x18\r \x03(\v2\x0f.atoll.v1.GroupR\x06groups\"\xb9\a\n" +
+	"\x06groups\x18\r \x03(\v2\x0f.atoll.v1.GroupR\x06groups\"\x8e\b\n" +
 	"\n" +
 	"NodeReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12 \n" +
@@ -3761,7 +4149,46 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\tfollowers\x18\x1f \x03(\v2\x18.atoll.v1.FollowerReportR\tfollowers\x12-\n" +
 	"\x06backup\x18! \x01(\v2\x15.atoll.v1.BackupStateR\x06backup\x12*\n" +
 	"\x11restore_window_ms\x18\" \x01(\x03R\x0frestoreWindowMs\x121\n" +
-	"\x14importing_namespaces\x18# \x03(\x04R\x13importingNamespaces\"\xd0\x03\n" +
+	"\x14importing_namespaces\x18# \x03(\x04R\x13importingNamespaces\x12,\n" +
+	"\x06health\x18$ \x01(\v2\x14.atoll.v1.DataHealthR\x06health\x12%\n" +
+	"\x04disk\x18% \x01(\v2\x11.atoll.v1.DiskUseR\x04disk\"\xe1\x03\n" +
+	"\n" +
+	"DataHealth\x12\x1b\n" +
+	"\tdisk_full\x18\x01 \x01(\bR\bdiskFull\x12\x19\n" +
+	"\bdisk_low\x18\x02 \x01(\bR\adiskLow\x12\x18\n" +
+	"\adamaged\x18\x03 \x01(\bR\adamaged\x12%\n" +
+	"\x0edirectory_lost\x18\x04 \x01(\bR\rdirectoryLost\x12\x18\n" +
+	"\adiffers\x18\x05 \x01(\tR\adiffers\x12%\n" +
+	"\x0ediverged_saves\x18\x06 \x01(\x04R\rdivergedSaves\x12-\n" +
+	"\x12refuses_replicated\x18\a \x01(\bR\x11refusesReplicated\x12\x1c\n" +
+	"\tfollowing\x18\b \x01(\bR\tfollowing\x12L\n" +
+	"\x0eimport_idle_ms\x18\t \x03(\v2&.atoll.v1.DataHealth.ImportIdleMsEntryR\fimportIdleMs\x12=\n" +
+	"\fcertificates\x18\n" +
+	" \x03(\v2\x19.atoll.v1.CertificateLifeR\fcertificates\x1a?\n" +
+	"\x11ImportIdleMsEntry\x12\x10\n" +
+	"\x03key\x18\x01 \x01(\x04R\x03key\x12\x14\n" +
+	"\x05value\x18\x02 \x01(\x03R\x05value:\x028\x01\"\x86\x01\n" +
+	"\x0eMetadataHealth\x12\x1b\n" +
+	"\tdisk_full\x18\x01 \x01(\bR\bdiskFull\x12\x18\n" +
+	"\astopped\x18\x02 \x01(\tR\astopped\x12=\n" +
+	"\fcertificates\x18\x03 \x03(\v2\x19.atoll.v1.CertificateLifeR\fcertificates\"k\n" +
+	"\x0fCertificateLife\x12\x12\n" +
+	"\x04port\x18\x01 \x01(\tR\x04port\x12\"\n" +
+	"\rnot_before_ms\x18\x02 \x01(\x03R\vnotBeforeMs\x12 \n" +
+	"\fnot_after_ms\x18\x03 \x01(\x03R\n" +
+	"notAfterMs\"\xf9\x01\n" +
+	"\aDiskUse\x12\x1d\n" +
+	"\n" +
+	"data_bytes\x18\x01 \x01(\x04R\tdataBytes\x12\x1b\n" +
+	"\tlog_bytes\x18\x02 \x01(\x04R\blogBytes\x12*\n" +
+	"\x11lost_writes_bytes\x18\x03 \x01(\x04R\x0flostWritesBytes\x12\x1f\n" +
+	"\vsaves_bytes\x18\x04 \x01(\x04R\n" +
+	"savesBytes\x12\x1f\n" +
+	"\vother_bytes\x18\x05 \x01(\x04R\n" +
+	"otherBytes\x12\x1d\n" +
+	"\n" +
+	"free_bytes\x18\x06 \x01(\x04R\tfreeBytes\x12%\n" +
+	"\x0ecapacity_bytes\x18\a \x01(\x04R\rcapacityBytes\"\xf1\x03\n" +
 	"\vBackupState\x12\x14\n" +
 	"\x05tends\x18\x01 \x01(\bR\x05tends\x12\x18\n" +
 	"\arunning\x18\x02 \x01(\bR\arunning\x12\x14\n" +
@@ -3781,7 +4208,9 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\vverified_ms\x18\x0e \x01(\x03R\n" +
 	"verifiedMs\x12\x18\n" +
 	"\adamaged\x18\x0f \x03(\tR\adamaged\x12!\n" +
-	"\fverify_error\x18\x10 \x01(\tR\vverifyError\"i\n" +
+	"\fverify_error\x18\x10 \x01(\tR\vverifyError\x12\x1f\n" +
+	"\vprune_error\x18\x11 \x01(\tR\n" +
+	"pruneError\"i\n" +
 	"\x0eFollowerReport\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12\x18\n" +
 	"\aentries\x18\x02 \x01(\x04R\aentries\x12\x14\n" +
@@ -3791,7 +4220,7 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\btoken_id\x18\x01 \x01(\tR\atokenId\x12 \n" +
 	"\flast_used_ms\x18\x02 \x01(\x03R\n" +
 	"lastUsedMs\x12 \n" +
-	"\vconnections\x18\x03 \x01(\rR\vconnections\"\xc4\x02\n" +
+	"\vconnections\x18\x03 \x01(\rR\vconnections\"\xe3\x02\n" +
 	"\fNamespaceUse\x12!\n" +
 	"\fnamespace_id\x18\x01 \x01(\x04R\vnamespaceId\x12\x12\n" +
 	"\x04keys\x18\x02 \x01(\x04R\x04keys\x12\x14\n" +
@@ -3801,7 +4230,10 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\x13in_bytes_per_second\x18\x06 \x01(\x04R\x10inBytesPerSecond\x12/\n" +
 	"\x14out_bytes_per_second\x18\a \x01(\x04R\x11outBytesPerSecond\x12\x18\n" +
 	"\alimited\x18\b \x01(\x04R\alimited\x12\x1b\n" +
-	"\tover_soft\x18\t \x03(\tR\boverSoft\"z\n" +
+	"\tover_soft\x18\t \x03(\tR\boverSoft\x12\x1d\n" +
+	"\n" +
+	"limited_ms\x18\n" +
+	" \x01(\x03R\tlimitedMs\"z\n" +
 	"\rReportRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12,\n" +
@@ -3912,23 +4344,25 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"\bFormatOf\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12&\n" +
 	"\x04role\x18\x02 \x01(\x0e2\x12.atoll.v1.NodeRoleR\x04role\x12%\n" +
-	"\x0eformat_version\x18\x03 \x01(\x04R\rformatVersion\"C\n" +
+	"\x0eformat_version\x18\x03 \x01(\x04R\rformatVersion\"[\n" +
 	"\x0eFollowsRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x12\n" +
-	"\x04term\x18\x02 \x01(\x04R\x04term\"+\n" +
+	"\x04term\x18\x02 \x01(\x04R\x04term\x12\x16\n" +
+	"\x06health\x18\x03 \x01(\bR\x06health\"]\n" +
 	"\x0fFollowsResponse\x12\x18\n" +
-	"\afollows\x18\x01 \x01(\bR\afollows\"H\n" +
+	"\afollows\x18\x01 \x01(\bR\afollows\x120\n" +
+	"\x06health\x18\x02 \x01(\v2\x18.atoll.v1.MetadataHealthR\x06health\"H\n" +
 	"\fGroupRequest\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x19\n" +
-	"\bgroup_id\x18\x02 \x01(\rR\agroupId\"\xbe\x03\n" +
+	"\bgroup_id\x18\x02 \x01(\rR\agroupId\"\xdd\x03\n" +
 	"\n" +
 	"GroupState\x12\x19\n" +
 	"\bgroup_id\x18\x01 \x01(\rR\agroupId\x12/\n" +
 	"\amembers\x18\x02 \x03(\v2\x15.atoll.v1.MemberStateR\amembers\x12\x14\n" +
 	"\x05stuck\x18\x03 \x01(\tR\x05stuck\x121\n" +
-	"\x04last\x18\x04 \x01(\v2\x1d.atoll.v1.GroupState.FailoverR\x04last\x1a\x9a\x02\n" +
+	"\x04last\x18\x04 \x01(\v2\x1d.atoll.v1.GroupState.FailoverR\x04last\x1a\xb9\x02\n" +
 	"\bFailover\x12\x14\n" +
 	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x12\n" +
@@ -3944,7 +4378,9 @@ const file_atoll_v1_metadata_proto_rawDesc = "" +
 	"decided_us\x18\t \x01(\x03R\tdecidedUs\x12\x12\n" +
 	"\x04lost\x18\n" +
 	" \x01(\x04R\x04lost\x12\x16\n" +
-	"\x06failed\x18\v \x01(\tR\x06failed\"\xc7\x02\n" +
+	"\x06failed\x18\v \x01(\tR\x06failed\x12\x1d\n" +
+	"\n" +
+	"lost_exact\x18\f \x01(\bR\tlostExact\"\xc7\x02\n" +
 	"\vMemberState\x12\x17\n" +
 	"\anode_id\x18\x01 \x01(\tR\x06nodeId\x12+\n" +
 	"\acontact\x18\x02 \x01(\x0e2\x11.atoll.v1.ContactR\acontact\x12\x1d\n" +
@@ -4024,7 +4460,7 @@ func file_atoll_v1_metadata_proto_rawDescGZIP() []byte {
 }
 
 var file_atoll_v1_metadata_proto_enumTypes = make([]protoimpl.EnumInfo, 6)
-var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 42)
+var file_atoll_v1_metadata_proto_msgTypes = make([]protoimpl.MessageInfo, 47)
 var file_atoll_v1_metadata_proto_goTypes = []any{
 	(GroupChangeKind)(0),          // 0: atoll.v1.GroupChangeKind
 	(NodeState)(0),                // 1: atoll.v1.NodeState
@@ -4043,116 +4479,127 @@ var file_atoll_v1_metadata_proto_goTypes = []any{
 	(*WatchRequest)(nil),          // 14: atoll.v1.WatchRequest
 	(*ViewFrame)(nil),             // 15: atoll.v1.ViewFrame
 	(*NodeReport)(nil),            // 16: atoll.v1.NodeReport
-	(*BackupState)(nil),           // 17: atoll.v1.BackupState
-	(*FollowerReport)(nil),        // 18: atoll.v1.FollowerReport
-	(*TokenUse)(nil),              // 19: atoll.v1.TokenUse
-	(*NamespaceUse)(nil),          // 20: atoll.v1.NamespaceUse
-	(*ReportRequest)(nil),         // 21: atoll.v1.ReportRequest
-	(*ReportResponse)(nil),        // 22: atoll.v1.ReportResponse
-	(*BeginEpochRequest)(nil),     // 23: atoll.v1.BeginEpochRequest
-	(*BeginEpochResponse)(nil),    // 24: atoll.v1.BeginEpochResponse
-	(*NamespacesRequest)(nil),     // 25: atoll.v1.NamespacesRequest
-	(*Flushes)(nil),               // 26: atoll.v1.Flushes
-	(*WrittenBack)(nil),           // 27: atoll.v1.WrittenBack
-	(*NamespacesResponse)(nil),    // 28: atoll.v1.NamespacesResponse
-	(*ProposeRequest)(nil),        // 29: atoll.v1.ProposeRequest
-	(*ProposeResponse)(nil),       // 30: atoll.v1.ProposeResponse
-	(*ReadIndexRequest)(nil),      // 31: atoll.v1.ReadIndexRequest
-	(*ReadIndexResponse)(nil),     // 32: atoll.v1.ReadIndexResponse
-	(*AddVoterRequest)(nil),       // 33: atoll.v1.AddVoterRequest
-	(*AddVoterResponse)(nil),      // 34: atoll.v1.AddVoterResponse
-	(*ChangeVotersRequest)(nil),   // 35: atoll.v1.ChangeVotersRequest
-	(*ChangeVotersResponse)(nil),  // 36: atoll.v1.ChangeVotersResponse
-	(*ReportsRequest)(nil),        // 37: atoll.v1.ReportsRequest
-	(*ReportsResponse)(nil),       // 38: atoll.v1.ReportsResponse
-	(*FormatOf)(nil),              // 39: atoll.v1.FormatOf
-	(*FollowsRequest)(nil),        // 40: atoll.v1.FollowsRequest
-	(*FollowsResponse)(nil),       // 41: atoll.v1.FollowsResponse
-	(*GroupRequest)(nil),          // 42: atoll.v1.GroupRequest
-	(*GroupState)(nil),            // 43: atoll.v1.GroupState
-	(*MemberState)(nil),           // 44: atoll.v1.MemberState
-	nil,                           // 45: atoll.v1.ReadIndexResponse.SilentMsEntry
-	(*ReportsResponse_Entry)(nil), // 46: atoll.v1.ReportsResponse.Entry
-	(*GroupState_Failover)(nil),   // 47: atoll.v1.GroupState.Failover
-	(*Member)(nil),                // 48: atoll.v1.Member
-	(*Group)(nil),                 // 49: atoll.v1.Group
-	(*Node)(nil),                  // 50: atoll.v1.Node
-	(*MetadataNode)(nil),          // 51: atoll.v1.MetadataNode
-	(*ClusterInfo)(nil),           // 52: atoll.v1.ClusterInfo
-	(*Namespace)(nil),             // 53: atoll.v1.Namespace
-	(*Token)(nil),                 // 54: atoll.v1.Token
-	(*Position)(nil),              // 55: atoll.v1.Position
-	(NodeRole)(0),                 // 56: atoll.v1.NodeRole
+	(*DataHealth)(nil),            // 17: atoll.v1.DataHealth
+	(*MetadataHealth)(nil),        // 18: atoll.v1.MetadataHealth
+	(*CertificateLife)(nil),       // 19: atoll.v1.CertificateLife
+	(*DiskUse)(nil),               // 20: atoll.v1.DiskUse
+	(*BackupState)(nil),           // 21: atoll.v1.BackupState
+	(*FollowerReport)(nil),        // 22: atoll.v1.FollowerReport
+	(*TokenUse)(nil),              // 23: atoll.v1.TokenUse
+	(*NamespaceUse)(nil),          // 24: atoll.v1.NamespaceUse
+	(*ReportRequest)(nil),         // 25: atoll.v1.ReportRequest
+	(*ReportResponse)(nil),        // 26: atoll.v1.ReportResponse
+	(*BeginEpochRequest)(nil),     // 27: atoll.v1.BeginEpochRequest
+	(*BeginEpochResponse)(nil),    // 28: atoll.v1.BeginEpochResponse
+	(*NamespacesRequest)(nil),     // 29: atoll.v1.NamespacesRequest
+	(*Flushes)(nil),               // 30: atoll.v1.Flushes
+	(*WrittenBack)(nil),           // 31: atoll.v1.WrittenBack
+	(*NamespacesResponse)(nil),    // 32: atoll.v1.NamespacesResponse
+	(*ProposeRequest)(nil),        // 33: atoll.v1.ProposeRequest
+	(*ProposeResponse)(nil),       // 34: atoll.v1.ProposeResponse
+	(*ReadIndexRequest)(nil),      // 35: atoll.v1.ReadIndexRequest
+	(*ReadIndexResponse)(nil),     // 36: atoll.v1.ReadIndexResponse
+	(*AddVoterRequest)(nil),       // 37: atoll.v1.AddVoterRequest
+	(*AddVoterResponse)(nil),      // 38: atoll.v1.AddVoterResponse
+	(*ChangeVotersRequest)(nil),   // 39: atoll.v1.ChangeVotersRequest
+	(*ChangeVotersResponse)(nil),  // 40: atoll.v1.ChangeVotersResponse
+	(*ReportsRequest)(nil),        // 41: atoll.v1.ReportsRequest
+	(*ReportsResponse)(nil),       // 42: atoll.v1.ReportsResponse
+	(*FormatOf)(nil),              // 43: atoll.v1.FormatOf
+	(*FollowsRequest)(nil),        // 44: atoll.v1.FollowsRequest
+	(*FollowsResponse)(nil),       // 45: atoll.v1.FollowsResponse
+	(*GroupRequest)(nil),          // 46: atoll.v1.GroupRequest
+	(*GroupState)(nil),            // 47: atoll.v1.GroupState
+	(*MemberState)(nil),           // 48: atoll.v1.MemberState
+	nil,                           // 49: atoll.v1.DataHealth.ImportIdleMsEntry
+	nil,                           // 50: atoll.v1.ReadIndexResponse.SilentMsEntry
+	(*ReportsResponse_Entry)(nil), // 51: atoll.v1.ReportsResponse.Entry
+	(*GroupState_Failover)(nil),   // 52: atoll.v1.GroupState.Failover
+	(*Member)(nil),                // 53: atoll.v1.Member
+	(*Group)(nil),                 // 54: atoll.v1.Group
+	(*Node)(nil),                  // 55: atoll.v1.Node
+	(*MetadataNode)(nil),          // 56: atoll.v1.MetadataNode
+	(*ClusterInfo)(nil),           // 57: atoll.v1.ClusterInfo
+	(*Namespace)(nil),             // 58: atoll.v1.Namespace
+	(*Token)(nil),                 // 59: atoll.v1.Token
+	(*Position)(nil),              // 60: atoll.v1.Position
+	(NodeRole)(0),                 // 61: atoll.v1.NodeRole
 }
 var file_atoll_v1_metadata_proto_depIdxs = []int32{
-	48, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
-	48, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
+	53, // 0: atoll.v1.LeaseRequest.primary:type_name -> atoll.v1.Member
+	53, // 1: atoll.v1.ChangeGroupRequest.primary:type_name -> atoll.v1.Member
 	0,  // 2: atoll.v1.ChangeGroupRequest.kind:type_name -> atoll.v1.GroupChangeKind
-	48, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
-	49, // 4: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
-	50, // 5: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
-	51, // 6: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
-	52, // 7: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
-	53, // 8: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
-	54, // 9: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
-	50, // 10: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
-	49, // 11: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
+	53, // 3: atoll.v1.ChangeGroupRequest.member:type_name -> atoll.v1.Member
+	54, // 4: atoll.v1.JoinResponse.group:type_name -> atoll.v1.Group
+	55, // 5: atoll.v1.JoinResponse.nodes:type_name -> atoll.v1.Node
+	56, // 6: atoll.v1.JoinResponse.metadata_nodes:type_name -> atoll.v1.MetadataNode
+	57, // 7: atoll.v1.ViewFrame.cluster:type_name -> atoll.v1.ClusterInfo
+	58, // 8: atoll.v1.ViewFrame.namespaces:type_name -> atoll.v1.Namespace
+	59, // 9: atoll.v1.ViewFrame.tokens:type_name -> atoll.v1.Token
+	55, // 10: atoll.v1.ViewFrame.nodes:type_name -> atoll.v1.Node
+	54, // 11: atoll.v1.ViewFrame.groups:type_name -> atoll.v1.Group
 	1,  // 12: atoll.v1.NodeReport.state:type_name -> atoll.v1.NodeState
-	55, // 13: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
-	19, // 14: atoll.v1.NodeReport.token_uses:type_name -> atoll.v1.TokenUse
-	20, // 15: atoll.v1.NodeReport.namespace_uses:type_name -> atoll.v1.NamespaceUse
-	18, // 16: atoll.v1.NodeReport.followers:type_name -> atoll.v1.FollowerReport
-	17, // 17: atoll.v1.NodeReport.backup:type_name -> atoll.v1.BackupState
-	16, // 18: atoll.v1.ReportRequest.report:type_name -> atoll.v1.NodeReport
-	2,  // 19: atoll.v1.NamespacesRequest.op:type_name -> atoll.v1.NamespacesOp
-	26, // 20: atoll.v1.NamespacesRequest.flushes:type_name -> atoll.v1.Flushes
-	3,  // 21: atoll.v1.NamespacesResponse.result:type_name -> atoll.v1.NamespacesResult
-	39, // 22: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
-	45, // 23: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
-	4,  // 24: atoll.v1.ChangeVotersRequest.op:type_name -> atoll.v1.VotersOp
-	46, // 25: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
-	56, // 26: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
-	44, // 27: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
-	47, // 28: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
-	5,  // 29: atoll.v1.MemberState.contact:type_name -> atoll.v1.Contact
-	48, // 30: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
-	55, // 31: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
-	16, // 32: atoll.v1.ReportsResponse.Entry.report:type_name -> atoll.v1.NodeReport
-	6,  // 33: atoll.v1.Metadata.Join:input_type -> atoll.v1.JoinRequest
-	14, // 34: atoll.v1.Metadata.Watch:input_type -> atoll.v1.WatchRequest
-	21, // 35: atoll.v1.Metadata.Report:input_type -> atoll.v1.ReportRequest
-	23, // 36: atoll.v1.Metadata.BeginEpoch:input_type -> atoll.v1.BeginEpochRequest
-	7,  // 37: atoll.v1.Metadata.Lease:input_type -> atoll.v1.LeaseRequest
-	9,  // 38: atoll.v1.Metadata.ChangeGroup:input_type -> atoll.v1.ChangeGroupRequest
-	11, // 39: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
-	25, // 40: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
-	29, // 41: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
-	31, // 42: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
-	33, // 43: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
-	37, // 44: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
-	35, // 45: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
-	40, // 46: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
-	42, // 47: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
-	13, // 48: atoll.v1.Metadata.Join:output_type -> atoll.v1.JoinResponse
-	15, // 49: atoll.v1.Metadata.Watch:output_type -> atoll.v1.ViewFrame
-	22, // 50: atoll.v1.Metadata.Report:output_type -> atoll.v1.ReportResponse
-	24, // 51: atoll.v1.Metadata.BeginEpoch:output_type -> atoll.v1.BeginEpochResponse
-	8,  // 52: atoll.v1.Metadata.Lease:output_type -> atoll.v1.LeaseResponse
-	10, // 53: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
-	12, // 54: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
-	28, // 55: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
-	30, // 56: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
-	32, // 57: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
-	34, // 58: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
-	38, // 59: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
-	36, // 60: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
-	41, // 61: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
-	43, // 62: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
-	48, // [48:63] is the sub-list for method output_type
-	33, // [33:48] is the sub-list for method input_type
-	33, // [33:33] is the sub-list for extension type_name
-	33, // [33:33] is the sub-list for extension extendee
-	0,  // [0:33] is the sub-list for field type_name
+	60, // 13: atoll.v1.NodeReport.written:type_name -> atoll.v1.Position
+	23, // 14: atoll.v1.NodeReport.token_uses:type_name -> atoll.v1.TokenUse
+	24, // 15: atoll.v1.NodeReport.namespace_uses:type_name -> atoll.v1.NamespaceUse
+	22, // 16: atoll.v1.NodeReport.followers:type_name -> atoll.v1.FollowerReport
+	21, // 17: atoll.v1.NodeReport.backup:type_name -> atoll.v1.BackupState
+	17, // 18: atoll.v1.NodeReport.health:type_name -> atoll.v1.DataHealth
+	20, // 19: atoll.v1.NodeReport.disk:type_name -> atoll.v1.DiskUse
+	49, // 20: atoll.v1.DataHealth.import_idle_ms:type_name -> atoll.v1.DataHealth.ImportIdleMsEntry
+	19, // 21: atoll.v1.DataHealth.certificates:type_name -> atoll.v1.CertificateLife
+	19, // 22: atoll.v1.MetadataHealth.certificates:type_name -> atoll.v1.CertificateLife
+	16, // 23: atoll.v1.ReportRequest.report:type_name -> atoll.v1.NodeReport
+	2,  // 24: atoll.v1.NamespacesRequest.op:type_name -> atoll.v1.NamespacesOp
+	30, // 25: atoll.v1.NamespacesRequest.flushes:type_name -> atoll.v1.Flushes
+	3,  // 26: atoll.v1.NamespacesResponse.result:type_name -> atoll.v1.NamespacesResult
+	43, // 27: atoll.v1.ReadIndexResponse.behind:type_name -> atoll.v1.FormatOf
+	50, // 28: atoll.v1.ReadIndexResponse.silent_ms:type_name -> atoll.v1.ReadIndexResponse.SilentMsEntry
+	4,  // 29: atoll.v1.ChangeVotersRequest.op:type_name -> atoll.v1.VotersOp
+	51, // 30: atoll.v1.ReportsResponse.entries:type_name -> atoll.v1.ReportsResponse.Entry
+	61, // 31: atoll.v1.FormatOf.role:type_name -> atoll.v1.NodeRole
+	18, // 32: atoll.v1.FollowsResponse.health:type_name -> atoll.v1.MetadataHealth
+	48, // 33: atoll.v1.GroupState.members:type_name -> atoll.v1.MemberState
+	52, // 34: atoll.v1.GroupState.last:type_name -> atoll.v1.GroupState.Failover
+	5,  // 35: atoll.v1.MemberState.contact:type_name -> atoll.v1.Contact
+	53, // 36: atoll.v1.MemberState.member:type_name -> atoll.v1.Member
+	60, // 37: atoll.v1.MemberState.written:type_name -> atoll.v1.Position
+	16, // 38: atoll.v1.ReportsResponse.Entry.report:type_name -> atoll.v1.NodeReport
+	6,  // 39: atoll.v1.Metadata.Join:input_type -> atoll.v1.JoinRequest
+	14, // 40: atoll.v1.Metadata.Watch:input_type -> atoll.v1.WatchRequest
+	25, // 41: atoll.v1.Metadata.Report:input_type -> atoll.v1.ReportRequest
+	27, // 42: atoll.v1.Metadata.BeginEpoch:input_type -> atoll.v1.BeginEpochRequest
+	7,  // 43: atoll.v1.Metadata.Lease:input_type -> atoll.v1.LeaseRequest
+	9,  // 44: atoll.v1.Metadata.ChangeGroup:input_type -> atoll.v1.ChangeGroupRequest
+	11, // 45: atoll.v1.Metadata.HandOver:input_type -> atoll.v1.HandOverRequest
+	29, // 46: atoll.v1.Metadata.Namespaces:input_type -> atoll.v1.NamespacesRequest
+	33, // 47: atoll.v1.Consensus.Propose:input_type -> atoll.v1.ProposeRequest
+	35, // 48: atoll.v1.Consensus.ReadIndex:input_type -> atoll.v1.ReadIndexRequest
+	37, // 49: atoll.v1.Consensus.AddVoter:input_type -> atoll.v1.AddVoterRequest
+	41, // 50: atoll.v1.Consensus.Reports:input_type -> atoll.v1.ReportsRequest
+	39, // 51: atoll.v1.Consensus.ChangeVoters:input_type -> atoll.v1.ChangeVotersRequest
+	44, // 52: atoll.v1.Consensus.Follows:input_type -> atoll.v1.FollowsRequest
+	46, // 53: atoll.v1.Consensus.Group:input_type -> atoll.v1.GroupRequest
+	13, // 54: atoll.v1.Metadata.Join:output_type -> atoll.v1.JoinResponse
+	15, // 55: atoll.v1.Metadata.Watch:output_type -> atoll.v1.ViewFrame
+	26, // 56: atoll.v1.Metadata.Report:output_type -> atoll.v1.ReportResponse
+	28, // 57: atoll.v1.Metadata.BeginEpoch:output_type -> atoll.v1.BeginEpochResponse
+	8,  // 58: atoll.v1.Metadata.Lease:output_type -> atoll.v1.LeaseResponse
+	10, // 59: atoll.v1.Metadata.ChangeGroup:output_type -> atoll.v1.ChangeGroupResponse
+	12, // 60: atoll.v1.Metadata.HandOver:output_type -> atoll.v1.HandOverResponse
+	32, // 61: atoll.v1.Metadata.Namespaces:output_type -> atoll.v1.NamespacesResponse
+	34, // 62: atoll.v1.Consensus.Propose:output_type -> atoll.v1.ProposeResponse
+	36, // 63: atoll.v1.Consensus.ReadIndex:output_type -> atoll.v1.ReadIndexResponse
+	38, // 64: atoll.v1.Consensus.AddVoter:output_type -> atoll.v1.AddVoterResponse
+	42, // 65: atoll.v1.Consensus.Reports:output_type -> atoll.v1.ReportsResponse
+	40, // 66: atoll.v1.Consensus.ChangeVoters:output_type -> atoll.v1.ChangeVotersResponse
+	45, // 67: atoll.v1.Consensus.Follows:output_type -> atoll.v1.FollowsResponse
+	47, // 68: atoll.v1.Consensus.Group:output_type -> atoll.v1.GroupState
+	54, // [54:69] is the sub-list for method output_type
+	39, // [39:54] is the sub-list for method input_type
+	39, // [39:39] is the sub-list for extension type_name
+	39, // [39:39] is the sub-list for extension extendee
+	0,  // [0:39] is the sub-list for field type_name
 }
 
 func init() { file_atoll_v1_metadata_proto_init() }
@@ -4168,7 +4615,7 @@ func file_atoll_v1_metadata_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_atoll_v1_metadata_proto_rawDesc), len(file_atoll_v1_metadata_proto_rawDesc)),
 			NumEnums:      6,
-			NumMessages:   42,
+			NumMessages:   47,
 			NumExtensions: 0,
 			NumServices:   2,
 		},
