@@ -103,6 +103,7 @@ func (b *backups) open(s *atollpb.BackupSchedule) (*backup.Repo, error) {
 	repo.Cluster = b.n.identity.ClusterID()
 	b.repo, b.place = repo, s.Place
 	b.state.LastMs, b.state.LogMs, b.state.Error, b.state.ErrorMs, b.logError = 0, 0, "", 0, ""
+	b.state.PruneError = ""
 	return b.repo, nil
 }
 
@@ -258,7 +259,12 @@ func (b *backups) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, as
 	if len(gone) > 0 {
 		b.n.cfg.Log.Info("removed old backups", "names", gone)
 	}
+	pruneError := ""
 	if err != nil && ctx.Err() == nil {
+		pruneError = backupErrorText(err)
+	}
+	b.update(func(state *atollpb.BackupState) { state.PruneError = pruneError })
+	if pruneError != "" {
 		b.failed(s.Place, "can't remove what no backup needs", err)
 	}
 	return last.Made, nil

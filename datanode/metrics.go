@@ -18,6 +18,7 @@ import (
 func (n *Node) Metrics(namespaces int) []prometheus.Collector {
 	return slices.Concat(
 		[]prometheus.Collector{n.stateMetrics(), n.storeMetrics(), n.importMetrics(), n.restoreMetrics()},
+		n.diskMetrics(),
 		relay.Metrics(func() *relay.Relay { return n.relay }),
 		replication.Metrics(func() *replication.Member { return n.member }),
 		tenant.Metrics(func() *tenant.Views { return n.views }),

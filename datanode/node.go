@@ -48,7 +48,8 @@ type Node struct {
 	relay        *relay.Relay
 	jobs         *restore.Jobs
 	backups      *backups
-	lease        atomic.Pointer[lease] // the last one that was acquired
+	lease        atomic.Pointer[lease]       // the last one that was acquired
+	disk         atomic.Pointer[diskReading] // nil until the first measurement
 }
 
 // Open reads what the node has on disk. It needs the network only to discard data of another history.
@@ -136,6 +137,10 @@ func (n *Node) storeOptions(dir string) store.Options {
 			}
 			return n.cfg.FlushGrace
 		},
+		FlushesByTime: func() bool {
+			v := n.views.Current()
+			return v != nil && v.Format() >= 3
+		},
 		DropFields: datatype.DropFields, CountFields: datatype.CountFields,
 		Yield: n.yield,
 	}
@@ -191,6 +196,7 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	start("serve RESP", n.edge.Run)
 	start("relay", n.relay.Run)
+	start("measure disk use", unfailing(n.measureDisk))
 	start("end what waits for former primaries", unfailing(n.endReigns))
 	start("tell of kept writes", unfailing(n.executor.TellKept))
 	start("data node", func(ctx context.Context) error { return n.serve(ctx, start) })

@@ -19,10 +19,11 @@ const noteBytesMax = 256
 
 // reported is this node as its reports tell of it.
 type reported struct {
-	n      *Node
-	purges purgeReport
-	usage  *command.Usage
-	pace   pace
+	n       *Node
+	purges  purgeReport
+	usage   *command.Usage
+	pace    pace
+	imports importProgress
 }
 
 func (n *Node) reporter() *membership.Reporter {
@@ -43,7 +44,15 @@ func (r *reported) Report() *atollpb.NodeReport {
 	if s := r.n.member.Store(); s != nil {
 		r.pace.note(time.Now(), s.Log().State())
 	}
-	return r.n.buildReport(&r.purges)
+	report := r.n.buildReport(&r.purges)
+	report.Health = r.n.health()
+	if s := r.n.member.Store(); s != nil {
+		report.Health.ImportIdleMs = r.imports.idle(s, report.ImportingNamespaces, time.Now())
+	}
+	if d := r.n.disk.Load(); d != nil {
+		report.Disk, report.Health.DiskLow = d.use, d.low
+	}
+	return report
 }
 
 // Awaited is membership.Subject.

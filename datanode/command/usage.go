@@ -25,6 +25,8 @@ const (
 type told struct {
 	use               *atollpb.NamespaceUse // nil: nothing
 	commands, in, out uint64
+	limited           uint64
+	limitedMS         int64                // when limited was last seen to grow, in Unix milliseconds
 	logged            map[string]time.Time // by the limit's name
 }
 
@@ -137,6 +139,10 @@ func (u *Usage) look(st *namespaceStats, ns *tenant.Namespace, data *store.Store
 		OutBytesPerSecond: perSecond(out-t.out, elapsed),
 	}
 	t.commands, t.in, t.out = commands, in, out
+	if use.Limited != t.limited {
+		t.limited, t.limitedMS = use.Limited, now.UnixMilli()
+	}
+	use.LimitedMs = t.limitedMS
 	large := st.largeValue.Swap(false)
 	if ns == nil || ns.Limits == nil {
 		return use

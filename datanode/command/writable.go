@@ -5,11 +5,14 @@ import (
 	"fmt"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // writableName is the one command that a peer on the same machine may call without a token, besides what authenticates.
 const writableName = "writable"
+
+const errTooFewInSync = Error("NOREPLICAS too few in-sync members answer, so replicated and durable namespaces take no writes: see atoll status")
 
 func writableSpecs() []family.Spec {
 	return []family.Spec{
@@ -18,8 +21,8 @@ func writableSpecs() []family.Spec {
 	}
 }
 
-// writable follows the way of a write up to where something would be written. What depends on a namespace, such as its limits, isn't
-// asked.
+// writable follows the way of a write up to where something would be written. Of a namespace's settings only its durability counts, not its
+// limits.
 func writable(c *Ctx) {
 	e := c.ex
 	lease, err := e.node.Acquire(c.Session.grant.NamespaceID)
@@ -29,7 +32,7 @@ func writable(c *Ctx) {
 	}
 	v, g, primary := lease.View(), lease.Group(), lease.Primary()
 	if primary {
-		err = lease.Store().Writable()
+		err = checkWritable(lease, c.Session.grant.NamespaceID)
 	}
 	lease.Release()
 	facts := e.node.Facts()
@@ -43,8 +46,29 @@ func writable(c *Ctx) {
 	case !e.limits.ForwardWrites:
 		c.Fail(errReadOnly)
 	default:
-		c.probe(ForwardSession{Proto: c.Out.Proto(), MinRevision: v.Revision(), Probe: true}, g, facts.NodeID)
+		c.probe(ForwardSession{NamespaceID: c.Session.grant.NamespaceID, Proto: c.Out.Proto(), MinRevision: v.Revision(), Probe: true}, g, facts.NodeID)
 	}
+}
+
+// checkWritable returns the error that a write would get on the primary. A tenant is answered for its own namespace. A health check, which has no
+// token or one of the default namespace, is answered for all of them.
+func checkWritable(lease Lease, namespace uint64) error {
+	s, v := lease.Store(), lease.View()
+	if err := s.Writable(); err != nil || s.Takes(store.Replicated) {
+		return err
+	}
+	if ns := v.Namespace(namespace); ns != nil && ns != v.Default() {
+		if ns.Durability >= atollpb.Durability_DURABILITY_REPLICATED {
+			return errNoReplicas
+		}
+		return nil
+	}
+	for ns := range v.Namespaces() {
+		if ns.Durability >= atollpb.Durability_DURABILITY_REPLICATED {
+			return errTooFewInSync
+		}
+	}
+	return nil
 }
 
 // probe asks the primary, as a write that is passed on would.
@@ -85,7 +109,7 @@ func (e *Executor) probed(from ForwardSession) ForwardReply {
 	if !lease.Primary() || lease.View().Revision() < from.MinRevision {
 		return ForwardReply{Refused: notPrimary(from)}
 	}
-	if err := lease.Store().Writable(); err != nil {
+	if err := checkWritable(lease, from.NamespaceID); err != nil {
 		return ForwardReply{RESP: []byte("-" + ErrorText(err) + "\r\n")}
 	}
 	return ForwardReply{RESP: []byte("+OK\r\n")}

@@ -1,0 +1,86 @@
+package datanode
+
+import (
+	"context"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/internal/diskuse"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/metric"
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/prometheus/client_golang/prometheus"
+)
+
+const (
+	diskPauseMin = 3 * time.Second
+	// The pause is this many times as long as the last walk took, so that a directory with many files costs little. diskPauseMax bounds it.
+	diskPauseFactor = 200
+	diskPauseMax    = time.Minute
+)
+
+// diskReading is the last measurement of the node's directory.
+type diskReading struct {
+	use *atollpb.DiskUse // nil: it failed
+	low bool
+}
+
+// measureDisk keeps Node.disk current until ctx ends.
+func (n *Node) measureDisk(ctx context.Context) {
+	for failing := false; ; {
+		began := time.Now()
+		use, err := readDiskUse(ctx, n.cfg.Dir)
+		if err != nil && !failing && ctx.Err() == nil {
+			n.cfg.Log.Warn("can't measure disk use", "err", err)
+		}
+		failing = err != nil
+		n.disk.Store(&diskReading{use, n.member.ShortOfRoom()})
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(min(max(diskPauseFactor*time.Since(began), diskPauseMin), diskPauseMax)):
+		}
+	}
+}
+
+func readDiskUse(ctx context.Context, dir string) (*atollpb.DiskUse, error) {
+	used, err := diskuse.Measure(ctx, dir)
+	if err != nil {
+		return nil, err
+	}
+	volume, err := vfs.Default.GetDiskUsage(dir)
+	if err != nil {
+		return nil, err
+	}
+	return &atollpb.DiskUse{
+		DataBytes: used[diskuse.Data], LogBytes: used[diskuse.Log], LostWritesBytes: used[diskuse.LostWrites], SavesBytes: used[diskuse.Saves],
+		OtherBytes: used[diskuse.Other], FreeBytes: volume.AvailBytes, CapacityBytes: volume.TotalBytes,
+	}, nil
+}
+
+func (n *Node) diskMetrics() []prometheus.Collector {
+	last := func() *atollpb.DiskUse {
+		if d := n.disk.Load(); d != nil {
+			return d.use
+		}
+		return nil
+	}
+	return []prometheus.Collector{
+		metric.New([]string{"part"}, func(emit func(uint64, ...string)) {
+			if u := last(); u != nil {
+				emit(u.DataBytes, "data")
+				emit(u.LogBytes, "log")
+				emit(u.LostWritesBytes, "lost_writes")
+				emit(u.SavesBytes, "saves")
+				emit(u.OtherBytes, "other")
+			}
+		}, metric.Of("atoll_disk_used_bytes", "Disk space of the node's directory by part: data, log, lost_writes, saves or other. A file that parts share counts in the first.",
+			func(bytes uint64) float64 { return float64(bytes) })),
+		metric.New(nil, func(emit func(*atollpb.DiskUse, ...string)) {
+			if u := last(); u != nil {
+				emit(u)
+			}
+		},
+			metric.Of("atoll_disk_free_bytes", "Free space on the filesystem of the node's directory.", func(u *atollpb.DiskUse) float64 { return float64(u.FreeBytes) }),
+			metric.Of("atoll_disk_capacity_bytes", "Size of the filesystem of the node's directory.", func(u *atollpb.DiskUse) float64 { return float64(u.CapacityBytes) })),
+	}
+}

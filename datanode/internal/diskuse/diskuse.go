@@ -1,0 +1,89 @@
+// Package diskuse measures how much disk space each part of a data node's directory takes.
+package diskuse
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"strings"
+	"syscall"
+)
+
+// Part is a kind of file in a data node's directory.
+type Part int
+
+// The parts. Saves are hard links to the files of the live store, so a file counts once, in the first part that has it. Each part is then the space that
+// it takes beyond the parts before it.
+const (
+	Data       Part = iota // Pebble's files
+	Log                    // the replication log
+	LostWrites             // what was set aside before the primary's data replaced the node's
+	Saves                  // manual and automatic saves, with their log
+	Other
+	parts
+)
+
+// Bytes is the allocated space by Part.
+type Bytes [parts]uint64
+
+const blockBytes = 512 // the unit of Stat_t.Blocks
+
+// Measure walks a data node's directory. Files that are removed meanwhile are skipped.
+func Measure(ctx context.Context, dir string) (Bytes, error) {
+	type inode struct{ device, number uint64 }
+	var total Bytes
+	counted := map[inode]Part{}
+	root := dir + string(filepath.Separator) // so that WalkDir follows dir if it is a symbolic link
+	err := filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
+		var info fs.FileInfo
+		if err == nil {
+			info, err = entry.Info()
+		}
+		switch {
+		case path != root && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)): // lost+found belongs to root
+			return nil
+		case err != nil:
+			return err
+		}
+		stat, ok := info.Sys().(*syscall.Stat_t)
+		if !ok {
+			return errors.ErrUnsupported
+		}
+		name, err := filepath.Rel(root, path)
+		if err != nil {
+			return err
+		}
+		id, part, size := inode{uint64(stat.Dev), stat.Ino}, partOf(name), uint64(stat.Blocks)*blockBytes
+		if first, seen := counted[id]; seen {
+			if first <= part {
+				return nil
+			}
+			total[first] -= min(size, total[first]) // the file may have grown since
+		}
+		counted[id] = part
+		total[part] += size
+		return ctx.Err()
+	})
+	if err != nil {
+		return Bytes{}, fmt.Errorf("measure disk use: %w", err)
+	}
+	return total, nil
+}
+
+// partOf classifies a path below the directory, whose layout package replication defines.
+func partOf(name string) Part {
+	elems := append(strings.Split(filepath.ToSlash(name), "/"), "", "")
+	switch top, kind := elems[0], elems[1]; {
+	case top == "generations" && elems[2] == "log":
+		return Log
+	case top == "generations":
+		return Data
+	case top == "saves" && (strings.HasPrefix(kind, "lost-") || strings.HasPrefix(kind, "diverged-") || strings.HasPrefix(kind, "replaced-")):
+		return LostWrites
+	case top == "saves", top == "autosaves":
+		return Saves
+	}
+	return Other
+}

@@ -1,0 +1,55 @@
+package datanode
+
+import (
+	"bytes"
+	"slices"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/mtls"
+)
+
+// health returns the facts from which the metadata service derives this node's problems.
+func (n *Node) health() *atollpb.DataHealth {
+	h := &atollpb.DataHealth{Following: n.member.Status().SourceUp, Differs: noteOf(n.member.Differs()), DivergedSaves: uint64(n.member.DivergedSaves())}
+	if n.cfg.Identity != nil {
+		own, _ := n.cfg.Identity.Certificates()
+		h.Certificates = mtls.AppendLife(h.Certificates, "cluster", own)
+	}
+	if n.certificates != nil {
+		h.Certificates = mtls.AppendLife(h.Certificates, "resp", n.certificates.Current().Certificates[0].Leaf)
+	}
+	if s := n.member.Store(); s != nil {
+		h.DiskFull, h.Damaged, h.DirectoryLost = s.DiskFull(), s.Damaged() != nil, s.Lost() != nil
+		h.RefusesReplicated = s.Role() == store.Primary && !s.Takes(store.Replicated)
+	}
+	return h
+}
+
+// importProgress remembers, by namespace, when the imports that hold it last advanced.
+type importProgress map[uint64]importPositions
+
+type importPositions struct {
+	imports []store.Import
+	since   time.Time
+}
+
+// idle returns the milliseconds since the imports of each of the namespaces were first seen at their present positions.
+func (p *importProgress) idle(s *store.Store, namespaces []uint64, now time.Time) map[uint64]int64 {
+	if len(namespaces) == 0 {
+		*p = nil
+		return nil
+	}
+	same := func(a, b store.Import) bool { return a.Name == b.Name && bytes.Equal(a.Position, b.Position) }
+	next, idle := importProgress{}, map[uint64]int64{}
+	for _, id := range namespaces {
+		last, known := (*p)[id]
+		if imports := s.Namespace(id).Imports(); !known || !slices.EqualFunc(imports, last.imports, same) {
+			last = importPositions{imports, now}
+		}
+		next[id], idle[id] = last, now.Sub(last.since).Milliseconds()
+	}
+	*p = next
+	return idle
+}
