@@ -59,12 +59,17 @@ func TestPromotionKeepsWhatIsThere(t *testing.T) {
 		{name: "a live replica has more", n1: 150, n2: 143, n3: 9, silent: "n1", in: adminapi.Promote{Target: "n3", AcceptLoss: true}, refused: `node "n2" is live and has 134 entries that node "n3" lacks, which would be lost: promote it instead; --insist`},
 		{name: "insisted on", n1: 150, n2: 143, n3: 9, silent: "n1", in: adminapi.Promote{Target: "n3", AcceptLoss: true, Insist: true}, primary: "n3", lost: 141},
 		{name: "the best of the rest", n1: 150, n2: 9, n3: 12, silent: "n1", in: adminapi.Promote{AcceptLoss: true}, primary: "n3", lost: 138},
+		{name: "a silent replica has more", n1: 150, n2: 81, n3: 9, silent: "n1 n2", in: adminapi.Promote{AcceptLoss: true}, refused: `node "n2" is silent, but is the better choice: its last report, 0s ago, had 72 entries that node "n3" lacks, and it may have more; it is in the in-sync set and node "n3" is not, so acknowledged replicated and durable writes are at stake`},
+		{name: "a silent replica may have more", n1: 9, n2: 9, n3: 9, silent: "n1 n2", in: adminapi.Promote{AcceptLoss: true}, refused: `node "n2" is silent`},
+		{name: "a silent replica has more async writes", n1: 20, n2: 9, n3: 12, silent: "n1 n3", in: adminapi.Promote{AcceptLoss: true}, refused: `had 3 entries that node "n2" lacks, and it may have more; acknowledged async and local writes`},
+		{name: "a silent replica has less", n1: 9, n2: 9, n3: 5, silent: "n1 n3", in: adminapi.Promote{AcceptLoss: true}, primary: "n2"},
+		{name: "insisted on beside a silent replica", n1: 150, n2: 81, n3: 9, silent: "n1 n2", in: adminapi.Promote{AcceptLoss: true, Insist: true}, primary: "n3", lost: 141},
 		{name: "insisting alone", n1: 9, n2: 9, n3: 9, in: adminapi.Promote{Target: "n2", Insist: true}, refused: "insist goes with accept_loss"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {
 			w := newTrio(t, tt.n1, tt.n2, tt.n3)
 			for i := range w.reports {
-				w.reports[i].Live = w.reports[i].NodeId != tt.silent
+				w.reports[i].Live = !strings.Contains(tt.silent, w.reports[i].NodeId)
 			}
 			before := w.State().Revision()
 			out, err := w.client.Promote(t.Context(), 1, tt.in)
@@ -78,7 +83,7 @@ func TestPromotionKeepsWhatIsThere(t *testing.T) {
 			if p := out.Group.Promotion; p != nil {
 				got = p.Target
 			}
-			if err != nil || got != tt.primary || out.LostEntries != tt.lost {
+			if err != nil || got != tt.primary || out.LostEntries != tt.lost || out.LostUnknown != tt.in.AcceptLoss {
 				t.Errorf("%+v, %v", out, err)
 			}
 		})

@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/audit"
 	"github.com/atolldb/atoll/rpc/group"
 )
 
@@ -30,21 +31,51 @@ func (a *api) getGroup(ctx context.Context, in *GroupInput) (*tagged[adminapi.Gr
 	out := adminapi.GroupStatus{
 		Group: groupJSON(g), PrimarySince: ledSince(state, g), Stuck: known.Stuck, Members: membersJSON(g, known, reports), LastFailover: failoverJSON(known.Last),
 	}
+	// The leader's record is older than a forced promotion, unless it began after it.
+	if forced := forcedPromotion(state, g); forced != nil && (out.LastFailover == nil || !out.LastFailover.NoticedAt.After(forced.NoticedAt)) {
+		out.LastFailover = forced
+	}
 	if out.WaitsFor, err = a.failoverWaitsFor(ctx, state, g); err != nil {
 		return nil, a.problem(err)
 	}
 	return &tagged[adminapi.GroupStatus]{adminapi.ETag(g.ModifiedRevision), out}, nil
 }
 
-// ledSince returns when the present epoch began, nil where the audit has forgotten it.
-func ledSince(state *raftfsm.State, g *atollpb.Group) *time.Time {
+// epochRecord returns the audit record of the change that began the present epoch, nil if the audit has dropped it.
+func epochRecord(state *raftfsm.State, g *atollpb.Group) *audit.Record {
 	for r := range state.Audit(max(g.Epoch, 1) - 1) {
 		if r.Revision == g.Epoch {
-			return &r.At
+			return r
 		}
 		break
 	}
 	return nil
+}
+
+// ledSince returns when the present epoch began, nil where the audit has forgotten it.
+func ledSince(state *raftfsm.State, g *atollpb.Group) *time.Time {
+	if r := epochRecord(state, g); r != nil {
+		return &r.At
+	}
+	return nil
+}
+
+// forcedPromotion describes the promotion with accept_loss that began the present epoch, nil if something else began it. The failover controller has
+// no part in such a promotion, so the audit is its only record.
+func forcedPromotion(state *raftfsm.State, g *atollpb.Group) *adminapi.GroupFailover {
+	r := epochRecord(state, g)
+	if r == nil || r.Action != "force-promotion" {
+		return nil
+	}
+	f := &adminapi.GroupFailover{
+		Cause: "forced", Reason: "an operator accepted the loss of what node " + g.Primary + " lacked", To: g.Primary, Epoch: g.Epoch, NoticedAt: r.At, LostUnknown: true,
+	}
+	for _, c := range r.Changes {
+		if c.Field == "primary" {
+			f.From = c.Before
+		}
+	}
+	return f
 }
 
 // failoverWaitsFor names the nodes without which failover doesn't begin.
@@ -117,6 +148,7 @@ func failoverJSON(f *atollpb.GroupState_Failover) *adminapi.GroupFailover {
 	ms := func(us int64) float64 { return float64(us) / 1000 }
 	return &adminapi.GroupFailover{
 		Cause: f.Cause, Reason: f.Reason, From: f.From, To: f.To, Epoch: f.Epoch, NoticedAt: timeOf(f.NoticedMs),
-		PromisedMs: ms(f.PromisedUs), ChosenMs: ms(f.ChosenUs), DecidedMs: ms(f.DecidedUs), LostEntries: f.Lost, Failed: f.Failed,
+		PromisedMs: ms(f.PromisedUs), ChosenMs: ms(f.ChosenUs), DecidedMs: ms(f.DecidedUs), Failed: f.Failed,
+		LostEntries: f.Lost, LostUnknown: !f.LostExact && f.To != "" && f.To != f.From,
 	}
 }

@@ -1,11 +1,13 @@
 package admin
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/raftfsm"
@@ -48,7 +50,7 @@ func (a *api) promote(ctx context.Context, in *promoteInput) (*reply[adminapi.Pr
 		return nil, err
 	}
 
-	out := adminapi.PromoteReply{Group: groupJSON(state.Group(in.ID)), LostEntries: lost}
+	out := adminapi.PromoteReply{Group: groupJSON(state.Group(in.ID)), LostEntries: lost, LostUnknown: in.Body.AcceptLoss}
 	out.Change = a.change(ctx, result, in.ChangeParams)
 	return &reply[adminapi.PromoteReply]{out}, nil
 }
@@ -79,7 +81,10 @@ func (a *api) successor(ctx context.Context, g *atollpb.Group, in adminapi.Promo
 		return target, 0, nil
 	}
 	if in.AcceptLoss {
-		lost, err = c.loses(target, in.Insist)
+		lost = c.loses(target)
+		if !in.Insist {
+			err = c.checkForced(target)
+		}
 	} else {
 		err = c.keeps(target)
 	}
@@ -144,34 +149,87 @@ func (c candidates) keeps(target string) error {
 	return fmt.Errorf("node %q is not in sync, and may lack writes that were promised to last: %s", target, c.describe())
 }
 
-// loses returns how many entries the group is known to lose with a forced promotion of a node. It refuses one while a live node has more, unless the
-// operator insists.
-func (c candidates) loses(target string, insist bool) (uint64, error) {
-	at, ok := c.has(target)
-	if !ok { // the controller knows when that will do
-		return 0, nil
-	}
-	better, lost := "", uint64(0)
-	var most group.Position
+// loses returns how many entries other nodes have reported that a node lacks.
+func (c candidates) loses(target string) (lost uint64) {
 	for id := range c.reports {
-		has, ok := c.has(id)
-		if !ok || !more(has, at) {
-			continue
-		}
-		lost = max(lost, has.Index-min(has.Index, at.Index))
-		if c.live(id) && (better == "" || more(has, most) || has == most && id < better) {
-			better, most = id, has
+		n, _ := c.ahead(id, target)
+		lost = max(lost, n)
+	}
+	return lost
+}
+
+// ahead reports whether a node's last report shows more of the log than the target's, and by how many entries.
+func (c candidates) ahead(id, target string) (entries uint64, is bool) {
+	has, ok := c.has(id)
+	at, known := c.has(target)
+	if !ok || !known || !more(has, at) {
+		return 0, false
+	}
+	return has.Index - min(has.Index, at.Index), true
+}
+
+// checkForced refuses a forced promotion while another node would lose less. A silent replica counts too: it may be back in a moment, and its last
+// report may be older than the writes that it has acknowledged. Only the silent primary doesn't, since accept_loss means going on without it.
+func (c candidates) checkForced(target string) error {
+	if _, ok := c.has(target); !ok { // the controller decides about a node with another history
+		return nil
+	}
+	whole := c.group.Record != nil && c.keeps(target) == nil
+	var better []string
+	for _, id := range append([]string{c.group.Primary}, c.group.Replicas...) {
+		_, ahead := c.ahead(id, target)
+		mayBeAhead := !c.live(id) && !whole && (slices.Contains(c.group.InSync, id) || c.reports[id].GetWritten() == nil)
+		if id != target && (ahead || mayBeAhead) && (c.live(id) || id != c.group.Primary) {
+			better = append(better, id)
 		}
 	}
-	if better == "" || insist {
-		return lost, nil
+	if len(better) == 0 {
+		return nil
+	}
+	best := slices.MaxFunc(better, c.compare)
+	entries, _ := c.ahead(best, target)
+	insist := fmt.Sprintf("--insist promotes node %q all the same", target)
+	if !c.live(best) {
+		return fmt.Errorf("%s; start it and promote it instead; %s", c.describeSilent(best, target, whole), insist)
 	}
 	instead := "promote it instead"
-	if better == c.group.Primary {
+	if best == c.group.Primary {
 		instead = "it is the primary, and without --accept-loss nothing is lost"
 	}
-	return 0, fmt.Errorf("node %q is live and has %d entries that node %q lacks, which would be lost: %s; --insist promotes node %q all the same",
-		better, most.Index-min(most.Index, at.Index), target, instead, target)
+	return fmt.Errorf("node %q is live and has %d entries that node %q lacks, which would be lost: %s; %s", best, entries, target, instead, insist)
+}
+
+// compare orders nodes by how good a primary they would make: members of the in-sync set are best, then those that have reported most.
+func (c candidates) compare(a, b string) int {
+	inA, inB := slices.Contains(c.group.InSync, a), slices.Contains(c.group.InSync, b)
+	switch {
+	case inA && !inB:
+		return 1
+	case inB && !inA:
+		return -1
+	}
+	x, _ := c.has(a)
+	y, _ := c.has(b)
+	return cmp.Or(cmp.Compare(x.Epoch, y.Epoch), cmp.Compare(x.Index, y.Index))
+}
+
+// describeSilent says what is known of a silent replica, and what promoting the target instead may lose. whole means that the target has every
+// replicated and durable write.
+func (c candidates) describeSilent(id, target string, whole bool) string {
+	r := c.reports[id]
+	report := "it has not reported to this metadata leader"
+	if r.GetWritten() != nil {
+		entries, _ := c.ahead(id, target)
+		report = fmt.Sprintf("its last report, %s ago, had %d entries that node %q lacks, and it may have more", r.Age.Round(time.Second), entries, target)
+	}
+	stake := "acknowledged async and local writes are at stake"
+	switch {
+	case c.group.Record != nil && !whole && slices.Contains(c.group.InSync, id):
+		stake = fmt.Sprintf("it is in the in-sync set and node %q is not, so acknowledged replicated and durable writes are at stake", target)
+	case c.group.Record != nil && !whole:
+		stake = "acknowledged writes of any durability are at stake"
+	}
+	return fmt.Sprintf("node %q is silent, but is the better choice: %s; %s", id, report, stake)
 }
 
 // describe names the nodes in sync and says what is known of each.

@@ -1,6 +1,7 @@
 package control
 
 import (
+	"slices"
 	"sync"
 	"time"
 
@@ -46,7 +47,14 @@ func (k *keeper) chosen(r group.Record, c group.Change) {
 		return
 	}
 	f.To, f.ChosenUs = c.Member.Node, time.Since(k.noticed).Microseconds()
-	f.Lost = 0
+	f.Lost, f.LostExact = 0, false
+	// A primary that has promised writes nothing more, so its log's end is final. Otherwise only its last heartbeat is known.
+	if i := slices.IndexFunc(k.watch.Promises, func(p group.Promise) bool { return p.Member == r.Primary }); i >= 0 {
+		if end := k.watch.Promises[i].Log; end.History == c.Log.History {
+			f.Lost, f.LostExact = end.Last-min(end.Last, c.Log.Last), true
+			return
+		}
+	}
 	if a := k.nodes[r.Primary.Node]; a != nil && c.Member.Node != r.Primary.Node {
 		if end := a.told.GetWritten(); end.GetHistoryId() == c.Log.History && end.GetIndex() > c.Log.Last {
 			f.Lost = end.GetIndex() - c.Log.Last
