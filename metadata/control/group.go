@@ -21,6 +21,7 @@ import (
 // Last is the newest change of the primary under this leader: its Cause (see there) and the Reason in words, From whom To whom, when it was noticed
 // (NoticedMs, Unix milliseconds) and how many microseconds later members had promised, the new primary was chosen, and the change decided. Epoch is 0 while it
 // is under way, Failed says why nothing came of it, and Lost counts the entries that the former primary had told of and its successor hasn't.
+// Unless LostExact is set, that is a lower bound.
 //
 // Stuck says why a group without a primary that answers can't get another one.
 type GroupState = atollpb.GroupState
@@ -35,6 +36,9 @@ func (c *Controller) Group(ctx context.Context, id uint32) (*GroupState, error) 
 		return nil, err
 	}
 	s, err := leader.Group(ctx, &atollpb.GroupRequest{ClusterId: c.node.ClusterID(), GroupId: id})
+	if status.Code(err) == codes.Unimplemented { // the leader runs the first release, which doesn't watch groups
+		return &GroupState{GroupId: id}, nil
+	}
 	if err != nil {
 		return nil, fmt.Errorf("ask the leader for a group's state: %w: %w", consensus.ErrNoLeader, err)
 	}
