@@ -18,6 +18,6 @@ func (n *Node) Metrics() []prometheus.Collector {
 	return slices.Concat(
 		consensus.Metrics(func() *consensus.Node { return n.consensus }),
 		control.Metrics(func() *control.Controller { return n.control }),
-		[]prometheus.Collector{requests},
+		[]prometheus.Collector{requests, n.problemMetrics()},
 	)
 }

@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -42,6 +43,8 @@ type Config struct {
 	// can be invited.
 	Identity *mtls.Identity
 	Roles    []mtls.Role
+	// HTTPCertificate returns the certificate that the admin API presents, nil if there is none. It may itself be nil.
+	HTTPCertificate func() *x509.Certificate
 
 	tune          func(*consensus.Config) // for tests
 	promotion     time.Duration           // control.Config's PromotionMax
@@ -87,7 +90,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	}
 	handler, err := admin.New(admin.Config{
 		Consensus: raft, Control: n.control, HTTPAddr: c.HTTPAddr, Version: c.Version, Now: time.Now, Log: c.Log,
-		DeleteGrace: c.DeleteGrace, SecretBytesMin: c.SecretBytesMin, Metrics: n.metrics,
+		DeleteGrace: c.DeleteGrace, SecretBytesMin: c.SecretBytesMin, Metrics: n.metrics, Diagnose: n.diagnose,
 		DataConn: func(addr string) (grpc.ClientConnInterface, error) { return raft.Peers().Conn(addr) },
 	})
 	if err != nil {

@@ -61,7 +61,11 @@ func (s *consensusService) ChangeVoters(ctx context.Context, r *atollpb.ChangeVo
 
 // Follows implements atollpb.ConsensusServer.
 func (s *consensusService) Follows(ctx context.Context, r *atollpb.FollowsRequest) (*atollpb.FollowsResponse, error) {
-	return s.node.consensus.HandleFollows(ctx, r)
+	answer, err := s.node.consensus.HandleFollows(ctx, r)
+	if err == nil && r.Health {
+		answer.Health = s.node.health()
+	}
+	return answer, err
 }
 
 // Group implements atollpb.ConsensusServer.

@@ -62,6 +62,8 @@ type Config struct {
 	DeleteGrace    time.Duration // for which a deleted namespace can be undeleted; 0: not at all
 	SecretBytesMin int           // of a secret that a caller chooses; 0: adminapi.SecretBytesMin
 	Metrics        *Metrics      // nil: requests are not counted
+	// Diagnose finds the cluster's problems; nil: the verdict is always unknown.
+	Diagnose func(context.Context, *raftfsm.State) (adminapi.Diagnosis, error)
 }
 
 // The server's bounds.

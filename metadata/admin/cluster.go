@@ -17,6 +17,18 @@ import (
 func (a *api) registerCluster(h huma.API) {
 	register(h, http.MethodGet, "/v1/cluster", "get-cluster", "Show the metadata service", a.getCluster)
 	register(h, http.MethodPatch, "/v1/cluster", "update-cluster", "Change the cluster's settings", a.updateCluster)
+	register(h, http.MethodGet, "/v1/problems", "list-problems", "List what is wrong with the cluster, and what to do", a.listProblems)
+}
+
+func (a *api) listProblems(ctx context.Context, _ *struct{}) (*reply[adminapi.Diagnosis], error) {
+	if a.Diagnose == nil {
+		return &reply[adminapi.Diagnosis]{adminapi.Diagnosis{Verdict: adminapi.SeverityUnknown, Problems: []adminapi.ClusterProblem{}}}, nil
+	}
+	out, err := a.Diagnose(ctx, callerOf(ctx).state)
+	if err != nil {
+		return nil, a.problem(err)
+	}
+	return &reply[adminapi.Diagnosis]{out}, nil
 }
 
 func (a *api) getCluster(ctx context.Context, _ *struct{}) (*reply[adminapi.Cluster], error) {

@@ -119,6 +119,12 @@ func reportJSON(r control.Report) *adminapi.NodeReport {
 		SyncedIndex: r.SyncedIndex, CommitIndex: r.CommitIndex, AppliedIndex: r.AppliedIndex,
 		Keys: r.Keys, Bytes: r.Bytes, LostKeys: r.LostKeys, ImportingNamespaces: len(r.ImportingNamespaces),
 	}
+	if d := r.Disk; d != nil {
+		out.Disk = &adminapi.DiskUse{
+			DataBytes: d.DataBytes, LogBytes: d.LogBytes, LostWritesBytes: d.LostWritesBytes, SavesBytes: d.SavesBytes, OtherBytes: d.OtherBytes,
+			FreeBytes: d.FreeBytes, CapacityBytes: d.CapacityBytes,
+		}
+	}
 	if r.RestoreWindowMs != 0 {
 		out.RestoreWindowStart = new(timeOf(r.RestoreWindowMs))
 	}

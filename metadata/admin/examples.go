@@ -91,7 +91,7 @@ func examples() map[string]example {
 		"remove-node": {nil, change},
 
 		"list-lost-writes":    {nil, r.lost},
-		"restore-lost-writes": {adminapi.RestoreLost{Namespace: r.bare.Name, Overwrite: true, After: "lost-12-345-0a1b2c3d/1000"}, r.lost},
+		"restore-lost-writes": {adminapi.RestoreLost{Namespace: r.bare.Name, Into: "acme-lost", Overwrite: true, After: "lost-12-345-0a1b2c3d/1000"}, r.lost},
 		"remove-lost-writes":  {nil, adminapi.LostWrites{Lists: []adminapi.LostList{}, Keys: []adminapi.LostKey{}}},
 
 		"restore-namespace": {
@@ -119,6 +119,7 @@ func examples() map[string]example {
 		"update-node": {adminapi.UpdateNode{NeverLeads: new(true), Draining: new(false)}, adminapi.UpdatedNode{Change: change, Node: r.node}},
 		"promote":     {adminapi.Promote{Target: "data-2"}, adminapi.PromoteReply{Change: change, Group: r.group}},
 
+		"list-problems":        {nil, exampleDiagnosis()},
 		"get-cluster":          {nil, r.cluster},
 		"update-cluster":       {adminapi.UpdateCluster{DefaultDurability: "local", RequireToken: new(true)}, adminapi.UpdatedCluster{Change: change, Cluster: r.cluster}},
 		"get-authority":        {nil, r.authority},
@@ -132,6 +133,13 @@ func examples() map[string]example {
 		"healthz":              {nil, health},
 		"readyz":               {nil, health},
 	}
+}
+
+func exampleDiagnosis() adminapi.Diagnosis {
+	return adminapi.Diagnosis{Verdict: adminapi.SeverityWarning, Problems: []adminapi.ClusterProblem{{
+		Code: "node_down", Severity: adminapi.SeverityWarning, Subject: "node data-2", Summary: "has not reported for 42s",
+		Action: "start it, or check its network; if it is gone for good: atoll node remove data-2",
+	}}}
 }
 
 // exampleRecords are what the examples are made of.

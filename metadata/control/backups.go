@@ -106,11 +106,17 @@ func BackupState(reports []Report) (of string, s *atollpb.BackupState) {
 	return of, s
 }
 
+// BackupAge returns the age of the newest backup, and whether the next is overdue. It counts from the schedule's last change at the earliest.
+func BackupAge(plan *atollpb.BackupSchedule, s *atollpb.BackupState, now time.Time) (age time.Duration, overdue bool) {
+	age = now.Sub(time.UnixMilli(max(s.LastMs, plan.SetMs)))
+	return age, age > overdueFactor*time.Duration(plan.EveryMs)*time.Millisecond
+}
+
 // backupReading is what the leader knows of the backups while there is a schedule.
 type backupReading struct {
-	age, every time.Duration
-	log        time.Duration
-	damaged    int
+	age, log time.Duration
+	overdue  bool
+	damaged  int
 }
 
 // backups tells how old the newest backup is. One that was never made is as old as the schedule.
@@ -123,11 +129,11 @@ func backups(controller func() *Controller) prometheus.Collector {
 			return
 		}
 		_, s := BackupState(c.here(&atollpb.ReportsRequest{}))
-		since := func(ms int64) time.Duration { return time.Since(time.UnixMilli(max(ms, plan.SetMs))) }
-		emit(backupReading{since(s.LastMs), time.Duration(plan.EveryMs) * time.Millisecond, since(s.LogMs), len(s.Damaged)})
+		age, overdue := BackupAge(plan, s, time.Now())
+		emit(backupReading{age, time.Since(time.UnixMilli(max(s.LogMs, plan.SetMs))), overdue, len(s.Damaged)})
 	},
 		of("atoll_backup_age_seconds", "Time since the newest backup was made, or since they were scheduled; told by the leader while there is a schedule.", func(r backupReading) float64 { return r.age.Seconds() }),
-		of("atoll_backup_overdue", "1 while the newest backup is older than twice the schedule's interval; told by the leader.", func(r backupReading) float64 { return metric.Bool(r.age > overdueFactor*r.every) }),
+		of("atoll_backup_overdue", "1 while the newest backup is older than twice the schedule's interval; told by the leader.", func(r backupReading) float64 { return metric.Bool(r.overdue) }),
 		of("atoll_backup_log_age_seconds", "Time since the group's log was last stored up to its end, beside the backups; told by the leader.", func(r backupReading) float64 { return r.log.Seconds() }),
 		of("atoll_backup_damaged_objects", "Damaged objects that the last check of a backup has found, 20 at most; told by the leader.", func(r backupReading) float64 { return float64(r.damaged) }),
 	)

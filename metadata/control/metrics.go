@@ -1,6 +1,7 @@
 package control
 
 import (
+	"slices"
 	"strconv"
 	"time"
 
@@ -18,7 +19,7 @@ type reading struct {
 // Metrics returns the collectors of the controller that controller returns at a scrape. Only the leader tells anything.
 func Metrics(controller func() *Controller) []prometheus.Collector {
 	of := metric.Of[reading]
-	return []prometheus.Collector{clocks(controller), groups(controller), failovers(controller), backups(controller), metric.New(nil, func(emit func(reading, ...string)) {
+	return []prometheus.Collector{clocks(controller), groups(controller), inSync(controller), failovers(controller), backups(controller), metric.New(nil, func(emit func(reading, ...string)) {
 		c := controller()
 		if _, ok := c.lead(); !ok {
 			return
@@ -79,7 +80,35 @@ func groups(controller func() *Controller) prometheus.Collector {
 		metric.Of("atoll_group_failover_seconds", "From noticing that the last failover was due to its decision; 0: none under this leader.", func(s *GroupState) float64 {
 			return (time.Duration(s.GetLast().GetDecidedUs()) * time.Microsecond).Seconds()
 		}),
-		metric.Of("atoll_group_failover_lost_entries", "Entries that only the former primary had at the last failover under this leader. None of them was guaranteed.", func(s *GroupState) float64 { return float64(s.GetLast().GetLost()) }),
+		metric.Of("atoll_group_failover_lost_entries", "Entries that only the former primary had at the last automatic or planned failover under this leader; a lower bound if it had died. None of them was guaranteed.", func(s *GroupState) float64 { return float64(s.GetLast().GetLost()) }),
+	)
+}
+
+// inSyncReading is a group's live members of the in-sync set, and how many it needs.
+type inSyncReading struct{ live, needed int }
+
+func inSync(controller func() *Controller) prometheus.Collector {
+	return metric.New([]string{"group"}, func(emit func(inSyncReading, ...string)) {
+		c := controller()
+		if _, ok := c.lead(); !ok {
+			return
+		}
+		reports := c.here(&atollpb.ReportsRequest{})
+		for g := range c.node.State().Groups() {
+			if g.Record == nil {
+				continue
+			}
+			r := inSyncReading{needed: int(g.Record.MinInsync)}
+			for _, report := range reports {
+				if report.Live && slices.Contains(g.InSync, report.NodeId) {
+					r.live++
+				}
+			}
+			emit(r, strconv.FormatUint(uint64(g.Id), 10))
+		}
+	},
+		metric.Of("atoll_group_in_sync_members", "Members of the in-sync set that reported in the last 3 s; reported by the leader.", func(r inSyncReading) float64 { return float64(r.live) }),
+		metric.Of("atoll_group_min_insync", "Members that a replicated or durable write needs; reported by the leader.", func(r inSyncReading) float64 { return float64(r.needed) }),
 	)
 }
 

@@ -1,0 +1,43 @@
+package diagnosis
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/atolldb/atoll/metadata/control"
+)
+
+// backupStartMax is how long after a change of the schedule a node must have taken charge of the backups.
+const backupStartMax = 30 * time.Second
+
+func (f *finder) checkBackups() {
+	plan := f.State.Cluster().GetBackups()
+	if plan == nil {
+		return
+	}
+	const subject = "backups"
+	node, s := control.BackupState(slices.DeleteFunc(slices.Clone(f.Reports), func(r control.Report) bool { return !f.current(r.NodeId) }))
+	if !s.Tends {
+		if f.Now.Sub(time.UnixMilli(plan.SetMs)) > backupStartMax {
+			f.add(notReported, subject, "no data node is in charge of them", "one takes over within seconds if it serves; otherwise see the metadata leader's log")
+		}
+		return
+	}
+	if s.Error != "" && s.Error != s.PruneError {
+		f.add(backupFailing, subject, "the last attempt failed on node "+node+": "+s.Error, "fix the storage or its keys, then: atoll backup run")
+	}
+	if s.PruneError != "" {
+		f.add(backupUnprunable, subject, "old backups can't be removed, so the storage keeps growing: "+s.PruneError, "fix the cause, then: atoll backup run")
+	}
+	if len(s.Damaged) > 0 {
+		f.add(backupDamaged, subject, fmt.Sprintf("backup %s has damaged objects, such as %s", s.Verified, s.Damaged[0]), "atoll backup run, then atoll backup verify")
+	}
+	if _, overdue := control.BackupAge(plan, s, f.Now); overdue {
+		newest := "no backup is known"
+		if s.LastMs != 0 {
+			newest = "the newest is " + rounded(f.Now.Sub(time.UnixMilli(s.LastMs))) + " old"
+		}
+		f.add(backupOverdue, subject, newest+", and one is due every "+rounded(millis(plan.EveryMs)), "atoll backup run makes one, or says why it can't")
+	}
+}

@@ -1,0 +1,88 @@
+package diagnosis
+
+import (
+	"crypto/x509"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+const (
+	// A certificate is reported in the last fifth of its life. Nodes renew theirs with a third left, and so do ACME clients.
+	certificateLifeShare = 5
+	authorityNotice      = 180 * 24 * time.Hour
+)
+
+func (f *finder) checkVoters() {
+	for _, v := range f.Voters {
+		subject := "metadata node " + v.ID
+		restart := "start it: changes and failovers need a majority of the metadata nodes. If it is gone for good: atoll meta remove " + v.ID
+		switch {
+		case v.Silent > 0:
+			f.add(metadataNodeDown, subject, "has not answered the leader for "+rounded(v.Silent), restart)
+		case !v.Reached:
+			f.add(metadataNodeDown, subject, "does not answer", restart)
+		case v.Health == nil:
+			f.add(notReported, subject, "runs an earlier release, which does not report its disk and certificates", "upgrade it")
+		case v.Health.Stopped != "":
+			f.add(metadataNodeDown, subject, "has stopped: "+v.Health.Stopped, "read its log, fix the cause and restart it")
+		case v.Health.DiskFull:
+			f.add(metadataDiskFull, subject, "its disk is full, so it can't store changes", "grow the volume of its --data-dir, or free space there")
+		}
+		f.checkCertificates(subject, v.Health.GetCertificates())
+	}
+	if len(f.Voters) == 2 {
+		f.add(twoMetadataNodes, "", "there are two metadata nodes, and the loss of either stops changes and failovers",
+			"add a third (atoll node invite --role meta), or remove one (atoll meta remove)")
+	}
+}
+
+func (f *finder) checkCertificates(subject string, list []*atollpb.CertificateLife) {
+	for _, c := range list {
+		action := "replace the files of " + c.Port + "-tls-cert: the node reloads them"
+		if c.Port == "cluster" {
+			action = "its log says why it can't renew it; once expired, it needs a join token (atoll node invite --for ID)"
+		}
+		f.checkExpiry(subject, "its "+c.Port+" certificate", time.UnixMilli(c.NotAfterMs), millis(c.NotAfterMs-c.NotBeforeMs)/certificateLifeShare, action)
+	}
+}
+
+func (f *finder) checkExpiry(subject, what string, notAfter time.Time, notice time.Duration, action string) {
+	switch left := notAfter.Sub(f.Now); {
+	case left < 0:
+		f.add(certificateExpired, subject, what+" expired "+rounded(-left)+" ago", action)
+	case left < notice:
+		f.add(certificateExpires, subject, what+" expires in "+rounded(left), action)
+	}
+}
+
+func (f *finder) checkAuthority() {
+	a := f.State.Authority()
+	if a == nil {
+		return
+	}
+	if a.Next != nil {
+		f.add(authorityRotation, "", "the certificate authority is being replaced, and the old one is still trusted",
+			"atoll tls show lists the nodes that have yet to renew; then run atoll tls finish")
+	}
+	cert, err := x509.ParseCertificate(a.Cert)
+	if err != nil {
+		f.add(notReported, "", "the certificate authority can't be read: "+err.Error(), "see atoll tls show")
+		return
+	}
+	f.checkExpiry("", "the certificate authority", cert.NotAfter, authorityNotice, "atoll tls renew, then atoll tls finish")
+}
+
+func (f *finder) checkUpgrade() {
+	if len(f.Behind) == 0 {
+		return
+	}
+	var ids []string
+	for _, b := range f.Behind {
+		ids = append(ids, b.NodeID)
+	}
+	f.add(upgradePending, "", fmt.Sprintf("the cluster stays at format version %d because of %s", f.State.Format(), strings.Join(ids, ", ")),
+		"upgrade, start or remove these nodes: newer features are refused until then")
+}

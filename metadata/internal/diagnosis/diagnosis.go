@@ -1,0 +1,111 @@
+// Package diagnosis decides what is wrong with a cluster. It is the only place that does: the admin API, atoll status and the metrics all show its result.
+//
+// Find is a pure function of the metadata state and of what the nodes have reported. It follows two rules:
+//
+//   - Missing information is a problem of severity "unknown", never a sign of health. A new leader has no reports yet, and nodes of an earlier release
+//     leave fields unset.
+//   - The report of a node that is down is stale, so such a node has one problem, node_down, whatever it last said.
+package diagnosis
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// listedMax bounds the problems of one code that a summary lists.
+const listedMax = 20
+
+// Input is what the metadata service knows at one moment.
+type Input struct {
+	Now     time.Time
+	State   *raftfsm.State
+	Reports []control.Report               // of every data node, with its uses of the namespaces that Watched returns
+	Groups  map[uint32]*control.GroupState // a group is missing if the leader could not be asked about it
+	Voters  []Voter
+	Behind  []control.Behind // nodes that the next format version waits for
+}
+
+// Voter is a metadata node.
+type Voter struct {
+	ID      string
+	Silent  time.Duration           // how long it has not answered the leader; 0: it answers, or the leader doesn't say
+	Reached bool                    // it answered the request for its health
+	Health  *atollpb.MetadataHealth // nil: it was not reached, or runs an earlier release
+}
+
+// Find returns all problems, the worst first.
+func Find(in Input) []adminapi.ClusterProblem {
+	f := &finder{Input: in, reports: map[string]control.Report{}}
+	for _, r := range in.Reports {
+		if in.State.Node(r.NodeId).GetIncarnation() == r.Incarnation { // otherwise it describes a disk that is gone
+			f.reports[r.NodeId] = r
+		}
+	}
+	f.checkVoters()
+	f.checkAuthority()
+	f.checkUpgrade()
+	for g := range in.State.Groups() {
+		f.checkGroup(g)
+	}
+	for n := range in.State.Nodes() {
+		f.checkNode(n.Id)
+	}
+	f.checkBackups()
+	f.checkNamespaces()
+
+	order := map[string]int{}
+	for i, k := range Kinds() {
+		order[k.Code] = i
+	}
+	slices.SortStableFunc(f.found, func(a, b adminapi.ClusterProblem) int { return cmp.Compare(order[a.Code], order[b.Code]) })
+	return f.found
+}
+
+// Summarize gives the verdict on the result of Find, and bounds the list.
+func Summarize(problems []adminapi.ClusterProblem) adminapi.Diagnosis {
+	d := adminapi.Diagnosis{Verdict: adminapi.VerdictOK, Problems: []adminapi.ClusterProblem{}}
+	for len(problems) > 0 {
+		first, n := problems[0], 1
+		for n < len(problems) && problems[n].Code == first.Code {
+			n++
+		}
+		d.Problems = append(d.Problems, problems[:min(n, listedMax)]...)
+		if n > listedMax {
+			d.Problems = append(d.Problems, adminapi.ClusterProblem{
+				Code: first.Code, Severity: first.Severity, Summary: fmt.Sprintf("%d more of this kind", n-listedMax), Action: "fix those above to see them",
+			})
+		}
+		problems = problems[n:]
+	}
+	if len(d.Problems) > 0 {
+		d.Verdict = d.Problems[0].Severity
+	}
+	return d
+}
+
+type finder struct {
+	Input
+	reports map[string]control.Report // by node
+	found   []adminapi.ClusterProblem
+}
+
+func (f *finder) add(k Kind, subject, summary, action string) {
+	f.found = append(f.found, adminapi.ClusterProblem{Code: k.Code, Severity: k.Severity, Subject: subject, Summary: summary, Action: action})
+}
+
+// rounded formats a duration for a message.
+func rounded(d time.Duration) string {
+	if d >= 48*time.Hour {
+		return fmt.Sprintf("%d days", d/(24*time.Hour))
+	}
+	return d.Round(time.Second).String()
+}
+
+func millis(ms int64) time.Duration { return time.Duration(ms) * time.Millisecond }

@@ -1,0 +1,126 @@
+package diagnosis
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/group"
+)
+
+const namesMax = 3 // of namespaces in one message
+
+func (f *finder) checkGroup(g *atollpb.Group) {
+	subject := fmt.Sprintf("group %d", g.Id)
+	led := f.checkPrimary(subject, g)
+	r, ok := group.RecordOf(g)
+	if !ok { // before format version 2, which upgradePending reports
+		return
+	}
+	if f.Groups[g.Id] == nil {
+		f.add(notReported, subject, "the metadata leader did not say whether it reaches the members", "try again in a few seconds")
+	}
+	replicated := f.replicatedNamespaces(g)
+	if led {
+		f.checkInSync(subject, g, r, replicated)
+	}
+	switch {
+	case r.MinInSync >= 2:
+	case len(r.Nodes) >= 2 && r.MinSet:
+		f.add(minInSyncLow, subject, "min-insync is 1, so a replicated or durable write can be acknowledged with a single copy",
+			fmt.Sprintf("atoll group update %d --min-insync 2", g.Id))
+	case replicated != "":
+		f.add(minInSyncLow, subject, "only the primary is in sync, so the writes of "+replicated+" are acknowledged with a single copy",
+			"add a data node (atoll node invite), or wait until it has caught up")
+	}
+	switch {
+	case len(r.Nodes) < 2:
+	case r.Failover == group.Off:
+		f.add(failoverOff, subject, "failover is off, so a failed primary is not replaced", fmt.Sprintf("atoll group update %d --failover on", g.Id))
+	case r.Failover == group.Arming:
+		f.add(failoverOff, subject, "failover begins once the primary has confirmed it", "make sure that node "+g.Primary+" runs and reaches the metadata nodes")
+	}
+	for _, n := range r.Nodes {
+		if n.Draining && f.serves(n.Node) {
+			f.add(nodeDraining, "node "+n.Node, "is drained, and can't take over as the primary", "restart it, or: atoll node drain "+n.Node+" --undo")
+		}
+	}
+}
+
+// checkPrimary reports whether the group has a primary that serves.
+func (f *finder) checkPrimary(subject string, g *atollpb.Group) bool {
+	wait := "wait a few seconds for the failover; if none comes, start the node or see atoll group status"
+	if g.Record.GetFailover() != atollpb.Failover_FAILOVER_ON || len(g.Replicas) == 0 {
+		wait = "start the node, or promote a replica: atoll group promote"
+	}
+	switch r := f.reports[g.Primary]; {
+	case g.Primary == "":
+		f.add(noPrimary, subject, "no data node has joined", "start one: atoll data --join ADDR, with a token from atoll node invite")
+	case f.Groups[g.Id].GetStuck() != "":
+		f.add(noPrimary, subject, "has no primary that answers: "+f.Groups[g.Id].Stuck, "start these nodes; if their disks are lost: atoll group promote --accept-loss")
+	case f.State.Node(g.Primary) == nil || f.down(g.Primary):
+		f.add(noPrimary, subject, "its primary, node "+g.Primary+", is down or cut off", wait)
+	case !f.reported(g.Primary): // checkNode says so
+	case !f.serves(g.Primary):
+		f.add(noPrimary, subject, "its primary, node "+g.Primary+", is "+stateText(r), "wait, or see atoll node show "+g.Primary+" and its log")
+	default:
+		return true
+	}
+	return false
+}
+
+func (f *finder) checkInSync(subject string, g *atollpb.Group, r group.Record, replicated string) {
+	answering := 0
+	for _, m := range r.InSync {
+		if !f.down(m.Node) && !r.Marked(m) {
+			answering++
+		}
+	}
+	// The primary knows best: a member that the leader doesn't hear may still acknowledge, and the reverse.
+	refuses := answering < r.MinInSync
+	if h := f.reports[g.Primary].GetHealth(); h != nil {
+		refuses = h.RefusesReplicated
+	}
+	if !refuses {
+		return
+	}
+	why := fmt.Sprintf("fewer than min-insync (%d) members answer the primary", r.MinInSync)
+	action := fmt.Sprintf("bring back the missing members (atoll group status), or accept fewer copies: atoll group update %d --min-insync %d", g.Id, max(1, r.MinInSync-1))
+	if replicated == "" {
+		f.add(tooFewInSync, subject, why+", so replicated and durable namespaces could not write", action)
+		return
+	}
+	f.add(writesRefused, subject, "writes to "+replicated+" are refused with NOREPLICAS: "+why, action)
+}
+
+// replicatedNamespaces names the group's replicated and durable namespaces; empty: there are none.
+func (f *finder) replicatedNamespaces(g *atollpb.Group) string {
+	var names []string
+	for n := range f.State.Namespaces("") {
+		if n.Durability >= atollpb.Durability_DURABILITY_REPLICATED && f.State.GroupWith(n).GetId() == g.Id {
+			names = append(names, n.Name)
+		}
+	}
+	if len(names) > namesMax {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:namesMax], ", "), len(names)-namesMax)
+	}
+	return strings.Join(names, ", ")
+}
+
+// checkReplica looks at a replica that serves.
+func (f *finder) checkReplica(id string, g *atollpb.Group) {
+	if !f.serves(g.Primary) { // no replica can follow
+		return
+	}
+	r, recorded := group.RecordOf(g)
+	i := slices.IndexFunc(r.Nodes, func(n group.Node) bool { return n.Node == id })
+	switch report := f.reports[id]; {
+	case report.Syncing:
+		f.add(replicaNotInSync, "node "+id, "is taking a full sync, and serves old data meanwhile", "wait for it; its log shows the progress")
+	case report.Health != nil && !report.Health.Following:
+		f.add(replicaNotInSync, "node "+id, "does not receive the primary's log, and serves old data", "check its log, and its network to node "+g.Primary)
+	case recorded && i >= 0 && !r.Nodes[i].Draining && !slices.Contains(r.InSync, r.Nodes[i].Member):
+		f.add(replicaNotInSync, "node "+id, "is not in sync, so it can't take over as the primary", "atoll group status shows its lag; if that grows, check its disk and CPU")
+	}
+}

@@ -1,0 +1,55 @@
+package diagnosis
+
+import "github.com/atolldb/atoll/rpc/adminapi"
+
+// Kind is a kind of problem. Alerts and scripts depend on its code, so a released code keeps its spelling and meaning.
+type Kind struct{ Code, Severity string }
+
+// The kinds of problems. docs/status.md describes them.
+var (
+	noPrimary          = Kind{"no_primary", adminapi.SeverityCritical}
+	writesRefused      = Kind{"replicated_writes_refused", adminapi.SeverityCritical}
+	diskFull           = Kind{"disk_full", adminapi.SeverityCritical}
+	damaged            = Kind{"data_damaged", adminapi.SeverityCritical}
+	directoryLost      = Kind{"directory_lost", adminapi.SeverityCritical}
+	copiesDiffer       = Kind{"copies_differ", adminapi.SeverityCritical}
+	metadataDiskFull   = Kind{"metadata_disk_full", adminapi.SeverityCritical}
+	certificateExpired = Kind{"certificate_expired", adminapi.SeverityCritical}
+
+	notReported = Kind{"not_reported", adminapi.SeverityUnknown}
+
+	nodeDown           = Kind{"node_down", adminapi.SeverityWarning}
+	nodeNotServing     = Kind{"node_not_serving", adminapi.SeverityWarning}
+	nodeUnreachable    = Kind{"node_unreachable", adminapi.SeverityWarning}
+	metadataNodeDown   = Kind{"metadata_node_down", adminapi.SeverityWarning}
+	tooFewInSync       = Kind{"too_few_in_sync", adminapi.SeverityWarning}
+	replicaNotInSync   = Kind{"replica_not_in_sync", adminapi.SeverityWarning}
+	minInSyncLow       = Kind{"min_insync_low", adminapi.SeverityWarning}
+	failoverOff        = Kind{"failover_off", adminapi.SeverityWarning}
+	nodeDraining       = Kind{"node_draining", adminapi.SeverityWarning}
+	lostWrites         = Kind{"lost_writes", adminapi.SeverityWarning}
+	diskLow            = Kind{"disk_low", adminapi.SeverityWarning}
+	viewBehind         = Kind{"view_behind", adminapi.SeverityWarning}
+	clockSkew          = Kind{"clock_skew", adminapi.SeverityWarning}
+	backupFailing      = Kind{"backup_failing", adminapi.SeverityWarning}
+	backupOverdue      = Kind{"backup_overdue", adminapi.SeverityWarning}
+	backupDamaged      = Kind{"backup_damaged", adminapi.SeverityWarning}
+	backupUnprunable   = Kind{"backup_unprunable", adminapi.SeverityWarning}
+	namespaceAtLimit   = Kind{"namespace_at_limit", adminapi.SeverityWarning}
+	importStalled      = Kind{"import_stalled", adminapi.SeverityWarning}
+	certificateExpires = Kind{"certificate_expires", adminapi.SeverityWarning}
+	authorityRotation  = Kind{"authority_rotation_open", adminapi.SeverityWarning}
+	twoMetadataNodes   = Kind{"two_metadata_nodes", adminapi.SeverityWarning}
+	upgradePending     = Kind{"upgrade_pending", adminapi.SeverityWarning}
+)
+
+// Kinds returns every kind, in the order in which problems are listed: by severity, the worst first.
+func Kinds() []Kind {
+	return []Kind{
+		noPrimary, writesRefused, diskFull, damaged, directoryLost, copiesDiffer, metadataDiskFull, certificateExpired,
+		notReported,
+		nodeDown, nodeNotServing, nodeUnreachable, metadataNodeDown, tooFewInSync, replicaNotInSync, minInSyncLow, failoverOff, nodeDraining, lostWrites,
+		diskLow, viewBehind, clockSkew, backupFailing, backupOverdue, backupDamaged, backupUnprunable, namespaceAtLimit, importStalled,
+		certificateExpires, authorityRotation, twoMetadataNodes, upgradePending,
+	}
+}

@@ -1,0 +1,120 @@
+package diagnosis
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+const (
+	// refusalWindow is how long a command that a limit refused is reported. A write is refused before it would pass the limit of bytes, and rates
+	// have no level at all, so the use alone doesn't show that a tenant is stuck.
+	refusalWindow = time.Minute
+	// An import that doesn't advance is abandoned if nobody is connected to its namespace. Readers may be connected too, so after importStallMax it is
+	// reported anyway.
+	importAbandonedMin = 3 * time.Second
+	importStallMax     = time.Minute
+)
+
+// Watched returns the ids of the namespaces whose use Find needs: those with limits, and those that an import holds.
+func Watched(state *raftfsm.State, reports []control.Report) []uint64 {
+	var ids []uint64
+	for n := range state.Namespaces("") {
+		if n.Limits != nil {
+			ids = append(ids, n.Id)
+		}
+	}
+	for _, r := range reports {
+		ids = append(ids, r.ImportingNamespaces...)
+	}
+	slices.Sort(ids)
+	return slices.Compact(ids)
+}
+
+// namespaceUse is a namespace's use over all nodes.
+type namespaceUse struct {
+	keys, bytes     uint64 // on the primary
+	connections     uint64 // on all nodes
+	connectionsMost uint64 // on one node
+	refusedAt       time.Time
+}
+
+func (f *finder) uses() map[uint64]namespaceUse {
+	all := map[uint64]namespaceUse{}
+	for id, r := range f.reports {
+		if !f.current(id) {
+			continue
+		}
+		primary := f.State.GroupOf(id).GetPrimary() == id
+		for _, u := range r.NamespaceUses {
+			sum := all[u.NamespaceId]
+			if primary {
+				sum.keys, sum.bytes = u.Keys, u.Bytes
+			}
+			sum.connections += uint64(u.Connections)
+			sum.connectionsMost = max(sum.connectionsMost, uint64(u.Connections))
+			// LimitedMs and TimeMs are from the node's clock, so only their difference is used.
+			if at := f.Now.Add(-r.Age - millis(r.TimeMs-u.LimitedMs)); u.LimitedMs != 0 && at.After(sum.refusedAt) {
+				sum.refusedAt = at
+			}
+			all[u.NamespaceId] = sum
+		}
+	}
+	return all
+}
+
+func (f *finder) checkNamespaces() {
+	uses := f.uses()
+	for n := range f.State.Namespaces("") {
+		if n.Limits != nil {
+			f.checkLimits(n, uses[n.Id])
+		}
+	}
+	for g := range f.State.Groups() {
+		if !f.current(g.Primary) {
+			continue
+		}
+		r := f.reports[g.Primary]
+		for _, id := range r.ImportingNamespaces {
+			if n := f.State.Namespace(id); n.GetState() == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE {
+				f.checkImport(n.Name, millis(r.Health.GetImportIdleMs()[id]), uses[id])
+			}
+		}
+	}
+}
+
+func (f *finder) checkLimits(n *atollpb.Namespace, use namespaceUse) {
+	var reached []string
+	for _, l := range []struct {
+		name      string
+		use, hard uint64
+	}{
+		{"keys", use.keys, n.Limits.Keys.GetHard()}, {"bytes", use.bytes, n.Limits.Bytes.GetHard()}, {"connections", use.connectionsMost, n.Limits.Connections.GetHard()},
+	} {
+		if l.hard != 0 && l.use >= l.hard-l.hard/100 { // the last percent rarely fits another write
+			reached = append(reached, fmt.Sprintf("%d of %d %s", l.use, l.hard, l.name))
+		}
+	}
+	action := "compare use and limits with atoll ns show " + n.Name + "; atoll ns update " + n.Name + " --limit raises one"
+	switch ago := f.Now.Sub(use.refusedAt); {
+	case len(reached) > 0:
+		f.add(namespaceAtLimit, "namespace "+n.Name, "is at its hard limit: "+strings.Join(reached, ", "), action)
+	case ago < refusalWindow && use.refusedAt.UnixMilli() > n.ModifiedMs: // otherwise the limit may have been raised since
+		f.add(namespaceAtLimit, "namespace "+n.Name, "a hard limit refused a command "+rounded(ago)+" ago", action)
+	}
+}
+
+func (f *finder) checkImport(name string, idle time.Duration, use namespaceUse) {
+	action := "run the import again to resume it, or give it up: atoll ns end-import " + name
+	switch {
+	case use.connections == 0 && idle >= importAbandonedMin:
+		f.add(importStalled, "namespace "+name, "refuses writes because of an abandoned import: no importer is connected", action)
+	case idle >= importStallMax:
+		f.add(importStalled, "namespace "+name, "refuses writes because of an import that has not advanced for "+rounded(idle), "unless its source is just idle, "+action)
+	}
+}

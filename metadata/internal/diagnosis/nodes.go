@@ -1,0 +1,133 @@
+package diagnosis
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+const (
+	viewLagMax   = 30 * time.Second
+	clockSkewMax = time.Minute
+)
+
+// contact returns how the leader's own connection to a data node fares, and for how long it has been so.
+func (f *finder) contact(id string) (atollpb.Contact, time.Duration) {
+	for _, m := range f.Groups[f.State.GroupOf(id).GetId()].GetMembers() {
+		if m.NodeId == id {
+			return m.Contact, millis(m.ContactMs)
+		}
+	}
+	return atollpb.Contact_CONTACT_UNSPECIFIED, 0
+}
+
+// down reports whether a data node has stopped reporting. A port that began to refuse connections after the last report shows that sooner.
+func (f *finder) down(id string) bool {
+	r, known := f.reports[id]
+	contact, since := f.contact(id)
+	return known && (!r.Live || contact == atollpb.Contact_CONTACT_REFUSED && since < r.Age)
+}
+
+// reported reports whether a data node has sent this leader a report.
+func (f *finder) reported(id string) bool {
+	return f.reports[id].GetState() != atollpb.NodeState_NODE_STATE_UNSPECIFIED
+}
+
+// current reports whether a data node's report can be relied on.
+func (f *finder) current(id string) bool { return f.reported(id) && !f.down(id) }
+
+// serves reports whether a data node answers clients, if only their reads.
+func (f *finder) serves(id string) bool {
+	state := f.reports[id].GetState()
+	return !f.down(id) && (state == atollpb.NodeState_NODE_STATE_SERVING || state == atollpb.NodeState_NODE_STATE_READ_ONLY)
+}
+
+func stateText(r control.Report) string {
+	state := strings.ReplaceAll(strings.ToLower(strings.TrimPrefix(r.GetState().String(), "NODE_STATE_")), "_", "-")
+	if r.GetNote() != "" {
+		return state + ": " + r.Note
+	}
+	return state
+}
+
+func (f *finder) checkNode(id string) {
+	subject, r, g := "node "+id, f.reports[id], f.State.GroupOf(id)
+	switch {
+	case f.down(id):
+		summary := "has not reported for " + rounded(r.Age)
+		if contact, _ := f.contact(id); contact == atollpb.Contact_CONTACT_REFUSED {
+			summary = "is not running: its port refuses connections"
+		} else if !f.reported(id) {
+			summary = "has not reported since the metadata leader was elected, " + rounded(r.Age) + " ago"
+		}
+		f.add(nodeDown, subject, summary, "start it, or check its network; if it is gone for good: atoll node remove "+id)
+		return
+	case !f.reported(id):
+		f.add(notReported, subject, "has not reported to this metadata leader yet", "try again in a few seconds")
+		return
+	case id == g.GetPrimary(): // checkPrimary looks at its state
+	case !f.serves(id):
+		f.add(nodeNotServing, subject, "is "+stateText(r), "wait for a start or a full sync to end; otherwise see its log")
+	default:
+		f.checkReplica(id, g)
+	}
+	if contact, since := f.contact(id); since > control.LiveMax && since > r.Age+control.LiveMax &&
+		(contact == atollpb.Contact_CONTACT_REFUSED || contact == atollpb.Contact_CONTACT_SILENT) {
+		f.add(nodeUnreachable, subject, "reports, but the metadata leader can't connect to it, so it can't take part in a failover",
+			"check the firewall and the address that it advertises, "+f.State.Node(id).ClusterAddr)
+	}
+	f.checkStore(subject, r)
+	f.checkCertificates(subject, r.Health.GetCertificates())
+	f.checkTime(subject, r)
+}
+
+func (f *finder) checkStore(subject string, r control.Report) {
+	if r.LostKeys > 0 {
+		f.add(lostWrites, subject, fmt.Sprintf("keeps %d keys of writes that a failover lost", r.LostKeys),
+			"atoll lost show "+r.NodeId+", then atoll lost restore or atoll lost remove")
+	}
+	h := r.Health
+	if h == nil {
+		summary := "runs an earlier release, which does not report its disk, certificates and imports"
+		if r.Note != "" {
+			summary += "; it is " + stateText(r)
+		}
+		f.add(notReported, subject, summary, "upgrade it")
+		return
+	}
+	const makeRoom = "grow the volume of its --data-dir, or remove saves or data; the DISK table of atoll status shows what takes the space"
+	switch {
+	case h.DiskFull:
+		f.add(diskFull, subject, "its disk is full, so it refuses writes that add data", makeRoom)
+	case h.DiskLow:
+		f.add(diskLow, subject, "its disk is nearly full, so it keeps no automatic saves", makeRoom)
+	}
+	if h.Damaged {
+		f.add(damaged, subject, "found damaged data, and takes no writes", "a replica resyncs by itself; for a primary: atoll group promote. Don't restart it before that, and check its disk")
+	}
+	if h.DirectoryLost {
+		f.add(directoryLost, subject, "its data directory was removed or replaced, so it takes no writes", "don't restart it: move the directory back, or promote a replica")
+	}
+	if h.Differs != "" {
+		f.add(copiesDiffer, subject, h.Differs, "its log names the keys; find out which copy is right, and resync the other (docs/incidents.md, AtollCopiesDiffer)")
+	}
+	if h.DivergedSaves > 0 {
+		f.add(lostWrites, subject, fmt.Sprintf("keeps %d saves with writes that the primary lacks", h.DivergedSaves),
+			"copy what you need from data/saves/diverged-* (atoll server --from opens one), then remove them")
+	}
+}
+
+func (f *finder) checkTime(subject string, r control.Report) {
+	for oldest := range f.State.Audit(r.ViewRevision) { // the first change that the node lacks
+		if lag := f.Now.Sub(oldest.At); lag > viewLagMax && r.ViewRevision > 0 && r.ViewRevision < f.State.Revision() {
+			f.add(viewBehind, subject, "lacks metadata changes from "+rounded(lag)+" ago on, so revoked tokens may still work there", "check its log, and its network to the metadata nodes")
+		}
+		break
+	}
+	if skew := time.UnixMilli(r.TimeMs).Add(r.Age).Sub(f.Now).Abs(); r.TimeMs != 0 && skew > clockSkewMax {
+		f.add(clockSkew, subject, "its clock differs from the metadata service's by "+rounded(skew), "synchronize the clocks: keys and tokens expire by them")
+	}
+}

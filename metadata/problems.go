@@ -1,0 +1,150 @@
+package metadata
+
+import (
+	"context"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/atolldb/atoll/metadata/consensus"
+	"github.com/atolldb/atoll/metadata/control"
+	"github.com/atolldb/atoll/metadata/internal/diagnosis"
+	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/metric"
+	"github.com/atolldb/atoll/rpc/mtls"
+)
+
+const (
+	voterHealthWait = time.Second // well below the timeout of a scrape
+	usesPerRequest  = 1000        // namespaces; bounds the size of the leader's answer
+)
+
+// diagnose is admin.Config.Diagnose.
+func (n *Node) diagnose(ctx context.Context, state *raftfsm.State) (adminapi.Diagnosis, error) {
+	problems, err := n.problems(ctx, state)
+	if err != nil {
+		return adminapi.Diagnosis{}, err
+	}
+	return diagnosis.Summarize(problems), nil
+}
+
+// problems gathers the input of the diagnosis. It uses only calls that earlier releases answer too, so it works whichever release leads.
+func (n *Node) problems(ctx context.Context, state *raftfsm.State) (_ []adminapi.ClusterProblem, err error) {
+	in := diagnosis.Input{State: state, Voters: n.voters(ctx), Groups: map[uint32]*control.GroupState{}}
+	if in.Behind, err = n.control.Behind(ctx); err != nil {
+		return nil, err
+	}
+	if in.Reports, err = n.reportsWithUses(ctx, state); err != nil {
+		return nil, err
+	}
+	for g := range state.Groups() {
+		if known, err := n.control.Group(ctx, g.Id); err == nil { // the diagnosis reports a missing one
+			in.Groups[g.Id] = known
+		}
+	}
+	in.Now = time.Now()
+	return diagnosis.Find(in), nil
+}
+
+// reportsWithUses returns the nodes' reports with their uses of the namespaces that the diagnosis looks at.
+func (n *Node) reportsWithUses(ctx context.Context, state *raftfsm.State) ([]control.Report, error) {
+	reports, err := n.control.Reports(ctx)
+	if err != nil {
+		return nil, err
+	}
+	uses := map[string][]*atollpb.NamespaceUse{}
+	for ids := range slices.Chunk(diagnosis.Watched(state, reports), usesPerRequest) {
+		if reports, err = n.control.UsesOf(ctx, ids); err != nil {
+			return nil, err
+		}
+		for _, r := range reports {
+			uses[r.NodeId] = append(uses[r.NodeId], r.NamespaceUses...)
+		}
+	}
+	for i, r := range reports {
+		reports[i].NodeReport = proto.CloneOf(r.NodeReport) // the leader shares its own
+		reports[i].NamespaceUses = uses[r.NodeId]
+	}
+	return reports, nil
+}
+
+// voters asks every metadata node for its health.
+func (n *Node) voters(ctx context.Context) []diagnosis.Voter {
+	silent, _ := n.consensus.Silent(ctx) // if the leader doesn't say, each node's own answer decides
+	ctx, cancel := context.WithTimeout(ctx, voterHealthWait)
+	defer cancel()
+	members := n.consensus.Status().Voters
+	voters := make([]diagnosis.Voter, len(members))
+	var all sync.WaitGroup
+	for i, m := range members {
+		v := &voters[i]
+		v.ID = m.ID
+		if since, is := silent[m.ID]; is {
+			v.Silent = max(since, time.Millisecond)
+			continue
+		}
+		all.Go(func() { v.Health, v.Reached = n.askHealth(ctx, m) })
+	}
+	all.Wait()
+	return voters
+}
+
+func (n *Node) askHealth(ctx context.Context, v consensus.Voter) (_ *atollpb.MetadataHealth, reached bool) {
+	if v.ID == n.config.NodeID {
+		return n.health(), true
+	}
+	conn, err := n.consensus.Peers().Conn(v.ClusterAddr)
+	if err != nil {
+		return nil, false
+	}
+	answer, err := atollpb.NewConsensusClient(conn).Follows(ctx, &atollpb.FollowsRequest{ClusterId: n.consensus.ClusterID(), Health: true}, grpc.WaitForReady(false))
+	return answer.GetHealth(), err == nil || status.Code(err) == codes.Unimplemented // by the first release
+}
+
+// health returns the facts from which the diagnosis derives this node's problems.
+func (n *Node) health() *atollpb.MetadataHealth {
+	s := n.consensus.Status()
+	h := &atollpb.MetadataHealth{DiskFull: s.DiskFull}
+	if s.Err != nil {
+		h.Stopped = strings.ToValidUTF8(s.Err.Error(), "")
+	}
+	if n.config.Identity != nil {
+		own, _ := n.config.Identity.Certificates()
+		h.Certificates = mtls.AppendLife(h.Certificates, "cluster", own)
+	}
+	if n.config.HTTPCertificate != nil {
+		h.Certificates = mtls.AppendLife(h.Certificates, "http", n.config.HTTPCertificate())
+	}
+	return h
+}
+
+// problemMetrics counts the problems by code. Only the leader reports them, and nothing if it can't gather them: zeros would claim health.
+func (n *Node) problemMetrics() prometheus.Collector {
+	return metric.New([]string{"code", "severity"}, func(emit func(float64, ...string)) {
+		if _, ok := n.consensus.Leading(); !ok {
+			return
+		}
+		ctx, cancel := context.WithTimeout(context.Background(), 2*voterHealthWait)
+		defer cancel()
+		problems, err := n.problems(ctx, n.consensus.State())
+		if err != nil {
+			return
+		}
+		counts := map[string]float64{}
+		for _, p := range problems {
+			counts[p.Code]++
+		}
+		for _, k := range diagnosis.Kinds() {
+			emit(counts[k.Code], k.Code, k.Severity)
+		}
+	}, metric.Of("atoll_problems", "Problems that atoll status lists, by code and severity; reported by the leader.", func(n float64) float64 { return n }))
+}
