@@ -198,6 +198,15 @@ func TestMetricsAreTrue(t *testing.T) {
 	}
 }
 
+func TestDashboardCoversOperations(t *testing.T) {
+	all := strings.Join(readPanels(t), "\n")
+	for _, name := range []string{"atoll_problems", "atoll_group_in_sync_members", "atoll_group_failovers_total", "atoll_backup_age_seconds", "atoll_disk_used_bytes"} {
+		if !strings.Contains(all, name) {
+			t.Errorf("no panel shows %s", name)
+		}
+	}
+}
+
 // TestIncidents: whoever gets an alert finds its name in a heading of docs/incidents.md, and no heading names an alert that isn't there.
 func TestIncidents(t *testing.T) {
 	missing := map[string]bool{}
@@ -310,7 +319,9 @@ func TestPrometheus(t *testing.T) {
 	if out, err := exec.Command("promtool", "check", "rules", alertsFile).CombinedOutput(); err != nil {
 		t.Fatalf("promtool: %v\n%s", err, out)
 	}
+	place := t.TempDir() // removed after the nodes have ended
 	m := startMonitored(t)
+	m.server.mustCLI("backup", "schedule", "--to", place)
 	p := startPrometheus(t, m.addrs)
 	alerts := readAlerts(t)
 	m.server.until("scraped, with every rule evaluated", func(ctx context.Context) error {

@@ -143,7 +143,7 @@ func TestRestoreFromBeforeAForcedPromotion(t *testing.T) {
 	token := meta.createNamespace("tenant")
 	backup := filepath.Join(t.TempDir(), "backup")
 	meta.mustCLI("meta", "backup", backup)
-	meta.mustCLI("group", "promote", "1", "b", "--accept-loss")
+	meta.forcePromotion("b")
 	has := func(p *process, key string) {
 		p.until("one that has "+key, func(ctx context.Context) error {
 			got, err := p.do(ctx, token, "GET", key)
@@ -181,7 +181,7 @@ func TestRestoreFromBeforeAForcedPromotion(t *testing.T) {
 			return err
 		})
 	}
-	rebuilt.mustCLI("group", "promote", "1", "b", "--accept-loss")
+	rebuilt.forcePromotion("b")
 	b.until("the primary again", func(ctx context.Context) error {
 		_, err := b.do(ctx, token, "SET", "after", "v")
 		return err

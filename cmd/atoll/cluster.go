@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"strconv"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -25,7 +24,7 @@ func (p *program) nodeCommand() *cobra.Command {
 			if a.asRecords() {
 				return a.print(list.Nodes, nil)
 			}
-			return a.print(nil, a.membersTable(ctx, list.Nodes))
+			return a.print(nil, nodeTable(list.Nodes, a.membersOf(ctx, list.Nodes)))
 		}),
 		p.adminCommand("show ID", "Show a data node", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
 			n, err := a.client.Node(ctx, args[0])
@@ -37,8 +36,12 @@ func (p *program) nodeCommand() *cobra.Command {
 		p.nodeUpdate(), p.nodeDrain(), p.nodeRemove(), p.nodeReplaceData())
 }
 
-func nodeTable(list []adminapi.Node) *table {
+// nodeTable lists nodes. With members it also shows what they are to their groups.
+func nodeTable(list []adminapi.Node, members map[string]adminapi.GroupMember) *table {
 	t := &table{head: []string{"ID", "ROLE", "STATE", "RESP", "CLUSTER", "VIEW", "APPLIED", "KEYS"}}
+	if members != nil {
+		t.head = append(t.head, "IN SYNC", "BEHIND")
+	}
 	noted := slices.ContainsFunc(list, func(n adminapi.Node) bool { return reportOf(n).Note != "" })
 	if noted {
 		t.head = append(t.head, "NOTE")
@@ -46,6 +49,11 @@ func nodeTable(list []adminapi.Node) *table {
 	for _, n := range list {
 		r := reportOf(n)
 		row := []any{n.ID, n.Role, nodeState(n), n.RESPAddr, n.ClusterAddr, r.ViewRevision, r.AppliedIndex, r.Keys}
+		if m, ok := members[n.ID]; ok {
+			row = append(row, inSyncText(m), behindText(m))
+		} else if members != nil {
+			row = append(row, "", "")
+		}
 		if noted {
 			row = append(row, r.Note)
 		}
@@ -54,10 +62,9 @@ func nodeTable(list []adminapi.Node) *table {
 	return t
 }
 
-// membersTable is nodeTable with what the nodes are to their groups, as far as these can be asked.
-func (a *adminCall) membersTable(ctx context.Context, list []adminapi.Node) *table {
-	t, members := nodeTable(list), map[string]adminapi.GroupMember{}
-	asked := map[uint32]bool{}
+// membersOf returns what the nodes are to their groups, as far as these can be asked.
+func (a *adminCall) membersOf(ctx context.Context, list []adminapi.Node) map[string]adminapi.GroupMember {
+	members, asked := map[string]adminapi.GroupMember{}, map[uint32]bool{}
 	for _, n := range list {
 		if n.Group == 0 || asked[n.Group] {
 			continue
@@ -69,16 +76,7 @@ func (a *adminCall) membersTable(ctx context.Context, list []adminapi.Node) *tab
 			}
 		}
 	}
-	const at = 8 // behind the keys, before a note
-	t.head = slices.Insert(t.head, at, "IN SYNC", "BEHIND")
-	for i, n := range list {
-		inSync, behind := "-", "-"
-		if m, ok := members[n.ID]; ok {
-			inSync, behind = inSyncText(m), cmp.Or(behindText(m), "-")
-		}
-		t.rows[i] = slices.Insert(t.rows[i], at, inSync, behind)
-	}
-	return t
+	return members
 }
 
 func reportOf(n adminapi.Node) adminapi.NodeReport {
@@ -120,7 +118,7 @@ func nodeDetails(n adminapi.Node) *table {
 	t.add("commit index", r.CommitIndex)
 	t.add("applied index", r.AppliedIndex)
 	t.add("keys", r.Keys)
-	t.add("bytes", r.Bytes)
+	t.add("bytes", byteSize(r.Bytes))
 	return t
 }
 
@@ -161,105 +159,9 @@ func clusterTable(c adminapi.Cluster) *table {
 	return t
 }
 
-// status is what the status command prints as JSON.
-type status struct {
-	Cluster adminapi.Cluster `json:"cluster"`
-	Groups  []adminapi.Group `json:"groups"`
-	Nodes   []adminapi.Node  `json:"nodes"`
-
-	Importing []adminapi.Namespace `json:"importing,omitempty"`
-}
-
-func (p *program) statusCommand() *cobra.Command {
-	return p.adminCommand("status", "Show the cluster, its groups and nodes", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
-		cluster, err := a.client.Cluster(ctx)
-		if err != nil {
-			return err
-		}
-		groups, err := a.client.Groups(ctx)
-		if err != nil {
-			return err
-		}
-		nodes, err := a.client.Nodes(ctx)
-		if err != nil {
-			return err
-		}
-		var importing []adminapi.Namespace
-		if slices.ContainsFunc(nodes.Nodes, func(n adminapi.Node) bool { return reportOf(n).ImportingNamespaces > 0 }) {
-			if importing, err = a.client.Namespaces(ctx, adminapi.WithState(adminapi.StateImporting)); err != nil {
-				return err
-			}
-		}
-		a.warnOfTwo(cluster.Voters)
-		if a.asRecords() {
-			return a.print(status{cluster, groups.Groups, nodes.Nodes, importing}, nil)
-		}
-		tables := []*table{clusterTable(cluster), failoverTable(groups.Groups), nodeTable(nodes.Nodes)}
-		if len(cluster.WaitsFor) > 0 {
-			tables = append(tables, behindTable(cluster.WaitsFor))
-		}
-		if cluster.BackupsScheduled != nil { // an earlier release reports neither
-			tables = append(tables, recoveryTable(*cluster.BackupsScheduled, nodes.Nodes))
-		}
-		if len(importing) > 0 {
-			tables = append(tables, importingTable(importing))
-		}
-		for _, t := range tables {
-			if err := a.print(nil, t); err != nil {
-				return err
-			}
-			fmt.Fprintln(a.stdout)
-		}
-		return nil
-	})
-}
-
-// recoveryTable shows what there is to go back to: the restore window of each primary, and whether backups are made.
-func recoveryTable(scheduled bool, nodes []adminapi.Node) *table {
-	t := &table{head: []string{"RECOVERY", "STATE"}}
-	for _, n := range nodes {
-		if n.Role != "primary" {
-			continue
-		}
-		if from := reportOf(n).RestoreWindowStart; from != nil {
-			// Rounded up, so that ns restore --at takes the time as it is printed.
-			t.add("restore window on "+n.ID, "begins "+momentText(from.Add(time.Second-1).Truncate(time.Second)))
-		} else {
-			t.add("restore window on "+n.ID, "none: it reports no automatic save")
-		}
-	}
-	if scheduled {
-		t.add("backups", "scheduled: see atoll backup list")
-	} else {
-		t.add("backups", "no backup schedule: set one with atoll backup schedule --to PLACE")
-	}
-	return t
-}
-
-func importingTable(list []adminapi.Namespace) *table {
-	t := &table{head: []string{"NAMESPACE", "STATE", "NOTE"}}
-	for _, n := range list {
-		t.add(n.Name, adminapi.StateImporting, "refuses writes until its import finishes, or atoll ns end-import ends it")
-	}
-	return t
-}
-
 // warnOfTwo says that two metadata nodes are no better than one.
 func (a *adminCall) warnOfTwo(voters []adminapi.Voter) {
 	if len(voters) == 2 {
 		fmt.Fprintln(a.stderr, "atoll: there are two metadata nodes, and changes need both: the loss of either stops them, as the loss of a single one would. Add a third (atoll node invite --role meta), or remove one (atoll meta remove)")
 	}
-}
-
-// behindTable names the nodes that an upgrade waits for.
-func behindTable(list []adminapi.BehindNode) *table {
-	t := &table{head: []string{"UPGRADE WAITS FOR", "ROLE", "READS FORMAT"}}
-	for _, n := range list {
-		reads := "unknown"
-		if n.FormatVersion > 0 {
-			reads = strconv.FormatUint(n.FormatVersion, 10)
-		}
-		t.add(n.ID, n.Role, reads)
-	}
-	return t
 }

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -36,11 +37,17 @@ func groupTable(list ...adminapi.Group) *table {
 	return t
 }
 
-// failoverTable says of each group who leads, who could, and whether that goes by itself.
-func failoverTable(list []adminapi.Group) *table {
+// failoverTable says of each group who leads, how many members of the in-sync set are live, and whether failover is automatic.
+func failoverTable(list []adminapi.Group, nodes []adminapi.Node) *table {
 	t := &table{head: []string{"GROUP", "PRIMARY", "REPLICAS", "IN SYNC", "FAILOVER"}}
 	for _, g := range list {
-		t.add(g.ID, g.Primary, g.Replicas, len(g.InSync), g.Failover)
+		inSync := 0
+		for _, n := range nodes {
+			if n.Live && slices.Contains(g.InSync, n.ID) {
+				inSync++
+			}
+		}
+		t.add(g.ID, g.Primary, g.Replicas, inSync, g.Failover)
 	}
 	return t
 }
@@ -79,8 +86,9 @@ func (p *program) groupStatus() *cobra.Command {
 		})
 	c.Long = c.Short + `.
 
-IN SYNC are the members that replicated and durable writes wait for. They alone may lead. BEHIND is what a member hasn't written of the
-primary's log: entries, bytes, and how old the oldest is.`
+IN SYNC are the members that replicated and durable writes wait for. They alone may lead. A silent member shows as "no", even while
+min-insync keeps it in the set. BEHIND is what a member hasn't written of the primary's log: entries, bytes, and how old the oldest is.
+LOST ENTRIES is "unknown" unless the former primary could report where its log ended.`
 	return c
 }
 
@@ -150,26 +158,30 @@ func memberTable(list []adminapi.GroupMember) *table {
 	return t
 }
 
+// inSyncText doesn't count a member that is only still listed in the in-sync set.
 func inSyncText(m adminapi.GroupMember) string {
-	if m.InSync {
+	if m.InSync && m.State != "silent" && !m.Restarted {
 		return "yes"
 	}
 	return "no"
 }
 
 // behindText writes how far a member is behind as far as that is known.
-func behindText(m adminapi.GroupMember) string {
+func behindText(m adminapi.GroupMember) cell {
 	if m.BehindEntries == nil || m.Role == "primary" {
-		return ""
+		return cell{}
 	}
-	text := fmt.Sprintf("%d entries", *m.BehindEntries)
+	entries := fmt.Sprintf("%d entries", *m.BehindEntries)
+	c := cell{piped: entries, terminal: entries}
 	if m.BehindBytes != nil {
-		text += fmt.Sprintf(", %d bytes", *m.BehindBytes)
+		c.piped += fmt.Sprintf(", %d bytes", *m.BehindBytes)
+		c.terminal += ", " + byteSize(*m.BehindBytes).String()
 	}
 	if m.BehindMs != nil {
-		text += ", " + (time.Duration(*m.BehindMs) * time.Millisecond).String()
+		age := ", " + (time.Duration(*m.BehindMs) * time.Millisecond).String()
+		c.piped, c.terminal = c.piped+age, c.terminal+age
 	}
-	return text
+	return c
 }
 
 func noteText(m adminapi.GroupMember) string {
@@ -178,6 +190,7 @@ func noteText(m adminapi.GroupMember) string {
 		is   bool
 		text string
 	}{
+		{m.InSync && m.State == "silent", "silent, but still in the in-sync set"},
 		{m.Draining, "draining"}, {m.NeverLeads, "never leads"}, {m.Restarted, "its machine was restarted: it may lack writes until it has caught up"}, {m.Note != "", m.Note},
 	} {
 		if n.is {
@@ -199,7 +212,14 @@ func lastFailoverTable(f adminapi.GroupFailover) *table {
 	if f.Failed != "" {
 		cause += "; given up: " + f.Failed
 	}
-	t.add(f.NoticedAt, f.From, f.To, after(f.PromisedMs), after(f.ChosenMs), after(f.DecidedMs), f.LostEntries, cause)
+	lost := strconv.FormatUint(f.LostEntries, 10)
+	if f.LostUnknown {
+		if f.LostEntries > 0 {
+			cause += "; at least " + lost + " entries were lost"
+		}
+		lost = "unknown"
+	}
+	t.add(f.NoticedAt, f.From, f.To, after(f.PromisedMs), after(f.ChosenMs), after(f.DecidedMs), lost, cause)
 	return t
 }
 

@@ -71,7 +71,8 @@ func (p *program) healthCommand() *cobra.Command {
 
 Ready is who answers clients: also a replica that can't reach its primary, and a node whose disk is full. Writes are refused there, and a
 line on stderr says why. With --writes that is an error, too: the node is asked what a client's write would get, by way of the primary where
-it passes writes on, and writes nothing. What a namespace's own settings and limits refuse is not looked at. Let a load balancer ask with
+it passes writes on, and writes nothing. It also fails while replicated or durable namespaces get NOREPLICAS, although the others still take
+writes. A namespace's limits, suspension and read-only setting are not looked at. Let a load balancer ask with
 --writes, and what restarts the process without: a restart frees no disk.`
 	c.Flags().BoolVar(&writes, "writes", false, "fail also where a client's write would be refused")
 	c.ValidArgs = []string{"server", "meta", "data"}

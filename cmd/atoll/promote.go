@@ -30,8 +30,9 @@ func (p *program) groupPromote() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if begun.LostEntries > 0 {
-				fmt.Fprintf(a.stderr, "atoll: %s lacks %d entries that other nodes have told of\n", begun.Group.Primary, begun.LostEntries)
+			if in.AcceptLoss {
+				fmt.Fprintf(a.stderr, "atoll: the loss is unknown: %s lacks %d entries that other nodes have reported, and they may have written more. "+
+					"atoll lost list shows the lost writes once those nodes have rejoined\n", begun.Group.Primary, begun.LostEntries)
 			}
 			g, err := a.awaitPromotion(ctx, begun)
 			if err != nil {
@@ -43,9 +44,12 @@ func (p *program) groupPromote() *cobra.Command {
 	c.Long = c.Short + `.
 
 Without a node, the best one is taken: a live replica that has everything that was promised to last, also where the primary's process is gone. Where
-nobody in sync can lead, or the primary is silent and may still serve clients, --accept-loss takes the live replica that has most. A node is refused while a live one has more, and --insist promotes it all the same.`
+nobody in sync can lead, or the primary is silent and may still serve clients, --accept-loss takes the live replica that has most.
+
+A node is refused while a live one has more, or while a silent replica may have more. The refusal names that node, and says what is at stake.
+--insist promotes the node all the same.`
 	c.Flags().BoolVar(&in.AcceptLoss, "accept-loss", false, "don't wait for the primary, which may be gone: what the node has not written is lost")
-	c.Flags().BoolVar(&in.Insist, "insist", false, "with --accept-loss: also where a live node has more, which is lost then")
+	c.Flags().BoolVar(&in.Insist, "insist", false, "with --accept-loss: also where a live node or a silent replica may have more, which is lost then")
 	return c
 }
 
@@ -53,7 +57,7 @@ nobody in sync can lead, or the primary is silent and may still serve clients, -
 func (a *adminCall) tellLeft(ctx context.Context, g adminapi.Group) {
 	s, err := a.client.Group(ctx, g.ID)
 	if f := s.LastFailover; err == nil && f != nil && f.Epoch == g.Epoch && f.LostEntries > 0 {
-		fmt.Fprintf(a.stderr, "atoll: %s lacks %d entries that only %s has: async or local writes, which atoll lost list shows once that node is back\n", f.To, f.LostEntries, f.From)
+		fmt.Fprintf(a.stderr, "atoll: %s lacks at least %d entries that only %s has: async or local writes, which atoll lost list shows once that node is back\n", f.To, f.LostEntries, f.From)
 	}
 }
 

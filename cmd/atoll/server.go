@@ -3,6 +3,7 @@ package main
 import (
 	"context"
 	"crypto/tls"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"io"
@@ -189,7 +190,8 @@ func (n *node) openMeta(ctx context.Context) error {
 		DeleteGrace:    n.config.duration("delete-grace"),
 		SecretBytesMin: int(n.config.number("secret-bytes-min")),
 		Identity:       n.identity, Roles: n.roles,
-		Log: n.log.With("part", "metadata"),
+		HTTPCertificate: func() *x509.Certificate { return leafOf(n.httpCerts) },
+		Log:             n.log.With("part", "metadata"),
 	})
 	if err != nil {
 		return err
