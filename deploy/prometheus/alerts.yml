@@ -323,3 +323,20 @@ groups:
         annotations:
           summary: 'the last check has found damaged objects in a backup'
           action: 'atoll backup list -o json names the objects. Older backups may share them: atoll backup verify NAME tells. Copy the storage''s objects back from a copy of it, or schedule backups to another place.'
+      # The next two cover the problems of atoll status that no alert above does.
+      - alert: AtollReplicatedWritesRefused
+        expr: 'max(atoll_problems{code="replicated_writes_refused"}) > 0'
+        for: 30s
+        labels:
+          severity: critical
+        annotations:
+          summary: 'replicated and durable namespaces get NOREPLICAS: too few in-sync members answer'
+          action: 'atoll status names the namespaces and the missing nodes. Start them, or accept fewer copies with atoll group update --min-insync.'
+      - alert: AtollProblem
+        expr: 'max by (code) (atoll_problems{code=~"not_reported|node_unreachable|metadata_node_down|too_few_in_sync|replica_not_in_sync|min_insync_low|failover_off|node_draining|disk_low|backup_failing|backup_unprunable|namespace_at_limit|import_stalled|authority_rotation_open|upgrade_pending"}) > 0'
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          summary: 'atoll status has listed the problem {{ $labels.code }} for 15 minutes'
+          action: 'atoll status says what is wrong, and what to do.'

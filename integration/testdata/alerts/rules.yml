@@ -39,3 +39,16 @@ tests:
         eval_time: 570m
         exp_samples:
           - {labels: 'ALERTS{alertname="AtollCertificateEnds",alertstate="firing",certificate="cluster",instance="data-1:9379",severity="critical"}', value: 1}
+  - name: problems raise an alert only where no other alert covers them
+    interval: 1m
+    input_series:
+      - {series: 'atoll_problems{code="replicated_writes_refused",severity="critical",instance="meta-1:9379"}', values: '1x30'}
+      - {series: 'atoll_problems{code="min_insync_low",severity="warning",instance="meta-1:9379"}', values: '1x30'}
+      - {series: 'atoll_problems{code="disk_low",severity="warning",instance="meta-1:9379"}', values: '0x30'}
+      - {series: 'atoll_problems{code="node_down",severity="warning",instance="meta-1:9379"}', values: '1x30'}
+    promql_expr_test:
+      - expr: 'ALERTS'
+        eval_time: 20m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="AtollReplicatedWritesRefused",alertstate="firing",severity="critical"}', value: 1}
+          - {labels: 'ALERTS{alertname="AtollProblem",alertstate="firing",code="min_insync_low",severity="warning"}', value: 1}
