@@ -35,7 +35,7 @@ func TestBundle(t *testing.T) {
 		t.Errorf("missing: %s", missing)
 	}
 	for name, want := range map[string]string{
-		"version.txt": "atoll", "config.json": "resp-addr", "files.txt": "admin-token", "info.txt": "# Keyspace", "api/nodes.json": s.respAddr,
+		"version.txt": "atoll", "config.json": "resp-addr", "files.txt": "admin-token", "info.txt": "# Keyspace", "api/nodes.json": s.respAddr, "api/problems.json": "verdict",
 		"api/cluster.json": "leader_id", "api/groups.json": "primary", "api/namespaces.json": "acme", "goroutines.txt": "goroutine 1 ", "metrics.txt": "atoll_", "heap.pprof": "", "cpu.pprof": "",
 	} {
 		if len(files[name]) == 0 || !strings.Contains(files[name], want) {

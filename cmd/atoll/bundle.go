@@ -170,6 +170,7 @@ func (b *bundler) parts() []bundlePart {
 		ask  func(context.Context, *adminapi.Client) (any, error)
 	}{
 		{"cluster", func(ctx context.Context, c *adminapi.Client) (any, error) { return c.Cluster(ctx) }},
+		{"problems", func(ctx context.Context, c *adminapi.Client) (any, error) { return c.Problems(ctx) }},
 		{"nodes", func(ctx context.Context, c *adminapi.Client) (any, error) { return c.Nodes(ctx) }},
 		{"groups", func(ctx context.Context, c *adminapi.Client) (any, error) { return c.Groups(ctx) }},
 		{"namespaces", func(ctx context.Context, c *adminapi.Client) (any, error) { return c.Namespaces(ctx) }},

@@ -8,6 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // TestWritable holds the answer to what a write gets at that moment, on the primary and by way of a replica.
@@ -77,3 +78,32 @@ func TestPrimaryOnlyByView(t *testing.T) {
 	b.Node.Data.Stop(store.Replica)
 	expect(t, b, s, "ROLE", "*5\r\n$5\r\nslave", "GETEX k", "-READONLY ", "SET k v XX", "-READONLY ")
 }
+
+// TestWritableWithTooFewMembers: a tenant is answered for its own namespace, and a health check for all of them, also through a replica.
+func TestWritableWithTooFewMembers(t *testing.T) {
+	primary, replica, _ := pair(t)
+	primary.Node.Data.KeptBy(lonely{})
+	benches := []*commandtest.Bench{primary, replica}
+	check := func(b *commandtest.Bench, want string) {
+		t.Helper()
+		expect(t, b, b.Registry.Open(command.Peer{SameHost: true}, 0, b.Env.Clock(), nil), "WRITABLE", want)
+	}
+	for _, b := range benches {
+		check(b, "+OK") // no namespace needs other members yet
+	}
+	for _, b := range benches {
+		ns := &atollpb.Namespace{Id: commandtest.AID, Name: "a", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE, Durability: atollpb.Durability_DURABILITY_REPLICATED}
+		at := b.Node.Views.Current().Revision()
+		b.Install(t, &atollpb.ViewFrame{Last: true, FromRevision: at, Revision: at + 1, Namespaces: []*atollpb.Namespace{ns}})
+	}
+	for _, b := range benches {
+		check(b, "-NOREPLICAS too few in-sync members")
+		expect(t, b, b.Session(t, commandtest.AWriteSecret), "WRITABLE", "-NOREPLICAS Not enough", "SET k v", "-NOREPLICAS Not enough")
+		expect(t, b, b.Session(t, commandtest.BWriteSecret), "WRITABLE", "+OK")
+	}
+}
+
+// lonely is the group of a primary that has its lease, but hears no other member.
+type lonely struct{ forgotten }
+
+func (lonely) Kept(uint64, store.Durability) bool { return true }
