@@ -23,7 +23,8 @@ func (n *Node) Forward(ctx context.Context, session command.ForwardSession, call
 		return err
 	}
 	ctx, cancel := to.until(ctx)
-	defer cancel()
+	defer cancel(nil)
+	defer n.watchPrimary(&to, session.SilenceMax, cancel)()
 	stream, err := to.Forward(ctx)
 	if err != nil {
 		return fmt.Errorf("%w: %w", command.ErrNotForwarded, err)
@@ -36,14 +37,15 @@ func (n *Node) Forward(ctx context.Context, session command.ForwardSession, call
 		r, err := stream.Recv()
 		if err != nil {
 			why := context.Cause(ctx)
-			cancel()
+			cancel(nil)
 			errSend := <-sent
 			if i == 0 && status.Code(err) == codes.FailedPrecondition {
 				return fmt.Errorf("%w: %w", command.ErrNotForwarded, err)
 			}
 			return fmt.Errorf("forward to %s: %w", to.id, errors.Join(err, why, errSend))
 		}
-		reply(command.ForwardReply{RESP: r.GetReply(), Index: r.GetIndex(), Epoch: cmp.Or(r.GetEpoch(), to.epoch), Refused: r.GetRefused()})
+		to.alive.answers.Add(1)
+		reply(command.ForwardReply{RESP: r.GetReply(), Index: r.GetIndex(), Epoch: cmp.Or(r.GetEpoch(), to.epoch), Refused: r.GetRefused(), Outcome: r.GetOutcome()})
 	}
 	return <-sent
 }
@@ -58,12 +60,13 @@ func (n *Node) groupOf(v *tenant.View, namespace uint64) *atollpb.Group {
 
 type forwardClient = grpc.BidiStreamingClient[atollpb.ForwardRequest, atollpb.ForwardResponse]
 
+// sendCalls leaves the stream open: its end tells the primary that the last reply has arrived.
 func (n *Node) sendCalls(stream forwardClient, to string, epoch uint64, from command.ForwardSession, calls [][][]byte) error {
 	for _, args := range calls {
 		r := &atollpb.ForwardRequest{
 			ClusterId: n.identity.ClusterID(), ToNodeId: to, Epoch: epoch, NamespaceId: from.NamespaceID, TokenId: from.TokenID,
 			Db: uint32(from.DB), Protocol: uint32(from.Proto), Args: args, MinRevision: from.MinRevision,
-			WireVersion: rpc.WireVersion, Probe: from.Probe, InOrder: true,
+			WireVersion: rpc.WireVersion, Probe: from.Probe, InOrder: true, Client: from.Client,
 		}
 		if err := stream.Send(r); err != nil {
 			if errors.Is(err, io.EOF) {
@@ -72,7 +75,7 @@ func (n *Node) sendCalls(stream forwardClient, to string, epoch uint64, from com
 			return err
 		}
 	}
-	return stream.CloseSend()
+	return nil
 }
 
 // replicationServer is the gRPC service of this node.
@@ -110,6 +113,8 @@ func (s *replicationServer) Attend(r *atollpb.AttendRequest, stream grpc.ServerS
 // nothing was executed.
 func (s *replicationServer) Forward(stream grpc.BidiStreamingServer[atollpb.ForwardRequest, atollpb.ForwardResponse]) error {
 	refused := ""
+	release := func() {} // the memory of the reply in transit
+	defer func() { release() }()
 	for {
 		r, err := stream.Recv()
 		if errors.Is(err, io.EOF) {
@@ -125,15 +130,17 @@ func (s *replicationServer) Forward(stream grpc.BidiStreamingServer[atollpb.Forw
 		if _, err := s.n.views.Wait(stream.Context(), r.GetMinRevision()); err != nil {
 			return status.Errorf(codes.Unavailable, "wait for view %d: %v", r.GetMinRevision(), err)
 		}
-		reply := command.ForwardReply{Refused: refused}
+		reply, previous := command.ForwardReply{Refused: refused}, release
+		release = func() {}
 		if refused == "" || !r.GetInOrder() {
-			reply = s.n.forwarder.Execute(command.ForwardSession{
+			reply, release = s.n.forwarder.ExecuteHeld(stream.Context(), command.ForwardSession{
 				NamespaceID: r.GetNamespaceId(), TokenID: r.GetTokenId(), DB: int(r.GetDb()), Proto: int(r.GetProtocol()),
-				MinRevision: r.GetMinRevision(), Probe: r.GetProbe(),
+				MinRevision: r.GetMinRevision(), Probe: r.GetProbe(), Client: r.GetClient(),
 			}, r.GetArgs())
 			refused = reply.Refused
 		}
-		err = stream.Send(&atollpb.ForwardResponse{Reply: reply.RESP, Index: reply.Index, Epoch: reply.Epoch, Refused: reply.Refused})
+		err = stream.Send(&atollpb.ForwardResponse{Reply: reply.RESP, Index: reply.Index, Epoch: reply.Epoch, Refused: reply.Refused, Outcome: reply.Outcome})
+		previous() // Send waits until the reply before this one has been written
 		if err != nil {
 			return err
 		}

@@ -71,12 +71,15 @@ func (h *host) serve(r *atollpb.SessionRequest) {
 	if _, err := h.n.views.Wait(ctx, r.GetMinRevision()); err != nil {
 		reply.Refused = err.Error()
 	} else {
-		reply = h.guest.Execute(ctx, h.from, calls, command.VisitOptions{Waited: time.Duration(r.GetWaitedMs()) * time.Millisecond, LastWrite: r.GetLastIndex()})
+		reply = h.guest.Execute(ctx, h.from, calls, command.VisitOptions{
+			Waited: time.Duration(r.GetWaitedMs()) * time.Millisecond, LastWrite: r.GetLastIndex(), Client: r.GetClient(),
+		})
 	}
 	if h.over = reply.Refused != ""; r.GetMore() && !h.over {
 		return
 	}
-	if err := h.stream.Send(&atollpb.SessionResponse{Reply: reply.RESP, Index: reply.Index, Epoch: reply.Epoch, Refused: reply.Refused, Args: reply.Args}); err != nil {
+	response := &atollpb.SessionResponse{Reply: reply.RESP, Index: reply.Index, Epoch: reply.Epoch, Refused: reply.Refused, Args: reply.Args, Outcome: reply.Outcome}
+	if err := h.stream.Send(response); err != nil {
 		h.over = true
 	}
 }

@@ -26,6 +26,7 @@ type reign struct {
 	primary string
 	over    context.Context
 	end     context.CancelFunc
+	alive   liveness
 }
 
 // callee is whom a session's commands are passed on to.
@@ -34,6 +35,7 @@ type callee struct {
 	id    string
 	epoch uint64
 	over  context.Context // ends soon after another one has taken its place
+	alive *liveness
 }
 
 // primaryOf returns the primary of a session's namespace. It refuses one that is silent: what is sent to it may be executed at any time, or never, and a command
@@ -47,7 +49,7 @@ func (n *Node) primaryOf(namespace uint64) (callee, error) {
 	if r == nil || r.primary != g.GetPrimary() {
 		r.endSoon()
 		over, end := context.WithCancel(context.Background())
-		r = &reign{g.GetPrimary(), over, end}
+		r = &reign{primary: g.GetPrimary(), over: over, end: end}
 		if p.of == nil {
 			p.of = make(map[uint32]*reign)
 		}
@@ -65,7 +67,7 @@ func (n *Node) primaryOf(namespace uint64) (callee, error) {
 	if err != nil {
 		return callee{}, fmt.Errorf("%w: %w", command.ErrNotForwarded, err)
 	}
-	return callee{atollpb.NewReplicationClient(conn), primary.GetId(), g.GetEpoch(), r.over}, nil
+	return callee{atollpb.NewReplicationClient(conn), primary.GetId(), g.GetEpoch(), r.over, &r.alive}, nil
 }
 
 // endSoon ends what waits for a former primary, once its last replies have had the time to come.
@@ -101,11 +103,11 @@ func (n *Node) endReigns(ctx context.Context) {
 var errReplaced = errors.New("another node has become the primary meanwhile")
 
 // until returns a context that ends with ctx, and with the time of the primary.
-func (c *callee) until(ctx context.Context) (context.Context, context.CancelFunc) {
+func (c *callee) until(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(c.over, func() { cancel(errReplaced) })
-	return ctx, func() {
+	return ctx, func(cause error) {
 		stop()
-		cancel(nil)
+		cancel(cause)
 	}
 }

@@ -24,29 +24,23 @@ func (n *Node) Visit(from command.ForwardSession) command.Visit { return &visit{
 type visit struct {
 	n      *Node
 	from   command.ForwardSession
-	to     string // the primary
-	cancel context.CancelFunc
+	to     callee
+	cancel context.CancelCauseFunc
 
 	mu     sync.Mutex // sends
 	stream grpc.BidiStreamingClient[atollpb.SessionRequest, atollpb.SessionResponse]
 }
 
-// open begins the stream to whom the view names as the primary.
-func (v *visit) open(opening context.Context) error {
-	to, err := v.n.primaryOf(v.from.NamespaceID)
-	if err != nil {
-		return err
-	}
-	ctx, cancel := to.until(context.Background()) // which Close ends, too
-	defer context.AfterFunc(opening, cancel)()
+// open begins the stream, whose context is ctx.
+func (v *visit) open(ctx context.Context) error {
+	to := &v.to
 	stream, err := to.Session(ctx)
 	if err != nil {
-		cancel()
 		return fmt.Errorf("%w: %w", command.ErrNotForwarded, err)
 	}
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	v.stream, v.cancel, v.to = stream, cancel, to.id
+	v.stream = stream
 	err = stream.Send(&atollpb.SessionRequest{MinRevision: v.from.MinRevision, Of: &atollpb.ForwardRequest{
 		ClusterId: v.n.identity.ClusterID(), ToNodeId: to.id, Epoch: to.epoch, NamespaceId: v.from.NamespaceID, TokenId: v.from.TokenID,
 		WireVersion: rpc.WireVersion,
@@ -59,19 +53,32 @@ func (v *visit) open(opening context.Context) error {
 
 // Call is command.Visit.
 func (v *visit) Call(ctx context.Context, calls [][][]byte, o command.VisitOptions) (command.ForwardReply, error) {
+	var opening context.Context
 	if v.stream == nil {
-		if err := v.open(ctx); err != nil {
+		to, err := v.n.primaryOf(v.from.NamespaceID)
+		if err != nil {
 			return command.ForwardReply{}, err
 		}
-	} else if v.n.member.Silent(v.to) {
-		return command.ForwardReply{}, fmt.Errorf("%w: the primary %s is silent", command.ErrNotForwarded, v.to)
+		v.Close() // an earlier attempt to open
+		v.to = to
+		opening, v.cancel = to.until(context.Background()) // the stream outlives the call
+	} else if v.n.member.Silent(v.to.id) {
+		return command.ForwardReply{}, fmt.Errorf("%w: the primary %s is silent", command.ErrNotForwarded, v.to.id)
 	}
-	defer context.AfterFunc(ctx, v.cancel)()
+	cancel := v.cancel
+	defer context.AfterFunc(ctx, func() { cancel(nil) })()
+	defer v.n.watchPrimary(&v.to, o.SilenceMax, cancel)()
+	if opening != nil {
+		if err := v.open(opening); err != nil {
+			return command.ForwardReply{}, err
+		}
+	}
 	unsent := v.send(calls, o) // then the last message has not gone, and it alone has an effect
 	r, err := v.stream.Recv()  // which has the reason, too
 	switch status.Code(err) {
 	case codes.OK:
-		return command.ForwardReply{RESP: r.GetReply(), Index: r.GetIndex(), Epoch: r.GetEpoch(), Refused: r.GetRefused(), Args: r.GetArgs()}, nil
+		v.to.alive.answers.Add(1)
+		return command.ForwardReply{RESP: r.GetReply(), Index: r.GetIndex(), Epoch: r.GetEpoch(), Refused: r.GetRefused(), Args: r.GetArgs(), Outcome: r.GetOutcome()}, nil
 	case codes.Unimplemented:
 		return command.ForwardReply{}, command.ErrNoVisits
 	case codes.FailedPrecondition:
@@ -85,13 +92,13 @@ func (v *visit) Call(ctx context.Context, calls [][][]byte, o command.VisitOptio
 
 // send sends the calls, the last one in the last message. Each message names the revision: a primary that doesn't know the token yet would pass over SELECT.
 func (v *visit) send(calls [][][]byte, o command.VisitOptions) error {
-	r, size := &atollpb.SessionRequest{More: true, MinRevision: o.MinRevision}, 0
+	r, size := &atollpb.SessionRequest{More: true, MinRevision: o.MinRevision, Client: o.Client}, 0
 	for i, args := range calls {
 		if i == len(calls)-1 || size > callsBytesMax {
 			if err := v.sendOne(r); err != nil {
 				return err
 			}
-			r, size = &atollpb.SessionRequest{More: true, MinRevision: o.MinRevision}, 0
+			r, size = &atollpb.SessionRequest{More: true, MinRevision: o.MinRevision, Client: o.Client}, 0
 		}
 		r.Calls = append(r.Calls, &atollpb.SessionCall{Args: args})
 		for _, a := range args {
@@ -124,6 +131,6 @@ func (v *visit) Unblock(withError bool) {
 // Close is command.Visit.
 func (v *visit) Close() {
 	if v.cancel != nil {
-		v.cancel()
+		v.cancel(nil)
 	}
 }

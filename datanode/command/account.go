@@ -14,6 +14,10 @@ func (e *Executor) book(sh *share, each time.Duration) {
 		e.measure(sh.session, nil, sh.session.Out.Len()-sh.from, 0)
 		return
 	}
+	if sh.done == 1 && sh.plan[0].kind == kindAlone && sh.plan[0].flags&family.FlagBlocking != 0 {
+		each = 0 // WAIT and WAITAOF do nothing but wait
+	}
+	sh.session.remote.took = each * time.Duration(sh.done)
 	e.account(sh.session, sh.plan[:sh.done], each)
 	if !sh.whole { // EXEC's reply is measured, and its commands were when they were queued
 		e.measure(sh.session, sh.cmds[:sh.done], sh.session.Out.Len()-sh.from, sh.refused())

@@ -3,12 +3,10 @@ package command
 import (
 	"context"
 	"errors"
-	"fmt"
-	"sync"
+	"slices"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
 )
@@ -19,123 +17,25 @@ const (
 	malformed      = "the forwarded command is malformed"
 	onlyWrites     = "only writes are forwarded"
 	moving         = "the group's primary is being moved"
+	otherPrimary   = "the node is not the primary"
+	abandoned      = "the replica has stopped waiting"
 )
+
+// errReadBroke answers a read that a replica has passed on, and that has got no reply.
+const errReadBroke = Error("TRYAGAIN the connection to the primary broke before it answered, nothing was written")
+
+func notPrimary(ForwardSession) string { return otherPrimary }
 
 // refusal is what the client reads of one.
 func (r *ForwardReply) refusal() string { return "TRYAGAIN " + r.Refused + ", nothing was written" }
 
+// scriptCost is what the command's scripts have called on the primary.
+func (r *ForwardReply) scriptCost() ScriptCost {
+	return ScriptCost{r.Outcome.GetScriptCommands(), r.Outcome.GetScriptInBytes(), r.Outcome.GetScriptOutBytes()}
+}
+
 // final says that another try would be refused, too.
 func (r *ForwardReply) final() bool { return r.Refused == malformed || r.Refused == onlyWrites }
-
-// Forwarder executes on the primary what replicas pass on. It is safe for concurrent use.
-type Forwarder struct {
-	ex   *Executor
-	pool sync.Pool
-}
-
-// NewForwarder returns a Forwarder over e.
-func NewForwarder(e *Executor) *Forwarder {
-	return &Forwarder{ex: e, pool: sync.Pool{New: func() any { return &Session{Out: family.NewReply(0)} }}}
-}
-
-// Execute runs one write for a session of another node. It refuses, with nothing executed, what isn't a
-// write of that session's namespace, and everything when this node is not the primary in a view of at
-// least MinRevision.
-func (f *Forwarder) Execute(from ForwardSession, args [][]byte) ForwardReply {
-	if from.Probe {
-		return f.ex.probed(from)
-	}
-	s := f.pool.Get().(*Session)
-	defer f.pool.Put(s)
-	s.reset(from)
-	if len(args) == 0 || from.DB < 0 || from.DB >= databases {
-		return ForwardReply{Refused: malformed}
-	}
-	reply, refused, done := f.ex.forwarded(s, from, args)
-	for !done {
-		reply, refused, done = f.ex.forwarded(s, from, args)
-	}
-	if refused != "" {
-		return ForwardReply{Refused: refused}
-	}
-	return reply
-}
-
-// reset makes a pooled session that of from.
-func (s *Session) reset(from ForwardSession) {
-	s.leave(time.Time{}) // nobody waits for it to authenticate
-	s.closing, s.drop, s.apart, s.freed, s.turn, s.DB = false, false, false, nil, turn{}, from.DB
-	s.Out.Reset(64 << 10)
-	s.Out.SetProto(max(2, min(from.Proto, 3)))
-}
-
-// forwarded executes one write. It is called again until it is done.
-func (e *Executor) forwarded(s *Session, from ForwardSession, args [][]byte) (reply ForwardReply, refused string, done bool) {
-	lease, err := e.node.Acquire(from.NamespaceID)
-	if err != nil {
-		return ForwardReply{}, primaryLoading, true
-	}
-	v := lease.View()
-	var g tenant.Grant
-	ok := false
-	if from.TokenID == "" {
-		g, ok = v.OpenGrant()
-	} else {
-		g, ok = v.TokenGrant(from.TokenID, e.env.NowMS())
-	}
-	if !ok || g.NamespaceID != from.NamespaceID {
-		lease.Release()
-		s.Out.Error(string(errRevoked))
-		return ForwardReply{RESP: clone(s.Out.Bytes())}, "", true
-	}
-	if !lease.Primary() || v.Revision() < from.MinRevision {
-		lease.Release()
-		return ForwardReply{}, notPrimary(from), true
-	}
-	e.adopt(s, v, g)
-	if e.pauses.any.Load() && e.pauses.holds(s, e.env.NowMS()) {
-		lease.Release()
-		return ForwardReply{}, "the primary's clients are paused", true
-	}
-	cmds := []redcon.Command{{Args: args}}
-	sc := &s.scratch
-	sc.shares[0].plan = e.plan(sc.shares[0].plan[:0], &sc.candidate, s, lease, cmds, e.limits.RunCommands)
-	p := &sc.shares[0].plan[0]
-	if p.kind == kindAlone || p.kind == kindPlain || (p.kind == kindData && p.cmd.Flags&(family.FlagWrite|family.FlagScript) == 0) {
-		lease.Release()
-		return ForwardReply{}, onlyWrites, true
-	}
-	if s.stats.long.any.Load() > 0 || s.freed != nil {
-		if n, wait := e.barred(s, sc.shares[0].plan, cmds); n == 0 {
-			lease.Release()
-			wait(context.Background())
-			return reply, "", false
-		}
-	}
-	epoch := lease.Store().Applied().Epoch
-	n := e.single(s, lease, cmds, p.kind == kindData)
-	switch {
-	case s.turn.refused && e.leads(context.Background(), s):
-		s.turn = turn{}
-		return reply, "", false
-	case s.turn.refused:
-		return ForwardReply{}, moving, true
-	case n == 0: // because of a script
-		return reply, "", false
-	}
-	s.apart = false
-	r := ForwardReply{RESP: clone(s.Out.Bytes()), Epoch: epoch}
-	if p.kind == kindData {
-		r.Index = sc.rests // also of a write that has found something and changed nothing: the client may look at what it has found
-	}
-	return r, "", true
-}
-
-func notPrimary(from ForwardSession) string {
-	return fmt.Sprintf("the node is not the primary of revision %d", from.MinRevision)
-}
-
-func clone(b []byte) []byte { return append([]byte(nil), b...) }
 
 // forward has the primary execute the planned writes, up to one that the session's rules refuse, and returns how many
 // it has answered. Those behind them have not been executed, and are tried again.
@@ -149,19 +49,24 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 			return 1
 		}
 	}
-	f := &forwarding{s: s, plan: plan[:len(cmds)], began: e.env.Clock(), start: s.Out.Len(), group: s.group()}
-	calls, size := make([][][]byte, len(cmds)), 0
+	f := &forwarding{ex: e, s: s, cmds: cmds, plan: plan[:len(cmds)], began: e.env.Clock(), start: s.Out.Len(), group: s.group()}
+	calls := make([][][]byte, len(cmds))
 	for i := range cmds {
 		calls[i] = s.withSource(plan[i].cmd, cmds[i].Args)
-		size += len(cmds[i].Raw)
 	}
-	ctx, done := s.within(ctx, e.limits.ForwardTimeout+time.Duration(size/forwardRate)*time.Second)
-	defer done()
-	err := e.node.Forward(ctx, s.forwards(), calls, f.reply)
+	from := s.forwards()
+	f.tracked = e.trackCall(s, f.plan, cmds)
+	from.Client, from.SilenceMax = s.client(f.tracked), e.limits.ForwardTimeout
+	call, done := s.within(ctx, noDeadline)
+	err := e.node.Forward(call, from, calls, f.reply)
+	done()
+	took := f.duration(e.env.Clock())
 	rest := len(f.refused)
 	if rest > 0 && f.refused[0].final() {
 		rest = 0
 	} else if errors.Is(err, ErrNotForwarded) {
+		rest = len(calls) - f.answered
+	} else if err != nil && !s.closed.Load() && f.restOnlyReads() {
 		rest = len(calls) - f.answered
 	}
 	if f.answered > 0 {
@@ -173,6 +78,8 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	} else {
 		e.breakOff(f, err)
 	}
+	f.tracked.beforeReply(ctx, f.start)
+	f.tracked.afterReply()
 	if len(cmds) == 0 {
 		return 0
 	}
@@ -181,7 +88,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 			e.feed(s, plan[i].cmd, cmds[i].Args)
 		}
 	}
-	e.book(&share{session: s, cmds: cmds, plan: f.plan, from: f.start, done: len(cmds)}, e.env.Clock().Sub(f.began)/time.Duration(len(cmds)))
+	e.book(&share{session: s, cmds: cmds, plan: f.plan, from: f.start, done: len(cmds)}, took/time.Duration(len(cmds)))
 	return len(cmds)
 }
 
@@ -192,9 +99,14 @@ func (s *Session) forwards() ForwardSession {
 
 // forwarding is a batch that the primary executes.
 type forwarding struct {
+	ex       *Executor
 	s        *Session
 	group    *atollpb.Group
+	cmds     []redcon.Command
 	plan     []planned
+	tracked  *trackedCall
+	took     time.Duration // of the commands for which the primary has told it
+	timed    int           // these commands
 	began    time.Time
 	start    int
 	answered int
@@ -220,6 +132,47 @@ func (f *forwarding) reply(r ForwardReply) {
 	f.s.Out.RawReply(r.RESP)
 	p.failed = f.s.Out.Erred()
 	f.s.rest(&r, f.group, true)
+	f.tracked.answered(f.answered-1, &r)
+	f.ex.charge(f.s, r.scriptCost())
+	if r.Outcome != nil {
+		f.took, f.timed = f.took+time.Duration(r.Outcome.GetTookNs()), f.timed+1
+	}
+}
+
+// duration returns how long the batch counts as having taken. As for the primary's own clients, that excludes waiting for other clients and their
+// scripts. The round trip stands in where the primary hasn't told.
+func (f *forwarding) duration(now time.Time) time.Duration {
+	if f.timed > 0 && f.timed == f.answered {
+		return f.took
+	}
+	return now.Sub(f.began)
+}
+
+// restOnlyReads reports whether the commands without a reply can be repeated.
+func (f *forwarding) restOnlyReads() bool {
+	for i := f.answered + len(f.refused); i < len(f.plan); i++ {
+		if !onlyReads(f.plan[i].cmd, f.cmds[i].Args) {
+			return false
+		}
+	}
+	return true
+}
+
+// onlyReads reports whether a command that is forwarded as a write has none of the options by which it writes. A key or a pattern that is spelled like
+// such an option counts as one.
+func onlyReads(cmd *command, args [][]byte) bool {
+	lacks := func(a, b string) bool {
+		return !slices.ContainsFunc(args[1:], func(arg []byte) bool { return is(arg, a) || is(arg, b) })
+	}
+	switch cmd.Name {
+	case "sort", "georadius", "georadiusbymember":
+		return lacks("store", "storedist")
+	case "bitfield":
+		return lacks("set", "incrby")
+	case "getex":
+		return len(args) == 2
+	}
+	return false
 }
 
 // refuse answers for what was refused.
@@ -242,10 +195,11 @@ func (e *Executor) breakOff(f *forwarding, err error) {
 		e.log.Warn("a forwarded write broke off", "answered", f.answered, "calls", len(f.plan), "err", err)
 	}
 	for ; f.answered < len(f.plan); f.answered++ {
-		f.s.Out.Error(string(text))
+		if text == errMaybe && onlyReads(f.plan[f.answered].cmd, f.cmds[f.answered].Args) {
+			f.s.Out.Error(string(errReadBroke))
+		} else {
+			f.s.Out.Error(string(text))
+		}
 		f.plan[f.answered].failed = true
 	}
 }
-
-// forwardRate is the least that a network between nodes is expected to carry, in bytes per second.
-const forwardRate = 8 << 20

@@ -15,6 +15,10 @@ import (
 type Guest struct {
 	ex *Executor
 	s  *Session
+	// last is the answer to every call once the session has ended, for example by the revocation of its token.
+	last *ForwardReply
+	// refusal is why the open transaction has no room. EXEC answers with it.
+	refusal error
 }
 
 // guests are the sessions of all guests of a node.
@@ -58,6 +62,8 @@ func (e *Executor) Guest() *Guest {
 func (g *Guest) Close() {
 	g.ex.guests.remove(g.s)
 	g.s.discard()
+	g.s.remote.memory.Reset(nil)
+	g.s.Out.ChargeTo(nil)
 }
 
 // Leave ends the waiting of the command under way: its client is gone, or the node stops. Any goroutine may call it.
@@ -84,6 +90,9 @@ func (g *Guest) Execute(ctx context.Context, from ForwardSession, calls [][][]by
 	if len(calls) == 0 || slices.ContainsFunc(calls, func(args [][]byte) bool { return len(args) == 0 }) {
 		return ForwardReply{Refused: malformed}
 	}
+	if g.last != nil {
+		return *g.last
+	}
 	if !s.grant.Valid() {
 		if r, ok := g.enter(from); !ok {
 			return r
@@ -96,31 +105,100 @@ func (g *Guest) Execute(ctx context.Context, from ForwardSession, calls [][][]by
 	}
 	waits := s.turn.waits
 	for i, args := range calls {
-		s.Out.Reset(64 << 10)
-		cmds := []redcon.Command{{Args: args}}
+		s.Out.Reset(replyKeep)
+		s.actFor(o.Client)
 		if i == len(calls)-1 {
 			s.turn.waits = waits
 		}
-		for {
-			if err := e.Execute(ctx, s, cmds, func() error { return nil }); err != nil || s.drop {
-				return ForwardReply{RESP: []byte("-" + string(errMaybe) + "\r\n")}
-			}
-			if !s.turn.refused {
-				break
-			}
-			if s.hurried.Load() || !e.leads(ctx, s) {
-				return ForwardReply{Refused: moving, Args: s.turn.args}
-			}
-			s.turn.refused = false
+		if g.selects(args) || !g.charge(args) {
+			continue
+		}
+		r, ok := g.execute(ctx, args)
+		s.remote.memory.Shrink(max(0, s.remote.memory.Used()-s.multi.held()))
+		if !ok {
+			return r
 		}
 	}
-	r := ForwardReply{RESP: s.Out.Bytes()}
+	r := ForwardReply{RESP: s.takeReply(), Outcome: s.outcome()}
+	if s.closing {
+		g.last = &ForwardReply{Refused: "the session at the primary has ended"}
+	}
 	if lease, err := e.node.Acquire(s.grant.NamespaceID); err == nil {
 		at := lease.Store().Applied() // what the reply rests on, or more
 		r.Index, r.Epoch = at.Index, at.Epoch
 		lease.Release()
 	}
 	return r
+}
+
+// selects takes over the protocol and the database, which a replica sends in front of each call. They aren't the client's commands, so neither monitors
+// nor statistics see them.
+func (g *Guest) selects(args [][]byte) bool {
+	s := g.s
+	switch {
+	case s.multi.open || len(args) != 2:
+		return false
+	case is(args[0], "hello") && (is(args[1], "2") || is(args[1], "3")):
+		s.setProto(int(args[1][0] - '0'))
+	case is(args[0], "select"):
+		db, refusal := s.selected(args[1])
+		if refusal != "" {
+			return false
+		}
+		s.selectDB(db)
+	default:
+		return false
+	}
+	s.Out.OK()
+	return true
+}
+
+// charge charges the memory that a command takes in the MULTI queue, as watched keys or as a waiter. If there is no room it writes the reply, and reports
+// false. A transaction is then discarded as a whole.
+func (g *Guest) charge(args [][]byte) bool {
+	s, frame := g.s, waiterFrame
+	if s.multi.open {
+		frame = queueFrame
+	}
+	err := g.refusal
+	if err == nil {
+		err = s.remote.memory.Reach(s.multi.held() + argumentMemory(args, frame))
+	}
+	switch {
+	case err == nil:
+		return true
+	case s.multi.open && !is(args[0], "exec"):
+		g.refusal = err
+	case s.multi.open:
+		g.refusal = nil
+		s.discard()
+		s.Out.Error(execAborted + ErrorText(err))
+	default:
+		s.Out.Error(ErrorText(err))
+	}
+	return false
+}
+
+// execute executes one call. Unless ok, the session can't go on, and r answers for the calls behind it too.
+func (g *Guest) execute(ctx context.Context, args [][]byte) (r ForwardReply, ok bool) {
+	e, s := g.ex, g.s
+	cmds := []redcon.Command{{Args: args}}
+	for {
+		if err := e.Execute(ctx, s, cmds, func() error { return nil }); err != nil || s.drop {
+			return errorReply(errMaybe), false
+		}
+		if s.closing && s.view == nil { // its token is revoked
+			g.last = new(errorReply(errRevoked))
+			return *g.last, false
+		}
+		if !s.turn.refused {
+			return r, true
+		}
+		if s.hurried.Load() || !e.leads(ctx, s) {
+			return ForwardReply{Refused: moving, Args: s.turn.args}, false
+		}
+		s.turn.refused = false
+	}
 }
 
 // enter gives the guest the rights that the other session's token has in this node's view.
@@ -131,14 +209,12 @@ func (g *Guest) enter(from ForwardSession) (r ForwardReply, ok bool) {
 	}
 	defer lease.Release()
 	v := lease.View()
-	grant, ok := v.OpenGrant()
-	if from.TokenID != "" {
-		grant, ok = v.TokenGrant(from.TokenID, g.ex.env.NowMS())
-	}
-	if !ok || grant.NamespaceID != from.NamespaceID {
-		return ForwardReply{RESP: []byte("-" + string(errRevoked) + "\r\n")}, false
+	grant, ok := g.ex.grantOf(v, from)
+	if !ok {
+		return errorReply(errRevoked), false
 	}
 	g.ex.adopt(g.s, v, grant)
+	g.s.chargeNamespace()
 	return ForwardReply{}, true
 }
 

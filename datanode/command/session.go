@@ -3,6 +3,7 @@ package command
 import (
 	"cmp"
 	"context"
+	"math"
 	"net"
 	"slices"
 	"sync"
@@ -25,24 +26,28 @@ type Session struct {
 	Out  *Reply
 	Peer Peer
 
-	grant      tenant.Grant
-	view       *tenant.View // that the grant was last renewed in
-	ns         *store.Namespace
-	nsStore    *store.Store // that ns belongs to
-	durability store.Durability
-	stats      *namespaceStats
-	rules      *rules                  // nil: the namespace asks for nothing
-	wants      func(event string) bool // is one of notify
-	oneDB      bool                    // its namespace ignores SELECT
-	notify     keyevent.Classes        // of events that its namespace has told; 0: none
-	countedIn  uint64                  // the namespace that counted this connection last
-	replies    replyMode
-	again      bool // its command waits, as before
-	multi      transaction
-	turn       turn
-	visit      visiting
-	guest      bool // it belongs to a session of another node
-	inside     bool // it is an insider's, which no other node holds
+	grant        tenant.Grant
+	view         *tenant.View // that the grant was last renewed in
+	ns           *store.Namespace
+	nsStore      *store.Store // that ns belongs to
+	durability   store.Durability
+	stats        *namespaceStats
+	rules        *rules                  // nil: the namespace asks for nothing
+	wants        func(event string) bool // is one of notify
+	oneDB        bool                    // its namespace ignores SELECT
+	notify       keyevent.Classes        // of events that its namespace has told; 0: none
+	countedIn    uint64                  // the namespace that counted this connection last
+	replies      replyMode
+	again        bool // its command waits, as before
+	multi        transaction
+	turn         turn
+	visit        visiting
+	remote       remote     // of a session that belongs to one of another node
+	scriptCost   ScriptCost // of a forwarded session's scripts, until it is sent to the client's node
+	joinedWrites []bool     // which of its commands in the last cross-connection batch may have written
+	doubt        *doubt     // nil unless its last replies wait for the next epoch
+	guest        bool       // it belongs to a session of another node
+	inside       bool       // it is an insider's, which no other node holds
 	// only, unless nil, is the command that an inside session executes in place of the one that its arguments name.
 	only        *command
 	unblocked   atomic.Pointer[Error] // by CLIENT UNBLOCK there
@@ -67,16 +72,18 @@ type Session struct {
 	caching     bool // CLIENT CACHING was called for the next command
 	found       int  // messages that waited when the last command, a read, had told of what has run out; 0: it has told nothing
 
-	shared shared
-	active atomic.Int64 // Unix milliseconds of what the peer or the executor did last
-	last   atomic.Pointer[command]
-	count  atomic.Uint64 // commands
-	closer func()        // closes the connection; safe from any goroutine
-	stir   func()        // has the connection look for pushes; OnPushes'
-	closed atomic.Bool
-	waiter atomic.Pointer[waiter]
-	acks   atomic.Pointer[ackWait]
-	onWait func() func()
+	shared       shared
+	active       atomic.Int64 // Unix milliseconds of what the peer or the executor did last
+	last         atomic.Pointer[command]
+	count        atomic.Uint64 // commands
+	closer       func()        // closes the connection; safe from any goroutine
+	stir         func()        // has the connection look for pushes; OnPushes'
+	closed       atomic.Bool
+	ending       atomic.Bool // nothing is pushed to it any more: see BeginClose
+	redirectedTo atomic.Bool // it has been sent invalidations for another session
+	waiter       atomic.Pointer[waiter]
+	acks         atomic.Pointer[ackWait]
+	onWait       func() func()
 	// onPublish and onEnter are OnPublish's and OnEnter's.
 	onPublish  func() func(context.Context)
 	onEnter    func(namespace uint64)
@@ -199,10 +206,17 @@ func (s *Session) Close() {
 	s.Hurry()
 }
 
-// within returns a context that ends with ctx, after d, and when the session is closed, and what to call when
+const noDeadline = time.Duration(math.MaxInt64)
+
+// within returns a context that ends with ctx, after d unless that is noDeadline, and when the session is closed, and what to call when
 // the waiting is over.
 func (s *Session) within(ctx context.Context, d time.Duration) (context.Context, func()) {
-	ctx, cancel := context.WithTimeout(ctx, d)
+	var cancel context.CancelFunc
+	if d == noDeadline {
+		ctx, cancel = context.WithCancel(ctx)
+	} else {
+		ctx, cancel = context.WithTimeout(ctx, d)
+	}
 	s.giveUp.Store(&cancel)
 	if s.closed.Load() {
 		cancel()
@@ -354,7 +368,9 @@ func (r *Registry) Remove(s *Session) {
 func (r *Registry) Pushed() int { return int(r.pushed.bytes.Load()) }
 
 // Aside returns how many bytes the sessions hold together, beside their own buffers: what waits to be sent out of turn, and the keys that are tracked.
-func (r *Registry) Aside() int { return r.Pushed() + int(r.tracked.bytes.Load()) }
+func (r *Registry) Aside() int {
+	return r.Pushed() + int(r.tracked.bytes.Load()+r.tracked.deferred.Load())
+}
 
 // Len returns the number of sessions.
 func (r *Registry) Len() int {

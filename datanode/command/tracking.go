@@ -1,6 +1,7 @@
 package command
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"sync"
@@ -30,12 +31,14 @@ import (
 //     reply (takeOwn). The key that was read may make room for another at once, or change in another database, whose locks are others: in
 //     front of the value, that invalidation would leave a copy of which nobody knows.
 //   - Replies that give way to an error take the invalidations between them along. So all sessions of a run that fails are told to forget
-//     everything (distrustAll).
+//     everything (distrustAll). A run that is only executed again, such as one whose script touches an undeclared key, keeps them (keepsInvalidations).
 //   - Whether anybody tracks is asked once a run has its locks. Asked before, a client could begin to track and read the old value in between.
 //
 // The store tells what changes (store.Listener): each write of a run, and on a replica the rows of each entry before they are shown. So
 // scripts, transactions, waiters that are served and forwarded writes need nothing of their own. The sweeper tells of what has run out. It
 // comes up to some hundred milliseconds late, so a read that finds a key run out tells that, too.
+//
+// trackingforward.go explains how a replica tracks what its clients read on the primary.
 //
 // Everything that is known is for one generation of the store. After a full sync the rows are others, and nobody knows which: all clients
 // forget everything before anybody reads of the new generation (follow), and one that was still reading of the old one does so again.
@@ -44,22 +47,27 @@ import (
 
 // tracking is who tracks the keys of a namespace.
 type tracking struct {
-	any   atomic.Int32 // sessions that do; 0 is all that most runs look at
-	broad atomic.Int32 // prefixes
-	table trackingTable
+	any    atomic.Int32 // sessions that do; 0 is all that most runs look at
+	broad  atomic.Int32 // prefixes
+	table  trackingTable
+	recent atomic.Pointer[recentChanges] // nil until a tracking client of this replica has a read forwarded
 
 	mu       sync.RWMutex // of what follows; taken before the table's
 	trackers map[*tracker]struct{}
 	prefixes map[string]map[*tracker]struct{} // of BCAST
 	lengths  []int                            // of the prefixes, ascending
+	ofLength map[int]int                      // how many prefixes have each of these lengths
 }
 
 // tracker is a session that tracks, or did, in one namespace.
 type tracker struct {
-	session *Session
-	of      *namespaceStats
-	how     atomic.Pointer[trackingMode] // nil: it doesn't any more
-	broken  atomic.Bool                  // the session that is told instead has gone
+	session  *Session
+	of       *namespaceStats
+	how      atomic.Pointer[trackingMode] // nil: it doesn't any more
+	broken   atomic.Bool                  // the session that is told instead has gone
+	deferral atomic.Pointer[deferral]     // nil unless it has NOLOOP and a forwarded command under way
+	// inline are the spans of Out that hold invalidations between the replies of the current run. They belong to the session's goroutine.
+	inline [][2]int
 }
 
 // trackingMode is what CLIENT TRACKING was asked for. It doesn't change.
@@ -73,7 +81,7 @@ type trackingMode struct {
 func (m *trackingMode) bytes() (n int) {
 	if m != nil {
 		for _, p := range m.prefixes {
-			n += len(p) + trackingFrame
+			n += len(p) + prefixFrame
 		}
 	}
 	return n
@@ -127,6 +135,7 @@ func (t *tracker) set(how *trackingMode, account *trackingAccount) {
 		tr.any.Add(-1)
 		if delete(tr.trackers, t); len(tr.trackers) == 0 {
 			tr.table.end()
+			tr.recent.Store(nil)
 		}
 	}
 }
@@ -138,25 +147,31 @@ func (tr *tracking) enlist(t *tracker, prefixes []string, add bool) {
 		switch {
 		case add && of == nil:
 			if tr.prefixes == nil {
-				tr.prefixes = make(map[string]map[*tracker]struct{})
+				tr.prefixes, tr.ofLength = make(map[string]map[*tracker]struct{}), make(map[int]int)
 			}
 			tr.prefixes[p] = map[*tracker]struct{}{t: {}}
+			tr.countLength(len(p), 1)
 		case add:
 			of[t] = struct{}{}
 		default:
 			if delete(of, t); len(of) == 0 {
 				delete(tr.prefixes, p)
+				tr.countLength(len(p), -1)
 			}
 		}
 	}
-	if len(prefixes) > 0 {
-		tr.broad.Store(int32(len(tr.prefixes)))
-		tr.lengths = tr.lengths[:0]
-		for p := range tr.prefixes {
-			if at, known := slices.BinarySearch(tr.lengths, len(p)); !known {
-				tr.lengths = slices.Insert(tr.lengths, at, len(p))
-			}
-		}
+	tr.broad.Store(int32(len(tr.prefixes)))
+}
+
+// countLength counts a prefix of n bytes in, or with by -1 out. The lock is held.
+func (tr *tracking) countLength(n, by int) {
+	tr.ofLength[n] += by
+	switch at, known := slices.BinarySearch(tr.lengths, n); {
+	case !known:
+		tr.lengths = slices.Insert(tr.lengths, at, n)
+	case tr.ofLength[n] == 0:
+		tr.lengths = slices.Delete(tr.lengths, at, at+1)
+		delete(tr.ofLength, n)
 	}
 }
 
@@ -179,9 +194,11 @@ func (e *Executor) moveTracking(s *Session, how *trackingMode) {
 
 // changes are the keys that a command has changed, in their order.
 type changes struct {
-	names []byte
-	list  []keyChange
-	all   bool // every key may have changed
+	names  []byte
+	list   []keyChange
+	all    bool       // every key may have changed
+	index  uint64     // of the entry that a replica is applying; 0 for the changes of a run
+	report *keyReport // nil unless the run is a forwarded command of a tracking client
 }
 
 type keyChange struct {
@@ -213,7 +230,7 @@ func (c *changes) at(i int) []byte {
 // end forgets them, and lets go of what many have taken.
 func (c *changes) end() {
 	if cap(c.names) > trackingKeep || cap(c.list) > trackingKeep/16 {
-		*c = changes{}
+		c.names, c.list = nil, nil
 	}
 	c.names, c.list, c.all = c.names[:0], c.list[:0], false
 }
@@ -221,9 +238,11 @@ func (c *changes) end() {
 // trackingKeep is how much of the names of changed keys is kept from one command to the next, in bytes.
 const trackingKeep = 64 << 10
 
-// listen has the run of a transaction tell what it changes, if somebody tracks keys of its namespace. Its locks are held.
+// listen has the run of a transaction tell what it changes, if somebody tracks keys of its namespace, here or on the replica that has forwarded it. Its locks are held.
 func (sc *scratch) listen(st *namespaceStats) {
-	if st.tracking.any.Load() == 0 {
+	if sc.changes.report != nil {
+		sc.changes.report.restart()
+	} else if st.tracking.any.Load() == 0 {
 		return
 	}
 	if sc.heard == nil {
@@ -237,7 +256,10 @@ func (sc *scratch) listen(st *namespaceStats) {
 // tracked tells of what a call has changed, and remembers what it has read.
 func (e *Executor) tracked(sc *scratch, c *Ctx, cmd *command) {
 	s, ch := c.Session, c.changes
-	if len(ch.list) > 0 || ch.all {
+	if ch.report != nil {
+		ch.report.record(sc, c, cmd)
+	}
+	if (len(ch.list) > 0 || ch.all) && s.stats.tracking.any.Load() > 0 {
 		by := s
 		if c.Flags&family.FlagWrite == 0 { // it has only found out
 			by = nil
@@ -247,7 +269,7 @@ func (e *Executor) tracked(sc *scratch, c *Ctx, cmd *command) {
 			s.found = s.Pushes().count()
 		}
 	}
-	if cmd.Flags&family.FlagReadOnly != 0 && cmd.Group != scripting && s.remembers() {
+	if cmd.readsKeys() && s.tracks().remembers(s.caching) {
 		t := s.tracker.Load()
 		sc.positions = cmd.Keys.Positions(c.Args, sc.positions[:0])
 		for _, at := range sc.positions {
@@ -260,10 +282,12 @@ func (e *Executor) tracked(sc *scratch, c *Ctx, cmd *command) {
 // scripting is the group of commands that run scripts. Their keys are only declared: what a script reads is tracked by itself.
 const scripting = "scripting"
 
-// remembers reports whether what the session reads now is to be remembered.
-func (s *Session) remembers() bool {
-	how := s.tracks()
-	return how != nil && !how.bcast && (!how.optIn || s.caching) && !(how.optOut && s.caching)
+// readsKeys reports whether clients may cache what the command reads of its keys.
+func (c *command) readsKeys() bool { return c.Flags&family.FlagReadOnly != 0 && c.Group != scripting }
+
+// remembers reports whether a read is to be remembered, given whether CLIENT CACHING was called for it. A nil mode remembers nothing.
+func (m *trackingMode) remembers(caching bool) bool {
+	return m != nil && !m.bcast && (!m.optIn || caching) && !(m.optOut && caching)
 }
 
 // remember notes that a session has a copy of a key. Where there is no room for that, others' copies go.
@@ -272,10 +296,7 @@ func (e *Executor) remember(t *tracker, key []byte, ended bool) {
 		return
 	}
 	a := &e.sessions.tracked
-	for range trackingEvicts {
-		if !a.full() {
-			return
-		}
+	for evicted, freed := 0, 0; a.full() && (evicted < trackingEvicts || freed < len(key)); evicted++ {
 		from := a.largest()
 		if from == nil {
 			return
@@ -285,6 +306,7 @@ func (e *Executor) remember(t *tracker, key []byte, ended bool) {
 			return
 		}
 		a.evicted.Add(1)
+		freed += len(name) + trackingFrame
 		e.invalidate(to, &invalidation{of: &from.of.hub.account, keys: [][]byte{[]byte(name)}})
 	}
 }
@@ -301,7 +323,7 @@ func (c *changes) ended(key []byte) bool {
 
 // uncache ends what CLIENT CACHING has said of the next command, which may be a transaction.
 func (s *Session) uncache(cmd *command) {
-	if s.caching && !s.multi.open && !s.again && (cmd == nil || !strings.HasPrefix(cmd.full, "client|")) {
+	if s.caching && !s.multi.open && !s.again && !s.turn.refused && (cmd == nil || !strings.HasPrefix(cmd.full, "client|")) {
 		s.caching = false
 	}
 }
@@ -312,8 +334,17 @@ func (s *Session) Watches() bool { return s.Subscribed() || s.monitoring.Load() 
 // takeInvalidations writes what has come for the session to its replies. The locks of what its commands read are held: nothing of that can change
 // any more. First says that the session has none of this run's replies yet: from then on what comes is held back.
 func (s *Session) takeInvalidations(first bool) {
-	if p := s.Pushes(); p != nil && (first || p.Held() > 0) && s.replies == replyOn && s.tracker.Load() != nil {
-		p.hold(s.Out)
+	p, t := s.Pushes(), s.tracker.Load()
+	if p == nil || t == nil {
+		return
+	}
+	if first {
+		t.inline = t.inline[:0]
+	}
+	if from := s.Out.Len(); (first || p.Held() > 0) && s.replies == replyOn {
+		if p.hold(s.Out); !first {
+			t.inline = append(t.inline, [2]int{from, s.Out.Len()})
+		}
 	}
 }
 
@@ -324,9 +355,40 @@ func (s *Session) takeOwn(at int) {
 		end := s.Out.Len()
 		s.Pushes().write(s.Out, s.found)
 		s.Out.PutBefore(at, end)
+		if t := s.tracker.Load(); t != nil {
+			t.inline = append(t.inline, [2]int{at, at + s.Out.Len() - end})
+		}
 	}
 	s.found = 0
 	s.takeInvalidations(false)
+}
+
+// keepsInvalidations reports whether the sessions of a run that has ended with err may keep their caches. A run that is about to be executed again loses
+// its replies, so the invalidations between them are moved in front of the run.
+func (e *Executor) keepsInvalidations(shares []share, lease Lease, err error) bool {
+	switch {
+	case e.followed.Load() != lease.Store():
+		return false
+	case err == nil || errors.Is(err, errChanged):
+		return true
+	case !errors.Is(err, errGivenUp) && !errors.Is(err, errSplit):
+		return false
+	}
+	for i := range shares {
+		sh := &shares[i]
+		out, t := sh.session.Out, sh.session.tracker.Load()
+		if t == nil || sh.done == 0 || len(t.inline) == 0 {
+			continue
+		}
+		if out.Overflowed() {
+			return false
+		}
+		for _, span := range t.inline {
+			sh.from += copy(out.Bytes()[sh.from:], out.Bytes()[span[0]:span[1]])
+		}
+		t.inline = t.inline[:0]
+	}
+	return true
 }
 
 // distrust has a session forget everything that it has copies of.
@@ -396,6 +458,9 @@ func (e *Executor) trackingListeners() (of func(namespace uint64) store.Listener
 	}
 	return of, func() {
 		for st, ch := range all {
+			if data := e.followed.Load(); data != nil {
+				ch.index = data.Applied().Index + 1 // entries are applied one by one, and this one is about to be
+			}
 			e.tellChanges(st, ch, nil)
 		}
 	}

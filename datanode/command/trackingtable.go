@@ -16,11 +16,13 @@ const (
 	// trackingFrame is what a key takes beside its name, and trackerFrame what each session does that has read it, in bytes, about.
 	trackingFrame = 128
 	trackerFrame  = 16
+	// prefixFrame is what a BCAST prefix takes beside its name, in bytes, about.
+	prefixFrame = 256
 	// trackersFew are looked through one by one.
 	trackersFew = 32
 	// trackingMost is tracking-table-max-keys until CONFIG SET.
 	trackingMost = 1_000_000
-	// trackingEvicts is how many keys make room for one.
+	// trackingEvicts is how many keys make room for one, unless its name takes more than they do.
 	trackingEvicts = 16
 )
 
@@ -52,13 +54,14 @@ type copies struct {
 
 // trackingAccount is what the tables of a node take.
 type trackingAccount struct {
-	clients atomic.Int32 // sessions that track
-	keys    atomic.Int64
-	bytes   atomic.Int64
-	evicted atomic.Uint64 // keys that made room for others
-	sent    atomic.Uint64 // invalidations
-	most    atomic.Int64  // keys; 0 is no bound
-	memory  *atomic.Int64 // client-memory
+	clients  atomic.Int32 // sessions that track
+	keys     atomic.Int64
+	bytes    atomic.Int64
+	deferred atomic.Int64  // bytes of invalidations that wait for the replies to NOLOOP clients
+	evicted  atomic.Uint64 // keys that made room for others
+	sent     atomic.Uint64 // invalidations
+	most     atomic.Int64  // keys; 0 is no bound
+	memory   *atomic.Int64 // client-memory
 
 	mu     sync.Mutex
 	tables map[*trackingTable]struct{}

@@ -13,9 +13,10 @@ const invalidated = "__redis__:invalidate"
 
 // invalidation is what is sent of one or more keys, nil for all. It is encoded once for each protocol.
 type invalidation struct {
-	of   *pushAccount
-	keys [][]byte
-	resp [2]*message
+	of    *pushAccount
+	keys  [][]byte
+	index uint64 // of the entry that has changed the keys, if a replica is applying it
+	resp  [2]*message
 }
 
 func (n *invalidation) in(proto int32) *message {
@@ -66,23 +67,27 @@ func (e *Executor) tellChanges(st *namespaceStats, ch *changes, by *Session) {
 		return
 	}
 	var all [][]byte
-	broad := st.tracking.broad.Load() > 0
+	broad, recent := st.tracking.broad.Load() > 0, st.tracking.recent.Load()
 	for i := range ch.list {
 		key := ch.at(i)
+		if recent != nil && ch.index != 0 {
+			slot := recent.of(key)
+			slot.Store(max(slot.Load(), ch.index))
+		}
 		if to := st.tracking.table.changed(key, ch.list[i].what, by); len(to) > 0 {
-			e.invalidate(to, &invalidation{of: &st.hub.account, keys: [][]byte{key}})
+			e.invalidate(to, &invalidation{of: &st.hub.account, keys: [][]byte{key}, index: ch.index})
 		}
 		if broad {
 			all = append(all, key)
 		}
 	}
 	if broad {
-		e.tellBroadly(st, all, by)
+		e.tellBroadly(st, all, by, ch.index)
 	}
 }
 
 // tellBroadly tells who tracks by prefixes, of each prefix in one message.
-func (e *Executor) tellBroadly(st *namespaceStats, keys [][]byte, by *Session) {
+func (e *Executor) tellBroadly(st *namespaceStats, keys [][]byte, by *Session, index uint64) {
 	slices.SortFunc(keys, bytes.Compare)
 	keys = slices.CompactFunc(keys, bytes.Equal)
 	tr := &st.tracking
@@ -106,7 +111,7 @@ func (e *Executor) tellBroadly(st *namespaceStats, keys [][]byte, by *Session) {
 				to = append(to, t)
 			}
 		}
-		e.invalidate(to, &invalidation{of: &st.hub.account, keys: found[prefix]})
+		e.invalidate(to, &invalidation{of: &st.hub.account, keys: found[prefix], index: index})
 	}
 }
 
@@ -119,6 +124,7 @@ func (e *Executor) tellEverything(st *namespaceStats) {
 	tr.mu.RLock()
 	to := slices.Collect(maps.Keys(tr.trackers))
 	tr.mu.RUnlock()
+	tr.recent.Store(nil)
 	tr.table.clear()
 	e.invalidate(to, &invalidation{of: &st.hub.account})
 }
@@ -129,7 +135,7 @@ func (e *Executor) invalidate(to []*tracker, n *invalidation) {
 	size := 0
 	for _, t := range to {
 		how := t.how.Load()
-		if how == nil {
+		if how == nil || t.deferral.Load().take(n, how) {
 			continue
 		}
 		target := t.session
@@ -150,6 +156,9 @@ func (e *Executor) invalidate(to []*tracker, n *invalidation) {
 			e.cutSlow(target)
 			continue
 		}
+		if how.redirect != 0 && target.ends() { // since redirected has looked
+			e.redirectBroke(t, how)
+		}
 		size += len(m.resp)
 		e.sessions.tracked.sent.Add(1)
 	}
@@ -161,9 +170,42 @@ func (e *Executor) invalidate(to []*tracker, n *invalidation) {
 // redirected returns the session that is told instead of one that tracks. If it has gone, the one that tracks is told that.
 func (e *Executor) redirected(t *tracker, how *trackingMode) *Session {
 	target := e.sessions.find(how.redirect)
-	if target != nil && target.sharedGrant().NamespaceID == t.of.id {
-		return target
+	if target == nil || target.ends() || target.sharedGrant().NamespaceID != t.of.id {
+		e.redirectBroke(t, how)
+		return nil
 	}
+	target.redirectedTo.Store(true)
+	return target
+}
+
+// ends reports whether what is pushed to the session now may never be sent. Any goroutine may ask.
+func (s *Session) ends() bool { return s.ending.Load() || s.closed.Load() }
+
+// BeginClose is called as soon as a connection is bound to end, before its last reply is sent: the session stays registered for a while after that. Clients
+// that redirect their invalidations to it are told that the redirection is broken, from now on, and at once if something is still waiting to be sent.
+func (e *Executor) BeginClose(s *Session) {
+	if s.ending.Swap(true) || !s.redirectedTo.Load() || s.stats == nil || s.Pushes() == nil || !s.Pushes().undelivered() {
+		return
+	}
+	tr := &s.stats.tracking
+	tr.mu.RLock()
+	defer tr.mu.RUnlock()
+	for t := range tr.trackers {
+		if how := t.how.Load(); how != nil && how.redirect == s.ID {
+			e.redirectBroke(t, how)
+		}
+	}
+}
+
+// undelivered reports whether messages are waiting, or were dropped because too many were.
+func (p *Pushes) undelivered() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.overflow || len(p.waiting) > 0
+}
+
+// redirectBroke tells a tracking session that an invalidation could not be sent to the session which it redirects to.
+func (e *Executor) redirectBroke(t *tracker, how *trackingMode) {
 	t.broken.Store(true)
 	if p := t.session.Pushes(); p != nil && p.proto.Load() >= 3 {
 		b := redcon.AppendBulkString([]byte(">2\r\n"), "tracking-redir-broken")
@@ -173,5 +215,4 @@ func (e *Executor) redirected(t *tracker, how *trackingMode) *Session {
 			e.cutSlow(t.session)
 		}
 	}
-	return nil
 }

@@ -115,7 +115,11 @@ func (e *Executor) holdRun(shares []share, lease Lease) bool {
 	}
 	for i := range shares {
 		shares[i].undo()
-		shares[i].done, shares[i].session.again = 0, false
+		s := shares[i].session
+		shares[i].done, s.again = 0, false
+		if how := s.tracks(); how != nil {
+			s.caching = how.optIn // the run has used CLIENT CACHING up, and tracking a key too many is harmless
+		}
 	}
 	return true
 }

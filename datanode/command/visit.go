@@ -78,18 +78,30 @@ func (e *Executor) visits(ctx context.Context, s *Session, cmds []redcon.Command
 			return 1
 		}
 	}
+	var took time.Duration
 	if exec && (s.multi.watched.Len() > 0 || s.visit.lost) { // of a node that was the primary then
 		s.Out.NullArray()
 		s.discard()
 	} else {
-		r, err := e.callThere(ctx, s, p, cmds[0].Args)
+		tracked := e.trackCall(s, plan, cmds)
+		r, err := e.callThere(ctx, s, p, cmds[0].Args, s.client(tracked))
+		if took = time.Duration(r.Outcome.GetTookNs()); r.Outcome == nil && !p.cmd.Blocks(cmds[0].Args) {
+			took = e.elapsed() - began
+		}
+		if err == nil && r.Refused == "" {
+			tracked.answered(0, &r)
+		}
+		tracked.beforeReply(ctx, sh.from)
 		if e.retries(s, p, cmds[0].Args, group, &r, err) {
 			s.turn.args = r.Args
 			return 0
 		}
+		e.charge(s, r.scriptCost())
 		e.receive(s, p, cmds[0].Args, group, &r, err)
 		e.doubtAcks(s, p, sh.from)
+		tracked.afterReply()
 	}
+	s.uncache(p.cmd)
 	if s.visit.watches == 0 {
 		s.endVisit()
 	}
@@ -97,36 +109,31 @@ func (e *Executor) visits(ctx context.Context, s *Session, cmds []redcon.Command
 	if e.sessions.monitors.any.Load() {
 		e.feed(s, p.cmd, cmds[0].Args)
 	}
-	e.book(&sh, e.elapsed()-began)
+	e.book(&sh, took)
 	return 1
 }
 
-// callForever is the time of a call that waits for other clients.
-const callForever = 100 * 365 * 24 * time.Hour
-
 // callThere asks the primary, and returns its answer.
-func (e *Executor) callThere(ctx context.Context, s *Session, p *planned, args [][]byte) (ForwardReply, error) {
+func (e *Executor) callThere(ctx context.Context, s *Session, p *planned, args [][]byte, client *atollpb.ForwardClient) (ForwardReply, error) {
 	if s.visit.at == nil {
 		s.visit.at = e.node.Visit(s.forwards())
 	}
 	calls := [][][]byte{{[]byte("HELLO"), strconv.AppendInt(nil, int64(s.Out.Proto()), 10)}, {[]byte("SELECT"), strconv.AppendInt(nil, int64(s.DB), 10)}}
-	most := e.limits.ForwardTimeout
 	if s.executes(p) {
 		travelling, ok := e.travelling(s)
 		if !ok {
 			return ForwardReply{}, ErrNoVisits
 		}
 		calls = append(calls, travelling...)
-		most += time.Duration(s.multi.bytes/forwardRate) * time.Second
 	}
 	calls = append(calls, args)
-	o := VisitOptions{MinRevision: s.view.Revision(), LastWrite: s.lastWrite.index}
+	o := VisitOptions{MinRevision: s.view.Revision(), LastWrite: s.lastWrite.index, SilenceMax: e.limits.ForwardTimeout, Client: client}
 	if p.cmd.Blocks(args) {
 		now := e.env.Clock()
 		if s.turn.waits.IsZero() {
 			s.turn.waits = now
 		}
-		o.Waited, most = now.Sub(s.turn.waits), callForever
+		o.Waited, o.SilenceMax = now.Sub(s.turn.waits), 0 // it ends with the connection to the primary, or with a failover
 		defer e.holdUp(s)()
 		if s.onWait != nil {
 			defer s.onWait()()
@@ -134,9 +141,9 @@ func (e *Executor) callThere(ctx context.Context, s *Session, p *planned, args [
 		s.visit.call.Store(&visitCall{at: s.visit.at})
 		defer s.visit.call.Store(nil)
 	}
-	ctx, done := s.within(ctx, most)
+	ctx, done := s.within(ctx, noDeadline)
 	defer done()
-	if most == callForever && s.hurried.Load() {
+	if p.cmd.Blocks(args) && s.hurried.Load() {
 		return ForwardReply{}, ErrNotForwarded
 	}
 	return s.visit.at.Call(ctx, calls, o)
@@ -150,7 +157,7 @@ func (e *Executor) retries(s *Session, p *planned, args [][]byte, g *atollpb.Gro
 	}
 	s.endVisit()
 	s.visit.lost = s.visit.watches > 0
-	if errors.Is(err, ErrNoVisits) || s.hurried.Load() || s.closed.Load() || !repeatable(s, p, args, err) {
+	if errors.Is(err, ErrNoVisits) || s.hurried.Load() || s.closed.Load() || !e.repeatable(s, p, args, err) {
 		return false
 	}
 	if s.executes(p) && s.visit.watches > 0 {
@@ -160,14 +167,36 @@ func (e *Executor) retries(s *Session, p *planned, args [][]byte, g *atollpb.Gro
 }
 
 // repeatable reports whether a call without an answer has certainly changed nothing, and would mean the same another time.
-func repeatable(s *Session, p *planned, args [][]byte, err error) bool {
+func (e *Executor) repeatable(s *Session, p *planned, args [][]byte, err error) bool {
 	switch {
 	case err == nil || errors.Is(err, ErrNotForwarded):
 		return true
 	case p.cmd.Name == "xread": // the primary alone knew what $ or + stood for: the next one would pass over the entries since then
 		return !slices.ContainsFunc(args, func(a []byte) bool { return string(a) == "$" || string(a) == "+" })
 	}
-	return !s.mayWrite(p)
+	return !e.mayHaveWritten(s, p)
+}
+
+// mayHaveWritten is mayWrite for a call without a reply. It looks at each command of a transaction, so that one which only reads never answers MAYBE.
+func (e *Executor) mayHaveWritten(s *Session, p *planned) bool {
+	if !s.executes(p) {
+		return s.mayWrite(p)
+	}
+	lease, err := e.node.Acquire(s.grant.NamespaceID)
+	if err != nil {
+		return s.mayWrite(p)
+	}
+	defer lease.Release()
+	for i := range s.multi.cmds {
+		q := candidate{ex: e, session: s, args: s.multi.cmds[i].Args, store: lease.Store()}
+		if q.cmd = e.called(s, q.args); q.cmd == nil {
+			continue
+		}
+		if q.cmd.Flags&family.FlagScript != 0 && q.scriptWrites() || writesOrPublishes(q.cmd.Flags) && !onlyReads(q.cmd, q.args) {
+			return true
+		}
+	}
+	return false
 }
 
 // mayWrite reports whether a call may change something at the primary. The plan of EXEC has FlagWrite if a queued command has it, which scripts don't.
@@ -181,13 +210,15 @@ func (e *Executor) receive(s *Session, p *planned, args [][]byte, g *atollpb.Gro
 	switch {
 	case p.cmd.Blocks(args) && string(r.RESP) == "-"+string(errMaybe)+"\r\n":
 		s.drop = true // as below, and as the primary does with its own clients
+	case string(r.RESP) == "-"+string(errMaybe)+"\r\n" && !e.mayHaveWritten(s, p):
+		s.refuse(&planned{cmd: p.cmd, refusal: string(errReadBroke)})
 	case err == nil && r.Refused == "":
 		s.rest(r, g, s.mayWrite(p))
 		if p.cmd.Flags&family.FlagWatch != 0 && string(r.RESP) == "+OK\r\n" {
 			s.watchesThere(args)
 		}
 		if exec {
-			e.executed(s, r.RESP)
+			e.executed(s, p, r.RESP)
 			return
 		}
 		s.Out.Erred()
@@ -204,7 +235,7 @@ func (e *Executor) receive(s *Session, p *planned, args [][]byte, g *atollpb.Gro
 			refusal = errWaitAOF
 		}
 		s.refuse(&planned{cmd: p.cmd, refusal: string(refusal)})
-	case !repeatable(s, p, args, err):
+	case !e.repeatable(s, p, args, err):
 		e.log.Warn("a forwarded command broke off", "command", p.cmd.full, "err", err)
 		if exec {
 			s.discard()

@@ -62,7 +62,7 @@ func (e *Executor) travelling(s *Session) (calls [][][]byte, ok bool) {
 }
 
 // executed answers EXEC with what the primary has, and what this node executes of the transaction.
-func (e *Executor) executed(s *Session, resp []byte) {
+func (e *Executor) executed(s *Session, exec *planned, resp []byte) {
 	defer s.discard()
 	t := &s.multi
 	replies, ok := elements(resp)
@@ -90,7 +90,11 @@ func (e *Executor) executed(s *Session, resp []byte) {
 		if err == nil {
 			lease.Release()
 		}
-		s.Out.Error(string(errMaybe))
+		if e.mayHaveWritten(s, exec) {
+			s.Out.Error(string(errMaybe))
+		} else {
+			s.Out.Error(string(errReadBroke))
+		}
 		return
 	}
 	defer lease.Release()

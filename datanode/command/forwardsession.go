@@ -1,0 +1,197 @@
+package command
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/budget"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/tidwall/redcon"
+)
+
+// The primary's side of forwarding. forward.go has the replica's.
+
+// Forwarder executes on the primary what replicas pass on. It is safe for concurrent use.
+type Forwarder struct {
+	ex   *Executor
+	pool sync.Pool
+}
+
+// NewForwarder returns a Forwarder over e.
+func NewForwarder(e *Executor) *Forwarder {
+	return &Forwarder{ex: e, pool: sync.Pool{New: func() any { return &Session{Out: family.NewReply(0)} }}}
+}
+
+// Execute runs one write for a session of another node. It refuses, with nothing executed, what isn't a
+// write of that session's namespace, and everything when this node is not the primary in a view of at
+// least MinRevision.
+func (f *Forwarder) Execute(from ForwardSession, args [][]byte) ForwardReply {
+	reply, release := f.ExecuteHeld(context.Background(), from, args)
+	release()
+	return reply
+}
+
+// ExecuteHeld is Execute for a reply that has yet to cross the network: its memory stays charged to the namespace until release is called. That also
+// bounds what replicas are receiving, which they can't charge before it has arrived. If ctx ends while the command waits for a script, it is refused.
+func (f *Forwarder) ExecuteHeld(ctx context.Context, from ForwardSession, args [][]byte) (reply ForwardReply, release func()) {
+	switch {
+	case from.Probe:
+		return f.ex.probed(from), func() {}
+	case len(args) == 0 || from.DB < 0 || from.DB >= databases:
+		return ForwardReply{Refused: malformed}, func() {}
+	}
+	s := f.pool.Get().(*Session)
+	s.reset(from)
+	for done := false; !done; {
+		reply, done = f.ex.forwarded(ctx, s, from, args)
+	}
+	s.remote.memory.Reset(nil)
+	return reply, func() {
+		s.Out.ChargeTo(nil)
+		f.pool.Put(s)
+	}
+}
+
+// reset makes a pooled session that of from.
+func (s *Session) reset(from ForwardSession) {
+	s.leave(time.Time{}) // nobody waits for it to authenticate
+	s.closing, s.drop, s.apart, s.freed, s.turn, s.DB = false, false, false, nil, turn{}, from.DB
+	s.Out.Reset(replyKeep)
+	s.Out.SetProto(max(2, min(from.Proto, 3)))
+	s.actFor(from.Client)
+}
+
+// replyKeep is the largest reply buffer that a session without a connection keeps for its next command, in bytes.
+const replyKeep = 64 << 10
+
+// forwarded executes one write. It is called again until it is done.
+func (e *Executor) forwarded(ctx context.Context, s *Session, from ForwardSession, args [][]byte) (reply ForwardReply, done bool) {
+	lease, err := e.node.Acquire(from.NamespaceID)
+	if err != nil {
+		return ForwardReply{Refused: primaryLoading}, true
+	}
+	if reply, ok := e.admit(s, lease, from, args); !ok {
+		lease.Release()
+		return reply, true
+	}
+	cmds := []redcon.Command{{Args: args}}
+	sc := &s.scratch
+	p := &e.planOwn(sc, s, lease, cmds)[0]
+	if p.kind == kindAlone || p.kind == kindPlain || (p.kind == kindData && p.cmd.Flags&(family.FlagWrite|family.FlagScript) == 0) {
+		lease.Release()
+		return ForwardReply{Refused: onlyWrites}, true
+	}
+	if s.stats.long.any.Load() > 0 || s.freed != nil {
+		if n, wait := e.barred(s, sc.shares[0].plan, cmds); n == 0 {
+			lease.Release()
+			wait(ctx)
+			return ForwardReply{Refused: abandoned}, s.drop
+		}
+	}
+	epoch := lease.Store().Applied().Epoch
+	n := e.single(s, lease, cmds, p.kind == kindData)
+	e.resolveDoubt(ctx, s)
+	switch {
+	case s.turn.refused && e.leads(ctx, s):
+		s.turn = turn{}
+		return reply, false
+	case s.turn.refused:
+		return ForwardReply{Refused: moving}, true
+	case n == 0: // because of a script
+		return reply, false
+	}
+	s.apart = false
+	reply = ForwardReply{RESP: s.takeReply(), Epoch: epoch, Outcome: s.outcome()}
+	if p.kind == kindData {
+		reply.Index = sc.rests // also of a write that has found something and changed nothing: the client may look at what it has found
+	}
+	return reply, true
+}
+
+// admit gives a pooled session the rights of from, and charges its arguments. Otherwise it returns the reply.
+func (e *Executor) admit(s *Session, lease Lease, from ForwardSession, args [][]byte) (reply ForwardReply, ok bool) {
+	v := lease.View()
+	g, ok := e.grantOf(v, from)
+	switch {
+	case !ok:
+		return errorReply(errRevoked), false
+	case !lease.Primary() || v.Revision() < from.MinRevision:
+		return ForwardReply{Refused: otherPrimary}, false
+	}
+	e.adopt(s, v, g)
+	if e.pauses.any.Load() && e.pauses.holds(s, e.env.NowMS()) {
+		return ForwardReply{Refused: "the primary's clients are paused"}, false
+	}
+	s.chargeNamespace()
+	if err := s.remote.memory.Reach(argumentMemory(args, queueFrame)); err != nil {
+		return errorReply(err), false
+	}
+	return ForwardReply{}, true
+}
+
+// grantOf returns the rights that the token of another node's session has in this node's view.
+func (e *Executor) grantOf(v *tenant.View, from ForwardSession) (g tenant.Grant, ok bool) {
+	if from.TokenID == "" {
+		g, ok = v.OpenGrant()
+	} else {
+		g, ok = v.TokenGrant(from.TokenID, e.env.NowMS())
+	}
+	return g, ok && g.NamespaceID == from.NamespaceID
+}
+
+// errorReply answers a command that was not executed.
+func errorReply(err error) ForwardReply {
+	return ForwardReply{RESP: redcon.AppendError(nil, ErrorText(err)), Outcome: new(atollpb.ForwardOutcome)}
+}
+
+// remote is the state of a session that executes commands for a client of a replica. No connection accounts for its memory.
+type remote struct {
+	took   time.Duration // the last command, without waiting
+	memory budget.Meter  // arguments, the MULTI queue and watched keys
+}
+
+// actFor takes over the state of the client's own session for the next command. A replica of an earlier release sends none.
+func (s *Session) actFor(client *atollpb.ForwardClient) {
+	s.Peer.Remote, s.remote.took, s.scriptCost = client.GetAddr(), 0, ScriptCost{}
+	s.setName(client.GetName())
+	s.scratch.changes.report = newKeyReport(client)
+}
+
+// chargeNamespace has the session's arguments and replies charged to its namespace from now on.
+func (s *Session) chargeNamespace() {
+	s.remote.memory.Reset(s.Memory())
+	s.Out.ChargeTo(s.Memory())
+}
+
+// argumentMemory returns the memory of a command whose arguments each take frame bytes besides their own.
+func argumentMemory(args [][]byte, frame int) (n int) {
+	for _, a := range args {
+		n += len(a) + frame
+	}
+	return n
+}
+
+// takeReply returns the reply in memory that the session doesn't reuse. A large reply is not copied, and stays charged until the next Reset of Out.
+func (s *Session) takeReply() []byte {
+	if s.Out.Len() > largeReply {
+		return s.Out.Take()
+	}
+	return append([]byte(nil), s.Out.Bytes()...)
+}
+
+// largeReply is the size above which a reply's buffer is no longer one of a pool, in bytes.
+const largeReply = 256 << 10
+
+// outcome returns what the client's node has to know about the last command besides its reply.
+func (s *Session) outcome() *atollpb.ForwardOutcome {
+	sc := &s.scratch
+	o := &atollpb.ForwardOutcome{
+		TookNs: int64(s.remote.took), Keys: sc.changes.report.message(&sc.tx),
+		ScriptCommands: s.scriptCost.Commands, ScriptInBytes: s.scriptCost.InBytes, ScriptOutBytes: s.scriptCost.OutBytes,
+	}
+	sc.changes.report = nil
+	return o
+}

@@ -1,0 +1,117 @@
+package command
+
+import (
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// keyReportBytesMax bounds the keys that are reported for one forwarded command, each with trackingFrame. Beyond it the client is told to drop its whole
+// cache.
+const keyReportBytesMax = 1 << 20
+
+// keyReport collects, on the primary, the keys that a forwarded command accesses. trackingforward.go explains what the replica does with them.
+type keyReport struct {
+	reads, writes bool // what the replica has asked for
+	keys          map[string]keyAccess
+	bytes         int
+	index         uint64 // the last applied entry while the run held its locks
+	wrote         bool
+	incomplete    bool
+}
+
+// keyAccess is what a run has done with a key.
+type keyAccess uint8
+
+const (
+	accessRead        keyAccess = 1 << iota
+	accessOverwritten           // changed after a read
+	accessWritten               // by the client's own command
+	accessShared                // by another client's blocked command, which the run has served
+)
+
+// newKeyReport returns nil unless the client's node asks for keys.
+func newKeyReport(client *atollpb.ForwardClient) *keyReport {
+	if !client.GetReportReads() && !client.GetReportWrites() {
+		return nil
+	}
+	return &keyReport{reads: client.GetReportReads(), writes: client.GetReportWrites()}
+}
+
+// restart forgets an earlier attempt of the command.
+func (r *keyReport) restart() { *r = keyReport{reads: r.reads, writes: r.writes} }
+
+// record notes what one call has changed and read. The run holds the locks of these keys.
+func (r *keyReport) record(sc *scratch, c *Ctx, cmd *command) {
+	ch := c.changes
+	r.index = c.lease.Store().Applied().Index
+	if c.Flags&family.FlagWrite != 0 {
+		r.wrote = r.wrote || ch.all || len(ch.list) > 0
+		r.incomplete = r.incomplete || ch.all && len(r.keys) > 0
+		for i := range ch.list {
+			r.changed(ch.at(i), c.waiter != nil)
+		}
+	}
+	if r.reads && c.waiter == nil && cmd.readsKeys() {
+		sc.positions = cmd.Keys.Positions(c.Args, sc.positions[:0])
+		for _, at := range sc.positions {
+			r.add(c.Args[at], accessRead)
+		}
+	}
+}
+
+func (r *keyReport) changed(key []byte, byWaiter bool) {
+	if r.keys[string(key)]&accessRead != 0 {
+		r.add(key, accessOverwritten)
+	}
+	switch {
+	case !r.writes:
+	case byWaiter:
+		r.add(key, accessShared)
+	default:
+		r.add(key, accessWritten)
+	}
+}
+
+func (r *keyReport) add(key []byte, access keyAccess) {
+	before := r.keys[string(key)]
+	if before == 0 {
+		r.bytes += len(key) + trackingFrame
+	}
+	if r.incomplete = r.incomplete || r.bytes > keyReportBytesMax; r.incomplete || before&access != 0 {
+		return
+	}
+	if r.keys == nil {
+		r.keys = make(map[string]keyAccess)
+	}
+	r.keys[string(key)] = before | access
+}
+
+// message returns the report of the run that tx has ended; nil for a nil report.
+func (r *keyReport) message(tx *store.Tx) *atollpb.KeyReport {
+	switch {
+	case r == nil:
+		return nil
+	case r.incomplete:
+		return &atollpb.KeyReport{Incomplete: true}
+	}
+	m := &atollpb.KeyReport{Index: r.index}
+	committed := r.wrote && tx.Index() > 0
+	if committed {
+		m.Index = tx.Index()
+	}
+	for name, access := range r.keys {
+		key := []byte(name)
+		own := access&(accessWritten|accessShared) == accessWritten
+		if own && committed {
+			m.Written = append(m.Written, key)
+		}
+		switch {
+		case access&accessOverwritten != 0 && !own: // own is known only for NOLOOP, which keeps the client's copy
+			m.Overwritten = append(m.Overwritten, key)
+		case access&accessRead != 0:
+			m.Read = append(m.Read, key)
+		}
+	}
+	return m
+}
