@@ -1,0 +1,37 @@
+package integration
+
+import (
+	"context"
+	"syscall"
+	"testing"
+
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// TestGroupOfOneKeepsItsEpoch pauses the only data node until the metadata leader reports the group as stuck. No failover begins, and the node
+// then goes on in the same epoch.
+func TestGroupOfOneKeepsItsEpoch(t *testing.T) {
+	t.Parallel()
+	g := startMembers(t, 1)
+	node, token := g.nodes[g.settled()], g.meta.createNamespace("tenant")
+	epoch := func(what string, stuck bool) (epoch uint64) {
+		g.await(what, func(s adminapi.GroupStatus) bool {
+			if epoch = s.Epoch; s.LastFailover != nil {
+				t.Fatalf("a failover has begun, although no other node may lead: %+v", *s.LastFailover)
+			}
+			return (s.Stuck != "") == stuck
+		})
+		return epoch
+	}
+	before := epoch("seeing the primary", false)
+	must(t, node.cmd.Process.Signal(syscall.SIGSTOP))
+	epoch("noticing the silence", true)
+	must(t, node.cmd.Process.Signal(syscall.SIGCONT))
+	node.until("taking a write", func(ctx context.Context) error {
+		_, err := node.do(ctx, token, "SET", "k", "v")
+		return err
+	})
+	if after := epoch("seeing the primary again", false); after != before {
+		t.Errorf("the epoch is %d, and was %d before the pause", after, before)
+	}
+}
