@@ -43,7 +43,9 @@ func (o *source) has(nodeID string, index uint64) (written, synced bool) {
 	for k := range o.followers {
 		if k.nodeID == nodeID {
 			k.mu.Lock()
-			written, synced = written || k.ack.GetWrittenIndex() >= index, synced || k.ack.GetSyncedIndex() >= index
+			if !k.staged {
+				written, synced = written || k.ack.GetWrittenIndex() >= index, synced || k.ack.GetSyncedIndex() >= index
+			}
 			k.mu.Unlock()
 		}
 	}

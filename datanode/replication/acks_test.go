@@ -1,9 +1,11 @@
 package replication
 
 import (
+	"io"
 	"slices"
 	"testing"
 
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -62,5 +64,40 @@ func TestAcksCountNodes(t *testing.T) {
 	defer a.member.source.remove(stale)
 	if acks := a.member.Acks(index); acks.Written != 1 || acks.Synced != 1 {
 		t.Errorf("one replica counts as %d that have written and %d that have fsynced", acks.Written, acks.Synced)
+	}
+}
+
+// ackStream delivers acknowledgements, and then ends.
+type ackStream struct {
+	followStream
+	acks []*atollpb.SinkAck
+}
+
+func (s *ackStream) Recv() (*atollpb.SinkMessage, error) {
+	if len(s.acks) == 0 {
+		return nil, io.EOF
+	}
+	a := s.acks[0]
+	s.acks = s.acks[1:]
+	return &atollpb.SinkMessage{Kind: &atollpb.SinkMessage_Ack{Ack: a}}, nil
+}
+
+// TestAcksOfAFullSync: entries in a full sync that isn't installed yet don't count. The replica would drop them if it became the primary.
+func TestAcksOfAFullSync(t *testing.T) {
+	c, nodes := recorded(t, "a", "b")
+	a := nodes[0]
+	c.down(nodes[1])
+	c.change(func() { c.group.Replicas, c.group.ModifiedRevision = []string{"b"}, c.revision })
+	c.tell()
+	index, err := a.write("k", "v", store.Async)
+	must(t, err)
+	k := &followerState{nodeID: "b"}
+	a.member.source.add(k)
+	defer a.member.source.remove(k)
+	for want, epoch := range []uint64{0, c.record().Epoch} { // an acknowledgement names the epoch once the full sync is installed
+		k.receive(a.member, &ackStream{acks: []*atollpb.SinkAck{{WrittenIndex: index, SyncedIndex: index, Epoch: epoch}}})
+		if acks := a.member.Acks(index); acks.Written != want || acks.Synced != want {
+			t.Errorf("with epoch %d: %d have written and %d have fsynced, want %d", epoch, acks.Written, acks.Synced, want)
+		}
 	}
 }

@@ -60,6 +60,7 @@ type followerState struct {
 	mu      sync.Mutex
 	ack     atollpb.SinkAck
 	heard   time.Time
+	staged  bool                       // ack is about a full sync that isn't installed yet
 	told    atomic.Pointer[comparison] // the last one that it is done with
 }
 
@@ -289,12 +290,14 @@ func (k *followerState) receive(m *Member, stream followStream) {
 			return
 		}
 		if a := msg.GetAck(); a != nil {
+			r := m.reign.Load()
 			k.mu.Lock()
+			k.staged = r != nil && a.GetEpoch() == 0
 			k.ack.WrittenIndex, k.ack.SyncedIndex = a.GetWrittenIndex(), a.GetSyncedIndex()
 			k.ack.AppliedIndex, k.ack.ViewRevision = a.GetAppliedIndex(), a.GetViewRevision()
 			k.ack.Loading, k.heard = a.GetLoading(), m.cfg.Now()
 			k.mu.Unlock()
-			if r := m.reign.Load(); r != nil {
+			if r != nil {
 				r.acknowledged(k.member, a)
 			}
 			m.source.acknowledged()
