@@ -23,11 +23,15 @@ import (
 //
 // A difference doesn't tell who is right. Nothing is replaced: the replica says so until a whole round has found no difference, and an operator decides.
 const (
-	compareEvery   = time.Second
-	comparePatient = time.Minute // for a follower that is behind
-	compareTries   = 50          // for a moment between two entries
-	comparedRow    = 128         // bytes; a digest is bounded by rows of this size too, since small ones cost more
+	compareBytes    = 1 << 20 // of a range, where the rate allows at least one a second
+	compareEveryMin = 50 * time.Millisecond
+	comparePatient  = time.Minute // for a follower that is behind
+	compareTries    = 50          // for a moment between two entries
+	comparedRow     = 128         // bytes; a digest is bounded by rows of this size too, since small ones cost more
 )
+
+// DiffersMessage is what a replica logs for each range that differs from the primary's.
+const DiffersMessage = "this replica's data differs from the primary's at the same entry: which of the two is right isn't known"
 
 // comparison is one range that the primary has looked at.
 type comparison struct {
@@ -47,17 +51,23 @@ type comparer struct {
 	namespace uint64       // whose counters were compared last
 }
 
-func (c *comparer) run(ctx context.Context) {
-	if c.size == 0 {
+// run compares rate bytes a second. A higher rate makes more ranges and not only larger ones, since a snapshot pins write buffers while it is read.
+func (c *comparer) run(ctx context.Context, rate int64) {
+	if rate == 0 {
 		return
 	}
-	tick := time.NewTicker(compareEvery)
+	tick := time.NewTicker(max(compareEveryMin, time.Second*compareBytes/time.Duration(max(rate, compareBytes))))
 	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
+			since := time.Second
+			if last := c.m.source.comparing.Load(); last != nil {
+				since = min(since, time.Since(last.began))
+			}
+			c.size = max(1, uint64(float64(rate)*since.Seconds()))
 			c.step(ctx)
 		}
 	}
@@ -304,7 +314,7 @@ func (d *differences) judge(m *Member, ask *atollpb.Comparison, mine, theirs *at
 		d.what = fmt.Sprintf("its counters of namespace %d differ from the primary's", ask.GetNamespaceId())
 		args = append(args, "counters_of_namespace_id", ask.GetNamespaceId(), "counters", mine.GetCounters(), "primary_counters", theirs.GetCounters())
 	}
-	m.cfg.Logger.Error("this replica's data differs from the primary's at the same entry: which of the two is right isn't known", args...)
+	m.cfg.Logger.Error(DiffersMessage, args...)
 }
 
 // Differs says in words that this replica's data was found to differ from the primary's, empty if it wasn't.

@@ -238,7 +238,7 @@ func (m *Member) Run(ctx context.Context) error {
 	defer cancel() // before shutdown, which waits for what lives as long as ctx
 	m.closers.Go(func() { m.source.janitor(ctx) })
 	m.closers.Go(func() { newAutosaver(m).run(ctx) })
-	m.closers.Go(func() { (&comparer{m: m, size: uint64(m.cfg.ComparePerSecond)}).run(ctx) })
+	m.closers.Go(func() { (&comparer{m: m}).run(ctx, m.cfg.ComparePerSecond) })
 	pause := retryMin
 	var failing outage.Teller
 	for {
