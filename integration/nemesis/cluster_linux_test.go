@@ -20,7 +20,6 @@ import (
 )
 
 const (
-	size     = 3         // machines of a cluster, each with a metadata node and a data node
 	diskSize = 512 << 20 // of a machine, in memory
 
 	readyWait = 3 * time.Minute // the longest that a test waits for what should take a second: a busy machine is no failure
@@ -193,11 +192,16 @@ func newCluster(t *testing.T, dataArgs ...string) *cluster {
 		ip := addressOf(m.number)
 		c.meta = append(c.meta, node(m, "meta", "--cluster-addr", metas[i], "--http-addr", ip+":8379"))
 		c.data = append(c.data, node(m, "data", append([]string{
-			"--cluster-addr", ip + ":7380", "--resp-addr", ip + ":6379", "--join", strings.Join(metas, ","),
+			"--cluster-addr", ip + ":7380", "--resp-addr", ip + ":6379", "--metrics-addr", ip + metricsPort, "--join", strings.Join(metas, ","),
 			"--disk-reserve", "16MiB", "--write-buffer", "1MiB", "--log-segment", "1MiB", "--log-retain", "16MiB", "--block-cache", "8MiB", "--row-cache", "8MiB",
 		}, dataArgs...)...))
 	}
 	c.begin(metas[0])
+	t.Cleanup(func() {
+		if !t.Failed() {
+			c.checkCopies()
+		}
+	})
 	return c
 }
 
@@ -241,9 +245,12 @@ func (c *cluster) serving(ctx context.Context, p *process) error {
 }
 
 // redis returns a client of one data node which tries nothing twice: who checks has to know each attempt.
-func (c *cluster) redis(machine int, token string) *redis.Client {
+func (c *cluster) redis(machine int, token string) *redis.Client { return c.redisOn(machine, token, 0) }
+
+// redisOn is redis for another database than the first.
+func (c *cluster) redisOn(machine int, token string, db int) *redis.Client {
 	return redis.NewClient(&redis.Options{
-		Addr: addressOf(machine) + ":6379", Password: token, MaxRetries: -1, DisableIdentity: true, Protocol: 2,
+		Addr: addressOf(machine) + ":6379", Password: token, DB: db, MaxRetries: -1, DisableIdentity: true, Protocol: 2,
 		DialTimeout: 500 * time.Millisecond, ReadTimeout: 3 * time.Second, PoolSize: 1, DialerRetries: 1,
 	})
 }

@@ -29,7 +29,12 @@ type fault struct {
 	begin func(*trouble)
 }
 
-const skew = "start a node with another time"
+const (
+	skew     = "start a node with another time"
+	lostTail = "let the primary write alone, then stop its machine's processes"
+
+	failoverTime = 7 * time.Second // for an election of the metadata leader, and then of a primary
+)
 
 var faults = []fault{
 	{"kill the data node", false, func(f *trouble) {
@@ -41,11 +46,7 @@ var faults = []fault{
 		f.nodeOn(f.data).kill()
 		f.nodeOn(f.data).start()
 	}},
-	{"stop the data node", false, func(f *trouble) {
-		f.nodeOn(f.data).signal(syscall.SIGSTOP)
-		f.wait()
-		f.nodeOn(f.data).signal(syscall.SIGCONT)
-	}},
+	{"stop the data node", false, func(f *trouble) { f.pause(f.nodeOn(f.data)) }},
 	{"stop the data node for moments", false, func(f *trouble) {
 		for range 20 {
 			f.nodeOn(f.data).signal(syscall.SIGSTOP)
@@ -54,10 +55,14 @@ var faults = []fault{
 			sleep(f.ctx, time.Duration(f.rng.IntN(100))*time.Millisecond)
 		}
 	}},
-	{"stop the metadata node", false, func(f *trouble) {
-		f.nodeOn(f.meta).signal(syscall.SIGSTOP)
-		f.wait()
-		f.nodeOn(f.meta).signal(syscall.SIGCONT)
+	{"stop the metadata node", false, func(f *trouble) { f.pause(f.nodeOn(f.meta)) }},
+	{"stop the metadata leader and the data node", false, func(f *trouble) { f.pause(f.leader(), f.nodeOn(f.data)) }},
+	{lostTail, false, func(f *trouble) {
+		f.each(func(other int) { f.cut(f.victim, other) })
+		sleep(f.ctx, time.Duration(200+f.rng.IntN(1000))*time.Millisecond)
+		f.long = max(f.long, failoverTime)
+		f.pause(f.nodeOn(f.meta), f.nodeOn(f.data))
+		f.back() // only now, or the kernel would retransmit the last writes before the failover
 	}},
 	{"kill the metadata leader and the data node", false, func(f *trouble) {
 		leader := f.leader()
@@ -175,6 +180,17 @@ var faults = []fault{
 
 // wait lets the fault last.
 func (f *trouble) wait() { sleep(f.ctx, f.long) }
+
+// pause stops processes for as long as the fault lasts.
+func (f *trouble) pause(processes ...*process) {
+	for _, p := range processes {
+		p.signal(syscall.SIGSTOP)
+	}
+	f.wait()
+	for _, p := range processes {
+		p.signal(syscall.SIGCONT)
+	}
+}
 
 func (f *trouble) nodeOn(list []*process) *process { return list[f.victim-1] }
 

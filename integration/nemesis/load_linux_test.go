@@ -19,6 +19,7 @@ type tenant struct {
 
 	mu      sync.Mutex
 	history map[string][]step // by key, of this round
+	ledger  []operation       // of this round
 }
 
 // guaranteed says that an acknowledged write survives every failure of a single node.

@@ -20,7 +20,7 @@ import (
 //
 //	go test ./integration/nemesis -run TestNemesis -seed 0 -duration 3h -clocks -timeout 0 -v
 var (
-	duration = flag.Duration("duration", 40*time.Second, "how long TestNemesis goes on")
+	duration = flag.Duration("duration", 36*time.Second, "how long TestNemesis goes on")
 	seed     = flag.Uint64("seed", 1, "of TestNemesis; 0: a random one")
 	longest  = flag.Duration("longest", 0, "of a fault; 0: as long as -duration lets it be, up to 30s")
 	recovery = flag.Duration("recovery", readyWait, "after all faults are over, writes have to go on in this time; 10s holds on an idle machine")
@@ -28,7 +28,7 @@ var (
 )
 
 // TestNemesis breaks machines, processes and links of a cluster at random while clients of each durability work. After each round everything is mended, and
-// what the clients were told is held against what is there.
+// what the clients were told is held against what is there. Replicas compare their rows with the primary's all the time, and any difference fails.
 func TestNemesis(t *testing.T) {
 	if !apart(t) {
 		return
@@ -38,7 +38,7 @@ func TestNemesis(t *testing.T) {
 	}
 	t.Logf("-seed %d", *seed)
 	rng := rand.New(rand.NewPCG(*seed, 1))
-	c := newCluster(t)
+	c := newCluster(t, "--compare-rate", "8MiB") // eight ranges a second
 	tenants := c.newTenants()
 	if *longest == 0 {
 		*longest = min(30*time.Second, *duration/4)
@@ -97,10 +97,14 @@ func (c *cluster) round(number int, rng *rand.Rand, tenants []*tenant) {
 	defer working.Wait()
 	defer cancel()
 	for _, t := range tenants {
-		t.history = map[string][]step{}
+		t.history, t.ledger = map[string][]step{}, nil
 		for i := range clientsOfTenant {
 			w := c.newWorker(t, i, number, rng)
 			working.Go(func() { w.run(ctx, 10*time.Millisecond) })
+		}
+		for _, m := range c.machines {
+			l := c.newLedgerClient(t, fmt.Sprint(m.number), m.number, number, rng)
+			working.Go(func() { l.run(ctx, 20*time.Millisecond) })
 		}
 	}
 	var secrets []*secret
@@ -123,6 +127,10 @@ func (c *cluster) round(number int, rng *rand.Rand, tenants []*tenant) {
 	if _, err := c.copied(tenants[0], fmt.Sprint("after-", number)); err != nil {
 		c.t.Fatalf("-seed %d, round %d: the replicas don't follow afterwards: %v", *seed, number, err)
 	}
+	for _, t := range tenants {
+		c.newLedgerClient(t, "last", 1+number%size, number, rng).runEach()
+	}
+	c.awaitComparisons()
 	cancel()
 	working.Wait()
 	primaries := led()
@@ -131,8 +139,13 @@ func (c *cluster) round(number int, rng *rand.Rand, tenants []*tenant) {
 	c.t.Logf("round %d: writes go on after %v, led by %v", number, recovered.Round(time.Millisecond), primaries)
 	for _, t := range tenants {
 		stays := len(primaries) == 1 && (t.durability == "local" || !lostPages)
-		c.check(number, t, func(s step) bool { return t.guaranteed() || stays || s.end < safe || steady && s.call > again })
+		mustSurvive := func(call, end time.Duration) bool {
+			return t.guaranteed() || stays || end < safe || steady && call > again
+		}
+		c.check(number, t, func(s step) bool { return mustSurvive(s.call, s.end) })
+		c.checkLedger(number, t, func(o operation) bool { return mustSurvive(o.call, o.end) })
 	}
+	c.checkCopies()
 }
 
 // epoch returns the group's present epoch.
@@ -153,8 +166,11 @@ func (c *cluster) trouble(number int, rng *rand.Rand) (lostDisk bool) {
 	var under sync.WaitGroup
 	defer under.Wait()
 	choice := slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return !strings.Contains(f.name, *only) || f.name == skew && !*clocks })
-	for range 1 + rng.IntN(3) {
+	for i := range 1 + rng.IntN(3) {
 		f := choice[rng.IntN(len(choice))]
+		if at := slices.IndexFunc(choice, func(f fault) bool { return f.name == lostTail }); i == 0 && number%4 == 0 && at >= 0 {
+			f = choice[at] // so that a short run has it too
+		}
 		if f.disk && lostDisk {
 			continue
 		}
@@ -162,7 +178,7 @@ func (c *cluster) trouble(number int, rng *rand.Rand) (lostDisk bool) {
 		at := &trouble{cluster: c, ctx: ctx, rng: rand.New(rand.NewPCG(rng.Uint64(), 2)), victim: 1 + rng.IntN(size)}
 		at.long = 100*time.Millisecond + time.Duration(rng.Int64N(int64(*longest)))
 		delay := time.Duration(rng.IntN(3000)) * time.Millisecond
-		if g, err := c.group(ctx); rng.IntN(3) > 0 && err == nil && c.node(g.Primary) != nil {
+		if g, err := c.group(ctx); (rng.IntN(3) > 0 || f.name == lostTail) && err == nil && c.node(g.Primary) != nil {
 			at.victim = c.node(g.Primary).on.number
 		}
 		c.t.Logf("round %d: %s, on machine %d, for %v, in %v", number, f.name, at.victim, at.long.Round(time.Millisecond), delay)

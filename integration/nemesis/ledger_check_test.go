@@ -1,0 +1,72 @@
+package nemesis
+
+import (
+	"strings"
+	"testing"
+	"time"
+)
+
+// goodRound returns one acknowledged operation of each kind, one after the other, and the state that they leave.
+func goodRound() ([]operation, state) {
+	ledger := []operation{
+		{action: setOnce, id: "once"},
+		{action: setWait, id: "wait", replicas: size - 1},
+		{action: push, id: "first"},
+		{action: push, id: "second"},
+		{action: take, id: "first"},
+		{action: transfer, id: "multi", from: 0, to: 1, amount: 5},
+		{action: scripted, id: "script", from: 1, to: 2, amount: 3},
+		{action: audit},
+		{action: take},
+	}
+	for i := range ledger {
+		ledger[i].call, ledger[i].end, ledger[i].outcome = time.Duration(2*i), time.Duration(2*i+1), succeeded
+	}
+	return ledger, state{
+		once: map[string]string{"once": "once", "wait": "wait"}, queue: []string{"first", "second"}, taken: 1,
+		applied: map[string]string{"multi": "1", "script": "1"}, balances: [accounts]int{-5, 2, 3},
+	}
+}
+
+// TestLedger: what a store may do passes, and each thing that it may not do is found.
+func TestLedger(t *testing.T) {
+	for _, tt := range []struct {
+		name   string
+		async  bool // acknowledged operations may be lost
+		change func(ledger []operation, s *state)
+		want   string // how the only violation begins; empty: there is none
+	}{
+		{"nothing wrong", false, func([]operation, *state) {}, ""},
+		{"a lost key", false, func(_ []operation, s *state) { delete(s.once, "once") }, "lost:"},
+		{"a lost async key", true, func(_ []operation, s *state) { delete(s.once, "once") }, ""},
+		{"an unknown write that is absent", false, func(l []operation, s *state) { l[0].outcome = uncertain; delete(s.once, "once") }, ""},
+		{"an unknown write that is present", false, func(l []operation, _ *state) { l[0].outcome = uncertain }, ""},
+		{"a refused write that is present", true, func(l []operation, _ *state) { l[0].outcome = rejected }, "refused and executed"},
+		{"a repeated SET NX", true, func(l []operation, _ *state) { l[0].existed = true }, "executed twice"},
+		{"another value", true, func(_ []operation, s *state) { s.once["once"] = "wait" }, "wrong value"},
+		{"a key of nobody", true, func(_ []operation, s *state) { s.once["x"] = "x" }, "nobody wrote"},
+		{"a loss after WAIT", true, func(_ []operation, s *state) { delete(s.once, "wait") }, "lost although WAIT"},
+		{"a loss after a WAIT that timed out", true, func(l []operation, s *state) { l[1].replicas = 1; delete(s.once, "wait") }, ""},
+		{"a lost job", false, func(_ []operation, s *state) { s.queue = s.queue[:1] }, "lost:"},
+		{"a job pushed twice", true, func(_ []operation, s *state) { s.queue = append(s.queue, "second") }, "executed twice"},
+		{"a taken job that waits again", false, func(_ []operation, s *state) { s.taken = 0 }, "lost:"},
+		{"jobs in another order", true, func(_ []operation, s *state) { s.queue, s.taken = []string{"second", "first"}, 0 }, "out of order"},
+		{"concurrent pushes in any order", true, func(l []operation, s *state) { l[2].end, s.queue, s.taken = l[3].end, []string{"second", "first"}, 0 }, ""},
+		{"a job delivered twice", false, func(l []operation, _ *state) { l[8].id = "first" }, "delivered twice"},
+		{"an async job delivered twice", true, func(l []operation, _ *state) { l[8].id = "first" }, ""},
+		{"a job that vanished", true, func(_ []operation, s *state) { s.taken = 2 }, "taken and never delivered"},
+		{"a job whose reply was lost", false, func(l []operation, s *state) { l[8].outcome, s.taken = uncertain, 2 }, ""},
+		{"half a transaction", true, func(_ []operation, s *state) { s.balances[0] = 0 }, "not atomic"},
+		{"a script without its last call", true, func(_ []operation, s *state) { delete(s.applied, "script") }, "not atomic"},
+		{"a lost transaction", false, func(_ []operation, s *state) { delete(s.applied, "multi"); s.balances = [accounts]int{0, -3, 3} }, "lost:"},
+		{"a script run twice", true, func(_ []operation, s *state) { s.applied["script"], s.balances = "2", [accounts]int{-5, -1, 6} }, "executed twice"},
+		{"a read inside a transfer", true, func(l []operation, _ *state) { l[7].amount = 5 }, "read a part"},
+	} {
+		ledger, s := goodRound()
+		tt.change(ledger, &s)
+		found, _ := violations(ledger, s, func(operation) bool { return !tt.async })
+		if tt.want == "" && len(found) > 0 || tt.want != "" && (len(found) != 1 || !strings.HasPrefix(found[0], tt.want)) {
+			t.Errorf("%s: found %q, want %q", tt.name, found, tt.want)
+		}
+	}
+}
