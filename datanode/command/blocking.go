@@ -146,6 +146,7 @@ func (c *Ctx) Block(on family.On) {
 		s.again = true
 		s.waiter.Load().rest()
 	default:
+		c.Tx.Use(len(on.Keys) * waiterFrame) // while it waits, this counts for the session's buffers
 		w := &waiter{
 			in: &s.stats.waiting, session: s, cmd: find(c.ex.table.byName, c.Args[0]), args: c.Args, on: on,
 			signal: make(chan struct{}, 1),
@@ -507,7 +508,9 @@ func (w *waiter) covered(tx *store.Tx) bool {
 // attempt calls a claimed waiter's command on one of its keys, and reports whether that has answered it.
 func (e *Executor) attempt(sc *scratch, r *rules, b *waiting, w *waiter, k dbKey) bool {
 	s := w.session
+	w.releaseReply()
 	w.out = s.Out.Like()
+	w.out.ChargeTo(s.Memory())
 	sc.served = append(sc.served, w) // before it is called: a panic must not leave it claimed
 	c := sc.ctx
 	c.Client = &c

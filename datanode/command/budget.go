@@ -1,6 +1,9 @@
 package command
 
-import "github.com/atolldb/atoll/datanode/internal/budget"
+import (
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/budget"
+)
 
 // Budget returns the node's memory budget.
 func (e *Executor) Budget() *budget.Node { return e.budget }
@@ -11,4 +14,60 @@ func (s *Session) Memory() *budget.Account {
 		return nil
 	}
 	return s.stats.memory
+}
+
+const (
+	// argBytes is charged for each argument of a command that has more than argsFree. It covers what most commands build from their arguments:
+	// parsed numbers, ids, and sets of names. A command that needs more for each argument charges that itself.
+	argBytes = 64
+	argsFree = 256
+)
+
+// ErrClientMemory is the last reply of a connection for whose buffers client-memory has no room.
+const ErrClientMemory = Error("LIMIT client-memory: the buffers of all clients hold too much, nothing of the command was executed, the connection ends")
+
+// reserve counts n bytes for the connection's buffers before the session allocates them. If client-memory has no room, it reports false, and the
+// connection ends after the reply. Small amounts are counted after the batch, with the other buffers.
+func (s *Session) reserve(n int) bool {
+	if n < budget.Free {
+		return true
+	}
+	s.reserved = n
+	ok := s.Out.Recount()
+	s.reserved, s.closing = 0, s.closing || !ok
+	return ok
+}
+
+// dropReply takes back a reply that has overflowed, which began at at, and returns the error for a command that has written nothing. Unless
+// the memory budget was the reason, the connection ends.
+func (s *Session) dropReply(at int) error {
+	err := s.Out.Err()
+	if s.Out.Rewind(at); err != nil {
+		return err
+	}
+	s.closing, s.overflowed = true, true
+	return errReplyLarge
+}
+
+// overflowed handles the overflow of the reply to command i of a share, which began at at. It returns an error if the run must not be committed.
+// A write that shares its run with other commands is tried again as the first of a run, so that they are not refused with it.
+func (sh *share) overflowed(i, at int, others bool) error {
+	s, p := sh.session, &sh.plan[i]
+	switch {
+	case sh.whole:
+		return s.dropReply(sh.from)
+	case p.kind != kindData || p.flags&family.FlagWrite == 0:
+		s.refuseReply(at, p.flags)
+		p.failed = true
+		return nil
+	}
+	sh.done, p.end = i+1, at
+	if !others && i == 0 {
+		return s.dropReply(at)
+	}
+	s.Out.Rewind(at)
+	if others {
+		return errSplit
+	}
+	return errGivenUp
 }

@@ -223,12 +223,17 @@ func clientList(c *Ctx) {
 	c.Session.last.Store(find(c.ex.table.byName["client"].subs, c.Args[1]))
 	var b []byte
 	now := c.Env.NowMS()
+	add := func(s *Session) {
+		if c.Out.Reserve(len(b)) {
+			b = s.line(b, now)
+		}
+	}
 	listed := make(map[int64]bool)
 	for _, id := range ids {
 		s := c.ex.sessions.find(id)
 		if _, ok := c.knows(s); ok && !listed[id] { // each once: a million ids must not make a reply of hundreds of megabytes
 			listed[id] = true
-			b = s.line(b, now)
+			add(s)
 		}
 	}
 	if len(ids) > 0 {
@@ -237,7 +242,7 @@ func clientList(c *Ctx) {
 	}
 	for s := range c.visible {
 		if kind == "" || kind == s.kind() {
-			b = s.line(b, now)
+			add(s)
 		}
 	}
 	c.Out.Verbatim("txt", string(b))

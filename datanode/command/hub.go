@@ -243,13 +243,18 @@ func (o *outgoing) in(proto int32) *message {
 		i = 1
 	}
 	if o.resp[i] == nil {
-		size := 16
-		for _, b := range o.parts[:o.n] {
-			size += len(b) + partFrame
-		}
-		o.resp[i] = newMessage(o.of, appendPush(make([]byte, 0, size), proto, o.parts[:o.n]...))
+		o.resp[i] = newMessage(o.of, appendPush(make([]byte, 0, o.size()), proto, o.parts[:o.n]...))
 	}
 	return o.resp[i]
+}
+
+// size is at least the length of the encoded message.
+func (o *outgoing) size() int {
+	size := 16
+	for _, b := range o.parts[:o.n] {
+		size += len(b) + partFrame
+	}
+	return size
 }
 
 func (o *outgoing) release() {
@@ -282,6 +287,13 @@ func (t *topic) send(o *outgoing, cut func(*Session)) (receivers, bytes int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, sub := range t.subs {
+		if sub.session.slow.Load() { // it is cut already: thousands of its patterns must not each get a copy
+			continue
+		}
+		if len(o.parts[o.n-1]) > pushBytesHard {
+			cut(sub.session)
+			continue
+		}
 		m := o.in(sub.pushes.proto.Load())
 		if !sub.pushes.add(m, pushBytesHard) {
 			cut(sub.session)

@@ -31,6 +31,10 @@ func infoMemory(w *infoWriter) {
 		w.line("total_system_memory", total)
 		w.line("total_system_memory_human", human(total))
 	}
+	if w.admin {
+		w.line("memory_budget", w.ex.budget.Limit())
+	}
+	w.line("memory_budget_used", w.sum(func(st *namespaceStats) int { return st.memory.Used() }))
 	infoScripts(w)
 	w.line("maxmemory", 0)
 	w.line("maxmemory_human", "0B")

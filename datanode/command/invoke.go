@@ -18,6 +18,12 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) {
 		c.Database, c.DB = s.DB, c.Tx.DB(s.DB)
 	}
 	c.Out.Erred() // what was written before isn't this call's
+	if c.Tx != nil {
+		c.Tx.EndCommand()
+		if len(args) > argsFree {
+			c.Tx.Use(len(args) * argBytes)
+		}
+	}
 	p.cmd.Run(&c.Ctx)
 	p.failed = c.Out.Erred()
 	if c.changes != nil {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"sync"
 
+	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -34,21 +35,30 @@ func (b basis) promises() bool { return b.store != nil && b.level >= store.Repli
 type news struct {
 	basis
 	*Message
+	memory *budget.Account // that it is charged to
 }
 
-func (n news) size() int { return len(n.Channel) + len(n.Payload) + newsFrame }
+// size is what a message takes while it waits, in bytes.
+func (m *Message) size() int { return len(m.Channel) + len(m.Payload) + newsFrame }
+
+// clone returns the message in memory of its own.
+func (m *Message) clone() *Message {
+	own := *m
+	own.Channel, own.Payload = bytes.Clone(m.Channel), bytes.Clone(m.Payload)
+	return &own
+}
 
 const (
 	newsFrame    = 128
-	newsBytesMax = 16 << 20 // of one queue; what comes beyond is dropped, as it is for a slow subscriber
+	newsBytesMax = 16 << 20 // of one namespace in a queue; what comes beyond is dropped, as it is for a slow subscriber
 )
 
 // unkept is a queue of news.
 type unkept struct {
 	mu      sync.Mutex
 	waiting []news
-	bytes   int
-	ready   chan struct{} // holds one
+	bytes   map[uint64]int // by namespace
+	ready   chan struct{}  // holds one
 }
 
 // publishOn publishes a message once its basis is settled. It keeps nothing of the message, and waits for nobody.
@@ -68,14 +78,16 @@ func (e *Executor) publishOn(b basis, m *Message) {
 		return
 	}
 	defer q.mu.Unlock()
-	own := *m
-	own.Channel, own.Payload = bytes.Clone(m.Channel), bytes.Clone(m.Payload)
-	n := news{b, &own}
-	if q.bytes+n.size() > newsBytesMax {
+	memory := e.namespaceStats(m.Namespace).memory
+	if q.bytes[m.Namespace]+m.size() > newsBytesMax || memory.Charge(m.size()) != nil {
 		e.stats.untold.Add(1)
 		return
 	}
-	q.waiting, q.bytes = append(q.waiting, n), q.bytes+n.size()
+	if q.bytes == nil {
+		q.bytes = make(map[uint64]int)
+	}
+	q.waiting = append(q.waiting, news{b, m.clone(), memory})
+	q.bytes[m.Namespace] += m.size()
 	select {
 	case q.ready <- struct{}{}:
 	default:
@@ -105,7 +117,7 @@ func (e *Executor) TellKept(ctx context.Context) {
 func (q *unkept) next(e *Executor) bool {
 	q.mu.Lock()
 	if len(q.waiting) == 0 {
-		q.waiting = nil
+		q.waiting, q.bytes = nil, nil
 		q.mu.Unlock()
 		return false
 	}
@@ -119,6 +131,8 @@ func (q *unkept) next(e *Executor) bool {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.waiting[0] = news{}
-	q.waiting, q.bytes = q.waiting[1:], q.bytes-n.size()
+	q.waiting = q.waiting[1:]
+	q.bytes[n.Namespace] -= n.size()
+	n.memory.Release(n.size())
 	return true
 }

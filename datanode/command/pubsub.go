@@ -92,6 +92,9 @@ func (c *Ctx) refuseSubscriptions(h *hub, kind int, names [][]byte) Error {
 		}
 		return errManyOwn
 	}
+	if !s.reserve(bytes + min(len(names), int(most))*subscriptionFrame) {
+		return ErrClientMemory
+	}
 	if kind == toPattern {
 		h.mu.RLock()
 		bytes += h.patternBytes
@@ -107,10 +110,13 @@ func (c *Ctx) refuseSubscriptions(h *hub, kind int, names [][]byte) Error {
 	return ""
 }
 
-// fresh is how many of the names the session has not subscribed to.
+// fresh is how many of the names the session has not subscribed to. It stops counting above subscriptionsMax.
 func (s *Session) fresh(kind int, names [][]byte) int64 {
-	found := make(map[string]struct{}, len(names))
+	found := make(map[string]struct{})
 	for _, name := range names {
+		if len(found) > subscriptionsMax {
+			break
+		}
 		if s.subs == nil || s.subs.by[kind][string(name)] == nil {
 			found[string(name)] = struct{}{}
 		}
@@ -243,6 +249,10 @@ func publish(c *Ctx) {
 	}
 	m := &Message{Namespace: c.Session.grant.NamespaceID, Channel: c.Args[1], Payload: c.Args[2], Shard: c.Spec.Name == "spublish"}
 	if t := &c.Session.multi; t.running {
+		if c.Session.scripted { // a transaction's arguments are in its queue; a script's would be kept only for this
+			c.Tx.Keep(m.size())
+			m = m.clone()
+		}
 		if t.answers == nil { // else the primary sends it
 			t.published = append(t.published, published{m, c.eventsSoFar()})
 		}

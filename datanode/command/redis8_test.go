@@ -89,7 +89,7 @@ func TestOversizedReplyDeletesNoField(t *testing.T) {
 		b.Do(t, s, "HSET", "h", "small", "v", "large", strings.Repeat("x", 2<<10))
 		reader := b.Session(t, commandtest.AWriteSecret)
 		reader.Out = family.NewReply(1 << 10)
-		expect(t, b, reader, l, "-MAYBE")
+		expect(t, b, reader, l, "-LIMIT reply")
 		expect(t, b, s, "HLEN h", ":2")
 	}
 	expect(t, b, s, "HGETEX h PXAT 1 FIELDS 2 small small", "*2\r\n$1\r\nv\r\n$-1\r\n")

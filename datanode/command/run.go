@@ -56,11 +56,11 @@ func (e *Executor) logOverflowed(s *Session) {
 // refuseReply puts an error in the place of a reply that was too large, which began at at. It is the connection's last one: there may be
 // no room for what follows either.
 func (s *Session) refuseReply(at int, flags family.Flags) {
-	text := errReplyLarge
-	if flags&family.FlagReadOnly == 0 {
-		text = errReplyLost
+	if flags&family.FlagReadOnly != 0 {
+		s.Out.EndWith(at, ErrorText(s.dropReply(at)))
+		return
 	}
-	s.Out.EndWith(at, string(text))
+	s.Out.EndWith(at, string(errReplyLost))
 	s.closing, s.overflowed = true, true
 }
 

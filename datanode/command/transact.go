@@ -204,7 +204,7 @@ func (e *Executor) callAll(sc *scratch, shares []share) (err error) {
 			expected += sc.expect(shares[i:])
 		}
 		sh := &shares[i]
-		more, err := e.call(sc, sh, e.limits.RunBytes-replies)
+		more, err := e.call(sc, sh, e.limits.RunBytes-replies, len(shares) > 1)
 		if err != nil {
 			return err
 		}
@@ -221,8 +221,8 @@ func (e *Executor) callAll(sc *scratch, shares []share) (err error) {
 }
 
 // call calls the commands of one share until there are more than room bytes of replies, or the run gets large. more says
-// that the run may go on; an error, of a transaction alone, that nothing of it must happen.
-func (e *Executor) call(sc *scratch, sh *share, room int) (more bool, err error) {
+// that the run may go on; an error that nothing of it must happen. others says that the run has other shares.
+func (e *Executor) call(sc *scratch, sh *share, room int, others bool) (more bool, err error) {
 	c, s := &sc.ctx, sh.session
 	c.serves(s)
 	if c.changes != nil {
@@ -256,25 +256,9 @@ func (e *Executor) call(sc *scratch, sh *share, room int) (more bool, err error)
 			s.Out.RawReply(s.multi.answers[i])
 			p.failed = s.Out.Erred()
 		default:
-			args, at := sh.cmds[i].Args, s.Out.Len()
-			if w := s.waiter.Load(); w != nil { // it tries again
-				args, c.Waited, p.again = w.args, true, true
+			if err := e.callOne(sc, sh, i, others); err != nil {
+				return false, err
 			}
-			s.found = 0
-			e.invoke(sc, c, p, args)
-			if !sh.whole {
-				if s.Out.Overflowed() {
-					s.refuseReply(at, p.flags)
-					p.failed = true
-				}
-				if len(sc.ready) > 0 {
-					e.serve(sc, s)
-				}
-				if c.changes != nil {
-					s.takeOwn(at)
-				}
-			}
-			s.uncache(p.cmd)
 		}
 		sh.done, p.end = i+1, s.Out.Len()
 		if sh.whole {
@@ -291,6 +275,37 @@ func (e *Executor) call(sc *scratch, sh *share, room int) (more bool, err error)
 		e.serve(sc, s)
 	}
 	return true, nil
+}
+
+// callOne calls command i of a share, and serves the clients that wait for what it has written.
+func (e *Executor) callOne(sc *scratch, sh *share, i int, others bool) error {
+	c, s, p := &sc.ctx, sh.session, &sh.plan[i]
+	args, at := sh.cmds[i].Args, s.Out.Len()
+	if s.Out.Overflowed() && !sh.whole { // an earlier reply or message is lost, so nothing more is executed
+		s.refuseReply(at, family.FlagReadOnly)
+		p.failed = true
+		return nil
+	}
+	if w := s.waiter.Load(); w != nil { // it tries again
+		args, c.Waited, p.again = w.args, true, true
+	}
+	s.found = 0
+	e.invoke(sc, c, p, args)
+	if s.Out.Overflowed() {
+		if err := sh.overflowed(i, at, others); err != nil {
+			return err
+		}
+	}
+	if !sh.whole {
+		if len(sc.ready) > 0 {
+			e.serve(sc, s)
+		}
+		if c.changes != nil {
+			s.takeOwn(at)
+		}
+	}
+	s.uncache(p.cmd)
+	return nil
 }
 
 // commit commits the run, and then, under its locks, sends what it has to tell: so the events of a key come in the order of its
@@ -325,16 +340,24 @@ func (e *Executor) commitAs(sc *scratch, s *Session, durability store.Durability
 // replace puts the error in place of the replies of a share's data commands: none of them happened,
 // or, for ErrMaybe, nobody knows. Refusals and plain commands keep theirs.
 func (e *Executor) replace(sc *scratch, sh *share, err error) {
-	out, start := sh.session.Out, sh.from
-	sc.spare = append(sc.spare[:0], out.Bytes()[start:]...)
-	text := ErrorText(err)
-	out.Truncate(start)
+	out, from := sh.session.Out, sh.from
+	sc.spare = sc.spare[:0]
+	for i := range sh.plan[:sh.done] { // the replies of data commands may be large, and aren't copied
+		p := &sh.plan[i]
+		if p.kind != kindData {
+			sc.spare = append(sc.spare, out.Bytes()[from:p.end]...)
+		}
+		from = p.end
+	}
+	text, rest := ErrorText(err), sc.spare
+	out.Truncate(sh.from)
 	out.Forget()
-	from := start
+	from = sh.from
 	for i := range sh.plan[:sh.done] {
 		p := &sh.plan[i]
 		if p.kind != kindData {
-			out.RawReply(sc.spare[from-start : p.end-start])
+			out.RawReply(rest[:p.end-from])
+			rest = rest[p.end-from:]
 		} else {
 			out.Error(text)
 			p.failed = true

@@ -186,13 +186,19 @@ func (s *Session) queue(cmd *command, c *redcon.Command) {
 		for _, a := range c.Args {
 			size += len(a)
 		}
+		held := size + queueFrame*len(c.Args) + int(unsafe.Sizeof(redcon.Command{})+unsafe.Sizeof(planned{}))
+		if !s.reserve(held) {
+			t.aborted = true
+			s.Out.Error(string(ErrClientMemory))
+			return
+		}
 		raw, args := make([]byte, 0, size), make([][]byte, len(c.Args))
 		for i, a := range c.Args {
 			raw = append(raw, a...)
 			args[i] = raw[len(raw)-len(a) : len(raw) : len(raw)]
 		}
 		t.cmds = append(t.cmds, redcon.Command{Raw: raw, Args: args})
-		t.bytes += size + queueFrame*len(args) + int(unsafe.Sizeof(redcon.Command{}))
+		t.bytes += held
 		t.flags |= cmd.Flags
 		t.publishes = t.publishes || cmd.Flags&publishes == publishes
 		t.writes = t.writes || writesOrPublishes(cmd.Flags)

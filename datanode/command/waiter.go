@@ -124,6 +124,7 @@ func (e *Executor) stopWaiting(s *Session) {
 		return
 	}
 	w.withdraw()
+	w.releaseReply()
 	s.waiter.Store(nil)
 	e.blocked.Add(-1)
 }
@@ -149,6 +150,13 @@ func (w *waiter) withdraw() (served bool) {
 	w.in.mu.Lock()
 	defer w.in.mu.Unlock()
 	return w.state == stateServed
+}
+
+// releaseReply gives back the memory that was charged for the reply which another session's run has written.
+func (w *waiter) releaseReply() {
+	if w.out != nil {
+		w.out.ChargeTo(nil)
+	}
 }
 
 func (w *waiter) busy() bool {

@@ -38,6 +38,7 @@ func (w *dumpWriter) value(s Space, key []byte, kind store.Type) {
 	switch kind {
 	case store.TypeString:
 		value, _, _ := s.String(key)
+		s.Tx.Hold(len(value))
 		w.b = appendDumpString(append(w.b, dumpString), value, &w.scratch)
 	case store.TypeHash:
 		h, _ := s.Hash(key)

@@ -59,8 +59,9 @@ func (e *Events) At(i int) (db int, key []byte, name string) {
 	return e.list[i].db, e.names[from:e.list[i].end], e.list[i].name
 }
 
-func (e *Events) add(name string, db store.DB, key []byte) {
+func (e *Events) add(tx *store.Tx, name string, db store.DB, key []byte) {
 	if e.wants(name) {
+		tx.Keep(len(key) + eventFrame)
 		e.names = append(e.names, key...)
 		e.list = append(e.list, event{name, db.Index(), len(e.names)})
 	}
@@ -75,7 +76,7 @@ func (s Space) Tell(name string, key []byte) {
 func (s Space) TellIn(db store.DB, name string, key []byte) {
 	if s.Events != nil {
 		s.Events.replaces = false
-		s.Events.add(name, db, key)
+		s.Events.add(s.Tx, name, db, key)
 	}
 }
 
@@ -88,7 +89,7 @@ func (s Space) writes(db store.DB, key []byte, anew bool) {
 	}
 	live := s.ends(db, key)
 	if anew || !live && !(e.replaces && string(e.replaced) == string(key)) {
-		e.add("new", db, key)
+		e.add(s.Tx, "new", db, key)
 	}
 	e.replaces = false
 }
@@ -98,10 +99,10 @@ func (s Space) ends(db store.DB, key []byte) (live bool) {
 	state := s.Tx.State(db, key)
 	switch state {
 	case store.Expired:
-		s.Events.add(EventExpired, db, key)
+		s.Events.add(s.Tx, EventExpired, db, key)
 	case store.Emptied:
-		s.Events.add(EventFieldsExpired, db, key)
-		s.Events.add("del", db, key)
+		s.Events.add(s.Tx, EventFieldsExpired, db, key)
+		s.Events.add(s.Tx, "del", db, key)
 	}
 	return state == store.Live
 }

@@ -52,7 +52,10 @@ func lcsRow(c byte, b []byte, above, row []uint32) {
 // LCS fills the table.
 func (s Space) LCS(a, b []byte) *LCS {
 	cells := len(a) * len(b)
-	s.Tx.Hold(4 * cells)
+	if cells == 0 {
+		return &LCS{a: a, b: b}
+	}
+	s.Tx.Hold(4 * (cells + len(b)))
 	l := &LCS{a, b, make([]uint32, cells)}
 	above := make([]uint32, len(b))
 	for i := range a {

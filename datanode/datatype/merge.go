@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"container/heap"
 	"slices"
+	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/store"
 )
@@ -86,7 +87,17 @@ func (c *mergeCursor) next() bool {
 
 func (c *mergeCursor) add(name []byte, score float64) {
 	if cap(c.names)-len(c.names) < len(name) { // earlier names stay where they are
-		c.names = make([]byte, 0, max(c.room, len(name)))
+		size, freed := max(c.room, len(name)), 0
+		if len(c.names) == 0 {
+			freed = cap(c.names)
+		}
+		c.of.Tx.Use(size - freed)
+		c.names = make([]byte, 0, size)
+	}
+	if len(c.read) == cap(c.read) {
+		more := max(len(c.read), 4)
+		c.of.Tx.Use(more * int(unsafe.Sizeof(placed{})))
+		c.read = slices.Grow(c.read, more)
 	}
 	n := len(c.names)
 	c.names = append(c.names, name...)

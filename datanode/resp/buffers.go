@@ -17,6 +17,14 @@ func sizeClass(size int) (rounded, class int) {
 	return rounded, n*8 + (rounded-1)/step&7
 }
 
+// bufferSize returns the capacity of newBuffer(size).
+func bufferSize(size int) int {
+	if size > keepBytes {
+		size, _ = sizeClass(size)
+	}
+	return size
+}
+
 // newBuffer returns a buffer of any content.
 func newBuffer(size int) []byte {
 	if size <= keepBytes {

@@ -47,6 +47,7 @@ type conn struct {
 	anonymous bool
 	cut       atomic.Bool // set under the account's lock
 	dying     int         // what it held when it was cut, if it was executing
+	dyingIn   uint64      // the namespace that this counts for
 	wokenAt   time.Time   // the idle time for which shed has woken it
 
 	loop   *loop

@@ -12,6 +12,8 @@ import (
 const (
 	// anonymousShare of the memory is what connections that have not authenticated may hold together.
 	anonymousShare = 8
+	// bystanderShare of the memory is what a connection may hold while cut connections of other namespaces still fill it.
+	bystanderShare = 16
 	// shedAfter is how long a connection keeps the buffers that it doesn't use, beyond shedBytes.
 	shedAfter = 2 * time.Second
 	shedBytes = 4 << 10
@@ -30,6 +32,8 @@ type memory struct {
 	debts map[uint64]*debt
 	// dying is what those hold that were cut while they executed: a command that waits for a lock ends when it has it.
 	dying int
+	// dyingIn is the same by namespace, without those that have none.
+	dyingIn map[uint64]int
 }
 
 // debt is what waits for the peers of one namespace.
@@ -42,7 +46,7 @@ type eviction struct {
 }
 
 // errMemory is what a connection reads that is cut while no command of it is executed.
-const errMemory = "LIMIT client-memory: the buffers of all clients hold too much, nothing of the command was executed, the connection ends"
+const errMemory = string(command.ErrClientMemory)
 
 // account tells the server what the connection's buffers hold, if that has changed since it was told last. It
 // returns errCut once the connection was cut.
@@ -102,11 +106,11 @@ func (s *Server) note(c *conn, size int, anonymous bool) (cut []eviction, err er
 	grown := size > c.held || anonymous != c.anonymous
 	m.put(c, size, c.owes, anonymous)
 	bound := int(s.Executor.Edge().MemoryBytes.Load())
-	switch _, spared := c.session.Owner(); {
+	switch namespace, spared := c.session.Owner(); {
 	case !grown:
-	case m.dying > 0 && m.total+m.dying > bound && size > shedBytes && !spared:
+	case m.dying > 0 && m.total+m.dying > bound && size > shedBytes && !spared && (m.dyingIn[namespace] > 0 || size > bound/bystanderShare):
 		// Cutting others may free nothing while they execute, and would go on until nobody is left. Those that
-		// hold no more than an idle connection may are still served.
+		// hold no more than an idle connection may are still served, and so are the ordinary commands of other namespaces.
 		cut = append(cut, s.cut(c))
 	case m.total+s.Sessions.Aside() > bound || m.anonymous > bound/anonymousShare:
 		cut = s.reclaim()
@@ -192,13 +196,24 @@ func (s *Server) owed(c *conn) (bytes int, room bool) {
 	return c.owes, d.bytes <= part || c.owes <= part/d.conns
 }
 
+// addDying notes that cut connections of a namespace hold so many bytes more.
+func (m *memory) addDying(namespace uint64, more int) {
+	if m.dyingIn == nil {
+		m.dyingIn = make(map[uint64]int)
+	}
+	m.dying += more
+	if m.dyingIn[namespace] += more; m.dyingIn[namespace] == 0 {
+		delete(m.dyingIn, namespace)
+	}
+}
+
 // release takes a connection that has ended off the account.
 func (s *Server) release(c *conn) {
 	m := &s.memory
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.drop(c)
-	m.dying -= c.dying
+	m.addDying(c.dyingIn, -c.dying)
 	c.dying = 0
 	c.cut.Store(true)
 }
@@ -285,7 +300,8 @@ func (s *Server) cut(c *conn) eviction {
 	c.cut.Store(true) // before it looks whether c executes: serve does these in the other order
 	if c.busy.Load() {
 		c.dying = dying
-		s.memory.dying += dying
+		c.dyingIn, _ = c.session.Owner()
+		s.memory.addDying(c.dyingIn, dying)
 	}
 	s.Sessions.Evict()
 	return e

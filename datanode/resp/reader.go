@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"unsafe"
 
 	"github.com/tidwall/redcon"
@@ -59,16 +60,17 @@ func (l *ReaderLimits) setDefaults() {
 // Reader reads commands from one buffer. It goes on where it stopped when more bytes arrive, never
 // reads a byte twice, and allocates only to grow the buffer, which follows what has arrived.
 type Reader struct {
-	src    io.Reader
-	limits ReaderLimits
-	buf    []byte
-	start  int  // of the first command that wasn't returned
-	end    int  // of what was read
-	filled bool // the last read left no room
-	capped bool // the last batch has ended before what was read
-	err    error
-	grown  func() error // called before a read, when the buffers may have grown; an error ends the reading
-	yield  func()       // called between the pieces of a long copy
+	src     io.Reader
+	limits  ReaderLimits
+	buf     []byte
+	start   int  // of the first command that wasn't returned
+	end     int  // of what was read
+	filled  bool // the last read left no room
+	capped  bool // the last batch has ended before what was read
+	planned int  // size of the buffer that is about to replace buf; it is counted before it is allocated
+	err     error
+	grown   func() error // called before a read, when the buffers may have grown; an error ends the reading
+	yield   func()       // called between the pieces of a long copy
 
 	// The command in progress. Positions count from start, so that the buffer may move.
 	pos   int   // the next byte to look at
@@ -173,12 +175,16 @@ func (r *Reader) room() ([]byte, error) {
 		if r.end >= r.limits.QueryBytes {
 			return nil, ProtocolError("too big query")
 		}
-		r.resize(min(r.larger(), r.limits.QueryBytes))
+		r.planned = min(r.larger(), r.limits.QueryBytes)
 	}
+	defer func() { r.planned = 0 }()
 	if r.grown != nil {
 		if err := r.grown(); err != nil {
 			return nil, err
 		}
+	}
+	if r.planned > 0 {
+		r.resize(r.planned)
 	}
 	return r.buf[r.end:], nil
 }
@@ -207,7 +213,7 @@ func (r *Reader) large() bool { return len(r.buf) > keepBytes }
 
 // held returns the size of the buffers, in bytes.
 func (r *Reader) held() int {
-	return cap(r.buf) + cap(r.marks)*int(unsafe.Sizeof(0)) + cap(r.words)*int(unsafe.Sizeof([]byte{})) + cap(r.cmds)*int(unsafe.Sizeof(redcon.Command{}))
+	return max(cap(r.buf), bufferSize(r.planned)) + cap(r.marks)*int(unsafe.Sizeof(0)) + cap(r.words)*int(unsafe.Sizeof([]byte{})) + cap(r.cmds)*int(unsafe.Sizeof(redcon.Command{}))
 }
 
 // rest lets go of what was read, and returns how many bytes of the argument in progress are still to come.
@@ -311,6 +317,7 @@ func (r *Reader) multibulk(trusted bool) (whole bool, err error) {
 // finish makes a command of the marks.
 func (r *Reader) finish() error {
 	from := len(r.words)
+	r.words = slices.Grow(r.words, len(r.marks)/2)
 	for i := 0; i < len(r.marks); i += 2 {
 		r.words = append(r.words, r.buf[r.start+r.marks[i]:r.start+r.marks[i+1]:r.start+r.marks[i+1]])
 	}

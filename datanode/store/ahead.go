@@ -32,6 +32,8 @@ const (
 	madeMax = 128
 	// aheadHold of rows are committed before the run ends: until then it may replace what they belong to, and they are never written.
 	aheadHold = 8 << 20
+	// aheadRows is the same bound as a number of rows: the records of short ones take more memory than their bytes.
+	aheadRows = 32 << 10
 )
 
 // made is a version that the run has made.
@@ -74,7 +76,8 @@ func (tx *Tx) mark(p *pending, db DB, key []byte, version uint64) {
 	m.bytes += size
 	tx.unsent += size
 	p.made = uint16(i + 1)
-	if tx.unsent >= aheadHold {
+	if tx.unsentRows++; tx.unsent >= aheadHold || tx.unsentRows >= aheadRows {
+		tx.unsentRows = 0
 		tx.sendAhead(0)
 	}
 }
@@ -265,7 +268,7 @@ func (tx *Tx) forgetMade() {
 		}
 	}
 	clear(tx.made)
-	tx.unsent, tx.sent = 0, 0
+	tx.unsent, tx.unsentRows, tx.sent = 0, 0, 0
 	if tx.made = tx.made[:0]; cap(tx.made) > madeMax {
 		tx.made = nil
 	}

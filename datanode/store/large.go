@@ -31,33 +31,60 @@ func heavyRuns() int { return max(1, runtime.GOMAXPROCS(0)-1) }
 // rowOverhead is the memory that a run needs for each row beside its key and value: the record, spare capacity, and hash table slots.
 const rowOverhead = 2 * int(unsafe.Sizeof(pending{}))
 
-// holds is called before n more bytes of rows come into the run's memory. The first that makes it a large run waits
-// for a place among largeRuns, and the first that makes it a huge one until no other run is. It waits with locks held: a huge run needs
-// nothing more to end, and then the next one is. It panics with a Refusal if one run may not hold so much, or if the namespace's memory
-// budget has no room for it.
+// holds is called before n more bytes of rows come into the run's memory. It panics with a Refusal if no run may hold so much, and as charge does.
 func (tx *Tx) holds(n int) {
-	held := tx.keys.size + tx.others.size + n
-	refusable := !tx.peeks && !tx.commits
-	if most := tx.store.opts.RunsBytes / 4 * 3; most > 0 && refusable && held > most {
+	if most := tx.store.opts.RunsBytes / 4 * 3; most > 0 && tx.keys.size+tx.others.size+n > most && tx.refusable() {
 		panic(Refusal{fmt.Errorf("%w: the memory of this node lets one run hold %d bytes", ErrTooLarge, most)})
 	}
-	size := tx.Size() + n
-	if !tx.large && size >= ownBytes {
+	tx.charge(n)
+}
+
+// refusable reports whether the run may be refused memory at this point.
+func (tx *Tx) refusable() bool { return !tx.peeks && !tx.commits }
+
+// charge charges what the run holds, and n bytes more, to the namespace's memory budget. It panics with a Refusal if that has no room.
+//
+// The first call that makes the run a large one waits for a place among largeRuns, and the first that makes it a huge one until no other run is. It
+// waits with locks held: a huge run needs nothing more to end, and then the next one is.
+func (tx *Tx) charge(n int) {
+	size := tx.keys.size + tx.others.size + tx.working + tx.kept + n
+	all := size + rowOverhead*(len(tx.keys.rows)+len(tx.others.rows))
+	if all < ownBytes {
+		return
+	}
+	huge := all >= tx.store.opts.hugeBytes()
+	if !tx.large && (size >= ownBytes || huge) {
 		tx.run.enter(tx.ns.large)
 		tx.large = true
 	}
-	if !tx.huge && size >= tx.store.opts.hugeBytes() {
+	if !tx.huge && huge {
 		tx.run.enter(tx.ns.huge)
 		tx.huge = true
 	}
-	if err := tx.memory.Reach(held + rowOverhead*(len(tx.keys.rows)+len(tx.others.rows))); err != nil && refusable {
+	if err := tx.memory.Reach(all); err != nil && tx.refusable() {
 		panic(Refusal{err})
 	}
 }
 
-// Hold is called before a command makes n bytes that are neither rows nor its arguments, such as a string that it grows
-// or a result that it collects: they count for the run's memory as rows do.
+// Hold is called before a command makes a buffer of n bytes, such as a string that it grows or a result that it collects. The bytes count for the run's
+// memory as rows do. Calls don't add up: a buffer that grows is announced with its whole size each time.
 func (tx *Tx) Hold(n int) { tx.holds(n) }
+
+// Use is called before a command allocates n more bytes of working memory. Calls add up until EndCommand. It panics with a Refusal if the
+// namespace's memory budget has no room.
+func (tx *Tx) Use(n int) {
+	tx.charge(n)
+	tx.working += n
+}
+
+// EndCommand says that the memory announced by Use is garbage, and the next command may take its place.
+func (tx *Tx) EndCommand() { tx.working = 0 }
+
+// Keep is Use for memory that stays until the run ends, such as messages that wait for the commit.
+func (tx *Tx) Keep(n int) {
+	tx.charge(n)
+	tx.kept += n
+}
 
 // Count has n bytes count for what the run holds that were made of its rows, and are kept until it ends.
 func (tx *Tx) Count(n int) {
@@ -68,6 +95,7 @@ func (tx *Tx) Count(n int) {
 // letGo gives back the run's places and its part of the memory budget.
 func (tx *Tx) letGo() {
 	tx.memory.Reset(nil)
+	tx.working, tx.kept = 0, 0
 	if tx.heavy {
 		<-tx.ns.heavy
 		tx.heavy = false

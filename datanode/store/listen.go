@@ -39,9 +39,15 @@ func (tx *Tx) ListenForAll() (done func()) {
 	return done
 }
 
+// changeBytes is the memory that a listener needs for a change beside the key, about.
+const changeBytes = 32
+
 // tell tells of a change, if somebody listens. That gets a copy of the name, or every caller's would have to be on the heap.
 func (tx *Tx) tell(db DB, key []byte, what Change) {
 	if tx.listener != nil && db.i != functionsDB {
+		if string(key) != string(tx.heard) { // listeners note a key once for all of its rows
+			tx.Keep(len(key) + changeBytes)
+		}
 		tx.heard = append(tx.heard[:0], key...)
 		tx.listener(tx.heard, what)
 	}

@@ -22,6 +22,9 @@ func (tx *Tx) peek(db DB, key []byte) *pending {
 		tx.keys.size -= len(p.value)
 		p.value, p.known = nil, false
 	}
+	if len(tx.keys.rows) > smallSet { // the records of very many keys are refused, a single value never
+		tx.charge(0)
+	}
 	return p
 }
 

@@ -143,6 +143,7 @@ func (tx *Tx) DeleteSubs(db DB, key []byte, version uint64, s Sub, from, to []by
 	}
 	prefix := appendSubPrefix(nil, db.ks.prefix, s.kind(), key, version)
 	n := len(prefix)
+	tx.Keep(2*n + len(from) + len(to))
 	r := span{append(prefix[:n:n], from...), append(prefix[:n:n], to...)}
 	for i := range tx.others.rows {
 		if p := &tx.others.rows[i]; p.dirty && bytes.Compare(p.key, r.from) >= 0 && bytes.Compare(p.key, r.to) < 0 {

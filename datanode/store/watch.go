@@ -47,6 +47,9 @@ type watched struct {
 // watchFrame is what a watched key takes in memory beside its bytes, about.
 const watchFrame = 240
 
+// touchBytes is what an element of Tx.touched takes, with spare capacity.
+const touchBytes = 16
+
 // Len returns how many keys are watched.
 func (w *Watched) Len() int { return len(w.keys) }
 
@@ -76,6 +79,7 @@ func (w *Watched) Watch(tx *Tx, db DB, key []byte, fieldMS int64) {
 	if w.has(k.watchKey) {
 		return
 	}
+	tx.Keep(len(key) + watchFrame) // after the run it counts for the session's buffers
 	if r, ok := tx.Get(db, key); ok {
 		k.expireMS = soonest(r.ExpireMS, fieldMS)
 	}
@@ -203,6 +207,7 @@ func (tx *Tx) Touch(db DB, key []byte) {
 	if !all.any.Load() {
 		return
 	}
+	tx.Keep(touchBytes)
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if w := all.keys[watchKey{db.i, string(key)}]; w != nil {

@@ -213,7 +213,7 @@ func bitopCommand(c *Ctx, w *work) {
 		return
 	}
 	length := int64(0)
-	sources, space := make([]store.Row, len(c.Args)-3), w.reading(c)
+	sources, space := allocate[store.Row](c, len(c.Args)-3), w.reading(c)
 	for i, key := range c.Args[3:] {
 		var err error
 		if sources[i], _, err = space.StringRow(key); err != nil {

@@ -2,6 +2,7 @@ package family
 
 import (
 	"cmp"
+	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
@@ -311,9 +312,9 @@ func (g *geoSearch) take(c *Ctx, w *work, hit geoHit) bool {
 		buf = g.hits.list[0].member // which makes way
 	}
 	g.bytes += len(hit.member) - len(buf)
+	w.Tx.Hold(g.bytes + 2*g.hits.Len()*int(unsafe.Sizeof(hit)))
 	hit.member = append(buf[:0], hit.member...)
 	g.hits.add(hit)
-	w.Tx.Hold(g.bytes)
 	switch {
 	case g.any && int64(g.hits.Len()) >= g.count:
 		return false

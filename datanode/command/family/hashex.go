@@ -198,8 +198,7 @@ func hgetdelCommand(c *Ctx, w *work) {
 // A reply that doesn't fit is dropped whole, so in that case it changes nothing. If change deletes, a repeated field is null the second time.
 func replyAndChange(c *Ctx, h *datatype.Hash, fields [][]byte, deletes bool, change func(field []byte) bool) (changed bool) {
 	c.Out.Array(len(fields))
-	const seenEntryBytes = 48 // about, beside the name
-	seen, seenBytes := map[string]bool{}, 0
+	seen := map[string]bool{}
 	for _, field := range fields {
 		if seen[string(field)] {
 			c.Out.Null()
@@ -210,8 +209,7 @@ func replyAndChange(c *Ctx, h *datatype.Hash, fields [][]byte, deletes bool, cha
 			return false
 		}
 		if deletes {
-			seenBytes += seenEntryBytes + len(field)
-			c.Tx.Hold(seenBytes)
+			c.Tx.Use(mapEntryBytes + len(field))
 			seen[string(field)] = true
 		}
 	}

@@ -503,6 +503,9 @@ func lposCommand(c *Ctx, w *work) {
 		if o.skip--; o.skip >= 0 {
 			return true
 		}
+		if len(found) == cap(found) {
+			c.Tx.Hold(2 * 8 * len(found))
+		}
 		found = append(found, i)
 		return int64(len(found)) != o.count && c.Out.fits(intFrame*len(found))
 	})

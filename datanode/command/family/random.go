@@ -43,6 +43,9 @@ const (
 	pickBatchMax = 1 << 20
 )
 
+// pickBytes is what one pick of a batch takes: its place in three lists, and in a map.
+const pickBytes = 3*8 + mapEntryBytes
+
 // randomly is how random elements are found.
 type randomly struct {
 	n int64 // elements
@@ -72,6 +75,7 @@ func (r *randomly) pickEach(c *Ctx, w *work, o randomOptions, count int64) (orde
 			continue
 		}
 		if o.count > 1 {
+			w.Tx.Use(len(name))
 			different[string(name)] = true
 		}
 		order = append(order, len(order))
@@ -101,6 +105,7 @@ func replyRandom(c *Ctx, w *work, o randomOptions, r randomly, reply func(value 
 	if !c.Out.fitsBulks(total) {
 		return
 	}
+	w.Tx.Use(int(min(batch, total)) * pickBytes)
 	nested := o.with && c.Out.Proto() >= 3
 	switch {
 	case o.with && !nested:

@@ -65,6 +65,9 @@ func firstRoom(limit int) int {
 // answers false, the Reply has overflowed.
 func (r *Reply) OnGrow(ask func() bool) { r.grow = ask }
 
+// Recount calls the function of OnGrow, for other buffers that it counts, and returns its answer.
+func (r *Reply) Recount() bool { return r.grow == nil || r.grow() }
+
 // ChargeTo has the Reply charge its buffer to a before it grows, for a reply that is in no connection's buffers. If a has no room, the Reply
 // overflows, and Err returns the reason. Reset releases the charge, and so does the next ChargeTo: call it with nil when the Reply is done.
 func (r *Reply) ChargeTo(a *budget.Account) { r.memory.Reset(a) }
@@ -130,10 +133,15 @@ func (r *Reply) Skip(n int) {
 	r.buf, r.large = r.buf[:0], n > replyRoom/2
 }
 
-// EndWith replaces what was written from at on, of which some was dropped, by an error, for which there is always room.
-func (r *Reply) EndWith(at int, text string) {
+// Rewind drops what was written from at on, which includes everything that has overflowed.
+func (r *Reply) Rewind(at int) {
 	r.Truncate(at)
 	r.over, r.refused = false, nil
+}
+
+// EndWith replaces what was written from at on, of which some was dropped, by an error, for which there is always room.
+func (r *Reply) EndWith(at int, text string) {
+	r.Rewind(at)
 	r.note(text)
 	r.buf = redcon.AppendError(r.buf, text)
 }
@@ -160,6 +168,9 @@ func (r *Reply) fits(n int) bool {
 	return r.extend(n)
 }
 
+// Reserve makes room for n more bytes that are being collected elsewhere, and reports whether there is any.
+func (r *Reply) Reserve(n int) bool { return r.fits(n) }
+
 // extend makes room for n more payload bytes.
 func (r *Reply) extend(n int) bool {
 	need := len(r.buf) + n
@@ -167,6 +178,7 @@ func (r *Reply) extend(n int) bool {
 		r.over = true
 		return false
 	}
+	before := r.room
 	if need <= replyPooled-frameMax {
 		r.room = replyPooled - frameMax
 	} else if r.room < replyLarge-replyPooled {
@@ -177,7 +189,11 @@ func (r *Reply) extend(n int) bool {
 	if r.limit > 0 {
 		r.room = min(r.room, r.limit)
 	}
-	if r.refused = r.memory.Reach(r.room); r.refused != nil || r.grow != nil && !r.grow() {
+	if r.refused = r.memory.Reach(r.room); r.refused != nil {
+		r.over, r.room = true, before
+		return false
+	}
+	if !r.Recount() {
 		r.over = true
 		return false
 	}

@@ -229,7 +229,7 @@ func randomMembers(c *Ctx, s *datatype.Set) *randomly {
 
 // openSets opens the sets at some keys, or answers with the error.
 func openSets(c *Ctx, w *work, keys [][]byte) ([]datatype.Set, bool) {
-	sets, space := make([]datatype.Set, 0, len(keys)), w.reading(c)
+	sets, space := allocate[datatype.Set](c, len(keys))[:0], w.reading(c)
 	var repeated repeats
 	for i, key := range keys {
 		set, err := space.Set(key)

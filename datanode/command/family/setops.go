@@ -59,6 +59,7 @@ func union(sets []datatype.Set, fn func(member []byte) bool) {
 		sets[i].Each(func(member []byte) bool {
 			if _, ok := seen[string(member)]; !ok {
 				if len(sets) > 1 {
+					sets[i].Tx.Use(len(member) + mapEntryBytes)
 					seen[string(member)] = struct{}{}
 				}
 				more = fn(member)

@@ -3,6 +3,7 @@ package family
 import (
 	"bytes"
 	"cmp"
+	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
@@ -68,12 +69,13 @@ type sortCall struct {
 	unsorted          bool // BY a pattern without "*"
 	by                *sortPattern
 	gets              []sortPattern
+	getsRead          bool  // a GET pattern names keys
 	offset, limit     int64 // as they are given; a negative limit is none
 	target            int   // the argument, 0 if nothing is stored
 }
 
-// parseSort reads a call's options; code is the error, or empty.
-func parseSort(args [][]byte, readOnly bool) (s sortCall, code Error) {
+// parseSort reads a call's options; code is the error, or empty. The GET patterns are collected only if there is a run to charge them to.
+func parseSort(tx *store.Tx, args [][]byte, readOnly bool) (s sortCall, code Error) {
 	s.limit = -1
 	for i := 2; i < len(args); i++ {
 		left := len(args) - i - 1
@@ -101,7 +103,11 @@ func parseSort(args [][]byte, readOnly bool) (s sortCall, code Error) {
 			s.unsorted = s.unsorted || !by.reads // also if another pattern follows, as in Redis
 		case is(arg, "GET") && left >= 1:
 			i++
-			s.gets = append(s.gets, parsePattern(args[i]))
+			get := parsePattern(args[i])
+			if s.getsRead = s.getsRead || get.reads; tx != nil {
+				tx.Use(2 * int(unsafe.Sizeof(get)))
+				s.gets = append(s.gets, get)
+			}
 		default:
 			return s, ErrSyntax
 		}
@@ -111,16 +117,12 @@ func parseSort(args [][]byte, readOnly bool) (s sortCall, code Error) {
 
 // reads reports whether the call reads keys that it doesn't name.
 func (s *sortCall) reads() bool {
-	yes := s.by != nil && s.by.reads && !s.unsorted
-	for i := range s.gets {
-		yes = yes || s.gets[i].reads
-	}
-	return yes
+	return s.getsRead || s.by != nil && s.by.reads && !s.unsorted
 }
 
 // sortFlags has a call that reads keys that it doesn't name take the namespace for itself.
 func sortFlags(args [][]byte) Flags {
-	if s, code := parseSort(args, false); code == "" && s.reads() {
+	if s, code := parseSort(nil, args, false); code == "" && s.reads() {
 		return FlagExclusive
 	}
 	return 0
@@ -128,7 +130,7 @@ func sortFlags(args [][]byte) Flags {
 
 func sortKeys(args [][]byte, dst []int) []int {
 	dst = append(dst, 1)
-	if s, code := parseSort(args, false); code == "" && s.target > 0 {
+	if s, code := parseSort(nil, args, false); code == "" && s.target > 0 {
 		dst = append(dst, s.target)
 	}
 	return dst
@@ -137,7 +139,7 @@ func sortKeys(args [][]byte, dst []int) []int {
 // sortUnsent is what all elements take, or all values that are named by them. Each may get a row.
 func sortUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	const row = 16
-	s, code := parseSort(args, false)
+	s, code := parseSort(tx, args, false)
 	if code != "" || s.target == 0 {
 		return 0, 0
 	}
@@ -235,7 +237,7 @@ func (o *sorter) values(element []byte, fn func(value []byte, ok bool)) {
 }
 
 func sortCommand(c *Ctx, w *work) {
-	s, code := parseSort(c.Args, c.Spec.Flags&FlagReadOnly != 0)
+	s, code := parseSort(c.Tx, c.Args, c.Spec.Flags&FlagReadOnly != 0)
 	if code != "" {
 		c.fail(code)
 		return

@@ -4,6 +4,7 @@ import (
 	"math/rand/v2"
 	"strings"
 	"sync"
+	"unsafe"
 
 	"github.com/atolldb/atoll/datanode/datatype"
 )
@@ -47,9 +48,16 @@ func (w *words) at(i int) []byte {
 	return w.bytes[from:w.ends[i]]
 }
 
+// wordBytes is what a command needs for each string that it collects: its end, and perhaps a score and a place in an order.
+const wordBytes = 24
+
 // collect adds a string to what w has found, and reports whether a reply of it can still be sent. If not,
 // the connection ends at its output limit, and nothing more need be looked for.
 func (c *Ctx) collect(w *work, b []byte) bool {
+	if f := &w.found; len(f.ends) == cap(f.ends) || len(b) > cap(f.bytes)-len(f.bytes) {
+		size := len(f.bytes) + len(b) + wordBytes*f.len()
+		w.Tx.Hold(size + size/4) // append grows large slices by a quarter
+	}
 	w.found.add(b)
 	return c.Out.fits(len(w.found.bytes) + bulkFrame*w.found.len())
 }
@@ -114,6 +122,16 @@ func (e *Env) random(n int64) int64 {
 	}
 	return rand.Int64N(n)
 }
+
+// allocate returns a slice of n elements, and charges it to the run first.
+func allocate[T any](c *Ctx, n int) []T {
+	var element T
+	c.Tx.Use(n * int(unsafe.Sizeof(element)))
+	return make([]T, n)
+}
+
+// mapEntryBytes is what an entry of a map takes beside the bytes of its key, about.
+const mapEntryBytes = 48
 
 // bit is 1 for true, as commands answer.
 func bit(b bool) int64 {

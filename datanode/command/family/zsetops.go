@@ -145,7 +145,7 @@ func (o *zsetOperation) parse(c *Ctx, w *work, at int, stores bool) bool {
 		c.fail(ErrSyntax)
 		return false
 	}
-	o.sources, o.aggregate = make([]source, n), aggregateSum
+	o.sources, o.aggregate = allocate[source](c, int(n)), aggregateSum
 	space := w.reading(c)
 	for i := range o.sources {
 		s := &o.sources[i]
