@@ -72,7 +72,7 @@ type Limits struct {
 	ScriptTime time.Duration
 	// BudgetBytes is the node's memory budget, which the namespaces' commands and scripts share; default budget.DefaultBytes.
 	BudgetBytes int
-	// ScriptBytes is what all scripts may take together, about; default 256 MiB.
+	// ScriptBytes is four times what the Lua values of one script may take; default 256 MiB. All scripts together are bounded by BudgetBytes.
 	ScriptBytes int
 	// SentinelNames are the names of the primary that SENTINEL MASTERS lists; default mymaster.
 	SentinelNames []string

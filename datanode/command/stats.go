@@ -38,6 +38,7 @@ type namespaceStats struct {
 	scripts                                script.Cache
 	libraries                              script.Cache // of functions
 	long                                   longScripts
+	scriptTurns                            script.Turns
 	held                                   atomic.Int64 // sessions that wait for anything but keys
 	largeValue                             atomic.Bool  // a value was beyond the soft bound, since Usage looked
 	marked                                 atomic.Bool  // it is in stats.marks
@@ -74,7 +75,7 @@ func (e *Executor) namespaceStats(id uint64) *namespaceStats {
 	}
 	made := &namespaceStats{id: id, memory: e.budget.NewAccount()}
 	made.hub.account.whole = &e.sessions.pushed
-	made.scripts.All, made.libraries.All = &e.stats.scripts, &e.stats.scripts
+	e.initScripts(made)
 	s, _ := e.stats.namespaces.LoadOrStore(id, made)
 	return s.(*namespaceStats)
 }

@@ -1,6 +1,10 @@
 package datatype
 
-import "encoding/binary"
+import (
+	"encoding/binary"
+
+	"github.com/atolldb/atoll/datanode/rdb"
+)
 
 // The functions of a namespace are dumped as Redis 7 does (rdb.c, functions.c): for each library a byte and its code as a string, and the footer
 // of a value's dump behind the last one. Names and flags are in the code.
@@ -42,4 +46,25 @@ func OpenLibraryDump(b []byte) (codes [][]byte, err error) {
 		return nil, err
 	}
 	return codes, nil
+}
+
+// MeasureLibraryDump returns how many libraries a dump of functions has, and the total and the largest size of their code in bytes, without
+// decompressing any. It stops at the first thing that OpenLibraryDump refuses.
+func MeasureLibraryDump(b []byte) (count, total, largest int) {
+	body, _, _ := openFooter(b)
+	for r := (dumpReader{b: body}); len(r.b) > 0 && r.number(1, false) == dumpLibrary; count++ {
+		head := r
+		size, special := head.length()
+		if special && size == 3 { // compressed
+			packed := head.plain()
+			if size = head.plain(); size > MaxStringBytes || size > packed*rdb.LZFGrowth {
+				break
+			}
+		}
+		if r.skipText(); r.err != nil {
+			break
+		}
+		total, largest = total+int(size), max(largest, int(size))
+	}
+	return count, total, largest
 }

@@ -32,11 +32,20 @@ func (n *Namespace) Derived() any {
 }
 
 // Derive keeps what somebody has made of the namespace's functions as the run sees them, until one of them changes. What a run has made of
-// changes of its own is kept for that run alone.
+// changes of its own is kept for that run alone until it commits.
 func (tx *Tx) Derive(v any) {
 	if tx.ownFunctions {
 		tx.derived = v
 	} else if !tx.purged {
+		tx.ns.derived.Store(&v)
+	}
+}
+
+// keepDerived is called after a commit, which has cleared the namespace's derived value if it changed functions. The run still has the namespace to
+// itself, so what it derived after its last change is current.
+func (tx *Tx) keepDerived() {
+	if tx.derived != nil {
+		v := tx.derived
 		tx.ns.derived.Store(&v)
 	}
 }

@@ -48,6 +48,10 @@ func TestDerived(t *testing.T) {
 			t.Errorf("a run that has changed a function has %v of its own", v)
 		}
 	})
+	if v := derived(primary); v != 2 {
+		t.Errorf("after its commit the namespace has %v of what the run has derived", v)
+	}
+	write(t, primary, tenant, func(tx *store.Tx) { tx.Put(tx.Functions(), []byte("f"), str("w")) })
 	expect("after a change", nil)
 	both(3)
 	func() { // which isn't committed

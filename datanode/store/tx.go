@@ -509,6 +509,7 @@ func (tx *Tx) Commit(d Durability) error {
 	}
 	tx.changed()
 	tx.keepGaps()
+	tx.keepDerived()
 	tx.vouch()
 	if tx.expired+tx.fields > 0 && tx.store.opts.Expired != nil {
 		tx.store.opts.Expired(tx.ns.id, tx.expired, tx.fields)
