@@ -36,7 +36,7 @@ func TestConnectionCommands(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, "")
 	play(t, b, s, []exchange{
-		{"PING", "-NOAUTH Authentication required.\r\n"},
+		{"PING hi", "-NOAUTH Authentication required.\r\n"},
 		{"GET", "-ERR wrong number of arguments for 'get' command\r\n"},
 		{"foo", "-ERR unknown command 'foo', with args beginning with: \r\n"},
 		{"MIGRATE masters x", "-ERR unknown command 'MIGRATE', with args beginning with: 'masters' 'x' \r\n"},
@@ -131,7 +131,7 @@ func TestOpenDefaultNamespace(t *testing.T) {
 
 // TestDamageShowsItselfToASupervisor: it has no token, and connects from this machine.
 func TestDamageShowsItselfToASupervisor(t *testing.T) {
-	b := commandtest.New(t)
+	b := commandtest.NewWith(t, command.All(), command.Limits{SentinelToken: true}) // else PING needs no token
 	near := b.Registry.Open(command.Peer{SameHost: true}, 0, b.Env.Clock(), nil)
 	open := b.Registry.Open(command.Peer{SameHost: true, Loopback: true}, 0, b.Env.Clock(), nil)
 	far := b.Registry.Open(command.Peer{}, 0, b.Env.Clock(), nil)

@@ -64,7 +64,7 @@ func TestAcceptBacksOff(t *testing.T) {
 			want = append(want, pause)
 		}
 		c := l.dial(t) // after the last pause; serves, and the next pause is short again
-		_, _ = io.WriteString(c, "PING\r\n")
+		_, _ = io.WriteString(c, "GET k\r\n")
 		b := make([]byte, 7)
 		if _, err := io.ReadFull(c, b); err != nil || string(b) != "-NOAUTH" {
 			t.Errorf("got %q, %v", b, err)
