@@ -183,6 +183,9 @@ func (s Space) IncrementFloat(key, increment []byte) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
+	if s.Longest != 0 && int64(len(sum)) > s.Longest && len(sum) > len(value) {
+		return nil, ErrTooLongHere
+	}
 	s.Buf.edit = sum
 	s.putString(key, row, sum)
 	return sum, nil

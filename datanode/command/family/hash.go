@@ -5,6 +5,7 @@ import (
 	"math"
 
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/store"
 )
 
 func hashSpecs() []Spec {
@@ -14,7 +15,7 @@ func hashSpecs() []Spec {
 		{Name: "hget", Arity: 3, Flags: flagsReadFast, Keys: At("1 RO access"), Members: At("2"), Since: "2.0.0", Summary: "Reads one field.", Run: onData(hgetCommand)},
 		{Name: "hgetall", Arity: 2, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.0.0", Summary: "Lists all fields with their values.", Run: onData(hgetallCommand)},
 		{Name: "hincrby", Arity: 4, Flags: flagsGrowFast, Keys: At("1 RW access update"), Names: At("2"), Members: At("2"), Since: "2.0.0", Summary: "Adds an integer to a field's number, which begins at 0.", Run: onData(hincrbyCommand)},
-		{Name: "hincrbyfloat", Arity: 4, Flags: flagsGrowFast, Keys: At("1 RW access update"), Names: At("2"), Since: "2.6.0", Summary: "Adds a decimal number to a field's, which begins at 0.", Run: onData(hincrbyfloatCommand)},
+		{Name: "hincrbyfloat", Arity: 4, Flags: flagsGrowFast, Keys: At("1 RW access update"), Names: At("2"), Since: "2.6.0", Summary: "Adds a decimal number to a field's, which begins at 0.", Run: onData(hincrbyfloatCommand), Unsent: hincrbyfloatUnsent},
 		{Name: "hkeys", Arity: 2, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.0.0", Summary: "Lists the fields without their values.", Run: onData(hkeysCommand)},
 		{Name: "hlen", Arity: 2, Flags: flagsReadWalk, Keys: At("1 RO"), Since: "2.0.0", Summary: "Counts the fields of a hash.", Run: onData(hlenCommand)},
 		{Name: "hmget", Arity: -3, Flags: flagsReadFast, Keys: At("1 RO access"), Members: At("2..-1"), Since: "2.0.0", Summary: "Reads several fields; nil stands for a missing one.", Run: onData(hmgetCommand)},
@@ -197,6 +198,19 @@ func hincrbyCommand(c *Ctx, w *work) {
 		h.SaveAs("hincrby")
 	}
 	c.replyInt(sum, err)
+}
+
+// hincrbyfloatUnsent is the sum, as for INCRBYFLOAT.
+func hincrbyfloatUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
+	h, err := datatype.Space{Tx: tx, DB: tx.DB(db), Limits: &datatype.DefaultLimits, Buf: new(datatype.Buffers)}.Hash(args[1])
+	if err != nil {
+		return 0, 0
+	}
+	value, ok := h.Get(args[2])
+	if !ok {
+		value = nil
+	}
+	return 0, floatGrowth(value, args[3])
 }
 
 func hincrbyfloatCommand(c *Ctx, w *work) {

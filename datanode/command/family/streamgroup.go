@@ -1,6 +1,9 @@
 package family
 
-import "github.com/atolldb/atoll/datanode/datatype"
+import (
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/store"
+)
 
 func streamGroupSpecs() []Spec {
 	return []Spec{
@@ -9,7 +12,7 @@ func streamGroupSpecs() []Spec {
 		{Name: "xclaim", Arity: -6, Flags: flagsWriteFast, Keys: At("1 RW update"), Names: At("3"), Since: "5.0.0", Summary: "Hands a consumer pending entries by id.", Run: onData(xclaimCommand)},
 		{Name: "xgroup", Arity: -2, Since: "5.0.0", Summary: "Subcommands that change consumer groups.", Subs: []Spec{
 			{Name: "create", Arity: -5, Flags: flagsGrow, Keys: At("2 RW insert"), Names: At("3"), Since: "5.0.0", Summary: "Adds a consumer group to a stream, which it can make too.", Run: onData(xgroupCreateCommand)},
-			{Name: "createconsumer", Arity: 5, Flags: flagsGrow, Keys: At("2 RW insert"), Names: At("3..4"), Since: "6.2.0", Summary: "Adds a consumer to a group.", Run: onData(xgroupCreateconsumerCommand)},
+			{Name: "createconsumer", Arity: 5, Flags: flagsGrow, Keys: At("2 RW insert"), Names: At("3..4"), Since: "6.2.0", Summary: "Adds a consumer to a group.", Run: onData(xgroupCreateconsumerCommand), Unsent: createconsumerUnsent},
 			{Name: "delconsumer", Arity: 5, Flags: flagsWrite, Keys: At("2 RW delete"), Since: "5.0.0", Summary: "Removes a consumer, and forgets what is pending for it.", Run: onData(xgroupDelconsumerCommand)},
 			{Name: "destroy", Arity: 4, Flags: flagsWrite, Keys: At("2 RW delete"), Since: "5.0.0", Summary: "Removes a group with its consumers.", Run: onData(xgroupDestroyCommand)},
 			Help("5.0.0"),
@@ -156,6 +159,11 @@ func xgroupDestroyCommand(c *Ctx, w *work) {
 		}
 		c.Out.Int(bit(ok))
 	}
+}
+
+// createconsumerUnsent is the second copy of the name: a consumer has two rows.
+func createconsumerUnsent(_ *store.Tx, _ int, args [][]byte) (keys, bytes int64) {
+	return 0, int64(len(args[4]))
 }
 
 func xgroupCreateconsumerCommand(c *Ctx, w *work) {

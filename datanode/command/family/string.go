@@ -20,7 +20,7 @@ func stringSpecs() []Spec {
 		{Name: "getset", Arity: 3, Flags: flagsGrowFast, Keys: At("1 RW access update"), Since: "1.0.0", Summary: "Old form of SET with GET.", Run: onData(getsetCommand)},
 		{Name: "incr", Arity: 2, Flags: flagsGrowFast, Keys: At("1 RW access update"), Since: "1.0.0", Summary: "Adds 1 to a number, which begins at 0.", Run: onData(incrCommand)},
 		{Name: "incrby", Arity: 3, Flags: flagsGrowFast, Keys: At("1 RW access update"), Since: "1.0.0", Summary: "Adds an integer to a number, which begins at 0.", Run: onData(incrbyCommand)},
-		{Name: "incrbyfloat", Arity: 3, Flags: flagsGrowFast, Keys: At("1 RW access update"), Since: "2.6.0", Summary: "Adds a decimal number to another, which begins at 0.", Run: onData(incrbyfloatCommand)},
+		{Name: "incrbyfloat", Arity: 3, Flags: flagsGrowFast, Keys: At("1 RW access update"), Since: "2.6.0", Summary: "Adds a decimal number to another, which begins at 0.", Run: onData(incrbyfloatCommand), Unsent: incrbyfloatUnsent},
 		{Name: "lcs", Arity: -3, Flags: flagsRead, Keys: At("1..2 RO access"), Since: "7.0.0", Summary: "Finds the longest subsequence that two strings share.", Run: onData(lcsCommand)},
 		{Name: "mget", Arity: -2, Flags: flagsReadFast, Keys: At("1..-1 RO access"), Since: "1.0.0", Summary: "Reads several strings; nil stands for a missing one.", Run: onData(mgetCommand)},
 		{Name: "mset", Arity: -3, Flags: flagsGrowShort, Keys: At("1..-1%2 OW update"), Since: "1.0.1", Summary: "Writes several strings at once.", Run: onData(msetCommand)},
@@ -266,6 +266,21 @@ func increment(c *Ctx, w *work, delta int64) {
 		w.Tell("incrby", c.Args[1])
 	}
 	c.replyInt(n, err)
+}
+
+// incrbyfloatUnsent is the sum, which is written without an exponent and so may have thousands of digits.
+func incrbyfloatUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
+	var value []byte
+	if row, ok := tx.Get(tx.DB(db), args[1]); ok && !row.Spread {
+		value = row.Data
+	}
+	return 0, floatGrowth(value, args[2])
+}
+
+// floatGrowth returns how much longer than a value its sum with an increment is.
+func floatGrowth(value, increment []byte) int64 {
+	sum, _ := datatype.FloatSum(nil, value, increment) // an error is the command's to answer
+	return int64(max(0, len(sum)-len(value)))
 }
 
 func incrbyfloatCommand(c *Ctx, w *work) {
