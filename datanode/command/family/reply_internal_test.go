@@ -3,11 +3,20 @@ package family
 import (
 	"bytes"
 	"testing"
+
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/store/storetest"
 )
 
 // TestRandomPicksWalkSeldom makes many picks of a large collection: they cost a walk for as many of them
 // as it has elements.
 func TestRandomPicksWalkSeldom(t *testing.T) {
+	s, tx := storetest.Open(t), new(store.Tx)
+	in := s.Enter()
+	defer in.Leave()
+	s.Namespace(1).Begin(tx, store.Run{})
+	defer tx.End()
 	const n, count = 5000, 200_000
 	walks, answered := 0, 0
 	walk := func(visit func(name, value []byte) bool) {
@@ -19,7 +28,7 @@ func TestRandomPicksWalkSeldom(t *testing.T) {
 		}
 	}
 	c := &Ctx{Out: NewReply(0), Env: new(Env)}
-	replyRandom(c, new(work), randomOptions{count: -count, counted: true, with: true}, randomly{n: n, walk: walk}, func([]byte) { answered++ })
+	replyRandom(c, &work{Space: datatype.Space{Tx: tx}}, randomOptions{count: -count, counted: true, with: true}, randomly{n: n, walk: walk}, func([]byte) { answered++ })
 	if answered != count || walks > count/n+1 {
 		t.Errorf("%d answers, %d walks", answered, walks)
 	}
