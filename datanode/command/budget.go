@@ -32,9 +32,8 @@ func (s *Session) reserve(n int) bool {
 	if n < budget.Free {
 		return true
 	}
-	s.reserved = n
-	ok := s.Out.Recount()
-	s.reserved, s.closing = 0, s.closing || !ok
+	ok := s.Out.Announce(n)
+	s.closing = s.closing || !ok
 	return ok
 }
 

@@ -63,7 +63,6 @@ type Session struct {
 	drop        bool                  // ends without sending anything
 	penalty     time.Duration         // that the reply to a failed authentication still has to wait
 	scratch     scratch
-	reserved    int                    // bytes that it is about to allocate: see reserve
 	sent        int                    // the length that Out had when flush was called last in this batch: 0, but for a flush that keeps all
 	flush       func() error           // sends the replies so far; Execute's
 	pushes      atomic.Pointer[Pushes] // what others send it; nil until it asks for that
@@ -289,7 +288,7 @@ func (s *Session) Held() int {
 		names = s.subs.bytes
 	}
 	names += s.tracks().bytes()
-	return names + s.reserved + s.visit.bytes + s.Out.Held() + sc.events.Held() + s.multi.held() + s.waiter.Load().held() + sc.tx.Held() + cap(sc.spare) + cap(sc.changes.names) + cap(sc.shares[0].plan)*int(unsafe.Sizeof(planned{})) +
+	return names + s.visit.bytes + s.Out.Held() + sc.events.Held() + s.multi.held() + s.waiter.Load().held() + sc.tx.Held() + cap(sc.spare) + cap(sc.changes.names) + cap(sc.shares[0].plan)*int(unsafe.Sizeof(planned{})) +
 		(cap(sc.hashes)+cap(sc.positions))*int(unsafe.Sizeof(0))
 }
 

@@ -24,6 +24,8 @@ type Reply struct {
 	refused error        // why the budget had no room
 	large   bool         // the last reply nearly filled what there is room for
 
+	announced int // bytes; see Announce
+
 	failed bool // errors holds something
 	fresh  bool // an error was written that no command was asked about by erred
 	errors *[ErrorCodes]uint32
@@ -65,8 +67,13 @@ func firstRoom(limit int) int {
 // answers false, the Reply has overflowed.
 func (r *Reply) OnGrow(ask func() bool) { r.grow = ask }
 
-// Recount calls the function of OnGrow, for other buffers that it counts, and returns its answer.
-func (r *Reply) Recount() bool { return r.grow == nil || r.grow() }
+// Announce asks the function of OnGrow for n bytes that the Reply's owner is about to allocate, and returns its answer. Held includes them meanwhile.
+func (r *Reply) Announce(n int) bool {
+	r.announced = n
+	ok := r.grow == nil || r.grow()
+	r.announced = 0
+	return ok
+}
 
 // ChargeTo has the Reply charge its buffer to a before it grows, for a reply that is in no connection's buffers. If a has no room, the Reply
 // overflows, and Err returns the reason. Reset releases the charge, and so does the next ChargeTo: call it with nil when the Reply is done.
@@ -78,9 +85,9 @@ func (r *Reply) Err() error { return r.refused }
 // Held returns the size of the buffer, in bytes.
 func (r *Reply) Held() int {
 	if r.room > replyRoom {
-		return r.room
+		return r.room + r.announced
 	}
-	return cap(r.buf)
+	return cap(r.buf) + r.announced
 }
 
 // Proto returns the protocol's version, 2 or 3.
@@ -193,7 +200,7 @@ func (r *Reply) extend(n int) bool {
 		r.over, r.room = true, before
 		return false
 	}
-	if !r.Recount() {
+	if !r.Announce(0) {
 		r.over = true
 		return false
 	}
