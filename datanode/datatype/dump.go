@@ -192,6 +192,7 @@ func (d *Dump) size(i *dumpItem) int {
 type dumpSize struct {
 	items, bytes, over int
 	largest            int // bytes of the largest item
+	longest            int // bytes of the longest element, field or value
 }
 
 // measure reads all of a dump. It is ErrDump where anything is wrong, and store.ErrTooLarge where one run could not write it.
@@ -210,6 +211,7 @@ func (d *Dump) measure(key []byte, now int64) (size dumpSize, err error) {
 			size.items++
 			size.bytes += d.size(i)
 			size.largest = max(size.largest, d.size(i))
+			size.longest = max(size.longest, len(i.name), len(i.value))
 		}
 		rows := 1
 		if d.kind == store.TypeZSet {
@@ -289,6 +291,9 @@ func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
 	size, err := d.measure(key, s.Tx.Now())
 	if err == nil && d.kind == store.TypeString {
 		err = s.mayGrow(&store.Row{}, int64(size.bytes))
+	}
+	if err == nil && s.Longest != 0 && int64(size.longest) > s.Longest { // which a client could not have sent as an argument
+		err = ErrTooLongHere
 	}
 	if err != nil {
 		return err

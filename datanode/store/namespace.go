@@ -173,10 +173,16 @@ func (n *Namespace) Counters() Counters {
 		sum.Expires += c.Expires
 		sum.Timed += c.Timed
 	}
+	sum.Bytes += n.FunctionBytes()
+	return sum
+}
+
+// FunctionBytes returns what the namespace's functions count for.
+func (n *Namespace) FunctionBytes() int64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	if ks := n.spaces[functionsDB]; ks != nil {
-		sum.Bytes += ks.bytes.Load()
+		return ks.bytes.Load()
 	}
-	return sum
+	return 0
 }
