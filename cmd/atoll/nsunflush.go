@@ -52,7 +52,7 @@ func flushTable(list []adminapi.Flush) *table {
 	t := &table{head: []string{"FLUSH", "AT", "KEPT UNTIL", "DB", "KEYS", "BYTES"}}
 	for _, f := range list {
 		for _, d := range f.Databases {
-			t.add(f.ID, f.At, f.Until, d.DB, d.Keys, d.Bytes)
+			t.add(f.ID, f.At, f.Until, d.DB, d.Keys, byteSize(d.Bytes))
 		}
 	}
 	return t
