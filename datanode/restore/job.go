@@ -143,7 +143,10 @@ func (o *job) take(ctx context.Context, rows *store.Store) (err error) {
 		return o.writeKeys(ctx, rows)
 	}
 	had := rows.Namespace(o.source).Counters()
-	if err := o.fits(had); err != nil {
+	if err := o.fits(rows); err != nil {
+		return err
+	}
+	if err := o.past.Room(uint64(had.Bytes)); err != nil {
 		return err
 	}
 	o.step("copy the rows")
@@ -160,8 +163,14 @@ func (o *job) step(name string) {
 	o.jobs.note(func(r *atollpb.RestoreResponse) { r.Step, r.Done, r.Most = name, 0, 0 })
 }
 
-// fits refuses what the target, or the disk, has no room for.
-func (o *job) fits(had store.Counters) error {
+// fits refuses what the target's limits have no room for. The target keeps its own functions, and only a copy gets those of the source.
+func (o *job) fits(rows *store.Store) error {
+	from := rows.Namespace(o.source)
+	had := from.Counters()
+	had.Bytes += o.store.Namespace(o.target.ID).FunctionBytes()
+	if !o.ask.GetCopy() {
+		had.Bytes -= from.FunctionBytes()
+	}
 	if l := o.target.Limits; l != nil {
 		if most := l.Keys.Hard; most != 0 && uint64(had.Keys) > most {
 			return limitError("keys", uint64(had.Keys), most)
@@ -170,7 +179,7 @@ func (o *job) fits(had store.Counters) error {
 			return limitError("bytes", uint64(had.Bytes), most)
 		}
 	}
-	return o.past.Room(uint64(had.Bytes))
+	return nil
 }
 
 // copyRows copies the rows of the moment to where nobody sees them yet.

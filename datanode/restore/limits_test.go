@@ -1,0 +1,53 @@
+package restore
+
+import (
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// writeLibrary stores a library of functions of so many bytes, and returns what it counts for.
+func writeLibrary(t *testing.T, s *store.Store, namespace uint64, size int) uint64 {
+	t.Helper()
+	in := s.Enter()
+	defer in.Leave()
+	var tx store.Tx
+	s.Namespace(namespace).Begin(&tx, store.Run{Write: true, Exclusive: true, Patient: true})
+	defer tx.End()
+	tx.Put(tx.Functions(), []byte("l"), store.Row{Type: store.TypeString, Data: make([]byte, size)})
+	bytes := tx.Growth().Bytes
+	if err := tx.Commit(store.Local); err != nil {
+		t.Fatal(err)
+	}
+	return uint64(bytes)
+}
+
+// The limits hold for what the target has afterwards: the restored keys, its own functions, and for a copy the source's functions too.
+func TestRestoreAsksTheLimits(t *testing.T) {
+	from, to := storetest.Open(t), storetest.Open(t)
+	write(t, from, source, 0, 100)
+	write(t, to, target, 0, 300)
+	keys := uint64(from.Usage(source).Bytes)
+	past, present := writeLibrary(t, from, source, 1000), writeLibrary(t, to, target, 5000)
+	for _, tt := range []struct {
+		copies      bool
+		keys, bytes uint64
+		refused     string
+	}{
+		{false, 100, keys + present, ""},
+		{false, 99, 0, "100 keys"},
+		{false, 0, keys + present - 1, " bytes"},
+		{true, 100, keys + present + past, ""},
+		{true, 0, keys + present + past - 1, " bytes"},
+	} {
+		limits := &tenant.Limits{Keys: tenant.Limit{Hard: tt.keys}, Bytes: tenant.Limit{Hard: tt.bytes}}
+		o := &job{store: to, ask: &atollpb.RestoreRequest{Copy: tt.copies}, source: source, target: &tenant.Namespace{ID: target, Limits: limits}}
+		if err := o.fits(from); (err == nil) != (tt.refused == "") || err != nil && !strings.Contains(err.Error(), tt.refused) {
+			t.Errorf("%+v: %v", tt, err)
+		}
+	}
+}
