@@ -1,0 +1,211 @@
+package command_test
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// quotaSetup leaves one key of each type, named as lookLines expect them, and a flush of database 3 that UNFLUSH can bring back.
+var quotaSetup = []string{
+	"FLUSHALL", "FUNCTION FLUSH", "SELECT 3", "MSET a 1 b 2", "FLUSHDB", "SELECT 0",
+	"SET s 12", "HSET h f v", "ZADD z 1 a 2 b", "RPUSH l a b", "SADD c a b", "PFADD p a",
+	"XADD e 1-1 f v", "XADD e 1-2 f v", "XGROUP CREATE e g 0", "XREADGROUP GROUP g first COUNT 1 STREAMS e >",
+}
+
+// gainLines are calls that lookLines lack: they make a new key, or far more bytes than they send. LONG is a long word, DUMP the dump of K.
+var gainLines = []string{
+	"UNFLUSH", "RESTORE new 0 DUMP", "RENAME K LONG", "RENAMENX K LONG", "COPY K LONG", "COPY K LONG DB 2",
+	"SMOVE K LONG a", "LMOVE K LONG LEFT LEFT", "RPOPLPUSH K LONG", "BLMOVE K LONG LEFT LEFT 0.001", "BRPOPLPUSH K LONG 0.001",
+	"INCRBYFLOAT K 1e300", "HINCRBYFLOAT K f2 1e300", "INCRBYFLOAT K 1e4000", "SETRANGE K 5000 x", "SETBIT K 40000 1", "BITFIELD K SET u8 40000 1",
+	"LSET K 0 LONG", "LINSERT K BEFORE a LONG", "GETSET K LONG", "CAS K 12 LONG", "SET K LONG IFEQ 12", "MSETNX new v", "MSETEX 1 new v EX 100",
+	"XGROUP CREATECONSUMER K g LONG", "XGROUP CREATE K LONG 0 MKSTREAM", "XCLAIM K g LONG 0 1-1", "XAUTOCLAIM K g LONG 0 0", "XREADGROUP GROUP g LONG STREAMS K >",
+	"BITOP NOT new K", "SDIFFSTORE new K", "SINTERSTORE new K", "ZUNIONSTORE new 1 K", "ZDIFFSTORE new 1 K", "SORT K BY nosort GET # GET # GET s STORE new",
+	"GEORADIUSBYMEMBER K a 100 km STORE new", "GEORADIUS K -180 -85 20000 km STORE new", "FUNCTION LOAD LIBRARY", "FLUSHDB", "FLUSHALL",
+}
+
+// quotaWords replaces the placeholders of a line.
+func quotaWords(t *testing.T, b *commandtest.Bench, s *command.Session, line, key string) []string {
+	t.Helper()
+	words := strings.Fields(line)
+	for i, w := range words[1:] {
+		switch w {
+		case "K":
+			words[1+i] = key
+		case "LONG":
+			words[1+i] = strings.Repeat("w", 600)
+		case "LIBRARY":
+			words[1+i] = "#!lua name=l\nredis.register_function('f', function() end)"
+		case "DUMP":
+			_, dump, _ := strings.Cut(b.Do(t, s, "DUMP", key), "\r\n")
+			words[1+i] = strings.TrimSuffix(dump, "\r\n")
+		}
+	}
+	return words
+}
+
+// callers are the ways to have a command executed.
+var callers = map[string]func(words []string) [][]string{
+	"alone":    func(words []string) [][]string { return [][]string{words} },
+	"in MULTI": func(words []string) [][]string { return [][]string{{"MULTI"}, words, {"EXEC"}} },
+	"in a script": func(words []string) [][]string {
+		return [][]string{append([]string{"EVAL", "return redis.call(unpack(ARGV))", "0"}, words...)}
+	},
+}
+
+// freeBytes is how many bytes a command may add to a full namespace by design: an expiry time lets a key go away, and a queue shrinks only if it is read.
+func freeBytes(name string) int64 {
+	switch name {
+	case "expire", "expireat", "pexpire", "pexpireat", "getex":
+		return 8
+	case "xreadgroup", "xclaim", "xautoclaim":
+		return 256
+	}
+	return 0
+}
+
+// TestEveryWriteAsksTheLimits measures what each write adds, sets a limit just below that, and calls it again in every way.
+func TestEveryWriteAsksTheLimits(t *testing.T) {
+	b := commandtest.NewStanding(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	var setup [][]string
+	for _, line := range quotaSetup {
+		setup = append(setup, strings.Fields(line))
+	}
+	usage := func() store.Counters { return b.Node.Data.Usage(commandtest.AID) }
+	untried, gains := map[string]bool{}, 0
+	for _, l := range leaves() {
+		if l.spec.Flags&(family.FlagWrite|family.FlagNotes) != 0 {
+			untried[l.String()] = l.words[0] != "import" && (l.words[0] != "function" || l.words[1] == "load") // the others have tests of their own
+		}
+	}
+	for _, line := range slices.Concat(lookLines, slices.Sorted(maps.Keys(newerLooks)), gainLines) {
+		names := strings.Fields(strings.ToLower(line))
+		name := names[0]
+		if _, writes := untried[name]; !writes {
+			name = strings.Join(names[:min(2, len(names))], " ")
+		}
+		if _, writes := untried[name]; !writes {
+			continue
+		}
+		untried[name] = false
+		for _, key := range []string{"s", "h", "z", "l", "c", "e", "p", "m"} {
+			b.Pipeline(t, s, setup...)
+			words, before := quotaWords(t, b, s, line, key), usage()
+			b.Do(t, s, words...)
+			after := usage()
+			var limits []*atollpb.Limits
+			if after.Keys > before.Keys {
+				limits = append(limits, &atollpb.Limits{Keys: hard(uint64(after.Keys - 1))})
+			}
+			if after.Bytes > before.Bytes+freeBytes(name) {
+				limits = append(limits, &atollpb.Limits{Bytes: hard(uint64(after.Bytes - freeBytes(name) - 1))})
+			}
+			for _, l := range limits {
+				gains++
+				b.Pipeline(t, s, setup...)
+				bound(t, b, l)
+				for how, call := range callers {
+					got := b.Pipeline(t, s, call(words)...)
+					if now := usage(); now != before || !strings.Contains(got, "LIMIT ") && !strings.Contains(got, "not allowed from script") {
+						t.Errorf("%s with K=%s %s, limit %v: answered %.80q, usage went from %+v to %+v", line, key, how, l, got, before, now)
+						break
+					}
+				}
+				bound(t, b, nil)
+			}
+			if !strings.Contains(line, " K") && !strings.Contains(line, "DUMP") {
+				break
+			}
+		}
+	}
+	for name, left := range untried {
+		if left {
+			t.Errorf("%s writes, and isn't tried", name)
+		}
+	}
+	if gains < 300 {
+		t.Errorf("only %d calls have added anything", gains)
+	}
+}
+
+// A sum of two short numbers can be a long string.
+func TestFloatSumKeepsToValueBytes(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	bound(t, b, &atollpb.Limits{ValueBytes: hard(100)})
+	expect(t, b, s, "INCRBYFLOAT k 1e300", "-LIMIT value bytes", "EXISTS k", ":0", "INCRBYFLOAT k 1e3", "$4")
+}
+
+// Flushed keys count for no limit, so they must fit when they come back.
+func TestUnflushAsksTheLimits(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	bound(t, b, &atollpb.Limits{Keys: hard(4)})
+	expect(t, b, s, "MSET a 1 b 2 c 3", "+OK", "FLUSHDB", "+OK", "SELECT 1", "+OK", "MSET d 1 e 2", "+OK", "UNFLUSH", "-LIMIT keys:", "UNFLUSH LIST", "*1")
+	flush := b.Node.Data.Namespace(commandtest.AID).Aside()[0].Flush
+	if refused := b.Executor.Unflush(t.Context(), commandtest.AID, flush); !strings.HasPrefix(refused, "LIMIT keys:") {
+		t.Errorf("an operator's unflush: %q", refused)
+	}
+	// What comes back counts for the rest of a transaction or script, and so does what has left.
+	expect(t, b, s, "DEL e", ":1", "MULTI", "+OK", "UNFLUSH", "+QUEUED", "SET f 1", "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys:",
+		"EVAL redis.call('unflush');redis.call('set','f',1) 0", "-LIMIT keys:",
+		"MULTI", "+OK", "SET f 1", "+QUEUED", "UNFLUSH", "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys:",
+		"MULTI", "+OK", "SWAPDB 0 1", "+QUEUED", "MSET f 1 g 2", "+QUEUED", "UNFLUSH", "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys:",
+		"UNFLUSH", "*4", "SELECT 0", "+OK", "MULTI", "+OK", "FLUSHDB", "+QUEUED", "MSET x 1 y 2 z 3", "+QUEUED", "EXEC", "*2\r\n+OK\r\n+OK")
+	// An exchange that adds nothing works above the limits too.
+	bound(t, b, &atollpb.Limits{Keys: hard(1), Bytes: hard(1), ValueBytes: hard(1)})
+	expect(t, b, s, "UNFLUSH", "*4", "GET a", "$1\r\n1", "UNFLUSH LIST", "*1", "UNFLUSH 1 2", "-ERR syntax")
+	if got := b.Node.Data.Usage(commandtest.AID).Keys; got != 4 {
+		t.Errorf("%d keys are there", got)
+	}
+}
+
+// Each UNFLUSH of a transaction fits by itself, but not all together.
+func TestUnflushesOfOneTransactionAddUp(t *testing.T) {
+	b := commandtest.NewStanding(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	bound(t, b, &atollpb.Limits{Keys: hard(3)})
+	for db := range 2 {
+		expect(t, b, s, fmt.Sprint("SELECT ", db), "+OK", "MSET a 1 b 2", "+OK", "FLUSHDB", "+OK")
+	}
+	expect(t, b, s, "MULTI", "+OK")
+	for _, a := range b.Node.Data.Namespace(commandtest.AID).Aside() {
+		expect(t, b, s, fmt.Sprint("UNFLUSH ", a.Flush), "+QUEUED")
+	}
+	expect(t, b, s, "EXEC", "-EXECABORT Transaction discarded because of: LIMIT keys:")
+}
+
+// An import is refused where a client's write would be, and leaves nothing of its batch.
+func TestImportAsksTheLimits(t *testing.T) {
+	b := commandtest.New(t)
+	long := strings.Repeat("v", 60)
+	load := func(want string, items ...string) []string {
+		return append(line("IMPORT LOAD i 0 1 REDIS REPLACE", items...), want)
+	}
+	importing(t, b, []string{"IMPORT", "BEGIN", "i", "", "0", "+OK"})
+	bound(t, b, &atollpb.Limits{Keys: hard(1)})
+	importing(t, b, load("-IMPORTAT 1 LIMIT keys", "0", "a", "0", form0("1"), "1", "a", "0", form0("1")),
+		line("IMPORT APPLY i 0 1 STRICT 0 2 INCR a 0 2 INCR b", "-IMPORTAT 1 LIMIT keys"))
+	bound(t, b, &atollpb.Limits{Bytes: hard(100)})
+	importing(t, b, load("-IMPORTAT 1 LIMIT bytes", "0", "a", "0", form0(long), "0", "b", "0", form0(long)),
+		line("IMPORT APPLY i 0 1 STRICT 0 4 SETRANGE a 200 x", "-IMPORTAT 0 LIMIT bytes"))
+	bound(t, b, &atollpb.Limits{ValueBytes: hard(50)})
+	list := func(elements ...string) string {
+		value := "\x01" + string(rune(len(elements)))
+		for _, e := range elements {
+			value += form0(e)[1:]
+		}
+		return value
+	}
+	importing(t, b, load("-IMPORTAT 0 LIMIT value bytes", "0", "a", "0", form0(long)), load("-IMPORTAT 0 LIMIT value bytes", "0", "a", "0", list("x", long)),
+		line("DBSIZE", ":0"), load(":1", "0", "a", "0", list(long[:50], long[:50])))
+}
