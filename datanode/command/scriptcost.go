@@ -24,8 +24,10 @@ func argumentBytes(args [][]byte) (n uint64) {
 func (c *Ctx) chargeScript(called ScriptCost, reply int) {
 	called.InBytes -= min(called.InBytes, argumentBytes(c.Args))
 	called.OutBytes -= min(called.OutBytes, uint64(max(reply, 0)))
-	if c.Session.registry != nil { // else it was forwarded, and rates are counted on the client's node
-		c.ex.charge(c.Session, called)
+	if s := c.Session; s.registry == nil { // forwarded: rates are counted on the client's node, which gets the cost with the reply
+		s.scriptCost.add(called)
+	} else {
+		c.ex.charge(s, called)
 	}
 }
 

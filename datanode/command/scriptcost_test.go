@@ -86,3 +86,18 @@ func TestScriptsPayBytesOnce(t *testing.T) {
 	b.Do(t, s, "EVAL", "redis.call('set','k',ARGV[1]) return redis.call('get','k')", "1", "k", strings.Repeat("v", 8000))
 	expect(t, b, s, "STRLEN k", ":8000")
 }
+
+// Rates are counted where the client is, so the cost of a forwarded script is the replica's.
+func TestForwardedScriptsPayAtTheReplica(t *testing.T) {
+	primary, replica, _ := pair(t)
+	for _, b := range []*commandtest.Bench{primary, replica} {
+		clock(b)
+		bound(t, b, &atollpb.Limits{CommandsPerSecond: hard(10)})
+	}
+	s := replica.Session(t, commandtest.AWriteSecret)
+	if got := replica.Do(t, s, "EVAL", "for i=1,30 do redis.call('incr','k') end return 1", "1", "k"); got != ":1\r\n" {
+		t.Fatalf("the script answered %q", got)
+	}
+	expect(t, replica, s, "GET k", "-LIMIT commands per second")
+	expect(t, primary, primary.Session(t, commandtest.AWriteSecret), "GET k", "$2\r\n30")
+}

@@ -1,0 +1,199 @@
+package integration
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/datanode/command/compare"
+)
+
+// commandSender is a client of go-redis, or one of its connections.
+type commandSender interface {
+	Do(ctx context.Context, args ...any) *redis.Cmd
+}
+
+// answersWith sends a command, and compares how its reply or error begins when it is printed. Nil prints as "redis: nil".
+func answersWith(t *testing.T, c commandSender, want string, args ...any) {
+	t.Helper()
+	got, err := c.Do(t.Context(), args...).Result()
+	if err != nil {
+		got = err
+	}
+	if !strings.HasPrefix(fmt.Sprint(got), want) {
+		t.Errorf("%q answered %v, want %s", args, got, want)
+	}
+}
+
+// TestScriptsAsInRedis has what scripts may call, and what the server tells about them, on a primary and through a replica.
+func TestScriptsAsInRedis(t *testing.T) {
+	t.Parallel()
+	primary := startServer(t)
+	primary.keepPrimary()
+	replica := primary.joinData()
+	replica.waitReady()
+	token := primary.createNamespace("acme")
+	const call = "return redis.call(unpack(ARGV))"
+
+	t.Run("blocking commands", func(t *testing.T) {
+		for _, p := range []*process{primary, replica} {
+			c := p.redis(token)
+			answersWith(t, c, "redis: nil", "EVAL", call, 1, "l", "BLPOP", "l", 0)
+			answersWith(t, c, "redis: nil", "EVAL", call, 1, "z", "BZPOPMIN", "z", 0)
+			answersWith(t, c, "1", "RPUSH", "l", "a")
+			answersWith(t, c, "[l a]", "EVAL", call, 1, "l", "BRPOP", "l", 0)
+			answersWith(t, c, "number", "EVAL", "return type(redis.call('WAIT', 9, 0))", 0)
+		}
+	})
+	t.Run("SORT", func(t *testing.T) {
+		c := primary.redis(token)
+		answersWith(t, c, "4", "SADD", "s", "pear", "fig", "apple", "kiwi")
+		answersWith(t, c, "[apple fig kiwi pear]", "EVAL", call, 1, "s", "SORT", "s", "BY", "nosort")
+	})
+	t.Run("COMMAND GETKEYS", func(t *testing.T) {
+		answersWith(t, primary.redis(token), "[]", "COMMAND", "GETKEYS", "EVAL", "return 1", 0)
+	})
+	t.Run("MONITOR and SLOWLOG", func(t *testing.T) {
+		admin := primary.redis(primary.adminToken())
+		answersWith(t, admin, "OK", "CONFIG", "SET", "slowlog-log-slower-than", 0)
+		checkScriptIsShown(t, "tcp", primary.respAddr, token)
+	})
+	t.Run("CLIENT PAUSE WRITE", func(t *testing.T) {
+		for _, p := range []*process{primary, replica} {
+			checkPauseHoldsScript(t, primary, p, token)
+		}
+	})
+}
+
+// TestRedisShowsScriptsTheSame holds the expectations about MONITOR and SLOWLOG to redis-server.
+func TestRedisShowsScriptsTheSame(t *testing.T) {
+	t.Parallel()
+	socket := compare.RedisDial(t, "--slowlog-log-slower-than", "0")().RemoteAddr()
+	checkScriptIsShown(t, "unix", socket.String(), "")
+}
+
+// checkScriptIsShown runs a script on a server where every command is slow.
+func checkScriptIsShown(t *testing.T, network, addr, token string) {
+	t.Helper()
+	c := redis.NewClient(&redis.Options{Network: network, Addr: addr, Password: token, PoolSize: 1, DisableIdentity: true, ReadTimeout: readyWait})
+	defer c.Close()
+	answersWith(t, c, "PONG", "PING")
+	monitor, err := net.Dial(network, addr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer monitor.Close()
+	commands := [][]string{{"AUTH", token}, {"MONITOR"}}
+	if token == "" {
+		commands = commands[1:]
+	}
+	_, err = monitor.Write(compare.Encode(commands...))
+	if err := errors.Join(err, monitor.SetDeadline(time.Now().Add(readyWait))); err != nil {
+		t.Fatal(err)
+	}
+	lines := bufio.NewScanner(monitor)
+	for range commands {
+		if !lines.Scan() || lines.Text() != "+OK" {
+			t.Fatalf("the monitor got %q, %v", lines.Text(), lines.Err())
+		}
+	}
+	answersWith(t, c, "v", "eval", "redis.call('set',KEYS[1],'v') return redis.call('get',KEYS[1])", 1, "k")
+	entries, err := c.SlowLogGet(t.Context(), 3).Result()
+	var slow, shown []string
+	for _, e := range entries {
+		slow = append(slow, e.Args[0])
+	}
+	if want := []string{"eval", "get", "set"}; !slices.Equal(slow, want) {
+		t.Errorf("the slow log has %q, %v, want %q", slow, err, want)
+	}
+	for name := regexp.MustCompile(`( lua)?\] "\w+"`); len(shown) < 3 && lines.Scan(); {
+		shown = append(shown, name.FindString(lines.Text()))
+	}
+	if want := []string{`] "eval"`, ` lua] "set"`, ` lua] "get"`}; !slices.Equal(shown, want) {
+		t.Errorf("MONITOR shows %q, want %q", shown, want)
+	}
+}
+
+// checkPauseHoldsScript pauses the writes of the primary, and sends a transaction with a script to a node.
+func checkPauseHoldsScript(t *testing.T, primary, node *process, token string) {
+	t.Helper()
+	pauser, c := primary.redis(token), node.redis(token).Conn()
+	defer c.Close()
+	key := "written by way of " + node.kind
+	answersWith(t, c, "OK", "MULTI")
+	answersWith(t, c, "QUEUED", "EVAL", "return redis.call('INCR',KEYS[1])", 1, key)
+	answersWith(t, pauser, "OK", "CLIENT", "PAUSE", 3_600_000, "WRITE")
+	done := make(chan struct{})
+	go func() {
+		defer close(done)
+		answersWith(t, c, "[1]", "EXEC")
+	}()
+	primary.until("EXEC waits, or has written", func(ctx context.Context) error {
+		if pauser.Exists(ctx, key).Val() == 0 && !strings.Contains(pauser.Info(ctx, "clients").Val(), "blocked_clients:1") {
+			return errors.New("nobody waits")
+		}
+		return nil
+	})
+	answersWith(t, pauser, "0", "EXISTS", key)
+	answersWith(t, pauser, "OK", "CLIENT", "UNPAUSE")
+	<-done
+}
+
+// TestQuotasCantBeBypassed tries the ways around the limits that involve more than one node or the admin API.
+func TestQuotasCantBeBypassed(t *testing.T) {
+	t.Parallel()
+	primary := startServer(t)
+	primary.keepPrimary()
+	replica := primary.joinData()
+	replica.waitReady()
+	limited := func(name, limit string) string {
+		token := primary.createNamespace(name)
+		primary.mustCLI("ns", "update", name, "--limit", limit)
+		return token
+	}
+
+	t.Run("unflush", func(t *testing.T) {
+		c := replica.redis(limited("hoarder", "keys=3")).Conn()
+		defer c.Close()
+		began := time.Now()
+		answersWith(t, c, "OK", "MSET", "a", 1, "b", 2)
+		answersWith(t, c, "OK", "FLUSHDB")
+		answersWith(t, c, "OK", "SELECT", 1)
+		answersWith(t, c, "OK", "MSET", "c", 1, "d", 2)
+		answersWith(t, c, "LIMIT keys", "UNFLUSH")
+		if _, stderr, err := primary.cli("ns", "unflush", "hoarder"); err == nil || !strings.Contains(stderr, "LIMIT keys") {
+			t.Errorf("ns unflush: %v, %s", err, stderr)
+		}
+		list, err := primary.admin().Flushes(t.Context(), "hoarder")
+		if err != nil || len(list.Flushes) != 1 || list.Flushes[0].ID < uint64(began.Add(-time.Hour).UnixMilli()) {
+			t.Fatalf("the number of the flush isn't a time: %+v, %v", list, err)
+		}
+		answersWith(t, c, "1", "DEL", "d")
+		primary.mustCLI("ns", "unflush", "hoarder", "--flush", fmt.Sprint(list.Flushes[0].ID))
+	})
+	const script = "for i=1,10000 do redis.call('INCR',KEYS[1]) end return 1" // a minute of debt
+	for name, p := range map[string]*process{"primary": primary, "replica": replica} {
+		t.Run("script on the "+name, func(t *testing.T) {
+			c := p.redis(limited("alone-"+name, "commands_per_second=10"))
+			answersWith(t, c, "1", "EVAL", script, 1, "k")
+			answersWith(t, c, "LIMIT commands per second", "EVAL", script, 1, "k")
+		})
+		t.Run("transaction on the "+name, func(t *testing.T) {
+			c := p.redis(limited("multi-"+name, "commands_per_second=10")).Conn()
+			defer c.Close()
+			answersWith(t, c, "OK", "MULTI")
+			answersWith(t, c, "QUEUED", "EVAL", script, 1, "k")
+			answersWith(t, c, "[1]", "EXEC")
+			answersWith(t, c, "LIMIT commands per second", "GET", "k")
+		})
+	}
+}
