@@ -105,8 +105,8 @@ func (e *Executor) forgetNamespace(st *namespaceStats) {
 	if e.stats.namespaces.CompareAndDelete(st.id, st) {
 		c := st.counts()
 		e.stats.gone.plus(&c, 1)
-		st.scripts.Flush()
-		st.libraries.Flush()
+		st.scripts.Close()
+		st.libraries.Close()
 	}
 }
 

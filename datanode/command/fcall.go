@@ -34,7 +34,7 @@ func (c *candidate) findFunction() *script.Script {
 
 // fcall calls a function.
 func fcall(c *Ctx) {
-	f := functionsOf(c.Tx, &c.ex.env.Data).find(c.Args[1])
+	f := c.functionsOf(c.Tx).find(c.Args[1])
 	n, ok := datatype.ParseInt(c.Args[2])
 	rest := c.Args[3:]
 	switch {
@@ -50,18 +50,28 @@ func fcall(c *Ctx) {
 		c.Fail(errFunctionWrites)
 	default:
 		c.replan(f)
-		kept := &c.Session.stats.libraries
-		library, err := kept.TakeLibrary(f.library.Sum, func() []byte {
-			code, _ := librariesOf(c.Tx, &c.ex.env.Data).Code(f.library.Name)
-			return code
-		})
-		c.ex.boundScripts(kept)
+		library, code, err := c.compiledLibrary(f.library)
 		if err != nil {
 			c.Fail(err)
 			return
 		}
-		c.runScript(&script.Execution{Script: &f.Script, Library: library, Keys: rest[:n], Args: rest[n:], Out: c.Out})
+		c.runScript(c.execution(script.Execution{Script: &f.Script, Library: library, Code: code, Keys: rest[:n], Args: rest[n:], Out: c.Out}))
 	}
+}
+
+// compiledLibrary returns a library from the namespace's cache, or compiles its stored code.
+func (c *Ctx) compiledLibrary(lib *datatype.Library) (*script.Script, *script.Code, error) {
+	cache := &c.Session.stats.libraries
+	source := func() []byte {
+		code, _ := c.librariesOf(c.Tx).Code(lib.Name)
+		return code
+	}
+	library, err := cache.TakeLibrary(lib.Sum, source)
+	if err != nil {
+		return nil, nil, err
+	}
+	code, err := cache.Code(library, source)
+	return library, code, err
 }
 
 // replan gives the run up where it was planned for a function that writes nothing, or for none, and this one writes.

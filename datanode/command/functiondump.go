@@ -3,17 +3,19 @@ package command
 import (
 	"errors"
 
+	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
 // functionDump packs all libraries.
 func functionDump(c *Ctx) {
 	var dump []byte
-	all := librariesOf(c.Tx, &c.ex.env.Data)
-	for _, lib := range functionsOf(c.Tx, &c.ex.env.Data).libraries {
+	all := c.librariesOf(c.Tx)
+	for lib := range c.functionsOf(c.Tx).libraries.values() {
 		code, _ := all.Code(lib.Name)
-		c.Tx.Hold(len(code))
+		c.Tx.Hold(2 * (len(dump) + len(code))) // a dump that grows is copied
 		dump = datatype.AppendLibraryDump(dump, code)
 	}
 	c.Out.Bulk(datatype.EndLibraryDump(dump, 0))
@@ -36,14 +38,14 @@ func functionRestore(c *Ctx) {
 	added, err := c.loadDump(c.Args[2])
 	kept := newFunctionSet()
 	if err == nil && !flush {
-		set := functionsOf(c.Tx, &c.ex.env.Data)
+		kept = c.functionsOf(c.Tx).without("") // a copy: no library has that name
 		for _, lib := range added {
-			if !replace && set.byName[lib.Name] != nil {
+			if !replace && kept.libraries.get(lib.Name) != nil {
 				c.Out.Error("ERR Library " + lib.Name + " already exists")
 				return
 			}
+			kept = kept.without(lib.Name)
 		}
-		kept = set.without(added...)
 	}
 	if err == nil {
 		err = c.putFunctions(kept, added)
@@ -57,6 +59,9 @@ func functionRestore(c *Ctx) {
 
 // loadDump loads all libraries of a dump, in which none may be twice.
 func (c *Ctx) loadDump(dump []byte) (list []loaded, err error) {
+	if err := c.admitDump(dump); err != nil {
+		return nil, err
+	}
 	codes, err := datatype.OpenLibraryDump(dump)
 	switch { // in Redis' words
 	case errors.Is(err, datatype.ErrDump):
@@ -68,11 +73,17 @@ func (c *Ctx) loadDump(dump []byte) (list []loaded, err error) {
 	case err != nil:
 		return nil, err
 	}
-	names := make(map[string]bool)
+	if r := c.Session.rules; r != nil {
+		r.allowsValue(c.Session.stats, codes) // notes a library beyond the soft limit
+	}
+	names, all := make(map[string]bool), newFunctionSet()
 	for _, code := range codes {
 		lib, err := c.loadLibrary(code, func(name string) bool { return names[name] })
 		if err != nil {
 			return nil, err
+		}
+		if all.tally(lib.Library, 1); all.tooLarge() { // now, since each library can make a megabyte of descriptions
+			return nil, script.ErrFunctions
 		}
 		names[lib.Name] = true
 		list = append(list, lib)
@@ -80,11 +91,22 @@ func (c *Ctx) loadDump(dump []byte) (list []loaded, err error) {
 	return list, nil
 }
 
+// admitDump checks a dump against the namespace's limits and charges its libraries to the run, before any is decompressed.
+func (c *Ctx) admitDump(dump []byte) error {
+	count, total, largest := datatype.MeasureLibraryDump(dump)
+	if count > script.FunctionsMax { // each library has a function
+		return script.ErrFunctions
+	}
+	if most := c.Session.rules.valueMax(); most > 0 && int64(largest) > most {
+		c.Limited++
+		return family.ErrLimitValue
+	}
+	c.Tx.Use(total)
+	return nil
+}
+
 // restoreFunctionsUnsent is what a dump has compressed.
 func restoreFunctionsUnsent(_ *store.Tx, _ int, args [][]byte) (keys, bytes int64) {
-	codes, _ := datatype.OpenLibraryDump(args[2])
-	for _, code := range codes {
-		bytes += int64(len(code))
-	}
-	return 0, max(0, bytes-int64(len(args[2])))
+	_, total, _ := datatype.MeasureLibraryDump(args[2])
+	return 0, int64(max(0, total-len(args[2])))
 }

@@ -2,6 +2,7 @@ package command
 
 import (
 	"bytes"
+	"slices"
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/datatype"
@@ -21,25 +22,23 @@ func functionList(c *Ctx) {
 				c.Fail(errFunctionList)
 				return
 			}
+			c.Tx.Use(6 * len(c.Args[i])) // two copies, in which an invalid byte may become three
 			pattern = append([]byte{}, bytes.ToLower(c.Args[i])...)
 		default:
 			c.Out.Error("ERR Unknown argument " + printable(c.Args[i], 128))
 			return
 		}
 	}
-	list := functionsOf(c.Tx, &c.ex.env.Data).libraries
+	list := slices.Collect(c.functionsOf(c.Tx).libraries.values())
 	if pattern != nil {
-		var matching []*datatype.Library
 		p := datatype.NewPattern(pattern)
-		for _, lib := range list {
-			if p.Match([]byte(strings.ToLower(lib.Name))) {
-				matching = append(matching, lib)
-			}
-		}
-		list = matching
+		list = slices.DeleteFunc(list, func(lib *datatype.Library) bool { return !p.Match([]byte(strings.ToLower(lib.Name))) })
 	}
 	c.Out.Array(len(list))
 	for _, lib := range list {
+		if c.Out.Overflowed() {
+			return
+		}
 		c.listLibrary(lib, code)
 	}
 }
@@ -71,7 +70,7 @@ func (c *Ctx) listLibrary(lib *datatype.Library, withCode bool) {
 		}
 	}
 	if withCode {
-		code, _ := librariesOf(c.Tx, &c.ex.env.Data).Code(lib.Name)
+		code, _ := c.librariesOf(c.Tx).Code(lib.Name)
 		out.BulkString("library_code")
 		out.Bulk(code)
 	}
@@ -81,7 +80,7 @@ func (c *Ctx) listLibrary(lib *datatype.Library, withCode bool) {
 // nobody has looked at the functions since they changed.
 func (c *Ctx) functions() *functionSet {
 	if c.Tx != nil {
-		return functionsOf(c.Tx, &c.ex.env.Data)
+		return c.functionsOf(c.Tx)
 	}
 	ns := c.Session.namespaceIn(c.lease.Store())
 	if set, ok := ns.Derived().(*functionSet); ok {
@@ -92,7 +91,7 @@ func (c *Ctx) functions() *functionSet {
 		return nil
 	}
 	defer tx.End()
-	return functionsOf(&tx, &c.ex.env.Data)
+	return c.functionsOf(&tx)
 }
 
 // functionStats tells of the function that has run longest, and of how many there are.
@@ -123,7 +122,7 @@ func functionStats(c *Ctx) {
 	out.BulkString("LUA")
 	out.Map(2)
 	out.BulkString("libraries_count")
-	out.Int(int64(len(set.libraries)))
+	out.Int(int64(set.libs))
 	out.BulkString("functions_count")
 	out.Int(int64(set.count))
 }

@@ -44,9 +44,15 @@ func functionSpecs() []family.Spec {
 }
 
 func functionDelete(c *Ctx) {
-	if !librariesOf(c.Tx, &c.ex.env.Data).Delete(c.Arg(2)) {
+	set, known := c.Tx.Derived().(*functionSet) // not built here: a library that can't be read can still be deleted
+	if !c.librariesOf(c.Tx).Delete(c.Arg(2)) {
 		c.Fail(errLibraryUnknown)
 		return
+	}
+	if known {
+		set = set.without(c.Arg(2))
+		_ = c.Session.stats.libraries.SetIndexBytes(set.size()) // deleting needs no room
+		c.Tx.Derive(set)
 	}
 	c.Out.OK()
 }
@@ -87,10 +93,10 @@ func functionLoad(c *Ctx) {
 		}
 		replace = true
 	}
-	set := functionsOf(c.Tx, &c.ex.env.Data)
-	lib, err := c.loadLibrary(code, func(name string) bool { return !replace && set.byName[name] != nil })
+	set := c.functionsOf(c.Tx)
+	lib, err := c.loadLibrary(code, func(name string) bool { return !replace && set.libraries.get(name) != nil })
 	if err == nil {
-		err = c.putFunctions(set.without(lib), []loaded{lib})
+		err = c.putFunctions(set.without(lib.Name), []loaded{lib})
 	}
 	if err != nil {
 		c.Fail(err)
@@ -112,31 +118,44 @@ func (c *Ctx) loadLibrary(code []byte, taken func(name string) bool) (loaded, er
 		return loaded{}, Error("ERR Library '" + name + "' already exists")
 	}
 	h := &scriptCall{ctx: *c, run: c, script: &script.Script{Function: name}}
-	defer c.Session.stats.long.remove(&h.long)
-	lib, err := c.ex.scripts.Load(code, h)
+	defer func() {
+		if h.long.script != nil {
+			c.Session.stats.long.remove(&h.long)
+			c.ex.stats.longScripts.Add(-1)
+		}
+	}()
+	lib, err := c.ex.scripts.LoadLibrary(code, c.execution(script.Execution{Host: h}))
 	return loaded{lib, code}, err
 }
 
-// putFunctions makes kept and the added libraries all that the namespace has. It writes nothing if a function would be there twice, or there would be
-// too many.
+// putFunctions makes kept and the added libraries all that the namespace has. kept is a new set: an empty one, or the present one without the
+// libraries that the added ones replace. It writes nothing if a function would be there twice, or there would be too many.
 func (c *Ctx) putFunctions(kept *functionSet, added []loaded) error {
+	old, flush := c.functionsOf(c.Tx), kept.libraries == nil
 	for _, lib := range added {
 		if name := kept.collides(lib.Library); name != "" {
 			return Error("ERR Function " + name + " already exists")
 		}
 		kept.add(lib.Library)
 	}
-	if len(added) > 0 && (kept.count > script.FunctionsMax || kept.bytes > script.FunctionNamesMax) {
+	if kept.tooLarge() {
 		return script.ErrFunctions
 	}
-	all := librariesOf(c.Tx, &c.ex.env.Data)
-	for _, old := range functionsOf(c.Tx, &c.ex.env.Data).libraries {
-		if kept.byName[old.Name] == nil {
-			all.Delete(old.Name)
+	if err := c.Session.stats.libraries.SetIndexBytes(kept.size()); err != nil {
+		return err
+	}
+	all := c.librariesOf(c.Tx)
+	if flush {
+		for lib := range old.libraries.values() {
+			if kept.libraries.get(lib.Name) == nil {
+				all.Delete(lib.Name)
+			}
 		}
 	}
 	for _, lib := range added {
+		c.Tx.Hold(len(lib.code)) // Put makes the stored form in a buffer of its own
 		all.Put(lib.Library, lib.code)
 	}
+	c.Tx.Derive(kept)
 	return nil
 }

@@ -9,7 +9,6 @@ import (
 )
 
 const (
-	errNoScript    = Error("NOSCRIPT No matching script. Please use EVAL.")
 	errKeysMinus   = Error("ERR Number of keys can't be negative")
 	errKeysMissing = Error("ERR Number of keys can't be greater than number of args")
 	errNotBusy     = Error("NOTBUSY No scripts in execution right now.")
@@ -62,6 +61,9 @@ func (c *candidate) prepare(p *planned) {
 	if c.cmd.Flags&family.FlagReadOnly != 0 && s.Flags&(script.Declared|script.NoWrites) == script.Declared {
 		p.refusal = errScriptMayWrite
 	}
+	if !c.primary && c.namesScript() && c.scriptWrites() { // it was loaded after the gates, which would have forwarded the call
+		p.refusal = string(script.ErrUnknown)
+	}
 	if s.Undeclared.Load() {
 		p.flags |= family.FlagExclusive
 	}
@@ -90,40 +92,16 @@ func (c *candidate) findScript() (*script.Script, error) {
 				return s, nil
 			}
 		}
-		return nil, errNoScript
+		return nil, script.ErrUnknown
 	}
 	if c.session.joining && len(c.args[1]) > compiledAtOnce && !known.Has(script.Sum(c.args[1])) {
-		return nil, errNoScript // it is planned again, where it can take its time
+		return nil, script.ErrUnknown // it is planned again, where it can take its time
 	}
-	return c.ex.keepScript(c.session.stats, c.args[1])
+	return known.Take(c.args[1])
 }
 
 // compiledAtOnce is how long a script may be, in bytes, to be compiled where other connections wait for that.
 const compiledAtOnce = 1 << 10
-
-// keepScript compiles a script, and keeps it.
-func (e *Executor) keepScript(st *namespaceStats, source []byte) (*script.Script, error) {
-	defer e.boundScripts(&st.scripts)
-	return st.scripts.Take(source)
-}
-
-// boundScripts is called when something may have been added to a cache. Where all namespaces' scripts and libraries take too much, the cache that has
-// most forgets half of its own.
-func (e *Executor) boundScripts(largest *script.Cache) {
-	if e.stats.scripts.Load() <= int64(e.limits.ScriptBytes) {
-		return
-	}
-	_, most := largest.Size()
-	for _, st := range e.stats.namespaces.Range {
-		st := st.(*namespaceStats)
-		for _, other := range []*script.Cache{&st.scripts, &st.libraries} {
-			if _, bytes := other.Size(); bytes > most {
-				largest, most = other, bytes
-			}
-		}
-	}
-	largest.Halve()
-}
 
 // scriptWrites reports whether a script may write, for all that it says of itself: then a replica passes it on.
 func (c *candidate) scriptWrites() bool {
@@ -134,8 +112,14 @@ func (c *candidate) scriptWrites() bool {
 	if s == nil && strings.HasPrefix(c.cmd.Name, "fcall") && c.functions() == nil {
 		return false // the call will learn it, and be planned anew
 	}
+	if s == nil && c.namesScript() && !c.primary && !(c.session.multi.open && c.ex.limits.ForwardWrites) {
+		return false // the replica answers NOSCRIPT; a transaction may still load the script, and has to be forwarded
+	}
 	return s == nil || s.Flags&script.NoWrites == 0
 }
+
+// namesScript reports whether the call is EVALSHA or EVALSHA_RO.
+func (c *candidate) namesScript() bool { return strings.HasPrefix(c.cmd.Name, "evalsha") }
 
 // eval runs a script.
 func eval(c *Ctx) {
@@ -152,11 +136,24 @@ func eval(c *Ctx) {
 		c.Fail(errKeysMinus)
 	case c.planned.refusal != "":
 		c.Out.Error(c.planned.refusal)
-	case c.Session.multi.open && strings.HasPrefix(c.Spec.Name, "evalsha") && !c.Session.stats.scripts.Has(c.planned.script.SHA):
-		c.Fail(errNoScript) // the transaction itself has flushed it
 	default:
-		c.runScript(&script.Execution{Script: c.planned.script, Keys: rest[:n], Args: rest[n:], Out: c.Out})
+		var source func() []byte // EVALSHA has none, if its script was evicted or flushed after the call was planned
+		if !strings.HasPrefix(c.Spec.Name, "evalsha") {
+			source = func() []byte { return c.Args[1] }
+		}
+		code, err := c.Session.stats.scripts.Code(c.planned.script, source)
+		if err != nil {
+			c.Fail(err)
+			return
+		}
+		c.runScript(c.execution(script.Execution{Script: c.planned.script, Code: code, Keys: rest[:n], Args: rest[n:], Out: c.Out}))
 	}
+}
+
+// execution completes x with what the session's namespace shares among its scripts.
+func (c *Ctx) execution(x script.Execution) *script.Execution {
+	x.Memory, x.Turns = c.Session.Memory(), &c.Session.stats.scriptTurns
+	return &x
 }
 
 func scriptLoad(c *Ctx) {
@@ -176,8 +173,13 @@ func scriptExists(c *Ctx) {
 	}
 }
 
+// isFlushMode reports whether SCRIPT FLUSH takes these options.
+func isFlushMode(options [][]byte) bool {
+	return len(options) == 0 || len(options) == 1 && (is(options[0], "async") || is(options[0], "sync"))
+}
+
 func scriptFlush(c *Ctx) {
-	if len(c.Args) > 3 || len(c.Args) == 3 && !is(c.Args[2], "async") && !is(c.Args[2], "sync") {
+	if !isFlushMode(c.Args[2:]) {
 		c.Fail(errFlushMode)
 		return
 	}
@@ -213,21 +215,4 @@ func scriptKill(c *Ctx) {
 		return
 	}
 	c.Out.OK()
-}
-
-// withSource has a replica send a script's text where a client has only named it: the primary may not know it.
-func (s *Session) withSource(cmd *command, args [][]byte) [][]byte {
-	if cmd.Name != "evalsha" {
-		return args
-	}
-	sha, _ := script.ParseSHA(args[1])
-	if known := s.stats.scripts.Find(sha); known != nil {
-		return append([][]byte{[]byte("EVAL"), []byte(known.Source)}, args[2:]...)
-	}
-	return args
-}
-
-// initScripts prepares the script caches of a new namespace.
-func (e *Executor) initScripts(st *namespaceStats) {
-	st.scripts.All, st.libraries.All = &e.stats.scripts, &e.stats.scripts
 }

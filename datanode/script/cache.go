@@ -2,80 +2,206 @@ package script
 
 import (
 	"container/list"
+	"errors"
+	"slices"
 	"sync"
 	"sync/atomic"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/budget"
 )
 
 const (
-	// cacheBytes is what the scripts of one namespace may take on a node, and cacheScripts how many there may be. The ones that were called
-	// longest ago go first; clients send them again.
+	// cacheBytes is what the evictable scripts of one cache may take, and cacheScripts how many there may be. The least recently used go first;
+	// clients send them again.
 	cacheBytes   = 16 << 20
 	cacheScripts = 10_000
-	// compiledShare is how many bytes a compiled script takes for one of its text, about, and scriptFrame what it takes besides.
-	compiledShare = 8
-	scriptFrame   = 2 << 10
+	// recentMax is how many scripts without code a cache remembers.
+	recentMax = 16
 )
 
-// Cache has the scripts that the clients of a namespace have sent to this node. The zero value is empty.
+var (
+	// ErrUnknown is the reply to a call of a script that isn't cached.
+	ErrUnknown = family.Error("NOSCRIPT No matching script. Please use EVAL.")
+	errNoRoom  = family.Error("LIMIT memory: this node has no room to keep the script, and it was not loaded; SCRIPT FLUSH frees the namespace's scripts, and EVAL needs no room")
+	errClosed  = family.Error("ERR the namespace is gone")
+)
+
+// Cache has the compiled scripts, or the compiled libraries, of one namespace on this node. The zero value is empty, and charges no budget.
+//
+// A script that Load has added stays until Flush. All others are evicted when there are too many, or when the budget needs their room.
 type Cache struct {
 	// All, if not nil, is what all caches of the node take together.
 	All *atomic.Int64
+	// Memory is charged for compiling, and retains what is cached.
+	Memory *budget.Account
+	// Reclaim, if not nil, is called without a lock when Memory refuses to retain so many bytes. It evicts scripts of any cache, and reports whether
+	// another attempt is worthwhile.
+	Reclaim func(bytes int, refused *budget.Error) bool
 
-	mu    sync.Mutex
-	by    map[SHA]*list.Element
-	used  list.List // of *Script, that which was called last in front
-	bytes int
+	mu        sync.Mutex
+	by        map[SHA]*Script
+	used      list.List // of the evictable *Script, the most recently used in front
+	bytes     int       // of all scripts
+	evictable int       // of those in used
+	index     int       // bytes of SetIndexBytes
+	closed    bool
+	// recent are the last scripts that were evicted or found no room. A call that learns how its script has to be run begins anew, and must find
+	// the same Script then, or it would begin anew for ever.
+	recent []*Script
 }
 
-func (s *Script) bytes() int { return scriptFrame + compiledShare*len(s.Source) }
-
-// Find returns a script, or nil.
+// Find returns a cached script, or nil.
 func (c *Cache) Find(sha SHA) *Script {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	el := c.by[sha]
-	if el == nil {
-		return nil
+	s := c.by[sha]
+	if s != nil && s.element != nil {
+		c.used.MoveToFront(s.element)
 	}
-	c.used.MoveToFront(el)
-	return el.Value.(*Script)
+	return s
 }
 
-// Has reports whether a script is there. It doesn't count as a call.
+// Has reports whether a script is cached. It doesn't count as a call.
 func (c *Cache) Has(sha SHA) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.by[sha] != nil
 }
 
-// Take returns the script of a text, which it compiles and keeps if it is new.
+// Take returns the script of a text. It compiles a new one, and caches it if there is room.
 func (c *Cache) Take(source []byte) (*Script, error) {
-	if s := c.Find(Sum(source)); s != nil {
+	if s := c.known(Sum(source)); s != nil {
 		return s, nil
 	}
-	s, err := Compile(source)
+	return c.take(compileScript(source, c.Memory))
+}
+
+// TakeLibrary is Take for the library whose code has that sum. It asks for the code only to compile it.
+func (c *Cache) TakeLibrary(sum SHA, code func() []byte) (*Script, error) {
+	if s := c.known(sum); s != nil {
+		return s, nil
+	}
+	return c.take(compileLibrary(code(), c.Memory))
+}
+
+func (c *Cache) take(s *Script, code *Code, err error) (*Script, error) {
 	if err != nil {
 		return nil, err
 	}
-	return c.add(s), nil
+	s, _ = c.keep(s, code, false) // without room, Code compiles it for each call
+	return s, nil
 }
 
-// add keeps a script, unless another client has sent it meanwhile, and returns the one that is kept.
-func (c *Cache) add(s *Script) *Script {
+// known returns a cached or recent script, or nil.
+func (c *Cache) known(sha SHA) *Script {
+	if s := c.Find(sha); s != nil {
+		return s
+	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if el := c.by[s.SHA]; el != nil {
-		return el.Value.(*Script)
+	if i := slices.IndexFunc(c.recent, func(s *Script) bool { return s.SHA == sha }); i >= 0 {
+		return c.recent[i]
+	}
+	return nil
+}
+
+// Load caches the script of a text until Flush, or returns why it can't.
+func (c *Cache) Load(source []byte) (*Script, error) {
+	var code *Code
+	s := c.Find(Sum(source))
+	if s != nil {
+		code = s.code.Load()
+	}
+	if code == nil {
+		var err error
+		if s, code, err = compileScript(source, c.Memory); err != nil {
+			return nil, err
+		}
+	}
+	if s, err := c.keep(s, code, true); err == nil {
+		return s, nil
+	}
+	return nil, errNoRoom
+}
+
+// Code returns the code of a script that this cache has returned. If the script isn't cached any longer, it compiles what source returns; without a
+// source its error is ErrUnknown.
+func (c *Cache) Code(s *Script, source func() []byte) (*Code, error) {
+	if code := s.code.Load(); code != nil {
+		return code, nil
+	}
+	if again := c.Find(s.SHA); again != nil {
+		if code := again.code.Load(); code != nil {
+			return code, nil
+		}
+	}
+	if source == nil {
+		return nil, ErrUnknown
+	}
+	compile := compileScript
+	if s.library {
+		compile = compileLibrary
+	}
+	_, code, err := compile(source(), c.Memory)
+	if err != nil {
+		return nil, err
+	}
+	_, _ = c.keep(s, code, false) // it can run without being cached
+	return code, nil
+}
+
+// keep caches a script, unless another client has sent it meanwhile, and returns the one to use.
+func (c *Cache) keep(s *Script, code *Code, pin bool) (*Script, error) {
+	for {
+		kept, err := c.add(s, code, pin)
+		if !c.reclaims(code.bytes, err) {
+			return kept, err
+		}
+	}
+}
+
+// reclaims reports whether err is a refusal of the budget for which Reclaim has made room.
+func (c *Cache) reclaims(bytes int, err error) bool {
+	refused, ok := errors.AsType[*budget.Error](err)
+	return ok && c.Reclaim != nil && c.Reclaim(bytes, refused)
+}
+
+// add is one attempt of keep.
+func (c *Cache) add(s *Script, code *Code, pin bool) (*Script, error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if kept := c.by[s.SHA]; kept != nil {
+		if pin && kept.element != nil {
+			c.unlist(kept)
+		}
+		return kept, nil
+	}
+	if err := c.retain(code.bytes); err != nil {
+		c.remember(s)
+		return s, err
 	}
 	if c.by == nil {
-		c.by = make(map[SHA]*list.Element)
+		c.by = make(map[SHA]*Script)
 	}
-	c.by[s.SHA] = c.used.PushFront(s)
-	c.count(s.bytes())
-	for c.used.Len() > 1 && (c.bytes > cacheBytes || c.used.Len() > cacheScripts) {
-		c.drop()
+	c.by[s.SHA] = s
+	s.code.Store(code)
+	c.count(code.bytes)
+	if !pin {
+		s.element = c.used.PushFront(s)
+		c.evictable += code.bytes
 	}
-	return s
+	for c.used.Len() > 1 && (c.evictable > cacheBytes || c.used.Len() > cacheScripts) {
+		c.evict()
+	}
+	return s, nil
+}
+
+func (c *Cache) retain(bytes int) error {
+	if c.closed {
+		return errClosed
+	}
+	return c.Memory.Retain(bytes)
 }
 
 func (c *Cache) count(bytes int) {
@@ -84,35 +210,99 @@ func (c *Cache) count(bytes int) {
 	}
 }
 
-// drop forgets the script that was called longest ago.
-func (c *Cache) drop() {
-	old := c.used.Remove(c.used.Back()).(*Script)
-	delete(c.by, old.SHA)
-	c.count(-old.bytes())
+// remember makes a script the newest of the recent ones.
+func (c *Cache) remember(s *Script) {
+	c.recent = slices.DeleteFunc(c.recent, func(old *Script) bool { return old.SHA == s.SHA })
+	if len(c.recent) == recentMax {
+		c.recent = slices.Delete(c.recent, 0, 1)
+	}
+	c.recent = append(c.recent, s)
 }
 
-// Halve forgets those scripts that were called longest ago, so that the others take half as much. The last one that was called stays: who is about to
-// run it may learn that it has to be run in another way, and would else forget that with it, and try for ever.
+// unlist takes a script off the list of evictable ones.
+func (c *Cache) unlist(s *Script) {
+	c.used.Remove(s.element)
+	s.element = nil
+	c.evictable -= s.code.Load().bytes
+}
+
+func (c *Cache) remove(s *Script) {
+	if s.element != nil {
+		c.unlist(s)
+	}
+	delete(c.by, s.SHA)
+	bytes := s.code.Swap(nil).bytes
+	c.count(-bytes)
+	c.Memory.Drop(bytes)
+}
+
+// evict removes the least recently used script.
+func (c *Cache) evict() {
+	s := c.used.Back().Value.(*Script)
+	c.remove(s)
+	c.remember(s)
+}
+
+// Halve evicts the least recently used scripts, until the evictable ones take half as much.
 func (c *Cache) Halve() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	for most := c.bytes / 2; c.bytes > most && c.used.Len() > 1; {
-		c.drop()
+	for most := c.evictable / 2; c.evictable > most; {
+		c.evict()
 	}
+}
+
+// SetIndexBytes retains so many bytes for the index of the namespace's functions, in place of what it retained before.
+func (c *Cache) SetIndexBytes(bytes int) error {
+	for {
+		more, err := c.resizeIndex(bytes)
+		if !c.reclaims(more, err) {
+			return err
+		}
+	}
+}
+
+func (c *Cache) resizeIndex(bytes int) (more int, err error) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if more = bytes - c.index; more <= 0 {
+		c.Memory.Drop(-more)
+	} else if err := c.retain(more); err != nil {
+		return more, err
+	}
+	c.index = bytes
+	return more, nil
 }
 
 // Flush forgets all scripts.
 func (c *Cache) Flush() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.count(-c.bytes)
-	c.by = nil
-	c.used.Init()
+	for _, s := range c.by {
+		c.remove(s)
+	}
+	c.by, c.recent = nil, nil
 }
 
-// Size returns how many scripts there are, and the bytes that they take, about.
+// Close releases all that the cache retains. It caches nothing afterwards, so commands that are still under way can't leave a charge behind.
+func (c *Cache) Close() {
+	c.mu.Lock()
+	c.closed = true
+	c.mu.Unlock()
+	c.Flush()
+	_, _ = c.resizeIndex(0) // shrinking never fails
+}
+
+// Size returns how many scripts there are, and the bytes that they take.
 func (c *Cache) Size() (scripts, bytes int) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.used.Len(), c.bytes
+	return len(c.by), c.bytes
+}
+
+// Retained returns how many of the bytes that the cache retains can be evicted, and how many can't.
+func (c *Cache) Retained() (evictable, fixed int) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.evictable, c.bytes - c.evictable + c.index
 }

@@ -12,7 +12,7 @@ func TestCache(t *testing.T) {
 	var all atomic.Int64
 	c := Cache{All: &all}
 	take := func(i int) *Script {
-		s, err := c.Take(fmt.Appendf(nil, "return %d --%s", i, strings.Repeat("x", cacheBytes/compiledShare/10)))
+		s, err := c.Take(fmt.Appendf(nil, "return %d --%s", i, strings.Repeat("x", cacheBytes/10)))
 		if err != nil {
 			t.Fatal(err)
 		}

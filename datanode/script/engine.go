@@ -1,6 +1,7 @@
 package script
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -10,6 +11,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/script/lua"
 )
 
@@ -33,6 +35,10 @@ type Execution struct {
 	Host       Host
 	Out        *family.Reply // gets the reply, unless Run returns an error
 	Steps      int           // that it may take; 0: as many as it likes
+	// Code is what Cache.Code has returned for Library, or else for Script. It may be nil for a script of Compile.
+	Code   *Code
+	Memory *budget.Account // of the namespace; nil: nothing is charged
+	Turns  *Turns          // of the namespace; nil: one that all such executions share
 }
 
 // Engine runs the scripts of a node.
@@ -42,52 +48,57 @@ type Execution struct {
 //
 //   - Time: one that takes longer than slice is long. Long scripts share places, one fewer than there are processors, and hand theirs on
 //     after each slice. So however many of them there are, one processor is for everybody else. The kernel may run two of Go's
-//     processors on one of its own, so a long script also lets clients go first several times in a slice.
-//   - Memory: a script has memoryFree without asking. Beyond that it takes from what all scripts may have together, and one may take a
-//     quarter of it.
+//     processors on one of its own, so a long script also lets clients go first several times in a slice. Places are shared by namespace (Turns).
+//   - Memory: all that it makes the server hold is charged to its namespace (memory.go).
 //   - Its host, which knows why it should end.
 type Engine struct {
-	bytes  int           // that all scripts may take beyond memoryFree
-	held   atomic.Int64  // of these
-	places chan struct{} // of long scripts
-	yield  func()
-	states sync.Pool // of *state
-	since  time.Time
+	heapMax int           // bytes that the Lua values of one script may take
+	held    atomic.Int64  // bytes that all running scripts have reserved for theirs
+	places  chan struct{} // of long scripts
+	turns   Turns         // of executions that name none
+	yield   func()
+	states  sync.Pool // of *state
+	since   time.Time
 }
 
 const (
-	memoryFree = 1 << 20
-	memoryPart = 4 // a script may take one of so many parts
 	slice      = time.Millisecond
 	yieldEvery = slice / 5
 )
 
-// ErrMemory is the reply to a script that needs more memory than there is for it.
-var ErrMemory = family.Error("ERR the script needs more memory than there is for it: a quarter of client-memory is for all scripts; nothing was written")
-
-// NewEngine returns an engine whose scripts take so many bytes together, about. They call yield, which lets others have the processor.
+// NewEngine returns an engine in which the Lua values of one script may take a quarter of so many bytes, and 1 MiB. Scripts call yield, which lets others have the processor.
 func NewEngine(bytes int, yield func()) *Engine {
-	return &Engine{bytes: bytes, yield: yield, places: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)-1)), since: time.Now()}
+	return &Engine{heapMax: heapMin + bytes/heapPart, yield: yield, places: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)-1)), since: time.Now()}
 }
-
-// Held returns how many bytes the scripts hold that run now, beyond what each may have without asking.
-func (e *Engine) Held() int { return int(e.held.Load()) }
 
 // Run executes a script, and writes its reply, which may be an error that it has raised. An error that Run returns has ended the script from
 // outside: nothing is written to Out then, and what the script did must not stay.
 func (e *Engine) Run(x *Execution) error {
+	code := x.Code
+	if code == nil {
+		if code = cmp.Or(x.Library, x.Script).code.Load(); code == nil {
+			return ErrUnknown
+		}
+	}
+	if err := code.use(x.Memory); err != nil {
+		return err
+	}
+	defer code.done(x.Memory)
 	s, err := e.state()
 	if err != nil {
 		return err
 	}
 	defer e.release(s)
-	err = s.execute(x)
+	err = s.execute(x, code)
 	s.sound = true
 	return err
 }
 
-func (s *state) execute(x *Execution) error {
-	s.begin(x.Host)
+func (s *state) execute(x *Execution, code *Code) error {
+	s.begin(x)
+	if err := s.reserveLists(x); err != nil {
+		return err
+	}
 	if err := errors.Join(s.lua.SetList(nameKeys, x.Keys), s.lua.SetList(nameArgs, x.Args)); err != nil {
 		return s.ends(err)
 	}
@@ -95,9 +106,9 @@ func (s *state) execute(x *Execution) error {
 	var results []lua.Value
 	var err error
 	if x.Library == nil {
-		results, err = s.lua.Run(x.Script.proto, s.limits)
+		results, err = s.lua.Run(code.proto, s.limits)
 	} else {
-		results, err = s.callFunction(x)
+		results, err = s.callFunction(x, code)
 	}
 	if s.ended != nil {
 		return s.ended
@@ -121,20 +132,22 @@ type state struct {
 	host   Host
 	out    *family.Reply // of the commands that it calls
 	args   [][]byte
-	text   []byte // of args, behind that of earlier ones
-	size   int    // bytes of args, about
+	text   []byte // unused rest of the buffer for short args
+	size   int    // bytes that are charged for args
 	resp   int    // the protocol that it wants of commands' replies
 	ended  error  // by the host
 
-	textHeld int // bytes of text that are charged to the script
+	memory   budget.Meter // of all but out, which has its own
+	reserved int          // bytes of memory that are for Lua values
+	turns    *Turns
+	turn     turn
 
 	worlds  worlds
 	loading *loading // of a library whose code runs
 
 	began, paused time.Duration // when the script began, and last had its time looked at
 	yielded       time.Duration // when the long script last let others have the processor
-	long          bool          // it has a place
-	allowed       int           // bytes that its values may take
+	long          bool          // it has run for more than a slice
 	limits        lua.Limits
 	sound         bool // it has come to an end: after a panic nobody uses it again
 }
@@ -150,14 +163,17 @@ func (e *Engine) state() (*state, error) {
 	}
 	s.lua.Caught = caught
 	s.lua.Seal(nameKeys, nameArgs)
-	s.limits = lua.Limits{Bytes: memoryFree, More: s.more, Pause: s.pause}
+	s.turn.engine = e
+	s.limits = lua.Limits{Bytes: e.heapMax, Reserve: s.reserve, Pause: s.pause}
 	return s, s.sealWorlds()
 }
 
-func (s *state) begin(h Host) {
-	s.host, s.resp, s.ended, s.sound = h, 2, nil, false
+func (s *state) begin(x *Execution) {
+	s.chargeTo(x.Memory)
+	s.turns = cmp.Or(x.Turns, &s.engine.turns)
+	s.host, s.resp, s.ended, s.sound = x.Host, 2, nil, false
 	s.began = time.Since(s.engine.since)
-	s.paused, s.allowed, s.textHeld = s.began, memoryFree, 0
+	s.paused, s.long = s.began, false
 	s.lua.Seed(rand.Int32()) // Redis' generator goes on from script to script
 }
 
@@ -167,35 +183,18 @@ const (
 
 // release puts a state back for the next script, of whatever namespace: nothing is left of this one's.
 func (e *Engine) release(s *state) {
-	s.rest()
-	e.held.Add(-int64(s.allowed - memoryFree))
+	s.turn.end()
+	s.chargeTo(nil)
 	if !s.sound {
 		return
 	}
 	s.lua.Globals = s.worlds.scripts
 	s.lua.Reset()
-	s.host, s.ended, s.loading = nil, nil, nil
+	s.host, s.ended, s.loading, s.turns = nil, nil, nil, nil
 	s.out.Reset(keptReply)
-	clear(s.args)
-	if s.args = s.args[:0]; cap(s.text) > keptReply {
-		s.text = nil
-	}
+	s.size = 0 // its charge is released
+	s.dropArgs()
 	e.states.Put(s)
-}
-
-// more gives a script twice the memory that it has needed so far, while there is some.
-func (s *state) more(live int) int {
-	e := s.engine
-	want := min(max(2*s.allowed, live+live/2), memoryFree+e.bytes/memoryPart)
-	if want <= live {
-		return s.allowed
-	}
-	if e.held.Add(int64(want-s.allowed)) > int64(e.bytes) {
-		e.held.Add(-int64(want - s.allowed))
-		return s.allowed
-	}
-	s.allowed = want
-	return want
 }
 
 // pause is called every some 10 µs.
@@ -208,24 +207,20 @@ func (s *state) pause() error {
 		}
 		return nil
 	}
-	s.rest()
-	if err := s.host.Goes(now - s.began); err != nil {
+	s.turn.end()
+	err := s.host.Goes(now - s.began)
+	if err == nil && !s.long {
+		err = s.reserve(s.limits.Reserved)
+	}
+	if err != nil {
 		s.ended = err
 		return err
 	}
 	s.engine.yield()
-	s.engine.places <- struct{}{}
+	s.turn.take(s.turns)
 	s.long, s.paused = true, time.Since(s.engine.since)
 	s.yielded = s.paused
 	return nil
-}
-
-// rest gives the place of a long script to the next one.
-func (s *state) rest() {
-	if s.long {
-		s.long = false
-		<-s.engine.places
-	}
 }
 
 // ends turns what has ended a script into the error for its client.

@@ -1,7 +1,7 @@
 package script
 
 import (
-	"crypto/sha1" //nolint:gosec // Redis names scripts so
+	"bytes"
 	"errors"
 	"strings"
 	"time"
@@ -23,20 +23,21 @@ var (
 	errLibraryName = family.Error("ERR Library names can only contain letters, numbers, or underscores(_) and must be at least one character long")
 	errNoFunctions = family.Error("ERR No functions registered")
 	errLoadTime    = family.Error("ERR FUNCTION LOAD timeout")
-	errLibraryLong = family.Error("ERR Error compiling function: a library may have 4194304 bytes")
 )
 
 // LibraryName reads the first line of a library, such as "#!lua name=mylib".
 func LibraryName(source []byte) (name string, err error) {
-	text := string(source[:min(len(source), SourceMax)])
-	if !strings.HasPrefix(text, "#!") {
+	if !bytes.HasPrefix(source, []byte("#!")) {
 		return "", family.Error("ERR Missing library metadata")
 	}
-	end := strings.IndexAny(text, "\n\x00")
-	if end < 0 || text[end] == 0 {
+	end := bytes.IndexAny(source, "\n\x00")
+	if end < 0 || source[end] == 0 {
 		return "", errMetadata
 	}
-	words, err := SplitWords(text[:end])
+	if end > headerMax {
+		return "", errHeaderLong
+	}
+	words, err := SplitWords(string(source[:end]))
 	if err != nil || len(words) == 0 {
 		return "", errMetadata
 	}
@@ -68,31 +69,6 @@ func isName(name string) bool {
 	}) < 0
 }
 
-// compileLibrary reads a library whose first line is right. Its error is what the client gets.
-func compileLibrary(source []byte) (*Script, error) {
-	if len(source) > SourceMax {
-		return nil, errLibraryLong
-	}
-	s := &Script{SHA: sha1.Sum(source), Source: string(source)} //nolint:gosec // as Redis names scripts
-	var err error
-	if s.proto, err = lua.Compile(s.Source[strings.IndexByte(s.Source, '\n'):], "@user_function"); err != nil {
-		return nil, family.Error("ERR Error compiling function: " + err.Error())
-	}
-	return s, nil
-}
-
-// TakeLibrary returns the compiled library whose code has that sum. It asks for the code where the library isn't kept.
-func (c *Cache) TakeLibrary(sum SHA, code func() []byte) (*Script, error) {
-	if s := c.Find(sum); s != nil {
-		return s, nil
-	}
-	s, err := compileLibrary(code())
-	if err != nil {
-		return nil, err
-	}
-	return c.add(s), nil
-}
-
 // LoadTime is how long the code of a library may run when it is loaded, as in Redis.
 const LoadTime = 500 * time.Millisecond
 
@@ -106,24 +82,35 @@ func (h loadHost) Goes(on time.Duration) error {
 	return h.Host.Goes(on)
 }
 
-// Load compiles a library and runs its code, which registers its functions. Its error is what the client gets.
+// Load is LoadLibrary without a namespace.
+//
+// Deprecated: use LoadLibrary.
 func (e *Engine) Load(source []byte, h Host) (*datatype.Library, error) {
+	return e.LoadLibrary(source, &Execution{Host: h})
+}
+
+// LoadLibrary compiles a library and runs its code, which registers its functions. Of x it uses Host, Memory and Turns. Its error is what the client gets.
+func (e *Engine) LoadLibrary(source []byte, x *Execution) (*datatype.Library, error) {
 	name, err := LibraryName(source)
 	if err != nil {
 		return nil, err
 	}
-	l, err := compileLibrary(source)
+	_, code, err := compileLibrary(source, x.Memory)
 	if err != nil {
 		return nil, err
 	}
+	if err := code.use(x.Memory); err != nil {
+		return nil, err
+	}
+	defer code.done(x.Memory)
 	s, err := e.state()
 	if err != nil {
 		return nil, err
 	}
 	defer e.release(s)
-	s.begin(loadHost{h})
-	s.limits.Steps, s.loading = 0, &loading{}
-	err = s.load(l)
+	s.begin(x)
+	s.host, s.limits.Steps, s.loading = loadHost{x.Host}, 0, &loading{}
+	err = s.load(code)
 	s.sound = true
 	if err != nil {
 		var raised *lua.Error
@@ -131,7 +118,7 @@ func (e *Engine) Load(source []byte, h Host) (*datatype.Library, error) {
 		case errors.Is(s.ended, errLoadTime):
 			err = registering(string(errLoadTime))
 		case errors.As(err, &raised):
-			err = registering(reason(raised))
+			err = s.loadFailed(raised)
 		default:
 			err = s.ends(err)
 		}
@@ -143,22 +130,31 @@ func (e *Engine) Load(source []byte, h Host) (*datatype.Library, error) {
 	return &datatype.Library{Name: name, Functions: s.loading.functions}, nil
 }
 
+// loadFailed returns the reply to an error that a library's code has raised.
+func (s *state) loadFailed(raised *lua.Error) error {
+	text, err := s.reason(raised)
+	if err != nil {
+		return err
+	}
+	return registering(text)
+}
+
 func registering(reason string) error {
 	return family.Error("ERR Error registering functions: " + reason)
 }
 
 // load runs a library's code among the few globals that it may use.
-func (s *state) load(l *Script) error {
+func (s *state) load(code *Code) error {
 	s.lua.Globals = s.worlds.loading
-	_, err := s.lua.Run(l.proto, s.limits)
+	_, err := s.lua.Run(code.proto, s.limits)
 	return err
 }
 
 // callFunction runs a library's code, and then the function that was called.
-func (s *state) callFunction(x *Execution) ([]lua.Value, error) {
+func (s *state) callFunction(x *Execution, library *Code) ([]lua.Value, error) {
 	keys, args := s.lua.Globals.Get(nameKeys), s.lua.Globals.Get(nameArgs)
 	s.loading = &loading{only: x.Script.Function}
-	if err := s.load(x.Library); err != nil {
+	if err := s.load(library); err != nil {
 		return nil, err
 	}
 	s.lua.Globals = s.worlds.functions

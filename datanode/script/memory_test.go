@@ -3,10 +3,14 @@ package script
 import (
 	"errors"
 	"runtime"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/budget"
+	"github.com/atolldb/atoll/datanode/script/lua"
 )
 
 // allocated returns how many bytes the process allocates while f runs.
@@ -25,10 +29,96 @@ func TestArgumentsAreChargedBeforeTheyAreCopied(t *testing.T) {
 		e := NewEngine(memoryTest, runtime.Gosched)
 		var err error
 		bytes := allocated(func() {
-			err = e.Run(&Execution{Script: s, Host: &testHost{tb: t, engine: e, most: time.Hour}, Out: family.NewReply(0)})
+			err = e.Run(&Execution{Script: s, Host: &testHost{tb: t, engine: e, most: time.Hour}, Out: family.NewReply(0), Memory: budget.New(memoryTest).NewAccount()})
 		})
-		if !errors.Is(err, ErrMemory) || bytes > memoryTest {
+		if _, refused := errors.AsType[*budget.Error](err); !refused || bytes > memoryTest {
 			t.Errorf("redis.%s allocated %d bytes and ended with %v", function, bytes, err)
 		}
+	}
+}
+
+// Endless scripts of one namespace can't take the memory that another namespace's script needs, and small ones are charged too.
+func TestMemoryIsSharedByNamespace(t *testing.T) {
+	for source, scripts := range map[string]int{
+		"local t={} for i=1,15 do t[i]=('x'):rep(1e5) end redis.call('ping') while true do end": 6,
+		"while true do end": 100,
+	} {
+		t.Run("", func(t *testing.T) {
+			c, node := newContest(t), budget.New(memoryTest)
+			greedy, turns, s := node.NewAccount(), new(Turns), compile(t, source)
+			var refused atomic.Int64
+			for range scripts {
+				h, before, used := &countingHost{slices: new(atomic.Int64), stop: &c.stop}, refused.Load(), greedy.Used()
+				c.wg.Go(func() {
+					err := c.engine.Run(&Execution{Script: s, Host: h, Memory: greedy, Turns: turns, Out: family.NewReply(0)})
+					if _, ok := errors.AsType[*budget.Error](err); ok {
+						refused.Add(1)
+					}
+				})
+				waitUntil(func() bool { return refused.Load() > before || h.called.Load() || scripts > 6 && greedy.Used() > used })
+			}
+			if refused.Load() == 0 || greedy.Used() < memoryTest/4 {
+				t.Errorf("%d of %d scripts were refused, and the others hold %d bytes", refused.Load(), scripts, greedy.Used())
+			}
+			x := &Execution{Script: compile(t, "local t={} for i=1,3 do t[i]=('x'):rep(1e5) end"), Memory: node.NewAccount(), Out: family.NewReply(0)}
+			x.Host = &testHost{tb: t, engine: c.engine, most: time.Hour}
+			if err := c.engine.Run(x); err != nil {
+				t.Errorf("the script of another namespace: %v", err)
+			}
+		})
+	}
+}
+
+// What a cache retains for a script is what the script takes on the heap, whatever its code looks like.
+func TestCompiledSize(t *testing.T) {
+	heap := func() int {
+		var stats runtime.MemStats
+		runtime.GC()
+		runtime.GC() // the second one empties the pools
+		runtime.ReadMemStats(&stats)
+		return int(stats.HeapAlloc)
+	}
+	for _, piece := range []string{"a=function()end;", "a=1;", "a=a+a*a;", "do local b,c,d end ", "a=function()return a,g,'x' end;", "--a comment\n"} {
+		source := []byte("local a " + strings.Repeat(piece, (256<<10)/len(piece)))
+		var c Cache
+		before := heap()
+		if _, err := c.Load(source); err != nil {
+			t.Fatal(err)
+		}
+		taken := heap() - before
+		if _, counted := c.Size(); counted < taken*4/5 || counted > 2*taken {
+			t.Errorf("%q: %d bytes are counted as %d", piece, taken, counted)
+		}
+		runtime.KeepAlive(source)
+	}
+}
+
+// Code that its cache has evicted stays charged while it runs, and nothing keeps it afterwards.
+func TestEvictedCodeIsChargedWhileItRuns(t *testing.T) {
+	account := budget.New(memoryTest).NewAccount()
+	c, cache := newContest(t), &Cache{Memory: account}
+	s, err := cache.Load([]byte("while true do end --" + strings.Repeat("x", 1<<20)))
+	if err != nil {
+		t.Fatal(err)
+	}
+	h := &countingHost{slices: new(atomic.Int64), stop: &c.stop}
+	c.wg.Go(func() { _ = c.engine.Run(&Execution{Script: s, Host: h, Memory: account, Out: family.NewReply(0)}) })
+	waitUntil(h.started.Load)
+	cache.Flush()
+	running := account.Used()
+	c.stop.Store(true)
+	c.wg.Wait()
+	if _, kept := s.Text(); running < 1<<20 || account.Used() != 0 || kept {
+		t.Errorf("%d bytes while it ran, %d afterwards; code kept: %v", running, account.Used(), kept)
+	}
+}
+
+// Writing a reply that names a large table many times is work that the host can end.
+func TestReplyTakesSteps(t *testing.T) {
+	s := compile(t, "local t={} for i=1,1e4 do t[i]=i end t[1]=t return t")
+	e := NewEngine(memoryTest, runtime.Gosched)
+	err := e.Run(&Execution{Script: s, Host: &testHost{tb: t, engine: e, most: time.Hour}, Steps: 1e6, Out: family.NewReply(1 << 20)})
+	if !errors.Is(err, lua.ErrSteps) {
+		t.Errorf("ended with %v", err)
 	}
 }

@@ -1,6 +1,7 @@
 package script
 
 import (
+	"cmp"
 	"crypto/sha1" //nolint:gosec // redis.sha1hex
 	"encoding/hex"
 	"errors"
@@ -93,6 +94,9 @@ func single(c *lua.Call, field func(text string) (name, value string)) error {
 	if c.Len() != 1 || !ok {
 		return c.Return(errorTable(c.State, "ERR wrong number or type of arguments"))
 	}
+	if err := c.Alloc(len(text)); err != nil { // field may copy it
+		return err
+	}
 	name, value := field(text)
 	t := c.NewTable(0, 1)
 	if err := t.Set(lua.Constant(name), c.String(value)); err != nil {
@@ -106,11 +110,17 @@ func sha1hex(c *lua.Call) error {
 		return fail(c, "ERR wrong number of arguments")
 	}
 	text, _ := lua.ToString(c.Arg(1))
-	if err := c.Steps(len(text) >> 2); err != nil {
-		return err
+	sum := sha1.New()       //nolint:gosec // it is what scripts ask for
+	var piece [1 << 10]byte // converting the whole text would copy it
+	for text != "" {
+		n := copy(piece[:], text)
+		if err := c.Steps(n >> 2); err != nil {
+			return err
+		}
+		sum.Write(piece[:n])
+		text = text[n:]
 	}
-	sum := sha1.Sum([]byte(text)) //nolint:gosec // it is what scripts ask for
-	return c.Return(c.String(hex.EncodeToString(sum[:])))
+	return c.Return(c.String(hex.EncodeToString(sum.Sum(nil))))
 }
 
 func (s *state) log(c *lua.Call) error {
@@ -124,9 +134,10 @@ func (s *state) log(c *lua.Call) error {
 		return fail(c, "ERR Invalid debug level.")
 	}
 	var words []string
-	for i := 2; i <= c.Len(); i++ {
+	for i, size := 2, 0; i <= c.Len() && size <= logMax; i++ {
 		if text, ok := lua.ToString(c.Arg(i)); ok {
 			words = append(words, text[:min(len(text), logMax)])
+			size += len(text) + 1
 		}
 	}
 	line := strings.Join(words, " ")
@@ -169,6 +180,7 @@ func (s *state) aclCheck(c *lua.Call) error {
 		return fail(c, reason)
 	}
 	allowed, known := s.host.Allows(s.args)
+	s.dropArgs()
 	if !known {
 		return fail(c, "ERR Invalid command passed to redis.acl_check_cmd()")
 	}
@@ -191,30 +203,54 @@ func (s *state) read(c *lua.Call) (reason string, err error) {
 			return "ERR Lua redis lib command arguments must be strings or integers", nil
 		}
 	}
-	// No byte is written twice: what a command has stored points to its words until the run is committed, which is after the script's end.
-	if cap(s.text)-len(s.text) < size {
-		room := max(size, textBytes)
-		if err := c.Hold(room - s.textHeld); err != nil {
-			return "", err
-		}
-		s.text, s.textHeld = make([]byte, 0, room), room
+	if err := s.memory.Grow(size); err != nil {
+		return "", s.end(err)
 	}
-	s.args, s.size = s.args[:0], size
+	s.size = size
 	for i := 1; i <= c.Len(); i++ {
-		from := len(s.text)
 		if text, ok := c.Arg(i).AsString(); ok {
-			s.text = append(s.text, text...)
+			s.args = append(s.args, append(s.argRoom(len(text)), text...))
 		} else {
 			n, _ := c.Arg(i).AsNumber()
-			s.text = appendNumber(s.text, n)
+			var digits [numberMax]byte
+			text := appendNumber(digits[:0], n)
+			s.args = append(s.args, append(s.argRoom(len(text)), text...))
 		}
-		s.args = append(s.args, s.text[from:len(s.text):len(s.text)])
 	}
 	return "", nil
 }
 
-// textBytes is how much room for the words of commands is made at once.
-const textBytes = 4 << 10
+// argRoom returns an empty slice with room for an argument of that size.
+//
+// No byte is written twice: a transaction may refer to an argument until it commits, which is after the script's end. It is charged for that argument
+// alone, so only short arguments share a buffer, and only a small one.
+func (s *state) argRoom(size int) []byte {
+	if size > textBytes/2 {
+		return make([]byte, 0, size)
+	}
+	if s.text == nil || len(s.text) < size { // an empty argument must not be nil
+		s.text = make([]byte, textBytes)
+	}
+	room := s.text[:0:size]
+	s.text = s.text[size:]
+	return room
+}
+
+// textBytes is the size of a buffer for short arguments.
+const textBytes = 512
+
+// dropArgs releases the arguments of the last command.
+func (s *state) dropArgs() {
+	clear(s.args)
+	s.memory.Shrink(s.size)
+	s.args, s.size = s.args[:0], 0
+}
+
+// end returns the error that ends the script for a reason from outside it.
+func (s *state) end(reason error) error {
+	s.ended = reason
+	return &lua.Killed{Reason: reason}
+}
 
 // numberMax is more than appendNumber writes, in bytes.
 const numberMax = 32
@@ -237,15 +273,19 @@ func (s *state) call(c *lua.Call, protected bool) error {
 		return err
 	}
 	if reason == "" {
-		s.rest() // a command may wait for another run, which may be waiting for the place
-		s.out.Reset(keptReply)
+		defer s.out.Reset(keptReply)
 		s.out.SetProto(s.resp)
-		if err := s.host.Call(s.args, s.out); err != nil {
-			s.ended = err
-			return &lua.Killed{Reason: err}
+		err := s.host.Call(s.args, s.out)
+		size := s.size
+		s.dropArgs()
+		if err == nil && s.out.Overflowed() {
+			err = cmp.Or(s.out.Err(), error(errReplySize))
+		}
+		if err != nil {
+			return s.end(err)
 		}
 		reply := s.out.Bytes()
-		if err := c.Steps(callSteps + (s.size+len(reply))>>4); err != nil {
+		if err := c.Steps(callSteps + (size+len(reply))>>4); err != nil {
 			return err
 		}
 		if reply[0] != '-' {

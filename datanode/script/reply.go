@@ -106,7 +106,15 @@ func (p *parser) keep(err error) {
 	}
 }
 
+// goes reports whether the script may read on. The reply's steps are paid for, but its values may have exhausted the script's memory.
+func (p *parser) goes() bool {
+	p.keep(p.lua.Steps(0))
+	return p.err == nil
+}
+
 func (p *parser) table(name, v lua.Value) lua.Value {
+	p.lua.Anchor(v)
+	defer p.lua.Unanchor()
 	t := p.lua.NewTable(0, 1)
 	p.keep(t.Set(name, v))
 	return t.Value()
@@ -118,7 +126,9 @@ func (p *parser) array() lua.Value {
 		return lua.Bool(false)
 	}
 	t := p.lua.NewTable(n, 0)
-	for i := 1; i <= n && p.err == nil; i++ {
+	p.lua.Anchor(t.Value())
+	defer p.lua.Unanchor()
+	for i := 1; i <= n && p.goes(); i++ {
 		p.keep(t.SetInt(i, p.value()))
 	}
 	return t.Value()
@@ -128,7 +138,9 @@ func (p *parser) array() lua.Value {
 func (p *parser) pairs(mapped bool) lua.Value {
 	n := p.length()
 	t := p.lua.NewTable(0, n)
-	for i := 0; i < n && p.err == nil; i++ {
+	p.lua.Anchor(t.Value())
+	defer p.lua.Unanchor()
+	for i := 0; i < n && p.goes(); i++ {
 		key, v := p.value(), lua.Bool(true)
 		if mapped {
 			v = p.value()
@@ -148,22 +160,36 @@ var errReplySize = family.Error("ERR the script returns too many values; nothing
 
 // writer writes what a script returns.
 type writer struct {
+	lua  *lua.State
 	out  *family.Reply
 	resp int // that the script has chosen
-	left int
+	left int // values
+	err  error
 }
 
-// reply writes the value that the script has returned. It writes nothing where it returns an error.
+// reply writes the value that the script has returned. After an error the caller has to discard what was written.
 func (s *state) reply(out *family.Reply, v lua.Value) error {
-	w := writer{out: out, resp: s.resp, left: replyMax}
-	if w.value(v, 1); w.left < 0 {
-		return errReplySize
+	w := writer{lua: s.lua, out: out, resp: s.resp, left: replyMax}
+	if w.value(v, 1); w.err != nil {
+		return s.ends(w.err)
 	}
 	return nil
 }
 
+// counted is called after the n values of a table were counted. A reply can name one large table any number of times, so that takes steps like
+// any other work of the script.
+func (w *writer) counted(n int) {
+	if w.left -= n; w.left < 0 {
+		w.err = errReplySize
+	} else {
+		w.err = w.lua.Steps(1 + n>>2)
+	}
+}
+
+func (w *writer) stopped() bool { return w.err != nil || w.out.Overflowed() }
+
 func (w *writer) value(v lua.Value, depth int) {
-	if w.left--; w.left < 0 || w.out.Overflowed() {
+	if w.stopped() {
 		return
 	}
 	if depth > depthMax {
@@ -231,8 +257,9 @@ func (w *writer) table(t *lua.Table, depth int) {
 	for !t.GetInt(n + 1).IsNil() {
 		n++
 	}
+	w.counted(n)
 	w.out.Array(n)
-	for i := 1; i <= n; i++ {
+	for i := 1; i <= n && !w.stopped(); i++ {
 		w.value(t.GetInt(i), depth+1)
 	}
 }
@@ -252,12 +279,16 @@ func (w *writer) pairs(t *lua.Table, depth int, mapped bool) {
 	for range all(t) {
 		n++
 	}
+	w.counted(n)
 	if mapped {
 		w.out.Map(n)
 	} else {
 		w.out.Set(n)
 	}
 	for key, v := range all(t) {
+		if w.stopped() {
+			return
+		}
 		w.value(key, depth+1)
 		if mapped {
 			w.value(v, depth+1)
@@ -282,7 +313,10 @@ func (s *state) raised(err error, name string, out *family.Reply) error {
 	if !errors.As(err, &raised) {
 		return s.ends(err)
 	}
-	text := reason(raised)
+	text, err := s.reason(raised)
+	if err != nil {
+		return err
+	}
 	if raised.Source != "" {
 		text = fmt.Sprintf("%s script: %s, on %s:%d.", text, name, raised.Source, raised.Line)
 	}
@@ -290,15 +324,20 @@ func (s *state) raised(err error, name string, out *family.Reply) error {
 	return nil
 }
 
-// reason returns the text of an error that a script has raised.
-func reason(err *lua.Error) string {
-	text := "ERR unknown error"
-	if t := err.Value.AsTable(); t == nil {
-		text = "ERR " + shown(err.Value)
+// reason returns the text of an error that a script has raised, and charges the copies that make a reply of it.
+func (s *state) reason(raised *lua.Error) (string, error) {
+	const copies = 3
+	code, text := "ERR ", "unknown error"
+	if t := raised.Value.AsTable(); t == nil {
+		text = shown(raised.Value)
 	} else if reason, ok := lua.ToString(t.Get(nameErr)); ok {
-		text = reason
+		code, text = "", reason
 	}
-	return cut(text)
+	text = cut(text)
+	if err := s.memory.Grow(copies * len(text)); err != nil {
+		return "", err
+	}
+	return code + text, nil
 }
 
 // shown is what tostring makes of a value without metatables.

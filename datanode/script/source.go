@@ -1,6 +1,8 @@
 package script
 
 import (
+	"bytes"
+	"container/list"
 	"crypto/sha1" //nolint:gosec // Redis names scripts so
 	"encoding/hex"
 	"errors"
@@ -8,7 +10,6 @@ import (
 	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/script/lua"
 )
 
 // SHA is the SHA-1 of a script's text, by which clients call it.
@@ -49,9 +50,10 @@ func ParseFlag(name string) (f Flags, ok bool) {
 	return f, ok
 }
 
-// Script is a compiled text. Any number of states run it at once.
+// Script is what is known of a script, a function or a library. Any number of states run it at once.
 type Script struct {
-	SHA    SHA
+	SHA SHA
+	// Source is the text of a script that Compile has returned. Text returns that of a cached script as well.
 	Source string
 	Flags  Flags
 	// Function is the name of the function that the script is, in a Library; else the text is the script.
@@ -60,7 +62,17 @@ type Script struct {
 	Undeclared, Publishes atomic.Bool
 	alone                 atomic.Int32 // for so many calls
 
-	proto *lua.Proto
+	library bool
+	code    atomic.Pointer[Code] // nil while its cache doesn't have it
+	element *list.Element        // in its cache's list of evictable scripts, and guarded by that cache's lock
+}
+
+// Text returns the script's source. ok is false if its cache has evicted it.
+func (s *Script) Text() (text string, ok bool) {
+	if code := s.code.Load(); code != nil {
+		return code.source, true
+	}
+	return "", false
 }
 
 // aloneCalls is for how many calls a script runs alone after it was a burden to others.
@@ -82,49 +94,36 @@ func (s *Script) name() string {
 	return s.SHA.String()
 }
 
-// SourceMax is the longest text that is compiled, in bytes.
-const SourceMax = 4 << 20
+// headerMax is how long the line "#!lua ..." of a script or a library may be, in bytes. Its words take many times its size.
+const headerMax = 16 << 10
 
-var errSourceLong = family.Error("ERR Error compiling script (new function): a script may have 4194304 bytes")
+var errHeaderLong = family.Error("ERR the line that begins with #! may have 16384 bytes")
 
-// Compile reads a script. Its error is what the client gets.
-func Compile(source []byte) (*Script, error) {
-	if len(source) > SourceMax {
-		return nil, errSourceLong
-	}
-	s := &Script{SHA: Sum(source), Source: string(source)}
-	body, err := s.header()
-	if err != nil {
-		return nil, err
-	}
-	if s.proto, err = lua.Compile(body, "@user_script"); err != nil {
-		return nil, family.Error("ERR Error compiling script (new function): " + err.Error())
-	}
-	return s, nil
-}
-
-// header reads the line that a text may begin with, such as "#!lua flags=no-writes", and returns what is to be compiled. The line's end
+// header reads the line that a text may begin with, such as "#!lua flags=no-writes", and returns the offset of what is to be compiled. The line's end
 // stays, so that errors count lines as the author does.
-func (s *Script) header() (body string, err error) {
-	if !strings.HasPrefix(s.Source, "#!") {
-		return s.Source, nil
+func (s *Script) header(source []byte) (body int, err error) {
+	if !bytes.HasPrefix(source, []byte("#!")) {
+		return 0, nil
 	}
-	end := strings.IndexByte(s.Source, '\n')
+	end := bytes.IndexByte(source, '\n')
 	if end < 0 {
-		return "", family.Error("ERR Invalid script shebang")
+		return 0, family.Error("ERR Invalid script shebang")
 	}
-	words, err := SplitWords(s.Source[:end])
+	if end > headerMax {
+		return 0, errHeaderLong
+	}
+	words, err := SplitWords(string(source[:end]))
 	if err != nil || len(words) == 0 {
-		return "", family.Error("ERR Invalid engine in script shebang")
+		return 0, family.Error("ERR Invalid engine in script shebang")
 	}
 	if words[0] != "#!lua" {
-		return "", family.Error("ERR Unexpected engine in script shebang: " + words[0])
+		return 0, family.Error("ERR Unexpected engine in script shebang: " + words[0])
 	}
 	s.Flags = Declared
 	for _, word := range words[1:] {
 		names, is := strings.CutPrefix(word, "flags=")
 		if !is {
-			return "", family.Error("ERR Unknown lua shebang option: " + word)
+			return 0, family.Error("ERR Unknown lua shebang option: " + word)
 		}
 		if names == "" {
 			continue
@@ -132,12 +131,12 @@ func (s *Script) header() (body string, err error) {
 		for name := range strings.SplitSeq(names, ",") {
 			f, known := ParseFlag(name)
 			if !known {
-				return "", family.Error("ERR Unexpected flag in script shebang: " + name)
+				return 0, family.Error("ERR Unexpected flag in script shebang: " + name)
 			}
 			s.Flags |= f
 		}
 	}
-	return s.Source[end:], nil
+	return end, nil
 }
 
 var errQuotes = errors.New("unbalanced quotes")

@@ -91,7 +91,7 @@ func baseError(c *Call) error {
 		return c.err
 	}
 	if text, ok := ToString(v); ok && level > 0 {
-		v = c.String(c.thread.where(level) + text)
+		v = c.message(c.thread.where(level), "%s", text)
 	}
 	return c.Raise(v)
 }
@@ -207,7 +207,13 @@ func baseLoad(c *Call) error {
 			return b.Err()
 		}
 	}
-	return c.load(cloneText(viewBytes(b.Bytes())), name)
+	source, err := b.String()
+	if err != nil {
+		return err
+	}
+	c.Anchor(source)
+	defer c.Unanchor()
+	return c.load(source.text(), name)
 }
 
 // loadFailed returns nil and the message of an error, if it is one for scripts.
@@ -219,22 +225,25 @@ func (c *Call) loadFailed(err error) error {
 	return c.Return(Nil, v)
 }
 
-// What the compiler takes for a token, roughly.
-const (
-	bytesPerToken = 64
-	stepsPerToken = 20
-)
+// stepsPerToken is what the compiler takes for a token, roughly.
+const stepsPerToken = 20
 
 func (c *Call) load(source, name string) error {
 	if err := c.Steps(len(source) >> 2); err != nil {
 		return err
 	}
-	p, err := compile(source, cloneText(name), c.natives, func(tokens int) error {
-		if err := c.Alloc(tokens * bytesPerToken); err != nil {
+	if err := c.Alloc(len(name)); err != nil {
+		return err
+	}
+	held := 0 // no script can reach the function yet, so a walk wouldn't count it
+	p, err := compile(source, cloneText(name), c.natives, func(tokens, bytes int) error {
+		if err := c.Hold(bytes); err != nil {
 			return err
 		}
+		held += bytes
 		return c.Steps(tokens * stepsPerToken)
 	})
+	_ = c.Hold(-held) // giving back never fails
 	if err != nil {
 		return c.loadFailed(err)
 	}

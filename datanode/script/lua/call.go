@@ -1,7 +1,6 @@
 package lua
 
 import (
-	"fmt"
 	"math"
 )
 
@@ -136,7 +135,7 @@ func (c *Call) typeError(i int, want string) error {
 
 // Errorf returns an error whose text begins with the position of the caller, as luaL_error does.
 func (c *Call) Errorf(format string, args ...any) error {
-	return c.Raise(c.String(c.thread.where(1) + fmt.Sprintf(format, args...)))
+	return c.Raise(c.message(c.thread.where(1), format, args...))
 }
 
 // Raise returns an error with any value, which pcall returns as it is.

@@ -16,9 +16,22 @@ const (
 // memory grow with the source's length, whatever the source says; nesting is bounded.
 func Compile(source, name string) (*Proto, error) { return compile(source, name, 0, nil) }
 
-// compile is Compile within a running script: depth levels of nesting are in use already, and charge counts the
-// tokens.
-func compile(source, name string, depth int, charge func(tokens int) error) (p *Proto, err error) {
+// CompileCharged is Compile that calls charge for the bytes that it allocates, in steps of a few kilobytes. It returns an error of charge as it is.
+func CompileCharged(source, name string, charge func(bytes int) error) (*Proto, error) {
+	return compile(source, name, 0, func(_, bytes int) error { return charge(bytes) })
+}
+
+// What the compiler takes for each of these, in bytes, with the spare capacity of slices and the entries of its maps.
+const (
+	instructionCost = 24
+	constantCost    = 96
+	variableCost    = 64 // a local or a captured one
+	textCost        = 96 // a distinct name or string, beside its text
+	sourceCopies    = 2  // a string is decoded into a buffer and copied, and may be as long as the source
+)
+
+// compile is Compile within a running script: depth levels of nesting are in use already, and charge counts tokens and bytes.
+func compile(source, name string, depth int, charge func(tokens, bytes int) error) (p *Proto, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			failed, ok := r.(syntaxError)
@@ -30,6 +43,7 @@ func compile(source, name string, depth int, charge func(tokens int) error) (p *
 	}()
 	l := &lexer{source: source, line: 1, lastLine: 1, name: name, constants: map[string]Value{}, charge: charge}
 	c := &compiler{lexer: l, depth: depth, visible: map[string]int{}}
+	l.allocates(sourceCopies * len(source))
 	c.open(0)
 	c.vararg = true
 	c.next()
@@ -47,6 +61,7 @@ type compiler struct {
 }
 
 func (c *compiler) open(line int) {
+	c.allocates(protoBytes)
 	c.builder = &builder{
 		Proto: &Proto{source: c.name, line: line, registers: 2},
 		lexer: c.lexer, outer: c.builder, here: noJumps, label: -1,
@@ -121,6 +136,7 @@ func (c *compiler) nameToken() string {
 // declare adds a variable that comes into scope with activate.
 func (c *compiler) declare(name string, waiting int) {
 	c.limit(c.builder, len(c.actives)+waiting+1, localsMax, "local variables")
+	c.allocates(variableCost)
 	c.locals = append(c.locals, local{name: name})
 }
 
@@ -199,6 +215,7 @@ func (c *compiler) find(b *builder, name string, own bool) (kind, int) {
 		return k, i
 	}
 	c.limit(b, len(b.captures)+1, capturesMax, "upvalues")
+	c.allocates(variableCost)
 	b.captures = append(b.captures, capture{name: name, local: k == isLocal, index: i})
 	return isCaptured, len(b.captures) - 1
 }

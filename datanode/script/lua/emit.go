@@ -32,6 +32,7 @@ type builder struct {
 func (b *builder) emit(op operation, a, x, c int) int {
 	b.land(b.here, len(b.code), noRegister, len(b.code))
 	b.here = noJumps
+	b.lexer.allocates(instructionCost)
 	b.code = append(b.code, encode(op, a, x, c))
 	b.lines = append(b.lines, int32(b.lexer.lastLine))
 	return len(b.code) - 1
@@ -198,6 +199,7 @@ func (b *builder) textConstant(text string) int {
 }
 
 func (b *builder) addConstant(v Value) int {
+	b.lexer.allocates(constantCost)
 	b.constants = append(b.constants, v)
 	return len(b.constants) - 1
 }

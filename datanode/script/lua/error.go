@@ -91,7 +91,18 @@ func (f *frame) line() int { return int(f.closure.proto.lines[max(f.pc-1, 0)]) }
 
 // fault returns a run-time error with the position of the function that runs.
 func (t *thread) fault(format string, args ...any) error {
-	return &Error{Value: t.state.String(t.where(0) + fmt.Sprintf(format, args...))}
+	return &Error{Value: t.state.message(t.where(0), format, args...)}
+}
+
+// message formats the text of an error behind its position. Scripts choose some of the arguments, so the copies that formatting makes are counted first.
+func (s *State) message(position, format string, args ...any) Value {
+	const copies = 3
+	for _, arg := range args {
+		if text, ok := arg.(string); ok && s.Alloc(copies*len(text)) != nil {
+			return Nil
+		}
+	}
+	return s.String(position + fmt.Sprintf(format, args...))
 }
 
 // located gives an error of a table the position of the instruction that met it.

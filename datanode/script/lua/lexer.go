@@ -86,16 +86,35 @@ type lexer struct {
 		text   string
 		number float64
 	}
-	buffer    []byte
-	constants map[string]Value // names and texts
-	charge    func(tokens int) error
-	tokens    int
+	buffer        []byte
+	constants     map[string]Value // names and texts
+	charge        func(tokens, bytes int) error
+	tokens, bytes int // since the last charge
 }
 
 type syntaxError struct{ err error }
 
-// tokensPerCharge is how many tokens are compiled between two charges for them.
-const tokensPerCharge = 256
+// The compiler charges after so many tokens or bytes, whichever comes first.
+const (
+	tokensPerCharge = 256
+	bytesPerCharge  = 8 << 10
+)
+
+// allocates is called before the compiler takes n more bytes.
+func (l *lexer) allocates(n int) {
+	if l.bytes += n; l.bytes >= bytesPerCharge {
+		l.pay()
+	}
+}
+
+func (l *lexer) pay() {
+	if l.charge != nil {
+		if err := l.charge(l.tokens, l.bytes); err != nil {
+			panic(syntaxError{err})
+		}
+	}
+	l.tokens, l.bytes = 0, 0
+}
 
 func (l *lexer) fail(near token, format string, args ...any) {
 	text := fmt.Sprintf("%s:%d: %s", chunkName(l.name, syntaxNameSize), l.line, fmt.Sprintf(format, args...))
@@ -138,10 +157,8 @@ func (l *lexer) byteAt(offset int) int {
 }
 
 func (l *lexer) read() token {
-	if l.tokens++; l.tokens%tokensPerCharge == 0 && l.charge != nil {
-		if err := l.charge(tokensPerCharge); err != nil {
-			panic(syntaxError{err})
-		}
+	if l.tokens++; l.tokens >= tokensPerCharge {
+		l.pay()
 	}
 	for l.at < len(l.source) {
 		c := l.source[l.at]
@@ -228,6 +245,7 @@ func (l *lexer) readName() token {
 func (l *lexer) shared(text string) Value {
 	v, ok := l.constants[text]
 	if !ok {
+		l.allocates(textCost + len(text))
 		v = Constant(text)
 		l.constants[v.text()] = v
 	}

@@ -36,7 +36,7 @@ func (p *Proto) Size() int {
 
 // ownSize is without the texts of constants.
 func (p *Proto) ownSize() int {
-	size := protoBytes + 8*len(p.code) + 4*len(p.lines) + valueBytes*len(p.constants) + 32*len(p.locals) + 32*len(p.captures)
+	size := protoBytes + 8*cap(p.code) + 4*cap(p.lines) + valueBytes*cap(p.constants) + 8*cap(p.functions) + 32*cap(p.locals) + 32*cap(p.captures)
 	for i := range p.locals {
 		size += len(p.locals[i].name)
 	}

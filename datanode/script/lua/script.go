@@ -24,6 +24,9 @@ func (s *State) RunFunction(f Value, limits Limits, args ...Value) ([]Value, err
 	s.begin(limits)
 	level := s.level()
 	results, err := s.call(f, args, -1)
+	if err == nil && s.killed != nil { // the last allocation was refused, and no check came after it
+		err = s.killed
+	}
 	if err != nil {
 		err = s.final(err)
 		s.unwind(level)
@@ -49,7 +52,10 @@ func (s *State) begin(limits Limits) {
 		s.bytesMax = limits.Bytes
 	}
 	s.walkAt = s.bytesMax
-	s.more, s.pause = limits.More, limits.Pause
+	if limits.Reserve != nil {
+		s.walkAt = min(s.walkAt, limits.Reserved)
+	}
+	s.more, s.reserve, s.slack, s.pause = limits.More, limits.Reserve, slackFirst, limits.Pause
 }
 
 // final gives an error that leaves the script what the caller wants to know: where it was raised.
@@ -160,7 +166,7 @@ func (s *State) SetGlobal(name, value Value) error {
 }
 
 // SetList gives a global a table of texts, as KEYS and ARGV are. It costs less than a new table: after a Reset, which makes all values of a
-// script invalid, the next script gets the same one.
+// script invalid, the next script gets the same one. The limits of a run don't hold before it begins, so the caller bounds the texts.
 func (s *State) SetList(name Value, texts [][]byte) error {
 	size := 0 // as C Lua's array has it after so many insertions
 	if len(texts) > 0 {
@@ -207,7 +213,8 @@ func protect(t *Table, seen map[*Table]bool) {
 func (s *State) Reset() {
 	s.sealed.restore(s.Globals)
 	s.stringMeta, s.ids, s.bytes, s.held = s.sealed.stringMeta, s.sealed.ids, s.sealed.bytes, 0
-	s.killed, s.more, s.pause = nil, nil, nil
+	s.killed, s.more, s.reserve, s.pause = nil, nil, nil, nil
+	s.bytesMax, s.walkAt = unlimited, unlimited
 	if s.stopped.Load() != nil {
 		s.stopped.Store(nil)
 	}

@@ -27,6 +27,10 @@ type Limits struct {
 	Bytes int
 	// More, if not nil, is asked for another bound of Bytes when the living values take so many. What isn't larger ends the script.
 	More func(live int) int
+	// Reserve, if not nil, is told how many bytes the values may take, garbage included, before they take more than it was told last, or than
+	// Reserved at first. It is asked for less after an error, and its second error ends the script, as the reason of a Killed.
+	Reserve  func(bytes int) error
+	Reserved int
 	// Pause, if not nil, is called every 10,000 steps or earlier. Its error ends the script, as the reason of a Killed.
 	Pause func() error
 }
@@ -53,7 +57,10 @@ type State struct {
 	walkAt   int // bytes at which the living values are walked
 	held     int // bytes of Go's that a function in progress holds: Buffers
 	more     func(live int) int
+	reserve  func(bytes int) error
+	slack    int // the least room for garbage that the next walk reserves
 	pause    func() error
+	anchors  []Value // see Anchor
 	walk     uint32
 	walkList []Value
 
@@ -171,13 +178,25 @@ func (s *State) Hold(n int) error {
 	return nil
 }
 
-// String returns a string with a copy of text, and counts it. Past the cap it still returns one, and the script ends right after
-// the running function: what may be large is made by a Buffer, which stops in time.
+// Anchor has a value count as living, although no script can reach it yet, until the matching Unanchor. Anchors nest.
+func (s *State) Anchor(v Value) { s.anchors = append(s.anchors, v) }
+
+// Unanchor ends the last Anchor.
+func (s *State) Unanchor() {
+	last := len(s.anchors) - 1
+	s.anchors[last] = Nil
+	s.anchors = s.anchors[:last]
+}
+
+// String returns a string with a copy of text, and counts it. Past the cap it returns the empty string, and the script ends right
+// after the running function.
 func (s *State) String(text string) Value {
 	if len(text) <= 1 {
 		return shortText(text)
 	}
-	_ = s.Alloc(strHead + len(text)) // the next check tells
+	if s.Alloc(strHead+len(text)) != nil {
+		return shortText("")
+	}
 	s.steps -= len(text) >> 6
 	return copyString(text)
 }

@@ -4,7 +4,8 @@ const (
 	closureBytes  = 64
 	upvalueBytes  = 48
 	functionBytes = 80
-	walkPause     = 1 << 20 // bytes that are allocated between two walks at least
+	walkPause     = 1 << 20   // bytes that are allocated between two walks at least
+	slackFirst    = 128 << 10 // takes the place of walkPause at a script's first walk if memory is reserved, and doubles with each walk
 )
 
 // settle is called when n more bytes are wanted than the count allows. The count has grown with each allocation, and knows of no
@@ -12,6 +13,9 @@ const (
 // next walk comes after another quarter of the cap, so that a script near its cap pays for them no more than for its allocations,
 // and it may live above the cap by that quarter at most.
 func (s *State) settle(n int) error {
+	if s.killed != nil {
+		return s.killed
+	}
 	live := s.living() + s.held
 	s.bytes = live + n
 	if s.bytes > s.bytesMax && s.more != nil {
@@ -21,6 +25,24 @@ func (s *State) settle(n int) error {
 		return s.kill(ErrMemory)
 	}
 	s.walkAt = max(s.bytesMax, s.bytes+max(s.bytesMax/walkShare, walkPause))
+	if s.reserve != nil {
+		return s.reserveRoom(n)
+	}
+	return nil
+}
+
+// reserveRoom reserves what the values may take until the next walk: twice what lived before the n new bytes, so that a growing script is walked
+// only a few times. Where that is refused, an eighth more than now will do.
+func (s *State) reserveRoom(n int) error {
+	s.walkAt = min(s.walkAt, s.bytes+max(s.bytes-n, s.slack))
+	s.slack = min(2*s.slack, walkPause)
+	if s.reserve(s.walkAt) == nil {
+		return nil
+	}
+	s.walkAt = s.bytes + max(s.bytes/8, slackFirst)
+	if err := s.reserve(s.walkAt); err != nil {
+		return s.kill(err)
+	}
 	return nil
 }
 
@@ -49,6 +71,9 @@ func (s *State) living() int {
 		w.add(t.value())
 	}
 	w.add(s.main.value())
+	for _, v := range s.anchors {
+		w.add(v)
+	}
 	for len(w.next) > 0 {
 		v := w.next[len(w.next)-1]
 		w.next = w.next[:len(w.next)-1]

@@ -1,0 +1,110 @@
+package command_test
+
+import (
+	"fmt"
+	"runtime"
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// dumpOfLibraries returns a FUNCTION DUMP payload of n libraries, each of which ends with rest.
+func dumpOfLibraries(n int, rest string) string {
+	var dump []byte
+	for i := range n {
+		dump = datatype.AppendLibraryDump(dump, []byte(library(fmt.Sprint("l", i), fmt.Sprint("f", i), reads, "")+rest))
+	}
+	return string(datatype.EndLibraryDump(dump, 0))
+}
+
+// The work of loading, calling and deleting a library doesn't grow with the number of libraries.
+func TestFunctionChangesTakeConstantWork(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	allocations := func() float64 {
+		return testing.AllocsPerRun(20, func() {
+			load(t, b, s, library("x", "x", reads, ""))
+			load(t, b, s, library("x", "y", reads, ""))
+			expect(t, b, s, "FCALL y 1 k", "$-1", "FCALL x 1 k", "-ERR Function not found", "FUNCTION DELETE x", "+OK", "FCALL y 1 k", "-ERR Function not found")
+		})
+	}
+	few := allocations()
+	if got := b.Do(t, s, "FUNCTION", "RESTORE", dumpOfLibraries(1000, "")); got != "+OK\r\n" {
+		t.Fatal(got)
+	}
+	// Under the race detector sync.Pool drops interpreters at random, which adds several hundred allocations to either count.
+	if many := allocations(); many > few+3000 {
+		t.Errorf("%.0f allocations without other libraries, %.0f beside 1000", few, many)
+	}
+	expect(t, b, s, "FUNCTION LIST", "*1000", "FCALL F999 1 k", "$-1")
+}
+
+// A transaction that is rolled back leaves the functions as they were.
+func TestFunctionChangesRollBack(t *testing.T) {
+	b := newScriptBench(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	load(t, b, s, library("a", "old", reads, ""))
+	got := b.Pipeline(t, s, []string{"MULTI"}, []string{"FUNCTION", "LOAD", "REPLACE", library("a", "new", reads, "")},
+		[]string{"EVAL", "return ('x'):rep(1e9)", "0"}, []string{"EXEC"})
+	if !strings.Contains(got, "needs more memory") {
+		t.Fatalf("the transaction: %q", got)
+	}
+	expect(t, b, s, "FCALL old 1 k", "$-1", "FCALL new 1 k", "-ERR Function not found")
+}
+
+func TestFunctionRestoreIsBounded(t *testing.T) {
+	b := newScriptBench(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	described := "\nredis.register_function{function_name='d', callback=function() end, description='x'..d}"
+	for name, c := range map[string]struct{ dump, want string }{
+		"decompression": {dumpOfLibraries(60, strings.Repeat(" ", 1<<20)), "-LIMIT memory"},
+		"compilation":   {dumpOfLibraries(1, " "+denseScript(2<<20, 1)), "-LIMIT memory"},
+		"descriptions":  {dumpOfLibraries(200, " local d='x' for i=1,19 do d=d..d end"+described), "-ERR"},
+	} {
+		var got string
+		if bytes := bytesAllocatedBy(func() { got = b.Do(t, s, "FUNCTION", "RESTORE", c.dump) }); !strings.HasPrefix(got, c.want) || bytes > 3*scriptBudget {
+			t.Errorf("%s: %.80q after allocating %d bytes", name, got, bytes)
+		}
+		expect(t, b, s, "FUNCTION LIST", "*0", "FUNCTION FLUSH", "+OK")
+	}
+	settle(t, b, func(a *atollpb.Namespace) { a.Limits = &atollpb.Limits{ValueBytes: hard(1000)} })
+	for padding, want := range map[int]string{5000: "-LIMIT value", 500: "+OK"} {
+		dump := dumpOfLibraries(1, strings.Repeat(" ", padding))
+		if got := b.Do(t, s, "FUNCTION", "RESTORE", dump, "FLUSH"); len(dump) > 1000 || !strings.HasPrefix(got, want) {
+			t.Errorf("a library of over %d bytes in a dump of %d: %q", padding, len(dump), got)
+		}
+	}
+}
+
+// Compiled libraries are cached within the budget, and one that doesn't fit can still be called.
+func TestLibrariesAreCharged(t *testing.T) {
+	b := newScriptBench(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	for _, c := range []struct{ size, least int }{{64 << 10, 1 << 20}, {256 << 10, 0}} {
+		load(t, b, s, library("l", "f", denseScript(c.size, c.size), ""))
+		expect(t, b, s, "FCALL f 0", fmt.Sprint(":", c.size), "FCALL f 0", fmt.Sprint(":", c.size))
+		if used := b.Executor.Budget().Used(); used < c.least || used > scriptBudget/4 {
+			t.Errorf("a library of %d bytes is charged %d", c.size, used)
+		}
+	}
+}
+
+// FUNCTION LOAD leaves the count of long scripts as it was. Commands look for a long script that holds their locks only while it is positive.
+func TestBusyAfterFunctionLoad(t *testing.T) {
+	b := commandtest.New(t)
+	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
+	load(t, b, s, library("l", "f", "while true do end", ""))
+	done := make(chan string)
+	go func() { done <- b.Do(t, s, "FCALL", "f", "1", "k") }()
+	for !strings.Contains(b.Do(t, other, "FUNCTION", "STATS"), "duration_ms") {
+		runtime.Gosched()
+	}
+	if n := other.LongScripts(); n != 1 {
+		t.Errorf("%d long scripts are counted", n)
+	}
+	expect(t, b, other, "FUNCTION KILL", "+OK")
+	<-done
+}

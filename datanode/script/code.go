@@ -1,0 +1,114 @@
+package script
+
+import (
+	"bytes"
+	"errors"
+	"sync"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/budget"
+	"github.com/atolldb/atoll/datanode/script/lua"
+)
+
+// SourceMax is the longest text that is compiled, in bytes.
+const SourceMax = 4 << 20
+
+var (
+	errSourceLong  = family.Error("ERR Error compiling script (new function): a script may have 4194304 bytes")
+	errLibraryLong = family.Error("ERR Error compiling function: a library may have 4194304 bytes")
+)
+
+// Code is the large part of a Script: its text and its compiled form. Any number of states run it at once.
+//
+// A cache takes the Code away from a Script that it evicts. Planned commands may refer to the Script for any length of time, and would otherwise keep
+// memory alive that nobody is charged for.
+type Code struct {
+	source string
+	proto  *lua.Proto
+	bytes  int // of both, and of the cache's entry
+
+	mu   sync.Mutex
+	runs int // that use it now; counted only for large code
+}
+
+// entryBytes is what a cached script takes beside its text and its compiled form.
+const entryBytes = 512
+
+// Compile reads a script that belongs to no cache, and charges no budget. Its error is what the client gets.
+func Compile(source []byte) (*Script, error) {
+	s, code, err := compileScript(source, nil)
+	if err != nil {
+		return nil, err
+	}
+	s.Source = code.source
+	s.code.Store(code)
+	return s, nil
+}
+
+// compileScript returns a script and the code that belongs to it. The account is charged only while the compiler runs.
+func compileScript(source []byte, a *budget.Account) (*Script, *Code, error) {
+	if len(source) > SourceMax {
+		return nil, nil, errSourceLong
+	}
+	s := &Script{SHA: Sum(source)}
+	body, err := s.header(source)
+	if err != nil {
+		return nil, nil, err
+	}
+	code, err := compileText(source, body, "@user_script", "ERR Error compiling script (new function): ", a)
+	return s, code, err
+}
+
+// compileLibrary is compileScript for a library whose first line is right.
+func compileLibrary(source []byte, a *budget.Account) (*Script, *Code, error) {
+	if len(source) > SourceMax {
+		return nil, nil, errLibraryLong
+	}
+	code, err := compileText(source, bytes.IndexByte(source, '\n'), "@user_function", "ERR Error compiling function: ", a)
+	return &Script{SHA: Sum(source), library: true}, code, err
+}
+
+// compileText compiles a source from the offset body on. A syntax error gets the prefix.
+func compileText(source []byte, body int, name, prefix string, a *budget.Account) (*Code, error) {
+	var memory budget.Meter
+	memory.Reset(a)
+	defer memory.Reset(nil)
+	if err := memory.Grow(len(source)); err != nil {
+		return nil, err
+	}
+	text := string(source)
+	proto, err := lua.CompileCharged(text[body:], name, memory.Grow)
+	if _, refused := errors.AsType[*budget.Error](err); refused {
+		return nil, err
+	} else if err != nil {
+		return nil, family.Error(prefix + err.Error())
+	}
+	return &Code{source: text, proto: proto, bytes: entryBytes + len(text) + proto.Size()}, nil
+}
+
+// use charges large code while anybody runs it, once for all runs: its cache may evict it meanwhile. Call done with the same account afterwards.
+func (c *Code) use(a *budget.Account) error {
+	if c.bytes <= budget.Free {
+		return nil
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.runs == 0 {
+		if err := a.Charge(c.bytes); err != nil {
+			return err
+		}
+	}
+	c.runs++
+	return nil
+}
+
+func (c *Code) done(a *budget.Account) {
+	if c.bytes <= budget.Free {
+		return
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.runs--; c.runs == 0 {
+		a.Release(c.bytes)
+	}
+}
