@@ -56,7 +56,7 @@ type Limits struct {
 	RunBytes    int // argument bytes, reply bytes, and bytes of rows, of one run; default 1 MiB
 	// ForwardWrites passes writes on a replica to the primary; else they are refused.
 	ForwardWrites bool
-	// ForwardTimeout bounds one forwarded batch, beside a second for each 8 MiB of it; default 5 s.
+	// ForwardTimeout is how long the primary may show no sign of life before a forwarded command is given up; default 5 s.
 	ForwardTimeout time.Duration
 	// ApplyTimeout bounds how long a read waits for the session's forwarded write; default 5 s.
 	ApplyTimeout time.Duration

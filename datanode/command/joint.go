@@ -1,12 +1,14 @@
 package command
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/store"
@@ -84,6 +86,10 @@ type Unsettled struct {
 	level store.Durability
 	// looked says that some of the replies, though of writes, rest on nothing but what this node has: it must still be the one to answer.
 	looked bool
+	// settled says that the replies may be sent. Else pending is their entry if the next epoch may commit it, and nil if none will.
+	settled bool
+	pending *pendingEntry
+	ex      *Executor
 }
 
 // Levels is how many durabilities there are, each of which is one thing to wait for.
@@ -113,8 +119,12 @@ func (s *Session) Unsure(n int, err error) bool {
 	}
 	s.Out.Truncate(0)
 	s.Out.Forget()
-	for range n {
-		s.Out.Error(string(errMaybe))
+	for _, writes := range s.joinedWrites[:n] {
+		if writes {
+			s.Out.Error(string(errMaybe))
+		} else {
+			s.Out.Error(string(errUnkept))
+		}
 	}
 	return true
 }
@@ -126,11 +136,46 @@ func (u *Unsettled) Settled() error {
 	if err == nil && u.looked {
 		err = u.lease.Store().Settled(0, store.Async)
 	}
+	u.end(err)
 	return err
 }
 
 // GiveUp is called instead of Settled where the replies aren't sent.
-func (u *Unsettled) GiveUp() { u.lease.Release() }
+func (u *Unsettled) GiveUp() {
+	u.end(store.ErrMaybe)
+	u.lease.Release()
+}
+
+// end notes how the wait has ended. The lease is held.
+func (u *Unsettled) end(err error) {
+	if u.settled = err == nil; epochEnds(u.lease, err) {
+		u.pending = &pendingEntry{u.lease.Store(), writtenIn(u.lease.Store(), u.index), u.level}
+		if u.looked {
+			u.pending.level |= store.Seen
+		}
+	}
+}
+
+// Survive reports whether replies whose Settled has failed may be sent after all, because this node leads the next epoch too (turnepoch.go). It waits for
+// that epoch, so the caller must not hold up the release of any lease.
+func Survive(all []*Unsettled) bool {
+	var deadline time.Time
+	for _, u := range all {
+		if u.settled {
+			continue
+		}
+		if u.pending == nil {
+			return false
+		}
+		if deadline.IsZero() {
+			deadline = u.ex.env.Clock().Add(u.ex.limits.HoldTimeout)
+		}
+		if !u.ex.survives(context.Background(), *u.pending, deadline) {
+			return false
+		}
+	}
+	return true
+}
 
 // JointScratch is what one goroutine in Execute reuses.
 type JointScratch struct{ scratch }
@@ -185,6 +230,10 @@ func (j *Joint) Add(s *Session, cmds []redcon.Command) bool {
 		return false
 	}
 	s.count.Add(uint64(len(cmds)))
+	s.joinedWrites = s.joinedWrites[:0]
+	for i := range sh.plan {
+		s.joinedWrites = append(s.joinedWrites, sh.plan[i].flags&family.FlagWrite != 0)
+	}
 	ns := s.namespaceIn(j.lease.Store())
 	to := sh
 	for i := n - 1; i >= 0; i-- {
@@ -303,7 +352,7 @@ func (j *Joint) executePart(sc *JointScratch, g *group, from, to int, waits func
 	r := JointRun{Numbers: g.Numbers[from:to], Rests: g.Rests[from:to], Replies: g.Replies[from:to], Cold: sc.waits*coldShare > commands}
 	st, looked := j.lease.Store(), g.write && sc.looked
 	if !st.IsSettled(g.unsettled, g.level) || looked && !st.IsSettled(0, store.Async) {
-		r.Unsettled = &Unsettled{j.share(), g.unsettled, g.level, looked}
+		r.Unsettled = &Unsettled{lease: j.share(), index: g.unsettled, level: g.level, looked: looked, ex: j.ex}
 	}
 	if sc.tx.Held() > jointKeep {
 		sc.scratch = scratch{}

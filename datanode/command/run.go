@@ -11,7 +11,11 @@ import (
 // bytes are buffered between two runs, it calls flush. It returns flush's error.
 func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Command, flush func() error) error {
 	now := e.env.NowMS()
-	defer func() { s.Touch(e.env.Clock()) }()
+	defer func() {
+		if s.Touch(e.env.Clock()); s.closing || s.drop {
+			e.BeginClose(s)
+		}
+	}()
 	s.count.Add(uint64(len(cmds)))
 	s.flush, s.sent, s.settled = flush, 0, false
 	defer e.stopWaiting(s) // however it ends
@@ -166,6 +170,7 @@ func (e *Executor) run(ctx context.Context, s *Session, cmds []redcon.Command, n
 			n = e.waits(ctx, s)
 		}
 	}
+	e.resolveDoubt(ctx, s)
 	if s.turn.refused {
 		return 0
 	}

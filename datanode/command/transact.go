@@ -68,7 +68,10 @@ func (e *Executor) transact(sc *scratch, shares []share, lease Lease, data bool)
 		sc.tx.End()
 		sc.reserved.release()
 	}
-	if sc.ctx.changes != nil && (err != nil && !errors.Is(err, errChanged) || e.followed.Load() != lease.Store()) {
+	if data && err != nil && e.defersDoubt(sc, shares, lease, err) {
+		err = nil
+	}
+	if sc.ctx.changes != nil && !e.keepsInvalidations(shares, lease, err) {
 		defer e.distrustAll(shares)
 	}
 	sc.ctx = Ctx{}
@@ -337,6 +340,14 @@ func (e *Executor) commitAs(sc *scratch, s *Session, durability store.Durability
 	return sc.tx.Await(durability)
 }
 
+// failure returns the reply of a data command whose run has failed with text. A read never answers MAYBE.
+func (p *planned) failure(text string) string {
+	if text == string(errMaybe) && p.flags&family.FlagWrite == 0 {
+		return string(errUnkept)
+	}
+	return text
+}
+
 // replace puts the error in place of the replies of a share's data commands: none of them happened,
 // or, for ErrMaybe, nobody knows. Refusals and plain commands keep theirs.
 func (e *Executor) replace(sc *scratch, sh *share, err error) {
@@ -359,7 +370,7 @@ func (e *Executor) replace(sc *scratch, sh *share, err error) {
 			out.RawReply(rest[:p.end-from])
 			rest = rest[p.end-from:]
 		} else {
-			out.Error(text)
+			out.Error(p.failure(text))
 			p.failed = true
 		}
 		from = p.end

@@ -279,6 +279,7 @@ func (c *conn) Read(b []byte) (int, error) {
 
 // refuse answers malformed input; for everything else the connection just ends.
 func (c *conn) refuse(err error) {
+	c.server.Executor.BeginClose(c.session)
 	var p ProtocolError
 	switch {
 	case errors.As(err, &p):

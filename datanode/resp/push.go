@@ -42,6 +42,7 @@ func (c *conn) leavePushes() bool {
 
 // endSending ends the goroutines that send, and waits for them. The connection is closed, so that none can be writing for long.
 func (c *conn) endSending() {
+	c.server.Executor.BeginClose(c.session)
 	if p := c.session.Pushes(); p != nil && p.Close() {
 		if suppressed, ok := c.server.pushLines.pass(time.Now()); ok {
 			c.server.Log.Warn("connection cut: too much waited to be sent to it", "session", c.session.ID, "remote_addr", c.session.Peer.Remote, "suppressed", suppressed)

@@ -54,18 +54,28 @@ func (s *syncer) run(l *loop) {
 			}
 			failed = u.Settled()
 		}
-		if failed != nil {
-			replies = slices.DeleteFunc(replies, func(r reply) bool {
-				ends := !r.conn.session.Unsure(r.n, failed)
-				if ends {
-					r.conn.drop()
-				}
-				return ends
-			})
+		if failed != nil { // the entries that are queued meanwhile hold leases, which the next epoch waits for
+			doubted, all := slices.Clone(replies), slices.Clone(entries)
+			l.workers.Go(func() { l.answerInDoubt(doubted, all, failed) })
+		} else {
+			l.answer(replies, &s.sockets, time.Now())
 		}
-		l.answer(replies, &s.sockets, time.Now())
 		clear(replies)
 		clear(entries)
 		replies, entries = replies[:0], entries[:0]
 	}
+}
+
+// answerInDoubt sends replies whose wait has failed if the next epoch commits their entries, and errors otherwise.
+func (l *loop) answerInDoubt(replies []reply, entries []*command.Unsettled, failed error) {
+	if !command.Survive(entries) {
+		replies = slices.DeleteFunc(replies, func(r reply) bool {
+			ends := !r.conn.session.Unsure(r.n, failed)
+			if ends {
+				r.conn.drop()
+			}
+			return ends
+		})
+	}
+	l.answer(replies, new(sockets), time.Now())
 }
