@@ -60,7 +60,8 @@ func (e *Executor) logOverflowed(s *Session) {
 // refuseReply puts an error in the place of a reply that was too large, which began at at. It is the connection's last one: there may be
 // no room for what follows either.
 func (s *Session) refuseReply(at int, flags family.Flags) {
-	if flags&family.FlagReadOnly != 0 {
+	const effects = family.FlagWrite | family.FlagShared | family.FlagAdmin | family.FlagNetwork | family.FlagScript | family.FlagInMulti
+	if flags&family.FlagReadOnly != 0 || flags&effects == 0 {
 		s.Out.EndWith(at, ErrorText(s.dropReply(at)))
 		return
 	}
