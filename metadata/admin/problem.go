@@ -13,6 +13,7 @@ import (
 
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -60,7 +61,7 @@ func newProblem(code, format string, args ...any) *problem {
 	status := statusOf(code)
 	return &problem{adminapi.Problem{
 		Type: adminapi.ProblemPrefix + code, Status: status, Title: http.StatusText(status),
-		Detail: fmt.Sprintf(format, args...),
+		Detail: rpc.PlainText(fmt.Sprintf(format, args...)),
 	}}
 }
 
