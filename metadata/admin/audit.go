@@ -1,7 +1,9 @@
 package admin
 
 import (
+	"cmp"
 	"context"
+	"maps"
 	"net/http"
 	"strconv"
 	"strings"
@@ -22,12 +24,13 @@ type listAuditInput struct {
 	Limit     int    `query:"limit" minimum:"1" maximum:"1000" default:"100" doc:"records in a page"`
 	Last      int    `query:"last" minimum:"1" maximum:"10000" doc:"only so many, the newest of those that the other parameters let through"`
 	Namespace string `query:"namespace" doc:"only changes of this namespace and its tokens: a name, or an id, also of a deleted one"`
-	Actor     string `query:"actor" doc:"only changes by this token or node: an id"`
+	Actor     string `query:"actor" doc:"only changes by this token or node: an id, or a token's label"`
 }
 
 func (a *api) listAudit(ctx context.Context, in *listAuditInput) (*reply[adminapi.AuditList], error) {
 	state := callerOf(ctx).state
-	filter, err := auditFilter(state, in)
+	labels := &tokenLabels{state: state}
+	filter, err := auditFilter(state, in, labels)
 	if err != nil {
 		return nil, err
 	}
@@ -40,7 +43,7 @@ func (a *api) listAudit(ctx context.Context, in *listAuditInput) (*reply[adminap
 		}
 		skip = max(0, skip-in.Last)
 	}
-	out := adminapi.AuditList{Revision: state.Revision(), Records: []audit.Record{}}
+	out := adminapi.AuditList{Revision: state.Revision(), Records: []audit.Record{}, TokenLabels: map[string]string{}}
 	for r := range state.Audit(in.After) {
 		if !filter(r) {
 			continue
@@ -54,12 +57,13 @@ func (a *api) listAudit(ctx context.Context, in *listAuditInput) (*reply[adminap
 			break
 		}
 		out.Records = append(out.Records, *r)
+		maps.Copy(out.TokenLabels, adminapi.Label(*r, labels.of).TokenLabels)
 	}
 	return &reply[adminapi.AuditList]{out}, nil
 }
 
 // auditFilter returns what lets the asked-for records through.
-func auditFilter(state *raftfsm.State, in *listAuditInput) (func(*audit.Record) bool, error) {
+func auditFilter(state *raftfsm.State, in *listAuditInput, labels *tokenLabels) (func(*audit.Record) bool, error) {
 	id := ""
 	if in.Namespace != "" {
 		id = in.Namespace
@@ -74,8 +78,35 @@ func auditFilter(state *raftfsm.State, in *listAuditInput) (func(*audit.Record) 
 		tokens = tokensOf(state, id)
 	}
 	return func(r *audit.Record) bool {
-		return (in.Actor == "" || by(r.Actor, in.Actor)) && (id == "" || concerns(r, id, tokens))
+		token, _, _ := strings.Cut(r.Actor, "@")
+		return (in.Actor == "" || by(r.Actor, in.Actor) || labels.of(token) == in.Actor) && (id == "" || concerns(r, id, tokens))
 	}, nil
+}
+
+// tokenLabels finds the labels of tokens. That of a revoked token is in the record of its revocation.
+type tokenLabels struct {
+	state   *raftfsm.State
+	revoked map[string]string // read from the audit on first use
+}
+
+func (l *tokenLabels) of(id string) string {
+	if t := l.state.Token(id); t != nil {
+		return t.Label
+	}
+	if id == "control" || l.state.Node(id) != nil { // frequent actors that are no tokens
+		return ""
+	}
+	if l.revoked == nil {
+		l.revoked = map[string]string{}
+		for r := range l.state.Audit(0) {
+			for _, c := range r.Changes {
+				if c.Record == "token" && c.Field == "label" {
+					l.revoked[c.ID] = cmp.Or(c.After, c.Before)
+				}
+			}
+		}
+	}
+	return l.revoked[id]
 }
 
 // by reports whether a record's actor is a token or a node, or a token by a node's word: token@node.

@@ -168,7 +168,7 @@ func (a *api) getNamespace(ctx context.Context, in *NamespaceInput) (*tagged[adm
 	}
 	out := namespaceJSON(n)
 	out.Importing = importing(callerOf(ctx).state, reports, n)
-	out.Usage = usageJSON(callerOf(ctx).state.GroupWith(n).GetPrimary(), reports, n.Id)
+	out.Usage = usageJSON(callerOf(ctx).state.GroupWith(n).GetPrimary(), reports, n.Id, out.Limits)
 	return &tagged[adminapi.Namespace]{adminapi.ETag(n.ModifiedRevision), out}, nil
 }
 

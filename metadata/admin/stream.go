@@ -30,7 +30,7 @@ func (a *api) registerStreams(h huma.API) {
 	stream(a, h, "/v1/watch", "watch", "Stream what changes: whole records, as server-sent events named change, reset and heartbeat", a.changes,
 		adminapi.StateChange{})
 	stream(a, h, "/v1/events", "events", "Stream who changes what: records of the audit, as server-sent events named audit, reset and heartbeat", a.audits,
-		audit.Record{})
+		adminapi.LabelledRecord{})
 }
 
 type streamInput struct {
@@ -218,12 +218,13 @@ func changeJSON(state *raftfsm.State, d *atollpb.ViewFrame) adminapi.StateChange
 // audits are the records of changes. Those in between that are gone make a reset.
 func (a *api) audits(after uint64) ([]event, uint64) {
 	state := a.Consensus.State()
+	labels := &tokenLabels{state: state}
 	var events []event
 	for r := range state.Audit(after) {
 		if len(events) == 0 && missed(state, after, r) {
 			return []event{{"reset", 0, adminapi.Reset{Revision: state.Revision()}}}, after
 		}
-		events = append(events, event{"audit", r.Revision, *r})
+		events = append(events, event{"audit", r.Revision, adminapi.Label(*r, labels.of)})
 		after = r.Revision
 	}
 	return events, after

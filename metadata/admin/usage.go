@@ -12,7 +12,7 @@ import (
 
 // usageJSON puts together what the live nodes told of a namespace, or returns nil where none has. Every node of
 // the group has the rows, so their number is the primary's.
-func usageJSON(primary string, reports []control.Report, id uint64) *adminapi.NamespaceUsage {
+func usageJSON(primary string, reports []control.Report, id uint64, limits map[string]adminapi.Limit) *adminapi.NamespaceUsage {
 	var out *adminapi.NamespaceUsage
 	for _, r := range reports {
 		i := slices.IndexFunc(r.GetNamespaceUses(), func(u *atollpb.NamespaceUse) bool { return u.NamespaceId == id })
@@ -20,11 +20,21 @@ func usageJSON(primary string, reports []control.Report, id uint64) *adminapi.Na
 			continue
 		}
 		if out == nil {
-			out = &adminapi.NamespaceUsage{}
+			out = &adminapi.NamespaceUsage{PercentOfHard: map[string]uint64{}}
 		}
 		use := r.NamespaceUses[i]
+		used := map[string]uint64{
+			"connections": uint64(use.Connections), "commands_per_second": use.CommandsPerSecond,
+			"in_bytes_per_second": use.InBytesPerSecond, "out_bytes_per_second": use.OutBytesPerSecond,
+		}
 		if r.NodeId == primary {
 			out.Keys, out.Bytes = &use.Keys, &use.Bytes
+			used["keys"], used["bytes"] = use.Keys, use.Bytes
+		}
+		for name, n := range used {
+			if hard := limits[name].Hard; hard > 0 {
+				out.PercentOfHard[name] = max(out.PercentOfHard[name], uint64(100*float64(n)/float64(hard)))
+			}
 		}
 		out.Connections += uint64(use.Connections)
 		out.CommandsPerSecond += use.CommandsPerSecond
@@ -70,7 +80,7 @@ func (a *api) addUsage(ctx context.Context, page []adminapi.Namespace) error {
 	state := callerOf(ctx).state
 	for i := range page {
 		primary := state.GroupWith(state.Namespace(page[i].ID)).GetPrimary()
-		page[i].Usage = usageJSON(primary, uses[page[i].ID], page[i].ID)
+		page[i].Usage = usageJSON(primary, uses[page[i].ID], page[i].ID, page[i].Limits)
 	}
 	return nil
 }

@@ -20,6 +20,32 @@ type AuditList struct {
 	Revision uint64         `json:"revision"`
 	Records  []audit.Record `json:"records"`
 	Next     uint64         `json:"next,omitempty" doc:"pass as after to get the next page; absent on the last"`
+
+	TokenLabels map[string]string `json:"token_labels,omitempty" doc:"by id, the latest labels of the tokens that have acted in these records"`
+}
+
+// LabelledRecord is a record of the audit with the labels of its tokens. Labels can change, so the record's hash doesn't cover them.
+type LabelledRecord struct {
+	audit.Record
+	TokenLabels map[string]string `json:"token_labels,omitempty" doc:"by id, the latest labels of the tokens that have acted in this record; not covered by hash"`
+}
+
+// Label returns a record with the labels that labelOf knows of its actor, and of the tokens whose flushes it counts.
+func Label(r audit.Record, labelOf func(tokenID string) string) LabelledRecord {
+	actor, _, _ := strings.Cut(r.Actor, "@")
+	ids := []string{actor}
+	for _, c := range r.Changes {
+		if c.Field == "token_id" {
+			ids = append(ids, c.After)
+		}
+	}
+	out := LabelledRecord{Record: r, TokenLabels: map[string]string{}}
+	for _, id := range ids {
+		if label := labelOf(id); label != "" {
+			out.TokenLabels[id] = label
+		}
+	}
+	return out
 }
 
 // StateChange is what one or more changes did to the metadata. Whole records are given, as they are after them.
@@ -49,13 +75,23 @@ type Heartbeat struct {
 type AuditFilter struct {
 	After     uint64 // revision
 	Namespace string // name, or the id of a deleted one
-	Actor     string // id of a token or of a node
+	Actor     string // id or label of a token, or id of a node
 	Last      int    // only so many, the newest; 0: all
 }
 
 // Audit returns the records of changes that a filter lets through, the oldest first.
 func (c *Client) Audit(ctx context.Context, f AuditFilter) ([]audit.Record, error) {
-	var all []audit.Record
+	list, err := c.LabelledAudit(ctx, f)
+	var records []audit.Record
+	for i := range list {
+		records = append(records, list[i].Record)
+	}
+	return records, err
+}
+
+// LabelledAudit is Audit with the labels of tokens.
+func (c *Client) LabelledAudit(ctx context.Context, f AuditFilter) ([]LabelledRecord, error) {
+	all := []LabelledRecord{}
 	for {
 		q := url.Values{"limit": {strconv.Itoa(pageLen)}}
 		for name, value := range map[string]string{"after": numeral(f.After), "namespace": f.Namespace, "actor": f.Actor, "last": numeral(uint64(f.Last))} {
@@ -67,7 +103,9 @@ func (c *Client) Audit(ctx context.Context, f AuditFilter) ([]audit.Record, erro
 		if err != nil {
 			return nil, err
 		}
-		all = append(all, page.Records...)
+		for _, r := range page.Records {
+			all = append(all, Label(r, func(id string) string { return page.TokenLabels[id] }))
+		}
 		if page.Next == 0 {
 			return all, nil
 		}
@@ -88,8 +126,13 @@ var ErrReset = errors.New("the changes asked for are not remembered any more: li
 // Events calls f with the record of each change after a revision (0: of those to come), until the context ends, f returns an
 // error, or the stream breaks. After ErrReset some records were missed.
 func (c *Client) Events(ctx context.Context, after uint64, f func(audit.Record) error) error {
+	return c.LabelledEvents(ctx, after, func(r LabelledRecord) error { return f(r.Record) })
+}
+
+// LabelledEvents is Events with the labels of tokens.
+func (c *Client) LabelledEvents(ctx context.Context, after uint64, f func(LabelledRecord) error) error {
 	return c.stream(ctx, "/v1/events", after, "audit", func(data []byte) error {
-		var r audit.Record
+		var r LabelledRecord
 		if err := json.Unmarshal(data, &r); err != nil {
 			return fmt.Errorf("decode the record of a change: %w", err)
 		}

@@ -54,6 +54,8 @@ type NamespaceUsage struct {
 	OutBytesPerSecond uint64   `json:"out_bytes_per_second"`
 	Limited           uint64   `json:"limited" doc:"commands that a hard limit refused or delayed since the nodes' start"`
 	OverSoft          []string `json:"over_soft,omitempty" doc:"limits whose soft bound some live node says it is beyond"`
+
+	PercentOfHard map[string]uint64 `json:"percent_of_hard,omitempty" doc:"by limit, how much of its hard bound is used, rounded down; connections and rates are limited on each node, and the busiest one counts"`
 }
 
 // NamespaceList is one page of namespaces in the byte order of their names; those in grace come by id.
