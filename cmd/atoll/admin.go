@@ -134,13 +134,18 @@ func (a *adminCall) from() time.Time {
 	return time.Unix(seconds, 0)
 }
 
+// hasCode reports whether err is a refusal of the admin API with this code.
+func hasCode(err error, code string) bool {
+	p, ok := errors.AsType[*adminapi.Problem](err)
+	return ok && p.Code() == code
+}
+
 // explain says what to do about an error that a person may not know to mend.
 func (a *adminCall) explain(err error) error {
-	refused, _ := errors.AsType[*adminapi.Problem](err)
 	switch {
 	case errors.Is(err, adminapi.ErrMaybe) && a.sent != "":
 		return fmt.Errorf("%w; the same command with --idempotency-key %s has it made once, and shows what came of it", err, a.sent)
-	case refused != nil && refused.Code() == adminapi.CodeUnauthorized && a.text("token") == "":
+	case hasCode(err, adminapi.CodeUnauthorized) && a.text("token") == "":
 		return fmt.Errorf("%w; it was read from %s: --token or %s gives another", err, filepath.Join(a.text("data-dir"), adminTokenFile), envName("token"))
 	}
 	return err

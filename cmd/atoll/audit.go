@@ -20,21 +20,21 @@ func (p *program) auditCommand() *cobra.Command {
 func (p *program) auditList() *cobra.Command {
 	var filter adminapi.AuditFilter
 	c := p.adminCommand("list", "List changes, the newest last", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
-		list, err := a.client.Audit(ctx, filter)
+		list, err := a.client.LabelledAudit(ctx, filter)
 		if err != nil {
 			return err
 		}
 		t := &table{head: []string{"REVISION", "TIME", "ACTOR", "FROM", "ACTION", "CHANGES"}}
 		for i := range list {
 			r := &list[i]
-			t.add(r.Revision, r.At, r.Actor, r.Source, r.Action, changesText(r))
+			t.add(r.Revision, r.At, cell{r.Actor, actorText(r, r.Actor)}, r.Source, r.Action, cell{changesText(&r.Record), terminalChanges(r)})
 		}
 		return a.print(list, t)
 	})
-	c.Flags().IntVar(&filter.Last, "last", 50, "only so many, the newest; 1 to 10000")
+	c.Flags().IntVar(&filter.Last, "last", 50, "only so many, the newest; 1 to 10000, or 0 for all")
 	c.Flags().Uint64Var(&filter.After, "after", 0, "only those after this revision")
 	c.Flags().StringVar(&filter.Namespace, "namespace", "", "only those of a namespace and its tokens: a name, or the id of a deleted one")
-	c.Flags().StringVar(&filter.Actor, "actor", "", "only those by a token or a node: its id")
+	c.Flags().StringVar(&filter.Actor, "actor", "", "only those by a token or a node: its id, or the token's label")
 	return c
 }
 
@@ -42,13 +42,8 @@ func (p *program) auditList() *cobra.Command {
 func changesText(r *audit.Record) string {
 	const most = 4
 	var parts []string
-	switch r.Action { // of several fields each, which say little one by one
-	case "record-refusals":
-		return countsText(r, "", "node node_id", "as role", "from source")
-	case "record-flushes":
-		return countsText(r, "flush of namespace ", "by token_id", "from source")
-	case "record-written-back":
-		return countsText(r, "lost write back in namespace ", "from node_id")
+	if text, ok := countedText(r, func(id string) string { return id }); ok {
+		return text
 	}
 	for i, c := range r.Changes {
 		if i == most {
@@ -60,8 +55,21 @@ func changesText(r *audit.Record) string {
 	return strings.Join(parts, "; ")
 }
 
+// countedText describes a record that counts events, whose fields say little one by one. It names a token by calling token with its id.
+func countedText(r *audit.Record, token func(id string) string) (text string, ok bool) {
+	switch r.Action {
+	case "record-refusals":
+		return countsText(r, token, "", "node node_id", "as role", "from source"), true
+	case "record-flushes":
+		return countsText(r, token, "flush of namespace ", "by token_id", "from source"), true
+	case "record-written-back":
+		return countsText(r, token, "lost write back in namespace ", "from node_id"), true
+	}
+	return "", false
+}
+
 // countsText is what was counted, by its id; each of the words has the field that it stands before.
-func countsText(r *audit.Record, of string, words ...string) string {
+func countsText(r *audit.Record, token func(string) string, of string, words ...string) string {
 	var reasons []string
 	fields := map[string]map[string]string{}
 	for _, c := range r.Changes {
@@ -69,6 +77,9 @@ func countsText(r *audit.Record, of string, words ...string) string {
 			reasons, fields[c.ID] = append(reasons, c.ID), map[string]string{}
 		}
 		fields[c.ID][c.Field] = c.After
+		if c.Field == "token_id" {
+			fields[c.ID][c.Field] = token(c.After)
+		}
 	}
 	for i, reason := range reasons {
 		f := fields[reason]
@@ -87,7 +98,7 @@ func countsText(r *audit.Record, of string, words ...string) string {
 func (p *program) auditFollow() *cobra.Command {
 	var after uint64
 	c := p.callingCommand("follow", "Print changes as they happen, until it is interrupted", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
-		err := a.client.Events(ctx, after, func(r audit.Record) error {
+		err := a.client.LabelledEvents(ctx, after, func(r adminapi.LabelledRecord) error {
 			if a.text("output") == "json" {
 				return json.NewEncoder(visible{a.stdout}).Encode(r)
 			}
@@ -98,7 +109,12 @@ func (p *program) auditFollow() *cobra.Command {
 			if r.Source != "" {
 				from = " from " + r.Source
 			}
-			_, err := fmt.Fprintf(visible{a.stdout}, "%s %d %s by %s%s: %s\n", r.At.Format("2006-01-02 15:04:05"), r.Revision, r.Action, r.Actor, from, changesText(&r))
+			line := joined(r.At, " ", r.Revision, " ", r.Action, " by ", cell{r.Actor, actorText(&r, r.Actor)}, from, ": ", cell{changesText(&r.Record), terminalChanges(&r)})
+			text := line.piped
+			if isTerminal(a.stdout) {
+				text = line.terminal
+			}
+			_, err := fmt.Fprintln(a.stdout, shown(text))
 			return err
 		})
 		if ctx.Err() != nil {

@@ -34,7 +34,7 @@ func (p *program) backupFetch() *cobra.Command {
 				return err
 			}
 			t := &table{head: []string{"NAME", "MADE", "FILES", "BYTES", "DIRECTORY"}}
-			cells := []any{f.Name, f.Made, f.Files, f.Bytes, args[1]}
+			cells := []any{f.Name, f.Made, f.Files, byteSize(f.Bytes), args[1]}
 			out := map[string]any{
 				"name": f.Name, "made_at": f.Made, "index": f.Index, "files": f.Files, "bytes": f.Bytes, "directory": args[1],
 				"reached_at": f.Reached().UTC(), "data_until": f.DataUntil.UTC(), "metadata_until": f.MetadataUntil.UTC(),

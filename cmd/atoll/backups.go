@@ -74,8 +74,10 @@ keys, or if it belongs to another cluster.
 One data node makes the backups, a replica if there is one. Between them it stores the log, so that any moment since the oldest backup can be had back.`
 	f := c.Flags()
 	f.StringVar(&in.Place, "to", "", "PLACE where backups go")
-	addDuration(f, &every, "every", 0, "how often one is made (at first 6h)")
+	addDuration(f, &every, "every", 0, "how often one is made, 1m to 366d (at first 6h)")
 	f.IntVar(&in.KeepLast, "keep", 0, "how many of the newest stay (at first 4)")
+	setBounds(f, "every", "1m", "366d")
+	setBounds(f, "keep", "1", "10000")
 	f.IntVar(&daily, "keep-daily", 0, "of how many days the last one stays, too (at first 7)")
 	f.IntVar(&weekly, "keep-weekly", 0, "of how many weeks the last one stays, too (at first 4)")
 	f.BoolVar(&in.Off, "off", false, "make no more backups; what is stored stays")
@@ -85,7 +87,8 @@ One data node makes the backups, a replica if there is one. Between them it stor
 func scheduleTable(s *adminapi.BackupSchedule) *table {
 	t := &table{head: []string{"BACKUPS TO", "EVERY", "KEEP", "DAILY", "WEEKLY"}}
 	if s != nil {
-		t.add(s.Place, time.Duration(s.EveryMs)*time.Millisecond, s.KeepLast, s.KeepDaily, s.KeepWeekly)
+		every := time.Duration(s.EveryMs) * time.Millisecond
+		t.add(s.Place, cell{every.String(), writeDuration(every)}, s.KeepLast, s.KeepDaily, s.KeepWeekly)
 	}
 	return t
 }
@@ -132,8 +135,8 @@ func backupDetails(b adminapi.Backup) *table {
 	t.add("last entry", b.Index)
 	t.add("key", b.KeyID)
 	t.add("files", b.Files)
-	t.add("bytes", b.Bytes)
-	t.add("new bytes", b.NewBytes)
+	t.add("bytes", byteSize(b.Bytes))
+	t.add("new bytes", byteSize(b.NewBytes))
 	return t
 }
 

@@ -152,7 +152,7 @@ func (p *program) backupVerify() *cobra.Command {
 			return err
 		}
 		t := &table{head: []string{"NAME", "FILES", "BYTES", "DAMAGED"}}
-		t.add(b.Name, b.Files, b.Bytes, len(state.Damaged))
+		t.add(b.Name, b.Files, byteSize(b.Bytes), len(state.Damaged))
 		if err := a.print(state, t); err != nil {
 			return err
 		}

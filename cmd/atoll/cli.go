@@ -19,41 +19,58 @@ const historyFile = ".atoll_history"
 
 // cliCommand is a RESP client: at a terminal, for one command, or for those of stdin.
 func (p *program) cliCommand() *cobra.Command {
-	keys := []string{configKey, "data-dir", "resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket", "ca", "token"}
+	keys := []string{configKey, "data-dir", "resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket", "admin-addr", "ca", "token"}
+	var namespace namespaceFlags
 	c := p.command("cli [flags] [--] [COMMAND [ARG...]]", "Send Redis commands to a node: those of a prompt, the arguments or stdin", noFlagsBehind, keys,
 		func(ctx context.Context, c *config, args []string) error {
+			if err := namespace.check(); err != nil {
+				return err
+			}
 			client := &prompt.Client{
 				Name: c.respAddress().addr,
-				Dial: func(ctx context.Context) (net.Conn, error) { return dialTrusted(ctx, c) }, Out: p.stdout,
+				Dial: func(ctx context.Context) (net.Conn, error) { return dialTrusted(ctx, c) }, Out: p.stdout, Pretty: isTerminal(p.stdout),
+			}
+			session := func(ctx context.Context) error { return p.cliSession(ctx, client, args) }
+			if namespace.name != "" {
+				return p.inNamespace(ctx, c, &namespace, client, session)
 			}
 			if token, err := adminToken(c); err == nil {
 				client.Token = token
 			}
-			defer client.Close()
-			out, _ := p.stdout.(*os.File)
-			client.Pretty = out != nil && term.IsTerminal(int(out.Fd()))
-			if len(args) > 0 {
-				if err := client.Do(ctx, args); err != nil {
-					return err
-				}
-				return client.Err()
-			}
-			in, _ := p.stdin.(*os.File)
-			if in == nil || out == nil || !term.IsTerminal(int(in.Fd())) {
-				return client.Script(ctx, plainText(p.stdin))
-			}
-			return client.Interact(ctx, typewriter{in, out}, func() (func(), error) { return rawMode(in) }, historyPath())
+			return session(ctx)
 		})
+	namespace.add(c.Flags())
 	c.Long = c.Short + `.
 
 The token is that of --token or ATOLL_TOKEN, of an admin or of a namespace; without one, the admin's in the data
 directory; without that, none is sent. With TLS the node's certificate must be good for the address, by --ca or the system's
 authorities, or be that of --resp-tls-cert. At a terminal, TAB completes the names of commands, and the lines are kept
 in ~/` + historyFile + `, but for those that may hold a token. Flags stand before COMMAND: all behind it is sent, and what looks like
-a flag of this program's there is refused, unless -- stands before COMMAND. In a file, a line that begins with # is a comment. The exit code is 1 if a command was answered with an error.`
+a flag of this program's there is refused, unless -- stands before COMMAND. In a file, a line that begins with # is a comment. The exit code is 1 if a command was answered with an error.
+
+With --namespace, the admin API creates a temporary token labelled "` + labelCLI + `" in that namespace, which is revoked when the command ends. The
+audit records both steps, but not the commands in between. The session counts against the namespace's limits. If the process is killed, the
+token's secret is lost with it, and the token expires after --ttl.`
 	c.DisableFlagsInUseLine = true
 	c.Flags().SetInterspersed(false) // what follows the command's name is its own
 	return c
+}
+
+// cliSession sends the command in args, or else the commands of stdin.
+func (p *program) cliSession(ctx context.Context, client *prompt.Client, args []string) error {
+	defer client.Close()
+	if len(args) > 0 {
+		if err := client.Do(ctx, args); err != nil {
+			return err
+		}
+		return client.Err()
+	}
+	in := p.terminal()
+	out, _ := p.stdout.(*os.File)
+	if in == nil || out == nil {
+		return client.Script(ctx, plainText(p.stdin))
+	}
+	return client.Interact(ctx, typewriter{in, out}, func() (func(), error) { return rawMode(in) }, historyPath())
 }
 
 // noFlagsBehind refuses flags of cli behind the command's name. Sent to the server they would be arguments, and the command would

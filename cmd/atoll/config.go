@@ -198,12 +198,19 @@ func loadFile(name string) (*koanf.Koanf, error) {
 	if err := k.Load(configFile(name), yaml.Parser()); err != nil {
 		return nil, fmt.Errorf("config file %s: %w", name, yamlError(err))
 	}
-	for found := range k.Raw() {
-		if _, ok := findKey(found); !ok || found == configKey {
+	values := map[string]any{}
+	for found, value := range k.Raw() {
+		key := hyphenated(found)
+		if _, ok := findKey(key); !ok || key == configKey {
 			return nil, fmt.Errorf("config file %s: there is no key %q", name, found)
 		}
+		if _, twice := values[key]; twice {
+			return nil, fmt.Errorf("config file %s: %s comes twice, with hyphens and with underscores", name, key)
+		}
+		values[key] = value
 	}
-	return k, nil
+	k = koanf.New(".")
+	return k, k.Load(confmap.Provider(values, ""), nil)
 }
 
 // parse checks one value and gives it its type. The file may hold numbers, booleans and lists.
@@ -256,7 +263,7 @@ func (k key) parse(raw any) (any, error) {
 		}
 		return bounded(k, s, func(s string) (int64, error) { return strconv.ParseInt(s, 8, 64) })
 	case kindInt:
-		return bounded(k, s, func(s string) (int64, error) { return strconv.ParseInt(s, 10, 64) })
+		return bounded(k, s, parseCount)
 	case kindSize:
 		return bounded(k, s, parseSize)
 	}
@@ -304,7 +311,7 @@ func parseList(raw any, check func(string) error) ([]string, error) {
 
 func bounded[T int64 | time.Duration](k key, s string, parse func(string) (T, error)) (T, error) {
 	v, err := parse(s)
-	if err != nil && (k.kind == kindSize || k.kind == kindDuration) {
+	if err != nil && k.kind != kindMode {
 		return 0, err
 	}
 	if err != nil {

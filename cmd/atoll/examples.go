@@ -20,7 +20,7 @@ func examples() map[string]string {
 		"ns list":       "atoll ns list\natoll ns list --label env=prod\natoll ns list --state suspended\natoll ns list --deleted\natoll ns list -o yaml",
 		"ns show":       "atoll ns show shop",
 		"ns update":     "atoll ns update shop --durability async --label env- --label team=web --limit keys=none",
-		"ns apply":      "atoll ns apply -f tenants.yaml --dry-run\natoll ns apply -f tenants.yaml --prune --yes",
+		"ns apply":      "atoll ns apply -f tenants.yaml --dry-run\natoll ns apply -f tenants.yaml --dry-run --exit-code\natoll ns apply -f tenants.yaml --prune --yes",
 		"ns rename":     "atoll ns rename shop store",
 		"ns suspend":    "atoll ns suspend store",
 		"ns resume":     "atoll ns resume store",
@@ -91,7 +91,7 @@ func examples() map[string]string {
 		"export": "atoll export acme --rdb acme.rdb\natoll export acme --rdb - --token the-secret-of-acme",
 		"health": "atoll health\natoll health data --resp-addr 127.0.0.1:6379\natoll health --writes",
 		"top":    "atoll top --once --sort keys\natoll top --every 500ms",
-		"cli":    "atoll cli SET greeting hello\natoll cli --token the-secret-of-acme DBSIZE\natoll cli < commands.txt",
+		"cli":    "atoll cli SET greeting hello\natoll cli --token the-secret-of-acme DBSIZE\natoll cli --namespace acme DBSIZE\natoll cli < commands.txt",
 		"bench": "atoll bench --a 127.0.0.1:6379 --workloads set,get --pipelines 16 --keys 100 --requests 1000 --rounds 1\n" +
 			"atoll bench --a 127.0.0.1:6379 --b 127.0.0.1:6390 --workloads get --pipelines 1 --keys 100 --requests 200 --rounds 2",
 		"import": "atoll import redis://192.0.2.7:6379 --into acme --finish\natoll import rediss://reader@192.0.2.7:6379 --map 0=shop/3 --finish\n" +

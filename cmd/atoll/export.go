@@ -13,7 +13,6 @@ import (
 	"strconv"
 	"strings"
 	"sync/atomic"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -52,7 +51,7 @@ func (p *program) exportCommand() *cobra.Command {
 				return err
 			}
 			t := &table{head: []string{"FILE", "KEYS", "BYTES"}}
-			t.add(done.File, done.Keys, done.Bytes)
+			t.add(done.File, done.Keys, byteSize(done.Bytes))
 			return p.print(c, done, t)
 		})
 	c.Flags().StringVar(&file, "rdb", "", "the file, which is replaced once the new one is whole; - is stdout")
@@ -71,7 +70,7 @@ type export struct {
 	*config
 	namespace, token string
 	admin            *adminapi.Client
-	made             string // the id of a token that is there for the export alone
+	made             *temporaryToken
 }
 
 // file writes the export beside name, reads it back, and gives it that name.
@@ -236,7 +235,7 @@ func (e *export) dial(ctx context.Context) (net.Conn, *bufio.Reader, error) {
 			return conn, in, nil
 		}
 		_ = conn.Close()
-		if e.made != "" || !strings.HasPrefix(err.Error(), "WRONGPASS") {
+		if e.made != nil || !strings.HasPrefix(err.Error(), "WRONGPASS") {
 			return nil, nil, fmt.Errorf("export %s: %w", e.namespace, err)
 		}
 		if err := e.makeToken(ctx); err != nil {
@@ -245,31 +244,21 @@ func (e *export) dial(ctx context.Context) (net.Conn, *bufio.Reader, error) {
 	}
 }
 
-// exportTokenLife is for how long the token of an export is good that nobody could revoke, and exportTokenWait how long a node may take to learn of it.
-const (
-	exportTokenLife = 24 * time.Hour
-	exportTokenWait = 5 * time.Second
-)
-
 func (e *export) makeToken(ctx context.Context) (err error) {
 	if e.admin, err = apiClient(e.config, e.token); err != nil {
 		return err
 	}
-	ends := time.Now().Add(exportTokenLife)
-	reply, err := e.admin.CreateToken(ctx, e.namespace, adminapi.CreateToken{Role: "read-only", Label: "atoll export", ExpiresAt: &ends}, newKey(), adminapi.WaitApplied(exportTokenWait))
-	if err != nil {
+	if e.made, err = newTemporaryToken(ctx, e.admin, e.namespace, "read-only", labelExport, temporaryLifeMax); err != nil {
 		return fmt.Errorf("the token is none of %s, and the admin API makes none by it: %w", e.namespace, err)
 	}
-	e.token, e.made = reply.Token.Secret, reply.Token.ID
+	e.token = e.made.Secret
 	return nil
 }
 
-// revoke takes back the token that was made. If that fails, it ends by itself.
+// revoke takes back the token that was made.
 func (e *export) revoke(ctx context.Context) {
-	if e.made != "" {
-		ctx, done := context.WithTimeout(context.WithoutCancel(ctx), exportTokenWait)
-		defer done()
-		_, _ = e.admin.RevokeToken(ctx, e.namespace, e.made)
+	if e.made != nil {
+		_ = e.made.revoke(ctx) // it expires by itself
 	}
 	if e.admin != nil {
 		e.admin.Close()

@@ -19,7 +19,7 @@ func (p *program) nodeInvite() *cobra.Command {
 	c := p.adminCommand("invite", "Make a join token, which lets new nodes into the cluster; it is shown this once", cobra.NoArgs, nil,
 		func(ctx context.Context, a *adminCall, _ []string) error {
 			if ttl < time.Millisecond || ttl > adminapi.InviteTTLMax {
-				return fmt.Errorf("--ttl: %v is out of bounds: it takes 1ms to %v", ttl, adminapi.InviteTTLMax)
+				return fmt.Errorf("--ttl: %v is out of bounds: it takes 1ms to %s", writeDuration(ttl), writeDuration(adminapi.InviteTTLMax))
 			}
 			if uses < 1 {
 				return errors.New("--uses: it takes 1 to 100")

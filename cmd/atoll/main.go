@@ -37,6 +37,12 @@ const incomplete = 5
 // errIncomplete marks the errors that end with that code.
 var errIncomplete = errors.New("the result is incomplete")
 
+// differs is the exit code of a dry run that found a difference, with --exit-code. It isn't 2, which is the exit code of a Go panic.
+const differs = 6
+
+// errDiffers marks the errors that end with that code.
+var errDiffers = errors.New("the cluster differs from the file")
+
 // run executes one command line and returns the process's exit code. What goes wrong is one line on
 // stderr.
 func run(ctx context.Context, args, environ []string, stdin io.Reader, stdout, stderr io.Writer) int {
@@ -47,9 +53,9 @@ func run(ctx context.Context, args, environ []string, stdin io.Reader, stdout, s
 	}
 	root := newRoot(p)
 	root.SetArgs(args)
-	if err := root.ExecuteContext(ctx); err != nil {
-		fmt.Fprintln(p.stderr, "atoll: "+strings.ReplaceAll(strings.TrimSpace(err.Error()), "\n", "; "))
-		if p, ok := errors.AsType[*adminapi.Problem](err); ok && p.Code() == adminapi.CodeUpgradePending {
+	if c, err := root.ExecuteContextC(ctx); err != nil {
+		fmt.Fprintln(p.stderr, "atoll: "+errorText(err, c.Flags()))
+		if hasCode(err, adminapi.CodeUpgradePending) {
 			return upgradePending
 		}
 		if errors.Is(err, errNotEverywhere) {
@@ -57,6 +63,9 @@ func run(ctx context.Context, args, environ []string, stdin io.Reader, stdout, s
 		}
 		if errors.Is(err, errIncomplete) {
 			return incomplete
+		}
+		if errors.Is(err, errDiffers) {
+			return differs
 		}
 		return 1
 	}
@@ -92,6 +101,7 @@ func newRoot(p *program) *cobra.Command {
 		p.nsCommand(), p.tokenCommand(), p.nodeCommand(), p.groupCommand(), p.lostCommand(), p.backupCommand(), p.clusterCommand(), p.tlsCommand(), p.auditCommand(), p.topCommand(),
 		p.statusCommand(), p.healthCommand(), p.debugCommand(), p.benchCommand(), p.cliCommand(), p.importCommand(), p.exportCommand(), p.configCommand(), p.manCommand(), p.versionCommand(),
 	)
+	acceptValueForms(root)
 	p.addCompletions(root)
 	addExamples(root, examples())
 	return root

@@ -55,7 +55,7 @@ func (f *tokenFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.secret, "secret", "", "the token's secret, 16 to 512 bytes; - reads it from a line of stdin (default: one is made)")
 	flags.StringVar(&f.role, "role", "read-write", "the token's role: read-only, read-write, or on the default namespace viewer, operator and admin, which the admin API takes")
 	flags.StringVar(&f.label, f.labelFlag(), "", "a note beside the token, at most 128 bytes")
-	addDuration(flags, &f.ttl, "ttl", 0, "the token expires after this time (default: never)")
+	addDuration(flags, &f.ttl, "ttl", 0, "the token expires after this time, such as 90d (default, or 0: never)")
 }
 
 // given returns the first of the flags that was given, or an empty string.
@@ -72,7 +72,7 @@ func (f *tokenFlags) given(flags *pflag.FlagSet) string {
 func (f *tokenFlags) token(a *adminCall) (adminapi.CreateToken, error) {
 	t := adminapi.CreateToken{Secret: f.secret, Role: f.role, Label: f.label}
 	if t.Secret == "-" {
-		line, err := readSecret(a.stdin)
+		line, err := readSecret("stdin", a.stdin)
 		if err != nil {
 			return t, fmt.Errorf("--secret: %w", err)
 		}
@@ -89,17 +89,17 @@ func (f *tokenFlags) token(a *adminCall) (adminapi.CreateToken, error) {
 }
 
 // readSecret reads the line of a secret, which the arguments of a process would show to other users.
-func readSecret(stdin io.Reader) (string, error) {
-	line, err := bufio.NewReader(io.LimitReader(plainText(stdin), 2*adminapi.SecretBytesMax)).ReadString('\n')
+func readSecret(source string, r io.Reader) (string, error) {
+	line, err := bufio.NewReader(io.LimitReader(plainText(r), 2*adminapi.SecretBytesMax)).ReadString('\n')
 	if err != nil && err != io.EOF {
-		return "", fmt.Errorf("read stdin: %w", err)
+		return "", fmt.Errorf("read %s: %w", source, err)
 	}
 	line = strings.TrimRight(line, "\r\n")
 	switch {
 	case line == "":
-		return "", errors.New("stdin has no line")
+		return "", fmt.Errorf("%s has no line", source)
 	case !utf8.ValidString(line), strings.Contains(line, "\x00"): // as UTF-16 without a byte-order mark has
-		return "", errors.New("stdin is not a line of UTF-8")
+		return "", fmt.Errorf("%s is not a line of UTF-8", source)
 	}
 	return line, nil
 }

@@ -1,9 +1,11 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -25,51 +27,38 @@ type applyStep struct {
 	update   *adminapi.UpdateNamespace // after a creation: what that can't set
 	tokens   []tokenStep
 	revision uint64 // of what is changed or deleted, as it was looked at
+
+	terminal map[string]string // the changes that a terminal gets in another form
+	result   *stepResult
+}
+
+// stepResult is what applying a step has done.
+type stepResult struct {
+	Applied bool                    `json:"applied"`          // all of its changes were made
+	Tokens  []adminapi.CreatedToken `json:"tokens,omitempty"` // that were created, with their secrets if those are new
+}
+
+type applyFlags struct {
+	file                         string
+	yes, dryRun, prune, exitCode bool
 }
 
 func (p *program) nsApply() *cobra.Command {
-	var file string
-	var yes, dryRun, prune bool
+	var f applyFlags
 	c := p.callingCommand("apply -f FILE", "Make namespaces what a file declares, after showing the difference", cobra.NoArgs, []string{"wait"},
 		func(ctx context.Context, a *adminCall, _ []string) error {
-			want, err := readDeclaration(file, a.stdin)
+			if f.exitCode && !f.dryRun {
+				return errors.New("--exit-code needs --dry-run")
+			}
+			steps, err := a.plan(ctx, f)
 			if err != nil {
 				return err
 			}
-			if prune && want.Namespaces == nil {
-				return fmt.Errorf("%s: it has no list of namespaces, and --prune would delete all: write namespaces: [] if that is meant", file)
+			err = a.carryOut(ctx, f, steps)
+			if a.asRecords() { // also after an error: the secrets of the tokens that were created are shown nowhere else
+				err = errors.Join(err, a.print(stepRecords(steps), nil))
 			}
-			have, err := a.listed(ctx)
-			if err != nil {
-				return err
-			}
-			here, err := a.tokensHere(ctx, want, have, prune)
-			if err != nil {
-				return err
-			}
-			steps, err := difference(want, have, here)
-			if err != nil {
-				return err
-			}
-			if err := a.tellGraves(ctx, steps); err != nil {
-				return err
-			}
-			if err := a.printSteps(steps); err != nil {
-				return err
-			}
-			if err := a.check(ctx, steps); err != nil || dryRun || len(steps) == 0 {
-				return err
-			}
-			if !yes {
-				in := a.terminal()
-				if file == "-" || in == nil {
-					return errors.New("nothing was changed: give --yes, since there is nobody to ask")
-				}
-				if err := a.confirm(in, "Apply this?"); err != nil {
-					return err
-				}
-			}
-			return a.apply(ctx, steps)
+			return err
 		})
 	c.Long = c.Short + `.
 
@@ -86,24 +75,97 @@ func (p *program) nsApply() *cobra.Command {
     tokens:
     - label: web        # made with a new secret if there is none; atoll ns list -o yaml has ids and hashes, too
       role: read-only
-      expires-at: never
+      expires-at: never # or ttl: 90d
+    - label: legacy
+      secret-env: ACME_SECRET   # or secret-file: PATH, relative to FILE; allow-short: true permits a short secret
 
 What atoll ns list -o yaml prints is such a file. It may be JSON, have several documents, and keep anchors under keys that begin with x-.
+Keys may have _ in place of -, and values have the forms that flags take.
 FILE may be a directory: its .yaml, .yml and .json files count as one.
 
 What is absent stays as it is; labels and limits, where they are given, are all that the namespace has afterwards. Tokens that are missing are
 made: by a hash of this cluster with their old secret, unless they were revoked, else with a new one, which is printed this once. --prune deletes
 the namespaces that the file lacks, whose data stays for delete-grace, and revokes the tokens that a given list of tokens lacks.
 A namespace that has changed since the difference was shown is left alone, and an error says so; what was done before stays done, and another
-apply goes on. --timeout is of each request.`
-	c.Flags().StringVarP(&file, "file", "f", "", "the YAML or JSON file, or a directory of them; - reads stdin")
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask")
-	c.Flags().BoolVar(&dryRun, "dry-run", false, "show the difference and change nothing")
-	c.Flags().BoolVar(&prune, "prune", false, "delete the namespaces that the file doesn't declare, except the default one, and revoke tokens that its lists of them lack")
+apply goes on. --timeout is of each request.
+
+With -o json or yaml, one document is printed at the end, also after a failure: a list of the steps, each with whether it was applied and the
+tokens that it created. A secret from secret-env or secret-file is never printed.`
+	c.Flags().StringVarP(&f.file, "file", "f", "", "the YAML or JSON file, or a directory of them; - reads stdin")
+	c.Flags().BoolVarP(&f.yes, "yes", "y", false, "don't ask")
+	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "show the difference and change nothing")
+	c.Flags().BoolVar(&f.exitCode, "exit-code", false, "with --dry-run: exit with 6 if there is a difference, and with 0 if there is none")
+	c.Flags().BoolVar(&f.prune, "prune", false, "delete the namespaces that the file doesn't declare, except the default one, and revoke tokens that its lists of them lack")
 	if err := c.MarkFlagRequired("file"); err != nil {
 		panic(err) // there is such a flag
 	}
 	return c
+}
+
+// plan reads the file and compares it with the cluster.
+func (a *adminCall) plan(ctx context.Context, f applyFlags) ([]applyStep, error) {
+	want, err := readDeclaration(f.file, a.stdin)
+	if err != nil {
+		return nil, err
+	}
+	if f.prune && want.Namespaces == nil {
+		return nil, fmt.Errorf("%s: it has no list of namespaces, and --prune would delete all: write namespaces: [] if that is meant", f.file)
+	}
+	if err := want.loadSecrets(a.environ); err != nil {
+		return nil, err
+	}
+	have, err := a.listed(ctx)
+	if err != nil {
+		return nil, err
+	}
+	here, err := a.tokensHere(ctx, want, have, f.prune)
+	if err != nil {
+		return nil, err
+	}
+	if err := a.checkSecrets(ctx, want, here); err != nil {
+		return nil, err
+	}
+	steps, err := difference(want, have, here)
+	if err != nil {
+		return nil, err
+	}
+	for i := range steps {
+		steps[i].result = &stepResult{}
+	}
+	return steps, a.tellGraves(ctx, steps)
+}
+
+// carryOut shows the steps, checks them, asks for confirmation, and applies them.
+func (a *adminCall) carryOut(ctx context.Context, f applyFlags, steps []applyStep) error {
+	if !a.asRecords() {
+		if err := writeSteps(a.stdout, steps, isTerminal(a.stdout)); err != nil {
+			return err
+		}
+	}
+	if err := a.check(ctx, steps); err != nil || len(steps) == 0 {
+		return err
+	}
+	if f.exitCode {
+		return errDiffers
+	}
+	if f.dryRun {
+		return nil
+	}
+	if !f.yes {
+		in := a.terminal()
+		if f.file == "-" || in == nil {
+			return errors.New("nothing was changed: give --yes, since there is nobody to ask")
+		}
+		if a.asRecords() { // stdout is reserved for the document
+			if err := writeSteps(a.stderr, steps, true); err != nil {
+				return err
+			}
+		}
+		if err := a.confirm(in, "Apply this?"); err != nil {
+			return err
+		}
+	}
+	return a.apply(ctx, steps)
 }
 
 // difference returns what has to be done, in the order of the file, deletions last.
@@ -173,10 +235,12 @@ func (d declared) creation() applyStep {
 	if d.Limits != nil {
 		in.Limits = map[string]adminapi.SetLimit{}
 		for name, limit := range *d.Limits {
-			in.Limits[name] = adminapi.SetLimit(limit)
+			if limit != (declaredSize{}) {
+				in.Limits[name] = adminapi.SetLimit(limit)
+			}
 		}
 	}
-	step := applyStep{Action: "create", Name: d.Name, Changes: s.Changes, create: in}
+	step := applyStep{Action: "create", Name: d.Name, Changes: s.Changes, terminal: s.terminal, create: in}
 	if s.update != nil && (s.update.Suspended != nil || s.update.ReadOnly != nil || s.update.NotifyEvents != nil) {
 		step.update = &adminapi.UpdateNamespace{Suspended: s.update.Suspended, ReadOnly: s.update.ReadOnly, NotifyEvents: s.update.NotifyEvents}
 	}
@@ -208,7 +272,7 @@ func (d declared) change(n adminapi.Namespace) applyStep {
 		}
 	}
 	if d.Limits != nil {
-		d.changeLimits(n, s.update, say)
+		d.changeLimits(n, &s)
 	}
 	if d.Suspended != nil && *d.Suspended != (n.State == adminapi.StateSuspended) {
 		s.update.Suspended = d.Suspended
@@ -239,14 +303,16 @@ func sameEvents(a, b string) bool {
 	return errX == nil && errY == nil && x == y
 }
 
-func (d declared) changeLimits(n adminapi.Namespace, update *adminapi.UpdateNamespace, say func(string, ...any)) {
-	describe := func(l adminapi.Limit, ok bool) string {
-		if !ok {
-			return "none"
+func (d declared) changeLimits(n adminapi.Namespace, s *applyStep) {
+	s.update.Limits, s.terminal = map[string]*adminapi.SetLimit{}, map[string]string{}
+	set := func(name string, to *adminapi.SetLimit, is adminapi.Limit) {
+		was, becomes := describeLimit(name, n.Limits[name]), describeLimit(name, is)
+		line := joined("limit ", name, ": ", was, " -> ", becomes)
+		s.update.Limits[name], s.Changes, s.terminal[line.piped] = to, append(s.Changes, line.piped), line.terminal
+		if was.terminal == becomes.terminal { // rounding hides the change
+			delete(s.terminal, line.piped)
 		}
-		return describeLimit(l)
 	}
-	update.Limits = map[string]*adminapi.SetLimit{}
 	for _, name := range slices.Sorted(maps.Keys(*d.Limits)) {
 		limit := adminapi.SetLimit((*d.Limits)[name])
 		is := adminapi.Limit{Soft: limit.Soft, Hard: limit.Hard}
@@ -255,33 +321,45 @@ func (d declared) changeLimits(n adminapi.Namespace, update *adminapi.UpdateName
 			continue
 		}
 		if !ok || was != is {
-			update.Limits[name] = &limit
-			say("limit %s: %s -> %s", name, describe(was, ok), describe(is, true))
+			set(name, &limit, is)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(n.Limits)) {
 		if is, ok := (*d.Limits)[name]; !ok || is.Soft == 0 && is.Hard == 0 {
-			update.Limits[name] = nil
-			say("limit %s: %s -> none", name, describeLimit(n.Limits[name]))
+			set(name, nil, adminapi.Limit{})
 		}
 	}
 }
 
-func (a *adminCall) printSteps(steps []applyStep) error {
-	if a.asRecords() {
-		return a.print(steps, nil)
+// stepRecord is a step as -o json prints it.
+type stepRecord struct {
+	applyStep
+	stepResult
+}
+
+func stepRecords(steps []applyStep) []stepRecord {
+	records := make([]stepRecord, len(steps))
+	for i, s := range steps {
+		records[i] = stepRecord{s, *s.result}
 	}
+	return records
+}
+
+func writeSteps(w io.Writer, steps []applyStep, terminal bool) error {
 	if len(steps) == 0 {
-		_, err := fmt.Fprintln(a.stdout, "nothing to do")
+		_, err := fmt.Fprintln(w, "nothing to do")
 		return err
 	}
 	for _, s := range steps {
 		sign := map[string]string{"create": "+", "update": "~", "delete": "-"}[s.Action]
-		if _, err := fmt.Fprintf(visible{a.stdout}, "%s %s %s\n", sign, s.Action, s.Name); err != nil {
+		if _, err := fmt.Fprintf(visible{w}, "%s %s %s\n", sign, s.Action, s.Name); err != nil {
 			return err
 		}
 		for _, c := range s.Changes {
-			if _, err := fmt.Fprintf(visible{a.stdout}, "    %s\n", c); err != nil {
+			if terminal {
+				c = cmp.Or(s.terminal[c], c)
+			}
+			if _, err := fmt.Fprintf(visible{w}, "    %s\n", c); err != nil {
 				return err
 			}
 		}

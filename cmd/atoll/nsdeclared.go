@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
+	"slices"
 	"strings"
 	"time"
 
@@ -21,17 +23,25 @@ type declaration struct {
 // declared is a namespace as it should be. What is absent stays as it is; labels and limits, if given, are all of them. ns list gives everything,
 // so that its output brings back what was.
 type declared struct {
-	Name       string                   `yaml:"name"`
-	Durability string                   `yaml:"durability,omitempty"`
-	Labels     *map[string]string       `yaml:"labels,omitempty"`
-	Limits     *map[string]declaredSize `yaml:"limits,omitempty"`
-	Notify     *string                  `yaml:"notify-events,omitempty"`
-	OneDB      *bool                    `yaml:"ignore-select,omitempty"`
-	ReadOnly   *bool                    `yaml:"read-only,omitempty"`
-	Suspended  *bool                    `yaml:"suspended,omitempty"`
-	Tokens     *[]declaredToken         `yaml:"tokens,omitempty"`
+	Name       string             `yaml:"name"`
+	Durability string             `yaml:"durability,omitempty"`
+	Labels     *map[string]string `yaml:"labels,omitempty"`
+	Limits     *declaredLimits    `yaml:"limits,omitempty"`
+	Notify     *string            `yaml:"notify-events,omitempty"`
+	OneDB      *bool              `yaml:"ignore-select,omitempty"`
+	ReadOnly   *bool              `yaml:"read-only,omitempty"`
+	Suspended  *bool              `yaml:"suspended,omitempty"`
+	Tokens     *[]declaredToken   `yaml:"tokens,omitempty"`
 
 	place string // in a file, for errors
+	dir   string // of that file, for relative paths
+}
+
+func (d *declared) tokens() []declaredToken {
+	if d.Tokens == nil {
+		return nil
+	}
+	return *d.Tokens
 }
 
 // declaredToken is a token as it should be: the one of its id, or without one the one of its label. A hash brings its secret back in a cluster of
@@ -42,22 +52,53 @@ type declaredToken struct {
 	Label   *string       `yaml:"label,omitempty"`
 	Expires *declaredTime `yaml:"expires-at,omitempty"`
 	Hash    string        `yaml:"hash,omitempty"`
+
+	// TTL is a lifetime from now on, for a token that is new or would otherwise live longer.
+	TTL declaredTTL `yaml:"ttl,omitempty"`
+	// SecretFile and SecretEnv name the source of a secret that clients already have.
+	SecretFile string `yaml:"secret-file,omitempty"`
+	SecretEnv  string `yaml:"secret-env,omitempty"`
+	AllowShort bool   `yaml:"allow-short,omitempty"`
+
+	secret string // read by loadSecrets
 }
 
 // declaredSize is a limit: HARD or HARD:SOFT, as --limit takes it.
 type declaredSize adminapi.SetLimit
 
-// UnmarshalYAML reads a number or a text.
-func (d *declaredSize) UnmarshalYAML(n *yaml.Node) error {
-	text := n.Value
-	if n.ShortTag() == "!!int" { // which may be written as 1_000_000
-		text = strings.ReplaceAll(text, "_", "")
+// declaredLimits are limits by their names in the API.
+type declaredLimits map[string]declaredSize
+
+// UnmarshalYAML reads each limit in its own unit.
+func (d *declaredLimits) UnmarshalYAML(n *yaml.Node) error {
+	var values map[string]yaml.Node
+	if err := n.Decode(&values); err != nil {
+		return err
 	}
-	limit, err := parseLimit(text)
-	if err != nil || limit == nil || n.Kind != yaml.ScalarNode {
-		return fmt.Errorf("line %d: limit %q: it takes HARD or HARD:SOFT, such as 10GiB or 1000:800", n.Line, n.Value)
+	*d = declaredLimits{}
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		name, value := limitName(key), values[key]
+		if value.Kind == yaml.AliasNode {
+			value = *value.Alias
+		}
+		if _, twice := (*d)[name]; twice {
+			return fmt.Errorf("line %d: limit %s comes twice", value.Line, name)
+		}
+		if value.ShortTag() == "!!null" {
+			value.Value = "none"
+		}
+		limit, err := parseLimit(name, value.Value)
+		if value.Kind != yaml.ScalarNode {
+			return fmt.Errorf("line %d: limit %s: it takes HARD or HARD:SOFT, such as 10GiB or 1000:800", value.Line, key)
+		}
+		if err != nil {
+			return fmt.Errorf("line %d: limit %q: it takes HARD or HARD:SOFT for %s, and %w", value.Line, value.Value, key, err)
+		}
+		(*d)[name] = declaredSize{}
+		if limit != nil {
+			(*d)[name] = declaredSize(*limit)
+		}
 	}
-	*d = declaredSize(*limit)
 	return nil
 }
 
@@ -83,6 +124,9 @@ func (d *declaredTime) UnmarshalYAML(n *yaml.Node) error {
 		*d = declaredTime{}
 		return nil
 	}
+	if _, err := parseDuration(n.Value); err == nil {
+		return fmt.Errorf("line %d: expires-at takes a time such as 2030-01-01T00:00:00Z, or never: for a lifetime write ttl: %s", n.Line, n.Value)
+	}
 	at, err := time.Parse(time.RFC3339, strings.Replace(n.Value, " ", "T", 1)) // YAML has it with a space, too
 	if err != nil {
 		return fmt.Errorf("line %d: expires-at %q: it takes a time such as 2030-01-01T00:00:00Z, or never", n.Line, n.Value)
@@ -102,6 +146,25 @@ func (d declaredTime) String() string {
 	return d.UTC().Format(time.RFC3339Nano)
 }
 
+// declaredTTL is a token's lifetime, as --ttl takes it.
+type declaredTTL time.Duration
+
+// UnmarshalYAML reads a positive duration.
+func (d *declaredTTL) UnmarshalYAML(n *yaml.Node) error {
+	ttl, err := parseDuration(n.Value)
+	if err != nil {
+		return fmt.Errorf("line %d: ttl: %w", n.Line, err)
+	}
+	if ttl <= 0 {
+		return fmt.Errorf("line %d: ttl takes a positive duration", n.Line)
+	}
+	*d = declaredTTL(ttl)
+	return nil
+}
+
+// MarshalYAML writes what UnmarshalYAML reads.
+func (d declaredTTL) MarshalYAML() (any, error) { return writeDuration(time.Duration(d)), nil }
+
 func expiryOf(t adminapi.Token) declaredTime {
 	if t.ExpiresAt == nil {
 		return declaredTime{}
@@ -110,7 +173,10 @@ func expiryOf(t adminapi.Token) declaredTime {
 }
 
 // ofTenant reports whether a token is for Redis clients. Those of the admin API are a cluster's own, and no file has them.
-func ofTenant(t adminapi.Token) bool { return t.Role == "read-only" || t.Role == "read-write" }
+// Nor does it have the temporary tokens of running commands.
+func ofTenant(t adminapi.Token) bool {
+	return (t.Role == "read-only" || t.Role == "read-write") && !isTemporary(t)
+}
 
 // expired reports whether a token has ended.
 func expired(t adminapi.Token, now time.Time) bool {
@@ -119,7 +185,7 @@ func expired(t adminapi.Token, now time.Time) bool {
 
 // declare returns everything that a namespace has.
 func declare(n adminapi.Namespace, tokens []adminapi.Token, now time.Time) declared {
-	suspended, labels, limits, list := n.State == adminapi.StateSuspended, n.Labels, map[string]declaredSize{}, []declaredToken{}
+	suspended, labels, limits, list := n.State == adminapi.StateSuspended, n.Labels, declaredLimits{}, []declaredToken{}
 	if labels == nil {
 		labels = map[string]string{}
 	}
@@ -161,7 +227,7 @@ func (a *adminCall) printDeclaration(ctx context.Context, list []adminapi.Namesp
 
 func (a *adminCall) tokensByNamespace(ctx context.Context) (map[string][]adminapi.Token, error) {
 	all, err := a.client.AllTokens(ctx)
-	if p, ok := errors.AsType[*adminapi.Problem](err); ok && p.Code() == adminapi.CodeNotFound {
+	if hasCode(err, adminapi.CodeNotFound) {
 		return nil, errors.New("the metadata node runs an earlier program, which doesn't list tokens with their hashes: upgrade it first")
 	}
 	if err != nil {

@@ -90,14 +90,14 @@ func (d *declaration) read(file string, data []byte) error {
 		}
 		root := contentOf(&node)
 		for i := 0; i < len(root); i += 2 {
-			if _, ok := doc.Rest[root[i].Value]; ok && !strings.HasPrefix(root[i].Value, "x-") {
+			if _, ok := doc.Rest[root[i].Value]; ok && !strings.HasPrefix(hyphenated(root[i].Value), "x-") {
 				return fmt.Errorf("line %d: there is no key %q", root[i].Line, root[i].Value)
 			}
 		}
 		found = true
 		lines := elementsOf(root, "namespaces")
 		for i := range doc.Namespaces {
-			doc.Namespaces[i].place = file
+			doc.Namespaces[i].place, doc.Namespaces[i].dir = file, filepath.Dir(file)
 			if len(lines) == len(doc.Namespaces) {
 				doc.Namespaces[i].place = fmt.Sprintf("%s: line %d", file, lines[i].Line)
 			}
@@ -175,11 +175,8 @@ func (d *declaration) check() error {
 }
 
 func (d *declared) checkTokens() error {
-	if d.Tokens == nil {
-		return nil
-	}
 	seen := map[string]bool{}
-	for i, t := range *d.Tokens {
+	for i, t := range d.tokens() {
 		switch {
 		case t.name() == "":
 			return fmt.Errorf("token %d has no id, and no label by which it is known", i+1)
@@ -189,6 +186,10 @@ func (d *declared) checkTokens() error {
 			return fmt.Errorf("token %s has the role %q: a file has read-only and read-write; those of the admin API are made with atoll token create", t.name(), t.Role)
 		case t.Hash != "" && t.ID == "":
 			return fmt.Errorf("token %s has a hash and no id", t.name())
+		case t.TTL != 0 && t.Expires != nil:
+			return fmt.Errorf("token %s has both ttl and expires-at", t.name())
+		case t.SecretFile != "" && t.SecretEnv != "", t.Hash != "" && t.SecretFile+t.SecretEnv != "":
+			return fmt.Errorf("token %s has more than one of hash, secret-file and secret-env", t.name())
 		}
 		seen[t.name()] = true
 	}

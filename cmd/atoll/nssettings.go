@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"maps"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -23,7 +22,7 @@ type settingFlags struct {
 func (f *settingFlags) add(flags *pflag.FlagSet) {
 	flags.StringArrayVar(&f.labels, "label", nil, "a label, KEY=VALUE; in an update KEY- removes it; may be repeated")
 	flags.StringArrayVar(&f.limits, "limit", nil, "a limit, NAME=HARD[:SOFT] or NAME=none, of keys, bytes, connections, commands_per_second,\n"+
-		"in_bytes_per_second, out_bytes_per_second or value_bytes; sizes as 10GiB, HARD 0 for a soft one alone; may be repeated")
+		"in_bytes_per_second, out_bytes_per_second or value_bytes; sizes as 10GiB, counts as 100k, HARD 0 for a soft one alone; may be repeated")
 }
 
 // create puts the flags into a creation.
@@ -79,10 +78,11 @@ func (f *settingFlags) update(in *adminapi.UpdateNamespace) error {
 			in.Limits = map[string]*adminapi.SetLimit{}
 		}
 		name, text, ok := strings.Cut(limit, "=")
+		name = limitName(name)
 		if _, twice := in.Limits[name]; twice {
 			return fmt.Errorf("--limit %s comes twice", name)
 		}
-		bound, err := parseLimit(text)
+		bound, err := parseLimit(name, text)
 		if !ok {
 			return fmt.Errorf("--limit %q: it takes NAME=HARD[:SOFT] or NAME=none", limit)
 		}
@@ -94,19 +94,32 @@ func (f *settingFlags) update(in *adminapi.UpdateNamespace) error {
 	return nil
 }
 
-// parseLimit reads HARD[:SOFT]; nil is none.
-func parseLimit(text string) (*adminapi.SetLimit, error) {
+// limitName is the API's spelling of a limit's name. Hyphens are accepted in place of underscores.
+func limitName(name string) string { return strings.ReplaceAll(name, "-", "_") }
+
+// isSizeLimit reports whether a limit is in bytes. The others are counts.
+func isSizeLimit(name string) bool { return strings.Contains(name, "bytes") }
+
+// parseLimit reads HARD[:SOFT] of the named limit, in a flag or a file; nil is none.
+func parseLimit(name, text string) (*adminapi.SetLimit, error) {
 	if text == "none" {
 		return nil, nil
 	}
+	if strings.Contains(text, "-") {
+		return nil, fmt.Errorf("%q is negative", text)
+	}
+	parse := parseCount
+	if isSizeLimit(name) {
+		parse = parseSize
+	}
 	hardText, softText, both := strings.Cut(text, ":")
-	hard, err := parseSize(hardText)
+	hard, err := parse(hardText)
 	if err != nil {
 		return nil, err
 	}
 	limit := &adminapi.SetLimit{Hard: uint64(hard)}
 	if both {
-		soft, err := parseSize(softText)
+		soft, err := parse(softText)
 		if err != nil {
 			return nil, err
 		}
@@ -184,14 +197,14 @@ func describeNamespace(n adminapi.Namespace) *table {
 		if !told && !limited {
 			continue
 		}
-		value := use
-		if !told {
-			value = "-"
+		value := cellOf("-")
+		if told {
+			value = amount(name, use)
 		}
 		if limited {
-			value += " of " + describeLimit(limit)
+			value = joined(value, " of ", describeLimit(name, limit))
 			if told && name != "keys" && name != "bytes" {
-				value += " on each node"
+				value = joined(value, " on each node")
 			}
 		}
 		t.add(name, value)
@@ -206,32 +219,40 @@ func describeNamespace(n adminapi.Namespace) *table {
 	return t
 }
 
-func describeLimit(l adminapi.Limit) string {
-	switch {
-	case l.Hard == 0:
-		return fmt.Sprintf("%d (soft)", l.Soft)
-	case l.Soft == 0:
-		return strconv.FormatUint(l.Hard, 10)
+// amount is a number in the unit of the named limit.
+func amount(limit string, n uint64) cell {
+	if isSizeLimit(limit) {
+		return cellOf(byteSize(n))
 	}
-	return fmt.Sprintf("%d (soft %d)", l.Hard, l.Soft)
+	return cellOf(n)
+}
+
+func describeLimit(name string, l adminapi.Limit) cell {
+	switch {
+	case l == adminapi.Limit{}:
+		return cellOf("none")
+	case l.Hard == 0:
+		return joined(amount(name, l.Soft), " (soft)")
+	case l.Soft == 0:
+		return amount(name, l.Hard)
+	}
+	return joined(amount(name, l.Hard), " (soft ", amount(name, l.Soft), ")")
 }
 
 // usedOf returns what is used of each limit that has a use.
-func usedOf(u *adminapi.NamespaceUsage) map[string]string {
+func usedOf(u *adminapi.NamespaceUsage) map[string]uint64 {
 	if u == nil {
 		return nil
 	}
-	used := map[string]string{
-		"connections":          strconv.FormatUint(u.Connections, 10),
-		"commands_per_second":  strconv.FormatUint(u.CommandsPerSecond, 10),
-		"in_bytes_per_second":  strconv.FormatUint(u.InBytesPerSecond, 10),
-		"out_bytes_per_second": strconv.FormatUint(u.OutBytesPerSecond, 10),
+	used := map[string]uint64{
+		"connections": u.Connections, "commands_per_second": u.CommandsPerSecond,
+		"in_bytes_per_second": u.InBytesPerSecond, "out_bytes_per_second": u.OutBytesPerSecond,
 	}
 	if u.Keys != nil {
-		used["keys"] = strconv.FormatUint(*u.Keys, 10)
+		used["keys"] = *u.Keys
 	}
 	if u.Bytes != nil {
-		used["bytes"] = strconv.FormatUint(*u.Bytes, 10)
+		used["bytes"] = *u.Bytes
 	}
 	return used
 }

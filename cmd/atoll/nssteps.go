@@ -88,7 +88,7 @@ func (a *adminCall) changes(s applyStep) []change {
 	}
 	for _, t := range s.tokens {
 		list = append(list, change{tried: s.create == nil && t.create != nil, make: func(ctx context.Context, c *adminapi.Client, o ...adminapi.Option) (adminapi.Change, error) {
-			return a.changeToken(ctx, s.Name, t, o)
+			return a.changeToken(ctx, s, t, o)
 		}})
 	}
 	if s.Action == "delete" {
@@ -130,9 +130,14 @@ func (a *adminCall) check(ctx context.Context, steps []applyStep) error {
 				return s.failed(err)
 			}
 		}
+		if s.create != nil {
+			if err := a.checkFirstSecrets(ctx, s); err != nil {
+				return s.failed(err)
+			}
+		}
 		return nil
 	})
-	if p, ok := errors.AsType[*adminapi.Problem](err); ok && p.Code() == adminapi.CodeForbidden {
+	if hasCode(err, adminapi.CodeForbidden) {
 		fmt.Fprintf(a.stderr, "atoll: whether the service would take this was not asked: %v\n", err)
 		return nil
 	}
@@ -175,5 +180,6 @@ func (a *adminCall) applyOne(ctx context.Context, s applyStep, wait bool) error 
 		}
 		a.warn(change)
 	}
+	s.result.Applied = true
 	return nil
 }

@@ -3,8 +3,6 @@ package main
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -40,10 +38,10 @@ func (d declared) tokenSteps(s *applyStep, here tokensHere) error {
 	have := slices.DeleteFunc(slices.Clone(here.of[d.Name]), func(t adminapi.Token) bool { return !ofTenant(t) })
 	kept := map[string]bool{}
 	for _, want := range *d.Tokens {
-		i := slices.IndexFunc(have, func(t adminapi.Token) bool { return want.is(t) })
+		i := slices.IndexFunc(have, func(t adminapi.Token) bool { return want.is(t, here.now) })
 		if i >= 0 {
 			kept[have[i].ID] = true
-			if err := want.change(s, have[i], say); err != nil {
+			if err := want.change(s, have[i], here.now, say); err != nil {
 				return err
 			}
 			continue
@@ -51,9 +49,11 @@ func (d declared) tokenSteps(s *applyStep, here tokensHere) error {
 		if here.revoked[want.ID] || want.Expires != nil && !want.Expires.IsZero() && !want.Expires.After(here.now) {
 			continue
 		}
-		create := want.creation()
+		create := want.creation(here.now)
 		how := "comes back with its secret"
-		if create.Hash == "" {
+		if create.Secret != "" {
+			how = "is new, with the secret from " + cmp.Or(want.SecretFile, "$"+want.SecretEnv)
+		} else if create.Hash == "" {
 			how = "is new, and printed once"
 		} else if !here.takes(create.Hash) {
 			create.Hash, how = "", "gets a new secret, since its hash is of another cluster"
@@ -81,16 +81,23 @@ func (d declared) tokenSteps(s *applyStep, here tokensHere) error {
 	return nil
 }
 
-// is reports whether a declaration means a token: that of its id, or without one the latest of its label.
-func (t *declaredToken) is(have adminapi.Token) bool {
+// is reports whether a declaration means a token: that of its id, or without one the latest of its label. A token with
+// a ttl is created again once it has expired.
+func (t *declaredToken) is(have adminapi.Token, now time.Time) bool {
 	if t.ID != "" {
 		return have.ID == t.ID
 	}
-	return have.Label == *t.Label && have.ReplacedBy == ""
+	return have.Label == *t.Label && have.ReplacedBy == "" && (t.TTL == 0 || !expired(have, now))
 }
 
-func (t *declaredToken) creation() *adminapi.CreateToken {
-	c := &adminapi.CreateToken{ID: t.ID, Hash: t.Hash, Role: t.Role}
+func (t *declaredToken) creation(now time.Time) *adminapi.CreateToken {
+	c := &adminapi.CreateToken{ID: t.ID, Hash: t.Hash, Role: t.Role, Secret: t.secret, AllowShort: t.AllowShort}
+	if c.Secret != "" && c.ID == "" {
+		c.ID = newTokenID()
+	}
+	if t.TTL != 0 {
+		c.ExpiresAt = new(t.ttlEnd(now).Time)
+	}
 	if t.Label != nil {
 		c.Label = *t.Label
 	}
@@ -100,8 +107,12 @@ func (t *declaredToken) creation() *adminapi.CreateToken {
 	return c
 }
 
+func (t *declaredToken) ttlEnd(now time.Time) declaredTime {
+	return declaredTime{now.Add(time.Duration(t.TTL)).Truncate(time.Second)}
+}
+
 // change makes a token what is declared. One that was rotated ends when its overlap does, whatever a file says.
-func (t *declaredToken) change(s *applyStep, have adminapi.Token, say func(string, ...any)) error {
+func (t *declaredToken) change(s *applyStep, have adminapi.Token, now time.Time, say func(string, ...any)) error {
 	if t.Role != "" && t.Role != have.Role {
 		return fmt.Errorf("token %s is %s, and its role can't be changed: declare another one beside it", have.ID, have.Role)
 	}
@@ -113,9 +124,13 @@ func (t *declaredToken) change(s *applyStep, have adminapi.Token, say func(strin
 		update.Label = t.Label
 		say("token %s label: %q -> %q", have.ID, have.Label, *t.Label)
 	}
-	if is := expiryOf(have); t.Expires != nil && !t.Expires.Equal(is.Time) {
-		update.ExpiresAt = t.Expires.String()
-		say("token %s expires-at: %s -> %s", have.ID, is, t.Expires)
+	is, want := expiryOf(have), t.Expires
+	if end := t.ttlEnd(now); t.TTL != 0 && (is.IsZero() || is.After(end.Time)) {
+		want = &end
+	}
+	if want != nil && !want.Equal(is.Time) {
+		update.ExpiresAt = want.String()
+		say("token %s expires-at: %s -> %s", have.ID, is, want)
 	}
 	if update.Label != nil || update.ExpiresAt != "" {
 		s.tokens = append(s.tokens, tokenStep{update: update, id: have.ID})
@@ -181,16 +196,16 @@ func (h *tokensHere) takes(hash string) bool {
 
 // tellRevoked reports whether a token was refused because somebody has revoked it, and says so.
 func (a *adminCall) tellRevoked(namespace, id string, err error) bool {
-	p, ok := errors.AsType[*adminapi.Problem](err)
-	if !ok || p.Code() != adminapi.CodePrecondition {
+	if !hasCode(err, adminapi.CodePrecondition) {
 		return false
 	}
 	fmt.Fprintf(a.stderr, "atoll: %s: token %s was revoked and stays so: take it out of the file\n", shown(namespace), id)
 	return true
 }
 
-// changeToken makes one change of a namespace's tokens, and prints the secret of a new one at once: nothing shows it again.
-func (a *adminCall) changeToken(ctx context.Context, namespace string, t tokenStep, options []adminapi.Option) (adminapi.Change, error) {
+// changeToken makes one change of a namespace's tokens, and reports a new token.
+func (a *adminCall) changeToken(ctx context.Context, s applyStep, t tokenStep, options []adminapi.Option) (adminapi.Change, error) {
+	namespace := s.Name
 	switch {
 	case t.update != nil:
 		out, err := a.client.UpdateToken(ctx, namespace, t.id, *t.update, options...)
@@ -202,22 +217,26 @@ func (a *adminCall) changeToken(ctx context.Context, namespace string, t tokenSt
 	if t.create.Hash != "" && a.tellRevoked(namespace, t.create.ID, err) {
 		return adminapi.Change{}, nil // its namespace was deleted since
 	}
-	if err != nil || out.DryRun || out.Token.Secret == "" {
+	if err != nil && t.create.Secret != "" {
+		err = secretRefusal(t.create, err)
+	}
+	if err != nil || out.DryRun {
 		return out.Change, err
+	}
+	if t.create.Secret != "" {
+		out.Token.Secret = "" // the API repeats a secret that it was given
+	}
+	s.result.Tokens = append(s.result.Tokens, out.Token)
+	if a.asRecords() || out.Token.Secret == "" {
+		return out.Change, nil
 	}
 	return out.Change, a.printToken(out.Token)
 }
 
-// printToken prints a new token as a line of its own.
+// printToken prints a new token at once, since nothing shows its secret again. The label has its own line: scripts read the first one's fields.
 func (a *adminCall) printToken(t adminapi.CreatedToken) error {
 	a.printing.Lock()
 	defer a.printing.Unlock()
-	if a.text("output") == "json" {
-		return json.NewEncoder(visible{a.stdout}).Encode(t)
-	}
-	if a.asRecords() {
-		return a.print(t, nil)
-	}
-	_, err := fmt.Fprintf(visible{a.stdout}, "token of %s: %s %s %s\n", t.Namespace, t.ID, t.Role, t.Secret)
+	_, err := fmt.Fprintf(visible{a.stdout}, "token of %s: %s %s %s\n    label: %q\n", t.Namespace, t.ID, t.Role, t.Secret, t.Label)
 	return err
 }

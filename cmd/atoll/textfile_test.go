@@ -22,7 +22,7 @@ func TestSavedForms(t *testing.T) {
 		forms[name] = encoded
 	}
 	for name, form := range forms {
-		if got, err := readSecret(strings.NewReader(form)); err != nil || got != "the-secret-of-ütrecht" {
+		if got, err := readSecret("stdin", strings.NewReader(form)); err != nil || got != "the-secret-of-ütrecht" {
 			t.Errorf("%s: the secret is %q, %v", name, got, err)
 		}
 		path := filepath.Join(t.TempDir(), "file")
@@ -37,7 +37,7 @@ func TestSavedForms(t *testing.T) {
 	if got, err := io.ReadAll(plainText(strings.NewReader(binary))); err != nil || string(got) != binary {
 		t.Errorf("bytes became %q, %v", got, err)
 	}
-	if got, err := readSecret(strings.NewReader("s\x00e\x00")); err == nil {
+	if got, err := readSecret("stdin", strings.NewReader("s\x00e\x00")); err == nil {
 		t.Errorf("UTF-16 without a mark was read as %q", got)
 	}
 }

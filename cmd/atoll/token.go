@@ -114,7 +114,7 @@ func (p *program) tokenRotate() *cobra.Command {
 			t.add(out.Token.Namespace, out.Token.ID, out.Token.Role, out.Token.Secret)
 			return a.print(out, t)
 		})
-	addDuration(c.Flags(), &overlap, "overlap", 0, "how long the old token works on, at most 2160h; 0s: it ends at once")
+	addDuration(c.Flags(), &overlap, "overlap", 0, "how long the old token works on, at most 90d; 0s: it ends at once")
 	c.Flags().StringVar(&secret, "secret", "", "the new token's secret, 16 to 512 bytes; - reads it from a line of stdin (default: one is made)")
 	c.Flags().StringVar(&label, "label", "", "a note beside the token, at most 128 bytes (default: the old one's)")
 	return c

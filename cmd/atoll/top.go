@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"io"
 	"os"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -30,25 +28,40 @@ func (p *program) topCommand() *cobra.Command {
 		if every < 100*time.Millisecond || every > time.Hour {
 			return fmt.Errorf("--every: %s is out of bounds: it takes 100ms to 1h", every)
 		}
-		out, _ := a.stdout.(*os.File)
-		screen := out != nil && term.IsTerminal(int(out.Fd())) && !a.asRecords()
-		for {
-			if err := a.topOnce(ctx, labels, less, screen && !once); err != nil || once {
-				return err
-			}
-			select {
-			case <-ctx.Done():
-				return nil // as asked
-			case <-time.After(every):
+		fetch := func(ctx context.Context) topSample {
+			ctx, cancel := context.WithTimeout(ctx, a.duration("timeout"))
+			defer cancel()
+			list, err := a.used(ctx, labels)
+			slices.SortFunc(list, less)
+			return topSample{list: list, at: time.Now(), err: err}
+		}
+		if out, ok := a.stdout.(*os.File); ok && isTerminal(out) && !a.asRecords() && !once {
+			err = a.liveTop(ctx, out, every, fetch)
+		} else {
+			err = a.printTop(fetch(ctx))
+			for err == nil && !once && ctx.Err() == nil {
+				select {
+				case <-ctx.Done():
+				case <-time.After(every):
+					err = a.printTop(fetch(ctx))
+				}
 			}
 		}
+		if ctx.Err() != nil {
+			return nil // interrupted
+		}
+		return err
 	})
 	c.Long = c.Short + `.
 
-Keys and bytes are the primary's; connections, and the rates of the last second, are summed over the live
-nodes. It goes on until it is interrupted.`
-	addDuration(c.Flags(), &every, "every", 2*time.Second, "how long a picture stays, 100ms to 1h")
-	c.Flags().StringVar(&by, "sort", "commands", "what the largest comes first of: name, keys, bytes, connections, commands, in or out")
+Keys and bytes are the primary's; connections, and the rates of the last second, are summed over the live nodes. LIMITED counts the commands
+that a hard limit has refused or delayed.
+
+On a terminal, LIMIT shows the hard limit of which the namespace uses most, in percent, and * if it is over a soft limit; or its state, if it
+isn't active. Connections and rates are limited on each node, so the busiest node counts. q quits; arrows, space and b scroll.
+A pipe gets plain numbers, and -o json has the percentages of all limits.`
+	addDuration(c.Flags(), &every, "every", 2*time.Second, "time between updates, 100ms to 1h")
+	c.Flags().StringVar(&by, "sort", "commands", "sort by name, or largest first by keys, bytes, connections, commands, in, out or limit")
 	c.Flags().BoolVar(&once, "once", false, "one picture")
 	c.Flags().StringArrayVar(&labels, "label", nil, "only namespaces with this label, KEY=VALUE; may be repeated")
 	return c
@@ -62,6 +75,7 @@ func topOrder(by string) (func(x, y adminapi.Namespace) int, error) {
 		"commands":    func(u *adminapi.NamespaceUsage) uint64 { return u.CommandsPerSecond },
 		"in":          func(u *adminapi.NamespaceUsage) uint64 { return u.InBytesPerSecond },
 		"out":         func(u *adminapi.NamespaceUsage) uint64 { return u.OutBytesPerSecond },
+		"limit":       func(u *adminapi.NamespaceUsage) uint64 { _, percent := nearestLimit(u); return percent },
 	}
 	byName := func(x, y adminapi.Namespace) int { return strings.Compare(x.Name, y.Name) }
 	if by == "name" {
@@ -69,7 +83,7 @@ func topOrder(by string) (func(x, y adminapi.Namespace) int, error) {
 	}
 	value, ok := of[by]
 	if !ok {
-		return nil, fmt.Errorf("--sort: %q is not one of name, keys, bytes, connections, commands, in and out", by)
+		return nil, fmt.Errorf("--sort: %q is not one of name, keys, bytes, connections, commands, in, out and limit", by)
 	}
 	return func(x, y adminapi.Namespace) int {
 		return cmp.Or(cmp.Compare(value(y.Usage), value(x.Usage)), byName(x, y))
@@ -83,37 +97,22 @@ func orZero(v *uint64) uint64 {
 	return *v
 }
 
-// topOnce prints one picture; on a screen, in the place of the last one.
-func (a *adminCall) topOnce(ctx context.Context, labels []string, less func(x, y adminapi.Namespace) int, screen bool) error {
-	ask, cancel := context.WithTimeout(ctx, a.duration("timeout"))
-	defer cancel()
-	list, err := a.used(ask, labels)
-	if ctx.Err() != nil {
-		return nil
+// printTop prints one sample with all its rows.
+func (a *adminCall) printTop(s topSample) error {
+	if s.err != nil {
+		return s.err
 	}
-	if err != nil {
+	if out, ok := a.stdout.(*os.File); ok && isTerminal(out) && !a.asRecords() {
+		columns, _ := terminalSize(out)
+		_, err := fmt.Fprintln(out, strings.Join(append(topLines(s.list, columns), topLegend), "\n"))
 		return err
 	}
-	slices.SortFunc(list, less)
-	var picture strings.Builder
-	shown := *a.program
-	shown.stdout = &picture
-	if screen {
-		if _, height, err := term.GetSize(int(a.stdout.(*os.File).Fd())); err == nil && height > 3 && len(list) > height-3 {
-			list = list[:height-3]
-		}
-		fmt.Fprintf(&picture, "\x1b[H\x1b[2J%s, %s\n", time.Now().Format(time.TimeOnly), adminapi.ShownAddr(a.text("admin-addr")))
-	}
 	t := &table{head: []string{"NAMESPACE", "STATE", "KEYS", "BYTES", "CONNECTIONS", "COMMANDS/S", "IN/S", "OUT/S", "LIMITED", "OVER"}}
-	for _, n := range list {
+	for _, n := range s.list {
 		u := n.Usage
 		t.add(n.Name, stateText(n), orZero(u.Keys), orZero(u.Bytes), u.Connections, u.CommandsPerSecond, u.InBytesPerSecond, u.OutBytesPerSecond, u.Limited, u.OverSoft)
 	}
-	if err := shown.print(a.config, list, t); err != nil {
-		return err
-	}
-	_, err = io.WriteString(a.stdout, picture.String())
-	return err
+	return a.print(s.list, t)
 }
 
 // used returns the namespaces with their use, the zero one where no node has told of any.

@@ -16,7 +16,7 @@ var sizeUnits = []struct {
 	shift int
 }{{"KiB", 10}, {"MiB", 20}, {"GiB", 30}, {"TiB", 40}}
 
-// parseSize reads a number of bytes with an optional binary unit: 1000, 512MiB, 1.5 GiB. GB and the like are refused, since they are
+// parseSize reads a number of bytes with an optional binary unit: 1000, 512MiB, 1.5 GiB, 1Gi. GB and the like are refused, since they are
 // 1000^3 for some and 1024^3 for others, Redis among them.
 func parseSize(s string) (int64, error) {
 	bad := func() (int64, error) {
@@ -31,7 +31,7 @@ func parseSize(s string) (int64, error) {
 		return n, nil
 	}
 	for _, u := range sizeUnits {
-		if !strings.EqualFold(unit, u.name) {
+		if !strings.EqualFold(unit, u.name) && !strings.EqualFold(unit, u.name[:2]) {
 			continue
 		}
 		if n, err := strconv.ParseInt(number, 10, 64); err == nil && n >= 0 && n <= math.MaxInt64>>u.shift {
@@ -63,11 +63,34 @@ func sizeHint(s string) string {
 	return ""
 }
 
-// splitUnit returns a number's text and what stands behind it, without the spaces around both.
+// countUnits are the suffixes of a count, each 1000 times the one before.
+const countUnits = "kMGT"
+
+// parseCount reads a whole number with an optional decimal suffix: 1000, 1_000, 100k, 1.5M. The units of parseSize are accepted too.
+func parseCount(s string) (int64, error) {
+	number, unit := splitUnit(s)
+	if len(unit) == 1 {
+		if i := strings.Index(strings.ToLower(countUnits), strings.ToLower(unit)); i >= 0 {
+			whole, fraction, point := strings.Cut(number, ".")
+			if zeros := 3*(i+1) - len(fraction); zeros >= 0 && digits(whole) && (!point || digits(fraction)) {
+				number, unit = whole+fraction+strings.Repeat("0", zeros), ""
+			}
+		}
+	}
+	if n, err := strconv.ParseInt(number, 10, 64); err == nil && unit == "" {
+		return n, nil
+	}
+	if n, err := parseSize(s); err == nil {
+		return n, nil
+	}
+	return 0, fmt.Errorf("%q is not a number, such as 1000, 100k or 1.5M", s)
+}
+
+// splitUnit returns a number's text, without the underscores that group its digits, and the unit behind it.
 func splitUnit(s string) (number, unit string) {
 	s = strings.TrimSpace(s)
 	end := strings.LastIndexAny(s, "0123456789.") + 1
-	return strings.TrimSpace(s[:end]), strings.TrimSpace(s[end:])
+	return strings.ReplaceAll(strings.TrimSpace(s[:end]), "_", ""), strings.TrimSpace(s[end:])
 }
 
 func digits(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }
@@ -91,6 +114,21 @@ func parseDuration(s string) (time.Duration, error) {
 		return 0, durationError(s)
 	}
 	return total + d, nil
+}
+
+// writeDuration writes a duration for parseDuration, without units that are zero: 90d, 1h30m, 250ms.
+func writeDuration(d time.Duration) string {
+	const day = 24 * time.Hour
+	if d > day && d%day == 0 {
+		return fmt.Sprintf("%dd", d/day)
+	}
+	text := d.String()
+	for _, zero := range []string{"m0s", "h0m"} {
+		if strings.HasSuffix(text, zero) {
+			text = text[:len(text)-2]
+		}
+	}
+	return text
 }
 
 func durationError(s string) error {

@@ -25,6 +25,8 @@ var ErrReplies = errors.New("the server answered with an error")
 // Client is one connection to a server, made when it is first needed and again after it broke.
 type Client struct {
 	Name string // of the server, before the prompt
+	// Namespace, if any, is that of Token. The prompt shows it until AUTH or RESET replaces the token.
+	Namespace string
 	// Dial connects.
 	Dial func(context.Context) (net.Conn, error)
 	// Token, if any, is sent to authenticate each connection.
@@ -138,9 +140,9 @@ func (c *Client) note(words []string, v *reply) {
 			c.db = n
 		}
 	case strings.EqualFold(words[0], "auth"):
-		c.Token, c.db = words[len(words)-1], 0
+		c.Token, c.Namespace, c.db = words[len(words)-1], "", 0
 	case strings.EqualFold(words[0], "reset"):
-		c.Token, c.db = "", 0
+		c.Token, c.Namespace, c.db = "", "", 0
 	}
 }
 
@@ -226,13 +228,17 @@ func readTyped(t *term.Terminal, raw func() (func(), error)) (string, error) {
 
 // label is the prompt.
 func (c *Client) label() string {
+	name := c.Name
+	if c.Namespace != "" {
+		name = c.Namespace + "@" + name
+	}
 	switch {
 	case c.conn == nil:
-		return "not connected to " + c.Name + "> "
+		return "not connected to " + name + "> "
 	case c.db != 0:
-		return fmt.Sprintf("%s[%d]> ", c.Name, c.db)
+		return fmt.Sprintf("%s[%d]> ", name, c.db)
 	}
-	return c.Name + "> "
+	return name + "> "
 }
 
 // typed runs one line of a person; leave says that it asked to.

@@ -1,0 +1,88 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/atolldb/atoll/cmd/atoll/prompt"
+)
+
+// namespaceFlags are the flags with which cli enters a namespace by an admin's token.
+type namespaceFlags struct {
+	flags *pflag.FlagSet
+	name  string
+	write bool
+	ttl   time.Duration
+}
+
+func (f *namespaceFlags) add(flags *pflag.FlagSet) {
+	f.flags = flags
+	flags.StringVar(&f.name, "namespace", "", "work in this namespace with a temporary read-only token; needs an admin's or operator's token, and is audited")
+	flags.BoolVar(&f.write, "write", false, "with --namespace: allow writes")
+	addDuration(flags, &f.ttl, "ttl", time.Hour, "with --namespace: when the temporary token expires, 1m to 24h")
+	setBounds(flags, "ttl", "1m", writeDuration(temporaryLifeMax))
+}
+
+// check refuses what would run commands in the default namespace by mistake, such as an unset shell variable.
+func (f *namespaceFlags) check() error {
+	if f.name != "" {
+		return nil
+	}
+	if f.flags.Changed("namespace") {
+		return errors.New("--namespace is empty: it takes the name of a namespace")
+	}
+	for _, name := range []string{"write", "ttl"} {
+		if f.flags.Changed(name) {
+			return fmt.Errorf("--%s needs --namespace", name)
+		}
+	}
+	return nil
+}
+
+// inNamespace runs a session with a temporary token of the namespace, and revokes the token when the session ends or a signal arrives.
+func (p *program) inNamespace(ctx context.Context, c *config, f *namespaceFlags, client *prompt.Client, session func(context.Context) error) error {
+	secret, err := adminToken(c)
+	if err != nil {
+		return err
+	}
+	admin, err := apiClient(c, secret)
+	if err != nil {
+		return err
+	}
+	defer admin.Close()
+	// A closed terminal or pipe would otherwise end the process before the revocation.
+	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP, syscall.SIGPIPE)
+	defer stop()
+	role := "read-only"
+	if f.write {
+		role = "read-write"
+	}
+	call, cancel := context.WithTimeout(ctx, c.duration("timeout")+temporaryWait)
+	defer cancel()
+	token, err := newTemporaryToken(call, admin, f.name, role, labelCLI, f.ttl)
+	if err != nil {
+		return c.unreached(ctx, fmt.Errorf("create a temporary token in %s: %w", f.name, err))
+	}
+	// The session may be blocked on stdin when a signal arrives, so the revocation doesn't wait for it.
+	revoked := make(chan error, 1)
+	context.AfterFunc(ctx, func() { revoked <- token.revoke(ctx) })
+
+	client.Token, client.Namespace = token.Secret, shown(token.Namespace)
+	until := momentText(*cmp.Or(token.ExpiresAt, &time.Time{}))
+	if p.terminal() != nil && client.Pretty && f.flags.NArg() == 0 {
+		fmt.Fprintf(p.stderr, "Namespace %s, %s, until %s. The audit records this access.\n", token.Namespace, role, until)
+	}
+	err = session(ctx)
+	stop()
+	if failure := <-revoked; failure != nil {
+		fmt.Fprintf(p.stderr, "atoll: the temporary token %s was not revoked, and expires at %s: %v\n", token.ID, until, failure)
+	}
+	return err
+}

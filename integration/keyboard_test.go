@@ -1,0 +1,242 @@
+package integration
+
+import (
+	"bufio"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+var internalText = regexp.MustCompile(`rpc error|code = |desc = |transport:|\b(body|query|path|header)\.[a-zA-Z]|_ms\b|validation failed|expected (number|length|value)|strconv`)
+
+func TestErrorsShowNoInternals(t *testing.T) {
+	t.Parallel()
+	meta := newProcess(t, "meta")
+	meta.start()
+	meta.waitReady()
+	data := meta.joinData("--node-id", "data-1")
+	data.waitReady()
+	meta.createNamespace("acme")
+	meta.mustCLI("backup", "schedule", "--to", t.TempDir())
+	check := func(cases map[string]string) {
+		t.Helper()
+		for line, want := range cases {
+			if _, stderr, err := meta.cli(strings.Fields(line)...); err == nil || internalText.MatchString(stderr) || !strings.Contains(stderr, want) {
+				t.Errorf("atoll %s: %v, stderr %q, want %q", line, err, stderr, want)
+			}
+		}
+	}
+	check(map[string]string{
+		"backup schedule --every 1s":                  "1m to 366d",
+		"backup schedule --keep-daily -1":             "--keep-daily: it takes at least 0",
+		"backup schedule --to nowhere":                "--to: ",
+		"token rotate acme tok_x --overlap 3000h":     "--overlap: it takes at most 90d",
+		"token create acme --ttl 1ns":                 "--ttl is not in the future",
+		"token create acme --idempotency-key short":   "--idempotency-key is 5 bytes long",
+		"group update 1 --failover-after 2h":          "1h",
+		"group update 1 --min-insync 3":               "--min-insync takes",
+		"node invite --role king":                     "--role: it takes one of data, meta, server",
+		"node invite --uses 101":                      "--uses: it takes at most 100",
+		"audit list --last 10001":                     "--last: it takes at most 10000",
+		"ns list --state asleep":                      "--state: it takes one of active",
+		"ns list --label env":                         "--label: it takes key=value",
+		"ns update acme --notify-events Q":            "--notify-events: ",
+		"ns restore acme --at 1m --into acme --yes":   "--into",
+		"cluster update --default-durability paper":   `--default-durability "paper" is unknown`,
+		"ns clone acme " + strings.Repeat("long", 99): "it takes at most 255 characters",
+	})
+	data.kill()
+	check(map[string]string{"lost show data-1": "", "ns unflush acme --list": "", "ns clone acme copy": "", "backup show": ""})
+
+	data.start()
+	data.waitReady()
+	meta.kill()
+	if _, err := data.do(t.Context(), meta.adminToken(), "NAMESPACE", "ADD", "b", "the secret of tenant b"); err == nil || internalText.MatchString(err.Error()) {
+		t.Errorf("NAMESPACE ADD without a metadata node: %v", err)
+	}
+	if log := data.log(); strings.Contains(log, "rpc error") {
+		t.Errorf("the log has gRPC's wording:\n%s", tail(log))
+	}
+}
+
+func exitCodeOf(err error) int {
+	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
+		return exit.ExitCode()
+	}
+	return 0
+}
+
+// operatorCommand prepares an operator's command that a test starts itself.
+func (p *process) operatorCommand(args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(p.t.Context(), atoll(p.t), args...)
+	cmd.Env = environ("ATOLL_ADMIN_ADDR="+p.httpAddr, "ATOLL_DATA_DIR="+p.tokenDir, "ATOLL_RESP_ADDR="+p.respAddr)
+	return cmd
+}
+
+func TestApplyInAPipeline(t *testing.T) {
+	t.Parallel()
+	s, dir := startServer(t), t.TempDir()
+	const fromFile, fromEnv = "existing-secret-in-a-file", "existing-secret-in-a-variable"
+	write := func(name, text string) {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	apply := func(args ...string) (stdout, stderr string, code int) {
+		var out, errs strings.Builder
+		cmd := s.operatorCommand(append([]string{"ns", "apply", "-f", filepath.Join(dir, "tenants.yaml")}, args...)...)
+		cmd.Env, cmd.Stdout, cmd.Stderr = append(cmd.Env, "SHOP_SECRET="+fromEnv), &out, &errs
+		code = exitCodeOf(cmd.Run())
+		if strings.Contains(out.String()+errs.String()+s.log(), "existing-secret") {
+			t.Errorf("%v: a secret was printed or logged: %s %s", args, &out, &errs)
+		}
+		return out.String(), errs.String(), code
+	}
+	write("web.secret", "\ufeff"+fromFile+"\r\n")
+	write("tenants.yaml", "namespaces:\n- name: acme\n  tokens: [{label: web, secret-file: web.secret}, {label: jobs, ttl: 90d}, {label: reports}]\n"+
+		"- name: shop\n  tokens: [{label: web, secret_env: SHOP_SECRET}]\n")
+	if _, stderr, code := apply("--dry-run", "--exit-code"); code != 6 {
+		t.Errorf("a dry run with a difference: exit code %d, %s", code, stderr)
+	}
+	stdout, stderr, code := apply("--yes", "-o", "json")
+	var steps []struct {
+		Applied bool
+		Tokens  []adminapi.CreatedToken
+	}
+	if err := json.Unmarshal([]byte(stdout), &steps); err != nil || code != 0 || len(steps) != 2 || !steps[0].Applied || len(steps[0].Tokens) != 3 {
+		t.Fatalf("%v, exit code %d, %s %s", err, code, stdout, stderr)
+	}
+	jobs := steps[0].Tokens[1]
+	if jobs.Label != "jobs" || jobs.ExpiresAt == nil || int(jobs.ExpiresAt.Sub(jobs.CreatedAt).Hours()/24+0.5) != 90 {
+		t.Errorf("the token with a ttl is %+v", jobs.Token)
+	}
+	for secret, name := range map[string]string{fromFile: "acme", fromEnv: "shop", jobs.Secret: "acme"} {
+		if _, err := s.do(t.Context(), secret, "AUTH", name, secret); err != nil {
+			t.Errorf("a token of %s: %v", name, err)
+		}
+	}
+	if stdout, stderr, code := apply("--dry-run", "--exit-code"); code != 0 || stdout != "nothing to do\n" {
+		t.Errorf("a dry run without a difference: exit code %d, %s %s", code, stdout, stderr)
+	}
+
+	s.mustCLI("token", "revoke", "shop", steps[1].Tokens[0].ID)
+	write("other.secret", "existing-secret-that-changed")
+	write("short.secret", "existing-secret")
+	for _, tt := range [][2]string{
+		{"{name: shop, tokens: [{label: web, secret-env: SHOP_SECRET}]}", `token "web": its secret was revoked`},
+		{"{name: acme, tokens: [{label: web, secret-file: other.secret}]}", `token "web" exists with another secret`},
+		{"{name: new, tokens: [{label: web, secret-file: short.secret}]}", "nothing was changed"},
+		{"{name: new, tokens: [{label: web, secret-file: web.secret}]}", "nothing was changed"},
+		{"{name: new, tokens: [{label: a, secret-file: other.secret}, {label: b, secret-file: other.secret}]}", "the same secret"},
+		{"{name: new, tokens: [{label: web, secret-file: missing}]}", "missing"},
+		{"{name: new, tokens: [{label: web, secret-env: UNSET}]}", "UNSET is not set"},
+		{"{name: new, tokens: [{label: web, secret-env: existing-secret-by-mistake}]}", "name of a variable"},
+		{"{name: new, tokens: [{label: web, secret: existing-secret-inline}]}", "secret-file or secret-env"},
+	} {
+		write("tenants.yaml", "namespaces: ["+tt[0]+"]")
+		if _, stderr, code := apply("--yes"); code != 1 || !strings.Contains(stderr, tt[1]) {
+			t.Errorf("%s: exit code %d, stderr %q, want %q", tt[0], code, stderr, tt[1])
+		}
+	}
+	write("tenants.yaml", "namespaces: [{name: new, tokens: [{label: old, secret-file: short.secret, allow-short: true}, {label: made}]}]")
+	if stdout, stderr, _ := apply("--yes"); !regexp.MustCompile(`\ntoken of new: \S+ read-write atoll_\S+\n    label: "made"\n`).MatchString(stdout) {
+		t.Errorf("the new token's label is missing: %s %s", stdout, stderr)
+	}
+}
+
+func TestCLIInANamespace(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	if _, err := s.do(t.Context(), s.createNamespace("acme"), "SET", "k", "of acme"); err != nil {
+		t.Fatal(err)
+	}
+	for _, tt := range [][2]string{
+		{"--namespace acme GET k", "of acme"}, {"--namespace acme DEL k", "NOPERM"}, {"--namespace acme --write APPEND k !", "8"},
+		{"--namespace nobody GET k", "not found"}, {"--namespace= SET k v", "--namespace is empty"}, {"--write SET k v", "needs --namespace"},
+	} {
+		if out, _ := s.operatorCommand(strings.Fields("cli " + tt[0])...).CombinedOutput(); !strings.Contains(string(out), tt[1]) {
+			t.Fatalf("cli %s printed %q, want %q", tt[0], out, tt[1])
+		}
+	}
+	tokensLeft := func(want int) func(context.Context) error {
+		return func(ctx context.Context) error {
+			if list, err := s.admin().Tokens(ctx, "acme"); err != nil || len(list) != want {
+				return fmt.Errorf("tokens %+v, %w", list, err)
+			}
+			return nil
+		}
+	}
+	if err := tokensLeft(1)(t.Context()); err != nil {
+		t.Error(err)
+	}
+	audit := s.mustCLI("audit", "list", "--namespace", "acme", "--actor", "admin", "--last", "4")
+	for _, want := range []string{"create-token", "revoke-token", "atoll cli", "role_read_only", "role_read_write"} {
+		if !strings.Contains(audit, want) {
+			t.Errorf("%q is missing from the audit:\n%s", want, audit)
+		}
+	}
+
+	for _, signal := range []syscall.Signal{syscall.SIGHUP, syscall.SIGTERM, syscall.SIGKILL} {
+		cmd := s.operatorCommand("cli", "--namespace", "acme")
+		in, _ := cmd.StdinPipe()
+		out, _ := cmd.StdoutPipe()
+		if err := cmd.Start(); err != nil {
+			t.Fatal(err)
+		}
+		_, _ = io.WriteString(in, "PING\n") // a failure shows in the reply
+		if line, err := bufio.NewReader(out).ReadString('\n'); line != "PONG\n" || cmd.Process.Signal(signal) != nil {
+			t.Fatalf("%q, %v", line, err)
+		}
+		if signal != syscall.SIGKILL {
+			s.until("the token is revoked after "+signal.String(), tokensLeft(1))
+		}
+		in.Close()
+		_ = cmd.Wait() // it was signalled
+	}
+	// The token of a killed process expires, is never exported, and is removed by a later session.
+	if out := s.mustCLI("ns", "list", "-o", "yaml"); strings.Contains(out, "atoll cli") {
+		t.Errorf("the temporary token is declared:\n%s", out)
+	}
+	left := regexp.MustCompile(`(tok_\w+) +read-only +atoll cli .*\n`).FindStringSubmatch(s.mustCLI("token", "list", "acme"))
+	if left == nil || strings.Contains(left[0], "never") {
+		t.Fatalf("the killed session left %q", left)
+	}
+	s.until("the token is about to expire", func(context.Context) error {
+		_, _, err := s.cli("token", "update", "acme", left[1], "--expires", "2s")
+		return err
+	})
+	s.until("a later session removes the expired token", func(ctx context.Context) error {
+		return errors.Join(s.operatorCommand("cli", "--namespace", "acme", "PING").Run(), tokensLeft(1)(ctx))
+	})
+}
+
+func TestAuditNamesActorsByLabel(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	made, err := s.admin().CreateToken(t.Context(), "__namespace", adminapi.CreateToken{Role: "operator", Label: "deploy"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.mustCLI("ns", "create", "acme", "--token", made.Token.Secret)
+	for _, state := range []string{"valid", "revoked"} {
+		out := s.mustCLI("audit", "list", "--actor", "deploy", "-o", "json")
+		if strings.Count(out, `"action"`) != 1 || !strings.Contains(out, fmt.Sprintf(`%q: "deploy"`, made.Token.ID)) {
+			t.Errorf("with a %s token: %s", state, out)
+		}
+		if state == "valid" {
+			s.mustCLI("token", "revoke", "__namespace", made.Token.ID)
+		}
+	}
+	s.mustCLI("audit", "verify")
+}
