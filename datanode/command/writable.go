@@ -107,7 +107,7 @@ func (e *Executor) probed(from ForwardSession) ForwardReply {
 	}
 	defer lease.Release()
 	if !lease.Primary() || lease.View().Revision() < from.MinRevision {
-		return ForwardReply{Refused: notPrimary(from)}
+		return ForwardReply{Refused: otherPrimary}
 	}
 	if err := checkWritable(lease, from.NamespaceID); err != nil {
 		return ForwardReply{RESP: []byte("-" + ErrorText(err) + "\r\n")}
