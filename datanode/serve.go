@@ -151,7 +151,7 @@ func (n *Node) Facts() command.Facts {
 	f := command.Facts{
 		NodeID: n.cfg.NodeID, Incarnation: n.identity.Incarnation(), RESPAddr: n.cfg.RESPAddr, ClusterAddr: n.cfg.ClusterAddr,
 		State: stateName(st.State), Note: st.Note, SourceUp: st.SourceUp, Syncing: st.Syncing,
-		ViewAge: n.views.Silence(),
+		ViewAge: n.views.Silence(), Roster: n.member.Roster(),
 	}
 	if !st.Heard.IsZero() {
 		f.LagSeconds = int64(time.Since(st.Heard).Seconds())

@@ -215,7 +215,7 @@ func (m *mixed) finish(old string) {
 	}
 	first.mustCLI("cluster", "update", "--require-token", "on")
 	for _, d := range m.data {
-		if _, err := d.do(m.t.Context(), "", "PING"); err == nil || !strings.HasPrefix(err.Error(), "NOAUTH") {
+		if _, err := d.do(m.t.Context(), "", "GET", "k"); err == nil || !strings.HasPrefix(err.Error(), "NOAUTH") {
 			m.t.Errorf("without a token: %v", err)
 		}
 	}

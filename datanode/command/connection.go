@@ -123,7 +123,7 @@ func hello(c *Ctx) {
 		return
 	}
 	sentinel := c.Session.Peer.Sentinel
-	if !c.Session.grant.Valid() && (!sentinel || c.ex.limits.SentinelToken) {
+	if !c.Session.grant.Valid() && (c.ex.limits.SentinelToken || !sentinel && o.proto == 0) { // Sentinel clients choose their protocol without a token
 		c.Out.Error("NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> " +
 			"AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time")
 		return
@@ -138,7 +138,7 @@ func hello(c *Ctx) {
 	switch {
 	case sentinel:
 		mode, role = "sentinel", ""
-	case !leads(c.lease):
+	case !c.leads():
 		role = "replica"
 	}
 	c.Out.Map(6 + int(bit(role != "")))
@@ -252,7 +252,7 @@ func ping(c *Ctx) {
 	}
 	switch len(c.Args) {
 	case 1:
-		if c.lease.Store().Damaged() != nil {
+		if c.Session.grant.Valid() && c.lease.Store().Damaged() != nil {
 			c.Out.Error(string(errDamaged))
 			return
 		}

@@ -45,6 +45,7 @@ const (
 	errNoCluster  = Error("ERR This instance has cluster support disabled")
 	errPromotion  = Error("TRYAGAIN the group's primary is being moved, nothing was written")
 	errUnheard    = Error("TRYAGAIN this node can't reach its group, which may have another primary by now, nothing was written")
+	errCutOff     = Error("READONLY this node can't reach its group, which may have another primary by now, nothing was written: connect to another node")
 	errDiskFull   = Error("MISCONF the disk is full, writes are refused")
 	errLost       = Error("MISCONF the node's data directory was removed or replaced, writes are refused")
 	errPurged     = Error("ERR the data of this namespace was deleted for good, nothing was written: delete the namespace and create it again")

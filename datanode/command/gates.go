@@ -152,6 +152,9 @@ func checkRole(c *candidate) string {
 }
 
 func checkPrimary(c *candidate) string {
+	if c.ex.placed.standing.cutOff.Load() && c.primary && c.store != nil && lacksLease(c.store) {
+		return c.checkCutOff()
+	}
 	blocks, writes := c.cmd.Blocks(c.args), c.cmd.Flags&(family.FlagWrite|family.FlagWatch) != 0
 	if !c.primary && c.cmd.Flags&family.FlagScript != 0 {
 		writes = c.scriptWrites()

@@ -221,6 +221,9 @@ type Facts struct {
 	LagSeconds int64
 	// Followers are the replicas that follow this node.
 	Followers []FollowerFacts
+	// Roster lists the primary, and then the replicas that are connected to it. On a replica it is the last one that a primary has sent, and empty
+	// if that primary runs an earlier release.
+	Roster []*atollpb.RosterEntry
 }
 
 // FollowerFacts describe one replica that follows this node.

@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
@@ -101,6 +102,7 @@ func TestOracleOfSentinel(t *testing.T) {
 	b := commandtest.New(t)
 	b.Node.OnFacts = func(f *command.Facts) {
 		f.Followers = []command.FollowerFacts{{NodeID: "node at " + replica, RESPAddr: replica}}
+		f.Roster = []*atollpb.RosterEntry{{NodeId: commandtest.NodeID, Serving: true}, {NodeId: "node at " + replica, Serving: true}}
 	}
 	b.Install(t, groupOf(101, primary, primary, replica))
 	atoll := from(t, b, "192.0.2.9:1", true)

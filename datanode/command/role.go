@@ -23,9 +23,19 @@ func roleSpecs() []family.Spec {
 	}}
 }
 
-// leads reports whether clients may take the node for the primary. One that the view has made so may still lack the end of its log, and one that is being
-// replaced answers reads as a replica does.
-func leads(l Lease) bool { return l.Primary() && l.Store().Role() == store.Primary }
+// leads reports whether clients may take the node for the primary. One that the view has made so may still lack the end of its log, one that is being
+// replaced answers reads as a replica does, and one whose lease has expired may have a successor.
+func (c *Ctx) leads() bool {
+	st := c.lease.Store()
+	if !c.lease.Primary() || st.Role() != store.Primary {
+		return false
+	}
+	if !lacksLease(st) {
+		return true
+	}
+	f := c.ex.node.Facts()
+	return !f.leaseExpired(f.NodeID) && !c.ex.placed.standing.cutOff.Load()
+}
 
 func role(c *Ctx) {
 	if c.Session.Peer.Sentinel {
@@ -39,7 +49,7 @@ func role(c *Ctx) {
 		return
 	}
 	f := c.replicationFacts()
-	if !leads(c.lease) {
+	if !c.leads() {
 		host, port := primaryAddress(c.lease)
 		offset := int64(-1) // as in Redis without a connection
 		if f.link() == linkUp {
@@ -95,8 +105,11 @@ func (f *Facts) link() string {
 	return "connect"
 }
 
-// primaryAddress is where clients reach the group's primary; empty when the view has none.
+// primaryAddress is where clients reach the group's primary; empty when the view has none but this node.
 func primaryAddress(l Lease) (host string, port int64) {
+	if l.Primary() {
+		return "", 0
+	}
 	host, text := splitAddress(l.View().Node(l.Group().GetPrimary()).GetRespAddr())
 	port, _ = datatype.ParseInt([]byte(text))
 	return host, port
@@ -110,7 +123,7 @@ func splitAddress(address string) (host, port string) {
 
 func infoReplication(w *infoWriter) {
 	f := w.replicationFacts()
-	if leads(w.lease) {
+	if w.leads() {
 		w.line("role", "master")
 		w.line("connected_slaves", len(f.Followers))
 		for i, s := range f.Followers {

@@ -21,7 +21,7 @@ import (
 // Most clients have a password of its own for the Sentinel, and none by default. So who asks needs no token, unless Limits.SentinelToken is set, and is
 // told the addresses that clients use anyway. Everything else in the replies is made up, or the same for all.
 
-// errNoMaster is Sentinel's for a name that it doesn't know. Here it says that the group has no primary yet.
+// errNoMaster is Sentinel's for a name that it doesn't know. Here it says that the group has no primary that this node can vouch for.
 const errNoMaster = Error("ERR No such master with that name")
 
 // downAfter is after how long a silent node is called down, in seconds.
@@ -66,17 +66,17 @@ func (e *Executor) masterNames(v *tenant.View, namespace uint64) []string {
 	return names
 }
 
-// sentinelAddress answers nil where there is no primary, as Sentinel does for a name that it doesn't know.
+// sentinelAddress answers nil where no primary is known, as Sentinel does for a name that it doesn't know. Clients then ask their next Sentinel.
 func sentinelAddress(c *Ctx) {
 	c.called(c.Args[2])
-	host, port := splitAddress(c.lease.View().Node(c.lease.Group().GetPrimary()).GetRespAddr())
-	if host == "" {
+	primary := c.instances().primary
+	if primary == nil {
 		c.Out.NullArray()
 		return
 	}
 	c.Out.Array(2)
-	c.Out.BulkString(host)
-	c.Out.BulkString(port)
+	c.Out.BulkString(primary.host)
+	c.Out.BulkString(primary.port)
 }
 
 // sentinelMasters is refused to StackExchange.Redis where it looks for a server: it takes whoever has an answer for a Sentinel, which has no data.
@@ -117,14 +117,18 @@ func sentinelReplicas(c *Ctx) {
 	}
 	c.Out.Array(len(g.replicas))
 	for _, i := range g.replicas {
+		link := "ok"
+		if i.down() {
+			link = "err"
+		}
 		i.describe("slave", i.address()).and(
-			"master-link-down-time", 0, "master-link-status", "ok", "master-host", g.primary.host, "master-port", g.primary.port,
+			"master-link-down-time", 0, "master-link-status", link, "master-host", g.primary.host, "master-port", g.primary.port,
 			"slave-priority", 100, "slave-repl-offset", 0, "replica-announced", 1,
 		).write(c.Out)
 	}
 }
 
-// sentinelOthers names the nodes' addresses for clients, since these answer SENTINEL too: whatever port this was asked on.
+// sentinelOthers names the other nodes by the kind of port that this one was asked on. A node without a Sentinel port answers on its port for data.
 func sentinelOthers(c *Ctx) {
 	g := c.named()
 	if g == nil {
@@ -133,6 +137,14 @@ func sentinelOthers(c *Ctx) {
 	others := g.others()
 	if c.Session.isStackExchange() { // which would find databases there
 		others = nil
+	}
+	if c.Session.Peer.Sentinel && len(g.roster) > 0 {
+		others = slices.DeleteFunc(others, func(i *instance) bool { return i.entry == nil }) // it is down, and its port unknown
+		for _, i := range others {
+			if address := i.entry.GetSentinelAddr(); address != "" {
+				i.host, i.port = splitAddress(address)
+			}
+		}
 	}
 	c.Out.Array(len(others))
 	for _, i := range others {
@@ -143,12 +155,12 @@ func sentinelOthers(c *Ctx) {
 
 // sentinelQuorum goes by the metadata nodes, of which a majority moves the primary.
 func sentinelQuorum(c *Ctx) {
-	if c.named() == nil {
-		return
-	}
 	if c.ex.node.Facts().ViewAge > quorumSilence {
 		c.Out.Error("NOQUORUM 0 usable Sentinels. Not enough available Sentinels to reach the specified quorum for this master. " +
 			"Not enough available Sentinels to reach the majority and authorize a failover")
+		return
+	}
+	if c.named() == nil {
 		return
 	}
 	c.Out.Simple(fmt.Sprintf("OK %d usable Sentinels. Quorum and failover authorization can be reached", len(c.lease.View().Cluster().GetMetadataNodes())))
@@ -170,34 +182,48 @@ func (c *Ctx) named() *instances {
 
 // instances are the group's nodes that clients can reach.
 type instances struct {
-	primary  *instance // nil: there is none
+	primary  *instance // nil: there is none, or it may have been replaced
 	self     string    // id of this node
 	replicas []*instance
+	roster   []*atollpb.RosterEntry
 }
 
 // instance is a node as a Sentinel sees it.
 type instance struct {
 	id, host, port string
 	run            string
-	silent         int64 // seconds since it was last heard; -1: it isn't connected
+	silent         int64                // seconds since it was last heard; -1: it isn't connected, or doesn't serve
+	entry          *atollpb.RosterEntry // nil: it isn't in the roster
 }
 
-// instances looks at the group. A node knows how its own stream does, and the primary all of them; of the rest it hopes for the best.
-func (c *Ctx) instances() *instances {
-	f, group, primary := c.ex.node.Facts(), c.lease.Group(), c.lease.Primary()
-	g := &instances{self: f.NodeID}
-	g.primary = newInstance(c.lease.View().Node(group.GetPrimary()))
-	if g.primary != nil && !primary && !f.SourceUp {
+func (c *Ctx) instances() *instances { return c.ex.instancesIn(c.lease.View(), c.lease.Group()) }
+
+// instancesIn looks at a group. The primary knows which nodes serve, and tells its replicas.
+func (e *Executor) instancesIn(v *tenant.View, group *atollpb.Group) *instances {
+	f := e.node.Facts()
+	g := &instances{self: f.NodeID, roster: f.Roster}
+	leads := group.GetPrimary() == f.NodeID
+	linked := leads || f.SourceUp && f.LagSeconds < downAfter
+	current := f.hasRosterOf(group.GetPrimary())
+	// A node that hears neither of a primary nor of the metadata service wouldn't learn of a failover.
+	isolated := f.ViewAge > quorumSilence && (!linked || leads && !current)
+	leaseless := linked && f.leaseExpired(group.GetPrimary()) || leads && e.placed.standing.cutOff.Load()
+	if !isolated && !leaseless {
+		g.primary = g.instance(v.Node(group.GetPrimary()))
+	}
+	if g.primary != nil && !linked {
 		g.primary.silent = f.LagSeconds
 	}
 	for _, id := range group.GetReplicas() {
-		i := newInstance(c.lease.View().Node(id))
+		i := g.instance(v.Node(id))
 		if i == nil {
 			continue
 		}
-		if at := slices.IndexFunc(f.Followers, func(s FollowerFacts) bool { return s.NodeID == id && !s.Copying }); at >= 0 {
-			i.silent = f.Followers[at].LagSeconds
-		} else if primary || id == f.NodeID && !f.SourceUp {
+		serving := i.entry.GetServing()
+		if !current { // the primary is new, or of an earlier release
+			serving = id == f.NodeID || slices.Contains(group.GetInSync(), id)
+		}
+		if !linked || !serving {
 			i.silent = -1
 		}
 		g.replicas = append(g.replicas, i)
@@ -205,12 +231,28 @@ func (c *Ctx) instances() *instances {
 	return g
 }
 
-func newInstance(n *atollpb.Node) *instance {
+func (f *Facts) hasRosterOf(primary string) bool {
+	return len(f.Roster) > 0 && f.Roster[0].GetNodeId() == primary
+}
+
+// leaseExpired reports whether the last word of a primary, which may be this node, is that its lease has expired.
+func (f *Facts) leaseExpired(primary string) bool {
+	return f.hasRosterOf(primary) && !f.Roster[0].GetServing()
+}
+
+// instance returns nil for a node without an address for clients.
+func (g *instances) instance(n *atollpb.Node) *instance {
 	host, port := splitAddress(n.GetRespAddr())
 	if host == "" {
 		return nil
 	}
-	return &instance{id: n.GetId(), host: host, port: port, run: runID(n.GetId())}
+	i := &instance{id: n.GetId(), host: host, port: port, run: runID(n.GetId())}
+	for _, entry := range g.roster { // a node that has just reconnected may be there twice
+		if entry.GetNodeId() == i.id && !i.entry.GetServing() {
+			i.entry = entry
+		}
+	}
+	return i
 }
 
 // runID has the form of Redis' ids, which some clients expect, and tells nothing else.

@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -68,7 +69,10 @@ func TestSentinelWithoutToken(t *testing.T) {
 	if got := answer(t, c, "SENTINEL", "replicas", "x").List; len(got) != 2 || got[1].List[3].Text != "fd00::3" {
 		t.Errorf("replicas: %v", got)
 	}
-	for _, line := range []string{"PING", "GET k", "INFO", "ROLE", "CLIENT ID", "SUBSCRIBE news", "SUBSCRIBE +switch-master news", "PSUBSCRIBE *", "UNSUBSCRIBE"} {
+	for _, line := range []string{
+		"PING hi", "GET k", "INFO", "ROLE", "CLIENT ID", "CLIENT LIST", "CLIENT TRACKING ON", "SUBSCRIBE news", "SUBSCRIBE +switch-master news", "PSUBSCRIBE n*",
+		"PSUBSCRIBE * n*", "PUBSUB CHANNELS", "UNSUBSCRIBE",
+	} {
 		same(t, c, line, noAuth)
 	}
 	same(t, c, "SUBSCRIBE +switch-master", "array of 3\n  \"subscribe\"\n  \"+switch-master\"\n  (integer) 1")
@@ -97,8 +101,10 @@ func TestSentinelToken(t *testing.T) {
 		c := from(t, b, "192.0.2.9:1", sentinel)
 		same(t, c, "SENTINEL get-master-addr-by-name x", noAuth)
 		same(t, c, "SUBSCRIBE +switch-master", noAuth)
-		if got := answer(t, c, "HELLO"); got.Kind != '-' {
-			t.Errorf("HELLO: %v", got)
+		for _, line := range []string{"HELLO", "HELLO 3", "PING", "PSUBSCRIBE *", "CLIENT SETNAME x"} {
+			if got := answer(t, c, strings.Fields(line)...); !strings.HasPrefix(got.Text, "NOAUTH") {
+				t.Errorf("%s: %v", line, got)
+			}
 		}
 		same(t, c, "AUTH "+commandtest.AReadSecret, "OK")
 		same(t, c, "SENTINEL get-master-addr-by-name x", "array of 2\n  \"127.0.0.1\"\n  \"6379\"")
@@ -203,6 +209,57 @@ func TestSentinelTellsOfReplicas(t *testing.T) {
 		got := heard(c.session)
 		if channel, text, _ := strings.Cut(step.want, " "); !strings.Contains(got, channel) || !strings.Contains(got, text) || (step.want == "") != (got == "") {
 			t.Errorf("with %v: %q, want %q", step.nodes, got, step.want)
+		}
+	}
+}
+
+// TestStrangersLearnNothing: the commands that need no token tell nothing of tenants' messages, or of the node's disk.
+func TestStrangersLearnNothing(t *testing.T) {
+	b := commandtest.New(t)
+	c := from(t, b, "192.0.2.9:1", false)
+	answer(t, c, "HELLO", "3")
+	if got := answer(t, c, "PSUBSCRIBE", "*"); got.Kind == '-' {
+		t.Fatal(got)
+	}
+	for _, secret := range []string{commandtest.AWriteSecret, commandtest.DefaultSecret, commandtest.AdminSecret} {
+		expect(t, b, b.Session(t, secret), "PUBLISH news secret", ":0", "PUBLISH +switch-master forged", ":0")
+	}
+	if got := heard(c.session); got != "" {
+		t.Errorf("it is sent %q", got)
+	}
+	b.Node.Data.NoteDamage(store.Damage{Err: store.ErrDamage})
+	same(t, c, "PING", "PONG")
+}
+
+// TestReplicaAsSentinel: a replica names only the nodes that it has reason to believe in.
+func TestReplicaAsSentinel(t *testing.T) {
+	roster := func(primary, other bool) []*atollpb.RosterEntry {
+		return []*atollpb.RosterEntry{{NodeId: "node at " + nodeA, Serving: primary}, {NodeId: commandtest.NodeID, Serving: true}, {NodeId: "node at " + nodeC, Serving: other}}
+	}
+	for name, tt := range map[string]struct {
+		facts command.Facts
+		up    int // replicas; -1: no primary is named
+	}{
+		"all serve":                      {command.Facts{SourceUp: true, Roster: roster(true, true)}, 2},
+		"the other replica loads":        {command.Facts{SourceUp: true, Roster: roster(true, false)}, 1},
+		"the other replica is gone":      {command.Facts{SourceUp: true, Roster: roster(true, true)[:2]}, 1},
+		"the primary sends no roster":    {command.Facts{SourceUp: true}, 1},
+		"the metadata service is silent": {command.Facts{SourceUp: true, Roster: roster(true, true), ViewAge: time.Minute}, 2},
+		"the primary is silent":          {command.Facts{Roster: roster(true, true)}, 0},
+		"both are silent":                {command.Facts{Roster: roster(true, true), ViewAge: time.Minute}, -1},
+		"the primary has no lease":       {command.Facts{SourceUp: true, Roster: roster(false, true)}, -1},
+	} {
+		b := commandtest.New(t)
+		b.Install(t, groupOf(101, nodeB, nodeA, nodeB, nodeC))
+		b.Node.OnFacts = func(f *command.Facts) {
+			f.SourceUp, f.Roster, f.ViewAge = tt.facts.SourceUp, tt.facts.Roster, tt.facts.ViewAge
+		}
+		c, up := from(t, b, "192.0.2.9:1", false), -1
+		if len(answer(t, c, "SENTINEL", "get-master-addr-by-name", "x").List) > 0 {
+			up = 2 - strings.Count(answer(t, c, "SENTINEL", "replicas", "x").String(), "s_down")
+		}
+		if up != tt.up {
+			t.Errorf("%s: %d replicas are offered, want %d", name, up, tt.up)
 		}
 	}
 }

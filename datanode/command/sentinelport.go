@@ -27,18 +27,26 @@ func checkPort(c *candidate) string {
 	return ""
 }
 
-// openToStrangers reports whether a command of tenants is also for who has no token, since clients need it beside SENTINEL to follow the primary.
+// openToStrangers reports whether a command of tenants is also for who has no token, since clients need it beside SENTINEL to follow the primary. On
+// a port for data these are only the commands that a client sends before its first question, and fails without. Subscriptions get Sentinel's events alone.
 func (c *candidate) openToStrangers() bool {
 	if c.ex.limits.SentinelToken {
 		return false
 	}
+	ownPort := c.session.Peer.Sentinel
 	switch c.cmd.full {
-	case "subscribe", "psubscribe":
-		return c.session.Peer.Sentinel || ofEvents(c.args[1:])
-	case "ping", "unsubscribe", "punsubscribe":
-		return c.session.Peer.Sentinel || c.session.Subscribed()
-	case "info", "role", "client|id", "client|getname", "client|setname", "client|setinfo", "client|no-evict", "client|no-touch", "client|tracking":
-		return c.session.Peer.Sentinel
+	case "subscribe":
+		return ownPort || ofEvents(c.args[1:])
+	case "psubscribe":
+		return ownPort || ofEvents(c.args[1:]) || len(c.args) == 2 && is(c.args[1], "*")
+	case "ping":
+		return ownPort || len(c.args) == 1 || c.session.Subscribed()
+	case "unsubscribe", "punsubscribe":
+		return ownPort || c.session.Subscribed()
+	case "client|setname", "client|setinfo":
+		return true
+	case "info", "role", "client|id", "client|getname", "client|no-evict", "client|no-touch", "client|tracking":
+		return ownPort
 	}
 	return false
 }

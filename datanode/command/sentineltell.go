@@ -110,18 +110,26 @@ func (c *Ctx) called(name []byte) {
 	c.ex.stranger(c.Session).names.note(name)
 }
 
-// places is where clients reach the nodes of a group.
+// places is what TellPlaces remembers between two calls.
 type places struct {
-	primary  string
-	replicas []string
+	told     topology
+	standing standing
 }
 
-func placesIn(v *tenant.View) (p places) {
-	g := v.GroupOf(0)
-	p.primary = v.Node(g.GetPrimary()).GetRespAddr()
-	for _, id := range g.GetReplicas() {
-		if address := v.Node(id).GetRespAddr(); address != "" {
-			p.replicas = append(p.replicas, address)
+// topology is where clients reach the nodes of a group.
+type topology struct {
+	primary  string
+	replicas []string
+	down     []string // of the replicas
+}
+
+func (e *Executor) topologyIn(v *tenant.View) (p topology) {
+	group := v.GroupOf(0)
+	p.primary = v.Node(group.GetPrimary()).GetRespAddr()
+	for _, i := range e.instancesIn(v, group).replicas {
+		p.replicas = append(p.replicas, i.address())
+		if i.down() {
+			p.down = append(p.down, i.address())
 		}
 	}
 	return p
@@ -131,7 +139,7 @@ func placesIn(v *tenant.View) (p places) {
 type event struct{ channel, text string }
 
 // since returns what a Sentinel would say of a change, to clients that have the name for the primary.
-func (p *places) since(old *places, name string) (list []event) {
+func (p *topology) since(old *topology, name string) (list []event) {
 	replica := func(channel, address string) {
 		list = append(list, event{channel, "slave " + address + " " + spaced(address) + " @ " + name + " " + spaced(p.primary)})
 	}
@@ -140,8 +148,13 @@ func (p *places) since(old *places, name string) (list []event) {
 		list = append(list, event{"+switch-master", name + " " + spaced(old.primary) + " " + spaced(p.primary)})
 	}
 	for _, address := range p.replicas {
-		if moved || !slices.Contains(old.replicas, address) {
+		switch down, was := slices.Contains(p.down, address), slices.Contains(old.down, address); {
+		case moved || !slices.Contains(old.replicas, address):
 			replica("+slave", address)
+		case down && !was:
+			replica("+sdown", address)
+		case was && !down:
+			replica("-sdown", address)
 		}
 	}
 	for _, address := range old.replicas {
@@ -158,18 +171,22 @@ func spaced(address string) string {
 	return host + " " + port
 }
 
-// TellPlaces tells who listens for that where the primary and the replicas are in a new view, if that has changed. One goroutine calls it, with newer views
-// each time.
+// TellPlaces tells clients what has changed about the primary and the replicas: by messages to those that listen, and by closing the connections of
+// those that should go elsewhere. One goroutine calls it, with each newer view and about once a second.
 func (e *Executor) TellPlaces(v *tenant.View) {
-	if v == nil {
-		return
+	if v != nil {
+		e.publishChanges(v)
+		e.sendClientsAway()
 	}
-	now, old := placesIn(v), e.placed
+}
+
+func (e *Executor) publishChanges(v *tenant.View) {
+	now, old := e.topologyIn(v), e.placed.told
 	if now.primary == "" {
 		return
 	}
-	e.placed = now
-	if old.primary == "" || old.primary == now.primary && slices.Equal(old.replicas, now.replicas) {
+	e.placed.told = now
+	if old.primary == "" || old.primary == now.primary && slices.Equal(old.replicas, now.replicas) && slices.Equal(old.down, now.down) {
 		return
 	}
 	e.stats.namespaces.Range(func(_, found any) bool {
@@ -188,7 +205,7 @@ func (e *Executor) TellPlaces(v *tenant.View) {
 	}
 }
 
-func (e *Executor) tellPlaces(h *hub, names []string, old, now *places) {
+func (e *Executor) tellPlaces(h *hub, names []string, old, now *topology) {
 	for _, name := range names {
 		for _, ev := range now.since(old, name) {
 			receivers, _ := h.send(&Message{Channel: []byte(ev.channel), Payload: []byte(ev.text)}, e.cutSlow)

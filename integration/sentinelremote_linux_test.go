@@ -1,0 +1,153 @@
+package integration
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// handshakes are the commands that clients without a Sentinel password send to a Sentinel, one connection to a row, as their sources of August 2026 have it.
+var handshakes = map[string][]string{
+	"Lettuce":               {"HELLO 3", "CLIENT SETINFO lib-name Lettuce", "CLIENT SETINFO lib-ver 7.0.0", "SENTINEL get-master-addr-by-name mymaster"},
+	"Lettuce with RESP2":    {"PING", "CLIENT SETNAME app", "SENTINEL get-master-addr-by-name mymaster"},
+	"Lettuce's topology":    {"HELLO 3 SETNAME app", "SENTINEL master mymaster", "SENTINEL replicas mymaster"},
+	"Lettuce's listener":    {"HELLO 3", "PSUBSCRIBE *"},
+	"ioredis":               {"HELLO 3", "CLIENT SETINFO LIB-VER 6.0.0", "CLIENT SETINFO LIB-NAME ioredis", "sentinel get-master-addr-by-name mymaster", "sentinel sentinels mymaster"},
+	"ioredis for a replica": {"HELLO 3", "sentinel slaves mymaster"},
+	"ioredis's listener":    {"HELLO 3", "subscribe +switch-master"},
+	"node-redis":            {"HELLO 3", "CLIENT SETINFO LIB-VER 6.0.0", "SENTINEL SENTINELS mymaster", "SENTINEL MASTER mymaster", "SENTINEL REPLICAS mymaster"},
+	"node-redis with RESP2": {"CLIENT SETNAME app", "SENTINEL MASTER mymaster"},
+	"node-redis's listener": {"HELLO 3", "psubscribe switch-master [-+]sdown +slave +sentinel [-+]odown +slave-reconf-done"},
+	"Redisson":              {"CLIENT SETNAME app", "PING", "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster", "SENTINEL SLAVES mymaster", "SENTINEL SENTINELS mymaster", "PING"},
+	"Redisson with RESP3":   {"HELLO 3", "PING", "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster"},
+}
+
+// TestSentinelFromAnotherMachine has clients without a Sentinel password connect to a primary on another machine, and leave it when it is cut off.
+func TestSentinelFromAnotherMachine(t *testing.T) {
+	t.Parallel()
+	needProgram(t, "redis-server")
+	if !inOwnNetwork(t) {
+		return
+	}
+	far := newFarMachine(t)
+	g, at := startAcross(t, far)
+	at.tenant = &redis.Options{Username: "shop", Password: g.meta.createNamespace("shop")}
+	g.settled()
+	oracle := startSentinelOn(t, far)
+	t.Run("handshakes", func(t *testing.T) {
+		for name, lines := range handshakes {
+			replayHandshake(t, name, lines, oracle, at.resp[0], at.own[0])
+		}
+	})
+	t.Run("other Sentinels", func(t *testing.T) {
+		for _, ports := range [][]string{at.resp, at.own} {
+			for i, addr := range ports {
+				awaitInstances(g.nodes[i], addr, "SENTINELS", slices.Delete(slices.Clone(ports), i, i+1)...)
+			}
+		}
+	})
+	t.Run("cut off", func(t *testing.T) { followFromCutOff(t, far, g, at) })
+}
+
+// startSentinelOn starts Redis' Sentinel on the far machine. The primary that it looks after needn't exist.
+func startSentinelOn(t *testing.T, far *farMachine) string {
+	t.Helper()
+	addr, conf := addrAt(t, farClients), filepath.Join(t.TempDir(), "sentinel.conf")
+	_, port, _ := net.SplitHostPort(addr)
+	primary := strings.Replace(addrAt(t, farClients), ":", " ", 1)
+	must(t, os.WriteFile(conf, fmt.Appendf(nil, "bind %s\nport %s\nsentinel monitor mymaster %s 2\nsentinel down-after-milliseconds mymaster 3600000\n", farClients, port, primary), 0o600))
+	cmd := exec.CommandContext(t.Context(), far.program("redis-server"), conf, "--sentinel", "--dir", filepath.Dir(conf))
+	must(t, cmd.Start())
+	t.Cleanup(func() { _ = cmd.Wait() }) // the context has killed it
+	waitFor(t, func() bool {
+		_, err := askAt(addr, "PING")
+		return err == nil
+	})
+	return addr
+}
+
+// replayHandshake requires no error, and replies of the same types as Redis' Sentinel gives.
+func replayHandshake(t *testing.T, name string, lines []string, oracle string, addrs ...string) {
+	t.Helper()
+	want, err := askAt(oracle, lines...)
+	must(t, err)
+	for _, addr := range addrs {
+		got, err := askAt(addr, lines...)
+		must(t, err)
+		for i, line := range lines {
+			newer := strings.HasPrefix(line, "CLIENT SETINFO") // than Redis 7.0
+			if got[i].Kind == '-' || got[i].Kind != want[i].Kind && !newer {
+				t.Errorf("%s at %s: %s is answered with\n%s\nand by Redis with\n%s", name, addr, line, got[i], want[i])
+			}
+		}
+	}
+}
+
+// followFromCutOff cuts the primary off under clients that know no other Sentinel than it, or ask it first.
+func followFromCutOff(t *testing.T, far *farMachine, g *members, at sentinels) {
+	old := g.nodes[0]
+	if g.settled() != 0 { // a stall has moved the primary
+		g.meta.handTo(g.ids[0])
+		g.settled()
+	}
+	clients := []follower{goRedisFollower(t, "go-redis", at.resp[:1], at.tenant), rueidisFollower(t, "rueidis", at.own[:1], at.tenant, "")}
+	if has(t, "python3-redis", pythonHas("redis")...) {
+		clients = append(clients, follower{"redis-py", startDialogue(t, at.environ(at.resp), python, programs+"/sentinel.py").ask})
+	}
+	for _, f := range clients {
+		must(t, f.set("before"))
+	}
+	idle := openSession(t, old.respAddr, "AUTH "+at.tenant.Password)
+	listener := openSession(t, old.respAddr, "SUBSCRIBE +switch-master")
+
+	far.cutOff()
+	next := g.nodes[g.await("seeing another primary", func(s adminapi.GroupStatus) bool { return s.Primary != g.ids[0] })]
+	for _, addr := range []string{at.resp[0], at.own[0]} {
+		awaitInstances(old, addr, "MASTERS")
+	}
+	old.until("answering", func(context.Context) error {
+		got, err := askAt(old.respAddr, "AUTH "+at.tenant.Password, "SENTINEL get-master-addr-by-name x", "SENTINEL master x", "ROLE", "INFO replication", "HELLO 2")
+		if err != nil { // it may have closed the connection
+			return err
+		}
+		if text := fmt.Sprint(got[3:]); got[1].Kind != '_' || got[2].Kind != '-' || strings.Contains(text, `"master"`) || !strings.Contains(text, "role:slave") {
+			t.Errorf("the former primary says %v", got)
+		}
+		return nil
+	})
+	awaitClosed(t, "an idle client", idle)
+	awaitClosed(t, "a listener for +switch-master", listener)
+	for _, line := range []string{"SET k v", "GET k"} {
+		c := openSession(t, old.respAddr, "AUTH "+at.tenant.Password)
+		if got, err := c.do(strings.Fields(line)...); err != nil || !strings.HasPrefix(got[0], "-READONLY") {
+			t.Errorf("%s at the former primary: %q, %v", line, got, err)
+		}
+		awaitClosed(t, "a client that was refused", c)
+	}
+	for _, f := range clients {
+		if err := f.set(f.name); err != nil {
+			t.Errorf("%s: %v", f.name, err)
+		}
+		waitFor(t, func() bool {
+			n, _ := next.do(t.Context(), at.tenant.Password, "EXISTS", f.name)
+			return n == int64(1)
+		})
+	}
+
+	far.reconnect()
+	old.until("forwarding writes", func(ctx context.Context) error {
+		_, err := old.do(ctx, at.tenant.Password, "SET", "k", "v")
+		return err
+	})
+	awaitInstances(old, old.respAddr, "MASTERS", next.respAddr)
+}
