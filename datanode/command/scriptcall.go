@@ -103,7 +103,7 @@ func (c *Ctx) runScript(x *script.Execution) {
 		x.Script.SetAlone()
 		again = true
 	}
-	if !again { // else the next try is shown and charged
+	if !again && !moves(err) { // else the next try is shown and charged
 		h.trace.flush(c)
 		if c.Session.rules != nil {
 			c.chargeScript(h.cost, c.Out.Len()-from)
@@ -330,6 +330,8 @@ func (h *scriptCall) Goes(on time.Duration) error {
 	case on > c.ex.limits.ScriptTime:
 		c.ex.log.Warn("ended a script that ran for longer than script-time", "namespace_id", c.Session.stats.id, "sha", h.script.SHA)
 		return errScriptTime
+	case on > scriptPatience && c.lease.Primary() && c.lease.Store().Awaited():
+		return store.ErrQuiesced // the run is held and executed again, as any write at a change of the primary
 	case on > scriptPatience && c.Tx.Awaited():
 		return errScriptAwaited
 	}

@@ -1,0 +1,36 @@
+package command_test
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// A long script makes way when the primary stops taking writes, and is executed again afterwards like any other write. Only that try is charged.
+func TestLongScriptSurvivesAChangeOfRole(t *testing.T) {
+	b := commandtest.NewWith(t, command.All(), command.Limits{ForwardWrites: true, HoldTimeout: time.Hour, ScriptTime: time.Hour})
+	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, b.Session(t, commandtest.AdminSecret), "CONFIG SET busy-reply-threshold 5", "+OK")
+	bound(t, b, &atollpb.Limits{OutBytesPerSecond: hard(100_000)})
+	done := make(chan string, 1)
+	go func() {
+		done <- b.Do(t, s, "EVAL", "redis.call('SET', 'k', string.rep('v', 1e6)) for i=1,7 do redis.call('GET', 'k') end while true do end", "1", "k")
+	}()
+	until := func(want string, words ...string) {
+		for len(done) == 0 && !strings.HasPrefix(b.Do(t, other, words...), want) {
+			time.Sleep(time.Millisecond)
+		}
+	}
+	until("-BUSY ", "EXISTS", "k")
+	b.Node.Data.Stop(store.Quiesced)
+	b.Node.Data.Resume()
+	until("+OK", "SCRIPT", "KILL")
+	if got := <-done; !strings.HasPrefix(got, "-ERR Script killed by user") {
+		t.Errorf("the script answered %q", got)
+	}
+}
