@@ -177,6 +177,8 @@ func (w *world) furnish(op *huma.Operation, path string) string {
 	switch {
 	case strings.Contains(path, "tokens"):
 		id = token.ID
+	case op.OperationID == "restore-lost-writes":
+		w.must(&raftfsm.CreateNamespace{Name: "acme-lost"})
 	case strings.Contains(path, "backups"):
 		w.scheduleBackups()
 	case strings.Contains(path, "groups"):
