@@ -2,9 +2,11 @@ package command
 
 import (
 	"bytes"
+	"errors"
 
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/script"
+	"github.com/tidwall/redcon"
 )
 
 // scriptSources rewrites the calls of scripts in one batch or transaction that a replica forwards. Every node has its own cache of scripts, and a client's
@@ -58,6 +60,25 @@ func (f *scriptSources) rewrite(cmd *command, args [][]byte) ([][]byte, error) {
 		return nil, err
 	}
 	return append([][]byte{[]byte(name), []byte(text)}, args[2:]...), nil
+}
+
+// batch rewrites the first of the planned commands, as many as the budget has room for. The error is why the next one is missing.
+func (f *scriptSources) batch(plan []planned, cmds []redcon.Command) ([][][]byte, error) {
+	calls := make([][][]byte, 0, len(cmds))
+	for i := range cmds {
+		args, err := f.rewrite(plan[i].cmd, cmds[i].Args)
+		if err != nil {
+			return calls, err
+		}
+		calls = append(calls, args)
+	}
+	return calls, nil
+}
+
+// isOverBudget reports whether the memory budget has refused something.
+func isOverBudget(err error) bool {
+	_, refused := errors.AsType[*budget.Error](err)
+	return refused
 }
 
 func (f *scriptSources) text(name []byte) (text string, ok bool) {

@@ -1,0 +1,81 @@
+package integration
+
+import (
+	"context"
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+)
+
+func wantErrorCode(t *testing.T, what string, err error, code string) {
+	t.Helper()
+	if err == nil || !strings.HasPrefix(err.Error(), code) {
+		t.Errorf("%s: error %v, want %s", what, err, code)
+	}
+}
+
+// What SCRIPT LOAD and SCRIPT FLUSH do on a replica decides about its EVALSHA, although the primary runs the script.
+func TestScriptCacheOfAReplica(t *testing.T) {
+	t.Parallel()
+	primary := startServer(t)
+	primary.keepPrimary()
+	replica := primary.joinData("--memory", "256MiB")
+	replica.waitReady()
+	ctx, c := t.Context(), replica.redis(primary.createNamespace("acme"))
+	replica.until("a forwarded write", func(ctx context.Context) error { return c.Set(ctx, "k", 0, 0).Err() })
+	const text = "return redis.call('INCR', KEYS[1])"
+	keys, sha := []string{"k"}, c.ScriptLoad(ctx, text).Val()
+	must(t, c.EvalSha(ctx, sha, keys).Err())
+	must(t, c.ScriptFlush(ctx).Err())
+	wantErrorCode(t, "EVALSHA after SCRIPT FLUSH", c.EvalSha(ctx, sha, keys).Err(), "NOSCRIPT")
+
+	reader := c.ScriptLoad(ctx, "return redis.call('GET', KEYS[1])").Val()
+	tx := c.TxPipeline()
+	unknown, read := tx.EvalSha(ctx, sha, keys), tx.EvalShaRO(ctx, reader, keys)
+	tx.ScriptLoad(ctx, text)
+	loaded := tx.EvalSha(ctx, sha, keys)
+	_, _ = tx.Exec(ctx) // each command's own error is checked
+	wantErrorCode(t, "an unknown script in a transaction", unknown.Err(), "NOSCRIPT")
+	if read.Val() != "1" || loaded.Val() != int64(2) {
+		t.Errorf("known scripts in a transaction: %v and %v", read, loaded)
+	}
+}
+
+func TestLoadedScriptsOutliveOneOffScripts(t *testing.T) {
+	t.Parallel()
+	p := startServer(t, "--memory", "256MiB")
+	ctx, c := t.Context(), p.redis(p.createNamespace("acme"))
+	sha := c.ScriptLoad(ctx, "return 'loaded'").Val()
+	_, err := c.Pipelined(ctx, func(pipe redis.Pipeliner) error {
+		for i := range 10_100 {
+			pipe.Eval(ctx, fmt.Sprint("return ", i), nil)
+		}
+		return nil
+	})
+	must(t, err)
+	for i := 0; err == nil && i < 100; i++ {
+		err = c.ScriptLoad(ctx, fmt.Sprint("return ", i, " --", strings.Repeat("x", 1<<20))).Err()
+	}
+	wantErrorCode(t, "SCRIPT LOAD of 100 MiB", err, "LIMIT memory")
+	if got, err := c.EvalSha(ctx, sha, nil).Text(); got != "loaded" {
+		t.Errorf("the first script: %q, %v", got, err)
+	}
+}
+
+// A reply that names one string or table many times is refused with an error, and the script's writes are dropped.
+func TestScriptReplyIsBounded(t *testing.T) {
+	t.Parallel()
+	p := startServer(t, "--memory", "256MiB")
+	ctx, c := t.Context(), p.redis(p.createNamespace("acme"))
+	for _, text := range []string{
+		"local s,t=('x'):rep(1e6),{} for i=1,1000 do t[i]=s end return t",
+		"local t={('x'):rep(1e3)} for i=1,20 do t={t,t} end return t",
+	} {
+		err := c.Eval(ctx, "redis.call('SET',KEYS[1],1) "+text, []string{"k"}).Err()
+		if wantErrorCode(t, text, err, "LIMIT"); c.Exists(ctx, "k").Val() != 0 {
+			t.Errorf("%s: the script's write was kept", text)
+		}
+	}
+}
