@@ -423,10 +423,17 @@ var plantedBugs = []bug{
 		panic(store.Refusal{Err: err})`},
 	}},
 	{"script/samewords", "a command's words are where those of the one before it were", "datanode/command TestScriptWords", "", []edit{
-		{"datanode/script/redis.go", `if cap(s.text)-len(s.text) < size {`, `if planted {
-		s.text = s.text[:0]
+		{"datanode/script/redis.go", `if size > textBytes/2 {`, `if planted && size > textBytes/2 {
+		s.text = make([]byte, size)
+		return s.text[:0]
 	}
-	if cap(s.text)-len(s.text) < size {`},
+	if size > textBytes/2 {`},
+	}},
+	{"script/turns", "long scripts take turns by connection", "datanode/script TestSlicesAreSharedByNamespace", "", []edit{
+		{"datanode/script/engine.go", `s.turn.take(s.turns)`, `if planted {
+		s.turns = new(Turns)
+	}
+	s.turn.take(s.turns)`},
 	}},
 	{"script/unclean", "a script gets an interpreter as the one before it has left it", "datanode/script FuzzSandbox", "", []edit{
 		{"datanode/script/engine.go", `s.lua.Reset()`, `if !planted {
