@@ -86,9 +86,6 @@ type destination struct {
 	made      string     // the id of a token that is there for the import alone
 }
 
-// importTokenLife is for how long the token of an import is good that nobody could revoke.
-const importTokenLife = 24 * time.Hour
-
 // dial connects to a node as a client of the namespace. An admin's token is good for the admin's own namespace alone, so that makes another one.
 func (d *destination) dial(ctx context.Context) (*importer.Conn, error) {
 	d.mu.Lock()
@@ -108,8 +105,8 @@ func (d *destination) dial(ctx context.Context) (*importer.Conn, error) {
 		if reply, ok := errors.AsType[importer.ReplyError](err); !ok || made || !strings.HasPrefix(string(reply), "WRONGPASS") {
 			return nil, err
 		}
-		ends := time.Now().Add(importTokenLife)
-		reply, err := d.admin.CreateToken(ctx, d.namespace, adminapi.CreateToken{Label: "atoll import", ExpiresAt: &ends}, newKey(), adminapi.WaitApplied(importTokenWait))
+		ends := time.Now().Add(temporaryLifeMax)
+		reply, err := d.admin.CreateToken(ctx, d.namespace, adminapi.CreateToken{Label: labelImport, ExpiresAt: &ends}, newKey(), adminapi.WaitApplied(importTokenWait))
 		if problem, ok := errors.AsType[*adminapi.Problem](err); ok && problem.Status < 500 {
 			return nil, fmt.Errorf("%w: the token is none of %s, and the admin API makes none: %w", importer.ErrEntry, d.namespace, err)
 		} else if err != nil {
