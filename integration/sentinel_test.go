@@ -81,21 +81,8 @@ func TestSentinelClients(t *testing.T) {
 		goRedisFollower(t, "go-redis", at.resp, at.tenant), goRedisFollower(t, "go-redis at sentinel-addr", at.own, at.tenant),
 		rueidisFollower(t, "rueidis", at.own, at.tenant, ""), rueidisFollower(t, "rueidis with a token", at.resp, at.tenant, at.tenant.Password),
 	}
-	for _, p := range []struct {
-		name, tool string
-		probe      []string
-		run        []string
-	}{
-		{"redis-py", "python3-redis", pythonHas("redis"), []string{python, programs + "/sentinel.py"}},
-		{"redis-rb", "ruby-redis", []string{"ruby", "-e", "require 'redis'"}, []string{"ruby", programs + "/sentinel.rb"}},
-		{"php-redis", "php-redis", phpRuns("new RedisSentinel('127.0.0.1', 1);"), []string{"php", programs + "/sentinel.php"}},
-	} {
-		for where, addrs := range map[string][]string{"": at.resp, " at sentinel-addr": at.own} {
-			if has(t, p.tool, p.probe...) {
-				clients = append(clients, follower{p.name + where, startDialogue(t, at.environ(addrs), p.run...).ask})
-			}
-		}
-	}
+	clients = append(clients, at.programFollowers(t, "", at.resp)...)
+	clients = append(clients, at.programFollowers(t, " at sentinel-addr", at.own)...)
 	for round, primary := range g.primaries {
 		c := primary.redis(at.tenant.Password)
 		for _, f := range clients {
@@ -155,6 +142,25 @@ func TestSentinelReplicas(t *testing.T) {
 		s.handTo(ids[0])
 		ids[0], ids[1] = ids[1], ids[0]
 	}
+}
+
+// programFollowers starts the clients of other languages that are installed. where is added to their names.
+func (at *sentinels) programFollowers(t *testing.T, where string, addrs []string) (clients []follower) {
+	t.Helper()
+	for _, p := range []struct {
+		name, tool string
+		probe      []string
+		run        []string
+	}{
+		{"redis-py", "python3-redis", pythonHas("redis"), []string{python, programs + "/sentinel.py"}},
+		{"redis-rb", "ruby-redis", []string{"ruby", "-e", "require 'redis'"}, []string{"ruby", programs + "/sentinel.rb"}},
+		{"php-redis", "php-redis", phpRuns("new RedisSentinel('127.0.0.1', 1);"), []string{"php", programs + "/sentinel.php"}},
+	} {
+		if has(t, p.tool, p.probe...) {
+			clients = append(clients, follower{p.name + where, startDialogue(t, at.environ(addrs), p.run...).ask})
+		}
+	}
+	return clients
 }
 
 // environ tells a program where to ask, and who it is.

@@ -28,6 +28,7 @@ var handshakes = map[string][]string{
 	"node-redis":            {"HELLO 3", "CLIENT SETINFO LIB-VER 6.0.0", "SENTINEL SENTINELS mymaster", "SENTINEL MASTER mymaster", "SENTINEL REPLICAS mymaster"},
 	"node-redis with RESP2": {"CLIENT SETNAME app", "SENTINEL MASTER mymaster"},
 	"node-redis's listener": {"HELLO 3", "psubscribe switch-master [-+]sdown +slave +sentinel [-+]odown +slave-reconf-done"},
+	"Jedis":                 {"CLIENT SETNAME app", "SENTINEL get-master-addr-by-name mymaster", "SUBSCRIBE +switch-master"},
 	"Redisson":              {"CLIENT SETNAME app", "PING", "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster", "SENTINEL SLAVES mymaster", "SENTINEL SENTINELS mymaster", "PING"},
 	"Redisson with RESP3":   {"HELLO 3", "PING", "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster"},
 }
@@ -100,10 +101,8 @@ func followFromCutOff(t *testing.T, far *farMachine, g *members, at sentinels) {
 		g.meta.handTo(g.ids[0])
 		g.settled()
 	}
-	clients := []follower{goRedisFollower(t, "go-redis", at.resp[:1], at.tenant), rueidisFollower(t, "rueidis", at.own[:1], at.tenant, "")}
-	if has(t, "python3-redis", pythonHas("redis")...) {
-		clients = append(clients, follower{"redis-py", startDialogue(t, at.environ(at.resp), python, programs+"/sentinel.py").ask})
-	}
+	clients := append(at.programFollowers(t, "", at.resp),
+		goRedisFollower(t, "go-redis", at.resp[:1], at.tenant), rueidisFollower(t, "rueidis", at.own[:1], at.tenant, ""))
 	for _, f := range clients {
 		must(t, f.set("before"))
 	}

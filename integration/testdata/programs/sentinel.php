@@ -6,10 +6,14 @@ function primary(): Redis
     foreach (explode(",", getenv("SENTINELS")) as $address) {
         [$host, $port] = explode(":", $address);
         try {
-            [$host, $port] = (new RedisSentinel($host, (int) $port, 5))->getMasterAddrByName("any-name");
+            $named = (new RedisSentinel($host, (int) $port, 5))->getMasterAddrByName("any-name");
         } catch (RedisException) {
             continue; // the next one
         }
+        if (!$named) {
+            continue;
+        }
+        [$host, $port] = $named;
         $redis = new Redis();
         $redis->connect($host, (int) $port, 5);
         $redis->auth([getenv("REDIS_USER"), getenv("REDIS_TOKEN")]);
