@@ -253,6 +253,8 @@ func (p *program) groupUpdate() *cobra.Command {
 	c.Flags().Uint32Var(&members, "min-insync", 0, "how many members must have a replicated or durable write; with fewer in sync it is refused")
 	c.Flags().StringVar(&failover, "failover", "", "on (another member leads when the primary is gone) or off (only group promote changes the primary, and no lease can end its answers)")
 	addDuration(c.Flags(), &after, "failover-after", 0, "how long a primary may be silent before another one leads; it can't become shorter")
+	setBounds(c.Flags(), "min-insync", "1", "9")
+	setBounds(c.Flags(), "failover-after", "1ms", "1h")
 	return c
 }
 
