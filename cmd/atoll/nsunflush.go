@@ -45,6 +45,7 @@ Without --flush it is the last one. What was written to these databases since th
 Flushed data is kept for the data nodes' flush-grace (a day), or until the disk is short of room.`
 	c.Flags().BoolVar(&list, "list", false, "only show what there is")
 	c.Flags().Uint64Var(&id, "flush", 0, "the FLUSH of the list to undo")
+	setBounds(c.Flags(), "flush", "1", "9007199254740991")
 	return c
 }
 
