@@ -77,7 +77,7 @@ type scriptCall struct {
 	trace     scriptTrace
 }
 
-// ScriptBytes is how much memory scripts hold beyond what each may have, in bytes.
+// ScriptBytes is how much memory is reserved for the Lua values of running scripts, in bytes.
 func (e *Executor) ScriptBytes() int { return e.scripts.Held() }
 
 // runScript executes a script as a part of the run. It panics with what has ended the script from outside, which ends the run.
