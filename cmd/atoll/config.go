@@ -231,6 +231,9 @@ func (k key) parse(raw any) (any, error) {
 		return nil, fmt.Errorf("it takes a %s", k.kind)
 	}
 	s := fmt.Sprint(raw)
+	if f, ok := raw.(float64); ok && (k.kind == kindInt || k.kind == kindSize) { // templates write 1e+06
+		s = strconv.FormatFloat(f, 'f', -1, 64)
+	}
 	switch k.kind {
 	case kindText:
 		if s == "" && k.byDef != "" {

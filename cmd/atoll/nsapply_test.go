@@ -1,6 +1,7 @@
 package main
 
 import (
+	"encoding/json"
 	"fmt"
 	"maps"
 	"net/http"
@@ -273,5 +274,23 @@ func TestApplyToTheDefaultNamespace(t *testing.T) {
 	}
 	if _, err := readDeclaration("-", strings.NewReader("namespaces: [{name: default}, {name: __namespace}]")); err == nil {
 		t.Error("the default namespace may come twice")
+	}
+}
+
+// The secrets of tokens that were created before a failure are in the one document.
+func TestApplyPrintsItsDocumentAfterAFailure(t *testing.T) {
+	created := 0
+	a := newAPI(t, func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasSuffix(r.URL.Path, "/a/tokens") {
+			answer(200, `{}`)(w, r)
+		} else if created++; created == 1 {
+			answer(200, `{"token":{"label":"x","secret":"the-new-secret"}}`)(w, r)
+		} else {
+			answer(503, `{"status":503,"detail":"no leader"}`)(w, r)
+		}
+	})
+	stdout, stderr, code := a.cli("namespaces: [{name: a, tokens: [{label: x}, {label: y}]}]", "ns", "apply", "-y", "-f", "-", "-o", "json")
+	if code != 1 || !json.Valid([]byte(stdout)) || !strings.Contains(stdout, "the-new-secret") || !strings.Contains(stdout, `"applied": false`) {
+		t.Errorf("exit code %d, stdout %s, stderr %q", code, stdout, stderr)
 	}
 }

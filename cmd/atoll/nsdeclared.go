@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -87,6 +88,11 @@ func (d *declaredLimits) UnmarshalYAML(n *yaml.Node) error {
 		if value.ShortTag() == "!!null" {
 			value.Value = "none"
 		}
+		// Templates write 1e+06 and 2048.0. A number such as 1.000 stays refused: its point may group thousands.
+		if f, err := strconv.ParseFloat(value.Value, 64); err == nil && value.ShortTag() == "!!float" &&
+			(strings.ContainsAny(value.Value, "eE") || strings.HasSuffix(value.Value, ".0")) {
+			value.Value = strconv.FormatFloat(f, 'f', -1, 64)
+		}
 		limit, err := parseLimit(name, value.Value)
 		if value.Kind != yaml.ScalarNode {
 			return fmt.Errorf("line %d: limit %s: it takes HARD or HARD:SOFT, such as 10GiB or 1000:800", value.Line, key)
@@ -127,7 +133,11 @@ func (d *declaredTime) UnmarshalYAML(n *yaml.Node) error {
 	if _, err := parseDuration(n.Value); err == nil {
 		return fmt.Errorf("line %d: expires-at takes a time such as 2030-01-01T00:00:00Z, or never: for a lifetime write ttl: %s", n.Line, n.Value)
 	}
-	at, err := time.Parse(time.RFC3339, strings.Replace(n.Value, " ", "T", 1)) // YAML has it with a space, too
+	text := strings.Replace(n.Value, " ", "T", 1) // YAML has it with a space, too
+	at, err := time.Parse(time.RFC3339, text)
+	if err != nil {
+		at, err = time.Parse("2006-01-02T15:04:05-0700", text)
+	}
 	if err != nil {
 		return fmt.Errorf("line %d: expires-at %q: it takes a time such as 2030-01-01T00:00:00Z, or never", n.Line, n.Value)
 	}

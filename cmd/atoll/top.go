@@ -55,7 +55,7 @@ func (p *program) topCommand() *cobra.Command {
 	c.Long = c.Short + `.
 
 Keys and bytes are the primary's; connections, and the rates of the last second, are summed over the live nodes. LIMITED counts the commands
-that a hard limit has refused or delayed.
+that a hard limit has refused or delayed. On a terminal, - means that nothing was reported: the namespace is empty and unused, or its primary is down.
 
 On a terminal, LIMIT shows the hard limit of which the namespace uses most, in percent, and * if it is over a soft limit; or its state, if it
 isn't active. Connections and rates are limited on each node, so the busiest node counts. q quits; arrows, space and b scroll.

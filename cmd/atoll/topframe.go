@@ -19,7 +19,7 @@ func topLines(list []adminapi.Namespace, columns int) []string {
 	rows := [][]string{{"NAMESPACE", "KEYS", "BYTES", "CONNS", "CMD/S", "IN/S", "OUT/S", "LIMITED", "LIMIT"}}
 	for _, n := range list {
 		u := n.Usage
-		keys, bytes := "-", "-" // unknown while the primary is down
+		keys, bytes := "-", "-" // the primary is down, or the namespace is empty and unused
 		if u.Keys != nil {
 			keys, bytes = shortCount(*u.Keys), byteSize(orZero(u.Bytes)).String()
 		}

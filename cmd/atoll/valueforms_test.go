@@ -100,3 +100,18 @@ func TestGRPCTextOfOlderNodes(t *testing.T) {
 		t.Errorf("stderr %q", stderr)
 	}
 }
+
+// Templates and JSON encoders write whole numbers as floats, and date(1) writes offsets without a colon.
+func TestGeneratedFiles(t *testing.T) {
+	const generated = "namespaces: [{name: a, limits: {keys: 1e+06, bytes: 2048.0}, tokens: [{label: x, expires-at: '2030-01-01T01:00:00+0100'}]}]"
+	const typed = "namespaces: [{name: a, limits: {keys: 1M, bytes: 2Ki}, tokens: [{label: x, expires-at: '2030-01-01T00:00:00Z'}]}]"
+	if c, err := load(t, "max-clients: 1e+06\nwrite-buffer: 3.3554432e+07\n", nil); err != nil || c.number("max-clients") != 1e6 || c.number("write-buffer") != 32<<20 {
+		t.Errorf("a config file: %v", err)
+	}
+	if got, want := withoutPlaces(declaredIn(t, generated)), withoutPlaces(declaredIn(t, typed)); got != want {
+		t.Errorf("got\n%s\nwant\n%s", got, want)
+	}
+	if _, err := readDeclaration("-", strings.NewReader("namespaces: [{name: a, limits: {keys: 1.000}}]")); err == nil {
+		t.Error("1.000 was accepted, although it may mean one or a thousand")
+	}
+}

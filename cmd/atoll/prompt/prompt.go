@@ -195,6 +195,11 @@ func (c *Client) Interact(ctx context.Context, terminal io.ReadWriter, raw func(
 	h, comp := openHistory(historyPath), &completer{commands: datanode.Commands()}
 	t := term.NewTerminal(terminal, "")
 	t.History, t.AutoCompleteCallback = h, comp.complete
+	if c.Namespace != "" { // so that a refusal, such as that of a suspended namespace, shows before anything is typed
+		if err := c.connect(ctx); err != nil {
+			return err
+		}
+	}
 	for ctx.Err() == nil {
 		t.SetPrompt(c.label())
 		line, err := readTyped(t, raw)
