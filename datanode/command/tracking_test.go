@@ -67,8 +67,9 @@ func TestTrackedScripts(t *testing.T) {
 	b.Do(t, a, "HELLO", "3")
 	expect(t, b, a, "CLIENT TRACKING ON", "+OK\r\n")
 	for _, script := range []string{"return redis.call('GET', 'k')", "return redis.call('GET', 'k') -- again", "return redis.call('GET', 'k')"} {
-		b.Do(t, a, "EVAL", script, "0")
-		pushed(a) // the first attempt may have it forget everything
+		if got := b.Do(t, a, "EVAL", script, "0") + pushed(a); strings.Contains(got, "invalidate") {
+			t.Errorf("%s has invalidated its caller's cache: %q", script, got)
+		}
 		b.Do(t, other, "EVAL", "return redis.call('SET', 'k', 1)", "0")
 		if got := pushed(a); !strings.HasSuffix(got, frame("*", "k")) {
 			t.Errorf("after %s it heard %q", script, got)

@@ -1,0 +1,165 @@
+package command_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store"
+)
+
+// trackedPair is a primary and a replica whose log the test ships, with a tracking session on the replica.
+type trackedPair struct {
+	t                *testing.T
+	primary, replica *commandtest.Bench
+	writer, session  *command.Session
+	// inTransit runs between the execution of a forwarded command and the arrival of its reply.
+	inTransit func(*command.ForwardReply)
+}
+
+func newTrackedPair(t *testing.T, tracking string) *trackedPair {
+	primary, replica, forwarder := pair(t)
+	replica.Node.Data.Stop(store.Replica)
+	p := &trackedPair{
+		t: t, primary: primary, replica: replica,
+		writer: primary.Session(t, commandtest.AWriteSecret), session: replica.Session(t, commandtest.AWriteSecret),
+	}
+	replica.Node.OnForward = func(s command.ForwardSession, calls [][][]byte, reply func(command.ForwardReply)) error {
+		for _, args := range calls {
+			r := forwarder.Execute(s, args)
+			p.inTransit(&r)
+			reply(r)
+		}
+		return nil
+	}
+	expect(t, replica, p.session, "HELLO 3", "%", "CLIENT TRACKING "+tracking, "+OK")
+	p.write("MSET a 0 b 0")
+	pushed(p.session)
+	return p
+}
+
+// write executes another client's command on the primary, and applies the log on the replica.
+func (p *trackedPair) write(line string) {
+	p.t.Helper()
+	p.primary.Do(p.t, p.writer, strings.Fields(line)...)
+	p.ship()
+}
+
+func (p *trackedPair) ship() {
+	p.t.Helper()
+	check := func(err error) {
+		p.t.Helper()
+		if err != nil {
+			p.t.Fatal(err)
+		}
+	}
+	from, to := p.primary.Node.Data, p.replica.Node.Data
+	for next := to.Applied().Index + 1; next <= from.Applied().Index; next++ {
+		source, err := from.Log().NewReader(next)
+		check(err)
+		body, err := source.Next()
+		check(err)
+		check(to.Append(append(make([]byte, replog.RecordHeader), body...)))
+		sink, err := to.Log().NewReader(next)
+		check(err)
+		check(to.ApplyTo(p.t.Context(), sink, next))
+	}
+}
+
+// do returns all that the session receives for a command, with invalidations as !key, and as !all for the whole cache.
+func (p *trackedPair) do(line string) string {
+	p.t.Helper()
+	return strings.NewReplacer(
+		">2\r\n$10\r\ninvalidate\r\n*1\r\n$1\r\n", "!", ">2\r\n$10\r\ninvalidate\r\n_", "!all", "$1\r\n", "", "\r\n", " ",
+	).Replace(p.replica.Do(p.t, p.session, strings.Fields(line)...) + pushed(p.session))
+}
+
+const getA = "EVAL return(redis.call('GET',KEYS[1])) 1 a"
+
+// TestTrackingRacesWithTheLog: the reply to a forwarded command and the entries of the log reach a replica in any order.
+func TestTrackingRacesWithTheLog(t *testing.T) {
+	many := "EVAL redis.call('EXISTS',unpack(KEYS))return(0) 20"
+	for i := range 20 {
+		many += fmt.Sprint(" ", i, strings.Repeat("k", 60_000))
+	}
+	for _, tt := range []struct {
+		name, tracking, before, command string
+		inTransit                       func(*trackedPair, *command.ForwardReply)
+		want, afterSetA                 string
+	}{
+		{"the key changes before the reply arrives", "ON", "", getA, func(p *trackedPair, _ *command.ForwardReply) { p.write("SET a 1") }, "0 !a ", "!a "},
+		{"another key changes", "ON", "", getA, func(p *trackedPair, _ *command.ForwardReply) { p.write("SET b 1") }, "0 ", "!a "},
+		{"everything changes", "ON", "", getA, func(p *trackedPair, _ *command.ForwardReply) { p.write("FLUSHALL") }, "!all 0 !a ", "!a "},
+		{"the reply shows a newer value than the cached one", "ON", "SET a 1", getA, func(p *trackedPair, _ *command.ForwardReply) { p.ship() }, "!a 1 ", "!a "},
+		{"the replica doesn't catch up", "ON", "SET b 1", getA, func(*trackedPair, *command.ForwardReply) {}, "0 !a ", "!a "},
+		{"a failover has come between", "ON", "", getA, func(_ *trackedPair, r *command.ForwardReply) { r.Epoch-- }, "0 !a ", "!a "},
+		{"the primary runs an earlier release", "ON", "", getA, func(_ *trackedPair, r *command.ForwardReply) { r.Outcome = nil }, "0 !all ", ""},
+		{"and a write reads nothing", "ON", "", "SET b 1", func(_ *trackedPair, r *command.ForwardReply) { r.Outcome = nil }, "+OK ", ""},
+		{"too many keys", "ON", "", many, func(*trackedPair, *command.ForwardReply) {}, ":0 !all ", ""},
+		{"an own write is applied first", "ON NOLOOP", "PING", "SET a 1", func(p *trackedPair, _ *command.ForwardReply) { p.ship() }, "+OK ", "!a "},
+		{"and another client's behind it", "ON NOLOOP", "PING", "SET a 1", func(p *trackedPair, _ *command.ForwardReply) { p.write("SET a 2") }, "!a +OK ", "!a "},
+		{"likewise by prefix", "ON NOLOOP BCAST", "", "SET a 1", func(p *trackedPair, _ *command.ForwardReply) { p.write("SET b 2") }, "!b +OK ", "!a "},
+	} {
+		t.Run(tt.name, func(t *testing.T) {
+			p := newTrackedPair(t, tt.tracking)
+			p.inTransit = func(r *command.ForwardReply) { tt.inTransit(p, r) }
+			if tt.before != "" { // the client has a copy, and the replica lacks this command's entry
+				p.do("GET a")
+				p.primary.Do(t, p.writer, strings.Fields(tt.before)...)
+			}
+			if got := p.do(tt.command); got != tt.want {
+				t.Errorf("got %q, want %q", got, tt.want)
+			}
+			p.write("SET a 9")
+			if got := p.do("PING"); got != tt.afterSetA+"+PONG " {
+				t.Errorf("after the next write of the key: got %q, want %q", got, tt.afterSetA)
+			}
+		})
+	}
+}
+
+// TestRerunKeepsInvalidations: when a script has its run executed again, the invalidations between the run's replies are not lost with them.
+func TestRerunKeepsInvalidations(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, s, "HELLO 3", "%", "CLIENT TRACKING ON", "+OK", "MGET a b", "*2")
+	got := b.Pipeline(t, s, []string{"SET", "a", "1"}, []string{"PING"}, []string{"EVAL", "return redis.call('EXISTS', 'undeclared')", "0"}) + pushed(s)
+	if want := ">2\r\n$10\r\ninvalidate\r\n" + frame("*", "a") + "+OK\r\n+PONG\r\n:0\r\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+// TestLongTrackedKeysAreBounded: a long name makes room for itself among many short ones.
+func TestLongTrackedKeysAreBounded(t *testing.T) {
+	b := commandtest.New(t)
+	const memory = 8 << 20
+	b.Executor.Edge().MemoryBytes.Store(memory)
+	s := b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, s, "CLIENT TRACKING ON", "+OK")
+	short := []string{"EXISTS"}
+	for i := range 8000 {
+		short = append(short, fmt.Sprint(i))
+	}
+	b.Do(t, s, short...)
+	for i := range 40 {
+		b.Do(t, s, "EXISTS", fmt.Sprint(i, strings.Repeat("x", 60_000)))
+		if held := b.Registry.Aside(); held > memory/8+1000 {
+			t.Fatalf("the table holds %d bytes after %d long names, its bound is %d", held, i+1, memory/8)
+		}
+	}
+}
+
+// TestRedirectEndsWithMessagesWaiting: invalidations that will never be sent count as a broken redirection.
+func TestRedirectEndsWithMessagesWaiting(t *testing.T) {
+	b := commandtest.New(t)
+	s, target := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, target, "SUBSCRIBE __redis__:invalidate", "*3")
+	expect(t, b, s, "HELLO 3", "%", fmt.Sprint("CLIENT TRACKING ON REDIRECT ", target.ID), "+OK", "GET k", "_", "SET k 1", "+OK")
+	b.Executor.BeginClose(target)
+	if got, want := pushed(s), frame(">", "tracking-redir-broken", int(target.ID)); got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}

@@ -1,0 +1,74 @@
+package datanode
+
+import (
+	"errors"
+	"net"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"google.golang.org/grpc"
+)
+
+// stalling is a primary that answers a number of probes, and nothing else.
+type stalling struct {
+	atollpb.UnimplementedReplicationServer
+	probes atomic.Int64 // that it will still answer
+}
+
+func (p *stalling) Forward(s grpc.BidiStreamingServer[atollpb.ForwardRequest, atollpb.ForwardResponse]) error {
+	if r, err := s.Recv(); err == nil && r.GetProbe() && p.probes.Add(-1) >= 0 {
+		return s.Send(&atollpb.ForwardResponse{Refused: "the forwarded command is malformed"}) // as the first release does
+	}
+	<-s.Context().Done()
+	return s.Context().Err()
+}
+
+func (p *stalling) Session(s grpc.BidiStreamingServer[atollpb.SessionRequest, atollpb.SessionResponse]) error {
+	<-s.Context().Done()
+	return s.Context().Err()
+}
+
+// TestCallsLastWhileThePrimaryAnswers: a call outlasts SilenceMax for as long as probes are answered, and ends once they aren't.
+func TestCallsLastWhileThePrimaryAnswers(t *testing.T) {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, primary := grpc.NewServer(), new(stalling)
+	atollpb.RegisterReplicationServer(s, primary)
+	served := make(chan error, 1)
+	go func() { served <- s.Serve(l) }()
+	defer func() {
+		s.Stop()
+		<-served
+	}()
+	n := open(t, config(t, t.TempDir()))
+	n.led(t, 3, "primary", l.Addr().String())
+	calls := [][][]byte{{[]byte("INCR"), []byte("k")}}
+	for what, call := range map[string]func(command.ForwardSession) error{
+		"a write": func(from command.ForwardSession) error {
+			return n.Forward(t.Context(), from, calls, func(command.ForwardReply) {})
+		},
+		"a session": func(from command.ForwardSession) error {
+			v := n.Visit(from)
+			defer v.Close()
+			_, err := v.Call(t.Context(), calls, command.VisitOptions{SilenceMax: from.SilenceMax})
+			return err
+		},
+	} {
+		// A busy machine looks like a silent primary, so the bound grows until all probes were answered in time.
+		for silence := 100 * time.Millisecond; ; silence *= 2 {
+			primary.probes.Store(2 * silentChecks)
+			err := call(command.ForwardSession{NamespaceID: 1, Proto: 2, SilenceMax: silence})
+			if err != nil && !errors.Is(err, command.ErrNotForwarded) && primary.probes.Load() <= 0 {
+				break
+			}
+			if silence > 10*time.Second {
+				t.Fatalf("%s ended with %d probes to go: %v", what, primary.probes.Load(), err)
+			}
+		}
+	}
+}

@@ -1,0 +1,230 @@
+package integration
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/redis/go-redis/v9"
+)
+
+// startPair starts a primary that stays one, a replica and a namespace.
+func startPair(t *testing.T) (primary, replica *process, token string) {
+	t.Helper()
+	primary = startServer(t)
+	primary.keepPrimary()
+	replica = primary.joinData()
+	replica.waitReady()
+	return primary, replica, primary.createNamespace("acme")
+}
+
+// awaitReply repeats a command until its reply contains a text.
+func (p *process) awaitReply(token, text string, args ...any) {
+	p.t.Helper()
+	p.until("showing "+text, func(ctx context.Context) error {
+		reply, err := p.do(ctx, token, args...)
+		if err == nil && !strings.Contains(fmt.Sprint(reply), text) {
+			err = fmt.Errorf("%v answers %q", args, reply)
+		}
+		return err
+	})
+}
+
+// beyondSilence is longer than a replica waits for a primary that shows no sign of life.
+const beyondSilence = 7 * time.Second
+
+// TestSlowForwardedWrites: a replica waits for as long as its primary works.
+func TestSlowForwardedWrites(t *testing.T) {
+	t.Parallel()
+	primary, replica, token := startPair(t)
+	paused, ctx := primary.createNamespace("paused"), t.Context()
+	must(t, primary.redis(paused).Do(ctx, "CLIENT", "PAUSE", beyondSilence.Milliseconds(), "WRITE").Err())
+	var all sync.WaitGroup
+	defer all.Wait()
+	all.Go(func() {
+		_, err := replica.redis(paused).TxPipelined(ctx, func(p redis.Pipeliner) error { return p.Incr(ctx, "n").Err() })
+		if err != nil {
+			t.Errorf("a transaction that waits at the primary: %v", err)
+		}
+	})
+	const script = `local function now() local t = redis.call('TIME') return t[1] + t[2] / 1e6 end
+		local over = now() + ARGV[1]
+		while now() < over do for i = 1, 1e5 do end end
+		return redis.call('INCR', KEYS[1])`
+	c := replica.redis(token)
+	if n, err := c.Eval(ctx, script, []string{"n"}, beyondSilence.Seconds()).Int(); n != 1 || err != nil {
+		t.Errorf("a long script: %d, %v", n, err)
+	}
+	const size = 60 << 20
+	must(t, primary.redis(token).SetRange(ctx, "large", size-1, "x").Err())
+	if value, err := c.GetDel(ctx, "large").Bytes(); len(value) != size || err != nil {
+		t.Errorf("GETDEL returned %d bytes: %v", len(value), err)
+	}
+}
+
+// TestForwardingToAPausedPrimary: without a failover, a write that a paused primary may have executed ends with MAYBE. A read waits for the primary instead.
+func TestForwardingToAPausedPrimary(t *testing.T) {
+	t.Parallel()
+	primary, replica, token := startPair(t)
+	ctx, c := t.Context(), replica.redis(token)
+	must(t, primary.redis(primary.adminToken()).ConfigSet(ctx, "busy-reply-threshold", "600000").Err())
+	must(t, c.RPush(ctx, "list", 2, 1).Err())
+	wrote, read := make(chan error, 1), make(chan *redis.StringSliceCmd, 1)
+	must(t, c.FunctionLoad(ctx, "#!lua name=l\nredis.register_function('spin', function() while true do end end)").Err())
+	go func() { wrote <- c.FCall(ctx, "spin", []string{"list"}).Err() }()
+	primary.awaitReply(token, "spin", "FUNCTION", "STATS")
+	go func() { read <- c.Sort(ctx, "list", &redis.Sort{}) }()
+	primary.awaitReply(token, "blocked_clients:1", "INFO", "clients")
+	must(t, primary.cmd.Process.Signal(syscall.SIGSTOP))
+	if err := <-wrote; err == nil || !strings.HasPrefix(err.Error(), "MAYBE") {
+		t.Errorf("the function: %v", err)
+	}
+	must(t, primary.cmd.Process.Signal(syscall.SIGCONT))
+	must(t, primary.redis(token).FunctionKill(ctx).Err())
+	if r := <-read; r.Err() != nil || strings.Join(r.Val(), " ") != "1 2" {
+		t.Errorf("the read: %v", r)
+	}
+}
+
+// TestWritesSurviveANewEpoch has a switchover fail while writes wait for a paused member. The primary goes on in a new epoch, which commits them.
+func TestWritesSurviveANewEpoch(t *testing.T) {
+	g := startMembers(t, 3)
+	const token = "secret-of-the-replicated-namespace"
+	g.meta.until("taking replicated writes", func(context.Context) error {
+		_, _, err := g.meta.cli("ns", "create", "tenant", "--durability", "replicated", "--secret", token)
+		return err
+	})
+	g.settled()
+	g.meta.updateGroup(adminapi.UpdateGroup{FailoverAfterMs: 7000, MinInSync: 3})
+	for attempt, end := 0, time.Now().Add(3*readyWait); time.Now().Before(end); attempt++ {
+		if errs, staged := g.writeAcrossEpochs(token, attempt); staged {
+			for way, err := range errs {
+				if err != nil {
+					t.Errorf("%s: %v", way, err)
+				}
+			}
+			return
+		}
+	}
+	t.Fatal("the primary never began a new epoch while writes were under way")
+}
+
+// writeAcrossEpochs returns the errors of the writes, by their way. staged is false if a busy machine has kept the situation from arising: the writes were
+// refused, the switchover didn't begin, or the member was paused for longer than writes wait.
+func (g *members) writeAcrossEpochs(token string, db int) (errs map[string]error, staged bool) {
+	t, ctx, at := g.t, g.t.Context(), g.settled()
+	primary, replica, target := g.nodes[at], g.nodes[(at+1)%3], (at+2)%3
+	before, err := g.meta.admin().Group(ctx, 1)
+	must(t, err)
+	writes := map[string]func() error{}
+	for name, p := range map[string]*process{"direct": primary, "forwarded": replica} {
+		for _, way := range []string{"SET", "APPEND", "EXEC"} { // in a cross-connection batch, in a batch of its own, and in a transaction
+			c, key := p.redis(token), fmt.Sprint(name, way, db)
+			must(t, withReplicas(func() error { return c.FlushAll(ctx).Err() }))
+			for range 70 { // an event loop serves the connection from then on
+				must(t, c.Ping(ctx).Err())
+			}
+			writes[name+" "+way] = func() (err error) {
+				switch way {
+				case "SET":
+					return c.Set(ctx, key, 1, 0).Err()
+				case "APPEND":
+					return c.Append(ctx, key, strings.Repeat("x", 1<<20)).Err()
+				}
+				_, err = c.TxPipelined(ctx, func(p redis.Pipeliner) error { return p.Incr(ctx, key).Err() })
+				return err
+			}
+		}
+	}
+	var mu sync.Mutex
+	var all sync.WaitGroup
+	errs, began := map[string]error{}, time.Now()
+	must(t, g.nodes[target].cmd.Process.Signal(syscall.SIGSTOP))
+	for way, write := range writes {
+		all.Go(func() {
+			err := write()
+			mu.Lock()
+			defer mu.Unlock()
+			errs[way] = err
+		})
+	}
+	inTime := func() bool { return time.Since(began) < 8*time.Second }
+	for c := primary.redis(token); inTime() && !staged; time.Sleep(pollEvery) {
+		staged = strings.Contains(c.Info(ctx, "keyspace").Val(), "keys="+strconv.Itoa(len(writes))+",")
+	}
+	if staged {
+		_, _, _ = g.meta.cli("group", "promote", "1", g.ids[target]) // fails, since the target is paused
+	}
+	must(t, g.nodes[target].cmd.Process.Signal(syscall.SIGCONT))
+	all.Wait()
+	staged = staged && inTime()
+	after, err := g.meta.admin().Group(ctx, 1)
+	must(t, err)
+	return errs, staged && after.Primary == before.Primary && after.Epoch != before.Epoch
+}
+
+// TestWaitingIsNoLatency: the histogram behind AtollSlowCommands doesn't count the time for which a command waits for other clients or for replicas.
+func TestWaitingIsNoLatency(t *testing.T) {
+	t.Parallel()
+	primary, replica, token := startPair(t)
+	const wait = 3 * time.Second
+	var all sync.WaitGroup
+	for _, p := range []*process{primary, replica} {
+		for _, args := range [][]any{
+			{"BRPOP", "jobs", wait.Seconds()}, {"BZPOPMIN", "due", wait.Seconds()}, {"XREAD", "BLOCK", wait.Milliseconds(), "STREAMS", "s", "$"},
+			{"WAIT", 5, wait.Milliseconds()}, {"WAITAOF", 0, 5, wait.Milliseconds()},
+		} {
+			all.Go(func() {
+				if _, err := p.do(t.Context(), token, args...); err != nil && !errors.Is(err, redis.Nil) {
+					t.Errorf("%v: %v", args, err)
+				}
+			})
+		}
+	}
+	all.Wait()
+	for _, p := range []*process{primary, replica} {
+		info, err := p.redis(token).Info(t.Context(), "commandstats").Result()
+		must(t, err)
+		for _, name := range []string{"brpop", "bzpopmin", "xread", "wait", "waitaof"} {
+			_, rest, _ := strings.Cut(info, "cmdstat_"+name+":")
+			var calls, micros int64
+			if _, err := fmt.Sscanf(rest, "calls=%d,usec=%d", &calls, &micros); err != nil || calls != 1 || micros >= wait.Microseconds()*9/10 {
+				t.Errorf("the %s node counts %d µs for %d calls of %s: %v", p.kind, micros, calls, name, err)
+			}
+		}
+	}
+}
+
+// TestForwardedCommandsNameTheirClient: MONITOR and SLOWLOG on the primary show who has sent a command, and nothing that the client hasn't sent.
+func TestForwardedCommandsNameTheirClient(t *testing.T) {
+	t.Parallel()
+	primary, replica, token := startPair(t)
+	must(t, primary.redis(primary.adminToken()).ConfigSet(t.Context(), "slowlog-log-slower-than", "0").Err())
+	monitor, c := dialPushed(t, primary, token), dialPushed(t, replica, token)
+	monitor.run("MONITOR")
+	c.run("CLIENT SETNAME worker", "SELECT 3", "SET a 1", "MULTI", "SET b 1", "EXEC", "BLPOP c 0.01")
+	addr := c.conn.LocalAddr().String()
+	for _, name := range []string{"SET", "MULTI", "SET", "EXEC", "BLPOP"} {
+		if line := monitor.read(); !strings.Contains(line, "[3 "+addr+`] "`+name+`"`) {
+			t.Fatalf("instead of %s from %s, MONITOR shows %s", name, addr, line)
+		}
+	}
+	entries, err := primary.redis(token).SlowLogGet(t.Context(), -1).Result()
+	must(t, err)
+	named := 0
+	for _, e := range entries {
+		if e.Args[0] == "SET" && e.ClientAddr == addr && e.ClientName == "worker" {
+			named++
+		}
+	}
+	if named != 2 {
+		t.Errorf("SLOWLOG names the client of %d of 2 writes: %+v", named, entries)
+	}
+}
