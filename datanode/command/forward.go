@@ -49,11 +49,15 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 			return 1
 		}
 	}
-	f := &forwarding{ex: e, s: s, cmds: cmds, plan: plan[:len(cmds)], began: e.env.Clock(), start: s.Out.Len(), group: s.group()}
-	calls := make([][][]byte, len(cmds))
-	for i := range cmds {
-		calls[i] = s.withSource(plan[i].cmd, cmds[i].Args)
+	sources := newScriptSources(s)
+	defer sources.release()
+	calls, refused := sources.batch(plan, cmds)
+	if cmds = cmds[:len(calls)]; len(cmds) == 0 {
+		s.Out.Error(ErrorText(refused))
+		e.reject(s, plan[0].cmd, 1)
+		return 1
 	}
+	f := &forwarding{ex: e, s: s, cmds: cmds, plan: plan[:len(cmds)], began: e.env.Clock(), start: s.Out.Len(), group: s.group()}
 	from := s.forwards()
 	f.tracked = e.trackCall(s, f.plan, cmds)
 	from.Client, from.SilenceMax = s.client(f.tracked), e.limits.ForwardTimeout

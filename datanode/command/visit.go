@@ -120,9 +120,11 @@ func (e *Executor) callThere(ctx context.Context, s *Session, p *planned, args [
 	}
 	calls := [][][]byte{{[]byte("HELLO"), strconv.AppendInt(nil, int64(s.Out.Proto()), 10)}, {[]byte("SELECT"), strconv.AppendInt(nil, int64(s.DB), 10)}}
 	if s.executes(p) {
-		travelling, ok := e.travelling(s)
-		if !ok {
-			return ForwardReply{}, ErrNoVisits
+		sources := newScriptSources(s)
+		defer sources.release()
+		travelling, err := e.travelling(s, &sources)
+		if err != nil {
+			return ForwardReply{}, err
 		}
 		calls = append(calls, travelling...)
 	}
@@ -157,7 +159,7 @@ func (e *Executor) retries(s *Session, p *planned, args [][]byte, g *atollpb.Gro
 	}
 	s.endVisit()
 	s.visit.lost = s.visit.watches > 0
-	if errors.Is(err, ErrNoVisits) || s.hurried.Load() || s.closed.Load() || !e.repeatable(s, p, args, err) {
+	if errors.Is(err, ErrNoVisits) || isOverBudget(err) || s.hurried.Load() || s.closed.Load() || !e.repeatable(s, p, args, err) {
 		return false
 	}
 	if s.executes(p) && s.visit.watches > 0 {
@@ -226,6 +228,8 @@ func (e *Executor) receive(s *Session, p *planned, args [][]byte, g *atollpb.Gro
 		p.failed = s.Out.Erred()
 	case s.closed.Load() || s.hurried.Load() && !exec && p.cmd.Flags&family.FlagBlocking != 0:
 		s.drop = true // the connection ends, and its client has to ask another time
+	case isOverBudget(err):
+		s.refuse(&planned{cmd: p.cmd, refusal: ErrorText(err)})
 	case errors.Is(err, ErrNoVisits):
 		refusal := errReadOnly
 		switch p.cmd.Name {

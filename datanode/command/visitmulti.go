@@ -39,9 +39,9 @@ func (c *command) travels() (yes, both bool) {
 	return both || c.rows() || c.Flags&family.FlagBlocking != 0, both
 }
 
-// travelling returns the calls of the session's transaction that the primary executes, behind MULTI. ok is false where one of the
-// others changes what these mean.
-func (e *Executor) travelling(s *Session) (calls [][][]byte, ok bool) {
+// travelling returns the calls of the session's transaction that the primary executes, behind MULTI. The error is ErrNoVisits where one of the
+// others changes what these mean, or the memory budget's.
+func (e *Executor) travelling(s *Session, sources *scriptSources) (calls [][][]byte, err error) {
 	calls = append(calls, [][]byte{[]byte("MULTI")})
 	for i := range s.multi.cmds {
 		args := s.multi.cmds[i].Args
@@ -50,15 +50,17 @@ func (e *Executor) travelling(s *Session) (calls [][][]byte, ok bool) {
 		case cmd == nil:
 			continue
 		case cmd.Name == "hello" || cmd.Name == "auth":
-			return nil, false
-		case cmd.full == "script|load": // for those behind it
-			_, _ = e.keepScript(s.stats, args[2])
+			return nil, ErrNoVisits
 		}
+		sources.queued(cmd, args)
 		if yes, _ := cmd.travels(); yes {
-			calls = append(calls, s.withSource(cmd, args))
+			if args, err = sources.rewrite(cmd, args); err != nil {
+				return nil, err
+			}
+			calls = append(calls, args)
 		}
 	}
-	return calls, true
+	return calls, nil
 }
 
 // executed answers EXEC with what the primary has, and what this node executes of the transaction.
