@@ -24,8 +24,6 @@ const (
 // errReadBroke answers a read that a replica has passed on, and that has got no reply.
 const errReadBroke = Error("TRYAGAIN the connection to the primary broke before it answered, nothing was written")
 
-func notPrimary(ForwardSession) string { return otherPrimary }
-
 // refusal is what the client reads of one.
 func (r *ForwardReply) refusal() string { return "TRYAGAIN " + r.Refused + ", nothing was written" }
 
