@@ -36,7 +36,7 @@ func Metrics(scene func() Scene, most int) []prometheus.Collector {
 			of("atoll_pubsub_dropped_subscribers_total", "Connections that were cut since they read too little of what was published, or of MONITOR.", func(e *Executor) float64 { return float64(e.stats.dropped.Load()) }),
 			of("atoll_scripts_long", "Scripts that run now, and have for more than a millisecond.", func(e *Executor) float64 { return float64(e.stats.longScripts.Load()) }),
 			of("atoll_scripts_ended_total", "Scripts that were ended: by SCRIPT KILL, their time, their memory, a limit, or a full disk.", func(e *Executor) float64 { return float64(e.stats.scriptsEnded.Load()) }),
-			of("atoll_scripts_memory_bytes", "Memory that running scripts have beyond 1 MiB each.", func(e *Executor) float64 { return float64(e.scripts.Held()) }),
+			of("atoll_scripts_memory_bytes", "Memory that is reserved for the Lua values of running scripts.", func(e *Executor) float64 { return float64(e.scripts.Held()) }),
 			of("atoll_scripts_kept_bytes", "Memory of compiled scripts and libraries of functions, for later calls.", func(e *Executor) float64 { return float64(e.stats.scripts.Load()) }),
 			of("atoll_tracking_clients", "Connections that have client-side caching switched on.", func(e *Executor) float64 { return float64(e.sessions.tracked.clients.Load()) }),
 			of("atoll_tracking_keys", "Keys that such connections have read, and are to be told of.", func(e *Executor) float64 { return float64(e.sessions.tracked.keys.Load()) }),
