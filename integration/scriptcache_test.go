@@ -36,11 +36,31 @@ func TestScriptCacheOfAReplica(t *testing.T) {
 	unknown, read := tx.EvalSha(ctx, sha, keys), tx.EvalShaRO(ctx, reader, keys)
 	tx.ScriptLoad(ctx, text)
 	loaded := tx.EvalSha(ctx, sha, keys)
+	tx.ScriptFlush(ctx)
+	flushed := tx.EvalSha(ctx, sha, keys)
 	_, _ = tx.Exec(ctx) // each command's own error is checked
 	wantErrorCode(t, "an unknown script in a transaction", unknown.Err(), "NOSCRIPT")
+	wantErrorCode(t, "a script that the transaction has flushed", flushed.Err(), "NOSCRIPT")
 	if read.Val() != "1" || loaded.Val() != int64(2) {
 		t.Errorf("known scripts in a transaction: %v and %v", read, loaded)
 	}
+
+	// The replica sends the script's text for each EVALSHA, and must not hold more of these copies than its budget allows.
+	large := c.ScriptLoad(ctx, "return 1 --"+strings.Repeat("x", 1<<20)).Val()
+	tx = c.TxPipeline()
+	tx.Incr(ctx, "k")
+	for range 100 {
+		tx.EvalSha(ctx, large, nil)
+	}
+	if _, err := tx.Exec(ctx); err == nil || !strings.Contains(err.Error(), "LIMIT memory") || c.Get(ctx, "k").Val() != "2" {
+		t.Errorf("a transaction that needs 100 MiB of script texts: %v", err)
+	}
+	pipe := c.Pipeline()
+	for range 40 {
+		pipe.EvalSha(ctx, large, nil)
+	}
+	_, err := pipe.Exec(ctx)
+	must(t, err) // a pipeline is forwarded in parts
 }
 
 func TestLoadedScriptsOutliveOneOffScripts(t *testing.T) {

@@ -92,10 +92,3 @@ func (f *scriptSources) text(name []byte) (text string, ok bool) {
 	}
 	return s.Text()
 }
-
-// withSource is rewrite for one call, without a charge.
-func (s *Session) withSource(cmd *command, args [][]byte) [][]byte {
-	f := scriptSources{session: s}
-	args, _ = f.rewrite(cmd, args)
-	return args
-}
