@@ -50,7 +50,7 @@ func TestClosedDefaultNamespace(t *testing.T) {
 		t.Errorf("status:\n%s", out)
 	}
 	s.mustCLI("cluster", "update", "--require-token", "off")
-	if err := once(s, "").Ping(ctx).Err(); err != nil {
+	if err := once(s, "").Get(ctx, "k").Err(); err != nil {
 		t.Errorf("open again: %v", err)
 	}
 

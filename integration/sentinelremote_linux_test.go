@@ -28,7 +28,7 @@ var handshakes = map[string][]string{
 	"node-redis":            {"HELLO 3", "CLIENT SETINFO LIB-VER 6.0.0", "SENTINEL SENTINELS mymaster", "SENTINEL MASTER mymaster", "SENTINEL REPLICAS mymaster"},
 	"node-redis with RESP2": {"CLIENT SETNAME app", "SENTINEL MASTER mymaster"},
 	"node-redis's listener": {"HELLO 3", "psubscribe switch-master [-+]sdown +slave +sentinel [-+]odown +slave-reconf-done"},
-	"Jedis":                 {"CLIENT SETNAME app", "SENTINEL get-master-addr-by-name mymaster", "SUBSCRIBE +switch-master"},
+	"Jedis":                 {"HELLO 3", "CLIENT SETNAME app", "SENTINEL get-master-addr-by-name mymaster", "SUBSCRIBE +switch-master"},
 	"Redisson":              {"CLIENT SETNAME app", "PING", "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster", "SENTINEL SLAVES mymaster", "SENTINEL SENTINELS mymaster", "PING"},
 	"Redisson with RESP3":   {"HELLO 3", "PING", "SENTINEL GET-MASTER-ADDR-BY-NAME mymaster"},
 }
