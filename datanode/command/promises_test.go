@@ -245,6 +245,11 @@ func TestP6Isolation(t *testing.T) {
 	}
 }
 
+// sentinelHandshake has the tenants' commands that Sentinel clients send without a token, with the only reply that each may get then.
+var sentinelHandshake = map[string]string{
+	"ping": "+PONG\r\n", "client setname": "+OK\r\n", "client setinfo": "+OK\r\n", "psubscribe": "*3\r\n$10\r\npsubscribe\r\n$1\r\n*\r\n:1\r\n",
+}
+
 // checkReply holds one reply against what the role may see and do.
 func checkReply(t *testing.T, role string, l leaf, line []string, got string) {
 	t.Helper()
@@ -256,7 +261,7 @@ func checkReply(t *testing.T, role string, l leaf, line []string, got string) {
 	}
 	refused := strings.HasPrefix(got, "-")
 	switch {
-	case role == "none" && l.spec.Scope != family.ScopeConnection && !refused:
+	case role == "none" && l.spec.Scope != family.ScopeConnection && !refused && got != sentinelHandshake[l.String()]:
 		t.Errorf("%q without a token answered %q", line, got)
 	case role != "admin" && l.spec.Scope == family.ScopeAdmin && !refused:
 		t.Errorf("%q as %s answered %q", line, role, got)
