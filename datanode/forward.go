@@ -112,7 +112,7 @@ func (s *replicationServer) Attend(r *atollpb.AttendRequest, stream grpc.ServerS
 // Forward is atollpb.ReplicationServer. A refusal before the first command is FailedPrecondition: then
 // nothing was executed.
 func (s *replicationServer) Forward(stream grpc.BidiStreamingServer[atollpb.ForwardRequest, atollpb.ForwardResponse]) error {
-	refused := ""
+	refused, replyBytes := "", 0
 	release := func() {} // the memory of the reply in transit
 	defer func() { release() }()
 	for {
@@ -137,7 +137,8 @@ func (s *replicationServer) Forward(stream grpc.BidiStreamingServer[atollpb.Forw
 				NamespaceID: r.GetNamespaceId(), TokenID: r.GetTokenId(), DB: int(r.GetDb()), Proto: int(r.GetProtocol()),
 				MinRevision: r.GetMinRevision(), Probe: r.GetProbe(), Client: r.GetClient(),
 			}, r.GetArgs())
-			refused = reply.Refused
+			replyBytes += len(reply.RESP)
+			refused = cmp.Or(reply.Refused, command.BatchRefusal(r.GetClient(), replyBytes))
 		}
 		err = stream.Send(&atollpb.ForwardResponse{Reply: reply.RESP, Index: reply.Index, Epoch: reply.Epoch, Refused: reply.Refused, Outcome: reply.Outcome})
 		previous() // Send waits until the reply before this one has been written

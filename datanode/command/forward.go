@@ -18,6 +18,7 @@ const (
 	onlyWrites     = "only writes are forwarded"
 	moving         = "the group's primary is being moved"
 	otherPrimary   = "the node is not the primary"
+	batchFull      = "the replies of the batch are large"
 	abandoned      = "the replica has stopped waiting"
 )
 
@@ -58,7 +59,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	f := &forwarding{ex: e, s: s, cmds: cmds, plan: plan[:len(cmds)], began: e.env.Clock(), start: s.Out.Len(), group: s.group()}
 	from := s.forwards()
 	f.tracked = e.trackCall(s, f.plan, cmds)
-	from.Client, from.SilenceMax = s.client(f.tracked), e.limits.ForwardTimeout
+	from.Client, from.SilenceMax = e.clientOf(s, f.tracked), e.limits.ForwardTimeout
 	call, done := s.within(ctx, noDeadline)
 	err := e.node.Forward(call, from, calls, f.reply)
 	done()
@@ -74,7 +75,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	if f.answered > 0 {
 		e.lapse.end()
 	}
-	if rest > 0 && f.answered+rest == len(calls) && e.holds(s, f.group) {
+	if rest > 0 && f.answered+rest == len(calls) && (f.answered > 0 && f.full() || e.holds(s, f.group)) {
 		s.turn.refused = f.answered == 0 // else those that are answered end this turn
 		cmds, f.plan = cmds[:f.answered], f.plan[:f.answered]
 	} else {
@@ -98,6 +99,30 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 func (s *Session) forwards() ForwardSession {
 	return ForwardSession{NamespaceID: s.grant.NamespaceID, TokenID: s.grant.TokenID, DB: s.DB, Proto: s.Out.Proto(), MinRevision: s.view.Revision()}
 }
+
+// clientOf returns the rest of the session's state for a call, which c may track.
+func (e *Executor) clientOf(s *Session, c *trackedCall) *atollpb.ForwardClient {
+	replyMax := e.Edge().MemoryBytes.Load()
+	if s.outputMax > 0 {
+		replyMax = min(replyMax, int64(s.outputMax))
+	}
+	return &atollpb.ForwardClient{
+		Addr: s.Peer.Remote, Name: s.Name(), ReportReads: c != nil && c.reads, ReportWrites: c != nil && c.deferral != nil,
+		ReplyBytesMax: uint64(replyMax - replyMax/8), // the rest is for the replies before it: see BatchRefusal
+	}
+}
+
+// BatchRefusal returns why a primary executes no more commands of a batch whose replies so far have so many bytes; empty if it goes on. A replica buffers
+// the replies of a whole batch, and the result of a write that it has no room for would be lost. It sends the refused commands again once its client has been
+// sent these replies.
+func BatchRefusal(client *atollpb.ForwardClient, replyBytes int) string {
+	if most := client.GetReplyBytesMax(); most > 0 && uint64(replyBytes) > min(most/16, batchReplyBytesMax) {
+		return batchFull
+	}
+	return ""
+}
+
+const batchReplyBytesMax = 1 << 20
 
 // forwarding is a batch that the primary executes.
 type forwarding struct {
@@ -149,6 +174,9 @@ func (f *forwarding) duration(now time.Time) time.Duration {
 	}
 	return now.Sub(f.began)
 }
+
+// full reports whether the primary has ended the batch early, which is no change of the primary.
+func (f *forwarding) full() bool { return len(f.refused) > 0 && f.refused[0].Refused == batchFull }
 
 // restOnlyReads reports whether the commands without a reply can be repeated.
 func (f *forwarding) restOnlyReads() bool {

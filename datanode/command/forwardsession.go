@@ -1,7 +1,9 @@
 package command
 
 import (
+	"bytes"
 	"context"
+	"math"
 	"sync"
 	"time"
 
@@ -157,6 +159,13 @@ type remote struct {
 func (s *Session) actFor(client *atollpb.ForwardClient) {
 	s.Peer.Remote, s.remote.took, s.scriptCost = client.GetAddr(), 0, ScriptCost{}
 	s.setName(client.GetName())
+	if most := int(min(client.GetReplyBytesMax(), math.MaxInt)); most != s.outputMax {
+		proto := s.Out.Proto()
+		s.Out.ChargeTo(nil)
+		s.Out, s.outputMax = family.NewReply(most), most
+		s.Out.SetProto(proto)
+		s.Out.ChargeTo(s.Memory())
+	}
 	s.scratch.changes.report = newKeyReport(client)
 }
 
@@ -176,8 +185,11 @@ func argumentMemory(args [][]byte, frame int) (n int) {
 
 // takeReply returns the reply in memory that the session doesn't reuse. A large reply is not copied, and stays charged until the next Reset of Out.
 func (s *Session) takeReply() []byte {
-	if s.Out.Len() > largeReply {
+	switch {
+	case s.Out.Len() > largeReply:
 		return s.Out.Take()
+	case s.closing: // its reply was too large, which doesn't end the client's connection to the replica
+		return bytes.Replace(s.Out.Bytes(), []byte(", the connection ends"), nil, 1)
 	}
 	return append([]byte(nil), s.Out.Bytes()...)
 }

@@ -46,6 +46,7 @@ type Session struct {
 	scriptCost   ScriptCost // of a forwarded session's scripts, until it is sent to the client's node
 	joinedWrites []bool     // which of its commands in the last cross-connection batch may have written
 	doubt        *doubt     // nil unless its last replies wait for the next epoch
+	outputMax    int        // bytes that Out keeps at most; 0: any number
 	guest        bool       // it belongs to a session of another node
 	inside       bool       // it is an insider's, which no other node holds
 	// only, unless nil, is the command that an inside session executes in place of the one that its arguments name.
@@ -335,7 +336,7 @@ func NewRegistry() *Registry { return &Registry{sessions: make(map[int64]*Sessio
 // Open registers a session for a connection between the ends of p; closer closes it. Out keeps at most
 // outputBytes.
 func (r *Registry) Open(p Peer, outputBytes int, now time.Time, closer func()) *Session {
-	s := &Session{registry: r, Peer: p, Out: family.NewReply(outputBytes), closer: closer, created: now}
+	s := &Session{registry: r, Peer: p, Out: family.NewReply(outputBytes), outputMax: outputBytes, closer: closer, created: now}
 	s.shared.proto, s.shared.anonymousSince = 2, now
 	s.Touch(now)
 	r.total.Add(1)

@@ -123,11 +123,6 @@ func (c *trackedCall) remembers(i int) bool {
 	return flags&(family.FlagScript|family.FlagReadOnly) != 0 && (c.switches || s.tracks().remembers(c.caching && i == 0))
 }
 
-// client returns the state of a session that the primary needs for a call.
-func (s *Session) client(c *trackedCall) *atollpb.ForwardClient {
-	return &atollpb.ForwardClient{Addr: s.Peer.Remote, Name: s.Name(), ReportReads: c != nil && c.reads, ReportWrites: c != nil && c.deferral != nil}
-}
-
 // answered takes the primary's reply to the i-th command.
 func (c *trackedCall) answered(i int, r *ForwardReply) {
 	if c == nil {

@@ -40,12 +40,13 @@ func (e *Executor) survives(ctx context.Context, p pendingEntry, deadline time.T
 		}
 		g, data := lease.Group(), lease.Store()
 		kept := lease.Primary() && data == p.data && g.GetHistoryId() == p.entry.history && !p.entry.lost(g) && p.entry.recent(g)
-		leads := data.Role() == store.Primary && data.Applied().Epoch > p.entry.epoch
+		leads, renewed := data.Role() == store.Primary, data.Applied().Epoch > p.entry.epoch
+		lasts := leads && g.GetEpoch() == p.entry.epoch && !data.Awaited() // the wait has failed for another reason
 		lease.Release()
 		switch {
-		case !kept:
+		case !kept || lasts:
 			return false
-		case leads:
+		case leads && renewed:
 			return data.Settled(p.entry.index, p.level) == nil
 		case !e.env.Clock().Before(deadline):
 			return false
@@ -63,6 +64,14 @@ func (e *Executor) survives(ctx context.Context, p pendingEntry, deadline time.T
 func (w written) recent(g *atollpb.Group) bool {
 	epochs := g.GetEpochs()
 	return g.GetEpoch() == w.epoch || len(epochs) > 1 && epochs[len(epochs)-2].GetEpoch() == w.epoch
+}
+
+// servedSurvives is survives for the entry in which another session's run has served a blocked command.
+func (e *Executor) servedSurvives(ctx context.Context, w *waiter) bool {
+	s := w.session
+	p := pendingEntry{s.nsStore, w.entry, s.durability | store.Seen}
+	p.entry.index = max(p.entry.index, w.rests)
+	return e.survives(ctx, p, e.env.Clock().Add(e.limits.HoldTimeout))
 }
 
 // doubt is a run of one session whose replies wait for the next epoch.

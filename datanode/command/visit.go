@@ -84,7 +84,7 @@ func (e *Executor) visits(ctx context.Context, s *Session, cmds []redcon.Command
 		s.discard()
 	} else {
 		tracked := e.trackCall(s, plan, cmds)
-		r, err := e.callThere(ctx, s, p, cmds[0].Args, s.client(tracked))
+		r, err := e.callThere(ctx, s, p, cmds[0].Args, e.clientOf(s, tracked))
 		if took = time.Duration(r.Outcome.GetTookNs()); r.Outcome == nil && !p.cmd.Blocks(cmds[0].Args) {
 			took = e.elapsed() - began
 		}

@@ -2357,10 +2357,11 @@ func (x *ForwardRequest) GetClient() *ForwardClient {
 // ForwardClient is the state of the client's session that the primary needs for a forwarded command.
 type ForwardClient struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Addr          string                 `protobuf:"bytes,1,opt,name=addr,proto3" json:"addr,omitempty"`                                      // for MONITOR and SLOWLOG
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                      // of CLIENT SETNAME
-	ReportReads   bool                   `protobuf:"varint,3,opt,name=report_reads,json=reportReads,proto3" json:"report_reads,omitempty"`    // the client tracks the keys that it reads
-	ReportWrites  bool                   `protobuf:"varint,4,opt,name=report_writes,json=reportWrites,proto3" json:"report_writes,omitempty"` // the client has asked for NOLOOP
+	Addr          string                 `protobuf:"bytes,1,opt,name=addr,proto3" json:"addr,omitempty"`                                           // for MONITOR and SLOWLOG
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                           // of CLIENT SETNAME
+	ReportReads   bool                   `protobuf:"varint,3,opt,name=report_reads,json=reportReads,proto3" json:"report_reads,omitempty"`         // the client tracks the keys that it reads
+	ReportWrites  bool                   `protobuf:"varint,4,opt,name=report_writes,json=reportWrites,proto3" json:"report_writes,omitempty"`      // the client has asked for NOLOOP
+	ReplyBytesMax uint64                 `protobuf:"varint,5,opt,name=reply_bytes_max,json=replyBytesMax,proto3" json:"reply_bytes_max,omitempty"` // what the replica can hold of one reply: a command with a larger one must write nothing. 0: no bound
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2421,6 +2422,13 @@ func (x *ForwardClient) GetReportWrites() bool {
 		return x.ReportWrites
 	}
 	return false
+}
+
+func (x *ForwardClient) GetReplyBytesMax() uint64 {
+	if x != nil {
+		return x.ReplyBytesMax
+	}
+	return 0
 }
 
 // ForwardOutcome is what the primary knows about a forwarded command besides its reply. Earlier releases send none.
@@ -5269,12 +5277,13 @@ const file_atoll_v1_replication_proto_rawDesc = "" +
 	" \x01(\rR\vwireVersion\x12\x19\n" +
 	"\bin_order\x18\f \x01(\bR\ainOrder\x12\x14\n" +
 	"\x05probe\x18\v \x01(\bR\x05probe\x12/\n" +
-	"\x06client\x18\r \x01(\v2\x17.atoll.v1.ForwardClientR\x06client\"\x7f\n" +
+	"\x06client\x18\r \x01(\v2\x17.atoll.v1.ForwardClientR\x06client\"\xa7\x01\n" +
 	"\rForwardClient\x12\x12\n" +
 	"\x04addr\x18\x01 \x01(\tR\x04addr\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12!\n" +
 	"\freport_reads\x18\x03 \x01(\bR\vreportReads\x12#\n" +
-	"\rreport_writes\x18\x04 \x01(\bR\freportWrites\"\xcd\x01\n" +
+	"\rreport_writes\x18\x04 \x01(\bR\freportWrites\x12&\n" +
+	"\x0freply_bytes_max\x18\x05 \x01(\x04R\rreplyBytesMax\"\xcd\x01\n" +
 	"\x0eForwardOutcome\x12\x17\n" +
 	"\atook_ns\x18\x01 \x01(\x03R\x06tookNs\x12'\n" +
 	"\x04keys\x18\x02 \x01(\v2\x13.atoll.v1.KeyReportR\x04keys\x12'\n" +
