@@ -83,6 +83,10 @@ func TestCutWhileItWaitsForALock(t *testing.T) {
 	if got := max(live(), before) - before; got > 2*bound {
 		t.Errorf("%d bytes are in use, the bound is %d", got, bound)
 	}
+	value := strings.Repeat("v", bound/bystanderShare/2)
+	if got := r.as(t, commandtest.BWriteSecret).say(fmt.Sprintf("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", len(value), value), 1); got != "+OK\r\n" {
+		t.Errorf("another namespace gets %q", got)
+	}
 	end()
 	until(t, "room", func() bool {
 		m.mu.Lock()

@@ -222,3 +222,18 @@ func TestRunsBytes(t *testing.T) {
 		t.Errorf("a run that reads both rows: %v", err)
 	}
 }
+
+// Runs that hold the places of one namespace keep no other namespace waiting.
+func TestLargeRunsOfOtherNamespaces(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		s := storetest.Open(t)
+		in := s.Enter()
+		defer in.Leave()
+		for i := range max(4, 2*runtime.GOMAXPROCS(0)) + 1 {
+			tx := new(store.Tx)
+			s.Namespace(uint64(1+i)).Begin(tx, store.Run{Waits: func() { t.Fatalf("namespace %d waits", 1+i) }})
+			defer tx.End()
+			tx.Hold(64 << 20)
+		}
+	})
+}

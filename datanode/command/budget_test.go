@@ -1,0 +1,109 @@
+package command_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// Each kind of allocation is charged: beyond the namespace's share the command is refused, writes nothing, and leaves nothing charged.
+func TestBudgetRefuses(t *testing.T) {
+	b := commandtest.NewWith(t, command.All(), command.Limits{BudgetBytes: 4 << 20})
+	settle(t, b, func(a *atollpb.Namespace) { a.NotifyEvents = "Km" })
+	s := b.Session(t, commandtest.AWriteSecret)
+	large := strings.Repeat("x", 100<<10)
+	for i := range 40 {
+		member := fmt.Sprint(i, large)
+		b.Do(t, s, "SADD", "set", member)
+		b.Do(t, s, "GEOADD", "geo", "1", "1", member)
+	}
+	b.Do(t, s, "ZADD", "zset", "1", large)
+	expect(t, b, s, "SADD one m", ":1")
+	repeat := func(n int, words ...string) []string { return slices.Repeat(words, n) }
+	var names []string
+	for i := range 10_000 {
+		names = append(names, fmt.Sprint(i))
+	}
+	for name, words := range map[string][]string{
+		"rows":               {"SET", "new", strings.Repeat(large, 40)},
+		"records of keys":    append([]string{"DEL", "one"}, slices.Concat(names, strings.Fields("a"+strings.Join(names, " a")))...),
+		"arguments":          append([]string{"SREM", "one"}, repeat(60_000, "m")...),
+		"collected members":  {"SSCAN", "set", "0", "COUNT", "100"},
+		"members of a union": {"SUNIONSTORE", "new", "set", "one"},
+		"merged sources":     append([]string{"ZUNIONSTORE", "new", "50"}, repeat(50, "zset")...),
+		"opened sources":     append([]string{"ZINTERSTORE", "new", "20000"}, repeat(20_000, "one")...),
+		"opened sets":        append([]string{"SINTERSTORE", "new"}, repeat(20_000, "one")...),
+		"places":             {"GEOSEARCHSTORE", "new", "geo", "FROMLONLAT", "1", "1", "BYRADIUS", "1", "KM"},
+		"patterns of SORT":   append([]string{"SORT", "one", "ALPHA", "STORE", "new"}, repeat(15_000, "GET", "#")...),
+		"watched keys":       append([]string{"WATCH"}, names...),
+		"keys waited for":    slices.Concat([]string{"BLPOP"}, names, []string{"0.001"}),
+		"events":             append([]string{"EXISTS"}, repeat(40, large)...),
+		"messages":           {"EVAL", "redis.call('SET', 'new', 1) for i=1,40 do redis.call('PUBLISH', 'c', ARGV[1]) end", "0", large},
+	} {
+		if got := b.Do(t, s, words...); !strings.HasPrefix(got, "-LIMIT memory: the namespace would hold more than the 3145728 bytes") {
+			t.Errorf("%s: %.100q", name, got)
+		}
+		expect(t, b, s, "UNWATCH", "+OK", "SCRIPT FLUSH", "+OK", "DEL new", ":0", "SCARD one", ":1")
+		if used := b.Executor.Budget().Used(); used != 0 {
+			t.Fatalf("%s: %d bytes stay charged", name, used)
+		}
+	}
+}
+
+// A write whose reply has no room is not committed. The commands before it in the pipeline are.
+func TestOversizedReplyWritesNothing(t *testing.T) {
+	b := commandtest.New(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	b.Do(t, s, "SET", "large", strings.Repeat("x", 2<<10))
+	b.Do(t, s, "RPUSH", "list", strings.Repeat("x", 2<<10))
+	for _, test := range []struct{ lines, want string }{
+		{"GETSET large v", "-LIMIT reply"},
+		{"LMOVE list new LEFT LEFT", "-LIMIT reply"},
+		{"EVAL redis.call('SET','new',1)return(redis.call('GET','large')) 0", "-LIMIT reply"},
+		{"MULTI; SET new 1; GET large; EXEC", "+OK\r\n+QUEUED\r\n+QUEUED\r\n-EXECABORT Transaction discarded because of: LIMIT reply"},
+		{"INCR before; SET large v GET; SET new 1", ":1\r\n-LIMIT reply"},
+		{"COMMAND DOCS", "-LIMIT reply"},
+	} {
+		small := b.Session(t, commandtest.AWriteSecret)
+		small.Out = family.NewReply(1 << 10)
+		var lines [][]string
+		for line := range strings.SplitSeq(test.lines, ";") {
+			lines = append(lines, strings.Fields(line))
+		}
+		if got := b.Pipeline(t, small, lines...); !strings.HasPrefix(got, test.want) {
+			t.Errorf("%s: %.200q", test.lines, got)
+		}
+		expect(t, b, s, "STRLEN large", ":2048", "EXISTS new", ":0")
+	}
+	expect(t, b, s, "GET before", "$1\r\n1\r\n")
+}
+
+// Messages that wait for replicas are bounded for each namespace, and charged to it.
+func TestWaitingMessagesAreCharged(t *testing.T) {
+	b := commandtest.New(t)
+	settle(t, b, func(a *atollpb.Namespace) {
+		a.Durability, a.NotifyEvents = atollpb.Durability_DURABILITY_REPLICATED, "EA"
+	})
+	b.Node.Data.KeptBy(new(behind))
+	s := b.Session(t, commandtest.AWriteSecret)
+	const keyBytes, writes = 8 << 10, 3000
+	for range writes {
+		j := b.Executor.NewJoint()
+		if !j.Begin() || !j.Add(s, pipelineOf("SET "+strings.Repeat("k", keyBytes)+" 1")) {
+			t.Fatal("the write doesn't join")
+		}
+		j.Execute(new(command.JointScratch), nil, func(r command.JointRun) { r.Unsettled.GiveUp() })
+		j.End()
+		s.Out.Reset(0)
+	}
+	waiting := writes - int(b.Executor.Untold())
+	if used := s.Memory().Used(); used < waiting*keyBytes || used > 16<<20 {
+		t.Errorf("%d messages wait, and %d bytes are charged", waiting, used)
+	}
+}
