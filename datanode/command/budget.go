@@ -70,3 +70,13 @@ func (sh *share) overflowed(i, at int, others bool) error {
 	}
 	return errGivenUp
 }
+
+// keepKeys is for how many keys a scratch keeps room from one run to the next.
+const keepKeys = 16 << 10
+
+// trim lets go of what a run of very many keys has made large.
+func (sc *scratch) trim() {
+	if cap(sc.hashes) > keepKeys || cap(sc.positions) > keepKeys {
+		sc.hashes, sc.positions = nil, nil
+	}
+}

@@ -67,6 +67,7 @@ func (e *Executor) transact(sc *scratch, shares []share, lease Lease, data bool)
 		sc.rests = sc.tx.RestsOn()
 		sc.tx.End()
 		sc.reserved.release()
+		sc.trim()
 	}
 	if data && err != nil && e.defersDoubt(sc, shares, lease, err) {
 		err = nil

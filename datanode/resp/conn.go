@@ -201,6 +201,11 @@ func (c *conn) settle() bool {
 		}
 		return false
 	}
+	if err := c.account(); err != nil { // its commands were executed, so it gets their replies before it ends
+		c.refuse(err)
+		c.busy.Store(false)
+		return false
+	}
 	owes, err := c.give()
 	c.busy.Store(false)
 	return err == nil && (!owes || c.awaitRoom() == nil)

@@ -60,17 +60,17 @@ func (l *ReaderLimits) setDefaults() {
 // Reader reads commands from one buffer. It goes on where it stopped when more bytes arrive, never
 // reads a byte twice, and allocates only to grow the buffer, which follows what has arrived.
 type Reader struct {
-	src     io.Reader
-	limits  ReaderLimits
-	buf     []byte
-	start   int  // of the first command that wasn't returned
-	end     int  // of what was read
-	filled  bool // the last read left no room
-	capped  bool // the last batch has ended before what was read
-	planned int  // size of the buffer that is about to replace buf; it is counted before it is allocated
-	err     error
-	grown   func() error // called before a read, when the buffers may have grown; an error ends the reading
-	yield   func()       // called between the pieces of a long copy
+	src    io.Reader
+	limits ReaderLimits
+	buf    []byte
+	start  int  // of the first command that wasn't returned
+	end    int  // of what was read
+	filled bool // the last read left no room
+	capped bool // the last batch has ended before what was read
+	coming int  // bytes by which the buffers are about to grow
+	err    error
+	grown  func() error // called before a read, when the buffers may have grown; an error ends the reading
+	yield  func()       // called between the pieces of a long copy
 
 	// The command in progress. Positions count from start, so that the buffer may move.
 	pos   int   // the next byte to look at
@@ -175,18 +175,27 @@ func (r *Reader) room() ([]byte, error) {
 		if r.end >= r.limits.QueryBytes {
 			return nil, ProtocolError("too big query")
 		}
-		r.planned = min(r.larger(), r.limits.QueryBytes)
-	}
-	defer func() { r.planned = 0 }()
-	if r.grown != nil {
-		if err := r.grown(); err != nil {
+		size := min(r.larger(), r.limits.QueryBytes)
+		if err := r.announce(bufferSize(size) - cap(r.buf)); err != nil {
 			return nil, err
 		}
+		r.resize(size)
 	}
-	if r.planned > 0 {
-		r.resize(r.planned)
+	if err := r.announce(0); err != nil {
+		return nil, err
 	}
 	return r.buf[r.end:], nil
+}
+
+// announce has the buffers counted, with n bytes that are about to be allocated.
+func (r *Reader) announce(n int) error {
+	if r.grown == nil {
+		return nil
+	}
+	r.coming = n
+	err := r.grown()
+	r.coming = 0
+	return err
 }
 
 // larger returns the size of the buffer that comes after a full one. It follows what has arrived, however much was announced: four times
@@ -213,7 +222,7 @@ func (r *Reader) large() bool { return len(r.buf) > keepBytes }
 
 // held returns the size of the buffers, in bytes.
 func (r *Reader) held() int {
-	return max(cap(r.buf), bufferSize(r.planned)) + cap(r.marks)*int(unsafe.Sizeof(0)) + cap(r.words)*int(unsafe.Sizeof([]byte{})) + cap(r.cmds)*int(unsafe.Sizeof(redcon.Command{}))
+	return r.coming + cap(r.buf) + cap(r.marks)*int(unsafe.Sizeof(0)) + cap(r.words)*int(unsafe.Sizeof([]byte{})) + cap(r.cmds)*int(unsafe.Sizeof(redcon.Command{}))
 }
 
 // rest lets go of what was read, and returns how many bytes of the argument in progress are still to come.
@@ -317,7 +326,12 @@ func (r *Reader) multibulk(trusted bool) (whole bool, err error) {
 // finish makes a command of the marks.
 func (r *Reader) finish() error {
 	from := len(r.words)
-	r.words = slices.Grow(r.words, len(r.marks)/2)
+	if n := len(r.marks) / 2; n > keepArgs {
+		if err := r.announce(n * int(unsafe.Sizeof([]byte{}))); err != nil {
+			return err
+		}
+		r.words = slices.Grow(r.words, n)
+	}
 	for i := 0; i < len(r.marks); i += 2 {
 		r.words = append(r.words, r.buf[r.start+r.marks[i]:r.start+r.marks[i+1]:r.start+r.marks[i+1]])
 	}
