@@ -50,7 +50,7 @@ func (e *Executor) waits(ctx context.Context, s *Session) int {
 			if w.entry.index > 0 {
 				s.wrote(w.entry)
 			}
-			if w.unsure || !e.settled(w.rests, s.durability) {
+			if (w.unsure || !e.settled(w.rests, s.durability)) && !e.servedSurvives(ctx, w) {
 				s.drop = true
 				return 1
 			}
