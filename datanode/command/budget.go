@@ -80,3 +80,10 @@ func (sc *scratch) trim() {
 		sc.hashes, sc.positions = nil, nil
 	}
 }
+
+// Abandon lets go of the buffers, the transaction and the subscriptions of a session that will execute nothing more.
+func (s *Session) Abandon() {
+	s.unsubscribeAll()
+	s.discard()
+	s.Slim()
+}

@@ -138,6 +138,8 @@ func (c *conn) serve(cmds []redcon.Command) {
 		c.arrival.take(subscribes(cmds))
 		c.busy.Store(true)
 		if c.cut.Load() {
+			c.busy.Store(false)
+			c.tell(errMemory)
 			return // the account has seen it idle, and forgotten what it holds
 		}
 		err := c.server.Executor.Execute(c.server.commands, c.session, cmds, c.flush)
@@ -197,13 +199,14 @@ func (c *conn) settle() bool {
 		_, err := c.send()
 		c.busy.Store(false)
 		if err == nil {
+			c.abandon()
 			c.hangUp()
 		}
 		return false
 	}
 	if err := c.account(); err != nil { // its commands were executed, so it gets their replies before it ends
-		c.refuse(err)
 		c.busy.Store(false)
+		c.refuse(err)
 		return false
 	}
 	owes, err := c.give()
@@ -301,6 +304,7 @@ func (c *conn) refuse(err error) {
 		}
 		rest := c.reader.rest()
 		if _, err := c.send(); err == nil {
+			c.abandon()
 			c.readAway(rest)
 		}
 	case errors.Is(err, io.EOF): // of what it sends: it may read on, as one does that is fed by a pipe

@@ -263,3 +263,41 @@ func TestWhoIsCutIsToldTheTruth(t *testing.T) {
 		}
 	}
 }
+
+// A connection that was cut may go on sending for a minute, and isn't on the account then. It holds nothing meanwhile.
+func TestCutConnectionsLetGo(t *testing.T) {
+	const bound, size = 8 << 20, 1 << 20
+	r := start(t, false, Limits{MemoryBytes: bound})
+	set := fmt.Sprintf("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", size, strings.Repeat("v", size))
+	request := "MULTI\r\n" + strings.Repeat(set, 5) + fmt.Sprintf("*2\r\n$4\r\nECHO\r\n$%d\r\n%s", 100*size, strings.Repeat("v", 6*size))
+	before := live()
+	for range 10 {
+		c := r.as(t, commandtest.AWriteSecret)
+		if got := c.say(request, 7); !strings.HasSuffix(got, "-"+errMemory+"\r\n") {
+			t.Fatalf("got %q", got)
+		}
+		if _, err := c.Read(make([]byte, 1)); err != io.EOF {
+			t.Fatalf("after the error: %v", err)
+		}
+	}
+	if got := max(live(), before) - before; got > 3*bound {
+		t.Errorf("%d bytes are in use, the bound is %d", got, bound)
+	}
+}
+
+// A reply that is refused was never allocated, and takes no room from others while its connection ends.
+func TestRefusedReplyHoldsNothing(t *testing.T) {
+	const bound = 8 << 20
+	r := start(t, false, Limits{MemoryBytes: bound})
+	c := r.conn(r.as(t, commandtest.AWriteSecret))
+	c.busy.Store(true)
+	if err := r.server.hold(c, 100*bound, false); err == nil {
+		t.Fatal("it is not cut")
+	}
+	m := &r.server.memory
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.dying > bound {
+		t.Errorf("%d bytes count as held", m.dying)
+	}
+}

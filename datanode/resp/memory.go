@@ -103,6 +103,7 @@ func (s *Server) note(c *conn, size int, anonymous bool) (cut []eviction, err er
 	if c.cut.Load() {
 		return nil, errCut
 	}
+	before := c.held
 	grown := size > c.held || anonymous != c.anonymous
 	m.put(c, size, c.owes, anonymous)
 	bound := int(s.Executor.Edge().MemoryBytes.Load())
@@ -116,6 +117,10 @@ func (s *Server) note(c *conn, size int, anonymous bool) (cut []eviction, err er
 		cut = s.reclaim()
 	}
 	if c.cut.Load() {
+		if refused := c.dying - before; refused > 0 { // it has asked before allocating them
+			m.addDying(c.dyingIn, -refused)
+			c.dying = before
+		}
 		return cut, errCut
 	}
 	return cut, nil
@@ -336,6 +341,16 @@ func (c *conn) letGo() error {
 	c.reader.slim()
 	c.session.Slim()
 	return c.account()
+}
+
+// abandon lets go of everything that a connection holds if it was cut. It is off the account then, and may stay open for a while, so that
+// the peer can read the error. Its replies must have been sent.
+func (c *conn) abandon() {
+	if c.cut.Load() {
+		c.reader.rest()
+		c.session.Abandon()
+		c.server.release(c)
+	}
 }
 
 // newSession registers c's session, with replies that are on the account.

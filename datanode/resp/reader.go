@@ -229,7 +229,7 @@ func (r *Reader) held() int {
 func (r *Reader) rest() int {
 	rest := max(0, r.want()-(r.end-r.start))
 	freeBuffer(r.buf)
-	r.buf, r.start, r.end, r.cmds, r.words = nil, 0, 0, nil, nil
+	r.buf, r.start, r.end, r.cmds, r.words, r.marks = nil, 0, 0, nil, nil, nil
 	return rest
 }
 

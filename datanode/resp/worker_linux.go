@@ -296,6 +296,8 @@ func (w *worker) take(c *conn, ready bool, now time.Time) {
 	c.busy.Store(true)
 	switch {
 	case c.cut.Load():
+		c.busy.Store(false)
+		c.tell(errMemory)
 		c.drop() // the account has seen it idle, and forgotten what it holds
 	case ready && w.joint.Add(c.session, cmds):
 		c.cost = connCost + len(cmds)
