@@ -9,11 +9,13 @@ import (
 	"io"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -48,7 +50,8 @@ func TestErrorsShowNoInternals(t *testing.T) {
 		"group update 1 --min-insync 3":               "--min-insync takes",
 		"node invite --role king":                     "--role: it takes one of data, meta, server",
 		"node invite --uses 101":                      "--uses: it takes at most 100",
-		"audit list --last 10001":                     "--last: it takes at most 10000",
+		"audit list --last 10001":                     "it takes 0 to 10000",
+		"audit list --last -1":                        "it takes 0 to 10000",
 		"ns list --state asleep":                      "--state: it takes one of active",
 		"ns list --label env":                         "--label: it takes key=value",
 		"ns update acme --notify-events Q":            "--notify-events: ",
@@ -136,6 +139,8 @@ func TestApplyInAPipeline(t *testing.T) {
 	for _, tt := range [][2]string{
 		{"{name: shop, tokens: [{label: web, secret-env: SHOP_SECRET}]}", `token "web": its secret was revoked`},
 		{"{name: acme, tokens: [{label: web, secret-file: other.secret}]}", `token "web" exists with another secret`},
+		{"{name: acme, tokens: [{label: jobs, secret-file: web.secret}]}", `token "jobs" exists with another secret`},
+		{"{name: acme, tokens: [{label: web, secret-env: SHOP_SECRET}]}", `token "web" exists with another secret`},
 		{"{name: new, tokens: [{label: web, secret-file: short.secret}]}", "nothing was changed"},
 		{"{name: new, tokens: [{label: web, secret-file: web.secret}]}", "nothing was changed"},
 		{"{name: new, tokens: [{label: a, secret-file: other.secret}, {label: b, secret-file: other.secret}]}", "the same secret"},
@@ -152,6 +157,77 @@ func TestApplyInAPipeline(t *testing.T) {
 	write("tenants.yaml", "namespaces: [{name: new, tokens: [{label: old, secret-file: short.secret, allow-short: true}, {label: made}]}]")
 	if stdout, stderr, _ := apply("--yes"); !regexp.MustCompile(`\ntoken of new: \S+ read-write atoll_\S+\n    label: "made"\n`).MatchString(stdout) {
 		t.Errorf("the new token's label is missing: %s %s", stdout, stderr)
+	}
+}
+
+// A token that has expired keeps its secret: a file that gives the same one has no difference, and a ttl doesn't bring the secret back.
+func TestApplyWithAnExpiredSecret(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	secret := s.createNamespace("acme")
+	tokens, err := s.admin().Tokens(t.Context(), "acme")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.until("the token is about to expire", func(context.Context) error {
+		_, _, err := s.cli("token", "update", "acme", tokens[0].ID, "--label", "web", "--expires", "2s")
+		return err
+	})
+	s.until("the token has expired", func(ctx context.Context) error {
+		list, err := s.admin().Tokens(ctx, "acme")
+		if err == nil && time.Now().Before(*list[0].ExpiresAt) {
+			return errors.New("it is still valid")
+		}
+		return err
+	})
+	for token, want := range map[string]string{"label: web": "nothing to do", "label: web, ttl: 90d": "one that has expired"} {
+		cmd := s.operatorCommand("ns", "apply", "--yes", "-f", "-")
+		cmd.Env = append(cmd.Env, "SECRET="+secret)
+		cmd.Stdin = strings.NewReader("namespaces: [{name: acme, tokens: [{secret-env: SECRET, " + token + "}]}]")
+		if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), want) {
+			t.Errorf("%s: printed %q, want %q", token, out, want)
+		}
+	}
+}
+
+// A write to a broken connection raises SIGPIPE, and nohup ignores SIGHUP: neither ends a session. A closed stdout does, and revokes the token.
+func TestCLIInANamespaceSurvivesSignals(t *testing.T) {
+	t.Parallel()
+	s := startServer(t)
+	s.createNamespace("acme")
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", `trap "" HUP; exec "$0" cli --namespace acme`, atoll(t))
+	cmd.Env = s.operatorCommand().Env
+	in, _ := cmd.StdinPipe()
+	out, _ := cmd.StdoutPipe()
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	replies := bufio.NewReader(out)
+	ping := func(when string) {
+		for range 100 { // a signal takes effect asynchronously
+			_, _ = io.WriteString(in, "PING\n") // a failure shows in the reply
+			if line, err := replies.ReadString('\n'); line != "PONG\n" {
+				t.Fatalf("%s: %q, %v", when, line, err)
+			}
+		}
+	}
+	ping("at first")
+	for _, signal := range []syscall.Signal{syscall.SIGPIPE, syscall.SIGHUP} {
+		if err := cmd.Process.Signal(signal); err != nil {
+			t.Fatal(err)
+		}
+		ping("after " + signal.String())
+	}
+	out.Close()
+	s.until("the session ends", func(context.Context) error {
+		if _, err := io.WriteString(in, "PING\n"); err == nil {
+			return errors.New("it still reads commands")
+		}
+		return nil
+	})
+	_ = cmd.Wait() // it couldn't print a reply
+	if list, err := s.admin().Tokens(t.Context(), "acme"); err != nil || len(list) != 1 {
+		t.Errorf("tokens %+v, %v", list, err)
 	}
 }
 
@@ -187,7 +263,11 @@ func TestCLIInANamespace(t *testing.T) {
 		}
 	}
 
-	for _, signal := range []syscall.Signal{syscall.SIGHUP, syscall.SIGTERM, syscall.SIGKILL} {
+	signals := []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL}
+	if !signal.Ignored(syscall.SIGHUP) { // the command inherits that from a test under nohup
+		signals = append([]syscall.Signal{syscall.SIGHUP}, signals...)
+	}
+	for _, signal := range signals {
 		cmd := s.operatorCommand("cli", "--namespace", "acme")
 		in, _ := cmd.StdinPipe()
 		out, _ := cmd.StdoutPipe()

@@ -32,6 +32,7 @@ func (p *program) auditList() *cobra.Command {
 		return a.print(list, t)
 	})
 	c.Flags().IntVar(&filter.Last, "last", 50, "only so many, the newest; 1 to 10000, or 0 for all")
+	setBounds(c.Flags(), "last", "0", "10000")
 	c.Flags().Uint64Var(&filter.After, "after", 0, "only those after this revision")
 	c.Flags().StringVar(&filter.Namespace, "namespace", "", "only those of a namespace and its tokens: a name, or the id of a deleted one")
 	c.Flags().StringVar(&filter.Actor, "actor", "", "only those by a token or a node: its id, or the token's label")

@@ -46,6 +46,16 @@ func (f *namespaceFlags) check() error {
 	return nil
 }
 
+// untilHangup keeps a closed terminal or pipe from ending the process before it has cleaned up. SIGHUP cancels the context, unless it is
+// ignored, as under nohup. SIGPIPE is discarded, since a broken connection raises it too: the write that caused it returns an error.
+func untilHangup(ctx context.Context) (context.Context, context.CancelFunc) {
+	signal.Ignore(syscall.SIGPIPE)
+	if signal.Ignored(syscall.SIGHUP) {
+		return context.WithCancel(ctx)
+	}
+	return signal.NotifyContext(ctx, syscall.SIGHUP)
+}
+
 // inNamespace runs a session with a temporary token of the namespace, and revokes the token when the session ends or a signal arrives.
 func (p *program) inNamespace(ctx context.Context, c *config, f *namespaceFlags, client *prompt.Client, session func(context.Context) error) error {
 	secret, err := adminToken(c)
@@ -57,8 +67,7 @@ func (p *program) inNamespace(ctx context.Context, c *config, f *namespaceFlags,
 		return err
 	}
 	defer admin.Close()
-	// A closed terminal or pipe would otherwise end the process before the revocation.
-	ctx, stop := signal.NotifyContext(ctx, syscall.SIGHUP, syscall.SIGPIPE)
+	ctx, stop := untilHangup(ctx)
 	defer stop()
 	role := "read-only"
 	if f.write {

@@ -79,13 +79,13 @@ func secretRefusal(t *adminapi.CreateToken, err error) error {
 	case hasCode(err, adminapi.CodePrecondition):
 		return fmt.Errorf("token %q: its secret was revoked: give it another one, or remove the token from the file", t.Label)
 	case hasCode(err, adminapi.CodeTokenExists):
-		return fmt.Errorf("token %q: its secret belongs or belonged to another token", t.Label)
+		return fmt.Errorf("token %q: its secret is that of another token, or of one that has expired or was revoked: give it a new secret", t.Label)
 	}
 	return fmt.Errorf("token %q: %w", t.Label, err)
 }
 
-// checkSecrets refuses a token that exists, but not with the secret that the file gives it. Secrets can't be read back, so it asks in
-// a dry run whether the secret is still free.
+// checkSecrets refuses a token that exists, but not with the secret that the file gives it. Secrets can't be read back, so it
+// creates a token with that secret in a dry run. If the request has an id, the refusal names the token that has the secret, expired or not.
 func (a *adminCall) checkSecrets(ctx context.Context, want declaration, here tokensHere) error {
 	_, err := atOnce(want.Namespaces, func(n declared) error {
 		for _, t := range n.tokens() {
@@ -93,16 +93,18 @@ func (a *adminCall) checkSecrets(ctx context.Context, want declaration, here tok
 			if t.secret == "" || i < 0 {
 				continue
 			}
+			id := here.of[n.Name][i].ID
 			ctx, cancel := a.within(ctx)
-			_, err := a.client.CreateToken(ctx, n.Name, adminapi.CreateToken{Secret: t.secret, AllowShort: t.AllowShort}, adminapi.DryRun())
+			_, err := a.client.CreateToken(ctx, n.Name, adminapi.CreateToken{ID: newTokenID(), Secret: t.secret, AllowShort: t.AllowShort}, adminapi.DryRun())
 			cancel()
 			switch {
-			case err == nil:
+			case hasCode(err, adminapi.CodeTokenExists) && strings.Contains(err.Error(), id):
+			case err == nil, hasCode(err, adminapi.CodeTokenExists), hasCode(err, adminapi.CodePrecondition): // it is free, another token's, or revoked
 				return fmt.Errorf("%s: token %s exists with another secret: correct the file's secret, or change the token's with atoll token rotate %s %s --secret -",
-					n.place, t.name(), n.Name, here.of[n.Name][i].ID)
+					n.place, t.name(), n.Name, id)
 			case hasCode(err, adminapi.CodeForbidden):
 				fmt.Fprintf(a.stderr, "atoll: %s: the secret of token %s was not compared: %v\n", n.Name, t.name(), err)
-			case !hasCode(err, adminapi.CodeTokenExists):
+			default:
 				return fmt.Errorf("%s: compare the secret of token %s: %w", n.place, t.name(), err)
 			}
 		}
