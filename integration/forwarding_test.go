@@ -103,8 +103,8 @@ func TestWritesSurviveANewEpoch(t *testing.T) {
 	})
 	g.settled()
 	g.meta.updateGroup(adminapi.UpdateGroup{FailoverAfterMs: 7000, MinInSync: 3})
-	for attempt, end := 0, time.Now().Add(3*readyWait); time.Now().Before(end); attempt++ {
-		if errs, staged := g.writeAcrossEpochs(token, attempt); staged {
+	for end := time.Now().Add(3 * readyWait); time.Now().Before(end); {
+		if errs, staged := g.writeAcrossEpochs(token); staged {
 			for way, err := range errs {
 				if err != nil {
 					t.Errorf("%s: %v", way, err)
@@ -118,42 +118,34 @@ func TestWritesSurviveANewEpoch(t *testing.T) {
 
 // writeAcrossEpochs returns the errors of the writes, by their way. staged is false if a busy machine has kept the situation from arising: the writes were
 // refused, the switchover didn't begin, or the member was paused for longer than writes wait.
-func (g *members) writeAcrossEpochs(token string, db int) (errs map[string]error, staged bool) {
+func (g *members) writeAcrossEpochs(token string) (errs map[string]error, staged bool) {
 	t, ctx, at := g.t, g.t.Context(), g.settled()
 	primary, replica, target := g.nodes[at], g.nodes[(at+1)%3], (at+2)%3
 	before, err := g.meta.admin().Group(ctx, 1)
 	must(t, err)
 	writes := map[string]func() error{}
-	for name, p := range map[string]*process{"direct": primary, "forwarded": replica} {
-		for _, way := range []string{"SET", "APPEND", "EXEC"} { // in a cross-connection batch, in a batch of its own, and in a transaction
-			c, key := p.redis(token), fmt.Sprint(name, way, db)
-			must(t, withReplicas(func() error { return c.FlushAll(ctx).Err() }))
-			for range 70 { // an event loop serves the connection from then on
-				must(t, c.Ping(ctx).Err())
-			}
-			writes[name+" "+way] = func() (err error) {
-				switch way {
-				case "SET":
-					return c.Set(ctx, key, 1, 0).Err()
-				case "APPEND":
-					return c.Append(ctx, key, strings.Repeat("x", 1<<20)).Err()
-				}
-				_, err = c.TxPipelined(ctx, func(p redis.Pipeliner) error { return p.Incr(ctx, key).Err() })
-				return err
-			}
-		}
-	}
+	addWrites(t, writes, "direct", primary, token)
+	addWrites(t, writes, "forwarded", replica, token)
 	var mu sync.Mutex
 	var all sync.WaitGroup
-	errs, began := map[string]error{}, time.Now()
-	must(t, g.nodes[target].cmd.Process.Signal(syscall.SIGSTOP))
-	for way, write := range writes {
+	errs = map[string]error{}
+	start := func(way string, write func() error) {
 		all.Go(func() {
 			err := write()
 			mu.Lock()
 			defer mu.Unlock()
 			errs[way] = err
 		})
+	}
+	start("forwarded BLMOVE", func() error {
+		return replica.redis(token).BLMove(ctx, "jobs", "taken", "LEFT", "LEFT", readyWait/4).Err()
+	})
+	primary.awaitReply(token, "blocked_clients:1", "INFO", "clients")
+	writes["RPUSH"] = func() error { return primary.redis(token).RPush(ctx, "jobs", 1).Err() }
+	began := time.Now()
+	must(t, g.nodes[target].cmd.Process.Signal(syscall.SIGSTOP))
+	for way, write := range writes {
+		start(way, write)
 	}
 	inTime := func() bool { return time.Since(began) < 8*time.Second }
 	for c := primary.redis(token); inTime() && !staged; time.Sleep(pollEvery) {
@@ -168,6 +160,56 @@ func (g *members) writeAcrossEpochs(token string, db int) (errs map[string]error
 	after, err := g.meta.admin().Group(ctx, 1)
 	must(t, err)
 	return errs, staged && after.Primary == before.Primary && after.Epoch != before.Epoch
+}
+
+// addWrites empties the namespace, and adds writes of one key each: for a cross-connection batch, for a batch of its own, and in a transaction.
+func addWrites(t *testing.T, writes map[string]func() error, name string, p *process, token string) {
+	ctx := t.Context()
+	for way, write := range map[string]func(c *redis.Client, key string) error{
+		"SET":    func(c *redis.Client, key string) error { return c.Set(ctx, key, 1, 0).Err() },
+		"APPEND": func(c *redis.Client, key string) error { return c.Append(ctx, key, strings.Repeat("x", 1<<20)).Err() },
+		"EXEC": func(c *redis.Client, key string) error {
+			_, err := c.TxPipelined(ctx, func(p redis.Pipeliner) error { return p.Incr(ctx, key).Err() })
+			return err
+		},
+	} {
+		c, key := p.redis(token), name+" "+way
+		must(t, withReplicas(func() error { return c.FlushAll(ctx).Err() }))
+		for range 70 { // an event loop serves the connection from then on
+			must(t, c.Ping(ctx).Err())
+		}
+		writes[key] = func() error { return write(c, key) }
+	}
+}
+
+// TestLargeForwardedRepliesAreNotLost: a write whose reply the replica has no room for is refused, and a pipeline of large replies needs room for only one.
+func TestLargeForwardedRepliesAreNotLost(t *testing.T) {
+	t.Parallel()
+	primary := startServer(t)
+	primary.keepPrimary()
+	replica := primary.joinData("--output-max", "4MiB")
+	replica.waitReady()
+	token, ctx := primary.createNamespace("acme"), t.Context()
+	direct, c := primary.redis(token), replica.redis(token)
+	must(t, direct.SetRange(ctx, "large", 5<<20, "x").Err())
+	_, errExec := c.TxPipelined(ctx, func(p redis.Pipeliner) error { return p.GetDel(ctx, "large").Err() })
+	for _, err := range []error{errExec, c.GetDel(ctx, "large").Err()} {
+		if err == nil || !strings.Contains(err.Error(), "LIMIT reply") || direct.Exists(ctx, "large").Val() != 1 {
+			t.Errorf("GETDEL of more than output-max: %v, and %v", err, direct.Exists(ctx, "large"))
+		}
+	}
+	pipe := c.Pipeline()
+	var values []*redis.StringCmd
+	for i := range 8 {
+		must(t, direct.SetRange(ctx, strconv.Itoa(i), 1<<20+int64(i), "x").Err())
+		values = append(values, pipe.GetDel(ctx, strconv.Itoa(i)))
+	}
+	_, _ = pipe.Exec(ctx) // each command has its own error
+	for i, v := range values {
+		if len(v.Val()) != 1<<20+i+1 {
+			t.Errorf("GETDEL %d of the pipeline returned %d bytes: %v", i, len(v.Val()), v.Err())
+		}
+	}
 }
 
 // TestWaitingIsNoLatency: the histogram behind AtollSlowCommands doesn't count the time for which a command waits for other clients or for replicas.
