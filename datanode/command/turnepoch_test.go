@@ -1,0 +1,112 @@
+package command_test
+
+import (
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// endingEpoch is a group that acknowledges no entry, and whose epoch ends when a reply waits for one.
+type endingEpoch struct{ end func() }
+
+func (endingEpoch) Kept(index uint64, _ store.Durability) bool { return index == 0 }
+func (endingEpoch) Takes() (now, soon bool)                    { return true, true }
+func (endingEpoch) Appending(uint64)                           {}
+func (k endingEpoch) Keep(uint64, store.Durability) error {
+	k.end()
+	return store.ErrMaybe
+}
+
+// TestRepliesAcrossEpochs: a reply is sent only if the same node leads the very next epoch, and has kept the entry. Otherwise a write answers MAYBE, and a
+// read doesn't.
+func TestRepliesAcrossEpochs(t *testing.T) {
+	const maybe, tryAgain = "-MAYBE", "-TRYAGAIN"
+	for _, tt := range []struct {
+		name    string
+		epochs  []uint64 // after the first one
+		start   uint64   // of the next epoch; the write is entry 2
+		replica bool
+		want    string
+	}{
+		{"the same primary", []uint64{2}, 3, false, "+OK"},
+		{"another primary", []uint64{2}, 3, true, maybe},
+		{"the entry is cut", []uint64{2}, 2, false, maybe},
+		{"an epoch in between", []uint64{2, 3}, 3, false, maybe},
+		{"no new epoch", nil, 0, false, maybe},
+	} {
+		for _, way := range []string{"pipeline", "transaction", "cross-connection batch"} {
+			b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: time.Hour})
+			settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
+			var renewing sync.WaitGroup
+			b.Node.Data.KeptBy(endingEpoch{func() {
+				if tt.epochs != nil {
+					b.Node.SetReplica(tt.replica)
+					beginEpochs(t, b, &renewing, tt.epochs, tt.start)
+				}
+			}})
+			got := setAndGet(t, b, way)
+			renewing.Wait()
+			want := []string{tt.want, "$1"}
+			switch {
+			case way == "transaction" && tt.want == maybe:
+				want = []string{maybe}
+			case way == "transaction":
+				want = []string{"*2", tt.want, "$1"}
+			case tt.want == maybe:
+				want[1] = tryAgain
+			}
+			for i, line := range strings.SplitN(got, "\r\n", len(want)) {
+				if !strings.HasPrefix(line, want[i]) {
+					t.Errorf("%s, in a %s: got %q, want %q", tt.name, way, got, want)
+				}
+			}
+		}
+	}
+}
+
+// beginEpochs installs a view with further epochs, and has the store begin the last one once all leases are released.
+func beginEpochs(t *testing.T, b *commandtest.Bench, renewing *sync.WaitGroup, epochs []uint64, start uint64) {
+	last, revision := epochs[len(epochs)-1], b.Node.Views.Current().Revision()
+	g := &atollpb.Group{Id: 1, Primary: commandtest.NodeID, Epoch: last, HistoryId: "history", Epochs: []*atollpb.EpochStart{{Epoch: 1, StartIndex: 1}}}
+	for i, epoch := range epochs {
+		g.Epochs = append(g.Epochs, &atollpb.EpochStart{Epoch: epoch, StartIndex: start + uint64(i)})
+	}
+	b.Install(t, &atollpb.ViewFrame{FromRevision: revision, Revision: revision + 1, Last: true, Groups: []*atollpb.Group{g}})
+	renewing.Go(func() {
+		b.Node.Data.Stop(store.Replica)
+		b.Node.Data.KeptNextBy(new(gathering))
+		if err := b.Node.Data.BeginEpoch(last, "history", 0); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// setAndGet returns the replies to a write and a read that share a run.
+func setAndGet(t *testing.T, b *commandtest.Bench, way string) string {
+	s := b.Session(t, commandtest.AWriteSecret)
+	switch way {
+	case "pipeline":
+		return b.Pipeline(t, s, []string{"SET", "k", "v"}, []string{"GET", "k"})
+	case "transaction":
+		expect(t, b, s, "MULTI", "+OK", "SET k v", "+QUEUED", "GET k", "+QUEUED")
+		return b.Do(t, s, "EXEC")
+	}
+	s.Out.Reset(0)
+	j := b.Executor.NewJoint()
+	if !j.Begin() || !j.Add(s, pipelineOf("SET k v", "GET k")) {
+		t.Fatal("the commands don't join")
+	}
+	var u *command.Unsettled
+	j.Execute(new(command.JointScratch), nil, func(r command.JointRun) { u = r.Unsettled })
+	j.End()
+	if err := u.Settled(); err != nil && !command.Survive([]*command.Unsettled{u}) {
+		s.Unsure(2, err)
+	}
+	return string(s.Out.Bytes())
+}
