@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -109,6 +110,23 @@ func (s *replicationServer) Attend(r *atollpb.AttendRequest, stream grpc.ServerS
 	return s.n.member.Attend(r, stream)
 }
 
+// viewWait is how long a forwarded command waits for the primary's view to catch up with the replica's. It is shorter than a replica waits for a probe.
+const viewWait = 2 * time.Second
+
+// awaitReplicaView waits for the view that a replica has, which a primary may get later, or not at all while it is cut off from the metadata service. It returns the
+// refusal if the view doesn't come.
+func (n *Node) awaitReplicaView(ctx context.Context, revision uint64) (refused string) {
+	if v := n.views.Current(); v != nil && v.Revision() >= revision {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, viewWait)
+	defer cancel()
+	if _, err := n.views.Wait(ctx, revision); err != nil {
+		return "the primary has not received the newest metadata yet"
+	}
+	return ""
+}
+
 // Forward is atollpb.ReplicationServer. A refusal before the first command is FailedPrecondition: then
 // nothing was executed.
 func (s *replicationServer) Forward(stream grpc.BidiStreamingServer[atollpb.ForwardRequest, atollpb.ForwardResponse]) error {
@@ -126,13 +144,15 @@ func (s *replicationServer) Forward(stream grpc.BidiStreamingServer[atollpb.Forw
 		if err := s.checkPeer(r); err != nil {
 			return err
 		}
-		// The primary may see a change of the metadata later than the replica that asks.
-		if _, err := s.n.views.Wait(stream.Context(), r.GetMinRevision()); err != nil {
-			return status.Errorf(codes.Unavailable, "wait for view %d: %v", r.GetMinRevision(), err)
+		if !r.GetInOrder() {
+			refused = ""
+		}
+		if refused == "" {
+			refused = s.n.awaitReplicaView(stream.Context(), r.GetMinRevision())
 		}
 		reply, previous := command.ForwardReply{Refused: refused}, release
 		release = func() {}
-		if refused == "" || !r.GetInOrder() {
+		if refused == "" {
 			reply, release = s.n.forwarder.ExecuteHeld(stream.Context(), command.ForwardSession{
 				NamespaceID: r.GetNamespaceId(), TokenID: r.GetTokenId(), DB: int(r.GetDb()), Proto: int(r.GetProtocol()),
 				MinRevision: r.GetMinRevision(), Probe: r.GetProbe(), Client: r.GetClient(),

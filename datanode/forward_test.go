@@ -4,6 +4,7 @@ import (
 	"context"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -42,5 +43,31 @@ func TestForwardVersion(t *testing.T) {
 	err := server.Forward(&forwardStream{ctx: t.Context(), request: r})
 	if status.Code(err) != codes.FailedPrecondition || !strings.Contains(err.Error(), "speaks version 4, this program speaks version 3") {
 		t.Errorf("another version: %v", err)
+	}
+}
+
+// answeredStream is a forwardStream that keeps the first response.
+type answeredStream struct {
+	forwardStream
+	response *atollpb.ForwardResponse
+}
+
+func (s *answeredStream) Send(r *atollpb.ForwardResponse) error {
+	s.response = r
+	return s.forwardStream.Send(r)
+}
+
+// TestForwardToAPrimaryWithAnOldView: a primary that is cut off from the metadata service still answers probes, so it must not wait forever for a view.
+func TestForwardToAPrimaryWithAnOldView(t *testing.T) {
+	n := open(t, config(t, t.TempDir()))
+	n.lead(t)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	s := &answeredStream{forwardStream: forwardStream{ctx: ctx, request: &atollpb.ForwardRequest{
+		ClusterId: n.identity.ClusterID(), ToNodeId: "n1", Protocol: 2, Args: [][]byte{[]byte("DEL"), []byte("k")}, WireVersion: rpc.WireVersion,
+		TokenId: "not-known-yet", MinRevision: 1000,
+	}}}
+	if err := (&replicationServer{n: n}).Forward(s); s.response.GetRefused() == "" || ctx.Err() != nil {
+		t.Errorf("got %v, %v", s.response, err)
 	}
 }

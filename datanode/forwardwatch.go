@@ -104,6 +104,7 @@ func (n *Node) probe(ctx context.Context, to *callee, timeout time.Duration) {
 	}
 	err = stream.Send(&atollpb.ForwardRequest{
 		ClusterId: n.identity.ClusterID(), ToNodeId: to.id, Epoch: to.epoch, Protocol: 2, WireVersion: rpc.WireVersion, Probe: true,
+		MinRevision: n.views.Current().Revision(), // an earlier release waits for a missing view without a bound, which has to look like silence
 	})
 	if err != nil {
 		return

@@ -67,10 +67,9 @@ func (h *host) serve(r *atollpb.SessionRequest) {
 	for i, c := range r.GetCalls() {
 		calls[i] = c.GetArgs()
 	}
-	ctx, reply := h.stream.Context(), command.ForwardReply{}
-	if _, err := h.n.views.Wait(ctx, r.GetMinRevision()); err != nil {
-		reply.Refused = err.Error()
-	} else {
+	ctx := h.stream.Context()
+	reply := command.ForwardReply{Refused: h.n.awaitReplicaView(ctx, r.GetMinRevision())}
+	if reply.Refused == "" {
 		reply = h.guest.Execute(ctx, h.from, calls, command.VisitOptions{
 			Waited: time.Duration(r.GetWaitedMs()) * time.Millisecond, LastWrite: r.GetLastIndex(), Client: r.GetClient(),
 		})
