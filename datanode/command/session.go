@@ -100,6 +100,8 @@ type Session struct {
 	in       *namespaceStats // that counts it, by its grant
 	as       membership
 	marker   *Executor // whose in is
+	// askedSentinel says that it has asked for the primary, and authFailed that its last attempt to authenticate was refused.
+	askedSentinel, authFailed atomic.Bool
 	// monitoring says that it is shown what others do.
 	monitoring atomic.Bool
 	subscribed [subscriptionKinds]atomic.Int64 // subscriptions of each kind
