@@ -44,16 +44,17 @@ var layers = []layer{
 	{"metadata", []string{"raftfsm", "rpc/...", "metadata/..."}},
 
 	{"datanode/diskfile", nil},
+	{"datanode/internal/budget", nil},
 	{"datanode/replog", []string{"datanode/diskfile", "rpc/group"}},
 	{"datanode/rdb", nil},
 	{"datanode/internal/diskuse", nil},
 	{"datanode/store/fence", nil},
 	{"datanode/store/prefetch", nil},
 	{"datanode/store/writebuffer", []string{"datanode/store/prefetch"}},
-	{"datanode/store", []string{"datanode/store/fence", "datanode/store/prefetch", "datanode/store/writebuffer", "datanode/replog", "datanode/diskfile"}},
+	{"datanode/store", []string{"datanode/internal/budget", "datanode/store/fence", "datanode/store/prefetch", "datanode/store/writebuffer", "datanode/replog", "datanode/diskfile"}},
 	{"datanode/datatype", []string{"datanode/rdb", "datanode/store", "datanode/replog"}},
 	{"datanode/script/lua/...", []string{"datanode/script/lua/..."}}, // knows nothing of Atoll
-	{"datanode/script", []string{"datanode/script/lua", "datanode/command/family", "datanode/datatype"}},
+	{"datanode/script", []string{"datanode/internal/budget", "datanode/script/lua", "datanode/command/family", "datanode/datatype"}},
 	{"datanode/tenant", []string{"rpc/...", "datanode/diskfile"}},
 	{"datanode/membership", []string{"rpc/...", "datanode/tenant"}},
 	{"datanode/relay", []string{"rpc/...", "datanode/tenant"}},
@@ -63,8 +64,8 @@ var layers = []layer{
 	{"datanode/importer/kvrocks", []string{"datanode/importer", "datanode/importer/scan"}},
 	{"datanode/replication", []string{"rpc/...", "datanode/lost", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile"}},
 	{"datanode/backup", []string{"rpc/atomicfile", "rpc/place", "datanode/replog"}},
-	{"datanode/command/family", []string{"datanode/datatype", "datanode/store"}}, // no way to sessions, leases or other tenants
-	{"datanode/command", []string{"rpc/...", "datanode/rdb", "datanode/command/family", "datanode/script", "datanode/tenant", "datanode/datatype", "datanode/store", "datanode/replog"}},
+	{"datanode/command/family", []string{"datanode/internal/budget", "datanode/datatype", "datanode/store"}}, // no way to sessions, leases or other tenants
+	{"datanode/command", []string{"datanode/internal/budget", "rpc/...", "datanode/rdb", "datanode/command/family", "datanode/script", "datanode/tenant", "datanode/datatype", "datanode/store", "datanode/replog"}},
 	{"datanode/resp", []string{
 		"rpc/...", "datanode/command/...", "datanode/tenant", "datanode/datatype", "datanode/store", "datanode/replog",
 	}},
