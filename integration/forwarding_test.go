@@ -141,20 +141,30 @@ func (g *members) writeAcrossEpochs(token string) (errs map[string]error, staged
 		return replica.redis(token).BLMove(ctx, "jobs", "taken", "LEFT", "LEFT", readyWait/4).Err()
 	})
 	primary.awaitReply(token, "blocked_clients:1", "INFO", "clients")
-	writes["RPUSH"] = func() error { return primary.redis(token).RPush(ctx, "jobs", 1).Err() }
+	c := primary.redis(token)
+	must(t, c.Ping(ctx).Err())
+	writes["RPUSH"] = func() error { return c.RPush(ctx, "jobs", 1).Err() }
 	began := time.Now()
 	must(t, g.nodes[target].cmd.Process.Signal(syscall.SIGSTOP))
 	for way, write := range writes {
 		start(way, write)
 	}
 	inTime := func() bool { return time.Since(began) < 8*time.Second }
-	for c := primary.redis(token); inTime() && !staged; time.Sleep(pollEvery) {
+	unanswered := func() bool {
+		mu.Lock()
+		defer mu.Unlock()
+		return len(errs) == 0
+	}
+	for ; inTime() && unanswered() && !staged; time.Sleep(pollEvery) {
 		staged = strings.Contains(c.Info(ctx, "keyspace").Val(), "keys="+strconv.Itoa(len(writes))+",")
 	}
 	if staged {
 		_, _, _ = g.meta.cli("group", "promote", "1", g.ids[target]) // fails, since the target is paused
 	}
 	must(t, g.nodes[target].cmd.Process.Signal(syscall.SIGCONT))
+	if !staged { // BLMOVE may still be waiting
+		_ = withReplicas(writes["RPUSH"])
+	}
 	all.Wait()
 	staged = staged && inTime()
 	after, err := g.meta.admin().Group(ctx, 1)
@@ -167,7 +177,7 @@ func addWrites(t *testing.T, writes map[string]func() error, name string, p *pro
 	ctx := t.Context()
 	for way, write := range map[string]func(c *redis.Client, key string) error{
 		"SET":    func(c *redis.Client, key string) error { return c.Set(ctx, key, 1, 0).Err() },
-		"APPEND": func(c *redis.Client, key string) error { return c.Append(ctx, key, strings.Repeat("x", 1<<20)).Err() },
+		"APPEND": func(c *redis.Client, key string) error { return c.Append(ctx, key, strings.Repeat("x", 200<<10)).Err() },
 		"EXEC": func(c *redis.Client, key string) error {
 			_, err := c.TxPipelined(ctx, func(p redis.Pipeliner) error { return p.Incr(ctx, key).Err() })
 			return err
