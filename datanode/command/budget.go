@@ -87,3 +87,10 @@ func (s *Session) Abandon() {
 	s.discard()
 	s.Slim()
 }
+
+// makeRoomForError lets the error of a failed run be written, if a reply had overflowed before the run failed.
+func (s *Session) makeRoomForError() {
+	if s.Out.Overflowed() {
+		_ = s.dropReply(s.Out.Len()) // the run's own error is the answer
+	}
+}

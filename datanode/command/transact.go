@@ -102,6 +102,7 @@ func (e *Executor) transact(sc *scratch, shares []share, lease Lease, data bool)
 		if err != nil {
 			shares[i].session.again = false // it has its answer
 			shares[i].session.multi.published = nil
+			shares[i].session.makeRoomForError()
 		}
 		if err != nil && shares[i].whole {
 			shares[i].failed(err)
