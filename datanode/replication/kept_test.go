@@ -209,7 +209,7 @@ func TestLostWrites(t *testing.T) {
 	}
 }
 
-// A key that a node has lost twice ends with the value that was lost last, also when the operator overwrites.
+// A key that a node has lost twice ends with the value that was lost last, also when the operator overwrites after a plain restore.
 func TestLostWritesOverwriteInOrder(t *testing.T) {
 	c, a, b := failedOver(t)
 	follows := func() {
@@ -227,9 +227,14 @@ func TestLostWritesOverwriteInOrder(t *testing.T) {
 	c.force(b, "h4", b)
 	eventually(t, "the second primary again", b.writable)
 	follows()
-	lists, _, _ := a.lostOf(atollpb.LostOp_LOST_OP_RESTORE, func(r *atollpb.LostRequest) { r.Overwrite = true })
-	if len(lists) != 2 || lists[0].GetKeys() != 1 || b.get("k3") != "lost last" {
-		t.Errorf("the key has %q after the restore of %v", b.get("k3"), lists)
+	for _, overwrite := range []bool{false, true} {
+		lists, left, _ := a.lostOf(atollpb.LostOp_LOST_OP_RESTORE, func(r *atollpb.LostRequest) { r.Overwrite = overwrite })
+		if len(lists) != 2 || lists[0].GetKeys() != 1 || b.get("k3") != "lost last" {
+			t.Errorf("overwrite %v: the key has %q after the restore of %v", overwrite, b.get("k3"), lists)
+		}
+		if !slices.ContainsFunc(left, func(k string) bool { return strings.HasPrefix(k, "k3 ") }) {
+			t.Errorf("overwrite %v: the older value isn't listed as left: %q", overwrite, left)
+		}
 	}
 }
 

@@ -42,7 +42,7 @@ func (m *Member) Lost(ctx context.Context, r *atollpb.LostRequest) (*atollpb.Los
 	defer l.mu.Unlock()
 	names := m.keptNames(lostPrefix)
 	slices.SortFunc(names, m.laterFirst)
-	w := &lostWalk{m: m, ctx: ctx, ask: r, out: &atollpb.LostResponse{}, until: m.cfg.Now().Add(backTime)}
+	w := &lostWalk{m: m, ctx: ctx, ask: r, out: &atollpb.LostResponse{}, until: m.cfg.Now().Add(backTime), newer: map[uint64]bool{}}
 	var err error
 	switch r.GetOp() {
 	case atollpb.LostOp_LOST_OP_REMOVE:
@@ -107,6 +107,7 @@ type lostWalk struct {
 	out   *atollpb.LostResponse
 	size  int // of out's keys
 	until time.Time
+	newer map[uint64]bool // hashes of the keys in the lists that were lost later than the current one
 
 	list  *lost.List
 	batch []int // keys of the list that go to the primary next
@@ -115,10 +116,6 @@ type lostWalk struct {
 
 // walk describes every list, and goes over the keys from the place that the caller has come to, as far as an answer goes.
 func (w *lostWalk) walk(names []string) error {
-	if w.ask.GetOverwrite() { // oldest first, so that a key in several lists ends with its newest value
-		slices.Reverse(names)
-		defer func() { slices.Reverse(w.out.Lists) }()
-	}
 	first, place := 0, 0
 	if w.ask.GetAfter() != "" {
 		name, at, _ := strings.Cut(w.ask.GetAfter(), "/")
@@ -137,6 +134,11 @@ func (w *lostWalk) walk(names []string) error {
 		}
 		if i >= first {
 			place = 0
+		}
+		if i < len(names)-1 && w.ask.GetOp() != atollpb.LostOp_LOST_OP_LIST {
+			for k := range w.list.Len() {
+				w.newer[w.list.Hash(k)] = true
+			}
 		}
 	}
 	return nil
@@ -229,6 +231,9 @@ func (w *lostWalk) show(i int, k lost.Key, refused string) *atollpb.LostKey {
 func (w *lostWalk) restore(i int, k lost.Key) error {
 	switch {
 	case w.list.State(i) == lost.Back && !w.copying():
+		return nil
+	case w.newer[w.list.Hash(i)]: // only a key's last lost write is restored or copied
+		w.show(i, k, "")
 		return nil
 	case k.What == lost.Emptied:
 		w.show(i, k, "the database was emptied, or swapped with another one: nobody but you can say whether that is still right")
