@@ -114,6 +114,13 @@ type reserved struct {
 	grown, size int64
 }
 
+// add changes the reservation by so many keys and bytes.
+func (r *reserved) add(keys, bytes int64) {
+	r.stats.keys.Add(keys)
+	r.stats.bytes.Add(bytes)
+	r.keys, r.bytes = r.keys+keys, r.bytes+bytes
+}
+
 // cover reserves what the run's commands have added beyond what they were expected to, which is what they have made
 // without being sent it. A run adds no more than its size, so that seldom has to be counted.
 func (r *reserved) cover(tx *store.Tx) {
@@ -123,16 +130,14 @@ func (r *reserved) cover(tx *store.Tx) {
 	}
 	r.grown, r.size = tx.Growth().Bytes, size
 	if more := r.grown - r.bytes; more > 0 {
-		r.stats.bytes.Add(more)
-		r.bytes += more
+		r.add(0, more)
 	}
 }
 
 // release gives back what the run has reserved: its writes are in the counters, or never happened.
 func (r *reserved) release() {
 	if r.stats != nil {
-		r.stats.keys.Add(-r.keys)
-		r.stats.bytes.Add(-r.bytes)
+		r.add(-r.keys, -r.bytes)
 		*r = reserved{}
 	}
 }
@@ -291,14 +296,12 @@ func (sc *scratch) expected(db int, cmd *command, args [][]byte) (keys, bytes in
 	return keys, bytes
 }
 
-// reserve takes what a command is expected to add from what the namespace may still hold.
+// reserve takes what a command is expected to add from what the namespace may still hold. A negative amount counts for this command's check, but
+// is never reserved: the command may still fail, and other runs would use room that doesn't exist.
 func (r *rules) reserve(sc *scratch, st *namespaceStats, db int, cmd *command, args [][]byte, keys, bytes int64) Error {
 	sc.reserved.stats = st
 	sc.reserved.cover(&sc.tx)
-	st.keys.Add(keys)
-	st.bytes.Add(bytes)
-	sc.reserved.keys += keys
-	sc.reserved.bytes += bytes
+	sc.reserved.add(max(keys, 0), max(bytes, 0))
 	// The counters are read after what is reserved: a run gives back once its writes are counted, so they are in
 	// one of the two.
 	k, b := st.keys.Load(), st.bytes.Load()
@@ -313,8 +316,7 @@ func (r *rules) reserve(sc *scratch, st *namespaceStats, db int, cmd *command, a
 	if refusal == errLimitKeys { // keys that are there already are no more keys
 		if keys > 0 && !cmd.CountsKeys {
 			there := keys - sc.missing(db, args)
-			st.keys.Add(-there)
-			sc.reserved.keys -= there
+			sc.reserved.add(-there, 0)
 			keys -= there
 		}
 		if keys > 0 {
@@ -324,10 +326,7 @@ func (r *rules) reserve(sc *scratch, st *namespaceStats, db int, cmd *command, a
 		}
 	}
 	if refusal != noRefusal {
-		st.keys.Add(-keys)
-		st.bytes.Add(-bytes)
-		sc.reserved.keys -= keys
-		sc.reserved.bytes -= bytes
+		sc.reserved.add(-max(keys, 0), -max(bytes, 0))
 	}
 	return refusal
 }

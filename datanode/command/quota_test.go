@@ -209,3 +209,25 @@ func TestImportAsksTheLimits(t *testing.T) {
 	importing(t, b, load("-IMPORTAT 0 LIMIT value bytes", "0", "a", "0", form0(long)), load("-IMPORTAT 0 LIMIT value bytes", "0", "a", "0", list("x", long)),
 		line("DBSIZE", ":0"), load(":1", "0", "a", "0", list(long[:50], long[:50])))
 }
+
+// An UNFLUSH that would take keys or bytes away, and fails, makes no room for the commands after it.
+func TestFailedUnflushMakesNoRoom(t *testing.T) {
+	for refusal, tt := range map[string]struct {
+		limits           *atollpb.Limits
+		flushed, written string
+	}{
+		"LIMIT keys":  {&atollpb.Limits{Keys: hard(4)}, "SET a " + strings.Repeat("v", 1000), "MSET a 1 b 2 c 3"},
+		"LIMIT bytes": {&atollpb.Limits{Bytes: hard(1000)}, "MSET a 1 b 2 c 3", "SET a " + strings.Repeat("v", 600)},
+	} {
+		b := commandtest.NewStanding(t)
+		s := b.Session(t, commandtest.AWriteSecret)
+		bound(t, b, tt.limits)
+		expect(t, b, s, tt.flushed, "+OK", "FLUSHDB", "+OK")
+		unflush := fmt.Sprint("UNFLUSH ", b.Node.Data.Namespace(commandtest.AID).Aside()[0].Flush)
+		expect(t, b, s, "MULTI", "+OK", unflush, "+QUEUED", "DEL a b c", "+QUEUED", tt.written, "+QUEUED")
+		for range 10 {
+			expect(t, b, s, unflush, "+QUEUED") // it has been brought back already
+		}
+		expect(t, b, s, "MSET d 4 e "+strings.Repeat("v", 600), "+QUEUED", "EXEC", "-EXECABORT Transaction discarded because of: "+refusal)
+	}
+}
