@@ -168,3 +168,21 @@ func TestScriptFlushOnAReplica(t *testing.T) {
 	call := "EVALSHA " + shaOf("return(1)") + " 0"
 	expect(t, b, s, "SCRIPT LOAD return(1)", "$40", call, "+there", "SCRIPT FLUSH", "+OK", call, "-NOSCRIPT")
 }
+
+// Many small caches of one-off scripts can fill the node. They make room for a namespace that keeps little itself.
+func TestSmallCachesMakeRoomForSmallNamespaces(t *testing.T) {
+	b := newScriptBench(t)
+	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
+	for i := range 20 {
+		b.Do(t, other, "EVAL", fmt.Sprint("return ", i), "0")
+	}
+	for _, size := range []int{4096, 1} { // further namespaces take the rest
+		for b.Executor.Budget().NewAccount().Retain(size) == nil {
+		}
+	}
+	if got := b.Do(t, s, "SCRIPT", "LOAD", denseScript(16<<10, 1)); !strings.HasPrefix(got, "-LIMIT memory") {
+		t.Errorf("a large script: %q", got)
+	}
+	expect(t, b, other, "SCRIPT EXISTS "+shaOf("return 0"), "*1\r\n:1")
+	expect(t, b, s, "SCRIPT LOAD return(1)", "$40")
+}

@@ -23,7 +23,8 @@ func (e *Executor) keepScript(st *namespaceStats, source []byte) (*script.Script
 	return st.scripts.Load(source)
 }
 
-// smallCachePart is the part of the node's budget up to which no other namespace evicts a cache's scripts.
+// smallCachePart is the part of the node's budget up to which a cache is small. A namespace that needs more than that can't evict another
+// namespace's small cache. One that needs less can: many small caches together may have filled the node.
 const smallCachePart = 256
 
 // reclaimScripts halves the cache with the most evictable code, after the budget has refused to retain so many bytes for a namespace. It reports
@@ -38,7 +39,9 @@ func (e *Executor) reclaimScripts(st *namespaceStats, bytes int, refused *budget
 		}
 	}
 	if refused.Max == 0 {
-		most = max(most, e.budget.Limit()/smallCachePart)
+		if small := e.budget.Limit() / smallCachePart; needed > small {
+			most = max(most, small)
+		}
 		for _, other := range e.stats.namespaces.Range {
 			for _, cache := range other.(*namespaceStats).scriptCaches() {
 				if evictable, _ := cache.Retained(); evictable > most {
