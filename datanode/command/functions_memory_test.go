@@ -108,3 +108,21 @@ func TestBusyAfterFunctionLoad(t *testing.T) {
 	expect(t, b, other, "FUNCTION KILL", "+OK")
 	<-done
 }
+
+// A function's arguments stay charged although its library's code, which runs first, can't reach them.
+func TestArgumentsOfARunningFunctionAreCharged(t *testing.T) {
+	const size = 7 << 20
+	b := newScriptBench(t)
+	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
+	load(t, b, s, library("l", "f", "redis.call('PING') while true do end", "")+"\nfor i=1,5000 do local garbage={i} end")
+	done := make(chan string)
+	go func() { done <- b.Do(t, s, "FCALL", "f", "1", "k", strings.Repeat("x", size)) }()
+	for !strings.Contains(b.Do(t, other, "INFO", "commandstats"), "cmdstat_ping") || other.LongScripts() == 0 {
+		runtime.Gosched()
+	}
+	if used := b.Executor.Budget().Used(); used < size {
+		t.Errorf("%d bytes are charged for %d bytes of arguments", used, size)
+	}
+	expect(t, b, other, "FUNCTION KILL", "+OK")
+	<-done
+}

@@ -153,6 +153,10 @@ func (s *state) load(code *Code) error {
 // callFunction runs a library's code, and then the function that was called.
 func (s *state) callFunction(x *Execution, library *Code) ([]lua.Value, error) {
 	keys, args := s.lua.Globals.Get(nameKeys), s.lua.Globals.Get(nameArgs)
+	s.lua.Anchor(keys) // the library's code can't reach them, and a walk during it must count them
+	defer s.lua.Unanchor()
+	s.lua.Anchor(args)
+	defer s.lua.Unanchor()
 	s.loading = &loading{only: x.Script.Function}
 	if err := s.load(library); err != nil {
 		return nil, err
