@@ -164,7 +164,7 @@ func (e *Engine) state() (*state, error) {
 	s.lua.Caught = caught
 	s.lua.Seal(nameKeys, nameArgs)
 	s.turn.engine = e
-	s.limits = lua.Limits{Bytes: e.heapMax, Reserve: s.reserve, Pause: s.pause}
+	s.limits = lua.Limits{Bytes: e.heapMax, Reserve: s.reserve, Stack: s.memory.Grow, Pause: s.pause}
 	return s, s.sealWorlds()
 }
 

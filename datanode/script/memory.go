@@ -15,6 +15,7 @@ import (
 //   - The arguments of a command and its reply, until the command's result is a Lua value. What the command keeps until the commit is charged by its
 //     transaction.
 //   - The text of an uncaught error.
+//   - The goroutine's stack of a deep recursion: in a pattern, in nested tables that are encoded or decoded, or in calls through Go.
 //   - Compiled code: while it is compiled, while it is cached, and while it runs (code.go).
 //
 // The script's own reply is bounded by the Reply that it is written to.

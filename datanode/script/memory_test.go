@@ -122,3 +122,21 @@ func TestReplyTakesSteps(t *testing.T) {
 		t.Errorf("ended with %v", err)
 	}
 }
+
+// The goroutine's stack of a deep recursion can take megabytes, although the script has next to no values.
+func TestDeepRecursionIsCharged(t *testing.T) {
+	for name, source := range map[string]string{
+		"pattern":      "string.find(('a'):rep(9000),('a?'):rep(9000))",
+		"cjson.decode": "pcall(cjson.decode,('['):rep(999))",
+		"cjson.encode": "local t={} t[1]=t pcall(cjson.encode,t)",
+		"cmsgpack":     `pcall(cmsgpack.unpack,('\145'):rep(600))`,
+		"calls":        "local function f() pcall(f) end f()",
+		"reply":        "local t={} t[1]=t return t",
+	} {
+		e, node := NewEngine(memoryTest, runtime.Gosched), budget.New(512<<10)
+		err := e.Run(&Execution{Script: compile(t, source), Host: &testHost{tb: t, engine: e, most: time.Hour}, Out: family.NewReply(0), Memory: node.NewAccount()})
+		if _, refused := errors.AsType[*budget.Error](err); !refused || node.Used() != 0 {
+			t.Errorf("%s: ended with %v, and %d bytes are still charged", name, err, node.Used())
+		}
+	}
+}

@@ -221,6 +221,9 @@ func (w *writer) value(v lua.Value, depth int) {
 
 // table writes a table as the type that its fields tell, or as an array up to the first nil.
 func (w *writer) table(t *lua.Table, depth int) {
+	if w.err = w.lua.Nest(depth); w.err != nil {
+		return
+	}
 	if text, ok := t.Get(nameErr).AsString(); ok {
 		w.out.Error(cut(text))
 		return

@@ -124,6 +124,7 @@ func (c *Call) resume(co *thread, from int) ([]Value, error) {
 		return nil, errOverflow
 	}
 	s.natives++
+	_ = s.Nest(s.natives * levelsPerNative) // the next check tells
 	co.natives, co.resumer, co.status = s.natives, c.thread, statusRunning
 	c.thread.status = statusNormal
 	s.running = co

@@ -52,6 +52,7 @@
 //     takes some nanoseconds, or 64 bytes that are copied or compared.
 //   - Bytes are counted before they are allocated. String, NewTable, Table.Set and Buffer do it. What else may grow with the
 //     arguments is announced with Hold, and given back. A table that is being filled, and that no script can reach yet, is given to Anchor.
+//   - A recursion whose depth depends on arguments calls Nest at each level.
 //   - Text that String gets is copied, so a short piece never keeps a long string alive. Text that Str and AsString return is the
 //     value's own, and valid as long as somebody holds it.
 //   - Values are compared with RawEqual. Tables are read and written raw, by Get and Set.

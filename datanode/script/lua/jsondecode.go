@@ -104,6 +104,9 @@ func (d *jsonDecoder) value(depth, slots int) (Value, error) {
 		if depth > int(d.config.decodeDepth) || slots+2 > stackSlots {
 			return Nil, d.call.Errorf("Found too many nested data structures (%d) at character %d", depth, d.at)
 		}
+		if err := d.call.Nest(depth); err != nil {
+			return Nil, err
+		}
 		t := d.call.NewTable(0, 0)
 		return t.Value(), d.call.Steps(4)
 	}

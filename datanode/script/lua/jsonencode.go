@@ -126,6 +126,9 @@ func (e *jsonEncoder) table(t *Table, depth, slots int) error {
 	if depth > int(e.config.encodeDepth) || slots+3 > stackSlots {
 		return e.call.Errorf("Cannot serialise, excessive nesting (%d)", depth)
 	}
+	if err := e.call.Nest(depth); err != nil {
+		return err
+	}
 	n, err := e.arrayLength(t)
 	if err != nil {
 		return err

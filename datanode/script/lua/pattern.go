@@ -61,6 +61,10 @@ func (m *matcher) match(s, p, depth int) int {
 		return m.fail("pattern too complex")
 	}
 	depth++
+	if err := m.call.Nest(depth); err != nil {
+		m.err = err
+		return noMatch
+	}
 	for p < len(m.pattern) {
 		if m.steps(1) {
 			return noMatch

@@ -56,6 +56,7 @@ func (s *State) begin(limits Limits) {
 		s.walkAt = min(s.walkAt, limits.Reserved)
 	}
 	s.more, s.reserve, s.slack, s.pause = limits.More, limits.Reserve, slackFirst, limits.Pause
+	s.levels, s.chargeStack = levelsFree, limits.Stack
 }
 
 // final gives an error that leaves the script what the caller wants to know: where it was raised.
@@ -213,7 +214,7 @@ func protect(t *Table, seen map[*Table]bool) {
 func (s *State) Reset() {
 	s.sealed.restore(s.Globals)
 	s.stringMeta, s.ids, s.bytes, s.held = s.sealed.stringMeta, s.sealed.ids, s.sealed.bytes, 0
-	s.killed, s.more, s.reserve, s.pause = nil, nil, nil, nil
+	s.killed, s.more, s.reserve, s.chargeStack, s.pause = nil, nil, nil, nil, nil
 	s.bytesMax, s.walkAt = unlimited, unlimited
 	if s.stopped.Load() != nil {
 		s.stopped.Store(nil)

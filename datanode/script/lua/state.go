@@ -31,6 +31,9 @@ type Limits struct {
 	// Reserved at first. It is asked for less after an error, and its second error ends the script, as the reason of a Killed.
 	Reserve  func(bytes int) error
 	Reserved int
+	// Stack, if not nil, is told before a deep recursion makes the goroutine's stack grow by so many bytes. Its error ends the script, as the
+	// reason of a Killed.
+	Stack func(bytes int) error
 	// Pause, if not nil, is called every 10,000 steps or earlier. Its error ends the script, as the reason of a Killed.
 	Pause func() error
 }
@@ -86,6 +89,9 @@ type State struct {
 	ipairs    Value  // that of ipairs()
 	random    random
 	json      jsonConfig // of the table cjson
+
+	levels      int // of recursion in Go that are paid for; see Nest
+	chargeStack func(bytes int) error
 }
 
 // New returns a state whose globals are empty. OpenBase and its siblings fill them.

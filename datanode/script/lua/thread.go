@@ -216,8 +216,9 @@ func (s *State) call(f Value, args []Value, want int) ([]Value, error) {
 func (s *State) callAt(slot, args, want int) error {
 	t := s.running
 	s.natives++
-	var err error
+	err := s.Nest(s.natives * levelsPerNative)
 	switch {
+	case err != nil:
 	case s.natives >= nativeCallsMax+nativeCallsMax/8:
 		err = errHandling
 	case s.natives == nativeCallsMax: // beyond, handlers of this error run

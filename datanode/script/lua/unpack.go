@@ -92,6 +92,9 @@ func (u *unpacker) value(slots int) error {
 	if slots+1 > stackSlots {
 		return u.call.Errorf("stack overflow (too many return values at once; use unpack_one or unpack_limit instead.)")
 	}
+	if err := u.call.Nest(slots); err != nil { // each level takes a slot or two
+		return err
+	}
 	if err := u.call.Steps(2); err != nil {
 		return err
 	}
