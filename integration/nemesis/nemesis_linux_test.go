@@ -166,11 +166,13 @@ func (c *cluster) trouble(number int, rng *rand.Rand) (lostDisk bool) {
 	var under sync.WaitGroup
 	defer under.Wait()
 	choice := slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return !strings.Contains(f.name, *only) || f.name == skew && !*clocks })
-	for i := range 1 + rng.IntN(3) {
+	count := 1 + rng.IntN(3)
+	// Even a short run has a former primary that takes back its last writes while it runs. Another fault could kill it first.
+	if at := slices.IndexFunc(choice, func(f fault) bool { return f.name == lostTail }); number%8 == 0 && at >= 0 {
+		choice, count = choice[at:at+1], 1
+	}
+	for range count {
 		f := choice[rng.IntN(len(choice))]
-		if at := slices.IndexFunc(choice, func(f fault) bool { return f.name == lostTail }); i == 0 && number%4 == 0 && at >= 0 {
-			f = choice[at] // so that a short run has it too
-		}
 		if f.disk && lostDisk {
 			continue
 		}
