@@ -155,6 +155,8 @@ func (at *sentinels) programFollowers(t *testing.T, where string, addrs []string
 		{"redis-py", "python3-redis", pythonHas("redis"), []string{python, programs + "/sentinel.py"}},
 		{"redis-rb", "ruby-redis", []string{"ruby", "-e", "require 'redis'"}, []string{"ruby", programs + "/sentinel.rb"}},
 		{"php-redis", "php-redis", phpRuns("new RedisSentinel('127.0.0.1', 1);"), []string{"php", programs + "/sentinel.php"}},
+		{"Predis", "php-predis", phpRuns("require 'Predis/Autoloader.php';"), []string{"php", programs + "/sentinel_predis.php"}},
+		{"Redis.pm", "libredis-perl", []string{"perl", "-MRedis", "-e", "1"}, []string{"perl", programs + "/sentinel.pl"}},
 	} {
 		if has(t, p.tool, p.probe...) {
 			clients = append(clients, follower{p.name + where, startDialogue(t, at.environ(addrs), p.run...).ask})
