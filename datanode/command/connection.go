@@ -55,6 +55,7 @@ func auth(c *Ctx) {
 
 // authenticate gives the session the token's grant, or writes the refusal.
 func (c *Ctx) authenticate(name string, secret []byte) bool {
+	c.Session.authFailed.Store(true) // until the end is reached
 	v := c.lease.View()
 	if c.ex.stale() {
 		c.Fail(errViewStale)
@@ -100,6 +101,7 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 		c.Session.closing = true
 		return false
 	}
+	c.Session.authFailed.Store(false)
 	return true
 }
 

@@ -85,6 +85,7 @@ func sentinelMasters(c *Ctx) {
 		c.Out.Error(unknownCommand(c.Args))
 		return
 	}
+	c.Session.askedSentinel.Store(true)
 	g := c.instances()
 	if g.primary == nil {
 		c.Out.Array(0)

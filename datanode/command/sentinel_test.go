@@ -318,3 +318,17 @@ func TestFailover(t *testing.T) {
 	expect(t, b, admin, "FAILOVER", "-ERR FAILOVER is not valid when server is a replica.", "FAILOVER TO 10.0.0.2 6380", "-ERR the metadata service can't")
 	expect(t, b, b.Session(t, commandtest.AWriteSecret), "FAILOVER", "-ERR admin permission required")
 }
+
+// TestPingAfterRefusedToken: `redis-cli -a TOKEN ping` goes on after a refused AUTH, and health checks rely on its reply.
+func TestPingAfterRefusedToken(t *testing.T) {
+	b := commandtest.New(t)
+	for _, attempt := range []string{"AUTH wrong", "HELLO 2 AUTH default wrong"} {
+		c := from(t, b, "192.0.2.9:1", false)
+		same(t, c, "PING", "PONG")
+		answer(t, c, strings.Fields(attempt)...)
+		same(t, c, "PING", noAuth)
+		same(t, c, "AUTH "+commandtest.AReadSecret, "OK")
+		same(t, c, "RESET", "RESET")
+		same(t, c, "PING", "PONG")
+	}
+}

@@ -39,8 +39,8 @@ func (c *candidate) openToStrangers() bool {
 		return ownPort || ofEvents(c.args[1:])
 	case "psubscribe":
 		return ownPort || ofEvents(c.args[1:]) || len(c.args) == 2 && is(c.args[1], "*")
-	case "ping":
-		return ownPort || len(c.args) == 1 || c.session.Subscribed()
+	case "ping": // after a refused token, PONG would tell a health check that the token works
+		return ownPort || len(c.args) == 1 && !c.session.authFailed.Load() || c.session.Subscribed()
 	case "unsubscribe", "punsubscribe":
 		return ownPort || c.session.Subscribed()
 	case "client|setname", "client|setinfo":
@@ -49,6 +49,12 @@ func (c *candidate) openToStrangers() bool {
 		return ownPort
 	}
 	return false
+}
+
+// UsesSentinel reports whether the session uses this node as a Sentinel, and so may stay connected without a token. On a port for data, a session whose
+// token was refused may not. Any goroutine may call it.
+func (s *Session) UsesSentinel() bool {
+	return s.Peer.Sentinel || (s.askedSentinel.Load() || s.Subscribed()) && !s.authFailed.Load()
 }
 
 // events are the messages of a Sentinel that clients listen for, without the sign before them.

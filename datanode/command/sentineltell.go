@@ -103,6 +103,7 @@ func (c *Ctx) hub() *hub {
 
 // called notes the name that a client has for the primary.
 func (c *Ctx) called(name []byte) {
+	c.Session.askedSentinel.Store(true)
 	if st := c.Session.stats; st != nil {
 		st.called.note(name)
 		return
