@@ -415,8 +415,7 @@ func (c *conn) overdue(view *tenant.View, now time.Time) string {
 	}
 	// Also while it is busy: one that guesses tokens waits for its replies nearly all the time.
 	since, anonymous := c.session.AnonymousSince()
-	follows := c.session.Peer.Sentinel || c.session.Subscribed() // the primary, for which nobody needs a token
-	if anonymous && !c.trusted && !follows && view != nil && now.Sub(since) > limits.AuthTimeout {
+	if anonymous && !c.trusted && !c.session.UsesSentinel() && view != nil && now.Sub(since) > limits.AuthTimeout {
 		return "it did not authenticate"
 	}
 	if c.server.Executor.CutLate(c.session, now) {
