@@ -7,6 +7,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -27,7 +28,7 @@ import (
 //     at once, until it takes one or has another primary.
 //   - A client that leaves takes what it has sent with it.
 
-// turn is what a session's command has met of a change of the primary. It is good until the command is answered.
+// turn is what a session remembers between the attempts at one command, mostly of a change of the primary. It is good until the command is answered.
 type turn struct {
 	refused bool      // nothing has happened: it is to be tried again
 	tried   leader    // by whom
@@ -36,6 +37,8 @@ type turn struct {
 	// waits is since when the command has waited for other clients, and args are its words with what $ stood for then.
 	waits time.Time
 	args  [][]byte
+	// scriptFlags are what a script has given up for. Its Script knows that too, but the cache may have lost it before the next attempt.
+	scriptFlags family.Flags
 }
 
 // leader is who has the writes of a group, as a view has it.
