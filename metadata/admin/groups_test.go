@@ -176,3 +176,23 @@ func TestDrainTellsWhatWaits(t *testing.T) {
 }
 
 func must[T any](v T, _ *raftfsm.Error) T { return v }
+
+// TestUnknownLoss: the loss is known only if the former primary reported the end of its log. A primary that leads again after its machine restarted
+// could not, and may have lost what was not fsynced.
+func TestUnknownLoss(t *testing.T) {
+	for _, tt := range []struct {
+		name string
+		last *atollpb.GroupState_Failover
+		want bool
+	}{
+		{"under way", &atollpb.GroupState_Failover{From: "n1"}, false},
+		{"planned", &atollpb.GroupState_Failover{From: "n1", To: "n2", LostExact: true}, false},
+		{"killed", &atollpb.GroupState_Failover{From: "n1", To: "n2"}, true},
+		{"the same primary", &atollpb.GroupState_Failover{From: "n1", To: "n1", LostExact: true}, false},
+		{"the same primary after a reboot", &atollpb.GroupState_Failover{From: "n1", To: "n1"}, true},
+	} {
+		if got := failoverJSON(tt.last).LostUnknown; got != tt.want {
+			t.Errorf("%s: lost_unknown is %v", tt.name, got)
+		}
+	}
+}

@@ -149,6 +149,6 @@ func failoverJSON(f *atollpb.GroupState_Failover) *adminapi.GroupFailover {
 	return &adminapi.GroupFailover{
 		Cause: f.Cause, Reason: f.Reason, From: f.From, To: f.To, Epoch: f.Epoch, NoticedAt: timeOf(f.NoticedMs),
 		PromisedMs: ms(f.PromisedUs), ChosenMs: ms(f.ChosenUs), DecidedMs: ms(f.DecidedUs), Failed: f.Failed,
-		LostEntries: f.Lost, LostUnknown: !f.LostExact && f.To != "" && f.To != f.From,
+		LostEntries: f.Lost, LostUnknown: !f.LostExact && f.To != "",
 	}
 }
