@@ -135,6 +135,10 @@ func (a *adminCall) forcePromotion(ctx context.Context, to adminapi.Node) error 
 	ctx, cancel := context.WithTimeout(ctx, a.duration("timeout"))
 	defer cancel()
 	begun, err := a.client.Promote(ctx, to.Group, adminapi.Promote{Target: to.ID, AcceptLoss: true}, newKey())
+	if hasCode(err, adminapi.CodePrecondition) { // the refusal may mention --insist, which only group promote has
+		return fmt.Errorf("nothing was changed: choose the next primary with atoll group promote, then run this command again. "+
+			"atoll group promote %s --accept-loss is refused: %w", to.ID, err)
+	}
 	if err != nil {
 		return err
 	}

@@ -12,6 +12,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // TestDataThatCannotBeMoved: where the rows are a mount of their own, no promotion loses what only the primary has, and nothing is left behind.
@@ -188,5 +190,27 @@ func TestReplaceDataBesideAFile(t *testing.T) {
 	}
 	if text, err := os.ReadFile(filepath.Join(dir, name)); err != nil || string(text) != "a copy" {
 		t.Errorf("the file is %q, %v", text, err)
+	}
+}
+
+// TestReplaceDataBesideABetterReplica: the refusal of the promotion mentions --insist, so it must name the command that has this flag.
+func TestReplaceDataBesideABetterReplica(t *testing.T) {
+	dir := t.TempDir()
+	rows := filepath.Join(dir, "data", "rows")
+	err := errors.Join(os.Mkdir(filepath.Dir(rows), 0o700), os.WriteFile(rows, []byte("x"), 0o600),
+		os.WriteFile(filepath.Join(dir, markerFile), []byte(`{"format":1,"node_id":"a"}`), 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+	a := newAPI(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.Method == http.MethodPost {
+			answer(409, `{"type":"`+adminapi.ProblemPrefix+adminapi.CodePrecondition+`","status":409,"detail":"node \"c\" is silent; --insist promotes node \"b\" all the same"}`)(w, r)
+			return
+		}
+		answer(200, `{"nodes":[{"id":"a","group":1,"role":"primary"},{"id":"b","group":1,"role":"replica","live":true,"report":{"state":"serving"}}]}`)(w, r)
+	})
+	_, stderr, code := a.cli("", "node", "replace-data", "--accept-loss", "--data-dir", dir)
+	if _, err := os.Stat(rows); code == 0 || err != nil || !strings.Contains(stderr, "atoll group promote b --accept-loss") || !strings.Contains(stderr, `"c" is silent`) {
+		t.Errorf("exit code %d, %v, stderr %q", code, err, stderr)
 	}
 }
