@@ -69,11 +69,12 @@ func (p *program) healthCommand() *cobra.Command {
 		})
 	c.Long = c.Short + `.
 
-Ready is who answers clients: also a replica that can't reach its primary, and a node whose disk is full. Writes are refused there, and a
-line on stderr says why. With --writes that is an error, too: the node is asked what a client's write would get, by way of the primary where
-it passes writes on, and writes nothing. It also fails while replicated or durable namespaces get NOREPLICAS, although the others still take
-writes. A namespace's limits, suspension and read-only setting are not looked at. Let a load balancer ask with
---writes, and what restarts the process without: a restart frees no disk.`
+A node is ready if it answers clients. That includes a replica that can't reach its primary, and a node whose disk is full. Writes are
+refused there, and a line on stderr says why. With --writes that is an error too: the node is asked what a client's write would get, and a
+replica that forwards writes asks its primary. Nothing is written. A namespace's limits, suspension and read-only setting are not checked.
+
+Use --writes for alerts. It fails on every node at once while the primary's disk is full, or while any replicated or durable namespace gets
+NOREPLICAS, although reads still work. So a load balancer should ask without it, and so should a supervisor: a restart frees no disk.`
 	c.Flags().BoolVar(&writes, "writes", false, "fail also where a client's write would be refused")
 	c.ValidArgs = []string{"server", "meta", "data"}
 	return c
