@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -101,9 +102,17 @@ func functionStats(c *Ctx) {
 		c.Fail(errBusy)
 		return
 	}
+	var memory budget.Meter
+	memory.Reset(c.Session.Memory())
+	defer memory.Reset(nil)
+	name, args, on, err := c.Session.stats.long.function(c.ex.elapsed(), &memory)
+	if err != nil {
+		c.Fail(err)
+		return
+	}
 	out.Map(2)
 	out.BulkString("running_script")
-	if name, args, on := c.Session.stats.long.function(c.ex.elapsed()); name != "" {
+	if name != "" {
 		out.Map(3)
 		out.BulkString("name")
 		out.BulkString(name)

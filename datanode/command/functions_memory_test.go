@@ -109,7 +109,7 @@ func TestBusyAfterFunctionLoad(t *testing.T) {
 	<-done
 }
 
-// A function's arguments stay charged although its library's code, which runs first, can't reach them.
+// A function's arguments stay charged although its library's code, which runs first, can't reach them. FUNCTION STATS is charged for its copy of them.
 func TestArgumentsOfARunningFunctionAreCharged(t *testing.T) {
 	const size = 7 << 20
 	b := newScriptBench(t)
@@ -122,6 +122,10 @@ func TestArgumentsOfARunningFunctionAreCharged(t *testing.T) {
 	}
 	if used := b.Executor.Budget().Used(); used < size {
 		t.Errorf("%d bytes are charged for %d bytes of arguments", used, size)
+	}
+	var got string
+	if bytes := bytesAllocatedBy(func() { got = b.Do(t, other, "FUNCTION", "STATS") }); !strings.HasPrefix(got, "-LIMIT memory") || bytes > size/2 {
+		t.Errorf("FUNCTION STATS: %.80q after allocating %d bytes", got, bytes)
 	}
 	expect(t, b, other, "FUNCTION KILL", "+OK")
 	<-done

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/tidwall/redcon"
 )
@@ -69,19 +70,26 @@ func (ls *longScripts) kill(function bool) bool {
 	return false
 }
 
-// function returns the name of the function that has run longest, the command that has called it, and how long ago that was.
-func (ls *longScripts) function(now time.Duration) (name string, args []string, on time.Duration) {
+// function returns the name of the function that has run longest, the command that has called it, and how long ago that was. The copy of
+// the command is charged to memory, and the error is the budget's.
+func (ls *longScripts) function(now time.Duration, memory *budget.Meter) (name string, args []string, on time.Duration, err error) {
+	const headerBytes = 16 // of a string
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	for _, l := range ls.list {
 		if l.isFunction() {
-			for _, a := range l.script.run.Args {
-				args = append(args, string(a))
+			words := l.script.run.Args
+			if err := memory.Grow(headerBytes*len(words) + int(argumentBytes(words))); err != nil {
+				return "", nil, 0, err
 			}
-			return l.script.script.Function, args, now - l.since
+			args = make([]string, len(words))
+			for i, word := range words {
+				args[i] = string(word)
+			}
+			return l.script.script.Function, args, now - l.since, nil
 		}
 	}
-	return "", nil, 0
+	return "", nil, 0, nil
 }
 
 // barring returns since when a script runs that has a lock which a command needs, and what is closed when that may be over.

@@ -249,10 +249,12 @@ func (h *scriptCall) givesUp(args [][]byte) bool {
 	switch {
 	case !h.covers(args):
 		h.script.Undeclared.Store(true)
+		run.Session.turn.scriptFlags |= family.FlagExclusive
 	case run.joint && p.kind == kindData && p.flags&family.FlagShort == 0:
 		h.script.SetAlone()
 	case p.flags&publishes == publishes && run.Flags&publishes != publishes && !run.Session.multi.open:
 		h.script.Publishes.Store(true)
+		run.Session.turn.scriptFlags |= publishes
 	default:
 		return false
 	}

@@ -186,3 +186,31 @@ func TestSmallCachesMakeRoomForSmallNamespaces(t *testing.T) {
 	expect(t, b, other, "SCRIPT EXISTS "+shaOf("return 0"), "*1\r\n:1")
 	expect(t, b, s, "SCRIPT LOAD return(1)", "$40")
 }
+
+// A script that touches an undeclared key is tried again with the whole namespace, even if the cache has forgotten the script in between. The
+// test doesn't end otherwise.
+func TestRetryDoesNotDependOnTheCache(t *testing.T) {
+	const text = "return redis.call('INCR','undeclared')"
+	t.Run("flushed", func(t *testing.T) {
+		b := newScriptBench(t)
+		s := b.Session(t, commandtest.AWriteSecret)
+		got := b.Pipeline(t, s, []string{"MULTI"}, []string{"SCRIPT", "FLUSH"}, []string{"SCRIPT", "LOAD", text}, []string{"EVALSHA", shaOf(text), "0"}, []string{"EXEC"})
+		if !strings.HasSuffix(got, "\r\n:1\r\n") {
+			t.Errorf("the transaction: %q", got)
+		}
+	})
+	t.Run("no room", func(t *testing.T) {
+		b := newScriptBench(t)
+		s := b.Session(t, commandtest.AWriteSecret)
+		for i := 0; b.Do(t, s, "SCRIPT", "LOAD", fmt.Sprint("return ", i))[0] == '$'; i++ {
+		}
+		lines := [][]string{{"MULTI"}}
+		for i := range 40 {
+			lines = append(lines, []string{"EVAL", fmt.Sprint("return 1000000+", i), "0"})
+		}
+		lines = append(lines, []string{"EVAL", text, "0"}, []string{"EXEC"})
+		if got := b.Pipeline(t, s, lines...); !strings.HasSuffix(got, "\r\n:1\r\n") {
+			t.Errorf("the transaction: %q", got)
+		}
+	})
+}

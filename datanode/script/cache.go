@@ -46,8 +46,8 @@ type Cache struct {
 	evictable int       // of those in used
 	index     int       // bytes of SetIndexBytes
 	closed    bool
-	// recent are the last scripts that were evicted or found no room. A call that learns how its script has to be run begins anew, and must find
-	// the same Script then, or it would begin anew for ever.
+	// recent are the last scripts that were evicted or found no room. Planning a call looks its script up several times, and would otherwise
+	// compile it each time, and forget how it has to be run.
 	recent []*Script
 }
 
