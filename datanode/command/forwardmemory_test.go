@@ -85,3 +85,20 @@ func TestForwardedReadsNeverAnswerMaybe(t *testing.T) {
 		}
 	}
 }
+
+// TestForwardedFunctionMayHaveWritten: a replica may not know the primary's functions. After a nil reply to EXEC the client would call the function again.
+func TestForwardedFunctionMayHaveWritten(t *testing.T) {
+	_, replica := visited(t)
+	var visit *breaking
+	begin := replica.Node.OnVisit
+	replica.Node.OnVisit = func(from command.ForwardSession) command.Visit {
+		visit = &breaking{Visit: begin(from)}
+		return visit
+	}
+	s := replica.Session(t, commandtest.AWriteSecret)
+	for line, want := range map[string]string{"FCALL f 0": "-MAYBE", "FCALL_RO f 0": "*-1"} {
+		expect(t, replica, s, "WATCH a", "+OK", "MULTI", "+OK", line, "+QUEUED")
+		visit.err = errors.New("reset")
+		expect(t, replica, s, "EXEC", want)
+	}
+}

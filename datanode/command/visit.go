@@ -180,6 +180,7 @@ func (e *Executor) repeatable(s *Session, p *planned, args [][]byte, err error) 
 }
 
 // mayHaveWritten is mayWrite for a call without a reply. It looks at each command of a transaction, so that one which only reads never answers MAYBE.
+// FCALL counts as a write whatever the function's flags are here: this node may not have loaded the functions, or may have older ones than the primary.
 func (e *Executor) mayHaveWritten(s *Session, p *planned) bool {
 	if !s.executes(p) {
 		return s.mayWrite(p)
@@ -194,7 +195,7 @@ func (e *Executor) mayHaveWritten(s *Session, p *planned) bool {
 		if q.cmd = e.called(s, q.args); q.cmd == nil {
 			continue
 		}
-		if q.cmd.Flags&family.FlagScript != 0 && q.scriptWrites() || writesOrPublishes(q.cmd.Flags) && !onlyReads(q.cmd, q.args) {
+		if q.cmd.Name == "fcall" || q.cmd.Flags&family.FlagScript != 0 && q.scriptWrites() || writesOrPublishes(q.cmd.Flags) && !onlyReads(q.cmd, q.args) {
 			return true
 		}
 	}
