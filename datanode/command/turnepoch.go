@@ -31,25 +31,11 @@ func epochEnds(lease Lease, err error) bool {
 	return errors.Is(err, store.ErrMaybe) && lease.Primary() && (lease.Store().Awaited() || lease.Newest().Group(g.GetId()).GetEpoch() != g.GetEpoch())
 }
 
-// survives waits, under no lease and until the deadline at most, for the epoch after the entry's. It reports whether the entry may be acknowledged.
+// survives waits, until the deadline at most, for the epoch after the entry's. It reports whether the entry may be acknowledged. The caller holds no lease.
 func (e *Executor) survives(ctx context.Context, p pendingEntry, deadline time.Time) bool {
 	for {
-		lease, err := e.node.Acquire(0)
-		if err != nil {
-			return false
-		}
-		g, data := lease.Group(), lease.Store()
-		kept := lease.Primary() && data == p.data && g.GetHistoryId() == p.entry.history && !p.entry.lost(g) && p.entry.recent(g)
-		leads, renewed := data.Role() == store.Primary, data.Applied().Epoch > p.entry.epoch
-		lasts := leads && g.GetEpoch() == p.entry.epoch && !data.Awaited() // the wait has failed for another reason
-		lease.Release()
-		switch {
-		case !kept || lasts:
-			return false
-		case leads && renewed:
-			return data.Settled(p.entry.index, p.level) == nil
-		case !e.env.Clock().Before(deadline):
-			return false
+		if acknowledged, decided := e.checkPending(p); decided || !e.env.Clock().Before(deadline) {
+			return acknowledged
 		}
 		select {
 		case <-ctx.Done():
@@ -57,6 +43,27 @@ func (e *Executor) survives(ctx context.Context, p pendingEntry, deadline time.T
 		case <-time.After(againMin):
 		}
 	}
+}
+
+// checkPending decides about an entry, unless the next epoch has yet to begin. It waits for the group under its lease: otherwise the node could step down
+// after the checks, and a former primary's Keeper doesn't hold `async` replies back.
+func (e *Executor) checkPending(p pendingEntry) (acknowledged, decided bool) {
+	lease, err := e.node.Acquire(0)
+	if err != nil {
+		return false, true
+	}
+	defer lease.Release()
+	g, data := lease.Group(), lease.Store()
+	switch {
+	case !lease.Primary() || data != p.data || g.GetHistoryId() != p.entry.history || p.entry.lost(g) || !p.entry.recent(g):
+		return false, true
+	case data.Role() != store.Primary:
+		return false, false
+	case data.Applied().Epoch > p.entry.epoch:
+		// The first wait is for the members that a write needs. The second is for the right to answer, which a reply needs that has only read.
+		return data.Settled(p.entry.index, p.level) == nil && data.Settled(0, store.Async) == nil, true
+	}
+	return false, g.GetEpoch() == p.entry.epoch && !data.Awaited() // the epoch goes on, so the wait has failed for another reason
 }
 
 // recent reports whether the entry's epoch is the group's current one or the one before it. Otherwise another node may have led in between, and what the
@@ -69,7 +76,7 @@ func (w written) recent(g *atollpb.Group) bool {
 // servedSurvives is survives for the entry in which another session's run has served a blocked command.
 func (e *Executor) servedSurvives(ctx context.Context, w *waiter) bool {
 	s := w.session
-	p := pendingEntry{s.nsStore, w.entry, s.durability | store.Seen}
+	p := pendingEntry{s.nsStore, w.entry, s.durability}
 	p.entry.index = max(p.entry.index, w.rests)
 	return e.survives(ctx, p, e.env.Clock().Add(e.limits.HoldTimeout))
 }
@@ -81,10 +88,11 @@ type doubt struct {
 	multi transaction // what a failed transaction has to take back
 }
 
-// defersDoubt reports whether a run that has ended with err is to count as committed for now. Whoever releases the lease then calls resolveDoubt.
+// defersDoubt reports whether a run that has ended with err is to count as committed for now. The caller that releases the lease then calls resolveDoubt.
+// A command that goes on blocking is excluded: it has no reply yet, and MAYBE would replace the one that it gets later.
 func (e *Executor) defersDoubt(sc *scratch, shares []share, lease Lease, err error) bool {
 	s := shares[0].session
-	if sc != &s.scratch || !epochEnds(lease, err) || sc.tx.Index() == 0 {
+	if sc != &s.scratch || s.again && s.waiter.Load() != nil || !epochEnds(lease, err) || sc.tx.Index() == 0 {
 		return false
 	}
 	s.doubt = &doubt{

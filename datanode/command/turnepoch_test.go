@@ -1,6 +1,7 @@
 package command_test
 
 import (
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
@@ -10,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
 // endingEpoch is a group that acknowledges no entry, and whose epoch ends when a reply waits for one.
@@ -47,7 +49,7 @@ func TestRepliesAcrossEpochs(t *testing.T) {
 			b.Node.Data.KeptBy(endingEpoch{func() {
 				if tt.epochs != nil {
 					b.Node.SetReplica(tt.replica)
-					beginEpochs(t, b, &renewing, tt.epochs, tt.start)
+					beginEpochs(t, b, &renewing, new(gathering), tt.epochs, tt.start)
 				}
 			}})
 			got := setAndGet(t, b, way)
@@ -71,7 +73,7 @@ func TestRepliesAcrossEpochs(t *testing.T) {
 }
 
 // beginEpochs installs a view with further epochs, and has the store begin the last one once all leases are released.
-func beginEpochs(t *testing.T, b *commandtest.Bench, renewing *sync.WaitGroup, epochs []uint64, start uint64) {
+func beginEpochs(t *testing.T, b *commandtest.Bench, renewing *sync.WaitGroup, next store.Keeper, epochs []uint64, start uint64) {
 	last, revision := epochs[len(epochs)-1], b.Node.Views.Current().Revision()
 	g := &atollpb.Group{Id: 1, Primary: commandtest.NodeID, Epoch: last, HistoryId: "history", Epochs: []*atollpb.EpochStart{{Epoch: 1, StartIndex: 1}}}
 	for i, epoch := range epochs {
@@ -80,7 +82,7 @@ func beginEpochs(t *testing.T, b *commandtest.Bench, renewing *sync.WaitGroup, e
 	b.Install(t, &atollpb.ViewFrame{FromRevision: revision, Revision: revision + 1, Last: true, Groups: []*atollpb.Group{g}})
 	renewing.Go(func() {
 		b.Node.Data.Stop(store.Replica)
-		b.Node.Data.KeptNextBy(new(gathering))
+		b.Node.Data.KeptNextBy(next)
 		if err := b.Node.Data.BeginEpoch(last, "history", 0); err != nil {
 			t.Error(err)
 		}
@@ -97,16 +99,111 @@ func setAndGet(t *testing.T, b *commandtest.Bench, way string) string {
 		expect(t, b, s, "MULTI", "+OK", "SET k v", "+QUEUED", "GET k", "+QUEUED")
 		return b.Do(t, s, "EXEC")
 	}
+	return inBatch(t, b, s, "SET k v", "GET k")
+}
+
+// inBatch executes commands in a cross-connection batch whose replies have to wait, and returns these.
+func inBatch(t *testing.T, b *commandtest.Bench, s *command.Session, lines ...string) string {
 	s.Out.Reset(0)
 	j := b.Executor.NewJoint()
-	if !j.Begin() || !j.Add(s, pipelineOf("SET k v", "GET k")) {
+	if !j.Begin() || !j.Add(s, pipelineOf(lines...)) {
 		t.Fatal("the commands don't join")
 	}
 	var u *command.Unsettled
 	j.Execute(new(command.JointScratch), nil, func(r command.JointRun) { u = r.Unsettled })
 	j.End()
 	if err := u.Settled(); err != nil && !command.Survive([]*command.Unsettled{u}) {
-		s.Unsure(2, err)
+		s.Unsure(len(lines), err)
 	}
 	return string(s.Out.Bytes())
+}
+
+// complete is a group whose members have every entry at once.
+type complete struct{}
+
+func (complete) Kept(uint64, store.Durability) bool  { return true }
+func (complete) Takes() (now, soon bool)             { return true, true }
+func (complete) Appending(uint64)                    {}
+func (complete) Keep(uint64, store.Durability) error { return nil }
+
+// tooFew is a group with a lease and fewer members than min-insync. Like the real one, it lets reads through, and acknowledges no guaranteed write.
+type tooFew struct{}
+
+func (tooFew) Kept(_ uint64, d store.Durability) bool {
+	return d&store.Seen != 0 || d < store.Replicated
+}
+func (tooFew) Takes() (now, soon bool) { return false, false }
+func (tooFew) Appending(uint64)        {}
+func (k tooFew) Keep(index uint64, d store.Durability) error {
+	if k.Kept(index, d) {
+		return nil
+	}
+	return store.ErrMaybe
+}
+
+// endEpochOnce has the epoch end when a reply first waits for an entry. The same node leads the next epoch, with the keeper next.
+func endEpochOnce(t *testing.T, b *commandtest.Bench, next store.Keeper) (renewing *sync.WaitGroup) {
+	renewing = new(sync.WaitGroup)
+	b.Node.Data.KeptBy(endingEpoch{sync.OnceFunc(func() {
+		beginEpochs(t, b, renewing, next, []uint64{2}, b.Node.Data.Applied().Index+1)
+	})})
+	return renewing
+}
+
+// replicated returns a bench whose namespace A is `replicated`, and whose sessions wait for the next epoch.
+func replicated(t *testing.T) *commandtest.Bench {
+	b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: time.Hour})
+	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
+	b.Node.Data.KeptBy(complete{})
+	return b
+}
+
+// TestNextEpochNeedsMinInSync: a write that has outlived its epoch isn't acknowledged by fewer members than any other write.
+func TestNextEpochNeedsMinInSync(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		b := replicated(t)
+		reply := popBeside(t, b)
+		defer endEpochOnce(t, b, tooFew{}).Wait()
+		expect(t, b, b.Session(t, commandtest.AWriteSecret), "RPUSH l a", "-MAYBE")
+		if got := <-reply; got != "" {
+			t.Errorf("the served pop has answered %q", got)
+		}
+	})
+}
+
+// deposing is a group whose primary is told to step down while a reply waits for it.
+type deposing struct {
+	complete
+	data    *store.Store
+	stopped chan struct{}
+	early   bool // the store has changed its role under the reply
+}
+
+func (d *deposing) Keep(uint64, store.Durability) error {
+	if d.stopped == nil {
+		d.stopped = make(chan struct{})
+		go func() {
+			defer close(d.stopped)
+			d.data.Stop(store.Replica)
+		}()
+		for !d.data.Awaited() && d.data.Role() == store.Primary {
+			runtime.Gosched()
+		}
+		for range 1000 {
+			runtime.Gosched()
+		}
+	}
+	d.early = d.early || d.data.Role() != store.Primary
+	return nil
+}
+
+// TestNextEpochIsAskedUnderALease: otherwise the node could step down before it asks, and the keeper of a former primary lets `async` replies through.
+func TestNextEpochIsAskedUnderALease(t *testing.T) {
+	b := replicated(t)
+	next := &deposing{data: b.Node.Data}
+	defer endEpochOnce(t, b, next).Wait()
+	expect(t, b, b.Session(t, commandtest.AWriteSecret), "SET k v", "+OK")
+	if <-next.stopped; next.early {
+		t.Error("the node has stepped down between its check and the wait for the group")
+	}
 }
