@@ -193,6 +193,10 @@ func findCases() []findCase {
 		}, "namespace_at_limit"},
 		{"a recent refusal", func(c *cluster) { c.limited("a", &atollpb.NamespaceUse{LimitedMs: c.n1.TimeMs - 5000}) }, "namespace_at_limit"},
 		{"an old refusal", func(c *cluster) { c.limited("a", &atollpb.NamespaceUse{LimitedMs: c.n1.TimeMs - 120_000}) }, ""},
+		{"a refusal before the limit was changed", func(c *cluster) {
+			c.began = c.Now
+			c.limited("a", &atollpb.NamespaceUse{LimitedMs: c.n1.TimeMs - 5000})
+		}, ""},
 		{"a running import", func(c *cluster) { c.importing(10*time.Second, 1) }, ""},
 		{"an abandoned import", func(c *cluster) { c.importing(10*time.Second, 0) }, "import_stalled"},
 		{"an abandoned import with readers", func(c *cluster) { c.importing(time.Hour, 1) }, "import_stalled"},
