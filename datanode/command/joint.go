@@ -150,9 +150,6 @@ func (u *Unsettled) GiveUp() {
 func (u *Unsettled) end(err error) {
 	if u.settled = err == nil; epochEnds(u.lease, err) {
 		u.pending = &pendingEntry{u.lease.Store(), writtenIn(u.lease.Store(), u.index), u.level}
-		if u.looked {
-			u.pending.level |= store.Seen
-		}
 	}
 }
 
