@@ -171,6 +171,17 @@ func TestNextEpochNeedsMinInSync(t *testing.T) {
 	})
 }
 
+// TestBatchInNextEpochNeedsMinInSync is the same for a cross-connection batch of which one run has written nothing.
+func TestBatchInNextEpochNeedsMinInSync(t *testing.T) {
+	b := replicated(t)
+	s := b.Session(t, commandtest.AWriteSecret)
+	expect(t, b, s, "SET k v", "+OK")
+	defer endEpochOnce(t, b, tooFew{}).Wait()
+	if got := inBatch(t, b, s, "SETNX k w"); !strings.HasPrefix(got, "-MAYBE") {
+		t.Errorf("got %q", got)
+	}
+}
+
 // deposing is a group whose primary is told to step down while a reply waits for it.
 type deposing struct {
 	complete
