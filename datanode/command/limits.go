@@ -156,7 +156,8 @@ func (e *Executor) ask(sc *scratch, s *Session, p *planned, cmd *redcon.Command)
 	if refusal == "" && p.kind == kindData {
 		refusal = s.rules.room(sc, s.stats, s.DB, p.cmd, cmd.Args)
 	}
-	if refusal != "" {
+	// After a refused MULTI, the rest of a pipelined transaction would be executed command by command.
+	if refusal != "" && p.cmd.Name != "multi" {
 		if refusal != errNSReadOnly {
 			s.stats.limited.Add(1)
 		}

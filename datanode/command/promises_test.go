@@ -161,6 +161,9 @@ func TestP1EveryCommandWaitsForViewAndData(t *testing.T) {
 	b.Node.SetLoading(true)
 	for _, l := range append(leaves(), leaf{[]string{"nosuchcommand"}, family.Spec{Arity: -1}}) {
 		for _, line := range l.lines(rng) {
+			if len(line) == 1 && strings.EqualFold(line[0], "multi") { // see TestTransactionBegunWhileLoading
+				continue
+			}
 			if got := b.Do(t, s, line...); got != "-LOADING Atoll is loading the dataset in memory\r\n" {
 				t.Errorf("%q answered %q", line, got)
 			}

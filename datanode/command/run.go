@@ -91,11 +91,7 @@ func (e *Executor) run(ctx context.Context, s *Session, cmds []redcon.Command, n
 			cmds = cmds[:1]
 		}
 		for i := range cmds {
-			p := planned{refusal: ErrorText(err)}
-			if s.multi.open {
-				p.cmd = find(e.table.byName, cmds[i].Args[0])
-			}
-			s.refuse(&p)
+			e.answerWithoutData(s, cmds[i].Args, err)
 		}
 		e.silence(s, start)
 		return len(cmds)

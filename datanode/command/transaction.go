@@ -98,9 +98,14 @@ func multi(c *Ctx) {
 		c.Fail(errNestedMulti)
 		return
 	}
-	c.Session.multi.open = true
-	c.Session.queued.Store(1)
+	c.Session.begin()
 	c.Out.OK()
+}
+
+// begin opens a transaction.
+func (s *Session) begin() {
+	s.multi.open = true
+	s.queued.Store(1)
 }
 
 func discard(c *Ctx) {
@@ -176,6 +181,25 @@ func (s *Session) refuse(p *planned) {
 		s.multi.aborted = true
 	}
 	s.Out.Error(p.refusal)
+}
+
+// answerWithoutData refuses a command on a node that is loading. As in Redis, MULTI and DISCARD are accepted: if the node began to serve after it had
+// refused a MULTI, it would execute the rest of a pipelined transaction command by command.
+func (e *Executor) answerWithoutData(s *Session, args [][]byte, why error) {
+	p := planned{refusal: ErrorText(why)}
+	if s.multi.open {
+		p.cmd = find(e.table.byName, args[0])
+	}
+	switch {
+	case !s.multi.open && is(args[0], "multi") && s.grant.Valid() && e.pass(&candidate{ex: e, session: s, args: args}) == "":
+		s.begin()
+	case s.multi.open && is(args[0], "discard") && len(args) == 1:
+		s.discard()
+	default:
+		s.refuse(&p)
+		return
+	}
+	s.Out.OK()
 }
 
 // queue keeps a command for EXEC, in memory of its own.
