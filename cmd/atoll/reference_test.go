@@ -41,7 +41,8 @@ Made from the table of keys in keys.go by ` + "`go test ./cmd/atoll -run TestCon
 A key is a flag (` + "`--resp-addr`" + `), an environment variable (` + "`ATOLL_RESP_ADDR`" + `) and a key of the YAML file that
 ` + "`--config`" + ` names (` + "`resp-addr: 127.0.0.1:6379`" + `). Flags win over the environment, the environment over the file, the
 file over the defaults. A value out of bounds and an unknown key of the file are refused. Sizes are bytes, or a
-number with KiB, MiB, GiB or TiB behind it; durations are written as 250ms, 10s, 1h30m or 30d.
+number with KiB, MiB, GiB or TiB (or Ki, Mi, Gi, Ti) behind it; MB and the like are refused as ambiguous. Numbers may be written as
+100k, 1.5M or 1_000; durations as 250ms, 10s, 1h30m or 30d. Keys and flags may have underscores in place of hyphens.
 
 | key | variable | takes | default | bounds | of | what |
 |---|---|---|---|---|---|---|
