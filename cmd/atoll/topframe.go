@@ -43,11 +43,12 @@ func topLines(list []adminapi.Namespace, columns int) []string {
 	lines := make([]string, len(rows))
 	for r, row := range rows {
 		name := shorten(row[0], widths[0])
-		line := name + strings.Repeat(" ", widths[0]-textWidth(name))
+		var line strings.Builder
+		line.WriteString(name + strings.Repeat(" ", widths[0]-textWidth(name)))
 		for i := 1; i < gaps; i++ {
-			line += fmt.Sprintf("%s%*s", gap, widths[i], row[i])
+			fmt.Fprintf(&line, "%s%*s", gap, widths[i], row[i])
 		}
-		lines[r] = clip(line+gap+row[gaps], columns)
+		lines[r] = clip(line.String()+gap+row[gaps], columns)
 	}
 	return lines
 }

@@ -200,11 +200,11 @@ func TestImportAsksTheLimits(t *testing.T) {
 		line("IMPORT APPLY i 0 1 STRICT 0 4 SETRANGE a 200 x", "-IMPORTAT 0 LIMIT bytes"))
 	bound(t, b, &atollpb.Limits{ValueBytes: hard(50)})
 	list := func(elements ...string) string {
-		value := "\x01" + string(rune(len(elements)))
+		value := []byte{1, byte(len(elements))}
 		for _, e := range elements {
-			value += form0(e)[1:]
+			value = append(value, form0(e)[1:]...)
 		}
-		return value
+		return string(value)
 	}
 	importing(t, b, load("-IMPORTAT 0 LIMIT value bytes", "0", "a", "0", form0(long)), load("-IMPORTAT 0 LIMIT value bytes", "0", "a", "0", list("x", long)),
 		line("DBSIZE", ":0"), load(":1", "0", "a", "0", list(long[:50], long[:50])))

@@ -81,9 +81,9 @@ const getA = "EVAL return(redis.call('GET',KEYS[1])) 1 a"
 
 // TestTrackingRacesWithTheLog: the reply to a forwarded command and the entries of the log reach a replica in any order.
 func TestTrackingRacesWithTheLog(t *testing.T) {
-	many := "EVAL redis.call('EXISTS',unpack(KEYS))return(0) 20"
+	many := []byte("EVAL redis.call('EXISTS',unpack(KEYS))return(0) 20")
 	for i := range 20 {
-		many += fmt.Sprint(" ", i, strings.Repeat("k", 60_000))
+		many = fmt.Append(many, " ", i, strings.Repeat("k", 60_000))
 	}
 	for _, tt := range []struct {
 		name, tracking, before, command string
@@ -98,7 +98,7 @@ func TestTrackingRacesWithTheLog(t *testing.T) {
 		{"a failover has come between", "ON", "", getA, func(_ *trackedPair, r *command.ForwardReply) { r.Epoch-- }, "0 !a ", "!a "},
 		{"the primary runs an earlier release", "ON", "", getA, func(_ *trackedPair, r *command.ForwardReply) { r.Outcome = nil }, "0 !all ", ""},
 		{"and a write reads nothing", "ON", "", "SET b 1", func(_ *trackedPair, r *command.ForwardReply) { r.Outcome = nil }, "+OK ", ""},
-		{"too many keys", "ON", "", many, func(*trackedPair, *command.ForwardReply) {}, ":0 !all ", ""},
+		{"too many keys", "ON", "", string(many), func(*trackedPair, *command.ForwardReply) {}, ":0 !all ", ""},
 		{"an own write is applied first", "ON NOLOOP", "PING", "SET a 1", func(p *trackedPair, _ *command.ForwardReply) { p.ship() }, "+OK ", "!a "},
 		{"and another client's behind it", "ON NOLOOP", "PING", "SET a 1", func(p *trackedPair, _ *command.ForwardReply) { p.write("SET a 2") }, "!a +OK ", "!a "},
 		{"likewise by prefix", "ON NOLOOP BCAST", "", "SET a 1", func(p *trackedPair, _ *command.ForwardReply) { p.write("SET b 2") }, "!b +OK ", "!a "},
