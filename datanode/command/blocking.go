@@ -528,6 +528,10 @@ func (e *Executor) attempt(sc *scratch, r *rules, b *waiting, w *waiter, k dbKey
 		s.stats.limited.Add(1)
 		w.out.Error(string(refusal))
 	}
+	if w.out.Overflowed() { // the run is repeated without the waiter, which then tries by itself, with its connection's buffers
+		w.releaseReply()
+		panic(store.Refusal{Err: errGivenUp})
+	}
 	w.solo = false
 	if c.unready {
 		sc.served = sc.served[:len(sc.served)-1]

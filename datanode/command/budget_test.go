@@ -107,3 +107,33 @@ func TestWaitingMessagesAreCharged(t *testing.T) {
 		t.Errorf("%d messages wait, and %d bytes are charged", waiting, used)
 	}
 }
+
+// If the budget has no room for a waiting client's reply, the client takes the element by itself, into its connection's buffers.
+func TestWaiterWithoutBudget(t *testing.T) {
+	element := strings.Repeat("x", 100<<10)
+	for name, push := range map[string][][]string{
+		"alone":         {{"RPUSH", "k", element}},
+		"in a pipeline": {{"INCR", "n"}, {"RPUSH", "k", element}},
+		"in MULTI":      {{"MULTI"}, {"INCR", "n"}, {"RPUSH", "k", element}, {"EXEC"}},
+	} {
+		t.Run(name, func(t *testing.T) {
+			b := commandtest.NewWith(t, command.All(), command.Limits{BudgetBytes: 4 << 20})
+			w, s := &waiters{t: t, b: b}, b.Session(t, commandtest.AWriteSecret)
+			w.wait(commandtest.AWriteSecret, "BLPOP k 0")
+			const taken = 3<<20 - 200<<10 // the rest of the share has room for the rows, but not for the reply's buffer
+			if err := s.Memory().Charge(taken); err != nil {
+				t.Fatal(err)
+			}
+			if got := b.Pipeline(t, s, push...); !strings.HasSuffix(got, ":1\r\n") || strings.Contains(got, ":2") {
+				t.Errorf("the writer got %q", got)
+			}
+			if got := <-w.replies[0]; got != keyed("k", element) {
+				t.Errorf("the waiting client got %.200q", got)
+			}
+			expect(t, b, s, "EXISTS k", ":0")
+			if used := s.Memory().Used(); used != taken {
+				t.Errorf("%d bytes stay charged", used-taken)
+			}
+		})
+	}
+}

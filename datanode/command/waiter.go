@@ -56,9 +56,6 @@ func (e *Executor) waits(ctx context.Context, s *Session) int {
 			}
 			s.Out.RawReply(w.out.Bytes())
 			e.measure(s, nil, w.out.Len(), 0)
-			if w.out.Overflowed() {
-				s.refuseReply(s.Out.Len(), w.cmd.Flags)
-			}
 			if int64(w.spent) >= e.tunables.watched.Load() {
 				e.late(s, w.cmd, w.args, w.spent)
 			}
