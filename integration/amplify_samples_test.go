@@ -53,6 +53,7 @@ func amplifySamples() []amplifySample {
 		{name: "a script draws members", setup: [][]string{{"SADD", "k", strings.Repeat("x", 1000)}}, request: eval("return #redis.call('srandmember','k',-1000000)")},
 		{name: "a script of many functions", connections: 16, request: [][]string{{"SCRIPT", "LOAD", strings.Repeat("a=function()end;", 250_000)}}},
 		{name: "a script writes many keys", request: eval("for i=1,1e7 do redis.call('set',i,'') end")},
+		{name: "a commit copies its rows", request: eval(fmt.Sprintf("local s=string.rep('x',1e6) for i=1,%d do redis.call('set',i,s) end", *amplifyMemory/8))},
 		{name: "a script misses keys and is told", setup: [][]string{{"CONFIG", "SET", "notify-keyspace-events", "KEm"}},
 			request: eval("local s=string.rep('x',5e5) for i=1,2000 do redis.call('get',s) end")},
 		{name: "a write before a reply without room", setup: [][]string{{"SET", "k", strings.Repeat("x", 1<<20)}},

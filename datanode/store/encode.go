@@ -11,7 +11,7 @@ import (
 // encode turns the dirty rows into records of a Pebble batch, and sums up what they change in the counters. The write buffer takes rows in any order, so
 // they are sorted only where the order says something: an exclusive run may give a database a keyspace that was set aside, and that mapping must be
 // applied before the keyspace's note is removed (aside.go).
-func (tx *Tx) encode() {
+func (tx *Tx) encode() error {
 	tx.expired = 0
 	var ks *keyspace // of the row before
 	for i := range tx.keys.rows {
@@ -39,6 +39,9 @@ func (tx *Tx) encode() {
 	for _, p := range tx.order {
 		size += len(p.key) + len(p.value) + recordLengths
 	}
+	if err := tx.chargeCopies(size); err != nil {
+		return err
+	}
 	b := slices.Grow(tx.records, size)
 	for _, r := range tx.ranges {
 		b = appendRecord(b, byte(pebble.InternalKeyKindRangeDelete), r.from, r.to)
@@ -51,6 +54,7 @@ func (tx *Tx) encode() {
 		}
 	}
 	tx.records, tx.count = b, uint32(len(tx.ranges)+len(tx.order))
+	return nil
 }
 
 // recordLengths is the most that kind and lengths of a record take.

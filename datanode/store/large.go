@@ -33,10 +33,17 @@ const rowOverhead = 2 * int(unsafe.Sizeof(pending{}))
 
 // holds is called before n more bytes of rows come into the run's memory. It panics with a Refusal if no run may hold so much, and as charge does.
 func (tx *Tx) holds(n int) {
-	if most := tx.store.opts.RunsBytes / 4 * 3; most > 0 && tx.keys.size+tx.others.size+n > most && tx.refusable() {
-		panic(Refusal{fmt.Errorf("%w: the memory of this node lets one run hold %d bytes", ErrTooLarge, most)})
+	if most := tx.store.opts.runBytesMax(); most > 0 && tx.keys.size+tx.others.size+n > most && tx.refusable() {
+		panic(Refusal{errHoldsMore(most)})
 	}
 	tx.charge(n)
+}
+
+// runBytesMax is what one run may hold, 0 if the node's memory is not configured.
+func (o *Options) runBytesMax() int { return o.RunsBytes / 4 * 3 }
+
+func errHoldsMore(most int) error {
+	return fmt.Errorf("%w: the memory of this node lets one run hold %d bytes", ErrTooLarge, most)
 }
 
 // refusable reports whether the run may be refused memory at this point.
@@ -64,6 +71,23 @@ func (tx *Tx) charge(n int) {
 	if err := tx.memory.Reach(all); err != nil && tx.refusable() {
 		panic(Refusal{err})
 	}
+}
+
+// copiesFree is the size of a commit, in bytes, up to which its copies are not charged: the write buffer has room for those of ordinary runs.
+const copiesFree = 4 << 20
+
+// chargeCopies is called before a commit copies n bytes of rows twice: into the run's records, and from there into the write buffer. Only a node whose
+// memory is configured charges the copies, and only for runs that have an account. Otherwise one run may write MaxRunBytes.
+func (tx *Tx) chargeCopies(n int) error {
+	most := tx.store.opts.runBytesMax()
+	if n <= copiesFree || most == 0 || tx.run.Memory == nil {
+		return nil
+	}
+	size := tx.keys.size + tx.others.size + 2*n
+	if size > most {
+		return errHoldsMore(most)
+	}
+	return tx.memory.Reach(size + tx.kept)
 }
 
 // Hold is called before a command makes a buffer of n bytes, such as a string that it grows or a result that it collects. The bytes count for the run's

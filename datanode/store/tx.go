@@ -103,7 +103,7 @@ type Tx struct {
 	memory     budget.Meter // the most that the run has held so far
 	working    int          // bytes announced by Use
 	kept       int          // bytes announced by Keep
-	commits    bool         // Commit has begun: memory is no longer refused
+	commits    bool         // Commit has begun, and must not panic with a Refusal
 	peeks      bool         // it reads a row whose value it doesn't keep
 	listener   Listener     // nil: nobody listens
 	heard      []byte       // the name that it is told
@@ -472,8 +472,8 @@ func (tx *Tx) delta(ks *keyspace) *replog.Delta {
 
 // Commit makes the run's writes one part of a log entry, and returns once they are applied and as
 // durable as d says; with Local a writing run that changes nothing waits for the fsync of what it has seen. After
-// that the transaction may not be used but for End, Index and RestsOn. Errors are ErrNotPrimary, ErrQuiesced, ErrDiskFull, ErrLost, ErrReadOnly, ErrTooLarge
-// and ErrClosed, after which nothing happened, and ErrMaybe.
+// that the transaction may not be used but for End, Index and RestsOn. Errors are ErrNotPrimary, ErrQuiesced, ErrDiskFull, ErrLost, ErrReadOnly, ErrTooLarge,
+// ErrClosed and a *budget.Error, after which nothing happened, and ErrMaybe.
 func (tx *Tx) Commit(d Durability) error {
 	if len(tx.ranges) == 0 && !anyDirty(&tx.keys) && !anyDirty(&tx.others) {
 		if tx.run.Write {
@@ -502,7 +502,9 @@ func (tx *Tx) Commit(d Durability) error {
 		return err
 	}
 	tx.adopt()
-	tx.encode()
+	if err := tx.encode(); err != nil {
+		return err
+	}
 	tx.stopReading() // a commit may wait for Pebble to free space
 	if err := tx.store.commit(tx); err != nil {
 		return err
