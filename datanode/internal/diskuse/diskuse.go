@@ -55,7 +55,7 @@ func Measure(ctx context.Context, dir string) (Bytes, error) {
 		if err != nil {
 			return err
 		}
-		id, part, size := inode{uint64(stat.Dev), stat.Ino}, partOf(name), uint64(stat.Blocks)*blockBytes
+		id, part, size := inode{uint64(stat.Dev), stat.Ino}, partOf(name), uint64(stat.Blocks)*blockBytes //nolint:unconvert // Dev is an int32 on macOS
 		if first, seen := counted[id]; seen {
 			if first <= part {
 				return nil
