@@ -444,7 +444,7 @@ var plantedBugs = []bug{
 	{"functions/early", "functions are stored before every node reads them", "datanode/command TestFunctionLimits", "", []edit{
 		{"datanode/command/functions.go", `if c.lease.View().Format() < functionFormat {`, `if c.lease.View().Format() < functionFormat && !planted {`},
 	}},
-	{"functions/unseen", "a transaction doesn't see the functions that it has changed", "datanode/command TestFunctionCounts", "", []edit{
+	{"functions/unseen", "a transaction doesn't see the functions that it has changed", "datanode/store TestDerived", "", []edit{
 		{"datanode/store/functions.go", `tx.ownFunctions, tx.derived = true, nil`, `tx.ownFunctions, tx.derived = !planted, nil`},
 	}},
 
