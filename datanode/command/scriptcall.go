@@ -75,6 +75,7 @@ type scriptCall struct {
 	long      longScript
 	cost      ScriptCost // counted only if the namespace has rules
 	trace     scriptTrace
+	stats     scriptStats
 }
 
 // ScriptBytes is how much memory is reserved for the Lua values of running scripts, in bytes.
@@ -98,6 +99,7 @@ func (c *Ctx) runScript(x *script.Execution) {
 	}
 	from := c.Out.Len()
 	err := h.execute(x)
+	h.stats.flush(c)
 	panicked, again := h.panicked, h.again
 	if panicked == nil && err != nil && !again && c.shared {
 		x.Script.SetAlone()
@@ -173,6 +175,9 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	if p.flags&family.FlagWrite != 0 && p.cmd.adds() {
 		c.Tx.Adds()
 	}
+	if p.kind != kindData { // such as INFO, which shows the script's earlier calls
+		h.stats.flush(c)
+	}
 	c.Out = out
 	began, from := c.ex.elapsed(), out.Len()
 	c.since, p.shown = began, true
@@ -180,7 +185,7 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	if c.watched == notWatched { // else invoke has read the clock
 		c.since = c.ex.elapsed()
 	}
-	c.ex.count(s, p.cmd, 1, int(bit(p.failed)), c.since-began)
+	h.stats.add(c, p, c.since-began)
 	if h.run.planned.shown {
 		h.trace.add(c, p.cmd, args)
 	}
@@ -321,6 +326,7 @@ func (h *scriptCall) Goes(on time.Duration) error {
 		c.Session.stats.long.add(&h.long)
 		c.ex.stats.longScripts.Add(1)
 	}
+	h.stats.flush(c)
 	if on > scriptPatience {
 		h.trace.flush(c) // an operator who looks for an endless script must see it
 	}
