@@ -10,7 +10,7 @@ import (
 
 // functionSet is what a node knows of a namespace's functions at one moment. It never changes once the store has it.
 //
-// The store forgets it at the first change of a function, whoever makes that: a command here, the primary's log on a replica, a full sync, a purge. The
+// The store forgets it at the first change of a function, whether by a command here, the primary's log on a replica, a full sync or a purge. The
 // next call then builds one from the rows. A command that changes functions gives the store a changed copy instead, which costs only as much as the
 // change.
 type functionSet struct {

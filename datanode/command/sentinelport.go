@@ -27,7 +27,7 @@ func checkPort(c *candidate) string {
 	return ""
 }
 
-// openToStrangers reports whether a command of tenants is also for who has no token, since clients need it beside SENTINEL to follow the primary. On
+// openToStrangers reports whether a tenant command is also allowed without a token, since clients need it beside SENTINEL to follow the primary. On
 // a port for data these are only the commands that a client sends before its first question, and fails without. Subscriptions get Sentinel's events alone.
 func (c *candidate) openToStrangers() bool {
 	if c.ex.limits.SentinelToken {

@@ -1,6 +1,6 @@
 // Package budget bounds the memory that tenants make a data node hold: one budget for the node, and a share of it for each namespace.
 //
-// Whoever is about to allocate memory whose size or count a client chooses charges it to the namespace's Account first, and releases it once
+// Code that allocates memory whose size or count a client chooses charges it to the namespace's Account first, and releases it once
 // the memory is garbage. A charge never waits: it succeeds, or returns an *Error, and the command then fails without writing anything.
 //
 // A plain limit for the node would let one namespace take all of it. So three rules apply:
