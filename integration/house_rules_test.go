@@ -33,6 +33,7 @@ type layer struct {
 // layers is section 3 of the design as data: imports run downward only. A chain "a -> b -> c" lets a
 // import b and c. A package of this module that no row names is a violation by itself.
 var layers = []layer{
+	{"internal/...", []string{"internal/..."}},
 	{"rpc/...", []string{"rpc/..."}},
 	{"raftfsm", []string{"rpc/..."}},
 
@@ -83,7 +84,7 @@ func isSupport(folder string) bool {
 }
 
 // topFolders are the folders that the root of the repository may have, beside dot-folders.
-var topFolders = []string{"cmd", "rpc", "raftfsm", "metadata", "datanode", "deploy", "docs", "integration"}
+var topFolders = []string{"cmd", "rpc", "raftfsm", "metadata", "datanode", "deploy", "docs", "integration", "internal"}
 
 // bannedNames are package names that say nothing about a job.
 var bannedNames = []string{"util", "utils", "common", "helper", "helpers", "types", "misc", "shared"}
