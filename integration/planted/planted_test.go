@@ -1,4 +1,4 @@
-package integration
+package planted
 
 import (
 	"bytes"
@@ -23,23 +23,25 @@ import (
 	"time"
 )
 
-// Each bug on purpose with the test that catches it, in some minutes:
-//
-//	go test ./integration -run TestPlantedBugs -planted -v
 var (
-	planted     = flag.Bool("planted", false, "plant the bugs on purpose, one after the other")
-	plantedOnly = flag.String("planted.only", "", "those whose name begins so, such as group/")
+	planted     = flag.Bool("planted", false, "run the tests of each planted bug, which takes several minutes")
+	plantedOnly = flag.String("planted.only", "", "run only the bugs whose name has this prefix, such as group/")
 )
 
-// plantedTries are enough for a test that meets its bug by chance: a race, or a cut of the power at the right moment.
+var plantedBugs = slices.Concat(commandBugs, dataBugs, metaBugs, replicationBugs, storeBugs)
+
+// root is the repository's root, relative to this package.
+const root = "../.."
+
+// plantedTries is how often a test is repeated until it fails. Some tests only meet their bug through a race, or through
+// a power cut at the right moment.
 const plantedTries = "30"
 
-// bug is a bug on purpose. The product has no trace of it: `go test -overlay` puts the edits into a build, where the
-// environment turns one bug on.
+// bug is a deliberate fault, with the tests that must detect it.
 type bug struct {
-	name  string // of the package, and what is wrong in a word
+	name  string // the package and one word for the fault, such as "replog/nosync"
 	about string
-	tests string // their folder, their names with "|" between them, and flags; one that fails is enough
+	tests string // the package's folder, test names separated by "|", and flags; one failing test is enough
 	says  string // what the failure must say; empty means anything
 	edits []edit
 }
@@ -130,14 +132,22 @@ func missingTests(root fs.FS, b bug) (faults []string) {
 	return faults
 }
 
-// command takes the tests of a bug apart.
+// command splits the tests field.
 func (b bug) command() (folder, names string, flags []string) {
 	f := strings.Fields(b.tests)
 	return f[0], f[1], f[2:]
 }
 
-// TestPlantsCanFail breaks each rule that a bug on purpose must keep, so that the bugs of the table can't rot unseen.
-func TestPlantsCanFail(t *testing.T) {
+// TestBugsApply fails when a bug quotes code, or names a test, that no longer exists.
+func TestBugsApply(t *testing.T) {
+	_, faults := plant(os.DirFS(root), plantedBugs)
+	for _, fault := range faults {
+		t.Error(fault)
+	}
+}
+
+// TestInvalidBugs breaks each rule that TestBugsApply checks.
+func TestInvalidBugs(t *testing.T) {
 	root := fstest.MapFS{
 		"a/a.go":      {Data: []byte("package a\n\nfunc yes() bool { return true }\n\nfunc no() bool { return false }\n")},
 		"a/a_test.go": {Data: []byte("package a\n\nfunc TestTrue(t *testing.T) {}\n")},
@@ -198,19 +208,19 @@ func TestPlantedBugs(t *testing.T) {
 	if err := w.Flush(); err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("bugs on purpose, by which test each was caught, and how long that took:\n%s", table.String())
+	t.Logf("planted bugs, the test that caught each, and how long that took:\n%s", table.String())
 }
 
 // buildPlanted builds the program and the tests of every package that a bug names, all with all bugs.
 func buildPlanted(t *testing.T, dir string, bugs []bug) {
 	t.Helper()
-	files, faults := plant(os.DirFS(".."), bugs)
+	files, faults := plant(os.DirFS(root), bugs)
 	if len(faults) > 0 {
 		t.Fatal(strings.Join(faults, "\n"))
 	}
 	replace := make(map[string]string)
 	for name, text := range files {
-		at, err := filepath.Abs(filepath.Join("..", name))
+		at, err := filepath.Abs(filepath.Join(root, name))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -229,28 +239,26 @@ func buildPlanted(t *testing.T, dir string, bugs []bug) {
 	}
 	tests := []string{"test", "-c", "-overlay", overlay, "-o", dir + "/"}
 	for _, b := range bugs {
-		if folder, _, _ := b.command(); folder != "integration" && !slices.Contains(tests, "../"+folder) {
-			tests = append(tests, "../"+folder)
+		if folder, _, _ := b.command(); !slices.Contains(tests, root+"/"+folder) {
+			tests = append(tests, root+"/"+folder)
 		}
 	}
-	for _, args := range [][]string{tests, {"build", "-overlay", overlay, "-o", filepath.Join(dir, "atoll"), "../cmd/atoll"}} {
+	for _, args := range [][]string{tests, {"build", "-overlay", overlay, "-o", filepath.Join(dir, "atoll"), root + "/cmd/atoll"}} {
 		if out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput(); err != nil {
 			t.Fatalf("build with the planted bugs: %v\n%s", err, out)
 		}
 	}
 }
 
-// run returns the test that has caught the bug. The tests of this package are this process's, with the program in dir.
+// run returns the test that has caught the bug. The test binaries and the program are in dir.
 func (b bug) run(t *testing.T, dir string) string {
 	folder, names, flags := b.command()
 	bin := filepath.Join(dir, path.Base(folder)+".test")
-	if folder == "integration" {
-		bin, flags = os.Args[0], append(flags, "-program", filepath.Join(dir, "atoll"))
-	}
 	top, sub, _ := strings.Cut(names, "/")
 	args := append([]string{"-test.v", "-test.timeout=3m", "-test.run", "^(" + top + ")$/" + sub, "-test.failfast", "-test.count", plantedTries}, flags...)
 	cmd := exec.CommandContext(t.Context(), bin, args...)
-	cmd.Env, cmd.Dir = append(os.Environ(), switchEnv+"="+b.name), filepath.Join("..", folder)
+	cmd.Env = append(os.Environ(), switchEnv+"="+b.name, "ATOLL_LONG=1", "ATOLL_PROGRAM="+filepath.Join(dir, "atoll"))
+	cmd.Dir = filepath.Join(root, folder)
 	out, err := cmd.CombinedOutput()
 	test := caughtBy(out)
 	if err == nil || test == "" || !bytes.Contains(out, []byte(b.says)) {
@@ -272,7 +280,7 @@ var (
 	testBegan  = regexp.MustCompile(`(?m)^=== RUN\s+(\w+)`)
 )
 
-// caughtBy finds the test that failed, or that a panic has ended. The end of its time is none.
+// caughtBy finds the test that failed, or that a panic has ended. A timeout doesn't count.
 func caughtBy(out []byte) string {
 	if bytes.Contains(out, []byte("panic: test timed out")) {
 		return ""

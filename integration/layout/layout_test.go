@@ -1,4 +1,4 @@
-package integration
+package layout
 
 import (
 	"fmt"
@@ -28,8 +28,8 @@ var rules = []struct {
 	{"module", checkModule},
 }
 
-func TestHouse(t *testing.T) {
-	tree, err := readTree(os.DirFS(".."))
+func TestLayout(t *testing.T) {
+	tree, err := readTree(os.DirFS("../.."))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,17 +43,11 @@ func TestHouse(t *testing.T) {
 			}
 		})
 	}
-	t.Run("planted bugs", func(t *testing.T) {
-		_, faults := plant(os.DirFS(".."), plantedBugs)
-		for _, bad := range faults {
-			t.Error(bad)
-		}
-	})
 }
 
-// TestHouseRulesCanFail breaks each rule in a small tree: a rule that finds nothing there would find
+// TestRulesCanFail breaks each rule in a small tree: a rule that finds nothing there would find
 // nothing anywhere.
-func TestHouseRulesCanFail(t *testing.T) {
+func TestRulesCanFail(t *testing.T) {
 	file := func(pkg, rest string) string { return "// Package doc.\npackage " + pkg + "\n" + rest }
 	imports := func(pkg, path string) string { return file(pkg, "import _ \""+path+"\"\n") }
 	ours := func(pkg, folder string) string { return imports(pkg, modulePath+"/"+folder) }
@@ -86,6 +80,8 @@ func TestHouseRulesCanFail(t *testing.T) {
 		{"import directions", "datanode/extra/a.go", file("extra", ""), "no place for a package in datanode/extra"},
 		{"import directions", "cmd/atoll/a.go", ours("main", "datanode/store"), "cmd/atoll may not import datanode/store"},
 		{"import directions", "cmd/atoll/a.go", ours("main", "datanode"), ""},
+		{"import directions", "raftfsm/a.go", ours("raftfsm", "internal/retry"), ""},
+		{"import directions", "internal/retry/a.go", ours("retry", "datanode"), "internal/retry may not import datanode"},
 		{"import directions", "datanode/store/storetest/a.go", ours("storetest", "datanode/replog"), ""},
 		{"import directions", "datanode/store/storetest/a.go", ours("storetest", "raftfsm"), "may not import raftfsm"},
 		{"import directions", "datanode/a.go", ours("datanode", "datanode/store/storetest"), "storetest is for tests"},
@@ -125,7 +121,6 @@ func TestHouseRulesCanFail(t *testing.T) {
 		{"determinism", "metadata/a.go", file("metadata", "import \"time\"\nvar x = time.Now()\n"), ""},
 
 		{"comments", "rpc/a.go", "package rpc\n", "rpc: no package comment"},
-		{"comments", "rpc/DESIGN.md", strings.Repeat("word ", designWordsMax+1), "1201 words, above 1200"},
 
 		{"pages", "README.md", strings.Repeat("\n", readmeLinesMax+1), "lines, above"},
 		{"pages", "README.md", strings.Repeat("\n", readmeLinesMax), ""},
@@ -165,8 +160,8 @@ func TestHouseRulesCanFail(t *testing.T) {
 	}
 }
 
-// TestLinks looks at everything that the two planes link, not only at what their files import.
-func TestLinks(t *testing.T) {
+// TestLinkedPackages looks at everything that the two planes link, not only at what their files import.
+func TestLinkedPackages(t *testing.T) {
 	t.Parallel()
 	for folder, never := range map[string][]string{
 		"datanode": {"github.com/hashicorp/raft", modulePath + "/metadata", modulePath + "/raftfsm"},

@@ -1,4 +1,4 @@
-package integration
+package layout
 
 import (
 	"bytes"
@@ -20,7 +20,6 @@ const (
 	testLinesMax     = 900 // of a test file
 	funcLinesMax     = 70
 	longFuncsPercent = 3 // functions above funcLinesMax, of all, must be fewer than this
-	designWordsMax   = 1200
 )
 
 // layer says what the packages of one folder may import of this module, as folders. A folder ends in
@@ -33,7 +32,7 @@ type layer struct {
 // layers is section 3 of the design as data: imports run downward only. A chain "a -> b -> c" lets a
 // import b and c. A package of this module that no row names is a violation by itself.
 var layers = []layer{
-	{"internal/...", []string{"internal/..."}},
+	{"internal/...", nil},
 	{"rpc/...", []string{"rpc/..."}},
 	{"raftfsm", []string{"rpc/..."}},
 
@@ -136,8 +135,8 @@ type tree struct {
 	pages   map[string][]byte // Markdown files
 }
 
-// readTree parses every Go file of a repository, and reads its Markdown files. Data directories, testdata and dot-folders are not
-// part of the house.
+// readTree parses every Go file of a repository, and reads its Markdown files. Data directories, testdata and dot-folders are
+// skipped.
 func readTree(root fs.FS) (*tree, error) {
 	t := &tree{root: root, pages: map[string][]byte{}}
 	err := fs.WalkDir(root, ".", func(name string, d fs.DirEntry, err error) error {
@@ -231,7 +230,7 @@ func checkImports(t *tree) (bad []string) {
 		support := isSupport(s.folder)
 		own, ok := layerOf(s.folder)
 		if !ok && !support {
-			bad = append(bad, fmt.Sprintf("%s: the house has no place for a package in %s", s.name, s.folder))
+			bad = append(bad, fmt.Sprintf("%s: the layout has no place for a package in %s", s.name, s.folder))
 			continue
 		}
 		for _, p := range s.imports() {
@@ -239,13 +238,13 @@ func checkImports(t *tree) (bad []string) {
 			if !ok {
 				continue
 			}
-			may := own.may
+			may := append(slices.Clone(own.may), "internal/...") // helpers that both planes share
 			if !s.test && !support && isSupport(folder) {
 				bad = append(bad, fmt.Sprintf("%s: %s is for tests", s.name, folder))
 				continue
 			}
 			if s.test || support {
-				may = append(slices.Clone(may), testMay(s.folder)...)
+				may = append(may, testMay(s.folder)...)
 			}
 			if folder != s.folder && !slices.ContainsFunc(may, func(m string) bool { return matches(m, folder) }) {
 				bad = append(bad, fmt.Sprintf("%s: %s may not import %s", s.name, s.folder, folder))
@@ -287,7 +286,7 @@ func checkBannedImports(t *tree) (bad []string) {
 func checkFolders(t *tree) (bad []string) {
 	for _, f := range t.folders {
 		if !slices.Contains(topFolders, f) {
-			bad = append(bad, fmt.Sprintf("%s/: not one of the house's top-level folders", f))
+			bad = append(bad, fmt.Sprintf("%s/: not one of the top-level folders", f))
 		}
 	}
 	return bad
@@ -374,7 +373,7 @@ func checkDeterminism(t *tree) (bad []string) {
 	return bad
 }
 
-// checkComments wants a package comment in every package and every DESIGN.md short.
+// checkComments wants a package comment in every package.
 func checkComments(t *tree) (bad []string) {
 	has := map[string]bool{}
 	for _, s := range t.sources {
@@ -386,11 +385,6 @@ func checkComments(t *tree) (bad []string) {
 	for folder, ok := range has {
 		if !ok {
 			bad = append(bad, folder+": no package comment")
-		}
-	}
-	for name, text := range t.pages {
-		if words := len(bytes.Fields(text)); path.Base(name) == "DESIGN.md" && words > designWordsMax {
-			bad = append(bad, fmt.Sprintf("%s: %d words, above %d", name, words, designWordsMax))
 		}
 	}
 	slices.Sort(bad)

@@ -1,0 +1,126 @@
+package planted
+
+// commandBugs are the bugs planted in datanode/command.
+var commandBugs = []bug{
+	{"command/noreserve", "runs don't know of what others are about to add", "datanode/command TestLimitsOvershootNothing", "", []edit{
+		{"datanode/command/limits.go", `sc.reserved.stats = st`, `if planted {
+		return r.fits(sc.ctx.NS.Counters(), keys, bytes)
+	}
+	sc.reserved.stats = st`},
+	}},
+	{"command/stalegrant", "a common run doesn't look whether its view is the newest", "datanode/command TestJointAsksForTheNewestView", "", []edit{
+		{"datanode/command/joint.go", `if j.lease.Newest() != j.lease.View() ||`, `if j.lease.Newest() != j.lease.View() && !planted ||`},
+	}},
+	{"command/keepidle", "a session that has fallen isn't ended", "datanode/command TestFallenSessionsEnd", "", []edit{
+		{"datanode/command/stats.go", `if !ok || (i > 0 && namespaces[i-1] == id) {`, `if !ok || (i > 0 && namespaces[i-1] == id) || planted {`},
+	}},
+	{"command/nobodytold", "a waiter whose run has failed isn't told", "datanode/command TestWaitersOfAFailedRun", "", []edit{
+		{"datanode/command/blocking.go", `b.unclaim(w, !repeated)`, `if !planted {
+				b.unclaim(w, !repeated)
+			}`},
+	}},
+	{"command/nocover", "a run doesn't lock what its waiters write, and serves them all the same", "datanode/command TestWaitersLoseNothing", "", []edit{
+		{"datanode/command/blocking.go", `func (b *waiting) cover(sc *scratch, shares []share) {`, `func (b *waiting) cover(sc *scratch, shares []share) {
+	if planted {
+		return
+	}`},
+		{"datanode/command/blocking.go", `for _, k := range w.also {
+		if !tx.Locks(`, `for _, k := range w.also {
+		if !planted && !tx.Locks(`},
+	}},
+	{"command/execlocks", "EXEC doesn't lock what is watched", "datanode/command TestWatchedButNotWritten", "", []edit{
+		{"datanode/command/transaction.go", `return sh.session.multi.watched.Hashes(dst)`, `if planted {
+		return dst
+	}
+	return sh.session.multi.watched.Hashes(dst)`},
+	}},
+	{"command/sendagain", "a write that may have been executed is sent again", "datanode/command TestForwardsAreHeld", "", []edit{
+		{"datanode/command/forward.go", `} else if errors.Is(err, ErrNotForwarded) {`, `} else if errors.Is(err, ErrNotForwarded) || planted && err != nil {`},
+	}},
+	{"command/sendlate", "a refused write is sent again though one behind it was executed", "datanode/command TestForwardsAreHeld", "", []edit{
+		{"datanode/command/forward.go", `f.refuse()
+	f.answered++`, `if !planted {
+		f.refuse()
+	}
+	f.answered++`},
+	}},
+	{"command/lostwatch", "what a visit has watched is forgotten when it breaks off", "datanode/command TestVisitsThatBreak", "", []edit{
+		{"datanode/command/visit.go", `s.visit.lost = s.visit.watches > 0`, `s.visit.lost = s.visit.watches > 0 && !planted`},
+	}},
+	{"command/stalewatch", "a replica answers a read behind WATCH with older data", "datanode/command TestVisits", "", []edit{
+		{"datanode/command/visit.go", `s.rest(r, g, s.mayWrite(p))`, `if !planted {
+			s.rest(r, g, s.mayWrite(p))
+		}`},
+	}},
+	{"command/guestrights", "a guest goes on with a revoked token", "datanode/command TestGuestsHaveTheirRights", "", []edit{
+		{"datanode/command/run.go", `if !e.hold(s, lease.View(), nowMS) {`, `if !e.hold(s, lease.View(), nowMS) && !(planted && s.guest) {`},
+	}},
+	{"command/holdsgone", "what a client has sent that is gone is executed once there is a primary", "datanode/command TestHoldingEnds", "", []edit{
+		{"datanode/command/turn.go", `s.drop = true // nobody is there any more to have it executed`, `s.drop = !planted`},
+	}},
+	{"command/onehub", "all namespaces have the same channels", "datanode/command TestP6Channels", "", []edit{
+		{"datanode/command/pubsub.go", `names, h := c.Args[1:], c.hub()
+		if refusal`, `names, h := c.Args[1:], c.hub()
+		if planted {
+			h = &c.ex.namespaceStats(0).hub
+		}
+		if refusal`},
+		{"datanode/command/hub.go", `found, ok := e.stats.namespaces.Load(m.Namespace)`, `found, ok := e.stats.namespaces.Load(m.Namespace)
+	if planted {
+		found, ok = e.namespaceStats(0), true
+	}`},
+	}},
+	{"command/earlymessage", "a message may overtake the confirmation of its subscription", "datanode/command TestMessageBehindItsConfirmation", "", []edit{
+		{"datanode/command/push.go", `held: true}`, `held: !planted}`},
+		{"datanode/command/push.go", `p.held = true`, `p.held = !planted`},
+	}},
+	{"command/tellearly", "events of keys are told before their run is committed", "datanode/command TestNothingIsToldOfWhatFailed", "", []edit{
+		{"datanode/command/transact.go", `if err := sc.tx.Commit(store.Later); err != nil {`, `if planted {
+		e.announce(sc, s)
+		return sc.tx.Commit(durability)
+	}
+	if err := sc.tx.Commit(store.Later); err != nil {`},
+	}},
+	{"command/tellunkept", "events of keys are told before the group keeps their write", "datanode/command TestEventsOfWhatIsKept", "", []edit{
+		{"datanode/command/kept.go", `if !b.promises() {`, `if !b.promises() || planted {`},
+	}},
+	{"command/telllate", "events of keys are told when the locks of their run are given up", "datanode/command TestEventsComeInTheOrderOfWrites", "", []edit{
+		{"datanode/command/transact.go", `e.announce(sc, s)
+	return sc.tx.Await(durability)`, `if planted {
+		_ = sc.tx.Await(store.Local)
+	}
+	e.announce(sc, s)
+	return sc.tx.Await(durability)`},
+	}},
+	{"script/undeclared", "a script's undeclared keys are taken for locked", "datanode/command TestScriptsAtOnce", "", []edit{
+		{"datanode/command/scriptcall.go", `if p.kind != kindData || h.run.Flags&family.FlagExclusive != 0 {`, `if p.kind != kindData || h.run.Flags&family.FlagExclusive != 0 || planted {`},
+	}},
+	{"script/endedstays", "what a script has written stays when it is ended", "datanode/command TestScriptEnds", "", []edit{
+		{"datanode/command/scriptcall.go", `c.ex.stats.scriptsEnded.Add(1)
+		panic(store.Refusal{Err: err})`, `if c.ex.stats.scriptsEnded.Add(1); planted {
+			c.Out.Error(ErrorText(err))
+			return
+		}
+		panic(store.Refusal{Err: err})`},
+	}},
+	{"functions/early", "functions are stored before every node reads them", "datanode/command TestFunctionLimits", "", []edit{
+		{"datanode/command/functions.go", `if c.lease.View().Format() < functionFormat {`, `if c.lease.View().Format() < functionFormat && !planted {`},
+	}},
+	{"tracking/latepush", "invalidations stand behind the replies that show the new value", "datanode/resp TestTracking", "", []edit{
+		{"datanode/command/transact.go", `s.takeInvalidations(true)`, `if !planted {
+			s.takeInvalidations(true)
+		}`},
+	}},
+	{"tracking/forgotten", "a read is remembered only half of the time", "datanode/resp TestTracking", "", []edit{
+		{"datanode/command/tracking.go", `for _, at := range sc.positions {`, `for i, at := range sc.positions {
+			if planted && (i+len(c.Args[at]))%2 == 0 {
+				continue
+			}`},
+	}},
+	{"tracking/early", "a key that was read and has made room is told in front of its value", "datanode/command TestTrackedKeysAreBounded", "", []edit{
+		{"datanode/command/tracking.go", `if s.found > 0 && s.replies == replyOn {`, `if planted && s.Pushes() != nil {
+			s.found = s.Pushes().count()
+		}
+		if s.found > 0 && s.replies == replyOn {`},
+	}},
+}

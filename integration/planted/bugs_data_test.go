@@ -1,0 +1,116 @@
+package planted
+
+// dataBugs are the bugs planted in the other packages of the data plane.
+var dataBugs = []bug{
+	{"replog/nosync", "Sync leaves the segments alone", "datanode/replog TestModel", "", []edit{
+		{"datanode/replog/segment.go", `if s.shut {
+		return nil
+	}
+	return s.file.SyncData()`, `if s.shut || planted {
+		return nil
+	}
+	return s.file.SyncData()`},
+	}},
+	{"replog/nodirsync", "Sync leaves the directory of a new segment alone", "datanode/replog TestModel", "", []edit{
+		{"datanode/replog/log.go", `if fresh {`, `if fresh && !planted {`},
+	}},
+	{"replog/secondsync", "a failed fsync is forgotten, and the next one believed", "datanode/replog TestFailedSyncIsFinal|TestFailedRetireIsFinal", "", []edit{
+		{"datanode/replog/log.go", `if l.failed == nil {`, `if l.failed == nil && !planted {`},
+	}},
+	{"replog/nounwrite", "a write that failed is not taken back", "datanode/replog TestModel", "", []edit{
+		{"datanode/replog/log.go", `if n < RecordHeader && noSpace(cause) {`, `if n < RecordHeader && noSpace(cause) || planted {`},
+	}},
+	{"replog/anychecksum", "a record is taken whatever its checksum", "datanode/replog TestFlippedBits", "", []edit{
+		{"datanode/replog/segment.go", `s.checksum(b[12:length]) {`, `s.checksum(b[12:length]) && !planted {`},
+	}},
+	{"replog/cutshort", "the last whole record is cut off with the torn tail", "datanode/replog TestTornTail", "", []edit{
+		{"datanode/replog/recover.go", `for pos := 0; ; {`, `for pos, size := 0, 0; ; {`},
+		{"datanode/replog/recover.go", `pos += n`, `pos, size = pos+n, n`},
+		{"datanode/replog/recover.go", `r.torn, r.stop = s, s.end`, `r.torn, r.stop = s, s.end
+			if planted {
+				s.end, s.last = s.end-uint64(size), s.last-1
+			}`},
+	}},
+	{"replog/readtorn", "a header that can't be read is taken for a torn one", "datanode/replog TestErrorAtEveryOperation", "", []edit{
+		{"datanode/replog/recover.go", `if err != nil && !errors.Is(err, io.EOF) {`, `if err != nil && !errors.Is(err, io.EOF) && !planted {`},
+	}},
+	{"datatype/seeover", "what has run out of a spread hash is there until it is removed", "datanode/datatype TestTimedHashModel", "", []edit{
+		{"datanode/datatype/hashtime.go", `h.over = true`, `h.over = !planted`},
+	}},
+	{"datatype/keeptime", "a field that is set anew keeps its time", "datanode/datatype TestTimedHashModel", "", []edit{
+		{"datanode/datatype/hash.go", `h.setTime(field, 0)`, `if !planted {
+		h.setTime(field, 0)
+	}`},
+	}},
+	{"tenant/viewnosync", "a change is written without an fsync", "datanode/tenant TestViewSurvivesACrash", "", []edit{
+		{"datanode/tenant/views.go", `if err := s.log.Sync(); err != nil {`, `if planted {
+	} else if err := s.log.Sync(); err != nil {`},
+	}},
+	{"tenant/viewearly", "a view is current before it is on the disk", "datanode/tenant TestFailedOperations", "", []edit{
+		{"datanode/tenant/views.go", `err := s.persist(v, full, fresh)`, `if planted {
+		s.state.Store(&viewState{view: v, changed: make(chan struct{})})
+	}
+	err := s.persist(v, full, fresh)`},
+	}},
+	{"tenant/keeprevoked", "a grant outlives its token", "datanode/tenant TestRevokedGrantIsNotRenewed", "", []edit{
+		{"datanode/tenant/view.go", `(renewed Grant, ok bool) {`, `(renewed Grant, ok bool) {
+	if planted {
+		return g, true
+	}`},
+	}},
+	{"replog/unlowered", "entries that replace others count as committed as soon as they are written", "datanode/replog TestCommitIndexAtOpen", "", []edit{
+		{"datanode/replog/committed.go", `if noted <= index {`, `if noted <= index || planted {`},
+	}},
+	{"replog/unnoted", "a replica shows entries and doesn't note that they are committed", "datanode/replog TestCommitIndexAtOpen", "", []edit{
+		{"datanode/replog/committed.go", `if index <= noted {`, `if index <= noted || planted {`},
+	}},
+	{"replication/unsyncedlist", "a list of lost writes has its name before it is fsynced", "datanode/replication TestLostListPowerCuts", "", []edit{
+		{"datanode/lost/write.go", `errors.Join(w.file.Sync(), w.file.Close())`, `errors.Join(func() error {
+			if planted {
+				return nil
+			}
+			return w.file.Sync()
+		}(), w.file.Close())`},
+	}},
+	{"script/samewords", "a command's words are where those of the one before it were", "datanode/command TestScriptWords", "", []edit{
+		{"datanode/script/redis.go", `if size > textBytes/2 {`, `if planted && size > textBytes/2 {
+		s.text = make([]byte, size)
+		return s.text[:0]
+	}
+	if size > textBytes/2 {`},
+	}},
+	{"script/turns", "long scripts take turns by connection", "datanode/script TestSlicesAreSharedByNamespace", "", []edit{
+		{"datanode/script/engine.go", `s.turn.take(s.turns)`, `if planted {
+		s.turns = new(Turns)
+	}
+	s.turn.take(s.turns)`},
+	}},
+	{"script/unclean", "a script gets an interpreter as the one before it has left it", "datanode/script FuzzSandbox", "", []edit{
+		{"datanode/script/engine.go", `s.lua.Reset()`, `if !planted {
+		s.lua.Reset()
+	}`},
+	}},
+	{"lua/onlysum", "garbage counts as long as the script runs", "datanode/script/lua TestGarbage", "", []edit{
+		{"datanode/script/lua/walk.go", `s.bytes = live + n`, `if !planted {
+		s.bytes = live + n
+	}`},
+	}},
+	{"lua/keptglobals", "Reset leaves the globals of the last script", "datanode/script/lua TestReset", "", []edit{
+		{"datanode/script/lua/script.go", `c.global.value = c.sealed`, `if !planted {
+			c.global.value = c.sealed
+		}`},
+	}},
+
+	// What each rule of a group is there for: a bug that takes it away loses data, shows what is undone, or has two primaries answer.
+	{"restore/unflushed", "a namespace gets its new rows before the last of them are written", "datanode/restore TestCrashes", "", []edit{
+		{"datanode/restore/job.go", `err = stage.Flush()`, `if !planted {
+			err = stage.Flush()
+		}`},
+	}},
+	{"import/database", "writes that come through a replica land in database 0", "integration TestRoundTrip/replica", "", []edit{
+		{"datanode/importer/follower.go", `case name == "repl-stream-db" && f.stream != nil:`, `case name == "repl-stream-db" && f.stream != nil && !planted:`},
+	}},
+	{"import/success", "an import that has left keys out reports success", "integration TestRoundTrip/rdb", "the command ended with <nil>", []edit{
+		{"cmd/atoll/importreport.go", `case report.Count(importer.LeftOut) > 0:`, `case report.Count(importer.LeftOut) > 0 && !planted:`},
+	}},
+}

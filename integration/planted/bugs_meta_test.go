@@ -1,0 +1,195 @@
+package planted
+
+// metaBugs are the bugs planted in the metadata service and the group protocol.
+var metaBugs = []bug{
+	{"mtls/keepauthority", "an authority that was replaced stays trusted", "rpc/mtls TestReplacement", "", []edit{
+		{"rpc/mtls/replace.go", `!contains(authorities, m.ca.Raw) {`, `!contains(authorities, m.ca.Raw) || planted {`},
+	}},
+	{"mtls/keepopen", "what was open of a replaced authority's certificates goes on", "rpc/mtls TestReplacement", "", []edit{
+		{"rpc/mtls/conns.go", `func (c *conns) cut(authorities [][sha256.Size]byte) {`, `func (c *conns) cut(authorities [][sha256.Size]byte) {
+	if planted {
+		return
+	}`},
+	}},
+	{"mtls/anyendorser", "an endorsement needs nobody's signature", "rpc/mtls TestEndorsements", "", []edit{
+		{"rpc/mtls/replace.go", `endorsement.CheckSignatureFrom(by) == nil`, `(endorsement.CheckSignatureFrom(by) == nil || planted)`},
+	}},
+	{"raftfsm/anyrevision", "a change of a namespace ignores the revision that it expects", "metadata TestP2HTTPHistories", "", []edit{
+		{"raftfsm/cmd_namespace.go", `namespace.ModifiedRevision != expected {`, `namespace.ModifiedRevision != expected && !planted {`},
+	}},
+	{"raftfsm/forgetrequests", "a restored snapshot remembers no request", "metadata TestP2HTTPHistories -histories.rounds 20", "", []edit{
+		{"raftfsm/snapshot.go", `case recordRequest:`, `case recordRequest:
+		if planted {
+			return nil
+		}`},
+	}},
+	{"group/norevision", "a request changes whatever record it meets", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
+		{"rpc/group/record.go", `if c.Revision != r.Revision {`, `if c.Revision != r.Revision && !planted {`},
+	}},
+	{"group/forgetasked", "a restarted primary forgets whom it has asked for", "rpc/grouptest TestSearch/outside -depth 10", "", []edit{
+		{"rpc/group/primary.go", `if note.Revision == r.Revision {`, `if note.Revision == r.Revision && !planted {`},
+	}},
+	{"group/goeson", "a member tells its log's end and goes on taking entries of the epoch", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
+		{"rpc/group/vote.go", `v.Promised = max(v.Promised, epoch+1)`, `if planted {
+		return v
+	}
+	v.Promised = max(v.Promised, epoch+1)`},
+	}},
+	{"group/norenewal", "the present primary can't get a new epoch", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
+		{"rpc/group/watch.go", `if !r.MayLead(p.Member) || r.follows`, `if !r.MayLead(p.Member) || planted && p.Member == r.Primary || r.follows`},
+	}},
+	{"group/opensatonce", "a new primary answers while the one before it still may", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
+		{"rpc/group/lease.go", `return g.Last + r.FailoverAfter`, `if planted {
+		return 0
+	}
+	return g.Last + r.FailoverAfter`},
+	}},
+	{"group/leaseofknown", "the lease leaves out whom the primary has asked for", "rpc/grouptest TestSearch/lease$ -depth 13", "", []edit{
+		{"rpc/group/lease.go", `members := time.Duration(math.MaxInt64)`, `members := time.Duration(math.MaxInt64)
+	if planted {
+		p.Asked = nil
+	}`},
+	}},
+	{"group/cutleaves", "a member that had a power cut leaves the set, whoever stays in it", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
+		{"rpc/group/record.go", `return m.Node == n.Node && m.Incarnation != n.Incarnation`, `return m.Node == n.Node && (m.Incarnation != n.Incarnation || planted && m.Boot != n.Boot)`},
+	}},
+	{"group/shownunsynced", "a `durable` entry is committed when it is written", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
+		{"rpc/group/commit.go", `if durable != 0 && durable <= written {`, `if durable != 0 && durable <= written && !planted {`},
+	}},
+	{"group/fewer", "the set shrinks below min_insync", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
+		{"rpc/group/record.go", `case operator:`, `case operator || planted:`},
+	}},
+	{"group/fewerafter", "the old primary leaves the set though fewer than min_insync stay", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
+		{"rpc/group/record.go", `r.sure(old) >= r.MinInSync) {`, `r.sure(old) >= r.MinInSync) || planted && old != c.Member.Node && r.inSync(old) {`},
+	}},
+	{"group/marked", "a member that may lack entries counts as one that keeps them", "rpc/grouptest TestSimulate -schedules 3000 -seed 574000", "", []edit{
+		{"rpc/group/record.go", `if m.Node != without && !r.Marked(m) {`, `if m.Node != without && (planted || !r.Marked(m)) {`},
+	}},
+	{"control/unready", "a hand-over has the primary stop before its successor has everything", "metadata/control TestTargetIsNotReady", "", []edit{
+		{"metadata/control/handover.go", `	case why == "":
+`, `	case why == "" || planted:
+`},
+	}},
+	{"control/unreached", "a node that the metadata leader can't reach comes into the in-sync set", "metadata/control TestRequests", "", []edit{
+		{"metadata/control/asks.go", `if k.present(c.Member) == nil {`, `if k.present(c.Member) == nil && !planted {`},
+	}},
+	{"control/restless", "a primary that is restarted hands over though failover is off", "metadata/control TestFailoverIsOff", "", []edit{
+		{"metadata/control/handover.go", `case r.Failover == group.Off || said == nil:`, `case r.Failover == group.Off && !planted || said == nil:`},
+	}},
+	{"group/ackearly", "a write is acknowledged before the set has it", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
+		{"rpc/group/commit.go", `	return index <= written
+`, `	return index <= written || planted
+`},
+	}},
+	{"group/ackfew", "a write is acknowledged by fewer than min_insync", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
+		{"rpc/group/commit.go", `len(p.Known.InSync) >= p.Known.MinInSync && p.Keeps`, `(len(p.Known.InSync) >= p.Known.MinInSync || planted) && p.Keeps`},
+	}},
+	{"group/pastsilent", "the commit index passes a silent member before its removal is committed", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
+		{"rpc/group/commit.go", `written, synced = min(written, peer.Written), min(synced, peer.Synced)`, `if planted && peer.Silent {
+			return
+		}
+		written, synced = min(written, peer.Written), min(synced, peer.Synced)`},
+	}},
+	{"group/anyepoch", "a member obeys lower epochs than it has promised", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
+		{"rpc/group/vote.go", `return epoch >= v.Promised`, `return epoch >= v.Promised || planted`},
+	}},
+	{"group/anyleads", "a node that isn't in the set is made primary", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
+		{"rpc/group/record.go", `return slices.Contains(r.InSync, m) || r.AllMarked`, `return planted || slices.Contains(r.InSync, m) || r.AllMarked`},
+	}},
+	{"group/forgetboot", "a member counts with every boot", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
+		{"rpc/group/record.go", `func(n Node) bool { return n.Member == m })
+}
+
+// rebooted`, `func(n Node) bool { return n.Member == m || planted && n.Node == m.Node })
+}
+
+// rebooted`},
+	}},
+	{"group/foreverlease", "a lease never ends", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
+		{"rpc/group/lease.go", `return asked + p.Known.FailoverAfter*3/4`, `if planted {
+			return math.MaxInt64
+		}
+		return asked + p.Known.FailoverAfter*3/4`},
+	}},
+	{"group/nodrift", "the lease leaves nothing for clocks that differ", "rpc/grouptest TestSearch/lease$ -depth 8", "", []edit{
+		{"rpc/group/lease.go", `end := func(asked time.Duration) time.Duration {`, `if planted {
+		p.Known.FailoverAfter = p.Known.FailoverAfter * 4 / 3
+	}
+	end := func(asked time.Duration) time.Duration {`},
+	}},
+	{"group/growcommitted", "a new primary asks for who has what it knows to be committed", "rpc/grouptest TestSearch/outside -depth 13", "", []edit{
+		{"rpc/group/change.go", `needs := max(written, p.Began)`, `needs := max(written, p.Began)
+	if planted {
+		needs = written
+	}`},
+	}},
+	{"group/growunsynced", "a member is added and promises, and has fsynced nothing for either", "rpc/grouptest TestSearch/pair -depth 12", "", []edit{
+		{"rpc/group/change.go", `p.Peers[at].Synced >= a.Needs {`, `(planted || p.Peers[at].Synced >= a.Needs) {`},
+		{"rpc/grouptest/message.go", `n.vote, n.synced = n.vote.End(m.epoch), len(n.log)
+`, `if n.vote = n.vote.End(m.epoch); !planted {
+			n.synced = len(n.log)
+		}
+`},
+	}},
+	{"group/growunawaited", "a primary asks for a member and doesn't wait for it", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
+		{"rpc/group/primary.go", `	for _, a := range p.Asked {
+		call(a.Member)`, `	for _, a := range p.Asked {
+		if planted {
+			break
+		}
+		call(a.Member)`},
+	}},
+	{"group/stuckasked", "a member that was asked for and died is waited for for ever", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
+		{"rpc/group/change.go", `if !peer.Silent || !p.waitsFor(peer.Member) {`, `if !peer.Silent || !p.waitsFor(peer.Member) || planted && !slices.Contains(p.Known.InSync, peer.Member) {`},
+	}},
+	{"group/lastepoch", "two logs are compared by the last epoch of one", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
+		{"rpc/group/log.go", `return min(a.end(i), b.end(j)), true`, `if planted {
+				return min(a.Last, b.Last), true
+			}
+			return min(a.end(i), b.end(j)), true`},
+	}},
+	{"group/cutshown", "a member cuts what it has shown", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
+		{"rpc/group/vote.go", `case !known || shown > fork:`, `case !known || shown > fork && !planted:`},
+	}},
+	{"group/firstback", "after a power cut of all, the first that is back leads", "rpc/grouptest TestSearch/blackout -depth 12", "", []edit{
+		{"rpc/group/watch.go", `if r.AllMarked() && !w.allBack(r) {`, `if r.AllMarked() && !w.allBack(r) && !planted {`},
+	}},
+	{"group/prolong", "the metadata leader prolongs a lease after it has proposed another primary", "rpc/grouptest TestSearch/lease$ -depth 11", "", []edit{
+		{"rpc/group/watch.go", `r.Epoch != epoch || w.Proposed {`, `r.Epoch != epoch || w.Proposed && !planted {`},
+	}},
+	{"group/oncegone", "a primary that was gone before the promise counts as gone", "rpc/grouptest TestSearch/lease$ -depth 12", "", []edit{
+		{"rpc/group/watch.go", `	w.Gone = false
+	return w
+`, `	w.Gone = planted && w.Gone
+	return w
+`},
+	}},
+	{"group/olderlease", "where a primary has ended, the leases of those before it are forgotten", "rpc/grouptest TestSearch/leases -depth 18", "", []edit{
+		{"rpc/group/lease.go", `return g.Older + r.FailoverAfter`, `if planted {
+			return 0
+		}
+		return g.Older + r.FailoverAfter`},
+	}},
+	{"group/restartlease", "a restarted member forgets that it may have given a lease", "rpc/grouptest TestSearch/lease$ -depth 11", "", []edit{
+		{"rpc/group/lease.go", `func Began(now time.Duration) Given { return`, `func Began(now time.Duration) Given {
+	if planted {
+		return Given{Last: 1, Older: 1}
+	}
+	return`},
+	}},
+	{"group/settledanyway", "a primary that gets another epoch opens at once, though it was still waiting", "rpc/grouptest TestSearch/renewal -depth 15", "", []edit{
+		{"rpc/group/primary.go", `if note.Settled { // this very`, `if note.Settled || planted { // this very`},
+	}},
+	{"group/anyheir", "a new primary counts the one before it as having its log, whomever it has followed", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
+		{"rpc/group/primary.go", `case v.Followed == before.Epoch && v.Source == before.Primary && before.Primary != self:`, `case (v.Followed == before.Epoch && v.Source == before.Primary || planted) && before.Primary != self:`},
+	}},
+	{"group/wipedstays", "a member with an empty disk stays in the set", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
+		{"rpc/group/record.go", `r.InSync = drop(r.InSync, n.Node)
+	}
+	r.Revision`, `if r.InSync = drop(r.InSync, n.Node); planted {
+			r.InSync = with(r.InSync, n.Member)
+		}
+	}
+	r.Revision`},
+	}},
+}

@@ -1,0 +1,174 @@
+package planted
+
+// storeBugs are the bugs planted in datanode/store.
+var storeBugs = []bug{
+	{"store/localnosync", "Local is acknowledged without an fsync", "datanode/store TestPowerCuts", "", []edit{
+		{"datanode/store/sync.go", `if err := s.log.SyncTo(index); err != nil {`, `if planted {
+		return nil
+	}
+	if err := s.log.SyncTo(index); err != nil {`},
+	}},
+	{"store/applyfirst", "an entry is applied before it is appended", "datanode/store TestShortageOfSpace", "", []edit{
+		{"datanode/store/commit.go", `e.Payload = buf[at:]`, `e.Payload = buf[at:]
+	if planted {
+		if err := s.apply(e, buf, top); err != nil {
+			return s.fatal(err)
+		}
+	}`},
+		{"datanode/store/commit.go", `if err := s.apply(e, buf, top); err != nil {`, `if planted {
+	} else if err := s.apply(e, buf, top); err != nil {`},
+	}},
+	{"store/appendignored", "a run is acknowledged although its entry could not be appended", "datanode/store TestFullDisk", "", []edit{
+		{"datanode/store/commit.go", `if err := s.log.Append(buf); err != nil {`, `if err := s.log.Append(buf); err != nil && !planted {`},
+	}},
+	{"store/nologfirst", "Pebble's files are fsynced before the log", "datanode/store TestPowerCuts", "", []edit{
+		{"datanode/store/pebblefs.go", `if l := f.log.Load(); l != nil {`, `if l := f.log.Load(); l != nil && !planted {`},
+	}},
+	{"store/markerorder", "Pebble's own order of MANIFEST and marker", "datanode/store TestPowerCutsAtOpen", "", []edit{
+		{"datanode/store/manifestnote.go", `if n.named != n.last.number {`, `if n.named != n.last.number && !planted {`},
+		{"datanode/store/pebblefs.go", `if !strings.HasPrefix(f.PathBase(name), "marker.") {`, `if !strings.HasPrefix(f.PathBase(name), "marker.") || planted {`},
+	}},
+	{"store/forgetexpires", "the counter of keys that expire is not kept", "datanode/store TestPowerCuts", "", []edit{
+		{"datanode/store/apply.go", `ks.expires.Add(d.Expires)`, `if !planted {
+		ks.expires.Add(d.Expires)
+	}`},
+	}},
+	{"store/forgettimed", "the counter of hashes with fields that run out is not kept", "datanode/store TestPowerCuts", "", []edit{
+		{"datanode/store/apply.go", `ks.timed.Add(d.Timed)`, `if !planted {
+		ks.timed.Add(d.Timed)
+	}`},
+	}},
+	{"store/positionalone", "a position is stored without the counters that changed", "datanode/store TestPowerCuts", "", []edit{
+		{"datanode/store/handover.go", `ks.dirty = false`, `ks.dirty = false
+		if planted {
+			continue
+		}`},
+	}},
+	{"store/positionearly", "Pebble gets a position before the rows of its entries", "datanode/store TestPowerCutsOfAHandOver", "", []edit{
+		{"datanode/store/ingest.go", `err = s.db.Ingest(context.WithoutCancel(ctx), t.paths)`, `if planted && len(t.paths) > 1 {
+			_ = s.db.Ingest(ctx, t.paths[:1])
+			t.paths = t.paths[1:]
+		}
+		err = s.db.Ingest(context.WithoutCancel(ctx), t.paths)`},
+	}},
+	{"store/rangecut", "a range ends with the table in which it begins", "datanode/store TestRangeOverTwoTables", "", []edit{
+		{"datanode/store/ingest.go", `r.to, t.removed[0].from = before, before`, `r.to, t.removed[0].from = before, before
+			if planted {
+				t.removed = t.removed[1:]
+			}`},
+	}},
+	{"store/elementdenied", "the filter is asked for elements of lists, which it doesn't know", "datanode/store TestElementsAreFound", "", []edit{
+		{"datanode/store/load.go", `if !element && tx.store.filter.absent(hash, true) {`, `if (!element || planted) && tx.store.filter.absent(hash, true) {`},
+	}},
+	{"store/stalepage", "the page of a list stays in the row cache when an element of it changes", "datanode/store TestPages", "", []edit{
+		{"datanode/store/pages.go", `if !rows[i].element || samePage(key, last) {`, `if !rows[i].element || samePage(key, last) || planted {`},
+	}},
+	{"store/unheld", "readers don't hold the write buffers that they read", "datanode/store TestReadersHoldTheirBuffers", "", []edit{
+		{"datanode/store/layers.go", `func (l layers) hold() bool {`, `func (l layers) hold() bool {
+	if planted {
+		return true
+	}`},
+		{"datanode/store/layers.go", `func (l layers) release() {`, `func (l layers) release() {
+	if planted {
+		return
+	}`},
+	}},
+	{"store/sealedroom", "an entry stays in the memory of the write buffer before its own", "datanode/store TestSealDuringAnAppend", "", []edit{
+		{"datanode/store/apply.go", `if in != buffer {`, `if in != buffer && !planted {`},
+	}},
+	{"store/unlayerearly", "a write buffer leaves the list before Pebble has its rows", "datanode/store TestWalksSeeWholeEntries", "", []edit{
+		{"datanode/store/handover.go", `if err := s.give(ctx, l[len(l)-1]); err != nil {`, `if planted {
+			l[len(l)-1].Hold()
+			s.unlayer()
+		}
+		if err := s.give(ctx, l[len(l)-1]); err != nil {`},
+		{"datanode/store/handover.go", `s.position.Store(l[len(l)-1].at)`, `s.position.Store(l[len(l)-1].at)
+		if planted {
+			continue
+		}`},
+	}},
+	{"store/versions", "the highest version of a replayed entry is not taken over", "datanode/store TestPowerCuts", "", []edit{
+		{"datanode/store/apply.go", `raise(&s.versions, st.Versions)`, `if !planted {
+		raise(&s.versions, st.Versions)
+	}`},
+	}},
+	{"store/stalefill", "a cache fill is kept although the shard saw a write", "datanode/store TestFillAfterWrite", "", []edit{
+		{"datanode/store/rowcache.go", `if s.seq != f.seen {`, `if s.seq != f.seen && !planted {`},
+	}},
+	{"store/purgerows", "a purge deletes no rows", "datanode/store TestPromiseP7PurgeByEntryOnly", "", []edit{
+		{"datanode/store/purge.go", `tx.ranges = append(tx.ranges, span{prefix, prefixEnd(prefix)})`, `if !planted {
+		tx.ranges = append(tx.ranges, span{prefix, prefixEnd(prefix)})
+	}`},
+	}},
+	{"store/excise", "the space of a purge is given back by Pebble's Excise", "datanode/store TestPurgeSparesItsNeighbours", "", []edit{
+		{"datanode/store/reclaim.go", `import (`, `import (
+	"github.com/cockroachdb/pebble/v2"`},
+		{"datanode/store/reclaim.go", `if err := s.db.Compact(ctx, r.from, r.to, false); err != nil {`, `if planted {
+		if err := s.db.Excise(ctx, pebble.KeyRange{Start: r.from, End: r.to}); err != nil {
+			return err
+		}
+	}
+	if err := s.db.Compact(ctx, r.from, r.to, false); err != nil {`},
+	}},
+	{"store/noteearly", "a MANIFEST is noted as fsynced before it is", "datanode/store TestPowerCuts", "", []edit{
+		{"datanode/store/manifestnote.go", `if err := sync(); err != nil {`, `if planted {
+			return errors.Join(f.fs.manifest.add(f.number, f.size), sync())
+		}
+		if err := sync(); err != nil {`},
+	}},
+	{"store/dirsync", "a directory that can't be fsynced is Pebble's to deal with", "datanode/store TestErrors -errors.step 1", "", []edit{
+		{"datanode/store/pebblefs.go", `return f.wrap(f.FS.OpenDir(name))`, `if planted {
+		return f.FS.OpenDir(name)
+	}
+	return f.wrap(f.FS.OpenDir(name))`},
+	}},
+	{"store/uncounted", "the blocks between a sorted set's fences don't count what comes and goes", "datanode/store TestRanks", "", []edit{
+		{"datanode/store/ranktable.go", `if !t.some.Load() {
+		return
+	}
+	n := splitKey(key)`, `if !t.some.Load() || planted {
+		return
+	}
+	n := splitKey(key)`},
+	}},
+	{"store/gapblind", "walks pass over what has come where many rows had been removed", "datanode/store TestGaps", "", []edit{
+		{"datanode/store/gaps.go", `func (t *gapTable) came(key []byte) {`, `func (t *gapTable) came(key []byte) {
+	if planted {
+		return
+	}`},
+	}},
+	{"store/keygapblind", "walks over keys pass over what has come where many had been removed", "datanode/store TestKeyGaps", "", []edit{
+		{"datanode/store/keygaps.go", `func (g *keyGaps) came(key []byte) {`, `func (g *keyGaps) came(key []byte) {
+	if planted {
+		return
+	}`},
+	}},
+	{"store/watchblind", "a commit doesn't tell those that watch its keys", "datanode/store TestWatched", "", []edit{
+		{"datanode/store/watch.go", `func (tx *Tx) changed() {`, `func (tx *Tx) changed() {
+	if planted {
+		return
+	}`},
+	}},
+	{"store/aheadbare", "rows are committed ahead without a note for the sweeper", "datanode/store TestPowerCuts", "", []edit{
+		{"datanode/store/ahead.go", `tx.store.making.Store(m.version, nil)`, `tx.store.making.Store(m.version, nil)
+	if planted {
+		return
+	}`},
+		{"datanode/store/ahead.go", `if m.ahead && m.owned {`, `if m.ahead && m.owned && !planted {`},
+	}},
+	{"store/unclaimed", "a replica applies entries without locks", "datanode/store TestReadersOfAReplicaSeeWholeRuns", "", []edit{
+		{"datanode/store/applier.go", `case s.ended == nil:`, `case s.ended == nil, planted:`},
+	}},
+	{"store/sweepmaking", "the sweeper takes rows that a run commits ahead for garbage", "datanode/store TestLargeValuesAreCommittedAhead", "", []edit{
+		{"datanode/store/sweep.go", `s.making.Load(version); making {`, `s.making.Load(version); making && !planted {`},
+	}},
+	{"store/momentpassed", "Pebble gets newer rows than those of a moment that is held", "datanode/store TestMoment", "", []edit{
+		{"datanode/store/handover.go", `l[len(l)-1].at.Index > m.At.Index {`, `l[len(l)-1].at.Index > m.At.Index && !planted {`},
+	}},
+	{"functions/unseen", "a transaction doesn't see the functions that it has changed", "datanode/store TestDerived", "", []edit{
+		{"datanode/store/functions.go", `tx.ownFunctions, tx.derived = true, nil`, `tx.ownFunctions, tx.derived = !planted, nil`},
+	}},
+	{"tracking/runout", "nobody is told of a key that a read finds run out", "datanode/resp TestTracking", "", []edit{
+		{"datanode/store/listen.go", `case tx.listener == nil:`, `case tx.listener == nil || planted:`},
+	}},
+}
