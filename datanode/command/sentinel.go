@@ -197,7 +197,7 @@ type instance struct {
 	entry          *atollpb.RosterEntry // nil: it isn't in the roster
 }
 
-func (c *Ctx) instances() *instances { return c.ex.instancesIn(c.lease.View(), c.lease.Group()) }
+func (c *Ctx) instances() *instances { return c.ex.observeGroup(c.lease.View()) }
 
 // instancesIn looks at a group. The primary knows which nodes serve, and tells its replicas.
 func (e *Executor) instancesIn(v *tenant.View, group *atollpb.Group) *instances {

@@ -332,3 +332,32 @@ func TestPingAfterRefusedToken(t *testing.T) {
 		same(t, c, "PING", "PONG")
 	}
 }
+
+// TestSentinelEventsFollowReplies covers a replica that recovers and fails again between two periodic checks. A client that
+// was told in between that the replica is up must get +sdown.
+func TestSentinelEventsFollowReplies(t *testing.T) {
+	b := commandtest.New(t)
+	b.Install(t, groupOf(101, nodeB, nodeA, nodeB, nodeC))
+	serving := false
+	b.Node.OnFacts = func(f *command.Facts) {
+		f.SourceUp = true
+		f.Roster = []*atollpb.RosterEntry{
+			{NodeId: "node at " + nodeA, Serving: true},
+			{NodeId: commandtest.NodeID, Serving: true},
+			{NodeId: "node at " + nodeC, Serving: serving},
+		}
+	}
+	b.Executor.TellPlaces(b.Node.Views.Current())
+
+	serving = true
+	c := from(t, b, "192.0.2.9:1", true)
+	if got := answer(t, c, "SENTINEL", "replicas", "mymaster").String(); strings.Contains(got, "s_down") {
+		t.Fatalf("a replica is reported down: %s", got)
+	}
+	answer(t, c, "SUBSCRIBE", "+sdown")
+	serving = false
+	b.Executor.TellPlaces(b.Node.Views.Current())
+	if got := heard(c.session); !strings.Contains(got, nodeC) {
+		t.Errorf("got %q, want +sdown for %s", got, nodeC)
+	}
+}

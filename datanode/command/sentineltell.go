@@ -113,7 +113,9 @@ func (c *Ctx) called(name []byte) {
 
 // places is what TellPlaces remembers between two calls.
 type places struct {
+	mu       sync.Mutex // guards told and revision, and orders the events
 	told     topology
+	revision uint64 // of the view that told comes from
 	standing standing
 }
 
@@ -124,16 +126,26 @@ type topology struct {
 	down     []string // of the replicas
 }
 
-func (e *Executor) topologyIn(v *tenant.View) (p topology) {
+// observeGroup returns the current state of the group's nodes, and publishes the events for whatever has changed. Replies
+// use it too: a client that is told that a replica is up then gets +sdown, however soon the replica fails.
+func (e *Executor) observeGroup(v *tenant.View) *instances {
+	e.placed.mu.Lock()
+	defer e.placed.mu.Unlock()
 	group := v.GroupOf(0)
-	p.primary = v.Node(group.GetPrimary()).GetRespAddr()
-	for _, i := range e.instancesIn(v, group).replicas {
-		p.replicas = append(p.replicas, i.address())
+	g := e.instancesIn(v, group)
+	if v.Revision() < e.placed.revision { // another caller has already published a newer view
+		return g
+	}
+	e.placed.revision = v.Revision()
+	now := topology{primary: v.Node(group.GetPrimary()).GetRespAddr()}
+	for _, i := range g.replicas {
+		now.replicas = append(now.replicas, i.address())
 		if i.down() {
-			p.down = append(p.down, i.address())
+			now.down = append(now.down, i.address())
 		}
 	}
-	return p
+	e.publishChanges(v, now)
+	return g
 }
 
 // event is a message of a Sentinel.
@@ -176,13 +188,13 @@ func spaced(address string) string {
 // those that should go elsewhere. One goroutine calls it, with each newer view and about once a second.
 func (e *Executor) TellPlaces(v *tenant.View) {
 	if v != nil {
-		e.publishChanges(v)
+		e.observeGroup(v)
 		e.sendClientsAway()
 	}
 }
 
-func (e *Executor) publishChanges(v *tenant.View) {
-	now, old := e.topologyIn(v), e.placed.told
+func (e *Executor) publishChanges(v *tenant.View, now topology) {
+	old := e.placed.told
 	if now.primary == "" {
 		return
 	}
