@@ -18,28 +18,30 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// FetchedBackup is the backup that a fetch has taken.
+// FetchedBackup describes the backup that a Fetch downloaded.
 type FetchedBackup struct {
 	Name  string
 	Made  time.Time
-	Index uint64 // of the backup's last entry
+	Index uint64 // Log index of the backup's last entry.
 	Files int
 	Bytes int64
-	Until time.Time // of the last entry that the stored log has added; zero: there was none
+	Until time.Time // Time of the last entry replayed from the stored log, or zero if there was none.
 }
 
-// FetchResult is a fetched backup, and how far the stored log and metadata have brought it.
+// FetchResult describes a fetched backup, and how far it was rolled forward with the stored log and metadata.
 type FetchResult struct {
 	FetchedBackup
-	// DataUntil and MetadataUntil are the times up to which no write, and no change of namespaces, tokens and settings, is missing.
+	// DataUntil is the time up to which no write is missing. MetadataUntil is the time up to which no change of
+	// namespaces, tokens or settings is missing.
 	DataUntil, MetadataUntil time.Time
-	// Broken is a gap or a damaged object that has ended the data or the metadata early.
+	// Broken is the gap or damaged object that ended the replay of the log or of the metadata early, if any.
 	Broken error
-	// UnknownNamespaces are the ids of namespaces that have data and no record. A cluster that begins from the save adopts them: see Save.Adopted.
+	// UnknownNamespaces lists the ids of namespaces that have data but no metadata record. A cluster that is restored
+	// from the save creates records for them: see datanode.Save.Adopted.
 	UnknownNamespaces []uint64
 }
 
-// Reached is the moment that the save stands for.
+// Reached returns the point in time up to which both the data and the metadata are complete.
 func (f FetchResult) Reached() time.Time {
 	if f.DataUntil.Before(f.MetadataUntil) {
 		return f.DataUntil
@@ -47,19 +49,20 @@ func (f FetchResult) Reached() time.Time {
 	return f.MetadataUntil
 }
 
-// Fetch writes a backup into a directory as a save, which OpenSave takes. It needs no cluster. With neither Name nor At it takes the newest
-// backup and applies the stored log to its end.
+// Fetch downloads a backup into a directory, in the format that datanode.OpenSave reads. It needs no running cluster.
+// If neither Name nor At is set, it downloads the newest backup and replays the whole stored log.
 type Fetch struct {
 	Config BackupConfig
 	Place  string
-	Name   string    // take this backup as it is
-	At     time.Time // take the newest backup before this moment, and apply the stored log up to it
+	Name   string    // Download the backup with this name, and replay no log.
+	At     time.Time // Download the newest backup before this time, and replay the stored log up to this time.
 
 	files              backup.Progress
 	entries, entriesOf atomic.Int64
 }
 
-// Progress returns the bytes of the backup that are fetched, or, once log is true, the entries that are applied. It may be called during Run.
+// Progress returns how many bytes of the backup have been downloaded or, once log is true, how many log entries have
+// been replayed. It may be called concurrently with Run.
 func (f *Fetch) Progress() (log bool, done, total int64) {
 	if total := f.entriesOf.Load(); total > 0 {
 		return true, f.entries.Load(), total
@@ -75,8 +78,8 @@ func FetchBackup(ctx context.Context, c BackupConfig, place, name, dir string, a
 	return got.FetchedBackup, cmp.Or(err, got.Broken)
 }
 
-// Run fetches into dir, which exists, and is empty or was left by a Run that was cut short. Without an error dir holds a usable save, but it
-// may be of an earlier moment than was asked for: the caller has to look at the result.
+// Run fetches into dir, which must exist and be either empty or left over from an interrupted Run. If the error is nil,
+// dir holds a usable save. The save may be older than the requested time, so the caller must check the result.
 func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error) {
 	if f.At.After(time.Now()) {
 		return got, fmt.Errorf("%s is in the future", f.At.UTC().Format(time.RFC3339))
@@ -95,8 +98,8 @@ func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error
 	if f.Name != "" && f.At.IsZero() {
 		return f.download(ctx, repo, newest, dir)
 	}
-	// A failover that loses entries, or a data directory that is put back, leaves backups that the stored log doesn't continue. The log
-	// then goes on from an earlier backup.
+	// After a failover that lost entries, or after a data directory was replaced by an older copy, the stored log may
+	// have forked from the newest backups. Try older backups until the log continues one of them.
 	for b := newest; ; {
 		got, err = f.advance(ctx, repo, b, dir)
 		if !errors.Is(err, replication.ErrForked) || !f.forkedInTime(ctx, repo, b) {
@@ -117,8 +120,8 @@ func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error
 	}
 }
 
-// forkedInTime reports whether the stored log had replaced a backup's last entry by the moment. If not, the backup may have writes of the
-// moment that the log lacks.
+// forkedInTime reports whether the stored log had already replaced the last entry of b at the requested time. If it
+// hadn't, b may contain writes that were valid at that time and that the log lacks.
 func (f *Fetch) forkedInTime(ctx context.Context, repo *backup.Repo, b backup.Backup) bool {
 	if f.At.IsZero() {
 		return true
@@ -129,9 +132,9 @@ func (f *Fetch) forkedInTime(ctx context.Context, repo *backup.Repo, b backup.Ba
 	return errors.Is(err, errRead) && e.TimeMS <= f.At.UnixMilli()
 }
 
-// download writes a backup into dir as it is.
+// download writes a backup into dir without replaying any log.
 func (f *Fetch) download(ctx context.Context, repo *backup.Repo, b backup.Backup, dir string) (FetchResult, error) {
-	f.entriesOf.Store(0) // the progress starts over with each backup
+	f.entriesOf.Store(0) // Progress restarts with each backup that is tried.
 	f.files.Done.Store(0)
 	m, err := repo.Fetch(ctx, b, dir, &f.files)
 	if err != nil {
@@ -152,14 +155,14 @@ func (f *Fetch) find(ctx context.Context, repo *backup.Repo) (backup.Backup, err
 	return b, err
 }
 
-// advance writes a backup into dir, and applies the stored log and the stored metadata to it.
+// advance downloads a backup into dir, and rolls it forward with the stored log and the stored metadata.
 func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, b backup.Backup, dir string) (got FetchResult, err error) {
 	toMS := int64(math.MaxInt64)
 	if !f.At.IsZero() {
 		toMS = f.At.UnixMilli()
 	}
-	// The metadata is listed before and after the log is read, since the cluster may still run. The first list has a mark that fits the
-	// log, and the second one has the views that the log needs.
+	// The cluster may still be writing, so the metadata is listed both before and after the log is read. The first
+	// listing records a log end that the log we read has reached. The second has the views that this log needs.
 	before, err := repo.Metadata(ctx, b.Made.UnixMilli())
 	if err != nil {
 		return got, err
@@ -168,12 +171,12 @@ func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, b backup.Backup,
 	if err != nil {
 		return got, err
 	}
-	// Nothing may fail between the download and Advance: dir would be left as a valid save, without the log.
+	// Nothing may fail between the download and Advance, or dir would be left as a valid save that lacks the log.
 	if got, err = f.download(ctx, repo, b, dir); err != nil {
 		return got, err
 	}
 	f.entriesOf.Store(entriesUpTo(spans, b, toMS))
-	var broken error // why the last read of the log ended early
+	var broken error // Why the last read of the log ended early.
 	read := func(ctx context.Context, after uint64, take func(body []byte) error) error {
 		err := repo.Read(ctx, after, func(body []byte) error {
 			f.entries.Store(max(f.entries.Load(), int64(replog.BodyIndex(body)-got.Index)))
@@ -205,18 +208,18 @@ func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, b backup.Backup,
 		return view, got.Reached(), err
 	})
 	if errors.Is(err, replication.ErrForked) && len(spans) > 0 && spans[len(spans)-1].ToMS < got.Made.UnixMilli() {
-		return got, nil // the backup is newer than all of that log
+		return got, nil // The backup is newer than the whole stored log.
 	}
 	return got, err
 }
 
-// unreadable reports whether an error is about one stored object, and would come again: what precedes the object can still be used.
+// unreadable reports whether err is a permanent error about one stored object. The objects before it are still usable.
 func unreadable(err error) bool {
 	_, damaged := errors.AsType[*backup.Damaged](err)
 	return damaged || errors.Is(err, replog.ErrGone) || errors.Is(err, backup.ErrNotFound) || errors.Is(err, backup.ErrKey)
 }
 
-// entriesUpTo estimates how many stored entries lead from a backup to a moment, as if they had been written at a steady rate.
+// entriesUpTo estimates the number of stored log entries between a backup and toMS, assuming a steady write rate.
 func entriesUpTo(spans []replog.Span, from backup.Backup, toMS int64) int64 {
 	for _, s := range spans {
 		if s.First > from.Index+1 || s.Last <= from.Index {
@@ -231,8 +234,8 @@ func entriesUpTo(spans []replog.Span, from backup.Backup, toMS int64) int64 {
 	return 0
 }
 
-// dataUntil returns the time up to which a replay has all writes, at most toMS. The last entry alone doesn't tell how long the cluster
-// was idle after it; the stored metadata does.
+// dataUntil returns the time, at most toMS, up to which a replay contains every write. The cluster may have been idle
+// after the last entry. The stored metadata says for how long, because it records where the log ended at each upload.
 func dataUntil(r replication.Replayed, series []backup.Series, toMS int64) int64 {
 	if r.Beyond {
 		return toMS
@@ -248,8 +251,9 @@ func dataUntil(r replication.Replayed, series []backup.Series, toMS int64) int64
 	return min(ms, toMS)
 }
 
-// missingTail returns an error if the stored metadata shows that the cluster went on writing long after the stored log ends at endMS: the
-// last parts are gone, or storing them kept failing. A short lead is normal, since each step stores the metadata first.
+// missingTail returns an error if the stored metadata shows that the cluster kept writing long after endMS, where the
+// stored log ends. Then the log's last objects were deleted, or their upload kept failing. A short lead is normal,
+// because each upload stores the metadata before the log.
 func missingTail(r replication.Replayed, series []backup.Series, endMS, toMS int64) error {
 	const leadMax = 10 * time.Minute
 	if endMS >= toMS {
@@ -265,7 +269,7 @@ func missingTail(r replication.Replayed, series []backup.Series, endMS, toMS int
 	return nil
 }
 
-// openRepo opens a place with the keys of a configuration.
+// openRepo opens the backup repository at place with the credentials and the encryption key of c.
 func openRepo(c BackupConfig, place string) (*backup.Repo, error) {
 	key, err := backup.ParseKey(c.Key)
 	if err != nil {

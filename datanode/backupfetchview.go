@@ -9,22 +9,27 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// viewSearch finds the view of a moment in the stored metadata, beginning with the view of a backup.
+// viewSearch finds the metadata view that was current at a target time. It starts from the view in a backup, and reads
+// the stored metadata forward.
 //
-// The view must contain every change up to the moment (P3), and be at least what the data needs (P1). It should contain no later change,
-// since that may be the deletion which the restore is meant to undo. Each series tells what one node saw. Series may overlap, and there
-// may be times that none covers, or in which its node didn't hear from the metadata service. A change from such a time can't be placed
-// before or after a moment within it. The search then keeps the earlier view, and knownMS says up to when that one is right. If namespaces,
-// tokens and settings are the same at both ends, as after a restart, the time between counts as known.
+// The result must contain every change up to the target time, so that revoked tokens stay revoked (P3), and must be at
+// least as new as the data requires (P1). It should contain no later change, because that may be the deletion that the
+// restore is meant to undo.
+//
+// Each backup.Series records the views that one node saw. Series may overlap, and there may be gaps: times that no
+// series covers, or in which the node was cut off from the metadata service. If the target time is in a gap, a change
+// made in that gap may be before or after it. The search then keeps the earlier view, and knownMS says until when that
+// view is known to be right. A gap doesn't matter if namespaces, tokens and settings are the same at both of its ends,
+// as after a restart.
 type viewSearch struct {
 	repo *backup.Repo
-	atMS int64  // the moment, in Unix milliseconds
-	need uint64 // the revision that the data needs
+	atMS int64  // The target time, in Unix milliseconds.
+	need uint64 // The lowest revision that the data requires.
 
 	view    *tenant.View
-	knownMS int64 // view lacks no change up to this time; at most atMS
-	later   bool  // the data needed a view that may have changes from after the moment, so knownMS can't grow any more
-	broken  error // an object that couldn't be read, if the search has ended early
+	knownMS int64 // The view has every change up to this time, which is at most atMS.
+	later   bool  // The data required a view that may have changes from after atMS, so knownMS can no longer advance.
+	broken  error // Why an object couldn't be read, if that ended the search early.
 }
 
 func (s *viewSearch) done() bool {
@@ -37,7 +42,7 @@ func (s *viewSearch) knownUntil(ms int64) {
 	}
 }
 
-// run reads as much of the series as it needs. They are ordered by their start.
+// run reads the series until the search is done. The list must be sorted by start time.
 func (s *viewSearch) run(ctx context.Context, list []backup.Series) error {
 	for _, series := range list {
 		if s.done() {
@@ -68,8 +73,8 @@ func (s *viewSearch) read(ctx context.Context, series backup.Series) error {
 			if v, err = v.Apply(steps[i]); err != nil {
 				break
 			}
-			// A series that began after all that is known replaces the view, whatever its revision: a metadata directory that was put
-			// back uses revisions and namespace ids a second time, for other tenants.
+			// A series that starts after knownMS replaces the view even if its revision is lower. When the metadata
+			// directory is replaced by an older copy, revisions and namespace ids are reused for other tenants.
 			if first && s.knownMS < series.StartMS && series.StartMS <= s.atMS {
 				s.view = v
 				s.knownUntil(series.StartMS)
@@ -88,7 +93,8 @@ func (s *viewSearch) read(ctx context.Context, series backup.Series) error {
 	return series.Missing
 }
 
-// take considers a step and the view after it, and reports whether the rest of the series can matter.
+// take considers one step of a series, where v is the view after that step. It reports whether later steps of the
+// series can still affect the result.
 func (s *viewSearch) take(step tenant.Step, v *tenant.View) bool {
 	if v.Revision() <= s.view.Revision() {
 		return true
@@ -110,10 +116,12 @@ func (s *viewSearch) take(step tenant.Step, v *tenant.View) bool {
 	return same
 }
 
-// withoutPurged removes the namespaces, with their tokens, that the log has purged and that a view still has as living ones. That happens
-// where the deletion wasn't stored. They would be served as empty, to tokens that the deletion had revoked.
+// withoutPurged returns v without the namespaces, and their tokens, that the log has purged but v still lists as live.
+// This happens if the deletion never reached the stored metadata. Such namespaces would otherwise be served as empty,
+// to tokens that the deletion revoked.
 func withoutPurged(v *tenant.View, purged []uint64) (*tenant.View, error) {
-	f := &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true} // the deletion's revision is at least that
+	// The real deletion had at least this revision.
+	f := &atollpb.ViewFrame{FromRevision: v.Revision(), Revision: v.Revision() + 1, Last: true}
 	for _, id := range purged {
 		if n := v.Namespace(id); n == nil || n.Deleted() {
 			continue

@@ -11,19 +11,20 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// placeRetry is the longest pause before a place that was refused is tried again.
+// placeRetry is the longest delay before the log upload retries a place that couldn't be opened or isn't this
+// cluster's.
 const placeRetry = 5 * time.Second
 
-// errLogAhead is why a primary can't continue a stored log.
+// errLogAhead means that the primary can't append to the stored log, which has entries beyond the primary's last one.
 var errLogAhead = errors.New("the stored log is ahead of the primary's, as after a data directory was put back: schedule the backups to another place or prefix")
 
-// shipLog stores the log's new entries and the changes of the metadata while this node is named.
+// shipLog periodically uploads new log entries and metadata changes while this node is assigned to make backups.
 func (b *backups) shipLog(ctx context.Context) {
 	tick := time.NewTicker(tendTick)
 	defer tick.Stop()
 	var w *logWriter
 	var next time.Time
-	var place string // that w and next are for
+	var place string // The place that w and next refer to.
 	defer func() { w.close() }()
 	for {
 		select {
@@ -46,7 +47,8 @@ func (b *backups) shipLog(ctx context.Context) {
 			}
 			if err != nil {
 				b.logFailed(s.Place, err)
-				b.update(func(*atollpb.BackupState) { b.begun = s.Place }) // the backup says it, too
+				// Let the backup run, so that it reports the error too.
+				b.update(func(*atollpb.BackupState) { b.begun = s.Place })
 				next = time.Now().Add(min(b.n.cfg.Backup.LogEvery, placeRetry))
 				continue
 			}
@@ -61,7 +63,7 @@ func (b *backups) shipLog(ctx context.Context) {
 			b.logFailed(s.Place, err)
 		}
 		b.update(func(state *atollpb.BackupState) {
-			if gap { // any moment is to be had back again from the next backup on
+			if gap { // Point-in-time restore can't cross a gap in the stored log, so request a new backup.
 				b.asks++
 			}
 			b.begun = s.Place
@@ -72,16 +74,16 @@ func (b *backups) shipLog(ctx context.Context) {
 	}
 }
 
-// logWriter stores the entries of one store, and the node's views, in one place.
+// logWriter uploads the log entries of one store, and the node's metadata views, to one place.
 type logWriter struct {
 	n       *Node
 	repo    *backup.Repo
 	rows    *store.Store
 	entries *backup.Shipper
-	limit   uint64 // the last entry of this step
+	limit   uint64 // Index of the last entry that the current step may upload.
 
-	series   *backup.SeriesWriter // nil: the next step begins one
-	revision uint64               // of the last view in series
+	series   *backup.SeriesWriter // If nil, the next step starts a new series.
+	revision uint64               // Revision of the last view in series.
 }
 
 func newLogWriter(n *Node, repo *backup.Repo, rows *store.Store) *logWriter {
@@ -96,8 +98,10 @@ func (w *logWriter) close() {
 	}
 }
 
-// step stores what is new. The end of the log is fixed first, and the views are stored before the entries. So whenever the node stops, the
-// storage has the views that its entries need (P1). The entries are stored even if the views couldn't be: a restore adopts their data.
+// step uploads the new views and entries, and reports whether the stored log has a gap. It fixes the end of the log
+// first, and uploads the views before the entries. Whenever the node stops, the storage therefore has the views that
+// its entries need (P1). The entries are uploaded even if the views couldn't be, because a restore creates records for
+// unknown namespaces.
 func (w *logWriter) step(ctx context.Context) (gap bool, err error) {
 	end := w.logEnd()
 	w.limit = end.Index
@@ -112,7 +116,7 @@ func (w *logWriter) step(ctx context.Context) (gap bool, err error) {
 	return gap, errors.Join(viewsErr, err)
 }
 
-// logEnd returns the last entry of this node's log, and the latest time at which the group had no later one.
+// logEnd returns the last entry of this node's log, and the latest time at which that was also the group's last entry.
 func (w *logWriter) logEnd() backup.LogEnd {
 	at := w.n.member.Status().CaughtUp
 	if w.rows.Role() == store.Primary {

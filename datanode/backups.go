@@ -16,46 +16,43 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// One node makes the cluster's backups. The metadata leader names it every few seconds, and what it has to do is in the view. It needs no memory of
-// before: the storage says which backups there are, and how far the log is stored. So another node goes on where this one has ended, and two that both
-// think they were named do no harm.
 const (
-	tendFor        = 30 * time.Second // after the leader's last word
+	tendFor        = 30 * time.Second // How long an assignment lasts unless the metadata leader renews it.
 	tendTick       = time.Second
-	backupRetry    = 30 * time.Second // after a failure; it doubles
+	backupRetry    = 30 * time.Second // The first backoff after a failed backup.
 	backupRetryMax = time.Hour
 	backupErrMax   = 512
 	damagedMax     = 20
 )
 
-// BackupConfig is what a node needs for backups beside the schedule. The cluster's metadata has none of it.
+// Config holds the node's own backup settings. Unlike the schedule, they are not part of the cluster's metadata.
 type BackupConfig struct {
-	AccessKey, SecretKey string        // of S3-compatible storage
-	Key                  string        // that encrypts them; empty: they aren't encrypted
-	RateBytes            int64         // per second, that are sent or read back; 0: no bound
-	LogEvery             time.Duration // how often the log's new entries are stored
+	AccessKey, SecretKey string        // Credentials for S3-compatible storage.
+	Key                  string        // Encryption key. If it is empty, backups aren't encrypted.
+	RateBytes            int64         // Limit for uploads and downloads in bytes per second, or 0 for no limit.
+	LogEvery             time.Duration // Interval between uploads of new log entries.
 }
 
 // NewBackupKey makes a BackupConfig.Key.
 func NewBackupKey() (string, error) { return backup.NewKey() }
 
-// backups makes them, when it is told to.
+// Scheduler makes, verifies and prunes the cluster's backups while the metadata leader assigns that work to this node.
 type backups struct {
 	n *Node
 
 	mu         sync.Mutex
-	until      time.Time // it was named until then
-	asks       uint64    // how often somebody has wanted a backup now
-	answered   uint64    // how many of these came before the start of a backup that has ended
-	begun      string    // the place where the log's storing has begun
+	until      time.Time // When the current assignment expires.
+	asks       uint64    // Number of requests for an immediate backup so far.
+	answered   uint64    // Number of those requests that were made before the start of a backup that has now ended.
+	begun      string    // The place to which the log upload was last attempted.
 	verify     *backup.Backup
 	state      *atollpb.BackupState
-	logError   string // why the log wasn't stored at logErrorMs; it is reported until the log is stored again
+	logError   string // Why the log upload failed at logErrorMs. It is reported until an upload succeeds.
 	logErrorMs int64
-	progress   *backup.Progress // of what is running
+	progress   *backup.Progress // Progress of the running backup, or nil.
 	checking   *backup.Progress
 	repo       *backup.Repo
-	place      string // of repo
+	place      string // The place that repo refers to.
 }
 
 func newBackups(n *Node) (*backups, error) {
@@ -63,7 +60,7 @@ func newBackups(n *Node) (*backups, error) {
 	return &backups{n: n, state: &atollpb.BackupState{}}, err
 }
 
-// run works until the context ends: the log is stored beside a backup under way, which may take long.
+// Run makes backups until ctx ends. The log is uploaded on a separate goroutine, because a backup may take long.
 func (b *backups) run(ctx context.Context) {
 	var all sync.WaitGroup
 	defer all.Wait()
@@ -72,7 +69,7 @@ func (b *backups) run(ctx context.Context) {
 	b.makeBackups(ctx)
 }
 
-// schedule returns what this node is to do now; nil: nothing.
+// assignedSchedule returns the cluster's backup schedule, or nil if there is none or this node isn't assigned to it.
 func (b *backups) schedule() *atollpb.BackupSchedule {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -89,7 +86,7 @@ func (b *backups) plan() *atollpb.BackupSchedule {
 	return nil
 }
 
-// open returns the storage of a schedule.
+// open returns the repository at the schedule's place. Opening a new place resets the reported state.
 func (b *backups) open(s *atollpb.BackupSchedule) (*backup.Repo, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -113,7 +110,7 @@ func (b *backups) update(f func(s *atollpb.BackupState)) {
 	f(b.state)
 }
 
-// failed logs why something failed at a place, and notes it for the reports unless the schedule names another place by now.
+// failed logs an error, and records it in the reported state unless the schedule has moved to another place since.
 func (b *backups) failed(place, what string, err error) {
 	b.n.cfg.Log.Error(what, "err", err)
 	b.update(func(s *atollpb.BackupState) {
@@ -123,7 +120,8 @@ func (b *backups) failed(place, what string, err error) {
 	})
 }
 
-// logFailed is failed for the log, whose failure a successful backup doesn't end.
+// logFailed is like failed for the log upload. Its error is kept separately, so that a successful backup doesn't clear
+// it.
 func (b *backups) logFailed(place string, err error) {
 	b.n.cfg.Log.Error("can't store the log", "err", err)
 	b.mu.Lock()
@@ -138,7 +136,7 @@ func backupErrorText(err error) string {
 	return strings.ToValidUTF8(text[:min(len(text), backupErrMax)], "")
 }
 
-// State is what the reports tell; nil: this node has never had to do with backups.
+// State returns the backup state for the node's reports, or nil if this node has never worked on backups.
 func (b *backups) State() *atollpb.BackupState {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -146,7 +144,8 @@ func (b *backups) State() *atollpb.BackupState {
 	if s.Tends = time.Now().Before(b.until); b.progress != nil {
 		s.Running, s.Files, s.FilesDone, s.Bytes = true, uint64(b.progress.Files.Load()), uint64(b.progress.FilesDone.Load()), uint64(b.progress.Bytes.Load())
 	}
-	s.Running = s.Running || s.Tends && b.asks > b.answered // who has asked waits for a backup that begins afterwards
+	// A client that requested a backup must wait for one that starts after its request.
+	s.Running = s.Running || s.Tends && b.asks > b.answered
 	if s.Error == "" && b.logError != "" && b.logErrorMs >= s.LogMs {
 		s.Error, s.ErrorMs = b.logError, b.logErrorMs
 	}
@@ -159,7 +158,7 @@ func (b *backups) State() *atollpb.BackupState {
 	return s
 }
 
-// makeBackups makes one whenever it is due.
+// makeBackups makes a backup whenever one is due or requested, until ctx ends.
 func (b *backups) makeBackups(ctx context.Context) {
 	tick := time.NewTicker(tendTick)
 	defer tick.Stop()
@@ -178,7 +177,8 @@ func (b *backups) makeBackups(ctx context.Context) {
 		b.mu.Lock()
 		asks, asked, begun := b.asks, b.asks > b.answered, b.begun == s.Place
 		b.mu.Unlock()
-		if !begun || !asked && time.Now().Before(next) { // a moment behind the backup is to be had back, so the log comes first
+		// The log upload must start before the backup, so that every time after the backup can be restored.
+		if !begun || !asked && time.Now().Before(next) {
 			continue
 		}
 		made, err := b.backupIfDue(ctx, s, asked)
@@ -199,13 +199,14 @@ func (b *backups) makeBackups(ctx context.Context) {
 	}
 }
 
-// wantsAgain says that a save gave way to another one.
+// preempted reports whether the save for a backup had to yield to another save, and should be retried soon.
 func wantsAgain(err error) bool {
 	return errors.Is(err, replication.ErrSaving) || errors.Is(err, context.Canceled) || errors.Is(err, store.ErrFrozen)
 }
 
-// newest checks the place, and returns and reports its newest backup, if any. A backup dated in the future doesn't count: after a clock was set back, none
-// would be due until then.
+// newest checks the place and returns its newest backup, or the zero Backup if there is none. It also records that
+// backup's time in the reported state. Backups dated in the future are ignored: otherwise none would be due for a while
+// after the clock was set back.
 func (b *backups) newest(ctx context.Context, repo *backup.Repo, s *atollpb.BackupSchedule) (backup.Backup, error) {
 	if err := b.checkPlace(ctx, repo, s); err != nil {
 		return backup.Backup{}, err
@@ -222,7 +223,8 @@ func (b *backups) newest(ctx context.Context, repo *backup.Repo, s *atollpb.Back
 	return last, nil
 }
 
-// backupIfDue makes a backup if the newest is old enough, has another key, or somebody has asked, and returns when the newest was made.
+// backupIfDue makes a backup if one was requested, or if the newest backup is too old or has another encryption key. It
+// then prunes old backups. It returns the time of the newest backup.
 func (b *backups) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, asked bool) (made time.Time, err error) {
 	repo, err := b.open(s)
 	if err != nil {
@@ -232,7 +234,8 @@ func (b *backups) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, as
 	if err != nil {
 		return made, err
 	}
-	newKey := last.KeyID != "" && last.KeyID != repo.Key.ID() // no single key reads both that backup and the log from now on
+	// After a key change, no single key can read both the last backup and the log that follows.
+	newKey := last.KeyID != "" && last.KeyID != repo.Key.ID()
 	if !asked && !newKey && time.Since(last.Made) < time.Duration(s.EveryMs)*time.Millisecond {
 		return last.Made, nil
 	}
@@ -270,7 +273,7 @@ func (b *backups) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, as
 	return last.Made, nil
 }
 
-// backup makes a save and copies it away.
+// backup makes a temporary save and uploads it.
 func (b *backups) backup(ctx context.Context, repo *backup.Repo, p *backup.Progress) (made backup.Backup, err error) {
 	began := time.Now()
 	save, err := b.n.member.SaveAside(ctx)
@@ -297,7 +300,7 @@ func (b *backups) backup(ctx context.Context, repo *backup.Repo, p *backup.Progr
 	return made, nil
 }
 
-// watchRoom ends a backup on a disk that gets short: its save keeps files that are to be removed.
+// watchDiskSpace cancels a backup when the disk runs low. The backup's save pins files that could otherwise be deleted.
 func (b *backups) watchRoom(ctx context.Context, cancel context.CancelCauseFunc) {
 	tick := time.NewTicker(tendTick)
 	defer tick.Stop()
@@ -314,7 +317,6 @@ func (b *backups) watchRoom(ctx context.Context, cancel context.CancelCauseFunc)
 	}
 }
 
-// verifyAsked reads a backup back when somebody asks for it.
 func (b *backups) verifyAsked(ctx context.Context) {
 	tick := time.NewTicker(tendTick)
 	defer tick.Stop()

@@ -14,10 +14,10 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// errNoSchedule refuses what needs a place for backups.
+// errNoSchedule refuses requests that need a backup place before one is configured.
 var errNoSchedule = status.Error(codes.FailedPrecondition, "nobody has said where backups go: atoll backup schedule")
 
-// Backups is atollpb.ReplicationServer.
+// Handle answers a request from the metadata leader. The caller has checked that the request is meant for this node.
 func (s *replicationServer) Backups(ctx context.Context, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
 	b := s.n.backups
 	if err := rpc.CheckWire(r.GetWireVersion()); err != nil {
@@ -56,7 +56,7 @@ func backupProgress(p *backup.Progress) *atollpb.BackupProgress {
 	return &atollpb.BackupProgress{Done: uint64(p.Done.Load()), Total: uint64(p.Total.Load())}
 }
 
-// answer does what an operator has asked for.
+// answer handles an operator's request to run, list, show or verify backups.
 func (b *backups) answer(ctx context.Context, r *atollpb.BackupsRequest, out *atollpb.BackupsResponse) error {
 	wait, stop := context.WithTimeout(ctx, viewPatience)
 	defer stop()
@@ -80,7 +80,7 @@ func (b *backups) answer(ctx context.Context, r *atollpb.BackupsRequest, out *at
 		return nil
 	}
 	if r.Op == atollpb.BackupsOp_BACKUPS_OP_LIST {
-		out.State = b.State() // first, so that the list has the backup that the state tells of
+		out.State = b.State() // Read the state first, so that the list contains the backup that the state mentions.
 		err := listStored(ctx, repo, out)
 		if errors.Is(err, backup.ErrUnclaimed) && b.mayClaim(plan) {
 			return nil
@@ -131,7 +131,7 @@ func listStored(ctx context.Context, repo *backup.Repo, out *atollpb.BackupsResp
 	return err
 }
 
-// asStatus gives the storage's errors a code.
+// asStatus converts an error of package backup to a gRPC status.
 func asStatus(err error) error {
 	if err == nil {
 		return nil

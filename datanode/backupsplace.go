@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	// An operator waits for the trial of a place, so it gives up sooner than a backup.
+	// An operator is waiting for the test of a new place, so it times out and retries sooner than a backup does.
 	trialWait  = 20 * time.Second
 	trialPause = 100 * time.Millisecond
 
 	lateClaimFor = 5 * time.Minute
 )
 
-// tryPlace answers the requests about a place that is about to be scheduled.
+// tryPlace probes, claims or unclaims a place that is not in the schedule yet.
 func (b *backups) tryPlace(ctx context.Context, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
 	repo, err := openRepo(b.n.cfg.Backup, r.Place)
 	if err != nil {
@@ -48,7 +48,7 @@ func (b *backups) tryPlace(ctx context.Context, r *atollpb.BackupsRequest) (*ato
 	return out, nil
 }
 
-// checkPlace returns nil if this node may add to the place of a schedule.
+// checkPlace returns nil if the schedule's place is claimed by this cluster, so that this node may write to it.
 func (b *backups) checkPlace(ctx context.Context, repo *backup.Repo, s *atollpb.BackupSchedule) error {
 	err := repo.Check(ctx)
 	if errors.Is(err, backup.ErrUnclaimed) && b.mayClaim(s) {
@@ -59,13 +59,14 @@ func (b *backups) checkPlace(ctx context.Context, repo *backup.Repo, s *atollpb.
 	return inPlace(s.Place, err)
 }
 
-// mayClaim reports whether a schedule was just set in a cluster below format version 3, where the place isn't claimed beforehand.
-// At any other time an unclaimed place is the wrong one, such as an empty mount point.
+// mayClaim reports whether this node may claim an unclaimed place itself. That is only so right after the schedule was
+// set in a cluster below format version 3, which doesn't claim places in advance. At any other time an unclaimed place
+// is a mistake, such as an empty mount point.
 func (b *backups) mayClaim(s *atollpb.BackupSchedule) bool {
 	return b.n.views.Current().Format() < 3 && time.Since(time.UnixMilli(s.SetMs)) < lateClaimFor
 }
 
-// inPlace adds the place to an error, if there is one.
+// inPlace prefixes a non-nil error with the place.
 func inPlace(place string, err error) error {
 	if err == nil {
 		return nil

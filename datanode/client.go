@@ -8,17 +8,17 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Command is what a node tells of one command that it serves, for a client's help and completion.
+// Command describes a command that the node serves, for help and completion in a command-line client.
 type Command struct {
-	Name    string // in lower case; of a subcommand, its second word
-	Args    string // what follows it: [x] may be left out, and of (x|y) one is there
+	Name    string // In lower case. For a subcommand, only the second word.
+	Args    string // Argument syntax: [x] is optional, and (x|y) is a required choice.
 	Group   string
-	Since   string // the Redis version that has it first
+	Since   string // The Redis version that introduced the command.
 	Summary string
 	Subs    []Command
 }
 
-// Commands returns what a node serves, in the order of COMMAND.
+// Commands returns all commands that a node serves, in the order in which COMMAND lists them.
 func Commands() []Command { return told(command.All()) }
 
 func told(specs []family.Spec) []Command {
@@ -30,9 +30,9 @@ func told(specs []family.Spec) []Command {
 	return list
 }
 
-// SplitInline splits a typed line into the words of a command, as a node does. The line is overwritten; ok is
-// false when its quotes don't match.
+// SplitInline splits a line into arguments by the rules for inline commands. It overwrites line. ok is false if the
+// quotes are unbalanced.
 func SplitInline(line []byte) (words []string, ok bool) { return resp.SplitInline(line) }
 
-// InspectCommands returns the commands that look into the files of a stopped node's store.
+// InspectCommands returns the CLI subcommands that inspect the store files of a stopped node.
 func InspectCommands() []*cobra.Command { return store.InspectCommands() }

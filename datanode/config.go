@@ -15,65 +15,66 @@ import (
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
-// WriteBuffers is how many times Config.WriteBufferBytes a node may hold beside its caches.
+// WriteBuffers is the number of write buffers, of Config.WriteBufferBytes each, that a node may hold besides its
+// caches.
 const WriteBuffers = store.WriteBuffers
 
-// CommandBytes is about what one large command may hold where Config.RunsBytes is 0.
+// CommandBytes is roughly the memory that one large command may use if Config.RunsBytes is 0.
 const CommandBytes = store.MaxRunBytes
 
-// Config is what a data node is made of.
+// Config configures a data node.
 type Config struct {
-	Dir         string // exists; belongs to this process alone
+	Dir         string // The data directory. It must exist, and no other process may use it.
 	NodeID      string
 	Version     string
-	RESPAddr    string // advertised, host:port
-	ClusterAddr string // advertised, host:port
-	// Clients connect to these: in plain text, with TLS, and by a unix socket. At least one is set.
+	RESPAddr    string // The host:port that is advertised to clients.
+	ClusterAddr string // The host:port that is advertised to other nodes.
+	// The listeners for clients: plain TCP, TLS, and a Unix socket. At least one must be set.
 	RESPListener, RESPTLSListener, RESPSocket net.Listener
-	// SentinelListener takes Sentinel's commands alone, with TLS if RESPListener is nil: clients are told of one address, and use TLS for both or
-	// for none. nil: there is none.
+	// SentinelListener is an optional port that serves only Sentinel commands. It uses TLS if RESPListener is nil,
+	// because a Sentinel client uses TLS either for both the Sentinel and the data port or for neither.
 	SentinelListener net.Listener
-	// OpenHere has RESPListener take peers on the same host as those of a loopback address, whatever it listens on: they need no token
-	// where the default namespace is open.
+	// OpenHere treats clients of RESPListener that are on the same host as loopback clients, whatever address it
+	// listens on. Loopback clients need no token if the default namespace is open.
 	OpenHere bool
 	RESPTLS  tlsfiles.Files
-	Join     []string       // cluster addresses of metadata nodes
-	Identity *mtls.Identity // of the process; nil: the cluster port is plain text
-	// DiscardData throws away rows of another history instead of refusing to join.
+	Join     []string       // Cluster addresses of metadata nodes.
+	Identity *mtls.Identity // The process's certificate. If it is nil, the cluster port doesn't use TLS.
+	// DiscardData deletes the node's data if the cluster refuses it as belonging to another cluster or history.
 	DiscardData bool
-	// BeginEmpty begins an empty history if this node is the primary and its disk is empty.
+	// BeginEmpty starts a new, empty history if this node is the primary and its disk is empty.
 	BeginEmpty bool
-	// KeepJoining tries again where the cluster refuses the node, instead of ending: the process runs a
-	// metadata node too, which the way out may need.
+	// KeepJoining retries when the cluster refuses this node, instead of failing. Set it if the process also runs a
+	// metadata node, which the operator may need in order to fix the cause.
 	KeepJoining bool
 
 	BlockCacheBytes  int64
 	RowCacheBytes    int
 	WriteBufferBytes int
-	RunsBytes        int           // the memory budget of commands and scripts; 0: budget.DefaultBytes
-	SegmentBytes     int64         // of the log
-	RetainBytes      int64         // of the log
-	RetainAge        time.Duration // of the log
-	FlushGrace       time.Duration // for which what clients flush can be brought back; 0: not at all
-	ReserveBytes     uint64        // of free disk, below which writes are refused, except those that free some
-	SyncRateBytes    int64         // per second, that one full sync may send; 0: no bound
-	CompareRateBytes int64         // per second, of rows that are compared with the replicas; 0: none
-	SnapshotIdle     time.Duration // how long a checkpoint waits for its follower to come back
-	SavesKept        int           // saves that stay; the oldest goes
-	AutoSavesEvery   time.Duration // how often the node makes a save by itself; 0: never
-	AutoSavesKept    int           // of these
+	RunsBytes        int           // Memory budget for commands and scripts. 0 means budget.DefaultBytes.
+	SegmentBytes     int64         // Size of a log segment.
+	RetainBytes      int64         // Retention limit of the log, by size.
+	RetainAge        time.Duration // Retention limit of the log, by age.
+	FlushGrace       time.Duration // How long FLUSHDB and FLUSHALL can be undone. 0 disables undo.
+	ReserveBytes     uint64        // With less free disk space, only writes that free space are accepted.
+	SyncRateBytes    int64         // Bytes per second that one full sync may send. 0 means no limit.
+	CompareRateBytes int64         // Bytes per second that are compared with the replicas. 0 disables this.
+	SnapshotIdle     time.Duration // How long a full sync's checkpoint is kept for a replica to reconnect.
+	SavesKept        int           // Number of manual saves to retain.
+	AutoSavesEvery   time.Duration // Interval between scheduled saves. 0 disables them.
+	AutoSavesKept    int           // Number of scheduled saves to retain.
 	Backup           BackupConfig
 	Packed           datatype.Limits
 	Edge             resp.Limits
-	Run              command.Limits // ForwardWrites among them
+	Run              command.Limits // Limits of command execution, including ForwardWrites.
 
 	Log *slog.Logger
-	// Shutdown begins to stop the process, for SHUTDOWN; nil refuses that.
+	// Shutdown starts to stop the process. The SHUTDOWN command calls it, and is refused if it is nil.
 	Shutdown func()
-	Fatal    func(error) // ends the process when what the disk holds is unknown
+	Fatal    func(error) // Ends the process after an error that leaves the state of the disk unknown.
 }
 
-// Defaults are the sizes that Config takes where it says nothing.
+// Defaults holds the values that replace zero fields of a Config.
 var Defaults = Config{
 	BlockCacheBytes:  256 << 20,
 	RowCacheBytes:    512 << 20,
@@ -87,7 +88,7 @@ var Defaults = Config{
 	AutoSavesKept:    4,
 }
 
-// syncEvery is well under the second that async durability promises.
+// syncEvery is the interval between background fsyncs of the log. Async durability promises one within a second.
 const syncEvery = 200 * time.Millisecond
 
 func or[T comparable](v *T, d T) {
@@ -97,7 +98,7 @@ func or[T comparable](v *T, d T) {
 	}
 }
 
-// complete fills in defaults and checks the rest.
+// complete fills in the defaults and validates the configuration.
 func (c *Config) complete() error {
 	or(&c.BlockCacheBytes, Defaults.BlockCacheBytes)
 	or(&c.RowCacheBytes, Defaults.RowCacheBytes)

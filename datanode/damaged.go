@@ -10,13 +10,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Damaged reports whether an error of [Open] or [Node.Run] says that what the node has stored is damaged. Another node's copy can take its place.
+// Damaged reports whether an error from [Open] or [Node.Run] means that the node's stored data is corrupt. A full sync
+// from another node can replace such data.
 func Damaged(err error) bool {
 	return errors.Is(err, store.ErrDamage) || errors.Is(err, replog.ErrDamaged) || errors.Is(err, tenant.ErrDamage) || pebble.IsCorruptionError(err)
 }
 
-// Alone reports whether a stopped node with its data in dir knows that no other data node is in the cluster. Where its view can't be read, it
-// doesn't know.
+// Alone reports whether the stored view of the stopped node in dir lists no other data node. It returns false if the
+// view can't be read.
 func Alone(dir, nodeID string) bool {
 	v, err := tenant.ReadView(vfs.Default, dir)
 	if err != nil || v == nil {

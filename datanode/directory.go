@@ -12,11 +12,12 @@ import (
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 
-// discardFile marks a directory whose content is being thrown away: a half of it means nothing.
+// discardFile marks a data directory whose content is being deleted, so that a start after a crash doesn't use the
+// rest.
 const discardFile = "DISCARDING"
 
-// prepareDir makes the directory this user's alone, since the stored view holds the key of the tokens,
-// and ends a discarding that was cut short.
+// prepareDir restricts the directory to its owner, because the stored view contains the key for token hashes. It also
+// finishes a discardData that a crash interrupted.
 func prepareDir(dir string) error {
 	if err := os.Chmod(dir, 0o700); err != nil {
 		return fmt.Errorf("prepare data directory: %w", err)
@@ -27,8 +28,8 @@ func prepareDir(dir string) error {
 	return nil
 }
 
-// discardData removes everything of the node but its id: a disk that starts anew. A crash in between is
-// made good by the next start.
+// discardData removes everything in the node's directory except the saves. If the process crashes in between, the next
+// start finishes the removal.
 func discardData(dir string) error {
 	mark := filepath.Join(dir, discardFile)
 	f, err := os.OpenFile(mark, os.O_CREATE|os.O_WRONLY, 0o600)
@@ -43,7 +44,8 @@ func discardData(dir string) error {
 		return fmt.Errorf("discard data: %w", err)
 	}
 	for _, e := range entries {
-		if e.Name() == discardFile || replication.IsSaves(e.Name()) { // a save is the operator's, and of the rows as they were
+		// Saves belong to the operator, and stay valid without the store.
+		if e.Name() == discardFile || replication.IsSaves(e.Name()) {
 			continue
 		}
 		if err := os.RemoveAll(filepath.Join(dir, e.Name())); err != nil {
@@ -56,8 +58,8 @@ func discardData(dir string) error {
 	return nil
 }
 
-// bootID identifies the machine's boot and the directory on it: a copy of the directory, which may be started beside it, has
-// another. It is empty where the system doesn't tell.
+// bootID identifies the current boot of the machine together with the directory's inode. A copy of the directory that
+// is started on the same machine therefore gets a different id. The result is empty if the OS provides no boot id.
 func bootID(dir string) string {
 	b, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {

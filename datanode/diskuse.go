@@ -13,18 +13,19 @@ import (
 
 const (
 	diskPauseMin = 3 * time.Second
-	// The pause is this many times as long as the last walk took, so that a directory with many files costs little. diskPauseMax bounds it.
+	// The pause between measurements is this multiple of the time that the last one took, within diskPauseMin and
+	// diskPauseMax. This keeps the cost low for a directory with many files.
 	diskPauseFactor = 200
 	diskPauseMax    = time.Minute
 )
 
-// diskReading is the last measurement of the node's directory.
+// diskReading is a measurement of the node's directory.
 type diskReading struct {
-	use *atollpb.DiskUse // nil: it failed
+	use *atollpb.DiskUse // Nil if the measurement failed.
 	low bool
 }
 
-// measureDisk keeps Node.disk current until ctx ends.
+// measureDisk periodically updates Node.disk until ctx ends.
 func (n *Node) measureDisk(ctx context.Context) {
 	for failing := false; ; {
 		began := time.Now()

@@ -1,6 +1,7 @@
-// Package datanode is the data plane of one process. It puts the parts in the folders below together, and does little itself.
+// Package datanode assembles a data node from the packages below it, and starts and stops them.
 //
-// The way of a command goes from resp to command, datatype, store and replog, and then to replication. Here, node.go opens and runs the
-// parts, edge.go builds what serves clients, serve.go gives a command what it works on, forward.go carries a replica's writes to the
-// primary, and join.go and report.go say what the cluster is told of this node. DESIGN.md says what holds.
+// A command passes through resp, command, datatype, store and replog, and its log entry then through replication. Start
+// reading at node.go, which opens and runs the parts. respserver.go builds the server for clients, storehandle.go gives
+// each command its store and view, and grpcserver.go serves the other nodes. join.go and report.go describe this node
+// to the metadata service. DESIGN.md states the invariants.
 package datanode

@@ -13,11 +13,11 @@ import (
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
-// ownFiles is how many file descriptors clients leave to the store, the log and the other nodes; the
-// store's tables are most of them.
+// ownFiles is the number of file descriptors that are reserved for the store, the log and connections to other nodes.
+// Most of them are for sstables.
 const ownFiles = 4096 + 512
 
-// buildEdge builds what serves clients.
+// buildServer builds the command executor, the pub/sub relay and the RESP server.
 func (n *Node) buildEdge() error {
 	listeners, err := n.respListeners()
 	if err != nil {
@@ -56,10 +56,10 @@ func (n *Node) buildEdge() error {
 	return nil
 }
 
-// clientsWithin returns how many clients fit into a limit of open files: a client too many must not take the
-// descriptor that the store needs, which would end the process.
+// clientsWithin returns how many clients fit into a limit on open files. Clients must not use up the descriptors that
+// the store needs, because the process ends when the store can't open a file.
 func clientsWithin(files uint64) int {
-	files = min(files, math.MaxInt32) // which is no limit
+	files = min(files, math.MaxInt32) // The limit may be RLIM_INFINITY.
 	return int(max(1, files-min(ownFiles, files/2)))
 }
 
@@ -85,5 +85,5 @@ func (n *Node) respListeners() (list []resp.Listener, err error) {
 	return list, nil
 }
 
-// Certificates returns what clients with TLS are shown, nil where they aren't served.
+// Certificates returns the certificates of the TLS port for clients, or nil if there is no such port.
 func (n *Node) Certificates() *tlsfiles.Certificates { return n.certificates }

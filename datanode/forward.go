@@ -17,7 +17,7 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Forward is command.Node: it has the primary execute a session's writes, on one stream, in order.
+// Forward has the primary execute a session's writes in order, on one stream. See command.Node for the contract.
 func (n *Node) Forward(ctx context.Context, session command.ForwardSession, calls [][][]byte, reply func(command.ForwardReply)) error {
 	to, err := n.primaryOf(session.NamespaceID)
 	if err != nil {
@@ -31,7 +31,7 @@ func (n *Node) Forward(ctx context.Context, session command.ForwardSession, call
 		return fmt.Errorf("%w: %w", command.ErrNotForwarded, err)
 	}
 	sent := make(chan error, 1)
-	go func() { // ends with the stream: cancel
+	go func() { // This goroutine ends at the latest when cancel closes the stream.
 		sent <- n.sendCalls(stream, to.id, to.epoch, session, calls)
 	}()
 	for i := range calls {
@@ -51,7 +51,8 @@ func (n *Node) Forward(ctx context.Context, session command.ForwardSession, call
 	return <-sent
 }
 
-// groupOf returns the group of a session's namespace, or that of this node where the session has none yet.
+// groupOf returns the group that owns a namespace. For namespace 0, which is a session that hasn't authenticated, it
+// returns this node's group.
 func (n *Node) groupOf(v *tenant.View, namespace uint64) *atollpb.Group {
 	if namespace == 0 {
 		return v.Group(n.member.GroupID())
@@ -61,7 +62,8 @@ func (n *Node) groupOf(v *tenant.View, namespace uint64) *atollpb.Group {
 
 type forwardClient = grpc.BidiStreamingClient[atollpb.ForwardRequest, atollpb.ForwardResponse]
 
-// sendCalls leaves the stream open: its end tells the primary that the last reply has arrived.
+// sendCalls sends the commands and leaves the stream open. The primary takes the end of the stream to mean that the
+// last reply has arrived, and then releases that reply's memory.
 func (n *Node) sendCalls(stream forwardClient, to string, epoch uint64, from command.ForwardSession, calls [][][]byte) error {
 	for _, args := range calls {
 		r := &atollpb.ForwardRequest{
@@ -71,7 +73,7 @@ func (n *Node) sendCalls(stream forwardClient, to string, epoch uint64, from com
 		}
 		if err := stream.Send(r); err != nil {
 			if errors.Is(err, io.EOF) {
-				return nil // the stream has broken; Recv says why
+				return nil // The stream is broken, and Recv returns the reason.
 			}
 			return err
 		}
@@ -79,42 +81,38 @@ func (n *Node) sendCalls(stream forwardClient, to string, epoch uint64, from com
 	return nil
 }
 
-// replicationServer is the gRPC service of this node.
 type replicationServer struct {
 	atollpb.UnimplementedReplicationServer
 	n *Node
 }
 
-// Follow is atollpb.ReplicationServer.
 func (s *replicationServer) Follow(stream grpc.BidiStreamingServer[atollpb.SinkMessage, atollpb.SourceMessage]) error {
 	return s.n.member.Follow(stream)
 }
 
-// Snapshot is atollpb.ReplicationServer.
 func (s *replicationServer) Snapshot(r *atollpb.SnapshotRequest, stream grpc.ServerStreamingServer[atollpb.SnapshotFrame]) error {
 	return s.n.member.Snapshot(r, stream)
 }
 
-// Publish is atollpb.ReplicationServer.
 func (s *replicationServer) Publish(stream grpc.ClientStreamingServer[atollpb.PublishRequest, atollpb.PublishResponse]) error {
 	return s.n.relay.Receive(stream)
 }
 
-// Promise is atollpb.ReplicationServer.
 func (s *replicationServer) Promise(ctx context.Context, r *atollpb.PromiseRequest) (*atollpb.PromiseResponse, error) {
 	return s.n.member.Promise(ctx, r)
 }
 
-// Attend is atollpb.ReplicationServer.
 func (s *replicationServer) Attend(r *atollpb.AttendRequest, stream grpc.ServerStreamingServer[atollpb.AttendResponse]) error {
 	return s.n.member.Attend(r, stream)
 }
 
-// viewWait is how long a forwarded command waits for the primary's view to catch up with the replica's. It is shorter than a replica waits for a probe.
+// viewWait is how long a forwarded command waits for the primary's view to catch up with the replica's. It is shorter
+// than the replica's timeout for a probe.
 const viewWait = 2 * time.Second
 
-// awaitReplicaView waits for the view that a replica has, which a primary may get later, or not at all while it is cut off from the metadata service. It returns the
-// refusal if the view doesn't come.
+// awaitReplicaView waits until this primary's view has reached the revision of the replica's view. That may never
+// happen while the primary is cut off from the metadata service. On timeout it returns the reason to refuse the
+// command.
 func (n *Node) awaitReplicaView(ctx context.Context, revision uint64) (refused string) {
 	if v := n.views.Current(); v != nil && v.Revision() >= revision {
 		return ""
@@ -127,11 +125,11 @@ func (n *Node) awaitReplicaView(ctx context.Context, revision uint64) (refused s
 	return ""
 }
 
-// Forward is atollpb.ReplicationServer. A refusal before the first command is FailedPrecondition: then
-// nothing was executed.
+// Forward executes the commands that a replica sends on a stream. If it returns FailedPrecondition before the first
+// reply, the replica knows that nothing was executed.
 func (s *replicationServer) Forward(stream grpc.BidiStreamingServer[atollpb.ForwardRequest, atollpb.ForwardResponse]) error {
 	refused, replyBytes := "", 0
-	release := func() {} // the memory of the reply in transit
+	release := func() {} // Releases the memory of the reply that is being sent.
 	defer func() { release() }()
 	for {
 		r, err := stream.Recv()
@@ -161,7 +159,7 @@ func (s *replicationServer) Forward(stream grpc.BidiStreamingServer[atollpb.Forw
 			refused = cmp.Or(reply.Refused, command.BatchRefusal(r.GetClient(), replyBytes))
 		}
 		err = stream.Send(&atollpb.ForwardResponse{Reply: reply.RESP, Index: reply.Index, Epoch: reply.Epoch, Refused: reply.Refused, Outcome: reply.Outcome})
-		previous() // Send waits until the reply before this one has been written
+		previous() // Send returns only after the previous reply has been written, so that reply's memory is free now.
 		if err != nil {
 			return err
 		}

@@ -11,31 +11,33 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// Waiting for the primary.
+// Detecting an unresponsive primary.
 //
-// A forwarded command has no deadline. A script may run for a minute and a reply may have a gigabyte, and a write that is given up can only answer
-// MAYBE. But a primary that is paused or cut off must not hold a client forever. So while a call is slow, the replica probes the primary, and
-// gives the call up once neither a probe nor any other call has been answered for a while.
+// A forwarded command has no deadline. A script may run for a minute, a reply may be a gigabyte long, and an abandoned
+// write can only be answered with MAYBE. But a primary that is paused or partitioned must not block a client forever.
+// So while a call is slow, the replica probes the primary. It abandons the call once neither a probe nor any other call
+// has been answered for a while.
 //
-// The probe is the one that WRITABLE sends, which primaries of every release answer. The replication stream can't serve instead: it is also silent
-// during a full sync, and while the replica's own disk is slow or full.
+// The probe is the request that the WRITABLE command sends, which primaries of every release answer. The replication
+// stream is no substitute, because it is also silent during a full sync and while the replica's own disk is slow or
+// full.
 
-// silentChecks is how many checks in a row must find the primary silent. Counting checks rather than time keeps a pause of the replica's own process from
-// ending its calls.
+// silentChecks is the number of consecutive checks without an answer after which the primary counts as unresponsive.
+// Counting checks instead of elapsed time keeps a pause of the replica's own process from failing its calls.
 const silentChecks = 5
 
-// errUnresponsive says why a call has no answer.
+// errUnresponsive is the cause with which calls to an unresponsive primary are canceled.
 var errUnresponsive = errors.New("the primary has stopped answering")
 
-// liveness is shared by all calls to one primary.
+// liveness tracks whether a primary still answers. All calls to that primary share it.
 type liveness struct {
-	answers atomic.Uint64 // to calls and probes
+	answers atomic.Uint64 // Number of answers to calls and probes so far.
 
 	mu     sync.Mutex
 	probed time.Time
 }
 
-// probeDue reports whether the caller is to send a probe. However many calls wait, one is sent per interval.
+// probeDue reports whether the caller should send a probe. At most one is sent per interval, however many calls wait.
 func (l *liveness) probeDue(interval time.Duration) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -46,8 +48,8 @@ func (l *liveness) probeDue(interval time.Duration) bool {
 	return true
 }
 
-// watchPrimary calls giveUp once the primary has answered nothing for silenceMax; 0 is no bound. A call that ends within a fifth of that time costs only a
-// timer. The returned function ends the watch, and waits for its goroutines.
+// watchPrimary calls giveUp once the primary has answered nothing for silenceMax. 0 means no limit. A call that ends
+// within a fifth of that time costs only a timer. The returned function stops the watch and waits for its goroutines.
 func (n *Node) watchPrimary(to *callee, silenceMax time.Duration, giveUp context.CancelCauseFunc) (stop func()) {
 	if silenceMax == 0 {
 		return func() {}
@@ -69,7 +71,7 @@ func (n *Node) watchPrimary(to *callee, silenceMax time.Duration, giveUp context
 	}
 }
 
-// awaitSilence probes the primary until it is silent, or ctx ends. It reports whether the primary is silent.
+// awaitSilence probes the primary until it stops answering or ctx ends. It returns true in the first case.
 func (n *Node) awaitSilence(ctx context.Context, to *callee, interval time.Duration) bool {
 	var probes sync.WaitGroup
 	defer probes.Wait()
@@ -94,7 +96,7 @@ func (n *Node) awaitSilence(ctx context.Context, to *callee, interval time.Durat
 	return true
 }
 
-// probe asks the primary for a sign of life. A refusal is one too.
+// probe sends one probe to the primary. Any response counts as an answer, even a refusal.
 func (n *Node) probe(ctx context.Context, to *callee, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -104,7 +106,9 @@ func (n *Node) probe(ctx context.Context, to *callee, timeout time.Duration) {
 	}
 	err = stream.Send(&atollpb.ForwardRequest{
 		ClusterId: n.identity.ClusterID(), ToNodeId: to.id, Epoch: to.epoch, Protocol: 2, WireVersion: rpc.WireVersion, Probe: true,
-		MinRevision: n.views.Current().Revision(), // an earlier release waits for a missing view without a bound, which has to look like silence
+		// A primary of an earlier release waits forever for a view that it lacks. Sending the revision makes the probe
+		// hang too, so that the stuck calls are abandoned.
+		MinRevision: n.views.Current().Revision(),
 	})
 	if err != nil {
 		return

@@ -14,7 +14,8 @@ import (
 
 type sessionStream = grpc.BidiStreamingServer[atollpb.SessionRequest, atollpb.SessionResponse]
 
-// Session is atollpb.ReplicationServer. It reads on while a command is executed: its client may leave, or unblock it.
+// Session serves one forwarded session. It keeps reading the stream while a command executes, because the client may
+// disconnect, or be unblocked by CLIENT UNBLOCK.
 func (s *replicationServer) Session(stream sessionStream) error {
 	first, err := stream.Recv()
 	if err != nil {
@@ -45,20 +46,20 @@ func (s *replicationServer) Session(stream sessionStream) error {
 			h.guest.Unblock(how == atollpb.SessionUnblock_SESSION_UNBLOCK_ERROR)
 			continue
 		}
-		requests <- r // the other side awaits each answer
+		requests <- r // This blocks only briefly, because the replica waits for each reply before it sends another command.
 	}
 }
 
-// host is one guest's stream.
+// hostedSession is the primary's side of a forwarded session.
 type host struct {
 	n      *Node
 	stream sessionStream
 	guest  *command.Guest
 	from   command.ForwardSession
-	over   bool // something was refused: what follows belongs to that
+	over   bool // A request was refused or a reply couldn't be sent. Later requests are ignored.
 }
 
-// serve executes what one message asks for, and answers.
+// serve executes the commands of one request. It responds only to the last request of a call, or with a refusal.
 func (h *host) serve(r *atollpb.SessionRequest) {
 	if h.over {
 		return
@@ -83,7 +84,7 @@ func (h *host) serve(r *atollpb.SessionRequest) {
 	}
 }
 
-// checkPeer refuses what is for another node, or from one that speaks another version.
+// checkPeer refuses a request that is meant for another node or cluster, or that has another wire version.
 func (s *replicationServer) checkPeer(r *atollpb.ForwardRequest) error {
 	if err := rpc.CheckWire(r.GetWireVersion()); err != nil {
 		return status.Error(codes.FailedPrecondition, err.Error())

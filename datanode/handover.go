@@ -10,10 +10,10 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// answerTime is what the metadata service has for its answer, beside the time that a hand-over may take.
+// answerTime is added to the timeout of a switchover, to leave the metadata service time to respond.
 const answerTime = 2 * time.Second
 
-// HandOver is command.Node.
+// HandOver implements command.Node. It asks the metadata service for a switchover, and waits for the resulting view.
 func (n *Node) HandOver(ctx context.Context, call command.HandOver) (refused string, err error) {
 	r := &atollpb.HandOverRequest{
 		ClusterId: n.identity.ClusterID(), NodeId: n.cfg.NodeID, Target: call.To, Reason: "FAILOVER", TimeoutMs: call.Timeout.Milliseconds(), Abort: call.Abort,

@@ -18,7 +18,7 @@ func (n *Node) registration() *membership.Registration {
 	}
 }
 
-// joinRequest says who this node is, and what its disk holds.
+// joinRequest describes this node's identity and the data on its disk.
 func (n *Node) joinRequest() *atollpb.JoinRequest {
 	r := &atollpb.JoinRequest{
 		ClusterId: n.identity.ClusterID(), NodeId: n.cfg.NodeID, Incarnation: n.identity.Incarnation(),
@@ -32,7 +32,7 @@ func (n *Node) joinRequest() *atollpb.JoinRequest {
 	return r
 }
 
-// placement is what the node was told of its group when it joined last.
+// placement returns the node's group and its members, as of the last successful join.
 func (n *Node) placement() replication.Placement {
 	r := n.identity.Joined()
 	return replication.Placement{Group: r.GetGroup(), Nodes: r.GetNodes(), Revision: r.GetRevision()}
@@ -49,7 +49,7 @@ func (n *Node) beginEpoch(ctx context.Context, r *atollpb.BeginEpochRequest) err
 	})
 }
 
-// askLease asks the metadata service to confirm this node's epoch.
+// askLease asks the metadata service to confirm that this node is still the primary of its epoch.
 func (n *Node) askLease(ctx context.Context, r *atollpb.LeaseRequest) (confirmed bool, err error) {
 	r.ClusterId = n.identity.ClusterID()
 	err = n.meta.Call(ctx, func(ctx context.Context, m atollpb.MetadataClient) error {
@@ -60,7 +60,7 @@ func (n *Node) askLease(ctx context.Context, r *atollpb.LeaseRequest) (confirmed
 	return confirmed, err
 }
 
-// changeGroup asks it to change the in-sync set.
+// changeGroup asks the metadata service to change the in-sync set.
 func (n *Node) changeGroup(ctx context.Context, r *atollpb.ChangeGroupRequest) (reply *atollpb.ChangeGroupResponse, err error) {
 	r.ClusterId = n.identity.ClusterID()
 	err = n.meta.Call(ctx, func(ctx context.Context, m atollpb.MetadataClient) error {
@@ -70,7 +70,7 @@ func (n *Node) changeGroup(ctx context.Context, r *atollpb.ChangeGroupRequest) (
 	return reply, err
 }
 
-// Leave has another node lead before this one stops.
+// Leave prepares a shutdown. If this node is the primary, it waits until another node has taken over or ctx ends.
 func (n *Node) Leave(ctx context.Context) error { return n.member.Leave(ctx) }
 
 func (n *Node) renewer() *membership.Renewer {
@@ -79,7 +79,7 @@ func (n *Node) renewer() *membership.Renewer {
 	}
 }
 
-// Enrolled is mtls.Access's: it returns nil for a node that this node's view knows, with its key.
+// Enrolled is the check for mtls.Access. It returns nil if the current view lists the peer as a node with that key.
 func (n *Node) Enrolled(ctx context.Context, p mtls.Peer) error {
 	return membership.Enrolled(ctx, n.views, p)
 }

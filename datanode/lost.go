@@ -10,7 +10,8 @@ import (
 	"google.golang.org/grpc"
 )
 
-// lostValues is how the lists of lost writes get at values.
+// lostValues returns the callbacks with which package replication reads, previews and restores the values of writes
+// that a failover has lost.
 func (n *Node) lostValues() *replication.LostValues {
 	return &replication.LostValues{
 		Read:    readLost,
@@ -32,7 +33,8 @@ func previewLost(dump []byte) (string, error) {
 	return d.Preview(lostPreviewBytes)
 }
 
-// readLost reads a value from a store that nobody else uses. Functions have a form of their own, which is left to the save.
+// readLost returns the type, the DUMP payload and the expiry of a key in a store that nothing else is using. The
+// payload is nil if it would exceed most bytes, and for function libraries, which can only be recovered from the save.
 func readLost(s *store.Store, e store.Edit, most int) (t store.Type, value []byte, expireMS int64, err error) {
 	var tx store.Tx
 	s.Namespace(e.Namespace).Begin(&tx, store.Run{})
@@ -55,17 +57,14 @@ func readLost(s *store.Store, e store.Edit, most int) (t store.Type, value []byt
 	return row.Type, value, row.ExpireMS, nil
 }
 
-// Edits is atollpb.ReplicationServer.
 func (s *replicationServer) Edits(r *atollpb.EditsRequest, stream grpc.ServerStreamingServer[atollpb.EditsResponse]) error {
 	return s.n.member.Edits(r, stream)
 }
 
-// PutBack is atollpb.ReplicationServer.
 func (s *replicationServer) PutBack(ctx context.Context, r *atollpb.PutBackRequest) (*atollpb.PutBackResponse, error) {
 	return s.n.member.PutBack(ctx, r)
 }
 
-// Lost is atollpb.ReplicationServer.
 func (s *replicationServer) Lost(ctx context.Context, r *atollpb.LostRequest) (*atollpb.LostResponse, error) {
 	return s.n.member.Lost(ctx, r)
 }

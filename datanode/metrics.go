@@ -13,8 +13,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics returns the node's collectors. At most so many namespaces get labels of their own. Nothing is read before a
-// scrape, which may come at any time from Open to Close.
+// Metrics returns the node's Prometheus collectors. The argument limits how many namespaces get their own label. The
+// collectors read their values at scrape time, which may be any time between Open and Close.
 func (n *Node) Metrics(namespaces int) []prometheus.Collector {
 	return slices.Concat(
 		[]prometheus.Collector{n.stateMetrics(), n.storeMetrics(), n.importMetrics(), n.restoreMetrics()},
@@ -28,7 +28,7 @@ func (n *Node) Metrics(namespaces int) []prometheus.Collector {
 	)
 }
 
-// stateMetrics says which of the states the node is in.
+// stateMetrics exports one series per node state, which is 1 for the current state.
 func (n *Node) stateMetrics() prometheus.Collector {
 	return metric.New([]string{"state"}, func(emit func(bool, ...string)) {
 		now := n.Facts().State

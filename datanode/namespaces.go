@@ -30,10 +30,11 @@ var namespaceStatus = map[atollpb.NamespacesResult]command.NamespaceStatus{
 	atollpb.NamespacesResult_NAMESPACES_RESULT_INVALID:      command.NamespaceInvalid,
 }
 
-// waitApplied is how long a change of the namespaces waits for the live nodes.
+// waitApplied is how long a namespace change waits for all live nodes to apply it.
 const waitApplied = time.Second
 
-// Namespaces is command.Node. The request id makes a retry on another metadata node have one effect.
+// Namespaces implements command.Node. All attempts carry the same request id, so that a retry on another metadata node
+// doesn't apply the change twice.
 func (n *Node) Namespaces(ctx context.Context, call command.NamespaceCall) (command.NamespaceResult, error) {
 	r := &atollpb.NamespacesRequest{
 		ClusterId: n.identity.ClusterID(), NodeId: n.cfg.NodeID, Op: namespaceOps[call.Op], Name: call.Name,
@@ -46,7 +47,8 @@ func (n *Node) Namespaces(ctx context.Context, call command.NamespaceCall) (comm
 		reply, err = m.Namespaces(ctx, r)
 		return err
 	})
-	if err != nil && !maybe && status.Code(err) == codes.Unauthenticated { // the session: the node has joined by its certificate
+	// This refers to the session's token, because the node itself authenticates by certificate.
+	if err != nil && !maybe && status.Code(err) == codes.Unauthenticated {
 		return command.NamespaceResult{}, fmt.Errorf("%w: %w", command.ErrRevoked, err)
 	}
 	if err != nil && !maybe {

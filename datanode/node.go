@@ -26,7 +26,7 @@ import (
 	"google.golang.org/grpc"
 )
 
-// Node is one data node. Open, Register, Run, Close, in this order.
+// Node is a data node. Call Open, Register, Run and Close, in this order.
 type Node struct {
 	cfg      Config
 	identity *membership.Identity
@@ -34,25 +34,26 @@ type Node struct {
 	meta     *membership.Client
 	cache    *pebble.Cache
 
-	seeds     []string // cluster addresses of metadata nodes
+	seeds     []string // Cluster addresses of metadata nodes.
 	views     *tenant.Views
 	member    *replication.Member
 	executor  *command.Executor
-	serving   atomic.Pointer[resp.Server]      // edge, for the same stores
-	expired   atomic.Pointer[command.Executor] // executor, for stores that were opened before there was one
+	serving   atomic.Pointer[resp.Server]
+	expired   atomic.Pointer[command.Executor]
 	forwarder *command.Forwarder
 	primaries primaries
 	edge      *resp.Server
-	// certificates are those of clients with TLS; nil: there are none.
+	// certificates belong to the TLS port for clients, and are nil if there is no such port.
 	certificates *tlsfiles.Certificates
 	relay        *relay.Relay
 	jobs         *restore.Jobs
 	backups      *backups
-	lease        atomic.Pointer[lease]       // the last one that was acquired
-	disk         atomic.Pointer[diskReading] // nil until the first measurement
+	lease        atomic.Pointer[lease]       // The most recently acquired handle, cached for reuse.
+	disk         atomic.Pointer[diskReading] // Nil until the first measurement.
 }
 
-// Open reads what the node has on disk. It needs the network only to discard data of another history.
+// Open opens the node's data directory. It uses the network only if Config.DiscardData is set, to ask whether the
+// cluster accepts the data.
 func Open(ctx context.Context, c Config) (*Node, error) {
 	if err := c.complete(); err != nil {
 		return nil, err
@@ -83,7 +84,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	return n, nil
 }
 
-// openParts opens the stored view and the generation that was being served.
+// openParts opens the stored view and the current generation of the store.
 func (n *Node) openParts() error {
 	var err error
 	if n.views, err = tenant.OpenViews(vfs.Default, n.cfg.Dir); err != nil {
@@ -132,7 +133,8 @@ func (n *Node) storeOptions(dir string) store.Options {
 			return nil, nil
 		},
 		FlushGrace: func() time.Duration {
-			if v := n.views.Current(); v == nil || v.Format() < 2 { // a node of the first release would delete it at once
+			// A node of the first release would delete the flushed data at once.
+			if v := n.views.Current(); v == nil || v.Format() < 2 {
 				return 0
 			}
 			return n.cfg.FlushGrace
@@ -146,7 +148,7 @@ func (n *Node) storeOptions(dir string) store.Options {
 	}
 }
 
-// yield lets others have the processor, clients first.
+// yield gives up the processor during long work, preferably to waiting clients.
 func (n *Node) yield() {
 	if edge := n.serving.Load(); edge != nil {
 		edge.Yield()
@@ -155,11 +157,12 @@ func (n *Node) yield() {
 	}
 }
 
-// discardRefused asks whether the cluster takes this node with its rows, and starts anew if it doesn't.
+// discardRefused tries to join the cluster. If the cluster refuses the node's data, it deletes the data and reopens the
+// empty directory.
 func (n *Node) discardRefused(ctx context.Context) error {
 	_, err := n.registration().Join(ctx)
 	if !membership.Discardable(err) {
-		return nil // taken as it is, or to be asked again by Run
+		return nil // Either the cluster accepted the data, or Run will retry the join.
 	}
 	n.cfg.Log.Warn("discarding this node's data, as asked for", "err", err)
 	if err := errors.Join(n.member.Close(), n.views.Close()); err != nil {
@@ -179,10 +182,10 @@ func (n *Node) Register(s grpc.ServiceRegistrar) {
 	atollpb.RegisterReplicationServer(s, &replicationServer{n: n})
 }
 
-// viewPatience is how long a start waits for the view of the revision that the node has joined at.
+// startupViewWait is how long a starting node waits for its view to reach the revision at which it joined.
 const viewPatience = 5 * time.Second
 
-// Run serves until ctx ends, then drains. An error is a reason to end the process.
+// Run serves until ctx ends, and then drains the client connections. After an error the process should exit.
 func (n *Node) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -207,7 +210,7 @@ func (n *Node) Run(ctx context.Context) error {
 	return nil
 }
 
-// serve joins the cluster, and starts the parts that need it.
+// serve joins the cluster, starts the tasks that need a joined node, and then runs replication.
 func (n *Node) serve(ctx context.Context, start func(string, func(context.Context) error)) error {
 	registration, before := n.registration(), n.identity.ClusterID() != ""
 	if before {
@@ -233,7 +236,8 @@ func (n *Node) serve(ctx context.Context, start func(string, func(context.Contex
 			revision = v.Revision()
 		}
 		n.cfg.Log.Warn("not joined yet; going on with the stored view", "revision", revision)
-		start("join and report", func(ctx context.Context) error { // in this order: another process may live under this node's id
+		// Join before reporting, because another process may be running with this node's id.
+		start("join and report", func(ctx context.Context) error {
 			if _, err := registration.Arrive(ctx, false); err != nil {
 				return err
 			}
@@ -247,7 +251,7 @@ func (n *Node) serve(ctx context.Context, start func(string, func(context.Contex
 	return n.member.Run(ctx)
 }
 
-// unfailing is run for who expects an error of it.
+// unfailing adapts a task that can't fail to the signature of one that can.
 func unfailing(run func(context.Context)) func(context.Context) error {
 	return func(ctx context.Context) error {
 		run(ctx)
@@ -255,7 +259,8 @@ func unfailing(run func(context.Context)) func(context.Context) error {
 	}
 }
 
-// awaitView waits a while for the view of a revision, if there is an older one to go on with.
+// awaitView waits up to startupViewWait for the view to reach a revision, so that the node doesn't take its role from
+// an outdated stored view. Without a stored view it returns at once.
 func (n *Node) awaitView(ctx context.Context, revision uint64) {
 	if n.views.Current() == nil {
 		return
@@ -275,7 +280,7 @@ func (n *Node) watch(ctx context.Context) error {
 	return w.Run(ctx)
 }
 
-// Close closes what Open has opened. Run has returned before, or was never called.
+// Close releases everything that Open opened. Run must have returned, or never have been called.
 func (n *Node) Close() error {
 	var err error
 	if n.jobs != nil {

@@ -9,20 +9,21 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// marksMax bounds what is remembered of a log's growth.
+// samplesMax bounds the number of samples that a lagEstimator keeps.
 const marksMax = 1024
 
-// mark is the end of the log at a moment.
+// logSample records where the log ended at one time.
 type mark struct {
 	at     time.Time
 	last   uint64
-	offset uint64 // in bytes
+	offset uint64 // In bytes.
 }
 
-// pace remembers how the log grew, so that a number of entries can be told as bytes and time. The longer ago, the coarser it is.
+// lagEstimator samples the growth of the log, to convert a replica's lag in entries to bytes and time. Older samples
+// are thinned out, so the estimate gets coarser as the lag grows.
 type pace struct{ marks []mark }
 
-// note remembers the end of the log, if it has moved. A log that was cut begins anew.
+// record adds a sample if the end of the log has moved. If the log was truncated, it drops the earlier samples.
 func (p *pace) note(now time.Time, log replog.State) {
 	if n := len(p.marks); n > 0 {
 		if end := p.marks[n-1]; end.last == log.Last {
@@ -41,7 +42,8 @@ func (p *pace) note(now time.Time, log replog.State) {
 	p.marks = append(p.marks, mark{now, log.Last, log.EndOffset})
 }
 
-// behind returns what somebody lacks who has written the log up to an index: at most so many bytes, and at least so much time.
+// behind estimates the lag of a replica that has written the log up to the given index. bytes is an upper bound, and
+// age is a lower bound.
 func (p *pace) behind(now time.Time, written uint64) (bytes uint64, age time.Duration) {
 	i := sort.Search(len(p.marks), func(i int) bool { return p.marks[i].last > written })
 	if i == len(p.marks) {
@@ -50,7 +52,7 @@ func (p *pace) behind(now time.Time, written uint64) (bytes uint64, age time.Dur
 	return p.marks[len(p.marks)-1].offset - p.marks[max(i-1, 0)].offset, now.Sub(p.marks[i].at)
 }
 
-// followers describes how far a primary's followers are behind.
+// followers returns the lag of each of a primary's replicas.
 func (p *pace) followers(now time.Time, list []replication.FollowerStatus) []*atollpb.FollowerReport {
 	if len(p.marks) == 0 {
 		return nil

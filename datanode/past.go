@@ -14,7 +14,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// restores makes what brings namespaces back to an earlier moment.
+// newRestoreJobs returns the runner of point-in-time restores of single namespaces.
 func (n *Node) restores() *restore.Jobs {
 	return restore.New(restore.Config{
 		Past: n.member.Past, Stored: n.storesPast, Download: n.fetchPast, Views: n.views, Now: time.Now, Logger: n.cfg.Log,
@@ -27,7 +27,6 @@ func (n *Node) restores() *restore.Jobs {
 	})
 }
 
-// backupBefore returns the newest of the cluster's backups that was made by a moment; repo is nil where there is none.
 func (n *Node) backupBefore(ctx context.Context, at time.Time) (repo *backup.Repo, b backup.Backup, err error) {
 	plan := n.backups.plan()
 	if plan == nil {
@@ -53,13 +52,11 @@ func newestBefore(ctx context.Context, repo *backup.Repo, at time.Time) (b backu
 	return b, ok, err
 }
 
-// storesPast is restore.Config.Stored.
 func (n *Node) storesPast(ctx context.Context, at time.Time) (bool, error) {
 	repo, _, err := n.backupBefore(ctx, at)
 	return repo != nil, err
 }
 
-// fetchPast is restore.Config.Download.
 func (n *Node) fetchPast(ctx context.Context, at time.Time, progress func(done, total uint64)) (*replication.Past, error) {
 	repo, b, err := n.backupBefore(ctx, at)
 	if err != nil {
@@ -98,7 +95,7 @@ func (n *Node) fetchPast(ctx context.Context, at time.Time, progress func(done, 
 	return nil, errors.Join(err, os.RemoveAll(dir))
 }
 
-// Restore is atollpb.ReplicationServer.
+// Restore starts, shows or stops a point-in-time restore of a namespace on this primary.
 func (s *replicationServer) Restore(ctx context.Context, r *atollpb.RestoreRequest) (*atollpb.RestoreResponse, error) {
 	store, err := s.n.member.Serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
 	if err != nil {

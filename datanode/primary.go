@@ -11,17 +11,17 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// lateReply is how long the replies of a primary may still come once another one has taken its place. One that has handed over has executed or refused
-// everything by then, and its replies are on their way. One that was silent never answers, and a client learns that nobody knows.
+// lateReply is how long calls keep waiting for a primary after another node has replaced it. After a switchover, the
+// old primary has executed or refused every command, and its replies are already in flight. After a failover it may
+// never answer, and the client is told that the outcome is unknown.
 const lateReply = 500 * time.Millisecond
 
-// primaries are those that this node passes commands on to, by their groups. What waits for one of them ends soon after a view has named another one.
 type primaries struct {
 	mu sync.Mutex
 	of map[uint32]*reign
 }
 
-// reign is the time of one primary.
+// tenure holds the state that all calls share while one node is the primary of a group.
 type reign struct {
 	primary string
 	over    context.Context
@@ -29,21 +29,22 @@ type reign struct {
 	alive   liveness
 }
 
-// callee is whom a session's commands are passed on to.
+// target is the primary to which a call is sent.
 type callee struct {
 	atollpb.ReplicationClient
 	id    string
 	epoch uint64
-	over  context.Context // ends soon after another one has taken its place
+	over  context.Context // Canceled shortly after another node has become the primary.
 	alive *liveness
 }
 
-// primaryOf returns the primary of a session's namespace. It refuses one that is silent: what is sent to it may be executed at any time, or never, and a command
-// that waits here can follow the next primary.
+// primaryOf returns the primary of the group that owns a namespace. It fails with command.ErrNotForwarded if the
+// primary has gone silent: a command sent there would have an unknown outcome, while an unsent command can be retried
+// on the next primary.
 func (n *Node) primaryOf(namespace uint64) (callee, error) {
 	p := &n.primaries
 	p.mu.Lock()
-	v := n.views.Current() // under the lock: endReigns sees every later view
+	v := n.views.Current() // Read the view under the lock, so that Run sees the new tenure together with any later view.
 	g := n.groupOf(v, namespace)
 	r := p.of[g.GetId()]
 	if r == nil || r.primary != g.GetPrimary() {
@@ -70,14 +71,14 @@ func (n *Node) primaryOf(namespace uint64) (callee, error) {
 	return callee{atollpb.NewReplicationClient(conn), primary.GetId(), g.GetEpoch(), r.over, &r.alive}, nil
 }
 
-// endSoon ends what waits for a former primary, once its last replies have had the time to come.
+// endSoon cancels the calls to a former primary after its last replies have had time to arrive. t may be nil.
 func (r *reign) endSoon() {
 	if r != nil {
 		time.AfterFunc(lateReply, r.end)
 	}
 }
 
-// endReigns ends what waits for former primaries, until ctx ends.
+// Run watches the view, and cancels the calls to each primary that is replaced. It returns when ctx ends.
 func (n *Node) endReigns(ctx context.Context) {
 	p := &n.primaries
 	for {
@@ -99,10 +100,10 @@ func (n *Node) endReigns(ctx context.Context) {
 	}
 }
 
-// errReplaced says why a call has no answer.
+// errReplaced is the cause with which calls to a former primary are canceled.
 var errReplaced = errors.New("another node has become the primary meanwhile")
 
-// until returns a context that ends with ctx, and with the time of the primary.
+// until returns a context that is canceled when ctx ends or the primary's tenure does.
 func (c *callee) until(ctx context.Context) (context.Context, context.CancelCauseFunc) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	stop := context.AfterFunc(c.over, func() { cancel(errReplaced) })

@@ -17,7 +17,7 @@ import (
 
 const noteBytesMax = 256
 
-// reported is this node as its reports tell of it.
+// reportSource implements membership.Subject: it supplies the content of this node's reports to the metadata leader.
 type reported struct {
 	n       *Node
 	purges  purgeReport
@@ -36,10 +36,10 @@ func (n *Node) flushReporter() *membership.FlushReporter {
 	return &membership.FlushReporter{Flushes: n.executor, Identity: n.identity, Client: n.meta, Views: n.views, Window: membership.FlushWindow}
 }
 
-// Report is membership.Subject.
+// Report returns the part of the report that is cheap enough to build on every poll.
 func (r *reported) Report() *atollpb.NodeReport {
 	if r.n.promoted() {
-		r.n.syncLog() // writers wait for it
+		r.n.syncLog() // Writes are paused until the switchover's target has fsynced the whole log.
 	}
 	if s := r.n.member.Store(); s != nil {
 		r.pace.note(time.Now(), s.Log().State())
@@ -55,10 +55,10 @@ func (r *reported) Report() *atollpb.NodeReport {
 	return report
 }
 
-// Awaited is membership.Subject.
+// Awaited reports whether a switchover is waiting for this node's report.
 func (r *reported) Awaited() bool { return r.n.promoted() }
 
-// AddTotals is membership.Subject.
+// AddTotals adds the numbers of keys and bytes, and the lag of the replicas.
 func (r *reported) AddTotals(to *atollpb.NodeReport) {
 	if s := r.n.member.Store(); s != nil {
 		total := s.Total()
@@ -67,7 +67,7 @@ func (r *reported) AddTotals(to *atollpb.NodeReport) {
 	}
 }
 
-// AddUses is membership.Subject.
+// AddUses adds the usage of tokens and namespaces. If again is set, the last report may be lost, so it repeats it.
 func (r *reported) AddUses(to *atollpb.NodeReport, again bool) {
 	if again {
 		r.usage.Again()
@@ -75,13 +75,14 @@ func (r *reported) AddUses(to *atollpb.NodeReport, again bool) {
 	to.TokenUses, to.NamespaceUses = r.usage.Collect(r.n.views.Current(), r.n.member.Store(), time.Now())
 }
 
-// promoted says that this node is to become the primary, which has stopped writing until it has all.
+// switchoverTarget reports whether a switchover to this node is in progress. The old primary accepts no writes while
+// this node catches up.
 func (n *Node) promoted() bool {
 	v := n.views.Current()
 	return v != nil && v.Group(n.member.GroupID()).GetPromotion().GetTarget() == n.cfg.NodeID
 }
 
-// syncLog fsyncs what the log holds, without waiting for the time of it.
+// syncLog fsyncs the log now, instead of waiting for the periodic fsync.
 func (n *Node) syncLog() {
 	if s := n.member.Store(); s != nil {
 		if err := s.SyncLog(); err != nil && !errors.Is(err, store.ErrClosed) {
@@ -90,9 +91,9 @@ func (n *Node) syncLog() {
 	}
 }
 
-// buildReport is what can be had at every check, whatever the number of namespaces.
+// buildReport builds the basic report. Its cost doesn't depend on the number of namespaces.
 func (n *Node) buildReport(purges *purgeReport) *atollpb.NodeReport {
-	st := n.member.Status() // before the log: the end of a quiesced one is final
+	st := n.member.Status() // Read the status before the log: if it says quiesced, the log end that is read afterwards is final.
 	r := &atollpb.NodeReport{
 		NodeId: n.cfg.NodeID, Incarnation: n.identity.Incarnation(), ClusterAddr: n.cfg.ClusterAddr, State: st.State, QuiescedRevision: st.Quiesced, Syncing: st.Syncing,
 		FormatVersion: rpc.FormatNewest, Note: noteOf(st.Note), LostKeys: n.member.LostKeys(),
@@ -128,12 +129,13 @@ func (n *Node) buildReport(purges *purgeReport) *atollpb.NodeReport {
 	return r
 }
 
-// noteOf makes a report's note of what may name a tenant's key or a path: a report with anything but UTF-8 isn't sent at all.
+// noteOf truncates a message for a report, and removes invalid UTF-8. The message may contain a tenant's key or a path,
+// and protobuf would refuse to encode the whole report.
 func noteOf(why string) string {
 	return strings.ToValidUTF8(why[:min(len(why), noteBytesMax)], "")
 }
 
-// readOnly says why a store takes no writes, empty if it does.
+// readOnly returns the reason why a store refuses writes, or "" if it accepts them.
 func readOnly(s *store.Store) string {
 	lost := s.Lost()
 	switch {
@@ -147,19 +149,21 @@ func readOnly(s *store.Store) string {
 	return ""
 }
 
-// purgeReport is the tombstones whose rows are gone here, and that a view doesn't know it of.
+// purgeReport caches the list of deleted namespaces whose rows this node has purged, and for which the view doesn't
+// record that yet.
 type purgeReport struct {
 	store *store.Store
 	view  *tenant.View
-	gone  int // namespaces that the store had purged
+	gone  int // Number of namespaces that the store had purged when list was computed.
 	list  []uint64
 }
 
-// update looks at the tombstones if there are others, or the store has purged more, since the last time. self is the node with its incarnation.
+// update returns the list. It recomputes it only if the store, the number of purged namespaces or the view's tombstones
+// have changed. self is "node id/incarnation".
 func (p *purgeReport) update(s *store.Store, v *tenant.View, self string) []uint64 {
 	gone := s.Purged()
 	if p.store == s && p.gone == len(gone) && v.SameTombstones(p.view) {
-		p.view = v // and lets go of the old one
+		p.view = v // Don't keep the old view alive.
 		return p.list
 	}
 	*p = purgeReport{store: s, view: v, gone: len(gone)}

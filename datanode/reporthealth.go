@@ -27,7 +27,7 @@ func (n *Node) health() *atollpb.DataHealth {
 	return h
 }
 
-// importProgress remembers, by namespace, when the imports that hold it last advanced.
+// importProgress records, for each namespace with running imports, when those imports last advanced.
 type importProgress map[uint64]importPositions
 
 type importPositions struct {
@@ -35,7 +35,8 @@ type importPositions struct {
 	since   time.Time
 }
 
-// idle returns the milliseconds since the imports of each of the namespaces were first seen at their present positions.
+// idle returns, for each of the namespaces, the milliseconds since its imports were first seen at their current
+// positions.
 func (p *importProgress) idle(s *store.Store, namespaces []uint64, now time.Time) map[uint64]int64 {
 	if len(namespaces) == 0 {
 		*p = nil

@@ -19,14 +19,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Save is a save of a data node that was read as a whole, and found to be what was saved. A new cluster begins from it:
-// its metadata from View, above Floor, and its one data node from Restore.
+// Save is a data node's save that OpenSave has verified. To start a new cluster from it, initialize the metadata from
+// View with revisions above Floor, and create the first data node with Restore.
 type Save struct {
 	saved       *replication.Saved
 	incarnation string
 }
 
-// OpenSave checks a save: every file, block, entry and row. It changes nothing. An error names the file that is wrong.
+// OpenSave verifies every file, block, log entry and row of a save, without changing it. An error names the bad file.
 func OpenSave(ctx context.Context, dir string) (*Save, error) {
 	saved, err := replication.OpenSave(vfs.Default, dir)
 	if err != nil {
@@ -40,11 +40,12 @@ func OpenSave(ctx context.Context, dir string) (*Save, error) {
 	return &Save{saved, membership.NewIncarnation()}, nil
 }
 
-// AdoptedPrefix begins the name of a namespace of which a save has the rows, and no record. Its id follows.
+// AdoptedPrefix, followed by the namespace id, is the name given to a namespace that has rows in a save but no record.
 const AdoptedPrefix = "adopted-"
 
-// Adopted returns new records for the namespaces of which the save has only rows. They keep their ids, and have no tokens. Without a record
-// the data would be on the disk and not be listed (P1). That is so where a backup was brought to a later moment without stored metadata.
+// Adopted returns new records for the namespaces that have rows in the save but no metadata record. This happens if a
+// backup was rolled forward without the stored metadata. The namespaces keep their ids, and have no tokens. Without a
+// record, their data would be on disk but not be listed, which violates P1.
 func (s *Save) Adopted() (list []*atollpb.Namespace) {
 	view, now := s.saved.View(), time.Now().UnixMilli()
 	for _, id := range s.saved.Unknown() {
@@ -60,7 +61,7 @@ func (s *Save) Adopted() (list []*atollpb.Namespace) {
 	return list
 }
 
-// View returns what the save holds of the metadata, with the adopted namespaces.
+// View returns the metadata in the save, including the adopted namespaces.
 func (s *Save) View() iter.Seq[*atollpb.ViewFrame] {
 	return func(yield func(*atollpb.ViewFrame) bool) {
 		for f := range s.saved.View().Full().Frames() {
@@ -74,19 +75,19 @@ func (s *Save) View() iter.Seq[*atollpb.ViewFrame] {
 	}
 }
 
-// Floor is at or above every revision and every namespace id in the save. The new cluster's ids begin above it.
+// Floor returns an upper bound of all revisions and namespace ids in the save. The new cluster's ids start above it.
 func (s *Save) Floor() uint64 {
 	return slices.Max(append([]uint64{s.saved.Floor()}, s.saved.Unknown()...))
 }
 
-// History is that of the rows.
+// History returns the id of the log history that the saved data belongs to.
 func (s *Save) History() string { return s.saved.History() }
 
-// Incarnation is that of the node that Restore makes.
+// Incarnation returns the incarnation of the node that Restore creates.
 func (s *Save) Incarnation() string { return s.incarnation }
 
-// Restore makes the directory of a data node that holds the save's rows, and belongs to a cluster. dir exists, and is
-// empty; after an error it is worth nothing.
+// Restore fills dir with the data directory of a node that holds the saved data and belongs to the given cluster. dir
+// must exist and be empty. After an error its content is unusable.
 func (s *Save) Restore(ctx context.Context, dir, nodeID, clusterID string) error {
 	if err := prepareDir(dir); err != nil {
 		return err
@@ -95,7 +96,8 @@ func (s *Save) Restore(ctx context.Context, dir, nodeID, clusterID string) error
 	if err = errors.Join(err, ctx.Err()); err != nil {
 		return err
 	}
-	return membership.CreateIdentity(dir, nodeID, s.incarnation, clusterID) // last: it says that there is data
+	// The identity is written last, because it declares that the directory has data.
+	return membership.CreateIdentity(dir, nodeID, s.incarnation, clusterID)
 }
 
 // checkOptions are those of a store that is only looked at.

@@ -5,8 +5,9 @@ import (
 	"strconv"
 )
 
-// sentinelAddr returns where clients reach the node's Sentinel port: on the host by which they reach its port for data, unless it listens on another
-// address alone. It is empty if there is no such port, or if ports are published under other numbers, which only the one for data is known by.
+// sentinelAddr returns the advertised address of the Sentinel port. Its host is that of RESPAddr, unless the Sentinel
+// port is bound to a different specific address. The result is empty if there is no Sentinel port, or if RESPAddr shows
+// that ports are remapped, because the Sentinel port's external number is then unknown.
 func (c *Config) sentinelAddr() string {
 	data := c.RESPListener
 	if data == nil {

@@ -14,8 +14,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// lease is one generation with a view that its data allows. All that acquire the same two share one, so
-// that a run allocates nothing for it.
+// storeHandle implements command.Lease. It pairs an entered generation of the store with a view that is new enough for
+// its data. All callers that acquire the same pair share one handle, so Acquire normally doesn't allocate.
 type lease struct {
 	views   *tenant.Views
 	view    *tenant.View
@@ -25,8 +25,11 @@ type lease struct {
 	primary bool
 }
 
-// Acquire is command.Node. It is promise P1 for every command: no generation is entered by a view that
-// is older than the data needs. All namespaces are in the group of this node, so one lease serves each of them.
+// Acquire implements command.Node. It enforces guarantee P1 for every command: data is never served with a view that is
+// older than the data requires. The namespace is ignored, because all namespaces are in this node's group.
+//
+// It enters the store before it compares the revisions. A replica waits for all entered readers before it applies an
+// entry that needs a newer view, so the comparison stays true until Release.
 func (n *Node) Acquire(_ uint64) (command.Lease, error) {
 	for {
 		s := n.member.Store()
@@ -44,7 +47,7 @@ func (n *Node) Acquire(_ uint64) (command.Lease, error) {
 			if n.member.Store() == s {
 				return nil, fmt.Errorf("%w: the node is shutting down", command.ErrLoading)
 			}
-			continue // swapped meanwhile
+			continue // A full sync has replaced the store in the meantime.
 		}
 		v := n.views.Current()
 		if need := s.Applied().MinRevision; !replication.ViewBeforeData(v.Revision(), need) {
@@ -65,28 +68,28 @@ func (n *Node) leaseOf(s *store.Store, in *store.Door, v *tenant.View) *lease {
 	return l
 }
 
-// View is command.Lease.
+// View implements command.Lease.
 func (l *lease) View() *tenant.View { return l.view }
 
-// Group is command.Lease.
+// Group implements command.Lease.
 func (l *lease) Group() *atollpb.Group { return l.group }
 
-// Store is command.Lease.
+// Store implements command.Lease.
 func (l *lease) Store() *store.Store { return l.store }
 
-// Primary is command.Lease.
+// Primary implements command.Lease.
 func (l *lease) Primary() bool { return l.primary }
 
-// Newest is command.Lease.
+// Newest implements command.Lease.
 func (l *lease) Newest() *tenant.View { return l.views.Current() }
 
-// Release is command.Lease.
+// Release implements command.Lease.
 func (l *lease) Release() { l.in.Leave() }
 
-// Changed is command.Node.
+// Changed implements command.Node. The channel is closed when the node installs its next view.
 func (n *Node) Changed() <-chan struct{} { return n.views.Changed() }
 
-// WaitApplied is command.Node.
+// WaitApplied implements command.Node. If a full sync replaces the store during the wait, it waits on the new store.
 func (n *Node) WaitApplied(ctx context.Context, index uint64) error {
 	for {
 		s := n.member.Store()
@@ -103,19 +106,20 @@ func (n *Node) WaitApplied(ctx context.Context, index uint64) error {
 	}
 }
 
-// shows reports whether this node has applied the entry of an index, or has nothing that could be looked at.
+// hasApplied reports whether this node has applied the entry at index. It is also true while the node has no store,
+// because no client can read stale data then.
 func (n *Node) shows(index uint64) bool {
 	s := n.member.Store()
 	return s == nil || s.Applied().Index >= index
 }
 
-// Publish is command.Node.
+// Publish implements command.Node. It relays a pub/sub message to the other nodes of the group.
 func (n *Node) Publish(m *command.Message) { n.relay.Publish((*relay.Message)(m)) }
 
-// Acks is command.Node.
+// Acks implements command.Node. It counts the replicas that have acknowledged the entry at index.
 func (n *Node) Acks(index uint64) command.Acks { return command.Acks(n.member.Acks(index)) }
 
-// Settled is command.Node.
+// Settled implements command.Node. It waits until the entry at index has reached durability d.
 func (n *Node) Settled(index uint64, d store.Durability) error {
 	s := n.member.Store()
 	if s == nil {
@@ -124,7 +128,7 @@ func (n *Node) Settled(index uint64, d store.Durability) error {
 	return s.Settled(index, d)
 }
 
-// Save is command.Node.
+// Save implements command.Node. It starts a save, and waits for its end if wait is set.
 func (n *Node) Save(ctx context.Context, wait bool) error {
 	done, err := n.member.BeginSave()
 	switch {
@@ -136,16 +140,16 @@ func (n *Node) Save(ctx context.Context, wait bool) error {
 	select {
 	case err := <-done:
 		return err
-	case <-ctx.Done(): // the save goes on
+	case <-ctx.Done(): // The save continues in the background.
 		return ctx.Err()
 	}
 }
 
-// Saves is command.Node.
+// Saves implements command.Node. It returns the status of the running save and of the last one.
 func (n *Node) Saves() command.Saves { return command.Saves(n.member.Saves()) }
 
-// Facts is command.Node. It enters no store: its caller holds a lease, and a change of role between the
-// two would wait for that lease, and this for the change.
+// Facts implements command.Node. It must not enter the store, or it could deadlock: its caller holds a store handle, a
+// role change waits for that handle, and entering the store waits for the role change.
 func (n *Node) Facts() command.Facts {
 	st := n.member.Status()
 	f := command.Facts{

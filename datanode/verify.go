@@ -18,22 +18,22 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Finding is one thing that a check of a data directory has found wrong.
+// Finding is a problem that Verify found in a data directory.
 type Finding struct {
 	File       string
-	Offset     int64 // in the file, in bytes; -1: not known
+	Offset     int64 // Byte offset in the file, or -1 if it is unknown.
 	What       string
-	Namespaces []string // whose rows it hits: names of the stored view, else ids; "*" is all
+	Namespaces []string // The affected namespaces, by name or else by id. "*" means all.
 }
 
-// Verified sums up what was checked.
+// Verified summarizes what Verify has checked.
 type Verified struct {
-	Revision   uint64 `json:"view_revision"` // of the stored view; 0: there is none
-	Index      uint64 `json:"last_index"`    // of the last entry
+	Revision   uint64 `json:"view_revision"` // Revision of the stored view, or 0 if there is none.
+	Index      uint64 `json:"last_index"`    // Index of the last log entry.
 	Entries    uint64 `json:"entries"`
 	Tables     uint64 `json:"sstables"`
 	Rows       uint64 `json:"rows"`
-	Namespaces int    `json:"namespaces"` // that have rows
+	Namespaces int    `json:"namespaces"` // Number of namespaces that have rows.
 }
 
 // The sizes of a check: it reads everything once, so caches are small.
@@ -42,8 +42,8 @@ const (
 	verifyWriteBufferBytes = 16 << 20
 )
 
-// Verify checks the directory of a stopped data node, and changes nothing. What is wrong is handed to say. An error
-// is one of the check itself.
+// Verify checks the directory of a stopped data node without changing it, and calls say for each problem. An error
+// means that the check itself couldn't be completed.
 func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verified, error) {
 	v := &verifier{dir: dir, say: say}
 	if _, err := os.Stat(filepath.Join(dir, discardFile)); err == nil {
@@ -80,7 +80,7 @@ type verifier struct {
 	sum  Verified
 }
 
-// find says something about one of the node's own files.
+// report reports a problem with a file in the top directory. all says whether it affects every namespace.
 func (v *verifier) find(name, what string, all bool) {
 	f := Finding{File: filepath.Join(v.dir, name), Offset: -1, What: what}
 	if all {
@@ -89,7 +89,7 @@ func (v *verifier) find(name, what string, all bool) {
 	v.say(f)
 }
 
-// take takes what the parts below find.
+// translate reports a finding of the store or the log, with namespace ids replaced by names.
 func (v *verifier) take(f replog.Finding) {
 	out := Finding{File: f.File, Offset: f.Offset, What: f.What}
 	for _, id := range f.Namespaces {
@@ -120,7 +120,7 @@ func (v *verifier) known() (ids []uint64) {
 	return ids
 }
 
-// identity checks identity.json, and returns whether the node has noted that it has data.
+// identity checks identity.json, and returns whether that file says that the node has data.
 func (v *verifier) identity(nodeID string) (hadData bool) {
 	id, hadData, err := membership.ReadIdentity(v.dir)
 	switch {
@@ -134,7 +134,7 @@ func (v *verifier) identity(nodeID string) (hadData bool) {
 	return hadData
 }
 
-// strangers finds files that belong to nothing.
+// checkStrayFiles reports the files in the top directory that no part of the node owns.
 func (v *verifier) strangers() error {
 	entries, err := os.ReadDir(v.dir)
 	if err != nil {
@@ -149,8 +149,8 @@ func (v *verifier) strangers() error {
 	return nil
 }
 
-// unknown finds rows of namespaces that the stored view doesn't know, if it is one that the rows may be shown
-// with: entries may be in a replica's log before the view that they need.
+// checkUnknownNamespaces reports rows of namespaces that the stored view doesn't know. It skips the check if the view
+// is older than the data requires, which is normal: a replica may log entries before it receives their view.
 func (v *verifier) unknown(got store.Verified) {
 	if v.view == nil || v.view.Revision() < got.Applied.MinRevision {
 		return

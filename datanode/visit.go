@@ -14,24 +14,24 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// callsBytesMax is from where on calls of a transaction are sent in another message.
+// callsBytesMax is the size at which the commands of a transaction are split into another gRPC message.
 const callsBytesMax = 1 << 20
 
-// Visit is command.Node.
+// NewSession returns a forwarded session. It contacts the primary only on the first Call.
 func (n *Node) Visit(from command.ForwardSession) command.Visit { return &visit{n: n, from: from} }
 
-// visit is a session at the group's primary, on a stream of its own.
+// session is the replica's side of a forwarded session. It implements command.Visit on its own gRPC stream.
 type visit struct {
 	n      *Node
 	from   command.ForwardSession
 	to     callee
 	cancel context.CancelCauseFunc
 
-	mu     sync.Mutex // sends
+	mu     sync.Mutex // Serializes sends, because Unblock is called from other goroutines.
 	stream grpc.BidiStreamingClient[atollpb.SessionRequest, atollpb.SessionResponse]
 }
 
-// open begins the stream, whose context is ctx.
+// open opens the stream and sends the session's identity. The stream lasts until ctx ends.
 func (v *visit) open(ctx context.Context) error {
 	to := &v.to
 	stream, err := to.Session(ctx)
@@ -51,7 +51,7 @@ func (v *visit) open(ctx context.Context) error {
 	return nil
 }
 
-// Call is command.Visit.
+// Call has the primary execute the commands in order, and returns the reply to the last one.
 func (v *visit) Call(ctx context.Context, calls [][][]byte, o command.VisitOptions) (command.ForwardReply, error) {
 	var opening context.Context
 	if v.stream == nil {
@@ -59,9 +59,9 @@ func (v *visit) Call(ctx context.Context, calls [][][]byte, o command.VisitOptio
 		if err != nil {
 			return command.ForwardReply{}, err
 		}
-		v.Close() // an earlier attempt to open
+		v.Close() // Clean up after an earlier attempt that failed to open the stream.
 		v.to = to
-		opening, v.cancel = to.until(context.Background()) // the stream outlives the call
+		opening, v.cancel = to.until(context.Background()) // The stream outlives this call.
 	} else if v.n.member.Silent(v.to.id) {
 		return command.ForwardReply{}, fmt.Errorf("%w: the primary %s is silent", command.ErrNotForwarded, v.to.id)
 	}
@@ -73,8 +73,9 @@ func (v *visit) Call(ctx context.Context, calls [][][]byte, o command.VisitOptio
 			return command.ForwardReply{}, err
 		}
 	}
-	unsent := v.send(calls, o) // then the last message has not gone, and it alone has an effect
-	r, err := v.stream.Recv()  // which has the reason, too
+	// If sending fails, the last message wasn't sent. Only that message has an effect, so the call can be retried.
+	unsent := v.send(calls, o)
+	r, err := v.stream.Recv() // After a failed send, Recv returns the reason.
 	switch status.Code(err) {
 	case codes.OK:
 		v.to.alive.answers.Add(1)
@@ -90,7 +91,8 @@ func (v *visit) Call(ctx context.Context, calls [][][]byte, o command.VisitOptio
 	return command.ForwardReply{}, fmt.Errorf("wait for the primary's reply: %w", err)
 }
 
-// send sends the calls, the last one in the last message. Each message names the revision: a primary that doesn't know the token yet would pass over SELECT.
+// send sends the commands, with the last command in a final message by itself. Every message carries the view's
+// revision, because a primary that doesn't know the session's token yet would skip the leading SELECT.
 func (v *visit) send(calls [][][]byte, o command.VisitOptions) error {
 	r, size := &atollpb.SessionRequest{More: true, MinRevision: o.MinRevision, Client: o.Client}, 0
 	for i, args := range calls {
@@ -115,7 +117,7 @@ func (v *visit) sendOne(r *atollpb.SessionRequest) error {
 	return v.stream.Send(r)
 }
 
-// Unblock is command.Visit.
+// Unblock ends the wait of the session's blocked command, as CLIENT UNBLOCK does.
 func (v *visit) Unblock(withError bool) {
 	how := atollpb.SessionUnblock_SESSION_UNBLOCK_TIMEOUT
 	if withError {
@@ -124,11 +126,11 @@ func (v *visit) Unblock(withError bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if v.stream != nil {
-		_ = v.stream.Send(&atollpb.SessionRequest{Unblock: how}) // where the stream has broken, the command ends by that
+		_ = v.stream.Send(&atollpb.SessionRequest{Unblock: how}) // If the stream is broken, that ends the command anyway.
 	}
 }
 
-// Close is command.Visit.
+// Close closes the stream, which ends the session on the primary.
 func (v *visit) Close() {
 	if v.cancel != nil {
 		v.cancel(nil)

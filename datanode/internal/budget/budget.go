@@ -1,18 +1,24 @@
-// Package budget bounds the memory that tenants make a data node hold: one budget for the node, and a share of it for each namespace.
+// Package budget bounds the memory that tenants can make a data node hold. The node has one budget, and each namespace
+// gets a share of it.
 //
-// Code that allocates memory whose size or count a client chooses charges it to the namespace's Account first, and releases it once
-// the memory is garbage. A charge never waits: it succeeds, or returns an *Error, and the command then fails without writing anything.
+// Code that allocates memory whose size or count a client chooses first charges it to the namespace's Account, and
+// releases it once the memory is garbage. A charge never waits. It either succeeds or returns an *Error, and the
+// command then fails without writing anything.
 //
-// A plain limit for the node would let one namespace take all of it. So three rules apply:
+// A single limit for the node would let one namespace take everything, so three rules apply:
 //
 //   - One namespace may hold three quarters of the budget, so that a node with a single tenant can use large values.
-//   - The last eighth is reserved for namespaces that hold at most a sixty-fourth. Several large namespaces together can't lock out small ones.
-//   - A Meter charges nothing for its first Free bytes. Ordinary commands therefore touch no shared counter, and are never refused.
+//   - The last eighth is reserved for namespaces that hold at most 1/64 of the budget, so that several large namespaces
+//     together can't lock out small ones.
+//   - A Meter charges nothing for its first Free bytes. Ordinary commands therefore touch no shared counter, and are
+//     never refused.
 //
-// Memory that stays between commands, such as cached scripts, is retained rather than charged. It counts for the budget as well, and may take
-// only a quarter of it, divided by the same rules: caches can't leave commands without memory.
+// Memory that outlives a command, such as a cached script, is retained instead of charged. It counts toward the budget
+// too, but may take only a quarter of it, which is shared by the same rules. Caches therefore can't leave commands
+// without memory.
 //
-// The buffers of connections are not charged here. Package resp bounds them by client-memory, and makes room by closing connections.
+// Connection buffers are not charged here. Package resp limits them to client-memory, and frees memory by closing
+// connections.
 package budget
 
 import (
@@ -25,7 +31,7 @@ const DefaultBytes = 1536 << 20
 
 // Error is a refused charge. Its text is a RESP error, and says nothing about other namespaces.
 type Error struct {
-	// Max is the bound that the namespace would have exceeded, in bytes; 0 if the node as a whole had no room.
+	// Max is the limit in bytes that the namespace would have exceeded, or 0 if the node's whole budget is exhausted.
 	Max int
 }
 
@@ -63,7 +69,7 @@ type Node struct {
 	all, retained pool
 }
 
-// New returns a budget of so many bytes.
+// New returns a budget of the given size.
 func New(bytes int) *Node { return &Node{all: pool{limit: bytes}, retained: pool{limit: bytes / 4}} }
 
 // NewAccount returns an empty account for a namespace. An account needs no closing, but everything charged to it must be released.
@@ -82,10 +88,10 @@ func (b *Node) Used() int {
 // Account is what one namespace holds of a node's budget. A nil Account accepts every charge.
 type Account struct {
 	node           *Node
-	used, retained int // guarded by node.mu; used includes retained
+	used, retained int // Guarded by node.mu. used includes retained.
 }
 
-// Charge takes n bytes for a command under way, or returns an *Error and takes nothing.
+// Charge takes n bytes for a running command, or returns an *Error and takes nothing.
 func (a *Account) Charge(n int) error {
 	if a == nil {
 		return nil
@@ -104,7 +110,7 @@ func (a *Account) charge(n int) error {
 	return nil
 }
 
-// Release gives back n bytes of Charge.
+// Release returns n bytes that Charge has taken.
 func (a *Account) Release(n int) {
 	if a == nil || n == 0 {
 		return
@@ -115,7 +121,8 @@ func (a *Account) Release(n int) {
 	a.node.all.used -= n
 }
 
-// Retain takes n bytes that stay between commands, or returns an *Error and takes nothing. A cache evicts entries and tries again.
+// Retain takes n bytes that outlive a command, or returns an *Error and takes nothing. After an error, a cache should
+// evict entries and retry.
 func (a *Account) Retain(n int) error {
 	if a == nil {
 		return nil
@@ -133,7 +140,7 @@ func (a *Account) Retain(n int) error {
 	return nil
 }
 
-// Drop gives back n bytes of Retain.
+// Drop returns n bytes that Retain has taken.
 func (a *Account) Drop(n int) {
 	if a == nil || n == 0 {
 		return

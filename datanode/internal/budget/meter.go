@@ -3,15 +3,15 @@ package budget
 // Free is how many bytes a Meter counts before it charges its account, and the step in which it charges.
 const Free = 64 << 10
 
-// Meter counts the memory of one holder, such as a transaction or a script, and charges it to an account in steps. It is for one goroutine.
-// The zero value has no account and accepts everything.
+// Meter counts the memory of one holder, such as a transaction or a script, and charges it to an account in steps. It
+// is not safe for concurrent use. The zero value has no account and accepts everything.
 type Meter struct {
 	account *Account
-	used    int // bytes counted
-	charged int // bytes taken from the account: they cover what is used beyond Free
+	used    int // Bytes counted so far.
+	charged int // Bytes charged to the account. They cover everything that is used beyond Free.
 }
 
-// Reset releases everything, and has the meter charge a from now on. Call it with nil when the holder is done.
+// Reset releases everything, and makes a the account for future charges. Call it with nil when the holder is done.
 func (m *Meter) Reset(a *Account) {
 	if m.charged > 0 {
 		m.account.Release(m.charged)
@@ -46,7 +46,8 @@ func (m *Meter) charge(total int) error {
 	return nil
 }
 
-// Shrink counts n bytes less. It keeps one step in reserve, so that a count which goes up and down doesn't charge each time.
+// Shrink subtracts n bytes from the count. It keeps up to one step charged, so that a count that oscillates doesn't
+// touch the account each time.
 func (m *Meter) Shrink(n int) {
 	m.used -= n
 	if spare := (m.charged - m.used) / Free * Free; spare > 0 {

@@ -14,13 +14,13 @@ import (
 // Part is a kind of file in a data node's directory.
 type Part int
 
-// The parts. Saves are hard links to the files of the live store, so a file counts once, in the first part that has it. Each part is then the space that
-// it takes beyond the parts before it.
+// The parts of the directory. Saves are hard links to the files of the live store, so each file is counted once, in the
+// first part that contains it. A part's size is thus the space that it adds to the parts before it.
 const (
-	Data       Part = iota // Pebble's files
-	Log                    // the replication log
-	LostWrites             // what was set aside before the primary's data replaced the node's
-	Saves                  // manual and automatic saves, with their log
+	Data       Part = iota // Pebble's files.
+	Log                    // The replication log.
+	LostWrites             // Data that was preserved before a full sync replaced it.
+	Saves                  // Manual and scheduled saves, with their log.
 	Other
 	parts
 )
@@ -28,21 +28,22 @@ const (
 // Bytes is the allocated space by Part.
 type Bytes [parts]uint64
 
-const blockBytes = 512 // the unit of Stat_t.Blocks
+const blockBytes = 512 // The unit of Stat_t.Blocks.
 
 // Measure walks a data node's directory. Files that are removed meanwhile are skipped.
 func Measure(ctx context.Context, dir string) (Bytes, error) {
 	type inode struct{ device, number uint64 }
 	var total Bytes
 	counted := map[inode]Part{}
-	root := dir + string(filepath.Separator) // so that WalkDir follows dir if it is a symbolic link
+	root := dir + string(filepath.Separator) // The trailing separator makes WalkDir follow dir if it is a symbolic link.
 	err := filepath.WalkDir(root, func(path string, entry fs.DirEntry, err error) error {
 		var info fs.FileInfo
 		if err == nil {
 			info, err = entry.Info()
 		}
 		switch {
-		case path != root && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)): // lost+found belongs to root
+		// Skip files that were just removed, and unreadable directories such as lost+found.
+		case path != root && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, fs.ErrPermission)):
 			return nil
 		case err != nil:
 			return err
@@ -60,7 +61,7 @@ func Measure(ctx context.Context, dir string) (Bytes, error) {
 			if first <= part {
 				return nil
 			}
-			total[first] -= min(size, total[first]) // the file may have grown since
+			total[first] -= min(size, total[first]) // The file may have grown since it was counted.
 		}
 		counted[id] = part
 		total[part] += size
