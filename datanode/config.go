@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/resp"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/mtls"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
@@ -67,6 +68,8 @@ type Config struct {
 	Packed           datatype.Limits
 	Edge             resp.Limits
 	Run              command.Limits // Limits of command execution, including ForwardWrites.
+	// TimeoutScale multiplies the timeouts of calls to other nodes. The zero value means 1.
+	TimeoutScale rpc.TimeoutScale
 
 	Log *slog.Logger
 	// Shutdown starts to stop the process. The SHUTDOWN command calls it, and is refused if it is nil.

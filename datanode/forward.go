@@ -117,7 +117,7 @@ func (n *Node) awaitReplicaView(ctx context.Context, revision uint64) (refused s
 	if v := n.views.Current(); v != nil && v.Revision() >= revision {
 		return ""
 	}
-	ctx, cancel := context.WithTimeout(ctx, viewWait)
+	ctx, cancel := context.WithTimeout(ctx, n.cfg.TimeoutScale.Of(viewWait))
 	defer cancel()
 	if _, err := n.views.Wait(ctx, revision); err != nil {
 		return "the primary has not received the newest metadata yet"

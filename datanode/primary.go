@@ -48,7 +48,7 @@ func (n *Node) primaryOf(namespace uint64) (callee, error) {
 	g := n.groupOf(v, namespace)
 	r := p.of[g.GetId()]
 	if r == nil || r.primary != g.GetPrimary() {
-		r.endSoon()
+		r.endAfter(n.cfg.TimeoutScale.Of(lateReply))
 		over, end := context.WithCancel(context.Background())
 		r = &reign{primary: g.GetPrimary(), over: over, end: end}
 		if p.of == nil {
@@ -71,10 +71,10 @@ func (n *Node) primaryOf(namespace uint64) (callee, error) {
 	return callee{atollpb.NewReplicationClient(conn), primary.GetId(), g.GetEpoch(), r.over, &r.alive}, nil
 }
 
-// endSoon cancels the calls to a former primary after its last replies have had time to arrive. t may be nil.
-func (r *reign) endSoon() {
+// endAfter cancels the calls to a former primary after its last replies have had time to arrive. t may be nil.
+func (r *reign) endAfter(d time.Duration) {
 	if r != nil {
-		time.AfterFunc(lateReply, r.end)
+		time.AfterFunc(d, r.end)
 	}
 }
 
@@ -87,7 +87,7 @@ func (n *Node) endReigns(ctx context.Context) {
 		v := n.views.Current()
 		for id, r := range p.of {
 			if v.Group(id).GetPrimary() != r.primary {
-				r.endSoon()
+				r.endAfter(n.cfg.TimeoutScale.Of(lateReply))
 				delete(p.of, id)
 			}
 		}
