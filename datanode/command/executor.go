@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/guess"
 	"github.com/tidwall/redcon"
 )
@@ -62,6 +63,9 @@ type Limits struct {
 	ApplyTimeout time.Duration
 	// HoldTimeout bounds how long a write waits for a primary that takes it; default 10 s.
 	HoldTimeout time.Duration
+	// TimeoutScale multiplies the defaults of ForwardTimeout and HoldTimeout, FAILOVER's default timeout, and the time
+	// that a forwarded command waits for this node's promotion.
+	TimeoutScale rpc.TimeoutScale
 	// NamespaceTimeout bounds a change of the namespaces; default 10 s.
 	NamespaceTimeout time.Duration
 	// SecretBytesMin is the least that a token has which NAMESPACE ADD or SET names; default 1.
@@ -102,9 +106,9 @@ func NewExecutor(c Config) *Executor {
 	l := &c.Limits
 	setDefault(&l.RunCommands, 128)
 	setDefault(&l.RunBytes, 1<<20)
-	setDefault(&l.ForwardTimeout, 5*time.Second)
+	setDefault(&l.ForwardTimeout, l.TimeoutScale.Of(5*time.Second))
 	setDefault(&l.ApplyTimeout, 5*time.Second)
-	setDefault(&l.HoldTimeout, 10*time.Second)
+	setDefault(&l.HoldTimeout, l.TimeoutScale.Of(10*time.Second))
 	setDefault(&l.NamespaceTimeout, 10*time.Second)
 	setDefault(&l.SecretBytesMin, 1)
 	setDefault(&l.ScriptTime, time.Minute)

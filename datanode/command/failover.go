@@ -1,6 +1,7 @@
 package command
 
 import (
+	"cmp"
 	"errors"
 	"net"
 	"slices"
@@ -32,6 +33,7 @@ func failover(c *Ctx) {
 		c.Fail(refusal)
 		return
 	}
+	call.Timeout = cmp.Or(call.Timeout, c.ex.limits.TimeoutScale.Of(failoverTime))
 	call.TokenID, call.Client = c.Session.grant.TokenID, c.Session.Peer.Remote
 	ctx, done := c.Session.within(c.ctx, 2*(call.Timeout+c.ex.limits.ForwardTimeout)) // also where the first metadata node stands still
 	defer done()
@@ -90,9 +92,6 @@ func parseFailover(args [][]byte) (call HandOver, address string, refusal Error)
 		return call, "", "ERR FAILOVER with force option requires both a timeout and target HOST and IP."
 	case force:
 		return call, "", "ERR FAILOVER never forces a node to lead that lacks writes: see atoll group promote --accept-loss"
-	}
-	if call.Timeout == 0 {
-		call.Timeout = failoverTime
 	}
 	return call, address, ""
 }

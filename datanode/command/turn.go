@@ -176,7 +176,7 @@ const leadWait = time.Second
 
 // leads waits, under no lock, until this node takes the writes that it is to take by its view. It reports false where that isn't to be expected.
 func (e *Executor) leads(ctx context.Context, s *Session) bool {
-	for until := e.env.Clock().Add(leadWait); ; {
+	for until := e.env.Clock().Add(e.limits.TimeoutScale.Of(leadWait)); ; {
 		viewed := e.node.Changed()
 		lease, err := e.node.Acquire(s.grant.NamespaceID)
 		if err != nil {
