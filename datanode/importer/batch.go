@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/atolldb/atoll/internal/respclient"
 )
 
 // batchKind is what a batch holds, and how it is to be executed.
@@ -234,7 +236,7 @@ func (t *Target) done() {
 // refused asks about a value or a command that the node has refused. The error is nil if it is left out.
 func (t *Target) refused(i int, text string) error {
 	if len(t.sent) == 0 || i < 0 || i >= len(t.sent[0].items) {
-		return fmt.Errorf("%w: the node refuses item %d with %q", errReply, i, text)
+		return fmt.Errorf("%w: the node refuses item %d with %q", respclient.ErrProtocol, i, text)
 	}
 	b := t.sent[0]
 	r := b.refusal(i, text)

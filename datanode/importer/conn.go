@@ -8,16 +8,16 @@ import (
 	"io"
 	"net"
 	"strconv"
+	"strings"
 	"time"
+
+	"github.com/atolldb/atoll/internal/respclient"
 )
 
 // ReplyError is an error reply: its text, code first.
 type ReplyError string
 
 func (e ReplyError) Error() string { return string(e) }
-
-// errReply is for a server that doesn't speak RESP.
-var errReply = errors.New("the server sends what is no Redis reply")
 
 // Conn speaks RESP2 with a server. It is for one goroutine that writes and one that reads.
 type Conn struct {
@@ -78,100 +78,46 @@ func (c *Conn) bound(ctx context.Context) (stop func()) {
 	return func() { end() }
 }
 
-// The most that is taken of a reply, whatever it says: sources may lie.
-const (
-	replyBulkMax  = 1 << 30
-	replyArrayMax = 1 << 24
-	replyDepthMax = 8
-)
+// replyLimits bound a reply, because a source's announced lengths can't be trusted.
+var replyLimits = respclient.Limits{BulkBytes: 1 << 30, Items: 1 << 24, Depth: 8}
 
-// Reply reads one reply: a string (simple), []byte (bulk), int64, []any, or nil. A ReplyError is returned as the error, but for one inside an array.
+// Reply reads one reply: a string (simple string), []byte (bulk string), int64, []any, or nil. An error reply is returned
+// as a ReplyError: as the error at the top level, and as an element inside an array.
 func (c *Conn) Reply() (any, error) {
-	v, err := c.reply(0)
-	if e, ok := v.(ReplyError); ok && err == nil {
+	v, err := respclient.Read(c.R, replyLimits, replyValue)
+	if e, ok := v.(ReplyError); ok {
 		return nil, e
 	}
-	return v, err
+	return v, ended(err)
 }
 
-func (c *Conn) reply(depth int) (any, error) {
-	line, err := c.Line()
-	if err != nil {
-		return nil, err
-	}
-	if line == "" || depth > replyDepthMax {
-		return nil, fmt.Errorf("%w: %.100q", errReply, line)
-	}
-	kind, rest := line[0], line[1:]
+func replyValue(kind byte, text []byte, items []any) (any, error) {
 	switch kind {
 	case '+':
-		return rest, nil
+		return string(text), nil
 	case '-':
-		return ReplyError(rest), nil
-	}
-	n, err := strconv.ParseInt(rest, 10, 64)
-	switch {
-	case err != nil:
-		return nil, fmt.Errorf("%w: %.100q", errReply, line)
-	case kind == ':':
-		return n, nil
-	case n == -1:
+		return ReplyError(text), nil
+	case ':':
+		if n, err := strconv.ParseInt(string(text), 10, 64); err == nil {
+			return n, nil
+		}
+	case '_':
 		return nil, nil
-	case kind == '$' && n >= 0 && n <= replyBulkMax:
-		return c.bulk(int(n))
-	case kind == '*' && n >= 0 && n <= replyArrayMax:
-		list := make([]any, 0, min(n, 1024))
-		for range n {
-			v, err := c.reply(depth + 1)
-			if err != nil {
-				return nil, err
-			}
-			list = append(list, v)
+	case '$':
+		return text, nil
+	case '*':
+		if items == nil {
+			items = []any{}
 		}
-		return list, nil
+		return items, nil
 	}
-	return nil, fmt.Errorf("%w: %.100q", errReply, line)
+	return nil, fmt.Errorf("%w: %c%.100q", respclient.ErrProtocol, kind, text)
 }
 
-// bulk reads a string in steps: its length may lie.
-func (c *Conn) bulk(n int) ([]byte, error) {
-	const step = 1 << 20
-	b := make([]byte, 0, min(n+2, step))
-	for left := n + 2; left > 0; {
-		now := min(left, step)
-		from := len(b)
-		b = append(b, make([]byte, now)...)
-		if _, err := io.ReadFull(c.R, b[from:]); err != nil {
-			return nil, ended(err)
-		}
-		left -= now
-	}
-	return b[:n], nil
-}
-
-// lineMax bounds a line of the protocol.
-const lineMax = 64 << 10
-
-// Line reads a line, without its end.
+// Line reads a line and returns it without its LF or CRLF.
 func (c *Conn) Line() (string, error) {
-	var line []byte
-	for {
-		part, err := c.R.ReadSlice('\n')
-		if err != nil && !errors.Is(err, bufio.ErrBufferFull) {
-			return "", ended(err)
-		}
-		if line = append(line, part...); err == nil {
-			break
-		}
-		if len(line) > lineMax {
-			return "", fmt.Errorf("%w: a line of more than %d bytes", errReply, lineMax)
-		}
-	}
-	line = line[:len(line)-1]
-	if n := len(line); n > 0 && line[n-1] == '\r' {
-		line = line[:n-1]
-	}
-	return string(line), nil
+	line, err := respclient.ReadLine(c.R)
+	return strings.TrimSuffix(strings.TrimSuffix(string(line), "\n"), "\r"), ended(err)
 }
 
 // ended says of a connection's end what it is.

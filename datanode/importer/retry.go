@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/rdb"
+	"github.com/atolldb/atoll/internal/respclient"
+	"github.com/atolldb/atoll/internal/retry"
 )
 
 // Patience is how long a server may be silent or unreachable before an import gives it up.
@@ -23,7 +25,7 @@ var ErrGaveUp = errors.New("the import gives up")
 // Permanent reports whether a retry would end with the same error.
 func Permanent(err error) bool {
 	for _, e := range []error{
-		ErrGaveUp, ErrEntry, ErrElsewhere, errReply, errRefused, errDatabase, errStream, errSpool, errSpoolFull, errAnew, errSlots, errNoShards, errCommand,
+		ErrGaveUp, ErrEntry, ErrElsewhere, respclient.ErrProtocol, errRefused, errDatabase, errStream, errSpool, errSpoolFull, errAnew, errSlots, errNoShards, errCommand,
 		rdb.ErrFormat, rdb.ErrVersion, rdb.ErrTooLarge, errors.ErrUnsupported,
 	} {
 		if errors.Is(err, e) {
@@ -95,12 +97,10 @@ func (r *Retry) Wait(ctx context.Context, err error) error {
 		r.logged = err.Error()
 		r.Log.Warn(r.Peer+" is not available, trying again", "err", err)
 	}
-	select {
-	case <-ctx.Done():
+	if !retry.Sleep(ctx, retryEvery) {
 		return context.Cause(ctx)
-	case <-time.After(retryEvery):
-		return nil
 	}
+	return nil
 }
 
 // Reset records that the server has done useful work.

@@ -1,7 +1,6 @@
 package script
 
 import (
-	"bytes"
 	"errors"
 	"fmt"
 	"strconv"
@@ -9,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/script/lua"
+	"github.com/atolldb/atoll/internal/respclient"
 )
 
 // The fields by which tables stand for other types than arrays.
@@ -24,80 +24,49 @@ var (
 	nameFormat   = lua.Constant("format")
 )
 
-// parser makes values of a reply. What it reads comes from this server, and is whole.
+// parser converts a command's reply to Lua values. The reply comes from this server, so it is complete and well-formed.
 type parser struct {
 	lua  *lua.State
 	rest []byte
 	err  error
 }
 
-// line takes what is left of the first line.
-func (p *parser) line() []byte {
-	line, rest, _ := bytes.Cut(p.rest, []byte("\r\n"))
-	p.rest = rest
-	return line
-}
-
-func (p *parser) length() int {
-	n := 0
-	for i, b := range p.rest {
-		if b == '\r' {
-			p.rest = p.rest[i+2:]
-			return n
-		}
-		if b == '-' { // -1 is the only one
-			p.line()
-			return -1
-		}
-		n = n*10 + int(b-'0')
-	}
-	return n
-}
-
-func (p *parser) text(n int) []byte {
-	text := p.rest[:n]
-	p.rest = p.rest[n+2:]
-	return text
-}
-
-// value takes one value off the rest.
+// value consumes the next value of the reply.
 func (p *parser) value() lua.Value {
-	kind := p.rest[0]
-	p.rest = p.rest[1:]
-	switch kind {
+	t, size := respclient.Next(p.rest)
+	p.rest = p.rest[size:]
+	if t.N < 0 {
+		return lua.Bool(false) // the nulls of RESP2
+	}
+	switch t.Kind {
 	case '$':
-		if n := p.length(); n >= 0 {
-			return p.lua.Bytes(p.text(n))
-		}
-		return lua.Bool(false)
+		return p.lua.Bytes(t.Text)
 	case ':':
-		n, _ := strconv.ParseInt(string(p.line()), 10, 64)
+		n, _ := strconv.ParseInt(string(t.Text), 10, 64)
 		return lua.Number(float64(n))
 	case '+':
-		return p.table(nameOK, p.lua.Bytes(p.line()))
+		return p.table(nameOK, p.lua.Bytes(t.Text))
 	case '-':
-		return p.table(nameErr, p.lua.Bytes(p.line()))
+		return p.table(nameErr, p.lua.Bytes(t.Text))
 	case '*':
-		return p.array()
+		return p.array(t.N)
 	case '%':
-		return p.table(nameMap, p.pairs(true))
+		return p.table(nameMap, p.pairs(t.N/2, true))
 	case '~':
-		return p.table(nameSet, p.pairs(false))
+		return p.table(nameSet, p.pairs(t.N, false))
 	case '#':
-		return lua.Bool(p.line()[0] == 't')
+		return lua.Bool(t.Text[0] == 't')
 	case ',':
-		f, _ := strconv.ParseFloat(string(p.line()), 64)
+		f, _ := strconv.ParseFloat(string(t.Text), 64)
 		return p.table(nameDouble, lua.Number(f))
 	case '(':
-		return p.table(nameBig, p.lua.Bytes(p.line()))
+		return p.table(nameBig, p.lua.Bytes(t.Text))
 	case '=':
-		text := p.text(p.length())
-		v := p.table(nameFormat, p.lua.Bytes(text[:3]))
-		p.keep(v.AsTable().Set(nameString, p.lua.Bytes(text[4:])))
+		v := p.table(nameFormat, p.lua.Bytes(t.Text[:3]))
+		p.keep(v.AsTable().Set(nameString, p.lua.Bytes(t.Text[4:])))
 		return p.table(nameVerbatim, v)
 	}
-	p.line() // the null of RESP3
-	return lua.Nil
+	return lua.Nil // the null of RESP3
 }
 
 func (p *parser) keep(err error) {
@@ -120,11 +89,7 @@ func (p *parser) table(name, v lua.Value) lua.Value {
 	return t.Value()
 }
 
-func (p *parser) array() lua.Value {
-	n := p.length()
-	if n < 0 {
-		return lua.Bool(false)
-	}
+func (p *parser) array(n int) lua.Value {
 	t := p.lua.NewTable(n, 0)
 	p.lua.Anchor(t.Value())
 	defer p.lua.Unanchor()
@@ -135,8 +100,7 @@ func (p *parser) array() lua.Value {
 }
 
 // pairs reads a map, or a set, whose members are the keys.
-func (p *parser) pairs(mapped bool) lua.Value {
-	n := p.length()
+func (p *parser) pairs(n int, mapped bool) lua.Value {
 	t := p.lua.NewTable(0, n)
 	p.lua.Anchor(t.Value())
 	defer p.lua.Unanchor()

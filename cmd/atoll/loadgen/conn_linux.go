@@ -7,10 +7,10 @@ import (
 	"fmt"
 	"net"
 	"os"
-	"strconv"
 	"strings"
 	"time"
 
+	"github.com/atolldb/atoll/internal/respclient"
 	"golang.org/x/sys/unix"
 )
 
@@ -81,10 +81,7 @@ func call(ctx context.Context, nc net.Conn, args ...string) (string, error) {
 	}
 	var in []byte
 	for {
-		n := 0
-		if len(in) > 0 {
-			n = replyLength(in)
-		}
+		n := respclient.Length(in, replyMax)
 		if n < 0 {
 			return "", fmt.Errorf("read a reply: unknown type %q", in[0])
 		}
@@ -137,7 +134,7 @@ func (c *conn) receive(r *Result) (bool, error) {
 	c.in = c.in[:len(c.in)+n]
 	at := 0
 	for c.waiting > 0 {
-		n := replyLength(c.in[at:])
+		n := respclient.Length(c.in[at:], replyMax)
 		if n == 0 {
 			break
 		}
@@ -157,46 +154,5 @@ func (c *conn) receive(r *Result) (bool, error) {
 	return c.waiting == 0 && c.batch > 0, nil
 }
 
-// replyMax is the most bytes or elements that a part of a reply may have.
+// replyMax bounds the bytes of a bulk string and the values of an aggregate in a reply.
 const replyMax = 1 << 30
-
-// replyLength returns the length of the first reply of b: 0 if it isn't complete, -1 if it isn't one.
-func replyLength(b []byte) int {
-	end := bytes.IndexByte(b, '\n') + 1
-	if end == 0 {
-		return 0
-	}
-	switch b[0] {
-	case '+', '-', ':', '_', '#', ',', '(':
-		return end
-	case '$', '=':
-		n, err := strconv.Atoi(string(bytes.TrimSpace(b[1:end])))
-		if err != nil || n > replyMax {
-			return -1
-		}
-		if n >= 0 {
-			end += n + 2
-		}
-		if end > len(b) {
-			return 0
-		}
-		return end
-	case '*', '~', '%':
-		n, err := strconv.Atoi(string(bytes.TrimSpace(b[1:end])))
-		if err != nil || n > replyMax {
-			return -1
-		}
-		if b[0] == '%' {
-			n *= 2
-		}
-		for range n {
-			m := replyLength(b[end:])
-			if m <= 0 {
-				return m
-			}
-			end += m
-		}
-		return end
-	}
-	return -1
-}

@@ -265,26 +265,6 @@ func TestHistogram(t *testing.T) {
 	}
 }
 
-func FuzzReplyLength(f *testing.F) {
-	for _, s := range []string{"+OK\r\n", "$3\r\nabc\r\n", "*2\r\n:1\r\n$-1\r\n", "%1\r\n+a\r\n+b\r\n", "$99999999999999999999\r\n", "*-1\r\n", "x"} {
-		f.Add([]byte(s))
-	}
-	f.Fuzz(func(t *testing.T, b []byte) {
-		n := replyLength(b)
-		if n > len(b) || n < -1 {
-			t.Fatalf("%q: %d", b, n)
-		}
-		if n > 0 && replyLength(b[:n]) != n {
-			t.Fatalf("%q: %d, and not of that alone", b, n)
-		}
-		for i := 0; n > 0 && i < n; i++ {
-			if m := replyLength(b[:i]); m > 0 {
-				t.Fatalf("%q: %d, but %d of the first %d bytes", b, n, m, i)
-			}
-		}
-	})
-}
-
 func TestDistinctValues(t *testing.T) {
 	for distinct, want := range map[bool]int{false: 1, true: 100} {
 		w, err := Named("lpush", 1, 25)
