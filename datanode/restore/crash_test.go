@@ -98,7 +98,7 @@ func TestCrashes(t *testing.T) {
 	was, is := read(s, target), read(from, source)
 
 	view := (&tenant.Change{Full: true}).View()
-	o := &job{
+	o := &restoreJob{
 		jobs:  New(Config{}),
 		store: s, view: view, ask: new(atollpb.RestoreRequest), source: source, target: &tenant.Namespace{ID: target},
 	}
@@ -178,7 +178,7 @@ func TestFullDisk(t *testing.T) {
 		})), dir))
 		write(t, s, target, 10_000, 10_100)
 		was := read(s, target)
-		o := &job{jobs: New(Config{}), store: s, view: (&tenant.Change{Full: true}).View(), source: source, target: &tenant.Namespace{ID: target}}
+		o := &restoreJob{jobs: New(Config{}), store: s, view: (&tenant.Change{Full: true}).View(), source: source, target: &tenant.Namespace{ID: target}}
 		left.Store(writes)
 		stage, err := o.copyRows(t.Context(), from)
 		if err == nil {

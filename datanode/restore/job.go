@@ -16,8 +16,8 @@ import (
 
 const noteEvery = 4 << 20 // bytes of rows
 
-// job is one restore.
-type job struct {
+// restoreJob is one restore.
+type restoreJob struct {
 	jobs  *Jobs
 	store *store.Store // of the primary
 	view  *tenant.View
@@ -30,7 +30,7 @@ type job struct {
 }
 
 // find looks for the moment and for the namespaces. An error is one of gRPC.
-func (o *job) find(ctx context.Context) error {
+func (o *restoreJob) find(ctx context.Context) error {
 	if now := o.jobs.cfg.Now(); o.at.After(now) { // here, since the newest backup is older than any such moment
 		return refusal(fmt.Errorf("%w: it is in the future: the primary's clock shows %s", replication.ErrNoPast, now.UTC().Format(time.RFC3339)))
 	}
@@ -63,7 +63,7 @@ func (o *job) find(ctx context.Context) error {
 }
 
 // use has the job take the rows from there, if the namespace was there at the moment.
-func (o *job) use(past *replication.Past) (err error) {
+func (o *restoreJob) use(past *replication.Past) (err error) {
 	if o.source, err = o.named(past.View()); err == nil {
 		o.past = past
 	}
@@ -71,7 +71,7 @@ func (o *job) use(past *replication.Past) (err error) {
 }
 
 // fetch gets the moment from a backup.
-func (o *job) fetch(ctx context.Context) error {
+func (o *restoreJob) fetch(ctx context.Context) error {
 	o.step("fetch the backup")
 	past, err := o.jobs.cfg.Download(ctx, o.at, func(done, total uint64) {
 		o.jobs.note(func(r *atollpb.RestoreResponse) { r.Done, r.Most = done, total })
@@ -87,7 +87,7 @@ func (o *job) fetch(ctx context.Context) error {
 
 // named returns the id of the namespace that is meant: the one that has the name today, if it was there at the moment, else the one that had it then. Names are
 // given again, so that one is another tenant, whose data doesn't go in the place of today's.
-func (o *job) named(then *tenant.View) (uint64, error) {
+func (o *restoreJob) named(then *tenant.View) (uint64, error) {
 	name := o.ask.GetSource()
 	if n := o.view.NamespaceByName(name); n != nil && (o.at.IsZero() || n.CreatedMS <= o.at.UnixMilli()) {
 		return n.ID, nil
@@ -103,7 +103,7 @@ func (o *job) named(then *tenant.View) (uint64, error) {
 }
 
 // run does the work, and ends the past.
-func (o *job) run(ctx context.Context) (err error) {
+func (o *restoreJob) run(ctx context.Context) (err error) {
 	if o.past == nil {
 		if err := o.fetch(ctx); err != nil {
 			return err
@@ -126,7 +126,7 @@ func (o *job) run(ctx context.Context) (err error) {
 }
 
 // take gives the target what was asked for of the rows of the moment.
-func (o *job) take(ctx context.Context, rows *store.Store) (err error) {
+func (o *restoreJob) take(ctx context.Context, rows *store.Store) (err error) {
 	defer func() { // transactions end by these panics, and no executor is here to recover them
 		switch r := recover().(type) {
 		case nil:
@@ -159,12 +159,12 @@ func (o *job) take(ctx context.Context, rows *store.Store) (err error) {
 	return o.adopt(stage, rows)
 }
 
-func (o *job) step(name string) {
+func (o *restoreJob) step(name string) {
 	o.jobs.note(func(r *atollpb.RestoreResponse) { r.Step, r.Done, r.Most = name, 0, 0 })
 }
 
 // fits refuses what the target's limits have no room for. The target keeps its own functions, and only a copy gets those of the source.
-func (o *job) fits(rows *store.Store) error {
+func (o *restoreJob) fits(rows *store.Store) error {
 	from := rows.Namespace(o.source)
 	had := from.Counters()
 	had.Bytes += o.store.Namespace(o.target.ID).FunctionBytes()
@@ -183,7 +183,7 @@ func (o *job) fits(rows *store.Store) error {
 }
 
 // copyRows copies the rows of the moment to where nobody sees them yet.
-func (o *job) copyRows(ctx context.Context, rows *store.Store) (*store.Stage, error) {
+func (o *restoreJob) copyRows(ctx context.Context, rows *store.Store) (*store.Stage, error) {
 	stage := o.store.Stage(o.target.ID, rows.Applied().Versions, o.view.Revision())
 	copied, told := uint64(0), uint64(0)
 	_, err := rows.EachRow(ctx, o.source, func(db int, row, value []byte) error {
@@ -203,7 +203,7 @@ func (o *job) copyRows(ctx context.Context, rows *store.Store) (*store.Stage, er
 }
 
 // adopt has the databases of the target change places with what was copied, in one entry.
-func (o *job) adopt(stage *store.Stage, rows *store.Store) error {
+func (o *restoreJob) adopt(stage *store.Stage, rows *store.Store) error {
 	in := o.store.Enter()
 	if in == nil {
 		return store.ErrClosed
@@ -235,7 +235,7 @@ func durabilityOf(n *tenant.Namespace) store.Durability {
 
 // copyFunctions gives a copy the functions of the moment. In the place of a namespace that is there, those of today stay: they belong to the programs that
 // call them.
-func (o *job) copyFunctions(to *store.Tx, rows *store.Store) {
+func (o *restoreJob) copyFunctions(to *store.Tx, rows *store.Store) {
 	var tx store.Tx
 	rows.Namespace(o.source).Begin(&tx, store.Run{})
 	defer tx.End()

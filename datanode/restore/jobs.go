@@ -6,10 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"sync"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/job"
 	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -42,14 +42,9 @@ const formatNeeded = 2
 
 // Jobs are a node's restores, one at a time.
 type Jobs struct {
-	cfg  Config
-	ctx  context.Context
-	stop context.CancelFunc
-	work sync.WaitGroup
-
-	mu     sync.Mutex
-	last   *atollpb.RestoreResponse // never nil; replaced, not changed
-	cancel context.CancelCauseFunc  // of the job under way
+	cfg    Config
+	runner job.Runner               // Its mutex also guards last.
+	last   *atollpb.RestoreResponse // Never nil. It is replaced, never modified.
 }
 
 // New returns the jobs of a node. Close ends them.
@@ -59,16 +54,11 @@ func New(c Config) *Jobs {
 			return c.Fetch(ctx, at, func(bytes uint64) { progress(bytes, 0) })
 		}
 	}
-	j := &Jobs{cfg: c, last: new(atollpb.RestoreResponse)}
-	j.ctx, j.stop = context.WithCancel(context.Background())
-	return j
+	return &Jobs{cfg: c, last: new(atollpb.RestoreResponse)}
 }
 
 // Close ends the job under way, and waits for that.
-func (j *Jobs) Close() {
-	j.stop()
-	j.work.Wait()
-}
+func (j *Jobs) Close() { j.runner.Close() }
 
 var errStopped = errors.New("it was stopped, as an operator asked for")
 
@@ -77,22 +67,20 @@ func (j *Jobs) Call(ctx context.Context, s *store.Store, r *atollpb.RestoreReque
 	switch r.GetOp() {
 	case atollpb.RestoreOp_RESTORE_OP_SHOW:
 	case atollpb.RestoreOp_RESTORE_OP_STOP:
-		j.mu.Lock()
-		defer j.mu.Unlock()
+		j.runner.Lock()
+		defer j.runner.Unlock()
 		if r.GetId() == "" || r.GetId() != j.last.GetId() {
 			return nil, status.Error(codes.NotFound, "this node knows of no such restore")
 		}
-		if j.cancel != nil {
-			j.cancel(errStopped)
-		}
+		j.runner.Cancel(errStopped)
 		return j.last, nil
 	case atollpb.RestoreOp_RESTORE_OP_BEGIN, atollpb.RestoreOp_RESTORE_OP_CHECK:
 		return j.begin(ctx, s, r)
 	default:
 		return nil, status.Error(codes.InvalidArgument, "op is unknown")
 	}
-	j.mu.Lock()
-	defer j.mu.Unlock()
+	j.runner.Lock()
+	defer j.runner.Unlock()
 	return j.last, nil
 }
 
@@ -105,15 +93,15 @@ func (j *Jobs) begin(ctx context.Context, s *store.Store, r *atollpb.RestoreRequ
 	if view.Format() < formatNeeded {
 		return nil, status.Error(codes.FailedPrecondition, "nodes of an earlier release are in the cluster: upgrade them first")
 	}
-	j.mu.Lock()
-	defer j.mu.Unlock()
-	switch {
-	case j.ctx.Err() != nil:
+	j.runner.Lock()
+	defer j.runner.Unlock()
+	switch err := j.runner.Ready(); {
+	case errors.Is(err, job.ErrClosed):
 		return nil, status.Error(codes.Unavailable, "the node stops")
-	case j.cancel != nil:
+	case err != nil:
 		return nil, status.Errorf(codes.Aborted, "another restore is under way, of %s: there is one at a time", j.last.GetSource())
 	}
-	o := &job{jobs: j, store: s, view: view, ask: r}
+	o := &restoreJob{jobs: j, store: s, view: view, ask: r}
 	if r.GetAtMs() != 0 {
 		o.at = time.UnixMilli(r.GetAtMs())
 	}
@@ -130,20 +118,19 @@ func (j *Jobs) begin(ctx context.Context, s *store.Store, r *atollpb.RestoreRequ
 		Id: rand.Text(), State: atollpb.RestoreState_RESTORE_STATE_RUNNING, Source: r.GetSource(), TargetId: r.GetTargetId(), AtMs: r.GetAtMs(),
 		Only: r.GetOnly(), Step: "begin", BeganMs: j.cfg.Now().UnixMilli(),
 	}
-	work, cancel := context.WithCancelCause(j.ctx)
-	j.cancel = cancel
 	j.cfg.Logger.Info("restore began", "id", j.last.GetId(), "namespace", r.GetSource(), "at", o.at.UTC(), "into_id", r.GetTargetId(), "only", r.GetOnly(), "token_id", r.GetTokenId())
-	j.work.Go(func() {
-		defer cancel(nil)
-		j.end(o.run(work))
-	})
+	j.runner.Start(o.run, j.end)
 	return j.last, nil
 }
 
 // note changes what is told of the job.
 func (j *Jobs) note(f func(r *atollpb.RestoreResponse)) {
-	j.mu.Lock()
-	defer j.mu.Unlock()
+	j.runner.Lock()
+	defer j.runner.Unlock()
+	j.noteLocked(f)
+}
+
+func (j *Jobs) noteLocked(f func(r *atollpb.RestoreResponse)) {
 	was := j.last
 	j.last = &atollpb.RestoreResponse{
 		Id: was.GetId(), State: was.GetState(), Source: was.GetSource(), TargetId: was.GetTargetId(), AtMs: was.GetAtMs(), Only: was.GetOnly(), Step: was.GetStep(),
@@ -152,9 +139,9 @@ func (j *Jobs) note(f func(r *atollpb.RestoreResponse)) {
 	f(j.last)
 }
 
+// end records the result of the job. The runner calls it with the mutex held.
 func (j *Jobs) end(err error) {
-	j.note(func(r *atollpb.RestoreResponse) {
-		j.cancel = nil // under the same lock, so that whoever sees the end may begin the next restore
+	j.noteLocked(func(r *atollpb.RestoreResponse) {
 		r.EndedMs = j.cfg.Now().UnixMilli()
 		took := time.Duration(r.EndedMs-r.GetBeganMs()) * time.Millisecond
 		if r.State = atollpb.RestoreState_RESTORE_STATE_DONE; err == nil {

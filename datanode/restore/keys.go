@@ -23,7 +23,7 @@ const (
 
 // writeKeys writes the keys that match the pattern over those of today. Keys that weren't there then stay. Its progress counts the keys that it
 // scans: those that begin with the pattern's literal prefix.
-func (o *job) writeKeys(ctx context.Context, rows *store.Store) error {
+func (o *restoreJob) writeKeys(ctx context.Context, rows *store.Store) error {
 	n, pattern := rows.Namespace(o.source), []byte(o.ask.GetOnly())
 	prefix, _ := datatype.GlobPrefix(pattern)
 	total, err := countKeys(ctx, n, prefix)
@@ -93,7 +93,7 @@ func keysFrom(n *store.Namespace, db int, bounds store.KeyBounds) (list [][]byte
 
 // writeKey writes a key unless it has expired meanwhile, or counts it as refused where a limit is in its way. Any other refusal, as by a switchover or a
 // full disk, is an error: the keys that follow would fare no better.
-func (o *job) writeKey(ctx context.Context, n *store.Namespace, db int, key []byte) error {
+func (o *restoreJob) writeKey(ctx context.Context, n *store.Namespace, db int, key []byte) error {
 	var tx store.Tx
 	n.Begin(&tx, store.Run{})
 	defer tx.End()
@@ -117,7 +117,7 @@ func (o *job) writeKey(ctx context.Context, n *store.Namespace, db int, key []by
 }
 
 // put writes a key over today's, or says why not.
-func (o *job) put(ctx context.Context, from datatype.Space, key []byte, row *store.Row) (refused string) {
+func (o *restoreJob) put(ctx context.Context, from datatype.Space, key []byte, row *store.Row) (refused string) {
 	switch size := max(int64(row.Bytes), datatype.StringLen(row)); {
 	case size > store.MaxAheadBytes:
 		return fmt.Sprintf("%s: the value has %d bytes, and the bound is %d; restore the whole namespace into a new one", tooLarge, size, store.MaxAheadBytes)

@@ -20,7 +20,7 @@ import (
 )
 
 // keysJob returns a job for all keys one by one, whose third write is refused with a text.
-func keysJob(refused string) *job {
+func keysJob(refused string) *restoreJob {
 	writes := 0
 	jobs := New(Config{Now: time.Now, Logger: slog.New(slog.DiscardHandler), Write: func(context.Context, *atollpb.LostValue) (atollpb.PutBackResult, string) {
 		if writes++; writes == 3 {
@@ -29,7 +29,7 @@ func keysJob(refused string) *job {
 		return atollpb.PutBackResult_PUT_BACK_RESULT_DONE, ""
 	}})
 	jobs.last.Only = "*"
-	return &job{jobs: jobs, ask: &atollpb.RestoreRequest{Only: "*"}, source: source, target: &tenant.Namespace{ID: target}}
+	return &restoreJob{jobs: jobs, ask: &atollpb.RestoreRequest{Only: "*"}, source: source, target: &tenant.Namespace{ID: target}}
 }
 
 // A key that a limit refuses is counted. Where the node takes no writes any more, the restore has failed.

@@ -45,7 +45,7 @@ func TestRestoreAsksTheLimits(t *testing.T) {
 		{true, 0, keys + present + past - 1, " bytes"},
 	} {
 		limits := &tenant.Limits{Keys: tenant.Limit{Hard: tt.keys}, Bytes: tenant.Limit{Hard: tt.bytes}}
-		o := &job{store: to, ask: &atollpb.RestoreRequest{Copy: tt.copies}, source: source, target: &tenant.Namespace{ID: target, Limits: limits}}
+		o := &restoreJob{store: to, ask: &atollpb.RestoreRequest{Copy: tt.copies}, source: source, target: &tenant.Namespace{ID: target, Limits: limits}}
 		if err := o.fits(from); (err == nil) != (tt.refused == "") || err != nil && !strings.Contains(err.Error(), tt.refused) {
 			t.Errorf("%+v: %v", tt, err)
 		}
