@@ -11,6 +11,8 @@ import (
 	"regexp"
 	"strings"
 	"time"
+
+	"github.com/atolldb/atoll/internal/retry"
 )
 
 // A place belongs to the cluster whose id is in ownerObject. The object also proves that the right volume is mounted, so only Claim writes it.
@@ -132,9 +134,7 @@ func (r *Repo) Claim(ctx context.Context, clusterID string) error {
 		if !errors.Is(err, errContended) || i == claimAttempts {
 			return err
 		}
-		select {
-		case <-time.After(mathrand.N(time.Duration(i) * 100 * time.Millisecond)):
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, mathrand.N(time.Duration(i)*100*time.Millisecond)) {
 			return err
 		}
 	}

@@ -12,6 +12,9 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/atolldb/atoll/internal/retry"
+	"golang.org/x/time/rate"
 )
 
 // Repo is a storage with all that makes and reads backups there.
@@ -27,7 +30,9 @@ type Repo struct {
 	// Incarnations are those of the cluster's data nodes. They prove to Tidy that a backup with an earlier key is the cluster's.
 	Incarnations []string
 
-	pace pace
+	limiterOnce sync.Once
+	limiter     *rate.Limiter // Enforces Rate across all transfers. See throttle.
+
 	// The rest belongs to Run and Tidy, which one goroutine calls.
 	sums    map[string]fileSum // of the files of the last save, by their names in it
 	last    string             // name of the backup that Run made last
@@ -59,18 +64,12 @@ func isDamaged(err error) bool {
 
 // try does something with the storage until it succeeds, or seems not to. f calls moved whenever it gets on.
 func (r *Repo) try(ctx context.Context, f func(ctx context.Context, moved func()) error) error {
-	pause := r.Pause
+	backoff := retry.Backoff{Min: r.Pause, Max: r.Pause << attempts}
 	for i := 1; ; i++ {
 		err := r.once(ctx, f)
-		if err == nil || i == attempts || ctx.Err() != nil || lasts(err) {
+		if err == nil || i == attempts || ctx.Err() != nil || lasts(err) || !backoff.Wait(ctx) {
 			return err
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
-			return err
-		}
-		pause *= 2
 	}
 }
 
@@ -238,24 +237,16 @@ func (f *failing) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// pace is when the next bytes may move.
-type pace struct {
-	mu   sync.Mutex
-	next time.Time
-}
-
-// took counts bytes, and returns how long to wait before the next ones.
-func (p *pace) took(n int, rate int64) time.Duration {
-	if rate <= 0 {
+// throttle counts n transferred bytes, at most paceStep, and returns how long to wait before the next ones.
+func (r *Repo) throttle(n int) time.Duration {
+	if r.Rate <= 0 {
 		return 0
 	}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if now := time.Now(); p.next.Before(now) {
-		p.next = now
-	}
-	p.next = p.next.Add(time.Duration(float64(n) / float64(rate) * float64(time.Second)))
-	return time.Until(p.next)
+	r.limiterOnce.Do(func() {
+		r.limiter = rate.NewLimiter(rate.Limit(r.Rate), paceStep)
+		r.limiter.AllowN(time.Now(), paceStep) // start without a burst
+	})
+	return r.limiter.ReserveN(time.Now(), n).Delay()
 }
 
 // pacedReader reads no faster than the repo's rate, and remembers an error that isn't the end.
@@ -280,16 +271,14 @@ func (p *pacedReader) Read(b []byte) (int, error) {
 	}
 	p.n.Add(int64(n))
 	p.moved()
-	for d := p.repo.pace.took(n, p.repo.Rate); d > 0; {
+	for d := p.repo.throttle(n); d > 0; {
 		step := min(d, time.Second)
 		d -= step
-		select {
-		case <-time.After(step):
-			p.moved()
-		case <-p.ctx.Done():
+		if !retry.Sleep(p.ctx, step) {
 			p.err = p.ctx.Err()
 			return n, p.err
 		}
+		p.moved()
 	}
 	return n, err
 }

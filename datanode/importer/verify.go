@@ -10,6 +10,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/atolldb/atoll/internal/retry"
 )
 
 // Difference is a key or a function library that isn't the same at the source and in a namespace.
@@ -245,10 +247,8 @@ func (c *comparison) walk(side *inspector, check check) error {
 // confirm checks keys again, and tells of those that differ every time.
 func (c *comparison) confirm(suspects map[string]string, check check) error {
 	for try := 0; try < verifyAgain && len(suspects) > 0; try++ {
-		select {
-		case <-c.ctx.Done():
+		if !retry.Sleep(c.ctx, time.Second) {
 			return context.Cause(c.ctx)
-		case <-time.After(time.Second):
 		}
 		still := make(map[string]string)
 		for keys := range slices.Chunk(slices.Collect(maps.Keys(suspects)), verifyKeys) {

@@ -8,13 +8,13 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/mtls"
 	"github.com/atolldb/atoll/rpc/outage"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 const (
@@ -39,15 +39,16 @@ type Renewer struct {
 // Run looks after the certificate until ctx ends.
 func (r *Renewer) Run(ctx context.Context) {
 	var failing outage.Teller
-	for retry := renewFirst; ; {
+	backoff := retry.Backoff{Min: renewFirst, Max: renewRetry}
+	for {
 		pause, seen := renewEvery, r.authorities()
 		if err := r.renewOnce(ctx); err != nil && ctx.Err() == nil {
-			pause, retry = retry, min(2*retry, renewRetry)
+			pause = backoff.Next()
 			if tell, times := failing.Failed(time.Now(), err.Error()); tell {
 				r.Log.Warn("can't renew this node's certificate: it tries again", "until", r.Certificate.NotAfter().UTC(), "err", err, "times", times)
 			}
 		} else {
-			retry = renewFirst
+			backoff.Reset()
 		}
 		if !r.awaitAuthorities(ctx, seen, pause) {
 			return

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -34,20 +35,20 @@ type FlushReporter struct {
 
 // Run tells of flushes until ctx ends.
 func (f *FlushReporter) Run(ctx context.Context) {
-	for window := f.Window; ; {
-		quiet := time.NewTimer(window)
+	window := retry.Backoff{Min: f.Window, Max: max(f.Window, flushWindowMax)}
+	for {
+		quiet := time.NewTimer(window.Peek())
 		select {
 		case <-ctx.Done():
 		case <-quiet.C:
-			window = f.Window
+			window.Reset()
 			continue
 		case <-f.Flushes.Flushed():
 		}
 		quiet.Stop()
-		if !pause(ctx, window) {
+		if !window.Wait(ctx) {
 			return
 		}
-		window = min(2*window, flushWindowMax)
 		if v := f.Views.Current(); v == nil || v.Format() < 2 { // the metadata service couldn't note it: it is told with the next one
 			continue
 		}
@@ -72,21 +73,9 @@ func (f *FlushReporter) tell(ctx context.Context, list []*atollpb.Flushes) bool 
 		if err == nil || !maybe && Refused(err) {
 			break
 		}
-		if !pause(ctx, f.Window) {
+		if !retry.Sleep(ctx, f.Window) {
 			return false
 		}
 	}
 	return true
-}
-
-// pause waits; false says that the context has ended.
-func pause(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
-	}
 }

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -51,7 +52,8 @@ func (r *Registration) Join(ctx context.Context) (reply *atollpb.JoinResponse, e
 func (r *Registration) Arrive(ctx context.Context, impatient bool) (*atollpb.JoinResponse, error) {
 	began, warned, reason := time.Now(), false, ""
 	var inUse time.Time // since when its id is
-	for pause := 20 * time.Millisecond; ; pause = min(2*pause, joinRetryMax) {
+	backoff := retry.Backoff{Min: 20 * time.Millisecond, Max: joinRetryMax}
+	for {
 		reply, err := r.Join(ctx)
 		taken := status.Code(err) == codes.AlreadyExists
 		if !taken {
@@ -77,18 +79,16 @@ func (r *Registration) Arrive(ctx context.Context, impatient bool) (*atollpb.Joi
 				reason = why.Error()
 				r.Log.Error("the data node is refused, and serves nothing; the metadata node goes on", "err", why)
 			}
-			pause = joinRetryMax
+			backoff.Min = joinRetryMax
 		case impatient && !taken && time.Since(began) > joinPatience:
 			return nil, nil
 		}
-		if pause == joinRetryMax && !warned {
+		if backoff.Peek() == joinRetryMax && !warned {
 			r.Log.Warn("can't join the cluster yet", "err", err)
 			warned = true
 		}
-		select {
-		case <-ctx.Done():
+		if !backoff.Wait(ctx) {
 			return nil, nil
-		case <-time.After(pause):
 		}
 	}
 }

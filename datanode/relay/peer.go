@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -95,7 +96,8 @@ func (p *peer) take(now time.Time) (batch []*atollpb.PublishedMessage) {
 // run opens a stream whenever something waits and there is none.
 func (p *peer) run(ctx context.Context) {
 	defer p.stop()
-	for pause := pauseMax / 16; ; pause = min(2*pause, pauseMax) {
+	backoff := retry.Backoff{Min: pauseMax / 16, Max: pauseMax}
+	for {
 		select {
 		case <-p.ready:
 			p.ring() // for the stream
@@ -109,11 +111,9 @@ func (p *peer) run(ctx context.Context) {
 		p.relay.cfg.Log.Debug("a stream of published messages has ended", "node_id", p.id, "err", err)
 		p.prune(time.Now())
 		if sent > 0 {
-			pause = pauseMax / 16
+			backoff.Reset()
 		}
-		select {
-		case <-time.After(pause):
-		case <-ctx.Done():
+		if !backoff.Wait(ctx) {
 			return
 		}
 	}

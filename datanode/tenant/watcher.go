@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/outage"
@@ -43,7 +44,7 @@ type Watcher struct {
 // Run follows one metadata node after another until ctx ends, which is no error: one that has lost the others would go on
 // serving its old state for ever. It returns an error when a view can't be stored.
 func (w *Watcher) Run(ctx context.Context) error {
-	backoff := watchBackoffMin
+	backoff := retry.Backoff{Min: watchBackoffMin, Max: watchBackoffMax}
 	var ended outage.Teller
 	for next := 0; ctx.Err() == nil; next++ {
 		addresses := w.addresses()
@@ -59,16 +60,17 @@ func (w *Watcher) Run(ctx context.Context) error {
 			return fmt.Errorf("watch metadata: %w", err)
 		}
 		if progress {
-			backoff = watchBackoffMin
+			backoff.Reset()
 		}
+		delay := backoff.Peek()
 		if tell, times := ended.Failed(time.Now(), fmt.Sprint(err)); tell {
-			w.Log.Info("view stream ended", "addr", address, "err", err, "times", times, "retry_in", backoff)
+			w.Log.Info("view stream ended", "addr", address, "err", err, "times", times, "retry_in", delay)
 		}
-		if !pause(ctx, backoff/2+rand.N(backoff)) {
+		if !retry.Sleep(ctx, delay/2+rand.N(delay)) {
 			return nil
 		}
 		if !progress {
-			backoff = min(2*backoff, watchBackoffMax)
+			backoff.Next()
 		}
 	}
 	return nil
@@ -185,17 +187,5 @@ func (w *Watcher) install(frames <-chan *atollpb.ViewFrame, failed <-chan error)
 			w.Views.confirm()
 		}
 		silence.Reset(watchSilenceMax)
-	}
-}
-
-// pause waits, and reports whether ctx goes on.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/internal/retry"
 )
 
 // Link is a connection to a source that is opened when needed, and opened again after a temporary error. It is for one goroutine.
@@ -89,10 +90,8 @@ func noCommand(err error) bool {
 
 // Wait returns after d, or with the context's cause.
 func Wait(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
+	if !retry.Sleep(ctx, d) {
 		return context.Cause(ctx)
-	case <-time.After(d):
-		return nil
 	}
+	return nil
 }
