@@ -17,6 +17,7 @@ import (
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/metadata/control"
 	"github.com/atolldb/atoll/metadata/watch"
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/mtls"
 )
@@ -38,6 +39,8 @@ type Config struct {
 	DeleteGrace    time.Duration // for which a deleted namespace can be undeleted; 0: not at all
 	SecretBytesMin int           // of a secret that a caller of the API chooses; 0: adminapi.SecretBytesMin
 	Log            *slog.Logger
+	// TimeoutScale multiplies the election timeouts, and how long the leader waits for data nodes.
+	TimeoutScale rpc.TimeoutScale
 
 	// Identity is that of the process, whose roles are Roles; nil: the cluster port is plain text, and nobody
 	// can be invited.
@@ -68,7 +71,7 @@ type Node struct {
 func Open(_ context.Context, c Config) (*Node, error) {
 	config := consensus.Config{
 		Dir: c.Dir, NodeID: c.NodeID, ClusterAddr: c.ClusterAddr, HTTPAddr: c.HTTPAddr, Listener: c.RaftListener,
-		Join: c.Join, AdminTokenFile: c.AdminTokenFile, Log: c.Log,
+		Join: c.Join, AdminTokenFile: c.AdminTokenFile, Log: c.Log, TimeoutScale: c.TimeoutScale,
 	}
 	if c.Identity != nil {
 		config.DialRaft, config.DialOptions = c.Identity.DialRaft, c.Identity.DialOptions()
@@ -85,8 +88,10 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	}
 	n := &Node{
 		config: c, consensus: raft,
-		control: control.New(control.Config{Node: raft, Log: c.Log, PromotionMax: c.promotion, DialOptions: config.DialOptions}),
-		watch:   watch.New(raft, c.Log), metrics: admin.NewMetrics(), refusals: newRefusals(), proofs: newProofs(),
+		control: control.New(control.Config{
+			Node: raft, Log: c.Log, PromotionMax: c.promotion, TimeoutScale: c.TimeoutScale, DialOptions: config.DialOptions,
+		}),
+		watch: watch.New(raft, c.Log), metrics: admin.NewMetrics(), refusals: newRefusals(), proofs: newProofs(),
 	}
 	handler, err := admin.New(admin.Config{
 		Consensus: raft, Control: n.control, HTTPAddr: c.HTTPAddr, Version: c.Version, Now: time.Now, Log: c.Log,

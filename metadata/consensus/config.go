@@ -10,6 +10,8 @@ import (
 
 	"github.com/hashicorp/raft"
 	"google.golang.org/grpc"
+
+	"github.com/atolldb/atoll/rpc"
 )
 
 // The errors of Propose, Read and AddVoter, beside *raftfsm.Error.
@@ -58,6 +60,8 @@ type Config struct {
 	StallMax time.Duration
 	// Timing overrides the choice by the number of voters.
 	Timing *Timing
+	// TimeoutScale multiplies the election timeouts and the leader's lease, unless Timing is set.
+	TimeoutScale rpc.TimeoutScale
 	// SnapshotThreshold is the number of log entries between snapshots; 0 is 16,384.
 	SnapshotThreshold uint64
 	// TrailingLogs is the number of log entries kept behind a snapshot; 0 is 8,192.
@@ -85,6 +89,11 @@ func clusterTiming() Timing {
 }
 func grownTiming() Timing {
 	return Timing{600 * time.Millisecond, 600 * time.Millisecond, 250 * time.Millisecond, 10 * time.Millisecond}
+}
+
+// scaled returns the timing with its timeouts scaled. Commit is an interval, not a timeout, and stays.
+func (t Timing) scaled(s rpc.TimeoutScale) Timing {
+	return Timing{s.Of(t.Heartbeat), s.Of(t.Election), s.Of(t.Lease), t.Commit}
 }
 
 const (

@@ -88,9 +88,9 @@ func (n *Node) timing() Timing {
 	case n.config.Timing != nil:
 		return *n.config.Timing
 	case n.identity.Voters > 1 || n.identity.Joined:
-		return clusterTiming()
+		return clusterTiming().scaled(n.config.TimeoutScale)
 	}
-	return fastTiming()
+	return fastTiming().scaled(n.config.TimeoutScale)
 }
 
 func (n *Node) start() error {
@@ -142,8 +142,7 @@ func (n *Node) start() error {
 	if err := storeTerm(stable); err != nil {
 		return err
 	}
-	n.raft, err = raft.NewRaft(rc, n.adaptor, n.logs, stable, namedSnapshots{snapshots}, n.transport)
-	if err != nil {
+	if err := n.startRaft(rc, stable, namedSnapshots{snapshots}); err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
 	store.serves.Store(true)
@@ -169,6 +168,23 @@ func (n *Node) start() error {
 	n.wg.Go(n.holdRoom)
 	n.wg.Go(n.watchPlace)
 	return nil
+}
+
+// startRaft starts Raft. With scaled timeouts, the only voter of a cluster stands for election at once: there is no
+// leader to wait for, and each start would otherwise take seconds.
+func (n *Node) startRaft(rc *raft.Config, stable raft.StableStore, snapshots raft.SnapshotStore) (err error) {
+	electNow := n.config.TimeoutScale > 1 && n.identity.Voters <= 1 && !n.identity.Joined
+	first := *rc
+	if electNow { // Raft checks for a leader whenever its heartbeat timeout is lowered.
+		first.HeartbeatTimeout++
+		first.ElectionTimeout++
+	}
+	if n.raft, err = raft.NewRaft(&first, n.adaptor, n.logs, stable, snapshots, n.transport); err != nil || !electNow {
+		return err
+	}
+	usual := n.raft.ReloadableConfig()
+	usual.HeartbeatTimeout, usual.ElectionTimeout = rc.HeartbeatTimeout, rc.ElectionTimeout
+	return n.raft.ReloadConfig(usual)
 }
 
 // storeTerm stores the term that is stored already, as Raft does at its start: Raft ends the process where it can't.

@@ -591,3 +591,17 @@ func TestFormatThatIsNotRaised(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// With scaled timeouts the only voter must not wait for them at its start, which would take hours here.
+func TestOnlyVoterLeadsAtOnce(t *testing.T) {
+	dir := t.TempDir()
+	for range 2 {
+		c := testConfig(t, dir)
+		c.TimeoutScale = 100_000
+		r := run(t, c)
+		r.ready()
+		if err := r.stop(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

@@ -178,8 +178,9 @@ func (n *Node) noteVoters() error {
 	if voters == 0 {
 		return nil
 	}
-	if voters > 1 && n.config.Timing == nil && n.raft.ReloadableConfig().HeartbeatTimeout == fastTiming().Heartbeat {
-		rc, grown := n.raft.ReloadableConfig(), grownTiming()
+	rc, scale := n.raft.ReloadableConfig(), n.config.TimeoutScale
+	if voters > 1 && n.config.Timing == nil && rc.HeartbeatTimeout == fastTiming().scaled(scale).Heartbeat {
+		grown := grownTiming().scaled(scale)
 		rc.HeartbeatTimeout, rc.ElectionTimeout = grown.Heartbeat, grown.Election
 		if err := n.raft.ReloadConfig(rc); err != nil {
 			return fmt.Errorf("change raft timeouts: %w", err)

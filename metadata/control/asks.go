@@ -54,7 +54,7 @@ func (c *Controller) HandleLease(ctx context.Context, r *atollpb.LeaseRequest) (
 		return leader.Lease(ctx, r)
 	}
 	err = c.confirmed.ask(func() error {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), confirmWait)
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.config.TimeoutScale.Of(confirmWait))
 		defer cancel()
 		return c.node.Confirm(ctx, term)
 	})

@@ -10,10 +10,9 @@ import (
 )
 
 const (
-	attendSilence = LiveMax // a process that has said nothing for so long is silent
-	redialMin     = 25 * time.Millisecond
-	redialMax     = time.Second
-	lookWait      = 300 * time.Millisecond // to find out whether a process is gone
+	redialMin = 25 * time.Millisecond
+	redialMax = time.Second
+	lookWait  = 300 * time.Millisecond // to find out whether a process is gone
 )
 
 // attended is what the leader knows of a node's process.
@@ -84,7 +83,7 @@ func (k *keeper) visit(ctx context.Context, id string) (answered bool) {
 	k.mu.Unlock()
 	l, err := k.reach.to(k.state().Node(id).GetClusterAddr())
 	if err == nil {
-		err = l.attend(ctx, &atollpb.AttendRequest{ClusterId: k.cluster, ToNodeId: id, GroupId: k.id}, attendSilence, func(said *atollpb.AttendResponse) {
+		err = l.attend(ctx, &atollpb.AttendRequest{ClusterId: k.cluster, ToNodeId: id, GroupId: k.id}, k.scale.Of(LiveMax), func(said *atollpb.AttendResponse) {
 			answered = true
 			k.told(id, l, said)
 		})

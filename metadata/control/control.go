@@ -19,6 +19,7 @@ import (
 
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -41,6 +42,8 @@ type Config struct {
 	Log  *slog.Logger
 	// PromotionMax overrides the constant; 0 keeps it.
 	PromotionMax time.Duration
+	// TimeoutScale multiplies LiveMax, and how long the leader waits for a node's answer.
+	TimeoutScale rpc.TimeoutScale
 	// DialOptions are those of connections to data nodes.
 	DialOptions []grpc.DialOption
 }
@@ -103,6 +106,8 @@ func New(config Config) *Controller {
 		confirmed: newRounds(), tally: tally{counts: map[Cause]int{}},
 	}
 }
+
+func (c *Controller) liveMax() time.Duration { return c.config.TimeoutScale.Of(LiveMax) }
 
 // lead returns the term in which this node leads, with the soft state of that term. It takes mu.
 func (c *Controller) lead() (uint64, bool) {
@@ -189,7 +194,7 @@ func (c *Controller) reportsWith(ctx context.Context, r *atollpb.ReportsRequest)
 	var reports []Report
 	for _, e := range response.Entries {
 		age := time.Duration(e.AgeMs) * time.Millisecond
-		reports = append(reports, Report{e.Report, age, age <= LiveMax})
+		reports = append(reports, Report{e.Report, age, age <= c.liveMax()})
 	}
 	return reports, nil
 }
@@ -212,7 +217,7 @@ func (c *Controller) here(r *atollpb.ReportsRequest) []Report {
 		if last.uses != nil {
 			report = last.uses.with(report, state, r)
 		}
-		reports = append(reports, Report{report, age, age <= LiveMax})
+		reports = append(reports, Report{report, age, age <= c.liveMax()})
 	}
 	return reports
 }
@@ -306,7 +311,7 @@ func (c *Controller) Promote(ctx context.Context, target string, acceptLoss bool
 	}
 	group := state.GroupOf(target)
 	if state.Node(target) != nil && group.GetPrimary() != target && !repeated(state, o) {
-		if err := promotable(group, reports, target, acceptLoss); err != nil {
+		if err := promotable(group, reports, target, acceptLoss, c.liveMax()); err != nil {
 			return raftfsm.Result{}, err
 		}
 	}
@@ -324,7 +329,7 @@ func repeated(state *raftfsm.State, o consensus.ProposeOptions) bool {
 }
 
 // promotable checks what only reports can say; the state machine checks the rest.
-func promotable(group *atollpb.Group, reports []Report, target string, acceptLoss bool) error {
+func promotable(group *atollpb.Group, reports []Report, target string, acceptLoss bool, liveMax time.Duration) error {
 	refuse := func(format string, args ...any) error {
 		return &raftfsm.Error{Code: raftfsm.CodePrecondition, Field: "node", Message: fmt.Sprintf(format, args...)}
 	}
@@ -339,7 +344,7 @@ func promotable(group *atollpb.Group, reports []Report, target string, acceptLos
 	better := ahead(group, reports, t)
 	switch {
 	case !t.Live:
-		return refuse("node %q has not reported within %v: it can't be promoted", target, LiveMax)
+		return refuse("node %q has not reported within %v: it can't be promoted", target, liveMax)
 	case acceptLoss && t.Written.GetEpoch() > group.Epoch: // the metadata was restored from a backup of before it was the primary
 		return nil
 	case t.State != atollpb.NodeState_NODE_STATE_SERVING:
@@ -351,7 +356,7 @@ func promotable(group *atollpb.Group, reports []Report, target string, acceptLos
 	case t.Syncing && better != "":
 		return refuse("node %q is taking a full sync, and what it shows is old: node %q has more", target, better)
 	case !acceptLoss && !find(group.Primary).Live && !replaceable(group, target):
-		return refuse("the primary, node %q, has not reported within %v: promoting without it may lose acknowledged writes, which takes atoll group promote --accept-loss", group.Primary, LiveMax)
+		return refuse("the primary, node %q, has not reported within %v: promoting without it may lose acknowledged writes, which takes atoll group promote --accept-loss", group.Primary, liveMax)
 	}
 	return nil
 }

@@ -73,7 +73,7 @@ func (k *keeper) failOver(ctx context.Context, r group.Record, cause Cause, reas
 		return true
 	}
 	if !k.hasPromised(r.Primary) { // without a promise after which it was gone nobody could be chosen
-		look, end := context.WithTimeout(ctx, lookWait)
+		look, end := context.WithTimeout(ctx, k.scale.Of(lookWait))
 		k.visit(look, r.Primary.Node)
 		end()
 		if k.decide(ctx, r.Epoch, "") {
@@ -87,7 +87,7 @@ func (k *keeper) failOver(ctx context.Context, r group.Record, cause Cause, reas
 // promises asks the members of the in-sync set, and the primary, all at once. Any of them would do, and the one with most is best: once one has promised the
 // others have lateWait. Those of earlier attempts needn't be asked again.
 func (k *keeper) promises(ctx context.Context, r group.Record) {
-	ctx, cancel := context.WithTimeout(ctx, promiseWait)
+	ctx, cancel := context.WithTimeout(ctx, k.scale.Of(promiseWait))
 	defer cancel()
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -105,7 +105,7 @@ func (k *keeper) promises(ctx context.Context, r group.Record) {
 				k.log.Debug("no promise", "node_id", id, "epoch", r.Epoch, "err", err)
 				return
 			}
-			time.AfterFunc(lateWait, cancel)
+			time.AfterFunc(k.scale.Of(lateWait), cancel)
 		})
 	}
 }

@@ -48,7 +48,7 @@ func (c *Controller) Behind(ctx context.Context) ([]Behind, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, tellWait)
+	ctx, cancel := context.WithTimeout(ctx, c.config.TimeoutScale.Of(tellWait))
 	defer cancel()
 	id, _, _ := c.node.Leader()
 	r, err := leader.ReadIndex(ctx, &atollpb.ReadIndexRequest{ClusterId: c.node.ClusterID(), VoterId: c.node.NodeID(), FormatVersion: rpc.FormatNewest})
@@ -102,7 +102,7 @@ func (c *Controller) behind(state *raftfsm.State) (list []Behind) {
 	c.mu.Lock()
 	for _, id := range slices.Sorted(maps.Keys(voters)) {
 		t := c.formats[id]
-		if time.Since(t.at) > LiveMax {
+		if time.Since(t.at) > c.liveMax() {
 			t.format = 0
 		}
 		add(id, atollpb.NodeRole_NODE_ROLE_META, t.format)

@@ -64,7 +64,7 @@ func (c *Controller) keepIn(ctx context.Context, term uint64) {
 func (c *Controller) newKeeper(term uint64, id uint32) *keeper {
 	k := &keeper{
 		id: id, cluster: c.node.ClusterID(), log: c.log.With("group", id), reach: newReach(c.config.DialOptions), tally: &c.tally, patience: c.config.PromotionMax,
-		state: c.node.State, changed: c.node.Feed().Changed,
+		scale: c.config.TimeoutScale, state: c.node.State, changed: c.node.Feed().Changed,
 		propose: func(ctx context.Context, command raftfsm.Command) (raftfsm.Result, error) {
 			return c.node.ProposeInTerm(ctx, term, command)
 		},

@@ -68,7 +68,8 @@ func (k *keeper) unready(r group.Record, target string) string {
 // has begun.
 func (k *keeper) swap(ctx context.Context, r group.Record, p *atollpb.Promotion) bool {
 	k.notice(r, Planned, fmt.Sprintf("node %s is to lead", p.Target))
-	wait, cancel := context.WithTimeout(ctx, reachWait)
+	timeout := k.scale.Of(reachWait)
+	wait, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	stopped, err := k.promise(wait, r.Primary.Node, &atollpb.PromiseRequest{Epoch: r.Epoch})
 	if err != nil { // it may have promised all the same: then it says so, and gets a new epoch
@@ -76,15 +77,15 @@ func (k *keeper) swap(ctx context.Context, r group.Record, p *atollpb.Promotion)
 		return true
 	}
 	end := stopped.Log.End()
-	late, cancel := context.WithTimeout(ctx, reachWait+lateWait)
+	late, cancel := context.WithTimeout(ctx, timeout+k.scale.Of(lateWait))
 	defer cancel()
 	_, err = k.promise(late, p.Target, &atollpb.PromiseRequest{
-		Epoch: r.Epoch, WaitMs: reachWait.Milliseconds(), Reach: &atollpb.Position{HistoryId: end.History, Epoch: end.Epoch, Index: end.Index},
+		Epoch: r.Epoch, WaitMs: timeout.Milliseconds(), Reach: &atollpb.Position{HistoryId: end.History, Epoch: end.Epoch, Index: end.Index},
 	})
 	if err == nil && k.decide(ctx, r.Epoch, p.Target) {
 		return true
 	}
-	why := fmt.Sprintf("node %s didn't get the end of the log within %v", p.Target, reachWait)
+	why := fmt.Sprintf("node %s didn't get the end of the log within %v", p.Target, timeout)
 	if err != nil {
 		why += ": " + err.Error()
 	}
@@ -97,7 +98,7 @@ func (k *keeper) swap(ctx context.Context, r group.Record, p *atollpb.Promotion)
 func (k *keeper) replace(ctx context.Context, r group.Record, p *atollpb.Promotion) bool {
 	reason := fmt.Sprintf("node %s is to lead, and the process of node %s is gone", p.Target, r.Primary.Node)
 	k.notice(r, Planned, reason)
-	wait, cancel := context.WithTimeout(ctx, promiseWait)
+	wait, cancel := context.WithTimeout(ctx, k.scale.Of(promiseWait))
 	defer cancel()
 	if _, err := k.promise(wait, p.Target, &atollpb.PromiseRequest{Epoch: r.Epoch}); err != nil {
 		k.log.Debug("no promise", "node_id", p.Target, "epoch", r.Epoch, "err", err)

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 )
@@ -34,6 +35,7 @@ type keeper struct {
 	changed  func() <-chan struct{} // closes at the next change of the state: take it before the state
 	propose  func(context.Context, raftfsm.Command) (raftfsm.Result, error)
 	patience time.Duration // for the target of a promotion to be ready
+	scale    rpc.TimeoutScale
 	wg       sync.WaitGroup
 
 	woken chan struct{} // holds one

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/raftfsm"
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 )
@@ -239,6 +240,24 @@ func TestTargetStopsHalfWay(t *testing.T) {
 		}
 		r.settles(k)
 	})
+}
+
+// TestTimeoutScale checks that a switchover to a node that stalls for two seconds succeeds only with scaled timeouts.
+func TestTimeoutScale(t *testing.T) {
+	for scale, want := range map[rpc.TimeoutScale]string{1: "a", 5: "b"} {
+		inRig(t, func(r *rig) {
+			r.scale = scale
+			k, end := r.leads()
+			defer end()
+			r.nodes["b"].is(func() { r.nodes["b"].delay = 2 * time.Second })
+			r.leases(k, time.Second)
+			r.do(&raftfsm.BeginPromotion{Target: "b"})
+			r.leases(k, 5*time.Second)
+			if r.primary() != want {
+				t.Errorf("scale %d: node %s leads, want %s", scale, r.primary(), want)
+			}
+		})
+	}
 }
 
 // TestTargetIsNotReady: the primary goes on until the target may lead, or for as long as a promotion may take.

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/test/bufconn"
 
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -30,6 +31,7 @@ type rig struct {
 	fsm   *raftfsm.FSM
 	nodes map[string]*fake
 	tally tally
+	scale rpc.TimeoutScale
 
 	mu    sync.Mutex
 	index uint64
@@ -50,6 +52,7 @@ type fake struct {
 	stopping bool
 	unheard  int           // answers to promises that are lost
 	short    bool          // its log never reaches the primary's end
+	delay    time.Duration // before it answers a request for a promise
 	told     chan struct{} // closes when there is news
 	frozen   chan struct{} // closed: the machine is cut off
 	server   *grpc.Server
@@ -166,7 +169,7 @@ func (r *rig) leads() (k *keeper, end func()) {
 	k = &keeper{
 		id: 1, cluster: "c", log: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelDebug})), tally: &r.tally, patience: PromotionMax,
 		reach: reach{[]grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}, r.dial},
-		state: r.fsm.State, changed: r.fsm.Feed().Changed,
+		scale: r.scale, state: r.fsm.State, changed: r.fsm.Feed().Changed,
 		propose: func(ctx context.Context, c raftfsm.Command) (raftfsm.Result, error) {
 			if ctx.Err() != nil || !r.step() {
 				return raftfsm.Result{}, errCut
@@ -272,13 +275,16 @@ func (n *fake) Attend(_ *atollpb.AttendRequest, stream grpc.ServerStreamingServe
 // Promise implements atollpb.ReplicationServer.
 func (n *fake) Promise(ctx context.Context, r *atollpb.PromiseRequest) (*atollpb.PromiseResponse, error) {
 	n.mu.Lock()
-	frozen := n.frozen
+	frozen, delay := n.frozen, n.delay
 	n.mu.Unlock()
 	select {
 	case <-frozen:
 		<-ctx.Done()
 		return nil, ctx.Err()
 	default:
+	}
+	if delay > 0 && !retry.Sleep(ctx, delay) {
+		return nil, ctx.Err()
 	}
 	if !n.rig.step() {
 		return nil, errCut
