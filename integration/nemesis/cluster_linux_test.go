@@ -16,6 +16,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/atolldb/atoll/internal/programtest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -183,7 +184,7 @@ func newCluster(t *testing.T, dataArgs ...string) *cluster {
 		metas = append(metas, addressOf(m.number)+":7379")
 	}
 	node := func(m *machine, kind string, args ...string) *process {
-		p := &process{t: t, on: m, kind: kind, program: *builtProgram, args: args}
+		p := &process{t: t, on: m, kind: kind, program: programtest.Path(t), args: args}
 		p.log = filepath.Join(logs, p.id()+".log")
 		t.Cleanup(p.kill)
 		return p

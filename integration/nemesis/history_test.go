@@ -114,13 +114,70 @@ func missing(history []step, final string) (list []step) {
 	return list
 }
 
-// readAndLost returns the writes of unknown outcome that a read has shown and the final text lacks: the primary was lost before the writer had its reply.
-func readAndLost(history []step, final string) (list []step) {
+// survivors returns the steps that belong to the final text's line of history. In an async or local namespace, a
+// failover or a power cut may cut off the end of the log, together with what clients have read of it. The steps that
+// remain must still be linearizable. A step that saw or made a lost write is left out only if mayLose allows it.
+func survivors(history []step, final string, mayLose func(step) bool) (list []step) {
+	var lost []step
 	for _, s := range history {
-		shows := func(r step) bool { return r.kind == reads && strings.Contains(r.text, s.word) }
-		if s.unknown && !strings.Contains(final, s.word) && slices.ContainsFunc(history, shows) {
+		if (s.unknown || s.acknowledged()) && !strings.Contains(final, s.word) {
+			lost = append(lost, s)
+		}
+	}
+	for _, s := range history {
+		if !mayLose(s) || !restsOnLost(s, lost, final) {
 			list = append(list, s)
 		}
 	}
 	return list
+}
+
+// restsOnLost reports whether a step's result is explained by lost writes.
+func restsOnLost(s step, lost []step, final string) bool {
+	lost = slices.DeleteFunc(slices.Clone(lost), func(w step) bool { return w.call > s.end })
+	isLost := func(word string) bool {
+		return slices.ContainsFunc(lost, func(w step) bool { return w.word == word })
+	}
+	switch {
+	case s.unknown || s.acknowledged():
+		return isLost(s.word)
+	case s.kind == replaces: // It was refused, perhaps because of a lost word.
+		return len(lost) > 0
+	}
+	// A read may show a prefix of the final text followed by lost words, each of them once.
+	words := strings.SplitAfter(s.text, ";")
+	words = words[:len(words)-1]
+	first := slices.IndexFunc(words, isLost)
+	if first < 0 || !strings.HasPrefix(final, strings.Join(words[:first], "")) {
+		return false
+	}
+	tail := words[first:]
+	return !slices.ContainsFunc(tail, func(word string) bool { return !isLost(word) || occurrences(tail, word) > 1 })
+}
+
+// failoverAfter is the default of a group. A former primary's lease ends within this time after it was replaced.
+const failoverAfter = 3 * time.Second
+
+// span is a period in the time of histories.
+type span struct{ from, to time.Duration }
+
+// exposure lists the events of a round at which guarantee P4 lets async and local writes be lost.
+type exposure struct {
+	changes []span // In each of these, another node became the primary. A new epoch of the same node is not listed.
+	copies  []span // Each of these begins with a write, and ends when every node has it.
+	// powerCut is a period in which a disk lost what was not fsynced. It is zero if none did.
+	powerCut span
+}
+
+// mayLose reports whether the effect of an operation may be missing in the end.
+func (e exposure) mayLose(durability string, op span) bool {
+	hitBy := func(event span) bool {
+		copiedBefore := func(c span) bool { return op.to < c.from && c.to <= event.from }
+		return op.from < event.to && !slices.ContainsFunc(e.copies, copiedBefore)
+	}
+	if durability != "async" && durability != "local" {
+		return false
+	}
+	return durability == "async" && hitBy(e.powerCut) ||
+		slices.ContainsFunc(e.changes, func(c span) bool { return hitBy(span{c.from, c.to + failoverAfter}) })
 }

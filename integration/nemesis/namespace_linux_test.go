@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 var keepLogs = flag.String("logs", "", "directory for the processes' logs, which stay; empty: they go with the test")
@@ -20,14 +22,15 @@ const inside = "ATOLL_NEMESIS_INSIDE"
 // apart reports whether the test runs in namespaces of its own, for the network and for mounts. Else it has run the test again in a process that does.
 func apart(t *testing.T) bool {
 	t.Helper()
+	sizetest.LongOnly(t)
 	if os.Getenv(inside) != "" {
 		return true
 	}
 	path := buildProgram(t) // here, where there may be a network to get modules from
 	runtime.LockOSThread()  // Pdeathsig counts from the thread's end
 	defer runtime.UnlockOSThread()
-	c := exec.CommandContext(t.Context(), os.Args[0], append(slices.Clone(os.Args[1:]), "-test.run=^"+t.Name()+"$", "-test.testlogfile=", "-test.v", "-program="+path)...)
-	c.Env = append(os.Environ(), inside+"=1")
+	c := exec.CommandContext(t.Context(), os.Args[0], append(slices.Clone(os.Args[1:]), "-test.run=^"+t.Name()+"$", "-test.testlogfile=", "-test.v")...)
+	c.Env = append(os.Environ(), inside+"=1", "ATOLL_PROGRAM="+path)
 	c.Stdout, c.Stderr = os.Stdout, os.Stderr
 	c.SysProcAttr = &syscall.SysProcAttr{Unshareflags: syscall.CLONE_NEWNET | syscall.CLONE_NEWNS, Pdeathsig: syscall.SIGKILL}
 	err := c.Start()

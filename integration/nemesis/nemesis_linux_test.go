@@ -14,11 +14,12 @@ import (
 	"github.com/anishathalye/porcupine"
 
 	"github.com/atolldb/atoll/rpc/adminapi"
+	auditlog "github.com/atolldb/atoll/rpc/audit"
 )
 
 // The nemesis, for as long as wanted:
 //
-//	go test ./integration/nemesis -run TestNemesis -seed 0 -duration 3h -clocks -timeout 0 -v
+//	ATOLL_LONG=1 go test ./integration/nemesis -run TestNemesis -seed 0 -duration 3h -clocks -timeout 0 -v
 var (
 	duration = flag.Duration("duration", 36*time.Second, "how long TestNemesis goes on")
 	seed     = flag.Uint64("seed", 1, "of TestNemesis; 0: a random one")
@@ -96,6 +97,7 @@ func (c *cluster) round(number int, rng *rand.Rand, tenants []*tenant) {
 	var working sync.WaitGroup
 	defer working.Wait()
 	defer cancel()
+	changes := c.watchPrimary(ctx, &working)
 	for _, t := range tenants {
 		t.history, t.ledger = map[string][]step{}, nil
 		for i := range clientsOfTenant {
@@ -109,11 +111,12 @@ func (c *cluster) round(number int, rng *rand.Rand, tenants []*tenant) {
 	}
 	var secrets []*secret
 	working.Go(func() { secrets = c.changeSecrets(ctx, number) })
-	led := c.watchPrimary(ctx, &working)
-	safe, err := c.copied(tenants[0], fmt.Sprint("before-", number))
+	var exposed exposure
+	at, err := c.copied(tenants[0], fmt.Sprint("before-", number))
 	if err != nil {
 		c.t.Errorf("round %d: the replicas don't follow: %v", number, err)
 	}
+	before := span{at, c.now()}
 	lostPages := c.trouble(number, rng)
 	c.heal()
 	healed := c.now()
@@ -123,40 +126,27 @@ func (c *cluster) round(number int, rng *rand.Rand, tenants []*tenant) {
 		}
 	}
 	recovered := c.now() - healed
-	epoch, again := c.epoch(), c.now()
-	if _, err := c.copied(tenants[0], fmt.Sprint("after-", number)); err != nil {
+	if lostPages {
+		exposed.powerCut = span{before.to, healed}
+	}
+	if at, err = c.copied(tenants[0], fmt.Sprint("after-", number)); err != nil {
 		c.t.Fatalf("-seed %d, round %d: the replicas don't follow afterwards: %v", *seed, number, err)
 	}
+	exposed.copies = []span{before, {at, c.now()}}
 	for _, t := range tenants {
 		c.newLedgerClient(t, "last", 1+number%size, number, rng).runEach()
 	}
 	c.awaitComparisons()
 	cancel()
 	working.Wait()
-	primaries := led()
-	steady := c.epoch() == epoch // on a busy machine a failover may come without a fault
+	exposed.changes = changes()
 	c.checkSecrets(number, secrets)
-	c.t.Logf("round %d: writes go on after %v, led by %v", number, recovered.Round(time.Millisecond), primaries)
+	c.t.Logf("round %d: writes go on after %v, %d changes of the primary", number, recovered.Round(time.Millisecond), len(exposed.changes))
 	for _, t := range tenants {
-		stays := len(primaries) == 1 && (t.durability == "local" || !lostPages)
-		mustSurvive := func(call, end time.Duration) bool {
-			return t.guaranteed() || stays || end < safe || steady && call > again
-		}
-		c.check(number, t, func(s step) bool { return mustSurvive(s.call, s.end) })
-		c.checkLedger(number, t, func(o operation) bool { return mustSurvive(o.call, o.end) })
+		c.check(number, t, func(s step) bool { return exposed.mayLose(t.durability, span{s.call, s.end}) })
+		c.checkLedger(number, t, func(o operation) bool { return !exposed.mayLose(t.durability, span{o.call, o.end}) })
 	}
 	c.checkCopies()
-}
-
-// epoch returns the group's present epoch.
-func (c *cluster) epoch() uint64 {
-	c.t.Helper()
-	var g adminapi.Group
-	c.wait("record of the group", func(ctx context.Context) (err error) {
-		g, err = c.group(ctx)
-		return err
-	})
-	return g.Epoch
 }
 
 // trouble lets one to three faults strike, and reports whether a disk loses something.
@@ -192,23 +182,40 @@ func (c *cluster) trouble(number int, rng *rand.Rand) (lostDisk bool) {
 	return lostDisk
 }
 
-// watchPrimary notes which nodes lead until the context ends, and returns a function that tells them.
-func (c *cluster) watchPrimary(ctx context.Context, working *sync.WaitGroup) func() []string {
-	var seen []string
-	note := func(ctx context.Context) {
-		if g, err := c.group(ctx); err == nil && (len(seen) == 0 || seen[len(seen)-1] != g.Primary) {
-			seen = append(seen, g.Primary)
-		}
+// watchPrimary polls the audit for changes of the primary until the context ends. The audit has every change, also
+// those made while no poll succeeds. The returned function lists when they happened; call it after the polling is over.
+func (c *cluster) watchPrimary(ctx context.Context, working *sync.WaitGroup) func() []span {
+	var changes []span
+	var revision uint64        // of the last record that was read
+	var polledAt time.Duration // when the last successful poll began
+	poll := func(ctx context.Context) error {
+		return c.admin(ctx, func(ctx context.Context, a *adminapi.Client) error {
+			began := c.now()
+			records, err := a.Audit(ctx, adminapi.AuditFilter{After: revision})
+			if err != nil {
+				return err
+			}
+			for _, r := range records {
+				if slices.ContainsFunc(r.Changes, func(f auditlog.FieldChange) bool { return f.Record == "group" && f.Field == "primary" }) {
+					changes = append(changes, span{polledAt, c.now()})
+				}
+				revision = r.Revision
+			}
+			polledAt = began
+			return nil
+		})
 	}
+	c.wait("audit", poll)
+	changes = nil // They belong to earlier rounds.
 	working.Go(func() {
 		for ctx.Err() == nil {
-			note(ctx)
+			_ = poll(ctx) // The next poll makes up for one that fails.
 			sleep(ctx, 200*time.Millisecond)
 		}
 	})
-	return func() []string {
-		note(c.t.Context())
-		return seen
+	return func() []span {
+		c.wait("audit", poll)
+		return changes
 	}
 }
 
@@ -246,8 +253,9 @@ func (c *cluster) copied(t *tenant, mark string) (at time.Duration, err error) {
 	return at, err
 }
 
-// check holds a tenant's histories against what the nodes have. Acknowledged writes for which kept is false may be lost, and then there is no order.
-func (c *cluster) check(round int, t *tenant, kept func(step) bool) {
+// check compares a tenant's histories with what the nodes have. Only steps for which mayLose is true may be undone, and
+// all other steps must be linearizable.
+func (c *cluster) check(round int, t *tenant, mayLose func(step) bool) {
 	texts := c.agreed(t)
 	writes, gone, unchecked := 0, 0, 0
 	for key, history := range t.history {
@@ -260,18 +268,15 @@ func (c *cluster) check(round int, t *tenant, kept func(step) bool) {
 		absent := missing(history, final)
 		gone += len(absent)
 		for _, s := range absent {
-			if kept(s) {
+			if !mayLose(s) {
 				c.t.Errorf("round %d, %s: lost: %v; the text is %q", round, t.name, s, final)
 			}
-		}
-		if !t.guaranteed() && (len(absent) > 0 || slices.ContainsFunc(readAndLost(history, final), func(s step) bool { return !kept(s) })) {
-			continue // it can't be in order
 		}
 		if s, bad := undone(history, final); bad && t.guaranteed() {
 			c.t.Errorf("round %d, %s: shown and then undone: %v; the text is %q", round, t.name, s, final)
 		}
 		at := c.now()
-		switch linearizable(append(history, step{kind: reads, key: key, text: final, call: at, end: at + 1}), 10*time.Second) {
+		switch linearizable(append(survivors(history, final, mayLose), step{kind: reads, key: key, text: final, call: at, end: at + 1}), 10*time.Second) {
 		case porcupine.Illegal:
 			c.t.Errorf("round %d, %s: the history of %s is in no order:\n%s", round, t.name, key, describe(history, final))
 		case porcupine.Unknown:

@@ -9,12 +9,11 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/atolldb/atoll/internal/programtest"
 )
 
-var (
-	builtProgram = flag.String("program", "", "the program to test; empty builds it")
-	clocks       = flag.Bool("clocks", false, "put processes' clocks off, too: builds the program with a time package of its own, which takes minutes at first")
-)
+var clocks = flag.Bool("clocks", false, "put processes' clocks off, too: builds the program with a time package of its own, which takes minutes at first")
 
 // clockOffset is the variable by which a process is told how many seconds its clock is off.
 const clockOffset = "ATOLL_NEMESIS_CLOCK"
@@ -41,19 +40,16 @@ var nemesisOffset = func() (sec int64) {
 	{"import (", "import (\n\t\"syscall\""},
 }
 
-// buildProgram returns the path of the program.
+// buildProgram returns the path of the program. With -clocks it builds a program whose clock can be set off.
 func buildProgram(t *testing.T) string {
 	t.Helper()
-	if *builtProgram != "" {
-		return *builtProgram
+	plain := programtest.Path(t) // This also tells Go's test cache about the program's sources.
+	if !*clocks {
+		return plain
 	}
 	dir := t.TempDir()
 	path := filepath.Join(dir, "atoll")
-	args := []string{"build", "-o", path}
-	if *clocks {
-		args = append(args, "-overlay", writeOverlay(t, dir))
-	}
-	build := exec.Command("go", append(args, "../../cmd/atoll")...)
+	build := exec.Command("go", "build", "-o", path, "-overlay", writeOverlay(t, dir), "../../cmd/atoll")
 	build.Env = append(os.Environ(), "CGO_ENABLED=0") // as it is released
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatal(fmt.Errorf("build atoll: %w\n%s", err, out))

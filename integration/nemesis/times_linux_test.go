@@ -11,12 +11,13 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // How long clients wait when the primary changes, on an idle machine:
 //
-//	go test ./integration/nemesis -run TestTimes -trials 200 -parallel 4 -timeout 0 -v
+//	ATOLL_LONG=1 go test ./integration/nemesis -run TestTimes -trials 200 -parallel 4 -timeout 0 -v
 var trials = flag.Int("trials", 0, "of each kind in TestTimes")
 
 // calm is the time between two trials. A primary that follows another one within failover_after (3 s) has to let the leases of the one before run out.
@@ -24,6 +25,7 @@ const calm = 4 * time.Second
 
 // TestTimes measures, and judges only whether writes go on at all: its times are worth something on an idle machine alone.
 func TestTimes(t *testing.T) {
+	sizetest.LongOnly(t)
 	if *trials == 0 {
 		t.Skip("-trials 200 measures")
 	}
