@@ -5,6 +5,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -12,10 +13,10 @@ import (
 // then goes on in the same epoch.
 func TestGroupOfOneKeepsItsEpoch(t *testing.T) {
 	t.Parallel()
-	g := startMembers(t, 1)
-	node, token := g.nodes[g.settled()], g.meta.createNamespace("tenant")
+	g := cluster.StartGroup(t, 1)
+	node, token := g.Nodes[g.AwaitInSync()], g.Meta.CreateNamespace("tenant")
 	epoch := func(what string, stuck bool) (epoch uint64) {
-		g.await(what, func(s adminapi.GroupStatus) bool {
+		g.Await(what, func(s adminapi.GroupStatus) bool {
 			if epoch = s.Epoch; s.LastFailover != nil {
 				t.Fatalf("a failover has begun, although no other node may lead: %+v", *s.LastFailover)
 			}
@@ -24,11 +25,11 @@ func TestGroupOfOneKeepsItsEpoch(t *testing.T) {
 		return epoch
 	}
 	before := epoch("seeing the primary", false)
-	must(t, node.cmd.Process.Signal(syscall.SIGSTOP))
+	cluster.Must(t, node.Cmd.Process.Signal(syscall.SIGSTOP))
 	epoch("noticing the silence", true)
-	must(t, node.cmd.Process.Signal(syscall.SIGCONT))
-	node.until("taking a write", func(ctx context.Context) error {
-		_, err := node.do(ctx, token, "SET", "k", "v")
+	cluster.Must(t, node.Cmd.Process.Signal(syscall.SIGCONT))
+	node.Until("taking a write", func(ctx context.Context) error {
+		_, err := node.Do(ctx, token, "SET", "k", "v")
 		return err
 	})
 	if after := epoch("seeing the primary again", false); after != before {

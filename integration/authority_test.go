@@ -17,27 +17,28 @@ import (
 	"github.com/redis/go-redis/v9"
 	"google.golang.org/grpc"
 
+	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/mtls"
 )
 
 // clusterOf starts metadata nodes and data nodes, the first of which is the primary.
-func clusterOf(t *testing.T, metas, datas int) (meta, data []*process) {
+func clusterOf(t *testing.T, metas, datas int) (meta, data []*cluster.Process) {
 	t.Helper()
-	first := newProcess(t, "meta", "--node-id", "m0")
-	first.start()
-	first.waitReady()
+	first := cluster.NewProcess(t, "meta", "--node-id", "m0")
+	first.Start()
+	first.WaitReady()
 	meta = append(meta, first)
 	for i := 1; i < metas; i++ {
-		p := newProcess(t, "meta", "--join", first.cluster, "--node-id", fmt.Sprint("m", i))
-		p.tokenDir = first.dir
-		p.start()
-		p.waitReady()
+		p := cluster.NewProcess(t, "meta", "--join", first.ClusterAddr, "--node-id", fmt.Sprint("m", i))
+		p.TokenDir = first.Dir
+		p.Start()
+		p.WaitReady()
 		meta = append(meta, p)
 	}
-	first.until("leading all voters", func(ctx context.Context) error {
-		c, err := first.admin().Cluster(ctx)
+	first.Until("leading all voters", func(ctx context.Context) error {
+		c, err := first.Admin().Cluster(ctx)
 		if err == nil && len(c.Voters) != metas {
 			err = fmt.Errorf("%d voters", len(c.Voters))
 		}
@@ -45,14 +46,14 @@ func clusterOf(t *testing.T, metas, datas int) (meta, data []*process) {
 	})
 	join := make([]string, 0, metas)
 	for _, p := range meta {
-		join = append(join, p.cluster)
+		join = append(join, p.ClusterAddr)
 	}
 	for i := range datas {
-		d := newProcess(t, "data", "--join", strings.Join(join, ","), "--node-id", fmt.Sprint("d", i))
-		d.tokenDir, d.httpAddr = first.dir, first.httpAddr
-		d.start()
-		d.waitReady()
-		first.idOf(d)
+		d := cluster.NewProcess(t, "data", "--join", strings.Join(join, ","), "--node-id", fmt.Sprint("d", i))
+		d.TokenDir, d.HTTPAddr = first.Dir, first.HTTPAddr
+		d.Start()
+		d.WaitReady()
+		first.IDOf(d)
 		data = append(data, d)
 	}
 	return meta, data
@@ -68,12 +69,12 @@ type traffic struct {
 	slow  atomic.Int64 // the longest that two of them took, in nanoseconds
 }
 
-func startTraffic(t *testing.T, token string, nodes []*process) *traffic {
+func startTraffic(t *testing.T, token string, nodes []*cluster.Process) *traffic {
 	t.Helper()
 	ctx, stop := context.WithCancel(context.Background())
 	tr := &traffic{t: t, stop: stop}
 	for i, p := range nodes {
-		c := p.redis(token, func(o *redis.Options) { o.MaxRetries = -1 })
+		c := p.Redis(token, func(o *redis.Options) { o.MaxRetries = -1 })
 		tr.wg.Go(func() {
 			for n := 0; ctx.Err() == nil; n++ {
 				key, began := fmt.Sprint("k", i, ":", n%100), time.Now()
@@ -82,7 +83,7 @@ func startTraffic(t *testing.T, token string, nodes []*process) *traffic {
 					err = c.Get(context.Background(), key).Err()
 				}
 				if err != nil {
-					t.Errorf("a command through %s: %v", p.args[len(p.args)-1], err)
+					t.Errorf("a command through %s: %v", p.Args[len(p.Args)-1], err)
 					return
 				}
 				tr.done.Add(2)
@@ -98,7 +99,7 @@ func startTraffic(t *testing.T, token string, nodes []*process) *traffic {
 func (tr *traffic) goesOn(what string) {
 	tr.t.Helper()
 	want := tr.done.Load() + 200
-	for end := time.Now().Add(readyWait); tr.done.Load() < want; time.Sleep(pollEvery) {
+	for end := time.Now().Add(cluster.ReadyWait); tr.done.Load() < want; time.Sleep(cluster.PollEvery) {
 		if time.Now().After(end) || tr.t.Failed() {
 			tr.t.Fatalf("%s: no command is answered", what)
 		}
@@ -120,10 +121,10 @@ func (tr *traffic) end() {
 }
 
 // renewed waits until every node has shown a certificate of the next authority.
-func (p *process) renewed() {
-	p.t.Helper()
-	p.until("told that every node has renewed", func(ctx context.Context) error {
-		a, err := p.admin().Authority(ctx)
+func renewed(p *cluster.Process) {
+	p.T.Helper()
+	p.Until("told that every node has renewed", func(ctx context.Context) error {
+		a, err := p.Admin().Authority(ctx)
 		if err == nil && (a.Next == nil || len(a.Unrenewed) > 0) {
 			err = fmt.Errorf("not renewed: %v", a.Unrenewed)
 		}
@@ -132,11 +133,11 @@ func (p *process) renewed() {
 }
 
 // keyPair is a node's certificate as it is in its directory.
-func (p *process) keyPair() tls.Certificate {
-	p.t.Helper()
-	cert, err := tls.LoadX509KeyPair(filepath.Join(p.dir, "tls", "node.crt"), filepath.Join(p.dir, "tls", "node.key"))
+func keyPair(p *cluster.Process) tls.Certificate {
+	p.T.Helper()
+	cert, err := tls.LoadX509KeyPair(filepath.Join(p.Dir, "tls", "node.crt"), filepath.Join(p.Dir, "tls", "node.key"))
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	return cert
 }
@@ -148,7 +149,7 @@ func knock(addr string, cert tls.Certificate, proto string) (*tls.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := conn.SetReadDeadline(time.Now().Add(readyWait)); err != nil {
+	if err := conn.SetReadDeadline(time.Now().Add(cluster.ReadyWait)); err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
 	if _, err := conn.Write([]byte("PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\x00\x00\x00\x04\x00\x00\x00\x00\x00")); err != nil {
@@ -161,24 +162,24 @@ func knock(addr string, cert tls.Certificate, proto string) (*tls.Conn, error) {
 }
 
 // callsAs returns a call on one connection to this metadata node, with the certificate that a data node has now.
-func (p *process) callsAs(d *process, id string) func() error {
-	p.t.Helper()
-	dir := filepath.Join(p.t.TempDir(), "tls")
-	if err := os.CopyFS(dir, os.DirFS(filepath.Join(d.dir, "tls"))); err != nil {
-		p.t.Fatal(err)
+func callsAs(p *cluster.Process, d *cluster.Process, id string) func() error {
+	p.T.Helper()
+	dir := filepath.Join(p.T.TempDir(), "tls")
+	if err := os.CopyFS(dir, os.DirFS(filepath.Join(d.Dir, "tls"))); err != nil {
+		p.T.Fatal(err)
 	}
 	identity, err := mtls.OpenIdentity(dir)
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
-	conn, err := grpc.NewClient("passthrough:///"+p.cluster, identity.DialOptions()...)
+	conn, err := grpc.NewClient("passthrough:///"+p.ClusterAddr, identity.DialOptions()...)
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
-	p.t.Cleanup(func() { _ = conn.Close() })
+	p.T.Cleanup(func() { _ = conn.Close() })
 	own, _ := identity.Own()
 	return func() error {
-		_, err := atollpb.NewEnrolmentClient(conn).Renew(p.t.Context(), &atollpb.RenewRequest{ClusterId: own.ClusterID, NodeId: id})
+		_, err := atollpb.NewEnrolmentClient(conn).Renew(p.T.Context(), &atollpb.RenewRequest{ClusterId: own.ClusterID, NodeId: id})
 		return err
 	}
 }
@@ -189,52 +190,52 @@ func TestReplaceAuthority(t *testing.T) {
 	t.Parallel()
 	meta, data := clusterOf(t, 4, 2)
 	first, removed := meta[0], meta[3]
-	first.bearPauses()
-	token := first.createNamespace("acme")
-	removed.stop()
-	first.removeVoter("m3")
-	stale := data[1].keyPair()
-	open := first.callsAs(data[1], "d1")
+	first.BearPauses()
+	token := first.CreateNamespace("acme")
+	removed.Stop()
+	removeVoter(first, "m3")
+	stale := keyPair(data[1])
+	open := callsAs(first, data[1], "d1")
 	if err := open(); err != nil {
 		t.Fatalf("a certificate that is good: %v", err)
 	}
-	if _, err := knock(first.cluster, removed.keyPair(), "h2"); err != nil {
+	if _, err := knock(first.ClusterAddr, keyPair(removed), "h2"); err != nil {
 		t.Fatalf("a certificate that nobody has taken back: %v", err)
 	}
-	invited := first.invite(adminapi.CreateInvite{Uses: 2})
+	invited := first.Invite(adminapi.CreateInvite{Uses: 2})
 
 	load := startTraffic(t, token, data)
 	load.goesOn("before")
-	if _, err := meta[1].admin().BeginAuthority(t.Context()); err != nil {
+	if _, err := meta[1].Admin().BeginAuthority(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	first.renewed()
+	renewed(first)
 	load.goesOn("while both are trusted")
 	// A token from before, and nodes that are killed and come back in the middle of it.
-	late := newProcess(t, "data", "--join", first.cluster, "--node-id", "late")
-	late.tokenDir, late.httpAddr, late.joinToken = first.dir, first.httpAddr, invited
-	late.start()
-	late.waitReady()
-	first.idOf(late)
-	meta[2].kill()
-	meta[2].restart()
-	first.renewed()
+	late := cluster.NewProcess(t, "data", "--join", first.ClusterAddr, "--node-id", "late")
+	late.TokenDir, late.HTTPAddr, late.JoinToken = first.Dir, first.HTTPAddr, invited
+	late.Start()
+	late.WaitReady()
+	first.IDOf(late)
+	meta[2].Kill()
+	meta[2].Restart()
+	renewed(first)
 	load.goesOn("after a restart")
 
-	if _, err := meta[1].admin().FinishAuthority(t.Context(), adminapi.FinishAuthority{}); err != nil {
+	if _, err := meta[1].Admin().FinishAuthority(t.Context(), adminapi.FinishAuthority{}); err != nil {
 		t.Fatal(err)
 	}
 	load.goesOn("afterwards")
-	first.until("cutting what was open of an old certificate", func(context.Context) error {
+	first.Until("cutting what was open of an old certificate", func(context.Context) error {
 		if open() == nil {
 			return errors.New("it goes on")
 		}
 		return nil
 	})
-	for name, cert := range map[string]tls.Certificate{"the old one of a data node": stale, "that of a removed metadata node": removed.keyPair()} {
-		for _, p := range []*process{meta[0], meta[1], meta[2], data[0], data[1]} {
-			p.until("turning a certificate away: "+name, func(context.Context) error {
-				conn, err := knock(p.cluster, cert, "h2")
+	for name, cert := range map[string]tls.Certificate{"the old one of a data node": stale, "that of a removed metadata node": keyPair(removed)} {
+		for _, p := range []*cluster.Process{meta[0], meta[1], meta[2], data[0], data[1]} {
+			p.Until("turning a certificate away: "+name, func(context.Context) error {
+				conn, err := knock(p.ClusterAddr, cert, "h2")
 				if err != nil {
 					return nil
 				}
@@ -242,31 +243,31 @@ func TestReplaceAuthority(t *testing.T) {
 			})
 		}
 	}
-	if _, err := knock(data[0].cluster, data[1].keyPair(), "h2"); err != nil {
+	if _, err := knock(data[0].ClusterAddr, keyPair(data[1]), "h2"); err != nil {
 		t.Errorf("a renewed certificate: %v", err)
 	}
-	removed.start()
-	removed.waitLog("invite it again")
-	removed.kill()
-	newcomer := newProcess(t, "data", "--join", first.cluster)
-	newcomer.joinToken = invited
-	newcomer.start()
-	newcomer.ends("replaced after the join token was made")
+	removed.Start()
+	removed.WaitLog("invite it again")
+	removed.Kill()
+	newcomer := cluster.NewProcess(t, "data", "--join", first.ClusterAddr)
+	newcomer.JoinToken = invited
+	newcomer.Start()
+	newcomer.WaitFailure("replaced after the join token was made")
 
 	load.goesOn("with strangers at the door")
 	load.end()
 	for _, p := range append(meta[:3], data...) {
-		p.stop()
-		p.joinToken = " " // none
+		p.Stop()
+		p.JoinToken = " " // none
 	}
 	for _, p := range meta[:3] {
-		p.start()
+		p.Start()
 	}
 	for _, p := range append(meta[:3], data...) {
-		if p.kind == "data" {
-			p.start()
+		if p.Kind == "data" {
+			p.Start()
 		}
-		p.waitReady()
+		p.WaitReady()
 	}
 }
 
@@ -275,24 +276,24 @@ func TestReplaceAuthority(t *testing.T) {
 func TestLockedOut(t *testing.T) {
 	t.Parallel()
 	meta, data := clusterOf(t, 3, 2)
-	first, away := meta[0], []*process{meta[2], data[1]}
-	token := first.createNamespace("acme")
-	if _, err := data[0].do(t.Context(), token, "SET", "k", "v"); err != nil {
+	first, away := meta[0], []*cluster.Process{meta[2], data[1]}
+	token := first.CreateNamespace("acme")
+	if _, err := data[0].Do(t.Context(), token, "SET", "k", "v"); err != nil {
 		t.Fatal(err)
 	}
-	data[1].until("level", func(ctx context.Context) error { _, err := data[1].do(ctx, token, "GET", "k"); return err })
+	data[1].Until("level", func(ctx context.Context) error { _, err := data[1].Do(ctx, token, "GET", "k"); return err })
 	var old []string
 	for _, p := range away {
-		old = append(old, p.joinToken)
-		p.stop()
+		old = append(old, p.JoinToken)
+		p.Stop()
 	}
-	if _, err := first.admin().BeginAuthority(t.Context()); err != nil {
+	if _, err := first.Admin().BeginAuthority(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	lacks := func(want ...string) {
 		t.Helper()
-		first.until("told who has not renewed", func(ctx context.Context) error {
-			a, err := first.admin().Authority(ctx)
+		first.Until("told who has not renewed", func(ctx context.Context) error {
+			a, err := first.Admin().Authority(ctx)
 			if err == nil && !slices.Equal(a.Unrenewed, want) {
 				err = fmt.Errorf("not renewed: %v, want %v", a.Unrenewed, want)
 			}
@@ -300,36 +301,36 @@ func TestLockedOut(t *testing.T) {
 		})
 	}
 	lacks("d1", "m2")
-	if _, err := first.admin().FinishAuthority(t.Context(), adminapi.FinishAuthority{}); err == nil || !strings.Contains(err.Error(), "from d1, m2:") {
+	if _, err := first.Admin().FinishAuthority(t.Context(), adminapi.FinishAuthority{}); err == nil || !strings.Contains(err.Error(), "from d1, m2:") {
 		t.Errorf("finished without two nodes: %v", err)
 	}
-	if _, err := first.admin().FinishAuthority(t.Context(), adminapi.FinishAuthority{Force: true}); err != nil {
+	if _, err := first.Admin().FinishAuthority(t.Context(), adminapi.FinishAuthority{Force: true}); err != nil {
 		t.Fatal(err)
 	}
-	other := startServer(t)
+	other := cluster.StartServer(t)
 	for i, invite := range []adminapi.CreateInvite{{NodeID: "m2", Role: adminapi.InviteMeta}, {NodeID: "d1"}} {
-		p, args := away[i], away[i].args
-		p.start()
-		p.waitLog("invite it again")
-		p.kill()
-		p.joinToken, p.args = other.invite(adminapi.CreateInvite{Role: adminapi.InviteServer}), append(slices.Clone(args), "--join", other.cluster)
-		p.start()
-		p.ends("belongs to another cluster than the token")
-		p.joinToken, p.args = first.invite(invite), args
-		p.restart()
+		p, args := away[i], away[i].Args
+		p.Start()
+		p.WaitLog("invite it again")
+		p.Kill()
+		p.JoinToken, p.Args = other.Invite(adminapi.CreateInvite{Role: adminapi.InviteServer}), append(slices.Clone(args), "--join", other.ClusterAddr)
+		p.Start()
+		p.WaitFailure("belongs to another cluster than the token")
+		p.JoinToken, p.Args = first.Invite(invite), args
+		p.Restart()
 	}
 	lacks()
-	if got, err := data[1].do(t.Context(), token, "GET", "k"); err != nil || got != "v" {
+	if got, err := data[1].Do(t.Context(), token, "GET", "k"); err != nil || got != "v" {
 		t.Errorf("its data: %v, %v", got, err)
 	}
 	for i, p := range away {
-		p.stop()
-		p.joinToken = old[i]
-		p.restart()
+		p.Stop()
+		p.JoinToken = old[i]
+		p.Restart()
 	}
-	first.stop() // the others are enough
-	meta[1].until("leading with the one that came back", func(ctx context.Context) error {
-		_, err := meta[1].admin().CreateNamespace(ctx, adminapi.CreateNamespace{Name: "globex"}, adminapi.WithIdempotencyKey("a-creation-of-globex"))
+	first.Stop() // the others are enough
+	meta[1].Until("leading with the one that came back", func(ctx context.Context) error {
+		_, err := meta[1].Admin().CreateNamespace(ctx, adminapi.CreateNamespace{Name: "globex"}, adminapi.WithIdempotencyKey("a-creation-of-globex"))
 		return err
 	})
 }

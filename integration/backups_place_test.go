@@ -9,34 +9,22 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 // refusesBackup runs a backup command that must fail with a text.
-func refusesBackup(p *process, want string, args ...string) {
-	p.t.Helper()
-	if _, stderr, err := p.cli(append([]string{"backup"}, args...)...); err == nil || !strings.Contains(stderr, want) {
-		p.t.Errorf("backup %v: %v, and stderr lacks %q: %s", args, err, want, stderr)
+func refusesBackup(p *cluster.Process, want string, args ...string) {
+	p.T.Helper()
+	if _, stderr, err := p.CLI(append([]string{"backup"}, args...)...); err == nil || !strings.Contains(stderr, want) {
+		p.T.Errorf("backup %v: %v, and stderr lacks %q: %s", args, err, want, stderr)
 	}
-}
-
-func filesBelow(t *testing.T, dir string) (names []string) {
-	t.Helper()
-	err := filepath.WalkDir(dir, func(path string, e os.DirEntry, err error) error {
-		if err == nil && !e.IsDir() {
-			names = append(names, path)
-		}
-		return err
-	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	return names
 }
 
 // A place that can't be used is refused when it is scheduled. A volume that is gone later fails every command, also after a restart.
 func TestBackupPlaceIsTried(t *testing.T) {
 	t.Parallel()
-	p, dir := startServer(t, "--backup-log-every", "1s"), t.TempDir()
+	p, dir := cluster.StartServer(t, "--backup-log-every", "1s"), t.TempDir()
 	mount, foreign, file := filepath.Join(dir, "mnt"), filepath.Join(dir, "foreign"), filepath.Join(dir, "foreign", "cluster")
 	if err := errors.Join(os.Mkdir(mount, 0o700), os.Mkdir(foreign, 0o700), os.WriteFile(file, []byte("0123"), 0o600)); err != nil {
 		t.Fatal(err)
@@ -44,34 +32,34 @@ func TestBackupPlaceIsTried(t *testing.T) {
 	refusesBackup(p, "no such file", "schedule", "--to", filepath.Join(dir, "missing"))
 	refusesBackup(p, "not a directory", "schedule", "--to", file)
 	refusesBackup(p, "another cluster", "schedule", "--to", foreign)
-	if all, err := p.admin().Backups(t.Context()); err != nil || all.Schedule != nil {
+	if all, err := p.Admin().Backups(t.Context()); err != nil || all.Schedule != nil {
 		t.Errorf("after the refusals the schedule is %+v, %v", all.Schedule, err)
 	}
-	p.mustCLI("backup", "schedule", "--to", mount)
-	p.mustCLI("backup", "run")
+	p.MustCLI("backup", "schedule", "--to", mount)
+	p.MustCLI("backup", "run")
 
-	p.stop()
+	p.Stop()
 	if err := errors.Join(os.Rename(mount, mount+".volume"), os.Mkdir(mount, 0o700)); err != nil {
 		t.Fatal(err)
 	}
-	p.restart()
+	p.Restart()
 	awaitBackupNode(p)
 	for _, args := range [][]string{{"run"}, {"list"}, {"verify"}, {"schedule", "--to", mount + "/"}} {
 		refusesBackup(p, "mount what belongs there", args...)
 	}
-	p.waitLog("can't store the log")
-	if left := filesBelow(t, mount); len(left) > 0 {
+	p.WaitLog("can't store the log")
+	if left := cluster.FilesBelow(t, mount); len(left) > 0 {
 		t.Errorf("the mount point has %v", left)
 	}
-	p.mustCLI("backup", "schedule", "--off")
-	p.mustCLI("backup", "schedule", "--to", mount)
-	p.mustCLI("backup", "run")
+	p.MustCLI("backup", "schedule", "--off")
+	p.MustCLI("backup", "schedule", "--to", mount)
+	p.MustCLI("backup", "run")
 }
 
 // awaitBackupNode waits until a data node answers questions about backups, if only with a refusal.
-func awaitBackupNode(p *process) {
-	p.until("a data node to answer", func(ctx context.Context) error {
-		if _, err := p.admin().Backups(ctx); err != nil && !strings.Contains(err.Error(), "mount what") {
+func awaitBackupNode(p *cluster.Process) {
+	p.Until("a data node to answer", func(ctx context.Context) error {
+		if _, err := p.Admin().Backups(ctx); err != nil && !strings.Contains(err.Error(), "mount what") {
 			return err
 		}
 		return nil
@@ -81,23 +69,23 @@ func awaitBackupNode(p *process) {
 // A node that has lost its key adds nothing to encrypted backups.
 func TestBackupWithoutTheKey(t *testing.T) {
 	t.Parallel()
-	p, place := startServer(t), t.TempDir()
-	plain := p.args
-	p.args = append(plain[:len(plain):len(plain)], "--backup-key", strings.TrimSpace(p.mustCLI("backup", "key")))
-	p.stop()
-	p.restart()
-	p.mustCLI("backup", "schedule", "--to", place)
+	p, place := cluster.StartServer(t), t.TempDir()
+	plain := p.Args
+	p.Args = append(plain[:len(plain):len(plain)], "--backup-key", strings.TrimSpace(p.MustCLI("backup", "key")))
+	p.Stop()
+	p.Restart()
+	p.MustCLI("backup", "schedule", "--to", place)
 	awaitBackupNode(p)
-	p.mustCLI("backup", "run")
-	p.args = plain
-	p.stop()
-	p.restart()
+	p.MustCLI("backup", "run")
+	p.Args = plain
+	p.Stop()
+	p.Restart()
 	awaitBackupNode(p)
-	p.createNamespace("acme")
+	p.CreateNamespace("acme")
 	refusesBackup(p, "no backup-key", "run")
 	refusesBackup(p, "no backup-key", "schedule", "--to", place)
-	p.waitLog("can't store the log")
-	for _, name := range filesBelow(t, place) {
+	p.WaitLog("can't store the log")
+	for _, name := range cluster.FilesBelow(t, place) {
 		if !strings.HasSuffix(name, ".age") && filepath.Base(name) != "cluster" && !strings.Contains(name, "/partial/") {
 			t.Errorf("%s isn't encrypted", name)
 		}
@@ -107,32 +95,32 @@ func TestBackupWithoutTheKey(t *testing.T) {
 // A new key works in the same place. A backup follows at once, since the log with the new key continues no backup that this key reads.
 func TestBackupWithANewKey(t *testing.T) {
 	t.Parallel()
-	p, place := startServer(t), t.TempDir()
-	plain, token := slices.Clip(p.args), p.createNamespace("acme")
+	p, place := cluster.StartServer(t), t.TempDir()
+	plain, token := slices.Clip(p.Args), p.CreateNamespace("acme")
 	var key string
 	for i := range 2 {
-		key = strings.TrimSpace(p.mustCLI("backup", "key"))
-		p.stop()
-		p.args = append(plain, "--backup-key", key, "--backup-log-every", "1s")
-		p.restart()
-		p.mustCLI("backup", "schedule", "--to", place)
-		p.until("a backup with the key", func(ctx context.Context) error {
-			if _, err := p.do(ctx, token, "SET", "k", i); err != nil {
+		key = strings.TrimSpace(p.MustCLI("backup", "key"))
+		p.Stop()
+		p.Args = append(plain, "--backup-key", key, "--backup-log-every", "1s")
+		p.Restart()
+		p.MustCLI("backup", "schedule", "--to", place)
+		p.Until("a backup with the key", func(ctx context.Context) error {
+			if _, err := p.Do(ctx, token, "SET", "k", i); err != nil {
 				return err
 			}
-			all, err := p.admin().Backups(ctx)
+			all, err := p.Admin().Backups(ctx)
 			if err == nil && (len(all.Backups) <= i || all.State.Running || len(all.Log) == 0) { // without a stored log, every start brings a backup
 				err = fmt.Errorf("there is %+v", all)
 			}
 			return err
 		})
 	}
-	p.mustCLI("backup", "verify")
+	p.MustCLI("backup", "verify")
 	dir := filepath.Join(t.TempDir(), "fetched")
-	if _, stderr, err := p.cli("backup", "fetch", place, dir, "--backup-key", key); err != nil {
+	if _, stderr, err := p.CLI("backup", "fetch", place, dir, "--backup-key", key); err != nil {
 		t.Fatalf("%v: %s", err, stderr)
 	}
-	if got, err := startServer(t, "--from", dir).do(t.Context(), token, "GET", "k"); err != nil || got != "1" {
+	if got, err := cluster.StartServer(t, "--from", dir).Do(t.Context(), token, "GET", "k"); err != nil || got != "1" {
 		t.Errorf("the backup has %v: %v", got, err)
 	}
 }
@@ -140,42 +128,42 @@ func TestBackupWithANewKey(t *testing.T) {
 // A data directory is put back from a copy, so that table numbers and indexes repeat. Every backup still has its own data.
 func TestBackupAfterDirectoryIsPutBack(t *testing.T) {
 	t.Parallel()
-	p, place, saved := startServer(t), t.TempDir(), filepath.Join(t.TempDir(), "copy")
-	token := p.createNamespace("acme")
-	p.mustCLI("backup", "schedule", "--to", place, "--keep", "100")
-	p.stop()
-	if err := os.CopyFS(saved, os.DirFS(p.dir)); err != nil {
+	p, place, saved := cluster.StartServer(t), t.TempDir(), filepath.Join(t.TempDir(), "copy")
+	token := p.CreateNamespace("acme")
+	p.MustCLI("backup", "schedule", "--to", place, "--keep", "100")
+	p.Stop()
+	if err := os.CopyFS(saved, os.DirFS(p.Dir)); err != nil {
 		t.Fatal(err)
 	}
 	values := map[string]string{} // by backup
 	for life := range 2 {
-		p.restart()
+		p.Restart()
 		awaitBackupNode(p)
 		for i := range 2 {
 			value := fmt.Sprint(life, i)
-			if _, err := p.do(t.Context(), token, "SET", "k", value); err != nil {
+			if _, err := p.Do(t.Context(), token, "SET", "k", value); err != nil {
 				t.Fatal(err)
 			}
-			stdout, stderr, err := p.cli("backup", "run") // it may warn that the stored log is ahead
+			stdout, stderr, err := p.CLI("backup", "run") // it may warn that the stored log is ahead
 			if err != nil {
 				t.Fatalf("%v: %s", err, stderr)
 			}
 			values[strings.Fields(stdout)[3]] = value
 		}
-		p.stop()
-		if err := errors.Join(os.RemoveAll(p.dir), os.CopyFS(p.dir, os.DirFS(saved))); err != nil {
+		p.Stop()
+		if err := errors.Join(os.RemoveAll(p.Dir), os.CopyFS(p.Dir, os.DirFS(saved))); err != nil {
 			t.Fatal(err)
 		}
 	}
 	for name, want := range values {
 		dir := filepath.Join(t.TempDir(), "fetched")
-		if _, stderr, err := p.cli("backup", "fetch", place, dir, "--name", name); err != nil {
+		if _, stderr, err := p.CLI("backup", "fetch", place, dir, "--name", name); err != nil {
 			t.Fatalf("%s: %v: %s", name, err, stderr)
 		}
-		restored := startServer(t, "--from", dir)
-		if got, err := restored.do(t.Context(), token, "GET", "k"); err != nil || got != want {
+		restored := cluster.StartServer(t, "--from", dir)
+		if got, err := restored.Do(t.Context(), token, "GET", "k"); err != nil || got != want {
 			t.Errorf("%s has %v, want %s: %v", name, got, want, err)
 		}
-		restored.stop()
+		restored.Stop()
 	}
 }

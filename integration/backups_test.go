@@ -12,6 +12,9 @@ import (
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/programtest"
 )
 
 // TestBackups has a cluster of two data nodes make encrypted backups on an S3 server of the test's own, and begins another cluster from one. When the node
@@ -25,18 +28,18 @@ func TestBackups(t *testing.T) {
 	defer s3.Close()
 	place := strings.Replace(s3.URL, "http://", "s3+http://", 1) + "/backups/atoll"
 
-	out, err := exec.Command(atoll(t), "backup", "key").Output()
+	out, err := exec.Command(programtest.Path(t), "backup", "key").Output()
 	if err != nil {
 		t.Fatal(err)
 	}
 	key := strings.TrimSpace(string(out))
 	args := []string{"--backup-log-every", "1s", "--backup-key", key}
-	p := startServer(t, args...)
-	p.keepPrimary()
-	replica := p.joinData(args...)
+	p := cluster.StartServer(t, args...)
+	p.KeepPrimary()
+	replica := p.JoinData(args...)
 	ctx := t.Context()
-	token := p.createNamespace("acme")
-	c := p.redis(token)
+	token := p.CreateNamespace("acme")
+	c := p.Redis(token)
 	set := func(from, to int) {
 		for i := from; i < to; i++ {
 			if err := c.Set(ctx, fmt.Sprint("k", i), strings.Repeat("v", 1000), 0).Err(); err != nil {
@@ -46,21 +49,21 @@ func TestBackups(t *testing.T) {
 	}
 	set(0, 1000)
 	primary := ""
-	p.until("the replica to be in sync", func(ctx context.Context) error {
-		g, _, err := p.groupOf(ctx)
+	p.Until("the replica to be in sync", func(ctx context.Context) error {
+		g, _, err := p.GroupOf(ctx)
 		primary = g.Primary
 		if err == nil && len(g.InSync) != 2 {
 			err = errors.New("it isn't")
 		}
 		return err
 	})
-	p.idOf(replica) // the leader chooses among the nodes that have reported that they serve
-	p.mustCLI("backup", "schedule", "--to", place, "--every", "24h")
-	p.mustCLI("backup", "run")
+	p.IDOf(replica) // the leader chooses among the nodes that have reported that they serve
+	p.MustCLI("backup", "schedule", "--to", place, "--every", "24h")
+	p.MustCLI("backup", "run")
 	set(1000, 1100)
-	p.mustCLI("backup", "run")
-	p.mustCLI("backup", "verify")
-	all, err := p.admin().Backups(ctx)
+	p.MustCLI("backup", "run")
+	p.MustCLI("backup", "verify")
+	all, err := p.Admin().Backups(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,40 +71,40 @@ func TestBackups(t *testing.T) {
 		t.Errorf("the replica has made %+v", all)
 	}
 	for tries := 3; ; tries-- { // a compaction between two backups leaves them no table in common
-		last, err := p.admin().ShowBackup(ctx, "latest")
+		last, err := p.Admin().ShowBackup(ctx, "latest")
 		if err == nil && last.NewBytes < last.Bytes && last.NewBytes > 0 {
 			break
 		}
 		if tries == 0 {
 			t.Fatalf("the last one is %+v, %v", last, err)
 		}
-		p.mustCLI("backup", "run")
+		p.MustCLI("backup", "run")
 	}
 
-	waitFor(t, func() bool {
-		all, err = p.admin().Backups(ctx)
+	cluster.WaitFor(t, func() bool {
+		all, err = p.Admin().Backups(ctx)
 		return err == nil && len(all.Log) > 0
 	})
-	replica.kill()
+	replica.Kill()
 	set(1100, 1200)
 	before := all.Log[0].Last
-	p.until("the other node to go on with the log", func(ctx context.Context) error {
-		all, err := p.admin().Backups(ctx)
+	p.Until("the other node to go on with the log", func(ctx context.Context) error {
+		all, err := p.Admin().Backups(ctx)
 		if err == nil && (all.State.Node != primary || len(all.Log) != 1 || all.Log[0].Last < before+100) {
 			err = fmt.Errorf("there is %+v of %s", all.Log, all.State.Node)
 		}
 		return err
 	})
-	p.mustCLI("backup", "run")
+	p.MustCLI("backup", "run")
 	dir := filepath.Join(t.TempDir(), "fetched")
-	if _, stderr, err := p.cli("backup", "fetch", place, dir, "--backup-key", key); err != nil {
+	if _, stderr, err := p.CLI("backup", "fetch", place, dir, "--backup-key", key); err != nil {
 		t.Fatalf("%v: %s", err, stderr)
 	}
-	if _, stderr, err := p.cli("backup", "fetch", place, filepath.Join(t.TempDir(), "x")); err == nil || !strings.Contains(stderr, "backup-key") {
+	if _, stderr, err := p.CLI("backup", "fetch", place, filepath.Join(t.TempDir(), "x")); err == nil || !strings.Contains(stderr, "backup-key") {
 		t.Errorf("without the key: %s", stderr)
 	}
-	restored := startServer(t, "--from", dir)
-	if n, err := restored.redis(token).DBSize(ctx).Result(); err != nil || n != 1200 {
+	restored := cluster.StartServer(t, "--from", dir)
+	if n, err := restored.Redis(token).DBSize(ctx).Result(); err != nil || n != 1200 {
 		t.Errorf("the new cluster has %d keys, %v", n, err)
 	}
 }

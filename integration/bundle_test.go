@@ -1,15 +1,11 @@
 package integration
 
 import (
-	"archive/tar"
-	"compress/gzip"
-	"errors"
-	"io"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 
+	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
@@ -17,25 +13,25 @@ import (
 func TestBundle(t *testing.T) {
 	t.Parallel()
 	addrs := porttest.Addrs(t, 2)
-	s := startServer(t, "--pprof-addr", addrs[0], "--metrics-addr", addrs[1])
+	s := cluster.StartServer(t, "--pprof-addr", addrs[0], "--metrics-addr", addrs[1])
 	const canary = "a-value-that-no-bundle-may-hold"
-	token := s.createNamespace("acme")
+	token := s.CreateNamespace("acme")
 
-	if err := s.redis(token).Set(t.Context(), "greeting", canary, 0).Err(); err != nil {
+	if err := s.Redis(token).Set(t.Context(), "greeting", canary, 0).Err(); err != nil {
 		t.Fatal(err)
 	}
 
 	path := filepath.Join(t.TempDir(), "bundle.tar.gz")
-	out, _, err := s.cli("debug", "bundle", path, "--resp-addr", s.respAddr, "--profile", "1s", "--pprof-addr", addrs[0], "--metrics-addr", addrs[1])
+	out, _, err := s.CLI("debug", "bundle", path, "--resp-addr", s.RESPAddr, "--profile", "1s", "--pprof-addr", addrs[0], "--metrics-addr", addrs[1])
 	if err != nil || out != path+"\n" {
 		t.Fatalf("bundle: %v, %q", err, out)
 	}
-	files := untar(t, path)
+	files := cluster.ReadBundle(t, path)
 	if missing := files["errors.txt"]; missing != "" {
 		t.Errorf("missing: %s", missing)
 	}
 	for name, want := range map[string]string{
-		"version.txt": "atoll", "config.json": "resp-addr", "files.txt": "admin-token", "info.txt": "# Keyspace", "api/nodes.json": s.respAddr, "api/problems.json": "verdict",
+		"version.txt": "atoll", "config.json": "resp-addr", "files.txt": "admin-token", "info.txt": "# Keyspace", "api/nodes.json": s.RESPAddr, "api/problems.json": "verdict",
 		"api/cluster.json": "leader_id", "api/groups.json": "primary", "api/namespaces.json": "acme", "goroutines.txt": "goroutine 1 ", "metrics.txt": "atoll_", "heap.pprof": "", "cpu.pprof": "",
 	} {
 		if len(files[name]) == 0 || !strings.Contains(files[name], want) {
@@ -43,38 +39,10 @@ func TestBundle(t *testing.T) {
 		}
 	}
 	for name, data := range files {
-		for _, secret := range []string{canary, token, s.adminToken()} {
+		for _, secret := range []string{canary, token, s.AdminToken()} {
 			if strings.Contains(data, secret) {
 				t.Errorf("%s holds %q", name, secret)
 			}
 		}
-	}
-}
-
-func untar(t *testing.T, path string) map[string]string {
-	t.Helper()
-	f, err := os.Open(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer f.Close()
-	unzipped, err := gzip.NewReader(f)
-	if err != nil {
-		t.Fatal(err)
-	}
-	files := map[string]string{}
-	for r := tar.NewReader(unzipped); ; {
-		h, err := r.Next()
-		if errors.Is(err, io.EOF) {
-			return files
-		}
-		if err != nil {
-			t.Fatal(err)
-		}
-		data, err := io.ReadAll(r)
-		if err != nil {
-			t.Fatal(err)
-		}
-		files[strings.TrimPrefix(h.Name, "atoll-debug/")] = string(data)
 	}
 }

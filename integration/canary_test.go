@@ -19,6 +19,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
@@ -56,11 +57,11 @@ func (c canaries) look(t *testing.T, where string, text []byte) {
 }
 
 // useSecrets has the server see secrets in every way that there is.
-func useSecrets(t *testing.T, s *process, secrets canaries) (tenant string) {
+func useSecrets(t *testing.T, s *cluster.Process, secrets canaries) (tenant string) {
 	t.Helper()
-	ctx, api := context.Background(), s.admin()
-	secrets["admin token"] = s.adminToken()
-	if _, err := s.do(ctx, s.adminToken(), "CONFIG", "SET", "slowlog-log-slower-than", "0"); err != nil {
+	ctx, api := context.Background(), s.Admin()
+	secrets["admin token"] = s.AdminToken()
+	if _, err := s.Do(ctx, s.AdminToken(), "CONFIG", "SET", "slowlog-log-slower-than", "0"); err != nil {
 		t.Fatal(err)
 	}
 	chosen := secrets.sing("secret that the API's caller chose")
@@ -78,14 +79,14 @@ func useSecrets(t *testing.T, s *process, secrets canaries) (tenant string) {
 	if err != nil || rotated.Token.ID == "" {
 		t.Fatalf("rotate: %v", err)
 	}
-	s.mustCLI("ns", "create", "globex", "--secret", secrets.sing("secret of the command line"))
-	secrets["join token"] = s.invite(adminapi.CreateInvite{})
-	joiner := newProcess(t, "meta", "--join", s.cluster)
-	joiner.joinToken = secrets["join token"]
-	joiner.start()
-	joiner.ends("not for a node with the role meta")
-	secrets.look(t, "the log of a node that was refused", []byte(joiner.log()))
-	wrong, err := adminapi.NewClient(s.httpAddr, secrets.sing("wrong bearer"))
+	s.MustCLI("ns", "create", "globex", "--secret", secrets.sing("secret of the command line"))
+	secrets["join token"] = s.Invite(adminapi.CreateInvite{})
+	joiner := cluster.NewProcess(t, "meta", "--join", s.ClusterAddr)
+	joiner.JoinToken = secrets["join token"]
+	joiner.Start()
+	joiner.WaitFailure("not for a node with the role meta")
+	secrets.look(t, "the log of a node that was refused", []byte(joiner.Log()))
+	wrong, err := adminapi.NewClient(s.HTTPAddr, secrets.sing("wrong bearer"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -99,7 +100,7 @@ func useSecrets(t *testing.T, s *process, secrets canaries) (tenant string) {
 		{"CONFIG", "SET", "requirepass", secrets.sing("password of CONFIG SET")},
 		{"NAMESPACE", "ADD", "acme", secrets.sing("token of a namespace that exists")}, {"NAMESPACE", "ADD", secrets.sing("token without a name")},
 	} {
-		if _, err := s.do(ctx, "", refused...); err == nil {
+		if _, err := s.Do(ctx, "", refused...); err == nil {
 			t.Errorf("%v was taken", refused[:2])
 		}
 	}
@@ -107,7 +108,7 @@ func useSecrets(t *testing.T, s *process, secrets canaries) (tenant string) {
 		{"NAMESPACE", "ADD", "initech", secrets.sing("token of NAMESPACE ADD")}, {"NAMESPACE", "SET", "initech", secrets.sing("token of NAMESPACE SET")},
 		{"HELLO", "3", "AUTH", "default", chosen}, {"AUTH", made.Token.Secret}, {"AUTH", "acme", chosen},
 	} {
-		if _, err := s.do(ctx, s.adminToken(), taken...); err != nil {
+		if _, err := s.Do(ctx, s.AdminToken(), taken...); err != nil {
 			t.Errorf("%v: %v", taken[:2], err)
 		}
 	}
@@ -119,27 +120,27 @@ func useSecrets(t *testing.T, s *process, secrets canaries) (tenant string) {
 func TestNoSecretLeaks(t *testing.T) {
 	t.Parallel()
 	ports := porttest.Addrs(t, 2)
-	s := startServer(t, "--log-level", "debug", "--metrics-addr", ports[0], "--pprof-addr", ports[1])
+	s := cluster.StartServer(t, "--log-level", "debug", "--metrics-addr", ports[0], "--pprof-addr", ports[1])
 	ctx, secrets := context.Background(), canaries{}
 	monitor := startMonitor(t, s)
 	tenant := useSecrets(t, s, secrets)
-	for _, token := range []string{tenant, s.adminToken()} {
+	for _, token := range []string{tenant, s.AdminToken()} {
 		who := "a tenant's "
 		if token != tenant {
 			who = "an admin's "
 		}
 		for _, words := range [][]any{{"INFO", "everything"}, {"CLIENT", "LIST"}, {"SLOWLOG", "GET", "1000"}, {"CONFIG", "GET", "*"}, {"LATENCY", "LATEST"}, {"CLIENT", "INFO"}} {
-			got, err := s.do(ctx, token, words...)
+			got, err := s.Do(ctx, token, words...)
 			if err != nil {
 				t.Errorf("%v: %v", words, err)
 			}
 			secrets.look(t, who+fmt.Sprint(words...), fmt.Append(nil, got))
 		}
 	}
-	if _, err := s.do(ctx, s.adminToken(), "NAMESPACE", "GET", "*"); err != nil {
+	if _, err := s.Do(ctx, s.AdminToken(), "NAMESPACE", "GET", "*"); err != nil {
 		t.Error(err)
 	}
-	text, err := getText(ctx, "http://"+ports[0]+"/metrics")
+	text, err := cluster.HTTPGet(ctx, "http://"+ports[0]+"/metrics")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -148,46 +149,46 @@ func TestNoSecretLeaks(t *testing.T) {
 		secrets.look(t, "/v1/"+path, apiGet(t, s, "/v1/"+path))
 	}
 	bundle := filepath.Join(t.TempDir(), "bundle.tar.gz")
-	if out, stderr, err := s.cli("debug", "bundle", bundle, "--resp-addr", s.respAddr, "--profile", "0s", "--pprof-addr", ports[1]); err != nil {
+	if out, stderr, err := s.CLI("debug", "bundle", bundle, "--resp-addr", s.RESPAddr, "--profile", "0s", "--pprof-addr", ports[1]); err != nil {
 		t.Fatalf("bundle: %v %s %s", err, out, stderr)
 	}
-	for name, data := range untar(t, bundle) {
+	for name, data := range cluster.ReadBundle(t, bundle) {
 		secrets.look(t, "the bundle's "+name, []byte(data))
 	}
 	heard := monitor()
 	if !strings.Contains(heard, "AUTH") && !strings.Contains(heard, "CLIENT") {
-		t.Errorf("MONITOR heard nothing:\n%s", tail(heard))
+		t.Errorf("MONITOR heard nothing:\n%s", cluster.Tail(heard))
 	}
 	secrets.look(t, "MONITOR", []byte(heard))
 	lookAtFiles(t, s, secrets)
-	if err := s.cmd.Process.Signal(syscall.SIGQUIT); err != nil {
+	if err := s.Cmd.Process.Signal(syscall.SIGQUIT); err != nil {
 		t.Fatal(err)
 	}
-	<-s.exit
-	if !strings.Contains(s.log(), "goroutine ") {
+	<-s.Exited
+	if !strings.Contains(s.Log(), "goroutine ") {
 		t.Error("SIGQUIT left no dump")
 	}
-	secrets.look(t, "the log with the dump of SIGQUIT", []byte(s.log()))
+	secrets.look(t, "the log with the dump of SIGQUIT", []byte(s.Log()))
 	lookAtFiles(t, s, secrets)
-	s.restart()
-	secrets.look(t, "the log of another start", []byte(s.log()))
-	if _, err := s.do(ctx, tenant, "PING"); err != nil {
+	s.Restart()
+	secrets.look(t, "the log of another start", []byte(s.Log()))
+	if _, err := s.Do(ctx, tenant, "PING"); err != nil {
 		t.Errorf("the token doesn't work any more: %v", err)
 	}
 }
 
 // startMonitor has an admin hear every command; the function that it returns ends that, and returns what was heard.
-func startMonitor(t *testing.T, s *process) func() string {
+func startMonitor(t *testing.T, s *cluster.Process) func() string {
 	t.Helper()
-	conn, err := net.DialTimeout("tcp", s.respAddr, readyWait)
+	conn, err := net.DialTimeout("tcp", s.RESPAddr, cluster.ReadyWait)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = conn.Close() }) // it is closed with the server, if not before
-	if err := conn.SetDeadline(time.Now().Add(2 * readyWait)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(2 * cluster.ReadyWait)); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := fmt.Fprintf(conn, "AUTH %s\r\nMONITOR\r\n", s.adminToken()); err != nil {
+	if _, err := fmt.Fprintf(conn, "AUTH %s\r\nMONITOR\r\n", s.AdminToken()); err != nil {
 		t.Fatal(err)
 	}
 	lines := bufio.NewReader(conn)
@@ -198,14 +199,14 @@ func startMonitor(t *testing.T, s *process) func() string {
 	}
 	const sign = "the-last-command"
 	return func() string {
-		if _, err := s.do(context.Background(), "", "ECHO", sign); err != nil {
+		if _, err := s.Do(context.Background(), "", "ECHO", sign); err != nil {
 			t.Fatal(err)
 		}
 		var all strings.Builder
 		for {
 			line, err := lines.ReadString('\n')
 			if err != nil {
-				t.Fatalf("MONITOR: %v\n%s", err, tail(all.String()))
+				t.Fatalf("MONITOR: %v\n%s", err, cluster.Tail(all.String()))
 			}
 			if all.WriteString(line); strings.Contains(line, sign) {
 				return all.String()
@@ -215,13 +216,13 @@ func startMonitor(t *testing.T, s *process) func() string {
 }
 
 // apiGet returns an answer of the admin API as it stands.
-func apiGet(t *testing.T, s *process, path string) []byte {
+func apiGet(t *testing.T, s *cluster.Process, path string) []byte {
 	t.Helper()
-	r, err := http.NewRequestWithContext(context.Background(), http.MethodGet, "http://"+s.httpAddr+path, nil)
+	r, err := http.NewRequestWithContext(context.Background(), http.MethodGet, "http://"+s.HTTPAddr+path, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Header.Set("Authorization", "Bearer "+s.adminToken())
+	r.Header.Set("Authorization", "Bearer "+s.AdminToken())
 	resp, err := http.DefaultClient.Do(r)
 	if err != nil {
 		t.Fatal(err)
@@ -235,10 +236,10 @@ func apiGet(t *testing.T, s *process, path string) []byte {
 }
 
 // lookAtFiles looks into every file of the data directory: Raft's log and store, views, rows, the replicated log.
-func lookAtFiles(t *testing.T, s *process, secrets canaries) {
+func lookAtFiles(t *testing.T, s *cluster.Process, secrets canaries) {
 	t.Helper()
 	var names []string
-	err := filepath.WalkDir(s.dir, func(name string, d fs.DirEntry, err error) error {
+	err := filepath.WalkDir(s.Dir, func(name string, d fs.DirEntry, err error) error {
 		if os.IsNotExist(err) { // an automatic save has renamed its directory
 			return nil
 		}
@@ -249,7 +250,7 @@ func lookAtFiles(t *testing.T, s *process, secrets canaries) {
 		if os.IsNotExist(err) { // a file of the running store that is done with
 			return nil
 		}
-		short := strings.TrimPrefix(name, s.dir+"/")
+		short := strings.TrimPrefix(name, s.Dir+"/")
 		names = append(names, short)
 		if short == "admin-token" {
 			if found := secrets.find(data); !slices.Equal(found, []string{"admin token"}) { // this shows that what is there is found

@@ -7,15 +7,16 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // TestClosedDefaultNamespace: clients of the machine itself are in the default namespace without a token, until an operator closes it.
 func TestClosedDefaultNamespace(t *testing.T) {
 	t.Parallel()
-	s := startServer(t)
-	replica := s.joinData()
-	replica.waitReady()
+	s := cluster.StartServer(t)
+	replica := s.JoinData()
+	replica.WaitReady()
 	ctx := t.Context()
 	open := []*redis.Client{once(s, ""), once(replica, "")}
 	for _, c := range open {
@@ -31,8 +32,8 @@ func TestClosedDefaultNamespace(t *testing.T) {
 	cut := make(chan error, 1)
 	go func() { _, err := idle.Receive(ctx); cut <- err }() // ends with the connection
 
-	s.mustCLI("cluster", "update", "--require-token", "on")
-	for i, node := range []*process{s, replica} {
+	s.MustCLI("cluster", "update", "--require-token", "on")
+	for i, node := range []*cluster.Process{s, replica} {
 		if err := open[i].Get(ctx, "k").Err(); err == nil { // the client may have seen that it was cut, and come again
 			t.Errorf("a session of before is served by node %d", i)
 		}
@@ -43,38 +44,38 @@ func TestClosedDefaultNamespace(t *testing.T) {
 	if err := <-cut; err == nil {
 		t.Error("a subscriber stays")
 	}
-	if got, err := once(replica, s.adminToken()).Get(ctx, "k").Result(); err != nil || got != "v" {
+	if got, err := once(replica, s.AdminToken()).Get(ctx, "k").Result(); err != nil || got != "v" {
 		t.Errorf("an admin: %q, %v", got, err)
 	}
-	if out := s.mustCLI("status"); !strings.Contains(out, "REQUIRE TOKEN") || !strings.Contains(out, " on\n") {
+	if out := s.MustCLI("status"); !strings.Contains(out, "REQUIRE TOKEN") || !strings.Contains(out, " on\n") {
 		t.Errorf("status:\n%s", out)
 	}
-	s.mustCLI("cluster", "update", "--require-token", "off")
+	s.MustCLI("cluster", "update", "--require-token", "off")
 	if err := once(s, "").Get(ctx, "k").Err(); err != nil {
 		t.Errorf("open again: %v", err)
 	}
 
 	var created adminapi.CreatedTokenReply
-	decode(t, s.mustCLI("token", "create", "__namespace", "-o", "json"), &created)
+	decode(t, s.MustCLI("token", "create", "__namespace", "-o", "json"), &created)
 	writer := once(replica, created.Token.Secret)
 	if err := writer.Get(ctx, "k").Err(); err != nil {
 		t.Fatal(err)
 	}
-	s.mustCLI("ns", "suspend", "__namespace")
+	s.MustCLI("ns", "suspend", "__namespace")
 	if err := writer.Get(ctx, "k").Err(); !ended(err) && !suspended(err) {
 		t.Errorf("a session of the suspended default namespace: %v", err)
 	}
 	if err := once(replica, created.Token.Secret).Get(ctx, "k").Err(); !suspended(err) {
 		t.Errorf("a login to it: %v", err)
 	}
-	if _, err := replica.do(ctx, "", "GET", "k"); err == nil || !strings.HasPrefix(err.Error(), "NOAUTH") {
+	if _, err := replica.Do(ctx, "", "GET", "k"); err == nil || !strings.HasPrefix(err.Error(), "NOAUTH") {
 		t.Errorf("without a token: %v", err)
 	}
-	if _, err := replica.do(ctx, s.adminToken(), "SET", "k", "w"); err != nil { // passed on to the primary
+	if _, err := replica.Do(ctx, s.AdminToken(), "SET", "k", "w"); err != nil { // passed on to the primary
 		t.Errorf("an admin: %v", err)
 	}
-	s.mustCLI("ns", "resume", "__namespace")
-	if _, err := replica.do(context.Background(), "", "GET", "k"); err != nil {
+	s.MustCLI("ns", "resume", "__namespace")
+	if _, err := replica.Do(context.Background(), "", "GET", "k"); err != nil {
 		t.Errorf("resumed: %v", err)
 	}
 }

@@ -3,11 +3,14 @@ package integration
 import (
 	"context"
 	"fmt"
+	"io"
+	"net"
 	"slices"
 	"strings"
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -15,47 +18,47 @@ import (
 // stays, and clients of the data node see nothing of it.
 func TestThreeMetadataNodes(t *testing.T) {
 	t.Parallel()
-	first := newProcess(t, "meta")
-	first.start()
-	first.waitReady()
-	voters := []*process{first}
+	first := cluster.NewProcess(t, "meta")
+	first.Start()
+	first.WaitReady()
+	voters := []*cluster.Process{first}
 	for range 2 {
-		p := newProcess(t, "meta", "--join", first.cluster)
-		p.tokenDir = first.dir
-		p.start()
-		p.waitReady()
+		p := cluster.NewProcess(t, "meta", "--join", first.ClusterAddr)
+		p.TokenDir = first.Dir
+		p.Start()
+		p.WaitReady()
 		voters = append(voters, p)
 	}
-	first.until("leading three voters", func(ctx context.Context) error {
-		c, err := first.admin().Cluster(ctx)
+	first.Until("leading three voters", func(ctx context.Context) error {
+		c, err := first.Admin().Cluster(ctx)
 		if err == nil && len(c.Voters) != 3 {
 			err = fmt.Errorf("%d voters", len(c.Voters))
 		}
 		return err
 	})
-	d := newProcess(t, "data", "--join", first.cluster)
-	d.tokenDir, d.httpAddr = first.dir, first.httpAddr
-	d.start()
-	d.waitReady()
-	token := first.createNamespace("acme")
+	d := cluster.NewProcess(t, "data", "--join", first.ClusterAddr)
+	d.TokenDir, d.HTTPAddr = first.Dir, first.HTTPAddr
+	d.Start()
+	d.WaitReady()
+	token := first.CreateNamespace("acme")
 
 	made := []string{"__namespace", "acme"}
 	for i, victim := range voters {
-		victim.kill()
-		if _, err := d.do(t.Context(), token, "SET", "k", i); err != nil {
+		victim.Kill()
+		if _, err := d.Do(t.Context(), token, "SET", "k", i); err != nil {
 			t.Errorf("a write while metadata node %d is away: %v", i, err)
 		}
 		other := voters[(i+1)%len(voters)]
 		name := fmt.Sprintf("made-%d", i)
-		other.until("changing metadata without one node", func(ctx context.Context) error {
-			_, err := other.admin().CreateNamespace(ctx, adminapi.CreateNamespace{Name: name}, adminapi.WithIdempotencyKey("a-creation-of-"+name), adminapi.WaitApplied(time.Second))
+		other.Until("changing metadata without one node", func(ctx context.Context) error {
+			_, err := other.Admin().CreateNamespace(ctx, adminapi.CreateNamespace{Name: name}, adminapi.WithIdempotencyKey("a-creation-of-"+name), adminapi.WaitApplied(time.Second))
 			return err
 		})
 		made = append(made, name)
-		victim.restart()
+		victim.Restart()
 	}
 	for i, p := range voters {
-		list, err := p.admin().Namespaces(t.Context())
+		list, err := p.Admin().Namespaces(t.Context())
 		var names []string
 		for _, n := range list {
 			names = append(names, n.Name)
@@ -65,12 +68,12 @@ func TestThreeMetadataNodes(t *testing.T) {
 		}
 	}
 	for _, p := range voters {
-		p.stop()
+		p.Stop()
 	}
-	if got, err := d.do(t.Context(), token, "GET", "k"); err != nil || got != "2" {
+	if got, err := d.Do(t.Context(), token, "GET", "k"); err != nil || got != "2" {
 		t.Errorf("with every metadata node stopped: %v, %v", got, err)
 	}
-	if _, err := d.do(t.Context(), token, "SET", "k", "alone"); err != nil {
+	if _, err := d.Do(t.Context(), token, "SET", "k", "alone"); err != nil {
 		t.Errorf("a write with every metadata node stopped: %v", err)
 	}
 }
@@ -78,7 +81,7 @@ func TestThreeMetadataNodes(t *testing.T) {
 // TestHostilePeers sends to each port what belongs to another, and what is nobody's.
 func TestHostilePeers(t *testing.T) {
 	t.Parallel()
-	s := startServer(t)
+	s := cluster.StartServer(t)
 	packets := map[string]string{
 		"huge bulk":     "*1\r\n$9223372036854775807\r\n",
 		"huge array":    "*2000000000\r\n",
@@ -91,16 +94,34 @@ func TestHostilePeers(t *testing.T) {
 		"long line":     strings.Repeat("x", 1<<20),
 	}
 	for name, packet := range packets {
-		for port, addr := range map[string]string{"resp": s.respAddr, "http": s.httpAddr, "cluster": s.cluster} {
+		for port, addr := range map[string]string{"resp": s.RESPAddr, "http": s.HTTPAddr, "cluster": s.ClusterAddr} {
 			t.Run(name+" to "+port, func(t *testing.T) { sendRaw(t, addr, packet) })
 		}
 	}
-	if err := s.redis("").Ping(t.Context()).Err(); err != nil {
+	if err := s.Redis("").Ping(t.Context()).Err(); err != nil {
 		t.Error(err)
 	}
-	if n, err := s.redis("").DBSize(t.Context()).Result(); err != nil || n != 0 {
+	if n, err := s.Redis("").DBSize(t.Context()).Result(); err != nil || n != 0 {
 		t.Errorf("%d keys, %v", n, err)
 	}
-	s.createNamespace("still-here")
-	s.stop()
+	s.CreateNamespace("still-here")
+	s.Stop()
+}
+
+// sendRaw writes to a port and reads until the peer closes or falls silent; what comes back doesn't
+// matter, and no answer either.
+func sendRaw(t *testing.T, addr, packet string) {
+	t.Helper()
+	conn, err := net.DialTimeout("tcp", addr, cluster.ReadyWait)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer conn.Close()
+	if err := conn.SetDeadline(time.Now().Add(100 * time.Millisecond)); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := conn.Write([]byte(packet)); err != nil {
+		return // the peer had enough
+	}
+	_, _ = io.Copy(io.Discard, conn)
 }

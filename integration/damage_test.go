@@ -13,8 +13,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
 // Each round breaks one file of a killed server's directory and starts it. More of them:
@@ -26,24 +28,24 @@ var damageRounds = flag.Int("damage.rounds", 6, "broken files in TestDamagedDire
 // and answers each read with the value or with an error. What a start refuses, debug verify finds.
 func TestDamagedDirectory(t *testing.T) {
 	t.Parallel()
-	server := startServer(t, "--write-buffer", "1MiB", "--log-segment", "1MiB")
-	tokens := map[string]string{"acme": server.createNamespace("acme"), "globex": server.createNamespace("globex")}
+	server := cluster.StartServer(t, "--write-buffer", "1MiB", "--log-segment", "1MiB")
+	tokens := map[string]string{"acme": server.CreateNamespace("acme"), "globex": server.CreateNamespace("globex")}
 	for i := range 300 {
 		for name, token := range tokens {
-			if _, err := server.do(t.Context(), token, "SET", fmt.Sprintf("k%d", i), fmt.Sprintf("%s:%d:%s", name, i, strings.Repeat("x", i*10))); err != nil {
+			if _, err := server.Do(t.Context(), token, "SET", fmt.Sprintf("k%d", i), fmt.Sprintf("%s:%d:%s", name, i, strings.Repeat("x", i*10))); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	server.stop()
-	server.restart() // with rows in sstables, and some in the log alone
+	server.Stop()
+	server.Restart() // with rows in sstables, and some in the log alone
 	for name, token := range tokens {
-		if _, err := server.do(t.Context(), token, "SET", "k0", name+":0:"); err != nil {
+		if _, err := server.Do(t.Context(), token, "SET", "k0", name+":0:"); err != nil {
 			t.Fatal(err)
 		}
 	}
-	server.kill()
-	whole := files(t, server.dir)
+	server.Kill()
+	whole := files(t, server.Dir)
 	var names []string
 	for path, b := range whole {
 		if len(b) > 0 && filepath.Base(path) != "LOCK" && filepath.Base(path) != "admin-token" {
@@ -66,59 +68,59 @@ func TestDamagedDirectory(t *testing.T) {
 		if err := os.WriteFile(path, b, 0o600); err != nil {
 			t.Fatal(err)
 		}
-		_, _, found := server.cli("debug", "verify", "--data-dir", server.dir)
-		server.start()
-		if server.serves(readyWait) {
-			server.readBack(how, tokens)
+		_, _, found := server.CLI("debug", "verify", "--data-dir", server.Dir)
+		server.Start()
+		if serves(server, cluster.ReadyWait) {
+			readBack(server, how, tokens)
 		} else {
 			refused++
 			if found == nil {
-				t.Errorf("%s: debug verify finds nothing, and the start says\n%s", how, tail(server.log()))
+				t.Errorf("%s: debug verify finds nothing, and the start says\n%s", how, cluster.Tail(server.Log()))
 			}
 		}
-		server.kill()
-		restore(t, server.dir, whole)
+		server.Kill()
+		restore(t, server.Dir, whole)
 	}
 	t.Logf("%d files broken, %d starts refused", *damageRounds, refused)
 }
 
 // serves waits until the process has ended, or answers.
-func (p *process) serves(limit time.Duration) bool {
-	ctx, cancel := context.WithTimeout(p.t.Context(), limit)
+func serves(p *cluster.Process, limit time.Duration) bool {
+	ctx, cancel := context.WithTimeout(p.T.Context(), limit)
 	defer cancel()
 	for {
-		if _, err := p.do(ctx, "", "PING"); err == nil || strings.HasPrefix(err.Error(), "DAMAGED") {
+		if _, err := p.Do(ctx, "", "PING"); err == nil || strings.HasPrefix(err.Error(), "DAMAGED") {
 			return true
 		}
 		select {
-		case <-p.exit:
+		case <-p.Exited:
 			return false
 		case <-ctx.Done():
 			return false
-		case <-time.After(pollEvery):
+		case <-time.After(cluster.PollEvery):
 		}
 	}
 }
 
 // readBack reads every key with each namespace's token.
-func (p *process) readBack(how string, tokens map[string]string) {
-	p.t.Helper()
+func readBack(p *cluster.Process, how string, tokens map[string]string) {
+	p.T.Helper()
 	for name, token := range tokens {
-		conn := p.redis(token)
+		conn := p.Redis(token)
 		var refusal redis.Error
-		if got, err := conn.Do(p.t.Context(), "NAMESPACE", "CURRENT").Text(); err != nil || got != name {
-			p.t.Errorf("%s: the token of %s is one of %q, %v", how, name, got, err)
+		if got, err := conn.Do(p.T.Context(), "NAMESPACE", "CURRENT").Text(); err != nil || got != name {
+			p.T.Errorf("%s: the token of %s is one of %q, %v", how, name, got, err)
 		}
 		for i := range 300 {
 			want := fmt.Sprintf("%s:%d:%s", name, i, strings.Repeat("x", i*10))
-			got, err := conn.Get(p.t.Context(), fmt.Sprintf("k%d", i)).Result()
+			got, err := conn.Get(p.T.Context(), fmt.Sprintf("k%d", i)).Result()
 			if err != nil && (errors.Is(err, redis.Nil) || !errors.As(err, &refusal)) || err == nil && got != want {
-				p.t.Errorf("%s: k%d of %s is read as %.40q, %v\n%s", how, i, name, got, err, tail(p.log()))
+				p.T.Errorf("%s: k%d of %s is read as %.40q, %v\n%s", how, i, name, got, err, cluster.Tail(p.Log()))
 				break
 			}
 		}
 		if err := conn.Close(); err != nil {
-			p.t.Error(err)
+			p.T.Error(err)
 		}
 	}
 }

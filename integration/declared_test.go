@@ -7,6 +7,8 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 // TestDeclaredTenants has the output of ns list -o yaml applied: where it was made it changes nothing, in a cluster that was restored from the metadata
@@ -14,20 +16,20 @@ import (
 func TestDeclaredTenants(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
-	here := startServer(t)
-	acme := here.createNamespace("acme")
-	here.mustCLI("ns", "update", "acme", "--label", "env=prod", "--label", "note=a: #b", "--limit", "keys=1000:59", "--limit", "bytes=10GiB", "--notify-events", "Ex", "--durability", "local")
-	here.mustCLI("token", "create", "acme", "--role", "read-only", "--label", "web", "--ttl", "24h", "--secret", "the-secret-of-the-web")
-	here.createNamespace("shop")
-	here.mustCLI("ns", "suspend", "shop")
-	list := here.mustCLI("ns", "list", "-o", "yaml")
+	here := cluster.StartServer(t)
+	acme := here.CreateNamespace("acme")
+	here.MustCLI("ns", "update", "acme", "--label", "env=prod", "--label", "note=a: #b", "--limit", "keys=1000:59", "--limit", "bytes=10GiB", "--notify-events", "Ex", "--durability", "local")
+	here.MustCLI("token", "create", "acme", "--role", "read-only", "--label", "web", "--ttl", "24h", "--secret", "the-secret-of-the-web")
+	here.CreateNamespace("shop")
+	here.MustCLI("ns", "suspend", "shop")
+	list := here.MustCLI("ns", "list", "-o", "yaml")
 	file := filepath.Join(t.TempDir(), "tenants.yaml")
 	if err := os.WriteFile(file, []byte(list), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	unchanged := func(p *process) {
+	unchanged := func(p *cluster.Process) {
 		t.Helper()
-		if out := p.mustCLI("ns", "apply", "-f", file, "--prune"); out != "nothing to do\n" {
+		if out := p.MustCLI("ns", "apply", "-f", file, "--prune"); out != "nothing to do\n" {
 			t.Errorf("applied again: %s", out)
 		}
 	}
@@ -35,57 +37,57 @@ func TestDeclaredTenants(t *testing.T) {
 
 	// What was deleted comes back, except for a token that somebody had revoked.
 	backup := filepath.Join(t.TempDir(), "backup")
-	here.mustCLI("meta", "backup", backup)
+	here.MustCLI("meta", "backup", backup)
 	revoked := regexp.MustCompile(`(tok_\w+)\n    role: read-only`).FindStringSubmatch(list)[1]
-	here.mustCLI("token", "revoke", "acme", revoked)
-	if out, stderr, err := here.cli("ns", "apply", "-f", file); err != nil || out != "nothing to do\n" || !strings.Contains(stderr, revoked+" was revoked") {
+	here.MustCLI("token", "revoke", "acme", revoked)
+	if out, stderr, err := here.CLI("ns", "apply", "-f", file); err != nil || out != "nothing to do\n" || !strings.Contains(stderr, revoked+" was revoked") {
 		t.Errorf("after a revocation: %v, %s%s", err, out, stderr)
 	}
-	here.mustCLI("ns", "delete", "acme")
-	out, stderr, err := here.cli("ns", "apply", "-f", file, "--yes")
+	here.MustCLI("ns", "delete", "acme")
+	out, stderr, err := here.CLI("ns", "apply", "-f", file, "--yes")
 	if err != nil || !strings.Contains(out, "comes back with its secret") || !strings.Contains(out, "atoll ns undelete ") || !strings.Contains(stderr, revoked+" was revoked") {
 		t.Errorf("after a deletion: %v, %s%s", err, out, stderr)
 	}
-	if got, err := here.do(ctx, acme, "SET", "k", "v"); err != nil {
+	if got, err := here.Do(ctx, acme, "SET", "k", "v"); err != nil {
 		t.Errorf("the old token: %v, %v", got, err)
 	}
-	if _, err := here.do(ctx, "the-secret-of-the-web", "GET", "k"); err == nil {
+	if _, err := here.Do(ctx, "the-secret-of-the-web", "GET", "k"); err == nil {
 		t.Error("the revoked token works")
 	}
 
-	restored := newProcess(t, "server")
-	restored.mustRestore(backup, 1000)
+	restored := cluster.NewProcess(t, "server")
+	mustRestore(restored, backup, 1000)
 	unchanged(restored)
-	if _, err := restored.do(ctx, "the-secret-of-the-web", "PING"); err != nil {
+	if _, err := restored.Do(ctx, "the-secret-of-the-web", "PING"); err != nil {
 		t.Errorf("a token in the restored cluster: %v", err)
 	}
 
-	there := startServer(t)
-	if out := there.mustCLI("ns", "apply", "-f", file, "--dry-run"); strings.Count(out, "gets a new secret, since its hash is of another cluster") != 3 {
+	there := cluster.StartServer(t)
+	if out := there.MustCLI("ns", "apply", "-f", file, "--dry-run"); strings.Count(out, "gets a new secret, since its hash is of another cluster") != 3 {
 		t.Errorf("elsewhere: %s", out)
 	}
-	out = there.mustCLI("ns", "apply", "-f", file, "--yes")
+	out = there.MustCLI("ns", "apply", "-f", file, "--yes")
 	made := regexp.MustCompile(`(?m)^token of acme: tok_\w+ read-write (atoll_\w+)$`).FindStringSubmatch(out)
 	if made == nil {
 		t.Fatalf("no new token is named: %s", out)
 	}
-	if got, err := there.do(ctx, made[1], "SET", "k", "v"); err != nil {
+	if got, err := there.Do(ctx, made[1], "SET", "k", "v"); err != nil {
 		t.Errorf("the new token: %v, %v", got, err)
 	}
 	unchanged(there)
 	hashes := regexp.MustCompile(`hash: .*`)
-	if is := there.mustCLI("ns", "list", "-o", "yaml"); hashes.ReplaceAllString(is, "") != hashes.ReplaceAllString(list, "") || is == list {
+	if is := there.MustCLI("ns", "list", "-o", "yaml"); hashes.ReplaceAllString(is, "") != hashes.ReplaceAllString(list, "") || is == list {
 		t.Errorf("the tenants elsewhere are\n%s\nand were\n%s", is, list)
 	}
 }
 
 // mustRestore makes the data directory of a server that hasn't begun from a backup of another one's metadata, and starts it.
-func (p *process) mustRestore(backup string, floor int) {
-	p.t.Helper()
-	args := []string{"meta", "restore", backup, "--data-dir", p.dir, "--cluster-addr", p.cluster, "--http-addr", p.httpAddr, "--log-level", "error"}
-	if out, stderr, err := p.cli(append(args, "--floor", strconv.Itoa(floor))...); err != nil {
-		p.t.Fatalf("restore: %v\n%s%s", err, out, stderr)
+func mustRestore(p *cluster.Process, backup string, floor int) {
+	p.T.Helper()
+	args := []string{"meta", "restore", backup, "--data-dir", p.Dir, "--cluster-addr", p.ClusterAddr, "--http-addr", p.HTTPAddr, "--log-level", "error"}
+	if out, stderr, err := p.CLI(append(args, "--floor", strconv.Itoa(floor))...); err != nil {
+		p.T.Fatalf("restore: %v\n%s%s", err, out, stderr)
 	}
-	p.start()
-	p.waitReady()
+	p.Start()
+	p.WaitReady()
 }

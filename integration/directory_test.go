@@ -12,6 +12,9 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/programtest"
 )
 
 // TestLostDirectory: a node whose data directory is removed, or a part of it, refuses changes there, isn't healthy, names what is gone, reads on,
@@ -20,16 +23,16 @@ func TestLostDirectory(t *testing.T) {
 	t.Parallel()
 	for part, healthy := range map[string]string{"": "", "data": "meta", "meta": "data"} {
 		t.Run("all/"+part, func(t *testing.T) {
-			s := startServer(t, "--auto-saves-every", "0s") // a save would move the key into a table, which may be removed before it is opened
+			s := cluster.StartServer(t, "--auto-saves-every", "0s") // a save would move the key into a table, which may be removed before it is opened
 			ctx := t.Context()
-			if _, err := s.do(ctx, "", "SET", "k", "v"); err != nil {
+			if _, err := s.Do(ctx, "", "SET", "k", "v"); err != nil {
 				t.Fatal(err)
 			}
-			token := s.adminToken()
-			s.until("without "+part, func(context.Context) error { return os.RemoveAll(filepath.Join(s.dir, part)) }) // it may write a file there just then
+			token := s.AdminToken()
+			s.Until("without "+part, func(context.Context) error { return os.RemoveAll(filepath.Join(s.Dir, part)) }) // it may write a file there just then
 			for _, kind := range []string{"data", "meta"} {
 				health := func(context.Context) error {
-					_, _, err := s.cli("health", kind, "--resp-addr", s.respAddr, "--http-addr", s.httpAddr)
+					_, _, err := s.CLI("health", kind, "--resp-addr", s.RESPAddr, "--http-addr", s.HTTPAddr)
 					return err
 				}
 				if kind == healthy {
@@ -38,69 +41,69 @@ func TestLostDirectory(t *testing.T) {
 					}
 					continue
 				}
-				s.until("unhealthy", func(ctx context.Context) error {
+				s.Until("unhealthy", func(ctx context.Context) error {
 					if health(ctx) == nil {
 						return errors.New("it is healthy")
 					}
 					return nil
 				})
-				s.waitLog(filepath.Join(s.dir, kind))
+				s.WaitLog(filepath.Join(s.Dir, kind))
 			}
-			if _, err := s.do(ctx, "", "SET", "k", "w"); healthy != "data" && (err == nil || !strings.Contains(err.Error(), "MISCONF the node's data directory")) {
+			if _, err := s.Do(ctx, "", "SET", "k", "w"); healthy != "data" && (err == nil || !strings.Contains(err.Error(), "MISCONF the node's data directory")) {
 				t.Errorf("SET: %v", err)
 			}
-			if got, err := s.do(ctx, "", "GET", "k"); err != nil || got == nil {
+			if got, err := s.Do(ctx, "", "GET", "k"); err != nil || got == nil {
 				t.Errorf("GET: %v, %v", got, err)
 			}
-			if _, stderr, err := s.cli("ns", "create", "n", "--token", token); healthy != "meta" && (err == nil || !strings.Contains(stderr, "nothing has happened")) {
+			if _, stderr, err := s.CLI("ns", "create", "n", "--token", token); healthy != "meta" && (err == nil || !strings.Contains(stderr, "nothing has happened")) {
 				t.Errorf("ns create: %v, %s", err, stderr)
 			}
-			s.stop()
+			s.Stop()
 		})
 	}
 }
 
 // TestIgnoredSignal: while a stop waits for a client that doesn't read, another signal ends the process, also one that a shell has it ignore.
 func TestIgnoredSignal(t *testing.T) {
-	s := newProcess(t, "server", "--drain-wait", "10m")
-	s.program = filepath.Join(t.TempDir(), "atoll")
-	must(t, os.WriteFile(s.program, fmt.Appendf(nil, "#!/bin/sh\ntrap '' INT\nexec '%s' \"$@\"\n", atoll(t)), 0o700))
-	s.start()
-	s.waitReady()
-	if _, err := s.do(t.Context(), "", "SET", "k", make([]byte, 64<<20)); err != nil {
+	s := cluster.NewProcess(t, "server", "--drain-wait", "10m")
+	s.Program = filepath.Join(t.TempDir(), "atoll")
+	cluster.Must(t, os.WriteFile(s.Program, fmt.Appendf(nil, "#!/bin/sh\ntrap '' INT\nexec '%s' \"$@\"\n", programtest.Path(t)), 0o700))
+	s.Start()
+	s.WaitReady()
+	if _, err := s.Do(t.Context(), "", "SET", "k", make([]byte, 64<<20)); err != nil {
 		t.Fatal(err)
 	}
-	conn, err := net.Dial("tcp", s.respAddr)
-	must(t, err)
+	conn, err := net.Dial("tcp", s.RESPAddr)
+	cluster.Must(t, err)
 	defer conn.Close()
 	_, err = conn.Write([]byte("GET k\r\n"))
-	must(t, err)
+	cluster.Must(t, err)
 	_, err = conn.Read(make([]byte, 1)) // and no more
-	must(t, err)
-	must(t, s.cmd.Process.Signal(syscall.SIGINT))
-	s.waitLog("msg=stopping")
-	must(t, s.cmd.Process.Signal(syscall.SIGINT))
+	cluster.Must(t, err)
+	cluster.Must(t, s.Cmd.Process.Signal(syscall.SIGINT))
+	s.WaitLog("msg=stopping")
+	cluster.Must(t, s.Cmd.Process.Signal(syscall.SIGINT))
 	select {
-	case <-s.exit:
-	case <-time.After(stopWait):
+	case <-s.Exited:
+	case <-time.After(cluster.StopWait):
 		t.Fatal("a second signal has done nothing")
 	}
-	if code := s.cmd.ProcessState.ExitCode(); code != 128+int(syscall.SIGINT) { // else the stop has come to its end
+	if code := s.Cmd.ProcessState.ExitCode(); code != 128+int(syscall.SIGINT) { // else the stop has come to its end
 		t.Errorf("it ended with %d", code)
 	}
 }
 
 // TestFilesAreTheirOwners: nobody else may read a file of a node, nor of its saves.
 func TestFilesAreTheirOwners(t *testing.T) {
-	s := startServer(t)
+	s := cluster.StartServer(t)
 	ctx := t.Context()
 	for _, args := range [][]any{{"SET", "k", "v"}, {"SAVE"}} {
-		if _, err := s.do(ctx, s.adminToken(), args...); err != nil {
+		if _, err := s.Do(ctx, s.AdminToken(), args...); err != nil {
 			t.Fatal(err)
 		}
 	}
 	tables := 0
-	must(t, filepath.WalkDir(s.dir, func(path string, d fs.DirEntry, err error) error {
+	cluster.Must(t, filepath.WalkDir(s.Dir, func(path string, d fs.DirEntry, err error) error {
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil // an automatic save has renamed its directory
 		}

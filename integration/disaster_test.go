@@ -13,12 +13,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/programtest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // backedUp is a server that makes encrypted backups in a directory.
 type backedUp struct {
-	*process
+	*cluster.Process
 	t     *testing.T
 	place string
 	keys  []string // flags with which the place is read
@@ -27,32 +29,32 @@ type backedUp struct {
 
 func startBackedUp(t *testing.T) *backedUp {
 	t.Helper()
-	key, err := exec.Command(atoll(t), "backup", "key").Output()
-	must(t, err)
+	key, err := exec.Command(programtest.Path(t), "backup", "key").Output()
+	cluster.Must(t, err)
 	b := &backedUp{t: t, place: t.TempDir(), keys: []string{"--backup-key", strings.TrimSpace(string(key))}}
-	b.process = startServer(t, append([]string{"--backup-log-every", "1s"}, b.keys...)...)
-	b.acme = b.createNamespace("acme")
+	b.Process = cluster.StartServer(t, append([]string{"--backup-log-every", "1s"}, b.keys...)...)
+	b.acme = b.CreateNamespace("acme")
 	b.set(b.acme, "before")
 	return b
 }
 
 func (b *backedUp) backUp() {
 	b.t.Helper()
-	b.mustCLI("backup", "schedule", "--to", b.place, "--every", "24h")
-	b.mustCLI("backup", "run")
+	b.MustCLI("backup", "schedule", "--to", b.place, "--every", "24h")
+	b.MustCLI("backup", "run")
 }
 
 func (b *backedUp) set(token, key string) {
 	b.t.Helper()
-	_, err := b.do(b.t.Context(), token, "SET", key, "v")
-	must(b.t, err)
+	_, err := b.Do(b.t.Context(), token, "SET", key, "v")
+	cluster.Must(b.t, err)
 }
 
 // createToken returns a new token of acme.
 func (b *backedUp) createToken() adminapi.CreatedToken {
 	b.t.Helper()
-	out, err := b.admin().CreateToken(b.t.Context(), "acme", adminapi.CreateToken{}, adminapi.WaitApplied(readyWait))
-	must(b.t, err)
+	out, err := b.Admin().CreateToken(b.t.Context(), "acme", adminapi.CreateToken{}, adminapi.WaitApplied(cluster.ReadyWait))
+	cluster.Must(b.t, err)
 	return out.Token
 }
 
@@ -67,14 +69,14 @@ type fetched struct {
 
 func fetchBackup(t *testing.T, place string, args ...string) (f fetched) {
 	t.Helper()
-	stdout, stderr, err := newProcess(t, "server").cli(append([]string{"backup", "fetch", place, filepath.Join(t.TempDir(), "fetched"), "--output", "json"}, args...)...)
+	stdout, stderr, err := cluster.NewProcess(t, "server").CLI(append([]string{"backup", "fetch", place, filepath.Join(t.TempDir(), "fetched"), "--output", "json"}, args...)...)
 	if exit, ok := errors.AsType[*exec.ExitError](err); ok {
 		f.code = exit.ExitCode()
 	} else {
-		must(t, err)
+		cluster.Must(t, err)
 	}
 	if f.stderr = stderr; stdout != "" {
-		must(t, json.Unmarshal([]byte(stdout), &f))
+		cluster.Must(t, json.Unmarshal([]byte(stdout), &f))
 	}
 	return f
 }
@@ -87,7 +89,7 @@ func (b *backedUp) fetch(args ...string) fetched {
 // fetchAt repeats a fetch of a moment until the cluster has stored enough for it.
 func (b *backedUp) fetchAt(at time.Time) (f fetched) {
 	b.t.Helper()
-	b.until("storing the moment", func(context.Context) error {
+	b.Until("storing the moment", func(context.Context) error {
 		if f = b.fetch("--at", at.Format(time.RFC3339Nano)); f.code != 0 {
 			return errors.New(f.stderr)
 		}
@@ -96,25 +98,18 @@ func (b *backedUp) fetchAt(at time.Time) (f fetched) {
 	return f
 }
 
-// momentBetween returns a time that is later than all that has happened, and earlier than all that follows, in whole milliseconds.
-func momentBetween() time.Time {
-	at := time.Now().Truncate(time.Millisecond).Add(time.Millisecond)
-	time.Sleep(time.Until(at.Add(time.Millisecond)))
-	return at
-}
-
 // wantKeys requires that a token sees exactly these keys.
-func wantKeys(t *testing.T, p *process, token string, want ...string) {
+func wantKeys(t *testing.T, p *cluster.Process, token string, want ...string) {
 	t.Helper()
-	got, err := p.redis(token).Keys(t.Context(), "*").Result()
+	got, err := p.Redis(token).Keys(t.Context(), "*").Result()
 	if slices.Sort(got); err != nil || !slices.Equal(got, want) {
 		t.Errorf("the keys are %q, %v; want %q", got, err, want)
 	}
 }
 
-func wantRefused(t *testing.T, p *process, what, token string) {
+func wantRefused(t *testing.T, p *cluster.Process, what, token string) {
 	t.Helper()
-	if _, err := p.do(t.Context(), token, "DBSIZE"); err == nil || !strings.Contains(err.Error(), "WRONGPASS") {
+	if _, err := p.Do(t.Context(), token, "DBSIZE"); err == nil || !strings.Contains(err.Error(), "WRONGPASS") {
 		t.Errorf("%s: %v, want WRONGPASS", what, err)
 	}
 }
@@ -125,42 +120,42 @@ func TestFetchHasTheMetadataOfTheMoment(t *testing.T) {
 	b := startBackedUp(t)
 	early, idle := b.createToken(), b.createToken()
 	b.backUp()
-	late := b.createNamespace("late")
+	late := b.CreateNamespace("late")
 	b.set(late, "first")
-	b.mustCLI("token", "revoke", "acme", early.ID, "--wait", "30s")
-	at := momentBetween()
+	b.MustCLI("token", "revoke", "acme", early.ID, "--wait", "30s")
+	at := cluster.MomentBetween()
 	b.set(late, "second")
-	b.mustCLI("ns", "delete", "late", "--now", "--wait", "30s")
-	last := b.createNamespace("last")
+	b.MustCLI("ns", "delete", "late", "--now", "--wait", "30s")
+	last := b.CreateNamespace("last")
 	b.set(last, "third")
-	b.mustCLI("token", "revoke", "acme", idle.ID, "--wait", "30s") // no entry follows
-	end := momentBetween()
+	b.MustCLI("token", "revoke", "acme", idle.ID, "--wait", "30s") // no entry follows
+	end := cluster.MomentBetween()
 	b.fetchAt(end)
-	b.kill()
+	b.Kill()
 
 	f := b.fetch("--at", at.Format(time.RFC3339Nano))
 	if f.code != 0 || !f.ReachedAt.Equal(at) {
 		t.Fatalf("the fetch of %v: %+v", at, f)
 	}
-	then := startServer(t, "--from", f.Directory)
+	then := cluster.StartServer(t, "--from", f.Directory)
 	wantKeys(t, then, late, "first")
 	wantKeys(t, then, idle.Secret, "before")
 	wantRefused(t, then, "a token that was revoked before the moment", early.Secret)
 	wantRefused(t, then, "a token that was made after the moment", last)
-	then.kill()
+	then.Kill()
 
 	if f = b.fetch(); f.code != 0 || f.ReachedAt.Before(end) {
 		t.Fatalf("the fetch up to the end, after %v: %+v", end, f)
 	}
-	newest := startServer(t, "--from", f.Directory)
+	newest := cluster.StartServer(t, "--from", f.Directory)
 	wantKeys(t, newest, last, "third")
 	wantRefused(t, newest, "a token that was revoked on an idle cluster", idle.Secret)
 	wantRefused(t, newest, "the token of a deleted namespace", late)
 
 	objects, err := filepath.Glob(filepath.Join(b.place, "metadata", "*"))
-	must(t, err)
+	cluster.Must(t, err)
 	for _, name := range objects {
-		if !strings.HasSuffix(name, ".age") || strings.Contains(readText(name), "acme") {
+		if !strings.HasSuffix(name, ".age") || strings.Contains(cluster.ReadText(name), "acme") {
 			t.Errorf("%s isn't encrypted", name)
 		}
 	}
@@ -170,11 +165,11 @@ func TestFetchHasTheMetadataOfTheMoment(t *testing.T) {
 func TestAnotherNodeGoesOnWithTheMetadata(t *testing.T) {
 	t.Parallel()
 	b := startBackedUp(t)
-	b.keepPrimary()
-	replica := b.joinData(b.args...)
-	id := b.idOf(replica)
-	b.until("having a replica in sync", func(ctx context.Context) error {
-		g, _, err := b.groupOf(ctx)
+	b.KeepPrimary()
+	replica := b.JoinData(b.Args...)
+	id := b.IDOf(replica)
+	b.Until("having a replica in sync", func(ctx context.Context) error {
+		g, _, err := b.GroupOf(ctx)
 		if err == nil && !slices.Contains(g.InSync, id) {
 			err = errors.New("it isn't")
 		}
@@ -182,19 +177,19 @@ func TestAnotherNodeGoesOnWithTheMetadata(t *testing.T) {
 	})
 	token := b.createToken()
 	b.backUp()
-	if all, err := b.admin().Backups(t.Context()); err != nil || all.State.Node != id {
+	if all, err := b.Admin().Backups(t.Context()); err != nil || all.State.Node != id {
 		t.Fatalf("the replica doesn't make the backups: %+v, %v", all.State, err)
 	}
-	b.fetchAt(momentBetween()) // a replica knows that the cluster is idle
-	replica.kill()
-	_, _, _ = b.cli("token", "revoke", "acme", token.ID, "--wait", "0s")
-	waitFor(t, func() bool {
-		_, err := b.do(t.Context(), token.Secret, "DBSIZE")
+	b.fetchAt(cluster.MomentBetween()) // a replica knows that the cluster is idle
+	replica.Kill()
+	_, _, _ = b.CLI("token", "revoke", "acme", token.ID, "--wait", "0s")
+	cluster.WaitFor(t, func() bool {
+		_, err := b.Do(t.Context(), token.Secret, "DBSIZE")
 		return err != nil
 	})
-	at := momentBetween()
-	_, _, _ = b.cli("ns", "delete", "acme", "--wait", "0s")
-	then := startServer(t, "--from", b.fetchAt(at).Directory)
+	at := cluster.MomentBetween()
+	_, _, _ = b.CLI("ns", "delete", "acme", "--wait", "0s")
+	then := cluster.StartServer(t, "--from", b.fetchAt(at).Directory)
 	wantKeys(t, then, b.acme, "before")
 	wantRefused(t, then, "a token that was revoked between two nodes", token.Secret)
 }
@@ -203,18 +198,18 @@ func TestAnotherNodeGoesOnWithTheMetadata(t *testing.T) {
 func TestFetchTellsWhatIsMissing(t *testing.T) {
 	t.Parallel()
 	b := startBackedUp(t)
-	gone := b.createNamespace("gone")
+	gone := b.CreateNamespace("gone")
 	b.set(gone, "k")
 	b.backUp()
-	b.mustCLI("ns", "delete", "gone", "--now", "--wait", "30s")
-	b.waitLog("purged a deleted namespace")
+	b.MustCLI("ns", "delete", "gone", "--now", "--wait", "30s")
+	b.WaitLog("purged a deleted namespace")
 	var moments []time.Time
 	for i := range 3 { // one part of the log for each
 		b.set(b.acme, fmt.Sprint("k", i))
-		moments = append(moments, momentBetween())
+		moments = append(moments, cluster.MomentBetween())
 		b.fetchAt(moments[i])
 	}
-	b.kill()
+	b.Kill()
 	want := func(what string, f fetched, code int, says string) {
 		t.Helper()
 		if f.code != code || !strings.Contains(f.stderr, says) {
@@ -224,43 +219,43 @@ func TestFetchTellsWhatIsMissing(t *testing.T) {
 	want("the future", b.fetch("--at", time.Now().Add(time.Hour).Format(time.RFC3339)), 1, "in the future")
 	want("after the end", b.fetch("--at", "now"), 5, "writes are known only up to")
 
-	stdout, stderr, err := b.cli(append([]string{"backup", "fetch", b.place, filepath.Join(t.TempDir(), "x")}, b.keys...)...)
+	stdout, stderr, err := b.CLI(append([]string{"backup", "fetch", b.place, filepath.Join(t.TempDir(), "x")}, b.keys...)...)
 	head, _, _ := strings.Cut(stdout, "\n")
 	if err != nil || strings.Join(strings.Fields(head), " ") != "NAME MADE FILES BYTES DIRECTORY" || !strings.Contains(stderr, "the moment reached is 20") {
 		t.Errorf("a plain fetch: %v\n%s%s", err, stdout, stderr)
 	}
 	named := b.fetch("--name", strings.Fields(stdout)[5])
-	wantKeys(t, startServer(t, "--from", named.Directory), b.acme, "before")
+	wantKeys(t, cluster.StartServer(t, "--from", named.Directory), b.acme, "before")
 
 	parts, err := filepath.Glob(filepath.Join(b.place, "log", "*"))
-	must(t, err)
+	cluster.Must(t, err)
 	middle := parts[len(parts)-2]
-	must(t, os.Remove(middle))
+	cluster.Must(t, os.Remove(middle))
 	gap := b.fetch()
 	want("a gap", gap, 5, "is missing")
 	if gap.ReachedAt.After(moments[1]) {
 		t.Errorf("with a gap before %v it claims %v", moments[1], gap.ReachedAt)
 	}
-	wantKeys(t, startServer(t, "--from", gap.Directory), b.acme, "before", "k0")
-	must(t, os.WriteFile(middle, []byte("damaged"), 0o600))
+	wantKeys(t, cluster.StartServer(t, "--from", gap.Directory), b.acme, "before", "k0")
+	cluster.Must(t, os.WriteFile(middle, []byte("damaged"), 0o600))
 	want("a damaged part", b.fetch(), 5, filepath.Base(middle))
 
-	must(t, os.RemoveAll(filepath.Join(b.place, "metadata")))
+	cluster.Must(t, os.RemoveAll(filepath.Join(b.place, "metadata")))
 	logAlone := b.fetch("--at", gap.ReachedAt.Format(time.RFC3339Nano))
 	want("no metadata", logAlone, 5, "known only up to")
-	wantRefused(t, startServer(t, "--from", logAlone.Directory), "the token of a namespace that the log has purged", gone)
+	wantRefused(t, cluster.StartServer(t, "--from", logAlone.Directory), "the token of a namespace that the log has purged", gone)
 }
 
 // copyDirectory stops the server and copies its data directory. Each call of live puts the copy back, starts the server, and sets keys of acme.
 func (b *backedUp) copyDirectory() (live func(keys ...string)) {
-	b.stop()
+	b.Stop()
 	copied := filepath.Join(b.t.TempDir(), "copy")
-	must(b.t, os.CopyFS(copied, os.DirFS(b.dir)))
+	cluster.Must(b.t, os.CopyFS(copied, os.DirFS(b.Dir)))
 	return func(keys ...string) {
-		must(b.t, errors.Join(os.RemoveAll(b.dir), os.CopyFS(b.dir, os.DirFS(copied))))
-		b.restart()
+		cluster.Must(b.t, errors.Join(os.RemoveAll(b.Dir), os.CopyFS(b.Dir, os.DirFS(copied))))
+		b.Restart()
 		for _, key := range keys {
-			b.until("taking writes", func(ctx context.Context) error { return b.redis(b.acme).Set(ctx, key, "v", 0).Err() })
+			b.Until("taking writes", func(ctx context.Context) error { return b.Redis(b.acme).Set(ctx, key, "v", 0).Err() })
 		}
 	}
 }
@@ -273,25 +268,25 @@ func TestLogOfAnotherLife(t *testing.T) {
 	b.backUp()
 	live := b.copyDirectory()
 	// Each life begins an epoch, whose number is a revision. Changes of the metadata make sure that the first life's is the higher one.
-	b.restart()
+	b.Restart()
 	for range 10 {
 		b.createToken()
 	}
 	b.copyDirectory()("a1", "a2", "a3", "a4", "a5", "a6")
-	b.fetchAt(momentBetween())
-	b.stop()
+	b.fetchAt(cluster.MomentBetween())
+	b.Stop()
 	live("b1")
-	b.waitLog("the stored log is ahead of the primary's")
-	_, stderr, err := b.cli("backup", "run")
+	b.WaitLog("the stored log is ahead of the primary's")
+	_, stderr, err := b.CLI("backup", "run")
 	if err != nil {
 		t.Fatalf("%v: %s", err, stderr)
 	}
-	b.kill()
+	b.Kill()
 	f := b.fetch()
 	if f.code != 0 {
 		t.Fatalf("%+v", f)
 	}
-	wantKeys(t, startServer(t, "--from", f.Directory), b.acme, "b1", "before")
+	wantKeys(t, cluster.StartServer(t, "--from", f.Directory), b.acme, "b1", "before")
 }
 
 // The cluster is lost after its data directory was put back, and before its next backup. The stored log continues an earlier backup than the
@@ -301,27 +296,27 @@ func TestNewestBackupOfAnotherLife(t *testing.T) {
 	b := startBackedUp(t)
 	b.backUp()
 	live := b.copyDirectory()
-	b.restart()
-	b.until("taking writes", func(ctx context.Context) error { return b.redis(b.acme).Set(ctx, "a1", "v", 0).Err() })
-	first := b.createNamespace("first")
-	b.mustCLI("backup", "run")
-	firstEnd := momentBetween()
+	b.Restart()
+	b.Until("taking writes", func(ctx context.Context) error { return b.Redis(b.acme).Set(ctx, "a1", "v", 0).Err() })
+	first := b.CreateNamespace("first")
+	b.MustCLI("backup", "run")
+	firstEnd := cluster.MomentBetween()
 	b.fetchAt(firstEnd)
-	b.stop()
+	b.Stop()
 	manifests := func() []string {
 		names, err := filepath.Glob(filepath.Join(b.place, "backups", "*"))
-		must(t, err)
+		cluster.Must(t, err)
 		return names
 	}
 	ofFirstLife := manifests()
 	live("b1", "b2", "b3")
-	second := b.createNamespace("second")
+	second := b.CreateNamespace("second")
 	b.set(second, "secret")
-	at := momentBetween()
+	at := cluster.MomentBetween()
 	b.fetchAt(at)
-	b.kill()
+	b.Kill()
 	for _, name := range manifests()[len(ofFirstLife):] {
-		must(t, os.Remove(name))
+		cluster.Must(t, os.Remove(name))
 	}
 
 	if f := b.fetch("--at", firstEnd.Format(time.RFC3339Nano)); f.code == 0 {
@@ -334,18 +329,18 @@ func TestNewestBackupOfAnotherLife(t *testing.T) {
 	if f.code != 0 {
 		t.Fatalf("%+v", f)
 	}
-	p := startServer(t, "--from", f.Directory)
+	p := cluster.StartServer(t, "--from", f.Directory)
 	wantKeys(t, p, b.acme, "b1", "b2", "b3", "before")
 	wantKeys(t, p, second, "secret")
 	wantRefused(t, p, "the token of the first life's namespace", first)
 
 	for _, name := range ofFirstLife[:len(ofFirstLife)-1] {
-		must(t, os.Remove(name))
+		cluster.Must(t, os.Remove(name))
 	}
 	if f = b.fetch(); f.code != 5 || !strings.Contains(f.stderr, "doesn't go on from") {
 		t.Fatalf("without an earlier backup: %+v", f)
 	}
-	wantKeys(t, startServer(t, "--from", f.Directory), b.acme, "a1", "before")
+	wantKeys(t, cluster.StartServer(t, "--from", f.Directory), b.acme, "a1", "before")
 }
 
 // testdata/place-8e4d95e.tgz is a place that release 8e4d95e wrote. Its backup has the namespace acme (id 9, token acme-token-of-8e4d95e) with the
@@ -361,19 +356,19 @@ func TestPlaceOfAnEarlierRelease(t *testing.T) {
 	if f.code != 5 || !slices.Equal(f.Unknown, []uint64{11}) || !strings.Contains(f.stderr, "ids 11 ") {
 		t.Fatalf("the fetch: %+v", f)
 	}
-	p := startServer(t, "--from", f.Directory)
+	p := cluster.StartServer(t, "--from", f.Directory)
 	wantKeys(t, p, acme, "after", "before")
-	p.mustCLI("ns", "rename", "adopted-11", "late", "--wait", "30s")
-	p.mustCLI("token", "create", "late", "--secret", "a-new-token-of-late", "--wait", "30s")
+	p.MustCLI("ns", "rename", "adopted-11", "late", "--wait", "30s")
+	p.MustCLI("token", "create", "late", "--secret", "a-new-token-of-late", "--wait", "30s")
 	wantKeys(t, p, "a-new-token-of-late", "orphan")
-	if id := number(t, p, p.createNamespace("new"), "namespace_id"); id <= 11 {
+	if id := number(t, p, p.CreateNamespace("new"), "namespace_id"); id <= 11 {
 		t.Errorf("a new namespace has the id %d", id)
 	}
 
 	names, err := filepath.Glob(filepath.Join(place, "backups", "*.json"))
-	must(t, err)
+	cluster.Must(t, err)
 	if f = fetchBackup(t, place, "--name", strings.TrimSuffix(filepath.Base(names[0]), ".json")); f.code != 0 {
 		t.Fatalf("the fetch by name: %+v", f)
 	}
-	wantKeys(t, startServer(t, "--from", f.Directory), acme, "before")
+	wantKeys(t, cluster.StartServer(t, "--from", f.Directory), acme, "before")
 }

@@ -10,23 +10,24 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
 // holds fails the test unless the default namespace's key precious has a value.
-func (p *process) holds(want string) {
-	p.t.Helper()
-	got, err := p.do(p.t.Context(), "", "GET", "precious")
+func holds(p *cluster.Process, want string) {
+	p.T.Helper()
+	got, err := p.Do(p.T.Context(), "", "GET", "precious")
 	if err != nil || fmt.Sprint(got) != want {
-		p.t.Errorf("precious is %v, %v, want %s", got, err, want)
+		p.T.Errorf("precious is %v, %v, want %s", got, err, want)
 	}
 }
 
-func (p *process) loading() {
-	p.t.Helper()
-	if got, err := p.do(p.t.Context(), "", "GET", "precious"); err == nil || !strings.HasPrefix(err.Error(), "LOADING") {
-		p.t.Errorf("GET answered %v, %v, want LOADING", got, err)
+func wantLoading(p *cluster.Process) {
+	p.T.Helper()
+	if got, err := p.Do(p.T.Context(), "", "GET", "precious"); err == nil || !strings.HasPrefix(err.Error(), "LOADING") {
+		p.T.Errorf("GET answered %v, %v, want LOADING", got, err)
 	}
 }
 
@@ -34,43 +35,43 @@ func (p *process) loading() {
 // nothing.
 func TestLiveNodeKeepsItsID(t *testing.T) {
 	t.Parallel()
-	server := startServer(t, "--node-id", "alpha")
-	server.keepPrimary()
-	if _, err := server.do(t.Context(), "", "SET", "precious", "1"); err != nil {
+	server := cluster.StartServer(t, "--node-id", "alpha")
+	server.KeepPrimary()
+	if _, err := server.Do(t.Context(), "", "SET", "precious", "1"); err != nil {
 		t.Fatal(err)
 	}
-	beta := server.joinData("--node-id", "beta")
-	server.idOf(beta)
+	beta := server.JoinData("--node-id", "beta")
+	server.IDOf(beta)
 	for _, id := range []string{"alpha", "beta"} {
-		double := server.joinData("--node-id", id)
-		double.waitLog("is in use by a live node")
-		double.loading()
-		double.kill()
+		double := server.JoinData("--node-id", id)
+		double.WaitLog("is in use by a live node")
+		wantLoading(double)
+		double.Kill()
 	}
-	server.holds("1")
-	beta.holds("1")
-	if _, err := server.do(t.Context(), "", "SET", "precious", "2"); err != nil {
+	holds(server, "1")
+	holds(beta, "1")
+	if _, err := server.Do(t.Context(), "", "SET", "precious", "2"); err != nil {
 		t.Error(err)
 	}
-	group, nodes, err := server.groupOf(t.Context())
-	if err != nil || group.Primary != "alpha" || nodes["beta"].ClusterAddr != beta.cluster {
+	group, nodes, err := server.GroupOf(t.Context())
+	if err != nil || group.Primary != "alpha" || nodes["beta"].ClusterAddr != beta.ClusterAddr {
 		t.Errorf("group %+v, nodes %+v, %v", group, nodes, err)
 	}
 }
 
 // outlives waits until a process on a copy of a living node's data has ended.
-func (p *process) outlives(double *process) {
-	p.t.Helper()
+func outlives(p *cluster.Process, double *cluster.Process) {
+	p.T.Helper()
 	select {
-	case <-double.exit:
-	case <-time.After(readyWait):
-		if strings.Contains(double.log(), "joined the cluster") && !p.runs() {
-			p.t.Skip("this machine has held the node up for so long that it counted as down")
+	case <-double.Exited:
+	case <-time.After(cluster.ReadyWait):
+		if strings.Contains(double.Log(), "joined the cluster") && !p.Running() {
+			p.T.Skip("this machine has held the node up for so long that it counted as down")
 		}
-		p.t.Fatalf("the copy runs: %s", tail(double.log()))
+		p.T.Fatalf("the copy runs: %s", cluster.Tail(double.Log()))
 	}
-	if double.err == nil || !strings.Contains(double.log(), "a copy of its data directory can't run beside it") {
-		p.t.Errorf("the copy ended with %v: %s", double.err, tail(double.log()))
+	if double.ExitErr == nil || !strings.Contains(double.Log(), "a copy of its data directory can't run beside it") {
+		p.T.Errorf("the copy ended with %v: %s", double.ExitErr, cluster.Tail(double.Log()))
 	}
 }
 
@@ -79,63 +80,63 @@ func (p *process) outlives(double *process) {
 // the place of a node that had halted, that one ends.
 func TestCopyOfADataDirectory(t *testing.T) {
 	t.Parallel()
-	meta := newProcess(t, "meta")
-	meta.start()
-	meta.waitReady()
-	node := meta.joinData("--node-id", "alpha")
-	node.waitReady()
-	set := func(on *process, value string) {
+	meta := cluster.NewProcess(t, "meta")
+	meta.Start()
+	meta.WaitReady()
+	node := meta.JoinData("--node-id", "alpha")
+	node.WaitReady()
+	set := func(on *cluster.Process, value string) {
 		t.Helper()
-		on.until("taking writes", func(ctx context.Context) error {
-			_, err := on.do(ctx, "", "SET", "precious", value)
+		on.Until("taking writes", func(ctx context.Context) error {
+			_, err := on.Do(ctx, "", "SET", "precious", value)
 			return err
 		})
 	}
-	copied := func() *process {
+	copied := func() *cluster.Process {
 		t.Helper()
-		node.stop()
-		double := newProcess(t, "data", node.args...)
-		if err := os.CopyFS(double.dir, os.DirFS(node.dir)); err != nil {
+		node.Stop()
+		double := cluster.NewProcess(t, "data", node.Args...)
+		if err := os.CopyFS(double.Dir, os.DirFS(node.Dir)); err != nil {
 			t.Fatal(err)
 		}
-		node.restart()
+		node.Restart()
 		return double
 	}
 	set(node, "1")
 	double := copied()
 	set(node, "2")
-	double.start()
-	node.outlives(double)
+	double.Start()
+	outlives(node, double)
 	set(node, "3")
-	meta.kill()
-	double.start()
-	double.until("showing what it has", func(ctx context.Context) error { _, err := double.do(ctx, "", "GET", "precious"); return err })
-	if got, err := double.do(t.Context(), "", "SET", "precious", "another"); err == nil {
+	meta.Kill()
+	double.Start()
+	double.Until("showing what it has", func(ctx context.Context) error { _, err := double.Do(ctx, "", "GET", "precious"); return err })
+	if got, err := double.Do(t.Context(), "", "SET", "precious", "another"); err == nil {
 		t.Errorf("the copy took a write: %v", got)
 	}
 	set(node, "4")
-	meta.restart() // a leader that has heard of nobody yet
-	node.outlives(double)
+	meta.Restart() // a leader that has heard of nobody yet
+	outlives(node, double)
 	set(node, "5")
 
-	node.kill()
-	node.cluster = porttest.Addr(t)
-	node.start()
+	node.Kill()
+	node.ClusterAddr = porttest.Addr(t)
+	node.Start()
 	set(node, "6")
-	node.holds("6")
+	holds(node, "6")
 
 	double = copied()
 	set(node, "6") // it leads again
-	if err := node.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
+	if err := node.Cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	double.start()
+	double.Start()
 	set(double, "7")
-	if err := node.cmd.Process.Signal(syscall.SIGCONT); err != nil {
+	if err := node.Cmd.Process.Signal(syscall.SIGCONT); err != nil {
 		t.Fatal(err)
 	}
-	double.outlives(node)
-	double.holds("7")
+	outlives(double, node)
+	holds(double, "7")
 	set(double, "8")
 }
 
@@ -143,12 +144,12 @@ func TestCopyOfADataDirectory(t *testing.T) {
 // can come back. Its metadata node goes on meanwhile.
 func TestLostDataDirectory(t *testing.T) {
 	t.Parallel()
-	server := startServer(t)
-	if _, err := server.do(t.Context(), "", "SET", "precious", "1"); err != nil {
+	server := cluster.StartServer(t)
+	if _, err := server.Do(t.Context(), "", "SET", "precious", "1"); err != nil {
 		t.Fatal(err)
 	}
-	server.stop()
-	data := filepath.Join(server.dir, "data")
+	server.Stop()
+	data := filepath.Join(server.Dir, "data")
 	away := filepath.Join(t.TempDir(), "away")
 	move := func(from, to string) {
 		t.Helper()
@@ -157,64 +158,64 @@ func TestLostDataDirectory(t *testing.T) {
 		}
 	}
 	move(data, away)
-	server.start()
-	server.waitLog("its disk is empty")
-	server.loading()
-	if _, err := server.admin().CreateNamespace(t.Context(), adminapi.CreateNamespace{Name: "meanwhile"}); err != nil {
+	server.Start()
+	server.WaitLog("its disk is empty")
+	wantLoading(server)
+	if _, err := server.Admin().CreateNamespace(t.Context(), adminapi.CreateNamespace{Name: "meanwhile"}); err != nil {
 		t.Error(err)
 	}
-	server.stop()
+	server.Stop()
 	move(data, filepath.Join(t.TempDir(), "empty"))
 	move(away, data)
-	server.restart()
-	server.holds("1")
-	server.stop()
+	server.Restart()
+	holds(server, "1")
+	server.Stop()
 
 	move(data, away)
-	server.args = append(server.args, "--begin-empty")
-	server.restart()
-	server.until("taking writes", func(ctx context.Context) error {
-		_, err := server.do(ctx, "", "SET", "precious", "2")
+	server.Args = append(server.Args, "--begin-empty")
+	server.Restart()
+	server.Until("taking writes", func(ctx context.Context) error {
+		_, err := server.Do(ctx, "", "SET", "precious", "2")
 		return err
 	})
-	server.holds("2")
+	holds(server, "2")
 }
 
 // TestDiskOfAnotherCluster: a node that belongs to one cluster is refused by another, with its rows untouched,
 // until it is told to throw them away.
 func TestDiskOfAnotherCluster(t *testing.T) {
 	t.Parallel()
-	first, second := startServer(t), startServer(t)
-	if _, err := second.do(t.Context(), "", "SET", "precious", "2"); err != nil {
+	first, second := cluster.StartServer(t), cluster.StartServer(t)
+	if _, err := second.Do(t.Context(), "", "SET", "precious", "2"); err != nil {
 		t.Fatal(err)
 	}
-	node := first.joinData("--node-id", "wanderer")
-	first.idOf(node)
-	node.stop()
-	first.stop() // it would be asked first
-	args := node.args
-	node.args = []string{"--node-id", "wanderer", "--join", second.cluster}
-	node.joinToken = second.invite(adminapi.CreateInvite{})
-	node.start()
+	node := first.JoinData("--node-id", "wanderer")
+	first.IDOf(node)
+	node.Stop()
+	first.Stop() // it would be asked first
+	args := node.Args
+	node.Args = []string{"--node-id", "wanderer", "--join", second.ClusterAddr}
+	node.JoinToken = second.Invite(adminapi.CreateInvite{})
+	node.Start()
 	select {
-	case <-node.exit:
-	case <-time.After(readyWait):
-		t.Fatalf("it runs: %s", tail(node.log()))
+	case <-node.Exited:
+	case <-time.After(cluster.ReadyWait):
+		t.Fatalf("it runs: %s", cluster.Tail(node.Log()))
 	}
-	if node.err == nil || !strings.Contains(node.log(), "belongs to another cluster") || !strings.Contains(node.log(), "--discard-data") {
-		t.Errorf("it ended with %v and said %s", node.err, tail(node.log()))
+	if node.ExitErr == nil || !strings.Contains(node.Log(), "belongs to another cluster") || !strings.Contains(node.Log(), "--discard-data") {
+		t.Errorf("it ended with %v and said %s", node.ExitErr, cluster.Tail(node.Log()))
 	}
-	node.args, node.joinToken = args, ""
-	first.restart()
-	node.restart() // at home it is as it was
-	first.idOf(node)
-	node.stop()
-	first.stop()
-	node.args = []string{"--node-id", "wanderer", "--join", second.cluster, "--discard-data"}
-	node.joinToken = second.invite(adminapi.CreateInvite{})
-	node.restart()
-	node.until("a replica of the other", func(ctx context.Context) error {
-		if got, err := node.do(ctx, "", "GET", "precious"); err != nil || fmt.Sprint(got) != "2" {
+	node.Args, node.JoinToken = args, ""
+	first.Restart()
+	node.Restart() // at home it is as it was
+	first.IDOf(node)
+	node.Stop()
+	first.Stop()
+	node.Args = []string{"--node-id", "wanderer", "--join", second.ClusterAddr, "--discard-data"}
+	node.JoinToken = second.Invite(adminapi.CreateInvite{})
+	node.Restart()
+	node.Until("a replica of the other", func(ctx context.Context) error {
+		if got, err := node.Do(ctx, "", "GET", "precious"); err != nil || fmt.Sprint(got) != "2" {
 			return fmt.Errorf("precious is %v, %w", got, err)
 		}
 		return nil
@@ -224,35 +225,35 @@ func TestDiskOfAnotherCluster(t *testing.T) {
 // TestReplicaOf: the command confirms what the metadata service says, and refuses the rest with the reason.
 func TestReplicaOf(t *testing.T) {
 	t.Parallel()
-	server := startServer(t, "--node-id", "alpha")
-	server.keepPrimary()
-	replica := server.joinData("--node-id", "beta")
-	replica.waitReady()
-	admin := server.adminToken()
+	server := cluster.StartServer(t, "--node-id", "alpha")
+	server.KeepPrimary()
+	replica := server.JoinData("--node-id", "beta")
+	replica.WaitReady()
+	admin := server.AdminToken()
 	split := func(addr string) []any {
 		host, port, _ := strings.Cut(addr, ":")
 		return []any{host, port}
 	}
 	for _, c := range []struct {
-		on   *process
+		on   *cluster.Process
 		args []any
 		want string
 	}{
-		{replica, split(server.respAddr), "OK Already connected to specified master"},
-		{replica, split(replica.respAddr), "ERR this node can't be its own replica"},
+		{replica, split(server.RESPAddr), "OK Already connected to specified master"},
+		{replica, split(replica.RESPAddr), "ERR this node can't be its own replica"},
 		{replica, []any{"127.0.0.1", "1"}, "ERR 127.0.0.1:1 is not the client address of a registered node"},
 		{replica, []any{"NO", "ONE"}, "ERR REPLICAOF NO ONE is refused: move the primary with `atoll group promote`"},
-		{server, split(replica.respAddr), "ERR node beta is not a primary: move the primary with `atoll group promote`"},
+		{server, split(replica.RESPAddr), "ERR node beta is not a primary: move the primary with `atoll group promote`"},
 	} {
 		for _, name := range []any{"REPLICAOF", "SLAVEOF"} {
-			got, err := c.on.do(t.Context(), admin, append([]any{name}, c.args...)...)
+			got, err := c.on.Do(t.Context(), admin, append([]any{name}, c.args...)...)
 			if err != nil {
 				got = err.Error()
 			}
 			if got != c.want {
 				t.Errorf("%v %v answered %v, want %s", name, c.args, got, c.want)
 			}
-			if _, err := c.on.do(t.Context(), "", append([]any{name}, c.args...)...); err == nil {
+			if _, err := c.on.Do(t.Context(), "", append([]any{name}, c.args...)...); err == nil {
 				t.Errorf("%v %v without the admin's token was allowed", name, c.args)
 			}
 		}

@@ -1,4 +1,3 @@
-// Package integration holds the black-box tests of Atoll, which start the real program and speak to
-// it as its users do, and the tests that hold the house together: which package may import which,
-// how long a file and a function may be, what no file may contain.
+// Package integration holds black-box tests, which start the real program and use it as clients and operators do.
+// The harness is in internal/cluster. Subjects with their own tools or test data are in the packages below this one.
 package integration

@@ -16,6 +16,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 // selfSigned writes a certificate for 127.0.0.1, which signs itself, and its key.
@@ -49,7 +51,7 @@ func selfSigned(t *testing.T, dir string) (cert, key string) {
 // A node without a plain port: TLS with a certificate of either side, a unix socket, and health by TLS.
 func TestTLSAndSocketAlone(t *testing.T) {
 	t.Parallel()
-	needProgram(t, "redis-cli")
+	cluster.NeedProgram(t, "redis-cli")
 	dir, err := os.MkdirTemp("", "atoll-edge-") // a socket's path must be short, which t.TempDir's need not be
 	if err != nil {
 		t.Fatal(err)
@@ -57,17 +59,17 @@ func TestTLSAndSocketAlone(t *testing.T) {
 	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	cert, key := selfSigned(t, dir)
 	socket := filepath.Join(dir, "atoll.sock")
-	s := newProcess(t, "server")
-	s.args = []string{
-		"--resp-addr=", "--resp-tls-addr", s.respAddr, "--resp-tls-cert", cert, "--resp-tls-key", key,
+	s := cluster.NewProcess(t, "server")
+	s.Args = []string{
+		"--resp-addr=", "--resp-tls-addr", s.RESPAddr, "--resp-tls-cert", cert, "--resp-tls-key", key,
 		"--resp-tls-client-ca", cert, "--resp-tls-clients", "required", "--resp-socket", socket, "--resp-socket-mode", "777",
 	}
-	s.start()
-	s.until("ready", func(context.Context) error {
-		_, _, err := s.cli("health", "--resp-addr=", "--resp-tls-addr", s.respAddr, "--resp-socket", socket, "--http-addr", s.httpAddr)
+	s.Start()
+	s.Until("ready", func(context.Context) error {
+		_, _, err := s.CLI("health", "--resp-addr=", "--resp-tls-addr", s.RESPAddr, "--resp-socket", socket, "--http-addr", s.HTTPAddr)
 		return err
 	})
-	if _, stderr, err := s.cli("health", "--resp-addr=", "--resp-tls-addr", s.respAddr, "--http-addr", s.httpAddr); err != nil {
+	if _, stderr, err := s.CLI("health", "--resp-addr=", "--resp-tls-addr", s.RESPAddr, "--http-addr", s.HTTPAddr); err != nil {
 		t.Errorf("health by a port that asks for a certificate: %v, %s", err, stderr)
 	}
 	run := func(args ...string) string {
@@ -78,7 +80,7 @@ func TestTLSAndSocketAlone(t *testing.T) {
 		}
 		return string(out)
 	}
-	_, port, err := net.SplitHostPort(s.respAddr)
+	_, port, err := net.SplitHostPort(s.RESPAddr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,15 +100,15 @@ func TestTLSAndSocketAlone(t *testing.T) {
 	if got := run("-p", port, "ping"); strings.Contains(got, "PONG") {
 		t.Errorf("in plain text: %q", got)
 	}
-	s.kill() // which leaves the socket behind
-	s.start()
-	s.until("back", func(context.Context) error {
+	s.Kill() // which leaves the socket behind
+	s.Start()
+	s.Until("back", func(context.Context) error {
 		if got := run("-s", socket, "get", "k"); got != "over TLS\n" {
 			return errors.New(got)
 		}
 		return nil
 	})
-	s.stop()
+	s.Stop()
 	if _, err := os.Lstat(socket); err == nil {
 		t.Error("the socket outlives the server")
 	}

@@ -8,26 +8,28 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 // TestEventsOfKeys: a tenant's application turns notifications on by itself, on whichever node it is connected to. From then
 // on subscribers on every node are told of every write and expiry once, and find it done; after a promotion and a restart too.
 func TestEventsOfKeys(t *testing.T) {
 	t.Parallel()
-	s := startServer(t)
-	s.keepPrimary()
-	replica := s.joinData()
-	replica.waitReady()
-	id := s.idOf(replica)
-	token, other := s.createNamespace("acme"), s.createNamespace("other")
+	s := cluster.StartServer(t)
+	s.KeepPrimary()
+	replica := s.JoinData()
+	replica.WaitReady()
+	id := s.IDOf(replica)
+	token, other := s.CreateNamespace("acme"), s.CreateNamespace("other")
 	ctx := t.Context()
 	if err := once(replica, token).ConfigSet(ctx, "notify-keyspace-events", "E$gx").Err(); err != nil {
 		t.Fatal(err)
 	}
-	nodes := []*process{s, replica}
+	nodes := []*cluster.Process{s, replica}
 	for _, n := range nodes {
 		c := once(n, token)
-		n.until("showing the setting", func(ctx context.Context) error { // CONFIG SET waits only a second for the other nodes
+		n.Until("showing the setting", func(ctx context.Context) error { // CONFIG SET waits only a second for the other nodes
 			got, err := c.ConfigGet(ctx, "notify-keyspace-events").Result()
 			if err == nil && got["notify-keyspace-events"] != "g$xE" {
 				err = fmt.Errorf("the setting is %v", got)
@@ -39,10 +41,10 @@ func TestEventsOfKeys(t *testing.T) {
 		}
 	}
 	tellAll(t, "at first", nodes, token)
-	s.handTo(id)
+	s.Promote(id)
 	tellAll(t, "after a promotion", nodes, token)
-	replica.stop()
-	replica.restart()
+	replica.Stop()
+	replica.Restart()
 	tellAll(t, "after a restart", nodes, token)
 }
 
@@ -67,13 +69,13 @@ func (s subscriber) next(ctx context.Context, t *testing.T) string {
 }
 
 // tellAll has each node write, and subscribers on each be told.
-func tellAll(t *testing.T, when string, nodes []*process, token string) {
+func tellAll(t *testing.T, when string, nodes []*cluster.Process, token string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), readyWait)
+	ctx, cancel := context.WithTimeout(t.Context(), cluster.ReadyWait)
 	defer cancel()
 	var all []subscriber
 	for _, n := range nodes {
-		p := n.redis(token).PSubscribe(ctx, "__keyevent@0__:*")
+		p := n.Redis(token).PSubscribe(ctx, "__keyevent@0__:*")
 		defer p.Close()
 		if _, err := p.Receive(ctx); err != nil {
 			t.Fatal(err)
@@ -88,7 +90,7 @@ func tellAll(t *testing.T, when string, nodes []*process, token string) {
 				if ctx.Err() != nil {
 					t.Fatalf("%s: %v", when, err)
 				}
-				time.Sleep(pollEvery)
+				time.Sleep(cluster.PollEvery)
 				continue
 			}
 			wait, stop := context.WithTimeout(ctx, 200*time.Millisecond)

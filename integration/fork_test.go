@@ -7,15 +7,17 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 // fill writes 50 keys whose names begin so to the default namespace.
-func (p *process) fill(prefix string) {
-	p.t.Helper()
-	c := p.redis("")
+func fill(p *cluster.Process, prefix string) {
+	p.T.Helper()
+	c := p.Redis("")
 	for i := range 50 {
-		if err := c.Set(p.t.Context(), fmt.Sprint(prefix, i), "x", 0).Err(); err != nil {
-			p.t.Fatal(err)
+		if err := c.Set(p.T.Context(), fmt.Sprint(prefix, i), "x", 0).Err(); err != nil {
+			p.T.Fatal(err)
 		}
 	}
 }
@@ -24,25 +26,25 @@ func (p *process) fill(prefix string) {
 // primary gives numbers of entries again that its replica has, up to the very same index.
 func TestVolumeRolledBack(t *testing.T) {
 	t.Parallel()
-	meta := newProcess(t, "meta")
-	meta.start()
-	meta.waitReady()
-	a := meta.joinData("--node-id", "a")
-	a.waitReady()
-	meta.keepPrimary()
-	b := meta.joinData("--node-id", "b")
-	b.waitReady()
-	a.fill("common")
-	a.stop()
-	data, before := filepath.Join(a.dir, "data"), t.TempDir()
+	meta := cluster.NewProcess(t, "meta")
+	meta.Start()
+	meta.WaitReady()
+	a := meta.JoinData("--node-id", "a")
+	a.WaitReady()
+	meta.KeepPrimary()
+	b := meta.JoinData("--node-id", "b")
+	b.WaitReady()
+	fill(a, "common")
+	a.Stop()
+	data, before := filepath.Join(a.Dir, "data"), t.TempDir()
 	if err := os.CopyFS(before, os.DirFS(data)); err != nil {
 		t.Fatal(err)
 	}
-	a.restart()
-	a.fill("lost")
-	b.until("level", func(ctx context.Context) error { _, err := b.do(ctx, "", "GET", "lost49"); return err })
-	b.stop()
-	a.stop()
+	a.Restart()
+	fill(a, "lost")
+	b.Until("level", func(ctx context.Context) error { _, err := b.Do(ctx, "", "GET", "lost49"); return err })
+	b.Stop()
+	a.Stop()
 	entries, err := os.ReadDir(data)
 	for _, e := range entries {
 		err = errors.Join(err, os.RemoveAll(filepath.Join(data, e.Name())))
@@ -50,14 +52,14 @@ func TestVolumeRolledBack(t *testing.T) {
 	if err = errors.Join(err, os.CopyFS(data, os.DirFS(before))); err != nil {
 		t.Fatal(err)
 	}
-	a.restart()
-	a.fill("new")
-	b.start()
-	b.until("what the primary is", func(ctx context.Context) error { _, err := b.do(ctx, "", "GET", "new49"); return err })
-	if got, err := b.do(t.Context(), "", "EXISTS", "lost0", "common0", "new0"); err != nil || got != int64(2) {
+	a.Restart()
+	fill(a, "new")
+	b.Start()
+	b.Until("what the primary is", func(ctx context.Context) error { _, err := b.Do(ctx, "", "GET", "new49"); return err })
+	if got, err := b.Do(t.Context(), "", "EXISTS", "lost0", "common0", "new0"); err != nil || got != int64(2) {
 		t.Errorf("the replica has %v of the keys, %v", got, err)
 	}
-	if kept, err := filepath.Glob(filepath.Join(b.dir, "data/saves/[dl]*-*")); err != nil || len(kept) != 1 { // a diverged-* save, or a list lost-*
+	if kept, err := filepath.Glob(filepath.Join(b.Dir, "data/saves/[dl]*-*")); err != nil || len(kept) != 1 { // a diverged-* save, or a list lost-*
 		t.Errorf("the replica keeps %v, %v", kept, err)
 	}
 }

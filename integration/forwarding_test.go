@@ -11,25 +11,27 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // startPair starts a primary that stays one, a replica and a namespace.
-func startPair(t *testing.T) (primary, replica *process, token string) {
+func startPair(t *testing.T) (primary, replica *cluster.Process, token string) {
 	t.Helper()
-	primary = startServer(t)
-	primary.keepPrimary()
-	replica = primary.joinData()
-	replica.waitReady()
-	return primary, replica, primary.createNamespace("acme")
+	primary = cluster.StartServer(t)
+	primary.KeepPrimary()
+	replica = primary.JoinData()
+	replica.WaitReady()
+	return primary, replica, primary.CreateNamespace("acme")
 }
 
 // awaitReply repeats a command until its reply contains a text.
-func (p *process) awaitReply(token, text string, args ...any) {
-	p.t.Helper()
-	p.until("showing "+text, func(ctx context.Context) error {
-		reply, err := p.do(ctx, token, args...)
+func awaitReply(p *cluster.Process, token, text string, args ...any) {
+	p.T.Helper()
+	p.Until("showing "+text, func(ctx context.Context) error {
+		reply, err := p.Do(ctx, token, args...)
 		if err == nil && !strings.Contains(fmt.Sprint(reply), text) {
 			err = fmt.Errorf("%v answers %q", args, reply)
 		}
@@ -44,12 +46,12 @@ const beyondSilence = 7 * time.Second
 func TestSlowForwardedWrites(t *testing.T) {
 	t.Parallel()
 	primary, replica, token := startPair(t)
-	paused, ctx := primary.createNamespace("paused"), t.Context()
-	must(t, primary.redis(paused).Do(ctx, "CLIENT", "PAUSE", beyondSilence.Milliseconds(), "WRITE").Err())
+	paused, ctx := primary.CreateNamespace("paused"), t.Context()
+	cluster.Must(t, primary.Redis(paused).Do(ctx, "CLIENT", "PAUSE", beyondSilence.Milliseconds(), "WRITE").Err())
 	var all sync.WaitGroup
 	defer all.Wait()
 	all.Go(func() {
-		_, err := replica.redis(paused).TxPipelined(ctx, func(p redis.Pipeliner) error { return p.Incr(ctx, "n").Err() })
+		_, err := replica.Redis(paused).TxPipelined(ctx, func(p redis.Pipeliner) error { return p.Incr(ctx, "n").Err() })
 		if err != nil {
 			t.Errorf("a transaction that waits at the primary: %v", err)
 		}
@@ -58,12 +60,12 @@ func TestSlowForwardedWrites(t *testing.T) {
 		local over = now() + ARGV[1]
 		while now() < over do for i = 1, 1e5 do end end
 		return redis.call('INCR', KEYS[1])`
-	c := replica.redis(token)
+	c := replica.Redis(token)
 	if n, err := c.Eval(ctx, script, []string{"n"}, beyondSilence.Seconds()).Int(); n != 1 || err != nil {
 		t.Errorf("a long script: %d, %v", n, err)
 	}
 	const size = 60 << 20
-	must(t, primary.redis(token).SetRange(ctx, "large", size-1, "x").Err())
+	cluster.Must(t, primary.Redis(token).SetRange(ctx, "large", size-1, "x").Err())
 	if value, err := c.GetDel(ctx, "large").Bytes(); len(value) != size || err != nil {
 		t.Errorf("GETDEL returned %d bytes: %v", len(value), err)
 	}
@@ -73,21 +75,21 @@ func TestSlowForwardedWrites(t *testing.T) {
 func TestForwardingToAPausedPrimary(t *testing.T) {
 	t.Parallel()
 	primary, replica, token := startPair(t)
-	ctx, c := t.Context(), replica.redis(token)
-	must(t, primary.redis(primary.adminToken()).ConfigSet(ctx, "busy-reply-threshold", "600000").Err())
-	must(t, c.RPush(ctx, "list", 2, 1).Err())
+	ctx, c := t.Context(), replica.Redis(token)
+	cluster.Must(t, primary.Redis(primary.AdminToken()).ConfigSet(ctx, "busy-reply-threshold", "600000").Err())
+	cluster.Must(t, c.RPush(ctx, "list", 2, 1).Err())
 	wrote, read := make(chan error, 1), make(chan *redis.StringSliceCmd, 1)
-	must(t, c.FunctionLoad(ctx, "#!lua name=l\nredis.register_function('spin', function() while true do end end)").Err())
+	cluster.Must(t, c.FunctionLoad(ctx, "#!lua name=l\nredis.register_function('spin', function() while true do end end)").Err())
 	go func() { wrote <- c.FCall(ctx, "spin", []string{"list"}).Err() }()
-	primary.awaitReply(token, "spin", "FUNCTION", "STATS")
+	awaitReply(primary, token, "spin", "FUNCTION", "STATS")
 	go func() { read <- c.Sort(ctx, "list", &redis.Sort{}) }()
-	primary.awaitReply(token, "blocked_clients:1", "INFO", "clients")
-	must(t, primary.cmd.Process.Signal(syscall.SIGSTOP))
+	awaitReply(primary, token, "blocked_clients:1", "INFO", "clients")
+	cluster.Must(t, primary.Cmd.Process.Signal(syscall.SIGSTOP))
 	if err := <-wrote; err == nil || !strings.HasPrefix(err.Error(), "MAYBE") {
 		t.Errorf("the function: %v", err)
 	}
-	must(t, primary.cmd.Process.Signal(syscall.SIGCONT))
-	must(t, primary.redis(token).FunctionKill(ctx).Err())
+	cluster.Must(t, primary.Cmd.Process.Signal(syscall.SIGCONT))
+	cluster.Must(t, primary.Redis(token).FunctionKill(ctx).Err())
 	if r := <-read; r.Err() != nil || strings.Join(r.Val(), " ") != "1 2" {
 		t.Errorf("the read: %v", r)
 	}
@@ -95,16 +97,16 @@ func TestForwardingToAPausedPrimary(t *testing.T) {
 
 // TestWritesSurviveANewEpoch has a switchover fail while writes wait for a paused member. The primary goes on in a new epoch, which commits them.
 func TestWritesSurviveANewEpoch(t *testing.T) {
-	g := startMembers(t, 3)
+	g := cluster.StartGroup(t, 3)
 	const token = "secret-of-the-replicated-namespace"
-	g.meta.until("taking replicated writes", func(context.Context) error {
-		_, _, err := g.meta.cli("ns", "create", "tenant", "--durability", "replicated", "--secret", token)
+	g.Meta.Until("taking replicated writes", func(context.Context) error {
+		_, _, err := g.Meta.CLI("ns", "create", "tenant", "--durability", "replicated", "--secret", token)
 		return err
 	})
-	g.settled()
-	g.meta.updateGroup(adminapi.UpdateGroup{FailoverAfterMs: 7000, MinInSync: 3})
-	for end := time.Now().Add(3 * readyWait); time.Now().Before(end); {
-		if errs, staged := g.writeAcrossEpochs(token); staged {
+	g.AwaitInSync()
+	g.Meta.UpdateGroup(adminapi.UpdateGroup{FailoverAfterMs: 7000, MinInSync: 3})
+	for end := time.Now().Add(3 * cluster.ReadyWait); time.Now().Before(end); {
+		if errs, staged := writeAcrossEpochs(g, token); staged {
 			for way, err := range errs {
 				if err != nil {
 					t.Errorf("%s: %v", way, err)
@@ -118,11 +120,11 @@ func TestWritesSurviveANewEpoch(t *testing.T) {
 
 // writeAcrossEpochs returns the errors of the writes, by their way. staged is false if a busy machine has kept the situation from arising: the writes were
 // refused, the switchover didn't begin, or the member was paused for longer than writes wait.
-func (g *members) writeAcrossEpochs(token string) (errs map[string]error, staged bool) {
-	t, ctx, at := g.t, g.t.Context(), g.settled()
-	primary, replica, target := g.nodes[at], g.nodes[(at+1)%3], (at+2)%3
-	before, err := g.meta.admin().Group(ctx, 1)
-	must(t, err)
+func writeAcrossEpochs(g *cluster.Group, token string) (errs map[string]error, staged bool) {
+	t, ctx, at := g.T, g.T.Context(), g.AwaitInSync()
+	primary, replica, target := g.Nodes[at], g.Nodes[(at+1)%3], (at+2)%3
+	before, err := g.Meta.Admin().Group(ctx, 1)
+	cluster.Must(t, err)
 	writes := map[string]func() error{}
 	addWrites(t, writes, "direct", primary, token)
 	addWrites(t, writes, "forwarded", replica, token)
@@ -138,14 +140,14 @@ func (g *members) writeAcrossEpochs(token string) (errs map[string]error, staged
 		})
 	}
 	start("forwarded BLMOVE", func() error {
-		return replica.redis(token).BLMove(ctx, "jobs", "taken", "LEFT", "LEFT", readyWait/4).Err()
+		return replica.Redis(token).BLMove(ctx, "jobs", "taken", "LEFT", "LEFT", cluster.ReadyWait/4).Err()
 	})
-	primary.awaitReply(token, "blocked_clients:1", "INFO", "clients")
-	c := primary.redis(token)
-	must(t, c.Ping(ctx).Err())
+	awaitReply(primary, token, "blocked_clients:1", "INFO", "clients")
+	c := primary.Redis(token)
+	cluster.Must(t, c.Ping(ctx).Err())
 	writes["RPUSH"] = func() error { return c.RPush(ctx, "jobs", 1).Err() }
 	began := time.Now()
-	must(t, g.nodes[target].cmd.Process.Signal(syscall.SIGSTOP))
+	cluster.Must(t, g.Nodes[target].Cmd.Process.Signal(syscall.SIGSTOP))
 	for way, write := range writes {
 		start(way, write)
 	}
@@ -155,25 +157,25 @@ func (g *members) writeAcrossEpochs(token string) (errs map[string]error, staged
 		defer mu.Unlock()
 		return len(errs) == 0
 	}
-	for ; inTime() && unanswered() && !staged; time.Sleep(pollEvery) {
+	for ; inTime() && unanswered() && !staged; time.Sleep(cluster.PollEvery) {
 		staged = strings.Contains(c.Info(ctx, "keyspace").Val(), "keys="+strconv.Itoa(len(writes))+",")
 	}
 	if staged {
-		_, _, _ = g.meta.cli("group", "promote", "1", g.ids[target]) // fails, since the target is paused
+		_, _, _ = g.Meta.CLI("group", "promote", "1", g.IDs[target]) // fails, since the target is paused
 	}
-	must(t, g.nodes[target].cmd.Process.Signal(syscall.SIGCONT))
+	cluster.Must(t, g.Nodes[target].Cmd.Process.Signal(syscall.SIGCONT))
 	if !staged { // BLMOVE may still be waiting
-		_ = withReplicas(writes["RPUSH"])
+		_ = cluster.WithReplicas(writes["RPUSH"])
 	}
 	all.Wait()
 	staged = staged && inTime()
-	after, err := g.meta.admin().Group(ctx, 1)
-	must(t, err)
+	after, err := g.Meta.Admin().Group(ctx, 1)
+	cluster.Must(t, err)
 	return errs, staged && after.Primary == before.Primary && after.Epoch != before.Epoch
 }
 
 // addWrites empties the namespace, and adds writes of one key each: for a cross-connection batch, for a batch of its own, and in a transaction.
-func addWrites(t *testing.T, writes map[string]func() error, name string, p *process, token string) {
+func addWrites(t *testing.T, writes map[string]func() error, name string, p *cluster.Process, token string) {
 	ctx := t.Context()
 	for way, write := range map[string]func(c *redis.Client, key string) error{
 		"SET":    func(c *redis.Client, key string) error { return c.Set(ctx, key, 1, 0).Err() },
@@ -183,10 +185,10 @@ func addWrites(t *testing.T, writes map[string]func() error, name string, p *pro
 			return err
 		},
 	} {
-		c, key := p.redis(token), name+" "+way
-		must(t, withReplicas(func() error { return c.FlushAll(ctx).Err() }))
+		c, key := p.Redis(token), name+" "+way
+		cluster.Must(t, cluster.WithReplicas(func() error { return c.FlushAll(ctx).Err() }))
 		for range 70 { // an event loop serves the connection from then on
-			must(t, c.Ping(ctx).Err())
+			cluster.Must(t, c.Ping(ctx).Err())
 		}
 		writes[key] = func() error { return write(c, key) }
 	}
@@ -195,13 +197,13 @@ func addWrites(t *testing.T, writes map[string]func() error, name string, p *pro
 // TestLargeForwardedRepliesAreNotLost: a write whose reply the replica has no room for is refused, and a pipeline of large replies needs room for only one.
 func TestLargeForwardedRepliesAreNotLost(t *testing.T) {
 	t.Parallel()
-	primary := startServer(t)
-	primary.keepPrimary()
-	replica := primary.joinData("--output-max", "4MiB")
-	replica.waitReady()
-	token, ctx := primary.createNamespace("acme"), t.Context()
-	direct, c := primary.redis(token), replica.redis(token)
-	must(t, direct.SetRange(ctx, "large", 5<<20, "x").Err())
+	primary := cluster.StartServer(t)
+	primary.KeepPrimary()
+	replica := primary.JoinData("--output-max", "4MiB")
+	replica.WaitReady()
+	token, ctx := primary.CreateNamespace("acme"), t.Context()
+	direct, c := primary.Redis(token), replica.Redis(token)
+	cluster.Must(t, direct.SetRange(ctx, "large", 5<<20, "x").Err())
 	_, errExec := c.TxPipelined(ctx, func(p redis.Pipeliner) error { return p.GetDel(ctx, "large").Err() })
 	for _, err := range []error{errExec, c.GetDel(ctx, "large").Err()} {
 		if err == nil || !strings.Contains(err.Error(), "LIMIT reply") || direct.Exists(ctx, "large").Val() != 1 {
@@ -211,7 +213,7 @@ func TestLargeForwardedRepliesAreNotLost(t *testing.T) {
 	pipe := c.Pipeline()
 	var values []*redis.StringCmd
 	for i := range 8 {
-		must(t, direct.SetRange(ctx, strconv.Itoa(i), 1<<20+int64(i), "x").Err())
+		cluster.Must(t, direct.SetRange(ctx, strconv.Itoa(i), 1<<20+int64(i), "x").Err())
 		values = append(values, pipe.GetDel(ctx, strconv.Itoa(i)))
 	}
 	_, _ = pipe.Exec(ctx) // each command has its own error
@@ -228,27 +230,27 @@ func TestWaitingIsNoLatency(t *testing.T) {
 	primary, replica, token := startPair(t)
 	const wait = 3 * time.Second
 	var all sync.WaitGroup
-	for _, p := range []*process{primary, replica} {
+	for _, p := range []*cluster.Process{primary, replica} {
 		for _, args := range [][]any{
 			{"BRPOP", "jobs", wait.Seconds()}, {"BZPOPMIN", "due", wait.Seconds()}, {"XREAD", "BLOCK", wait.Milliseconds(), "STREAMS", "s", "$"},
 			{"WAIT", 5, wait.Milliseconds()}, {"WAITAOF", 0, 5, wait.Milliseconds()},
 		} {
 			all.Go(func() {
-				if _, err := p.do(t.Context(), token, args...); err != nil && !errors.Is(err, redis.Nil) {
+				if _, err := p.Do(t.Context(), token, args...); err != nil && !errors.Is(err, redis.Nil) {
 					t.Errorf("%v: %v", args, err)
 				}
 			})
 		}
 	}
 	all.Wait()
-	for _, p := range []*process{primary, replica} {
-		info, err := p.redis(token).Info(t.Context(), "commandstats").Result()
-		must(t, err)
+	for _, p := range []*cluster.Process{primary, replica} {
+		info, err := p.Redis(token).Info(t.Context(), "commandstats").Result()
+		cluster.Must(t, err)
 		for _, name := range []string{"brpop", "bzpopmin", "xread", "wait", "waitaof"} {
 			_, rest, _ := strings.Cut(info, "cmdstat_"+name+":")
 			var calls, micros int64
 			if _, err := fmt.Sscanf(rest, "calls=%d,usec=%d", &calls, &micros); err != nil || calls != 1 || micros >= wait.Microseconds()*9/10 {
-				t.Errorf("the %s node counts %d µs for %d calls of %s: %v", p.kind, micros, calls, name, err)
+				t.Errorf("the %s node counts %d µs for %d calls of %s: %v", p.Kind, micros, calls, name, err)
 			}
 		}
 	}
@@ -258,18 +260,18 @@ func TestWaitingIsNoLatency(t *testing.T) {
 func TestForwardedCommandsNameTheirClient(t *testing.T) {
 	t.Parallel()
 	primary, replica, token := startPair(t)
-	must(t, primary.redis(primary.adminToken()).ConfigSet(t.Context(), "slowlog-log-slower-than", "0").Err())
+	cluster.Must(t, primary.Redis(primary.AdminToken()).ConfigSet(t.Context(), "slowlog-log-slower-than", "0").Err())
 	monitor, c := dialPushed(t, primary, token), dialPushed(t, replica, token)
 	monitor.run("MONITOR")
 	c.run("CLIENT SETNAME worker", "SELECT 3", "SET a 1", "MULTI", "SET b 1", "EXEC", "BLPOP c 0.01")
-	addr := c.conn.LocalAddr().String()
+	addr := c.Conn.LocalAddr().String()
 	for _, name := range []string{"SET", "MULTI", "SET", "EXEC", "BLPOP"} {
 		if line := monitor.read(); !strings.Contains(line, "[3 "+addr+`] "`+name+`"`) {
 			t.Fatalf("instead of %s from %s, MONITOR shows %s", name, addr, line)
 		}
 	}
-	entries, err := primary.redis(token).SlowLogGet(t.Context(), -1).Result()
-	must(t, err)
+	entries, err := primary.Redis(token).SlowLogGet(t.Context(), -1).Result()
+	cluster.Must(t, err)
 	named := 0
 	for _, e := range entries {
 		if e.Args[0] == "SET" && e.ClientAddr == addr && e.ClientName == "worker" {

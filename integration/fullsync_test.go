@@ -1,7 +1,6 @@
 package integration
 
 import (
-	"bufio"
 	"context"
 	"errors"
 	"flag"
@@ -16,6 +15,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 // The case that Atoll exists for: a node holds 17 namespaces, a second, empty one takes a full sync. From
@@ -27,81 +28,12 @@ var fullSyncKeys = flag.Int("fullsync.keys", 17_000, "keys of the full-sync case
 
 const tenants = 17
 
-// respClient is a Redis client that shows every reply as it came.
-type respClient struct {
-	conn net.Conn
-	r    *bufio.Reader
-}
-
-func dialRESP(addr string) (*respClient, error) {
-	conn, err := net.DialTimeout("tcp", addr, readyWait)
-	if err != nil {
-		return nil, err
-	}
-	return &respClient{conn, bufio.NewReader(conn)}, nil
-}
-
-func (c *respClient) close() { _ = c.conn.Close() }
-
-func (c *respClient) send(args ...string) error {
-	var b strings.Builder
-	fmt.Fprintf(&b, "*%d\r\n", len(args))
-	for _, a := range args {
-		fmt.Fprintf(&b, "$%d\r\n%s\r\n", len(a), a)
-	}
-	_ = c.conn.SetDeadline(time.Now().Add(time.Minute))
-	_, err := io.WriteString(c.conn, b.String())
-	return err
-}
-
-// reply returns a reply flattened to strings; an error reply begins with "-".
-func (c *respClient) reply() ([]string, error) {
-	line, err := c.r.ReadString('\n')
-	if err != nil {
-		return nil, err
-	}
-	line = strings.TrimSuffix(line, "\r\n")
-	switch line[0] {
-	case '+', ':':
-		return []string{line[1:]}, nil
-	case '-':
-		return []string{line}, nil
-	}
-	n, err := strconv.Atoi(line[1:])
-	if err != nil || n < 0 {
-		return []string{"(nil)"}, err
-	}
-	if line[0] == '$' {
-		b := make([]byte, n+2)
-		if _, err := io.ReadFull(c.r, b); err != nil {
-			return nil, err
-		}
-		return []string{string(b[:n])}, nil
-	}
-	var all []string
-	for range n {
-		one, err := c.reply()
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, one...)
-	}
-	return all, nil
-}
-
-func (c *respClient) do(args ...string) ([]string, error) {
-	if err := c.send(args...); err != nil {
-		return nil, err
-	}
-	return c.reply()
-}
-
 // incident is one run of the case.
 type incident struct {
 	t        *testing.T
-	meta     *process
-	primary  *process
-	follower *process
+	meta     *cluster.Process
+	primary  *cluster.Process
+	follower *cluster.Process
 	admin    string
 
 	mu     sync.Mutex
@@ -112,36 +44,36 @@ type incident struct {
 // startIncident starts a metadata node and a primary, with the first n namespaces.
 func startIncident(t *testing.T, primaryFlags ...string) *incident {
 	in := &incident{t: t, tokens: make(map[string]string), sizes: make(map[string]int)}
-	in.meta = newProcess(t, "meta")
-	in.meta.start()
-	in.meta.waitReady()
-	in.admin = in.meta.adminToken()
-	in.primary = in.meta.joinData(primaryFlags...)
-	in.follower = newProcess(t, "data", "--join", in.meta.cluster)
+	in.meta = cluster.NewProcess(t, "meta")
+	in.meta.Start()
+	in.meta.WaitReady()
+	in.admin = in.meta.AdminToken()
+	in.primary = in.meta.JoinData(primaryFlags...)
+	in.follower = cluster.NewProcess(t, "data", "--join", in.meta.ClusterAddr)
 	in.waitServing(in.primary)
 	return in
 }
 
 // waitServing waits until the node answers the operator, and takes writes if it is the primary.
-func (in *incident) waitServing(p *process) {
+func (in *incident) waitServing(p *cluster.Process) {
 	in.t.Helper()
-	p.until("serving", func(ctx context.Context) error {
-		_, err := p.do(ctx, in.admin, "SET", "probe", "1")
+	p.Until("serving", func(ctx context.Context) error {
+		_, err := p.Do(ctx, in.admin, "SET", "probe", "1")
 		return err
 	})
 }
 
 // waitView waits until a node has reported that it has stored the newest view.
-func (in *incident) waitView(p *process) {
+func (in *incident) waitView(p *cluster.Process) {
 	in.t.Helper()
-	admin := in.meta.admin()
-	p.until("holding the newest view", func(ctx context.Context) error {
+	admin := in.meta.Admin()
+	p.Until("holding the newest view", func(ctx context.Context) error {
 		nodes, err := admin.Nodes(ctx)
 		if err != nil {
 			return err
 		}
 		for _, n := range nodes.Nodes {
-			if n.ClusterAddr == p.cluster && n.Report != nil && n.Report.ViewRevision >= nodes.Revision {
+			if n.ClusterAddr == p.ClusterAddr && n.Report != nil && n.Report.ViewRevision >= nodes.Revision {
 				return nil
 			}
 		}
@@ -149,21 +81,21 @@ func (in *incident) waitView(p *process) {
 	})
 }
 
-func (in *incident) must(p *process, token string, args ...string) []string {
+func (in *incident) must(p *cluster.Process, token string, args ...string) []string {
 	in.t.Helper()
-	c, err := dialRESP(p.respAddr)
+	c, err := cluster.DialRaw(p.RESPAddr)
 	if err != nil {
 		in.t.Fatal(err)
 	}
-	defer c.close()
+	defer c.Close()
 	if token != "" {
-		if r, err := c.do("AUTH", token); err != nil || r[0] != "OK" {
-			in.t.Fatalf("AUTH on %s: %v %v", p.kind, r, err)
+		if r, err := c.Do("AUTH", token); err != nil || r[0] != "OK" {
+			in.t.Fatalf("AUTH on %s: %v %v", p.Kind, r, err)
 		}
 	}
-	r, err := c.do(args...)
+	r, err := c.Do(args...)
 	if err != nil || (len(r) > 0 && strings.HasPrefix(r[0], "-")) {
-		in.t.Fatalf("%q on %s: %v %v", args, p.kind, r, err)
+		in.t.Fatalf("%q on %s: %v %v", args, p.Kind, r, err)
 	}
 	return r
 }
@@ -180,12 +112,12 @@ func (in *incident) fill(from, to int) {
 
 func (in *incident) load(name, token string, keys int) {
 	in.t.Helper()
-	c, err := dialRESP(in.primary.respAddr)
+	c, err := cluster.DialRaw(in.primary.RESPAddr)
 	if err != nil {
 		in.t.Fatal(err)
 	}
-	defer c.close()
-	if r, err := c.do("AUTH", token); err != nil || r[0] != "OK" {
+	defer c.Close()
+	if r, err := c.Do("AUTH", token); err != nil || r[0] != "OK" {
 		in.t.Fatalf("AUTH: %v %v", r, err)
 	}
 	const batch = 500
@@ -196,12 +128,12 @@ func (in *incident) load(name, token string, keys int) {
 			key, value := fmt.Sprintf("key:%d", k), valueOf(name, k)
 			fmt.Fprintf(&b, "*3\r\n$3\r\nSET\r\n$%d\r\n%s\r\n$%d\r\n%s\r\n", len(key), key, len(value), value)
 		}
-		_ = c.conn.SetDeadline(time.Now().Add(time.Minute))
-		if _, err := io.WriteString(c.conn, b.String()); err != nil {
+		_ = c.Conn.SetDeadline(time.Now().Add(time.Minute))
+		if _, err := io.WriteString(c.Conn, b.String()); err != nil {
 			in.t.Fatal(err)
 		}
 		for range n {
-			if r, err := c.reply(); err != nil || r[0] != "OK" {
+			if r, err := c.Reply(); err != nil || r[0] != "OK" {
 				in.t.Fatalf("SET: %v %v", r, err)
 			}
 		}
@@ -223,7 +155,7 @@ func (in *incident) firstAnswers(ctx context.Context) error {
 	errs := make([]error, 0, len(tokens)+1)
 	var mu sync.Mutex
 	var wg sync.WaitGroup
-	ask := func(f func(c *respClient) (bool, error)) {
+	ask := func(f func(c *cluster.RawClient) (bool, error)) {
 		wg.Go(func() {
 			err := in.untilAnswered(ctx, f)
 			mu.Lock()
@@ -231,12 +163,12 @@ func (in *incident) firstAnswers(ctx context.Context) error {
 			errs = append(errs, err)
 		})
 	}
-	ask(func(c *respClient) (bool, error) {
-		r, err := c.do("AUTH", in.admin)
+	ask(func(c *cluster.RawClient) (bool, error) {
+		r, err := c.Do("AUTH", in.admin)
 		if err != nil || loading(r) {
 			return false, nil
 		}
-		list, err := c.do("NAMESPACE", "GET", "*")
+		list, err := c.Do("NAMESPACE", "GET", "*")
 		if err != nil || loading(list) {
 			return false, fmt.Errorf("AUTH answered %q, then NAMESPACE GET %q %w", r, list, err)
 		}
@@ -248,7 +180,7 @@ func (in *incident) firstAnswers(ctx context.Context) error {
 		return true, nil
 	})
 	for name, token := range tokens {
-		ask(func(c *respClient) (bool, error) {
+		ask(func(c *cluster.RawClient) (bool, error) {
 			return in.firstAnswer(c, name, token, sizes[name])
 		})
 	}
@@ -258,20 +190,20 @@ func (in *incident) firstAnswers(ctx context.Context) error {
 
 func loading(r []string) bool { return len(r) > 0 && strings.HasPrefix(r[0], "-LOADING ") }
 
-func (in *incident) firstAnswer(c *respClient, name, token string, size int) (bool, error) {
+func (in *incident) firstAnswer(c *cluster.RawClient, name, token string, size int) (bool, error) {
 	hello := rand.IntN(2) == 0
 	auth := []string{"AUTH", token}
 	if hello {
 		auth = []string{"HELLO", "2", "AUTH", name, token}
 	}
-	r, err := c.do(auth...)
+	r, err := c.Do(auth...)
 	if err != nil || loading(r) {
 		return false, nil // the node went away, or isn't ready
 	}
 	if strings.HasPrefix(r[0], "-") {
 		return true, fmt.Errorf("%s: %q answered %q", name, auth[:1], r)
 	}
-	if r, err = c.do("DBSIZE"); err != nil {
+	if r, err = c.Do("DBSIZE"); err != nil {
 		return false, nil
 	}
 	if r[0] != strconv.Itoa(size) {
@@ -279,7 +211,7 @@ func (in *incident) firstAnswer(c *respClient, name, token string, size int) (bo
 	}
 	for range 20 {
 		k := rand.IntN(size)
-		if r, err = c.do("GET", fmt.Sprintf("key:%d", k)); err != nil {
+		if r, err = c.Do("GET", fmt.Sprintf("key:%d", k)); err != nil {
 			return false, nil
 		}
 		if r[0] != valueOf(name, k) {
@@ -289,17 +221,17 @@ func (in *incident) firstAnswer(c *respClient, name, token string, size int) (bo
 	return true, nil
 }
 
-func (in *incident) untilAnswered(ctx context.Context, f func(c *respClient) (bool, error)) error {
+func (in *incident) untilAnswered(ctx context.Context, f func(c *cluster.RawClient) (bool, error)) error {
 	for ctx.Err() == nil {
-		c, err := dialRESP(in.follower.respAddr)
+		c, err := cluster.DialRaw(in.follower.RESPAddr)
 		if err == nil {
 			var done bool
 			for done, err = f(c); !done && err == nil && ctx.Err() == nil; done, err = f(c) {
-				if _, gone := c.r.Peek(0); gone != nil || !alive(c) {
+				if _, gone := c.Reader.Peek(0); gone != nil || !alive(c) {
 					break
 				}
 			}
-			c.close()
+			c.Close()
 			if done || err != nil {
 				return err
 			}
@@ -310,8 +242,8 @@ func (in *incident) untilAnswered(ctx context.Context, f func(c *respClient) (bo
 }
 
 // alive says that the connection still answers.
-func alive(c *respClient) bool {
-	_, err := c.do("PING")
+func alive(c *cluster.RawClient) bool {
+	_, err := c.Do("PING")
 	return err == nil
 }
 
@@ -321,7 +253,7 @@ func (in *incident) check(during func()) {
 	defer cancel()
 	result := make(chan error, 1)
 	go func() { result <- in.firstAnswers(ctx) }()
-	in.follower.start()
+	in.follower.Start()
 	if during != nil {
 		during()
 	}
@@ -341,22 +273,22 @@ func TestFullSync(t *testing.T) {
 		in := startIncident(t, "--sync-rate", "1MiB")
 		in.fill(0, tenants)
 		in.check(func() {
-			in.follower.waitLog("a full sync is needed")
-			in.meta.kill()
+			in.follower.WaitLog("a full sync is needed")
+			in.meta.Kill()
 		})
 	})
 	t.Run("stored view is old and metadata is down", func(t *testing.T) {
 		in := startIncident(t)
 		in.fill(0, 3)
-		in.primary.kill() // so that the follower can join, but not sync
-		in.follower.start()
-		in.follower.waitLog("joined the cluster")
+		in.primary.Kill() // so that the follower can join, but not sync
+		in.follower.Start()
+		in.follower.WaitLog("joined the cluster")
 		in.waitView(in.follower)
-		in.follower.kill()
-		in.primary.start()
+		in.follower.Kill()
+		in.primary.Start()
 		in.waitServing(in.primary)
 		in.fill(3, tenants)
-		in.meta.kill()
+		in.meta.Kill()
 		in.check(nil)
 	})
 	t.Run("namespaces change during the sync", testChangesDuringSync)
@@ -364,16 +296,16 @@ func TestFullSync(t *testing.T) {
 	t.Run("killed at any step", func(t *testing.T) {
 		in := startIncident(t, "--sync-rate", "2MiB")
 		in.fill(0, tenants)
-		in.follower.start()
-		in.follower.waitLog("joined the cluster")
+		in.follower.Start()
+		in.follower.WaitLog("joined the cluster")
 		in.waitView(in.primary) // the primary refuses a follower that its view lacks
-		in.meta.kill()
+		in.meta.Kill()
 		for range 6 {
 			time.Sleep(time.Duration(rand.IntN(400)) * time.Millisecond) // any step
-			in.follower.kill()
-			in.follower.start()
+			in.follower.Kill()
+			in.follower.Start()
 		}
-		in.follower.kill()
+		in.follower.Kill()
 		in.check(nil)
 	})
 }
@@ -383,11 +315,11 @@ func TestFullSync(t *testing.T) {
 func testCutSync(t *testing.T) {
 	in := startIncident(t, "--advertise-host", "127.0.0.2")
 	in.fill(0, tenants)
-	_, port, err := net.SplitHostPort(in.primary.cluster)
+	_, port, err := net.SplitHostPort(in.primary.ClusterAddr)
 	if err != nil {
 		t.Fatal(err)
 	}
-	cuts := startCutter(t, net.JoinHostPort("127.0.0.2", port), in.primary.cluster)
+	cuts := startCutter(t, net.JoinHostPort("127.0.0.2", port), in.primary.ClusterAddr)
 	in.check(nil)
 	if n := cuts(); n < 3 {
 		t.Errorf("only %d connections were cut", n)
@@ -450,7 +382,7 @@ func testChangesDuringSync(t *testing.T) {
 	in := startIncident(t, "--sync-rate", "1MiB")
 	in.fill(0, tenants)
 	in.check(func() {
-		in.follower.waitLog("a full sync is needed")
+		in.follower.WaitLog("a full sync is needed")
 		for i := range 5 {
 			in.must(in.primary, in.admin, "NAMESPACE", "ADD", fmt.Sprint("extra-", i), fmt.Sprint("the-extra-secret-", i))
 			in.must(in.primary, fmt.Sprint("the-extra-secret-", i), "SET", "k", "v")
@@ -460,17 +392,17 @@ func testChangesDuringSync(t *testing.T) {
 	})
 	in.waitServing(in.follower)
 	in.waitView(in.follower) // NAMESPACE waits only a second for the other nodes
-	waitFor(t, func() bool {
+	cluster.WaitFor(t, func() bool {
 		for _, token := range []string{"the-changed-secret", "the-extra-secret-2", "the-extra-secret-3", "the-extra-secret-4"} {
-			c, err := dialRESP(in.follower.respAddr)
+			c, err := cluster.DialRaw(in.follower.RESPAddr)
 			if err != nil {
 				return false
 			}
-			r, err := c.do("AUTH", token)
+			r, err := c.Do("AUTH", token)
 			if err == nil && r[0] == "OK" {
-				r, err = c.do("GET", "k")
+				r, err = c.Do("GET", "k")
 			}
-			c.close()
+			c.Close()
 			if err != nil || r[0] != "v" {
 				return false
 			}
@@ -478,14 +410,14 @@ func testChangesDuringSync(t *testing.T) {
 		return true
 	})
 	for _, token := range []string{"the-extra-secret-0", "the-extra-secret-1"} {
-		c, err := dialRESP(in.follower.respAddr)
+		c, err := cluster.DialRaw(in.follower.RESPAddr)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r, err := c.do("AUTH", token); err != nil || !strings.HasPrefix(r[0], "-WRONGPASS") {
+		if r, err := c.Do("AUTH", token); err != nil || !strings.HasPrefix(r[0], "-WRONGPASS") {
 			t.Errorf("a revoked token: %q %v", r, err)
 		}
-		c.close()
+		c.Close()
 	}
 	a, b := in.must(in.primary, in.admin, "NAMESPACE", "GET", "*"), in.must(in.follower, in.admin, "NAMESPACE", "GET", "*")
 	if !slices.Equal(a, b) {

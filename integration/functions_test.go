@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 // functionsCode registers a function that only reads, and one that writes.
@@ -17,30 +19,30 @@ redis.register_function('writes', function(keys, args) return redis.call('SET', 
 func TestFunctions(t *testing.T) {
 	t.Parallel()
 	in := startIncident(t)
-	in.meta.keepPrimary()
-	token, other := in.meta.createNamespace("tenant"), in.meta.createNamespace("other")
-	in.primary.until("functions can be loaded", func(ctx context.Context) error { // once the cluster knows that all nodes read them
-		_, err := in.primary.do(ctx, token, "FUNCTION", "LOAD", "REPLACE", functionsCode)
+	in.meta.KeepPrimary()
+	token, other := in.meta.CreateNamespace("tenant"), in.meta.CreateNamespace("other")
+	in.primary.Until("functions can be loaded", func(ctx context.Context) error { // once the cluster knows that all nodes read them
+		_, err := in.primary.Do(ctx, token, "FUNCTION", "LOAD", "REPLACE", functionsCode)
 		return err
 	})
 	in.must(in.primary, token, "FCALL", "writes", "1", "k", "v1")
 
-	answers := func(when string, p *process, value string) {
+	answers := func(when string, p *cluster.Process, value string) {
 		t.Helper()
 		at := &incident{t: t, follower: p}
-		err := at.untilAnswered(t.Context(), func(c *respClient) (bool, error) {
-			r, err := c.do("AUTH", token)
+		err := at.untilAnswered(t.Context(), func(c *cluster.RawClient) (bool, error) {
+			r, err := c.Do("AUTH", token)
 			if err != nil || loading(r) {
 				return false, nil
 			}
-			r, err = c.do("FCALL", "reads", "1", "k")
+			r, err = c.Do("FCALL", "reads", "1", "k")
 			if err != nil || loading(r) {
 				return false, nil
 			}
 			if len(r) != 1 || r[0] != value {
 				return true, fmt.Errorf("FCALL answered %q, want %q", r, value)
 			}
-			if r, err = c.do("FUNCTION", "LIST", "WITHCODE"); err != nil || r[len(r)-1] != functionsCode {
+			if r, err = c.Do("FUNCTION", "LIST", "WITHCODE"); err != nil || r[len(r)-1] != functionsCode {
 				return true, fmt.Errorf("FUNCTION LIST answered %q, %w", r, err)
 			}
 			return true, nil
@@ -49,24 +51,24 @@ func TestFunctions(t *testing.T) {
 			t.Errorf("%s: %v", when, err)
 		}
 	}
-	in.primary.kill()
-	in.primary.start()
+	in.primary.Kill()
+	in.primary.Start()
 	answers("after a killed primary's restart", in.primary, "v1")
-	in.follower.start()
+	in.follower.Start()
 	answers("after a full sync", in.follower, "v1")
 
-	target := in.meta.idOf(in.follower)
+	target := in.meta.IDOf(in.follower)
 	if r := in.must(in.follower, token, "FCALL", "writes", "1", "k", "v2"); r[0] != "OK" { // which the replica passes on
 		t.Errorf("FCALL on a replica answered %q", r)
 	}
-	in.meta.handTo(target)
-	in.primary.stop() // so that only the new primary can answer
-	in.follower.until("the new primary writes", func(ctx context.Context) error {
-		_, err := in.follower.do(ctx, token, "FCALL", "writes", 1, "k", "v3")
+	in.meta.Promote(target)
+	in.primary.Stop() // so that only the new primary can answer
+	in.follower.Until("the new primary writes", func(ctx context.Context) error {
+		_, err := in.follower.Do(ctx, token, "FCALL", "writes", 1, "k", "v3")
 		return err
 	})
 	answers("after the promotion", in.follower, "v3")
-	if _, err := in.follower.do(t.Context(), other, "FCALL", "reads", 1, "k"); err == nil || !strings.Contains(err.Error(), "Function not found") {
+	if _, err := in.follower.Do(t.Context(), other, "FCALL", "reads", 1, "k"); err == nil || !strings.Contains(err.Error(), "Function not found") {
 		t.Errorf("another namespace's function answered %v", err)
 	}
 }

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 var handOvers = flag.Int("handovers", 6, "planned promotions in TestHandOvers")
@@ -135,9 +137,9 @@ func (w *workload) awaitRare(clients []*redis.Client) (serve func()) {
 	}
 	return func() {
 		for i, c := range clients {
-			must(w.t, c.RPush(w.ctx, fmt.Sprint("rare:", i), "x").Err())
+			cluster.Must(w.t, c.RPush(w.ctx, fmt.Sprint("rare:", i), "x").Err())
 		}
-		late := time.AfterFunc(readyWait, func() {
+		late := time.AfterFunc(cluster.ReadyWait, func() {
 			for _, c := range clients {
 				_ = c.Close() // which ends the pop with an error
 			}
@@ -150,17 +152,17 @@ func (w *workload) awaitRare(clients []*redis.Client) (serve func()) {
 // TestHandOvers moves the primary around a group of three while clients of all nodes write, pop and run transactions. None of them sees an
 // error, and nothing is executed twice or lost. It tells what a promotion costs a client: its slowest command.
 func TestHandOvers(t *testing.T) {
-	g := startMembers(t, 3)
-	meta, nodes, ids := g.meta, g.nodes, g.ids
-	meta.bearPauses()
-	token := meta.createNamespace("tenant")
+	g := cluster.StartGroup(t, 3)
+	meta, nodes, ids := g.Meta, g.Nodes, g.IDs
+	meta.BearPauses()
+	token := meta.CreateNamespace("tenant")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	w := &workload{t: t, ctx: ctx, popped: map[string]int{}, slowest: make([]atomic.Int64, len(nodes)), sums: make([]atomic.Int64, len(nodes))}
 	var all, pops sync.WaitGroup
 	var clients []*redis.Client
 	for i, n := range nodes {
-		c := n.redis(token)
+		c := n.Redis(token)
 		clients = append(clients, c)
 		all.Go(func() { w.count(i, c) })
 		all.Go(func() { w.transact(i, c) })
@@ -176,9 +178,9 @@ func TestHandOvers(t *testing.T) {
 		for i := range w.slowest {
 			w.slowest[i].Store(0)
 		}
-		meta.handTo(ids[(round+1)%len(ids)])
+		meta.Promote(ids[(round+1)%len(ids)])
 		before := w.pushed.Load()
-		waitFor(t, func() bool { return w.pushed.Load() > before+10 || w.told() })
+		cluster.WaitFor(t, func() bool { return w.pushed.Load() > before+10 || w.told() })
 		serve()
 		for i := range w.slowest {
 			costs = append(costs, time.Duration(w.slowest[i].Load()))
@@ -192,8 +194,8 @@ func TestHandOvers(t *testing.T) {
 		t.Error(err)
 	}
 	// A command that was under way at the end may have been executed.
-	sum, err := nodes[0].redis(token).Get(t.Context(), "sum").Int64()
-	must(t, err)
+	sum, err := nodes[0].Redis(token).Get(t.Context(), "sum").Int64()
+	cluster.Must(t, err)
 	told := int64(0)
 	for i := range w.sums {
 		told += w.sums[i].Load()

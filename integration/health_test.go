@@ -6,33 +6,35 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 // healthOf runs health against this node, as a supervisor without a token does.
-func (p *process) healthOf(args ...string) (stdout, stderr string, err error) {
-	p.t.Helper()
-	return p.cli(append([]string{"health", p.kind, "--resp-addr", p.respAddr, "--http-addr", p.httpAddr}, args...)...)
+func healthOf(p *cluster.Process, args ...string) (stdout, stderr string, err error) {
+	p.T.Helper()
+	return p.CLI(append([]string{"health", p.Kind, "--resp-addr", p.RESPAddr, "--http-addr", p.HTTPAddr}, args...)...)
 }
 
 // refusesWrites waits until the node refuses writes for a reason, and compares what health says of it: well without --writes, with the
 // reason on stderr, and not well with it.
-func (p *process) refusesWrites(reason string) {
-	p.t.Helper()
-	p.until("refusing writes: "+reason, func(ctx context.Context) error {
-		_, err := p.do(ctx, "", "SET", "k", "v")
+func refusesWrites(p *cluster.Process, reason string) {
+	p.T.Helper()
+	p.Until("refusing writes: "+reason, func(ctx context.Context) error {
+		_, err := p.Do(ctx, "", "SET", "k", "v")
 		if err == nil || !strings.Contains(err.Error(), reason) {
 			return errors.New("SET: " + fmtError(err))
 		}
 		return nil
 	})
-	out, errs, err := p.healthOf()
+	out, errs, err := healthOf(p)
 	if err != nil || out != "ok\n" || !strings.Contains(errs, "writes are refused: ") || strings.Count(errs, "\n") != 1 {
-		p.t.Errorf("health where writes get %q: %v, %q, %q", reason, err, out, errs)
+		p.T.Errorf("health where writes get %q: %v, %q, %q", reason, err, out, errs)
 	}
-	p.until("naming the reason: "+reason, func(context.Context) error { // while the primary pauses, a replica names the silence instead
-		out, errs, err := p.healthOf("--writes")
+	p.Until("naming the reason: "+reason, func(context.Context) error { // while the primary pauses, a replica names the silence instead
+		out, errs, err := healthOf(p, "--writes")
 		if err == nil || out != "" {
-			p.t.Fatalf("health --writes where writes get %q: %v, %q, %q", reason, err, out, errs)
+			p.T.Fatalf("health --writes where writes get %q: %v, %q, %q", reason, err, out, errs)
 		}
 		if !strings.Contains(errs, reason) {
 			return errors.New(errs)
@@ -52,33 +54,33 @@ func fmtError(err error) string {
 // readiness alone.
 func TestP8HealthOfWrites(t *testing.T) {
 	t.Parallel()
-	server := startServer(t, "--node-id", "alpha")
-	server.keepPrimary()
-	replica := server.joinData("--node-id", "beta")
-	replica.waitReady()
-	for _, p := range []*process{server, replica} {
-		p.until("healthy for writes", func(context.Context) error { // health doesn't wait for a silent primary, as a write does
-			if out, errs, err := p.healthOf("--writes"); err != nil || out != "ok\n" || errs != "" {
+	server := cluster.StartServer(t, "--node-id", "alpha")
+	server.KeepPrimary()
+	replica := server.JoinData("--node-id", "beta")
+	replica.WaitReady()
+	for _, p := range []*cluster.Process{server, replica} {
+		p.Until("healthy for writes", func(context.Context) error { // health doesn't wait for a silent primary, as a write does
+			if out, errs, err := healthOf(p, "--writes"); err != nil || out != "ok\n" || errs != "" {
 				return fmt.Errorf("%v, %q, %q", err, out, errs)
 			}
 			return nil
 		})
 	}
-	server.stop()
-	replica.refusesWrites("READONLY the primary")
-	if _, errs, _ := replica.healthOf("--writes"); !strings.Contains(errs, "atoll group promote 1 beta --accept-loss") {
+	server.Stop()
+	refusesWrites(replica, "READONLY the primary")
+	if _, errs, _ := healthOf(replica, "--writes"); !strings.Contains(errs, "atoll group promote 1 beta --accept-loss") {
 		t.Errorf("it doesn't name the way out: %s", errs)
 	}
-	server.args = append(server.args, "--disk-reserve", "1TiB") // no test machine has as much free
-	server.restart()
-	server.refusesWrites("MISCONF the disk is full")
-	replica.refusesWrites("MISCONF the disk is full")
-	server.stop()
-	server.args = server.args[:len(server.args)-2]
-	server.restart()
+	server.Args = append(server.Args, "--disk-reserve", "1TiB") // no test machine has as much free
+	server.Restart()
+	refusesWrites(server, "MISCONF the disk is full")
+	refusesWrites(replica, "MISCONF the disk is full")
+	server.Stop()
+	server.Args = server.Args[:len(server.Args)-2]
+	server.Restart()
 
-	replica.stop()
-	replica.args = append(replica.args, "--replica-writes", "refuse")
-	replica.restart()
-	replica.refusesWrites("READONLY You can't write against a read only replica")
+	replica.Stop()
+	replica.Args = append(replica.Args, "--replica-writes", "refuse")
+	replica.Restart()
+	refusesWrites(replica, "READONLY You can't write against a read only replica")
 }

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 // TestAdminAPIOverTLS is an operator whose admin API takes TLS alone, and whose certificate changes.
@@ -15,48 +17,48 @@ func TestAdminAPIOverTLS(t *testing.T) {
 	t.Parallel()
 	cert, key := selfSigned(t, t.TempDir())
 	old := filepath.Join(t.TempDir(), "old.crt")
-	if err := os.WriteFile(old, []byte(readText(cert)), 0o600); err != nil {
+	if err := os.WriteFile(old, []byte(cluster.ReadText(cert)), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s := newProcess(t, "server", "--http-tls-cert", cert, "--http-tls-key", key)
-	s.start()
-	s.until("healthy", func(context.Context) error {
-		_, stderr, err := s.cli("health", "server", "--http-addr", s.httpAddr, "--http-tls-cert", cert, "--resp-addr", s.respAddr)
+	s := cluster.NewProcess(t, "server", "--http-tls-cert", cert, "--http-tls-key", key)
+	s.Start()
+	s.Until("healthy", func(context.Context) error {
+		_, stderr, err := s.CLI("health", "server", "--http-addr", s.HTTPAddr, "--http-tls-cert", cert, "--resp-addr", s.RESPAddr)
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, stderr)
 		}
 		return nil
 	})
-	list := []string{"ns", "list", "--admin-addr", "https://" + s.httpAddr, "--ca"}
-	if out := s.mustCLI(append(list, cert)...); !strings.Contains(out, "__namespace") {
+	list := []string{"ns", "list", "--admin-addr", "https://" + s.HTTPAddr, "--ca"}
+	if out := s.MustCLI(append(list, cert)...); !strings.Contains(out, "__namespace") {
 		t.Errorf("ns list printed %q", out)
 	}
-	if _, stderr, err := s.cli("ns", "list", "--admin-addr", "https://"+s.httpAddr); err == nil || !strings.Contains(stderr, "certificate") {
+	if _, stderr, err := s.CLI("ns", "list", "--admin-addr", "https://"+s.HTTPAddr); err == nil || !strings.Contains(stderr, "certificate") {
 		t.Errorf("a certificate of nobody: %v, %q", err, stderr)
 	}
-	if _, stderr, err := s.cli("ns", "list"); err == nil || !strings.Contains(stderr, "HTTP") {
+	if _, stderr, err := s.CLI("ns", "list"); err == nil || !strings.Contains(stderr, "HTTP") {
 		t.Errorf("in plain text: %v, %q", err, stderr)
 	}
-	if _, stderr, err := s.cli(append(list, key)...); err == nil || !strings.Contains(stderr, "holds no certificate") {
+	if _, stderr, err := s.CLI(append(list, key)...); err == nil || !strings.Contains(stderr, "holds no certificate") {
 		t.Errorf("a CA that is none: %v, %q", err, stderr)
 	}
 
 	selfSigned(t, filepath.Dir(cert))
-	if err := s.cmd.Process.Signal(syscall.SIGHUP); err != nil {
+	if err := s.Cmd.Process.Signal(syscall.SIGHUP); err != nil {
 		t.Fatal(err)
 	}
-	s.waitLog("SIGHUP")
-	s.until("showing the new certificate", func(context.Context) error {
-		_, stderr, err := s.cli(append(list, cert)...)
+	s.WaitLog("SIGHUP")
+	s.Until("showing the new certificate", func(context.Context) error {
+		_, stderr, err := s.CLI(append(list, cert)...)
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, stderr)
 		}
 		return nil
 	})
-	if _, _, err := s.cli(append(list, old)...); err == nil {
+	if _, _, err := s.CLI(append(list, old)...); err == nil {
 		t.Error("the old certificate is still shown")
 	}
-	s.stop()
+	s.Stop()
 }
 
 // Plain text beyond this machine takes a word of the operator's.
@@ -69,8 +71,8 @@ func TestPlaintextIsRefused(t *testing.T) {
 				args = append(args, other, "127.0.0.1:0")
 			}
 		}
-		p := newProcess(t, "server")
-		if _, stderr, err := p.cli(append(args, key, "0.0.0.0:0")...); err == nil || !strings.Contains(stderr, instead) || !strings.Contains(stderr, "--allow-plaintext") {
+		p := cluster.NewProcess(t, "server")
+		if _, stderr, err := p.CLI(append(args, key, "0.0.0.0:0")...); err == nil || !strings.Contains(stderr, instead) || !strings.Contains(stderr, "--allow-plaintext") {
 			t.Errorf("%s: %v, %q", key, err, stderr)
 		}
 	}

@@ -13,8 +13,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
 var (
@@ -25,19 +28,19 @@ var (
 
 // importer runs `atoll import`, which may be killed and started again.
 type importRun struct {
-	server *process
+	server *cluster.Process
 	args   []string
 	cmd    *exec.Cmd
 	out    bytes.Buffer
 }
 
 func (r *importRun) start(more ...string) {
-	r.server.t.Helper()
-	r.cmd = exec.Command(atoll(r.server.t), append(r.args, more...)...)
-	r.cmd.Env = environ("ATOLL_ADMIN_ADDR="+r.server.httpAddr, "ATOLL_DATA_DIR="+r.server.tokenDir, "ATOLL_RESP_ADDR="+r.server.respAddr)
+	r.server.T.Helper()
+	r.cmd = exec.Command(programtest.Path(r.server.T), append(r.args, more...)...)
+	r.cmd.Env = cluster.Environ("ATOLL_ADMIN_ADDR="+r.server.HTTPAddr, "ATOLL_DATA_DIR="+r.server.TokenDir, "ATOLL_RESP_ADDR="+r.server.RESPAddr)
 	r.cmd.Stdout, r.cmd.Stderr = &r.out, &r.out
 	if err := r.cmd.Start(); err != nil {
-		r.server.t.Fatal(err)
+		r.server.T.Fatal(err)
 	}
 }
 
@@ -48,10 +51,10 @@ func (r *importRun) kill() {
 
 // TestImport moves a redis-server that is written to, while the importer, the node and the source's connections are cut at random: in the end both have the same.
 func TestImport(t *testing.T) {
-	needProgram(t, "redis-server")
+	cluster.NeedProgram(t, "redis-server")
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	addr, _ := startRedis(t, "--repl-backlog-size", "256mb", "--repl-diskless-sync-delay", "0")
+	addr, _ := cluster.StartRedis(t, "redis-server", "--repl-backlog-size", "256mb", "--repl-diskless-sync-delay", "0")
 	source := redis.NewClient(&redis.Options{Addr: addr, DisableIdentity: true})
 	defer source.Close()
 	w := importWriter{rng: rand.New(rand.NewPCG(seed, 1))}
@@ -60,13 +63,13 @@ func TestImport(t *testing.T) {
 		w.write(t, source, min(left, pipelineMax))
 	}
 
-	server := startServer(t)
-	token := server.createNamespace("acme")
+	server := cluster.StartServer(t)
+	token := server.CreateNamespace("acme")
 	run := &importRun{server: server, args: []string{"import", "redis://" + addr, "--into", "acme", "--spool-dir", t.TempDir()}}
 	defer func() {
 		run.kill()
 		if t.Failed() {
-			t.Log(tail(run.out.String()))
+			t.Log(cluster.Tail(run.out.String()))
 		}
 	}()
 	run.start()
@@ -94,8 +97,8 @@ func TestImport(t *testing.T) {
 			run.start()
 			cuts["importer"]++
 		case 1:
-			server.kill()
-			server.restart()
+			server.Kill()
+			server.Restart()
 			cuts["node"]++
 		default:
 			source.Do(ctx, "CLIENT", "KILL", "TYPE", "REPLICA")
@@ -106,10 +109,10 @@ func TestImport(t *testing.T) {
 	run.kill()
 	run.start("--finish")
 	if err := run.cmd.Wait(); err != nil {
-		t.Fatalf("%v\n%s", err, tail(run.out.String()))
+		t.Fatalf("%v\n%s", err, cluster.Tail(run.out.String()))
 	}
 	t.Log("cuts:", cuts, "full copies:", strings.Count(run.out.String(), "all data is copied"))
-	target := server.redis(token)
+	target := server.Redis(token)
 	if diff := importDiff(t, source, target); diff != "" {
 		t.Error(diff)
 	}

@@ -10,13 +10,15 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/atolldb/atoll/rpc/porttest"
 	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/rpc/porttest"
 )
 
 // ends waits for the import's end, and requires an exit code and texts in its output.
 func (r *importRun) ends(code int, texts ...string) {
-	t := r.server.t
+	t := r.server.T
 	t.Helper()
 	err := r.cmd.Wait()
 	if _, exited := errors.AsType[*exec.ExitError](err); err != nil && !exited {
@@ -36,7 +38,7 @@ func (r *importRun) ends(code int, texts ...string) {
 
 func (r *importRun) interrupt() {
 	if err := r.cmd.Process.Signal(os.Interrupt); err != nil {
-		r.server.t.Fatal(err)
+		r.server.T.Fatal(err)
 	}
 }
 
@@ -63,18 +65,18 @@ func mustDo(t *testing.T, c *redis.Client, lines ...string) {
 // awaitPosition waits until the import's position holds a text.
 func awaitPosition(t *testing.T, target *redis.Client, text string) {
 	t.Helper()
-	waitFor(t, func() bool {
+	cluster.WaitFor(t, func() bool {
 		return strings.Contains(fmt.Sprint(target.Do(t.Context(), "IMPORT", "STATE").Val()), text)
 	})
 }
 
 // TestImportExitCodes: only an import that has brought everything ends with 0 and says that nothing is missing.
 func TestImportExitCodes(t *testing.T) {
-	needProgram(t, "redis-server")
+	cluster.NeedProgram(t, "redis-server")
 	t.Parallel()
-	addr, _ := startRedis(t, "--repl-diskless-sync-delay", "0")
-	source, server := redisAt(t, addr), startServer(t)
-	target := server.redis(server.createNamespace("acme"))
+	addr, _ := cluster.StartRedis(t, "redis-server", "--repl-diskless-sync-delay", "0")
+	source, server := redisAt(t, addr), cluster.StartServer(t)
+	target := server.Redis(server.CreateNamespace("acme"))
 	long := strings.Repeat("k", 1<<20+1) // no namespace takes such a name
 	mustDo(t, source, "SET a 1", "SET "+long+" 1")
 	run := &importRun{server: server, args: []string{"import", "redis://" + addr + "/0", "--into", "acme"}}
@@ -94,7 +96,7 @@ func TestImportExitCodes(t *testing.T) {
 
 	mustDo(t, source, "DEL "+long, "CONFIG SET repl-diskless-sync no", "CONFIG SET rdb-key-save-delay 600000000")
 	run.start("--finish", "--replace")
-	waitFor(t, func() bool {
+	cluster.WaitFor(t, func() bool {
 		return strings.Contains(source.Info(t.Context(), "persistence").Val(), "rdb_bgsave_in_progress:1")
 	})
 	run.interrupt()
@@ -115,11 +117,11 @@ func TestImportExitCodes(t *testing.T) {
 
 // TestImportLargeTransaction: a transaction with more arguments than a node takes in one command arrives.
 func TestImportLargeTransaction(t *testing.T) {
-	needProgram(t, "redis-server")
+	cluster.NeedProgram(t, "redis-server")
 	t.Parallel()
-	addr, _ := startRedis(t, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")
-	source, server := redisAt(t, addr), startServer(t)
-	target := server.redis(server.createNamespace("acme"))
+	addr, _ := cluster.StartRedis(t, "redis-server", "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")
+	source, server := redisAt(t, addr), cluster.StartServer(t)
+	target := server.Redis(server.CreateNamespace("acme"))
 	run := &importRun{server: server, args: []string{"import", "redis://" + addr, "--into", "acme"}}
 	defer run.kill()
 	run.start()
@@ -138,13 +140,13 @@ func TestImportLargeTransaction(t *testing.T) {
 
 // TestImportWithSentinel takes the steps of docs/moving.md with a source that a Sentinel watches: the import finishes, and the Sentinel doesn't fail over.
 func TestImportWithSentinel(t *testing.T) {
-	needProgram(t, "redis-server")
+	cluster.NeedProgram(t, "redis-server")
 	t.Parallel()
-	addr, _ := startRedis(t, "--repl-diskless-sync-delay", "0")
+	addr, _ := cluster.StartRedis(t, "redis-server", "--repl-diskless-sync-delay", "0")
 	host, port, _ := net.SplitHostPort(addr)
-	startRedis(t, "--replicaof", host, port)
-	source, server := redisAt(t, addr), startServer(t)
-	server.createNamespace("acme")
+	cluster.StartRedis(t, "redis-server", "--replicaof", host, port)
+	source, server := redisAt(t, addr), cluster.StartServer(t)
+	server.CreateNamespace("acme")
 	mustDo(t, source, "SET a 1")
 	var sentinels []*redis.Client
 	for range 3 {
@@ -153,7 +155,7 @@ func TestImportWithSentinel(t *testing.T) {
 		if err := os.WriteFile(config, fmt.Appendf(nil, "bind %s\nport %s\nsentinel monitor mymaster %[1]s %[3]s 2\n", host, own, port), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		cmd := exec.Command(*speedRedis, config, "--sentinel")
+		cmd := exec.Command("redis-server", config, "--sentinel")
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
 		}
@@ -161,7 +163,7 @@ func TestImportWithSentinel(t *testing.T) {
 		sentinels = append(sentinels, redisAt(t, at))
 	}
 	for _, s := range sentinels {
-		waitFor(t, func() bool {
+		cluster.WaitFor(t, func() bool {
 			others, _ := s.Do(t.Context(), "SENTINEL", "SENTINELS", "mymaster").Slice()
 			return len(others) == 2
 		})

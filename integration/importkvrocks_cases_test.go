@@ -11,29 +11,30 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
+	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
 // withKvrocks starts a Kvrocks with the namespace acme, whose token is ta, and an Atoll.
-func withKvrocks(t *testing.T) (k *kvrockstest.Instance, server *process, source string) {
+func withKvrocks(t *testing.T) (k *kvrockstest.Instance, server *cluster.Process, source string) {
 	t.Parallel()
 	k = kvrockstest.Start(t, kvrockstest.Options{Password: "admin"})
 	k.Lines("admin", "NAMESPACE ADD acme ta")
-	return k, startServer(t), "kvrocks://:admin@" + k.Addr()
+	return k, cluster.StartServer(t), "kvrocks://:admin@" + k.Addr()
 }
 
-func (p *process) answers(token, line, want string) {
-	p.t.Helper()
+func answers(p *cluster.Process, token, line, want string) {
+	p.T.Helper()
 	var args []any
 	for word := range strings.FieldsSeq(line) {
 		args = append(args, word)
 	}
-	got, err := p.do(p.t.Context(), token, args...)
+	got, err := p.Do(p.T.Context(), token, args...)
 	if err != nil {
 		got = err
 	}
 	if !strings.HasPrefix(fmt.Sprint(got), want) {
-		p.t.Errorf("%s with the token %s answers %v, want %s", line, token, got, want)
+		p.T.Errorf("%s with the token %s answers %v, want %s", line, token, got, want)
 	}
 }
 
@@ -45,9 +46,9 @@ func TestKvrocksNamesAndTokens(t *testing.T) {
 		k.Do("admin", []string{"NAMESPACE", "SET", name, token})
 		k.Do(token, []string{"SET", "name", name})
 	}
-	server.answers(server.createNamespace("acme"), "SET mine 1", "OK")
-	server.until("reporting the key", func(ctx context.Context) error {
-		n, err := server.admin().Namespace(ctx, "acme")
+	answers(server, server.CreateNamespace("acme"), "SET mine 1", "OK")
+	server.Until("reporting the key", func(ctx context.Context) error {
+		n, err := server.Admin().Namespace(ctx, "acme")
 		if err == nil && (n.Usage == nil || n.Usage.Keys == nil || *n.Usage.Keys == 0) {
 			return errors.New("it has reported none")
 		}
@@ -60,7 +61,7 @@ func TestKvrocksNamesAndTokens(t *testing.T) {
 	if out := startImport(t, server, append(args, "--dry-run")...).expect(0, "4 tokens are shorter"); strings.Count(out, "create") != len(tokens) {
 		t.Errorf("a dry run says\n%s", out)
 	}
-	if list := server.mustCLI("ns", "list"); strings.Contains(list, "spaced") {
+	if list := server.MustCLI("ns", "list"); strings.Contains(list, "spaced") {
 		t.Errorf("a namespace was made:\n%s", list)
 	}
 	first := startImport(t, server, args...)
@@ -73,9 +74,9 @@ func TestKvrocksNamesAndTokens(t *testing.T) {
 		tokens[m[1]] = m[2]
 	}
 	for name, token := range tokens {
-		server.answers(token, "GET name", name)
+		answers(server, token, "GET name", name)
 	}
-	server.answers("ta", "SET more 1", "OK")
+	answers(server, "ta", "SET more 1", "OK")
 }
 
 // TestKvrocksReport: everything that is converted or stays behind is counted, also by a run that resumes.
@@ -98,20 +99,20 @@ func TestKvrocksReport(t *testing.T) {
 		"Converted: JSON document as string: 25 ", "Converted: sorted integers as set: 1 ",
 	}
 	startImport(t, server, source, "--leave-out", "--finish", "--verify").expect(5, report...)
-	server.answers("ta", "FCALL seven 0", "7")
-	server.answers("ta", "GET json0", "[7]")
+	answers(server, "ta", "FCALL seven 0", "7")
+	answers(server, "ta", "GET json0", "[7]")
 	startImport(t, server, source, "--verify").expect(1, `"x-bloom" in database 0: its type can't be imported`, "4 differ")
 
-	token := server.createNamespace("scanned")
+	token := server.CreateNamespace("scanned")
 	startImport(t, server, "redis://:ta@"+k.Addr(), "--scan", "--into", "scanned", "--leave-out", "--finish").expect(5, report...)
-	server.answers(token, "FCALL seven 0", "7")
+	answers(server, token, "FCALL seven 0", "7")
 }
 
 // TestKvrocksAllRefused: with --leave-out the import goes on even if the namespace refuses every value of a batch.
 func TestKvrocksAllRefused(t *testing.T) {
 	k, server, source := withKvrocks(t)
 	k.Lines("ta", "SET a "+strings.Repeat("a", 5000), "SET b "+strings.Repeat("b", 5000))
-	server.mustCLI("ns", "create", "acme", "--limit", "value_bytes=1024")
+	server.MustCLI("ns", "create", "acme", "--limit", "value_bytes=1024")
 	startImport(t, server, source, "--leave-out", "--finish").expect(5, "Left out: key refused", "2 in all")
 }
 
@@ -129,22 +130,22 @@ func TestKvrocksChangesBetweenRuns(t *testing.T) {
 	k.Lines("admin", "NAMESPACE DEL doomed", "NAMESPACE ADD refused/name tr")
 	run.expect(1, "go on, and replace the token", `--rename "refused/name=NEW"`)
 	startImport(t, server, source, "--finish", "--rename", "refused/name=late").expect(0, "atoll ns delete doomed")
-	server.answers("ta", "PING", "WRONGPASS")
-	server.answers("tb", "GET k", "v")
-	server.answers("tr", "SET k v", "OK")
-	server.answers("admin", "SETNX k new", "1")
+	answers(server, "ta", "PING", "WRONGPASS")
+	answers(server, "tb", "GET k", "v")
+	answers(server, "tr", "SET k v", "OK")
+	answers(server, "admin", "SETNX k new", "1")
 }
 
 // TestKvrocksWithoutPassword: the default namespace has no token to resume with.
 func TestKvrocksWithoutPassword(t *testing.T) {
 	t.Parallel()
-	k, server := kvrockstest.Start(t, kvrockstest.Options{}), startServer(t)
+	k, server := kvrockstest.Start(t, kvrockstest.Options{}), cluster.StartServer(t)
 	k.Lines("", "SET k 007")
 	run := startImport(t, server, "kvrocks://"+k.Addr())
 	run.await("all namespaces are copied")
 	run.kill()
 	startImport(t, server, "kvrocks://"+k.Addr(), "--finish", "--verify").expect(0, "go on", "Nothing is missing")
-	server.answers(server.adminToken(), "GET k", "007")
+	answers(server, server.AdminToken(), "GET k", "007")
 }
 
 // TestKvrocksVerify: through both kinds of address, converted types are equal, and each kind of difference is found.
@@ -159,7 +160,7 @@ func TestKvrocksVerify(t *testing.T) {
 		startImport(t, server, args...).expect(0, "20 keys are compared, 0 differ")
 	}
 	for _, line := range []string{"PERSIST key:0000000", "SETBIT key:0000006 0 1", "XGROUP DESTROY key:0000009 g2", "DEL key:0000010", "SET extra 1"} {
-		server.answers("ta", line, "")
+		answers(server, "ta", line, "")
 	}
 	for _, args := range sources {
 		startImport(t, server, args...).expect(1, "5 differ", "another expiry in acme", "another value in acme", "missing in acme", "acme has it, and the source doesn't")
@@ -189,35 +190,35 @@ func TestKvrocksCluster(t *testing.T) {
 		}
 		k.Lines("", lines...)
 	}
-	server := startServer(t)
-	token := server.createNamespace("acme")
+	server := cluster.StartServer(t)
+	token := server.CreateNamespace("acme")
 	startImport(t, server, "kvrocks://"+nodes[0].Addr()).expect(1, "--scan")
 	startImport(t, server, "redis://"+nodes[1].Addr(), "--scan", "--into", "acme", "--finish", "--verify").expect(0, "3000 keys are compared, 0 differ")
-	server.answers(token, "DBSIZE", "3000")
-	server.answers(token, "MGET {a}7 {b}1499", "[007 007]")
+	answers(server, token, "DBSIZE", "3000")
+	answers(server, token, "MGET {a}7 {b}1499", "[007 007]")
 }
 
 // TestScanRedisCluster: the same for a Redis Cluster.
 func TestScanRedisCluster(t *testing.T) {
-	needProgram(t, "redis-server")
+	cluster.NeedProgram(t, "redis-server")
 	t.Parallel()
-	var nodes []*process // for their addresses
+	var nodes []*cluster.Process // for their addresses
 	var bus string
 	for i := range 2 {
 		_, bus, _ = net.SplitHostPort(porttest.Addr(t))
-		addr, _ := startRedis(t, "--cluster-enabled", "yes", "--cluster-port", bus, "--cluster-config-file", filepath.Join(t.TempDir(), "nodes.conf"))
-		nodes = append(nodes, &process{t: t, respAddr: addr})
-		nodes[i].answers("", fmt.Sprint("CLUSTER ADDSLOTSRANGE ", i*8192, " ", i*8192+8191), "OK")
+		addr, _ := cluster.StartRedis(t, "redis-server", "--cluster-enabled", "yes", "--cluster-port", bus, "--cluster-config-file", filepath.Join(t.TempDir(), "nodes.conf"))
+		nodes = append(nodes, &cluster.Process{T: t, RESPAddr: addr})
+		answers(nodes[i], "", fmt.Sprint("CLUSTER ADDSLOTSRANGE ", i*8192, " ", i*8192+8191), "OK")
 	}
-	nodes[0].answers("", "CLUSTER MEET "+strings.Replace(nodes[1].respAddr, ":", " ", 1)+" "+bus, "OK")
-	server := startServer(t)
+	answers(nodes[0], "", "CLUSTER MEET "+strings.Replace(nodes[1].RESPAddr, ":", " ", 1)+" "+bus, "OK")
+	server := cluster.StartServer(t)
 	for i, n := range nodes {
-		server.until("beside a cluster", func(ctx context.Context) error {
-			_, err := n.do(ctx, "", "SET", "ba"[i:i+1], "007")
+		server.Until("beside a cluster", func(ctx context.Context) error {
+			_, err := n.Do(ctx, "", "SET", "ba"[i:i+1], "007")
 			return err
 		})
 	}
-	token := server.createNamespace("acme")
-	startImport(t, server, "redis://"+nodes[0].respAddr, "--scan", "--into", "acme", "--finish").expect(0, "Nothing is missing")
-	server.answers(token, "MGET a b", "[007 007]")
+	token := server.CreateNamespace("acme")
+	startImport(t, server, "redis://"+nodes[0].RESPAddr, "--scan", "--into", "acme", "--finish").expect(0, "Nothing is missing")
+	answers(server, token, "MGET a b", "[007 007]")
 }

@@ -11,6 +11,9 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/programtest"
 )
 
 // backgroundImport is an `atoll import` whose output can be read while it runs.
@@ -21,15 +24,15 @@ type backgroundImport struct {
 	done chan struct{}
 }
 
-func startImport(t *testing.T, server *process, args ...string) *backgroundImport {
+func startImport(t *testing.T, server *cluster.Process, args ...string) *backgroundImport {
 	t.Helper()
-	r := &backgroundImport{t: t, cmd: exec.Command(atoll(t), append([]string{"import"}, args...)...), path: filepath.Join(t.TempDir(), "output"), done: make(chan struct{})}
+	r := &backgroundImport{t: t, cmd: exec.Command(programtest.Path(t), append([]string{"import"}, args...)...), path: filepath.Join(t.TempDir(), "output"), done: make(chan struct{})}
 	out, err := os.Create(r.path)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer out.Close()
-	r.cmd.Env = environ("ATOLL_ADMIN_ADDR="+server.httpAddr, "ATOLL_DATA_DIR="+server.tokenDir, "ATOLL_RESP_ADDR="+server.respAddr)
+	r.cmd.Env = cluster.Environ("ATOLL_ADMIN_ADDR="+server.HTTPAddr, "ATOLL_DATA_DIR="+server.TokenDir, "ATOLL_RESP_ADDR="+server.RESPAddr)
 	r.cmd.Stdout, r.cmd.Stderr = out, out
 	if err := r.cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -47,7 +50,7 @@ func (r *backgroundImport) kill() {
 	<-r.done
 }
 
-func (r *backgroundImport) output() string { return readText(r.path) }
+func (r *backgroundImport) output() string { return cluster.ReadText(r.path) }
 
 func (r *backgroundImport) ended() bool {
 	select {
@@ -61,9 +64,9 @@ func (r *backgroundImport) ended() bool {
 // await waits until the import has printed a text.
 func (r *backgroundImport) await(text string) {
 	r.t.Helper()
-	for ended := false; !strings.Contains(r.output(), text); time.Sleep(pollEvery) {
+	for ended := false; !strings.Contains(r.output(), text); time.Sleep(cluster.PollEvery) {
 		if ended {
-			r.t.Fatalf("the import has ended without %q:\n%s", text, tail(r.output()))
+			r.t.Fatalf("the import has ended without %q:\n%s", text, cluster.Tail(r.output()))
 		}
 		ended = r.ended()
 	}
@@ -75,15 +78,15 @@ func (r *backgroundImport) expect(code int, texts ...string) string {
 	<-r.done
 	out := r.output()
 	if got := r.cmd.ProcessState.ExitCode(); got != code {
-		r.t.Fatalf("%q ends with code %d, want %d:\n%s", r.cmd.Args[1:], got, code, tail(out))
+		r.t.Fatalf("%q ends with code %d, want %d:\n%s", r.cmd.Args[1:], got, code, cluster.Tail(out))
 	}
 	for _, text := range texts {
 		if !strings.Contains(out, text) {
-			r.t.Errorf("%q doesn't print %q:\n%s", r.cmd.Args[1:], text, tail(out))
+			r.t.Errorf("%q doesn't print %q:\n%s", r.cmd.Args[1:], text, cluster.Tail(out))
 		}
 	}
 	if code != 0 && strings.Contains(out, "Nothing is missing") {
-		r.t.Errorf("%q says that nothing is missing:\n%s", r.cmd.Args[1:], tail(out))
+		r.t.Errorf("%q says that nothing is missing:\n%s", r.cmd.Args[1:], cluster.Tail(out))
 	}
 	return out
 }
@@ -91,12 +94,12 @@ func (r *backgroundImport) expect(code int, texts ...string) string {
 // plainReader reads a namespace with the commands that an application would use.
 type plainReader struct {
 	t *testing.T
-	c *respClient
+	c *cluster.RawClient
 }
 
 func openPlain(t *testing.T, addr, token string) plainReader {
 	t.Helper()
-	c, err := dialRESP(addr)
+	c, err := cluster.DialRaw(addr)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,12 +111,12 @@ func openPlain(t *testing.T, addr, token string) plainReader {
 func (r plainReader) ask(commands ...[]string) (replies [][]string) {
 	r.t.Helper()
 	for _, words := range commands {
-		if err := r.c.send(words...); err != nil {
+		if err := r.c.Send(words...); err != nil {
 			r.t.Fatal(err)
 		}
 	}
 	for _, words := range commands {
-		reply, err := r.c.reply()
+		reply, err := r.c.Reply()
 		if err != nil || words[0] == "AUTH" && reply[0] != "OK" {
 			r.t.Fatalf("%q: %q, %v", words, reply, err)
 		}
@@ -188,8 +191,8 @@ func (r plainReader) values(keys []string) (values []string) {
 func sameAsKvrocks(t *testing.T, name, kvrocksAddr, atollAddr, token string) int {
 	t.Helper()
 	source, target := openPlain(t, kvrocksAddr, token), openPlain(t, atollAddr, token)
-	defer source.c.close()
-	defer target.c.close()
+	defer source.c.Close()
+	defer target.c.Close()
 	keys := source.keys()
 	if got := target.keys(); !slices.Equal(got, keys) {
 		t.Errorf("%s has %d keys, and other ones than the source's %d", name, len(got), len(keys))

@@ -7,10 +7,11 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 // kvrocksPair starts a real Kvrocks with the namespace acme, its replica, and an Atoll. replicated is the value of repl-namespace-enabled.
-func kvrocksPair(t *testing.T, replicated string) (primary, replica *kvrockstest.Instance, server *process) {
+func kvrocksPair(t *testing.T, replicated string) (primary, replica *kvrockstest.Instance, server *cluster.Process) {
 	t.Parallel()
 	primary = kvrockstest.StartReal(t, kvrockstest.Options{Password: "admin", Config: map[string]string{"repl-namespace-enabled": replicated}})
 	primary.Lines("admin", "NAMESPACE ADD acme ta", "SET k default")
@@ -18,18 +19,18 @@ func kvrocksPair(t *testing.T, replicated string) (primary, replica *kvrockstest
 	replica = kvrockstest.StartReal(t, kvrockstest.Options{Password: "admin", Config: map[string]string{
 		"repl-namespace-enabled": replicated, "masterauth": "admin", "slaveof": strings.Replace(primary.Addr(), ":", " ", 1),
 	}})
-	server = startServer(t)
+	server = cluster.StartServer(t)
 	primary.Lines("admin", "SET last 1")
-	awaitReply(server, replica.Addr(), "admin", "1", "EXISTS", "last")
+	awaitKvrocksReply(server, replica.Addr(), "admin", "1", "EXISTS", "last")
 	return primary, replica, server
 }
 
-// awaitReply waits until the reply of the server at addr contains want.
-func awaitReply(server *process, addr, token, want string, command ...any) {
-	server.t.Helper()
-	source := &process{t: server.t, respAddr: addr}
-	server.until("beside a source that answers "+want, func(ctx context.Context) error {
-		got, err := source.do(ctx, token, command...)
+// awaitKvrocksReply waits until the reply of the server at addr contains want.
+func awaitKvrocksReply(server *cluster.Process, addr, token, want string, command ...any) {
+	server.T.Helper()
+	source := &cluster.Process{T: server.T, RESPAddr: addr}
+	server.Until("beside a source that answers "+want, func(ctx context.Context) error {
+		got, err := source.Do(ctx, token, command...)
 		if err == nil && !strings.Contains(fmt.Sprint(got), want) {
 			return fmt.Errorf("%v answers %v", command, got)
 		}
@@ -45,20 +46,20 @@ func TestKvrocksReplica(t *testing.T) {
 	run.await("all namespaces are copied")
 	primary.Lines("admin", "NAMESPACE ADD late tl")
 	primary.Lines("tl", "SET k late")
-	awaitReply(server, server.respAddr, "tl", "late", "GET", "k")
+	awaitKvrocksReply(server, server.RESPAddr, "tl", "late", "GET", "k")
 
 	replica.Lines("admin", "CONFIG SET masterauth wrong")
 	primary.Lines("admin", "CLIENT KILL TYPE slave")
-	awaitReply(server, replica.Addr(), "admin", "master_link_status:down", "INFO", "replication")
+	awaitKvrocksReply(server, replica.Addr(), "admin", "master_link_status:down", "INFO", "replication")
 	primary.Lines("ta", "SET k 008", "DEL gone")
 	startImport(t, server, source, "--finish").expect(1, "not connected to its primary")
 	run.await("not connected to its primary")
 	run.kill()
 
 	replica.Lines("admin", "CONFIG SET masterauth admin")
-	awaitReply(server, replica.Addr(), "ta", "008", "GET", "k")
+	awaitKvrocksReply(server, replica.Addr(), "ta", "008", "GET", "k")
 	startImport(t, server, source, "--finish", "--verify").expect(0, "go on", "BITFIELD", "0 differ")
-	server.answers("ta", "MGET k gone", "[008 <nil>]")
+	answers(server, "ta", "MGET k gone", "[008 <nil>]")
 }
 
 // TestKvrocksReplicaWithoutNamespaces: by default a replica has the keys of its primary's namespaces, but doesn't list those namespaces.
@@ -68,5 +69,5 @@ func TestKvrocksReplicaWithoutNamespaces(t *testing.T) {
 	startImport(t, server, source, "--finish", "--verify").expect(1, "repl-namespace-enabled", "--map")
 	replica.Lines("admin", "NAMESPACE ADD acme ta")
 	startImport(t, server, source, "--finish", "--map", "acme=acme").expect(0, "Not selected: any namespaces that only the primary lists")
-	server.answers("ta", "GET k", "007")
+	answers(server, "ta", "GET k", "007")
 }

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
+	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
@@ -109,7 +110,7 @@ func (w gatedWriter) Write(p []byte) (int, error) {
 // TestFromKvrocks imports 17 namespaces with --finish --verify while clients write, a namespace is added and a token is replaced. A comparison that shares no
 // code with the import finds no difference, and a new node lists every namespace in its first answer.
 func TestFromKvrocks(t *testing.T) {
-	k, server := kvrockstest.Start(t, kvrockstest.Options{Password: "admin"}), startServer(t)
+	k, server := kvrockstest.Start(t, kvrockstest.Options{Password: "admin"}), cluster.StartServer(t)
 	each, tokens := *kvrocksKeys/tenants+1, map[string]string{}
 	var list []string
 	for i := range tenants {
@@ -144,19 +145,19 @@ func TestFromKvrocks(t *testing.T) {
 		gate.Unlock()
 	}
 	out := run.expect(0, " 0 differ", "Converted: JSON document as string", "Nothing is missing")
-	t.Logf("%d keys and %d writes took %s:\n%s", each*tenants, writes, time.Since(began).Round(time.Second), tail(out))
-	if _, err := server.do(t.Context(), "t16", "PING"); err == nil {
+	t.Logf("%d keys and %d writes took %s:\n%s", each*tenants, writes, time.Since(began).Round(time.Second), cluster.Tail(out))
+	if _, err := server.Do(t.Context(), "t16", "PING"); err == nil {
 		t.Error("the replaced token works")
 	}
 	compared := 0
 	for name, token := range tokens {
-		compared += sameAsKvrocks(t, name, k.Addr(), server.respAddr, token)
+		compared += sameAsKvrocks(t, name, k.Addr(), server.RESPAddr, token)
 	}
 	t.Logf("the independent comparison has read %d keys", compared)
 
-	fresh := server.joinData()
-	fresh.until("answering", func(ctx context.Context) error {
-		names, err := fresh.do(ctx, server.adminToken(), "NAMESPACE", "GET", "*")
+	fresh := server.JoinData()
+	fresh.Until("answering", func(ctx context.Context) error {
+		names, err := fresh.Do(ctx, server.AdminToken(), "NAMESPACE", "GET", "*")
 		if _, down := errors.AsType[net.Error](err); down || errors.Is(err, io.EOF) || err != nil && strings.HasPrefix(err.Error(), "LOADING") {
 			return err
 		}
@@ -168,6 +169,6 @@ func TestFromKvrocks(t *testing.T) {
 		}
 		return nil
 	})
-	sameAsKvrocks(t, "late, on the new node", k.Addr(), fresh.respAddr, "tlate")
-	sameAsKvrocks(t, "tenant-16, on the new node", k.Addr(), fresh.respAddr, "replaced")
+	sameAsKvrocks(t, "late, on the new node", k.Addr(), fresh.RESPAddr, "tlate")
+	sameAsKvrocks(t, "tenant-16, on the new node", k.Addr(), fresh.RESPAddr, "replaced")
 }

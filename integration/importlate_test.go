@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/tidwall/redcon"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 // relayCommands passes clients' commands on to a server, and returns its address. A command is dropped, with all that follow on its connection, if
@@ -57,14 +59,14 @@ func relayCommands(t *testing.T, server string, pass func(redcon.Command) bool) 
 // TestImportFencesLateBatch kills an importer while a batch is on its way. The batch reaches the node when the next importer has read the position and
 // is about to send its own.
 func TestImportFencesLateBatch(t *testing.T) {
-	needProgram(t, "redis-server")
+	cluster.NeedProgram(t, "redis-server")
 	t.Parallel()
-	addr, _ := startRedis(t, "--repl-diskless-sync-delay", "0")
-	source, server := redisAt(t, addr), startServer(t)
-	target := server.redis(server.createNamespace("acme"))
+	addr, _ := cluster.StartRedis(t, "redis-server", "--repl-diskless-sync-delay", "0")
+	source, server := redisAt(t, addr), cluster.StartServer(t)
+	target := server.Redis(server.CreateNamespace("acme"))
 	increments := func(cmd redcon.Command) bool { return bytes.Contains(cmd.Raw, []byte("\r\nINCR\r\n")) }
 	through := func(pass func(redcon.Command) bool) *importRun {
-		relay := relayCommands(t, server.respAddr, pass)
+		relay := relayCommands(t, server.RESPAddr, pass)
 		return &importRun{server: server, args: []string{"import", "redis://" + addr, "--into", "acme", "--resp-addr", relay, "--spool-dir", t.TempDir()}}
 	}
 
@@ -87,7 +89,7 @@ func TestImportFencesLateBatch(t *testing.T) {
 	defer first.kill()
 	awaitPosition(t, target, "psync")
 	mustDo(t, source, "INCR n")
-	waitFor(t, func() bool { return len(delayed) > 0 })
+	cluster.WaitFor(t, func() bool { return len(delayed) > 0 })
 	first.kill()
 	mustDo(t, source, "INCR n", "INCR n")
 

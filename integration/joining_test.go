@@ -10,110 +10,96 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/mtls"
 )
 
-// ends waits for a process to end by itself, and requires a last line with a text.
-func (p *process) ends(want string) {
-	p.t.Helper()
-	select {
-	case <-p.exit:
-	case <-time.After(readyWait):
-		p.t.Fatalf("it runs: %s", tail(p.log()))
-	}
-	lines := strings.Split(strings.TrimSpace(p.log()), "\n")
-	last := lines[len(lines)-1]
-	if p.err == nil || !strings.HasPrefix(last, "atoll: ") || !strings.Contains(last, want) {
-		p.t.Errorf("it ended with %v and said %q, want %q", p.err, last, want)
-	}
-}
-
 // TestJoining is who gets into a cluster, and who doesn't: each ends with one line that says why.
 func TestJoining(t *testing.T) {
 	t.Parallel()
-	server, other := startServer(t), startServer(t)
-	join := func(kind, token string) *process {
-		p := newProcess(t, kind, "--join", server.cluster)
-		p.joinToken = token
-		p.start()
+	server, other := cluster.StartServer(t), cluster.StartServer(t)
+	join := func(kind, token string) *cluster.Process {
+		p := cluster.NewProcess(t, kind, "--join", server.ClusterAddr)
+		p.JoinToken = token
+		p.Start()
 		return p
 	}
-	good := server.invite(adminapi.CreateInvite{})
+	good := server.Invite(adminapi.CreateInvite{})
 	parsed, err := mtls.ParseJoinToken(good)
 	if err != nil {
 		t.Fatal(err)
 	}
 	parsed.Secret[0]++
-	short := server.invite(adminapi.CreateInvite{TTLMs: 1})
+	short := server.Invite(adminapi.CreateInvite{TTLMs: 1})
 	for name, tt := range map[string]struct{ kind, token, want string }{
 		"no token":            {"data", " ", "atoll node invite"},
 		"no token of a meta":  {"meta", " ", "atoll node invite"},
 		"nonsense":            {"data", "atollj_nonsense", "not a join token"},
 		"wrong secret":        {"data", parsed.String(), "the join token is unknown"},
 		"expired":             {"data", short, "has expired"},
-		"of another cluster":  {"data", other.invite(adminapi.CreateInvite{}), "the join token is another cluster's"},
+		"of another cluster":  {"data", other.Invite(adminapi.CreateInvite{}), "the join token is another cluster's"},
 		"of another role":     {"meta", good, "not for a node with the role meta"},
 		"server by data's":    {"server", good, "not for a node with the role meta"},
-		"of another node":     {"data", server.invite(adminapi.CreateInvite{NodeID: "somebody"}), `is for node "somebody"`},
-		"taken back, unknown": {"data", server.takenBack(), "the join token is unknown"},
+		"of another node":     {"data", server.Invite(adminapi.CreateInvite{NodeID: "somebody"}), `is for node "somebody"`},
+		"taken back, unknown": {"data", takenBack(server), "the join token is unknown"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := join(tt.kind, tt.token)
-			p.ends(tt.want)
-			if strings.Contains(p.log(), tt.token) && tt.token != " " {
+			p.WaitFailure(tt.want)
+			if strings.Contains(p.Log(), tt.token) && tt.token != " " {
 				t.Error("the token is in the log")
 			}
 		})
 	}
-	server.waitLog("a node may not enrol")
+	server.WaitLog("a node may not enrol")
 
 	replica := join("data", good)
-	replica.waitReady()
-	join("data", good).ends("has been used")
-	replica.stop()
-	replica.joinToken = " " // it has served its purpose
-	replica.restart()
-	replica.stop()
-	replica.joinToken = good // and does no harm
-	replica.restart()
+	replica.WaitReady()
+	join("data", good).WaitFailure("has been used")
+	replica.Stop()
+	replica.JoinToken = " " // it has served its purpose
+	replica.Restart()
+	replica.Stop()
+	replica.JoinToken = good // and does no harm
+	replica.Restart()
 	for _, name := range []string{"node.key", "node.crt"} {
-		if info, err := os.Stat(filepath.Join(replica.dir, "tls", name)); err != nil || info.Mode().Perm() != 0o600 {
+		if info, err := os.Stat(filepath.Join(replica.Dir, "tls", name)); err != nil || info.Mode().Perm() != 0o600 {
 			t.Errorf("%s: %v, %v", name, info, err)
 		}
 	}
 
-	id := server.idOf(replica)
-	replica.stop()
-	server.until("removing the node", func(ctx context.Context) error {
-		_, err := server.admin().RemoveNode(ctx, id)
+	id := server.IDOf(replica)
+	replica.Stop()
+	server.Until("removing the node", func(ctx context.Context) error {
+		_, err := server.Admin().RemoveNode(ctx, id)
 		return err
 	})
-	replica.start()
-	replica.ends("was removed")
-	server.waitLog("refused a call")
+	replica.Start()
+	replica.WaitFailure("was removed")
+	server.WaitLog("refused a call")
 
 	// Invited again by its name, it comes back with the key that it has.
-	if err := os.Remove(filepath.Join(replica.dir, "tls", "node.crt")); err != nil {
+	if err := os.Remove(filepath.Join(replica.Dir, "tls", "node.crt")); err != nil {
 		t.Fatal(err)
 	}
-	replica.joinToken = server.invite(adminapi.CreateInvite{NodeID: id})
-	replica.restart()
-	if err := server.redis("").Ping(t.Context()).Err(); err != nil {
+	replica.JoinToken = server.Invite(adminapi.CreateInvite{NodeID: id})
+	replica.Restart()
+	if err := server.Redis("").Ping(t.Context()).Err(); err != nil {
 		t.Error(err)
 	}
 }
 
 // takenBack returns the token of an invitation that is gone.
-func (p *process) takenBack() string {
-	p.t.Helper()
-	token := p.invite(adminapi.CreateInvite{})
+func takenBack(p *cluster.Process) string {
+	p.T.Helper()
+	token := p.Invite(adminapi.CreateInvite{})
 	parsed, err := mtls.ParseJoinToken(token)
 	if err == nil {
-		_, err = p.admin().DeleteInvite(p.t.Context(), parsed.InviteID)
+		_, err = p.Admin().DeleteInvite(p.T.Context(), parsed.InviteID)
 	}
 	if err != nil {
-		p.t.Fatal(err)
+		p.T.Fatal(err)
 	}
 	return token
 }
@@ -121,23 +107,23 @@ func (p *process) takenBack() string {
 // TestNodeOfAnotherCluster has a certificate, of another cluster: nobody talks to it, and both sides say so.
 func TestNodeOfAnotherCluster(t *testing.T) {
 	t.Parallel()
-	first, second := startServer(t), startServer(t)
-	stranger := first.joinData()
-	first.idOf(stranger)
-	stranger.stop()
-	first.stop() // it would be asked first
-	stranger.args = []string{"--join", second.cluster}
-	stranger.start()
-	stranger.waitLog("the peer is not of this cluster")
-	stranger.loading()
+	first, second := cluster.StartServer(t), cluster.StartServer(t)
+	stranger := first.JoinData()
+	first.IDOf(stranger)
+	stranger.Stop()
+	first.Stop() // it would be asked first
+	stranger.Args = []string{"--join", second.ClusterAddr}
+	stranger.Start()
+	stranger.WaitLog("the peer is not of this cluster")
+	wantLoading(stranger)
 	// It has turned the server down by itself; here is one that doesn't.
-	cert, err := tls.LoadX509KeyPair(filepath.Join(stranger.dir, "tls", "node.crt"), filepath.Join(stranger.dir, "tls", "node.key"))
+	cert, err := tls.LoadX509KeyPair(filepath.Join(stranger.Dir, "tls", "node.crt"), filepath.Join(stranger.Dir, "tls", "node.key"))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, proto := range []string{"h2", "atoll-raft"} {
 		config := &tls.Config{Certificates: []tls.Certificate{cert}, InsecureSkipVerify: true, NextProtos: []string{proto}}
-		conn, err := tls.Dial("tcp", second.cluster, config)
+		conn, err := tls.Dial("tcp", second.ClusterAddr, config)
 		if err != nil {
 			t.Fatal(err) // of TLS 1.3 a client is done before the server has looked at its certificate
 		}
@@ -148,12 +134,12 @@ func TestNodeOfAnotherCluster(t *testing.T) {
 			t.Log(err) // the server was faster
 		}
 	}
-	second.waitLog("refused a connection to the cluster port")
+	second.WaitLog("refused a connection to the cluster port")
 	old := &tls.Config{Certificates: []tls.Certificate{cert}, InsecureSkipVerify: true, MaxVersion: tls.VersionTLS12}
-	if conn, err := tls.Dial("tcp", second.cluster, old); err == nil {
+	if conn, err := tls.Dial("tcp", second.ClusterAddr, old); err == nil {
 		t.Errorf("a handshake of TLS 1.2: %v", conn.Close())
 	}
-	list, err := second.admin().Nodes(t.Context())
+	list, err := second.Admin().Nodes(t.Context())
 	if err != nil || len(list.Nodes) != 1 {
 		t.Errorf("nodes %+v, %v", list, err)
 	}
@@ -162,36 +148,36 @@ func TestNodeOfAnotherCluster(t *testing.T) {
 // TestNewTokenInTheFile: a used join token that has stayed in the environment doesn't keep a node out that has a new one in a file.
 func TestNewTokenInTheFile(t *testing.T) {
 	t.Parallel()
-	server := startServer(t)
-	first := server.joinData()
-	first.waitReady()
+	server := cluster.StartServer(t)
+	first := server.JoinData()
+	first.WaitReady()
 	file := filepath.Join(t.TempDir(), "token")
-	second := newProcess(t, "data", "--join", server.cluster, "--join-token-file", file)
-	second.joinToken = first.joinToken
-	if err := os.WriteFile(file, []byte(server.invite(adminapi.CreateInvite{Role: adminapi.InviteData})+"\n"), 0o600); err != nil {
+	second := cluster.NewProcess(t, "data", "--join", server.ClusterAddr, "--join-token-file", file)
+	second.JoinToken = first.JoinToken
+	if err := os.WriteFile(file, []byte(server.Invite(adminapi.CreateInvite{Role: adminapi.InviteData})+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	second.start()
-	second.waitReady()
+	second.Start()
+	second.WaitReady()
 }
 
 // TestInvitedServer grows a cluster by whole servers, by one invitation of two.
 func TestInvitedServer(t *testing.T) {
 	t.Parallel()
-	first := startServer(t)
-	token := first.invite(adminapi.CreateInvite{Role: adminapi.InviteServer, Uses: 2})
+	first := cluster.StartServer(t)
+	token := first.Invite(adminapi.CreateInvite{Role: adminapi.InviteServer, Uses: 2})
 	for range 2 {
-		p := newProcess(t, "server", "--join", first.cluster)
-		p.joinToken, p.tokenDir = token, first.dir
-		p.start()
-		p.waitReady()
+		p := cluster.NewProcess(t, "server", "--join", first.ClusterAddr)
+		p.JoinToken, p.TokenDir = token, first.Dir
+		p.Start()
+		p.WaitReady()
 	}
-	first.until("three of each", func(ctx context.Context) error {
-		c, err := first.admin().Cluster(ctx)
+	first.Until("three of each", func(ctx context.Context) error {
+		c, err := first.Admin().Cluster(ctx)
 		if err != nil {
 			return err
 		}
-		nodes, err := first.admin().Nodes(ctx)
+		nodes, err := first.Admin().Nodes(ctx)
 		if err == nil && (len(c.Voters) != 3 || len(nodes.Nodes) != 3) {
 			err = fmt.Errorf("%d voters, %d data nodes", len(c.Voters), len(nodes.Nodes))
 		}
@@ -203,12 +189,12 @@ func TestInvitedServer(t *testing.T) {
 // the metadata node itself; one that has ended takes a new invitation.
 func TestRenewal(t *testing.T) {
 	t.Parallel()
-	server := startServer(t)
-	replica := server.joinData()
-	id := server.idOf(replica)
-	age := func(p *process, d time.Duration) {
+	server := cluster.StartServer(t)
+	replica := server.JoinData()
+	id := server.IDOf(replica)
+	age := func(p *cluster.Process, d time.Duration) {
 		t.Helper()
-		host, err := mtls.OpenIdentity(filepath.Join(server.dir, "tls"))
+		host, err := mtls.OpenIdentity(filepath.Join(server.Dir, "tls"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -216,7 +202,7 @@ func TestRenewal(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		i, err := mtls.OpenIdentity(filepath.Join(p.dir, "tls"))
+		i, err := mtls.OpenIdentity(filepath.Join(p.Dir, "tls"))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -231,21 +217,21 @@ func TestRenewal(t *testing.T) {
 		}
 	}
 	const day = 24 * time.Hour
-	replica.stop()
-	replica.joinToken = " " // none
+	replica.Stop()
+	replica.JoinToken = " " // none
 	age(replica, 70*day)
-	replica.restart()
-	replica.waitLog("renewed this node's certificate")
-	replica.stop()
-	server.stop()
+	replica.Restart()
+	replica.WaitLog("renewed this node's certificate")
+	replica.Stop()
+	server.Stop()
 	age(server, 100*day)
-	server.restart()
-	server.stop()
+	server.Restart()
+	server.Stop()
 	age(replica, 100*day)
-	server.restart()
-	replica.start()
-	replica.ends("this node's certificate ended at")
-	replica.joinToken = server.invite(adminapi.CreateInvite{NodeID: id})
-	replica.restart()
-	server.idOf(replica)
+	server.Restart()
+	replica.Start()
+	replica.WaitFailure("this node's certificate ended at")
+	replica.JoinToken = server.Invite(adminapi.CreateInvite{NodeID: id})
+	replica.Restart()
+	server.IDOf(replica)
 }

@@ -17,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/programtest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -24,17 +26,17 @@ var internalText = regexp.MustCompile(`rpc error|code = |desc = |transport:|\b(b
 
 func TestErrorsShowNoInternals(t *testing.T) {
 	t.Parallel()
-	meta := newProcess(t, "meta")
-	meta.start()
-	meta.waitReady()
-	data := meta.joinData("--node-id", "data-1")
-	data.waitReady()
-	meta.createNamespace("acme")
-	meta.mustCLI("backup", "schedule", "--to", t.TempDir())
+	meta := cluster.NewProcess(t, "meta")
+	meta.Start()
+	meta.WaitReady()
+	data := meta.JoinData("--node-id", "data-1")
+	data.WaitReady()
+	meta.CreateNamespace("acme")
+	meta.MustCLI("backup", "schedule", "--to", t.TempDir())
 	check := func(cases map[string]string) {
 		t.Helper()
 		for line, want := range cases {
-			if _, stderr, err := meta.cli(strings.Fields(line)...); err == nil || internalText.MatchString(stderr) || !strings.Contains(stderr, want) {
+			if _, stderr, err := meta.CLI(strings.Fields(line)...); err == nil || internalText.MatchString(stderr) || !strings.Contains(stderr, want) {
 				t.Errorf("atoll %s: %v, stderr %q, want %q", line, err, stderr, want)
 			}
 		}
@@ -59,17 +61,17 @@ func TestErrorsShowNoInternals(t *testing.T) {
 		"cluster update --default-durability paper":   `--default-durability "paper" is unknown`,
 		"ns clone acme " + strings.Repeat("long", 99): "it takes at most 255 characters",
 	})
-	data.kill()
+	data.Kill()
 	check(map[string]string{"lost show data-1": "", "ns unflush acme --list": "", "ns clone acme copy": "", "backup show": ""})
 
-	data.start()
-	data.waitReady()
-	meta.kill()
-	if _, err := data.do(t.Context(), meta.adminToken(), "NAMESPACE", "ADD", "b", "the secret of tenant b"); err == nil || internalText.MatchString(err.Error()) {
+	data.Start()
+	data.WaitReady()
+	meta.Kill()
+	if _, err := data.Do(t.Context(), meta.AdminToken(), "NAMESPACE", "ADD", "b", "the secret of tenant b"); err == nil || internalText.MatchString(err.Error()) {
 		t.Errorf("NAMESPACE ADD without a metadata node: %v", err)
 	}
-	if log := data.log(); strings.Contains(log, "rpc error") {
-		t.Errorf("the log has gRPC's wording:\n%s", tail(log))
+	if log := data.Log(); strings.Contains(log, "rpc error") {
+		t.Errorf("the log has gRPC's wording:\n%s", cluster.Tail(log))
 	}
 }
 
@@ -81,15 +83,15 @@ func exitCodeOf(err error) int {
 }
 
 // operatorCommand prepares an operator's command that a test starts itself.
-func (p *process) operatorCommand(args ...string) *exec.Cmd {
-	cmd := exec.CommandContext(p.t.Context(), atoll(p.t), args...)
-	cmd.Env = environ("ATOLL_ADMIN_ADDR="+p.httpAddr, "ATOLL_DATA_DIR="+p.tokenDir, "ATOLL_RESP_ADDR="+p.respAddr)
+func operatorCommand(p *cluster.Process, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(p.T.Context(), programtest.Path(p.T), args...)
+	cmd.Env = cluster.Environ("ATOLL_ADMIN_ADDR="+p.HTTPAddr, "ATOLL_DATA_DIR="+p.TokenDir, "ATOLL_RESP_ADDR="+p.RESPAddr)
 	return cmd
 }
 
 func TestApplyInAPipeline(t *testing.T) {
 	t.Parallel()
-	s, dir := startServer(t), t.TempDir()
+	s, dir := cluster.StartServer(t), t.TempDir()
 	const fromFile, fromEnv = "existing-secret-in-a-file", "existing-secret-in-a-variable"
 	write := func(name, text string) {
 		if err := os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600); err != nil {
@@ -98,10 +100,10 @@ func TestApplyInAPipeline(t *testing.T) {
 	}
 	apply := func(args ...string) (stdout, stderr string, code int) {
 		var out, errs strings.Builder
-		cmd := s.operatorCommand(append([]string{"ns", "apply", "-f", filepath.Join(dir, "tenants.yaml")}, args...)...)
+		cmd := operatorCommand(s, append([]string{"ns", "apply", "-f", filepath.Join(dir, "tenants.yaml")}, args...)...)
 		cmd.Env, cmd.Stdout, cmd.Stderr = append(cmd.Env, "SHOP_SECRET="+fromEnv), &out, &errs
 		code = exitCodeOf(cmd.Run())
-		if strings.Contains(out.String()+errs.String()+s.log(), "existing-secret") {
+		if strings.Contains(out.String()+errs.String()+s.Log(), "existing-secret") {
 			t.Errorf("%v: a secret was printed or logged: %s %s", args, &out, &errs)
 		}
 		return out.String(), errs.String(), code
@@ -125,7 +127,7 @@ func TestApplyInAPipeline(t *testing.T) {
 		t.Errorf("the token with a ttl is %+v", jobs.Token)
 	}
 	for secret, name := range map[string]string{fromFile: "acme", fromEnv: "shop", jobs.Secret: "acme"} {
-		if _, err := s.do(t.Context(), secret, "AUTH", name, secret); err != nil {
+		if _, err := s.Do(t.Context(), secret, "AUTH", name, secret); err != nil {
 			t.Errorf("a token of %s: %v", name, err)
 		}
 	}
@@ -133,7 +135,7 @@ func TestApplyInAPipeline(t *testing.T) {
 		t.Errorf("a dry run without a difference: exit code %d, %s %s", code, stdout, stderr)
 	}
 
-	s.mustCLI("token", "revoke", "shop", steps[1].Tokens[0].ID)
+	s.MustCLI("token", "revoke", "shop", steps[1].Tokens[0].ID)
 	write("other.secret", "existing-secret-that-changed")
 	write("short.secret", "existing-secret")
 	for _, tt := range [][2]string{
@@ -163,25 +165,25 @@ func TestApplyInAPipeline(t *testing.T) {
 // A token that has expired keeps its secret: a file that gives the same one has no difference, and a ttl doesn't bring the secret back.
 func TestApplyWithAnExpiredSecret(t *testing.T) {
 	t.Parallel()
-	s := startServer(t)
-	secret := s.createNamespace("acme")
-	tokens, err := s.admin().Tokens(t.Context(), "acme")
+	s := cluster.StartServer(t)
+	secret := s.CreateNamespace("acme")
+	tokens, err := s.Admin().Tokens(t.Context(), "acme")
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.until("the token is about to expire", func(context.Context) error {
-		_, _, err := s.cli("token", "update", "acme", tokens[0].ID, "--label", "web", "--expires", "2s")
+	s.Until("the token is about to expire", func(context.Context) error {
+		_, _, err := s.CLI("token", "update", "acme", tokens[0].ID, "--label", "web", "--expires", "2s")
 		return err
 	})
-	s.until("the token has expired", func(ctx context.Context) error {
-		list, err := s.admin().Tokens(ctx, "acme")
+	s.Until("the token has expired", func(ctx context.Context) error {
+		list, err := s.Admin().Tokens(ctx, "acme")
 		if err == nil && time.Now().Before(*list[0].ExpiresAt) {
 			return errors.New("it is still valid")
 		}
 		return err
 	})
 	for token, want := range map[string]string{"label: web": "nothing to do", "label: web, ttl: 90d": "one that has expired"} {
-		cmd := s.operatorCommand("ns", "apply", "--yes", "-f", "-")
+		cmd := operatorCommand(s, "ns", "apply", "--yes", "-f", "-")
 		cmd.Env = append(cmd.Env, "SECRET="+secret)
 		cmd.Stdin = strings.NewReader("namespaces: [{name: acme, tokens: [{secret-env: SECRET, " + token + "}]}]")
 		if out, _ := cmd.CombinedOutput(); !strings.Contains(string(out), want) {
@@ -193,10 +195,10 @@ func TestApplyWithAnExpiredSecret(t *testing.T) {
 // A write to a broken connection raises SIGPIPE, and nohup ignores SIGHUP: neither ends a session. A closed stdout does, and revokes the token.
 func TestCLIInANamespaceSurvivesSignals(t *testing.T) {
 	t.Parallel()
-	s := startServer(t)
-	s.createNamespace("acme")
-	cmd := exec.CommandContext(t.Context(), "sh", "-c", `trap "" HUP; exec "$0" cli --namespace acme`, atoll(t))
-	cmd.Env = s.operatorCommand().Env
+	s := cluster.StartServer(t)
+	s.CreateNamespace("acme")
+	cmd := exec.CommandContext(t.Context(), "sh", "-c", `trap "" HUP; exec "$0" cli --namespace acme`, programtest.Path(t))
+	cmd.Env = operatorCommand(s).Env
 	in, _ := cmd.StdinPipe()
 	out, _ := cmd.StdoutPipe()
 	if err := cmd.Start(); err != nil {
@@ -219,35 +221,35 @@ func TestCLIInANamespaceSurvivesSignals(t *testing.T) {
 		ping("after " + signal.String())
 	}
 	out.Close()
-	s.until("the session ends", func(context.Context) error {
+	s.Until("the session ends", func(context.Context) error {
 		if _, err := io.WriteString(in, "PING\n"); err == nil {
 			return errors.New("it still reads commands")
 		}
 		return nil
 	})
 	_ = cmd.Wait() // it couldn't print a reply
-	if list, err := s.admin().Tokens(t.Context(), "acme"); err != nil || len(list) != 1 {
+	if list, err := s.Admin().Tokens(t.Context(), "acme"); err != nil || len(list) != 1 {
 		t.Errorf("tokens %+v, %v", list, err)
 	}
 }
 
 func TestCLIInANamespace(t *testing.T) {
 	t.Parallel()
-	s := startServer(t)
-	if _, err := s.do(t.Context(), s.createNamespace("acme"), "SET", "k", "of acme"); err != nil {
+	s := cluster.StartServer(t)
+	if _, err := s.Do(t.Context(), s.CreateNamespace("acme"), "SET", "k", "of acme"); err != nil {
 		t.Fatal(err)
 	}
 	for _, tt := range [][2]string{
 		{"--namespace acme GET k", "of acme"}, {"--namespace acme DEL k", "NOPERM"}, {"--namespace acme --write APPEND k !", "8"},
 		{"--namespace nobody GET k", "not found"}, {"--namespace= SET k v", "--namespace is empty"}, {"--write SET k v", "needs --namespace"},
 	} {
-		if out, _ := s.operatorCommand(strings.Fields("cli " + tt[0])...).CombinedOutput(); !strings.Contains(string(out), tt[1]) {
+		if out, _ := operatorCommand(s, strings.Fields("cli "+tt[0])...).CombinedOutput(); !strings.Contains(string(out), tt[1]) {
 			t.Fatalf("cli %s printed %q, want %q", tt[0], out, tt[1])
 		}
 	}
 	tokensLeft := func(want int) func(context.Context) error {
 		return func(ctx context.Context) error {
-			if list, err := s.admin().Tokens(ctx, "acme"); err != nil || len(list) != want {
+			if list, err := s.Admin().Tokens(ctx, "acme"); err != nil || len(list) != want {
 				return fmt.Errorf("tokens %+v, %w", list, err)
 			}
 			return nil
@@ -256,7 +258,7 @@ func TestCLIInANamespace(t *testing.T) {
 	if err := tokensLeft(1)(t.Context()); err != nil {
 		t.Error(err)
 	}
-	audit := s.mustCLI("audit", "list", "--namespace", "acme", "--actor", "admin", "--last", "4")
+	audit := s.MustCLI("audit", "list", "--namespace", "acme", "--actor", "admin", "--last", "4")
 	for _, want := range []string{"create-token", "revoke-token", "atoll cli", "role_read_only", "role_read_write"} {
 		if !strings.Contains(audit, want) {
 			t.Errorf("%q is missing from the audit:\n%s", want, audit)
@@ -268,7 +270,7 @@ func TestCLIInANamespace(t *testing.T) {
 		signals = append([]syscall.Signal{syscall.SIGHUP}, signals...)
 	}
 	for _, signal := range signals {
-		cmd := s.operatorCommand("cli", "--namespace", "acme")
+		cmd := operatorCommand(s, "cli", "--namespace", "acme")
 		in, _ := cmd.StdinPipe()
 		out, _ := cmd.StdoutPipe()
 		if err := cmd.Start(); err != nil {
@@ -279,44 +281,44 @@ func TestCLIInANamespace(t *testing.T) {
 			t.Fatalf("%q, %v", line, err)
 		}
 		if signal != syscall.SIGKILL {
-			s.until("the token is revoked after "+signal.String(), tokensLeft(1))
+			s.Until("the token is revoked after "+signal.String(), tokensLeft(1))
 		}
 		in.Close()
 		_ = cmd.Wait() // it was signalled
 	}
 	// The token of a killed process expires, is never exported, and is removed by a later session.
-	if out := s.mustCLI("ns", "list", "-o", "yaml"); strings.Contains(out, "atoll cli") {
+	if out := s.MustCLI("ns", "list", "-o", "yaml"); strings.Contains(out, "atoll cli") {
 		t.Errorf("the temporary token is declared:\n%s", out)
 	}
-	left := regexp.MustCompile(`(tok_\w+) +read-only +atoll cli .*\n`).FindStringSubmatch(s.mustCLI("token", "list", "acme"))
+	left := regexp.MustCompile(`(tok_\w+) +read-only +atoll cli .*\n`).FindStringSubmatch(s.MustCLI("token", "list", "acme"))
 	if left == nil || strings.Contains(left[0], "never") {
 		t.Fatalf("the killed session left %q", left)
 	}
-	s.until("the token is about to expire", func(context.Context) error {
-		_, _, err := s.cli("token", "update", "acme", left[1], "--expires", "2s")
+	s.Until("the token is about to expire", func(context.Context) error {
+		_, _, err := s.CLI("token", "update", "acme", left[1], "--expires", "2s")
 		return err
 	})
-	s.until("a later session removes the expired token", func(ctx context.Context) error {
-		return errors.Join(s.operatorCommand("cli", "--namespace", "acme", "PING").Run(), tokensLeft(1)(ctx))
+	s.Until("a later session removes the expired token", func(ctx context.Context) error {
+		return errors.Join(operatorCommand(s, "cli", "--namespace", "acme", "PING").Run(), tokensLeft(1)(ctx))
 	})
 }
 
 func TestAuditNamesActorsByLabel(t *testing.T) {
 	t.Parallel()
-	s := startServer(t)
-	made, err := s.admin().CreateToken(t.Context(), "__namespace", adminapi.CreateToken{Role: "operator", Label: "deploy"})
+	s := cluster.StartServer(t)
+	made, err := s.Admin().CreateToken(t.Context(), "__namespace", adminapi.CreateToken{Role: "operator", Label: "deploy"})
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.mustCLI("ns", "create", "acme", "--token", made.Token.Secret)
+	s.MustCLI("ns", "create", "acme", "--token", made.Token.Secret)
 	for _, state := range []string{"valid", "revoked"} {
-		out := s.mustCLI("audit", "list", "--actor", "deploy", "-o", "json")
+		out := s.MustCLI("audit", "list", "--actor", "deploy", "-o", "json")
 		if strings.Count(out, `"action"`) != 1 || !strings.Contains(out, fmt.Sprintf(`%q: "deploy"`, made.Token.ID)) {
 			t.Errorf("with a %s token: %s", state, out)
 		}
 		if state == "valid" {
-			s.mustCLI("token", "revoke", "__namespace", made.Token.ID)
+			s.MustCLI("token", "revoke", "__namespace", made.Token.ID)
 		}
 	}
-	s.mustCLI("audit", "verify")
+	s.MustCLI("audit", "verify")
 }

@@ -17,6 +17,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
@@ -39,7 +40,7 @@ func TestKill9(t *testing.T) {
 	t.Parallel()
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
-	server := startServer(t, "--write-buffer", "1MiB", "--log-segment", "1MiB", "--log-retain", "2MiB")
+	server := cluster.StartServer(t, "--write-buffer", "1MiB", "--log-segment", "1MiB", "--log-retain", "2MiB")
 	clients := kill9Tenants(t, server, rng)
 	var worst, sum time.Duration
 	checks, total := 0, 0
@@ -47,13 +48,13 @@ func TestKill9(t *testing.T) {
 		wait := time.Duration(5+rng.IntN(600)) * time.Millisecond
 		total += kill9Load(t, server, clients, wait)
 		if round%kill9Verify == kill9Verify-1 || round == *kill9Rounds-1 {
-			if v := server.verify(); len(v.Findings) > 0 {
+			if v := server.Verify(); len(v.Findings) > 0 {
 				t.Fatalf("seed %d, round %d: %+v", seed, round, v.Findings)
 			}
 			checks++
 		}
 		began := time.Now()
-		server.restart()
+		server.Restart()
 		took := time.Since(began)
 		worst, sum = max(worst, took), sum+took
 		for _, c := range clients {
@@ -71,14 +72,14 @@ func TestKill9(t *testing.T) {
 }
 
 // kill9Tenants makes the clients: two for each namespace, the second in a database of its own that it flushes.
-func kill9Tenants(t *testing.T, server *process, rng *rand.Rand) (clients []*kill9Client) {
+func kill9Tenants(t *testing.T, server *cluster.Process, rng *rand.Rand) (clients []*kill9Client) {
 	t.Helper()
 	for i := range kill9Clients / 2 {
 		name, d := fmt.Sprintf("ns%d", i), "async"
 		if i%2 == 1 {
 			d = "local"
 		}
-		out, err := server.admin().CreateNamespace(t.Context(),
+		out, err := server.Admin().CreateNamespace(t.Context(),
 			adminapi.CreateNamespace{Name: name, Durability: d, Token: &adminapi.CreateToken{}}, adminapi.WaitApplied(10*time.Second))
 		if err != nil {
 			t.Fatal(err)
@@ -94,7 +95,7 @@ func kill9Tenants(t *testing.T, server *process, rng *rand.Rand) (clients []*kil
 }
 
 // kill9Load runs all clients until the process is killed, and returns how many writes were acknowledged.
-func kill9Load(t *testing.T, server *process, clients []*kill9Client, wait time.Duration) (writes int) {
+func kill9Load(t *testing.T, server *cluster.Process, clients []*kill9Client, wait time.Duration) (writes int) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -110,10 +111,10 @@ func kill9Load(t *testing.T, server *process, clients []*kill9Client, wait time.
 	}
 	select { // at a random time, which is the point
 	case <-time.After(wait):
-	case <-server.exit:
-		t.Errorf("it ended by itself: %v\n%s", server.err, tail(server.log()))
+	case <-server.Exited:
+		t.Errorf("it ended by itself: %v\n%s", server.ExitErr, cluster.Tail(server.Log()))
 	}
-	server.kill()
+	server.Kill()
 	wg.Wait()
 	for _, n := range counts {
 		writes += n
@@ -153,9 +154,9 @@ type kill9Client struct {
 }
 
 // run writes until the connection breaks. An error of the server is one of the test.
-func (c *kill9Client) run(ctx context.Context, server *process) (acknowledged int, err error) {
+func (c *kill9Client) run(ctx context.Context, server *cluster.Process) (acknowledged int, err error) {
 	conn := redis.NewClient(&redis.Options{
-		Addr: server.respAddr, Password: c.token, DB: c.db, MaxRetries: -1, DisableIdentity: true, PoolSize: 1, ReadTimeout: readyWait,
+		Addr: server.RESPAddr, Password: c.token, DB: c.db, MaxRetries: -1, DisableIdentity: true, PoolSize: 1, ReadTimeout: cluster.ReadyWait,
 	})
 	defer conn.Close()
 	for {
@@ -263,9 +264,9 @@ func (c *kill9Client) write(keys map[string]kill9Value) (args []any, after map[s
 }
 
 // check holds the database against the model, and settles what became of the command under way.
-func (c *kill9Client) check(t *testing.T, server *process, when string) {
+func (c *kill9Client) check(t *testing.T, server *cluster.Process, when string) {
 	t.Helper()
-	conn := server.redis(c.token, func(o *redis.Options) { o.DB, o.PoolSize = c.db, 1 })
+	conn := server.Redis(c.token, func(o *redis.Options) { o.DB, o.PoolSize = c.db, 1 })
 	defer conn.Close()
 	got, err := kill9Read(t.Context(), conn)
 	if err != nil {

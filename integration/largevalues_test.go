@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 var largeListMiB = flag.Int("large.list", 20, "MiB of the list that TestCloneLargeValues copies")
@@ -17,21 +19,21 @@ var largeListMiB = flag.Int("large.list", 20, "MiB of the list that TestCloneLar
 // A node with little memory copies the large keys that it holds by ns clone --only.
 func TestCloneLargeValues(t *testing.T) {
 	t.Parallel()
-	p, ctx := startServer(t, "--memory", "1GiB"), t.Context()
+	p, ctx := cluster.StartServer(t, "--memory", "1GiB"), t.Context()
 	patient := func(o *redis.Options) { o.ReadTimeout, o.WriteTimeout = time.Minute, time.Minute }
-	from, to := p.redis(p.createNamespace("from"), patient), p.redis(p.createNamespace("to"), patient)
+	from, to := p.Redis(p.CreateNamespace("from"), patient), p.Redis(p.CreateNamespace("to"), patient)
 	element := func(i int) string { return strings.Repeat(fmt.Sprintf("%08d", i), 1<<17) }
 	for i := range *largeListMiB {
-		must(t, from.RPush(ctx, "large:list", element(i)).Err())
+		cluster.Must(t, from.RPush(ctx, "large:list", element(i)).Err())
 	}
 	members := make([]redis.Z, 130_000)
 	for i := range members {
 		members[i] = redis.Z{Score: float64(i), Member: fmt.Sprint("member:", i)}
 	}
-	must(t, from.ZAdd(ctx, "large:zset", members...).Err())
-	must(t, from.Set(ctx, "large:string", strings.Repeat(element(7), 3), 0).Err())
+	cluster.Must(t, from.ZAdd(ctx, "large:zset", members...).Err())
+	cluster.Must(t, from.Set(ctx, "large:string", strings.Repeat(element(7), 3), 0).Err())
 
-	p.mustCLI("ns", "clone", "from", "to", "--only", "large:*")
+	p.MustCLI("ns", "clone", "from", "to", "--only", "large:*")
 
 	if n := to.LLen(ctx, "large:list").Val(); n != int64(*largeListMiB) {
 		t.Fatalf("the list has %d elements", n)
@@ -43,29 +45,29 @@ func TestCloneLargeValues(t *testing.T) {
 	}
 	for _, key := range []string{"large:zset", "large:string"} {
 		dump, err := to.Dump(ctx, key).Result()
-		if must(t, err); dump != from.Dump(ctx, key).Val() {
+		if cluster.Must(t, err); dump != from.Dump(ctx, key).Val() {
 			t.Errorf("%s differs", key)
 		}
-		must(t, to.Restore(ctx, key+":again", 0, dump).Err())
+		cluster.Must(t, to.Restore(ctx, key+":again", 0, dump).Err())
 	}
 }
 
 // A worker that is blocked on an empty queue gets the job that a restore of its namespace brings back.
 func TestRestoreWakesBlockedClient(t *testing.T) {
 	t.Parallel()
-	p, ctx := startServer(t), t.Context()
-	token := p.createNamespace("queue")
-	c := p.redis(token)
-	must(t, p.redis(p.createNamespace("full")).RPush(ctx, "jobs", "one").Err())
+	p, ctx := cluster.StartServer(t), t.Context()
+	token := p.CreateNamespace("queue")
+	c := p.Redis(token)
+	cluster.Must(t, p.Redis(p.CreateNamespace("full")).RPush(ctx, "jobs", "one").Err())
 	popped := make(chan *redis.StringSliceCmd, 1)
-	go func() { popped <- p.redis(token).BLPop(ctx, time.Minute, "jobs") }()
-	p.until("the worker is blocked", func(ctx context.Context) error {
+	go func() { popped <- p.Redis(token).BLPop(ctx, time.Minute, "jobs") }()
+	p.Until("the worker is blocked", func(ctx context.Context) error {
 		if !strings.Contains(c.Info(ctx, "clients").Val(), "blocked_clients:1") {
 			return errors.New("not yet")
 		}
 		return nil
 	})
-	p.mustCLI("ns", "clone", "full", "queue")
+	p.MustCLI("ns", "clone", "full", "queue")
 	if got, err := (<-popped).Result(); err != nil || got[1] != "one" {
 		t.Errorf("BLPOP answers %q, %v", got, err)
 	}

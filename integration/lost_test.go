@@ -10,15 +10,16 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // lostShown returns the keys that atoll lost show tells of, with their states.
-func (p *process) lostShown(node string) (list []string) {
-	p.t.Helper()
+func lostShown(p *cluster.Process, node string) (list []string) {
+	p.T.Helper()
 	var keys []adminapi.LostKey
-	if err := json.Unmarshal([]byte(p.mustCLI("lost", "show", node, "-o", "json")), &keys); err != nil {
-		p.t.Fatal(err)
+	if err := json.Unmarshal([]byte(p.MustCLI("lost", "show", node, "-o", "json")), &keys); err != nil {
+		p.T.Fatal(err)
 	}
 	for _, k := range keys {
 		list = append(list, fmt.Sprint(k.Namespace, " ", k.Key, " ", k.Type, " ", k.What, " ", k.State))
@@ -28,49 +29,49 @@ func (p *process) lostShown(node string) (list []string) {
 }
 
 // checkLostValues shows the values that TestLostWrites has lost in acme, and copies them into another namespace.
-func checkLostValues(t *testing.T, meta, primary *process, acme string) {
+func checkLostValues(t *testing.T, meta, primary *cluster.Process, acme string) {
 	t.Helper()
-	shown := meta.mustCLI("lost", "show", "data-1", "--namespace", "acme", "--values")
+	shown := meta.MustCLI("lost", "show", "data-1", "--namespace", "acme", "--values")
 	for _, want := range []string{`"lost"`, `{"f": "lost", "g": "2"}`, `["a", "b", "c"]`, `["x", "y"]`, `{"m": 1, "n": 2}`, `{1-1: ["f", "v"]}`} {
 		if !strings.Contains(shown, " "+want+"\n") {
 			t.Errorf("lost show --values lacks %s:\n%s", want, shown)
 		}
 	}
-	if plain := meta.mustCLI("lost", "show", "data-1"); strings.Contains(plain, "VALUE") {
+	if plain := meta.MustCLI("lost", "show", "data-1"); strings.Contains(plain, "VALUE") {
 		t.Errorf("lost show has a new column:\n%s", plain)
 	}
 
-	rescue := meta.createNamespace("rescue")
+	rescue := meta.CreateNamespace("rescue")
 	expect := func(token, key, want string) {
 		t.Helper()
-		if got, err := primary.do(t.Context(), token, "GET", key); err != nil || got != want {
+		if got, err := primary.Do(t.Context(), token, "GET", key); err != nil || got != want {
 			t.Errorf("%s is %v, %v; want %s", key, got, err, want)
 		}
 	}
 	for flags, want := range map[string]string{
 		"--into rescue": "name the namespace", "--namespace acme --into acme": "name another one", "--namespace acme --into nowhere": "create it first",
 	} {
-		if _, stderr, err := meta.cli(strings.Fields("lost restore data-1 " + flags)...); err == nil || !strings.Contains(stderr, want) {
+		if _, stderr, err := meta.CLI(strings.Fields("lost restore data-1 " + flags)...); err == nil || !strings.Contains(stderr, want) {
 			t.Errorf("%s: %v, %s", flags, err, stderr)
 		}
 	}
-	if _, err := primary.do(t.Context(), rescue, "SET", "timed", "mine"); err != nil {
+	if _, err := primary.Do(t.Context(), rescue, "SET", "timed", "mine"); err != nil {
 		t.Fatal(err)
 	}
 	into := strings.Fields("lost restore data-1 --namespace acme --into rescue")
-	out, stderr, err := meta.cli(into...)
+	out, stderr, err := meta.CLI(into...)
 	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 5 || !strings.Contains(stderr, "7 lost writes were copied into rescue, and 1 were not") {
 		t.Errorf("a copy beside a key of the destination: %v\n%s%s", err, out, stderr)
 	}
 	expect(rescue, "changed", "lost")
 	expect(rescue, "timed", "mine")
-	if out, stderr, err := meta.cli(append(into, "--overwrite")...); err != nil {
+	if out, stderr, err := meta.CLI(append(into, "--overwrite")...); err != nil {
 		t.Errorf("a copy that overwrites: %v\n%s%s", err, out, stderr)
 	}
 	expect(rescue, "timed", "lost")
 	expect(acme, "changed", "newer")
 	expect(acme, "removed", "1")
-	if n, err := primary.do(t.Context(), rescue, "DBSIZE"); err != nil || n != int64(7) {
+	if n, err := primary.Do(t.Context(), rescue, "DBSIZE"); err != nil || n != int64(7) {
 		t.Errorf("the destination has %v keys, %v; want acme's 7", n, err)
 	}
 }
@@ -80,51 +81,51 @@ func checkLostValues(t *testing.T, meta, primary *process, acme string) {
 func TestLostWrites(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
-	meta := newProcess(t, "meta")
-	meta.start()
-	meta.waitReady()
-	a := meta.joinData("--node-id", "data-1")
-	a.waitReady()
-	b := meta.joinData("--node-id", "data-2")
-	b.waitReady()
-	acme, shop := meta.createNamespace("acme"), meta.createNamespace("shop")
-	run := func(p *process, token string, lines ...string) {
+	meta := cluster.NewProcess(t, "meta")
+	meta.Start()
+	meta.WaitReady()
+	a := meta.JoinData("--node-id", "data-1")
+	a.WaitReady()
+	b := meta.JoinData("--node-id", "data-2")
+	b.WaitReady()
+	acme, shop := meta.CreateNamespace("acme"), meta.CreateNamespace("shop")
+	run := func(p *cluster.Process, token string, lines ...string) {
 		t.Helper()
 		for _, line := range lines {
 			var args []any
 			for word := range strings.FieldsSeq(line) {
 				args = append(args, word)
 			}
-			if _, err := p.do(ctx, token, args...); err != nil {
+			if _, err := p.Do(ctx, token, args...); err != nil {
 				t.Fatalf("%s: %v", line, err)
 			}
 		}
 	}
 	run(a, acme, "SET kept 1", "SET changed 1", "SET removed 1", "HSET hash f 1 g 2", "SET last 1")
-	b.until("level", func(ctx context.Context) error { _, err := b.do(ctx, acme, "GET", "last"); return err })
-	b.kill()
+	b.Until("level", func(ctx context.Context) error { _, err := b.Do(ctx, acme, "GET", "last"); return err })
+	b.Kill()
 	run(a, acme, "SET changed lost", "DEL removed", "HSET hash f lost", "RPUSH list a b c", "SADD set x y", "ZADD zset 1 m 2 n", "XADD stream 1-1 f v", "SET timed lost EX 10000")
 	run(a, shop, "SET order lost", "SET taken lost")
-	a.kill()
-	b.start()
-	meta.until("led by the other node", func(ctx context.Context) error { // an attempt without an answer may have done it
-		if g, _, err := meta.groupOf(ctx); err != nil || g.Primary == "data-2" {
+	a.Kill()
+	b.Start()
+	meta.Until("led by the other node", func(ctx context.Context) error { // an attempt without an answer may have done it
+		if g, _, err := meta.GroupOf(ctx); err != nil || g.Primary == "data-2" {
 			return err
 		}
-		_, err := meta.admin().Promote(ctx, 1, adminapi.Promote{Target: "data-2", AcceptLoss: true})
+		_, err := meta.Admin().Promote(ctx, 1, adminapi.Promote{Target: "data-2", AcceptLoss: true})
 		return errors.Join(err, errors.New("it was asked for just now"))
 	})
-	b.until("the primary", func(ctx context.Context) error { _, err := b.do(ctx, acme, "SET", "changed", "newer"); return err })
+	b.Until("the primary", func(ctx context.Context) error { _, err := b.Do(ctx, acme, "SET", "changed", "newer"); return err })
 	run(b, shop, "SET taken newer")
-	a.start()
-	a.until("following", func(ctx context.Context) error {
-		if got, err := a.do(ctx, shop, "GET", "taken"); err != nil || got != "newer" {
+	a.Start()
+	a.Until("following", func(ctx context.Context) error {
+		if got, err := a.Do(ctx, shop, "GET", "taken"); err != nil || got != "newer" {
 			return errors.Join(err, fmt.Errorf("it has %v", got))
 		}
 		return nil
 	})
-	a.waitLog("this node alone had writes that the cluster has lost")
-	if log := a.log(); !strings.Contains(log, "acme=8 shop=2") {
+	a.WaitLog("this node alone had writes that the cluster has lost")
+	if log := a.Log(); !strings.Contains(log, "acme=8 shop=2") {
 		t.Error("the log doesn't say what was lost of whom")
 	}
 	want := []string{
@@ -132,15 +133,15 @@ func TestLostWrites(t *testing.T) {
 		"acme set set written unchanged", "acme stream stream written unchanged", "acme timed string written unchanged", "acme zset zset written unchanged",
 		"shop order string written unchanged", "shop taken string written changed",
 	}
-	if got := meta.lostShown("data-1"); !slices.Equal(got, want) {
+	if got := lostShown(meta, "data-1"); !slices.Equal(got, want) {
 		t.Errorf("lost\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
 	}
-	if out := meta.mustCLI("lost", "list"); !strings.Contains(out, "acme=8,shop=2") {
+	if out := meta.MustCLI("lost", "list"); !strings.Contains(out, "acme=8,shop=2") {
 		t.Errorf("lost list: %s", out)
 	}
 	for _, command := range []string{"status", "node list", "node show data-1", "group status"} {
-		meta.until("named by "+command, func(context.Context) error {
-			out, stderr, err := meta.cli(strings.Fields(command)...)
+		meta.Until("named by "+command, func(context.Context) error {
+			out, stderr, err := meta.CLI(strings.Fields(command)...)
 			if out += stderr; err != nil || !strings.Contains(out, "keeps 10 keys of writes that the cluster has lost: atoll lost show data-1") {
 				return errors.New(out)
 			}
@@ -148,14 +149,14 @@ func TestLostWrites(t *testing.T) {
 		})
 	}
 	checkLostValues(t, meta, b, acme)
-	if got := meta.lostShown("data-1"); !slices.Equal(got, want) {
+	if got := lostShown(meta, "data-1"); !slices.Equal(got, want) {
 		t.Errorf("after a copy the list is\n%s", strings.Join(got, "\n"))
 	}
-	out, stderr, err := meta.cli("lost", "restore", "data-1")
+	out, stderr, err := meta.CLI("lost", "restore", "data-1")
 	if err != nil || !strings.Contains(stderr, "the cluster has 8 keys again, and 2 were left") || !strings.Contains(out, "taken") {
 		t.Errorf("restore: %v\n%s%s", err, out, stderr)
 	}
-	if out := meta.mustCLI("audit", "list", "--namespace", "shop", "--last", "1"); !strings.Contains(out, "1 x lost write back in namespace ") || !strings.Contains(out, "from data-1") {
+	if out := meta.MustCLI("audit", "list", "--namespace", "shop", "--last", "1"); !strings.Contains(out, "1 x lost write back in namespace ") || !strings.Contains(out, "from data-1") {
 		t.Errorf("the audit of the restore: %s", out)
 	}
 	for _, c := range []struct{ token, command, want string }{
@@ -167,21 +168,21 @@ func TestLostWrites(t *testing.T) {
 		for word := range strings.FieldsSeq(c.command) {
 			args = append(args, word)
 		}
-		if got, err := b.do(ctx, c.token, args...); err != nil || fmt.Sprint(got) != c.want {
+		if got, err := b.Do(ctx, c.token, args...); err != nil || fmt.Sprint(got) != c.want {
 			t.Errorf("%s: %v, %v, want %s", c.command, got, err, c.want)
 		}
 	}
-	if ttl, err := b.do(ctx, acme, "TTL", "timed"); err != nil || ttl.(int64) < 9000 {
+	if ttl, err := b.Do(ctx, acme, "TTL", "timed"); err != nil || ttl.(int64) < 9000 {
 		t.Errorf("a key runs out in %v s, %v", ttl, err)
 	}
-	if _, stderr, err = meta.cli("lost", "restore", "data-1"); err != nil || !strings.Contains(stderr, "has 0 keys again, and 2 were left") {
+	if _, stderr, err = meta.CLI("lost", "restore", "data-1"); err != nil || !strings.Contains(stderr, "has 0 keys again, and 2 were left") {
 		t.Errorf("again: %v, %s", err, stderr)
 	}
-	if _, stderr, err = meta.cli("lost", "restore", "data-1", "--namespace", "shop", "--overwrite"); err != nil || !strings.Contains(stderr, "has 1 keys again, and 0 were left") {
+	if _, stderr, err = meta.CLI("lost", "restore", "data-1", "--namespace", "shop", "--overwrite"); err != nil || !strings.Contains(stderr, "has 1 keys again, and 0 were left") {
 		t.Errorf("insisting: %v, %s", err, stderr)
 	}
-	meta.mustCLI("lost", "remove", "data-1")
-	if out := meta.mustCLI("lost", "list"); strings.Contains(out, "data-1") {
+	meta.MustCLI("lost", "remove", "data-1")
+	if out := meta.MustCLI("lost", "list"); strings.Contains(out, "data-1") {
 		t.Errorf("removed, and still there: %s", out)
 	}
 }

@@ -9,19 +9,20 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // TestWaitForAReplica: WAIT and WAITAOF count a replica that follows, and none that has ended.
 func TestWaitForAReplica(t *testing.T) {
 	t.Parallel()
-	server := startServer(t)
-	replica := server.joinData()
-	server.idOf(replica) // once it serves
-	token := server.createNamespace("tenant")
-	c := server.redis(token).Conn() // of one session
+	server := cluster.StartServer(t)
+	replica := server.JoinData()
+	server.IDOf(replica) // once it serves
+	token := server.CreateNamespace("tenant")
+	c := server.Redis(token).Conn() // of one session
 	defer func() { _ = c.Close() }()
-	copied := replica.redis(token)
+	copied := replica.Redis(token)
 	for i := range 20 {
 		if err := c.Set(t.Context(), "k", i, 0).Err(); err != nil {
 			t.Fatal(err)
@@ -29,15 +30,15 @@ func TestWaitForAReplica(t *testing.T) {
 		if n, err := c.Do(t.Context(), "WAIT", 1, 20_000).Int(); err != nil || n != 1 {
 			t.Fatalf("WAIT: %d, %v", n, err)
 		}
-		waitFor(t, func() bool { return copied.Get(t.Context(), "k").Val() == fmt.Sprint(i) }) // WAIT counts what is written, which is applied later
+		cluster.WaitFor(t, func() bool { return copied.Get(t.Context(), "k").Val() == fmt.Sprint(i) }) // WAIT counts what is written, which is applied later
 	}
 	if got, err := c.Do(t.Context(), "WAITAOF", 1, 1, 20_000).Slice(); err != nil || fmt.Sprint(got) != "[1 1]" {
 		t.Errorf("WAITAOF: %v, %v", got, err)
 	}
-	if n, err := replica.redis(token).Do(t.Context(), "WAIT", 1, 20_000).Int(); err != nil || n != 1 { // which passes it on
+	if n, err := replica.Redis(token).Do(t.Context(), "WAIT", 1, 20_000).Int(); err != nil || n != 1 { // which passes it on
 		t.Errorf("WAIT on a replica: %d, %v", n, err)
 	}
-	replica.stop()
+	replica.Stop()
 	if err := c.Set(t.Context(), "k", "last", 0).Err(); err != nil {
 		t.Fatal(err)
 	}
@@ -50,22 +51,22 @@ func TestWaitForAReplica(t *testing.T) {
 // node, and is found by token and by node.
 func TestNamespaceCommandIsAudited(t *testing.T) {
 	t.Parallel()
-	server := startServer(t)
-	replica := server.joinData()
-	first, second := server.idOf(server), server.idOf(replica)
-	if _, err := server.do(t.Context(), server.adminToken(), "NAMESPACE", "ADD", "a", "secret of the token of a"); err != nil {
+	server := cluster.StartServer(t)
+	replica := server.JoinData()
+	first, second := server.IDOf(server), server.IDOf(replica)
+	if _, err := server.Do(t.Context(), server.AdminToken(), "NAMESPACE", "ADD", "a", "secret of the token of a"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := replica.do(t.Context(), server.adminToken(), "NAMESPACE", "DEL", "a"); err != nil {
+	if _, err := replica.Do(t.Context(), server.AdminToken(), "NAMESPACE", "DEL", "a"); err != nil {
 		t.Fatal(err)
 	}
-	tokens, err := server.admin().Tokens(t.Context(), "__namespace")
+	tokens, err := server.Admin().Tokens(t.Context(), "__namespace")
 	if err != nil || len(tokens) != 1 {
 		t.Fatalf("%+v, %v", tokens, err)
 	}
 	id := tokens[0].ID
 	for filter, want := range map[string]string{first: id + "@" + first, id: id + "@" + second, second: id + "@" + second} {
-		list, err := server.admin().Audit(t.Context(), adminapi.AuditFilter{Actor: filter, Last: 1})
+		list, err := server.Admin().Audit(t.Context(), adminapi.AuditFilter{Actor: filter, Last: 1})
 		if err != nil || len(list) != 1 || list[0].Actor != want || !strings.HasPrefix(list[0].Source, "127.0.0.1:") {
 			t.Errorf("by %s: %+v, %v, want %s", filter, list, err, want)
 		}
@@ -75,28 +76,28 @@ func TestNamespaceCommandIsAudited(t *testing.T) {
 // TestShutdownCommand: SHUTDOWN stops the process as a signal does, and what was written is there again.
 func TestShutdownCommand(t *testing.T) {
 	t.Parallel()
-	s := startServer(t)
-	token := s.createNamespace("tenant")
-	if err := s.redis(token).Set(t.Context(), "k", "v", 0).Err(); err != nil {
+	s := cluster.StartServer(t)
+	token := s.CreateNamespace("tenant")
+	if err := s.Redis(token).Set(t.Context(), "k", "v", 0).Err(); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.redis(token).Do(t.Context(), "SHUTDOWN").Err(); err == nil || !strings.Contains(err.Error(), "admin permission required") {
+	if err := s.Redis(token).Do(t.Context(), "SHUTDOWN").Err(); err == nil || !strings.Contains(err.Error(), "admin permission required") {
 		t.Errorf("a tenant's SHUTDOWN: %v", err)
 	}
-	if _, err := s.do(t.Context(), s.adminToken(), "SHUTDOWN", "NOSAVE"); err == nil {
+	if _, err := s.Do(t.Context(), s.AdminToken(), "SHUTDOWN", "NOSAVE"); err == nil {
 		t.Error("SHUTDOWN was answered")
 	}
 	select {
-	case <-s.exit:
-		if s.err != nil {
-			t.Errorf("it ended with %v", s.err)
+	case <-s.Exited:
+		if s.ExitErr != nil {
+			t.Errorf("it ended with %v", s.ExitErr)
 		}
-	case <-time.After(stopWait):
-		t.Fatalf("it has not stopped after %v", stopWait)
+	case <-time.After(cluster.StopWait):
+		t.Fatalf("it has not stopped after %v", cluster.StopWait)
 	}
-	s.start()
-	s.waitReady()
-	if got, err := s.redis(token).Get(t.Context(), "k").Result(); err != nil || got != "v" {
+	s.Start()
+	s.WaitReady()
+	if got, err := s.Redis(token).Get(t.Context(), "k").Result(); err != nil || got != "v" {
 		t.Errorf("after the start k is %q, %v", got, err)
 	}
 }
@@ -104,15 +105,15 @@ func TestShutdownCommand(t *testing.T) {
 // TestSlowLogOfAProcess: a client reads an entry of the slow log.
 func TestSlowLogOfAProcess(t *testing.T) {
 	t.Parallel()
-	s := startServer(t)
-	admin := s.adminToken()
-	if _, err := s.do(t.Context(), admin, "CONFIG", "SET", "slowlog-log-slower-than", "5000"); err != nil {
+	s := cluster.StartServer(t)
+	admin := s.AdminToken()
+	if _, err := s.Do(t.Context(), admin, "CONFIG", "SET", "slowlog-log-slower-than", "5000"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := s.do(t.Context(), admin, "DEBUG", "SLEEP", "0.02"); err != nil {
+	if _, err := s.Do(t.Context(), admin, "DEBUG", "SLEEP", "0.02"); err != nil {
 		t.Fatal(err)
 	}
-	log, err := s.redis(admin).SlowLogGet(t.Context(), -1).Result()
+	log, err := s.Redis(admin).SlowLogGet(t.Context(), -1).Result()
 	if err != nil || len(log) == 0 {
 		t.Fatalf("the slow log is %v, %v", log, err)
 	}

@@ -5,13 +5,15 @@ import (
 	"slices"
 	"strconv"
 	"testing"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 // TestPackedMembers: how many members one row may have is set for each type, and may be less or more after a restart. What is there is
 // right in either form, and takes the new one once it grows beyond that.
 func TestPackedMembers(t *testing.T) {
 	t.Parallel()
-	s := startServer(t)
+	s := cluster.StartServer(t)
 	types := []struct {
 		key, setting, count string
 		all                 []any
@@ -24,7 +26,7 @@ func TestPackedMembers(t *testing.T) {
 	}
 	do := func(args ...any) any {
 		t.Helper()
-		got, err := s.do(t.Context(), "", args...)
+		got, err := s.Do(t.Context(), "", args...)
 		if err != nil {
 			t.Fatalf("%v: %v", args, err)
 		}
@@ -70,15 +72,15 @@ func TestPackedMembers(t *testing.T) {
 		}
 	}
 	again := func(most ...int) {
-		s.stop()
-		s.args = nil
+		s.Stop()
+		s.Args = nil
 		for i, of := range []string{"hash", "list", "set", "zset"} {
-			s.args = append(s.args, "--packed-"+of+"-size", "8KiB")
+			s.Args = append(s.Args, "--packed-"+of+"-size", "8KiB")
 			if len(most) > 0 {
-				s.args = append(s.args, "--packed-"+of+"-members", strconv.Itoa(most[i]))
+				s.Args = append(s.Args, "--packed-"+of+"-members", strconv.Itoa(most[i]))
 			}
 		}
-		s.restart()
+		s.Restart()
 	}
 	usual, fewer, more := [4]int{128, 128, 128, 128}, [4]int{3, 4, 5, 6}, [4]int{200, 201, 202, 203}
 

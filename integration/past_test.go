@@ -13,9 +13,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/porttest"
 	"github.com/atolldb/atoll/rpc/seedtest"
-	"github.com/redis/go-redis/v9"
 )
 
 var pastMoments = flag.Int("past.moments", 12, "how many moments TestRestoreAnyMoment goes back to")
@@ -71,11 +73,11 @@ func stateOf(t *testing.T, c [2]*redis.Client) map[string]string {
 	ctx, state := t.Context(), map[string]string{}
 	for db, c := range c {
 		keys, err := c.Keys(ctx, "*").Result()
-		must(t, err)
+		cluster.Must(t, err)
 		slices.Sort(keys)
 		for _, key := range keys {
 			at, err := c.Do(ctx, "PEXPIRETIME", key).Result()
-			must(t, err)
+			cluster.Must(t, err)
 			state[fmt.Sprintf("%d %s", db, key)] = fmt.Sprint(at, readValue(t, c, key))
 		}
 	}
@@ -89,24 +91,24 @@ func readValue(t *testing.T, c *redis.Client, key string) string {
 	switch key[0] {
 	case 'h':
 		all, err := c.HGetAll(ctx, key).Result()
-		must(t, err)
+		cluster.Must(t, err)
 		return fmt.Sprint(all)
 	case 'l':
 		all, err := c.LRange(ctx, key, 0, -1).Result()
-		must(t, err)
+		cluster.Must(t, err)
 		return fmt.Sprint(all)
 	case 'z':
 		all, err := c.ZRangeWithScores(ctx, key, 0, -1).Result()
-		must(t, err)
+		cluster.Must(t, err)
 		return fmt.Sprint(all)
 	case 't':
 		all, err := c.SMembers(ctx, key).Result()
-		must(t, err)
+		cluster.Must(t, err)
 		slices.Sort(all)
 		return fmt.Sprint(all)
 	case 'x':
 		all, err := c.XRange(ctx, key, "-", "+").Result()
-		must(t, err)
+		cluster.Must(t, err)
 		var b strings.Builder
 		for _, m := range all {
 			fmt.Fprint(&b, m.Values)
@@ -114,13 +116,13 @@ func readValue(t *testing.T, c *redis.Client, key string) string {
 		return b.String()
 	}
 	value, err := c.Get(ctx, key).Result()
-	must(t, err)
+	cluster.Must(t, err)
 	return value
 }
 
-func (p *process) databases(token string) (c [2]*redis.Client) {
+func databases(p *cluster.Process, token string) (c [2]*redis.Client) {
 	for db := range c {
-		c[db] = p.redis(token, func(o *redis.Options) { o.DB = db })
+		c[db] = p.Redis(token, func(o *redis.Options) { o.DB = db })
 	}
 	return c
 }
@@ -131,10 +133,10 @@ func TestRestoreAnyMoment(t *testing.T) {
 	t.Parallel()
 	seed := seedtest.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 2))
-	s := startServer(t)
-	acme, other := s.databases(s.createNamespace("acme")), s.databases(s.createNamespace("other"))
-	s.until("a first save", func(context.Context) error {
-		_, _, err := s.cli("ns", "restore", "other", "--at", "1ms", "--into", "first")
+	s := cluster.StartServer(t)
+	acme, other := databases(s, s.CreateNamespace("acme")), databases(s, s.CreateNamespace("other"))
+	s.Until("a first save", func(context.Context) error {
+		_, _, err := s.CLI("ns", "restore", "other", "--at", "1ms", "--into", "first")
 		return err
 	})
 	var sent history
@@ -148,50 +150,50 @@ func TestRestoreAnyMoment(t *testing.T) {
 			_ = acme[db].Do(t.Context(), words...).Err() // some fail, as they will again
 			now.ended = time.Now().UnixMilli()
 			sent = append(sent, now)
-			must(t, other[db].Set(t.Context(), fmt.Sprint("k", rnd.IntN(100)), rnd.Uint64(), 0).Err())
+			cluster.Must(t, other[db].Set(t.Context(), fmt.Sprint("k", rnd.IntN(100)), rnd.Uint64(), 0).Err())
 		}
 	}
 	send(600)
-	_, err := s.do(t.Context(), s.adminToken(), "SAVE")
-	must(t, err)
+	_, err := s.Do(t.Context(), s.AdminToken(), "SAVE")
+	cluster.Must(t, err)
 	send(600)
 	others := stateOf(t, other)
 	for i := range *pastMoments {
 		at, upTo := sent.between(rnd)
 		name := fmt.Sprintf("copy-%d", i)
-		s.mustCLI("ns", "restore", "acme", "--timeout", "60s", "--at", time.UnixMilli(at).UTC().Format(time.RFC3339Nano), "--into", name, "--secret", "the-secret-of-"+name)
-		model := s.databases(s.createNamespace(fmt.Sprintf("model-%d", i)))
+		s.MustCLI("ns", "restore", "acme", "--timeout", "60s", "--at", time.UnixMilli(at).UTC().Format(time.RFC3339Nano), "--into", name, "--secret", "the-secret-of-"+name)
+		model := databases(s, s.CreateNamespace(fmt.Sprintf("model-%d", i)))
 		for _, c := range sent[:upTo] {
 			_ = model[c.db].Do(t.Context(), c.words...).Err()
 		}
-		compareStates(t, at, stateOf(t, s.databases("the-secret-of-"+name)), stateOf(t, model))
+		compareStates(t, at, stateOf(t, databases(s, "the-secret-of-"+name)), stateOf(t, model))
 	}
 
 	// In the place of what is there, and only some keys.
 	at, upTo := sent.between(rnd)
 	now, when := stateOf(t, acme), time.UnixMilli(at).UTC().Format(time.RFC3339Nano)
-	model := s.databases(s.createNamespace("model"))
+	model := databases(s, s.CreateNamespace("model"))
 	for _, c := range sent[:upTo] {
 		_ = model[c.db].Do(t.Context(), c.words...).Err()
 	}
 	then := stateOf(t, model)
-	s.mustCLI("ns", "restore", "acme", "--timeout", "60s", "--at", when, "--only", "*user:*")
+	s.MustCLI("ns", "restore", "acme", "--timeout", "60s", "--at", when, "--only", "*user:*")
 	for place, value := range then {
 		if strings.Contains(place, "user:") {
 			now[place] = value
 		}
 	}
 	compareStates(t, at, stateOf(t, acme), now)
-	s.mustCLI("ns", "restore", "acme", "--timeout", "60s", "--at", when)
+	s.MustCLI("ns", "restore", "acme", "--timeout", "60s", "--at", when)
 	compareStates(t, at, stateOf(t, acme), then)
-	_, _, err = s.cli("ns", "unflush", "acme") // which says that the other data is kept
-	must(t, err)
+	_, _, err = s.CLI("ns", "unflush", "acme") // which says that the other data is kept
+	cluster.Must(t, err)
 	compareStates(t, at, stateOf(t, acme), now)
 	if got := stateOf(t, other); !maps.Equal(got, others) {
 		t.Error("another tenant's data has changed")
 	}
-	s.stop()
-	if v := s.verify(); len(v.Findings) > 0 {
+	s.Stop()
+	if v := s.Verify(); len(v.Findings) > 0 {
 		t.Errorf("the rows are damaged: %+v", v)
 	}
 }
@@ -223,47 +225,47 @@ func compareStates(t *testing.T, at int64, got, want map[string]string) {
 // TestRestoreFromBackups goes back to a moment that only backups have: one namespace into the running cluster, and all into another one.
 func TestRestoreFromBackups(t *testing.T) {
 	t.Parallel()
-	s := startServer(t, "--auto-saves-every", "0s", "--backup-log-every", "1s")
+	s := cluster.StartServer(t, "--auto-saves-every", "0s", "--backup-log-every", "1s")
 	store, ctx := t.TempDir(), t.Context()
-	acme := s.createNamespace("acme")
+	acme := s.CreateNamespace("acme")
 	write := func(from, to int) {
 		for i := from; i < to; i++ {
-			_, err := s.do(ctx, acme, "SET", fmt.Sprint("k", i), i)
-			must(t, err)
+			_, err := s.Do(ctx, acme, "SET", fmt.Sprint("k", i), i)
+			cluster.Must(t, err)
 		}
 	}
 	write(0, 20)
-	s.mustCLI("backup", "schedule", "--to", store, "--every", "1h")
-	s.mustCLI("backup", "run")
+	s.MustCLI("backup", "schedule", "--to", store, "--every", "1h")
+	s.MustCLI("backup", "run")
 	write(20, 40)
 	time.Sleep(5 * time.Millisecond) // the moment lies between two writes
 	at := time.Now().UTC().Format(time.RFC3339Nano)
 	time.Sleep(5 * time.Millisecond)
-	_, err := s.do(ctx, acme, "FLUSHALL")
-	must(t, err)
+	_, err := s.Do(ctx, acme, "FLUSHALL")
+	cluster.Must(t, err)
 	write(0, 1)
 
-	_, stderr, err := s.cli("ns", "restore", "acme", "--at", "2h", "--into", "none")
+	_, stderr, err := s.CLI("ns", "restore", "acme", "--at", "2h", "--into", "none")
 	if err == nil || !strings.Contains(stderr, "can't be had back") {
 		t.Errorf("before the first backup: %v, %s", err, stderr)
 	}
 	future := time.Now().Add(time.Hour).UTC().Format(time.RFC3339)
-	if _, stderr, err := s.cli("ns", "restore", "acme", "--at", future, "--into", "none"); err == nil || !strings.Contains(stderr, "in the future") {
+	if _, stderr, err := s.CLI("ns", "restore", "acme", "--at", future, "--into", "none"); err == nil || !strings.Contains(stderr, "in the future") {
 		t.Errorf("in the future: %v, %s", err, stderr)
 	}
-	s.until("the log is stored, and a restore uses it", func(context.Context) error {
-		if _, stderr, err := s.cli("ns", "restore", "acme", "--timeout", "60s", "--at", at, "--yes"); err != nil {
+	s.Until("the log is stored, and a restore uses it", func(context.Context) error {
+		if _, stderr, err := s.CLI("ns", "restore", "acme", "--timeout", "60s", "--at", at, "--yes"); err != nil {
 			return fmt.Errorf("%w: %s", err, stderr)
 		}
-		if n, err := s.do(ctx, acme, "DBSIZE"); err != nil || n != int64(40) {
+		if n, err := s.Do(ctx, acme, "DBSIZE"); err != nil || n != int64(40) {
 			return fmt.Errorf("there are %v keys, %w", n, err)
 		}
 		return nil
 	})
 	var dir string
-	s.until("the metadata is stored up to the moment too", func(context.Context) error {
+	s.Until("the metadata is stored up to the moment too", func(context.Context) error {
 		dir = t.TempDir()
-		out, stderr, err := s.cli("backup", "fetch", store, dir, "--at", at)
+		out, stderr, err := s.CLI("backup", "fetch", store, dir, "--at", at)
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, stderr)
 		}
@@ -272,14 +274,14 @@ func TestRestoreFromBackups(t *testing.T) {
 		}
 		return nil
 	})
-	p := newProcess(t, "server", "--from", dir)
-	p.start()
-	p.waitReady()
-	if n, err := p.do(ctx, acme, "DBSIZE"); err != nil || n != int64(40) {
+	p := cluster.NewProcess(t, "server", "--from", dir)
+	p.Start()
+	p.WaitReady()
+	if n, err := p.Do(ctx, acme, "DBSIZE"); err != nil || n != int64(40) {
 		t.Errorf("the new cluster has %v keys, %v", n, err)
 	}
-	p.stop()
-	if v := p.verify(); len(v.Findings) > 0 {
+	p.Stop()
+	if v := p.Verify(); len(v.Findings) > 0 {
 		t.Errorf("the new cluster's rows are damaged: %+v", v)
 	}
 }
@@ -287,18 +289,18 @@ func TestRestoreFromBackups(t *testing.T) {
 // Keys that a limit refuses make the result incomplete, and the exit code says so.
 func TestRestoreOfSomeKeysReportsRefusals(t *testing.T) {
 	t.Parallel()
-	s := startServer(t)
-	acme := s.createNamespace("acme")
-	s.untilOutput(`restore window on \S+ +begins`, "status")
-	_, err := s.do(t.Context(), acme, "MSET", "a", "1", "b", strings.Repeat("x", 2000), "c", "3")
-	must(t, err)
+	s := cluster.StartServer(t)
+	acme := s.CreateNamespace("acme")
+	untilOutput(s, `restore window on \S+ +begins`, "status")
+	_, err := s.Do(t.Context(), acme, "MSET", "a", "1", "b", strings.Repeat("x", 2000), "c", "3")
+	cluster.Must(t, err)
 	at := time.Now().UTC().Format(time.RFC3339Nano)
-	s.mustCLI("ns", "update", "acme", "--limit", "value_bytes=1000", "--wait", "10s")
-	_, err = s.do(t.Context(), acme, "FLUSHALL")
-	must(t, err)
-	s.mustCLI("ns", "create", "small", "--limit", "keys=1", "--wait", "10s")
+	s.MustCLI("ns", "update", "acme", "--limit", "value_bytes=1000", "--wait", "10s")
+	_, err = s.Do(t.Context(), acme, "FLUSHALL")
+	cluster.Must(t, err)
+	s.MustCLI("ns", "create", "small", "--limit", "keys=1", "--wait", "10s")
 	for _, args := range [][]string{{"ns", "restore", "acme", "--at", at, "--only", "*"}, {"ns", "clone", "acme", "small", "--only", "*"}} {
-		stdout, stderr, err := s.cli(args...)
+		stdout, stderr, err := s.CLI(args...)
 		if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 5 || !strings.Contains(stderr, "1 keys were refused") || !strings.Contains(stdout, "KEYS") {
 			t.Errorf("%v: %v: %s%s", args, err, stdout, stderr)
 		}
@@ -310,17 +312,17 @@ func TestStatusShowsRecovery(t *testing.T) {
 	t.Parallel()
 	place := t.TempDir() // removed after the server has ended
 	metrics := porttest.Addr(t)
-	s := startServer(t, "--metrics-addr", metrics)
-	begins := s.untilOutput(`restore window on \S+ +begins (\S+ \S+ UTC)`, "status")[1]
-	s.wantMetric(metrics, `atoll_restore_window_start_timestamp_seconds 1\.\d+e\+09`)
-	s.until("a restore takes the printed moment", func(context.Context) error { // which is up to a second ahead
-		_, _, err := s.cli("ns", "restore", "default", "--at", begins, "--into", "copy")
+	s := cluster.StartServer(t, "--metrics-addr", metrics)
+	begins := untilOutput(s, `restore window on \S+ +begins (\S+ \S+ UTC)`, "status")[1]
+	wantMetric(s, metrics, `atoll_restore_window_start_timestamp_seconds 1\.\d+e\+09`)
+	s.Until("a restore takes the printed moment", func(context.Context) error { // which is up to a second ahead
+		_, _, err := s.CLI("ns", "restore", "default", "--at", begins, "--into", "copy")
 		return err
 	})
-	if _, stderr, err := s.cli("ns", "restore", "default", "--at", "1970-01-01T00:00:00Z", "--into", "old"); err == nil { // on the wire, 0 is now
+	if _, stderr, err := s.CLI("ns", "restore", "default", "--at", "1970-01-01T00:00:00Z", "--into", "old"); err == nil { // on the wire, 0 is now
 		t.Errorf("a restore to the start of Unix time succeeded: %s", stderr)
 	}
-	s.untilOutput(`backups +no backup schedule`, "status")
-	s.mustCLI("backup", "schedule", "--to", place)
-	s.untilOutput(`backups +scheduled`, "status")
+	untilOutput(s, `backups +no backup schedule`, "status")
+	s.MustCLI("backup", "schedule", "--to", place)
+	untilOutput(s, `backups +scheduled`, "status")
 }

@@ -5,6 +5,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -33,16 +34,16 @@ func TestNodesPassByTheProxy(t *testing.T) {
 	t.Setenv("NO_PROXY", "")
 	t.Setenv("no_proxy", "")
 
-	server := startServer(t)
-	_, port, err := net.SplitHostPort(server.cluster)
+	server := cluster.StartServer(t)
+	_, port, err := net.SplitHostPort(server.ClusterAddr)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, kind := range []string{"data", "meta"} {
-		p := newProcess(t, kind, "--join", "0.0.0.0:"+port)
-		p.joinToken = server.invite(adminapi.CreateInvite{Role: kind})
-		p.start()
-		p.waitReady()
+		p := cluster.NewProcess(t, kind, "--join", "0.0.0.0:"+port)
+		p.JoinToken = server.Invite(adminapi.CreateInvite{Role: kind})
+		p.Start()
+		p.WaitReady()
 	}
 	if n := asked.Load(); n != 0 {
 		t.Errorf("the proxy was asked %d times", n)

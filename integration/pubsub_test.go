@@ -7,27 +7,29 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 // TestPubSubAcrossNodes: who listens on one node of a group hears what is published on another, over the cluster's own
 // connections, with the metadata service away, and after a node's restart; another namespace hears nothing.
 func TestPubSubAcrossNodes(t *testing.T) {
 	t.Parallel()
-	meta := newProcess(t, "meta")
-	meta.start()
-	meta.waitReady()
-	var nodes []*process
+	meta := cluster.NewProcess(t, "meta")
+	meta.Start()
+	meta.WaitReady()
+	var nodes []*cluster.Process
 	for range 2 {
-		d := newProcess(t, "data", "--join", meta.cluster)
-		d.tokenDir, d.httpAddr = meta.dir, meta.httpAddr
-		d.start()
-		d.waitReady()
+		d := cluster.NewProcess(t, "data", "--join", meta.ClusterAddr)
+		d.TokenDir, d.HTTPAddr = meta.Dir, meta.HTTPAddr
+		d.Start()
+		d.WaitReady()
 		nodes = append(nodes, d)
 	}
-	token, other := meta.createNamespace("acme"), meta.createNamespace("other")
-	listen := func(p *process, token string) *redis.PubSub {
+	token, other := meta.CreateNamespace("acme"), meta.CreateNamespace("other")
+	listen := func(p *cluster.Process, token string) *redis.PubSub {
 		t.Helper()
-		s := p.redis(token).Subscribe(t.Context(), "news")
+		s := p.Redis(token).Subscribe(t.Context(), "news")
 		t.Cleanup(func() { _ = s.Close() })
 		if _, err := s.Receive(t.Context()); err != nil {
 			t.Fatal(err)
@@ -36,11 +38,11 @@ func TestPubSubAcrossNodes(t *testing.T) {
 	}
 	listeners := []*redis.PubSub{listen(nodes[0], token), listen(nodes[1], token)}
 	quiet := listen(nodes[1], other)
-	hear := func(what string, from *process, listeners ...*redis.PubSub) {
+	hear := func(what string, from *cluster.Process, listeners ...*redis.PubSub) {
 		t.Helper()
-		ctx, cancel := context.WithTimeout(t.Context(), readyWait)
+		ctx, cancel := context.WithTimeout(t.Context(), cluster.ReadyWait)
 		defer cancel()
-		c := from.redis(token)
+		c := from.Redis(token)
 		for i, l := range listeners {
 			for n := 0; ; n++ { // a stream may have broken with the node that it was to
 				text := fmt.Sprint(what, " ", i, " ", n)
@@ -64,10 +66,10 @@ func TestPubSubAcrossNodes(t *testing.T) {
 	}
 	hear("from the first", nodes[0], listeners...)
 	hear("from the second", nodes[1], listeners...)
-	meta.stop()
+	meta.Stop()
 	hear("without the metadata service", nodes[0], listeners...)
-	nodes[1].stop()
-	nodes[1].restart()
+	nodes[1].Stop()
+	nodes[1].Restart()
 	again := listen(nodes[1], token)
 	hear("after a restart", nodes[0], again)
 	hear("from the restarted", nodes[1], listeners[0], again)

@@ -10,13 +10,14 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // replaceData runs node replace-data for a process that has ended, and returns where its data are kept.
-func (p *process) replaceData(args ...string) (kept, stderr string, err error) {
-	p.t.Helper()
-	stdout, stderr, err := p.cli(append([]string{"node", "replace-data", "--data-dir", p.dir, "--token", p.adminToken()}, args...)...)
+func replaceData(p *cluster.Process, args ...string) (kept, stderr string, err error) {
+	p.T.Helper()
+	stdout, stderr, err := p.CLI(append([]string{"node", "replace-data", "--data-dir", p.Dir, "--token", p.AdminToken()}, args...)...)
 	if err == nil {
 		fields := strings.Fields(stdout)
 		kept = fields[len(fields)-1]
@@ -28,72 +29,72 @@ func (p *process) replaceData(args ...string) (kept, stderr string, err error) {
 func TestReplaceData(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
-	meta := newProcess(t, "meta")
-	meta.restart()
-	primary := meta.joinData("--node-id", "data-1")
-	primary.waitReady()
-	token := meta.createNamespace("acme")
-	_, err := primary.do(ctx, token, "SET", "k", "v")
-	must(t, err)
-	primary.stop()
-	if _, stderr, err := primary.replaceData("--accept-loss"); err == nil || !strings.Contains(stderr, "it has the only copy") {
+	meta := cluster.NewProcess(t, "meta")
+	meta.Restart()
+	primary := meta.JoinData("--node-id", "data-1")
+	primary.WaitReady()
+	token := meta.CreateNamespace("acme")
+	_, err := primary.Do(ctx, token, "SET", "k", "v")
+	cluster.Must(t, err)
+	primary.Stop()
+	if _, stderr, err := replaceData(primary, "--accept-loss"); err == nil || !strings.Contains(stderr, "it has the only copy") {
 		t.Errorf("the only copy: %v, %s", err, stderr)
 	}
-	primary.restart()
-	replica := meta.joinData("--node-id", "data-2")
-	replica.waitReady()
-	replica.until("holding the key", func(ctx context.Context) error {
-		_, err := replica.do(ctx, token, "GET", "k")
+	primary.Restart()
+	replica := meta.JoinData("--node-id", "data-2")
+	replica.WaitReady()
+	replica.Until("holding the key", func(ctx context.Context) error {
+		_, err := replica.Do(ctx, token, "GET", "k")
 		return err
 	})
-	meta.until("with both in sync", func(ctx context.Context) error { // else nobody takes over at the stop
-		g, _, err := meta.groupOf(ctx)
+	meta.Until("with both in sync", func(ctx context.Context) error { // else nobody takes over at the stop
+		g, _, err := meta.GroupOf(ctx)
 		if len(g.InSync) != 2 {
 			err = errors.Join(err, fmt.Errorf("in sync are %v", g.InSync))
 		}
 		return err
 	})
-	primary.stop()
-	meta.until("led by the replica", func(ctx context.Context) error { // a stop waits only 5 s for that
-		g, _, err := meta.groupOf(ctx)
+	primary.Stop()
+	meta.Until("led by the replica", func(ctx context.Context) error { // a stop waits only 5 s for that
+		g, _, err := meta.GroupOf(ctx)
 		if g.Primary != "data-2" {
 			err = errors.Join(err, fmt.Errorf("the primary is %s", g.Primary))
 		}
 		return err
 	})
-	logs, err := filepath.Glob(filepath.Join(primary.dir, "data", "generations", "*", "log", "*.log"))
-	must(t, errors.Join(err, os.WriteFile(logs[0], []byte("damage"), 0o600)))
-	primary.start()
-	primary.ends("where another node has a copy, atoll node replace-data has this one take it")
+	logs, err := filepath.Glob(filepath.Join(primary.Dir, "data", "generations", "*", "log", "*.log"))
+	cluster.Must(t, errors.Join(err, os.WriteFile(logs[0], []byte("damage"), 0o600)))
+	primary.Start()
+	primary.WaitFailure("where another node has a copy, atoll node replace-data has this one take it")
 
-	kept, stderr, err := primary.replaceData() // another one has led since the stop
+	kept, stderr, err := replaceData(primary) // another one has led since the stop
 	if err != nil || !strings.Contains(stderr, "which takes a full sync from data-2") {
 		t.Fatalf("%v, %s", err, stderr)
 	}
-	primary.restart()
-	if got, err := primary.do(ctx, token, "GET", "k"); err != nil || got != "v" {
+	primary.Restart()
+	if got, err := primary.Do(ctx, token, "GET", "k"); err != nil || got != "v" {
 		t.Errorf("the node has %v, %v", got, err)
 	}
-	if _, err := primary.do(ctx, token, "SET", "k", "again"); err != nil {
+	if _, err := primary.Do(ctx, token, "SET", "k", "again"); err != nil {
 		t.Error(err)
 	}
-	if left := readText(filepath.Join(kept, "data", strings.TrimPrefix(logs[0], filepath.Join(primary.dir, "data")))); left != "damage" {
+	if left := cluster.ReadText(filepath.Join(kept, "data", strings.TrimPrefix(logs[0], filepath.Join(primary.Dir, "data")))); left != "damage" {
 		t.Errorf("the log that was put aside has %q", left)
 	}
-	if out, stderr, err := primary.cli("debug", "verify", "--data-dir", kept); err == nil || !strings.Contains(stderr, "findings") {
+	if out, stderr, err := primary.CLI("debug", "verify", "--data-dir", kept); err == nil || !strings.Contains(stderr, "findings") {
 		t.Errorf("what was put aside has no damage: %v\n%s%s", err, out, stderr)
 	}
 
-	replica.stop()
-	primary.stop()
-	meta.until("without live nodes", func(ctx context.Context) error {
-		list, err := meta.admin().Nodes(ctx)
+	replica.Stop()
+	primary.Stop()
+	meta.Until("without live nodes", func(ctx context.Context) error {
+		list, err := meta.Admin().Nodes(ctx)
 		if err == nil && slices.ContainsFunc(list.Nodes, func(n adminapi.Node) bool { return n.Live }) {
 			err = errors.New("one is live")
 		}
 		return err
 	})
-	_, stderr, err = primary.replaceData()
+	_, stderr, err = replaceData(primary)
 	if err == nil || !strings.Contains(stderr, "the primary of group 1 doesn't answer") && !strings.Contains(stderr, "it has the only copy") { // which took over if it was in sync
 		t.Errorf("without another node: %v, %s", err, stderr)
 	}
@@ -102,35 +103,35 @@ func TestReplaceData(t *testing.T) {
 // TestReplaceDataOfAServer: the metadata service ends with the process, and can't be asked. The node is started, and another leads after that.
 func TestReplaceDataOfAServer(t *testing.T) {
 	t.Parallel()
-	server := startServer(t, "--node-id", "first")
-	server.stop()
-	if _, stderr, err := server.replaceData("--accept-loss"); err == nil || !strings.Contains(stderr, "it has the only copy") {
+	server := cluster.StartServer(t, "--node-id", "first")
+	server.Stop()
+	if _, stderr, err := replaceData(server, "--accept-loss"); err == nil || !strings.Contains(stderr, "it has the only copy") {
 		t.Errorf("the only copy: %v, %s", err, stderr)
 	}
-	server.restart()
-	replica := server.joinData("--node-id", "second")
-	replica.waitReady()
-	token := server.createNamespace("acme")
-	_, err := server.do(t.Context(), token, "SET", "k", "v")
-	must(t, err)
-	replica.until("holding the key", func(ctx context.Context) error {
-		_, err := replica.do(ctx, token, "GET", "k")
+	server.Restart()
+	replica := server.JoinData("--node-id", "second")
+	replica.WaitReady()
+	token := server.CreateNamespace("acme")
+	_, err := server.Do(t.Context(), token, "SET", "k", "v")
+	cluster.Must(t, err)
+	replica.Until("holding the key", func(ctx context.Context) error {
+		_, err := replica.Do(ctx, token, "GET", "k")
 		return err
 	})
-	server.stop()
-	if _, stderr, err := server.replaceData(); err != nil || !strings.Contains(stderr, "atoll group promote --accept-loss") {
+	server.Stop()
+	if _, stderr, err := replaceData(server); err != nil || !strings.Contains(stderr, "atoll group promote --accept-loss") {
 		t.Fatalf("%v, %s", err, stderr)
 	}
-	server.start()
-	server.until("led by another", func(context.Context) error {
-		_, stderr, err := server.cli("group", "promote", "second", "--accept-loss")
+	server.Start()
+	server.Until("led by another", func(context.Context) error {
+		_, stderr, err := server.CLI("group", "promote", "second", "--accept-loss")
 		if err != nil && !strings.Contains(stderr, "is the primary already") { // it took over at the stop
 			return errors.New(stderr)
 		}
 		return nil
 	})
-	server.waitReady()
-	if got, err := server.do(t.Context(), token, "GET", "k"); err != nil || got != "v" {
+	server.WaitReady()
+	if got, err := server.Do(t.Context(), token, "GET", "k"); err != nil || got != "v" {
 		t.Errorf("the node has %v, %v", got, err)
 	}
 }

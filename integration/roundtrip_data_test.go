@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 // awkwardTexts are strings that an encoding may take for something else: numbers in other spellings, the bounds of the integer forms of RDB, and
@@ -54,7 +56,7 @@ func (g *dataGenerator) writes(n int) (commands [][]string) {
 		case 0:
 			commands = append(commands, []string{"DEL", key})
 		case 1:
-			commands = append(commands, []string{"PEXPIREAT", key, strconv.Itoa(farAway*1000 + g.rng.IntN(1000))})
+			commands = append(commands, []string{"PEXPIREAT", key, strconv.Itoa(year2200*1000 + g.rng.IntN(1000))})
 		default:
 			commands = append(commands, g.fill(kind, key)...)
 		}
@@ -123,7 +125,7 @@ func applyWrites(t *testing.T, c *redis.Client, commands [][]string) {
 		p.Do(t.Context(), args...)
 	}
 	_, err := p.Exec(t.Context())
-	must(t, err)
+	cluster.Must(t, err)
 }
 
 // contentsOf reads every key of a database by its type's own commands, which share no code with an import.
@@ -133,10 +135,10 @@ func contentsOf(t *testing.T, c *redis.Client) map[string]string {
 	keys := c.Scan(t.Context(), 0, "", 1000).Iterator()
 	for keys.Next(t.Context()) {
 		expiry, err := c.Do(t.Context(), "PEXPIRETIME", keys.Val()).Int64()
-		must(t, err)
+		cluster.Must(t, err)
 		contents[keys.Val()] = fmt.Sprintf("expiry %d, %s", expiry, valueText(t, c, keys.Val()))
 	}
-	must(t, keys.Err())
+	cluster.Must(t, keys.Err())
 	return contents
 }
 
@@ -144,7 +146,7 @@ func valueText(t *testing.T, c *redis.Client, key string) string {
 	t.Helper()
 	ctx := t.Context()
 	kind, err := c.Type(ctx, key).Result()
-	must(t, err)
+	cluster.Must(t, err)
 	var value any
 	switch kind {
 	case "string":
@@ -160,7 +162,7 @@ func valueText(t *testing.T, c *redis.Client, key string) string {
 	case "stream":
 		return streamText(t, c, key)
 	}
-	must(t, err)
+	cluster.Must(t, err)
 	return fmt.Sprintf("%s %#v", kind, value)
 }
 
@@ -169,21 +171,24 @@ func streamText(t *testing.T, c *redis.Client, key string) string {
 	t.Helper()
 	ctx := t.Context()
 	entries, err := c.XRange(ctx, key, "-", "+").Result()
-	must(t, err)
+	cluster.Must(t, err)
 	info, err := c.Do(ctx, "XINFO", "STREAM", key).Slice()
-	must(t, err)
+	cluster.Must(t, err)
 	var text strings.Builder
 	fmt.Fprintf(&text, "stream up to %v", info[slices.Index(info, "last-generated-id")+1])
 	groups, err := c.XInfoGroups(ctx, key).Result()
-	must(t, err)
+	cluster.Must(t, err)
 	slices.SortFunc(groups, func(a, b redis.XInfoGroup) int { return cmp.Compare(a.Name, b.Name) })
 	for _, g := range groups {
 		fmt.Fprintf(&text, ", %s at %s with %d consumers", g.Name, g.LastDeliveredID, g.Consumers)
 		pending, err := c.XPendingExt(ctx, &redis.XPendingExtArgs{Stream: key, Group: g.Name, Start: "-", End: "+", Count: 100}).Result()
-		must(t, err)
+		cluster.Must(t, err)
 		for _, e := range pending {
 			fmt.Fprintf(&text, ", %s pending at %s", e.ID, e.Consumer)
 		}
 	}
 	return fmt.Sprintf("%s, %#v", &text, entries)
 }
+
+// year2200 is a Unix time that no test reaches.
+const year2200 = 7258118400

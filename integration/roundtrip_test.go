@@ -17,6 +17,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
+	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
@@ -27,7 +28,7 @@ var roundTrips = flag.Int("roundtrip.rounds", 1, "data sets that TestRoundTrip s
 // tokens, or else the command must exit non-zero and name what differs. Imports are run a second time with a key that Atoll can't hold, so that
 // both halves of that rule are exercised.
 func TestRoundTrip(t *testing.T) {
-	needProgram(t, "redis-server")
+	cluster.NeedProgram(t, "redis-server")
 	seed := seedtest.Seed(t)
 	for _, way := range []struct {
 		name    string
@@ -67,7 +68,7 @@ type tripTenant struct {
 
 type trip struct {
 	*testing.T
-	server    *process
+	server    *cluster.Process
 	tenants   []*tripTenant
 	oversized bool
 	// The outcome of the command that ends the trip.
@@ -79,7 +80,7 @@ type trip struct {
 const oversizedPrefix = "oversized-key-"
 
 func newTrip(t *testing.T, rng *rand.Rand, oversized bool) *trip {
-	r := &trip{T: t, server: startServer(t, "--backup-log-every", "1s"), oversized: oversized}
+	r := &trip{T: t, server: cluster.StartServer(t, "--backup-log-every", "1s"), oversized: oversized}
 	g := &dataGenerator{rng: rng}
 	for i, name := range []string{"acme", "beta"} {
 		n := &tripTenant{name: name, token: "the-secret-of-" + name, db: 2 * i}
@@ -95,15 +96,15 @@ func newTrip(t *testing.T, rng *rand.Rand, oversized bool) *trip {
 }
 
 func (r *trip) createNamespace(n *tripTenant) {
-	_, err := r.server.admin().CreateNamespace(r.Context(), adminapi.CreateNamespace{Name: n.name, Token: &adminapi.CreateToken{Secret: n.token}}, adminapi.WaitApplied(readyWait))
-	must(r.T, err)
+	_, err := r.server.Admin().CreateNamespace(r.Context(), adminapi.CreateNamespace{Name: n.name, Token: &adminapi.CreateToken{Secret: n.token}}, adminapi.WaitApplied(cluster.ReadyWait))
+	cluster.Must(r.T, err)
 }
 
 // clients connects a tenant to a server.
 type clients func(*tripTenant) *redis.Client
 
 func (r *trip) client(o *redis.Options) *redis.Client {
-	o.Protocol, o.DisableIdentity, o.ReadTimeout = 2, true, readyWait
+	o.Protocol, o.DisableIdentity, o.ReadTimeout = 2, true, cluster.ReadyWait
 	c := redis.NewClient(o)
 	r.Cleanup(func() { _ = c.Close() })
 	return c
@@ -134,7 +135,7 @@ func (r *trip) writeAfter(to clients) {
 func (r *trip) check(source, result clients) {
 	r.Helper()
 	if (r.err != nil) != r.oversized || r.oversized && strings.Contains(r.output, "Nothing is missing") {
-		r.Fatalf("the command ended with %v:\n%s", r.err, tail(r.output))
+		r.Fatalf("the command ended with %v:\n%s", r.err, cluster.Tail(r.output))
 	}
 	for _, n := range r.tenants {
 		want, got := contentsOf(r.T, source(n)), contentsOf(r.T, result(n))
@@ -172,7 +173,7 @@ func (r *trip) importRedis(source string, flags ...string) *importRun {
 
 func (r *trip) finish(run *importRun, flags ...string) {
 	run.start(flags...)
-	defer time.AfterFunc(2*readyWait, func() { _ = run.cmd.Process.Kill() }).Stop() // an import that never ends fails the test
+	defer time.AfterFunc(2*cluster.ReadyWait, func() { _ = run.cmd.Process.Kill() }).Stop() // an import that never ends fails the test
 	r.err = run.cmd.Wait()
 	r.output = run.out.String()
 }
@@ -181,8 +182,8 @@ func (r *trip) finish(run *importRun, flags ...string) {
 // of that command counts, since the first one's may be long gone.
 func (r *trip) follow(run *importRun, source clients, write func()) {
 	await := func(key string) {
-		r.server.until(key, func(ctx context.Context) error {
-			_, err := r.server.do(ctx, r.tenants[1].token, "GET", key)
+		r.server.Until(key, func(ctx context.Context) error {
+			_, err := r.server.Do(ctx, r.tenants[1].token, "GET", key)
 			return err
 		})
 	}
@@ -190,7 +191,7 @@ func (r *trip) follow(run *importRun, source clients, write func()) {
 	defer run.kill()
 	await("copied")
 	write()
-	must(r.T, source(r.tenants[1]).Set(r.Context(), "followed", "yes", 0).Err())
+	cluster.Must(r.T, source(r.tenants[1]).Set(r.Context(), "followed", "yes", 0).Err())
 	await("followed") // otherwise the second command might copy everything again, and no write would have come through the stream
 	run.kill()
 	run.out.Reset()
@@ -198,7 +199,7 @@ func (r *trip) follow(run *importRun, source clients, write func()) {
 }
 
 func (r *trip) startRedis(args ...string) (addr string, c clients) {
-	addr, _ = startRedis(r.T, append(args, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")...)
+	addr, _ = cluster.StartRedis(r.T, "redis-server", append(args, "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")...)
 	return addr, r.byDatabase(addr)
 }
 
@@ -206,29 +207,29 @@ func (r *trip) fromPrimary() {
 	addr, source := r.startRedis()
 	r.writeBefore(source)
 	r.follow(r.importRedis("redis://"+addr), source, func() { r.writeAfter(source) })
-	r.check(source, r.byToken(r.server.respAddr))
+	r.check(source, r.byToken(r.server.RESPAddr))
 }
 
 func (r *trip) fromReplica() {
 	primaryAddr, primary := r.startRedis()
 	host, port, err := net.SplitHostPort(primaryAddr)
-	must(r.T, err)
+	cluster.Must(r.T, err)
 	addr, replica := r.startRedis("--replicaof", host, port)
 	last := replica(r.tenants[1])
-	waitFor(r.T, func() bool {
+	cluster.WaitFor(r.T, func() bool {
 		return strings.Contains(last.Info(r.Context(), "replication").Val(), "master_link_status:up")
 	})
 	r.writeBefore(primary)
-	waitFor(r.T, func() bool { return last.Exists(r.Context(), "copied").Val() == 1 })
+	cluster.WaitFor(r.T, func() bool { return last.Exists(r.Context(), "copied").Val() == 1 })
 	r.follow(r.importRedis("redis://"+addr), primary, func() { r.writeAfter(primary) })
-	r.check(primary, r.byToken(r.server.respAddr))
+	r.check(primary, r.byToken(r.server.RESPAddr))
 }
 
 func (r *trip) byScan() {
 	addr, source := r.startRedis("--notify-keyspace-events", "EA")
 	r.writeBefore(source)
 	r.follow(r.importRedis("redis://"+addr, "--scan"), source, func() { r.writeAfter(source) })
-	r.check(source, r.byToken(r.server.respAddr))
+	r.check(source, r.byToken(r.server.RESPAddr))
 }
 
 func (r *trip) fromRDB() {
@@ -236,9 +237,9 @@ func (r *trip) fromRDB() {
 	_, source := r.startRedis("--dir", dir)
 	r.writeBefore(source)
 	r.writeAfter(source)
-	must(r.T, source(r.tenants[0]).Save(r.Context()).Err())
+	cluster.Must(r.T, source(r.tenants[0]).Save(r.Context()).Err())
 	r.finish(r.importRedis(filepath.Join(dir, "dump.rdb")))
-	r.check(source, r.byToken(r.server.respAddr))
+	r.check(source, r.byToken(r.server.RESPAddr))
 }
 
 func (r *trip) fromAOF() {
@@ -246,14 +247,14 @@ func (r *trip) fromAOF() {
 	_, source := r.startRedis("--dir", dir, "--appendonly", "yes", "--appendfsync", "always")
 	r.writeBefore(source)
 	c := source(r.tenants[0])
-	must(r.T, c.BgRewriteAOF(r.Context()).Err())
-	waitFor(r.T, func() bool {
+	cluster.Must(r.T, c.BgRewriteAOF(r.Context()).Err())
+	cluster.WaitFor(r.T, func() bool {
 		info := c.Info(r.Context(), "persistence").Val()
 		return strings.Contains(info, "aof_rewrite_in_progress:0") && strings.Contains(info, "aof_rewrite_scheduled:0")
 	})
 	r.writeAfter(source)
 	r.finish(r.importRedis(filepath.Join(dir, "appendonlydir")))
-	r.check(source, r.byToken(r.server.respAddr))
+	r.check(source, r.byToken(r.server.RESPAddr))
 }
 
 func (r *trip) fromKvrocks() {
@@ -270,7 +271,7 @@ func (r *trip) fromKvrocks() {
 		applyWrites(r.T, source(late), r.tenants[1].before)
 		r.tenants = append(r.tenants, late)
 	})
-	r.check(source, r.byToken(r.server.respAddr))
+	r.check(source, r.byToken(r.server.RESPAddr))
 	if got, want := slices.Sorted(maps.Keys(r.tokens(r.server))), []string{"acme", "beta", "late"}; !slices.Equal(got, want) {
 		r.Errorf("the namespaces are %q, want %q", got, want)
 	}
@@ -280,12 +281,12 @@ func (r *trip) throughExport() {
 	for _, n := range r.tenants {
 		r.createNamespace(n)
 	}
-	source := r.byToken(r.server.respAddr)
+	source := r.byToken(r.server.RESPAddr)
 	r.writeBefore(source)
 	r.writeAfter(source)
 	r.check(source, func(n *tripTenant) *redis.Client {
 		dir := r.TempDir()
-		r.server.mustCLI("export", n.name, "--rdb", filepath.Join(dir, "dump.rdb"), "--resp-addr", r.server.respAddr)
+		r.server.MustCLI("export", n.name, "--rdb", filepath.Join(dir, "dump.rdb"), "--resp-addr", r.server.RESPAddr)
 		addr, _ := r.startRedis("--dir", dir)
 		return r.client(&redis.Options{Addr: addr})
 	})
@@ -294,13 +295,13 @@ func (r *trip) throughExport() {
 // throughBackup restores a moment between two rounds of changes to data, namespaces and tokens, both made after the backup. A redis-server that
 // gets the writes up to that moment is the reference.
 func (r *trip) throughBackup() {
-	b := &backedUp{process: r.server, t: r.T, place: r.TempDir()}
+	b := &backedUp{Process: r.server, t: r.T, place: r.TempDir()}
 	_, reference := r.startRedis()
-	source := r.byToken(r.server.respAddr)
+	source := r.byToken(r.server.RESPAddr)
 	for _, n := range r.tenants {
 		r.createNamespace(n)
 	}
-	revokedBefore, revokedAfter := r.server.tokenOf("acme", "revoked-before-the-moment"), r.server.tokenOf("acme", "revoked-after-the-moment")
+	revokedBefore, revokedAfter := r.server.CreateToken("acme", "revoked-before-the-moment"), r.server.CreateToken("acme", "revoked-after-the-moment")
 	r.writeBefore(source)
 	b.backUp()
 
@@ -308,37 +309,37 @@ func (r *trip) throughBackup() {
 	r.createNamespace(late)
 	r.tenants = append(r.tenants, late)
 	r.writeAfter(source)
-	r.server.mustCLI("token", "revoke", "acme", revokedBefore)
+	r.server.MustCLI("token", "revoke", "acme", revokedBefore)
 	want := r.tokens(r.server)
-	moment := momentBetween()
+	moment := cluster.MomentBetween()
 
-	r.server.createNamespace("too-late")
-	r.server.mustCLI("token", "revoke", "acme", revokedAfter)
-	must(r.T, source(late).FlushAll(r.Context()).Err())
-	b.fetchAt(momentBetween()) // the later changes are stored too
-	restored := startServer(r.T, "--from", b.fetchAt(moment).Directory)
+	r.server.CreateNamespace("too-late")
+	r.server.MustCLI("token", "revoke", "acme", revokedAfter)
+	cluster.Must(r.T, source(late).FlushAll(r.Context()).Err())
+	b.fetchAt(cluster.MomentBetween()) // the later changes are stored too
+	restored := cluster.StartServer(r.T, "--from", b.fetchAt(moment).Directory)
 	r.writeBefore(reference)
 	r.writeAfter(reference)
-	r.check(reference, r.byToken(restored.respAddr))
+	r.check(reference, r.byToken(restored.RESPAddr))
 	if got := r.tokens(restored); !maps.EqualFunc(got, want, slices.Equal) {
 		r.Errorf("the namespaces and their tokens are %v, want %v", got, want)
 	}
-	if _, err := restored.do(r.Context(), "revoked-before-the-moment", "PING"); err == nil {
+	if _, err := restored.Do(r.Context(), "revoked-before-the-moment", "PING"); err == nil {
 		r.Error("a token that was revoked before the moment works")
 	}
 }
 
 // tokens returns the ids of the tokens of each tenant's namespace.
-func (r *trip) tokens(p *process) map[string][]string {
-	namespaces, err := p.admin().Namespaces(r.Context())
-	must(r.T, err)
+func (r *trip) tokens(p *cluster.Process) map[string][]string {
+	namespaces, err := p.Admin().Namespaces(r.Context())
+	cluster.Must(r.T, err)
 	ids := map[string][]string{}
 	for _, n := range namespaces {
 		if n.Name == "__namespace" {
 			continue
 		}
-		tokens, err := p.admin().Tokens(r.Context(), n.Name)
-		must(r.T, err)
+		tokens, err := p.Admin().Tokens(r.Context(), n.Name)
+		cluster.Must(r.T, err)
 		ids[n.Name] = nil
 		for _, token := range tokens {
 			ids[n.Name] = append(ids[n.Name], token.ID)

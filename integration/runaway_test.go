@@ -7,20 +7,22 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 // TestRunawayScripts has one tenant's scripts run without end, or fill memory, on many connections. The tenant's own keys are free again after
 // script-time, and another tenant's commands and scripts are executed all the time.
 // It keeps a processor busy, so no other test runs beside it.
 func TestRunawayScripts(t *testing.T) {
-	s := startServer(t, "--script-time=2s", "--client-memory=64MiB")
-	loud, quiet := s.createNamespace("loud"), s.createNamespace("quiet")
+	s := cluster.StartServer(t, "--script-time=2s", "--client-memory=64MiB")
+	loud, quiet := s.CreateNamespace("loud"), s.CreateNamespace("quiet")
 	ctx, stop := context.WithCancel(t.Context())
 	var begun, storm sync.WaitGroup
 	defer storm.Wait()
 	defer stop()
 	for i := range 20 {
-		c := s.redis(loud, func(o *redis.Options) { o.ReadTimeout = -1 }) // a script may wait behind all the others
+		c := s.Redis(loud, func(o *redis.Options) { o.ReadTimeout = -1 }) // a script may wait behind all the others
 		storm.Go(func() {
 			<-ctx.Done()
 			_ = c.Close() // which ends that wait
@@ -39,18 +41,18 @@ func TestRunawayScripts(t *testing.T) {
 	}
 	begun.Wait()
 	for range 100 {
-		got, err := s.do(t.Context(), quiet, "EVAL", "return redis.call('INCR', KEYS[1])", 1, "k")
+		got, err := s.Do(t.Context(), quiet, "EVAL", "return redis.call('INCR', KEYS[1])", 1, "k")
 		if err != nil || got == int64(0) {
 			t.Fatal(got, err)
 		}
 	}
-	if got, err := s.do(t.Context(), quiet, "GET", "k"); err != nil || got != "100" {
+	if got, err := s.Do(t.Context(), quiet, "GET", "k"); err != nil || got != "100" {
 		t.Errorf("the quiet tenant has %v, %v", got, err)
 	}
 	stop()
 	storm.Wait()
-	s.until("free", func(ctx context.Context) error {
-		_, err := s.do(ctx, loud, "SET", "k", "v")
+	s.Until("free", func(ctx context.Context) error {
+		_, err := s.Do(ctx, loud, "SET", "k", "v")
 		return err
 	})
 }

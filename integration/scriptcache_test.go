@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 func wantErrorCode(t *testing.T, what string, err error, code string) {
@@ -19,16 +21,16 @@ func wantErrorCode(t *testing.T, what string, err error, code string) {
 // What SCRIPT LOAD and SCRIPT FLUSH do on a replica decides about its EVALSHA, although the primary runs the script.
 func TestScriptCacheOfAReplica(t *testing.T) {
 	t.Parallel()
-	primary := startServer(t)
-	primary.keepPrimary()
-	replica := primary.joinData("--memory", "256MiB")
-	replica.waitReady()
-	ctx, c := t.Context(), replica.redis(primary.createNamespace("acme"))
-	replica.until("a forwarded write", func(ctx context.Context) error { return c.Set(ctx, "k", 0, 0).Err() })
+	primary := cluster.StartServer(t)
+	primary.KeepPrimary()
+	replica := primary.JoinData("--memory", "256MiB")
+	replica.WaitReady()
+	ctx, c := t.Context(), replica.Redis(primary.CreateNamespace("acme"))
+	replica.Until("a forwarded write", func(ctx context.Context) error { return c.Set(ctx, "k", 0, 0).Err() })
 	const text = "return redis.call('INCR', KEYS[1])"
 	keys, sha := []string{"k"}, c.ScriptLoad(ctx, text).Val()
-	must(t, c.EvalSha(ctx, sha, keys).Err())
-	must(t, c.ScriptFlush(ctx).Err())
+	cluster.Must(t, c.EvalSha(ctx, sha, keys).Err())
+	cluster.Must(t, c.ScriptFlush(ctx).Err())
 	wantErrorCode(t, "EVALSHA after SCRIPT FLUSH", c.EvalSha(ctx, sha, keys).Err(), "NOSCRIPT")
 
 	reader := c.ScriptLoad(ctx, "return redis.call('GET', KEYS[1])").Val()
@@ -60,13 +62,13 @@ func TestScriptCacheOfAReplica(t *testing.T) {
 		pipe.EvalSha(ctx, large, nil)
 	}
 	_, err := pipe.Exec(ctx)
-	must(t, err) // a pipeline is forwarded in parts
+	cluster.Must(t, err) // a pipeline is forwarded in parts
 }
 
 func TestLoadedScriptsOutliveOneOffScripts(t *testing.T) {
 	t.Parallel()
-	p := startServer(t, "--memory", "256MiB")
-	ctx, c := t.Context(), p.redis(p.createNamespace("acme"))
+	p := cluster.StartServer(t, "--memory", "256MiB")
+	ctx, c := t.Context(), p.Redis(p.CreateNamespace("acme"))
 	sha := c.ScriptLoad(ctx, "return 'loaded'").Val()
 	_, err := c.Pipelined(ctx, func(pipe redis.Pipeliner) error {
 		for i := range 10_100 {
@@ -74,7 +76,7 @@ func TestLoadedScriptsOutliveOneOffScripts(t *testing.T) {
 		}
 		return nil
 	})
-	must(t, err)
+	cluster.Must(t, err)
 	for i := 0; err == nil && i < 100; i++ {
 		err = c.ScriptLoad(ctx, fmt.Sprint("return ", i, " --", strings.Repeat("x", 1<<20))).Err()
 	}
@@ -87,8 +89,8 @@ func TestLoadedScriptsOutliveOneOffScripts(t *testing.T) {
 // A reply that names one string or table many times is refused with an error, and the script's writes are dropped.
 func TestScriptReplyIsBounded(t *testing.T) {
 	t.Parallel()
-	p := startServer(t, "--memory", "256MiB")
-	ctx, c := t.Context(), p.redis(p.createNamespace("acme"))
+	p := cluster.StartServer(t, "--memory", "256MiB")
+	ctx, c := t.Context(), p.Redis(p.CreateNamespace("acme"))
 	for _, text := range []string{
 		"local s,t=('x'):rep(1e6),{} for i=1,1000 do t[i]=s end return t",
 		"local t={('x'):rep(1e3)} for i=1,20 do t={t,t} end return t",

@@ -15,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 // commandSender is a client of go-redis, or one of its connections.
@@ -37,16 +38,16 @@ func answersWith(t *testing.T, c commandSender, want string, args ...any) {
 // TestScriptsAsInRedis has what scripts may call, and what the server tells about them, on a primary and through a replica.
 func TestScriptsAsInRedis(t *testing.T) {
 	t.Parallel()
-	primary := startServer(t)
-	primary.keepPrimary()
-	replica := primary.joinData()
-	replica.waitReady()
-	token := primary.createNamespace("acme")
+	primary := cluster.StartServer(t)
+	primary.KeepPrimary()
+	replica := primary.JoinData()
+	replica.WaitReady()
+	token := primary.CreateNamespace("acme")
 	const call = "return redis.call(unpack(ARGV))"
 
 	t.Run("blocking commands", func(t *testing.T) {
-		for _, p := range []*process{primary, replica} {
-			c := p.redis(token)
+		for _, p := range []*cluster.Process{primary, replica} {
+			c := p.Redis(token)
 			answersWith(t, c, "redis: nil", "EVAL", call, 1, "l", "BLPOP", "l", 0)
 			answersWith(t, c, "redis: nil", "EVAL", call, 1, "z", "BZPOPMIN", "z", 0)
 			answersWith(t, c, "1", "RPUSH", "l", "a")
@@ -55,20 +56,20 @@ func TestScriptsAsInRedis(t *testing.T) {
 		}
 	})
 	t.Run("SORT", func(t *testing.T) {
-		c := primary.redis(token)
+		c := primary.Redis(token)
 		answersWith(t, c, "4", "SADD", "s", "pear", "fig", "apple", "kiwi")
 		answersWith(t, c, "[apple fig kiwi pear]", "EVAL", call, 1, "s", "SORT", "s", "BY", "nosort")
 	})
 	t.Run("COMMAND GETKEYS", func(t *testing.T) {
-		answersWith(t, primary.redis(token), "[]", "COMMAND", "GETKEYS", "EVAL", "return 1", 0)
+		answersWith(t, primary.Redis(token), "[]", "COMMAND", "GETKEYS", "EVAL", "return 1", 0)
 	})
 	t.Run("MONITOR and SLOWLOG", func(t *testing.T) {
-		admin := primary.redis(primary.adminToken())
+		admin := primary.Redis(primary.AdminToken())
 		answersWith(t, admin, "OK", "CONFIG", "SET", "slowlog-log-slower-than", 0)
-		checkScriptIsShown(t, "tcp", primary.respAddr, token)
+		checkScriptIsShown(t, "tcp", primary.RESPAddr, token)
 	})
 	t.Run("CLIENT PAUSE WRITE", func(t *testing.T) {
-		for _, p := range []*process{primary, replica} {
+		for _, p := range []*cluster.Process{primary, replica} {
 			checkPauseHoldsScript(t, primary, p, token)
 		}
 	})
@@ -84,7 +85,7 @@ func TestRedisShowsScriptsTheSame(t *testing.T) {
 // checkScriptIsShown runs a script on a server where every command is slow.
 func checkScriptIsShown(t *testing.T, network, addr, token string) {
 	t.Helper()
-	c := redis.NewClient(&redis.Options{Network: network, Addr: addr, Password: token, PoolSize: 1, DisableIdentity: true, ReadTimeout: readyWait})
+	c := redis.NewClient(&redis.Options{Network: network, Addr: addr, Password: token, PoolSize: 1, DisableIdentity: true, ReadTimeout: cluster.ReadyWait})
 	defer c.Close()
 	answersWith(t, c, "PONG", "PING")
 	monitor, err := net.Dial(network, addr)
@@ -97,7 +98,7 @@ func checkScriptIsShown(t *testing.T, network, addr, token string) {
 		commands = commands[1:]
 	}
 	_, err = monitor.Write(compare.Encode(commands...))
-	if err := errors.Join(err, monitor.SetDeadline(time.Now().Add(readyWait))); err != nil {
+	if err := errors.Join(err, monitor.SetDeadline(time.Now().Add(cluster.ReadyWait))); err != nil {
 		t.Fatal(err)
 	}
 	lines := bufio.NewScanner(monitor)
@@ -124,11 +125,11 @@ func checkScriptIsShown(t *testing.T, network, addr, token string) {
 }
 
 // checkPauseHoldsScript pauses the writes of the primary, and sends a transaction with a script to a node.
-func checkPauseHoldsScript(t *testing.T, primary, node *process, token string) {
+func checkPauseHoldsScript(t *testing.T, primary, node *cluster.Process, token string) {
 	t.Helper()
-	pauser, c := primary.redis(token), node.redis(token).Conn()
+	pauser, c := primary.Redis(token), node.Redis(token).Conn()
 	defer c.Close()
-	key := "written by way of " + node.kind
+	key := "written by way of " + node.Kind
 	answersWith(t, c, "OK", "MULTI")
 	answersWith(t, c, "QUEUED", "EVAL", "return redis.call('INCR',KEYS[1])", 1, key)
 	answersWith(t, pauser, "OK", "CLIENT", "PAUSE", 3_600_000, "WRITE")
@@ -137,7 +138,7 @@ func checkPauseHoldsScript(t *testing.T, primary, node *process, token string) {
 		defer close(done)
 		answersWith(t, c, "[1]", "EXEC")
 	}()
-	primary.until("EXEC waits, or has written", func(ctx context.Context) error {
+	primary.Until("EXEC waits, or has written", func(ctx context.Context) error {
 		if pauser.Exists(ctx, key).Val() == 0 && !strings.Contains(pauser.Info(ctx, "clients").Val(), "blocked_clients:1") {
 			return errors.New("nobody waits")
 		}
@@ -151,18 +152,18 @@ func checkPauseHoldsScript(t *testing.T, primary, node *process, token string) {
 // TestQuotasCantBeBypassed tries the ways around the limits that involve more than one node or the admin API.
 func TestQuotasCantBeBypassed(t *testing.T) {
 	t.Parallel()
-	primary := startServer(t)
-	primary.keepPrimary()
-	replica := primary.joinData()
-	replica.waitReady()
+	primary := cluster.StartServer(t)
+	primary.KeepPrimary()
+	replica := primary.JoinData()
+	replica.WaitReady()
 	limited := func(name, limit string) string {
-		token := primary.createNamespace(name)
-		primary.mustCLI("ns", "update", name, "--limit", limit)
+		token := primary.CreateNamespace(name)
+		primary.MustCLI("ns", "update", name, "--limit", limit)
 		return token
 	}
 
 	t.Run("unflush", func(t *testing.T) {
-		c := replica.redis(limited("hoarder", "keys=3")).Conn()
+		c := replica.Redis(limited("hoarder", "keys=3")).Conn()
 		defer c.Close()
 		began := time.Now()
 		answersWith(t, c, "OK", "MSET", "a", 1, "b", 2)
@@ -170,25 +171,25 @@ func TestQuotasCantBeBypassed(t *testing.T) {
 		answersWith(t, c, "OK", "SELECT", 1)
 		answersWith(t, c, "OK", "MSET", "c", 1, "d", 2)
 		answersWith(t, c, "LIMIT keys", "UNFLUSH")
-		if _, stderr, err := primary.cli("ns", "unflush", "hoarder"); err == nil || !strings.Contains(stderr, "LIMIT keys") {
+		if _, stderr, err := primary.CLI("ns", "unflush", "hoarder"); err == nil || !strings.Contains(stderr, "LIMIT keys") {
 			t.Errorf("ns unflush: %v, %s", err, stderr)
 		}
-		list, err := primary.admin().Flushes(t.Context(), "hoarder")
+		list, err := primary.Admin().Flushes(t.Context(), "hoarder")
 		if err != nil || len(list.Flushes) != 1 || list.Flushes[0].ID < uint64(began.Add(-time.Hour).UnixMilli()) {
 			t.Fatalf("the number of the flush isn't a time: %+v, %v", list, err)
 		}
 		answersWith(t, c, "1", "DEL", "d")
-		primary.mustCLI("ns", "unflush", "hoarder", "--flush", fmt.Sprint(list.Flushes[0].ID))
+		primary.MustCLI("ns", "unflush", "hoarder", "--flush", fmt.Sprint(list.Flushes[0].ID))
 	})
 	const script = "for i=1,10000 do redis.call('INCR',KEYS[1]) end return 1" // a minute of debt
-	for name, p := range map[string]*process{"primary": primary, "replica": replica} {
+	for name, p := range map[string]*cluster.Process{"primary": primary, "replica": replica} {
 		t.Run("script on the "+name, func(t *testing.T) {
-			c := p.redis(limited("alone-"+name, "commands_per_second=10"))
+			c := p.Redis(limited("alone-"+name, "commands_per_second=10"))
 			answersWith(t, c, "1", "EVAL", script, 1, "k")
 			answersWith(t, c, "LIMIT commands per second", "EVAL", script, 1, "k")
 		})
 		t.Run("transaction on the "+name, func(t *testing.T) {
-			c := p.redis(limited("multi-"+name, "commands_per_second=10")).Conn()
+			c := p.Redis(limited("multi-"+name, "commands_per_second=10")).Conn()
 			defer c.Close()
 			answersWith(t, c, "OK", "MULTI")
 			answersWith(t, c, "QUEUED", "EVAL", script, 1, "k")

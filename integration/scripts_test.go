@@ -23,6 +23,8 @@ import (
 
 	"github.com/rogpeppe/go-internal/testscript"
 
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/programtest"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
@@ -41,7 +43,7 @@ func TestScripts(t *testing.T) {
 	for _, file := range scriptFiles(t) {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txtar"), func(t *testing.T) {
 			t.Parallel()
-			s := startServer(t, "--node-id", "first")
+			s := cluster.StartServer(t, "--node-id", "first")
 			testscript.Run(t, testscript.Params{
 				Files: []string{file}, RequireUniqueNames: true,
 				Setup: func(e *testscript.Env) error { return setScript(t, s, e) },
@@ -63,15 +65,15 @@ func scriptFiles(t *testing.T) []string {
 }
 
 // setScript makes the environment that of an operator beside the server, and finds addresses for other nodes.
-func setScript(t *testing.T, s *process, e *testscript.Env) error {
+func setScript(t *testing.T, s *cluster.Process, e *testscript.Env) error {
 	e.Vars = slices.DeleteFunc(e.Vars, func(v string) bool { return strings.HasPrefix(v, "ATOLL_") })
-	e.Setenv("PATH", filepath.Dir(atoll(t))+string(os.PathListSeparator)+e.Getenv("PATH"))
-	e.Setenv("GORACE", noExitSleep)
-	e.Setenv("ATOLL_ADMIN_ADDR", s.httpAddr)
-	e.Setenv("ATOLL_DATA_DIR", s.dir)
-	e.Setenv("HTTP", s.httpAddr)
-	e.Setenv("RESP", s.respAddr)
-	e.Setenv("CLUSTER", s.cluster)
+	e.Setenv("PATH", filepath.Dir(programtest.Path(t))+string(os.PathListSeparator)+e.Getenv("PATH"))
+	e.Setenv("GORACE", cluster.NoExitSleep)
+	e.Setenv("ATOLL_ADMIN_ADDR", s.HTTPAddr)
+	e.Setenv("ATOLL_DATA_DIR", s.Dir)
+	e.Setenv("HTTP", s.HTTPAddr)
+	e.Setenv("RESP", s.RESPAddr)
+	e.Setenv("CLUSTER", s.ClusterAddr)
 	for i, addr := range porttest.Addrs(t, 6) {
 		e.Setenv(fmt.Sprintf("ADDR%d", i+1), addr)
 	}
@@ -100,7 +102,7 @@ func call(ts *testscript.TestScript, args []string) error {
 	}
 	token, err := os.ReadFile(filepath.Join(ts.Getenv("ATOLL_DATA_DIR"), "admin-token"))
 	ts.Check(err)
-	ctx, cancel := context.WithTimeout(context.Background(), readyWait)
+	ctx, cancel := context.WithTimeout(context.Background(), cluster.ReadyWait)
 	defer cancel()
 	headers := args[2:]
 	var body io.Reader
@@ -142,15 +144,15 @@ func untilCommand(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) == 0 {
 		ts.Fatalf("usage: until COMMAND...")
 	}
-	end, run := time.Now().Add(readyWait), ts.Exec
+	end, run := time.Now().Add(cluster.ReadyWait), ts.Exec
 	if args[0] == "api" {
 		run = func(_ string, args ...string) error { return call(ts, args) }
 	}
 	for err := run(args[0], args[1:]...); err != nil; err = run(args[0], args[1:]...) {
 		if time.Now().After(end) {
-			ts.Fatalf("%v did not succeed in %v: %v", args, readyWait, err)
+			ts.Fatalf("%v did not succeed in %v: %v", args, cluster.ReadyWait, err)
 		}
-		time.Sleep(10 * pollEvery)
+		time.Sleep(10 * cluster.PollEvery)
 	}
 }
 
@@ -179,7 +181,7 @@ func awaitCommand(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	want, err := regexp.Compile("(?m)" + args[0])
 	ts.Check(err)
-	ctx, cancel := context.WithTimeout(context.Background(), readyWait)
+	ctx, cancel := context.WithTimeout(context.Background(), cluster.ReadyWait)
 	defer cancel()
 	for {
 		out := &watched{want: want, matched: make(chan struct{})}
@@ -190,7 +192,7 @@ func awaitCommand(ts *testscript.TestScript, neg bool, args []string) {
 			return
 		case <-ctx.Done():
 			ts.Fatalf("%v: %v\n%s", args, err, out.b.String())
-		case <-time.After(10 * pollEvery):
+		case <-time.After(10 * cluster.PollEvery):
 		}
 	}
 }
@@ -285,8 +287,8 @@ type verb struct {
 // verbs walks the program's own help.
 func verbs(t *testing.T, path string) []verb {
 	t.Helper()
-	cmd := exec.CommandContext(t.Context(), atoll(t), append(strings.Fields(path)[1:], "--help")...)
-	cmd.Env = environ()
+	cmd := exec.CommandContext(t.Context(), programtest.Path(t), append(strings.Fields(path)[1:], "--help")...)
+	cmd.Env = cluster.Environ()
 	out, err := cmd.CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s --help: %v\n%s", path, err, out)
@@ -355,8 +357,8 @@ func TestEveryVerbIsInATranscript(t *testing.T) {
 
 // TestEveryOperationIsInATranscript holds the transcripts to the description of the API that a server gives.
 func TestEveryOperationIsInATranscript(t *testing.T) {
-	s := startServer(t)
-	resp, err := http.Get("http://" + s.httpAddr + "/openapi.json")
+	s := cluster.StartServer(t)
+	resp, err := http.Get("http://" + s.HTTPAddr + "/openapi.json")
 	if err != nil {
 		t.Fatal(err)
 	}

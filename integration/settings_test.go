@@ -13,6 +13,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -20,12 +21,12 @@ import (
 // to a primary and to a replica.
 func TestSettings(t *testing.T) {
 	t.Parallel()
-	s := startServer(t)
-	replica := s.joinData()
-	replica.waitReady()
+	s := cluster.StartServer(t)
+	replica := s.JoinData()
+	replica.WaitReady()
 	ctx := t.Context()
 	var created adminapi.CreatedNamespace
-	decode(t, s.mustCLI("ns", "create", "acme", "--label", "env=prod", "--limit", "keys=10:5", "--limit", "value_bytes=1KiB", "-o", "json"), &created)
+	decode(t, s.MustCLI("ns", "create", "acme", "--label", "env=prod", "--limit", "keys=10:5", "--limit", "value_bytes=1KiB", "-o", "json"), &created)
 	token := created.Token.Secret
 	clients := []*redis.Client{once(s, token), once(replica, token)}
 
@@ -45,8 +46,8 @@ func TestSettings(t *testing.T) {
 			t.Errorf("an overwrite at the limit: %v", err)
 		}
 	}
-	s.until("showing what is used", func(context.Context) error {
-		out := s.mustCLI("ns", "show", "acme")
+	s.Until("showing what is used", func(context.Context) error {
+		out := s.MustCLI("ns", "show", "acme")
 		for _, want := range []string{"10 of 10 (soft 5)", "over soft limits", "env"} {
 			if !strings.Contains(out, want) {
 				return fmt.Errorf("no %q in\n%s", want, out)
@@ -55,7 +56,7 @@ func TestSettings(t *testing.T) {
 		return nil
 	})
 
-	s.mustCLI("ns", "read-only", "acme", "on")
+	s.MustCLI("ns", "read-only", "acme", "on")
 	for _, c := range clients {
 		if err := c.Del(ctx, "k1").Err(); err == nil || !strings.HasPrefix(err.Error(), "NSREADONLY") {
 			t.Errorf("a write while it is read-only: %v", err)
@@ -64,10 +65,10 @@ func TestSettings(t *testing.T) {
 			t.Errorf("a read while it is read-only: %q, %v", got, err)
 		}
 	}
-	s.mustCLI("ns", "read-only", "acme", "off")
+	s.MustCLI("ns", "read-only", "acme", "off")
 
-	s.mustCLI("ns", "suspend", "acme")
-	for i, node := range []*process{s, replica} {
+	s.MustCLI("ns", "suspend", "acme")
+	for i, node := range []*cluster.Process{s, replica} {
 		if err := clients[i].Get(ctx, "k3").Err(); !ended(err) && !suspended(err) {
 			t.Errorf("a session of a suspended namespace: %v", err)
 		}
@@ -76,31 +77,31 @@ func TestSettings(t *testing.T) {
 			t.Errorf("a login while it is suspended: %v", err)
 		}
 	}
-	s.mustCLI("ns", "resume", "acme")
-	s.mustCLI("ns", "rename", "acme", "acme-2")
+	s.MustCLI("ns", "resume", "acme")
+	s.MustCLI("ns", "rename", "acme", "acme-2")
 	if got, err := once(replica, token).Get(ctx, "k3").Result(); err != nil || got != "3" {
 		t.Errorf("after it was resumed and renamed: %q, %v", got, err)
 	}
 
 	var rotated adminapi.CreatedTokenReply
-	decode(t, s.mustCLI("token", "rotate", "acme-2", created.Token.ID, "--overlap", "1h", "-o", "json"), &rotated)
+	decode(t, s.MustCLI("token", "rotate", "acme-2", created.Token.ID, "--overlap", "1h", "-o", "json"), &rotated)
 	for _, secret := range []string{token, rotated.Token.Secret} {
 		if err := once(s, secret).Ping(ctx).Err(); err != nil {
 			t.Errorf("in the overlap: %v", err)
 		}
 	}
-	s.mustCLI("token", "revoke", "acme-2", created.Token.ID)
+	s.MustCLI("token", "revoke", "acme-2", created.Token.ID)
 	if err := once(replica, token).Ping(ctx).Err(); err == nil || !strings.HasPrefix(err.Error(), "WRONGPASS") {
 		t.Errorf("the old token after its revocation: %v", err)
 	}
 
-	s.mustCLI("ns", "delete", "acme-2")
+	s.MustCLI("ns", "delete", "acme-2")
 	if err := once(s, rotated.Token.Secret).Ping(ctx).Err(); err == nil || !strings.HasPrefix(err.Error(), "WRONGPASS") {
 		t.Errorf("a token of a deleted namespace: %v", err)
 	}
 	var back adminapi.CreatedNamespace
-	decode(t, s.mustCLI("ns", "undelete", "acme-2", "-o", "json"), &back)
-	for _, p := range []*process{s, replica} {
+	decode(t, s.MustCLI("ns", "undelete", "acme-2", "-o", "json"), &back)
+	for _, p := range []*cluster.Process{s, replica} {
 		if got, err := once(p, back.Token.Secret).DBSize(ctx).Result(); err != nil || got != 10 {
 			t.Errorf("after the undeletion: %d keys, %v", got, err)
 		}
@@ -108,22 +109,22 @@ func TestSettings(t *testing.T) {
 	if back.Namespace.ID != created.Namespace.ID || back.Namespace.Limits["keys"].Hard != 10 {
 		t.Errorf("it came back as %+v", back.Namespace)
 	}
-	s.mustCLI("ns", "delete", "acme-2", "--now")
-	s.until("purging", func(context.Context) error {
-		if out := s.mustCLI("ns", "list", "--deleted"); strings.Contains(out, "acme-2") {
+	s.MustCLI("ns", "delete", "acme-2", "--now")
+	s.Until("purging", func(context.Context) error {
+		if out := s.MustCLI("ns", "list", "--deleted"); strings.Contains(out, "acme-2") {
 			return errors.New(out)
 		}
 		return nil
 	})
-	if out := s.mustCLI("audit", "verify"); !strings.Contains(out, "RECORDS") {
+	if out := s.MustCLI("audit", "verify"); !strings.Contains(out, "RECORDS") {
 		t.Errorf("audit verify printed %q", out)
 	}
 }
 
 // once is a client that tells of every error, and keeps its connection.
-func once(p *process, token string) *redis.Client {
-	p.t.Helper()
-	return p.redis(token, func(o *redis.Options) { o.MaxRetries, o.PoolSize = -1, 1 })
+func once(p *cluster.Process, token string) *redis.Client {
+	p.T.Helper()
+	return p.Redis(token, func(o *redis.Options) { o.MaxRetries, o.PoolSize = -1, 1 })
 }
 
 // ended reports whether an error is that of a connection that was closed.

@@ -11,6 +11,8 @@ import (
 	"testing"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 // increments is what a client knows of its counter.
@@ -23,8 +25,8 @@ type increments struct {
 func (i *increments) add(ctx context.Context, c *redis.Client, key string, n int64) {
 	incr := func() error { return c.Incr(ctx, key).Err() }
 	for ; i.done < n; i.done++ {
-		err := withReplicas(incr)
-		for ; err != nil && strings.HasPrefix(err.Error(), "MAYBE"); err = withReplicas(incr) {
+		err := cluster.WithReplicas(incr)
+		for ; err != nil && strings.HasPrefix(err.Error(), "MAYBE"); err = cluster.WithReplicas(incr) {
 			i.maybe++
 		}
 		if err != nil {
@@ -37,23 +39,23 @@ func (i *increments) add(ctx context.Context, c *redis.Client, key string, n int
 // TestSilentPrimary stops the primary's process without ending it, while clients of the replicas write. What is under way then answers MAYBE once another node
 // leads, and what comes while the primary is known to be silent waits for that node, and is executed there. Nothing is executed twice.
 func TestSilentPrimary(t *testing.T) {
-	g := startMembers(t, 3)
-	meta, nodes := g.meta, g.nodes
+	g := cluster.StartGroup(t, 3)
+	meta, nodes := g.Meta, g.Nodes
 	const token = "secret-of-the-replicated-namespace"
-	meta.until("taking replicated writes", func(context.Context) error {
-		_, _, err := meta.cli("ns", "create", "tenant", "--durability", "replicated", "--secret", token)
+	meta.Until("taking replicated writes", func(context.Context) error {
+		_, _, err := meta.CLI("ns", "create", "tenant", "--durability", "replicated", "--secret", token)
 		return err
 	})
-	at := g.settled()
+	at := g.AwaitInSync()
 	old, replicas := nodes[at], slices.Concat(nodes[:at], nodes[at+1:])
-	_, oldPort, err := net.SplitHostPort(old.respAddr)
-	must(t, err)
+	_, oldPort, err := net.SplitHostPort(old.RESPAddr)
+	cluster.Must(t, err)
 
 	early, late := make([]increments, len(replicas)), make([]increments, len(replicas))
 	var writing sync.WaitGroup
 	stop := make(chan struct{})
 	for i, n := range replicas {
-		c := n.redis(token)
+		c := n.Redis(token)
 		writing.Go(func() {
 			for more := true; more && early[i].err == nil; {
 				early[i].add(t.Context(), c, fmt.Sprint("early:", i), early[i].done+1)
@@ -65,13 +67,13 @@ func TestSilentPrimary(t *testing.T) {
 			}
 		})
 	}
-	waitFor(t, func() bool { return old.redis(token).Exists(t.Context(), "early:0", "early:1").Val() == 2 })
-	must(t, old.cmd.Process.Signal(syscall.SIGSTOP))
+	cluster.WaitFor(t, func() bool { return old.Redis(token).Exists(t.Context(), "early:0", "early:1").Val() == 2 })
+	cluster.Must(t, old.Cmd.Process.Signal(syscall.SIGSTOP))
 	var silent sync.WaitGroup
 	for i, n := range replicas {
 		silent.Go(func() {
-			c := n.redis(token)
-			waitFor(t, func() bool { // or there is another primary already
+			c := n.Redis(token)
+			cluster.WaitFor(t, func() bool { // or there is another primary already
 				info := c.Info(t.Context(), "replication").Val()
 				has := func(line string) bool { return strings.Contains(info, line+"\r\n") }
 				return !has("master_port:"+oldPort) || !has("master_last_io_seconds_ago:0") && !has("master_last_io_seconds_ago:1")
@@ -82,12 +84,12 @@ func TestSilentPrimary(t *testing.T) {
 	silent.Wait()
 	close(stop)
 	writing.Wait()
-	must(t, old.cmd.Process.Signal(syscall.SIGCONT))
+	cluster.Must(t, old.Cmd.Process.Signal(syscall.SIGCONT))
 
 	for what, all := range map[string][]increments{"early": early, "late": late} {
 		for i, known := range all {
-			n, err := replicas[i].redis(token).IncrBy(t.Context(), fmt.Sprint(what, ":", i), 0).Result() // at the primary
-			must(t, err)
+			n, err := replicas[i].Redis(token).IncrBy(t.Context(), fmt.Sprint(what, ":", i), 0).Result() // at the primary
+			cluster.Must(t, err)
 			if known.err != nil || known.maybe > 1 || what == "late" && known.maybe > 0 || n < known.done || n > known.done+known.maybe {
 				t.Errorf("%s:%d is %d after %d certain and %d uncertain increments: %v", what, i, n, known.done, known.maybe, known.err)
 			}

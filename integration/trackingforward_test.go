@@ -5,60 +5,59 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
 // pushedClient speaks RESP3, and collects what is pushed to it.
 type pushedClient struct {
-	*respClient
+	*cluster.RawClient
 	t      *testing.T
 	pushes []string
 }
 
-func dialPushed(t *testing.T, p *process, token string) *pushedClient {
+func dialPushed(t *testing.T, p *cluster.Process, token string) *pushedClient {
 	t.Helper()
-	raw, err := dialRESP(p.respAddr)
-	must(t, err)
-	t.Cleanup(raw.close)
-	c := &pushedClient{respClient: raw, t: t}
+	raw, err := cluster.DialRaw(p.RESPAddr)
+	cluster.Must(t, err)
+	t.Cleanup(raw.Close)
+	c := &pushedClient{RawClient: raw, t: t}
 	c.run("HELLO 3 AUTH default " + token)
 	return c
 }
 
-// read returns the next reply, flattened to words.
+// read returns the next reply, flattened to words. It collects the pushes that come before the reply.
 func (c *pushedClient) read() string {
 	c.t.Helper()
-	line, err := c.r.ReadString('\n')
-	must(c.t, err)
-	kind, text := line[0], strings.TrimSpace(line[1:])
-	n, _ := strconv.Atoi(text)
-	switch kind {
+	for {
+		v, err := compare.Read(c.Reader)
+		cluster.Must(c.t, err)
+		if v.Kind != '>' {
+			return c.words(v)
+		}
+		c.pushes = append(c.pushes, strings.TrimPrefix(c.words(v), "invalidate "))
+	}
+}
+
+func (c *pushedClient) words(v compare.Value) string {
+	c.t.Helper()
+	switch v.Kind {
 	case '_':
 		return "null"
 	case '-':
-		c.t.Errorf("error reply: %s", text)
-	case '$', '=':
-		b := make([]byte, n+2)
-		_, err := io.ReadFull(c.r, b)
-		must(c.t, err)
-		return string(b[:n])
+		c.t.Errorf("error reply: %s", v.Text)
 	case '*', '~', '%', '>':
-		if kind == '%' {
-			n *= 2
+		words := make([]string, len(v.List))
+		for i, e := range v.List {
+			words[i] = c.words(e)
 		}
-		words := make([]string, n)
-		for i := range words {
-			words[i] = c.read()
-		}
-		if text = strings.Join(words, " "); kind == '>' {
-			c.pushes = append(c.pushes, strings.TrimPrefix(text, "invalidate "))
-			return c.read()
-		}
+		return strings.Join(words, " ")
 	}
-	return text
+	return v.Text
 }
 
 // run executes commands one by one, and returns the last reply. Commands that are joined by " & " are sent in one write.
@@ -74,9 +73,9 @@ func (c *pushedClient) run(lines ...string) (reply string) {
 				fmt.Fprintf(&b, "$%d\r\n%s\r\n", len(a), a)
 			}
 		}
-		must(c.t, c.conn.SetDeadline(time.Now().Add(readyWait)))
-		_, err := io.WriteString(c.conn, b.String())
-		must(c.t, err)
+		cluster.Must(c.t, c.Conn.SetDeadline(time.Now().Add(cluster.ReadyWait)))
+		_, err := io.WriteString(c.Conn, b.String())
+		cluster.Must(c.t, err)
 		for range cmds {
 			reply = c.read()
 		}
@@ -85,12 +84,12 @@ func (c *pushedClient) run(lines ...string) (reply string) {
 }
 
 // heard returns what was pushed since the last call, sorted, once node p shows everything that the primary has written so far.
-func (c *pushedClient) heard(primary, p *process, token string) string {
+func (c *pushedClient) heard(primary, p *cluster.Process, token string) string {
 	c.t.Helper()
-	n, err := primary.do(c.t.Context(), token, "INCR", "fence")
-	must(c.t, err)
-	p.until("caught up", func(ctx context.Context) error {
-		got, err := p.do(ctx, token, "GET", "fence")
+	n, err := primary.Do(c.t.Context(), token, "INCR", "fence")
+	cluster.Must(c.t, err)
+	p.Until("caught up", func(ctx context.Context) error {
+		got, err := p.Do(ctx, token, "GET", "fence")
 		if err == nil && got != fmt.Sprint(n) {
 			err = fmt.Errorf("the fence is %v", got)
 		}
@@ -109,7 +108,7 @@ func TestTrackingOfForwardedCommands(t *testing.T) {
 	primary, replica, token := startPair(t)
 	const getA, getB = "EVAL return(redis.call('GET',KEYS[1])) 1 a", "EVAL return(redis.call('GET',KEYS[1])) 1 b"
 	const library = "#!lua name=l\nredis.register_function('get', function(keys) return redis.call('GET', keys[1]) end)"
-	must(t, primary.redis(token).FunctionLoad(t.Context(), library).Err())
+	cluster.Must(t, primary.Redis(token).FunctionLoad(t.Context(), library).Err())
 	writer := dialPushed(t, primary, token)
 	for i, tt := range []struct{ session, own, others string }{
 		{"ON; " + getA, "", "a"},
@@ -135,18 +134,18 @@ func TestTrackingOfForwardedCommands(t *testing.T) {
 		{"ON BCAST PREFIX a NOLOOP; SET a 1; " + getB, "", "a"},
 		{"ON BCAST PREFIX a; SET a 1", "a", "a"},
 	} {
-		for _, p := range []*process{primary, replica} {
+		for _, p := range []*cluster.Process{primary, replica} {
 			writer.run("MSET a 0 b 0", "XADD s * f v")
 			c := dialPushed(t, p, token)
 			c.heard(primary, p, token)
-			session := strings.ReplaceAll(tt.session, "#", fmt.Sprint(p.kind, i)) // a script that no node has seen
+			session := strings.ReplaceAll(tt.session, "#", fmt.Sprint(p.Kind, i)) // a script that no node has seen
 			c.run(strings.Split("CLIENT TRACKING "+session, "; ")...)
 			own := c.heard(primary, p, token)
 			writer.run("SET a 2", "SET b 2", "XADD s * f v")
 			if others := c.heard(primary, p, token); own != tt.own || others != tt.others {
-				t.Errorf("%s on the %s node: heard %q and then %q, want %q and %q", tt.session, p.kind, own, others, tt.own, tt.others)
+				t.Errorf("%s on the %s node: heard %q and then %q, want %q and %q", tt.session, p.Kind, own, others, tt.own, tt.others)
 			}
-			c.close()
+			c.Close()
 		}
 	}
 }
@@ -154,14 +153,14 @@ func TestTrackingOfForwardedCommands(t *testing.T) {
 // TestTrackingRedirectQuits: no invalidation is lost between the reply to QUIT and the end of the connection that it was to be sent to.
 func TestTrackingRedirectQuits(t *testing.T) {
 	t.Parallel()
-	p := startServer(t)
-	token := p.createNamespace("acme")
+	p := cluster.StartServer(t)
+	token := p.CreateNamespace("acme")
 	writer := dialPushed(t, p, token)
 	for _, subscribes := range []bool{true, false, true, false} {
 		target, c := dialPushed(t, p, token), dialPushed(t, p, token)
 		id := target.run("CLIENT ID")
 		if subscribes {
-			must(t, target.send("SUBSCRIBE", "__redis__:invalidate"))
+			cluster.Must(t, target.Send("SUBSCRIBE", "__redis__:invalidate"))
 		}
 		c.run("CLIENT TRACKING ON REDIRECT "+id, "GET k")
 		target.run("QUIT")

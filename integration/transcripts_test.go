@@ -7,29 +7,30 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // TestTranscripts runs the commands' transcripts, which hold a real Redis' replies, against a whole node over TCP, each file in a
 // namespace of its own.
 func TestTranscripts(t *testing.T) {
-	s := startServer(t)
+	s := cluster.StartServer(t)
 	transcripts(t, s, s)
 }
 
 // TestTranscriptsOnAReplica runs the same ones against a replica: any node takes any command, and answers alike.
 func TestTranscriptsOnAReplica(t *testing.T) {
-	s := startServer(t)
-	replica := s.joinData()
-	replica.waitReady()
-	s.idOf(replica)
+	s := cluster.StartServer(t)
+	replica := s.JoinData()
+	replica.WaitReady()
+	s.IDOf(replica)
 	transcripts(t, s, replica)
 }
 
-func transcripts(t *testing.T, s, node *process) {
-	admin := s.admin()
+func transcripts(t *testing.T, s, node *cluster.Process) {
+	admin := s.Admin()
 	// The transcripts have an empty slow log, and on a busy machine any command can be slow.
-	if _, err := node.do(t.Context(), s.adminToken(), "CONFIG", "SET", "slowlog-log-slower-than", "-1"); err != nil {
+	if _, err := node.Do(t.Context(), s.AdminToken(), "CONFIG", "SET", "slowlog-log-slower-than", "-1"); err != nil {
 		t.Fatal(err)
 	}
 	compare.Transcripts(t, "../datanode/command/testdata/transcript", func(t *testing.T) compare.Conn {
@@ -40,11 +41,11 @@ func transcripts(t *testing.T, s, node *process) {
 		name := filepath.Base(t.Name())
 		_, err := admin.CreateNamespace(t.Context(), adminapi.CreateNamespace{
 			Name: name, Token: &adminapi.CreateToken{Secret: secret + name},
-		}, adminapi.WaitApplied(readyWait))
+		}, adminapi.WaitApplied(cluster.ReadyWait))
 		if err != nil {
 			t.Fatal(err)
 		}
-		conn, err := net.Dial("tcp", node.respAddr)
+		conn, err := net.Dial("tcp", node.RESPAddr)
 		if err != nil {
 			t.Fatal(err)
 		}

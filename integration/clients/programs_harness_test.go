@@ -1,0 +1,95 @@
+package clients
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+)
+
+// programs is the folder of programs that use a server as their authors' libraries do. Each takes the server's address from
+// REDIS_URL, checks its own results, and prints "ok".
+const programs = "testdata/programs"
+
+// tenant makes a namespace for a program, and returns the program's environment. The program uses this node, which may be a
+// replica.
+func tenant(p *cluster.Process, namespace string) []string {
+	p.T.Helper()
+	return []string{
+		fmt.Sprintf("REDIS_URL=redis://%s:%s@%s/1", namespace, p.CreateNamespace(namespace), p.RESPAddr),
+		"PYTHONPATH=" + programs, "PYTHONDONTWRITEBYTECODE=1",
+	}
+}
+
+// runProgram requires that a program finds everything as it should be.
+func runProgram(t *testing.T, env []string, args ...string) {
+	t.Helper()
+	if out := client(t, "", env, args...); out != "ok\n" {
+		t.Errorf("%s: %s", strings.Join(args, " "), out)
+	}
+}
+
+// worker is a program that takes jobs.
+type worker struct {
+	t   *testing.T
+	cmd *exec.Cmd
+}
+
+// startWorker starts a worker, which ends with the test, or after clientWait should the test be killed. Its log is shown if
+// the test fails.
+func startWorker(t *testing.T, env []string, args ...string) *worker {
+	t.Helper()
+	return startWorkerFor(t, cluster.ClientWait, env, args...)
+}
+
+// startWorkerFor is startWorker with another bound of the worker's life.
+func startWorkerFor(t *testing.T, life time.Duration, env []string, args ...string) *worker {
+	t.Helper()
+	name := filepath.Join(t.TempDir(), "log")
+	log, err := os.Create(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	args = append([]string{"--foreground", fmt.Sprint("--kill-after=", cluster.StopWait.Seconds()), fmt.Sprint(life.Seconds())}, args...)
+	w := &worker{t: t, cmd: exec.CommandContext(t.Context(), "timeout", args...)}
+	w.cmd.Env = append(os.Environ(), env...)
+	w.cmd.Stdout, w.cmd.Stderr = log, log
+	w.cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	w.cmd.Cancel = func() error { return syscall.Kill(-w.cmd.Process.Pid, syscall.SIGKILL) } // its children too
+	if err := w.cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if w.cmd.ProcessState == nil {
+			_ = w.cmd.Wait() // killed, as the test's context has ended
+		}
+		if t.Failed() {
+			t.Logf("log of %s:\n%s", strings.Join(args, " "), cluster.Tail(cluster.ReadText(name)))
+		}
+	})
+	return w
+}
+
+// wait requires that the worker ends well by itself.
+func (w *worker) wait() {
+	w.t.Helper()
+	if err := w.cmd.Wait(); err != nil {
+		w.t.Errorf("the worker ended with %v", err)
+	}
+}
+
+// stop asks the worker to end, and requires that it ends well.
+func (w *worker) stop() {
+	w.t.Helper()
+	if err := w.cmd.Process.Signal(syscall.SIGTERM); err != nil {
+		w.t.Fatal(err)
+	}
+	w.wait()
+}

@@ -1,0 +1,299 @@
+package clients
+
+import (
+	"bufio"
+	"cmp"
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"iter"
+	"net"
+	"os"
+	"os/exec"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+	"github.com/redis/rueidis"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/rpc/porttest"
+)
+
+var sentinelFailovers = flag.Int("sentinel.failovers", 0, "failovers that Sentinel's clients and workers go through, every other one by a kill; 0: three planned ones")
+
+// sentinelNodes is the size of the group. Kills need three nodes, since an in-sync set of two keeps its dead member.
+func sentinelNodes() int {
+	if *sentinelFailovers > 0 {
+		return 3
+	}
+	return 2
+}
+
+// primaries yields the primary of each round, and has the next node lead in between. A node that is killed stays away for its round.
+func primaries(g *cluster.Group) iter.Seq2[int, *cluster.Process] {
+	return func(yield func(int, *cluster.Process) bool) {
+		at := 0
+		for round := range 1 + cmp.Or(*sentinelFailovers, 3) {
+			var killed *cluster.Process
+			if *sentinelFailovers > 0 && round%2 == 1 {
+				former := g.AwaitInSync()
+				killed, at = g.Nodes[former], g.KillPrimary(former)
+			} else if round > 0 {
+				at = (g.AwaitInSync() + 1) % len(g.Nodes)
+				g.Meta.Promote(g.IDs[at])
+			}
+			if !yield(round, g.Nodes[at]) {
+				return
+			}
+			if killed != nil {
+				killed.Start() // the next round waits until it is in sync
+			}
+		}
+	}
+}
+
+// follower is a client in its Sentinel mode, which has one connection string for its life. set writes a key through the primary, within readyWait.
+type follower struct {
+	name string
+	set  func(key string) error
+}
+
+// sentinels are the addresses at which a client asks for the primary, without a token.
+type sentinels struct {
+	resp, own []string // the ports for data, and those for Sentinel's commands alone
+	tenant    *redis.Options
+}
+
+// TestSentinelClients has clients in their Sentinel modes find the primary, and follow it while it moves, without a restart. Replicas refuse writes here, so
+// that a client which stays where it was gets nowhere.
+func TestSentinelClients(t *testing.T) {
+	t.Parallel()
+	g := cluster.StartGroup(t, 0)
+	at := sentinels{tenant: &redis.Options{Username: "shop", Password: g.Meta.CreateNamespace("shop")}}
+	for range sentinelNodes() {
+		own := porttest.Addr(t)
+		n := g.Join("--replica-writes", "refuse", "--sentinel-addr", own, "--sentinel-names", "mymaster,jobs")
+		at.resp, at.own = append(at.resp, n.RESPAddr), append(at.own, own)
+	}
+	g.Meta.MustCLI("cluster", "update", "--require-token", "on") // else who comes from this machine has one
+	clients := []follower{
+		goRedisFollower(t, "go-redis", at.resp, at.tenant), goRedisFollower(t, "go-redis at sentinel-addr", at.own, at.tenant),
+		rueidisFollower(t, "rueidis", at.own, at.tenant, ""), rueidisFollower(t, "rueidis with a token", at.resp, at.tenant, at.tenant.Password),
+	}
+	clients = append(clients, at.programFollowers(t, "", at.resp)...)
+	clients = append(clients, at.programFollowers(t, " at sentinel-addr", at.own)...)
+	for round, primary := range primaries(g) {
+		c := primary.Redis(at.tenant.Password)
+		for _, f := range clients {
+			key := fmt.Sprint(strings.ReplaceAll(f.name, " ", "-"), ":", round)
+			began := time.Now()
+			if err := f.set(key); err != nil {
+				t.Errorf("%s, round %d: %v", f.name, round, err)
+			}
+			primary.Until("the one that has "+key, func(ctx context.Context) error { // a write just before it leads comes with the log
+				n, err := c.Exists(ctx, key).Result()
+				if n != 1 {
+					err = errors.Join(err, errors.New("it has no such key"))
+				}
+				return err
+			})
+			t.Logf("round %d: %s wrote after %v", round, f.name, time.Since(began).Round(time.Millisecond))
+		}
+	}
+}
+
+// TestSentinelReplicas has clients read from a replica that SENTINEL names, and from the other one when that leads.
+func TestSentinelReplicas(t *testing.T) {
+	t.Parallel()
+	s := cluster.StartServer(t)
+	replica := s.JoinData()
+	replica.WaitReady()
+	ids := []string{s.IDOf(replica), s.IDOf(s)}
+	addrs, token := []string{s.RESPAddr, replica.RESPAddr}, s.CreateNamespace("shop")
+	goRedis := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "x", SentinelAddrs: addrs, Password: token, ReplicaOnly: true, ConnMaxLifetime: time.Millisecond})
+	defer goRedis.Close()
+	var rueidisClient rueidis.Client
+	s.Until("naming a replica that is up", func(context.Context) (err error) {
+		rueidisClient, err = rueidis.NewClient(rueidis.ClientOption{
+			InitAddress: addrs, Password: token, ReplicaOnly: true, DisableCache: true, Sentinel: rueidis.SentinelOption{MasterSet: "x"},
+		})
+		return err
+	})
+	defer rueidisClient.Close()
+	for _, want := range []string{replica.RESPAddr, s.RESPAddr} {
+		_, port, _ := net.SplitHostPort(want)
+		for name, info := range map[string]func(context.Context) (string, error){
+			"go-redis": func(ctx context.Context) (string, error) { return goRedis.Info(ctx, "server", "replication").Result() },
+			"rueidis": func(ctx context.Context) (string, error) {
+				return rueidisClient.Do(ctx, rueidisClient.B().Info().Section("server", "replication").Build()).ToString()
+			},
+		} {
+			if err := persist(t.Context(), func(ctx context.Context) error {
+				text, err := info(ctx)
+				if err == nil && (!strings.Contains(text, "role:slave") || !strings.Contains(text, "tcp_port:"+port)) {
+					err = fmt.Errorf("it reads from\n%s", text)
+				}
+				return err
+			}); err != nil {
+				t.Errorf("%s with the replica %s: %v", name, want, err)
+			}
+		}
+		s.Promote(ids[0])
+		ids[0], ids[1] = ids[1], ids[0]
+	}
+}
+
+// programFollowers starts the clients of other languages that are installed. where is added to their names.
+func (at *sentinels) programFollowers(t *testing.T, where string, addrs []string) (clients []follower) {
+	t.Helper()
+	for _, p := range []struct {
+		name, tool string
+		probe      []string
+		run        []string
+	}{
+		{"redis-py", "python3-redis", pythonHas("redis"), []string{python, programs + "/sentinel.py"}},
+		{"redis-rb", "ruby-redis", []string{"ruby", "-e", "require 'redis'"}, []string{"ruby", programs + "/sentinel.rb"}},
+		{"php-redis", "php-redis", phpRuns("new RedisSentinel('127.0.0.1', 1);"), []string{"php", programs + "/sentinel.php"}},
+		{"Predis", "php-predis", phpRuns("require 'Predis/Autoloader.php';"), []string{"php", programs + "/sentinel_predis.php"}},
+		{"Redis.pm", "libredis-perl", []string{"perl", "-MRedis", "-e", "1"}, []string{"perl", programs + "/sentinel.pl"}},
+	} {
+		if cluster.Has(t, p.tool, p.probe...) {
+			clients = append(clients, follower{p.name + where, startDialogue(t, at.environ(addrs), p.run...).ask})
+		}
+	}
+	return clients
+}
+
+// environ tells a program where to ask, and who it is.
+func (at *sentinels) environ(addrs []string) []string {
+	return []string{
+		"SENTINELS=" + strings.Join(addrs, ","), "REDIS_USER=" + at.tenant.Username, "REDIS_TOKEN=" + at.tenant.Password,
+		"PYTHONPATH=" + programs, "PYTHONDONTWRITEBYTECODE=1",
+	}
+}
+
+// persist calls f until it succeeds: clients tell the application of the moment in which nobody leads.
+func persist(ctx context.Context, f func(context.Context) error) error {
+	ctx, cancel := context.WithTimeout(ctx, cluster.ReadyWait)
+	defer cancel()
+	for {
+		err := f(ctx)
+		if err == nil {
+			return nil
+		}
+		select {
+		case <-ctx.Done():
+			return err
+		case <-time.After(cluster.PollEvery):
+		}
+	}
+}
+
+func goRedisFollower(t *testing.T, name string, addrs []string, as *redis.Options) follower {
+	c := redis.NewFailoverClient(&redis.FailoverOptions{MasterName: "any-name", SentinelAddrs: addrs, Username: as.Username, Password: as.Password})
+	t.Cleanup(func() { _ = c.Close() })
+	return follower{name, func(key string) error {
+		return persist(t.Context(), func(ctx context.Context) error { return c.Set(ctx, key, "v", 0).Err() })
+	}}
+}
+
+func rueidisFollower(t *testing.T, name string, addrs []string, as *redis.Options, sentinelPassword string) follower {
+	t.Helper()
+	c, err := rueidis.NewClient(rueidis.ClientOption{
+		InitAddress: addrs, Username: as.Username, Password: as.Password,
+		Sentinel: rueidis.SentinelOption{MasterSet: "any-name", Password: sentinelPassword},
+	})
+	if err != nil {
+		t.Fatalf("%s: %v", name, err)
+	}
+	t.Cleanup(c.Close)
+	return follower{name, func(key string) error {
+		return persist(t.Context(), func(ctx context.Context) error { return c.Do(ctx, c.B().Set().Key(key).Value("v").Build()).Error() })
+	}}
+}
+
+// dialogue is a program that writes each key that it reads from its input, and answers ok, or what went wrong.
+type dialogue struct {
+	in  io.Writer
+	out *bufio.Reader
+}
+
+func startDialogue(t *testing.T, env []string, args ...string) *dialogue {
+	t.Helper()
+	cmd := exec.CommandContext(t.Context(), args[0], args[1:]...)
+	cmd.Env = append(os.Environ(), env...)
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	in, err := cmd.StdinPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	out, err := cmd.StdoutPipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	var errs strings.Builder
+	cmd.Stderr = &errs
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = in.Close()
+		_ = cmd.Wait()
+		if t.Failed() {
+			t.Logf("%s:\n%s", strings.Join(args, " "), cluster.Tail(errs.String()))
+		}
+	})
+	return &dialogue{in, bufio.NewReader(out)}
+}
+
+func (d *dialogue) ask(key string) error {
+	if _, err := fmt.Fprintln(d.in, key); err != nil {
+		return err
+	}
+	answer, err := d.out.ReadString('\n')
+	if err == nil && answer != "ok\n" {
+		err = errors.New(strings.TrimSpace(answer))
+	}
+	return err
+}
+
+// TestFailoverCommand has an admin's FAILOVER move the primary there and back, from either node.
+func TestFailoverCommand(t *testing.T) {
+	t.Parallel()
+	s := cluster.StartServer(t)
+	replica := s.JoinData()
+	replica.WaitReady()
+	s.IDOf(replica)
+	leads := func(p *cluster.Process) bool {
+		text, err := p.Do(t.Context(), s.AdminToken(), "INFO", "replication")
+		return err == nil && strings.Contains(fmt.Sprint(text), "role:master")
+	}
+	host, port, err := net.SplitHostPort(s.RESPAddr)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, step := range []struct {
+		at   *cluster.Process
+		args []any
+		next *cluster.Process
+	}{
+		{s, []any{"FAILOVER"}, replica}, {s, []any{"FAILOVER", "TO", host, port}, s}, {s, []any{"FAILOVER", "TIMEOUT", 5000}, replica},
+	} {
+		persistErr := persist(t.Context(), func(ctx context.Context) error { // a node takes a moment to have everything again
+			_, err := step.at.Do(ctx, s.AdminToken(), step.args...)
+			return err
+		})
+		if persistErr != nil {
+			t.Fatalf("%v: %v", step.args, persistErr)
+		}
+		cluster.WaitFor(t, func() bool { return leads(step.next) }) // its view may come a moment after the other's
+	}
+	if _, err := replica.Do(t.Context(), s.AdminToken(), "FAILOVER", "ABORT"); err == nil || !strings.Contains(err.Error(), "under way") {
+		t.Errorf("FAILOVER ABORT: %v", err)
+	}
+}

@@ -1,0 +1,165 @@
+package clients
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// askAt sends commands, whose words are separated by spaces, on a connection of their own.
+func askAt(addr string, lines ...string) ([]compare.Value, error) {
+	c, err := cluster.DialRaw(addr)
+	if err != nil {
+		return nil, err
+	}
+	defer c.Close()
+	replies := make([]compare.Value, len(lines))
+	for i, line := range lines {
+		if err := c.Send(strings.Fields(line)...); err != nil {
+			return nil, err
+		}
+		if replies[i], err = compare.Read(c.Reader); err != nil {
+			return nil, err
+		}
+	}
+	return replies, nil
+}
+
+// openSession returns a connection on which a command has succeeded.
+func openSession(t *testing.T, addr, line string) *cluster.RawClient {
+	t.Helper()
+	c, err := cluster.DialRaw(addr)
+	cluster.Must(t, err)
+	t.Cleanup(c.Close)
+	if got, err := c.Do(strings.Fields(line)...); err != nil || strings.HasPrefix(got[0], "-") {
+		t.Fatalf("%s: %q, %v", line, got, err)
+	}
+	return c
+}
+
+func awaitClosed(t *testing.T, who string, c *cluster.RawClient) {
+	t.Helper()
+	cluster.Must(t, c.Conn.SetDeadline(time.Now().Add(cluster.ReadyWait)))
+	if _, err := io.Copy(io.Discard, c.Reader); errors.Is(err, os.ErrDeadlineExceeded) {
+		t.Fatalf("the connection of %s stays open", who)
+	}
+}
+
+// awaitInstances waits until a subcommand of SENTINEL lists just these addresses as up.
+func awaitInstances(p *cluster.Process, addr, subcommand string, want ...string) {
+	p.T.Helper()
+	line := "SENTINEL " + subcommand
+	if subcommand != "MASTERS" {
+		line += " mymaster"
+	}
+	p.Until(fmt.Sprintf("answering %s at %s with %v", line, addr, want), func(context.Context) error {
+		got, err := askAt(addr, line)
+		if err != nil {
+			return err
+		}
+		var up []string
+		for _, i := range got[0].List {
+			if fields := i.List; !strings.Contains(fields[9].Text, "s_down") { // ip, port and flags are the second, third and fifth
+				up = append(up, net.JoinHostPort(fields[3].Text, fields[5].Text))
+			}
+		}
+		if got[0].Kind == '-' || !slices.Equal(slices.Sorted(slices.Values(up)), slices.Sorted(slices.Values(want))) {
+			return fmt.Errorf("it lists %v %s", up, got[0].Text)
+		}
+		return nil
+	})
+}
+
+// TestDemotionClosesClients: a former primary that refuses writes closes its clients' connections, and one that forwards them doesn't.
+func TestDemotionClosesClients(t *testing.T) {
+	t.Parallel()
+	g := cluster.StartGroup(t, 0)
+	forwards, refuses := g.Join(), g.Join("--replica-writes", "refuse")
+	g.Meta.KeepPrimary()
+	token := g.Meta.CreateNamespace("shop")
+	stays := openSession(t, forwards.RESPAddr, "AUTH "+token)
+	g.Meta.Promote(g.IDs[1])
+	awaitInstances(refuses, refuses.RESPAddr, "REPLICAS", forwards.RESPAddr)
+	cluster.WaitFor(t, func() bool { // it has noticed that it leads
+		_, err := refuses.Do(t.Context(), token, "SET", "k", "v")
+		return err == nil
+	})
+	idle, subscriber := openSession(t, refuses.RESPAddr, "AUTH "+token), openSession(t, refuses.RESPAddr, "SUBSCRIBE news")
+	g.Meta.Promote(g.IDs[0])
+	awaitClosed(t, "an idle client", idle)
+	awaitClosed(t, "a subscriber", subscriber)
+	if got, err := stays.Do("PING"); err != nil {
+		t.Errorf("a client of the node that forwards: %q, %v", got, err)
+	}
+}
+
+// TestSentinelOffersServingReplicas asks a replica about the others: one that takes a full sync, and one that dies while it is in the in-sync set.
+func TestSentinelOffersServingReplicas(t *testing.T) {
+	t.Parallel()
+	g := cluster.StartGroup(t, 0)
+	primary, asked, dies := g.Join("--sync-rate", "64KiB"), g.Join(), g.Join()
+	g.Meta.KeepPrimary()
+	g.Meta.UpdateGroup(adminapi.UpdateGroup{MinInSync: 3})
+	g.Await("seeing all members in sync", func(s adminapi.GroupStatus) bool { return len(s.InSync) == 3 })
+	awaitInstances(asked, asked.RESPAddr, "REPLICAS", asked.RESPAddr, dies.RESPAddr)
+	listener := openSession(t, asked.RESPAddr, "SUBSCRIBE +sdown")
+
+	dies.Kill()
+	awaitInstances(asked, asked.RESPAddr, "REPLICAS", asked.RESPAddr)
+	for told := ""; !strings.Contains(told, dies.RESPAddr); {
+		got, err := listener.Reply()
+		cluster.Must(t, err)
+		told = fmt.Sprint(got)
+	}
+
+	value := make([]byte, 16<<20) // minutes at the primary's rate
+	_, _ = rand.Read(value)
+	cluster.Must(t, primary.Redis("").Set(t.Context(), "large", value, 0).Err())
+	loads := g.Meta.JoinData()
+	asked.Until("knowing the new node", func(context.Context) error {
+		got, err := askAt(asked.RESPAddr, "SENTINEL REPLICAS x")
+		if err == nil && len(got[0].List) != 3 {
+			err = fmt.Errorf("it lists %v", got)
+		}
+		return err
+	})
+	for _, p := range []*cluster.Process{primary, asked} {
+		awaitInstances(p, p.RESPAddr, "REPLICAS", asked.RESPAddr)
+	}
+	if _, err := loads.Do(t.Context(), "", "PING"); err == nil {
+		t.Error("the new node has its data already")
+	}
+}
+
+// TestPrimaryKeepsClientsWithoutMetadata: while the metadata service is down, the replicas confirm the primary's lease.
+func TestPrimaryKeepsClientsWithoutMetadata(t *testing.T) {
+	t.Parallel()
+	g := cluster.StartGroup(t, 2)
+	g.Meta.BearPauses()
+	primary := g.Nodes[g.AwaitInSync()]
+	client := openSession(t, primary.RESPAddr, "SET k v")
+	cluster.Must(t, g.Meta.Cmd.Process.Signal(syscall.SIGSTOP))
+	for _, n := range g.Nodes {
+		cluster.WaitFor(t, func() bool { // after 10 s
+			got, err := askAt(n.RESPAddr, "SENTINEL CKQUORUM x")
+			return err == nil && strings.HasPrefix(got[0].Text, "NOQUORUM")
+		})
+		awaitInstances(n, n.RESPAddr, "MASTERS", primary.RESPAddr)
+	}
+	if got, err := client.Do("SET", "k", "w"); err != nil || got[0] != "OK" {
+		t.Errorf("a client of the primary: %q, %v", got, err)
+	}
+}

@@ -1,0 +1,55 @@
+package deploy
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/porttest"
+)
+
+// TestImage runs the image with nothing but a published port, as the one line of deploy/README.md does: who comes from outside needs a
+// token, which one command inside makes, and who shares the container's loopback needs none.
+func TestImage(t *testing.T) {
+	if !*testCompose {
+		t.Skip("containers are started with -compose")
+	}
+	name := cluster.BuildImage(t)
+	must := func(args ...string) string {
+		t.Helper()
+		return cluster.MustDocker(t, args...)
+	}
+	addr := porttest.Addr(t)
+	must("run", "-d", "--name", name, "-p", addr+":6379", name+":test")
+	cluster.WaitFor(t, func() bool {
+		_, err := cluster.Docker(t, "exec", name, "/atoll", "health", "--writes")
+		return err == nil
+	})
+
+	client := func(token string) *redis.Client {
+		c := redis.NewClient(&redis.Options{Addr: addr, Password: token, MaxRetries: -1, Protocol: 3, DisableIdentity: true})
+		t.Cleanup(func() { _ = c.Close() })
+		return c
+	}
+	if err := client("").Set(t.Context(), "k", "v", 0).Err(); err == nil || !strings.HasPrefix(err.Error(), "NOAUTH") {
+		t.Errorf("without a token, from outside: %v", err)
+	}
+	var created adminapi.CreatedNamespace
+	if err := json.Unmarshal([]byte(must("exec", name, "/atoll", "ns", "create", "acme", "-o", "json")), &created); err != nil {
+		t.Fatal(err)
+	}
+	if err := client(created.Token.Secret).Set(t.Context(), "k", "v", 0).Err(); err != nil {
+		t.Errorf("with a token, from outside: %v", err)
+	}
+	// Without the data directory, atoll cli has no token either.
+	if out := must("run", "--rm", "--network", "container:"+name, name+":test", "cli", "SET", "k", "v"); !strings.Contains(out, "OK") {
+		t.Errorf("without a token, on the container's loopback: %s", out)
+	}
+	if log := must("logs", name); !strings.Contains(log, "/atoll ns create NAME") {
+		t.Errorf("the log doesn't say how to get a token:\n%s", log)
+	}
+}

@@ -1,0 +1,54 @@
+# Run by TestAlerts with promtool: when alerts are raised, and when not.
+rule_files: [../../../../deploy/prometheus/alerts.yml]
+evaluation_interval: 1m
+tests:
+  - name: the primary is a node that nobody scrapes
+    interval: 1m
+    input_series:
+      - {series: 'atoll_replication_primary{instance="data-1:9379"}', values: '0x10'}
+      - {series: 'atoll_control_primary_serving{instance="meta-1:9379"}', values: '1x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname="AtollNoPrimary"}', eval_time: 5m}
+  - name: the primary is down
+    interval: 1m
+    input_series:
+      - {series: 'atoll_replication_primary{instance="data-1:9379"}', values: '0x10'}
+      - {series: 'atoll_control_primary_serving{instance="meta-1:9379"}', values: '0x10'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="AtollNoPrimary"}'
+        eval_time: 5m
+        exp_samples: [{labels: 'ALERTS{alertname="AtollNoPrimary",alertstate="firing",severity="critical"}', value: 1}]
+  - name: the primary is down, and no metadata node tells of it
+    interval: 1m
+    input_series:
+      - {series: 'atoll_replication_primary{instance="data-1:9379"}', values: '0x10'}
+    promql_expr_test:
+      - expr: 'ALERTS{alertname="AtollNoPrimary"}'
+        eval_time: 5m
+        exp_samples: [{labels: 'ALERTS{alertname="AtollNoPrimary",alertstate="firing",severity="critical"}', value: 1}]
+  - name: a certificate of 10 hours that isn't renewed, with 3 hours left, and with 30 minutes
+    interval: 2m
+    input_series:
+      - {series: 'atoll_tls_not_before_seconds{certificate="cluster",instance="data-1:9379"}', values: '0x300'}
+      - {series: 'atoll_tls_not_after_seconds{certificate="cluster",instance="data-1:9379"}', values: '36000x300'}
+      - {series: 'atoll_tls_not_before_seconds{certificate="authority",instance="data-1:9379"}', values: '0x300'}
+      - {series: 'atoll_tls_not_after_seconds{certificate="authority",instance="data-1:9379"}', values: '315360000x300'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertname=~"AtollCertificateEnds|AtollAuthorityEnds"}', eval_time: 7h}
+      - expr: 'ALERTS{alertname=~"AtollCertificateEnds|AtollAuthorityEnds"}'
+        eval_time: 570m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="AtollCertificateEnds",alertstate="firing",certificate="cluster",instance="data-1:9379",severity="critical"}', value: 1}
+  - name: problems raise an alert only where no other alert covers them
+    interval: 1m
+    input_series:
+      - {series: 'atoll_problems{code="replicated_writes_refused",severity="critical",instance="meta-1:9379"}', values: '1x30'}
+      - {series: 'atoll_problems{code="min_insync_low",severity="warning",instance="meta-1:9379"}', values: '1x30'}
+      - {series: 'atoll_problems{code="disk_low",severity="warning",instance="meta-1:9379"}', values: '0x30'}
+      - {series: 'atoll_problems{code="node_down",severity="warning",instance="meta-1:9379"}', values: '1x30'}
+    promql_expr_test:
+      - expr: 'ALERTS'
+        eval_time: 20m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="AtollReplicatedWritesRefused",alertstate="firing",severity="critical"}', value: 1}
+          - {labels: 'ALERTS{alertname="AtollProblem",alertstate="firing",code="min_insync_low",severity="warning"}', value: 1}

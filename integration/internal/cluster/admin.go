@@ -1,0 +1,177 @@
+package cluster
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	_ "github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// AdminToken returns the cluster's admin token.
+func (p *Process) AdminToken() string {
+	p.T.Helper()
+	data, err := os.ReadFile(filepath.Join(p.TokenDir, "admin-token"))
+	if err != nil {
+		p.T.Fatal(err)
+	}
+	return strings.TrimSpace(string(data))
+}
+
+// Admin returns a client of the admin API.
+func (p *Process) Admin() *adminapi.Client {
+	p.T.Helper()
+	c, err := adminapi.NewClient(p.HTTPAddr, p.AdminToken())
+	if err != nil {
+		p.T.Fatal(err)
+	}
+	p.T.Cleanup(c.Close)
+	return c
+}
+
+// CreateNamespace creates a namespace and returns its token. All live nodes know the token when it returns.
+func (p *Process) CreateNamespace(name string) string {
+	p.T.Helper()
+	out, err := p.Admin().CreateNamespace(context.Background(),
+		adminapi.CreateNamespace{Name: name, Token: &adminapi.CreateToken{}}, adminapi.WaitApplied(10*time.Second))
+	if err != nil {
+		p.T.Fatal(err)
+	}
+	if len(out.LaggingNodes) > len(out.UnreachableNodes) {
+		p.T.Fatalf("nodes %v have not applied the namespace in time", out.LaggingNodes)
+	}
+	return out.Token.Secret
+}
+
+// CreateToken creates a token with the given secret and returns the token's id.
+func (p *Process) CreateToken(namespace, secret string) string {
+	p.T.Helper()
+	fields := strings.Fields(p.MustCLI("token", "create", namespace, "--secret", secret))
+	return fields[len(fields)-3]
+}
+
+// CLI runs an atoll command against this node's admin API.
+func (p *Process) CLI(args ...string) (stdout, stderr string, err error) {
+	p.T.Helper()
+	cmd := exec.Command(programtest.Path(p.T), args...)
+	cmd.Env = Environ("ATOLL_ADMIN_ADDR="+p.HTTPAddr, "ATOLL_DATA_DIR="+p.TokenDir)
+	var out, errs bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &errs
+	err = cmd.Run()
+	return out.String(), errs.String(), err
+}
+
+// MustCLI is like CLI, but requires success and an empty stderr. It returns stdout.
+func (p *Process) MustCLI(args ...string) string {
+	p.T.Helper()
+	stdout, stderr, err := p.CLI(args...)
+	if err != nil || stderr != "" {
+		p.T.Fatalf("atoll %s: %v\n%s", strings.Join(args, " "), err, stderr)
+	}
+	return stdout
+}
+
+// GroupOf returns the cluster's only group, and all nodes by id.
+func (p *Process) GroupOf(ctx context.Context) (adminapi.Group, map[string]adminapi.Node, error) {
+	c := p.Admin()
+	list, err := c.Groups(ctx)
+	if err != nil {
+		return adminapi.Group{}, nil, err
+	}
+	nodes, err := c.Nodes(ctx)
+	if err != nil {
+		return adminapi.Group{}, nil, err
+	}
+	byID := make(map[string]adminapi.Node)
+	for _, n := range nodes.Nodes {
+		byID[n.ID] = n
+	}
+	if len(list.Groups) != 1 {
+		return adminapi.Group{}, nil, fmt.Errorf("%d groups", len(list.Groups))
+	}
+	return list.Groups[0], byID, nil
+}
+
+// IDOf waits until the data node d reports that it is serving, and returns its id.
+func (p *Process) IDOf(d *Process) string {
+	p.T.Helper()
+	id := ""
+	d.Until("registered", func(ctx context.Context) error {
+		_, nodes, err := p.GroupOf(ctx)
+		for _, n := range nodes {
+			if n.ClusterAddr == d.ClusterAddr && n.Report != nil && n.Report.State == "serving" {
+				id = n.ID
+				return nil
+			}
+		}
+		return errors.Join(err, errors.New("not serving yet"))
+	})
+	return id
+}
+
+// VerifyReport is what `atoll debug verify --output json` prints.
+type VerifyReport struct {
+	Findings []struct {
+		File       string   `json:"file"`
+		Offset     *int64   `json:"offset"`
+		What       string   `json:"what"`
+		Namespaces []string `json:"namespaces"`
+	} `json:"findings"`
+	Data struct {
+		Rows       uint64 `json:"rows"`
+		Entries    uint64 `json:"entries"`
+		Namespaces int    `json:"namespaces"`
+	} `json:"data"`
+	Metadata struct {
+		Entries uint64 `json:"entries"`
+	} `json:"metadata"`
+}
+
+// Verify runs `atoll debug verify` on the data directory. The process must not be running.
+func (p *Process) Verify() VerifyReport {
+	p.T.Helper()
+	stdout, stderr, err := p.CLI("debug", "verify", "--data-dir", p.Dir, "--output", "json")
+	var v VerifyReport
+	if e := json.Unmarshal([]byte(stdout), &v); e != nil {
+		p.T.Fatalf("debug verify: %v, %v\n%s%s", err, e, stdout, stderr)
+	}
+	if (err != nil) != (len(v.Findings) > 0) {
+		p.T.Fatalf("debug verify ends with %v and prints\n%s%s", err, stdout, stderr)
+	}
+	return v
+}
+
+// Save runs BGSAVE on a node, waits for it, and returns the save's directory.
+func Save(t *testing.T, p *Process) string {
+	t.Helper()
+	_, err := p.Do(t.Context(), p.AdminToken(), "BGSAVE")
+	Must(t, err)
+	p.Until("saved", func(ctx context.Context) error {
+		text, err := p.Do(ctx, p.AdminToken(), "INFO", "persistence")
+		if info := fmt.Sprint(text); err == nil && (!strings.Contains(info, "rdb_bgsave_in_progress:0") || !strings.Contains(info, "rdb_last_bgsave_status:ok")) {
+			err = errors.New(info)
+		}
+		return err
+	})
+	at, err := p.Do(t.Context(), p.AdminToken(), "LASTSAVE")
+	Must(t, err)
+	if made, ok := at.(int64); !ok || time.Since(time.Unix(made, 0)) > time.Minute {
+		t.Errorf("the last save was at %v", at)
+	}
+	dirs, err := filepath.Glob(filepath.Join(p.Dir, "data", "saves", "*"))
+	Must(t, err)
+	if len(dirs) == 0 {
+		t.Fatal("there is no save")
+	}
+	return dirs[len(dirs)-1]
+}

@@ -1,0 +1,34 @@
+package cluster
+
+import (
+	"testing"
+	"time"
+
+	_ "github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// Must fails the test at once if err is not nil.
+func Must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// WaitFor polls a condition that has to come true.
+func WaitFor(t *testing.T, f func() bool) {
+	t.Helper()
+	for end := time.Now().Add(ReadyWait); !f(); time.Sleep(PollEvery) {
+		if time.Now().After(end) {
+			t.Fatal("it did not come true in time")
+		}
+	}
+}
+
+// MomentBetween returns a time in whole milliseconds that is after everything before the call, and before everything
+// after it.
+func MomentBetween() time.Time {
+	at := time.Now().Truncate(time.Millisecond).Add(time.Millisecond)
+	time.Sleep(time.Until(at.Add(time.Millisecond)))
+	return at
+}

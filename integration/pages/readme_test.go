@@ -1,0 +1,400 @@
+package pages
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/rpc/porttest"
+)
+
+// step is one thing that a reader of a page does: a command of a console block with the output that stands below it, or what a
+// comment of the page says instead.
+type step struct {
+	line    int
+	command string
+	output  string
+	mark    string // what <!-- run: MARK --> has, which a reader of the page doesn't see
+}
+
+var markLine = regexp.MustCompile(`^<!-- run: (.*) -->$`)
+
+// pageSteps returns what a page's console blocks and marks ask for, in their order. Other blocks are there to be read, except
+// that the one behind the mark "file NAME" is that file's text.
+func pageSteps(text string) []step {
+	var steps []step
+	last := func() *step { return &steps[len(steps)-1] }
+	block, number := "", 0 // the language of the block that the line is in
+	file := false          // the block is a file's text
+	indent := ""           // of a block that belongs to a list's item
+	for line := range strings.Lines(text) {
+		number++
+		trimmed := strings.TrimSpace(line)
+		if language, fence := strings.CutPrefix(trimmed, "```"); fence {
+			begins := block == ""
+			file = begins && len(steps) > 0 && strings.HasPrefix(last().mark, "file ") && last().output == ""
+			block = ""
+			if begins {
+				block = cmp.Or(language, "text")
+				indent, _, _ = strings.Cut(line, "`")
+			}
+			continue
+		}
+		line = strings.TrimPrefix(line, indent)
+		command, begins := strings.CutPrefix(line, "$ ")
+		switch m := markLine.FindStringSubmatch(trimmed); {
+		case block == "":
+			if m != nil {
+				steps = append(steps, step{line: number, mark: m[1]})
+			}
+		case file:
+			last().output += line
+		case block != "console":
+		case begins:
+			steps = append(steps, step{line: number, command: strings.TrimSpace(command)})
+		case len(steps) == 0 || last().mark != "":
+		case strings.HasSuffix(last().command, `\`):
+			last().command = strings.TrimSuffix(last().command, `\`) + strings.TrimSpace(strings.TrimPrefix(line, "> "))
+		default:
+			last().output += line
+		}
+	}
+	return steps
+}
+
+// masked replaces what differs from run to run.
+func masked(s string) string {
+	for _, m := range []struct{ pattern, with string }{
+		{`atoll_[0-9A-Za-z]{40}`, "SECRET"},
+		{`tok_[0-9a-z]{26}`, "TOKEN"},
+		{`node-[0-9a-z]{10}`, "NODE"},
+		{`atollj_[0-9A-Za-z_-]+`, "INVITATION"},
+		{`\b(?:[0-9a-f]{16}){1,4}\b`, "ID"},
+		{`\d{8}T\d{6}\.\d{3}Z-\d+`, "SAVE"},
+		{`\d{4}-\d\d-\d\d[T ]\d\d:\d\d:\d\d(\.\d+)?Z?`, "TIME"},
+		{`\b\d{8}T\d{6}Z`, "TIME"},
+		{`127\.0\.0\.1:\d+`, "ADDR"},
+		{`\b(leader|follower)\b`, "VOTER"}, // a slow machine may have another metadata node lead
+		{`\b\d+(\.\d+)?`, "N"},
+		{`[ \t]+`, " "},
+		{` *\n`, "\n"},
+	} {
+		s = regexp.MustCompile(m.pattern).ReplaceAllString(s, m.with)
+	}
+	return strings.TrimSpace(s)
+}
+
+// sameOutput compares what was printed with what a page shows, where a line "..." stands for any number of lines.
+func sameOutput(got, shown string) bool {
+	pattern := regexp.QuoteMeta("\n" + masked(shown) + "\n")
+	pattern = strings.ReplaceAll(pattern, "\n"+regexp.QuoteMeta("...")+"\n", `\n(?:.*\n)*?`)
+	return regexp.MustCompile("^" + pattern + "$").MatchString("\n" + masked(got) + "\n")
+}
+
+// made finds what the program makes anew in each run, and a later command may name.
+var made = regexp.MustCompile(`atoll_[0-9A-Za-z]{40}|atollj_[0-9A-Za-z_-]+|tok_[0-9a-z]{26}|node-[0-9a-z]{10}|\d{8}T\d{6}\.\d{3}Z-\d+|\b(?:[0-9a-f]{16}){1,4}\b`)
+
+// TestPages does what the README and each page under docs/ say, in a fresh directory, and compares what is printed. Only the
+// ports are others, and the program is built already.
+func TestPages(t *testing.T) {
+	for _, tool := range []string{"redis-cli", "curl", "bash"} {
+		cluster.NeedProgram(t, tool)
+	}
+	pages, err := filepath.Glob("../../docs/*.md")
+	if err != nil || len(pages) == 0 {
+		t.Fatalf("pages %q, %v", pages, err)
+	}
+	binary := programtest.Path(t)
+	for _, page := range append(pages, "../../README.md") {
+		text, err := os.ReadFile(page)
+		if err != nil {
+			t.Fatal(err)
+		}
+		steps := pageSteps(string(text))
+		if len(steps) == 0 {
+			continue
+		}
+		t.Run(strings.TrimSuffix(filepath.Base(page), ".md"), func(t *testing.T) {
+			t.Parallel()
+			r := &reader{t: t, binary: binary, page: filepath.Base(page), root: t.TempDir(), ports: map[string]string{}}
+			r.anew()
+			for _, s := range steps {
+				r.do(s)
+			}
+			r.stopAll()
+		})
+	}
+}
+
+// TestReadme looks for what a new user needs first.
+func TestReadme(t *testing.T) {
+	text, err := os.ReadFile("../../README.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"atoll server", "atoll ns create acme", "go test ./..."} {
+		if !strings.Contains(string(text), want+"\n") {
+			t.Errorf("the README lacks the command %q", want)
+		}
+	}
+}
+
+// TestPagesCanFail gives the reader pages that are wrong.
+func TestPagesCanFail(t *testing.T) {
+	page := "# A page\n\n<!-- run: file a.yaml -->\n  ```yaml\n  x: 1\n  ```\n```console\n$ one \\\n>   --two\nprinted 12\n...\n$ three\n```\n\n```sh\n$ not run\n```\n<!-- run: stop x -->\n"
+	want := []step{
+		{line: 3, mark: "file a.yaml", output: "x: 1\n"}, {line: 8, command: "one --two", output: "printed 12\n...\n"}, {line: 12, command: "three"},
+		{line: 18, mark: "stop x"},
+	}
+	if got := pageSteps(page); !slices.Equal(got, want) {
+		t.Errorf("steps %+v, want %+v", got, want)
+	}
+	for _, tt := range []struct {
+		got, shown string
+		want       bool
+	}{
+		{"a 1\nb\n", "a 22\nb\n", true},
+		{"a 1\nb\n", "a 1\n", false},
+		{"a 1\nb\nc\nd\n", "a 1\n...\nd\n", true},
+		{"a 1\nd\n", "a 1\n...\nd\n", true},
+		{"a 1\nb\nc\n", "a 1\n...\n", true},
+		{"a 1\nb\nc\n", "...\nc\n", true},
+		{"a 1\nb\nc\n", "a 1\n...\nd\n", false},
+		{"error: no\n", "OK\n", false},
+		{"one follower\ntwo leader\n", "one leader\ntwo follower\n", true},
+	} {
+		if got := sameOutput(tt.got, tt.shown); got != tt.want {
+			t.Errorf("%q beside %q: %v, want %v", tt.got, tt.shown, got, tt.want)
+		}
+	}
+}
+
+// reader is somebody who does what a page says, in one shell, with terminals for the servers.
+type reader struct {
+	t       *testing.T
+	binary  string
+	page    string
+	root    string // has a directory for each beginning
+	begun   int
+	ports   map[string]string // on which the page's ports are here
+	names   []string          // what the page's output shows of names that are made, each followed by the one that was made here
+	servers []*serverRun
+}
+
+// serverRun is a server that a page has started, in a terminal of its own.
+type serverRun struct {
+	line string
+	log  string // file
+	cmd  *exec.Cmd
+}
+
+var (
+	// A page's ports are those of Redis' clients, other nodes, the admin API and metrics, and the ones that follow.
+	pagePort = regexp.MustCompile(`\b[6789]3[789]\d\b`)
+	// "atoll meta" is a server, "atoll meta list" is not.
+	startsServer = regexp.MustCompile(`^(?:[A-Z_]+=\S+ )*(?:\./)?atoll (server|data|meta)(?: -.*)?$`)
+	// What only reads may be asked again until all nodes have told what is new.
+	onlyReads = regexp.MustCompile(`(?i)\b(list|show|status|health|config|info|get|hgetall|dbsize|lastsave|exists|ttl)\b`)
+)
+
+// do does one step, and repeats a command that changes nothing until it answers as the page says: an error means that nothing has
+// happened, and other nodes learn of a change a little later.
+func (r *reader) do(s step) {
+	r.t.Helper()
+	if s.mark != "" {
+		r.obey(s)
+		return
+	}
+	if strings.HasPrefix(s.command, "go ") {
+		return
+	}
+	command := pagePort.ReplaceAllStringFunc(strings.NewReplacer(r.names...).Replace(s.command), r.port)
+	if m := startsServer.FindStringSubmatch(command); m != nil && s.output == "" {
+		r.serve(command, m[1])
+		return
+	}
+	deadline := time.Now().Add(cluster.ReadyWait)
+	for {
+		out, err := r.shell(command)
+		switch {
+		case s.output == "" && err == nil, s.output != "" && sameOutput(out, s.output):
+			r.learn(s.output, out)
+			return
+		case err == nil && !onlyReads.MatchString(command) || time.Now().After(deadline):
+			r.t.Fatalf("%s:%d: $ %s\nprinted (%v)\n%s\nthe page says\n%s", r.page, s.line, s.command, err, out, s.output)
+		}
+		time.Sleep(cluster.PollEvery)
+	}
+}
+
+// learn has later commands say what was made here for what the page shows.
+func (r *reader) learn(shown, got string) {
+	page, here := made.FindAllString(shown, -1), made.FindAllString(got, -1)
+	if len(page) != len(here) {
+		return
+	}
+	for i := range page {
+		if !slices.Contains(r.names, page[i]) {
+			r.names = append(r.names, page[i], here[i])
+		}
+	}
+}
+
+// obey does what a mark says: "anew" stops everything and begins in an empty directory; "stop WORD" is Ctrl-C for the server
+// that was started last with that word in its command, or for the last of all, and "kill WORD" ends it without notice; "file NAME" writes
+// the block that follows, and "do COMMAND" is a command that the page doesn't show: what sets up, or breaks, what the page is about.
+func (r *reader) obey(s step) {
+	r.t.Helper()
+	verb, word, _ := strings.Cut(s.mark, " ")
+	switch verb {
+	case "do":
+		r.do(step{line: s.line, command: word})
+		return
+	case "anew":
+		r.stopAll()
+		r.anew()
+		return
+	case "file":
+		if err := os.WriteFile(filepath.Join(r.dir(), word), []byte(s.output), 0o600); err != nil {
+			r.t.Fatal(err)
+		}
+		return
+	}
+	for i, server := range slices.Backward(r.servers) {
+		if strings.Contains(server.line, word) && (verb == "stop" || verb == "kill") {
+			r.servers = slices.Delete(r.servers, i, i+1)
+			r.end(server, verb == "kill")
+			return
+		}
+	}
+	r.t.Fatalf("%s:%d: %q is no mark, or there is no such server", r.page, s.line, s.mark)
+}
+
+func (r *reader) anew() {
+	r.t.Helper()
+	r.begun++
+	r.names = nil
+	if err := os.Mkdir(r.dir(), 0o755); err != nil {
+		r.t.Fatal(err)
+	}
+	if err := os.Symlink(r.binary, filepath.Join(r.dir(), "atoll")); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func (r *reader) dir() string { return filepath.Join(r.root, fmt.Sprint(r.begun)) }
+
+// port returns the port that stands for one of the page's.
+func (r *reader) port(of string) string {
+	if r.ports[of] == "" {
+		_, port, err := net.SplitHostPort(porttest.Addr(r.t))
+		if err != nil {
+			r.t.Fatal(err)
+		}
+		r.ports[of] = port
+	}
+	return r.ports[of]
+}
+
+// command has bash run a line as the page's reader would: what earlier lines have set and where they went holds, and redis-cli
+// prints as on a terminal, except into a pipe.
+func (r *reader) command(ctx context.Context, line string) *exec.Cmd {
+	state := r.dir() + ".state"
+	cmd := exec.CommandContext(ctx, "bash", "-c", `
+		[ ! -e `+state+` ] || . `+state+`
+		redis-cli() { if [ $BASH_SUBSHELL = 0 ]; then FAKETTY=1 command redis-cli -p `+r.port("6379")+` "$@"; else command redis-cli -p `+r.port("6379")+` "$@"; fi; }
+		trap '{ export -p; printf "cd %q\n" "$PWD"; } > `+state+`' EXIT
+		set -a
+		`+line)
+	cmd.Dir = r.dir()
+	cmd.Env = cluster.Environ("HOME="+r.dir(), "PATH="+r.dir()+":"+os.Getenv("PATH"), "ATOLL_RESP_ADDR=127.0.0.1:"+r.port("6379"),
+		"ATOLL_HTTP_ADDR=127.0.0.1:"+r.port("8379"), "ATOLL_CLUSTER_ADDR=127.0.0.1:"+r.port("7379"), "ATOLL_ADMIN_ADDR=127.0.0.1:"+r.port("8379"))
+	return cmd
+}
+
+// shell returns all that a command prints, on both its outputs.
+func (r *reader) shell(line string) (string, error) {
+	ctx, cancel := context.WithTimeout(r.t.Context(), cluster.ClientWait)
+	defer cancel()
+	out, err := r.command(ctx, line).CombinedOutput()
+	return string(out), err
+}
+
+// serve starts a server that runs until it is stopped, and waits until it is ready.
+func (r *reader) serve(line, kind string) {
+	r.t.Helper()
+	s := &serverRun{line: line, log: fmt.Sprintf("%s.%d.log", r.dir(), time.Now().UnixNano())}
+	log, err := os.Create(s.log)
+	if err != nil {
+		r.t.Fatal(err)
+	}
+	defer log.Close()
+	s.cmd = r.command(context.Background(), "exec env "+line)
+	s.cmd.Stdout, s.cmd.Stderr = log, log
+	if err := s.cmd.Start(); err != nil {
+		r.t.Fatal(err)
+	}
+	r.servers = append(r.servers, s)
+	r.t.Cleanup(func() { _ = s.cmd.Process.Kill() }) // where the test has failed before its end
+	health := []string{"atoll", "health", kind}
+	for _, m := range regexp.MustCompile(`--(resp|http)-addr[= ]\S+`).FindAllString(line, -1) {
+		if kind == "server" || strings.HasPrefix(m, "--resp") == (kind == "data") {
+			health = append(health, m)
+		}
+	}
+	deadline := time.Now().Add(cluster.ReadyWait)
+	for {
+		out, err := r.shell(strings.Join(health, " "))
+		if err == nil {
+			return
+		}
+		if time.Now().After(deadline) {
+			r.t.Fatalf("%s: $ %s\nisn't ready: %s\n%s", r.page, line, out, r.logOf(s))
+		}
+		time.Sleep(cluster.PollEvery)
+	}
+}
+
+func (r *reader) logOf(s *serverRun) string {
+	text, err := os.ReadFile(s.log)
+	if err != nil {
+		r.t.Error(err)
+	}
+	return cluster.Tail(string(text))
+}
+
+// end interrupts a server, as Ctrl-C does, or kills it.
+func (r *reader) end(s *serverRun, kill bool) {
+	r.t.Helper()
+	if kill {
+		_ = s.cmd.Process.Kill() // it may have ended by itself
+		_ = s.cmd.Wait()
+		return
+	}
+	if err := s.cmd.Process.Signal(os.Interrupt); err != nil {
+		r.t.Error(err)
+	}
+	if err := s.cmd.Wait(); err != nil {
+		r.t.Errorf("%s: %s ended with %v\n%s", r.page, s.line, err, r.logOf(s))
+	}
+}
+
+// stopAll interrupts the servers, the last one first.
+func (r *reader) stopAll() {
+	r.t.Helper()
+	for _, s := range slices.Backward(r.servers) {
+		r.end(s, false)
+	}
+	r.servers = nil
+}

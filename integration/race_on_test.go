@@ -1,6 +1,0 @@
-//go:build race
-
-package integration
-
-// raceEnabled makes the programs that the tests start look for races too.
-const raceEnabled = true

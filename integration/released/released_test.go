@@ -1,0 +1,344 @@
+package released
+
+import (
+	"archive/tar"
+	"bytes"
+	"compress/gzip"
+	"context"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/programtest"
+)
+
+// contentsFile is in each archive: a line for each thing that the released program itself read from the rest.
+const contentsFile = "contents.txt"
+
+// releasedGraceEnds is when the released data loses its deleted namespace for good.
+var releasedGraceEnds = time.Date(2027, 12, 1, 0, 0, 0, 0, time.UTC)
+
+// releasedTokens are the secrets of the released data, by the namespace that each opens.
+var releasedTokens = map[string]string{
+	"acme": "the-secret-of-acme", "globex": "the-secret-of-globex", "initech": "the-secret-of-initech", "renamed": "the-secret-of-renamed",
+}
+
+// releasedDatabases are the numbered databases that the released data uses.
+var releasedDatabases = []int{0, 3}
+
+// releasedForms are the forms in which the released program stored data, with what it takes to open each.
+var releasedForms = []struct {
+	name string
+	open func(t *testing.T, program, dir string) []string
+}{
+	{"stopped", openServer},
+	{"killed", openServer},
+	{"save", openSave},
+	{"backup", openBackup},
+	{"cluster", openCluster},
+}
+
+// TestReleasedData opens what the released program has stored, and compares every namespace, token, audit record and key with
+// what the released program read from it.
+func TestReleasedData(t *testing.T) { forEachRelease(t, checkReleasedData) }
+
+func checkReleasedData(t *testing.T, r release) {
+	for _, form := range releasedForms {
+		t.Run(form.name, func(t *testing.T) {
+			t.Parallel()
+			dir := t.TempDir()
+			cluster.Must(t, unpack(r.file(form.name+".tgz"), dir))
+			want := strings.Split(strings.TrimSpace(cluster.ReadText(filepath.Join(dir, contentsFile))), "\n")
+			got := form.open(t, "", dir)
+			if len(want) < 10 {
+				t.Fatalf("only %d lines are expected", len(want))
+			}
+			for _, line := range want {
+				if !slices.Contains(got, line) && !(strings.Contains(line, "/v1/deleted-namespaces") && time.Now().After(releasedGraceEnds)) {
+					t.Errorf("gone: %s", line)
+				}
+			}
+			for _, line := range got { // the metadata may have new fields
+				if strings.HasPrefix(line, "key ") && !slices.Contains(want, line) {
+					t.Errorf("new: %s", line)
+				}
+			}
+		})
+	}
+}
+
+// openServer starts a server on the data directory, and reads all that it has.
+func openServer(t *testing.T, program, dir string) []string {
+	t.Helper()
+	p := cluster.NewProcess(t, "server")
+	p.Program, p.Dir, p.TokenDir = program, filepath.Join(dir, "server"), filepath.Join(dir, "server")
+	sound(p)
+	p.Restart()
+	return append(metadataOf(t, p, "/v1/audit"), keysOf(t, p)...)
+}
+
+// openSave begins a cluster with the save.
+func openSave(t *testing.T, program, dir string) []string {
+	t.Helper()
+	p := cluster.NewProcess(t, "server", "--from", filepath.Join(dir, "save"))
+	p.Program = program
+	p.Restart()
+	return append(metadataOf(t, p), keysOf(t, p)...)
+}
+
+// openBackup rebuilds a metadata service from the backup.
+func openBackup(t *testing.T, program, dir string) []string {
+	t.Helper()
+	p := cluster.NewProcess(t, "meta", "--node-id", "rebuilt")
+	p.Program = program
+	rebuild(p, filepath.Join(dir, "backup"))
+	return metadataOf(t, p, "/v1/audit")
+}
+
+// rebuild has the process begin with a backup of the metadata.
+func rebuild(p *cluster.Process, backup string) {
+	p.T.Helper()
+	path := p.Program
+	if path == "" {
+		path = programtest.Path(p.T)
+	}
+	cmd := exec.Command(path, "meta", "restore", backup, "--node-id", "rebuilt", "--data-dir", p.Dir, "--cluster-addr", p.ClusterAddr, "--http-addr", p.HTTPAddr, "--floor", "1000")
+	cmd.Env = cluster.Environ()
+	if out, err := cmd.CombinedOutput(); err != nil {
+		p.T.Fatalf("restore: %v\n%s", err, out)
+	}
+	p.Restart()
+}
+
+// openCluster starts a metadata node that has a snapshot, a primary, and a replica that has taken a full sync. The data nodes are invited
+// again: their certificates have ended a quarter of a year after they were made.
+func openCluster(t *testing.T, program, dir string) []string {
+	t.Helper()
+	meta := cluster.NewProcess(t, "meta")
+	meta.Program, meta.Dir, meta.TokenDir = program, filepath.Join(dir, "meta"), filepath.Join(dir, "meta")
+	sound(meta)
+	meta.Restart()
+	lines := metadataOf(t, meta, "/v1/audit")
+	var before []string
+	for _, id := range []string{"primary", "replica"} {
+		p := cluster.NewProcess(t, "data", "--join", meta.ClusterAddr)
+		p.Program, p.Dir, p.HTTPAddr, p.TokenDir = program, filepath.Join(dir, id), meta.HTTPAddr, meta.Dir
+		sound(p)
+		p.JoinToken = strings.TrimSpace(meta.MustCLI("node", "invite", "-q", "--for", id))
+		p.Restart()
+		keys := keysOf(t, p)
+		if before != nil && !slices.Equal(keys, before) {
+			t.Errorf("the replica differs from its primary:\n%s\nand\n%s", strings.Join(keys, "\n"), strings.Join(before, "\n"))
+		}
+		before = keys
+	}
+	return append(lines, before...)
+}
+
+// sound requires that today's program finds nothing wrong in the data directory. The released program checked its own.
+func sound(p *cluster.Process) {
+	p.T.Helper()
+	if p.Program == "" {
+		if v := p.Verify(); len(v.Findings) > 0 {
+			p.T.Errorf("debug verify finds %+v", v.Findings)
+		}
+	}
+}
+
+// metadataOf returns a line for each value of what the admin API lists: namespaces, their tokens, and more paths.
+func metadataOf(t *testing.T, p *cluster.Process, more ...string) []string {
+	t.Helper()
+	paths := append([]string{"/v1/namespaces", "/v1/deleted-namespaces"}, more...)
+	for name := range releasedTokens {
+		paths = append(paths, "/v1/namespaces/"+name+"/tokens")
+	}
+	var lines []string
+	for _, path := range paths {
+		req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+p.HTTPAddr+path, nil)
+		cluster.Must(t, err)
+		req.Header.Set("Authorization", "Bearer "+p.AdminToken())
+		resp, err := http.DefaultClient.Do(req)
+		cluster.Must(t, err)
+		var page map[string]any
+		cluster.Must(t, errors.Join(json.NewDecoder(resp.Body).Decode(&page), resp.Body.Close()))
+		delete(page, "revision") // of the state, which goes on
+		lines = flatten(lines, "metadata "+path, page)
+	}
+	slices.Sort(lines)
+	return lines
+}
+
+// flatten adds a line for each value inside of a JSON value. A list's records go by what identifies them, so that others may come.
+func flatten(lines []string, at string, v any) []string {
+	switch v := v.(type) {
+	case map[string]any:
+		for name, field := range v {
+			lines = flatten(lines, at+"."+name, field)
+		}
+	case []any:
+		for i, e := range v {
+			id := strconv.Itoa(i)
+			if record, ok := e.(map[string]any); ok {
+				for _, name := range []string{"revision", "id"} {
+					if record[name] != nil {
+						id = fmt.Sprint(record[name])
+						break
+					}
+				}
+			}
+			lines = flatten(lines, at+"["+id+"]", e)
+		}
+	default:
+		return append(lines, fmt.Sprintf("%s = %v", at, v))
+	}
+	return lines
+}
+
+// keysOf returns a line for each part of each key.
+func keysOf(t *testing.T, p *cluster.Process) []string {
+	t.Helper()
+	var lines []string
+	for _, name := range slices.Sorted(maps.Keys(releasedTokens)) {
+		for _, db := range releasedDatabases {
+			r := &keyReader{t: t, c: p.Redis(releasedTokens[name], func(o *redis.Options) { o.DB, o.Protocol = db, 2 })}
+			p.Until("serving", func(ctx context.Context) error { return r.c.Ping(ctx).Err() })
+			for keys := r.c.Scan(t.Context(), 0, "", 1000).Iterator(); keys.Next(t.Context()); {
+				r.at = fmt.Sprintf("key %s/%d %q", name, db, keys.Val())
+				r.key(keys.Val())
+				cluster.Must(t, keys.Err())
+			}
+			lines = append(lines, r.lines...)
+		}
+	}
+	slices.Sort(lines)
+	return lines
+}
+
+// keyReader makes lines of keys.
+type keyReader struct {
+	t     *testing.T
+	c     *redis.Client
+	at    string
+	lines []string
+}
+
+func (r *keyReader) key(key string) {
+	r.t.Helper()
+	r.add("PEXPIRETIME", key)
+	switch kind := r.add("TYPE", key); kind {
+	case "string":
+		r.add("GET", key)
+	case "list":
+		r.add("LRANGE", key, 0, -1)
+	case "set":
+		r.sorted(1, "SMEMBERS", key)
+	case "zset":
+		r.add("ZRANGE", key, 0, -1, "WITHSCORES")
+	case "hash":
+		r.sorted(2, "HGETALL", key)
+		fields, err := r.c.HKeys(r.t.Context(), key).Result()
+		cluster.Must(r.t, err)
+		slices.Sort(fields)
+		args := []any{"HPEXPIRETIME", key, "FIELDS", len(fields)}
+		for _, f := range fields {
+			args = append(args, f)
+		}
+		r.add(args...)
+	case "stream":
+		r.add("XRANGE", key, "-", "+")
+		info, err := r.c.XInfoStream(r.t.Context(), key).Result()
+		cluster.Must(r.t, err)
+		r.line("XINFO STREAM", fmt.Sprint(info.LastGeneratedID, " ", info.EntriesAdded, " ", info.MaxDeletedEntryID))
+		r.add("XINFO", "GROUPS", key)
+		groups, err := r.c.XInfoGroups(r.t.Context(), key).Result()
+		cluster.Must(r.t, err)
+		for _, g := range groups {
+			pending, err := r.c.XPendingExt(r.t.Context(), &redis.XPendingExtArgs{Stream: key, Group: g.Name, Start: "-", End: "+", Count: 100}).Result()
+			cluster.Must(r.t, err)
+			for _, e := range pending {
+				r.line("XPENDING", fmt.Sprint(g.Name, " ", e.ID, " ", e.Consumer, " ", e.RetryCount))
+			}
+		}
+	default:
+		r.t.Errorf("%s has the type %s", r.at, kind)
+	}
+}
+
+// add runs a command, adds its reply as a line, and returns it.
+func (r *keyReader) add(args ...any) string {
+	r.t.Helper()
+	reply, err := r.c.Do(r.t.Context(), args...).Result()
+	cluster.Must(r.t, err)
+	text := fmt.Sprint(reply)
+	r.line(fmt.Sprint(args[0]), text)
+	return text
+}
+
+// sorted is add for a reply whose parts, each of so many elements, have no order.
+func (r *keyReader) sorted(each int, args ...any) {
+	r.t.Helper()
+	reply, err := r.c.Do(r.t.Context(), args...).Slice()
+	cluster.Must(r.t, err)
+	var parts []string
+	for part := range slices.Chunk(reply, each) {
+		parts = append(parts, fmt.Sprint(part))
+	}
+	slices.Sort(parts)
+	r.line(fmt.Sprint(args[0]), fmt.Sprint(parts))
+}
+
+// line adds a reply's text, or the digest of a long one.
+func (r *keyReader) line(what, text string) {
+	const most = 200
+	if len(text) > most {
+		text = fmt.Sprintf("%d bytes, SHA-256 %x", len(text), sha256.Sum256([]byte(text)))
+	}
+	r.lines = append(r.lines, fmt.Sprintf("%s %s %q", r.at, what, text))
+}
+
+// unpack writes the files of an archive into a directory.
+func unpack(name, dir string) error {
+	data, err := os.ReadFile(name)
+	if err != nil {
+		return err
+	}
+	z, err := gzip.NewReader(bytes.NewReader(data))
+	if err != nil {
+		return err
+	}
+	for r := tar.NewReader(z); ; {
+		h, err := r.Next()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		path := filepath.Join(dir, filepath.FromSlash(h.Name))
+		if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+			return err
+		}
+		content, err := io.ReadAll(r)
+		if err != nil {
+			return err
+		}
+		if err := os.WriteFile(path, content, 0o600); err != nil {
+			return err
+		}
+	}
+}

@@ -1,0 +1,191 @@
+package speed
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+)
+
+// This file makes amplifying calls from the syntax of the command table. Every placeholder needs a value in amplifyValues, so a command with a new
+// kind of argument fails TestAmplify until it has one.
+
+// largeArg stands for amplifyElement bytes where a call has large arguments, and otherwise names a small member or a field with a large value.
+const largeArg = "m"
+
+// amplifyElement is the size of the large elements of the keys that the calls work on.
+const amplifyElement = 512 << 10
+
+// amplifyValues are the values of placeholders. A name may be prefixed with a command or a group, which wins in that order.
+func amplifyValues() map[string]string {
+	values := map[string]string{}
+	for value, names := range map[string]string{
+		"k":     "key key1 key2 source src sourcekey",
+		"other": "destination destkey dst newkey",
+		largeArg: "value member member1 member2 field element pivot comparison-value message arg word channel shardchannel consumer prefix name username " +
+			"rule section event parameter option category sha1 library-name version token serialized-value replicationid module-name ip:port host type " +
+			"function-code flush position",
+		"*":           "pattern library-name-pattern",
+		"g":           "group",
+		"command":     "command",
+		"amplify":     "function",
+		"return ARGV": "script",
+		"0": "start cursor ttl min-idle-time ms index offset numreplicas numlocal from to database bitmap/start stream/threshold eval/numkeys " +
+			"eval_ro/numkeys evalsha/numkeys evalsha_ro/numkeys fcall/numkeys fcall_ro/numkeys id zrange/min zrangestore/min",
+		"1": "bit db destination-db index1 index2 increment decrement score longitude latitude weight rank frequency client-id port entries_read " +
+			"entries_added words wait/timeout waitaof/timeout client/timeout setbit/value bitfield/value xread/milliseconds xreadgroup/milliseconds",
+		"-1":            "stop end zrangestore/max",
+		"-inf":          "min",
+		"+inf":          "max",
+		"-":             "stream/start zrangebylex/min zrevrangebylex/min zlexcount/min zremrangebylex/min",
+		"+":             "stream/end zrangebylex/max zrevrangebylex/max zlexcount/max zremrangebylex/max",
+		"1-1":           "xack/id xclaim/id xdel/id",
+		"9-9":           "last-id max_deleted_entry_id",
+		"3":             "protover",
+		"4096":          "bits",
+		"0.001":         "timeout",
+		"i64":           "encoding",
+		"100000":        "seconds milliseconds radius width height",
+		"100000000":     "count limit len num-matches",
+		"-100000000":    "srandmember/count hrandfield/count zrandmember/count",
+		"500000000":     "setrange/offset",
+		"4000000000":    "bitmap/offset unix-time-seconds",
+		"4000000000000": "unix-time-milliseconds",
+	} {
+		for name := range strings.FieldsSeq(names) {
+			values[name] = value
+		}
+	}
+	return values
+}
+
+// amplifySyntax replaces the syntax of commands whose options exclude each other, or whose arguments must be known to the server.
+func amplifySyntax() map[string]string {
+	return map[string]string{
+		"auth":                    "default password",
+		"cluster":                 "KEYSLOT key",
+		"hello":                   "protover SETNAME name",
+		"sort":                    "key GET # GET # ALPHA STORE destination",
+		"sort_ro":                 "key [GET # ...] ALPHA",
+		"zrange":                  "key start stop WITHSCORES",
+		"zrangestore":             "dst src min max",
+		"zunion":                  "numkeys key [key ...] WITHSCORES",
+		"zinter":                  "numkeys key [key ...] WITHSCORES",
+		"zunionstore":             "destination numkeys key [key ...]",
+		"zinterstore":             "destination numkeys key [key ...]",
+		"georadius":               "key longitude latitude radius KM STORE destination",
+		"georadiusbymember":       "key member radius KM STORE destination",
+		"xtrim":                   "key MAXLEN threshold",
+		"xadd":                    "key * field value [field value ...]",
+		"client|kill":             "ID client-id",
+		"client|list":             "ID client-id [client-id ...]",
+		"client|tracking":         "ON BCAST [PREFIX prefix ...]",
+		"command|list":            "FILTERBY PATTERN pattern",
+		"command|getkeys":         "MGET key [key ...]",
+		"command|getkeysandflags": "MGET key [key ...]",
+	}
+}
+
+// amplifier expands the syntax of one command. It takes the first of all alternatives, and the options that may make a reply or an effect larger.
+type amplifier struct {
+	command, group string
+	values         map[string]string
+	repeats        int // how often "[x ...]" is there
+}
+
+// expand returns the arguments for a piece of syntax.
+func (a *amplifier) expand(syntax string) (args []string, err error) {
+	for syntax = strings.TrimSpace(syntax); syntax != ""; syntax = strings.TrimSpace(syntax) {
+		var item string
+		item, syntax = cutSyntax(syntax, ' ')
+		more, err := a.item(item)
+		if err != nil {
+			return nil, err
+		}
+		args = append(args, more...)
+	}
+	return args, nil
+}
+
+func (a *amplifier) item(item string) ([]string, error) {
+	if item[0] != '[' && item[0] != '(' {
+		return a.word(item)
+	}
+	inner, repeated := strings.CutSuffix(item[1:len(item)-1], "...")
+	first, _ := cutSyntax(inner, '|')
+	amplifies := func(word string) bool { return strings.Contains(first, word) }
+	if item[0] == '[' && !repeated && !slices.ContainsFunc([]string{"...", "count", "WITH", "GET", "FULL", "REPLACE", "message"}, amplifies) {
+		return nil, nil
+	}
+	args, err := a.expand(first)
+	if repeated {
+		args = slices.Repeat(args, a.repeats)
+	}
+	return args, err
+}
+
+func (a *amplifier) word(word string) ([]string, error) {
+	if word == strings.ToUpper(word) || word == "default" {
+		return []string{word}, nil
+	}
+	for _, name := range []string{a.command + "/" + word, a.group + "/" + word, word} {
+		if value, ok := a.values[name]; ok {
+			return []string{value}, nil
+		}
+	}
+	if word == "numkeys" || word == "numfields" {
+		return []string{strconv.Itoa(1 + a.repeats)}, nil
+	}
+	return nil, fmt.Errorf("amplifyValues has no value for the argument %q", word)
+}
+
+// cutSyntax cuts text at the first separator outside of brackets.
+func cutSyntax(text string, separator byte) (before, after string) {
+	depth := 0
+	for i := range len(text) {
+		switch c := text[i]; {
+		case c == '[' || c == '(':
+			depth++
+		case c == ']' || c == ')':
+			depth--
+		case c == separator && depth == 0:
+			return text[:i], text[i+1:]
+		}
+	}
+	return text, ""
+}
+
+// amplifyFixture returns the commands that make the key k for a command, or false for a group of commands that it doesn't know.
+func amplifyFixture(command, group string) ([][]string, bool) {
+	if strings.HasPrefix(command, "incr") || strings.HasPrefix(command, "decr") {
+		return nil, true
+	}
+	a, b := strings.Repeat("a", amplifyElement), strings.Repeat("b", amplifyElement)
+	if strings.HasPrefix(command, "sort") {
+		group = "list"
+	}
+	switch group {
+	case "string", "bitmap", "generic", "transactions", "scripting":
+		return [][]string{{"SET", "k", a + b}}, true
+	case "hash":
+		return [][]string{{"HSET", "k", largeArg, a, b, "1"}}, true
+	case "list":
+		return [][]string{{"RPUSH", "k", a, largeArg, b}}, true
+	case "set":
+		return [][]string{{"SADD", "k", a, largeArg, b}}, true
+	case "sorted-set":
+		return [][]string{{"ZADD", "k", "1", a, "1", largeArg, "1", b}}, true
+	case "geo":
+		return [][]string{{"GEOADD", "k", "1", "1", a, "1", "1", largeArg, "1", "1", b}}, true
+	case "hyperloglog":
+		return [][]string{{"PFADD", "k", largeArg}, {"PFDEBUG", "TODENSE", "k"}}, true
+	case "stream":
+		return [][]string{
+			{"XADD", "k", "1-1", largeArg, a}, {"XADD", "k", "1-2", largeArg, b}, {"XGROUP", "CREATE", "k", "g", "0"},
+			{"XREADGROUP", "GROUP", "g", largeArg, "STREAMS", "k", ">"},
+		}, true
+	case "connection", "server", "pubsub", "cluster", "sentinel":
+		return nil, true
+	}
+	return nil, false
+}

@@ -1,0 +1,31 @@
+package speed
+
+import (
+	"testing"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+)
+
+// TestBench compares a server with itself, one of them through a namespace's token.
+func TestBench(t *testing.T) {
+	t.Parallel()
+	p := cluster.StartServer(t)
+	token := p.CreateNamespace("bench")
+	args := []string{"--a", p.RESPAddr, "--b", p.RESPAddr, "--b-token", token, "--keys", "200", "--size", "20", "--connections", "5",
+		"--rounds", "2", "--requests", "400", "--pipelines", "1,8"}
+	lines := bench(p, args...)
+	if len(lines) != 18 {
+		t.Errorf("%d lines, want 9 workloads at 2 pipelines", len(lines))
+	}
+	for _, l := range lines {
+		if l.A.Rate <= 0 || l.B.Rate <= 0 || l.Ratio.Median <= 0 || l.P99Ratio.Median <= 0 {
+			t.Errorf("an empty line: %+v", l)
+		}
+	}
+	for _, token := range []string{"", token} { // both were written, and not by each other
+		n, err := p.Do(t.Context(), token, "DBSIZE")
+		if err != nil || n.(int64) < 200+200 {
+			t.Errorf("%v keys: %v", n, err)
+		}
+	}
+}

@@ -1,0 +1,3 @@
+// Package speed measures throughput, latency and memory of the real program. Most of its tests want an idle machine,
+// and run only with a flag.
+package speed

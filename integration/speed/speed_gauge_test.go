@@ -1,0 +1,94 @@
+package speed
+
+import (
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+)
+
+// gaugeEvery is the mean pause between two commands of the quiet client. Pauses differ, so that commands don't fall into step with the server's own pauses.
+const gaugeEvery = time.Millisecond
+
+// gauge sends one SET after each pause, and prints the latencies in microseconds.
+//
+// A latency ends when the reply reaches the socket, by the kernel's stamp. The gauge shares its processor with the storm's system calls, and its own wait to
+// run again is often longer than the server's answer. A reply that takes longer than the pause also counts for the commands that would have been sent
+// meanwhile: each of them would have met the same server.
+func gauge(t *testing.T, stopping *atomic.Bool) {
+	t.Helper()
+	c := fairConn(t)
+	raw, err := stamping(c)
+	if err != nil {
+		t.Fatal(err)
+	}
+	set := []byte(respOf("SET", "k", strings.Repeat("v", 100)))
+	var took []time.Duration
+	for !stopping.Load() {
+		time.Sleep(gaugeEvery/2 + rand.N(gaugeEvery))
+		sent := time.Now()
+		if _, err := c.Write(set); err != nil {
+			t.Fatal(err)
+		}
+		arrived, err := awaitOK(raw)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if arrived.IsZero() && len(took) > 0 {
+			t.Fatal("a reply has no stamp")
+		}
+		for d := arrived.Sub(sent); d > 0; d -= gaugeEvery {
+			took = append(took, d)
+		}
+	}
+	if len(took) == 0 {
+		t.Fatal("no reply has a stamp")
+	}
+	slices.Sort(took)
+	fmt.Printf("latencies: %d %d\n", took[len(took)/2].Microseconds(), took[len(took)*99/100].Microseconds())
+}
+
+// stamping has the kernel note when something arrives on a connection.
+func stamping(c net.Conn) (syscall.RawConn, error) {
+	raw, err := c.(syscall.Conn).SyscallConn()
+	if err != nil {
+		return nil, err
+	}
+	var refused error
+	err = raw.Control(func(fd uintptr) {
+		refused = syscall.SetsockoptInt(int(fd), syscall.SOL_SOCKET, syscall.SO_TIMESTAMP, 1)
+	})
+	return raw, errors.Join(err, refused)
+}
+
+// awaitOK reads the reply OK, and returns when it has arrived. The kernel begins to stamp a moment after it was asked to: until then the time is zero.
+func awaitOK(raw syscall.RawConn) (time.Time, error) {
+	var reply, control [64]byte
+	var n, controlBytes int
+	var failed error
+	err := raw.Read(func(fd uintptr) bool {
+		n, controlBytes, _, _, failed = syscall.Recvmsg(int(fd), reply[:], control[:], 0)
+		return !errors.Is(failed, syscall.EAGAIN)
+	})
+	if err := errors.Join(err, failed); err != nil {
+		return time.Time{}, err
+	}
+	if string(reply[:n]) != "+OK\r\n" {
+		return time.Time{}, fmt.Errorf("the reply is %q", reply[:n])
+	}
+	messages, err := syscall.ParseSocketControlMessage(control[:controlBytes])
+	if err != nil || len(messages) == 0 {
+		return time.Time{}, err
+	}
+	var stamp syscall.Timeval
+	err = binary.Read(bytes.NewReader(messages[0].Data), binary.NativeEndian, &stamp)
+	return time.Unix(stamp.Unix()), err
+}

@@ -1,0 +1,115 @@
+package speed
+
+import (
+	"fmt"
+	"os/exec"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/rpc/porttest"
+)
+
+// timePart is a part of a write's way, by the functions that begin it. A sample belongs to the innermost function on its stack that has a part.
+type timePart struct {
+	name      string
+	functions *regexp.Regexp
+}
+
+func timeParts() []timePart {
+	part := func(name, functions string) timePart {
+		return timePart{name, regexp.MustCompile(`(` + functions + `)$`)}
+	}
+	return []timePart{
+		part("socket", `resp\.transfer|resp\.\(\*batcher\)\.transfer|resp\.\(\*loop\)\.wait|net\.\(\*conn\)\.(Read|Write)|net\.\(\*rawConn\)\.(Read|Write)`),
+		part("parse", `resp\.\(\*Reader\)\.Next`),
+		part("gates", `\(\*Executor\)\.plan`),
+		part("locks", `\(\*Executor\)\.lockPlan|\(\*Namespace\)\.(lock|unlock)`),
+		part("read before write", `\(\*scratch\)\.expect|\(\*Tx\)\.(look|load|member|memberSize)`),
+		part("command", `\(\*Executor\)\.call`),
+		part("encode", `\(\*Tx\)\.encode|\(\*Store\)\.writeGroup`),
+		part("log", `replog\.\(\*Log\)\.\w+`),
+		part("write buffer", `\(\*Buffer\)\.Add`),
+		part("row cache and filter", `\(\*Store\)\.(observe|buildFilter)`),
+		part("hand-over", `\(\*Store\)\.handOver`),
+		part("compaction", `\(\*DB\)\.compact|drainWriteQueue`),
+		part("collector", `runtime\.(gcBgMarkWorker|gcAssistAlloc|bgsweep|bgscavenge)`),
+	}
+}
+
+// testSpeedParts divides the processor time of pipelined writes by a profile, and sets the least that any server with a log takes beside it.
+func testSpeedParts(t *testing.T) {
+	workloads := []string{"set", "incr", "hset", "sadd", "lpush", "mset"}
+	seconds := 5 * max(1, int(speedRun.Seconds()))
+	if out, err := exec.Command("go", "tool", "-n", "pprof").CombinedOutput(); err != nil { // builds it: else the first profile would begin after its load
+		t.Fatalf("build pprof: %v\n%s", err, out)
+	}
+	parts := timeParts()
+	var rows []string
+	for _, p := range parts {
+		rows = append(rows, p.name)
+	}
+	rows = append(rows, "scheduler and the rest", "all", "floor: socket and log alone")
+	for _, workload := range workloads {
+		profiles := porttest.Addr(t)
+		p := cluster.StartServer(t, "--pprof-addr", profiles)
+		pipelined(p, p.RESPAddr, workload, true, seconds)
+		var shares []float64
+		var profile sync.WaitGroup
+		profile.Go(func() {
+			shares = profileShares(t, fmt.Sprintf("http://%s/debug/pprof/profile?seconds=%d", profiles, seconds), parts)
+		})
+		all := pipelined(p, p.RESPAddr, workload, false, seconds)
+		profile.Wait()
+		p.Kill()
+		for i, share := range shares {
+			rows[i] += fmt.Sprintf("\t%.2f", share*all)
+		}
+		floor, stop := startFloor(t)
+		rows[len(parts)+1] += fmt.Sprintf("\t%.2f", all)
+		rows[len(parts)+2] += fmt.Sprintf("\t%.2f", pipelined(p, floor, workload, false, 2))
+		stop()
+	}
+	fmt.Fprintln(table(t, "microseconds a command at -P 16\t"+strings.Join(workloads, "\t")), strings.Join(rows, "\n"))
+}
+
+// pipelined sends a workload 16 commands at a time, and returns the server's processor time for one, in microseconds.
+func pipelined(p *cluster.Process, addr, workload string, fill bool, seconds int) float64 {
+	return bench(p, "--a", addr, "--workloads", workload, "--pipelines", "16", "--keys", strconv.Itoa(*speedBenchKeys), "--rounds", "1",
+		"--duration", fmt.Sprint(seconds, "s"), "--warm=false", "--fill="+strconv.FormatBool(fill))[0].A.CPU
+}
+
+// profileShares returns the share of a profile's time that each part has, and last the share of what belongs to none.
+func profileShares(t *testing.T, url string, parts []timePart) []float64 {
+	cmd := exec.Command("go", "tool", "pprof", "-traces", "-symbolize=none", url)
+	cmd.Env = append(cmd.Environ(), "PPROF_TMPDIR="+t.TempDir())
+	out, err := cmd.Output()
+	if err != nil {
+		t.Errorf("go tool pprof: %v", err)
+	}
+	shares, all := make([]float64, len(parts)+1), 0.0
+	for _, trace := range regexp.MustCompile(`-+\+-+\n`).Split(string(out), -1)[1:] {
+		took, part := time.Duration(0), -1
+		for word := range strings.FieldsSeq(trace) { // labels, the time, and the functions from the innermost on
+			if took == 0 {
+				took, _ = time.ParseDuration(word)
+			} else if part < 0 {
+				part = slices.IndexFunc(parts, func(p timePart) bool { return p.functions.MatchString(word) })
+			}
+		}
+		if part < 0 {
+			part = len(parts)
+		}
+		shares[part] += took.Seconds()
+		all += took.Seconds()
+	}
+	for i := range shares {
+		shares[i] /= all
+	}
+	return shares
+}

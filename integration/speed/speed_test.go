@@ -1,0 +1,161 @@
+package speed
+
+import (
+	"encoding/json"
+	"flag"
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"text/tabwriter"
+	"time"
+
+	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/programtest"
+)
+
+// What Atoll's speed is held against redis-server on the same machine in the same run. On an otherwise idle
+// machine, in about an hour:
+//
+//	go test ./integration/speed -run TestSpeed -speed -v -timeout 2h
+//
+// Nothing is asserted: the targets stand beside what was measured. Smaller counts show that it works.
+var (
+	speed            = flag.Bool("speed", false, "measure speed against redis-server")
+	speedRounds      = flag.Int("speed.rounds", 5, "rounds, of which medians are taken")
+	speedRun         = flag.Duration("speed.run", 3*time.Second, "how long one run of commands takes")
+	speedBenchKeys   = flag.Int("speed.bench-keys", 1_000_000, "keys that the commands are spread over")
+	speedKeys        = flag.Int("speed.keys", 500_000, "keys of the full sync, over 17 namespaces, and of the import")
+	speedRedisLoad   = flag.String("speed.redis-load", "disabled", "redis-server's repl-diskless-load in the full sync")
+	speedRestartKeys = flag.Int("speed.restart-keys", 5_000_000, "keys of the restarts, of the failover, and of the full sync that cp is compared with")
+	speedNamespaces  = flag.Int("speed.namespaces", 100_000, "namespaces to create")
+	speedRedis       = flag.String("speed.redis", "redis-server", "the program to compare with, such as valkey-server")
+	speedBeside      = flag.String("speed.beside", "", "another build of the program, to be measured in the same run as this one")
+)
+
+func TestSpeed(t *testing.T) {
+	if !*speed {
+		t.Skip("needs -speed: it measures for minutes, and wants the machine for itself")
+	}
+	if programtest.Race() {
+		t.Skip("the race detector is on: it would be measured")
+	}
+	cluster.NeedProgram(t, "redis-server")
+	t.Run("commands", func(t *testing.T) { testSpeedCommands(t, speedTargets()) })
+	t.Run("types", func(t *testing.T) { testSpeedCommands(t, speedTypeTargets()) })
+	t.Run("parts", testSpeedParts)
+	t.Run("tails", testSpeedTails)
+	t.Run("disk", testSpeedDisk)
+	t.Run("collections", testSpeedCollections)
+	t.Run("large", testSpeedLarge)
+	t.Run("local", testSpeedLocal)
+	t.Run("growth", testSpeedGrowth)
+	t.Run("restart", testSpeedRestart)
+	t.Run("copy", testSpeedCopy)
+	t.Run("paced", testSpeedPaced)
+	t.Run("full sync", testSpeedSync)
+	t.Run("namespaces", testSpeedNamespaces)
+	t.Run("fair", testSpeedFair)
+	t.Run("heavy", testSpeedHeavy)
+	t.Run("group", testSpeedGroup)
+	t.Run("import", testSpeedImport)
+}
+
+// table prints rows of cells that are separated by tabs, when the test ends.
+func table(t *testing.T, head string) io.Writer {
+	w := tabwriter.NewWriter(t.Output(), 0, 0, 2, ' ', 0)
+	t.Cleanup(func() { _ = w.Flush() })
+	fmt.Fprintln(w, head)
+	return w
+}
+
+// median sorts values.
+func median(values []float64) float64 {
+	slices.Sort(values)
+	n := len(values)
+	return (values[(n-1)/2] + values[n/2]) / 2
+}
+
+// spread writes a median with the least and the most.
+func spread(values []float64) string {
+	m := median(values)
+	return fmt.Sprintf("%.2f (%.2f-%.2f)", m, values[0], values[len(values)-1])
+}
+
+// speedTarget is the least ratio to redis-server that a workload of `atoll bench` is to reach, without pipelining and with -P 16;
+// 0: none.
+type speedTarget struct {
+	workload         string
+	plain, pipelined float64
+}
+
+func speedTargets() []speedTarget {
+	return []speedTarget{
+		{"set", 0.9, 0.75}, {"get", 0.9, 1}, {"incr", 0.9, 0.75}, {"hset", 0.9, 0.6}, {"zadd", 0.9, 0.6}, {"lpush", 0.9, 0.6}, {"sadd", 0.9, 0.6},
+		{"xadd", 0.9, 0.75}, {"mset", 0.8, 0.6}, {"lrange-100", 0.8, 0.8},
+	}
+}
+
+// speedTypeTargets are those of the other types, and of what redis-benchmark measures unless told otherwise. What is popped was pushed before.
+func speedTypeTargets() []speedTarget {
+	return []speedTarget{
+		{"ping", 0.65, 0}, {"get-hot", 0.85, 0.85}, {"hset-one", 0.65, 0.3}, {"lpush", 0.65, 0.3}, {"rpush", 0.65, 0.3}, {"lrange-600", 0.65, 0.6},
+		{"lpop", 0.65, 0.3}, {"rpop", 0.65, 0.3}, {"sadd", 0.65, 0.3}, {"spop", 0.65, 0.3}, {"zadd-one", 0.65, 0.3}, {"zpopmin", 0.65, 0.3},
+	}
+}
+
+// benchLine is a line of `atoll bench --output json`.
+type benchLine struct {
+	Workload string
+	Pipeline int
+	A, B     struct {
+		Rate float64 `json:"commands_per_second"`
+		P99  float64 `json:"p99_us"`
+		CPU  float64 `json:"cpu_us"`
+	}
+	Ratio    struct{ Median, Least, Most float64 }
+	P99Ratio struct{ Median float64 } `json:"p99_ratio"`
+}
+
+// bench runs `atoll bench`, which tells on stderr how it gets on.
+func bench(p *cluster.Process, args ...string) (lines []benchLine) {
+	p.T.Helper()
+	out, stderr, err := p.CLI(append([]string{"bench", "--output", "json"}, args...)...)
+	if err != nil {
+		p.T.Fatalf("atoll bench: %v\n%s", err, stderr)
+	}
+	if err := json.Unmarshal([]byte(out), &lines); err != nil {
+		p.T.Fatalf("%v: %s", err, out)
+	}
+	return lines
+}
+
+// testSpeedCommands has `atoll bench` compare the two.
+func testSpeedCommands(t *testing.T, targets []speedTarget) {
+	p := cluster.StartServer(t)
+	redisAddr, _ := cluster.StartRedis(t, *speedRedis)
+	var workloads []string
+	for _, target := range targets {
+		workloads = append(workloads, target.workload)
+	}
+	lines := bench(p, "--a", p.RESPAddr, "--b", redisAddr, "--keys", strconv.Itoa(*speedBenchKeys), "--workloads", strings.Join(workloads, ","),
+		"--rounds", strconv.Itoa(*speedRounds), "--duration", speedRun.String())
+	w := table(t, "command\tpipeline\tatoll/s\tredis/s\tratio (least-most)\ttarget\tatoll p99 us\tredis p99 us\tratio")
+	if len(lines) != 2*len(targets) {
+		t.Fatalf("%d lines, want %d", len(lines), 2*len(targets))
+	}
+	for i, l := range lines {
+		target := targets[i%len(targets)]
+		if l.Workload != target.workload || l.A.Rate <= 0 || l.B.Rate <= 0 {
+			t.Fatalf("an unknown line: %+v", l)
+		}
+		least := target.plain
+		if l.Pipeline > 1 {
+			least = target.pipelined
+		}
+		fmt.Fprintf(w, "%s\t-P %d\t%.0f\t%.0f\t%.2f (%.2f-%.2f)\tat least %.2f\t%.0f\t%.0f\t%.2f\n", l.Workload, l.Pipeline,
+			l.A.Rate, l.B.Rate, l.Ratio.Median, l.Ratio.Least, l.Ratio.Most, least, l.A.P99, l.B.P99, l.P99Ratio.Median)
+	}
+}
