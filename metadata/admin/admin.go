@@ -126,6 +126,8 @@ func (a *api) registerAll(mux *http.ServeMux) *huma.OpenAPI {
 	config.Components.SecuritySchemes = map[string]*huma.SecurityScheme{
 		"token": {Type: "http", Scheme: "bearer", Description: "a token of the default namespace with the role viewer, operator or admin"},
 	}
+	config.Info.Description = introduction
+	addTags(config.OpenAPI)
 	h := humago.New(mux, config)
 	a.registerHealth(h)
 	a.registerNamespaces(h)

@@ -16,7 +16,7 @@ import (
 )
 
 func (a *api) registerAudit(h huma.API) {
-	register(h, http.MethodGet, "/v1/audit", "list-audit", "List who changed what, the oldest first; the last 10,000 changes are kept", a.listAudit)
+	register(h, http.MethodGet, "/v1/audit", "list-audit", "List the last 10,000 audit records, oldest first", a.listAudit)
 }
 
 type listAuditInput struct {

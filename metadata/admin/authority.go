@@ -20,9 +20,9 @@ import (
 
 func (a *api) registerAuthority(h huma.API) {
 	const path = "/v1/cluster/authority"
-	register(h, http.MethodGet, path, "get-authority", "Show the certificate authority, and whose certificates are of it", a.getAuthority)
-	register(h, http.MethodPost, path, "begin-authority", "Make another certificate authority, by which every node renews its certificate by itself; both are trusted until that is finished", a.beginAuthority)
-	register(h, http.MethodPost, path+"/finish", "finish-authority", "Take the trust from the certificate authority that is being replaced: what has a certificate of it alone is locked out, and join tokens that are open are void", a.finishAuthority)
+	register(h, http.MethodGet, path, "get-authority", "Show the certificate authority and the nodes that have its certificates", a.getAuthority)
+	register(h, http.MethodPost, path, "begin-authority", "Start replacing the certificate authority; nodes renew their certificates, and both authorities are trusted meanwhile", a.beginAuthority)
+	register(h, http.MethodPost, path+"/finish", "finish-authority", "Stop trusting the old certificate authority; this locks out nodes without a new certificate and voids unused join tokens", a.finishAuthority)
 }
 
 func (a *api) getAuthority(ctx context.Context, _ *struct{}) (*reply[adminapi.Authority], error) {

@@ -11,7 +11,7 @@ import (
 )
 
 func (a *api) registerBackup(h huma.API) {
-	op := operation(http.MethodGet, adminapi.BackupPath, "get-backup", "Hand out a snapshot of the metadata, for a restore: it holds the cluster's keys")
+	op := operation(http.MethodGet, adminapi.BackupPath, "get-backup", "Download a backup of the metadata, which contains the cluster's private keys")
 	op.Responses = map[string]*huma.Response{"200": {
 		Description: "a snapshot of the state machine, with its own checksum at the end",
 		Content:     map[string]*huma.MediaType{"application/octet-stream": {Schema: &huma.Schema{Type: huma.TypeString, Format: "binary"}}},

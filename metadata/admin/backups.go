@@ -24,10 +24,10 @@ import (
 func (a *api) registerBackups(h huma.API) {
 	const all, one = "/v1/backups", "/v1/backups/{backup}"
 	register(h, http.MethodGet, all, "list-backups", "List the backups of the data, with their schedule", a.listBackups)
-	register(h, http.MethodPatch, all, "schedule-backups", "Change where backups go, how often, and which stay", a.scheduleBackups)
-	register(h, http.MethodPost, all, "run-backup", "Have a backup be made now, without waiting for it", a.runBackup)
+	register(h, http.MethodPatch, all, "schedule-backups", "Change the destination, schedule and retention of backups", a.scheduleBackups)
+	register(h, http.MethodPost, all, "run-backup", "Start a backup", a.runBackup)
 	register(h, http.MethodGet, one, "show-backup", "Show a backup", a.showBackup)
-	register(h, http.MethodPost, one+"/verify", "verify-backup", "Have a backup be read back, without waiting for that: the list tells how it went", a.verifyBackup)
+	register(h, http.MethodPost, one+"/verify", "verify-backup", "Start verifying a backup; the list of backups shows the result", a.verifyBackup)
 }
 
 // backupsWait is how long a data node may take to ask the storage.

@@ -122,8 +122,8 @@ func (a *api) nameBehind(ctx context.Context, p *problem) *problem {
 }
 
 func (a *api) registerHealth(h huma.API) {
-	register(h, http.MethodGet, "/healthz", "healthz", "The process is alive and its Raft has not stopped", a.healthz)
-	register(h, http.MethodGet, "/readyz", "readyz", "The metadata service is initialised and has a leader", a.readyz)
+	register(h, http.MethodGet, "/healthz", "healthz", "Check that the process is alive and Raft is running", a.healthz)
+	register(h, http.MethodGet, "/readyz", "readyz", "Check that the metadata service is initialised and has a leader", a.readyz)
 }
 
 func (a *api) healthz(context.Context, *struct{}) (*reply[adminapi.Health], error) {

@@ -14,10 +14,10 @@ import (
 
 func (a *api) registerDeleted(h huma.API) {
 	const all, one = "/v1/deleted-namespaces", "/v1/deleted-namespaces/{id}"
-	register(h, http.MethodGet, all, "list-deleted-namespaces", "List the namespaces in grace, and those that some node has yet to purge", a.listDeleted)
+	register(h, http.MethodGet, all, "list-deleted-namespaces", "List the deleted namespaces that are in their grace period or not yet purged by every node", a.listDeleted)
 	register(h, http.MethodGet, one, "get-deleted-namespace", "Show a deleted namespace", a.getDeleted)
-	register(h, http.MethodPost, one+"/undelete", "undelete-namespace", "Bring a namespace in grace back, without its old tokens", a.undelete)
-	register(h, http.MethodPost, one+"/purge", "purge-namespace", "End a namespace's grace: its data is deleted at once", a.purge)
+	register(h, http.MethodPost, one+"/undelete", "undelete-namespace", "Undelete a namespace during its grace period, without its old tokens", a.undelete)
+	register(h, http.MethodPost, one+"/purge", "purge-namespace", "End a deleted namespace's grace period and delete its data now", a.purge)
 }
 
 type deleteNamespaceInput struct {

@@ -17,8 +17,8 @@ import (
 // The primary of a namespace's group keeps what was flushed, and is asked for it.
 func (a *api) registerFlushed(h huma.API) {
 	const path = "/v1/namespaces/{name}"
-	register(h, http.MethodGet, path+"/flushes", "list-flushes", "List what FLUSHALL and FLUSHDB have deleted and can be brought back", a.listFlushes)
-	register(h, http.MethodPost, path+"/unflush", "unflush-namespace", "Bring back what a flush has deleted", a.unflush)
+	register(h, http.MethodGet, path+"/flushes", "list-flushes", "List the FLUSHALL and FLUSHDB calls that can be undone", a.listFlushes)
+	register(h, http.MethodPost, path+"/unflush", "unflush-namespace", "Undo a FLUSHALL or FLUSHDB", a.unflush)
 }
 
 func (a *api) listFlushes(ctx context.Context, in *NamespaceInput) (*reply[adminapi.FlushedData], error) {

@@ -24,7 +24,7 @@ func (a *api) registerInvites(h huma.API) {
 	const all, one = "/v1/invites", "/v1/invites/{id}"
 	register(h, http.MethodPost, all, "create-invite", "Invite nodes to the cluster; the join token is shown only in this answer, and to a retry", a.createInvite)
 	register(h, http.MethodGet, all, "list-invites", "List the invitations by id", a.listInvites)
-	register(h, http.MethodDelete, one, "delete-invite", "Take an invitation back; nodes that have used it stay", a.deleteInvite)
+	register(h, http.MethodDelete, one, "delete-invite", "Revoke an invitation; nodes that have used it stay", a.deleteInvite)
 }
 
 type createInviteInput struct {

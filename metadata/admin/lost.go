@@ -20,9 +20,9 @@ import (
 // The writes that a failover has lost are on the data node that alone had them, which is asked for them. They are tenants' data: admins alone get at them.
 func (a *api) registerLost(h huma.API) {
 	const path = "/v1/nodes/{id}/lost"
-	register(h, http.MethodGet, path, "list-lost-writes", "List the writes that a data node alone had after a failover", a.listLost)
-	register(h, http.MethodPost, path+"/restore", "restore-lost-writes", "Write them back where nobody has changed the key since", a.restoreLost)
-	register(h, http.MethodDelete, path, "remove-lost-writes", "Remove what a data node keeps of them", a.removeLost)
+	register(h, http.MethodGet, path, "list-lost-writes", "List the writes that a failover lost and that this data node still has", a.listLost)
+	register(h, http.MethodPost, path+"/restore", "restore-lost-writes", "Restore lost writes to the keys that have not changed since", a.restoreLost)
+	register(h, http.MethodDelete, path, "remove-lost-writes", "Delete a data node's record of lost writes", a.removeLost)
 }
 
 type listLostInput struct {

@@ -12,8 +12,8 @@ import (
 )
 
 func (a *api) registerMetadataNodes(h huma.API) {
-	register(h, http.MethodDelete, "/v1/metadata-nodes/{id}", "remove-metadata-node", "Take a stopped metadata node out of the cluster", a.removeMetadataNode)
-	register(h, http.MethodPost, "/v1/metadata-nodes/transfer", "transfer-leadership", "Have another metadata node lead", a.transferLeadership)
+	register(h, http.MethodDelete, "/v1/metadata-nodes/{id}", "remove-metadata-node", "Remove a stopped metadata node", a.removeMetadataNode)
+	register(h, http.MethodPost, "/v1/metadata-nodes/transfer", "transfer-leadership", "Transfer the leadership to another metadata node", a.transferLeadership)
 }
 
 type removeMetadataNodeInput struct {

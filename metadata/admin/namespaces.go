@@ -19,7 +19,7 @@ func (a *api) registerNamespaces(h huma.API) {
 	register(h, http.MethodGet, all, "list-namespaces", "List the namespaces by name", a.listNamespaces)
 	register(h, http.MethodGet, one, "get-namespace", "Show a namespace", a.getNamespace)
 	register(h, http.MethodPatch, one, "update-namespace", "Change a namespace's settings", a.updateNamespace)
-	register(h, http.MethodDelete, one, "delete-namespace", "Delete a namespace with its tokens, and its data when its grace is over", a.deleteNamespace)
+	register(h, http.MethodDelete, one, "delete-namespace", "Delete a namespace and its tokens; its data is deleted after the grace period", a.deleteNamespace)
 }
 
 type createNamespaceInput struct {

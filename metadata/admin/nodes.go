@@ -17,8 +17,8 @@ func (a *api) registerNodes(h huma.API) {
 	const all, one = "/v1/nodes", "/v1/nodes/{id}"
 	register(h, http.MethodGet, all, "list-nodes", "List the data nodes with what they last reported", a.listNodes)
 	register(h, http.MethodGet, one, "get-node", "Show a data node", a.getNode)
-	register(h, http.MethodPatch, one, "update-node", "Change what a group does with a data node", a.updateNode)
-	register(h, http.MethodDelete, one, "remove-node", "Forget a data node that is not a primary", a.removeNode)
+	register(h, http.MethodPatch, one, "update-node", "Change a data node's settings", a.updateNode)
+	register(h, http.MethodDelete, one, "remove-node", "Remove a data node that is not a primary", a.removeNode)
 }
 
 func (a *api) listNodes(ctx context.Context, in *PageParams) (*reply[adminapi.NodeList], error) {

@@ -19,9 +19,9 @@ import (
 
 func (a *api) registerRestores(h huma.API) {
 	const all = "/v1/restores"
-	register(h, http.MethodPost, "/v1/namespaces/{name}/restore", "restore-namespace", "Bring back what a namespace had at an earlier moment, or copy it", a.restoreNamespace)
+	register(h, http.MethodPost, "/v1/namespaces/{name}/restore", "restore-namespace", "Restore a namespace to a point in time, or clone it", a.restoreNamespace)
 	register(h, http.MethodGet, all, "list-restores", "Show the restore that is under way, or the last one", a.listRestores)
-	register(h, http.MethodDelete, all+"/{id}", "stop-restore", "Stop a restore, unless it has ended", a.stopRestore)
+	register(h, http.MethodDelete, all+"/{id}", "stop-restore", "Cancel a running restore", a.stopRestore)
 }
 
 type restoreNamespaceInput struct {

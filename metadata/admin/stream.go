@@ -27,9 +27,9 @@ const (
 )
 
 func (a *api) registerStreams(h huma.API) {
-	stream(a, h, "/v1/watch", "watch", "Stream what changes: whole records, as server-sent events named change, reset and heartbeat", a.changes,
+	stream(a, h, "/v1/watch", "watch", "Stream changed records as server-sent events named change, reset and heartbeat", a.changes,
 		adminapi.StateChange{})
-	stream(a, h, "/v1/events", "events", "Stream who changes what: records of the audit, as server-sent events named audit, reset and heartbeat", a.audits,
+	stream(a, h, "/v1/events", "events", "Stream audit records as server-sent events named audit, reset and heartbeat", a.audits,
 		adminapi.LabelledRecord{})
 }
 

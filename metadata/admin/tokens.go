@@ -20,7 +20,7 @@ func (a *api) registerTokens(h huma.API) {
 	register(h, http.MethodGet, all, "list-tokens", "List a namespace's tokens by id, with their use", a.listTokens)
 	register(h, http.MethodGet, one, "get-token", "Show a token", a.getToken)
 	register(h, http.MethodPatch, one, "update-token", "Change a token's label or expiry", a.updateToken)
-	register(h, http.MethodPost, one+"/rotate", "rotate-token", "Put a new token in another's place, with an overlap", a.rotateToken)
+	register(h, http.MethodPost, one+"/rotate", "rotate-token", "Rotate a token; the old one keeps working during an overlap", a.rotateToken)
 	register(h, http.MethodDelete, one, "revoke-token", "Revoke a token", a.revokeToken)
 }
 

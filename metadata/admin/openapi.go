@@ -1,0 +1,52 @@
+package admin
+
+import (
+	"strings"
+
+	"github.com/danielgtaylor/huma/v2"
+)
+
+// introduction opens the OpenAPI description. It is Markdown.
+const introduction = "The admin API manages an Atoll cluster: its namespaces (tenants), their tokens and limits, its nodes and its backups. " +
+	"Every metadata node serves it.\n\n" +
+	"**Authentication.** Send `Authorization: Bearer TOKEN` with a token of the default namespace that has the role viewer, " +
+	"operator or admin. A new cluster writes its first admin token to the file `admin-token` in its data directory.\n\n" +
+	"**Consistency.** A successful reply to a change means that a majority of the metadata nodes has it, and that later reads see it. " +
+	"With `wait=applied` the reply also waits for the live data nodes, and names those that lag.\n\n" +
+	"**Retries.** A request that is repeated with the same `Idempotency-Key` takes effect once.\n\n" +
+	"**Errors** are problem details (RFC 9457) whose `type` ends in a stable code. " +
+	"Only the code `indeterminate` leaves open whether the change was made.\n\n" +
+	"**Lists** come in pages: pass a page's `next` as `after` to get the following page."
+
+// tags groups the operations. An operation gets the first tag that has a part of its path.
+var tags = []struct {
+	name, description string
+	pathParts         []string
+}{
+	{"Tokens", "Credentials of a namespace. A secret is shown once, and stored only as a hash.", []string{"/tokens"}},
+	{"Recovery", "Point-in-time restores, undoing a flush or a deletion, and the writes that a failover lost.",
+		[]string{"/restore", "/flushes", "/unflush", "/deleted-namespaces", "/lost"}},
+	{"Namespaces", "Tenants, with their limits, durability and usage.", []string{"/namespaces"}},
+	{"Nodes", "Data nodes, metadata nodes, and the join tokens that admit them.", []string{"/nodes", "/metadata-nodes", "/invites"}},
+	{"Groups", "Sets of data nodes that hold the same data: failover settings and promotions.", []string{"/groups"}},
+	{"Backups", "Scheduled backups of the data, and backups of the metadata.", []string{"/backup"}},
+	{"Events", "The audit log, and streams of changes as server-sent events.", []string{"/audit", "/events", "/watch"}},
+	{"Cluster", "Cluster-wide settings, the certificate authority, health and problems.", []string{"/cluster", "/problems", "/healthz", "/readyz"}},
+}
+
+// addTags lists the tags in the description, and tags each operation that is registered afterwards.
+func addTags(doc *huma.OpenAPI) {
+	for _, t := range tags {
+		doc.Tags = append(doc.Tags, &huma.Tag{Name: t.name, Description: t.description})
+	}
+	doc.OnAddOperation = append(doc.OnAddOperation, func(_ *huma.OpenAPI, op *huma.Operation) {
+		for _, t := range tags {
+			for _, part := range t.pathParts {
+				if strings.Contains(op.Path, part) {
+					op.Tags = []string{t.name}
+					return
+				}
+			}
+		}
+	})
+}
