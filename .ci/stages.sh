@@ -1,0 +1,51 @@
+# What .ci/run and .ci/long share. Each defines functions named stage_NAME, and ends with run_stages.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+
+# The programs that tests use beside Go. A test fails, instead of skipping, if ATOLL_REQUIRE names a missing one.
+packages=(redis-server redis-tools python3-redis python3-celery python3-rq python3-django-redis
+  python3-django-cacheops python3-channels-redis python3-flask-limiter php-cli php-redis php-illuminate-queue php-illuminate-redis
+  php-illuminate-cache php-predis libredis-perl ruby-sidekiq nodejs node-redis protobuf-compiler curl jq gcc libc6-dev systemd dpkg iproute2 util-linux
+  prometheus prometheus-redis-exporter)
+export ATOLL_REQUIRE=redis-server,redis-cli,redis-benchmark,python3-redis,python3-celery,python3-rq,python3-django-redis,python3-django-cacheops,python3-channels-redis,python3-flask-limiter,php-redis,php-predis,libredis-perl,php-illuminate-queue,sidekiq,node-redis,protoc,curl,jq,systemd-analyze,dpkg-deb,prometheus,promtool,prometheus-redis-exporter,released-program,namespaces
+
+# Random tests draw the same numbers in every CI run. Runs by hand draw new ones.
+export RAPID_SEED=${RAPID_SEED:-1}
+
+# The release's build settings, so that the stages share Go's build cache.
+export CGO_ENABLED=0 GOFLAGS="$(go env GOFLAGS) -trimpath"
+
+stage_install() {
+  local missing=() as_root=()
+  for p in "${packages[@]}"; do
+    dpkg-query -W -f '${Status}' "$p" 2>/dev/null | grep -q 'install ok installed' || missing+=("$p")
+  done
+  if ((${#missing[@]})); then
+    [ "$(id -u)" = 0 ] || as_root=(sudo -n)
+    "${as_root[@]}" apt-get update -q
+    "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -qy --no-install-recommends "${missing[@]}"
+  fi
+  go version
+}
+
+# Runs go test without cached results, which know nothing of the other programs that a test starts. Many tests wait more than they
+# compute, so more of them run at once than there are processors.
+go_test() {
+  go test -count=1 -vet=off -timeout 30m -p "$(($(nproc) + 1))" -parallel "$(($(nproc) * 2))" "$@"
+}
+
+# Runs the stages given as arguments, or all of $stages in their order, and stops at the first failure.
+run_stages() {
+  (($#)) || set -- "${stages[@]}"
+  for stage; do
+    if [[ " ${stages[*]} " != *" $stage "* ]]; then
+      echo "$0: there is no stage \"$stage\"; the stages are: ${stages[*]}" >&2
+      exit 2
+    fi
+  done
+  for stage; do
+    printf '\n=== %s (%ds)\n' "$stage" "$SECONDS"
+    "stage_$stage"
+  done
+  printf '\npassed after %ds: %s\n' "$SECONDS" "$*"
+}
