@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -147,11 +148,11 @@ func TestDroppedVersionIsSwept(t *testing.T) {
 // A run sees what it has committed ahead: by name, in a walk that goes on over it, and by its rank. What it holds doesn't grow with that.
 func TestRunSeesWhatWentAhead(t *testing.T) {
 	s := aheadStore(t, vfs.NewMem())
-	const rows = 50_000
+	rows := sizetest.Pick(t, 20_000, 50_000) // with their scores, more than a transaction holds before it spills
 	name := func(i int) []byte { return fmt.Appendf(nil, "%06d%0100d", i, 0) }
 	write(t, s, 7, func(tx *store.Tx) {
 		db, key := tx.DB(0), []byte("from")
-		r := store.Row{Type: store.TypeZSet, Spread: true, Version: tx.NewVersion(), Count: rows}
+		r := store.Row{Type: store.TypeZSet, Spread: true, Version: tx.NewVersion(), Count: uint64(rows)}
 		for i := range rows {
 			tx.PutSub(db, key, r.Version, store.SubMember, name(i), []byte("12345678"))
 			tx.PutSub(db, key, r.Version, store.SubScore, name(i), nil)
@@ -177,7 +178,7 @@ func TestRunSeesWhatWentAhead(t *testing.T) {
 			t.Error("a member is missing")
 		}
 		tx.DeleteSub(db, key, r.Version, store.SubScore, name(7))
-		if n := tx.Ranks(db, key, r.Version, store.SubScore, nil, rows-1).Below(name(rows / 2)); n != rows/2-1 {
+		if n := tx.Ranks(db, key, r.Version, store.SubScore, nil, int64(rows-1)).Below(name(rows / 2)); n != int64(rows/2-1) {
 			t.Errorf("%d rows lie before the middle", n)
 		}
 		tx.PutSub(db, key, r.Version, store.SubScore, name(7), nil)
@@ -194,27 +195,31 @@ func TestRunSeesWhatWentAhead(t *testing.T) {
 func TestLargeRunsHurryWhereTheStoreStops(t *testing.T) {
 	s := aheadStore(t, vfs.NewMem())
 	defer s.HoldPace()()
-	var stopped chan time.Duration
-	err := putLarge(s, "large", 200, func() { // few steps, which take no time
-		if stopped == nil {
-			stopped = make(chan time.Duration, 1)
-			go func() {
-				began := time.Now()
-				s.Stop(store.Quiesced)
-				stopped <- time.Since(began)
-			}()
+	// A run that waited for admission would take at least PaceMax every time, so one faster stop is proof.
+	eventually(t, "a stop that takes less than PaceMax", func() bool {
+		var stopped chan time.Duration
+		err := putLarge(s, "large", 200, func() { // few steps, which take no time
+			if stopped == nil {
+				stopped = make(chan time.Duration, 1)
+				go func() {
+					began := time.Now()
+					s.Stop(store.Quiesced)
+					stopped <- time.Since(began)
+				}()
+			}
+		})
+		if err != nil {
+			t.Fatal(err)
 		}
+		defer s.Resume()
+		return <-stopped < store.PaceMax
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if took := <-stopped; took >= store.PaceMax {
-		t.Errorf("it took %v", took)
-	}
-	s.Resume()
 }
 
+// largeRows is the number of members of the collection in namespace 7, and neighbourRows that in namespaces 6 and 8.
 const largeRows = 20_000
+
+func neighbourRows(t *testing.T) int { return sizetest.Pick(t, 1000, largeRows) }
 
 // removals take away what fillLarge has put into namespace 7.
 var removals = map[string]func(s *store.Store) error{
@@ -232,12 +237,13 @@ func changeLarge(s *store.Store, f func(tx *store.Tx)) error {
 	return tx.Commit(store.Async)
 }
 
-func fillLarge(t *testing.T, s *store.Store, namespaces ...uint64) {
+func fillLarge(t *testing.T, s *store.Store) {
 	t.Helper()
-	for _, ns := range namespaces {
+	for i, rows := range []int{neighbourRows(t), largeRows, neighbourRows(t)} {
+		ns := uint64(6 + i)
 		write(t, s, ns, func(tx *store.Tx) {
-			db, r := tx.DB(0), store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewVersion(), Count: largeRows}
-			for i := range largeRows {
+			db, r := tx.DB(0), store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewVersion(), Count: uint64(rows)}
+			for i := range rows {
 				name := fmt.Appendf(nil, "%d", i)
 				tx.PutSub(db, []byte("large"), r.Version, store.SubMember, name, nil)
 				r.Bytes += store.SubSize(name, nil)
@@ -250,17 +256,17 @@ func fillLarge(t *testing.T, s *store.Store, namespaces ...uint64) {
 // awaitRemoval waits until the rows of namespace 7 are gone, and looks that those of its two neighbours aren't.
 func awaitRemoval(t *testing.T, s *store.Store) {
 	t.Helper()
-	left := 0
+	left, want := 0, 2*neighbourRows(t)
 	eventually(t, "the rows to go", func() bool {
 		list, err := s.Rows()
 		if err != nil {
 			t.Fatal(err)
 		}
 		left = len(list)
-		return left < 2*largeRows+10
+		return left < want+10
 	})
-	if left < 2*largeRows {
-		t.Errorf("of the neighbours' %d rows %d are left", 2*largeRows, left)
+	if left < want {
+		t.Errorf("of the neighbours' %d rows %d are left", want, left)
 	}
 	if err := s.Still(s.Verify); err != nil {
 		t.Error(err)
@@ -273,7 +279,7 @@ func TestLargeRangesAreRemovedInSteps(t *testing.T) {
 	for what, remove := range removals {
 		t.Run(what, func(t *testing.T) {
 			s := aheadStore(t, vfs.NewMem())
-			fillLarge(t, s, 6, 7, 8)
+			fillLarge(t, s)
 			before := s.Log().State().Last
 			if err := remove(s); err != nil {
 				t.Fatal(err)

@@ -9,6 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -87,7 +88,7 @@ func TestPowerCutsAtOpen(t *testing.T) {
 	o := storetest.Options(t, nil, b.dir)
 	o.Now, o.WriteBufferBytes, o.SegmentBytes = b.w.clock, 64<<10, 16<<10
 	o.DropFields, o.FlushGrace = dropFirst, flushGrace
-	for range 6 {
+	for range sizetest.Pick(t, 1, 6) {
 		disk := b.disk.disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rng})
 		var mu sync.Mutex
 		var cuts []cut

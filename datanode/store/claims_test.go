@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -13,6 +14,8 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -176,27 +179,35 @@ func TestReadersOfAReplicaSeeWholeRuns(t *testing.T) {
 	primary := storetest.Open(t)
 	f := follow(t, primary)
 	var end atomic.Bool
+	var reading sync.WaitGroup
+	reading.Add(3)
 	done := make(chan int)
 	for range 3 {
 		go func() {
 			n := 0
-			for ; !end.Load() && !t.Failed(); n++ {
+			for ; !end.Load(); n++ {
 				readHolding(f.Store, 7, func(tx *store.Tx) {
 					a, hereA := tx.Get(tx.DB(0), []byte("a"))
 					first := string(a.Data)
 					b, hereB := tx.Get(tx.DB(0), []byte("b"))
 					if hereA != hereB || first != string(b.Data) {
 						t.Errorf("a is %q, %v, and b %q, %v", first, hereA, b.Data, hereB)
+						end.Store(true)
 					}
 				}, "a", "b")
+				if n == 0 {
+					reading.Done()
+				}
 			}
 			done <- n
 		}()
 	}
-	for range 2000 {
+	reading.Wait()
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
+	for range sizetest.Pick(t, 100, 2000) {
 		write(t, primary, 7, func(tx *store.Tx) {
-			db, v := tx.DB(0), fmt.Sprint(rand.Uint64())
-			switch rand.IntN(20) {
+			db, v := tx.DB(0), fmt.Sprint(rng.Uint64())
+			switch rng.IntN(20) {
 			case 0:
 				tx.FlushDB(db)
 				return
@@ -252,7 +263,7 @@ func TestRemovalEndsBetweenSteps(t *testing.T) {
 	for what, remove := range removals {
 		t.Run(what, func(t *testing.T) {
 			primary := aheadStore(t, vfs.NewMem())
-			fillLarge(t, primary, 6, 7, 8)
+			fillLarge(t, primary)
 			f := follow(t, primary)
 			before := primary.Log().State().Last
 			if err := remove(primary); err != nil {
@@ -260,7 +271,9 @@ func TestRemovalEndsBetweenSteps(t *testing.T) {
 			}
 			eventually(t, "the steps", func() bool { return primary.Log().State().Last >= before+10 })
 			for f.seen < before+8 {
-				f.show(1)
+				if f.show(1); f.seen < before && !sizetest.Long(t) {
+					continue // the entries that fill the store
+				}
 				if err := f.Verify(); err != nil {
 					t.Fatalf("behind entry %d of the removal: %v", int64(f.seen-before), err)
 				}

@@ -2,6 +2,7 @@ package store_test
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -25,7 +27,7 @@ import (
 // gone. Many of them:
 //
 //	go test ./datanode/store -run TestDamage$ -harms 20000 -timeout 1h
-var harms = flag.Int("harms", 200, "damaged disks in TestDamage")
+var harms = flag.Int("harms", 0, "damaged disks in TestDamage (0: the default of the test tier)")
 
 // TestDamage opens every damaged disk and reads every key: what is read is what some one state said that the
 // runs went through, no older than what was fsynced, or an error. What an open or a read has found, the check
@@ -36,7 +38,7 @@ var harms = flag.Int("harms", 200, "damaged disks in TestDamage")
 // read, with a row that is decoded although its read failed, and with a check that skips sstables.
 func TestDamage(t *testing.T) {
 	tally := make(map[string]*struct{ harms, found int })
-	for seed, left := seedtest.Seed(t), *harms; left > 0; seed++ {
+	for seed, left := seedtest.Seed(t), cmp.Or(*harms, sizetest.Pick(t, 15, 200)); left > 0; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			disk, o, w, noted := worked(t, seed, 300)
 			h := newHarm(t, seed, w, noted)

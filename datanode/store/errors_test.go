@@ -1,6 +1,7 @@
 package store_test
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"os"
@@ -9,39 +10,40 @@ import (
 	"strconv"
 	"testing"
 
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-// An error at every operation, not at every ninth:
+// To inject an error at every file operation:
 //
 //	go test ./datanode/store -run TestErrors -errors.step 1 -v
 var (
-	errorStep = flag.Int("errors.step", 9, "TestErrors: fail one file operation in so many, each in a life of its own")
+	errorStep = flag.Int("errors.step", 0, "TestErrors: fail every nth file operation (0: the default of the test tier)")
 	errorLife = flag.String("errors.life", "", "TestLives: what TestErrors starts it with")
 )
 
 // TestErrors fails one file operation of a store's life, with writes, purges, sweeps, flushes, compactions, log
 // rotation, checkpoints and restarts. The error is reported, and then nothing has happened; or the process
 // ends, as it must after an fsync. Either way nothing is lost and nothing invented.
-func TestErrors(t *testing.T) { everyFault(t, "whole") }
+func TestErrors(t *testing.T) { everyFault(t, "whole", 211) }
 
 // TestErrorsAtOpen is the same for the opening of a store that has a log to replay, and of a checkpoint that
 // was staged. Opened once more, without a fault, it holds what it held.
 func TestErrorsAtOpen(t *testing.T) {
-	t.Run("store", func(t *testing.T) { everyFault(t, "opened") })
-	t.Run("snapshot", func(t *testing.T) { everyFault(t, "staged") })
+	t.Run("store", func(t *testing.T) { everyFault(t, "opened", 97) })
+	t.Run("snapshot", func(t *testing.T) { everyFault(t, "staged", 97) })
 }
 
 // everyFault runs lives with each fault at one operation after the other, until one comes to no operation.
 // They run in processes of their own, since the end of some is that of the process.
-func everyFault(t *testing.T, kind string) {
-	seed := seedtest.Seed(t)
+func everyFault(t *testing.T, kind string, quickStep int) {
+	seed, step := seedtest.Seed(t), cmp.Or(*errorStep, sizetest.Pick(t, quickStep, 9))
 	for _, how := range []fault{broken, full, short} {
 		t.Run(how.String(), func(t *testing.T) {
-			ends, at := 0, 0
-			for ; ; at += *errorStep {
+			ends, at := 0, int(seed%uint64(step)) // different seeds cover different operations
+			for ; ; at += step {
 				cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.v", "-test.run", "^TestLives$", "-errors.life",
-					fmt.Sprintln(kind, seed, int(how), at, *errorStep))
+					fmt.Sprintln(kind, seed, int(how), at, step))
 				cmd.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0") // else a second for each
 				out, err := cmd.CombinedOutput()
 				said := lifeSaid.FindSubmatch(out)
@@ -56,7 +58,7 @@ func everyFault(t *testing.T, kind string) {
 				}
 				ends++
 			}
-			t.Logf("of about %d operations one in %d has failed; %d times the process ended", at, *errorStep, ends)
+			t.Logf("of about %d operations one in %d has failed; %d times the process ended", at, step, ends)
 		})
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -35,7 +36,7 @@ func TestSweepMissesNothing(t *testing.T) {
 	for i := range uint64(2) {
 		writers.Go(func() {
 			draw := rand.New(rand.NewPCG(i, 3))
-			for range 1500 {
+			for range sizetest.Pick(t, 400, 1500) {
 				write(t, s, tenant, func(tx *store.Tx) {
 					for range 1 + draw.IntN(5) {
 						expireAt(tx, fmt.Sprint(draw.IntN(5000)), tx.Now()+1+draw.Int64N(50))

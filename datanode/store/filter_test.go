@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -40,7 +41,8 @@ func TestFilterKnowsEveryKey(t *testing.T) {
 			}
 		}
 	})
-	for i := range 4000 {
+	keys := sizetest.Pick(t, 800, 4000)
+	for i := range keys {
 		ns, db := uint64(7+i%3), i%2
 		write(t, s, ns, func(tx *store.Tx) {
 			tx.Put(tx.DB(db), fmt.Appendf(nil, "k%d", i), str("v"))
@@ -55,9 +57,9 @@ func TestFilterKnowsEveryKey(t *testing.T) {
 		}
 	}
 	end()
-	for i := range 4000 {
+	for i := range keys {
 		ns, db, key := uint64(7+i%3), i%2, fmt.Appendf(nil, "k%d", i)
-		gone := i < 3400 && i%5 == 0
+		gone := i < keys-600 && i%5 == 0
 		read(s, ns, func(tx *store.Tx) {
 			if _, ok := tx.Get(tx.DB(db), key); ok == gone {
 				t.Errorf("key %d: there is %v", i, ok)

@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -83,7 +84,7 @@ func TestGaps(t *testing.T) {
 			m.ask(t, tx)
 		}
 	}
-	for round := range 150 {
+	for round := range sizetest.Pick(t, 15, 150) {
 		write(t, primary, tenant, func(tx *store.Tx) {
 			if round%30 == 0 {
 				for i := range spareNames {
@@ -204,7 +205,8 @@ func TestWalksPassOnce(t *testing.T) {
 func TestGapsCostLittle(t *testing.T) {
 	s := storetest.Open(t)
 	m := &spare{here: make(map[int]bool)}
-	const rows, left = 60_000, 120
+	const left = 120
+	rows := sizetest.Pick(t, 24_000, 60_000)
 	save := func(tx *store.Tx, count, bytes int) {
 		tx.Put(tx.DB(0), rankedKey, store.Row{Type: store.TypeSet, Spread: true, Version: rankedVersion, Count: uint64(count), Bytes: uint64(bytes)})
 	}

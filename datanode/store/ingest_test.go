@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -162,6 +163,7 @@ func TestIdleTablesAreNotEnclosed(t *testing.T) {
 
 // TestSmallTablesAreBounded: a stream that grows by small write buffers doesn't leave a table for each write buffer.
 func TestSmallTablesAreBounded(t *testing.T) {
+	sizetest.LongOnly(t) // the bound applies only from 64 tables on
 	s := storetest.Open(t)
 	const buffers = 200
 	for i := range buffers {

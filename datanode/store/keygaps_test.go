@@ -11,6 +11,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -54,7 +55,7 @@ func TestKeyGaps(t *testing.T) {
 			t.Fatalf("from %d: %d keys, want %d", from, len(got), len(want))
 		}
 	}
-	for round := range 200 {
+	for round := range sizetest.Pick(t, 40, 200) {
 		committed := slices.Clone(here)
 		change := func(tx *store.Tx) {
 			set := func(i int, to bool) {
@@ -98,7 +99,7 @@ func TestKeyGaps(t *testing.T) {
 // TestWalksAfterDeletion: after many keys are gone, the first walk meets them, and the next ones don't: in memory, in Pebble, at the beginning and between
 // others, and when some have come back.
 func TestWalksAfterDeletion(t *testing.T) {
-	const many = 20_000
+	many := sizetest.Pick(t, 4000, 20_000)
 	for _, flushed := range []bool{false, true} {
 		o := storetest.Options(t, vfs.NewMem(), "data")
 		if !flushed {
@@ -153,7 +154,7 @@ func TestKeyGapsBesideWriters(t *testing.T) {
 		})
 	}
 	rng := rand.New(rand.NewPCG(1, 2))
-	for round := range 60 {
+	for round := range sizetest.Pick(t, 4, 60) {
 		write(t, s, tenant, func(tx *store.Tx) {
 			for i := range names {
 				if round%2 == 0 {

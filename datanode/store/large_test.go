@@ -10,6 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -105,7 +106,8 @@ func TestLargeLeader(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	s := storetest.Open(t)
 	var wg sync.WaitGroup
-	for i := range 60 {
+	writers, rounds := sizetest.Pick(t, 9, 60), sizetest.Pick(t, 2, 5)
+	for i := range writers {
 		wg.Go(func() {
 			in := s.Enter()
 			if in == nil {
@@ -118,7 +120,7 @@ func TestLargeLeader(t *testing.T) {
 				size = 1 << 20
 			}
 			var tx store.Tx
-			for range 5 {
+			for range rounds {
 				s.Namespace(1).Begin(&tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(0, key)}})
 				tx.Put(tx.DB(0), key, store.Row{Type: store.TypeString, Data: make([]byte, size)})
 				before := s.Applied().Index
@@ -130,7 +132,7 @@ func TestLargeLeader(t *testing.T) {
 		})
 	}
 	wg.Wait()
-	if n := s.Namespace(1).Counters().Keys; n != 60 {
+	if n := s.Namespace(1).Counters().Keys; n != int64(writers) {
 		t.Errorf("%d keys", n)
 	}
 }
@@ -139,7 +141,8 @@ func TestLargeLeader(t *testing.T) {
 func TestStateKeepsNoValue(t *testing.T) {
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	s := storetest.OpenWith(t, o)
-	const keys, size = 64, 128 << 10
+	const size = 128 << 10
+	keys := sizetest.Pick(t, 8, 64)
 	write(t, s, tenant, func(tx *store.Tx) {
 		for i := range keys {
 			tx.Put(tx.DB(0), fmt.Append(nil, i), store.Row{Type: store.TypeString, Data: make([]byte, size)})

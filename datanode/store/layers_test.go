@@ -11,6 +11,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -82,7 +83,8 @@ func TestWalkSeesABrokenRead(t *testing.T) {
 // TestWalksSeeWholeEntries: a walk beside runs that give each key another name meets every key once, whatever is handed over to
 // Pebble meanwhile.
 func TestWalksSeeWholeEntries(t *testing.T) {
-	const keys, walks = 40, 400
+	const keys = 40
+	walks := sizetest.Pick(t, 100, 400)
 	s := storetest.Open(t)
 	move := func(from, to string) { // not as an exclusive run: walks go on beside it
 		r := store.Run{Write: true}

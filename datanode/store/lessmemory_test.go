@@ -6,11 +6,11 @@ import (
 	"testing"
 	"time"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
-
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // TestLessMemoryThanOnce: what a node has taken while it had more memory can be deleted and replaced, and runs out. So do many values at once.
@@ -28,7 +28,7 @@ func TestLessMemoryThanOnce(t *testing.T) {
 			t.Error(err)
 		}
 	}()
-	const runsBytes = 4 << 20
+	runsBytes := sizetest.Pick(t, 512<<10, 4<<20)
 	put := func(key string, size int, expire int64) {
 		write(t, s, tenant, func(tx *store.Tx) {
 			tx.Put(tx.DB(0), []byte(key), store.Row{Type: store.TypeString, Data: make([]byte, size), ExpireMS: expire})

@@ -1,6 +1,7 @@
 package store_test
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -14,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -22,7 +24,7 @@ import (
 // part of what was not fsynced. Many of them:
 //
 //	go test ./datanode/store -run TestPowerCuts -cuts 100000 -timeout 3h
-var cuts = flag.Int("cuts", 600, "cuts of the power in TestPowerCuts")
+var cuts = flag.Int("cuts", 0, "power cuts in TestPowerCuts (0: the default of the test tier)")
 
 // TestPowerCuts opens every cut disk and holds it against the model: nothing is lost that was
 // acknowledged as Local, nothing is there that was not written, and rows, counters, expiry index and sub rows
@@ -32,7 +34,7 @@ var cuts = flag.Int("cuts", 600, "cuts of the power in TestPowerCuts")
 // not fsynced, without the fsync of Local, with a forgotten counter, with versions that entries don't carry,
 // with a torn tail that isn't cut, and with Pebble's own order of MANIFEST and marker.
 func TestPowerCuts(t *testing.T) {
-	for seed, left := seedtest.Seed(t), *cuts; left > 0; seed++ {
+	for seed, left := seedtest.Seed(t), cmp.Or(*cuts, sizetest.Pick(t, 20, 600)); left > 0; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			p := &power{t: t, rng: rand.New(rand.NewPCG(seed, 1)), most: min(left, 300)}
 			left -= p.run()
@@ -108,7 +110,7 @@ func (p *power) live(s *store.Store, epoch uint64) (*store.Store, error) {
 		return nil, err
 	}
 	p.w.s = s
-	for range 100 {
+	for range sizetest.Pick(p.t, 50, 100) {
 		p.step()
 	}
 	next := p.clone()

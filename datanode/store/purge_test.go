@@ -7,11 +7,12 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
@@ -20,11 +21,12 @@ import (
 // back. Pebble's Excise takes such an error, at the edge of what it removes, for the end of the table's rows: with it,
 // the rows of the namespace before were lost.
 func TestPurgeSparesItsNeighbours(t *testing.T) {
-	for k := int32(0); purgeWithFailingRead(t, k); k++ {
+	rng, step := rand.New(rand.NewPCG(seedtest.Seed(t), 0)), sizetest.Pick[int32](t, 16, 1)
+	for k := rng.Int32N(step); purgeWithFailingRead(t, rng, k); k += step {
 	}
 }
 
-func purgeWithFailingRead(t *testing.T, k int32) (failed bool) {
+func purgeWithFailingRead(t *testing.T, rng *rand.Rand, k int32) (failed bool) {
 	const before, purged, after = 6, 7, 8
 	var reads, hits atomic.Int32
 	reads.Store(-1 << 20)
@@ -52,11 +54,8 @@ func purgeWithFailingRead(t *testing.T, k int32) (failed bool) {
 	begin(1)
 	for i := range 100 { // every table has rows of all three
 		for ns := uint64(before); ns <= after; ns++ {
-			v := make([]byte, 1000) // too random to compress: more than a write buffer, so that it is worth a compaction
-			for j := range v {
-				v[j] = byte(rand.Uint32())
-			}
-			write(t, s, ns, func(tx *store.Tx) { tx.Put(tx.DB(0), fmt.Appendf(nil, "k%d", i), str(string(v))) })
+			v := noise(rng, 1000) // in all more than a write buffer, so that the purge is worth a compaction
+			write(t, s, ns, func(tx *store.Tx) { tx.Put(tx.DB(0), fmt.Appendf(nil, "k%d", i), str(v)) })
 		}
 	}
 	if err := s.Close(); err != nil {
@@ -92,11 +91,12 @@ func TestPurgeGivesSpaceBack(t *testing.T) {
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	o.WriteBufferBytes = 256 << 10
 	s := storetest.OpenWith(t, o)
-	for i := range 100 {
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
+	for i := range sizetest.Pick(t, 20, 100) {
 		for _, ns := range []uint64{6, 7, 8} {
 			write(t, s, ns, func(tx *store.Tx) {
 				for j := range 100 {
-					tx.Put(tx.DB(0), fmt.Appendf(nil, "k%d", i*100+j), str(fmt.Sprint(time.Now().UnixNano(), strings.Repeat("v", 300))))
+					tx.Put(tx.DB(0), fmt.Appendf(nil, "k%d", i*100+j), str(noise(rng, 320)))
 				}
 			})
 		}
@@ -104,8 +104,8 @@ func TestPurgeGivesSpaceBack(t *testing.T) {
 	if _, err := s.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if n := s.DiskBytes(7); n == 0 {
-		t.Fatal("nothing is on the disk")
+	if n := s.DiskBytes(7); n < 256<<10 {
+		t.Fatalf("only %d bytes are on the disk", n)
 	}
 	if err := s.PurgeNamespace(7, 1); err != nil {
 		t.Fatal(err)

@@ -10,6 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -98,7 +99,7 @@ func TestRanks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for round := range 60 {
+	for round := range sizetest.Pick(t, 6, 60) {
 		write(t, primary, tenant, func(tx *store.Tx) {
 			changes := 1 + m.rng.IntN(50)
 			if round%20 == 0 {
@@ -149,7 +150,7 @@ func TestRanksAtOnce(t *testing.T) {
 		readers.Go(func() {
 			var tx store.Tx
 			draw := rand.New(rand.NewPCG(i, 2))
-			for range 300 {
+			for range sizetest.Pick(t, 50, 300) {
 				run(&tx, false, func() {
 					r := tx.Ranks(tx.DB(0), rankedKey, rankedVersion, store.SubScore, nil, rows)
 					at := draw.Int64N(rows)
@@ -165,7 +166,7 @@ func TestRanksAtOnce(t *testing.T) {
 		})
 	}
 	var tx store.Tx
-	for range 300 {
+	for range sizetest.Pick(t, 50, 300) {
 		run(&tx, true, func() {
 			from := m.names[m.rng.IntN(len(m.names))]
 			m.flip(&tx, from)
@@ -182,8 +183,11 @@ func TestRanksAtOnce(t *testing.T) {
 
 // TestRanksForget: fences take no more memory than they may. The sets that were asked last keep theirs.
 func TestRanksForget(t *testing.T) {
-	s := storetest.Open(t)
-	const sets, rows = 200, 1500
+	const rows = 1500
+	sets := sizetest.Pick(t, 25, 200)
+	o := storetest.Options(t, vfs.NewMem(), "data")
+	o.RowCacheBytes = (4 << 20) * sets / 200
+	s := storetest.OpenWith(t, o)
 	for version := range uint64(sets) {
 		write(t, s, tenant, func(tx *store.Tx) {
 			for i := range rows {

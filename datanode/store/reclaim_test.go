@@ -7,14 +7,16 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // noise doesn't compress.
-func noise(n int) string {
+func noise(rng *rand.Rand, n int) string {
 	b := make([]byte, n)
 	for i := range b {
-		b[i] = byte(rand.Uint32())
+		b[i] = byte(rng.Uint32())
 	}
 	return string(b)
 }
@@ -22,7 +24,7 @@ func noise(n int) string {
 // TestRemovedRowsGiveSpaceBack: what rows had on the disk is free soon after they were removed, though nobody writes any more, and their
 // neighbours stay.
 func TestRemovedRowsGiveSpaceBack(t *testing.T) {
-	const keys = 2000
+	keys, rng := sizetest.Pick(t, 600, 2000), rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	name := func(i int) []byte { return fmt.Appendf(nil, "k%06d", i) }
 	for what, remove := range map[string]func(*store.Tx){
 		"database":   func(tx *store.Tx) { tx.FlushDB(tx.DB(0)) },
@@ -37,19 +39,19 @@ func TestRemovedRowsGiveSpaceBack(t *testing.T) {
 			for i := range keys {
 				write(t, s, tenant, func(tx *store.Tx) {
 					if what != "collection" {
-						tx.Put(tx.DB(0), name(i), str(noise(1000)))
+						tx.Put(tx.DB(0), name(i), str(noise(rng, 1000)))
 						return
 					}
 					row := store.Row{Type: store.TypeSet, Spread: true, Version: 1 << 40, Count: uint64(i + 1)}
 					tx.Put(tx.DB(1), []byte("set"), row)
-					tx.PutSub(tx.DB(1), []byte("set"), row.Version, store.SubMember, []byte(noise(1000)), nil)
+					tx.PutSub(tx.DB(1), []byte("set"), row.Version, store.SubMember, []byte(noise(rng, 1000)), nil)
 				})
 				write(t, s, tenant+1, func(tx *store.Tx) { tx.Put(tx.DB(0), name(i), str("v")) })
 			}
 			if _, err := s.Flush(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			if n := s.DiskBytes(tenant); n < keys*1000 {
+			if n := s.DiskBytes(tenant); n < uint64(keys)*1000 {
 				t.Fatalf("%d bytes are on the disk", n)
 			}
 			write(t, s, tenant, remove)
@@ -70,10 +72,11 @@ func removeKeys(tx *store.Tx, keys int, name func(int) []byte) {
 // TestLogMakesRoom: segments that are kept for replicas which are away go before a disk refuses writes.
 func TestLogMakesRoom(t *testing.T) {
 	s, disk := onFakeDisk(t, func(o *store.Options) { o.SegmentBytes, o.WriteBufferBytes = 64<<10, 256<<10 })
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	fill := func() {
 		t.Helper()
 		for range 20 {
-			if err := put(s, tenant, "k", []byte(noise(50<<10))); err != nil {
+			if err := put(s, tenant, "k", []byte(noise(rng, 50<<10))); err != nil {
 				t.Fatal(err)
 			}
 		}

@@ -1,6 +1,7 @@
 package store_test
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"math/rand/v2"
@@ -9,11 +10,12 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-var failovers = flag.Int("failovers", 12, "how often TestRejoin replaces the primary")
+var failovers = flag.Int("failovers", 0, "failovers in TestRejoin (0: the default of the test tier)")
 
 // member is a store with the options that open it again.
 type member struct {
@@ -44,8 +46,8 @@ func TestRejoin(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	w := newWorkload(t, rng)
 	primary, replica := newMember(t, w), newMember(t, w)
-	cuts := 0
-	for epoch := range uint64(*failovers) {
+	cuts, epochs := 0, cmp.Or(*failovers, sizetest.Pick(t, 4, 12))
+	for epoch := range uint64(epochs) {
 		if err := errors.Join(primary.Log().Reign(), primary.BeginEpoch(epoch+1, "history", 0)); err != nil {
 			t.Fatal(err)
 		}
@@ -73,7 +75,7 @@ func TestRejoin(t *testing.T) {
 		}
 		primary, replica = replica, primary
 	}
-	t.Logf("%d of %d former primaries have cut their logs", cuts, *failovers)
+	t.Logf("%d of %d former primaries have cut their logs", cuts, epochs)
 }
 
 // loseTail writes entries that no replica gets, and opens the primary's store again without a flush. A snapshot from before the tail doesn't change meanwhile.

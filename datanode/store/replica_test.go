@@ -7,6 +7,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -28,7 +29,7 @@ func TestReplicaEqualsPrimary(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for round := range 40 {
+	for round := range sizetest.Pick(t, 10, 40) {
 		for range 15 {
 			w.step()
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -110,7 +111,7 @@ func (f appendHookFile) WriteAt(p []byte, at int64) (int, error) {
 func TestSealDuringAnAppend(t *testing.T) {
 	fs := &appendHookFS{FS: vfs.NewMem()}
 	s := storetest.OpenWith(t, storetest.Options(t, fs, "data"))
-	for round := range 10 { // which chunk is used again, and when, is up to chance
+	for round := range sizetest.Pick(t, 3, 10) { // which chunk is used again, and when, is up to chance
 		fillWith(t, s, 'x')
 		released, want := s.NewestReleased(), strings.Repeat(fmt.Sprint(round), 100)
 		fs.hook.Store(new(s.Seal))

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cespare/xxhash/v2"
 )
 
@@ -48,7 +49,7 @@ func TestRowCacheNeverServesOldRows(t *testing.T) {
 }
 
 func rowCacheNeverServesOldRows(t *testing.T, c store.RowCache, keys int) {
-	const rounds = 20000
+	rounds := sizetest.Pick(t, 4000, 20000)
 	disk, applied := make([]atomic.Uint64, keys), make([]atomic.Uint64, keys)
 	var wg sync.WaitGroup
 	var writing atomic.Int64

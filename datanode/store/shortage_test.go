@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -70,7 +71,7 @@ func runShortages(t *testing.T, disk *shortage) {
 		t.Fatal(err)
 	}
 	w.s = s
-	for range 12 {
+	for range sizetest.Pick(t, 2, 12) {
 		for range 5 + w.rng.IntN(50) {
 			w.step()
 		}

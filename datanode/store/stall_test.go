@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
@@ -108,7 +109,8 @@ func TestCheckpointEndsDuringAnAttempt(t *testing.T) {
 // TestStuckReplica: a replica that can't flush goes on serving what it shows, and on applying when it can.
 func TestStuckReplica(t *testing.T) {
 	primary := storetest.Open(t)
-	for i := range 1500 {
+	scale := sizetest.Pick(t, 1, 8)
+	for i := range 188 * scale {
 		write(t, primary, tenant, func(tx *store.Tx) {
 			for j := range 100 {
 				tx.Put(tx.DB(0), fmt.Appendf(nil, "k%d-%d", i, j), str("v"))
@@ -116,7 +118,9 @@ func TestStuckReplica(t *testing.T) {
 		})
 	}
 	fs := newUnflushable()
-	replica, err := store.Create(storetest.Options(t, fs, "data"), replog.Start{})
+	o := storetest.Options(t, fs, "data")
+	o.WriteBufferBytes = scale * 128 << 10
+	replica, err := store.Create(o, replog.Start{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -173,14 +177,15 @@ func copyLog(t *testing.T, from, to *store.Store, last uint64) {
 // TestIdleRetention: the log shrinks to its retention when a pin ends, without another write.
 func TestIdleRetention(t *testing.T) {
 	o := storetest.Options(t, vfs.NewMem(), "data")
-	o.RetainBytes = 8 << 20
+	size := sizetest.Pick(t, 64<<10, 1<<20)
+	o.SegmentBytes, o.RetainBytes = 4*int64(size), 8*int64(size)
 	s := storetest.OpenWith(t, o)
 	pin, err := s.Log().Pin(0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i := range 24 {
-		write(t, s, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), fmt.Appendf(nil, "k%d", i), str(string(make([]byte, 1<<20)))) })
+		write(t, s, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), fmt.Appendf(nil, "k%d", i), str(string(make([]byte, size)))) })
 	}
 	floor, err := s.Flush(t.Context())
 	if err == nil {
@@ -196,6 +201,7 @@ func TestIdleRetention(t *testing.T) {
 // TestAlarmBetweenRows: a sweep that comes while an entry is applied misses none of the keys that run out.
 func TestAlarmBetweenRows(t *testing.T) {
 	s := storetest.Open(t)
+	end := sizetest.Pick[uint64](t, 13, 30)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
@@ -204,7 +210,7 @@ func TestAlarmBetweenRows(t *testing.T) {
 			s.Sweep(ctx, tx)
 		}
 	}()
-	for ns := uint64(10); ns < 30; ns++ {
+	for ns := uint64(10); ns < end; ns++ {
 		write(t, s, ns, func(tx *store.Tx) {
 			for i := range 5000 {
 				tx.Put(tx.DB(1), fmt.Appendf(nil, "k%d", i), str("v"))
@@ -214,7 +220,7 @@ func TestAlarmBetweenRows(t *testing.T) {
 	}
 	cancel()
 	<-done
-	for ns := uint64(10); ns < 30; ns++ { // by the store's own sweeper
+	for ns := uint64(10); ns < end; ns++ { // by the store's own sweeper
 		eventually(t, "an expired key to go", func() bool { return s.Namespace(ns).DBCounters(0).Keys == 0 })
 	}
 }
@@ -290,6 +296,7 @@ func TestNoBlockLeft(t *testing.T) {
 // TestCompactionsGoOnAfterFailures: Pebble leaves the tables of a failed compaction alone for 30 s, and looks at them again only when something happens. Nothing does
 // once level 0 is full, and write buffers would wait for ever.
 func TestCompactionsGoOnAfterFailures(t *testing.T) {
+	sizetest.LongOnly(t) // it waits for the 30 s
 	t.Parallel()
 	var full atomic.Bool
 	disk := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {

@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/goleak"
@@ -109,7 +110,7 @@ func TestModel(t *testing.T) {
 	}
 	model := [2]map[string]string{{}, {}}
 	epoch := uint64(1)
-	for step := range 3000 {
+	for step := range sizetest.Pick(t, 500, 3000) {
 		db := rng.IntN(2)
 		key := fmt.Sprintf("k%d", rng.IntN(200))
 		switch rng.IntN(100) {

@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -128,7 +129,7 @@ func readFile(t *testing.T, fs vfs.FS, path string) []byte {
 
 // TestVerifyClean: what a killed process leaves is clean, its rows are all read, and no byte changes.
 func TestVerifyClean(t *testing.T) {
-	for seed := range uint64(6) {
+	for seed := range sizetest.Pick[uint64](t, 1, 6) {
 		disk, o, _, _ := worked(t, seed, 400)
 		before := content(t, disk)
 		sum, found := verify(t, o)
@@ -384,13 +385,14 @@ func TestVerifyManyBuffers(t *testing.T) {
 	o.WriteBufferBytes, o.RetainBytes = 16<<20, 1<<30
 	s := storetest.OpenWith(t, o)
 	fs.on.Store(true)
+	scale := sizetest.Pick(t, 1, 4)
 	for i := range 1000 { // the same keys again and again: each buffer overlaps the one before
-		if err := put(s, tenant, fmt.Sprint("k", i*37%10), make([]byte, 16<<10)); err != nil {
+		if err := put(s, tenant, fmt.Sprint("k", i*37%10), make([]byte, scale*4<<10)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	checked := o // the process was killed, and what it has written stays
-	checked.FS, checked.WriteBufferBytes = fs.FS, 256<<10
+	checked.FS, checked.WriteBufferBytes = fs.FS, scale*64<<10
 	sum, found := verify(t, checked, tenant)
 	if sum.Rows == 0 || len(found) > 0 {
 		t.Errorf("%d rows, found %+v", sum.Rows, found)

@@ -10,12 +10,13 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
 // TestCompactionOfRemovedRowsYields: a compaction that writes nothing lets others go first as it reads.
 func TestCompactionOfRemovedRowsYields(t *testing.T) {
-	const rows = 1000 // of a block each
+	rows := sizetest.Pick(t, 200, 1000) // of a block each
 	var yields atomic.Int64
 	o := storetest.Options(t, vfs.NewMem(), "data")
 	o.WriteBufferBytes, o.Yield = 64<<20, func() { yields.Add(1) }
@@ -38,7 +39,7 @@ func TestCompactionOfRemovedRowsYields(t *testing.T) {
 	if err := s.Compact(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	if n := yields.Load() - before; n < rows/32 {
+	if n := yields.Load() - before; n < int64(rows/32) {
 		t.Errorf("%d yields for %d blocks", n, rows)
 	}
 }

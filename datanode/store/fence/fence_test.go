@@ -7,11 +7,12 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/store/fence"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // An index counts as a sorted slice does, while rows come and go and fences are left anywhere.
 func TestIndexModel(t *testing.T) {
-	for seed := range uint64(2) {
+	for seed := range sizetest.Pick[uint64](t, 1, 2) {
 		draw := rand.New(rand.NewPCG(seed, 0))
 		var rows []string
 		for i := range 100_000 {

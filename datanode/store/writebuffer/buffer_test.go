@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -55,7 +56,7 @@ func key(rng *rand.Rand) string {
 // TestModel adds entries at random, and holds every read and the walks of old views against a map.
 func TestModel(t *testing.T) {
 	first := seedtest.Seed(t)
-	for seed := first; seed != first+30; seed++ {
+	for seed := first; seed != first+sizetest.Pick[uint64](t, 3, 30); seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) { runModel(t, rand.New(rand.NewPCG(seed, 1))) })
 	}
 }
@@ -263,7 +264,7 @@ func BenchmarkAdd(b *testing.B) {
 // TestViewsBetweenRows: a view that is taken while a large batch is added shows what was there before.
 func TestViewsBetweenRows(t *testing.T) {
 	const rows = 20_000
-	for taken := 0; taken < 10; {
+	for taken := 0; taken < sizetest.Pick(t, 1, 10); {
 		b := writebuffer.NewMemory(64 << 20).New(0)
 		var one, many batch
 		one.add(pebble.InternalKeyKindSet, "a", "old")
@@ -310,7 +311,7 @@ func TestViewsBetweenRows(t *testing.T) {
 func TestCut(t *testing.T) {
 	b := writebuffer.NewMemory(64 << 20).New(0)
 	const rows, piece, spread = 20_000, 1000, 512
-	for _, i := range rand.Perm(rows) {
+	for _, i := range rand.New(rand.NewPCG(seedtest.Seed(t), 1)).Perm(rows) {
 		var e batch
 		e.add(pebble.InternalKeyKindSet, fmt.Sprintf("k%05d", i), "v")
 		addBatch(t, b, e)
