@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // releasedDir holds a directory for each release, with what that program stored, sent and offered. released_write_test.go records them.
@@ -43,6 +44,7 @@ func (r release) build(t *testing.T) string {
 // source returns a directory with the release's source.
 func (r release) source(t *testing.T) string {
 	t.Helper()
+	sizetest.LongOnly(t) // compiling a release takes minutes, and needs its modules
 	dir := t.TempDir()
 	out, err := exec.Command("sh", "-c", "cd ../.. && git archive "+r.commit+" | tar -x -C "+dir).CombinedOutput()
 	if err == nil && len(out) > 0 { // the pipe hides how git ended

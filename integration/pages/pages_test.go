@@ -16,6 +16,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
@@ -108,7 +109,7 @@ var made = regexp.MustCompile(`atoll_[0-9A-Za-z]{40}|atollj_[0-9A-Za-z_-]+|tok_[
 // TestPages does what the README and each page under docs/ say, in a fresh directory, and compares what is printed. Only the
 // ports are others, and the program is built already.
 func TestPages(t *testing.T) {
-	for _, tool := range []string{"redis-cli", "curl", "bash"} {
+	for _, tool := range []string{"redis-cli", "curl", "jq", "bash"} {
 		cluster.NeedProgram(t, tool)
 	}
 	pages, err := filepath.Glob("../../docs/*.md")
@@ -126,6 +127,9 @@ func TestPages(t *testing.T) {
 			continue
 		}
 		t.Run(strings.TrimSuffix(filepath.Base(page), ".md"), func(t *testing.T) {
+			if filepath.Base(page) != "README.md" {
+				sizetest.LongOnly(t)
+			}
 			t.Parallel()
 			r := &reader{t: t, binary: binary, page: filepath.Base(page), root: t.TempDir(), ports: map[string]string{}}
 			r.anew()
@@ -143,7 +147,7 @@ func TestReadme(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"atoll server", "atoll ns create acme", "go test ./..."} {
+	for _, want := range []string{"go run ./cmd/atoll server", "go run ./cmd/atoll ns create acme", "go test ./..."} {
 		if !strings.Contains(string(text), want+"\n") {
 			t.Errorf("the README lacks the command %q", want)
 		}
@@ -205,7 +209,7 @@ var (
 	// "atoll meta" is a server, "atoll meta list" is not.
 	startsServer = regexp.MustCompile(`^(?:[A-Z_]+=\S+ )*(?:\./)?atoll (server|data|meta)(?: -.*)?$`)
 	// What only reads may be asked again until all nodes have told what is new.
-	onlyReads = regexp.MustCompile(`(?i)\b(list|show|status|health|config|info|get|hgetall|dbsize|lastsave|exists|ttl)\b`)
+	onlyReads = regexp.MustCompile(`(?i)\b(list|show|status|health|config|info|get|hgetall|dbsize|lastsave|exists|ttl)\b|^curl -s -H "\$AUTH" \S+ \| jq`)
 )
 
 // do does one step, and repeats a command that changes nothing until it answers as the page says: an error means that nothing has
@@ -216,9 +220,7 @@ func (r *reader) do(s step) {
 		r.obey(s)
 		return
 	}
-	if strings.HasPrefix(s.command, "go ") {
-		return
-	}
+	s.command = strings.Replace(s.command, "go run ./cmd/atoll ", "atoll ", 1)
 	command := pagePort.ReplaceAllStringFunc(strings.NewReplacer(r.names...).Replace(s.command), r.port)
 	if m := startsServer.FindStringSubmatch(command); m != nil && s.output == "" {
 		r.serve(command, m[1])
