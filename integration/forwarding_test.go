@@ -224,8 +224,8 @@ func TestLargeForwardedRepliesAreNotLost(t *testing.T) {
 	}
 }
 
-// TestWaitingIsNoLatency: the histogram behind AtollSlowCommands doesn't count the time for which a command waits for other clients or for replicas.
-func TestWaitingIsNoLatency(t *testing.T) {
+// TestLatencyExcludesBlocking: the histogram behind AtollSlowCommands doesn't count the time for which a command waits for other clients or for replicas.
+func TestLatencyExcludesBlocking(t *testing.T) {
 	t.Parallel()
 	primary, replica, token := startPair(t)
 	const wait = 3 * time.Second

@@ -101,8 +101,8 @@ func TestPromoteWithoutThePrimary(t *testing.T) {
 	cluster.WaitFor(t, func() bool { return cb.Get(ctx, "through").Val() == "3" })
 }
 
-// TestLargeValuesPassReplicas: a write that a replica passes on, and its reply, may be as large as any.
-func TestLargeValuesPassReplicas(t *testing.T) {
+// TestLargeValuesAreForwarded: a write that a replica passes on, and its reply, may be as large as any.
+func TestLargeValuesAreForwarded(t *testing.T) {
 	server := cluster.StartServer(t)
 	replica := server.JoinData()
 	server.IDOf(replica)
@@ -117,8 +117,8 @@ func TestLargeValuesPassReplicas(t *testing.T) {
 	}
 }
 
-// TestPromoteAfterTheGone: with failover off, group promote replaces a primary whose process has ended, and loses nothing that was promised to last.
-func TestPromoteAfterTheGone(t *testing.T) {
+// TestPromoteAfterPrimaryExits: with failover off, group promote replaces a primary whose process has ended, and loses nothing that was promised to last.
+func TestPromoteAfterPrimaryExits(t *testing.T) {
 	g := cluster.StartGroup(t, 3)
 	meta, nodes := g.Meta, g.Nodes
 	const token = "secret-of-the-replicated-namespace"

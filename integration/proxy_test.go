@@ -11,7 +11,7 @@ import (
 
 // A proxy of the environment is for the outside: nodes reach each other without it. Programs take an address other than the
 // loopback's to it, and 0.0.0.0 is one that stays on this machine.
-func TestNodesPassByTheProxy(t *testing.T) {
+func TestNodesBypassTheProxy(t *testing.T) {
 	proxy, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

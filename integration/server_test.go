@@ -19,8 +19,8 @@ import (
 	"github.com/atolldb/atoll/internal/programtest"
 )
 
-// TestServerLife starts, uses, stops and starts a server.
-func TestServerLife(t *testing.T) {
+// TestServerLifecycle starts, uses, stops and starts a server.
+func TestServerLifecycle(t *testing.T) {
 	t.Parallel()
 	s := cluster.StartServer(t)
 	info, err := os.Stat(filepath.Join(s.Dir, "admin-token"))

@@ -130,8 +130,8 @@ func (m *monitored) kinds(t *testing.T) map[string]string {
 	return all
 }
 
-// TestMetricsAreTrue holds alerts, dashboard and METRICS.md to what processes serve.
-func TestMetricsAreTrue(t *testing.T) {
+// TestDocumentedMetricsExist holds alerts, dashboard and METRICS.md to what processes serve.
+func TestDocumentedMetricsExist(t *testing.T) {
 	t.Parallel()
 	place := t.TempDir() // removed after the nodes have ended
 	m := startMonitored(t)
@@ -367,8 +367,8 @@ func TestAlerts(t *testing.T) {
 	}
 }
 
-// TestMetricsAreAskedFor: without the key nothing listens, and the metrics' port serves nothing else.
-func TestMetricsAreAskedFor(t *testing.T) {
+// TestMetricsAreOptIn: without the key nothing listens, and the metrics' port serves nothing else.
+func TestMetricsAreOptIn(t *testing.T) {
 	t.Parallel()
 	addr := porttest.Addr(t)
 	s := cluster.StartServer(t)

@@ -75,8 +75,8 @@ func TestScriptsAsInRedis(t *testing.T) {
 	})
 }
 
-// TestRedisShowsScriptsTheSame holds the expectations about MONITOR and SLOWLOG to redis-server.
-func TestRedisShowsScriptsTheSame(t *testing.T) {
+// TestScriptExpectationsHoldForRedis holds the expectations about MONITOR and SLOWLOG to redis-server.
+func TestScriptExpectationsHoldForRedis(t *testing.T) {
 	t.Parallel()
 	socket := compare.RedisDial(t, "--slowlog-log-slower-than", "0")().RemoteAddr()
 	checkScriptIsShown(t, "unix", socket.String(), "")

@@ -16,7 +16,7 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-var handOvers = flag.Int("handovers", 6, "planned promotions in TestHandOvers")
+var switchovers = flag.Int("switchovers", 6, "planned promotions in TestSwitchovers")
 
 // workload is what clients do to one namespace while its group changes the primary. None of them tries again after an error.
 type workload struct {
@@ -149,9 +149,9 @@ func (w *workload) awaitRare(clients []*redis.Client) (serve func()) {
 	}
 }
 
-// TestHandOvers moves the primary around a group of three while clients of all nodes write, pop and run transactions. None of them sees an
+// TestSwitchovers moves the primary around a group of three while clients of all nodes write, pop and run transactions. None of them sees an
 // error, and nothing is executed twice or lost. It tells what a promotion costs a client: its slowest command.
-func TestHandOvers(t *testing.T) {
+func TestSwitchovers(t *testing.T) {
 	g := cluster.StartGroup(t, 3)
 	meta, nodes, ids := g.Meta, g.Nodes, g.IDs
 	meta.BearPauses()
@@ -172,7 +172,7 @@ func TestHandOvers(t *testing.T) {
 		pops.Go(func() { w.pop(c) })
 	}
 	var costs []time.Duration
-	for round := range *handOvers {
+	for round := range *switchovers {
 		serve := w.awaitRare(clients)
 		time.Sleep(100 * time.Millisecond) // of ordinary work
 		for i := range w.slowest {
@@ -216,7 +216,7 @@ func TestHandOvers(t *testing.T) {
 		return costs[int(share*float64(len(costs)-1))].Round(100 * time.Microsecond)
 	}
 	t.Logf("%d promotions; a client's slowest command in each: p50 %v, p90 %v, p99 %v, worst %v; %d transactions, %d ended by a changed key; %d elements",
-		*handOvers, at(0.5), at(0.9), at(0.99), at(1), told, w.nils.Load(), w.pushed.Load())
+		*switchovers, at(0.5), at(0.9), at(0.99), at(1), told, w.nils.Load(), w.pushed.Load())
 }
 
 // told reports whether a client has seen an error.

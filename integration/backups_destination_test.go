@@ -22,7 +22,7 @@ func refusesBackup(p *cluster.Process, want string, args ...string) {
 }
 
 // A place that can't be used is refused when it is scheduled. A volume that is gone later fails every command, also after a restart.
-func TestBackupPlaceIsTried(t *testing.T) {
+func TestBackupDestinationIsChecked(t *testing.T) {
 	t.Parallel()
 	p, dir := cluster.StartServer(t, "--backup-log-every", "1s"), t.TempDir()
 	mount, foreign, file := filepath.Join(dir, "mnt"), filepath.Join(dir, "foreign"), filepath.Join(dir, "foreign", "cluster")
@@ -126,7 +126,7 @@ func TestBackupWithANewKey(t *testing.T) {
 }
 
 // A data directory is put back from a copy, so that table numbers and indexes repeat. Every backup still has its own data.
-func TestBackupAfterDirectoryIsPutBack(t *testing.T) {
+func TestBackupAfterDirectoryRollback(t *testing.T) {
 	t.Parallel()
 	p, place, saved := cluster.StartServer(t), t.TempDir(), filepath.Join(t.TempDir(), "copy")
 	token := p.CreateNamespace("acme")

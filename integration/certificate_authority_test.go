@@ -271,9 +271,9 @@ func TestReplaceAuthority(t *testing.T) {
 	}
 }
 
-// TestLockedOut: a voter and a data node that were away over a forced change say so, and come back with what they hold by
+// TestRejoinAfterForcedAuthorityChange: a voter and a data node that were away over a forced change say so, and come back with what they hold by
 // a token; the one from before does no harm then, though it stays in the configuration.
-func TestLockedOut(t *testing.T) {
+func TestRejoinAfterForcedAuthorityChange(t *testing.T) {
 	t.Parallel()
 	meta, data := clusterOf(t, 3, 2)
 	first, away := meta[0], []*cluster.Process{meta[2], data[1]}

@@ -13,7 +13,7 @@ import (
 
 // A deleted namespace is nobody's in its grace, on every node, and its data is there again when it is undeleted; after
 // the grace it is purged, and a restart doesn't shorten that.
-func TestGraceKeepsTheData(t *testing.T) {
+func TestUndeleteWithinGracePeriod(t *testing.T) {
 	t.Parallel()
 	s := cluster.StartServer(t, "--delete-grace", "1h")
 	d := s.JoinData()

@@ -97,7 +97,7 @@ func TestRemovedMetadataNodeJoinsByItsCertificate(t *testing.T) {
 }
 
 // The invitation by which a metadata node has joined doesn't also give its place to an empty directory: the disk may only be missing.
-func TestInvitationServesOnce(t *testing.T) {
+func TestInvitationIsSingleUse(t *testing.T) {
 	t.Parallel()
 	server := cluster.StartServer(t)
 	second := cluster.NewProcess(t, "meta", "--join", server.ClusterAddr, "--node-id", "second")

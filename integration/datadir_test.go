@@ -93,8 +93,8 @@ func TestIgnoredSignal(t *testing.T) {
 	}
 }
 
-// TestFilesAreTheirOwners: nobody else may read a file of a node, nor of its saves.
-func TestFilesAreTheirOwners(t *testing.T) {
+// TestFilesArePrivate: nobody else may read a file of a node, nor of its saves.
+func TestFilesArePrivate(t *testing.T) {
 	s := cluster.StartServer(t)
 	ctx := t.Context()
 	for _, args := range [][]any{{"SET", "k", "v"}, {"SAVE"}} {

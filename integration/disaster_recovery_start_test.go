@@ -28,7 +28,7 @@ func lostCluster(t *testing.T) (b *backedUp, late string, at time.Time) {
 }
 
 // One command leads from a place to a running server.
-func TestServerFromAPlace(t *testing.T) {
+func TestServerFromBackups(t *testing.T) {
 	t.Parallel()
 	b, late, at := lostCluster(t)
 	from := append([]string{"--from", b.place}, b.keys...)

@@ -162,7 +162,7 @@ func TestFetchHasTheMetadataOfTheMoment(t *testing.T) {
 }
 
 // The node that takes over the backups stores what happened while none did.
-func TestAnotherNodeGoesOnWithTheMetadata(t *testing.T) {
+func TestNewBackupNodeStoresMissedMetadata(t *testing.T) {
 	t.Parallel()
 	b := startBackedUp(t)
 	b.KeepPrimary()
@@ -195,7 +195,7 @@ func TestAnotherNodeGoesOnWithTheMetadata(t *testing.T) {
 }
 
 // A fetch that doesn't reach what was asked for says so, and its exit code isn't 0.
-func TestFetchTellsWhatIsMissing(t *testing.T) {
+func TestFetchReportsWhatIsMissing(t *testing.T) {
 	t.Parallel()
 	b := startBackedUp(t)
 	gone := b.CreateNamespace("gone")
@@ -262,7 +262,7 @@ func (b *backedUp) copyDirectory() (live func(keys ...string)) {
 
 // A data directory that was put back gives the same numbers to other entries. The stored log of its first life isn't applied to a backup of
 // its second one.
-func TestLogOfAnotherLife(t *testing.T) {
+func TestLogOfAnotherHistory(t *testing.T) {
 	t.Parallel()
 	b := startBackedUp(t)
 	b.backUp()
@@ -291,7 +291,7 @@ func TestLogOfAnotherLife(t *testing.T) {
 
 // The cluster is lost after its data directory was put back, and before its next backup. The stored log continues an earlier backup than the
 // newest, and both lives have given the same id to different namespaces.
-func TestNewestBackupOfAnotherLife(t *testing.T) {
+func TestNewestBackupOfAnotherHistory(t *testing.T) {
 	t.Parallel()
 	b := startBackedUp(t)
 	b.backUp()
@@ -345,7 +345,7 @@ func TestNewestBackupOfAnotherLife(t *testing.T) {
 
 // testdata/place-8e4d95e.tgz is a place that release 8e4d95e wrote. Its backup has the namespace acme (id 9, token acme-token-of-8e4d95e) with the
 // key "before". Its log has the key "after" in acme, and the key "orphan" in a namespace that was created after the backup, with id 11.
-func TestPlaceOfAnEarlierRelease(t *testing.T) {
+func TestBackupsOfAnEarlierRelease(t *testing.T) {
 	t.Parallel()
 	const acme = "acme-token-of-8e4d95e"
 	place := t.TempDir()

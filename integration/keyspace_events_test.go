@@ -12,9 +12,9 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-// TestEventsOfKeys: a tenant's application turns notifications on by itself, on whichever node it is connected to. From then
+// TestKeyspaceEvents: a tenant's application turns notifications on by itself, on whichever node it is connected to. From then
 // on subscribers on every node are told of every write and expiry once, and find it done; after a promotion and a restart too.
-func TestEventsOfKeys(t *testing.T) {
+func TestKeyspaceEvents(t *testing.T) {
 	t.Parallel()
 	s := cluster.StartServer(t)
 	s.KeepPrimary()
