@@ -10,11 +10,13 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // TestWaitForAReplica: WAIT and WAITAOF count a replica that follows, and none that has ended.
 func TestWaitForAReplica(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t)
 	replica := server.JoinData()
@@ -50,6 +52,7 @@ func TestWaitForAReplica(t *testing.T) {
 // TestNamespaceCommandIsAudited: a change by RESP's NAMESPACE is that of the token that the client has shown to the
 // node, and is found by token and by node.
 func TestNamespaceCommandIsAudited(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t)
 	replica := server.JoinData()
@@ -75,6 +78,7 @@ func TestNamespaceCommandIsAudited(t *testing.T) {
 
 // TestShutdownCommand: SHUTDOWN stops the process as a signal does, and what was written is there again.
 func TestShutdownCommand(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	token := s.CreateNamespace("tenant")
@@ -104,6 +108,7 @@ func TestShutdownCommand(t *testing.T) {
 
 // TestSlowLogOfAProcess: a client reads an entry of the slow log.
 func TestSlowLogOfAProcess(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	admin := s.AdminToken()

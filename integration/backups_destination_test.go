@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // refusesBackup runs a backup command that must fail with a text.
@@ -23,6 +24,7 @@ func refusesBackup(p *cluster.Process, want string, args ...string) {
 
 // A place that can't be used is refused when it is scheduled. A volume that is gone later fails every command, also after a restart.
 func TestBackupDestinationIsChecked(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	p, dir := cluster.StartServer(t, "--backup-log-every", "1s"), t.TempDir()
 	mount, foreign, file := filepath.Join(dir, "mnt"), filepath.Join(dir, "foreign"), filepath.Join(dir, "foreign", "cluster")
@@ -68,6 +70,7 @@ func awaitBackupNode(p *cluster.Process) {
 
 // A node that has lost its key adds nothing to encrypted backups.
 func TestBackupWithoutTheKey(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	p, place := cluster.StartServer(t), t.TempDir()
 	plain := p.Args
@@ -94,6 +97,7 @@ func TestBackupWithoutTheKey(t *testing.T) {
 
 // A new key works in the same place. A backup follows at once, since the log with the new key continues no backup that this key reads.
 func TestBackupWithANewKey(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	p, place := cluster.StartServer(t), t.TempDir()
 	plain, token := slices.Clip(p.Args), p.CreateNamespace("acme")
@@ -127,6 +131,7 @@ func TestBackupWithANewKey(t *testing.T) {
 
 // A data directory is put back from a copy, so that table numbers and indexes repeat. Every backup still has its own data.
 func TestBackupAfterDirectoryRollback(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	p, place, saved := cluster.StartServer(t), t.TempDir(), filepath.Join(t.TempDir(), "copy")
 	token := p.CreateNamespace("acme")

@@ -15,11 +15,13 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestBackups has a cluster of two data nodes make encrypted backups on an S3 server of the test's own, and begins another cluster from one. When the node
 // that makes the backups is gone, the other one goes on without a gap.
 func TestBackups(t *testing.T) {
+	sizetest.LongOnly(t)
 	store := s3mem.New()
 	if err := store.CreateBucket("backups"); err != nil {
 		t.Fatal(err)

@@ -6,11 +6,13 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
 // TestBundle looks into a bundle of a real node: what it is for is there, and no secret or value.
 func TestBundle(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	addrs := porttest.Addrs(t, 2)
 	s := cluster.StartServer(t, "--pprof-addr", addrs[0], "--metrics-addr", addrs[1])

@@ -18,6 +18,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/mtls"
@@ -187,6 +188,7 @@ func callsAs(p *cluster.Process, d *cluster.Process, id string) func() error {
 // TestReplaceAuthority replaces the authority of a cluster under load: no command fails, and what shows a certificate of
 // the old one is out afterwards, on new connections and on those that were open. One of them was a metadata node.
 func TestReplaceAuthority(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	meta, data := clusterOf(t, 4, 2)
 	first, removed := meta[0], meta[3]
@@ -274,6 +276,7 @@ func TestReplaceAuthority(t *testing.T) {
 // TestRejoinAfterForcedAuthorityChange: a voter and a data node that were away over a forced change say so, and come back with what they hold by
 // a token; the one from before does no harm then, though it stays in the configuration.
 func TestRejoinAfterForcedAuthorityChange(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	meta, data := clusterOf(t, 3, 2)
 	first, away := meta[0], []*cluster.Process{meta[2], data[1]}

@@ -25,8 +25,12 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
+
+// quickScripts are the transcripts that the quick tier runs.
+var quickScripts = []string{"api", "ns", "token"}
 
 // TestScripts runs the transcripts of the operator's commands, one a family, each against a server of its own. They are
 // what the manual pages show as examples.
@@ -41,7 +45,11 @@ import (
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	for _, file := range scriptFiles(t) {
-		t.Run(strings.TrimSuffix(filepath.Base(file), ".txtar"), func(t *testing.T) {
+		name := strings.TrimSuffix(filepath.Base(file), ".txtar")
+		t.Run(name, func(t *testing.T) {
+			if !slices.Contains(quickScripts, name) {
+				sizetest.LongOnly(t)
+			}
 			t.Parallel()
 			s := cluster.StartServer(t, "--node-id", "first")
 			testscript.Run(t, testscript.Params{
@@ -328,6 +336,7 @@ func pattern(line string) *regexp.Regexp {
 // TestEveryVerbIsInATranscript holds the transcripts to the program: each command is run by one that succeeds, and so is
 // each example of its help, letter by letter but for what differs from run to run.
 func TestEveryVerbIsInATranscript(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	lines := scriptLines(t)
 	var patterns []*regexp.Regexp

@@ -19,12 +19,14 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 var internalText = regexp.MustCompile(`rpc error|code = |desc = |transport:|\b(body|query|path|header)\.[a-zA-Z]|_ms\b|validation failed|expected (number|length|value)|strconv`)
 
 func TestErrorsShowNoInternals(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	meta := cluster.NewProcess(t, "meta")
 	meta.Start()
@@ -90,6 +92,7 @@ func operatorCommand(p *cluster.Process, args ...string) *exec.Cmd {
 }
 
 func TestApplyInAPipeline(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s, dir := cluster.StartServer(t), t.TempDir()
 	const fromFile, fromEnv = "existing-secret-in-a-file", "existing-secret-in-a-variable"
@@ -164,6 +167,7 @@ func TestApplyInAPipeline(t *testing.T) {
 
 // A token that has expired keeps its secret: a file that gives the same one has no difference, and a ttl doesn't bring the secret back.
 func TestApplyWithAnExpiredSecret(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	secret := s.CreateNamespace("acme")
@@ -194,6 +198,7 @@ func TestApplyWithAnExpiredSecret(t *testing.T) {
 
 // A write to a broken connection raises SIGPIPE, and nohup ignores SIGHUP: neither ends a session. A closed stdout does, and revokes the token.
 func TestCLIInANamespaceSurvivesSignals(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	s.CreateNamespace("acme")
@@ -234,6 +239,7 @@ func TestCLIInANamespaceSurvivesSignals(t *testing.T) {
 }
 
 func TestCLIInANamespace(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	if _, err := s.Do(t.Context(), s.CreateNamespace("acme"), "SET", "k", "of acme"); err != nil {
@@ -304,6 +310,7 @@ func TestCLIInANamespace(t *testing.T) {
 }
 
 func TestAuditNamesActorsByLabel(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	made, err := s.Admin().CreateToken(t.Context(), "__namespace", adminapi.CreateToken{Role: "operator", Label: "deploy"})

@@ -11,12 +11,14 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // TestThreeMetadataNodes kills each metadata node in turn under changes: every change that was answered
 // stays, and clients of the data node see nothing of it.
 func TestThreeMetadataNodes(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	first := cluster.NewProcess(t, "meta")
 	first.Start()
@@ -80,6 +82,7 @@ func TestThreeMetadataNodes(t *testing.T) {
 
 // TestHostilePeers sends to each port what belongs to another, and what is nobody's.
 func TestHostilePeers(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	packets := map[string]string{

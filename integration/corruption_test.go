@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
@@ -27,6 +28,7 @@ var damageRounds = flag.Int("damage.rounds", 6, "broken files in TestDamagedDire
 // TestDamagedDirectory: with any file broken, a server ends by saying so, or lists every namespace, takes every token
 // and answers each read with the value or with an error. What a start refuses, debug verify finds.
 func TestDamagedDirectory(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t, "--write-buffer", "1MiB", "--log-segment", "1MiB")
 	tokens := map[string]string{"acme": server.CreateNamespace("acme"), "globex": server.CreateNamespace("globex")}

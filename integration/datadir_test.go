@@ -15,11 +15,13 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestLostDirectory: a node whose data directory is removed, or a part of it, refuses changes there, isn't healthy, names what is gone, reads on,
 // and stops when it is asked to.
 func TestLostDirectory(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	for part, healthy := range map[string]string{"": "", "data": "meta", "meta": "data"} {
 		t.Run("all/"+part, func(t *testing.T) {
@@ -65,6 +67,7 @@ func TestLostDirectory(t *testing.T) {
 
 // TestIgnoredSignal: while a stop waits for a client that doesn't read, another signal ends the process, also one that a shell has it ignore.
 func TestIgnoredSignal(t *testing.T) {
+	sizetest.LongOnly(t)
 	s := cluster.NewProcess(t, "server", "--drain-wait", "10m")
 	s.Program = filepath.Join(t.TempDir(), "atoll")
 	cluster.Must(t, os.WriteFile(s.Program, fmt.Appendf(nil, "#!/bin/sh\ntrap '' INT\nexec '%s' \"$@\"\n", programtest.Path(t)), 0o700))
@@ -95,6 +98,7 @@ func TestIgnoredSignal(t *testing.T) {
 
 // TestFilesArePrivate: nobody else may read a file of a node, nor of its saves.
 func TestFilesArePrivate(t *testing.T) {
+	sizetest.LongOnly(t)
 	s := cluster.StartServer(t)
 	ctx := t.Context()
 	for _, args := range [][]any{{"SET", "k", "v"}, {"SAVE"}} {

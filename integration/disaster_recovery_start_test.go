@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // lostCluster returns a cluster that is gone, with the token of a namespace that it created and wrote to after its backup, and a moment
@@ -60,6 +61,7 @@ func TestServerFromBackups(t *testing.T) {
 
 // backup restore writes the directories of separate processes. Until the data node with the rows runs, no other one serves, or takes its place.
 func TestRestoreForSeparateProcesses(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	b, late, _ := lostCluster(t)
 	meta := cluster.NewProcess(t, "meta")

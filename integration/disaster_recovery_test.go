@@ -15,6 +15,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -116,6 +117,7 @@ func wantRefused(t *testing.T, p *cluster.Process, what, token string) {
 
 // A restore to a moment has the namespaces and tokens of that moment: neither those of the backup, nor later ones.
 func TestFetchHasTheMetadataOfTheMoment(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	b := startBackedUp(t)
 	early, idle := b.createToken(), b.createToken()
@@ -163,6 +165,7 @@ func TestFetchHasTheMetadataOfTheMoment(t *testing.T) {
 
 // The node that takes over the backups stores what happened while none did.
 func TestNewBackupNodeStoresMissedMetadata(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	b := startBackedUp(t)
 	b.KeepPrimary()
@@ -196,6 +199,7 @@ func TestNewBackupNodeStoresMissedMetadata(t *testing.T) {
 
 // A fetch that doesn't reach what was asked for says so, and its exit code isn't 0.
 func TestFetchReportsWhatIsMissing(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	b := startBackedUp(t)
 	gone := b.CreateNamespace("gone")
@@ -263,6 +267,7 @@ func (b *backedUp) copyDirectory() (live func(keys ...string)) {
 // A data directory that was put back gives the same numbers to other entries. The stored log of its first life isn't applied to a backup of
 // its second one.
 func TestLogOfAnotherHistory(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	b := startBackedUp(t)
 	b.backUp()
@@ -292,6 +297,7 @@ func TestLogOfAnotherHistory(t *testing.T) {
 // The cluster is lost after its data directory was put back, and before its next backup. The stored log continues an earlier backup than the
 // newest, and both lives have given the same id to different namespaces.
 func TestNewestBackupOfAnotherHistory(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	b := startBackedUp(t)
 	b.backUp()
@@ -346,6 +352,7 @@ func TestNewestBackupOfAnotherHistory(t *testing.T) {
 // testdata/place-8e4d95e.tgz is a place that release 8e4d95e wrote. Its backup has the namespace acme (id 9, token acme-token-of-8e4d95e) with the
 // key "before". Its log has the key "after" in acme, and the key "orphan" in a namespace that was created after the backup, with id 11.
 func TestBackupsOfAnEarlierRelease(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	const acme = "acme-token-of-8e4d95e"
 	place := t.TempDir()

@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // increments is what a client knows of its counter.
@@ -39,6 +40,7 @@ func (i *increments) add(ctx context.Context, c *redis.Client, key string, n int
 // TestSilentPrimary stops the primary's process without ending it, while clients of the replicas write. What is under way then answers MAYBE once another node
 // leads, and what comes while the primary is known to be silent waits for that node, and is executed there. Nothing is executed twice.
 func TestSilentPrimary(t *testing.T) {
+	sizetest.LongOnly(t)
 	g := cluster.StartGroup(t, 3)
 	meta, nodes := g.Meta, g.Nodes
 	const token = "secret-of-the-replicated-namespace"

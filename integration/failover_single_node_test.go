@@ -6,12 +6,14 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // TestGroupOfOneKeepsItsEpoch pauses the only data node until the metadata leader reports the group as stuck. No failover begins, and the node
 // then goes on in the same epoch.
 func TestGroupOfOneKeepsItsEpoch(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	g := cluster.StartGroup(t, 1)
 	node, token := g.Nodes[g.AwaitInSync()], g.Meta.CreateNamespace("tenant")

@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -44,6 +45,7 @@ const beyondSilence = 7 * time.Second
 
 // TestSlowForwardedWrites: a replica waits for as long as its primary works.
 func TestSlowForwardedWrites(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	primary, replica, token := startPair(t)
 	paused, ctx := primary.CreateNamespace("paused"), t.Context()
@@ -73,6 +75,7 @@ func TestSlowForwardedWrites(t *testing.T) {
 
 // TestForwardingToAPausedPrimary: without a failover, a write that a paused primary may have executed ends with MAYBE. A read waits for the primary instead.
 func TestForwardingToAPausedPrimary(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	primary, replica, token := startPair(t)
 	ctx, c := t.Context(), replica.Redis(token)
@@ -97,6 +100,7 @@ func TestForwardingToAPausedPrimary(t *testing.T) {
 
 // TestWritesSurviveANewEpoch has a switchover fail while writes wait for a paused member. The primary goes on in a new epoch, which commits them.
 func TestWritesSurviveANewEpoch(t *testing.T) {
+	sizetest.LongOnly(t)
 	g := cluster.StartGroup(t, 3)
 	const token = "secret-of-the-replicated-namespace"
 	g.Meta.Until("taking replicated writes", func(context.Context) error {
@@ -196,6 +200,7 @@ func addWrites(t *testing.T, writes map[string]func() error, name string, p *clu
 
 // TestLargeForwardedRepliesAreNotLost: a write whose reply the replica has no room for is refused, and a pipeline of large replies needs room for only one.
 func TestLargeForwardedRepliesAreNotLost(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	primary := cluster.StartServer(t)
 	primary.KeepPrimary()
@@ -226,6 +231,7 @@ func TestLargeForwardedRepliesAreNotLost(t *testing.T) {
 
 // TestLatencyExcludesBlocking: the histogram behind AtollSlowCommands doesn't count the time for which a command waits for other clients or for replicas.
 func TestLatencyExcludesBlocking(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	primary, replica, token := startPair(t)
 	const wait = 3 * time.Second
@@ -258,6 +264,7 @@ func TestLatencyExcludesBlocking(t *testing.T) {
 
 // TestForwardedCommandsNameTheirClient: MONITOR and SLOWLOG on the primary show who has sent a command, and nothing that the client hasn't sent.
 func TestForwardedCommandsNameTheirClient(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	primary, replica, token := startPair(t)
 	cluster.Must(t, primary.Redis(primary.AdminToken()).ConfigSet(t.Context(), "slowlog-log-slower-than", "0").Err())

@@ -11,6 +11,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // pushedClient speaks RESP3, and collects what is pushed to it.
@@ -104,6 +105,7 @@ func (c *pushedClient) heard(primary, p *cluster.Process, token string) string {
 // TestTrackingOfForwardedCommands runs the same sessions on a primary and on a replica, which must send the same invalidations: first those of the session's own
 // commands, then those that another client's write of a, b and s causes.
 func TestTrackingOfForwardedCommands(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	primary, replica, token := startPair(t)
 	const getA, getB = "EVAL return(redis.call('GET',KEYS[1])) 1 a", "EVAL return(redis.call('GET',KEYS[1])) 1 b"
@@ -152,6 +154,7 @@ func TestTrackingOfForwardedCommands(t *testing.T) {
 
 // TestTrackingRedirectQuits: no invalidation is lost between the reply to QUIT and the end of the connection that it was to be sent to.
 func TestTrackingRedirectQuits(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	p := cluster.StartServer(t)
 	token := p.CreateNamespace("acme")

@@ -1,6 +1,7 @@
 package integration
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -17,33 +18,32 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-// The case that Atoll exists for: a node holds 17 namespaces, a second, empty one takes a full sync. From
-// its first answer that isn't LOADING, every namespace is listed, every token works, every DBSIZE is the
-// primary's, and keys read right, whatever happens meanwhile. In full:
-//
-//	go test ./integration -run TestFullSync -fullsync.keys 500000 -v
-var fullSyncKeys = flag.Int("fullsync.keys", 17_000, "keys of the full-sync case, over its 17 namespaces")
+var fullSyncKeys = flag.Int("fullsync.keys", 0, "keys in TestFullSync, over its 17 namespaces; 0: the size of the tier")
 
 const tenants = 17
 
-// incident is one run of the case.
-type incident struct {
+// syncCase is one run of the case.
+type syncCase struct {
 	t        *testing.T
 	meta     *cluster.Process
 	primary  *cluster.Process
 	follower *cluster.Process
 	admin    string
+	rng      *rand.Rand // Only the test's goroutine uses it.
 
 	mu     sync.Mutex
 	tokens map[string]string // namespace to token
 	sizes  map[string]int
 }
 
-// startIncident starts a metadata node and a primary, with the first n namespaces.
-func startIncident(t *testing.T, primaryFlags ...string) *incident {
-	in := &incident{t: t, tokens: make(map[string]string), sizes: make(map[string]int)}
+// startSyncCase starts a metadata node and a primary, with the first n namespaces.
+func startSyncCase(t *testing.T, primaryFlags ...string) *syncCase {
+	in := &syncCase{t: t, tokens: make(map[string]string), sizes: make(map[string]int)}
+	in.rng = rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	in.meta = cluster.NewProcess(t, "meta")
 	in.meta.Start()
 	in.meta.WaitReady()
@@ -55,7 +55,7 @@ func startIncident(t *testing.T, primaryFlags ...string) *incident {
 }
 
 // waitServing waits until the node answers the operator, and takes writes if it is the primary.
-func (in *incident) waitServing(p *cluster.Process) {
+func (in *syncCase) waitServing(p *cluster.Process) {
 	in.t.Helper()
 	p.Until("serving", func(ctx context.Context) error {
 		_, err := p.Do(ctx, in.admin, "SET", "probe", "1")
@@ -64,7 +64,7 @@ func (in *incident) waitServing(p *cluster.Process) {
 }
 
 // waitView waits until a node has reported that it has stored the newest view.
-func (in *incident) waitView(p *cluster.Process) {
+func (in *syncCase) waitView(p *cluster.Process) {
 	in.t.Helper()
 	admin := in.meta.Admin()
 	p.Until("holding the newest view", func(ctx context.Context) error {
@@ -81,7 +81,7 @@ func (in *incident) waitView(p *cluster.Process) {
 	})
 }
 
-func (in *incident) must(p *cluster.Process, token string, args ...string) []string {
+func (in *syncCase) must(p *cluster.Process, token string, args ...string) []string {
 	in.t.Helper()
 	c, err := cluster.DialRaw(p.RESPAddr)
 	if err != nil {
@@ -101,16 +101,17 @@ func (in *incident) must(p *cluster.Process, token string, args ...string) []str
 }
 
 // fill creates namespaces [from, to) and loads each with its share of the keys.
-func (in *incident) fill(from, to int) {
+func (in *syncCase) fill(from, to int) {
 	in.t.Helper()
+	keys := cmp.Or(*fullSyncKeys, sizetest.Pick(in.t, 17_000, 500_000))
 	for i := from; i < to; i++ {
 		name, token := fmt.Sprintf("tenant-%02d", i), fmt.Sprintf("the-secret-of-%02d", i)
 		in.must(in.primary, in.admin, "NAMESPACE", "ADD", name, token)
-		in.load(name, token, *fullSyncKeys/tenants+i)
+		in.load(name, token, keys/tenants+i)
 	}
 }
 
-func (in *incident) load(name, token string, keys int) {
+func (in *syncCase) load(name, token string, keys int) {
 	in.t.Helper()
 	c, err := cluster.DialRaw(in.primary.RESPAddr)
 	if err != nil {
@@ -148,7 +149,7 @@ func valueOf(name string, k int) string { return fmt.Sprintf("%s/%d/%064d", name
 // firstAnswers asks the follower, from before it runs, until it answers something else than LOADING, and holds
 // that answer and those behind it against what must be there. It runs one client for each namespace and
 // one for the operator.
-func (in *incident) firstAnswers(ctx context.Context) error {
+func (in *syncCase) firstAnswers(ctx context.Context, seed uint64) error {
 	in.mu.Lock()
 	tokens, sizes := maps.Clone(in.tokens), maps.Clone(in.sizes)
 	in.mu.Unlock()
@@ -179,9 +180,10 @@ func (in *incident) firstAnswers(ctx context.Context) error {
 		}
 		return true, nil
 	})
-	for name, token := range tokens {
+	for i, name := range slices.Sorted(maps.Keys(tokens)) {
+		rng := rand.New(rand.NewPCG(seed, uint64(i)))
 		ask(func(c *cluster.RawClient) (bool, error) {
-			return in.firstAnswer(c, name, token, sizes[name])
+			return firstAnswer(c, rng, name, tokens[name], sizes[name])
 		})
 	}
 	wg.Wait()
@@ -190,8 +192,8 @@ func (in *incident) firstAnswers(ctx context.Context) error {
 
 func loading(r []string) bool { return len(r) > 0 && strings.HasPrefix(r[0], "-LOADING ") }
 
-func (in *incident) firstAnswer(c *cluster.RawClient, name, token string, size int) (bool, error) {
-	hello := rand.IntN(2) == 0
+func firstAnswer(c *cluster.RawClient, rng *rand.Rand, name, token string, size int) (bool, error) {
+	hello := rng.IntN(2) == 0
 	auth := []string{"AUTH", token}
 	if hello {
 		auth = []string{"HELLO", "2", "AUTH", name, token}
@@ -210,7 +212,7 @@ func (in *incident) firstAnswer(c *cluster.RawClient, name, token string, size i
 		return true, fmt.Errorf("%s: DBSIZE is %s, the primary's is %d", name, r[0], size)
 	}
 	for range 20 {
-		k := rand.IntN(size)
+		k := rng.IntN(size)
 		if r, err = c.Do("GET", fmt.Sprintf("key:%d", k)); err != nil {
 			return false, nil
 		}
@@ -221,7 +223,9 @@ func (in *incident) firstAnswer(c *cluster.RawClient, name, token string, size i
 	return true, nil
 }
 
-func (in *incident) untilAnswered(ctx context.Context, f func(c *cluster.RawClient) (bool, error)) error {
+func (in *syncCase) untilAnswered(ctx context.Context, f func(c *cluster.RawClient) (bool, error)) error {
+	// Without a pause the clients use all processors while the node loads. That is worth it only in the long tier.
+	pause := sizetest.Pick(in.t, cluster.PollEvery, 0)
 	for ctx.Err() == nil {
 		c, err := cluster.DialRaw(in.follower.RESPAddr)
 		if err == nil {
@@ -230,13 +234,14 @@ func (in *incident) untilAnswered(ctx context.Context, f func(c *cluster.RawClie
 				if _, gone := c.Reader.Peek(0); gone != nil || !alive(c) {
 					break
 				}
+				time.Sleep(pause)
 			}
 			c.Close()
 			if done || err != nil {
 				return err
 			}
 		}
-		time.Sleep(time.Millisecond) // not ordering: the node isn't up yet
+		time.Sleep(max(pause, time.Millisecond))
 	}
 	return fmt.Errorf("gave up: %w", ctx.Err())
 }
@@ -247,12 +252,12 @@ func alive(c *cluster.RawClient) bool {
 	return err == nil
 }
 
-func (in *incident) check(during func()) {
+func (in *syncCase) check(during func()) {
 	in.t.Helper()
-	ctx, cancel := context.WithTimeout(in.t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(in.t.Context(), 5*cluster.ReadyWait)
 	defer cancel()
-	result := make(chan error, 1)
-	go func() { result <- in.firstAnswers(ctx) }()
+	result, seed := make(chan error, 1), in.rng.Uint64()
+	go func() { result <- in.firstAnswers(ctx, seed) }()
 	in.follower.Start()
 	if during != nil {
 		during()
@@ -262,15 +267,20 @@ func (in *incident) check(during func()) {
 	}
 }
 
+// TestFullSync is the case that Atoll exists for. A node holds 17 namespaces, and a second, empty node takes a full
+// sync. From the second node's first answer that isn't LOADING, every namespace is listed, every token works, every
+// DBSIZE equals the primary's, and keys have the right values, whatever fails in the meantime.
 func TestFullSync(t *testing.T) {
 	t.Parallel()
 	t.Run("plain", func(t *testing.T) {
-		in := startIncident(t)
+		t.Parallel()
+		in := startSyncCase(t)
 		in.fill(0, tenants)
 		in.check(nil)
 	})
 	t.Run("metadata stops during the sync", func(t *testing.T) {
-		in := startIncident(t, "--sync-rate", "1MiB")
+		t.Parallel()
+		in := startSyncCase(t, "--sync-rate", "1MiB")
 		in.fill(0, tenants)
 		in.check(func() {
 			in.follower.WaitLog("a full sync is needed")
@@ -278,7 +288,8 @@ func TestFullSync(t *testing.T) {
 		})
 	})
 	t.Run("stored view is old and metadata is down", func(t *testing.T) {
-		in := startIncident(t)
+		t.Parallel()
+		in := startSyncCase(t)
 		in.fill(0, 3)
 		in.primary.Kill() // so that the follower can join, but not sync
 		in.follower.Start()
@@ -294,14 +305,15 @@ func TestFullSync(t *testing.T) {
 	t.Run("namespaces change during the sync", testChangesDuringSync)
 	t.Run("cut at any step", testCutSync)
 	t.Run("killed at any step", func(t *testing.T) {
-		in := startIncident(t, "--sync-rate", "2MiB")
+		t.Parallel()
+		in := startSyncCase(t, "--sync-rate", "2MiB")
 		in.fill(0, tenants)
 		in.follower.Start()
 		in.follower.WaitLog("joined the cluster")
 		in.waitView(in.primary) // the primary refuses a follower that its view lacks
 		in.meta.Kill()
 		for range 6 {
-			time.Sleep(time.Duration(rand.IntN(400)) * time.Millisecond) // any step
+			time.Sleep(time.Duration(in.rng.IntN(400)) * time.Millisecond) // any step
 			in.follower.Kill()
 			in.follower.Start()
 		}
@@ -313,7 +325,11 @@ func TestFullSync(t *testing.T) {
 // testCutSync puts a proxy before the primary's cluster port that breaks every connection after a number
 // of bytes, from a few to more than the whole sync.
 func testCutSync(t *testing.T) {
-	in := startIncident(t, "--advertise-host", "127.0.0.2")
+	t.Parallel()
+	l, err := net.Listen("tcp", "127.0.0.2:0") // macOS has only one loopback address by default.
+	cluster.Need(t, "127.0.0.2", err)
+	cluster.Must(t, l.Close())
+	in := startSyncCase(t, "--advertise-host", "127.0.0.2")
 	in.fill(0, tenants)
 	_, port, err := net.SplitHostPort(in.primary.ClusterAddr)
 	if err != nil {
@@ -379,7 +395,8 @@ func startCutter(t *testing.T, from, to string) (cuts func() int) {
 
 // testChangesDuringSync creates, re-tokens and deletes namespaces while the sync runs.
 func testChangesDuringSync(t *testing.T) {
-	in := startIncident(t, "--sync-rate", "1MiB")
+	t.Parallel()
+	in := startSyncCase(t, "--sync-rate", "1MiB")
 	in.fill(0, tenants)
 	in.check(func() {
 		in.follower.WaitLog("a full sync is needed")

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // functionsCode registers a function that only reads, and one that writes.
@@ -17,8 +18,9 @@ redis.register_function('writes', function(keys, args) return redis.call('SET', 
 // TestFunctions: after a restart, a full sync and a promotion a node has all functions from its first answer that isn't LOADING, each namespace
 // its own.
 func TestFunctions(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
-	in := startIncident(t)
+	in := startSyncCase(t)
 	in.meta.KeepPrimary()
 	token, other := in.meta.CreateNamespace("tenant"), in.meta.CreateNamespace("other")
 	in.primary.Until("functions can be loaded", func(ctx context.Context) error { // once the cluster knows that all nodes read them
@@ -29,7 +31,7 @@ func TestFunctions(t *testing.T) {
 
 	answers := func(when string, p *cluster.Process, value string) {
 		t.Helper()
-		at := &incident{t: t, follower: p}
+		at := &syncCase{t: t, follower: p}
 		err := at.untilAnswered(t.Context(), func(c *cluster.RawClient) (bool, error) {
 			r, err := c.Do("AUTH", token)
 			if err != nil || loading(r) {

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // healthOf runs health against this node, as a supervisor without a token does.
@@ -53,6 +54,7 @@ func fmtError(err error) string {
 // TestP8HealthOfWrites: health --writes says no where a client's write is refused, and why; without it the exit code tells of
 // readiness alone.
 func TestP8HealthOfWrites(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t, "--node-id", "alpha")
 	server.KeepPrimary()

@@ -10,10 +10,12 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestAdminAPIOverTLS is an operator whose admin API takes TLS alone, and whose certificate changes.
 func TestAdminAPIOverTLS(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	cert, key := selfSigned(t, t.TempDir())
 	old := filepath.Join(t.TempDir(), "old.crt")
@@ -63,6 +65,7 @@ func TestAdminAPIOverTLS(t *testing.T) {
 
 // Plain text beyond this machine takes a word of the operator's.
 func TestPlaintextIsRefused(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	for key, instead := range map[string]string{"--resp-addr": "--resp-tls-addr", "--http-addr": "--http-tls-cert", "--metrics-addr": "proxy"} {
 		args := []string{"server", "--data-dir", filepath.Join(t.TempDir(), "data"), "--cluster-addr", "127.0.0.1:0", "--advertise-host", "localhost"}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
@@ -38,6 +39,7 @@ func wantMetric(p *cluster.Process, addr, pattern string) {
 
 // A namespace that an abandoned import holds shows as importing, also after a restart, until ns end-import ends that.
 func TestAbandonedImport(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	metrics := porttest.Addr(t)
 	s, ctx := cluster.StartServer(t, "--metrics-addr", metrics), t.Context()

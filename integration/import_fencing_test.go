@@ -11,6 +11,7 @@ import (
 	"github.com/tidwall/redcon"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // relayCommands passes clients' commands on to a server, and returns its address. A command is dropped, with all that follow on its connection, if
@@ -59,6 +60,7 @@ func relayCommands(t *testing.T, server string, pass func(redcon.Command) bool) 
 // TestImportFencesLateBatch kills an importer while a batch is on its way. The batch reaches the node when the next importer has read the position and
 // is about to send its own.
 func TestImportFencesLateBatch(t *testing.T) {
+	sizetest.LongOnly(t)
 	cluster.NeedProgram(t, "redis-server")
 	t.Parallel()
 	addr, _ := cluster.StartRedis(t, "redis-server", "--repl-diskless-sync-delay", "0")

@@ -13,6 +13,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
@@ -72,6 +73,7 @@ func awaitPosition(t *testing.T, target *redis.Client, text string) {
 
 // TestImportExitCodes: only an import that has brought everything ends with 0 and says that nothing is missing.
 func TestImportExitCodes(t *testing.T) {
+	sizetest.LongOnly(t)
 	cluster.NeedProgram(t, "redis-server")
 	t.Parallel()
 	addr, _ := cluster.StartRedis(t, "redis-server", "--repl-diskless-sync-delay", "0")
@@ -117,6 +119,7 @@ func TestImportExitCodes(t *testing.T) {
 
 // TestImportLargeTransaction: a transaction with more arguments than a node takes in one command arrives.
 func TestImportLargeTransaction(t *testing.T) {
+	sizetest.LongOnly(t)
 	cluster.NeedProgram(t, "redis-server")
 	t.Parallel()
 	addr, _ := cluster.StartRedis(t, "redis-server", "--repl-diskless-sync-delay", "0", "--repl-backlog-size", "64mb")
@@ -140,6 +143,7 @@ func TestImportLargeTransaction(t *testing.T) {
 
 // TestImportWithSentinel takes the steps of docs/moving.md with a source that a Sentinel watches: the import finishes, and the Sentinel doesn't fail over.
 func TestImportWithSentinel(t *testing.T) {
+	sizetest.LongOnly(t)
 	cluster.NeedProgram(t, "redis-server")
 	t.Parallel()
 	addr, _ := cluster.StartRedis(t, "redis-server", "--repl-diskless-sync-delay", "0")

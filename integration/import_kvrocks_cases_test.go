@@ -12,6 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
@@ -40,6 +41,7 @@ func answers(p *cluster.Process, token, line, want string) {
 
 // TestKvrocksNamesAndTokens: what is in the way is listed before anything is made, with the option that gets round it.
 func TestKvrocksNamesAndTokens(t *testing.T) {
+	sizetest.LongOnly(t)
 	k, server, source := withKvrocks(t)
 	tokens := map[string]string{"acme": "ta", "default": "t1", "a b,c=d": "t2", "__x": "t3", "spaced": "a b", "long": strings.Repeat("t", 600), "binary": "\xff\xfe"}
 	for name, token := range tokens {
@@ -81,6 +83,7 @@ func TestKvrocksNamesAndTokens(t *testing.T) {
 
 // TestKvrocksReport: everything that is converted or stays behind is counted, also by a run that resumes.
 func TestKvrocksReport(t *testing.T) {
+	sizetest.LongOnly(t)
 	k, server, source := withKvrocks(t)
 	lines := []string{"BF.ADD x-bloom a", "PFADD x-hll a", "TDIGEST.CREATE x-digest", "TS.CREATE x-series", "SIADD ints 1", "FT.CREATE index ON HASH PREFIX 1 doc: SCHEMA n NUMERIC"}
 	for i := range 25 {
@@ -110,6 +113,7 @@ func TestKvrocksReport(t *testing.T) {
 
 // TestKvrocksAllRefused: with --leave-out the import goes on even if the namespace refuses every value of a batch.
 func TestKvrocksAllRefused(t *testing.T) {
+	sizetest.LongOnly(t)
 	k, server, source := withKvrocks(t)
 	k.Lines("ta", "SET a "+strings.Repeat("a", 5000), "SET b "+strings.Repeat("b", 5000))
 	server.MustCLI("ns", "create", "acme", "--limit", "value_bytes=1024")
@@ -118,6 +122,7 @@ func TestKvrocksAllRefused(t *testing.T) {
 
 // TestKvrocksChangesBetweenRuns: while no import runs, a token is replaced and the default namespace is emptied. During the next run a namespace is deleted.
 func TestKvrocksChangesBetweenRuns(t *testing.T) {
+	sizetest.LongOnly(t)
 	k, server, source := withKvrocks(t)
 	k.Lines("admin", "SET k v", "NAMESPACE ADD doomed td")
 	k.Lines("ta", "SET k v")
@@ -138,6 +143,7 @@ func TestKvrocksChangesBetweenRuns(t *testing.T) {
 
 // TestKvrocksWithoutPassword: the default namespace has no token to resume with.
 func TestKvrocksWithoutPassword(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	k, server := kvrockstest.Start(t, kvrockstest.Options{}), cluster.StartServer(t)
 	k.Lines("", "SET k 007")
@@ -150,6 +156,7 @@ func TestKvrocksWithoutPassword(t *testing.T) {
 
 // TestKvrocksVerify: through both kinds of address, converted types are equal, and each kind of difference is found.
 func TestKvrocksVerify(t *testing.T) {
+	sizetest.LongOnly(t)
 	k, server, source := withKvrocks(t)
 	for n := range 20 {
 		k.Lines("ta", kvrocksKey(n)...)
@@ -174,6 +181,7 @@ func TestKvrocksVerify(t *testing.T) {
 
 // TestKvrocksCluster: --scan reads all nodes into one namespace.
 func TestKvrocksCluster(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	o := kvrockstest.Options{Config: map[string]string{"cluster-enabled": "yes"}}
 	nodes := []*kvrockstest.Instance{kvrockstest.StartReal(t, o), kvrockstest.StartReal(t, o)}
@@ -200,6 +208,7 @@ func TestKvrocksCluster(t *testing.T) {
 
 // TestScanRedisCluster: the same for a Redis Cluster.
 func TestScanRedisCluster(t *testing.T) {
+	sizetest.LongOnly(t)
 	cluster.NeedProgram(t, "redis-server")
 	t.Parallel()
 	var nodes []*cluster.Process // for their addresses

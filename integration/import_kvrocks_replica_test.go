@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // kvrocksPair starts a real Kvrocks with the namespace acme, its replica, and an Atoll. replicated is the value of repl-namespace-enabled.
@@ -40,6 +41,7 @@ func awaitKvrocksReply(server *cluster.Process, addr, token, want string, comman
 
 // TestKvrocksReplica: a replica may be the source. One that has lost its primary looks idle, and the import must not end with its stale data.
 func TestKvrocksReplica(t *testing.T) {
+	sizetest.LongOnly(t)
 	primary, replica, server := kvrocksPair(t, "yes")
 	source := "kvrocks://:admin@" + replica.Addr()
 	run := startImport(t, server, source)
@@ -64,6 +66,7 @@ func TestKvrocksReplica(t *testing.T) {
 
 // TestKvrocksReplicaWithoutNamespaces: by default a replica has the keys of its primary's namespaces, but doesn't list those namespaces.
 func TestKvrocksReplicaWithoutNamespaces(t *testing.T) {
+	sizetest.LongOnly(t)
 	_, replica, server := kvrocksPair(t, "no")
 	source := "kvrocks://:admin@" + replica.Addr()
 	startImport(t, server, source, "--finish", "--verify").expect(1, "repl-namespace-enabled", "--map")

@@ -17,6 +17,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
@@ -110,6 +111,7 @@ func (w gatedWriter) Write(p []byte) (int, error) {
 // TestFromKvrocks imports 17 namespaces with --finish --verify while clients write, a namespace is added and a token is replaced. A comparison that shares no
 // code with the import finds no difference, and a new node lists every namespace in its first answer.
 func TestFromKvrocks(t *testing.T) {
+	sizetest.LongOnly(t)
 	k, server := kvrockstest.Start(t, kvrockstest.Options{Password: "admin"}), cluster.StartServer(t)
 	each, tokens := *kvrocksKeys/tenants+1, map[string]string{}
 	var list []string

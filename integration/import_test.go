@@ -17,6 +17,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/programtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
@@ -51,6 +52,7 @@ func (r *importRun) kill() {
 
 // TestImport moves a redis-server that is written to, while the importer, the node and the source's connections are cut at random: in the end both have the same.
 func TestImport(t *testing.T) {
+	sizetest.LongOnly(t)
 	cluster.NeedProgram(t, "redis-server")
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))

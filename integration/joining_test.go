@@ -11,12 +11,14 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/mtls"
 )
 
 // TestJoining is who gets into a cluster, and who doesn't: each ends with one line that says why.
 func TestJoining(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	server, other := cluster.StartServer(t), cluster.StartServer(t)
 	join := func(kind, token string) *cluster.Process {
@@ -106,6 +108,7 @@ func takenBack(p *cluster.Process) string {
 
 // TestNodeOfAnotherCluster has a certificate, of another cluster: nobody talks to it, and both sides say so.
 func TestNodeOfAnotherCluster(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	first, second := cluster.StartServer(t), cluster.StartServer(t)
 	stranger := first.JoinData()
@@ -147,6 +150,7 @@ func TestNodeOfAnotherCluster(t *testing.T) {
 
 // TestNewTokenInTheFile: a used join token that has stayed in the environment doesn't keep a node out that has a new one in a file.
 func TestNewTokenInTheFile(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t)
 	first := server.JoinData()
@@ -163,6 +167,7 @@ func TestNewTokenInTheFile(t *testing.T) {
 
 // TestInvitedServer grows a cluster by whole servers, by one invitation of two.
 func TestInvitedServer(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	first := cluster.StartServer(t)
 	token := first.Invite(adminapi.CreateInvite{Role: adminapi.InviteServer, Uses: 2})
@@ -188,6 +193,7 @@ func TestInvitedServer(t *testing.T) {
 // TestRenewal: a certificate that is two thirds through its life is renewed at the start, by the metadata service or by
 // the metadata node itself; one that has ended takes a new invitation.
 func TestRenewal(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t)
 	replica := server.JoinData()

@@ -10,11 +10,13 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestKeyspaceEvents: a tenant's application turns notifications on by itself, on whichever node it is connected to. From then
 // on subscribers on every node are told of every write and expiry once, and find it done; after a promotion and a restart too.
 func TestKeyspaceEvents(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	s.KeepPrimary()

@@ -18,6 +18,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
@@ -37,6 +38,7 @@ const (
 // local, starts it again, and holds everything against a model: what was acknowledged is there, and of each client at
 // most the command under way may be there too. Every few rounds debug verify checks the directory in between.
 func TestKill9(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))

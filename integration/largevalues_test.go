@@ -12,12 +12,14 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 var largeListMiB = flag.Int("large.list", 20, "MiB of the list that TestCloneLargeValues copies")
 
 // A node with little memory copies the large keys that it holds by ns clone --only.
 func TestCloneLargeValues(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	p, ctx := cluster.StartServer(t, "--memory", "1GiB"), t.Context()
 	patient := func(o *redis.Options) { o.ReadTimeout, o.WriteTimeout = time.Minute, time.Minute }
@@ -54,6 +56,7 @@ func TestCloneLargeValues(t *testing.T) {
 
 // A worker that is blocked on an empty queue gets the job that a restore of its namespace brings back.
 func TestRestoreWakesBlockedClient(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	p, ctx := cluster.StartServer(t), t.Context()
 	token := p.CreateNamespace("queue")

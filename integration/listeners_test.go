@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // selfSigned writes a certificate for 127.0.0.1, which signs itself, and its key.
@@ -50,6 +51,7 @@ func selfSigned(t *testing.T, dir string) (cert, key string) {
 
 // A node without a plain port: TLS with a certificate of either side, a unix socket, and health by TLS.
 func TestTLSAndSocketAlone(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "redis-cli")
 	dir, err := os.MkdirTemp("", "atoll-edge-") // a socket's path must be short, which t.TempDir's need not be

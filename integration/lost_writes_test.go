@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -79,6 +80,7 @@ func checkLostValues(t *testing.T, meta, primary *cluster.Process, acme string) 
 // TestLostWrites: a primary is killed whose last writes no replica has, another one takes its place, and clients go on. Once the old one is back, one
 // command lists exactly what was lost, and one writes back what nobody has changed since.
 func TestLostWrites(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	ctx := t.Context()
 	meta := cluster.NewProcess(t, "meta")

@@ -9,6 +9,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 func wantErrorCode(t *testing.T, what string, err error, code string) {
@@ -20,6 +21,7 @@ func wantErrorCode(t *testing.T, what string, err error, code string) {
 
 // What SCRIPT LOAD and SCRIPT FLUSH do on a replica decides about its EVALSHA, although the primary runs the script.
 func TestScriptCacheOfAReplica(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	primary := cluster.StartServer(t)
 	primary.KeepPrimary()
@@ -66,6 +68,7 @@ func TestScriptCacheOfAReplica(t *testing.T) {
 }
 
 func TestLoadedScriptsOutliveOneOffScripts(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	p := cluster.StartServer(t, "--memory", "256MiB")
 	ctx, c := t.Context(), p.Redis(p.CreateNamespace("acme"))
@@ -88,6 +91,7 @@ func TestLoadedScriptsOutliveOneOffScripts(t *testing.T) {
 
 // A reply that names one string or table many times is refused with an error, and the script's writes are dropped.
 func TestScriptReplyIsBounded(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	p := cluster.StartServer(t, "--memory", "256MiB")
 	ctx, c := t.Context(), p.Redis(p.CreateNamespace("acme"))

@@ -16,6 +16,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // commandSender is a client of go-redis, or one of its connections.
@@ -37,6 +38,7 @@ func answersWith(t *testing.T, c commandSender, want string, args ...any) {
 
 // TestScriptsAsInRedis has what scripts may call, and what the server tells about them, on a primary and through a replica.
 func TestScriptsAsInRedis(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	primary := cluster.StartServer(t)
 	primary.KeepPrimary()
@@ -77,6 +79,7 @@ func TestScriptsAsInRedis(t *testing.T) {
 
 // TestScriptExpectationsHoldForRedis holds the expectations about MONITOR and SLOWLOG to redis-server.
 func TestScriptExpectationsHoldForRedis(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	socket := compare.RedisDial(t, "--slowlog-log-slower-than", "0")().RemoteAddr()
 	checkScriptIsShown(t, "unix", socket.String(), "")
@@ -151,6 +154,7 @@ func checkPauseHoldsScript(t *testing.T, primary, node *cluster.Process, token s
 
 // TestQuotasCantBeBypassed tries the ways around the limits that involve more than one node or the admin API.
 func TestQuotasCantBeBypassed(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	primary := cluster.StartServer(t)
 	primary.KeepPrimary()

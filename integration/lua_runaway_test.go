@@ -9,12 +9,14 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestRunawayScripts has one tenant's scripts run without end, or fill memory, on many connections. The tenant's own keys are free again after
 // script-time, and another tenant's commands and scripts are executed all the time.
 // It keeps a processor busy, so no other test runs beside it.
 func TestRunawayScripts(t *testing.T) {
+	sizetest.LongOnly(t)
 	s := cluster.StartServer(t, "--script-time=2s", "--client-memory=64MiB")
 	loud, quiet := s.CreateNamespace("loud"), s.CreateNamespace("quiet")
 	ctx, stop := context.WithCancel(t.Context())

@@ -10,11 +10,13 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // A metadata node whose disk is lost takes its old place, at its old address, by an invitation for its id. Without one it ends.
 func TestLostMetadataDisk(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t)
 	second := cluster.NewProcess(t, "meta", "--join", server.ClusterAddr, "--node-id", "second")
@@ -70,6 +72,7 @@ func removeVoter(p *cluster.Process, id string) {
 // A metadata node that was removed joins anew with an empty metadata directory: it still has its certificate, and needs no token, whatever
 // became of the one that its configuration has.
 func TestRemovedMetadataNodeJoinsByItsCertificate(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t)
 	second := cluster.NewProcess(t, "meta", "--join", server.ClusterAddr, "--node-id", "second")
@@ -98,6 +101,7 @@ func TestRemovedMetadataNodeJoinsByItsCertificate(t *testing.T) {
 
 // The invitation by which a metadata node has joined doesn't also give its place to an empty directory: the disk may only be missing.
 func TestInvitationIsSingleUse(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t)
 	second := cluster.NewProcess(t, "meta", "--join", server.ClusterAddr, "--node-id", "second")

@@ -10,11 +10,13 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestRestore loses all three metadata nodes for good, and rebuilds the service on new machines from a backup: data nodes
 // that saw more than the backup holds follow it, no id comes twice, and what was lost since is told.
 func TestRestore(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	first := cluster.NewProcess(t, "meta")
 	first.Start()
@@ -134,6 +136,7 @@ func TestRestore(t *testing.T) {
 // TestRestoreFromBeforeAForcedPromotion: the data nodes hold a history that the backup doesn't know. They are let in, even told to
 // discard data that isn't the cluster's, and one of them goes on from its data once the operator says which.
 func TestRestoreFromBeforeAForcedPromotion(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	meta := cluster.NewProcess(t, "meta")
 	meta.Start()

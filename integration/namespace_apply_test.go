@@ -9,11 +9,13 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestDeclaredTenants has the output of ns list -o yaml applied: where it was made it changes nothing, in a cluster that was restored from the metadata
 // neither, after the loss of a namespace it brings that back with its tokens, and elsewhere it makes the same tenants with new tokens, once.
 func TestDeclaredTenants(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	ctx := t.Context()
 	here := cluster.StartServer(t)

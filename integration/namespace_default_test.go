@@ -8,11 +8,13 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // TestClosedDefaultNamespace: clients of the machine itself are in the default namespace without a token, until an operator closes it.
 func TestClosedDefaultNamespace(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	replica := s.JoinData()

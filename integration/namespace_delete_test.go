@@ -8,12 +8,14 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // A deleted namespace is nobody's in its grace, on every node, and its data is there again when it is undeleted; after
 // the grace it is purged, and a restart doesn't shorten that.
 func TestUndeleteWithinGracePeriod(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t, "--delete-grace", "1h")
 	d := s.JoinData()

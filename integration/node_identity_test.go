@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
@@ -34,6 +35,7 @@ func wantLoading(p *cluster.Process) {
 // TestLiveNodeKeepsItsID: another disk under the id of a living node, the primary or a replica, changes
 // nothing.
 func TestLiveNodeKeepsItsID(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t, "--node-id", "alpha")
 	server.KeepPrimary()
@@ -79,6 +81,7 @@ func outlives(p *cluster.Process, double *cluster.Process) {
 // without it, and ends once that tells it of the other. A node that comes back at another address is no copy. Where a copy has got
 // the place of a node that had halted, that one ends.
 func TestCopyOfADataDirectory(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	meta := cluster.NewProcess(t, "meta")
 	meta.Start()
@@ -143,6 +146,7 @@ func TestCopyOfADataDirectory(t *testing.T) {
 // TestLostDataDirectory: a server whose data is not mounted begins nothing anew by itself, so that the data
 // can come back. Its metadata node goes on meanwhile.
 func TestLostDataDirectory(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t)
 	if _, err := server.Do(t.Context(), "", "SET", "precious", "1"); err != nil {
@@ -184,6 +188,7 @@ func TestLostDataDirectory(t *testing.T) {
 // TestDiskOfAnotherCluster: a node that belongs to one cluster is refused by another, with its rows untouched,
 // until it is told to throw them away.
 func TestDiskOfAnotherCluster(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	first, second := cluster.StartServer(t), cluster.StartServer(t)
 	if _, err := second.Do(t.Context(), "", "SET", "precious", "2"); err != nil {
@@ -224,6 +229,7 @@ func TestDiskOfAnotherCluster(t *testing.T) {
 
 // TestReplicaOf: the command confirms what the metadata service says, and refuses the rest with the reason.
 func TestReplicaOf(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t, "--node-id", "alpha")
 	server.KeepPrimary()

@@ -7,11 +7,13 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestPackedMembers: how many members one row may have is set for each type, and may be less or more after a restart. What is there is
 // right in either form, and takes the new one once it grows beyond that.
 func TestPackedMembers(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	types := []struct {

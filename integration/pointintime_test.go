@@ -16,6 +16,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/porttest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
@@ -130,6 +131,7 @@ func databases(p *cluster.Process, token string) (c [2]*redis.Client) {
 // TestRestoreAnyMoment restores a tenant to moments of its history, and compares that with another one that was sent the same commands up to then. Others
 // write meanwhile.
 func TestRestoreAnyMoment(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	seed := seedtest.Seed(t)
 	rnd := rand.New(rand.NewPCG(seed, 2))
@@ -224,6 +226,7 @@ func compareStates(t *testing.T, at int64, got, want map[string]string) {
 
 // TestRestoreFromBackups goes back to a moment that only backups have: one namespace into the running cluster, and all into another one.
 func TestRestoreFromBackups(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t, "--auto-saves-every", "0s", "--backup-log-every", "1s")
 	store, ctx := t.TempDir(), t.Context()
@@ -288,6 +291,7 @@ func TestRestoreFromBackups(t *testing.T) {
 
 // Keys that a limit refuses make the result incomplete, and the exit code says so.
 func TestRestoreOfSomeKeysReportsRefusals(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	acme := s.CreateNamespace("acme")
@@ -309,6 +313,7 @@ func TestRestoreOfSomeKeysReportsRefusals(t *testing.T) {
 
 // atoll status and a metric say what there is to go back to.
 func TestStatusShowsRecovery(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	place := t.TempDir() // removed after the server has ended
 	metrics := porttest.Addr(t)

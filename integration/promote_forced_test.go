@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -23,6 +24,7 @@ func forcePromotion(p *cluster.Process, id string) {
 
 // A replica that lacks replicated writes is refused while the one that has them is silent.
 func TestPromoteBesideASilentReplica(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	g := cluster.StartGroup(t, 3)
 	meta := g.Meta

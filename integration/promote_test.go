@@ -11,6 +11,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -62,6 +63,7 @@ func TestPromoteLosesNothing(t *testing.T) {
 // TestPromoteWithoutThePrimary: with failover off, it is refused while the primary is silent, unless the operator
 // accepts the loss; then the old primary comes back as a replica of the new history.
 func TestPromoteWithoutThePrimary(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	meta := cluster.NewProcess(t, "meta")
 	meta.Start()
@@ -103,6 +105,7 @@ func TestPromoteWithoutThePrimary(t *testing.T) {
 
 // TestLargeValuesAreForwarded: a write that a replica passes on, and its reply, may be as large as any.
 func TestLargeValuesAreForwarded(t *testing.T) {
+	sizetest.LongOnly(t)
 	server := cluster.StartServer(t)
 	replica := server.JoinData()
 	server.IDOf(replica)
@@ -119,6 +122,7 @@ func TestLargeValuesAreForwarded(t *testing.T) {
 
 // TestPromoteAfterPrimaryExits: with failover off, group promote replaces a primary whose process has ended, and loses nothing that was promised to last.
 func TestPromoteAfterPrimaryExits(t *testing.T) {
+	sizetest.LongOnly(t)
 	g := cluster.StartGroup(t, 3)
 	meta, nodes := g.Meta, g.Nodes
 	const token = "secret-of-the-replicated-namespace"

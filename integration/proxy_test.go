@@ -6,12 +6,14 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
 // A proxy of the environment is for the outside: nodes reach each other without it. Programs take an address other than the
 // loopback's to it, and 0.0.0.0 is one that stays on this machine.
 func TestNodesBypassTheProxy(t *testing.T) {
+	sizetest.LongOnly(t)
 	proxy, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

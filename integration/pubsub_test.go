@@ -9,11 +9,13 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestPubSubAcrossNodes: who listens on one node of a group hears what is published on another, over the cluster's own
 // connections, with the metadata service away, and after a node's restart; another namespace hears nothing.
 func TestPubSubAcrossNodes(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	meta := cluster.NewProcess(t, "meta")
 	meta.Start()

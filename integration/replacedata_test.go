@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -27,6 +28,7 @@ func replaceData(p *cluster.Process, args ...string) (kept, stderr string, err e
 
 // TestReplaceData breaks the data of a primary, and then has the node take those of the replica that leads in its place, by one command.
 func TestReplaceData(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	ctx := t.Context()
 	meta := cluster.NewProcess(t, "meta")
@@ -102,6 +104,7 @@ func TestReplaceData(t *testing.T) {
 
 // TestReplaceDataOfAServer: the metadata service ends with the process, and can't be asked. The node is started, and another leads after that.
 func TestReplaceDataOfAServer(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t, "--node-id", "first")
 	server.Stop()

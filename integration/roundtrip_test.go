@@ -18,6 +18,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
@@ -28,6 +29,7 @@ var roundTrips = flag.Int("roundtrip.rounds", 1, "data sets that TestRoundTrip s
 // tokens, or else the command must exit non-zero and name what differs. Imports are run a second time with a key that Atoll can't hold, so that
 // both halves of that rule are exercised.
 func TestRoundTrip(t *testing.T) {
+	sizetest.LongOnly(t)
 	cluster.NeedProgram(t, "redis-server")
 	seed := seedtest.Seed(t)
 	for _, way := range []struct {

@@ -16,7 +16,9 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
 // TestSave saves a cluster under way, and begins another one from that: with what was there, with ids that none had, and
@@ -211,6 +213,7 @@ func refuses(p *cluster.Process, t *testing.T, why string, args ...string) {
 
 // What is no save, or not as it was saved, makes nothing; a start that was cut short starts over, or is refused.
 func TestSaveIsChecked(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	ctx := t.Context()
@@ -253,10 +256,11 @@ func TestSaveIsChecked(t *testing.T) {
 	refuses(s, t, "holds a node already", "--from", dir)
 
 	// Killed at any moment, it starts over, or goes on with what is whole.
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	for range 8 {
 		p.Args = []string{"--from", dir}
 		p.Start()
-		time.Sleep(time.Duration(rand.IntN(150)) * time.Millisecond) // no order: any moment will do
+		time.Sleep(time.Duration(rng.IntN(150)) * time.Millisecond) // no order: any moment will do
 		p.Kill()
 	}
 	p.Start()

@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
@@ -118,6 +119,7 @@ func useSecrets(t *testing.T, s *cluster.Process, secrets canaries) (tenant stri
 // TestNoSecretLeaks has secrets go every way into a server that logs at debug, and looks for them everywhere that it
 // writes to or answers with. Only the admin token's file holds its own.
 func TestNoSecretLeaks(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	ports := porttest.Addrs(t, 2)
 	s := cluster.StartServer(t, "--log-level", "debug", "--metrics-addr", ports[0], "--pprof-addr", ports[1])

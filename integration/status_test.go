@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
@@ -43,6 +44,7 @@ func createReplicated(p *cluster.Process, name string) string {
 
 // With one of two data nodes dead, replicated writes are refused, and every view says so.
 func TestStatusOfRefusedWrites(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	metrics := porttest.Addr(t)
 	s := cluster.StartServer(t, "--node-id", "one", "--metrics-addr", metrics)
@@ -92,6 +94,7 @@ func TestStatusOfRefusedWrites(t *testing.T) {
 }
 
 func TestStatusOfMetadataNodes(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	var others []*cluster.Process
@@ -117,6 +120,7 @@ func TestStatusOfMetadataNodes(t *testing.T) {
 }
 
 func TestStatusOfTenants(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s, ctx := cluster.StartServer(t), t.Context()
 	full, large, moved := s.CreateNamespace("full"), s.CreateNamespace("large"), s.CreateNamespace("moved")
@@ -144,6 +148,7 @@ func TestStatusOfTenants(t *testing.T) {
 }
 
 func TestStatusOfBackups(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	place := filepath.Join(t.TempDir(), "place")
 	cluster.Must(t, os.Mkdir(place, 0o700))
@@ -177,6 +182,7 @@ func TestStatusOfBackups(t *testing.T) {
 }
 
 func TestStatusOfDisks(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	metrics := porttest.Addr(t)
 	s := cluster.StartServer(t, "--node-id", "one", "--metrics-addr", metrics)

@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 var switchovers = flag.Int("switchovers", 6, "planned promotions in TestSwitchovers")
@@ -152,6 +153,7 @@ func (w *workload) awaitRare(clients []*redis.Client) (serve func()) {
 // TestSwitchovers moves the primary around a group of three while clients of all nodes write, pop and run transactions. None of them sees an
 // error, and nothing is executed twice or lost. It tells what a promotion costs a client: its slowest command.
 func TestSwitchovers(t *testing.T) {
+	sizetest.LongOnly(t)
 	g := cluster.StartGroup(t, 3)
 	meta, nodes, ids := g.Meta, g.Nodes, g.IDs
 	meta.BearPauses()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -20,6 +21,7 @@ func TestTranscripts(t *testing.T) {
 
 // TestTranscriptsOnAReplica runs the same ones against a replica: any node takes any command, and answers alike.
 func TestTranscriptsOnAReplica(t *testing.T) {
+	sizetest.LongOnly(t)
 	s := cluster.StartServer(t)
 	replica := s.JoinData()
 	replica.WaitReady()

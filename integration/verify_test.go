@@ -14,6 +14,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // files returns the content of every file of a directory.
@@ -61,6 +62,7 @@ func harmRow(p *cluster.Process) string {
 // TestDebugVerify: the command refuses a directory in use, finds nothing in that of a killed process, changes
 // nothing, and names file and namespace of what is broken. The node says the same when it meets it.
 func TestDebugVerify(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t)
 	token := server.CreateNamespace("acme")
@@ -147,6 +149,7 @@ func TestDebugVerify(t *testing.T) {
 
 // TestVerifyReplica: what a killed replica leaves is clean too, after a full sync and on the log.
 func TestVerifyReplica(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t)
 	token := server.CreateNamespace("acme")

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // fill writes 50 keys whose names begin so to the default namespace.
@@ -25,6 +26,7 @@ func fill(p *cluster.Process, prefix string) {
 // TestVolumeRolledBack: the primary's volume is rolled back in place, on a machine that goes on: boot, device and inode are the same. The
 // primary gives numbers of entries again that its replica has, up to the very same index.
 func TestVolumeRolledBack(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	meta := cluster.NewProcess(t, "meta")
 	meta.Start()

@@ -14,6 +14,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // cachingClient reads through the cache that its library keeps.
@@ -26,6 +27,7 @@ type cachingClient struct {
 // TestClientSideCaching has the caches of go-redis and rueidis, on a primary and on a replica, serve reads while others write, expire and empty
 // everything. Once nobody writes any more, what each of them shows is what the primary has: a copy that has missed its invalidation would stay.
 func TestClientSideCaching(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	primary := cluster.StartServer(t)
 	primary.KeepPrimary()

@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // python is Debian's, which sees Debian's packages.
@@ -36,6 +37,7 @@ func client(t *testing.T, stdin string, env []string, args ...string) string {
 }
 
 func TestRedisCLI(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "redis-cli")
 	s := cluster.StartServer(t)
@@ -79,6 +81,7 @@ func TestRedisCLI(t *testing.T) {
 }
 
 func TestRedisBenchmark(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "redis-benchmark")
 	s := cluster.StartServer(t)
@@ -162,6 +165,7 @@ func useGoRedis(t *testing.T, s *cluster.Process, token string, protocol int) {
 }
 
 func TestPythonRedis(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	cluster.NeedProbe(t, "python3-redis", nil, python, "-c", "import redis")
 	s := cluster.StartServer(t)
@@ -176,6 +180,7 @@ func TestPythonRedis(t *testing.T) {
 }
 
 func TestNodeRedis(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	const path = "NODE_PATH=/usr/share/nodejs"
 	cluster.NeedProbe(t, "node-redis", []string{path}, "node", "-e", "require('redis')")

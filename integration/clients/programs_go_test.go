@@ -16,6 +16,8 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
 var programsAddr = flag.String("programs.addr", "", "the server that TestProgramsGo uses, such as an empty redis-server; empty starts Atoll")
@@ -23,6 +25,7 @@ var programsAddr = flag.String("programs.addr", "", "the server that TestProgram
 // TestProgramsGo has programs whose work rests on scripts use one cluster at once, each as the tenant of a namespace. Those that do
 // everything in scripts use a replica too: others may read there what is a moment old.
 func TestProgramsGo(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	var nodes []*cluster.Process
 	if *programsAddr == "" {
@@ -80,9 +83,12 @@ func useRedsync(t *testing.T, o *redis.Options) {
 	c := connect(t, o, 3)
 	expiry := redsync.WithExpiry(20 * cluster.ReadyWait) // a call may take a twentieth of it
 	const workers, times = 5, 20
-	wait := func(int) time.Duration { return rand.N(10 * time.Millisecond) } // different ones, so that somebody gets a majority
+	seed := seedtest.Seed(t)
 	var wg sync.WaitGroup
-	for range workers {
+	for i := range uint64(workers) {
+		// The workers back off for different times, so that one of them gets a majority.
+		rng := rand.New(rand.NewPCG(seed, i))
+		wait := func(int) time.Duration { return time.Duration(rng.Int64N(int64(10 * time.Millisecond))) }
 		wg.Go(func() {
 			lock := rs.NewMutex("counting", expiry, redsync.WithTries(1e6), redsync.WithRetryDelayFunc(wait))
 			for range times {

@@ -4,10 +4,12 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestProgramsRuby has two workers of Sidekiq share jobs, with retries and schedules.
 func TestProgramsRuby(t *testing.T) {
+	sizetest.LongOnly(t)
 	cluster.NeedProgram(t, "sidekiq")
 	t.Parallel()
 	s := cluster.StartServer(t)

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // pythonHas and phpRuns are probes for libraries.
@@ -19,6 +20,7 @@ func phpRuns(code string) []string {
 // TestPrograms has programs in Python and PHP do real work with libraries that rest on scripts (EVAL), all at once, each the
 // tenant of a namespace of its own. Those that need no transaction and wait for no data may use a replica too.
 func TestPrograms(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	replica := s.JoinData()

@@ -15,11 +15,13 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestRecipes does what services in Go have a Redis for, as many at once, and without scripts: locks, rate limits, caches,
 // messages and streams, by the two clients that most of them use.
 func TestRecipes(t *testing.T) {
+	sizetest.LongOnly(t)
 	s := cluster.StartServer(t)
 	token := s.CreateNamespace("acme")
 	c := s.Redis(token, func(o *redis.Options) { o.Username = "acme" })

@@ -16,6 +16,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -85,6 +86,7 @@ func awaitInstances(p *cluster.Process, addr, subcommand string, want ...string)
 
 // TestDemotionClosesClients: a former primary that refuses writes closes its clients' connections, and one that forwards them doesn't.
 func TestDemotionClosesClients(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	g := cluster.StartGroup(t, 0)
 	forwards, refuses := g.Join(), g.Join("--replica-writes", "refuse")
@@ -108,6 +110,7 @@ func TestDemotionClosesClients(t *testing.T) {
 
 // TestSentinelOffersServingReplicas asks a replica about the others: one that takes a full sync, and one that dies while it is in the in-sync set.
 func TestSentinelOffersServingReplicas(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	g := cluster.StartGroup(t, 0)
 	primary, asked, dies := g.Join("--sync-rate", "64KiB"), g.Join(), g.Join()
@@ -146,6 +149,7 @@ func TestSentinelOffersServingReplicas(t *testing.T) {
 
 // TestPrimaryKeepsClientsWithoutMetadata: while the metadata service is down, the replicas confirm the primary's lease.
 func TestPrimaryKeepsClientsWithoutMetadata(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	g := cluster.StartGroup(t, 2)
 	g.Meta.BearPauses()

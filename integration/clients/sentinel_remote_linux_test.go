@@ -14,6 +14,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -36,6 +37,7 @@ var handshakes = map[string][]string{
 
 // TestSentinelFromAnotherMachine has clients without a Sentinel password connect to a primary on another machine, and leave it when it is cut off.
 func TestSentinelFromAnotherMachine(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "redis-server")
 	if !inOwnNetwork(t) {

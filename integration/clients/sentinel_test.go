@@ -21,6 +21,7 @@ import (
 	"github.com/redis/rueidis"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
@@ -72,6 +73,7 @@ type sentinels struct {
 // TestSentinelClients has clients in their Sentinel modes find the primary, and follow it while it moves, without a restart. Replicas refuse writes here, so
 // that a client which stays where it was gets nowhere.
 func TestSentinelClients(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	g := cluster.StartGroup(t, 0)
 	at := sentinels{tenant: &redis.Options{Username: "shop", Password: g.Meta.CreateNamespace("shop")}}
@@ -109,6 +111,7 @@ func TestSentinelClients(t *testing.T) {
 
 // TestSentinelReplicas has clients read from a replica that SENTINEL names, and from the other one when that leads.
 func TestSentinelReplicas(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	replica := s.JoinData()
@@ -264,6 +267,7 @@ func (d *dialogue) ask(key string) error {
 
 // TestFailoverCommand has an admin's FAILOVER move the primary there and back, from either node.
 func TestFailoverCommand(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
 	replica := s.JoinData()

@@ -7,10 +7,12 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestSentinelWorkers has workers of Celery, Sidekiq and, with -sentinel.failovers, RQ go on with their jobs while the primary moves.
 func TestSentinelWorkers(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	g := cluster.StartGroup(t, 0)
 	at := sentinels{tenant: &redis.Options{Username: "shop", Password: g.Meta.CreateNamespace("shop")}}

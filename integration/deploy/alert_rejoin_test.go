@@ -8,12 +8,14 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
 // TestRejoinRaisesNoDivergedAlert scrapes a former primary while it lists its lost writes. The gauge behind AtollDivergedRows stays at zero.
 func TestRejoinRaisesNoDivergedAlert(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	const lostKeys = 20_000 // so that many scrapes fall into the listing
 	meta, metrics := cluster.NewProcess(t, "meta"), porttest.Addr(t)

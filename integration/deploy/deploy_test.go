@@ -13,12 +13,14 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 var testPackage = flag.Bool("package", false, "build the Debian package and look into it")
 
 // TestUnits has systemd check the units, and how much of the system a broken node could reach.
 func TestUnits(t *testing.T) {
+	sizetest.LongOnly(t)
 	cluster.NeedProgram(t, "systemd-analyze")
 	const worst = 15 // of 100
 	for _, kind := range []string{"server", "meta", "data"} {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
@@ -57,6 +58,7 @@ func cutLast(s, sep string) (before, after string, found bool) {
 // TestRedisExporter has the exporter that people run beside Redis look at Atoll as a tenant, who sees its own namespace,
 // and as an admin, who sees the node.
 func TestRedisExporter(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "prometheus-redis-exporter")
 	s := cluster.StartServer(t)

@@ -20,6 +20,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
@@ -295,6 +296,7 @@ func (p *prometheus) rules(ctx context.Context) (map[string]string, error) {
 // TestPrometheus has a real Prometheus scrape a cluster: its rules are sound, no alert is raised of a cluster that is
 // well, every panel of the dashboard shows something, and a replica that dies is noticed.
 func TestPrometheus(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "prometheus")
 	cluster.NeedProgram(t, "promtool")
@@ -360,6 +362,7 @@ func TestPrometheus(t *testing.T) {
 
 // TestAlerts has promtool raise alerts, and keep them down, by series that are written out in testdata.
 func TestAlerts(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "promtool")
 	if out, err := exec.CommandContext(t.Context(), "promtool", "test", "rules", "testdata/alerts/rules.yml").CombinedOutput(); err != nil {
@@ -369,6 +372,7 @@ func TestAlerts(t *testing.T) {
 
 // TestMetricsAreOptIn: without the key nothing listens, and the metrics' port serves nothing else.
 func TestMetricsAreOptIn(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	addr := porttest.Addr(t)
 	s := cluster.StartServer(t)
@@ -395,6 +399,7 @@ func TestMetricsAreOptIn(t *testing.T) {
 // TestMonitoringProfile holds the files of the monitoring profile together: Prometheus takes its configuration,
 // docker-compose the project, every file that is mounted is there, and every target is a process of it.
 func TestMonitoringProfile(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "promtool")
 	if out, err := exec.Command("promtool", "check", "config", "../../deploy/prometheus/prometheus.yml").CombinedOutput(); err != nil {

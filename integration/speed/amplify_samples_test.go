@@ -12,6 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // amplifySample is an input that the generated calls don't reach.
@@ -81,6 +82,7 @@ func amplifySamples() []amplifySample {
 
 // Inputs that need a particular script, setting or size are refused, from one connection and from many, as the generated ones are.
 func TestAmplifySamples(t *testing.T) {
+	sizetest.LongOnly(t)
 	n := startCapped(t)
 	for _, s := range amplifySamples() {
 		t.Run(s.name, func(t *testing.T) {
@@ -97,6 +99,7 @@ func TestAmplifySamples(t *testing.T) {
 
 // Eight namespaces together stay within the node's memory, and leave room for a ninth.
 func TestAmplifyNamespaces(t *testing.T) {
+	sizetest.LongOnly(t)
 	n := startCapped(t)
 	request := encodeCommands(
 		[]string{"SCRIPT", "LOAD", strings.Repeat("a=function()end;", 250_000)},

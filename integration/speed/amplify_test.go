@@ -27,6 +27,7 @@ import (
 )
 
 var (
+	amplify       = flag.Bool("amplify", false, "run TestAmplify, which takes 3 to 4 minutes")
 	amplifyFull   = flag.Bool("amplify.full", false, "TestAmplify sends every call from many connections too, which takes many minutes")
 	amplifyMemory = flag.Int("amplify.memory", 256, "MiB of --memory in TestAmplify and TestAmplifySamples")
 )
@@ -253,6 +254,9 @@ func amplifyCases(narrow, wide []string, calls int) []amplifyCase {
 // Every command of the table is sent with amplifying arguments: alone, in MULTI and in scripts. The node stays within its memory and serves another
 // tenant, and a command that is refused has written nothing. Of each command, the last call that was refused is repeated from many connections.
 func TestAmplify(t *testing.T) {
+	if !*amplify && !*amplifyFull {
+		t.Skip("needs -amplify: it takes minutes")
+	}
 	n := startCapped(t)
 	cluster.Must(t, n.tenant.FunctionLoad(t.Context(), "#!lua name=l\nredis.register_function{function_name='amplify', callback=function(_, args) return args end, flags={'no-writes'}}").Err())
 	values := amplifyValues()

@@ -4,10 +4,12 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestBench compares a server with itself, one of them through a namespace's token.
 func TestBench(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	p := cluster.StartServer(t)
 	token := p.CreateNamespace("bench")
