@@ -7,18 +7,21 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 )
 
 // manCommand writes a manual page for each command, for packages.
-func (p *program) manCommand() *cobra.Command {
-	c := p.command("man DIRECTORY", "Write the manual pages of every command into a directory", cobra.ExactArgs(1), nil,
-		func(_ context.Context, _ *config, args []string) error {
+func manCommand(p *cli.Program) *cobra.Command {
+	c := p.Command("man DIRECTORY", "Write the manual pages of every command into a directory", cobra.ExactArgs(1), nil,
+		func(_ context.Context, _ *config.Config, args []string) error {
 			if err := os.MkdirAll(args[0], 0o755); err != nil {
 				return fmt.Errorf("manual pages: %w", err)
 			}
-			root := newRoot(p)
+			root := commandTree(p)
 			root.DisableAutoGenTag = true
-			header := &doc.GenManHeader{Section: "1", Source: "Atoll " + version, Manual: "Atoll"}
+			header := &doc.GenManHeader{Section: "1", Source: "Atoll " + cli.Version, Manual: "Atoll"}
 			if err := doc.GenManTree(root, header, args[0]); err != nil {
 				return fmt.Errorf("manual pages: %w", err)
 			}

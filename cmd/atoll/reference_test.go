@@ -10,6 +10,9 @@ import (
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 )
 
 var update = flag.Bool("update", false, "write CONFIG.md anew")
@@ -47,17 +50,17 @@ number with KiB, MiB, GiB or TiB (or Ki, Mi, Gi, Ti) behind it; MB and the like 
 | key | variable | takes | default | bounds | of | what |
 |---|---|---|---|---|---|---|
 `)
-	users := usersOf(newRoot(&program{}))
-	for _, k := range keys() {
-		bounds := strings.Join(k.words, ", ")
-		if k.min != "" {
-			bounds = k.bounds()
+	users := usersOf(commandTree(&cli.Program{}))
+	for _, k := range config.Keys() {
+		bounds := strings.Join(k.Choices, ", ")
+		if k.Min != "" {
+			bounds = k.Bounds()
 		}
-		byDef := k.byDef
+		byDef := k.Default
 		if byDef != "" {
 			byDef = "`" + byDef + "`"
 		}
-		fmt.Fprintf(&b, "| `%s` | `%s` | %s | %s | %s | %s | %s |\n", k.name, envName(k.name), k.kind, byDef, bounds, strings.Join(users[k.name], ", "), k.help)
+		fmt.Fprintf(&b, "| `%s` | `%s` | %s | %s | %s | %s | %s |\n", k.Name, config.EnvName(k.Name), k.Kind, byDef, bounds, strings.Join(users[k.Name], ", "), k.Help)
 	}
 	return b.String()
 }
@@ -75,7 +78,7 @@ func usersOf(c *cobra.Command) map[string][]string {
 			return
 		}
 		c.Flags().VisitAll(func(f *pflag.Flag) {
-			if _, ok := findKey(f.Name); ok && !slices.Contains(users[f.Name], who) {
+			if _, ok := config.FindKey(f.Name); ok && !slices.Contains(users[f.Name], who) {
 				users[f.Name] = append(users[f.Name], who)
 			}
 		})
@@ -92,18 +95,18 @@ func usersOf(c *cobra.Command) map[string][]string {
 
 // TestEveryKeyIsTaken finds rows of the table that no command uses.
 func TestEveryKeyIsTaken(t *testing.T) {
-	users := usersOf(newRoot(&program{}))
+	users := usersOf(commandTree(&cli.Program{}))
 	seen := map[string]bool{}
-	for _, k := range keys() {
-		if len(users[k.name]) == 0 {
-			t.Errorf("no command takes --%s", k.name)
+	for _, k := range config.Keys() {
+		if len(users[k.Name]) == 0 {
+			t.Errorf("no command takes --%s", k.Name)
 		}
-		if seen[k.name] {
-			t.Errorf("%s is in the table twice", k.name)
+		if seen[k.Name] {
+			t.Errorf("%s is in the table twice", k.Name)
 		}
-		seen[k.name] = true
-		if _, err := k.parse(k.byDef); err != nil {
-			t.Errorf("the default of %s: %v", k.name, err)
+		seen[k.Name] = true
+		if _, err := k.Parse(k.Default); err != nil {
+			t.Errorf("the default of %s: %v", k.Name, err)
 		}
 	}
 }

@@ -1,0 +1,97 @@
+package cli
+
+import (
+	"errors"
+	"regexp"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// errorText returns the one line that reports a command's error. The admin API names the fields of its JSON requests, which the user
+// of a command has never seen: they are replaced by the command's flags.
+func errorText(err error, flags *pflag.FlagSet) string {
+	text := err.Error()
+	if p, ok := errors.AsType[*adminapi.Problem](err); ok && len(p.Errors) > 0 {
+		text = strings.Replace(text, p.Error(), problemText(p, flags), 1)
+	}
+	return strings.ReplaceAll(strings.TrimSpace(rpc.PlainText(text)), "\n", "; ")
+}
+
+func problemText(p *adminapi.Problem, flags *pflag.FlagSet) string {
+	var parts []string
+	for _, e := range p.Errors {
+		field := e.Location[strings.LastIndexByte(e.Location, '.')+1:]
+		name := fieldName(e.Location, flags)
+		message := strings.TrimPrefix(e.Message, e.Location+": ")
+		switch located := strings.Contains(p.Detail, e.Location+": "); {
+		case field == "":
+			parts = append(parts, message)
+		case field == adminapi.IfMatch:
+			parts = append(parts, e.Message)
+		case located && strings.HasPrefix(message, field+" "):
+			parts = append(parts, name+strings.TrimPrefix(message, field))
+		case located:
+			parts = append(parts, name+": "+boundText(message, strings.HasSuffix(field, "_ms")))
+		case strings.ContainsAny(field, "_-") && !strings.Contains(e.Location, "limits.") && !strings.Contains(e.Location, "labels."):
+			return strings.ReplaceAll(p.Detail, field, name)
+		default: // a sentence in plain words
+			return p.Detail
+		}
+	}
+	return strings.Join(parts, "; ")
+}
+
+// flagsOfFields lists the flags that may set a request field of another name.
+var flagsOfFields = map[string][]string{
+	"place": {"to"}, "keep-last": {"keep"}, "expires-at": {"ttl", "expires"}, "name": {"as"}, "node-id": {"for"}, "request-id": {"idempotency-key"},
+}
+
+// fieldName returns the flag that sets a location such as body.every_ms, or else the field as a file spells it.
+func fieldName(location string, flags *pflag.FlagSet) string {
+	_, field, _ := strings.Cut(location, ".")
+	if field == "" {
+		field = location
+	}
+	field = strings.ToLower(config.Hyphenate(strings.TrimSuffix(strings.TrimPrefix(field, "token."), "_ms")))
+	for _, name := range append([]string{field}, flagsOfFields[field]...) {
+		if flags.Lookup(name) != nil {
+			return "--" + name
+		}
+	}
+	return field
+}
+
+// The messages of the API's schema validation.
+var (
+	schemaBound = regexp.MustCompile(`^expected (number|length) ([<>])= (-?\d+)$`)
+	schemaEnum  = regexp.MustCompile(`^expected value to be one of "(.*)"$`)
+)
+
+// boundText rewords a message of the schema validation. A bound in milliseconds becomes a duration.
+func boundText(message string, milliseconds bool) string {
+	if m := schemaEnum.FindStringSubmatch(message); m != nil {
+		return "it takes one of " + m[1]
+	}
+	m := schemaBound.FindStringSubmatch(message)
+	if m == nil {
+		return message
+	}
+	bound := m[3]
+	if n, err := strconv.ParseInt(bound, 10, 64); err == nil && milliseconds {
+		bound = config.FormatDuration(time.Duration(n) * time.Millisecond)
+	}
+	if m[1] == "length" {
+		bound += " characters"
+	}
+	if m[2] == "<" {
+		return "it takes at most " + bound
+	}
+	return "it takes at least " + bound
+}

@@ -1,0 +1,68 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf16"
+	"unicode/utf8"
+)
+
+// Escape returns a text that others may have chosen, such as a label, as one that a terminal shows letter by letter: what isn't printable,
+// like a line's end, an escape, or a character that turns the direction of what follows, stands as \uXXXX. Whatever is printed goes
+// through it, or through visible.
+func Escape(s string) string {
+	if !strings.ContainsFunc(s, needsEscape) {
+		return s
+	}
+	var b strings.Builder
+	for len(s) > 0 {
+		r, n := utf8.DecodeRuneInString(s)
+		switch {
+		case r == utf8.RuneError && n == 1:
+			fmt.Fprintf(&b, `\x%02x`, s[0])
+		case !needsEscape(r):
+			b.WriteString(s[:n])
+		case r > 0xffff: // as JSON has it
+			high, low := utf16.EncodeRune(r)
+			fmt.Fprintf(&b, `\u%04x\u%04x`, high, low)
+		default:
+			fmt.Fprintf(&b, `\u%04x`, r)
+		}
+		s = s[n:]
+	}
+	return b.String()
+}
+
+// needsEscape also tells of bytes that aren't UTF-8.
+func needsEscape(r rune) bool { return !unicode.IsPrint(r) || r == utf8.RuneError }
+
+// EscapeWriter is shown for whole lines and for JSON, whose value stays the same. Each Write has whole characters.
+type EscapeWriter struct{ W io.Writer }
+
+func (v EscapeWriter) Write(p []byte) (int, error) {
+	if !slices.ContainsFunc(p, func(c byte) bool { return c >= 0x7f || c < ' ' && !isLayout(c) }) {
+		return v.W.Write(p)
+	}
+	var b strings.Builder
+	for text := string(p); text != ""; {
+		n := strings.IndexFunc(text, func(r rune) bool { return r < ' ' && isLayout(byte(r)) })
+		if n < 0 {
+			n = len(text)
+		}
+		b.WriteString(Escape(text[:n]))
+		if text = text[n:]; text != "" {
+			b.WriteByte(text[0])
+			text = text[1:]
+		}
+	}
+	if _, err := io.WriteString(v.W, b.String()); err != nil {
+		return 0, err
+	}
+	return len(p), nil
+}
+
+// isLayout tells what a line or a page is made with.
+func isLayout(c byte) bool { return c == '\n' || c == '\t' }

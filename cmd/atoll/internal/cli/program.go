@@ -1,0 +1,139 @@
+// Package cli is the framework that all atoll commands share: command construction, exit codes, table, JSON and YAML
+// output, progress bars, confirmation prompts, and connections to the admin API and to data nodes.
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+)
+
+// Execute executes one command line and returns the process's exit code. What goes wrong is one line on
+// stderr.
+func Execute(ctx context.Context, tree func(*Program) *cobra.Command, args, environ []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	p := &Program{Environ: environ, Stdin: stdin, Stdout: stdout, Stderr: EscapeWriter{stderr}}
+	if f, ok := stderr.(*os.File); ok && IsTerminal(f) {
+		p.Screen = &screen{file: f}
+		p.Stderr = EscapeWriter{p.Screen}
+	}
+	root := tree(p)
+	root.SetArgs(args)
+	c, err := root.ExecuteContextC(ctx)
+	if err != nil {
+		fmt.Fprintln(p.Stderr, "atoll: "+errorText(err, c.Flags()))
+	}
+	return exitCode(err)
+}
+
+// Program is what the commands share.
+type Program struct {
+	Environ        []string
+	Stdin          io.Reader
+	Stdout, Stderr io.Writer
+	Screen         *screen // nil unless stderr is a terminal
+}
+
+// NewRoot returns the atoll command with the given subcommands.
+func NewRoot(p *Program, commands ...*cobra.Command) *cobra.Command {
+	root := &cobra.Command{
+		Use:           "atoll",
+		Short:         "A multi-tenant, disk-first database that speaks the Redis protocol",
+		Args:          UnknownCommand,
+		RunE:          func(c *cobra.Command, _ []string) error { return c.Help() },
+		SilenceUsage:  true,
+		SilenceErrors: true,
+		// An error stays one line.
+		DisableSuggestions: true,
+	}
+	root.Version = CurrentBuild().String()
+	root.SetVersionTemplate("{{.Version}}\n")
+	root.SetFlagErrorFunc(flagError)
+	root.SetOut(p.Stdout)
+	root.SetErr(p.Stderr)
+	root.AddCommand(commands...)
+	config.AcceptValueForms(root)
+	return root
+}
+
+// Group returns a command that only holds others: without one of theirs it shows its help.
+func Group(use, short string, commands ...*cobra.Command) *cobra.Command {
+	c := &cobra.Command{Use: use, Short: short, Args: UnknownCommand, RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
+	c.AddCommand(commands...)
+	return c
+}
+
+// commandHints is where to find what others have commands for.
+var commandHints = map[string]string{
+	"atoll meta add":      "a metadata node adds itself when it starts: see atoll meta --help about --join, and atoll node invite",
+	"atoll meta snapshot": "see atoll meta backup",
+	"atoll tls init":      "the cluster's first metadata node makes the authority when it starts",
+}
+
+// UnknownCommand refuses the name of a command that a group doesn't hold, with those that may have been meant.
+func UnknownCommand(c *cobra.Command, args []string) error {
+	if len(args) == 0 {
+		return nil
+	}
+	path := c.CommandPath()
+	if hint := commandHints[path+" "+args[0]]; hint != "" {
+		return fmt.Errorf("there is no %s %s: %s", path, args[0], hint)
+	}
+	c.SuggestionsMinimumDistance = 2
+	if like := c.SuggestionsFor(args[0]); len(like) > 0 {
+		return fmt.Errorf("there is no %s %s: was %s meant?", path, args[0], strings.Join(like, " or "))
+	}
+	return fmt.Errorf("there is no %s %s: see %s --help", path, args[0], path)
+}
+
+// flagError puts the name of a command that doesn't exist before a flag that its group doesn't know.
+func flagError(c *cobra.Command, err error) error {
+	if !c.HasSubCommands() {
+		return err
+	}
+	return cmp.Or(UnknownCommand(c, c.Flags().Args()), err)
+}
+
+// withUsage has a command's refusal of its arguments say which it takes.
+func withUsage(args cobra.PositionalArgs) cobra.PositionalArgs {
+	return func(c *cobra.Command, given []string) error {
+		if err := args(c, given); err != nil {
+			return fmt.Errorf("%w; usage: %s", err, strings.TrimSuffix(c.UseLine(), " [flags]"))
+		}
+		return nil
+	}
+}
+
+// Command returns a command that takes the keys as flags, and runs f with its configuration.
+func (p *Program) Command(use, short string, args cobra.PositionalArgs, keys []string, f func(context.Context, *config.Config, []string) error) *cobra.Command {
+	c := &cobra.Command{
+		Use: use, Short: short, Args: withUsage(args),
+		RunE: func(c *cobra.Command, args []string) error {
+			conf, err := config.Load(c.Flags(), p.Environ)
+			if err != nil {
+				return err
+			}
+			conf.ExposeInContainer(config.NetworkDevicesDir)
+			return f(c.Context(), conf, args)
+		},
+	}
+	config.AddFlags(c.Flags(), keys)
+	completeChoices(c, keys)
+	return c
+}
+
+// completeChoices tells a shell the words that a key takes.
+func completeChoices(c *cobra.Command, names []string) {
+	for _, name := range names {
+		if k, _ := config.FindKey(name); len(k.Choices) > 0 {
+			// It only fails for a flag that there isn't.
+			_ = c.RegisterFlagCompletionFunc(name, cobra.FixedCompletions(k.Choices, cobra.ShellCompDirectiveNoFileComp))
+		}
+	}
+}

@@ -1,0 +1,135 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"os"
+	"sync"
+	"time"
+
+	"golang.org/x/term"
+)
+
+// Progress is the state of a long command. done and total are in any one unit; a total of 0 is unknown.
+type Progress struct {
+	Text        string
+	Done, Total int64
+}
+
+const (
+	progressRedraw = 250 * time.Millisecond
+	progressLog    = 5 * time.Second
+)
+
+// ShowProgress keeps one line on a terminal up to date, with percent and time left, until stop removes it. Where stderr is no terminal it
+// prints nothing. read is called from another goroutine.
+func (p *Program) ShowProgress(ctx context.Context, read func() Progress) (stop func()) {
+	if p.Screen == nil {
+		return func() {}
+	}
+	var e estimate
+	halt := Every(ctx, progressRedraw, func() { p.Screen.draw(e.line(read(), time.Now())) })
+	return func() {
+		halt()
+		p.Screen.draw("")
+	}
+}
+
+// LogProgress is ShowProgress for commands whose logs should show progress too: without a terminal it prints the text as a line every few seconds.
+func (p *Program) LogProgress(ctx context.Context, read func() Progress) (stop func()) {
+	if p.Screen != nil {
+		return p.ShowProgress(ctx, read)
+	}
+	return Every(ctx, progressLog, func() {
+		if text := read().Text; text != "" {
+			fmt.Fprintln(p.Stderr, text)
+		}
+	})
+}
+
+// Every calls f at an interval until ctx ends or stop is called. stop waits for a call that is under way.
+func Every(ctx context.Context, interval time.Duration, f func()) (stop func()) {
+	ctx, cancel := context.WithCancel(ctx)
+	var wg sync.WaitGroup
+	wg.Go(func() {
+		tick := time.NewTicker(interval)
+		defer tick.Stop()
+		for {
+			select {
+			case <-ctx.Done():
+				return
+			case <-tick.C:
+				f()
+			}
+		}
+	})
+	return func() {
+		cancel()
+		wg.Wait()
+	}
+}
+
+// estimate derives the time left from the mean rate of the current phase. A phase begins when the total becomes known, or the count goes back.
+type estimate struct {
+	since       time.Time // zero: no phase has begun
+	first, last int64
+}
+
+func (e *estimate) line(p Progress, now time.Time) string {
+	if p.Total <= 0 {
+		e.since = time.Time{}
+		return p.Text
+	}
+	done := min(max(p.Done, 0), p.Total)
+	if e.since.IsZero() || done < e.last {
+		e.since, e.first = now, done
+	}
+	e.last = done
+	line := fmt.Sprintf("%d%%", int(100*float64(done)/float64(p.Total)))
+	if elapsed := now.Sub(e.since); elapsed >= time.Second && done > e.first {
+		seconds := elapsed.Seconds() * float64(p.Total-done) / float64(done-e.first)
+		line += fmt.Sprintf(", %s left", time.Duration(min(seconds+0.5, 1e9))*time.Second)
+	}
+	return line + "  " + p.Text
+}
+
+// screen is stderr on a terminal. It erases the progress line before anything else is written, so that the two don't mix.
+type screen struct {
+	mu    sync.Mutex
+	file  *os.File
+	drawn bool
+}
+
+// IsTerminal reports whether a person reads what is written to w.
+func IsTerminal(w io.Writer) bool {
+	f, ok := w.(*os.File)
+	return ok && term.IsTerminal(int(f.Fd()))
+}
+
+func (s *screen) Write(b []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.erase()
+	return s.file.Write(b)
+}
+
+// draw replaces the progress line. It is cut to the terminal's width, since a line that wraps can't be erased.
+func (s *screen) draw(line string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.erase()
+	runes := []rune(Escape(line))
+	if width, _, err := term.GetSize(int(s.file.Fd())); err == nil && width > 1 {
+		runes = runes[:min(len(runes), width-1)]
+	}
+	fmt.Fprint(s.file, string(runes))
+	s.drawn = len(runes) > 0
+}
+
+func (s *screen) erase() {
+	if s.drawn {
+		fmt.Fprint(s.file, "\r\x1b[K")
+		s.drawn = false
+	}
+}

@@ -1,0 +1,115 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"text/tabwriter"
+	"time"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+)
+
+// Table is what a command prints as aligned columns.
+type Table struct {
+	Header   []string
+	Rows     [][]string        // as a pipe gets them
+	terminal map[[2]int]string // by row and column: the cells that a terminal gets in another form
+}
+
+// Cell is a table cell in its two forms. Scripts parse piped output, so that form must stay stable; a terminal gets units and time zones.
+type Cell struct{ Piped, Terminal string }
+
+// ByteSize is a number of bytes. A table prints it with a unit on a terminal, and as plain digits to a pipe.
+type ByteSize uint64
+
+// String rounds to three significant digits, in a form that ParseSize accepts: 512B, 1.5KiB, 12.3MiB, 800GiB.
+func (n ByteSize) String() string {
+	value, unit := float64(n), "B"
+	for _, u := range config.SizeUnits {
+		if value < 1023.5 {
+			break
+		}
+		value, unit = value/1024, u.Name
+	}
+	return ThreeDigits(value) + unit
+}
+
+// ThreeDigits formats a number with as many decimals as make three digits, without trailing zeros.
+func ThreeDigits(value float64) string {
+	decimals := 0
+	switch {
+	case value < 10:
+		decimals = 2
+	case value < 100:
+		decimals = 1
+	}
+	scale := math.Pow10(decimals)
+	return strconv.FormatFloat(math.Round(value*scale)/scale, 'f', -1, 64)
+}
+
+// CellOf formats a value for a table.
+func CellOf(v any) Cell {
+	var text string
+	switch v := v.(type) {
+	case Cell:
+		return v
+	case ByteSize:
+		return Cell{Piped: strconv.FormatUint(uint64(v), 10), Terminal: v.String()}
+	case time.Time:
+		text = v.UTC().Format(time.DateTime)
+		return Cell{Piped: text, Terminal: text + " UTC"}
+	case []string:
+		text = strings.Join(v, ",")
+	default:
+		text = fmt.Sprint(v)
+	}
+	return Cell{Piped: text, Terminal: text}
+}
+
+// JoinCells concatenates values into one cell, such as joined(ByteSize(used), " of ", ByteSize(limit)).
+func JoinCells(values ...any) Cell {
+	var all Cell
+	for _, v := range values {
+		c := CellOf(v)
+		all.Piped += c.Piped
+		all.Terminal += c.Terminal
+	}
+	return all
+}
+
+func (t *Table) Add(values ...any) {
+	row := make([]string, len(values))
+	for i, v := range values {
+		c := CellOf(v)
+		row[i] = cmp.Or(Escape(c.Piped), "-")
+		if c.Terminal == c.Piped {
+			continue
+		}
+		if t.terminal == nil {
+			t.terminal = map[[2]int]string{}
+		}
+		t.terminal[[2]int{len(t.Rows), i}] = cmp.Or(Escape(c.Terminal), "-")
+	}
+	t.Rows = append(t.Rows, row)
+}
+
+// write prints the table in the form for a terminal or for a pipe.
+func (t *Table) write(to io.Writer, terminal bool) error {
+	w := tabwriter.NewWriter(to, 0, 0, 2, ' ', 0)
+	fmt.Fprintln(w, strings.Join(t.Header, "\t"))
+	for r, row := range t.Rows {
+		row = slices.Clone(row)
+		for i := range row {
+			if text, ok := t.terminal[[2]int{r, i}]; ok && terminal {
+				row[i] = text
+			}
+		}
+		fmt.Fprintln(w, strings.Join(row, "\t"))
+	}
+	return w.Flush()
+}

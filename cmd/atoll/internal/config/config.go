@@ -1,0 +1,201 @@
+// Package config loads and validates atoll's configuration. Every key is one row of the table in keys.go, from which
+// its flag, environment variable, YAML key, bounds and help text are derived. The package also parses the sizes,
+// counts, durations and timestamps that flags and files share.
+package config
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net/url"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/knadh/koanf/parsers/yaml"
+	"github.com/knadh/koanf/providers/confmap"
+	"github.com/knadh/koanf/providers/env/v2"
+	"github.com/knadh/koanf/v2"
+	"github.com/spf13/pflag"
+)
+
+const envPrefix = "ATOLL_"
+
+// EnvName returns the environment variable of a key.
+func EnvName(name string) string {
+	return envPrefix + strings.ToUpper(strings.ReplaceAll(name, "-", "_"))
+}
+
+// Config is a complete, checked configuration.
+type Config struct {
+	values      map[string]any    // by key: string, []string, bool, int64, time.Duration
+	Source      map[string]string // by key: what gave the value, in the operator's words; absent: the default
+	UnknownVars []string          // variables that look like keys and are none
+	Exposed     []string          // keys of addresses that ExposeInContainer has opened
+}
+
+// Load merges flags over environment over file over defaults, and checks every value.
+func Load(flags *pflag.FlagSet, environ []string) (*Config, error) {
+	table := Keys()
+	defaults, set := map[string]any{}, map[string]any{}
+	for _, k := range table {
+		defaults[k.Name] = k.Default
+		if f := flags.Lookup(k.Name); f != nil && f.Changed {
+			set[k.Name] = f.Value.String()
+		}
+	}
+	fromEnv := env.Provider(".", env.Opt{
+		Prefix:      envPrefix,
+		EnvironFunc: func() []string { return environ },
+		TransformFunc: func(name, value string) (string, any) {
+			i := slices.IndexFunc(table, func(k key) bool { return EnvName(k.Name) == name })
+			if i < 0 {
+				return "", nil
+			}
+			return table[i].Name, value
+		},
+	})
+
+	// The file's name comes from the layers above it.
+	top := koanf.New(".")
+	err := errors.Join(top.Load(fromEnv, nil), top.Load(confmap.Provider(set, "."), nil))
+	if err != nil {
+		return nil, fmt.Errorf("read configuration: %w", err)
+	}
+	merged := koanf.New(".")
+	if err := merged.Load(confmap.Provider(defaults, "."), nil); err != nil {
+		return nil, fmt.Errorf("read configuration: %w", err)
+	}
+	c := &Config{values: map[string]any{}, Source: map[string]string{}, UnknownVars: unknownVariables(table, environ)}
+	if name := top.String(FileKey); name != "" {
+		k, err := loadFile(name)
+		if err != nil {
+			return nil, err
+		}
+		for key := range k.Raw() {
+			c.Source[key] = name
+		}
+		if err := merged.Merge(k); err != nil {
+			return nil, fmt.Errorf("config file %s: %w", name, err)
+		}
+	}
+	for key := range top.Raw() {
+		c.Source[key] = EnvName(key)
+		if _, ok := set[key]; ok {
+			c.Source[key] = "--" + key
+		}
+	}
+	if err := merged.Merge(top); err != nil {
+		return nil, fmt.Errorf("read configuration: %w", err)
+	}
+
+	for _, k := range table {
+		v, err := k.Parse(merged.Get(k.Name))
+		if err != nil {
+			return nil, c.valueError(k.Name, err)
+		}
+		c.values[k.Name] = v
+	}
+	if err := c.shareMemory(); err != nil {
+		return nil, c.valueError(MemoryKey, err)
+	}
+	return c, nil
+}
+
+// valueError says where the value that is wrong comes from.
+func (c *Config) valueError(key string, err error) error {
+	if from := c.Source[key]; from != "" && from != "--"+key && from != EnvName(key) {
+		return fmt.Errorf("config file %s: %s: %w", from, key, err)
+	}
+	return fmt.Errorf("--%s (%s): %w", key, EnvName(key), err)
+}
+
+// foreignVariables have Atoll's prefix and are no configuration keys: those of atoll import, the tests, deploy/compose/docker-compose.yml, and what Docker and
+// Kubernetes make for a container or service of that name.
+var foreignVariables = regexp.MustCompile(`^ATOLL_(SOURCE_PASSWORD|REQUIRE|KVROCKS|S3|IMAGE|JOIN_DIR|BACKUP_DIR|HTTP_PORT|RESP_(PORT|ADVERTISE)_\d+|(\w+_)?(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP)(_\w+)?))=|^ATOLL_\w*PORT=(tcp|udp)://`)
+
+// unknownVariables returns the variables with Atoll's prefix that are no key's and nobody else's. They are no error, but may be mistyped.
+func unknownVariables(table []key, environ []string) []string {
+	var unknown []string
+	for _, e := range environ {
+		name, _, _ := strings.Cut(e, "=")
+		known := slices.ContainsFunc(table, func(k key) bool { return EnvName(k.Name) == name })
+		if strings.HasPrefix(name, envPrefix) && !known && !foreignVariables.MatchString(e) {
+			unknown = append(unknown, name)
+		}
+	}
+	return unknown
+}
+
+// configFile is the file to koanf. An empty one is refused: it is what a copy that failed leaves, and a node that took it for a
+// configuration would begin a cluster of its own.
+type configFile string
+
+// ReadBytes implements koanf.Provider.
+func (name configFile) ReadBytes() ([]byte, error) {
+	data, err := ReadText(string(name))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, errors.New("it doesn't exist")
+	}
+	if err == nil && len(bytes.TrimSpace(data)) == 0 && string(name) != os.DevNull {
+		return nil, errors.New("it is empty: leave --config out if the defaults are meant")
+	}
+	return data, StripPath(err)
+}
+
+// Read implements koanf.Provider.
+func (configFile) Read() (map[string]any, error) { return nil, errors.New("it takes a parser") }
+
+// loadFile reads a config file, which holds keys of the table alone.
+func loadFile(name string) (*koanf.Koanf, error) {
+	k := koanf.New(".")
+	if err := k.Load(configFile(name), yaml.Parser()); err != nil {
+		return nil, fmt.Errorf("config file %s: %w", name, YAMLError(err))
+	}
+	values := map[string]any{}
+	for found, value := range k.Raw() {
+		key := Hyphenate(found)
+		if _, ok := FindKey(key); !ok || key == FileKey {
+			return nil, fmt.Errorf("config file %s: there is no key %q", name, found)
+		}
+		if _, twice := values[key]; twice {
+			return nil, fmt.Errorf("config file %s: %s comes twice, with hyphens and with underscores", name, key)
+		}
+		values[key] = value
+	}
+	k = koanf.New(".")
+	return k, k.Load(confmap.Provider(values, ""), nil)
+}
+
+func value[T any](c *Config, name string) T {
+	v, ok := c.values[name].(T)
+	if !ok {
+		panic(fmt.Sprintf("config key %s is no %T", name, v))
+	}
+	return v
+}
+
+func (c *Config) Text(name string) string { return value[string](c, name) }
+
+func (c *Config) List(name string) []string { return value[[]string](c, name) }
+
+func (c *Config) Bool(name string) bool { return value[bool](c, name) }
+
+func (c *Config) Int(name string) int64 { return value[int64](c, name) }
+
+func (c *Config) Duration(name string) time.Duration { return value[time.Duration](c, name) }
+
+// StructuredOutput reports whether the operator wants the API's records, and not a table.
+func (c *Config) StructuredOutput() bool { return c.Text("output") != "table" }
+
+// AdminHost returns host and port of the admin API.
+func (c *Config) AdminHost() string {
+	addr := c.Text("admin-addr")
+	if u, err := url.Parse(addr); err == nil && u.Host != "" {
+		return u.Host
+	}
+	return addr
+}

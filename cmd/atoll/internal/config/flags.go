@@ -1,0 +1,113 @@
+package config
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+)
+
+// Hyphenate is the usual spelling of a flag or key. Underscores are accepted in place of hyphens.
+func Hyphenate(name string) string { return strings.ReplaceAll(name, "_", "-") }
+
+// AcceptValueForms lets a command and its subcommands take underscores in flag names, and what ParseCount accepts in integer flags.
+func AcceptValueForms(root *cobra.Command) {
+	root.SetGlobalNormalizationFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		return pflag.NormalizedName(Hyphenate(name))
+	})
+	for commands := []*cobra.Command{root}; len(commands) > 0; commands = append(commands[1:], commands[0].Commands()...) {
+		commands[0].Flags().VisitAll(func(f *pflag.Flag) {
+			if _, bounded := f.Value.(boundedFlag); !bounded && slices.Contains([]string{"int", "int64", "uint", "uint32", "uint64"}, f.Value.Type()) {
+				f.Value = countFlag{f.Value}
+			}
+		})
+	}
+}
+
+// countFlag is an integer flag that also takes what ParseCount accepts.
+type countFlag struct{ pflag.Value }
+
+func (f countFlag) Set(s string) error {
+	if f.Value.Set(s) == nil {
+		return nil
+	}
+	n, err := ParseCount(s)
+	switch {
+	case err != nil:
+		return err
+	case f.Value.Set(strconv.FormatInt(n, 10)) == nil:
+		return nil
+	case n < 0:
+		return fmt.Errorf("%s is negative", s)
+	}
+	return fmt.Errorf("%s is too large", s)
+}
+
+// boundedFlag is an integer or duration flag that refuses values outside its bounds.
+type boundedFlag struct {
+	pflag.Value
+	bounds key
+}
+
+// SetBounds bounds an integer or duration flag. Every flag whose zero value means "not given" needs this, or a typed zero is ignored.
+func SetBounds(flags *pflag.FlagSet, name, least, most string) {
+	f := flags.Lookup(name)
+	bounds := key{Name: name, Kind: kindDuration, Min: least, max: most}
+	if f.Value.Type() != string(kindDuration) {
+		bounds.Kind, f.Value = kindInt, countFlag{f.Value}
+	}
+	f.Value = boundedFlag{f.Value, bounds}
+}
+
+func (f boundedFlag) Set(s string) error {
+	if _, err := f.bounds.Parse(s); err != nil {
+		return err
+	}
+	return f.Value.Set(s)
+}
+
+// flagValue is a flag whose text is checked with the rest of the configuration.
+type flagValue struct {
+	text string
+	kind kind
+}
+
+func (v *flagValue) String() string { return v.text }
+
+func (v *flagValue) Set(s string) error { v.text = s; return nil }
+
+func (v *flagValue) Type() string { return string(v.kind) }
+
+// AddFlags adds the rows of the given keys to a command's flags.
+func AddFlags(flags *pflag.FlagSet, names []string) {
+	for _, name := range names {
+		k, ok := FindKey(name)
+		if !ok {
+			panic("no config key " + name)
+		}
+		short := ""
+		if name == "output" {
+			short = "o"
+		}
+		f := flags.VarPF(&flagValue{text: k.Default, kind: k.Kind}, k.Name, short, k.usage())
+		if k.Kind == kindBool {
+			f.NoOptDefVal = "true"
+		}
+	}
+}
+
+// usage returns the help with the words or bounds of the key.
+func (k key) usage() string {
+	switch {
+	case len(k.Choices) > 0:
+		return k.Help + " (" + strings.Join(k.Choices, ", ") + ")"
+	case k.Min != "" || k.max != "":
+		return k.Help + " (" + k.Bounds() + ")"
+	}
+	return k.Help
+}
+
+func (k key) Bounds() string { return k.Min + " to " + k.max }

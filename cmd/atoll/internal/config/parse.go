@@ -1,0 +1,138 @@
+package config
+
+import (
+	"errors"
+	"fmt"
+	"math"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/ident"
+)
+
+// Parse checks one value and gives it its type. The file may hold numbers, booleans and lists.
+func (k key) Parse(raw any) (any, error) {
+	switch k.Kind {
+	case kindAddrs:
+		return parseList(raw, checkAddr)
+	case kindNames:
+		list, err := parseList(raw, checkName)
+		if err == nil && len(list) == 0 {
+			err = errors.New("it is empty")
+		}
+		return list, err
+	}
+	switch raw.(type) {
+	case string, bool, int, int64, uint64, float64:
+	default:
+		return nil, fmt.Errorf("it takes a %s", k.Kind)
+	}
+	s := fmt.Sprint(raw)
+	if f, ok := raw.(float64); ok && (k.Kind == kindInt || k.Kind == kindSize) { // templates write 1e+06
+		s = strconv.FormatFloat(f, 'f', -1, 64)
+	}
+	switch k.Kind {
+	case kindText:
+		if s == "" && k.Default != "" {
+			return nil, errors.New("it is empty")
+		}
+	case kindEnum:
+		if !slices.Contains(k.Choices, s) {
+			return nil, fmt.Errorf("%q is not one of %s", s, strings.Join(k.Choices, ", "))
+		}
+	case kindAddr:
+		if s == "" && k.optional {
+			return s, nil
+		}
+		return s, checkAddr(s)
+	case kindID:
+		if err := ident.Check(s); s != "" && err != nil {
+			return nil, fmt.Errorf("%q %w", s, err)
+		}
+	case kindBool:
+		b, err := strconv.ParseBool(s)
+		if err != nil {
+			return nil, fmt.Errorf("%q is neither true nor false", s)
+		}
+		return b, nil
+	case kindDuration:
+		return bounded(k, s, ParseDuration)
+	case kindMode:
+		if _, ok := raw.(string); !ok { // YAML takes 0700 for an octal number, and gives 448
+			return nil, errors.New("it takes an octal number in quotes")
+		}
+		return bounded(k, s, func(s string) (int64, error) { return strconv.ParseInt(s, 8, 64) })
+	case kindInt:
+		return bounded(k, s, ParseCount)
+	case kindSize:
+		return bounded(k, s, ParseSize)
+	}
+	return s, nil
+}
+
+func checkAddr(s string) error {
+	if _, port, err := net.SplitHostPort(s); err != nil || port == "" {
+		return fmt.Errorf("%q is not host:port", adminapi.ShownAddr(s))
+	}
+	return nil
+}
+
+// checkName holds a name to what may stand in a message beside others.
+func checkName(s string) error {
+	if len(s) > 128 || strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }) {
+		return fmt.Errorf("%q is no name: it takes 1 to 128 characters of ASCII without spaces", s)
+	}
+	return nil
+}
+
+func parseList(raw any, check func(string) error) ([]string, error) {
+	var list []string
+	switch raw := raw.(type) {
+	case string:
+		list = strings.Split(raw, ",")
+	case []any:
+		for _, e := range raw {
+			list = append(list, fmt.Sprint(e))
+		}
+	default:
+		return nil, errors.New("it takes a list")
+	}
+	for i := range list {
+		list[i] = strings.TrimSpace(list[i])
+	}
+	list = slices.DeleteFunc(list, func(s string) bool { return s == "" })
+	for _, s := range list {
+		if err := check(s); err != nil {
+			return nil, err
+		}
+	}
+	return list, nil
+}
+
+func bounded[T int64 | time.Duration](k key, s string, parse func(string) (T, error)) (T, error) {
+	v, err := parse(s)
+	if err != nil && k.Kind != kindMode {
+		return 0, err
+	}
+	if err != nil {
+		return 0, fmt.Errorf("%q is not a %s", s, k.Kind)
+	}
+	lowest, highest := T(math.MinInt64), T(math.MaxInt64)
+	if k.Min != "" {
+		lowest, err = parse(k.Min)
+	}
+	if err == nil && k.max != "" {
+		highest, err = parse(k.max)
+	}
+	if err != nil {
+		panic(fmt.Sprintf("bounds of config key %s: %v", k.Name, err))
+	}
+	if v < lowest || v > highest {
+		return 0, fmt.Errorf("%s is out of bounds: it takes %s", s, k.Bounds())
+	}
+	return v, nil
+}

@@ -1,0 +1,63 @@
+package config
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// Setting is one key as config shows it.
+type Setting struct {
+	Key   string `json:"key"`
+	Value string `json:"value"`
+	From  string `json:"from"` // a flag, a variable, the file's name, or "default"
+}
+
+// Settings lists the keys in the table's order.
+func (c *Config) Settings(changed bool) []Setting {
+	list := []Setting{}
+	for _, k := range Keys() {
+		s := Setting{Key: k.Name, Value: c.displayValue(k), From: c.Source[k.Name]}
+		if s.From == "" {
+			s.From = "default"
+		}
+		byDef, err := k.Parse(k.Default)
+		if changed && err == nil && k.format(byDef) == k.format(c.values[k.Name]) {
+			continue
+		}
+		list = append(list, s)
+	}
+	return list
+}
+
+// displayValue returns the value as it would be given, or that there is one, without secrets.
+func (c *Config) displayValue(k key) string {
+	s := k.format(c.values[k.Name])
+	switch {
+	case k.secret && s != "":
+		return "(set)"
+	case k.Name == "admin-addr" || strings.Contains(s, "://"): // a URL may hold a password, also where none belongs
+		return adminapi.ShownAddr(s)
+	}
+	return s
+}
+
+// format returns a parsed value in the form that parse takes.
+func (k key) format(v any) string {
+	switch v := v.(type) {
+	case []string:
+		return strings.Join(v, ",")
+	case time.Duration:
+		return v.String()
+	case int64:
+		switch k.Kind {
+		case kindMode:
+			return fmt.Sprintf("%o", v)
+		case kindSize:
+			return FormatSize(v)
+		}
+	}
+	return fmt.Sprint(v)
+}

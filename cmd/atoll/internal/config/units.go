@@ -1,0 +1,174 @@
+package config
+
+import (
+	"fmt"
+	"math"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/pflag"
+)
+
+// SizeUnits are the units that a size may have, as powers of two.
+var SizeUnits = []struct {
+	Name  string
+	shift int
+}{{"KiB", 10}, {"MiB", 20}, {"GiB", 30}, {"TiB", 40}}
+
+// ParseSize reads a number of bytes with an optional binary unit: 1000, 512MiB, 1.5 GiB, 1Gi. GB and the like are refused, since they are
+// 1000^3 for some and 1024^3 for others, Redis among them.
+func ParseSize(s string) (int64, error) {
+	bad := func() (int64, error) {
+		return 0, fmt.Errorf("%q is not a size, such as 1000, 512MiB or 10GiB%s", s, sizeHint(s))
+	}
+	number, unit := splitUnit(s)
+	if unit == "" || strings.EqualFold(unit, "B") {
+		n, err := strconv.ParseInt(number, 10, 64)
+		if err != nil || n < 0 {
+			return bad()
+		}
+		return n, nil
+	}
+	for _, u := range SizeUnits {
+		if !strings.EqualFold(unit, u.Name) && !strings.EqualFold(unit, u.Name[:2]) {
+			continue
+		}
+		if n, err := strconv.ParseInt(number, 10, 64); err == nil && n >= 0 && n <= math.MaxInt64>>u.shift {
+			return n << u.shift, nil
+		}
+		if whole, part, point := strings.Cut(number, "."); !point || !digits(whole) || !digits(part) {
+			return bad()
+		}
+		f, err := strconv.ParseFloat(number, 64)
+		if f = math.Ldexp(f, u.shift); err != nil || f >= math.MaxInt64 {
+			return bad()
+		}
+		return int64(f), nil
+	}
+	return bad()
+}
+
+// sizeHint names the form that a size with a unit of its own was probably meant in.
+func sizeHint(s string) string {
+	number, unit := splitUnit(s)
+	if len(unit) == 0 || len(unit) > 2 || !digits(strings.ReplaceAll(number, ".", "")) {
+		return ""
+	}
+	for _, u := range SizeUnits {
+		if strings.EqualFold(unit, u.Name[:1]) || strings.EqualFold(unit, u.Name[:1]+"B") {
+			return fmt.Sprintf("; was %s%s meant?", number, u.Name)
+		}
+	}
+	return ""
+}
+
+// CountUnits are the suffixes of a count, each 1000 times the one before.
+const CountUnits = "kMGT"
+
+// ParseCount reads a whole number with an optional decimal suffix: 1000, 1_000, 100k, 1.5M. The units of ParseSize are accepted too.
+func ParseCount(s string) (int64, error) {
+	number, unit := splitUnit(s)
+	if len(unit) == 1 {
+		if i := strings.Index(strings.ToLower(CountUnits), strings.ToLower(unit)); i >= 0 {
+			whole, fraction, point := strings.Cut(number, ".")
+			if zeros := 3*(i+1) - len(fraction); zeros >= 0 && digits(whole) && (!point || digits(fraction)) {
+				number, unit = whole+fraction+strings.Repeat("0", zeros), ""
+			}
+		}
+	}
+	if n, err := strconv.ParseInt(number, 10, 64); err == nil && unit == "" {
+		return n, nil
+	}
+	if n, err := ParseSize(s); err == nil {
+		return n, nil
+	}
+	return 0, fmt.Errorf("%q is not a number, such as 1000, 100k or 1.5M", s)
+}
+
+// splitUnit returns a number's text, without the underscores that group its digits, and the unit behind it.
+func splitUnit(s string) (number, unit string) {
+	s = strings.TrimSpace(s)
+	end := strings.LastIndexAny(s, "0123456789.") + 1
+	return strings.ReplaceAll(strings.TrimSpace(s[:end]), "_", ""), strings.TrimSpace(s[end:])
+}
+
+func digits(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }
+
+// ParseDuration reads Go's form of a duration, with days before the rest: 250ms, 1h30m, 30d, 1d12h.
+func ParseDuration(s string) (time.Duration, error) {
+	text := strings.Join(strings.Fields(s), "")
+	rest, total := text, time.Duration(0)
+	if days, after, ok := strings.Cut(text, "d"); ok {
+		n, err := strconv.ParseInt(days, 10, 64)
+		if err != nil || n < 0 || n > int64(math.MaxInt64/(24*time.Hour)) {
+			return 0, durationError(s)
+		}
+		rest, total = after, time.Duration(n)*24*time.Hour
+	}
+	if rest == "" && text != "" {
+		return total, nil
+	}
+	d, err := time.ParseDuration(rest)
+	if err != nil || total > 0 && (d < 0 || total+d < total) {
+		return 0, durationError(s)
+	}
+	return total + d, nil
+}
+
+// FormatDuration writes a duration for ParseDuration, without units that are zero: 90d, 1h30m, 250ms.
+func FormatDuration(d time.Duration) string {
+	const day = 24 * time.Hour
+	if d > day && d%day == 0 {
+		return fmt.Sprintf("%dd", d/day)
+	}
+	text := d.String()
+	for _, zero := range []string{"m0s", "h0m"} {
+		if strings.HasSuffix(text, zero) {
+			text = text[:len(text)-2]
+		}
+	}
+	return text
+}
+
+func durationError(s string) error {
+	hint := ""
+	if number := strings.TrimSpace(s); digits(number) {
+		hint = fmt.Sprintf("; was %ss meant?", number)
+	}
+	return fmt.Errorf("%q is not a duration, such as 250ms, 10s, 1h30m or 30d%s", s, hint)
+}
+
+// durationFlag is a flag that takes what ParseDuration does.
+type durationFlag struct{ to *time.Duration }
+
+// AddDuration adds a flag of a duration, with its default.
+func AddDuration(flags *pflag.FlagSet, to *time.Duration, name string, byDef time.Duration, help string) {
+	*to = byDef
+	flags.Var(durationFlag{to}, name, help)
+}
+
+func (f durationFlag) String() string {
+	if f.to == nil || *f.to == 0 { // without "default 0s" in the help
+		return ""
+	}
+	return f.to.String()
+}
+
+func (f durationFlag) Set(s string) (err error) {
+	*f.to, err = ParseDuration(s)
+	return err
+}
+
+// Type implements pflag.Value.
+func (durationFlag) Type() string { return string(kindDuration) }
+
+// FormatSize writes a size with the largest unit that divides it.
+func FormatSize(n int64) string {
+	units := []string{"", "KiB", "MiB", "GiB", "TiB"}
+	i := 0
+	for n != 0 && n%1024 == 0 && i < len(units)-1 {
+		n, i = n/1024, i+1
+	}
+	return fmt.Sprintf("%d%s", n, units[i])
+}

@@ -1,0 +1,61 @@
+package config
+
+import (
+	"errors"
+	"regexp"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+var (
+	yamlTypeMismatch = regexp.MustCompile("^(line [0-9]+: )?cannot unmarshal !!([a-z]+)(?: (`.*`))? into (.*)$")
+	yamlUnknown      = regexp.MustCompile(`^(line [0-9]+: )?field (.*) not found in type .*$`)
+)
+
+// YAMLError returns what YAML's decoder says, in the words of who wrote the file instead of Go's.
+func YAMLError(err error) error {
+	wrong, ok := errors.AsType[*yaml.TypeError](err)
+	if !ok {
+		return err
+	}
+	lines := make([]string, len(wrong.Errors))
+	for i, line := range wrong.Errors {
+		if m := yamlTypeMismatch.FindStringSubmatch(line); m != nil {
+			found := strings.TrimSpace(yamlKind(m[2]) + " " + strings.ReplaceAll(m[3], "`", `"`))
+			line = m[1] + found + " stands where " + goKind(m[4]) + " is expected"
+		} else if m := yamlUnknown.FindStringSubmatch(line); m != nil {
+			line = m[1] + `there is no key "` + m[2] + `"`
+		}
+		lines[i] = line
+	}
+	return errors.New(strings.Join(lines, "; "))
+}
+
+// yamlKind names a value by its YAML tag.
+func yamlKind(tag string) string {
+	switch tag {
+	case "map":
+		return "a group of keys"
+	case "seq":
+		return "a list"
+	case "null":
+		return "nothing"
+	}
+	return "the value"
+}
+
+// goKind names what a Go type takes.
+func goKind(name string) string {
+	switch {
+	case strings.HasPrefix(name, "[]"):
+		return "a list"
+	case name == "string":
+		return "a text"
+	case name == "bool":
+		return "true or false"
+	case strings.HasPrefix(name, "int"), strings.HasPrefix(name, "uint"), strings.HasPrefix(name, "float"):
+		return "a number"
+	}
+	return "a group of keys"
+}

@@ -1,0 +1,154 @@
+package ctl
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/audit"
+)
+
+func AuditCommand(p *cli.Program) *cobra.Command {
+	return cli.Group("audit", "See who changed what of the metadata", auditList(p), auditFollow(p), auditVerify(p))
+}
+
+func auditList(p *cli.Program) *cobra.Command {
+	var filter adminapi.AuditFilter
+	c := adminCommand(p, "list", "List changes, the newest last", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+		list, err := a.client.LabelledAudit(ctx, filter)
+		if err != nil {
+			return err
+		}
+		t := &cli.Table{Header: []string{"REVISION", "TIME", "ACTOR", "FROM", "ACTION", "CHANGES"}}
+		for i := range list {
+			r := &list[i]
+			t.Add(r.Revision, r.At, cli.Cell{Piped: r.Actor, Terminal: actorText(r, r.Actor)}, r.Source, r.Action, cli.Cell{Piped: changesText(&r.Record), Terminal: terminalChanges(r)})
+		}
+		return a.print(list, t)
+	})
+	c.Flags().IntVar(&filter.Last, "last", 50, "only so many, the newest; 1 to 10000, or 0 for all")
+	config.SetBounds(c.Flags(), "last", "0", "10000")
+	c.Flags().Uint64Var(&filter.After, "after", 0, "only those after this revision")
+	c.Flags().StringVar(&filter.Namespace, "namespace", "", "only those of a namespace and its tokens: a name, or the id of a deleted one")
+	c.Flags().StringVar(&filter.Actor, "actor", "", "only those by a token or a node: its id, or the token's label")
+	return c
+}
+
+// changesText is a record's changes in a line. What is longer than a line is in the JSON.
+func changesText(r *audit.Record) string {
+	const most = 4
+	var parts []string
+	if text, ok := countedText(r, func(id string) string { return id }); ok {
+		return text
+	}
+	for i, c := range r.Changes {
+		if i == most {
+			parts = append(parts, fmt.Sprintf("and %d more", uint64(len(r.Changes)-most)+r.Omitted))
+			break
+		}
+		parts = append(parts, fmt.Sprintf("%s %s %s: %q to %q", c.Record, c.ID, c.Field, c.Before, c.After))
+	}
+	return strings.Join(parts, "; ")
+}
+
+// countedText describes a record that counts events, whose fields say little one by one. It names a token by calling token with its id.
+func countedText(r *audit.Record, token func(id string) string) (text string, ok bool) {
+	switch r.Action {
+	case "record-refusals":
+		return countsText(r, token, "", "node node_id", "as role", "from source"), true
+	case "record-flushes":
+		return countsText(r, token, "flush of namespace ", "by token_id", "from source"), true
+	case "record-written-back":
+		return countsText(r, token, "lost write back in namespace ", "from node_id"), true
+	}
+	return "", false
+}
+
+// countsText is what was counted, by its id; each of the words has the field that it stands before.
+func countsText(r *audit.Record, token func(string) string, of string, words ...string) string {
+	var reasons []string
+	fields := map[string]map[string]string{}
+	for _, c := range r.Changes {
+		if fields[c.ID] == nil {
+			reasons, fields[c.ID] = append(reasons, c.ID), map[string]string{}
+		}
+		fields[c.ID][c.Field] = c.After
+		if c.Field == "token_id" {
+			fields[c.ID][c.Field] = token(c.After)
+		}
+	}
+	for i, reason := range reasons {
+		f := fields[reason]
+		var text strings.Builder
+		text.WriteString(f["count"] + " x " + of + reason)
+		for _, w := range words {
+			if word, field, _ := strings.Cut(w, " "); f[field] != "" {
+				text.WriteString(" " + word + " " + f[field])
+			}
+		}
+		reasons[i] = text.String()
+	}
+	return strings.Join(reasons, "; ")
+}
+
+func auditFollow(p *cli.Program) *cobra.Command {
+	var after uint64
+	c := untimedAdminCommand(p, "follow", "Print changes as they happen, until it is interrupted", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+		err := a.client.LabelledEvents(ctx, after, func(r adminapi.LabelledRecord) error {
+			if a.Text("output") == "json" {
+				return json.NewEncoder(cli.EscapeWriter{W: a.Stdout}).Encode(r)
+			}
+			if a.StructuredOutput() {
+				return a.print(r, nil)
+			}
+			from := ""
+			if r.Source != "" {
+				from = " from " + r.Source
+			}
+			line := cli.JoinCells(r.At, " ", r.Revision, " ", r.Action, " by ", cli.Cell{Piped: r.Actor, Terminal: actorText(&r, r.Actor)}, from, ": ", cli.Cell{Piped: changesText(&r.Record), Terminal: terminalChanges(&r)})
+			text := line.Piped
+			if cli.IsTerminal(a.Stdout) {
+				text = line.Terminal
+			}
+			_, err := fmt.Fprintln(a.Stdout, cli.Escape(text))
+			return err
+		})
+		if ctx.Err() != nil {
+			return nil // as asked
+		}
+		return err
+	})
+	c.Flags().Uint64Var(&after, "after", 0, "begin with the first change after this revision; 0: with what is to come")
+	return c
+}
+
+func auditVerify(p *cli.Program) *cobra.Command {
+	c := adminCommand(p, "verify", "Check that no record of a change was changed or taken out", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+		list, err := a.client.Audit(ctx, adminapi.AuditFilter{})
+		if err != nil {
+			return err
+		}
+		if len(list) == 0 {
+			return errors.New("there are no records")
+		}
+		if i := audit.Verify(list); i >= 0 {
+			return fmt.Errorf("the record of revision %d was changed, or one before it was taken out: compare with another node's, and with what audit follow has printed", list[i].Revision)
+		}
+		last := list[len(list)-1]
+		t := &cli.Table{Header: []string{"RECORDS", "FIRST", "LAST", "HASH"}}
+		t.Add(len(list), list[0].Revision, last.Revision, last.Hash)
+		return a.print(map[string]any{"records": len(list), "first": list[0].Revision, "last": last.Revision, "hash": last.Hash}, t)
+	})
+	c.Long = c.Short + `.
+
+Each record's hash covers the one before it. The last 10,000 are kept: note the hash of the last one elsewhere, or keep
+what audit follow -o json prints, and no later change of the past can stay unseen.`
+	return c
+}

@@ -1,0 +1,160 @@
+package ctl
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/datanode"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// BackupCommand is about the backups of the data. That of the metadata alone is meta backup.
+func BackupCommand(p *cli.Program) *cobra.Command {
+	return cli.Group("backup", "Have the cluster's data and metadata backed up, and look at the backups",
+		backupSchedule(p),
+		adminCommand(p, "list", "List the backups, and which moments can be had back", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+			return a.listBackups(ctx)
+		}),
+		adminCommand(p, "show [NAME]", "Show a backup, or the newest", cobra.MaximumNArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
+			b, err := a.client.ShowBackup(ctx, backupNamed(args))
+			if err != nil {
+				return err
+			}
+			return a.print(b, backupDetails(b))
+		}),
+		backupRun(p), backupVerify(p), backupKey(p))
+}
+
+func backupNamed(args []string) string {
+	if len(args) == 0 {
+		return "latest"
+	}
+	return args[0]
+}
+
+func backupSchedule(p *cli.Program) *cobra.Command {
+	var in adminapi.ScheduleBackups
+	var every time.Duration
+	var daily, weekly int
+	var c *cobra.Command
+	c = adminCommand(p, "schedule", "Show or change where backups go, how often, and which stay", cobra.NoArgs, []string{"wait"}, func(ctx context.Context, a *adminCall, _ []string) error {
+		if c.Flags().Changed("keep-daily") {
+			in.KeepDaily = &daily
+		}
+		if c.Flags().Changed("keep-weekly") {
+			in.KeepWeekly = &weekly
+		}
+		if in.EveryMs = every.Milliseconds(); in == (adminapi.ScheduleBackups{}) {
+			all, err := a.client.Backups(ctx)
+			if err != nil {
+				return err
+			}
+			return a.print(all.Schedule, scheduleTable(all.Schedule))
+		}
+		out, err := a.client.ScheduleBackups(ctx, in, a.options()...)
+		if err != nil {
+			return err
+		}
+		a.warnLagging(out.Change)
+		return a.print(out, scheduleTable(out.Schedule))
+	})
+	c.Long = c.Short + `.
+
+PLACE is an absolute path that every data node has, such as a mounted volume, or s3://HOST[:PORT]/BUCKET[/PREFIX] with S3-compatible storage; s3+http://
+is for a server without TLS, and ?region=NAME for one with regions. The keys of the storage, and the one that encrypts the backups, are in the configuration
+of each data node: backup-access-key, backup-secret-key and backup-key.
+
+Every live data node tries the place first. It is refused if a node can't write there, if the nodes don't see the same directory or have different backup
+keys, or if it belongs to another cluster.
+
+One data node makes the backups, a replica if there is one. Between them it stores the log, so that any moment since the oldest backup can be had back.`
+	f := c.Flags()
+	f.StringVar(&in.Place, "to", "", "PLACE where backups go")
+	config.AddDuration(f, &every, "every", 0, "how often one is made, 1m to 366d (at first 6h)")
+	f.IntVar(&in.KeepLast, "keep", 0, "how many of the newest stay (at first 4)")
+	config.SetBounds(f, "every", "1m", "366d")
+	config.SetBounds(f, "keep", "1", "10000")
+	f.IntVar(&daily, "keep-daily", 0, "of how many days the last one stays, too (at first 7)")
+	f.IntVar(&weekly, "keep-weekly", 0, "of how many weeks the last one stays, too (at first 4)")
+	f.BoolVar(&in.Off, "off", false, "make no more backups; what is stored stays")
+	return c
+}
+
+func scheduleTable(s *adminapi.BackupSchedule) *cli.Table {
+	t := &cli.Table{Header: []string{"BACKUPS TO", "EVERY", "KEEP", "DAILY", "WEEKLY"}}
+	if s != nil {
+		every := time.Duration(s.EveryMs) * time.Millisecond
+		t.Add(s.Place, cli.Cell{Piped: every.String(), Terminal: config.FormatDuration(every)}, s.KeepLast, s.KeepDaily, s.KeepWeekly)
+	}
+	return t
+}
+
+func (a *adminCall) listBackups(ctx context.Context) error {
+	all, err := a.client.Backups(ctx)
+	if err != nil {
+		return err
+	}
+	if all.Schedule == nil {
+		fmt.Fprintln(a.Stderr, "atoll: no backups are made: atoll backup schedule --to PLACE")
+	}
+	a.warnBackupError(all.State)
+	if s := all.State; len(s.Damaged) > 0 {
+		fmt.Fprintf(a.Stderr, "atoll: the last verification found the backup %s damaged: %s\n", s.Verified, s.Damaged[0])
+	}
+	t := &cli.Table{Header: []string{"NAME", "MADE", "INDEX", "KEY"}}
+	for _, b := range all.Backups {
+		t.Add(b.Name, b.MadeAt, b.Index, b.KeyID)
+	}
+	if err := a.print(all, t); err != nil || a.StructuredOutput() || len(all.Log) == 0 {
+		return err
+	}
+	fmt.Fprintln(a.Stdout)
+	t = &cli.Table{Header: []string{"LOG FROM", "TO", "ENTRIES"}}
+	for _, l := range all.Log {
+		t.Add(l.FromAt, l.ToAt, l.Last-l.First+1)
+	}
+	return a.print(nil, t)
+}
+
+func (a *adminCall) warnBackupError(s adminapi.BackupState) {
+	if s.Error != "" {
+		fmt.Fprintf(a.Stderr, "atoll: %s: %s (%s)\n", s.Node, s.Error, config.FormatTime(s.ErrorAt))
+	}
+}
+
+func backupDetails(b adminapi.Backup) *cli.Table {
+	t := &cli.Table{Header: []string{"FIELD", "VALUE"}}
+	t.Add("name", b.Name)
+	t.Add("made", b.MadeAt)
+	t.Add("made by", b.Node)
+	t.Add("cluster", b.ClusterID)
+	t.Add("last entry", b.Index)
+	t.Add("key", b.KeyID)
+	t.Add("files", b.Files)
+	t.Add("bytes", cli.ByteSize(b.Bytes))
+	t.Add("new bytes", cli.ByteSize(b.NewBytes))
+	return t
+}
+
+func backupKey(p *cli.Program) *cobra.Command {
+	c := p.Command("key", "Make a key that encrypts backups", cobra.NoArgs, []string{config.FileKey, "output"}, func(_ context.Context, c *config.Config, _ []string) error {
+		key, err := datanode.NewBackupKey()
+		if err != nil {
+			return err
+		}
+		if c.StructuredOutput() {
+			return p.Print(c, map[string]string{"key": key}, nil)
+		}
+		_, err = fmt.Fprintln(p.Stdout, key)
+		return err
+	})
+	c.Long = c.Short + `, for backup-key or backup-key-file in the configuration of every data node.
+
+Keep a copy elsewhere: without it nobody can read the backups. It is a key of age (https://age-encryption.org), whose tool reads them too.`
+	return c
+}

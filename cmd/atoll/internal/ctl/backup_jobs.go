@@ -1,0 +1,171 @@
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+const (
+	backupPoll        = 500 * time.Millisecond // how often a waiting command asks for the state
+	backupOutageMax   = 30 * time.Second       // how long it goes on without an answer
+	backupRequestsMax = 5                      // how often it makes a request that data nodes keep losing
+)
+
+// backupJob is work that a data node does in the background. The node keeps the request in memory only, so a restart or a failover loses it.
+type backupJob struct {
+	start    func(context.Context) (adminapi.BackupState, error)
+	busy     func(now adminapi.BackupState) bool
+	done     func(began, now adminapi.BackupState) (bool, error)
+	progress func(now adminapi.BackupState) cli.Progress
+}
+
+// await asks for a job, and polls until the node that was asked has done it. It asks again if the request was lost.
+func (a *adminCall) await(ctx context.Context, job backupJob) (all adminapi.Backups, err error) {
+	began, err := callWithTimeout(ctx, a, job.start)
+	if err != nil {
+		return all, err
+	}
+	var shown atomic.Pointer[cli.Progress]
+	shown.Store(new(job.progress(began)))
+	defer a.ShowProgress(ctx, func() cli.Progress { return *shown.Load() })()
+	for heard, asks := time.Now(), 1; ; {
+		if all, err = callWithTimeout(ctx, a, a.client.Backups); err == nil {
+			now := all.State
+			shown.Store(new(job.progress(now)))
+			if all.Schedule == nil {
+				return all, errors.New("backups were turned off meanwhile")
+			}
+			if done, err := job.done(began, now); now.Node == began.Node && (done || err != nil) {
+				return all, err
+			}
+			if heard = time.Now(); now.Node != began.Node || !job.busy(now) {
+				if asks++; asks > backupRequestsMax {
+					return all, fmt.Errorf("the data nodes have lost the request %d times: see atoll status", backupRequestsMax)
+				}
+				if began, err = callWithTimeout(ctx, a, job.start); err != nil {
+					return all, err
+				}
+			}
+		} else if p, ok := errors.AsType[*adminapi.Problem](err); ok && p.Code() == adminapi.CodePrecondition || time.Since(heard) > backupOutageMax {
+			return all, err // after other errors, another node may be taking over
+		}
+		select {
+		case <-time.After(backupPoll):
+		case <-ctx.Done():
+			return all, ctx.Err()
+		}
+	}
+}
+
+// filesProgress counts bytes, or files for a data node of an earlier release.
+func filesProgress(verb string, filesDone, files, bytesDone, bytes uint64) cli.Progress {
+	if bytes == 0 {
+		bytesDone, bytes = filesDone, files
+	}
+	if files == 0 {
+		return cli.Progress{Text: verb}
+	}
+	return cli.Progress{Text: fmt.Sprintf("%s: %d of %d files", verb, filesDone, files), Done: int64(bytesDone), Total: int64(bytes)}
+}
+
+// runBackup waits for a backup that begins after the call, and returns its name.
+func (a *adminCall) runBackup(ctx context.Context) (string, error) {
+	all, err := a.await(ctx, backupJob{
+		start: a.client.RunBackup,
+		busy:  func(s adminapi.BackupState) bool { return s.Running },
+		done: func(began, s adminapi.BackupState) (bool, error) {
+			made := s.LastAt.After(began.LastAt) && !s.LastAt.Before(began.AskedAt)
+			if !s.Running && !made && s.Error != "" {
+				return false, fmt.Errorf("%s: %s", s.Node, s.Error)
+			}
+			return !s.Running && made, nil
+		},
+		progress: func(s adminapi.BackupState) cli.Progress {
+			return filesProgress("backing up", s.FilesDone, s.Files, s.BytesDone, s.BytesTotal)
+		},
+	})
+	if err != nil {
+		return "", err
+	}
+	a.warnBackupError(all.State) // of the log, or of removing old backups
+	i := slices.IndexFunc(all.Backups, func(b adminapi.Backup) bool { return b.MadeAt.Equal(all.State.LastAt) })
+	if i < 0 {
+		return "", fmt.Errorf("the backup of %s was made, and is no longer in the place", config.FormatTime(all.State.LastAt))
+	}
+	return all.Backups[i].Name, nil
+}
+
+func backupRun(p *cli.Program) *cobra.Command {
+	c := untimedAdminCommand(p, "run", "Make a backup now, and wait for it", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+		name, err := a.runBackup(ctx)
+		if err != nil {
+			return err
+		}
+		b, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.Backup, error) { return a.client.ShowBackup(ctx, name) })
+		if err != nil {
+			return err
+		}
+		return a.print(b, backupDetails(b))
+	})
+	c.Long = c.Short + ".\nEnding the command doesn't end the backup."
+	return c
+}
+
+// verifyBackup waits for a verification that ends after the call, and returns the state that has its result.
+func (a *adminCall) verifyBackup(ctx context.Context, name string) (adminapi.BackupState, error) {
+	all, err := a.await(ctx, backupJob{
+		start: func(ctx context.Context) (adminapi.BackupState, error) { return a.client.VerifyBackup(ctx, name) },
+		busy:  func(s adminapi.BackupState) bool { return s.Verifying != "" },
+		done: func(began, s adminapi.BackupState) (bool, error) {
+			if s.Verified != name || s.Verifying == name || !s.VerifiedAt.After(cmp.Or(began.AskedAt, began.VerifiedAt)) {
+				return false, nil
+			}
+			if s.VerifyError != "" {
+				return true, fmt.Errorf("%s could not be read to the end: %s", name, s.VerifyError)
+			}
+			return true, nil
+		},
+		progress: func(s adminapi.BackupState) cli.Progress {
+			return filesProgress("verifying", s.VerifyFilesDone, s.VerifyFiles, s.VerifyBytesDone, s.VerifyBytesTotal)
+		},
+	})
+	return all.State, err
+}
+
+func backupVerify(p *cli.Program) *cobra.Command {
+	c := untimedAdminCommand(p, "verify [NAME]", "Read a backup back, or the newest, and compare it with its checksums", cobra.MaximumNArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
+		b, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.Backup, error) { return a.client.ShowBackup(ctx, backupNamed(args)) })
+		if err != nil {
+			return err
+		}
+		state, err := a.verifyBackup(ctx, b.Name)
+		if err != nil {
+			return err
+		}
+		t := &cli.Table{Header: []string{"NAME", "FILES", "BYTES", "DAMAGED"}}
+		t.Add(b.Name, b.Files, cli.ByteSize(b.Bytes), len(state.Damaged))
+		if err := a.print(state, t); err != nil {
+			return err
+		}
+		for _, d := range state.Damaged {
+			fmt.Fprintf(a.Stderr, "atoll: %s\n", d)
+		}
+		if len(state.Damaged) > 0 {
+			return errors.New("the backup is damaged: make another one")
+		}
+		return nil
+	})
+	c.Long = c.Short + ".\nThe data node that makes the backups reads it. Ending the command doesn't end the verification."
+	return c
+}

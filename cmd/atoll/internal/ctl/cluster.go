@@ -1,0 +1,57 @@
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+func ClusterCommand(p *cli.Program) *cobra.Command {
+	var requireToken, durability string
+	update := adminCommand(p, "update", "Change the cluster's settings", cobra.NoArgs, []string{"wait"}, func(ctx context.Context, a *adminCall, _ []string) error {
+		if requireToken == "" && durability == "" {
+			return errors.New("nothing to change: give --default-durability or --require-token")
+		}
+		in := adminapi.UpdateCluster{DefaultDurability: durability}
+		if requireToken != "" {
+			on, err := onOff("--require-token", requireToken)
+			if err != nil {
+				return err
+			}
+			in.RequireToken = &on
+		}
+		out, err := a.client.UpdateCluster(ctx, in, a.options()...)
+		if err != nil {
+			return err
+		}
+		a.warnLagging(out.Change)
+		return a.print(out, clusterTable(out.Cluster))
+	})
+	update.Flags().StringVar(&requireToken, "require-token", "",
+		"on (no client gets into the default namespace without a token, and those who are in are cut) or off (clients on a node's own machine do)")
+	update.Flags().StringVar(&durability, "default-durability", "", "of new namespaces that are made without one: async, local, replicated or durable")
+	return cli.Group("cluster", "Change the cluster's settings, which atoll status shows", update)
+}
+
+func clusterTable(c adminapi.Cluster) *cli.Table {
+	t := &cli.Table{Header: []string{"CLUSTER", "REVISION", "LEADER", "VOTERS", "FORMAT", "NEW NAMESPACES", "REQUIRE TOKEN"}}
+	required := "off"
+	if c.RequireToken {
+		required = "on"
+	}
+	t.Add(c.ClusterID, c.Revision, c.LeaderID, len(c.Voters), max(c.FormatVersion, 1), cmp.Or(c.DefaultDurability, "async"), required)
+	return t
+}
+
+// warnTwoVoters says that two metadata nodes are no better than one.
+func (a *adminCall) warnTwoVoters(voters []adminapi.Voter) {
+	if len(voters) == 2 {
+		fmt.Fprintln(a.Stderr, "atoll: there are two metadata nodes, and changes need both: the loss of either stops them, as the loss of a single one would. Add a third (atoll node invite --role meta), or remove one (atoll meta remove)")
+	}
+}

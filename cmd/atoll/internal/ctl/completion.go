@@ -1,0 +1,171 @@
+package ctl
+
+import (
+	"context"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// completeWait bounds how long a TAB may take.
+const completeWait = 2 * time.Second
+
+// lister asks the admin API for what an argument may be, with a description behind a tab. args are those before it.
+type lister func(ctx context.Context, c *adminapi.Client, args []string) ([]cobra.Completion, error)
+
+// argumentNames says what the arguments of the operator's commands name, by the command's path.
+func argumentNames() map[string][]lister {
+	return map[string][]lister{
+		"ns show": {namespaceNames}, "ns update": {namespaceNames}, "ns rename": {namespaceNames}, "ns suspend": {namespaceNames},
+		"ns resume": {namespaceNames}, "ns read-only": {namespaceNames, words("on", "off")}, "ns delete": {namespaceNames},
+		"token create": {namespaceNames}, "token list": {namespaceNames},
+		"token update": {namespaceNames, tokenIDs}, "token rotate": {namespaceNames, tokenIDs}, "token revoke": {namespaceNames, tokenIDs},
+		"node show": {nodeIDs}, "node update": {nodeIDs}, "node drain": {nodeIDs}, "node remove": {nodeIDs},
+		"group promote": {groupsOrReplicas, replicasOf}, "group status": {groupIDs}, "group update": {groupIDs},
+		"meta remove": {metadataNodeIDs}, "meta transfer": {metadataNodeIDs},
+	}
+}
+
+// flagWords are the words that flags of single commands take; those of the configuration are in its table.
+func flagWords() map[string][]cobra.Completion {
+	durabilities := []cobra.Completion{
+		"async\tfsynced within a second", "local\tfsynced before the reply", "replicated\twritten by every in-sync member before the reply",
+		"durable\tfsynced by every in-sync member before the reply",
+	}
+	return map[string][]cobra.Completion{
+		"ns create --role": {"read-only", "read-write"}, "ns undelete --role": {"read-only", "read-write"},
+		"token create --role":    {"read-only", "read-write", "viewer", "operator", "admin"},
+		"node invite --role":     {"data", "meta", "server"},
+		"ns create --durability": durabilities, "ns update --durability": durabilities, "ns update --read-only": {"on", "off"},
+		"group update --failover": {"on", "off"}, "node update --leads": {"on", "off"},
+		"cluster update --default-durability": durabilities, "cluster update --require-token": {"on", "off"},
+	}
+}
+
+// AddCompletions has TAB complete what the cluster has. Where it can't be asked there is nothing to complete.
+func AddCompletions(p *cli.Program, root *cobra.Command) {
+	for path, listers := range argumentNames() {
+		mustFind(root, strings.Fields(path)).ValidArgsFunction = func(c *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
+			if len(args) >= len(listers) {
+				return nil, cobra.ShellCompDirectiveNoFileComp
+			}
+			found, err := listCompletions(p, c, args, listers[len(args)])
+			if err != nil {
+				return nil, cobra.ShellCompDirectiveNoFileComp
+			}
+			var matching []cobra.Completion
+			for _, name := range found {
+				if strings.HasPrefix(name, typed) {
+					matching = append(matching, name)
+				}
+			}
+			return matching, cobra.ShellCompDirectiveNoFileComp
+		}
+	}
+	for path, values := range flagWords() {
+		command, flag, _ := strings.Cut(path, " --")
+		if err := mustFind(root, strings.Fields(command)).RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)); err != nil {
+			panic(err) // there is no such flag
+		}
+	}
+}
+
+func mustFind(root *cobra.Command, path []string) *cobra.Command {
+	c, rest, err := root.Find(path)
+	if err != nil || len(rest) > 0 {
+		panic("there is no command " + strings.Join(path, " "))
+	}
+	return c
+}
+
+func listCompletions(p *cli.Program, c *cobra.Command, args []string, list lister) ([]cobra.Completion, error) {
+	conf, err := config.Load(c.Flags(), p.Environ)
+	if err != nil {
+		return nil, err
+	}
+	token, err := cli.AdminToken(conf)
+	if err != nil {
+		return nil, err
+	}
+	client, err := cli.NewAdminClient(conf, token)
+	if err != nil {
+		return nil, err
+	}
+	defer client.Close()
+	ctx, cancel := context.WithTimeout(c.Context(), completeWait)
+	defer cancel()
+	return list(ctx, client, args)
+}
+
+func words(list ...cobra.Completion) lister {
+	return func(context.Context, *adminapi.Client, []string) ([]cobra.Completion, error) { return list, nil }
+}
+
+// completionsOf joins each name of a list with what is said of it.
+func completionsOf[T any](list []T, err error, describe func(T) (name, what string)) ([]cobra.Completion, error) {
+	var found []cobra.Completion
+	for _, e := range list {
+		found = append(found, cobra.CompletionWithDesc(describe(e)))
+	}
+	return found, err
+}
+
+func namespaceNames(ctx context.Context, c *adminapi.Client, _ []string) ([]cobra.Completion, error) {
+	list, err := c.Namespaces(ctx)
+	return completionsOf(list, err, func(n adminapi.Namespace) (string, string) { return n.Name, n.State })
+}
+
+func tokenIDs(ctx context.Context, c *adminapi.Client, args []string) ([]cobra.Completion, error) {
+	list, err := c.Tokens(ctx, args[0])
+	return completionsOf(list, err, func(t adminapi.Token) (string, string) {
+		return t.ID, strings.TrimSpace(t.Role + " " + strconv.Quote(t.Label))
+	})
+}
+
+func nodeIDs(ctx context.Context, c *adminapi.Client, _ []string) ([]cobra.Completion, error) {
+	list, err := c.Nodes(ctx)
+	return completionsOf(list.Nodes, err, func(n adminapi.Node) (string, string) { return n.ID, n.RESPAddr })
+}
+
+func groupIDs(ctx context.Context, c *adminapi.Client, _ []string) ([]cobra.Completion, error) {
+	list, err := c.Groups(ctx)
+	return completionsOf(list.Groups, err, func(g adminapi.Group) (string, string) {
+		return strconv.FormatUint(uint64(g.ID), 10), "primary " + g.Primary
+	})
+}
+
+// replicaIDs returns the replicas of a group, or of all where group is empty.
+func replicaIDs(ctx context.Context, c *adminapi.Client, group string) ([]cobra.Completion, error) {
+	list, err := c.Nodes(ctx)
+	replicas := slices.DeleteFunc(list.Nodes, func(n adminapi.Node) bool {
+		return n.Role == "primary" || group != "" && strconv.FormatUint(uint64(n.Group), 10) != group
+	})
+	return completionsOf(replicas, err, func(n adminapi.Node) (string, string) { return n.ID, n.RESPAddr })
+}
+
+// replicasOf completes the second of two words, which follows a group.
+func replicasOf(ctx context.Context, c *adminapi.Client, args []string) ([]cobra.Completion, error) {
+	return replicaIDs(ctx, c, args[0])
+}
+
+// groupsOrReplicas completes the first word of a promotion: the node alone will do.
+func groupsOrReplicas(ctx context.Context, c *adminapi.Client, args []string) ([]cobra.Completion, error) {
+	replicas, err := replicaIDs(ctx, c, "")
+	if err != nil {
+		return nil, err
+	}
+	groups, err := groupIDs(ctx, c, args)
+	return append(replicas, groups...), err
+}
+
+func metadataNodeIDs(ctx context.Context, c *adminapi.Client, _ []string) ([]cobra.Completion, error) {
+	cluster, err := c.Cluster(ctx)
+	return completionsOf(cluster.Voters, err, func(n adminapi.Voter) (string, string) { return n.ID, n.ClusterAddr })
+}

@@ -1,0 +1,146 @@
+package ctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
+	"github.com/atolldb/atoll/datanode"
+	"github.com/atolldb/atoll/metadata"
+	"github.com/atolldb/atoll/rpc/mtls"
+)
+
+func DebugCommand(p *cli.Program) *cobra.Command {
+	pebble := cli.Group("pebble", "Look into the files of a stopped node's store with Pebble's own tools: DATA-DIR/data/generations/N/pebble", datanode.InspectCommands()...)
+	pebble.Long = pebble.Short + ".\nThey print what they find wrong, and end with 0 all the same: debug verify is the check of a data directory."
+	return cli.Group("debug", "Look into a node: its files while it is stopped, or what it is busy with", debugVerify(p), debugBundle(p), pebble)
+}
+
+// finding is one line of debug verify.
+type finding struct {
+	File       string   `json:"file"`
+	Offset     *int64   `json:"offset,omitempty"` // bytes
+	What       string   `json:"what"`
+	Namespaces []string `json:"namespaces,omitempty"` // whose rows it hits; "*" is all
+}
+
+// report is what debug verify prints as JSON.
+type report struct {
+	NodeID   string             `json:"node_id"`
+	Findings []finding          `json:"findings"`
+	Data     *datanode.Verified `json:"data,omitempty"`
+	Metadata *metadata.Verified `json:"metadata,omitempty"`
+}
+
+func debugVerify(p *cli.Program) *cobra.Command {
+	c := p.Command("verify", "Check a data directory that no process uses", cobra.NoArgs, []string{config.FileKey, "data-dir", "output"},
+		func(ctx context.Context, c *config.Config, _ []string) error {
+			r, err := verifyDir(ctx, c.Text("data-dir"))
+			if err != nil {
+				return err
+			}
+			if err := printReport(p, c, r); err != nil {
+				return err
+			}
+			if n := len(r.Findings); n > 0 {
+				return fmt.Errorf("%s: %d findings", c.Text("data-dir"), n)
+			}
+			return nil
+		})
+	c.Long = `Check a data directory that no process uses.
+
+Every file is read: checksums of the log, of sstables, views and Raft's store; the log's chain; each row;
+counters, expiry index and sizes, recounted after a replay of the log in memory; whether the node's key and
+certificate fit each other; what belongs to nothing.
+Nothing on disk is changed. There is one line for each finding, with the file, the offset in it where that
+is known, and the namespaces whose rows it hits. The exit code is 0 if there are none.`
+	return c
+}
+
+func printReport(p *cli.Program, c *config.Config, r report) error {
+	if c.StructuredOutput() {
+		return p.Print(c, r, nil)
+	}
+	for _, f := range r.Findings {
+		at, hit := "", ""
+		if f.Offset != nil {
+			at = fmt.Sprintf(":%d", *f.Offset)
+		}
+		switch {
+		case len(f.Namespaces) == 1 && f.Namespaces[0] == "*":
+			hit = " [hits all namespaces]"
+		case len(f.Namespaces) > 0:
+			hit = " [hits " + strings.Join(f.Namespaces, ", ") + "]"
+		}
+		fmt.Fprintf(cli.EscapeWriter{W: p.Stdout}, "%s%s: %s%s\n", f.File, at, strings.ReplaceAll(f.What, "\n", "; "), hit)
+	}
+	if d := r.Data; d != nil {
+		fmt.Fprintf(p.Stdout, "data: %d entries up to %d, %d sstables, %d rows in %d namespaces, view %d\n",
+			d.Entries, d.Index, d.Tables, d.Rows, d.Namespaces, d.Revision)
+	}
+	if m := r.Metadata; m != nil {
+		fmt.Fprintf(p.Stdout, "metadata: %d entries, %d snapshots\n", m.Entries, m.Snapshots)
+	}
+	return nil
+}
+
+// verifyDir checks the parts of a data directory that there are.
+func verifyDir(ctx context.Context, path string) (r report, err error) {
+	r.Findings = []finding{}
+	d, err := datadir.OpenExisting(path)
+	if err != nil {
+		return r, err
+	}
+	defer func() { err = errors.Join(err, d.Close()) }()
+	r.NodeID = d.NodeID
+	entries, err := os.ReadDir(path)
+	if err != nil {
+		return r, err
+	}
+	for _, e := range entries {
+		part, err := filepath.Join(path, e.Name()), error(nil)
+		switch strings.TrimSuffix(e.Name(), ".tmp") {
+		case "data":
+			r.Data = new(datanode.Verified)
+			*r.Data, err = datanode.Verify(ctx, part, d.NodeID, func(f datanode.Finding) { r.add(f.File, f.Offset, f.What, f.Namespaces) })
+		case "meta":
+			r.Metadata = new(metadata.Verified)
+			*r.Metadata, err = metadata.Verify(ctx, part, d.NodeID, func(f metadata.Finding) { r.add(f.File, f.Offset, f.What, nil) })
+		case "tls":
+			err = mtls.Verify(part, d.NodeID, func(file, what string) { r.add(file, -1, what, nil) })
+		case datadir.RestoringFile:
+			r.add(part, -1, "a start with --from was cut short: what is here means nothing", []string{"*"})
+		case datadir.ProbeDir:
+			r.add(part, -1, "node replace-data was cut short: the node's next start moves its rows back from here", []string{"*"})
+		case datadir.MarkerFile, datadir.LockFile, datadir.AdminTokenFile, datadir.AdminTokenFile + metadata.AskedSuffix, datadir.OriginFile, "lost+found":
+		default:
+			if strings.HasPrefix(e.Name(), datadir.ReplacedPrefix) {
+				continue // a data directory of its own
+			}
+			r.add(part, -1, "it belongs to nothing", nil)
+		}
+		if ctx.Err() != nil {
+			return r, ctx.Err()
+		}
+		if err != nil { // on a broken disk the other parts are worth as much
+			r.add(part, -1, "it can't be checked: "+config.StripPath(err).Error(), []string{"*"})
+		}
+	}
+	return r, nil
+}
+
+func (r *report) add(file string, offset int64, what string, namespaces []string) {
+	f := finding{File: file, What: what, Namespaces: namespaces}
+	if offset >= 0 {
+		f.Offset = &offset
+	}
+	r.Findings = append(r.Findings, f)
+}

@@ -1,0 +1,92 @@
+package ctl
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+)
+
+func answerJSON(v any) http.HandlerFunc {
+	data, err := json.Marshal(v)
+	if err != nil {
+		panic(err)
+	}
+	return answer(200, string(data))
+}
+
+// api is an admin API that answers what a test says.
+type api struct {
+	t      *testing.T
+	url    string
+	mu     sync.Mutex // held by a handler that runs
+	bodies []string   // of the requests, with method and path before them
+	tried  []string   // of those with dry_run, which change nothing
+	try    http.HandlerFunc
+}
+
+func newAPI(t *testing.T, h http.HandlerFunc) *api {
+	t.Helper()
+	a := &api{t: t, try: answer(200, `{}`)}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		a.mu.Lock()
+		defer a.mu.Unlock()
+		body, err := io.ReadAll(r.Body)
+		if err != nil {
+			t.Error(err)
+		}
+		line := r.Method + " " + r.URL.Path + " " + string(body)
+		if r.URL.Query().Get("dry_run") == "true" {
+			a.tried = append(a.tried, line)
+			a.try(w, r)
+			return
+		}
+		a.bodies = append(a.bodies, line)
+		h(w, r)
+	}))
+	t.Cleanup(server.Close)
+	a.url = server.URL
+	return a
+}
+
+// answer is a handler with one answer.
+func answer(status int, body string) http.HandlerFunc {
+	return func(w http.ResponseWriter, _ *http.Request) {
+		w.WriteHeader(status)
+		_, _ = io.WriteString(w, body) // a client that has gone fails the test elsewhere
+	}
+}
+
+// cli runs an operator's command against the API.
+func (a *api) cli(stdin string, args ...string) (stdout, stderr string, code int) {
+	a.t.Helper()
+	var out, errs bytes.Buffer
+	environ := []string{"ATOLL_ADMIN_ADDR=" + a.url, "ATOLL_TOKEN=admin-token"}
+	code = run(a.t.Context(), args, environ, strings.NewReader(stdin), &out, &errs)
+	a.mu.Lock() // the last handler has ended
+	defer a.mu.Unlock()
+	return out.String(), errs.String(), code
+}
+
+// run executes a command line against a command tree with the commands of this package.
+func run(ctx context.Context, args, environ []string, stdin io.Reader, stdout, stderr io.Writer) int {
+	tree := func(p *cli.Program) *cobra.Command {
+		root := cli.NewRoot(p,
+			cli.Group("meta", "", MetaSubcommands(p)...), NamespaceCommand(p), TokenCommand(p), NodeCommand(p),
+			GroupCommand(p), BackupCommand(p), ClusterCommand(p), TLSCommand(p), AuditCommand(p), TopCommand(p),
+			StatusCommand(p), DebugCommand(p), RedisCLICommand(p), ConfigCommand(p),
+		)
+		AddCompletions(p, root)
+		return root
+	}
+	return cli.Execute(ctx, tree, args, environ, stdin, stdout, stderr)
+}

@@ -1,0 +1,261 @@
+package ctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+func GroupCommand(p *cli.Program) *cobra.Command {
+	list := adminCommand(p, "list", "List the groups", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+		list, err := a.client.Groups(ctx)
+		if err != nil {
+			return err
+		}
+		return a.print(list.Groups, groupTable(list.Groups...))
+	})
+	return cli.Group("group", "Look at groups, set them up and move their primaries", list, groupStatus(p), groupUpdate(p), groupPromote(p))
+}
+
+func groupTable(list ...adminapi.Group) *cli.Table {
+	t := &cli.Table{Header: []string{"GROUP", "PRIMARY", "REPLICAS", "EPOCH", "PROMOTING"}}
+	for _, g := range list {
+		target := ""
+		if g.Promotion != nil {
+			target = g.Promotion.Target
+		}
+		t.Add(g.ID, g.Primary, g.Replicas, g.Epoch, target)
+	}
+	return t
+}
+
+// failoverTable says of each group who leads, how many members of the in-sync set are live, and whether failover is automatic.
+func failoverTable(list []adminapi.Group, nodes []adminapi.Node) *cli.Table {
+	t := &cli.Table{Header: []string{"GROUP", "PRIMARY", "REPLICAS", "IN SYNC", "FAILOVER"}}
+	for _, g := range list {
+		inSync := 0
+		for _, n := range nodes {
+			if n.Live && slices.Contains(g.InSync, n.ID) {
+				inSync++
+			}
+		}
+		t.Add(g.ID, g.Primary, g.Replicas, inSync, g.Failover)
+	}
+	return t
+}
+
+func groupStatus(p *cli.Program) *cobra.Command {
+	c := adminCommand(p, "status [ID]", "Show who leads each group, who is in sync, and the last failover", cobra.MaximumNArgs(1), nil,
+		func(ctx context.Context, a *adminCall, args []string) error {
+			only, err := groupID(args)
+			if err != nil {
+				return err
+			}
+			var ids []uint32
+			if len(args) > 0 {
+				ids = append(ids, only)
+			} else {
+				list, err := a.client.Groups(ctx)
+				if err != nil {
+					return err
+				}
+				for _, g := range list.Groups {
+					ids = append(ids, g.ID)
+				}
+			}
+			all := []adminapi.GroupStatus{}
+			for _, id := range ids {
+				s, err := a.client.Group(ctx, id)
+				if err != nil {
+					return err
+				}
+				all = append(all, s)
+			}
+			if err := a.warnLostWrites(ctx); err != nil {
+				return err
+			}
+			return a.printGroups(all)
+		})
+	c.Long = c.Short + `.
+
+IN SYNC are the members that replicated and durable writes wait for. They alone may lead. A silent member shows as "no", even while
+min-insync keeps it in the set. BEHIND is what a member hasn't written of the primary's log: entries, bytes, and how old the oldest is.
+LOST ENTRIES is "unknown" unless the former primary could report where its log ended.`
+	return c
+}
+
+// groupID reads the number of a group, if one is given.
+func groupID(args []string) (uint32, error) {
+	if len(args) == 0 {
+		return 0, nil
+	}
+	id, err := strconv.ParseUint(args[0], 10, 32)
+	if err != nil {
+		return 0, fmt.Errorf("%q is not a group's number", args[0])
+	}
+	return uint32(id), nil
+}
+
+func (a *adminCall) printGroups(all []adminapi.GroupStatus) error {
+	if a.StructuredOutput() {
+		return a.print(all, nil)
+	}
+	for i, g := range all {
+		if i > 0 {
+			fmt.Fprintln(a.Stdout)
+		}
+		tables := []*cli.Table{leaderTable(g), memberTable(g.Members)}
+		if g.LastFailover != nil {
+			tables = append(tables, lastFailoverTable(*g.LastFailover))
+		}
+		for k, t := range tables {
+			if k > 0 {
+				fmt.Fprintln(a.Stdout)
+			}
+			if err := a.print(nil, t); err != nil {
+				return err
+			}
+		}
+		if g.Stuck != "" {
+			fmt.Fprintf(a.Stderr, "atoll: group %d has no primary that answers, and can't get one by itself: %s\n", g.ID, g.Stuck)
+		}
+	}
+	return nil
+}
+
+func leaderTable(g adminapi.GroupStatus) *cli.Table {
+	t := &cli.Table{Header: []string{"GROUP", "PRIMARY", "SINCE", "EPOCH", "MIN IN SYNC", "FAILOVER", "PROMOTING"}}
+	failover, since, target := g.Failover, any(""), ""
+	if g.Failover == adminapi.FailoverOn {
+		failover += " after " + (time.Duration(g.FailoverAfterMs) * time.Millisecond).String()
+	}
+	if len(g.WaitsFor) > 0 {
+		failover += ": waits for " + strings.Join(g.WaitsFor, ", ")
+	}
+	if g.PrimarySince != nil {
+		since = *g.PrimarySince
+	}
+	if g.Promotion != nil {
+		target = g.Promotion.Target
+	}
+	t.Add(g.ID, g.Primary, since, g.Epoch, g.MinInSync, failover, target)
+	return t
+}
+
+func memberTable(list []adminapi.GroupMember) *cli.Table {
+	t := &cli.Table{Header: []string{"NODE", "ROLE", "STATE", "IN SYNC", "BEHIND", "NOTE"}}
+	for _, m := range list {
+		t.Add(m.ID, m.Role, m.State, inSyncText(m), behindText(m), noteText(m))
+	}
+	return t
+}
+
+// inSyncText doesn't count a member that is only still listed in the in-sync set.
+func inSyncText(m adminapi.GroupMember) string {
+	if m.InSync && m.State != "silent" && !m.Restarted {
+		return "yes"
+	}
+	return "no"
+}
+
+// behindText writes how far a member is behind as far as that is known.
+func behindText(m adminapi.GroupMember) cli.Cell {
+	if m.BehindEntries == nil || m.Role == "primary" {
+		return cli.Cell{}
+	}
+	entries := fmt.Sprintf("%d entries", *m.BehindEntries)
+	c := cli.Cell{Piped: entries, Terminal: entries}
+	if m.BehindBytes != nil {
+		c.Piped += fmt.Sprintf(", %d bytes", *m.BehindBytes)
+		c.Terminal += ", " + cli.ByteSize(*m.BehindBytes).String()
+	}
+	if m.BehindMs != nil {
+		age := ", " + (time.Duration(*m.BehindMs) * time.Millisecond).String()
+		c.Piped, c.Terminal = c.Piped+age, c.Terminal+age
+	}
+	return c
+}
+
+func noteText(m adminapi.GroupMember) string {
+	var notes []string
+	for _, n := range []struct {
+		is   bool
+		text string
+	}{
+		{m.InSync && m.State == "silent", "silent, but still in the in-sync set"},
+		{m.Draining, "draining"}, {m.NeverLeads, "never leads"}, {m.Restarted, "its machine was restarted: it may lack writes until it has caught up"}, {m.Note != "", m.Note},
+	} {
+		if n.is {
+			notes = append(notes, n.text)
+		}
+	}
+	return strings.Join(notes, "; ")
+}
+
+func lastFailoverTable(f adminapi.GroupFailover) *cli.Table {
+	t := &cli.Table{Header: []string{"LAST FAILOVER", "FROM", "TO", "PROMISED", "CHOSEN", "DECIDED", "LOST ENTRIES", "CAUSE"}}
+	after := func(ms float64) string {
+		if ms == 0 {
+			return ""
+		}
+		return time.Duration(ms * float64(time.Millisecond)).Round(100 * time.Microsecond).String()
+	}
+	cause := f.Cause + ": " + f.Reason
+	if f.Failed != "" {
+		cause += "; given up: " + f.Failed
+	}
+	lost := strconv.FormatUint(f.LostEntries, 10)
+	if f.LostUnknown {
+		if f.LostEntries > 0 {
+			cause += "; at least " + lost + " entries were lost"
+		}
+		lost = "unknown"
+	}
+	t.Add(f.NoticedAt, f.From, f.To, after(f.PromisedMs), after(f.ChosenMs), after(f.DecidedMs), lost, cause)
+	return t
+}
+
+func groupUpdate(p *cli.Program) *cobra.Command {
+	var members uint32
+	var failover string
+	var after time.Duration
+	c := adminCommand(p, "update ID", "Change a group's settings", cobra.ExactArgs(1), []string{"wait"}, func(ctx context.Context, a *adminCall, args []string) error {
+		id, err := groupID(args)
+		if err != nil {
+			return err
+		}
+		in := adminapi.UpdateGroup{MinInSync: members, FailoverAfterMs: after.Milliseconds()}
+		if failover != "" {
+			on, err := onOff("--failover", failover)
+			if err != nil {
+				return err
+			}
+			in.Failover = &on
+		}
+		if in == (adminapi.UpdateGroup{}) {
+			return errors.New("nothing to change: give --min-insync, --failover or --failover-after")
+		}
+		out, err := a.client.UpdateGroup(ctx, id, in, a.options()...)
+		if err != nil {
+			return err
+		}
+		a.warnLagging(out.Change)
+		return a.print(out, leaderTable(adminapi.GroupStatus{Group: out.Group}))
+	})
+	c.Flags().Uint32Var(&members, "min-insync", 0, "how many members must have a replicated or durable write; with fewer in sync it is refused")
+	c.Flags().StringVar(&failover, "failover", "", "on (another member leads when the primary is gone) or off (only group promote changes the primary, and no lease can end its answers)")
+	config.AddDuration(c.Flags(), &after, "failover-after", 0, "how long a primary may be silent before another one leads; it can't become shorter")
+	config.SetBounds(c.Flags(), "min-insync", "1", "9")
+	config.SetBounds(c.Flags(), "failover-after", "1ms", "1h")
+	return c
+}

@@ -1,0 +1,150 @@
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// promotionPoll is how often group promote looks whether the promotion has ended.
+const promotionPoll = 50 * time.Millisecond
+
+func groupPromote(p *cli.Program) *cobra.Command {
+	var in adminapi.Promote
+	c := adminCommand(p, "promote [[GROUP] NODE]", "Make a replica the primary", cobra.MaximumNArgs(2), nil,
+		func(ctx context.Context, a *adminCall, args []string) error {
+			group, target, err := a.promotionTarget(ctx, args)
+			if err != nil {
+				return err
+			}
+			in.Target = target
+			begun, err := a.client.Promote(ctx, group, in, cli.WithNewKey())
+			if err != nil {
+				return err
+			}
+			if in.AcceptLoss {
+				fmt.Fprintf(a.Stderr, "atoll: the loss is unknown: %s lacks %d entries that other nodes have reported, and they may have written more. "+
+					"atoll lost list shows the lost writes once those nodes have rejoined\n", begun.Group.Primary, begun.LostEntries)
+			}
+			g, err := a.awaitPromotion(ctx, begun)
+			if err != nil {
+				return err
+			}
+			a.warnLostEntries(ctx, g)
+			return a.print(g, groupTable(g))
+		})
+	c.Long = c.Short + `.
+
+Without a node, the best one is taken: a live replica that has everything that was promised to last, also where the primary's process is gone. Where
+nobody in sync can lead, or the primary is silent and may still serve clients, --accept-loss takes the live replica that has most.
+
+A node is refused while a live one has more, or while a silent replica may have more. The refusal names that node, and says what is at stake.
+--insist promotes the node all the same.`
+	c.Flags().BoolVar(&in.AcceptLoss, "accept-loss", false, "don't wait for the primary, which may be gone: what the node has not written is lost")
+	c.Flags().BoolVar(&in.Insist, "insist", false, "with --accept-loss: also where a live node or a silent replica may have more, which is lost then")
+	return c
+}
+
+// warnLostEntries says what a promotion without the former primary has left behind. A failure to learn it doesn't matter: group status has it too.
+func (a *adminCall) warnLostEntries(ctx context.Context, g adminapi.Group) {
+	s, err := a.client.Group(ctx, g.ID)
+	if f := s.LastFailover; err == nil && f != nil && f.Epoch == g.Epoch && f.LostEntries > 0 {
+		fmt.Fprintf(a.Stderr, "atoll: %s lacks at least %d entries that only %s has: async or local writes, which atoll lost list shows once that node is back\n", f.To, f.LostEntries, f.From)
+	}
+}
+
+// promotionTarget returns the node that the arguments mean, empty for the best one, and its group.
+func (a *adminCall) promotionTarget(ctx context.Context, args []string) (group uint32, target string, err error) {
+	if len(args) == 2 {
+		group, err = groupID(args)
+		return group, args[1], err
+	}
+	list, err := a.client.Nodes(ctx)
+	if err != nil {
+		return 0, "", err
+	}
+	if len(args) == 1 {
+		i := slices.IndexFunc(list.Nodes, func(n adminapi.Node) bool { return n.ID == args[0] })
+		if i >= 0 {
+			return list.Nodes[i].Group, args[0], nil
+		}
+		if group, err = groupID(args); err != nil {
+			return 0, "", fmt.Errorf("node %q was not found: see node list", args[0])
+		}
+		return group, "", nil
+	}
+	for i, n := range list.Nodes {
+		if i > 0 && n.Group != group {
+			return 0, "", errors.New("there are several groups: name one, see group list")
+		}
+		group = n.Group
+	}
+	return group, "", nil
+}
+
+// mostUpToDateReplica returns the live replica of a group that has most. What it has written counts, also where that isn't applied: a new primary shows all of it.
+func mostUpToDateReplica(nodes []adminapi.Node, group uint32) (adminapi.Node, error) {
+	candidates := slices.DeleteFunc(slices.Clone(nodes), func(n adminapi.Node) bool {
+		return n.Group != group || n.Role != "replica" || !n.Live || n.Report == nil || n.Report.State != "serving"
+	})
+	if len(candidates) == 0 {
+		return adminapi.Node{}, fmt.Errorf("group %d has no live replica that serves", group)
+	}
+	return slices.MaxFunc(candidates, func(x, y adminapi.Node) int {
+		a, b := x.Report, y.Report
+		return cmp.Or(cmp.Compare(a.Written.Epoch, b.Written.Epoch), cmp.Compare(a.Written.Index, b.Written.Index), cmp.Compare(a.AppliedIndex, b.AppliedIndex))
+	}), nil
+}
+
+// awaitPromotion follows a promotion that has begun to its end. The metadata service may be away or busy
+// for a while: that says nothing about the promotion.
+func (a *adminCall) awaitPromotion(ctx context.Context, begun adminapi.PromoteReply) (adminapi.Group, error) {
+	tick := time.NewTicker(promotionPoll)
+	defer tick.Stop()
+	g := begun.Group
+	target := g.Primary
+	var err error
+	for g.Promotion != nil {
+		target = g.Promotion.Target
+		select {
+		case <-ctx.Done():
+			if err != nil && !errors.Is(err, context.DeadlineExceeded) {
+				return g, fmt.Errorf("the promotion of %s may still be under way: see group status; last, %w", target, err)
+			}
+			return g, fmt.Errorf("the promotion of %s is still under way: see group status", target)
+		case <-tick.C:
+		}
+		var list adminapi.GroupList
+		list, err = a.client.Groups(ctx)
+		if p, ok := errors.AsType[*adminapi.Problem](err); ok && !isTransient(p) {
+			return g, fmt.Errorf("follow the promotion of %s: %w", target, err)
+		}
+		for _, found := range list.Groups {
+			if found.ID == begun.Group.ID {
+				g = found
+			}
+		}
+	}
+	if g.Primary != target {
+		why := ""
+		if s, err := a.client.Group(ctx, g.ID); err == nil && s.LastFailover != nil && s.LastFailover.Failed != "" {
+			why = ", since " + s.LastFailover.Failed
+		}
+		return g, fmt.Errorf("the promotion of %s was given up%s: %s is still the primary, and nothing is lost", target, why, g.Primary)
+	}
+	return g, nil
+}
+
+// isTransient reports whether a refusal says only that the metadata service is away or busy.
+func isTransient(p *adminapi.Problem) bool {
+	return p.Status >= http.StatusInternalServerError || p.Status == http.StatusTooManyRequests
+}

@@ -1,0 +1,152 @@
+package ctl
+
+import (
+	"bufio"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// writesWait is how long health waits to hear whether writes are taken, where only readiness decides: a supervisor's own limit may be short.
+const writesWait = 300 * time.Millisecond
+
+// health is what the command prints as JSON.
+type health struct {
+	adminapi.Health
+	WritesRefused string `json:"writes_refused,omitempty"` // why
+}
+
+// HealthCommand asks the listeners of this machine's node, so that a supervisor can.
+func HealthCommand(p *cli.Program) *cobra.Command {
+	keys := []string{config.FileKey, "resp-addr", "resp-tls-addr", "resp-socket", "http-addr", "http-tls-cert", "timeout", "output"}
+	var writes bool
+	c := p.Command("health [server|meta|data]", "Exit with 0 if this machine's node is ready", cobra.MatchAll(cobra.MaximumNArgs(1), cobra.OnlyValidArgs), keys,
+		func(ctx context.Context, c *config.Config, args []string) error {
+			ctx, cancel := context.WithTimeout(ctx, c.Duration("timeout"))
+			defer cancel()
+			what := "server"
+			if len(args) > 0 {
+				what = args[0]
+			}
+			if what == "meta" && writes {
+				return errors.New("--writes is about clients' writes, which a metadata node doesn't take: ask health data or server")
+			}
+			if what != "data" {
+				if err := checkHTTP(ctx, c); err != nil {
+					return err
+				}
+			}
+			h := health{Health: adminapi.Health{Status: "ok"}}
+			if what != "meta" {
+				refusal, err := checkRESP(ctx, c, writes)
+				if err == nil && refusal != nil && writes {
+					err = fmt.Errorf("writes are refused: %w", refusal)
+				}
+				if err != nil {
+					return err
+				}
+				if refusal != nil {
+					h.WritesRefused = refusal.Error()
+				}
+			}
+			if c.StructuredOutput() {
+				return p.Print(c, h, nil)
+			}
+			fmt.Fprintln(p.Stdout, h.Status)
+			if h.WritesRefused != "" {
+				fmt.Fprintf(p.Stderr, "atoll: writes are refused: %s\n", h.WritesRefused)
+			}
+			return nil
+		})
+	c.Long = c.Short + `.
+
+A node is ready if it answers clients. That includes a replica that can't reach its primary, and a node whose disk is full. Writes are
+refused there, and a line on stderr says why. With --writes that is an error too: the node is asked what a client's write would get, and a
+replica that forwards writes asks its primary. Nothing is written. A namespace's limits, suspension and read-only setting are not checked.
+
+Use --writes for alerts. It fails on every node at once while the primary's disk is full, or while any replicated or durable namespace gets
+NOREPLICAS, although reads still work. So a load balancer should ask without it, and so should a supervisor: a restart frees no disk.`
+	c.Flags().BoolVar(&writes, "writes", false, "fail also where a client's write would be refused")
+	c.ValidArgs = []string{"server", "meta", "data"}
+	return c
+}
+
+// checkHTTP asks this machine's node whether it is ready. As with Redis clients, its certificate need not be for this address.
+func checkHTTP(ctx context.Context, c *config.Config) error {
+	addr := cli.DialableAddr(c.Text("http-addr"))
+	if c.Text("http-tls-cert") != "" {
+		addr = "https://" + addr
+	}
+	client, err := adminapi.NewClient(addr, "", adminapi.WithTLS(&tls.Config{InsecureSkipVerify: true})) // no token is sent
+	if err != nil {
+		return err
+	}
+	defer client.Close()
+	return client.Ready(ctx)
+}
+
+// checkRESP sends a PING. NOAUTH is an answer too, and so is the word that a certificate was asked for; LOADING
+// says that the node isn't ready. refusal is what a write would be answered, nil where it would be taken. Unless writes decide, an answer
+// to that isn't waited for long, and nil too if the node can't say.
+func checkRESP(ctx context.Context, c *config.Config, writes bool) (refusal, err error) {
+	to := cli.RESPAddressOf(c)
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("ping %s: %w", to.Addr, err)
+		}
+	}()
+	conn, err := to.Dial(ctx, &tls.Config{InsecureSkipVerify: true}) // the node itself is what is asked after, and gets no token
+	if err != nil {
+		return nil, err
+	}
+	defer conn.Close()
+	if deadline, ok := ctx.Deadline(); ok {
+		if err := conn.SetDeadline(deadline); err != nil {
+			return nil, err
+		}
+	}
+	r := bufio.NewReader(conn)
+	line, err := cli.AskRESP(conn, r, "PING")
+	if op := new(net.OpError); errors.As(err, &op) && op.Op == "remote error" { // a TLS alert, behind a handshake that was whole
+		if writes {
+			return nil, errors.New("the node asks for a certificate, so it can't be asked about writes: --resp-socket or --resp-addr names another way")
+		}
+		return nil, nil
+	}
+	if err != nil {
+		return nil, err
+	}
+	if line != "+PONG" && !strings.HasPrefix(line, "-NOAUTH") {
+		return nil, errors.New(strings.TrimPrefix(line, "-"))
+	}
+	if !writes {
+		if err := conn.SetDeadline(time.Now().Add(writesWait)); err != nil {
+			return nil, err
+		}
+	}
+	line, err = cli.AskRESP(conn, r, "WRITABLE")
+	late := errors.Is(err, os.ErrDeadlineExceeded)
+	older := strings.HasPrefix(line, "-NOAUTH") || strings.HasPrefix(line, "-ERR unknown command")
+	switch {
+	case late && !writes:
+		return fmt.Errorf("the primary has not answered within %s", writesWait), nil
+	case writes && err != nil:
+		return nil, err
+	case writes && older:
+		return nil, errors.New("the node doesn't say whether it takes writes: it is of an older version, or not on this machine")
+	case err != nil || older || line == "+OK":
+		return nil, nil
+	}
+	return errors.New(strings.TrimPrefix(line, "-")), nil
+}

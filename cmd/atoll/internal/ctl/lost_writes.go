@@ -1,0 +1,238 @@
+package ctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// lostPage is how many lost keys one call asks for.
+const lostPage = 1000
+
+// LostCommand is about the writes that a failover has lost.
+func LostCommand(p *cli.Program) *cobra.Command {
+	return cli.Group("lost", "See the writes that a failover has lost, and write them back",
+		adminCommand(p, "list", "Show which nodes keep lost writes, and how many", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+			return a.listLost(ctx)
+		}), lostShow(p), lostRestore(p), lostRemove(p))
+}
+
+// warnLostWrites names the nodes that keep lost writes.
+func (a *adminCall) warnLostWrites(ctx context.Context) error {
+	nodes, err := a.client.Nodes(ctx)
+	for _, n := range nodes.Nodes {
+		if keys := reportOf(n).LostKeys; keys > 0 {
+			fmt.Fprintf(a.Stderr, "atoll: %s keeps %d keys of writes that the cluster has lost: atoll lost show %s\n", n.ID, keys, n.ID)
+		}
+	}
+	return err
+}
+
+// lostOnNode is a line of lost list.
+type lostOnNode struct {
+	Node string `json:"node"`
+	adminapi.LostList
+}
+
+func (a *adminCall) listLost(ctx context.Context) error {
+	nodes, err := a.client.Nodes(ctx)
+	if err != nil {
+		return err
+	}
+	all, silent := []lostOnNode{}, []string{}
+	t := &cli.Table{Header: []string{"NODE", "CAME BACK", "KEYS", "UNCHANGED", "CHANGED", "UNKNOWN", "RESTORED", "NAMESPACES"}}
+	for _, n := range nodes.Nodes {
+		if !n.Live {
+			silent = append(silent, n.ID)
+			continue
+		}
+		lost, err := a.client.LostWrites(ctx, n.ID, "", "", 1)
+		if err != nil {
+			return err
+		}
+		for _, l := range lost.Lists {
+			all = append(all, lostOnNode{n.ID, l})
+			t.Add(n.ID, l.MadeAt, l.Keys, l.Unchanged, l.Changed, l.Unknown, l.Restored, namespacesOf(l))
+		}
+	}
+	if len(silent) > 0 {
+		fmt.Fprintf(a.Stderr, "atoll: %s: silent; what such a node alone had is told once it is back\n", strings.Join(silent, ", "))
+	}
+	return a.print(all, t)
+}
+
+// namespacesOf is how many keys of a list are of which namespace.
+func namespacesOf(l adminapi.LostList) []string {
+	const most = 5
+	var list []string
+	for i, n := range l.Namespaces {
+		if i == most {
+			return append(list, fmt.Sprintf("and %d more", len(l.Namespaces)-most))
+		}
+		list = append(list, fmt.Sprintf("%s=%d", n.Name, n.Keys))
+	}
+	return list
+}
+
+func lostShow(p *cli.Program) *cobra.Command {
+	var namespace string
+	var values bool
+	var c *cobra.Command
+	c = untimedAdminCommand(p, "show NODE", "Show the lost writes that a node keeps", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
+		asked := c.Flags().Changed("values")
+		if !asked { // a table in a pipe keeps its released columns
+			values = a.StructuredOutput() || cli.IsTerminal(a.Stdout)
+		}
+		err := a.showLost(ctx, args[0], namespace, values)
+		if problem, ok := errors.AsType[*adminapi.Problem](err); ok && problem.Code() == adminapi.CodeUpgradePending && !asked {
+			fmt.Fprintln(a.Stderr, "atoll: values are shown once every node is upgraded")
+			return a.showLost(ctx, args[0], namespace, false)
+		}
+		return err
+	})
+	c.Long = c.Short + `.
+
+Each key is listed once, with the time of its last lost write. STATE tells of the cluster since the failover: unchanged (nobody has changed the
+key: lost restore writes it back), changed, unknown (the primary's log no longer reaches back), or restored.
+
+VALUE has the first 200 bytes of the value, as text. To read whole values, copy them into another namespace: atoll lost restore --into.`
+	c.Flags().BoolVar(&values, "values", false, "show the beginning of each value (the default, except in a table that goes to a file or a pipe)")
+	c.Flags().StringVar(&namespace, "namespace", "", "only keys of this namespace")
+	return c
+}
+
+func (a *adminCall) showLost(ctx context.Context, node, namespace string, values bool) error {
+	keys, list := []adminapi.LostKey{}, a.client.LostWrites
+	if values {
+		list = a.client.LostValues
+	}
+	for after := ""; ; {
+		page, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.LostWrites, error) {
+			return list(ctx, node, namespace, after, lostPage)
+		})
+		if err != nil {
+			return err
+		}
+		keys = append(keys, page.Keys...)
+		if after = page.Next; after == "" {
+			a.warnSaves(page)
+			return a.print(keys, lostTable(keys))
+		}
+	}
+}
+
+func lostRefused(k adminapi.LostKey) bool { return k.Refused != "" }
+
+func lostTable(keys []adminapi.LostKey) *cli.Table {
+	t := &cli.Table{Header: []string{"NAMESPACE", "DB", "KEY", "LOST", "TYPE", "BYTES", "AT", "STATE"}}
+	values := slices.ContainsFunc(keys, func(k adminapi.LostKey) bool { return k.Value != "" })
+	refused := slices.ContainsFunc(keys, lostRefused)
+	if values {
+		t.Header = append(t.Header, "VALUE")
+	}
+	if refused {
+		t.Header = append(t.Header, "REFUSED")
+	}
+	for _, k := range keys {
+		row := []any{k.Namespace, k.DB, k.Key, k.What, k.Type, cli.ByteSize(k.Bytes), k.At, k.State}
+		if values {
+			row = append(row, k.Value)
+		}
+		if refused {
+			row = append(row, k.Refused)
+		}
+		t.Add(row...)
+	}
+	return t
+}
+
+// warnSaves names the saves that have more than the lists.
+func (a *adminCall) warnSaves(page adminapi.LostWrites) {
+	for _, l := range page.Lists {
+		if l.Save != "" {
+			fmt.Fprintf(a.Stderr, "atoll: the list hasn't all that the node had: atoll server --data-dir NEW --from %s on the node's machine shows the rest\n", l.Save)
+		}
+	}
+}
+
+func lostRestore(p *cli.Program) *cobra.Command {
+	var in adminapi.RestoreLost
+	c := untimedAdminCommand(p, "restore NODE", "Write back the lost writes whose keys nobody has changed since", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
+		restored, left := uint64(0), []adminapi.LostKey{}
+		for {
+			page, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.LostWrites, error) { return a.client.RestoreLost(ctx, args[0], in) })
+			if err != nil {
+				return errors.Join(err, fmt.Errorf("%d keys are written back: the same command goes on", restored))
+			}
+			restored, left = restored+page.Restored, append(left, page.Keys...)
+			if in.After = page.Next; in.After == "" {
+				a.warnSaves(page)
+				return a.printRestoredLost(in.Into, restored, left)
+			}
+		}
+	})
+	c.Long = c.Short + `.
+
+They are ordinary writes on the primary, within the namespace's limits. Keys that somebody has changed since the failover are left as they are,
+and listed. The command may be repeated, also after it was cut short.
+
+With --into, all lost values of one namespace are copied into another existing namespace, also those of changed keys, so that the tenant can compare
+and merge them. The tenant's own namespace isn't touched.
+
+The exit code is 5 if a key was refused: by a limit, because the list doesn't have its value, or because the destination has another value for it.`
+	c.Flags().StringVar(&in.Into, "into", "", "copy the values into this existing namespace instead; needs --namespace")
+	c.Flags().StringVar(&in.Namespace, "namespace", "", "only keys of this namespace")
+	c.Flags().BoolVar(&in.Overwrite, "overwrite", false, "also keys that somebody has changed since: what they have now is gone then")
+	return c
+}
+
+// printRestoredLost reports the outcome of lost restore. Keys that clients have changed are left by design; refused keys make the result incomplete.
+func (a *adminCall) printRestoredLost(into string, restored uint64, left []adminapi.LostKey) error {
+	if into == "" {
+		fmt.Fprintf(a.Stderr, "atoll: the cluster has %d keys again, and %d were left as they are\n", restored, len(left))
+	} else {
+		fmt.Fprintf(a.Stderr, "atoll: %d lost writes were copied into %s, and %d were not\n", restored, into, len(left))
+	}
+	err := a.print(struct {
+		Restored uint64             `json:"restored"`
+		Left     []adminapi.LostKey `json:"left"`
+	}{restored, left}, lostTable(left))
+	if err == nil && slices.ContainsFunc(left, lostRefused) {
+		return fmt.Errorf("%w: some keys were refused; the list says why", cli.ErrIncomplete)
+	}
+	return err
+}
+
+func lostRemove(p *cli.Program) *cobra.Command {
+	var yes bool
+	c := adminCommand(p, "remove NODE", "Remove what a node keeps of lost writes", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
+		if _, err := a.client.RemoveLost(ctx, args[0]); err != nil {
+			return err
+		}
+		t := &cli.Table{Header: []string{"REMOVED FROM"}}
+		t.Add(args[0])
+		return a.print(struct {
+			Node string `json:"node"`
+		}{args[0]}, t)
+	})
+	c.Long = c.Short + ".\nNodes keep it until then. What was not written back is gone for good."
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask at a terminal")
+	before := c.PreRunE
+	c.PreRunE = func(c *cobra.Command, args []string) error {
+		if err := before(c, args); err != nil {
+			return err
+		}
+		if in := p.Terminal(); in != nil && !yes {
+			return p.Confirm(in, fmt.Sprintf("Remove the lost writes that %q keeps, for good?", args[0]))
+		}
+		return nil
+	}
+	return c
+}

@@ -1,0 +1,75 @@
+package ctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
+	"github.com/atolldb/atoll/metadata"
+)
+
+func metaBackup(p *cli.Program) *cobra.Command {
+	c := adminCommand(p, "backup FILE", "Write a snapshot of the metadata into a new file", cobra.ExactArgs(1), nil,
+		func(ctx context.Context, a *adminCall, args []string) error {
+			return writeBackup(p, a.Config, args[0], func(f *os.File) error {
+				_, err := a.client.Backup(ctx, f)
+				return err
+			})
+		})
+	c.Long = c.Short + ", and read it back.\nIt holds the cluster's keys and the hashes of its tokens: keep it as you would keep them."
+	return c
+}
+
+func metaSalvage(p *cli.Program) *cobra.Command {
+	c := p.Command("salvage FILE", "Write a snapshot of the metadata from the disk of a stopped node", cobra.ExactArgs(1), []string{config.FileKey, "data-dir", "output"},
+		func(_ context.Context, c *config.Config, args []string) (err error) {
+			d, err := datadir.OpenExisting(c.Text("data-dir"))
+			if err != nil {
+				return err
+			}
+			defer func() { err = errors.Join(err, d.Close()) }()
+			return writeBackup(p, c, args[0], func(f *os.File) error { return metadata.Salvage(filepath.Join(d.Path, "meta"), f) })
+		})
+	c.Long = c.Short + `, and read it back.
+
+For a metadata service whose majority is lost for good: what is left of it elects no leader, and can't make a backup. Of several disks
+take the one that gives the highest revision, and go on with atoll meta restore. Nothing on the disk is changed. Changes that were under way
+when the majority was lost may be in it, though nobody was told that they were made.`
+	return c
+}
+
+// writeBackup writes a new file, reads it back and prints its revision. After an error there is none.
+func writeBackup(p *cli.Program, c *config.Config, name string, write func(f *os.File) error) (err error) {
+	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
+	if err != nil {
+		return fmt.Errorf("backup %s: %w", name, config.StripPath(err))
+	}
+	defer func() {
+		if err = errors.Join(err, f.Close()); err != nil {
+			err = errors.Join(err, os.Remove(name))
+		}
+	}()
+	if err := write(f); err != nil {
+		return err
+	}
+	if err := f.Sync(); err != nil {
+		return fmt.Errorf("backup %s: %w", name, config.StripPath(err))
+	}
+	if _, err := f.Seek(0, 0); err != nil {
+		return fmt.Errorf("backup %s: %w", name, config.StripPath(err))
+	}
+	revision, err := metadata.CheckBackup(f)
+	if err != nil {
+		return fmt.Errorf("backup %s: %w", name, err)
+	}
+	t := &cli.Table{Header: []string{"FILE", "REVISION"}}
+	t.Add(name, revision)
+	return p.Print(c, map[string]any{"file": name, "revision": revision}, t)
+}

@@ -1,0 +1,71 @@
+package ctl
+
+import (
+	"context"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// MetaSubcommands returns the subcommands of atoll meta that manage an existing metadata service.
+func MetaSubcommands(p *cli.Program) []*cobra.Command {
+	return []*cobra.Command{metaList(p), metaRemove(p), metaTransfer(p), metaBackup(p), metaSalvage(p)}
+}
+
+func metaList(p *cli.Program) *cobra.Command {
+	return adminCommand(p, "list", "List the metadata nodes", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+		c, err := a.client.Cluster(ctx)
+		if err != nil {
+			return err
+		}
+		a.warnTwoVoters(c.Voters)
+		t := &cli.Table{Header: []string{"ID", "ROLE", "CLUSTER", "HTTP", "LAST CONTACT"}}
+		for _, v := range c.Voters {
+			role, contact := "follower", ""
+			switch {
+			case v.ID == c.LeaderID:
+				role = "leader"
+			case v.Live != nil && !*v.Live:
+				role, contact = "silent", (time.Duration(v.SilentMs)*time.Millisecond).Round(time.Second).String()+" ago"
+			}
+			t.Add(v.ID, role, v.ClusterAddr, v.HTTPAddr, contact)
+		}
+		return a.print(c.Voters, t)
+	})
+}
+
+func metaRemove(p *cli.Program) *cobra.Command {
+	c := adminCommand(p, "remove ID", "Take a stopped metadata node out of the cluster", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
+		out, err := a.client.RemoveMetadataNode(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		t := &cli.Table{Header: []string{"REMOVED", "REVISION"}}
+		t.Add(args[0], out.Revision)
+		return a.print(out, t)
+	})
+	c.Long = c.Short + ".\nIt must not answer any more, and a majority of the others must. A metadata node is added by starting it with --join.\nIts certificate is good until the authority is replaced: see atoll tls."
+	return c
+}
+
+func metaTransfer(p *cli.Program) *cobra.Command {
+	return adminCommand(p, "transfer [ID]", "Have another metadata node lead", cobra.MaximumNArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
+		var in adminapi.Transfer
+		if len(args) > 0 {
+			in.Target = args[0]
+		}
+		if _, err := a.client.TransferLeadership(ctx, in); err != nil {
+			return err
+		}
+		c, err := a.client.Cluster(ctx)
+		if err != nil {
+			return err
+		}
+		t := &cli.Table{Header: []string{"LEADER"}}
+		t.Add(c.LeaderID)
+		return a.print(map[string]string{"leader_id": c.LeaderID}, t)
+	})
+}

@@ -1,0 +1,182 @@
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// An upgrade drains nodes through metadata nodes of every release, so this file uses only the routes that all of them have until it knows that the
+// group has an in-sync set.
+
+// drainRetryWindow is how long a drain waits for the cluster to get over the restart of another node: for a metadata leader, for the nodes' first
+// reports to it, and for a replica to be in sync again.
+const drainRetryWindow = 10 * time.Second
+
+var errNoSuccessor = errors.New("no replica is live and serving")
+
+// nodeDrain makes a node one that can be stopped: it leads nothing, and no write waits for it.
+func nodeDrain(p *cli.Program) *cobra.Command {
+	var undo bool
+	c := adminCommand(p, "drain ID", "Make a node one that can be stopped without a write that waits", cobra.ExactArgs(1), nil,
+		func(ctx context.Context, a *adminCall, args []string) error {
+			for end := time.Now().Add(drainRetryWindow); ; {
+				d := drain{adminCall: a, id: args[0]}
+				err := d.run(ctx, undo)
+				if !d.mayRetry(err) || time.Now().After(end) {
+					return err
+				}
+				select {
+				case <-ctx.Done():
+					return err
+				case <-time.After(promotionPoll):
+				}
+			}
+		})
+	c.Flags().BoolVar(&undo, "undo", false, "have the node take part again without a restart")
+	c.Long = c.Short + `.
+
+If it is the primary, the best replica leads from now on; nothing that was acknowledged is lost. Replicated and durable writes don't wait for the
+node any more, unless fewer than --min-insync members would be left. Its next start ends this.
+
+If it is the metadata leader, another metadata node leads from now on.`
+	return c
+}
+
+// drain is one attempt to drain a node. Each of its steps may be repeated.
+type drain struct {
+	*adminCall
+	id    string
+	group adminapi.Group // of a data node
+}
+
+func (d *drain) mayRetry(err error) bool {
+	if p, ok := errors.AsType[*adminapi.Problem](err); ok {
+		return isTransient(p) || p.Code() == adminapi.CodePrecondition && len(d.group.Replicas) > 0
+	}
+	return errors.Is(err, errNoSuccessor) && len(d.group.Replicas) > 0
+}
+
+func (d *drain) run(ctx context.Context, undo bool) error {
+	cluster, err := d.client.Cluster(ctx)
+	if err != nil {
+		return err
+	}
+	groups, err := d.client.Groups(ctx)
+	if err != nil {
+		return err
+	}
+	at := slices.IndexFunc(groups.Groups, func(g adminapi.Group) bool { return g.Primary == d.id || slices.Contains(g.Replicas, d.id) })
+	if at < 0 {
+		return d.metadataNode(ctx, cluster, undo)
+	}
+	d.group = groups.Groups[at]
+	switch {
+	case undo && d.hasInSyncSet():
+		return d.updateNode(ctx, d.id, adminapi.UpdateNode{Draining: new(false)})
+	case undo: // drain has left no mark on the node
+		return d.print(d.group, groupTable(d.group))
+	}
+	if err := d.dataNode(ctx); err != nil {
+		return err
+	}
+	if _, err := d.transferLeadership(ctx, cluster); err != nil { // `atoll server` is a metadata node too
+		return err
+	}
+	return d.print(d.group, groupTable(d.group))
+}
+
+// hasInSyncSet is false before format version 2. The first release doesn't send the field.
+func (d *drain) hasInSyncSet() bool {
+	return d.group.Failover != "" && d.group.Failover != adminapi.FailoverUnavailable
+}
+
+// dataNode moves the primary away from the node, and takes the node out of the in-sync set. It says what the node's stop will hold up.
+func (d *drain) dataNode(ctx context.Context) error {
+	if d.group.Primary == d.id {
+		begun, err := d.beginSwitchover(ctx)
+		if err != nil {
+			return fmt.Errorf("node %q can't be drained: %w", d.id, err)
+		}
+		if d.group, err = d.awaitPromotion(ctx, begun); err != nil {
+			return err
+		}
+	}
+	if !d.hasInSyncSet() {
+		return nil
+	}
+	out, err := d.client.UpdateNode(ctx, d.id, adminapi.UpdateNode{Draining: new(true)}, cli.WithNewKey())
+	if out.HoldsUp > 0 {
+		fmt.Fprintf(d.Stderr, "atoll: %d namespaces refuse writes while %s is down: they are replicated or durable, and without it fewer than %d members are in sync (group update %d --min-insync)\n",
+			out.HoldsUp, d.id, d.group.MinInSync, d.group.ID)
+	}
+	return err
+}
+
+// beginSwitchover leaves the choice of the successor to the metadata service, except where that may run the first release, which needs a name.
+func (d *drain) beginSwitchover(ctx context.Context) (adminapi.PromoteReply, error) {
+	var in adminapi.Promote
+	if !d.hasInSyncSet() {
+		list, err := d.client.Nodes(ctx)
+		if err != nil {
+			return adminapi.PromoteReply{}, err
+		}
+		replicas := slices.DeleteFunc(list.Nodes, func(n adminapi.Node) bool {
+			return !slices.Contains(d.group.Replicas, n.ID) || !n.Live || n.Report == nil || n.Report.State != "serving"
+		})
+		if len(replicas) == 0 {
+			return adminapi.PromoteReply{}, fmt.Errorf("group %d has no node that can lead: %w", d.group.ID, errNoSuccessor)
+		}
+		in.Target = slices.MaxFunc(replicas, func(x, y adminapi.Node) int { return cmp.Compare(x.Report.AppliedIndex, y.Report.AppliedIndex) }).ID
+	}
+	return d.client.Promote(ctx, d.group.ID, in, cli.WithNewKey())
+}
+
+// metadataNode drains a node that holds no data, and prints the metadata leader.
+func (d *drain) metadataNode(ctx context.Context, c adminapi.Cluster, undo bool) (err error) {
+	known, others := false, 0
+	for _, v := range c.Voters {
+		if v.ID == d.id {
+			known = true
+		} else if v.Live == nil || *v.Live {
+			others++
+		}
+	}
+	if !known {
+		return fmt.Errorf("node %q was not found: see node list and meta list", d.id)
+	}
+	if !undo {
+		if c.LeaderID, err = d.transferLeadership(ctx, c); err != nil {
+			return err
+		}
+		if others <= len(c.Voters)/2 {
+			fmt.Fprintf(d.Stderr, "atoll: the metadata service has no majority while %s is down: no change and no failover happens until it is back\n", d.id)
+		}
+	}
+	t := &cli.Table{Header: []string{"LEADER"}}
+	t.Add(c.LeaderID)
+	return d.print(map[string]string{"leader_id": c.LeaderID}, t)
+}
+
+// transferLeadership has another metadata node lead, if the node is the leader and there is another. It returns the leader.
+func (d *drain) transferLeadership(ctx context.Context, c adminapi.Cluster) (string, error) {
+	if c.LeaderID != d.id || len(c.Voters) < 2 {
+		return c.LeaderID, nil
+	}
+	if _, err := d.client.TransferLeadership(ctx, adminapi.Transfer{}); err != nil {
+		return "", fmt.Errorf("node %q is still the metadata leader: %w", d.id, err)
+	}
+	c, err := d.client.Cluster(ctx)
+	if err == nil && c.LeaderID == d.id {
+		err = fmt.Errorf("the transfer was given up: node %q is still the metadata leader", d.id)
+	}
+	return c.LeaderID, err
+}

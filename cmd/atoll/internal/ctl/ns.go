@@ -1,0 +1,267 @@
+package ctl
+
+import (
+	"bufio"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+func NamespaceCommand(p *cli.Program) *cobra.Command {
+	return cli.Group("ns", "Manage namespaces", nsCreate(p), nsList(p), nsShow(p), nsUpdate(p), nsApply(p), nsRename(p), nsSuspend(p),
+		nsResume(p), nsReadOnly(p), nsDelete(p), nsUndelete(p), nsPurge(p), nsUnflush(p), nsRestore(p), nsClone(p), nsRestores(p), nsEndImport(p))
+}
+
+func namespaceTable(list ...adminapi.Namespace) *cli.Table {
+	t := &cli.Table{Header: []string{"NAME", "ID", "STATE", "DURABILITY", "CREATED"}}
+	for _, n := range list {
+		t.Add(n.Name, n.ID, stateText(n), n.Durability, n.CreatedAt)
+	}
+	return t
+}
+
+// stateText is the state of a namespace as tables show it.
+func stateText(n adminapi.Namespace) string {
+	if n.Importing && n.State == adminapi.StateActive {
+		return adminapi.StateImporting
+	}
+	return n.State
+}
+
+// tokenFlags are the flags that describe a new token.
+type tokenFlags struct {
+	secret, role, label string
+	ttl                 time.Duration
+	first               bool // the token comes with a namespace, whose labels are --label
+}
+
+func (f *tokenFlags) labelFlag() string {
+	if f.first {
+		return "token-label"
+	}
+	return "label"
+}
+
+func (f *tokenFlags) add(flags *pflag.FlagSet) {
+	flags.StringVar(&f.secret, "secret", "", "the token's secret, 16 to 512 bytes; - reads it from a line of stdin (default: one is made)")
+	flags.StringVar(&f.role, "role", "read-write", "the token's role: read-only, read-write, or on the default namespace viewer, operator and admin, which the admin API takes")
+	flags.StringVar(&f.label, f.labelFlag(), "", "a note beside the token, at most 128 bytes")
+	config.AddDuration(flags, &f.ttl, "ttl", 0, "the token expires after this time, such as 90d (default, or 0: never)")
+}
+
+// given returns the first of the flags that was given, or an empty string.
+func (f *tokenFlags) given(flags *pflag.FlagSet) string {
+	for _, name := range []string{"secret", "role", f.labelFlag(), "ttl"} {
+		if flags.Changed(name) {
+			return name
+		}
+	}
+	return ""
+}
+
+// token returns what the flags ask for.
+func (f *tokenFlags) token(a *adminCall) (adminapi.CreateToken, error) {
+	t := adminapi.CreateToken{Secret: f.secret, Role: f.role, Label: f.label}
+	if t.Secret == "-" {
+		line, err := readSecret("stdin", a.Stdin)
+		if err != nil {
+			return t, fmt.Errorf("--secret: %w", err)
+		}
+		t.Secret = line
+	}
+	if f.ttl < 0 {
+		return t, errors.New("--ttl: it takes a positive duration")
+	}
+	if f.ttl > 0 {
+		at := a.keyTime().Add(f.ttl).UTC()
+		t.ExpiresAt = &at
+	}
+	return t, nil
+}
+
+// readSecret reads the line of a secret, which the arguments of a process would show to other users.
+func readSecret(source string, r io.Reader) (string, error) {
+	line, err := bufio.NewReader(io.LimitReader(config.DecodeText(r), 2*adminapi.SecretBytesMax)).ReadString('\n')
+	if err != nil && err != io.EOF {
+		return "", fmt.Errorf("read %s: %w", source, err)
+	}
+	line = strings.TrimRight(line, "\r\n")
+	switch {
+	case line == "":
+		return "", fmt.Errorf("%s has no line", source)
+	case !utf8.ValidString(line), strings.Contains(line, "\x00"): // as UTF-16 without a byte-order mark has
+		return "", fmt.Errorf("%s is not a line of UTF-8", source)
+	}
+	return line, nil
+}
+
+// durabilityHelp says what a write's reply promises, for each durability.
+const durabilityHelp = "what a write's reply promises: async (fsynced within a second), local (fsynced), replicated (every in-sync member has it) or durable (they have fsynced it)"
+
+func nsCreate(p *cli.Program) *cobra.Command {
+	flags, settings := tokenFlags{first: true}, settingFlags{}
+	var durability string
+	var noToken, ignoreSelect bool
+	var c *cobra.Command
+	c = adminCommand(p, "create NAME", "Create a namespace with a first token", cobra.ExactArgs(1), []string{"wait"},
+		func(ctx context.Context, a *adminCall, args []string) error {
+			in := adminapi.CreateNamespace{Name: args[0], Durability: durability, IgnoreSelect: ignoreSelect}
+			err := settings.create(&in)
+			if err != nil {
+				return err
+			}
+			if in.Token, err = flags.firstToken(c.Flags(), noToken, a); err != nil {
+				return err
+			}
+			out, err := a.client.CreateNamespace(ctx, in, a.options()...)
+			if err != nil {
+				return err
+			}
+			return a.printCreated(out)
+		})
+	c.Long = c.Short + ". NAME has 1 to 255 bytes of UTF-8 without spaces, '/', and control and format characters;\nit isn't '*', 'default', '.' or '..', and doesn't start with '__'."
+	flags.add(c.Flags())
+	settings.add(c.Flags())
+	c.Flags().StringVar(&durability, "durability", "", durabilityHelp+" (default: the cluster's default-durability)")
+	c.Flags().BoolVar(&noToken, "no-token", false, "make no token")
+	c.Flags().BoolVar(&ignoreSelect, "ignore-select", false, "SELECT answers OK and changes nothing, as in Kvrocks")
+	return c
+}
+
+// firstToken returns the token that comes with a namespace, or nil.
+func (f *tokenFlags) firstToken(flags *pflag.FlagSet, noToken bool, a *adminCall) (*adminapi.CreateToken, error) {
+	if given := f.given(flags); noToken && given != "" {
+		return nil, fmt.Errorf("--no-token and --%s contradict each other", given)
+	}
+	if noToken {
+		return nil, nil
+	}
+	token, err := f.token(a)
+	return &token, err
+}
+
+// printCreated prints a namespace that was made, or brought back, with its first token.
+func (a *adminCall) printCreated(out adminapi.CreatedNamespace) error {
+	a.warnLagging(out.Change)
+	t := &cli.Table{Header: []string{"NAME", "ID", "DURABILITY", "TOKEN"}}
+	secret := ""
+	if out.Token != nil {
+		secret = out.Token.Secret
+	}
+	t.Add(out.Namespace.Name, out.Namespace.ID, out.Namespace.Durability, secret)
+	if err := a.print(out, t); err != nil {
+		return err
+	}
+	if secret != "" && a.Terminal() != nil {
+		fmt.Fprintln(a.Stderr, "The token is shown this once. Redis clients authenticate with it: redis-cli -a TOKEN")
+	}
+	return nil
+}
+
+func nsList(p *cli.Program) *cobra.Command {
+	var deleted bool
+	var labels []string
+	var state string
+	c := adminCommand(p, "list", "List the namespaces", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+		if deleted && (len(labels) > 0 || state != "") {
+			return errors.New("--deleted lists all deleted ones: leave --label and --state out")
+		}
+		if deleted {
+			return a.listDeleted(ctx)
+		}
+		var options []adminapi.Option
+		for _, label := range labels {
+			options = append(options, adminapi.WithLabel(label))
+		}
+		if state != "" {
+			options = append(options, adminapi.WithState(state))
+		}
+		list, err := a.client.Namespaces(ctx, options...)
+		if err != nil {
+			return err
+		}
+		if a.Text("output") == "yaml" && state != adminapi.StateInGrace {
+			return a.printManifest(ctx, list)
+		}
+		return a.print(list, namespaceTable(list...))
+	})
+	c.Long = c.Short + `.
+
+With -o yaml it prints them as atoll ns apply takes them, with all settings and tokens. An admin gets the tokens' hashes: these bring the secrets
+back in this cluster, and in one that was restored from its metadata; elsewhere ns apply makes new ones.`
+	c.Flags().BoolVar(&deleted, "deleted", false, "list the deleted ones: those in grace, and those that some node has yet to purge")
+	c.Flags().StringArrayVar(&labels, "label", nil, "only those with this label, KEY=VALUE; may be repeated")
+	c.Flags().StringVar(&state, "state", "", "only those in this state: active, importing, suspended or in-grace")
+	return c
+}
+
+func nsShow(p *cli.Program) *cobra.Command {
+	return adminCommand(p, "show NAME", "Show a namespace with its settings and its use", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
+		n, err := a.client.Namespace(ctx, args[0])
+		if err != nil {
+			return err
+		}
+		return a.print(n, describeNamespace(n))
+	})
+}
+
+func nsUpdate(p *cli.Program) *cobra.Command {
+	var settings settingFlags
+	var durability, readOnly, notify, ignoreSelect string
+	var c *cobra.Command
+	c = adminCommand(p, "update NAME", "Change a namespace's settings", cobra.ExactArgs(1), []string{"wait"},
+		func(ctx context.Context, a *adminCall, args []string) error {
+			in := adminapi.UpdateNamespace{Durability: durability}
+			if err := settings.update(&in); err != nil {
+				return err
+			}
+			if readOnly != "" {
+				on, err := onOff("--read-only", readOnly)
+				if err != nil {
+					return err
+				}
+				in.ReadOnly = &on
+			}
+			if ignoreSelect != "" {
+				on, err := onOff("--ignore-select", ignoreSelect)
+				if err != nil {
+					return err
+				}
+				in.IgnoreSelect = &on
+			}
+			if c.Flags().Changed("notify-events") {
+				in.NotifyEvents = &notify
+			}
+			if durability == "" && readOnly+ignoreSelect == "" && in.NotifyEvents == nil && len(settings.labels)+len(settings.limits) == 0 {
+				return errors.New("nothing to change: give --durability, --ignore-select, --label, --limit, --notify-events or --read-only")
+			}
+			return a.updateNamespace(ctx, args[0], in)
+		})
+	settings.add(c.Flags())
+	c.Flags().StringVar(&durability, "durability", "", durabilityHelp)
+	c.Flags().StringVar(&readOnly, "read-only", "", "on (writes are refused) or off")
+	c.Flags().StringVar(&ignoreSelect, "ignore-select", "", "on (SELECT answers OK and changes nothing, as in Kvrocks) or off")
+	c.Flags().StringVar(&notify, "notify-events", "", "which events of keys are published, by the letters of Redis' notify-keyspace-events; '' for none")
+	return c
+}
+
+// updateNamespace makes a change of a namespace, and prints what it is now.
+func (a *adminCall) updateNamespace(ctx context.Context, name string, in adminapi.UpdateNamespace) error {
+	out, err := a.client.UpdateNamespace(ctx, name, in, a.options()...)
+	if err != nil {
+		return err
+	}
+	a.warnLagging(out.Change)
+	return a.print(out, describeNamespace(out.Namespace))
+}

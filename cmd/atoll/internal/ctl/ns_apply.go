@@ -1,0 +1,369 @@
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/keyevent"
+)
+
+// applyStep is what makes one namespace what was declared.
+type applyStep struct {
+	Action  string   `json:"action"` // create, update or delete
+	Name    string   `json:"name"`
+	Changes []string `json:"changes,omitempty"`
+
+	create   *adminapi.CreateNamespace
+	update   *adminapi.UpdateNamespace // after a creation: what that can't set
+	tokens   []tokenStep
+	revision uint64 // of what is changed or deleted, as it was looked at
+
+	terminal map[string]string // the changes that a terminal gets in another form
+	result   *stepResult
+}
+
+// stepResult is what applying a step has done.
+type stepResult struct {
+	Applied bool                    `json:"applied"`          // all of its changes were made
+	Tokens  []adminapi.CreatedToken `json:"tokens,omitempty"` // that were created, with their secrets if those are new
+}
+
+type applyFlags struct {
+	file                         string
+	yes, dryRun, prune, exitCode bool
+}
+
+func nsApply(p *cli.Program) *cobra.Command {
+	var f applyFlags
+	c := untimedAdminCommand(p, "apply -f FILE", "Make namespaces what a file declares, after showing the difference", cobra.NoArgs, []string{"wait"},
+		func(ctx context.Context, a *adminCall, _ []string) error {
+			if f.exitCode && !f.dryRun {
+				return errors.New("--exit-code needs --dry-run")
+			}
+			steps, err := a.plan(ctx, f)
+			if err != nil {
+				return err
+			}
+			err = a.execute(ctx, f, steps)
+			if a.StructuredOutput() { // also after an error: the secrets of the tokens that were created are shown nowhere else
+				err = errors.Join(err, a.print(stepRecords(steps), nil))
+			}
+			return err
+		})
+	c.Long = c.Short + `.
+
+  namespaces:
+  - name: acme
+    durability: local   # async, local, replicated or durable
+    labels: {env: prod, team: web}
+    limits: {keys: 1000000, bytes: 10GiB:8GiB, connections: 100}   # HARD or HARD:SOFT
+    notify-events: Ex   # as Redis' notify-keyspace-events
+    ignore-select: false   # true: SELECT changes nothing, as in Kvrocks
+    read-only: false
+    suspended: false
+
+    tokens:
+    - label: web        # made with a new secret if there is none; atoll ns list -o yaml has ids and hashes, too
+      role: read-only
+      expires-at: never # or ttl: 90d
+    - label: legacy
+      secret-env: ACME_SECRET   # or secret-file: PATH, relative to FILE; allow-short: true permits a short secret
+
+What atoll ns list -o yaml prints is such a file. It may be JSON, have several documents, and keep anchors under keys that begin with x-.
+Keys may have _ in place of -, and values have the forms that flags take.
+FILE may be a directory: its .yaml, .yml and .json files count as one.
+
+What is absent stays as it is; labels and limits, where they are given, are all that the namespace has afterwards. Tokens that are missing are
+made: by a hash of this cluster with their old secret, unless they were revoked, else with a new one, which is printed this once. --prune deletes
+the namespaces that the file lacks, whose data stays for delete-grace, and revokes the tokens that a given list of tokens lacks.
+A namespace that has changed since the difference was shown is left alone, and an error says so; what was done before stays done, and another
+apply goes on. --timeout is of each request.
+
+With -o json or yaml, one document is printed at the end, also after a failure: a list of the steps, each with whether it was applied and the
+tokens that it created. A secret from secret-env or secret-file is never printed.`
+	c.Flags().StringVarP(&f.file, "file", "f", "", "the YAML or JSON file, or a directory of them; - reads stdin")
+	c.Flags().BoolVarP(&f.yes, "yes", "y", false, "don't ask")
+	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "show the difference and change nothing")
+	c.Flags().BoolVar(&f.exitCode, "exit-code", false, "with --dry-run: exit with 6 if there is a difference, and with 0 if there is none")
+	c.Flags().BoolVar(&f.prune, "prune", false, "delete the namespaces that the file doesn't declare, except the default one, and revoke tokens that its lists of them lack")
+	if err := c.MarkFlagRequired("file"); err != nil {
+		panic(err) // there is such a flag
+	}
+	return c
+}
+
+// plan reads the file and compares it with the cluster.
+func (a *adminCall) plan(ctx context.Context, f applyFlags) ([]applyStep, error) {
+	want, err := readManifest(f.file, a.Stdin)
+	if err != nil {
+		return nil, err
+	}
+	if f.prune && want.Namespaces == nil {
+		return nil, fmt.Errorf("%s: it has no list of namespaces, and --prune would delete all: write namespaces: [] if that is meant", f.file)
+	}
+	if err := want.loadSecrets(a.Environ); err != nil {
+		return nil, err
+	}
+	have, err := a.listNamespaces(ctx)
+	if err != nil {
+		return nil, err
+	}
+	here, err := a.loadClusterTokens(ctx, want, have, f.prune)
+	if err != nil {
+		return nil, err
+	}
+	if err := a.checkSecrets(ctx, want, here); err != nil {
+		return nil, err
+	}
+	steps, err := diffNamespaces(want, have, here)
+	if err != nil {
+		return nil, err
+	}
+	for i := range steps {
+		steps[i].result = &stepResult{}
+	}
+	return steps, a.noteDeletedNamespaces(ctx, steps)
+}
+
+// execute shows the steps, checks them, asks for confirmation, and applies them.
+func (a *adminCall) execute(ctx context.Context, f applyFlags, steps []applyStep) error {
+	if !a.StructuredOutput() {
+		if err := writeSteps(a.Stdout, steps, cli.IsTerminal(a.Stdout)); err != nil {
+			return err
+		}
+	}
+	if err := a.check(ctx, steps); err != nil || len(steps) == 0 {
+		return err
+	}
+	if f.exitCode {
+		return cli.ErrDiffers
+	}
+	if f.dryRun {
+		return nil
+	}
+	if !f.yes {
+		in := a.Terminal()
+		if f.file == "-" || in == nil {
+			return errors.New("nothing was changed: give --yes, since there is nobody to ask")
+		}
+		if a.StructuredOutput() { // stdout is reserved for the document
+			if err := writeSteps(a.Stderr, steps, true); err != nil {
+				return err
+			}
+		}
+		if err := a.Confirm(in, "Apply this?"); err != nil {
+			return err
+		}
+	}
+	return a.apply(ctx, steps)
+}
+
+// diffNamespaces returns what has to be done, in the order of the file, deletions last.
+func diffNamespaces(want manifest, have []adminapi.Namespace, here clusterTokens) ([]applyStep, error) {
+	byName := map[string]adminapi.Namespace{}
+	for _, n := range have {
+		byName[n.Name] = n
+	}
+	steps := []applyStep{}
+	for _, d := range want.Namespaces {
+		n, ok := byName[d.Name]
+		delete(byName, d.Name)
+		s := d.creation()
+		if ok {
+			s = d.change(n)
+		}
+		if err := d.tokenSteps(&s, here); err != nil {
+			return nil, fmt.Errorf("%s: namespace %q: %w", d.place, d.Name, err)
+		}
+		if !ok || len(s.Changes) > 0 {
+			steps = append(steps, s)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(byName)) {
+		if here.prune && !strings.HasPrefix(name, "__") {
+			steps = append(steps, applyStep{Action: "delete", Name: name, revision: byName[name].ModifiedRevision})
+		}
+	}
+	return steps, nil
+}
+
+// noteDeletedNamespaces adds to creations where the data of a deleted namespace of that name still is: whoever reverts a change in git may want it back.
+func (a *adminCall) noteDeletedNamespaces(ctx context.Context, steps []applyStep) error {
+	if !slices.ContainsFunc(steps, func(s applyStep) bool { return s.create != nil }) {
+		return nil
+	}
+	ctx, cancel := a.withTimeout(ctx)
+	defer cancel()
+	deleted, err := a.client.DeletedNamespaces(ctx)
+	if err != nil {
+		return fmt.Errorf("list the deleted namespaces: %w", err)
+	}
+	made := map[string]int{}
+	for i, s := range steps {
+		if s.create != nil {
+			made[s.Name] = i
+		}
+	}
+	for _, n := range deleted {
+		if i, ok := made[n.Name]; ok && n.PurgeAt != nil {
+			steps[i].Changes = append(steps[i].Changes, fmt.Sprintf("it begins empty: the data of the deleted one is kept until %s, and atoll ns undelete %d brings that back instead",
+				n.PurgeAt.Format(time.DateTime), n.ID))
+		}
+	}
+	return nil
+}
+
+// creation makes a namespace.
+func (d namespaceSpec) creation() applyStep {
+	in := &adminapi.CreateNamespace{Name: d.Name, Durability: d.Durability}
+	blank := adminapi.Namespace{Name: d.Name, Durability: "default"}
+	s := d.change(blank)
+	if d.Labels != nil {
+		in.Labels = *d.Labels
+	}
+	in.IgnoreSelect = d.IgnoreSelect != nil && *d.IgnoreSelect
+	if d.Limits != nil {
+		in.Limits = map[string]adminapi.SetLimit{}
+		for name, limit := range *d.Limits {
+			if limit != (limitSpec{}) {
+				in.Limits[name] = adminapi.SetLimit(limit)
+			}
+		}
+	}
+	step := applyStep{Action: "create", Name: d.Name, Changes: s.Changes, terminal: s.terminal, create: in}
+	if s.update != nil && (s.update.Suspended != nil || s.update.ReadOnly != nil || s.update.NotifyEvents != nil) {
+		step.update = &adminapi.UpdateNamespace{Suspended: s.update.Suspended, ReadOnly: s.update.ReadOnly, NotifyEvents: s.update.NotifyEvents}
+	}
+	return step
+}
+
+// change makes a namespace what is declared.
+func (d namespaceSpec) change(n adminapi.Namespace) applyStep {
+	s := applyStep{Action: "update", Name: d.Name, update: &adminapi.UpdateNamespace{}, revision: n.ModifiedRevision}
+	say := func(format string, args ...any) { s.Changes = append(s.Changes, fmt.Sprintf(format, args...)) }
+	if d.Durability != "" && d.Durability != n.Durability {
+		s.update.Durability = d.Durability
+		say("durability: %s -> %s", n.Durability, d.Durability)
+	}
+	if d.Labels != nil {
+		s.update.Labels = map[string]*string{}
+		for _, key := range slices.Sorted(maps.Keys(*d.Labels)) {
+			value := (*d.Labels)[key]
+			if was, ok := n.Labels[key]; !ok || was != value {
+				s.update.Labels[key] = &value
+				say("label %s: %q -> %q", key, was, value)
+			}
+		}
+		for _, key := range slices.Sorted(maps.Keys(n.Labels)) {
+			if _, ok := (*d.Labels)[key]; !ok {
+				s.update.Labels[key] = nil
+				say("label %s: %q -> none", key, n.Labels[key])
+			}
+		}
+	}
+	if d.Limits != nil {
+		d.changeLimits(n, &s)
+	}
+	if d.Suspended != nil && *d.Suspended != (n.State == adminapi.StateSuspended) {
+		s.update.Suspended = d.Suspended
+		say("suspended: %t -> %t", !*d.Suspended, *d.Suspended)
+	}
+	if d.ReadOnly != nil && *d.ReadOnly != n.ReadOnly {
+		s.update.ReadOnly = d.ReadOnly
+		say("read-only: %t -> %t", n.ReadOnly, *d.ReadOnly)
+	}
+	if d.Notify != nil && !sameEvents(*d.Notify, n.NotifyEvents) {
+		s.update.NotifyEvents = d.Notify
+		say("notify-events: %q -> %q", n.NotifyEvents, *d.Notify)
+	}
+	if d.IgnoreSelect != nil && *d.IgnoreSelect != n.IgnoreSelect {
+		s.update.IgnoreSelect = d.IgnoreSelect
+		say("ignore-select: %t -> %t", n.IgnoreSelect, *d.IgnoreSelect)
+	}
+	if len(s.Changes) == 0 {
+		s.update = nil
+	}
+	return s
+}
+
+// sameEvents reports whether two spellings are of the same classes of events; what is none differs from all.
+func sameEvents(a, b string) bool {
+	x, errX := keyevent.Parse(a)
+	y, errY := keyevent.Parse(b)
+	return errX == nil && errY == nil && x == y
+}
+
+func (d namespaceSpec) changeLimits(n adminapi.Namespace, s *applyStep) {
+	s.update.Limits, s.terminal = map[string]*adminapi.SetLimit{}, map[string]string{}
+	set := func(name string, to *adminapi.SetLimit, is adminapi.Limit) {
+		was, becomes := describeLimit(name, n.Limits[name]), describeLimit(name, is)
+		line := cli.JoinCells("limit ", name, ": ", was, " -> ", becomes)
+		s.update.Limits[name], s.Changes, s.terminal[line.Piped] = to, append(s.Changes, line.Piped), line.Terminal
+		if was.Terminal == becomes.Terminal { // rounding hides the change
+			delete(s.terminal, line.Piped)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(*d.Limits)) {
+		limit := adminapi.SetLimit((*d.Limits)[name])
+		is := adminapi.Limit{Soft: limit.Soft, Hard: limit.Hard}
+		was, ok := n.Limits[name]
+		if is == (adminapi.Limit{}) { // both bounds 0: none
+			continue
+		}
+		if !ok || was != is {
+			set(name, &limit, is)
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(n.Limits)) {
+		if is, ok := (*d.Limits)[name]; !ok || is.Soft == 0 && is.Hard == 0 {
+			set(name, nil, adminapi.Limit{})
+		}
+	}
+}
+
+// stepRecord is a step as -o json prints it.
+type stepRecord struct {
+	applyStep
+	stepResult
+}
+
+func stepRecords(steps []applyStep) []stepRecord {
+	records := make([]stepRecord, len(steps))
+	for i, s := range steps {
+		records[i] = stepRecord{s, *s.result}
+	}
+	return records
+}
+
+func writeSteps(w io.Writer, steps []applyStep, terminal bool) error {
+	if len(steps) == 0 {
+		_, err := fmt.Fprintln(w, "nothing to do")
+		return err
+	}
+	for _, s := range steps {
+		sign := map[string]string{"create": "+", "update": "~", "delete": "-"}[s.Action]
+		if _, err := fmt.Fprintf(cli.EscapeWriter{W: w}, "%s %s %s\n", sign, s.Action, s.Name); err != nil {
+			return err
+		}
+		for _, c := range s.Changes {
+			if terminal {
+				c = cmp.Or(s.terminal[c], c)
+			}
+			if _, err := fmt.Fprintf(cli.EscapeWriter{W: w}, "    %s\n", c); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}

@@ -1,0 +1,248 @@
+package ctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// manifest is what ns apply takes, and ns list -o yaml prints.
+type manifest struct {
+	Namespaces []namespaceSpec `yaml:"namespaces"`
+}
+
+// namespaceSpec is a namespace as it should be. What is absent stays as it is; labels and limits, if given, are all of them. ns list gives everything,
+// so that its output brings back what was.
+type namespaceSpec struct {
+	Name         string             `yaml:"name"`
+	Durability   string             `yaml:"durability,omitempty"`
+	Labels       *map[string]string `yaml:"labels,omitempty"`
+	Limits       *limitSpecs        `yaml:"limits,omitempty"`
+	Notify       *string            `yaml:"notify-events,omitempty"`
+	IgnoreSelect *bool              `yaml:"ignore-select,omitempty"`
+	ReadOnly     *bool              `yaml:"read-only,omitempty"`
+	Suspended    *bool              `yaml:"suspended,omitempty"`
+	Tokens       *[]tokenSpec       `yaml:"tokens,omitempty"`
+
+	place string // in a file, for errors
+	dir   string // of that file, for relative paths
+}
+
+func (d *namespaceSpec) tokens() []tokenSpec {
+	if d.Tokens == nil {
+		return nil
+	}
+	return *d.Tokens
+}
+
+// tokenSpec is a token as it should be: the one of its id, or without one the one of its label. A hash brings its secret back in a cluster of
+// the same token key; in another one the token gets a new secret.
+type tokenSpec struct {
+	ID      string      `yaml:"id,omitempty"`
+	Role    string      `yaml:"role,omitempty"`
+	Label   *string     `yaml:"label,omitempty"`
+	Expires *expirySpec `yaml:"expires-at,omitempty"`
+	Hash    string      `yaml:"hash,omitempty"`
+
+	// TTL is a lifetime from now on, for a token that is new or would otherwise live longer.
+	TTL ttlSpec `yaml:"ttl,omitempty"`
+	// SecretFile and SecretEnv name the source of a secret that clients already have.
+	SecretFile string `yaml:"secret-file,omitempty"`
+	SecretEnv  string `yaml:"secret-env,omitempty"`
+	AllowShort bool   `yaml:"allow-short,omitempty"`
+
+	secret string // read by loadSecrets
+}
+
+// limitSpec is a limit: HARD or HARD:SOFT, as --limit takes it.
+type limitSpec adminapi.SetLimit
+
+// limitSpecs are limits by their names in the API.
+type limitSpecs map[string]limitSpec
+
+// UnmarshalYAML reads each limit in its own unit.
+func (d *limitSpecs) UnmarshalYAML(n *yaml.Node) error {
+	var values map[string]yaml.Node
+	if err := n.Decode(&values); err != nil {
+		return err
+	}
+	*d = limitSpecs{}
+	for _, key := range slices.Sorted(maps.Keys(values)) {
+		name, value := limitName(key), values[key]
+		if value.Kind == yaml.AliasNode {
+			value = *value.Alias
+		}
+		if _, twice := (*d)[name]; twice {
+			return fmt.Errorf("line %d: limit %s comes twice", value.Line, name)
+		}
+		if value.ShortTag() == "!!null" {
+			value.Value = "none"
+		}
+		// Templates write 1e+06 and 2048.0. A number such as 1.000 stays refused: its point may group thousands.
+		if f, err := strconv.ParseFloat(value.Value, 64); err == nil && value.ShortTag() == "!!float" &&
+			(strings.ContainsAny(value.Value, "eE") || strings.HasSuffix(value.Value, ".0")) {
+			value.Value = strconv.FormatFloat(f, 'f', -1, 64)
+		}
+		limit, err := parseLimit(name, value.Value)
+		if value.Kind != yaml.ScalarNode {
+			return fmt.Errorf("line %d: limit %s: it takes HARD or HARD:SOFT, such as 10GiB or 1000:800", value.Line, key)
+		}
+		if err != nil {
+			return fmt.Errorf("line %d: limit %q: it takes HARD or HARD:SOFT for %s, and %w", value.Line, value.Value, key, err)
+		}
+		(*d)[name] = limitSpec{}
+		if limit != nil {
+			(*d)[name] = limitSpec(*limit)
+		}
+	}
+	return nil
+}
+
+// MarshalYAML writes what UnmarshalYAML reads.
+func (d limitSpec) MarshalYAML() (any, error) {
+	text := config.FormatSize(int64(d.Hard))
+	if d.Soft != 0 {
+		text += ":" + config.FormatSize(int64(d.Soft))
+	}
+	n := &yaml.Node{}
+	if err := yaml.Unmarshal([]byte(text), n); err != nil || len(n.Content) != 1 {
+		return text, err
+	}
+	return n.Content[0], nil // a number without quotes
+}
+
+// expirySpec is when a token expires; the zero time is never.
+type expirySpec struct{ time.Time }
+
+// UnmarshalYAML reads a time or never.
+func (d *expirySpec) UnmarshalYAML(n *yaml.Node) error {
+	if n.Value == "never" {
+		*d = expirySpec{}
+		return nil
+	}
+	if _, err := config.ParseDuration(n.Value); err == nil {
+		return fmt.Errorf("line %d: expires-at takes a time such as 2030-01-01T00:00:00Z, or never: for a lifetime write ttl: %s", n.Line, n.Value)
+	}
+	text := strings.Replace(n.Value, " ", "T", 1) // YAML has it with a space, too
+	at, err := time.Parse(time.RFC3339, text)
+	if err != nil {
+		at, err = time.Parse("2006-01-02T15:04:05-0700", text)
+	}
+	if err != nil {
+		return fmt.Errorf("line %d: expires-at %q: it takes a time such as 2030-01-01T00:00:00Z, or never", n.Line, n.Value)
+	}
+	d.Time = at
+	return nil
+}
+
+// MarshalYAML writes what UnmarshalYAML reads.
+func (d expirySpec) MarshalYAML() (any, error) { return d.String(), nil }
+
+// String returns the time as files have it.
+func (d expirySpec) String() string {
+	if d.IsZero() {
+		return "never"
+	}
+	return d.UTC().Format(time.RFC3339Nano)
+}
+
+// ttlSpec is a token's lifetime, as --ttl takes it.
+type ttlSpec time.Duration
+
+// UnmarshalYAML reads a positive duration.
+func (d *ttlSpec) UnmarshalYAML(n *yaml.Node) error {
+	ttl, err := config.ParseDuration(n.Value)
+	if err != nil {
+		return fmt.Errorf("line %d: ttl: %w", n.Line, err)
+	}
+	if ttl <= 0 {
+		return fmt.Errorf("line %d: ttl takes a positive duration", n.Line)
+	}
+	*d = ttlSpec(ttl)
+	return nil
+}
+
+// MarshalYAML writes what UnmarshalYAML reads.
+func (d ttlSpec) MarshalYAML() (any, error) { return config.FormatDuration(time.Duration(d)), nil }
+
+func expiryOf(t adminapi.Token) expirySpec {
+	if t.ExpiresAt == nil {
+		return expirySpec{}
+	}
+	return expirySpec{*t.ExpiresAt}
+}
+
+// isTenantToken reports whether a token is for Redis clients. Those of the admin API are a cluster's own, and no file has them.
+// Nor does it have the temporary tokens of running commands.
+func isTenantToken(t adminapi.Token) bool {
+	return (t.Role == "read-only" || t.Role == "read-write") && !cli.IsTemporary(t)
+}
+
+// specOf returns everything that a namespace has.
+func specOf(n adminapi.Namespace, tokens []adminapi.Token, now time.Time) namespaceSpec {
+	suspended, labels, limits, list := n.State == adminapi.StateSuspended, n.Labels, limitSpecs{}, []tokenSpec{}
+	if labels == nil {
+		labels = map[string]string{}
+	}
+	for name, limit := range n.Limits {
+		limits[name] = limitSpec{Soft: limit.Soft, Hard: limit.Hard}
+	}
+	for _, t := range tokens {
+		if isTenantToken(t) && !cli.Expired(t, now) {
+			list = append(list, tokenSpec{ID: t.ID, Role: t.Role, Label: &t.Label, Expires: new(expiryOf(t)), Hash: t.Hash})
+		}
+	}
+	return namespaceSpec{
+		Name: n.Name, Durability: n.Durability, Labels: &labels, Limits: &limits, Notify: &n.NotifyEvents, IgnoreSelect: &n.IgnoreSelect, ReadOnly: &n.ReadOnly, Suspended: &suspended,
+		Tokens: &list,
+	}
+}
+
+// writeManifest writes namespaces as ns apply takes them.
+func writeManifest(w io.Writer, d manifest) error {
+	n := &yaml.Node{}
+	if err := n.Encode(d); err != nil {
+		return err
+	}
+	return cli.WriteYAML(w, n)
+}
+
+// printManifest prints namespaces with their tokens as ns apply takes them.
+func (a *adminCall) printManifest(ctx context.Context, list []adminapi.Namespace) error {
+	tokens, err := a.tokensByNamespace(ctx)
+	if err != nil {
+		return err
+	}
+	d := manifest{Namespaces: []namespaceSpec{}}
+	for _, n := range list {
+		d.Namespaces = append(d.Namespaces, specOf(n, tokens[n.Name], time.Now()))
+	}
+	return writeManifest(a.Stdout, d)
+}
+
+func (a *adminCall) tokensByNamespace(ctx context.Context) (map[string][]adminapi.Token, error) {
+	all, err := a.client.AllTokens(ctx)
+	if cli.HasCode(err, adminapi.CodeNotFound) {
+		return nil, errors.New("the metadata node runs an earlier program, which doesn't list tokens with their hashes: upgrade it first")
+	}
+	if err != nil {
+		return nil, fmt.Errorf("list the tokens: %w", err)
+	}
+	by := map[string][]adminapi.Token{}
+	for _, t := range all {
+		by[t.Namespace] = append(by[t.Namespace], t)
+	}
+	return by, nil
+}

@@ -1,0 +1,207 @@
+package ctl
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"unicode/utf16"
+	"unicode/utf8"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+)
+
+// readManifest reads what a file declares, stdin if its name is -, or all YAML and JSON files of a directory.
+func readManifest(name string, stdin io.Reader) (manifest, error) {
+	var all manifest
+	files := []string{name}
+	if info, err := os.Stat(name); name != "-" && err == nil && info.IsDir() {
+		if files, err = manifestFiles(name); err != nil {
+			return all, err
+		}
+	}
+	for _, file := range files {
+		data, err := []byte(nil), error(nil)
+		if file == "-" {
+			data, err = io.ReadAll(config.DecodeText(stdin))
+		} else {
+			data, err = config.ReadText(file)
+		}
+		if err != nil {
+			return all, fmt.Errorf("read %s: %w", file, config.StripPath(err))
+		}
+		if err := all.read(file, data); err != nil {
+			return all, fmt.Errorf("%s: %w", file, err)
+		}
+	}
+	return all, all.check()
+}
+
+// manifestFiles returns the files of a directory that declare namespaces, in the order of their names.
+func manifestFiles(dir string) ([]string, error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, fmt.Errorf("read %s: %w", dir, config.StripPath(err))
+	}
+	var files []string
+	for _, e := range entries {
+		if !strings.HasPrefix(e.Name(), ".") && slices.Contains([]string{".yaml", ".yml", ".json"}, strings.ToLower(filepath.Ext(e.Name()))) {
+			files = append(files, filepath.Join(dir, e.Name()))
+		}
+	}
+	if len(files) == 0 {
+		return nil, fmt.Errorf("%s has no file that ends in .yaml, .yml or .json", dir)
+	}
+	return files, nil
+}
+
+// document is a declaration with what people keep beside it, such as anchors.
+type document struct {
+	manifest `yaml:",inline"`
+	Rest     map[string]any `yaml:",inline"`
+}
+
+// read adds what a text declares, in any number of documents.
+func (d *manifest) read(file string, data []byte) error {
+	data = bytes.ReplaceAll(data, []byte("\n\ufeff"), []byte("\n")) // of files that were put together
+	if json.Valid(data) {
+		data = joinSurrogates(data)
+	}
+	values, nodes := yaml.NewDecoder(bytes.NewReader(data)), yaml.NewDecoder(bytes.NewReader(data))
+	values.KnownFields(true)
+	found := false
+	for {
+		var doc document
+		var node yaml.Node // which tells the lines, and passes over unknown keys
+		err := values.Decode(&doc)
+		if errors.Is(err, io.EOF) {
+			break
+		}
+		if err != nil {
+			return config.YAMLError(err)
+		}
+		if err := nodes.Decode(&node); err != nil {
+			return err
+		}
+		root := contentOf(&node)
+		for i := 0; i < len(root); i += 2 {
+			if _, ok := doc.Rest[root[i].Value]; ok && !strings.HasPrefix(config.Hyphenate(root[i].Value), "x-") {
+				return fmt.Errorf("line %d: there is no key %q", root[i].Line, root[i].Value)
+			}
+		}
+		found = true
+		lines := elementsOf(root, "namespaces")
+		for i := range doc.Namespaces {
+			doc.Namespaces[i].place, doc.Namespaces[i].dir = file, filepath.Dir(file)
+			if len(lines) == len(doc.Namespaces) {
+				doc.Namespaces[i].place = fmt.Sprintf("%s: line %d", file, lines[i].Line)
+			}
+		}
+		if doc.Namespaces != nil {
+			d.Namespaces = append(append([]namespaceSpec{}, d.Namespaces...), doc.Namespaces...)
+		}
+	}
+	if !found && d.Namespaces == nil {
+		return errors.New("it is empty: it takes a list of namespaces")
+	}
+	return nil
+}
+
+// joinSurrogates writes characters out that JSON has as two escapes, which YAML doesn't take.
+func joinSurrogates(data []byte) []byte {
+	var out []byte
+	for i := 0; i < len(data); {
+		var high, low rune
+		if data[i] != '\\' {
+			out = append(out, data[i])
+			i++
+		} else if n, _ := fmt.Sscanf(string(data[i:min(i+12, len(data))]), `\u%4x\u%4x`, &high, &low); n == 2 && utf16.DecodeRune(high, low) != utf8.RuneError {
+			out = utf8.AppendRune(out, utf16.DecodeRune(high, low))
+			i += 12
+		} else {
+			out = append(out, data[i:i+2]...)
+			i += 2
+		}
+	}
+	return out
+}
+
+// contentOf returns the keys and values of a document that has some.
+func contentOf(doc *yaml.Node) []*yaml.Node {
+	if len(doc.Content) != 1 || doc.Content[0].Kind != yaml.MappingNode {
+		return nil
+	}
+	return doc.Content[0].Content
+}
+
+// elementsOf returns the elements of the list under a key.
+func elementsOf(pairs []*yaml.Node, key string) []*yaml.Node {
+	for i := 0; i+1 < len(pairs); i += 2 {
+		if list := pairs[i+1]; pairs[i].Value == key {
+			if list.Kind == yaml.AliasNode {
+				list = list.Alias
+			}
+			return list.Content
+		}
+	}
+	return nil
+}
+
+// check refuses namespaces without a name, and what comes twice.
+func (d *manifest) check() error {
+	seen := map[string]string{}
+	for i := range d.Namespaces {
+		n := &d.Namespaces[i]
+		if n.Name == "default" { // as everywhere a namespace is named
+			n.Name = "__namespace"
+		}
+		if n.Name == "" {
+			return fmt.Errorf("%s: the namespace has no name", n.place)
+		}
+		if first, twice := seen[n.Name]; twice {
+			return fmt.Errorf("%s: namespace %q comes twice: it is at %s, too", n.place, n.Name, first)
+		}
+		seen[n.Name] = n.place
+		if err := n.checkTokens(); err != nil {
+			return fmt.Errorf("%s: namespace %q: %w", n.place, n.Name, err)
+		}
+	}
+	return nil
+}
+
+func (d *namespaceSpec) checkTokens() error {
+	seen := map[string]bool{}
+	for i, t := range d.tokens() {
+		switch {
+		case t.name() == "":
+			return fmt.Errorf("token %d has no id, and no label by which it is known", i+1)
+		case seen[t.name()]:
+			return fmt.Errorf("token %s comes twice", t.name())
+		case t.Role != "" && t.Role != "read-only" && t.Role != "read-write":
+			return fmt.Errorf("token %s has the role %q: a file has read-only and read-write; those of the admin API are made with atoll token create", t.name(), t.Role)
+		case t.Hash != "" && t.ID == "":
+			return fmt.Errorf("token %s has a hash and no id", t.name())
+		case t.TTL != 0 && t.Expires != nil:
+			return fmt.Errorf("token %s has both ttl and expires-at", t.name())
+		case t.SecretFile != "" && t.SecretEnv != "", t.Hash != "" && t.SecretFile+t.SecretEnv != "":
+			return fmt.Errorf("token %s has more than one of hash, secret-file and secret-env", t.name())
+		}
+		seen[t.name()] = true
+	}
+	return nil
+}
+
+// name is how messages name a token: by its id, or its label.
+func (t *tokenSpec) name() string {
+	if t.ID != "" || t.Label == nil || *t.Label == "" {
+		return t.ID
+	}
+	return fmt.Sprintf("%q", *t.Label)
+}

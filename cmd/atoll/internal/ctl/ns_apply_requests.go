@@ -1,0 +1,181 @@
+package ctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/keyevent"
+)
+
+// parallelRequests is how many requests ns apply has under way. The metadata service writes changes that arrive together with one fsync, and
+// data nodes take them as one: one after the other they cost several times the processor time, and wait for a disk each.
+const parallelRequests = 32
+
+// forEachParallel does something for each element of a list, parallelRequests at a time. After an error no other one begins. It returns how many were done,
+// and the error of the first in their order, which is the same however they overtake each other.
+func forEachParallel[T any](list []T, do func(T) error) (int, error) {
+	var mu sync.Mutex // of what follows
+	next, done, failed := 0, 0, len(list)
+	var failure error
+	take := func() int {
+		mu.Lock()
+		defer mu.Unlock()
+		if failure != nil {
+			return len(list)
+		}
+		next++
+		return next - 1
+	}
+	note := func(i int, err error) {
+		mu.Lock()
+		defer mu.Unlock()
+		if err == nil {
+			done++
+		} else if i < failed {
+			failed, failure = i, err
+		}
+	}
+	var workers sync.WaitGroup
+	for range min(parallelRequests, len(list)) {
+		workers.Go(func() {
+			for i := take(); i < len(list); i = take() {
+				note(i, do(list[i]))
+			}
+		})
+	}
+	workers.Wait()
+	return done, failure
+}
+
+func (a *adminCall) listNamespaces(ctx context.Context) ([]adminapi.Namespace, error) {
+	ctx, cancel := a.withTimeout(ctx)
+	defer cancel()
+	return a.client.Namespaces(ctx)
+}
+
+// applyRequest is one request of a step.
+type applyRequest struct {
+	send      func(context.Context, *adminapi.Client, ...adminapi.Option) (adminapi.Change, error)
+	canDryRun bool // the service can be asked what it would do
+}
+
+// requests are the requests that a step takes, one after the other: tokens last, when the namespace is what it should be.
+func (a *adminCall) requests(s applyStep) []applyRequest {
+	var match []adminapi.Option
+	if s.revision > 0 {
+		match = append(match, adminapi.WithIfMatch(s.revision))
+	}
+	var list []applyRequest
+	if s.create != nil {
+		list = append(list, applyRequest{canDryRun: true, send: func(ctx context.Context, c *adminapi.Client, o ...adminapi.Option) (adminapi.Change, error) {
+			out, err := c.CreateNamespace(ctx, *s.create, o...)
+			return out.Change, err
+		}})
+	}
+	if s.update != nil {
+		list = append(list, applyRequest{canDryRun: s.create == nil, send: func(ctx context.Context, c *adminapi.Client, o ...adminapi.Option) (adminapi.Change, error) {
+			out, err := c.UpdateNamespace(ctx, s.Name, *s.update, append(o, match...)...)
+			return out.Change, err
+		}})
+	}
+	for _, t := range s.tokens {
+		list = append(list, applyRequest{canDryRun: s.create == nil && t.create != nil, send: func(ctx context.Context, c *adminapi.Client, o ...adminapi.Option) (adminapi.Change, error) {
+			return a.changeToken(ctx, s, t, o)
+		}})
+	}
+	if s.Action == "delete" {
+		list = append(list, applyRequest{canDryRun: true, send: func(ctx context.Context, c *adminapi.Client, o ...adminapi.Option) (adminapi.Change, error) {
+			out, err := c.DeleteNamespace(ctx, s.Name, append(o, match...)...)
+			return out.Change, err
+		}})
+	}
+	return list
+}
+
+// send sends one request. An answer that leaves open whether it had its effect is asked for again, under the same key: a new token's secret would
+// be lost with it.
+func (a *adminCall) send(ctx context.Context, c applyRequest, options ...adminapi.Option) (adminapi.Change, error) {
+	for tries := 3; ; tries-- {
+		within, cancel := a.withTimeout(ctx)
+		change, err := c.send(within, a.client, options...)
+		cancel()
+		if tries == 1 || !errors.Is(err, adminapi.ErrMaybe) || ctx.Err() != nil {
+			return change, err
+		}
+	}
+}
+
+// check has the service say whether it would take each step, before any is made. What follows the creation of a namespace it can't
+// be asked yet, and who may only look can't ask.
+func (a *adminCall) check(ctx context.Context, steps []applyStep) error {
+	_, err := forEachParallel(steps, func(s applyStep) error {
+		if s.create != nil && s.update != nil && s.update.NotifyEvents != nil {
+			if _, err := keyevent.Parse(*s.update.NotifyEvents); err != nil {
+				return s.failed(err)
+			}
+		}
+		for _, c := range a.requests(s) {
+			if !c.canDryRun {
+				continue
+			}
+			if _, err := a.send(ctx, c, adminapi.DryRun()); err != nil {
+				return s.failed(err)
+			}
+		}
+		if s.create != nil {
+			if err := a.checkFirstSecrets(ctx, s); err != nil {
+				return s.failed(err)
+			}
+		}
+		return nil
+	})
+	if cli.HasCode(err, adminapi.CodeForbidden) {
+		fmt.Fprintf(a.Stderr, "atoll: whether the service would take this was not asked: %v\n", err)
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("%w; nothing was changed", err)
+	}
+	return nil
+}
+
+func (s applyStep) failed(err error) error { return fmt.Errorf("%s %s: %w", s.Action, s.Name, err) }
+
+// apply makes the changes, deletions after all others. The very last one alone waits for the data nodes: whoever has applied it has applied
+// those before.
+func (a *adminCall) apply(ctx context.Context, steps []applyStep) error {
+	last := len(steps) - 1
+	kept := 0
+	for kept < last && steps[kept].Action != "delete" {
+		kept++
+	}
+	done := 0
+	for _, part := range [][]applyStep{steps[:kept], steps[kept:last], steps[last:]} {
+		n, err := forEachParallel(part, func(s applyStep) error { return a.applyOne(ctx, s, s.Name == steps[last].Name) })
+		if done += n; err != nil {
+			return fmt.Errorf("%w; %d of %d namespaces were changed", err, done, len(steps))
+		}
+	}
+	return nil
+}
+
+func (a *adminCall) applyOne(ctx context.Context, s applyStep, wait bool) error {
+	changes := a.requests(s)
+	for i, c := range changes {
+		options := []adminapi.Option{cli.WithNewKey()}
+		if wait && i == len(changes)-1 {
+			options = a.options()
+		}
+		change, err := a.send(ctx, c, options...)
+		if err != nil {
+			return s.failed(err)
+		}
+		a.warnLagging(change)
+	}
+	s.result.Applied = true
+	return nil
+}

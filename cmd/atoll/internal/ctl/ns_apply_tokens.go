@@ -1,0 +1,243 @@
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// tokenStep is what has to be done with one token of a namespace: one of the three.
+type tokenStep struct {
+	create *adminapi.CreateToken
+	update *adminapi.UpdateToken
+	id     string // of what is changed, or revoked if that is all
+}
+
+// clusterTokens is what a declaration's tokens are compared with.
+type clusterTokens struct {
+	byNamespace map[string][]adminapi.Token // by namespace
+	key         string                      // of the cluster's hashes
+	prune       bool
+	now         time.Time
+	// revoked are the ids of declared tokens that somebody has revoked.
+	revoked map[string]bool
+}
+
+// tokenSteps adds to a step what makes a namespace's tokens those that are declared.
+func (d namespaceSpec) tokenSteps(s *applyStep, here clusterTokens) error {
+	if d.Tokens == nil {
+		return nil
+	}
+	say := func(format string, args ...any) { s.Changes = append(s.Changes, fmt.Sprintf(format, args...)) }
+	have := slices.DeleteFunc(slices.Clone(here.byNamespace[d.Name]), func(t adminapi.Token) bool { return !isTenantToken(t) })
+	kept := map[string]bool{}
+	for _, want := range *d.Tokens {
+		i := slices.IndexFunc(have, func(t adminapi.Token) bool { return want.matches(t, here.now) })
+		if i >= 0 {
+			kept[have[i].ID] = true
+			if err := want.change(s, have[i], here.now, say); err != nil {
+				return err
+			}
+			continue
+		}
+		if here.revoked[want.ID] || want.Expires != nil && !want.Expires.IsZero() && !want.Expires.After(here.now) {
+			continue
+		}
+		create := want.creation(here.now)
+		how := "comes back with its secret"
+		if create.Secret != "" {
+			how = "is new, with the secret from " + cmp.Or(want.SecretFile, "$"+want.SecretEnv)
+		} else if create.Hash == "" {
+			how = "is new, and printed once"
+		} else if !here.acceptsHash(create.Hash) {
+			create.Hash, how = "", "gets a new secret, since its hash is of another cluster"
+		}
+		say("token %s (%s) %s", want.name(), cmp.Or(want.Role, "read-write"), how)
+		s.tokens = append(s.tokens, tokenStep{create: create})
+	}
+	if !here.prune {
+		return nil
+	}
+	for more := true; more; { // what a declared token was rotated to stays, too
+		more = false
+		for _, t := range have {
+			if kept[t.ID] && t.ReplacedBy != "" && !kept[t.ReplacedBy] {
+				kept[t.ReplacedBy], more = true, true
+			}
+		}
+	}
+	for _, t := range have {
+		if !kept[t.ID] && !cli.Expired(t, here.now) {
+			say("token %s (%s, %q) is revoked", t.ID, t.Role, t.Label)
+			s.tokens = append(s.tokens, tokenStep{id: t.ID})
+		}
+	}
+	return nil
+}
+
+// matches reports whether a declaration means a token: that of its id, or without one the latest of its label. A token with
+// a ttl is created again once it has expired.
+func (t *tokenSpec) matches(have adminapi.Token, now time.Time) bool {
+	if t.ID != "" {
+		return have.ID == t.ID
+	}
+	return have.Label == *t.Label && have.ReplacedBy == "" && (t.TTL == 0 || !cli.Expired(have, now))
+}
+
+func (t *tokenSpec) creation(now time.Time) *adminapi.CreateToken {
+	c := &adminapi.CreateToken{ID: t.ID, Hash: t.Hash, Role: t.Role, Secret: t.secret, AllowShort: t.AllowShort}
+	if c.Secret != "" && c.ID == "" {
+		c.ID = newTokenID()
+	}
+	if t.TTL != 0 {
+		c.ExpiresAt = new(t.ttlEnd(now).Time)
+	}
+	if t.Label != nil {
+		c.Label = *t.Label
+	}
+	if t.Expires != nil && !t.Expires.IsZero() {
+		c.ExpiresAt = &t.Expires.Time
+	}
+	return c
+}
+
+func (t *tokenSpec) ttlEnd(now time.Time) expirySpec {
+	return expirySpec{now.Add(time.Duration(t.TTL)).Truncate(time.Second)}
+}
+
+// change makes a token what is declared. One that was rotated ends when its overlap does, whatever a file says.
+func (t *tokenSpec) change(s *applyStep, have adminapi.Token, now time.Time, say func(string, ...any)) error {
+	if t.Role != "" && t.Role != have.Role {
+		return fmt.Errorf("token %s is %s, and its role can't be changed: declare another one beside it", have.ID, have.Role)
+	}
+	if have.ReplacedBy != "" {
+		return nil
+	}
+	update := &adminapi.UpdateToken{}
+	if t.Label != nil && *t.Label != have.Label {
+		update.Label = t.Label
+		say("token %s label: %q -> %q", have.ID, have.Label, *t.Label)
+	}
+	is, want := expiryOf(have), t.Expires
+	if end := t.ttlEnd(now); t.TTL != 0 && (is.IsZero() || is.After(end.Time)) {
+		want = &end
+	}
+	if want != nil && !want.Equal(is.Time) {
+		update.ExpiresAt = want.String()
+		say("token %s expires-at: %s -> %s", have.ID, is, want)
+	}
+	if update.Label != nil || update.ExpiresAt != "" {
+		s.tokens = append(s.tokens, tokenStep{update: update, id: have.ID})
+	}
+	return nil
+}
+
+// loadClusterTokens asks for what the declared tokens are compared with, if there are any.
+func (a *adminCall) loadClusterTokens(ctx context.Context, want manifest, have []adminapi.Namespace, prune bool) (clusterTokens, error) {
+	here := clusterTokens{prune: prune, now: time.Now(), revoked: map[string]bool{}}
+	if !slices.ContainsFunc(want.Namespaces, func(d namespaceSpec) bool { return d.Tokens != nil && len(*d.Tokens) > 0 || prune && d.Tokens != nil }) {
+		return here, nil
+	}
+	ctx, cancel := a.withTimeout(ctx)
+	defer cancel()
+	cluster, err := a.client.Cluster(ctx)
+	if err != nil {
+		return here, err
+	}
+	here.key = cluster.TokenKey
+	if here.byNamespace, err = a.tokensByNamespace(ctx); err != nil {
+		return here, err
+	}
+	return here, a.findRevoked(ctx, want, have, &here)
+}
+
+// findRevoked asks which of the tokens that are missing would not come back, and names them: a file doesn't undo a revocation.
+func (a *adminCall) findRevoked(ctx context.Context, want manifest, have []adminapi.Namespace, here *clusterTokens) error {
+	names := map[string]bool{}
+	for _, n := range have {
+		names[n.Name] = true
+	}
+	type missing struct{ namespace, id, hash string }
+	var list []missing
+	for _, d := range want.Namespaces {
+		if d.Tokens == nil || !names[d.Name] {
+			continue
+		}
+		for _, t := range *d.Tokens {
+			if here.acceptsHash(t.Hash) && !slices.ContainsFunc(here.byNamespace[d.Name], func(h adminapi.Token) bool { return h.ID == t.ID }) {
+				list = append(list, missing{d.Name, t.ID, t.Hash})
+			}
+		}
+	}
+	var mu sync.Mutex
+	_, err := forEachParallel(list, func(m missing) error {
+		_, err := a.client.CreateToken(ctx, m.namespace, adminapi.CreateToken{ID: m.id, Hash: m.hash}, adminapi.DryRun())
+		if a.warnIfRevoked(m.namespace, m.id, err) {
+			mu.Lock()
+			defer mu.Unlock()
+			here.revoked[m.id] = true
+		}
+		return nil // any other refusal is told when the steps are checked
+	})
+	return err
+}
+
+// acceptsHash reports whether a hash brings a token back here.
+func (h *clusterTokens) acceptsHash(hash string) bool {
+	key, _, ok := strings.Cut(hash, ":")
+	return ok && key == h.key
+}
+
+// warnIfRevoked reports whether a token was refused because somebody has revoked it, and says so.
+func (a *adminCall) warnIfRevoked(namespace, id string, err error) bool {
+	if !cli.HasCode(err, adminapi.CodePrecondition) {
+		return false
+	}
+	fmt.Fprintf(a.Stderr, "atoll: %s: token %s was revoked and stays so: take it out of the file\n", cli.Escape(namespace), id)
+	return true
+}
+
+// changeToken makes one change of a namespace's tokens, and reports a new token.
+func (a *adminCall) changeToken(ctx context.Context, s applyStep, t tokenStep, options []adminapi.Option) (adminapi.Change, error) {
+	namespace := s.Name
+	switch {
+	case t.update != nil:
+		out, err := a.client.UpdateToken(ctx, namespace, t.id, *t.update, options...)
+		return out.Change, err
+	case t.create == nil:
+		return a.client.RevokeToken(ctx, namespace, t.id, options...)
+	}
+	out, err := a.client.CreateToken(ctx, namespace, *t.create, options...)
+	if t.create.Hash != "" && a.warnIfRevoked(namespace, t.create.ID, err) {
+		return adminapi.Change{}, nil // its namespace was deleted since
+	}
+	if err != nil && t.create.Secret != "" {
+		err = secretRefusal(t.create, err)
+	}
+	if err != nil || out.DryRun {
+		return out.Change, err
+	}
+	if t.create.Secret != "" {
+		out.Token.Secret = "" // the API repeats a secret that it was given
+	}
+	s.result.Tokens = append(s.result.Tokens, out.Token)
+	if a.StructuredOutput() || out.Token.Secret == "" {
+		return out.Change, nil
+	}
+	return out.Change, a.printToken(out.Token)
+}
+
+// printToken prints a new token at once, since nothing shows its secret again. The label has its own line: scripts read the first one's fields.
+func (a *adminCall) printToken(t adminapi.CreatedToken) error {
+	a.printing.Lock()
+	defer a.printing.Unlock()
+	_, err := fmt.Fprintf(cli.EscapeWriter{W: a.Stdout}, "token of %s: %s %s %s\n    label: %q\n", t.Namespace, t.ID, t.Role, t.Secret, t.Label)
+	return err
+}

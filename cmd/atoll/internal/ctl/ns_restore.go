@@ -1,0 +1,220 @@
+package ctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// restorePoll is how often a command that waits for a restore asks how far that is.
+const restorePoll = 250 * time.Millisecond
+
+// copyFlags are the flags of what may make a namespace from the data of another.
+type copyFlags struct {
+	token   tokenFlags
+	noToken bool
+	only    string
+}
+
+func (f *copyFlags) add(c *cobra.Command) {
+	f.token.first = true
+	f.token.add(c.Flags())
+	c.Flags().BoolVar(&f.noToken, "no-token", false, "make no token for a new namespace")
+	c.Flags().StringVar(&f.only, "only", "", "only keys that match this pattern, as KEYS has it; they are written over those that are there")
+}
+
+func nsRestore(p *cli.Program) *cobra.Command {
+	var flags copyFlags
+	var when, into string
+	var yes bool
+	var at time.Time
+	var c *cobra.Command
+	c = untimedAdminCommand(p, "restore NAME", "Bring back what a namespace had at an earlier moment", cobra.ExactArgs(1), nil,
+		func(ctx context.Context, a *adminCall, args []string) error {
+			return a.restore(ctx, c, args[0], adminapi.RestoreNamespace{At: new(at.UTC()), Into: into, Only: flags.only}, &flags)
+		})
+	c.Long = c.Short + `.
+
+Without --into all databases get the data of that moment in one step; what they have now is kept as after a flush, and ns unflush brings it back.
+Tokens, limits and functions stay as they are. A new namespace gets the settings and the functions, and a token of its own. The restore goes on where
+this command is ended: ns restores shows it.`
+	flags.add(c)
+	c.Flags().StringVar(&when, "at", "", "the moment: "+config.TimeFormats)
+	c.Flags().StringVar(&into, "into", "", "a new namespace that gets the data, or an empty one (default: NAME's own data is replaced)")
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask at a terminal whether the data of NAME is to be replaced")
+	before := c.PreRunE
+	c.PreRunE = func(c *cobra.Command, args []string) error {
+		if err := before(c, args); err != nil {
+			return err
+		}
+		if when == "" {
+			return errors.New("--at is missing: it is the moment to go back to")
+		}
+		in, now := p.Terminal(), time.Now()
+		ask := in != nil && !yes && into == ""
+		if ask { // the prompt shows whole seconds
+			now = now.Truncate(time.Second)
+		}
+		var err error
+		if at, err = config.ParseTime(when, now); err != nil { // once, so that the request has the moment that the prompt shows
+			return err
+		}
+		if ask {
+			return p.Confirm(in, fmt.Sprintf("Replace data of %q by that of %s?", args[0], config.FormatTime(at)))
+		}
+		return nil
+	}
+	return c
+}
+
+func nsClone(p *cli.Program) *cobra.Command {
+	var flags copyFlags
+	var c *cobra.Command
+	c = untimedAdminCommand(p, "clone NAME NEW", "Copy a namespace as it is now into a new one", cobra.ExactArgs(2), nil,
+		func(ctx context.Context, a *adminCall, args []string) error {
+			source, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.Namespace, error) { return a.client.Namespace(ctx, args[0]) })
+			if err == nil && source.Importing { // the request for the copy reports any error
+				fmt.Fprintf(a.Stderr, "atoll: %s is importing, so the copy may be incomplete\n", args[0])
+			}
+			return a.restore(ctx, c, args[0], adminapi.RestoreNamespace{Into: args[1], Only: flags.only}, &flags)
+		})
+	c.Long = c.Short + `.
+
+The copy is of one moment, and others don't wait for it. It gets the settings and the functions, and a token of its own.`
+	flags.add(c)
+	return c
+}
+
+// restored is what a command says of a restore that is done.
+type restored struct {
+	adminapi.Restore
+	Token *adminapi.CreatedToken `json:"token,omitempty"`
+}
+
+// restore begins a restore, waits for it, and makes a token for a new namespace.
+func (a *adminCall) restore(ctx context.Context, c *cobra.Command, name string, in adminapi.RestoreNamespace, flags *copyFlags) error {
+	token, err := flags.token.firstToken(c.Flags(), flags.noToken, a)
+	if err != nil {
+		return err
+	}
+	if given := flags.token.given(c.Flags()); in.Into == "" && (given != "" || flags.noToken) {
+		return errors.New("a token goes with --into: NAME keeps those that it has")
+	}
+	begun, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.BegunRestore, error) {
+		return a.client.RestoreNamespace(ctx, name, in, a.options()...)
+	})
+	if err != nil {
+		return err
+	}
+	done, err := a.awaitRestore(ctx, begun.Restore)
+	if err != nil {
+		return err
+	}
+	out := restored{Restore: done}
+	if in.Into != "" && token != nil {
+		if out.Token, err = a.tokenOfCopy(ctx, in.Into, *token); err != nil {
+			return fmt.Errorf("the data is there, but has no token yet: %w", err)
+		}
+	}
+	return a.printRestored(out)
+}
+
+// awaitRestore waits for the end of a restore, and tells a terminal how far it is.
+func (a *adminCall) awaitRestore(ctx context.Context, r adminapi.Restore) (adminapi.Restore, error) {
+	var latest atomic.Pointer[cli.Progress]
+	latest.Store(new(cli.Progress))
+	defer a.ShowProgress(ctx, func() cli.Progress { return *latest.Load() })()
+	for r.State == adminapi.RestoreRunning {
+		latest.Store(&cli.Progress{Text: r.Step, Done: int64(r.Done), Total: int64(r.Most)})
+		select {
+		case <-ctx.Done():
+			return r, fmt.Errorf("the restore goes on without this command: see ns restores: %w", ctx.Err())
+		case <-time.After(restorePoll):
+		}
+		list, err := callWithTimeout(ctx, a, a.client.Restores)
+		if err != nil {
+			return r, fmt.Errorf("the restore goes on, but nobody tells how far it is: see ns restores: %w", err)
+		}
+		found := false
+		for _, now := range list.Restores {
+			if now.ID == r.ID {
+				r, found = now, true
+			}
+		}
+		if !found {
+			return r, errors.New("the primary no longer lists the restore, as after a restart or a failover, so its outcome is unknown: check the data, or run the same command again")
+		}
+	}
+	if r.State == adminapi.RestoreFailed {
+		return r, fmt.Errorf("the restore has failed: %s", r.Why)
+	}
+	return r, nil
+}
+
+// progressOf says how far a restore is, in tenths of a step.
+func progressOf(r adminapi.Restore) string {
+	if r.Most == 0 {
+		return r.Step
+	}
+	return fmt.Sprintf("%s: %d%%", r.Step, min(r.Done*10/r.Most, 10)*10)
+}
+
+// tokenOfCopy makes a token, unless the namespace was there before and has one.
+func (a *adminCall) tokenOfCopy(ctx context.Context, name string, token adminapi.CreateToken) (*adminapi.CreatedToken, error) {
+	has, err := callWithTimeout(ctx, a, func(ctx context.Context) ([]adminapi.Token, error) { return a.client.Tokens(ctx, name) })
+	if err != nil || len(has) > 0 {
+		return nil, err
+	}
+	made, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.CreatedTokenReply, error) {
+		return a.client.CreateToken(ctx, name, token, a.options()...)
+	})
+	return &made.Token, err
+}
+
+func (a *adminCall) printRestored(out restored) error {
+	t := &cli.Table{Header: []string{"NAMESPACE", "DATA OF", "KEYS", "TOKEN"}}
+	secret := ""
+	if out.Token != nil {
+		secret = out.Token.Secret
+	}
+	of := out.BegunAt
+	if out.At != nil {
+		of = *out.At
+	}
+	t.Add(out.Into, of, out.Keys, secret)
+	if err := a.print(out, t); err != nil || out.Refused == 0 {
+		return err
+	}
+	return fmt.Errorf("%w: %d keys were refused; the first: %s", cli.ErrIncomplete, out.Refused, out.Why)
+}
+
+func nsRestores(p *cli.Program) *cobra.Command {
+	var stop bool
+	c := adminCommand(p, "restores", "Show the restore that is under way, or the last one", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+		list, err := a.client.Restores(ctx)
+		if err != nil {
+			return err
+		}
+		t := &cli.Table{Header: []string{"NAMESPACE", "INTO", "STATE", "KEYS", "STEP", "BEGAN", "WHY"}}
+		for _, r := range list.Restores {
+			if stop && r.State == adminapi.RestoreRunning {
+				if r, err = a.client.StopRestore(ctx, r.ID); err != nil {
+					return err
+				}
+			}
+			t.Add(r.Namespace, r.Into, r.State, r.Keys, progressOf(r), r.BegunAt, strings.TrimSpace(r.Why))
+		}
+		return a.print(list, t)
+	})
+	c.Flags().BoolVar(&stop, "stop", false, "stop the one under way: the namespace stays as it was")
+	return c
+}

@@ -1,0 +1,260 @@
+package ctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// settingFlags are the labels and limits of a namespace.
+type settingFlags struct {
+	labels, limits []string
+}
+
+func (f *settingFlags) add(flags *pflag.FlagSet) {
+	flags.StringArrayVar(&f.labels, "label", nil, "a label, KEY=VALUE; in an update KEY- removes it; may be repeated")
+	flags.StringArrayVar(&f.limits, "limit", nil, "a limit, NAME=HARD[:SOFT] or NAME=none, of keys, bytes, connections, commands_per_second,\n"+
+		"in_bytes_per_second, out_bytes_per_second or value_bytes; sizes as 10GiB, counts as 100k, HARD 0 for a soft one alone; may be repeated")
+}
+
+// create puts the flags into a creation.
+func (f *settingFlags) create(in *adminapi.CreateNamespace) error {
+	var update adminapi.UpdateNamespace
+	if err := f.update(&update); err != nil {
+		return err
+	}
+	for key, value := range update.Labels {
+		if value == nil {
+			return fmt.Errorf("--label %s-: a new namespace has no label to remove", key)
+		}
+		if in.Labels == nil {
+			in.Labels = map[string]string{}
+		}
+		in.Labels[key] = *value
+	}
+	for name, limit := range update.Limits {
+		if limit == nil {
+			continue
+		}
+		if in.Limits == nil {
+			in.Limits = map[string]adminapi.SetLimit{}
+		}
+		in.Limits[name] = *limit
+	}
+	return nil
+}
+
+// update puts the flags into a change.
+func (f *settingFlags) update(in *adminapi.UpdateNamespace) error {
+	for _, label := range f.labels {
+		if in.Labels == nil {
+			in.Labels = map[string]*string{}
+		}
+		key, value, set := strings.Cut(label, "=")
+		removed, remove := strings.CutSuffix(key, "-")
+		if !set && remove {
+			key = removed
+		} else if !set {
+			return fmt.Errorf("--label %q: it takes KEY=VALUE, or KEY- to remove it", label)
+		}
+		if _, twice := in.Labels[key]; twice {
+			return fmt.Errorf("--label %s comes twice", key)
+		}
+		in.Labels[key] = nil
+		if set {
+			in.Labels[key] = &value
+		}
+	}
+	for _, limit := range f.limits {
+		if in.Limits == nil {
+			in.Limits = map[string]*adminapi.SetLimit{}
+		}
+		name, text, ok := strings.Cut(limit, "=")
+		name = limitName(name)
+		if _, twice := in.Limits[name]; twice {
+			return fmt.Errorf("--limit %s comes twice", name)
+		}
+		bound, err := parseLimit(name, text)
+		if !ok {
+			return fmt.Errorf("--limit %q: it takes NAME=HARD[:SOFT] or NAME=none", limit)
+		}
+		if err != nil {
+			return fmt.Errorf("--limit %s: %w; it takes NAME=HARD[:SOFT] or NAME=none", limit, err)
+		}
+		in.Limits[name] = bound
+	}
+	return nil
+}
+
+// limitName is the API's spelling of a limit's name. Hyphens are accepted in place of underscores.
+func limitName(name string) string { return strings.ReplaceAll(name, "-", "_") }
+
+// isSizeLimit reports whether a limit is in bytes. The others are counts.
+func isSizeLimit(name string) bool { return strings.Contains(name, "bytes") }
+
+// parseLimit reads HARD[:SOFT] of the named limit, in a flag or a file; nil is none.
+func parseLimit(name, text string) (*adminapi.SetLimit, error) {
+	if text == "none" {
+		return nil, nil
+	}
+	if strings.Contains(text, "-") {
+		return nil, fmt.Errorf("%q is negative", text)
+	}
+	parse := config.ParseCount
+	if isSizeLimit(name) {
+		parse = config.ParseSize
+	}
+	hardText, softText, both := strings.Cut(text, ":")
+	hard, err := parse(hardText)
+	if err != nil {
+		return nil, err
+	}
+	limit := &adminapi.SetLimit{Hard: uint64(hard)}
+	if both {
+		soft, err := parse(softText)
+		if err != nil {
+			return nil, err
+		}
+		limit.Soft = uint64(soft)
+	}
+	return limit, nil
+}
+
+func onOff(what, word string) (bool, error) {
+	switch word {
+	case "on":
+		return true, nil
+	case "off":
+		return false, nil
+	}
+	return false, fmt.Errorf("%s: %q is neither on nor off", what, word)
+}
+
+func nsRename(p *cli.Program) *cobra.Command {
+	return adminCommand(p, "rename OLD NEW", "Rename a namespace: its id, data and tokens stay", cobra.ExactArgs(2), []string{"wait"},
+		func(ctx context.Context, a *adminCall, args []string) error {
+			if args[1] == "" {
+				return errors.New("NEW is empty: it takes the new name")
+			}
+			return a.updateNamespace(ctx, args[0], adminapi.UpdateNamespace{Name: args[1]})
+		})
+}
+
+func nsSuspend(p *cli.Program) *cobra.Command {
+	return adminCommand(p, "suspend NAME", "Suspend a namespace: no session gets in, and none stays", cobra.ExactArgs(1), []string{"wait"},
+		func(ctx context.Context, a *adminCall, args []string) error {
+			on := true
+			return a.updateNamespace(ctx, args[0], adminapi.UpdateNamespace{Suspended: &on})
+		})
+}
+
+func nsResume(p *cli.Program) *cobra.Command {
+	return adminCommand(p, "resume NAME", "End a namespace's suspension", cobra.ExactArgs(1), []string{"wait"},
+		func(ctx context.Context, a *adminCall, args []string) error {
+			off := false
+			return a.updateNamespace(ctx, args[0], adminapi.UpdateNamespace{Suspended: &off})
+		})
+}
+
+func nsReadOnly(p *cli.Program) *cobra.Command {
+	return adminCommand(p, "read-only NAME on|off", "Refuse a namespace's writes, or take them again", cobra.ExactArgs(2), []string{"wait"},
+		func(ctx context.Context, a *adminCall, args []string) error {
+			on, err := onOff("read-only", args[1])
+			if err != nil {
+				return err
+			}
+			return a.updateNamespace(ctx, args[0], adminapi.UpdateNamespace{ReadOnly: &on})
+		})
+}
+
+// describeNamespace returns everything about one namespace, a line each.
+func describeNamespace(n adminapi.Namespace) *cli.Table {
+	t := &cli.Table{Header: []string{"FIELD", "VALUE"}}
+	t.Add("name", n.Name)
+	t.Add("id", n.ID)
+	t.Add("state", stateText(n))
+	t.Add("read-only", n.ReadOnly)
+	t.Add("durability", n.Durability)
+	t.Add("notify-events", n.NotifyEvents)
+	if n.IgnoreSelect {
+		t.Add("ignore-select", true)
+	}
+	for _, key := range slices.Sorted(maps.Keys(n.Labels)) {
+		t.Add("label "+key, n.Labels[key])
+	}
+	used := usedOf(n.Usage)
+	for _, name := range []string{"keys", "bytes", "connections", "commands_per_second", "in_bytes_per_second", "out_bytes_per_second", "value_bytes"} {
+		limit, limited := n.Limits[name]
+		use, told := used[name]
+		if !told && !limited {
+			continue
+		}
+		value := cli.CellOf("-")
+		if told {
+			value = amount(name, use)
+		}
+		if limited {
+			value = cli.JoinCells(value, " of ", describeLimit(name, limit))
+			if told && name != "keys" && name != "bytes" {
+				value = cli.JoinCells(value, " on each node")
+			}
+		}
+		t.Add(name, value)
+	}
+	if n.Usage != nil {
+		t.Add("limited commands", n.Usage.Limited)
+		t.Add("over soft limits", n.Usage.OverSoft)
+	}
+	t.Add("created", n.CreatedAt)
+	t.Add("modified", n.ModifiedAt)
+	t.Add("revision", n.ModifiedRevision)
+	return t
+}
+
+// amount is a number in the unit of the named limit.
+func amount(limit string, n uint64) cli.Cell {
+	if isSizeLimit(limit) {
+		return cli.CellOf(cli.ByteSize(n))
+	}
+	return cli.CellOf(n)
+}
+
+func describeLimit(name string, l adminapi.Limit) cli.Cell {
+	switch {
+	case l == adminapi.Limit{}:
+		return cli.CellOf("none")
+	case l.Hard == 0:
+		return cli.JoinCells(amount(name, l.Soft), " (soft)")
+	case l.Soft == 0:
+		return amount(name, l.Hard)
+	}
+	return cli.JoinCells(amount(name, l.Hard), " (soft ", amount(name, l.Soft), ")")
+}
+
+// usedOf returns what is used of each limit that has a use.
+func usedOf(u *adminapi.NamespaceUsage) map[string]uint64 {
+	if u == nil {
+		return nil
+	}
+	used := map[string]uint64{
+		"connections": u.Connections, "commands_per_second": u.CommandsPerSecond,
+		"in_bytes_per_second": u.InBytesPerSecond, "out_bytes_per_second": u.OutBytesPerSecond,
+	}
+	if u.Keys != nil {
+		used["keys"] = *u.Keys
+	}
+	if u.Bytes != nil {
+		used["bytes"] = *u.Bytes
+	}
+	return used
+}

@@ -1,0 +1,62 @@
+package ctl
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+func nsUnflush(p *cli.Program) *cobra.Command {
+	var list bool
+	var id uint64
+	c := adminCommand(p, "unflush NAME", "Bring back what FLUSHALL or FLUSHDB has deleted", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
+		there, err := a.client.Flushes(ctx, args[0])
+		switch {
+		case err != nil:
+			return err
+		case list:
+			return a.print(there, flushTable(there.Flushes))
+		case len(there.Flushes) == 0:
+			return fmt.Errorf("nothing that was flushed in %q is kept", args[0])
+		case id == 0:
+			id = there.Flushes[0].ID
+		}
+		now, err := a.client.Unflush(ctx, args[0], adminapi.Unflush{Flush: id})
+		if err != nil {
+			return err
+		}
+		var back []adminapi.Flush
+		for _, f := range there.Flushes {
+			if f.ID == id {
+				back = append(back, f)
+			}
+		}
+		if len(now.Flushes) > 0 && now.Flushes[0].ID > id && now.Flushes[0].ID > there.Flushes[0].ID {
+			fmt.Fprintf(a.Stderr, "atoll: what the databases had instead is kept until %s: atoll ns unflush %s brings that back\n", now.Flushes[0].Until.Format("15:04:05 MST on Jan 2"), args[0])
+		}
+		return a.print(adminapi.FlushedData{Flushes: back}, flushTable(back))
+	})
+	c.Long = c.Short + `.
+
+Without --flush it is the last one. What was written to these databases since then is set aside in its place, and the same command brings that back.
+Flushed data is kept for the data nodes' flush-grace (a day), or until the disk is short of room.`
+	c.Flags().BoolVar(&list, "list", false, "only show what there is")
+	c.Flags().Uint64Var(&id, "flush", 0, "the FLUSH of the list to undo")
+	config.SetBounds(c.Flags(), "flush", "1", "9007199254740991")
+	return c
+}
+
+func flushTable(list []adminapi.Flush) *cli.Table {
+	t := &cli.Table{Header: []string{"FLUSH", "AT", "KEPT UNTIL", "DB", "KEYS", "BYTES"}}
+	for _, f := range list {
+		for _, d := range f.Databases {
+			t.Add(f.ID, f.At, f.Until, d.DB, d.Keys, cli.ByteSize(d.Bytes))
+		}
+	}
+	return t
+}

@@ -1,0 +1,99 @@
+package ctl
+
+import (
+	"bytes"
+	"io"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+
+	"golang.org/x/sys/unix"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/ptytest"
+)
+
+// onTerminal runs an operator's command with stdout on a terminal of 80 by 24, and returns what the terminal received.
+func (a *api) onTerminal(args ...string) (screen, stderr string, code int) {
+	a.t.Helper()
+	display, terminal := ptytest.Open(a.t)
+	if err := unix.IoctlSetWinsize(int(terminal.Fd()), unix.TIOCSWINSZ, &unix.Winsize{Row: 24, Col: 80}); err != nil {
+		a.t.Fatal(err)
+	}
+	var out, errs bytes.Buffer
+	var reader sync.WaitGroup
+	reader.Go(func() { _, _ = io.Copy(&out, display) }) // ends with EIO when the terminal is closed
+	code = run(a.t.Context(), args, []string{"ATOLL_ADMIN_ADDR=" + a.url, "ATOLL_TOKEN=admin-token"}, strings.NewReader(""), terminal, &errs)
+	terminal.Close()
+	reader.Wait()
+	return strings.ReplaceAll(out.String(), "\r\n", "\n"), errs.String(), code
+}
+
+func TestSizesHaveUnitsOnATerminal(t *testing.T) {
+	const namespace = `{"name":"acme","limits":{"bytes":{"hard":10737418240,"soft":8589934592},"keys":{"hard":3145728},"value_bytes":{"hard":1048576}},
+		"usage":{"keys":3145728,"bytes":3145728,"in_bytes_per_second":2048}}`
+	file := filepath.Join(t.TempDir(), "tenants.yaml")
+	if err := os.WriteFile(file, []byte("namespaces: [{name: acme, limits: {bytes: 20GiB}}]"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	for _, tt := range []struct {
+		line, body      string
+		terminal, piped []string
+	}{
+		{
+			"ns show acme", namespace,
+			[]string{"keys 3145728 of 3145728", "bytes 3MiB of 10GiB (soft 8GiB)", "in_bytes_per_second 2KiB", "value_bytes - of 1MiB"},
+			[]string{"keys 3145728 of 3145728", "bytes 3145728 of 10737418240 (soft 8589934592)", "in_bytes_per_second 2048", "value_bytes - of 1048576"},
+		},
+		{
+			"backup show", `{"files":2048,"bytes":3145728,"new_bytes":2048}`,
+			[]string{"files 2048", "bytes 3MiB", "new bytes 2KiB"}, []string{"files 2048", "bytes 3145728", "new bytes 2048"},
+		},
+		{
+			"ns apply --dry-run -f " + file, `{"namespaces":[` + namespace + `]}`,
+			[]string{"limit bytes: 10GiB (soft 8GiB) -> 20GiB", "limit keys: 3145728 -> none"}, []string{"limit bytes: 10737418240 (soft 8589934592) -> 21474836480"},
+		},
+	} {
+		a := newAPI(t, answer(200, tt.body))
+		screen, _, _ := a.onTerminal(strings.Fields(tt.line)...)
+		piped, _, _ := a.cli("", strings.Fields(tt.line)...)
+		for got, wants := range map[*string][]string{&screen: tt.terminal, &piped: tt.piped} {
+			for _, want := range wants {
+				if !strings.Contains(strings.Join(strings.Fields(*got), " ")+" ", want+" ") {
+					t.Errorf("%s: %q is missing from\n%s", tt.line, want, *got)
+				}
+			}
+		}
+	}
+}
+
+func TestAuditOnATerminal(t *testing.T) {
+	const records = `{"token_labels":{"tok_a":"deploy","tok_b":"my app"},"records":[
+		{"revision":7,"at":"2027-01-15T07:00:00Z","actor":"tok_a@n1","action":"create-token","changes":[
+			{"record":"token","id":"tok_b","field":"id","after":"tok_b"},
+			{"record":"token","id":"tok_b","field":"role","after":"role_read_only"},
+			{"record":"token","id":"tok_b","field":"label","after":"my app"},
+			{"record":"token","id":"tok_b","field":"expires_ms","after":"1800000000000"}]},
+		{"revision":8,"actor":"tok_c","action":"schedule-backups","changes":[
+			{"record":"cluster","id":"c","field":"backups.every_ms","before":"21600000","after":"172800000"}]},
+		{"revision":9,"actor":"n1","action":"record-flushes","changes":[
+			{"record":"namespace","id":"6","field":"count","after":"2"},{"record":"namespace","id":"6","field":"token_id","after":"tok_b"}]}]}`
+	a := newAPI(t, answer(200, records))
+	screen, _, _ := a.onTerminal("audit", "list")
+	for _, want := range []string{
+		"2027-01-15 07:00:00 UTC  deploy (tok_a)@n1", `token tok_b: role read-only, label "my app", expires 2027-01-15 08:00:00 UTC` + "\n",
+		" tok_c ", "cluster c: backups.every 6h -> 2d", "2 x flush of namespace 6 by my app (tok_b)",
+	} {
+		if !strings.Contains(screen, want) {
+			t.Errorf("%q is missing from\n%s", want, screen)
+		}
+	}
+	if piped, _, _ := a.cli("", "audit", "list"); strings.Contains(piped, "deploy") || !strings.Contains(piped, `token tok_b expires_ms: "" to "1800000000000"`) {
+		t.Errorf("a pipe got\n%s", piped)
+	}
+	a = newAPI(t, answer(200, "event: audit\ndata: "+`{"revision":7,"at":"2027-01-15T07:00:00Z","actor":"tok_a","action":"x","token_labels":{"tok_a":"deploy"}}`+"\n\n"))
+	if screen, _, _ := a.onTerminal("audit", "follow"); screen != "2027-01-15 07:00:00 UTC 7 x by deploy (tok_a): \n" {
+		t.Errorf("follow printed %q", screen)
+	}
+}

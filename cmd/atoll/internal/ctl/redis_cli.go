@@ -1,0 +1,120 @@
+package ctl
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"golang.org/x/term"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/cmd/atoll/prompt"
+)
+
+// historyFile keeps the lines of cli, in the home directory.
+const historyFile = ".atoll_history"
+
+// RedisCLICommand is a RESP client: at a terminal, for one command, or for those of stdin.
+func RedisCLICommand(p *cli.Program) *cobra.Command {
+	keys := []string{config.FileKey, "data-dir", "resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket", "admin-addr", "ca", "token"}
+	var namespace namespaceFlags
+	c := p.Command("cli [flags] [--] [COMMAND [ARG...]]", "Send Redis commands to a node: those of a prompt, the arguments or stdin", noFlagsAfterCommand, keys,
+		func(ctx context.Context, c *config.Config, args []string) error {
+			if err := namespace.check(); err != nil {
+				return err
+			}
+			client := &prompt.Client{
+				Name: cli.RESPAddressOf(c).Addr,
+				Dial: func(ctx context.Context) (net.Conn, error) { return cli.DialTrusted(ctx, c) }, Out: p.Stdout, Pretty: cli.IsTerminal(p.Stdout),
+			}
+			session := func(ctx context.Context) error { return cliSession(ctx, p, client, args) }
+			if namespace.name != "" {
+				return inNamespace(ctx, p, c, &namespace, client, session)
+			}
+			if token, err := cli.AdminToken(c); err == nil {
+				client.Token = token
+			}
+			return session(ctx)
+		})
+	namespace.add(c.Flags())
+	c.Long = c.Short + `.
+
+The token is that of --token or ATOLL_TOKEN, of an admin or of a namespace; without one, the admin's in the data
+directory; without that, none is sent. With TLS the node's certificate must be good for the address, by --ca or the system's
+authorities, or be that of --resp-tls-cert. At a terminal, TAB completes the names of commands, and the lines are kept
+in ~/` + historyFile + `, but for those that may hold a token. Flags stand before COMMAND: all behind it is sent, and what looks like
+a flag of this program's there is refused, unless -- stands before COMMAND. In a file, a line that begins with # is a comment. The exit code is 1 if a command was answered with an error.
+
+With --namespace, the admin API creates a temporary token labelled "` + cli.LabelCLI + `" in that namespace, which is revoked when the command ends. The
+audit records both steps, but not the commands in between. The session counts against the namespace's limits. If the process is killed, the
+token's secret is lost with it, and the token expires after --ttl.`
+	c.DisableFlagsInUseLine = true
+	c.Flags().SetInterspersed(false) // what follows the command's name is its own
+	return c
+}
+
+// cliSession sends the command in args, or else the commands of stdin.
+func cliSession(ctx context.Context, p *cli.Program, client *prompt.Client, args []string) error {
+	defer client.Close()
+	if len(args) > 0 {
+		if err := client.Do(ctx, args); err != nil {
+			return err
+		}
+		return client.Err()
+	}
+	in := p.Terminal()
+	out, _ := p.Stdout.(*os.File)
+	if in == nil || out == nil {
+		return client.Script(ctx, config.DecodeText(p.Stdin))
+	}
+	return client.Interact(ctx, terminalIO{in, out}, func() (func(), error) { return rawMode(in) }, historyPath())
+}
+
+// noFlagsAfterCommand refuses flags of cli behind the command's name. Sent to the server they would be arguments, and the command would
+// run elsewhere than its writer thinks.
+func noFlagsAfterCommand(c *cobra.Command, args []string) error {
+	if c.ArgsLenAtDash() == 0 || len(args) == 0 {
+		return nil
+	}
+	for _, arg := range args[1:] {
+		flag, ok := strings.CutPrefix(arg, "--")
+		flag, _, _ = strings.Cut(flag, "=")
+		if ok && c.Flags().Lookup(flag) != nil {
+			return fmt.Errorf("--%s stands behind %s, as if it were for the server: put it before, or send it by -- before %[2]s", flag, args[0])
+		}
+	}
+	return nil
+}
+
+// terminalIO is the two halves of a terminal.
+type terminalIO struct {
+	in  *os.File
+	out *os.File
+}
+
+func (t terminalIO) Read(b []byte) (int, error) { return t.in.Read(b) }
+
+func (t terminalIO) Write(b []byte) (int, error) { return t.out.Write(b) }
+
+// rawMode gives every key press to this program, until restore.
+func rawMode(f *os.File) (restore func(), err error) {
+	state, err := term.MakeRaw(int(f.Fd()))
+	if err != nil {
+		return nil, err
+	}
+	return func() { _ = term.Restore(int(f.Fd()), state) }, nil // there is nothing left to do if it fails
+}
+
+// historyPath is empty where there is no home.
+func historyPath() string {
+	home, err := os.UserHomeDir()
+	if err != nil {
+		return ""
+	}
+	return filepath.Join(home, historyFile)
+}

@@ -1,0 +1,99 @@
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os/signal"
+	"syscall"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/cmd/atoll/prompt"
+)
+
+// namespaceFlags are the flags with which cli enters a namespace by an admin's token.
+type namespaceFlags struct {
+	flags *pflag.FlagSet
+	name  string
+	write bool
+	ttl   time.Duration
+}
+
+func (f *namespaceFlags) add(flags *pflag.FlagSet) {
+	f.flags = flags
+	flags.StringVar(&f.name, "namespace", "", "work in this namespace with a temporary read-only token; needs an admin's or operator's token, and is audited")
+	flags.BoolVar(&f.write, "write", false, "with --namespace: allow writes")
+	config.AddDuration(flags, &f.ttl, "ttl", time.Hour, "with --namespace: when the temporary token expires, 1m to 24h")
+	config.SetBounds(flags, "ttl", "1m", config.FormatDuration(cli.TemporaryTTLMax))
+}
+
+// check refuses what would run commands in the default namespace by mistake, such as an unset shell variable.
+func (f *namespaceFlags) check() error {
+	if f.name != "" {
+		return nil
+	}
+	if f.flags.Changed("namespace") {
+		return errors.New("--namespace is empty: it takes the name of a namespace")
+	}
+	for _, name := range []string{"write", "ttl"} {
+		if f.flags.Changed(name) {
+			return fmt.Errorf("--%s needs --namespace", name)
+		}
+	}
+	return nil
+}
+
+// untilHangup keeps a closed terminal or pipe from ending the process before it has cleaned up. SIGHUP cancels the context, unless it is
+// ignored, as under nohup. SIGPIPE is discarded, since a broken connection raises it too: the write that caused it returns an error.
+func untilHangup(ctx context.Context) (context.Context, context.CancelFunc) {
+	signal.Ignore(syscall.SIGPIPE)
+	if signal.Ignored(syscall.SIGHUP) {
+		return context.WithCancel(ctx)
+	}
+	return signal.NotifyContext(ctx, syscall.SIGHUP)
+}
+
+// inNamespace runs a session with a temporary token of the namespace, and revokes the token when the session ends or a signal arrives.
+func inNamespace(ctx context.Context, p *cli.Program, c *config.Config, f *namespaceFlags, client *prompt.Client, session func(context.Context) error) error {
+	secret, err := cli.AdminToken(c)
+	if err != nil {
+		return err
+	}
+	admin, err := cli.NewAdminClient(c, secret)
+	if err != nil {
+		return err
+	}
+	defer admin.Close()
+	ctx, stop := untilHangup(ctx)
+	defer stop()
+	role := "read-only"
+	if f.write {
+		role = "read-write"
+	}
+	call, cancel := context.WithTimeout(ctx, c.Duration("timeout")+cli.TemporaryWait)
+	defer cancel()
+	token, err := cli.NewTemporaryToken(call, admin, f.name, role, cli.LabelCLI, f.ttl)
+	if err != nil {
+		return cli.ExplainUnreachable(ctx, c, fmt.Errorf("create a temporary token in %s: %w", f.name, err))
+	}
+	// The session may be blocked on stdin when a signal arrives, so the revocation doesn't wait for it.
+	revoked := make(chan error, 1)
+	context.AfterFunc(ctx, func() { revoked <- token.Revoke(ctx) })
+
+	client.Token, client.Namespace = token.Secret, cli.Escape(token.Namespace)
+	until := config.FormatTime(*cmp.Or(token.ExpiresAt, &time.Time{}))
+	if p.Terminal() != nil && client.Pretty && f.flags.NArg() == 0 {
+		fmt.Fprintf(p.Stderr, "Namespace %s, %s, until %s. The audit records this access.\n", token.Namespace, role, until)
+	}
+	err = session(ctx)
+	stop()
+	if failure := <-revoked; failure != nil {
+		fmt.Fprintf(p.Stderr, "atoll: the temporary token %s was not revoked, and expires at %s: %v\n", token.ID, until, failure)
+	}
+	return err
+}

@@ -1,0 +1,227 @@
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// status is what the status command prints as JSON.
+type status struct {
+	adminapi.Diagnosis
+	Cluster adminapi.Cluster `json:"cluster"`
+	Groups  []adminapi.Group `json:"groups"`
+	Nodes   []adminapi.Node  `json:"nodes"`
+
+	Importing []adminapi.Namespace `json:"importing,omitempty"`
+}
+
+func StatusCommand(p *cli.Program) *cobra.Command {
+	var check bool
+	var ignored []string
+	c := adminCommand(p, "status", "Show what is wrong with the cluster, then its groups and nodes", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+		if len(ignored) > 0 && !check {
+			return errors.New("--ignore goes with --check")
+		}
+		s, err := a.readStatus(ctx)
+		if errors.Is(err, &adminapi.Problem{Type: adminapi.ProblemPrefix + adminapi.CodeNoLeader}) {
+			return errors.Join(err, a.printNoLeader())
+		}
+		if err != nil {
+			return err
+		}
+		a.warnTwoVoters(s.Cluster.Voters)
+		if err := a.printStatus(s); err != nil || !check {
+			return err
+		}
+		return checkProblems(s.Problems, ignored)
+	})
+	c.Long = c.Short + `.
+
+The first line is the verdict: ok, or the worst severity among the problems. "critical" means that clients are refused or data is at risk, "unknown"
+that something can't be checked, and "warning" that you should act before it gets worse. Each problem has a stable code, and says what to do.`
+	c.Flags().BoolVar(&check, "check", false, "exit with 1 if there is any problem")
+	c.Flags().StringSliceVar(&ignored, "ignore", nil, "with --check: codes of problems that don't count, such as failover_off")
+	return c
+}
+
+func (a *adminCall) readStatus(ctx context.Context) (s status, err error) {
+	if s.Cluster, err = a.client.Cluster(ctx); err != nil {
+		return s, err
+	}
+	groups, err := a.client.Groups(ctx)
+	if err != nil {
+		return s, err
+	}
+	nodes, err := a.client.Nodes(ctx)
+	if err != nil {
+		return s, err
+	}
+	s.Groups, s.Nodes = groups.Groups, nodes.Nodes
+	if slices.ContainsFunc(s.Nodes, func(n adminapi.Node) bool { return reportOf(n).ImportingNamespaces > 0 }) {
+		if s.Importing, err = a.client.Namespaces(ctx, adminapi.WithState(adminapi.StateImporting)); err != nil {
+			return s, err
+		}
+	}
+	s.Diagnosis, err = a.client.Problems(ctx)
+	refusal, refused := errors.AsType[*adminapi.Problem](err)
+	switch {
+	case refused && refusal.Code() == adminapi.CodeNotFound:
+		s.Diagnosis = notDiagnosed("metadata node "+s.Cluster.NodeID, "runs an earlier release, which does not look for problems", "upgrade it, or ask another one with --admin-addr")
+	case refused:
+		s.Diagnosis = notDiagnosed("", "the problems can't be listed: "+refusal.Error(), "try again in a few seconds")
+	case err != nil:
+		return s, err
+	case s.Verdict != adminapi.VerdictOK && len(s.Problems) == 0:
+		s.Diagnosis = notDiagnosed("", "the metadata service gave no verdict", "check that --admin-addr names a metadata node")
+	}
+	return s, nil
+}
+
+// notDiagnosed stands in for the diagnosis that the metadata service did not give.
+func notDiagnosed(subject, summary, action string) adminapi.Diagnosis {
+	return onlyProblem(adminapi.ClusterProblem{Code: "not_reported", Severity: adminapi.SeverityUnknown, Subject: subject, Summary: summary, Action: action})
+}
+
+func onlyProblem(p adminapi.ClusterProblem) adminapi.Diagnosis {
+	return adminapi.Diagnosis{Verdict: p.Severity, Problems: []adminapi.ClusterProblem{p}}
+}
+
+// printNoLeader prints the one problem that the metadata service can't report itself: without a leader it answers no request.
+func (a *adminCall) printNoLeader() error {
+	d := onlyProblem(adminapi.ClusterProblem{
+		Code: "no_metadata_leader", Severity: adminapi.SeverityCritical,
+		Summary: "the metadata node at " + a.AdminHost() + " has no leader: changes and failovers are impossible, and the state of the data nodes is unknown",
+		Action:  "start a majority of the metadata nodes, and check the network between them; atoll health data --writes checks a data node meanwhile",
+	})
+	if a.StructuredOutput() {
+		return a.print(d, nil)
+	}
+	a.printDiagnosis(d)
+	return nil
+}
+
+// printDiagnosis writes lines and not a table, because the texts are too long for columns.
+func (a *adminCall) printDiagnosis(d adminapi.Diagnosis) {
+	count := fmt.Sprintf("%d problems", len(d.Problems))
+	switch len(d.Problems) {
+	case 0:
+		count = "no problems"
+	case 1:
+		count = "1 problem"
+	}
+	fmt.Fprintf(a.Stdout, "%s: %s\n", strings.ToUpper(cli.Escape(d.Verdict)), count)
+	for _, p := range d.Problems {
+		fmt.Fprintf(a.Stdout, "- %s (%s) %s: %s\n  what to do: %s\n", cli.Escape(p.Code), cli.Escape(p.Severity), cli.Escape(cmp.Or(p.Subject, "cluster")), cli.Escape(p.Summary), cli.Escape(p.Action))
+	}
+}
+
+func (a *adminCall) printStatus(s status) error {
+	if a.StructuredOutput() {
+		return a.print(s, nil)
+	}
+	a.printDiagnosis(s.Diagnosis)
+	fmt.Fprintln(a.Stdout)
+	tables := []*cli.Table{clusterTable(s.Cluster), failoverTable(s.Groups, s.Nodes), nodeTable(s.Nodes, nil)}
+	if len(s.Cluster.WaitsFor) > 0 {
+		tables = append(tables, upgradeWaitTable(s.Cluster.WaitsFor))
+	}
+	if s.Cluster.BackupsScheduled != nil { // an earlier release reports neither
+		tables = append(tables, recoveryTable(*s.Cluster.BackupsScheduled, s.Nodes))
+	}
+	if len(s.Importing) > 0 {
+		tables = append(tables, importingTable(s.Importing))
+	}
+	if len(s.Nodes) > 0 {
+		tables = append(tables, diskTable(s.Nodes))
+	}
+	for _, t := range tables {
+		if err := a.print(nil, t); err != nil {
+			return err
+		}
+		fmt.Fprintln(a.Stdout)
+	}
+	return nil
+}
+
+// checkProblems returns an error that names the codes of the problems that count.
+func checkProblems(problems []adminapi.ClusterProblem, ignored []string) error {
+	var codes []string
+	for _, p := range problems {
+		if !slices.Contains(ignored, p.Code) && !slices.Contains(codes, p.Code) {
+			codes = append(codes, p.Code)
+		}
+	}
+	if len(codes) == 0 {
+		return nil
+	}
+	return fmt.Errorf("the check failed: %s", strings.Join(codes, ", "))
+}
+
+// diskTable shows each data node's disk use by part.
+func diskTable(nodes []adminapi.Node) *cli.Table {
+	t := &cli.Table{Header: []string{"DISK", "DATA", "LOG", "SAVES", "LOST WRITES", "OTHER", "FREE", "CAPACITY"}}
+	for _, n := range nodes {
+		d := reportOf(n).Disk
+		if d == nil || !n.Live {
+			t.Add(n.ID, "unknown", "", "", "", "", "", "")
+			continue
+		}
+		t.Add(n.ID, cli.ByteSize(d.DataBytes), cli.ByteSize(d.LogBytes), cli.ByteSize(d.SavesBytes), cli.ByteSize(d.LostWritesBytes), cli.ByteSize(d.OtherBytes), cli.ByteSize(d.FreeBytes), cli.ByteSize(d.CapacityBytes))
+	}
+	return t
+}
+
+// recoveryTable shows what there is to go back to: the restore window of each primary, and whether backups are made.
+func recoveryTable(scheduled bool, nodes []adminapi.Node) *cli.Table {
+	t := &cli.Table{Header: []string{"RECOVERY", "STATE"}}
+	for _, n := range nodes {
+		if n.Role != "primary" {
+			continue
+		}
+		if from := reportOf(n).RestoreWindowStart; from != nil {
+			// Rounded up, so that ns restore --at takes the time as it is printed.
+			t.Add("restore window on "+n.ID, "begins "+config.FormatTime(from.Add(time.Second-1).Truncate(time.Second)))
+		} else {
+			t.Add("restore window on "+n.ID, "none: it reports no automatic save")
+		}
+	}
+	if scheduled {
+		t.Add("backups", "scheduled: see atoll backup list")
+	} else {
+		t.Add("backups", "no backup schedule: set one with atoll backup schedule --to PLACE")
+	}
+	return t
+}
+
+func importingTable(list []adminapi.Namespace) *cli.Table {
+	t := &cli.Table{Header: []string{"NAMESPACE", "STATE", "NOTE"}}
+	for _, n := range list {
+		t.Add(n.Name, adminapi.StateImporting, "refuses writes until its import finishes, or atoll ns end-import ends it")
+	}
+	return t
+}
+
+// upgradeWaitTable names the nodes that an upgrade waits for.
+func upgradeWaitTable(list []adminapi.BehindNode) *cli.Table {
+	t := &cli.Table{Header: []string{"UPGRADE WAITS FOR", "ROLE", "READS FORMAT"}}
+	for _, n := range list {
+		reads := "unknown"
+		if n.FormatVersion > 0 {
+			reads = strconv.FormatUint(n.FormatVersion, 10)
+		}
+		t.Add(n.ID, n.Role, reads)
+	}
+	return t
+}

@@ -1,0 +1,148 @@
+package ctl
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+func TokenCommand(p *cli.Program) *cobra.Command {
+	return cli.Group("token", "Manage the tokens of a namespace", tokenCreate(p), tokenList(p), tokenUpdate(p), tokenRotate(p), tokenRevoke(p), tokenRecover(p))
+}
+
+func tokenCreate(p *cli.Program) *cobra.Command {
+	var flags tokenFlags
+	c := adminCommand(p, "create NAMESPACE", "Create a token; its secret is shown this once", cobra.ExactArgs(1), []string{"wait"},
+		func(ctx context.Context, a *adminCall, args []string) error {
+			in, err := flags.token(a)
+			if err != nil {
+				return err
+			}
+			out, err := a.client.CreateToken(ctx, args[0], in, a.options()...)
+			if err != nil {
+				return err
+			}
+			a.warnLagging(out.Change)
+			t := &cli.Table{Header: []string{"NAMESPACE", "ID", "ROLE", "TOKEN"}}
+			t.Add(out.Token.Namespace, out.Token.ID, out.Token.Role, out.Token.Secret)
+			return a.print(out, t)
+		})
+	flags.add(c.Flags())
+	return c
+}
+
+func tokenList(p *cli.Program) *cobra.Command {
+	return adminCommand(p, "list NAMESPACE", "List the tokens of a namespace", cobra.ExactArgs(1), nil,
+		func(ctx context.Context, a *adminCall, args []string) error {
+			list, err := a.client.Tokens(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			return a.print(list, tokenTable(list))
+		})
+}
+
+func tokenTable(list []adminapi.Token) *cli.Table {
+	t := &cli.Table{Header: []string{"ID", "ROLE", "LABEL", "CREATED", "LAST USED", "CONNECTIONS", "EXPIRES", "REPLACED BY"}}
+	for _, token := range list {
+		t.Add(token.ID, token.Role, token.Label, token.CreatedAt, timeOr(token.LastUsedAt, ""), token.Connections,
+			timeOr(token.ExpiresAt, "never"), token.ReplacedBy)
+	}
+	return t
+}
+
+// timeOr returns a time, or a word where there is none.
+func timeOr(t *time.Time, word string) any {
+	if t == nil {
+		return word
+	}
+	return *t
+}
+
+func tokenUpdate(p *cli.Program) *cobra.Command {
+	var label, expires string
+	var c *cobra.Command
+	c = adminCommand(p, "update NAMESPACE ID", "Change a token's label or expiry", cobra.ExactArgs(2), []string{"wait"},
+		func(ctx context.Context, a *adminCall, args []string) error {
+			in := adminapi.UpdateToken{ExpiresAt: expires}
+			if c.Flags().Changed("label") {
+				in.Label = &label
+			}
+			if in.Label == nil && expires == "" {
+				return errors.New("nothing to change: give --label or --expires")
+			}
+			if ttl, err := config.ParseDuration(expires); err == nil {
+				in.ExpiresAt = a.keyTime().Add(ttl).UTC().Format(time.RFC3339Nano)
+			}
+			out, err := a.client.UpdateToken(ctx, args[0], args[1], in, a.options()...)
+			if err != nil {
+				return err
+			}
+			a.warnLagging(out.Change)
+			t := &cli.Table{Header: []string{"ID", "LABEL", "EXPIRES"}}
+			t.Add(out.Token.ID, out.Token.Label, timeOr(out.Token.ExpiresAt, "never"))
+			return a.print(out, t)
+		})
+	c.Flags().StringVar(&label, "label", "", "a note beside the token, at most 128 bytes")
+	c.Flags().StringVar(&expires, "expires", "", "when it expires: a duration from now, a time (RFC 3339), or never")
+	return c
+}
+
+func tokenRotate(p *cli.Program) *cobra.Command {
+	var secret, label string
+	var overlap time.Duration
+	c := adminCommand(p, "rotate NAMESPACE ID", "Put a new token in another's place; its secret is shown this once", cobra.ExactArgs(2), []string{"wait"},
+		func(ctx context.Context, a *adminCall, args []string) error {
+			flags := tokenFlags{secret: secret, label: label}
+			token, err := flags.token(a)
+			if err != nil {
+				return err
+			}
+			in := adminapi.RotateToken{OverlapMs: overlap.Milliseconds(), Secret: token.Secret, Label: label}
+			out, err := a.client.RotateToken(ctx, args[0], args[1], in, a.options()...)
+			if err != nil {
+				return err
+			}
+			a.warnLagging(out.Change)
+			t := &cli.Table{Header: []string{"NAMESPACE", "ID", "ROLE", "TOKEN"}}
+			t.Add(out.Token.Namespace, out.Token.ID, out.Token.Role, out.Token.Secret)
+			return a.print(out, t)
+		})
+	config.AddDuration(c.Flags(), &overlap, "overlap", 0, "how long the old token works on, at most 90d; 0s: it ends at once")
+	c.Flags().StringVar(&secret, "secret", "", "the new token's secret, 16 to 512 bytes; - reads it from a line of stdin (default: one is made)")
+	c.Flags().StringVar(&label, "label", "", "a note beside the token, at most 128 bytes (default: the old one's)")
+	return c
+}
+
+func tokenRevoke(p *cli.Program) *cobra.Command {
+	c := adminCommand(p, "revoke NAMESPACE ID", "Revoke a token and end its sessions", cobra.ExactArgs(2), []string{"wait"},
+		func(ctx context.Context, a *adminCall, args []string) error {
+			out, err := a.client.RevokeToken(ctx, args[0], args[1], a.options()...)
+			if err != nil {
+				return err
+			}
+			a.warnLagging(out)
+			t := &cli.Table{Header: []string{"REVOKED", "REVISION"}}
+			t.Add(args[1], out.Revision)
+			if err := a.print(out, t); err != nil {
+				return err
+			}
+			if len(out.LaggingNodes) > 0 {
+				return fmt.Errorf("revoke the token: %w: %s may take it until they hear of that", cli.ErrNotApplied, strings.Join(out.LaggingNodes, ", "))
+			}
+			return nil
+		})
+	c.Long = c.Short + `.
+A data node that has not heard of the revocation takes the token on: for ever, unless it hears of the metadata service again or has
+view-stale-max. The exit code is 0 if every data node has applied the revocation within --wait, and 4 if one has not, also one that is
+down: the revocation is made all the same.`
+	return c
+}

@@ -1,0 +1,81 @@
+package ctl
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
+	"github.com/atolldb/atoll/metadata"
+)
+
+// recovered is what token recover prints as JSON.
+type recovered struct {
+	File string `json:"admin_token_file"`
+	Good bool   `json:"good"` // a good one is in the file; false: the node makes it once it runs
+}
+
+// recoverPoll is how often token recover looks whether the node has made the token.
+const recoverPoll = 100 * time.Millisecond
+
+func tokenRecover(p *cli.Program) *cobra.Command {
+	c := p.Command("recover", "Get an admin token where all are lost, on a metadata node's machine", cobra.NoArgs, []string{config.FileKey, "data-dir", "timeout", "output"},
+		func(ctx context.Context, c *config.Config, _ []string) error {
+			dir := c.Text("data-dir")
+			running, err := datadir.InUse(dir)
+			if err != nil {
+				return err
+			}
+			if _, err := os.Stat(filepath.Join(dir, "meta")); err != nil {
+				return fmt.Errorf("data directory %s: it isn't a metadata node's: only these can make tokens", dir)
+			}
+			file := filepath.Join(dir, datadir.AdminTokenFile)
+			had, _ := os.ReadFile(file) // none where there is none
+			if err := metadata.AskAdminToken(file); err != nil {
+				return err
+			}
+			ctx, cancel := context.WithTimeout(ctx, c.Duration("timeout"))
+			defer cancel()
+			r := recovered{File: file}
+			for running {
+				select {
+				case <-ctx.Done():
+					return fmt.Errorf("the node has not made the token yet: it does once the metadata service has a leader, and writes it to %s", file)
+				case <-time.After(recoverPoll):
+				}
+				_, err := os.Lstat(file + metadata.AskedSuffix)
+				if r.Good = errors.Is(err, fs.ErrNotExist); r.Good {
+					break
+				}
+				if running, err = datadir.InUse(dir); err != nil {
+					return err
+				}
+			}
+			next := "the lost one is still good: see atoll token list __namespace, and revoke it"
+			if has, err := os.ReadFile(file); err == nil && bytes.Equal(has, had) {
+				next = "no token was made: the one that is there is good"
+			}
+			if !r.Good {
+				next = "the node doesn't run: start it, and it makes the token"
+			}
+			fmt.Fprintf(p.Stderr, "atoll: %s\n", next)
+			t := &cli.Table{Header: []string{"ADMIN TOKEN", "GOOD"}}
+			t.Add(file, r.Good)
+			return p.Print(c, r, t)
+		})
+	c.Long = c.Short + `.
+
+The command runs where the --data-dir of a metadata node is, as the user who owns it or as root, and needs no token: who can write there can do what
+an admin can. The node makes a token with the role admin, in seconds and without a restart, and writes it to admin-token in that directory, where the operator's
+commands find it. The audit has it as that node's. If the token in that file is good, it stays. If the node is stopped, it makes the token when it is started.`
+	return c
+}

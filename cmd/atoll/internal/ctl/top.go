@@ -1,0 +1,133 @@
+package ctl
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// TopCommand shows what the namespaces use, again and again.
+func TopCommand(p *cli.Program) *cobra.Command {
+	var every time.Duration
+	var by string
+	var once bool
+	var labels []string
+	c := untimedAdminCommand(p, "top", "Show what the namespaces use, live", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+		less, err := topOrder(by)
+		if err != nil {
+			return err
+		}
+		if every < 100*time.Millisecond || every > time.Hour {
+			return fmt.Errorf("--every: %s is out of bounds: it takes 100ms to 1h", every)
+		}
+		fetch := func(ctx context.Context) topSample {
+			ctx, cancel := context.WithTimeout(ctx, a.Duration("timeout"))
+			defer cancel()
+			list, err := a.listUsage(ctx, labels)
+			slices.SortFunc(list, less)
+			return topSample{list: list, at: time.Now(), err: err}
+		}
+		if out, ok := a.Stdout.(*os.File); ok && cli.IsTerminal(out) && !a.StructuredOutput() && !once {
+			err = a.liveTop(ctx, out, every, fetch)
+		} else {
+			err = a.printTop(fetch(ctx))
+			for err == nil && !once && ctx.Err() == nil {
+				select {
+				case <-ctx.Done():
+				case <-time.After(every):
+					err = a.printTop(fetch(ctx))
+				}
+			}
+		}
+		if ctx.Err() != nil {
+			return nil // interrupted
+		}
+		return err
+	})
+	c.Long = c.Short + `.
+
+Keys and bytes are the primary's; connections, and the rates of the last second, are summed over the live nodes. LIMITED counts the commands
+that a hard limit has refused or delayed. On a terminal, - means that nothing was reported: the namespace is empty and unused, or its primary is down.
+
+On a terminal, LIMIT shows the hard limit of which the namespace uses most, in percent, and * if it is over a soft limit; or its state, if it
+isn't active. Connections and rates are limited on each node, so the busiest node counts. q quits; arrows, space and b scroll.
+A pipe gets plain numbers, and -o json has the percentages of all limits.`
+	config.AddDuration(c.Flags(), &every, "every", 2*time.Second, "time between updates, 100ms to 1h")
+	c.Flags().StringVar(&by, "sort", "commands", "sort by name, or largest first by keys, bytes, connections, commands, in, out or limit")
+	c.Flags().BoolVar(&once, "once", false, "one picture")
+	c.Flags().StringArrayVar(&labels, "label", nil, "only namespaces with this label, KEY=VALUE; may be repeated")
+	return c
+}
+
+func topOrder(by string) (func(x, y adminapi.Namespace) int, error) {
+	of := map[string]func(*adminapi.NamespaceUsage) uint64{
+		"keys":        func(u *adminapi.NamespaceUsage) uint64 { return orZero(u.Keys) },
+		"bytes":       func(u *adminapi.NamespaceUsage) uint64 { return orZero(u.Bytes) },
+		"connections": func(u *adminapi.NamespaceUsage) uint64 { return u.Connections },
+		"commands":    func(u *adminapi.NamespaceUsage) uint64 { return u.CommandsPerSecond },
+		"in":          func(u *adminapi.NamespaceUsage) uint64 { return u.InBytesPerSecond },
+		"out":         func(u *adminapi.NamespaceUsage) uint64 { return u.OutBytesPerSecond },
+		"limit":       func(u *adminapi.NamespaceUsage) uint64 { _, percent := nearestLimit(u); return percent },
+	}
+	byName := func(x, y adminapi.Namespace) int { return strings.Compare(x.Name, y.Name) }
+	if by == "name" {
+		return byName, nil
+	}
+	value, ok := of[by]
+	if !ok {
+		return nil, fmt.Errorf("--sort: %q is not one of name, keys, bytes, connections, commands, in, out and limit", by)
+	}
+	return func(x, y adminapi.Namespace) int {
+		return cmp.Or(cmp.Compare(value(y.Usage), value(x.Usage)), byName(x, y))
+	}, nil
+}
+
+func orZero(v *uint64) uint64 {
+	if v == nil {
+		return 0
+	}
+	return *v
+}
+
+// printTop prints one sample with all its rows.
+func (a *adminCall) printTop(s topSample) error {
+	if s.err != nil {
+		return s.err
+	}
+	if out, ok := a.Stdout.(*os.File); ok && cli.IsTerminal(out) && !a.StructuredOutput() {
+		columns, _ := terminalSize(out)
+		_, err := fmt.Fprintln(out, strings.Join(append(topLines(s.list, columns), topLegend), "\n"))
+		return err
+	}
+	t := &cli.Table{Header: []string{"NAMESPACE", "STATE", "KEYS", "BYTES", "CONNECTIONS", "COMMANDS/S", "IN/S", "OUT/S", "LIMITED", "OVER"}}
+	for _, n := range s.list {
+		u := n.Usage
+		t.Add(n.Name, stateText(n), orZero(u.Keys), orZero(u.Bytes), u.Connections, u.CommandsPerSecond, u.InBytesPerSecond, u.OutBytesPerSecond, u.Limited, u.OverSoft)
+	}
+	return a.print(s.list, t)
+}
+
+// listUsage returns the namespaces with their use, the zero one where no node has told of any.
+func (a *adminCall) listUsage(ctx context.Context, labels []string) ([]adminapi.Namespace, error) {
+	options := []adminapi.Option{adminapi.WithUsage()}
+	for _, l := range labels {
+		options = append(options, adminapi.WithLabel(l))
+	}
+	list, err := a.client.Namespaces(ctx, options...)
+	for i := range list {
+		if list[i].Usage == nil {
+			list[i].Usage = &adminapi.NamespaceUsage{}
+		}
+	}
+	return list, err
+}

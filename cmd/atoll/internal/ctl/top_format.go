@@ -1,0 +1,134 @@
+package ctl
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"unicode"
+
+	"golang.org/x/text/width"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+const topLegend = "LIMIT: use of the nearest hard limit; *: over a soft limit"
+
+// topLines formats namespaces as a header line and one line each. Names are shortened so that the lines fit the terminal's columns.
+func topLines(list []adminapi.Namespace, columns int) []string {
+	rows := [][]string{{"NAMESPACE", "KEYS", "BYTES", "CONNS", "CMD/S", "IN/S", "OUT/S", "LIMITED", "LIMIT"}}
+	for _, n := range list {
+		u := n.Usage
+		keys, bytes := "-", "-" // the primary is down, or the namespace is empty and unused
+		if u.Keys != nil {
+			keys, bytes = shortCount(*u.Keys), cli.ByteSize(orZero(u.Bytes)).String()
+		}
+		rows = append(rows, []string{
+			cli.Escape(n.Name), keys, bytes, shortCount(u.Connections), shortCount(u.CommandsPerSecond),
+			cli.ByteSize(u.InBytesPerSecond).String(), cli.ByteSize(u.OutBytesPerSecond).String(), shortCount(u.Limited), cli.Escape(limitText(n)),
+		})
+	}
+	widths, total := make([]int, len(rows[0])), 0
+	for i := range widths {
+		for _, row := range rows {
+			widths[i] = max(widths[i], textWidth(row[i]))
+		}
+		total += widths[i]
+	}
+	gaps, gap := len(widths)-1, "  "
+	if total+2*gaps > columns {
+		gap = " "
+		widths[0] = max(len("NAMESPACE"), min(widths[0], widths[0]+columns-total-gaps))
+	}
+	lines := make([]string, len(rows))
+	for r, row := range rows {
+		name := shorten(row[0], widths[0])
+		var line strings.Builder
+		line.WriteString(name + strings.Repeat(" ", widths[0]-textWidth(name)))
+		for i := 1; i < gaps; i++ {
+			fmt.Fprintf(&line, "%s%*s", gap, widths[i], row[i])
+		}
+		lines[r] = clip(line.String()+gap+row[gaps], columns)
+	}
+	return lines
+}
+
+// shortLimits are the names of limits as the columns abbreviate them.
+var shortLimits = map[string]string{"connections": "conns", "commands_per_second": "cmd/s", "in_bytes_per_second": "in/s", "out_bytes_per_second": "out/s"}
+
+// limitText is the last column: the nearest hard limit, or the state of a namespace that isn't active.
+func limitText(n adminapi.Namespace) string {
+	if state := stateText(n); state != adminapi.StateActive {
+		return state
+	}
+	text := "-"
+	if name, percent := nearestLimit(n.Usage); name != "" {
+		if short, ok := shortLimits[name]; ok {
+			name = short
+		}
+		text = fmt.Sprintf("%d%% %s", percent, name)
+	}
+	if len(n.Usage.OverSoft) > 0 {
+		text += "*"
+	}
+	return text
+}
+
+// nearestLimit returns the hard limit of which most is used. The name is empty if there is no hard limit.
+func nearestLimit(u *adminapi.NamespaceUsage) (name string, percent uint64) {
+	for _, limit := range slices.Sorted(maps.Keys(u.PercentOfHard)) {
+		if name == "" || u.PercentOfHard[limit] > percent {
+			name, percent = limit, u.PercentOfHard[limit]
+		}
+	}
+	return name, percent
+}
+
+// shortCount rounds to three significant digits: 999, 12.3k, 1.5M.
+func shortCount(n uint64) string {
+	value, unit := float64(n), ""
+	for _, next := range config.CountUnits {
+		if value < 999.5 {
+			break
+		}
+		value, unit = value/1000, string(next)
+	}
+	return cli.ThreeDigits(value) + unit
+}
+
+// textWidth returns how many terminal columns a text takes.
+func textWidth(s string) (columns int) {
+	for _, r := range s {
+		switch kind := width.LookupRune(r).Kind(); {
+		case kind == width.EastAsianWide || kind == width.EastAsianFullwidth:
+			columns += 2
+		case !unicode.Is(unicode.Mn, r):
+			columns++
+		}
+	}
+	return columns
+}
+
+// clip cuts off the end of a text that is wider than columns.
+func clip(s string, columns int) string {
+	for i, r := range s {
+		if columns -= textWidth(string(r)); columns < 0 {
+			return s[:i]
+		}
+	}
+	return s
+}
+
+// shorten cuts the middle out of a name that is wider than columns, since names often differ only at one end.
+func shorten(name string, columns int) string {
+	if textWidth(name) <= columns {
+		return name
+	}
+	head, tail := clip(name, (columns-1)/2), []rune(name)
+	for textWidth(string(tail)) > columns-1-textWidth(head) {
+		tail = tail[1:]
+	}
+	return head + "~" + string(tail)
+}

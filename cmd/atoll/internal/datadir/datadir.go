@@ -1,0 +1,250 @@
+// Package datadir manages a node's --data-dir: the marker file that identifies it, the lock that keeps two processes
+// from sharing it, and the files that record a restore or a node replace-data.
+package datadir
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/rpc/atomicfile"
+	"github.com/atolldb/atoll/rpc/ident"
+)
+
+const (
+	MarkerFile     = "atoll.json"
+	markerFormat   = 1
+	LockFile       = "LOCK"
+	AdminTokenFile = "admin-token"
+)
+
+// marker is what makes a directory Atoll's.
+type marker struct {
+	Format int    `json:"format"`
+	NodeID string `json:"node_id"`
+}
+
+// Dir is a data directory that this process alone uses, until Close.
+type Dir struct {
+	Path    string
+	NodeID  string
+	Created bool // by this process
+	lock    *os.File
+}
+
+// Open takes a data directory into possession, and makes it if it is new. It refuses one that
+// holds somebody else's files, one of another format or node, and one that a running process uses.
+func Open(path, nodeID string) (_ *Dir, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("data directory %s: %w", path, config.StripPath(err))
+		}
+	}()
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		return nil, err
+	}
+	// Nothing is put into a directory of somebody else, not even the lock.
+	if err := checkOwned(path); err != nil {
+		return nil, err
+	}
+	d := &Dir{Path: path}
+	if d.lock, err = lock(filepath.Join(path, LockFile)); err != nil {
+		return nil, err
+	}
+	if err := d.identify(nodeID); err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	return d, nil
+}
+
+// shellVariable is what a shell would have replaced in a path.
+var shellVariable = regexp.MustCompile(`\$(\{[A-Za-z_][A-Za-z0-9_]*\}|[A-Za-z_][A-Za-z0-9_]*)`)
+
+// unexpanded returns the part of a path that a shell would have replaced: files and services know no ~ and no variables.
+func unexpanded(path string) string {
+	if home, _, _ := strings.Cut(path, "/"); strings.HasPrefix(home, "~") {
+		return home
+	}
+	return shellVariable.FindString(path)
+}
+
+// CheckExpanded refuses to make a data directory that would be named for a ~ or a variable. One that holds Atoll's data already goes
+// on, with a warning.
+func CheckExpanded(path string, log *slog.Logger) error {
+	part := unexpanded(path)
+	if part == "" {
+		return nil
+	}
+	if _, err := os.Stat(filepath.Join(path, MarkerFile)); err != nil {
+		return fmt.Errorf("--data-dir (%s): %s holds %s, which no shell has replaced: write the whole path", config.EnvName("data-dir"), path, part)
+	}
+	log.Warn("the data directory's name holds what a shell would have replaced; going on with it, since it has Atoll's data", "data_dir", path, "part", part)
+	return nil
+}
+
+func checkOwned(path string) error {
+	entries, err := os.ReadDir(path)
+	if err != nil {
+		return err
+	}
+	foreign := ""
+	for _, e := range entries {
+		switch name := e.Name(); name {
+		case MarkerFile:
+			return nil
+		case LockFile, MarkerFile + ".tmp", "lost+found": // the last is that of a fresh file system
+		default:
+			foreign = name
+		}
+	}
+	if foreign != "" {
+		return fmt.Errorf("it is not Atoll's: it holds %q and no %s; give an empty or a new one", foreign, MarkerFile)
+	}
+	return nil
+}
+
+func lock(path string) (*os.File, error) {
+	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
+	if err != nil {
+		return nil, err
+	}
+	if err = flock(f); err == nil {
+		err = f.Truncate(0)
+	}
+	if err == nil {
+		_, err = fmt.Fprintf(f, "%d\n", os.Getpid())
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// errInUse says that a running process has the directory.
+var errInUse = errors.New("another process uses it")
+
+// flock takes the lock, or says who has it.
+func flock(f *os.File) error {
+	err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
+	if errors.Is(err, syscall.EWOULDBLOCK) {
+		holder, _ := os.ReadFile(f.Name()) // the process id is only a hint
+		return fmt.Errorf("%w (process %s)", errInUse, strings.TrimSpace(string(holder)))
+	}
+	return err
+}
+
+// identify reads the marker, or writes that of a new directory.
+func (d *Dir) identify(nodeID string) error {
+	path := filepath.Join(d.Path, MarkerFile)
+	data, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		if nodeID == "" {
+			nodeID = "node-" + strings.ToLower(rand.Text()[:10])
+		}
+		d.NodeID, d.Created = nodeID, true
+		return d.writeMarker(marker{Format: markerFormat, NodeID: nodeID})
+	}
+	if err != nil {
+		return err
+	}
+	m, err := parseMarker(data)
+	if err != nil {
+		return err
+	}
+	if nodeID != "" && nodeID != m.NodeID {
+		return fmt.Errorf("it belongs to node %q, not to %q", m.NodeID, nodeID)
+	}
+	d.NodeID = m.NodeID
+	return nil
+}
+
+func parseMarker(data []byte) (marker, error) {
+	var m marker
+	err := json.Unmarshal(data, &m)
+	switch {
+	case err == nil && m.Format != markerFormat:
+		return m, fmt.Errorf("it has format %d, and this version knows format %d alone", m.Format, markerFormat)
+	case err != nil || ident.Check(m.NodeID) != nil:
+		return m, fmt.Errorf("its %s is damaged", MarkerFile)
+	}
+	return m, nil
+}
+
+func (d *Dir) writeMarker(m marker) error {
+	data, err := json.Marshal(m)
+	if err != nil {
+		return err
+	}
+	return atomicfile.Write(filepath.Join(d.Path, MarkerFile), append(data, '\n'))
+}
+
+// Sub makes a directory below, and returns its path.
+func (d *Dir) Sub(name string) (string, error) {
+	path := filepath.Join(d.Path, name)
+	if err := os.MkdirAll(path, 0o700); err != nil {
+		return "", fmt.Errorf("data directory %s: %w", d.Path, config.StripPath(err))
+	}
+	return path, nil
+}
+
+// Close gives the directory free.
+func (d *Dir) Close() error {
+	if d.lock == nil {
+		return nil
+	}
+	return d.lock.Close()
+}
+
+// OpenExisting takes a data directory that must exist into possession without a change of it, and refuses one that
+// a running process uses. A copy may lack the lock's file: nobody runs on it then.
+func OpenExisting(path string) (_ *Dir, err error) {
+	defer func() {
+		if err != nil {
+			err = fmt.Errorf("data directory %s: %w", path, config.StripPath(err))
+		}
+	}()
+	data, err := os.ReadFile(filepath.Join(path, MarkerFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("it is not Atoll's: it holds no %s", MarkerFile)
+	}
+	if err != nil {
+		return nil, err
+	}
+	m, err := parseMarker(data)
+	if err != nil {
+		return nil, err
+	}
+	d := &Dir{Path: path, NodeID: m.NodeID}
+	d.lock, err = os.Open(filepath.Join(path, LockFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return d, nil
+	}
+	if err == nil {
+		err = flock(d.lock)
+	}
+	if err != nil {
+		return nil, errors.Join(err, d.Close())
+	}
+	return d, nil
+}
+
+// InUse reports whether a process runs on a data directory of Atoll's.
+func InUse(dir string) (bool, error) {
+	d, err := OpenExisting(dir)
+	if errors.Is(err, errInUse) {
+		return true, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	return false, d.Close()
+}

@@ -1,0 +1,134 @@
+package datadir
+
+import (
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestDataDir(t *testing.T) {
+	path := filepath.Join(t.TempDir(), "a", "b")
+	d, err := Open(path, "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !strings.HasPrefix(d.NodeID, "node-") {
+		t.Errorf("made node id %q", d.NodeID)
+	}
+	if _, err := Open(path, ""); err == nil || !strings.Contains(err.Error(), "another process uses it") {
+		t.Errorf("opened twice: %v", err)
+	}
+	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o700 {
+		t.Errorf("mode %v, %v", info.Mode(), err)
+	}
+	id := d.NodeID
+	if err := d.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if d, err = Open(path, ""); err != nil || d.NodeID != id {
+		t.Fatalf("opened again as %v, %v", d, err)
+	}
+	if err := d.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if d, err = Open(path, id); err != nil {
+		t.Fatalf("with its own id: %v", err)
+	}
+	if err := d.Close(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestDataDirRefusals looks at the message, and that nothing of somebody else's has changed.
+func TestDataDirRefusals(t *testing.T) {
+	tests := []struct {
+		name   string
+		files  map[string]string
+		nodeID string
+		want   string
+	}{
+		{"foreign", map[string]string{"notes.txt": "mine"}, "", "not Atoll's"},
+		{"damaged", map[string]string{MarkerFile: "{"}, "", "damaged"},
+		{"no node", map[string]string{MarkerFile: `{"format":1}`}, "", "damaged"},
+		{"impossible node", map[string]string{MarkerFile: `{"format":1,"node_id":"a b"}`}, "", "damaged"},
+		{"newer", map[string]string{MarkerFile: `{"format":2,"node_id":"n1"}`}, "", "format 2"},
+		{"another node", map[string]string{MarkerFile: `{"format":1,"node_id":"n1"}`}, "n2", `"n1", not to "n2"`},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			path := t.TempDir()
+			for name, text := range tt.files {
+				if err := os.WriteFile(filepath.Join(path, name), []byte(text), 0o600); err != nil {
+					t.Fatal(err)
+				}
+			}
+			_, err := Open(path, tt.nodeID)
+			if err == nil || !strings.Contains(err.Error(), tt.want) || !strings.Contains(err.Error(), path) {
+				t.Errorf("error %v, want %q and the path in it", err, tt.want)
+			}
+			for name, text := range tt.files {
+				if got, err := os.ReadFile(filepath.Join(path, name)); err != nil || string(got) != text {
+					t.Errorf("%s is now %q, %v", name, got, err)
+				}
+			}
+			if _, err := os.Stat(filepath.Join(path, LockFile)); tt.name == "foreign" && err == nil {
+				t.Error("a lock was put into a foreign directory")
+			}
+		})
+	}
+	t.Run("a file", func(t *testing.T) {
+		path := filepath.Join(t.TempDir(), "file")
+		if err := os.WriteFile(path, nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := Open(path, ""); err == nil || !strings.Contains(err.Error(), "not a directory") {
+			t.Errorf("error %v", err)
+		}
+	})
+	t.Run("half-made", func(t *testing.T) {
+		path := t.TempDir()
+		for _, name := range []string{LockFile, MarkerFile + ".tmp", "lost+found"} {
+			if err := os.WriteFile(filepath.Join(path, name), []byte("{"), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		d, err := Open(path, "n1")
+		if err != nil {
+			t.Fatalf("a crash before the marker stays: %v", err)
+		}
+		if err := d.Close(); err != nil {
+			t.Fatal(err)
+		}
+	})
+}
+
+func TestUnexpandedDataDir(t *testing.T) {
+	t.Chdir(t.TempDir())
+	var logged strings.Builder
+	log := slog.New(slog.NewTextHandler(&logged, nil))
+	for _, path := range []string{"~/x", "~", "~ada/x", "$HOME/x", "/srv/${HOST_1}/x"} {
+		if err := CheckExpanded(path, log); err == nil || !strings.Contains(err.Error(), "write the whole path") {
+			t.Errorf("%s: %v", path, err)
+		}
+	}
+	for _, path := range []string{"./x", "a~/x", "/srv/~x", "$", "price-5$", "a$/b"} {
+		if err := CheckExpanded(path, log); err != nil {
+			t.Errorf("%s: %v", path, err)
+		}
+	}
+	if logged.Len() > 0 {
+		t.Errorf("logged %s", &logged)
+	}
+	d, err := Open("~/x", "") // as an earlier version made it
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := d.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if err := CheckExpanded("~/x", log); err != nil || !strings.Contains(logged.String(), "level=WARN") {
+		t.Errorf("a directory with data: %v, logged %q", err, &logged)
+	}
+}

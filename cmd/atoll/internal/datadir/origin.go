@@ -1,0 +1,99 @@
+package datadir
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/rpc/atomicfile"
+)
+
+// The files of a restore in a data directory.
+const (
+	// RestoringFile is written first and removed last: what a directory holds beside it means nothing.
+	RestoringFile = "RESTORING"
+	FetchingDir   = "fetching" // the save that is fetched from a place
+	OriginFile    = "from.json"
+	OriginFormat  = 1
+)
+
+// Origin is what OriginFile says.
+type Origin struct {
+	Format    int       `json:"format"`
+	From      string    `json:"from"`             // absolute path of the save, or the place
+	Moment    string    `json:"moment,omitempty"` // as it was given
+	ClusterID string    `json:"cluster_id"`
+	At        time.Time `json:"at"`
+}
+
+// NeedsRestore reports whether a data directory is to be made from a source, or was made from it before. A directory that holds anything else
+// is refused: nobody who asks for a save is to be served other data.
+func (o Origin) NeedsRestore(dir string) (bool, error) {
+	if _, err := os.Lstat(filepath.Join(dir, RestoringFile)); err == nil {
+		return true, checkOutside(o.From, dir) // cut short: it starts over
+	}
+	data, err := os.ReadFile(filepath.Join(dir, OriginFile))
+	if err == nil {
+		var was Origin
+		switch err := json.Unmarshal(data, &was); {
+		case err != nil, was.Format != OriginFormat:
+			return false, fmt.Errorf("data directory %s: its %s can't be read: start without --from, which takes an empty directory", dir, OriginFile)
+		case was.From != o.From:
+			return false, fmt.Errorf("data directory %s was made from another save, %s: give an empty or a new one", dir, was.From)
+		case was.Moment != o.Moment:
+			return false, fmt.Errorf("data directory %s was restored to another moment, %s: give an empty or a new one", dir, cmp.Or(was.Moment, "the end of the log"))
+		}
+		return false, nil
+	}
+	if !errors.Is(err, fs.ErrNotExist) {
+		return false, err
+	}
+	for _, part := range nodeSubdirs() {
+		if entries, err := os.ReadDir(filepath.Join(dir, part)); len(entries) > 0 {
+			return false, fmt.Errorf("data directory %s holds a node already: give an empty or a new one", dir)
+		} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
+			return false, err
+		}
+	}
+	return true, checkOutside(o.From, dir)
+}
+
+// nodeSubdirs are the directories that a restore makes.
+func nodeSubdirs() []string { return []string{"meta", "data", FetchingDir} }
+
+// checkOutside refuses a save in what may be removed.
+func checkOutside(path, dir string) error {
+	if Within(path, dir) {
+		return fmt.Errorf("the save is in the data directory %s: give an empty or a new one", dir)
+	}
+	return nil
+}
+
+// Within reports whether a path is a directory's, or below it.
+func Within(path, dir string) bool {
+	rel, err := filepath.Rel(dir, path)
+	return err == nil && rel != ".." && !strings.HasPrefix(rel, ".."+string(filepath.Separator))
+}
+
+// CheckComplete refuses a directory that a restore has left half made.
+func (d *Dir) CheckComplete() error {
+	if _, err := os.Lstat(filepath.Join(d.Path, RestoringFile)); err == nil {
+		return fmt.Errorf("data directory %s: a start with --from was cut short: repeat that start or the backup restore, or empty the directory", d.Path)
+	}
+	return nil
+}
+
+// Clear removes the parts of a node, and the file that says they were restored.
+func (d *Dir) Clear() error {
+	var err error
+	for _, part := range append(nodeSubdirs(), OriginFile) {
+		err = errors.Join(err, os.RemoveAll(filepath.Join(d.Path, part)))
+	}
+	return errors.Join(err, atomicfile.SyncDir(d.Path))
+}

@@ -1,0 +1,95 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"net"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/keepalive"
+
+	"github.com/atolldb/atoll/metadata"
+	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/rpc/mtls"
+)
+
+// setUpClusterPort puts TLS on the cluster port, and decides there who may call what.
+func (n *node) setUpClusterPort(data bool) {
+	n.rejections = &rejectionLog{log: n.log}
+	n.mux = rpc.SplitBy(n.lis.cluster, n.identity.Accept(n.rejections.connection))
+	access := mtls.Access{Refused: n.rejections.call, Enrolled: func(ctx context.Context, p mtls.Peer) error {
+		if n.meta != nil {
+			return n.meta.Enrolled(ctx, p)
+		}
+		return n.data.Enrolled(ctx, p)
+	}}
+	access.Shown = func(p mtls.Peer) {
+		if n.meta != nil {
+			n.meta.Shown(p)
+		}
+	}
+	options := append(serverOptions(data), grpc.Creds(n.identity.ServerCredentials()))
+	n.grpc = grpc.NewServer(append(options, access.Options()...)...)
+}
+
+// rejectionLog logs who was turned away at the cluster port, at most one line a second: strangers must not fill the log. A
+// metadata node has them in the audit, too.
+type rejectionLog struct {
+	log  *slog.Logger
+	meta atomic.Pointer[metadata.Node] // nil: there is none, or not yet
+
+	mu      sync.Mutex
+	last    time.Time
+	dropped int
+}
+
+// rejectionLogInterval is the least time between two lines.
+const rejectionLogInterval = time.Second
+
+// connection hears of handshakes. What only isn't TLS is of no interest.
+func (r *rejectionLog) connection(remote net.Addr, err error) {
+	if m := r.meta.Load(); m != nil {
+		m.RefusedConnection(remote, err)
+	}
+	if !errors.Is(err, mtls.ErrForeign) {
+		r.log.Debug("a connection to the cluster port failed", "remote_addr", remote.String(), "err", err)
+		return
+	}
+	r.warn("refused a connection to the cluster port", "remote_addr", remote.String(), "err", err)
+}
+
+func (r *rejectionLog) call(ctx context.Context, p mtls.Peer, method string, err error) {
+	if m := r.meta.Load(); m != nil {
+		m.RefusedCall(ctx, p, err)
+	}
+	r.warn("refused a call", "node_id", p.NodeID, "method", method, "err", err)
+}
+
+func (r *rejectionLog) warn(message string, args ...any) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	now := time.Now()
+	if now.Sub(r.last) < rejectionLogInterval {
+		r.dropped++
+		return
+	}
+	r.log.Warn(message, append(args, "not_logged", r.dropped)...)
+	r.last, r.dropped = now, 0
+}
+
+// serverOptions returns the cluster port's options. Only a data node is sent clients' values: what a metadata
+// node is sent fits into gRPC's default of 4 MiB, so its memory is not at the mercy of who reaches the port.
+func serverOptions(data bool) []grpc.ServerOption {
+	options := []grpc.ServerOption{
+		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),
+		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: time.Second, PermitWithoutStream: true}),
+	}
+	if data {
+		options = append(options, grpc.MaxRecvMsgSize(rpc.MessageBytesMax))
+	}
+	return options
+}

@@ -1,0 +1,72 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+)
+
+func Command(p *cli.Program) *cobra.Command {
+	c := nodeCommand(p, "server", "Run a metadata node and a data node in one process", config.DataKeys(append(config.MetaKeys(), "from", "from-at", "from-accept-loss")...), true, true)
+	c.Long = c.Short + `.
+
+With --from it begins a new cluster on an empty data directory, with the namespaces, tokens and data of a place with backups, or of a
+save. A place is read as backup fetch does: up to the end of its stored log, or to --from-at. BGSAVE makes saves below DATA-DIR/data/saves.
+The source is checked, and only read. The cluster gets an id of its own, and may run beside the original one. It has no backup schedule.
+Tokens of the restored moment work, also those that were revoked after it; a new admin token is written, too.
+Later starts may have the same --from: they go on with what the data directory has by then.`
+	return c
+}
+
+func MetaCommand(p *cli.Program) *cobra.Command {
+	c := nodeCommand(p, "meta", "Run a metadata node: without --join that of a new cluster", config.NodeKeys(append(config.MetaKeys(), "secret-bytes-min")...), true, false)
+	c.Args = cli.UnknownCommand
+	c.AddCommand(metaRestoreCommand(p))
+	return c
+}
+
+func DataCommand(p *cli.Program) *cobra.Command {
+	return nodeCommand(p, "data", "Run a data node of the cluster given by --join", config.DataKeys(), false, true)
+}
+
+func nodeCommand(p *cli.Program, use, short string, keys []string, meta, data bool) *cobra.Command {
+	return p.Command(use, short, cobra.NoArgs, keys, func(ctx context.Context, c *config.Config, _ []string) error {
+		if !meta && len(c.List("join")) == 0 {
+			return errors.New("--join (ATOLL_JOIN): a data node needs the cluster address of a metadata node")
+		}
+		n := &node{program: p, config: c, log: newLog(c, p.Stderr)}
+		for _, name := range c.UnknownVars {
+			n.log.Warn("there is no such variable: see CONFIG.md", "name", name)
+		}
+		// Files that hold tenants' data are their owner's alone, also those that Pebble makes, and wherever they are copied to.
+		syscall.Umask(0o077)
+		n.setMemoryLimit(p.Environ, data)
+		err := n.open(ctx, meta, data)
+		if err == nil {
+			err = n.run(ctx)
+		}
+		if err = errors.Join(err, n.close()); err == nil {
+			n.log.Info("stopped")
+		}
+		return err
+	})
+}
+
+func newLog(c *config.Config, w io.Writer) *slog.Logger {
+	var level slog.Level
+	if err := level.UnmarshalText([]byte(c.Text("log-level"))); err != nil {
+		panic(err) // the table lets slog's words through alone
+	}
+	options := &slog.HandlerOptions{Level: level}
+	if c.Text("log-format") == "json" {
+		return slog.New(slog.NewJSONHandler(w, options))
+	}
+	return slog.New(slog.NewTextHandler(w, options))
+}

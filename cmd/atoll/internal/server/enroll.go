@@ -1,0 +1,162 @@
+package server
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/metadata"
+	"github.com/atolldb/atoll/rpc/mtls"
+)
+
+// inviteHint ends the errors of a node that has to be invited.
+func (n *node) inviteHint() string {
+	role := ""
+	switch {
+	case len(n.roles) > 1:
+		role = " --role server"
+	case slices.Contains(n.roles, mtls.Meta):
+		role = " --role meta"
+	}
+	return fmt.Sprintf("an admin of the cluster makes a join token with `atoll node invite%s`, or with `--for %s` too if a node of this id has lost its disk; "+
+		"this node takes it as --join-token (ATOLL_JOIN_TOKEN) or --join-token-file", role, n.dir.NodeID)
+}
+
+// identify opens the process's certificate, and finds out whether it has to enrol. Metadata nodes that begin a
+// cluster, or know its authority, sign their own.
+func (n *node) identify(meta, data bool) error {
+	dir, err := n.dir.Sub("tls")
+	if err != nil {
+		return err
+	}
+	if n.identity, err = mtls.OpenIdentity(dir); err != nil {
+		return err
+	}
+	if meta {
+		n.roles = append(n.roles, mtls.Meta)
+	}
+	if data {
+		n.roles = append(n.roles, mtls.Data)
+	}
+	if meta && len(n.config.List("join")) == 0 {
+		return nil
+	}
+	token, given, err := n.joinToken()
+	if err != nil {
+		return err
+	}
+	stale := given && n.identity.Replaced(token.CA)
+	given = given && !stale // it has served its purpose
+	lack := n.enrollReason(token, given)
+	emptied := given && meta && !metadata.Begun(filepath.Join(n.dir.Path, "meta")) // it may take its old place if it is invited anew
+	if authority, err := n.identity.KeptAuthority(); err != nil || meta && authority != nil && !emptied && !(given && n.foreign(token)) {
+		return err
+	}
+	if lack == "" && emptied {
+		n.emptied, lack = true, "this node's metadata directory is empty"
+	}
+	switch {
+	case lack == "":
+		return nil
+	case stale:
+		return fmt.Errorf("--join-token: %s, and the cluster's certificate authority was replaced after the token was made: %s", lack, n.inviteHint())
+	case !given:
+		return fmt.Errorf("--join: %s: %s", lack, n.inviteHint())
+	}
+	n.invitation = &mtls.Invitation{Token: token, Addrs: n.config.List("join"), NodeID: n.dir.NodeID, Roles: n.roles}
+	if own, ok := n.identity.Own(); ok && (meta || !n.config.Bool("discard-data")) {
+		n.invitation.ClusterID = own.ClusterID
+	}
+	return nil
+}
+
+// joinToken returns the token of the configuration, if there is one.
+func (n *node) joinToken() (t mtls.JoinToken, given bool, err error) {
+	text, from := strings.TrimSpace(n.config.Text("join-token")), "join-token"
+	if file := n.config.Text("join-token-file"); text == "" && file != "" {
+		from = "join-token-file"
+		data, err := config.ReadText(file)
+		if _, joined := n.identity.Own(); err != nil && !joined {
+			return t, false, fmt.Errorf("--%s (%s): %w", from, config.EnvName(from), err)
+		}
+		text = strings.TrimSpace(string(data)) // the file may be gone once it has served its purpose
+	}
+	if text == "" {
+		return t, false, nil
+	}
+	if t, err = mtls.ParseJoinToken(text); err != nil {
+		return t, false, fmt.Errorf("--%s (%s): %w", from, config.EnvName(from), err)
+	}
+	return t, true, nil
+}
+
+// fallbackToken returns the token of the file where join-token gave another one.
+func (n *node) fallbackToken() (t mtls.JoinToken, ok bool) {
+	data, err := config.ReadText(n.config.Text("join-token-file"))
+	if err != nil || n.config.Text("join-token") == "" {
+		return t, false
+	}
+	t, err = mtls.ParseJoinToken(strings.TrimSpace(string(data)))
+	return t, err == nil && t != n.invitation.Token
+}
+
+// foreign reports whether a token is of another authority than the process's certificate: another cluster's, or one that
+// has taken its place while the process was away, which the enrolment tells.
+func (n *node) foreign(t mtls.JoinToken) bool {
+	authority := n.identity.Authority()
+	return authority != nil && sha256.Sum256(authority) != t.CA
+}
+
+// enrollReason says why the process has to enrol; empty: it hasn't.
+func (n *node) enrollReason(t mtls.JoinToken, given bool) string {
+	own, ok := n.identity.Own()
+	switch {
+	case !ok:
+		return "this node has no certificate of the cluster yet"
+	case given && n.foreign(t):
+		return "this node's certificate is of another certificate authority than the join token"
+	case n.identity.NotAfter().Before(time.Now()):
+		return fmt.Sprintf("this node's certificate ended at %s", n.identity.NotAfter().UTC().Format(time.RFC3339))
+	case slices.ContainsFunc(n.roles, func(r mtls.Role) bool { return !own.Has(r) }):
+		return "this node's certificate is for another role"
+	}
+	return ""
+}
+
+// enroll gets the certificate, if there is a need; it may be called again.
+func (n *node) enroll(ctx context.Context) error {
+	if n.invitation == nil {
+		return nil
+	}
+	err := n.identity.Enroll(ctx, *n.invitation, n.log)
+	if errors.Is(err, mtls.ErrRefused) || errors.Is(err, mtls.ErrForeign) {
+		// A used token may have stayed in the environment, where a new one came as a file.
+		if other, ok := n.fallbackToken(); ok {
+			n.log.Warn("the join token is refused: trying that of join-token-file", "err", err)
+			n.invitation.Token = other
+			err = n.identity.Enroll(ctx, *n.invitation, n.log)
+		}
+	}
+	if errors.Is(err, mtls.ErrOtherCluster) {
+		hint := "start it with --discard-data to throw its data away"
+		if slices.Contains(n.roles, mtls.Meta) {
+			hint = "take an empty one"
+		}
+		return fmt.Errorf("--join-token: the data directory belongs to another cluster than the token: %s (%w)", hint, err)
+	}
+	if n.emptied && errors.Is(err, mtls.ErrRefused) { // its certificate is good, and the cluster says whether its place is free
+		n.log.Warn("the join token is refused: joining by the certificate that this node has", "err", err)
+		err = nil
+	}
+	if err != nil {
+		return err
+	}
+	n.invitation = nil
+	return nil
+}

@@ -1,0 +1,211 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/rpc/tlsfiles"
+)
+
+// listeners are a process's ports and its socket, and how others reach them.
+type listeners struct {
+	resp, respTLS, respSocket, sentinel, http, cluster, profiles, metrics net.Listener
+	advertised                                                            struct{ resp, http, cluster string }
+}
+
+// listen takes the ports of the parts that run.
+func (n *node) listen(ctx context.Context, meta, data bool) (l listeners, err error) {
+	defer func() {
+		if err != nil {
+			l.close()
+		}
+	}()
+	if l.cluster, l.advertised.cluster, err = n.listenTCP(ctx, "cluster-addr", true); err != nil {
+		return l, err
+	}
+	if meta {
+		if l.http, l.advertised.http, err = n.listenTCP(ctx, "http-addr", n.config.Text("http-tls-cert") != ""); err != nil {
+			return l, err
+		}
+		if err = n.httpTLS(&l); err != nil {
+			return l, err
+		}
+	}
+	if addr := n.config.Text("pprof-addr"); addr != "" {
+		if l.profiles, err = listenProfiles(ctx, addr); err != nil {
+			return l, err
+		}
+	}
+	if l.metrics, err = n.listenMetrics(ctx); err != nil {
+		return l, err
+	}
+	if data {
+		err = n.listenRESP(ctx, &l)
+	}
+	return l, err
+}
+
+// listenRESP takes what Redis clients connect to. Other nodes and clients are told of the plain port, or of
+// that with TLS where there is no other.
+func (n *node) listenRESP(ctx context.Context, l *listeners) (err error) {
+	plain, private := n.config.Text("resp-addr") != "", n.config.Text("resp-tls-addr") != ""
+	if !plain && !private {
+		return errors.New("--resp-addr and --resp-tls-addr are empty: the others have to reach this node by one of them")
+	}
+	if private {
+		if l.respTLS, l.advertised.resp, err = n.listenTCP(ctx, "resp-tls-addr", true); err != nil {
+			return err
+		}
+	}
+	if plain {
+		if l.resp, l.advertised.resp, err = n.listenTCP(ctx, "resp-addr", false); err != nil {
+			return err
+		}
+	}
+	if n.config.Text("sentinel-addr") != "" {
+		if l.sentinel, _, err = n.listenTCP(ctx, "sentinel-addr", !plain); err != nil {
+			return err
+		}
+	}
+	if path := n.config.Text("resp-socket"); path != "" {
+		if l.respSocket, err = listenSocket(ctx, path, fs.FileMode(n.config.Int("resp-socket-mode"))); err != nil {
+			return fmt.Errorf("--resp-socket (%s): %w", config.EnvName("resp-socket"), err)
+		}
+	}
+	return nil
+}
+
+// listenTCP listens on the address of a key, and returns how others reach it.
+func (n *node) listenTCP(ctx context.Context, key string, private bool) (listener net.Listener, advertised string, err error) {
+	addr := n.config.Text(key)
+	var lc net.ListenConfig
+	if listener, err = lc.Listen(ctx, "tcp", addr); err != nil {
+		return nil, "", listenError(key, addr, err)
+	}
+	if advertised, err = n.advertise(key, listener.Addr()); err != nil {
+		return nil, "", errors.Join(err, listener.Close())
+	}
+	if !private && !isLoopback(listener.Addr()) && !slices.Contains(n.config.Exposed, key) {
+		if !n.config.Bool("allow-plaintext") {
+			return nil, "", errors.Join(fmt.Errorf("--%s (%s): %s is beyond this machine, and would be plain text: use %s, or allow it with --allow-plaintext",
+				key, config.EnvName(key), addr, tlsFlags(key)), listener.Close())
+		}
+		n.log.Warn("listening beyond this machine in plain text: whoever can read the network can read tokens and data", "key", key, "addr", listener.Addr().String())
+	}
+	return listener, advertised, nil
+}
+
+// tlsFlags names what takes the place of a key's plain text.
+func tlsFlags(key string) string {
+	if key == "http-addr" {
+		return "--http-tls-cert and --http-tls-key"
+	}
+	return "--resp-tls-addr"
+}
+
+// httpTLS makes the admin API's listener one that takes TLS, if there is a certificate.
+func (n *node) httpTLS(l *listeners) (err error) {
+	files := tlsfiles.Files{Cert: n.config.Text("http-tls-cert"), Key: n.config.Text("http-tls-key")}
+	if (files.Cert == "") != (files.Key == "") {
+		return errors.New("--http-tls-cert and --http-tls-key go together")
+	}
+	if files.Cert == "" {
+		return nil
+	}
+	if n.httpCerts, err = tlsfiles.Open(files); err != nil {
+		return fmt.Errorf("--http-tls-cert: %w", err)
+	}
+	l.http = n.httpCerts.Listen(l.http)
+	return nil
+}
+
+func listenError(key, addr string, err error) error {
+	if errors.Is(err, syscall.EADDRINUSE) {
+		return &addrInUseError{keys: []string{key}, addrs: []string{addr}}
+	}
+	return fmt.Errorf("--%s (%s): %w", key, config.EnvName(key), err)
+}
+
+// addrInUseError names the addresses that another process listens on.
+type addrInUseError struct{ keys, addrs []string }
+
+func (e *addrInUseError) Error() string {
+	verb, others := "is", "another address"
+	if len(e.keys) > 1 {
+		verb, others = "are", "other addresses"
+	}
+	return fmt.Sprintf("%s %s taken by another process: stop it, or choose %s with --%s",
+		strings.Join(e.addrs, ", "), verb, others, strings.Join(e.keys, ", --"))
+}
+
+// findOtherAddrsInUse completes the error of the first address that is taken by those of the others: whoever runs a second server wants to
+// know all at once.
+func (n *node) findOtherAddrsInUse(ctx context.Context, first *addrInUseError, meta, data bool) {
+	keys := []string{"cluster-addr", "pprof-addr", "metrics-addr"}
+	if meta {
+		keys = append(keys, "http-addr")
+	}
+	if data {
+		keys = append(keys, "resp-tls-addr", "resp-addr", "sentinel-addr")
+	}
+	for _, key := range keys {
+		addr := n.config.Text(key)
+		if addr == "" || key == first.keys[0] {
+			continue
+		}
+		l, err := new(net.ListenConfig).Listen(ctx, "tcp", addr)
+		if err == nil {
+			_ = l.Close()
+		} else if errors.Is(err, syscall.EADDRINUSE) {
+			first.keys, first.addrs = append(first.keys, key), append(first.addrs, addr)
+		}
+	}
+}
+
+// advertise returns how others reach a listener: the listener's own address, unless it is none.
+func (n *node) advertise(key string, addr net.Addr) (string, error) {
+	tcp, ok := addr.(*net.TCPAddr)
+	if !ok {
+		return "", fmt.Errorf("--%s: %s is not a TCP address", key, addr)
+	}
+	if told := n.config.Text("advertise-resp-addr"); told != "" && strings.HasPrefix(key, "resp-") {
+		if h, p, _ := net.SplitHostPort(told); h == "" || p == "0" {
+			return "", fmt.Errorf("--advertise-resp-addr (%s): %s names no host, or port 0: clients need both", config.EnvName("advertise-resp-addr"), told)
+		}
+		return told, nil
+	}
+	host, port := tcp.IP.String(), fmt.Sprint(tcp.Port)
+	if h := n.config.Text("advertise-host"); h != "" {
+		return net.JoinHostPort(h, port), nil
+	}
+	// A name that was configured says more than the address that it resolved to.
+	if h, _, err := net.SplitHostPort(n.config.Text(key)); err == nil && h != "" && net.ParseIP(h) == nil {
+		host = h
+	} else if slices.Contains(n.config.Exposed, key) { // who runs one container publishes its ports on the machine's loopback
+		host = "127.0.0.1"
+	} else if tcp.IP.IsUnspecified() {
+		return "", fmt.Errorf("--%s %s listens on all interfaces: --advertise-host has to say how others reach this node", key, n.config.Text(key))
+	}
+	return net.JoinHostPort(host, port), nil
+}
+
+func isLoopback(addr net.Addr) bool {
+	tcp, ok := addr.(*net.TCPAddr)
+	return ok && tcp.IP.IsLoopback()
+}
+
+// close closes what no part has taken over; closing twice is harmless.
+func (l listeners) close() {
+	for _, listener := range []net.Listener{l.resp, l.respTLS, l.respSocket, l.sentinel, l.http, l.cluster, l.profiles, l.metrics} {
+		if listener != nil {
+			_ = listener.Close() // closed already by its owner
+		}
+	}
+}

@@ -1,0 +1,75 @@
+package server
+
+import (
+	"errors"
+	"io/fs"
+	"math"
+	"runtime/debug"
+	"strings"
+
+	"github.com/KimMachineGun/automemlimit/memlimit"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+)
+
+// memoryLimit returns the bound of the process, in bytes; 0: the runtime's own. container is the limit of the cgroups that the process is in, 0 if
+// there is none: beyond it the kernel kills, and Go's runtime doesn't know it.
+func memoryLimit(c *config.Config, environ []string, data bool, container int64) int64 {
+	for _, e := range environ {
+		if strings.HasPrefix(e, "GOMEMLIMIT=") {
+			return 0
+		}
+	}
+	most := config.SoftLimit(container)
+	if !data {
+		return most
+	}
+	if limit := c.Int("memory-limit"); limit > 0 {
+		return limit
+	}
+	bound := config.ConfiguredMemory(c)
+	if most > 0 {
+		bound = min(bound, most)
+	}
+	return bound
+}
+
+// containerMemory returns the memory limit of the cgroups that the process is in, 0 if there is none.
+func (n *node) containerMemory() int64 {
+	limit, err := memlimit.FromCgroup()
+	switch {
+	case err == nil:
+		return int64(min(limit, math.MaxInt64))
+	case errors.Is(err, memlimit.ErrNoLimit), errors.Is(err, memlimit.ErrNoCgroup), errors.Is(err, memlimit.ErrCgroupsNotSupported), errors.Is(err, fs.ErrNotExist):
+	default:
+		n.log.Warn("can't read the container's memory limit; set memory-limit if there is one", "err", err)
+	}
+	return 0
+}
+
+// heapLimit returns what of a bound the Go runtime may use: it counts nothing that Pebble takes from C.
+func heapLimit(c *config.Config, bound int64) int64 {
+	if !pebbleInC {
+		return bound
+	}
+	return max(bound-c.Int("block-cache"), bound/4)
+}
+
+// setMemoryLimit has the garbage collector work harder where the process would grow beyond its bound.
+func (n *node) setMemoryLimit(environ []string, data bool) {
+	container := n.containerMemory()
+	bound := memoryLimit(n.config, environ, data, container)
+	if bound == 0 {
+		return
+	}
+	limit := bound
+	if data {
+		limit = heapLimit(n.config, bound)
+		if takes := max(config.CacheMemory(n.config)+config.ProcessOverhead(n.config.Int(config.MemoryKey)), bound); container > 0 && takes > container {
+			n.log.Warn("the container has less memory than this node may take, and the kernel would kill it: give it more, or set memory to what it has",
+				"container_bytes", container, "bytes", takes)
+		}
+	}
+	debug.SetMemoryLimit(limit)
+	n.log.Debug("the memory's soft limit is set", "bytes", bound, "heap_bytes", limit, "container_bytes", container)
+}

@@ -1,0 +1,426 @@
+// Package server implements atoll server, atoll meta and atoll data: it opens the data directory and the listeners,
+// enrolls the node in its cluster, and runs a metadata node, a data node or both. It also has the commands that build
+// a new cluster's data directories from a backup.
+package server
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"log/slog"
+	"net"
+	"os"
+	"os/signal"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/coreos/go-systemd/v22/daemon"
+	"google.golang.org/grpc"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
+	"github.com/atolldb/atoll/datanode"
+	"github.com/atolldb/atoll/metadata"
+	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/rpc/mtls"
+	"github.com/atolldb/atoll/rpc/tlsfiles"
+)
+
+// node is one process of the cluster: a metadata node, a data node or both, behind one cluster port.
+type node struct {
+	program *cli.Program
+	config  *config.Config
+	log     *slog.Logger
+	dir     *datadir.Dir
+	lis     listeners
+	mux     *rpc.Mux
+	grpc    *grpc.Server
+	meta    *metadata.Node
+	data    *datanode.Node
+	stop    context.CancelFunc // of run
+
+	identity   *mtls.Identity
+	roles      []mtls.Role
+	invitation *mtls.Invitation       // to enrol by; nil: there is no need
+	emptied    bool                   // a metadata node that is invited anew, since its directory is lost
+	rejections *rejectionLog          // of secure
+	httpCerts  *tlsfiles.Certificates // nil: the admin API is plain text
+}
+
+// open takes the directory and the ports, in this order, and builds what serves them.
+func (n *node) open(ctx context.Context, meta, data bool) (err error) {
+	c := n.config
+	var source *restoreJob
+	if meta && data {
+		if source, err = n.openSource(ctx); err != nil {
+			return err
+		}
+	}
+	if err := datadir.CheckExpanded(c.Text("data-dir"), n.log); err != nil {
+		return err
+	}
+	if n.dir, err = datadir.Open(c.Text("data-dir"), c.Text("node-id")); err != nil {
+		return err
+	}
+	if source == nil {
+		if err := n.dir.CheckComplete(); err != nil {
+			return err
+		}
+	}
+	if err := n.identify(meta, data); err != nil {
+		return err
+	}
+	if n.lis, err = n.listen(ctx, meta, data); err != nil {
+		if taken, ok := errors.AsType[*addrInUseError](err); ok {
+			n.findOtherAddrsInUse(ctx, taken, meta, data)
+		}
+		return err
+	}
+	n.setUpClusterPort(data)
+	if source != nil {
+		if err := n.restore(ctx, source); err != nil {
+			return fmt.Errorf("--from (%s): %w", config.EnvName("from"), err)
+		}
+	}
+	if meta {
+		if err := n.openMeta(ctx); err != nil {
+			return err
+		}
+		n.rejections.meta.Store(n.meta)
+	} else if err := n.mux.Raft().Close(); err != nil {
+		return err
+	}
+	if data {
+		if c.Bool("discard-data") { // which asks the cluster
+			if err := n.enroll(ctx); err != nil {
+				return err
+			}
+		}
+		return n.openData(ctx, meta)
+	}
+	return nil
+}
+
+func (n *node) openMeta(ctx context.Context) error {
+	dir, err := n.dir.Sub("meta")
+	if err != nil {
+		return err
+	}
+	n.meta, err = metadata.Open(ctx, metadata.Config{
+		Dir: dir, NodeID: n.dir.NodeID,
+		ClusterAddr: n.lis.advertised.cluster, HTTPAddr: n.lis.advertised.http,
+		RaftListener: n.mux.Raft(), HTTPListener: n.lis.http,
+		Join:           n.config.List("join"),
+		AdminTokenFile: filepath.Join(n.dir.Path, datadir.AdminTokenFile),
+		Version:        cli.Version,
+		DeleteGrace:    n.config.Duration("delete-grace"),
+		SecretBytesMin: int(n.config.Int("secret-bytes-min")),
+		Identity:       n.identity, Roles: n.roles,
+		HTTPCertificate: func() *x509.Certificate { return leafOf(n.httpCerts) },
+		Log:             n.log.With("part", "metadata"),
+	})
+	if err != nil {
+		return err
+	}
+	n.meta.Register(n.grpc)
+	return nil
+}
+
+func (n *node) openData(ctx context.Context, meta bool) error {
+	c := n.config
+	if err := n.dir.UndoProbe(); err != nil {
+		return err
+	}
+	dir, err := n.dir.Sub("data")
+	if err != nil {
+		return err
+	}
+	join := c.List("join")
+	if meta { // its own metadata node first
+		join = append([]string{cli.DialableAddr(n.lis.cluster.Addr().String())}, join...)
+	}
+	conf := datanode.Config{
+		Dir: dir, NodeID: n.dir.NodeID, Version: cli.Version,
+		RESPAddr: n.lis.advertised.resp, ClusterAddr: n.lis.advertised.cluster,
+		RESPListener: n.lis.resp, RESPTLSListener: n.lis.respTLS, RESPSocket: n.lis.respSocket, SentinelListener: n.lis.sentinel, OpenHere: slices.Contains(c.Exposed, "resp-addr"), Join: join, Identity: n.identity,
+		DiscardData: c.Bool("discard-data"), BeginEmpty: c.Bool("begin-empty"), KeepJoining: meta,
+		BlockCacheBytes: c.Int("block-cache"), RowCacheBytes: int(c.Int("row-cache")), WriteBufferBytes: int(c.Int("write-buffer")), RunsBytes: int(config.CommandMemory(c)),
+		SegmentBytes: c.Int("log-segment"), RetainBytes: c.Int("log-retain"), RetainAge: c.Duration("log-retain-age"),
+		ReserveBytes: uint64(c.Int("disk-reserve")), SyncRateBytes: c.Int("sync-rate"), CompareRateBytes: c.Int("compare-rate"), SavesKept: int(c.Int("saves-kept")),
+		FlushGrace: c.Duration("flush-grace"), AutoSavesEvery: c.Duration("auto-saves-every"), AutoSavesKept: int(c.Int("auto-saves-kept")),
+		Log:   n.log.With("part", "data"),
+		Fatal: n.fatal, Shutdown: func() { n.stop() },
+	}
+	packed := func(kind string) (members, bytes int) {
+		return int(c.Int("packed-" + kind + "-members")), int(c.Int("packed-" + kind + "-size"))
+	}
+	conf.Packed.Hash.Members, conf.Packed.Hash.Bytes = packed("hash")
+	conf.Packed.List.Members, conf.Packed.List.Bytes = packed("list")
+	conf.Packed.Set.Members, conf.Packed.Set.Bytes = packed("set")
+	conf.Packed.ZSet.Members, conf.Packed.ZSet.Bytes = packed("zset")
+	conf.Edge.MaxClients, conf.Edge.OutputBytes = int(c.Int("max-clients")), int(c.Int("output-max"))
+	conf.Edge.Threads, conf.Edge.MemoryBytes = int(c.Int("io-threads")), int(c.Int("client-memory"))
+	conf.Edge.Reader.BulkBytes = int(c.Int("bulk-max"))
+	conf.Edge.IdleTimeout, conf.Edge.AuthTimeout = c.Duration("idle-timeout"), c.Duration("auth-timeout")
+	conf.Edge.DrainTimeout = c.Duration("drain-wait")
+	conf.Run.ForwardWrites, conf.Run.ViewStaleMax = c.Text("replica-writes") == "forward", c.Duration("view-stale-max")
+	conf.Run.ScriptTime, conf.Run.ScriptBytes = c.Duration("script-time"), int(c.Int("client-memory")/4)
+	conf.Run.SecretBytesMin = int(c.Int("secret-bytes-min"))
+	conf.Run.SentinelNames, conf.Run.SentinelToken = c.List("sentinel-names"), c.Bool("sentinel-token")
+	if conf.Backup, err = backupConfig(c); err != nil {
+		return err
+	}
+	conf.Backup.LogEvery = c.Duration("backup-log-every")
+	if err := n.tlsFiles(&conf); err != nil {
+		return err
+	}
+	n.data, err = datanode.Open(ctx, conf)
+	if datanode.Damaged(err) {
+		return fmt.Errorf("%w: where another node has a copy, atoll node replace-data has this one take it", err)
+	}
+	if err != nil {
+		return err
+	}
+	n.data.Register(n.grpc)
+	return nil
+}
+
+// tlsFiles puts the TLS keys into a data node's configuration.
+func (n *node) tlsFiles(conf *datanode.Config) error {
+	if n.lis.respTLS == nil {
+		return nil
+	}
+	c, files := n.config, &conf.RESPTLS
+	files.Cert, files.Key, files.ClientCA = c.Text("resp-tls-cert"), c.Text("resp-tls-key"), c.Text("resp-tls-client-ca")
+	if files.Cert == "" || files.Key == "" {
+		return errors.New("--resp-tls-addr needs --resp-tls-cert and --resp-tls-key")
+	}
+	switch c.Text("resp-tls-clients") {
+	case "optional":
+		files.Clients = tls.VerifyClientCertIfGiven
+	case "required":
+		files.Clients = tls.RequireAndVerifyClientCert
+	}
+	if (files.ClientCA == "") != (files.Clients == tls.NoClientCert) {
+		return errors.New("--resp-tls-clients optional or required goes with --resp-tls-client-ca, off without")
+	}
+	return nil
+}
+
+// fatal ends the process where going on could lose or corrupt data: nothing is closed or flushed.
+func (n *node) fatal(err error) {
+	n.log.Error("the process ends: the state of the disk is unknown", "err", err)
+	os.Exit(1)
+}
+
+// run serves until the context ends or a part fails. The data node stops first, since it needs the
+// metadata node to the end.
+func (n *node) run(ctx context.Context) error {
+	n.logStart()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	n.stop = cancel
+	// The parts are stopped one after the other, so each has a context of its own.
+	dataCtx, stopData := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopData()
+	metaCtx, stopMeta := context.WithCancel(context.WithoutCancel(ctx))
+	defer stopMeta()
+
+	profiled := closed()
+	if n.lis.profiles != nil {
+		profiled = n.start(cancel, "serve profiles", func() error { return serveProfiles(metaCtx, n.lis.profiles) })
+	}
+	scraped := closed()
+	if n.lis.metrics != nil {
+		scraped = n.start(cancel, "serve metrics", func() error { return n.serveMetrics(metaCtx) })
+	}
+	served := n.start(cancel, "serve the cluster port", func() error { return n.grpc.Serve(n.mux.GRPC()) })
+	invited := make(chan struct{}) // closed once the invitation has been used, if there is one
+	enrolled := n.start(cancel, "join the cluster", func() error {
+		err := n.enroll(ctx)
+		close(invited)
+		if ctx.Err() == nil && err != nil {
+			return err
+		}
+		<-ctx.Done()
+		return nil
+	})
+	reloaded := n.start(cancel, "reload certificates", func() error { n.reloadCertificates(ctx); return nil })
+	metaDone, dataDone := closed(), closed()
+	var warning sync.WaitGroup
+	defer warning.Wait()
+	if n.meta != nil {
+		if n.emptied { // it has a certificate, and would be refused before the cluster knows of the invitation
+			<-invited
+		}
+		metaDone = n.start(cancel, "run the metadata node", func() error { return n.meta.Run(metaCtx) })
+		warning.Go(func() { n.warnUnscheduled(ctx) })
+	}
+	if n.data != nil {
+		dataDone = n.start(cancel, "run the data node", func() error { return n.data.Run(dataCtx) })
+	}
+	// Ready is that the ports are open. Whether the node serves depends on others, and `atoll health` tells.
+	notify(n.log, daemon.SdNotifyReady)
+	<-ctx.Done()
+	notify(n.log, daemon.SdNotifyStopping)
+	n.log.Info("stopping")
+	n.switchOver(dataCtx, dataDone)
+	stopData()
+	err := <-dataDone
+	stopMeta()
+	err = errors.Join(<-enrolled, <-reloaded, err, <-metaDone, <-profiled, <-scraped)
+	n.grpc.Stop()
+	return errors.Join(err, <-served)
+}
+
+// switchoverWait is how long a stop waits for another node to lead in this one's place.
+const switchoverWait = 5 * time.Second
+
+// switchOver has another data node lead before this one stops, unless it has ended by itself. Clients notice no more than a pause.
+func (n *node) switchOver(ctx context.Context, done <-chan error) {
+	if n.data == nil || len(done) > 0 {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, switchoverWait)
+	defer cancel()
+	if err := n.data.Leave(ctx); err != nil {
+		n.log.Warn("stopping, though no other node leads yet", "err", err)
+	}
+}
+
+// reloadCertificates reads certificates again: when their files change, and at once on SIGHUP, which would end the process otherwise.
+func (n *node) reloadCertificates(ctx context.Context) {
+	hup := make(chan os.Signal, 1)
+	signal.Notify(hup, syscall.SIGHUP)
+	defer signal.Stop(hup)
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	if n.httpCerts != nil {
+		watching.Go(func() { n.httpCerts.Watch(ctx, n.log) })
+	}
+	for {
+		select {
+		case <-ctx.Done():
+			return
+		case <-hup:
+		}
+		n.log.Info("SIGHUP: reading certificates again")
+		_, err := n.identity.Reload()
+		if n.httpCerts != nil {
+			_, httpErr := n.httpCerts.Reload()
+			err = errors.Join(err, httpErr)
+		}
+		if err != nil {
+			n.log.Error("the changed TLS files are no good; going on with the last good ones", "err", err)
+		}
+	}
+}
+
+// start runs one part. Its end, however it comes, cancels the others; the channel then has its error.
+func (n *node) start(cancel context.CancelFunc, what string, f func() error) <-chan error {
+	done := make(chan error, 1)
+	go func() {
+		defer cancel()
+		err := f()
+		if errors.Is(err, grpc.ErrServerStopped) {
+			err = nil
+		}
+		if err != nil {
+			err = fmt.Errorf("%s: %w", what, err)
+		}
+		done <- err
+		close(done)
+	}()
+	return done
+}
+
+// closed returns the channel of a part that doesn't exist.
+func closed() <-chan error {
+	c := make(chan error)
+	close(c)
+	return c
+}
+
+func (n *node) logStart() {
+	args := []any{"version", cli.Version, "node_id", n.dir.NodeID, "data_dir", n.dir.Path, "cluster", n.lis.cluster.Addr().String()}
+	if n.data != nil {
+		for _, l := range []struct {
+			name string
+			net.Listener
+		}{{"resp", n.lis.resp}, {"resp_tls", n.lis.respTLS}, {"resp_socket", n.lis.respSocket}, {"sentinel", n.lis.sentinel}} {
+			if l.Listener != nil {
+				args = append(args, l.name, l.Addr().String())
+			}
+		}
+	}
+	if n.meta != nil {
+		args = append(args, "http", n.lis.http.Addr().String(), "admin_token_file", filepath.Join(n.dir.Path, datadir.AdminTokenFile))
+	}
+	n.log.Info("atoll runs", args...)
+	switch {
+	case n.meta == nil:
+	case len(n.config.Exposed) > 0:
+		n.logContainerHint()
+	case n.dir.Created && len(n.config.List("join")) == 0:
+		n.log.Info("this is a new cluster: atoll ns create NAME makes a namespace and its token, by which Redis clients authenticate")
+	}
+}
+
+// close gives everything back that open took, in the opposite order. It may be called after an open that
+// failed halfway.
+func (n *node) close() error {
+	var errs []error
+	if n.data != nil {
+		errs = append(errs, n.data.Close())
+	}
+	if n.meta != nil {
+		errs = append(errs, n.meta.Close())
+	}
+	if n.grpc != nil {
+		n.grpc.Stop()
+	}
+	if n.mux != nil {
+		errs = append(errs, n.mux.Close())
+	}
+	n.lis.close()
+	if n.dir != nil {
+		errs = append(errs, n.dir.Close())
+	}
+	return errors.Join(errs...)
+}
+
+// backupConfig are what this node's configuration has of keys for backups, itself or in files.
+func backupConfig(c *config.Config) (b datanode.BackupConfig, err error) {
+	b = datanode.BackupConfig{AccessKey: c.Text("backup-access-key"), RateBytes: c.Int("backup-rate")}
+	for _, k := range [...]struct {
+		name string
+		to   *string
+	}{{"backup-secret-key", &b.SecretKey}, {"backup-key", &b.Key}} {
+		file := c.Text(k.name + "-file")
+		if *k.to = c.Text(k.name); *k.to != "" || file == "" {
+			continue
+		}
+		data, err := config.ReadText(file)
+		if err != nil {
+			return b, fmt.Errorf("--%s-file (%s): %w", k.name, config.EnvName(k.name+"-file"), err)
+		}
+		if *k.to = strings.TrimSpace(string(data)); *k.to == "" { // or backups would be made without one
+			return b, fmt.Errorf("--%s-file (%s): %s is empty", k.name, config.EnvName(k.name+"-file"), file)
+		}
+	}
+	return b, nil
+}
+
+// logContainerHint says how somebody outside of the container gets in.
+func (n *node) logContainerHint() {
+	name := config.ContainerName()
+	n.log.Info("who comes from outside this container needs a token: this makes a namespace and prints its token",
+		"command", "docker exec "+name+" /atoll ns create NAME", "admin_token", "docker cp "+name+":"+filepath.Join(n.dir.Path, datadir.AdminTokenFile)+" .")
+}

@@ -1,0 +1,44 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/pprof"
+	"time"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+)
+
+// listenProfiles takes the address of the runtime's profiles. They tell whoever asks what the process does, and cost it
+// time, so only this machine may.
+func listenProfiles(ctx context.Context, addr string) (net.Listener, error) {
+	var lc net.ListenConfig
+	l, err := lc.Listen(ctx, "tcp", addr)
+	if err != nil {
+		return nil, listenError("pprof-addr", addr, err)
+	}
+	if !isLoopback(l.Addr()) {
+		return nil, errors.Join(fmt.Errorf("--pprof-addr (%s): %s is no loopback address", config.EnvName("pprof-addr"), addr), l.Close())
+	}
+	return l, nil
+}
+
+// serveProfiles serves them until the context ends.
+func serveProfiles(ctx context.Context, l net.Listener) error {
+	mux := http.NewServeMux()
+	mux.HandleFunc("/debug/pprof/", pprof.Index)
+	mux.HandleFunc("/debug/pprof/cmdline", pprof.Cmdline)
+	mux.HandleFunc("/debug/pprof/profile", pprof.Profile)
+	mux.HandleFunc("/debug/pprof/symbol", pprof.Symbol)
+	mux.HandleFunc("/debug/pprof/trace", pprof.Trace)
+	s := &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second, BaseContext: func(net.Listener) context.Context { return ctx }}
+	stop := context.AfterFunc(ctx, func() { _ = s.Close() })
+	defer stop()
+	if err := s.Serve(l); !errors.Is(err, http.ErrServerClosed) {
+		return err
+	}
+	return nil
+}

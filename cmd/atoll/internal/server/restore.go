@@ -1,0 +1,170 @@
+package server
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
+	"github.com/atolldb/atoll/datanode"
+	"github.com/atolldb/atoll/metadata"
+	"github.com/atolldb/atoll/rpc/atomicfile"
+	"github.com/atolldb/atoll/rpc/place"
+)
+
+// restoreJob makes the directories of a new cluster's first metadata node and first data node, from a save or from a place with backups.
+// Both come from one reading of the source, so the metadata is always that of the data.
+type restoreJob struct {
+	program    *cli.Program
+	log        *slog.Logger
+	origin     datadir.Origin
+	acceptLoss bool   // go on though a fetch is incomplete
+	lossFlag   string // the flag that sets acceptLoss
+
+	fetch   *datanode.Fetch // nil: the source is a save
+	save    *datanode.Save
+	fetched datanode.FetchResult
+
+	meta, data            *datadir.Dir // the same for a server
+	clusterAddr, httpAddr string       // of the metadata node; a start with others corrects them
+}
+
+// sourcePath returns the URL of a bucket as it is, and makes the path of a directory absolute.
+func sourcePath(text string) (string, error) {
+	if strings.Contains(text, "://") {
+		_, err := place.Parse(text) // before the text is logged or stored: it may hold a secret
+		return text, err
+	}
+	return filepath.Abs(text)
+}
+
+// isPlace tells a place with backups from a save.
+func isPlace(path string) bool {
+	info, err := os.Stat(filepath.Join(path, "backups"))
+	return !filepath.IsAbs(path) || err == nil && info.IsDir()
+}
+
+// open checks the source as far as that needs no directory: all of a save, and the moment and the keys for a place.
+func (r *restoreJob) open(ctx context.Context, c *config.Config) (err error) {
+	if isPlace(r.origin.From) {
+		r.fetch, err = newFetch(c, r.origin.From, r.origin.Moment)
+		return err
+	}
+	if r.origin.Moment != "" {
+		return fmt.Errorf("%s is no place with backups, and a save has only one moment: give the place, or no moment", r.origin.From)
+	}
+	return r.openSave(ctx, r.origin.From)
+}
+
+func (r *restoreJob) openSave(ctx context.Context, dir string) (err error) {
+	r.log.Info("checking the save: all of it is read", "from", dir)
+	r.save, err = datanode.OpenSave(ctx, dir)
+	return err
+}
+
+// eachDir calls f for the one or two directories, up to the first error.
+func (r *restoreJob) eachDir(f func(d *datadir.Dir) error) error {
+	for _, d := range slices.Compact([]*datadir.Dir{r.data, r.meta}) {
+		if err := f(d); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// run fills the directories completely or, after an error, not at all. A crash in between leaves RESTORING, with which no node starts.
+func (r *restoreJob) run(ctx context.Context) (restored metadata.Restored, err error) {
+	unmark := func(d *datadir.Dir) error {
+		return errors.Join(os.Remove(filepath.Join(d.Path, datadir.RestoringFile)), atomicfile.SyncDir(d.Path))
+	}
+	err = r.eachDir(func(d *datadir.Dir) error {
+		if err := atomicfile.Write(filepath.Join(d.Path, datadir.RestoringFile), []byte(r.origin.From+"\n")); err != nil {
+			return err
+		}
+		return d.Clear()
+	})
+	if err != nil {
+		return restored, err
+	}
+	if restored, err = r.fill(ctx); err != nil {
+		if emptied := r.eachDir((*datadir.Dir).Clear); emptied != nil {
+			return restored, errors.Join(err, emptied) // and the mark stays: what is left is half a node
+		}
+		return restored, errors.Join(err, r.eachDir(unmark))
+	}
+	r.origin.Format, r.origin.ClusterID, r.origin.At = datadir.OriginFormat, restored.ClusterID, time.Now().UTC()
+	note, err := json.Marshal(r.origin)
+	if err == nil {
+		err = r.eachDir(func(d *datadir.Dir) error {
+			return atomicfile.Write(filepath.Join(d.Path, datadir.OriginFile), append(note, '\n'))
+		})
+	}
+	if err == nil {
+		err = r.eachDir(unmark)
+	}
+	if err == nil {
+		r.report(restored)
+	}
+	return restored, err
+}
+
+func (r *restoreJob) fill(ctx context.Context) (restored metadata.Restored, err error) {
+	fetching := filepath.Join(r.data.Path, datadir.FetchingDir) // on the data node's disk, so that its tables can be linked
+	if r.fetch != nil {
+		if err := r.fetchSave(ctx, fetching); err != nil {
+			return restored, err
+		}
+	}
+	meta, err := r.meta.Sub("meta")
+	if err != nil {
+		return restored, err
+	}
+	data, err := r.data.Sub("data")
+	if err != nil {
+		return restored, err
+	}
+	restored, err = metadata.RestoreSave(metadata.SaveConfig{
+		Dir: meta, NodeID: r.meta.NodeID, ClusterAddr: r.clusterAddr, HTTPAddr: r.httpAddr,
+		AdminTokenFile: filepath.Join(r.meta.Path, datadir.AdminTokenFile), View: r.save.View(), Floor: r.save.Floor(),
+		DataNodeID: r.data.NodeID, Incarnation: r.save.Incarnation(), DataHistoryID: r.save.History(), Log: r.log.With("part", "metadata"),
+	})
+	if err == nil {
+		err = r.save.Restore(ctx, data, r.data.NodeID, restored.ClusterID)
+	}
+	return restored, errors.Join(err, os.RemoveAll(fetching))
+}
+
+func (r *restoreJob) fetchSave(ctx context.Context, dir string) (err error) {
+	r.log.Info("fetching the backup and the stored log", "from", r.origin.From)
+	if r.fetched, err = runFetch(ctx, r.program, r.fetch, dir); err != nil {
+		return err
+	}
+	if missing := missingFrom(r.fetched, r.fetch.At); missing != "" && !r.acceptLoss {
+		return fmt.Errorf("%w: %s; nothing was restored: %s restores what there is, up to %s", cli.ErrIncomplete, missing, r.lossFlag, config.FormatTime(r.fetched.Reached()))
+	} else if missing != "" {
+		r.log.Warn("the restore is incomplete: " + missing)
+	}
+	r.log.Info(reachedText(r.fetched), "backup", r.fetched.Name)
+	return r.openSave(ctx, dir)
+}
+
+func (r *restoreJob) report(restored metadata.Restored) {
+	r.log.Info("began a new cluster from a save", "from", r.origin.From, "cluster", restored.ClusterID, "view", restored.BackupRevision, "goes_on_above", restored.Revision,
+		"namespaces", restored.Namespaces, "tokens", restored.Tokens, "admin_token_file", filepath.Join(r.meta.Path, datadir.AdminTokenFile))
+	r.log.Warn("what was changed after the save isn't in it: tokens that were revoked since then work here; look through ns list and token list")
+	if len(restored.InGrace) > 0 {
+		r.log.Warn("deleted namespaces are in the save, and can be had back by ns undelete", "namespaces", namesInGrace(restored), "kept_until", restored.InGrace[0].PurgeAt)
+	}
+	for _, n := range r.save.Adopted() {
+		r.log.Warn("adopted the data of a namespace whose name and tokens weren't stored: go on with ns rename and token create, or ns delete", "namespace", n.Name, "namespace_id", n.Id)
+	}
+}

@@ -1,0 +1,115 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
+	"github.com/atolldb/atoll/rpc/ident"
+)
+
+// noScheduleText is said of a restored cluster until it has a schedule. It doesn't inherit one: the original cluster may still write to its place.
+const noScheduleText = "this cluster was restored and has no backup schedule: give it a new place with atoll backup schedule --to PLACE"
+
+func BackupRestoreCommand(p *cli.Program) *cobra.Command {
+	var metaDir, metaID, when string
+	var acceptLoss bool
+	c := p.Command("restore PLACE|SAVE", "Write the directories of a new cluster's first metadata node and first data node", cobra.ExactArgs(1),
+		storageKeys("data-dir", "node-id", "log-level", "log-format"),
+		func(ctx context.Context, c *config.Config, args []string) (err error) {
+			if metaDir == "" {
+				return errors.New("--meta-dir: give the data directory of the metadata node; for one process with both, use atoll server --from")
+			}
+			if err := ident.Check(metaID); metaID != "" && err != nil {
+				return fmt.Errorf("--meta-node-id: %w", err)
+			}
+			syscall.Umask(0o077) // as a node has it
+			r := &restoreJob{
+				program: p, log: newLog(c, p.Stderr), origin: datadir.Origin{Moment: when}, acceptLoss: acceptLoss, lossFlag: "--accept-loss",
+				clusterAddr: c.Text("cluster-addr"), httpAddr: c.Text("http-addr"),
+			}
+			if r.origin.From, err = sourcePath(args[0]); err != nil {
+				return err
+			}
+			if err := r.checkPair(metaDir, c.Text("data-dir")); err != nil {
+				return err
+			}
+			if err := r.open(ctx, c); err != nil {
+				return err
+			}
+			if r.data, err = datadir.Open(c.Text("data-dir"), c.Text("node-id")); err != nil {
+				return err
+			}
+			defer func() { err = errors.Join(err, r.data.Close()) }()
+			if r.meta, err = datadir.Open(metaDir, metaID); err != nil {
+				return err
+			}
+			defer func() { err = errors.Join(err, r.meta.Close()) }()
+			return restorePair(ctx, p, c, r)
+		})
+	c.Long = c.Short + `.
+
+It is atoll server --from for separate atoll meta and atoll data processes. It reads a PLACE as backup fetch does, or takes a SAVE, and
+fills two empty data directories. Run it on the data node's machine, and move the small --meta-dir to the metadata node's. Then start both
+as the first nodes of any cluster: the data node needs a join token, as all later ones do. Until it runs, no node serves data.
+
+If something is missing from the PLACE, nothing is restored and the exit code is 5, unless --accept-loss is given.`
+	flags := c.Flags()
+	flags.StringVar(&metaDir, "meta-dir", "", "data directory of the metadata node; --data-dir is that of the data node")
+	flags.StringVar(&metaID, "meta-node-id", "", "id of the metadata node; --node-id is that of the data node (default: a new one)")
+	flags.StringVar(&when, "at", "", atHelp)
+	flags.BoolVar(&acceptLoss, "accept-loss", false, "restore what there is, though the log has a gap, or less is stored than --at asks for")
+	return c
+}
+
+// checkPair refuses directories that aren't two separate, unused ones.
+func (r *restoreJob) checkPair(metaDir, dataDir string) error {
+	var paths [2]string
+	for i, dir := range [...]string{metaDir, dataDir} {
+		err := datadir.CheckExpanded(dir, r.log)
+		if err == nil {
+			paths[i], err = filepath.Abs(dir)
+		}
+		if err != nil {
+			return err
+		}
+		if begins, err := r.origin.NeedsRestore(paths[i]); err != nil {
+			return err
+		} else if !begins {
+			return fmt.Errorf("data directory %s was restored from this source already: start its node, or give an empty or a new one", dir)
+		}
+	}
+	if datadir.Within(paths[0], paths[1]) || datadir.Within(paths[1], paths[0]) {
+		return errors.New("--meta-dir and --data-dir are one directory, or one is in the other: give two, or use atoll server --from")
+	}
+	return nil
+}
+
+func restorePair(ctx context.Context, p *cli.Program, c *config.Config, r *restoreJob) error {
+	if err := r.checkPair(r.meta.Path, r.data.Path); err != nil { // again, now that they are locked
+		return err
+	}
+	restored, err := r.run(ctx)
+	if err != nil {
+		return err
+	}
+	r.log.Warn(noScheduleText)
+	token := filepath.Join(r.meta.Path, datadir.AdminTokenFile)
+	t := &cli.Table{Header: []string{"CLUSTER", "METADATA NODE", "DATA NODE", "NAMESPACES", "TOKENS", "ADMIN TOKEN"}}
+	t.Add(restored.ClusterID, r.meta.NodeID, r.data.NodeID, restored.Namespaces, restored.Tokens, token)
+	out := map[string]any{
+		"cluster_id": restored.ClusterID, "meta_node_id": r.meta.NodeID, "node_id": r.data.NodeID,
+		"namespaces": restored.Namespaces, "tokens": restored.Tokens, "admin_token_file": token,
+	}
+	if r.fetch != nil {
+		out["reached_at"] = r.fetched.Reached().UTC()
+	}
+	return p.Print(c, out, t)
+}

@@ -1,0 +1,144 @@
+package server
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/datanode"
+)
+
+// storageKeys are the configuration keys with which a place is read.
+func storageKeys(more ...string) []string {
+	return append([]string{config.FileKey, "output", "backup-access-key", "backup-secret-key", "backup-secret-key-file", "backup-key", "backup-key-file", "backup-rate"}, more...)
+}
+
+const atHelp = "restore this moment, such as 2026-12-22T09:30:00Z or '10 minutes ago' (default: the end of the stored log)"
+
+func BackupFetchCommand(p *cli.Program) *cobra.Command {
+	var name, when string
+	c := p.Command("fetch PLACE DIR", "Write a backup into a new directory, from which atoll server --from begins a cluster", cobra.ExactArgs(2), storageKeys(),
+		func(ctx context.Context, c *config.Config, args []string) error {
+			fetch, err := newFetch(c, args[0], when)
+			if err != nil {
+				return err
+			}
+			fetch.Name = name
+			f, err := runFetch(ctx, p, fetch, args[1])
+			if err != nil {
+				return err
+			}
+			t := &cli.Table{Header: []string{"NAME", "MADE", "FILES", "BYTES", "DIRECTORY"}}
+			cells := []any{f.Name, f.Made, f.Files, cli.ByteSize(f.Bytes), args[1]}
+			out := map[string]any{
+				"name": f.Name, "made_at": f.Made, "index": f.Index, "files": f.Files, "bytes": f.Bytes, "directory": args[1],
+				"reached_at": f.Reached().UTC(), "data_until": f.DataUntil.UTC(), "metadata_until": f.MetadataUntil.UTC(),
+			}
+			if !f.Until.IsZero() {
+				out["last_entry_at"] = f.Until.UTC()
+				if when != "" {
+					t.Header, cells = append(t.Header, "LAST ENTRY"), append(cells, f.Until)
+				}
+			}
+			if len(f.UnknownNamespaces) > 0 {
+				out["unknown_namespaces"] = f.UnknownNamespaces
+			}
+			t.Add(cells...)
+			if err := p.Print(c, out, t); err != nil {
+				return err
+			}
+			// A script that got the backup or the moment it named needn't be told.
+			if named := name != "" || f.Reached().Equal(fetch.At.Truncate(time.Millisecond)); !c.StructuredOutput() && (!named || p.Screen != nil) {
+				fmt.Fprintf(p.Stderr, "atoll: %s\n", reachedText(f))
+			}
+			if missing := missingFrom(f, fetch.At); missing != "" {
+				return fmt.Errorf("%w: %s; %s holds what could be restored", cli.ErrIncomplete, missing, args[1])
+			}
+			return nil
+		})
+	c.Long = c.Short + `.
+
+It takes the newest backup, applies the stored log and the stored changes of namespaces and tokens up to their end, and prints the moment
+reached. It needs no running cluster, only the PLACE of the schedule and its keys. Everything is compared with its checksums. The command
+may be repeated after it was cut short.
+
+The exit code is 5 if the directory is usable but something is missing: the log has a gap or a damaged part, --at is later than what is
+stored, or there is data of namespaces whose names and tokens weren't stored.`
+	c.Flags().StringVar(&name, "name", "", "take this backup, as backup list names it, without the log after it")
+	c.Flags().StringVar(&when, "at", "", atHelp)
+	c.MarkFlagsMutuallyExclusive("name", "at")
+	return c
+}
+
+// newFetch prepares a fetch from a place, up to the moment that the value of --at names.
+func newFetch(c *config.Config, place, when string) (f *datanode.Fetch, err error) {
+	f = new(datanode.Fetch)
+	if f.Place, err = sourcePath(place); err != nil {
+		return nil, err
+	}
+	if f.Config, err = backupConfig(c); err != nil || when == "" {
+		return f, err
+	}
+	now := time.Now()
+	if f.At, err = config.ParseTime(when, now); err == nil && f.At.After(now) {
+		err = fmt.Errorf("--at %q: %s is in the future", when, config.FormatTime(f.At))
+	}
+	return f, err
+}
+
+// runFetch runs a fetch into a directory, and shows its progress.
+func runFetch(ctx context.Context, p *cli.Program, f *datanode.Fetch, dir string) (datanode.FetchResult, error) {
+	if err := os.MkdirAll(dir, 0o700); err != nil {
+		return datanode.FetchResult{}, err
+	}
+	defer p.ShowProgress(ctx, func() cli.Progress {
+		log, done, total := f.Progress()
+		if log {
+			return cli.Progress{Text: fmt.Sprintf("applying the log: %d entries", done), Done: done, Total: total}
+		}
+		return cli.Progress{Text: fmt.Sprintf("fetching the backup: %d MiB", done>>20), Done: done, Total: total}
+	})()
+	return f.Run(ctx, dir)
+}
+
+// metadataLagMax is how far the stored metadata ends before the stored log in normal operation: nodes hear from the metadata service each second.
+const metadataLagMax = 3 * time.Second
+
+// reachedText says which moment a fetch has reached.
+func reachedText(f datanode.FetchResult) string {
+	text := "the moment reached is " + config.FormatTime(f.Reached())
+	if f.DataUntil.Sub(f.MetadataUntil) > metadataLagMax || len(f.UnknownNamespaces) > 0 {
+		text += fmt.Sprintf("; the data goes on to %s, but no later change of namespaces and tokens is stored: a token that was revoked in between works again", config.FormatTime(f.DataUntil))
+	}
+	return text
+}
+
+// missingFrom says what a fetch lacks of what was asked for; empty: nothing. at is zero for the end of the stored log.
+func missingFrom(f datanode.FetchResult, at time.Time) string {
+	var missing []string
+	if f.Broken != nil {
+		missing = append(missing, fmt.Sprintf("the stored log can't be followed to its end (%v)", f.Broken))
+	}
+	switch at = at.Truncate(time.Millisecond); {
+	case f.DataUntil.Before(at):
+		missing = append(missing, fmt.Sprintf("writes are known only up to %s, and not up to %s", config.FormatTime(f.DataUntil), config.FormatTime(at)))
+	case f.MetadataUntil.Before(at):
+		missing = append(missing, fmt.Sprintf("namespaces and tokens are known only up to %s, and not up to %s", config.FormatTime(f.MetadataUntil), config.FormatTime(at)))
+	}
+	if len(f.UnknownNamespaces) > 0 {
+		ids := make([]string, len(f.UnknownNamespaces))
+		for i, id := range f.UnknownNamespaces {
+			ids[i] = strconv.FormatUint(id, 10)
+		}
+		missing = append(missing, fmt.Sprintf("the names and tokens of the namespaces with the ids %s weren't stored: the restored cluster lists their data as %sID, without tokens",
+			strings.Join(ids, ", "), datanode.AdoptedPrefix))
+	}
+	return strings.Join(missing, "; ")
+}

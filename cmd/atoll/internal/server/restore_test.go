@@ -1,0 +1,115 @@
+package server
+
+import (
+	"io"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/spf13/pflag"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
+	"github.com/atolldb/atoll/datanode"
+	"github.com/atolldb/atoll/rpc/atomicfile"
+)
+
+// A data directory is made from a save if it is new, goes on if it was made from that save, and is refused if it holds
+// anything else.
+func TestFrom(t *testing.T) {
+	save, other := t.TempDir(), t.TempDir()
+	made := func(from string) map[string]string {
+		return map[string]string{datadir.OriginFile: `{"format":1,"from":"` + from + `"}`, "meta/x": "", "data/x": "", datadir.MarkerFile: ""}
+	}
+	tests := []struct {
+		name   string
+		files  map[string]string
+		from   string
+		begins bool
+		refuse string
+	}{
+		{"new", nil, save, true, ""},
+		{"begun, with nothing in it", map[string]string{datadir.MarkerFile: "", datadir.LockFile: "", "tls/key": ""}, save, true, ""},
+		{"made from it", made(save), save, false, ""},
+		{"made from it, which is gone", made("/nowhere/save"), "/nowhere/save", false, ""},
+		{"made from another", made(other), save, false, "was made from another save, " + other},
+		{"made for another moment", map[string]string{datadir.OriginFile: `{"format":1,"from":"` + save + `","moment":"1h"}`}, save, false, "another moment, 1h"},
+		{"another format", map[string]string{datadir.OriginFile: `{"format":2}`}, save, false, "can't be read"},
+		{"damaged", map[string]string{datadir.OriginFile: `{"form`}, save, false, "can't be read"},
+		{"a metadata node", map[string]string{"meta/x": ""}, save, false, "holds a node already"},
+		{"a data node", map[string]string{"data/x": ""}, save, false, "holds a node already"},
+		{"cut short", map[string]string{datadir.RestoringFile: "", "meta/x": "", "data/x": ""}, save, true, ""},
+		{"cut short at the end", map[string]string{datadir.RestoringFile: "", datadir.OriginFile: `{"format":1,"from":"` + other + `"}`}, save, true, ""},
+	}
+	for _, tt := range tests {
+		t.Run(tt.name, func(t *testing.T) {
+			dir := filepath.Join(t.TempDir(), "dir")
+			for name, text := range tt.files {
+				path := filepath.Join(dir, name)
+				if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
+					t.Fatal(err)
+				}
+				if err := atomicfile.Write(path, []byte(text)); err != nil {
+					t.Fatal(err)
+				}
+			}
+			n := fromNode(t, dir, tt.from)
+			path, begins, err := n.restoreSource()
+			switch {
+			case tt.refuse != "":
+				if err == nil || !strings.Contains(err.Error(), tt.refuse) {
+					t.Errorf("it says %v, want %q", err, tt.refuse)
+				}
+			case err != nil || begins != tt.begins || path != tt.from:
+				t.Errorf("%q begins %v, %v", path, begins, err)
+			}
+			d := &datadir.Dir{Path: dir}
+			if err := d.CheckComplete(); (err != nil) != strings.HasPrefix(tt.name, "cut short") {
+				t.Errorf("whole: %v", err)
+			}
+		})
+	}
+	// What may be removed holds no save.
+	dir := t.TempDir()
+	for _, inside := range []string{dir, filepath.Join(dir, "data", "saves", "x")} {
+		if _, _, err := fromNode(t, dir, inside).restoreSource(); err == nil || !strings.Contains(err.Error(), "in the data directory") {
+			t.Errorf("%s: %v", inside, err)
+		}
+	}
+	if _, _, err := fromNode(t, filepath.Join(dir, "copy"), filepath.Join(dir, "..copy")).restoreSource(); err != nil {
+		t.Errorf("beside it: %v", err)
+	}
+}
+
+// A restore that was cut short at its very end, and fails when it is repeated, leaves nothing that passes for a restored node.
+func TestFailedRepeatOfARestore(t *testing.T) {
+	dir, from := t.TempDir(), filepath.Join(t.TempDir(), "unmounted")
+	for name, text := range map[string]string{datadir.RestoringFile: from, datadir.OriginFile: `{"format":1,"from":"` + from + `"}`} {
+		if err := atomicfile.Write(filepath.Join(dir, name), []byte(text)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	d := &datadir.Dir{Path: dir}
+	r := &restoreJob{
+		program: &cli.Program{Stderr: io.Discard}, log: slog.New(slog.DiscardHandler),
+		origin: datadir.Origin{From: from}, fetch: &datanode.Fetch{Place: from}, meta: d, data: d,
+	}
+	if _, err := r.run(t.Context()); err == nil {
+		t.Fatal("it restored from a place that doesn't exist")
+	}
+	if begins, err := r.origin.NeedsRestore(dir); err != nil || !begins {
+		t.Errorf("the next start would serve an empty cluster: begins %v, %v", begins, err)
+	}
+}
+
+func fromNode(t *testing.T, dir, from string) *node {
+	t.Helper()
+	c, err := config.Load(pflag.NewFlagSet("test", pflag.ContinueOnError), []string{"ATOLL_DATA_DIR=" + dir, "ATOLL_FROM=" + from})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return &node{log: slog.New(slog.DiscardHandler), config: c}
+}

@@ -1,0 +1,65 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// destination is a namespace that an import goes to.
+type destination struct {
+	*config.Config
+	namespace   string
+	token       string
+	admin       *adminapi.Client
+	mu          sync.Mutex // the shards of a source connect at the same time
+	tempTokenID string     // the id of a token that is there for the import alone
+}
+
+// dial connects to a node as a client of the namespace. An admin's token is good for the admin's own namespace alone, so that makes another one.
+func (d *destination) dial(ctx context.Context) (*importer.Conn, error) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for made := false; ; made = true {
+		raw, err := cli.DialTrusted(ctx, d.Config)
+		if err != nil {
+			return nil, err
+		}
+		c := importer.NewConn(raw)
+		c.LimitSilence(importer.Patience)
+		_, err = c.Do(ctx, "AUTH", d.namespace, d.token)
+		if err == nil {
+			return c, nil
+		}
+		_ = c.Close()
+		if reply, ok := errors.AsType[importer.ReplyError](err); !ok || made || !strings.HasPrefix(string(reply), "WRONGPASS") {
+			return nil, err
+		}
+		ends := time.Now().Add(cli.TemporaryTTLMax)
+		reply, err := d.admin.CreateToken(ctx, d.namespace, adminapi.CreateToken{Label: cli.LabelImport, ExpiresAt: &ends}, cli.WithNewKey(), adminapi.WaitApplied(importTokenWait))
+		if problem, ok := errors.AsType[*adminapi.Problem](err); ok && problem.Status < 500 {
+			return nil, fmt.Errorf("%w: the token is none of %s, and the admin API makes none: %w", importer.ErrEntry, d.namespace, err)
+		} else if err != nil {
+			return nil, fmt.Errorf("make a token for %s: %w", d.namespace, err)
+		}
+		d.token, d.tempTokenID = reply.Token.Secret, reply.Token.ID
+	}
+}
+
+func (d *destination) close(ctx context.Context) {
+	if d.tempTokenID != "" {
+		ctx, done := context.WithTimeout(context.WithoutCancel(ctx), importTokenWait)
+		defer done()
+		_, _ = d.admin.RevokeToken(ctx, d.namespace, d.tempTokenID) // it ends by itself
+	}
+}
+
+const importTokenWait = 5 * time.Second

@@ -1,0 +1,277 @@
+package transfer
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"sync/atomic"
+
+	"github.com/spf13/cobra"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/datanode/rdb"
+	"github.com/atolldb/atoll/rpc/adminapi"
+	"github.com/atolldb/atoll/rpc/atomicfile"
+)
+
+// exportResult is what an export has written.
+type exportResult struct {
+	File  string `json:"file"`
+	Keys  int    `json:"keys"`
+	Bytes int64  `json:"bytes"`
+}
+
+func ExportCommand(p *cli.Program) *cobra.Command {
+	var file string
+	keys := config.AdminKeys("resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket")
+	c := p.Command("export NAMESPACE", "Write a namespace as an RDB file, which redis-server loads", cobra.ExactArgs(1), keys,
+		func(ctx context.Context, c *config.Config, args []string) error {
+			if file == "" {
+				return errors.New("--rdb: name a file, or - for stdout")
+			}
+			token, err := cli.AdminToken(c)
+			if err != nil {
+				return err
+			}
+			e := &export{Program: p, Config: c, namespace: args[0], token: token}
+			defer e.revoke(ctx)
+			if file == "-" {
+				_, err := e.writeTo(ctx, p.Stdout)
+				return err
+			}
+			done, err := e.writeFile(ctx, file)
+			if err != nil {
+				return err
+			}
+			t := &cli.Table{Header: []string{"FILE", "KEYS", "BYTES"}}
+			t.Add(done.File, done.Keys, cli.ByteSize(done.Bytes))
+			return p.Print(c, done, t)
+		})
+	c.Flags().StringVar(&file, "rdb", "", "the file, which is replaced once the new one is whole; - is stdout")
+	c.Long = c.Short + `.
+
+The file holds all databases and functions of the namespace as they were when the export began. Writers aren't held up. redis-server 7.0 and later load it, and
+so does Valkey; where fields of hashes expire, Redis 7.4 and later alone. Any node of the group can be asked, a replica too.
+
+The token is one of the namespace, read-only or not, or an admin's, by which another one is made for as long as the export takes.`
+	return c
+}
+
+// export is a namespace on its way into a file.
+type export struct {
+	*cli.Program
+	*config.Config
+	namespace, token string
+	admin            *adminapi.Client
+	tempToken        *cli.TemporaryToken
+}
+
+// writeFile writes the export beside name, reads it back, and gives it that name.
+func (e *export) writeFile(ctx context.Context, name string) (done exportResult, err error) {
+	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".*.tmp")
+	if err != nil {
+		return done, fmt.Errorf("export: %w", config.StripPath(err))
+	}
+	defer func() {
+		if err = errors.Join(err, f.Close()); err != nil {
+			err = errors.Join(err, os.Remove(f.Name()))
+		}
+	}()
+	if done, err = e.writeTo(ctx, f); err != nil {
+		return done, err
+	}
+	if err = f.Sync(); err == nil {
+		_, err = f.Seek(0, io.SeekStart)
+	}
+	if err != nil {
+		return done, fmt.Errorf("export: %w", config.StripPath(err))
+	}
+	keys, size, err := e.read(ctx, f, "reading the file back", done.Keys)
+	if err == nil && (keys != done.Keys || size != done.Bytes) {
+		err = errors.New("it isn't what was written")
+	}
+	if err != nil {
+		return done, fmt.Errorf("read back %s: %w", f.Name(), err)
+	}
+	if err := os.Rename(f.Name(), name); err != nil {
+		return done, fmt.Errorf("export: %w", config.StripPath(err))
+	}
+	done.File = name
+	return done, atomicfile.SyncDir(filepath.Dir(name))
+}
+
+// writeTo writes the export to out.
+func (e *export) writeTo(ctx context.Context, out io.Writer) (done exportResult, err error) {
+	conn, in, err := e.dial(ctx)
+	if err != nil {
+		return done, err
+	}
+	defer conn.Close()
+	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
+	total, err := countKeys(conn, in)
+	if err == nil {
+		err = expectOK(conn, in, "REPLCONF", "capa", "eof")
+	}
+	if err != nil {
+		return done, fmt.Errorf("export %s: %w", e.namespace, err)
+	}
+	line, err := cli.AskRESP(conn, in, "SYNC")
+	mark, marked := strings.CutPrefix(line, "$EOF:")
+	if err == nil && !marked {
+		err = errors.New(strings.TrimPrefix(line, "-"))
+	}
+	if err != nil {
+		return done, fmt.Errorf("export %s: %w", e.namespace, err)
+	}
+	tail := &eofMarkWriter{out: out, mark: []byte(mark)}
+	done.Keys, done.Bytes, err = e.read(ctx, io.TeeReader(in, tail), "exporting", total)
+	if err == nil {
+		err = tail.end(in)
+	}
+	if ctx.Err() != nil {
+		err = context.Cause(ctx)
+	}
+	if err != nil {
+		return done, fmt.Errorf("export %s: %w", e.namespace, err)
+	}
+	return done, nil
+}
+
+// exportValueMax is the most of a value that is looked at: it is written whatever its size.
+const exportValueMax = 64 << 20
+
+// countKeys returns how many keys the namespace has in all databases, for the progress display; 0 if the node refuses to say.
+func countKeys(conn net.Conn, in *bufio.Reader) (keys int, err error) {
+	line, err := cli.AskRESP(conn, in, "INFO", "keyspace")
+	size, bulk := strings.CutPrefix(line, "$")
+	n, bad := strconv.ParseUint(size, 10, 16)
+	if err != nil || !bulk || bad != nil {
+		return 0, err
+	}
+	info := make([]byte, n+2)
+	if _, err := io.ReadFull(in, info); err != nil {
+		return 0, err
+	}
+	for line := range strings.Lines(string(info)) {
+		var db, count int
+		if _, err := fmt.Sscanf(line, "db%d:keys=%d", &db, &count); err == nil {
+			keys += count
+		}
+	}
+	return keys, nil
+}
+
+// read reads an RDB file of about total keys to its end, whose checksum must be right, and shows its progress.
+func (e *export) read(ctx context.Context, in io.Reader, step string, total int) (keys int, size int64, err error) {
+	var keysRead, bytesRead atomic.Int64
+	defer e.ShowProgress(ctx, func() cli.Progress {
+		n := keysRead.Load()
+		return cli.Progress{Text: fmt.Sprintf("%s: %d keys, %d MiB", step, n, bytesRead.Load()>>20), Done: n, Total: int64(total)}
+	})()
+	r := rdb.NewReader(in, exportValueMax)
+	for {
+		rec, err := r.Next()
+		switch {
+		case errors.Is(err, io.EOF):
+			return keys, r.Offset(), nil
+		case err != nil:
+			return keys, r.Offset(), err
+		case ctx.Err() != nil:
+			return keys, r.Offset(), context.Cause(ctx)
+		case rec.Kind == rdb.Key || rec.Kind == rdb.Skipped:
+			keys++
+		}
+		keysRead.Store(int64(keys))
+		bytesRead.Store(r.Offset())
+	}
+}
+
+// eofMarkWriter writes all but the mark, which stands behind the file and is read with its end.
+type eofMarkWriter struct {
+	out  io.Writer
+	mark []byte
+	held []byte
+}
+
+func (w *eofMarkWriter) Write(b []byte) (int, error) {
+	w.held = append(w.held, b...)
+	n := max(0, len(w.held)-len(w.mark))
+	_, err := w.out.Write(w.held[:n])
+	w.held = append(w.held[:0], w.held[n:]...)
+	return len(b), err
+}
+
+// end reads what is still to come of the mark.
+func (w *eofMarkWriter) end(in io.Reader) error {
+	for !bytes.Equal(w.held, w.mark) {
+		var next [1]byte
+		if _, err := io.ReadFull(in, next[:]); err != nil {
+			return fmt.Errorf("the end of the file is missing: %w", err)
+		}
+		if _, err := w.Write(next[:]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// dial connects to a node as a client of the namespace. An admin's token is good for the admin's own namespace alone, so that makes another one.
+func (e *export) dial(ctx context.Context) (net.Conn, *bufio.Reader, error) {
+	for {
+		conn, err := cli.DialTrusted(ctx, e.Config)
+		if err != nil {
+			return nil, nil, err
+		}
+		in := bufio.NewReaderSize(conn, 256<<10)
+		err = expectOK(conn, in, "AUTH", e.namespace, e.token)
+		if err == nil {
+			return conn, in, nil
+		}
+		_ = conn.Close()
+		if e.tempToken != nil || !strings.HasPrefix(err.Error(), "WRONGPASS") {
+			return nil, nil, fmt.Errorf("export %s: %w", e.namespace, err)
+		}
+		if err := e.makeToken(ctx); err != nil {
+			return nil, nil, err
+		}
+	}
+}
+
+func (e *export) makeToken(ctx context.Context) (err error) {
+	if e.admin, err = cli.NewAdminClient(e.Config, e.token); err != nil {
+		return err
+	}
+	if e.tempToken, err = cli.NewTemporaryToken(ctx, e.admin, e.namespace, "read-only", cli.LabelExport, cli.TemporaryTTLMax); err != nil {
+		return fmt.Errorf("the token is none of %s, and the admin API makes none by it: %w", e.namespace, err)
+	}
+	e.token = e.tempToken.Secret
+	return nil
+}
+
+// revoke takes back the token that was made.
+func (e *export) revoke(ctx context.Context) {
+	if e.tempToken != nil {
+		_ = e.tempToken.Revoke(ctx) // it expires by itself
+	}
+	if e.admin != nil {
+		e.admin.Close()
+	}
+}
+
+// expectOK sends a command that is answered with OK, or an error.
+func expectOK(conn net.Conn, in *bufio.Reader, words ...string) error {
+	line, err := cli.AskRESP(conn, in, words...)
+	if err == nil && line != "+OK" {
+		err = errors.New(strings.TrimPrefix(line, "-"))
+	}
+	return err
+}

@@ -1,0 +1,296 @@
+// Package transfer implements atoll import and atoll export, which move a namespace's data from and to other Redis
+// servers and their files.
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"os"
+	"strconv"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/datanode/importer"
+)
+
+// importFlags say what to import, and where to.
+type importFlags struct {
+	into, ca, passwordFile, spoolDir, spoolMax      string
+	routes, skip                                    []string
+	replace, finish, leaveOut, verify, scan, dryRun bool
+	kvrocksFlags
+}
+
+func (f *importFlags) add(flags *pflag.FlagSet) {
+	flags.StringVar(&f.into, "into", "", "the namespace that gets all databases, each by its number")
+	flags.StringSliceVar(&f.routes, "map", nil, "databases and where they go instead, such as 0=acme,1=beta or 1=acme/1; others are left out")
+	flags.BoolVar(&f.replace, "replace", false, "empty the namespaces first, if they hold anything")
+	flags.BoolVar(&f.finish, "finish", false, "end once nothing is missing: the source has written nothing for a second, and all before is here")
+	flags.BoolVar(&f.scan, "scan", false, "read the source by SCAN and DUMP, where it lets nobody replicate")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "of kvrocks://: say what would be done for each namespace, and do nothing")
+	flags.BoolVar(&f.verify, "verify", false, "compare the source with the namespaces, key by key, and name the first that differ; with --finish: import first, and open the namespaces only if nothing differs")
+	flags.BoolVar(&f.leaveOut, "leave-out", false, "go on without values that a namespace can't take, and name the first of them")
+	flags.StringSliceVar(&f.skip, "skip", nil, "names of commands in the source's stream that are left out")
+	flags.StringVar(&f.passwordFile, "source-password-file", "", "file with the source's password (default: that of the address, or "+sourcePassword+")")
+	flags.StringVar(&f.ca, "source-ca", "", "PEM file of the authorities that the source's certificate may be from (default: the system's)")
+	flags.StringVar(&f.spoolDir, "spool-dir", os.TempDir(), "directory for what the source writes while its data is copied, and for a copy of standard input")
+	flags.StringVar(&f.spoolMax, "spool-max", "16GiB", "the most that may wait there; when it is more, the import ends")
+	f.kvrocksFlags.add(flags)
+}
+
+// sourcePassword is the variable with the source's password, which nobody else sees there.
+const sourcePassword = "ATOLL_SOURCE_PASSWORD"
+
+func ImportCommand(p *cli.Program) *cobra.Command {
+	var f importFlags
+	keys := config.AdminKeys("resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket")
+	c := p.Command("import SOURCE", "Take over the data of a running Redis, Valkey or Kvrocks, and follow it, or of its files", cobra.ExactArgs(1), keys, func(ctx context.Context, c *config.Config, args []string) error {
+		err := importFrom(ctx, p, c, &f, args[0])
+		if errors.Is(err, errImportInterrupted) && !f.finish && filePath(args[0]) == "" {
+			return nil // an interrupt is the only way to stop following
+		}
+		return err
+	})
+	f.add(c.Flags())
+	c.Long = c.Short + `.
+
+SOURCE is redis://[user:password@]host[:port], rediss://... with TLS, or unix:///path. The import acts as a replica of it: it copies all
+data, and then executes each write, until it is interrupted or --finish finds that nothing is missing. The same command goes on where the last one
+ended. Until the import has finished, clients may read the namespaces, and not write.
+
+SOURCE may also be an RDB file, an append-only file, a server's directory, or - for standard input. Files may be compressed with gzip, zstd or bzip2.
+An import from files ends with them.
+
+Every import ends with a count, by kind, of what was converted or left out. The exit code is 5 if anything was left out.
+
+From kvrocks://[:password@]host[:port] come all namespaces, with their names and tokens. The password is requirepass.
+
+The token is that of the namespace, or an admin's.`
+	return c
+}
+
+// destinations reads --into and --map.
+func (f *importFlags) destinations() (names []string, to map[int]importer.Route, err error) {
+	if (f.into == "") == (len(f.routes) == 0) {
+		return nil, nil, errors.New("where to: give --into NAMESPACE, or --map with a list of DATABASE=NAMESPACE")
+	}
+	if f.into != "" {
+		return []string{f.into}, nil, nil
+	}
+	to = make(map[int]importer.Route)
+	places := make(map[string]int)
+	taken := make(map[importer.Route]bool)
+	for _, route := range f.routes {
+		from, name, _ := strings.Cut(route, "=")
+		name, number, given := strings.Cut(name, "/")
+		db, err := strconv.Atoi(from)
+		at := 0
+		if given && err == nil {
+			at, err = strconv.Atoi(number)
+		}
+		if err != nil || db < 0 || at < 0 || at > 15 || name == "" {
+			return nil, nil, fmt.Errorf("--map %s: want DATABASE=NAMESPACE or DATABASE=NAMESPACE/0 to /15", route)
+		}
+		place, known := places[name]
+		if !known {
+			place = len(names)
+			places[name], names = place, append(names, name)
+		}
+		r := importer.Route{Target: place, DB: at}
+		if _, twice := to[db]; twice || taken[r] {
+			return nil, nil, fmt.Errorf("--map %s: the database, or its place, is named twice", route)
+		}
+		to[db], taken[r] = r, true
+	}
+	return names, to, nil
+}
+
+// source reads the address, and finds the password.
+func (f *importFlags) source(c *config.Config, text string) (a importer.Address, err error) {
+	a, err = importer.ParseAddress(text, nil)
+	if err != nil {
+		return a, err
+	}
+	if f.ca != "" {
+		private, err := cli.TrustCAFile(f.ca)
+		if err != nil {
+			return a, fmt.Errorf("--source-ca: %w", err)
+		}
+		if a, err = importer.ParseAddress(text, private); err != nil {
+			return a, err
+		}
+	}
+	if password := os.Getenv(sourcePassword); password != "" {
+		a.Password = password
+	}
+	if f.passwordFile != "" {
+		data, err := config.ReadText(f.passwordFile)
+		if err != nil {
+			return a, fmt.Errorf("--source-password-file: %w", err)
+		}
+		a.Password = strings.TrimRight(string(data), "\r\n")
+	}
+	return a, nil
+}
+
+func importFrom(ctx context.Context, p *cli.Program, c *config.Config, f *importFlags, text string) error {
+	if address, ok := kvrocksAddress(text); ok {
+		return importKvrocks(ctx, p, c, f, address)
+	}
+	if f.dryRun {
+		return errors.New("--dry-run is for kvrocks://")
+	}
+	names, to, err := f.destinations()
+	if err != nil {
+		return err
+	}
+	path := filePath(text)
+	source := importer.Address{}
+	switch {
+	case path != "" && (f.verify || f.scan):
+		return errors.New("--verify and --scan are for running servers")
+	case path == "":
+		source, err = f.source(c, text)
+	}
+	if err != nil {
+		return err
+	}
+	most, err := config.ParseSize(f.spoolMax)
+	if err != nil {
+		return fmt.Errorf("--spool-max: %w", err)
+	}
+	token, err := cli.AdminToken(c)
+	if err != nil {
+		return err
+	}
+	admin, err := cli.NewAdminClient(c, token)
+	if err != nil {
+		return err
+	}
+	defer admin.Close()
+	log := slog.New(slog.NewTextHandler(p.Stderr, nil))
+	l := &importer.Live{Source: source, Skip: make(map[string]bool), SpoolDir: f.spoolDir, SpoolMax: most, ValueMax: importValueMax, Log: log, Finish: f.finish}
+	for _, name := range f.skip {
+		l.Skip[strings.ToUpper(name)] = true
+	}
+	left := leftOut{log: log, all: f.leaveOut}
+	l.Routes.To = to
+	for _, name := range names {
+		d := &destination{Config: c, namespace: name, token: token, admin: admin}
+		defer d.close(ctx)
+		l.Routes.Targets = append(l.Routes.Targets, &importer.Target{Config: importer.Config{Dial: d.dial, Name: "live", Replace: f.replace, Refused: left.refused, Log: log}})
+	}
+	if path != "" {
+		return importFile(ctx, p, l, path)
+	}
+	if f.verify && !f.finish {
+		return verifyImport(ctx, p, l, names)
+	}
+	stop := func() {} // ends the import's progress display, before the comparison shows its own
+	if f.verify {
+		check := sync.OnceValue(func() error {
+			stop()
+			return stillImporting(verifyImport(ctx, p, l, names))
+		})
+		for _, t := range l.Routes.Targets {
+			t.Check = func(context.Context) error { return check() }
+		}
+	}
+	if f.scan {
+		return importScan(ctx, p, l, f)
+	}
+	stop = p.LogProgress(ctx, func() cli.Progress { return liveProgress(l.Status()) })
+	err = l.Run(ctx)
+	stop()
+	s := l.Status()
+	if err == nil || s.Done != (importer.Counts{}) {
+		fmt.Fprintf(p.Stdout, "%d keys and %d commands are imported.\n", s.Done.Keys, s.Done.Commands)
+	}
+	return reportImport(ctx, p, err, l.Targets())
+}
+
+// differencesShown is how many keys that differ are named.
+const differencesShown = 20
+
+func verifyImport(ctx context.Context, p *cli.Program, l *importer.Live, names []string) error {
+	if done, err := verifyKvrocks(ctx, p, l, names); done {
+		return err
+	}
+	var lines []string
+	shown := 0
+	stop := p.LogProgress(ctx, func() cli.Progress { return liveProgress(l.Status()) })
+	v, err := l.Verify(ctx, func(d importer.Difference) {
+		place := fmt.Sprintf("%q in database %d", d.Key, d.DB)
+		if d.Library {
+			place = fmt.Sprintf("function library %q", d.Key)
+		}
+		if shown++; shown <= differencesShown {
+			lines = append(lines, place+": "+fmt.Sprintf(d.What, names[d.Namespace]))
+		}
+	})
+	stop()
+	for _, line := range lines {
+		fmt.Fprintln(p.Stdout, line)
+	}
+	if err != nil {
+		return err
+	}
+	fmt.Fprintf(p.Stdout, "%d keys are compared, %d differ.\n", v.Keys, v.Different)
+	if v.Different > 0 {
+		return errors.New("the source and the namespaces differ")
+	}
+	if v.LibrariesSkipped {
+		return fmt.Errorf("%w: function libraries were not compared, since the source's user lacks the right +function|list", cli.ErrIncomplete)
+	}
+	return nil
+}
+
+// importValueMax is the most bytes that one value may have in a dump. This process holds it in memory while it sends the pieces.
+const importValueMax = min(16<<30, math.MaxInt/2)
+
+// leftOut names the first values that are left out.
+type leftOut struct {
+	log *slog.Logger
+	all bool
+	mu  sync.Mutex
+	n   int
+}
+
+const leftOutShown = 20
+
+func (l *leftOut) refused(r *importer.Refusal) bool {
+	if !l.all || r.Command != "" && !strings.HasPrefix(strings.ToUpper(r.Command), "FUNCTION LOAD") {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.n++; l.n <= leftOutShown {
+		l.log.Warn("left out", "key", cmp.Or(r.Key, r.Command), "reason", r.Text)
+	}
+	return true
+}
+
+// liveProgress describes an import from a server. A diskless source doesn't say how many bytes it sends, so its number of keys stands in.
+func liveProgress(s importer.Status) cli.Progress {
+	switch {
+	case s.Phase == "copying" && s.Size > 0:
+		return cli.Progress{Text: fmt.Sprintf("copying: %d keys, %d of %d MiB (%d%%)", s.Done.Keys, s.Copied>>20, s.Size>>20, 100*s.Copied/s.Size), Done: s.Copied, Total: s.Size}
+	case s.Phase == "copying":
+		return cli.Progress{Text: fmt.Sprintf("copying: %d keys, %d MiB", s.Done.Keys, s.Copied>>20), Done: s.Done.Keys, Total: s.Keys}
+	case s.Phase == "comparing":
+		return cli.Progress{Text: fmt.Sprintf("comparing: %d keys", s.Compared), Done: s.Compared, Total: s.Keys}
+	case s.Phase == "following":
+		return cli.Progress{Text: fmt.Sprintf("following: %d keys and %d commands are here, %d bytes and %s behind", s.Done.Keys, s.Done.Commands, s.LagBytes, s.Lag.Round(time.Millisecond))}
+	}
+	return cli.Progress{Text: "waiting for the source"}
+}

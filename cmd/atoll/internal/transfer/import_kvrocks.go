@@ -1,0 +1,355 @@
+package transfer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"sync/atomic"
+	"time"
+
+	"github.com/spf13/pflag"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/importer/kvrocks"
+	"github.com/atolldb/atoll/datanode/importer/scan"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// kvrocksPort is Kvrocks' default port.
+const kvrocksPort = "6666"
+
+// kvrocksImport is the name of the import in each namespace.
+const kvrocksImport = "kvrocks"
+
+// kvrocksAddress reads kvrocks:// and, with TLS, kvrockss://, as addresses of Redis.
+func kvrocksAddress(text string) (address string, ok bool) {
+	for _, scheme := range []string{"kvrocks", "kvrockss"} {
+		if rest, ok := strings.CutPrefix(text, scheme+"://"); ok {
+			host := rest[strings.LastIndex(rest, "@")+1:]
+			if !strings.Contains(host[strings.LastIndex(host, "]")+1:], ":") {
+				rest += ":" + kvrocksPort
+			}
+			return strings.Replace(scheme, "kvrocks", "redis", 1) + "://" + rest, true
+		}
+	}
+	return "", false
+}
+
+// kvrocksFlags are the options that only kvrocks:// has.
+type kvrocksFlags struct{ renames, newTokens []string }
+
+func (f *kvrocksFlags) add(flags *pflag.FlagSet) {
+	flags.StringArrayVar(&f.renames, "rename", nil, "of kvrocks://: import the namespace OLD as NEW, and all others under their own names (OLD=NEW, repeatable)")
+	flags.StringArrayVar(&f.newTokens, "new-token", nil, "of kvrocks://: give this namespace a new token in place of its Kvrocks token, and print it once (repeatable)")
+}
+
+// kvrocksRun is one run of atoll import kvrocks://.
+type kvrocksRun struct {
+	*cli.Program
+	config *config.Config
+	flags  *importFlags
+	admin  *adminapi.Client
+	token  string // the admin's
+	source *kvrocks.Source
+	left   leftOut
+
+	// By the source's name of a namespace.
+	only, renamed map[string]string     // from --map, and from --rename
+	known         map[string]*migration // all that this run has looked at
+
+	migrations []*migration // the namespaces that are imported now
+	total      int64        // an estimate of the values that this run copies; 0 if there is none
+	verifying  atomic.Pointer[cli.Progress]
+}
+
+// importKvrocks imports the namespaces of a Kvrocks with their tokens. Everything that can be refused is checked before anything is written.
+func importKvrocks(ctx context.Context, p *cli.Program, c *config.Config, f *importFlags, address string) error {
+	if f.into != "" || f.scan {
+		return errors.New("--into and --scan are for redis://: the namespaces of a Kvrocks keep their names, unless --rename or --map gives others")
+	}
+	log := slog.New(slog.NewTextHandler(p.Stderr, nil))
+	k := &kvrocksRun{Program: p, config: c, flags: f, left: leftOut{log: log, all: f.leaveOut}, known: map[string]*migration{}}
+	source, err := f.source(c, address)
+	if err != nil {
+		return err
+	}
+	if k.token, err = cli.AdminToken(c); err != nil {
+		return err
+	}
+	if k.admin, err = cli.NewAdminClient(c, k.token); err != nil {
+		return err
+	}
+	defer k.close(ctx)
+	if err := k.connect(ctx, source, log); err != nil {
+		return err
+	}
+	if err := k.readNames(); err != nil {
+		return err
+	}
+	if k.source.Server.OwnNamespaces && len(k.only) == 0 {
+		return errors.New("the source is a replica without repl-namespace-enabled, so it may lack namespaces and tokens of its primary: " +
+			"import from the primary, or give the replica the same tokens and name each namespace with --map NAME=NAME")
+	}
+	if k.migrations, err = k.choose(ctx, k.source.Server); err != nil {
+		return err
+	}
+	if len(k.migrations) == 0 {
+		return errors.New("the source has no namespaces, and no keys in its default one")
+	}
+	if f.verify && !f.finish {
+		defer k.LogProgress(ctx, k.progress)()
+		return k.verify(ctx, false)
+	}
+	if err := planMigrations(ctx, k.admin, k.migrations, f.replace); err != nil {
+		return fmt.Errorf("nothing was written, since these namespaces can't be imported:\n%w", err)
+	}
+	if err := printMigrations(p, c, k.migrations); err != nil || f.dryRun {
+		return err
+	}
+	if err := k.prepare(ctx, k.migrations); err != nil {
+		return err
+	}
+	return k.run(ctx)
+}
+
+func (k *kvrocksRun) close(ctx context.Context) {
+	for _, m := range k.known {
+		m.close(ctx)
+	}
+	k.admin.Close()
+}
+
+// connect looks at the source. This first connection is not retried.
+func (k *kvrocksRun) connect(ctx context.Context, source importer.Address, log *slog.Logger) error {
+	conn, err := source.Dial(ctx)
+	if err != nil {
+		return fmt.Errorf("the source: %w", err)
+	}
+	defer func() { _ = conn.Close() }()
+	server, err := kvrocks.Look(ctx, conn)
+	k.source = &kvrocks.Source{
+		Server: server, Admin: source.Password, Replace: k.flags.replace, Finish: k.flags.finish, Log: log, Now: time.Now, Select: k.update,
+		Dial: func(ctx context.Context, token string) (*importer.Conn, error) {
+			a := source
+			a.User, a.Password = "", token
+			return a.Dial(ctx)
+		},
+		Target: func(n kvrocks.Namespace) *importer.Target { return k.known[n.Name].target },
+		Left:   func(_ string, l scan.Left) error { return k.flags.allowLeft(l) },
+		Told:   func() { log.Info("all namespaces are copied, and what changes follows") },
+	}
+	return err
+}
+
+// readNames reads the options that name namespaces of the source.
+func (k *kvrocksRun) readNames() (err error) {
+	exists := func(name string) bool {
+		return slices.ContainsFunc(k.source.Server.Namespaces, func(n kvrocks.Namespace) bool { return n.Name == name })
+	}
+	pairs := func(flag string, list []string) (map[string]string, error) {
+		names := map[string]string{}
+		for _, pair := range list {
+			i := strings.LastIndexByte(pair, '=') // Kvrocks allows it in a name, and Atoll doesn't
+			if i < 0 || i == len(pair)-1 || names[pair[:i]] != "" {
+				return nil, fmt.Errorf("%s %s: want OLD=NEW, each namespace of the source once", flag, pair)
+			}
+			if names[pair[:i]] = pair[i+1:]; !exists(pair[:i]) {
+				return nil, fmt.Errorf("%s %s: the source has no such namespace", flag, pair)
+			}
+		}
+		return names, nil
+	}
+	if len(k.flags.routes) > 0 && len(k.flags.renames) > 0 {
+		return errors.New("--map names the namespaces to import and their new names: leave --rename out")
+	}
+	for _, name := range k.flags.newTokens {
+		if !exists(name) {
+			return fmt.Errorf("--new-token %s: the source has no such namespace", name)
+		}
+	}
+	if k.only, err = pairs("--map", k.flags.routes); err == nil {
+		k.renamed, err = pairs("--rename", k.flags.renames)
+	}
+	return err
+}
+
+// choose returns the namespaces to import.
+func (k *kvrocksRun) choose(ctx context.Context, server *kvrocks.Server) (moves []*migration, err error) {
+	sources := map[string]string{} // by the name here
+	for _, n := range server.Namespaces {
+		to := cmp.Or(k.only[n.Name], k.renamed[n.Name])
+		if len(k.only) > 0 && to == "" {
+			continue
+		}
+		m := k.known[n.Name]
+		if m == nil {
+			m = k.newMigration(n, cmp.Or(to, n.Name))
+		}
+		if m.from = n; n.Name == kvrocks.Default && to == "" {
+			if wanted, err := k.wantsDefault(ctx, m); err != nil {
+				return nil, err
+			} else if !wanted {
+				continue
+			}
+		}
+		if other, taken := sources[m.to]; taken {
+			return nil, fmt.Errorf("the namespaces %s and %s of the source would both become %s", other, n.Name, m.to)
+		}
+		sources[m.to], moves = n.Name, append(moves, m)
+	}
+	return moves, nil
+}
+
+func (k *kvrocksRun) newMigration(n kvrocks.Namespace, to string) *migration {
+	m := &migration{from: n, to: to, newToken: slices.Contains(k.flags.newTokens, n.Name)}
+	m.destination = &destination{Config: k.config, namespace: to, token: n.Token, admin: k.admin}
+	if m.newToken || n.Token == "" || to == kvrocks.Default {
+		m.token = k.token
+	}
+	m.target = &importer.Target{Config: importer.Config{Name: kvrocksImport, Dial: m.dial, Refused: k.left.refused, Log: k.source.Log}}
+	k.known[n.Name] = m
+	return m
+}
+
+// wantsDefault reports whether the default namespace has keys at the source, or an unfinished import here from when it had.
+func (k *kvrocksRun) wantsDefault(ctx context.Context, m *migration) (bool, error) {
+	if some, err := k.source.HasKeys(ctx, m.from); some || err != nil {
+		return some, err
+	}
+	if m.inspect(ctx) == nil {
+		return m.plan == planContinue, nil
+	}
+	n, err := k.admin.Namespace(ctx, m.to) // the token may be one for the admin API only
+	return n.Importing, err
+}
+
+// prepare creates namespaces and tokens. What was made before an error stays, and the same command goes on with it.
+func (k *kvrocksRun) prepare(ctx context.Context, moves []*migration) error {
+	for _, m := range moves {
+		secret, err := m.prepare(ctx)
+		if secret != "" {
+			fmt.Fprintf(k.Stdout, "The new token of %s, shown only now: %s\n", m.to, secret)
+		}
+		if err != nil {
+			return fmt.Errorf("%s: %w. The namespaces before it are made: the same command goes on", m.to, err)
+		}
+	}
+	return nil
+}
+
+// update follows a change of the source's namespaces or tokens.
+func (k *kvrocksRun) update(ctx context.Context, server *kvrocks.Server) ([]kvrocks.Namespace, error) {
+	before := k.namespaces()
+	moves, err := k.choose(ctx, server)
+	if err != nil {
+		return nil, err
+	}
+	changed := slices.DeleteFunc(slices.Clone(moves), func(m *migration) bool { return slices.Contains(before, m.from) })
+	if err := planMigrations(ctx, k.admin, changed, k.flags.replace); err != nil {
+		return nil, fmt.Errorf("the source has changed, and these namespaces can't be imported; the others keep what they have:\n%w", err)
+	}
+	for _, m := range changed {
+		k.source.Log.Info("the source has a new namespace or token", "namespace", m.from.Name, "to", m.to)
+	}
+	k.migrations = moves
+	return k.namespaces(), k.prepare(ctx, changed)
+}
+
+func (k *kvrocksRun) namespaces() (list []kvrocks.Namespace) {
+	for _, m := range k.migrations {
+		if m.plan != planLate {
+			list = append(list, m.from)
+		}
+	}
+	return list
+}
+
+func (k *kvrocksRun) run(ctx context.Context) error {
+	k.source.Namespaces = k.namespaces()
+	if k.flags.verify {
+		if slices.ContainsFunc(k.migrations, func(m *migration) bool { return m.ending }) {
+			return errors.New("an earlier run has begun to open the namespaces, so they can't be compared before that: run the import without --verify")
+		}
+		k.source.Check = func(ctx context.Context) error { return stillImporting(k.verify(ctx, k.flags.leaveOut)) }
+	}
+	if len(k.only) == 0 && !slices.ContainsFunc(k.migrations, func(m *migration) bool { return m.plan == planContinue }) {
+		k.total = k.source.Server.Keys
+	}
+	stop := k.LogProgress(ctx, k.progress)
+	err := k.source.Run(ctx)
+	stop()
+	var targets []*importer.Target
+	for _, m := range k.migrations {
+		if targets = append(targets, m.target); m.plan == planLate {
+			m.target.NoteLeftOut("namespace that was added after the import had begun to end (import it with --map)", m.from.Name)
+		}
+	}
+	if err == nil && len(targets) > 0 {
+		k.noteUnselected(ctx, targets[0])
+	}
+	if err == nil {
+		k.printOrphans(ctx)
+	}
+	return finishImport(ctx, k.Program, err, targets)
+}
+
+// noteUnselected counts the namespaces that --map doesn't name.
+func (k *kvrocksRun) noteUnselected(ctx context.Context, t *importer.Target) {
+	if k.source.Server.OwnNamespaces {
+		t.NoteUnselected("any namespaces that only the primary lists", "")
+	}
+	for _, n := range k.source.Server.Namespaces {
+		if len(k.only) == 0 || k.only[n.Name] != "" {
+			continue
+		}
+		if n.Name == kvrocks.Default {
+			if some, err := k.source.HasKeys(ctx, n); err == nil && !some {
+				continue
+			}
+		}
+		t.NoteUnselected("namespace", n.Name)
+	}
+}
+
+// printOrphans names the copies of namespaces that the source has deleted, during this run or before it.
+func (k *kvrocksRun) printOrphans(ctx context.Context) {
+	list, err := k.admin.Namespaces(ctx)
+	if err != nil {
+		k.source.Log.Warn("the namespaces can't be listed", "err", err)
+	}
+	for _, n := range list {
+		if !n.Importing || slices.ContainsFunc(k.migrations, func(m *migration) bool { return m.to == n.Name }) {
+			continue
+		}
+		orphan := migration{to: n.Name, destination: &destination{admin: k.admin}}
+		if tokens, _ := orphan.tokens(ctx); len(tokens) > 0 {
+			fmt.Fprintf(k.Stdout, "The namespace %s has an unfinished import from a Kvrocks, and was not part of this run. If the source has deleted it: atoll ns delete %[1]s\n", n.Name)
+		}
+	}
+}
+
+func (k *kvrocksRun) progress() cli.Progress {
+	if p := k.verifying.Load(); p != nil {
+		return *p
+	}
+	s, values := k.source.Status(), k.source.Values.Load()
+	switch {
+	case s.Namespaces == 0:
+		return cli.Progress{}
+	case !s.Following || s.Copied < s.Namespaces:
+		text := fmt.Sprintf("copying: %d of %d namespaces, %d values written, %d changed keys to read", s.Copied, s.Namespaces, values, s.Waiting)
+		if values < k.total {
+			return cli.Progress{Text: text, Done: values, Total: k.total}
+		}
+		return cli.Progress{Text: text, Done: s.Copied, Total: s.Namespaces}
+	case s.Lag == 0:
+		return cli.Progress{Text: fmt.Sprintf("copied: %d values written; later changes come with --finish", values)}
+	}
+	return cli.Progress{Text: fmt.Sprintf("following: %d values written, %d changed keys to read, %s behind", values, s.Waiting, s.Lag.Round(100*time.Millisecond))}
+}

@@ -1,0 +1,256 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/importer/kvrocks"
+	"github.com/atolldb/atoll/rpc/adminapi"
+)
+
+// The labels of tokens that the import makes. By them it recognizes its namespaces after the source's token has changed.
+const (
+	labelKvrocks  = "from Kvrocks"
+	labelNewToken = "in place of Kvrocks' token"
+)
+
+// migration is one namespace of the source, and where it goes.
+type migration struct {
+	from     kvrocks.Namespace
+	to       string
+	newToken bool // it gets a generated token in place of the source's
+	*destination
+	target *importer.Target
+
+	plan       string
+	needsToken bool // the existing namespace lacks the token
+	refusal    error
+	hasKeys    bool // it has keys, and no import of a Kvrocks is under way
+	ending     bool // an earlier run had everything, and only had to open the namespaces
+}
+
+// The plans of a move.
+const (
+	planCreate   = "create"
+	planToken    = "add the token"
+	planContinue = "go on"
+	planUse      = "use it, it is empty"
+	planReplace  = "empty it"
+	planDone     = "nothing, it is open"
+	planLate     = "nothing, it is newer than the import"
+)
+
+// planMigrations finds out what has to be done for each namespace, and returns everything that is in the way.
+func planMigrations(ctx context.Context, admin *adminapi.Client, moves []*migration, replace bool) error {
+	list, err := admin.Namespaces(ctx)
+	if err != nil {
+		return err
+	}
+	for _, m := range moves {
+		m.plan = planCreate
+		if slices.ContainsFunc(list, func(n adminapi.Namespace) bool { return n.Name == m.to }) {
+			m.refusal = m.existing(ctx, replace)
+		} else if _, err := admin.CreateNamespace(ctx, m.creation(), adminapi.DryRun()); err != nil {
+			m.refusal = fmt.Errorf("%w (%s)", err, m.advice(ctx))
+		}
+	}
+	var refusals []error
+	ending := slices.ContainsFunc(moves, func(m *migration) bool { return m.ending })
+	for _, m := range moves {
+		switch {
+		case ending && m.hasKeys:
+			m.plan = planDone
+		case ending && m.plan == planCreate:
+			m.plan = planLate
+		case m.refusal != nil:
+			refusals = append(refusals, fmt.Errorf("%s: %w", m.from.Name, m.refusal))
+		}
+	}
+	return errors.Join(refusals...)
+}
+
+// advice names the option that gets round a refused creation.
+func (m *migration) advice(ctx context.Context) string {
+	if _, err := m.admin.CreateNamespace(ctx, adminapi.CreateNamespace{Name: m.to}, adminapi.DryRun()); err != nil {
+		return fmt.Sprintf("--rename %q imports it under another name", m.from.Name+"=NEW")
+	}
+	return fmt.Sprintf("--new-token %q gives it a new token", m.from.Name)
+}
+
+// creation sets IgnoreSelect, since SELECT changes nothing in Kvrocks and all data is in database 0.
+func (m *migration) creation() adminapi.CreateNamespace {
+	token := &adminapi.CreateToken{Secret: m.from.Token, Label: labelKvrocks, AllowShort: true}
+	if m.newToken || m.from.Token == "" {
+		token = &adminapi.CreateToken{Label: labelNewToken}
+	}
+	return adminapi.CreateNamespace{Name: m.to, IgnoreSelect: true, Token: token}
+}
+
+// tokens returns the tokens that imports have made for the namespace, the newest last.
+func (m *migration) tokens(ctx context.Context) ([]adminapi.Token, error) {
+	list, err := m.admin.Tokens(ctx, m.to)
+	list = slices.DeleteFunc(list, func(t adminapi.Token) bool { return t.Label != labelKvrocks && t.Label != labelNewToken })
+	slices.SortFunc(list, func(a, b adminapi.Token) int { return a.CreatedAt.Compare(b.CreatedAt) })
+	return list, err
+}
+
+// existing plans for a namespace that exists: an earlier run's, an empty one, or one with data of its own.
+func (m *migration) existing(ctx context.Context, replace bool) error {
+	tokens, err := m.tokens(ctx)
+	if err != nil {
+		return err
+	}
+	accepted, err := m.checkToken(ctx, tokens)
+	if err != nil {
+		return err
+	}
+	if m.plan = planUse; m.needsToken {
+		m.plan = planToken
+	}
+	if accepted || len(tokens) > 0 || m.to == kvrocks.Default {
+		err = m.inspect(ctx)
+	} else {
+		// Entering would mean making a token in somebody else's namespace. Its usage may lack the keys of the last second; then the node refuses the import.
+		var n adminapi.Namespace
+		n, err = m.admin.Namespace(ctx, m.to)
+		m.hasKeys = err == nil && n.Usage != nil && n.Usage.Keys != nil && *n.Usage.Keys > 0
+	}
+	switch {
+	case err != nil || !m.hasKeys:
+		return err
+	case replace:
+		m.plan = planReplace
+		return nil
+	}
+	return fmt.Errorf("the namespace %s is there, and holds keys: --replace deletes them first, --rename %s=NEW imports it under another name", m.to, m.from.Name)
+}
+
+// checkToken sets needsToken, and reports whether the namespace accepts the source's token already.
+func (m *migration) checkToken(ctx context.Context, made []adminapi.Token) (accepted bool, err error) {
+	m.needsToken = false
+	if m.newToken || m.from.Token == "" {
+		m.needsToken = m.newToken && !slices.ContainsFunc(made, func(t adminapi.Token) bool { return t.Label == labelNewToken })
+		return false, nil
+	}
+	raw, err := cli.DialTrusted(ctx, m.Config)
+	if err != nil {
+		return false, err
+	}
+	c := importer.NewConn(raw)
+	defer func() { _ = c.Close() }()
+	c.LimitSilence(importer.Patience)
+	if _, err = c.Do(ctx, "AUTH", m.to, m.from.Token); err == nil || !strings.HasPrefix(err.Error(), "WRONGPASS") {
+		return err == nil, err
+	}
+	if _, err := c.Do(ctx, "AUTH", "default", m.from.Token); err == nil {
+		return false, fmt.Errorf("its token belongs to another namespace here (--new-token %q gives it a new token)", m.from.Name)
+	}
+	m.needsToken = true
+	return false, nil
+}
+
+// inspect asks a node whether the namespace has an unfinished import of a Kvrocks, or else keys.
+func (m *migration) inspect(ctx context.Context) error {
+	c, err := m.dial(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = c.Close() }()
+	v, err := c.Do(ctx, "IMPORT", "STATE")
+	if err != nil {
+		return err
+	}
+	imports, _ := v.([]any)
+	for _, one := range imports {
+		if row, _ := one.([]any); len(row) > 1 {
+			name, _ := row[0].([]byte)
+			if position, _ := row[1].([]byte); string(name) == kvrocksImport {
+				m.plan, m.ending = planContinue, kvrocks.Ending(string(position))
+				return nil
+			}
+		}
+	}
+	info, err := c.Do(ctx, "INFO", "keyspace")
+	text, _ := info.([]byte)
+	m.hasKeys = strings.Contains(string(text), "keys=")
+	return err
+}
+
+// secretBytesUsual is the least length of a chosen secret, unless Atoll is told otherwise.
+const secretBytesUsual = 16
+
+func printMigrations(p *cli.Program, c *config.Config, moves []*migration) error {
+	t := &cli.Table{Header: []string{"FROM KVROCKS", "TO", "TOKEN", "TO DO"}}
+	short := 0
+	for _, m := range moves {
+		token, plan := "none", m.plan
+		if n := len(m.from.Token); m.newToken {
+			token = "a new one"
+		} else if n > 0 {
+			token = fmt.Sprintf("%d bytes", n)
+			if n < secretBytesUsual {
+				short++
+			}
+		}
+		if m.plan == planContinue && m.needsToken {
+			plan += ", and replace the token"
+		}
+		t.Add(m.from.Name, m.to, token, plan)
+	}
+	if err := p.Print(c, t.Rows, t); err != nil {
+		return err
+	}
+	if short > 0 {
+		fmt.Fprintf(p.Stderr, "%d tokens are shorter than %d bytes. They work here, too, and are easier to guess: replace them when you can, with atoll token rotate.\n", short, secretBytesUsual)
+	}
+	return nil
+}
+
+// prepare creates or updates the namespace and its token, and returns the secret if it has generated one. It is safe to repeat.
+func (m *migration) prepare(ctx context.Context) (generated string, err error) {
+	creation, wait := m.creation(), adminapi.WaitApplied(importTokenWait)
+	var token *adminapi.CreatedToken
+	switch {
+	case m.plan == planDone, m.plan == planLate:
+		return "", nil
+	case m.plan == planCreate:
+		reply, e := m.admin.CreateNamespace(ctx, creation, cli.WithNewKey(), wait)
+		token, err = reply.Token, e
+	case m.needsToken:
+		reply, e := m.admin.CreateToken(ctx, m.to, *creation.Token, cli.WithNewKey(), wait)
+		token, err = &reply.Token, e
+	}
+	if err != nil {
+		return "", err
+	}
+	if token != nil && creation.Token.Secret == "" {
+		generated = token.Secret
+	}
+	if m.plan == planCreate {
+		return generated, nil
+	}
+	if m.plan != planContinue {
+		_, err = m.admin.UpdateNamespace(ctx, m.to, adminapi.UpdateNamespace{IgnoreSelect: new(true)}, cli.WithNewKey())
+	}
+	if err == nil && (m.needsToken || m.plan == planContinue) {
+		err = m.revokeReplaced(ctx)
+	}
+	return generated, err
+}
+
+// revokeReplaced revokes the tokens that the source had earlier: they no longer work there either.
+func (m *migration) revokeReplaced(ctx context.Context) error {
+	tokens, err := m.tokens(ctx)
+	for i := 0; i < len(tokens)-1 && err == nil; i++ {
+		if tokens[i].ReplacedBy == "" { // a token that the user has rotated ends by itself
+			_, err = m.admin.RevokeToken(ctx, m.to, tokens[i].ID, cli.WithNewKey(), adminapi.WaitApplied(importTokenWait))
+		}
+	}
+	return err
+}

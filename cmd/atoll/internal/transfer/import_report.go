@@ -1,0 +1,81 @@
+package transfer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/datanode/importer"
+)
+
+// errImportInterrupted is the result of an import that a signal has stopped.
+var errImportInterrupted = errors.New("the import was interrupted before its end")
+
+// finishImport prints how many values an import has written and how it has ended. It returns the command's result.
+func finishImport(ctx context.Context, p *cli.Program, err error, targets []*importer.Target) error {
+	var keys int64
+	for _, t := range targets {
+		keys += t.Done.Keys
+	}
+	if keys > 0 || err == nil {
+		fmt.Fprintf(p.Stdout, "%d values were written.\n", keys)
+	}
+	return reportImport(ctx, p, err, targets)
+}
+
+// reportImport ends every import: it prints what was left out or converted, by kind, and says that nothing is missing only if that is true.
+func reportImport(ctx context.Context, p *cli.Program, err error, targets []*importer.Target) error {
+	report := importer.ReportOf(targets)
+	for _, n := range report {
+		fmt.Fprintln(p.Stdout, noteLine(n))
+	}
+	switch {
+	case err != nil && ctx.Err() != nil:
+		fmt.Fprintln(p.Stdout, "The import is not finished: the same command goes on, with --finish up to its end.")
+		return errImportInterrupted
+	case err != nil && strings.HasPrefix(err.Error(), "BUSYKEY "):
+		return fmt.Errorf("a namespace holds keys already, and nothing was written: --replace deletes them first (%w)", err)
+	case err != nil:
+		return err
+	case report.Count(importer.LeftOut) > 0:
+		fmt.Fprintln(p.Stdout, "The rest is imported, and the namespaces take writes.")
+		return fmt.Errorf("%w: %d in all, as listed", cli.ErrIncomplete, report.Count(importer.LeftOut))
+	case report.Count(importer.Unselected) > 0:
+		fmt.Fprintln(p.Stdout, "All that was selected is imported, and the namespaces take writes: point the application here.")
+	default:
+		fmt.Fprintln(p.Stdout, "Nothing is missing, and the namespaces take writes: point the application here.")
+	}
+	return nil
+}
+
+// noteLine returns a line such as `Left out: module ReJSON-RL: 25 ("a", "b", ...)`.
+func noteLine(n importer.Note) string {
+	outcomes := map[importer.Outcome]string{importer.LeftOut: "Left out", importer.Converted: "Converted", importer.Unselected: "Not selected"}
+	line := fmt.Sprintf("%s: %s: %d", outcomes[n.Outcome], n.Kind, n.Count)
+	if len(n.Names) == 0 {
+		return line
+	}
+	var names []string
+	for _, name := range n.Names {
+		names = append(names, strconv.Quote(name))
+	}
+	if n.Count > int64(len(names)) {
+		names = append(names, "...")
+	}
+	return line + " (" + strings.Join(names, ", ") + ")"
+}
+
+// stillImporting adds to the error of the comparison before an import's end what the user can do next.
+func stillImporting(err error) error {
+	if err == nil {
+		return nil
+	}
+	if errors.Is(err, cli.ErrIncomplete) { // its exit code would say that the import has finished
+		err = errors.New(err.Error())
+	}
+	return fmt.Errorf("%w. The namespaces stay read-only. To accept them as they are, run the import without --verify; to copy again, "+
+		"run atoll ns end-import NAME and then the import with --replace", err)
+}

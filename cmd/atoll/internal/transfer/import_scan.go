@@ -1,0 +1,53 @@
+package transfer
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/importer/scan"
+)
+
+// importScan reads a source that doesn't allow replication.
+func importScan(ctx context.Context, p *cli.Program, l *importer.Live, f *importFlags) error {
+	s := scanSource(l)
+	s.Left = f.allowLeft
+	stop := p.LogProgress(ctx, func() cli.Progress {
+		values, total := s.Values.Load(), s.Total.Load()
+		if s.Copied.Load() {
+			return cli.Progress{Text: fmt.Sprintf("following: %d values written", values)}
+		}
+		return cli.Progress{Text: fmt.Sprintf("copying: %d values written", values), Done: min(values, total), Total: total}
+	})
+	err := s.Run(ctx)
+	stop()
+	return finishImport(ctx, p, err, l.Routes.Targets)
+}
+
+func scanSource(l *importer.Live) *scan.Source {
+	return &scan.Source{
+		Dial: l.Source.Dial, Primaries: l.Source.Primaries, Targets: l.Routes.Targets, Finish: l.Finish, Log: l.Log, Now: time.Now,
+		Route: func(db int) (target, to int, err error) {
+			route, wanted := l.Routes.To[db]
+			switch {
+			case wanted:
+				return route.Target, route.DB, nil
+			case l.Routes.To != nil:
+				return -1, 0, nil
+			case db > 15:
+				return 0, 0, fmt.Errorf("the source has a database %d, and a namespace has 16: --map says where it goes", db)
+			}
+			return 0, db, nil
+		},
+	}
+}
+
+// allowLeft stops the import at a key that can't be imported, unless --leave-out is given.
+func (f *importFlags) allowLeft(k scan.Left) error {
+	if k.As == "" && !f.leaveOut {
+		return fmt.Errorf("can't import %.200q (%s): the same command with --leave-out goes on without such values, and counts them", k.Key, k.Kind())
+	}
+	return nil
+}

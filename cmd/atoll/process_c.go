@@ -1,6 +1,0 @@
-//go:build cgo
-
-package main
-
-// pebbleInC says that Pebble has its block cache from C's allocator.
-const pebbleInC = true
