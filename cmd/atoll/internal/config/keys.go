@@ -73,6 +73,7 @@ func Keys() []key {
 		{Name: "delete-grace", Kind: kindDuration, Default: "24h", Min: "0s", max: "8760h", Help: "how long a deleted namespace can be undeleted before its data is deleted; 0s: not at all"},
 		{Name: "secret-bytes-min", Kind: kindInt, Default: "16", Min: "1", max: "512", Help: "bytes that a token's secret must have when its caller chooses it, of the admin API or of NAMESPACE ADD and SET"},
 		{Name: "drain-wait", Kind: kindDuration, Default: "10s", Min: "10ms", max: "10m", Help: "how long a stop waits for running commands"},
+		{Name: "timeout-scale", Kind: kindInt, Default: "1", Min: "1", max: "10", Help: "multiplies the timeouts after which a node gives up on a slow peer (elections, switchovers, removal from the in-sync set, liveness); raise it on all nodes if their machines stall. It does not change a group's failover-after"},
 		{Name: "pprof-addr", Kind: kindAddr, optional: true, Help: "serves profiles of the Go runtime under /debug/pprof/, on a loopback address; empty: not at all"},
 		{Name: "metrics-addr", Kind: kindAddr, optional: true, Help: "serves metrics in Prometheus' form at /metrics, without authentication; empty: not at all"},
 		{Name: "metrics-namespaces", Kind: kindInt, Default: "1000", Min: "0", max: "100000", Help: "namespaces that have metrics of their own, the busiest; the others are summed up as _other"},
@@ -131,7 +132,7 @@ func Keys() []key {
 
 // The keys of the commands that run a node, and of those that call one.
 func NodeKeys(more ...string) []string {
-	return append([]string{FileKey, "data-dir", "node-id", "cluster-addr", "advertise-host", "join", "join-token", "join-token-file", "pprof-addr", "metrics-addr", "allow-plaintext", ContainerKey, "log-level", "log-format"}, more...)
+	return append([]string{FileKey, "data-dir", "node-id", "cluster-addr", "advertise-host", "join", "join-token", "join-token-file", "timeout-scale", "pprof-addr", "metrics-addr", "allow-plaintext", ContainerKey, "log-level", "log-format"}, more...)
 }
 
 // MetaKeys are those of a process with a metadata node.

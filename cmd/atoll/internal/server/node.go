@@ -120,6 +120,7 @@ func (n *node) openMeta(ctx context.Context) error {
 		Join:           n.config.List("join"),
 		AdminTokenFile: filepath.Join(n.dir.Path, datadir.AdminTokenFile),
 		Version:        cli.Version,
+		TimeoutScale:   rpc.TimeoutScale(n.config.Int("timeout-scale")),
 		DeleteGrace:    n.config.Duration("delete-grace"),
 		SecretBytesMin: int(n.config.Int("secret-bytes-min")),
 		Identity:       n.identity, Roles: n.roles,
@@ -147,7 +148,7 @@ func (n *node) openData(ctx context.Context, meta bool) error {
 		join = append([]string{cli.DialableAddr(n.lis.cluster.Addr().String())}, join...)
 	}
 	conf := datanode.Config{
-		Dir: dir, NodeID: n.dir.NodeID, Version: cli.Version,
+		Dir: dir, NodeID: n.dir.NodeID, Version: cli.Version, TimeoutScale: rpc.TimeoutScale(c.Int("timeout-scale")),
 		RESPAddr: n.lis.advertised.resp, ClusterAddr: n.lis.advertised.cluster,
 		RESPListener: n.lis.resp, RESPTLSListener: n.lis.respTLS, RESPSocket: n.lis.respSocket, SentinelListener: n.lis.sentinel, OpenHere: slices.Contains(c.Exposed, "resp-addr"), Join: join, Identity: n.identity,
 		DiscardData: c.Bool("discard-data"), BeginEmpty: c.Bool("begin-empty"), KeepJoining: meta,
