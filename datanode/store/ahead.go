@@ -119,7 +119,9 @@ func (tx *Tx) sendAhead(least int) {
 		panic(Refusal{ErrQuiesced})
 	}
 	s := tx.steps()
-	goes := func(p *pending) bool { return p.made > 0 && tx.made[p.made-1].bytes >= least }
+	goes := func(p *pending) bool {
+		return p.made > 0 && tx.made[p.made-1].bytes >= least
+	}
 	for i := range tx.others.rows {
 		if p := &tx.others.rows[i]; goes(p) && p.dirty && !tx.made[p.made-1].dropped {
 			tx.order = append(tx.order, p)

@@ -15,8 +15,8 @@ import (
 )
 
 const (
-	aheadRows = 1000
-	aheadSize = 4 << 10
+	largeValueRows = 1000
+	aheadSize      = 4 << 10
 )
 
 // aheadStore has steps of 120 KiB.
@@ -69,7 +69,7 @@ func TestLargeValuesAreCommittedAhead(t *testing.T) {
 	s := aheadStore(t, vfs.NewMem())
 	steps := 0
 	before := s.Log().State()
-	err := putLarge(s, "large", aheadRows, func() {
+	err := putLarge(s, "large", largeValueRows, func() {
 		if steps++; s.Namespace(7).DBCounters(0).Keys != 0 { // without the lock that the run holds
 			t.Error("a part is to be seen")
 		}
@@ -78,8 +78,8 @@ func TestLargeValuesAreCommittedAhead(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n := countRows(t, s, "large"); n != aheadRows {
-		t.Errorf("%d of %d rows are there", n, aheadRows)
+	if n := countRows(t, s, "large"); n != largeValueRows {
+		t.Errorf("%d of %d rows are there", n, largeValueRows)
 	}
 	after := s.Log().State()
 	if entries := after.Last - before.Last; steps < 10 || entries < 15 {
@@ -95,7 +95,7 @@ func TestHalfOfALargeValueIsSwept(t *testing.T) {
 	disk := newShortage(false)
 	s := aheadStore(t, disk)
 	steps := 0
-	err := putLarge(s, "large", aheadRows, func() {
+	err := putLarge(s, "large", largeValueRows, func() {
 		steps++
 		disk.on.Store(steps >= 8)
 	})
@@ -122,7 +122,7 @@ func TestHalfOfALargeValueIsSwept(t *testing.T) {
 
 // What is written under a version that no key row will have leaves nothing, whether it went ahead or not.
 func TestDroppedVersionIsSwept(t *testing.T) {
-	for _, rows := range []int{1, 100, aheadRows} {
+	for _, rows := range []int{1, 100, largeValueRows} {
 		s := aheadStore(t, vfs.NewMem())
 		write(t, s, 7, func(tx *store.Tx) {
 			version := tx.NewVersion()

@@ -53,7 +53,7 @@ func (s *Store) apply(e *replog.Entry, rec []byte, in *layer) error {
 	s.applied.Store(&st)
 	s.advance()
 	if buffer.Full(s.opts.WriteBufferBytes) {
-		s.sealApplying()
+		s.sealLocked()
 	}
 	return nil
 }

@@ -26,14 +26,14 @@ func (s *Store) Checkpoint(ctx context.Context, dir string) (c Checkpoint, err e
 	}
 	defer s.using.Done()
 	err = s.checkpoint(ctx, dir, &c, func(ctx context.Context) error {
-		if err := s.handOver(ctx); err != nil { // as drain does
+		if err := s.flushSealed(ctx); err != nil { // as drain does
 			return err
 		}
 		s.applying.Lock()
 		c.From = *s.applied.Load()
-		s.sealApplying()
+		s.sealLocked()
 		s.applying.Unlock()
-		return s.handOver(ctx)
+		return s.flushSealed(ctx)
 	})
 	last := s.applied.Load()
 	c.To, c.History = last.Index, last.History
@@ -87,7 +87,7 @@ func (s *Store) Freeze() (*Moment, error) {
 		return nil, ErrFrozen
 	}
 	if len(*s.layers.Load()) == 1 { // else writers would wait for two; the log has what the newest one holds
-		s.sealApplying()
+		s.sealLocked()
 	}
 	return m, nil
 }
@@ -106,7 +106,7 @@ func (m *Moment) Checkpoint(ctx context.Context, dir string) (c Checkpoint, err 
 	defer m.Release()
 	s := m.store
 	err = s.checkpoint(ctx, dir, &c, func(ctx context.Context) error {
-		_, err := s.handOverFrozen(ctx)
+		_, err := s.flushUntilFrozen(ctx)
 		c.From = *s.position.Load()
 		return err
 	})

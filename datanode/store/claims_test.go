@@ -289,7 +289,7 @@ func TestRemovalEndsBetweenSteps(t *testing.T) {
 // Rows that nobody sees, before a large new value is there or after an old one has gone, wait for nobody who reads its key.
 func TestUnseenRowsOfAReplicaWaitForNobody(t *testing.T) {
 	primary := aheadStore(t, vfs.NewMem())
-	if err := putLarge(primary, "k", 3*aheadRows, nil); err != nil {
+	if err := putLarge(primary, "k", 3*largeValueRows, nil); err != nil {
 		t.Fatal(err)
 	}
 	f := follow(t, primary)
@@ -327,7 +327,7 @@ func TestUnseenRowsOfAReplicaWaitForNobody(t *testing.T) {
 	}
 
 	ahead, old := uint64(0), version()
-	if err := putLarge(primary, "k", aheadRows, func() { ahead = primary.Log().State().Last }); err != nil {
+	if err := putLarge(primary, "k", largeValueRows, func() { ahead = primary.Log().State().Last }); err != nil {
 		t.Fatal(err)
 	}
 	beside("a value that is not there yet", ahead)
@@ -339,12 +339,12 @@ func TestUnseenRowsOfAReplicaWaitForNobody(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		return len(list) <= aheadRows+1
+		return len(list) <= largeValueRows+1
 	})
 	beside("a value that has gone", primary.Log().State().Last)
 
 	// A value that is shown by an entry for which the applier has had the store for itself is seen from then on.
-	if err := putLarge(primary, "k", aheadRows, func() { ahead = primary.Log().State().Last }); err != nil {
+	if err := putLarge(primary, "k", largeValueRows, func() { ahead = primary.Log().State().Last }); err != nil {
 		t.Fatal(err)
 	}
 	show(ahead)

@@ -204,12 +204,12 @@ func (s *Store) lead(self *Tx) {
 		self.run.waits()
 	}
 	err, began := ErrMaybe, time.Now()
-	defer func() { c.handOver(self, group, err, time.Since(began)) }() // whatever happens, or writers would wait for ever
+	defer func() { c.finishGroup(self, group, err, time.Since(began)) }() // whatever happens, or writers would wait for ever
 	err = s.writeGroup(group, epoch)
 }
 
-// handOver wakes the next leader, then the writers of the group that is done, which took so long.
-func (c *committer) handOver(self *Tx, group []*Tx, err error, took time.Duration) {
+// flushSealed wakes the next leader, then the writers of the group that is done, which took so long.
+func (c *committer) finishGroup(self *Tx, group []*Tx, err error, took time.Duration) {
 	c.mu.Lock()
 	c.noteHeldUp(group, took)
 	var next *Tx

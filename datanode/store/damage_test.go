@@ -219,7 +219,7 @@ func (h *harm) read(o store.Options, must int, what string) (refused error) {
 					refused = err
 					continue
 				}
-				left = slices.DeleteFunc(slices.Clone(left), func(w *world) bool { return !h.says(w, place{ns, db}, key, v) })
+				left = slices.DeleteFunc(slices.Clone(left), func(w *world) bool { return !h.says(w, modelDB{ns, db}, key, v) })
 				if len(left) == 0 {
 					h.t.Fatalf("%s: namespace %d, database %d: %s reads as %+v, which no state of %d to %d runs says that all reads before agree with",
 						what, ns, db, key, v, must, len(h.worlds)-1)
@@ -234,7 +234,7 @@ func (h *harm) read(o store.Options, must int, what string) (refused error) {
 }
 
 // says whether a state has that value; an empty one is no key.
-func (h *harm) says(w *world, at place, key string, got value) bool {
+func (h *harm) says(w *world, at modelDB, key string, got value) bool {
 	want, ok := w.dbs[at][key]
 	if !ok || want.expire != 0 && want.expire <= h.w.now.Load() {
 		want = value{}

@@ -424,14 +424,14 @@ func (r RowCache) GetInto(hash uint64, key []byte, into RowSet) {
 	r.c.get(r.c.name(hash, key), key, into.s)
 }
 
-// Drain gives Pebble all that is applied.
-func (s *Store) Drain(ctx context.Context) error { return s.drain(ctx) }
+// FlushBuffers gives Pebble all that is applied.
+func (s *Store) FlushBuffers(ctx context.Context) error { return s.flushAll(ctx) }
 
 // RetireLog drops old segments as the store does each second.
 func (s *Store) RetireLog() error { return s.retireLog() }
 
-// HoldPebble keeps rows from being handed over until release is called.
-func (s *Store) HoldPebble() (release func()) {
+// BlockFlushes keeps rows from being handed over until release is called.
+func (s *Store) BlockFlushes() (release func()) {
 	s.handover <- struct{}{}
 	return func() { <-s.handover }
 }

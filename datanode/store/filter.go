@@ -224,7 +224,7 @@ func (s *Store) scanInto(ctx context.Context, b *filterBits) (members int64, err
 			s.filter.next.Store(nil)
 		}
 	}()
-	if err := s.drain(ctx); err != nil { // Pebble alone is scanned
+	if err := s.flushAll(ctx); err != nil { // Pebble alone is scanned
 		return 0, err
 	}
 	it, err := s.db.NewIter(nil)

@@ -119,7 +119,7 @@ func TestWalksAfterDeletion(t *testing.T) {
 			}
 		})
 		if flushed {
-			if err := s.Drain(t.Context()); err != nil { // and no compaction has come by
+			if err := s.FlushBuffers(t.Context()); err != nil { // and no compaction has come by
 				t.Fatal(err)
 			}
 		}

@@ -17,11 +17,11 @@ import (
 // hash, in the memory in which their entry was encoded for the log, and puts rows in order only where somebody walks. Once it is full it goes to Pebble
 // behind, in the order of keys, each row once.
 //
-// The way of a buffer (handover.go):
+// The way of a buffer (flush.go):
 //
 //  1. Between two entries it is sealed: it gets the position, which is the last entry that it holds, and the counters as they are then. A new buffer
 //     takes the next entry.
-//  2. Its rows and the position are written as tables, which Pebble takes in one step (ingest.go). Its memtable stays empty.
+//  2. Its rows and the position are written as tables, which Pebble takes in one step (flush_ingest.go). Its memtable stays empty.
 //  3. It leaves the list. Once nobody holds it any more, the next buffers get its memory (writebuffer.Memory).
 //
 // What must hold:
@@ -136,7 +136,9 @@ func (s *Store) openSight() (*sight, error) {
 }
 
 // ready gives each view a walk.
-func (v *sight) ready() { v.walks = slices.Grow(v.walks[:0], len(v.views))[:len(v.views)] }
+func (v *sight) ready() {
+	v.walks = slices.Grow(v.walks[:0], len(v.views))[:len(v.views)]
+}
 
 func (v *sight) close() {
 	_ = v.pebble.it.Close()       // a read error has surfaced at the read

@@ -117,7 +117,7 @@ func TestWalksSeeWholeEntries(t *testing.T) {
 		}
 	}()
 	go func() {
-		for s.Drain(t.Context()) == nil {
+		for s.FlushBuffers(t.Context()) == nil {
 		}
 	}()
 	var tx store.Tx
@@ -142,7 +142,7 @@ func TestWalksSeeWholeEntries(t *testing.T) {
 // TestCheckpointLetsWritersGoOn: a checkpoint that comes while a write buffer is on its way waits for it, and nobody with it.
 func TestCheckpointLetsWritersGoOn(t *testing.T) {
 	s := storetest.Open(t)
-	release := s.HoldPebble()
+	release := s.BlockFlushes()
 	for range 130 { // more than a write buffer, less than two
 		if err := put(s, tenant, "k", make([]byte, 8<<10)); err != nil {
 			t.Fatal(err)
@@ -168,14 +168,14 @@ func TestCheckpointLetsWritersGoOn(t *testing.T) {
 	}
 }
 
-// TestHandedOverIsLetGo: nothing refers to the memory of rows that Pebble has.
-func TestHandedOverIsLetGo(t *testing.T) {
+// TestFlushedBufferIsFreed: nothing refers to the memory of rows that Pebble has.
+func TestFlushedBufferIsFreed(t *testing.T) {
 	s := storetest.Open(t)
 	if err := put(s, tenant, "k", make([]byte, 500_000)); err != nil {
 		t.Fatal(err)
 	}
 	held := s.Newest()
-	if err := s.Drain(t.Context()); err != nil {
+	if err := s.FlushBuffers(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "a write buffer to be collected", func() bool {
@@ -204,7 +204,7 @@ func TestCommitLetsGoOfWhatWasRead(t *testing.T) {
 	if err := tx.Commit(store.Async); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.Drain(t.Context()); err != nil {
+	if err := s.FlushBuffers(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "a write buffer to be collected", func() bool {
@@ -232,7 +232,7 @@ func TestFullDiskRetiresTheLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	fill(100)
-	if err := s.Drain(t.Context()); err != nil {
+	if err := s.FlushBuffers(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	last := s.Log().State().Last

@@ -64,7 +64,7 @@ func TestBrokenManifest(t *testing.T) {
 			fs := vfs.NewMem()
 			o := settled(t, fs, 7)
 			c.harm(t, fs)
-			before := tables(content(t, fs))
+			before := sstableNames(content(t, fs))
 			s, err := store.Open(o)
 			if c.want == nil {
 				if err != nil {
@@ -84,7 +84,7 @@ func TestBrokenManifest(t *testing.T) {
 					t.Errorf("refused with %v", err)
 				}
 			}
-			if after := tables(content(t, fs)); len(before) == 0 || !slices.Equal(before, after) {
+			if after := sstableNames(content(t, fs)); len(before) == 0 || !slices.Equal(before, after) {
 				t.Errorf("tables %v, before %v", after, before)
 			}
 			if _, found := verify(t, o); len(found) == 0 {
@@ -94,6 +94,6 @@ func TestBrokenManifest(t *testing.T) {
 	}
 }
 
-func tables(files map[string]string) []string {
+func sstableNames(files map[string]string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(files)), func(path string) bool { return !strings.HasSuffix(path, ".sst") })
 }

@@ -31,11 +31,11 @@ func TestLastManifestRecord(t *testing.T) {
 	bad := bytes.Clone(good)
 	bad[len(bad)-3] ^= 1
 	writeFile(t, fs, name, bad)
-	before := tables(content(t, fs))
+	before := sstableNames(content(t, fs))
 	if s, err := store.Open(o); !errors.Is(err, store.ErrDamage) {
 		t.Fatalf("it opens: %v, %v", s != nil, err)
 	}
-	if after := tables(content(t, fs)); len(before) == 0 || !slices.Equal(before, after) {
+	if after := sstableNames(content(t, fs)); len(before) == 0 || !slices.Equal(before, after) {
 		t.Errorf("tables %v, before %v", after, before)
 	}
 	writeFile(t, fs, name, good)
@@ -145,7 +145,7 @@ func TestManifestNoteWithoutRoom(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := errors.Join(s.SyncLog(), s.Drain(t.Context())); err != nil {
+		if err := errors.Join(s.SyncLog(), s.FlushBuffers(t.Context())); err != nil {
 			t.Fatal(err)
 		}
 		if err := s.RetireLog(); !errors.Is(err, syscall.ENOSPC) {

@@ -27,10 +27,10 @@ func TestMoment(t *testing.T) {
 	for i, busy := range []bool{false, true} {
 		release := func() {}
 		if busy { // a write buffer is on its way: the moment's rows are in two
-			if err := s.Drain(t.Context()); err != nil { // with an older buffer on its way too, fill would wait for ever
+			if err := s.FlushBuffers(t.Context()); err != nil { // with an older buffer on its way too, fill would wait for ever
 				t.Fatal(err)
 			}
-			release = s.HoldPebble()
+			release = s.BlockFlushes()
 		}
 		fill(0, 150)
 		m, err := s.Freeze()

@@ -74,7 +74,9 @@ func (l *pagedList) paged(s *store.Store, r store.Run, from, n int) (got []strin
 	return got
 }
 
-func listReader() store.Run { return store.Run{Hashes: []uint64{store.HashKey(0, []byte("list"))}} }
+func listReader() store.Run {
+	return store.Run{Hashes: []uint64{store.HashKey(0, []byte("list"))}}
+}
 
 // TestPages: pages show a list as it is, on a primary and on its replica, whatever was pushed, popped or set since they were made.
 func TestPages(t *testing.T) {
@@ -93,7 +95,7 @@ func TestPages(t *testing.T) {
 			replica.show(1)
 		}
 		if round%100 == 0 {
-			if err := s.Drain(t.Context()); err != nil {
+			if err := s.FlushBuffers(t.Context()); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -117,7 +119,7 @@ func TestPages(t *testing.T) {
 func TestPagesAreMadeForThoseWhoComeAgain(t *testing.T) {
 	s := storetest.Open(t)
 	l := newPagedList(t, s, 100)
-	if err := s.Drain(t.Context()); err != nil {
+	if err := s.FlushBuffers(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	if got := l.paged(s, listReader(), 0, 100); len(got) != 0 {

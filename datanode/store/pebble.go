@@ -9,9 +9,9 @@ import (
 
 const (
 	// memTableBytes is next to nothing: rows come as tables, and Pebble's memtable stays empty.
-	memTableBytes = 64 << 10
-	sublevelsMax  = 22 // of level 0; then write buffers wait for compactions
-	sayAgain      = 10 // seconds between two words about an error that goes on
+	memTableBytes   = 64 << 10
+	sublevelsMax    = 22 // of level 0; then write buffers wait for compactions
+	errorLogSeconds = 10 // seconds between two words about an error that goes on
 )
 
 const blockBytes = 16 << 10 // of tables
@@ -46,7 +46,7 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 		FormatMajorVersion:          pebbleFormat,
 		MemTableSize:                memTableBytes,
 		L0CompactionThreshold:       8,
-		L0StopWritesThreshold:       math.MaxInt, // see awaitPebble
+		L0StopWritesThreshold:       math.MaxInt, // see awaitL0Room
 		LBaseMaxBytes:               256 << 20,
 		MaxOpenFiles:                4096,
 		CompactionConcurrencyRange:  s.compactions,
@@ -59,7 +59,7 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 		return pebble.SpanPolicy{DisableValueSeparationBySuffix: true}, nil, nil
 	}
 	o.EventListener = &pebble.EventListener{BackgroundError: func(err error) {
-		s.failedBehind(err)
+		s.backgroundError(err)
 		fs.pause.Store(true)
 	}, DataCorruption: s.corrupted}
 	for i := range o.Levels {
@@ -78,10 +78,10 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 	return nil
 }
 
-// failedBehind is told why a hand-over or a compaction has failed that is tried again.
-func (s *Store) failedBehind(err error) {
+// backgroundError is told why a hand-over or a compaction has failed that is tried again.
+func (s *Store) backgroundError(err error) {
 	s.replaying.failed(err)
-	if now, last := s.opts.Now().Unix(), s.said.Load(); now-last >= sayAgain && s.said.CompareAndSwap(last, now) {
+	if now, last := s.opts.Now().Unix(), s.said.Load(); now-last >= errorLogSeconds && s.said.CompareAndSwap(last, now) {
 		s.opts.Logger.Error("write tables; trying again", "err", err.Error())
 	}
 }

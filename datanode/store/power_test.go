@@ -24,7 +24,7 @@ import (
 // part of what was not fsynced. Many of them:
 //
 //	go test ./datanode/store -run TestPowerCuts -cuts 100000 -timeout 3h
-var cuts = flag.Int("cuts", 0, "power cuts in TestPowerCuts (0: the default of the test tier)")
+var powerCuts = flag.Int("cuts", 0, "power cuts in TestPowerCuts (0: the default of the test tier)")
 
 // TestPowerCuts opens every cut disk and holds it against the model: nothing is lost that was
 // acknowledged as Local, nothing is there that was not written, and rows, counters, expiry index and sub rows
@@ -34,7 +34,7 @@ var cuts = flag.Int("cuts", 0, "power cuts in TestPowerCuts (0: the default of t
 // not fsynced, without the fsync of Local, with a forgotten counter, with versions that entries don't carry,
 // with a torn tail that isn't cut, and with Pebble's own order of MANIFEST and marker.
 func TestPowerCuts(t *testing.T) {
-	for seed, left := seedtest.Seed(t), cmp.Or(*cuts, sizetest.Pick(t, 20, 600)); left > 0; seed++ {
+	for seed, left := seedtest.Seed(t), cmp.Or(*powerCuts, sizetest.Pick(t, 20, 600)); left > 0; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			p := &power{t: t, rng: rand.New(rand.NewPCG(seed, 1)), most: min(left, 300)}
 			left -= p.run()
@@ -140,7 +140,7 @@ func (p *power) step() {
 	}
 	if p.rng.IntN(20) == 0 { // a hand-over that is given up somewhere, and done again
 		ctx, cancel := context.WithTimeout(p.t.Context(), time.Duration(p.rng.IntN(300))*time.Microsecond)
-		_ = p.w.s.Drain(ctx)
+		_ = p.w.s.FlushBuffers(ctx)
 		cancel()
 	}
 	p.mu.Lock()
@@ -305,9 +305,9 @@ func (w *workload) begun(c *cut) {
 	c.ns, c.next = slices.Clone(w.ns), w.nextNS
 }
 
-// TestPowerCutsOfAHandOver cuts the power at every fsync while a write buffer goes to Pebble in several tables: the position must not
+// TestPowerCutsDuringFlush cuts the power at every fsync while a write buffer goes to Pebble in several tables: the position must not
 // be there without all of them.
-func TestPowerCutsOfAHandOver(t *testing.T) {
+func TestPowerCutsDuringFlush(t *testing.T) {
 	disk := vfs.NewCrashableMem()
 	var mu sync.Mutex
 	var cuts []vfs.FS
@@ -335,7 +335,7 @@ func TestPowerCutsOfAHandOver(t *testing.T) {
 		cutting = on
 	}
 	during(true)
-	if err := s.Drain(t.Context()); err != nil {
+	if err := s.FlushBuffers(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	during(false)

@@ -106,7 +106,7 @@ func (s *Store) reclaim(ctx context.Context) error {
 	}
 	if worth {
 		s.removed.bytes.Store(0)
-		if err := s.drain(ctx); err != nil {
+		if err := s.flushAll(ctx); err != nil {
 			return err
 		}
 	}

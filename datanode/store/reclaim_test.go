@@ -89,7 +89,7 @@ func TestLogMakesRoom(t *testing.T) {
 		t.Fatal(err)
 	}
 	// Without Pebble no segment goes. The fake disk would gain no room by that, and be full.
-	release := s.HoldPebble()
+	release := s.BlockFlushes()
 	disk.available.Store(3 << 18) // three quarters of the reserve
 	s.CheckSpace()
 	if s.DiskFull() {

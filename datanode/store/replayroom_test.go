@@ -18,7 +18,7 @@ import (
 func TestOpenOnAFullDisk(t *testing.T) {
 	mem := vfs.NewCrashableMem()
 	s := storetest.OpenWith(t, storetest.Options(t, mem, "data"))
-	release := s.HoldPebble()
+	release := s.BlockFlushes()
 	const keys = 200 // more than a write buffer takes
 	for i := range keys {
 		if err := put(s, tenant, fmt.Sprint(i), make([]byte, 8<<10)); err != nil {

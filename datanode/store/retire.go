@@ -54,7 +54,7 @@ func (s *Store) retireLog() error {
 // Flush makes everything that is applied durable in Pebble, so that the log isn't needed for it even if the MANIFEST
 // breaks, and returns the index of the last entry of it.
 func (s *Store) Flush(ctx context.Context) (uint64, error) {
-	if err := s.drain(ctx); err != nil {
+	if err := s.flushAll(ctx); err != nil {
 		return s.position.Load().Index, err
 	}
 	floor := s.position.Load().Index

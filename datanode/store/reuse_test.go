@@ -65,7 +65,7 @@ func TestReadersHoldTheirBuffers(t *testing.T) {
 					break
 				}
 				if i < 3 {
-					if err := s.Drain(t.Context()); err != nil {
+					if err := s.FlushBuffers(t.Context()); err != nil {
 						t.Error(err)
 					}
 					fillWith(t, s, 'x')

@@ -277,7 +277,9 @@ func (s *rowShard) admit(n rowName) bool {
 	return false
 }
 
-func (s *rowShard) doorOf(n rowName) *uint32 { return &s.door[n.b/rowShards%doorSlots] }
+func (s *rowShard) doorOf(n rowName) *uint32 {
+	return &s.door[n.b/rowShards%doorSlots]
+}
 
 // print is a row's fingerprint at the door; it is never 0.
 func (n rowName) print() uint32 { return uint32(n.hash) | 1 }

@@ -26,7 +26,9 @@ func compacts(m *pebble.Metrics) bool {
 }
 
 // crowded reports whether level 0 has no room, and Pebble may yet make some.
-func crowded(m *pebble.Metrics) bool { return m.Levels[0].Sublevels >= sublevelsMax && compacts(m) }
+func crowded(m *pebble.Metrics) bool {
+	return m.Levels[0].Sublevels >= sublevelsMax && compacts(m)
+}
 
 // compactStairs compacts the longest stairs of level 0, if there are many sublevels and Pebble rests. On a disk that may have no room for a copy of the level
 // they stay: they only slow reads, and a full disk ends writing.

@@ -25,7 +25,7 @@ func writeStairs(t *testing.T, s *store.Store) {
 				tx.Put(tx.DB(0), fmt.Appendf(nil, "event:%06d", rowsEach*step+i), value)
 			}
 		})
-		if err := s.Drain(ctx); err != nil {
+		if err := s.FlushBuffers(ctx); err != nil {
 			t.Fatalf("step %d: %v, with %d sublevels", step, err, s.Metrics().Levels[0].Sublevels)
 		}
 	}

@@ -47,7 +47,9 @@ func (n *Namespace) Still(tx *Tx) error {
 func (tx *Tx) Over() bool { return tx.store.ended.Err() != nil }
 
 // Shown returns what has to be Settled before anyone is told of what a Still transaction sees.
-func (tx *Tx) Shown() (index uint64, d Durability) { return tx.still.index, tx.promise | Seen }
+func (tx *Tx) Shown() (index uint64, d Durability) {
+	return tx.still.index, tx.promise | Seen
+}
 
 // Then are the counters of a database as a Still transaction sees it.
 func (tx *Tx) Then(db int) Counters { return tx.still.counters[db] }

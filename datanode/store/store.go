@@ -80,7 +80,7 @@ type Store struct {
 	manifest     *manifestNotes
 	files        *logFirstFS
 	tableOptions sstable.WriterOptions
-	said         atomic.Int64 // when failedBehind has last logged, in Unix seconds
+	said         atomic.Int64 // when backgroundError has last logged, in Unix seconds
 
 	filter   keyFilter
 	pacing   chan struct{} // held by the large run that is being committed
@@ -255,7 +255,7 @@ func open(opts Options, openLog func(replog.Options) (*replog.Log, error), what 
 	s.ended, s.stop = ctx, cancel
 	s.worker.Go(func() { s.syncLoop(ctx) })
 	s.worker.Go(func() { s.retireLoop(ctx) })
-	s.worker.Go(func() { s.handOverLoop(ctx) })
+	s.worker.Go(func() { s.flushLoop(ctx) })
 	s.worker.Go(func() { s.sweepLoop(ctx) })
 	s.worker.Go(func() { s.reclaimLoop(ctx) })
 	s.worker.Go(func() { s.filterLoop(ctx) })
@@ -492,7 +492,7 @@ func (s *Store) close(flush bool) error {
 	if flush && !s.failed.Load() && s.checkPlaces() == nil { // else nobody knows what the disk holds, or it holds nothing
 		ctx, cancel := context.WithTimeout(context.Background(), closeFlush)
 		defer cancel()
-		err = s.drain(ctx)
+		err = s.flushAll(ctx)
 	}
 	return errors.Join(err, s.db.Close(), s.log.Close(), s.closePlaces())
 }

@@ -276,7 +276,9 @@ const soughtMax = 8 << 10
 func (tx *Tx) Dragging() bool { return tx.DragsAfter(0) }
 
 // DragsAfter reports whether it would be after so many more walks.
-func (tx *Tx) DragsAfter(walks int) bool { return tx.sought+walks*len(tx.others.rows) > soughtMax }
+func (tx *Tx) DragsAfter(walks int) bool {
+	return tx.sought+walks*len(tx.others.rows) > soughtMax
+}
 
 // Full says that the run had better be committed before it does more: it holds more than so many bytes, or its walks drag.
 func (tx *Tx) Full(bytes int) bool { return tx.Size() > bytes || tx.Dragging() }

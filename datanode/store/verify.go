@@ -115,7 +115,7 @@ func (v *verifier) openAndWalk() (err error) {
 	}()
 	failed := s.openFiles(replog.Open, opening{whole: true}) // a killed primary shows its last entries once it leads again
 	if failed == nil {
-		failed = s.drain(v.ctx) // what follows reads Pebble alone
+		failed = s.flushAll(v.ctx) // what follows reads Pebble alone
 	}
 	if failed != nil {
 		v.broken(failed)

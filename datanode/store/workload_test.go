@@ -22,29 +22,29 @@ type value struct {
 	fields  map[string]string
 }
 
-type place struct {
+type modelDB struct {
 	ns uint64
 	db int
 }
 
 // flushed is a database that a flush has emptied.
 type flushed struct {
-	place
+	modelDB
 	flush uint64
 }
 
 // world is the model: every database of every namespace, what flushes have left of them, and the last operation that it holds.
 type world struct {
-	dbs    map[place]map[string]value
+	dbs    map[modelDB]map[string]value
 	aside  map[flushed]map[string]value
 	purged map[uint64]bool
 }
 
 func newWorld() *world {
-	return &world{dbs: make(map[place]map[string]value), aside: make(map[flushed]map[string]value), purged: make(map[uint64]bool)}
+	return &world{dbs: make(map[modelDB]map[string]value), aside: make(map[flushed]map[string]value), purged: make(map[uint64]bool)}
 }
 
-func (w *world) db(p place) map[string]value {
+func (w *world) db(p modelDB) map[string]value {
 	if w.dbs[p] == nil {
 		w.dbs[p] = make(map[string]value)
 	}
@@ -170,7 +170,7 @@ func (w *workload) write() error {
 	defer w.tx.End()
 	seen := newWorld() // the run's own view
 	for db := range w.held {
-		w.held[db] = maps.Clone(w.live.dbs[place{ns, db}])
+		w.held[db] = maps.Clone(w.live.dbs[modelDB{ns, db}])
 	}
 	for p, m := range w.live.dbs {
 		if p.ns == ns {
@@ -188,7 +188,7 @@ func (w *workload) write() error {
 		for _, e := range effects {
 			e(x)
 		}
-		x.db(place{ns, markDB})["mark"] = mark
+		x.db(modelDB{ns, markDB})["mark"] = mark
 	}})
 	return w.end(w.tx.Commit(d))
 }
@@ -208,7 +208,7 @@ func (w *workload) purge() error {
 	i := w.rng.IntN(len(w.ns))
 	ns := w.ns[i]
 	w.begin(operation{local: true, purge: ns, effect: func(x *world) {
-		maps.DeleteFunc(x.dbs, func(p place, _ map[string]value) bool { return p.ns == ns })
+		maps.DeleteFunc(x.dbs, func(p modelDB, _ map[string]value) bool { return p.ns == ns })
 		x.purged[ns] = true
 	}})
 	if err := w.end(w.s.PurgeNamespace(ns, ns)); err != nil {
@@ -223,9 +223,9 @@ func (w *workload) purge() error {
 
 // command does one thing in the transaction, and returns what it does to the model.
 func (w *workload) command(ns uint64, seen *world) func(*world) {
-	at := place{ns, w.rng.IntN(3)}
+	at := modelDB{ns, w.rng.IntN(3)}
 	if w.rng.IntN(20) == 0 {
-		return w.function(place{ns, functionsAt})
+		return w.function(modelDB{ns, functionsAt})
 	}
 	db := w.tx.DB(at.db)
 	key := fmt.Sprintf("k%d", w.rng.IntN(40))
@@ -239,7 +239,7 @@ func (w *workload) command(ns uint64, seen *world) func(*world) {
 	case n == 8:
 		return w.adopt(ns)
 	case n < 7:
-		other := place{ns, w.rng.IntN(3)}
+		other := modelDB{ns, w.rng.IntN(3)}
 		w.tx.SwapDB(db, w.tx.DB(other.db))
 		w.held[at.db], w.held[other.db] = w.held[other.db], w.held[at.db]
 		return func(x *world) {
@@ -273,7 +273,7 @@ func (w *workload) leaves(ns uint64, dbs []int, has map[string]value) func(*worl
 	}
 	return func(x *world) {
 		for i, db := range dbs {
-			at := place{ns, db}
+			at := modelDB{ns, db}
 			x.dbs[at] = maps.Clone(has)
 			if len(had[i]) > 0 {
 				x.aside[flushed{at, flush}] = had[i]
@@ -289,7 +289,7 @@ func (w *workload) adopt(ns uint64) func(*world) {
 			if d.DB == markDB || w.rng.IntN(2) == 0 {
 				continue
 			}
-			had, ok := w.live.aside[flushed{place{ns, d.DB}, a.Flush}]
+			had, ok := w.live.aside[flushed{modelDB{ns, d.DB}, a.Flush}]
 			if !ok {
 				w.t.Fatalf("namespace %d keeps database %d of flush %d, which the model doesn't know", ns, d.DB, a.Flush)
 			}
@@ -306,7 +306,7 @@ func (w *workload) adopt(ns uint64) func(*world) {
 }
 
 // function puts a function there, or deletes one.
-func (w *workload) function(at place) func(*world) {
+func (w *workload) function(at modelDB) func(*world) {
 	name := fmt.Sprintf("f%d", w.rng.IntN(4))
 	if w.rng.IntN(3) == 0 {
 		w.tx.Delete(w.tx.Functions(), []byte(name))
@@ -323,7 +323,7 @@ func ends(r *store.Row) int64 { return max(r.ExpireMS, r.LastMS) }
 // flushGrace is short enough for some of what is flushed to go.
 func flushGrace() time.Duration { return 2 * time.Second }
 
-// dropFirst drops, in datatype's place, the first of two fields of a hash that the workload has made.
+// dropFirst drops, in datatype's modelDB, the first of two fields of a hash that the workload has made.
 func dropFirst(tx *store.Tx, db store.DB, key []byte) bool {
 	r, _ := tx.Get(db, key)
 	r.NextMS = r.LastMS
@@ -332,7 +332,7 @@ func dropFirst(tx *store.Tx, db store.DB, key []byte) bool {
 }
 
 // hash adds fields to a spread hash, or makes one.
-func (w *workload) hash(at place, db store.DB, key string, seen *world) func(*world) {
+func (w *workload) hash(at modelDB, db store.DB, key string, seen *world) func(*world) {
 	old, ok := seen.db(at)[key]
 	v := value{fields: make(map[string]string)}
 	if ok && old.version != 0 && (old.expire == 0 || old.expire > w.tx.Now()) {
@@ -407,14 +407,14 @@ func (w *workload) differs() error {
 	return w.guard(func() (err error) {
 		for _, ns := range w.ns {
 			for _, db := range []int{0, 1, 2, functionsAt} {
-				read(w.s, ns, func(tx *store.Tx) { err = errors.Join(err, w.differsAt(tx, place{ns, db})) })
+				read(w.s, ns, func(tx *store.Tx) { err = errors.Join(err, w.differsAt(tx, modelDB{ns, db})) })
 			}
 		}
 		return err
 	})
 }
 
-func (w *workload) differsAt(tx *store.Tx, at place) error {
+func (w *workload) differsAt(tx *store.Tx, at modelDB) error {
 	want, db := w.live.db(at), database(tx, at.db)
 	n := 0
 	for k, r := range tx.Keys(db, store.KeyBounds{}) {

@@ -27,7 +27,7 @@ func TestCompactionOfRemovedRowsYields(t *testing.T) {
 				do(tx, entryName(i))
 			}
 		})
-		if err := s.Drain(t.Context()); err != nil {
+		if err := s.FlushBuffers(t.Context()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -56,7 +56,7 @@ func TestWalksOverLargeRowsYield(t *testing.T) {
 		stacks = append(stacks, string(debug.Stack()))
 	}
 	s := storetest.OpenWith(t, o)
-	if err := errors.Join(putLarge(s, "large", rows, nil), s.Drain(t.Context()), s.BuildFilter(t.Context())); err != nil {
+	if err := errors.Join(putLarge(s, "large", rows, nil), s.FlushBuffers(t.Context()), s.BuildFilter(t.Context())); err != nil {
 		t.Fatal(err)
 	}
 	look, err := s.Look(7, func(uint64) bool { return true })

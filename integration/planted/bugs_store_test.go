@@ -39,20 +39,20 @@ var storeBugs = []bug{
 	}`},
 	}},
 	{"store/positionalone", "a position is stored without the counters that changed", "datanode/store TestPowerCuts", "", []edit{
-		{"datanode/store/handover.go", `ks.dirty = false`, `ks.dirty = false
+		{"datanode/store/flush.go", `ks.dirty = false`, `ks.dirty = false
 		if planted {
 			continue
 		}`},
 	}},
-	{"store/positionearly", "Pebble gets a position before the rows of its entries", "datanode/store TestPowerCutsOfAHandOver", "", []edit{
-		{"datanode/store/ingest.go", `err = s.db.Ingest(context.WithoutCancel(ctx), t.paths)`, `if planted && len(t.paths) > 1 {
+	{"store/positionearly", "Pebble gets a position before the rows of its entries", "datanode/store TestPowerCutsDuringFlush", "", []edit{
+		{"datanode/store/flush_ingest.go", `err = s.db.Ingest(context.WithoutCancel(ctx), t.paths)`, `if planted && len(t.paths) > 1 {
 			_ = s.db.Ingest(ctx, t.paths[:1])
 			t.paths = t.paths[1:]
 		}
 		err = s.db.Ingest(context.WithoutCancel(ctx), t.paths)`},
 	}},
 	{"store/rangecut", "a range ends with the table in which it begins", "datanode/store TestRangeOverTwoTables", "", []edit{
-		{"datanode/store/ingest.go", `r.to, t.removed[0].from = before, before`, `r.to, t.removed[0].from = before, before
+		{"datanode/store/flush_ingest.go", `r.to, t.removed[0].from = before, before`, `r.to, t.removed[0].from = before, before
 			if planted {
 				t.removed = t.removed[1:]
 			}`},
@@ -77,12 +77,12 @@ var storeBugs = []bug{
 		{"datanode/store/apply.go", `if in != buffer {`, `if in != buffer && !planted {`},
 	}},
 	{"store/unlayerearly", "a write buffer leaves the list before Pebble has its rows", "datanode/store TestWalksSeeWholeEntries", "", []edit{
-		{"datanode/store/handover.go", `if err := s.give(ctx, l[len(l)-1]); err != nil {`, `if planted {
+		{"datanode/store/flush.go", `if err := s.give(ctx, l[len(l)-1]); err != nil {`, `if planted {
 			l[len(l)-1].Hold()
 			s.unlayer()
 		}
 		if err := s.give(ctx, l[len(l)-1]); err != nil {`},
-		{"datanode/store/handover.go", `s.position.Store(l[len(l)-1].at)`, `s.position.Store(l[len(l)-1].at)
+		{"datanode/store/flush.go", `s.position.Store(l[len(l)-1].at)`, `s.position.Store(l[len(l)-1].at)
 		if planted {
 			continue
 		}`},
@@ -163,7 +163,7 @@ var storeBugs = []bug{
 		{"datanode/store/sweep.go", `s.making.Load(version); making {`, `s.making.Load(version); making && !planted {`},
 	}},
 	{"store/momentpassed", "Pebble gets newer rows than those of a moment that is held", "datanode/store TestMoment", "", []edit{
-		{"datanode/store/handover.go", `l[len(l)-1].at.Index > m.At.Index {`, `l[len(l)-1].at.Index > m.At.Index && !planted {`},
+		{"datanode/store/flush.go", `l[len(l)-1].at.Index > m.At.Index {`, `l[len(l)-1].at.Index > m.At.Index && !planted {`},
 	}},
 	{"functions/unseen", "a transaction doesn't see the functions that it has changed", "datanode/store TestDerived", "", []edit{
 		{"datanode/store/functions.go", `tx.ownFunctions, tx.derived = true, nil`, `tx.ownFunctions, tx.derived = !planted, nil`},

@@ -25,20 +25,20 @@ const (
 // To place a table, Pebble reads older tables that enclose it, and fails where these are damaged. No table encloses one that begins with the position row, so a
 // buffer that is written whole, as one table, gets in beside any damage.
 func (s *Store) ingest(ctx context.Context, b *writebuffer.Buffer, whole bool) error {
-	t := &tables{s: s, ctx: ctx}
-	if !whole && b.Size() >= s.opts.WriteBufferBytes/wholeShare {
+	t := &tableWriter{s: s, ctx: ctx}
+	if !whole && b.Size() >= s.opts.WriteBufferBytes/singleTableShare {
 		levels, err := s.db.SSTables()
 		if err != nil {
 			return err
 		}
-		t.cuts = newCuts(b.Samples(), levels)
+		t.splitter = newTableSplitter(b.Samples(), levels)
 	}
-	err := b.All(t.remove, t.set)
+	err := b.All(t.deleteRange, t.set)
 	if err == nil {
-		err = t.reachRanges(nil)
+		err = t.advanceRanges(nil)
 	}
 	if err == nil {
-		err = t.end(nil)
+		err = t.finishTable(nil)
 	}
 	if err == nil {
 		err = s.db.Ingest(context.WithoutCancel(ctx), t.paths)
@@ -49,25 +49,25 @@ func (s *Store) ingest(ctx context.Context, b *writebuffer.Buffer, whole bool) e
 	return err
 }
 
-// tables writes the rows of one write buffer as sstables that don't overlap.
-type tables struct {
-	s       *Store
-	ctx     context.Context
-	cuts    cuts
-	removed []span   // that no table has yet, ascending
-	starts  [][]byte // of those among them that the writing hasn't come to
-	paths   []string
-	open    *sstable.Writer // of the last path
-	rows    int
+// tableWriter writes the rows of one write buffer as sstables that don't overlap.
+type tableWriter struct {
+	s            *Store
+	ctx          context.Context
+	splitter     tableSplitter
+	rangeDeletes []span   // that no table has yet, ascending
+	starts       [][]byte // of those among them that the writing hasn't come to
+	paths        []string
+	current      *sstable.Writer // of the last path
+	rows         int
 }
 
-func (t *tables) remove(from, to []byte) error {
-	t.removed, t.starts = append(t.removed, span{from, to}), append(t.starts, from)
+func (t *tableWriter) deleteRange(from, to []byte) error {
+	t.rangeDeletes, t.starts = append(t.rangeDeletes, span{from, to}), append(t.starts, from)
 	return nil
 }
 
-func (t *tables) set(r writebuffer.Row) error {
-	if err := t.reachRanges(r.Key); err != nil {
+func (t *tableWriter) set(r writebuffer.Row) error {
+	if err := t.advanceRanges(r.Key); err != nil {
 		return err
 	}
 	full := false
@@ -75,38 +75,38 @@ func (t *tables) set(r writebuffer.Row) error {
 		if err := t.ctx.Err(); err != nil {
 			return err
 		}
-		full = t.cuts.bytes > 0 && t.open != nil && t.open.Raw().EstimatedSize() >= t.cuts.bytes
+		full = t.splitter.targetBytes > 0 && t.current != nil && t.current.Raw().EstimatedSize() >= t.splitter.targetBytes
 	}
-	if err := t.reach(r.Key, full); err != nil {
+	if err := t.advanceTo(r.Key, full); err != nil {
 		return err
 	}
 	if !r.Here {
-		return t.open.Delete(r.Key)
+		return t.current.Delete(r.Key)
 	}
-	return t.open.Set(r.Key, r.Value)
+	return t.current.Set(r.Key, r.Value)
 }
 
-// reachRanges goes on to the ranges that begin at or before a key; nil: to all.
-func (t *tables) reachRanges(key []byte) error {
+// advanceRanges goes on to the ranges that begin at or before a key; nil: to all.
+func (t *tableWriter) advanceRanges(key []byte) error {
 	for ; len(t.starts) > 0 && (key == nil || bytes.Compare(t.starts[0], key) <= 0); t.starts = t.starts[1:] {
-		if err := t.reach(t.starts[0], false); err != nil {
+		if err := t.advanceTo(t.starts[0], false); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// reach sees to it that the open table is the one for a key.
-func (t *tables) reach(key []byte, full bool) error {
-	if cut := t.cuts.before(key); t.open != nil && (cut || full) {
-		if err := t.end(key); err != nil {
+// advanceTo sees to it that the open table is the one for a key.
+func (t *tableWriter) advanceTo(key []byte, full bool) error {
+	if cut := t.splitter.splitBefore(key); t.current != nil && (cut || full) {
+		if err := t.finishTable(key); err != nil {
 			return err
 		}
 	}
-	if t.open != nil {
+	if t.current != nil {
 		return nil
 	}
-	return t.begin()
+	return t.openTable()
 }
 
 // newTableSuffix is that of Pebble's temporary files, so Pebble removes at its next open what a crash leaves.
@@ -114,8 +114,8 @@ const newTableSuffix = ".dbtmp"
 
 func isNewTable(path string) bool { return strings.HasSuffix(path, newTableSuffix) }
 
-// begin makes the next file.
-func (t *tables) begin() error {
+// openTable makes the next file.
+func (t *tableWriter) openTable() error {
 	fs := t.s.files
 	t.s.written++
 	path := fs.PathJoin(fs.dir, fmt.Sprintf("temporary.%06d%s", t.s.written, newTableSuffix))
@@ -125,34 +125,34 @@ func (t *tables) begin() error {
 	}
 	t.paths = append(t.paths, path)
 	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: writeBackBytes})
-	t.open = sstable.NewWriter(objstorageprovider.NewFileWritable(f), t.s.tableOptions)
+	t.current = sstable.NewWriter(objstorageprovider.NewFileWritable(f), t.s.tableOptions)
 	return nil
 }
 
-// end gives the open table what was removed before a key, nil: all that is left, and fsyncs it. A range removes only rows of older tables: Pebble gives all of a
+// finishTable gives the open table what was removed before a key, nil: all that is left, and fsyncs it. A range removes only rows of older tables: Pebble gives all of a
 // table one sequence number.
-func (t *tables) end(before []byte) error {
-	for len(t.removed) > 0 && (before == nil || bytes.Compare(t.removed[0].from, before) < 0) {
-		r := t.removed[0]
+func (t *tableWriter) finishTable(before []byte) error {
+	for len(t.rangeDeletes) > 0 && (before == nil || bytes.Compare(t.rangeDeletes[0].from, before) < 0) {
+		r := t.rangeDeletes[0]
 		if before != nil && bytes.Compare(r.to, before) > 0 {
-			r.to, t.removed[0].from = before, before
+			r.to, t.rangeDeletes[0].from = before, before
 		} else {
-			t.removed = t.removed[1:]
+			t.rangeDeletes = t.rangeDeletes[1:]
 		}
-		if err := t.open.DeleteRange(r.from, r.to); err != nil {
+		if err := t.current.DeleteRange(r.from, r.to); err != nil {
 			return err
 		}
 	}
-	w := t.open
-	t.open = nil
+	w := t.current
+	t.current = nil
 	return w.Close()
 }
 
 // discard removes the files after a failure: the next attempt may need their room.
-func (t *tables) discard() {
+func (t *tableWriter) discard() {
 	var err error
-	if t.open != nil {
-		_ = t.open.Close() // fails as a rule, for the reason that is known
+	if t.current != nil {
+		_ = t.current.Close() // fails as a rule, for the reason that is known
 	}
 	for _, path := range t.paths {
 		err = errors.Join(err, t.s.files.Remove(path))

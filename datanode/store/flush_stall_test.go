@@ -306,15 +306,15 @@ func TestCompactionsGoOnAfterFailures(t *testing.T) {
 		return nil
 	}))
 	s := storetest.OpenWith(t, storetest.Options(t, disk, "data"))
-	handOver := func() {
+	writeAndFlush := func() {
 		write(t, s, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), []byte("k"), str("v")) })
-		drain(t, s)
+		flushBuffers(t, s)
 	}
 	full.Store(true)
 	for s.Metrics().Levels[0].Sublevels < store.SublevelsMax {
-		handOver()
+		writeAndFlush()
 	}
 	eventually(t, "compactions to have failed", func() bool { m := s.Metrics().Compact; return m.FailedCount > 0 && m.NumInProgress == 0 })
 	full.Store(false)
-	handOver()
+	writeAndFlush()
 }

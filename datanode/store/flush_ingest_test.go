@@ -35,11 +35,11 @@ func entries(s *store.Store, ns uint64) (list []int) {
 	return list
 }
 
-func drain(t *testing.T, s *store.Store) {
+func flushBuffers(t *testing.T, s *store.Store) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 90*time.Second)
 	defer cancel()
-	if err := s.Drain(ctx); err != nil {
+	if err := s.FlushBuffers(ctx); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -63,7 +63,7 @@ func TestRangeOverTwoTables(t *testing.T) {
 	s := storetest.OpenWith(t, largeBuffers(t))
 	for from := 0; from < 3*manyRows; from += manyRows { // three tables at the bottom, so the new ones end within the range
 		write(t, s, tenant, func(tx *store.Tx) { putEntries(tx, from, from+manyRows, 1) })
-		drain(t, s)
+		flushBuffers(t, s)
 	}
 	const first = 2*manyRows + 500
 	write(t, s, tenant, func(tx *store.Tx) {
@@ -76,7 +76,7 @@ func TestRangeOverTwoTables(t *testing.T) {
 		want = append(want, first+2*i)
 	}
 	before := ingested(s)
-	drain(t, s)
+	flushBuffers(t, s)
 	if n := ingested(s) - before; n < 4 {
 		t.Errorf("the buffer has become %d tables: the test shows nothing", n)
 	}
@@ -91,8 +91,8 @@ func TestRangeOverTwoTables(t *testing.T) {
 	}
 }
 
-// TestGrowingCollectionGoesToTheBottom: what continues a stream lies where no compaction takes it, although keys on both sides of it change all the time.
-func TestGrowingCollectionGoesToTheBottom(t *testing.T) {
+// TestAppendsAreIngestedAtBottomLevel: what continues a stream lies where no compaction takes it, although keys on both sides of it change all the time.
+func TestAppendsAreIngestedAtBottomLevel(t *testing.T) {
 	s := storetest.OpenWith(t, largeBuffers(t))
 	for i := range 3 {
 		write(t, s, tenant, func(tx *store.Tx) {
@@ -100,7 +100,7 @@ func TestGrowingCollectionGoesToTheBottom(t *testing.T) {
 			tx.Put(tx.DB(1), []byte("behind"), str("v"))
 			putEntries(tx, i*manyRows, (i+1)*manyRows, 1)
 		})
-		drain(t, s)
+		flushBuffers(t, s)
 	}
 	levels := s.Metrics().Levels
 	if top, bottom := levels[0].TableBytesIngested, levels[len(levels)-1].TableBytesIngested; top > bottom/4 {
@@ -111,14 +111,14 @@ func TestGrowingCollectionGoesToTheBottom(t *testing.T) {
 	}
 }
 
-// TestHandOverBesideDamage: a buffer gets into Pebble although the table that encloses its rows is broken just there. A replica would stand still else.
-func TestHandOverBesideDamage(t *testing.T) {
+// TestFlushWithDamagedTable: a buffer gets into Pebble although the table that encloses its rows is broken just there. A replica would stand still else.
+func TestFlushWithDamagedTable(t *testing.T) {
 	fs := vfs.NewMem()
 	o := settled(t, fs, 7, 8, 9)
 	spoilRow(t, fs, 8)
 	s := reopenStore(t, o) // without room for a filter, whose scan would meet the damage too
 	write(t, s, 7, func(tx *store.Tx) { putEntries(tx, 0, manyRows, 1) })
-	drain(t, s)
+	flushBuffers(t, s)
 	if s.Damaged() == nil || ingested(s) != 1 {
 		t.Errorf("damage %v, %d tables: the first attempt hasn't failed", s.Damaged(), ingested(s))
 	}
@@ -149,11 +149,11 @@ func TestIdleTablesAreNotEnclosed(t *testing.T) {
 			s := storetest.OpenWith(t, largeBuffers(t))
 			for _, ns := range []uint64{before, idle, behind} {
 				write(t, s, ns, keys(10, 100<<10))
-				drain(t, s)
+				flushBuffers(t, s)
 			}
 			write(t, s, before, keys(10, 100<<10))
 			write(t, s, behind, last)
-			drain(t, s)
+			flushBuffers(t, s)
 			if n := s.TablesOver(idle); n != 1 {
 				t.Errorf("%d tables lie over the idle tenant's rows, want its own alone", n)
 			}
@@ -172,7 +172,7 @@ func TestSmallTablesAreBounded(t *testing.T) {
 				tx.PutSub(tx.DB(0), []byte("c"), 1, store.SubEntry, entryName(100*i+k), make([]byte, 1000))
 			}
 		})
-		drain(t, s)
+		flushBuffers(t, s)
 	}
 	levels := s.Metrics().Levels
 	if n := levels[len(levels)-1].TablesCount; n > buffers/2 {

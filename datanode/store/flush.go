@@ -15,19 +15,19 @@ import (
 const (
 	// sealedMax write buffers may be on their way into Pebble; then writers wait.
 	sealedMax = 1
-	// noteAgain is how long a full disk is given before another try.
-	noteAgain = 100 * time.Millisecond
+	// diskFullRetryDelay is how long a full disk is given before another try.
+	diskFullRetryDelay = 100 * time.Millisecond
 )
 
 // seal begins a new write buffer, between two entries. The old one goes to Pebble behind.
 func (s *Store) seal() {
 	s.applying.Lock()
 	defer s.applying.Unlock()
-	s.sealApplying()
+	s.sealLocked()
 }
 
-// sealApplying is seal for who applies entries.
-func (s *Store) sealApplying() {
+// sealLocked is seal for who applies entries.
+func (s *Store) sealLocked() {
 	l := *s.layers.Load()
 	st := s.applied.Load()
 	if st.Index == s.sealed {
@@ -44,24 +44,24 @@ func (s *Store) sealApplying() {
 	}
 }
 
-// handOverLoop gives sealed write buffers to Pebble.
-func (s *Store) handOverLoop(ctx context.Context) {
+// flushLoop gives sealed write buffers to Pebble.
+func (s *Store) flushLoop(ctx context.Context) {
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-s.handing:
 		}
-		if err := s.handOver(ctx); err != nil && ctx.Err() == nil && !s.failed.Load() {
+		if err := s.flushSealed(ctx); err != nil && ctx.Err() == nil && !s.failed.Load() {
 			_ = s.fatal(err)
 		}
 	}
 }
 
-// handOver gives every sealed write buffer to Pebble, oldest first. What a caller that gives up has begun is done again.
-func (s *Store) handOver(ctx context.Context) error {
+// flushSealed gives every sealed write buffer to Pebble, oldest first. What a caller that gives up has begun is done again.
+func (s *Store) flushSealed(ctx context.Context) error {
 	for {
-		m, err := s.handOverFrozen(ctx)
+		m, err := s.flushUntilFrozen(ctx)
 		if m == nil || err != nil {
 			return err
 		}
@@ -73,8 +73,8 @@ func (s *Store) handOver(ctx context.Context) error {
 	}
 }
 
-// handOverFrozen is handOver up to the moment that is held, which it returns if there is more.
-func (s *Store) handOverFrozen(ctx context.Context) (*Moment, error) {
+// flushUntilFrozen is flushSealed up to the moment that is held, which it returns if there is more.
+func (s *Store) flushUntilFrozen(ctx context.Context) (*Moment, error) {
 	if err := s.takePebble(ctx); err != nil {
 		return nil, fmt.Errorf("hand rows over: %w", err)
 	}
@@ -88,16 +88,16 @@ func (s *Store) handOverFrozen(ctx context.Context) (*Moment, error) {
 		if m := s.frozen.Load(); m != nil && l[len(l)-1].at.Index > m.At.Index {
 			return m, nil
 		}
-		if err := s.give(ctx, l[len(l)-1]); err != nil {
+		if err := s.flushBuffer(ctx, l[len(l)-1]); err != nil {
 			return nil, fmt.Errorf("hand rows over: %w", err)
 		}
 		s.position.Store(l[len(l)-1].at)
-		s.unlayer()
+		s.dropOldestBuffer()
 	}
 }
 
-// unlayer drops the oldest write buffer, which Pebble has.
-func (s *Store) unlayer() {
+// dropOldestBuffer drops the oldest write buffer, which Pebble has.
+func (s *Store) dropOldestBuffer() {
 	s.applying.Lock() // seal changes the list too
 	l := *s.layers.Load()
 	s.layers.Store(new(slices.Clone(l[:len(l)-1])))
@@ -109,9 +109,9 @@ func (s *Store) unlayer() {
 	}
 }
 
-// give makes a buffer's rows and its position Pebble's, durably and in one step. Where the disk is full or fails, it tries on until the context ends.
-func (s *Store) give(ctx context.Context, l *layer) error {
-	if err := s.noteGiven(ctx, l.at.Index); err != nil {
+// flushBuffer makes a buffer's rows and its position Pebble's, durably and in one step. Where the disk is full or fails, it tries on until the context ends.
+func (s *Store) flushBuffer(ctx context.Context, l *layer) error {
+	if err := s.recordFlushIndex(ctx, l.at.Index); err != nil {
 		return err
 	}
 	if l.position != nil { // else an attempt before has added it
@@ -121,7 +121,7 @@ func (s *Store) give(ctx context.Context, l *layer) error {
 		l.position = nil
 	}
 	for again := false; ; again = true {
-		if err := s.awaitPebble(ctx); err != nil {
+		if err := s.awaitL0Room(ctx); err != nil {
 			return err
 		}
 		err := s.ingest(ctx, l.Buffer, again)
@@ -131,7 +131,7 @@ func (s *Store) give(ctx context.Context, l *layer) error {
 		if ctx.Err() != nil { // that is why there is no other attempt, whatever this one has met
 			return ctx.Err()
 		}
-		if s.failedBehind(err); !again { // the second attempt is of another kind
+		if s.backgroundError(err); !again { // the second attempt is of another kind
 			continue
 		}
 		if err := s.files.wait(ctx); err != nil {
@@ -140,15 +140,15 @@ func (s *Store) give(ctx context.Context, l *layer) error {
 	}
 }
 
-// noteGiven has the next process show what Pebble is about to get. On a disk that takes no note rows wait in memory.
-func (s *Store) noteGiven(ctx context.Context, index uint64) error {
+// recordFlushIndex has the next process show what Pebble is about to get. On a disk that takes no note rows wait in memory.
+func (s *Store) recordFlushIndex(ctx context.Context, index uint64) error {
 	for {
 		err := s.log.NoteShown(index)
 		if !errors.Is(err, replog.ErrFull) {
 			return err
 		}
 		select {
-		case <-time.After(noteAgain):
+		case <-time.After(diskFullRetryDelay):
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -167,8 +167,8 @@ func (s *Store) takePebble(ctx context.Context) error {
 
 func (s *Store) leavePebble() { <-s.handover }
 
-// awaitPebble returns when level 0 has room: Pebble takes tables however far its compactions are behind. Offline nothing compacts.
-func (s *Store) awaitPebble(ctx context.Context) error {
+// awaitL0Room returns when level 0 has room: Pebble takes tables however far its compactions are behind. Offline nothing compacts.
+func (s *Store) awaitL0Room(ctx context.Context) error {
 	for !s.offline && crowded(s.db.Metrics()) {
 		// Pebble looks for a compaction when a snapshot ends. Nothing else would make it look once the pause is over that follows a failed one.
 		if err := s.db.NewSnapshot().Close(); err != nil {
@@ -204,21 +204,21 @@ func (s *Store) positionBatch(st *Applied) []byte {
 	return b
 }
 
-// drain has Pebble hold everything that is applied now, durably. It seals a buffer only when no other is on its way: writers would
+// flushAll has Pebble hold everything that is applied now, durably. It seals a buffer only when no other is on its way: writers would
 // wait for both.
-func (s *Store) drain(ctx context.Context) error {
-	if err := s.handOver(ctx); err != nil {
+func (s *Store) flushAll(ctx context.Context) error {
+	if err := s.flushSealed(ctx); err != nil {
 		return err
 	}
 	s.seal()
-	return s.handOver(ctx)
+	return s.flushSealed(ctx)
 }
 
 // awaitRoom returns once the write buffer takes an entry. On a replica its caller holds no gate, since readers must not wait
 // with it.
 func (s *Store) awaitRoom(ctx context.Context) error {
 	if s.ended == nil {
-		return s.handOver(ctx) // replaying at open: nobody else does it
+		return s.flushSealed(ctx) // replaying at open: nobody else does it
 	}
 	for !s.roomy() {
 		select {
