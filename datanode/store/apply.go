@@ -49,7 +49,7 @@ func (s *Store) apply(e *replog.Entry, rec []byte, in *layer) error {
 	case replog.KindPurge:
 		s.forget(e.Subject)
 	}
-	raise(&s.versions, st.Versions)
+	storeMax(&s.versions, st.Versions)
 	s.applied.Store(&st)
 	s.advance()
 	if buffer.Full(s.opts.WriteBufferBytes) {

@@ -87,7 +87,7 @@ func (n *Namespace) drop(number uint64, value []byte, set bool) {
 		n.store.sweepSoon()
 		return
 	}
-	raise(&n.lastFlush, a.flush)
+	storeMax(&n.lastFlush, a.flush)
 	ks.until.Store(until)
 	ks.aside.Store(a)
 	ks.wake(until)
@@ -168,7 +168,7 @@ func (tx *Tx) flushNumber() uint64 {
 	if byTime := tx.store.opts.FlushesByTime; byTime == nil || !byTime() {
 		return tx.NewVersion()
 	}
-	raise(&tx.ns.lastFlush, uint64(max(tx.now-1, 0)))
+	storeMax(&tx.ns.lastFlush, uint64(max(tx.now-1, 0)))
 	return tx.ns.lastFlush.Add(1)
 }
 

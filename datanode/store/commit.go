@@ -61,37 +61,37 @@ const (
 //
 // The entry is encoded into the memory of the write buffer, which finds the rows there later: the log and the buffer share one copy.
 type committer struct {
-	mu    sync.Mutex
-	idle  sync.Cond // a group has ended
-	role  Role
-	other chan struct{} // closed when the role becomes another one; nil: nobody has asked
-	epoch uint64
-	queue []*Tx
-	spare []*Tx
-	busy  bool
-	shut  bool
+	mu          sync.Mutex
+	idle        sync.Cond // a group has ended
+	role        Role
+	roleChanged chan struct{} // closed when the role becomes another one; nil: nobody has asked
+	epoch       uint64
+	queue       []*Tx
+	spare       []*Tx
+	busy        bool
+	closed      bool
 
 	// Only the leader touches what follows.
-	entry  replog.Entry
-	deltas []replog.Delta
-	fresh  int // bytes since an fsync was asked for
+	entry         replog.Entry
+	deltas        []replog.Delta
+	unsyncedBytes int // bytes since an fsync was asked for
 }
 
-// become gives the store its role. The lock is held.
-func (c *committer) become(role Role) {
+// setRole gives the store its role. The lock is held.
+func (c *committer) setRole(role Role) {
 	if c.role == role {
 		return
 	}
 	c.role = role
-	if c.other != nil {
-		close(c.other)
-		c.other = nil
+	if c.roleChanged != nil {
+		close(c.roleChanged)
+		c.roleChanged = nil
 	}
 }
 
-func (c *committer) refuse() error {
+func (c *committer) checkRole() error {
 	switch {
-	case c.shut:
+	case c.closed:
 		return ErrClosed
 	case c.role == Quiesced:
 		return ErrQuiesced
@@ -101,15 +101,15 @@ func (c *committer) refuse() error {
 	return nil
 }
 
-// leads returns the error of a commit where the store isn't a primary's.
-func (s *Store) leads() error {
+// checkPrimary returns the error of a commit where the store isn't a primary's.
+func (s *Store) checkPrimary() error {
 	s.committer.mu.Lock()
 	defer s.committer.mu.Unlock()
-	return s.committer.refuse()
+	return s.committer.checkRole()
 }
 
-// refuse says what keeps the store from writing anything, also what frees space.
-func (s *Store) refuse() error {
+// checkHealthy says what keeps the store from writing anything, also what frees space.
+func (s *Store) checkHealthy() error {
 	switch {
 	case s.damage.Load() != nil:
 		return ErrReadOnly
@@ -127,16 +127,16 @@ func (s *Store) Writable() error {
 	if s.diskFull.Load() {
 		return ErrDiskFull
 	}
-	if err := s.refuse(); err != nil {
+	if err := s.checkHealthy(); err != nil {
 		return err
 	}
 	if !s.IsSettled(0, Async) {
-		return ErrUnheard
+		return ErrPrimaryUnconfirmed
 	}
 	c := &s.committer
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.refuse()
+	return c.checkRole()
 }
 
 func (s *Store) commit(tx *Tx) error {
@@ -149,11 +149,11 @@ func (s *Store) commit(tx *Tx) error {
 	if s.diskFull.Load() && !(tx.run.Frees && s.takes(len(tx.records))) {
 		return ErrDiskFull
 	}
-	if err := s.refuse(); err != nil {
+	if err := s.checkHealthy(); err != nil {
 		return err
 	}
-	if !s.IsSettled(0, Async) || s.Gathers(tx.promise) { // else another primary would know nothing of what is written here
-		return ErrUnheard
+	if !s.IsSettled(0, Async) || s.Gathers(tx.durability) { // else another primary would know nothing of what is written here
+		return ErrPrimaryUnconfirmed
 	}
 	if tx.wake == nil {
 		tx.wake = make(chan bool, 1)
@@ -163,7 +163,7 @@ func (s *Store) commit(tx *Tx) error {
 	}
 	c := &s.committer
 	c.mu.Lock()
-	if err := c.refuse(); err != nil {
+	if err := c.checkRole(); err != nil {
 		c.mu.Unlock()
 		return err
 	}
@@ -188,15 +188,15 @@ func (s *Store) commit(tx *Tx) error {
 		c.queue[0], c.queue[i] = tx, c.queue[0] // a leader's group has its own run; others may have yielded before it
 		c.mu.Unlock()
 	}
-	s.lead(tx)
+	s.leadGroup(tx)
 	return tx.err
 }
 
-// lead commits one group, which contains self, and passes the lead on.
-func (s *Store) lead(self *Tx) {
+// leadGroup commits one group, which contains self, and passes the lead on.
+func (s *Store) leadGroup(self *Tx) {
 	c := &s.committer
 	c.mu.Lock()
-	group := c.take()
+	group := c.takeGroup()
 	epoch := c.epoch
 	c.mu.Unlock()
 
@@ -237,11 +237,11 @@ func (c *committer) finishGroup(self *Tx, group []*Tx, err error, took time.Dura
 	c.mu.Unlock()
 }
 
-// take removes the next group from the queue. A run that isn't data is alone in its entry.
-func (c *committer) take() []*Tx {
+// takeGroup removes the next group from the queue. A run that isn't data is alone in its entry.
+func (c *committer) takeGroup() []*Tx {
 	size, n := 0, 0
 	for _, tx := range c.queue {
-		if n > 0 && (size+len(tx.records) > groupBytes || tx.alone() || c.queue[0].alone()) {
+		if n > 0 && (size+len(tx.records) > groupBytes || tx.needsOwnEntry() || c.queue[0].needsOwnEntry()) {
 			break
 		}
 		size += len(tx.records)
@@ -254,8 +254,8 @@ func (c *committer) take() []*Tx {
 	return group
 }
 
-// alone says that the run can't share an entry with others.
-func (tx *Tx) alone() bool { return tx.kind != replog.KindData }
+// needsOwnEntry says that the run can't share an entry with others.
+func (tx *Tx) needsOwnEntry() bool { return tx.kind != replog.KindData }
 
 // writeGroup makes one entry of the group: in the log first, then in the write buffer.
 func (s *Store) writeGroup(group []*Tx, epoch uint64) (err error) {
@@ -277,7 +277,7 @@ func (s *Store) writeGroup(group []*Tx, epoch uint64) (err error) {
 	}
 	count, size, durable := uint32(0), entryMax, false
 	for _, tx := range group {
-		durable = durable || tx.promise == Durable
+		durable = durable || tx.durability == Durable
 		count += tx.count
 		size += len(tx.records)
 		e.MinRevision = max(e.MinRevision, tx.run.Revision)
@@ -307,8 +307,8 @@ func (s *Store) writeGroup(group []*Tx, epoch uint64) (err error) {
 	for _, tx := range group {
 		tx.index = e.Index
 	}
-	if c.fresh += len(buf); c.fresh >= syncBytes {
-		c.fresh = 0
+	if c.unsyncedBytes += len(buf); c.unsyncedBytes >= syncBytes {
+		c.unsyncedBytes = 0
 		s.syncSoon()
 	}
 	return nil
@@ -397,9 +397,9 @@ func (s *Store) BeginEpoch(epoch uint64, history string, revision uint64) error 
 	if err := s.apply(e, nil, nil); err != nil {
 		return s.fatal(err)
 	}
-	s.turn(st.Index)
+	s.beginLeading(st.Index)
 	c.epoch = epoch
-	c.become(Primary)
+	c.setRole(Primary)
 	return nil
 }
 
@@ -416,9 +416,9 @@ func (s *Store) Resume() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	st := s.applied.Load()
-	s.turn(st.Index)
+	s.beginLeading(st.Index)
 	c.epoch = st.Epoch
-	c.become(Primary)
+	c.setRole(Primary)
 }
 
 // Stop ends acknowledging writes: for good as a replica, or until Resume as Quiesced. When it returns,
@@ -431,7 +431,7 @@ func (s *Store) Stop(to Role) {
 	c := &s.committer
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.become(to)
+	c.setRole(to)
 	for c.busy {
 		c.idle.Wait()
 	}
@@ -453,8 +453,8 @@ func (s *Store) Duty() (Role, <-chan struct{}) {
 	c := &s.committer
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.other == nil {
-		c.other = make(chan struct{})
+	if c.roleChanged == nil {
+		c.roleChanged = make(chan struct{})
 	}
-	return c.role, c.other
+	return c.role, c.roleChanged
 }

@@ -7,8 +7,8 @@ var (
 	ErrNotPrimary = errors.New("this node is not the primary")
 	// ErrQuiesced is returned by Commit while a planned promotion is under way. Nothing happened.
 	ErrQuiesced = errors.New("writes are paused for a promotion")
-	// ErrUnheard is returned by Commit while the group may have another primary, or is about to. Nothing happened.
-	ErrUnheard = errors.New("the group may have another primary")
+	// ErrPrimaryUnconfirmed is returned by Commit while the group may have another primary, or is about to. Nothing happened.
+	ErrPrimaryUnconfirmed = errors.New("the group may have another primary")
 	// ErrDiskFull is returned by Commit when the disk is short of space. Nothing happened.
 	ErrDiskFull = errors.New("the disk is full")
 	// ErrMaybe is returned by Commit when the write may or may not have happened.

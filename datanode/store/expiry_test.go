@@ -68,8 +68,8 @@ func (*leased) Takes() (now, soon bool)              { return true, true }
 func (*leased) Appending(uint64)                     {}
 func (*leased) Keep(uint64, store.Durability) error  { return nil }
 
-// TestSweepAfterALapse: what was due while the primary had no lease is swept as soon as the lease is back.
-func TestSweepAfterALapse(t *testing.T) {
+// TestSweepAfterLeaseExpiry: what was due while the primary had no lease is swept as soon as the lease is back.
+func TestSweepAfterLeaseExpiry(t *testing.T) {
 	s, clock := expiring(t)
 	write(t, s, tenant, func(tx *store.Tx) { expireAt(tx, "k", tx.Now()+1) })
 	group := new(leased)

@@ -126,7 +126,7 @@ func (n *Namespace) spread() {
 		return
 	}
 	if len(n.stripes) < manyStripes {
-		n.rests = n.walked.Load()
+		n.lastExclusiveWrite = n.lastWrite.Load()
 		n.stripes = make([]stripe, manyStripes)
 	}
 	n.runs.Store(busyRuns)

@@ -20,30 +20,30 @@ const (
 
 // Namespace is the runtime of one tenant in one generation: its gate, its lock stripes, its keyspaces.
 type Namespace struct {
-	id      uint64
-	store   *Store
-	gate    sync.RWMutex // exclusive: a command that needs the whole namespace
-	stripes []stripe
-	rests   uint64        // for all keys, what a stripe has for its own; the gate guards it
-	walked  atomic.Uint64 // the highest of what stripes have: for reads that name no keys
-	floor   atomic.Uint64 // the last entry when the namespace began to promise more than its primary's disk
-	promise atomic.Uint32 // the Durability of what its runs write
-	// promised is promise, once floor is as high as that wants.
-	promised atomic.Uint32
-	since    uint64 // revision of the view that promise is by; mu guards it
-	runs     atomic.Int32
-	scripts  atomic.Int32  // runs of them that have locks, or wait for some
-	applies  atomic.Int32  // a replica's applier waits for locks
-	heavy    chan struct{} // has a place for each heavy run
-	large    chan struct{} // has a place for each large run
-	huge     chan struct{} // has a place for the one huge run
-	purged   atomic.Bool   // by an entry that was applied; no run writes from then on
-	due      alarm         // of its keyspaces
-	watches  watches
-	claimed  *claim              // by a replica's applier; only that looks
-	derived  atomic.Pointer[any] // what was made of its functions; nil once one has changed
-	held     atomic.Bool         // an import has it to itself
-	imports  map[string]Import   // by name; mu guards them
+	id                 uint64
+	store              *Store
+	gate               sync.RWMutex // exclusive: a command that needs the whole namespace
+	stripes            []stripe
+	lastExclusiveWrite uint64        // for all keys, what a stripe has for its own; the gate guards it
+	lastWrite          atomic.Uint64 // the highest of what stripes have: for reads that name no keys
+	durabilityRaisedAt atomic.Uint64 // the last entry when the namespace began to promise more than its primary's disk
+	durability         atomic.Uint32 // the Durability of what its runs write
+	// durabilityPublished is promise, once floor is as high as that wants.
+	durabilityPublished atomic.Uint32
+	durabilityRevision  uint64 // revision of the view that promise is by; mu guards it
+	runs                atomic.Int32
+	scripts             atomic.Int32  // runs of them that have locks, or wait for some
+	applies             atomic.Int32  // a replica's applier waits for locks
+	heavy               chan struct{} // has a place for each heavy run
+	large               chan struct{} // has a place for each large run
+	huge                chan struct{} // has a place for the one huge run
+	purged              atomic.Bool   // by an entry that was applied; no run writes from then on
+	due                 alarm         // of its keyspaces
+	watches             watches
+	claimed             *claim              // by a replica's applier; only that looks
+	derived             atomic.Pointer[any] // what was made of its functions; nil once one has changed
+	held                atomic.Bool         // an import has it to itself
+	imports             map[string]Import   // by name; mu guards them
 
 	lastFlush atomic.Uint64 // the highest number of a flush that this process has seen
 
@@ -56,7 +56,7 @@ type Namespace struct {
 // stripe is the lock of some of a namespace's keys.
 type stripe struct {
 	sync.RWMutex
-	rests uint64 // the last entry that has changed one of them and was promised to outlive the primary
+	lastWrite uint64 // the last entry that has changed one of them and was promised to outlive the primary
 }
 
 // keyspace is what is known in memory about one numbered set of rows. Its counters change only where

@@ -22,7 +22,7 @@ type Stage struct {
 // Stage begins a stage of a namespace. Versions is the highest one that the other store has handed out: this group's go on above it. The revision is that of
 // the view by which the namespace is known.
 func (s *Store) Stage(namespace, versions, revision uint64) *Stage {
-	raise(&s.versions, versions)
+	storeMax(&s.versions, versions)
 	return &Stage{ns: s.Namespace(namespace), revision: revision}
 }
 

@@ -62,8 +62,8 @@ func (tx *Tx) RestsOn() uint64 {
 	switch {
 	case tx.index != 0:
 		return tx.index
-	case tx.promise >= Replicated:
-		return tx.seen
+	case tx.durability >= Replicated:
+		return tx.dependsOn
 	case tx.run.Write:
 		return tx.store.applied.Load().Index
 	}

@@ -33,7 +33,7 @@ func (n *Namespace) Still(tx *Tx) error {
 	}
 	tx.store, tx.ns, tx.run = s, n, Run{}
 	tx.still = &still{sight: v, index: s.applied.Load().Index}
-	tx.purged, tx.promise, tx.clock = n.purged.Load(), Durability(n.promise.Load()), s.opts.Now().UnixMilli()
+	tx.purged, tx.durability, tx.clock = n.purged.Load(), Durability(n.durability.Load()), s.opts.Now().UnixMilli()
 	tx.now, tx.imports = tx.clock, false
 	for i := range Databases {
 		ks := n.database(i)
@@ -48,7 +48,7 @@ func (tx *Tx) Over() bool { return tx.store.ended.Err() != nil }
 
 // Shown returns what has to be Settled before anyone is told of what a Still transaction sees.
 func (tx *Tx) Shown() (index uint64, d Durability) {
-	return tx.still.index, tx.promise | Seen
+	return tx.still.index, tx.durability | Seen
 }
 
 // Then are the counters of a database as a Still transaction sees it.

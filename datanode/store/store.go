@@ -115,8 +115,8 @@ type Store struct {
 	gate   gate
 	closed bool
 
-	keeper atomic.Pointer[Keeper] // nil: the node needs nobody's word
-	next   atomic.Pointer[Keeper] // keeper, once the store is a primary's
+	keeper atomic.Pointer[CommitWaiter] // nil: the node needs nobody's word
+	next   atomic.Pointer[CommitWaiter] // keeper, once the store is a primary's
 	// inherited is the last entry when the store became a primary's, if its group wasn't sure to keep that; else 0.
 	inherited atomic.Uint64
 	applied   atomic.Pointer[Applied]
@@ -482,7 +482,7 @@ func (s *Store) close(flush bool) error {
 	s.closed = true
 	c := &s.committer
 	c.mu.Lock()
-	c.shut = true
+	c.closed = true
 	for c.busy {
 		c.idle.Wait()
 	}

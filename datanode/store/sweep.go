@@ -93,7 +93,7 @@ func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) 
 	case errors.Is(err, ErrPurged):
 		return done, nil
 	case errors.Is(err, ErrNotPrimary), errors.Is(err, ErrQuiesced), errors.Is(err, ErrClosed), errors.Is(err, ErrDiskFull),
-		errors.Is(err, ErrReadOnly), errors.Is(err, ErrLost), errors.Is(err, ErrUnheard):
+		errors.Is(err, ErrReadOnly), errors.Is(err, ErrLost), errors.Is(err, ErrPrimaryUnconfirmed):
 		return done, err
 	case errors.Is(err, errScript):
 		next = now + sweepAgain.Milliseconds()

@@ -70,15 +70,15 @@ func (r *Run) enter(places chan struct{}) {
 //
 // Reads and writes have no errors of their own: a row that can't be read panics with a Damage.
 type Tx struct {
-	store   *Store
-	ns      *Namespace
-	run     Run
-	clock   int64 // when the run began, in Unix milliseconds
-	now     int64 // what has run out for it: clock, but for an import's
-	imports bool  // it is a part of one
-	index   uint64
-	seen    uint64     // the last entry with a promise that the run may have read something of
-	promise Durability // of what it writes
+	store      *Store
+	ns         *Namespace
+	run        Run
+	clock      int64 // when the run began, in Unix milliseconds
+	now        int64 // what has run out for it: clock, but for an import's
+	imports    bool  // it is a part of one
+	index      uint64
+	dependsOn  uint64     // the last entry with a promise that the run may have read something of
+	durability Durability // of what it writes
 	// locked says that the run holds its stripes, or the namespace's gate.
 	locked bool
 	// purged passes the caches over: the namespace's rows are gone, and theirs may not be yet. It holds for
@@ -169,11 +169,11 @@ func (n *Namespace) Begin(tx *Tx, r Run) bool {
 	}
 	tx.locked, tx.peeks, tx.commits = true, false, false
 	tx.memory.Reset(r.Memory)
-	tx.promise = Durability(n.promise.Load())
+	tx.durability = Durability(n.durability.Load())
 	tx.purged = n.purged.Load()
 	tx.clock, tx.imports = n.store.opts.Now().UnixMilli(), false
 	tx.now = tx.clock
-	tx.seen = 0
+	tx.dependsOn = 0
 	tx.kind, tx.subject, tx.index, tx.slowReads, tx.fields, tx.sought = replog.KindData, 0, 0, 0, 0, 0
 	return true
 }
@@ -479,7 +479,7 @@ func (tx *Tx) delta(ks *keyspace) *replog.Delta {
 func (tx *Tx) Commit(d Durability) error {
 	if len(tx.ranges) == 0 && !anyDirty(&tx.keys) && !anyDirty(&tx.others) {
 		if tx.run.Write {
-			if err := tx.store.leads(); err != nil { // what it has found may be old
+			if err := tx.store.checkPrimary(); err != nil { // what it has found may be old
 				return err
 			}
 		}
@@ -487,7 +487,7 @@ func (tx *Tx) Commit(d Durability) error {
 			tx.changed()
 		}
 		tx.keepGaps()
-		tx.seen = tx.sees()
+		tx.dependsOn = tx.readDependency()
 		return tx.Await(d)
 	}
 	if !tx.run.Write && !tx.run.Exclusive {
@@ -514,7 +514,7 @@ func (tx *Tx) Commit(d Durability) error {
 	tx.changed()
 	tx.keepGaps()
 	tx.keepDerived()
-	tx.vouch()
+	tx.recordReplicatedWrite()
 	if tx.expired+tx.fields > 0 && tx.store.opts.Expired != nil {
 		tx.store.opts.Expired(tx.ns.id, tx.expired, tx.fields)
 	}

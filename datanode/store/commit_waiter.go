@@ -2,12 +2,12 @@ package store
 
 import "sync/atomic"
 
-// Keeper is a group's word on the entries of its primary.
+// CommitWaiter is a group's word on the entries of its primary.
 //
 // The simple way to keep a promise that an entry outlives its primary would be to show the entry once the other members have it. But then the primary's next
 // run wouldn't see it, and each key would take one write for each round trip. So a run shows its rows at once, as ever, and it is the replies that wait: those
 // of the run itself, and those of whoever has read the rows. For that each stripe knows the last such entry that has changed one of its keys.
-type Keeper interface {
+type CommitWaiter interface {
 	// Kept reports whether Keep would return now.
 	Kept(index uint64, d Durability) bool
 	// Takes reports whether a write that promises to outlive the primary is worth executing: enough members answer now, or a new primary has yet to hear of them.
@@ -19,15 +19,15 @@ type Keeper interface {
 }
 
 // KeptBy gives a store its group's word.
-func (s *Store) KeptBy(k Keeper) { s.keeper.Store(&k) }
+func (s *Store) KeptBy(k CommitWaiter) { s.keeper.Store(&k) }
 
 // KeptNextBy gives the group's word on what the store does as a primary: from the next BeginEpoch or Resume on. These wait for the runs that are under way,
 // which were let in by a replica. If such runs waited for the word on a primary, each would wait for the other.
-func (s *Store) KeptNextBy(k Keeper) { s.next.Store(&k) }
+func (s *Store) KeptNextBy(k CommitWaiter) { s.next.Store(&k) }
 
-// turn begins the store's time as a primary, which has inherited the entries up to an index. No run is under way. Until the group has said that it keeps all of
+// beginLeading begins the store's time as a primary, which has inherited the entries up to an index. No run is under way. Until the group has said that it keeps all of
 // these, whoever reads in a namespace whose writes outlive the primary waits for that: nobody knows which rows the last entries have changed.
-func (s *Store) turn(inherited uint64) {
+func (s *Store) beginLeading(inherited uint64) {
 	if k := s.next.Swap(nil); k != nil {
 		s.keeper.Store(k)
 	}
@@ -55,17 +55,17 @@ func (s *Store) IsSettled(index uint64, d Durability) bool {
 
 // Takes reports whether a write of a durability is worth executing on a primary, now or in a moment.
 func (s *Store) Takes(d Durability) bool {
-	now, soon := s.members(d)
+	now, soon := s.quorumReachable(d)
 	return now || soon
 }
 
-// Gathers reports whether a primary has yet to hear of members that a write of a durability needs. Commit returns ErrUnheard then.
+// Gathers reports whether a primary has yet to hear of members that a write of a durability needs. Commit returns ErrPrimaryUnconfirmed then.
 func (s *Store) Gathers(d Durability) bool {
-	now, soon := s.members(d)
+	now, soon := s.quorumReachable(d)
 	return soon && !now
 }
 
-func (s *Store) members(d Durability) (now, soon bool) {
+func (s *Store) quorumReachable(d Durability) (now, soon bool) {
 	if d < Replicated {
 		return true, true
 	}
@@ -79,53 +79,53 @@ func (s *Store) members(d Durability) (now, soon bool) {
 // Promise says what replies to the namespace's runs promise from now on, by the view of a revision. What was written before that rests on the end of the log
 // as it is when entries begin to outlive the primary. A run that is under way then is either in the log by that moment, or vouches for its entry.
 func (n *Namespace) Promise(d Durability, revision uint64) {
-	if Durability(n.promised.Load()) == d {
+	if Durability(n.durabilityPublished.Load()) == d {
 		return
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if revision < n.since { // a session that has yet to see the newer view
+	if revision < n.durabilityRevision { // a session that has yet to see the newer view
 		return
 	}
-	n.since = revision
-	if had := Durability(n.promise.Swap(uint32(d))); had < Replicated && d >= Replicated {
-		raise(&n.floor, n.store.applied.Load().Index)
+	n.durabilityRevision = revision
+	if had := Durability(n.durability.Swap(uint32(d))); had < Replicated && d >= Replicated {
+		storeMax(&n.durabilityRaisedAt, n.store.applied.Load().Index)
 	}
-	n.promised.Store(uint32(d))
+	n.durabilityPublished.Store(uint32(d))
 }
 
-// vouch notes the run's entry for the keys whose locks it has.
-func (tx *Tx) vouch() {
+// recordReplicatedWrite notes the run's entry for the keys whose locks it has.
+func (tx *Tx) recordReplicatedWrite() {
 	n := tx.ns
-	if tx.promise < Replicated && Durability(n.promise.Load()) < Replicated {
+	if tx.durability < Replicated && Durability(n.durability.Load()) < Replicated {
 		return
 	}
-	if raise(&n.walked, tx.index); tx.run.Exclusive {
-		n.rests = tx.index
+	if storeMax(&n.lastWrite, tx.index); tx.run.Exclusive {
+		n.lastExclusiveWrite = tx.index
 		return
 	}
 	for _, h := range tx.run.Hashes {
-		n.stripes[h].rests = tx.index
+		n.stripes[h].lastWrite = tx.index
 	}
 }
 
-// sees returns the last entry with a promise that has changed a key which the run may have read. The run has its locks.
-func (tx *Tx) sees() uint64 {
-	if tx.promise < Replicated {
+// readDependency returns the last entry with a promise that has changed a key which the run may have read. The run has its locks.
+func (tx *Tx) readDependency() uint64 {
+	if tx.durability < Replicated {
 		return 0
 	}
 	n := tx.ns
-	seen := max(n.floor.Load(), n.rests, n.store.inherited.Load())
+	seen := max(n.durabilityRaisedAt.Load(), n.lastExclusiveWrite, n.store.inherited.Load())
 	if tx.run.Exclusive || tx.run.Walks {
-		return max(seen, n.walked.Load())
+		return max(seen, n.lastWrite.Load())
 	}
 	for _, h := range tx.run.Hashes {
-		seen = max(seen, n.stripes[h].rests)
+		seen = max(seen, n.stripes[h].lastWrite)
 	}
 	return seen
 }
 
-func raise(v *atomic.Uint64, to uint64) {
+func storeMax(v *atomic.Uint64, to uint64) {
 	for {
 		had := v.Load()
 		if had >= to || v.CompareAndSwap(had, to) {
