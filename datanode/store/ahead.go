@@ -176,7 +176,7 @@ func (tx *Tx) commitStep() {
 	if tx.patience.Before(now) {
 		tx.patience = now
 	}
-	tx.patience = tx.patience.Add(time.Duration(len(tx.records)) * (paceMax / unsyncedBytes))
+	tx.patience = tx.patience.Add(time.Duration(len(tx.records)) * (admissionWaitMax / unsyncedBytes))
 	if err := tx.store.commit(tx); err != nil {
 		panic(Refusal{err})
 	}
@@ -215,7 +215,7 @@ func (tx *Tx) steps() *Tx {
 	}
 	s := tx.step
 	if s.store == nil {
-		s.patience = time.Now().Add(paceMax)
+		s.patience = time.Now().Add(admissionWaitMax)
 	}
 	s.store, s.ns, s.clock, s.now, s.kind = tx.store, tx.ns, tx.clock, tx.now, replog.KindData
 	s.run = Run{Write: true, Revision: tx.run.Revision, Frees: tx.run.Frees, Waits: tx.run.Waits}

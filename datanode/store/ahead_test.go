@@ -192,10 +192,10 @@ func TestRunSeesWhatWentAhead(t *testing.T) {
 }
 
 // While a change of role waits for a large run, everybody waits behind it: the run waits for nothing then.
-func TestLargeRunsHurryWhereTheStoreStops(t *testing.T) {
+func TestLargeTxSkipsAdmissionOnStop(t *testing.T) {
 	s := aheadStore(t, vfs.NewMem())
-	defer s.HoldPace()()
-	// A run that waited for admission would take at least PaceMax every time, so one faster stop is proof.
+	defer s.BlockAdmission()()
+	// A run that waited for admission would take at least AdmissionWaitMax every time, so one faster stop is proof.
 	eventually(t, "a stop that takes less than PaceMax", func() bool {
 		var stopped chan time.Duration
 		err := putLarge(s, "large", 200, func() { // few steps, which take no time
@@ -212,7 +212,7 @@ func TestLargeRunsHurryWhereTheStoreStops(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer s.Resume()
-		return <-stopped < store.PaceMax
+		return <-stopped < store.AdmissionWaitMax
 	})
 }
 

@@ -56,7 +56,7 @@ const (
 //   - Whoever waits is woken, also after a panic. After a failure of which nobody knows how much has happened, all runs of the group get ErrMaybe, and
 //     the process ends.
 //   - Nothing that takes long happens here, since all tenants wait with it. An fsync comes later, without locks (Settled). Large runs wait for disk and
-//     Pebble before they queue (pace.go), and write what nobody can see yet ahead of their entry (ahead.go).
+//     Pebble before they queue (commit_admission.go), and write what nobody can see yet ahead of their entry (ahead.go).
 //   - A change of role, or Close, sets a field under the mutex and waits until nobody leads. From then on the log's end is final.
 //
 // The entry is encoded into the memory of the write buffer, which finds the rows there later: the log and the buffer share one copy.
@@ -158,8 +158,8 @@ func (s *Store) commit(tx *Tx) error {
 	if tx.wake == nil {
 		tx.wake = make(chan bool, 1)
 	}
-	if tx.takesLong() && s.pace(tx) {
-		defer s.paced(tx)
+	if tx.isLarge() && s.admit(tx) {
+		defer s.releaseAdmission(tx)
 	}
 	c := &s.committer
 	c.mu.Lock()
@@ -169,7 +169,7 @@ func (s *Store) commit(tx *Tx) error {
 	}
 	tx.err, tx.queued = nil, true
 	c.queue = append(c.queue, tx)
-	if !c.busy && !tx.run.Gathered && !tx.takesLong() {
+	if !c.busy && !tx.run.Gathered && !tx.isLarge() {
 		// Connections that could run already do so first: what they have to commit joins the group, where each would have
 		// cost a write to the log and a batch of its own. Who is ready takes the lead meanwhile.
 		c.mu.Unlock()
@@ -211,7 +211,7 @@ func (s *Store) leadGroup(self *Tx) {
 // flushSealed wakes the next leader, then the writers of the group that is done, which took so long.
 func (c *committer) finishGroup(self *Tx, group []*Tx, err error, took time.Duration) {
 	c.mu.Lock()
-	c.noteHeldUp(group, took)
+	c.recordBlocking(group, took)
 	var next *Tx
 	if len(c.queue) > 0 {
 		next = c.queue[0]

@@ -16,11 +16,11 @@ import (
 
 // The bounds of pace and of heavy runs.
 const (
-	UnsyncedBytes = unsyncedBytes
-	PaceMax       = paceMax
-	HeavyBytes    = heavyBytes
-	CloseFlush    = closeFlush
-	SublevelsMax  = sublevelsMax
+	UnsyncedBytes    = unsyncedBytes
+	AdmissionWaitMax = admissionWaitMax
+	HeavyBytes       = heavyBytes
+	CloseFlush       = closeFlush
+	SublevelsMax     = sublevelsMax
 )
 
 // Crowded is crowded.
@@ -473,8 +473,8 @@ func (s *Store) GapBytes() (counted, held int64) {
 	return s.gaps.bytes, held
 }
 
-// HoldPace has large runs wait for their place until release is called.
-func (s *Store) HoldPace() (release func()) {
+// BlockAdmission has large runs wait for their place until release is called.
+func (s *Store) BlockAdmission() (release func()) {
 	s.pacing <- struct{}{}
 	return func() { <-s.pacing }
 }

@@ -175,7 +175,7 @@ func (s *Store) awaitL0Room(ctx context.Context) error {
 			return err
 		}
 		select {
-		case <-time.After(paceEvery):
+		case <-time.After(admissionPoll):
 		case <-ctx.Done():
 			return ctx.Err()
 		}

@@ -91,10 +91,10 @@ func TestSmallWritesPassLargeOnes(t *testing.T) {
 		if waited := time.Since(began); waited != 0 {
 			t.Errorf("a small write has waited for %v", waited)
 		}
-		time.Sleep(store.PaceMax + time.Millisecond)
+		time.Sleep(store.AdmissionWaitMax + time.Millisecond)
 		bubbletest.Wait()
 		if n := written.Load() - was; n != 1 {
-			t.Errorf("%d large writes in %v on a disk that does nothing, want 1", n, store.PaceMax)
+			t.Errorf("%d large writes in %v on a disk that does nothing, want 1", n, store.AdmissionWaitMax)
 		}
 		close(done)
 		disk.mu.Lock()
@@ -102,15 +102,15 @@ func TestSmallWritesPassLargeOnes(t *testing.T) {
 		disk.mu.Unlock()
 		began = time.Now()
 		large.Wait()
-		if took := time.Since(began); took >= store.PaceMax {
+		if took := time.Since(began); took >= store.AdmissionWaitMax {
 			t.Errorf("the large writes went on %v after the disk did", took)
 		}
 	})
 }
 
-// TestLargeRunsRest: large runs have the group commit for themselves while nobody else wants it, and for a quarter of the time
+// TestLargeTxCooldown: large runs have the group commit for themselves while nobody else wants it, and for a quarter of the time
 // where another namespace writes.
-func TestLargeRunsRest(t *testing.T) {
+func TestLargeTxCooldown(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		o := storetest.Options(t, &slowDisk{FS: vfs.NewMem(), large: 10 * time.Millisecond}, "data")
 		o.SegmentBytes, o.WriteBufferBytes = 1<<30, 64<<20

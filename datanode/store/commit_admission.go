@@ -7,33 +7,33 @@ import (
 
 const (
 	// unsyncedBytes of entries are enough for the disk to be behind.
-	unsyncedBytes = 4 * syncBytes
-	paceEvery     = 2 * time.Millisecond
-	paceMax       = time.Second
-	// restFactor: after a large run that has kept another namespace waiting, the next one waits so many times as long. The
+	unsyncedBytes    = 4 * syncBytes
+	admissionPoll    = 2 * time.Millisecond
+	admissionWaitMax = time.Second
+	// cooldownFactor: after a large run that has kept another namespace waiting, the next one waits so many times as long. The
 	// group commit is then the others' for most of the time, and large runs go on at a quarter of their speed.
-	restFactor = 3
+	cooldownFactor = 3
 )
 
-// pace lets large runs into the group commit one at a time, and holds up the next while a write would have to wait: for
-// the disk or for Pebble. There everybody would wait with it; here only what needs its keys does. After paceMax it goes
+// admit lets large runs into the group commit one at a time, and holds up the next while a write would have to wait: for
+// the disk or for Pebble. There everybody would wait with it; here only what needs its keys does. After admissionWaitMax it goes
 // on all the same. If pace reports that the run has the place of large runs, the caller calls paced when the run is committed.
-func (s *Store) pace(tx *Tx) (taken bool) {
+func (s *Store) admit(tx *Tx) (taken bool) {
 	tx.yield()
 	tx.heldUp = 0 // a run that is refused has held up nobody
 	select {
 	case s.pacing <- struct{}{}:
-		if taken = true; !s.behind(len(tx.records)) {
+		if taken = true; !s.backlogged(len(tx.records)) {
 			return true
 		}
 	default:
 	}
 	tx.run.waits()
-	until := time.Now().Add(paceMax)
+	until := time.Now().Add(admissionWaitMax)
 	if !tx.patience.IsZero() && tx.patience.Before(until) {
 		until = tx.patience
 	}
-	tick := time.NewTicker(paceEvery)
+	tick := time.NewTicker(admissionPoll)
 	defer tick.Stop()
 	late := func() bool { return s.stopping.Load() > 0 || s.ended.Err() != nil || !time.Now().Before(until) }
 	for !taken {
@@ -46,16 +46,16 @@ func (s *Store) pace(tx *Tx) (taken bool) {
 			}
 		}
 	}
-	for s.behind(len(tx.records)) && !late() {
+	for s.backlogged(len(tx.records)) && !late() {
 		<-tick.C
 	}
 	return true
 }
 
-// paced gives the place of large runs to the next one, after a rest if others have waited.
-func (s *Store) paced(tx *Tx) {
+// releaseAdmission gives the place of large runs to the next one, after a rest if others have waited.
+func (s *Store) releaseAdmission(tx *Tx) {
 	if tx.heldUp > 0 {
-		time.AfterFunc(min(restFactor*tx.heldUp, paceMax), func() { <-s.pacing })
+		time.AfterFunc(min(cooldownFactor*tx.heldUp, admissionWaitMax), func() { <-s.pacing })
 	} else {
 		<-s.pacing
 	}
@@ -71,22 +71,22 @@ func (tx *Tx) yield() {
 	}
 }
 
-// takesLong says that a run is large, or a step of one.
-func (tx *Tx) takesLong() bool { return len(tx.records) >= largeBytes || !tx.patience.IsZero() }
+// isLarge says that a run is large, or a step of one.
+func (tx *Tx) isLarge() bool { return len(tx.records) >= largeBytes || !tx.patience.IsZero() }
 
-// noteHeldUp notes for the large runs of a group whether another namespace has waited for its end. The mutex is held.
-func (c *committer) noteHeldUp(group []*Tx, took time.Duration) {
+// recordBlocking notes for the large runs of a group whether another namespace has waited for its end. The mutex is held.
+func (c *committer) recordBlocking(group []*Tx, took time.Duration) {
 	for _, tx := range group {
 		tx.heldUp = 0
 		another := func(other *Tx) bool { return other.ns != tx.ns }
-		if tx.takesLong() && (slices.ContainsFunc(c.queue, another) || slices.ContainsFunc(group, another)) {
+		if tx.isLarge() && (slices.ContainsFunc(c.queue, another) || slices.ContainsFunc(group, another)) {
 			tx.heldUp = took
 		}
 	}
 }
 
-// behind reports whether a write of so many bytes would have to wait for what was written before.
-func (s *Store) behind(bytes int) bool {
+// backlogged reports whether a write of so many bytes would have to wait for what was written before.
+func (s *Store) backlogged(bytes int) bool {
 	if st := s.log.State(); st.EndOffset-st.SyncedOffset > unsyncedBytes {
 		s.syncSoon()
 		return true
