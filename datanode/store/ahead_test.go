@@ -85,7 +85,7 @@ func TestLargeValuesAreCommittedAhead(t *testing.T) {
 	if entries := after.Last - before.Last; steps < 10 || entries < 15 {
 		t.Errorf("%d bytes went in %d entries, and others had %d chances", after.EndOffset-before.EndOffset, entries, steps)
 	}
-	if err := s.Still(s.Verify); err != nil {
+	if err := s.WithoutSweeper(s.Verify); err != nil {
 		t.Error(err)
 	}
 }
@@ -115,7 +115,7 @@ func TestHalfOfALargeValueIsSwept(t *testing.T) {
 	if len(rows) > 0 {
 		t.Errorf("%d rows are left, the first is %s", len(rows), strings.SplitN(rows[0], "=", 2)[0])
 	}
-	if err := s.Still(s.Verify); err != nil {
+	if err := s.WithoutSweeper(s.Verify); err != nil {
 		t.Error(err)
 	}
 }
@@ -139,7 +139,7 @@ func TestDroppedVersionIsSwept(t *testing.T) {
 			}
 			return len(list) == 1
 		})
-		if err := s.Still(s.Verify); err != nil {
+		if err := s.WithoutSweeper(s.Verify); err != nil {
 			t.Error(err)
 		}
 	}
@@ -186,7 +186,7 @@ func TestRunSeesWhatWentAhead(t *testing.T) {
 			t.Errorf("the run holds %d bytes", size)
 		}
 	})
-	if err := s.Still(s.Verify); err != nil {
+	if err := s.WithoutSweeper(s.Verify); err != nil {
 		t.Error(err)
 	}
 }
@@ -268,7 +268,7 @@ func awaitRemoval(t *testing.T, s *store.Store) {
 	if left < want {
 		t.Errorf("of the neighbours' %d rows %d are left", want, left)
 	}
-	if err := s.Still(s.Verify); err != nil {
+	if err := s.WithoutSweeper(s.Verify); err != nil {
 		t.Error(err)
 	}
 }

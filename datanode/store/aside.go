@@ -121,7 +121,7 @@ type AsideDatabase struct {
 // Aside lists what is kept after flushes, the newest first.
 func (n *Namespace) Aside() []Aside {
 	var list []Aside
-	for _, ks := range n.snapshot() {
+	for _, ks := range n.keyspaces() {
 		a := ks.aside.Load()
 		if a == nil || a.flush == 0 {
 			continue
@@ -174,7 +174,7 @@ func (tx *Tx) flushNumber() uint64 {
 
 // flushed returns what flushes have left of the namespace, and nobody has given up yet.
 func (n *Namespace) flushed() []*keyspace {
-	return slices.DeleteFunc(n.snapshot(), func(ks *keyspace) bool {
+	return slices.DeleteFunc(n.keyspaces(), func(ks *keyspace) bool {
 		a := ks.aside.Load()
 		return a == nil || a.flush == 0 || ks.until.Load() == 0
 	})

@@ -243,7 +243,7 @@ func TestStage(t *testing.T) {
 	copied := func() {
 		g = s.Stage(tenant, from.Applied().Versions, 0)
 		add := func() error { _, err := from.EachRow(t.Context(), source, g.Add); return err }
-		if err := from.Still(add); err != nil { // EachRow allows no writer, and the sweeper is one
+		if err := from.WithoutSweeper(add); err != nil { // EachRow allows no writer, and the sweeper is one
 			t.Fatal(err)
 		}
 		if err := g.Flush(); err != nil {
@@ -291,7 +291,7 @@ func TestStage(t *testing.T) {
 			})
 		}
 	}
-	if err := s.Still(s.Verify); err != nil {
+	if err := s.WithoutSweeper(s.Verify); err != nil {
 		t.Error(err)
 	}
 	if versions := from.Applied().Versions; s.Applied().Versions < versions {

@@ -33,7 +33,7 @@ func (v *verifier) walk() error {
 		return nil
 	}
 	v.store.namespaces.Range(func(_, n any) bool { // those without rows
-		for _, ks := range n.(*Namespace).snapshot() {
+		for _, ks := range n.(*Namespace).keyspaces() {
 			if !v.audited[ks] && !v.hit[ks.ns.id] {
 				(&spaceAudit{v: v, ks: ks}).finish()
 			}
@@ -119,7 +119,7 @@ func (v *verifier) walkNamespace(id uint64) error {
 	rows, broken, err := v.walkRange(n, prefix, prefixEnd(prefix))
 	if broken != nil && rows == 0 { // the place before the first row may be in another one's block
 		broken = nil
-		for _, ks := range n.snapshot() {
+		for _, ks := range n.keyspaces() {
 			more, b, e := v.walkRange(n, ks.prefix, prefixEnd(ks.prefix))
 			rows, broken, err = rows+more, errors.Join(broken, b), errors.Join(err, e)
 		}
@@ -178,7 +178,7 @@ func (v *verifier) walkRange(n *Namespace, lower, upper []byte) (rows uint64, br
 
 // whole says whether every keyspace has all that is counted of it.
 func (v *verifier) whole(n *Namespace) bool {
-	for _, ks := range n.snapshot() {
+	for _, ks := range n.keyspaces() {
 		if !v.clean[ks] && (v.audited[ks] || !(&spaceAudit{v: v, ks: ks}).agrees()) {
 			return false
 		}

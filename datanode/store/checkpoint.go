@@ -65,23 +65,23 @@ func (s *Store) checkpoint(ctx context.Context, dir string, c *Checkpoint, give 
 	return s.db.Checkpoint(dir)
 }
 
-// Moment is the store as it was after one entry. Until Release, Pebble is given nothing newer, so that its files and the log
+// FreezePoint is the store as it was after one entry. Until Release, Pebble is given nothing newer, so that its files and the log
 // up to that entry can be copied as they were; runs go on meanwhile, and wait once two write buffers have filled.
-type Moment struct {
-	At    Applied
-	store *Store
-	over  chan struct{} // closed by Release
-	once  sync.Once
+type FreezePoint struct {
+	At       Applied
+	store    *Store
+	released chan struct{} // closed by Release
+	once     sync.Once
 }
 
 // Freeze holds the present moment. There is one at a time. Errors are ErrClosed and ErrFrozen.
-func (s *Store) Freeze() (*Moment, error) {
+func (s *Store) Freeze() (*FreezePoint, error) {
 	if !s.use() {
 		return nil, ErrClosed
 	}
 	s.applying.Lock()
 	defer s.applying.Unlock()
-	m := &Moment{At: *s.applied.Load(), store: s, over: make(chan struct{})}
+	m := &FreezePoint{At: *s.applied.Load(), store: s, released: make(chan struct{})}
 	if !s.frozen.CompareAndSwap(nil, m) {
 		s.using.Done()
 		return nil, ErrFrozen
@@ -93,16 +93,16 @@ func (s *Store) Freeze() (*Moment, error) {
 }
 
 // Release lets Pebble have what is newer. It may be called more than once.
-func (m *Moment) Release() {
+func (m *FreezePoint) Release() {
 	m.once.Do(func() {
 		m.store.frozen.Store(nil)
-		close(m.over)
+		close(m.released)
 		m.store.using.Done()
 	})
 }
 
 // Checkpoint is the store's, of the moment, which it releases: the files, and the log from From up to the moment, are the store as it was then.
-func (m *Moment) Checkpoint(ctx context.Context, dir string) (c Checkpoint, err error) {
+func (m *FreezePoint) Checkpoint(ctx context.Context, dir string) (c Checkpoint, err error) {
 	defer m.Release()
 	s := m.store
 	err = s.checkpoint(ctx, dir, &c, func(ctx context.Context) error {

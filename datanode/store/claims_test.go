@@ -162,7 +162,7 @@ func TestLongReadsOfAReplica(t *testing.T) {
 		}, c.holds...)
 		<-done
 	}
-	err := primary.Still(func() error {
+	err := primary.WithoutSweeper(func() error {
 		for f.seen < primary.Log().State().Last { // what the sweeper has done since
 			f.show(1)
 		}

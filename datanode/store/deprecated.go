@@ -11,3 +11,10 @@ type Keeper = CommitWaiter
 //
 // Deprecated: Use ErrPrimaryUnconfirmed.
 var ErrUnheard = ErrPrimaryUnconfirmed
+
+// Moment is the former name of [FreezePoint].
+//
+// Deprecated: Use FreezePoint.
+//
+//go:fix inline
+type Moment = FreezePoint

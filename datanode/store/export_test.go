@@ -114,7 +114,7 @@ func (s *Store) Verify() error {
 		return err
 	}
 	s.namespaces.Range(func(_, v any) bool {
-		for _, ks := range v.(*Namespace).snapshot() {
+		for _, ks := range v.(*Namespace).keyspaces() {
 			a := found[space{ks.ns.id, ks.number}]
 			delete(found, space{ks.ns.id, ks.number})
 			if ks.dropped.Load() || a == nil {
@@ -384,8 +384,8 @@ func (s *Store) Compact(ctx context.Context) error {
 	return s.db.Compact(ctx, []byte{0}, []byte{0xff, 0xff}, false)
 }
 
-// Still runs f while the store's sweeper doesn't.
-func (s *Store) Still(f func() error) error {
+// WithoutSweeper runs f while the store's sweeper doesn't.
+func (s *Store) WithoutSweeper(f func() error) error {
 	s.sweepMu.Lock()
 	defer s.sweepMu.Unlock()
 	return f()

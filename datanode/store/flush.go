@@ -66,7 +66,7 @@ func (s *Store) flushSealed(ctx context.Context) error {
 			return err
 		}
 		select {
-		case <-m.over:
+		case <-m.released:
 		case <-ctx.Done():
 			return fmt.Errorf("hand rows over: %w", ctx.Err())
 		}
@@ -74,7 +74,7 @@ func (s *Store) flushSealed(ctx context.Context) error {
 }
 
 // flushUntilFrozen is flushSealed up to the moment that is held, which it returns if there is more.
-func (s *Store) flushUntilFrozen(ctx context.Context) (*Moment, error) {
+func (s *Store) flushUntilFrozen(ctx context.Context) (*FreezePoint, error) {
 	if err := s.takePebble(ctx); err != nil {
 		return nil, fmt.Errorf("hand rows over: %w", err)
 	}

@@ -232,7 +232,7 @@ func (tx *Tx) keepGaps() {
 // those that it meets.
 func (tx *Tx) between(prefix, lower, upper []byte, reverse bool) iter.Seq2[[]byte, []byte] {
 	return func(yield func(k, v []byte) bool) {
-		known, own := tx.gaps(prefix), tx.overlay(&tx.others, lower, upper, reverse)
+		known, own := tx.gaps(prefix), tx.openWriteCursor(&tx.others, lower, upper, reverse)
 		tx.sought += len(tx.others.rows)
 		passed, jumps, first := tx.passed, 0, true
 		// met is called with each row, and with nil at the end.
@@ -263,9 +263,9 @@ func (tx *Tx) between(prefix, lower, upper []byte, reverse bool) iter.Seq2[[]byt
 				high = []byte(g.from)
 			}
 			if bytes.Compare(low, high) < 0 {
-				for k, v := range tx.merged(own, low, high, reverse) {
+				for k, v := range tx.scan(own, low, high, reverse) {
 					if met(k); !yield(k, v) {
-						tx.keepOverlay(own)
+						tx.reuseWriteCursor(own)
 						return
 					}
 				}
@@ -278,6 +278,6 @@ func (tx *Tx) between(prefix, lower, upper []byte, reverse bool) iter.Seq2[[]byt
 			}
 		}
 		met(nil)
-		tx.keepOverlay(own)
+		tx.reuseWriteCursor(own)
 	}
 }

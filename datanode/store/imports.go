@@ -82,15 +82,15 @@ func (tx *Tx) Imports(still bool) {
 	}
 	tx.imports, tx.now = true, tx.clock
 	if still {
-		tx.now = stillMS
+		tx.now = noExpiryMS
 	}
 }
 
 // Still reports whether nothing has run out for the run.
 func (tx *Tx) Still() bool { return tx.now != tx.clock }
 
-// stillMS is a time at which nothing has run out, in Unix milliseconds. 0 stands for no time.
-const stillMS = 1
+// noExpiryMS is a time at which nothing has run out, in Unix milliseconds. 0 stands for no time.
+const noExpiryMS = 1
 
 // PutImport notes how far an import is, and EndImport that it is over.
 func (tx *Tx) PutImport(i Import) { tx.write(importRow(tx.ns.id, i.Name), i.encode()) }

@@ -155,14 +155,14 @@ func (s *Store) learn(found gap) {
 	}()
 	tx := &Tx{store: s}
 	defer tx.release()
-	for range tx.merged(new(ownCursor), []byte(found.from), []byte(found.to), false) {
+	for range tx.scan(new(writeCursor), []byte(found.from), []byte(found.to), false) {
 		return
 	}
 	empty = true
 }
 
 // keyRows yields the rows of keys in [lower, upper) as merged does, but passes over no gap that is known, and learns those that it meets.
-func (tx *Tx) keyRows(own *ownCursor, lower, upper []byte) iter.Seq2[[]byte, []byte] {
+func (tx *Tx) keyRows(own *writeCursor, lower, upper []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(k, v []byte) bool) {
 		var found []gap
 		defer func() {
@@ -188,7 +188,7 @@ func (tx *Tx) keyRows(own *ownCursor, lower, upper []byte) iter.Seq2[[]byte, []b
 			}
 			if bytes.Compare(from, high) < 0 {
 				tx.counts = true
-				for k, v := range tx.merged(own, from, high, false) {
+				for k, v := range tx.scan(own, from, high, false) {
 					if met(k); !yield(k, v) {
 						return
 					}

@@ -91,26 +91,26 @@ type cursor interface {
 	Next()
 }
 
-// sight is the rows of all layers as they were at one moment.
-type sight struct {
-	held    layers
-	views   []writebuffer.View
-	walks   []writebuffer.Cursor // of each
-	pebble  pebbleCursor
-	cursors []cursor           // newest first; the last one is Pebble's
-	heads   []*writebuffer.Row // where they are; nil at the end
-	reverse bool
-	removes bool   // one of the views has removed a range
-	layer   int    // the one that the last row came from
-	until   []byte // where another layer's rows begin; nil: they have none
-	stepped int    // the transaction's when it was opened
+// snapshot is the rows of all layers as they were at one moment.
+type snapshot struct {
+	buffers         layers
+	views           []writebuffer.View
+	viewCursors     []writebuffer.Cursor // of each
+	pebble          pebbleCursor
+	cursors         []cursor           // newest first; the last one is Pebble's
+	heads           []*writebuffer.Row // where they are; nil at the end
+	reverse         bool
+	hasRangeDeletes bool   // one of the views has removed a range
+	layer           int    // the one that the last row came from
+	until           []byte // where another layer's rows begin; nil: they have none
+	spillCount      int    // the transaction's when it was opened
 }
 
-var sights = sync.Pool{New: func() any { return new(sight) }}
+var snapshotPool = sync.Pool{New: func() any { return new(snapshot) }}
 
-// openSight looks at the store as it is now.
-func (s *Store) openSight() (*sight, error) {
-	v := sights.Get().(*sight)
+// openSnapshot looks at the store as it is now.
+func (s *Store) openSnapshot() (*snapshot, error) {
+	v := snapshotPool.Get().(*snapshot)
 	for {
 		l := s.holdLayers()
 		v.views = v.views[:0]
@@ -123,7 +123,7 @@ func (s *Store) openSight() (*sight, error) {
 			return nil, err
 		}
 		if s.layers.Load() == l { // else Pebble may show what came after the views
-			v.held, v.pebble.it = *l, it
+			v.buffers, v.pebble.it = *l, it
 			break
 		}
 		l.release()
@@ -131,69 +131,69 @@ func (s *Store) openSight() (*sight, error) {
 			return nil, err
 		}
 	}
-	v.ready()
+	v.initCursors()
 	return v, nil
 }
 
-// ready gives each view a walk.
-func (v *sight) ready() {
-	v.walks = slices.Grow(v.walks[:0], len(v.views))[:len(v.views)]
+// initCursors gives each view a walk.
+func (v *snapshot) initCursors() {
+	v.viewCursors = slices.Grow(v.viewCursors[:0], len(v.views))[:len(v.views)]
 }
 
-func (v *sight) close() {
+func (v *snapshot) close() {
 	_ = v.pebble.it.Close()       // a read error has surfaced at the read
 	clear(v.views[:cap(v.views)]) // a second look may have had fewer
-	for i := range v.walks {
-		v.walks[i].Forget()
+	for i := range v.viewCursors {
+		v.viewCursors[i].Forget()
 	}
 	clear(v.cursors)
 	clear(v.heads)
-	v.held.release()
-	v.held, v.pebble, v.until = nil, pebbleCursor{}, nil
-	sights.Put(v)
+	v.buffers.release()
+	v.buffers, v.pebble, v.until = nil, pebbleCursor{}, nil
+	snapshotPool.Put(v)
 }
 
-// walk goes to the first of the rows in [lower, upper), and of own above them.
-func (v *sight) walk(own cursor, lower, upper []byte, reverse bool) {
-	v.reverse, v.removes = reverse, slices.ContainsFunc(v.views, writebuffer.View.Removes)
+// seek goes to the first of the rows in [lower, upper), and of own above them.
+func (v *snapshot) seek(own cursor, lower, upper []byte, reverse bool) {
+	v.reverse, v.hasRangeDeletes = reverse, slices.ContainsFunc(v.views, writebuffer.View.Removes)
 	v.cursors = append(v.cursors[:0], own)
-	for i := range v.walks {
-		v.walks[i].Walk(v.views[i], writebuffer.Bounds{From: lower, To: upper, Reverse: reverse})
-		v.cursors = append(v.cursors, &v.walks[i])
+	for i := range v.viewCursors {
+		v.viewCursors[i].Walk(v.views[i], writebuffer.Bounds{From: lower, To: upper, Reverse: reverse})
+		v.cursors = append(v.cursors, &v.viewCursors[i])
 	}
-	v.pebble.walk(lower, upper, reverse)
+	v.pebble.seek(lower, upper, reverse)
 	v.cursors = append(v.cursors, &v.pebble)
 	v.heads = v.heads[:0]
 	for _, c := range v.cursors {
 		v.heads = append(v.heads, c.Row())
 	}
-	v.choose()
+	v.pickLayer()
 }
 
 // row returns the row that the sight is on, deleted ones too; nil is the end.
-func (v *sight) row() *writebuffer.Row { return v.heads[v.layer] }
+func (v *snapshot) row() *writebuffer.Row { return v.heads[v.layer] }
 
 // next goes to the next row. Most come from the layer of the one before.
-func (v *sight) next() {
-	if r := v.pass(v.layer); r == nil || v.until != nil && !before(r.Key, v.until, v.reverse) {
-		v.choose()
+func (v *snapshot) next() {
+	if r := v.advance(v.layer); r == nil || v.until != nil && !before(r.Key, v.until, v.reverse) {
+		v.pickLayer()
 	}
 }
 
-// pass moves a layer's cursor on.
-func (v *sight) pass(layer int) *writebuffer.Row {
+// advance moves a layer's cursor on.
+func (v *snapshot) advance(layer int) *writebuffer.Row {
 	v.cursors[layer].Next()
 	v.heads[layer] = v.cursors[layer].Row()
 	return v.heads[layer]
 }
 
-// choose looks for the layer that has the next row, and passes older versions of it.
-func (v *sight) choose() {
+// pickLayer looks for the layer that has the next row, and passes older versions of it.
+func (v *snapshot) pickLayer() {
 	v.layer, v.until = 0, nil
 	var r *writebuffer.Row
 	for i, at := range v.heads {
 		if r != nil && at != nil && bytes.Equal(at.Key, r.Key) {
-			at = v.pass(i)
+			at = v.advance(i)
 		}
 		switch {
 		case at == nil:
@@ -207,8 +207,8 @@ func (v *sight) choose() {
 	}
 }
 
-// removed says that a range of a layer above has removed the row.
-func (v *sight) removed(key []byte, layer int) bool {
+// rangeDeleted says that a range of a layer above has removed the row.
+func (v *snapshot) rangeDeleted(key []byte, layer int) bool {
 	for i := range v.views[:max(0, min(layer-1, len(v.views)))] {
 		if v.views[i].Removed(key) {
 			return true
@@ -217,18 +217,18 @@ func (v *sight) removed(key []byte, layer int) bool {
 	return false
 }
 
-// ownCursor walks over what a run has written. Most walks want the first row alone, so the others are put in order behind it.
-type ownCursor struct {
+// writeCursor walks over what a run has written. Most walks want the first row alone, so the others are put in order behind it.
+type writeCursor struct {
 	all, rows    []pending // all of them, and those that are still to come
-	most         int       // in all since it was cleared
+	highWater    int       // in all since it was cleared
 	lower, upper []byte    // what it shows of them
 	reverse      bool
 	sorted       bool
 	row          writebuffer.Row
 }
 
-// within has the cursor show the rows in [lower, upper), which lie behind those that it has shown.
-func (c *ownCursor) within(lower, upper []byte) {
+// setBounds has the cursor show the rows in [lower, upper), which lie behind those that it has shown.
+func (c *writeCursor) setBounds(lower, upper []byte) {
 	c.lower, c.upper = lower, upper
 	shown := func(key []byte) bool {
 		return c.reverse && bytes.Compare(key, upper) >= 0 || !c.reverse && bytes.Compare(key, lower) < 0
@@ -249,7 +249,7 @@ func (c *ownCursor) within(lower, upper []byte) {
 }
 
 // add appends a row that isn't in order yet, but for the first one.
-func (c *ownCursor) add(rows []pending, p *pending) []pending {
+func (c *writeCursor) add(rows []pending, p *pending) []pending {
 	rows = append(rows, *p)
 	if first := &rows[0]; before(p.key, first.key, c.reverse) {
 		*first, rows[len(rows)-1] = *p, *first
@@ -257,7 +257,7 @@ func (c *ownCursor) add(rows []pending, p *pending) []pending {
 	return rows
 }
 
-func (c *ownCursor) Row() *writebuffer.Row {
+func (c *writeCursor) Row() *writebuffer.Row {
 	if len(c.rows) == 0 {
 		return nil
 	}
@@ -269,7 +269,7 @@ func (c *ownCursor) Row() *writebuffer.Row {
 	return &c.row
 }
 
-func (c *ownCursor) Next() {
+func (c *writeCursor) Next() {
 	c.rows = c.rows[1:]
 	if !c.sorted {
 		c.sorted = true
@@ -294,7 +294,7 @@ type pebbleCursor struct {
 	steps   int  // of Pebble until now, if it counts
 }
 
-func (c *pebbleCursor) walk(lower, upper []byte, reverse bool) {
+func (c *pebbleCursor) seek(lower, upper []byte, reverse bool) {
 	c.it.ResetStats()
 	c.it.SetBounds(lower, upper)
 	if c.reverse = reverse; reverse {
@@ -302,7 +302,7 @@ func (c *pebbleCursor) walk(lower, upper []byte, reverse bool) {
 	} else {
 		c.ok = c.it.First()
 	}
-	c.steps = c.stepped()
+	c.steps = c.stepCount()
 	c.passed = c.steps
 	c.read()
 }
@@ -334,15 +334,15 @@ func (c *pebbleCursor) Next() {
 		c.ok = c.it.Next()
 	}
 	if c.counts {
-		n := c.stepped()
+		n := c.stepCount()
 		c.passed += max(0, n-c.steps-1)
 		c.steps = n
 	}
 	c.read()
 }
 
-// stepped is how many rows and removals Pebble has looked at in this walk.
-func (c *pebbleCursor) stepped() int {
+// stepCount is how many rows and removals Pebble has looked at in this walk.
+func (c *pebbleCursor) stepCount() int {
 	s := c.it.Stats()
 	return s.ForwardStepCount[pebble.InternalIterCall] + s.ReverseStepCount[pebble.InternalIterCall]
 }

@@ -193,9 +193,9 @@ func (l *life) step() {
 // compare reads everything. The fault may come to one of the reads.
 func (l *life) compare() {
 	before, _ := l.fault.failed()
-	err := l.s.Still(l.w.differs)
+	err := l.s.WithoutSweeper(l.w.differs)
 	if after, _ := l.fault.failed(); err != nil && !before && after {
-		err = l.s.Still(l.w.differs)
+		err = l.s.WithoutSweeper(l.w.differs)
 	}
 	if err != nil {
 		l.errorf("%v", err)

@@ -35,7 +35,7 @@ func (tx *Tx) look(db DB, key []byte) (p *pending, read bool) {
 		return p, false
 	}
 	m, ok := tx.store.rowCache.meta(tx.store.rowCache.name(p.hash, p.key))
-	if !ok || tx.purged || tx.still != nil {
+	if !ok || tx.purged || tx.snapshot != nil {
 		tx.fill(p, len(key))
 		return p, true
 	}
@@ -68,7 +68,7 @@ func (tx *Tx) fill(p *pending, userKey int) {
 	if tx.purged {
 		return
 	}
-	if tx.still != nil {
+	if tx.snapshot != nil {
 		if p.value, p.here = tx.fetch(&tx.keys, p.key); p.here {
 			var r Row
 			r.mustDecode(p.value)
@@ -111,7 +111,7 @@ func (tx *Tx) member(hash uint64, key []byte, blind bool) ([]byte, bool) {
 	if tx.purged {
 		return nil, false
 	}
-	if tx.still != nil {
+	if tx.snapshot != nil {
 		return tx.fetch(&tx.others, key)
 	}
 	name := tx.store.rowCache.name(hash, key)
@@ -133,7 +133,7 @@ func (tx *Tx) member(hash uint64, key []byte, blind bool) ([]byte, bool) {
 
 // memberSize is member for the length of the value alone.
 func (tx *Tx) memberSize(hash uint64, key []byte) (int, bool) {
-	if m, known := tx.store.rowCache.meta(tx.store.rowCache.name(hash, key)); known && !tx.purged && tx.still == nil {
+	if m, known := tx.store.rowCache.meta(tx.store.rowCache.name(hash, key)); known && !tx.purged && tx.snapshot == nil {
 		return int(m.bytes), m.here
 	}
 	value, here := tx.member(hash, key, true)
@@ -158,8 +158,8 @@ func (tx *Tx) late(began time.Time) {
 
 // read is fetch. Runs of several keys share one iterator.
 func (tx *Tx) read(s *rowSet, key []byte) ([]byte, bool) {
-	if tx.still != nil {
-		return tx.readStill(s, key)
+	if tx.snapshot != nil {
+		return tx.readSnapshot(s, key)
 	}
 	if tx.layers == nil {
 		tx.layers = *tx.store.holdLayers()

@@ -16,7 +16,7 @@ type Look struct {
 	Counters Counters // of the namespace that was asked for
 
 	store *Store
-	sight *sight
+	sight *snapshot
 }
 
 // Digest stands for the rows of a range.
@@ -58,7 +58,7 @@ func (s *Store) Look(namespace uint64, at func(index uint64) bool) (*Look, error
 		s.using.Done()
 		return nil, nil
 	}
-	v, err := s.openSight()
+	v, err := s.openSnapshot()
 	if err != nil {
 		s.using.Done()
 		return nil, fmt.Errorf("look at rows: %w", err)
@@ -91,7 +91,7 @@ func (l *Look) Digest(ctx context.Context, from []byte, rows, size uint64) (d Di
 		}
 		read, work := uint64(0), stint{yield: l.store.opts.Yield}
 		v := l.sight
-		for v.walk(new(ownCursor), lower, within.to, false); ; v.next() {
+		for v.seek(new(writeCursor), lower, within.to, false); ; v.next() {
 			r := v.row()
 			if v.pebble.err != nil {
 				err := fmt.Errorf("read rows to compare them: %w", v.pebble.err)
@@ -104,7 +104,7 @@ func (l *Look) Digest(ctx context.Context, from []byte, rows, size uint64) (d Di
 			if work.add(len(r.Key)+len(r.Value)) && ctx.Err() != nil {
 				return d, ctx.Err()
 			}
-			if !r.Here || v.layer > 0 && v.removed(r.Key, v.layer) {
+			if !r.Here || v.layer > 0 && v.rangeDeleted(r.Key, v.layer) {
 				continue
 			}
 			if d.Rows == rows || read >= size {

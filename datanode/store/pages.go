@@ -35,7 +35,7 @@ func appendPageKey(dst, element []byte) []byte {
 
 // Paged reports whether the run may read a list by pages. Such a run writes nothing.
 func (tx *Tx) Paged(db DB, key []byte) bool {
-	return !tx.writes() && !tx.purged && tx.still == nil && tx.Holds(HashKey(db.i, key))
+	return !tx.writes() && !tx.purged && tx.snapshot == nil && tx.Holds(HashKey(db.i, key))
 }
 
 // Elements calls fn with up to n elements of a list from an index on, as far as pages have them, until it returns false. The caller walks over the rest.

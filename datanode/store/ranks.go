@@ -145,7 +145,7 @@ func (r *Ranks) leave(trail []passed, below int64, reverse bool) {
 		}
 		r.index.Split(p.name, at-r.ownBelow(p.name))
 	}
-	if r.tx.still == nil {
+	if r.tx.snapshot == nil {
 		r.tx.store.ranks.grown(r.prefix)
 	}
 }

@@ -175,7 +175,7 @@ func (s *Store) compactEmptied(ctx context.Context) error {
 	}
 	var list []*keyspace
 	s.namespaces.Range(func(_, n any) bool {
-		for _, ks := range n.(*Namespace).snapshot() {
+		for _, ks := range n.(*Namespace).keyspaces() {
 			if left, gone := ks.bytes.Load(), ks.removed.Load(); gone >= max(least, left) && uint64(left) < s.free.Load()/2 {
 				list = append(list, ks)
 			}

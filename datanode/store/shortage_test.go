@@ -75,7 +75,7 @@ func runShortages(t *testing.T, disk *shortage) {
 		for range 5 + w.rng.IntN(50) {
 			w.step()
 		}
-		err := s.Still(func() error {
+		err := s.WithoutSweeper(func() error {
 			disk.on.Store(true)
 			defer disk.on.Store(false)
 			return w.refuses(disk.says)
@@ -88,7 +88,7 @@ func runShortages(t *testing.T, disk *shortage) {
 		if _, err := s.Flush(t.Context()); err != nil {
 			t.Fatal(err)
 		}
-		if err := s.Still(w.differs); err != nil {
+		if err := s.WithoutSweeper(w.differs); err != nil {
 			t.Fatal(err)
 		}
 	}

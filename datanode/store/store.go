@@ -120,11 +120,11 @@ type Store struct {
 	// inherited is the last entry when the store became a primary's, if its group wasn't sure to keep that; else 0.
 	inherited atomic.Uint64
 	applied   atomic.Pointer[Applied]
-	position  atomic.Pointer[Applied] // the last one that Pebble was given
-	frozen    atomic.Pointer[Moment]  // Pebble is given nothing newer; nil: there is none
-	durable   atomic.Uint64           // a position that retireLoop has had noted in the MANIFEST's note
-	applyMu   sync.Mutex              // serializes appliers on a replica and changes of role; taken before the gate
-	claims    claims                  // of the entry that a replica applies; applyMu guards it
+	position  atomic.Pointer[Applied]     // the last one that Pebble was given
+	frozen    atomic.Pointer[FreezePoint] // Pebble is given nothing newer; nil: there is none
+	durable   atomic.Uint64               // a position that retireLoop has had noted in the MANIFEST's note
+	applyMu   sync.Mutex                  // serializes appliers on a replica and changes of role; taken before the gate
+	claims    claims                      // of the entry that a replica applies; applyMu guards it
 
 	applying      sync.Mutex  // held while an entry is applied; guards the list of layers, and what follows
 	changed       []*keyspace // since the last position

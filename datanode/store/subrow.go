@@ -207,8 +207,8 @@ func (tx *Tx) Keys(db DB, b KeyBounds) iter.Seq2[[]byte, Row] {
 		if bytes.Compare(lower, upper) >= 0 {
 			return
 		}
-		own := tx.overlay(&tx.keys, lower, upper, false)
-		rows := tx.merged(own, lower, upper, false)
+		own := tx.openWriteCursor(&tx.keys, lower, upper, false)
+		rows := tx.scan(own, lower, upper, false)
 		if b.Loose {
 			rows = tx.keyRows(own, lower, upper)
 		}
@@ -219,80 +219,80 @@ func (tx *Tx) Keys(db DB, b KeyBounds) iter.Seq2[[]byte, Row] {
 				break
 			}
 		}
-		tx.keepOverlay(own)
+		tx.reuseWriteCursor(own)
 	}
 }
 
-// overlay copies the dirty rows of s in [lower, upper).
-func (tx *Tx) overlay(s *rowSet, lower, upper []byte, reverse bool) *ownCursor {
+// openWriteCursor copies the dirty rows of s in [lower, upper).
+func (tx *Tx) openWriteCursor(s *rowSet, lower, upper []byte, reverse bool) *writeCursor {
 	c := tx.over
 	if tx.over = nil; c == nil { // or another walk has it
-		c = new(ownCursor)
+		c = new(writeCursor)
 	}
-	*c = ownCursor{reverse: reverse, rows: c.all[:0], most: c.most}
+	*c = writeCursor{reverse: reverse, rows: c.all[:0], highWater: c.highWater}
 	for i := range s.rows {
 		p := &s.rows[i]
 		if p.dirty && bytes.Compare(p.key, lower) >= 0 && bytes.Compare(p.key, upper) < 0 {
 			c.rows = c.add(c.rows, p)
 		}
 	}
-	c.all, c.most = c.rows, max(c.most, len(c.rows))
+	c.all, c.highWater = c.rows, max(c.highWater, len(c.rows))
 	return c
 }
 
-// keepOverlay has the next walk of the run use the memory of one that has ended.
-func (tx *Tx) keepOverlay(c *ownCursor) { tx.over = c }
+// reuseWriteCursor has the next walk of the run use the memory of one that has ended.
+func (tx *Tx) reuseWriteCursor(c *writeCursor) { tx.over = c }
 
 // dropOverlay lets go of the rows in that memory.
 func (tx *Tx) dropOverlay() {
-	if c := tx.over; c != nil && c.most > rowsMax {
+	if c := tx.over; c != nil && c.highWater > rowsMax {
 		tx.over = nil
 	} else if c != nil {
-		clear(c.all[:c.most])
-		*c = ownCursor{all: c.all}
+		clear(c.all[:c.highWater])
+		*c = writeCursor{all: c.all}
 	}
 }
 
-// keepSight has the next walk of the run use a sight: opening one costs more than a short walk. What the run has locked stays
+// reuseSnapshot has the next walk of the run use a sight: opening one costs more than a short walk. What the run has locked stays
 // as it was, and of the rest it sees one moment.
-func (tx *Tx) keepSight(v *sight) {
-	if tx.sight != nil || v.pebble.err != nil || v.stepped != tx.stepped {
+func (tx *Tx) reuseSnapshot(v *snapshot) {
+	if tx.sight != nil || v.pebble.err != nil || v.spillCount != tx.stepped {
 		v.close()
 		return
 	}
 	tx.sight = v
 }
 
-// newSight looks at the store as it is now, or as it was.
-func (tx *Tx) newSight() *sight {
-	if tx.still != nil {
-		v := tx.still.another()
-		v.stepped = tx.stepped
+// newSnapshot looks at the store as it is now, or as it was.
+func (tx *Tx) newSnapshot() *snapshot {
+	if tx.snapshot != nil {
+		v := tx.snapshot.clone()
+		v.spillCount = tx.stepped
 		return v
 	}
-	v, err := tx.store.openSight()
+	v, err := tx.store.openSnapshot()
 	if err != nil {
 		broken("open iterator", err)
 	}
-	v.stepped = tx.stepped
+	v.spillCount = tx.stepped
 	return v
 }
 
-// merged yields the rows in [lower, upper) of the store under those of the run's own.
-func (tx *Tx) merged(own *ownCursor, lower, upper []byte, reverse bool) iter.Seq2[[]byte, []byte] {
+// scan yields the rows in [lower, upper) of the store under those of the run's own.
+func (tx *Tx) scan(own *writeCursor, lower, upper []byte, reverse bool) iter.Seq2[[]byte, []byte] {
 	return func(yield func(k, v []byte) bool) {
 		v := tx.sight
 		if tx.sight = nil; v == nil { // or another walk is under way
-			v = tx.newSight()
+			v = tx.newSnapshot()
 		}
-		defer func() { tx.keepSight(v) }()
+		defer func() { tx.reuseSnapshot(v) }()
 		counts := tx.counts
 		tx.counts = false
 		start := func() {
-			own.within(lower, upper)
+			own.setBounds(lower, upper)
 			began := time.Now()
 			v.pebble.counts = counts
-			v.walk(own, lower, upper, reverse)
+			v.seek(own, lower, upper, reverse)
 			tx.late(began)
 		}
 		for start(); ; {
@@ -305,13 +305,13 @@ func (tx *Tx) merged(own *ownCursor, lower, upper []byte, reverse bool) iter.Seq
 			if r == nil {
 				return
 			}
-			gone := !r.Here || v.layer > 0 && (tx.inRange(r.Key) || v.removes && v.removed(r.Key, v.layer))
+			gone := !r.Here || v.layer > 0 && (tx.inRange(r.Key) || v.hasRangeDeletes && v.rangeDeleted(r.Key, v.layer))
 			if gone {
 				tx.passed++
 			} else if !yield(r.Key, r.Value) {
 				return
 			}
-			if v.stepped == tx.stepped {
+			if v.spillCount == tx.stepped {
 				v.next()
 				continue
 			}
@@ -321,7 +321,7 @@ func (tx *Tx) merged(own *ownCursor, lower, upper []byte, reverse bool) iter.Seq
 			} else {
 				lower = append(bytes.Clone(r.Key), 0)
 			}
-			next := tx.newSight() // if that panics, v is closed once
+			next := tx.newSnapshot() // if that panics, v is closed once
 			v.close()
 			v = next
 			start()

@@ -62,7 +62,7 @@ func (s *Store) Sweep(ctx context.Context, tx *Tx) int {
 			return true
 		}
 		n.due.Store(math.MaxInt64)
-		for _, ks := range n.snapshot() {
+		for _, ks := range n.keyspaces() {
 			done, err := s.sweepDue(tx, ks, now)
 			total += done
 			if err != nil || ctx.Err() != nil {
@@ -107,7 +107,7 @@ func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) 
 	return done, nil
 }
 
-func (n *Namespace) snapshot() []*keyspace {
+func (n *Namespace) keyspaces() []*keyspace {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	list := make([]*keyspace, 0, len(n.spaces))
@@ -367,6 +367,6 @@ func (s *Store) rows(lower, upper []byte) func(yield func(k, v []byte) bool) {
 	return func(yield func(k, v []byte) bool) {
 		tx := &Tx{store: s}
 		defer tx.release()
-		tx.merged(new(ownCursor), lower, upper, false)(yield)
+		tx.scan(new(writeCursor), lower, upper, false)(yield)
 	}
 }

@@ -89,12 +89,12 @@ type Tx struct {
 	others     rowSet // all other rows that were written
 	ranges     []span // deleted before anything else of the transaction
 	remap      []remap
-	flush      uint64 // what the present command has emptied is set aside under this version; 0: nothing yet
-	still      *still // nil: it sees the present
-	layers     layers // as they were before Pebble was first asked
+	flush      uint64      // what the present command has emptied is set aside under this version; 0: nothing yet
+	snapshot   *txSnapshot // nil: it sees the present
+	layers     layers      // as they were before Pebble was first asked
 	iter       *pebble.Iterator
-	sight      *sight       // of the last walk
-	over       *ownCursor   // of the last walk, for its memory
+	sight      *snapshot    // of the last walk
+	over       *writeCursor // of the last walk, for its memory
 	key        []byte       // scratch
 	page       []byte       // scratch
 	expected   []rowName    // until Gather
@@ -186,7 +186,7 @@ func (tx *Tx) Freed() <-chan struct{} { return tx.run.freed }
 // transaction returned are dead.
 func (tx *Tx) End() {
 	tx.release()
-	tx.leaveStill()
+	tx.closeSnapshot()
 	tx.store, tx.ns, tx.listener = nil, nil, nil
 }
 

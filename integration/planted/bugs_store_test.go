@@ -162,7 +162,7 @@ var storeBugs = []bug{
 	{"store/sweepmaking", "the sweeper takes rows that a run commits ahead for garbage", "datanode/store TestLargeValuesAreCommittedAhead", "", []edit{
 		{"datanode/store/sweep.go", `s.making.Load(version); making {`, `s.making.Load(version); making && !planted {`},
 	}},
-	{"store/momentpassed", "Pebble gets newer rows than those of a moment that is held", "datanode/store TestMoment", "", []edit{
+	{"store/momentpassed", "Pebble gets newer rows than those of a moment that is held", "datanode/store TestFreezePointCheckpoint", "", []edit{
 		{"datanode/store/flush.go", `l[len(l)-1].at.Index > m.At.Index {`, `l[len(l)-1].at.Index > m.At.Index && !planted {`},
 	}},
 	{"functions/unseen", "a transaction doesn't see the functions that it has changed", "datanode/store TestDerived", "", []edit{

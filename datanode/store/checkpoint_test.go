@@ -11,9 +11,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestMoment: the files and the log of a moment are the store as it was, though more was written before they were copied than a
+// TestFreezePointCheckpoint: the files and the log of a moment are the store as it was, though more was written before they were copied than a
 // write buffer holds; then Pebble gets the rest.
-func TestMoment(t *testing.T) {
+func TestFreezePointCheckpoint(t *testing.T) {
 	fs := vfs.NewMem()
 	s := storetest.OpenWith(t, storetest.Options(t, fs, "data"))
 	fill := func(from, to int) {

@@ -8,9 +8,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// still is the past that a transaction sees. Nothing is known of it but its rows: the caches, the filter and what ranks go by tell of the present.
-type still struct {
-	*sight
+// txSnapshot is the past that a transaction sees. Nothing is known of it but its rows: the caches, the filter and what ranks go by tell of the present.
+type txSnapshot struct {
+	*snapshot
 	counters [Databases]Counters
 	index    uint64
 }
@@ -26,19 +26,19 @@ func (n *Namespace) Still(tx *Tx) error {
 	}
 	s.applying.Lock()
 	defer s.applying.Unlock()
-	v, err := s.openSight()
+	v, err := s.openSnapshot()
 	if err != nil {
 		s.using.Done()
 		return err
 	}
 	tx.store, tx.ns, tx.run = s, n, Run{}
-	tx.still = &still{sight: v, index: s.applied.Load().Index}
+	tx.snapshot = &txSnapshot{snapshot: v, index: s.applied.Load().Index}
 	tx.purged, tx.durability, tx.clock = n.purged.Load(), Durability(n.durability.Load()), s.opts.Now().UnixMilli()
 	tx.now, tx.imports = tx.clock, false
 	for i := range Databases {
 		ks := n.database(i)
 		tx.remap = append(tx.remap, remap{i, ks})
-		tx.still.counters[i] = ks.counters()
+		tx.snapshot.counters[i] = ks.counters()
 	}
 	return nil
 }
@@ -48,11 +48,11 @@ func (tx *Tx) Over() bool { return tx.store.ended.Err() != nil }
 
 // Shown returns what has to be Settled before anyone is told of what a Still transaction sees.
 func (tx *Tx) Shown() (index uint64, d Durability) {
-	return tx.still.index, tx.durability | Seen
+	return tx.snapshot.index, tx.durability | Seen
 }
 
 // Then are the counters of a database as a Still transaction sees it.
-func (tx *Tx) Then(db int) Counters { return tx.still.counters[db] }
+func (tx *Tx) Then(db int) Counters { return tx.snapshot.counters[db] }
 
 // yieldVisits is after how many keys a Still transaction lets others go first.
 const yieldVisits = 32
@@ -69,9 +69,9 @@ func (tx *Tx) Visit(db DB) iter.Seq2[[]byte, Row] {
 
 func (tx *Tx) visit(db DB, yield func(key []byte, r Row) bool) {
 	prefix := append(append([]byte(nil), db.ks.prefix...), kindKey)
-	own := tx.overlay(&tx.keys, prefix, prefix, false)
+	own := tx.openWriteCursor(&tx.keys, prefix, prefix, false)
 	visits := 0
-	for k, v := range tx.merged(own, prefix, prefixEnd(prefix), false) {
+	for k, v := range tx.scan(own, prefix, prefixEnd(prefix), false) {
 		if visits++; visits%yieldVisits == 0 {
 			tx.store.opts.Yield()
 		}
@@ -100,33 +100,33 @@ func (tx *Tx) Forget() {
 // Rest gives back the places that are for runs that hold much, before a Still transaction waits for somebody.
 func (tx *Tx) Rest() { tx.letGo() }
 
-// another returns the same past, for another walk.
-func (v *still) another() *sight {
-	w := sights.Get().(*sight)
+// clone returns the same past, for another walk.
+func (v *txSnapshot) clone() *snapshot {
+	w := snapshotPool.Get().(*snapshot)
 	it, err := v.pebble.it.Clone(pebble.CloneOptions{})
 	if err != nil {
 		broken("open iterator", err)
 	}
-	v.held.hold() // which can't fail, since v holds them
-	w.held, w.views = v.held, append(w.views[:0], v.views...)
+	v.buffers.hold() // which can't fail, since v holds them
+	w.buffers, w.views = v.buffers, append(w.views[:0], v.views...)
 	w.pebble.it = it
-	w.ready()
+	w.initCursors()
 	return w
 }
 
-// readStill is read in the past.
-func (tx *Tx) readStill(s *rowSet, key []byte) ([]byte, bool) {
+// readSnapshot is read in the past.
+func (tx *Tx) readSnapshot(s *rowSet, key []byte) ([]byte, bool) {
 	v := tx.sight
 	if tx.sight = nil; v == nil {
-		v = tx.newSight()
+		v = tx.newSnapshot()
 	}
-	defer func() { tx.keepSight(v) }()
-	v.walk(new(ownCursor), key, append(key[:len(key):len(key)], 0), false)
+	defer func() { tx.reuseSnapshot(v) }()
+	v.seek(new(writeCursor), key, append(key[:len(key):len(key)], 0), false)
 	r := v.row()
 	if v.pebble.err != nil {
 		broken("read row", v.pebble.err)
 	}
-	if r == nil || !r.Here || v.removed(r.Key, v.layer) {
+	if r == nil || !r.Here || v.rangeDeleted(r.Key, v.layer) {
 		return nil, false
 	}
 	tx.holds(len(r.Value))
@@ -135,17 +135,17 @@ func (tx *Tx) readStill(s *rowSet, key []byte) ([]byte, bool) {
 
 // fences returns the index by which a transaction ranks rows.
 func (tx *Tx) fences(prefix []byte, rows int64) *fence.Index {
-	if tx.still != nil {
+	if tx.snapshot != nil {
 		return fence.New(rows)
 	}
 	return tx.store.ranks.open(prefix, rows)
 }
 
-// leaveStill ends what Still has begun.
-func (tx *Tx) leaveStill() {
-	if tx.still != nil {
-		tx.still.close()
-		tx.still = nil
+// closeSnapshot ends what Still has begun.
+func (tx *Tx) closeSnapshot() {
+	if tx.snapshot != nil {
+		tx.snapshot.close()
+		tx.snapshot = nil
 		tx.store.using.Done()
 	}
 }
