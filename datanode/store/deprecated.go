@@ -18,3 +18,17 @@ var ErrUnheard = ErrPrimaryUnconfirmed
 //
 //go:fix inline
 type Moment = FreezePoint
+
+// Look is the former name of [ChecksumSnapshot].
+//
+// Deprecated: Use ChecksumSnapshot.
+//
+//go:fix inline
+type Look = ChecksumSnapshot
+
+// PlaceOf is the former name of [DescribeRow].
+//
+// Deprecated: Use DescribeRow.
+//
+//go:fix inline
+func PlaceOf(row []byte) (namespace uint64, text string) { return DescribeRow(row) }

@@ -16,7 +16,7 @@ const waitAfter = 100 * time.Microsecond
 // row is not spread. What peek reads is let go of, so it isn't refused: who has less memory than once can delete every key.
 func (tx *Tx) peek(db DB, key []byte) *pending {
 	tx.peeks = true
-	p, read := tx.look(db, key)
+	p, read := tx.loadMeta(db, key)
 	tx.peeks = false
 	if read && len(p.value) >= ownBytes && p.old.next == 0 { // a string: a run may look at thousands
 		tx.keys.size -= len(p.value)
@@ -28,8 +28,8 @@ func (tx *Tx) peek(db DB, key []byte) *pending {
 	return p
 }
 
-// look is peek, and says whether it has read the value just now.
-func (tx *Tx) look(db DB, key []byte) (p *pending, read bool) {
+// loadMeta is peek, and says whether it has read the value just now.
+func (tx *Tx) loadMeta(db DB, key []byte) (p *pending, read bool) {
 	p, fresh := tx.row(db, key)
 	if !fresh {
 		return p, false

@@ -92,7 +92,7 @@ func TestDigest(t *testing.T) {
 	if rows != 5 {
 		t.Errorf("%d rows, want those with short keys", rows)
 	}
-	if ns, text := store.PlaceOf(after[0].To); ns != 7 || text != `keyspace 0, kind 1, key "c"` {
+	if ns, text := store.DescribeRow(after[0].To); ns != 7 || text != `keyspace 0, kind 1, key "c"` {
 		t.Errorf("the second range begins in namespace %d at %s", ns, text)
 	}
 }

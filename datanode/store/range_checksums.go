@@ -9,14 +9,14 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Look is every row as it was at one entry. Entries carry rows, and not commands: so at the same entry two nodes have the same rows, byte for
+// ChecksumSnapshot is every row as it was at one entry. Entries carry rows, and not commands: so at the same entry two nodes have the same rows, byte for
 // byte, expiry and versions among them. Only the node's own position and counters are stored at other moments; Look leaves them out.
-type Look struct {
+type ChecksumSnapshot struct {
 	Index    uint64
 	Counters Counters // of the namespace that was asked for
 
-	store *Store
-	sight *snapshot
+	store    *Store
+	snapshot *snapshot
 }
 
 // Digest stands for the rows of a range.
@@ -27,19 +27,19 @@ type Digest struct {
 	To    []byte // where what is behind it begins; empty: there is nothing
 }
 
-// lookKeyMax bounds what is said of a row's key. Where a range ends at a longer one, the next begins behind all that begin alike: these rows
+// checksumKeyMax bounds what is said of a row's key. Where a range ends at a longer one, the next begins behind all that begin alike: these rows
 // are left out.
-const lookKeyMax = 4096
+const checksumKeyMax = 4096
 
-func placeBehind(key []byte) []byte {
-	if len(key) > lookKeyMax {
-		return prefixEnd(key[:lookKeyMax])
+func nextRangeStart(key []byte) []byte {
+	if len(key) > checksumKeyMax {
+		return prefixEnd(key[:checksumKeyMax])
 	}
 	return bytes.Clone(key)
 }
 
-// lookSpans are the keys that Look has: mappings, and what was dropped, purged and is imported; then all of the namespaces.
-var lookSpans = [...]span{
+// checksumSpans are the keys that Look has: mappings, and what was dropped, purged and is imported; then all of the namespaces.
+var checksumSpans = [...]span{
 	{[]byte{0, sysMapping}, []byte{0, sysMapping + 1}},
 	{[]byte{0, sysDropped}, []byte{0, sysImport + 1}},
 	{[]byte{1}, []byte{0xff}},
@@ -47,13 +47,13 @@ var lookSpans = [...]span{
 
 // Look returns the rows at the last entry that is shown, unless at refuses that one's index. No entry is applied meanwhile, so at must be short.
 // Close must follow soon: what a look holds can't be given back. It returns nil once the store is closed, and if at has refused.
-func (s *Store) Look(namespace uint64, at func(index uint64) bool) (*Look, error) {
+func (s *Store) Look(namespace uint64, at func(index uint64) bool) (*ChecksumSnapshot, error) {
 	if !s.use() {
 		return nil, nil
 	}
 	s.applying.Lock()
 	defer s.applying.Unlock()
-	l := &Look{store: s, Index: s.applied.Load().Index}
+	l := &ChecksumSnapshot{store: s, Index: s.applied.Load().Index}
 	if !at(l.Index) {
 		s.using.Done()
 		return nil, nil
@@ -63,7 +63,7 @@ func (s *Store) Look(namespace uint64, at func(index uint64) bool) (*Look, error
 		s.using.Done()
 		return nil, fmt.Errorf("look at rows: %w", err)
 	}
-	l.sight = v
+	l.snapshot = v
 	if namespace != 0 {
 		l.Counters = s.Namespace(namespace).Counters()
 	}
@@ -71,17 +71,17 @@ func (s *Store) Look(namespace uint64, at func(index uint64) bool) (*Look, error
 }
 
 // Close lets go of the rows.
-func (l *Look) Close() {
-	l.sight.close()
+func (l *ChecksumSnapshot) Close() {
+	l.snapshot.close()
 	l.store.using.Done()
 }
 
 // Digest reads the rows from a key on, which is empty at first: so many, or bytes of them, whichever ends sooner. Two nodes that have the same
 // rows stop at the same one. An error is damage, or the context's end.
-func (l *Look) Digest(ctx context.Context, from []byte, rows, size uint64) (d Digest, err error) {
+func (l *ChecksumSnapshot) Digest(ctx context.Context, from []byte, rows, size uint64) (d Digest, err error) {
 	sum := xxhash.New()
 	var lengths [16]byte
-	for i, within := range lookSpans {
+	for i, within := range checksumSpans {
 		if bytes.Compare(from, within.to) >= 0 {
 			continue
 		}
@@ -90,7 +90,7 @@ func (l *Look) Digest(ctx context.Context, from []byte, rows, size uint64) (d Di
 			lower = from
 		}
 		read, work := uint64(0), stint{yield: l.store.opts.Yield}
-		v := l.sight
+		v := l.snapshot
 		for v.seek(new(writeCursor), lower, within.to, false); ; v.next() {
 			r := v.row()
 			if v.pebble.err != nil {
@@ -108,11 +108,11 @@ func (l *Look) Digest(ctx context.Context, from []byte, rows, size uint64) (d Di
 				continue
 			}
 			if d.Rows == rows || read >= size {
-				d.To, d.Sum = placeBehind(r.Key), sum.Sum64()
+				d.To, d.Sum = nextRangeStart(r.Key), sum.Sum64()
 				return d, nil
 			}
 			if d.Rows == 0 {
-				d.First = bytes.Clone(r.Key[:min(len(r.Key), lookKeyMax)])
+				d.First = bytes.Clone(r.Key[:min(len(r.Key), checksumKeyMax)])
 			}
 			binary.LittleEndian.PutUint64(lengths[:], uint64(len(r.Key)))
 			binary.LittleEndian.PutUint64(lengths[8:], uint64(len(r.Value)))
@@ -122,8 +122,8 @@ func (l *Look) Digest(ctx context.Context, from []byte, rows, size uint64) (d Di
 			d.Rows++
 			read += uint64(len(r.Key) + len(r.Value))
 		}
-		if i < len(lookSpans)-1 && d.Rows > 0 {
-			d.To = lookSpans[i+1].from
+		if i < len(checksumSpans)-1 && d.Rows > 0 {
+			d.To = checksumSpans[i+1].from
 			break
 		}
 	}
@@ -131,8 +131,8 @@ func (l *Look) Digest(ctx context.Context, from []byte, rows, size uint64) (d Di
 	return d, nil
 }
 
-// PlaceOf says in words where a row is, for an operator: its namespace, and the start of its key.
-func PlaceOf(row []byte) (namespace uint64, text string) {
+// DescribeRow says in words where a row is, for an operator: its namespace, and the start of its key.
+func DescribeRow(row []byte) (namespace uint64, text string) {
 	k, ok := parseRowKey(row)
 	switch {
 	case len(row) == 0:
