@@ -59,7 +59,7 @@ func (s *Store) apply(e *replog.Entry, rec []byte, in *layer) error {
 }
 
 func (s *Store) count(d *replog.Delta) {
-	ks := s.Namespace(d.Namespace).space(d.Keyspace)
+	ks := s.Namespace(d.Namespace).keyspace(d.Keyspace)
 	ks.keys.Add(d.Keys)
 	ks.bytes.Add(d.Bytes)
 	if d.Bytes < 0 {

@@ -67,10 +67,10 @@ func (v *verifier) systemRows() error {
 				_, err = decodeImport(rest, value)
 			case k.kind > sysImport, !known, k.kind != sysPurged && !second:
 				good = false
-			case k.kind == sysMapping && (!third || n >= Databases || v.store.Namespace(ns).spaceIs(mapped) == nil):
+			case k.kind == sysMapping && (!third || n >= Databases || v.store.Namespace(ns).findKeyspace(mapped) == nil):
 				good = false
 			case k.kind == sysDropped:
-				_, _, good = decodeAside(value)
+				_, _, good = decodeDetachment(value)
 			}
 		}
 		if err != nil || !good {
@@ -83,8 +83,8 @@ func (v *verifier) systemRows() error {
 	return nil
 }
 
-// spaceIs returns a keyspace that is known, or nil.
-func (n *Namespace) spaceIs(number uint64) *keyspace {
+// findKeyspace returns a keyspace that is known, or nil.
+func (n *Namespace) findKeyspace(number uint64) *keyspace {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.spaces[number]
@@ -164,7 +164,7 @@ func (v *verifier) walkRange(n *Namespace, lower, upper []byte) (rows uint64, br
 		}
 		if a == nil || a.ks.number != k.ks {
 			a.finish()
-			a = v.newAudit(n.space(k.ks))
+			a = v.newAudit(n.keyspace(k.ks))
 		}
 		a.add(k, it.Key(), value)
 	}
@@ -206,10 +206,10 @@ const findingsMax = 20 // of one keyspace
 func (v *verifier) newAudit(ks *keyspace) *spaceAudit {
 	a := &spaceAudit{v: v, ks: ks, nobody: ks.dropped.Load()}
 	v.audited[ks] = true
-	if set := ks.aside.Load(); set != nil {
-		a.staged = set.flush == 0
+	if set := ks.detached.Load(); set != nil {
+		a.staged = set.flushID == 0
 	}
-	if _, ok := ks.database(); !ok && !a.nobody && ks.number != functionsDB && ks.aside.Load() == nil {
+	if _, ok := ks.database(); !ok && !a.nobody && ks.number != functionsDB && ks.detached.Load() == nil {
 		a.nobody = true
 		a.say("keyspace %d has rows, is no database's, and no sweep removes it", ks.number)
 	}

@@ -32,3 +32,22 @@ type Look = ChecksumSnapshot
 //
 //go:fix inline
 func PlaceOf(row []byte) (namespace uint64, text string) { return DescribeRow(row) }
+
+// ErrNotAside is the former name of [ErrNotDetached].
+//
+// Deprecated: Use ErrNotDetached.
+var ErrNotAside = ErrNotDetached
+
+// Aside is the former name of [DetachedFlush].
+//
+// Deprecated: Use DetachedFlush.
+//
+//go:fix inline
+type Aside = DetachedFlush
+
+// AsideDatabase is the former name of [DetachedDatabase].
+//
+// Deprecated: Use DetachedDatabase.
+//
+//go:fix inline
+type AsideDatabase = DetachedDatabase

@@ -10,7 +10,7 @@ import (
 
 // encode turns the dirty rows into records of a Pebble batch, and sums up what they change in the counters. The write buffer takes rows in any order, so
 // they are sorted only where the order says something: an exclusive run may give a database a keyspace that was set aside, and that mapping must be
-// applied before the keyspace's note is removed (aside.go).
+// applied before the keyspace's note is removed (keyspace_detach.go).
 func (tx *Tx) encode() error {
 	tx.expired = 0
 	var ks *keyspace // of the row before
@@ -21,7 +21,7 @@ func (tx *Tx) encode() error {
 		}
 		if ks == nil || !bytes.HasPrefix(p.key, ks.prefix) {
 			k, _ := parseRowKey(p.key)
-			ks = tx.ns.space(k.ks)
+			ks = tx.ns.keyspace(k.ks)
 		}
 		tx.account(ks, p)
 	}

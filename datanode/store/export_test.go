@@ -491,10 +491,10 @@ func (s *Store) DeadCollections(ns uint64, db int) (left int64, start string) {
 }
 
 // Flush stands for what the run has emptied.
-func (tx *Tx) Flush() uint64 { return tx.flush }
+func (tx *Tx) Flush() uint64 { return tx.flushID }
 
-// AsideMax is asideMax.
-const AsideMax = asideMax
+// DetachedMax is detachedMax.
+const DetachedMax = detachedMax
 
 // EncodeRow is a key row as it is stored.
 func EncodeRow(r Row) []byte { return appendRow(nil, &r) }

@@ -10,7 +10,7 @@ package store
 const functionsDB = Databases
 
 // Functions returns the database that holds the namespace's functions. Only an exclusive run may change it.
-func (tx *Tx) Functions() DB { return DB{tx.ns.space(functionsDB), functionsDB} }
+func (tx *Tx) Functions() DB { return DB{tx.ns.keyspace(functionsDB), functionsDB} }
 
 // Derived returns what Derive was given last, nil if a function has changed since. It costs a call next to nothing to ask.
 func (tx *Tx) Derived() any {

@@ -36,7 +36,7 @@ const (
 	sysPosition = 0x01 // the position that the store holds at least
 	sysMapping  = 0x02 // namespace, database -> keyspace number
 	sysCounters = 0x03 // namespace, keyspace -> absolute counters at the position
-	sysDropped  = 0x04 // namespace, keyspace: no database has it, and its rows are still there; the value says until when (aside.go)
+	sysDropped  = 0x04 // namespace, keyspace: no database has it, and its rows are still there; the value says until when (keyspace_detach.go)
 	sysPurged   = 0x05 // namespace: its rows are deleted for good
 	sysImport   = 0x06 // namespace, name of an import: how far it is (imports.go)
 )

@@ -45,7 +45,7 @@ type Namespace struct {
 	held                atomic.Bool         // an import has it to itself
 	imports             map[string]Import   // by name; mu guards them
 
-	lastFlush atomic.Uint64 // the highest number of a flush that this process has seen
+	lastFlushID atomic.Uint64 // the highest number of a flush that this process has seen
 
 	dbs [Databases]atomic.Pointer[keyspace]
 	mu  sync.Mutex // guards spaces and since
@@ -62,23 +62,23 @@ type stripe struct {
 // keyspace is what is known in memory about one numbered set of rows. Its counters change only where
 // entries are applied.
 type keyspace struct {
-	ns      *Namespace
-	number  uint64
-	prefix  []byte
-	keys    atomic.Int64
-	bytes   atomic.Int64
-	expires atomic.Int64
-	timed   atomic.Int64
-	garbage atomic.Int64
-	removed atomic.Int64 // bytes of rows that were removed since the keyspace was last compacted for that
-	due     alarm
-	expiry  rowStart // of its expiry index
-	dead    rowStart // of its notes of dead collections
-	dropped atomic.Bool
-	aside   atomic.Pointer[aside] // no database has it, and its rows stay until a time
-	until   atomic.Int64          // Unix milliseconds
-	dirty   bool                  // counters differ from the stored row; only the applier looks
-	few     int                   // expired keys that a run deletes, if not sweepKeys; only the sweeper looks
+	ns              *Namespace
+	number          uint64
+	prefix          []byte
+	keys            atomic.Int64
+	bytes           atomic.Int64
+	expires         atomic.Int64
+	timed           atomic.Int64
+	garbage         atomic.Int64
+	removed         atomic.Int64 // bytes of rows that were removed since the keyspace was last compacted for that
+	due             alarm
+	expiry          rowStart // of its expiry index
+	dead            rowStart // of its notes of dead collections
+	dropped         atomic.Bool
+	detached        atomic.Pointer[detachment] // no database has it, and its rows stay until a time
+	detachedUntilMS atomic.Int64               // Unix milliseconds
+	dirty           bool                       // counters differ from the stored row; only the applier looks
+	few             int                        // expired keys that a run deletes, if not sweepKeys; only the sweeper looks
 }
 
 // alarm is the earliest time, in Unix milliseconds, at which the sweeper has something to do. It may ring
@@ -123,8 +123,8 @@ func HashKey(db int, key []byte) uint64 {
 	return xxhash.Sum64(key) + uint64(db)*0x9e3779b97f4a7c15
 }
 
-// space returns a keyspace by its number, making it if it isn't known.
-func (n *Namespace) space(number uint64) *keyspace {
+// keyspace returns a keyspace by its number, making it if it isn't known.
+func (n *Namespace) keyspace(number uint64) *keyspace {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	ks := n.spaces[number]
@@ -141,7 +141,7 @@ func (n *Namespace) database(i int) *keyspace {
 	if ks := n.dbs[i].Load(); ks != nil {
 		return ks
 	}
-	n.dbs[i].CompareAndSwap(nil, n.space(uint64(i)))
+	n.dbs[i].CompareAndSwap(nil, n.keyspace(uint64(i)))
 	return n.dbs[i].Load()
 }
 

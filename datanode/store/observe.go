@@ -126,9 +126,9 @@ func (s *Store) observeOther(k *rowKey, key []byte, set bool) {
 			s.ranks.note(SubTime, key, set)
 		}
 	case k.kind == kindGarbage && set:
-		s.Namespace(k.ns).space(k.ks).dead.lower(k.rest)
+		s.Namespace(k.ns).keyspace(k.ks).dead.lower(k.rest)
 	case k.kind == kindExpiry && set && len(k.rest) >= 8:
-		ks := s.Namespace(k.ns).space(k.ks)
+		ks := s.Namespace(k.ns).keyspace(k.ks)
 		ks.expiry.lower(k.rest)
 		ks.wake(int64(binary.BigEndian.Uint64(k.rest)))
 	}
@@ -152,9 +152,9 @@ func (s *Store) observeSystem(k rowKey, value []byte, set bool) {
 	case k.kind == sysMapping && set:
 		if ks, _, ok := number(value); ok && n < Databases {
 			space := s.Namespace(ns)
-			space.dbs[n].Store(space.space(ks))
+			space.dbs[n].Store(space.keyspace(ks))
 		}
 	case k.kind == sysDropped:
-		s.Namespace(ns).drop(n, value, set)
+		s.Namespace(ns).observeDropped(n, value, set)
 	}
 }

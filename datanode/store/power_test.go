@@ -269,7 +269,7 @@ func (w *workload) copyWith(s *store.Store, c *cut) *workload {
 	for at, db := range w.base.dbs {
 		out.base.dbs[at] = maps.Clone(db)
 	}
-	maps.Copy(out.base.aside, w.base.aside) // whose databases never change
+	maps.Copy(out.base.detached, w.base.detached) // whose databases never change
 	maps.Copy(out.base.purged, w.base.purged)
 	return out
 }

@@ -23,7 +23,7 @@ func (s *Store) Read() (r Reading, ok bool) {
 		return r, false
 	}
 	defer s.using.Done()
-	r = Reading{Metrics: s.db.Metrics(), Total: s.Total(), AsideBytes: s.asideBytes(), DiskFull: s.DiskFull(), Damaged: s.Damaged() != nil, Lost: s.Lost() != nil}
+	r = Reading{Metrics: s.db.Metrics(), Total: s.Total(), AsideBytes: s.detachedBytes(), DiskFull: s.DiskFull(), Damaged: s.Damaged() != nil, Lost: s.Lost() != nil}
 	for _, l := range *s.layers.Load() {
 		r.WriteBuffers++
 		r.WriteBufferBytes += l.Size()

@@ -26,7 +26,7 @@ func (s *Store) checkSpace() {
 		scarce := u.AvailBytes < scarceFactor*s.opts.ReserveBytes
 		s.scarce.Store(scarce)
 		if scarce && s.Role() == Primary {
-			s.freeFlushed(int64(scarceFactor*s.opts.ReserveBytes - u.AvailBytes))
+			s.expireDetachedForSpace(int64(scarceFactor*s.opts.ReserveBytes - u.AvailBytes))
 		}
 		s.log.SetFree(u.AvailBytes, scarce)
 	}

@@ -56,7 +56,7 @@ type Options struct {
 	Paused func(namespace uint64) bool
 	// FlushGrace, unless nil, returns for how long what FLUSHDB takes away can be adopted again; 0: not at all.
 	FlushGrace func() time.Duration
-	// FlushesByTime, unless nil, reports whether new flushes are numbered by their time: see flushNumber.
+	// FlushesByTime, unless nil, reports whether new flushes are numbered by their time: see newFlushID.
 	FlushesByTime func() bool
 	// DropFields removes fields of a hash that have run out, as many as are good for one run, and reports whether that was all.
 	// Only a store that nobody writes such hashes to may be without.
@@ -143,7 +143,7 @@ type Store struct {
 	advanced chan struct{} // closed when applied moves
 
 	removed removedState
-	given   givenUp
+	given   earlyExpiry
 	sweep   chan struct{}
 	sweepMu sync.Mutex // one pass at a time
 	due     alarm      // of all namespaces
@@ -335,7 +335,7 @@ func (s *Store) loadRow(key, value []byte) error {
 	case sysCounters:
 		ns, rest, _ := number(k.rest)
 		ks, _, ok := number(rest)
-		if !ok || !s.Namespace(ns).space(ks).decodeCounters(value) {
+		if !ok || !s.Namespace(ns).keyspace(ks).decodeCounters(value) {
 			return fmt.Errorf("%w: counters row %x", ErrDamage, key)
 		}
 	default:

@@ -335,21 +335,21 @@ func (tx *Tx) FlushDB(db DB) {
 	if !tx.run.Exclusive {
 		panic("store: FlushDB outside an exclusive run")
 	}
-	tx.flush = 0
-	tx.empties(db)
+	tx.flushID = 0
+	tx.emptyDB(db)
 }
 
-func (tx *Tx) empties(db DB) {
+func (tx *Tx) emptyDB(db DB) {
 	tx.touch(db)
 	tx.tell(DB{}, nil, Everything)
-	if !tx.leave(db) {
+	if !tx.releaseKeyspace(db) {
 		return // nothing to leave behind
 	}
-	tx.remaps(db.i, tx.ns.space(Databases+tx.NewVersion()))
+	tx.setKeyspace(db.i, tx.ns.keyspace(Databases+tx.NewVersion()))
 }
 
-// leave is called for what a database has when it is about to get another keyspace. It reports false where the present one is empty, and can stay.
-func (tx *Tx) leave(db DB) bool {
+// releaseKeyspace is called for what a database has when it is about to get another keyspace. It reports false where the present one is empty, and can stay.
+func (tx *Tx) releaseKeyspace(db DB) bool {
 	old := db.ks
 	for _, s := range [...]*rowSet{&tx.keys, &tx.others} {
 		for i := range s.rows {
@@ -365,14 +365,14 @@ func (tx *Tx) leave(db DB) bool {
 	if old.keys.Load() == 0 && old.garbage.Load() == 0 {
 		return false
 	}
-	if !tx.setAside(db) {
+	if !tx.detach(db) {
 		tx.dropNow(old)
 	}
 	return true
 }
 
-// remaps gives a database another keyspace.
-func (tx *Tx) remaps(db int, ks *keyspace) {
+// setKeyspace gives a database another keyspace.
+func (tx *Tx) setKeyspace(db int, ks *keyspace) {
 	tx.write(systemRow(sysMapping, tx.ns.id, uint64(db)), appendNumber(nil, ks.number))
 	tx.remap = append(slices.DeleteFunc(tx.remap, func(r remap) bool { return r.db == db }), remap{db, ks})
 }
@@ -389,7 +389,7 @@ func (tx *Tx) SwapDB(a, b DB) {
 	tx.touch(b, a)
 	tx.tell(DB{}, nil, Everything)
 	for _, r := range [...]remap{{a.i, b.ks}, {b.i, a.ks}} {
-		tx.remaps(r.db, r.ks)
+		tx.setKeyspace(r.db, r.ks)
 	}
 }
 
@@ -398,11 +398,11 @@ func (tx *Tx) FlushAll() {
 	if !tx.run.Exclusive {
 		panic("store: FlushAll outside an exclusive run")
 	}
-	tx.flush = 0
+	tx.flushID = 0
 	tx.tell(DB{}, nil, Everything)
 	for i := range Databases {
 		if db := tx.DB(i); db.ks.keys.Load() != 0 || db.ks.garbage.Load() != 0 || len(tx.keys.rows) > 0 {
-			tx.empties(db)
+			tx.emptyDB(db)
 		}
 	}
 }

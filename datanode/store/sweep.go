@@ -88,7 +88,7 @@ func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) 
 		return 0, nil
 	}
 	ks.due.Store(math.MaxInt64)
-	done, next, err = s.sweepSpace(tx, ks, now)
+	done, next, err = s.sweepKeyspace(tx, ks, now)
 	switch {
 	case errors.Is(err, ErrPurged):
 		return done, nil
@@ -117,8 +117,8 @@ func (n *Namespace) keyspaces() []*keyspace {
 	return list
 }
 
-// sweepSpace returns also when the keyspace is due again.
-func (s *Store) sweepSpace(tx *Tx, ks *keyspace, now int64) (done int, next int64, err error) {
+// sweepKeyspace returns also when the keyspace is due again.
+func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next int64, err error) {
 	defer func() {
 		if r := recover(); r != nil {
 			if refused, ok := r.(Refusal); ok {
@@ -137,8 +137,8 @@ func (s *Store) sweepSpace(tx *Tx, ks *keyspace, now int64) (done int, next int6
 	if ks.dropped.Load() {
 		return 1, next, s.sweepDropped(tx, ks)
 	}
-	if ks.aside.Load() != nil {
-		return s.sweepAside(tx, ks, now)
+	if ks.detached.Load() != nil {
+		return s.sweepDetached(tx, ks, now)
 	}
 	if ks.garbage.Load() > 0 {
 		if done, err = s.sweepGarbage(tx, ks); err != nil {
@@ -195,7 +195,7 @@ func (s *Store) sweepRun(tx *Tx, ks *keyspace, hashes []uint64, f, done func()) 
 		return errScript
 	}
 	defer tx.End()
-	tx.imports = true // what it removes nobody sees, or sweepSpace has looked whether the namespace is held
+	tx.imports = true // what it removes nobody sees, or sweepKeyspace has looked whether the namespace is held
 	f()
 	err := tx.clearAhead()
 	if err == nil {
@@ -254,7 +254,7 @@ func (s *Store) sweepGarbage(tx *Tx, ks *keyspace) (int, error) {
 }
 
 func (s *Store) sweepCollection(tx *Tx, ks *keyspace, row, key []byte) {
-	if ks.dropped.Load() || ks.aside.Load() != nil {
+	if ks.dropped.Load() || ks.detached.Load() != nil {
 		return // emptied meanwhile: its counters are settled
 	}
 	if _, here := tx.fetch(&tx.others, row); !here {

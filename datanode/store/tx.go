@@ -89,7 +89,7 @@ type Tx struct {
 	others     rowSet // all other rows that were written
 	ranges     []span // deleted before anything else of the transaction
 	remap      []remap
-	flush      uint64      // what the present command has emptied is set aside under this version; 0: nothing yet
+	flushID    uint64      // what the present command has emptied is set aside under this version; 0: nothing yet
 	snapshot   *txSnapshot // nil: it sees the present
 	layers     layers      // as they were before Pebble was first asked
 	iter       *pebble.Iterator
@@ -211,7 +211,7 @@ func (tx *Tx) release() {
 		tx.records = nil
 	}
 	tx.records, tx.count = tx.records[:0], 0
-	tx.ownFunctions, tx.derived, tx.flush = false, nil, 0
+	tx.ownFunctions, tx.derived, tx.flushID = false, nil, 0
 	tx.letGo()
 }
 

@@ -35,13 +35,13 @@ type flushed struct {
 
 // world is the model: every database of every namespace, what flushes have left of them, and the last operation that it holds.
 type world struct {
-	dbs    map[modelDB]map[string]value
-	aside  map[flushed]map[string]value
-	purged map[uint64]bool
+	dbs      map[modelDB]map[string]value
+	detached map[flushed]map[string]value
+	purged   map[uint64]bool
 }
 
 func newWorld() *world {
-	return &world{dbs: make(map[modelDB]map[string]value), aside: make(map[flushed]map[string]value), purged: make(map[uint64]bool)}
+	return &world{dbs: make(map[modelDB]map[string]value), detached: make(map[flushed]map[string]value), purged: make(map[uint64]bool)}
 }
 
 func (w *world) db(p modelDB) map[string]value {
@@ -276,7 +276,7 @@ func (w *workload) leaves(ns uint64, dbs []int, has map[string]value) func(*worl
 			at := modelDB{ns, db}
 			x.dbs[at] = maps.Clone(has)
 			if len(had[i]) > 0 {
-				x.aside[flushed{at, flush}] = had[i]
+				x.detached[flushed{at, flush}] = had[i]
 			}
 		}
 	}
@@ -289,12 +289,12 @@ func (w *workload) adopt(ns uint64) func(*world) {
 			if d.DB == markDB || w.rng.IntN(2) == 0 {
 				continue
 			}
-			had, ok := w.live.aside[flushed{modelDB{ns, d.DB}, a.Flush}]
+			had, ok := w.live.detached[flushed{modelDB{ns, d.DB}, a.Flush}]
 			if !ok {
 				w.t.Fatalf("namespace %d keeps database %d of flush %d, which the model doesn't know", ns, d.DB, a.Flush)
 			}
 			switch err := w.tx.Adopt(a.Databases[i : i+1]); {
-			case errors.Is(err, store.ErrNotAside): // this run has it already
+			case errors.Is(err, store.ErrNotDetached): // this run has it already
 			case err != nil:
 				w.t.Fatal(err)
 			default:
@@ -455,7 +455,7 @@ func (w *workload) lose(n int) {
 	w.live = newWorld()
 	w.live.purged = maps.Clone(w.base.purged)
 	w.top = 0
-	w.live.aside = maps.Clone(w.base.aside)
+	w.live.detached = maps.Clone(w.base.detached)
 	for p, m := range w.base.dbs {
 		w.live.dbs[p] = maps.Clone(m)
 		for _, v := range m {

@@ -60,7 +60,7 @@ func namesIn(s *store.Store, ns uint64, db int) (list []string) {
 }
 
 // What FLUSHALL has taken comes back whole, and what was written since is set aside in its place. When its grace is over it is gone.
-func TestFlushedComesBack(t *testing.T) {
+func TestAdoptFlushedDatabases(t *testing.T) {
 	s, now := openGrace(t, vfs.NewMem())
 	exclusive(t, s, tenant, puts(0, "a", "b"))
 	exclusive(t, s, tenant, puts(3, "c"))
@@ -101,7 +101,7 @@ func TestFlushedComesBack(t *testing.T) {
 	tx := new(store.Tx)
 	s.Namespace(tenant).Begin(tx, store.Run{Exclusive: true, Patient: true})
 	defer tx.End()
-	if err := tx.Adopt(replaced[0].Databases); !errors.Is(err, store.ErrNotAside) {
+	if err := tx.Adopt(replaced[0].Databases); !errors.Is(err, store.ErrNotDetached) {
 		t.Errorf("what is gone is adopted: %v", err)
 	}
 }
@@ -137,7 +137,7 @@ func TestFlushesInALoop(t *testing.T) {
 		exclusive(t, s, tenant, puts(0, fmt.Sprint(i)))
 		exclusive(t, s, tenant, flushAll)
 	}
-	for len(s.Namespace(tenant).Aside()) > store.AsideMax+1 {
+	for len(s.Namespace(tenant).Aside()) > store.DetachedMax+1 {
 		s.Sweep(t.Context(), new(store.Tx))
 	}
 	newest := s.Namespace(tenant).Aside()[0]
@@ -158,7 +158,7 @@ func (d *scarceDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 }
 
 // A disk that is short of room takes what was flushed, the oldest first and no more than it lacks, while it still takes writes.
-func TestShortDiskTakesWhatWasFlushed(t *testing.T) {
+func TestLowDiskDropsDetachedKeyspaces(t *testing.T) {
 	disk := &scarceDisk{FS: vfs.NewMem()}
 	disk.free.Store(1 << 30)
 	s, now := openGrace(t, disk)
@@ -263,13 +263,13 @@ func TestStage(t *testing.T) {
 	if in := s.Enter(); in != nil {
 		tx := new(store.Tx)
 		s.Namespace(tenant).Begin(tx, store.Run{Exclusive: true, Patient: true})
-		if err := tx.AdoptStage(g); !errors.Is(err, store.ErrNotAside) {
+		if err := tx.AdoptStage(g); !errors.Is(err, store.ErrNotDetached) {
 			t.Errorf("an abandoned stage is adopted: %v", err)
 		}
 		tx.End()
 		in.Leave()
 	}
-	if err := errors.Join(g.Add(0, []byte{1, 'k'}, store.EncodeRow(str("v"))), g.Flush()); !errors.Is(err, store.ErrNotAside) {
+	if err := errors.Join(g.Add(0, []byte{1, 'k'}, store.EncodeRow(str("v"))), g.Flush()); !errors.Is(err, store.ErrNotDetached) {
 		t.Errorf("an abandoned stage takes more rows: %v", err)
 	}
 	copied()

@@ -34,7 +34,7 @@ func (g *Stage) Add(db int, row, value []byte) error {
 	ks := g.spaces[db]
 	if ks == nil {
 		number := uint64(Databases) + g.ns.store.versions.Add(1)
-		ks = g.ns.space(number)
+		ks = g.ns.keyspace(number)
 		g.spaces[db], g.until = ks, 0
 	}
 	k := rowKey{ns: g.ns.id, ks: ks.number, kind: row[0], prefix: ks.prefix, rest: row[1:]}
@@ -88,15 +88,15 @@ func (g *Stage) Flush() error {
 		return ErrPurged
 	}
 	for _, ks := range g.spaces {
-		if ks != nil && (ks.dropped.Load() || g.ns.spaceIs(ks.number) != ks) { // its time was over, and its rows are going
-			return ErrNotAside
+		if ks != nil && (ks.dropped.Load() || g.ns.findKeyspace(ks.number) != ks) { // its time was over, and its rows are going
+			return ErrNotDetached
 		}
 	}
 	if now := run.now; g.until-now < stageGrace.Milliseconds()/2 {
 		g.until = now + stageGrace.Milliseconds()
 		for db, ks := range g.spaces {
 			if ks != nil {
-				a := aside{db: db, since: now}
+				a := detachment{db: db, since: now}
 				g.tx.records = appendRecord(g.tx.records, byte(pebble.InternalKeyKindSet), systemRow(sysDropped, g.ns.id, ks.number), a.encode(g.until))
 				g.tx.count++
 			}
@@ -123,14 +123,14 @@ func (s *Store) EachRow(ctx context.Context, namespace uint64, yield func(db int
 	}()
 	n := s.Namespace(namespace)
 	for db := range Databases {
-		if err := s.eachOf(ctx, n.database(db), func(row, value []byte) error { return yield(db, row, value) }); err != nil {
+		if err := s.eachRowOf(ctx, n.database(db), func(row, value []byte) error { return yield(db, row, value) }); err != nil {
 			return 0, err
 		}
 	}
 	return s.applied.Load().Versions, nil
 }
 
-func (s *Store) eachOf(ctx context.Context, ks *keyspace, yield func(row, value []byte) error) error {
+func (s *Store) eachRowOf(ctx context.Context, ks *keyspace, yield func(row, value []byte) error) error {
 	dead, rows := make(map[uint64]bool), 0
 	garbage := append(append([]byte(nil), ks.prefix...), kindGarbage)
 	for k := range s.rows(garbage, prefixEnd(garbage)) {
@@ -160,10 +160,10 @@ func (s *Store) eachOf(ctx context.Context, ks *keyspace, yield func(row, value 
 
 // AdoptStage gives the databases what a stage holds, in an exclusive run, and empties those that it has no rows of.
 func (tx *Tx) AdoptStage(g *Stage) error {
-	var list []AsideDatabase
+	var list []DetachedDatabase
 	for db, ks := range g.spaces {
 		if ks != nil {
-			list = append(list, AsideDatabase{db, ks.counters(), ks})
+			list = append(list, DetachedDatabase{db, ks.counters(), ks})
 		}
 	}
 	if err := tx.Adopt(list); err != nil {
@@ -171,7 +171,7 @@ func (tx *Tx) AdoptStage(g *Stage) error {
 	}
 	for db, ks := range g.spaces {
 		if ks == nil {
-			tx.empties(tx.DB(db))
+			tx.emptyDB(tx.DB(db))
 		}
 	}
 	return nil
