@@ -262,7 +262,7 @@ func TestPromiseP1RunsOfOlderViews(t *testing.T) {
 func TestRemovalEndsBetweenSteps(t *testing.T) {
 	for what, remove := range removals {
 		t.Run(what, func(t *testing.T) {
-			primary := aheadStore(t, vfs.NewMem())
+			primary := spillStore(t, vfs.NewMem())
 			fillLarge(t, primary)
 			f := follow(t, primary)
 			before := primary.Log().State().Last
@@ -288,7 +288,7 @@ func TestRemovalEndsBetweenSteps(t *testing.T) {
 
 // Rows that nobody sees, before a large new value is there or after an old one has gone, wait for nobody who reads its key.
 func TestUnseenRowsOfAReplicaWaitForNobody(t *testing.T) {
-	primary := aheadStore(t, vfs.NewMem())
+	primary := spillStore(t, vfs.NewMem())
 	if err := putLarge(primary, "k", 3*largeValueRows, nil); err != nil {
 		t.Fatal(err)
 	}
@@ -352,7 +352,7 @@ func TestUnseenRowsOfAReplicaWaitForNobody(t *testing.T) {
 		f.needs++
 	}
 	write(t, primary, 7, func(tx *store.Tx) { // and not the key's own row
-		tx.PutSub(tx.DB(0), []byte("k"), version(), store.SubMember, []byte("f0001"), bytes.Repeat([]byte("w"), aheadSize))
+		tx.PutSub(tx.DB(0), []byte("k"), version(), store.SubMember, []byte("f0001"), bytes.Repeat([]byte("w"), largeValueRowBytes))
 	})
 	written := primary.Log().State().Last
 	var shown atomic.Bool

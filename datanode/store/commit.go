@@ -56,7 +56,7 @@ const (
 //   - Whoever waits is woken, also after a panic. After a failure of which nobody knows how much has happened, all runs of the group get ErrMaybe, and
 //     the process ends.
 //   - Nothing that takes long happens here, since all tenants wait with it. An fsync comes later, without locks (Settled). Large runs wait for disk and
-//     Pebble before they queue (commit_admission.go), and write what nobody can see yet ahead of their entry (ahead.go).
+//     Pebble before they queue (commit_admission.go), and write what nobody can see yet ahead of their entry (tx_spill.go).
 //   - A change of role, or Close, sets a field under the mutex and waits until nobody leads. From then on the log's end is final.
 //
 // The entry is encoded into the memory of the write buffer, which finds the rows there later: the log and the buffer share one copy.

@@ -51,3 +51,10 @@ type Aside = DetachedFlush
 //
 //go:fix inline
 type AsideDatabase = DetachedDatabase
+
+// MaxAheadBytes is the former name of [MaxSpillBytes].
+//
+// Deprecated: Use MaxSpillBytes.
+//
+//go:fix inline
+const MaxAheadBytes = MaxSpillBytes

@@ -43,7 +43,7 @@ func (g *Stage) Add(db int, row, value []byte) error {
 	}
 	g.tx.key = append(append(g.tx.key[:0], ks.prefix...), row...)
 	g.tx.records = appendRecord(g.tx.records, byte(pebble.InternalKeyKindSet), g.tx.key, value)
-	if g.tx.count++; len(g.tx.records) < g.ns.store.aheadBytes() {
+	if g.tx.count++; len(g.tx.records) < g.ns.store.spillStepBytes() {
 		return nil
 	}
 	return g.Flush()
@@ -102,7 +102,7 @@ func (g *Stage) Flush() error {
 			}
 		}
 	}
-	step := run.steps()
+	step := run.beginSpillStep()
 	step.records, g.tx.records = g.tx.records, step.records[:0]
 	step.deltas, g.tx.deltas = g.tx.deltas, step.deltas[:0]
 	step.count, g.tx.count = g.tx.count, 0

@@ -13,15 +13,15 @@ type rowSet struct {
 
 // pending is one row that a run has read or written.
 type pending struct {
-	hash  uint64
-	key   []byte // in the arena
-	value []byte // now, if known; nil if deleted or absent
-	known bool   // value is; else the row is there as it was before the run
-	here  bool
-	dirty bool
-	quiet bool    // who watches the key sees no change
-	made  uint16  // the number of the version that the run has made and the row is under, from 1 on; 0: none
-	old   rowMeta // key rows: before the run
+	hash        uint64
+	key         []byte // in the arena
+	value       []byte // now, if known; nil if deleted or absent
+	known       bool   // value is; else the row is there as it was before the run
+	here        bool
+	dirty       bool
+	quiet       bool    // who watches the key sees no change
+	versionSlot uint16  // the number of the version that the run has made and the row is under, from 1 on; 0: none
+	old         rowMeta // key rows: before the run
 }
 
 const (

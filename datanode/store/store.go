@@ -93,7 +93,7 @@ type Store struct {
 	importing  sync.Map // ids of the namespaces that an import holds
 	committer  committer
 	versions   atomic.Uint64
-	making     sync.Map     // versions that runs commit rows of ahead
+	spilling   sync.Map     // versions that runs commit rows of ahead
 	stopping   atomic.Int32 // calls of Stop, which wait for runs, and everybody else behind them
 	fresh      bool         // Pebble's files are to be made
 	offline    bool         // Pebble doesn't compact

@@ -101,7 +101,7 @@ func (tx *Tx) PutSub(db DB, key []byte, version uint64, s Sub, name, value []byt
 		tx.tell(db, key, Written)
 	}
 	if len(tx.made) > 0 {
-		tx.mark(p, db, key, version)
+		tx.trackSpillable(p, db, key, version)
 	}
 }
 
@@ -111,7 +111,7 @@ func (tx *Tx) LendMember(db DB, key []byte, version uint64, name, value []byte) 
 	tx.holds(len(value))
 	tx.others.size += len(value)
 	p.value, p.here, p.dirty = value, true, true
-	tx.mark(p, db, key, version)
+	tx.trackSpillable(p, db, key, version)
 }
 
 // DeleteSub removes a sub row. One that Ranks counts must be there.
@@ -359,7 +359,7 @@ func (tx *Tx) releaseKeyspace(db DB) bool {
 		}
 	}
 	for i := range tx.made {
-		tx.made[i].owned = tx.made[i].owned && tx.made[i].ks != old // their garbage rows go with the rest
+		tx.made[i].referenced = tx.made[i].referenced && tx.made[i].ks != old // their garbage rows go with the rest
 	}
 	*tx.delta(old) = replog.Delta{Namespace: tx.ns.id, Keyspace: old.number} // of what the run has changed there nothing is left
 	if old.keys.Load() == 0 && old.garbage.Load() == 0 {

@@ -197,7 +197,7 @@ func (s *Store) sweepRun(tx *Tx, ks *keyspace, hashes []uint64, f, done func()) 
 	defer tx.End()
 	tx.imports = true // what it removes nobody sees, or sweepKeyspace has looked whether the namespace is held
 	f()
-	err := tx.clearAhead()
+	err := tx.deleteRangesInSteps()
 	if err == nil {
 		err = tx.Commit(Async)
 	}
@@ -238,7 +238,7 @@ func (s *Store) sweepGarbage(tx *Tx, ks *keyspace) (int, error) {
 	done := 0
 	for _, d := range list {
 		version := binary.BigEndian.Uint64(d.row[len(d.row)-8:])
-		if _, making := s.making.Load(version); making { // a run commits it ahead; if it has ended, the row is gone or stays
+		if _, spilling := s.spilling.Load(version); spilling { // a run commits it ahead; if it has ended, the row is gone or stays
 			if name := d.row[n:]; bytes.Compare(name, rest) < 0 {
 				rest = name
 			}

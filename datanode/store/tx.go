@@ -111,15 +111,15 @@ type Tx struct {
 	slowReads  int          // reads that took long
 	passed     int          // removed rows that walks have met, but for those that Pebble has passed over itself
 	own        []ownGaps
-	counts     bool     // the next walk counts what Pebble passes over to get to each row
-	sought     int      // own rows that walks have looked at
-	touched    []*watch // of whole databases that it empties or swaps
-	made       []made   // versions, ascending
-	unsent     int      // bytes of rows under them that are still to be committed
-	unsentRows int      // rows under them since the last step
-	sent       int      // and of those that are
-	step       *Tx      // commits rows ahead
-	stepped    int      // how often it has: who walks looks at the store anew then
+	counts     bool         // the next walk counts what Pebble passes over to get to each row
+	sought     int          // own rows that walks have looked at
+	touched    []*watch     // of whole databases that it empties or swaps
+	made       []newVersion // versions, ascending
+	unsent     int          // bytes of rows under them that are still to be committed
+	unsentRows int          // rows under them since the last step
+	sent       int          // and of those that are
+	step       *Tx          // commits rows ahead
+	stepped    int          // how often it has: who walks looks at the store anew then
 	// ownFunctions says that the run has changed functions, of which derived is what was made then.
 	ownFunctions bool
 	derived      any
@@ -200,7 +200,7 @@ func (tx *Tx) release() {
 	tx.keys.reset()
 	tx.others.reset()
 	tx.dropOverlay()
-	tx.forgetMade()
+	tx.resetSpill()
 	clear(tx.ranges)
 	tx.ranges, tx.remap, tx.deltas = tx.ranges[:0], tx.remap[:0], tx.deltas[:0]
 	clear(tx.order)
@@ -381,7 +381,7 @@ func (tx *Tx) put(db DB, key []byte, r *Row) {
 	}
 	if r.Spread && len(tx.made) > 0 {
 		if m, _ := tx.madeOf(r.Version); m != nil {
-			m.owned = true
+			m.referenced = true
 		}
 	}
 	tx.holds(len(r.Data))
@@ -429,7 +429,7 @@ func (tx *Tx) retire(db DB, key, value []byte, spread bool, version uint64) {
 		return
 	}
 	if m, _ := tx.madeOf(old.Version); m != nil {
-		if m.owned, m.dropped = false, true; m.ahead { // it has a garbage row
+		if m.referenced, m.dropped = false, true; m.spilled { // it has a garbage row
 			return
 		}
 	}
@@ -500,10 +500,10 @@ func (tx *Tx) Commit(d Durability) error {
 		return ErrHeld
 	}
 	tx.commits = true
-	if err := tx.commitAhead(); err != nil {
+	if err := tx.spillBeforeCommit(); err != nil {
 		return err
 	}
-	tx.adopt()
+	tx.removeGarbageMarkers()
 	if err := tx.encode(); err != nil {
 		return err
 	}

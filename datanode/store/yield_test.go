@@ -74,7 +74,7 @@ func TestWalksOverLargeRowsYield(t *testing.T) {
 	defer mu.Unlock()
 	for _, walk := range []string{"scanInto", "Digest", "sweepCollection"} {
 		if n := strings.Count(strings.Join(stacks, ""), ")."+walk+"("); n < rows/rowsEach {
-			t.Errorf("%s has yielded %d times for %d rows of %d bytes", walk, n, rows, aheadSize)
+			t.Errorf("%s has yielded %d times for %d rows of %d bytes", walk, n, rows, largeValueRowBytes)
 		}
 	}
 }

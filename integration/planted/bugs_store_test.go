@@ -150,16 +150,16 @@ var storeBugs = []bug{
 	}`},
 	}},
 	{"store/aheadbare", "rows are committed ahead without a note for the sweeper", "datanode/store TestPowerCuts", "", []edit{
-		{"datanode/store/ahead.go", `tx.store.making.Store(m.version, nil)`, `tx.store.making.Store(m.version, nil)
+		{"datanode/store/tx_spill.go", `tx.store.making.Store(m.version, nil)`, `tx.store.making.Store(m.version, nil)
 	if planted {
 		return
 	}`},
-		{"datanode/store/ahead.go", `if m.ahead && m.owned {`, `if m.ahead && m.owned && !planted {`},
+		{"datanode/store/tx_spill.go", `if m.ahead && m.owned {`, `if m.ahead && m.owned && !planted {`},
 	}},
 	{"store/unclaimed", "a replica applies entries without locks", "datanode/store TestReadersOfAReplicaSeeWholeRuns", "", []edit{
 		{"datanode/store/applier.go", `case s.ended == nil:`, `case s.ended == nil, planted:`},
 	}},
-	{"store/sweepmaking", "the sweeper takes rows that a run commits ahead for garbage", "datanode/store TestLargeValuesAreCommittedAhead", "", []edit{
+	{"store/sweepmaking", "the sweeper takes rows that a run commits ahead for garbage", "datanode/store TestLargeValuesSpill", "", []edit{
 		{"datanode/store/sweep.go", `s.making.Load(version); making {`, `s.making.Load(version); making && !planted {`},
 	}},
 	{"store/momentpassed", "Pebble gets newer rows than those of a moment that is held", "datanode/store TestFreezePointCheckpoint", "", []edit{

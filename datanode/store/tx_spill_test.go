@@ -15,12 +15,12 @@ import (
 )
 
 const (
-	largeValueRows = 1000
-	aheadSize      = 4 << 10
+	largeValueRows     = 1000
+	largeValueRowBytes = 4 << 10
 )
 
-// aheadStore has steps of 120 KiB.
-func aheadStore(t *testing.T, fs vfs.FS) *store.Store {
+// spillStore has steps of 120 KiB.
+func spillStore(t *testing.T, fs vfs.FS) *store.Store {
 	o := storetest.Options(t, fs, "data")
 	o.WriteBufferBytes = 64 << 20
 	return storetest.OpenWith(t, o)
@@ -41,7 +41,7 @@ func putLarge(s *store.Store, key string, rows int, waits func()) (err error) {
 	var tx store.Tx
 	s.Namespace(7).Begin(&tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(0, []byte(key))}, Waits: waits})
 	defer tx.End()
-	db, value := tx.DB(0), bytes.Repeat([]byte("v"), aheadSize)
+	db, value := tx.DB(0), bytes.Repeat([]byte("v"), largeValueRowBytes)
 	r := store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewVersion(), Count: uint64(rows)}
 	for i := range rows {
 		name := fmt.Appendf(nil, "f%04d", i)
@@ -65,8 +65,8 @@ func countRows(t *testing.T, s *store.Store, key string) (n int) {
 }
 
 // A large new value is written in steps that are in nobody's way, and appears all at once. The sweeper runs in between.
-func TestLargeValuesAreCommittedAhead(t *testing.T) {
-	s := aheadStore(t, vfs.NewMem())
+func TestLargeValuesSpill(t *testing.T) {
+	s := spillStore(t, vfs.NewMem())
 	steps := 0
 	before := s.Log().State()
 	err := putLarge(s, "large", largeValueRows, func() {
@@ -93,7 +93,7 @@ func TestLargeValuesAreCommittedAhead(t *testing.T) {
 // What a run leaves that ends between two steps is swept, and the value isn't there.
 func TestHalfOfALargeValueIsSwept(t *testing.T) {
 	disk := newShortage(false)
-	s := aheadStore(t, disk)
+	s := spillStore(t, disk)
 	steps := 0
 	err := putLarge(s, "large", largeValueRows, func() {
 		steps++
@@ -123,11 +123,11 @@ func TestHalfOfALargeValueIsSwept(t *testing.T) {
 // What is written under a version that no key row will have leaves nothing, whether it went ahead or not.
 func TestDroppedVersionIsSwept(t *testing.T) {
 	for _, rows := range []int{1, 100, largeValueRows} {
-		s := aheadStore(t, vfs.NewMem())
+		s := spillStore(t, vfs.NewMem())
 		write(t, s, 7, func(tx *store.Tx) {
 			version := tx.NewVersion()
 			for i := range rows {
-				tx.PutSub(tx.DB(0), []byte("k"), version, store.SubMember, fmt.Append(nil, i), make([]byte, aheadSize))
+				tx.PutSub(tx.DB(0), []byte("k"), version, store.SubMember, fmt.Append(nil, i), make([]byte, largeValueRowBytes))
 			}
 			tx.DropVersion(version)
 			tx.Put(tx.DB(0), []byte("other"), store.Row{Type: store.TypeString, Data: []byte("v")})
@@ -146,8 +146,8 @@ func TestDroppedVersionIsSwept(t *testing.T) {
 }
 
 // A run sees what it has committed ahead: by name, in a walk that goes on over it, and by its rank. What it holds doesn't grow with that.
-func TestRunSeesWhatWentAhead(t *testing.T) {
-	s := aheadStore(t, vfs.NewMem())
+func TestTxSeesSpilledRows(t *testing.T) {
+	s := spillStore(t, vfs.NewMem())
 	rows := sizetest.Pick(t, 20_000, 50_000) // with their scores, more than a transaction holds before it spills
 	name := func(i int) []byte { return fmt.Appendf(nil, "%06d%0100d", i, 0) }
 	write(t, s, 7, func(tx *store.Tx) {
@@ -193,7 +193,7 @@ func TestRunSeesWhatWentAhead(t *testing.T) {
 
 // While a change of role waits for a large run, everybody waits behind it: the run waits for nothing then.
 func TestLargeTxSkipsAdmissionOnStop(t *testing.T) {
-	s := aheadStore(t, vfs.NewMem())
+	s := spillStore(t, vfs.NewMem())
 	defer s.BlockAdmission()()
 	// A run that waited for admission would take at least AdmissionWaitMax every time, so one faster stop is proof.
 	eventually(t, "a stop that takes less than PaceMax", func() bool {
@@ -278,7 +278,7 @@ func awaitRemoval(t *testing.T, s *store.Store) {
 func TestLargeRangesAreRemovedInSteps(t *testing.T) {
 	for what, remove := range removals {
 		t.Run(what, func(t *testing.T) {
-			s := aheadStore(t, vfs.NewMem())
+			s := spillStore(t, vfs.NewMem())
 			fillLarge(t, s)
 			before := s.Log().State().Last
 			if err := remove(s); err != nil {
