@@ -460,17 +460,17 @@ func (s *Store) Seal() { s.seal() }
 // Durable is the position that retireLoop has last had noted.
 func (s *Store) Durable() uint64 { return s.durable.Load() }
 
-// Sought is how many rows of its own the walks of a run have looked at.
-func (tx *Tx) Sought() int { return tx.sought }
+// WritesScanned is how many rows of its own the walks of a run have looked at.
+func (tx *Tx) WritesScanned() int { return tx.sought }
 
-// GapBytes is the memory that is counted for what walks have found to be gone, and what it takes.
-func (s *Store) GapBytes() (counted, held int64) {
-	s.gaps.mu.Lock()
-	defer s.gaps.mu.Unlock()
-	for _, set := range s.gaps.sets {
+// TombstoneSpanBytes is the memory that is counted for what walks have found to be gone, and what it takes.
+func (s *Store) TombstoneSpanBytes() (counted, held int64) {
+	s.tombstones.mu.Lock()
+	defer s.tombstones.mu.Unlock()
+	for _, set := range s.tombstones.sets {
 		held += set.size()
 	}
-	return s.gaps.bytes, held
+	return s.tombstones.bytes, held
 }
 
 // BlockAdmission has large runs wait for their place until release is called.
@@ -479,8 +479,8 @@ func (s *Store) BlockAdmission() (release func()) {
 	return func() { <-s.pacing }
 }
 
-// Passed is how many removed rows the walks of a run have met, about.
-func (tx *Tx) Passed() int { return tx.passed }
+// Skipped is how many removed rows the walks of a run have met, about.
+func (tx *Tx) Skipped() int { return tx.passed }
 
 // DeadCollections returns how many collections of a database wait for the sweeper, and where it begins to look for them.
 func (s *Store) DeadCollections(ns uint64, db int) (left int64, start string) {

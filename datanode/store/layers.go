@@ -284,14 +284,14 @@ func (c *writeCursor) Next() {
 
 // pebbleCursor is a cursor of Pebble's rows.
 type pebbleCursor struct {
-	it      *pebble.Iterator
-	reverse bool
-	ok      bool
-	err     error // why it has ended, if not with its last row
-	row     writebuffer.Row
-	passed  int  // removed rows that Pebble has passed over to get to the first one, about
-	counts  bool // to get to each
-	steps   int  // of Pebble until now, if it counts
+	it           *pebble.Iterator
+	reverse      bool
+	ok           bool
+	err          error // why it has ended, if not with its last row
+	row          writebuffer.Row
+	skipped      int  // removed rows that Pebble has passed over to get to the first one, about
+	countSkipped bool // to get to each
+	steps        int  // of Pebble until now, if it counts
 }
 
 func (c *pebbleCursor) seek(lower, upper []byte, reverse bool) {
@@ -303,7 +303,7 @@ func (c *pebbleCursor) seek(lower, upper []byte, reverse bool) {
 		c.ok = c.it.First()
 	}
 	c.steps = c.stepCount()
-	c.passed = c.steps
+	c.skipped = c.steps
 	c.read()
 }
 
@@ -333,9 +333,9 @@ func (c *pebbleCursor) Next() {
 	} else {
 		c.ok = c.it.Next()
 	}
-	if c.counts {
+	if c.countSkipped {
 		n := c.stepCount()
-		c.passed += max(0, n-c.steps-1)
+		c.skipped += max(0, n-c.steps-1)
 		c.steps = n
 	}
 	c.read()

@@ -85,9 +85,9 @@ func (s *Store) cache(rows []cachedRow) {
 			s.filter.add(r.hash, r.member)
 		}
 		if r.member {
-			s.gaps.came(r.key)
+			s.tombstones.rowAdded(r.key)
 		} else {
-			s.keyGaps.came(r.key)
+			s.keyTombstones.rowAdded(r.key)
 		}
 	}
 }
@@ -118,7 +118,7 @@ func (s *Store) observeOther(k *rowKey, key []byte, set bool) {
 	switch {
 	case isSub(k.kind):
 		if set {
-			s.gaps.came(key)
+			s.tombstones.rowAdded(key)
 		}
 		if k.kind == kindScore {
 			s.ranks.note(SubScore, key, set)

@@ -67,14 +67,14 @@ type Options struct {
 
 // Store is one generation: a Pebble store, its replicated log, and what is derived from the rows.
 type Store struct {
-	opts     Options
-	db       *pebble.DB
-	using    sync.WaitGroup // of db beside runs; added to only while the gate is held and closed is false
-	log      *replog.Log
-	rowCache *rowCache
-	ranks    rankTable
-	gaps     gapTable
-	keyGaps  keyGaps
+	opts          Options
+	db            *pebble.DB
+	using         sync.WaitGroup // of db beside runs; added to only while the gate is held and closed is false
+	log           *replog.Log
+	rowCache      *rowCache
+	ranks         rankTable
+	tombstones    tombstoneCache
+	keyTombstones keyTombstoneCache
 
 	// Set by openPebble.
 	manifest     *manifestNotes
@@ -216,7 +216,7 @@ func newStore(opts Options) *Store {
 		handing: make(chan struct{}, 1), handover: make(chan struct{}, 1), handed: make(chan struct{}, 1)}
 	s.layers.Store(&layers{{Buffer: s.memory.New(0)}})
 	s.rowCache = newRowCache(opts.RowCacheBytes/32*21, opts.RowCacheBytes/4)
-	s.ranks.limit, s.gaps.limit = opts.RowCacheBytes/64, int64(opts.RowCacheBytes/64)
+	s.ranks.limit, s.tombstones.limit = opts.RowCacheBytes/64, int64(opts.RowCacheBytes/64)
 	s.filter.limit, s.filter.least, s.filter.crowds = int64(opts.RowCacheBytes/16), filterRowsMin, make(chan struct{}, 1)
 	s.committer.idle.L = &s.committer.mu
 	s.applied.Store(&Applied{})

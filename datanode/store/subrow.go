@@ -89,7 +89,7 @@ func (s Sub) counted(name []byte) bool {
 func (tx *Tx) PutSub(db DB, key []byte, version uint64, s Sub, name, value []byte) {
 	k := tx.subKey(db, key, version, s, name)
 	if len(tx.own) > 0 {
-		tx.cut(k)
+		tx.splitTombstoneSpans(k)
 	}
 	var p *pending
 	if s.counted(name) {
@@ -177,7 +177,7 @@ func (tx *Tx) Subs(db DB, key []byte, version uint64, s Sub, b Bounds) iter.Seq2
 		if bytes.Compare(lower, upper) >= 0 {
 			return
 		}
-		for k, v := range tx.between(prefix, lower, upper, b.Reverse) {
+		for k, v := range tx.scanSubRows(prefix, lower, upper, b.Reverse) {
 			if !yield(k[n:], v) {
 				return
 			}
@@ -210,7 +210,7 @@ func (tx *Tx) Keys(db DB, b KeyBounds) iter.Seq2[[]byte, Row] {
 		own := tx.openWriteCursor(&tx.keys, lower, upper, false)
 		rows := tx.scan(own, lower, upper, false)
 		if b.Loose {
-			rows = tx.keyRows(own, lower, upper)
+			rows = tx.scanKeyRows(own, lower, upper)
 		}
 		for k, v := range rows {
 			var r Row
@@ -291,14 +291,14 @@ func (tx *Tx) scan(own *writeCursor, lower, upper []byte, reverse bool) iter.Seq
 		start := func() {
 			own.setBounds(lower, upper)
 			began := time.Now()
-			v.pebble.counts = counts
+			v.pebble.countSkipped = counts
 			v.seek(own, lower, upper, reverse)
 			tx.late(began)
 		}
 		for start(); ; {
 			r := v.row()
-			tx.passed += v.pebble.passed
-			v.pebble.passed = 0
+			tx.passed += v.pebble.skipped
+			v.pebble.skipped = 0
 			if v.pebble.err != nil { // it may have had a row before this one
 				broken("walk rows", v.pebble.err)
 			}

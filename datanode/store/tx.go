@@ -110,7 +110,7 @@ type Tx struct {
 	heavy      bool         // it has one among heavyRuns
 	slowReads  int          // reads that took long
 	passed     int          // removed rows that walks have met, but for those that Pebble has passed over itself
-	own        []ownGaps
+	own        []txTombstoneSpans
 	counts     bool         // the next walk counts what Pebble passes over to get to each row
 	sought     int          // own rows that walks have looked at
 	touched    []*watch     // of whole databases that it empties or swaps
@@ -269,15 +269,15 @@ func (tx *Tx) Size() int {
 	return size
 }
 
-// soughtMax rows take about as long to look at as a commit takes.
-const soughtMax = 8 << 10
+// writesScannedMax rows take about as long to look at as a commit takes.
+const writesScannedMax = 8 << 10
 
 // Dragging says that the run's walks have looked at too many rows of its own, as each does at all of them.
 func (tx *Tx) Dragging() bool { return tx.DragsAfter(0) }
 
 // DragsAfter reports whether it would be after so many more walks.
 func (tx *Tx) DragsAfter(walks int) bool {
-	return tx.sought+walks*len(tx.others.rows) > soughtMax
+	return tx.sought+walks*len(tx.others.rows) > writesScannedMax
 }
 
 // Full says that the run had better be committed before it does more: it holds more than so many bytes, or its walks drag.
@@ -486,7 +486,7 @@ func (tx *Tx) Commit(d Durability) error {
 		if len(tx.touched) > 0 {
 			tx.changed()
 		}
-		tx.keepGaps()
+		tx.publishTombstoneSpans()
 		tx.dependsOn = tx.readDependency()
 		return tx.Await(d)
 	}
@@ -512,7 +512,7 @@ func (tx *Tx) Commit(d Durability) error {
 		return err
 	}
 	tx.changed()
-	tx.keepGaps()
+	tx.publishTombstoneSpans()
 	tx.keepDerived()
 	tx.recordReplicatedWrite()
 	if tx.expired+tx.fields > 0 && tx.store.opts.Expired != nil {

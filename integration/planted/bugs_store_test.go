@@ -131,14 +131,14 @@ var storeBugs = []bug{
 	}
 	n := splitKey(key)`},
 	}},
-	{"store/gapblind", "walks pass over what has come where many rows had been removed", "datanode/store TestGaps", "", []edit{
-		{"datanode/store/gaps.go", `func (t *gapTable) came(key []byte) {`, `func (t *gapTable) came(key []byte) {
+	{"store/gapblind", "walks pass over what has come where many rows had been removed", "datanode/store TestTombstoneSpans", "", []edit{
+		{"datanode/store/tombstone_spans.go", `func (t *gapTable) came(key []byte) {`, `func (t *gapTable) came(key []byte) {
 	if planted {
 		return
 	}`},
 	}},
-	{"store/keygapblind", "walks over keys pass over what has come where many had been removed", "datanode/store TestKeyGaps", "", []edit{
-		{"datanode/store/keygaps.go", `func (g *keyGaps) came(key []byte) {`, `func (g *keyGaps) came(key []byte) {
+	{"store/keygapblind", "walks over keys pass over what has come where many had been removed", "datanode/store TestKeyTombstoneSpans", "", []edit{
+		{"datanode/store/tombstone_spans_keys.go", `func (g *keyGaps) came(key []byte) {`, `func (g *keyGaps) came(key []byte) {
 	if planted {
 		return
 	}`},

@@ -15,24 +15,24 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-func gapKey(i int) []byte { return fmt.Appendf(nil, "k%06d", i) }
+func numberedKey(i int) []byte { return fmt.Appendf(nil, "k%06d", i) }
 
 // keysOf returns the first keys of a walk, and how many removed rows it has met.
 func keysOf(s *store.Store, from []byte, most int) (keys []string, passed int) {
 	read(s, tenant, func(tx *store.Tx) {
-		before := tx.Passed()
+		before := tx.Skipped()
 		for key := range tx.Keys(tx.DB(0), store.KeyBounds{From: from, Loose: true}) {
 			if keys = append(keys, string(key)); len(keys) == most {
 				break
 			}
 		}
-		passed = tx.Passed() - before
+		passed = tx.Skipped() - before
 	})
 	return keys, passed
 }
 
-// TestKeyGaps: walks over keys that pass over what is known to be gone miss nothing, within a run that writes keys, and after it.
-func TestKeyGaps(t *testing.T) {
+// TestKeyTombstoneSpans: walks over keys that pass over what is known to be gone miss nothing, within a run that writes keys, and after it.
+func TestKeyTombstoneSpans(t *testing.T) {
 	const names = 2000
 	s := storetest.Open(t)
 	rng := rand.New(rand.NewPCG(3, 9))
@@ -43,10 +43,10 @@ func TestKeyGaps(t *testing.T) {
 		var want, got []string
 		for i := from; i < names && len(want) < most; i++ {
 			if here[i] {
-				want = append(want, string(gapKey(i)))
+				want = append(want, string(numberedKey(i)))
 			}
 		}
-		for key := range tx.Keys(tx.DB(0), store.KeyBounds{From: gapKey(from), Loose: true}) {
+		for key := range tx.Keys(tx.DB(0), store.KeyBounds{From: numberedKey(from), Loose: true}) {
 			if got = append(got, string(key)); len(got) == most {
 				break
 			}
@@ -60,9 +60,9 @@ func TestKeyGaps(t *testing.T) {
 		change := func(tx *store.Tx) {
 			set := func(i int, to bool) {
 				if here[i] = to; to {
-					tx.Put(tx.DB(0), gapKey(i), str("v"))
+					tx.Put(tx.DB(0), numberedKey(i), str("v"))
 				} else {
-					tx.Delete(tx.DB(0), gapKey(i))
+					tx.Delete(tx.DB(0), numberedKey(i))
 				}
 			}
 			for i := range names {
@@ -108,13 +108,13 @@ func TestWalksAfterDeletion(t *testing.T) {
 		s := storetest.OpenWith(t, o)
 		write(t, s, tenant, func(tx *store.Tx) {
 			for i := range 2 * many {
-				tx.Put(tx.DB(0), gapKey(i), str("v"))
+				tx.Put(tx.DB(0), numberedKey(i), str("v"))
 			}
 		})
 		write(t, s, tenant, func(tx *store.Tx) {
 			for i := range 2 * many {
 				if i != many && i != 2*many-1 {
-					tx.Delete(tx.DB(0), gapKey(i))
+					tx.Delete(tx.DB(0), numberedKey(i))
 				}
 			}
 		})
@@ -126,12 +126,12 @@ func TestWalksAfterDeletion(t *testing.T) {
 		if keys, passed := keysOf(s, nil, 10); len(keys) != 2 || passed < many && !flushed {
 			t.Errorf("flushed %v: the first walk has met %d removed rows, and %d keys", flushed, passed, len(keys))
 		}
-		for _, from := range [][]byte{nil, gapKey(many / 2), gapKey(many + 1)} {
+		for _, from := range [][]byte{nil, numberedKey(many / 2), numberedKey(many + 1)} {
 			if _, passed := keysOf(s, from, 10); passed > 500 {
 				t.Errorf("flushed %v: the next walk from %q has met %d removed rows", flushed, from, passed)
 			}
 		}
-		if err := put(s, tenant, string(gapKey(100)), []byte("v")); err != nil {
+		if err := put(s, tenant, string(numberedKey(100)), []byte("v")); err != nil {
 			t.Fatal(err)
 		}
 		if keys, passed := keysOf(s, nil, 10); len(keys) != 3 || passed > 500 {
@@ -140,8 +140,8 @@ func TestWalksAfterDeletion(t *testing.T) {
 	}
 }
 
-// TestKeyGapsBesideWriters: a key that is acknowledged is met by the walks that begin after that, whatever others are learning meanwhile.
-func TestKeyGapsBesideWriters(t *testing.T) {
+// TestKeyTombstoneSpansWithWriters: a key that is acknowledged is met by the walks that begin after that, whatever others are learning meanwhile.
+func TestKeyTombstoneSpansWithWriters(t *testing.T) {
 	const names = 5000
 	s := storetest.Open(t)
 	var done atomic.Bool
@@ -149,7 +149,7 @@ func TestKeyGapsBesideWriters(t *testing.T) {
 	for w := range 2 {
 		work.Go(func() { // they learn
 			for !done.Load() {
-				keysOf(s, gapKey(w*100), 5)
+				keysOf(s, numberedKey(w*100), 5)
 			}
 		})
 	}
@@ -158,13 +158,13 @@ func TestKeyGapsBesideWriters(t *testing.T) {
 		write(t, s, tenant, func(tx *store.Tx) {
 			for i := range names {
 				if round%2 == 0 {
-					tx.Put(tx.DB(0), gapKey(i), str("v"))
+					tx.Put(tx.DB(0), numberedKey(i), str("v"))
 				}
-				tx.Delete(tx.DB(0), gapKey(i))
+				tx.Delete(tx.DB(0), numberedKey(i))
 			}
 		})
 		for range 20 {
-			key := string(gapKey(rng.IntN(names)))
+			key := string(numberedKey(rng.IntN(names)))
 			if err := put(s, tenant, key, []byte("v")); err != nil {
 				t.Fatal(err)
 			}

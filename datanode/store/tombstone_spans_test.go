@@ -69,9 +69,9 @@ func (m *spare) ask(t *testing.T, tx *store.Tx) {
 	}
 }
 
-// TestGaps: walks that pass over what is known to be gone miss nothing, within a run that changes rows, after it or after it
+// TestTombstoneSpans: walks that pass over what is known to be gone miss nothing, within a run that changes rows, after it or after it
 // was given up, and on a replica.
-func TestGaps(t *testing.T) {
+func TestTombstoneSpans(t *testing.T) {
 	m := &spare{rng: rand.New(rand.NewPCG(8, 5)), here: make(map[int]bool)}
 	primary := storetest.Open(t)
 	replica, err := store.Create(storetest.Options(t, vfs.NewMem(), "data"), replog.Start{})
@@ -132,9 +132,9 @@ func TestGaps(t *testing.T) {
 	}
 }
 
-// TestWalksPassOnce: a walk from an end doesn't pass again over what was removed there, and misses nothing that comes there, or that stays since a run is
+// TestScansSkipTombstonesOnce: a walk from an end doesn't pass again over what was removed there, and misses nothing that comes there, or that stays since a run is
 // given up. So it is also where few rows are left.
-func TestWalksPassOnce(t *testing.T) {
+func TestScansSkipTombstonesOnce(t *testing.T) {
 	for _, reverse := range []bool{false, true} {
 		o := storetest.Options(t, vfs.NewMem(), "data")
 		o.WriteBufferBytes = 16 << 20 // what is removed stays in it
@@ -200,9 +200,9 @@ func TestWalksPassOnce(t *testing.T) {
 	}
 }
 
-// TestGapsCostLittle: a run that removes what is left between gaps doesn't look for each of them at all that it has removed, and
+// TestTombstoneSpansCostLittle: a run that removes what is left between gaps doesn't look for each of them at all that it has removed, and
 // a long key that comes into a gap isn't kept for it.
-func TestGapsCostLittle(t *testing.T) {
+func TestTombstoneSpansCostLittle(t *testing.T) {
 	s := storetest.Open(t)
 	m := &spare{here: make(map[int]bool)}
 	const left = 120
@@ -229,7 +229,7 @@ func TestGapsCostLittle(t *testing.T) {
 			tx.DeleteSub(tx.DB(0), rankedKey, rankedVersion, store.SubMember, name)
 		}
 		save(tx, 0, 0)
-		if n := tx.Sought(); n > 100*100 {
+		if n := tx.WritesScanned(); n > 100*100 {
 			t.Errorf("walks look at %d of %d rows", n, rows/left)
 		}
 	})
@@ -245,7 +245,7 @@ func TestGapsCostLittle(t *testing.T) {
 		}
 		save(tx, members, members*long)
 	})
-	if counted, held := s.GapBytes(); max(counted, held) > 64<<10 || counted < 1 {
+	if counted, held := s.TombstoneSpanBytes(); max(counted, held) > 64<<10 || counted < 1 {
 		t.Errorf("%d bytes are counted, and %d held", counted, held)
 	}
 }
