@@ -23,13 +23,13 @@ const (
 	SublevelsMax     = sublevelsMax
 )
 
-// Crowded is crowded.
-func Crowded(m *pebble.Metrics) bool { return crowded(m) }
+// L0Full is crowded.
+func L0Full(m *pebble.Metrics) bool { return l0Full(m) }
 
-// CompactStairs is compactStairs on a disk with so many bytes free.
-func (s *Store) CompactStairs(ctx context.Context, free uint64) error {
+// CompactL0Chain is compactL0Chain on a disk with so many bytes free.
+func (s *Store) CompactL0Chain(ctx context.Context, free uint64) error {
 	s.free.Store(free)
-	return s.compactStairs(ctx)
+	return s.compactL0Chain(ctx)
 }
 
 // EndWorkers leaves the store as it is during a replay: nothing happens behind.

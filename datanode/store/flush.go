@@ -169,7 +169,7 @@ func (s *Store) leavePebble() { <-s.handover }
 
 // awaitL0Room returns when level 0 has room: Pebble takes tables however far its compactions are behind. Offline nothing compacts.
 func (s *Store) awaitL0Room(ctx context.Context) error {
-	for !s.offline && crowded(s.db.Metrics()) {
+	for !s.offline && l0Full(s.db.Metrics()) {
 		// Pebble looks for a compaction when a snapshot ends. Nothing else would make it look once the pause is over that follows a failed one.
 		if err := s.db.NewSnapshot().Close(); err != nil {
 			return err

@@ -23,7 +23,7 @@ const pebbleFormat pebble.FormatMajorVersion = 24
 func (s *Store) logFirst() *logFirstFS {
 	return &logFirstFS{
 		FS: s.opts.FS, dir: s.opts.FS.PathJoin(s.opts.Dir, pebbleDir), fatal: func(err error) { _ = s.fatal(err) }, yield: s.opts.Yield,
-		hopeless: func() bool { return (s.Damaged() != nil || s.Lost() != nil) && !s.closing.Load() }, // a compaction of what is damaged, or into no directory
+		permanentFailure: func() bool { return (s.Damaged() != nil || s.Lost() != nil) && !s.closing.Load() }, // a compaction of what is damaged, or into no directory
 	}
 }
 

@@ -60,7 +60,7 @@ func (s *Store) notePurged(id uint64) {
 }
 
 // reclaimLoop gives the space of removed rows back. They are hidden already, and a crash keeps that, so this may come late. It also has stairs
-// compacted (stairs.go).
+// compacted (pebble_l0_chain.go).
 func (s *Store) reclaimLoop(ctx context.Context) {
 	tick := time.NewTicker(spaceCheckTime)
 	defer tick.Stop()
@@ -76,7 +76,7 @@ func (s *Store) reclaimLoop(ctx context.Context) {
 			err = s.compactEmptied(ctx)
 		}
 		if err == nil {
-			err = s.compactStairs(ctx)
+			err = s.compactL0Chain(ctx)
 		}
 		if err != nil && ctx.Err() == nil {
 			s.opts.Logger.Error("reclaim the space of removed rows", "err", err, "retry_in", sweepAgain)

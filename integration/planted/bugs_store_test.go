@@ -22,11 +22,11 @@ var storeBugs = []bug{
 		{"datanode/store/commit.go", `if err := s.log.Append(buf); err != nil {`, `if err := s.log.Append(buf); err != nil && !planted {`},
 	}},
 	{"store/nologfirst", "Pebble's files are fsynced before the log", "datanode/store TestPowerCuts", "", []edit{
-		{"datanode/store/pebblefs.go", `if l := f.log.Load(); l != nil {`, `if l := f.log.Load(); l != nil && !planted {`},
+		{"datanode/store/pebble_fs.go", `if l := f.log.Load(); l != nil {`, `if l := f.log.Load(); l != nil && !planted {`},
 	}},
 	{"store/markerorder", "Pebble's own order of MANIFEST and marker", "datanode/store TestPowerCutsAtOpen", "", []edit{
 		{"datanode/store/manifestnote.go", `if n.named != n.last.number {`, `if n.named != n.last.number && !planted {`},
-		{"datanode/store/pebblefs.go", `if !strings.HasPrefix(f.PathBase(name), "marker.") {`, `if !strings.HasPrefix(f.PathBase(name), "marker.") || planted {`},
+		{"datanode/store/pebble_fs.go", `if !strings.HasPrefix(f.PathBase(name), "marker.") {`, `if !strings.HasPrefix(f.PathBase(name), "marker.") || planted {`},
 	}},
 	{"store/forgetexpires", "the counter of keys that expire is not kept", "datanode/store TestPowerCuts", "", []edit{
 		{"datanode/store/apply.go", `ks.expires.Add(d.Expires)`, `if !planted {
@@ -117,7 +117,7 @@ var storeBugs = []bug{
 		if err := sync(); err != nil {`},
 	}},
 	{"store/dirsync", "a directory that can't be fsynced is Pebble's to deal with", "datanode/store TestErrors -errors.step 1", "", []edit{
-		{"datanode/store/pebblefs.go", `return f.wrap(f.FS.OpenDir(name))`, `if planted {
+		{"datanode/store/pebble_fs.go", `return f.wrap(f.FS.OpenDir(name))`, `if planted {
 		return f.FS.OpenDir(name)
 	}
 	return f.wrap(f.FS.OpenDir(name))`},

@@ -35,8 +35,8 @@ type logFirstFS struct {
 	// pause makes the next file wait for a moment: after a failed compaction Pebble tries again at once, and
 	// would burn a core while the disk is full.
 	pause atomic.Bool
-	// hopeless says that what failed will fail again: the pause is then a long one.
-	hopeless func() bool
+	// permanentFailure says that what failed will fail again: the pause is then a long one.
+	permanentFailure func() bool
 }
 
 const (
@@ -52,7 +52,7 @@ func (f *logFirstFS) wait(ctx context.Context) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		}
-		if !f.hopeless() || time.Since(began) >= longPause {
+		if !f.permanentFailure() || time.Since(began) >= longPause {
 			return nil
 		}
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// writeStairs hands write buffers over whose keys grow with the time: each overlaps only the one before it.
-func writeStairs(t *testing.T, s *store.Store) {
+// writeL0Chain hands write buffers over whose keys grow with the time: each overlaps only the one before it.
+func writeL0Chain(t *testing.T, s *store.Store) {
 	t.Helper()
 	const steps, rowsEach = 3 * store.SublevelsMax, 10
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -31,33 +31,33 @@ func writeStairs(t *testing.T, s *store.Store) {
 	}
 }
 
-// TestNobodyWaitsForStairs: Pebble doesn't compact them, so the wait would never end.
-func TestNobodyWaitsForStairs(t *testing.T) {
+// TestL0ChainDoesNotStallFlushes: Pebble doesn't compact them, so the wait would never end.
+func TestL0ChainDoesNotStallFlushes(t *testing.T) {
 	s := storetest.Open(t)
 	s.EndWorkers()
-	writeStairs(t, s)
+	writeL0Chain(t, s)
 	if n := s.Metrics().Levels[0].Sublevels; n <= store.SublevelsMax {
 		t.Errorf("%d sublevels: the test shows nothing", n)
 	}
 }
 
-// TestStairsAreCompacted: reads don't pass their sublevels for long.
-func TestStairsAreCompacted(t *testing.T) {
+// TestL0ChainIsCompacted: reads don't pass their sublevels for long.
+func TestL0ChainIsCompacted(t *testing.T) {
 	s := storetest.Open(t)
-	writeStairs(t, s)
+	writeL0Chain(t, s)
 	eventually(t, "few sublevels", func() bool { return s.Metrics().Levels[0].Sublevels < store.SublevelsMax/2 })
 	if err := s.Verify(); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestStairsStayOnAFullDisk: their compaction would take the room that writes need.
-func TestStairsStayOnAFullDisk(t *testing.T) {
+// TestL0ChainStaysOnAFullDisk: their compaction would take the room that writes need.
+func TestL0ChainStaysOnAFullDisk(t *testing.T) {
 	s := storetest.Open(t)
 	s.EndWorkers()
-	writeStairs(t, s)
+	writeL0Chain(t, s)
 	eventually(t, "Pebble to rest", func() bool { m := s.Metrics(); return m.Compact.NumInProgress == 0 && m.Levels[0].FillFactor < 1 })
-	if err := s.CompactStairs(t.Context(), uint64(s.Metrics().Levels[0].TablesSize)); err != nil {
+	if err := s.CompactL0Chain(t.Context(), uint64(s.Metrics().Levels[0].TablesSize)); err != nil {
 		t.Fatal(err)
 	}
 	if n := s.Metrics().Levels[0].Sublevels; n <= store.SublevelsMax {
@@ -65,8 +65,8 @@ func TestStairsStayOnAFullDisk(t *testing.T) {
 	}
 }
 
-// TestCrowded: write buffers wait while a compaction runs or is sure to come. Beside a full level below, a fill of 1 makes none.
-func TestCrowded(t *testing.T) {
+// TestL0Full: write buffers wait while a compaction runs or is sure to come. Beside a full level below, a fill of 1 makes none.
+func TestL0Full(t *testing.T) {
 	const most = store.SublevelsMax
 	for _, tt := range []struct {
 		sublevels int32
@@ -76,7 +76,7 @@ func TestCrowded(t *testing.T) {
 	}{{most, 5.5, 0, true}, {most, 0, 1, true}, {most, 1, 0, false}, {most - 1, 5, 1, false}} {
 		var m pebble.Metrics
 		m.Levels[0].Sublevels, m.Levels[0].FillFactor, m.Compact.NumInProgress = tt.sublevels, tt.fill, tt.running
-		if got := store.Crowded(&m); got != tt.want {
+		if got := store.L0Full(&m); got != tt.want {
 			t.Errorf("%+v: %t", tt, got)
 		}
 	}
