@@ -58,3 +58,10 @@ type AsideDatabase = DetachedDatabase
 //
 //go:fix inline
 const MaxAheadBytes = MaxSpillBytes
+
+// ExpectedNameMax is the former name of [PrefetchNameMax].
+//
+// Deprecated: Use PrefetchNameMax.
+//
+//go:fix inline
+const ExpectedNameMax = PrefetchNameMax

@@ -15,7 +15,7 @@ func (tx *Tx) Held() int {
 	if tx.step != nil {
 		over += tx.step.Held()
 	}
-	over += cap(tx.made)*int(unsafe.Sizeof(newVersion{})) + cap(tx.expected)*int(unsafe.Sizeof(rowName{}))
+	over += cap(tx.made)*int(unsafe.Sizeof(newVersion{})) + cap(tx.prefetchQueue)*int(unsafe.Sizeof(rowName{}))
 	return over + tx.keys.held() + tx.others.held() + cap(tx.records) + cap(tx.key) + cap(tx.page) + cap(tx.order)*int(unsafe.Sizeof((*pending)(nil))) +
 		cap(tx.deltas)*int(unsafe.Sizeof(replog.Delta{})) + cap(tx.ranges)*int(unsafe.Sizeof(span{}))
 }

@@ -353,8 +353,8 @@ func (s *rowShard) forget(e *rowSlot) {
 	}
 }
 
-// expect asks the processor for the slot that turn will look for.
-func (s *rowShard) expect(b uint64) { s.table.prefetch(b) }
+// prefetchSlot asks the processor for the slot that turn will look for.
+func (s *rowShard) prefetchSlot(b uint64) { s.table.prefetch(b) }
 
 // turn says where a record goes whose slab is about to be written anew: to its new place, if it was read since
 // the last time and there is room, or away.

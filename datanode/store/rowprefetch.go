@@ -7,8 +7,8 @@ import (
 )
 
 const (
-	// recordAhead is how much of a record is asked for, in bytes. While more than that is copied, the processor fetches ahead by itself.
-	recordAhead = 192
+	// prefetchRecordBytes is how much of a record is asked for, in bytes. While more than that is copied, the processor fetches ahead by itself.
+	prefetchRecordBytes = 192
 	// prefetchAtOnce rows are about as many as the processor waits for at a time.
 	prefetchAtOnce = 32
 )
@@ -50,7 +50,7 @@ func (c *rowCache) record(n rowName) (start []byte, known bool) {
 		return nil, e != nil
 	}
 	r := s.slabs.at(e.at)
-	return r[:min(len(r), recordAhead)], true
+	return r[:min(len(r), prefetchRecordBytes)], true
 }
 
 // version returns the version that the key row of a spread value names. It counts as no use of the row.

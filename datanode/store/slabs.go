@@ -98,7 +98,7 @@ func (s *slabs) next(owner *rowShard) {
 func (s *slabs) sift(i, room int, owner *rowShard) {
 	slab, kept := s.slabs[i], 0
 	for at := 0; at < s.ends[i]; at += recordSize(slab[at:]) {
-		owner.expect(binary.LittleEndian.Uint64(slab[at:]))
+		owner.prefetchSlot(binary.LittleEndian.Uint64(slab[at:]))
 	}
 	for at := 0; at < s.ends[i]; {
 		size := recordSize(slab[at:])

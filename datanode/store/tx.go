@@ -85,41 +85,41 @@ type Tx struct {
 	// the whole run, since a purge takes the namespace, or the generation, for itself.
 	purged bool
 
-	keys       rowSet // key rows that were read or written
-	others     rowSet // all other rows that were written
-	ranges     []span // deleted before anything else of the transaction
-	remap      []remap
-	flushID    uint64      // what the present command has emptied is set aside under this version; 0: nothing yet
-	snapshot   *txSnapshot // nil: it sees the present
-	layers     layers      // as they were before Pebble was first asked
-	iter       *pebble.Iterator
-	sight      *snapshot    // of the last walk
-	over       *writeCursor // of the last walk, for its memory
-	key        []byte       // scratch
-	page       []byte       // scratch
-	expected   []rowName    // until Gather
-	large      bool         // it has a place among largeRuns
-	huge       bool         // and the only one for more
-	memory     budget.Meter // the most that the run has held so far
-	working    int          // bytes announced by Use
-	kept       int          // bytes announced by Keep
-	commits    bool         // Commit has begun, and must not panic with a Refusal
-	peeks      bool         // it reads a row whose value it doesn't keep
-	listener   Listener     // nil: nobody listens
-	heard      []byte       // the name that it is told
-	heavy      bool         // it has one among heavyRuns
-	slowReads  int          // reads that took long
-	passed     int          // removed rows that walks have met, but for those that Pebble has passed over itself
-	own        []txTombstoneSpans
-	counts     bool         // the next walk counts what Pebble passes over to get to each row
-	sought     int          // own rows that walks have looked at
-	touched    []*watch     // of whole databases that it empties or swaps
-	made       []newVersion // versions, ascending
-	unsent     int          // bytes of rows under them that are still to be committed
-	unsentRows int          // rows under them since the last step
-	sent       int          // and of those that are
-	step       *Tx          // commits rows ahead
-	stepped    int          // how often it has: who walks looks at the store anew then
+	keys          rowSet // key rows that were read or written
+	others        rowSet // all other rows that were written
+	ranges        []span // deleted before anything else of the transaction
+	remap         []remap
+	flushID       uint64      // what the present command has emptied is set aside under this version; 0: nothing yet
+	snapshot      *txSnapshot // nil: it sees the present
+	layers        layers      // as they were before Pebble was first asked
+	iter          *pebble.Iterator
+	sight         *snapshot    // of the last walk
+	over          *writeCursor // of the last walk, for its memory
+	key           []byte       // scratch
+	page          []byte       // scratch
+	prefetchQueue []rowName    // until Gather
+	large         bool         // it has a place among largeRuns
+	huge          bool         // and the only one for more
+	memory        budget.Meter // the most that the run has held so far
+	working       int          // bytes announced by Use
+	kept          int          // bytes announced by Keep
+	commits       bool         // Commit has begun, and must not panic with a Refusal
+	peeks         bool         // it reads a row whose value it doesn't keep
+	listener      Listener     // nil: nobody listens
+	heard         []byte       // the name that it is told
+	heavy         bool         // it has one among heavyRuns
+	slowReads     int          // reads that took long
+	passed        int          // removed rows that walks have met, but for those that Pebble has passed over itself
+	own           []txTombstoneSpans
+	counts        bool         // the next walk counts what Pebble passes over to get to each row
+	sought        int          // own rows that walks have looked at
+	touched       []*watch     // of whole databases that it empties or swaps
+	made          []newVersion // versions, ascending
+	unsent        int          // bytes of rows under them that are still to be committed
+	unsentRows    int          // rows under them since the last step
+	sent          int          // and of those that are
+	step          *Tx          // commits rows ahead
+	stepped       int          // how often it has: who walks looks at the store anew then
 	// ownFunctions says that the run has changed functions, of which derived is what was made then.
 	ownFunctions bool
 	derived      any

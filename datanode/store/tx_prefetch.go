@@ -7,41 +7,41 @@ import "github.com/cespare/xxhash/v2"
 // same time, and then all their values. None of this changes what a command finds, reads the disk, or can fail.
 
 const (
-	// expectedMax rows are named at once at most: about so many stay in any of the processor's caches until the run comes to them.
-	expectedMax = 2048
-	// ExpectedNameMax bounds the names that are worth hashing twice, in bytes.
-	ExpectedNameMax = 256
+	// prefetchRowsMax rows are named at once at most: about so many stay in any of the processor's caches until the run comes to them.
+	prefetchRowsMax = 2048
+	// PrefetchNameMax bounds the names that are worth hashing twice, in bytes.
+	PrefetchNameMax = 256
 )
 
 // Expect says that the run is about to read or write a key. Gather follows the last call.
 func (tx *Tx) Expect(db DB, key []byte) {
-	if len(key) <= ExpectedNameMax && len(tx.expected) < expectedMax {
+	if len(key) <= PrefetchNameMax && len(tx.prefetchQueue) < prefetchRowsMax {
 		tx.key = appendKeyRow(tx.key[:0], db.ks.prefix, key)
-		tx.expect(tx.key)
+		tx.queuePrefetch(tx.key)
 	}
 }
 
 // ExpectMember is Expect for the row of a member under the version that CachedVersion has returned.
 func (tx *Tx) ExpectMember(db DB, key []byte, version uint64, name []byte) {
-	if len(tx.expected) < expectedMax {
-		tx.expect(tx.subKey(db, key, version, SubMember, name))
+	if len(tx.prefetchQueue) < prefetchRowsMax {
+		tx.queuePrefetch(tx.subKey(db, key, version, SubMember, name))
 	}
 }
 
-func (tx *Tx) expect(row []byte) {
-	tx.expected = append(tx.expected, tx.store.rowCache.name(xxhash.Sum64(row), row))
+func (tx *Tx) queuePrefetch(row []byte) {
+	tx.prefetchQueue = append(tx.prefetchQueue, tx.store.rowCache.name(xxhash.Sum64(row), row))
 }
 
 // Gather asks for the slots and the values of the rows that are expected.
 func (tx *Tx) Gather() {
-	tx.store.rowCache.prefetchSlots(tx.expected)
-	tx.store.prefetchValues(tx.expected)
-	tx.expected = tx.expected[:0]
+	tx.store.rowCache.prefetchSlots(tx.prefetchQueue)
+	tx.store.prefetchValues(tx.prefetchQueue)
+	tx.prefetchQueue = tx.prefetchQueue[:0]
 }
 
 // CachedVersion returns the version of the spread collection at key, if the row cache knows one. It is good for ExpectMember alone.
 func (tx *Tx) CachedVersion(db DB, key []byte) (uint64, bool) {
-	if len(key) > ExpectedNameMax {
+	if len(key) > PrefetchNameMax {
 		return 0, false
 	}
 	tx.key = appendKeyRow(tx.key[:0], db.ks.prefix, key)
