@@ -236,7 +236,7 @@ func (s *Store) scanInto(ctx context.Context, b *filterBits) (members int64, err
 			err = fmt.Errorf("scan rows: %w", e)
 		}
 	}()
-	work := stint{yield: s.opts.Yield}
+	work := yieldBudget{yield: s.opts.Yield}
 	for ok := it.First(); ok; {
 		if v := it.LazyValue(); work.add(len(it.Key())+v.Len()) && ctx.Err() != nil {
 			return 0, ctx.Err()

@@ -89,7 +89,7 @@ func (l *ChecksumSnapshot) Digest(ctx context.Context, from []byte, rows, size u
 		if bytes.Compare(from, lower) > 0 {
 			lower = from
 		}
-		read, work := uint64(0), stint{yield: l.store.opts.Yield}
+		read, work := uint64(0), yieldBudget{yield: l.store.opts.Yield}
 		v := l.snapshot
 		for v.seek(new(writeCursor), lower, within.to, false); ; v.next() {
 			r := v.row()

@@ -261,7 +261,7 @@ func (s *Store) sweepCollection(tx *Tx, ks *keyspace, row, key []byte) {
 		return
 	}
 	version := binary.BigEndian.Uint64(row[len(row)-8:])
-	work := stint{yield: s.opts.Yield}
+	work := yieldBudget{yield: s.opts.Yield}
 	for _, kind := range [...]byte{kindMember, kindScore, kindEntry, kindGroup, kindTime} {
 		prefix := appendSubPrefix(nil, ks.prefix, kind, key, version)
 		n, bytes := 0, 0
