@@ -119,7 +119,7 @@ func (s *Store) applyNext(r *replog.Reader) error {
 	default:
 		if e.MinRevision > st.MinRevision {
 			in.Leave()
-			s.gate.pass()
+			s.gate.awaitReaders()
 			if in = s.Enter(); in == nil {
 				return ErrClosed
 			}

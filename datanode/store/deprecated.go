@@ -65,3 +65,10 @@ const MaxAheadBytes = MaxSpillBytes
 //
 //go:fix inline
 const ExpectedNameMax = PrefetchNameMax
+
+// Door is the former name of [ReaderEpoch].
+//
+// Deprecated: Use ReaderEpoch.
+//
+//go:fix inline
+type Door = ReaderEpoch

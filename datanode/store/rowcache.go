@@ -26,12 +26,12 @@ type rowCache struct {
 }
 
 const (
-	rowShards    = 128 // at most
-	rowSlotBytes = 32
-	rowInline    = 8 // bytes of a value that fit into its slot
-	rowGroups    = 4 // of a shard at first
-	doorSlots    = 4096
-	writtenMax   = 1 << 10 // a longer value is kept when it is read: a few large ones that are written would push out thousands
+	rowShards       = 128 // at most
+	rowSlotBytes    = 32
+	rowInline       = 8 // bytes of a value that fit into its slot
+	rowGroups       = 4 // of a shard at first
+	doorkeeperSlots = 4096
+	writtenMax      = 1 << 10 // a longer value is kept when it is read: a few large ones that are written would push out thousands
 )
 
 // What is known of a slot's row.
@@ -90,12 +90,12 @@ type rowShard struct {
 	lean  int    // recent misses for want of a slot, less those for want of a value
 	// growsAt is the load, in 1,024ths, at which the slots double. It differs from shard to shard: they fill evenly, and if all doubled within a few runs, the
 	// clients of these runs would wait for all of the new memory.
-	growsAt uint64
-	taken   uint64                    // slots in use
-	table   *slotTable                // nil before the first lock
-	shown   atomic.Pointer[slotTable] // table, for those who only need addresses and take no lock
-	door    []uint32                  // fingerprints of rows that were lately refused
-	slabs   slabs
+	growsAt    uint64
+	taken      uint64                    // slots in use
+	table      *slotTable                // nil before the first lock
+	shown      atomic.Pointer[slotTable] // table, for those who only need addresses and take no lock
+	doorkeeper []uint32                  // fingerprints of rows that were lately refused
+	slabs      slabs
 
 	hits, misses uint64 // of get
 }
@@ -133,7 +133,7 @@ func (c *rowCache) lock(n rowName) *rowShard {
 	s := c.shard(n)
 	s.mu.Lock()
 	if s.table == nil {
-		s.table, s.door = newSlotTable(min(rowGroups, s.limit)), make([]uint32, doorSlots)
+		s.table, s.doorkeeper = newSlotTable(min(rowGroups, s.limit)), make([]uint32, doorkeeperSlots)
 		s.shown.Store(s.table)
 	}
 	return s
@@ -269,20 +269,20 @@ func (s *rowShard) roomy() bool { return !s.slabs.full() && s.taken < s.limit*ro
 
 // admit says whether a row may push another out.
 func (s *rowShard) admit(n rowName) bool {
-	door := s.doorOf(n)
-	if *door == n.print() {
+	seen := s.doorkeeperSlot(n)
+	if *seen == n.fingerprint() {
 		return true
 	}
-	*door = n.print()
+	*seen = n.fingerprint()
 	return false
 }
 
-func (s *rowShard) doorOf(n rowName) *uint32 {
-	return &s.door[n.b/rowShards%doorSlots]
+func (s *rowShard) doorkeeperSlot(n rowName) *uint32 {
+	return &s.doorkeeper[n.b/rowShards%doorkeeperSlots]
 }
 
-// print is a row's fingerprint at the door; it is never 0.
-func (n rowName) print() uint32 { return uint32(n.hash) | 1 }
+// fingerprint is a row's fingerprint at the door; it is never 0.
+func (n rowName) fingerprint() uint32 { return uint32(n.hash) | 1 }
 
 // missedBefore reports whether a row that a get didn't know was asked for a while ago too.
 func (c *rowCache) missedBefore(n rowName) bool {
@@ -320,8 +320,8 @@ func (c *rowCache) drop(n rowName) {
 	s := c.lock(n)
 	defer s.mu.Unlock()
 	s.seq++
-	if door := s.doorOf(n); *door == n.print() {
-		*door = 0
+	if seen := s.doorkeeperSlot(n); *seen == n.fingerprint() {
+		*seen = 0
 	}
 	if e := s.table.find(n); e != nil {
 		s.free(e)

@@ -112,7 +112,7 @@ type Store struct {
 
 	// gate lets in every run of an executor (Enter), and is closed where the whole generation changes under readers: a change
 	// of role, closing. A replica's applier passes it before the first entry that needs a newer view.
-	gate   gate
+	gate   epochGate
 	closed bool
 
 	keeper atomic.Pointer[CommitWaiter] // nil: the node needs nobody's word
@@ -376,7 +376,7 @@ func (s *Store) replay(whole bool) error {
 }
 
 // Enter lets a run in, which has to Leave by the same door. It returns nil once the generation is closed.
-func (s *Store) Enter() *Door {
+func (s *Store) Enter() *ReaderEpoch {
 	in := s.gate.enter()
 	if s.closed {
 		in.Leave()

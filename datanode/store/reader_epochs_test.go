@@ -7,8 +7,8 @@ import (
 )
 
 // Whoever passes the gate finds that all have left who came before what it had changed; who closes it is alone.
-func TestGate(t *testing.T) {
-	var g gate
+func TestEpochGate(t *testing.T) {
+	var g epochGate
 	var view, passed atomic.Int64 // the newest, and the oldest that somebody may still have
 	var in atomic.Int64
 	var all sync.WaitGroup
@@ -37,7 +37,7 @@ func TestGate(t *testing.T) {
 	})
 	for range 5000 {
 		newest := view.Add(1)
-		g.pass()
+		g.awaitReaders()
 		passed.Store(newest)
 	}
 	all.Wait()
