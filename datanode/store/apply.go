@@ -18,13 +18,13 @@ type Applied struct {
 }
 
 // apply puts one entry into the write buffer, the cache and the counters. Entries come in log order, from one goroutine at a time. The
-// rows' stripes are held: by their writers on the primary, by the applier on a replica (applier.go). The entry's payload is the end of rec,
+// rows' stripes are held: by their writers on the primary, by the applier on a replica (apply_replica.go). The entry's payload is the end of rec,
 // which lies in the Room of a write buffer that the caller holds.
 func (s *Store) apply(e *replog.Entry, rec []byte, in *layer) error {
 	s.applying.Lock()
 	defer s.applying.Unlock()
 	for i := range e.Deltas {
-		s.count(&e.Deltas[i]) // before the rows ring their alarms, or a sweep in between would see nothing to do
+		s.applyDelta(&e.Deltas[i]) // before the rows ring their alarms, or a sweep in between would see nothing to do
 	}
 	buffer := (*s.layers.Load())[0]
 	if len(e.Payload) > batchHeader {
@@ -58,7 +58,7 @@ func (s *Store) apply(e *replog.Entry, rec []byte, in *layer) error {
 	return nil
 }
 
-func (s *Store) count(d *replog.Delta) {
+func (s *Store) applyDelta(d *replog.Delta) {
 	ks := s.Namespace(d.Namespace).keyspace(d.Keyspace)
 	ks.keys.Add(d.Keys)
 	ks.bytes.Add(d.Bytes)

@@ -5,7 +5,7 @@ package store
 // to an emptied database. So they are replicated, saved, compared, checked and purged as all others are, and a program that knows nothing of
 // functions keeps them without showing them.
 //
-// A run that changes functions has the namespace for itself, and so has a replica's applier (claims.go). Every other run therefore sees
+// A run that changes functions has the namespace for itself, and so has a replica's applier (apply_locks.go). Every other run therefore sees
 // the functions stay as they are until it ends, without any lock of its own.
 const functionsDB = Databases
 

@@ -95,7 +95,7 @@ func (s *Store) tellShown(payload []byte) error {
 			of(k.ns)(k.rest, Written)
 		case k.kind == kindMember && set: // another value of the same size leaves the key's own row as it is
 			name, version := k.userKey()
-			if _, unseen := s.claims.unseen[version]; !unseen && name != nil {
+			if _, invisible := s.claims.invisible[version]; !invisible && name != nil {
 				of(k.ns)(name, Written)
 			}
 		}

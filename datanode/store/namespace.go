@@ -33,14 +33,14 @@ type Namespace struct {
 	durabilityRevision  uint64 // revision of the view that promise is by; mu guards it
 	runs                atomic.Int32
 	scripts             atomic.Int32  // runs of them that have locks, or wait for some
-	applies             atomic.Int32  // a replica's applier waits for locks
+	applierWaiting      atomic.Int32  // a replica's applier waits for locks
 	heavy               chan struct{} // has a place for each heavy run
 	large               chan struct{} // has a place for each large run
 	huge                chan struct{} // has a place for the one huge run
 	purged              atomic.Bool   // by an entry that was applied; no run writes from then on
 	due                 alarm         // of its keyspaces
 	watches             watches
-	claimed             *claim              // by a replica's applier; only that looks
+	applierLocks        *namespaceLocks     // by a replica's applier; only that looks
 	derived             atomic.Pointer[any] // what was made of its functions; nil once one has changed
 	held                atomic.Bool         // an import has it to itself
 	imports             map[string]Import   // by name; mu guards them

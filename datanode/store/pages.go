@@ -10,7 +10,7 @@ import (
 // A page is the elements of a list that lie side by side, packed into one value of the row cache. It is on no disk.
 //
 // A walk costs some 100 ns for each row, in Pebble's merging of levels above all, and a page costs one look-up. It holds all elements whose indexes differ only in
-// the last bits, so a push or a pop spoils the page at its end, and leaves the others. Apply drops the page of each element that it changes (observe.go).
+// the last bits, so a push or a pop spoils the page at its end, and leaves the others. Apply drops the page of each element that it changes (apply_caches.go).
 //
 // A run that holds the list's stripe and writes nothing makes a page that has been missed since its last change. So the end of a busy queue is walked, and pushes
 // nothing out of the cache. Elements asks for no page behind one that isn't made, so a new range gets its pages one read after the other.

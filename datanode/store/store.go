@@ -124,7 +124,7 @@ type Store struct {
 	frozen    atomic.Pointer[FreezePoint] // Pebble is given nothing newer; nil: there is none
 	durable   atomic.Uint64               // a position that retireLoop has had noted in the MANIFEST's note
 	applyMu   sync.Mutex                  // serializes appliers on a replica and changes of role; taken before the gate
-	claims    claims                      // of the entry that a replica applies; applyMu guards it
+	claims    entryLocks                  // of the entry that a replica applies; applyMu guards it
 
 	applying      sync.Mutex  // held while an entry is applied; guards the list of layers, and what follows
 	changed       []*keyspace // since the last position

@@ -239,7 +239,7 @@ func (tx *Tx) Bars(hash uint64, write bool) bool { return tx.Holds(hash) && (wri
 
 // Awaited reports whether somebody waits for the run whom it shouldn't keep for long: all who use the store, since that changes its role or closes,
 // or a replica's applier, behind which all namespaces wait.
-func (tx *Tx) Awaited() bool { return tx.store.Awaited() || tx.ns.applies.Load() > 0 }
+func (tx *Tx) Awaited() bool { return tx.store.Awaited() || tx.ns.applierWaiting.Load() > 0 }
 
 // Alone reports whether the run has the namespace to itself. Any goroutine may ask while it has its locks.
 func (tx *Tx) Alone() bool { return tx.run.Exclusive }

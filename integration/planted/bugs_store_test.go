@@ -157,7 +157,7 @@ var storeBugs = []bug{
 		{"datanode/store/tx_spill.go", `if m.ahead && m.owned {`, `if m.ahead && m.owned && !planted {`},
 	}},
 	{"store/unclaimed", "a replica applies entries without locks", "datanode/store TestReadersOfAReplicaSeeWholeRuns", "", []edit{
-		{"datanode/store/applier.go", `case s.ended == nil:`, `case s.ended == nil, planted:`},
+		{"datanode/store/apply_replica.go", `case s.ended == nil:`, `case s.ended == nil, planted:`},
 	}},
 	{"store/sweepmaking", "the sweeper takes rows that a run commits ahead for garbage", "datanode/store TestLargeValuesSpill", "", []edit{
 		{"datanode/store/sweep.go", `s.making.Load(version); making {`, `s.making.Load(version); making && !planted {`},

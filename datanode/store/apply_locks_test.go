@@ -287,7 +287,7 @@ func TestRemovalEndsBetweenSteps(t *testing.T) {
 }
 
 // Rows that nobody sees, before a large new value is there or after an old one has gone, wait for nobody who reads its key.
-func TestUnseenRowsOfAReplicaWaitForNobody(t *testing.T) {
+func TestInvisibleRowsApplyWithoutLocks(t *testing.T) {
 	primary := spillStore(t, vfs.NewMem())
 	if err := putLarge(primary, "k", 3*largeValueRows, nil); err != nil {
 		t.Fatal(err)

@@ -39,7 +39,7 @@ func (s *Store) Append(rec []byte) error {
 // all reads of the replica, and the replica fell behind.
 //
 // So the applier takes the locks that the runs had on the primary. An entry doesn't name them, but its rows tell: each belongs to a key, whose stripe is
-// taken, or to the mapping of a namespace's databases, for which that whole namespace is (claims.go). Readers then wait for the applier exactly where
+// taken, or to the mapping of a namespace's databases, for which that whole namespace is (apply_locks.go). Readers then wait for the applier exactly where
 // they would wait for a writer on the primary.
 //
 // What must hold:
@@ -112,7 +112,7 @@ func (s *Store) applyNext(r *replog.Reader) error {
 		in = nil
 		s.gate.Lock()
 		defer s.gate.Unlock()
-		clear(s.claims.unseen) // the entry may show some of them
+		clear(s.claims.invisible) // the entry may show some of them
 		if s.closed {
 			return ErrClosed
 		}
@@ -124,12 +124,12 @@ func (s *Store) applyNext(r *replog.Reader) error {
 				return ErrClosed
 			}
 		}
-		if err := s.claims.read(s, e.Payload); err != nil {
-			s.claims.forget()
+		if err := s.claims.collect(s, e.Payload); err != nil {
+			s.claims.reset()
 			return fmt.Errorf("apply entry %d: %w", e.Index, err)
 		}
-		s.claims.take()
-		defer s.claims.leave()
+		s.claims.lock()
+		defer s.claims.unlock()
 		if err := s.tellShown(e.Payload); err != nil {
 			return fmt.Errorf("apply entry %d: %w", e.Index, err)
 		}

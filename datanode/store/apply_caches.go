@@ -30,7 +30,7 @@ func (s *Store) observe(payload []byte, index uint64) error {
 	for r := batchrepr.Read(payload); ; {
 		kind, key, value, ok, err := r.Next()
 		if !ok || len(rows) == cachedAtOnce {
-			s.cache(rows)
+			s.updateCaches(rows)
 			clear(rows) // lets go of the entry
 			rows = rows[:0]
 		}
@@ -60,15 +60,15 @@ func (s *Store) observe(payload []byte, index uint64) error {
 	}
 }
 
-// cache writes rows through the row cache, and tells the filter and the gaps of the new ones.
-func (s *Store) cache(rows []cachedRow) {
+// updateCaches writes rows through the row cache, and tells the filter and the gaps of the new ones.
+func (s *Store) updateCaches(rows []cachedRow) {
 	names := s.observedNames[:len(rows)]
 	s.rowCache.prefetchSlots(names)
 	if slices.ContainsFunc(rows, func(r cachedRow) bool { return len(r.value) > rowInline && !r.element }) {
 		s.prefetchValues(names)
 	}
 	for i := range rows {
-		rows[i].fresh = !s.update(names[i], &rows[i]) && rows[i].set
+		rows[i].fresh = !s.updateRowCache(names[i], &rows[i]) && rows[i].set
 	}
 	s.dropPages(rows)
 	for i := range rows {
@@ -92,8 +92,8 @@ func (s *Store) cache(rows []cachedRow) {
 	}
 }
 
-// update gives a row to the row cache, and reports whether the row was known to be there before.
-func (s *Store) update(n rowName, r *cachedRow) (was bool) {
+// updateRowCache gives a row to the row cache, and reports whether the row was known to be there before.
+func (s *Store) updateRowCache(n rowName, r *cachedRow) (was bool) {
 	switch {
 	case r.element:
 		return s.rowCache.update(n, r.key, r.value, memberMeta(r.value, r.set), elementRow)

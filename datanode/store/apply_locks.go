@@ -10,18 +10,18 @@ import (
 	"github.com/cockroachdb/pebble/v2/batchrepr"
 )
 
-// claims are the locks that the runs of an entry had on the primary, as far as its rows tell: the stripes of their keys, or a
+// entryLocks are the locks that the runs of an entry had on the primary, as far as its rows tell: the stripes of their keys, or a
 // namespace's gate. A replica's applier takes them, so that its readers see all of a run or nothing, and wait no more than the primary's.
-type claims struct {
+type entryLocks struct {
 	entry replog.Entry
-	list  []*claim
-	free  []*claim
-	// unseen has the versions that garbage rows have named: of values that go ahead of their key rows, and of those that the sweeper removes.
+	list  []*namespaceLocks
+	free  []*namespaceLocks
+	// invisible has the versions that garbage rows have named: of values that go ahead of their key rows, and of those that the sweeper removes.
 	// Their rows come in many entries, none of which waits for who reads the key.
-	unseen map[uint64]struct{}
+	invisible map[uint64]struct{}
 }
 
-type claim struct {
+type namespaceLocks struct {
 	ns      *Namespace
 	run     Run
 	hashes  []uint64
@@ -29,17 +29,17 @@ type claim struct {
 }
 
 const (
-	// claimPatience is how long the applier holds everybody else up while it waits for one namespace's readers: longer each time, so that
+	// lockWaitInitial is how long the applier holds everybody else up while it waits for one namespace's readers: longer each time, so that
 	// it gets on where there is always a long read somewhere.
-	claimPatience = 50 * time.Microsecond
-	// unseenMax versions are remembered; most are forgotten with their garbage rows, but not those of a database that was emptied.
-	unseenMax = 1 << 12
+	lockWaitInitial = 50 * time.Microsecond
+	// invisibleMax versions are remembered; most are forgotten with their garbage rows, but not those of a database that was emptied.
+	invisibleMax = 1 << 12
 )
 
-// read notes what the rows of an entry tell.
-func (c *claims) read(s *Store, payload []byte) error {
+// collect notes what the rows of an entry tell.
+func (c *entryLocks) collect(s *Store, payload []byte) error {
 	r := batchrepr.Read(payload)
-	var in *claim
+	var in *namespaceLocks
 	space, db := uint64(0), 0 // the last row's keyspace, and its database
 	for {
 		kind, key, _, ok, err := r.Next()
@@ -52,7 +52,7 @@ func (c *claims) read(s *Store, payload []byte) error {
 		k, good := parseRowKey(key)
 		if k.ns == 0 { // of the node's own rows entries set those that say where a namespace's are, and remove what nobody reads
 			if id, _, ok := number(k.rest); good && ok && kind == pebble.InternalKeyKindSet && k.kind != sysImport {
-				in, space = c.of(s.Namespace(id)), 0
+				in, space = c.forNamespace(s.Namespace(id)), 0
 				in.run.Exclusive = true
 			}
 			continue
@@ -61,52 +61,52 @@ func (c *claims) read(s *Store, payload []byte) error {
 			continue // the range of a whole keyspace, which nobody reads any more
 		}
 		if in == nil || in.ns.id != k.ns || space != k.ks {
-			in = c.of(s.Namespace(k.ns))
+			in = c.forNamespace(s.Namespace(k.ns))
 			space, db = k.ks, in.ns.databaseOf(k.ks)
 		}
 		if k.kind == kindGarbage && len(k.rest) == 8 {
-			c.note(binary.BigEndian.Uint64(k.rest), kind == pebble.InternalKeyKindSet)
+			c.setInvisible(binary.BigEndian.Uint64(k.rest), kind == pebble.InternalKeyKindSet)
 		}
 		if k.ks == functionsDB && k.kind == kindKey { // which every run of the namespace may call
 			in.run.Exclusive = true
 		}
 		name, version := k.userKey()
-		if _, unseen := c.unseen[version]; !unseen && name != nil && db >= 0 {
+		if _, invisible := c.invisible[version]; !invisible && name != nil && db >= 0 {
 			in.add(HashKey(db, name))
 		}
 	}
 }
 
-// note remembers a version that nobody sees, or forgets it.
-func (c *claims) note(version uint64, unseen bool) {
-	if !unseen {
-		delete(c.unseen, version)
+// setInvisible remembers a version that nobody sees, or forgets it.
+func (c *entryLocks) setInvisible(version uint64, invisible bool) {
+	if !invisible {
+		delete(c.invisible, version)
 		return
 	}
-	if c.unseen == nil || len(c.unseen) >= unseenMax {
-		c.unseen = make(map[uint64]struct{})
+	if c.invisible == nil || len(c.invisible) >= invisibleMax {
+		c.invisible = make(map[uint64]struct{})
 	}
-	c.unseen[version] = struct{}{}
+	c.invisible[version] = struct{}{}
 }
 
-// of returns the claim on a namespace.
-func (c *claims) of(n *Namespace) *claim {
-	if n.claimed != nil {
-		return n.claimed
+// forNamespace returns the claim on a namespace.
+func (c *entryLocks) forNamespace(n *Namespace) *namespaceLocks {
+	if n.applierLocks != nil {
+		return n.applierLocks
 	}
 	if len(c.free) == 0 {
-		c.free = append(c.free, new(claim))
+		c.free = append(c.free, new(namespaceLocks))
 	}
 	in := c.free[len(c.free)-1]
 	c.free = c.free[:len(c.free)-1]
 	in.ns, in.run, in.hashes = n, Run{Write: true, Hashes: in.run.Hashes, Patient: true}, in.hashes[:0]
 	clear(in.stripes[:])
-	n.claimed = in
+	n.applierLocks = in
 	c.list = append(c.list, in)
 	return in
 }
 
-func (c *claim) add(hash uint64) {
+func (c *namespaceLocks) add(hash uint64) {
 	hash &= manyStripes - 1
 	if bit := uint64(1) << (hash % 64); c.stripes[hash/64]&bit == 0 {
 		c.stripes[hash/64] |= bit
@@ -114,16 +114,16 @@ func (c *claim) add(hash uint64) {
 	}
 }
 
-func (c *claim) lock() {
+func (c *namespaceLocks) lock() {
 	c.run.Hashes = append(c.run.Hashes[:0], c.hashes...) // which lock changes
-	c.ns.applies.Add(1)
-	defer c.ns.applies.Add(-1)
+	c.ns.applierWaiting.Add(1)
+	defer c.ns.applierWaiting.Add(-1)
 	c.ns.lock(&c.run)
 }
 
-// take takes the locks. While it waits for long in one namespace, it holds none of another: a long read there is in nobody else's way.
-func (c *claims) take() {
-	patience := claimPatience
+// lock takes the locks. While it waits for long in one namespace, it holds none of another: a long read there is in nobody else's way.
+func (c *entryLocks) lock() {
+	patience := lockWaitInitial
 	for held := 0; held < len(c.list); held++ {
 		next := c.list[held]
 		var late *time.Timer
@@ -150,17 +150,17 @@ func (c *claims) take() {
 	}
 }
 
-// leave gives the locks back.
-func (c *claims) leave() {
+// unlock gives the locks back.
+func (c *entryLocks) unlock() {
 	for _, in := range c.list {
 		in.ns.unlock(&in.run)
 	}
-	c.forget()
+	c.reset()
 }
 
-func (c *claims) forget() {
+func (c *entryLocks) reset() {
 	for _, in := range c.list {
-		in.ns.claimed, in.ns, in.run.Waits = nil, nil, nil
+		in.ns.applierLocks, in.ns, in.run.Waits = nil, nil, nil
 	}
 	c.free = append(c.free, c.list...)
 	c.list = c.list[:0]
