@@ -23,7 +23,7 @@ type entryLocks struct {
 
 type namespaceLocks struct {
 	ns      *Namespace
-	run     Run
+	opts    TxOptions
 	hashes  []uint64
 	stripes [manyStripes / 64]uint64 // that hashes has
 }
@@ -53,7 +53,7 @@ func (c *entryLocks) collect(s *Store, payload []byte) error {
 		if k.ns == 0 { // of the node's own rows entries set those that say where a namespace's are, and remove what nobody reads
 			if id, _, ok := number(k.rest); good && ok && kind == pebble.InternalKeyKindSet && k.kind != sysImport {
 				in, space = c.forNamespace(s.Namespace(id)), 0
-				in.run.Exclusive = true
+				in.opts.Exclusive = true
 			}
 			continue
 		}
@@ -68,7 +68,7 @@ func (c *entryLocks) collect(s *Store, payload []byte) error {
 			c.setInvisible(binary.BigEndian.Uint64(k.rest), kind == pebble.InternalKeyKindSet)
 		}
 		if k.ks == functionsDB && k.kind == kindKey { // which every run of the namespace may call
-			in.run.Exclusive = true
+			in.opts.Exclusive = true
 		}
 		name, version := k.userKey()
 		if _, invisible := c.invisible[version]; !invisible && name != nil && db >= 0 {
@@ -99,7 +99,7 @@ func (c *entryLocks) forNamespace(n *Namespace) *namespaceLocks {
 	}
 	in := c.free[len(c.free)-1]
 	c.free = c.free[:len(c.free)-1]
-	in.ns, in.run, in.hashes = n, Run{Write: true, Hashes: in.run.Hashes, Patient: true}, in.hashes[:0]
+	in.ns, in.opts, in.hashes = n, TxOptions{Write: true, Hashes: in.opts.Hashes, Patient: true}, in.hashes[:0]
 	clear(in.stripes[:])
 	n.applierLocks = in
 	c.list = append(c.list, in)
@@ -115,10 +115,10 @@ func (c *namespaceLocks) add(hash uint64) {
 }
 
 func (c *namespaceLocks) lock() {
-	c.run.Hashes = append(c.run.Hashes[:0], c.hashes...) // which lock changes
+	c.opts.Hashes = append(c.opts.Hashes[:0], c.hashes...) // which lock changes
 	c.ns.applierWaiting.Add(1)
 	defer c.ns.applierWaiting.Add(-1)
-	c.ns.lock(&c.run)
+	c.ns.lock(&c.opts)
 }
 
 // lock takes the locks. While it waits for long in one namespace, it holds none of another: a long read there is in nobody else's way.
@@ -128,7 +128,7 @@ func (c *entryLocks) lock() {
 		next := c.list[held]
 		var late *time.Timer
 		var released chan struct{}
-		next.run.Waits = func() {
+		next.opts.Waits = func() {
 			if held == 0 || late != nil {
 				return
 			}
@@ -136,7 +136,7 @@ func (c *entryLocks) lock() {
 			late = time.AfterFunc(patience, func() {
 				defer close(released)
 				for _, in := range c.list[:held] {
-					in.ns.unlock(&in.run)
+					in.ns.unlock(&in.opts)
 				}
 			})
 		}
@@ -153,14 +153,14 @@ func (c *entryLocks) lock() {
 // unlock gives the locks back.
 func (c *entryLocks) unlock() {
 	for _, in := range c.list {
-		in.ns.unlock(&in.run)
+		in.ns.unlock(&in.opts)
 	}
 	c.reset()
 }
 
 func (c *entryLocks) reset() {
 	for _, in := range c.list {
-		in.ns.applierLocks, in.ns, in.run.Waits = nil, nil, nil
+		in.ns.applierLocks, in.ns, in.opts.Waits = nil, nil, nil
 	}
 	c.free = append(c.free, c.list...)
 	c.list = c.list[:0]

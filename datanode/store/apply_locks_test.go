@@ -106,7 +106,7 @@ func readHolding(s *store.Store, ns uint64, f func(tx *store.Tx), keys ...string
 	}
 	defer in.Leave()
 	var tx store.Tx
-	r := store.Run{}
+	r := store.TxOptions{}
 	for _, k := range keys {
 		r.Hashes = append(r.Hashes, store.HashKey(0, []byte(k)))
 	}
@@ -175,7 +175,7 @@ func TestLongReadsOfAReplica(t *testing.T) {
 }
 
 // Readers of a replica see all of a run or nothing, whatever it has changed.
-func TestReadersOfAReplicaSeeWholeRuns(t *testing.T) {
+func TestReplicaReadsAreAtomic(t *testing.T) {
 	primary := storetest.Open(t)
 	f := follow(t, primary)
 	var end atomic.Bool

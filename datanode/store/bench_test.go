@@ -77,7 +77,7 @@ func benchRun(b *testing.B, command string, size int) {
 				keys[used] = fmt.Appendf(keys[used][:0], "key:%012d", rand.IntN(benchKeys))
 				hashes[used] = store.HashKey(0, keys[used])
 			}
-			n.Begin(&tx, store.Run{Write: command != "get", Hashes: hashes[:used]})
+			n.Begin(&tx, store.TxOptions{Write: command != "get", Hashes: hashes[:used]})
 			db := tx.DB(0)
 			for _, key := range keys[:used] {
 				switch command {

@@ -26,8 +26,8 @@ const (
 const (
 	groupBytes = 1 << 20  // a group stops growing above it; one run may be larger
 	largeBytes = 64 << 10 // what makes a run large
-	// MaxRunBytes bounds the effects of one run.
-	MaxRunBytes = 768 << 20
+	// MaxTxBytes bounds the effects of one run.
+	MaxTxBytes = 768 << 20
 	// MaxRanges is how many ranges of rows a run may remove: each read looks at all of them.
 	MaxRanges   = 1000
 	batchHeader = 12
@@ -140,13 +140,13 @@ func (s *Store) Writable() error {
 }
 
 func (s *Store) commit(tx *Tx) error {
-	if len(tx.records) > MaxRunBytes {
-		return fmt.Errorf("%w: %d bytes, the bound is %d", ErrTooLarge, len(tx.records), MaxRunBytes)
+	if len(tx.records) > MaxTxBytes {
+		return fmt.Errorf("%w: %d bytes, the bound is %d", ErrTooLarge, len(tx.records), MaxTxBytes)
 	}
 	if s.lost.Load() != nil {
 		return ErrLost
 	}
-	if s.diskFull.Load() && !(tx.run.Frees && s.takes(len(tx.records))) {
+	if s.diskFull.Load() && !(tx.opts.Frees && s.takes(len(tx.records))) {
 		return ErrDiskFull
 	}
 	if err := s.checkHealthy(); err != nil {
@@ -169,7 +169,7 @@ func (s *Store) commit(tx *Tx) error {
 	}
 	tx.err, tx.queued = nil, true
 	c.queue = append(c.queue, tx)
-	if !c.busy && !tx.run.Gathered && !tx.isLarge() {
+	if !c.busy && !tx.opts.Gathered && !tx.isLarge() {
 		// Connections that could run already do so first: what they have to commit joins the group, where each would have
 		// cost a write to the log and a batch of its own. Who is ready takes the lead meanwhile.
 		c.mu.Unlock()
@@ -178,7 +178,7 @@ func (s *Store) commit(tx *Tx) error {
 	}
 	if c.busy || !tx.queued {
 		c.mu.Unlock()
-		tx.run.waits()
+		tx.opts.beforeWait()
 		if lead := <-tx.wake; !lead {
 			return tx.err
 		}
@@ -201,7 +201,7 @@ func (s *Store) leadGroup(self *Tx) {
 	c.mu.Unlock()
 
 	if !s.roomy() {
-		self.run.waits()
+		self.opts.beforeWait()
 	}
 	err, began := ErrMaybe, time.Now()
 	defer func() { c.finishGroup(self, group, err, time.Since(began)) }() // whatever happens, or writers would wait for ever
@@ -280,7 +280,7 @@ func (s *Store) writeGroup(group []*Tx, epoch uint64) (err error) {
 		durable = durable || tx.durability == Durable
 		count += tx.count
 		size += len(tx.records)
-		e.MinRevision = max(e.MinRevision, tx.run.Revision)
+		e.MinRevision = max(e.MinRevision, tx.opts.Revision)
 		e.Deltas = mergeDeltas(e.Deltas, tx.deltas)
 	}
 	c.deltas = e.Deltas

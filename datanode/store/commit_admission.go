@@ -28,7 +28,7 @@ func (s *Store) admit(tx *Tx) (taken bool) {
 		}
 	default:
 	}
-	tx.run.waits()
+	tx.opts.beforeWait()
 	until := time.Now().Add(admissionWaitMax)
 	if !tx.patience.IsZero() && tx.patience.Before(until) {
 		until = tx.patience
@@ -65,8 +65,8 @@ func (s *Store) releaseAdmission(tx *Tx) {
 // yield lets others have the processor before and after the commit of a large run. A run that is large only since many clients share it keeps the
 // processor: the next turn of its loop would begin beside it, and wait for its locks.
 func (tx *Tx) yield() {
-	if !tx.run.Gathered || len(tx.records) >= heavyBytes {
-		tx.run.waits()
+	if !tx.opts.Gathered || len(tx.records) >= heavyBytes {
+		tx.opts.beforeWait()
 		tx.store.opts.Yield()
 	}
 }

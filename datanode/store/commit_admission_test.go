@@ -148,17 +148,17 @@ func TestLargeTxCooldown(t *testing.T) {
 	})
 }
 
-// TestHeavyRunsAreFew: of one namespace, and no other's run waits for a place of theirs.
-func TestHeavyRunsAreFew(t *testing.T) {
+// TestHeavyTxLimit: of one namespace, and no other's run waits for a place of theirs.
+func TestHeavyTxLimit(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		s := storetest.Open(t)
 		begin := func(ns uint64, bytes int, key string) *store.Tx {
 			tx := new(store.Tx)
-			s.Namespace(ns).Begin(tx, store.Run{Write: true, Bytes: bytes, Hashes: []uint64{store.HashKey(0, []byte(key))}})
+			s.Namespace(ns).Begin(tx, store.TxOptions{Write: true, Bytes: bytes, Hashes: []uint64{store.HashKey(0, []byte(key))}})
 			return tx
 		}
 		var held []*store.Tx
-		for range store.HeavyRuns() {
+		for range store.HeavyTxMax() {
 			held = append(held, begin(1, store.HeavyBytes, string(rune('a'+len(held)))))
 		}
 		begun, ended := false, make(chan struct{})
@@ -170,7 +170,7 @@ func TestHeavyRunsAreFew(t *testing.T) {
 		}()
 		bubbletest.Wait()
 		if begun {
-			t.Errorf("%d heavy runs of a namespace go on", store.HeavyRuns()+1)
+			t.Errorf("%d heavy runs of a namespace go on", store.HeavyTxMax()+1)
 		}
 		begin(2, store.HeavyBytes, "a").End()
 		begin(1, store.HeavyBytes-1, "less").End()

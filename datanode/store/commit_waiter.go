@@ -100,11 +100,11 @@ func (tx *Tx) recordReplicatedWrite() {
 	if tx.durability < Replicated && Durability(n.durability.Load()) < Replicated {
 		return
 	}
-	if storeMax(&n.lastWrite, tx.index); tx.run.Exclusive {
+	if storeMax(&n.lastWrite, tx.index); tx.opts.Exclusive {
 		n.lastExclusiveWrite = tx.index
 		return
 	}
-	for _, h := range tx.run.Hashes {
+	for _, h := range tx.opts.Hashes {
 		n.stripes[h].lastWrite = tx.index
 	}
 }
@@ -116,10 +116,10 @@ func (tx *Tx) readDependency() uint64 {
 	}
 	n := tx.ns
 	seen := max(n.durabilityRaisedAt.Load(), n.lastExclusiveWrite, n.store.inherited.Load())
-	if tx.run.Exclusive || tx.run.Walks {
+	if tx.opts.Exclusive || tx.opts.Walks {
 		return max(seen, n.lastWrite.Load())
 	}
-	for _, h := range tx.run.Hashes {
+	for _, h := range tx.opts.Hashes {
 		seen = max(seen, n.stripes[h].lastWrite)
 	}
 	return seen

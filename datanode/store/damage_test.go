@@ -253,7 +253,7 @@ func readKey(s *store.Store, ns uint64, db int, key string) (v value, err error)
 		}
 	}()
 	var tx store.Tx
-	s.Namespace(ns).Begin(&tx, store.Run{})
+	s.Namespace(ns).Begin(&tx, store.TxOptions{})
 	defer tx.End()
 	r, ok := tx.Get(tx.DB(db), []byte(key))
 	if !ok {
@@ -431,7 +431,7 @@ func put(s *store.Store, ns uint64, key string, data []byte) error {
 	}
 	defer in.Leave()
 	var tx store.Tx
-	s.Namespace(ns).Begin(&tx, store.Run{Exclusive: true})
+	s.Namespace(ns).Begin(&tx, store.TxOptions{Exclusive: true})
 	defer tx.End()
 	tx.Put(tx.DB(0), []byte(key), store.Row{Type: store.TypeString, Data: data})
 	return tx.Commit(store.Async)

@@ -72,3 +72,17 @@ const ExpectedNameMax = PrefetchNameMax
 //
 //go:fix inline
 type Door = ReaderEpoch
+
+// Run is the former name of [TxOptions].
+//
+// Deprecated: Use TxOptions.
+//
+//go:fix inline
+type Run = TxOptions
+
+// MaxRunBytes is the former name of [MaxTxBytes].
+//
+// Deprecated: Use MaxTxBytes.
+//
+//go:fix inline
+const MaxRunBytes = MaxTxBytes

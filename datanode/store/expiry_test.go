@@ -162,7 +162,7 @@ func TestSweepPassesOver(t *testing.T) {
 		go func() {
 			defer close(done)
 			tx := new(store.Tx)
-			s.Namespace(tenant).Begin(tx, store.Run{Exclusive: true})
+			s.Namespace(tenant).Begin(tx, store.TxOptions{Exclusive: true})
 			tx.End()
 		}()
 		eventually(t, "the wait to begin", func() bool { return !s.Namespace(tenant).Free() }) // nothing is due before

@@ -41,8 +41,8 @@ func (s *Store) EndWorkers() {
 // Free is free.
 func (n *Namespace) Free() bool { return n.free() }
 
-// HeavyRuns is heavyRuns.
-func HeavyRuns() int { return heavyRuns() }
+// HeavyTxMax is heavyTxMax.
+func HeavyTxMax() int { return heavyTxMax() }
 
 // Rows returns every row that is replicated: all but the position and the stored counters, which each
 // node writes when it likes.

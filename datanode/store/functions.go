@@ -41,9 +41,9 @@ func (tx *Tx) Derive(v any) {
 	}
 }
 
-// keepDerived is called after a commit, which has cleared the namespace's derived value if it changed functions. The run still has the namespace to
+// publishDerived is called after a commit, which has cleared the namespace's derived value if it changed functions. The run still has the namespace to
 // itself, so what it derived after its last change is current.
-func (tx *Tx) keepDerived() {
+func (tx *Tx) publishDerived() {
 	if tx.derived != nil {
 		v := tx.derived
 		tx.ns.derived.Store(&v)
@@ -52,7 +52,7 @@ func (tx *Tx) keepDerived() {
 
 // changesFunctions is called before a row of functions is put or deleted.
 func (tx *Tx) changesFunctions() {
-	if !tx.run.Exclusive {
+	if !tx.opts.Exclusive {
 		panic("store: functions changed outside an exclusive run")
 	}
 	tx.ownFunctions, tx.derived = true, nil

@@ -56,7 +56,7 @@ func TestDerived(t *testing.T) {
 	both(3)
 	func() { // which isn't committed
 		var tx store.Tx
-		primary.Namespace(tenant).Begin(&tx, store.Run{Exclusive: true})
+		primary.Namespace(tenant).Begin(&tx, store.TxOptions{Exclusive: true})
 		defer tx.End()
 		tx.Delete(tx.Functions(), []byte("f"))
 		tx.Derive(4)

@@ -9,7 +9,7 @@ func (tx *Tx) Growth() Counters {
 			k, _ := parseRowKey(p.key)
 			keys := c.Keys
 			c.add(p.old, -1)
-			c.add(p.now(len(k.rest)), 1)
+			c.add(p.currentMeta(len(k.rest)), 1)
 			if k.ks == functionsDB { // functions are no keys
 				c.Keys = keys
 			}

@@ -10,16 +10,16 @@ import (
 func (tx *Tx) Held() int {
 	over := 0
 	if tx.over != nil {
-		over = cap(tx.over.all) * int(unsafe.Sizeof(pending{}))
+		over = cap(tx.over.all) * int(unsafe.Sizeof(txRow{}))
 	}
 	if tx.step != nil {
 		over += tx.step.Held()
 	}
 	over += cap(tx.made)*int(unsafe.Sizeof(newVersion{})) + cap(tx.prefetchQueue)*int(unsafe.Sizeof(rowName{}))
-	return over + tx.keys.held() + tx.others.held() + cap(tx.records) + cap(tx.key) + cap(tx.page) + cap(tx.order)*int(unsafe.Sizeof((*pending)(nil))) +
+	return over + tx.keys.held() + tx.others.held() + cap(tx.records) + cap(tx.key) + cap(tx.page) + cap(tx.order)*int(unsafe.Sizeof((*txRow)(nil))) +
 		cap(tx.deltas)*int(unsafe.Sizeof(replog.Delta{})) + cap(tx.ranges)*int(unsafe.Sizeof(span{}))
 }
 
 func (s *rowSet) held() int {
-	return cap(s.arena) + cap(s.rows)*int(unsafe.Sizeof(pending{})) + cap(s.table)*int(unsafe.Sizeof(int32(0)))
+	return cap(s.arena) + cap(s.rows)*int(unsafe.Sizeof(txRow{})) + cap(s.table)*int(unsafe.Sizeof(int32(0)))
 }

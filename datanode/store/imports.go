@@ -77,7 +77,7 @@ func (s *Store) Importing() []uint64 {
 // Imports makes the run, an exclusive one, a part of an import: it may change a namespace that is held. In such a namespace the source says which keys
 // have run out, and it may have given a key more time in a write that is still to come. So with still nothing has run out for the run.
 func (tx *Tx) Imports(still bool) {
-	if !tx.run.Exclusive {
+	if !tx.opts.Exclusive {
 		panic("store: an import outside an exclusive run")
 	}
 	tx.imports, tx.now = true, tx.clock

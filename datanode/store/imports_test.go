@@ -22,7 +22,7 @@ func TestImportRows(t *testing.T) {
 	step := func(change func(tx *store.Tx)) {
 		t.Helper()
 		var tx store.Tx
-		s.Namespace(tenant).Begin(&tx, store.Run{Write: true, Exclusive: true})
+		s.Namespace(tenant).Begin(&tx, store.TxOptions{Write: true, Exclusive: true})
 		defer tx.End()
 		tx.Imports(true)
 		change(&tx)
@@ -44,7 +44,7 @@ func TestImportRows(t *testing.T) {
 	}
 	func() {
 		var tx store.Tx
-		s.Namespace(tenant).Begin(&tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(0, []byte("k"))}})
+		s.Namespace(tenant).Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, []byte("k"))}})
 		defer tx.End()
 		tx.Put(tx.DB(0), []byte("k"), str("w"))
 		if err := tx.Commit(store.Async); !errors.Is(err, store.ErrHeld) {
@@ -81,7 +81,7 @@ func TestImportTime(t *testing.T) {
 	s := storetest.OpenWith(t, o)
 	before := o.Now().UnixMilli()
 	var tx store.Tx
-	s.Namespace(tenant).Begin(&tx, store.Run{Write: true, Exclusive: true})
+	s.Namespace(tenant).Begin(&tx, store.TxOptions{Write: true, Exclusive: true})
 	defer tx.End()
 	tx.Imports(true)
 	tx.Put(tx.DB(0), []byte("k"), str("v"))

@@ -262,7 +262,7 @@ func (s *Store) expireDetachedForSpace(lacking int64) {
 // Adopt gives databases what a flush has left of them, or a stage holds, in an exclusive run. What they have now is set aside in its place, so that the
 // same can be done backwards. It returns ErrNotDetached if any of it is gone.
 func (tx *Tx) Adopt(list []DetachedDatabase) error {
-	if !tx.run.Exclusive {
+	if !tx.opts.Exclusive {
 		panic("store: Adopt outside an exclusive run")
 	}
 	for _, d := range list {
@@ -275,7 +275,7 @@ func (tx *Tx) Adopt(list []DetachedDatabase) error {
 	tx.tell(DB{}, nil, Everything)
 	for _, d := range list {
 		old := tx.DB(d.DB)
-		tx.touch(old, DB{d.ks, d.DB})
+		tx.touchWatched(old, DB{d.ks, d.DB})
 		tx.releaseKeyspace(old)
 		tx.setKeyspace(d.DB, d.ks)
 		tx.remove(systemRow(sysDropped, tx.ns.id, d.ks.number))
@@ -295,7 +295,7 @@ func (s *Store) sweepDetached(tx *Tx, ks *keyspace, now int64) (done int, next i
 	if until := ks.detachedUntilMS.Load(); until > now {
 		return 0, until, nil
 	}
-	return 1, now, s.sweepRun(tx, ks, nil, func() {
+	return 1, now, s.sweepTx(tx, ks, nil, func() {
 		if ks.detached.Load() != nil && ks.detachedUntilMS.Load() <= now { // else it was adopted meanwhile
 			tx.dropNow(ks)
 		}

@@ -32,7 +32,7 @@ func exclusive(t *testing.T, s *store.Store, ns uint64, f func(tx *store.Tx) err
 	in := s.Enter()
 	defer in.Leave()
 	tx := new(store.Tx)
-	s.Namespace(ns).Begin(tx, store.Run{Exclusive: true, Patient: true})
+	s.Namespace(ns).Begin(tx, store.TxOptions{Exclusive: true, Patient: true})
 	defer tx.End()
 	if err := errors.Join(f(tx), tx.Commit(store.Async)); err != nil {
 		t.Fatal(err)
@@ -99,7 +99,7 @@ func TestAdoptFlushedDatabases(t *testing.T) {
 	in := s.Enter()
 	defer in.Leave()
 	tx := new(store.Tx)
-	s.Namespace(tenant).Begin(tx, store.Run{Exclusive: true, Patient: true})
+	s.Namespace(tenant).Begin(tx, store.TxOptions{Exclusive: true, Patient: true})
 	defer tx.End()
 	if err := tx.Adopt(replaced[0].Databases); !errors.Is(err, store.ErrNotDetached) {
 		t.Errorf("what is gone is adopted: %v", err)
@@ -262,7 +262,7 @@ func TestStage(t *testing.T) {
 	}
 	if in := s.Enter(); in != nil {
 		tx := new(store.Tx)
-		s.Namespace(tenant).Begin(tx, store.Run{Exclusive: true, Patient: true})
+		s.Namespace(tenant).Begin(tx, store.TxOptions{Exclusive: true, Patient: true})
 		if err := tx.AdoptStage(g); !errors.Is(err, store.ErrNotDetached) {
 			t.Errorf("an abandoned stage is adopted: %v", err)
 		}

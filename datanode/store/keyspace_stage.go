@@ -16,7 +16,7 @@ type Stage struct {
 	spaces   [Databases]*keyspace
 	until    int64 // of the rows that say that they are staged; 0: one isn't written yet
 	tx       Tx    // collects the rows
-	run      Tx    // commits them; reused, so that its buffers are
+	commitTx Tx    // commits them; reused, so that its buffers are
 }
 
 // Stage begins a stage of a namespace. Versions is the highest one that the other store has handed out: this group's go on above it. The revision is that of
@@ -79,8 +79,8 @@ func (g *Stage) Flush() error {
 		return ErrClosed
 	}
 	defer in.Leave()
-	run := &g.run
-	if !g.ns.Begin(run, Run{Write: true, Revision: g.revision, Patient: true}) {
+	run := &g.commitTx
+	if !g.ns.Begin(run, TxOptions{Write: true, Revision: g.revision, Patient: true}) {
 		return errScript
 	}
 	defer run.End()

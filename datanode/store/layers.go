@@ -219,9 +219,9 @@ func (v *snapshot) rangeDeleted(key []byte, layer int) bool {
 
 // writeCursor walks over what a run has written. Most walks want the first row alone, so the others are put in order behind it.
 type writeCursor struct {
-	all, rows    []pending // all of them, and those that are still to come
-	highWater    int       // in all since it was cleared
-	lower, upper []byte    // what it shows of them
+	all, rows    []txRow // all of them, and those that are still to come
+	highWater    int     // in all since it was cleared
+	lower, upper []byte  // what it shows of them
 	reverse      bool
 	sorted       bool
 	row          writebuffer.Row
@@ -249,7 +249,7 @@ func (c *writeCursor) setBounds(lower, upper []byte) {
 }
 
 // add appends a row that isn't in order yet, but for the first one.
-func (c *writeCursor) add(rows []pending, p *pending) []pending {
+func (c *writeCursor) add(rows []txRow, p *txRow) []txRow {
 	rows = append(rows, *p)
 	if first := &rows[0]; before(p.key, first.key, c.reverse) {
 		*first, rows[len(rows)-1] = *p, *first
@@ -273,7 +273,7 @@ func (c *writeCursor) Next() {
 	c.rows = c.rows[1:]
 	if !c.sorted {
 		c.sorted = true
-		slices.SortFunc(c.rows, func(a, b pending) int {
+		slices.SortFunc(c.rows, func(a, b txRow) int {
 			if c.reverse {
 				a, b = b, a
 			}

@@ -63,7 +63,7 @@ func TestWalkSeesABrokenRead(t *testing.T) {
 			}
 		}()
 		var tx store.Tx
-		s.Namespace(tenant).Begin(&tx, store.Run{Hashes: []uint64{store.HashKey(0, []byte("k"))}})
+		s.Namespace(tenant).Begin(&tx, store.TxOptions{Hashes: []uint64{store.HashKey(0, []byte("k"))}})
 		defer tx.End()
 		for k := range tx.Subs(tx.DB(0), []byte("k"), 1, store.SubGroup, store.Bounds{}) {
 			return string(k), nil
@@ -87,7 +87,7 @@ func TestWalksSeeWholeEntries(t *testing.T) {
 	walks := sizetest.Pick(t, 100, 400)
 	s := storetest.Open(t)
 	move := func(from, to string) { // not as an exclusive run: walks go on beside it
-		r := store.Run{Write: true}
+		r := store.TxOptions{Write: true}
 		for i := range keys {
 			r.Hashes = append(r.Hashes, store.HashKey(0, fmt.Appendf(nil, "%s%d", from, i)), store.HashKey(0, fmt.Appendf(nil, "%s%d", to, i)))
 		}
@@ -123,7 +123,7 @@ func TestWalksSeeWholeEntries(t *testing.T) {
 	var tx store.Tx
 	for range walks {
 		in := s.Enter()
-		s.Namespace(tenant).Begin(&tx, store.Run{})
+		s.Namespace(tenant).Begin(&tx, store.TxOptions{})
 		n := 0
 		for range tx.Keys(tx.DB(0), store.KeyBounds{}) {
 			n++
@@ -195,7 +195,7 @@ func TestCommitLetsGoOfWhatWasRead(t *testing.T) {
 	in := s.Enter()
 	defer in.Leave()
 	var tx store.Tx
-	s.Namespace(tenant).Begin(&tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(0, []byte("k"))}})
+	s.Namespace(tenant).Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, []byte("k"))}})
 	defer tx.End()
 	for range tx.Keys(tx.DB(0), store.KeyBounds{}) {
 		break

@@ -99,7 +99,7 @@ func TestRoleChangesAgainstApplying(t *testing.T) {
 
 func tryWrite(s *store.Store) error {
 	var tx store.Tx
-	s.Namespace(tenant).Begin(&tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(0, []byte("a"))}})
+	s.Namespace(tenant).Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, []byte("a"))}})
 	defer tx.End()
 	tx.Put(tx.DB(0), []byte("a"), str("1"))
 	return tx.Commit(store.Async)
@@ -193,7 +193,7 @@ func TestFailedFsyncEndsAllWriting(t *testing.T) {
 	}
 	on.On()
 	var tx store.Tx
-	s.Namespace(tenant).Begin(&tx, store.Run{Exclusive: true})
+	s.Namespace(tenant).Begin(&tx, store.TxOptions{Exclusive: true})
 	tx.Put(tx.DB(0), []byte("a"), str("1"))
 	if err := tx.Commit(store.Local); !errors.Is(err, store.ErrMaybe) {
 		t.Errorf("failed fsync: %v", err)

@@ -56,7 +56,7 @@ func putKey(s *store.Store, ns uint64, key string, d store.Durability) error {
 	}
 	defer in.Leave()
 	var tx store.Tx
-	s.Namespace(ns).Begin(&tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(0, []byte(key))}})
+	s.Namespace(ns).Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, []byte(key))}})
 	defer tx.End()
 	tx.Put(tx.DB(0), []byte(key), str("v"))
 	return tx.Commit(d)
@@ -141,7 +141,7 @@ func TestLocalWaitsForWhatItFound(t *testing.T) {
 		in := s.Enter()
 		defer in.Leave()
 		var tx store.Tx
-		s.Namespace(7).Begin(&tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(0, []byte("k"))}})
+		s.Namespace(7).Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, []byte("k"))}})
 		defer tx.End()
 		tx.Delete(tx.DB(0), []byte("k"))
 		done <- tx.Commit(store.Local)
@@ -167,15 +167,15 @@ func TestLocalWaitsForWhatItFound(t *testing.T) {
 	}
 }
 
-// TestLocalLetsLargeRunsGoOn: many large writes wait for one fsync, and nobody's large reads with them.
-func TestLocalLetsLargeRunsGoOn(t *testing.T) {
+// TestFsyncWaitFreesLargeTxSlots: many large writes wait for one fsync, and nobody's large reads with them.
+func TestFsyncWaitFreesLargeTxSlots(t *testing.T) {
 	const writers = 50
 	s, fs, end := held(t)
 	run := func(ns uint64, key string, d store.Durability) error {
 		in := s.Enter()
 		defer in.Leave()
 		var tx store.Tx
-		s.Namespace(ns).Begin(&tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(0, []byte(key))}})
+		s.Namespace(ns).Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, []byte(key))}})
 		defer tx.End()
 		tx.Put(tx.DB(0), []byte(key), store.Row{Type: store.TypeString, Data: make([]byte, 70<<10)})
 		return tx.Commit(d)

@@ -5,17 +5,17 @@ import (
 	"time"
 )
 
-// scriptPatience is how long a run waits for a lock beside scripts, which may keep theirs for a minute. Then it gives up, since a worker that serves
+// scriptLockTimeout is how long a run waits for a lock beside scripts, which may keep theirs for a minute. Then it gives up, since a worker that serves
 // many waits with it, and its commands are planned anew: whoever plans knows the long scripts.
-const scriptPatience = 5 * time.Millisecond
+const scriptLockTimeout = 5 * time.Millisecond
 
 // lock takes the gate and the stripes of hashes, which it sorts. Stripes are taken in ascending order, so that two runs never wait for each other. It
 // reports false, and has taken nothing, where the run would have to wait for a script, and isn't patient.
-func (n *Namespace) lock(r *Run) bool {
+func (n *Namespace) lock(r *TxOptions) bool {
 	if r.Script {
 		n.scripts.Add(1)
 	}
-	if n.take(r) {
+	if n.tryLock(r) {
 		return true
 	}
 	if r.Script {
@@ -24,12 +24,12 @@ func (n *Namespace) lock(r *Run) bool {
 	return false
 }
 
-func (n *Namespace) take(r *Run) bool {
+func (n *Namespace) tryLock(r *TxOptions) bool {
 	if r.Exclusive {
 		return n.gate.TryLock() || n.wait(r, n.gate.Lock, n.gate.Unlock)
 	}
-	if n.runs.Load() < busyRuns && n.runs.Add(1) >= busyRuns {
-		n.spread()
+	if n.txCount.Load() < busyTxCount && n.txCount.Add(1) >= busyTxCount {
+		n.growStripes()
 	}
 	if !n.gate.TryRLock() && !n.wait(r, n.gate.RLock, n.gate.RUnlock) {
 		return false
@@ -68,8 +68,8 @@ func stripesOf(hashes []uint64, stripes int) []uint64 {
 
 // wait takes a lock that is taken. Beside scripts, a goroutine of its own waits for it, and gives it back if that is too late: a mutex can't be given
 // up.
-func (n *Namespace) wait(r *Run, lock, unlock func()) bool {
-	r.waits()
+func (n *Namespace) wait(r *TxOptions, lock, unlock func()) bool {
+	r.beforeWait()
 	if r.Patient || n.scripts.Load() == 0 {
 		lock()
 		return true
@@ -84,7 +84,7 @@ func (n *Namespace) wait(r *Run, lock, unlock func()) bool {
 			close(freed)
 		}
 	}()
-	t := time.NewTimer(scriptPatience)
+	t := time.NewTimer(scriptLockTimeout)
 	defer t.Stop()
 	select {
 	case <-locked:
@@ -96,7 +96,7 @@ func (n *Namespace) wait(r *Run, lock, unlock func()) bool {
 	}
 }
 
-func (n *Namespace) unlock(r *Run) {
+func (n *Namespace) unlock(r *TxOptions) {
 	if r.Exclusive {
 		n.gate.Unlock()
 	} else {
@@ -108,7 +108,7 @@ func (n *Namespace) unlock(r *Run) {
 }
 
 // release gives back the gate, and the stripes that a run has.
-func (n *Namespace) release(r *Run, stripes []uint64) {
+func (n *Namespace) release(r *TxOptions, stripes []uint64) {
 	for _, h := range stripes {
 		if r.Write {
 			n.stripes[h].Unlock()
@@ -119,17 +119,17 @@ func (n *Namespace) release(r *Run, stripes []uint64) {
 	n.gate.RUnlock()
 }
 
-// spread gives the namespace many stripes. While a run is in it a later one does that: nobody is to wait for a long one because of it.
-func (n *Namespace) spread() {
+// growStripes gives the namespace many stripes. While a run is in it a later one does that: nobody is to wait for a long one because of it.
+func (n *Namespace) growStripes() {
 	if !n.gate.TryLock() {
-		n.runs.Store(busyRuns - 1) // also if others have counted beyond that meanwhile
+		n.txCount.Store(busyTxCount - 1) // also if others have counted beyond that meanwhile
 		return
 	}
 	if len(n.stripes) < manyStripes {
 		n.lastExclusiveWrite = n.lastWrite.Load()
 		n.stripes = make([]stripe, manyStripes)
 	}
-	n.runs.Store(busyRuns)
+	n.txCount.Store(busyTxCount)
 	n.gate.Unlock()
 }
 

@@ -15,7 +15,7 @@ const (
 	// has shown itself busy.
 	fewStripes  = 16
 	manyStripes = 1024
-	busyRuns    = 4096
+	busyTxCount = 4096
 )
 
 // Namespace is the runtime of one tenant in one generation: its gate, its lock stripes, its keyspaces.
@@ -31,12 +31,12 @@ type Namespace struct {
 	// durabilityPublished is promise, once floor is as high as that wants.
 	durabilityPublished atomic.Uint32
 	durabilityRevision  uint64 // revision of the view that promise is by; mu guards it
-	runs                atomic.Int32
+	txCount             atomic.Int32
 	scripts             atomic.Int32  // runs of them that have locks, or wait for some
 	applierWaiting      atomic.Int32  // a replica's applier waits for locks
-	heavy               chan struct{} // has a place for each heavy run
-	large               chan struct{} // has a place for each large run
-	huge                chan struct{} // has a place for the one huge run
+	heavySlots          chan struct{} // has a place for each heavy run
+	largeSlots          chan struct{} // has a place for each large run
+	hugeSlot            chan struct{} // has a place for the one huge run
 	purged              atomic.Bool   // by an entry that was applied; no run writes from then on
 	due                 alarm         // of its keyspaces
 	watches             watches
@@ -113,7 +113,7 @@ func (s *Store) Namespace(id uint64) *Namespace {
 		return n.(*Namespace)
 	}
 	n := &Namespace{id: id, store: s, stripes: make([]stripe, fewStripes), spaces: make(map[uint64]*keyspace, 1),
-		heavy: make(chan struct{}, heavyRuns()), large: make(chan struct{}, largeRuns()), huge: make(chan struct{}, 1)}
+		heavySlots: make(chan struct{}, heavyTxMax()), largeSlots: make(chan struct{}, largeTxMax()), hugeSlot: make(chan struct{}, 1)}
 	got, _ := s.namespaces.LoadOrStore(id, n)
 	return got.(*Namespace)
 }

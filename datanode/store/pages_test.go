@@ -63,7 +63,7 @@ func newPagedList(t *testing.T, s *store.Store, n int) *pagedList {
 }
 
 // paged returns what pages have of a range, in a run of that kind.
-func (l *pagedList) paged(s *store.Store, r store.Run, from, n int) (got []string) {
+func (l *pagedList) paged(s *store.Store, r store.TxOptions, from, n int) (got []string) {
 	var tx store.Tx
 	s.Namespace(tenant).Begin(&tx, r)
 	defer tx.End()
@@ -74,8 +74,8 @@ func (l *pagedList) paged(s *store.Store, r store.Run, from, n int) (got []strin
 	return got
 }
 
-func listReader() store.Run {
-	return store.Run{Hashes: []uint64{store.HashKey(0, []byte("list"))}}
+func listReader() store.TxOptions {
+	return store.TxOptions{Hashes: []uint64{store.HashKey(0, []byte("list"))}}
 }
 
 // TestPages: pages show a list as it is, on a primary and on its replica, whatever was pushed, popped or set since they were made.
@@ -133,7 +133,7 @@ func TestPagesAreMadeForThoseWhoComeAgain(t *testing.T) {
 	}
 	writer := listReader()
 	writer.Write = true
-	for _, r := range []store.Run{writer, {Exclusive: true}, {}} {
+	for _, r := range []store.TxOptions{writer, {Exclusive: true}, {}} {
 		if got := l.paged(s, r, 0, 100); len(got) != 0 {
 			t.Errorf("%+v got %d elements", r, len(got))
 		}

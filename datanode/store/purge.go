@@ -47,7 +47,7 @@ func (s *Store) PurgeNamespace(id, revision uint64) error {
 	defer in.Leave()
 	n := s.Namespace(id)
 	tx := new(Tx)
-	n.Begin(tx, Run{Exclusive: true, Revision: revision, Frees: true, Patient: true})
+	n.Begin(tx, TxOptions{Exclusive: true, Revision: revision, Frees: true, Patient: true})
 	defer tx.End()
 	if n.purged.Load() {
 		return nil

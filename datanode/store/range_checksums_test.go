@@ -57,7 +57,7 @@ func TestDigest(t *testing.T) {
 	put := func(key, value string) {
 		t.Helper()
 		var tx store.Tx
-		s.Namespace(7).Begin(&tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(0, []byte(key))}})
+		s.Namespace(7).Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, []byte(key))}})
 		defer tx.End()
 		tx.Put(tx.DB(0), []byte(key), store.Row{Type: store.TypeString, Data: []byte(value)})
 		if err := tx.Commit(store.Async); err != nil {
@@ -103,7 +103,7 @@ func BenchmarkDigest(b *testing.B) {
 	var tx store.Tx
 	for i := range 20_000 {
 		key := fmt.Appendf(nil, "key:%012d", i)
-		s.Namespace(7).Begin(&tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(0, key)}})
+		s.Namespace(7).Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, key)}})
 		tx.Put(tx.DB(0), key, store.Row{Type: store.TypeString, Data: make([]byte, 50)})
 		if err := tx.Commit(store.Async); err != nil {
 			b.Fatal(err)

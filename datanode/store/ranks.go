@@ -51,7 +51,7 @@ func (tx *Tx) Ranks(db DB, key []byte, version uint64, s Sub, from []byte, rows 
 		sum += r.own[i].more
 		r.own[i].more = sum
 	}
-	r.index = tx.fences(r.prefix, rows-sum)
+	r.index = tx.fenceIndex(r.prefix, rows-sum)
 	return r
 }
 

@@ -138,7 +138,7 @@ func TestRanksAtOnce(t *testing.T) {
 	})
 	rows := int64(len(m.names))
 	run := func(tx *store.Tx, w bool, f func()) {
-		s.Namespace(tenant).Begin(tx, store.Run{Write: w, Hashes: []uint64{store.HashKey(0, rankedKey)}})
+		s.Namespace(tenant).Begin(tx, store.TxOptions{Write: w, Hashes: []uint64{store.HashKey(0, rankedKey)}})
 		defer tx.End()
 		f()
 		if err := tx.Commit(store.Async); err != nil {

@@ -28,7 +28,7 @@ func fillWith(t *testing.T, s *store.Store, letter byte) {
 func TestReadersHoldTheirBuffers(t *testing.T) {
 	const rows = 100
 	value := func(i int) string { return strings.Repeat(fmt.Sprint(i, " "), 300) }
-	begin := func(s *store.Store, tx *store.Tx) { s.Namespace(tenant).Begin(tx, store.Run{}) }
+	begin := func(s *store.Store, tx *store.Tx) { s.Namespace(tenant).Begin(tx, store.TxOptions{}) }
 	walk := func(tx *store.Tx, i int) (value []byte) {
 		for _, v := range tx.Subs(tx.DB(0), []byte("c"), 1, store.SubEntry, store.Bounds{From: entryName(i)}) {
 			return bytes.Clone(v)

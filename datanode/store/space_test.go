@@ -30,7 +30,7 @@ func TestFreeingOnAFullDisk(t *testing.T) {
 	s, disk := onFakeDisk(t)
 	run := func(frees bool, f func(tx *store.Tx, db store.DB)) error {
 		var tx store.Tx
-		s.Namespace(tenant).Begin(&tx, store.Run{Write: true, Frees: frees, Hashes: []uint64{store.HashKey(0, []byte("a")), store.HashKey(0, []byte("b"))}})
+		s.Namespace(tenant).Begin(&tx, store.TxOptions{Write: true, Frees: frees, Hashes: []uint64{store.HashKey(0, []byte("a")), store.HashKey(0, []byte("b"))}})
 		defer tx.End()
 		f(&tx, tx.DB(0))
 		return tx.Commit(store.Async)

@@ -21,7 +21,7 @@ func (tx *Tx) State(db DB, key []byte) State {
 		return Missing
 	}
 	var r Row
-	if p.known {
+	if p.loaded {
 		r.mustDecode(p.value)
 	} else {
 		r.ExpireMS = p.old.expire
@@ -64,7 +64,7 @@ func (tx *Tx) RestsOn() uint64 {
 		return tx.index
 	case tx.durability >= Replicated:
 		return tx.dependsOn
-	case tx.run.Write:
+	case tx.opts.Write:
 		return tx.store.applied.Load().Index
 	}
 	return 0

@@ -27,7 +27,7 @@ const tenant = 7
 func write(tb testing.TB, s *store.Store, ns uint64, f func(tx *store.Tx)) {
 	tb.Helper()
 	var tx store.Tx
-	s.Namespace(ns).Begin(&tx, store.Run{Exclusive: true})
+	s.Namespace(ns).Begin(&tx, store.TxOptions{Exclusive: true})
 	defer tx.End()
 	f(&tx)
 	if err := tx.Commit(store.Async); err != nil {
@@ -37,7 +37,7 @@ func write(tb testing.TB, s *store.Store, ns uint64, f func(tx *store.Tx)) {
 
 func read(s *store.Store, ns uint64, f func(tx *store.Tx)) {
 	var tx store.Tx
-	s.Namespace(ns).Begin(&tx, store.Run{})
+	s.Namespace(ns).Begin(&tx, store.TxOptions{})
 	defer tx.End()
 	f(&tx)
 }
@@ -55,7 +55,7 @@ func dump(s *store.Store, ns uint64, db int) map[string]string {
 	return m
 }
 
-func TestRunSeesItsOwnWrites(t *testing.T) {
+func TestTxSeesItsOwnWrites(t *testing.T) {
 	s := storetest.Open(t)
 	write(t, s, tenant, func(tx *store.Tx) {
 		db := tx.DB(0)
@@ -84,10 +84,10 @@ func TestRunSeesItsOwnWrites(t *testing.T) {
 	}
 }
 
-func TestRunWithoutCommitHasNoEffect(t *testing.T) {
+func TestTxWithoutCommitHasNoEffect(t *testing.T) {
 	s := storetest.Open(t)
 	var tx store.Tx
-	s.Namespace(tenant).Begin(&tx, store.Run{Write: true})
+	s.Namespace(tenant).Begin(&tx, store.TxOptions{Write: true})
 	tx.Put(tx.DB(0), []byte("a"), str("1"))
 	tx.End()
 	if m := dump(s, tenant, 0); len(m) != 0 {
@@ -173,8 +173,8 @@ func compare(t *testing.T, s *store.Store, model [2]map[string]string) {
 	}
 }
 
-// TestConcurrentRuns lets many connections count the same keys; nothing may be lost.
-func TestConcurrentRuns(t *testing.T) {
+// TestConcurrentTransactions lets many connections count the same keys; nothing may be lost.
+func TestConcurrentTransactions(t *testing.T) {
 	s := storetest.Open(t)
 	const writers, rounds, keys = 16, 400, 5
 	var wg sync.WaitGroup
@@ -184,7 +184,7 @@ func TestConcurrentRuns(t *testing.T) {
 			n := s.Namespace(tenant)
 			for i := range rounds {
 				key := []byte{byte('a' + (i+w)%keys)}
-				n.Begin(&tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(0, key)}})
+				n.Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, key)}})
 				r, _ := tx.Get(tx.DB(0), key)
 				tx.Put(tx.DB(0), key, store.Row{Type: store.TypeString, Data: append(r.Data[:len(r.Data):len(r.Data)], '.')})
 				if err := tx.Commit(store.Async); err != nil {
@@ -330,7 +330,7 @@ func TestPromiseP7PurgeByEntryOnly(t *testing.T) {
 		t.Fatal(err)
 	}
 	var tx store.Tx
-	s.Namespace(7).Begin(&tx, store.Run{Write: true})
+	s.Namespace(7).Begin(&tx, store.TxOptions{Write: true})
 	if _, ok := tx.Get(tx.DB(0), []byte("k")); ok || tx.Delete(tx.DB(0), []byte("k")) {
 		t.Error("a run after the purge sees a row")
 	}
@@ -372,7 +372,7 @@ func TestWritesNeedTheRole(t *testing.T) {
 	s := storetest.Open(t)
 	try := func() error {
 		var tx store.Tx
-		s.Namespace(tenant).Begin(&tx, store.Run{Write: true})
+		s.Namespace(tenant).Begin(&tx, store.TxOptions{Write: true})
 		defer tx.End()
 		tx.Put(tx.DB(0), []byte("a"), str("1"))
 		return tx.Commit(store.Async)

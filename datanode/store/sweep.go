@@ -183,15 +183,15 @@ type SweptKey struct {
 // errScript says that a script has the locks: others' rows are swept first.
 var errScript = errors.New("a script runs there")
 
-// sweepRun runs f and commits, as a run that a change of role waits for: what f has read still holds. done, unless nil, is
+// sweepTx runs f and commits, as a run that a change of role waits for: what f has read still holds. done, unless nil, is
 // called once that is committed, under the run's locks.
-func (s *Store) sweepRun(tx *Tx, ks *keyspace, hashes []uint64, f, done func()) error {
+func (s *Store) sweepTx(tx *Tx, ks *keyspace, hashes []uint64, f, done func()) error {
 	in := s.Enter()
 	if in == nil {
 		return ErrClosed
 	}
 	defer in.Leave()
-	if !ks.ns.Begin(tx, Run{Write: true, Hashes: hashes, Frees: true}) {
+	if !ks.ns.Begin(tx, TxOptions{Write: true, Hashes: hashes, Frees: true}) {
 		return errScript
 	}
 	defer tx.End()
@@ -209,7 +209,7 @@ func (s *Store) sweepRun(tx *Tx, ks *keyspace, hashes []uint64, f, done func()) 
 
 // sweepDropped deletes the rows of a keyspace that FLUSHDB has left behind.
 func (s *Store) sweepDropped(tx *Tx, ks *keyspace) error {
-	return s.sweepRun(tx, ks, nil, func() {
+	return s.sweepTx(tx, ks, nil, func() {
 		tx.ranges = append(tx.ranges, span{ks.prefix, prefixEnd(ks.prefix)})
 		tx.remove(systemRow(sysDropped, ks.ns.id, ks.number))
 	}, nil)
@@ -244,7 +244,7 @@ func (s *Store) sweepGarbage(tx *Tx, ks *keyspace) (int, error) {
 			}
 			continue
 		}
-		if err := s.sweepRun(tx, ks, nil, func() { s.sweepCollection(tx, ks, d.row, d.key) }, nil); err != nil {
+		if err := s.sweepTx(tx, ks, nil, func() { s.sweepCollection(tx, ks, d.row, d.key) }, nil); err != nil {
 			return done, err
 		}
 		done++
@@ -299,7 +299,7 @@ func (s *Store) sweepExpired(tx *Tx, ks *keyspace, now int64) (done int, next in
 		hashes[i] = HashKey(db.i, r.key)
 	}
 	swept := Swept{Namespace: ks.ns.id, Database: db.i, Store: s}
-	err = s.sweepRun(tx, ks, hashes, func() {
+	err = s.sweepTx(tx, ks, hashes, func() {
 		if tx.DB(db.i).ks != ks {
 			next, rest = now, from // emptied meanwhile, or swapped
 			return
@@ -320,7 +320,7 @@ func (s *Store) sweepExpired(tx *Tx, ks *keyspace, now int64) (done int, next in
 				continue
 			}
 			fields := p.old.expire == 0 || p.old.expire > tx.now
-			if !fields || p.known && p.expired(tx.now) {
+			if !fields || p.loaded && p.expired(tx.now) {
 				tx.Delete(db, r.key)
 			} else if !s.opts.DropFields(tx, db, r.key) {
 				next = now

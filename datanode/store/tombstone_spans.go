@@ -171,7 +171,7 @@ type txTombstoneSpans struct {
 	set    *tombstoneSpans
 }
 
-func (tx *Tx) writes() bool { return tx.run.Write || tx.run.Exclusive }
+func (tx *Tx) writes() bool { return tx.opts.Write || tx.opts.Exclusive }
 
 // tombstoneSpans returns what is known of a prefix, as the transaction sees it; nil: nothing.
 func (tx *Tx) tombstoneSpans(prefix []byte) *tombstoneSpans {

@@ -209,7 +209,7 @@ func (tx *Tx) hasKeyIn(g tombstoneSpan) bool {
 	if !tx.writes() {
 		return false
 	}
-	return slices.ContainsFunc(tx.keys.rows, func(p pending) bool {
+	return slices.ContainsFunc(tx.keys.rows, func(p txRow) bool {
 		return p.dirty && p.here && string(p.key) >= g.from && string(p.key) < g.to
 	})
 }

@@ -17,7 +17,7 @@ import (
 // giveUp has a run write, and not commit.
 func giveUp(s *store.Store, f func(tx *store.Tx)) {
 	var tx store.Tx
-	s.Namespace(tenant).Begin(&tx, store.Run{Exclusive: true})
+	s.Namespace(tenant).Begin(&tx, store.TxOptions{Exclusive: true})
 	defer tx.End()
 	f(&tx)
 }

@@ -29,8 +29,8 @@ const (
 	Seen Durability = 0x80
 )
 
-// Run says what a transaction will touch.
-type Run struct {
+// TxOptions says what a transaction will touch.
+type TxOptions struct {
 	Write     bool     // a read-only run takes stripes shared, and must not write
 	Exclusive bool     // takes the namespace's gate exclusively; Hashes is ignored
 	Hashes    []uint64 // HashKey of every key that the commands name; Begin changes the slice
@@ -49,18 +49,18 @@ type Run struct {
 	freed chan struct{} // see Tx.Freed
 }
 
-func (r *Run) waits() {
+func (r *TxOptions) beforeWait() {
 	if r.Waits != nil {
 		r.Waits()
 	}
 }
 
-// enter takes one of a bounded number of places.
-func (r *Run) enter(places chan struct{}) {
+// acquire takes one of a bounded number of places.
+func (r *TxOptions) acquire(places chan struct{}) {
 	select {
 	case places <- struct{}{}:
 	default:
-		r.waits()
+		r.beforeWait()
 		places <- struct{}{}
 	}
 }
@@ -72,7 +72,7 @@ func (r *Run) enter(places chan struct{}) {
 type Tx struct {
 	store      *Store
 	ns         *Namespace
-	run        Run
+	opts       TxOptions
 	clock      int64 // when the run began, in Unix milliseconds
 	now        int64 // what has run out for it: clock, but for an import's
 	imports    bool  // it is a part of one
@@ -98,7 +98,7 @@ type Tx struct {
 	key           []byte       // scratch
 	page          []byte       // scratch
 	prefetchQueue []rowName    // until Gather
-	large         bool         // it has a place among largeRuns
+	large         bool         // it has a place among largeTxMax
 	huge          bool         // and the only one for more
 	memory        budget.Meter // the most that the run has held so far
 	working       int          // bytes announced by Use
@@ -107,7 +107,7 @@ type Tx struct {
 	peeks         bool         // it reads a row whose value it doesn't keep
 	listener      Listener     // nil: nobody listens
 	heard         []byte       // the name that it is told
-	heavy         bool         // it has one among heavyRuns
+	heavy         bool         // it has one among heavyTxMax
 	slowReads     int          // reads that took long
 	passed        int          // removed rows that walks have met, but for those that Pebble has passed over itself
 	own           []txTombstoneSpans
@@ -132,7 +132,7 @@ type Tx struct {
 	records  []byte
 	count    uint32
 	deltas   []replog.Delta
-	order    []*pending
+	order    []*txRow
 	err      error
 	wake     chan bool     // true: lead the next group; false: done
 	patience time.Time     // up to when it waits for the disk, if it is a step
@@ -157,14 +157,14 @@ type DB struct {
 // Begin starts a run on the namespace. The caller has entered the store (Store.Enter), and leaves it
 // after End: changes of role, a replica's applier and Close wait for that. It reports false, and has begun nothing, where a script has the locks
 // that the run needs, for which it isn't Patient.
-func (n *Namespace) Begin(tx *Tx, r Run) bool {
-	tx.store, tx.ns, tx.run = n.store, n, r
+func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
+	tx.store, tx.ns, tx.opts = n.store, n, r
 	if r.Bytes >= heavyBytes {
-		tx.run.enter(n.heavy) // before any lock
+		tx.opts.acquire(n.heavySlots) // before any lock
 		tx.heavy = true
 	}
-	if !n.lock(&tx.run) {
-		tx.letGo()
+	if !n.lock(&tx.opts) {
+		tx.releaseMemory()
 		return false
 	}
 	tx.locked, tx.peeks, tx.commits = true, false, false
@@ -180,7 +180,7 @@ func (n *Namespace) Begin(tx *Tx, r Run) bool {
 
 // Freed is closed once the lock was free for which Begin has given up waiting. Whoever begins again before that leaves one more goroutine in the
 // lock's queue.
-func (tx *Tx) Freed() <-chan struct{} { return tx.run.freed }
+func (tx *Tx) Freed() <-chan struct{} { return tx.opts.freed }
 
 // End releases what Begin took. Without a Commit before it, nothing happened. Slices that the
 // transaction returned are dead.
@@ -195,7 +195,7 @@ func (tx *Tx) release() {
 	tx.stopReading()
 	if tx.locked {
 		tx.locked = false
-		tx.ns.unlock(&tx.run)
+		tx.ns.unlock(&tx.opts)
 	}
 	tx.keys.reset()
 	tx.others.reset()
@@ -212,24 +212,24 @@ func (tx *Tx) release() {
 	}
 	tx.records, tx.count = tx.records[:0], 0
 	tx.ownFunctions, tx.derived, tx.flushID = false, nil, 0
-	tx.letGo()
+	tx.releaseMemory()
 }
 
 // Locks reports whether the run has the lock of a key for itself; hash is its HashKey.
 func (tx *Tx) Locks(hash uint64) bool {
-	if tx.run.Exclusive || !tx.run.Write {
-		return tx.run.Exclusive
+	if tx.opts.Exclusive || !tx.opts.Write {
+		return tx.opts.Exclusive
 	}
-	_, held := slices.BinarySearch(tx.run.Hashes, hash&uint64(len(tx.ns.stripes)-1))
+	_, held := slices.BinarySearch(tx.opts.Hashes, hash&uint64(len(tx.ns.stripes)-1))
 	return held
 }
 
 // Holds reports whether the run has the lock of a key at all: one that only reads shares it.
 func (tx *Tx) Holds(hash uint64) bool {
-	if tx.run.Exclusive {
+	if tx.opts.Exclusive {
 		return true
 	}
-	_, held := slices.BinarySearch(tx.run.Hashes, hash&uint64(len(tx.ns.stripes)-1))
+	_, held := slices.BinarySearch(tx.opts.Hashes, hash&uint64(len(tx.ns.stripes)-1))
 	return held
 }
 
@@ -242,10 +242,10 @@ func (tx *Tx) Bars(hash uint64, write bool) bool { return tx.Holds(hash) && (wri
 func (tx *Tx) Awaited() bool { return tx.store.Awaited() || tx.ns.applierWaiting.Load() > 0 }
 
 // Alone reports whether the run has the namespace to itself. Any goroutine may ask while it has its locks.
-func (tx *Tx) Alone() bool { return tx.run.Exclusive }
+func (tx *Tx) Alone() bool { return tx.opts.Exclusive }
 
 // Adds notes that the run, which was begun as one that frees space, may take some.
-func (tx *Tx) Adds() { tx.run.Frees = false }
+func (tx *Tx) Adds() { tx.opts.Frees = false }
 
 // Now is the time of the run in Unix milliseconds, as far as keys and fields run out: see Imports.
 func (tx *Tx) Now() int64 { return tx.now }
@@ -260,11 +260,11 @@ func (tx *Tx) Wrote() bool { return tx.index > 0 || tx.count > 0 }
 func (tx *Tx) SlowReads() int { return tx.slowReads }
 
 // Size is how many bytes of rows the transaction has read and written: what it holds in memory, about. It is
-// more than MaxRunBytes once the run has removed MaxRanges ranges.
+// more than MaxTxBytes once the run has removed MaxRanges ranges.
 func (tx *Tx) Size() int {
 	size := tx.keys.size + tx.others.size
 	if len(tx.ranges) >= MaxRanges {
-		size += MaxRunBytes + 1
+		size += MaxTxBytes + 1
 	}
 	return size
 }
@@ -304,7 +304,7 @@ func (tx *Tx) Counters(db DB) Counters {
 		if !p.dirty || !bytes.HasPrefix(p.key, db.ks.prefix) {
 			continue
 		}
-		now := p.now(len(p.key) - len(db.ks.prefix) - 1)
+		now := p.currentMeta(len(p.key) - len(db.ks.prefix) - 1)
 		c.add(p.old, -1)
 		c.add(now, 1)
 	}
@@ -325,8 +325,8 @@ func (c *Counters) add(m rowMeta, sign int64) {
 	}
 }
 
-// now returns what a row that the run has changed counts for.
-func (p *pending) now(userKey int) rowMeta {
+// currentMeta returns what a row that the run has changed counts for.
+func (p *txRow) currentMeta(userKey int) rowMeta {
 	if !p.here {
 		return rowMeta{}
 	}
@@ -336,7 +336,7 @@ func (p *pending) now(userKey int) rowMeta {
 }
 
 // expired reports whether a key row whose value is known has run out.
-func (p *pending) expired(now int64) bool {
+func (p *txRow) expired(now int64) bool {
 	var r Row
 	r.mustDecode(p.value)
 	return r.expired(now)
@@ -376,17 +376,17 @@ func (tx *Tx) put(db DB, key []byte, r *Row) {
 		tx.changesFunctions()
 	}
 	p := tx.peek(db, key)
-	if p.here && p.known {
-		tx.retire(db, key, p.value, r.Spread, r.Version)
+	if p.here && p.loaded {
+		tx.discardOld(db, key, p.value, r.Spread, r.Version)
 	}
 	if r.Spread && len(tx.made) > 0 {
 		if m, _ := tx.madeOf(r.Version); m != nil {
 			m.referenced = true
 		}
 	}
-	tx.holds(len(r.Data))
+	tx.reserve(len(r.Data))
 	p.value = tx.keys.keepRow(r)
-	p.here, p.known, p.dirty, p.quiet = true, true, true, false
+	p.here, p.loaded, p.dirty, p.quiet = true, true, true, false
 }
 
 // PutQuiet is Put for what is no change to those that watch the key: a stream's groups are none in Redis.
@@ -407,19 +407,19 @@ func (tx *Tx) Delete(db DB, key []byte) bool {
 		return false
 	}
 	over := p.old.expire != 0 && p.old.expire <= tx.now
-	if p.known {
+	if p.loaded {
 		var r Row
 		r.mustDecode(p.value)
-		tx.retire(db, key, p.value, false, 0)
+		tx.discardOld(db, key, p.value, false, 0)
 		over = r.expired(tx.now)
 	}
-	p.here, p.known, p.value, p.dirty, p.quiet = false, true, nil, true, over
+	p.here, p.loaded, p.value, p.dirty, p.quiet = false, true, nil, true, over
 	tx.tell(db, key, Deleted)
 	return !over
 }
 
-// retire counts the fields of a hash that all had run out, and leaves a note for the sweeper if the row's sub rows lose their owner.
-func (tx *Tx) retire(db DB, key, value []byte, spread bool, version uint64) {
+// discardOld counts the fields of a hash that all had run out, and leaves a note for the sweeper if the row's sub rows lose their owner.
+func (tx *Tx) discardOld(db DB, key, value []byte, spread bool, version uint64) {
 	var old Row
 	old.mustDecode(value)
 	if count := tx.store.opts.CountFields; count != nil && old.state(tx.now) == Emptied {
@@ -440,19 +440,19 @@ func (tx *Tx) retire(db DB, key, value []byte, spread bool, version uint64) {
 }
 
 // write sets a row that is not a key row.
-func (tx *Tx) write(key, value []byte) *pending {
-	p := tx.other(key)
-	tx.holds(len(value))
+func (tx *Tx) write(key, value []byte) *txRow {
+	p := tx.otherRow(key)
+	tx.reserve(len(value))
 	p.value, p.here, p.dirty = tx.others.keep(value), true, true
 	return p
 }
 
 func (tx *Tx) remove(key []byte) {
-	p := tx.other(key)
+	p := tx.otherRow(key)
 	p.value, p.here, p.dirty = nil, false, true
 }
 
-func (tx *Tx) other(key []byte) *pending {
+func (tx *Tx) otherRow(key []byte) *txRow {
 	h := xxhash.Sum64(key)
 	if p := tx.others.find(h, key); p != nil {
 		return p
@@ -478,19 +478,19 @@ func (tx *Tx) delta(ks *keyspace) *replog.Delta {
 // ErrClosed and a *budget.Error, after which nothing happened, and ErrMaybe.
 func (tx *Tx) Commit(d Durability) error {
 	if len(tx.ranges) == 0 && !anyDirty(&tx.keys) && !anyDirty(&tx.others) {
-		if tx.run.Write {
+		if tx.opts.Write {
 			if err := tx.store.checkPrimary(); err != nil { // what it has found may be old
 				return err
 			}
 		}
 		if len(tx.touched) > 0 {
-			tx.changed()
+			tx.bumpWatches()
 		}
 		tx.publishTombstoneSpans()
 		tx.dependsOn = tx.readDependency()
 		return tx.Await(d)
 	}
-	if !tx.run.Write && !tx.run.Exclusive {
+	if !tx.opts.Write && !tx.opts.Exclusive {
 		panic("store: a read-only run has written")
 	}
 	if tx.ns.purged.Load() {
@@ -511,9 +511,9 @@ func (tx *Tx) Commit(d Durability) error {
 	if err := tx.store.commit(tx); err != nil {
 		return err
 	}
-	tx.changed()
+	tx.bumpWatches()
 	tx.publishTombstoneSpans()
-	tx.keepDerived()
+	tx.publishDerived()
 	tx.recordReplicatedWrite()
 	if tx.expired+tx.fields > 0 && tx.store.opts.Expired != nil {
 		tx.store.opts.Expired(tx.ns.id, tx.expired, tx.fields)

@@ -31,7 +31,7 @@ func (n *Namespace) Still(tx *Tx) error {
 		s.using.Done()
 		return err
 	}
-	tx.store, tx.ns, tx.run = s, n, Run{}
+	tx.store, tx.ns, tx.opts = s, n, TxOptions{}
 	tx.snapshot = &txSnapshot{snapshot: v, index: s.applied.Load().Index}
 	tx.purged, tx.durability, tx.clock = n.purged.Load(), Durability(n.durability.Load()), s.opts.Now().UnixMilli()
 	tx.now, tx.imports = tx.clock, false
@@ -82,7 +82,7 @@ func (tx *Tx) visit(db DB, yield func(key []byte, r Row) bool) {
 		}
 		tx.Forget()
 		p := tx.keys.add(xxhash.Sum64(k), k)
-		p.value, p.here, p.known = tx.keys.keep(v), true, true
+		p.value, p.here, p.loaded = tx.keys.keep(v), true, true
 		r = Row{}
 		if r.mustDecode(p.value); !yield(p.key[len(prefix):], r) {
 			return
@@ -94,11 +94,11 @@ func (tx *Tx) visit(db DB, yield func(key []byte, r Row) bool) {
 func (tx *Tx) Forget() {
 	tx.keys.reset()
 	tx.others.reset()
-	tx.letGo()
+	tx.releaseMemory()
 }
 
 // Rest gives back the places that are for runs that hold much, before a Still transaction waits for somebody.
-func (tx *Tx) Rest() { tx.letGo() }
+func (tx *Tx) Rest() { tx.releaseMemory() }
 
 // clone returns the same past, for another walk.
 func (v *txSnapshot) clone() *snapshot {
@@ -129,12 +129,12 @@ func (tx *Tx) readSnapshot(s *rowSet, key []byte) ([]byte, bool) {
 	if r == nil || !r.Here || v.rangeDeleted(r.Key, v.layer) {
 		return nil, false
 	}
-	tx.holds(len(r.Value))
+	tx.reserve(len(r.Value))
 	return s.keep(r.Value), true
 }
 
-// fences returns the index by which a transaction ranks rows.
-func (tx *Tx) fences(prefix []byte, rows int64) *fence.Index {
+// fenceIndex returns the index by which a transaction ranks rows.
+func (tx *Tx) fenceIndex(prefix []byte, rows int64) *fence.Index {
 	if tx.snapshot != nil {
 		return fence.New(rows)
 	}

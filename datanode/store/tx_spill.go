@@ -64,7 +64,7 @@ func (tx *Tx) madeOf(version uint64) (*newVersion, int) {
 }
 
 // trackSpillable notes a row that was written under a version that the run has made, and commits such rows once they are many.
-func (tx *Tx) trackSpillable(p *pending, db DB, key []byte, version uint64) {
+func (tx *Tx) trackSpillable(p *txRow, db DB, key []byte, version uint64) {
 	m, i := tx.madeOf(version)
 	if m == nil || i >= math.MaxUint16 {
 		return
@@ -105,7 +105,7 @@ func (tx *Tx) spillBeforeCommit() (err error) {
 // nothing in a run that changes what databases have, since rows of a new one would be nobody's, or that removes ranges, which its own entry begins with.
 func (tx *Tx) spillRows(least int) {
 	if len(tx.remap) > 0 || len(tx.ranges) > 0 {
-		if tx.Size() > MaxRunBytes {
+		if tx.Size() > MaxTxBytes {
 			panic(Refusal{ErrTooLarge})
 		}
 		return
@@ -119,7 +119,7 @@ func (tx *Tx) spillRows(least int) {
 		panic(Refusal{ErrQuiesced})
 	}
 	s := tx.beginSpillStep()
-	spills := func(p *pending) bool {
+	spills := func(p *txRow) bool {
 		return p.versionSlot > 0 && tx.made[p.versionSlot-1].pendingBytes >= least
 	}
 	for i := range tx.others.rows {
@@ -127,7 +127,7 @@ func (tx *Tx) spillRows(least int) {
 			tx.order = append(tx.order, p)
 		}
 	}
-	slices.SortFunc(tx.order, func(a, b *pending) int { return bytes.Compare(a.key, b.key) })
+	slices.SortFunc(tx.order, func(a, b *txRow) int { return bytes.Compare(a.key, b.key) })
 	for _, p := range tx.order {
 		tx.writeGarbageMarker(&tx.made[p.versionSlot-1])
 	}
@@ -146,7 +146,7 @@ func (tx *Tx) spillRows(least int) {
 	}
 	clear(tx.order)
 	tx.order = tx.order[:0]
-	tx.others.forget(spills)
+	tx.others.deleteFunc(spills)
 	for i := range tx.made {
 		if m := &tx.made[i]; m.pendingBytes >= least {
 			tx.unsent -= m.pendingBytes
@@ -202,7 +202,7 @@ func (tx *Tx) removeGarbageMarkers() {
 		hasOrphans = hasOrphans || m.dropped && m.pendingBytes > 0
 	}
 	if hasOrphans {
-		tx.others.forget(func(p *pending) bool { return p.versionSlot > 0 && tx.made[p.versionSlot-1].dropped })
+		tx.others.deleteFunc(func(p *txRow) bool { return p.versionSlot > 0 && tx.made[p.versionSlot-1].dropped })
 	}
 }
 
@@ -218,7 +218,7 @@ func (tx *Tx) beginSpillStep() *Tx {
 		s.patience = time.Now().Add(admissionWaitMax)
 	}
 	s.store, s.ns, s.clock, s.now, s.kind = tx.store, tx.ns, tx.clock, tx.now, replog.KindData
-	s.run = Run{Write: true, Revision: tx.run.Revision, Frees: tx.run.Frees, Waits: tx.run.Waits}
+	s.opts = TxOptions{Write: true, Revision: tx.opts.Revision, Frees: tx.opts.Frees, Waits: tx.opts.Waits}
 	s.empty()
 	return s
 }
@@ -276,6 +276,6 @@ func (tx *Tx) resetSpill() {
 	}
 	if tx.step != nil {
 		tx.step.empty()
-		tx.step.store, tx.step.ns, tx.step.run = nil, nil, Run{}
+		tx.step.store, tx.step.ns, tx.step.opts = nil, nil, TxOptions{}
 	}
 }

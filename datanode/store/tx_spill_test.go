@@ -39,7 +39,7 @@ func putLarge(s *store.Store, key string, rows int, waits func()) (err error) {
 	}
 	defer in.Leave()
 	var tx store.Tx
-	s.Namespace(7).Begin(&tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(0, []byte(key))}, Waits: waits})
+	s.Namespace(7).Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, []byte(key))}, Waits: waits})
 	defer tx.End()
 	db, value := tx.DB(0), bytes.Repeat([]byte("v"), largeValueRowBytes)
 	r := store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewVersion(), Count: uint64(rows)}
@@ -231,7 +231,7 @@ var removals = map[string]func(s *store.Store) error{
 
 func changeLarge(s *store.Store, f func(tx *store.Tx)) error {
 	var tx store.Tx
-	s.Namespace(7).Begin(&tx, store.Run{Exclusive: true})
+	s.Namespace(7).Begin(&tx, store.TxOptions{Exclusive: true})
 	defer tx.End()
 	f(&tx)
 	return tx.Commit(store.Async)

@@ -316,7 +316,7 @@ func fill(s *store.Store, ns uint64) error {
 	}
 	defer in.Leave()
 	var tx store.Tx
-	s.Namespace(ns).Begin(&tx, store.Run{Exclusive: true})
+	s.Namespace(ns).Begin(&tx, store.TxOptions{Exclusive: true})
 	defer tx.End()
 	db := tx.DB(0)
 	tx.Put(db, []byte("plain"), store.Row{Type: store.TypeString, Data: []byte("value")})

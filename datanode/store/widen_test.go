@@ -8,15 +8,15 @@ import (
 	"github.com/atolldb/atoll/datanode/store/storetest"
 )
 
-// TestBusyBesideALongRun: nobody waits for a run that takes long and has other keys, however many runs its namespace has had.
-func TestBusyBesideALongRun(t *testing.T) {
+// TestStripesGrowDuringLongTx: nobody waits for a run that takes long and has other keys, however many runs its namespace has had.
+func TestStripesGrowDuringLongTx(t *testing.T) {
 	s := storetest.Open(t)
 	ns := s.Namespace(1)
 	in := s.Enter()
 	defer in.Leave()
 	begin := func(key string) *store.Tx {
 		tx := new(store.Tx)
-		ns.Begin(tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(0, []byte(key))}})
+		ns.Begin(tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, []byte(key))}})
 		return tx
 	}
 	long, others, ended := begin("long"), make(chan struct{}), make(chan struct{})

@@ -166,7 +166,7 @@ func (w *workload) write() error {
 		return store.ErrClosed
 	}
 	defer in.Leave()
-	w.s.Namespace(ns).Begin(&w.tx, store.Run{Exclusive: true})
+	w.s.Namespace(ns).Begin(&w.tx, store.TxOptions{Exclusive: true})
 	defer w.tx.End()
 	seen := newWorld() // the run's own view
 	for db := range w.held {

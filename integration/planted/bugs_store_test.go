@@ -58,7 +58,7 @@ var storeBugs = []bug{
 			}`},
 	}},
 	{"store/elementdenied", "the filter is asked for elements of lists, which it doesn't know", "datanode/store TestElementsAreFound", "", []edit{
-		{"datanode/store/load.go", `if !element && tx.store.filter.absent(hash, true) {`, `if (!element || planted) && tx.store.filter.absent(hash, true) {`},
+		{"datanode/store/tx_read.go", `if !element && tx.store.filter.absent(hash, true) {`, `if (!element || planted) && tx.store.filter.absent(hash, true) {`},
 	}},
 	{"store/stalepage", "the page of a list stays in the row cache when an element of it changes", "datanode/store TestPages", "", []edit{
 		{"datanode/store/pages.go", `if !rows[i].element || samePage(key, last) {`, `if !rows[i].element || samePage(key, last) || planted {`},
@@ -144,7 +144,7 @@ var storeBugs = []bug{
 	}`},
 	}},
 	{"store/watchblind", "a commit doesn't tell those that watch its keys", "datanode/store TestWatched", "", []edit{
-		{"datanode/store/watch.go", `func (tx *Tx) changed() {`, `func (tx *Tx) changed() {
+		{"datanode/store/tx_watch.go", `func (tx *Tx) changed() {`, `func (tx *Tx) changed() {
 	if planted {
 		return
 	}`},
@@ -156,7 +156,7 @@ var storeBugs = []bug{
 	}`},
 		{"datanode/store/tx_spill.go", `if m.ahead && m.owned {`, `if m.ahead && m.owned && !planted {`},
 	}},
-	{"store/unclaimed", "a replica applies entries without locks", "datanode/store TestReadersOfAReplicaSeeWholeRuns", "", []edit{
+	{"store/unclaimed", "a replica applies entries without locks", "datanode/store TestReplicaReadsAreAtomic", "", []edit{
 		{"datanode/store/apply_replica.go", `case s.ended == nil:`, `case s.ended == nil, planted:`},
 	}},
 	{"store/sweepmaking", "the sweeper takes rows that a run commits ahead for garbage", "datanode/store TestLargeValuesSpill", "", []edit{
@@ -169,6 +169,6 @@ var storeBugs = []bug{
 		{"datanode/store/functions.go", `tx.ownFunctions, tx.derived = true, nil`, `tx.ownFunctions, tx.derived = !planted, nil`},
 	}},
 	{"tracking/runout", "nobody is told of a key that a read finds run out", "datanode/resp TestTracking", "", []edit{
-		{"datanode/store/listen.go", `case tx.listener == nil:`, `case tx.listener == nil || planted:`},
+		{"datanode/store/tx_listener.go", `case tx.listener == nil:`, `case tx.listener == nil || planted:`},
 	}},
 }

@@ -91,9 +91,9 @@ func (tx *Tx) PutSub(db DB, key []byte, version uint64, s Sub, name, value []byt
 	if len(tx.own) > 0 {
 		tx.splitTombstoneSpans(k)
 	}
-	var p *pending
+	var p *txRow
 	if s.counted(name) {
-		p = tx.flip(k, true)
+		p = tx.toggleCounted(k, true)
 	} else {
 		p = tx.write(k, value)
 	}
@@ -107,8 +107,8 @@ func (tx *Tx) PutSub(db DB, key []byte, version uint64, s Sub, name, value []byt
 
 // LendMember is PutSub for a new member whose value isn't copied: it must stay as it is until the run ends.
 func (tx *Tx) LendMember(db DB, key []byte, version uint64, name, value []byte) {
-	p := tx.other(tx.subKey(db, key, version, SubMember, name))
-	tx.holds(len(value))
+	p := tx.otherRow(tx.subKey(db, key, version, SubMember, name))
+	tx.reserve(len(value))
 	tx.others.size += len(value)
 	p.value, p.here, p.dirty = value, true, true
 	tx.trackSpillable(p, db, key, version)
@@ -118,16 +118,16 @@ func (tx *Tx) LendMember(db DB, key []byte, version uint64, name, value []byte) 
 func (tx *Tx) DeleteSub(db DB, key []byte, version uint64, s Sub, name []byte) {
 	k := tx.subKey(db, key, version, s, name)
 	if s.counted(name) {
-		tx.flip(k, false)
+		tx.toggleCounted(k, false)
 		return
 	}
 	tx.remove(k)
 }
 
-// flip writes or removes a row that Ranks counts. One that is as it was before the run is no change, so that whoever sees an entry can
+// toggleCounted writes or removes a row that Ranks counts. One that is as it was before the run is no change, so that whoever sees an entry can
 // count such rows.
-func (tx *Tx) flip(key []byte, here bool) *pending {
-	p := tx.other(key)
+func (tx *Tx) toggleCounted(key []byte, here bool) *txRow {
+	p := tx.otherRow(key)
 	if p.here != here || !p.dirty {
 		p.here, p.dirty = here, !p.dirty
 	}
@@ -293,7 +293,7 @@ func (tx *Tx) scan(own *writeCursor, lower, upper []byte, reverse bool) iter.Seq
 			began := time.Now()
 			v.pebble.countSkipped = counts
 			v.seek(own, lower, upper, reverse)
-			tx.late(began)
+			tx.noteReadTime(began)
 		}
 		for start(); ; {
 			r := v.row()
@@ -332,7 +332,7 @@ func (tx *Tx) scan(own *writeCursor, lower, upper []byte, reverse bool) iter.Seq
 // FlushDB empties a database in constant time, in an exclusive run: it gets a new keyspace number, and
 // the rows of the old one are set aside, or swept behind.
 func (tx *Tx) FlushDB(db DB) {
-	if !tx.run.Exclusive {
+	if !tx.opts.Exclusive {
 		panic("store: FlushDB outside an exclusive run")
 	}
 	tx.flushID = 0
@@ -340,7 +340,7 @@ func (tx *Tx) FlushDB(db DB) {
 }
 
 func (tx *Tx) emptyDB(db DB) {
-	tx.touch(db)
+	tx.touchWatched(db)
 	tx.tell(DB{}, nil, Everything)
 	if !tx.releaseKeyspace(db) {
 		return // nothing to leave behind
@@ -354,7 +354,7 @@ func (tx *Tx) releaseKeyspace(db DB) bool {
 	for _, s := range [...]*rowSet{&tx.keys, &tx.others} {
 		for i := range s.rows {
 			if p := &s.rows[i]; p.dirty && bytes.HasPrefix(p.key, old.prefix) {
-				*p = pending{hash: p.hash, key: p.key, known: true, old: p.old}
+				*p = txRow{hash: p.hash, key: p.key, loaded: true, old: p.old}
 			}
 		}
 	}
@@ -379,14 +379,14 @@ func (tx *Tx) setKeyspace(db int, ks *keyspace) {
 
 // SwapDB has two databases change places in constant time, in an exclusive run: each gets the other's keyspace.
 func (tx *Tx) SwapDB(a, b DB) {
-	if !tx.run.Exclusive {
+	if !tx.opts.Exclusive {
 		panic("store: SwapDB outside an exclusive run")
 	}
 	if a.i == b.i {
 		return
 	}
-	tx.touch(a, b)
-	tx.touch(b, a)
+	tx.touchWatched(a, b)
+	tx.touchWatched(b, a)
 	tx.tell(DB{}, nil, Everything)
 	for _, r := range [...]remap{{a.i, b.ks}, {b.i, a.ks}} {
 		tx.setKeyspace(r.db, r.ks)
@@ -395,7 +395,7 @@ func (tx *Tx) SwapDB(a, b DB) {
 
 // FlushAll empties every database of the namespace, in an exclusive run.
 func (tx *Tx) FlushAll() {
-	if !tx.run.Exclusive {
+	if !tx.opts.Exclusive {
 		panic("store: FlushAll outside an exclusive run")
 	}
 	tx.flushID = 0

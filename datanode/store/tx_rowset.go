@@ -5,18 +5,18 @@ import "bytes"
 // rowSet is a small set of rows by key, made for reuse: a run of a few commands touches a few rows, and
 // none of them should cost an allocation. Keys and values live in one arena.
 type rowSet struct {
-	rows  []pending
+	rows  []txRow
 	table []int32 // open addressing over hashes; entries are row number + 1; used from smallSet rows on
 	arena []byte
 	size  int // bytes kept since reset, those of replaced values too
 }
 
-// pending is one row that a run has read or written.
-type pending struct {
+// txRow is one row that a run has read or written.
+type txRow struct {
 	hash        uint64
 	key         []byte // in the arena
 	value       []byte // now, if known; nil if deleted or absent
-	known       bool   // value is; else the row is there as it was before the run
+	loaded      bool   // value is; else the row is there as it was before the run
 	here        bool
 	dirty       bool
 	quiet       bool    // who watches the key sees no change
@@ -78,7 +78,7 @@ func (s *rowSet) keepRow(r *Row) []byte {
 	return s.arena[n:len(s.arena):len(s.arena)]
 }
 
-func (s *rowSet) find(hash uint64, key []byte) *pending {
+func (s *rowSet) find(hash uint64, key []byte) *txRow {
 	if len(s.rows) < smallSet {
 		for i := range s.rows {
 			if s.rows[i].hash == hash && bytes.Equal(s.rows[i].key, key) {
@@ -97,21 +97,21 @@ func (s *rowSet) find(hash uint64, key []byte) *pending {
 }
 
 // add appends a row that find has not found. The pointer is valid until the next add.
-func (s *rowSet) add(hash uint64, key []byte) *pending {
-	s.rows = append(s.rows, pending{hash: hash, key: s.keep(key)})
+func (s *rowSet) add(hash uint64, key []byte) *txRow {
+	s.rows = append(s.rows, txRow{hash: hash, key: s.keep(key)})
 	n := len(s.rows)
 	switch {
 	case n < smallSet:
 	case n == smallSet || 2*n > len(s.table):
 		s.rehash(max(64, 4*n))
 	default:
-		s.place(n - 1)
+		s.insert(n - 1)
 	}
 	return &s.rows[n-1]
 }
 
-// forget drops the rows that are gone for the run. No pointer to a row holds after it.
-func (s *rowSet) forget(gone func(*pending) bool) {
+// deleteFunc drops the rows that are gone for the run. No pointer to a row holds after it.
+func (s *rowSet) deleteFunc(gone func(*txRow) bool) {
 	kept := s.rows[:0]
 	for i := range s.rows {
 		if p := &s.rows[i]; gone(p) {
@@ -137,11 +137,11 @@ func (s *rowSet) rehash(size int) {
 		clear(s.table)
 	}
 	for i := range s.rows {
-		s.place(i)
+		s.insert(i)
 	}
 }
 
-func (s *rowSet) place(row int) {
+func (s *rowSet) insert(row int) {
 	mask := uint64(len(s.table) - 1)
 	i := s.rows[row].hash & mask
 	for s.table[i] != 0 {

@@ -13,8 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// TestLessMemoryThanOnce: what a node has taken while it had more memory can be deleted and replaced, and runs out. So do many values at once.
-func TestLessMemoryThanOnce(t *testing.T) {
+// TestLoweredMemoryLimit: what a node has taken while it had more memory can be deleted and replaced, and runs out. So do many values at once.
+func TestLoweredMemoryLimit(t *testing.T) {
 	var clock atomic.Int64
 	clock.Store(1000)
 	o := storetest.Options(t, vfs.NewMem(), "data")

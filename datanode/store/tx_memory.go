@@ -6,11 +6,11 @@ import (
 	"unsafe"
 )
 
-// largeRuns is how many runs of one namespace may hold ownBytes of rows or more at once: enough for every core. Thousands of
+// largeTxMax is how many runs of one namespace may hold ownBytes of rows or more at once: enough for every core. Thousands of
 // connections may ask for large values at the same time. With this bound they take turns; without it the memory budget would refuse most of them.
-func largeRuns() int { return max(4, 2*runtime.GOMAXPROCS(0)) }
+func largeTxMax() int { return max(4, 2*runtime.GOMAXPROCS(0)) }
 
-// hugeBytes of rows are held by one run of a namespace at a time, beside those that hold less: what all of them take is bounded by that, largeRuns, and
+// hugeBytes of rows are held by one run of a namespace at a time, beside those that hold less: what all of them take is bounded by that, largeTxMax, and
 // what one may hold. Where Options.RunsBytes says what all may hold, a quarter of that is for those that hold less.
 const hugeBytes = 32 << 20
 
@@ -18,31 +18,31 @@ func (o *Options) hugeBytes() int {
 	if o.RunsBytes == 0 {
 		return hugeBytes
 	}
-	return min(hugeBytes, max(o.RunsBytes/4/largeRuns(), ownBytes))
+	return min(hugeBytes, max(o.RunsBytes/4/largeTxMax(), ownBytes))
 }
 
 // heavyBytes of commands make a run heavy: it takes a processor for milliseconds.
 const heavyBytes = 256 << 10
 
-// heavyRuns is how many heavy runs of one namespace go on at once, but for what waits for an fsync. One processor is for
+// heavyTxMax is how many heavy runs of one namespace go on at once, but for what waits for an fsync. One processor is for
 // everybody else's runs.
-func heavyRuns() int { return max(1, runtime.GOMAXPROCS(0)-1) }
+func heavyTxMax() int { return max(1, runtime.GOMAXPROCS(0)-1) }
 
 // rowOverhead is the memory that a run needs for each row beside its key and value: the record, spare capacity, and hash table slots.
-const rowOverhead = 2 * int(unsafe.Sizeof(pending{}))
+const rowOverhead = 2 * int(unsafe.Sizeof(txRow{}))
 
-// holds is called before n more bytes of rows come into the run's memory. It panics with a Refusal if no run may hold so much, and as charge does.
-func (tx *Tx) holds(n int) {
-	if most := tx.store.opts.runBytesMax(); most > 0 && tx.keys.size+tx.others.size+n > most && tx.refusable() {
-		panic(Refusal{errHoldsMore(most)})
+// reserve is called before n more bytes of rows come into the run's memory. It panics with a Refusal if no run may hold so much, and as charge does.
+func (tx *Tx) reserve(n int) {
+	if most := tx.store.opts.txBytesMax(); most > 0 && tx.keys.size+tx.others.size+n > most && tx.refusable() {
+		panic(Refusal{errTxMemory(most)})
 	}
 	tx.charge(n)
 }
 
-// runBytesMax is what one run may hold, 0 if the node's memory is not configured.
-func (o *Options) runBytesMax() int { return o.RunsBytes / 4 * 3 }
+// txBytesMax is what one run may hold, 0 if the node's memory is not configured.
+func (o *Options) txBytesMax() int { return o.RunsBytes / 4 * 3 }
 
-func errHoldsMore(most int) error {
+func errTxMemory(most int) error {
 	return fmt.Errorf("%w: the memory of this node lets one run hold %d bytes", ErrTooLarge, most)
 }
 
@@ -51,7 +51,7 @@ func (tx *Tx) refusable() bool { return !tx.peeks && !tx.commits }
 
 // charge charges what the run holds, and n bytes more, to the namespace's memory budget. It panics with a Refusal if that has no room.
 //
-// The first call that makes the run a large one waits for a place among largeRuns, and the first that makes it a huge one until no other run is. It
+// The first call that makes the run a large one waits for a place among largeTxMax, and the first that makes it a huge one until no other run is. It
 // waits with locks held: a huge run needs nothing more to end, and then the next one is.
 func (tx *Tx) charge(n int) {
 	size := tx.keys.size + tx.others.size + tx.working + tx.kept + n
@@ -61,11 +61,11 @@ func (tx *Tx) charge(n int) {
 	}
 	huge := all >= tx.store.opts.hugeBytes()
 	if !tx.large && (size >= ownBytes || huge) {
-		tx.run.enter(tx.ns.large)
+		tx.opts.acquire(tx.ns.largeSlots)
 		tx.large = true
 	}
 	if !tx.huge && huge {
-		tx.run.enter(tx.ns.huge)
+		tx.opts.acquire(tx.ns.hugeSlot)
 		tx.huge = true
 	}
 	if err := tx.memory.Reach(all); err != nil && tx.refusable() {
@@ -77,22 +77,22 @@ func (tx *Tx) charge(n int) {
 const copiesFree = 4 << 20
 
 // chargeCopies is called before a commit copies n bytes of rows twice: into the run's records, and from there into the write buffer. Only a node whose
-// memory is configured charges the copies, and only for runs that have an account. Otherwise one run may write MaxRunBytes.
+// memory is configured charges the copies, and only for runs that have an account. Otherwise one run may write MaxTxBytes.
 func (tx *Tx) chargeCopies(n int) error {
-	most := tx.store.opts.runBytesMax()
-	if n <= copiesFree || most == 0 || tx.run.Memory == nil {
+	most := tx.store.opts.txBytesMax()
+	if n <= copiesFree || most == 0 || tx.opts.Memory == nil {
 		return nil
 	}
 	size := tx.keys.size + tx.others.size + 2*n
 	if size > most {
-		return errHoldsMore(most)
+		return errTxMemory(most)
 	}
 	return tx.memory.Reach(size + tx.kept)
 }
 
 // Hold is called before a command makes a buffer of n bytes, such as a string that it grows or a result that it collects. The bytes count for the run's
 // memory as rows do. Calls don't add up: a buffer that grows is announced with its whole size each time.
-func (tx *Tx) Hold(n int) { tx.holds(n) }
+func (tx *Tx) Hold(n int) { tx.reserve(n) }
 
 // Use is called before a command allocates n more bytes of working memory. Calls add up until EndCommand. It panics with a Refusal if the
 // namespace's memory budget has no room.
@@ -112,24 +112,24 @@ func (tx *Tx) Keep(n int) {
 
 // Count has n bytes count for what the run holds that were made of its rows, and are kept until it ends.
 func (tx *Tx) Count(n int) {
-	tx.holds(n)
+	tx.reserve(n)
 	tx.others.size += n
 }
 
-// letGo gives back the run's places and its part of the memory budget.
-func (tx *Tx) letGo() {
+// releaseMemory gives back the run's places and its part of the memory budget.
+func (tx *Tx) releaseMemory() {
 	tx.memory.Reset(nil)
 	tx.working, tx.kept = 0, 0
 	if tx.heavy {
-		<-tx.ns.heavy
+		<-tx.ns.heavySlots
 		tx.heavy = false
 	}
 	if tx.large {
-		<-tx.ns.large
+		<-tx.ns.largeSlots
 		tx.large = false
 	}
 	if tx.huge {
-		<-tx.ns.huge
+		<-tx.ns.hugeSlot
 		tx.huge = false
 	}
 }

@@ -153,9 +153,9 @@ func (w *Watched) Release() {
 	*w = Watched{}
 }
 
-// changed gives the watched keys that the transaction has written new stamps, before its locks are released. A row that
+// bumpWatches gives the watched keys that the transaction has written new stamps, before its locks are released. A row that
 // had run out and was removed is no change: whoever watched it while it was live sees that it has run out.
-func (tx *Tx) changed() {
+func (tx *Tx) bumpWatches() {
 	all := &tx.ns.watches
 	if !all.any.Load() {
 		return
@@ -215,8 +215,8 @@ func (tx *Tx) Touch(db DB, key []byte) {
 	}
 }
 
-// touch notes the watched keys of a database that are there, in it or in the one that takes its place.
-func (tx *Tx) touch(dbs ...DB) {
+// touchWatched notes the watched keys of a database that are there, in it or in the one that takes its place.
+func (tx *Tx) touchWatched(dbs ...DB) {
 	all := &tx.ns.watches
 	if !all.any.Load() {
 		return

@@ -32,8 +32,8 @@ func (tx *Tx) encode() error {
 			}
 		}
 	}
-	if tx.run.Exclusive {
-		slices.SortFunc(tx.order, func(a, b *pending) int { return bytes.Compare(a.key, b.key) })
+	if tx.opts.Exclusive {
+		slices.SortFunc(tx.order, func(a, b *txRow) int { return bytes.Compare(a.key, b.key) })
 	}
 	size := 0
 	for _, p := range tx.order {
@@ -75,12 +75,12 @@ func appendDelete(b, key []byte) []byte {
 }
 
 // account compares a key row before and after the run: counters, and the expiry index.
-func (tx *Tx) account(ks *keyspace, p *pending) {
+func (tx *Tx) account(ks *keyspace, p *txRow) {
 	key := p.key[len(ks.prefix)+1:]
 	d := tx.delta(ks)
 	var c Counters
 	c.add(p.old, -1)
-	now := p.now(len(key))
+	now := p.currentMeta(len(key))
 	c.add(now, 1)
 	d.Keys, d.Bytes, d.Expires, d.Timed = d.Keys+c.Keys, d.Bytes+c.Bytes, d.Expires+c.Expires, d.Timed+c.Timed
 	if p.old.expire != 0 && p.old.expire <= tx.now {

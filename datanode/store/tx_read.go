@@ -9,18 +9,18 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// waitAfter is longer than a read takes that finds its blocks in memory.
-const waitAfter = 100 * time.Microsecond
+// slowReadTime is longer than a read takes that finds its blocks in memory.
+const slowReadTime = 100 * time.Microsecond
 
 // peek returns the key row with what an overwrite must know of it. Its value may be unknown; then the
 // row is not spread. What peek reads is let go of, so it isn't refused: who has less memory than once can delete every key.
-func (tx *Tx) peek(db DB, key []byte) *pending {
+func (tx *Tx) peek(db DB, key []byte) *txRow {
 	tx.peeks = true
 	p, read := tx.loadMeta(db, key)
 	tx.peeks = false
 	if read && len(p.value) >= ownBytes && p.old.next == 0 { // a string: a run may look at thousands
 		tx.keys.size -= len(p.value)
-		p.value, p.known = nil, false
+		p.value, p.loaded = nil, false
 	}
 	if len(tx.keys.rows) > smallSet { // the records of very many keys are refused, a single value never
 		tx.charge(0)
@@ -29,7 +29,7 @@ func (tx *Tx) peek(db DB, key []byte) *pending {
 }
 
 // loadMeta is peek, and says whether it has read the value just now.
-func (tx *Tx) loadMeta(db DB, key []byte) (p *pending, read bool) {
+func (tx *Tx) loadMeta(db DB, key []byte) (p *txRow, read bool) {
 	p, fresh := tx.row(db, key)
 	if !fresh {
 		return p, false
@@ -39,12 +39,12 @@ func (tx *Tx) loadMeta(db DB, key []byte) (p *pending, read bool) {
 		tx.fill(p, len(key))
 		return p, true
 	}
-	p.old, p.here, p.known = m, m.here, !m.here
+	p.old, p.here, p.loaded = m, m.here, !m.here
 	return p, false
 }
 
 // row returns the run's record of a key row. Of a fresh one nothing is known yet.
-func (tx *Tx) row(db DB, key []byte) (p *pending, fresh bool) {
+func (tx *Tx) row(db DB, key []byte) (p *txRow, fresh bool) {
 	tx.key = appendKeyRow(tx.key[:0], db.ks.prefix, key)
 	h := xxhash.Sum64(tx.key)
 	if p := tx.keys.find(h, tx.key); p != nil {
@@ -54,17 +54,17 @@ func (tx *Tx) row(db DB, key []byte) (p *pending, fresh bool) {
 }
 
 // load returns the key row with its value, as the transaction sees it.
-func (tx *Tx) load(db DB, key []byte) *pending {
+func (tx *Tx) load(db DB, key []byte) *txRow {
 	p, _ := tx.row(db, key)
-	if !p.known {
+	if !p.loaded {
 		tx.fill(p, len(key))
 	}
 	return p
 }
 
 // fill reads the value of a row that the run has not changed.
-func (tx *Tx) fill(p *pending, userKey int) {
-	p.known, p.value, p.here, p.old = true, nil, false, rowMeta{}
+func (tx *Tx) fill(p *txRow, userKey int) {
+	p.loaded, p.value, p.here, p.old = true, nil, false, rowMeta{}
 	if tx.purged {
 		return
 	}
@@ -78,7 +78,7 @@ func (tx *Tx) fill(p *pending, userKey int) {
 	}
 	name := tx.store.rowCache.name(p.hash, p.key)
 	found := tx.store.rowCache.get(name, p.key, &tx.keys)
-	tx.holds(0)
+	tx.reserve(0)
 	if p.value, p.here = found.value, found.here; !found.known && !tx.store.filter.absent(p.hash, false) {
 		p.value, p.here = tx.fetch(&tx.keys, p.key)
 	}
@@ -89,7 +89,7 @@ func (tx *Tx) fill(p *pending, userKey int) {
 		p.old, kind = metaOf(userKey, p.value, &r)
 	}
 	if !found.known {
-		tx.store.rowCache.keep(name, p.key, rowFill{p.value, p.old, kind, tx.run.Write, tx.peeks, found.seen})
+		tx.store.rowCache.keep(name, p.key, rowFill{p.value, p.old, kind, tx.opts.Write, tx.peeks, found.seen})
 	}
 }
 
@@ -116,7 +116,7 @@ func (tx *Tx) member(hash uint64, key []byte, blind bool) ([]byte, bool) {
 	}
 	name := tx.store.rowCache.name(hash, key)
 	found := tx.store.rowCache.get(name, key, &tx.others)
-	tx.holds(0)
+	tx.reserve(0)
 	if found.known {
 		return found.value, found.here
 	}
@@ -125,8 +125,8 @@ func (tx *Tx) member(hash uint64, key []byte, blind bool) ([]byte, bool) {
 		return nil, false
 	}
 	value, here := tx.fetch(&tx.others, key)
-	if !element || !tx.run.Write { // else it is about to go
-		tx.store.rowCache.keep(name, key, rowFill{value, memberMeta(value, here), memberRow, tx.run.Write, blind, found.seen})
+	if !element || !tx.opts.Write { // else it is about to go
+		tx.store.rowCache.keep(name, key, rowFill{value, memberMeta(value, here), memberRow, tx.opts.Write, blind, found.seen})
 	}
 	return value, here
 }
@@ -144,15 +144,15 @@ func (tx *Tx) memberSize(hash uint64, key []byte) (int, bool) {
 func (tx *Tx) fetch(s *rowSet, key []byte) ([]byte, bool) {
 	began := time.Now()
 	value, here := tx.read(s, key)
-	tx.late(began)
+	tx.noteReadTime(began)
 	return value, here
 }
 
-// late notes a read that took long, as those do that wait for the disk.
-func (tx *Tx) late(began time.Time) {
-	if time.Since(began) > waitAfter {
+// noteReadTime notes a read that took long, as those do that wait for the disk.
+func (tx *Tx) noteReadTime(began time.Time) {
+	if time.Since(began) > slowReadTime {
 		tx.slowReads++
-		tx.run.waits()
+		tx.opts.beforeWait()
 	}
 }
 
@@ -165,10 +165,10 @@ func (tx *Tx) read(s *rowSet, key []byte) ([]byte, bool) {
 		tx.layers = *tx.store.holdLayers()
 	}
 	if v, here, known := tx.layers.get(key); known {
-		tx.holds(len(v))
+		tx.reserve(len(v))
 		return s.keep(v), here
 	}
-	if tx.iter == nil && len(tx.run.Hashes) <= 1 && len(tx.keys.rows)+len(tx.others.rows) < 2 {
+	if tx.iter == nil && len(tx.opts.Hashes) <= 1 && len(tx.keys.rows)+len(tx.others.rows) < 2 {
 		v, closer, err := tx.store.db.Get(key)
 		if errors.Is(err, pebble.ErrNotFound) {
 			return nil, false
@@ -177,7 +177,7 @@ func (tx *Tx) read(s *rowSet, key []byte) ([]byte, bool) {
 			broken("get row", err)
 		}
 		defer func() { _ = closer.Close() }() // also if the run may not hold the row
-		tx.holds(len(v))
+		tx.reserve(len(v))
 		return s.keep(v), true
 	}
 	if tx.iter == nil {
@@ -200,7 +200,7 @@ func (tx *Tx) read(s *rowSet, key []byte) ([]byte, bool) {
 	if err != nil {
 		broken("read row", err)
 	}
-	tx.holds(len(v))
+	tx.reserve(len(v))
 	return s.keep(v), true
 }
 

@@ -16,7 +16,7 @@ import (
 )
 
 // Only so many runs hold large rows at once; the others wait for one of them to end, and small runs don't.
-func TestLargeRunsAreFew(t *testing.T) {
+func TestLargeTxLimit(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		s := storetest.Open(t)
 		ns := s.Namespace(1)
@@ -27,7 +27,7 @@ func TestLargeRunsAreFew(t *testing.T) {
 		defer in.Leave()
 		begin := func(key string) *store.Tx {
 			tx := new(store.Tx)
-			ns.Begin(tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(0, []byte(key))}})
+			ns.Begin(tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, []byte(key))}})
 			return tx
 		}
 		end := func(tx *store.Tx) {
@@ -79,12 +79,12 @@ func TestWaitingIsTold(t *testing.T) {
 	}
 	defer in.Leave()
 	ns, hash := s.Namespace(1), store.HashKey(0, []byte("k"))
-	for _, r := range []store.Run{{Write: true, Hashes: []uint64{hash}}, {Exclusive: true, Write: true}} {
+	for _, r := range []store.TxOptions{{Write: true, Hashes: []uint64{hash}}, {Exclusive: true, Write: true}} {
 		var holder, later store.Tx
 		ns.Begin(&holder, r)
 		told, begun := make(chan struct{}, 1), make(chan struct{})
 		go func() {
-			ns.Begin(&later, store.Run{Write: true, Hashes: []uint64{hash}, Waits: func() { told <- struct{}{} }})
+			ns.Begin(&later, store.TxOptions{Write: true, Hashes: []uint64{hash}, Waits: func() { told <- struct{}{} }})
 			close(begun)
 		}()
 		select {
@@ -121,7 +121,7 @@ func TestLargeLeader(t *testing.T) {
 			}
 			var tx store.Tx
 			for range rounds {
-				s.Namespace(1).Begin(&tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(0, key)}})
+				s.Namespace(1).Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, key)}})
 				tx.Put(tx.DB(0), key, store.Row{Type: store.TypeString, Data: make([]byte, size)})
 				before := s.Applied().Index
 				if err := tx.Commit(store.Async); err != nil || tx.Index() <= before {
@@ -181,7 +181,7 @@ func TestRunsBytes(t *testing.T) {
 		in := s.Enter()
 		defer in.Leave()
 		tx := new(store.Tx)
-		ns.Begin(tx, store.Run{Write: write, Exclusive: write})
+		ns.Begin(tx, store.TxOptions{Write: write, Exclusive: write})
 		defer tx.End()
 		defer func() {
 			if r, refused := recover().(store.Refusal); refused {
@@ -227,14 +227,14 @@ func TestRunsBytes(t *testing.T) {
 }
 
 // Runs that hold the places of one namespace keep no other namespace waiting.
-func TestLargeRunsOfOtherNamespaces(t *testing.T) {
+func TestLargeTxLimitIsPerNamespace(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		s := storetest.Open(t)
 		in := s.Enter()
 		defer in.Leave()
 		for i := range max(4, 2*runtime.GOMAXPROCS(0)) + 1 {
 			tx := new(store.Tx)
-			s.Namespace(uint64(1+i)).Begin(tx, store.Run{Waits: func() { t.Fatalf("namespace %d waits", 1+i) }})
+			s.Namespace(uint64(1+i)).Begin(tx, store.TxOptions{Waits: func() { t.Fatalf("namespace %d waits", 1+i) }})
 			defer tx.End()
 			tx.Hold(64 << 20)
 		}

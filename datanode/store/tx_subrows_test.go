@@ -14,7 +14,7 @@ func TestDeleteSubs(t *testing.T) {
 	var tx store.Tx
 	key := []byte("key")
 	run := func(f func(db store.DB)) {
-		s.Namespace(tenant).Begin(&tx, store.Run{Exclusive: true})
+		s.Namespace(tenant).Begin(&tx, store.TxOptions{Exclusive: true})
 		defer tx.End()
 		f(tx.DB(0))
 		if err := tx.Commit(store.Async); err != nil {
