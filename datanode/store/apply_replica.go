@@ -130,7 +130,7 @@ func (s *Store) applyNext(r *replog.Reader) error {
 		}
 		s.claims.lock()
 		defer s.claims.unlock()
-		if err := s.tellShown(e.Payload); err != nil {
+		if err := s.notifyReplicaListeners(e.Payload); err != nil {
 			return fmt.Errorf("apply entry %d: %w", e.Index, err)
 		}
 	}

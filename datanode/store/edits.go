@@ -40,7 +40,7 @@ func (s *Store) Edits(e *replog.Entry, yield func(Edit) bool) error {
 	if e.Kind != replog.KindData || len(e.Payload) <= batchHeader {
 		return nil
 	}
-	over, err := ranOut(e)
+	over, err := expiredKeyRows(e)
 	if err != nil {
 		return err
 	}
@@ -88,8 +88,8 @@ func (s *Store) editOf(k rowKey, set bool) (c Edit, ok bool) {
 	return c, c.DB >= 0
 }
 
-// ranOut returns the rows of the keys whose time was over when the entry was made. Their places in the expiry index go with them.
-func ranOut(e *replog.Entry) (rows map[string]bool, err error) {
+// expiredKeyRows returns the rows of the keys whose time was over when the entry was made. Their places in the expiry index go with them.
+func expiredKeyRows(e *replog.Entry) (rows map[string]bool, err error) {
 	for r := batchrepr.Read(e.Payload); ; {
 		kind, key, _, ok, err := r.Next()
 		if err != nil || !ok {

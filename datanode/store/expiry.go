@@ -48,8 +48,8 @@ func (r *dueRow) name() []byte {
 // next, in Unix milliseconds, and has the name rest.
 func (s *Store) dueRows(ks *keyspace, from []byte, now int64) (list []dueRow, next int64, rest []byte) {
 	most := sweepKeys
-	if ks.few > 0 {
-		most = ks.few
+	if ks.sweepBatch > 0 {
+		most = ks.sweepBatch
 	}
 	lower := append(append([]byte(nil), ks.prefix...), kindExpiry)
 	n := len(lower)

@@ -307,7 +307,7 @@ func (r RowCache) Update(hash uint64, key, value []byte, kind int) {
 
 // cachedMeta has every other version of a key row expire.
 func cachedMeta(value []byte, kind rowKind) rowMeta {
-	m := rowMeta{here: value != nil, bytes: int64(len(value))}
+	m := rowMeta{exists: value != nil, bytes: int64(len(value))}
 	if kind < memberRow && len(value) >= 8 && value[7]%2 == 0 {
 		m.expire = int64(binary.BigEndian.Uint64(value))
 	}
@@ -351,13 +351,13 @@ func (r RowCache) Check() (values int, err error) {
 			}
 			switch {
 			case e.flags == 0 || e.at == 0:
-				if e.flags&(rowValued|rowHere|rowSmall) == rowValued|rowHere {
+				if e.flags&(rowValued|rowExists|rowSmall) == rowValued|rowExists {
 					return 0, errors.New("a row that needs its value has none")
 				}
 				continue
 			case places[e.at]:
 				return 0, errors.New("two rows have one record")
-			case e.flags&rowHere == 0:
+			case e.flags&rowExists == 0:
 				return 0, errors.New("an absent row has a value")
 			case e.flags&rowSmall != 0:
 				return 0, errors.New("a row has two values")

@@ -234,7 +234,7 @@ type earlyExpiry struct {
 // expireDetachedForSpace ends the graces of flushed data, oldest first, until that gives back what the disk lacks. Pebble needs a while for that.
 func (s *Store) expireDetachedForSpace(lacking int64) {
 	now := s.opts.Now().UnixMilli()
-	if now-s.given.at.Load() > sweepAgain.Milliseconds() {
+	if now-s.given.at.Load() > sweepRetryDelay.Milliseconds() {
 		s.given.bytes.Store(0)
 	}
 	var list []*keyspace
@@ -272,7 +272,7 @@ func (tx *Tx) Adopt(list []DetachedDatabase) error {
 		}
 	}
 	tx.flushID = 0
-	tx.tell(DB{}, nil, Everything)
+	tx.notify(DB{}, nil, Everything)
 	for _, d := range list {
 		old := tx.DB(d.DB)
 		tx.touchWatched(old, DB{d.ks, d.DB})

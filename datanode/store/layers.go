@@ -69,11 +69,11 @@ func (l layers) release() {
 }
 
 // get looks for a row from the newest buffer down. If it isn't known, Pebble has it.
-func (l layers) get(key []byte) (value []byte, here, known bool) {
+func (l layers) get(key []byte) (value []byte, exists, known bool) {
 	hash := l[0].Hash(key)
 	for _, b := range l {
-		if value, here, known = b.Get(hash, key); known {
-			return value, here, true
+		if value, exists, known = b.Get(hash, key); known {
+			return value, exists, true
 		}
 	}
 	return nil, false, false
@@ -265,7 +265,7 @@ func (c *writeCursor) Row() *writebuffer.Row {
 	if c.reverse && bytes.Compare(p.key, c.lower) < 0 || !c.reverse && bytes.Compare(p.key, c.upper) >= 0 {
 		return nil
 	}
-	c.row = writebuffer.Row{Key: p.key, Value: p.value, Here: p.here}
+	c.row = writebuffer.Row{Key: p.key, Value: p.value, Here: p.exists}
 	return &c.row
 }
 

@@ -78,7 +78,7 @@ type keyspace struct {
 	detached        atomic.Pointer[detachment] // no database has it, and its rows stay until a time
 	detachedUntilMS atomic.Int64               // Unix milliseconds
 	dirty           bool                       // counters differ from the stored row; only the applier looks
-	few             int                        // expired keys that a run deletes, if not sweepKeys; only the sweeper looks
+	sweepBatch      int                        // expired keys that a run deletes, if not sweepKeys; only the sweeper looks
 }
 
 // alarm is the earliest time, in Unix milliseconds, at which the sweeper has something to do. It may ring

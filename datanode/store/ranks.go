@@ -39,7 +39,7 @@ func (tx *Tx) Ranks(db DB, key []byte, version uint64, s Sub, from []byte, rows 
 	for i := range tx.others.rows {
 		if p := &tx.others.rows[i]; p.dirty && bytes.HasPrefix(p.key, r.prefix) && s.counted(p.key[len(r.prefix):]) {
 			change := ownRows{p.key[len(r.prefix):], 1}
-			if !p.here {
+			if !p.exists {
 				change.more = -1
 			}
 			r.own = append(r.own, change)

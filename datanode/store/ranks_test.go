@@ -27,8 +27,8 @@ const rankedVersion = 3
 
 // flip has a row come if it isn't there, and go if it is.
 func (m *ranked) flip(tx *store.Tx, name string) {
-	i, here := slices.BinarySearch(m.names, name)
-	if here {
+	i, exists := slices.BinarySearch(m.names, name)
+	if exists {
 		tx.DeleteSub(tx.DB(0), rankedKey, rankedVersion, store.SubScore, []byte(name))
 		m.names, m.bytes = slices.Delete(m.names, i, i+1), m.bytes-uint64(len(name))
 	} else {
@@ -171,7 +171,7 @@ func TestRanksAtOnce(t *testing.T) {
 			from := m.names[m.rng.IntN(len(m.names))]
 			m.flip(&tx, from)
 			for to := m.name(); ; to = m.name() {
-				if _, here := slices.BinarySearch(m.names, to); !here {
+				if _, exists := slices.BinarySearch(m.names, to); !exists {
 					m.flip(&tx, to)
 					return
 				}

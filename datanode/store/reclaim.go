@@ -79,10 +79,10 @@ func (s *Store) reclaimLoop(ctx context.Context) {
 			err = s.compactL0Chain(ctx)
 		}
 		if err != nil && ctx.Err() == nil {
-			s.opts.Logger.Error("reclaim the space of removed rows", "err", err, "retry_in", sweepAgain)
+			s.opts.Logger.Error("reclaim the space of removed rows", "err", err, "retry_in", sweepRetryDelay)
 			select {
 			case <-ctx.Done():
-			case <-time.After(sweepAgain):
+			case <-time.After(sweepRetryDelay):
 			}
 		}
 	}

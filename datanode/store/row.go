@@ -231,10 +231,10 @@ func (r *Row) state(now int64) State {
 }
 
 // due is when the row changes by itself; 0 is never. It is the row's place in the expiry index, where the sweeper looks.
-func (r *Row) due() int64 { return soonest(r.ExpireMS, r.NextMS) }
+func (r *Row) due() int64 { return earliest(r.ExpireMS, r.NextMS) }
 
-// soonest returns the earlier of two times; 0 is never.
-func soonest(a, b int64) int64 {
+// earliest returns the earlier of two times; 0 is never.
+func earliest(a, b int64) int64 {
 	if a == 0 || b != 0 && b < a {
 		return b
 	}

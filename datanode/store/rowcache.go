@@ -39,7 +39,7 @@ const (
 	rowUsed   = 1 << iota // asked for since the hand last came by
 	rowHot                // its value was
 	rowNew                // has got its slot since the hand last came by
-	rowHere               // the row is there
+	rowExists             // the row is there
 	rowAbsent             // it isn't
 	rowValued             // known only as long as the value is (valuedRow)
 	rowSmall              // its value is in the slot
@@ -47,7 +47,7 @@ const (
 
 // rowMeta is what is kept of a row without its value.
 type rowMeta struct {
-	here   bool
+	exists bool
 	bytes  int64 // that a key row counts for; of a member, its value's
 	expire int64 // Unix milliseconds; 0: never
 	next   int64 // when the next field of a hash runs out, whose value is known, then; 0: never. A fifth word would cost every read
@@ -65,7 +65,7 @@ type rowSlot struct {
 }
 
 func (e *rowSlot) meta() rowMeta {
-	m := rowMeta{here: e.flags&rowHere != 0, bytes: int64(e.bytes)}
+	m := rowMeta{exists: e.flags&rowExists != 0, bytes: int64(e.bytes)}
 	if e.flags&rowSmall == 0 {
 		m.expire = int64(binary.LittleEndian.Uint64(e.word[:]))
 	}
@@ -172,10 +172,10 @@ func (c *rowCache) meta(n rowName) (rowMeta, bool) {
 
 // rowFound is the answer to a read. If it isn't known, seen is what keep wants to know later.
 type rowFound struct {
-	value []byte
-	here  bool
-	known bool
-	seen  uint64
+	value  []byte
+	exists bool
+	known  bool
+	seen   uint64
 }
 
 // get copies a row's value into the arena of into.
@@ -192,12 +192,12 @@ func (c *rowCache) get(n rowName, key []byte, into *rowSet) rowFound {
 	case e.flags&rowSmall != 0:
 		e.flags |= rowUsed
 		s.hits++
-		return rowFound{value: into.keep(e.word[:e.small]), here: true, known: true}
+		return rowFound{value: into.keep(e.word[:e.small]), exists: true, known: true}
 	case e.at != 0:
 		if k, v := s.slabs.read(e.at); bytes.Equal(k, key) {
 			e.flags |= rowUsed | rowHot
 			s.hits++
-			return rowFound{value: into.keep(v), here: true, known: true}
+			return rowFound{value: into.keep(v), exists: true, known: true}
 		}
 	}
 	s.misses++
@@ -230,14 +230,14 @@ type rowFill struct {
 func (c *rowCache) keep(n rowName, key []byte, f rowFill) {
 	s := c.lock(n)
 	defer s.mu.Unlock()
-	if f.meta.here && f.kind != elementRow && len(f.value) < recordMax { // pages miss mostly because of writes, and long values never fit
+	if f.meta.exists && f.kind != elementRow && len(f.value) < recordMax { // pages miss mostly because of writes, and long values never fit
 		s.missed(f.blind && f.kind != valuedRow || f.meta.fits(f.value))
 	}
 	if s.seq != f.seen {
 		return
 	}
-	admitted := f.meta.here && (f.meta.fits(f.value) || !s.slabs.full() || s.admit(n))
-	if !admitted && (!f.write || (f.kind == valuedRow && f.meta.here)) {
+	admitted := f.meta.exists && (f.meta.fits(f.value) || !s.slabs.full() || s.admit(n))
+	if !admitted && (!f.write || (f.kind == valuedRow && f.meta.exists)) {
 		return
 	}
 	e := s.claim(n)
@@ -252,13 +252,13 @@ func (c *rowCache) keep(n rowName, key []byte, f rowFill) {
 func (e *rowSlot) set(m rowMeta, k rowKind) {
 	e.flags &= rowUsed | rowNew | rowHot
 	switch {
-	case !m.here:
+	case !m.exists:
 		e.flags |= rowAbsent
 		e.at = 0
 	case k == valuedRow:
-		e.flags |= rowHere | rowValued
+		e.flags |= rowExists | rowValued
 	default:
-		e.flags |= rowHere
+		e.flags |= rowExists
 	}
 	e.bytes = uint32(m.bytes)
 	binary.LittleEndian.PutUint64(e.word[:], uint64(m.expire))
@@ -297,14 +297,14 @@ func (c *rowCache) update(n rowName, key, value []byte, m rowMeta, k rowKind) (w
 	s := c.lock(n)
 	defer s.mu.Unlock()
 	s.seq++
-	if unwanted := !m.here && k >= memberRow || k == elementRow && !s.roomy() || k == pieceRow; unwanted && s.table.find(n) == nil {
+	if unwanted := !m.exists && k >= memberRow || k == elementRow && !s.roomy() || k == pieceRow; unwanted && s.table.find(n) == nil {
 		return false
 	}
 	e := s.claim(n)
-	was = e.flags&rowHere != 0
+	was = e.flags&rowExists != 0
 	e.set(m, k)
 	switch {
-	case !m.here:
+	case !m.exists:
 	case len(value) > writtenMax && e.at == 0:
 		s.forget(e)
 	case k >= memberRow && e.at == 0 && !m.fits(value) && s.slabs.full(): // it comes in when it is read, from the write buffer as a rule

@@ -17,7 +17,7 @@ const (
 // State reads no value that an overwrite wouldn't.
 func (tx *Tx) State(db DB, key []byte) State {
 	p := tx.peek(db, key)
-	if !p.here {
+	if !p.exists {
 		return Missing
 	}
 	var r Row
@@ -26,7 +26,7 @@ func (tx *Tx) State(db DB, key []byte) State {
 	} else {
 		r.ExpireMS = p.old.expire
 	}
-	tx.ran(db, key, &r)
+	tx.notifyIfExpired(db, key, &r)
 	return r.state(tx.now)
 }
 

@@ -268,8 +268,8 @@ func TestExpiredKeysAreSwept(t *testing.T) {
 	})
 }
 
-// TestSweptAreTold: once, by the entry that has deleted them, and fewer at a time where that takes long: others wait for it.
-func TestSweptAreTold(t *testing.T) {
+// TestSweptKeysAreReported: once, by the entry that has deleted them, and fewer at a time where that takes long: others wait for it.
+func TestSweptKeysAreReported(t *testing.T) {
 	var mu sync.Mutex
 	told, runs := map[string]int{}, []int{}
 	o := storetest.Options(t, vfs.NewMem(), "data")

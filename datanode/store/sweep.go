@@ -10,12 +10,12 @@ import (
 )
 
 const (
-	sweepEvery    = 100 * time.Millisecond
-	sweepKeys     = 256       // expired keys deleted in one run
-	sweepSubRows  = 8192      // sub rows of a dead collection deleted one by one; larger ones by a range
-	sweepSubBytes = 256 << 10 // of their values, which a walk reads
-	sweepAgain    = 10 * time.Second
-	sweepTells    = 50 * time.Millisecond // about as long one keyspace's run may take to tell of them: others wait
+	sweepEvery        = 100 * time.Millisecond
+	sweepKeys         = 256       // expired keys deleted in one run
+	sweepSubRows      = 8192      // sub rows of a dead collection deleted one by one; larger ones by a range
+	sweepSubBytes     = 256 << 10 // of their values, which a walk reads
+	sweepRetryDelay   = 10 * time.Second
+	sweepNotifyBudget = 50 * time.Millisecond // about as long one keyspace's run may take to tell of them: others wait
 )
 
 func (s *Store) sweepSoon() {
@@ -96,10 +96,10 @@ func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) 
 		errors.Is(err, ErrReadOnly), errors.Is(err, ErrLost), errors.Is(err, ErrPrimaryUnconfirmed):
 		return done, err
 	case errors.Is(err, errScript):
-		next = now + sweepAgain.Milliseconds()
+		next = now + sweepRetryDelay.Milliseconds()
 	case err != nil:
 		s.opts.Logger.Error("sweep", "namespace_id", ks.ns.id, "keyspace", ks.number, "err", err)
-		next = now + sweepAgain.Milliseconds()
+		next = now + sweepRetryDelay.Milliseconds()
 	case next <= now:
 		s.sweepSoon()
 	}
@@ -257,7 +257,7 @@ func (s *Store) sweepCollection(tx *Tx, ks *keyspace, row, key []byte) {
 	if ks.dropped.Load() || ks.detached.Load() != nil {
 		return // emptied meanwhile: its counters are settled
 	}
-	if _, here := tx.fetch(&tx.others, row); !here {
+	if _, exists := tx.fetch(&tx.others, row); !exists {
 		return
 	}
 	version := binary.BigEndian.Uint64(row[len(row)-8:])
@@ -316,7 +316,7 @@ func (s *Store) sweepExpired(tx *Tx, ks *keyspace, now int64) (done int, next in
 				continue
 			}
 			p := tx.peek(db, r.key) // the values of so many strings may be more than the node has memory for
-			if !p.here || soonest(p.old.expire, p.old.next) != r.ms {
+			if !p.exists || earliest(p.old.expire, p.old.next) != r.ms {
 				continue
 			}
 			fields := p.old.expire == 0 || p.old.expire > tx.now
@@ -328,27 +328,27 @@ func (s *Store) sweepExpired(tx *Tx, ks *keyspace, now int64) (done int, next in
 			}
 			p = tx.peek(db, r.key)
 			p.quiet = true // who watches it knows
-			swept.Keys = append(swept.Keys, SweptKey{r.key, fields, !p.here})
+			swept.Keys = append(swept.Keys, SweptKey{r.key, fields, !p.exists})
 		}
-	}, func() { s.tell(tx, ks, &swept) })
+	}, func() { s.notifySwept(tx, ks, &swept) })
 	if err == nil {
 		from = rest
 	}
 	return len(swept.Keys), next, err
 }
 
-// tell tells of the keys that a run has deleted, and has the next one take fewer if that took long.
-func (s *Store) tell(tx *Tx, ks *keyspace, swept *Swept) {
+// notifySwept tells of the keys that a run has deleted, and has the next one take fewer if that took long.
+func (s *Store) notifySwept(tx *Tx, ks *keyspace, swept *Swept) {
 	if s.opts.Swept == nil || len(swept.Keys) == 0 {
 		return
 	}
 	began := time.Now()
 	swept.Index = tx.index
 	s.opts.Swept(*swept)
-	if took := time.Since(began); took > sweepTells {
-		ks.few = max(1, int(int64(len(swept.Keys))*int64(sweepTells)/int64(took)))
-	} else if ks.few *= 2; ks.few >= sweepKeys {
-		ks.few = 0
+	if took := time.Since(began); took > sweepNotifyBudget {
+		ks.sweepBatch = max(1, int(int64(len(swept.Keys))*int64(sweepNotifyBudget)/int64(took)))
+	} else if ks.sweepBatch *= 2; ks.sweepBatch >= sweepKeys {
+		ks.sweepBatch = 0
 	}
 }
 

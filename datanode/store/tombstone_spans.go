@@ -186,7 +186,7 @@ func (tx *Tx) tombstoneSpans(prefix []byte) *tombstoneSpans {
 	}
 	s = s.clone()
 	for i := range tx.others.rows {
-		if p := &tx.others.rows[i]; p.dirty && p.here && bytes.HasPrefix(p.key, prefix) {
+		if p := &tx.others.rows[i]; p.dirty && p.exists && bytes.HasPrefix(p.key, prefix) {
 			s.splitAt(p.key)
 		}
 	}

@@ -210,6 +210,6 @@ func (tx *Tx) hasKeyIn(g tombstoneSpan) bool {
 		return false
 	}
 	return slices.ContainsFunc(tx.keys.rows, func(p txRow) bool {
-		return p.dirty && p.here && string(p.key) >= g.from && string(p.key) < g.to
+		return p.dirty && p.exists && string(p.key) >= g.from && string(p.key) < g.to
 	})
 }

@@ -36,13 +36,13 @@ func TestKeyTombstoneSpans(t *testing.T) {
 	const names = 2000
 	s := storetest.Open(t)
 	rng := rand.New(rand.NewPCG(3, 9))
-	here := make([]bool, names)
+	exists := make([]bool, names)
 	ask := func(tx *store.Tx) {
 		t.Helper()
 		from, most := rng.IntN(names), 1+rng.IntN(names)
 		var want, got []string
 		for i := from; i < names && len(want) < most; i++ {
-			if here[i] {
+			if exists[i] {
 				want = append(want, string(numberedKey(i)))
 			}
 		}
@@ -56,10 +56,10 @@ func TestKeyTombstoneSpans(t *testing.T) {
 		}
 	}
 	for round := range sizetest.Pick(t, 40, 200) {
-		committed := slices.Clone(here)
+		committed := slices.Clone(exists)
 		change := func(tx *store.Tx) {
 			set := func(i int, to bool) {
-				if here[i] = to; to {
+				if exists[i] = to; to {
 					tx.Put(tx.DB(0), numberedKey(i), str("v"))
 				} else {
 					tx.Delete(tx.DB(0), numberedKey(i))
@@ -81,7 +81,7 @@ func TestKeyTombstoneSpans(t *testing.T) {
 		}
 		if round%7 == 3 {
 			giveUp(s, change)
-			copy(here, committed)
+			copy(exists, committed)
 		} else {
 			write(t, s, tenant, change)
 		}

@@ -32,13 +32,13 @@ const spareNames = 3000
 
 func (m *spare) name(i int) []byte { return fmt.Appendf(nil, "%06d", i) }
 
-func (m *spare) change(tx *store.Tx, i int, here bool) {
-	if here {
+func (m *spare) change(tx *store.Tx, i int, exists bool) {
+	if exists {
 		tx.PutSub(tx.DB(0), rankedKey, rankedVersion, store.SubMember, m.name(i), nil)
 	} else {
 		tx.DeleteSub(tx.DB(0), rankedKey, rankedVersion, store.SubMember, m.name(i))
 	}
-	m.here[i] = here
+	m.here[i] = exists
 }
 
 // ask walks from some member on to another, one way or the other, to the end or not.
@@ -100,8 +100,8 @@ func TestTombstoneSpans(t *testing.T) {
 			}
 			some(tx)
 			count := uint64(0)
-			for _, here := range m.here {
-				if here {
+			for _, exists := range m.here {
+				if exists {
 					count++
 				}
 			}

@@ -312,7 +312,7 @@ func (tx *Tx) Counters(db DB) Counters {
 }
 
 func (c *Counters) add(m rowMeta, sign int64) {
-	if !m.here {
+	if !m.exists {
 		return
 	}
 	c.Keys += sign
@@ -327,12 +327,12 @@ func (c *Counters) add(m rowMeta, sign int64) {
 
 // currentMeta returns what a row that the run has changed counts for.
 func (p *txRow) currentMeta(userKey int) rowMeta {
-	if !p.here {
+	if !p.exists {
 		return rowMeta{}
 	}
 	var r Row
 	r.mustDecode(p.value)
-	return rowMeta{here: true, bytes: rowBytes(userKey, p.value, &r), expire: r.ExpireMS, next: r.NextMS}
+	return rowMeta{exists: true, bytes: rowBytes(userKey, p.value, &r), expire: r.ExpireMS, next: r.NextMS}
 }
 
 // expired reports whether a key row whose value is known has run out.
@@ -352,11 +352,11 @@ func (tx *Tx) Get(db DB, key []byte) (r Row, ok bool) {
 // Read is Get into a zero Row of the caller's, which stays zero if there is no live row.
 func (tx *Tx) Read(db DB, key []byte, r *Row) bool {
 	p := tx.load(db, key)
-	if !p.here {
+	if !p.exists {
 		return false
 	}
 	r.mustDecode(p.value)
-	tx.ran(db, key, r)
+	tx.notifyIfExpired(db, key, r)
 	if r.expired(tx.now) {
 		*r = Row{}
 		return false
@@ -368,7 +368,7 @@ func (tx *Tx) Read(db DB, key []byte, r *Row) bool {
 // another version, or by a row that isn't spread, is swept behind.
 func (tx *Tx) Put(db DB, key []byte, r Row) {
 	tx.put(db, key, &r)
-	tx.tell(db, key, Written)
+	tx.notify(db, key, Written)
 }
 
 func (tx *Tx) put(db DB, key []byte, r *Row) {
@@ -376,7 +376,7 @@ func (tx *Tx) put(db DB, key []byte, r *Row) {
 		tx.changesFunctions()
 	}
 	p := tx.peek(db, key)
-	if p.here && p.loaded {
+	if p.exists && p.loaded {
 		tx.discardOld(db, key, p.value, r.Spread, r.Version)
 	}
 	if r.Spread && len(tx.made) > 0 {
@@ -386,7 +386,7 @@ func (tx *Tx) put(db DB, key []byte, r *Row) {
 	}
 	tx.reserve(len(r.Data))
 	p.value = tx.keys.keepRow(r)
-	p.here, p.loaded, p.dirty, p.quiet = true, true, true, false
+	p.exists, p.loaded, p.dirty, p.quiet = true, true, true, false
 }
 
 // PutQuiet is Put for what is no change to those that watch the key: a stream's groups are none in Redis.
@@ -403,7 +403,7 @@ func (tx *Tx) Delete(db DB, key []byte) bool {
 		tx.changesFunctions()
 	}
 	p := tx.peek(db, key)
-	if !p.here {
+	if !p.exists {
 		return false
 	}
 	over := p.old.expire != 0 && p.old.expire <= tx.now
@@ -413,8 +413,8 @@ func (tx *Tx) Delete(db DB, key []byte) bool {
 		tx.discardOld(db, key, p.value, false, 0)
 		over = r.expired(tx.now)
 	}
-	p.here, p.loaded, p.value, p.dirty, p.quiet = false, true, nil, true, over
-	tx.tell(db, key, Deleted)
+	p.exists, p.loaded, p.value, p.dirty, p.quiet = false, true, nil, true, over
+	tx.notify(db, key, Deleted)
 	return !over
 }
 
@@ -443,13 +443,13 @@ func (tx *Tx) discardOld(db DB, key, value []byte, spread bool, version uint64) 
 func (tx *Tx) write(key, value []byte) *txRow {
 	p := tx.otherRow(key)
 	tx.reserve(len(value))
-	p.value, p.here, p.dirty = tx.others.keep(value), true, true
+	p.value, p.exists, p.dirty = tx.others.keep(value), true, true
 	return p
 }
 
 func (tx *Tx) remove(key []byte) {
 	p := tx.otherRow(key)
-	p.value, p.here, p.dirty = nil, false, true
+	p.value, p.exists, p.dirty = nil, false, true
 }
 
 func (tx *Tx) otherRow(key []byte) *txRow {

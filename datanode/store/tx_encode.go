@@ -47,7 +47,7 @@ func (tx *Tx) encode() error {
 		b = appendRecord(b, byte(pebble.InternalKeyKindRangeDelete), r.from, r.to)
 	}
 	for _, p := range tx.order {
-		if p.here {
+		if p.exists {
 			b = appendRecord(b, byte(pebble.InternalKeyKindSet), p.key, p.value)
 		} else {
 			b = appendDelete(b, p.key)
@@ -86,7 +86,7 @@ func (tx *Tx) account(ks *keyspace, p *txRow) {
 	if p.old.expire != 0 && p.old.expire <= tx.now {
 		tx.expired++
 	}
-	before, after := soonest(p.old.expire, p.old.next), soonest(now.expire, now.next)
+	before, after := earliest(p.old.expire, p.old.next), earliest(now.expire, now.next)
 	if before == after {
 		return
 	}

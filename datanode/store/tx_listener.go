@@ -42,8 +42,8 @@ func (tx *Tx) ListenForAll() (done func()) {
 // changeBytes is the memory that a listener needs for a change beside the key, about.
 const changeBytes = 32
 
-// tell tells of a change, if somebody listens. That gets a copy of the name, or every caller's would have to be on the heap.
-func (tx *Tx) tell(db DB, key []byte, what Change) {
+// notify tells of a change, if somebody listens. That gets a copy of the name, or every caller's would have to be on the heap.
+func (tx *Tx) notify(db DB, key []byte, what Change) {
 	if tx.listener != nil && db.i != functionsDB {
 		if string(key) != string(tx.heard) { // listeners note a key once for all of its rows
 			tx.Keep(len(key) + changeBytes)
@@ -53,20 +53,20 @@ func (tx *Tx) tell(db DB, key []byte, what Change) {
 	}
 }
 
-// ran tells what a read has found to have changed by itself: the key has run out, or fields of a hash have.
-func (tx *Tx) ran(db DB, key []byte, r *Row) {
+// notifyIfExpired tells what a read has found to have changed by itself: the key has run out, or fields of a hash have.
+func (tx *Tx) notifyIfExpired(db DB, key []byte, r *Row) {
 	switch {
 	case tx.listener == nil:
 	case r.expired(tx.now):
-		tx.tell(db, key, Ended)
+		tx.notify(db, key, Ended)
 	case r.NextMS != 0 && r.NextMS <= tx.now:
-		tx.tell(db, key, Written)
+		tx.notify(db, key, Written)
 	}
 }
 
-// tellShown tells those who listen what an entry is about to change on a replica. Its rows' locks are held: who has begun to listen before
+// notifyReplicaListeners tells those who listen what an entry is about to change on a replica. Its rows' locks are held: who has begun to listen before
 // reading a key is either told here, or has read the new value.
-func (s *Store) tellShown(payload []byte) error {
+func (s *Store) notifyReplicaListeners(payload []byte) error {
 	if s.opts.Listeners == nil {
 		return nil
 	}

@@ -70,8 +70,8 @@ func TestLargeTxLimit(t *testing.T) {
 	})
 }
 
-// TestWaitingIsTold: a run says that it waits before it does, for a lock of the same or of the whole namespace.
-func TestWaitingIsTold(t *testing.T) {
+// TestWaitsCallback: a run says that it waits before it does, for a lock of the same or of the whole namespace.
+func TestWaitsCallback(t *testing.T) {
 	s := storetest.Open(t)
 	in := s.Enter()
 	if in == nil {

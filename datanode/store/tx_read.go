@@ -39,7 +39,7 @@ func (tx *Tx) loadMeta(db DB, key []byte) (p *txRow, read bool) {
 		tx.fill(p, len(key))
 		return p, true
 	}
-	p.old, p.here, p.loaded = m, m.here, !m.here
+	p.old, p.exists, p.loaded = m, m.exists, !m.exists
 	return p, false
 }
 
@@ -64,12 +64,12 @@ func (tx *Tx) load(db DB, key []byte) *txRow {
 
 // fill reads the value of a row that the run has not changed.
 func (tx *Tx) fill(p *txRow, userKey int) {
-	p.loaded, p.value, p.here, p.old = true, nil, false, rowMeta{}
+	p.loaded, p.value, p.exists, p.old = true, nil, false, rowMeta{}
 	if tx.purged {
 		return
 	}
 	if tx.snapshot != nil {
-		if p.value, p.here = tx.fetch(&tx.keys, p.key); p.here {
+		if p.value, p.exists = tx.fetch(&tx.keys, p.key); p.exists {
 			var r Row
 			r.mustDecode(p.value)
 			p.old, _ = metaOf(userKey, p.value, &r)
@@ -79,11 +79,11 @@ func (tx *Tx) fill(p *txRow, userKey int) {
 	name := tx.store.rowCache.name(p.hash, p.key)
 	found := tx.store.rowCache.get(name, p.key, &tx.keys)
 	tx.reserve(0)
-	if p.value, p.here = found.value, found.here; !found.known && !tx.store.filter.absent(p.hash, false) {
-		p.value, p.here = tx.fetch(&tx.keys, p.key)
+	if p.value, p.exists = found.value, found.exists; !found.known && !tx.store.filter.absent(p.hash, false) {
+		p.value, p.exists = tx.fetch(&tx.keys, p.key)
 	}
 	kind := keyRow
-	if p.here {
+	if p.exists {
 		var r Row
 		r.mustDecode(p.value)
 		p.old, kind = metaOf(userKey, p.value, &r)
@@ -99,11 +99,11 @@ func metaOf(userKey int, value []byte, r *Row) (rowMeta, rowKind) {
 	if r.Spread || r.NextMS != 0 {
 		kind = valuedRow
 	}
-	return rowMeta{here: true, bytes: rowBytes(userKey, value, r), expire: r.ExpireMS, next: r.NextMS}, kind
+	return rowMeta{exists: true, bytes: rowBytes(userKey, value, r), expire: r.ExpireMS, next: r.NextMS}, kind
 }
 
-func memberMeta(value []byte, here bool) rowMeta {
-	return rowMeta{here: here, bytes: int64(len(value))}
+func memberMeta(value []byte, exists bool) rowMeta {
+	return rowMeta{exists: exists, bytes: int64(len(value))}
 }
 
 // member reads the row of a member of a spread collection. blind says that only its length is wanted.
@@ -118,34 +118,34 @@ func (tx *Tx) member(hash uint64, key []byte, blind bool) ([]byte, bool) {
 	found := tx.store.rowCache.get(name, key, &tx.others)
 	tx.reserve(0)
 	if found.known {
-		return found.value, found.here
+		return found.value, found.exists
 	}
 	element := isElement(key)
 	if !element && tx.store.filter.absent(hash, true) {
 		return nil, false
 	}
-	value, here := tx.fetch(&tx.others, key)
+	value, exists := tx.fetch(&tx.others, key)
 	if !element || !tx.opts.Write { // else it is about to go
-		tx.store.rowCache.keep(name, key, rowFill{value, memberMeta(value, here), memberRow, tx.opts.Write, blind, found.seen})
+		tx.store.rowCache.keep(name, key, rowFill{value, memberMeta(value, exists), memberRow, tx.opts.Write, blind, found.seen})
 	}
-	return value, here
+	return value, exists
 }
 
 // memberSize is member for the length of the value alone.
 func (tx *Tx) memberSize(hash uint64, key []byte) (int, bool) {
 	if m, known := tx.store.rowCache.meta(tx.store.rowCache.name(hash, key)); known && !tx.purged && tx.snapshot == nil {
-		return int(m.bytes), m.here
+		return int(m.bytes), m.exists
 	}
-	value, here := tx.member(hash, key, true)
-	return len(value), here
+	value, exists := tx.member(hash, key, true)
+	return len(value), exists
 }
 
 // fetch reads one row from Pebble into the arena of s.
 func (tx *Tx) fetch(s *rowSet, key []byte) ([]byte, bool) {
 	began := time.Now()
-	value, here := tx.read(s, key)
+	value, exists := tx.read(s, key)
 	tx.noteReadTime(began)
-	return value, here
+	return value, exists
 }
 
 // noteReadTime notes a read that took long, as those do that wait for the disk.
@@ -164,9 +164,9 @@ func (tx *Tx) read(s *rowSet, key []byte) ([]byte, bool) {
 	if tx.layers == nil {
 		tx.layers = *tx.store.holdLayers()
 	}
-	if v, here, known := tx.layers.get(key); known {
+	if v, exists, known := tx.layers.get(key); known {
 		tx.reserve(len(v))
-		return s.keep(v), here
+		return s.keep(v), exists
 	}
 	if tx.iter == nil && len(tx.opts.Hashes) <= 1 && len(tx.keys.rows)+len(tx.others.rows) < 2 {
 		v, closer, err := tx.store.db.Get(key)

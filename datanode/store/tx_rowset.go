@@ -17,7 +17,7 @@ type txRow struct {
 	key         []byte // in the arena
 	value       []byte // now, if known; nil if deleted or absent
 	loaded      bool   // value is; else the row is there as it was before the run
-	here        bool
+	exists      bool
 	dirty       bool
 	quiet       bool    // who watches the key sees no change
 	versionSlot uint16  // the number of the version that the run has made and the row is under, from 1 on; 0: none

@@ -82,7 +82,7 @@ func (tx *Tx) visit(db DB, yield func(key []byte, r Row) bool) {
 		}
 		tx.Forget()
 		p := tx.keys.add(xxhash.Sum64(k), k)
-		p.value, p.here, p.loaded = tx.keys.keep(v), true, true
+		p.value, p.exists, p.loaded = tx.keys.keep(v), true, true
 		r = Row{}
 		if r.mustDecode(p.value); !yield(p.key[len(prefix):], r) {
 			return

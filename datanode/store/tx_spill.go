@@ -132,7 +132,7 @@ func (tx *Tx) spillRows(least int) {
 		tx.writeGarbageMarker(&tx.made[p.versionSlot-1])
 	}
 	for _, p := range tx.order {
-		if p.here {
+		if p.exists {
 			s.records = appendRecord(s.records, byte(pebble.InternalKeyKindSet), p.key, p.value)
 		} else {
 			s.records = appendDelete(s.records, p.key)

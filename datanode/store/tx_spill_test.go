@@ -174,7 +174,7 @@ func TestTxSeesSpilledRows(t *testing.T) {
 				t.Errorf("a walk met %d rows of %d", n, 2*rows)
 			}
 		}
-		if _, here := tx.GetSub(db, key, r.Version, store.SubMember, name(rows/2)); !here {
+		if _, exists := tx.GetSub(db, key, r.Version, store.SubMember, name(rows/2)); !exists {
 			t.Error("a member is missing")
 		}
 		tx.DeleteSub(db, key, r.Version, store.SubScore, name(7))

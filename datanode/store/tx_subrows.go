@@ -58,7 +58,7 @@ func (tx *Tx) GetSub(db DB, key []byte, version uint64, s Sub, name []byte) ([]b
 	k := tx.subKey(db, key, version, s, name)
 	h := xxhash.Sum64(k)
 	if p := tx.others.find(h, k); p != nil {
-		return p.value, p.here
+		return p.value, p.exists
 	}
 	if s != SubMember {
 		if tx.inRange(k) {
@@ -75,7 +75,7 @@ func (tx *Tx) SizeMember(db DB, key []byte, version uint64, name []byte) (int, b
 	k := tx.subKey(db, key, version, SubMember, name)
 	h := xxhash.Sum64(k)
 	if p := tx.others.find(h, k); p != nil {
-		return len(p.value), p.here
+		return len(p.value), p.exists
 	}
 	return tx.memberSize(h, k)
 }
@@ -98,7 +98,7 @@ func (tx *Tx) PutSub(db DB, key []byte, version uint64, s Sub, name, value []byt
 		p = tx.write(k, value)
 	}
 	if s == SubMember {
-		tx.tell(db, key, Written)
+		tx.notify(db, key, Written)
 	}
 	if len(tx.made) > 0 {
 		tx.trackSpillable(p, db, key, version)
@@ -110,7 +110,7 @@ func (tx *Tx) LendMember(db DB, key []byte, version uint64, name, value []byte) 
 	p := tx.otherRow(tx.subKey(db, key, version, SubMember, name))
 	tx.reserve(len(value))
 	tx.others.size += len(value)
-	p.value, p.here, p.dirty = value, true, true
+	p.value, p.exists, p.dirty = value, true, true
 	tx.trackSpillable(p, db, key, version)
 }
 
@@ -126,10 +126,10 @@ func (tx *Tx) DeleteSub(db DB, key []byte, version uint64, s Sub, name []byte) {
 
 // toggleCounted writes or removes a row that Ranks counts. One that is as it was before the run is no change, so that whoever sees an entry can
 // count such rows.
-func (tx *Tx) toggleCounted(key []byte, here bool) *txRow {
+func (tx *Tx) toggleCounted(key []byte, exists bool) *txRow {
 	p := tx.otherRow(key)
-	if p.here != here || !p.dirty {
-		p.here, p.dirty = here, !p.dirty
+	if p.exists != exists || !p.dirty {
+		p.exists, p.dirty = exists, !p.dirty
 	}
 	return p
 }
@@ -147,7 +147,7 @@ func (tx *Tx) DeleteSubs(db DB, key []byte, version uint64, s Sub, from, to []by
 	r := span{append(prefix[:n:n], from...), append(prefix[:n:n], to...)}
 	for i := range tx.others.rows {
 		if p := &tx.others.rows[i]; p.dirty && bytes.Compare(p.key, r.from) >= 0 && bytes.Compare(p.key, r.to) < 0 {
-			p.value, p.here = nil, false
+			p.value, p.exists = nil, false
 		}
 	}
 	tx.ranges = append(tx.ranges, r)
@@ -341,7 +341,7 @@ func (tx *Tx) FlushDB(db DB) {
 
 func (tx *Tx) emptyDB(db DB) {
 	tx.touchWatched(db)
-	tx.tell(DB{}, nil, Everything)
+	tx.notify(DB{}, nil, Everything)
 	if !tx.releaseKeyspace(db) {
 		return // nothing to leave behind
 	}
@@ -387,7 +387,7 @@ func (tx *Tx) SwapDB(a, b DB) {
 	}
 	tx.touchWatched(a, b)
 	tx.touchWatched(b, a)
-	tx.tell(DB{}, nil, Everything)
+	tx.notify(DB{}, nil, Everything)
 	for _, r := range [...]remap{{a.i, b.ks}, {b.i, a.ks}} {
 		tx.setKeyspace(r.db, r.ks)
 	}
@@ -399,7 +399,7 @@ func (tx *Tx) FlushAll() {
 		panic("store: FlushAll outside an exclusive run")
 	}
 	tx.flushID = 0
-	tx.tell(DB{}, nil, Everything)
+	tx.notify(DB{}, nil, Everything)
 	for i := range Databases {
 		if db := tx.DB(i); db.ks.keys.Load() != 0 || db.ks.garbage.Load() != 0 || len(tx.keys.rows) > 0 {
 			tx.emptyDB(db)

@@ -81,7 +81,7 @@ func (w *Watched) Watch(tx *Tx, db DB, key []byte, fieldMS int64) {
 	}
 	tx.Keep(len(key) + watchFrame) // after the run it counts for the session's buffers
 	if r, ok := tx.Get(db, key); ok {
-		k.expireMS = soonest(r.ExpireMS, fieldMS)
+		k.expireMS = earliest(r.ExpireMS, fieldMS)
 	}
 	all := &ns.watches
 	all.mu.Lock()
@@ -173,7 +173,7 @@ func (tx *Tx) bumpWatches() {
 	// A sub row may get another value of the same size: that leaves the key row as it is. One that is removed doesn't.
 	for i := range tx.others.rows {
 		p := &tx.others.rows[i]
-		if k, ok := parseRowKey(p.key); ok && p.dirty && p.here && k.ns != 0 && (k.kind == kindMember || k.kind == kindScore) {
+		if k, ok := parseRowKey(p.key); ok && p.dirty && p.exists && k.ns != 0 && (k.kind == kindMember || k.kind == kindScore) {
 			name, _ := k.userKey()
 			all.stamp(tx.ns.databaseOf(k.ks), name)
 		}
@@ -202,7 +202,7 @@ func (n *Namespace) databaseOf(number uint64) int {
 
 // Touch has those that watch a key, or listen, see a write of what it holds already, as Redis does.
 func (tx *Tx) Touch(db DB, key []byte) {
-	tx.tell(db, key, Written)
+	tx.notify(db, key, Written)
 	all := &tx.ns.watches
 	if !all.any.Load() {
 		return
@@ -228,7 +228,7 @@ func (tx *Tx) touchWatched(dbs ...DB) {
 			continue
 		}
 		for _, db := range dbs {
-			if _, here := tx.Get(db, []byte(k.key)); here {
+			if _, exists := tx.Get(db, []byte(k.key)); exists {
 				tx.touched = append(tx.touched, w)
 				break
 			}

@@ -33,13 +33,13 @@ type Verified struct {
 // the rest of the log do rows and counters agree. An error is one of the check itself.
 func Verify(ctx context.Context, opts Options, check Check) (Verified, error) {
 	opts.FS = newOverlay(opts.FS)
-	v := &verifier{ctx: ctx, opts: opts, check: check, hit: make(map[uint64]bool), audited: make(map[*keyspace]bool), clean: make(map[*keyspace]bool)}
-	v.opts.Fatal = v.trouble
+	v := &verifier{ctx: ctx, opts: opts, check: check, damaged: make(map[uint64]bool), audited: make(map[*keyspace]bool), clean: make(map[*keyspace]bool)}
+	v.opts.Fatal = v.reportFatal
 	err := v.tables()
 	if err == nil {
 		err = v.openAndWalk()
 	}
-	v.tell()
+	v.emitFindings()
 	return v.sum, err
 }
 
@@ -49,26 +49,26 @@ type verifier struct {
 	check Check
 	store *Store
 	sum   Verified
-	// counted says that the log was replayed, so that counters have to agree with rows.
-	counted bool
-	hit     map[uint64]bool        // namespaces that have rows which can't be read
-	ranges  map[string][]tableSpan // by the tables' file names
-	audited map[*keyspace]bool     // whose rows were met
-	clean   map[*keyspace]bool     // of the namespace at hand: all rows were met
+	// replayed says that the log was replayed, so that counters have to agree with rows.
+	replayed bool
+	damaged  map[uint64]bool        // namespaces that have rows which can't be read
+	ranges   map[string][]tableSpan // by the tables' file names
+	audited  map[*keyspace]bool     // whose rows were met
+	clean    map[*keyspace]bool     // of the namespace at hand: all rows were met
 
 	mu       sync.Mutex // Pebble's goroutines find things too
 	findings []replog.Finding
 }
 
-func (v *verifier) say(f replog.Finding) {
+func (v *verifier) report(f replog.Finding) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	v.findings = append(v.findings, f)
 }
 
-// trouble takes an error that would end a process.
-func (v *verifier) trouble(err error) {
-	v.say(replog.Finding{File: v.opts.Dir, Offset: -1, What: err.Error(), All: true})
+// reportFatal takes an error that would end a process.
+func (v *verifier) reportFatal(err error) {
+	v.report(replog.Finding{File: v.opts.Dir, Offset: -1, What: err.Error(), All: true})
 }
 
 func (v *verifier) path(elem ...string) string {
@@ -80,7 +80,7 @@ func (v *verifier) tables() error {
 	fs, dir := v.opts.FS, v.path(pebbleDir)
 	names, err := fs.List(dir)
 	if err != nil {
-		v.trouble(err)
+		v.reportFatal(err)
 		return nil
 	}
 	slices.Sort(names)
@@ -89,13 +89,13 @@ func (v *verifier) tables() error {
 		switch {
 		case strings.HasSuffix(name, ".sst"):
 			v.sum.Tables++
-			if err := checkTable(v.ctx, fs, path, v.say); v.ctx.Err() != nil {
+			if err := checkTable(v.ctx, fs, path, v.report); v.ctx.Err() != nil {
 				return v.ctx.Err()
 			} else if err != nil {
-				v.say(replog.Finding{File: path, Offset: -1, What: err.Error()})
+				v.report(replog.Finding{File: path, Offset: -1, What: err.Error()})
 			}
 		case !isPebbles(name):
-			v.say(replog.Finding{File: path, Offset: -1, What: "it belongs to nothing"})
+			v.report(replog.Finding{File: path, Offset: -1, What: "it belongs to nothing"})
 		}
 	}
 	return nil
@@ -118,21 +118,21 @@ func (v *verifier) openAndWalk() (err error) {
 		failed = s.flushAll(v.ctx) // what follows reads Pebble alone
 	}
 	if failed != nil {
-		v.broken(failed)
+		v.reportRecoveryError(failed)
 	}
 	if s.log != nil {
-		if v.sum.Entries, err = s.log.Verify(v.ctx, v.say); err != nil {
+		if v.sum.Entries, err = s.log.Verify(v.ctx, v.report); err != nil {
 			return err
 		}
 	}
 	if s.db == nil && s.log == nil { // the log is damaged: what Pebble holds by itself can be looked at
 		err := s.openPebble(s.logFirst())
 		if err != nil {
-			v.broken(err)
+			v.reportRecoveryError(err)
 			return nil
 		}
 		if err := s.load(); err != nil {
-			v.broken(err)
+			v.reportRecoveryError(err)
 			return nil
 		}
 	}
@@ -140,20 +140,20 @@ func (v *verifier) openAndWalk() (err error) {
 		return nil
 	}
 	if failed == nil {
-		v.counted, v.sum.Applied = true, s.Applied()
+		v.replayed, v.sum.Applied = true, s.Applied()
 	}
 	return v.walk()
 }
 
-// broken takes an error of recovery: nothing of the store can be served.
-func (v *verifier) broken(err error) {
+// reportRecoveryError takes an error of recovery: nothing of the store can be served.
+func (v *verifier) reportRecoveryError(err error) {
 	f := replog.FindingOf(v.opts.Dir, err)
 	f.All = true
-	v.say(f)
+	v.report(f)
 }
 
-// tell hands the findings on, each file's with the namespaces that it hits.
-func (v *verifier) tell() {
+// emitFindings hands the findings on, each file's with the namespaces that it hits.
+func (v *verifier) emitFindings() {
 	slices.SortStableFunc(v.findings, func(a, b replog.Finding) int { return strings.Compare(a.File, b.File) })
 	said := make(map[string]bool)
 	for _, f := range v.findings {
@@ -166,7 +166,7 @@ func (v *verifier) tell() {
 			if v.ranges != nil && v.ranges[name] == nil {
 				continue // unfinished or obsolete: the next start removes it
 			}
-			f.Namespaces, f.All = v.hits(name)
+			f.Namespaces, f.All = v.damagedNamespaces(name)
 		}
 		v.check.Say(f)
 	}
@@ -175,9 +175,9 @@ func (v *verifier) tell() {
 // tableSpan is the range of namespaces that a table has rows of.
 type tableSpan struct{ from, to uint64 }
 
-// hits returns the namespaces that a broken table hits: those in its range whose rows can't be read, or all
+// damagedNamespaces returns the namespaces that a broken table hits: those in its range whose rows can't be read, or all
 // in its range where every row can be, since a filter or an index is not read by a walk.
-func (v *verifier) hits(name string) (list []uint64, all bool) {
+func (v *verifier) damagedNamespaces(name string) (list []uint64, all bool) {
 	if v.ranges == nil { // the store can't be opened
 		return nil, true
 	}
@@ -190,7 +190,7 @@ func (v *verifier) hits(name string) (list []uint64, all bool) {
 		}
 	}
 	for _, id := range within {
-		if v.hit[id] {
+		if v.damaged[id] {
 			list = append(list, id)
 		}
 	}
@@ -208,8 +208,8 @@ func (v *verifier) known() []uint64 {
 	return slices.Compact(list)
 }
 
-// noteSpans keeps what the tables span, while the store is open.
-func (v *verifier) noteSpans() error {
+// recordTableSpans keeps what the tables span, while the store is open.
+func (v *verifier) recordTableSpans() error {
 	levels, err := v.store.db.SSTables()
 	if err != nil {
 		return fmt.Errorf("list sstables: %w", err)

@@ -13,7 +13,7 @@ import (
 
 // walk reads every row of an opened store, and recounts what is kept about them.
 func (v *verifier) walk() error {
-	if err := v.noteSpans(); err != nil {
+	if err := v.recordTableSpans(); err != nil {
 		return err
 	}
 	if err := v.systemRows(); err != nil {
@@ -29,13 +29,13 @@ func (v *verifier) walk() error {
 		}
 		at = id + 1
 	}
-	if !v.counted {
+	if !v.replayed {
 		return nil
 	}
 	v.store.namespaces.Range(func(_, n any) bool { // those without rows
 		for _, ks := range n.(*Namespace).keyspaces() {
-			if !v.audited[ks] && !v.hit[ks.ns.id] {
-				(&spaceAudit{v: v, ks: ks}).finish()
+			if !v.audited[ks] && !v.damaged[ks.ns.id] {
+				(&keyspaceAudit{v: v, ks: ks}).finish()
 			}
 		}
 		return true
@@ -43,9 +43,9 @@ func (v *verifier) walk() error {
 	return nil
 }
 
-// sayOf says something about a namespace's rows.
-func (v *verifier) sayOf(id uint64, format string, args ...any) {
-	v.say(replog.Finding{File: v.path(pebbleDir), Offset: -1, What: fmt.Sprintf(format, args...), Namespaces: []uint64{id}})
+// reportNamespace says something about a namespace's rows.
+func (v *verifier) reportNamespace(id uint64, format string, args ...any) {
+	v.report(replog.Finding{File: v.path(pebbleDir), Offset: -1, What: fmt.Sprintf(format, args...), Namespaces: []uint64{id}})
 }
 
 // systemRows looks at the node's own rows; load has decoded what it needs of them.
@@ -74,11 +74,11 @@ func (v *verifier) systemRows() error {
 			}
 		}
 		if err != nil || !good {
-			v.say(replog.Finding{File: v.path(pebbleDir), Offset: -1, What: fmt.Sprintf("system row %x can't be read: %v", it.Key(), err), All: true})
+			v.report(replog.Finding{File: v.path(pebbleDir), Offset: -1, What: fmt.Sprintf("system row %x can't be read: %v", it.Key(), err), All: true})
 		}
 	}
 	if err := it.Close(); err != nil {
-		v.say(replog.Finding{File: v.path(pebbleDir), Offset: -1, What: fmt.Sprintf("system rows can't be read: %v", err), All: true})
+		v.report(replog.Finding{File: v.path(pebbleDir), Offset: -1, What: fmt.Sprintf("system rows can't be read: %v", err), All: true})
 	}
 	return nil
 }
@@ -108,7 +108,7 @@ func (v *verifier) nextNamespace(id uint64) (next uint64, ok bool) {
 			return known, true
 		}
 	}
-	v.say(replog.Finding{File: v.path(pebbleDir), Offset: -1, What: fmt.Sprintf("rows of namespaces from %d on can't be read: %v", id, err)})
+	v.report(replog.Finding{File: v.path(pebbleDir), Offset: -1, What: fmt.Sprintf("rows of namespaces from %d on can't be read: %v", id, err)})
 	return 0, false
 }
 
@@ -132,12 +132,12 @@ func (v *verifier) walkNamespace(id uint64) error {
 		v.sum.Namespaces = append(v.sum.Namespaces, id)
 	}
 	switch {
-	case broken != nil && v.counted && v.whole(n): // it was read, and on into the next one's rows
+	case broken != nil && v.replayed && v.fullyRead(n): // it was read, and on into the next one's rows
 	case broken != nil:
-		v.hit[id] = true
-		v.sayOf(id, "rows can't be read: %v", broken)
+		v.damaged[id] = true
+		v.reportNamespace(id, "rows can't be read: %v", broken)
 	case rows > 0 && n.purged.Load():
-		v.sayOf(id, "%d rows of a deleted namespace are left", rows)
+		v.reportNamespace(id, "%d rows of a deleted namespace are left", rows)
 	}
 	return nil
 }
@@ -148,7 +148,7 @@ func (v *verifier) walkRange(n *Namespace, lower, upper []byte) (rows uint64, br
 	if err != nil {
 		return 0, nil, fmt.Errorf("read rows: %w", err)
 	}
-	var a *spaceAudit
+	var a *keyspaceAudit
 	for ok := it.First(); ok; ok = it.Next() {
 		if rows++; rows%1024 == 0 && v.ctx.Err() != nil {
 			return rows, nil, errors.Join(v.ctx.Err(), it.Close())
@@ -159,7 +159,7 @@ func (v *verifier) walkRange(n *Namespace, lower, upper []byte) (rows uint64, br
 		}
 		k, good := parseRowKey(it.Key())
 		if !good {
-			v.sayOf(n.id, "row %x has no keyspace or no kind", it.Key())
+			v.reportNamespace(n.id, "row %x has no keyspace or no kind", it.Key())
 			continue
 		}
 		if a == nil || a.ks.number != k.ks {
@@ -176,24 +176,24 @@ func (v *verifier) walkRange(n *Namespace, lower, upper []byte) (rows uint64, br
 	return rows, broken, nil
 }
 
-// whole says whether every keyspace has all that is counted of it.
-func (v *verifier) whole(n *Namespace) bool {
+// fullyRead says whether every keyspace has all that is counted of it.
+func (v *verifier) fullyRead(n *Namespace) bool {
 	for _, ks := range n.keyspaces() {
-		if !v.clean[ks] && (v.audited[ks] || !(&spaceAudit{v: v, ks: ks}).agrees()) {
+		if !v.clean[ks] && (v.audited[ks] || !(&keyspaceAudit{v: v, ks: ks}).agrees()) {
 			return false
 		}
 	}
 	return true
 }
 
-// spaceAudit is what is counted in one keyspace.
-type spaceAudit struct {
-	v      *verifier
-	ks     *keyspace
-	nobody bool // emptied by FLUSHDB, or no database's: what is left of it counts for nothing
+// keyspaceAudit is what is counted in one keyspace.
+type keyspaceAudit struct {
+	v        *verifier
+	ks       *keyspace
+	orphaned bool // emptied by FLUSHDB, or no database's: what is left of it counts for nothing
 	// staged is set while a restore fills the keyspace. Rows arrive in key order, so a key row may lack its sub rows and its index row.
-	staged bool
-	said   int
+	staged   bool
+	findings int
 
 	keys, bytes, expires, timed, garbage int64
 	due, indexed                         int64 // keys that change by themselves, and rows of the expiry index
@@ -203,29 +203,29 @@ type spaceAudit struct {
 
 const findingsMax = 20 // of one keyspace
 
-func (v *verifier) newAudit(ks *keyspace) *spaceAudit {
-	a := &spaceAudit{v: v, ks: ks, nobody: ks.dropped.Load()}
+func (v *verifier) newAudit(ks *keyspace) *keyspaceAudit {
+	a := &keyspaceAudit{v: v, ks: ks, orphaned: ks.dropped.Load()}
 	v.audited[ks] = true
 	if set := ks.detached.Load(); set != nil {
 		a.staged = set.flushID == 0
 	}
-	if _, ok := ks.database(); !ok && !a.nobody && ks.number != functionsDB && ks.detached.Load() == nil {
-		a.nobody = true
-		a.say("keyspace %d has rows, is no database's, and no sweep removes it", ks.number)
+	if _, ok := ks.database(); !ok && !a.orphaned && ks.number != functionsDB && ks.detached.Load() == nil {
+		a.orphaned = true
+		a.report("keyspace %d has rows, is no database's, and no sweep removes it", ks.number)
 	}
 	return a
 }
 
 // complete reports whether the rows of the keyspace must agree with each other.
-func (a *spaceAudit) complete() bool { return !a.nobody && !a.staged }
+func (a *keyspaceAudit) complete() bool { return !a.orphaned && !a.staged }
 
-func (a *spaceAudit) say(format string, args ...any) {
-	if a.said++; a.said <= findingsMax {
-		a.v.sayOf(a.ks.ns.id, format, args...)
+func (a *keyspaceAudit) report(format string, args ...any) {
+	if a.findings++; a.findings <= findingsMax {
+		a.v.reportNamespace(a.ks.ns.id, format, args...)
 	}
 }
 
-func (a *spaceAudit) add(k rowKey, key, value []byte) {
+func (a *keyspaceAudit) add(k rowKey, key, value []byte) {
 	switch k.kind {
 	case kindKey:
 		a.addKey(k, value)
@@ -233,13 +233,13 @@ func (a *spaceAudit) add(k rowKey, key, value []byte) {
 		a.addExpiry(k)
 	case kindGarbage:
 		if _, w := binary.Uvarint(value); w <= 0 || len(k.rest) != 8 {
-			a.say("row %x of a dead collection can't be read", key)
+			a.report("row %x of a dead collection can't be read", key)
 		}
 		a.garbage++
 	case kindMember, kindScore, kindEntry, kindGroup, kindTime:
 		n, w := binary.Uvarint(k.rest)
 		if w <= 0 || n > uint64(len(k.rest)-w) || uint64(len(k.rest)-w)-n < 8 {
-			a.say("sub row %x can't be read", key)
+			a.report("sub row %x can't be read", key)
 			return
 		}
 		name := k.rest[w+int(n)+8:]
@@ -250,17 +250,17 @@ func (a *spaceAudit) add(k rowKey, key, value []byte) {
 			}
 		}
 	default:
-		a.say("row %x is of the unknown kind %d", key, k.kind)
+		a.report("row %x is of the unknown kind %d", key, k.kind)
 	}
 }
 
-func (a *spaceAudit) addKey(k rowKey, value []byte) {
+func (a *keyspaceAudit) addKey(k rowKey, value []byte) {
 	r, err := decodeRow(value)
 	if err == nil && (!r.Spread || r.Type == TypeStream) && a.v.check.Row != nil {
 		err = a.v.check.Row(r)
 	}
 	if err != nil {
-		a.say("%s: %v", quote(k.rest), err)
+		a.report("%s: %v", quote(k.rest), err)
 		return
 	}
 	a.keys++
@@ -281,40 +281,40 @@ func (a *spaceAudit) addKey(k rowKey, value []byte) {
 		if r.Groups > 0 || r.Timed > 0 {
 			a.spread++
 		}
-		if top := a.v.sum.Applied.Versions; a.v.counted && r.Version > top {
-			a.say("%s has version %d, and the highest that was given is %d", quote(k.rest), r.Version, top)
+		if top := a.v.sum.Applied.Versions; a.v.replayed && r.Version > top {
+			a.report("%s has version %d, and the highest that was given is %d", quote(k.rest), r.Version, top)
 		}
 	}
 }
 
 // addExpiry checks that an index row's key has its time. With equal numbers of both, the index is right.
-func (a *spaceAudit) addExpiry(k rowKey) {
+func (a *keyspaceAudit) addExpiry(k rowKey) {
 	a.indexed++
 	if len(k.rest) < 8 || !a.complete() {
 		if len(k.rest) < 8 {
-			a.say("row %x of the expiry index can't be read", k.rest)
+			a.report("row %x of the expiry index can't be read", k.rest)
 		}
 		return
 	}
 	ms, key := int64(binary.BigEndian.Uint64(k.rest)), k.rest[8:]
-	r, ok := a.owner(key)
+	r, ok := a.keyRow(key)
 	if !ok || r.due() != ms {
-		a.say("%s is in the expiry index at %d, and expires at %d", quote(key), ms, r.due())
+		a.report("%s is in the expiry index at %d, and expires at %d", quote(key), ms, r.due())
 	}
 }
 
 // addGroup checks the sub rows of one collection against what its key row says.
-func (a *spaceAudit) addGroup(k rowKey, key []byte, version uint64) {
-	r, ok := a.owner(key)
+func (a *keyspaceAudit) addGroup(k rowKey, key []byte, version uint64) {
+	r, ok := a.keyRow(key)
 	if !ok || !r.Spread || r.Version != version {
 		v, ok := a.get(appendGarbageRow(nil, a.ks.prefix, version))
 		if _, w := binary.Uvarint(v); !ok || w <= 0 || !bytes.Equal(v[w:], key) {
-			a.say("sub rows of %s, version %d, have no key row, and no sweep removes them", quote(key), version)
+			a.report("sub rows of %s, version %d, have no key row, and no sweep removes them", quote(key), version)
 		}
 		return
 	}
 	if (r.Type == TypeStream) != (k.kind == kindEntry || k.kind == kindGroup) || r.Type != TypeHash && k.kind == kindTime {
-		a.say("%s, of type %d, has rows of kind %d", quote(key), r.Type, k.kind)
+		a.report("%s, of type %d, has rows of kind %d", quote(key), r.Type, k.kind)
 		return
 	}
 	if k.kind == kindScore {
@@ -336,10 +336,10 @@ func (a *spaceAudit) addGroup(k rowKey, key []byte, version uint64) {
 		size += more
 	}
 	if members != r.Count || size != r.Bytes {
-		a.say("%s says %d members in %d bytes, and has %d in %d", quote(key), r.Count, r.Bytes, members, size)
+		a.report("%s says %d members in %d bytes, and has %d in %d", quote(key), r.Count, r.Bytes, members, size)
 	}
 	if (r.Type == TypeZSet) != (scores > 0) || scores > 0 && scores != members {
-		a.say("%s, of type %d, has %d members and %d scores", quote(key), r.Type, members, scores)
+		a.report("%s, of type %d, has %d members and %d scores", quote(key), r.Type, members, scores)
 	}
 	switch r.Type {
 	case TypeList:
@@ -350,41 +350,41 @@ func (a *spaceAudit) addGroup(k rowKey, key []byte, version uint64) {
 }
 
 // addStream checks what the key row of a stream says of its entries, or of its groups.
-func (a *spaceAudit) addStream(kind byte, key []byte, r Row) {
+func (a *keyspaceAudit) addStream(kind byte, key []byte, r Row) {
 	rows, size := a.sum(kind, key, r.Version)
 	switch {
 	case kind == kindGroup && size != r.Groups:
-		a.say("%s says that its groups take %d bytes, and they take %d", quote(key), r.Groups, size)
+		a.report("%s says that its groups take %d bytes, and they take %d", quote(key), r.Groups, size)
 	case kind == kindEntry && (rows != r.Count || size != r.Bytes-r.Groups):
-		a.say("%s says %d entries in %d bytes, and has %d in %d", quote(key), r.Count, r.Bytes-r.Groups, rows, size)
+		a.report("%s says %d entries in %d bytes, and has %d in %d", quote(key), r.Count, r.Bytes-r.Groups, rows, size)
 	}
 }
 
 // addString checks that the pieces of a string lie within it, each in its place.
-func (a *spaceAudit) addString(key []byte, r Row) {
+func (a *keyspaceAudit) addString(key []byte, r Row) {
 	most := (r.Length + 1<<r.Piece - 1) >> r.Piece
 	for name, piece := range a.subs(kindMember, key, r.Version) {
 		size := uint64(len(piece))
 		if len(name) != headSize || binary.BigEndian.Uint64(name) >= most || size > 1<<r.Piece || binary.BigEndian.Uint64(name)<<r.Piece+size > r.Length {
-			a.say("%s, a string of %d bytes in pieces of %d, has piece %x of %d", quote(key), r.Length, 1<<r.Piece, name, size)
+			a.report("%s, a string of %d bytes in pieces of %d, has piece %x of %d", quote(key), r.Length, 1<<r.Piece, name, size)
 			return
 		}
 	}
 }
 
 // addList checks that the elements of a list have the indexes from Head on, one after the other.
-func (a *spaceAudit) addList(key []byte, r Row) {
+func (a *keyspaceAudit) addList(key []byte, r Row) {
 	want := r.Head
 	for name := range a.subs(kindMember, key, r.Version) {
 		if len(name) != headSize || binary.BigEndian.Uint64(name) != want {
-			a.say("%s, a list from index %d on, has no element %d but %x", quote(key), r.Head, want, name)
+			a.report("%s, a list from index %d on, has no element %d but %x", quote(key), r.Head, want, name)
 			return
 		}
 		want++
 	}
 }
 
-func (a *spaceAudit) sum(kind byte, key []byte, version uint64) (rows, size uint64) {
+func (a *keyspaceAudit) sum(kind byte, key []byte, version uint64) (rows, size uint64) {
 	for name, value := range a.subs(kind, key, version) {
 		rows++
 		size += SubSize(name, value)
@@ -393,7 +393,7 @@ func (a *spaceAudit) sum(kind byte, key []byte, version uint64) (rows, size uint
 }
 
 // subs yields the names and values of a collection's sub rows. What can't be read it leaves to the walk, which meets it, too.
-func (a *spaceAudit) subs(kind byte, key []byte, version uint64) iter.Seq2[[]byte, []byte] {
+func (a *keyspaceAudit) subs(kind byte, key []byte, version uint64) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
 		prefix := appendSubPrefix(nil, a.ks.prefix, kind, key, version)
 		it, err := a.v.store.db.NewIter(&pebble.IterOptions{LowerBound: prefix, UpperBound: prefixEnd(prefix)})
@@ -407,7 +407,7 @@ func (a *spaceAudit) subs(kind byte, key []byte, version uint64) iter.Seq2[[]byt
 	}
 }
 
-func (a *spaceAudit) owner(key []byte) (r Row, ok bool) {
+func (a *keyspaceAudit) keyRow(key []byte) (r Row, ok bool) {
 	value, ok := a.get(appendKeyRow(nil, a.ks.prefix, key))
 	if !ok {
 		return Row{}, false
@@ -416,7 +416,7 @@ func (a *spaceAudit) owner(key []byte) (r Row, ok bool) {
 	return r, err == nil
 }
 
-func (a *spaceAudit) get(key []byte) ([]byte, bool) {
+func (a *keyspaceAudit) get(key []byte) ([]byte, bool) {
 	value, closer, err := a.v.store.db.Get(key)
 	if err != nil {
 		return nil, false
@@ -427,7 +427,7 @@ func (a *spaceAudit) get(key []byte) ([]byte, bool) {
 }
 
 // finish compares what was counted with what is kept.
-func (a *spaceAudit) finish() {
+func (a *keyspaceAudit) finish() {
 	if a == nil {
 		return
 	}
@@ -435,32 +435,32 @@ func (a *spaceAudit) finish() {
 	have, want := a.counts()
 	if a.complete() {
 		if a.indexed != a.due {
-			a.say("keyspace %d has %d keys that expire, and its index %d", ks.number, a.due, a.indexed)
+			a.report("keyspace %d has %d keys that expire, and its index %d", ks.number, a.due, a.indexed)
 		}
 		if a.spread != a.groups {
-			a.say("keyspace %d has %d collections with rows of their own, and %d that have such rows", ks.number, a.spread, a.groups)
+			a.report("keyspace %d has %d collections with rows of their own, and %d that have such rows", ks.number, a.spread, a.groups)
 		}
 	}
 	a.v.clean[ks] = a.agrees()
-	if a.v.counted && have != want {
-		a.say("keyspace %d counts keys, bytes, expiries, hashes whose fields expire, dead collections %v, and has %v", ks.number, have, want)
+	if a.v.replayed && have != want {
+		a.report("keyspace %d counts keys, bytes, expiries, hashes whose fields expire, dead collections %v, and has %v", ks.number, have, want)
 	}
-	if a.said > findingsMax {
-		a.v.sayOf(ks.ns.id, "and %d findings more in keyspace %d", a.said-findingsMax, ks.number)
+	if a.findings > findingsMax {
+		a.v.reportNamespace(ks.ns.id, "and %d findings more in keyspace %d", a.findings-findingsMax, ks.number)
 	}
 }
 
 // counts returns what is kept about the keyspace, and what was counted.
-func (a *spaceAudit) counts() (have, want [5]int64) {
+func (a *keyspaceAudit) counts() (have, want [5]int64) {
 	have = [...]int64{a.ks.keys.Load(), a.ks.bytes.Load(), a.ks.expires.Load(), a.ks.timed.Load(), a.ks.garbage.Load()}
-	if !a.nobody {
+	if !a.orphaned {
 		want = [...]int64{a.keys, a.bytes, a.expires, a.timed, a.garbage}
 	}
 	return have, want
 }
 
 // agrees says whether all rows of the keyspace were met.
-func (a *spaceAudit) agrees() bool {
+func (a *keyspaceAudit) agrees() bool {
 	have, want := a.counts()
 	return have == want && (!a.complete() || a.indexed == a.due && a.spread == a.groups)
 }

@@ -9,10 +9,10 @@ import (
 
 // addTimes checks the rows that say when fields of a hash run out: two for each such field, which is there, and the key row's
 // own times are those of the first and, if every field has one, of the last.
-func (a *spaceAudit) addTimes(key []byte, r Row) {
+func (a *keyspaceAudit) addTimes(key []byte, r Row) {
 	rows, _ := a.sum(kindTime, key, r.Version)
 	if rows != 2*r.Timed {
-		a.say("%s says that %d fields run out, and has %d rows for that", quote(key), r.Timed, rows)
+		a.report("%s says that %d fields run out, and has %d rows for that", quote(key), r.Timed, rows)
 		return
 	}
 	prefix := appendSubPrefix(nil, a.ks.prefix, kindTime, key, r.Version)
@@ -28,15 +28,15 @@ func (a *spaceAudit) addTimes(key []byte, r Row) {
 	for ok := it.First(); ok; ok = it.Next() {
 		name := it.Key()[n+1:]
 		if len(name) < 8 {
-			a.say("%s has a row of a time that can't be read: %x", quote(key), it.Key())
+			a.report("%s has a row of a time that can't be read: %x", quote(key), it.Key())
 			return
 		}
 		ms, field := name[:8], name[8:]
 		if v, ok := a.get(append(append(prefix[:n:n], TimeOf), field...)); !ok || !bytes.Equal(v, ms) {
-			a.say("%s has %s at %x among the times of its fields, and the field says %x", quote(key), quote(field), ms, v)
+			a.report("%s has %s at %x among the times of its fields, and the field says %x", quote(key), quote(field), ms, v)
 		}
 		if _, ok := a.get(append(members[:len(members):len(members)], field...)); !ok {
-			a.say("%s knows when %s runs out, and doesn't have it", quote(key), quote(field))
+			a.report("%s knows when %s runs out, and doesn't have it", quote(key), quote(field))
 		}
 		if last = int64(binary.BigEndian.Uint64(ms)); first == 0 {
 			first = last
@@ -46,6 +46,6 @@ func (a *spaceAudit) addTimes(key []byte, r Row) {
 		last = 0
 	}
 	if first != r.NextMS || last != r.LastMS {
-		a.say("%s says that its fields run out from %d on and end at %d, and their times are %d and %d", quote(key), r.NextMS, r.LastMS, first, last)
+		a.report("%s says that its fields run out from %d on and end at %d, and their times are %d and %d", quote(key), r.NextMS, r.LastMS, first, last)
 	}
 }
