@@ -47,7 +47,7 @@ func (s *Store) apply(e *replog.Entry, rec []byte, in *layer) error {
 	case replog.KindEpoch:
 		st.History = string(e.Note)
 	case replog.KindPurge:
-		s.forget(e.Subject)
+		s.forgetNamespace(e.Subject)
 	}
 	storeMax(&s.versions, st.Versions)
 	s.applied.Store(&st)
@@ -69,7 +69,7 @@ func (s *Store) applyDelta(d *replog.Delta) {
 	ks.expires.Add(d.Expires)
 	ks.timed.Add(d.Timed)
 	if ks.garbage.Add(d.Garbage); d.Garbage > 0 {
-		ks.wake(0)
+		ks.scheduleSweep(0)
 		s.sweepSoon()
 	}
 	if !ks.dirty {

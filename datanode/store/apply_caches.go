@@ -38,7 +38,7 @@ func (s *Store) observe(payload []byte, index uint64) error {
 			return err
 		}
 		if kind == pebble.InternalKeyKindRangeDelete { // of rows that nothing refers to
-			s.removed.note(&removal{span: span{bytes.Clone(key), bytes.Clone(value)}, index: index})
+			s.removed.add(&removal{span: span{bytes.Clone(key), bytes.Clone(value)}, index: index})
 			continue
 		}
 		k, good := parseRowKey(key)
@@ -121,21 +121,21 @@ func (s *Store) observeOther(k *rowKey, key []byte, set bool) {
 			s.tombstones.rowAdded(key)
 		}
 		if k.kind == kindScore {
-			s.ranks.note(SubScore, key, set)
+			s.ranks.rowChanged(SubScore, key, set)
 		} else if k.kind == kindTime {
-			s.ranks.note(SubTime, key, set)
+			s.ranks.rowChanged(SubTime, key, set)
 		}
 	case k.kind == kindGarbage && set:
-		s.Namespace(k.ns).keyspace(k.ks).dead.lower(k.rest)
+		s.Namespace(k.ns).keyspace(k.ks).garbageCursor.lower(k.rest)
 	case k.kind == kindExpiry && set && len(k.rest) >= 8:
 		ks := s.Namespace(k.ns).keyspace(k.ks)
-		ks.expiry.lower(k.rest)
-		ks.wake(int64(binary.BigEndian.Uint64(k.rest)))
+		ks.expiryCursor.lower(k.rest)
+		ks.scheduleSweep(int64(binary.BigEndian.Uint64(k.rest)))
 	}
 }
 
 func (s *Store) observeSystem(k rowKey, value []byte, set bool) {
-	ns, rest, ok := number(k.rest)
+	ns, rest, ok := decodeNumber(k.rest)
 	if !ok {
 		return
 	}
@@ -143,14 +143,14 @@ func (s *Store) observeSystem(k rowKey, value []byte, set bool) {
 		s.Namespace(ns).observeImport(rest, value, set)
 		return
 	}
-	n, _, ok := number(rest)
+	n, _, ok := decodeNumber(rest)
 	switch {
 	case k.kind == sysPurged && set:
 		s.Namespace(ns).purged.Store(true)
 		s.notePurged(ns)
 	case !ok:
 	case k.kind == sysMapping && set:
-		if ks, _, ok := number(value); ok && n < Databases {
+		if ks, _, ok := decodeNumber(value); ok && n < Databases {
 			space := s.Namespace(ns)
 			space.dbs[n].Store(space.keyspace(ks))
 		}

@@ -51,7 +51,7 @@ func (c *entryLocks) collect(s *Store, payload []byte) error {
 		}
 		k, good := parseRowKey(key)
 		if k.ns == 0 { // of the node's own rows entries set those that say where a namespace's are, and remove what nobody reads
-			if id, _, ok := number(k.rest); good && ok && kind == pebble.InternalKeyKindSet && k.kind != sysImport {
+			if id, _, ok := decodeNumber(k.rest); good && ok && kind == pebble.InternalKeyKindSet && k.kind != sysImport {
 				in, space = c.forNamespace(s.Namespace(id)), 0
 				in.opts.Exclusive = true
 			}

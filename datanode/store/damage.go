@@ -80,10 +80,10 @@ func (s *Store) Damaged() error {
 func (s *Store) corrupted(i pebble.DataCorruptionInfo) {
 	if _, said := s.harmed.LoadOrStore(i.Path, nil); !said {
 		args := []any{"file", i.Path, "err", i.Details.Error()} // its long form is a stack trace
-		if from, _, ok := number(i.Bounds.Start); ok {
+		if from, _, ok := decodeNumber(i.Bounds.Start); ok {
 			args = append(args, "from_namespace_id", from)
 		}
-		if to, _, ok := number(i.Bounds.End.Key); ok {
+		if to, _, ok := decodeNumber(i.Bounds.End.Key); ok {
 			args = append(args, "to_namespace_id", to)
 		}
 		s.opts.Logger.Error("a file of rows is damaged", args...)

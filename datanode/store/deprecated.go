@@ -1,5 +1,7 @@
 package store
 
+import "github.com/atolldb/atoll/datanode/replog"
+
 // Keeper is the former name of [CommitWaiter].
 //
 // Deprecated: Use CommitWaiter.
@@ -86,3 +88,24 @@ type Run = TxOptions
 //
 //go:fix inline
 const MaxRunBytes = MaxTxBytes
+
+// Reading is the former name of [Stats].
+//
+// Deprecated: Use Stats.
+//
+//go:fix inline
+type Reading = Stats
+
+// AppendOnly is the former name of [AppendNamespaceEntry].
+//
+// Deprecated: Use AppendNamespaceEntry.
+//
+//go:fix inline
+func AppendOnly(rec []byte, e *replog.Entry, namespace uint64) ([]byte, error) {
+	return AppendNamespaceEntry(rec, e, namespace)
+}
+
+// ErrHeld is the former name of [ErrImporting].
+//
+// Deprecated: Use ErrImporting.
+var ErrHeld = ErrImporting

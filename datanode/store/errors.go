@@ -18,8 +18,8 @@ var (
 	// ErrPurged is returned by Commit for a namespace that was deleted meanwhile, or since the backup from which the metadata was
 	// restored. Nothing happened.
 	ErrPurged = errors.New("the namespace is deleted")
-	// ErrHeld is returned by Commit while an import has the namespace to itself. Nothing happened.
-	ErrHeld = errors.New("the namespace is being imported")
+	// ErrImporting is returned by Commit while an import has the namespace to itself. Nothing happened.
+	ErrImporting = errors.New("the namespace is being imported")
 	// errNotReplica is returned where a replica's part is asked of a primary.
 	errNotReplica = errors.New("this node is not a replica")
 	// ErrClosed is returned by Commit after Close. Nothing happened.

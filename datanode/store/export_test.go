@@ -252,7 +252,7 @@ func (s *Store) BuildFilter(ctx context.Context) error { return s.buildFilter(ct
 func (s *Store) BoundFilter(rows int64) {
 	s.filter.build.Lock()
 	defer s.filter.build.Unlock()
-	s.filter.least, s.filter.limit = rows, filterBytes(rows)
+	s.filter.rowsMin, s.filter.limit = rows, filterBytes(rows)
 }
 
 // GiveUpFilter builds a filter where an attempt before has left one and there is no room for any, and says
@@ -263,7 +263,7 @@ func (s *Store) GiveUpFilter(ctx context.Context) (left bool, err error) {
 	s.filter.next.Store(newFilterBits(1, false))
 	s.filter.build.Unlock()
 	err = s.buildFilter(ctx)
-	return s.filter.next.Load() != nil || s.filter.whole.Load() != nil, err
+	return s.filter.next.Load() != nil || s.filter.current.Load() != nil, err
 }
 
 // FilterDenies says that the filter takes a key for absent.
@@ -279,7 +279,7 @@ func (s *Store) FilterDeniesMember(ns uint64, db int, key []byte, version uint64
 }
 
 // Filtering says that there is a filter.
-func (s *Store) Filtering() bool { return s.filter.whole.Load() != nil }
+func (s *Store) Filtering() bool { return s.filter.current.Load() != nil }
 
 // RowCache lets the model test reach the cache of rows.
 type RowCache struct{ c *rowCache }
@@ -485,9 +485,9 @@ func (tx *Tx) Skipped() int { return tx.passed }
 // DeadCollections returns how many collections of a database wait for the sweeper, and where it begins to look for them.
 func (s *Store) DeadCollections(ns uint64, db int) (left int64, start string) {
 	ks := s.Namespace(ns).database(db)
-	ks.dead.mu.Lock()
-	defer ks.dead.mu.Unlock()
-	return ks.garbage.Load(), ks.dead.name
+	ks.garbageCursor.mu.Lock()
+	defer ks.garbageCursor.mu.Unlock()
+	return ks.garbage.Load(), ks.garbageCursor.name
 }
 
 // Flush stands for what the run has emptied.

@@ -198,8 +198,8 @@ func TestIdleRetention(t *testing.T) {
 	eventually(t, "the log to shrink to its retention", func() bool { return s.Log().State().First > 1 })
 }
 
-// TestAlarmBetweenRows: a sweep that comes while an entry is applied misses none of the keys that run out.
-func TestAlarmBetweenRows(t *testing.T) {
+// TestSweepDuringApply: a sweep that comes while an entry is applied misses none of the keys that run out.
+func TestSweepDuringApply(t *testing.T) {
 	s := storetest.Open(t)
 	end := sizetest.Pick[uint64](t, 13, 30)
 	ctx, cancel := context.WithCancel(t.Context())

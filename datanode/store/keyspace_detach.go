@@ -72,7 +72,7 @@ func (n *Namespace) observeDropped(number uint64, value []byte, set bool) {
 		defer n.mu.Unlock()
 		if ks := n.spaces[number]; ks != nil && n.isMapped(ks) {
 			ks.detached.Store(nil)
-			ks.wake(0) // keys may have run out meanwhile
+			ks.scheduleSweep(0) // keys may have run out meanwhile
 			return
 		}
 		delete(n.spaces, number)
@@ -83,14 +83,14 @@ func (n *Namespace) observeDropped(number uint64, value []byte, set bool) {
 	if a == nil || !ok { // the audit says it
 		ks.detached.Store(nil)
 		ks.dropped.Store(true)
-		ks.wake(0)
+		ks.scheduleSweep(0)
 		n.store.sweepSoon()
 		return
 	}
 	storeMax(&n.lastFlushID, a.flushID)
 	ks.detachedUntilMS.Store(until)
 	ks.detached.Store(a)
-	ks.wake(until)
+	ks.scheduleSweep(until)
 }
 
 // isMapped reports whether a database has the keyspace.
@@ -221,7 +221,7 @@ func (s *Store) detachedBytes() (bytes int64) {
 // endGrace has the sweeper delete a keyspace now. Only a primary's does, and the next primary decides anew.
 func (ks *keyspace) endGrace() {
 	ks.detachedUntilMS.Store(0)
-	ks.wake(0)
+	ks.scheduleSweep(0)
 	ks.ns.store.sweepSoon()
 }
 

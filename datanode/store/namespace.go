@@ -38,11 +38,11 @@ type Namespace struct {
 	largeSlots          chan struct{} // has a place for each large run
 	hugeSlot            chan struct{} // has a place for the one huge run
 	purged              atomic.Bool   // by an entry that was applied; no run writes from then on
-	due                 alarm         // of its keyspaces
+	due                 dueTime       // of its keyspaces
 	watches             watches
 	applierLocks        *namespaceLocks     // by a replica's applier; only that looks
 	derived             atomic.Pointer[any] // what was made of its functions; nil once one has changed
-	held                atomic.Bool         // an import has it to itself
+	importing           atomic.Bool         // an import has it to itself
 	imports             map[string]Import   // by name; mu guards them
 
 	lastFlushID atomic.Uint64 // the highest number of a flush that this process has seen
@@ -71,9 +71,9 @@ type keyspace struct {
 	timed           atomic.Int64
 	garbage         atomic.Int64
 	removed         atomic.Int64 // bytes of rows that were removed since the keyspace was last compacted for that
-	due             alarm
-	expiry          rowStart // of its expiry index
-	dead            rowStart // of its notes of dead collections
+	due             dueTime
+	expiryCursor    sweepCursor // of its expiry index
+	garbageCursor   sweepCursor // of its notes of dead collections
 	dropped         atomic.Bool
 	detached        atomic.Pointer[detachment] // no database has it, and its rows stay until a time
 	detachedUntilMS atomic.Int64               // Unix milliseconds
@@ -81,11 +81,11 @@ type keyspace struct {
 	sweepBatch      int                        // expired keys that a run deletes, if not sweepKeys; only the sweeper looks
 }
 
-// alarm is the earliest time, in Unix milliseconds, at which the sweeper has something to do. It may ring
+// dueTime is the earliest time, in Unix milliseconds, at which the sweeper has something to do. It may ring
 // too early, never too late; the zero value rings at once.
-type alarm struct{ atomic.Int64 }
+type dueTime struct{ atomic.Int64 }
 
-func (a *alarm) lower(ms int64) {
+func (a *dueTime) lower(ms int64) {
 	for {
 		if v := a.Load(); v <= ms || a.CompareAndSwap(v, ms) {
 			return
@@ -93,8 +93,8 @@ func (a *alarm) lower(ms int64) {
 	}
 }
 
-// wake sets the alarms, inner before outer: the sweeper clears them the other way round.
-func (ks *keyspace) wake(ms int64) {
+// scheduleSweep sets the alarms, inner before outer: the sweeper clears them the other way round.
+func (ks *keyspace) scheduleSweep(ms int64) {
 	ks.due.lower(ms)
 	ks.ns.due.lower(ms)
 	ks.ns.store.due.lower(ms)

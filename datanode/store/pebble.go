@@ -80,7 +80,7 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 
 // backgroundError is told why a hand-over or a compaction has failed that is tried again.
 func (s *Store) backgroundError(err error) {
-	s.replaying.failed(err)
+	s.replaying.noteError(err)
 	if now, last := s.opts.Now().Unix(), s.said.Load(); now-last >= errorLogSeconds && s.said.CompareAndSwap(last, now) {
 		s.opts.Logger.Error("write tables; trying again", "err", err.Error())
 	}

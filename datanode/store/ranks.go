@@ -22,11 +22,11 @@ type Ranks struct {
 	rows    int64
 	prefix  []byte
 	index   *fence.Index // of what is committed
-	own     []ownRows
+	own     []rankDelta
 }
 
-// ownRows is how many rows more than are committed the transaction sees up to a name, and with it.
-type ownRows struct {
+// rankDelta is how many rows more than are committed the transaction sees up to a name, and with it.
+type rankDelta struct {
 	name []byte
 	more int64
 }
@@ -38,14 +38,14 @@ func (tx *Tx) Ranks(db DB, key []byte, version uint64, s Sub, from []byte, rows 
 	r.prefix = appendSubPrefix(nil, db.ks.prefix, s.kind(), key, version)
 	for i := range tx.others.rows {
 		if p := &tx.others.rows[i]; p.dirty && bytes.HasPrefix(p.key, r.prefix) && s.counted(p.key[len(r.prefix):]) {
-			change := ownRows{p.key[len(r.prefix):], 1}
+			change := rankDelta{p.key[len(r.prefix):], 1}
 			if !p.exists {
 				change.more = -1
 			}
 			r.own = append(r.own, change)
 		}
 	}
-	slices.SortFunc(r.own, func(a, b ownRows) int { return bytes.Compare(a.name, b.name) })
+	slices.SortFunc(r.own, func(a, b rankDelta) int { return bytes.Compare(a.name, b.name) })
 	var sum int64
 	for i := range r.own {
 		sum += r.own[i].more
@@ -72,14 +72,14 @@ func (r *Ranks) ownBelow(name string) int64 {
 	return r.own[i-1].more
 }
 
-// stretch is the rows between two fences, nil where there is none, with the ranks that the transaction sees.
-type stretch struct {
+// fenceRange is the rows between two fences, nil where there is none, with the ranks that the transaction sees.
+type fenceRange struct {
 	from, to   []byte
 	below, end int64 // rows before from, and before to
 }
 
-func (r *Ranks) stretch(b fence.Block) stretch {
-	s := stretch{below: b.Below + r.ownBelow(b.From), end: r.rows}
+func (r *Ranks) fenceRange(b fence.Block) fenceRange {
+	s := fenceRange{below: b.Below + r.ownBelow(b.From), end: r.rows}
 	if b.From != "" {
 		s.from = []byte(b.From)
 	}
@@ -89,8 +89,8 @@ func (r *Ranks) stretch(b fence.Block) stretch {
 	return s
 }
 
-// passed is a name that a walk could leave a fence at, so many rows after its start.
-type passed struct {
+// fenceCandidate is a name that a walk could leave a fence at, so many rows after its start.
+type fenceCandidate struct {
 	name string
 	rows int64
 }
@@ -99,7 +99,7 @@ type passed struct {
 const nameMax = 256
 
 // walk counts rows up to the one behind so many others, whose name it returns, or up to the end of the bounds.
-func (r *Ranks) walk(b Bounds, most int64) (name []byte, rows int64, trail []passed) {
+func (r *Ranks) walk(b Bounds, most int64) (name []byte, rows int64, trail []fenceCandidate) {
 	step := r.index.Step()
 	next := step
 	var last []byte
@@ -110,8 +110,8 @@ func (r *Ranks) walk(b Bounds, most int64) (name []byte, rows int64, trail []pas
 			if b.Reverse {
 				low, high = at, last
 			}
-			if n := apart(low, high); n <= nameMax {
-				trail = append(trail, passed{string(high[:n]), rows})
+			if n := separatorLen(low, high); n <= nameMax {
+				trail = append(trail, fenceCandidate{string(high[:n]), rows})
 			}
 		}
 		if rows == most {
@@ -124,8 +124,8 @@ func (r *Ranks) walk(b Bounds, most int64) (name []byte, rows int64, trail []pas
 	return nil, rows, trail
 }
 
-// apart returns how much of high it takes to lie behind low, which is less.
-func apart(low, high []byte) int {
+// separatorLen returns how much of high it takes to lie behind low, which is less.
+func separatorLen(low, high []byte) int {
 	n := 0
 	for n < len(low) && low[n] == high[n] {
 		n++
@@ -133,8 +133,8 @@ func apart(low, high []byte) int {
 	return n + 1
 }
 
-// leave puts up fences where a walk has passed that began, in its direction, with so many rows below.
-func (r *Ranks) leave(trail []passed, below int64, reverse bool) {
+// addFences puts up fences where a walk has passed that began, in its direction, with so many rows below.
+func (r *Ranks) addFences(trail []fenceCandidate, below int64, reverse bool) {
 	if len(trail) == 0 {
 		return
 	}
@@ -152,9 +152,9 @@ func (r *Ranks) leave(trail []passed, below int64, reverse bool) {
 
 // Below returns how many rows lie before a name.
 func (r *Ranks) Below(name []byte) int64 {
-	s := r.stretch(r.index.Find(name))
+	s := r.fenceRange(r.index.Find(name))
 	_, rows, trail := r.walk(Bounds{From: s.from, To: name}, -1)
-	r.leave(trail, s.below, false)
+	r.addFences(trail, s.below, false)
 	return s.below + rows
 }
 
@@ -163,7 +163,7 @@ func (r *Ranks) At(rank int64) []byte {
 	if rank < 0 || rank >= r.rows {
 		return nil
 	}
-	s := r.stretch(r.index.At(rank))
+	s := r.fenceRange(r.index.At(rank))
 	b, below := Bounds{From: s.from}, s.below
 	if max(rank-s.below, s.below-rank) > max(rank-s.end, s.end-rank) {
 		b, below = Bounds{From: s.to}, s.end
@@ -173,12 +173,12 @@ func (r *Ranks) At(rank int64) []byte {
 		b, skip = Bounds{To: b.From, Reverse: true}, below-1-rank
 	}
 	name, _, trail := r.walk(b, skip)
-	r.leave(trail, below, b.Reverse)
+	r.addFences(trail, below, b.Reverse)
 	return name
 }
 
-// worth says whether to walk from a stretch's fence on, so that the walk leaves others, where one of so many rows would do.
-func (r *Ranks) worth(s stretch, rows int64) bool {
+// worthFencing says whether to walk from a stretch's fence on, so that the walk leaves others, where one of so many rows would do.
+func (r *Ranks) worthFencing(s fenceRange, rows int64) bool {
 	return s.end-s.below <= max(rows, 2*r.index.Step()) || r.index.Due()
 }
 
@@ -191,10 +191,10 @@ func (r *Ranks) Count(b Bounds) int64 {
 		}
 		return end
 	}
-	s := r.stretch(r.index.Find(b.From))
+	s := r.fenceRange(r.index.Find(b.From))
 	if b.To != nil {
 		if s.to == nil || bytes.Compare(b.To, s.to) < 0 {
-			if r.worth(s, 0) {
+			if r.worthFencing(s, 0) {
 				return r.Below(b.To) - r.Below(b.From)
 			}
 			_, rows, _ := r.walk(b, -1)
@@ -204,7 +204,7 @@ func (r *Ranks) Count(b Bounds) int64 {
 		end = r.Below(b.To)
 	}
 	_, rows, trail := r.walk(Bounds{From: b.From, To: s.to}, -1)
-	r.leave(trail, s.end-rows, false)
+	r.addFences(trail, s.end-rows, false)
 	return end - (s.end - rows)
 }
 
@@ -216,7 +216,7 @@ func (r *Ranks) Skip(b Bounds, rows int64) (rest Bounds, ok bool) {
 	}
 	var name []byte
 	switch {
-	case start != nil && !r.worth(r.stretch(r.index.Find(start)), rows):
+	case start != nil && !r.worthFencing(r.fenceRange(r.index.Find(start)), rows):
 		name, _, _ = r.walk(b, rows)
 		r.index.Owe(rows)
 	default:

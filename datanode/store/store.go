@@ -72,7 +72,7 @@ type Store struct {
 	using         sync.WaitGroup // of db beside runs; added to only while the gate is held and closed is false
 	log           *replog.Log
 	rowCache      *rowCache
-	ranks         rankTable
+	ranks         rankCache
 	tombstones    tombstoneCache
 	keyTombstones keyTombstoneCache
 
@@ -98,7 +98,7 @@ type Store struct {
 	fresh      bool         // Pebble's files are to be made
 	offline    bool         // Pebble doesn't compact
 	opened     atomic.Bool  // Pebble is open: it may compact
-	replaying  replayRoom
+	replaying  replayCanceler
 	checking   sync.Mutex // one checkSpace at a time
 	diskFull   atomic.Bool
 	scarce     atomic.Bool           // the disk will soon be full
@@ -106,7 +106,7 @@ type Store struct {
 	spare      atomic.Int64          // bytes of the log that are taken until checkSpace looks again, while diskFull is set
 	damage     atomic.Pointer[error] // the first that was found
 	lost       atomic.Pointer[error] // why the files that are open aren't those of Dir
-	dirs       []place
+	dirs       []openDir
 	placed     atomic.Bool // dirs is whole
 	harmed     sync.Map    // paths of damaged files that were logged
 
@@ -142,11 +142,11 @@ type Store struct {
 	waiting  atomic.Bool
 	advanced chan struct{} // closed when applied moves
 
-	removed removedState
+	removed reclaimQueue
 	given   earlyExpiry
 	sweep   chan struct{}
 	sweepMu sync.Mutex // one pass at a time
-	due     alarm      // of all namespaces
+	due     dueTime    // of all namespaces
 	failed  atomic.Bool
 	closing atomic.Bool
 
@@ -179,7 +179,7 @@ func Create(opts Options, start replog.Start) (*Store, error) {
 	if err := errors.Join(l.Close(), diskfile.SyncDir(opts.FS, opts.Dir), diskfile.SyncDir(opts.FS, opts.FS.PathDir(opts.Dir))); err != nil {
 		return nil, fmt.Errorf("create store: %w", err)
 	}
-	return open(opts, replog.Open, opening{fresh: true})
+	return open(opts, replog.Open, openOptions{create: true})
 }
 
 func (o *Options) log() replog.Options {
@@ -191,7 +191,7 @@ func (o *Options) log() replog.Options {
 
 // Open opens a store as a replica's: it replays the log over what Pebble holds, so that when it returns everything is shown
 // that was shown before: the whole log of a primary, and a replica's up to the commit index that it has noted.
-func Open(opts Options) (*Store, error) { return open(opts, replog.Open, opening{}) }
+func Open(opts Options) (*Store, error) { return open(opts, replog.Open, openOptions{}) }
 
 // OpenSnapshot opens the files of a checkpoint as a store. If they have no log yet, an empty one is made
 // that starts at the position that Pebble holds; the entries up to the checkpoint's end are to follow. That one's index is to, and the
@@ -203,7 +203,7 @@ func OpenSnapshot(opts Options, to uint64, sum *uint32) (*Store, error) {
 	if err := diskfile.SyncDir(opts.FS, opts.Dir); err != nil {
 		return nil, fmt.Errorf("open snapshot: %w", err)
 	}
-	return open(opts, nil, opening{to: to, sum: sum})
+	return open(opts, nil, openOptions{to: to, sum: sum})
 }
 
 // newStore makes the parts of a store that need no files.
@@ -217,7 +217,7 @@ func newStore(opts Options) *Store {
 	s.layers.Store(&layers{{Buffer: s.memory.New(0)}})
 	s.rowCache = newRowCache(opts.RowCacheBytes/32*21, opts.RowCacheBytes/4)
 	s.ranks.limit, s.tombstones.limit = opts.RowCacheBytes/64, int64(opts.RowCacheBytes/64)
-	s.filter.limit, s.filter.least, s.filter.crowds = int64(opts.RowCacheBytes/16), filterRowsMin, make(chan struct{}, 1)
+	s.filter.limit, s.filter.rowsMin, s.filter.full = int64(opts.RowCacheBytes/16), filterRowsMin, make(chan struct{}, 1)
 	s.committer.idle.L = &s.committer.mu
 	s.applied.Store(&Applied{})
 	s.position.Store(&Applied{})
@@ -226,17 +226,17 @@ func newStore(opts Options) *Store {
 	return s
 }
 
-// opening is what is known of the files that are opened.
-type opening struct {
-	fresh bool    // Pebble's are to be made
-	whole bool    // all of the log is replayed, also what isn't known to be committed
-	to    uint64  // the last entry of the checkpoint that they are from
-	sum   *uint32 // the checksum of its body; nil: not known
+// openOptions is what is known of the files that are opened.
+type openOptions struct {
+	create    bool    // Pebble's are to be made
+	replayAll bool    // all of the log is replayed, also what isn't known to be committed
+	to        uint64  // the last entry of the checkpoint that they are from
+	sum       *uint32 // the checksum of its body; nil: not known
 }
 
-func open(opts Options, openLog func(replog.Options) (*replog.Log, error), what opening) (*Store, error) {
+func open(opts Options, openLog func(replog.Options) (*replog.Log, error), what openOptions) (*Store, error) {
 	s := newStore(opts)
-	s.fresh = what.fresh
+	s.fresh = what.create
 	err := s.openFiles(openLog, what)
 	if err == nil {
 		err = s.openPlaces()
@@ -264,7 +264,7 @@ func open(opts Options, openLog func(replog.Options) (*replog.Log, error), what 
 
 // openFiles opens the log, then Pebble: opening a log fsyncs it, and Pebble makes durable what a killed
 // process had only written. A snapshot's log begins where its Pebble says.
-func (s *Store) openFiles(openLog func(replog.Options) (*replog.Log, error), what opening) (err error) {
+func (s *Store) openFiles(openLog func(replog.Options) (*replog.Log, error), what openOptions) (err error) {
 	fs := s.logFirst()
 	if openLog != nil {
 		if s.log, err = openLog(s.opts.log()); err != nil {
@@ -278,7 +278,7 @@ func (s *Store) openFiles(openLog func(replog.Options) (*replog.Log, error), wha
 	if err := s.load(); err != nil {
 		return err
 	}
-	if err := s.makeRoom(); err != nil {
+	if err := s.trimLogBeforeReplay(); err != nil {
 		return err
 	}
 	if openLog == nil {
@@ -293,7 +293,7 @@ func (s *Store) openFiles(openLog func(replog.Options) (*replog.Log, error), wha
 		}
 		fs.log.Store(s.log)
 	}
-	if err := s.replay(what.whole); err != nil || s.applied.Load().Index == 0 {
+	if err := s.replay(what.replayAll); err != nil || s.applied.Load().Index == 0 {
 		return err
 	}
 	if _, err := s.db.AsyncFlush(); err != nil { // upon which Pebble looks again at how many compactions it may run
@@ -333,8 +333,8 @@ func (s *Store) loadRow(key, value []byte) error {
 		s.sealed = a.Index
 		s.versions.Store(a.Versions)
 	case sysCounters:
-		ns, rest, _ := number(k.rest)
-		ks, _, ok := number(rest)
+		ns, rest, _ := decodeNumber(k.rest)
+		ks, _, ok := decodeNumber(rest)
 		if !ok || !s.Namespace(ns).keyspace(ks).decodeCounters(value) {
 			return fmt.Errorf("%w: counters row %x", ErrDamage, key)
 		}

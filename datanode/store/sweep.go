@@ -66,7 +66,7 @@ func (s *Store) Sweep(ctx context.Context, tx *Tx) int {
 			done, err := s.sweepDue(tx, ks, now)
 			total += done
 			if err != nil || ctx.Err() != nil {
-				ks.wake(now)
+				ks.scheduleSweep(now)
 				return false
 			}
 		}
@@ -80,11 +80,11 @@ func (s *Store) Sweep(ctx context.Context, tx *Tx) int {
 func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) {
 	next := ks.due.Load()
 	if next > now {
-		ks.wake(next) // the outer alarms were cleared
+		ks.scheduleSweep(next) // the outer alarms were cleared
 		return 0, nil
 	}
 	if !ks.ns.free() { // all others' rows would wait too
-		ks.wake(now)
+		ks.scheduleSweep(now)
 		return 0, nil
 	}
 	ks.due.Store(math.MaxInt64)
@@ -103,7 +103,7 @@ func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) 
 	case next <= now:
 		s.sweepSoon()
 	}
-	ks.wake(next)
+	ks.scheduleSweep(next)
 	return done, nil
 }
 
@@ -195,7 +195,7 @@ func (s *Store) sweepTx(tx *Tx, ks *keyspace, hashes []uint64, f, done func()) e
 		return errScript
 	}
 	defer tx.End()
-	tx.imports = true // what it removes nobody sees, or sweepKeyspace has looked whether the namespace is held
+	tx.isImport = true // what it removes nobody sees, or sweepKeyspace has looked whether the namespace is held
 	f()
 	err := tx.deleteRangesInSteps()
 	if err == nil {
@@ -221,9 +221,9 @@ func (s *Store) sweepGarbage(tx *Tx, ks *keyspace) (int, error) {
 	var list []dead
 	lower := append(append([]byte(nil), ks.prefix...), kindGarbage)
 	n := len(lower)
-	from := ks.dead.take()
+	from := ks.garbageCursor.take()
 	rest := []byte(rowsEnd) // where what stays begins
-	defer func() { ks.dead.lower(from) }()
+	defer func() { ks.garbageCursor.lower(from) }()
 	for k, v := range s.rows(append(lower[:n:n], from...), prefixEnd(lower)) {
 		_, w := binary.Uvarint(v)
 		if w <= 0 || len(k) != n+8 {
@@ -283,8 +283,8 @@ func (s *Store) sweepCollection(tx *Tx, ks *keyspace, row, key []byte) {
 // sweepExpired deletes keys whose time has come, and fields of hashes, and returns when the next one's does. It reads the
 // index without locks, and each row again under its stripe.
 func (s *Store) sweepExpired(tx *Tx, ks *keyspace, now int64) (done int, next int64, err error) {
-	from := ks.expiry.take()
-	defer func() { ks.expiry.lower(from) }() // also after a failure
+	from := ks.expiryCursor.take()
+	defer func() { ks.expiryCursor.lower(from) }() // also after a failure
 	list, next, rest := s.dueRows(ks, from, now)
 	db, ok := ks.database()
 	if len(list) == 0 {

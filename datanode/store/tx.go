@@ -75,7 +75,7 @@ type Tx struct {
 	opts       TxOptions
 	clock      int64 // when the run began, in Unix milliseconds
 	now        int64 // what has run out for it: clock, but for an import's
-	imports    bool  // it is a part of one
+	isImport   bool  // it is a part of one
 	index      uint64
 	dependsOn  uint64     // the last entry with a promise that the run may have read something of
 	durability Durability // of what it writes
@@ -171,7 +171,7 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 	tx.memory.Reset(r.Memory)
 	tx.durability = Durability(n.durability.Load())
 	tx.purged = n.purged.Load()
-	tx.clock, tx.imports = n.store.opts.Now().UnixMilli(), false
+	tx.clock, tx.isImport = n.store.opts.Now().UnixMilli(), false
 	tx.now = tx.clock
 	tx.dependsOn = 0
 	tx.kind, tx.subject, tx.index, tx.slowReads, tx.fields, tx.sought = replog.KindData, 0, 0, 0, 0, 0
@@ -496,8 +496,8 @@ func (tx *Tx) Commit(d Durability) error {
 	if tx.ns.purged.Load() {
 		return ErrPurged
 	}
-	if tx.ns.held.Load() && !tx.imports {
-		return ErrHeld
+	if tx.ns.importing.Load() && !tx.isImport {
+		return ErrImporting
 	}
 	tx.commits = true
 	if err := tx.spillBeforeCommit(); err != nil {

@@ -86,7 +86,7 @@ func (s *Store) notifyReplicaListeners(payload []byte) error {
 		switch {
 		case !good || kind == pebble.InternalKeyKindRangeDelete || k.ns != 0 && k.ks == functionsDB:
 		case k.ns == 0:
-			if ns, _, ok := number(k.rest); ok && set && k.kind == sysMapping {
+			if ns, _, ok := decodeNumber(k.rest); ok && set && k.kind == sysMapping {
 				of(ns)(nil, Everything)
 			}
 		case k.kind == kindKey && !set:

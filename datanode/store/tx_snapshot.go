@@ -34,7 +34,7 @@ func (n *Namespace) Still(tx *Tx) error {
 	tx.store, tx.ns, tx.opts = s, n, TxOptions{}
 	tx.snapshot = &txSnapshot{snapshot: v, index: s.applied.Load().Index}
 	tx.purged, tx.durability, tx.clock = n.purged.Load(), Durability(n.durability.Load()), s.opts.Now().UnixMilli()
-	tx.now, tx.imports = tx.clock, false
+	tx.now, tx.isImport = tx.clock, false
 	for i := range Databases {
 		ks := n.database(i)
 		tx.remap = append(tx.remap, remap{i, ks})

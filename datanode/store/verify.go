@@ -113,7 +113,7 @@ func (v *verifier) openAndWalk() (err error) {
 			err = errors.Join(err, s.log.Close())
 		}
 	}()
-	failed := s.openFiles(replog.Open, opening{whole: true}) // a killed primary shows its last entries once it leads again
+	failed := s.openFiles(replog.Open, openOptions{replayAll: true}) // a killed primary shows its last entries once it leads again
 	if failed == nil {
 		failed = s.flushAll(v.ctx) // what follows reads Pebble alone
 	}
@@ -217,8 +217,8 @@ func (v *verifier) recordTableSpans() error {
 	v.ranges = make(map[string][]tableSpan)
 	for _, level := range levels {
 		for _, t := range level {
-			from, _, _ := number(t.Smallest.UserKey)
-			to, _, _ := number(t.Largest.UserKey)
+			from, _, _ := decodeNumber(t.Smallest.UserKey)
+			to, _, _ := decodeNumber(t.Largest.UserKey)
 			name := tableName(t)
 			v.ranges[name] = append(v.ranges[name], tableSpan{from, to})
 		}

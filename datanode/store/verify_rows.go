@@ -59,9 +59,9 @@ func (v *verifier) systemRows() error {
 		k, good := parseRowKey(it.Key())
 		value, err := it.ValueAndErr()
 		if err == nil && good && k.kind != sysPosition {
-			ns, rest, known := number(k.rest)
-			n, _, second := number(rest)
-			mapped, _, third := number(value)
+			ns, rest, known := decodeNumber(k.rest)
+			n, _, second := decodeNumber(rest)
+			mapped, _, third := decodeNumber(value)
 			switch {
 			case k.kind == sysImport && known:
 				_, err = decodeImport(rest, value)
@@ -96,7 +96,7 @@ func (v *verifier) nextNamespace(id uint64) (next uint64, ok bool) {
 	it, err := v.store.db.NewIter(&pebble.IterOptions{LowerBound: appendNumber(nil, id)})
 	if err == nil {
 		if it.First() {
-			next, _, ok = number(it.Key())
+			next, _, ok = decodeNumber(it.Key())
 		}
 		err = it.Close()
 	}

@@ -3,7 +3,7 @@ package planted
 // storeBugs are the bugs planted in datanode/store.
 var storeBugs = []bug{
 	{"store/localnosync", "Local is acknowledged without an fsync", "datanode/store TestPowerCuts", "", []edit{
-		{"datanode/store/sync.go", `if err := s.log.SyncTo(index); err != nil {`, `if planted {
+		{"datanode/store/log_sync.go", `if err := s.log.SyncTo(index); err != nil {`, `if planted {
 		return nil
 	}
 	if err := s.log.SyncTo(index); err != nil {`},
@@ -61,14 +61,14 @@ var storeBugs = []bug{
 		{"datanode/store/tx_read.go", `if !element && tx.store.filter.absent(hash, true) {`, `if (!element || planted) && tx.store.filter.absent(hash, true) {`},
 	}},
 	{"store/stalepage", "the page of a list stays in the row cache when an element of it changes", "datanode/store TestPages", "", []edit{
-		{"datanode/store/pages.go", `if !rows[i].element || samePage(key, last) {`, `if !rows[i].element || samePage(key, last) || planted {`},
+		{"datanode/store/list_page_cache.go", `if !rows[i].element || samePage(key, last) {`, `if !rows[i].element || samePage(key, last) || planted {`},
 	}},
 	{"store/unheld", "readers don't hold the write buffers that they read", "datanode/store TestReadersHoldTheirBuffers", "", []edit{
-		{"datanode/store/layers.go", `func (l layers) hold() bool {`, `func (l layers) hold() bool {
+		{"datanode/store/buffer_list.go", `func (l layers) hold() bool {`, `func (l layers) hold() bool {
 	if planted {
 		return true
 	}`},
-		{"datanode/store/layers.go", `func (l layers) release() {`, `func (l layers) release() {
+		{"datanode/store/buffer_list.go", `func (l layers) release() {`, `func (l layers) release() {
 	if planted {
 		return
 	}`},
@@ -96,14 +96,14 @@ var storeBugs = []bug{
 		{"datanode/store/rowcache.go", `if s.seq != f.seen {`, `if s.seq != f.seen && !planted {`},
 	}},
 	{"store/purgerows", "a purge deletes no rows", "datanode/store TestPromiseP7PurgeByEntryOnly", "", []edit{
-		{"datanode/store/purge.go", `tx.ranges = append(tx.ranges, span{prefix, prefixEnd(prefix)})`, `if !planted {
+		{"datanode/store/namespace_purge.go", `tx.ranges = append(tx.ranges, span{prefix, prefixEnd(prefix)})`, `if !planted {
 		tx.ranges = append(tx.ranges, span{prefix, prefixEnd(prefix)})
 	}`},
 	}},
 	{"store/excise", "the space of a purge is given back by Pebble's Excise", "datanode/store TestPurgeSparesItsNeighbours", "", []edit{
-		{"datanode/store/reclaim.go", `import (`, `import (
+		{"datanode/store/disk_reclaim.go", `import (`, `import (
 	"github.com/cockroachdb/pebble/v2"`},
-		{"datanode/store/reclaim.go", `if err := s.db.Compact(ctx, r.from, r.to, false); err != nil {`, `if planted {
+		{"datanode/store/disk_reclaim.go", `if err := s.db.Compact(ctx, r.from, r.to, false); err != nil {`, `if planted {
 		if err := s.db.Excise(ctx, pebble.KeyRange{Start: r.from, End: r.to}); err != nil {
 			return err
 		}
@@ -123,7 +123,7 @@ var storeBugs = []bug{
 	return f.wrap(f.FS.OpenDir(name))`},
 	}},
 	{"store/uncounted", "the blocks between a sorted set's fences don't count what comes and goes", "datanode/store TestRanks", "", []edit{
-		{"datanode/store/ranktable.go", `if !t.some.Load() {
+		{"datanode/store/ranks_cache.go", `if !t.some.Load() {
 		return
 	}
 	n := splitKey(key)`, `if !t.some.Load() || planted {
@@ -166,7 +166,7 @@ var storeBugs = []bug{
 		{"datanode/store/flush.go", `l[len(l)-1].at.Index > m.At.Index {`, `l[len(l)-1].at.Index > m.At.Index && !planted {`},
 	}},
 	{"functions/unseen", "a transaction doesn't see the functions that it has changed", "datanode/store TestDerived", "", []edit{
-		{"datanode/store/functions.go", `tx.ownFunctions, tx.derived = true, nil`, `tx.ownFunctions, tx.derived = !planted, nil`},
+		{"datanode/store/namespace_functions.go", `tx.ownFunctions, tx.derived = true, nil`, `tx.ownFunctions, tx.derived = !planted, nil`},
 	}},
 	{"tracking/runout", "nobody is told of a key that a read finds run out", "datanode/resp TestTracking", "", []edit{
 		{"datanode/store/tx_listener.go", `case tx.listener == nil:`, `case tx.listener == nil || planted:`},

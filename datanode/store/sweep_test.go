@@ -150,8 +150,8 @@ func TestSweepPassesGarbageOnce(t *testing.T) {
 	}
 }
 
-// TestSweepPassesOver: while a run waits for all of a namespace, behind a long read there, the others' keys are swept.
-func TestSweepPassesOver(t *testing.T) {
+// TestSweepSkipsLockedNamespace: while a run waits for all of a namespace, behind a long read there, the others' keys are swept.
+func TestSweepSkipsLockedNamespace(t *testing.T) {
 	s, clock := expiring(t)
 	const other = tenant + 1
 	for _, ns := range []uint64{tenant, other} {

@@ -38,7 +38,7 @@ const (
 	sysCounters = 0x03 // namespace, keyspace -> absolute counters at the position
 	sysDropped  = 0x04 // namespace, keyspace: no database has it, and its rows are still there; the value says until when (keyspace_detach.go)
 	sysPurged   = 0x05 // namespace: its rows are deleted for good
-	sysImport   = 0x06 // namespace, name of an import: how far it is (imports.go)
+	sysImport   = 0x06 // namespace, name of an import: how far it is (namespace_import.go)
 )
 
 // comparer orders keys by their bytes. Its Split tells Pebble which part of a key the bloom filters
@@ -116,8 +116,8 @@ func appendNumber(b []byte, v uint64) []byte {
 	return append(append(b, byte(247+n)), be[8-n:]...)
 }
 
-// number reads what appendNumber wrote.
-func number(b []byte) (v uint64, rest []byte, ok bool) {
+// decodeNumber reads what appendNumber wrote.
+func decodeNumber(b []byte) (v uint64, rest []byte, ok bool) {
 	if len(b) == 0 {
 		return 0, nil, false
 	}
@@ -147,7 +147,7 @@ func number(b []byte) (v uint64, rest []byte, ok bool) {
 }
 
 func skipNumber(b []byte) ([]byte, bool) {
-	_, rest, ok := number(b)
+	_, rest, ok := decodeNumber(b)
 	return rest, ok
 }
 
@@ -202,11 +202,11 @@ type rowKey struct {
 
 func parseRowKey(k []byte) (r rowKey, ok bool) {
 	var rest []byte
-	if r.ns, rest, ok = number(k); !ok {
+	if r.ns, rest, ok = decodeNumber(k); !ok {
 		return r, false
 	}
 	if r.ns != 0 {
-		if r.ks, rest, ok = number(rest); !ok {
+		if r.ks, rest, ok = decodeNumber(rest); !ok {
 			return r, false
 		}
 	}

@@ -3,12 +3,12 @@ package store
 // A disk with less room than its reserve takes only what frees some, and a replica its primary's entries, down to a part of the
 // reserve: these write to the log too, and Pebble needs room to compact.
 const (
-	reserveKept = 4 // the part that nothing is written into is a quarter
+	reserveFloorShare = 4 // the part that nothing is written into is a quarter
 	// spaceFactor is how many times an entry's bytes may be on the disk at once: in the log, in a table, and in one that a compaction makes
 	// of that.
 	spaceFactor = 3
-	// scarceFactor times the reserve is so little that the log is kept for no replica that is away, and removed rows are given back sooner.
-	scarceFactor = 2
+	// lowSpaceFactor times the reserve is so little that the log is kept for no replica that is away, and removed rows are given back sooner.
+	lowSpaceFactor = 2
 )
 
 // checkSpace refuses writes before the disk is full, and takes them again when there is room.
@@ -23,18 +23,18 @@ func (s *Store) checkSpace() {
 	full := err == nil && u.AvailBytes < s.opts.ReserveBytes
 	if err == nil {
 		s.free.Store(u.AvailBytes)
-		scarce := u.AvailBytes < scarceFactor*s.opts.ReserveBytes
+		scarce := u.AvailBytes < lowSpaceFactor*s.opts.ReserveBytes
 		s.scarce.Store(scarce)
 		if scarce && s.Role() == Primary {
-			s.expireDetachedForSpace(int64(scarceFactor*s.opts.ReserveBytes - u.AvailBytes))
+			s.expireDetachedForSpace(int64(lowSpaceFactor*s.opts.ReserveBytes - u.AvailBytes))
 		}
 		s.log.SetFree(u.AvailBytes, scarce)
 	}
-	if full && u.AvailBytes >= s.opts.ReserveBytes/scarceFactor { // else retireLog may come too late
+	if full && u.AvailBytes >= s.opts.ReserveBytes/lowSpaceFactor { // else retireLog may come too late
 		full = u.AvailBytes+s.log.DroppableBytes(s.position.Load().Index) < s.opts.ReserveBytes
 	}
 	if full { // before anyone may ask for it
-		s.spare.Store(int64((u.AvailBytes - min(u.AvailBytes, s.opts.ReserveBytes/reserveKept)) / spaceFactor))
+		s.spare.Store(int64((u.AvailBytes - min(u.AvailBytes, s.opts.ReserveBytes/reserveFloorShare)) / spaceFactor))
 	}
 	if s.diskFull.Swap(full) != full {
 		s.opts.Logger.Warn("free disk space changed", "writes_refused", full, "available_bytes", u.AvailBytes,

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// removedState is what was removed and takes space on the disk yet, and which namespaces are gone for good.
-type removedState struct {
+// reclaimQueue is what was removed and takes space on the disk yet, and which namespaces are gone for good.
+type reclaimQueue struct {
 	bytes atomic.Int64 // of rows that the newest write buffer has removed, about
 	wake  chan struct{}
 
@@ -23,7 +23,7 @@ type removedState struct {
 type removal struct {
 	span
 	index  uint64 // of the entry
-	sized  bool   // what the range takes was added to removedState.bytes
+	sized  bool   // what the range takes was added to reclaimQueue.bytes
 	purged uint64 // the namespace that it was all of, 0 if it wasn't
 }
 
@@ -37,8 +37,8 @@ const (
 	garbageShare = 8
 )
 
-// note is told of a range when its removal is applied.
-func (d *removedState) note(r *removal) {
+// add is told of a range when its removal is applied.
+func (d *reclaimQueue) add(r *removal) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if len(d.ranges) >= rangesMax && r.purged == 0 {
@@ -52,7 +52,7 @@ func (d *removedState) note(r *removal) {
 // notePurged is called where a purge entry is applied, and at open for those of the past.
 func (s *Store) notePurged(id uint64) {
 	prefix := namespacePrefix(id)
-	s.removed.note(&removal{span: span{prefix, prefixEnd(prefix)}, purged: id})
+	s.removed.add(&removal{span: span{prefix, prefixEnd(prefix)}, purged: id})
 	select {
 	case s.removed.wake <- struct{}{}:
 	default:
@@ -117,7 +117,7 @@ func (s *Store) reclaim(ctx context.Context) error {
 			return err
 		}
 	}
-	s.removed.forget(ranges)
+	s.removed.complete(ranges)
 	return nil
 }
 
@@ -192,8 +192,8 @@ func (s *Store) compactEmptied(ctx context.Context) error {
 	return nil
 }
 
-// forget is told of ranges whose space is free.
-func (d *removedState) forget(ranges []*removal) {
+// complete is told of ranges whose space is free.
+func (d *reclaimQueue) complete(ranges []*removal) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.ranges = slices.DeleteFunc(d.ranges, func(r *removal) bool { return slices.Contains(ranges, r) })

@@ -90,8 +90,8 @@ func TestLostDirectory(t *testing.T) {
 	})
 }
 
-// TestRollIntoNothing: an append that finds no directory before the second is over isn't taken for a full disk.
-func TestRollIntoNothing(t *testing.T) {
+// TestSegmentRollWithoutDirectory: an append that finds no directory before the second is over isn't taken for a full disk.
+func TestSegmentRollWithoutDirectory(t *testing.T) {
 	dir := t.TempDir() + "/data"
 	o := storetest.Options(t, vfs.Default, dir)
 	o.SegmentBytes, o.ReserveBytes = 1000, 1

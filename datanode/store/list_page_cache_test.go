@@ -114,9 +114,9 @@ func TestPages(t *testing.T) {
 	}
 }
 
-// TestPagesAreMadeForThoseWhoComeAgain: one read makes no page, and after a few the row cache has the range. A run that writes, or that doesn't hold the list's
+// TestPagesAreBuiltOnSecondMiss: one read makes no page, and after a few the row cache has the range. A run that writes, or that doesn't hold the list's
 // stripe, gets nothing from pages.
-func TestPagesAreMadeForThoseWhoComeAgain(t *testing.T) {
+func TestPagesAreBuiltOnSecondMiss(t *testing.T) {
 	s := storetest.Open(t)
 	l := newPagedList(t, s, 100)
 	if err := s.FlushBuffers(t.Context()); err != nil {

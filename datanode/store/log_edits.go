@@ -67,8 +67,8 @@ func (s *Store) Edits(e *replog.Entry, yield func(Edit) bool) error {
 func (s *Store) editOf(k rowKey, set bool) (c Edit, ok bool) {
 	switch {
 	case k.ns == 0 && k.kind == sysMapping && set:
-		ns, rest, _ := number(k.rest)
-		db, _, ok := number(rest)
+		ns, rest, _ := decodeNumber(k.rest)
+		db, _, ok := decodeNumber(rest)
 		return Edit{Namespace: ns, DB: int(db), Whole: true}, ok && db < Databases
 	case k.ns == 0:
 		return c, false
@@ -123,7 +123,7 @@ func Inspect(opts Options, f func(*Store) error) (err error) {
 			err = errors.Join(err, s.log.Close())
 		}
 	}()
-	if err := s.openFiles(replog.Open, opening{}); err != nil {
+	if err := s.openFiles(replog.Open, openOptions{}); err != nil {
 		return err
 	}
 	s.ended, s.stop = context.WithCancel(context.Background()) // what finds damage asks it

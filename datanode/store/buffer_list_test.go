@@ -184,9 +184,9 @@ func TestFlushedBufferIsFreed(t *testing.T) {
 	})
 }
 
-// TestCommitLetsGoOfWhatWasRead: a run that has walked holds no write buffer and no files once it commits, since it may wait there
+// TestCommitReleasesReadState: a run that has walked holds no write buffer and no files once it commits, since it may wait there
 // for the space that they take.
-func TestCommitLetsGoOfWhatWasRead(t *testing.T) {
+func TestCommitReleasesReadState(t *testing.T) {
 	s := storetest.Open(t)
 	if err := put(s, tenant, "k", make([]byte, 500_000)); err != nil {
 		t.Fatal(err)

@@ -6,9 +6,9 @@ import (
 	"sync"
 )
 
-// rowStart is a name that no row of one kind lies before, without the prefix; the zero value knows of none. The
+// sweepCursor is a name that no row of one kind lies before, without the prefix; the zero value knows of none. The
 // sweeper begins there: else each of its runs would pass again over all rows that were removed, which Pebble keeps until it compacts.
-type rowStart struct {
+type sweepCursor struct {
 	mu   sync.Mutex
 	name string
 }
@@ -17,7 +17,7 @@ type rowStart struct {
 const rowsEnd = "\xff"
 
 // lower is told of a row after it is there to be seen.
-func (e *rowStart) lower(name []byte) {
+func (e *sweepCursor) lower(name []byte) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	if string(name) < e.name {
@@ -26,7 +26,7 @@ func (e *rowStart) lower(name []byte) {
 }
 
 // take returns where to begin. Until lower is told how far that went, it hears only of the rows that come meanwhile.
-func (e *rowStart) take() []byte {
+func (e *sweepCursor) take() []byte {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	name := e.name

@@ -8,12 +8,12 @@ import (
 	"github.com/atolldb/atoll/datanode/store/fence"
 )
 
-// rankTable holds the fences of the sorted sets that were asked for ranks, by the prefix of their score rows, and of the hashes whose fields were counted
+// rankCache holds the fences of the sorted sets that were asked for ranks, by the prefix of their score rows, and of the hashes whose fields were counted
 // that have run out, by that of their times. It hears of every such row that is
 // applied. The sets that were not asked for the longest time go first; to be asked again costs them a walk.
-type rankTable struct {
-	limit int // bytes; one set alone may take more
-	some  atomic.Bool
+type rankCache struct {
+	limit    int // bytes; one set alone may take more
+	nonEmpty atomic.Bool
 
 	mu    sync.Mutex
 	bytes int
@@ -33,7 +33,7 @@ const (
 )
 
 // open returns the fences of a set that has so many committed rows.
-func (t *rankTable) open(prefix []byte, rows int64) *fence.Index {
+func (t *rankCache) open(prefix []byte, rows int64) *fence.Index {
 	if rows < rankedRows {
 		return fence.New(rows)
 	}
@@ -46,27 +46,27 @@ func (t *rankTable) open(prefix []byte, rows int64) *fence.Index {
 		}
 		e = t.used.PushFront(&rankedSet{prefix: string(prefix)})
 		t.sets[string(prefix)] = e
-		t.some.Store(true)
+		t.nonEmpty.Store(true)
 	}
 	t.used.MoveToFront(e)
 	s := e.Value.(*rankedSet)
 	if s.index == nil || s.index.Rows() != rows { // a primary of an older version may log a row that comes back as no change
 		s.index = fence.New(rows)
-		t.weigh(s)
+		t.updateSize(s)
 	}
 	return s.index
 }
 
 // grown is called after fences were added.
-func (t *rankTable) grown(prefix []byte) {
+func (t *rankCache) grown(prefix []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if e := t.sets[string(prefix)]; e != nil {
-		t.weigh(e.Value.(*rankedSet))
+		t.updateSize(e.Value.(*rankedSet))
 	}
 }
 
-func (t *rankTable) weigh(s *rankedSet) {
+func (t *rankCache) updateSize(s *rankedSet) {
 	bytes := s.index.Bytes() + len(s.prefix) + rankedBytes
 	t.bytes += bytes - s.bytes
 	s.bytes = bytes
@@ -77,9 +77,9 @@ func (t *rankTable) weigh(s *rankedSet) {
 	}
 }
 
-// note takes a row of a score or a time that was applied. Each one that is counted comes or goes: flip has left out what is no change.
-func (t *rankTable) note(s Sub, key []byte, came bool) {
-	if !t.some.Load() {
+// rowChanged takes a row of a score or a time that was applied. Each one that is counted comes or goes: flip has left out what is no change.
+func (t *rankCache) rowChanged(s Sub, key []byte, came bool) {
+	if !t.nonEmpty.Load() {
 		return
 	}
 	n := splitKey(key)

@@ -6,10 +6,10 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 )
 
-// forget drops what is kept in memory of a purged namespace. Its runtime stays, so that a run that
+// forgetNamespace drops what is kept in memory of a purged namespace. Its runtime stays, so that a run that
 // was let in by an older view finds it purged instead of making a new one; such a run reads past the
 // caches, whose rows of it just grow old.
-func (s *Store) forget(id uint64) {
+func (s *Store) forgetNamespace(id uint64) {
 	n := s.Namespace(id)
 	n.mu.Lock()
 	for _, ks := range n.spaces {
@@ -21,7 +21,7 @@ func (s *Store) forget(id uint64) {
 	}
 	clear(n.spaces)
 	clear(n.imports)
-	n.setHeld(false)
+	n.setImporting(false)
 	n.mu.Unlock()
 	for i := range n.dbs {
 		n.dbs[i].Store(nil)

@@ -10,9 +10,9 @@ import (
 	"github.com/cockroachdb/pebble/v2/batchrepr"
 )
 
-// AppendOnly appends the record of an entry as it would be if only one namespace had written: what others have changed is left out. A log of such
+// AppendNamespaceEntry appends the record of an entry as it would be if only one namespace had written: what others have changed is left out. A log of such
 // entries makes of a store's rows what that namespace had at each of them, in the time that this namespace's writes take. Namespace 0 leaves nothing out.
-func AppendOnly(rec []byte, e *replog.Entry, namespace uint64) ([]byte, error) {
+func AppendNamespaceEntry(rec []byte, e *replog.Entry, namespace uint64) ([]byte, error) {
 	if namespace == 0 || e.Kind == replog.KindEpoch {
 		return append(replog.AppendHeader(rec, e), e.Payload...), nil
 	}
@@ -35,7 +35,7 @@ func AppendOnly(rec []byte, e *replog.Entry, namespace uint64) ([]byte, error) {
 		if !ok {
 			break
 		}
-		if !isOf(key, namespace) {
+		if !belongsTo(key, namespace) {
 			continue
 		}
 		if count++; kind == pebble.InternalKeyKindDelete {
@@ -48,11 +48,11 @@ func AppendOnly(rec []byte, e *replog.Entry, namespace uint64) ([]byte, error) {
 	return rec, nil
 }
 
-// isOf reports whether a row, or a range that begins there, is of a namespace, or one of the node's own about it.
-func isOf(key []byte, namespace uint64) bool {
-	id, rest, ok := number(key)
+// belongsTo reports whether a row, or a range that begins there, is of a namespace, or one of the node's own about it.
+func belongsTo(key []byte, namespace uint64) bool {
+	id, rest, ok := decodeNumber(key)
 	if ok && id == 0 && len(rest) > 0 {
-		id, _, ok = number(rest[1:])
+		id, _, ok = decodeNumber(rest[1:])
 	}
 	return ok && id == namespace
 }

@@ -2,8 +2,8 @@ package store
 
 import "github.com/cockroachdb/pebble/v2"
 
-// Reading is what a store tells when its metrics are asked for.
-type Reading struct {
+// Stats is what a store tells when its metrics are asked for.
+type Stats struct {
 	*pebble.Metrics
 	Total            Counters
 	AsideBytes       int64  // of databases that were flushed, and are kept for a while
@@ -18,12 +18,12 @@ type Reading struct {
 }
 
 // Read returns a reading; ok is false once the store is closed. It walks over the namespaces, and holds up no run.
-func (s *Store) Read() (r Reading, ok bool) {
+func (s *Store) Read() (r Stats, ok bool) {
 	if !s.use() {
 		return r, false
 	}
 	defer s.using.Done()
-	r = Reading{Metrics: s.db.Metrics(), Total: s.Total(), AsideBytes: s.detachedBytes(), DiskFull: s.DiskFull(), Damaged: s.Damaged() != nil, Lost: s.Lost() != nil}
+	r = Stats{Metrics: s.db.Metrics(), Total: s.Total(), AsideBytes: s.detachedBytes(), DiskFull: s.DiskFull(), Damaged: s.Damaged() != nil, Lost: s.Lost() != nil}
 	for _, l := range *s.layers.Load() {
 		r.WriteBuffers++
 		r.WriteBufferBytes += l.Size()

@@ -53,15 +53,15 @@ func (n *Namespace) Imports() []Import {
 }
 
 // Held reports whether an import has the namespace to itself.
-func (n *Namespace) Held() bool { return n.held.Load() }
+func (n *Namespace) Held() bool { return n.importing.Load() }
 
-func (n *Namespace) setHeld(held bool) (was bool) {
+func (n *Namespace) setImporting(held bool) (was bool) {
 	if held {
 		n.store.importing.Store(n.id, nil)
 	} else {
 		n.store.importing.Delete(n.id)
 	}
-	return n.held.Swap(held)
+	return n.importing.Swap(held)
 }
 
 // Importing returns the ids of the namespaces that an import holds, ascending.
@@ -80,7 +80,7 @@ func (tx *Tx) Imports(still bool) {
 	if !tx.opts.Exclusive {
 		panic("store: an import outside an exclusive run")
 	}
-	tx.imports, tx.now = true, tx.clock
+	tx.isImport, tx.now = true, tx.clock
 	if still {
 		tx.now = noExpiryMS
 	}
@@ -117,9 +117,9 @@ func (n *Namespace) observeImport(name, value []byte, set bool) {
 	for _, i := range n.imports {
 		held = held || i.Held
 	}
-	if n.setHeld(held) && !held {
+	if n.setImporting(held) && !held {
 		for _, ks := range n.spaces { // has keys that have run out meanwhile
-			ks.wake(0)
+			ks.scheduleSweep(0)
 		}
 		n.store.sweepSoon()
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// place is a directory as it was when the store was opened. It is held open, so that the filesystem gives its number to no other.
-type place struct {
+// openDir is a directory as it was when the store was opened. It is held open, so that the filesystem gives its number to no other.
+type openDir struct {
 	path string
 	dir  vfs.File
 	info vfs.FileInfo
@@ -24,7 +24,7 @@ func (s *Store) openPlaces() error {
 		if err != nil {
 			return err
 		}
-		s.dirs = append(s.dirs, place{path: path, dir: dir})
+		s.dirs = append(s.dirs, openDir{path: path, dir: dir})
 		if s.dirs[len(s.dirs)-1].info, err = dir.Stat(); err != nil {
 			return err
 		}
@@ -71,21 +71,21 @@ func (s *Store) checkPlaces() error {
 	return err
 }
 
-func (p *place) check(fs vfs.FS) error {
+func (p *openDir) check(fs vfs.FS) error {
 	now, err := fs.Stat(p.path)
 	switch {
 	case oserror.IsNotExist(err):
 		return fmt.Errorf("%s was removed", p.path)
 	case err != nil:
 		return err
-	case !same(p.info, now):
+	case !sameFile(p.info, now):
 		return fmt.Errorf("%s was replaced by another directory", p.path)
 	}
 	return nil
 }
 
-// same says whether two files are one, as far as the filesystem tells.
-func same(a, b vfs.FileInfo) bool {
+// sameFile says whether two files are one, as far as the filesystem tells.
+func sameFile(a, b vfs.FileInfo) bool {
 	x, ok := a.Sys().(*syscall.Stat_t)
 	y, both := b.Sys().(*syscall.Stat_t)
 	return !ok || !both || x.Dev == y.Dev && x.Ino == y.Ino

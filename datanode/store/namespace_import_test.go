@@ -47,7 +47,7 @@ func TestImportRows(t *testing.T) {
 		s.Namespace(tenant).Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, []byte("k"))}})
 		defer tx.End()
 		tx.Put(tx.DB(0), []byte("k"), str("w"))
-		if err := tx.Commit(store.Async); !errors.Is(err, store.ErrHeld) {
+		if err := tx.Commit(store.Async); !errors.Is(err, store.ErrImporting) {
 			t.Errorf("another's write answers %v", err)
 		}
 	}()

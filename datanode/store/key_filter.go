@@ -20,23 +20,23 @@ import (
 // applied while the scan runs is added to the new filter too, and the scan begins after that: so a row is
 // seen by the one or by the other.
 type keyFilter struct {
-	whole  atomic.Pointer[filterBits] // holds every row; nil while none does
-	next   atomic.Pointer[filterBits] // is being built
-	build  sync.Mutex                 // one at a time: next is one
-	limit  int64                      // bytes
-	least  int64                      // rows that a filter has room for
-	saw    int64                      // members at the last scan; only the builder uses it
-	crowds chan struct{}              // whole has no more room
+	current     atomic.Pointer[filterBits] // holds every row; nil while none does
+	next        atomic.Pointer[filterBits] // is being built
+	build       sync.Mutex                 // one at a time: next is one
+	limit       int64                      // bytes
+	rowsMin     int64                      // rows that a filter has room for
+	lastMembers int64                      // members at the last scan; only the builder uses it
+	full        chan struct{}              // whole has no more room
 }
 
 // filterBits is a split block Bloom filter: each row sets one bit in each of the eight words of one block, so
 // a question costs one line of the processor's cache. (Putze, Sanders, Singler: "Cache-, Hash- and
 // Space-Efficient Bloom Filters"; Apache Parquet's BloomFilter.md.)
 type filterBits struct {
-	words   []atomic.Uint32
-	members bool  // holds them too
-	room    int64 // rows
-	rows    atomic.Int64
+	words    []atomic.Uint32
+	members  bool  // holds them too
+	capacity int64 // rows
+	rows     atomic.Int64
 }
 
 const (
@@ -54,7 +54,7 @@ var filterSalts = [blockWords]uint32{0x47b6137b, 0x44974d91, 0x8824ad5b, 0xa2b72
 
 func newFilterBits(rows int64, members bool) *filterBits {
 	blocks := (rows + blockRows - 1) / blockRows
-	return &filterBits{words: make([]atomic.Uint32, blocks*blockWords), room: blocks * blockRows, members: members}
+	return &filterBits{words: make([]atomic.Uint32, blocks*blockWords), capacity: blocks * blockRows, members: members}
 }
 
 // touch has the kernel map the filter's memory. Else the first rows would each wait for a page, in commits that all tenants wait for.
@@ -102,13 +102,13 @@ func (b *filterBits) has(hash uint64) bool {
 
 // absent says that a row is certainly not there. Its caller holds the row's stripe.
 func (f *keyFilter) absent(hash uint64, member bool) bool {
-	b := f.whole.Load()
+	b := f.current.Load()
 	return b != nil && (b.members || !member) && !b.has(hash)
 }
 
 // prefetch asks the processor for the block of a row.
 func (f *keyFilter) prefetch(hash uint64) {
-	if b := f.whole.Load(); b != nil {
+	if b := f.current.Load(); b != nil {
 		prefetch.Slice(b.block(hash))
 	}
 }
@@ -116,16 +116,16 @@ func (f *keyFilter) prefetch(hash uint64) {
 // add takes a row that was applied. It loads next before whole: when a build ends, next becomes whole, so this order never misses
 // the new filter.
 func (f *keyFilter) add(hash uint64, member bool) {
-	next, whole := f.next.Load(), f.whole.Load()
+	next, whole := f.next.Load(), f.current.Load()
 	if next != nil && (next.members || !member) {
 		next.add(hash)
 	}
 	if whole == nil || whole == next || (member && !whole.members) {
 		return
 	}
-	if whole.add(hash); whole.rows.Load() > whole.room {
+	if whole.add(hash); whole.rows.Load() > whole.capacity {
 		select {
-		case f.crowds <- struct{}{}:
+		case f.full <- struct{}{}:
 		default:
 		}
 	}
@@ -135,8 +135,8 @@ func (f *keyFilter) add(hash uint64, member bool) {
 // a full sync, has more urgent work for the processor.
 const filterDelay = time.Second
 
-// filterAgain is between two looks at whether a filter that was given up is possible now.
-const filterAgain = 10 * time.Minute
+// filterRetryInterval is between two looks at whether a filter that was given up is possible now.
+const filterRetryInterval = 10 * time.Minute
 
 // filterLoop builds the filter, and a larger one when it gets crowded.
 func (s *Store) filterLoop(ctx context.Context) {
@@ -145,24 +145,24 @@ func (s *Store) filterLoop(ctx context.Context) {
 		return
 	case <-time.After(filterDelay):
 	}
-	again := time.NewTicker(filterAgain)
+	again := time.NewTicker(filterRetryInterval)
 	defer again.Stop()
 	for {
 		if err := s.buildFilter(ctx); err != nil && ctx.Err() == nil {
 			s.opts.Logger.Error("build the filter of keys; reads go without it", "err", err)
 		}
 		select { // rows that came meanwhile are in the new one
-		case <-s.filter.crowds:
+		case <-s.filter.full:
 		default:
 		}
 		for wait := true; wait; {
 			select {
 			case <-ctx.Done():
 				return
-			case <-s.filter.crowds:
+			case <-s.filter.full:
 				wait = false
 			case <-again.C: // there may be fewer rows now, or a disk that can be read again
-				wait = s.filter.whole.Load() != nil
+				wait = s.filter.current.Load() != nil
 			}
 		}
 	}
@@ -174,16 +174,16 @@ func (s *Store) buildFilter(ctx context.Context) error {
 	f := &s.filter
 	f.build.Lock()
 	defer f.build.Unlock()
-	guess, grown := 2*f.saw, f.nextRoom()
+	guess, grown := 2*f.lastMembers, f.nextCapacity()
 	for try := 1; ; try++ {
 		total := s.Total()
-		rows := max(2*total.Keys+guess, f.least)
+		rows := max(2*total.Keys+guess, f.rowsMin)
 		members := filterBytes(rows) <= f.limit
 		if !members {
-			rows = max(2*total.Keys, f.least)
+			rows = max(2*total.Keys, f.rowsMin)
 		}
 		if filterBytes(rows) > f.limit || total.Bytes > filterScanMax {
-			f.whole.Store(nil)
+			f.current.Store(nil)
 			f.next.Store(nil)
 			return nil
 		}
@@ -191,12 +191,12 @@ func (s *Store) buildFilter(ctx context.Context) error {
 		b.touch(s.opts.Yield)
 		saw, err := s.scanInto(ctx, b)
 		if err != nil {
-			f.whole.Store(nil)
+			f.current.Store(nil)
 			return err
 		}
-		f.saw = saw
-		if !members || b.rows.Load() <= b.room/4*3 || try == filterTries {
-			f.whole.Store(b)
+		f.lastMembers = saw
+		if !members || b.rows.Load() <= b.capacity/4*3 || try == filterTries {
+			f.current.Store(b)
 			f.next.CompareAndSwap(b, nil)
 			return nil
 		}
@@ -204,15 +204,15 @@ func (s *Store) buildFilter(ctx context.Context) error {
 	}
 }
 
-// nextRoom returns how many rows the next filter has room for at least. A crowded one is followed by a much larger one, as far as the limit goes: each
+// nextCapacity returns how many rows the next filter has room for at least. A crowded one is followed by a much larger one, as far as the limit goes: each
 // scan reads all rows, and takes most of a processor from the load that has just added them.
-func (f *keyFilter) nextRoom() int64 {
+func (f *keyFilter) nextCapacity() int64 {
 	const growth = 16
-	b := f.whole.Load()
-	if b == nil || b.rows.Load() <= b.room {
+	b := f.current.Load()
+	if b == nil || b.rows.Load() <= b.capacity {
 		return 0
 	}
-	return min(growth*b.room, f.limit/(blockWords*4)*blockRows)
+	return min(growth*b.capacity, f.limit/(blockWords*4)*blockRows)
 }
 
 // scanInto fills a filter with every row, while those that are applied go into it too, and returns the number of

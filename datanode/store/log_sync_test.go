@@ -62,9 +62,9 @@ func putKey(s *store.Store, ns uint64, key string, d store.Durability) error {
 	return tx.Commit(d)
 }
 
-// TestLocalWaitsForItself: a write that waits for its fsync holds up no write that doesn't, not even of the same
+// TestFsyncWaitBlocksNoOtherWriter: a write that waits for its fsync holds up no write that doesn't, not even of the same
 // key, and all that come while an fsync runs share the next.
-func TestLocalWaitsForItself(t *testing.T) {
+func TestFsyncWaitBlocksNoOtherWriter(t *testing.T) {
 	const writers = 200
 	fs := &heldSyncFS{FS: vfs.NewMem(), began: make(chan struct{}), let: make(chan struct{})}
 	o := storetest.Options(t, fs, "data")
