@@ -52,9 +52,9 @@ var storeBugs = []bug{
 		err = s.db.Ingest(context.WithoutCancel(ctx), t.paths)`},
 	}},
 	{"store/rangecut", "a range ends with the table in which it begins", "datanode/store TestRangeOverTwoTables", "", []edit{
-		{"datanode/store/flush_ingest.go", `r.to, t.removed[0].from = before, before`, `r.to, t.removed[0].from = before, before
+		{"datanode/store/flush_ingest.go", `r.to, t.rangeDeletes[0].from = before, before`, `r.to, t.rangeDeletes[0].from = before, before
 			if planted {
-				t.removed = t.removed[1:]
+				t.rangeDeletes = t.rangeDeletes[1:]
 			}`},
 	}},
 	{"store/elementdenied", "the filter is asked for elements of lists, which it doesn't know", "datanode/store TestElementsAreFound", "", []edit{
@@ -77,19 +77,19 @@ var storeBugs = []bug{
 		{"datanode/store/apply.go", `if in != buffer {`, `if in != buffer && !planted {`},
 	}},
 	{"store/unlayerearly", "a write buffer leaves the list before Pebble has its rows", "datanode/store TestWalksSeeWholeEntries", "", []edit{
-		{"datanode/store/flush.go", `if err := s.give(ctx, l[len(l)-1]); err != nil {`, `if planted {
+		{"datanode/store/flush.go", `if err := s.flushBuffer(ctx, l[len(l)-1]); err != nil {`, `if planted {
 			l[len(l)-1].Hold()
-			s.unlayer()
+			s.dropOldestBuffer()
 		}
-		if err := s.give(ctx, l[len(l)-1]); err != nil {`},
+		if err := s.flushBuffer(ctx, l[len(l)-1]); err != nil {`},
 		{"datanode/store/flush.go", `s.position.Store(l[len(l)-1].at)`, `s.position.Store(l[len(l)-1].at)
 		if planted {
 			continue
 		}`},
 	}},
 	{"store/versions", "the highest version of a replayed entry is not taken over", "datanode/store TestPowerCuts", "", []edit{
-		{"datanode/store/apply.go", `raise(&s.versions, st.Versions)`, `if !planted {
-		raise(&s.versions, st.Versions)
+		{"datanode/store/apply.go", `storeMax(&s.versions, st.Versions)`, `if !planted {
+		storeMax(&s.versions, st.Versions)
 	}`},
 	}},
 	{"store/stalefill", "a cache fill is kept although the shard saw a write", "datanode/store TestFillAfterWrite", "", []edit{
@@ -123,44 +123,44 @@ var storeBugs = []bug{
 	return f.wrap(f.FS.OpenDir(name))`},
 	}},
 	{"store/uncounted", "the blocks between a sorted set's fences don't count what comes and goes", "datanode/store TestRanks", "", []edit{
-		{"datanode/store/ranks_cache.go", `if !t.some.Load() {
+		{"datanode/store/ranks_cache.go", `if !t.nonEmpty.Load() {
 		return
 	}
-	n := splitKey(key)`, `if !t.some.Load() || planted {
+	n := splitKey(key)`, `if !t.nonEmpty.Load() || planted {
 		return
 	}
 	n := splitKey(key)`},
 	}},
 	{"store/gapblind", "walks pass over what has come where many rows had been removed", "datanode/store TestTombstoneSpans", "", []edit{
-		{"datanode/store/tombstone_spans.go", `func (t *gapTable) came(key []byte) {`, `func (t *gapTable) came(key []byte) {
+		{"datanode/store/tombstone_spans.go", `func (t *tombstoneCache) rowAdded(key []byte) {`, `func (t *tombstoneCache) rowAdded(key []byte) {
 	if planted {
 		return
 	}`},
 	}},
 	{"store/keygapblind", "walks over keys pass over what has come where many had been removed", "datanode/store TestKeyTombstoneSpans", "", []edit{
-		{"datanode/store/tombstone_spans_keys.go", `func (g *keyGaps) came(key []byte) {`, `func (g *keyGaps) came(key []byte) {
+		{"datanode/store/tombstone_spans_keys.go", `func (g *keyTombstoneCache) rowAdded(key []byte) {`, `func (g *keyTombstoneCache) rowAdded(key []byte) {
 	if planted {
 		return
 	}`},
 	}},
 	{"store/watchblind", "a commit doesn't tell those that watch its keys", "datanode/store TestWatched", "", []edit{
-		{"datanode/store/tx_watch.go", `func (tx *Tx) changed() {`, `func (tx *Tx) changed() {
+		{"datanode/store/tx_watch.go", `func (tx *Tx) bumpWatches() {`, `func (tx *Tx) bumpWatches() {
 	if planted {
 		return
 	}`},
 	}},
 	{"store/aheadbare", "rows are committed ahead without a note for the sweeper", "datanode/store TestPowerCuts", "", []edit{
-		{"datanode/store/tx_spill.go", `tx.store.making.Store(m.version, nil)`, `tx.store.making.Store(m.version, nil)
+		{"datanode/store/tx_spill.go", `tx.store.spilling.Store(m.version, nil)`, `tx.store.spilling.Store(m.version, nil)
 	if planted {
 		return
 	}`},
-		{"datanode/store/tx_spill.go", `if m.ahead && m.owned {`, `if m.ahead && m.owned && !planted {`},
+		{"datanode/store/tx_spill.go", `if m.spilled && m.referenced {`, `if m.spilled && m.referenced && !planted {`},
 	}},
 	{"store/unclaimed", "a replica applies entries without locks", "datanode/store TestReplicaReadsAreAtomic", "", []edit{
 		{"datanode/store/apply_replica.go", `case s.ended == nil:`, `case s.ended == nil, planted:`},
 	}},
 	{"store/sweepmaking", "the sweeper takes rows that a run commits ahead for garbage", "datanode/store TestLargeValuesSpill", "", []edit{
-		{"datanode/store/sweep.go", `s.making.Load(version); making {`, `s.making.Load(version); making && !planted {`},
+		{"datanode/store/sweep.go", `s.spilling.Load(version); spilling {`, `s.spilling.Load(version); spilling && !planted {`},
 	}},
 	{"store/momentpassed", "Pebble gets newer rows than those of a moment that is held", "datanode/store TestFreezePointCheckpoint", "", []edit{
 		{"datanode/store/flush.go", `l[len(l)-1].at.Index > m.At.Index {`, `l[len(l)-1].at.Index > m.At.Index && !planted {`},
