@@ -18,44 +18,6 @@ const (
 	dumpVersion      = 10 // that is written: Redis 7.0
 	dumpVersionTimed = 12 // of a hash with fields that run out: Redis 7.4
 
-	dumpString       = 0
-	dumpList         = 1
-	dumpSet          = 2
-	dumpZSetText     = 3
-	dumpHash         = 4
-	dumpZSet         = 5
-	dumpHashZipmap   = 9
-	dumpListZiplist  = 10
-	dumpSetIntset    = 11
-	dumpZSetZiplist  = 12
-	dumpHashZiplist  = 13
-	dumpZiplists     = 14
-	dumpStream5      = 15 // Redis 5
-	dumpHashListpack = 16
-	dumpZSetListpack = 17
-	dumpListpacks    = 18
-	dumpStream7      = 19 // Redis 7.0: with the first id, the last deleted one, and counts of entries
-	dumpSetListpack  = 20
-	dumpStream72     = 21 // Redis 7.2: with when a consumer last got something
-
-	dumpHashTimedEarly   = 22 // previews of Redis 7.4: without the first time
-	dumpHashTriplesEarly = 23
-	dumpHashTimed        = 24
-	dumpHashTriples      = 25 // a listpack of field, value and time
-	dumpStream86         = 26 // Redis 8.6: with who has added what
-	dumpStream88         = 27 // Redis 8.8: with entries that are pending of nobody
-	dumpTemplatePack     = 29 // Redis 8.10: the names of all fields, then their values in a listpack
-	dumpTemplateList     = 31
-	dumpSetPairs         = 34 // Redis 8.12: a listpack of member and time
-	dumpSetTimed         = 35
-
-	// Redis and Valkey number some forms alike. Those of Valkey have their numbers behind this one here.
-	dumpValkey     = 0x100
-	dumpValkeyHash = dumpValkey | 22 // Valkey 9.0: each value with its time behind it
-	dumpValkeySet  = dumpValkey | 24 // Valkey 10: each member with its time behind it
-
-	nodePlain  = 1 // of a list: one element
-	nodePacked = 2 // a listpack
 )
 
 // AppendDumpSum appends the checksum of a dump's form, value and version.
@@ -66,7 +28,7 @@ func AppendDumpSum(dst, dump []byte) []byte {
 // appendFooter ends a dump that starts at an offset of dst.
 func appendFooter(dst []byte, start int) []byte {
 	version := uint16(dumpVersion)
-	if dst[start] == dumpHashTimed {
+	if dst[start] == rdb.TypeHashTTL {
 		version = dumpVersionTimed
 	}
 	dst = binary.LittleEndian.AppendUint16(dst, version)
@@ -75,7 +37,7 @@ func appendFooter(dst []byte, start int) []byte {
 
 // Dump is a value in one of these forms, which nobody has read yet.
 type Dump struct {
-	form uint16
+	form rdb.Type
 	kind store.Type
 	body []byte
 
@@ -107,7 +69,7 @@ func (d *Dump) reader() dumpReader {
 	if d.memory != nil {
 		d.memory.bytes = 0
 	}
-	return dumpReader{b: d.body, memory: d.memory, unbounded: d.split}
+	return dumpReader{Decoder: decoder(d.body), memory: d.memory, unbounded: d.split}
 }
 
 // errDumpTooLarge is for a value that one command can't write.
@@ -133,40 +95,32 @@ func OpenDump(b []byte) (Dump, error) {
 	if err != nil {
 		return Dump{}, err
 	}
-	if b = withoutMetadata(b, flavour); len(b) == 0 {
+	if flavour == rdb.Redis {
+		d := decoder(b)
+		d.SkipKeyPrefixes()
+		b = d.Rest
+	}
+	if len(b) == 0 {
 		return Dump{}, ErrDump
 	}
 	return OpenValue(b[0], b[1:], flavour)
 }
 
-// sharedForms is up to where Redis and Valkey mean the same by a form.
-const sharedForms = dumpStream72
+// storeTypes maps the data types of RDB to those of the store.
+var storeTypes = [...]store.Type{
+	rdb.String: store.TypeString, rdb.List: store.TypeList, rdb.Set: store.TypeSet,
+	rdb.ZSet: store.TypeZSet, rdb.Hash: store.TypeHash, rdb.Stream: store.TypeStream,
+}
 
 // OpenValue is for a value without a footer, as files have it (rdb.Record): a form, and the bytes behind it. ErrDump says that the form isn't read.
 // The bytes are kept, not copied, and what is wrong with them is found by Space.Restore.
 func OpenValue(form byte, body []byte, f rdb.Flavour) (Dump, error) {
-	d := Dump{form: uint16(form), body: body}
-	if f == rdb.Valkey && form > sharedForms {
-		d.form |= dumpValkey
-	}
-	switch d.form {
-	case dumpString:
-		d.kind = store.TypeString
-	case dumpList, dumpListZiplist, dumpZiplists, dumpListpacks:
-		d.kind = store.TypeList
-	case dumpSet, dumpSetIntset, dumpSetListpack, dumpSetPairs, dumpSetTimed, dumpValkeySet:
-		d.kind = store.TypeSet
-	case dumpZSet, dumpZSetText, dumpZSetZiplist, dumpZSetListpack:
-		d.kind = store.TypeZSet
-	case dumpHash, dumpHashZipmap, dumpHashZiplist, dumpHashListpack, dumpHashTimedEarly, dumpHashTriplesEarly, dumpHashTimed, dumpHashTriples,
-		dumpTemplatePack, dumpTemplateList, dumpValkeyHash:
-		d.kind = store.TypeHash
-	case dumpStream5, dumpStream7, dumpStream72, dumpStream86, dumpStream88:
-		d.kind = store.TypeStream
-	default:
+	t := rdb.TypeOf(form, f)
+	dataType := t.Layout().DataType
+	if dataType == 0 {
 		return Dump{}, ErrDump
 	}
-	return d, nil
+	return Dump{form: t, kind: storeTypes[dataType], body: body}, nil
 }
 
 // dumpItem is a part of a value: a string, an element, a member with its score, or a field with its value. It is good for one call.

@@ -42,7 +42,7 @@ func (s Space) FileValue(key []byte, out func(form byte, part []byte) bool) {
 	case size < fileWhole:
 		w.more = func(int) bool { return true }
 	case row.Type == store.TypeString:
-		w.b = rdb.AppendLength(append(w.b, dumpString), uint64(size))
+		w.b = rdb.AppendLength(append(w.b, rdb.TypeString), uint64(size))
 		for part := range s.Parts(key, &row, 0, size) {
 			if w.b = append(w.b, part...); len(w.b) >= filePart && !give() {
 				return

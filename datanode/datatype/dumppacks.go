@@ -9,38 +9,38 @@ const packedUnknown = 1<<16 - 1
 // length, the rest of the length, the text or number, and the size of all that, written so that it can be read from its end.
 func (p *dumpParts) openListpack() {
 	p.sized()
-	p.left = p.r.number(2, false)
+	p.left = p.r.Uint(2)
 	p.counted, p.end = p.left != packedUnknown, 0xff
 	p.next = p.listpackPart
 }
 
 func (p *dumpParts) listpackPart(buf *[]byte) []byte {
 	p.counts()
-	all := p.r.b
+	all := p.r.Rest
 	var text []byte
-	switch kind := p.r.number(1, false); {
+	switch kind := p.r.Uint(1); {
 	case kind < 0x80:
 		*buf = strconv.AppendUint((*buf)[:0], kind, 10)
 		text = *buf
 	case kind < 0xc0:
-		text = p.r.take(kind & 0x3f)
+		text = p.r.Take(kind & 0x3f)
 	case kind < 0xe0:
-		v := int64((kind&0x1f<<8|p.r.number(1, false))<<51) >> 51
+		v := int64((kind&0x1f<<8|p.r.Uint(1))<<51) >> 51
 		*buf = strconv.AppendInt((*buf)[:0], v, 10)
 		text = *buf
 	case kind < 0xf0:
-		text = p.r.take(kind&0xf<<8 | p.r.number(1, false))
+		text = p.r.Take(kind&0xf<<8 | p.r.Uint(1))
 	case kind == 0xf0:
-		text = p.r.take(p.r.number(4, false))
+		text = p.r.Take(p.r.Uint(4))
 	case kind <= 0xf4:
 		text = p.integer(buf, [...]int{2, 3, 4, 8}[kind-0xf1])
 	default:
-		p.r.fail()
+		p.r.Fail()
 	}
-	if size := len(all) - len(p.r.b); p.r.err == nil {
+	if size := len(all) - len(p.r.Rest); p.r.Err == nil {
 		var back [5]byte
-		if want := appendBack(back[:0], size); string(p.r.take(uint64(len(want)))) != string(want) {
-			p.r.fail()
+		if want := appendBack(back[:0], size); string(p.r.Take(uint64(len(want)))) != string(want) {
+			p.r.Fail()
 		}
 	}
 	return text
@@ -50,7 +50,7 @@ func (p *dumpParts) listpackPart(buf *[]byte) []byte {
 func (p *dumpParts) integerPart() int64 {
 	n, ok := ParseInt(p.listpackPart(&p.first))
 	if !ok {
-		p.r.fail()
+		p.r.Fail()
 	}
 	return n
 }
@@ -117,30 +117,30 @@ func appendPartInt(dst []byte, v int64) []byte {
 // the size of the one before, a byte of kind and length, the rest of the length, and the text or number.
 func (p *dumpParts) openZiplist() {
 	p.sized()
-	p.r.take(4)
-	p.left = p.r.number(2, false)
+	p.r.Take(4)
+	p.left = p.r.Uint(2)
 	p.counted, p.end = p.left != packedUnknown, 0xff
 	p.next = p.ziplistPart
 }
 
 func (p *dumpParts) ziplistPart(buf *[]byte) []byte {
 	p.counts()
-	all := p.r.b
-	before := p.r.number(1, false)
+	all := p.r.Rest
+	before := p.r.Uint(1)
 	if before == 254 {
-		before = p.r.number(4, false)
+		before = p.r.Uint(4)
 	}
 	if before != p.before {
-		p.r.fail()
+		p.r.Fail()
 	}
 	var text []byte
-	switch kind := p.r.number(1, false); {
+	switch kind := p.r.Uint(1); {
 	case kind < 0x40:
-		text = p.r.take(kind)
+		text = p.r.Take(kind)
 	case kind < 0x80:
-		text = p.r.take(kind&0x3f<<8 | p.r.number(1, false))
+		text = p.r.Take(kind&0x3f<<8 | p.r.Uint(1))
 	case kind == 0x80:
-		text = p.r.take(p.r.number(4, true))
+		text = p.r.Take(p.r.BigEndian(4))
 	case kind == 0xc0:
 		text = p.integer(buf, 2)
 	case kind == 0xd0:
@@ -155,8 +155,8 @@ func (p *dumpParts) ziplistPart(buf *[]byte) []byte {
 		*buf = strconv.AppendUint((*buf)[:0], kind-0xf1, 10)
 		text = *buf
 	default:
-		p.r.fail()
+		p.r.Fail()
 	}
-	p.before = uint64(len(all) - len(p.r.b))
+	p.before = uint64(len(all) - len(p.r.Rest))
 	return text
 }

@@ -15,12 +15,12 @@ func TestPreview(t *testing.T) {
 		body, want string
 		err        error
 	}{
-		{dumpString, "\x00", `""`, nil},
-		{dumpString, "\x04a\n\x1b\xff", `"a\n\x1b\xff"`, nil},
-		{dumpString, "\x12" + strings.Repeat("a", 18), `"` + strings.Repeat("a", 18) + `"`, nil},
-		{dumpString, "\x14" + strings.Repeat("é", 10), `"` + strings.Repeat("é", 9) + "...", nil},
-		{dumpList, "\x09" + strings.Repeat("\x01a", 9), `["a", "a", "a", "a",...`, nil},
-		{dumpList, "\x02\x01a", "", ErrDump},
+		{rdb.TypeString, "\x00", `""`, nil},
+		{rdb.TypeString, "\x04a\n\x1b\xff", `"a\n\x1b\xff"`, nil},
+		{rdb.TypeString, "\x12" + strings.Repeat("a", 18), `"` + strings.Repeat("a", 18) + `"`, nil},
+		{rdb.TypeString, "\x14" + strings.Repeat("é", 10), `"` + strings.Repeat("é", 9) + "...", nil},
+		{rdb.TypeList, "\x09" + strings.Repeat("\x01a", 9), `["a", "a", "a", "a",...`, nil},
+		{rdb.TypeList, "\x02\x01a", "", ErrDump},
 	} {
 		d, err := OpenValue(c.form, []byte(c.body), rdb.Redis)
 		if err != nil {

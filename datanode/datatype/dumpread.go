@@ -9,171 +9,48 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// dumpReader reads the parts of a dump. What is damaged is ErrDump; nothing is allocated for more than what stands for it.
+// decoder returns a decoder that reports malformed input as ErrDump.
+func decoder(b []byte) rdb.Decoder { return rdb.NewDecoder(b, ErrDump) }
+
+// dumpReader decodes a DUMP payload, and bounds and accounts for the memory of its compressed strings.
 type dumpReader struct {
-	b        []byte
-	err      error
-	unpacked uint64 // bytes of all compressed strings so far
+	rdb.Decoder
+	unpacked uint64 // The total size of the strings that were decompressed so far.
 
 	memory    *dumpMemory
-	unbounded bool // unpacked may exceed what one run writes
+	unbounded bool // unpacked may exceed what one batch writes.
 }
 
-// fail ends the reading; what went wrong first stays.
-func (r *dumpReader) fail() {
-	if r.b = nil; r.err == nil {
-		r.err = ErrDump
+// text reads and decodes a string.
+func (r *dumpReader) text(buf *[]byte) []byte { return r.decode(r.EncodedString(), buf) }
+
+// decode returns the content of s. It points into the payload if s is stored raw, and into buf otherwise.
+func (r *dumpReader) decode(s rdb.EncodedString, buf *[]byte) []byte {
+	switch {
+	case r.Err != nil:
+		return nil
+	case s.Encoding == rdb.Raw:
+		return s.Data
+	case s.Encoding == rdb.LZF:
+		if !s.Plausible(MaxStringBytes) {
+			r.Fail()
+			return nil
+		}
+		if r.unpacked += s.Size; r.unpacked > store.MaxRunBytes && !r.unbounded { // checked before the allocation
+			r.Stop(errDumpTooLarge)
+			return nil
+		}
+		if more := int(s.Size) - cap(*buf); more > 0 {
+			r.memory.grow(more)
+			*buf = make([]byte, 0, s.Size)
+		}
 	}
-}
-
-// take returns the next n bytes.
-func (r *dumpReader) take(n uint64) []byte {
-	if n > uint64(len(r.b)) {
-		r.fail()
+	var ok bool
+	if *buf, ok = s.AppendTo((*buf)[:0]); !ok {
+		r.Fail()
 		return nil
 	}
-	p := r.b[:n:n]
-	r.b = r.b[n:]
-	return p
-}
-
-// number reads n bytes, the lowest first, or the highest; it is 0 where they are missing.
-func (r *dumpReader) number(n int, bigEndian bool) (v uint64) {
-	p := r.take(uint64(n))
-	for i := range p {
-		if bigEndian {
-			v = v<<8 | uint64(p[i])
-		} else {
-			v |= uint64(p[i]) << (8 * i)
-		}
-	}
-	return v
-}
-
-// length reads a length; special says that it is the kind of a string that isn't plain.
-func (r *dumpReader) length() (n uint64, special bool) {
-	first := r.number(1, true)
-	switch first >> 6 {
-	case 0:
-		return first & 0x3f, false
-	case 1:
-		return first&0x3f<<8 | r.number(1, true), false
-	case 3:
-		return first & 0x3f, true
-	}
-	switch first {
-	case 0x80:
-		return r.number(4, true), false
-	case 0x81:
-		return r.number(8, true), false
-	}
-	r.fail()
-	return 0, false
-}
-
-// plain reads a length that is a number.
-func (r *dumpReader) plain() uint64 {
-	n, special := r.length()
-	if special {
-		r.fail()
-	}
-	return n
-}
-
-// streamID reads an id as two numbers.
-func (r *dumpReader) streamID() StreamID {
-	ms := r.plain()
-	return StreamID{ms, r.plain()}
-}
-
-// rawID reads an id as rows have it.
-func (r *dumpReader) rawID() StreamID {
-	if b := r.take(streamIDSize); r.err == nil {
-		return streamIDOf(b)
-	}
-	return StreamID{}
-}
-
-// count reads the number of parts that follow, each of at least one byte.
-func (r *dumpReader) count() uint64 {
-	n, special := r.length()
-	if special || n > uint64(len(r.b)) {
-		r.fail()
-		return 0
-	}
-	return n
-}
-
-// text reads a string. What isn't there as it stands is put into buf.
-func (r *dumpReader) text(buf *[]byte) []byte {
-	n, special := r.length()
-	if !special {
-		return r.take(n)
-	}
-	switch n {
-	case 0, 1, 2:
-		bits := 8 << n
-		v := int64(r.number(bits/8, false)<<(64-bits)) >> (64 - bits)
-		*buf = strconv.AppendInt((*buf)[:0], v, 10)
-		return *buf
-	case 3:
-		packed, special := r.length()
-		size, special2 := r.length()
-		p := r.take(packed)
-		if special || special2 || size > MaxStringBytes || size > packed*rdb.LZFGrowth {
-			r.fail()
-			return nil
-		}
-		if r.unpacked += size; r.unpacked > store.MaxRunBytes && !r.unbounded { // before there is memory for it, as a field may be as large as its value
-			r.b, r.err = nil, errDumpTooLarge
-			return nil
-		}
-		if more := int(size) - cap(*buf); more > 0 {
-			r.memory.grow(more)
-			*buf = make([]byte, 0, size)
-		}
-		var ok bool
-		if *buf, ok = rdb.AppendUnLZF((*buf)[:0], p, int(size)); !ok {
-			r.fail()
-			return nil
-		}
-		return *buf
-	}
-	r.fail()
-	return nil
-}
-
-// skipText reads past a string without unpacking it.
-func (r *dumpReader) skipText() {
-	switch n, special := r.length(); {
-	case !special:
-		r.take(n)
-	case n < 3:
-		r.take(1 << n)
-	case n == 3:
-		packed := r.plain()
-		r.plain()
-		r.take(packed)
-	default:
-		r.fail()
-	}
-}
-
-// score reads a score, binary or as text.
-func (r *dumpReader) score(text bool) float64 {
-	if !text {
-		return math.Float64frombits(r.number(8, false))
-	}
-	switch n := r.number(1, true); n {
-	case 253:
-		return math.NaN()
-	case 254:
-		return math.Inf(1)
-	case 255:
-		return math.Inf(-1)
-	default:
-		return textScore(r.take(n))
-	}
+	return *buf
 }
 
 // textScore is not a number where the text isn't one.
@@ -186,129 +63,52 @@ func textScore(b []byte) float64 {
 
 // each calls fn for the items of a dump, until it returns an error.
 func (d *Dump) each(fn func(*dumpItem) error) error {
-	reader := d.reader()
-	r := &reader
-	var err error
-	switch d.form {
-	case dumpString:
-		var buf []byte
-		if i := (dumpItem{name: r.text(&buf)}); r.err == nil {
-			err = fn(&i)
-		}
-	case dumpList, dumpSet, dumpHash, dumpZSet, dumpZSetText, dumpHashTimedEarly, dumpHashTimed, dumpSetTimed, dumpValkeyHash, dumpValkeySet:
-		err = d.eachPlain(r, fn)
-	case dumpTemplatePack, dumpTemplateList:
-		err = d.eachOfTemplate(r, fn)
-	case dumpZiplists, dumpListpacks:
-		err = d.eachNode(r, fn)
-	default:
-		var buf []byte
-		if d.form == dumpHashTriples || d.form == dumpSetPairs {
-			r.take(timeBytes) // of the first
-		}
-		if blob := r.text(&buf); r.err == nil {
-			err = d.eachPacked(blob, fn)
-		}
+	r := d.reader()
+	if d.form == rdb.TypeTemplatePack || d.form == rdb.TypeTemplateList {
+		return d.eachOfTemplate(&r, fn)
 	}
-	if err == nil {
-		err = r.err
-	}
-	return err
-}
-
-// eachPlain is for parts that are strings one after the other.
-func (d *Dump) eachPlain(r *dumpReader, fn func(*dumpItem) error) error {
+	layout := d.form.Layout()
 	var name, value []byte
-	first, timed := uint64(1), d.form == dumpHashTimedEarly // a time of previews is one after 0
-	if d.form == dumpHashTimed || d.form == dumpSetTimed {
-		first, timed = r.number(timeBytes, false), true
-	}
-	for n := r.count(); n > 0 && r.err == nil; n-- {
-		var i dumpItem
-		if timed {
-			i.ms = r.timeAfter(first)
+	r.Elements(d.form, func(e rdb.Element) error {
+		i := dumpItem{name: r.decode(e.Name, &name), value: r.decode(e.Value, &value), score: e.Score}
+		if e.ScoreText != nil {
+			i.score = textScore(e.ScoreText)
 		}
-		i.name = r.text(&name)
-		switch d.kind {
-		case store.TypeHash:
-			i.value = r.text(&value)
-		case store.TypeZSet:
-			if i.score = r.score(d.form == dumpZSetText); math.IsNaN(i.score) {
-				r.fail()
-			}
-		}
-		if d.form == dumpValkeyHash || d.form == dumpValkeySet {
-			i.ms = r.time()
-		}
-		if r.err != nil {
-			break
-		}
-		if err := fn(&i); err != nil {
-			return err
-		}
-	}
-	return r.err
-}
-
-// timeAfter reads the time of a field, which is 0 or 1 ms more than it comes after the first one.
-func (r *dumpReader) timeAfter(first uint64) int64 {
-	after, special := r.length()
-	if after == 0 {
-		return 0
-	}
-	if special || first > FieldTimeMax || after-1 > FieldTimeMax-first {
-		r.fail()
-	}
-	return int64(first + after - 1)
-}
-
-// time reads the time of a field as Valkey has it, where -1 is never.
-func (r *dumpReader) time() int64 {
-	ms := int64(r.number(timeBytes, false))
-	switch {
-	case ms == -1:
-		return 0
-	case ms <= 0:
-		r.fail()
-	}
-	return min(ms, FieldTimeMax) // the year 4199, where Valkey has no bound
-}
-
-// eachNode is for lists of packed lists.
-func (d *Dump) eachNode(r *dumpReader, fn func(*dumpItem) error) error {
-	var buf []byte
-	for n := r.count(); n > 0 && r.err == nil; n-- {
-		container := uint64(nodePacked)
-		if d.form == dumpListpacks {
-			container, _ = r.length()
-		}
-		blob := r.text(&buf)
-		var err error
+		var ok bool
+		i.ms, ok = elementExpiry(layout.TTL, &e)
 		switch {
-		case r.err != nil:
-		case container == nodePlain:
-			err = fn(&dumpItem{name: blob})
-		case container == nodePacked:
-			err = d.eachPacked(blob, fn)
-		default:
-			err = ErrDump
+		case r.Err != nil:
+			return r.Err
+		case !ok || math.IsNaN(i.score):
+			return ErrDump
+		case e.Packed:
+			return d.eachPacked(layout, i.name, fn)
 		}
-		if err != nil {
-			return err
-		}
-	}
-	return r.err
+		return fn(&i)
+	})
+	return r.Err
 }
 
-// eachPacked is for what is one string: the items' parts are those of a listpack, a ziplist, a zipmap or an intset.
-func (d *Dump) eachPacked(blob []byte, fn func(*dumpItem) error) error {
-	parts := dumpParts{r: dumpReader{b: blob}}
-	switch d.form {
-	case dumpListpacks, dumpHashListpack, dumpZSetListpack, dumpSetListpack, dumpHashTriplesEarly, dumpHashTriples, dumpSetPairs:
+// elementExpiry returns the expiry of a field or member in Unix milliseconds, 0 if it has none, and whether it is valid.
+func elementExpiry(format rdb.TTLFormat, e *rdb.Element) (ms int64, ok bool) {
+	switch ms := int64(e.TTL); {
+	case format == rdb.TTLBefore && e.TTL != 0:
+		return int64(e.MinExpiry + e.TTL - 1), e.MinExpiry <= FieldTimeMax && e.TTL-1 <= FieldTimeMax-e.MinExpiry
+	case format == rdb.TTLAfter && ms != -1:
+		return min(ms, FieldTimeMax), ms > 0 // Valkey has no upper bound; Atoll's is in the year 4199.
+	}
+	return 0, true
+}
+
+// eachPacked calls fn for the items in a listpack, a ziplist, a zipmap or an intset.
+func (d *Dump) eachPacked(layout rdb.Layout, blob []byte, fn func(*dumpItem) error) error {
+	parts := dumpParts{r: decoder(blob)}
+	switch layout.Packing {
+	case rdb.Listpack:
 		parts.openListpack()
-	case dumpSetIntset:
+	case rdb.Intset:
 		parts.openIntset()
-	case dumpHashZipmap:
+	case rdb.Zipmap:
 		parts.openZipmap()
 	default:
 		parts.openZiplist()
@@ -320,28 +120,28 @@ func (d *Dump) eachPacked(blob []byte, fn func(*dumpItem) error) error {
 			i.value = parts.next(&parts.second)
 		case store.TypeZSet:
 			if i.score = textScore(parts.next(&parts.second)); math.IsNaN(i.score) {
-				parts.r.fail()
+				parts.r.Fail()
 			}
 		}
-		if d.form == dumpHashTriplesEarly || d.form == dumpHashTriples || d.form == dumpSetPairs {
+		if layout.TTL == rdb.TTLPacked {
 			ms, ok := ParseInt(parts.next(&parts.third))
 			if i.ms = ms; !ok || ms < 0 || ms > FieldTimeMax {
-				parts.r.fail()
+				parts.r.Fail()
 			}
 		}
-		if parts.r.err != nil {
+		if parts.r.Err != nil {
 			break
 		}
 		if err := fn(&i); err != nil {
 			return err
 		}
 	}
-	return parts.r.err
+	return parts.r.Err
 }
 
 // dumpParts are strings in one of the packed forms.
 type dumpParts struct {
-	r       dumpReader
+	r       rdb.Decoder
 	next    func(buf *[]byte) []byte
 	end     byte // what the last part is followed by; 0: nothing
 	counted bool // there are as many parts as left says
@@ -355,14 +155,14 @@ type dumpParts struct {
 // more reports whether there is another part, and looks that nothing follows the last one.
 func (p *dumpParts) more() bool {
 	switch {
-	case p.r.err != nil:
+	case p.r.Err != nil:
 		return false
-	case p.end == 0 && p.left > 0, len(p.r.b) > 1 && p.r.b[0] != p.end:
+	case p.end == 0 && p.left > 0, len(p.r.Rest) > 1 && p.r.Rest[0] != p.end:
 		return true
-	case p.end == 0 && len(p.r.b) == 0, p.end != 0 && len(p.r.b) == 1 && p.r.b[0] == p.end && (!p.counted || p.left == 0):
+	case p.end == 0 && len(p.r.Rest) == 0, p.end != 0 && len(p.r.Rest) == 1 && p.r.Rest[0] == p.end && (!p.counted || p.left == 0):
 		return false
 	}
-	p.r.fail()
+	p.r.Fail()
 	return false
 }
 
@@ -370,7 +170,7 @@ func (p *dumpParts) more() bool {
 func (p *dumpParts) counts() {
 	if p.counted {
 		if p.left == 0 {
-			p.r.fail()
+			p.r.Fail()
 			return
 		}
 		p.left--
@@ -378,10 +178,10 @@ func (p *dumpParts) counts() {
 }
 
 func (p *dumpParts) openIntset() {
-	p.width = int(p.r.number(4, false))
-	p.left, p.counted = p.r.number(4, false), true
-	if p.width != 2 && p.width != 4 && p.width != 8 || p.left*uint64(p.width) != uint64(len(p.r.b)) {
-		p.r.fail()
+	p.width = int(p.r.Uint(4))
+	p.left, p.counted = p.r.Uint(4), true
+	if p.width != 2 && p.width != 4 && p.width != 8 || p.left*uint64(p.width) != uint64(len(p.r.Rest)) {
+		p.r.Fail()
 	}
 	p.next = func(buf *[]byte) []byte {
 		p.counts()
@@ -391,21 +191,20 @@ func (p *dumpParts) openIntset() {
 
 // integer reads a signed number of so many bytes, the lowest first, as text.
 func (p *dumpParts) integer(buf *[]byte, bytes int) []byte {
-	shift := 64 - 8*bytes
-	*buf = strconv.AppendInt((*buf)[:0], int64(p.r.number(bytes, false)<<shift)>>shift, 10)
+	*buf = strconv.AppendInt((*buf)[:0], p.r.Int(bytes), 10)
 	return *buf
 }
 
 // openZipmap is for hashes of Redis before 2.6.
 func (p *dumpParts) openZipmap() {
-	p.r.take(1) // the number of fields, or that it isn't known
+	p.r.Take(1) // the number of fields, or that it isn't known
 	p.end = 0xff
 	size := func() uint64 {
-		switch n := p.r.number(1, false); n {
+		switch n := p.r.Uint(1); n {
 		case 254:
-			return p.r.number(4, false)
+			return p.r.Uint(4)
 		case 255:
-			p.r.fail()
+			p.r.Fail()
 			return 0
 		default:
 			return n
@@ -415,19 +214,19 @@ func (p *dumpParts) openZipmap() {
 	p.next = func(*[]byte) []byte {
 		n, free := size(), uint64(0)
 		if value {
-			free = p.r.number(1, false)
+			free = p.r.Uint(1)
 		}
 		value = !value
-		text := p.r.take(n)
-		p.r.take(free)
+		text := p.r.Take(n)
+		p.r.Take(free)
 		return text
 	}
 }
 
 // sized checks the length that a packed form begins with.
 func (p *dumpParts) sized() {
-	if uint64(len(p.r.b)) < 4 || uint64(binary.LittleEndian.Uint32(p.r.b)) != uint64(len(p.r.b)) {
-		p.r.fail()
+	if uint64(len(p.r.Rest)) < 4 || uint64(binary.LittleEndian.Uint32(p.r.Rest)) != uint64(len(p.r.Rest)) {
+		p.r.Fail()
 	}
-	p.r.take(4)
+	p.r.Take(4)
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"testing"
 
+	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -12,27 +13,27 @@ import (
 func TestDumpUnpacksNoMoreThanARun(t *testing.T) {
 	const packed = "\xc3\x03\x02\x01ab" // "ab"
 	var buf []byte
-	r := &dumpReader{b: []byte(packed + packed), unpacked: store.MaxRunBytes - 3}
-	if got := r.text(&buf); string(got) != "ab" || r.err != nil {
-		t.Fatalf("%q, %v", got, r.err)
+	r := &dumpReader{Decoder: decoder([]byte(packed + packed)), unpacked: store.MaxRunBytes - 3}
+	if got := r.text(&buf); string(got) != "ab" || r.Err != nil {
+		t.Fatalf("%q, %v", got, r.Err)
 	}
-	if got := r.text(&buf); got != nil || !errors.Is(r.err, store.ErrTooLarge) {
-		t.Errorf("%q, %v", got, r.err)
+	if got := r.text(&buf); got != nil || !errors.Is(r.Err, store.ErrTooLarge) {
+		t.Errorf("%q, %v", got, r.Err)
 	}
 }
 
 // Each member's row has the key's name: a dump of a few bytes for each, at a long name, is refused where it would be written a million times.
 func TestDumpOfManySmallRows(t *testing.T) {
 	const members = 1 << 16
-	for form, rows := range map[uint16]int{dumpSet: 1, dumpZSet: 2} {
+	for form, rows := range map[rdb.Type]int{rdb.TypeSet: 1, rdb.TypeZSet: 2} {
 		body := binary.BigEndian.AppendUint32([]byte{0x80}, members)
 		for i := range uint32(members) {
-			if body = binary.BigEndian.AppendUint32(append(body, 4), i); form == dumpZSet {
+			if body = binary.BigEndian.AppendUint32(append(body, 4), i); form == rdb.TypeZSet {
 				body = append(body, make([]byte, 8)...)
 			}
 		}
 		d := Dump{form: form, kind: store.TypeSet, body: body}
-		if form == dumpZSet {
+		if form == rdb.TypeZSet {
 			d.kind = store.TypeZSet
 		}
 		const most = store.MaxAheadBytes / members

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strconv"
 
+	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -20,15 +21,12 @@ const (
 
 // Large reports whether the value should be sent by Split: its dump has more than 4 MiB, or it is a string that unpacks to more.
 func (d *Dump) Large() bool {
-	if len(d.body) > splitAbove {
-		return true
+	if len(d.body) > splitAbove || d.form != rdb.TypeString {
+		return len(d.body) > splitAbove
 	}
-	r := dumpReader{b: d.body}
-	if kind, special := r.length(); d.form != dumpString || !special || kind != 3 { // not a compressed string
-		return false
-	}
-	r.plain()
-	return r.plain() > splitAbove
+	r := decoder(d.body)
+	s := r.EncodedString()
+	return s.Encoding == rdb.LZF && s.Size > splitAbove
 }
 
 // Split turns the value into a head and commands that complete it. The head is a small value in the dump's flavour, to be loaded at key without an
@@ -75,7 +73,7 @@ func (s *splitter) items() error {
 	if _, err := d.measure(s.key, 0); err != nil {
 		return err
 	}
-	if err := s.head(dumpString, []byte{0}); err != nil {
+	if err := s.head(rdb.TypeString, []byte{0}); err != nil {
 		return err
 	}
 	if d.kind == store.TypeString {
@@ -159,7 +157,7 @@ func (s *splitter) stream() error {
 	var groups []group
 	checked := streamDump{r: d.reader(), form: d.form}
 	zeros := 9 // nodes, length, three ids, and entries added
-	if d.form == dumpStream5 {
+	if d.form == rdb.TypeStream5 {
 		zeros = 4 // nodes, length, and the last id
 		checked.onGroup = func(name []byte, last StreamID) { groups = append(groups, group{slices.Clone(name), last}) }
 	}

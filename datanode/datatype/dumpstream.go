@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -27,7 +28,7 @@ const (
 // looks, and copies nothing. Ids and names come in their order, as Redis writes them, so none comes twice.
 type streamDump struct {
 	r    dumpReader
-	form uint16
+	form rdb.Type
 	to   *Stream
 	key  int // bytes of its name
 	// onEntry and onGroup, unless nil, are called for each entry and each group. An error of onEntry ends the reading.
@@ -60,26 +61,25 @@ func (d *Dump) stream(key int, to *Stream) (bytes int, err error) {
 }
 
 func (s *streamDump) read() error {
-	for n := s.r.count(); n > 0 && s.r.err == nil; n-- {
+	for n := s.r.Count(); n > 0 && s.r.Err == nil; n-- {
 		s.readNode()
 	}
 	s.readInfo()
-	s.groups = s.r.b
-	for i, n := uint64(0), s.r.count(); i < n && s.r.err == nil; i++ {
+	s.groups = s.r.Rest
+	for i, n := uint64(0), s.r.Count(); i < n && s.r.Err == nil; i++ {
 		s.readGroup(i == 0)
 	}
-	if s.form >= dumpStream86 {
-		s.readProducers()
-	}
-	return s.r.err
+	// The idempotency IDs are dropped, so a producer that retries after a migration adds its entry again.
+	s.r.StreamProducers(s.form, func(text rdb.EncodedString) { s.r.decode(text, &s.text) })
+	return s.r.Err
 }
 
 // counts adds rows to what a run would have to write.
 func (s *streamDump) counts(rows, bytes int) {
 	s.bytes += bytes
 	s.run += bytes + rows*s.key
-	if (s.bytes > store.MaxRunBytes || s.run > store.MaxAheadBytes) && !s.r.unbounded && s.r.err == nil {
-		s.r.b, s.r.err = nil, errDumpTooLarge
+	if (s.bytes > store.MaxRunBytes || s.run > store.MaxAheadBytes) && !s.r.unbounded {
+		s.r.Stop(errDumpTooLarge)
 	}
 }
 
@@ -87,33 +87,33 @@ func (s *streamDump) counts(rows, bytes int) {
 func (s *streamDump) readNode() {
 	id := s.r.text(&s.text)
 	if len(id) != streamIDSize {
-		s.r.fail()
+		s.r.Fail()
 		return
 	}
 	from := streamIDOf(id)
 	blob := s.r.text(&s.node)
-	if s.r.err != nil {
+	if s.r.Err != nil {
 		return
 	}
-	p := dumpParts{r: dumpReader{b: blob}}
+	p := dumpParts{r: decoder(blob)}
 	p.openListpack()
 	live, deleted, fields := p.integerPart(), p.integerPart(), p.integerPart()
 	shared := p // where the fields of the first entry begin
-	for i := int64(0); i < fields && p.r.err == nil; i++ {
+	for i := int64(0); i < fields && p.r.Err == nil; i++ {
 		p.listpackPart(&p.first)
 	}
 	if p.integerPart() != 0 || fields < 1 {
-		p.r.fail()
+		p.r.Fail()
 	}
-	for s.r.err == nil && p.more() {
+	for s.r.Err == nil && p.more() {
 		if s.readEntry(&p, from, shared, fields) {
 			live--
 		} else {
 			deleted--
 		}
 	}
-	if p.r.err != nil || live != 0 || deleted != 0 {
-		s.r.fail()
+	if p.r.Err != nil || live != 0 || deleted != 0 {
+		s.r.Fail()
 	}
 }
 
@@ -130,18 +130,18 @@ func (s *streamDump) readEntry(p *dumpParts, from StreamID, shared dumpParts, fi
 	keep := (s.to != nil || s.onEntry != nil) && !deleted // one that isn't there may have a long name, which takes it no bytes
 	size := 0
 	s.row = binary.AppendUvarint(s.row[:0], 2*uint64(fields))
-	for i := int64(0); i < fields && p.r.err == nil; i++ {
+	for i := int64(0); i < fields && p.r.Err == nil; i++ {
 		size += s.chunk(names.listpackPart(&s.text), keep)
 		size += s.chunk(p.listpackPart(&s.text), keep)
 	}
 	if p.integerPart() != parts+fields || fields < 1 {
-		p.r.fail()
+		p.r.Fail()
 	}
-	if deleted || p.r.err != nil {
+	if deleted || p.r.Err != nil {
 		return false
 	}
 	if !s.last.Less(id) {
-		p.r.fail()
+		p.r.Fail()
 	}
 	s.last = id
 	if s.entries++; s.entries == 1 {
@@ -151,8 +151,8 @@ func (s *streamDump) readEntry(p *dumpParts, from StreamID, shared dumpParts, fi
 	if s.to != nil {
 		s.to.add(id, s.row)
 	}
-	if s.onEntry != nil && s.r.err == nil {
-		s.r.err = s.onEntry(id, s.row)
+	if s.onEntry != nil && s.r.Err == nil {
+		s.r.Err = s.onEntry(id, s.row)
 	}
 	return true
 }
@@ -165,18 +165,16 @@ func (s *streamDump) chunk(text []byte, keep bool) int {
 	return chunkSize(len(text))
 }
 
-// readInfo reads what the stream knows of itself. The first entry is known already; Redis before 7 has counted nothing else.
-// The stored length is ignored: some files have one that differs from the entries in their nodes, and Redis loads them.
+// readInfo reads the stream's metadata. The first ID is already known from the entries.
 func (s *streamDump) readInfo() {
-	s.r.plain()
-	i := &s.info
-	i.Last, i.Added = s.r.streamID(), s.entries
-	if s.form != dumpStream5 {
-		s.r.streamID()
-		i.MaxDeleted, i.Added = s.r.streamID(), s.r.plain()
+	last, maxDeleted, added := s.r.StreamInfo(s.form)
+	if s.form == rdb.TypeStream5 {
+		added = s.entries
 	}
+	i := &s.info
+	i.Last, i.MaxDeleted, i.Added = StreamID(last), StreamID(maxDeleted), added
 	if i.Last.Less(s.last) {
-		s.r.fail()
+		s.r.Fail()
 	}
 	if s.to != nil {
 		s.to.SetID(i.Last, &i.Added, i.MaxDeleted)
@@ -194,11 +192,9 @@ type dumpPending struct {
 }
 
 func (s *streamDump) readGroup(first bool) {
-	s.groupName = s.nameAfter(s.groupName, first)
-	last, read := s.r.streamID(), uint64(0)
-	if s.form != dumpStream5 {
-		read = s.r.plain()
-	}
+	name, id, read := s.r.StreamGroup(s.form)
+	last := StreamID(id)
+	s.groupName = s.nameAfter(name, s.groupName, first)
 	s.readPending()
 	s.counts(1, len(s.groupName)+groupRowBytes)
 	if s.onGroup != nil {
@@ -206,45 +202,45 @@ func (s *streamDump) readGroup(first bool) {
 	}
 	var g *Group
 	if s.to != nil {
-		if s.form == dumpStream5 {
+		if s.form == rdb.TypeStream5 {
 			read = uint64(s.to.distance(last))
 		}
 		g = s.to.CreateGroup(s.groupName, last, int64(read))
 	}
 	owned := 0
-	for i, n := uint64(0), s.r.count(); i < n && s.r.err == nil; i++ {
+	for i, n := uint64(0), s.r.Count(); i < n && s.r.Err == nil; i++ {
 		owned += s.readConsumer(g, i == 0)
 	}
-	if s.form == dumpStream88 {
+	if s.form == rdb.TypeStream88 {
 		owned += s.readReleased(g)
 	}
 	if owned != len(s.pending) {
-		s.r.fail()
+		s.r.Fail()
 	}
 	if g != nil {
 		g.Save()
 	}
 }
 
-// nameAfter reads a name that comes after another one, unless it is the first, and puts it in its place.
-func (s *streamDump) nameAfter(last []byte, first bool) []byte {
-	name := s.r.text(&s.text)
+// nameAfter decodes a name, checks that it sorts after the previous one, and copies it over the previous one.
+func (s *streamDump) nameAfter(encoded rdb.EncodedString, last []byte, first bool) []byte {
+	name := s.r.decode(encoded, &s.text)
 	if !first && bytes.Compare(name, last) <= 0 {
-		s.r.fail()
+		s.r.Fail()
 	}
-	if len(name) > NameMax && s.r.err == nil {
-		s.r.b, s.r.err = nil, ErrLongName
+	if len(name) > NameMax {
+		s.r.Stop(ErrLongName)
 	}
 	return append(last[:0], name...)
 }
 
 func (s *streamDump) readPending() {
-	n := s.r.count()
-	if n > uint64(len(s.r.b)/pendingBytes) {
-		s.r.fail()
+	n := s.r.Count()
+	if n > uint64(len(s.r.Rest)/pendingBytes) {
+		s.r.Fail()
 		n = 0
 	}
-	if s.counts(2*int(n), int(n)*pendingRowsBytes); s.r.err != nil { // before there is memory for them
+	if s.counts(2*int(n), int(n)*pendingRowsBytes); s.r.Err != nil { // before there is memory for them
 		n = 0
 	}
 	if more := int(n) - cap(s.pending); more > 0 {
@@ -252,9 +248,10 @@ func (s *streamDump) readPending() {
 	}
 	s.pending = slices.Grow(s.pending[:0], int(n))
 	for i := range n {
-		p := dumpPending{id: s.r.rawID(), ms: s.r.number(timeBytes, false), count: s.r.plain()}
+		id, ms, count := s.r.StreamPending()
+		p := dumpPending{id: StreamID(id), ms: ms, count: count}
 		if i > 0 && !s.pending[i-1].id.Less(p.id) {
-			s.r.fail()
+			s.r.Fail()
 		}
 		s.pending = append(s.pending, p)
 	}
@@ -262,13 +259,9 @@ func (s *streamDump) readPending() {
 
 // readConsumer reads one with what is pending of it, and returns how much that is. Redis before 7.2 doesn't know when it last got something.
 func (s *streamDump) readConsumer(g *Group, first bool) int {
-	s.memberName = s.nameAfter(s.memberName, first)
-	seen := s.r.number(timeBytes, false)
-	active := seen
-	if s.form >= dumpStream72 {
-		active = s.r.number(timeBytes, false)
-	}
-	n := s.r.count()
+	name, seen, active := s.r.StreamConsumer(s.form)
+	s.memberName = s.nameAfter(name, s.memberName, first)
+	n := s.r.Count()
 	s.counts(2, 2*len(s.memberName)+consumerRowsBytes)
 	var c *Consumer
 	if g != nil {
@@ -286,10 +279,10 @@ func (s *streamDump) readConsumer(g *Group, first bool) int {
 // readOwned reads what is pending of one consumer.
 func (s *streamDump) readOwned(g *Group, c *Consumer, n uint64) {
 	for range n {
-		id := s.r.rawID()
+		id := StreamID(s.r.RawStreamID())
 		i, found := slices.BinarySearchFunc(s.pending, id, func(p dumpPending, id StreamID) int { return p.id.Compare(id) })
-		if s.r.err != nil || !found || s.pending[i].owned {
-			s.r.fail()
+		if s.r.Err != nil || !found || s.pending[i].owned {
+			s.r.Fail()
 			return
 		}
 		p := &s.pending[i]
@@ -298,4 +291,25 @@ func (s *streamDump) readOwned(g *Group, c *Consumer, n uint64) {
 			g.Deliver(id, c, nil, p.ms, p.count)
 		}
 	}
+}
+
+// releasedName is the consumer that gets what XNACK has taken from others. Here everything that is pending has one, and XAUTOCLAIM finds it with any.
+const releasedName = "released"
+
+// readReleased reads what is pending of nobody, and returns how much that is.
+func (s *streamDump) readReleased(g *Group) int {
+	n := s.r.Count()
+	if n == 0 || s.r.Err != nil {
+		return 0
+	}
+	s.counts(2, 2*len(releasedName)+consumerRowsBytes)
+	var c *Consumer
+	if g != nil {
+		var there bool
+		if c, there = g.Consumer([]byte(releasedName)); !there {
+			c = g.addConsumer([]byte(releasedName))
+		}
+	}
+	s.readOwned(g, c, n)
+	return int(n)
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -21,7 +22,7 @@ func TestStreamDumpAnnounces(t *testing.T) {
 		"consumers": {empty + "\x01\x01g\x00\x00\x00" + many + strings.Repeat("\xff", 1<<16), ErrDump},
 		"pending":   {empty + "\x01\x01g\x00\x00" + many + strings.Repeat("\xff", pendingBytes<<16), store.ErrTooLarge},
 	} {
-		d := Dump{form: dumpStream5, kind: store.TypeStream, body: []byte(test.body)}
+		d := Dump{form: rdb.TypeStream5, kind: store.TypeStream, body: []byte(test.body)}
 		bytes, err := d.stream(1<<20, nil)
 		if !errors.Is(err, test.err) || test.err == ErrDump && bytes > 1000 {
 			t.Errorf("%s: rows of %d bytes, %v", name, bytes, err)

@@ -23,7 +23,7 @@ type streamNode struct {
 }
 
 func (w *dumpWriter) stream(s *Stream) {
-	w.b = append(w.b, dumpStream7)
+	w.b = append(w.b, rdb.TypeStream7)
 	w.nodes(func() uint32 { return w.streamNodes(s) })
 	w.lengths(s.row.Count, s.Last.MS, s.Last.Seq, s.First.MS, s.First.Seq, s.MaxDeleted.MS, s.MaxDeleted.Seq, s.Added, s.Groups)
 	s.EachGroup(w.group)

@@ -39,7 +39,7 @@ func (w *dumpWriter) value(s Space, key []byte, kind store.Type) {
 	case store.TypeString:
 		value, _, _ := s.String(key)
 		s.Tx.Hold(len(value))
-		w.b = appendDumpString(append(w.b, dumpString), value, &w.scratch)
+		w.b = appendDumpString(append(w.b, rdb.TypeString), value, &w.scratch)
 	case store.TypeHash:
 		h, _ := s.Hash(key)
 		w.hash(&h)
@@ -132,7 +132,7 @@ func (w *dumpWriter) hash(h *Hash) {
 		})
 	}
 	if small {
-		w.b = append(w.b, dumpHashListpack)
+		w.b = append(w.b, rdb.TypeHashListpack)
 		h.Each(func(field, value []byte) bool {
 			w.part(field)
 			w.part(value)
@@ -141,14 +141,14 @@ func (w *dumpWriter) hash(h *Hash) {
 		w.packed()
 		return
 	}
-	w.b = rdb.AppendLength(append(w.b, dumpHash), uint64(h.Len()))
+	w.b = rdb.AppendLength(append(w.b, rdb.TypeHash), uint64(h.Len()))
 	h.Each(func(field, value []byte) bool { return w.text(field) && w.text(value) })
 }
 
 // timedHash writes each time as what it is after the first one, and 1 more.
 func (w *dumpWriter) timedHash(h *Hash) {
 	first := max(h.row.NextMS, h.Tx.Now()+1)
-	w.b = binary.LittleEndian.AppendUint64(append(w.b, dumpHashTimed), uint64(first))
+	w.b = binary.LittleEndian.AppendUint64(append(w.b, rdb.TypeHashTTL), uint64(first))
 	w.b = rdb.AppendLength(w.b, uint64(h.Len()))
 	h.EachTimed(func(field, value []byte, ms int64) bool {
 		after := uint64(0)
@@ -166,16 +166,16 @@ func (w *dumpWriter) set(s *Set) {
 		width = intsetWidth(s)
 	}
 	if width > 0 {
-		w.b = appendDumpString(append(w.b, dumpSetIntset), intset(s, width), &w.scratch)
+		w.b = appendDumpString(append(w.b, rdb.TypeSetIntset), intset(s, width), &w.scratch)
 		return
 	}
-	w.b = rdb.AppendLength(append(w.b, dumpSet), uint64(s.Len()))
+	w.b = rdb.AppendLength(append(w.b, rdb.TypeSet), uint64(s.Len()))
 	s.Each(w.text)
 }
 
 // list writes nodes of some 8 KiB.
 func (w *dumpWriter) list(l *List) {
-	w.b = append(w.b, dumpListpacks)
+	w.b = append(w.b, rdb.TypeQuicklist2)
 	w.nodes(func() uint32 { return w.listNodes(l) })
 }
 
@@ -183,7 +183,7 @@ func (w *dumpWriter) listNodes(l *List) (nodes uint32) {
 	more := true
 	flush := func() {
 		if w.n > 0 {
-			w.b = append(w.b, nodePacked)
+			w.b = append(w.b, rdb.NodePacked)
 			more = w.packed()
 			nodes++
 		}
@@ -208,7 +208,7 @@ func (w *dumpWriter) zset(z *ZSet) {
 		})
 	}
 	if small {
-		w.b = append(w.b, dumpZSetListpack)
+		w.b = append(w.b, rdb.TypeZSetListpack)
 		z.Walk(z.All(), false, 0, -1, func(member []byte, score float64) bool {
 			var text [32]byte
 			w.part(member)
@@ -218,7 +218,7 @@ func (w *dumpWriter) zset(z *ZSet) {
 		w.packed()
 		return
 	}
-	w.b = rdb.AppendLength(append(w.b, dumpZSet), uint64(z.Len()))
+	w.b = rdb.AppendLength(append(w.b, rdb.TypeZSet), uint64(z.Len()))
 	z.Walk(z.All(), true, 0, -1, func(member []byte, score float64) bool { // the highest first, as Redis reads fastest
 		more := w.text(member)
 		w.b = binary.LittleEndian.AppendUint64(w.b, math.Float64bits(score))

@@ -3,6 +3,8 @@ package datatype
 import (
 	"strings"
 	"testing"
+
+	"github.com/atolldb/atoll/datanode/rdb"
 )
 
 // FuzzListpack writes parts and reads them back, whatever they are.
@@ -21,7 +23,7 @@ func FuzzListpack(f *testing.F) {
 		}
 		w.packed()
 		var got []string
-		d := Dump{form: dumpSetListpack, body: w.b}
+		d := Dump{form: rdb.TypeSetListpack, body: w.b}
 		if err := d.each(func(i *dumpItem) error { got = append(got, string(i.name)); return nil }); err != nil || strings.Join(got, ",") != text {
 			t.Fatalf("%q becomes %q, %v", parts, got, err)
 		}

@@ -16,12 +16,12 @@ func (r *Reader) command(rec *Record) bool {
 	n := r.count('*')
 	r.raw, r.args = r.raw[:0], r.args[:0]
 	var ends []int
-	for ; n > 0 && r.err == nil; n-- {
+	for ; n > 0 && r.dec.Err == nil; n-- {
 		size := r.count('$')
-		if r.err == nil && (size > int64(r.max) || size+int64(len(r.raw))+argCost*int64(len(ends)) > int64(r.max)) {
-			r.err = fmt.Errorf("%w: at byte %d: a command, the bound is %d bytes", ErrTooLarge, r.read, r.max)
+		if r.dec.Err == nil && (size > int64(r.max) || size+int64(len(r.raw))+argCost*int64(len(ends)) > int64(r.max)) {
+			r.dec.Err = fmt.Errorf("%w: at byte %d: a command, the bound is %d bytes", ErrTooLarge, r.read, r.max)
 		}
-		if r.err != nil {
+		if r.dec.Err != nil {
 			return true
 		}
 		r.append(&r.raw, uint64(size))
@@ -41,7 +41,7 @@ func (r *Reader) command(rec *Record) bool {
 // count reads a line with a mark and a number.
 func (r *Reader) count(mark byte) int64 {
 	line := r.line()
-	if r.err != nil {
+	if r.dec.Err != nil {
 		return 0
 	}
 	if len(line) > 1 && line[0] == mark {

@@ -219,9 +219,9 @@ func (r *Reader) logged() (rec Record, err error) {
 		if tail, _ := r.in.Peek(eofMarkBytes + 1); len(tail) == eofMarkBytes && len(bytes.Trim(tail, "0123456789abcdef")) == 0 {
 			return Record{}, io.EOF
 		}
-		r.err, r.logs, r.db = nil, true, 0
+		r.dec.Err, r.logs, r.db = nil, true, 0
 	}
-	for r.err == nil {
+	for r.dec.Err == nil {
 		if r.whole = r.read; atEnd(r.in) {
 			return Record{}, io.EOF
 		}
@@ -229,7 +229,7 @@ func (r *Reader) logged() (rec Record, err error) {
 			r.line()
 			continue
 		}
-		if r.command(&rec); r.err != nil {
+		if r.command(&rec); r.dec.Err != nil {
 			break
 		}
 		if r.valid = true; len(rec.Args) != 2 || !strings.EqualFold(string(rec.Args[0]), "select") {
@@ -239,10 +239,10 @@ func (r *Reader) logged() (rec Record, err error) {
 			r.fail("a command selects the database %.40q", rec.Args[1])
 		}
 	}
-	if errors.Is(r.err, io.ErrUnexpectedEOF) {
-		r.err = errTorn
+	if errors.Is(r.dec.Err, io.ErrUnexpectedEOF) {
+		r.dec.Err = errTorn
 	}
-	return Record{}, r.err
+	return Record{}, r.dec.Err
 }
 
 // eofMarkBytes is the length of the random text that ends a diskless transfer. `redis-cli --rdb -` leaves it behind the file.

@@ -2,13 +2,13 @@ package rdb
 
 import (
 	"bufio"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"hash/crc64"
 	"io"
 	"math"
 	"strconv"
+	"strings"
 )
 
 var (
@@ -22,23 +22,23 @@ var (
 
 // The opcodes, which stand where the form of a value may.
 const (
-	opNoEvict   = 241 // Redis 8.12
-	opTemplate  = 242 // Redis 8.10
-	opCommand   = 242 // Valkey 9.2
-	opMetadata  = 243 // Redis 8.6
-	opImport    = 243 // Valkey 9.0
-	opSlot      = 244
-	opFunction  = 245
-	opFunction7 = 246 // previews of Redis 7.0
-	opModuleAux = 247
-	opIdle      = 248
-	opFrequency = 249
-	opAux       = 250
-	opResize    = 251
-	opExpireMS  = 252
-	opExpireSec = 253
-	opDatabase  = 254
-	opEnd       = 255
+	opNoEvict       = 241 // Redis 8.12
+	opTemplate      = 242 // Redis 8.10
+	opCommand       = 242 // Valkey 9.2
+	opMetadata      = 243 // Redis 8.6
+	opImport        = 243 // Valkey 9.0
+	opSlot          = 244
+	OpFunction      = 245
+	OpFunctionEarly = 246 // previews of Redis 7.0
+	opModuleAux     = 247
+	opIdle          = 248
+	opFrequency     = 249
+	opAux           = 250
+	opResize        = 251
+	opExpireMS      = 252
+	opExpireSec     = 253
+	opDatabase      = 254
+	opEnd           = 255
 )
 
 // Kind says what a record is about.
@@ -98,15 +98,17 @@ type Reader struct {
 	db            int
 	read          int64
 	begun         bool
-	logs          bool  // the RDB file is over, if there was one, and commands follow
-	whole         int64 // where the last one began
-	valid         bool  // the file has had an RDB header or a whole command
-	err           error
+	logs          bool    // the RDB file is over, if there was one, and commands follow
+	whole         int64   // where the last one began
+	valid         bool    // the file has had an RDB header or a whole command
+	dec           Decoder // Reads through take. Its Err is the error of the Reader.
 }
 
 // NewReader returns a reader that leaves out values above so many bytes.
 func NewReader(in io.Reader, valueMax int) *Reader {
-	return &Reader{in: bufio.NewReaderSize(in, 256<<10), max: valueMax, keepMax: valueMax}
+	r := &Reader{in: bufio.NewReaderSize(in, 256<<10), max: valueMax, keepMax: valueMax}
+	r.dec.file = r
+	return r
 }
 
 // Offset is how many bytes of the file have been read.
@@ -126,18 +128,18 @@ func (r *Reader) Next() (rec Record, err error) {
 		r.begun = true
 		r.open()
 	}
-	for r.err == nil {
+	for r.dec.Err == nil {
 		if r.record(&rec) {
-			if r.err == nil {
+			if r.dec.Err == nil {
 				return rec, nil
 			}
 			break
 		}
 	}
-	if errors.Is(r.err, io.ErrUnexpectedEOF) {
-		r.err = fmt.Errorf("%w: it ends after %d bytes", ErrFormat, r.read)
+	if errors.Is(r.dec.Err, io.ErrUnexpectedEOF) {
+		r.dec.Err = fmt.Errorf("%w: it ends after %d bytes", ErrFormat, r.read)
 	}
-	return Record{}, r.err
+	return Record{}, r.dec.Err
 }
 
 // only fails where an opcode or a form is one of the other flavour.
@@ -148,15 +150,15 @@ func (r *Reader) only(f Flavour, op byte) {
 }
 
 func (r *Reader) fail(format string, args ...any) {
-	if r.err == nil {
-		r.err = fmt.Errorf("%w: at byte %d: %s", ErrFormat, r.read, fmt.Sprintf(format, args...))
+	if r.dec.Err == nil {
+		r.dec.Err = fmt.Errorf("%w: at byte %d: %s", ErrFormat, r.read, fmt.Sprintf(format, args...))
 	}
 }
 
 // open reads the line of version.
 func (r *Reader) open() {
 	b := r.take(9)
-	if r.err != nil {
+	if r.dec.Err != nil {
 		return
 	}
 	digits := string(b[5:])
@@ -174,7 +176,7 @@ func (r *Reader) open() {
 		return
 	}
 	if r.Version = v; r.Flavour == Redis && v > versionMax || r.Flavour == Valkey && v > valkeyVersionMax {
-		r.err = fmt.Errorf("%w: %s; the newest ones that are known are REDIS%04d and VALKEY%03d", ErrVersion, b, versionMax, valkeyVersionMax)
+		r.dec.Err = fmt.Errorf("%w: %s; the newest ones that are known are REDIS%04d and VALKEY%03d", ErrVersion, b, versionMax, valkeyVersionMax)
 	}
 }
 
@@ -194,11 +196,11 @@ func DumpFlavour(version int) (f Flavour, known bool) {
 
 // record reads up to the end of the next record, or of what says something of the ones behind. It reports whether there is a record.
 func (r *Reader) record(rec *Record) bool {
-	switch op := r.byte(); op {
+	switch op := byte(r.dec.Uint(1)); op {
 	case opExpireMS:
-		rec.ExpireMS = int64(r.number(8))
+		rec.ExpireMS = int64(r.dec.Uint(8))
 	case opExpireSec:
-		rec.ExpireMS = int64(int32(r.number(4))) * 1000
+		rec.ExpireMS = r.dec.Int(4) * 1000
 	case opFrequency:
 		r.take(1)
 	case opNoEvict:
@@ -213,19 +215,19 @@ func (r *Reader) record(rec *Record) bool {
 			r.slotImport(rec)
 			return true
 		}
-		r.metadata()
+		r.dec.skipMetadata()
 		rec.Lost = "metadata that modules keep for a key"
 	case opIdle:
-		r.length()
+		r.dec.Length()
 	case opResize:
-		r.length()
-		r.length()
+		r.dec.Length()
+		r.dec.Length()
 	case opSlot:
-		r.length()
-		r.length()
-		r.length()
+		r.dec.Length()
+		r.dec.Length()
+		r.dec.Length()
 	case opDatabase:
-		n := r.length()
+		n := r.dec.Length()
 		if n > math.MaxInt32 {
 			r.fail("database %d", n)
 		}
@@ -234,19 +236,19 @@ func (r *Reader) record(rec *Record) bool {
 		rec.Kind, rec.Name = Aux, r.string(&r.name)
 		rec.Value = r.string(&r.content)
 		return true
-	case opFunction:
+	case OpFunction:
 		rec.Kind, rec.Value = Function, r.string(&r.content)
 		return true
-	case opFunction7:
+	case OpFunctionEarly:
 		r.earlyFunction(rec)
 		return true
 	case opModuleAux:
-		rec.Kind, rec.What = Skipped, "data of "+r.moduleValue()
+		rec.Kind, rec.What = Skipped, "data of "+r.dec.moduleValue()
 		return true
 	case opEnd:
 		r.end()
 	default:
-		if r.err != nil {
+		if r.dec.Err != nil {
 			return false
 		}
 		rec.DB, rec.Name = r.db, r.string(&r.name)
@@ -268,25 +270,25 @@ func (r *Reader) record(rec *Record) bool {
 
 // end checks the checksum, which files before version 5 don't have.
 func (r *Reader) end() {
-	if r.err != nil {
+	if r.dec.Err != nil {
 		return
 	}
 	if r.Version < 5 {
-		r.err = io.EOF
+		r.dec.Err = io.EOF
 		return
 	}
 	want := r.sum
-	if got := r.number(8); r.err == nil && got != 0 && got != want {
+	if got := r.dec.Uint(8); r.dec.Err == nil && got != 0 && got != want {
 		r.fail("the checksum is wrong")
 	}
-	if r.err == nil {
-		r.err = io.EOF
+	if r.dec.Err == nil {
+		r.dec.Err = io.EOF
 	}
 }
 
 // take returns the next n bytes, which are good until something else is read.
 func (r *Reader) take(n uint64) []byte {
-	if r.err != nil {
+	if r.dec.Err != nil {
 		return nil
 	}
 	if r.keeps && (n > uint64(r.keepMax) || uint64(len(r.raw))+n > uint64(r.keepMax)) { // a sum alone may begin again at 0
@@ -302,7 +304,7 @@ func (r *Reader) take(n uint64) []byte {
 		return r.raw[from:]
 	}
 	if n > uint64(r.max) {
-		r.err = fmt.Errorf("%w: at byte %d: %d bytes, the bound is %d", ErrTooLarge, r.read, n, r.max)
+		r.dec.Err = fmt.Errorf("%w: at byte %d: %d bytes, the bound is %d", ErrTooLarge, r.read, n, r.max)
 		return nil
 	}
 	if uint64(cap(r.text)) < n && n <= takeStep {
@@ -321,7 +323,7 @@ const dropped = 16
 
 // drop passes over n bytes.
 func (r *Reader) drop(n uint64) {
-	for n > 0 && r.err == nil {
+	for n > 0 && r.dec.Err == nil {
 		step := min(n, takeStep)
 		r.text = r.text[:0]
 		r.append(&r.text, step)
@@ -331,7 +333,7 @@ func (r *Reader) drop(n uint64) {
 
 // append reads n bytes to the end of a slice, in steps: a length may lie.
 func (r *Reader) append(to *[]byte, n uint64) {
-	for n > 0 && r.err == nil {
+	for n > 0 && r.dec.Err == nil {
 		step := int(min(n, takeStep))
 		from := len(*to)
 		if cap(*to)-from < step {
@@ -355,52 +357,7 @@ func (r *Reader) ended(err error) {
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
 	}
-	r.err = err
-}
-
-func (r *Reader) byte() byte {
-	if b := r.take(1); r.err == nil {
-		return b[0]
-	}
-	return 0
-}
-
-// number reads n bytes, the lowest first.
-func (r *Reader) number(n int) uint64 {
-	var b [8]byte
-	copy(b[:], r.take(uint64(n)))
-	return binary.LittleEndian.Uint64(b[:])
-}
-
-// size reads a length; special says that it is the kind of a string that isn't plain.
-func (r *Reader) size() (n uint64, special bool) {
-	first := r.byte()
-	switch first >> 6 {
-	case 0:
-		return uint64(first & 0x3f), false
-	case 1:
-		return uint64(first&0x3f)<<8 | uint64(r.byte()), false
-	case 3:
-		return uint64(first & 0x3f), true
-	}
-	var b [8]byte
-	switch first {
-	case 0x80:
-		copy(b[4:], r.take(4))
-	case 0x81:
-		copy(b[:], r.take(8))
-	default:
-		r.fail("a length begins with 0x%x", first)
-	}
-	return binary.BigEndian.Uint64(b[:]), false
-}
-
-func (r *Reader) length() uint64 {
-	n, special := r.size()
-	if special {
-		r.fail("a string stands in the place of a number")
-	}
-	return n
+	r.dec.Err = err
 }
 
 // stringMax bounds a string, as Redis does.
@@ -408,34 +365,41 @@ const stringMax = 512 << 20
 
 // string reads a string into buf.
 func (r *Reader) string(buf *[]byte) []byte {
-	n, special := r.size()
+	s := r.dec.EncodedString()
 	*buf = (*buf)[:0]
 	switch {
-	case r.err != nil:
-	case !special:
-		*buf = append(*buf, r.take(n)...)
-	case n < specialCompressed:
-		bits := 8 << n
-		v := int64(r.number(bits/8)<<(64-bits)) >> (64 - bits)
-		*buf = strconv.AppendInt(*buf, v, 10)
-	case n == specialCompressed:
-		packed, size := r.length(), r.length()
-		text := r.take(packed)
-		if r.drops {
-			return nil
-		}
-		if r.err == nil && (size > uint64(r.max) || size > packed*LZFGrowth) {
-			r.fail("a compressed string of %d bytes says that it has %d", packed, size)
-		}
-		if r.err != nil {
-			return nil
-		}
+	case r.dec.Err != nil, s.Encoding == LZF && r.drops:
+	case s.Encoding == LZF && !s.Plausible(r.max):
+		r.fail("a compressed string of %d bytes says that it has %d", len(s.Data), s.Size)
+	default:
 		var ok bool
-		if *buf, ok = AppendUnLZF(*buf, text, int(size)); !ok {
+		if *buf, ok = s.AppendTo(*buf); !ok {
 			r.fail("a compressed string is damaged")
 		}
-	default:
-		r.fail("a string of kind %d", n)
 	}
 	return *buf
+}
+
+// slotImport says that the server was taking over slots, whose keys may not all be there.
+func (r *Reader) slotImport(rec *Record) {
+	r.string(&r.content)
+	var slots []string
+	r.dec.Repeat(func() {
+		if from, to := r.dec.Length(), r.dec.Length(); len(slots) < 10 {
+			slots = append(slots, fmt.Sprintf("%d-%d", from, to))
+		}
+	})
+	rec.Kind, rec.What = Skipped, "import that hadn't ended, of the keys in slots "+strings.Join(slots, " ")
+}
+
+// earlyFunction reads a library as the previews of Redis 7.0 wrote it: a name, an engine, an optional description, and code. Later versions have the name
+// and the engine in the code's first line, and no description.
+func (r *Reader) earlyFunction(rec *Record) {
+	rec.Kind, rec.Name, rec.Changed = Function, r.string(&r.name), "function library of a preview of Redis 7.0"
+	r.raw = fmt.Appendf(r.raw[:0], "#!%s name=%s\n", r.string(&r.content), rec.Name)
+	if r.dec.Length() != 0 {
+		r.string(&r.content)
+	}
+	r.raw = append(r.raw, r.string(&r.content)...)
+	rec.Value = r.raw
 }

@@ -95,7 +95,7 @@ func TestReader(t *testing.T) {
 			}
 		}
 	}
-	if len(got) != 17 || functions != 1 || got["3 other"] != formString || got["0 x"] != formStream7 || got["0 z600"] != formZSet {
+	if len(got) != 17 || functions != 1 || got["3 other"] != TypeString || got["0 x"] != TypeStream7 || got["0 z600"] != TypeZSet {
 		t.Errorf("%d keys, %d libraries: %v", len(got), functions, got)
 	}
 	if r.Offset() != int64(len(file)) {

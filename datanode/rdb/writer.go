@@ -51,7 +51,7 @@ func (w *Writer) Aux(name, value string) {
 
 // Function writes the code of a library.
 func (w *Writer) Function(code []byte) {
-	w.b = append(w.b, opFunction)
+	w.b = append(w.b, OpFunction)
 	w.text(code)
 	w.flush(writeStep)
 }

@@ -1,0 +1,113 @@
+package rdb
+
+import (
+	"encoding/binary"
+	"fmt"
+	"math"
+	"slices"
+)
+
+// Redis 8.10 writes the names of a hash's fields once where many hashes have the same, as a template, and values that refer to it. Reader hands these on
+// as DUMP has them: with the names.
+type templates struct {
+	byID  map[uint64]template
+	bytes int
+}
+
+type template struct {
+	fields uint64
+	names  []byte // strings
+}
+
+// templateCost is about what a template takes beside its names.
+const templateCost = 100
+
+// The kinds of a template's names in a value.
+const (
+	TemplateNamesPacked = 0
+	TemplateNamesList   = 1
+)
+
+func (r *Reader) template() {
+	id, t := r.dec.Length(), template{fields: r.dec.Length()}
+	r.raw, r.keeps = r.raw[:0], true
+	r.dec.skipStrings(t.fields)
+	if r.shared.bytes += len(r.raw) + templateCost; r.dec.Err == nil && (r.drops || r.shared.bytes > r.max) {
+		r.dec.Err = fmt.Errorf("%w: at byte %d: the templates of hashes take more than %d bytes", ErrTooLarge, r.read, r.max)
+	}
+	r.keeps, r.drops = false, false
+	if r.shared.byID == nil {
+		r.shared.byID = map[uint64]template{}
+	}
+	t.names = slices.Clone(r.raw)
+	r.shared.byID[id] = t
+}
+
+// resolveTemplate reads a value that refers to a template, and returns the form that it has with the names.
+func (r *Reader) resolveTemplate(form byte) byte {
+	var id uint64
+	if form == typeTemplatePackRef {
+		id = r.packedNumber(r.string(&r.content))
+	} else {
+		id = r.dec.Length()
+		r.raw = r.raw[:0]
+	}
+	t, ok := r.shared.byID[id]
+	if !ok && !r.drops {
+		r.fail("the key %.100q refers to a template %d, which isn't there", r.name, id)
+	}
+	if form == typeTemplateListRef {
+		r.dec.skipStrings(t.fields)
+	}
+	if len(r.raw)+len(t.names) > r.max {
+		r.drops = true
+		return form - 1
+	}
+	names := AppendLength([]byte{TemplateNamesList}, t.fields)
+	r.raw = slices.Insert(r.raw, 0, append(names, t.names...)...)
+	return form - 1
+}
+
+// packedNumber returns the number that a listpack begins with.
+func (r *Reader) packedNumber(b []byte) uint64 {
+	const header = 6
+	if len(b) > header+8 || len(b) > header+1 && b[header] < 0xf0 {
+		switch p := b[header:]; {
+		case p[0] < 0x80:
+			return uint64(p[0])
+		case p[0] >= 0xc0 && p[0] < 0xd0: // not negative
+			return uint64(p[0]&0xf)<<8 | uint64(p[1])
+		case p[0] >= 0xf1 && p[0] <= 0xf4:
+			var n [8]byte
+			copy(n[:], p[1:1+[...]int{2, 3, 4, 8}[p[0]-0xf1]])
+			return binary.LittleEndian.Uint64(n[:])
+		}
+	}
+	if !r.drops {
+		r.fail("the key %.100q refers to no template", r.name)
+	}
+	return 0
+}
+
+// inlineTemplate reads a value that has its names with it.
+func (r *Reader) inlineTemplate(t Type) {
+	var fields uint64
+	switch kind := r.dec.Length(); kind {
+	case TemplateNamesPacked:
+		if b := r.string(&r.content); len(b) > 6 {
+			fields = uint64(binary.LittleEndian.Uint16(b[4:]))
+		}
+		if fields == math.MaxUint16 || r.drops { // or more
+			r.fail("the key %.100q has too many fields for its form", r.name)
+		}
+	case TemplateNamesList:
+		fields = r.dec.Length()
+		r.dec.skipStrings(fields)
+	default:
+		r.fail("a template's names are of kind %d", kind)
+	}
+	if t == TypeTemplatePack {
+		fields = 1 // listpack
+	}
+	r.dec.skipStrings(fields)
+}
