@@ -20,6 +20,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
@@ -444,6 +446,7 @@ func TestEntries(t *testing.T) {
 
 // A damaged part of the log is named, and nothing of the entry in question is handed on.
 func TestDamagedEntries(t *testing.T) {
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	dir := t.TempDir()
 	r := newRepo(t, dir, "")
 	l := newLog(t, replog.Start{History: "h"})
@@ -457,12 +460,12 @@ func TestDamagedEntries(t *testing.T) {
 	path := filepath.Join(dir, parts[0].object)
 	whole, err := os.ReadFile(path)
 	must(t, err)
-	for range 200 {
+	for range sizetest.Pick(t, 40, 200) {
 		bad := slices.Clone(whole)
-		if at := rand.IntN(len(whole)); rand.IntN(4) == 0 {
+		if at := rng.IntN(len(whole)); rng.IntN(4) == 0 {
 			bad = bad[:at]
 		} else {
-			bad[at] ^= 1 << rand.IntN(8)
+			bad[at] ^= 1 << rng.IntN(8)
 		}
 		must(t, os.WriteFile(path, bad, 0o600))
 		if _, err := stored(t, r, 0); err == nil || !strings.Contains(err.Error(), parts[0].object) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
@@ -65,7 +66,7 @@ func failFrom(t *testing.T, dir string, steps int, why error) *Repo {
 func TestBackupEndsAtEachStep(t *testing.T) {
 	before, save := t.TempDir(), fakeSave(t, 2, 4)
 	run(t, newRepo(t, before, ""), 1, fakeSave(t, 1, 2))
-	for _, why := range []error{errEnded, syscall.ENOSPC} {
+	for _, why := range []error{errEnded, syscall.ENOSPC}[:sizetest.Pick(t, 1, 2)] {
 		for steps := 0; ; steps++ {
 			dir := t.TempDir()
 			must(t, os.CopyFS(dir, os.DirFS(before)))

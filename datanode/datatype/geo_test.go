@@ -5,13 +5,17 @@ import (
 	"math/big"
 	"math/rand/v2"
 	"testing"
+
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
 // TestExactFunctions holds sin, cos and asin to sums in 200 bits.
 func TestExactFunctions(t *testing.T) {
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	arguments := []float64{0, 1e-300, 1e-9, math.Pi / 4, math.Pi / 2, math.Nextafter(math.Pi/2, 0), math.Nextafter(math.Pi/2, 2), math.Pi, -math.Pi, -math.Pi / 2, 0.5, 3}
-	for range 3000 {
-		arguments = append(arguments, (2*rand.Float64()-1)*math.Pi)
+	for range sizetest.Pick(t, 300, 3000) {
+		arguments = append(arguments, (2*rng.Float64()-1)*math.Pi)
 	}
 	for _, x := range arguments {
 		sin, cos := bigSinCos(x)
@@ -68,14 +72,15 @@ func bigSinCosOf(x *big.Float) (sin, cos *big.Float) {
 // TestGeoRanges: whatever an area is, no position within it lies outside of the ranges that are looked at, but for areas so large
 // that Redis misses some too: those reach a pole or around the world.
 func TestGeoRanges(t *testing.T) {
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	inside := 0
 	for range 20_000 {
-		g := GeoArea{Center: GeoPoint{rand.Float64()*360 - 180, rand.Float64()*140 - 70}, Unit: 1, Radius: math.Exp(rand.Float64() * 14)}
-		if g.Box = rand.IntN(2) == 0; g.Box {
-			g.Width, g.Height = g.Radius, math.Exp(rand.Float64()*14)
+		g := GeoArea{Center: GeoPoint{rng.Float64()*360 - 180, rng.Float64()*140 - 70}, Unit: 1, Radius: math.Exp(rng.Float64() * 14)}
+		if g.Box = rng.IntN(2) == 0; g.Box {
+			g.Width, g.Height = g.Radius, math.Exp(rng.Float64()*14)
 		}
 		near := max(g.Radius, g.Height) / 100_000
-		p := GeoPoint{g.Center.Lon + (rand.Float64()-0.5)*near, g.Center.Lat + (rand.Float64()-0.5)*near}
+		p := GeoPoint{g.Center.Lon + (rng.Float64()-0.5)*near, g.Center.Lat + (rng.Float64()-0.5)*near}
 		if !p.Valid() {
 			continue
 		}

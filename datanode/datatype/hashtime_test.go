@@ -16,6 +16,7 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"pgregory.net/rapid"
 )
@@ -370,7 +371,7 @@ func TestChangesWalkOverNothing(t *testing.T) {
 
 // The length of a large hash is right while its fields run out, change and are removed, and within the run that does that.
 func TestTimedLenModel(t *testing.T) {
-	for seed := range uint64(3) {
+	for seed := range uint64(sizetest.Pick(t, 1, 3)) {
 		b, clock := newTimedBench(t, datatype.DefaultLimits)
 		draw := rand.New(rand.NewPCG(seed, 1))
 		key, other := []byte("hash"), []byte("other")

@@ -12,6 +12,8 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
 const (
@@ -24,6 +26,7 @@ var largePad = strings.Repeat("-", 500)
 
 // A change of much of a large list writes it anew, in steps: the run holds little, and the list has what it should.
 func TestLargeListChanges(t *testing.T) {
+	sizetest.LongOnly(t)
 	b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
 	key := []byte("list")
 	model := make([]string, largeElements)
@@ -71,6 +74,8 @@ func TestLargeListChanges(t *testing.T) {
 
 // What is copied, renamed or cut of a large sorted set is whole, for those who look in the same run too.
 func TestLargeSortedSetChanges(t *testing.T) {
+	sizetest.LongOnly(t)
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
 	check := func(s datatype.Space, key string, from, n int64) {
 		t.Helper()
@@ -86,7 +91,7 @@ func TestLargeSortedSetChanges(t *testing.T) {
 	}
 	b.write(t, func(s datatype.Space) {
 		z := s.FreshZSet([]byte("from"))
-		for _, i := range rand.Perm(largeElements) {
+		for _, i := range rng.Perm(largeElements) {
 			z.Append(fmt.Append(nil, i, largePad), float64(i))
 		}
 		z.Save()
@@ -111,14 +116,15 @@ func TestLargeSortedSetChanges(t *testing.T) {
 
 // Merge calls for each member of each source, those of one member together and in the order of the sources.
 func TestMerge(t *testing.T) {
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	b := &bench{store: storetest.Open(t), limits: datatype.LimitsOf(20, 500)}
-	for round := range 30 {
+	for round := range sizetest.Pick(t, 10, 30) {
 		b.write(t, func(s datatype.Space) {
 			want := map[string][]int{}
 			var sources []datatype.Members
-			for i := range 1 + rand.IntN(5) {
+			for i := range 1 + rng.IntN(5) {
 				z, set := s.FreshZSet(fmt.Append(nil, "z", round, i)), s.FreshSet(fmt.Append(nil, "s", round, i))
-				for _, m := range rand.Perm(3000)[:1+rand.IntN(2)*rand.IntN(2970)+rand.IntN(30)] {
+				for _, m := range rng.Perm(3000)[:1+rng.IntN(2)*rng.IntN(2970)+rng.IntN(30)] {
 					name := fmt.Sprint("member", m)
 					want[name] = append(want[name], i)
 					if i%2 == 0 {

@@ -7,10 +7,12 @@ import (
 
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
 // The bound of LCS is the product of the lengths, and what it finds in strings up to there is as long as it says, and a part of both.
 func TestLCSUpToItsBound(t *testing.T) {
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	for _, tt := range []struct {
 		a, b          int64
 		fits, lengths bool
@@ -26,7 +28,7 @@ func TestLCSUpToItsBound(t *testing.T) {
 	text := func(n int) []byte {
 		s := make([]byte, n)
 		for i := range s {
-			s[i] = 'a' + byte(rand.IntN(4))
+			s[i] = 'a' + byte(rng.IntN(4))
 		}
 		return s
 	}

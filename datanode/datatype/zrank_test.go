@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -159,7 +160,7 @@ func (m *ranking) same(t *testing.T, z *datatype.ZSet, s datatype.Span, from, to
 
 // Ranks in a large sorted set are those in a sorted slice, after any change, and within the run that makes it.
 func TestRankModel(t *testing.T) {
-	for seed := range uint64(3) {
+	for seed := range uint64(sizetest.Pick(t, 1, 3)) {
 		b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
 		m := &ranking{draw: rand.New(rand.NewPCG(seed, 1)), scores: []int{1, 7, 1_000_000}[seed]}
 		other := []byte("other")

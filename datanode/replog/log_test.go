@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
+	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/goleak"
 )
@@ -225,8 +226,9 @@ func TestTornTail(t *testing.T) {
 // TestTenantCannotForgeRecords: a value that holds a whole record of another log, which claims that
 // everything is fsynced, must not turn a torn tail into damage.
 func TestTenantCannotForgeRecords(t *testing.T) {
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	forged := record(7, 1, "", nil)
-	sealRecord(forged, salt(rand.Uint64()), 1<<40)
+	sealRecord(forged, salt(rng.Uint64()), 1<<40)
 	fs := vfs.NewMem()
 	l := newTestLog(t, fs)
 	appendN(t, l, 3, 1)

@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -346,7 +347,7 @@ func TestAppendPassesRetire(t *testing.T) {
 // with or without a power cut, and the log must open and hold what was fsynced and nothing invented.
 func TestErrorAtEveryOperation(t *testing.T) {
 	for k := 0; ; k++ {
-		for _, percent := range []int{0, 50, 100} {
+		for _, percent := range sizetest.Pick(t, []int{50}, []int{0, 50, 100}) {
 			if !failAt(t, k, percent) {
 				return
 			}

@@ -4,6 +4,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -69,7 +70,7 @@ func TestViewsOnAFullDisk(t *testing.T) {
 	disk.room = disk.used()
 	last := uint64(0)
 	for range 3 {
-		for range 20 {
+		for range sizetest.Pick(t, 4, 20) {
 			last++
 			install(t, s, nth(t, last))
 		}

@@ -9,7 +9,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/seedtest"
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 )
@@ -287,6 +289,7 @@ func TestAssemblerRefuses(t *testing.T) {
 
 // large is a view of n namespaces with a token each.
 func large(t testing.TB, n int) *View {
+	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	t.Helper()
 	var a Assembler
 	const each = 1000
@@ -299,9 +302,9 @@ func large(t testing.TB, n int) *View {
 			id := uint64(1000 + 3*j)
 			space := ns(id, fmt.Sprintf("namespace-%08d", j))
 			space.CreatedMs, space.ModifiedMs, space.ModifiedRevision = 1700000000000, 1700000000000, id
-			token := &atollpb.Token{Id: fmt.Sprintf("tok_%016x", rand.Uint64()), NamespaceId: id, Hash: make([]byte, 32), Role: atollpb.Role_ROLE_READ_WRITE, Label: "api"}
+			token := &atollpb.Token{Id: fmt.Sprintf("tok_%016x", rng.Uint64()), NamespaceId: id, Hash: make([]byte, 32), Role: atollpb.Role_ROLE_READ_WRITE, Label: "api"}
 			for k := range token.Hash {
-				token.Hash[k] = byte(rand.Uint32())
+				token.Hash[k] = byte(rng.Uint32())
 			}
 			f.Namespaces, f.Tokens = append(f.Namespaces, space), append(f.Tokens, token)
 		}
@@ -325,7 +328,8 @@ func heap() int64 {
 }
 
 func TestMemoryOfManyNamespaces(t *testing.T) {
-	const n, limit = 100_000, 100 << 20
+	n := sizetest.Pick(t, 10_000, 100_000)
+	limit := int64(n) * (100 << 20) / 100_000
 	before := heap()
 	v := large(t, n)
 	used := heap() - before

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestKilled runs programs that would never end, or take all memory, each within limits. Nothing in a script may catch its end.
@@ -67,9 +69,9 @@ func TestKilled(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			limits, want := Limits{Steps: 3e6, Bytes: 16 << 20}, ErrSteps
+			limits, want := Limits{Steps: sizetest.Pick[int](t, 1e6, 3e6), Bytes: 16 << 20}, ErrSteps
 			if test.by == memory {
-				limits.Steps, want = 1e9, ErrMemory
+				limits, want = Limits{Steps: 1e9, Bytes: sizetest.Pick(t, 2<<20, limits.Bytes)}, ErrMemory
 			}
 			_, err = s.Run(p, limits)
 			var killed *Killed
@@ -127,7 +129,7 @@ func TestGarbage(t *testing.T) {
 // TestHostileSource compiles what is made to break compilers. Each must end with C Lua's error, where there is one, and soon: a compiler
 // that walks a list once for each of its members is still at it when the tests' time is up.
 func TestHostileSource(t *testing.T) {
-	many := func(text string, n int) string { return strings.Repeat(text, n) }
+	many := func(text string, n int) string { return strings.Repeat(text, n/sizetest.Pick(t, 20, 1)) }
 	for _, test := range []struct{ name, source, want string }{
 		{"braces", "x=" + many("{", 3e6), "chunk has too many syntax levels"},
 		{"parentheses", "x=" + many("(", 3e6), "chunk has too many syntax levels"},

@@ -3,10 +3,13 @@ package lua
 import (
 	"runtime"
 	"testing"
+
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestCounted looks whether the count of a script's living values is what they really take. Each program returns several MB.
 func TestCounted(t *testing.T) {
+	sizetest.LongOnly(t) // Smaller programs would vanish in the noise of the heap.
 	heap := func() int {
 		var stats runtime.MemStats
 		runtime.GC()

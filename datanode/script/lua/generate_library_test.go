@@ -1,11 +1,14 @@
 package lua
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // calls writes random calls of the libraries. Most of their arguments are what the functions are for; some are anything.
@@ -230,7 +233,7 @@ func (g calls) numbers() string {
 	return call
 }
 
-var generatedCalls = flag.Int("lua.calls", 1000, "how many random calls of each library are compared with a real redis-server")
+var generatedCalls = flag.Int("lua.calls", 0, "how many random calls of each library are compared with a real redis-server (0: by test tier)")
 
 // TestGeneratedCalls compares random calls of the libraries, the same ones each time, with a real redis-server.
 func TestGeneratedCalls(t *testing.T) {
@@ -251,7 +254,7 @@ func TestGeneratedCalls(t *testing.T) {
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			failures := 0
-			for seed := range uint64(*generatedCalls) {
+			for seed := range uint64(cmp.Or(*generatedCalls, sizetest.Pick(t, 50, 1000))) {
 				source := "return " + test.call(calls{rand.New(rand.NewPCG(seed, 1))})
 				if want, got := theirs(source), execute(t, s, p, source); want != got {
 					t.Errorf("seed %d: %s\nredis: %.1000q\nours:  %.1000q", seed, source, want, got)

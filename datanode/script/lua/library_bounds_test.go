@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestLibrariesKilled has the libraries do what takes long or much memory, within limits. A call may not allocate what it is refused.
@@ -90,7 +92,7 @@ func TestLibrariesKilled(t *testing.T) {
 			}
 			limits, want := Limits{Steps: 1e6, Bytes: 32 << 20}, ErrSteps
 			if test.by == memory {
-				limits.Steps, want = 1e9, ErrMemory
+				limits, want = Limits{Steps: 1e9, Bytes: sizetest.Pick(t, 4<<20, limits.Bytes)}, ErrMemory
 			}
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)

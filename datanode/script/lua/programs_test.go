@@ -1,6 +1,7 @@
 package lua
 
 import (
+	"cmp"
 	"errors"
 	"flag"
 	"os"
@@ -9,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/cockroachdb/datadriven"
-
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/cockroachdb/datadriven"
 )
 
 // shown runs the program that it gets, and makes one text of what that returns or raises.
@@ -157,7 +158,7 @@ func TestScratch(t *testing.T) {
 	}
 }
 
-var generated = flag.Int("lua.generated", 1000, "how many random programs are compared with a real redis-server")
+var generated = flag.Int("lua.generated", 0, "how many random programs are compared with a real redis-server (0: by test tier)")
 
 var accidental = regexp.MustCompile("(?i)-?nan|0x[0-9a-f]{12}")
 
@@ -165,7 +166,7 @@ var accidental = regexp.MustCompile("(?i)-?nan|0x[0-9a-f]{12}")
 func TestGenerated(t *testing.T) {
 	s, p, theirs := sandbox(t), wrapper(t), redis(t)
 	failures := 0
-	for seed := range uint64(*generated) {
+	for seed := range uint64(cmp.Or(*generated, sizetest.Pick(t, 100, 1000))) {
 		source := program(seed)
 		got := execute(t, s, p, source)
 		if strings.HasPrefix(got, "killed: ") {
