@@ -17,7 +17,7 @@ func (l *Files) Turns(ctx context.Context) ([]Turn, error) {
 	var list []Turn
 	var e Entry
 	for i, s := range l.segs {
-		if i == 0 {
+		if i == 0 || s.prevEpoch != list[len(list)-1].Epoch { // after a gap only the header tells
 			list = append(list, Turn{Epoch: s.prevEpoch, Index: s.firstIndex - 1})
 		}
 		if i+1 < len(l.segs) && l.segs[i+1].prevEpoch == list[len(list)-1].Epoch {
