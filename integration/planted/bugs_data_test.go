@@ -111,6 +111,6 @@ var dataBugs = []bug{
 		{"datanode/importer/follower.go", `case name == "repl-stream-db" && f.stream != nil:`, `case name == "repl-stream-db" && f.stream != nil && !planted:`},
 	}},
 	{"import/success", "an import that has left keys out reports success", "integration TestRoundTrip/rdb", "the command ended with <nil>", []edit{
-		{"cmd/atoll/importreport.go", `case report.Count(importer.LeftOut) > 0:`, `case report.Count(importer.LeftOut) > 0 && !planted:`},
+		{"cmd/atoll/internal/transfer/import_report.go", `case report.Count(importer.LeftOut) > 0:`, `case report.Count(importer.LeftOut) > 0 && !planted:`},
 	}},
 }
