@@ -7,64 +7,69 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
 // TestAcks: those of the group's replicas count, and whoever waits hears of an acknowledgement and of the role's end.
 func TestAcks(t *testing.T) {
-	c, a, b := pair(t)
-	replicas := func(ids ...string) {
+	bubbletest.Run(t, func(t *testing.T) {
+		c, a, b := pair(t)
+		replicas := func(ids ...string) {
+			c.change(func() {
+				c.group.Replicas = slices.Clone(ids)
+			}, a, b)
+		}
+		replicas("b")
+		a.put(100, 110)
+		index := a.member.Store().Applied().Index
+		for {
+			acks := a.member.Acks(index)
+			if !acks.Primary {
+				t.Fatal("the primary is none")
+			}
+			if acks.Written == 1 {
+				break
+			}
+			select {
+			case <-acks.Changed:
+			case <-t.Context().Done():
+				t.Fatal("no acknowledgement was heard of")
+			}
+		}
+		if b.member.Acks(index).Primary {
+			t.Error("the replica is a primary")
+		}
+		replicas()
+		if n := a.member.Acks(index).Written; n != 0 {
+			t.Errorf("%d that are no replicas count", n)
+		}
+		changed := a.member.Acks(index).Changed
 		c.change(func() {
-			c.group.Replicas = slices.Clone(ids)
-		}, a, b)
-	}
-	replicas("b")
-	a.put(100, 110)
-	index := a.member.Store().Applied().Index
-	for {
-		acks := a.member.Acks(index)
-		if !acks.Primary {
-			t.Fatal("the primary is none")
-		}
-		if acks.Written == 1 {
-			break
-		}
-		select {
-		case <-acks.Changed:
-		case <-t.Context().Done():
-			t.Fatal("no acknowledgement was heard of")
-		}
-	}
-	if b.member.Acks(index).Primary {
-		t.Error("the replica is a primary")
-	}
-	replicas()
-	if n := a.member.Acks(index).Written; n != 0 {
-		t.Errorf("%d that are no replicas count", n)
-	}
-	changed := a.member.Acks(index).Changed
-	c.change(func() {
-		c.group = &atollpb.Group{
-			Id: testGroup, Primary: b.id, PrimaryIncarnation: b.id, Epoch: c.revision, HistoryId: "h2",
-			Epochs: []*atollpb.EpochStart{{Epoch: c.revision, StartIndex: 1}},
-		}
-	}, a)
-	eventually(t, "the end of the role", func() bool { return !a.member.Acks(index).Primary })
-	<-changed
+			c.group = &atollpb.Group{
+				Id: testGroup, Primary: b.id, PrimaryIncarnation: b.id, Epoch: c.revision, HistoryId: "h2",
+				Epochs: []*atollpb.EpochStart{{Epoch: c.revision, StartIndex: 1}},
+			}
+		}, a)
+		eventually(t, "the end of the role", func() bool { return !a.member.Acks(index).Primary })
+		<-changed
+	})
 }
 
 // TestAcksCountNodes: a replica that has reconnected has two streams until the primary gives up the old one. It is still one copy.
 func TestAcksCountNodes(t *testing.T) {
-	c, a, b := pair(t)
-	c.change(func() { c.group.Replicas = []string{"b"} }, a, b)
-	index := a.member.Store().Applied().Index
-	eventually(t, "the replica's acknowledgement", func() bool { return a.member.Acks(index).Written == 1 })
-	stale := &followerState{nodeID: "b"}
-	stale.ack.WrittenIndex, stale.ack.SyncedIndex = index, index
-	a.member.source.add(stale)
-	defer a.member.source.remove(stale)
-	if acks := a.member.Acks(index); acks.Written != 1 || acks.Synced != 1 {
-		t.Errorf("one replica counts as %d that have written and %d that have fsynced", acks.Written, acks.Synced)
-	}
+	bubbletest.Run(t, func(t *testing.T) {
+		c, a, b := pair(t)
+		c.change(func() { c.group.Replicas = []string{"b"} }, a, b)
+		index := a.member.Store().Applied().Index
+		eventually(t, "the replica's acknowledgement", func() bool { return a.member.Acks(index).Written == 1 })
+		stale := &followerState{nodeID: "b"}
+		stale.ack.WrittenIndex, stale.ack.SyncedIndex = index, index
+		a.member.source.add(stale)
+		defer a.member.source.remove(stale)
+		if acks := a.member.Acks(index); acks.Written != 1 || acks.Synced != 1 {
+			t.Errorf("one replica counts as %d that have written and %d that have fsynced", acks.Written, acks.Synced)
+		}
+	})
 }
 
 // ackStream delivers acknowledgements, and then ends.
@@ -84,20 +89,22 @@ func (s *ackStream) Recv() (*atollpb.SinkMessage, error) {
 
 // TestAcksOfAFullSync: entries in a full sync that isn't installed yet don't count. The replica would drop them if it became the primary.
 func TestAcksOfAFullSync(t *testing.T) {
-	c, nodes := recorded(t, "a", "b")
-	a := nodes[0]
-	c.down(nodes[1])
-	c.change(func() { c.group.Replicas, c.group.ModifiedRevision = []string{"b"}, c.revision })
-	c.tell()
-	index, err := a.write("k", "v", store.Async)
-	must(t, err)
-	k := &followerState{nodeID: "b"}
-	a.member.source.add(k)
-	defer a.member.source.remove(k)
-	for want, epoch := range []uint64{0, c.record().Epoch} { // an acknowledgement names the epoch once the full sync is installed
-		k.receive(a.member, &ackStream{acks: []*atollpb.SinkAck{{WrittenIndex: index, SyncedIndex: index, Epoch: epoch}}})
-		if acks := a.member.Acks(index); acks.Written != want || acks.Synced != want {
-			t.Errorf("with epoch %d: %d have written and %d have fsynced, want %d", epoch, acks.Written, acks.Synced, want)
+	bubbletest.Run(t, func(t *testing.T) {
+		c, nodes := recorded(t, "a", "b")
+		a := nodes[0]
+		c.down(nodes[1])
+		c.change(func() { c.group.Replicas, c.group.ModifiedRevision = []string{"b"}, c.revision })
+		c.tell()
+		index, err := a.write("k", "v", store.Async)
+		must(t, err)
+		k := &followerState{nodeID: "b"}
+		a.member.source.add(k)
+		defer a.member.source.remove(k)
+		for want, epoch := range []uint64{0, c.record().Epoch} { // an acknowledgement names the epoch once the full sync is installed
+			k.receive(a.member, &ackStream{acks: []*atollpb.SinkAck{{WrittenIndex: index, SyncedIndex: index, Epoch: epoch}}})
+			if acks := a.member.Acks(index); acks.Written != want || acks.Synced != want {
+				t.Errorf("with epoch %d: %d have written and %d have fsynced, want %d", epoch, acks.Written, acks.Synced, want)
+			}
 		}
-	}
+	})
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -45,84 +46,92 @@ func (k *keeper) usableOrDiscarded(fs vfs.FS, dir string) {
 }
 
 func TestAdvancePowerCuts(t *testing.T) {
-	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 1))
-	mem := vfs.NewCrashableMem()
-	var mu sync.Mutex
-	var cuts []*vfs.MemFS
-	f := &saveFault{at: -1, each: func(op errorfs.Op) {
-		mu.Lock()
-		defer mu.Unlock()
-		if op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
-			cuts = append(cuts, mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(3) * 50, RNG: rng}))
+	bubbletest.Run(t, func(t *testing.T) {
+		rng := rand.New(rand.NewPCG(seedtest.Seed(t), 1))
+		mem := vfs.NewCrashableMem()
+		var mu sync.Mutex
+		var cuts []*vfs.MemFS
+		f := &saveFault{at: -1, each: func(op errorfs.Op) {
+			mu.Lock()
+			defer mu.Unlock()
+			if op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
+				cuts = append(cuts, mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(3) * 50, RNG: rng}))
+			}
+		}}
+		k := newKeeper(t, errorfs.Wrap(mem, f))
+		k.fill(0, 20)
+		dir := k.mustSave()
+		k.see()
+		k.fill(20, 40)
+		f.armed.Store(true)
+		must(t, k.advanceToEnd(dir, k))
+		f.armed.Store(false)
+		if n := k.keys(dir); n != 40 || len(cuts) < 20 {
+			t.Errorf("%d keys after %d cuts", n, len(cuts))
 		}
-	}}
-	k := newKeeper(t, errorfs.Wrap(mem, f))
-	k.fill(0, 20)
-	dir := k.mustSave()
-	k.see()
-	k.fill(20, 40)
-	f.armed.Store(true)
-	must(t, k.advanceToEnd(dir, k))
-	f.armed.Store(false)
-	if n := k.keys(dir); n != 40 || len(cuts) < 20 {
-		t.Errorf("%d keys after %d cuts", n, len(cuts))
-	}
-	for _, fs := range cuts {
-		k.usableOrDiscarded(fs, dir)
-	}
-	if saved, err := k.checkSave(mem.CrashClone(vfs.CrashCloneCfg{}), dir); err != nil || saved.man.To != k.s.Applied().Index {
-		t.Errorf("after it has returned: %v", err)
-	}
+		for _, fs := range cuts {
+			k.usableOrDiscarded(fs, dir)
+		}
+		if saved, err := k.checkSave(mem.CrashClone(vfs.CrashCloneCfg{}), dir); err != nil || saved.man.To != k.s.Applied().Index {
+			t.Errorf("after it has returned: %v", err)
+		}
+	})
 }
 
 // The disk is full for each file that Advance itself writes. The store's own files have their tests.
 func TestAdvanceOnAFullDisk(t *testing.T) {
-	for _, name := range []string{advancingFile, "view.base", saveFile} {
-		var armed atomic.Bool
-		k := newKeeper(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-			renames := name == advancingFile && op.Kind == errorfs.OpRename
-			if armed.Load() && (renames || op.Kind == errorfs.OpFileWrite && strings.Contains(op.Path, name)) {
-				return syscall.ENOSPC
+	bubbletest.Run(t, func(t *testing.T) {
+		for _, name := range []string{advancingFile, "view.base", saveFile} {
+			var armed atomic.Bool
+			k := newKeeper(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+				renames := name == advancingFile && op.Kind == errorfs.OpRename
+				if armed.Load() && (renames || op.Kind == errorfs.OpFileWrite && strings.Contains(op.Path, name)) {
+					return syscall.ENOSPC
+				}
+				return nil
+			})))
+			k.fill(0, 20)
+			dir := k.mustSave()
+			k.fill(20, 40)
+			armed.Store(true)
+			if err := k.advanceToEnd(dir, k); !errors.Is(err, syscall.ENOSPC) {
+				t.Errorf("%s: %v", name, err)
 			}
-			return nil
-		})))
-		k.fill(0, 20)
-		dir := k.mustSave()
-		k.fill(20, 40)
-		armed.Store(true)
-		if err := k.advanceToEnd(dir, k); !errors.Is(err, syscall.ENOSPC) {
-			t.Errorf("%s: %v", name, err)
+			armed.Store(false)
+			k.usableOrDiscarded(k.fs, dir)
 		}
-		armed.Store(false)
-		k.usableOrDiscarded(k.fs, dir)
-	}
+	})
 }
 
 // A save that failed to get its log must not pass for the result, and must not be in the way of another attempt.
 func TestAdvanceWithoutTheStorage(t *testing.T) {
-	k := newKeeper(t, vfs.NewMem())
-	k.fill(0, 20)
-	dir := k.mustSave()
-	read := func(context.Context, uint64, func([]byte) error) error { return syscall.ETIMEDOUT }
-	if err := Advance(t.Context(), k.fs, dir, k.options(dir), read, math.MaxInt64, nil); !errors.Is(err, syscall.ETIMEDOUT) {
-		t.Fatal(err)
-	}
-	if _, err := OpenSave(k.fs, dir); !errors.Is(err, ErrNoSave) {
-		t.Errorf("the directory opens with %v, want ErrNoSave", err)
-	}
-	k.usableOrDiscarded(k.fs, dir)
+	bubbletest.Run(t, func(t *testing.T) {
+		k := newKeeper(t, vfs.NewMem())
+		k.fill(0, 20)
+		dir := k.mustSave()
+		read := func(context.Context, uint64, func([]byte) error) error { return syscall.ETIMEDOUT }
+		if err := Advance(t.Context(), k.fs, dir, k.options(dir), read, math.MaxInt64, nil); !errors.Is(err, syscall.ETIMEDOUT) {
+			t.Fatal(err)
+		}
+		if _, err := OpenSave(k.fs, dir); !errors.Is(err, ErrNoSave) {
+			t.Errorf("the directory opens with %v, want ErrNoSave", err)
+		}
+		k.usableOrDiscarded(k.fs, dir)
+	})
 }
 
 // Two lives of one data directory have the same epoch and indexes, and other entries.
 func TestAdvanceRefusesAnotherLog(t *testing.T) {
-	k, other := newKeeper(t, vfs.NewMem()), newKeeper(t, vfs.NewMem())
-	k.fill(0, 20)
-	other.fill(100, 140)
-	dir := k.mustSave()
-	if err := k.advanceToEnd(dir, other); !errors.Is(err, ErrForked) {
-		t.Fatalf("with the other log: %v", err)
-	}
-	if n := k.keys(dir); n != 20 {
-		t.Errorf("the save has %d keys afterwards", n)
-	}
+	bubbletest.Run(t, func(t *testing.T) {
+		k, other := newKeeper(t, vfs.NewMem()), newKeeper(t, vfs.NewMem())
+		k.fill(0, 20)
+		other.fill(100, 140)
+		dir := k.mustSave()
+		if err := k.advanceToEnd(dir, other); !errors.Is(err, ErrForked) {
+			t.Fatalf("with the other log: %v", err)
+		}
+		if n := k.keys(dir); n != 20 {
+			t.Errorf("the save has %d keys afterwards", n)
+		}
+	})
 }

@@ -11,6 +11,8 @@ import (
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -48,60 +50,64 @@ func (k *keeper) hour() { k.now.Add(time.Hour.Milliseconds()) }
 
 // A node makes saves by itself and keeps the log since the oldest. Saves that were asked for neither count among them nor go.
 func TestAutoSaves(t *testing.T) {
-	k, a := autoKeeper(t, vfs.NewMem())
-	k.fill(0, 100)
-	asked := k.mustSave()
-	for n := 100; n < 500; n += 100 {
+	bubbletest.Run(t, func(t *testing.T) {
+		k, a := autoKeeper(t, vfs.NewMem())
+		k.fill(0, 100)
+		asked := k.mustSave()
+		for n := 100; n < 500; n += 100 {
+			must(t, a.rest())
+			must(t, a.rest()) // it isn't time for another
+			k.fill(n, n+100)
+			k.hour()
+		}
+		list := k.autoSaves(k.fs)
+		if len(list) != 1 || list[0].Generation != 1 || len(list[0].Saves) != 2 || len(list[0].Log) != 1 {
+			t.Fatalf("there is %+v", list)
+		}
+		last := k.s.Log().State().Last
+		if log := list[0].Log[0]; log.First > list[0].Saves[0].Index+1 || log.Last != last || log.ToMS == 0 {
+			t.Errorf("the log is %+v, the last entry %d", log, last)
+		}
+		if a, b := k.keys(list[0].Saves[0].Dir), k.keys(list[0].Saves[1].Dir); a != 300 || b != 400 {
+			t.Errorf("the saves have %d and %d keys", a, b)
+		}
+		if k.keys(asked) != 100 || k.m.Saves().Index != 101 {
+			t.Errorf("the save that was asked for: %+v", k.m.Saves())
+		}
 		must(t, a.rest())
-		must(t, a.rest()) // it isn't time for another
-		k.fill(n, n+100)
 		k.hour()
-	}
-	list := k.autoSaves(k.fs)
-	if len(list) != 1 || list[0].Generation != 1 || len(list[0].Saves) != 2 || len(list[0].Log) != 1 {
-		t.Fatalf("there is %+v", list)
-	}
-	last := k.s.Log().State().Last
-	if log := list[0].Log[0]; log.First > list[0].Saves[0].Index+1 || log.Last != last || log.ToMS == 0 {
-		t.Errorf("the log is %+v, the last entry %d", log, last)
-	}
-	if a, b := k.keys(list[0].Saves[0].Dir), k.keys(list[0].Saves[1].Dir); a != 300 || b != 400 {
-		t.Errorf("the saves have %d and %d keys", a, b)
-	}
-	if k.keys(asked) != 100 || k.m.Saves().Index != 101 {
-		t.Errorf("the save that was asked for: %+v", k.m.Saves())
-	}
-	must(t, a.rest())
-	k.hour()
-	before := k.autoSaves(k.fs)
-	must(t, a.rest())
-	if after := k.autoSaves(k.fs); fmt.Sprint(after) != fmt.Sprint(before) {
-		t.Errorf("without a write there is another save: %v, after %v", after, before)
-	}
-	k.m.cfg.AutoSavesEvery = 0
-	must(t, a.rest())
-	if list := k.autoSaves(k.fs); len(list) != 0 {
-		t.Errorf("switched off, there is %v", list)
-	}
+		before := k.autoSaves(k.fs)
+		must(t, a.rest())
+		if after := k.autoSaves(k.fs); fmt.Sprint(after) != fmt.Sprint(before) {
+			t.Errorf("without a write there is another save: %v, after %v", after, before)
+		}
+		k.m.cfg.AutoSavesEvery = 0
+		must(t, a.rest())
+		if list := k.autoSaves(k.fs); len(list) != 0 {
+			t.Errorf("switched off, there is %v", list)
+		}
+	})
 }
 
 // Whoever asks for a save gets one, though the node is making one by itself.
 func TestAutoSaveGivesWay(t *testing.T) {
-	k, a := autoKeeper(t, vfs.NewMem())
-	k.fill(0, 100)
-	for range 20 {
-		must(t, a.step())
-		if k.keys(k.mustSave()) != 100 {
-			t.Fatal("the save isn't what was there")
+	bubbletest.Run(t, func(t *testing.T) {
+		k, a := autoKeeper(t, vfs.NewMem())
+		k.fill(0, 100)
+		for range 20 {
+			must(t, a.step())
+			if k.keys(k.mustSave()) != 100 {
+				t.Fatal("the save isn't what was there")
+			}
+			k.now.Add(autoRetry.Milliseconds())
 		}
+		must(t, a.rest())
 		k.now.Add(autoRetry.Milliseconds())
-	}
-	must(t, a.rest())
-	k.now.Add(autoRetry.Milliseconds())
-	must(t, a.rest())
-	if list := k.autoSaves(k.fs); len(list) != 1 || len(list[0].Saves) != 1 {
-		t.Errorf("there is %v", list)
-	}
+		must(t, a.rest())
+		if list := k.autoSaves(k.fs); len(list) != 1 || len(list[0].Saves) != 1 {
+			t.Errorf("there is %v", list)
+		}
+	})
 }
 
 // roomyDisk has as much free as a test says.
@@ -117,130 +123,138 @@ func (d roomyDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 
 // On a disk that gets short the oldest go, as many as it takes, while writes go on.
 func TestAutoSavesOnAShortDisk(t *testing.T) {
-	var free atomic.Value // a function, which the store's own loop calls too
-	free.Store(func() uint64 { return 1 << 40 })
-	k, a := autoKeeper(t, roomyDisk{vfs.NewMem(), func() uint64 { return free.Load().(func() uint64)() }, 0})
-	k.m.cfg.Options = func(dir string) store.Options {
-		o := k.options(dir)
-		o.ReserveBytes = 1000
-		return o
-	}
-	k.m.cfg.AutoSavesKept = 4
-	for n := range 4 {
-		k.fill(n*100, n*100+100)
-		must(t, a.rest())
-		k.hour()
-	}
-	asked := k.mustSave()
-	free.Store(func() uint64 { // a save takes 1000 bytes
-		list, err := k.m.disk.autoSaves()
-		if err != nil || len(list) == 0 { // the store's loop may look while a save is removed
-			return 6500
+	bubbletest.Run(t, func(t *testing.T) {
+		var free atomic.Value // a function, which the store's own loop calls too
+		free.Store(func() uint64 { return 1 << 40 })
+		k, a := autoKeeper(t, roomyDisk{vfs.NewMem(), func() uint64 { return free.Load().(func() uint64)() }, 0})
+		k.m.cfg.Options = func(dir string) store.Options {
+			o := k.options(dir)
+			o.ReserveBytes = 1000
+			return o
 		}
-		return 6500 - 1000*uint64(len(list[0].Saves))
+		k.m.cfg.AutoSavesKept = 4
+		for n := range 4 {
+			k.fill(n*100, n*100+100)
+			must(t, a.rest())
+			k.hour()
+		}
+		asked := k.mustSave()
+		free.Store(func() uint64 { // a save takes 1000 bytes
+			list, err := k.m.disk.autoSaves()
+			if err != nil || len(list) == 0 { // the store's loop may look while a save is removed
+				return 6500
+			}
+			return 6500 - 1000*uint64(len(list[0].Saves))
+		})
+		must(t, a.rest())
+		if list := k.autoSaves(k.fs); len(list) != 1 || len(list[0].Saves) != 1 || k.keys(list[0].Saves[0].Dir) != 400 || list[0].Log[0].First > list[0].Saves[0].Index+1 {
+			t.Errorf("there is %v", list)
+		}
+		free.Store(func() uint64 { return 2999 })
+		must(t, a.rest())
+		if list := k.autoSaves(k.fs); len(list) != 0 {
+			t.Errorf("there is still %v", list)
+		}
+		must(t, k.put(400))
+		if k.keys(asked) != 400 {
+			t.Error("the save that was asked for is another")
+		}
+		free.Store(func() uint64 { return 1 << 40 })
+		k.hour()
+		must(t, a.rest())
+		if list := k.autoSaves(k.fs); len(list) != 1 || k.keys(list[0].Saves[0].Dir) != 401 {
+			t.Errorf("with room again there is %v", list)
+		}
 	})
-	must(t, a.rest())
-	if list := k.autoSaves(k.fs); len(list) != 1 || len(list[0].Saves) != 1 || k.keys(list[0].Saves[0].Dir) != 400 || list[0].Log[0].First > list[0].Saves[0].Index+1 {
-		t.Errorf("there is %v", list)
-	}
-	free.Store(func() uint64 { return 2999 })
-	must(t, a.rest())
-	if list := k.autoSaves(k.fs); len(list) != 0 {
-		t.Errorf("there is still %v", list)
-	}
-	must(t, k.put(400))
-	if k.keys(asked) != 400 {
-		t.Error("the save that was asked for is another")
-	}
-	free.Store(func() uint64 { return 1 << 40 })
-	k.hour()
-	must(t, a.rest())
-	if list := k.autoSaves(k.fs); len(list) != 1 || k.keys(list[0].Saves[0].Dir) != 401 {
-		t.Errorf("with room again there is %v", list)
-	}
 }
 
 // The log goes on from the saves that are there while the next one waits, as it does after a shortage: also in a process that has just started, and where the
 // saves of an earlier generation went.
 func TestAutoSavesKeepTheirLog(t *testing.T) {
-	for _, started := range []bool{false, true} {
-		k, a := autoKeeper(t, vfs.NewMem())
-		k.fill(0, 100)
-		must(t, a.rest())
-		must(t, k.fs.MkdirAll(k.m.disk.path(autoDir, "0", "20200101T000000.000Z-1"), 0o700))
-		must(t, a.prune(1))
-		if started {
-			a = newAutosaver(k.m)
+	bubbletest.Run(t, func(t *testing.T) {
+		for _, started := range []bool{false, true} {
+			k, a := autoKeeper(t, vfs.NewMem())
+			k.fill(0, 100)
+			must(t, a.rest())
+			must(t, k.fs.MkdirAll(k.m.disk.path(autoDir, "0", "20200101T000000.000Z-1"), 0o700))
+			must(t, a.prune(1))
+			if started {
+				a = newAutosaver(k.m)
+			}
+			a.retry = k.m.cfg.Now().Add(autoShortWait)
+			must(t, a.step())
+			for range 10 { // which begins other segments
+				k.s.Namespace(1).Begin(&k.tx, store.Run{Write: true, Exclusive: true})
+				k.tx.Put(k.tx.DB(0), saveKey(0), store.Row{Type: store.TypeString, Data: make([]byte, 1<<20)})
+				err := k.tx.Commit(store.Async)
+				k.tx.End()
+				must(t, err)
+			}
+			must(t, a.step())
+			list, last := k.autoSaves(k.fs), k.s.Log().State().Last
+			if len(list) != 1 || len(list[0].Saves) != 1 || len(list[0].Log) != 1 || list[0].Log[0].Last != last {
+				t.Errorf("after a start: %v, there is %+v, the last entry is %d", started, list, last)
+			}
 		}
-		a.retry = k.m.cfg.Now().Add(autoShortWait)
-		must(t, a.step())
-		for range 10 { // which begins other segments
-			k.s.Namespace(1).Begin(&k.tx, store.Run{Write: true, Exclusive: true})
-			k.tx.Put(k.tx.DB(0), saveKey(0), store.Row{Type: store.TypeString, Data: make([]byte, 1<<20)})
-			err := k.tx.Commit(store.Async)
-			k.tx.End()
-			must(t, err)
-		}
-		must(t, a.step())
-		list, last := k.autoSaves(k.fs), k.s.Log().State().Last
-		if len(list) != 1 || len(list[0].Saves) != 1 || len(list[0].Log) != 1 || list[0].Log[0].Last != last {
-			t.Errorf("after a start: %v, there is %+v, the last entry is %d", started, list, last)
-		}
-	}
+	})
 }
 
 // However much is written, and however much is free, saves that nobody has asked for take no more than their part of the disk.
 func TestAutoSavesAreBounded(t *testing.T) {
-	const total = 1 << 18
-	k, a := autoKeeper(t, roomyDisk{vfs.NewMem(), func() uint64 { return total / 2 }, total})
-	k.m.cfg.AutoSavesKept = 100
-	removed := false
-	for n := range 40 {
-		k.fill(0, 200) // the same keys again: the data stays as it is, and the log grows
-		must(t, a.rest())
-		k.hour()
-		must(t, a.rest())
-		list := k.autoSaves(k.fs)
-		taken, err := a.takes(list)
-		must(t, err)
-		if taken > 4*total/autoTakesShare { // one save may take more
-			t.Fatalf("%d bytes are taken after %d saves", taken, n+1)
+	bubbletest.Run(t, func(t *testing.T) {
+		const total = 1 << 18
+		k, a := autoKeeper(t, roomyDisk{vfs.NewMem(), func() uint64 { return total / 2 }, total})
+		k.m.cfg.AutoSavesKept = 100
+		removed := false
+		for n := range 40 {
+			k.fill(0, 200) // the same keys again: the data stays as it is, and the log grows
+			must(t, a.rest())
+			k.hour()
+			must(t, a.rest())
+			list := k.autoSaves(k.fs)
+			taken, err := a.takes(list)
+			must(t, err)
+			if taken > 4*total/autoTakesShare { // one save may take more
+				t.Fatalf("%d bytes are taken after %d saves", taken, n+1)
+			}
+			removed = removed || len(list) > 0 && len(list[0].Saves) <= n
 		}
-		removed = removed || len(list) > 0 && len(list[0].Saves) <= n
-	}
-	if !removed {
-		t.Error("no save was removed")
-	}
+		if !removed {
+			t.Error("no save was removed")
+		}
+	})
 }
 
 // Writes that make the saves exceed their part of the disk shrink the restore window, but never empty it.
 func TestChurnKeepsARestoreWindow(t *testing.T) {
-	const total = 1 << 22
-	for _, kept := range []int{1, 4} {
-		k, a := autoKeeper(t, roomyDisk{vfs.NewMem(), func() uint64 { return total / 2 }, total})
-		k.m.cfg.AutoSavesEvery, k.m.cfg.AutoSavesKept = 6*time.Hour, kept
-		must(t, a.rest())
-		first := k.autoSaves(k.fs)[0].Saves[0]
-		for round := range 6 {
-			k.churn()
-			k.now.Add(autoSizeEvery.Milliseconds())
-			for range 3 {
-				must(t, a.rest())
-				p, err := k.m.Past(t.Context(), k.m.cfg.Now())
-				if err != nil {
-					t.Fatalf("%d kept, round %d: %v", kept, round, err)
+	bubbletest.Run(t, func(t *testing.T) {
+		const total = 1 << 22
+		for _, kept := range []int{1, 4} {
+			k, a := autoKeeper(t, roomyDisk{vfs.NewMem(), func() uint64 { return total / 2 }, total})
+			k.m.cfg.AutoSavesEvery, k.m.cfg.AutoSavesKept = 6*time.Hour, kept
+			must(t, a.rest())
+			first := k.autoSaves(k.fs)[0].Saves[0]
+			for round := range sizetest.Pick(t, 2, 6) {
+				k.churn()
+				k.now.Add(autoSizeEvery.Milliseconds())
+				for range 3 {
+					must(t, a.rest())
+					p, err := k.m.Past(t.Context(), k.m.cfg.Now())
+					if err != nil {
+						t.Fatalf("%d kept, round %d: %v; there is %+v", kept, round, err, k.autoSaves(k.fs))
+					}
+					must(t, p.Close())
 				}
-				must(t, p.Close())
+			}
+			oldest := k.autoSaves(k.fs)[0].Saves[0]
+			if oldest == first {
+				t.Errorf("%d kept: the first save is still there", kept)
+			}
+			if got := k.m.RestoreWindow(); !got.Equal(oldest.Made) {
+				t.Errorf("%d kept: the window begins at %s, the oldest save was made at %s", kept, got, oldest.Made)
 			}
 		}
-		oldest := k.autoSaves(k.fs)[0].Saves[0]
-		if oldest == first {
-			t.Errorf("%d kept: the first save is still there", kept)
-		}
-		if got := k.m.RestoreWindow(); !got.Equal(oldest.Made) {
-			t.Errorf("%d kept: the window begins at %s, the oldest save was made at %s", kept, got, oldest.Made)
-		}
-	}
+	})
 }
 
 // churn overwrites one key until the store has dropped log segments that only the automatic saves retain.
@@ -252,93 +266,98 @@ func (k *keeper) churn() {
 		err := k.tx.Commit(store.Local)
 		k.tx.End()
 		must(k.t, err)
+		time.Sleep(100 * time.Millisecond) // the store drops segments in the background
 	}
 }
 
 // TestAutoSavePowerCuts cuts the power at each operation on the files: what is listed then is whole, and the log goes on from each save without a
 // gap.
 func TestAutoSavePowerCuts(t *testing.T) {
-	seed := seedtest.Seed(t)
-	rng := rand.New(rand.NewPCG(seed, 1))
-	mem := vfs.NewCrashableMem()
-	type cut struct {
-		fs   *vfs.MemFS
-		last uint64 // that was fsynced before
-	}
-	var cuts []cut
-	var k *keeper
-	f := &saveFault{at: -1}
-	f.each = func(errorfs.Op) {
-		if len(cuts) < 300 {
-			last := k.s.Log().State().SyncedIndex
-			cuts = append(cuts, cut{mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(3) * 50, RNG: rng}), last})
+	bubbletest.Run(t, func(t *testing.T) {
+		seed := seedtest.Seed(t)
+		rng := rand.New(rand.NewPCG(seed, 1))
+		mem := vfs.NewCrashableMem()
+		type cut struct {
+			fs   *vfs.MemFS
+			last uint64 // that was fsynced before
 		}
-	}
-	k, a := autoKeeper(t, errorfs.Wrap(mem, f))
-	k.m.cfg.AutoSavesKept = 1
-	must(t, a.rest())
-	for n := range 3 {
-		k.fill(n*300, n*300+300)
-		k.hour()
-		must(t, k.s.SyncLog())
-		must(t, a.step())
-		done := a.making
-		err := <-done
-		must(t, err)
-		ended := make(chan error, 1)
-		ended <- nil
-		a.making = ended
-		f.armed.Store(n == 1)
-		must(t, a.step())
-		f.armed.Store(false)
-	}
-	cuts = append(cuts, cut{mem.CrashClone(vfs.CrashCloneCfg{}), k.s.Log().State().SyncedIndex})
-	if len(cuts) < 5 {
-		t.Errorf("only %d cuts", len(cuts))
-	}
-	for i, c := range cuts {
-		list := k.autoSaves(c.fs)
-		if len(list) != 1 || len(list[0].Saves) == 0 {
-			t.Fatalf("seed %d, cut %d: there is %v", seed, i, list)
-		}
-		for _, s := range list[0].Saves {
-			if _, err := k.checkSave(c.fs, s.Dir); err != nil {
-				t.Errorf("seed %d, cut %d: %v", seed, i, err)
+		var cuts []cut
+		var k *keeper
+		f := &saveFault{at: -1}
+		f.each = func(errorfs.Op) {
+			if len(cuts) < 300 {
+				last := k.s.Log().State().SyncedIndex
+				cuts = append(cuts, cut{mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(3) * 50, RNG: rng}), last})
 			}
-			files, err := replog.OpenFiles(c.fs, list[0].LogDir)
+		}
+		k, a := autoKeeper(t, errorfs.Wrap(mem, f))
+		k.m.cfg.AutoSavesKept = 1
+		must(t, a.rest())
+		for n := range 3 {
+			k.fill(n*300, n*300+300)
+			k.hour()
+			must(t, k.s.SyncLog())
+			must(t, a.step())
+			done := a.making
+			err := <-done
 			must(t, err)
-			last := s.Index
-			err = files.Read(t.Context(), s.Index, func(body []byte) error { last = replog.BodyIndex(body); return nil })
-			if err != nil || last < c.last {
-				t.Errorf("seed %d, cut %d: the log goes from %d to %d, and was fsynced up to %d: %v", seed, i, s.Index, last, c.last, err)
+			ended := make(chan error, 1)
+			ended <- nil
+			a.making = ended
+			f.armed.Store(n == 1)
+			must(t, a.step())
+			f.armed.Store(false)
+		}
+		cuts = append(cuts, cut{mem.CrashClone(vfs.CrashCloneCfg{}), k.s.Log().State().SyncedIndex})
+		if len(cuts) < 5 {
+			t.Errorf("only %d cuts", len(cuts))
+		}
+		for i, c := range cuts {
+			list := k.autoSaves(c.fs)
+			if len(list) != 1 || len(list[0].Saves) == 0 {
+				t.Fatalf("seed %d, cut %d: there is %v", seed, i, list)
+			}
+			for _, s := range list[0].Saves {
+				if _, err := k.checkSave(c.fs, s.Dir); err != nil {
+					t.Errorf("seed %d, cut %d: %v", seed, i, err)
+				}
+				files, err := replog.OpenFiles(c.fs, list[0].LogDir)
+				must(t, err)
+				last := s.Index
+				err = files.Read(t.Context(), s.Index, func(body []byte) error { last = replog.BodyIndex(body); return nil })
+				if err != nil || last < c.last {
+					t.Errorf("seed %d, cut %d: the log goes from %d to %d, and was fsynced up to %d: %v", seed, i, s.Index, last, c.last, err)
+				}
 			}
 		}
-	}
+	})
 }
 
 // The save that a backup is made from is whole, counts nowhere, and is gone after its release, or after the start of the next process.
 func TestSaveAside(t *testing.T) {
-	k, a := autoKeeper(t, vfs.NewMem())
-	k.fill(0, 100)
-	must(t, a.rest())
-	before := k.autoSaves(k.fs)
-	for i := range 2 {
-		aside, err := k.m.SaveAside(t.Context())
-		must(t, err)
-		if aside.Generation != 1 || aside.Index != k.s.Applied().Index || aside.History != "h" || k.keys(aside.Dir) != 100 {
-			t.Errorf("it is %+v", aside)
+	bubbletest.Run(t, func(t *testing.T) {
+		k, a := autoKeeper(t, vfs.NewMem())
+		k.fill(0, 100)
+		must(t, a.rest())
+		before := k.autoSaves(k.fs)
+		for i := range 2 {
+			aside, err := k.m.SaveAside(t.Context())
+			must(t, err)
+			if aside.Generation != 1 || aside.Index != k.s.Applied().Index || aside.History != "h" || k.keys(aside.Dir) != 100 {
+				t.Errorf("it is %+v", aside)
+			}
+			if i == 0 {
+				must(t, aside.Release())
+			} else {
+				newAutosaver(k.m).sweep()
+			}
+			if !notThere(k.fs, aside.Dir) {
+				t.Errorf("%s stays", aside.Dir)
+			}
+			must(t, k.fs.RemoveAll("restored"))
 		}
-		if i == 0 {
-			must(t, aside.Release())
-		} else {
-			newAutosaver(k.m).sweep()
+		if after := k.autoSaves(k.fs); fmt.Sprint(after) != fmt.Sprint(before) || !k.m.Saves().Last.IsZero() {
+			t.Errorf("it counts as one of the others: %v, %v", after, k.m.Saves())
 		}
-		if !notThere(k.fs, aside.Dir) {
-			t.Errorf("%s stays", aside.Dir)
-		}
-		must(t, k.fs.RemoveAll("restored"))
-	}
-	if after := k.autoSaves(k.fs); fmt.Sprint(after) != fmt.Sprint(before) || !k.m.Saves().Last.IsZero() {
-		t.Errorf("it counts as one of the others: %v, %v", after, k.m.Saves())
-	}
+	})
 }

@@ -7,10 +7,10 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -20,79 +20,80 @@ type shortDisk struct {
 	full atomic.Bool
 }
 
-func (d *shortDisk) GetDiskUsage(path string) (vfs.DiskUsage, error) {
-	u, err := d.FS.GetDiskUsage(path)
+func (d *shortDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
+	u := vfs.DiskUsage{AvailBytes: 1 << 40, TotalBytes: 1 << 40}
 	if d.full.Load() {
 		u.AvailBytes = 0
 	}
-	return u, err
+	return u, nil
 }
 
 // A checkpoint keeps files that the store has replaced: on a disk that is short of room none is kept, and none is made.
 func TestCheckpointsOnAShortDisk(t *testing.T) {
-	c := newCluster(t)
-	a, b := c.add("a"), c.add("b")
-	disk := &shortDisk{FS: vfs.Default}
-	a.fs = disk
-	a.start()
-	b.start()
-	c.first(a, b)
-	eventually(t, "the primary", a.writable)
-	a.put(0, 100)
-	ctx := t.Context()
-	s := a.member.Store()
-	made, err := a.member.source.open(ctx, s, "")
-	if err != nil {
-		t.Fatal(err)
-	}
-	a.member.source.release(made)
-	kept := func() int {
-		a.member.source.mu.Lock()
-		defer a.member.source.mu.Unlock()
-		return len(a.member.source.checkpoints)
-	}
-	if kept() == 0 {
-		t.Fatal("the checkpoint isn't kept for those who come back")
-	}
-	disk.full.Store(true)
-	eventually(t, "the end of the checkpoints", func() bool { return kept() == 0 })
-	if _, err := a.member.source.open(ctx, s, ""); !errors.Is(err, store.ErrDiskFull) {
-		t.Errorf("a new one: %v", err)
-	}
+	bubbletest.Run(t, func(t *testing.T) {
+		c := newCluster(t)
+		a, b := c.add("a"), c.add("b")
+		disk := &shortDisk{FS: a.mem}
+		a.fs = disk
+		a.start()
+		b.start()
+		c.first(a, b)
+		eventually(t, "the primary", a.writable)
+		a.put(0, 100)
+		ctx := t.Context()
+		s := a.member.Store()
+		made, err := a.member.source.open(ctx, s, "")
+		if err != nil {
+			t.Fatal(err)
+		}
+		a.member.source.release(made)
+		kept := func() int {
+			a.member.source.mu.Lock()
+			defer a.member.source.mu.Unlock()
+			return len(a.member.source.checkpoints)
+		}
+		if kept() == 0 {
+			t.Fatal("the checkpoint isn't kept for those who come back")
+		}
+		disk.full.Store(true)
+		eventually(t, "the end of the checkpoints", func() bool { return kept() == 0 })
+		if _, err := a.member.source.open(ctx, s, ""); !errors.Is(err, store.ErrDiskFull) {
+			t.Errorf("a new one: %v", err)
+		}
+	})
 }
 
 // TestCheckpointOfAnotherHistory: a primary that has begun a new history makes a new checkpoint for the followers that need one, however
 // young the old one is, and whoever was taking the old one.
 func TestCheckpointOfAnotherHistory(t *testing.T) {
-	_, a, _ := pair(t)
-	s := a.member.Store()
-	open := func(id string) *checkpoint {
-		t.Helper()
-		c, err := a.member.source.open(t.Context(), s, id)
-		if err != nil {
-			t.Fatal(err)
+	bubbletest.Run(t, func(t *testing.T) {
+		_, a, _ := pair(t)
+		s := a.member.Store()
+		open := func(id string) *checkpoint {
+			t.Helper()
+			c, err := a.member.source.open(t.Context(), s, id)
+			if err != nil {
+				t.Fatal(err)
+			}
+			a.member.source.release(c)
+			return c
 		}
-		a.member.source.release(c)
-		return c
-	}
-	old := open("")
-	a.member.source.mu.Lock()
-	old.made = time.Now().Add(time.Hour) // so it stays young on a slow machine
-	a.member.source.mu.Unlock()
-	if again := open(""); again != old {
-		t.Error("two followers that come one after the other don't share a checkpoint")
-	}
-	a.c.change(func() {
-		a.c.group.HistoryId = "h2"
-		a.c.setEpoch(s.Applied().Index + 1)
-	}, a)
-	eventually(t, "the new history", func() bool { return a.writable() && s.Applied().History == "h2" })
-	if again := open(old.header.GetSnapshotId()); again == old || again.history != "h2" {
-		t.Errorf("who was taking the old history's checkpoint gets one of history %s", again.history)
-	}
-	if again := open(""); again == old {
-		t.Error("the old history's checkpoint is shared")
-	}
+		old := open("")
+		if again := open(""); again != old {
+			t.Error("two followers that come one after the other don't share a checkpoint")
+		}
+		a.c.change(func() {
+			a.c.group.HistoryId = "h2"
+			a.c.setEpoch(s.Applied().Index + 1)
+		}, a)
+		eventually(t, "the new history", func() bool { return a.writable() && s.Applied().History == "h2" })
+		if again := open(old.header.GetSnapshotId()); again == old || again.history != "h2" {
+			t.Errorf("who was taking the old history's checkpoint gets one of history %s", again.history)
+		}
+		if again := open(""); again == old {
+			t.Error("the old history's checkpoint is shared")
+		}
+	})
 }
 
 // roleLines counts the lines that say that a role can't be taken up, or a namespace not be purged.
@@ -115,25 +116,27 @@ func (l *roleLines) Handle(_ context.Context, r slog.Record) error {
 
 // TestPurgeOnAFullDisk: a purge that finds no room is tried again, and logged once; the node leads meanwhile.
 func TestPurgeOnAFullDisk(t *testing.T) {
-	c := newCluster(t)
-	a := c.add("a")
-	disk := &shortDisk{FS: vfs.Default}
-	lines := &roleLines{Handler: slog.DiscardHandler}
-	a.fs, a.log = disk, slog.New(lines)
-	a.start()
-	c.first(a)
-	eventually(t, "the primary", a.writable)
-	disk.full.Store(true)
-	eventually(t, "the store to see that the disk is full", a.member.Store().DiskFull)
-	for range 3 { // each view has it try
-		c.change(func() {
-			c.spaces = append(c.spaces, &atollpb.Namespace{Id: 90 + c.revision, Name: "x", State: atollpb.NamespaceState_NAMESPACE_STATE_DELETED, DeletedRevision: c.revision})
-		}, a)
-	}
-	eventually(t, "a purge to fail", func() bool { return lines.purge.Load() > 0 })
-	disk.full.Store(false)
-	eventually(t, "the purges", func() bool { return len(a.member.Store().Purged()) == 3 })
-	if lines.role.Load() > 0 || lines.purge.Load() > 1 {
-		t.Errorf("%d lines of the role, %d of purges", lines.role.Load(), lines.purge.Load())
-	}
+	bubbletest.Run(t, func(t *testing.T) {
+		c := newCluster(t)
+		a := c.add("a")
+		disk := &shortDisk{FS: a.mem}
+		lines := &roleLines{Handler: slog.DiscardHandler}
+		a.fs, a.log = disk, slog.New(lines)
+		a.start()
+		c.first(a)
+		eventually(t, "the primary", a.writable)
+		disk.full.Store(true)
+		eventually(t, "the store to see that the disk is full", a.member.Store().DiskFull)
+		for range 3 { // each view has it try
+			c.change(func() {
+				c.spaces = append(c.spaces, &atollpb.Namespace{Id: 90 + c.revision, Name: "x", State: atollpb.NamespaceState_NAMESPACE_STATE_DELETED, DeletedRevision: c.revision})
+			}, a)
+		}
+		eventually(t, "a purge to fail", func() bool { return lines.purge.Load() > 0 })
+		disk.full.Store(false)
+		eventually(t, "the purges", func() bool { return len(a.member.Store().Purged()) == 3 })
+		if lines.role.Load() > 0 || lines.purge.Load() > 1 {
+			t.Errorf("%d lines of the role, %d of purges", lines.role.Load(), lines.purge.Load())
+		}
+	})
 }

@@ -7,9 +7,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
 // round compares all rows of a primary with its replica's, and returns how many ranges differ.
@@ -57,56 +59,61 @@ func (n *node) told() bool {
 
 // TestComparison: while clients write, a primary and its replica are found to be the same.
 func TestComparison(t *testing.T) {
-	_, a, b := pair(t)
-	a.put(100, 600)
-	ctx, stop := context.WithCancel(t.Context())
-	var writer sync.WaitGroup
-	writer.Go(func() {
-		for i := 0; ctx.Err() == nil; i = (i + 10) % 600 {
-			a.put(i, i+10)
+	inParallel(t, func(t *testing.T) {
+		_, a, b := pair(t)
+		a.put(100, 600)
+		ctx, stop := context.WithCancel(t.Context())
+		var writer sync.WaitGroup
+		writer.Go(func() {
+			for i := 0; ctx.Err() == nil; i = (i + 10) % 600 {
+				a.put(i, i+10)
+				time.Sleep(time.Millisecond)
+			}
+		})
+		defer writer.Wait()
+		defer stop()
+		if n := round(t, a, b); n != 0 || b.member.Differs() != "" {
+			t.Errorf("%d ranges differ: %s", n, b.member.Differs())
 		}
 	})
-	defer writer.Wait()
-	defer stop()
-	if n := round(t, a, b); n != 0 || b.member.Differs() != "" {
-		t.Errorf("%d ranges differ: %s", n, b.member.Differs())
-	}
 }
 
 // TestDifferenceIsFound: a value that became another one on its way to the replica, with all checksums right, is found, and named until
 // the two are the same again.
 func TestDifferenceIsFound(t *testing.T) {
-	c, a, b := pair(t)
-	a.put(100, 300)
-	eventually(t, "the replica", func() bool { return b.equal(a) })
-	if n := round(t, a, b); n != 0 {
-		t.Fatalf("%d ranges differ", n)
-	}
-	c.mu.Lock()
-	a.spoil = func(data []byte) { // the one record of a small write
-		at := bytes.LastIndex(data, []byte("0150"))
-		if at < 0 {
-			return
+	bubbletest.Run(t, func(t *testing.T) {
+		c, a, b := pair(t)
+		a.put(100, 300)
+		eventually(t, "the replica", func() bool { return b.equal(a) })
+		if n := round(t, a, b); n != 0 {
+			t.Fatalf("%d ranges differ", n)
 		}
-		data[at] = '7'
-		binary.LittleEndian.PutUint32(data[4:], replog.Checksum(data[wireHeader:]))
-	}
-	c.mu.Unlock()
-	end := b.member.Store().Applied().Index
-	a.put(150, 151)
-	eventually(t, "the entry", func() bool { return b.member.Store().Applied().Index > end })
-	c.mu.Lock()
-	a.spoil = nil
-	c.mu.Unlock()
-	if n := round(t, a, b); n != 1 || !strings.Contains(b.member.Differs(), "namespace 1") {
-		t.Fatalf("%d ranges differ: %q", n, b.member.Differs())
-	}
-	a.put(150, 151)
-	round(t, a, b)
-	if n := round(t, a, b); n != 0 || b.member.Differs() != "" {
-		t.Errorf("%d ranges differ: %q", n, b.member.Differs())
-	}
-	if s := b.member.Store(); s.Role() != store.Replica || s.Damaged() != nil {
-		t.Error("the replica is another than before")
-	}
+		c.mu.Lock()
+		a.spoil = func(data []byte) { // the one record of a small write
+			at := bytes.LastIndex(data, []byte("0150"))
+			if at < 0 {
+				return
+			}
+			data[at] = '7'
+			binary.LittleEndian.PutUint32(data[4:], replog.Checksum(data[wireHeader:]))
+		}
+		c.mu.Unlock()
+		end := b.member.Store().Applied().Index
+		a.put(150, 151)
+		eventually(t, "the entry", func() bool { return b.member.Store().Applied().Index > end })
+		c.mu.Lock()
+		a.spoil = nil
+		c.mu.Unlock()
+		if n := round(t, a, b); n != 1 || !strings.Contains(b.member.Differs(), "namespace 1") {
+			t.Fatalf("%d ranges differ: %q", n, b.member.Differs())
+		}
+		a.put(150, 151)
+		round(t, a, b)
+		if n := round(t, a, b); n != 0 || b.member.Differs() != "" {
+			t.Errorf("%d ranges differ: %q", n, b.member.Differs())
+		}
+		if s := b.member.Store(); s.Role() != store.Replica || s.Damaged() != nil {
+			t.Error("the replica is another than before")
+		}
+	})
 }

@@ -1,67 +1,75 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-var comparisonsUnderLoad = flag.Int("comparisons", 300, "how many ranges TestComparisonUnderLoad compares")
+var comparisonsUnderLoad = flag.Int("comparisons", 0, "how many ranges TestComparisonUnderLoad compares")
 
 // TestComparisonUnderLoad: equal copies are never reported to differ, although many snapshots of the primary meet a commit in flight and are taken again.
 func TestComparisonUnderLoad(t *testing.T) {
-	_, nodes := recorded(t, "a", "b", "x")
-	a := nodes[0]
-	ctx, stop := context.WithCancel(t.Context())
-	var writers sync.WaitGroup
-	defer writers.Wait()
-	defer stop()
-	for w := range 4 {
-		writers.Go(func() {
-			for i := 0; ctx.Err() == nil; i++ {
-				if _, err := a.write(fmt.Sprint("k", w), fmt.Sprint(i), store.Async); err != nil {
-					time.Sleep(time.Millisecond) // the lease ran out on a busy machine
+	inParallel(t, func(t *testing.T) {
+		_, nodes := recorded(t, "a", "b", "x")
+		a := nodes[0]
+		ctx, stop := context.WithCancel(t.Context())
+		var writers sync.WaitGroup
+		defer writers.Wait()
+		defer stop()
+		for w := range 4 {
+			writers.Go(func() {
+				for i := 0; ctx.Err() == nil; i++ {
+					if _, err := a.write(fmt.Sprint("k", w), fmt.Sprint(i), store.Async); err != nil {
+						t.Error(err)
+						return
+					}
+					breathe(i)
+					if i%64 == 0 { // so that the replicas keep up
+						_ = nodes[1].member.Store().WaitApplied(ctx, a.member.Store().Applied().Index)
+					}
 				}
-				if i%64 == 0 { // so that the replicas keep up
-					_ = nodes[1].member.Store().WaitApplied(ctx, a.member.Store().Applied().Index)
+			})
+		}
+		c := &comparer{m: a.member, size: 10_000}
+		for range cmp.Or(*comparisonsUnderLoad, sizetest.Pick(t, 40, 300)) {
+			c.step(t.Context())
+			eventually(t, "the replicas to be told", func() bool { return a.member.source.comparing.Load() == nil || a.told() })
+			for _, n := range nodes[1:] {
+				if what := n.member.Differs(); what != "" {
+					compared, _ := n.member.differences.counts()
+					t.Fatalf("node %s, after %d ranges: %s", n.id, compared, what)
 				}
-			}
-		})
-	}
-	c := &comparer{m: a.member, size: 10_000}
-	for range *comparisonsUnderLoad {
-		c.step(t.Context())
-		eventually(t, "the replicas to be told", func() bool { return a.member.source.comparing.Load() == nil || a.told() })
-		for _, n := range nodes[1:] {
-			if what := n.member.Differs(); what != "" {
-				compared, _ := n.member.differences.counts()
-				t.Fatalf("node %s, after %d ranges: %s", n.id, compared, what)
 			}
 		}
-	}
+	})
 }
 
 // TestRetriedComparisonHasAnotherID: a request that the primary withdraws may have reached a replica, which pairs digests by their id.
 func TestRetriedComparisonHasAnotherID(t *testing.T) {
-	_, a, b := pair(t)
-	s, c := a.member.Store(), &comparer{m: a.member, size: 10_000}
-	b.stop()
-	s.Stop(store.Replica)
-	appendUnapplied(t, s)
-	if look, _ := c.look(t.Context(), s); look != nil {
-		look.Close()
-		t.Fatal("a snapshot was taken while the log had an entry that is not applied")
-	}
-	if ids := a.member.source.comparisons.Load(); ids != compareTries {
-		t.Errorf("%d attempts have used %d ids", compareTries, ids)
-	}
+	bubbletest.Run(t, func(t *testing.T) {
+		_, a, b := pair(t)
+		s, c := a.member.Store(), &comparer{m: a.member, size: 10_000}
+		b.stop()
+		s.Stop(store.Replica)
+		appendUnapplied(t, s)
+		if look, _ := c.look(t.Context(), s); look != nil {
+			look.Close()
+			t.Fatal("a snapshot was taken while the log had an entry that is not applied")
+		}
+		if ids := a.member.source.comparisons.Load(); ids != compareTries {
+			t.Errorf("%d attempts have used %d ids", compareTries, ids)
+		}
+	})
 }
 
 // appendUnapplied adds an empty entry to a replica's log.
@@ -74,40 +82,42 @@ func appendUnapplied(t *testing.T, s *store.Store) {
 // TestWithdrawnComparison: earlier releases repeat a withdrawn request at a later entry under the same id. The replica doesn't compare the digests of two
 // different entries.
 func TestWithdrawnComparison(t *testing.T) {
-	_, a, b := pair(t)
-	in := &intake{f: &follower{m: b.member}, store: b.member.Store()}
-	in.comparer = newFollowerComparer(in)
-	ctx, stop := context.WithCancel(t.Context())
-	var comparing sync.WaitGroup
-	defer comparing.Wait()
-	defer stop()
-	comparing.Go(func() { in.comparer.run(ctx) })
-	request := func() *atollpb.Comparison {
-		ask := &atollpb.Comparison{Id: 1, Index: a.member.Store().Applied().Index, From: []byte{1}, Rows: 1000, Bytes: 1 << 20, NamespaceId: 1}
-		in.heed(&atollpb.SourceHeartbeat{Compare: ask})
-		return ask
-	}
-	request()
-	in.lookNow()
-	eventually(t, "the first snapshot to be read", func() bool { return len(in.comparer.looks) == 0 })
+	bubbletest.Run(t, func(t *testing.T) {
+		_, a, b := pair(t)
+		in := &intake{f: &follower{m: b.member}, store: b.member.Store()}
+		in.comparer = newFollowerComparer(in)
+		ctx, stop := context.WithCancel(t.Context())
+		var comparing sync.WaitGroup
+		defer comparing.Wait()
+		defer stop()
+		comparing.Go(func() { in.comparer.run(ctx) })
+		request := func() *atollpb.Comparison {
+			ask := &atollpb.Comparison{Id: 1, Index: a.member.Store().Applied().Index, From: []byte{1}, Rows: 1000, Bytes: 1 << 20, NamespaceId: 1}
+			in.heed(&atollpb.SourceHeartbeat{Compare: ask})
+			return ask
+		}
+		request()
+		in.lookNow()
+		eventually(t, "the first snapshot to be read", func() bool { return len(in.comparer.looks) == 0 })
 
-	a.put(100, 101)
-	ask := request()
-	look, err := a.member.Store().Look(1, func(uint64) bool { return true })
-	must(t, err)
-	d, err := look.Digest(ctx, ask.GetFrom(), ask.GetRows(), ask.GetBytes())
-	look.Close()
-	must(t, err)
-	in.heed(&atollpb.SourceHeartbeat{Compared: &atollpb.Compared{Id: 1, Sum: d.Sum, Rows: d.Rows, To: d.To, Counters: countersOf(look.Counters)}})
-	eventually(t, "the primary's digest to be read", func() bool { return len(in.comparer.found) == 0 })
+		a.put(100, 101)
+		ask := request()
+		look, err := a.member.Store().Look(1, func(uint64) bool { return true })
+		must(t, err)
+		d, err := look.Digest(ctx, ask.GetFrom(), ask.GetRows(), ask.GetBytes())
+		look.Close()
+		must(t, err)
+		in.heed(&atollpb.SourceHeartbeat{Compared: &atollpb.Compared{Id: 1, Sum: d.Sum, Rows: d.Rows, To: d.To, Counters: countersOf(look.Counters)}})
+		eventually(t, "the primary's digest to be read", func() bool { return len(in.comparer.found) == 0 })
 
-	eventually(t, "the entry", func() bool { return b.equal(a) })
-	in.lookNow()
-	eventually(t, "the comparison", func() bool {
-		compared, _ := b.member.differences.counts()
-		return compared > 0
+		eventually(t, "the entry", func() bool { return b.equal(a) })
+		in.lookNow()
+		eventually(t, "the comparison", func() bool {
+			compared, _ := b.member.differences.counts()
+			return compared > 0
+		})
+		if what := b.member.Differs(); what != "" {
+			t.Errorf("equal copies: %s", what)
+		}
 	})
-	if what := b.member.Differs(); what != "" {
-		t.Errorf("equal copies: %s", what)
-	}
 }

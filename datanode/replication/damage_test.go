@@ -1,92 +1,84 @@
 package replication
 
 import (
-	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"testing"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
 
 // TestPromiseP10DamagedReplica: a replica that finds damage takes a full sync, and a damaged node gives none.
 func TestPromiseP10DamagedReplica(t *testing.T) {
-	_, a, b := pair(t)
-	harm := fmt.Errorf("%w: for the test", store.ErrDamage)
-	old := b.member.Store()
-	old.NoteDamage(harm)
-	a.put(100, 200)
-	eventually(t, "another generation", func() bool { return b.member.Store() != old })
-	eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
-	if err := b.member.Store().Damaged(); err != nil {
-		t.Errorf("the new generation is damaged: %v", err)
-	}
-	began := time.Now()
-	for range 3 { // as if the primary's data were damaged: each time it waits longer
-		old = b.member.Store()
+	bubbletest.Run(t, func(t *testing.T) {
+		_, a, b := pair(t)
+		harm := fmt.Errorf("%w: for the test", store.ErrDamage)
+		old := b.member.Store()
 		old.NoteDamage(harm)
-		a.put(200, 201)
-		eventually(t, "yet another generation", func() bool { return b.member.Store() != old })
-	}
-	if took := time.Since(began); took < 14*harmedMin {
-		t.Errorf("three full syncs one behind the other took %v", took)
-	}
+		a.put(100, 200)
+		eventually(t, "another generation", func() bool { return b.member.Store() != old })
+		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
+		if err := b.member.Store().Damaged(); err != nil {
+			t.Errorf("the new generation is damaged: %v", err)
+		}
+		began := time.Now()
+		for range 3 { // as if the primary's data were damaged: each time it waits longer
+			old = b.member.Store()
+			old.NoteDamage(harm)
+			a.put(200, 201)
+			eventually(t, "yet another generation", func() bool { return b.member.Store() != old })
+		}
+		if took := time.Since(began); took < 14*harmedMin {
+			t.Errorf("three full syncs one behind the other took %v", took)
+		}
 
-	a.member.Store().NoteDamage(harm)
-	conn, err := b.conn("a")
-	if err != nil {
-		t.Fatal(err)
-	}
-	stream, err := atollpb.NewReplicationClient(conn).Snapshot(t.Context(), &atollpb.SnapshotRequest{
-		ClusterId: "c", NodeId: "b", ToNodeId: "a", WireVersion: rpc.WireVersion,
+		a.member.Store().NoteDamage(harm)
+		conn, err := b.conn("a")
+		if err != nil {
+			t.Fatal(err)
+		}
+		stream, err := atollpb.NewReplicationClient(conn).Snapshot(t.Context(), &atollpb.SnapshotRequest{
+			ClusterId: "c", NodeId: "b", ToNodeId: "a", WireVersion: rpc.WireVersion,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if _, err := stream.Recv(); status.Code(err) != codes.FailedPrecondition {
+			t.Errorf("a damaged node gives a snapshot: %v", err)
+		}
 	})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if _, err := stream.Recv(); status.Code(err) != codes.FailedPrecondition {
-		t.Errorf("a damaged node gives a snapshot: %v", err)
-	}
 }
 
 // A part of the log that can't be read is no damage of the rows, which have all of it: the primary goes on, and the replica that
 // needs it takes a full sync.
 func TestDamagedPartOfTheLog(t *testing.T) {
-	_, a, b := pair(t)
-	b.stop()
-	a.put(100, 300)
-	a.stop()
-	a.start() // which begins a new segment with its first entry
-	eventually(t, "the primary again", a.writable)
-	a.put(300, 301)
-	eventually(t, "the fsync", func() bool { st := a.member.Store().Log().State(); return st.SyncedIndex == st.Last })
+	bubbletest.Run(t, func(t *testing.T) {
+		_, a, b := pair(t)
+		b.stop()
+		a.put(100, 300)
+		a.stop()
+		a.start() // which begins a new segment with its first entry
+		eventually(t, "the primary again", a.writable)
+		a.put(300, 301)
+		eventually(t, "the fsync", func() bool { st := a.member.Store().Log().State(); return st.SyncedIndex == st.Last })
 
-	logs, err := filepath.Glob(filepath.Join(a.dir, "generations", "*", "log", "*.log"))
-	if err != nil || len(logs) < 2 {
-		t.Fatalf("the log is %v, %v", logs, err)
-	}
-	file, err := os.OpenFile(logs[0], os.O_RDWR, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	info, err := file.Stat()
-	if err == nil {
-		_, err = file.WriteAt([]byte("broken"), info.Size()-100)
-	}
-	if err = errors.Join(err, file.Close()); err != nil {
-		t.Fatal(err)
-	}
-	b.start()
-	b.see()
-	eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
-	a.put(301, 302)
-	number := b.member.generationOf(b.member.Store())
-	if err := a.member.Store().Damaged(); err != nil || number == 1 {
-		t.Errorf("damage of the primary: %v; the replica's generation: %d", err, number)
-	}
+		logs := a.segments()
+		if len(logs) < 2 {
+			t.Fatalf("the log is %v", logs)
+		}
+		a.scribble(logs[0], -100, "broken")
+		b.start()
+		b.see()
+		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
+		a.put(301, 302)
+		number := b.member.generationOf(b.member.Store())
+		if err := a.member.Store().Damaged(); err != nil || number == 1 {
+			t.Errorf("damage of the primary: %v; the replica's generation: %d", err, number)
+		}
+	})
 }

@@ -4,38 +4,41 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
 // TestDeposedShowsWhatIsKept: what a former primary has written and the group hasn't kept is not shown in namespaces whose writes outlive the primary. The
 // next one may lack it.
 func TestDeposedShowsWhatIsKept(t *testing.T) {
-	c := newCluster(t)
-	a := c.add("a")
-	a.start()
-	c.first(a)
-	eventually(t, "a leads", a.writable)
-	a.put(0, 1)
-	s := a.member.Store()
-	kept := s.Applied().Index
-	if err := s.Log().Reign(); err != nil {
-		t.Fatal(err)
-	}
-	a.put(1, 2)
-	s.KeptBy(deposed{s})
-	last := s.Applied().Index
-	if err := s.Log().Sync(); err != nil {
-		t.Fatal(err)
-	}
-	for _, d := range []store.Durability{store.Replicated, store.Durable} {
-		if !s.IsSettled(kept, d|store.Seen) || s.IsSettled(last, d|store.Seen) || s.Takes(d) {
-			t.Errorf("durability %d: entry %d is kept, and %d isn't", d, kept, last)
+	bubbletest.Run(t, func(t *testing.T) {
+		c := newCluster(t)
+		a := c.add("a")
+		a.start()
+		c.first(a)
+		eventually(t, "a leads", a.writable)
+		a.put(0, 1)
+		s := a.member.Store()
+		kept := s.Applied().Index
+		if err := s.Log().Reign(); err != nil {
+			t.Fatal(err)
 		}
-	}
-	if !s.IsSettled(last, store.Async|store.Seen) {
-		t.Error("async entries are promised to nobody, and not shown")
-	}
-	s.Log().Commit(last)
-	if err := s.Settled(last, store.Replicated|store.Seen); err != nil {
-		t.Errorf("the new primary has confirmed the entry: %v", err)
-	}
+		a.put(1, 2)
+		s.KeptBy(deposed{s})
+		last := s.Applied().Index
+		if err := s.Log().Sync(); err != nil {
+			t.Fatal(err)
+		}
+		for _, d := range []store.Durability{store.Replicated, store.Durable} {
+			if !s.IsSettled(kept, d|store.Seen) || s.IsSettled(last, d|store.Seen) || s.Takes(d) {
+				t.Errorf("durability %d: entry %d is kept, and %d isn't", d, kept, last)
+			}
+		}
+		if !s.IsSettled(last, store.Async|store.Seen) {
+			t.Error("async entries are promised to nobody, and not shown")
+		}
+		s.Log().Commit(last)
+		if err := s.Settled(last, store.Replicated|store.Seen); err != nil {
+			t.Errorf("the new primary has confirmed the entry: %v", err)
+		}
+	})
 }

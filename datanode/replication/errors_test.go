@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"runtime"
@@ -9,14 +10,15 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
 // An error at every operation:
 //
 //	go test ./datanode/replication -run TestFullSyncOnABadDisk -errors.step 1 -v
-var errorStep = flag.Int("errors.step", 12, "TestFullSyncOnABadDisk: fail one file operation in so many, each in a sync of its own")
+var errorStep = flag.Int("errors.step", 0, "TestFullSyncOnABadDisk: fail one file operation in so many, each in a sync of its own")
 
 // badDisk fails one operation of those that are not Pebble's: the tests of the store fail Pebble's.
 type badDisk struct {
@@ -72,37 +74,39 @@ func byPebble() bool {
 // TestFullSyncOnABadDisk fails one file operation of a node that takes a full sync and follows. It goes on, or its
 // process ends; after a start on a good disk it has everything.
 func TestFullSyncOnABadDisk(t *testing.T) {
-	c, a, _ := pair(t)
-	ends := 0
-	for at, more := 0, true; more && !t.Failed(); at += *errorStep {
-		d := &badDisk{at: at}
-		b := c.add(fmt.Sprint("bad", at))
-		ended := make(chan error, 1)
-		b.fs, b.ends = errorfs.Wrap(vfs.Default, d), func(err error) {
-			select {
-			case ended <- err:
-			default: // one end is enough
+	bubbletest.Run(t, func(t *testing.T) {
+		c, a, _ := pair(t)
+		ends, step := 0, cmp.Or(*errorStep, sizetest.Pick(t, 24, 12))
+		for at, more := 0, true; more && !t.Failed(); at += step {
+			d := &badDisk{at: at}
+			b := c.add(fmt.Sprint("bad", at))
+			ended := make(chan error, 1)
+			b.fs, b.ends = errorfs.Wrap(b.mem, d), func(err error) {
+				select {
+				case ended <- err:
+				default: // one end is enough
+				}
 			}
-		}
-		b.start()
-		c.change(func() {}, a, b)
-		eventually(t, fmt.Sprintf("a sync with an error at %v", d), func() bool { return len(ended) > 0 || b.ready() && b.equal(a) })
-		a.put(at, at+20)
-		eventually(t, fmt.Sprintf("the log with an error at %v", d), func() bool { return len(ended) > 0 || b.equal(a) })
-		b.stop()
-		if more = d.failed(); len(ended) > 0 {
-			ends++
-			if !more {
-				t.Errorf("nothing has failed, and the process ends: %v", <-ended)
+			b.start()
+			c.change(func() {}, a, b)
+			eventually(t, fmt.Sprintf("a sync with an error at %v", d), func() bool { return len(ended) > 0 || b.ready() && b.equal(a) })
+			a.put(at, at+20)
+			eventually(t, fmt.Sprintf("the log with an error at %v", d), func() bool { return len(ended) > 0 || b.equal(a) })
+			b.stop()
+			if more = d.failed(); len(ended) > 0 {
+				ends++
+				if !more {
+					t.Errorf("nothing has failed, and the process ends: %v", <-ended)
+				}
 			}
+			b.fs, b.ends = b.mem, nil
+			b.start()
+			b.see()
+			a.put(at, at+10)
+			eventually(t, fmt.Sprintf("the node after an error at %v", d), func() bool { return b.ready() && b.equal(a) })
+			b.stop()
+			t.Logf("%v", d)
 		}
-		b.fs, b.ends = nil, nil
-		b.start()
-		b.see()
-		a.put(at, at+10)
-		eventually(t, fmt.Sprintf("the node after an error at %v", d), func() bool { return b.ready() && b.equal(a) })
-		b.stop()
-		t.Logf("%v", d)
-	}
-	t.Logf("%d times the process ended", ends)
+		t.Logf("%d times the process ended", ends)
+	})
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"math"
-	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/group"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -25,12 +25,14 @@ import (
 func (n *node) keepDisk() (rollBack func()) {
 	t := n.c.t
 	t.Helper()
-	before := filepath.Join(t.TempDir(), "before")
-	must(t, os.CopyFS(before, os.DirFS(n.dir)))
+	before := vfs.NewMem()
+	_, err := vfs.Clone(n.mem, before, n.dir, n.dir)
+	must(t, err)
 	return func() {
 		t.Helper()
-		must(t, os.RemoveAll(n.dir))
-		must(t, os.CopyFS(n.dir, os.DirFS(before)))
+		must(t, n.mem.RemoveAll(n.dir))
+		_, err := vfs.Clone(before, n.mem, n.dir, n.dir)
+		must(t, err)
 	}
 }
 
@@ -48,12 +50,13 @@ func (n *node) again(between func()) {
 func (n *node) savedKeys(name string) (keys []string) {
 	t := n.c.t
 	t.Helper()
-	s, err := OpenSave(vfs.Default, n.member.disk.path(savesDir, name))
+	s, err := OpenSave(n.mem, n.member.disk.path(savesDir, name))
 	must(t, err)
-	must(t, s.Verify(t.Context(), func(dir string) store.Options { return storetest.Options(t, vfs.Default, dir) }, func(r store.Row) error { return nil }))
-	to := t.TempDir()
+	must(t, s.Verify(t.Context(), func(dir string) store.Options { return storetest.Options(t, n.mem, dir) }, func(r store.Row) error { return nil }))
+	to := "/restored-" + name
+	must(t, n.mem.MkdirAll(to, 0o700))
 	must(t, s.Install(t.Context(), to))
-	opened, err := store.Open(storetest.Options(t, vfs.Default, disk{vfs.Default, to}.generation(1)))
+	opened, err := store.Open(storetest.Options(t, n.mem, disk{n.mem, to}.generation(1)))
 	must(t, err)
 	defer func() { must(t, opened.Close()) }()
 	var tx store.Tx
@@ -70,64 +73,70 @@ func (n *node) savedKeys(name string) (keys []string) {
 func TestForkInOneEpoch(t *testing.T) {
 	for _, more := range []int{0, 10, 50, 100} { // the replica has 50 entries that are lost
 		t.Run(fmt.Sprint(more, " new entries"), func(t *testing.T) {
-			_, a, b := pair(t)
-			var rollBack func()
-			a.again(func() { rollBack = a.keepDisk() })
-			a.put(100, 150)
-			eventually(t, "the replica", func() bool { return b.equal(a) })
-			b.stop()
-			a.again(rollBack)
-			a.put(200, 200+more)
-			b.start()
-			eventually(t, "the replica to have what the primary has", func() bool { return b.ready() && b.equal(a) })
-			a.put(400, 410)
-			eventually(t, "the log", func() bool { return b.equal(a) })
-			kept := b.member.keptNames(divergedPrefix)
-			if len(kept) != 1 || b.member.kept.diverged.Load() != 1 {
-				t.Fatalf("kept %v", kept)
-			}
-			if keys := b.savedKeys(kept[0]); len(keys) != 150 || !slices.Contains(keys, "k149") {
-				t.Errorf("%d keys were kept", len(keys))
-			}
+			bubbletest.Run(t, func(t *testing.T) {
+				_, a, b := pair(t)
+				var rollBack func()
+				a.again(func() { rollBack = a.keepDisk() })
+				a.put(100, 150)
+				eventually(t, "the replica", func() bool { return b.equal(a) })
+				b.stop()
+				a.again(rollBack)
+				a.put(200, 200+more)
+				b.start()
+				eventually(t, "the replica to have what the primary has", func() bool { return b.ready() && b.equal(a) })
+				a.put(400, 410)
+				eventually(t, "the log", func() bool { return b.equal(a) })
+				kept := b.member.keptNames(divergedPrefix)
+				if len(kept) != 1 || b.member.kept.diverged.Load() != 1 {
+					t.Fatalf("kept %v", kept)
+				}
+				if keys := b.savedKeys(kept[0]); len(keys) != 150 || !slices.Contains(keys, "k149") {
+					t.Errorf("%d keys were kept", len(keys))
+				}
+			})
 		})
 	}
 }
 
 // TestForkTwice: a second fork may end at the very entry that the first one did, and is kept beside it.
 func TestForkTwice(t *testing.T) {
-	_, a, b := pair(t)
-	var rollBack func()
-	a.again(func() { rollBack = a.keepDisk() })
-	b.stop()
-	for i := range 3 {
-		a.put(100*i+100, 100*i+150)
-		b.start()
-		eventually(t, "the replica to have what the primary has", func() bool { return b.ready() && b.equal(a) })
+	bubbletest.Run(t, func(t *testing.T) {
+		_, a, b := pair(t)
+		var rollBack func()
+		a.again(func() { rollBack = a.keepDisk() })
 		b.stop()
-		if kept := b.member.keptNames(divergedPrefix); len(kept) != i {
-			t.Fatalf("after %d forks %v are kept", i, kept)
+		for i := range 3 {
+			a.put(100*i+100, 100*i+150)
+			b.start()
+			eventually(t, "the replica to have what the primary has", func() bool { return b.ready() && b.equal(a) })
+			b.stop()
+			if kept := b.member.keptNames(divergedPrefix); len(kept) != i {
+				t.Fatalf("after %d forks %v are kept", i, kept)
+			}
+			a.again(rollBack)
 		}
-		a.again(rollBack)
-	}
+	})
 }
 
 // TestReplicaLostEntries: a replica whose disk has lost written pages goes on from what is left, and keeps nothing.
 func TestReplicaLostEntries(t *testing.T) {
-	_, a, b := pair(t)
-	b.stop()
-	rollBack := b.keepDisk()
-	b.start()
-	a.put(100, 150)
-	eventually(t, "the replica", func() bool { return b.equal(a) })
-	number := b.member.number
-	b.stop()
-	rollBack()
-	a.put(150, 160)
-	b.start()
-	eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
-	if b.member.number != number || len(b.member.keptNames("")) != 0 {
-		t.Errorf("generation %d after %d, kept %v", b.member.number, number, b.member.keptNames(""))
-	}
+	bubbletest.Run(t, func(t *testing.T) {
+		_, a, b := pair(t)
+		b.stop()
+		rollBack := b.keepDisk()
+		b.start()
+		a.put(100, 150)
+		eventually(t, "the replica", func() bool { return b.equal(a) })
+		number := b.member.number
+		b.stop()
+		rollBack()
+		a.put(150, 160)
+		b.start()
+		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
+		if b.member.number != number || len(b.member.keptNames("")) != 0 {
+			t.Errorf("generation %d after %d, kept %v", b.member.number, number, b.member.keptNames(""))
+		}
+	})
 }
 
 // TestForkBelowTheLog: the primary's log begins after the replica's last entry, so nothing tells whether the replica has entries of its own. They
@@ -135,40 +144,44 @@ func TestReplicaLostEntries(t *testing.T) {
 func TestForkBelowTheLog(t *testing.T) {
 	for _, restarted := range []bool{false, true} {
 		t.Run(fmt.Sprint("restarted ", restarted), func(t *testing.T) {
-			_, a, b := pair(t)
-			eventually(t, "the primary to know what the replica has", func() bool {
-				followers := a.member.Followers()
-				return len(followers) == 1 && followers[0].Written == a.member.Store().Log().State().Last
+			bubbletest.Run(t, func(t *testing.T) {
+				_, a, b := pair(t)
+				eventually(t, "the primary to know what the replica has", func() bool {
+					followers := a.member.Followers()
+					return len(followers) == 1 && followers[0].Written == a.member.Store().Log().State().Last
+				})
+				b.stop()
+				eventually(t, "the primary to note what the replica has taken", func() bool { return len(a.member.Followers()) == 0 })
+				if restarted {
+					a.again(func() {})
+				}
+				s := a.member.Store()
+				for i := 0; s.Log().State().First < 110; i++ {
+					a.put(100, 200)
+					a.set("large", strings.Repeat("x", 1<<20)) // fills the segment
+					_, err := s.Flush(t.Context())
+					must(t, err)
+					must(t, s.SyncLog())
+					_, err = s.Log().Forget(s.Log().State().First, s.Applied().Index)
+					must(t, err)
+					if i == 1000 {
+						t.Fatal("the log keeps all")
+					}
+				}
+				b.start()
+				eventually(t, "the full sync", func() bool { return b.ready() && b.equal(a) })
+				kept := b.member.keptNames("")
+				if restarted && (len(kept) != 1 || len(b.savedKeys(kept[0])) != 100) || !restarted && len(kept) != 0 {
+					t.Errorf("kept %v", kept)
+				}
+				if now := b.member.cfg.Now().Add(replacedMaxAge + keptLookEvery); restarted {
+					b.stop() // tidyKept is for one goroutine, and the janitor calls it too
+					b.member.tidyKept(now, false)
+					if kept := b.member.keptNames(""); len(kept) != 0 {
+						t.Errorf("kept %v for ever", kept)
+					}
+				}
 			})
-			b.stop()
-			eventually(t, "the primary to note what the replica has taken", func() bool { return len(a.member.Followers()) == 0 })
-			if restarted {
-				a.again(func() {})
-			}
-			s := a.member.Store()
-			for i := 0; s.Log().State().First < 110; i++ {
-				a.put(100, 1000)
-				_, err := s.Flush(t.Context())
-				must(t, err)
-				_, err = s.Log().Forget(s.Log().State().First, s.Applied().Index)
-				must(t, err)
-				if i == 1000 {
-					t.Fatal("the log keeps all")
-				}
-			}
-			b.start()
-			eventually(t, "the full sync", func() bool { return b.ready() && b.equal(a) })
-			kept := b.member.keptNames("")
-			if restarted && (len(kept) != 1 || len(b.savedKeys(kept[0])) != 100) || !restarted && len(kept) != 0 {
-				t.Errorf("kept %v", kept)
-			}
-			if now := b.member.cfg.Now().Add(replacedMaxAge + keptLookEvery); restarted {
-				b.stop() // tidyKept is for one goroutine, and the janitor calls it too
-				b.member.tidyKept(now, false)
-				if kept := b.member.keptNames(""); len(kept) != 0 {
-					t.Errorf("kept %v for ever", kept)
-				}
-			}
 		})
 	}
 }
@@ -186,139 +199,151 @@ func (d savesDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 
 // TestKeptMakesRoom: what was kept before one full sync doesn't stand in the way of the next. What is kept before that has the files that are in use.
 func TestKeptMakesRoom(t *testing.T) {
-	k := newKeeper(t, savesDisk{vfs.NewMem()})
-	last := k.s.Log().State().Last
-	for _, c := range []struct {
-		save string
-		goes bool
-	}{{"replaced-1-7-00c0ffee", true}, {fmt.Sprintf("replaced-1-%d-00c0ffee", last), false}} {
-		must(t, k.fs.MkdirAll(k.m.disk.path(savesDir, c.save), 0o700))
-		f := &follower{m: k.m, staged: &staging{number: 2}}
-		err := (&taking{f: f}).begin(&atollpb.SnapshotHeader{
-			Format: snapshotFormat, SnapshotId: "s", ToIndex: 1, From: &atollpb.Position{HistoryId: "h", Epoch: 1, Index: 1},
-			Files: []*atollpb.SnapshotFile{{Name: "000001.sst", Size: 1000}},
-		})
-		if _, small := errors.AsType[roomError](err); small == c.goes || err != nil && !small || (len(k.m.keptNames(replacedPrefix)) == 0) != c.goes {
-			t.Errorf("%s: %v; kept %v", c.save, err, k.m.keptNames(replacedPrefix))
+	bubbletest.Run(t, func(t *testing.T) {
+		k := newKeeper(t, savesDisk{vfs.NewMem()})
+		last := k.s.Log().State().Last
+		for _, c := range []struct {
+			save string
+			goes bool
+		}{{"replaced-1-7-00c0ffee", true}, {fmt.Sprintf("replaced-1-%d-00c0ffee", last), false}} {
+			must(t, k.fs.MkdirAll(k.m.disk.path(savesDir, c.save), 0o700))
+			f := &follower{m: k.m, staged: &staging{number: 2}}
+			err := (&taking{f: f}).begin(&atollpb.SnapshotHeader{
+				Format: snapshotFormat, SnapshotId: "s", ToIndex: 1, From: &atollpb.Position{HistoryId: "h", Epoch: 1, Index: 1},
+				Files: []*atollpb.SnapshotFile{{Name: "000001.sst", Size: 1000}},
+			})
+			if _, small := errors.AsType[roomError](err); small == c.goes || err != nil && !small || (len(k.m.keptNames(replacedPrefix)) == 0) != c.goes {
+				t.Errorf("%s: %v; kept %v", c.save, err, k.m.keptNames(replacedPrefix))
+			}
 		}
-	}
+	})
 }
 
 // TestKeepIsTriedAgain: while what only the replica has can't be kept, the primary's data doesn't replace it; a process that ended between the
 // two finds the save.
 func TestKeepIsTriedAgain(t *testing.T) {
-	_, a, b := pair(t)
-	var rollBack func()
-	a.again(func() { rollBack = a.keepDisk() })
-	a.put(100, 150)
-	eventually(t, "the replica", func() bool { return b.equal(a) })
-	must(t, b.member.saver.claim()) // as a save under way does
-	number := b.member.number
-	a.again(rollBack)
-	eventually(t, "the fork to be seen", func() bool { return b.member.Blocked() != nil })
-	follows := a.follows.Load()
-	eventually(t, "the next attempts", func() bool { return a.follows.Load() > follows+2 })
-	if list, err := b.member.disk.list(); err != nil || !slices.Equal(list, []uint64{number}) {
-		t.Fatalf("a full sync has begun: %v, %v", list, err)
-	}
-	b.member.saver.release()
-	eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
-	if made, err := b.member.keepSave(t.Context(), b.member.Store(), b.member.keptNames(divergedPrefix)[0]); made || err != nil {
-		t.Errorf("made another save of what is kept: %v", err)
-	}
+	bubbletest.Run(t, func(t *testing.T) {
+		_, a, b := pair(t)
+		var rollBack func()
+		a.again(func() { rollBack = a.keepDisk() })
+		a.put(100, 150)
+		eventually(t, "the replica", func() bool { return b.equal(a) })
+		must(t, b.member.saver.claim()) // as a save under way does
+		number := b.member.number
+		a.again(rollBack)
+		eventually(t, "the fork to be seen", func() bool { return b.member.Blocked() != nil })
+		follows := a.follows.Load()
+		eventually(t, "the next attempts", func() bool { return a.follows.Load() > follows+2 })
+		if list, err := b.member.disk.list(); err != nil || !slices.Equal(list, []uint64{number}) {
+			t.Fatalf("a full sync has begun: %v, %v", list, err)
+		}
+		b.member.saver.release()
+		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
+		if made, err := b.member.keepSave(t.Context(), b.member.Store(), b.member.keptNames(divergedPrefix)[0]); made || err != nil {
+			t.Errorf("made another save of what is kept: %v", err)
+		}
+	})
 }
 
 // TestForkedTail: entries that differ and that the follower never showed are kept, and cut.
 func TestForkedTail(t *testing.T) {
-	c, a, b := pair(t)
-	s := b.member.Store()
-	c.change(func() { c.disks = map[string]string{"b": "another"} }, b) // ends following
-	eventually(t, "the end of following", func() bool { return b.member.Blocked() != nil && !b.member.Status().SourceUp })
-	end := s.Applied()
-	e := &replog.Entry{Kind: replog.KindData, Epoch: end.Epoch, Index: end.Index + 1, MinRevision: end.MinRevision, Payload: make([]byte, 12)}
-	must(t, s.Append(append(replog.AppendHeader(nil, e), e.Payload...)))
-	a.put(200, 210)
-	number := b.member.number
-	c.change(func() { c.disks = nil }, b)
-	eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
-	if kept := b.member.keptNames(divergedPrefix); b.member.number != number || len(kept) != 1 {
-		t.Errorf("generation %d after %d, kept %v", b.member.number, number, kept)
-	}
+	bubbletest.Run(t, func(t *testing.T) {
+		c, a, b := pair(t)
+		s := b.member.Store()
+		c.change(func() { c.disks = map[string]string{"b": "another"} }, b) // ends following
+		eventually(t, "the end of following", func() bool { return b.member.Blocked() != nil && !b.member.Status().SourceUp })
+		end := s.Applied()
+		e := &replog.Entry{Kind: replog.KindData, Epoch: end.Epoch, Index: end.Index + 1, MinRevision: end.MinRevision, Payload: make([]byte, 12)}
+		must(t, s.Append(append(replog.AppendHeader(nil, e), e.Payload...)))
+		a.put(200, 210)
+		number := b.member.number
+		c.change(func() { c.disks = nil }, b)
+		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
+		if kept := b.member.keptNames(divergedPrefix); b.member.number != number || len(kept) != 1 {
+			t.Errorf("generation %d after %d, kept %v", b.member.number, number, kept)
+		}
+	})
 }
 
 // TestSnapshotOfAnotherLog: a primary that loses written pages while a replica takes its files gives it entries of another log.
 func TestSnapshotOfAnotherLog(t *testing.T) {
-	k := newKeeper(t, vfs.NewMem())
-	staged := k.m.disk.generation(2)
-	s, err := store.Create(k.options(staged), replog.Start{History: "h"})
-	must(t, err)
-	must(t, s.BeginEpoch(1, "h", 1))
-	sum, err := s.Log().Sum(1)
-	must(t, err)
-	f := &follower{m: k.m, staged: &staging{number: 2, store: s, header: &atollpb.SnapshotHeader{ToIndex: 1, ToSum: new(*sum + 1)}}}
-	if err := f.adopt(t.Context(), math.MaxUint64); !errors.Is(err, errForked) {
-		t.Errorf("adopted: %v", err)
-	}
-	if _, err := k.fs.Stat(staged); !isNotExist(err) || f.staged != nil {
-		t.Errorf("the files stay: %v", err)
-	}
+	bubbletest.Run(t, func(t *testing.T) {
+		k := newKeeper(t, vfs.NewMem())
+		staged := k.m.disk.generation(2)
+		s, err := store.Create(k.options(staged), replog.Start{History: "h"})
+		must(t, err)
+		must(t, s.BeginEpoch(1, "h", 1))
+		sum, err := s.Log().Sum(1)
+		must(t, err)
+		f := &follower{m: k.m, staged: &staging{number: 2, store: s, header: &atollpb.SnapshotHeader{ToIndex: 1, ToSum: new(*sum + 1)}}}
+		if err := f.adopt(t.Context(), math.MaxUint64); !errors.Is(err, errForked) {
+			t.Errorf("adopted: %v", err)
+		}
+		if _, err := k.fs.Stat(staged); !isNotExist(err) || f.staged != nil {
+			t.Errorf("the files stay: %v", err)
+		}
+	})
 }
 
 // TestForkWhileThePrimaryWrites: entries that a primary appends while it looks at a follower's position make that no common one.
 func TestForkWhileThePrimaryWrites(t *testing.T) {
-	var reading atomic.Bool // of the log: it ends where a write has come
-	var k *keeper
-	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".log") && reading.CompareAndSwap(true, false) {
-			return k.put(2)
+	bubbletest.Run(t, func(t *testing.T) {
+		var reading atomic.Bool // of the log: it ends where a write has come
+		var k *keeper
+		fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".log") && reading.CompareAndSwap(true, false) {
+				return k.put(2)
+			}
+			return nil
+		}))
+		k = newKeeper(t, fs)
+		k.m.cfg.Peers = func() Placement { return Placement{} }
+		must(t, k.put(1))
+		last := k.s.Log().State().Last
+		sum, err := k.s.Log().Sum(last)
+		must(t, err)
+		reading.Store(true)
+		pin, d, err := k.m.decideFor(t.Context(), k.s, &atollpb.SinkHello{
+			Epoch: 1, AppliedIndex: last, AppliedSum: sum, WrittenSum: new(*sum + 1),
+			Written: &atollpb.Position{HistoryId: "h", Epoch: 1, Index: last + 1},
+		})
+		must(t, err)
+		if pin != nil {
+			defer pin.Release()
 		}
-		return nil
-	}))
-	k = newKeeper(t, fs)
-	k.m.cfg.Peers = func() Placement { return Placement{} }
-	must(t, k.put(1))
-	last := k.s.Log().State().Last
-	sum, err := k.s.Log().Sum(last)
-	must(t, err)
-	reading.Store(true)
-	pin, d, err := k.m.decideFor(t.Context(), k.s, &atollpb.SinkHello{
-		Epoch: 1, AppliedIndex: last, AppliedSum: sum, WrittenSum: new(*sum + 1),
-		Written: &atollpb.Position{HistoryId: "h", Epoch: 1, Index: last + 1},
+		if reading.Load() || d.GetAction() != atollpb.FollowAction_FOLLOW_ACTION_CUT || d.GetCutIndex() != last {
+			t.Errorf("nothing was appended: %v; %v", reading.Load(), d)
+		}
 	})
-	must(t, err)
-	if pin != nil {
-		defer pin.Release()
-	}
-	if reading.Load() || d.GetAction() != atollpb.FollowAction_FOLLOW_ACTION_CUT || d.GetCutIndex() != last {
-		t.Errorf("nothing was appended: %v; %v", reading.Load(), d)
-	}
 }
 
 // TestTakenUntilDemoted: what a follower has taken of a primary says nothing once that is one no more, also where its stream ends behind that.
 func TestTakenUntilDemoted(t *testing.T) {
-	k := newKeeper(t, vfs.NewMem())
-	o := k.m.source
-	for _, late := range []bool{false, true} {
-		o.promote(k.s)
-		_, demoted, err := o.serving("c", "a")
-		must(t, err)
-		s := &followerState{disk: "b/b", demoted: demoted}
-		s.ack.WrittenIndex = 7
-		o.add(s)
-		if !late {
-			o.remove(s)
-			if o.taken["b/b"] != 7 {
-				t.Errorf("taken: %v", o.taken)
+	bubbletest.Run(t, func(t *testing.T) {
+		k := newKeeper(t, vfs.NewMem())
+		o := k.m.source
+		for _, late := range []bool{false, true} {
+			o.promote(k.s)
+			_, demoted, err := o.serving("c", "a")
+			must(t, err)
+			s := &followerState{disk: "b/b", demoted: demoted}
+			s.ack.WrittenIndex = 7
+			o.add(s)
+			if !late {
+				o.remove(s)
+				if o.taken["b/b"] != 7 {
+					t.Errorf("taken: %v", o.taken)
+				}
+			}
+			o.demote()
+			if late {
+				o.remove(s)
+			}
+			if len(o.taken) != 0 {
+				t.Errorf("late %v: a primary of before knows %v", late, o.taken)
 			}
 		}
-		o.demote()
-		if late {
-			o.remove(s)
-		}
-		if len(o.taken) != 0 {
-			t.Errorf("late %v: a primary of before knows %v", late, o.taken)
-		}
-	}
+	})
 }
 
 // TestSameEntries: the last common entry decides where both nodes know its checksum; an earlier version's doesn't say it.
@@ -366,36 +391,38 @@ func TestSameEntries(t *testing.T) {
 // TestFullSyncIsShownAfterAPowerCut: what the tables of a snapshot hold a part of is noted as shown, durably, before they are current. Else the next
 // process could show a part of the last entry.
 func TestFullSyncIsShownAfterAPowerCut(t *testing.T) {
-	c := newCluster(t)
-	a, b := c.add("a"), c.add("b")
-	var once sync.Once
-	a.fs = errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if op.Kind == errorfs.OpCreate && strings.Contains(op.Path, checkpointsDir) {
-			once.Do(func() { a.put(100, 101) })
+	bubbletest.Run(t, func(t *testing.T) {
+		c := newCluster(t)
+		a, b := c.add("a"), c.add("b")
+		var once sync.Once
+		a.fs = errorfs.Wrap(a.mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind == errorfs.OpCreate && strings.Contains(op.Path, checkpointsDir) {
+				once.Do(func() { a.put(100, 101) })
+			}
+			return nil
+		}))
+		var noted, unsynced, lost atomic.Bool
+		b.fs = errorfs.Wrap(b.mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			switch name := filepath.Base(op.Path); {
+			case name == "synced" && op.Kind == errorfs.OpFileWriteAt:
+				noted.Store(true)
+				unsynced.Store(true)
+			case name == "synced" && op.Kind == errorfs.OpFileSyncData:
+				unsynced.Store(false)
+			case name == currentFile+".tmp" && op.Kind == errorfs.OpCreate:
+				lost.Store(unsynced.Load())
+			}
+			return nil
+		}))
+		a.start()
+		c.first(a)
+		eventually(t, "the primary", a.writable)
+		a.put(0, 100)
+		b.start()
+		b.see()
+		eventually(t, "the sync", func() bool { return b.ready() && b.equal(a) })
+		if !noted.Load() || lost.Load() {
+			t.Errorf("noted %v, and a power cut could take that: %v", noted.Load(), lost.Load())
 		}
-		return nil
-	}))
-	var noted, unsynced, lost atomic.Bool
-	b.fs = errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
-		switch name := filepath.Base(op.Path); {
-		case name == "synced" && op.Kind == errorfs.OpFileWriteAt:
-			noted.Store(true)
-			unsynced.Store(true)
-		case name == "synced" && op.Kind == errorfs.OpFileSyncData:
-			unsynced.Store(false)
-		case name == currentFile+".tmp" && op.Kind == errorfs.OpCreate:
-			lost.Store(unsynced.Load())
-		}
-		return nil
-	}))
-	a.start()
-	c.first(a)
-	eventually(t, "the primary", a.writable)
-	a.put(0, 100)
-	b.start()
-	b.see()
-	eventually(t, "the sync", func() bool { return b.ready() && b.equal(a) })
-	if !noted.Load() || lost.Load() {
-		t.Errorf("noted %v, and a power cut could take that: %v", noted.Load(), lost.Load())
-	}
+	})
 }

@@ -8,7 +8,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/seedtest"
@@ -23,7 +22,9 @@ var groupCuts = flag.Int("group.cuts", 6, "cuts of the whole group's power in Te
 // TestGroupPowerCuts: what was acknowledged as durable is there after each of them, and nothing is there that nobody wrote.
 func TestGroupPowerCuts(t *testing.T) {
 	for seed, left := seedtest.Seed(t), *groupCuts; left > 0 && !t.Failed(); seed, left = seed+1, left-cutsOfGroup {
-		t.Run(fmt.Sprint(seed), func(t *testing.T) { cutGroup(t, rand.New(rand.NewPCG(seed, 1)), min(left, cutsOfGroup)) })
+		t.Run(fmt.Sprint(seed), func(t *testing.T) {
+			inParallel(t, func(t *testing.T) { cutGroup(t, rand.New(rand.NewPCG(seed, 1)), min(left, cutsOfGroup)) })
+		})
 	}
 }
 
@@ -38,10 +39,13 @@ func cutGroup(t *testing.T, rng *rand.Rand, cuts int) {
 	var counts [countedKeys]counted
 	for cut := range cuts {
 		stop, writing := make(chan struct{}), sync.WaitGroup{}
+		begun := make(chan struct{}, 100)
 		for k := range counts {
-			writing.Go(func() { counts[k].write(leads, k, stop) })
+			writing.Go(func() { counts[k].write(leads, k, begun, stop) })
 		}
-		time.Sleep(time.Duration(rng.IntN(15)) * time.Millisecond) // the moment is chance; the seed decides on the rest
+		for range rng.IntN(100) { // the power fails after so many writes, while others are in flight
+			<-begun
+		}
 		var must [countedKeys]int64
 		for k := range counts {
 			must[k] = counts[k].acknowledged.Load()
@@ -81,12 +85,12 @@ type counted struct{ tried, acknowledged atomic.Int64 }
 
 func (*counted) key(k int) string { return fmt.Sprint("count", k) }
 
-func (w *counted) write(n *node, k int, stop <-chan struct{}) {
+func (w *counted) write(n *node, k int, begun chan<- struct{}, stop <-chan struct{}) {
 	for {
 		select {
 		case <-stop:
 			return
-		default:
+		case begun <- struct{}{}:
 		}
 		next := w.tried.Add(1)
 		if _, err := n.write(w.key(k), strconv.FormatInt(next, 10), store.Durable); err != nil {

@@ -30,7 +30,7 @@ func recorded(t *testing.T, ids ...string) (c *cluster, nodes []*node) {
 	return recordedOn(t, func() vfs.FS { return nil }, ids...)
 }
 
-// recordedOn is recorded with a disk for each node; nil is the machine's.
+// recordedOn is recorded with a disk for each node; nil is the default.
 func recordedOn(t *testing.T, disk func() vfs.FS, ids ...string) (c *cluster, nodes []*node) {
 	c = newCluster(t)
 	c.records = &records{began: time.Now(), up: make(map[*node]bool)}
@@ -153,17 +153,11 @@ func (c *cluster) lease(_ context.Context, r *atollpb.LeaseRequest) (bool, error
 	return ok, nil
 }
 
-// changeGroup is Config.ChangeGroup. A member that is up stays in the set: on a busy machine any member may be silent for a second.
+// changeGroup is Config.ChangeGroup.
 func (c *cluster) changeGroup(_ context.Context, r *atollpb.ChangeGroupRequest) (*atollpb.ChangeGroupResponse, error) {
 	change := group.Change{Kind: group.Add, Revision: r.GetRecordRevision(), Member: group.MemberOf(r.GetMember())}
 	if r.GetKind() == atollpb.GroupChangeKind_GROUP_CHANGE_KIND_REMOVE {
 		change.Kind = group.Remove
-	}
-	c.mu.Lock()
-	up := c.records.up[c.nodes[change.Member.Node]] && !c.records.record.Marked(change.Member)
-	c.mu.Unlock()
-	if up && change.Kind == group.Remove {
-		return &atollpb.ChangeGroupResponse{Refused: "the member is up"}, nil
 	}
 	if err := c.alter(func(old group.Record) (group.Record, error) { return old.Apply(change, c.revision) }); err != nil {
 		return &atollpb.ChangeGroupResponse{Refused: err.Error()}, nil

@@ -2,12 +2,14 @@ package replication
 
 import (
 	"context"
+	"runtime"
 	"strings"
 	"sync"
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/group"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -42,51 +44,57 @@ func (n *node) leadsSoon() bool {
 // TestReadsBeforeTheTurn: a run that a replica has let in is a replica's to the end. It waits for nobody whom the node hears of only once it leads, which
 // in turn waits for the run.
 func TestReadsBeforeTheTurn(t *testing.T) {
-	c, nodes := recorded(t, "a", "b")
-	a, b := nodes[0], nodes[1]
-	r := b.begin("k", store.Replicated)
-	c.down(a)
-	c.promises(b)
-	c.choose(a)
-	eventually(t, "b to be about to lead", b.leadsSoon)
-	if err := r.end(store.Replicated); err != nil {
-		t.Errorf("a read of before the turn: %v", err)
-	}
-	eventually(t, "b to lead", b.writable)
+	bubbletest.Run(t, func(t *testing.T) {
+		c, nodes := recorded(t, "a", "b")
+		a, b := nodes[0], nodes[1]
+		r := b.begin("k", store.Replicated)
+		c.down(a)
+		c.promises(b)
+		c.choose(a)
+		for !b.leadsSoon() { // b then blocks on a mutex until the read ends, which stops the fake clock
+			runtime.Gosched()
+		}
+		if err := r.end(store.Replicated); err != nil {
+			t.Errorf("a read of before the turn: %v", err)
+		}
+		eventually(t, "b to lead", b.writable)
+	})
 }
 
 // TestInheritedRows: a new primary shows rows that not all of the in-sync set have only once they have them, also in a namespace that it has shown before.
 func TestInheritedRows(t *testing.T) {
-	c, nodes := recorded(t, "a", "b", "x")
-	a, b, x := nodes[0], nodes[1], nodes[2]
-	if err := c.alter(func(r group.Record) (group.Record, error) { return r.Configure(3, r.FailoverAfter, c.revision) }); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := a.write("k", "kept", store.Replicated); err != nil {
-		t.Fatal(err)
-	}
-	eventually(t, "b to show it", func() bool { got, err := b.read("k", store.Replicated); return err == nil && got == "kept" })
-	c.down(x)
-	last := a.writeLater(t, "k", "not kept")
-	eventually(t, "b to have it", func() bool { return b.member.Store().Log().State().Last >= last })
-	c.down(a)
-	c.failover(a, b)
-	s := b.member.Store()
-	eventually(t, "b to answer", func() bool { return s.IsSettled(0, store.Async|store.Seen) })
-	rests := func() uint64 {
-		r := b.begin("k", store.Replicated)
-		defer r.in.Leave()
-		defer r.tx.End()
-		if err := r.tx.Commit(store.Later); err != nil {
+	bubbletest.Run(t, func(t *testing.T) {
+		c, nodes := recorded(t, "a", "b", "x")
+		a, b, x := nodes[0], nodes[1], nodes[2]
+		if err := c.alter(func(r group.Record) (group.Record, error) { return r.Configure(3, r.FailoverAfter, c.revision) }); err != nil {
 			t.Fatal(err)
 		}
-		return r.tx.RestsOn()
-	}
-	if got := rests(); got < last {
-		t.Errorf("b answers with entry %d once all have entry %d", last, got)
-	}
-	c.up(x)
-	eventually(t, "the other member to have it", func() bool { return s.IsSettled(rests(), store.Replicated|store.Seen) })
+		if _, err := a.write("k", "kept", store.Replicated); err != nil {
+			t.Fatal(err)
+		}
+		eventually(t, "b to show it", func() bool { got, err := b.read("k", store.Replicated); return err == nil && got == "kept" })
+		c.down(x)
+		last := a.writeLater(t, "k", "not kept")
+		eventually(t, "b to have it", func() bool { return b.member.Store().Log().State().Last >= last })
+		c.down(a)
+		c.failover(a, b)
+		s := b.member.Store()
+		eventually(t, "b to answer", func() bool { return s.IsSettled(0, store.Async|store.Seen) })
+		rests := func() uint64 {
+			r := b.begin("k", store.Replicated)
+			defer r.in.Leave()
+			defer r.tx.End()
+			if err := r.tx.Commit(store.Later); err != nil {
+				t.Fatal(err)
+			}
+			return r.tx.RestsOn()
+		}
+		if got := rests(); got < last {
+			t.Errorf("b answers with entry %d once all have entry %d", last, got)
+		}
+		c.up(x)
+		eventually(t, "the other member to have it", func() bool { return s.IsSettled(rests(), store.Replicated|store.Seen) })
+	})
 }
 
 // writeLater writes without a word of the group, and returns the entry.
@@ -113,45 +121,47 @@ func (f watchedFS) Rename(from, to string) error {
 func TestPromiseBeforeTheTurn(t *testing.T) {
 	for _, file := range []string{ballotFile, reignFile} {
 		t.Run(file, func(t *testing.T) {
-			c, nodes := recorded(t, "a", "b")
-			a, b := nodes[0], nodes[1]
-			c.down(b)
-			var once sync.Once
-			var promising sync.WaitGroup
-			defer promising.Wait() // the promise still needs the store after the node has given up
-			armed := false
-			b.fs = watchedFS{vfs.Default, func(path string) {
-				c.mu.Lock()
-				now := armed
-				c.mu.Unlock()
-				if !now || !strings.HasSuffix(path, file) {
-					return
-				}
-				once.Do(func() {
-					epoch := c.record().Epoch
-					promising.Go(func() {
-						if _, err := b.member.Promise(context.Background(), &atollpb.PromiseRequest{ClusterId: "c", ToNodeId: "b", GroupId: testGroup, Epoch: epoch}); err != nil {
-							t.Error(err)
+			inParallel(t, func(t *testing.T) {
+				c, nodes := recorded(t, "a", "b")
+				a, b := nodes[0], nodes[1]
+				c.down(b)
+				var once sync.Once
+				var promising sync.WaitGroup
+				defer promising.Wait() // the promise still needs the store after the node has given up
+				armed := false
+				b.fs = watchedFS{b.mem, func(path string) {
+					c.mu.Lock()
+					now := armed
+					c.mu.Unlock()
+					if !now || !strings.HasSuffix(path, file) {
+						return
+					}
+					once.Do(func() {
+						epoch := c.record().Epoch
+						promising.Go(func() {
+							if _, err := b.member.Promise(context.Background(), &atollpb.PromiseRequest{ClusterId: "c", ToNodeId: "b", GroupId: testGroup, Epoch: epoch}); err != nil {
+								t.Error(err)
+							}
+						})
+						if file == reignFile {
+							promising.Wait() // else the promise waits for the file
 						}
 					})
-					if file == reignFile {
-						promising.Wait() // else the promise waits for the file
-					}
+				}}
+				c.up(b)
+				eventually(t, "b to be in sync", func() bool { return c.inSync(a, b) && b.ready() })
+				c.down(a)
+				c.promises(b)
+				c.mu.Lock()
+				armed = true
+				c.mu.Unlock()
+				c.choose(a)
+				epoch := c.record().Epoch
+				eventually(t, "the promise", func() bool { _, v, _, _ := b.member.ballot.now(); return !v.Obeys(epoch) })
+				eventually(t, "b to give up", func() bool { // before it leads, or just after
+					role := b.member.Store().Role()
+					return role == store.Quiesced || role == store.Replica && b.member.Status().Note == "the group is about to choose a primary"
 				})
-			}}
-			c.up(b)
-			eventually(t, "b to be in sync", func() bool { return c.inSync(a, b) && b.ready() })
-			c.down(a)
-			c.promises(b)
-			c.mu.Lock()
-			armed = true
-			c.mu.Unlock()
-			c.choose(a)
-			epoch := c.record().Epoch
-			eventually(t, "the promise", func() bool { _, v, _, _ := b.member.ballot.now(); return !v.Obeys(epoch) })
-			eventually(t, "b to give up", func() bool { // before it leads, or just after
-				role := b.member.Store().Role()
-				return role == store.Quiesced || role == store.Replica && b.member.Status().Note == "the group is about to choose a primary"
 			})
 		})
 	}
@@ -159,31 +169,33 @@ func TestPromiseBeforeTheTurn(t *testing.T) {
 
 // TestRestartedPrimaryShowsWhatIsKept: what a primary had shown its own clients isn't committed because its next process shows it.
 func TestRestartedPrimaryShowsWhatIsKept(t *testing.T) {
-	c, nodes := recorded(t, "a", "b", "x")
-	a, b, x := nodes[0], nodes[1], nodes[2]
-	if err := c.alter(func(r group.Record) (group.Record, error) { return r.Configure(3, r.FailoverAfter, c.revision) }); err != nil {
-		t.Fatal(err)
-	}
-	if _, err := a.write("k", "kept", store.Replicated); err != nil {
-		t.Fatal(err)
-	}
-	c.down(x)
-	last := a.writeLater(t, "k", "not kept")
-	c.down(a) // which hands over its rows
-	c.up(a)
-	eventually(t, "a to lead again", a.writable)
-	eventually(t, "b to have the entry", func() bool {
-		for _, f := range a.member.Followers() {
-			if f.NodeID == "b" && f.Written >= last {
-				return true
-			}
+	bubbletest.Run(t, func(t *testing.T) {
+		c, nodes := recorded(t, "a", "b", "x")
+		a, b, x := nodes[0], nodes[1], nodes[2]
+		if err := c.alter(func(r group.Record) (group.Record, error) { return r.Configure(3, r.FailoverAfter, c.revision) }); err != nil {
+			t.Fatal(err)
 		}
-		return false
+		if _, err := a.write("k", "kept", store.Replicated); err != nil {
+			t.Fatal(err)
+		}
+		c.down(x)
+		last := a.writeLater(t, "k", "not kept")
+		c.down(a) // which hands over its rows
+		c.up(a)
+		eventually(t, "a to lead again", a.writable)
+		eventually(t, "b to have the entry", func() bool {
+			for _, f := range a.member.Followers() {
+				if f.NodeID == "b" && f.Written >= last {
+					return true
+				}
+			}
+			return false
+		})
+		if got := a.member.Store().Log().Committed(); got >= last {
+			t.Errorf("entry %d is committed, and a member of the set lacks it", last)
+		}
+		if got := b.member.Store().Applied().Index; got >= last {
+			t.Errorf("a replica shows entry %d, which the group may lose", got)
+		}
 	})
-	if got := a.member.Store().Log().Committed(); got >= last {
-		t.Errorf("entry %d is committed, and a member of the set lacks it", last)
-	}
-	if got := b.member.Store().Applied().Index; got >= last {
-		t.Errorf("a replica shows entry %d, which the group may lose", got)
-	}
 }

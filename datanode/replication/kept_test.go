@@ -14,7 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
-	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 	"google.golang.org/grpc"
 )
@@ -147,160 +147,168 @@ func failedOver(t *testing.T) (c *cluster, a, b *node) {
 
 // TestLostWrites: the old primary lists exactly the writes that it alone had, and writes back those whose keys nobody has changed since.
 func TestLostWrites(t *testing.T) {
-	_, a, b := failedOver(t)
-	a.start()
-	a.see()
-	eventually(t, "the old primary to follow", func() bool { return a.ready() && a.equal(b) })
-	if a.member.LostKeys() != 22 || len(a.member.keptNames(divergedPrefix)) != 0 {
-		t.Errorf("%d keys, kept %v", a.member.LostKeys(), a.member.keptNames(""))
-	}
-	lists, keys, _ := a.lostOf(atollpb.LostOp_LOST_OP_LIST, nil)
-	want := []string{"k10 removed unchanged", "k11 removed changed"}
-	changed := []string{"k3", "k5", "new3", "new4"}
-	for i := range 10 {
-		for _, k := range []string{fmt.Sprint("k", i), fmt.Sprint("new", i)} {
-			state := "unchanged"
-			if slices.Contains(changed, k) {
-				state = "changed"
+	bubbletest.Run(t, func(t *testing.T) {
+		_, a, b := failedOver(t)
+		a.start()
+		a.see()
+		eventually(t, "the old primary to follow", func() bool { return a.ready() && a.equal(b) })
+		if a.member.LostKeys() != 22 || len(a.member.keptNames(divergedPrefix)) != 0 {
+			t.Errorf("%d keys, kept %v", a.member.LostKeys(), a.member.keptNames(""))
+		}
+		lists, keys, _ := a.lostOf(atollpb.LostOp_LOST_OP_LIST, nil)
+		want := []string{"k10 removed unchanged", "k11 removed changed"}
+		changed := []string{"k3", "k5", "new3", "new4"}
+		for i := range 10 {
+			for _, k := range []string{fmt.Sprint("k", i), fmt.Sprint("new", i)} {
+				state := "unchanged"
+				if slices.Contains(changed, k) {
+					state = "changed"
+				}
+				want = append(want, k+" written "+state)
 			}
-			want = append(want, k+" written "+state)
 		}
-	}
-	slices.Sort(want)
-	if !slices.Equal(keys, want) {
-		t.Errorf("lost\n%s\nwant\n%s", strings.Join(keys, "\n"), strings.Join(want, "\n"))
-	}
-	if len(lists) != 1 || lists[0].GetKeys() != 22 || lists[0].GetUnchanged() != 17 || lists[0].GetNamespaces()[0].GetKeys() != 22 {
-		t.Errorf("lists %v", lists)
-	}
-
-	// A later change counts too.
-	b.set("k7", "newer")
-	_, keys, restored := a.lostOf(atollpb.LostOp_LOST_OP_RESTORE, nil)
-	left := []string{"k11 removed changed", "k3 written changed", "k7 written changed", "new3 written changed", "new4 written changed"}
-	if !slices.Equal(keys, left) || restored != 17 { // k5 has the same value again
-		t.Errorf("%d were written back, and not %v", restored, keys)
-	}
-	for key, value := range map[string]string{
-		"k0": "lost", "new0": "lost", "k10": "", "k11": "newer", "k3": "newer", "k7": "newer", "new3": "newer", "new4": "", "k15": "newer", "k12": "common",
-	} {
-		if got := b.get(key); got != value {
-			t.Errorf("%s is %q, want %q", key, got, value)
+		slices.Sort(want)
+		if !slices.Equal(keys, want) {
+			t.Errorf("lost\n%s\nwant\n%s", strings.Join(keys, "\n"), strings.Join(want, "\n"))
 		}
-	}
+		if len(lists) != 1 || lists[0].GetKeys() != 22 || lists[0].GetUnchanged() != 17 || lists[0].GetNamespaces()[0].GetKeys() != 22 {
+			t.Errorf("lists %v", lists)
+		}
 
-	// Again it does nothing, also if the node ended before it had noted what it did; then an operator insists.
-	b.set("new0", "newest")
-	end := b.member.Store().Applied()
-	if _, keys, restored = a.lostOf(atollpb.LostOp_LOST_OP_RESTORE, nil); !slices.Equal(keys, left) || restored != 0 || b.member.Store().Applied() != end {
-		t.Errorf("again %d, and not %v", restored, keys)
-	}
-	must(t, a.member.cfg.FS.Remove(a.member.disk.path(savesDir, a.member.keptNames(lostPrefix)[0], "state")))
-	left = append(left[:3:3], append([]string{"new0 written changed"}, left[3:]...)...)
-	if _, keys, restored = a.lostOf(atollpb.LostOp_LOST_OP_RESTORE, nil); !slices.Equal(keys, left) || restored != 16 || b.member.Store().Applied() != end {
-		t.Errorf("after a kill %d, and not %v", restored, keys)
-	}
-	_, keys, restored = a.lostOf(atollpb.LostOp_LOST_OP_RESTORE, func(r *atollpb.LostRequest) { r.Overwrite = true })
-	if len(keys) != 0 || restored != 6 || b.get("k3") != "lost" || b.get("k11") != "" || b.get("new0") != "lost" || a.member.LostKeys() != 0 {
-		t.Errorf("insisting: %d, and not %v; %d left", restored, keys, a.member.LostKeys())
-	}
-	if a.lostOf(atollpb.LostOp_LOST_OP_REMOVE, nil); len(a.member.keptNames("")) != 0 {
-		t.Errorf("kept %v", a.member.keptNames(""))
-	}
+		// A later change counts too.
+		b.set("k7", "newer")
+		_, keys, restored := a.lostOf(atollpb.LostOp_LOST_OP_RESTORE, nil)
+		left := []string{"k11 removed changed", "k3 written changed", "k7 written changed", "new3 written changed", "new4 written changed"}
+		if !slices.Equal(keys, left) || restored != 17 { // k5 has the same value again
+			t.Errorf("%d were written back, and not %v", restored, keys)
+		}
+		for key, value := range map[string]string{
+			"k0": "lost", "new0": "lost", "k10": "", "k11": "newer", "k3": "newer", "k7": "newer", "new3": "newer", "new4": "", "k15": "newer", "k12": "common",
+		} {
+			if got := b.get(key); got != value {
+				t.Errorf("%s is %q, want %q", key, got, value)
+			}
+		}
+
+		// Again it does nothing, also if the node ended before it had noted what it did; then an operator insists.
+		b.set("new0", "newest")
+		end := b.member.Store().Applied()
+		if _, keys, restored = a.lostOf(atollpb.LostOp_LOST_OP_RESTORE, nil); !slices.Equal(keys, left) || restored != 0 || b.member.Store().Applied() != end {
+			t.Errorf("again %d, and not %v", restored, keys)
+		}
+		must(t, a.member.cfg.FS.Remove(a.member.disk.path(savesDir, a.member.keptNames(lostPrefix)[0], "state")))
+		left = append(left[:3:3], append([]string{"new0 written changed"}, left[3:]...)...)
+		if _, keys, restored = a.lostOf(atollpb.LostOp_LOST_OP_RESTORE, nil); !slices.Equal(keys, left) || restored != 16 || b.member.Store().Applied() != end {
+			t.Errorf("after a kill %d, and not %v", restored, keys)
+		}
+		_, keys, restored = a.lostOf(atollpb.LostOp_LOST_OP_RESTORE, func(r *atollpb.LostRequest) { r.Overwrite = true })
+		if len(keys) != 0 || restored != 6 || b.get("k3") != "lost" || b.get("k11") != "" || b.get("new0") != "lost" || a.member.LostKeys() != 0 {
+			t.Errorf("insisting: %d, and not %v; %d left", restored, keys, a.member.LostKeys())
+		}
+		if a.lostOf(atollpb.LostOp_LOST_OP_REMOVE, nil); len(a.member.keptNames("")) != 0 {
+			t.Errorf("kept %v", a.member.keptNames(""))
+		}
+	})
 }
 
 // A key that a node has lost twice ends with the value that was lost last, also when the operator overwrites after a plain restore.
 func TestLostWritesOverwriteInOrder(t *testing.T) {
-	c, a, b := failedOver(t)
-	follows := func() {
-		a.start()
-		a.see()
-		eventually(t, "the old primary to follow", func() bool { return a.ready() && a.equal(b) })
-	}
-	follows()
-	b.stop()
-	c.force(a, "h3", a)
-	eventually(t, "the first primary again", a.writable)
-	a.set("k3", "lost last")
-	a.stop()
-	b.start()
-	c.force(b, "h4", b)
-	eventually(t, "the second primary again", b.writable)
-	follows()
-	for _, overwrite := range []bool{false, true} {
-		lists, left, _ := a.lostOf(atollpb.LostOp_LOST_OP_RESTORE, func(r *atollpb.LostRequest) { r.Overwrite = overwrite })
-		if len(lists) != 2 || lists[0].GetKeys() != 1 || b.get("k3") != "lost last" {
-			t.Errorf("overwrite %v: the key has %q after the restore of %v", overwrite, b.get("k3"), lists)
+	bubbletest.Run(t, func(t *testing.T) {
+		c, a, b := failedOver(t)
+		follows := func() {
+			a.start()
+			a.see()
+			eventually(t, "the old primary to follow", func() bool { return a.ready() && a.equal(b) })
 		}
-		if !slices.ContainsFunc(left, func(k string) bool { return strings.HasPrefix(k, "k3 ") }) {
-			t.Errorf("overwrite %v: the older value isn't listed as left: %q", overwrite, left)
+		follows()
+		b.stop()
+		c.force(a, "h3", a)
+		eventually(t, "the first primary again", a.writable)
+		a.set("k3", "lost last")
+		a.stop()
+		b.start()
+		c.force(b, "h4", b)
+		eventually(t, "the second primary again", b.writable)
+		follows()
+		for _, overwrite := range []bool{false, true} {
+			lists, left, _ := a.lostOf(atollpb.LostOp_LOST_OP_RESTORE, func(r *atollpb.LostRequest) { r.Overwrite = overwrite })
+			if len(lists) != 2 || lists[0].GetKeys() != 1 || b.get("k3") != "lost last" {
+				t.Errorf("overwrite %v: the key has %q after the restore of %v", overwrite, b.get("k3"), lists)
+			}
+			if !slices.ContainsFunc(left, func(k string) bool { return strings.HasPrefix(k, "k3 ") }) {
+				t.Errorf("overwrite %v: the older value isn't listed as left: %q", overwrite, left)
+			}
 		}
-	}
+	})
 }
 
 // TestLostWritesOfAFullSync: a node that has all of a primary's data, and hasn't shown it yet, keeps what it alone has when another node leads instead.
 func TestLostWritesOfAFullSync(t *testing.T) {
-	c := newCluster(t)
-	a, b, d := c.add("a"), c.add("b"), c.add("d")
-	var taken, room atomic.Bool
-	b.fs = errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if op.Kind != errorfs.OpCreate || filepath.Base(op.Path) != currentFile+".tmp" || room.Load() {
-			return nil
+	bubbletest.Run(t, func(t *testing.T) {
+		c := newCluster(t)
+		a, b, d := c.add("a"), c.add("b"), c.add("d")
+		var taken, room atomic.Bool
+		b.fs = errorfs.Wrap(b.mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind != errorfs.OpCreate || filepath.Base(op.Path) != currentFile+".tmp" || room.Load() {
+				return nil
+			}
+			taken.Store(true)
+			return syscall.ENOSPC
+		}))
+		a.start()
+		c.first(a)
+		eventually(t, "the primary", a.writable)
+		a.set("lost", "1")
+		b.start()
+		b.see()
+		eventually(t, "a full sync without room for its end", taken.Load)
+		a.stop()
+		d.start()
+		c.force(d, "h2", b, d)
+		eventually(t, "the new primary", d.writable)
+		eventually(t, "the save", func() bool { return len(b.member.keptNames(divergedPrefix)) == 1 })
+		room.Store(true)
+		eventually(t, "the next sync", func() bool { return b.ready() && b.equal(d) })
+		if got := b.get("lost"); got != "" {
+			t.Errorf("the lost write is shown: %q", got)
 		}
-		taken.Store(true)
-		return syscall.ENOSPC
-	}))
-	a.start()
-	c.first(a)
-	eventually(t, "the primary", a.writable)
-	a.set("lost", "1")
-	b.start()
-	b.see()
-	eventually(t, "a full sync without room for its end", taken.Load)
-	a.stop()
-	d.start()
-	c.force(d, "h2", b, d)
-	eventually(t, "the new primary", d.writable)
-	eventually(t, "the save", func() bool { return len(b.member.keptNames(divergedPrefix)) == 1 })
-	room.Store(true)
-	eventually(t, "the next sync", func() bool { return b.ready() && b.equal(d) })
-	if got := b.get("lost"); got != "" {
-		t.Errorf("the lost write is shown: %q", got)
-	}
+	})
 }
 
 // TestPromotedDuringAFullSync: a node that an operator makes the primary has older data than the full sync that it was taking, which is kept as a save.
 func TestPromotedDuringAFullSync(t *testing.T) {
-	c := newCluster(t)
-	a, b := c.add("a"), c.add("b")
-	var late, taken atomic.Bool
-	b.fs = errorfs.Wrap(vfs.Default, errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if op.Kind != errorfs.OpCreate || filepath.Base(op.Path) != currentFile+".tmp" || !late.Load() {
-			return nil
+	bubbletest.Run(t, func(t *testing.T) {
+		c := newCluster(t)
+		a, b := c.add("a"), c.add("b")
+		var late, taken atomic.Bool
+		b.fs = errorfs.Wrap(b.mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind != errorfs.OpCreate || filepath.Base(op.Path) != currentFile+".tmp" || !late.Load() {
+				return nil
+			}
+			taken.Store(true)
+			return syscall.ENOSPC
+		}))
+		a.start()
+		c.first(a)
+		eventually(t, "the primary", a.writable)
+		a.set("k", "1")
+		b.start()
+		b.see()
+		eventually(t, "the sync", func() bool { return b.ready() && b.equal(a) })
+		b.stop()
+		late.Store(true)
+		c.force(a, "h2", a)
+		eventually(t, "another history", func() bool { return a.writable() && a.member.Store().Applied().History == "h2" })
+		a.set("k", "2")
+		b.start()
+		b.see()
+		eventually(t, "a full sync without room for its end", taken.Load)
+		a.stop()
+		c.force(b, "h3", b)
+		eventually(t, "the new primary", b.writable)
+		kept := b.member.keptNames(divergedPrefix)
+		if got := b.get("k"); got != "1" || !slices.ContainsFunc(kept, func(name string) bool { return strings.HasSuffix(name, "staged") }) {
+			t.Errorf("k is %q, and kept are %v", got, kept)
 		}
-		taken.Store(true)
-		return syscall.ENOSPC
-	}))
-	a.start()
-	c.first(a)
-	eventually(t, "the primary", a.writable)
-	a.set("k", "1")
-	b.start()
-	b.see()
-	eventually(t, "the sync", func() bool { return b.ready() && b.equal(a) })
-	b.stop()
-	late.Store(true)
-	c.force(a, "h2", a)
-	eventually(t, "another history", func() bool { return a.writable() && a.member.Store().Applied().History == "h2" })
-	a.set("k", "2")
-	b.start()
-	b.see()
-	eventually(t, "a full sync without room for its end", taken.Load)
-	a.stop()
-	c.force(b, "h3", b)
-	eventually(t, "the new primary", b.writable)
-	kept := b.member.keptNames(divergedPrefix)
-	if got := b.get("k"); got != "1" || !slices.ContainsFunc(kept, func(name string) bool { return strings.HasSuffix(name, "staged") }) {
-		t.Errorf("k is %q, and kept are %v", got, kept)
-	}
+	})
 }

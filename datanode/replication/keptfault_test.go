@@ -9,6 +9,8 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/lost"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -75,38 +77,40 @@ func (k *keeper) keptOn(fs vfs.FS) (listed, saved bool) {
 //
 // Seen to fail with a save that goes before its list has its name.
 func TestLostListPowerCuts(t *testing.T) {
-	seed := seedtest.Seed(t)
-	rng := rand.New(rand.NewPCG(seed, 1))
-	mem := vfs.NewCrashableMem()
-	var mu sync.Mutex
-	var cuts []*vfs.MemFS
-	var bare []bool // with nothing but what was fsynced: what such a disk has is there for good
-	f := &saveFault{at: -1}
-	f.each = func(errorfs.Op) {
-		mu.Lock()
-		defer mu.Unlock()
-		percent := rng.IntN(3) * 50
-		cuts, bare = append(cuts, mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: percent, RNG: rng})), append(bare, percent == 0)
-	}
-	k, found := forkedKeeper(t, errorfs.Wrap(mem, f))
-	f.armed.Store(true)
-	must(t, k.m.keepTail(t.Context(), k.s, found, "1-90-0", "for the test"))
-	f.armed.Store(false)
-	cuts, bare = append(cuts, mem.CrashClone(vfs.CrashCloneCfg{})), append(bare, true)
-	if len(cuts) < 50 {
-		t.Errorf("only %d cuts", len(cuts))
-	}
-	had := false
-	for i, fs := range cuts {
-		listed, saved := k.keptOn(fs)
-		if had && !listed && !saved {
-			t.Errorf("seed %d, cut %d of %d: nothing is kept any more", seed, i, len(cuts))
+	bubbletest.Run(t, func(t *testing.T) {
+		seed := seedtest.Seed(t)
+		rng := rand.New(rand.NewPCG(seed, 1))
+		mem := vfs.NewCrashableMem()
+		var mu sync.Mutex
+		var cuts []*vfs.MemFS
+		var bare []bool // with nothing but what was fsynced: what such a disk has is there for good
+		f := &saveFault{at: -1}
+		f.each = func(errorfs.Op) {
+			mu.Lock()
+			defer mu.Unlock()
+			percent := rng.IntN(3) * 50
+			cuts, bare = append(cuts, mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: percent, RNG: rng})), append(bare, percent == 0)
 		}
-		had = had || bare[i] && (listed || saved)
-		if last := i == len(cuts)-1; last && (!listed || saved) {
-			t.Errorf("in the end a list %v, a save %v", listed, saved)
+		k, found := forkedKeeper(t, errorfs.Wrap(mem, f))
+		f.armed.Store(true)
+		must(t, k.m.keepTail(t.Context(), k.s, found, "1-90-0", "for the test"))
+		f.armed.Store(false)
+		cuts, bare = append(cuts, mem.CrashClone(vfs.CrashCloneCfg{})), append(bare, true)
+		if len(cuts) < 50 {
+			t.Errorf("only %d cuts", len(cuts))
 		}
-	}
+		had := false
+		for i, fs := range cuts {
+			listed, saved := k.keptOn(fs)
+			if had && !listed && !saved {
+				t.Errorf("seed %d, cut %d of %d: nothing is kept any more", seed, i, len(cuts))
+			}
+			had = had || bare[i] && (listed || saved)
+			if last := i == len(cuts)-1; last && (!listed || saved) {
+				t.Errorf("in the end a list %v, a save %v", listed, saved)
+			}
+		}
+	})
 }
 
 // ownFault leaves Pebble's operations alone: an open that fails leaves a goroutine of its own behind.
@@ -123,33 +127,35 @@ func (f ownFault) MaybeError(op errorfs.Op) error {
 // TestLostListOnABadDisk fails each operation on what is kept. Before the data may be replaced, a list or a save has all; on a full disk the node waits, and
 // goes on once there is room.
 func TestLostListOnABadDisk(t *testing.T) {
-	for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EIO} {
-		hit := true
-		for at := int64(0); hit && !t.Failed(); at++ {
-			f := &saveFault{errno: errno, at: at}
-			mem := vfs.NewMem()
-			k, found := forkedKeeper(t, errorfs.Wrap(mem, ownFault{f}))
-			f.armed.Store(true)
-			err := k.m.keepTail(t.Context(), k.s, found, "1-90-0", "for the test")
-			f.armed.Store(false)
-			if hit = f.hit.Load() != nil; !hit && at < 15 {
-				t.Errorf("only %d operations", at)
-			}
-			if listed, saved := k.keptOn(mem); err == nil && !listed && !saved {
-				t.Errorf("%v at operation %d: nothing is kept, and that is no error", errno, at)
-			}
-			if k.fatal.Load() != nil {
-				t.Fatalf("%v at operation %d ends the process: %v", errno, at, *k.fatal.Load())
-			}
-			if err == nil {
-				continue
-			}
-			found, err = tailOf(t.Context(), k.s, found.fork)
-			must(t, err)
-			must(t, k.m.keepTail(t.Context(), k.s, found, "1-90-0", "for the test"))
-			if listed, saved := k.keptOn(mem); !listed || saved {
-				t.Errorf("%v at operation %d, and again: a list %v, a save %v", errno, at, listed, saved)
+	bubbletest.Run(t, func(t *testing.T) {
+		for _, errno := range []syscall.Errno{syscall.ENOSPC, syscall.EIO} {
+			hit := true
+			for at := int64(0); hit && !t.Failed(); at += sizetest.Pick[int64](t, 3, 1) {
+				f := &saveFault{errno: errno, at: at}
+				mem := vfs.NewMem()
+				k, found := forkedKeeper(t, errorfs.Wrap(mem, ownFault{f}))
+				f.armed.Store(true)
+				err := k.m.keepTail(t.Context(), k.s, found, "1-90-0", "for the test")
+				f.armed.Store(false)
+				if hit = f.hit.Load() != nil; !hit && at < 15 {
+					t.Errorf("only %d operations", at)
+				}
+				if listed, saved := k.keptOn(mem); err == nil && !listed && !saved {
+					t.Errorf("%v at operation %d: nothing is kept, and that is no error", errno, at)
+				}
+				if k.fatal.Load() != nil {
+					t.Fatalf("%v at operation %d ends the process: %v", errno, at, *k.fatal.Load())
+				}
+				if err == nil {
+					continue
+				}
+				found, err = tailOf(t.Context(), k.s, found.fork)
+				must(t, err)
+				must(t, k.m.keepTail(t.Context(), k.s, found, "1-90-0", "for the test"))
+				if listed, saved := k.keptOn(mem); !listed || saved {
+					t.Errorf("%v at operation %d, and again: a list %v, a save %v", errno, at, listed, saved)
+				}
 			}
 		}
-	}
+	})
 }

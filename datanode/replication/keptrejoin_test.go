@@ -5,30 +5,33 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
 // TestRejoinCountsNoDivergedSave: the save from which a former primary lists its lost writes is temporary. The gauge of saves that need an operator
 // never counts it.
 func TestRejoinCountsNoDivergedSave(t *testing.T) {
-	_, a, b := failedOver(t)
-	var during, reads atomic.Int64
-	started := make(chan struct{})
-	read := a.lost.Read
-	a.lost.Read = func(s *store.Store, e store.Edit, most int) (store.Type, []byte, int64, error) {
-		<-started
-		a.member.countKept() // as the janitor does at any time
-		during.Add(a.member.kept.diverged.Load())
-		reads.Add(1)
-		return read(s, e, most)
-	}
-	a.start()
-	close(started)
-	a.see()
-	eventually(t, "the old primary to follow", func() bool { return a.ready() && a.equal(b) })
-	if reads.Load() == 0 {
-		t.Fatal("no lost write was listed")
-	}
-	if after := a.member.kept.diverged.Load(); during.Load() != 0 || after != 0 {
-		t.Errorf("diverged saves: counted %d times while the list was made, %d afterwards", during.Load(), after)
-	}
+	bubbletest.Run(t, func(t *testing.T) {
+		_, a, b := failedOver(t)
+		var during, reads atomic.Int64
+		started := make(chan struct{})
+		read := a.lost.Read
+		a.lost.Read = func(s *store.Store, e store.Edit, most int) (store.Type, []byte, int64, error) {
+			<-started
+			a.member.countKept() // as the janitor does at any time
+			during.Add(a.member.kept.diverged.Load())
+			reads.Add(1)
+			return read(s, e, most)
+		}
+		a.start()
+		close(started)
+		a.see()
+		eventually(t, "the old primary to follow", func() bool { return a.ready() && a.equal(b) })
+		if reads.Load() == 0 {
+			t.Fatal("no lost write was listed")
+		}
+		if after := a.member.kept.diverged.Load(); during.Load() != 0 || after != 0 {
+			t.Errorf("diverged saves: counted %d times while the list was made, %d afterwards", during.Load(), after)
+		}
+	})
 }

@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -14,11 +15,13 @@ import (
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-var pastMoments = flag.Int("past.moments", 25, "how many moments TestPast goes back to")
+var pastMoments = flag.Int("past.moments", 0, "how many moments TestPast goes back to")
 
 // pastValue is what the model has of a key.
 type pastValue struct {
@@ -183,70 +186,72 @@ func readPast(t *testing.T, s *store.Store, n uint64) pastState {
 
 // The rows of any moment are those that a model had then, of one namespace or of all.
 func TestPast(t *testing.T) {
-	seed := seedtest.Seed(t)
-	var ms, then atomic.Int64 // the clock of the node, and of rows of the past
-	ms.Store(time.Date(2026, 12, 22, 9, 30, 0, 0, time.UTC).UnixMilli())
-	k := newKeeperBy(t, vfs.NewMem(), func(dir string) func() time.Time {
-		clock := &ms
-		if strings.Contains(dir, pastDir) {
-			clock = &then
+	bubbletest.Run(t, func(t *testing.T) {
+		seed := seedtest.Seed(t)
+		var ms, then atomic.Int64 // the clock of the node, and of rows of the past
+		ms.Store(time.Date(2026, 12, 22, 9, 30, 0, 0, time.UTC).UnixMilli())
+		k := newKeeperBy(t, vfs.NewMem(), func(dir string) func() time.Time {
+			clock := &ms
+			if strings.Contains(dir, pastDir) {
+				clock = &then
+			}
+			return func() time.Time { return time.UnixMilli(clock.Load()) }
+		})
+		k.m.cfg.SavesKept = 4
+		w := &pastWriter{keeper: k, rnd: rand.New(rand.NewPCG(seed, 1)), ms: &ms, then: &then, epoch: 1}
+		w.steps = append(w.steps, pastStep{1, ms.Load(), func(pastState) {}})
+		first := int64(0)
+		for i := range sizetest.Pick(t, 1200, 3000) {
+			w.step()
+			if i%700 == 300 {
+				ms.Add(30_000) // beyond what clocks differ
+				must(t, k.save())
+				if first == 0 {
+					first = ms.Load()
+				}
+				ms.Add(30_000)
+			}
+			if i%400 == 399 {
+				w.turn()
+			}
 		}
-		return func() time.Time { return time.UnixMilli(clock.Load()) }
+		for range cmp.Or(*pastMoments, sizetest.Pick(t, 4, 25)) {
+			at := first + w.rnd.Int64N(ms.Load()-first+1)
+			then.Store(at)
+			p, err := k.m.Past(t.Context(), time.UnixMilli(at))
+			must(t, err)
+			only := uint64(0)
+			if w.rnd.IntN(3) > 0 {
+				only = pastNamespaces[w.rnd.IntN(3)]
+			}
+			s, err := p.Open(t.Context(), only, func(uint64) {})
+			must(t, err)
+			if done, total := p.Replayed(); total != uint64(at-p.save.man.MadeMs) || done > total {
+				t.Errorf("%d of %d ms are replayed", done, total)
+			}
+			got := make(pastState)
+			want, latest := w.at(at)
+			for _, n := range pastNamespaces {
+				if only == 0 || only == n {
+					maps.Copy(got, readPast(t, s, n))
+				} else {
+					maps.DeleteFunc(want, func(p pastPlace, _ pastValue) bool { return p.ns == n })
+				}
+			}
+			must(t, p.Close())
+			for _, state := range [...]pastState{got, want} {
+				maps.DeleteFunc(state, func(_ pastPlace, v pastValue) bool { return v.expires != 0 && v.expires <= latest })
+			}
+			comparePast(t, at, got, want)
+		}
+		w.checkAdvanced(first, ms.Load())
+		if _, err := k.m.Past(t.Context(), time.UnixMilli(first-600_000)); !errors.Is(err, ErrNoPast) || !strings.Contains(err.Error(), "the window is from") {
+			t.Errorf("before the first save: %v", err)
+		}
+		if _, err := k.m.Past(t.Context(), time.UnixMilli(ms.Load()+1)); !errors.Is(err, ErrNoPast) {
+			t.Errorf("in the future: %v", err)
+		}
 	})
-	k.m.cfg.SavesKept = 4
-	w := &pastWriter{keeper: k, rnd: rand.New(rand.NewPCG(seed, 1)), ms: &ms, then: &then, epoch: 1}
-	w.steps = append(w.steps, pastStep{1, ms.Load(), func(pastState) {}})
-	first := int64(0)
-	for i := range 3000 {
-		w.step()
-		if i%700 == 300 {
-			ms.Add(30_000) // beyond what clocks differ
-			must(t, k.save())
-			if first == 0 {
-				first = ms.Load()
-			}
-			ms.Add(30_000)
-		}
-		if i%400 == 399 {
-			w.turn()
-		}
-	}
-	for range *pastMoments {
-		at := first + w.rnd.Int64N(ms.Load()-first+1)
-		then.Store(at)
-		p, err := k.m.Past(t.Context(), time.UnixMilli(at))
-		must(t, err)
-		only := uint64(0)
-		if w.rnd.IntN(3) > 0 {
-			only = pastNamespaces[w.rnd.IntN(3)]
-		}
-		s, err := p.Open(t.Context(), only, func(uint64) {})
-		must(t, err)
-		if done, total := p.Replayed(); total != uint64(at-p.save.man.MadeMs) || done > total {
-			t.Errorf("%d of %d ms are replayed", done, total)
-		}
-		got := make(pastState)
-		want, latest := w.at(at)
-		for _, n := range pastNamespaces {
-			if only == 0 || only == n {
-				maps.Copy(got, readPast(t, s, n))
-			} else {
-				maps.DeleteFunc(want, func(p pastPlace, _ pastValue) bool { return p.ns == n })
-			}
-		}
-		must(t, p.Close())
-		for _, state := range [...]pastState{got, want} {
-			maps.DeleteFunc(state, func(_ pastPlace, v pastValue) bool { return v.expires != 0 && v.expires <= latest })
-		}
-		comparePast(t, at, got, want)
-	}
-	w.checkAdvanced(first, ms.Load())
-	if _, err := k.m.Past(t.Context(), time.UnixMilli(first-600_000)); !errors.Is(err, ErrNoPast) || !strings.Contains(err.Error(), "the window is from") {
-		t.Errorf("before the first save: %v", err)
-	}
-	if _, err := k.m.Past(t.Context(), time.UnixMilli(ms.Load()+1)); !errors.Is(err, ErrNoPast) {
-		t.Errorf("in the future: %v", err)
-	}
 }
 
 // checkAdvanced brings a copy of the first save up to a moment, and reads it as whoever begins a cluster from it.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -62,43 +63,47 @@ func TestReplayWithClocksThatDiffer(t *testing.T) {
 
 // A log that ends before the moment is refused if the node has entries that it lacks.
 func TestPastRefusesAShortLog(t *testing.T) {
-	k := newKeeper(t, vfs.NewMem())
-	k.fill(0, 10)
-	k.mustSave()
-	k.fill(10, 20)
-	k.now.Store(time.Now().Add(time.Hour).UnixMilli()) // the store has the real clock
-	p, err := k.m.Past(t.Context(), time.UnixMilli(k.now.Load()))
-	must(t, err)
-	defer func() { must(t, p.Close()) }()
-	whole, last := p.read, k.s.Applied().Index
-	p.read = func(ctx context.Context, after uint64, take func([]byte) error) error {
-		return whole(ctx, after, func(body []byte) error {
-			if replog.BodyIndex(body) == last { // as if the last record were damaged
-				return nil
-			}
-			return take(body)
-		})
-	}
-	if _, err := p.Open(t.Context(), 0, func(uint64) {}); !errors.Is(err, ErrNoPast) {
-		t.Errorf("without the last entry: %v", err)
-	}
+	bubbletest.Run(t, func(t *testing.T) {
+		k := newKeeper(t, vfs.NewMem())
+		k.fill(0, 10)
+		k.mustSave()
+		k.fill(10, 20)
+		k.now.Store(time.Now().Add(time.Hour).UnixMilli()) // the store has the real clock
+		p, err := k.m.Past(t.Context(), time.UnixMilli(k.now.Load()))
+		must(t, err)
+		defer func() { must(t, p.Close()) }()
+		whole, last := p.read, k.s.Applied().Index
+		p.read = func(ctx context.Context, after uint64, take func([]byte) error) error {
+			return whole(ctx, after, func(body []byte) error {
+				if replog.BodyIndex(body) == last { // as if the last record were damaged
+					return nil
+				}
+				return take(body)
+			})
+		}
+		if _, err := p.Open(t.Context(), 0, func(uint64) {}); !errors.Is(err, ErrNoPast) {
+			t.Errorf("without the last entry: %v", err)
+		}
+	})
 }
 
 // The error for a moment before the window names a moment that can be restored.
 func TestPastNamesAMomentInTheWindow(t *testing.T) {
-	k := newKeeper(t, vfs.NewMem())
-	made := time.Now().Add(time.Hour).Truncate(time.Second).Add(500 * time.Millisecond) // the store has the real clock
-	k.m.cfg.Now = func() time.Time { return made }
-	k.fill(0, 10)
-	k.mustSave()
-	k.m.cfg.Now = func() time.Time { return made.Add(time.Minute) }
-	_, err := k.m.Past(t.Context(), made.Add(-time.Minute))
-	if !errors.Is(err, ErrNoPast) {
-		t.Fatalf("before the save: %v", err)
-	}
-	named, err := time.Parse(time.RFC3339, regexp.MustCompile(`\S+Z`).FindString(err.Error()))
-	must(t, err)
-	p, err := k.m.Past(t.Context(), named)
-	must(t, err)
-	must(t, p.Close())
+	bubbletest.Run(t, func(t *testing.T) {
+		k := newKeeper(t, vfs.NewMem())
+		made := time.Now().Add(time.Hour).Truncate(time.Second).Add(500 * time.Millisecond) // the store has the real clock
+		k.m.cfg.Now = func() time.Time { return made }
+		k.fill(0, 10)
+		k.mustSave()
+		k.m.cfg.Now = func() time.Time { return made.Add(time.Minute) }
+		_, err := k.m.Past(t.Context(), made.Add(-time.Minute))
+		if !errors.Is(err, ErrNoPast) {
+			t.Fatalf("before the save: %v", err)
+		}
+		named, err := time.Parse(time.RFC3339, regexp.MustCompile(`\S+Z`).FindString(err.Error()))
+		must(t, err)
+		p, err := k.m.Past(t.Context(), named)
+		must(t, err)
+		must(t, p.Close())
+	})
 }

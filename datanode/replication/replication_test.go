@@ -9,15 +9,20 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"runtime"
+	"runtime/debug"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"go.uber.org/goleak"
 	"google.golang.org/grpc"
@@ -56,7 +61,8 @@ type node struct {
 	cut     func(m *atollpb.SnapshotFrame) error // fault in a snapshot's stream
 	spoil   func(data []byte)                    // changes the log's stream
 	boot    string
-	fs      vfs.FS       // nil: the machine's
+	mem     *vfs.MemFS   // holds the node's files
+	fs      vfs.FS       // what the member uses: mem, unless the test has wrapped it to inject faults
 	ends    func(error)  // what ends the process comes here; nil: it fails the test
 	log     *slog.Logger // nil: the test's, if it is verbose
 	follows atomic.Int64 // streams of followers
@@ -115,10 +121,9 @@ func (n *node) see() {
 }
 
 func (c *cluster) add(id string) *node {
-	n := &node{c: c, id: id, dir: filepath.Join(c.t.TempDir(), id), boot: "boot"}
-	if err := os.MkdirAll(n.dir, 0o755); err != nil {
-		c.t.Fatal(err)
-	}
+	n := &node{c: c, id: id, dir: "/" + id, boot: "boot", mem: vfs.NewMem()}
+	n.fs = n.mem
+	must(c.t, n.mem.MkdirAll(n.dir, 0o755))
 	c.mu.Lock()
 	c.nodes[id] = n
 	c.mu.Unlock()
@@ -130,14 +135,11 @@ func (n *node) start() {
 	t := n.c.t
 	t.Helper()
 	fs, fail := n.fs, n.ends
-	if fs == nil {
-		fs = vfs.Default
-	}
 	if fail == nil {
 		fail = func(err error) { t.Errorf("node %s: %v", n.id, err) }
 	}
 	var err error
-	if n.views, err = tenant.OpenViews(vfs.Default, n.dir); err != nil {
+	if n.views, err = tenant.OpenViews(n.mem, n.dir); err != nil {
 		t.Fatal(err)
 	}
 	n.c.mu.Lock()
@@ -161,7 +163,7 @@ func (n *node) start() {
 		},
 		NoteData: func() error {
 			// Else a process killed after the note, and before this, could never start again.
-			look := vfs.Default // past the faults of the test's disk
+			look := n.mem // past the faults of the test's disk
 			if memory, ok := fs.(*vfs.MemFS); ok {
 				look = memory
 			}
@@ -322,6 +324,7 @@ func (f *faulty) Send(m *atollpb.SnapshotFrame) error {
 	return f.ServerStreamingServer.Send(m)
 }
 
+// eventually polls until ok holds. Its deadline is on the fake clock, so a slow machine doesn't reach it.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(time.Minute); !ok(); time.Sleep(time.Millisecond) {
@@ -388,74 +391,79 @@ func (n *node) equal(other *node) bool {
 }
 
 func TestFullSyncThenFollow(t *testing.T) {
-	c := newCluster(t)
-	a, b := c.add("a"), c.add("b")
-	a.start()
-	c.first(a)
-	eventually(t, "the primary", a.writable)
-	a.put(0, 2000)
-	b.start() // without a view of its own: the source brings it
-	eventually(t, "the full sync", func() bool { return b.ready() && b.equal(a) })
-	if v := b.views.Current(); v == nil || v.Revision() != c.revision {
-		t.Error("the snapshot has not brought the view")
-	}
-	a.put(1000, 3000)
-	eventually(t, "the log", func() bool { return b.equal(a) })
+	bubbletest.Run(t, func(t *testing.T) {
+		c := newCluster(t)
+		a, b := c.add("a"), c.add("b")
+		a.start()
+		c.first(a)
+		eventually(t, "the primary", a.writable)
+		a.put(0, 2000)
+		b.start() // without a view of its own: the source brings it
+		eventually(t, "the full sync", func() bool { return b.ready() && b.equal(a) })
+		if v := b.views.Current(); v == nil || v.Revision() != c.revision {
+			t.Error("the snapshot has not brought the view")
+		}
+		a.put(1000, 3000)
+		eventually(t, "the log", func() bool { return b.equal(a) })
 
-	// A restart goes on from the log.
-	gen := b.member.number
-	b.stop()
-	a.put(3000, 3500)
-	b.start()
-	eventually(t, "the log after a restart", func() bool { return b.ready() && b.equal(a) })
-	if b.member.number != gen {
-		t.Error("the restart took another snapshot")
-	}
+		// A restart goes on from the log.
+		gen := b.member.number
+		b.stop()
+		a.put(3000, 3500)
+		b.start()
+		eventually(t, "the log after a restart", func() bool { return b.ready() && b.equal(a) })
+		if b.member.number != gen {
+			t.Error("the restart took another snapshot")
+		}
+	})
 }
 
 // TestPromiseP1ViewBeforeData: an entry that needs a newer view is not shown before that view is there;
 // the source sends the view itself when the metadata service doesn't.
 func TestPromiseP1ViewBeforeData(t *testing.T) {
-	c := newCluster(t)
-	a, b := c.add("a"), c.add("b")
-	a.start()
-	c.first(a)
-	eventually(t, "the primary", a.writable)
-	b.start()
-	eventually(t, "the full sync", func() bool { return b.ready() && b.equal(a) })
-	stop := make(chan struct{})
-	var watch sync.WaitGroup
-	watch.Go(func() { // at no moment may the data be ahead of the view
-		for {
-			select {
-			case <-stop:
-				return
-			default:
+	inParallel(t, func(t *testing.T) {
+		c := newCluster(t)
+		a, b := c.add("a"), c.add("b")
+		a.start()
+		c.first(a)
+		eventually(t, "the primary", a.writable)
+		b.start()
+		eventually(t, "the full sync", func() bool { return b.ready() && b.equal(a) })
+		stop := make(chan struct{})
+		var watch sync.WaitGroup
+		watch.Go(func() { // at no moment may the data be ahead of the view
+			for i := 0; ; i++ {
+				select {
+				case <-stop:
+					return
+				default:
+				}
+				breathe(i)
+				s := b.member.Store()
+				in := s.Enter()
+				if in == nil {
+					continue
+				}
+				need := s.Applied().MinRevision
+				if have := b.views.Current().Revision(); have < need {
+					t.Errorf("shows data of revision %d with view %d", need, have)
+				}
+				in.Leave()
 			}
-			s := b.member.Store()
-			in := s.Enter()
-			if in == nil {
-				continue
-			}
-			need := s.Applied().MinRevision
-			if have := b.views.Current().Revision(); have < need {
-				t.Errorf("shows data of revision %d with view %d", need, have)
-			}
-			in.Leave()
+		})
+		for i := range 50 {
+			c.change(func() {
+				c.spaces = append(c.spaces, &atollpb.Namespace{Id: c.revision, Name: fmt.Sprint("n", i), State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE})
+			}, a) // b's metadata service is away
+			a.put(i, i+1)
+		}
+		eventually(t, "the entries", func() bool { return b.equal(a) })
+		close(stop)
+		watch.Wait()
+		if got := b.views.Current().Len(); got != 51 {
+			t.Errorf("%d namespaces, want 51", got)
 		}
 	})
-	for i := range 50 {
-		c.change(func() {
-			c.spaces = append(c.spaces, &atollpb.Namespace{Id: c.revision, Name: fmt.Sprint("n", i), State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE})
-		}, a) // b's metadata service is away
-		a.put(i, i+1)
-	}
-	eventually(t, "the entries", func() bool { return b.equal(a) })
-	close(stop)
-	watch.Wait()
-	if got := b.views.Current().Len(); got != 51 {
-		t.Errorf("%d namespaces, want 51", got)
-	}
 }
 
 // TestSnapshotCutAtEveryFrame breaks the stream at every frame in turn, sometimes with a restart of the
@@ -463,192 +471,238 @@ func TestPromiseP1ViewBeforeData(t *testing.T) {
 func TestSnapshotCutAtEveryFrame(t *testing.T) {
 	for _, restart := range []bool{false, true} {
 		t.Run(fmt.Sprint("restart=", restart), func(t *testing.T) {
-			c := newCluster(t)
-			a, b := c.add("a"), c.add("b")
-			a.start()
-			c.first(a)
-			eventually(t, "the primary", a.writable)
-			a.put(0, 3000)
-			var mu sync.Mutex
-			cuts, seen, broken := 0, 0, make(chan struct{}, 1)
-			a.cut = func(m *atollpb.SnapshotFrame) error {
-				mu.Lock()
-				defer mu.Unlock()
-				if seen++; seen > cuts {
-					cuts, seen = cuts+1, 0
-					select {
-					case broken <- struct{}{}:
-					default:
+			bubbletest.Run(t, func(t *testing.T) {
+				c := newCluster(t)
+				a, b := c.add("a"), c.add("b")
+				a.start()
+				c.first(a)
+				eventually(t, "the primary", a.writable)
+				a.put(0, 3000)
+				var mu sync.Mutex
+				cuts, seen, broken := 0, 0, make(chan struct{}, 1)
+				a.cut = func(m *atollpb.SnapshotFrame) error {
+					mu.Lock()
+					defer mu.Unlock()
+					if seen++; seen > cuts {
+						cuts, seen = cuts+1, 0
+						select {
+						case broken <- struct{}{}:
+						default:
+						}
+						return fmt.Errorf("cut at frame %d", cuts)
 					}
-					return fmt.Errorf("cut at frame %d", cuts)
+					return nil
 				}
-				return nil
-			}
-			b.start()
-			for restart && b.member.Store() == nil {
-				select {
-				case <-broken:
-					b.stop()
-					b.start()
-				case <-time.After(10 * time.Millisecond):
+				b.start()
+				for restart && b.member.Store() == nil {
+					select {
+					case <-broken:
+						b.stop()
+						b.start()
+					case <-time.After(10 * time.Millisecond):
+					}
 				}
-			}
-			eventually(t, "the full sync", func() bool { return b.ready() && b.equal(a) })
-			if cuts < 4 {
-				t.Errorf("only %d cuts", cuts)
-			}
+				eventually(t, "the full sync", func() bool { return b.ready() && b.equal(a) })
+				if cuts < 4 {
+					t.Errorf("only %d cuts", cuts)
+				}
+			})
 		})
 	}
 }
 
 func TestPlannedPromotion(t *testing.T) {
-	c := newCluster(t)
-	a, b := c.add("a"), c.add("b")
-	a.start()
-	b.start()
-	c.first(a, b)
-	eventually(t, "the primary", a.writable)
-	a.put(0, 100)
-	eventually(t, "the sync", func() bool { return b.ready() && b.equal(a) })
-	c.change(func() {
-		g := c.group
-		c.group = &atollpb.Group{Id: g.Id, Primary: g.Primary, PrimaryIncarnation: g.PrimaryIncarnation, Epoch: g.Epoch,
-			HistoryId: g.HistoryId, Epochs: g.Epochs, Promotion: &atollpb.Promotion{Target: "b", Revision: c.revision}}
-	}, a, b)
-	eventually(t, "the primary to quiesce", func() bool { return a.member.Status().Quiesced == c.revision })
-	end := a.member.Store().Log().State().Last
-	eventually(t, "the target to catch up", func() bool { return b.member.Store().Applied().Index == end })
-	c.change(func() {
-		c.group.Primary = "b"
-		c.setEpoch(end + 1)
-	}, a, b)
-	eventually(t, "the new primary", b.writable)
-	b.put(100, 200)
-	eventually(t, "the old primary to follow", func() bool { return a.ready() && a.equal(b) })
-	if a.member.number != 1 {
-		t.Error("the old primary took a snapshot")
-	}
+	bubbletest.Run(t, func(t *testing.T) {
+		c := newCluster(t)
+		a, b := c.add("a"), c.add("b")
+		a.start()
+		b.start()
+		c.first(a, b)
+		eventually(t, "the primary", a.writable)
+		a.put(0, 100)
+		eventually(t, "the sync", func() bool { return b.ready() && b.equal(a) })
+		c.change(func() {
+			g := c.group
+			c.group = &atollpb.Group{Id: g.Id, Primary: g.Primary, PrimaryIncarnation: g.PrimaryIncarnation, Epoch: g.Epoch,
+				HistoryId: g.HistoryId, Epochs: g.Epochs, Promotion: &atollpb.Promotion{Target: "b", Revision: c.revision}}
+		}, a, b)
+		eventually(t, "the primary to quiesce", func() bool { return a.member.Status().Quiesced == c.revision })
+		end := a.member.Store().Log().State().Last
+		eventually(t, "the target to catch up", func() bool { return b.member.Store().Applied().Index == end })
+		c.change(func() {
+			c.group.Primary = "b"
+			c.setEpoch(end + 1)
+		}, a, b)
+		eventually(t, "the new primary", b.writable)
+		b.put(100, 200)
+		eventually(t, "the old primary to follow", func() bool { return a.ready() && a.equal(b) })
+		if a.member.number != 1 {
+			t.Error("the old primary took a snapshot")
+		}
+	})
 }
 
 // TestRestartAfterARestore: a primary that was killed goes on in its epoch, unless the metadata service was restored meanwhile: that may not
 // know who was the primary since, and has to be asked.
 func TestRestartAfterARestore(t *testing.T) {
-	c, a, _ := pair(t)
-	again := func() uint64 {
-		t.Helper()
-		a.stop()
-		var err error
-		if a.views, err = tenant.OpenViews(vfs.Default, a.dir); err != nil {
-			t.Fatal(err)
+	bubbletest.Run(t, func(t *testing.T) {
+		c, a, _ := pair(t)
+		again := func() uint64 {
+			t.Helper()
+			a.stop()
+			var err error
+			if a.views, err = tenant.OpenViews(a.mem, a.dir); err != nil {
+				t.Fatal(err)
+			}
+			a.see() // before it takes up a role: it joins first
+			if err := a.views.Close(); err != nil {
+				t.Fatal(err)
+			}
+			a.start()
+			eventually(t, "the primary", a.writable)
+			return a.member.Store().Applied().Epoch
 		}
-		a.see() // before it takes up a role: it joins first
-		if err := a.views.Close(); err != nil {
-			t.Fatal(err)
+		before := a.member.Store().Applied().Epoch
+		if epoch := again(); epoch != before {
+			t.Errorf("epoch %d after a restart in %d", epoch, before)
 		}
-		a.start()
-		eventually(t, "the primary", a.writable)
-		return a.member.Store().Applied().Epoch
-	}
-	before := a.member.Store().Applied().Epoch
-	if epoch := again(); epoch != before {
-		t.Errorf("epoch %d after a restart in %d", epoch, before)
-	}
-	c.change(func() { c.metadata = "restored" })
-	if epoch := again(); epoch == before {
-		t.Errorf("it goes on in epoch %d after a restore", epoch)
-	}
+		c.change(func() { c.metadata = "restored" })
+		if epoch := again(); epoch == before {
+			t.Errorf("it goes on in epoch %d after a restore", epoch)
+		}
+	})
 }
 
 // TestPrimaryAfterARestore: the metadata service comes back from a backup of before the group's last epoch. The node that was the primary in
 // that one has all there is, and goes on; another doesn't.
 func TestPrimaryAfterARestore(t *testing.T) {
-	c, a, b := pair(t)
-	backup := c.group
-	a.stop()
-	a.boot = "another"
-	a.start()
-	eventually(t, "the primary on another boot", a.writable)
-	b.see()
-	a.put(100, 200)
-	eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
-	epoch := a.member.Store().Applied().Epoch
+	bubbletest.Run(t, func(t *testing.T) {
+		c, a, b := pair(t)
+		backup := c.group
+		a.stop()
+		a.boot = "another"
+		a.start()
+		eventually(t, "the primary on another boot", a.writable)
+		b.see()
+		a.put(100, 200)
+		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
+		epoch := a.member.Store().Applied().Epoch
 
-	restore := func(primary string) {
-		c.change(func() {
-			c.revision += 1000
-			c.group = proto.CloneOf(backup)
-			c.group.Primary, c.group.PrimaryIncarnation = primary, primary
-		}, a, b)
-	}
-	restore("b")
-	eventually(t, "the other node's refusal", func() bool { return b.member.Status().Note == newerData })
-	if b.writable() {
-		t.Error("a node takes writes that may not have all")
-	}
-	eventually(t, "the primary to step down", func() bool { return a.member.Store().Role() == store.Replica })
-	restore("a")
-	eventually(t, "the primary after the restore", a.writable)
-	if got := a.member.Store().Applied().Epoch; got <= epoch {
-		t.Errorf("epoch %d after the restore, want one above %d", got, epoch)
-	}
-	b.see()
-	a.put(200, 300)
-	eventually(t, "the replica after the restore", func() bool { return b.ready() && b.equal(a) })
-}
-
-// tear leaves half a record at the end of a stopped node's log.
-func (n *node) tear() {
-	t := n.c.t
-	t.Helper()
-	logs, err := filepath.Glob(filepath.Join(n.dir, "generations", "*", "log", "*.log"))
-	if err != nil || len(logs) == 0 {
-		t.Fatalf("the log is %v, %v", logs, err)
-	}
-	file, err := os.OpenFile(logs[len(logs)-1], os.O_APPEND|os.O_WRONLY, 0)
-	if err == nil {
-		_, err = file.WriteString("half a record")
-		err = errors.Join(err, file.Close())
-	}
-	if err != nil {
-		t.Fatal(err)
-	}
+		restore := func(primary string) {
+			c.change(func() {
+				c.revision += 1000
+				c.group = proto.CloneOf(backup)
+				c.group.Primary, c.group.PrimaryIncarnation = primary, primary
+			}, a, b)
+		}
+		restore("b")
+		eventually(t, "the other node's refusal", func() bool { return b.member.Status().Note == newerData })
+		if b.writable() {
+			t.Error("a node takes writes that may not have all")
+		}
+		eventually(t, "the primary to step down", func() bool { return a.member.Store().Role() == store.Replica })
+		restore("a")
+		eventually(t, "the primary after the restore", a.writable)
+		if got := a.member.Store().Applied().Epoch; got <= epoch {
+			t.Errorf("epoch %d after the restore, want one above %d", got, epoch)
+		}
+		b.see()
+		a.put(200, 300)
+		eventually(t, "the replica after the restore", func() bool { return b.ready() && b.equal(a) })
+	})
 }
 
 // TestRestartedPrimary: on the same boot it goes on in its epoch; on another one it asks for a new
 // epoch, and a replica that holds more than it cuts or takes a snapshot.
 func TestRestartedPrimary(t *testing.T) {
-	c := newCluster(t)
-	a, b := c.add("a"), c.add("b")
-	a.start()
-	b.start()
-	c.first(a, b)
-	eventually(t, "the primary", a.writable)
-	a.put(0, 100)
-	epoch := a.member.Store().Applied().Epoch
-	a.stop()
-	a.start()
-	eventually(t, "the primary again", a.writable)
-	if got := a.member.Store().Applied().Epoch; got != epoch {
-		t.Errorf("epoch %d after a restart on the same boot, want %d", got, epoch)
+	bubbletest.Run(t, func(t *testing.T) {
+		c := newCluster(t)
+		a, b := c.add("a"), c.add("b")
+		a.start()
+		b.start()
+		c.first(a, b)
+		eventually(t, "the primary", a.writable)
+		a.put(0, 100)
+		epoch := a.member.Store().Applied().Epoch
+		a.stop()
+		a.start()
+		eventually(t, "the primary again", a.writable)
+		if got := a.member.Store().Applied().Epoch; got != epoch {
+			t.Errorf("epoch %d after a restart on the same boot, want %d", got, epoch)
+		}
+		a.put(100, 150)
+		a.stop()
+		a.tear()
+		a.start()
+		eventually(t, "the primary with a torn log", a.writable)
+		if got := a.member.Store().Applied().Epoch; got <= epoch {
+			t.Errorf("epoch %d after the log had lost its end, want one above %d", got, epoch)
+		}
+		epoch = a.member.Store().Applied().Epoch
+		a.put(150, 200)
+		a.stop()
+		a.boot = "another"
+		a.start()
+		eventually(t, "the primary on another boot", a.writable)
+		if got := a.member.Store().Applied().Epoch; got <= epoch {
+			t.Errorf("epoch %d after a reboot, want one above %d", got, epoch)
+		}
+		b.see()
+		a.put(200, 300)
+		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
+	})
+}
+
+// segments returns the paths of a node's log segments, oldest first.
+func (n *node) segments() (paths []string) {
+	n.c.t.Helper()
+	dir := filepath.Join(n.member.Store().Dir(), "log")
+	names, err := n.mem.List(dir)
+	must(n.c.t, err)
+	for _, name := range slices.Sorted(slices.Values(names)) {
+		if replog.IsSegment(name) {
+			paths = append(paths, filepath.Join(dir, name))
+		}
 	}
-	a.put(100, 150)
-	a.stop()
-	a.tear()
-	a.start()
-	eventually(t, "the primary with a torn log", a.writable)
-	if got := a.member.Store().Applied().Epoch; got <= epoch {
-		t.Errorf("epoch %d after the log had lost its end, want one above %d", got, epoch)
+	return paths
+}
+
+// scribble writes text into a file, at an offset from its end.
+func (n *node) scribble(path string, fromEnd int64, text string) {
+	n.c.t.Helper()
+	file, err := n.mem.OpenReadWrite(path, vfs.WriteCategoryUnspecified)
+	must(n.c.t, err)
+	info, err := file.Stat()
+	must(n.c.t, err)
+	_, err = file.WriteAt([]byte(text), info.Size()+fromEnd)
+	must(n.c.t, errors.Join(err, file.Close()))
+}
+
+// tear leaves half a record at the end of a stopped node's log.
+func (n *node) tear() {
+	n.c.t.Helper()
+	logs := n.segments()
+	n.scribble(logs[len(logs)-1], 0, "half a record")
+}
+
+// inParallel is bubbletest.Run for tests that look for races between goroutines. It gives f all processors, except
+// under the race detector, for which bubbletest.Run needs a single one.
+func inParallel(t *testing.T, f func(*testing.T)) {
+	t.Helper()
+	processors := runtime.GOMAXPROCS(0)
+	info, _ := debug.ReadBuildInfo()
+	bubbletest.Run(t, func(t *testing.T) {
+		if !slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
+			runtime.GOMAXPROCS(processors)
+		}
+		f(t)
+	})
+}
+
+// breathe is called in iteration i of a busy loop. The fake clock only advances while all goroutines are blocked, so
+// such a loop has to sleep now and then.
+func breathe(i int) {
+	if runtime.Gosched(); i%32 == 31 {
+		time.Sleep(time.Millisecond)
 	}
-	epoch = a.member.Store().Applied().Epoch
-	a.put(150, 200)
-	a.stop()
-	a.boot = "another"
-	a.start()
-	eventually(t, "the primary on another boot", a.writable)
-	if got := a.member.Store().Applied().Epoch; got <= epoch {
-		t.Errorf("epoch %d after a reboot, want one above %d", got, epoch)
-	}
-	b.see()
-	a.put(200, 300)
-	eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
 }

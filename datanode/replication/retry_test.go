@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
 // TestRetries: streams that end for want of room on this node's disk get rare, however long it took until there was an entry.
@@ -32,30 +32,32 @@ func TestRetries(t *testing.T) {
 
 // TestNoRoomForASnapshot: a follower whose disk is too small lets the primary's checkpoint go, and takes a snapshot as soon as it has room.
 func TestNoRoomForASnapshot(t *testing.T) {
-	const idle = 2 * time.Minute
-	var r retries
-	for last := idle; last < roomBackoffMax*idle; {
-		pause := r.after(fmt.Errorf("snapshot: %w", errors.Join(roomError{1, 2}, nil)), time.Second, idle)
-		if pause <= last {
-			t.Fatalf("%s after %s, where a checkpoint waits for %s", pause, last, idle)
+	bubbletest.Run(t, func(t *testing.T) {
+		const idle = 2 * time.Minute
+		var r retries
+		for last := idle; last < roomBackoffMax*idle; {
+			pause := r.after(fmt.Errorf("snapshot: %w", errors.Join(roomError{1, 2}, nil)), time.Second, idle)
+			if pause <= last {
+				t.Fatalf("%s after %s, where a checkpoint waits for %s", pause, last, idle)
+			}
+			last = pause
 		}
-		last = pause
-	}
 
-	c := newCluster(t)
-	a, b := c.add("a"), c.add("b")
-	disk := &shortDisk{FS: vfs.Default}
-	disk.full.Store(true)
-	b.fs = disk
-	a.start()
-	c.first(a)
-	eventually(t, "the primary", a.writable)
-	a.put(0, 100)
-	b.start()
-	eventually(t, "the snapshot to be refused", func() bool { return b.member.syncs.broken.Load() > 0 })
-	disk.full.Store(false)
-	eventually(t, "the full sync", func() bool { return b.ready() && b.equal(a) })
-	if n := b.member.syncs.broken.Load(); n != 1 {
-		t.Errorf("%d requests were in vain", n)
-	}
+		c := newCluster(t)
+		a, b := c.add("a"), c.add("b")
+		disk := &shortDisk{FS: b.mem}
+		disk.full.Store(true)
+		b.fs = disk
+		a.start()
+		c.first(a)
+		eventually(t, "the primary", a.writable)
+		a.put(0, 100)
+		b.start()
+		eventually(t, "the snapshot to be refused", func() bool { return b.member.syncs.broken.Load() > 0 })
+		disk.full.Store(false)
+		eventually(t, "the full sync", func() bool { return b.ready() && b.equal(a) })
+		if n := b.member.syncs.broken.Load(); n != 1 {
+			t.Errorf("%d requests were in vain", n)
+		}
+	})
 }
