@@ -23,7 +23,7 @@ func TestDeposedShowsWhatIsKept(t *testing.T) {
 			t.Fatal(err)
 		}
 		a.put(1, 2)
-		s.KeptBy(deposed{s})
+		s.KeptBy(deposed{store: s})
 		last := s.Applied().Index
 		if err := s.Log().Sync(); err != nil {
 			t.Fatal(err)

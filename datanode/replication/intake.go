@@ -82,17 +82,18 @@ func (f *follower) receive(ctx context.Context, cancel context.CancelFunc, strea
 func (in *intake) take(cancel context.CancelFunc, acks chan<- struct{}) error {
 	var u unpacker
 	var views tenant.Assembler
-	silence := time.AfterFunc(silenceMax, cancel)
+	scale := in.f.m.cfg.TimeoutScale
+	silence := time.AfterFunc(scale.Of(silenceMax), cancel)
 	defer silence.Stop()
-	quiet := time.AfterFunc(silentAfter, func() { in.f.m.silent.Store(&in.f.primary) })
+	quiet := time.AfterFunc(scale.Of(silentAfter), func() { in.f.m.silent.Store(&in.f.primary) })
 	defer quiet.Stop()
 	for {
 		msg, err := in.stream.Recv()
 		if err != nil {
 			return fmt.Errorf("receive: %w", err)
 		}
-		silence.Reset(silenceMax)
-		quiet.Reset(silentAfter)
+		silence.Reset(scale.Of(silenceMax))
+		quiet.Reset(scale.Of(silentAfter))
 		in.f.m.silent.Store(nil)
 		in.f.m.update(func(s *Status) { s.Heard = in.f.m.cfg.Now() })
 		switch k := msg.GetKind().(type) {

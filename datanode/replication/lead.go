@@ -193,7 +193,7 @@ func (m *Member) endReign() {
 	}
 	r.end()
 	r.store.Stop(store.Replica)
-	r.store.KeptBy(deposed{r.store})
+	r.store.KeptBy(deposed{r.store, m.cfg.TimeoutScale})
 	m.source.demote()
 	m.cfg.Logger.Info("stopped leading the group", "epoch", r.epoch)
 }

@@ -12,13 +12,14 @@ import (
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/outage"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/grpc"
 )
 
-// Config is what a Member is made of; every field but Lost must be set.
+// Config is what a Member is made of; every field but Lost and TimeoutScale must be set.
 type Config struct {
 	FS          vfs.FS
 	Dir         string // holds generations/, checkpoints/, saves/, CURRENT
@@ -56,8 +57,10 @@ type Config struct {
 	AutoSavesEvery time.Duration
 	AutoSavesKept  int
 	Lost           *LostValues // nil: what only this node has is kept as saves alone
-	Now            func() time.Time
-	Logger         *slog.Logger
+	// TimeoutScale multiplies the timeouts after which the member gives up on a slow peer.
+	TimeoutScale rpc.TimeoutScale
+	Now          func() time.Time
+	Logger       *slog.Logger
 }
 
 // Placement is a group with the nodes in it.
@@ -196,7 +199,7 @@ func (m *Member) Open() error {
 		return err
 	}
 	if m.ballot.vote.Source.Node == m.cfg.NodeID { // it has led, and shows what it has shown then
-		s.KeptBy(deposed{s})
+		s.KeptBy(deposed{s, m.cfg.TimeoutScale})
 	}
 	return m.sweepGenerations()
 }

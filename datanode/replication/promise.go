@@ -87,11 +87,11 @@ func (m *Member) abdicate(epoch uint64) {
 	if r == nil || r.epoch > epoch || r.over() {
 		return
 	}
-	late := time.AfterFunc(drainMost, r.end) // who still waits then learns that nobody knows
-	r.store.Stop(store.Quiesced)             // which waits for them
+	late := time.AfterFunc(m.cfg.TimeoutScale.Of(drainMost), r.end) // who still waits then learns that nobody knows
+	r.store.Stop(store.Quiesced)                                    // which waits for them
 	late.Stop()
 	r.end()
-	r.store.KeptBy(deposed{r.store})
+	r.store.KeptBy(deposed{r.store, m.cfg.TimeoutScale})
 }
 
 // Attend tells the metadata leader how this node is, at once and whenever that changes. The stream ends with the process.

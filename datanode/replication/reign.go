@@ -88,7 +88,7 @@ func (r *reign) weigh() {
 
 // Takes is store.Keeper. The others learn of a new primary from their own views, and have to connect first.
 func (r *reign) Takes() (now, soon bool) {
-	return r.takes.Load(), !r.few.Load() && r.clock() < max(r.began, time.Duration(r.opens.Load()))+gatherMost
+	return r.takes.Load(), !r.few.Load() && r.clock() < max(r.began, time.Duration(r.opens.Load()))+r.m.cfg.TimeoutScale.Of(gatherMost)
 }
 
 // Appending is store.Keeper.
@@ -125,7 +125,7 @@ func (r *reign) Keep(index uint64, d store.Durability) error {
 	if r.Kept(index, d) {
 		return nil
 	}
-	over := time.NewTimer(keepMost)
+	over := time.NewTimer(r.m.cfg.TimeoutScale.Of(keepMost))
 	defer over.Stop()
 	for {
 		r.mu.Lock()
@@ -254,7 +254,7 @@ func (r *reign) settle() error {
 		last, known := r.heard[m]
 		if !known {
 			r.heard[m] = now
-		} else if now-last > silentAfter {
+		} else if now-last > r.m.cfg.TimeoutScale.Of(silentAfter) {
 			r.p = r.p.Miss(m)
 		}
 	}
@@ -294,7 +294,7 @@ func (r *reign) next() (group.Change, bool) {
 }
 
 func (r *reign) lease(ctx context.Context, known uint64) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, r.m.cfg.TimeoutScale.Of(askTimeout))
 	defer cancel()
 	asked := r.clock()
 	confirmed, err := r.m.cfg.Lease(ctx, &atollpb.LeaseRequest{GroupId: r.m.cfg.GroupID, Primary: r.self.Message(), Epoch: r.epoch, RecordRevision: known})
@@ -308,7 +308,7 @@ func (r *reign) lease(ctx context.Context, known uint64) {
 }
 
 func (r *reign) ask(ctx context.Context, c group.Change) {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, r.m.cfg.TimeoutScale.Of(askTimeout))
 	defer cancel()
 	kind := atollpb.GroupChangeKind_GROUP_CHANGE_KIND_ADD
 	if c.Kind == group.Remove {

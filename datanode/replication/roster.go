@@ -24,7 +24,7 @@ func (m *Member) Roster() []*atollpb.RosterEntry {
 	list := []*atollpb.RosterEntry{{NodeId: m.cfg.NodeID, SentinelAddr: m.cfg.SentinelAddr, Serving: !m.leaseExpired()}}
 	for k := range m.source.followers {
 		k.mu.Lock()
-		serving := !k.ack.GetLoading() && now.Sub(k.heard) < downAfter
+		serving := !k.ack.GetLoading() && now.Sub(k.heard) < m.cfg.TimeoutScale.Of(downAfter)
 		k.mu.Unlock()
 		list = append(list, &atollpb.RosterEntry{NodeId: k.nodeID, SentinelAddr: k.sentinelAddr, Serving: serving})
 	}

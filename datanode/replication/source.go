@@ -311,10 +311,10 @@ func (k *followerState) viewRevision() uint64 {
 	return k.ack.GetViewRevision()
 }
 
-func (k *followerState) silent(now time.Time) bool {
+func (k *followerState) silence(now time.Time) time.Duration {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	return now.Sub(k.heard) > silenceMax
+	return now.Sub(k.heard)
 }
 
 // feed is one stream of entries.
@@ -362,8 +362,8 @@ func (m *Member) stream(ctx context.Context, f *feed) error {
 				return err
 			}
 		case <-beat.C:
-			if f.follower.silent(m.cfg.Now()) {
-				return status.Errorf(codes.DeadlineExceeded, "the follower was silent for %s", silenceMax)
+			if limit := m.cfg.TimeoutScale.Of(silenceMax); f.follower.silence(m.cfg.Now()) > limit {
+				return status.Errorf(codes.DeadlineExceeded, "the follower was silent for %s", limit)
 			}
 			if err := f.heartbeat(m); err != nil {
 				return err
