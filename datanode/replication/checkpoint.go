@@ -121,11 +121,14 @@ func (o *source) open(ctx context.Context, s *store.Store, id string) (*checkpoi
 	return c, nil
 }
 
-// share takes part in a checkpoint that there is, or returns nil. One that was made before the primary began another history is no
-// use to anybody: whoever takes it is sent away with it, and would come back for the same one.
+// share adds a reader to an existing checkpoint, or returns nil. It skips a checkpoint that the log doesn't continue,
+// because the primary has begun another history or has dropped an unreadable segment. A follower that took such a
+// checkpoint would be refused, and would come back for the same one.
 func (o *source) share(s *store.Store, id string) *checkpoint {
-	served := s.Applied().History
-	serves := func(c *checkpoint) bool { return c != nil && c.store == s && c.history == served }
+	served, first := s.Applied().History, s.Log().State().First
+	serves := func(c *checkpoint) bool {
+		return c != nil && c.store == s && c.history == served && c.header.GetFrom().GetIndex()+1 >= first
+	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	c := o.checkpoints[id]
