@@ -180,7 +180,9 @@ func (p *Past) from(ctx context.Context, c *pastSave) (ok bool, err error) {
 	return errors.Is(err, errBeyond), ignoreBeyond(err)
 }
 
-// linkLog links the segments of a generation's log, so that they stay. The last ones may be in the store's own directory alone.
+// linkLog links the segments of a generation's log, so that they stay. The newest ones may be only in the store's own
+// directory. That directory is read first: retention links a segment beside the saves before it removes the segment
+// there, so this order misses none.
 func (p *Past) linkLog(c *pastSave) error {
 	fs, to := p.m.cfg.FS, p.m.pastPath(pastLogDir)
 	if err := errors.Join(fs.RemoveAll(to), fs.MkdirAll(to, 0o700)); err != nil {
@@ -188,7 +190,7 @@ func (p *Past) linkLog(c *pastSave) error {
 	}
 	dirs := []string{p.m.disk.path(autoDir, strconv.FormatUint(c.generation, 10), autoLogDir)}
 	if c.present {
-		dirs = append(dirs, fs.PathJoin(p.m.disk.generation(c.generation), "log"))
+		dirs = slices.Insert(dirs, 0, fs.PathJoin(p.m.disk.generation(c.generation), "log"))
 	}
 	for _, dir := range dirs {
 		names, err := fs.List(dir)
@@ -200,8 +202,8 @@ func (p *Past) linkLog(c *pastSave) error {
 				continue
 			}
 			link := fs.PathJoin(to, name)
-			if err := fs.Remove(link); err != nil && !isNotExist(err) {
-				return err
+			if !notThere(fs, link) {
+				continue
 			}
 			if err := fs.Link(fs.PathJoin(dir, name), link); err != nil && !isNotExist(err) { // else retention was faster, and it is in the other one
 				return err

@@ -4,12 +4,14 @@ import (
 	"context"
 	"errors"
 	"regexp"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
 // timedLog returns a log whose entries have these times in seconds, one list for each epoch. Its first entry has index 1.
@@ -103,6 +105,33 @@ func TestPastNamesAMomentInTheWindow(t *testing.T) {
 		named, err := time.Parse(time.RFC3339, regexp.MustCompile(`\S+Z`).FindString(err.Error()))
 		must(t, err)
 		p, err := k.m.Past(t.Context(), named)
+		must(t, err)
+		must(t, p.Close())
+	})
+}
+
+// A restore finds a segment that retention moves out of the store's log while the restore collects the segments.
+func TestPastDuringRetention(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		const live, linked = keeperDir + "/generations/1/log/", keeperDir + "/autosaves/1/log/"
+		var retire atomic.Pointer[string]
+		mem := vfs.NewMem()
+		k, a := autoKeeper(t, errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+			if op.Kind != errorfs.OpList || op.Path+"/" != live {
+				return nil
+			}
+			if name := retire.Swap(nil); name != nil {
+				return mem.Rename(live+*name, linked+*name)
+			}
+			return nil
+		})))
+		k.fill(0, 10)
+		must(t, a.rest())
+		names, err := mem.List(linked)
+		must(t, err)
+		must(t, mem.Remove(linked+names[0]))
+		retire.Store(&names[0])
+		p, err := k.m.Past(t.Context(), k.m.cfg.Now())
 		must(t, err)
 		must(t, p.Close())
 	})
