@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/internal/forward"
 	"github.com/atolldb/atoll/datanode/relay"
 	"github.com/atolldb/atoll/datanode/resp"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
@@ -48,7 +49,11 @@ func (n *Node) buildEdge() error {
 	})
 	n.executor = ex
 	n.expired.Store(ex)
-	n.forwarder = command.NewForwarder(ex)
+	forwarding := forward.Config{
+		NodeID: n.cfg.NodeID, GroupID: n.member.GroupID(), ClusterID: n.identity.ClusterID, Views: n.views,
+		TimeoutScale: n.cfg.TimeoutScale, Conn: n.conns.Get, Silent: n.member.Silent,
+	}
+	n.forwardClient, n.forwardServer = forward.NewClient(forwarding), forward.NewServer(forwarding, ex)
 	n.edge = resp.NewServer(resp.Config{
 		Listeners: listeners, Executor: ex, Sessions: sessions, Views: n.views, Limits: edge, Log: n.cfg.Log, OpenHere: n.cfg.OpenHere,
 	})

@@ -7,7 +7,6 @@ import (
 	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
-	"google.golang.org/grpc"
 )
 
 // lostValues returns the callbacks with which package replication reads, previews and restores the values of writes
@@ -55,16 +54,4 @@ func readLost(s *store.Store, e store.Edit, most int) (t store.Type, value []byt
 		value = nil
 	}
 	return row.Type, value, row.ExpireMS, nil
-}
-
-func (s *replicationServer) Edits(r *atollpb.EditsRequest, stream grpc.ServerStreamingServer[atollpb.EditsResponse]) error {
-	return s.n.member.Edits(r, stream)
-}
-
-func (s *replicationServer) PutBack(ctx context.Context, r *atollpb.PutBackRequest) (*atollpb.PutBackResponse, error) {
-	return s.n.member.PutBack(ctx, r)
-}
-
-func (s *replicationServer) Lost(ctx context.Context, r *atollpb.LostRequest) (*atollpb.LostResponse, error) {
-	return s.n.member.Lost(ctx, r)
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/forward"
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/relay"
 	"github.com/atolldb/atoll/datanode/replication"
@@ -34,15 +35,15 @@ type Node struct {
 	meta     *membership.Client
 	cache    *pebble.Cache
 
-	seeds     []string // Cluster addresses of metadata nodes.
-	views     *tenant.Views
-	member    *replication.Member
-	executor  *command.Executor
-	serving   atomic.Pointer[resp.Server]
-	expired   atomic.Pointer[command.Executor]
-	forwarder *command.Forwarder
-	primaries primaries
-	edge      *resp.Server
+	seeds         []string // Cluster addresses of metadata nodes.
+	views         *tenant.Views
+	member        *replication.Member
+	executor      *command.Executor
+	serving       atomic.Pointer[resp.Server]
+	expired       atomic.Pointer[command.Executor]
+	forwardClient *forward.Client
+	forwardServer *forward.Server
+	edge          *resp.Server
 	// certificates belong to the TLS port for clients, and are nil if there is no such port.
 	certificates *tlsfiles.Certificates
 	relay        *relay.Relay
@@ -200,7 +201,7 @@ func (n *Node) Run(ctx context.Context) error {
 	start("serve RESP", n.edge.Run)
 	start("relay", n.relay.Run)
 	start("measure disk use", unfailing(n.measureDisk))
-	start("end what waits for former primaries", unfailing(n.endReigns))
+	start("cancel calls to former primaries", unfailing(n.forwardClient.Run))
 	start("tell of kept writes", unfailing(n.executor.TellKept))
 	start("data node", func(ctx context.Context) error { return n.serve(ctx, start) })
 	all.Wait()

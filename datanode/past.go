@@ -94,12 +94,3 @@ func (n *Node) fetchPast(ctx context.Context, at time.Time, progress func(done, 
 	}
 	return nil, errors.Join(err, os.RemoveAll(dir))
 }
-
-// Restore starts, shows or stops a point-in-time restore of a namespace on this primary.
-func (s *replicationServer) Restore(ctx context.Context, r *atollpb.RestoreRequest) (*atollpb.RestoreResponse, error) {
-	store, err := s.n.member.Serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
-	if err != nil {
-		return nil, err
-	}
-	return s.n.jobs.Call(ctx, store, r)
-}

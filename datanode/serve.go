@@ -113,6 +113,16 @@ func (n *Node) shows(index uint64) bool {
 	return s == nil || s.Applied().Index >= index
 }
 
+// Forward implements command.Node. It has the primary execute a session's writes.
+func (n *Node) Forward(ctx context.Context, session command.ForwardSession, calls [][][]byte, reply func(command.ForwardReply)) error {
+	return n.forwardClient.Forward(ctx, session, calls, reply)
+}
+
+// Visit implements command.Node. It returns a forwarded session on the primary.
+func (n *Node) Visit(from command.ForwardSession) command.Visit {
+	return n.forwardClient.NewSession(from)
+}
+
 // Publish implements command.Node. It relays a pub/sub message to the other nodes of the group.
 func (n *Node) Publish(m *command.Message) { n.relay.Publish((*relay.Message)(m)) }
 

@@ -1,4 +1,4 @@
-package datanode
+package forward
 
 import (
 	"context"
@@ -9,7 +9,6 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
-	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
@@ -18,31 +17,33 @@ import (
 const callsBytesMax = 1 << 20
 
 // NewSession returns a forwarded session. It contacts the primary only on the first Call.
-func (n *Node) Visit(from command.ForwardSession) command.Visit { return &visit{n: n, from: from} }
+func (c *Client) NewSession(from command.ForwardSession) command.Visit {
+	return &session{client: c, from: from}
+}
 
 // session is the replica's side of a forwarded session. It implements command.Visit on its own gRPC stream.
-type visit struct {
-	n      *Node
+type session struct {
+	client *Client
 	from   command.ForwardSession
-	to     callee
+	to     target
 	cancel context.CancelCauseFunc
 
 	mu     sync.Mutex // Serializes sends, because Unblock is called from other goroutines.
-	stream grpc.BidiStreamingClient[atollpb.SessionRequest, atollpb.SessionResponse]
+	stream atollpb.Replication_SessionClient
 }
 
 // open opens the stream and sends the session's identity. The stream lasts until ctx ends.
-func (v *visit) open(ctx context.Context) error {
-	to := &v.to
+func (s *session) open(ctx context.Context) error {
+	to := &s.to
 	stream, err := to.Session(ctx)
 	if err != nil {
 		return fmt.Errorf("%w: %w", command.ErrNotForwarded, err)
 	}
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	v.stream = stream
-	err = stream.Send(&atollpb.SessionRequest{MinRevision: v.from.MinRevision, Of: &atollpb.ForwardRequest{
-		ClusterId: v.n.identity.ClusterID(), ToNodeId: to.id, Epoch: to.epoch, NamespaceId: v.from.NamespaceID, TokenId: v.from.TokenID,
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.stream = stream
+	err = stream.Send(&atollpb.SessionRequest{MinRevision: s.from.MinRevision, Of: &atollpb.ForwardRequest{
+		ClusterId: s.client.cfg.ClusterID(), ToNodeId: to.id, Epoch: to.epoch, NamespaceId: s.from.NamespaceID, TokenId: s.from.TokenID,
 		WireVersion: rpc.WireVersion,
 	}})
 	if err != nil {
@@ -52,33 +53,33 @@ func (v *visit) open(ctx context.Context) error {
 }
 
 // Call has the primary execute the commands in order, and returns the reply to the last one.
-func (v *visit) Call(ctx context.Context, calls [][][]byte, o command.VisitOptions) (command.ForwardReply, error) {
+func (s *session) Call(ctx context.Context, calls [][][]byte, o command.VisitOptions) (command.ForwardReply, error) {
 	var opening context.Context
-	if v.stream == nil {
-		to, err := v.n.primaryOf(v.from.NamespaceID)
+	if s.stream == nil {
+		to, err := s.client.primaryOf(s.from.NamespaceID)
 		if err != nil {
 			return command.ForwardReply{}, err
 		}
-		v.Close() // Clean up after an earlier attempt that failed to open the stream.
-		v.to = to
-		opening, v.cancel = to.until(context.Background()) // The stream outlives this call.
-	} else if v.n.member.Silent(v.to.id) {
-		return command.ForwardReply{}, fmt.Errorf("%w: the primary %s is silent", command.ErrNotForwarded, v.to.id)
+		s.Close() // Clean up after an earlier attempt that failed to open the stream.
+		s.to = to
+		opening, s.cancel = to.until(context.Background()) // The stream outlives this call.
+	} else if s.client.cfg.Silent(s.to.id) {
+		return command.ForwardReply{}, fmt.Errorf("%w: the primary %s is silent", command.ErrNotForwarded, s.to.id)
 	}
-	cancel := v.cancel
+	cancel := s.cancel
 	defer context.AfterFunc(ctx, func() { cancel(nil) })()
-	defer v.n.watchPrimary(&v.to, o.SilenceMax, cancel)()
+	defer s.client.watchPrimary(&s.to, o.SilenceMax, cancel)()
 	if opening != nil {
-		if err := v.open(opening); err != nil {
+		if err := s.open(opening); err != nil {
 			return command.ForwardReply{}, err
 		}
 	}
 	// If sending fails, the last message wasn't sent. Only that message has an effect, so the call can be retried.
-	unsent := v.send(calls, o)
-	r, err := v.stream.Recv() // After a failed send, Recv returns the reason.
+	unsent := s.send(calls, o)
+	r, err := s.stream.Recv() // After a failed send, Recv returns the reason.
 	switch status.Code(err) {
 	case codes.OK:
-		v.to.alive.answers.Add(1)
+		s.to.alive.answers.Add(1)
 		return command.ForwardReply{RESP: r.GetReply(), Index: r.GetIndex(), Epoch: r.GetEpoch(), Refused: r.GetRefused(), Args: r.GetArgs(), Outcome: r.GetOutcome()}, nil
 	case codes.Unimplemented:
 		return command.ForwardReply{}, command.ErrNoVisits
@@ -93,11 +94,11 @@ func (v *visit) Call(ctx context.Context, calls [][][]byte, o command.VisitOptio
 
 // send sends the commands, with the last command in a final message by itself. Every message carries the view's
 // revision, because a primary that doesn't know the session's token yet would skip the leading SELECT.
-func (v *visit) send(calls [][][]byte, o command.VisitOptions) error {
+func (s *session) send(calls [][][]byte, o command.VisitOptions) error {
 	r, size := &atollpb.SessionRequest{More: true, MinRevision: o.MinRevision, Client: o.Client}, 0
 	for i, args := range calls {
 		if i == len(calls)-1 || size > callsBytesMax {
-			if err := v.sendOne(r); err != nil {
+			if err := s.sendOne(r); err != nil {
 				return err
 			}
 			r, size = &atollpb.SessionRequest{More: true, MinRevision: o.MinRevision, Client: o.Client}, 0
@@ -108,31 +109,31 @@ func (v *visit) send(calls [][][]byte, o command.VisitOptions) error {
 		}
 	}
 	r.More, r.WaitedMs, r.LastIndex = false, uint64(o.Waited/time.Millisecond), o.LastWrite
-	return v.sendOne(r)
+	return s.sendOne(r)
 }
 
-func (v *visit) sendOne(r *atollpb.SessionRequest) error {
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	return v.stream.Send(r)
+func (s *session) sendOne(r *atollpb.SessionRequest) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.stream.Send(r)
 }
 
 // Unblock ends the wait of the session's blocked command, as CLIENT UNBLOCK does.
-func (v *visit) Unblock(withError bool) {
+func (s *session) Unblock(withError bool) {
 	how := atollpb.SessionUnblock_SESSION_UNBLOCK_TIMEOUT
 	if withError {
 		how = atollpb.SessionUnblock_SESSION_UNBLOCK_ERROR
 	}
-	v.mu.Lock()
-	defer v.mu.Unlock()
-	if v.stream != nil {
-		_ = v.stream.Send(&atollpb.SessionRequest{Unblock: how}) // If the stream is broken, that ends the command anyway.
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.stream != nil {
+		_ = s.stream.Send(&atollpb.SessionRequest{Unblock: how}) // If the stream is broken, that ends the command anyway.
 	}
 }
 
 // Close closes the stream, which ends the session on the primary.
-func (v *visit) Close() {
-	if v.cancel != nil {
-		v.cancel(nil)
+func (s *session) Close() {
+	if s.cancel != nil {
+		s.cancel(nil)
 	}
 }

@@ -1,4 +1,4 @@
-package datanode
+package forward
 
 import (
 	"context"
@@ -6,12 +6,22 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"go.uber.org/goleak"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// newServer returns the Server of the primary n1 in cluster c.
+func newServer(t *testing.T) *Server {
+	b := commandtest.New(t)
+	return NewServer(Config{NodeID: "n1", ClusterID: func() string { return "c" }, Views: b.Node.Views}, b.Executor)
+}
 
 // forwardStream hands one request to a server.
 type forwardStream struct {
@@ -30,12 +40,10 @@ func (s *forwardStream) Send(*atollpb.ForwardResponse) error {
 
 // TestForwardVersion: nothing is executed for a replica that speaks another version.
 func TestForwardVersion(t *testing.T) {
-	n := open(t, config(t, t.TempDir()))
-	n.lead(t)
+	server := newServer(t)
 	r := &atollpb.ForwardRequest{
-		ClusterId: n.identity.ClusterID(), ToNodeId: "n1", Protocol: 2, Args: [][]byte{[]byte("PING")}, WireVersion: rpc.WireVersion,
+		ClusterId: "c", ToNodeId: "n1", Protocol: 2, Args: [][]byte{[]byte("PING")}, WireVersion: rpc.WireVersion,
 	}
-	server := &replicationServer{n: n}
 	if err := server.Forward(&forwardStream{ctx: t.Context(), request: r}); status.Code(err) != codes.Aborted {
 		t.Fatalf("the right version: %v", err)
 	}
@@ -59,15 +67,14 @@ func (s *answeredStream) Send(r *atollpb.ForwardResponse) error {
 
 // TestForwardToAPrimaryWithAnOldView: a primary that is cut off from the metadata service still answers probes, so it must not wait forever for a view.
 func TestForwardToAPrimaryWithAnOldView(t *testing.T) {
-	n := open(t, config(t, t.TempDir()))
-	n.lead(t)
+	server := newServer(t)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	s := &answeredStream{forwardStream: forwardStream{ctx: ctx, request: &atollpb.ForwardRequest{
-		ClusterId: n.identity.ClusterID(), ToNodeId: "n1", Protocol: 2, Args: [][]byte{[]byte("DEL"), []byte("k")}, WireVersion: rpc.WireVersion,
+		ClusterId: "c", ToNodeId: "n1", Protocol: 2, Args: [][]byte{[]byte("DEL"), []byte("k")}, WireVersion: rpc.WireVersion,
 		TokenId: "not-known-yet", MinRevision: 1000,
 	}}}
-	if err := (&replicationServer{n: n}).Forward(s); s.response.GetRefused() == "" || ctx.Err() != nil {
+	if err := server.Forward(s); s.response.GetRefused() == "" || ctx.Err() != nil {
 		t.Errorf("got %v, %v", s.response, err)
 	}
 }

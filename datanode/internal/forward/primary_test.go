@@ -1,14 +1,17 @@
-package datanode
+package forward
 
 import (
 	"context"
 	"errors"
 	"net"
+	"sync"
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/cockroachdb/pebble/v2/vfs"
 	"google.golang.org/grpc"
 )
 
@@ -38,18 +41,53 @@ func (f *frozen) take(ctx context.Context, recv func() error) error {
 	return ctx.Err()
 }
 
-// led installs a view in which another node is the primary.
-func (n *Node) led(t *testing.T, revision uint64, primary, address string) {
+// serve starts a gRPC server for a fake primary, and returns its address.
+func serve(t *testing.T, primary atollpb.ReplicationServer) string {
+	l, err := net.Listen("tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s := grpc.NewServer()
+	atollpb.RegisterReplicationServer(s, primary)
+	served := make(chan error, 1)
+	go func() { served <- s.Serve(l) }()
+	t.Cleanup(func() {
+		s.Stop()
+		<-served
+	})
+	return l.Addr().String()
+}
+
+// newClient returns the Client of a replica that has no view yet.
+func newClient(t *testing.T) *Client {
+	views, err := tenant.OpenViews(vfs.NewMem(), "")
+	if err != nil {
+		t.Fatal(err)
+	}
+	conns := membership.NewConns(nil)
+	t.Cleanup(func() {
+		if err := errors.Join(conns.Close(), views.Close()); err != nil {
+			t.Error(err)
+		}
+	})
+	return NewClient(Config{
+		NodeID: "n1", GroupID: 1, ClusterID: func() string { return "c" }, Views: views,
+		Conn: conns.Get, Silent: func(string) bool { return false },
+	})
+}
+
+// setPrimary installs a view in which another node is the primary.
+func (c *Client) setPrimary(t *testing.T, revision uint64, primary, address string) {
 	t.Helper()
 	var a tenant.Assembler
 	change, err := a.Add(&atollpb.ViewFrame{
 		Full: true, Last: true, Revision: revision, Nodes: []*atollpb.Node{{Id: primary, ClusterAddr: address}},
 		Cluster:    &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "m", TokenKey: make([]byte, 32), DefaultNamespaceId: 1},
 		Namespaces: []*atollpb.Namespace{{Id: 1, Name: "__namespace", State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE}},
-		Groups:     []*atollpb.Group{{Id: n.member.GroupID(), Primary: primary, Epoch: revision, HistoryId: "h"}},
+		Groups:     []*atollpb.Group{{Id: c.cfg.GroupID, Primary: primary, Epoch: revision, HistoryId: "h"}},
 	})
 	if err == nil {
-		_, err = n.views.Install(change)
+		_, err = c.cfg.Views.Install(change)
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -58,46 +96,28 @@ func (n *Node) led(t *testing.T, revision uint64, primary, address string) {
 
 // TestCallsEndWithTheirPrimary: what waits for a primary that never answers ends once another node has taken its place, and nobody knows then what has come of it.
 func TestCallsEndWithTheirPrimary(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, f := grpc.NewServer(), &frozen{asked: make(chan struct{})}
-	atollpb.RegisterReplicationServer(s, f)
-	served := make(chan error, 1)
-	go func() { served <- s.Serve(l) }()
-	defer func() {
-		s.Stop()
-		<-served
-	}()
-	n := open(t, config(t, t.TempDir()))
-	ctx, cancel := context.WithCancel(t.Context())
-	ended := make(chan struct{})
-	go func() {
-		defer close(ended)
-		n.endReigns(ctx)
-	}()
-	defer func() {
-		cancel()
-		<-ended
-	}()
+	primary := &frozen{asked: make(chan struct{})}
+	c, address := newClient(t), serve(t, primary)
+	var running sync.WaitGroup
+	running.Go(func() { c.Run(t.Context()) })
+	t.Cleanup(running.Wait)
 	calls := [][][]byte{{[]byte("INCR"), []byte("k")}}
 	from := command.ForwardSession{NamespaceID: 1, Proto: 2}
 	revision := uint64(3)
 	for what, call := range map[string]func() error{
-		"a write": func() error { return n.Forward(t.Context(), from, calls, func(command.ForwardReply) {}) },
+		"a write": func() error { return c.Forward(t.Context(), from, calls, func(command.ForwardReply) {}) },
 		"a session": func() error {
-			v := n.Visit(from)
+			v := c.NewSession(from)
 			defer v.Close()
 			_, err := v.Call(t.Context(), calls, command.VisitOptions{})
 			return err
 		},
 	} {
-		n.led(t, revision, "old", l.Addr().String())
+		c.setPrimary(t, revision, "old", address)
 		failed := make(chan error, 1)
 		go func() { failed <- call() }()
-		<-f.asked
-		n.led(t, revision+1, "new", "127.0.0.1:1")
+		<-primary.asked
+		c.setPrimary(t, revision+1, "new", "127.0.0.1:1")
 		revision += 2
 		if err := <-failed; err == nil || errors.Is(err, command.ErrNotForwarded) {
 			t.Errorf("%s: %v", what, err)

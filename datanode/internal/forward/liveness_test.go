@@ -1,8 +1,7 @@
-package datanode
+package forward
 
 import (
 	"errors"
-	"net"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -33,27 +32,16 @@ func (p *stalling) Session(s grpc.BidiStreamingServer[atollpb.SessionRequest, at
 
 // TestCallsLastWhileThePrimaryAnswers: a call outlasts SilenceMax for as long as probes are answered, and ends once they aren't.
 func TestCallsLastWhileThePrimaryAnswers(t *testing.T) {
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, primary := grpc.NewServer(), new(stalling)
-	atollpb.RegisterReplicationServer(s, primary)
-	served := make(chan error, 1)
-	go func() { served <- s.Serve(l) }()
-	defer func() {
-		s.Stop()
-		<-served
-	}()
-	n := open(t, config(t, t.TempDir()))
-	n.led(t, 3, "primary", l.Addr().String())
+	primary := new(stalling)
+	c, address := newClient(t), serve(t, primary)
+	c.setPrimary(t, 3, "primary", address)
 	calls := [][][]byte{{[]byte("INCR"), []byte("k")}}
 	for what, call := range map[string]func(command.ForwardSession) error{
 		"a write": func(from command.ForwardSession) error {
-			return n.Forward(t.Context(), from, calls, func(command.ForwardReply) {})
+			return c.Forward(t.Context(), from, calls, func(command.ForwardReply) {})
 		},
 		"a session": func(from command.ForwardSession) error {
-			v := n.Visit(from)
+			v := c.NewSession(from)
 			defer v.Close()
 			_, err := v.Call(t.Context(), calls, command.VisitOptions{SilenceMax: from.SilenceMax})
 			return err

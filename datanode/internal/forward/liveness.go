@@ -1,4 +1,4 @@
-package datanode
+package forward
 
 import (
 	"context"
@@ -50,7 +50,7 @@ func (l *liveness) probeDue(interval time.Duration) bool {
 
 // watchPrimary calls giveUp once the primary has answered nothing for silenceMax. 0 means no limit. A call that ends
 // within a fifth of that time costs only a timer. The returned function stops the watch and waits for its goroutines.
-func (n *Node) watchPrimary(to *callee, silenceMax time.Duration, giveUp context.CancelCauseFunc) (stop func()) {
+func (c *Client) watchPrimary(to *target, silenceMax time.Duration, giveUp context.CancelCauseFunc) (stop func()) {
 	if silenceMax == 0 {
 		return func() {}
 	}
@@ -59,7 +59,7 @@ func (n *Node) watchPrimary(to *callee, silenceMax time.Duration, giveUp context
 	ended := make(chan struct{})
 	timer := time.AfterFunc(interval, func() {
 		defer close(ended)
-		if n.awaitSilence(ctx, to, interval) {
+		if c.awaitSilence(ctx, to, interval) {
 			giveUp(errUnresponsive)
 		}
 	})
@@ -72,7 +72,7 @@ func (n *Node) watchPrimary(to *callee, silenceMax time.Duration, giveUp context
 }
 
 // awaitSilence probes the primary until it stops answering or ctx ends. It returns true in the first case.
-func (n *Node) awaitSilence(ctx context.Context, to *callee, interval time.Duration) bool {
+func (c *Client) awaitSilence(ctx context.Context, to *target, interval time.Duration) bool {
 	var probes sync.WaitGroup
 	defer probes.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -82,7 +82,7 @@ func (n *Node) awaitSilence(ctx context.Context, to *callee, interval time.Durat
 	for missed := 0; missed < silentChecks; missed++ {
 		answers := to.alive.answers.Load()
 		if to.alive.probeDue(interval / 2) {
-			probes.Go(func() { n.probe(ctx, to, silentChecks*interval) })
+			probes.Go(func() { c.probe(ctx, to, silentChecks*interval) })
 		}
 		select {
 		case <-ctx.Done():
@@ -97,7 +97,7 @@ func (n *Node) awaitSilence(ctx context.Context, to *callee, interval time.Durat
 }
 
 // probe sends one probe to the primary. Any response counts as an answer, even a refusal.
-func (n *Node) probe(ctx context.Context, to *callee, timeout time.Duration) {
+func (c *Client) probe(ctx context.Context, to *target, timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	stream, err := to.Forward(ctx)
@@ -105,10 +105,10 @@ func (n *Node) probe(ctx context.Context, to *callee, timeout time.Duration) {
 		return
 	}
 	err = stream.Send(&atollpb.ForwardRequest{
-		ClusterId: n.identity.ClusterID(), ToNodeId: to.id, Epoch: to.epoch, Protocol: 2, WireVersion: rpc.WireVersion, Probe: true,
+		ClusterId: c.cfg.ClusterID(), ToNodeId: to.id, Epoch: to.epoch, Protocol: 2, WireVersion: rpc.WireVersion, Probe: true,
 		// A primary of an earlier release waits forever for a view that it lacks. Sending the revision makes the probe
 		// hang too, so that the stuck calls are abandoned.
-		MinRevision: n.views.Current().Revision(),
+		MinRevision: c.cfg.Views.Current().Revision(),
 	})
 	if err != nil {
 		return

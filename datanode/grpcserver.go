@@ -1,0 +1,85 @@
+package datanode
+
+import (
+	"context"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"google.golang.org/grpc"
+)
+
+// replicationServer is the gRPC service that a data node offers to the other nodes and to the metadata leader. Most
+// methods only pass the call on to the part of the node that owns the subject.
+type replicationServer struct {
+	atollpb.UnimplementedReplicationServer
+	n *Node
+}
+
+func (s *replicationServer) Follow(stream grpc.BidiStreamingServer[atollpb.SinkMessage, atollpb.SourceMessage]) error {
+	return s.n.member.Follow(stream)
+}
+
+func (s *replicationServer) Snapshot(r *atollpb.SnapshotRequest, stream grpc.ServerStreamingServer[atollpb.SnapshotFrame]) error {
+	return s.n.member.Snapshot(r, stream)
+}
+
+func (s *replicationServer) Publish(stream grpc.ClientStreamingServer[atollpb.PublishRequest, atollpb.PublishResponse]) error {
+	return s.n.relay.Receive(stream)
+}
+
+func (s *replicationServer) Promise(ctx context.Context, r *atollpb.PromiseRequest) (*atollpb.PromiseResponse, error) {
+	return s.n.member.Promise(ctx, r)
+}
+
+func (s *replicationServer) Attend(r *atollpb.AttendRequest, stream grpc.ServerStreamingServer[atollpb.AttendResponse]) error {
+	return s.n.member.Attend(r, stream)
+}
+
+func (s *replicationServer) Forward(stream atollpb.Replication_ForwardServer) error {
+	return s.n.forwardServer.Forward(stream)
+}
+
+func (s *replicationServer) Session(stream atollpb.Replication_SessionServer) error {
+	return s.n.forwardServer.Session(stream)
+}
+
+func (s *replicationServer) Edits(r *atollpb.EditsRequest, stream grpc.ServerStreamingServer[atollpb.EditsResponse]) error {
+	return s.n.member.Edits(r, stream)
+}
+
+func (s *replicationServer) PutBack(ctx context.Context, r *atollpb.PutBackRequest) (*atollpb.PutBackResponse, error) {
+	return s.n.member.PutBack(ctx, r)
+}
+
+func (s *replicationServer) Lost(ctx context.Context, r *atollpb.LostRequest) (*atollpb.LostResponse, error) {
+	return s.n.member.Lost(ctx, r)
+}
+
+// Restore starts, shows or stops a point-in-time restore of a namespace on this primary.
+func (s *replicationServer) Restore(ctx context.Context, r *atollpb.RestoreRequest) (*atollpb.RestoreResponse, error) {
+	store, err := s.n.member.Serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
+	if err != nil {
+		return nil, err
+	}
+	return s.n.jobs.Call(ctx, store, r)
+}
+
+// Unflush lists the flushes of a namespace that can still be undone. If the request names one, it first undoes it.
+func (s *replicationServer) Unflush(ctx context.Context, r *atollpb.UnflushRequest) (*atollpb.UnflushResponse, error) {
+	st, err := s.n.member.Serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
+	if err != nil {
+		return nil, err
+	}
+	out := &atollpb.UnflushResponse{}
+	if r.GetFlush() != 0 {
+		out.Refused = s.n.executor.Unflush(ctx, r.GetNamespaceId(), r.GetFlush())
+		s.n.cfg.Log.Info("an operator wants back what was flushed", "namespace_id", r.GetNamespaceId(), "flush", r.GetFlush(), "token", r.GetTokenId(), "refused", out.GetRefused())
+	}
+	for _, a := range st.Namespace(r.GetNamespaceId()).Aside() {
+		f := &atollpb.Flushed{Flush: a.Flush, AtMs: a.SinceMS, UntilMs: a.UntilMS}
+		for _, d := range a.Databases {
+			f.Databases = append(f.Databases, &atollpb.FlushedDatabase{Db: uint32(d.DB), Keys: uint64(d.Keys), Bytes: uint64(d.Bytes)})
+		}
+		out.Flushed = append(out.Flushed, f)
+	}
+	return out, nil
+}

@@ -1,0 +1,15 @@
+// Package forward lets a replica accept writes, by having the group's primary execute them.
+//
+// A Client runs on the replica and a Server on the primary. They talk over gRPC in one of two ways:
+//
+//   - Ordinary writes go over a stream that lasts for one pipeline. Each request carries the state of the client's
+//     session, so the primary keeps nothing between requests.
+//   - WATCH, transactions and blocking commands need state on the primary. They use a forwarded session: a stream that
+//     lasts until the replica closes it, with a session on the primary behind it.
+//
+// Errors must tell the truth (P8). A call fails with command.ErrNotForwarded only if the primary has certainly executed
+// nothing, so that the caller may retry on the next primary. Any other error means that the outcome is unknown.
+//
+// Calls have no deadline. They are canceled when the view names another primary (primary.go), or when the primary stops
+// answering probes (liveness.go).
+package forward

@@ -1,0 +1,103 @@
+package forward
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// lateReply is how long calls keep waiting for a primary after another node has replaced it. After a switchover, the
+// old primary has executed or refused every command, and its replies are already in flight. After a failover it may
+// never answer, and the client is told that the outcome is unknown.
+const lateReply = 500 * time.Millisecond
+
+// tenure holds the state that all calls share while one node is the primary of a group.
+type tenure struct {
+	primary string
+	ended   context.Context
+	end     context.CancelFunc
+	alive   liveness
+}
+
+// target is the primary to which a call is sent.
+type target struct {
+	atollpb.ReplicationClient
+	id    string
+	epoch uint64
+	ended context.Context // Canceled shortly after another node has become the primary.
+	alive *liveness
+}
+
+// primaryOf returns the primary of the group that owns a namespace. It fails with command.ErrNotForwarded if the
+// primary has gone silent: a command sent there would have an unknown outcome, while an unsent command can be retried
+// on the next primary.
+func (c *Client) primaryOf(namespace uint64) (target, error) {
+	c.mu.Lock()
+	v := c.cfg.Views.Current() // Read the view under the lock, so that Run sees the new tenure together with any later view.
+	g := c.groupOf(v, namespace)
+	t := c.tenures[g.GetId()]
+	if t == nil || t.primary != g.GetPrimary() {
+		t.endAfter(c.cfg.TimeoutScale.Of(lateReply))
+		ended, end := context.WithCancel(context.Background())
+		t = &tenure{primary: g.GetPrimary(), ended: ended, end: end}
+		c.tenures[g.GetId()] = t
+	}
+	c.mu.Unlock()
+	primary := v.Node(g.GetPrimary())
+	switch {
+	case primary == nil || primary.GetId() == c.cfg.NodeID:
+		return target{}, fmt.Errorf("%w: the group's primary is not known", command.ErrNotForwarded)
+	case c.cfg.Silent(primary.GetId()):
+		return target{}, fmt.Errorf("%w: the primary %s is silent", command.ErrNotForwarded, primary.GetId())
+	}
+	conn, err := c.cfg.Conn(primary.GetClusterAddr())
+	if err != nil {
+		return target{}, fmt.Errorf("%w: %w", command.ErrNotForwarded, err)
+	}
+	return target{atollpb.NewReplicationClient(conn), primary.GetId(), g.GetEpoch(), t.ended, &t.alive}, nil
+}
+
+// endAfter cancels the calls to a former primary after its last replies have had time to arrive. t may be nil.
+func (t *tenure) endAfter(d time.Duration) {
+	if t != nil {
+		time.AfterFunc(d, t.end)
+	}
+}
+
+// Run watches the view, and cancels the calls to each primary that is replaced. It returns when ctx ends.
+func (c *Client) Run(ctx context.Context) {
+	for {
+		changed := c.cfg.Views.Changed()
+		c.mu.Lock()
+		v := c.cfg.Views.Current()
+		for id, t := range c.tenures {
+			if v.Group(id).GetPrimary() != t.primary {
+				t.endAfter(c.cfg.TimeoutScale.Of(lateReply))
+				delete(c.tenures, id)
+			}
+		}
+		c.mu.Unlock()
+		select {
+		case <-ctx.Done():
+			return
+		case <-changed:
+		}
+	}
+}
+
+// errReplaced is the cause with which calls to a former primary are canceled.
+var errReplaced = errors.New("another node has become the primary meanwhile")
+
+// until returns a context that is canceled when ctx ends or the primary's tenure does.
+func (t *target) until(ctx context.Context) (context.Context, context.CancelCauseFunc) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(t.ended, func() { cancel(errReplaced) })
+	return ctx, func(cause error) {
+		stop()
+		cancel(cause)
+	}
+}

@@ -1,0 +1,172 @@
+package forward
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/rpc"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+)
+
+// Server is the primary's side of forwarding.
+type Server struct {
+	cfg       Config
+	executor  *command.Executor
+	forwarder *command.Forwarder
+}
+
+// NewServer returns a Server that runs the forwarded commands on executor.
+func NewServer(c Config, executor *command.Executor) *Server {
+	return &Server{cfg: c, executor: executor, forwarder: command.NewForwarder(executor)}
+}
+
+// viewWait is how long a forwarded command waits for the primary's view to catch up with the replica's. It is shorter
+// than the replica's timeout for a probe.
+const viewWait = 2 * time.Second
+
+// awaitReplicaView waits until this primary's view has reached the revision of the replica's view. That may never
+// happen while the primary is cut off from the metadata service. On timeout it returns the reason to refuse the
+// command.
+func (s *Server) awaitReplicaView(ctx context.Context, revision uint64) (refused string) {
+	if v := s.cfg.Views.Current(); v != nil && v.Revision() >= revision {
+		return ""
+	}
+	ctx, cancel := context.WithTimeout(ctx, s.cfg.TimeoutScale.Of(viewWait))
+	defer cancel()
+	if _, err := s.cfg.Views.Wait(ctx, revision); err != nil {
+		return "the primary has not received the newest metadata yet"
+	}
+	return ""
+}
+
+// Forward executes the commands that a replica sends on a stream. If it returns FailedPrecondition before the first
+// reply, the replica knows that nothing was executed.
+func (s *Server) Forward(stream atollpb.Replication_ForwardServer) error {
+	refused, replyBytes := "", 0
+	release := func() {} // Releases the memory of the reply that is being sent.
+	defer func() { release() }()
+	for {
+		r, err := stream.Recv()
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return err
+		}
+		if err := s.checkPeer(r); err != nil {
+			return err
+		}
+		if !r.GetInOrder() {
+			refused = ""
+		}
+		if refused == "" {
+			refused = s.awaitReplicaView(stream.Context(), r.GetMinRevision())
+		}
+		reply, previous := command.ForwardReply{Refused: refused}, release
+		release = func() {}
+		if refused == "" {
+			reply, release = s.forwarder.ExecuteHeld(stream.Context(), command.ForwardSession{
+				NamespaceID: r.GetNamespaceId(), TokenID: r.GetTokenId(), DB: int(r.GetDb()), Proto: int(r.GetProtocol()),
+				MinRevision: r.GetMinRevision(), Probe: r.GetProbe(), Client: r.GetClient(),
+			}, r.GetArgs())
+			replyBytes += len(reply.RESP)
+			refused = cmp.Or(reply.Refused, command.BatchRefusal(r.GetClient(), replyBytes))
+		}
+		err = stream.Send(&atollpb.ForwardResponse{Reply: reply.RESP, Index: reply.Index, Epoch: reply.Epoch, Refused: reply.Refused, Outcome: reply.Outcome})
+		previous() // Send returns only after the previous reply has been written, so that reply's memory is free now.
+		if err != nil {
+			return err
+		}
+	}
+}
+
+// Session serves one forwarded session. It keeps reading the stream while a command executes, because the client may
+// disconnect, or be unblocked by CLIENT UNBLOCK.
+func (s *Server) Session(stream atollpb.Replication_SessionServer) error {
+	first, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	of := first.GetOf()
+	if err := s.checkPeer(of); err != nil {
+		return err
+	}
+	h := &hostedSession{server: s, stream: stream, session: s.executor.Guest(), from: command.ForwardSession{NamespaceID: of.GetNamespaceId(), TokenID: of.GetTokenId()}}
+	defer h.session.Close()
+	requests := make(chan *atollpb.SessionRequest)
+	var serving sync.WaitGroup
+	serving.Go(func() {
+		for r := range requests {
+			h.serve(r)
+		}
+	})
+	defer serving.Wait()
+	defer close(requests)
+	for {
+		r, err := stream.Recv()
+		if err != nil {
+			h.session.Leave()
+			return nil
+		}
+		if how := r.GetUnblock(); how != atollpb.SessionUnblock_SESSION_UNBLOCK_UNSPECIFIED {
+			h.session.Unblock(how == atollpb.SessionUnblock_SESSION_UNBLOCK_ERROR)
+			continue
+		}
+		requests <- r // This blocks only briefly, because the replica waits for each reply before it sends another command.
+	}
+}
+
+// hostedSession is the primary's side of a forwarded session.
+type hostedSession struct {
+	server  *Server
+	stream  atollpb.Replication_SessionServer
+	session *command.Guest
+	from    command.ForwardSession
+	failed  bool // A request was refused or a reply couldn't be sent. Later requests are ignored.
+}
+
+// serve executes the commands of one request. It responds only to the last request of a call, or with a refusal.
+func (h *hostedSession) serve(r *atollpb.SessionRequest) {
+	if h.failed {
+		return
+	}
+	calls := make([][][]byte, len(r.GetCalls()))
+	for i, c := range r.GetCalls() {
+		calls[i] = c.GetArgs()
+	}
+	ctx := h.stream.Context()
+	reply := command.ForwardReply{Refused: h.server.awaitReplicaView(ctx, r.GetMinRevision())}
+	if reply.Refused == "" {
+		reply = h.session.Execute(ctx, h.from, calls, command.VisitOptions{
+			Waited: time.Duration(r.GetWaitedMs()) * time.Millisecond, LastWrite: r.GetLastIndex(), Client: r.GetClient(),
+		})
+	}
+	if h.failed = reply.Refused != ""; r.GetMore() && !h.failed {
+		return
+	}
+	response := &atollpb.SessionResponse{Reply: reply.RESP, Index: reply.Index, Epoch: reply.Epoch, Refused: reply.Refused, Args: reply.Args, Outcome: reply.Outcome}
+	if err := h.stream.Send(response); err != nil {
+		h.failed = true
+	}
+}
+
+// checkPeer refuses a request that is meant for another node or cluster, or that has another wire version.
+func (s *Server) checkPeer(r *atollpb.ForwardRequest) error {
+	if err := rpc.CheckWire(r.GetWireVersion()); err != nil {
+		return status.Error(codes.FailedPrecondition, err.Error())
+	}
+	switch {
+	case r.GetClusterId() != s.cfg.ClusterID():
+		return status.Errorf(codes.FailedPrecondition, "cluster_id: this node belongs to cluster %s", s.cfg.ClusterID())
+	case r.GetToNodeId() != s.cfg.NodeID:
+		return status.Errorf(codes.FailedPrecondition, "to_node_id: this is node %s", s.cfg.NodeID)
+	}
+	return nil
+}
