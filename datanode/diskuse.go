@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/internal/diskuse"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/metric"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -35,10 +36,8 @@ func (n *Node) measureDisk(ctx context.Context) {
 		}
 		failing = err != nil
 		n.disk.Store(&diskReading{use, n.member.ShortOfRoom()})
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, min(max(diskPauseFactor*time.Since(began), diskPauseMin), diskPauseMax)) {
 			return
-		case <-time.After(min(max(diskPauseFactor*time.Since(began), diskPauseMin), diskPauseMax)):
 		}
 	}
 }

@@ -39,6 +39,7 @@ func (n *Node) buildEdge() error {
 	sessions := command.NewRegistry()
 	limits := n.cfg.Run
 	limits.BulkBytes, limits.Threads, limits.BudgetBytes = edge.Reader.BulkBytes, edge.Threads, n.cfg.RunsBytes
+	limits.TimeoutScale = n.cfg.TimeoutScale
 	ex := command.NewExecutor(command.Config{
 		Node: n, Sessions: sessions, Specs: command.All(), Env: env, Limits: limits, Version: n.cfg.Version, Shutdown: n.cfg.Shutdown,
 		Yield: n.yield, Log: n.cfg.Log,

@@ -54,13 +54,17 @@ func (s *replicationServer) Lost(ctx context.Context, r *atollpb.LostRequest) (*
 	return s.n.member.Lost(ctx, r)
 }
 
+func (s *replicationServer) Backups(ctx context.Context, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
+	return s.n.backups.Handle(ctx, r)
+}
+
 // Restore starts, shows or stops a point-in-time restore of a namespace on this primary.
 func (s *replicationServer) Restore(ctx context.Context, r *atollpb.RestoreRequest) (*atollpb.RestoreResponse, error) {
 	store, err := s.n.member.Serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
 	if err != nil {
 		return nil, err
 	}
-	return s.n.jobs.Call(ctx, store, r)
+	return s.n.restores.Call(ctx, store, r)
 }
 
 // Unflush lists the flushes of a namespace that can still be undone. If the request names one, it first undoes it.

@@ -10,8 +10,10 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/backup"
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/backupjob"
 	"github.com/atolldb/atoll/datanode/internal/forward"
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/relay"
@@ -47,8 +49,8 @@ type Node struct {
 	// certificates belong to the TLS port for clients, and are nil if there is no such port.
 	certificates *tlsfiles.Certificates
 	relay        *relay.Relay
-	jobs         *restore.Jobs
-	backups      *backups
+	restores     *restore.Jobs
+	backups      *backupjob.Scheduler
 	lease        atomic.Pointer[lease]       // The most recently acquired handle, cached for reuse.
 	disk         atomic.Pointer[diskReading] // Nil until the first measurement.
 }
@@ -67,7 +69,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 		return nil, err
 	}
 	n := &Node{cfg: c, identity: id, conns: membership.NewConns(c.Identity), cache: pebble.NewCache(c.BlockCacheBytes)}
-	if n.backups, err = newBackups(n); err != nil {
+	if _, err := backup.ParseKey(c.Backup.Key); err != nil { // Fail now, and not when the first backup is due.
 		return nil, errors.Join(err, n.Close())
 	}
 	if err := n.openParts(); err != nil {
@@ -81,7 +83,8 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 	if err := n.buildEdge(); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
-	n.jobs = n.restores()
+	n.backups = n.newBackupScheduler()
+	n.restores = n.newRestoreJobs()
 	return n, nil
 }
 
@@ -226,7 +229,7 @@ func (n *Node) serve(ctx context.Context, start func(string, func(context.Contex
 	}
 	report := unfailing(n.reporter().Run)
 	start("tell of flushes", unfailing(n.flushReporter().Run))
-	start("make backups", unfailing(n.backups.run))
+	start("make backups", unfailing(n.backups.Run))
 	if reply != nil {
 		n.awaitView(ctx, reply.GetRevision())
 		start("report", report)
@@ -284,8 +287,9 @@ func (n *Node) watch(ctx context.Context) error {
 // Close releases everything that Open opened. Run must have returned, or never have been called.
 func (n *Node) Close() error {
 	var err error
-	if n.jobs != nil {
-		n.jobs.Close()
+	if n.restores != nil {
+		n.restores.Close()
+		n.backups.Close()
 	}
 	if n.member != nil {
 		err = n.member.Close()

@@ -5,17 +5,15 @@ import (
 	"context"
 	"errors"
 	"iter"
-	"log/slog"
 	"slices"
 	"strconv"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/offline"
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/replication"
-	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -32,9 +30,9 @@ func OpenSave(ctx context.Context, dir string) (*Save, error) {
 	if err != nil {
 		return nil, err
 	}
-	cache := pebble.NewCache(verifyCacheBytes)
-	defer cache.Unref()
-	if err := saved.Verify(ctx, checkOptions(cache), datatype.CheckRow); err != nil {
+	options, release := offline.Options()
+	defer release()
+	if err := saved.Verify(ctx, options, datatype.CheckRow); err != nil {
 		return nil, err
 	}
 	return &Save{saved, membership.NewIncarnation()}, nil
@@ -98,15 +96,4 @@ func (s *Save) Restore(ctx context.Context, dir, nodeID, clusterID string) error
 	}
 	// The identity is written last, because it declares that the directory has data.
 	return membership.CreateIdentity(dir, nodeID, s.incarnation, clusterID)
-}
-
-// checkOptions are those of a store that is only looked at.
-func checkOptions(cache *pebble.Cache) func(dir string) store.Options {
-	return func(dir string) store.Options {
-		return store.Options{
-			FS: vfs.Default, Dir: dir, BlockCache: cache, RowCacheBytes: 1 << 20, WriteBufferBytes: verifyWriteBufferBytes,
-			SegmentBytes: Defaults.SegmentBytes, RetainBytes: Defaults.RetainBytes, RetainAge: Defaults.RetainAge,
-			SyncEvery: syncEvery, Now: time.Now, Logger: slog.New(slog.DiscardHandler),
-		}
-	}
 }

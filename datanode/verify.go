@@ -9,12 +9,12 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/offline"
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -36,12 +36,6 @@ type Verified struct {
 	Namespaces int    `json:"namespaces"` // Number of namespaces that have rows.
 }
 
-// The sizes of a check: it reads everything once, so caches are small.
-const (
-	verifyCacheBytes       = 64 << 20
-	verifyWriteBufferBytes = 16 << 20
-)
-
 // Verify checks the directory of a stopped data node without changing it, and calls say for each problem. An error
 // means that the check itself couldn't be completed.
 func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verified, error) {
@@ -61,11 +55,11 @@ func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verifie
 	if v.view = view; view != nil {
 		v.sum.Revision = view.Revision()
 	}
-	cache := pebble.NewCache(verifyCacheBytes)
-	defer cache.Unref()
+	options, release := offline.Options()
+	defer release()
 	got, err := replication.Verify(ctx, replication.VerifyConfig{
 		FS: vfs.Default, Dir: dir, HadData: hadData,
-		Options: checkOptions(cache),
+		Options: options,
 		Check:   store.Check{Namespaces: v.known(), Row: datatype.CheckRow, Say: v.take},
 	})
 	v.sum.Index, v.sum.Entries, v.sum.Tables, v.sum.Rows, v.sum.Namespaces = got.Applied.Index, got.Entries, got.Tables, got.Rows, len(got.Namespaces)

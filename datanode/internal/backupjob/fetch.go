@@ -1,4 +1,4 @@
-package datanode
+package backupjob
 
 import (
 	"cmp"
@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
+	"github.com/atolldb/atoll/datanode/internal/offline"
 	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -52,7 +52,7 @@ func (f FetchResult) Reached() time.Time {
 // Fetch downloads a backup into a directory, in the format that datanode.OpenSave reads. It needs no running cluster.
 // If neither Name nor At is set, it downloads the newest backup and replays the whole stored log.
 type Fetch struct {
-	Config BackupConfig
+	Config Config
 	Place  string
 	Name   string    // Download the backup with this name, and replay no log.
 	At     time.Time // Download the newest backup before this time, and replay the stored log up to this time.
@@ -68,14 +68,6 @@ func (f *Fetch) Progress() (log bool, done, total int64) {
 		return true, f.entries.Load(), total
 	}
 	return false, f.files.Done.Load(), f.files.Total.Load()
-}
-
-// FetchBackup is Fetch.Run, with FetchResult.Broken as an error.
-//
-// Deprecated: use Fetch, which also tells the moment reached and what is missing.
-func FetchBackup(ctx context.Context, c BackupConfig, place, name, dir string, at time.Time) (FetchedBackup, error) {
-	got, err := (&Fetch{Config: c, Place: place, Name: name, At: at}).Run(ctx, dir)
-	return got.FetchedBackup, cmp.Or(err, got.Broken)
 }
 
 // Run fetches into dir, which must exist and be either empty or left over from an interrupted Run. If the error is nil,
@@ -187,9 +179,9 @@ func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, b backup.Backup,
 		}
 		return err
 	}
-	cache := pebble.NewCache(verifyCacheBytes)
-	defer cache.Unref()
-	err = replication.Advance(ctx, vfs.Default, dir, checkOptions(cache)(dir), read, toMS, func(r replication.Replayed) (*tenant.View, time.Time, error) {
+	options, release := offline.Options()
+	defer release()
+	err = replication.Advance(ctx, vfs.Default, dir, options(dir), read, toMS, func(r replication.Replayed) (*tenant.View, time.Time, error) {
 		series, err := repo.Metadata(ctx, got.Made.UnixMilli())
 		if err != nil {
 			return nil, time.Time{}, err
@@ -270,7 +262,7 @@ func missingTail(r replication.Replayed, series []backup.Series, endMS, toMS int
 }
 
 // openRepo opens the backup repository at place with the credentials and the encryption key of c.
-func openRepo(c BackupConfig, place string) (*backup.Repo, error) {
+func openRepo(c Config, place string) (*backup.Repo, error) {
 	key, err := backup.ParseKey(c.Key)
 	if err != nil {
 		return nil, err

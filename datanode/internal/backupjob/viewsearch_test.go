@@ -1,4 +1,4 @@
-package datanode
+package backupjob
 
 import (
 	"math"
@@ -29,7 +29,7 @@ func (s seen) step(t *testing.T) tenant.Step {
 }
 
 // The backup has revision 10 and was made at 100. The moment is 500.
-func TestViewOfAMoment(t *testing.T) {
+func TestViewAtPointInTime(t *testing.T) {
 	type series struct {
 		untilMS int64
 		steps   []seen
@@ -63,7 +63,7 @@ func TestViewOfAMoment(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			repo, err := openRepo(BackupConfig{}, t.TempDir())
+			repo, err := openRepo(Config{}, t.TempDir())
 			must(err)
 			must(repo.Claim(t.Context(), "c"))
 			for _, s := range c.stored {

@@ -1,120 +1,133 @@
-package datanode
+package backupjob
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"strings"
 	"sync"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/atolldb/atoll/datanode/backup"
+	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"google.golang.org/protobuf/proto"
 )
 
 const (
-	tendFor        = 30 * time.Second // How long an assignment lasts unless the metadata leader renews it.
-	tendTick       = time.Second
+	assignmentTTL  = 30 * time.Second // How long an assignment lasts unless the metadata leader renews it.
+	pollInterval   = time.Second
 	backupRetry    = 30 * time.Second // The first backoff after a failed backup.
 	backupRetryMax = time.Hour
 	backupErrMax   = 512
-	damagedMax     = 20
 )
 
 // Config holds the node's own backup settings. Unlike the schedule, they are not part of the cluster's metadata.
-type BackupConfig struct {
+type Config struct {
 	AccessKey, SecretKey string        // Credentials for S3-compatible storage.
 	Key                  string        // Encryption key. If it is empty, backups aren't encrypted.
 	RateBytes            int64         // Limit for uploads and downloads in bytes per second, or 0 for no limit.
 	LogEvery             time.Duration // Interval between uploads of new log entries.
 }
 
-// NewBackupKey makes a BackupConfig.Key.
-func NewBackupKey() (string, error) { return backup.NewKey() }
-
 // Scheduler makes, verifies and prunes the cluster's backups while the metadata leader assigns that work to this node.
-type backups struct {
-	n *Node
+type Scheduler struct {
+	cfg          Config
+	node         Node
+	verification verification
 
-	mu         sync.Mutex
-	until      time.Time // When the current assignment expires.
-	asks       uint64    // Number of requests for an immediate backup so far.
-	answered   uint64    // Number of those requests that were made before the start of a backup that has now ended.
-	begun      string    // The place to which the log upload was last attempted.
-	verify     *backup.Backup
-	state      *atollpb.BackupState
+	mu    sync.Mutex
+	repo  *backup.Repo
+	place string // The place that repo refers to.
+	state *atollpb.BackupState
+
+	assignedUntil  time.Time        // When the current assignment expires.
+	requests       uint64           // Number of requests for an immediate backup so far.
+	requestsServed uint64           // Number of those that were made before the start of a backup that has now ended.
+	progress       *backup.Progress // Progress of the running backup, or nil.
+
+	logPlace   string // The place to which the log upload was last attempted.
 	logError   string // Why the log upload failed at logErrorMs. It is reported until an upload succeeds.
 	logErrorMs int64
-	progress   *backup.Progress // Progress of the running backup, or nil.
-	checking   *backup.Progress
-	repo       *backup.Repo
-	place      string // The place that repo refers to.
 }
 
-func newBackups(n *Node) (*backups, error) {
-	_, err := backup.ParseKey(n.cfg.Backup.Key) // now, and not when the first backup is due
-	return &backups{n: n, state: &atollpb.BackupState{}}, err
+// Node holds the parts of the data node that a Scheduler uses.
+type Node struct {
+	ID       string
+	Identity *membership.Identity
+	Views    *tenant.Views
+	Member   *replication.Member
+	Log      *slog.Logger
 }
+
+// NewScheduler returns a Scheduler. The caller must call Close.
+func NewScheduler(c Config, n Node) *Scheduler {
+	return &Scheduler{cfg: c, node: n, state: &atollpb.BackupState{}}
+}
+
+// Close cancels a running verification and waits for it.
+func (b *Scheduler) Close() { b.verification.Close() }
 
 // Run makes backups until ctx ends. The log is uploaded on a separate goroutine, because a backup may take long.
-func (b *backups) run(ctx context.Context) {
+func (b *Scheduler) Run(ctx context.Context) {
 	var all sync.WaitGroup
 	defer all.Wait()
 	all.Go(func() { b.shipLog(ctx) })
-	all.Go(func() { b.verifyAsked(ctx) })
 	b.makeBackups(ctx)
 }
 
 // assignedSchedule returns the cluster's backup schedule, or nil if there is none or this node isn't assigned to it.
-func (b *backups) schedule() *atollpb.BackupSchedule {
+func (b *Scheduler) assignedSchedule() *atollpb.BackupSchedule {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if time.Now().After(b.until) {
+	if time.Now().After(b.assignedUntil) {
 		return nil
 	}
-	return b.plan()
+	return b.schedule()
 }
 
-func (b *backups) plan() *atollpb.BackupSchedule {
-	if v := b.n.views.Current(); v != nil {
+// schedule returns the backup schedule in the current view, or nil if there is none.
+func (b *Scheduler) schedule() *atollpb.BackupSchedule {
+	if v := b.node.Views.Current(); v != nil {
 		return v.Cluster().GetBackups()
 	}
 	return nil
 }
 
 // open returns the repository at the schedule's place. Opening a new place resets the reported state.
-func (b *backups) open(s *atollpb.BackupSchedule) (*backup.Repo, error) {
+func (b *Scheduler) open(s *atollpb.BackupSchedule) (*backup.Repo, error) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.repo != nil && b.place == s.Place {
 		return b.repo, nil
 	}
-	repo, err := openRepo(b.n.cfg.Backup, s.Place)
+	repo, err := openRepo(b.cfg, s.Place)
 	if err != nil {
 		return nil, err
 	}
-	repo.Cluster = b.n.identity.ClusterID()
+	repo.Cluster = b.node.Identity.ClusterID()
 	b.repo, b.place = repo, s.Place
 	b.state.LastMs, b.state.LogMs, b.state.Error, b.state.ErrorMs, b.logError = 0, 0, "", 0, ""
 	b.state.PruneError = ""
 	return b.repo, nil
 }
 
-func (b *backups) update(f func(s *atollpb.BackupState)) {
+func (b *Scheduler) update(f func(s *atollpb.BackupState)) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	f(b.state)
 }
 
 // failed logs an error, and records it in the reported state unless the schedule has moved to another place since.
-func (b *backups) failed(place, what string, err error) {
-	b.n.cfg.Log.Error(what, "err", err)
+func (b *Scheduler) failed(place, what string, err error) {
+	b.node.Log.Error(what, "err", err)
 	b.update(func(s *atollpb.BackupState) {
-		if place == b.plan().GetPlace() {
+		if place == b.schedule().GetPlace() {
 			s.Error, s.ErrorMs = backupErrorText(err), time.Now().UnixMilli()
 		}
 	})
@@ -122,11 +135,11 @@ func (b *backups) failed(place, what string, err error) {
 
 // logFailed is like failed for the log upload. Its error is kept separately, so that a successful backup doesn't clear
 // it.
-func (b *backups) logFailed(place string, err error) {
-	b.n.cfg.Log.Error("can't store the log", "err", err)
+func (b *Scheduler) logFailed(place string, err error) {
+	b.node.Log.Error("can't store the log", "err", err)
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if place == b.plan().GetPlace() {
+	if place == b.schedule().GetPlace() {
 		b.logError, b.logErrorMs = backupErrorText(fmt.Errorf("store the log: %w", err)), time.Now().UnixMilli()
 	}
 }
@@ -137,20 +150,20 @@ func backupErrorText(err error) string {
 }
 
 // State returns the backup state for the node's reports, or nil if this node has never worked on backups.
-func (b *backups) State() *atollpb.BackupState {
+func (b *Scheduler) State() *atollpb.BackupState {
+	b.verification.Lock()
+	defer b.verification.Unlock()
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := proto.CloneOf(b.state)
-	if s.Tends = time.Now().Before(b.until); b.progress != nil {
+	b.verification.addTo(s)
+	if s.Tends = time.Now().Before(b.assignedUntil); b.progress != nil {
 		s.Running, s.Files, s.FilesDone, s.Bytes = true, uint64(b.progress.Files.Load()), uint64(b.progress.FilesDone.Load()), uint64(b.progress.Bytes.Load())
 	}
 	// A client that requested a backup must wait for one that starts after its request.
-	s.Running = s.Running || s.Tends && b.asks > b.answered
+	s.Running = s.Running || s.Tends && b.requests > b.requestsServed
 	if s.Error == "" && b.logError != "" && b.logErrorMs >= s.LogMs {
 		s.Error, s.ErrorMs = b.logError, b.logErrorMs
-	}
-	if b.checking != nil {
-		s.Verifying, s.VerifyFiles, s.VerifyFilesDone = b.verify.Name, uint64(b.checking.Files.Load()), uint64(b.checking.FilesDone.Load())
 	}
 	if proto.Equal(s, &atollpb.BackupState{}) {
 		return nil
@@ -159,55 +172,55 @@ func (b *backups) State() *atollpb.BackupState {
 }
 
 // makeBackups makes a backup whenever one is due or requested, until ctx ends.
-func (b *backups) makeBackups(ctx context.Context) {
-	tick := time.NewTicker(tendTick)
+func (b *Scheduler) makeBackups(ctx context.Context) {
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
-	pause, next := backupRetry, time.Time{}
+	backoff, next := retry.Backoff{Min: backupRetry, Max: backupRetryMax}, time.Time{}
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
 		}
-		s := b.schedule()
+		s := b.assignedSchedule()
 		if s == nil {
 			next = time.Time{}
 			continue
 		}
 		b.mu.Lock()
-		asks, asked, begun := b.asks, b.asks > b.answered, b.begun == s.Place
+		requests, asked, logStarted := b.requests, b.requests > b.requestsServed, b.logPlace == s.Place
 		b.mu.Unlock()
 		// The log upload must start before the backup, so that every time after the backup can be restored.
-		if !begun || !asked && time.Now().Before(next) {
+		if !logStarted || !asked && time.Now().Before(next) {
 			continue
 		}
 		made, err := b.backupIfDue(ctx, s, asked)
 		switch {
 		case ctx.Err() != nil:
 			return
-		case err != nil && wantsAgain(err):
-			next = time.Now().Add(tendTick)
+		case err != nil && preempted(err):
+			next = time.Now().Add(pollInterval)
 			continue
 		case err != nil:
 			b.failed(s.Place, "the backup failed", err)
-			next = time.Now().Add(pause)
-			pause = min(2*pause, backupRetryMax)
+			next = time.Now().Add(backoff.Next())
 		default:
-			pause, next = backupRetry, time.Now().Add(min(time.Until(made.Add(time.Duration(s.EveryMs)*time.Millisecond)), time.Minute))
+			backoff.Reset()
+			next = time.Now().Add(min(time.Until(made.Add(time.Duration(s.EveryMs)*time.Millisecond)), time.Minute))
 		}
-		b.update(func(*atollpb.BackupState) { b.answered = asks })
+		b.update(func(*atollpb.BackupState) { b.requestsServed = requests })
 	}
 }
 
 // preempted reports whether the save for a backup had to yield to another save, and should be retried soon.
-func wantsAgain(err error) bool {
+func preempted(err error) bool {
 	return errors.Is(err, replication.ErrSaving) || errors.Is(err, context.Canceled) || errors.Is(err, store.ErrFrozen)
 }
 
 // newest checks the place and returns its newest backup, or the zero Backup if there is none. It also records that
 // backup's time in the reported state. Backups dated in the future are ignored: otherwise none would be due for a while
 // after the clock was set back.
-func (b *backups) newest(ctx context.Context, repo *backup.Repo, s *atollpb.BackupSchedule) (backup.Backup, error) {
+func (b *Scheduler) newest(ctx context.Context, repo *backup.Repo, s *atollpb.BackupSchedule) (backup.Backup, error) {
 	if err := b.checkPlace(ctx, repo, s); err != nil {
 		return backup.Backup{}, err
 	}
@@ -225,7 +238,7 @@ func (b *backups) newest(ctx context.Context, repo *backup.Repo, s *atollpb.Back
 
 // backupIfDue makes a backup if one was requested, or if the newest backup is too old or has another encryption key. It
 // then prunes old backups. It returns the time of the newest backup.
-func (b *backups) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, asked bool) (made time.Time, err error) {
+func (b *Scheduler) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, asked bool) (made time.Time, err error) {
 	repo, err := b.open(s)
 	if err != nil {
 		return made, err
@@ -255,12 +268,12 @@ func (b *backups) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, as
 		state.LastMs, state.Error, state.ErrorMs = last.Made.UnixMilli(), "", 0
 	})
 	repo.Incarnations = nil
-	for node := range b.n.views.Current().Nodes() {
+	for node := range b.node.Views.Current().Nodes() {
 		repo.Incarnations = append(repo.Incarnations, node.Incarnation)
 	}
 	gone, err := repo.Tidy(ctx, backup.Keep{Last: int(s.KeepLast), Daily: int(s.KeepDaily), Weekly: int(s.KeepWeekly)})
 	if len(gone) > 0 {
-		b.n.cfg.Log.Info("removed old backups", "names", gone)
+		b.node.Log.Info("removed old backups", "names", gone)
 	}
 	pruneError := ""
 	if err != nil && ctx.Err() == nil {
@@ -268,15 +281,15 @@ func (b *backups) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, as
 	}
 	b.update(func(state *atollpb.BackupState) { state.PruneError = pruneError })
 	if pruneError != "" {
-		b.failed(s.Place, "can't remove what no backup needs", err)
+		b.failed(s.Place, "can't prune old backups", err)
 	}
 	return last.Made, nil
 }
 
 // backup makes a temporary save and uploads it.
-func (b *backups) backup(ctx context.Context, repo *backup.Repo, p *backup.Progress) (made backup.Backup, err error) {
+func (b *Scheduler) backup(ctx context.Context, repo *backup.Repo, p *backup.Progress) (made backup.Backup, err error) {
 	began := time.Now()
-	save, err := b.n.member.SaveAside(ctx)
+	save, err := b.node.Member.SaveAside(ctx)
 	if err != nil {
 		return made, err
 	}
@@ -285,72 +298,34 @@ func (b *backups) backup(ctx context.Context, repo *backup.Repo, p *backup.Progr
 	var watch sync.WaitGroup
 	defer watch.Wait()
 	defer cancel(nil)
-	watch.Go(func() { b.watchRoom(ctx, cancel) })
-	m, made, err := repo.Run(ctx, save.Dir, backup.Store{NodeID: b.n.cfg.NodeID, Incarnation: b.n.identity.Incarnation(), Generation: save.Generation}, backup.At{
+	watch.Go(func() { b.watchDiskSpace(ctx, cancel) })
+	m, made, err := repo.Run(ctx, save.Dir, backup.Store{NodeID: b.node.ID, Incarnation: b.node.Identity.Incarnation(), Generation: save.Generation}, backup.At{
 		MadeMs: save.Made.UnixMilli(), ClusterID: save.ClusterID, History: save.History, Epoch: save.Epoch, Index: save.Index,
 	}, p)
 	if errors.Is(context.Cause(ctx), store.ErrDiskFull) {
-		return made, fmt.Errorf("%w: the save that the backup is made from had to go", store.ErrDiskFull)
+		return made, fmt.Errorf("%w: the backup was canceled to free the space of its temporary save", store.ErrDiskFull)
 	}
 	if err != nil {
 		return made, err
 	}
 	made.Made = save.Made
-	b.n.cfg.Log.Info("made a backup", "name", made.Name, "index", made.Index, "files", len(m.Files), "bytes", m.Bytes, "new_bytes", m.NewBytes, "took", time.Since(began))
+	b.node.Log.Info("made a backup", "name", made.Name, "index", made.Index, "files", len(m.Files), "bytes", m.Bytes, "new_bytes", m.NewBytes, "took", time.Since(began))
 	return made, nil
 }
 
 // watchDiskSpace cancels a backup when the disk runs low. The backup's save pins files that could otherwise be deleted.
-func (b *backups) watchRoom(ctx context.Context, cancel context.CancelCauseFunc) {
-	tick := time.NewTicker(tendTick)
+func (b *Scheduler) watchDiskSpace(ctx context.Context, cancel context.CancelCauseFunc) {
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-			if b.n.member.ShortOfRoom() {
+			if b.node.Member.ShortOfRoom() {
 				cancel(store.ErrDiskFull)
 				return
 			}
 		}
-	}
-}
-
-func (b *backups) verifyAsked(ctx context.Context) {
-	tick := time.NewTicker(tendTick)
-	defer tick.Stop()
-	for {
-		select {
-		case <-ctx.Done():
-			return
-		case <-tick.C:
-		}
-		b.mu.Lock()
-		of, repo, place, p := b.verify, b.repo, b.place, b.checking
-		b.mu.Unlock()
-		if of == nil {
-			continue
-		}
-		damaged, err := repo.Verify(ctx, *of, p)
-		if ctx.Err() != nil {
-			return
-		}
-		if err != nil {
-			b.failed(place, "can't read a backup back", err)
-		}
-		for _, d := range damaged {
-			b.n.cfg.Log.Error("a backup is damaged", "name", of.Name, "object", d.Object, "what", d.What)
-		}
-		b.update(func(s *atollpb.BackupState) {
-			b.verify, b.checking = nil, nil
-			s.Verified, s.VerifiedMs, s.Damaged, s.VerifyError = of.Name, time.Now().UnixMilli(), nil, ""
-			if err != nil {
-				s.VerifyError = backupErrorText(err)
-			}
-			for _, d := range damaged[:min(len(damaged), damagedMax)] {
-				s.Damaged = append(s.Damaged, d.Object+" "+d.What)
-			}
-		})
 	}
 }

@@ -1,4 +1,4 @@
-package datanode
+package backupjob
 
 import (
 	"context"
@@ -19,8 +19,8 @@ const placeRetry = 5 * time.Second
 var errLogAhead = errors.New("the stored log is ahead of the primary's, as after a data directory was put back: schedule the backups to another place or prefix")
 
 // shipLog periodically uploads new log entries and metadata changes while this node is assigned to make backups.
-func (b *backups) shipLog(ctx context.Context) {
-	tick := time.NewTicker(tendTick)
+func (b *Scheduler) shipLog(ctx context.Context) {
+	tick := time.NewTicker(pollInterval)
 	defer tick.Stop()
 	var w *logWriter
 	var next time.Time
@@ -32,7 +32,7 @@ func (b *backups) shipLog(ctx context.Context) {
 			return
 		case <-tick.C:
 		}
-		s, rows := b.schedule(), b.n.member.Store()
+		s, rows := b.assignedSchedule(), b.node.Member.Store()
 		if s.GetPlace() != place || w != nil && w.rows != rows {
 			w.close()
 			w, next, place = nil, time.Time{}, s.GetPlace()
@@ -48,25 +48,25 @@ func (b *backups) shipLog(ctx context.Context) {
 			if err != nil {
 				b.logFailed(s.Place, err)
 				// Let the backup run, so that it reports the error too.
-				b.update(func(*atollpb.BackupState) { b.begun = s.Place })
-				next = time.Now().Add(min(b.n.cfg.Backup.LogEvery, placeRetry))
+				b.update(func(*atollpb.BackupState) { b.logPlace = s.Place })
+				next = time.Now().Add(min(b.cfg.LogEvery, placeRetry))
 				continue
 			}
-			w = newLogWriter(b.n, repo, rows)
+			w = newLogWriter(b.node, repo, rows)
 		}
 		gap, err := w.step(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		next = time.Now().Add(b.n.cfg.Backup.LogEvery)
+		next = time.Now().Add(b.cfg.LogEvery)
 		if err != nil {
 			b.logFailed(s.Place, err)
 		}
 		b.update(func(state *atollpb.BackupState) {
 			if gap { // Point-in-time restore can't cross a gap in the stored log, so request a new backup.
-				b.asks++
+				b.requests++
 			}
-			b.begun = s.Place
+			b.logPlace = s.Place
 			if err == nil && !w.entries.Waiting() {
 				state.LogMs = time.Now().UnixMilli()
 			}
@@ -76,7 +76,7 @@ func (b *backups) shipLog(ctx context.Context) {
 
 // logWriter uploads the log entries of one store, and the node's metadata views, to one place.
 type logWriter struct {
-	n       *Node
+	node    Node
 	repo    *backup.Repo
 	rows    *store.Store
 	entries *backup.Shipper
@@ -86,8 +86,8 @@ type logWriter struct {
 	revision uint64               // Revision of the last view in series.
 }
 
-func newLogWriter(n *Node, repo *backup.Repo, rows *store.Store) *logWriter {
-	w := &logWriter{n: n, repo: repo, rows: rows}
+func newLogWriter(node Node, repo *backup.Repo, rows *store.Store) *logWriter {
+	w := &logWriter{node: node, repo: repo, rows: rows}
 	w.entries = repo.Ship(rows.Log(), func() uint64 { return min(w.limit, rows.Applied().Index) })
 	return w
 }
@@ -118,7 +118,7 @@ func (w *logWriter) step(ctx context.Context) (gap bool, err error) {
 
 // logEnd returns the last entry of this node's log, and the latest time at which that was also the group's last entry.
 func (w *logWriter) logEnd() backup.LogEnd {
-	at := w.n.member.Status().CaughtUp
+	at := w.node.Member.Status().CaughtUp
 	if w.rows.Role() == store.Primary {
 		at = time.Now()
 	}
@@ -130,7 +130,7 @@ func (w *logWriter) storeViews(ctx context.Context, end backup.LogEnd) (err erro
 	if w.series == nil || w.series.Full() {
 		w.revision = 0
 	}
-	h, ok := w.n.views.History(w.revision)
+	h, ok := w.node.Views.History(w.revision)
 	if !ok {
 		return nil
 	}

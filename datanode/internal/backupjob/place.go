@@ -1,4 +1,4 @@
-package datanode
+package backupjob
 
 import (
 	"context"
@@ -6,11 +6,10 @@ import (
 	"fmt"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/atolldb/atoll/datanode/backup"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
 
 const (
@@ -18,16 +17,17 @@ const (
 	trialWait  = 20 * time.Second
 	trialPause = 100 * time.Millisecond
 
+	// lateClaimFor is how long after the schedule was set a node may claim the place itself. See mayClaim.
 	lateClaimFor = 5 * time.Minute
 )
 
 // tryPlace probes, claims or unclaims a place that is not in the schedule yet.
-func (b *backups) tryPlace(ctx context.Context, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
-	repo, err := openRepo(b.n.cfg.Backup, r.Place)
+func (b *Scheduler) tryPlace(ctx context.Context, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
+	repo, err := openRepo(b.cfg, r.Place)
 	if err != nil {
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}
-	repo.Cluster, repo.Pause = b.n.identity.ClusterID(), trialPause
+	repo.Cluster, repo.Pause = b.node.Identity.ClusterID(), trialPause
 	ctx, cancel := context.WithTimeout(ctx, trialWait)
 	defer cancel()
 	out := &atollpb.BackupsResponse{KeyId: repo.Key.ID()}
@@ -49,7 +49,7 @@ func (b *backups) tryPlace(ctx context.Context, r *atollpb.BackupsRequest) (*ato
 }
 
 // checkPlace returns nil if the schedule's place is claimed by this cluster, so that this node may write to it.
-func (b *backups) checkPlace(ctx context.Context, repo *backup.Repo, s *atollpb.BackupSchedule) error {
+func (b *Scheduler) checkPlace(ctx context.Context, repo *backup.Repo, s *atollpb.BackupSchedule) error {
 	err := repo.Check(ctx)
 	if errors.Is(err, backup.ErrUnclaimed) && b.mayClaim(s) {
 		if err = repo.Claim(ctx, repo.Cluster); err == nil {
@@ -62,8 +62,8 @@ func (b *backups) checkPlace(ctx context.Context, repo *backup.Repo, s *atollpb.
 // mayClaim reports whether this node may claim an unclaimed place itself. That is only so right after the schedule was
 // set in a cluster below format version 3, which doesn't claim places in advance. At any other time an unclaimed place
 // is a mistake, such as an empty mount point.
-func (b *backups) mayClaim(s *atollpb.BackupSchedule) bool {
-	return b.n.views.Current().Format() < 3 && time.Since(time.UnixMilli(s.SetMs)) < lateClaimFor
+func (b *Scheduler) mayClaim(s *atollpb.BackupSchedule) bool {
+	return b.node.Views.Current().Format() < 3 && time.Since(time.UnixMilli(s.SetMs)) < lateClaimFor
 }
 
 // inPlace prefixes a non-nil error with the place.

@@ -1,4 +1,4 @@
-package datanode
+package backupjob
 
 import (
 	"context"
@@ -6,25 +6,26 @@ import (
 	"slices"
 	"time"
 
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
-
 	"github.com/atolldb/atoll/datanode/backup"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 )
+
+// viewWait is how long a request waits for this node to receive the metadata revision that the request names.
+const viewWait = 5 * time.Second
 
 // errNoSchedule refuses requests that need a backup place before one is configured.
 var errNoSchedule = status.Error(codes.FailedPrecondition, "nobody has said where backups go: atoll backup schedule")
 
-// Handle answers a request from the metadata leader. The caller has checked that the request is meant for this node.
-func (s *replicationServer) Backups(ctx context.Context, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
-	b := s.n.backups
+// Handle answers a request from the metadata leader. Its errors are gRPC statuses.
+func (b *Scheduler) Handle(ctx context.Context, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
 	if err := rpc.CheckWire(r.GetWireVersion()); err != nil {
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}
-	if r.ClusterId != s.n.identity.ClusterID() || r.ToNodeId != s.n.cfg.NodeID {
-		return nil, status.Errorf(codes.FailedPrecondition, "this is node %q of cluster %q", s.n.cfg.NodeID, s.n.identity.ClusterID())
+	if r.ClusterId != b.node.Identity.ClusterID() || r.ToNodeId != b.node.ID {
+		return nil, status.Errorf(codes.FailedPrecondition, "this is node %q of cluster %q", b.node.ID, b.node.Identity.ClusterID())
 	}
 	if r.Place != "" {
 		return b.tryPlace(ctx, r)
@@ -32,7 +33,7 @@ func (s *replicationServer) Backups(ctx context.Context, r *atollpb.BackupsReque
 	out := &atollpb.BackupsResponse{AskedMs: time.Now().UnixMilli()}
 	if r.Op == atollpb.BackupsOp_BACKUPS_OP_TEND || r.Op == atollpb.BackupsOp_BACKUPS_OP_RUN {
 		b.mu.Lock()
-		b.until = time.Now().Add(tendFor)
+		b.assignedUntil = time.Now().Add(assignmentTTL)
 		b.mu.Unlock()
 	}
 	if r.Op != atollpb.BackupsOp_BACKUPS_OP_TEND {
@@ -43,9 +44,12 @@ func (s *replicationServer) Backups(ctx context.Context, r *atollpb.BackupsReque
 	if r.Op != atollpb.BackupsOp_BACKUPS_OP_LIST {
 		out.State = b.State()
 	}
+	b.verification.Lock()
+	out.Verify = backupProgress(b.verification.progress)
+	b.verification.Unlock()
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	out.Run, out.Verify = backupProgress(b.progress), backupProgress(b.checking)
+	out.Run = backupProgress(b.progress)
 	return out, nil
 }
 
@@ -57,52 +61,44 @@ func backupProgress(p *backup.Progress) *atollpb.BackupProgress {
 }
 
 // answer handles an operator's request to run, list, show or verify backups.
-func (b *backups) answer(ctx context.Context, r *atollpb.BackupsRequest, out *atollpb.BackupsResponse) error {
-	wait, stop := context.WithTimeout(ctx, viewPatience)
+func (b *Scheduler) answer(ctx context.Context, r *atollpb.BackupsRequest, out *atollpb.BackupsResponse) error {
+	wait, stop := context.WithTimeout(ctx, viewWait)
 	defer stop()
-	if _, err := b.n.views.Wait(wait, r.Revision); err != nil {
+	if _, err := b.node.Views.Wait(wait, r.Revision); err != nil {
 		return status.Errorf(codes.Unavailable, "this node hasn't heard of the last changes of the metadata yet: %v", err)
 	}
-	plan := b.plan()
-	if plan == nil {
+	schedule := b.schedule()
+	if schedule == nil {
 		return errNoSchedule
 	}
-	repo, err := b.open(plan)
+	repo, err := b.open(schedule)
 	if err != nil {
 		return status.Error(codes.FailedPrecondition, err.Error())
 	}
 	if r.Op == atollpb.BackupsOp_BACKUPS_OP_RUN {
-		if err := b.checkPlace(ctx, repo, plan); err != nil {
+		if err := b.checkPlace(ctx, repo, schedule); err != nil {
 			return asStatus(err)
 		}
-		b.n.cfg.Log.Info("a backup was asked for", "token", r.TokenId)
-		b.update(func(s *atollpb.BackupState) { b.asks, s.Error, s.ErrorMs = b.asks+1, "", 0 })
+		b.node.Log.Info("a backup was asked for", "token", r.TokenId)
+		b.update(func(s *atollpb.BackupState) { b.requests, s.Error, s.ErrorMs = b.requests+1, "", 0 })
 		return nil
 	}
 	if r.Op == atollpb.BackupsOp_BACKUPS_OP_LIST {
 		out.State = b.State() // Read the state first, so that the list contains the backup that the state mentions.
 		err := listStored(ctx, repo, out)
-		if errors.Is(err, backup.ErrUnclaimed) && b.mayClaim(plan) {
+		if errors.Is(err, backup.ErrUnclaimed) && b.mayClaim(schedule) {
 			return nil
 		}
-		return asStatus(inPlace(plan.Place, err))
+		return asStatus(inPlace(schedule.Place, err))
 	}
 	of, err := repo.Find(ctx, r.Name)
 	if err != nil {
-		return asStatus(inPlace(plan.Place, err))
+		return asStatus(inPlace(schedule.Place, err))
 	}
 	one := storedBackup(of)
 	out.Backups = append(out.Backups, one)
 	if r.Op == atollpb.BackupsOp_BACKUPS_OP_VERIFY {
-		b.mu.Lock()
-		defer b.mu.Unlock()
-		if b.verify != nil && b.verify.Name != of.Name {
-			return status.Errorf(codes.FailedPrecondition, "backup %s is being read back: wait for that", b.verify.Name)
-		}
-		if b.verify == nil {
-			b.verify, b.checking = &of, new(backup.Progress)
-		}
-		return nil
+		return b.startVerification(repo, schedule.Place, of)
 	}
 	m, err := repo.Manifest(ctx, of)
 	if err != nil {

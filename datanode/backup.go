@@ -1,0 +1,47 @@
+package datanode
+
+import (
+	"context"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/backup"
+	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/datanode/internal/backupjob"
+	"github.com/atolldb/atoll/datanode/restore"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+type (
+	// BackupConfig holds a node's own backup settings: storage credentials, encryption key and rates.
+	BackupConfig = backupjob.Config
+	// Fetch downloads a backup into a directory, in the format that OpenSave reads. It needs no running cluster.
+	Fetch = backupjob.Fetch
+	// FetchResult describes a fetched backup, and how far it was rolled forward with the stored log and metadata.
+	FetchResult = backupjob.FetchResult
+	// FetchedBackup describes the backup that a Fetch downloaded.
+	FetchedBackup = backupjob.FetchedBackup
+)
+
+// NewBackupKey returns a random encryption key for BackupConfig.Key.
+func NewBackupKey() (string, error) { return backup.NewKey() }
+
+// newBackupScheduler returns the part that makes the cluster's backups when this node is assigned to.
+func (n *Node) newBackupScheduler() *backupjob.Scheduler {
+	return backupjob.NewScheduler(n.cfg.Backup, backupjob.Node{
+		ID: n.cfg.NodeID, Identity: n.identity, Views: n.views, Member: n.member, Log: n.cfg.Log,
+	})
+}
+
+// newRestoreJobs returns the runner of point-in-time restores of single namespaces.
+func (n *Node) newRestoreJobs() *restore.Jobs {
+	return restore.New(restore.Config{
+		Past: n.member.Past, Stored: n.backups.HasBackupBefore, Download: n.backups.FetchPointInTime,
+		Views: n.views, Now: time.Now, Logger: n.cfg.Log,
+		Write: func(ctx context.Context, v *atollpb.LostValue) (atollpb.PutBackResult, string) {
+			return n.executor.PutBack(ctx, v, func() (bool, error) { return true, nil })
+		},
+		Copy: func(ctx context.Context, namespace uint64, from datatype.Space, key []byte) string {
+			return n.executor.CopyIn(ctx, namespace, from, key)
+		},
+	})
+}

@@ -1,0 +1,15 @@
+package datanode
+
+import (
+	"cmp"
+	"context"
+	"time"
+)
+
+// FetchBackup is Fetch.Run, with FetchResult.Broken as an error.
+//
+// Deprecated: Use Fetch, which also returns the point in time that was reached, and what is missing.
+func FetchBackup(ctx context.Context, c BackupConfig, place, name, dir string, at time.Time) (FetchedBackup, error) {
+	got, err := (&Fetch{Config: c, Place: place, Name: name, At: at}).Run(ctx, dir)
+	return got.FetchedBackup, cmp.Or(err, got.Broken)
+}

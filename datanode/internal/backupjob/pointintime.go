@@ -1,0 +1,85 @@
+package backupjob
+
+import (
+	"context"
+	"errors"
+	"os"
+	"sync"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/backup"
+	"github.com/atolldb/atoll/datanode/replication"
+)
+
+// backupBefore returns the newest backup that was made no later than at. repo is nil if there is none.
+func (b *Scheduler) backupBefore(ctx context.Context, at time.Time) (repo *backup.Repo, found backup.Backup, err error) {
+	schedule := b.schedule()
+	if schedule == nil {
+		return nil, found, nil
+	}
+	if repo, err = b.open(schedule); err != nil {
+		return nil, found, err
+	}
+	found, ok, err := newestBefore(ctx, repo, at)
+	if !ok {
+		repo = nil
+	}
+	return repo, found, err
+}
+
+// newestBefore returns the newest backup in repo that was made no later than at.
+func newestBefore(ctx context.Context, repo *backup.Repo, at time.Time) (b backup.Backup, ok bool, err error) {
+	list, err := repo.List(ctx)
+	for _, one := range list {
+		if !one.Made.After(at) {
+			b, ok = one, true
+		}
+	}
+	return b, ok, err
+}
+
+// HasBackupBefore reports whether there is a backup from which a point-in-time restore to at can start.
+func (b *Scheduler) HasBackupBefore(ctx context.Context, at time.Time) (bool, error) {
+	repo, _, err := b.backupBefore(ctx, at)
+	return repo != nil, err
+}
+
+// FetchPointInTime downloads that backup into the data directory, and prepares to replay the stored log up to at. It
+// calls progress once a second with the bytes downloaded.
+func (b *Scheduler) FetchPointInTime(ctx context.Context, at time.Time, progress func(done, total uint64)) (*replication.Past, error) {
+	repo, found, err := b.backupBefore(ctx, at)
+	if err != nil {
+		return nil, err
+	}
+	if repo == nil {
+		return nil, errors.New("the backup no longer exists")
+	}
+	dir, err := b.node.Member.FetchDir()
+	if err != nil {
+		return nil, err
+	}
+	p, done := new(backup.Progress), make(chan struct{})
+	var reporting sync.WaitGroup
+	reporting.Go(func() {
+		tick := time.NewTicker(time.Second)
+		defer tick.Stop()
+		for {
+			select {
+			case <-done:
+				return
+			case <-tick.C:
+				progress(uint64(p.Done.Load()), uint64(p.Total.Load()))
+			}
+		}
+	})
+	_, err = repo.Fetch(ctx, found, dir, p)
+	close(done)
+	reporting.Wait()
+	if err == nil {
+		var past *replication.Past
+		if past, err = b.node.Member.PastOf(ctx, repo.Read, at); err == nil {
+			return past, nil
+		}
+	}
+	return nil, errors.Join(err, os.RemoveAll(dir))
+}

@@ -1,0 +1,183 @@
+package backupjob
+
+import (
+	"context"
+	"errors"
+	"io"
+	"log/slog"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/backup"
+	"github.com/atolldb/atoll/datanode/internal/offline"
+	"github.com/atolldb/atoll/datanode/membership"
+	"github.com/atolldb/atoll/datanode/replication"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/cockroachdb/pebble/v2/vfs"
+	"go.uber.org/goleak"
+	"google.golang.org/protobuf/proto"
+)
+
+func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// newScheduler returns the Scheduler of a running primary that is alone in its group.
+func newScheduler(t *testing.T) *Scheduler {
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	dir, log := t.TempDir(), slog.New(slog.DiscardHandler)
+	id, err := membership.OpenIdentity(dir, "n1")
+	must(err)
+	must(id.NoteJoined(&atollpb.JoinResponse{ClusterId: "c", Revision: 3}))
+	views, err := tenant.OpenViews(vfs.Default, dir)
+	must(err)
+	change, err := new(tenant.Assembler).Add(&atollpb.ViewFrame{
+		Full: true, Last: true, Revision: 3, Nodes: []*atollpb.Node{{Id: "n1", Incarnation: id.Incarnation()}},
+		Cluster: &atollpb.ClusterInfo{ClusterId: "c", MetadataHistoryId: "m", TokenKey: make([]byte, 32), DefaultNamespaceId: 1},
+		Groups: []*atollpb.Group{{
+			Id: 1, Primary: "n1", PrimaryIncarnation: id.Incarnation(), Epoch: 3, HistoryId: "h",
+			Epochs: []*atollpb.EpochStart{{Epoch: 3, StartIndex: 1}},
+		}},
+	})
+	must(err)
+	_, err = views.Install(change)
+	must(err)
+	options, release := offline.Options()
+	member := replication.NewMember(replication.Config{
+		FS: vfs.Default, Dir: dir, GroupID: 1, NodeID: "n1", Incarnation: id.Incarnation(), ClusterID: id.ClusterID,
+		Views: views, Options: options, NoteData: id.NoteData, Now: time.Now, Logger: log,
+		Peers: func() replication.Placement { return replication.Placement{} },
+	})
+	must(member.Open())
+	b := NewScheduler(Config{}, Node{ID: "n1", Identity: id, Views: views, Member: member, Log: log})
+	done := make(chan error, 1)
+	go func() { done <- member.Run(t.Context()) }()
+	t.Cleanup(func() {
+		b.Close()
+		must(errors.Join(<-done, member.Close(), views.Close()))
+		release()
+	})
+	for member.Status().State != atollpb.NodeState_NODE_STATE_SERVING {
+		time.Sleep(time.Millisecond)
+	}
+	return b
+}
+
+// watchedStorage calls a function before each manifest that is about to be stored.
+type watchedStorage struct {
+	backup.Storage
+	manifest func()
+}
+
+func (s watchedStorage) Put(ctx context.Context, name string, r io.Reader, size int64) error {
+	if strings.HasPrefix(name, "backups/") {
+		s.manifest()
+	}
+	return s.Storage.Put(ctx, name, r, size)
+}
+
+// A request during a backup causes a second backup, and the state says "running" until that one is done.
+func TestBackupRequestedDuringBackup(t *testing.T) {
+	b := newScheduler(t)
+	s := &atollpb.BackupSchedule{Place: t.TempDir(), EveryMs: 3_600_000, KeepLast: 10}
+	setCluster(t, b.node.Views, func(cluster *atollpb.ClusterInfo) { cluster.Backups = s })
+	repo, err := b.open(s)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := repo.Claim(t.Context(), repo.Cluster); err != nil {
+		t.Fatal(err)
+	}
+	repo.Storage = watchedStorage{repo.Storage, sync.OnceFunc(func() {
+		if err := b.answer(t.Context(), &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_RUN}, new(atollpb.BackupsResponse)); err != nil {
+			t.Error(err)
+		}
+	})}
+	b.assignedUntil, b.logPlace = time.Now().Add(time.Hour), s.Place
+	var work sync.WaitGroup
+	work.Go(func() { b.makeBackups(t.Context()) })
+	t.Cleanup(work.Wait)
+	for s := b.State(); s.Running || s.LastMs == 0; s = b.State() { // as atoll backup run waits
+		if s.Error != "" {
+			t.Fatal(s.Error)
+		}
+		time.Sleep(time.Millisecond)
+	}
+	if list, err := repo.List(t.Context()); err != nil || len(list) != 2 {
+		t.Errorf("there is %v, %v", list, err)
+	}
+}
+
+// A verification runs in the background, and its result stays in the state.
+func TestVerify(t *testing.T) {
+	b := newScheduler(t)
+	s := &atollpb.BackupSchedule{Place: t.TempDir(), EveryMs: 3_600_000, KeepLast: 10, SetMs: time.Now().UnixMilli()}
+	setCluster(t, b.node.Views, func(cluster *atollpb.ClusterInfo) { cluster.Backups = s })
+	if _, err := b.backupIfDue(t.Context(), s, true); err != nil {
+		t.Fatal(err)
+	}
+	var out atollpb.BackupsResponse
+	if err := b.answer(t.Context(), &atollpb.BackupsRequest{Op: atollpb.BackupsOp_BACKUPS_OP_VERIFY}, &out); err != nil {
+		t.Fatal(err)
+	}
+	for b.State().Verifying != "" {
+		time.Sleep(time.Millisecond)
+	}
+	if got := b.State(); got.Verified != out.Backups[0].Name || got.VerifyError != "" || len(got.Damaged) > 0 {
+		t.Errorf("the state is %v", got)
+	}
+}
+
+// A failure of the log is reported until the log is stored again, whatever the backups do.
+func TestLogErrorOutlastsBackup(t *testing.T) {
+	b := newScheduler(t)
+	b.logFailed("", io.ErrShortWrite)
+	b.update(func(s *atollpb.BackupState) { s.LastMs, s.Error = time.Now().UnixMilli(), "" })
+	if got := b.State().GetError(); !strings.Contains(got, "store the log: short write") {
+		t.Errorf("after a backup the error is %q", got)
+	}
+	b.update(func(s *atollpb.BackupState) { s.LogMs = b.logErrorMs + 1 })
+	if got := b.State().GetError(); got != "" {
+		t.Errorf("after the log was stored the error is %q", got)
+	}
+}
+
+// A node claims a place by itself only just after a cluster below format version 3 has scheduled it.
+func TestLateClaim(t *testing.T) {
+	b := newScheduler(t)
+	for _, c := range []struct {
+		format uint64
+		age    time.Duration
+		want   error
+	}{{2, 0, nil}, {2, time.Hour, backup.ErrUnclaimed}, {3, 0, backup.ErrUnclaimed}} {
+		s := &atollpb.BackupSchedule{Place: t.TempDir(), SetMs: time.Now().Add(-c.age).UnixMilli()}
+		setCluster(t, b.node.Views, func(cluster *atollpb.ClusterInfo) { cluster.FormatVersion, cluster.Backups = c.format, s })
+		repo, err := b.open(s)
+		if err == nil {
+			err = b.checkPlace(t.Context(), repo, s)
+		}
+		if !errors.Is(err, c.want) {
+			t.Errorf("%+v: %v", c, err)
+		}
+	}
+}
+
+// setCluster installs a view with changed settings.
+func setCluster(t *testing.T, views *tenant.Views, edit func(*atollpb.ClusterInfo)) {
+	t.Helper()
+	cluster, revision := proto.CloneOf(views.Current().Cluster()), views.Current().Revision()
+	edit(cluster)
+	change, err := new(tenant.Assembler).Add(&atollpb.ViewFrame{FromRevision: revision, Revision: revision + 1, Last: true, Cluster: cluster})
+	if err == nil {
+		_, err = views.Install(change)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
