@@ -51,7 +51,7 @@ type Node struct {
 	relay        *relay.Relay
 	restores     *restore.Jobs
 	backups      *backupjob.Scheduler
-	lease        atomic.Pointer[lease]       // The most recently acquired handle, cached for reuse.
+	lastHandle   atomic.Pointer[storeHandle] // The most recently acquired handle, cached for reuse.
 	disk         atomic.Pointer[diskReading] // Nil until the first measurement.
 }
 

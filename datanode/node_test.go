@@ -143,7 +143,7 @@ func TestAcquire(t *testing.T) {
 	if err != nil || !l.Primary() || l.View().Revision() != 3 {
 		t.Fatalf("%v, %v", l, err)
 	}
-	n.Facts() // while a lease is held
+	n.Facts() // while a store handle is held
 	l.Release()
 	if got := testing.AllocsPerRun(100, func() {
 		l, err := n.Acquire(0)
@@ -152,7 +152,7 @@ func TestAcquire(t *testing.T) {
 		}
 		l.Release()
 	}); got != 0 {
-		t.Errorf("a lease costs %v allocations", got)
+		t.Errorf("a store handle costs %v allocations", got)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -161,7 +161,7 @@ func TestAcquire(t *testing.T) {
 	}
 }
 
-// TestFactsWhileRolesChange: INFO asks with a lease held, while a change of role waits for that lease.
+// TestFactsWhileRolesChange: INFO asks with a store handle held, while a change of role waits for that lease.
 func TestFactsWhileRolesChange(t *testing.T) {
 	n := open(t, config(t, t.TempDir()))
 	n.lead(t)
@@ -172,7 +172,7 @@ func TestFactsWhileRolesChange(t *testing.T) {
 	s := n.member.Store()
 	stopped := make(chan struct{})
 	go func() {
-		s.Stop(s.Role()) // waits for the lease
+		s.Stop(s.Role()) // waits for the store handle
 		close(stopped)
 	}()
 	for range 1000 {

@@ -1,0 +1,57 @@
+package datanode
+
+import (
+	"time"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// Facts implements command.Node. It must not enter the store, or it could deadlock: its caller holds a store handle, a
+// role change waits for that handle, and entering the store waits for the role change.
+func (n *Node) Facts() command.Facts {
+	st := n.member.Status()
+	f := command.Facts{
+		NodeID: n.cfg.NodeID, Incarnation: n.identity.Incarnation(), RESPAddr: n.cfg.RESPAddr, ClusterAddr: n.cfg.ClusterAddr,
+		State: stateName(st.State), Note: st.Note, SourceUp: st.SourceUp, Syncing: st.Syncing,
+		ViewAge: n.views.Silence(), Roster: n.member.Roster(),
+	}
+	if !st.Heard.IsZero() {
+		f.LagSeconds = int64(time.Since(st.Heard).Seconds())
+	}
+	s := n.member.Store()
+	if s == nil {
+		return f
+	}
+	if why := n.member.Differs(); why != "" {
+		f.Note = why
+	}
+	if why := readOnly(s); why != "" {
+		f.State, f.Note, f.Damaged = "read-only", why, s.Damaged() != nil
+	}
+	log, applied := s.Log().State(), s.Applied()
+	f.Written = command.Position{History: applied.History, Epoch: log.LastEpoch, Index: log.Last}
+	f.SyncedIndex, f.CommitIndex, f.AppliedIndex = log.SyncedIndex, log.Committed, applied.Index
+	v := n.views.Current()
+	for _, k := range n.member.Followers() {
+		follower := command.FollowerFacts{NodeID: k.NodeID, AppliedIndex: k.Applied, LagSeconds: int64(time.Since(k.Heard).Seconds()), Copying: k.Applied == 0 && log.Last > 0}
+		if v != nil {
+			follower.RESPAddr = v.Node(k.NodeID).GetRespAddr()
+		}
+		f.Followers = append(f.Followers, follower)
+	}
+	return f
+}
+
+func stateName(s atollpb.NodeState) string {
+	switch s {
+	case atollpb.NodeState_NODE_STATE_SERVING:
+		return "serving"
+	case atollpb.NodeState_NODE_STATE_SYNCING:
+		return "syncing"
+	case atollpb.NodeState_NODE_STATE_READ_ONLY:
+		return "read-only"
+	default:
+		return "loading"
+	}
+}

@@ -1,0 +1,83 @@
+package datanode
+
+import (
+	"fmt"
+
+	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/replication"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc/atollpb"
+)
+
+// storeHandle implements command.Lease. It pairs an entered generation of the store with a view that is new enough for
+// its data. All callers that acquire the same pair share one handle, so Acquire normally doesn't allocate.
+type storeHandle struct {
+	views   *tenant.Views
+	view    *tenant.View
+	group   *atollpb.Group
+	store   *store.Store
+	in      *store.Door
+	primary bool
+}
+
+// Acquire implements command.Node. It enforces guarantee P1 for every command: data is never served with a view that is
+// older than the data requires. The namespace is ignored, because all namespaces are in this node's group.
+//
+// It enters the store before it compares the revisions. A replica waits for all entered readers before it applies an
+// entry that needs a newer view, so the comparison stays true until Release.
+func (n *Node) Acquire(_ uint64) (command.Lease, error) {
+	for {
+		s := n.member.Store()
+		switch {
+		case n.views.Current() == nil:
+			return nil, fmt.Errorf("%w: no view", command.ErrLoading)
+		case s == nil:
+			return nil, fmt.Errorf("%w: %s", command.ErrLoading, n.member.Status().Note)
+		}
+		if why := n.member.Blocked(); why != nil {
+			return nil, fmt.Errorf("%w: %s", command.ErrLoading, *why)
+		}
+		in := s.Enter()
+		if in == nil {
+			if n.member.Store() == s {
+				return nil, fmt.Errorf("%w: the node is shutting down", command.ErrLoading)
+			}
+			continue // A full sync has replaced the store in the meantime.
+		}
+		v := n.views.Current()
+		if need := s.Applied().MinRevision; !replication.ViewBeforeData(v.Revision(), need) {
+			in.Leave()
+			return nil, fmt.Errorf("%w: the data needs view %d, this node has %d", command.ErrLoading, need, v.Revision())
+		}
+		return n.handleFor(s, in, v), nil
+	}
+}
+
+func (n *Node) handleFor(s *store.Store, in *store.Door, v *tenant.View) *storeHandle {
+	h := n.lastHandle.Load()
+	if h == nil || h.store != s || h.in != in || h.view != v {
+		g := v.Group(n.member.GroupID())
+		h = &storeHandle{n.views, v, g, s, in, g.GetPrimary() == n.cfg.NodeID}
+		n.lastHandle.Store(h)
+	}
+	return h
+}
+
+// View implements command.Lease.
+func (h *storeHandle) View() *tenant.View { return h.view }
+
+// Group implements command.Lease.
+func (h *storeHandle) Group() *atollpb.Group { return h.group }
+
+// Store implements command.Lease.
+func (h *storeHandle) Store() *store.Store { return h.store }
+
+// Primary implements command.Lease.
+func (h *storeHandle) Primary() bool { return h.primary }
+
+// Newest implements command.Lease.
+func (h *storeHandle) Newest() *tenant.View { return h.views.Current() }
+
+// Release implements command.Lease.
+func (h *storeHandle) Release() { h.in.Leave() }
