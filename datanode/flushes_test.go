@@ -84,7 +84,7 @@ func TestFlushesAreTold(t *testing.T) {
 	reporter.Flushes, reporter.Window = flushes, time.Millisecond
 	all.Go(func() { reporter.Run(ctx) })
 	all.Go(func() {
-		if err := n.edge.Run(ctx); err != nil {
+		if err := n.server.Run(ctx); err != nil {
 			t.Error(err)
 		}
 	})

@@ -31,28 +31,35 @@ import (
 
 // Node is a data node. Call Open, Register, Run and Close, in this order.
 type Node struct {
-	cfg      Config
+	cfg   Config
+	cache *pebble.Cache
+
+	// The node's place in the cluster, and its data.
 	identity *membership.Identity
 	conns    *membership.Conns
 	meta     *membership.Client
-	cache    *pebble.Cache
+	seeds    []string // Cluster addresses of metadata nodes.
+	views    *tenant.Views
+	member   *replication.Member
 
-	seeds         []string // Cluster addresses of metadata nodes.
-	views         *tenant.Views
-	member        *replication.Member
+	// The parts that serve clients.
+	server        *resp.Server
+	certificates  *tlsfiles.Certificates // For the TLS port, or nil if there is none.
 	executor      *command.Executor
-	serving       atomic.Pointer[resp.Server]
-	expired       atomic.Pointer[command.Executor]
 	forwardClient *forward.Client
 	forwardServer *forward.Server
-	edge          *resp.Server
-	// certificates belong to the TLS port for clients, and are nil if there is no such port.
-	certificates *tlsfiles.Certificates
-	relay        *relay.Relay
-	restores     *restore.Jobs
-	backups      *backupjob.Scheduler
-	lastHandle   atomic.Pointer[storeHandle] // The most recently acquired handle, cached for reuse.
-	disk         atomic.Pointer[diskReading] // Nil until the first measurement.
+	relay         *relay.Relay
+
+	restores *restore.Jobs
+	backups  *backupjob.Scheduler
+
+	// The store's background work calls the server and the executor through these pointers, because the store is opened
+	// before those exist. They are nil until then.
+	hookServer   atomic.Pointer[resp.Server]
+	hookExecutor atomic.Pointer[command.Executor]
+
+	lastHandle atomic.Pointer[storeHandle] // Cached for the next Acquire.
+	disk       atomic.Pointer[diskReading] // Nil until the first measurement.
 }
 
 // Open opens the node's data directory. It uses the network only if Config.DiscardData is set, to ask whether the
@@ -80,7 +87,7 @@ func Open(ctx context.Context, c Config) (*Node, error) {
 			return nil, errors.Join(err, n.Close())
 		}
 	}
-	if err := n.buildEdge(); err != nil {
+	if err := n.buildServer(); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
 	n.backups = n.newBackupScheduler()
@@ -117,21 +124,21 @@ func (n *Node) storeOptions(dir string) store.Options {
 		SegmentBytes: n.cfg.SegmentBytes, RetainBytes: n.cfg.RetainBytes, RetainAge: n.cfg.RetainAge,
 		ReserveBytes: n.cfg.ReserveBytes, SyncEvery: syncEvery, Now: time.Now, Logger: n.cfg.Log, Fatal: n.cfg.Fatal,
 		Expired: func(namespace uint64, keys, fields int) {
-			if ex := n.expired.Load(); ex != nil {
+			if ex := n.hookExecutor.Load(); ex != nil {
 				ex.Expired(namespace, keys, fields)
 			}
 		},
 		Swept: func(swept store.Swept) {
-			if ex, v := n.expired.Load(), n.views.Current(); ex != nil && v != nil {
+			if ex, v := n.hookExecutor.Load(), n.views.Current(); ex != nil && v != nil {
 				ex.Swept(v, swept)
 			}
 		},
 		Paused: func(namespace uint64) bool {
-			ex := n.expired.Load()
+			ex := n.hookExecutor.Load()
 			return ex != nil && ex.Paused(namespace)
 		},
 		Listeners: func() (func(uint64) store.Listener, func()) {
-			if ex := n.expired.Load(); ex != nil {
+			if ex := n.hookExecutor.Load(); ex != nil {
 				return ex.Listeners()
 			}
 			return nil, nil
@@ -154,8 +161,8 @@ func (n *Node) storeOptions(dir string) store.Options {
 
 // yield gives up the processor during long work, preferably to waiting clients.
 func (n *Node) yield() {
-	if edge := n.serving.Load(); edge != nil {
-		edge.Yield()
+	if server := n.hookServer.Load(); server != nil {
+		server.Yield()
 	} else {
 		runtime.Gosched()
 	}
@@ -201,7 +208,7 @@ func (n *Node) Run(ctx context.Context) error {
 			}
 		})
 	}
-	start("serve RESP", n.edge.Run)
+	start("serve RESP", n.server.Run)
 	start("relay", n.relay.Run)
 	start("measure disk use", unfailing(n.measureDisk))
 	start("cancel calls to former primaries", unfailing(n.forwardClient.Run))

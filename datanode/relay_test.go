@@ -73,7 +73,7 @@ func islands(t *testing.T, ids ...string) []*islander {
 		}
 		start(i.member.Run)
 		start(i.relay.Run)
-		start(i.edge.Run)
+		start(i.server.Run)
 	}
 	for _, i := range list {
 		for _, other := range list {

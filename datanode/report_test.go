@@ -66,7 +66,7 @@ func TestReportTellsTheUse(t *testing.T) {
 		all.Wait()
 	})
 	all.Go(func() {
-		if err := n.edge.Run(ctx); err != nil {
+		if err := n.server.Run(ctx); err != nil {
 			t.Error(err)
 		}
 	})

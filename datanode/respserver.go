@@ -3,6 +3,7 @@ package datanode
 import (
 	"math"
 	"net"
+	"strconv"
 	"syscall"
 	"time"
 
@@ -19,7 +20,7 @@ import (
 const ownFiles = 4096 + 512
 
 // buildServer builds the command executor, the pub/sub relay and the RESP server.
-func (n *Node) buildEdge() error {
+func (n *Node) buildServer() error {
 	listeners, err := n.respListeners()
 	if err != nil {
 		return err
@@ -28,17 +29,17 @@ func (n *Node) buildEdge() error {
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
 		return err
 	}
-	edge := n.cfg.Edge.WithDefaults()
-	edge.ClientsMost = clientsWithin(files.Cur)
-	if most := edge.ClientsMost; edge.MaxClients > most {
-		n.cfg.Log.Warn("fewer clients than asked for: the process may open too few files", "max_clients", most, "asked", edge.MaxClients, "files", files.Cur)
-		edge.MaxClients = most
+	serverLimits := n.cfg.Edge.WithDefaults()
+	serverLimits.ClientsMost = clientsWithin(files.Cur)
+	if most := serverLimits.ClientsMost; serverLimits.MaxClients > most {
+		n.cfg.Log.Warn("max-clients is lowered to fit the limit on open files", "max_clients", most, "asked", serverLimits.MaxClients, "files", files.Cur)
+		serverLimits.MaxClients = most
 	}
 	began := time.Now()
 	env := &command.Env{Clock: time.Now, Elapsed: func() time.Duration { return time.Since(began) }, Data: family.Env{Limits: n.cfg.Packed}}
 	sessions := command.NewRegistry()
 	limits := n.cfg.Run
-	limits.BulkBytes, limits.Threads, limits.BudgetBytes = edge.Reader.BulkBytes, edge.Threads, n.cfg.RunsBytes
+	limits.BulkBytes, limits.Threads, limits.BudgetBytes = serverLimits.Reader.BulkBytes, serverLimits.Threads, n.cfg.RunsBytes
 	limits.TimeoutScale = n.cfg.TimeoutScale
 	ex := command.NewExecutor(command.Config{
 		Node: n, Sessions: sessions, Specs: command.All(), Env: env, Limits: limits, Version: n.cfg.Version, Shutdown: n.cfg.Shutdown,
@@ -49,16 +50,16 @@ func (n *Node) buildEdge() error {
 		Deliver: func(m *relay.Message) { ex.Deliver((*command.Message)(m)) }, Shows: n.shows, WaitApplied: n.WaitApplied, Log: n.cfg.Log,
 	})
 	n.executor = ex
-	n.expired.Store(ex)
+	n.hookExecutor.Store(ex)
 	forwarding := forward.Config{
 		NodeID: n.cfg.NodeID, GroupID: n.member.GroupID(), ClusterID: n.identity.ClusterID, Views: n.views,
 		TimeoutScale: n.cfg.TimeoutScale, Conn: n.conns.Get, Silent: n.member.Silent,
 	}
 	n.forwardClient, n.forwardServer = forward.NewClient(forwarding), forward.NewServer(forwarding, ex)
-	n.edge = resp.NewServer(resp.Config{
-		Listeners: listeners, Executor: ex, Sessions: sessions, Views: n.views, Limits: edge, Log: n.cfg.Log, OpenHere: n.cfg.OpenHere,
+	n.server = resp.NewServer(resp.Config{
+		Listeners: listeners, Executor: ex, Sessions: sessions, Views: n.views, Limits: serverLimits, Log: n.cfg.Log, OpenHere: n.cfg.OpenHere,
 	})
-	n.serving.Store(n.edge)
+	n.hookServer.Store(n.server)
 	return nil
 }
 
@@ -93,3 +94,26 @@ func (n *Node) respListeners() (list []resp.Listener, err error) {
 
 // Certificates returns the certificates of the TLS port for clients, or nil if there is no such port.
 func (n *Node) Certificates() *tlsfiles.Certificates { return n.certificates }
+
+// sentinelAddr returns the advertised address of the Sentinel port. Its host is that of RESPAddr, unless the Sentinel
+// port is bound to a different specific address. The result is empty if there is no Sentinel port, or if RESPAddr shows
+// that ports are remapped, because the Sentinel port's external number is then unknown.
+func (c *Config) sentinelAddr() string {
+	data := c.RESPListener
+	if data == nil {
+		data = c.RESPTLSListener
+	}
+	if c.SentinelListener == nil || data == nil {
+		return ""
+	}
+	own, ok := c.SentinelListener.Addr().(*net.TCPAddr)
+	resp, also := data.Addr().(*net.TCPAddr)
+	host, port, err := net.SplitHostPort(c.RESPAddr)
+	if !ok || !also || err != nil || port != strconv.Itoa(resp.Port) {
+		return ""
+	}
+	if !own.IP.IsUnspecified() && !own.IP.Equal(resp.IP) {
+		host = own.IP.String()
+	}
+	return net.JoinHostPort(host, strconv.Itoa(own.Port))
+}
