@@ -22,7 +22,7 @@ type reported struct {
 	n       *Node
 	purges  purgeReport
 	usage   *command.Usage
-	pace    pace
+	lag     lagEstimator
 	imports importProgress
 }
 
@@ -42,7 +42,7 @@ func (r *reported) Report() *atollpb.NodeReport {
 		r.n.syncLog() // Writes are paused until the switchover's target has fsynced the whole log.
 	}
 	if s := r.n.member.Store(); s != nil {
-		r.pace.note(time.Now(), s.Log().State())
+		r.lag.record(time.Now(), s.Log().State())
 	}
 	report := r.n.buildReport(&r.purges)
 	report.Health = r.n.health()
@@ -63,7 +63,7 @@ func (r *reported) AddTotals(to *atollpb.NodeReport) {
 	if s := r.n.member.Store(); s != nil {
 		total := s.Total()
 		to.Keys, to.Bytes = uint64(max(0, total.Keys)), uint64(max(0, total.Bytes))
-		to.Followers = r.pace.followers(time.Now(), r.n.member.Followers())
+		to.Followers = r.lag.followers(time.Now(), r.n.member.Followers())
 	}
 }
 

@@ -8,37 +8,37 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 )
 
-// TestPace: entries are told as bytes and time, exactly while there are few, and within twice the time later on.
-func TestPace(t *testing.T) {
-	var p pace
+// TestLagEstimator: entries are told as bytes and time, exactly while there are few, and within twice the time later on.
+func TestLagEstimator(t *testing.T) {
+	var e lagEstimator
 	begin := time.Now()
 	at := func(second int) time.Time { return begin.Add(time.Duration(second) * time.Second) }
-	if got := p.followers(at(0), []replication.FollowerStatus{{NodeID: "a"}}); got != nil {
+	if got := e.followers(at(0), []replication.FollowerStatus{{NodeID: "a"}}); got != nil {
 		t.Errorf("before anything is known: %v", got)
 	}
 	for i := range 10 {
-		p.note(at(i), replog.State{Last: uint64(10 * i), EndOffset: uint64(1000 * i)})
+		e.record(at(i), replog.State{Last: uint64(10 * i), EndOffset: uint64(1000 * i)})
 	}
-	p.note(at(20), replog.State{Last: 90, EndOffset: 9000})
+	e.record(at(20), replog.State{Last: 90, EndOffset: 9000})
 	for _, tt := range []struct {
 		written, bytes uint64
 		age            time.Duration
 	}{{90, 0, 0}, {100, 0, 0}, {85, 1000, 11 * time.Second}, {60, 3000, 13 * time.Second}, {0, 9000, 19 * time.Second}} {
-		if bytes, age := p.behind(at(20), tt.written); bytes != tt.bytes || age != tt.age {
+		if bytes, age := e.behind(at(20), tt.written); bytes != tt.bytes || age != tt.age {
 			t.Errorf("up to %d: %d bytes, %v", tt.written, bytes, age)
 		}
 	}
-	for i := range 10 * marksMax {
-		p.note(at(i), replog.State{Last: uint64(100 + i), EndOffset: uint64(100 * i)})
+	for i := range 10 * samplesMax {
+		e.record(at(i), replog.State{Last: uint64(100 + i), EndOffset: uint64(100 * i)})
 	}
-	now := at(10*marksMax - 1)
+	now := at(10*samplesMax - 1)
 	for _, late := range []uint64{1, 100, 9000} {
-		bytes, age := p.behind(now, uint64(100+10*marksMax-1)-late)
+		bytes, age := e.behind(now, uint64(100+10*samplesMax-1)-late)
 		if exact := time.Duration(late-1) * time.Second; age > exact || age < exact/2 || bytes < 100*late || bytes > 400*late {
 			t.Errorf("%d entries are %d bytes, and %v", late, bytes, age)
 		}
 	}
-	if p.note(now, replog.State{Last: 5}); len(p.marks) != 1 {
-		t.Error("a log that was cut goes on with its old marks")
+	if e.record(now, replog.State{Last: 5}); len(e.samples) != 1 {
+		t.Error("a log that was cut goes on with its old samples")
 	}
 }
