@@ -38,7 +38,7 @@ func (n *Node) flushReporter() *membership.FlushReporter {
 
 // Report returns the part of the report that is cheap enough to build on every poll.
 func (r *reported) Report() *atollpb.NodeReport {
-	if r.n.promoted() {
+	if r.n.switchoverTarget() {
 		r.n.syncLog() // Writes are paused until the switchover's target has fsynced the whole log.
 	}
 	if s := r.n.member.Store(); s != nil {
@@ -56,7 +56,7 @@ func (r *reported) Report() *atollpb.NodeReport {
 }
 
 // Awaited reports whether a switchover is waiting for this node's report.
-func (r *reported) Awaited() bool { return r.n.promoted() }
+func (r *reported) Awaited() bool { return r.n.switchoverTarget() }
 
 // AddTotals adds the numbers of keys and bytes, and the lag of the replicas.
 func (r *reported) AddTotals(to *atollpb.NodeReport) {
@@ -77,7 +77,7 @@ func (r *reported) AddUses(to *atollpb.NodeReport, again bool) {
 
 // switchoverTarget reports whether a switchover to this node is in progress. The old primary accepts no writes while
 // this node catches up.
-func (n *Node) promoted() bool {
+func (n *Node) switchoverTarget() bool {
 	v := n.views.Current()
 	return v != nil && v.Group(n.member.GroupID()).GetPromotion().GetTarget() == n.cfg.NodeID
 }

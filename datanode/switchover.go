@@ -19,7 +19,7 @@ func (n *Node) HandOver(ctx context.Context, call command.HandOver) (refused str
 		ClusterId: n.identity.ClusterID(), NodeId: n.cfg.NodeID, Target: call.To, Reason: "FAILOVER", TimeoutMs: call.Timeout.Milliseconds(), Abort: call.Abort,
 		TokenId: call.TokenID, ClientAddr: strings.ToValidUTF8(call.Client, "?"),
 	}
-	led := n.views.Current().Group(n.member.GroupID()).GetPrimary()
+	oldPrimary := n.views.Current().Group(n.member.GroupID()).GetPrimary()
 	var reply *atollpb.HandOverResponse
 	maybe, err := n.meta.TryFor(ctx, call.Timeout+n.cfg.TimeoutScale.Of(answerTime), func(ctx context.Context, m atollpb.MetadataClient) (err error) {
 		reply, err = m.HandOver(ctx, r)
@@ -32,8 +32,8 @@ func (n *Node) HandOver(ctx context.Context, call command.HandOver) (refused str
 		return "", err
 	case reply.GetRefused() != "":
 		return reply.GetRefused(), nil
-	case !call.Abort && reply.GetPrimary() == led:
-		return fmt.Sprintf("node %s still leads", led), nil
+	case !call.Abort && reply.GetPrimary() == oldPrimary:
+		return fmt.Sprintf("node %s still leads", oldPrimary), nil
 	}
 	if _, err := n.views.Wait(ctx, reply.GetRevision()); err != nil {
 		return "", fmt.Errorf("wait for view %d: %w", reply.GetRevision(), err)
