@@ -35,7 +35,7 @@ func (n *Node) WaitApplied(ctx context.Context, index uint64) error {
 
 // hasApplied reports whether this node has applied the entry at index. It is also true while the node has no store,
 // because no client can read stale data then.
-func (n *Node) shows(index uint64) bool {
+func (n *Node) hasApplied(index uint64) bool {
 	s := n.member.Store()
 	return s == nil || s.Applied().Index >= index
 }

@@ -94,7 +94,7 @@ var Defaults = Config{
 // syncEvery is the interval between background fsyncs of the log. Async durability promises one within a second.
 const syncEvery = 200 * time.Millisecond
 
-func or[T comparable](v *T, d T) {
+func orDefault[T comparable](v *T, d T) {
 	var zero T
 	if *v == zero {
 		*v = d
@@ -103,18 +103,18 @@ func or[T comparable](v *T, d T) {
 
 // complete fills in the defaults and validates the configuration.
 func (c *Config) complete() error {
-	or(&c.BlockCacheBytes, Defaults.BlockCacheBytes)
-	or(&c.RowCacheBytes, Defaults.RowCacheBytes)
-	or(&c.WriteBufferBytes, Defaults.WriteBufferBytes)
-	or(&c.SegmentBytes, Defaults.SegmentBytes)
-	or(&c.RetainBytes, Defaults.RetainBytes)
-	or(&c.RetainAge, Defaults.RetainAge)
-	or(&c.ReserveBytes, Defaults.ReserveBytes)
-	or(&c.SnapshotIdle, Defaults.SnapshotIdle)
-	or(&c.SavesKept, Defaults.SavesKept)
-	or(&c.AutoSavesKept, Defaults.AutoSavesKept)
-	or(&c.Backup.LogEvery, time.Minute)
-	or(&c.Packed, datatype.DefaultLimits)
+	orDefault(&c.BlockCacheBytes, Defaults.BlockCacheBytes)
+	orDefault(&c.RowCacheBytes, Defaults.RowCacheBytes)
+	orDefault(&c.WriteBufferBytes, Defaults.WriteBufferBytes)
+	orDefault(&c.SegmentBytes, Defaults.SegmentBytes)
+	orDefault(&c.RetainBytes, Defaults.RetainBytes)
+	orDefault(&c.RetainAge, Defaults.RetainAge)
+	orDefault(&c.ReserveBytes, Defaults.ReserveBytes)
+	orDefault(&c.SnapshotIdle, Defaults.SnapshotIdle)
+	orDefault(&c.SavesKept, Defaults.SavesKept)
+	orDefault(&c.AutoSavesKept, Defaults.AutoSavesKept)
+	orDefault(&c.Backup.LogEvery, time.Minute)
+	orDefault(&c.Packed, datatype.DefaultLimits)
 	switch {
 	case c.Dir == "", c.NodeID == "", c.RESPAddr == "", c.ClusterAddr == "", c.RESPListener == nil && c.RESPTLSListener == nil && c.RESPSocket == nil, c.Log == nil, c.Fatal == nil:
 		return errors.New("data node: the configuration is incomplete")

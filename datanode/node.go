@@ -194,7 +194,7 @@ func (n *Node) Register(s grpc.ServiceRegistrar) {
 }
 
 // startupViewWait is how long a starting node waits for its view to reach the revision at which it joined.
-const viewPatience = 5 * time.Second
+const startupViewWait = 5 * time.Second
 
 // Run serves until ctx ends, and then drains the client connections. After an error the process should exit.
 func (n *Node) Run(ctx context.Context) error {
@@ -276,7 +276,7 @@ func (n *Node) awaitView(ctx context.Context, revision uint64) {
 	if n.views.Current() == nil {
 		return
 	}
-	wait, stop := context.WithTimeout(ctx, viewPatience)
+	wait, stop := context.WithTimeout(ctx, startupViewWait)
 	defer stop()
 	if _, err := n.views.Wait(wait, revision); err != nil && ctx.Err() == nil {
 		n.cfg.Log.Warn("no view of the join's revision yet; going on with the stored one", "revision", revision)

@@ -18,7 +18,7 @@ import (
 const noteBytesMax = 256
 
 // reportSource implements membership.Subject: it supplies the content of this node's reports to the metadata leader.
-type reported struct {
+type reportSource struct {
 	n       *Node
 	purges  purgeReport
 	usage   *command.Usage
@@ -28,7 +28,7 @@ type reported struct {
 
 func (n *Node) reporter() *membership.Reporter {
 	return &membership.Reporter{
-		Subject: &reported{n: n, usage: command.NewUsage(n.executor)}, ClusterID: n.identity.ClusterID, Client: n.meta, Views: n.views, Log: n.cfg.Log,
+		Subject: &reportSource{n: n, usage: command.NewUsage(n.executor)}, ClusterID: n.identity.ClusterID, Client: n.meta, Views: n.views, Log: n.cfg.Log,
 	}
 }
 
@@ -37,7 +37,7 @@ func (n *Node) flushReporter() *membership.FlushReporter {
 }
 
 // Report returns the part of the report that is cheap enough to build on every poll.
-func (r *reported) Report() *atollpb.NodeReport {
+func (r *reportSource) Report() *atollpb.NodeReport {
 	if r.n.switchoverTarget() {
 		r.n.syncLog() // Writes are paused until the switchover's target has fsynced the whole log.
 	}
@@ -56,10 +56,10 @@ func (r *reported) Report() *atollpb.NodeReport {
 }
 
 // Awaited reports whether a switchover is waiting for this node's report.
-func (r *reported) Awaited() bool { return r.n.switchoverTarget() }
+func (r *reportSource) Awaited() bool { return r.n.switchoverTarget() }
 
 // AddTotals adds the numbers of keys and bytes, and the lag of the replicas.
-func (r *reported) AddTotals(to *atollpb.NodeReport) {
+func (r *reportSource) AddTotals(to *atollpb.NodeReport) {
 	if s := r.n.member.Store(); s != nil {
 		total := s.Total()
 		to.Keys, to.Bytes = uint64(max(0, total.Keys)), uint64(max(0, total.Bytes))
@@ -68,7 +68,7 @@ func (r *reported) AddTotals(to *atollpb.NodeReport) {
 }
 
 // AddUses adds the usage of tokens and namespaces. If again is set, the last report may be lost, so it repeats it.
-func (r *reported) AddUses(to *atollpb.NodeReport, again bool) {
+func (r *reportSource) AddUses(to *atollpb.NodeReport, again bool) {
 	if again {
 		r.usage.Again()
 	}

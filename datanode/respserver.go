@@ -15,9 +15,9 @@ import (
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
-// ownFiles is the number of file descriptors that are reserved for the store, the log and connections to other nodes.
+// reservedFiles is the number of file descriptors that are reserved for the store, the log and connections to other nodes.
 // Most of them are for sstables.
-const ownFiles = 4096 + 512
+const reservedFiles = 4096 + 512
 
 // buildServer builds the command executor, the pub/sub relay and the RESP server.
 func (n *Node) buildServer() error {
@@ -47,7 +47,7 @@ func (n *Node) buildServer() error {
 	})
 	n.relay = relay.New(relay.Config{
 		GroupID: n.member.GroupID(), NodeID: n.cfg.NodeID, ClusterID: n.identity.ClusterID, Views: n.views, Conn: n.conns.Get,
-		Deliver: func(m *relay.Message) { ex.Deliver((*command.Message)(m)) }, Shows: n.shows, WaitApplied: n.WaitApplied, Log: n.cfg.Log,
+		Deliver: func(m *relay.Message) { ex.Deliver((*command.Message)(m)) }, Shows: n.hasApplied, WaitApplied: n.WaitApplied, Log: n.cfg.Log,
 	})
 	n.executor = ex
 	n.hookExecutor.Store(ex)
@@ -67,7 +67,7 @@ func (n *Node) buildServer() error {
 // the store needs, because the process ends when the store can't open a file.
 func clientsWithin(files uint64) int {
 	files = min(files, math.MaxInt32) // The limit may be RLIM_INFINITY.
-	return int(max(1, files-min(ownFiles, files/2)))
+	return int(max(1, files-min(reservedFiles, files/2)))
 }
 
 func (n *Node) respListeners() (list []resp.Listener, err error) {

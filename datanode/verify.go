@@ -41,16 +41,16 @@ type Verified struct {
 func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verified, error) {
 	v := &verifier{dir: dir, say: say}
 	if _, err := os.Stat(filepath.Join(dir, discardFile)); err == nil {
-		v.find(discardFile, "a discarding was cut short: the next start removes everything here", true)
+		v.report(discardFile, "a discarding was cut short: the next start removes everything here", true)
 		return v.sum, nil
 	}
-	if err := v.strangers(); err != nil {
+	if err := v.checkStrayFiles(); err != nil {
 		return v.sum, err
 	}
 	hadData := v.identity(nodeID)
 	view, err := tenant.ReadView(vfs.Default, dir)
 	if err != nil {
-		v.find("", err.Error(), true)
+		v.report("", err.Error(), true)
 	}
 	if v.view = view; view != nil {
 		v.sum.Revision = view.Revision()
@@ -60,10 +60,10 @@ func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verifie
 	got, err := replication.Verify(ctx, replication.VerifyConfig{
 		FS: vfs.Default, Dir: dir, HadData: hadData,
 		Options: options,
-		Check:   store.Check{Namespaces: v.known(), Row: datatype.CheckRow, Say: v.take},
+		Check:   store.Check{Namespaces: v.namespaceIDs(), Row: datatype.CheckRow, Say: v.translate},
 	})
 	v.sum.Index, v.sum.Entries, v.sum.Tables, v.sum.Rows, v.sum.Namespaces = got.Applied.Index, got.Entries, got.Tables, got.Rows, len(got.Namespaces)
-	v.unknown(got)
+	v.checkUnknownNamespaces(got)
 	return v.sum, err
 }
 
@@ -75,7 +75,7 @@ type verifier struct {
 }
 
 // report reports a problem with a file in the top directory. all says whether it affects every namespace.
-func (v *verifier) find(name, what string, all bool) {
+func (v *verifier) report(name, what string, all bool) {
 	f := Finding{File: filepath.Join(v.dir, name), Offset: -1, What: what}
 	if all {
 		f.Namespaces = []string{"*"}
@@ -84,7 +84,7 @@ func (v *verifier) find(name, what string, all bool) {
 }
 
 // translate reports a finding of the store or the log, with namespace ids replaced by names.
-func (v *verifier) take(f replog.Finding) {
+func (v *verifier) translate(f replog.Finding) {
 	out := Finding{File: f.File, Offset: f.Offset, What: f.What}
 	for _, id := range f.Namespaces {
 		out.Namespaces = append(out.Namespaces, v.nameOf(id))
@@ -104,7 +104,7 @@ func (v *verifier) nameOf(id uint64) string {
 	return fmt.Sprintf("id %d", id)
 }
 
-func (v *verifier) known() (ids []uint64) {
+func (v *verifier) namespaceIDs() (ids []uint64) {
 	if v.view == nil {
 		return nil
 	}
@@ -119,17 +119,17 @@ func (v *verifier) identity(nodeID string) (hadData bool) {
 	id, hadData, err := membership.ReadIdentity(v.dir)
 	switch {
 	case errors.Is(err, os.ErrNotExist):
-		v.find(membership.IdentityFile, "it is missing", false)
+		v.report(membership.IdentityFile, "it is missing", false)
 	case err != nil:
-		v.find(membership.IdentityFile, err.Error(), false)
+		v.report(membership.IdentityFile, err.Error(), false)
 	case id != nodeID:
-		v.find(membership.IdentityFile, fmt.Sprintf("it belongs to node %s, the directory to %s", id, nodeID), false)
+		v.report(membership.IdentityFile, fmt.Sprintf("it belongs to node %s, the directory to %s", id, nodeID), false)
 	}
 	return hadData
 }
 
 // checkStrayFiles reports the files in the top directory that no part of the node owns.
-func (v *verifier) strangers() error {
+func (v *verifier) checkStrayFiles() error {
 	entries, err := os.ReadDir(v.dir)
 	if err != nil {
 		return fmt.Errorf("read data directory: %w", err)
@@ -137,7 +137,7 @@ func (v *verifier) strangers() error {
 	for _, e := range entries {
 		name := e.Name()
 		if strings.TrimSuffix(name, ".tmp") != membership.IdentityFile && !tenant.Owns(name) && !replication.Owns(name) {
-			v.find(name, "it belongs to nothing", false)
+			v.report(name, "it belongs to nothing", false)
 		}
 	}
 	return nil
@@ -145,7 +145,7 @@ func (v *verifier) strangers() error {
 
 // checkUnknownNamespaces reports rows of namespaces that the stored view doesn't know. It skips the check if the view
 // is older than the data requires, which is normal: a replica may log entries before it receives their view.
-func (v *verifier) unknown(got store.Verified) {
+func (v *verifier) checkUnknownNamespaces(got store.Verified) {
 	if v.view == nil || v.view.Revision() < got.Applied.MinRevision {
 		return
 	}

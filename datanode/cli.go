@@ -19,13 +19,13 @@ type Command struct {
 }
 
 // Commands returns all commands that a node serves, in the order in which COMMAND lists them.
-func Commands() []Command { return told(command.All()) }
+func Commands() []Command { return describeCommands(command.All()) }
 
-func told(specs []family.Spec) []Command {
+func describeCommands(specs []family.Spec) []Command {
 	var list []Command
 	for i := range specs {
 		s := &specs[i]
-		list = append(list, Command{s.Name, s.Args, s.Group, s.Since, s.Summary, told(s.Subs)})
+		list = append(list, Command{s.Name, s.Args, s.Group, s.Since, s.Summary, describeCommands(s.Subs)})
 	}
 	return list
 }
