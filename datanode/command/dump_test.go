@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -42,6 +43,7 @@ func TestRestoreWithinALimit(t *testing.T) {
 
 // TestRestoreTooLarge: what one run can't write is refused before anything is written, however small its dump is.
 func TestRestoreTooLarge(t *testing.T) {
+	sizetest.LongOnly(t)
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	expect(t, b, s, "SET k here", "+OK", "SET zeros "+strings.Repeat("0", 8<<20), "+OK")

@@ -7,6 +7,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
@@ -15,7 +16,7 @@ func TestDumpBytes(t *testing.T) {
 	redis, atoll := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
-	for range 2000 {
+	for range sizetest.Pick(t, 200, 2000) {
 		words := make([]string, 1+rng.IntN(12))
 		for i := range words {
 			words[i] = "abcdabdcabcacbddabcd"[rng.IntN(8):][:1+rng.IntN(12)]

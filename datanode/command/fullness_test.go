@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -68,7 +69,7 @@ func TestNothingGrowsInAFullNamespace(t *testing.T) {
 					continue
 				}
 				refill()
-				for _, line := range l.lines(rng) {
+				for _, line := range l.lines(t, rng) {
 					if at := len(l.words) + rng.IntN(len(line)); at < len(line) && l.time(len(line)) != at {
 						line[at] = long
 					}
@@ -128,7 +129,7 @@ func TestPendingEntriesAreBounded(t *testing.T) {
 
 // Whatever the groups, and however a worker asks, it gets on in a full namespace: its consumer may be new, and it may take all that there is.
 func TestWorkersGoOnInAFullNamespace(t *testing.T) {
-	for _, groups := range []int{1, 200} {
+	for _, groups := range []int{1, sizetest.Pick(t, 10, 200)} {
 		b := commandtest.New(t)
 		s := b.Session(t, commandtest.AWriteSecret)
 		for i := range 2000 {

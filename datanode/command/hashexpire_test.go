@@ -63,7 +63,7 @@ func (c *clockedServer) Do(commands ...[]string) ([]compare.Value, error) {
 func TestTranscripts74(t *testing.T) {
 	for name, limits := range map[string]datatype.Limits{"packed": datatype.DefaultLimits, "spread": datatype.LimitsOf(1, 40)} {
 		t.Run(name, func(t *testing.T) {
-			compare.Transcripts(t, "testdata/transcript74", func(t *testing.T) compare.Conn { return newClockedServer(t, limits) })
+			compare.ExactTranscripts(t, "testdata/transcript74", func(t *testing.T) compare.Conn { return newClockedServer(t, limits) })
 		})
 	}
 }

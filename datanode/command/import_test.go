@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // importing sends commands of an importer, each with what the reply begins with. A word "" is one without bytes.
@@ -119,6 +120,7 @@ func TestImportReplaces(t *testing.T) {
 
 // TestImportsBounded: nodes keep positions in memory, so a client can't note as many as it likes.
 func TestImportsBounded(t *testing.T) {
+	sizetest.LongOnly(t)
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	for i := range 1024 {

@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 var looksCounted = []string{"keyspace_hits", "keyspace_misses"}
@@ -78,6 +79,7 @@ var newerLooks = map[string]string{
 
 // TestLooksAsRedis: every command counts as many hits and misses as a real server does, whatever its keys are.
 func TestLooksAsRedis(t *testing.T) {
+	sizetest.LongOnly(t)
 	redis := compare.Redis(t)()
 	m := &memoryServer{tb: t, bench: commandtest.New(t)}
 	m.session = m.bench.Session(t, commandtest.AWriteSecret)

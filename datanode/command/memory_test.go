@@ -27,9 +27,12 @@ func newMemoryServer(tb testing.TB, limits datatype.Limits) *memoryServer {
 	return &memoryServer{tb: tb, bench: b, session: b.Session(tb, commandtest.AWriteSecret)}
 }
 
-// newPatientServer is newMemoryServer with an empty slow log, however slow the machine is.
-func newPatientServer(t *testing.T, limits datatype.Limits) *memoryServer {
-	m := newMemoryServer(t, limits)
+// newFrozenServer returns a server whose replies don't depend on the machine's speed: the store's clock is frozen, and
+// the slow log is off.
+func newFrozenServer(t *testing.T, limits datatype.Limits) *memoryServer {
+	b := commandtest.NewStanding(t)
+	b.Env.Data.Limits = limits
+	m := &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AWriteSecret)}
 	expect(t, m.bench, m.bench.Session(t, commandtest.AdminSecret), "CONFIG SET slowlog-log-slower-than -1", "+OK")
 	return m
 }
@@ -56,13 +59,13 @@ func (m *memoryServer) Do(commands ...[]string) ([]compare.Value, error) {
 
 func TestTranscripts(t *testing.T) {
 	t.Run("memory", func(t *testing.T) {
-		compare.Transcripts(t, "testdata/transcript", func(t *testing.T) compare.Conn {
-			return newPatientServer(t, datatype.DefaultLimits)
+		compare.ExactTranscripts(t, "testdata/transcript", func(t *testing.T) compare.Conn {
+			return newFrozenServer(t, datatype.DefaultLimits)
 		})
 	})
 	t.Run("spread", func(t *testing.T) { // but for OBJECT ENCODING, nobody can tell
-		compare.Transcripts(t, "testdata/transcript", func(t *testing.T) compare.Conn {
-			return newPatientServer(t, datatype.LimitsOf(1, 40))
+		compare.ExactTranscripts(t, "testdata/transcript", func(t *testing.T) compare.Conn {
+			return newFrozenServer(t, datatype.LimitsOf(1, 40))
 		})
 	})
 	t.Run("redis", func(t *testing.T) {

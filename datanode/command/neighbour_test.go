@@ -38,7 +38,7 @@ func TestRepliesDontDependOnNeighbours(t *testing.T) {
 			s := b.Session(t, commandtest.AWriteSecret)
 			fill(t, b, s, "own")
 			step.Add(1)
-			lines := l.lines(rng)
+			lines := l.lines(t, rng)
 			lines = slices.Concat([][]string{{"FLUSHALL"}, {"UNFLUSH"}, {"MEMORY", "USAGE", "k:hash"}}, lines[:min(len(lines), 6)], [][]string{{"SLOWLOG", "GET", "1"}})
 			if l.String() == "info" {
 				lines = append(lines, []string{"INFO", "everything"})

@@ -27,7 +27,7 @@ func TestOracleOfWaiters(t *testing.T) {
 			return &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AWriteSecret)}
 		}),
 	}
-	setChecks(t, len(families)) // a round for each 40 commands of one family
+	setChecks(t, 10, len(families)) // a round for each 40 commands of one family
 	rounds := 0
 	rapid.Check(t, func(t *rapid.T) {
 		rounds++

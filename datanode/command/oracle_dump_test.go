@@ -13,7 +13,7 @@ import (
 
 // TestDumpsTravel: what one server dumps the other restores, whatever random commands have made.
 func TestDumpsTravel(t *testing.T) {
-	setChecks(t, 20)
+	setChecks(t, 3, 20)
 	families := []func(*rapid.T) []step{stringStep, hllAmongOthers, hashStep, setStep, zsetStep, zrangeStep, listStep, geoStep, bigStep, bigStep, streamStep}
 	for _, l := range []datatype.Limits{datatype.LimitsOf(4, 90), datatype.DefaultLimits} {
 		options := []string{"--sanitize-dump-payload", "yes"}

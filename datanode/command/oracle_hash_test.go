@@ -13,7 +13,7 @@ import (
 // fields without.
 func TestOracleOfTimedHashes(t *testing.T) {
 	dial := compare.Redis(t, oneNode...)
-	setChecks(t, len(families)) // as many commands as of a family with all limits
+	setChecks(t, 4, len(families)) // as many commands as of a family with all limits
 	for name, gen := range map[string]func(*rapid.T) []step{"hash": hashStep, "mixed": mixedStep} {
 		for _, limits := range []datatype.Limits{datatype.LimitsOf(4, 90), datatype.DefaultLimits} {
 			t.Run(fmt.Sprintf("%s/%d", name, limits.Hash.Members), func(t *testing.T) {

@@ -22,7 +22,7 @@ import (
 // a server deletes it, so of that the numbers are compared.
 func TestOracleOfEvents(t *testing.T) {
 	dial := compare.RedisDial(t, append(oneNode, "--notify-keyspace-events", everyEvent)...)
-	setChecks(t, len(families)*4)
+	setChecks(t, 2, len(families)*4)
 	commands, events := 0, 0
 	for _, f := range families {
 		t.Run(f.name, func(t *testing.T) {
@@ -39,7 +39,7 @@ const everyEvent = "AKEmn"
 // TestOracleOfEventsNotices has one command after the other do what it should, and tell nobody.
 func TestOracleOfEventsNotices(t *testing.T) {
 	dial := compare.RedisDial(t, append(oneNode, "--notify-keyspace-events", everyEvent)...)
-	setChecks(t, max(1, len(families)/4))
+	setChecks(t, checksToDetect, max(1, len(families)/4))
 	silent := func(c *family.Ctx) datatype.Space {
 		return datatype.Space{Tx: c.Tx, DB: c.DB, Limits: c.Env.Packing(), Buf: new(datatype.Buffers)}
 	}

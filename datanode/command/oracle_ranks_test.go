@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestOracleRanks asks Atoll and a redis-server for ranks, counts and ranges in sorted sets of thousands of members, which other
@@ -16,7 +17,7 @@ func TestOracleRanks(t *testing.T) {
 	redis, atoll := compare.Redis(t, oneNode...)(), newMemoryServer(t, datatype.DefaultLimits)
 	for seed, scores := range []int{1, 50, 1_000_000_000} {
 		draw := rand.New(rand.NewPCG(uint64(seed), 9))
-		const members = 12_000
+		members := sizetest.Pick(t, 2000, 12_000)
 		score := func() string { return strconv.Itoa(draw.IntN(scores)) }
 		member := func() string { return "member" + strconv.Itoa(draw.IntN(members)) }
 		index := func() string { return strconv.Itoa(draw.IntN(2*members) - members) }
@@ -59,7 +60,7 @@ func TestOracleRanks(t *testing.T) {
 			}
 			return []string{"ZRANK", "z", member()}
 		}
-		for round := range 400 {
+		for round := range sizetest.Pick(t, 60, 400) {
 			batch := [][]string{{"ZCARD", "z"}}
 			switch {
 			case round == 0:

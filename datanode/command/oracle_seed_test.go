@@ -14,11 +14,14 @@ import (
 	"pgregory.net/rapid"
 )
 
+// checksToDetect is the same in both tiers: rapid stops at the first difference, so the limit costs nothing.
+const checksToDetect = 258
+
 // TestOracleNotices puts one bug after the other into Atoll; the oracle of its family must find each within
-// four times as many commands as a plain test run spends on that.
+// four times as many commands as the long tier spends on that.
 func TestOracleNotices(t *testing.T) {
 	dial := compare.Redis(t, oneNode...)
-	setChecks(t, max(1, len(families)/4))
+	setChecks(t, checksToDetect, max(1, len(families)/4))
 	bugs := []struct {
 		name, family, command string
 		run                   func(right func(*family.Ctx)) func(*family.Ctx)

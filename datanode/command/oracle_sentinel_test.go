@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
@@ -86,6 +87,7 @@ func masked(v compare.Value) compare.Value {
 
 // TestOracleOfSentinel holds SENTINEL, ROLE, INFO replication and what FAILOVER refuses to a primary, a replica and two Sentinels of Redis.
 func TestOracleOfSentinel(t *testing.T) {
+	sizetest.LongOnly(t)
 	primary, replica := porttest.Addr(t), porttest.Addr(t)
 	redisPrimary := startRedis(t, primary)
 	host, port, _ := net.SplitHostPort(primary)

@@ -15,11 +15,12 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"pgregory.net/rapid"
 )
 
-// TestOracle sends the same random commands to Atoll and to a redis-server and compares every reply. It runs
-// some 2,300 commands of each family; ATOLL_ORACLE_COMMANDS=1000000 runs that many. A failure prints the seed and the
+// TestOracle sends the same random commands to Atoll and to a redis-server and compares every reply. The long tier
+// runs some 2,300 commands of each family; ATOLL_ORACLE_COMMANDS=1000000 runs that many. A failure prints the seed and the
 // shortest sequence that rapid finds; -rapid.seed repeats it.
 func TestOracle(t *testing.T) {
 	dial := compare.Redis(t, oneNode...)
@@ -27,7 +28,7 @@ func TestOracle(t *testing.T) {
 		name string
 		datatype.Limits
 	}{{"small", datatype.LimitsOf(4, 90)}, {"default", datatype.DefaultLimits}}
-	setChecks(t, len(families)*len(limits)*2)
+	setChecks(t, 2, len(families)*len(limits)*2)
 	total := 0
 	for _, f := range families {
 		for _, l := range limits {
@@ -54,9 +55,12 @@ var families = []struct {
 // checks.
 const stepsPerCheck = 40
 
-func setChecks(t *testing.T, configurations int) {
+// setChecks sets the number of sequences that rapid tries: quick in the quick tier, and otherwise the share of one of so
+// many configurations in the commands of the whole test.
+func setChecks(t *testing.T, quick, configurations int) {
 	commands := 2_300 * len(families)
-	if s := os.Getenv("ATOLL_ORACLE_COMMANDS"); s == "" {
+	s := os.Getenv("ATOLL_ORACLE_COMMANDS")
+	if s == "" {
 		if flag.Lookup("rapid.seed").Value.String() == "0" { // a plain run tries the same sequences each time
 			setFlag(t, "rapid.seed", "1")
 		}
@@ -66,7 +70,11 @@ func setChecks(t *testing.T, configurations int) {
 			t.Fatalf("ATOLL_ORACLE_COMMANDS: %v", err)
 		}
 	}
-	setFlag(t, "rapid.checks", strconv.Itoa(max(commands/configurations/stepsPerCheck, 1)))
+	checks := max(commands/configurations/stepsPerCheck, 1)
+	if s == "" {
+		checks = sizetest.Pick(t, quick, checks)
+	}
+	setFlag(t, "rapid.checks", strconv.Itoa(checks))
 	setFlag(t, "rapid.nofailfile", "true") // the seed is printed
 }
 

@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // marker is in everything of namespace B that A must never see.
@@ -43,7 +44,7 @@ var filler = strings.Fields("k:string k:hash k:zset k:list k:number absent hidde
 	"LEFT RIGHT BEFORE RANK MAXLEN on off yes id type normal addr all __namespace t-b-rw fields withvalues incr gt")
 
 // lines returns command lines of l: of its smallest arity and above, with one word all over, and mixed.
-func (l leaf) lines(rng *rand.Rand) (list [][]string) {
+func (l leaf) lines(t *testing.T, rng *rand.Rand) (list [][]string) {
 	arity := l.spec.Arity
 	least := max(arity, -arity) - len(l.words)
 	for extra := range 4 {
@@ -51,7 +52,7 @@ func (l leaf) lines(rng *rand.Rand) (list [][]string) {
 			break
 		}
 		n := least + extra
-		for range 12 {
+		for range sizetest.Pick(t, 1, 12) {
 			line := slices.Clone(l.words)
 			for i := range n {
 				w := filler[rng.IntN(len(filler))]
@@ -160,7 +161,7 @@ func TestP1EveryCommandWaitsForViewAndData(t *testing.T) {
 	s := b.Session(t, commandtest.AWriteSecret)
 	b.Node.SetLoading(true)
 	for _, l := range append(leaves(), leaf{[]string{"nosuchcommand"}, family.Spec{Arity: -1}}) {
-		for _, line := range l.lines(rng) {
+		for _, line := range l.lines(t, rng) {
 			if len(line) == 1 && strings.EqualFold(line[0], "multi") { // see TestTransactionBegunWhileLoading
 				continue
 			}
@@ -228,7 +229,7 @@ func TestP6Isolation(t *testing.T) {
 			for _, l := range leaves() {
 				fill(t, b, owner, "asecret")
 				own := dump(t, b, owner)
-				for _, line := range l.lines(rng) {
+				for _, line := range l.lines(t, rng) {
 					s := b.Session(t, role.secret)
 					got := b.Do(t, s, line...)
 					b.Registry.Remove(s)
@@ -289,8 +290,8 @@ func TestP8AnErrorChangesNothing(t *testing.T) {
 		}
 		fill(t, b, s, "v")
 		before := dump(t, b, s)
-		for range 4 {
-			for _, line := range l.lines(rng) {
+		for range sizetest.Pick(t, 2, 4) {
+			for _, line := range l.lines(t, rng) {
 				got := b.Do(t, s, line...)
 				after := dump(t, b, s)
 				if strings.HasPrefix(got, "-") {

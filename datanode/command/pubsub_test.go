@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/tidwall/redcon"
 )
@@ -211,7 +212,7 @@ func TestSubscriptionLimits(t *testing.T) {
 // counts as that.
 func TestMessageToManyIsOne(t *testing.T) {
 	b := commandtest.New(t)
-	publisher, many := b.Session(t, commandtest.AWriteSecret), make([]*command.Session, 2000)
+	publisher, many := b.Session(t, commandtest.AWriteSecret), make([]*command.Session, sizetest.Pick(t, 50, 2000))
 	for i := range many {
 		many[i] = b.Session(t, commandtest.AReadSecret)
 		if i%2 == 0 {
@@ -219,7 +220,7 @@ func TestMessageToManyIsOne(t *testing.T) {
 		}
 		b.Do(t, many[i], "SUBSCRIBE", "c")
 	}
-	expect(t, b, publisher, "PUBLISH c "+strings.Repeat("m", 1<<20), ":2000\r\n")
+	expect(t, b, publisher, "PUBLISH c "+strings.Repeat("m", 1<<20), fmt.Sprintf(":%d\r\n", len(many)))
 	if n := b.Registry.Pushed(); n < 2<<20 || n > 3<<20 {
 		t.Errorf("%d bytes wait", n)
 	}

@@ -27,7 +27,7 @@ func TestTranscripts8(t *testing.T) {
 	const dir = "testdata/transcript8"
 	for name, limits := range map[string]datatype.Limits{"packed": datatype.DefaultLimits, "spread": datatype.LimitsOf(1, 40)} {
 		t.Run(name, func(t *testing.T) {
-			compare.Transcripts(t, dir, func(t *testing.T) compare.Conn { return newMemoryServer(t, limits) })
+			compare.ExactTranscripts(t, dir, func(t *testing.T) compare.Conn { return newFrozenServer(t, limits) })
 		})
 	}
 	t.Run("redis", func(t *testing.T) {

@@ -291,7 +291,7 @@ func TestWhatIsFreeAnswersLittle(t *testing.T) {
 		case l.words[0] == "auth", l.words[0] == "hello", l.String() == "client pause": // wrong ones wait, and the clock ends no pause
 			continue
 		}
-		for _, line := range l.lines(rng) {
+		for _, line := range l.lines(t, rng) {
 			s := b.Session(t, commandtest.AWriteSecret)
 			b.Do(t, s, "CLIENT", "SETNAME", long[:1000])
 			got := b.Do(t, s, line...)

@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"pgregory.net/rapid"
 )
 
@@ -200,9 +201,12 @@ func TestRandomElements(t *testing.T) {
 		}
 		for _, q := range []struct{ name, key, with, first, second string }{{"HRANDFIELD", "h", "WITHVALUES", "f", "v"}, {"ZRANDMEMBER", "z", "WITHSCORES", "m", ""}} {
 			seen := map[string]int{}
-			for range 300 {
+			for round := range 300 {
 				seen[ask(t, c, q.name, q.key).Text]++
 				for _, count := range []int{1, 4, 10, 50, -3, -2000} {
+					if count < -100 && round >= sizetest.Pick(t, 3, 300) {
+						continue
+					}
 					reply := ask(t, c, q.name, q.key, strconv.Itoa(count), q.with).List
 					want := min(count, 10)
 					if count < 0 {
@@ -221,9 +225,6 @@ func TestRandomElements(t *testing.T) {
 					}
 					if count > 0 && len(different) != want {
 						t.Fatalf("%s %d repeats itself", q.name, count)
-					}
-					if count < -100 {
-						break // once is enough
 					}
 				}
 			}
@@ -303,6 +304,7 @@ func TestScanOfLongNames(t *testing.T) {
 
 // TestPicksAmongOwnRows: many random members of a set that the run itself has made take no longer than most of them, which are one walk.
 func TestPicksAmongOwnRows(t *testing.T) {
+	sizetest.LongOnly(t)
 	const members = 60_000
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)

@@ -40,6 +40,15 @@ import (
 // To write the replies of a real server into the files: go test ./datanode/command -run
 // TestTranscripts/redis -rewrite
 func Transcripts(t *testing.T, dir string, open func(t *testing.T) Conn) {
+	walkTranscripts(t, dir, open, false)
+}
+
+// ExactTranscripts is Transcripts for a server whose clock is frozen, so every TTL must be exactly the expected one.
+func ExactTranscripts(t *testing.T, dir string, open func(t *testing.T) Conn) {
+	walkTranscripts(t, dir, open, true)
+}
+
+func walkTranscripts(t *testing.T, dir string, open func(t *testing.T) Conn, exactTTL bool) {
 	datadriven.Walk(t, dir, func(t *testing.T, path string) {
 		c := open(t)
 		proto := 2
@@ -71,7 +80,7 @@ func Transcripts(t *testing.T, dir string, open func(t *testing.T) Conn) {
 					}
 				}
 			}
-			return transcript(t, d, c, group, scripts)
+			return transcript(t, d, c, group, scripts, exactTTL)
 		})
 	})
 }
@@ -89,7 +98,7 @@ func load(t *testing.T, d *datadriven.TestData, c Conn, scripts map[string]strin
 	return fmt.Sprintln(replies[0])
 }
 
-func transcript(t *testing.T, d *datadriven.TestData, c Conn, group int, scripts map[string]string) string {
+func transcript(t *testing.T, d *datadriven.TestData, c Conn, group int, scripts map[string]string, exactTTL bool) string {
 	var commands [][]string
 	for line := range strings.Lines(d.Input) {
 		words, err := Split(strings.TrimSpace(line))
@@ -111,7 +120,7 @@ func transcript(t *testing.T, d *datadriven.TestData, c Conn, group int, scripts
 	}
 	var b strings.Builder
 	for i, reply := range replies {
-		if expected, ok := strings.CutPrefix(d.Expected, b.String()); ok && strings.EqualFold(commands[i][0], "TTL") {
+		if expected, ok := strings.CutPrefix(d.Expected, b.String()); ok && !exactTTL && strings.EqualFold(commands[i][0], "TTL") {
 			reply = unaged(reply, expected, took)
 		}
 		if group > 0 {
