@@ -9,18 +9,18 @@ import (
 )
 
 // book counts the commands that a share has executed, each of which took as long, and what its session has sent and got for them.
-func (e *Executor) book(sh *share, each time.Duration) {
-	if sh.done == 1 && sh.plan[0].again {
-		e.measure(sh.session, nil, sh.session.Out.Len()-sh.from, 0)
+func (e *Executor) book(part *batchPart, each time.Duration) {
+	if part.done == 1 && part.plan[0].again {
+		e.measure(part.session, nil, part.session.Out.Len()-part.replyStart, 0)
 		return
 	}
-	if sh.done == 1 && sh.plan[0].kind == kindAlone && sh.plan[0].flags&family.FlagBlocking != 0 {
+	if part.done == 1 && part.plan[0].kind == kindStandalone && part.plan[0].flags&family.FlagBlocking != 0 {
 		each = 0 // WAIT and WAITAOF do nothing but wait
 	}
-	sh.session.remote.took = each * time.Duration(sh.done)
-	e.account(sh.session, sh.plan[:sh.done], each)
-	if !sh.whole { // EXEC's reply is measured, and its commands were when they were queued
-		e.measure(sh.session, sh.cmds[:sh.done], sh.session.Out.Len()-sh.from, sh.refused())
+	part.session.remote.took = each * time.Duration(part.done)
+	e.account(part.session, part.plan[:part.done], each)
+	if !part.isMulti { // EXEC's reply is measured, and its commands were when they were queued
+		e.measure(part.session, part.cmds[:part.done], part.session.Out.Len()-part.replyStart, part.refusedBytes())
 	}
 }
 
@@ -85,17 +85,17 @@ func (s *Session) did(last *command, executed int) {
 	}
 }
 
-// refused is how many bytes of the replies are refusals, if there are rules that it matters to.
-func (sh *share) refused() (n int) {
-	if sh.session.rules == nil {
+// refusedBytes is how many bytes of the replies are refusals, if there are rules that it matters to.
+func (part *batchPart) refusedBytes() (n int) {
+	if part.session.rules == nil {
 		return 0
 	}
-	from := sh.from
-	for i := range sh.plan[:sh.done] {
-		if p := &sh.plan[i]; p.kind == kindRefused {
+	from := part.replyStart
+	for i := range part.plan[:part.done] {
+		if p := &part.plan[i]; p.kind == kindRefused {
 			n += p.end - from
 		}
-		from = sh.plan[i].end
+		from = part.plan[i].end
 	}
 	return n
 }

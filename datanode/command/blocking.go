@@ -107,7 +107,7 @@ type waiter struct {
 	// spent is what its attempts took, for the slow log; of whoever makes one.
 	spent time.Duration
 
-	run     *scratch // that has claimed it last
+	batch   *scratch // that has claimed it last
 	passed  bool     // by another run since it was answered, which had something for it too
 	out     *Reply   // of whoever has claimed it
 	entry   written  // in which it was served
@@ -295,10 +295,10 @@ func (b *waiting) claim(run *scratch, by *Session, k dbKey, after *waiter) *wait
 			return nil
 		case w.state == stateClaimed: // by a run on another key, which may have nothing for it
 			w.retry = true
-		case w.state == stateAnswered && w.run != run:
+		case w.state == stateAnswered && w.batch != run:
 			w.passed = true
 		case w.state == stateWaiting:
-			w.state, w.run, w.passed = stateClaimed, run, false
+			w.state, w.batch, w.passed = stateClaimed, run, false
 			return w
 		}
 	}
@@ -403,15 +403,15 @@ func (b *waiting) first(k dbKey) uint64 {
 }
 
 // cover adds to the run's locks those of what serving the waiters for its keys writes, and the waiters for that.
-func (b *waiting) cover(sc *scratch, shares []share) {
+func (b *waiting) cover(sc *scratch, parts []batchPart) {
 	var keys []dbKey
-	for i := range shares {
-		sh := &shares[i]
-		db := sh.session.DB
-		for k := range sh.plan {
-			p, args := &sh.plan[k], sh.cmds[k].Args
+	for i := range parts {
+		part := &parts[i]
+		db := part.session.DB
+		for k := range part.plan {
+			p, args := &part.plan[k], part.cmds[k].Args
 			if p.kind != kindData {
-				db = sh.selects(p, db, args)
+				db = part.dbAfter(p, db, args)
 				continue
 			}
 			sc.positions = p.cmd.Keys.Positions(args, sc.positions[:0])
@@ -514,7 +514,7 @@ func (e *Executor) attempt(sc *scratch, r *rules, b *waiting, w *waiter, k dbKey
 	sc.served = append(sc.served, w) // before it is called: a panic must not leave it claimed
 	c := sc.ctx
 	c.Client = &c
-	c.serves(s)
+	c.bindSession(s)
 	c.Out, c.waiter, c.Waited, c.Served, c.ServedKey = w.out, w, true, true, k.key
 	w.solo = true // should it panic: that isn't to happen to those who write
 	refusal := noRefusal
@@ -530,7 +530,7 @@ func (e *Executor) attempt(sc *scratch, r *rules, b *waiting, w *waiter, k dbKey
 	}
 	if w.out.Overflowed() { // the run is repeated without the waiter, which then tries by itself, with its connection's buffers
 		w.releaseReply()
-		panic(store.Refusal{Err: errGivenUp})
+		panic(store.Refusal{Err: errRestartBatch})
 	}
 	w.solo = false
 	if c.unready {
@@ -550,7 +550,7 @@ func (sc *scratch) settle(err error) {
 	for _, w := range sc.served {
 		b, unsure := w.in, errors.Is(err, store.ErrMaybe) || errors.Is(err, errMaybe)
 		if err != nil && !unsure {
-			repeated := errors.Is(err, errGivenUp) || errors.Is(err, errSplit)
+			repeated := errors.Is(err, errRestartBatch) || errors.Is(err, errSplit)
 			b.unclaim(w, !repeated)
 			continue
 		}

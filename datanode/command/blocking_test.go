@@ -81,9 +81,9 @@ func keyed(key, value string) string {
 	return fmt.Sprintf("*2\r\n$%d\r\n%s\r\n$%d\r\n%s\r\n", len(key), key, len(value), value)
 }
 
-// TestWaitersAreServedWithinTheRun holds that nobody sees what a waiter is served with, in the pipeline of the one who
+// TestWaitersAreServedWithinTheBatch holds that nobody sees what a waiter is served with, in the pipeline of the one who
 // pushed it or after.
-func TestWaitersAreServedWithinTheRun(t *testing.T) {
+func TestWaitersAreServedWithinTheBatch(t *testing.T) {
 	w, s := newWaiters(t)
 	w.wait(commandtest.AWriteSecret, "BLPOP k 0")
 	w.wait(commandtest.AWriteSecret, "BRPOP j k 0")
@@ -233,10 +233,10 @@ func TestWaitsEnd(t *testing.T) {
 	}
 }
 
-// TestWaitersOfAFailedRun holds that a waiter whose element was not committed waits on, and is served by the next one.
-func TestWaitersOfAFailedRun(t *testing.T) { bubbletest.Run(t, testWaitersOfAFailedRun) }
+// TestWaitersOfAFailedBatch holds that a waiter whose element was not committed waits on, and is served by the next one.
+func TestWaitersOfAFailedBatch(t *testing.T) { bubbletest.Run(t, testWaitersOfAFailedBatch) }
 
-func testWaitersOfAFailedRun(t *testing.T) {
+func testWaitersOfAFailedBatch(t *testing.T) {
 	// If the waiter tries again before Resume, it must be held. Only the hurried session is refused at once.
 	w := &waiters{t: t, b: commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: time.Hour})}
 	s, hurried := w.b.Session(t, commandtest.AWriteSecret), w.b.Session(t, commandtest.AWriteSecret)

@@ -50,17 +50,17 @@ func (s *Session) dropReply(at int) error {
 
 // overflowed handles the overflow of the reply to command i of a share, which began at at. It returns an error if the run must not be committed.
 // A write that shares its run with other commands is tried again as the first of a run, so that they are not refused with it.
-func (sh *share) overflowed(i, at int, others bool) error {
-	s, p := sh.session, &sh.plan[i]
+func (part *batchPart) overflowed(i, at int, others bool) error {
+	s, p := part.session, &part.plan[i]
 	switch {
-	case sh.whole:
-		return s.dropReply(sh.from)
+	case part.isMulti:
+		return s.dropReply(part.replyStart)
 	case p.kind != kindData || p.flags&family.FlagWrite == 0:
 		s.refuseReply(at, p.flags)
 		p.failed = true
 		return nil
 	}
-	sh.done, p.end = i+1, at
+	part.done, p.end = i+1, at
 	if !others && i == 0 {
 		return s.dropReply(at)
 	}
@@ -68,15 +68,15 @@ func (sh *share) overflowed(i, at int, others bool) error {
 	if others {
 		return errSplit
 	}
-	return errGivenUp
+	return errRestartBatch
 }
 
-// keepKeys is for how many keys a scratch keeps room from one run to the next.
-const keepKeys = 16 << 10
+// retainKeys is for how many keys a scratch keeps room from one run to the next.
+const retainKeys = 16 << 10
 
 // trim lets go of what a run of very many keys has made large.
 func (sc *scratch) trim() {
-	if cap(sc.hashes) > keepKeys || cap(sc.positions) > keepKeys {
+	if cap(sc.hashes) > retainKeys || cap(sc.positions) > retainKeys {
 		sc.hashes, sc.positions = nil, nil
 	}
 }

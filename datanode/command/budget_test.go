@@ -98,7 +98,7 @@ func TestWaitingMessagesAreCharged(t *testing.T) {
 		if !j.Begin() || !j.Add(s, pipelineOf("SET "+strings.Repeat("k", keyBytes)+" 1")) {
 			t.Fatal("the write doesn't join")
 		}
-		j.Execute(new(command.JointScratch), nil, func(r command.JointRun) { r.Unsettled.GiveUp() })
+		j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) { r.Unsettled.GiveUp() })
 		j.End()
 		s.Out.Reset(0)
 	}

@@ -121,17 +121,17 @@ func (s *Session) line(b []byte, nowMS int64) []byte {
 	}
 	s.shared.mu.Lock()
 	defer s.shared.mu.Unlock()
-	sh := &s.shared
+	part := &s.shared
 	text := func(name, value string) { b = append(append(b, name...), value...) }
 	number := func(name string, value int64) { b = strconv.AppendInt(append(b, name...), value, 10) }
 	number("id=", s.ID)
 	text(" addr=", s.Peer.Remote)
 	text(" laddr=", s.Peer.Local)
-	text(" fd=0 name=", sh.name)
+	text(" fd=0 name=", part.name)
 	number(" age=", s.age(nowMS))
 	number(" idle=", max(0, nowMS-s.active.Load())/1000)
 	text(" flags=", s.flags())
-	number(" db=", int64(sh.db))
+	number(" db=", int64(part.db))
 	number(" sub=", s.subscribed[toChannel].Load())
 	number(" psub=", s.subscribed[toPattern].Load())
 	number(" ssub=", s.subscribed[toShard].Load())
@@ -139,12 +139,12 @@ func (s *Session) line(b []byte, nowMS int64) []byte {
 	number(" watch=", int64(s.watches.Load()))
 	number(" qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=", waits)
 	text(" tot-mem=0 events=r cmd=", last)
-	text(" user=", userOf(&sh.grant))
+	text(" user=", userOf(&part.grant))
 	number(" redir=", s.tracks().to())
-	number(" resp=", int64(sh.proto))
-	text(" lib-name=", sh.libName)
-	text(" lib-ver=", sh.libVer)
-	text(" namespace=", sh.namespace)
+	number(" resp=", int64(part.proto))
+	text(" lib-name=", part.libName)
+	text(" lib-ver=", part.libVer)
+	text(" namespace=", part.namespace)
 	number(" tot-cmds=", int64(s.count.Load()))
 	return append(b, '\n')
 }

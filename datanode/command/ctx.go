@@ -32,7 +32,7 @@ type Ctx struct {
 	waiter  *waiter
 	unready bool
 	// shared says that other commands share the run, and joint that other connections may: what a script does isn't to be at their cost.
-	shared, joint bool
+	shared, crossConnection bool
 	// scratch is the run's: of the session, or of a Joint's worker. It is nil without a transaction.
 	scratch *scratch
 	// planned is the call as the gates have let it through.
@@ -70,8 +70,8 @@ func onSession(run func(*Ctx)) func(*family.Ctx) {
 	return func(c *family.Ctx) { run(c.Client.(*Ctx)) }
 }
 
-// serves has the next commands called for a session.
-func (c *Ctx) serves(s *Session) {
+// bindSession has the next commands called for a session.
+func (c *Ctx) bindSession(s *Session) {
 	c.Session, c.Out = s, s.Out
 	c.Bounded, c.Longest = s.rules != nil, s.rules.valueMax()
 }

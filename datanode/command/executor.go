@@ -146,15 +146,15 @@ type scratch struct {
 	tx        store.Tx
 	ctx       Ctx
 	candidate candidate
-	shares    [1]share // of a run of one session
+	parts     [1]batchPart // of a run of one session
 	hashes    []uint64
 	positions []int
 	spare     []byte  // replies that are being replaced
-	waits     int     // reads that waited for the disk, since a Joint looked
+	diskReads int     // reads that waited for the disk, since a Joint looked
 	rests     uint64  // the entry that the replies of the last run on data rest on, or 0
 	looked    bool    // since unsettled was set, a run has changed nothing: its replies are those of a read
 	unsettled *uint64 // if not nil, gets the entry that the replies rest on; else the run itself waits until that is settled
-	stalls    func()  // the Waits of its runs
+	onWait    func()  // the Waits of its runs
 	ready     []dbKey // that somebody waits for, and the run has written
 	begun     int     // of ready
 	// servedBytes are in the replies of served.
@@ -168,17 +168,17 @@ type scratch struct {
 	script      *scriptCall // of a script that was called, for the next one
 }
 
-// share is what one session has in a run: commands that passed the gates, or didn't.
-type share struct {
-	session *Session
-	cmds    []redcon.Command
-	plan    []planned // of the first commands
-	keys    int       // that these name; lockPlan counts them
-	from    int       // where its replies begin
-	done    int       // how many of the planned commands were called
-	most    int       // of them are to be; 0: all
-	// whole says that the commands are a transaction's: all of them happen or none, and they have one reply.
-	whole bool
+// batchPart is what one session has in a run: commands that passed the gates, or didn't.
+type batchPart struct {
+	session    *Session
+	cmds       []redcon.Command
+	plan       []planned // of the first commands
+	keys       int       // that these name; lockPlan counts them
+	replyStart int       // where its replies begin
+	done       int       // how many of the planned commands were called
+	callsMax   int       // of them are to be; 0: all
+	// isMulti says that the commands are a transaction's: all of them happen or none, and they have one reply.
+	isMulti bool
 	// rest is what a common run leaves to the caller.
 	rest []redcon.Command
 }

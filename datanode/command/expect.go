@@ -17,17 +17,17 @@ const (
 
 // expect tells the run's transaction which rows the first shares will ask for, and returns the number of these shares. The keys come first, since their rows say
 // where members are. A wrong guess, as after a SELECT in a transaction, costs only time.
-func (sc *scratch) expect(shares []share) (n int) {
+func (sc *scratch) expect(parts []batchPart) (n int) {
 	if sc.ctx.Tx == nil || len(sc.hashes) < expectMin {
-		return len(shares)
+		return len(parts)
 	}
-	for keys := 0; n < len(shares) && keys < expectEach; n++ {
-		keys += shares[n].keys
+	for keys := 0; n < len(parts) && keys < expectEach; n++ {
+		keys += parts[n].keys
 	}
-	shares = shares[:n]
+	parts = parts[:n]
 	tx, members := &sc.tx, false
 	var last []byte // commands on one key often follow each other
-	for db, c := range dataCalls(tx, shares) {
+	for db, c := range dataCalls(tx, parts) {
 		members = members || c.cmd.Members.First > 0
 		sc.positions = c.cmd.Keys.Positions(c.args, sc.positions[:0])
 		for _, at := range sc.positions {
@@ -40,7 +40,7 @@ func (sc *scratch) expect(shares []share) (n int) {
 	if tx.Gather(); !members {
 		return n
 	}
-	for db, c := range dataCalls(tx, shares) {
+	for db, c := range dataCalls(tx, parts) {
 		if sc.positions = c.cmd.Members.Positions(c.args, sc.positions[:0]); len(sc.positions) > 0 {
 			datatype.ExpectMembers(tx, db, c.args[1], c.args, sc.positions)
 		}
@@ -56,13 +56,13 @@ type dataCall struct {
 }
 
 // dataCalls yields a run's commands on rows, each with its session's database.
-func dataCalls(tx *store.Tx, shares []share) iter.Seq2[store.DB, dataCall] {
+func dataCalls(tx *store.Tx, parts []batchPart) iter.Seq2[store.DB, dataCall] {
 	return func(yield func(store.DB, dataCall) bool) {
-		for i := range shares {
-			sh := &shares[i]
-			db := tx.DB(sh.session.DB)
-			for k := range sh.plan {
-				if p := &sh.plan[k]; p.kind == kindData && !yield(db, dataCall{p.cmd, sh.cmds[k].Args}) {
+		for i := range parts {
+			part := &parts[i]
+			db := tx.DB(part.session.DB)
+			for k := range part.plan {
+				if p := &part.plan[k]; p.kind == kindData && !yield(db, dataCall{p.cmd, part.cmds[k].Args}) {
 					return
 				}
 			}

@@ -80,7 +80,7 @@ func (c *Ctx) replan(f *function) {
 		return
 	}
 	if !c.lease.Primary() || !c.Tx.Alone() {
-		panic(store.Refusal{Err: errGivenUp})
+		panic(store.Refusal{Err: errRestartBatch})
 	}
 	c.Flags |= family.FlagWrite // the transaction itself has loaded the function
 }

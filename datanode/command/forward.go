@@ -39,7 +39,7 @@ func (r *ForwardReply) final() bool { return r.Refused == malformed || r.Refused
 // forward has the primary execute the planned writes, up to one that the session's rules refuse, and returns how many
 // it has answered. Those behind them have not been executed, and are tried again.
 func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Command) int {
-	plan := s.scratch.shares[0].plan
+	plan := s.scratch.parts[0].plan
 	if s.rules != nil {
 		var refusal Error
 		if cmds, refusal = e.affordable(s, plan, cmds); len(cmds) == 0 {
@@ -91,7 +91,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 			e.feed(s, plan[i].cmd, cmds[i].Args)
 		}
 	}
-	e.book(&share{session: s, cmds: cmds, plan: f.plan, from: f.start, done: len(cmds)}, took/time.Duration(len(cmds)))
+	e.book(&batchPart{session: s, cmds: cmds, plan: f.plan, replyStart: f.start, done: len(cmds)}, took/time.Duration(len(cmds)))
 	return len(cmds)
 }
 

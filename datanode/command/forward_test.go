@@ -272,9 +272,9 @@ func TestPopsThatDontFit(t *testing.T) {
 	}
 }
 
-// TestRunsOfLargeRows: a pipeline whose commands make large rows of few bytes is cut into runs, so that it
+// TestBatchesOfLargeRows: a pipeline whose commands make large rows of few bytes is cut into runs, so that it
 // holds a few of them at a time, and those that are too large take no others with them.
-func TestRunsOfLargeRows(t *testing.T) {
+func TestBatchesOfLargeRows(t *testing.T) {
 	b := commandtest.NewWith(t, command.All(), command.Limits{RunBytes: 50_000})
 	s := b.Session(t, commandtest.AWriteSecret)
 	b.Do(t, s, "SET", "from", strings.Repeat("v", 60_000))

@@ -81,20 +81,20 @@ func (e *Executor) forwarded(ctx context.Context, s *Session, from ForwardSessio
 	}
 	cmds := []redcon.Command{{Args: args}}
 	sc := &s.scratch
-	p := &e.planOwn(sc, s, lease, cmds)[0]
-	if p.kind == kindAlone || p.kind == kindPlain || (p.kind == kindData && p.cmd.Flags&(family.FlagWrite|family.FlagScript) == 0) {
+	p := &e.planSession(sc, s, lease, cmds)[0]
+	if p.kind == kindStandalone || p.kind == kindPlain || (p.kind == kindData && p.cmd.Flags&(family.FlagWrite|family.FlagScript) == 0) {
 		lease.Release()
 		return ForwardReply{Refused: onlyWrites}, true
 	}
 	if s.stats.long.any.Load() > 0 || s.freed != nil {
-		if n, wait := e.barred(s, sc.shares[0].plan, cmds); n == 0 {
+		if n, wait := e.barred(s, sc.parts[0].plan, cmds); n == 0 {
 			lease.Release()
 			wait(ctx)
 			return ForwardReply{Refused: abandoned}, s.drop
 		}
 	}
 	epoch := lease.Store().Applied().Epoch
-	n := e.single(s, lease, cmds, p.kind == kindData)
+	n := e.executeBatch(s, lease, cmds, p.kind == kindData)
 	e.resolveDoubt(ctx, s)
 	switch {
 	case s.turn.refused && e.leads(ctx, s):

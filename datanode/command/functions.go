@@ -117,7 +117,7 @@ func (c *Ctx) loadLibrary(code []byte, taken func(name string) bool) (loaded, er
 	if taken(name) {
 		return loaded{}, Error("ERR Library '" + name + "' already exists")
 	}
-	h := &scriptCall{ctx: *c, run: c, script: &script.Script{Function: name}}
+	h := &scriptCall{ctx: *c, outer: c, script: &script.Script{Function: name}}
 	defer func() {
 		if h.long.script != nil {
 			c.Session.stats.long.remove(&h.long)

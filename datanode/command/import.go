@@ -313,7 +313,7 @@ func (a *applier) apply(args [][]byte) (refusal string) {
 		}
 	}
 	cmd := gate.cmd
-	if !cmd.rows() || strings.HasPrefix(cmd.full, importPrefix) || cmd.Flags&(family.FlagWrite|family.FlagScript|family.FlagNotes) == 0 {
+	if !cmd.usesStore() || strings.HasPrefix(cmd.full, importPrefix) || cmd.Flags&(family.FlagWrite|family.FlagScript|family.FlagNotes) == 0 {
 		return "ERR '" + cmd.full + "' is no command of a source's stream"
 	}
 	p := planned{cmd: cmd, flags: gate.flags(c.lease.Store()) | family.FlagWrite | family.FlagExclusive, kind: kindData}

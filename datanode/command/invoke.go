@@ -60,7 +60,7 @@ func (e *Executor) timed(c *Ctx, p *planned) {
 	switch {
 	case c.waiter != nil: // whose session notes it, with its other attempts
 		c.waiter.spent += took
-	case p.kind == kindAlone && (p.flags&family.FlagBlocking != 0 || p.cmd.Name == "exec"):
+	case p.kind == kindStandalone && (p.flags&family.FlagBlocking != 0 || p.cmd.Name == "exec"):
 		// What waits for others isn't slow itself, and what EXEC executes is noted by itself.
 	default:
 		if took = c.Session.spent(took); int64(took) >= c.watched {

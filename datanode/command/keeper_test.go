@@ -32,7 +32,7 @@ func TestWritesThatOnlyLook(t *testing.T) {
 		if !j.Begin() || !j.Add(session, pipelineOf(line)) {
 			t.Fatalf("%s doesn't join", line)
 		}
-		j.Execute(new(command.JointScratch), nil, func(r command.JointRun) {
+		j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) {
 			if r.Unsettled == nil || r.Unsettled.Settled() == nil {
 				t.Errorf("%s is answered by a node that may not answer", line)
 			}

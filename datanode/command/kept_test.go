@@ -59,7 +59,7 @@ func TestEventsOfWhatIsKept(t *testing.T) {
 		if !j.Begin() || !j.Add(s, pipelineOf(line)) {
 			t.Fatalf("%s doesn't join", line)
 		}
-		j.Execute(new(command.JointScratch), nil, func(r command.JointRun) { r.Unsettled.GiveUp() })
+		j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) { r.Unsettled.GiveUp() })
 		j.End()
 		s.Out.Reset(0)
 		return b.Node.Data.Applied().Index

@@ -203,21 +203,21 @@ func (c *command) adds() bool { return c.Flags&family.FlagDenyOOM != 0 || c.Unse
 
 // refuseAdding refuses, of a run that a full disk has refused, the commands that may add, and reports whether others are left to be tried
 // without them: reads, and what frees space. Of a transaction all is refused.
-func refuseAdding(shares []share, frees bool) bool {
+func refuseAdding(parts []batchPart, frees bool) bool {
 	others := 0
-	for i := range shares {
-		for k := range shares[i].plan {
-			if p := &shares[i].plan[k]; p.kind == kindData && !p.cmd.adds() {
+	for i := range parts {
+		for k := range parts[i].plan {
+			if p := &parts[i].plan[k]; p.kind == kindData && !p.cmd.adds() {
 				others++
 			}
 		}
 	}
-	if frees || others == 0 || shares[0].whole { // the run was as good as it gets
+	if frees || others == 0 || parts[0].isMulti { // the run was as good as it gets
 		return false
 	}
-	for i := range shares {
-		for k := range shares[i].plan {
-			if p := &shares[i].plan[k]; p.kind == kindData && p.cmd.adds() {
+	for i := range parts {
+		for k := range parts[i].plan {
+			if p := &parts[i].plan[k]; p.kind == kindData && p.cmd.adds() {
 				p.kind, p.refusal = kindRefused, string(errDiskFull)
 			}
 		}

@@ -78,7 +78,7 @@ func (ls *longScripts) function(now time.Duration, memory *budget.Meter) (name s
 	defer ls.mu.Unlock()
 	for _, l := range ls.list {
 		if l.isFunction() {
-			words := l.script.run.Args
+			words := l.script.outer.Args
 			if err := memory.Grow(headerBytes*len(words) + int(argumentBytes(words))); err != nil {
 				return "", nil, 0, err
 			}
@@ -186,11 +186,11 @@ func (e *Executor) barring(s *Session, p *planned, args [][]byte) (since time.Du
 	if p.kind == kindData {
 		return ls.barring(p, s.DB, args)
 	}
-	if s.executes(p) {
+	if s.isExec(p) {
 		for i := range s.multi.cmds {
 			args := s.multi.cmds[i].Args
 			cmd := find(e.table.byName, args[0])
-			if cmd == nil || !cmd.rows() {
+			if cmd == nil || !cmd.usesStore() {
 				continue
 			}
 			if since, changed = ls.barring(&planned{cmd: cmd, flags: cmd.Flags}, s.DB, args); changed != nil {

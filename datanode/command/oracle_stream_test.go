@@ -28,7 +28,9 @@ func rangeEnd(t *rapid.T, open string) string {
 	return one(t, "bound", streamID(t), strconv.Itoa(rapid.IntRange(0, 12).Draw(t, "ms")))
 }
 
-func group(t *rapid.T) string    { return one(t, "group", "g1", "g1", "g1", "g2", "g2", "", "g\x00\xff") }
+func batchGroup(t *rapid.T) string {
+	return one(t, "group", "g1", "g1", "g1", "g2", "g2", "", "g\x00\xff")
+}
 func consumer(t *rapid.T) string { return one(t, "consumer", "c1", "c1", "c2", "c3", "", "c\x00") }
 func streamKey(t *rapid.T) string {
 	return one(t, "stream", "a", "a", "a", "b", "b", "c", "key\x00\xff")
@@ -155,11 +157,11 @@ func xinfo(t *rapid.T, k string) step {
 	case "GROUPS":
 		return exact("XINFO", "GROUPS", k)
 	}
-	return step{[]string{"XINFO", "CONSUMERS", k, group(t)}, sameTimes}
+	return step{[]string{"XINFO", "CONSUMERS", k, batchGroup(t)}, sameTimes}
 }
 
 func groupStep(t *rapid.T, k string) []step {
-	g, c := group(t), consumer(t)
+	g, c := batchGroup(t), consumer(t)
 	// What Redis 7.2 makes of itself where 7.0 doesn't.
 	made := exact("XGROUP", "CREATECONSUMER", k, g, c)
 	read := func(args []string) []string {

@@ -275,7 +275,7 @@ func (s *Session) OnEnter(enter func(namespace uint64)) { s.onEnter = enter }
 
 // settles returns how to wait before a planned command publishes, nil if there is no need to.
 func (s *Session) settles(p *planned) (wait func(context.Context)) {
-	if s.settled || s.onPublish == nil || p.flags&publishes != publishes && !(s.multi.publishes && s.executes(p)) {
+	if s.settled || s.onPublish == nil || p.flags&publishes != publishes && !(s.multi.publishes && s.isExec(p)) {
 		return nil
 	}
 	s.settled = true

@@ -156,7 +156,7 @@ func TestLimitOfBytesCountsSpreadMembers(t *testing.T) {
 }
 
 // What a run that hasn't ended may add is not to be had by another.
-func TestLimitOfKeysCountsRunsInFlight(t *testing.T) {
+func TestLimitOfKeysCountsBatchesInFlight(t *testing.T) {
 	begun, end := make(chan bool), make(chan bool)
 	slow := family.Spec{Name: "slow", Arity: 2, Flags: family.FlagWrite | family.FlagDenyOOM, Keys: family.At("1 RW access update"), Scope: family.ScopeTenant}
 	slow.Run = func(c *family.Ctx) {
@@ -449,7 +449,7 @@ func TestStaleViewTakesNoNewSessions(t *testing.T) {
 }
 
 // A command that was read after a revocation had been told isn't executed by the view before it.
-func TestJointAsksForTheNewestView(t *testing.T) {
+func TestBatcherRequiresNewestView(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	j := b.Executor.NewJoint()
@@ -461,7 +461,7 @@ func TestJointAsksForTheNewestView(t *testing.T) {
 	if j.Add(s, pipelineOf("SET k v")) {
 		t.Error("a revoked session's command joined")
 	}
-	j.Execute(new(command.JointScratch), nil, func(command.JointRun) {})
+	j.Execute(new(command.BatchScratch), nil, func(command.BatchResult) {})
 	j.End()
 	expect(t, b, s, "SET k v", "-NOAUTH ")
 }
@@ -481,7 +481,7 @@ func TestRevokedIsRefusedAgain(t *testing.T) {
 			t.Error("a revoked session's command joined")
 		}
 	}
-	j.Execute(new(command.JointScratch), nil, func(command.JointRun) {})
+	j.Execute(new(command.BatchScratch), nil, func(command.BatchResult) {})
 	j.End()
 	expect(t, b, s, "SET k v", "-NOAUTH ")
 	expect(t, b, b.Session(t, commandtest.AReadSecret), "GET k", "$-1")

@@ -20,7 +20,7 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 	s.flush, s.sent, s.settled = flush, 0, false
 	defer e.stopWaiting(s) // however it ends
 	for len(cmds) > 0 && !s.closing && !s.drop && !(s.guest && s.turn.refused) {
-		n := e.run(ctx, s, cmds, now)
+		n := e.runBatch(ctx, s, cmds, now)
 		if s.turn.args != nil {
 			cmds[0].Args = s.turn.args
 		}
@@ -69,9 +69,9 @@ func (s *Session) refuseReply(at int, flags family.Flags) {
 	s.closing, s.overflowed = true, true
 }
 
-// run executes the longest start of cmds that makes one run, and returns its length; 0 after it has waited for something:
+// runBatch executes the longest start of cmds that makes one run, and returns its length; 0 after it has waited for something:
 // they are planned anew.
-func (e *Executor) run(ctx context.Context, s *Session, cmds []redcon.Command, nowMS int64) int {
+func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Command, nowMS int64) int {
 	if s.turn.refused {
 		e.awaitTurn(ctx, s)
 		return 0
@@ -93,7 +93,7 @@ func (e *Executor) run(ctx context.Context, s *Session, cmds []redcon.Command, n
 		for i := range cmds {
 			e.answerWithoutData(s, cmds[i].Args, err)
 		}
-		e.silence(s, start)
+		e.applyReplyMode(s, start)
 		return len(cmds)
 	}
 	e.follow(lease)
@@ -112,7 +112,7 @@ func (e *Executor) run(ctx context.Context, s *Session, cmds []redcon.Command, n
 		p.hold(s.Out) // what has come by now stands before the replies
 	}
 	sc := &s.scratch
-	plan := e.planOwn(sc, s, lease, cmds)
+	plan := e.planSession(sc, s, lease, cmds)
 	most, held := len(plan), func(context.Context) {}
 	if e.pauses.any.Load() {
 		most, held = e.paused(s, plan)
@@ -128,7 +128,7 @@ func (e *Executor) run(ctx context.Context, s *Session, cmds []redcon.Command, n
 		return 0
 	}
 	plan = plan[:most]
-	sc.shares[0].plan = plan
+	sc.parts[0].plan = plan
 	if wait := s.settles(&plan[0]); wait != nil {
 		lease.Release()
 		s.sendFirst()
@@ -136,12 +136,12 @@ func (e *Executor) run(ctx context.Context, s *Session, cmds []redcon.Command, n
 		wait(ctx)
 		return 0
 	}
-	if plan[0].waits(cmds[0].Args) && s.Out.Len() > s.sent {
+	if plan[0].mayWait(cmds[0].Args) && s.Out.Len() > s.sent {
 		lease.Release()
 		s.sendFirst()
 		return 0
 	}
-	if (plan[0].kind == kindAlone || plan[0].kind == kindVisit) && plan[0].cmd.Flags&family.FlagBlocking != 0 {
+	if (plan[0].kind == kindStandalone || plan[0].kind == kindVisit) && plan[0].cmd.Flags&family.FlagBlocking != 0 {
 		s.releasePushes()
 	}
 	n, start, reads := len(plan), s.Out.Len(), false
@@ -152,18 +152,18 @@ func (e *Executor) run(ctx context.Context, s *Session, cmds []redcon.Command, n
 	case plan[0].kind == kindVisit:
 		lease.Release()
 		n = e.visits(ctx, s, cmds[:1], plan[:1])
-	case s.mustWait(lease) && (reads || plan[0].flags&family.FlagCounts != 0 || s.executes(&plan[0])):
+	case s.mustWait(lease) && (reads || plan[0].flags&family.FlagCounts != 0 || s.isExec(&plan[0])):
 		lease.Release()
 		n = e.await(ctx, s, plan)
-	case plan[0].kind == kindAlone:
-		e.alone(ctx, s, lease, cmds[:1], plan[:1])
+	case plan[0].kind == kindStandalone:
+		e.executeStandalone(ctx, s, lease, cmds[:1], plan[:1])
 	case plan[0].kind == kindForward:
 		lease.Release()
 		n = e.forward(ctx, s, cmds[:n])
 		s.uncache(nil)
 	default:
 		s.again = false
-		if n = e.single(s, lease, cmds[:n], reads); s.again || s.servedMeanwhile(n) {
+		if n = e.executeBatch(s, lease, cmds[:n], reads); s.again || s.servedMeanwhile(n) {
 			n = e.waits(ctx, s)
 		}
 	}
@@ -175,13 +175,13 @@ func (e *Executor) run(ctx context.Context, s *Session, cmds []redcon.Command, n
 		if s.Out.Overflowed() {
 			s.refuseReply(start, plan[0].flags)
 		}
-		e.silence(s, start)
+		e.applyReplyMode(s, start)
 	}
 	return n
 }
 
-// silence drops what was written since start as CLIENT REPLY asks.
-func (e *Executor) silence(s *Session, start int) {
+// applyReplyMode drops what was written since start as CLIENT REPLY asks.
+func (e *Executor) applyReplyMode(s *Session, start int) {
 	switch s.replies {
 	case replyOff:
 		s.Out.Truncate(start)
@@ -194,20 +194,20 @@ func (e *Executor) silence(s *Session, start int) {
 	}
 }
 
-// single executes the planned commands of one session as a run, and returns how many were.
-func (e *Executor) single(s *Session, lease Lease, cmds []redcon.Command, data bool) int {
+// executeBatch executes the planned commands of one session as a run, and returns how many were.
+func (e *Executor) executeBatch(s *Session, lease Lease, cmds []redcon.Command, data bool) int {
 	defer lease.Release()
 	sc := &s.scratch
-	sh := &sc.shares[0]
-	sh.session, sh.cmds = s, cmds
-	e.transact(sc, sc.shares[:], lease, data)
-	sh.session, sh.cmds = nil, nil
-	return sh.done
+	part := &sc.parts[0]
+	part.session, part.cmds = s, cmds
+	e.transact(sc, sc.parts[:], lease, data)
+	part.session, part.cmds = nil, nil
+	return part.done
 }
 
-// alone calls a command that works on the session or waits for another process.
-func (e *Executor) alone(ctx context.Context, s *Session, lease Lease, cmds []redcon.Command, plan []planned) {
-	sh, p := share{session: s, cmds: cmds, plan: plan, from: s.Out.Len(), done: 1}, &plan[0]
+// executeStandalone calls a command that works on the session or waits for another process.
+func (e *Executor) executeStandalone(ctx context.Context, s *Session, lease Lease, cmds []redcon.Command, plan []planned) {
+	part, p := batchPart{session: s, cmds: cmds, plan: plan, replyStart: s.Out.Len(), done: 1}, &plan[0]
 	began, sc := e.elapsed(), &s.scratch
 	if s.rules != nil {
 		sc.nowNS = e.env.Clock().UnixNano()
@@ -215,7 +215,7 @@ func (e *Executor) alone(ctx context.Context, s *Session, lease Lease, cmds []re
 	}
 	c := Ctx{Env: e.env, ex: e, lease: lease, ctx: ctx}
 	c.Client = &c
-	c.serves(s)
+	c.bindSession(s)
 	if p.kind == kindRefused || p.flags&family.FlagNetwork != 0 {
 		lease.Release()
 		c.lease = nil
@@ -224,7 +224,7 @@ func (e *Executor) alone(ctx context.Context, s *Session, lease Lease, cmds []re
 		s.refuse(p)
 	} else {
 		e.watch(&c)
-		e.guardedCall(sc, &c, p, cmds[0].Args)
+		e.invokeRecovering(sc, &c, p, cmds[0].Args)
 	}
 	s.uncache(p.cmd)
 	if c.lease != nil {
@@ -233,13 +233,13 @@ func (e *Executor) alone(ctx context.Context, s *Session, lease Lease, cmds []re
 	if c.after != nil {
 		c.after()
 	}
-	e.doubtAcks(s, p, sh.from)
+	e.doubtAcks(s, p, part.replyStart)
 	p.end = s.Out.Len()
-	e.book(&sh, e.elapsed()-began)
+	e.book(&part, e.elapsed()-began)
 }
 
-// guardedCall is invoke for a command without a transaction, whose panic is its reply.
-func (e *Executor) guardedCall(sc *scratch, c *Ctx, p *planned, args [][]byte) {
+// invokeRecovering is invoke for a command without a transaction, whose panic is its reply.
+func (e *Executor) invokeRecovering(sc *scratch, c *Ctx, p *planned, args [][]byte) {
 	start := c.Out.Len()
 	defer func() {
 		if r := recover(); r != nil {

@@ -33,8 +33,8 @@ const errScriptAwaited = Error("TRYAGAIN the script was ended, since this node's
 // scriptPatience is how long a script may go on while all others wait for its end.
 const scriptPatience = 100 * time.Millisecond
 
-// errGivenUp ends a run in which a script can't go on as it was begun. Nothing has happened, and the script has another try.
-var errGivenUp = errors.New("a script has to run in another way")
+// errRestartBatch ends a run in which a script can't go on as it was begun. Nothing has happened, and the script has another try.
+var errRestartBatch = errors.New("a script has to run in another way")
 
 // Scripts.
 //
@@ -64,7 +64,7 @@ var errGivenUp = errors.New("a script has to run in another way")
 // scriptCall is a script that runs, and the Host that it runs on.
 type scriptCall struct {
 	ctx       Ctx // of the commands that it calls
-	run       *Ctx
+	outer     *Ctx
 	script    *script.Script
 	writes    bool // it may
 	call      planned
@@ -88,7 +88,7 @@ func (c *Ctx) runScript(x *script.Execution) {
 	if sc.script = nil; h == nil {
 		h = new(scriptCall)
 	}
-	h.ctx, h.run, h.script, h.writes = *c, c, x.Script, c.Flags&family.FlagWrite != 0
+	h.ctx, h.outer, h.script, h.writes = *c, c, x.Script, c.Flags&family.FlagWrite != 0
 	h.ctx.Client, h.ctx.Scripted = &h.ctx, true
 	x.Host = h
 	if c.shared {
@@ -117,7 +117,7 @@ func (c *Ctx) runScript(x *script.Execution) {
 	case panicked != nil:
 		panic(panicked)
 	case again:
-		panic(store.Refusal{Err: errGivenUp})
+		panic(store.Refusal{Err: errRestartBatch})
 	case err != nil:
 		c.ex.stats.scriptsEnded.Add(1)
 		panic(store.Refusal{Err: err})
@@ -126,7 +126,7 @@ func (c *Ctx) runScript(x *script.Execution) {
 
 // execute calls the script, and leaves the session as it was, also where the interpreter panics.
 func (h *scriptCall) execute(x *script.Execution) error {
-	c, s := h.run, h.run.Session
+	c, s := h.outer, h.outer.Session
 	db, running := s.DB, s.multi.running
 	s.multi.running, s.scripted = true, true // as in a transaction, nobody waits, and messages are sent after the commit
 	defer func() {
@@ -164,7 +164,7 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 		return nil
 	}
 	if h.again = h.givesUp(args); h.again {
-		return errGivenUp
+		return errRestartBatch
 	}
 	h.cmd.Args = args
 	if s.rules != nil {
@@ -186,7 +186,7 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 		c.since = c.ex.elapsed()
 	}
 	h.stats.add(c, p, c.since-began)
-	if h.run.planned.shown {
+	if h.outer.planned.shown {
 		h.trace.add(c, p.cmd, args)
 	}
 	if s.rules != nil {
@@ -242,7 +242,7 @@ func (h *scriptCall) pass(args [][]byte) Error {
 		h.call.flags &^= family.FlagWrite // which notes may have
 	}
 	h.call.kind = kindPlain
-	if cmd.rows() {
+	if cmd.usesStore() {
 		h.call.kind = kindData
 	}
 	return ""
@@ -250,12 +250,12 @@ func (h *scriptCall) pass(args [][]byte) Error {
 
 // givesUp reports whether a command is none for this run, and remembers why.
 func (h *scriptCall) givesUp(args [][]byte) bool {
-	run, p := h.run, &h.call
+	run, p := h.outer, &h.call
 	switch {
 	case !h.covers(args):
 		h.script.Undeclared.Store(true)
 		run.Session.turn.scriptFlags |= family.FlagExclusive
-	case run.joint && p.kind == kindData && p.flags&family.FlagShort == 0:
+	case run.crossConnection && p.kind == kindData && p.flags&family.FlagShort == 0:
 		h.script.SetAlone()
 	case p.flags&publishes == publishes && run.Flags&publishes != publishes && !run.Session.multi.open:
 		h.script.Publishes.Store(true)
@@ -268,13 +268,13 @@ func (h *scriptCall) givesUp(args [][]byte) bool {
 
 // readOnly reports whether the script, or who calls it, says that it writes nothing.
 func (h *scriptCall) readOnly() bool {
-	return h.script.Flags&script.NoWrites != 0 || h.run.planned.cmd.Flags&family.FlagReadOnly != 0
+	return h.script.Flags&script.NoWrites != 0 || h.outer.planned.cmd.Flags&family.FlagReadOnly != 0
 }
 
 // covers reports whether the run has the locks that a command needs.
 func (h *scriptCall) covers(args [][]byte) bool {
 	c, p := &h.ctx, &h.call
-	if p.kind != kindData || h.run.Flags&family.FlagExclusive != 0 {
+	if p.kind != kindData || h.outer.Flags&family.FlagExclusive != 0 {
 		return true
 	}
 	if p.flags&family.FlagExclusive != 0 {

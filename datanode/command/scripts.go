@@ -76,8 +76,8 @@ func (c *candidate) prepare(p *planned) {
 	}
 }
 
-// joins reports whether a call of a script may share a run with other connections.
-func (p *planned) joins() bool {
+// scriptCanShareBatch reports whether a call of a script may share a run with other connections.
+func (p *planned) scriptCanShareBatch() bool {
 	return p.script != nil && !p.script.Alone() && p.flags&publishes != publishes
 }
 
@@ -95,7 +95,7 @@ func (c *candidate) findScript() (*script.Script, error) {
 		}
 		return nil, script.ErrUnknown
 	}
-	if c.session.joining && len(c.args[1]) > compiledAtOnce && !known.Has(script.Sum(c.args[1])) {
+	if c.session.planningShared && len(c.args[1]) > compiledAtOnce && !known.Has(script.Sum(c.args[1])) {
 		return nil, script.ErrUnknown // it is planned again, where it can take its time
 	}
 	return known.Take(c.args[1])

@@ -162,8 +162,8 @@ func TestBusyScript(t *testing.T) {
 	}
 }
 
-// TestScriptsTogether: scripts that share a run with other connections serve who waits for a key, and keep to the limits, as they do alone.
-func TestScriptsTogether(t *testing.T) {
+// TestScriptsInSharedBatch: scripts that share a run with other connections serve who waits for a key, and keep to the limits, as they do alone.
+func TestScriptsInSharedBatch(t *testing.T) {
 	w, first := newWaiters(t)
 	f := commandtest.FullView(101)
 	f.Namespaces[1].Limits = &atollpb.Limits{Keys: &atollpb.Limit{Hard: 2}}
@@ -173,13 +173,13 @@ func TestScriptsTogether(t *testing.T) {
 	push := redcon.Command{Args: [][]byte{[]byte("EVAL"), []byte("return redis.call('RPUSH', KEYS[1], 'v')"), []byte("1"), []byte("q")}}
 	set := redcon.Command{Args: [][]byte{[]byte("EVAL"), []byte("return redis.call('SET', KEYS[1], 'v')"), []byte("1"), []byte("k")}}
 	j := w.b.Executor.NewJoint()
-	got := together(t, j, []*command.Session{first, second}, [][]redcon.Command{{push}, {set}})
+	got := executeShared(t, j, []*command.Session{first, second}, [][]redcon.Command{{push}, {set}})
 	if want := []string{":1\r\n", "+OK\r\n"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 	w.answered(0, keyed("q", "v"))
 	set.Args[3] = []byte("one")
-	if got := together(t, j, []*command.Session{first}, [][]redcon.Command{{set}}); got[0] != "+OK\r\n" {
+	if got := executeShared(t, j, []*command.Session{first}, [][]redcon.Command{{set}}); got[0] != "+OK\r\n" {
 		t.Errorf("below the limit: %q", got)
 	}
 	if got := w.b.Do(t, second, "SET", "too many", "v"); !strings.HasPrefix(got, "-LIMIT keys") {

@@ -72,9 +72,9 @@ func lacksLease(st *store.Store) bool {
 // own node.
 func (c *candidate) checkCutOff() string {
 	switch s := c.session; {
-	case s.joining: // every reply of a cross-connection batch would wait for the lease, and such a batch takes no forwarded command
+	case s.planningShared: // every reply of a cross-connection batch would wait for the lease, and such a batch takes no forwarded command
 		c.forward = true
-	case c.cmd.rows() && s.registry != nil:
+	case c.cmd.usesStore() && s.registry != nil:
 		c.ex.placed.standing.closeSoon(s, c.ex.env.Clock())
 		return string(errCutOff)
 	}

@@ -44,34 +44,34 @@ type Session struct {
 	visit        visiting
 	remote       remote     // of a session that belongs to one of another node
 	scriptCost   ScriptCost // of a forwarded session's scripts, until it is sent to the client's node
-	joinedWrites []bool     // which of its commands in the last cross-connection batch may have written
+	sharedWrites []bool     // which of its commands in the last cross-connection batch may have written
 	doubt        *doubt     // nil unless its last replies wait for the next epoch
 	outputMax    int        // bytes that Out keeps at most; 0: any number
 	guest        bool       // it belongs to a session of another node
 	inside       bool       // it is an insider's, which no other node holds
 	// only, unless nil, is the command that an inside session executes in place of the one that its arguments name.
-	only        *command
-	unblocked   atomic.Pointer[Error] // by CLIENT UNBLOCK there
-	wait        written               // the last forwarded write: reads on a replica wait for it
-	lastWrite   written               // WAIT waits for it
-	formerWrite written               // the last one of an earlier epoch
-	scripted    bool                  // a script of its is calling commands
-	joining     bool                  // its commands are being planned where other connections wait for that
-	apart       bool                  // the next script runs alone: in a run with others it has given up
-	freed       <-chan struct{}       // closed once the lock was free that its last run has given up waiting for, beside a script; nil: there is none
-	debugs      bool                  // it wants its next script to run in the debugger
-	closing     bool                  // ends after what is buffered was sent
-	drop        bool                  // ends without sending anything
-	penalty     time.Duration         // that the reply to a failed authentication still has to wait
-	scratch     scratch
-	sent        int                    // the length that Out had when flush was called last in this batch: 0, but for a flush that keeps all
-	flush       func() error           // sends the replies so far; Execute's
-	pushes      atomic.Pointer[Pushes] // what others send it; nil until it asks for that
-	subs        *subscriptions         // nil: there are none
-	export      exportWish
-	tracker     atomic.Pointer[tracker]
-	caching     bool // CLIENT CACHING was called for the next command
-	found       int  // messages that waited when the last command, a read, had told of what has run out; 0: it has told nothing
+	only           *command
+	unblocked      atomic.Pointer[Error] // by CLIENT UNBLOCK there
+	wait           written               // the last forwarded write: reads on a replica wait for it
+	lastWrite      written               // WAIT waits for it
+	formerWrite    written               // the last one of an earlier epoch
+	scripted       bool                  // a script of its is calling commands
+	planningShared bool                  // its commands are being planned where other connections wait for that
+	apart          bool                  // the next script runs alone: in a run with others it has given up
+	freed          <-chan struct{}       // closed once the lock was free that its last run has given up waiting for, beside a script; nil: there is none
+	debugs         bool                  // it wants its next script to run in the debugger
+	closing        bool                  // ends after what is buffered was sent
+	drop           bool                  // ends without sending anything
+	penalty        time.Duration         // that the reply to a failed authentication still has to wait
+	scratch        scratch
+	sent           int                    // the length that Out had when flush was called last in this batch: 0, but for a flush that keeps all
+	flush          func() error           // sends the replies so far; Execute's
+	pushes         atomic.Pointer[Pushes] // what others send it; nil until it asks for that
+	subs           *subscriptions         // nil: there are none
+	export         exportWish
+	tracker        atomic.Pointer[tracker]
+	caching        bool // CLIENT CACHING was called for the next command
+	found          int  // messages that waited when the last command, a read, had told of what has run out; 0: it has told nothing
 
 	shared       shared
 	active       atomic.Int64 // Unix milliseconds of what the peer or the executor did last
@@ -291,7 +291,7 @@ func (s *Session) Held() int {
 		names = s.subs.bytes
 	}
 	names += s.tracks().bytes()
-	return names + s.visit.bytes + s.Out.Held() + sc.events.Held() + s.multi.held() + s.waiter.Load().held() + sc.tx.Held() + cap(sc.spare) + cap(sc.changes.names) + cap(sc.shares[0].plan)*int(unsafe.Sizeof(planned{})) +
+	return names + s.visit.bytes + s.Out.Held() + sc.events.Held() + s.multi.held() + s.waiter.Load().held() + sc.tx.Held() + cap(sc.spare) + cap(sc.changes.names) + cap(sc.parts[0].plan)*int(unsafe.Sizeof(planned{})) +
 		(cap(sc.hashes)+cap(sc.positions))*int(unsafe.Sizeof(0))
 }
 

@@ -106,7 +106,7 @@ func (r *syntaxReader) group() argument {
 	var ways []argument
 	for end := byte('|'); end == '|'; {
 		r.text = r.text[1:]
-		ways = append(ways, together(r.sequence()))
+		ways = append(ways, executeShared(r.sequence()))
 		if rest, dots := strings.CutPrefix(r.text, "..."); dots {
 			many, r.text = true, rest
 		}
@@ -122,13 +122,13 @@ func (r *syntaxReader) group() argument {
 	return a
 }
 
-// together makes one argument of several. A word before a single one is its token.
-func together(list []argument) argument {
+// executeShared makes one argument of several. A word before a single one is its token.
+func executeShared(list []argument) argument {
 	if len(list) == 1 {
 		return list[0]
 	}
 	if first := list[0]; first.kind == kindToken {
-		if rest := together(list[1:]); rest.token == "" && !rest.optional {
+		if rest := executeShared(list[1:]); rest.token == "" && !rest.optional {
 			rest.token = first.token
 			return rest
 		}

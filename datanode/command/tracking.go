@@ -365,26 +365,26 @@ func (s *Session) takeOwn(at int) {
 
 // keepsInvalidations reports whether the sessions of a run that has ended with err may keep their caches. A run that is about to be executed again loses
 // its replies, so the invalidations between them are moved in front of the run.
-func (e *Executor) keepsInvalidations(shares []share, lease Lease, err error) bool {
+func (e *Executor) keepsInvalidations(parts []batchPart, lease Lease, err error) bool {
 	switch {
 	case e.followed.Load() != lease.Store():
 		return false
 	case err == nil || errors.Is(err, errChanged):
 		return true
-	case !errors.Is(err, errGivenUp) && !errors.Is(err, errSplit):
+	case !errors.Is(err, errRestartBatch) && !errors.Is(err, errSplit):
 		return false
 	}
-	for i := range shares {
-		sh := &shares[i]
-		out, t := sh.session.Out, sh.session.tracker.Load()
-		if t == nil || sh.done == 0 || len(t.inline) == 0 {
+	for i := range parts {
+		part := &parts[i]
+		out, t := part.session.Out, part.session.tracker.Load()
+		if t == nil || part.done == 0 || len(t.inline) == 0 {
 			continue
 		}
 		if out.Overflowed() {
 			return false
 		}
 		for _, span := range t.inline {
-			sh.from += copy(out.Bytes()[sh.from:], out.Bytes()[span[0]:span[1]])
+			part.replyStart += copy(out.Bytes()[part.replyStart:], out.Bytes()[span[0]:span[1]])
 		}
 		t.inline = t.inline[:0]
 	}
@@ -400,9 +400,9 @@ func (e *Executor) distrust(s *Session) {
 
 // distrustAll is distrust for the sessions of a run that has failed, or has read of another generation than the node serves: an invalidation may
 // have been among the replies that are gone, or have come too early.
-func (e *Executor) distrustAll(shares []share) {
-	for i := range shares {
-		e.distrust(shares[i].session)
+func (e *Executor) distrustAll(parts []batchPart) {
+	for i := range parts {
+		e.distrust(parts[i].session)
 	}
 }
 

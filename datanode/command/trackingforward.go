@@ -80,7 +80,7 @@ type reported struct {
 
 // trackCall returns nil if the planned commands need no report. Otherwise the caller calls beforeReply and afterReply.
 func (e *Executor) trackCall(s *Session, plan []planned, cmds []redcon.Command) *trackedCall {
-	how, switches := s.tracks(), s.executes(&plan[0]) && e.switchesTracking(s)
+	how, switches := s.tracks(), s.isExec(&plan[0]) && e.switchesTracking(s)
 	if how == nil && !switches {
 		return nil
 	}
@@ -117,7 +117,7 @@ func (e *Executor) switchesTracking(s *Session) bool {
 // remembers reports whether the i-th command may read keys of which the client keeps copies.
 func (c *trackedCall) remembers(i int) bool {
 	s, flags := c.session, c.plan[i].cmd.Flags
-	if s.executes(&c.plan[i]) {
+	if s.isExec(&c.plan[i]) {
 		flags = s.multi.flags
 	}
 	return flags&(family.FlagScript|family.FlagReadOnly) != 0 && (c.switches || s.tracks().remembers(c.caching && i == 0))

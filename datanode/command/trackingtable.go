@@ -118,13 +118,13 @@ func (t *trackingTable) end() {
 // clear forgets all keys.
 func (t *trackingTable) clear() {
 	for i := range t.shards {
-		sh := &t.shards[i]
-		sh.mu.Lock()
-		for key, c := range sh.keys {
+		part := &t.shards[i]
+		part.mu.Lock()
+		for key, c := range part.keys {
 			t.count(-1, -len(c.list), -c.size(len(key)))
 		}
-		sh.keys = nil
-		sh.mu.Unlock()
+		part.keys = nil
+		part.mu.Unlock()
 	}
 }
 
@@ -185,12 +185,12 @@ func (t *trackingTable) shard(key []byte) *trackingShard {
 
 // add notes that a session has read a key, which may have run out, and reports whether that takes memory.
 func (t *trackingTable) add(who *tracker, key []byte, ended bool) bool {
-	sh := t.shard(key)
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
-	c := sh.keys[string(key)]
+	part := t.shard(key)
+	part.mu.Lock()
+	defer part.mu.Unlock()
+	c := part.keys[string(key)]
 	if c == nil {
-		t.put(sh, key, &copies{last: who, list: []*tracker{who}, ended: ended})
+		t.put(part, key, &copies{last: who, list: []*tracker{who}, ended: ended})
 		return true
 	}
 	if c.ended && !ended {
@@ -210,48 +210,48 @@ func (t *trackingTable) add(who *tracker, key []byte, ended bool) bool {
 
 // changed forgets a key, and returns who is to be told. Whoever has changed it, and wants to hear nothing of that, is kept: what others do is news.
 func (t *trackingTable) changed(key []byte, what store.Change, by *Session) (to []*tracker) {
-	sh := t.shard(key)
-	sh.mu.Lock()
-	defer sh.mu.Unlock()
-	c := sh.keys[string(key)]
+	part := t.shard(key)
+	part.mu.Lock()
+	defer part.mu.Unlock()
+	c := part.keys[string(key)]
 	if c == nil || c.ended && what != store.Written {
 		return nil
 	}
 	to, own := c.all(by)
-	t.drop(sh, key, c)
+	t.drop(part, key, c)
 	if own != nil {
-		t.put(sh, key, &copies{last: own, list: []*tracker{own}})
+		t.put(part, key, &copies{last: own, list: []*tracker{own}})
 	}
 	return to
 }
 
 // put adds a key. The shard's lock is held.
-func (t *trackingTable) put(sh *trackingShard, key []byte, c *copies) {
-	if sh.keys == nil {
-		sh.keys = make(map[string]*copies)
+func (t *trackingTable) put(part *trackingShard, key []byte, c *copies) {
+	if part.keys == nil {
+		part.keys = make(map[string]*copies)
 	}
-	sh.keys[string(key)] = c
+	part.keys[string(key)] = c
 	t.count(1, 1, c.size(len(key)))
 }
 
 // drop forgets a key. The shard's lock is held.
-func (t *trackingTable) drop(sh *trackingShard, key []byte, c *copies) {
+func (t *trackingTable) drop(part *trackingShard, key []byte, c *copies) {
 	t.count(-1, -len(c.list), -c.size(len(key)))
-	delete(sh.keys, string(key))
+	delete(part.keys, string(key))
 }
 
 // evict forgets any key, and returns who is to be told; ok is false if there was none.
 func (t *trackingTable) evict() (key string, to []*tracker, ok bool) {
 	for range t.shards {
-		sh := &t.shards[t.next.Add(1)%trackingShards]
-		sh.mu.Lock()
-		for key, c := range sh.keys {
+		part := &t.shards[t.next.Add(1)%trackingShards]
+		part.mu.Lock()
+		for key, c := range part.keys {
 			to, _ = c.all(nil)
-			t.drop(sh, []byte(key), c)
-			sh.mu.Unlock()
+			t.drop(part, []byte(key), c)
+			part.mu.Unlock()
 			return key, to, true
 		}
-		sh.mu.Unlock()
+		part.mu.Unlock()
 	}
 	return "", nil, false
 }

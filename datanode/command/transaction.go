@@ -254,7 +254,7 @@ func exec(c *Ctx) {
 		return
 	}
 	s.multi.running, s.multi.before = true, s.choices()
-	c.ex.whole(s, c.lease)
+	c.ex.executeMulti(s, c.lease)
 	if s.multi.saves {
 		c.after = c.ex.saveScheduled
 	}
@@ -267,9 +267,9 @@ func (e *Executor) saveScheduled() {
 	}
 }
 
-// whole executes a session's transaction as one run. If a script in it gives up, nothing has happened, and all is planned anew.
-func (e *Executor) whole(s *Session, lease Lease) {
-	for !e.wholeOnce(s, lease) {
+// executeMulti executes a session's transaction as one run. If a script in it gives up, nothing has happened, and all is planned anew.
+func (e *Executor) executeMulti(s *Session, lease Lease) {
+	for !e.tryMulti(s, lease) {
 		if s.freed != nil {
 			<-s.freed
 			s.freed = nil
@@ -277,45 +277,45 @@ func (e *Executor) whole(s *Session, lease Lease) {
 	}
 }
 
-func (e *Executor) wholeOnce(s *Session, lease Lease) (done bool) {
+func (e *Executor) tryMulti(s *Session, lease Lease) (done bool) {
 	t, c := &s.multi, &s.scratch.candidate
 	s.apart = false
-	sh := [1]share{{session: s, cmds: t.cmds, whole: true, plan: make([]planned, len(t.cmds))}}
+	part := [1]batchPart{{session: s, cmds: t.cmds, isMulti: true, plan: make([]planned, len(t.cmds))}}
 	data, unfit := t.watched.Len() > 0, unfit(lease.Store())
 	for i := range t.cmds {
 		*c = candidate{ex: e, session: s, args: t.cmds[i].Args, store: lease.Store(), primary: lease.Primary(), unfit: unfit}
 		if t.answers != nil && t.answers[i] != nil {
-			sh[0].plan[i] = planned{cmd: e.called(s, c.args), kind: kindAnswered, asked: true}
+			part[0].plan[i] = planned{cmd: e.called(s, c.args), kind: kindAnswered, asked: true}
 			continue
 		}
-		sh[0].plan[i] = c.planned(lease.Store())
-		if p := &sh[0].plan[i]; p.kind == kindPlain && p.cmd.full == "script|load" { // for those behind it
+		part[0].plan[i] = c.planned(lease.Store())
+		if p := &part[0].plan[i]; p.kind == kindPlain && p.cmd.full == "script|load" { // for those behind it
 			_, _ = e.keepScript(s.stats, t.cmds[i].Args[2]) // its own call tells of an error
 		}
-		data = data || sh[0].plan[i].kind == kindData
+		data = data || part[0].plan[i].kind == kindData
 	}
 	*c = candidate{}
-	e.transact(&s.scratch, sh[:], lease, data)
+	e.transact(&s.scratch, part[:], lease, data)
 	return !s.apart
 }
 
 // undo takes back what a run has done to its session beside the rows: its replies, and, of a transaction, its choices.
-func (sh *share) undo() {
-	s := sh.session
-	if sh.whole {
+func (part *batchPart) undo() {
+	s := part.session
+	if part.isMulti {
 		s.multi.saves = false
 		s.restore(s.multi.before)
 		s.listenAsBefore()
 	}
 	s.multi.published = nil
-	s.Out.Truncate(sh.from)
+	s.Out.Truncate(part.replyStart)
 	s.Out.Forget()
 }
 
-// failed answers for a transaction that has not happened, or may have.
-func (sh *share) failed(err error) {
-	sh.undo()
-	out := sh.session.Out
+// failMulti answers for a transaction that has not happened, or may have.
+func (part *batchPart) failMulti(err error) {
+	part.undo()
+	out := part.session.Out
 	switch text := ErrorText(err); {
 	case errors.Is(err, errChanged):
 		out.NullArray()
@@ -326,7 +326,7 @@ func (sh *share) failed(err error) {
 	}
 }
 
-// wholeLocks appends what a transaction locks beside its commands' keys.
-func (sh *share) wholeLocks(dst []uint64) []uint64 {
-	return sh.session.multi.watched.Hashes(dst)
+// appendWatchLocks appends what a transaction locks beside its commands' keys.
+func (part *batchPart) appendWatchLocks(dst []uint64) []uint64 {
+	return part.session.multi.watched.Hashes(dst)
 }

@@ -106,20 +106,20 @@ func (e *Executor) holds(s *Session, g *atollpb.Group) bool {
 	return true
 }
 
-// holdRun has a run that was refused tried again, as if it had not been begun. It reports false where its sessions have waited for long enough.
-func (e *Executor) holdRun(shares []share, lease Lease) bool {
-	for i := range shares {
-		if !e.holds(shares[i].session, lease.Group()) {
-			for i := range shares {
-				shares[i].session.turn = turn{}
+// retryBatch has a run that was refused tried again, as if it had not been begun. It reports false where its sessions have waited for long enough.
+func (e *Executor) retryBatch(parts []batchPart, lease Lease) bool {
+	for i := range parts {
+		if !e.holds(parts[i].session, lease.Group()) {
+			for i := range parts {
+				parts[i].session.turn = turn{}
 			}
 			return false
 		}
 	}
-	for i := range shares {
-		shares[i].undo()
-		s := shares[i].session
-		shares[i].done, s.again = 0, false
+	for i := range parts {
+		parts[i].undo()
+		s := parts[i].session
+		parts[i].done, s.again = 0, false
 		if how := s.tracks(); how != nil {
 			s.caching = how.optIn // the run has used CLIENT CACHING up, and tracking a key too many is harmless
 		}

@@ -84,20 +84,20 @@ func (e *Executor) servedSurvives(ctx context.Context, w *waiter) bool {
 // doubt is a run of one session whose replies wait for the next epoch.
 type doubt struct {
 	pendingEntry
-	share share
+	share batchPart
 	multi transaction // what a failed transaction has to take back
 }
 
 // defersDoubt reports whether a run that has ended with err is to count as committed for now. The caller that releases the lease then calls resolveDoubt.
 // A command that goes on blocking is excluded: it has no reply yet, and MAYBE would replace the one that it gets later.
-func (e *Executor) defersDoubt(sc *scratch, shares []share, lease Lease, err error) bool {
-	s := shares[0].session
+func (e *Executor) defersDoubt(sc *scratch, parts []batchPart, lease Lease, err error) bool {
+	s := parts[0].session
 	if sc != &s.scratch || s.again && s.waiter.Load() != nil || !epochEnds(lease, err) || sc.tx.Index() == 0 {
 		return false
 	}
 	s.doubt = &doubt{
 		pendingEntry{lease.Store(), writtenIn(lease.Store(), sc.tx.Index()), s.durability},
-		shares[0], transaction{before: s.multi.before, listened: s.multi.listened},
+		parts[0], transaction{before: s.multi.before, listened: s.multi.listened},
 	}
 	return true
 }
@@ -112,12 +112,12 @@ func (e *Executor) resolveDoubt(ctx context.Context, s *Session) {
 	if e.survives(ctx, d.pendingEntry, e.env.Clock().Add(e.limits.HoldTimeout)) {
 		return
 	}
-	if d.share.whole {
+	if d.share.isMulti {
 		s.multi = d.multi
-		d.share.failed(store.ErrMaybe)
+		d.share.failMulti(store.ErrMaybe)
 		s.multi = transaction{}
 	} else {
-		e.replace(&s.scratch, &d.share, store.ErrMaybe)
+		e.replaceReplies(&s.scratch, &d.share, store.ErrMaybe)
 	}
 	e.distrust(s)
 }

@@ -110,7 +110,7 @@ func inBatch(t *testing.T, b *commandtest.Bench, s *command.Session, lines ...st
 		t.Fatal("the commands don't join")
 	}
 	var u *command.Unsettled
-	j.Execute(new(command.JointScratch), nil, func(r command.JointRun) { u = r.Unsettled })
+	j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) { u = r.Unsettled })
 	j.End()
 	if err := u.Settled(); err != nil && !command.Survive([]*command.Unsettled{u}) {
 		s.Unsure(len(lines), err)

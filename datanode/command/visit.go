@@ -69,8 +69,8 @@ func (s *Session) endVisit() {
 
 // visits has the primary execute a command in the session's visit. It returns 0 if nothing has happened, and it is to be tried again.
 func (e *Executor) visits(ctx context.Context, s *Session, cmds []redcon.Command, plan []planned) int {
-	p, sh := &plan[0], share{session: s, cmds: cmds, plan: plan, from: s.Out.Len(), done: 1}
-	began, exec, group := e.elapsed(), s.executes(p), s.group()
+	p, part := &plan[0], batchPart{session: s, cmds: cmds, plan: plan, replyStart: s.Out.Len(), done: 1}
+	began, exec, group := e.elapsed(), s.isExec(p), s.group()
 	if s.rules != nil && !exec {
 		if _, refusal := e.affordable(s, plan, cmds); refusal != "" {
 			s.Out.Error(string(refusal))
@@ -91,14 +91,14 @@ func (e *Executor) visits(ctx context.Context, s *Session, cmds []redcon.Command
 		if err == nil && r.Refused == "" {
 			tracked.answered(0, &r)
 		}
-		tracked.beforeReply(ctx, sh.from)
+		tracked.beforeReply(ctx, part.replyStart)
 		if e.retries(s, p, cmds[0].Args, group, &r, err) {
 			s.turn.args = r.Args
 			return 0
 		}
 		e.charge(s, r.scriptCost())
 		e.receive(s, p, cmds[0].Args, group, &r, err)
-		e.doubtAcks(s, p, sh.from)
+		e.doubtAcks(s, p, part.replyStart)
 		tracked.afterReply()
 	}
 	s.uncache(p.cmd)
@@ -109,7 +109,7 @@ func (e *Executor) visits(ctx context.Context, s *Session, cmds []redcon.Command
 	if e.sessions.monitors.any.Load() {
 		e.feed(s, p.cmd, cmds[0].Args)
 	}
-	e.book(&sh, took)
+	e.book(&part, took)
 	return 1
 }
 
@@ -119,7 +119,7 @@ func (e *Executor) callThere(ctx context.Context, s *Session, p *planned, args [
 		s.visit.at = e.node.Visit(s.forwards())
 	}
 	calls := [][][]byte{{[]byte("HELLO"), strconv.AppendInt(nil, int64(s.Out.Proto()), 10)}, {[]byte("SELECT"), strconv.AppendInt(nil, int64(s.DB), 10)}}
-	if s.executes(p) {
+	if s.isExec(p) {
 		sources := newScriptSources(s)
 		defer sources.release()
 		travelling, err := e.travelling(s, &sources)
@@ -162,7 +162,7 @@ func (e *Executor) retries(s *Session, p *planned, args [][]byte, g *atollpb.Gro
 	if errors.Is(err, ErrNoVisits) || isOverBudget(err) || s.hurried.Load() || s.closed.Load() || !e.repeatable(s, p, args, err) {
 		return false
 	}
-	if s.executes(p) && s.visit.watches > 0 {
+	if s.isExec(p) && s.visit.watches > 0 {
 		return false
 	}
 	return e.holds(s, g)
@@ -182,7 +182,7 @@ func (e *Executor) repeatable(s *Session, p *planned, args [][]byte, err error) 
 // mayHaveWritten is mayWrite for a call without a reply. It looks at each command of a transaction, so that one which only reads never answers MAYBE.
 // FCALL counts as a write whatever the function's flags are here: this node may not have loaded the functions, or may have older ones than the primary.
 func (e *Executor) mayHaveWritten(s *Session, p *planned) bool {
-	if !s.executes(p) {
+	if !s.isExec(p) {
 		return s.mayWrite(p)
 	}
 	lease, err := e.node.Acquire(s.grant.NamespaceID)
@@ -204,12 +204,12 @@ func (e *Executor) mayHaveWritten(s *Session, p *planned) bool {
 
 // mayWrite reports whether a call may change something at the primary. The plan of EXEC has FlagWrite if a queued command has it, which scripts don't.
 func (s *Session) mayWrite(p *planned) bool {
-	return p.flags&family.FlagWrite != 0 || s.executes(p) && s.multi.flags&family.FlagScript != 0
+	return p.flags&family.FlagWrite != 0 || s.isExec(p) && s.multi.flags&family.FlagScript != 0
 }
 
 // receive writes the reply to a call, or what is known without one.
 func (e *Executor) receive(s *Session, p *planned, args [][]byte, g *atollpb.Group, r *ForwardReply, err error) {
-	exec := s.executes(p)
+	exec := s.isExec(p)
 	switch {
 	case p.cmd.Blocks(args) && string(r.RESP) == "-"+string(errMaybe)+"\r\n":
 		s.drop = true // as below, and as the primary does with its own clients

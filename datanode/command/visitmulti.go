@@ -36,7 +36,7 @@ func (c *candidate) needsPrimary() bool {
 // published are for both: the one is to hold for the connection as well, and the other is counted where its client is.
 func (c *command) travels() (yes, both bool) {
 	both = c.Name == "select" || c.Flags&publishes == publishes
-	return both || c.rows() || c.Flags&family.FlagBlocking != 0, both
+	return both || c.usesStore() || c.Flags&family.FlagBlocking != 0, both
 }
 
 // travelling returns the calls of the session's transaction that the primary executes, behind MULTI. The error is ErrNoVisits where one of the
@@ -101,7 +101,7 @@ func (e *Executor) executed(s *Session, exec *planned, resp []byte) {
 	}
 	defer lease.Release()
 	t.answers, t.running, t.before = answers, true, s.choices()
-	e.whole(s, lease)
+	e.executeMulti(s, lease)
 }
 
 // elements returns the elements of an array as RESP. ok is false for anything else, also for the null array.

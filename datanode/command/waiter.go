@@ -133,7 +133,7 @@ func (s *Session) servedMeanwhile(answered int) bool {
 	if w == nil || answered == 0 && !s.turn.refused || !w.withdraw() {
 		return false
 	}
-	s.Out.Truncate(s.scratch.shares[0].from)
+	s.Out.Truncate(s.scratch.parts[0].replyStart)
 	s.Out.Forget()
 	s.turn.refused = false
 	return true

@@ -56,8 +56,8 @@ func (d *doubting) Keep(uint64, store.Durability) error {
 	return store.ErrMaybe
 }
 
-// TestPopServedWhileItsRunFails: a pop has found nothing, and is served while its own run waits for the group in vain. An error would lose the element.
-func TestPopServedWhileItsRunFails(t *testing.T) {
+// TestPopServedWhileItsBatchFails: a pop has found nothing, and is served while its own run waits for the group in vain. An error would lose the element.
+func TestPopServedWhileItsBatchFails(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b, group := commandtest.New(t), &doubting{due: func() bool { return true }, over: make(chan struct{})}
 		b.Node.Data.KeptBy(group)
@@ -70,8 +70,8 @@ func TestPopServedWhileItsRunFails(t *testing.T) {
 	})
 }
 
-// TestPopServedByAnUnsureRun: the entry with the push and the pop may stay, so the waiter doesn't pop again.
-func TestPopServedByAnUnsureRun(t *testing.T) {
+// TestPopServedByUnconfirmedBatch: the entry with the push and the pop may stay, so the waiter doesn't pop again.
+func TestPopServedByUnconfirmedBatch(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b, group := commandtest.New(t), &doubting{over: make(chan struct{})}
 		reply := popBeside(t, b)
@@ -87,9 +87,9 @@ func TestPopServedByAnUnsureRun(t *testing.T) {
 	})
 }
 
-// TestPopServedByARepeatedRun: a script that touches an undeclared key has its run undone, and what stood before it executed again. The waiter is served
+// TestPopServedByRestartedBatch: a script that touches an undeclared key has its run undone, and what stood before it executed again. The waiter is served
 // by that second run, so nobody sees its element.
-func TestPopServedByARepeatedRun(t *testing.T) {
+func TestPopServedByRestartedBatch(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := commandtest.New(t)
 		b.Env.Elapsed = func() time.Duration { // lets a woken waiter in between the two runs

@@ -8,19 +8,19 @@ var commandBugs = []bug{
 	}
 	sc.reserved.stats = st`},
 	}},
-	{"command/stalegrant", "a common run doesn't look whether its view is the newest", "datanode/command TestJointAsksForTheNewestView", "", []edit{
-		{"datanode/command/joint.go", `if j.lease.Newest() != j.lease.View() ||`, `if j.lease.Newest() != j.lease.View() && !planted ||`},
+	{"command/stalegrant", "a common run doesn't look whether its view is the newest", "datanode/command TestBatcherRequiresNewestView", "", []edit{
+		{"datanode/command/batcher.go", `if j.lease.Newest() != j.lease.View() ||`, `if j.lease.Newest() != j.lease.View() && !planted ||`},
 	}},
 	{"command/keepidle", "a session that has fallen isn't ended", "datanode/command TestFallenSessionsEnd", "", []edit{
 		{"datanode/command/stats.go", `if !ok || (i > 0 && namespaces[i-1] == id) {`, `if !ok || (i > 0 && namespaces[i-1] == id) || planted {`},
 	}},
-	{"command/nobodytold", "a waiter whose run has failed isn't told", "datanode/command TestWaitersOfAFailedRun", "", []edit{
+	{"command/nobodytold", "a waiter whose run has failed isn't told", "datanode/command TestWaitersOfAFailedBatch", "", []edit{
 		{"datanode/command/blocking.go", `b.unclaim(w, !repeated)`, `if !planted {
 				b.unclaim(w, !repeated)
 			}`},
 	}},
 	{"command/nocover", "a run doesn't lock what its waiters write, and serves them all the same", "datanode/command TestWaitersLoseNothing", "", []edit{
-		{"datanode/command/blocking.go", `func (b *waiting) cover(sc *scratch, shares []share) {`, `func (b *waiting) cover(sc *scratch, shares []share) {
+		{"datanode/command/blocking.go", `func (b *waiting) cover(sc *scratch, parts []batchPart) {`, `func (b *waiting) cover(sc *scratch, parts []batchPart) {
 	if planted {
 		return
 	}`},
@@ -29,10 +29,10 @@ var commandBugs = []bug{
 		if !planted && !tx.Locks(`},
 	}},
 	{"command/execlocks", "EXEC doesn't lock what is watched", "datanode/command TestWatchedButNotWritten", "", []edit{
-		{"datanode/command/transaction.go", `return sh.session.multi.watched.Hashes(dst)`, `if planted {
+		{"datanode/command/transaction.go", `return part.session.multi.watched.Hashes(dst)`, `if planted {
 		return dst
 	}
-	return sh.session.multi.watched.Hashes(dst)`},
+	return part.session.multi.watched.Hashes(dst)`},
 	}},
 	{"command/sendagain", "a write that may have been executed is sent again", "datanode/command TestForwardsAreHeld", "", []edit{
 		{"datanode/command/forward.go", `} else if errors.Is(err, ErrNotForwarded) {`, `} else if errors.Is(err, ErrNotForwarded) || planted && err != nil {`},
@@ -93,7 +93,7 @@ var commandBugs = []bug{
 	return sc.tx.Await(durability)`},
 	}},
 	{"script/undeclared", "a script's undeclared keys are taken for locked", "datanode/command TestScriptsAtOnce", "", []edit{
-		{"datanode/command/scriptcall.go", `if p.kind != kindData || h.run.Flags&family.FlagExclusive != 0 {`, `if p.kind != kindData || h.run.Flags&family.FlagExclusive != 0 || planted {`},
+		{"datanode/command/scriptcall.go", `if p.kind != kindData || h.outer.Flags&family.FlagExclusive != 0 {`, `if p.kind != kindData || h.outer.Flags&family.FlagExclusive != 0 || planted {`},
 	}},
 	{"script/endedstays", "what a script has written stays when it is ended", "datanode/command TestScriptEnds", "", []edit{
 		{"datanode/command/scriptcall.go", `c.ex.stats.scriptsEnded.Add(1)

@@ -42,34 +42,34 @@ import (
 //
 // Namespaces never share a run: locks, limits and events are a namespace's own.
 
-// Joint executes what has arrived on many connections as few runs. Its owner calls Begin, Add for each connection, Order, Execute and
+// Batcher executes what has arrived on many connections as few runs. Its owner calls Begin, Add for each connection, Order, Execute and
 // End, and then begins again. Other goroutines may call Execute too, while the owner does.
-type Joint struct {
+type Batcher struct {
 	ex        *Executor
 	lease     Lease
 	durable   *sharedLease // the same one, once replies have to wait; mu guards it
 	mu        sync.Mutex
 	nowMS     int64
 	candidate candidate
-	groups    []group // that make runs; the rest of the slice is kept for reuse
-	added     int     // sessions
+	groups    []batchGroup // that make runs; the rest of the slice is kept for reuse
+	added     int          // sessions
 	next      atomic.Int32
 }
 
-// group is the shares of a batch that one run can take.
-type group struct {
-	JointRun
+// batchGroup is the shares of a batch that one run can take.
+type batchGroup struct {
+	BatchResult
 	ns     *store.Namespace
 	write  bool
-	shares []share
+	shares []batchPart
 	// commands are there altogether.
 	commands  int
 	unsettled uint64 // the entry that its replies rest on, or 0
 	level     store.Durability
 }
 
-// JointRun is a run whose replies are there.
-type JointRun struct {
+// BatchResult is a run whose replies are there.
+type BatchResult struct {
 	Numbers []int              // of its sessions, in the order of Add, from 0
 	Rests   [][]redcon.Command // of each, the commands that were not executed, since its replies have to be sent first
 	Replies []int              // of each, how many commands were
@@ -119,7 +119,7 @@ func (s *Session) Unsure(n int, err error) bool {
 	}
 	s.Out.Truncate(0)
 	s.Out.Forget()
-	for _, writes := range s.joinedWrites[:n] {
+	for _, writes := range s.sharedWrites[:n] {
 		if writes {
 			s.Out.Error(string(errMaybe))
 		} else {
@@ -174,29 +174,29 @@ func Survive(all []*Unsettled) bool {
 	return true
 }
 
-// JointScratch is what one goroutine in Execute reuses.
-type JointScratch struct{ scratch }
+// BatchScratch is what one goroutine in Execute reuses.
+type BatchScratch struct{ scratch }
 
 const (
-	// jointCommands ends a common run. What it holds waits for all of it.
-	jointCommands = 512
-	// jointBytes of commands end it too: the rows of a larger run would leave the processor's caches before its commit.
-	jointBytes = 128 << 10
-	// coldShare: a run of which one command in so many has waited for the disk is cold.
-	coldShare = 8
+	// sharedBatchCommandsMax ends a common run. What it holds waits for all of it.
+	sharedBatchCommandsMax = 512
+	// sharedBatchBytesMax of commands end it too: the rows of a larger run would leave the processor's caches before its commit.
+	sharedBatchBytesMax = 128 << 10
+	// coldRatio: a run of which one command in so many has waited for the disk is cold.
+	coldRatio = 8
 	// A Joint keeps room for so many groups, shares of one, and commands of one.
-	keepGroups   = 16
-	keepShares   = 128
-	keepCommands = 32
-	// jointKeep is the most that a JointScratch keeps, in bytes.
-	jointKeep = 4 << 20
+	retainGroups   = 16
+	retainParts    = 128
+	retainCommands = 32
+	// scratchRetainBytes is the most that a BatchScratch keeps, in bytes.
+	scratchRetainBytes = 4 << 20
 )
 
 // NewJoint returns a Joint of the executor's.
-func (e *Executor) NewJoint() *Joint { return &Joint{ex: e} }
+func (e *Executor) NewJoint() *Batcher { return &Batcher{ex: e} }
 
 // Begin starts a batch. It reports false while the node serves nothing; then Execute of the Executor says so.
-func (j *Joint) Begin() bool {
+func (j *Batcher) Begin() bool {
 	lease, err := j.ex.node.Acquire(0)
 	if err != nil {
 		return false
@@ -209,7 +209,7 @@ func (j *Joint) Begin() bool {
 
 // Add takes a session's commands into the batch, if all of them are short, and need nothing but rows at hand: no wait
 // for a disk, for another process or for another client. Otherwise nothing has happened.
-func (j *Joint) Add(s *Session, cmds []redcon.Command) bool {
+func (j *Batcher) Add(s *Session, cmds []redcon.Command) bool {
 	// What was read after a newer view had come, which may have been told, is not executed by an older one.
 	if j.lease.Newest() != j.lease.View() || s.replies != replyOn || s.wait.index != 0 || s.apart ||
 		s.closed.Load() || !j.ex.hold(s, j.lease.View(), j.nowMS) ||
@@ -217,26 +217,26 @@ func (j *Joint) Add(s *Session, cmds []redcon.Command) bool {
 		return false
 	}
 	n := len(j.groups)
-	sh := j.room(n) // decided upon once the commands are known
-	s.joining = true
-	sh.plan = j.ex.plan(slices.Grow(sh.plan[:0], len(cmds)), &j.candidate, s, j.lease, cmds, len(cmds))
-	s.joining = false
-	write, ok := joins(sh.plan, len(cmds))
+	part := j.nextPart(n) // decided upon once the commands are known
+	s.planningShared = true
+	part.plan = j.ex.plan(slices.Grow(part.plan[:0], len(cmds)), &j.candidate, s, j.lease, cmds, len(cmds))
+	s.planningShared = false
+	write, ok := canShareBatch(part.plan, len(cmds))
 	if !ok {
-		sh.slim()
+		part.trimPlan()
 		return false
 	}
 	s.count.Add(uint64(len(cmds)))
-	s.joinedWrites = s.joinedWrites[:0]
-	for i := range sh.plan {
-		s.joinedWrites = append(s.joinedWrites, sh.plan[i].flags&family.FlagWrite != 0)
+	s.sharedWrites = s.sharedWrites[:0]
+	for i := range part.plan {
+		s.sharedWrites = append(s.sharedWrites, part.plan[i].flags&family.FlagWrite != 0)
 	}
 	ns := s.namespaceIn(j.lease.Store())
-	to := sh
+	to := part
 	for i := n - 1; i >= 0; i-- {
 		if g := &j.groups[i]; g.ns == ns && g.write == write {
-			to = j.room(i)
-			to.plan, sh.plan = sh.plan, to.plan
+			to = j.nextPart(i)
+			to.plan, part.plan = part.plan, to.plan
 			n = i
 			break
 		}
@@ -256,28 +256,28 @@ func (j *Joint) Add(s *Session, cmds []redcon.Command) bool {
 	return true
 }
 
-// slim lets go of a long plan.
-func (sh *share) slim() {
-	if cap(sh.plan) > keepCommands {
-		sh.plan = nil
+// trimPlan lets go of a long plan.
+func (part *batchPart) trimPlan() {
+	if cap(part.plan) > retainCommands {
+		part.plan = nil
 	}
 }
 
-// room returns the next free share of group i, which may be the first one that isn't in use.
-func (j *Joint) room(i int) *share {
+// nextPart returns the next free share of group i, which may be the first one that isn't in use.
+func (j *Batcher) nextPart(i int) *batchPart {
 	if i == cap(j.groups) {
-		j.groups = append(j.groups, group{})[:i]
+		j.groups = append(j.groups, batchGroup{})[:i]
 	}
 	g := &j.groups[:i+1][i]
 	n := len(g.shares)
 	if n == cap(g.shares) {
-		g.shares = append(g.shares, share{})[:n]
+		g.shares = append(g.shares, batchPart{})[:n]
 	}
 	return &g.shares[:n+1][n]
 }
 
-// joins says whether a session's planned commands may share a run, and whether it is a writing one.
-func joins(plan []planned, all int) (write, ok bool) {
+// canShareBatch says whether a session's planned commands may share a run, and whether it is a writing one.
+func canShareBatch(plan []planned, all int) (write, ok bool) {
 	if len(plan) < all {
 		return false, false
 	}
@@ -285,7 +285,7 @@ func joins(plan []planned, all int) (write, ok bool) {
 		p := &plan[i]
 		switch {
 		case p.kind == kindRefused || p.kind == kindPlain:
-		case p.kind == kindData && p.flags&family.FlagExclusive == 0 && (p.flags&family.FlagShort != 0 || p.joins()):
+		case p.kind == kindData && p.flags&family.FlagExclusive == 0 && (p.flags&family.FlagShort != 0 || p.scriptCanShareBatch()):
 			write = write || p.flags&family.FlagWrite != 0
 		default:
 			return false, false
@@ -295,16 +295,16 @@ func joins(plan []planned, all int) (write, ok bool) {
 }
 
 // Order puts the batch's short runs before its long ones. It comes before any Execute.
-func (j *Joint) Order() {
+func (j *Batcher) Order() {
 	if len(j.groups) > 1 {
-		slices.SortStableFunc(j.groups, func(a, b group) int { return a.commands - b.commands })
+		slices.SortStableFunc(j.groups, func(a, b batchGroup) int { return a.commands - b.commands })
 	}
 }
 
 // Execute executes the batch's runs, but for those that another goroutine in Execute has begun. After each it calls
 // done with the run and the numbers of its sessions, in the order of Add from 0: their replies are there. Before a run waits,
 // as store.Run says, it calls waits, unless that is nil.
-func (j *Joint) Execute(sc *JointScratch, waits func(), done func(r JointRun)) {
+func (j *Batcher) Execute(sc *BatchScratch, waits func(), done func(r BatchResult)) {
 	for {
 		i := int(j.next.Add(1)) - 1
 		if i >= len(j.groups) {
@@ -315,16 +315,16 @@ func (j *Joint) Execute(sc *JointScratch, waits func(), done func(r JointRun)) {
 			g.level |= store.Seen
 		}
 		for from := 0; from < len(g.shares); {
-			to := g.partEnd(from)
-			done(j.executePart(sc, g, from, to, waits))
+			to := g.rangeEnd(from)
+			done(j.executeRange(sc, g, from, to, waits))
 			from = to
 		}
 	}
 }
 
-// partEnd returns up to which share a group is executed before replies are sent. Reads end behind a session whose last replies were large: those it gets now are
+// rangeEnd returns up to which share a group is executed before replies are sent. Reads end behind a session whose last replies were large: those it gets now are
 // likely to be, and are sent while the processor still has them in its cache.
-func (g *group) partEnd(from int) int {
+func (g *batchGroup) rangeEnd(from int) int {
 	for k := from; k < len(g.shares) && !g.write; k++ {
 		if g.shares[k].session.Out.Large() {
 			return k + 1
@@ -333,33 +333,33 @@ func (g *group) partEnd(from int) int {
 	return len(g.shares)
 }
 
-// executePart executes the shares of a group from one on to before another.
-func (j *Joint) executePart(sc *JointScratch, g *group, from, to int, waits func()) JointRun {
-	sc.waits, sc.unsettled, sc.looked, sc.stalls = 0, &g.unsettled, false, waits
-	j.ex.guarded(&sc.scratch, g.shares[from:to], j.lease)
+// executeRange executes the shares of a group from one on to before another.
+func (j *Batcher) executeRange(sc *BatchScratch, g *batchGroup, from, to int, waits func()) BatchResult {
+	sc.diskReads, sc.unsettled, sc.looked, sc.onWait = 0, &g.unsettled, false, waits
+	j.ex.executeSharedRecovering(&sc.scratch, g.shares[from:to], j.lease)
 	commands := 0
 	for k := from; k < to; k++ {
-		sh := &g.shares[k]
-		j.ex.logOverflowed(sh.session)
+		part := &g.shares[k]
+		j.ex.logOverflowed(part.session)
 		commands += g.Replies[k]
-		g.Rests = append(g.Rests, sh.rest)
-		g.Replies[k] -= len(sh.rest)
-		sh.session.count.Add(-uint64(len(sh.rest))) // they are counted again
+		g.Rests = append(g.Rests, part.rest)
+		g.Replies[k] -= len(part.rest)
+		part.session.count.Add(-uint64(len(part.rest))) // they are counted again
 	}
-	r := JointRun{Numbers: g.Numbers[from:to], Rests: g.Rests[from:to], Replies: g.Replies[from:to], Cold: sc.waits*coldShare > commands}
+	r := BatchResult{Numbers: g.Numbers[from:to], Rests: g.Rests[from:to], Replies: g.Replies[from:to], Cold: sc.diskReads*coldRatio > commands}
 	st, looked := j.lease.Store(), g.write && sc.looked
 	if !st.IsSettled(g.unsettled, g.level) || looked && !st.IsSettled(0, store.Async) {
-		r.Unsettled = &Unsettled{lease: j.share(), index: g.unsettled, level: g.level, looked: looked, ex: j.ex}
+		r.Unsettled = &Unsettled{lease: j.retainHandle(), index: g.unsettled, level: g.level, looked: looked, ex: j.ex}
 	}
-	if sc.tx.Held() > jointKeep {
+	if sc.tx.Held() > scratchRetainBytes {
 		sc.scratch = scratch{}
 	}
-	sc.unsettled, sc.stalls = nil, nil
+	sc.unsettled, sc.onWait = nil, nil
 	return r
 }
 
-// share returns the batch's lease for one more holder.
-func (j *Joint) share() *sharedLease {
+// retainHandle returns the batch's lease for one more holder.
+func (j *Batcher) retainHandle() *sharedLease {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if j.durable == nil {
@@ -371,7 +371,7 @@ func (j *Joint) share() *sharedLease {
 }
 
 // End ends the batch. No goroutine may be in Execute any more.
-func (j *Joint) End() {
+func (j *Batcher) End() {
 	if j.durable != nil {
 		j.durable.Release()
 	} else {
@@ -381,66 +381,66 @@ func (j *Joint) End() {
 	for i := range j.groups {
 		g := &j.groups[i]
 		for k := range g.shares {
-			sh := &g.shares[k]
-			*sh = share{plan: sh.plan[:0]}
-			sh.slim()
+			part := &g.shares[k]
+			*part = batchPart{plan: part.plan[:0]}
+			part.trimPlan()
 		}
 		g.ns, g.commands, g.unsettled, g.level = nil, 0, 0, store.Async
 		clear(g.Rests)
-		g.shares, g.JointRun = g.shares[:0], JointRun{Numbers: g.Numbers[:0], Rests: g.Rests[:0], Replies: g.Replies[:0]}
-		if cap(g.shares) > keepShares || i >= keepGroups {
-			*g = group{}
+		g.shares, g.BatchResult = g.shares[:0], BatchResult{Numbers: g.Numbers[:0], Rests: g.Rests[:0], Replies: g.Replies[:0]}
+		if cap(g.shares) > retainParts || i >= retainGroups {
+			*g = batchGroup{}
 		}
 	}
 	j.groups, j.added = j.groups[:0], 0
 }
 
-// guarded is joint, but for what panics outside of a command: nobody knows how far the run came, so its connections
+// executeSharedRecovering is joint, but for what panics outside of a command: nobody knows how far the run came, so its connections
 // end without replies. A worker serves many, and the process all.
-func (e *Executor) guarded(sc *scratch, shares []share, lease Lease) {
+func (e *Executor) executeSharedRecovering(sc *scratch, parts []batchPart, lease Lease) {
 	defer func() {
 		if r := recover(); r != nil {
 			e.log.Error("run panicked", "panic", fmt.Sprint(r), "stack", string(debug.Stack()))
-			for i := range shares {
-				shares[i].session.drop = true
+			for i := range parts {
+				parts[i].session.drop = true
 			}
 			sc.reserved.release()
 			*sc = scratch{}
 		}
 	}()
-	e.joint(sc, shares, lease)
+	e.executeShared(sc, parts, lease)
 }
 
-// joint executes all commands of a group.
-func (e *Executor) joint(sc *scratch, shares []share, lease Lease) {
-	for len(shares) > 0 {
+// executeShared executes all commands of a group.
+func (e *Executor) executeShared(sc *scratch, parts []batchPart, lease Lease) {
+	for len(parts) > 0 {
 		n, commands, bytes := 0, 0, 0
-		for n < len(shares) && commands < jointCommands && bytes < min(jointBytes, e.limits.RunBytes) {
-			sh := &shares[n]
-			commands += len(sh.cmds)
-			for i := range sh.cmds {
-				bytes += len(sh.cmds[i].Raw)
+		for n < len(parts) && commands < sharedBatchCommandsMax && bytes < min(sharedBatchBytesMax, e.limits.RunBytes) {
+			part := &parts[n]
+			commands += len(part.cmds)
+			for i := range part.cmds {
+				bytes += len(part.cmds[i].Raw)
 			}
 			n++
 		}
-		e.transact(sc, shares[:n], lease, true)
-		for len(shares) > 0 && n > 0 && shares[0].done == len(shares[0].plan) {
-			shares, n = shares[1:], n-1
+		e.transact(sc, parts[:n], lease, true)
+		for len(parts) > 0 && n > 0 && parts[0].done == len(parts[0].plan) {
+			parts, n = parts[1:], n-1
 		}
-		for i := range shares[:n] { // a large run has ended early
-			sh := &shares[i]
-			sh.cmds, sh.plan = sh.cmds[sh.done:], sh.plan[sh.done:]
-			s := sh.session
+		for i := range parts[:n] { // a large run has ended early
+			part := &parts[i]
+			part.cmds, part.plan = part.cmds[part.done:], part.plan[part.done:]
+			s := part.session
 			ends := s.closing || s.drop || s.Out.Overflowed()
-			if len(sh.cmds) > 0 && (ends || s.apart || s.turn.refused || s.Out.Len() > e.limits.RunBytes/16) {
+			if len(part.cmds) > 0 && (ends || s.apart || s.turn.refused || s.Out.Len() > e.limits.RunBytes/16) {
 				if !ends {
-					sh.rest = sh.cmds
+					part.rest = part.cmds
 				}
-				sh.cmds, sh.plan = nil, nil
+				part.cmds, part.plan = nil, nil
 			}
 		}
-		for len(shares) > 0 && len(shares[0].plan) == 0 { // else a run of nothing would wait for the same lock
-			shares = shares[1:]
+		for len(parts) > 0 && len(parts[0].plan) == 0 { // else a run of nothing would wait for the same lock
+			parts = parts[1:]
 		}
 	}
 }

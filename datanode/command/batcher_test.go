@@ -29,8 +29,8 @@ func pipelineOf(lines ...string) []redcon.Command {
 	return cmds
 }
 
-// together executes one pipeline of each session in one batch, and returns their replies.
-func together(t *testing.T, j *command.Joint, sessions []*command.Session, pipelines [][]redcon.Command) []string {
+// executeShared executes one pipeline of each session in one batch, and returns their replies.
+func executeShared(t *testing.T, j *command.Batcher, sessions []*command.Session, pipelines [][]redcon.Command) []string {
 	t.Helper()
 	if !j.Begin() {
 		t.Fatal("no lease")
@@ -42,7 +42,7 @@ func together(t *testing.T, j *command.Joint, sessions []*command.Session, pipel
 		}
 	}
 	var done []int
-	j.Execute(new(command.JointScratch), nil, func(r command.JointRun) { done = append(done, r.Numbers...) })
+	j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) { done = append(done, r.Numbers...) })
 	j.End()
 	if slices.Sort(done); len(done) != len(sessions) || done[len(done)-1] != len(done)-1 {
 		t.Errorf("done are %v of %d", done, len(sessions))
@@ -54,10 +54,10 @@ func together(t *testing.T, j *command.Joint, sessions []*command.Session, pipel
 	return replies
 }
 
-// TestShortRunsFirst: what a few commands take doesn't wait for what many take, whoever came first.
-func TestShortRunsFirst(t *testing.T) {
+// TestShortBatchesFirst: what a few commands take doesn't wait for what many take, whoever came first.
+func TestShortBatchesFirst(t *testing.T) {
 	x := commandtest.New(t)
-	j, scratch := x.Executor.NewJoint(), new(command.JointScratch)
+	j, scratch := x.Executor.NewJoint(), new(command.BatchScratch)
 	secrets := []string{commandtest.AWriteSecret, commandtest.BWriteSecret, commandtest.AReadSecret}
 	lengths := []int{30, 2, 5}
 	if !j.Begin() {
@@ -71,16 +71,16 @@ func TestShortRunsFirst(t *testing.T) {
 	}
 	j.Order()
 	var order []int
-	j.Execute(scratch, nil, func(r command.JointRun) { order = append(order, r.Numbers...) })
+	j.Execute(scratch, nil, func(r command.BatchResult) { order = append(order, r.Numbers...) })
 	j.End()
 	if !slices.Equal(order, []int{1, 0, 2}) { // the first and the last are of one namespace, and so of one run
 		t.Errorf("sessions are answered in the order %v", order)
 	}
 }
 
-// TestTogetherAsAlone: connections that are executed together get the replies that they would have got one after
+// TestSharedBatchMatchesSeparateBatches: connections that are executed together get the replies that they would have got one after
 // another, when none touches another's keys.
-func TestTogetherAsAlone(t *testing.T) {
+func TestSharedBatchMatchesSeparateBatches(t *testing.T) {
 	joint, alone := commandtest.NewStanding(t), commandtest.NewStanding(t) // a TTL is the same a moment later
 	secrets := []string{commandtest.AWriteSecret, commandtest.BWriteSecret, commandtest.AReadSecret, commandtest.AWriteSecret}
 	var one, other []*command.Session
@@ -113,7 +113,7 @@ func TestTogetherAsAlone(t *testing.T) {
 		if len(sessions) == 0 {
 			continue
 		}
-		got := together(t, j, sessions, pipelines)
+		got := executeShared(t, j, sessions, pipelines)
 		for i, s := range singles {
 			s.Out.Reset(1 << 20)
 			if err := alone.Executor.Execute(t.Context(), s, pipelines[i], func() error { return nil }); err != nil {
@@ -132,8 +132,8 @@ func TestTogetherAsAlone(t *testing.T) {
 	}
 }
 
-// TestPanicAmongOthers: a command that panics fails alone.
-func TestPanicAmongOthers(t *testing.T) {
+// TestPanicInSharedBatch: a command that panics fails alone.
+func TestPanicInSharedBatch(t *testing.T) {
 	bad := family.Spec{Name: "bad", Arity: 1, Flags: family.FlagWrite | family.FlagShort, Scope: family.ScopeTenant}
 	bad.Run = func(c *family.Ctx) {
 		c.Tx.Put(c.DB, []byte("half"), store.Row{Type: store.TypeString, Data: []byte("done")})
@@ -141,7 +141,7 @@ func TestPanicAmongOthers(t *testing.T) {
 	}
 	b := commandtest.NewWith(t, append(slices.Clone(command.All()), bad), command.Limits{})
 	sessions := []*command.Session{b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)}
-	got := together(t, b.Executor.NewJoint(), sessions, [][]redcon.Command{pipelineOf("INCR n"), pipelineOf("SET k v", "BAD"), pipelineOf("INCR n", "PING")})
+	got := executeShared(t, b.Executor.NewJoint(), sessions, [][]redcon.Command{pipelineOf("INCR n"), pipelineOf("SET k v", "BAD"), pipelineOf("INCR n", "PING")})
 	const failed = "-ERR the disk can't be read, nothing was written\r\n"
 	if want := []string{":1\r\n", failed + failed, ":2\r\n+PONG\r\n"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
@@ -151,27 +151,27 @@ func TestPanicAmongOthers(t *testing.T) {
 	}
 }
 
-// TestSplitRunsPayOnce: what is tried alone was paid for when it was tried together.
-func TestSplitRunsPayOnce(t *testing.T) {
+// TestSplitBatchIsChargedOnce: what is tried alone was paid for when it was tried together.
+func TestSplitBatchIsChargedOnce(t *testing.T) {
 	bad := family.Spec{Name: "bad", Arity: 1, Flags: family.FlagReadOnly | family.FlagShort, Scope: family.ScopeTenant}
 	bad.Run = func(*family.Ctx) { panic(store.Damage{Err: fmt.Errorf("%w: block checksum", store.ErrUnreadable)}) }
 	b := commandtest.NewWith(t, append(command.All(), bad), command.Limits{})
 	clock(b)
 	good, hurt := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
 	bound(t, b, &atollpb.Limits{CommandsPerSecond: hard(5)})
-	got := together(t, b.Executor.NewJoint(), []*command.Session{good, hurt}, [][]redcon.Command{pipelineOf("GET k", "GET k"), pipelineOf("BAD", "GET k")})
+	got := executeShared(t, b.Executor.NewJoint(), []*command.Session{good, hurt}, [][]redcon.Command{pipelineOf("GET k", "GET k"), pipelineOf("BAD", "GET k")})
 	if got[0] != "$-1\r\n$-1\r\n" || !strings.HasPrefix(got[1], "-") || strings.Contains(got[1], "LIMIT") {
 		t.Errorf("got %q", got)
 	}
 	expect(t, b, good, "GET k", "$-1", "GET k", "-LIMIT commands per second:")
 }
 
-// TestTogetherNothingHappened: where the commit fails, every session is told, and what is no write keeps its reply.
-func TestTogetherNothingHappened(t *testing.T) {
+// TestFailedSharedBatchWritesNothing: where the commit fails, every session is told, and what is no write keeps its reply.
+func TestFailedSharedBatchWritesNothing(t *testing.T) {
 	b := commandtest.New(t)
 	sessions := []*command.Session{b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)}
 	b.Node.Data.Stop(store.Quiesced)
-	got := together(t, b.Executor.NewJoint(), sessions, [][]redcon.Command{pipelineOf("SET k v", "PING"), pipelineOf("NOSUCH", "INCR n"), pipelineOf("GET k")})
+	got := executeShared(t, b.Executor.NewJoint(), sessions, [][]redcon.Command{pipelineOf("SET k v", "PING"), pipelineOf("NOSUCH", "INCR n"), pipelineOf("GET k")})
 	if !strings.HasPrefix(got[0], "-") || !strings.HasSuffix(got[0], "+PONG\r\n") || strings.Count(got[1], "-") < 2 || !strings.HasPrefix(got[1], "-ERR unknown command") ||
 		strings.Contains(got[1], ":1") || got[2] != "$-1\r\n" {
 		t.Errorf("got %q", got)
@@ -182,8 +182,8 @@ func TestTogetherNothingHappened(t *testing.T) {
 	}
 }
 
-// TestLargeTogether: a batch that makes large rows is cut into runs, and each session gets its replies in order.
-func TestLargeTogether(t *testing.T) {
+// TestLargeSharedBatch: a batch that makes large rows is cut into runs, and each session gets its replies in order.
+func TestLargeSharedBatch(t *testing.T) {
 	b := commandtest.NewWith(t, command.All(), command.Limits{RunBytes: 64 << 10})
 	var sessions []*command.Session
 	var pipelines [][]redcon.Command
@@ -192,7 +192,7 @@ func TestLargeTogether(t *testing.T) {
 		pipelines = append(pipelines, pipelineOf(fmt.Sprintf("SET k%d %s", i, strings.Repeat("v", 30_000)), fmt.Sprintf("APPEND k%d w", i), fmt.Sprintf("STRLEN k%d", i)))
 	}
 	before := b.Node.Data.Applied().Index
-	for i, got := range together(t, b.Executor.NewJoint(), sessions, pipelines) {
+	for i, got := range executeShared(t, b.Executor.NewJoint(), sessions, pipelines) {
 		if got != "+OK\r\n:30001\r\n:30001\r\n" {
 			t.Errorf("session %d got %q", i, got)
 		}
@@ -216,7 +216,7 @@ func TestUnsettledReplies(t *testing.T) {
 		if !j.Add(b.Session(t, commandtest.AWriteSecret), pipelineOf(line)) {
 			t.Errorf("%s doesn't join", line)
 		}
-		j.Execute(new(command.JointScratch), nil, func(r command.JointRun) { unsettled = r.Unsettled })
+		j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) { unsettled = r.Unsettled })
 		j.End()
 		return unsettled
 	}
@@ -250,9 +250,9 @@ func TestUnsettledReplies(t *testing.T) {
 	}
 }
 
-// TestWhatDoesNotJoin: what may wait, or changes the session, is for a goroutine of its own; also a session that no
+// TestCommandsExcludedFromSharedBatches: what may wait, or changes the session, is for a goroutine of its own; also a session that no
 // longer holds, which then is told so.
-func TestWhatDoesNotJoin(t *testing.T) {
+func TestCommandsExcludedFromSharedBatches(t *testing.T) {
 	b := commandtest.New(t)
 	j := b.Executor.NewJoint()
 	refuses := func(what string, s *command.Session, lines ...string) {
@@ -264,7 +264,7 @@ func TestWhatDoesNotJoin(t *testing.T) {
 		if j.Add(s, pipelineOf(lines...)) {
 			t.Errorf("%s joins", what)
 		}
-		j.Execute(new(command.JointScratch), nil, func(command.JointRun) { t.Errorf("%s is executed", what) })
+		j.Execute(new(command.BatchScratch), nil, func(command.BatchResult) { t.Errorf("%s is executed", what) })
 	}
 	for _, line := range []string{"SELECT 1", "KEYS *", "FLUSHDB", "HELLO 3", "AUTH x", "ZRANGE z 0 -1", "SCAN 0", "CLIENT REPLY OFF", "ZRANK z m", "ZPOPMIN z 1000000", "MULTI"} {
 		s := b.Session(t, commandtest.AWriteSecret)
@@ -290,20 +290,20 @@ func TestWhatDoesNotJoin(t *testing.T) {
 	}
 }
 
-// TestLongPipelinesJoin: what one read brings is executed with the others', however many commands it is. A connection that
+// TestLongPipelinesShareBatches: what one read brings is executed with the others', however many commands it is. A connection that
 // had a goroutine for it would compete with all others for a processor, and not take turns with them.
-func TestLongPipelinesJoin(t *testing.T) {
+func TestLongPipelinesShareBatches(t *testing.T) {
 	b := commandtest.New(t)
 	lines := slices.Repeat([]string{"INCR n"}, 2000)
-	got := together(t, b.Executor.NewJoint(), []*command.Session{b.Session(t, commandtest.AWriteSecret)}, [][]redcon.Command{pipelineOf(lines...)})
+	got := executeShared(t, b.Executor.NewJoint(), []*command.Session{b.Session(t, commandtest.AWriteSecret)}, [][]redcon.Command{pipelineOf(lines...)})
 	if !strings.HasSuffix(got[0], ":1999\r\n:2000\r\n") || strings.Count(got[0], ":") != len(lines) {
 		t.Errorf("got %d bytes, %d replies", len(got[0]), strings.Count(got[0], ":"))
 	}
 }
 
-// TestRepliesTogetherAreBounded: a session whose replies get large keeps the rest of its commands for later, so that
+// TestSharedBatchRepliesAreBounded: a session whose replies get large keeps the rest of its commands for later, so that
 // they are sent meanwhile; the others' are executed.
-func TestRepliesTogetherAreBounded(t *testing.T) {
+func TestSharedBatchRepliesAreBounded(t *testing.T) {
 	b := commandtest.NewWith(t, command.All(), command.Limits{RunBytes: 64 << 10})
 	large, small := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
 	b.Do(t, large, "SET", "k", strings.Repeat("v", 60_000))
@@ -319,7 +319,7 @@ func TestRepliesTogetherAreBounded(t *testing.T) {
 		t.Fatal("they don't join")
 	}
 	left := -1
-	j.Execute(new(command.JointScratch), nil, func(r command.JointRun) {
+	j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) {
 		for k, i := range r.Numbers {
 			if i == 0 {
 				left = len(r.Rests[k])
@@ -343,7 +343,7 @@ func TestPanicEndsASession(t *testing.T) {
 	bad.Run = func(*family.Ctx) { panic("broken") }
 	b := commandtest.NewWith(t, append(slices.Clone(command.All()), bad), command.Limits{})
 	one, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
-	got := together(t, b.Executor.NewJoint(), []*command.Session{one, other}, [][]redcon.Command{pipelineOf("BAD", "SET k v"), pipelineOf("INCR n")})
+	got := executeShared(t, b.Executor.NewJoint(), []*command.Session{one, other}, [][]redcon.Command{pipelineOf("BAD", "SET k v"), pipelineOf("INCR n")})
 	if strings.Count(got[0], "\r\n") != 1 || got[1] != ":1\r\n" {
 		t.Errorf("got %q", got)
 	}
@@ -359,7 +359,7 @@ func TestPanicOutsideOfACommand(t *testing.T) {
 	bad.Keys.Find = func([][]byte, []int) []int { panic("broken") }
 	b := commandtest.NewWith(t, append(slices.Clone(command.All()), bad), command.Limits{})
 	one, same, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
-	got := together(t, b.Executor.NewJoint(), []*command.Session{one, same, other}, [][]redcon.Command{pipelineOf("BAD"), pipelineOf("INCR n"), pipelineOf("INCR n")})
+	got := executeShared(t, b.Executor.NewJoint(), []*command.Session{one, same, other}, [][]redcon.Command{pipelineOf("BAD"), pipelineOf("INCR n"), pipelineOf("INCR n")})
 	if got[2] != ":1\r\n" {
 		t.Errorf("the other namespace got %q", got[2])
 	}
@@ -385,7 +385,7 @@ func TestLargeRepliesAreSentAtOnce(t *testing.T) {
 	sessions = append(sessions, x.Session(t, commandtest.BWriteSecret))
 	x.Do(t, sessions[0], "SET", "large", strings.Repeat("v", 40<<10))
 	pipelines := [][]redcon.Command{pipelineOf("GET large"), pipelineOf("GET small"), pipelineOf("GET large"), pipelineOf("GET small"), pipelineOf("GET a", "GET b")}
-	first := together(t, j, sessions, pipelines)
+	first := executeShared(t, j, sessions, pipelines)
 	if !j.Begin() {
 		t.Fatal("no lease")
 	}
@@ -397,7 +397,7 @@ func TestLargeRepliesAreSentAtOnce(t *testing.T) {
 	}
 	j.Order()
 	var runs []string
-	j.Execute(new(command.JointScratch), nil, func(r command.JointRun) { runs = append(runs, fmt.Sprint(r.Numbers)) })
+	j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) { runs = append(runs, fmt.Sprint(r.Numbers)) })
 	if want := []string{"[4]", "[0]", "[1 2]", "[3]"}; !slices.Equal(runs, want) {
 		t.Errorf("runs %v, want %v", runs, want)
 	}

@@ -25,14 +25,14 @@ type planned struct {
 type kind uint8
 
 const (
-	kindRefused  kind = iota
-	kindPlain         // touches no rows
-	kindData          // in the run's transaction
-	kindAlone         // FlagSession or family.FlagNetwork: a run of its own, no transaction
-	kindForward       // a write on a replica
-	kindVisit         // belongs to a session at the primary, this node is a replica
-	kindAnswered      // in a transaction, the primary has executed it
-	kindQueue         // is kept for EXEC
+	kindRefused    kind = iota
+	kindPlain           // touches no rows
+	kindData            // in the run's transaction
+	kindStandalone      // FlagSession or family.FlagNetwork: a run of its own, no transaction
+	kindForward         // a write on a replica
+	kindVisit           // belongs to a session at the primary, this node is a replica
+	kindAnswered        // in a transaction, the primary has executed it
+	kindQueue           // is kept for EXEC
 )
 
 // planned sends the candidate through the gates, and says how its command is to run. In a transaction that executes, all run in its run.
@@ -51,8 +51,8 @@ func (c *candidate) planned(st *store.Store) planned {
 	case multi.open && !multi.running && c.cmd.Flags&family.FlagInMulti == 0:
 		p.kind = kindQueue
 	case !multi.running && p.flags&(family.FlagSession|family.FlagNetwork) != 0:
-		p.kind = kindAlone
-	case !c.cmd.rows():
+		p.kind = kindStandalone
+	case !c.cmd.usesStore():
 		p.kind = kindPlain
 	default:
 		if p.kind = kindData; c.cmd.Flags&family.FlagScript != 0 {
@@ -69,18 +69,18 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, lease Lease, cm
 	for i := range cmds {
 		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: lease.Store(), primary: primary, unfit: unfit}
 		p := c.planned(lease.Store())
-		alone := p.kind == kindAlone || p.kind == kindVisit || p.kind == kindData && (p.flags&family.FlagExclusive != 0 || p.script != nil && s.apart)
-		if s.executes(&p) && (s.multi.writes || e.pauses.any.Load() && c.queuedMayWrite()) {
+		alone := p.kind == kindStandalone || p.kind == kindVisit || p.kind == kindData && (p.flags&family.FlagExclusive != 0 || p.script != nil && s.apart)
+		if s.isExec(&p) && (s.multi.writes || e.pauses.any.Load() && c.queuedMayWrite()) {
 			p.flags |= family.FlagWrite // a pause of writes holds it up
 		}
 		// What WATCH watches changes with what its run has written; and what was answered is sent before one waits.
-		first := p.waits(cmds[i].Args) || p.flags&family.FlagWatch != 0
+		first := p.mayWait(cmds[i].Args) || p.flags&family.FlagWatch != 0
 		if i > 0 && (alone || first || (p.kind == kindForward) != (dst[0].kind == kindForward)) {
 			break
 		}
 		dst = append(dst, p)
 		bytes += len(cmds[i].Raw)
-		if alone || p.waits(cmds[i].Args) || len(dst) >= most || bytes >= e.limits.RunBytes || s.replies == replySkipping {
+		if alone || p.mayWait(cmds[i].Args) || len(dst) >= most || bytes >= e.limits.RunBytes || s.replies == replySkipping {
 			break
 		}
 	}
@@ -88,41 +88,41 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, lease Lease, cm
 	return dst
 }
 
-// planOwn is plan for the commands of one session. If it panics, which ends the connection, it releases the lease: a change of role
+// planSession is plan for the commands of one session. If it panics, which ends the connection, it releases the lease: a change of role
 // would wait for that for ever.
-func (e *Executor) planOwn(sc *scratch, s *Session, lease Lease, cmds []redcon.Command) []planned {
+func (e *Executor) planSession(sc *scratch, s *Session, lease Lease, cmds []redcon.Command) []planned {
 	done := false
 	defer func() {
 		if !done {
 			lease.Release()
 		}
 	}()
-	sc.shares[0].plan = e.plan(sc.shares[0].plan[:0], &sc.candidate, s, lease, cmds, e.limits.RunCommands)
+	sc.parts[0].plan = e.plan(sc.parts[0].plan[:0], &sc.candidate, s, lease, cmds, e.limits.RunCommands)
 	done = true
-	return sc.shares[0].plan
+	return sc.parts[0].plan
 }
 
-// waits reports whether a planned command may wait for others, or sends its reply by itself.
-func (p *planned) waits(args [][]byte) bool {
-	return (p.kind == kindAlone || p.kind == kindVisit || p.kind == kindData) && (p.cmd.Blocks(args) || p.cmd.Flags&family.FlagStreams != 0)
+// mayWait reports whether a planned command may wait for others, or sends its reply by itself.
+func (p *planned) mayWait(args [][]byte) bool {
+	return (p.kind == kindStandalone || p.kind == kindVisit || p.kind == kindData) && (p.cmd.Blocks(args) || p.cmd.Flags&family.FlagStreams != 0)
 }
 
-// executes reports whether a planned command is EXEC, with commands of the session's.
-func (s *Session) executes(p *planned) bool {
-	return s.multi.open && (p.kind == kindAlone || p.kind == kindVisit) && p.cmd.Name == "exec"
+// isExec reports whether a planned command is EXEC, with commands of the session's.
+func (s *Session) isExec(p *planned) bool {
+	return s.multi.open && (p.kind == kindStandalone || p.kind == kindVisit) && p.cmd.Name == "exec"
 }
 
-// selects returns the database that the share's commands after p work on. Only a transaction changes it on the way.
-func (sh *share) selects(p *planned, db int, args [][]byte) int {
-	if sh.whole && p.kind == kindPlain && p.cmd.Name == "select" {
-		if n, refusal := sh.session.selected(args[1]); refusal == "" {
+// dbAfter returns the database that the share's commands after p work on. Only a transaction changes it on the way.
+func (part *batchPart) dbAfter(p *planned, db int, args [][]byte) int {
+	if part.isMulti && p.kind == kindPlain && p.cmd.Name == "select" {
+		if n, refusal := part.session.selected(args[1]); refusal == "" {
 			return n
 		}
 	}
 	return db
 }
 
-// rows reports whether the command is called under the locks of rows.
-func (c *command) rows() bool {
+// usesStore reports whether the command is called under the locks of rows.
+func (c *command) usesStore() bool {
 	return c.Flags&(family.FlagWrite|family.FlagReadOnly|family.FlagWatch|family.FlagScript) != 0
 }
