@@ -64,7 +64,7 @@ type user struct {
 
 // users are those of the own namespace that the session may know of: admins' tokens are for admins.
 func (c *Ctx) users() (list []user) {
-	own, v, now := &c.Session.grant, c.lease.View(), c.Env.NowMS()
+	own, v, now := &c.Session.grant, c.handle.View(), c.Env.NowMS()
 	if g, ok := v.OpenGrant(); ok && g.NamespaceID == own.NamespaceID {
 		list = append(list, user{defaultUser, g.Role, true, true})
 	}

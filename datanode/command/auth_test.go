@@ -170,7 +170,7 @@ func TestAPauseEndsWithTheSession(t *testing.T) {
 }
 
 // What a session runs is for the namespace that it is in, also where it gets into one by itself.
-func TestLeasesAreForTheNamespace(t *testing.T) {
+func TestStoreHandlesAreForTheNamespace(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, "")
 	if b.Do(t, s, "AUTH", "guess"); b.Node.Acquired() != 0 {

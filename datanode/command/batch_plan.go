@@ -64,11 +64,11 @@ func (c *candidate) planned(st *store.Store) planned {
 
 // plan passes the first commands through the gates, until one that can't join the run or a limit, and appends what is
 // to be done with them to dst, most at most.
-func (e *Executor) plan(dst []planned, c *candidate, s *Session, lease Lease, cmds []redcon.Command, most int) []planned {
-	bytes, primary, unfit := 0, lease.Primary(), unfit(lease.Store())
+func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHandle, cmds []redcon.Command, most int) []planned {
+	bytes, primary, unfit := 0, handle.Primary(), unfit(handle.Store())
 	for i := range cmds {
-		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: lease.Store(), primary: primary, unfit: unfit}
-		p := c.planned(lease.Store())
+		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: handle.Store(), primary: primary, unfit: unfit}
+		p := c.planned(handle.Store())
 		alone := p.kind == kindStandalone || p.kind == kindVisit || p.kind == kindData && (p.flags&family.FlagExclusive != 0 || p.script != nil && s.apart)
 		if s.isExec(&p) && (s.multi.writes || e.pauses.any.Load() && c.queuedMayWrite()) {
 			p.flags |= family.FlagWrite // a pause of writes holds it up
@@ -90,14 +90,14 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, lease Lease, cm
 
 // planSession is plan for the commands of one session. If it panics, which ends the connection, it releases the lease: a change of role
 // would wait for that for ever.
-func (e *Executor) planSession(sc *scratch, s *Session, lease Lease, cmds []redcon.Command) []planned {
+func (e *Executor) planSession(sc *scratch, s *Session, handle StoreHandle, cmds []redcon.Command) []planned {
 	done := false
 	defer func() {
 		if !done {
-			lease.Release()
+			handle.Release()
 		}
 	}()
-	sc.parts[0].plan = e.plan(sc.parts[0].plan[:0], &sc.candidate, s, lease, cmds, e.limits.RunCommands)
+	sc.parts[0].plan = e.plan(sc.parts[0].plan[:0], &sc.candidate, s, handle, cmds, e.limits.RunCommands)
 	done = true
 	return sc.parts[0].plan
 }

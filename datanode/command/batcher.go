@@ -46,8 +46,8 @@ import (
 // End, and then begins again. Other goroutines may call Execute too, while the owner does.
 type Batcher struct {
 	ex        *Executor
-	lease     Lease
-	durable   *sharedLease // the same one, once replies have to wait; mu guards it
+	handle    StoreHandle
+	shared    *sharedHandle // the same one, once replies have to wait; mu guards it
 	mu        sync.Mutex
 	nowMS     int64
 	candidate candidate
@@ -81,9 +81,9 @@ type BatchResult struct {
 
 // Unsettled is what a run's replies rest on, and isn't as durable yet as they say.
 type Unsettled struct {
-	lease *sharedLease
-	index uint64
-	level store.Durability
+	handle *sharedHandle
+	index  uint64
+	level  store.Durability
 	// looked says that some of the replies, though of writes, rest on nothing but what this node has: it must still be the one to answer.
 	looked bool
 	// settled says that the replies may be sent. Else pending is their entry if the next epoch may commit it, and nil if none will.
@@ -98,16 +98,16 @@ const Levels = int(store.Durabilities)
 // Level is the number of the one that the replies wait for.
 func (u *Unsettled) Level() int { return int(u.level &^ store.Seen) }
 
-// sharedLease is released by the last of its holders. To acquire another one could mean to wait for a change of role, which waits for
+// sharedHandle is released by the last of its holders. To acquire another one could mean to wait for a change of role, which waits for
 // the first.
-type sharedLease struct {
-	Lease
+type sharedHandle struct {
+	StoreHandle
 	holders atomic.Int32
 }
 
-func (l *sharedLease) Release() {
+func (l *sharedHandle) Release() {
 	if l.holders.Add(-1) == 0 {
-		l.Lease.Release()
+		l.StoreHandle.Release()
 	}
 }
 
@@ -131,10 +131,10 @@ func (s *Session) Unsure(n int, err error) bool {
 
 // Settled is the store's, and must be called once.
 func (u *Unsettled) Settled() error {
-	defer u.lease.Release()
-	err := u.lease.Store().Settled(u.index, u.level)
+	defer u.handle.Release()
+	err := u.handle.Store().Settled(u.index, u.level)
 	if err == nil && u.looked {
-		err = u.lease.Store().Settled(0, store.Async)
+		err = u.handle.Store().Settled(0, store.Async)
 	}
 	u.end(err)
 	return err
@@ -143,13 +143,13 @@ func (u *Unsettled) Settled() error {
 // GiveUp is called instead of Settled where the replies aren't sent.
 func (u *Unsettled) GiveUp() {
 	u.end(store.ErrMaybe)
-	u.lease.Release()
+	u.handle.Release()
 }
 
 // end notes how the wait has ended. The lease is held.
 func (u *Unsettled) end(err error) {
-	if u.settled = err == nil; epochEnds(u.lease, err) {
-		u.pending = &pendingEntry{u.lease.Store(), writtenIn(u.lease.Store(), u.index), u.level}
+	if u.settled = err == nil; epochEnds(u.handle, err) {
+		u.pending = &pendingEntry{u.handle.Store(), writtenIn(u.handle.Store(), u.index), u.level}
 	}
 }
 
@@ -197,12 +197,12 @@ func (e *Executor) NewJoint() *Batcher { return &Batcher{ex: e} }
 
 // Begin starts a batch. It reports false while the node serves nothing; then Execute of the Executor says so.
 func (j *Batcher) Begin() bool {
-	lease, err := j.ex.node.Acquire(0)
+	handle, err := j.ex.node.Acquire(0)
 	if err != nil {
 		return false
 	}
-	j.ex.follow(lease)
-	j.lease, j.nowMS = lease, j.ex.env.NowMS()
+	j.ex.follow(handle)
+	j.handle, j.nowMS = handle, j.ex.env.NowMS()
 	j.next.Store(0)
 	return true
 }
@@ -211,15 +211,15 @@ func (j *Batcher) Begin() bool {
 // for a disk, for another process or for another client. Otherwise nothing has happened.
 func (j *Batcher) Add(s *Session, cmds []redcon.Command) bool {
 	// What was read after a newer view had come, which may have been told, is not executed by an older one.
-	if j.lease.Newest() != j.lease.View() || s.replies != replyOn || s.wait.index != 0 || s.apart ||
-		s.closed.Load() || !j.ex.hold(s, j.lease.View(), j.nowMS) ||
+	if j.handle.Newest() != j.handle.View() || s.replies != replyOn || s.wait.index != 0 || s.apart ||
+		s.closed.Load() || !j.ex.hold(s, j.handle.View(), j.nowMS) ||
 		!s.grant.Valid() || s.stats.long.any.Load() > 0 || j.ex.pauses.any.Load() && j.ex.pauses.holds(s, j.nowMS) {
 		return false
 	}
 	n := len(j.groups)
 	part := j.nextPart(n) // decided upon once the commands are known
 	s.planningShared = true
-	part.plan = j.ex.plan(slices.Grow(part.plan[:0], len(cmds)), &j.candidate, s, j.lease, cmds, len(cmds))
+	part.plan = j.ex.plan(slices.Grow(part.plan[:0], len(cmds)), &j.candidate, s, j.handle, cmds, len(cmds))
 	s.planningShared = false
 	write, ok := canShareBatch(part.plan, len(cmds))
 	if !ok {
@@ -231,7 +231,7 @@ func (j *Batcher) Add(s *Session, cmds []redcon.Command) bool {
 	for i := range part.plan {
 		s.sharedWrites = append(s.sharedWrites, part.plan[i].flags&family.FlagWrite != 0)
 	}
-	ns := s.namespaceIn(j.lease.Store())
+	ns := s.namespaceIn(j.handle.Store())
 	to := part
 	for i := n - 1; i >= 0; i-- {
 		if g := &j.groups[i]; g.ns == ns && g.write == write {
@@ -336,7 +336,7 @@ func (g *batchGroup) rangeEnd(from int) int {
 // executeRange executes the shares of a group from one on to before another.
 func (j *Batcher) executeRange(sc *BatchScratch, g *batchGroup, from, to int, waits func()) BatchResult {
 	sc.diskReads, sc.unsettled, sc.looked, sc.onWait = 0, &g.unsettled, false, waits
-	j.ex.executeSharedRecovering(&sc.scratch, g.shares[from:to], j.lease)
+	j.ex.executeSharedRecovering(&sc.scratch, g.shares[from:to], j.handle)
 	commands := 0
 	for k := from; k < to; k++ {
 		part := &g.shares[k]
@@ -347,9 +347,9 @@ func (j *Batcher) executeRange(sc *BatchScratch, g *batchGroup, from, to int, wa
 		part.session.count.Add(-uint64(len(part.rest))) // they are counted again
 	}
 	r := BatchResult{Numbers: g.Numbers[from:to], Rests: g.Rests[from:to], Replies: g.Replies[from:to], Cold: sc.diskReads*coldRatio > commands}
-	st, looked := j.lease.Store(), g.write && sc.looked
+	st, looked := j.handle.Store(), g.write && sc.looked
 	if !st.IsSettled(g.unsettled, g.level) || looked && !st.IsSettled(0, store.Async) {
-		r.Unsettled = &Unsettled{lease: j.retainHandle(), index: g.unsettled, level: g.level, looked: looked, ex: j.ex}
+		r.Unsettled = &Unsettled{handle: j.retainHandle(), index: g.unsettled, level: g.level, looked: looked, ex: j.ex}
 	}
 	if sc.tx.Held() > scratchRetainBytes {
 		sc.scratch = scratch{}
@@ -359,25 +359,25 @@ func (j *Batcher) executeRange(sc *BatchScratch, g *batchGroup, from, to int, wa
 }
 
 // retainHandle returns the batch's lease for one more holder.
-func (j *Batcher) retainHandle() *sharedLease {
+func (j *Batcher) retainHandle() *sharedHandle {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	if j.durable == nil {
-		j.durable = &sharedLease{Lease: j.lease}
-		j.durable.holders.Store(1)
+	if j.shared == nil {
+		j.shared = &sharedHandle{StoreHandle: j.handle}
+		j.shared.holders.Store(1)
 	}
-	j.durable.holders.Add(1)
-	return j.durable
+	j.shared.holders.Add(1)
+	return j.shared
 }
 
 // End ends the batch. No goroutine may be in Execute any more.
 func (j *Batcher) End() {
-	if j.durable != nil {
-		j.durable.Release()
+	if j.shared != nil {
+		j.shared.Release()
 	} else {
-		j.lease.Release()
+		j.handle.Release()
 	}
-	j.lease, j.durable = nil, nil
+	j.handle, j.shared = nil, nil
 	for i := range j.groups {
 		g := &j.groups[i]
 		for k := range g.shares {
@@ -397,7 +397,7 @@ func (j *Batcher) End() {
 
 // executeSharedRecovering is joint, but for what panics outside of a command: nobody knows how far the run came, so its connections
 // end without replies. A worker serves many, and the process all.
-func (e *Executor) executeSharedRecovering(sc *scratch, parts []batchPart, lease Lease) {
+func (e *Executor) executeSharedRecovering(sc *scratch, parts []batchPart, handle StoreHandle) {
 	defer func() {
 		if r := recover(); r != nil {
 			e.log.Error("run panicked", "panic", fmt.Sprint(r), "stack", string(debug.Stack()))
@@ -408,11 +408,11 @@ func (e *Executor) executeSharedRecovering(sc *scratch, parts []batchPart, lease
 			*sc = scratch{}
 		}
 	}()
-	e.executeShared(sc, parts, lease)
+	e.executeShared(sc, parts, handle)
 }
 
 // executeShared executes all commands of a group.
-func (e *Executor) executeShared(sc *scratch, parts []batchPart, lease Lease) {
+func (e *Executor) executeShared(sc *scratch, parts []batchPart, handle StoreHandle) {
 	for len(parts) > 0 {
 		n, commands, bytes := 0, 0, 0
 		for n < len(parts) && commands < sharedBatchCommandsMax && bytes < min(sharedBatchBytesMax, e.limits.RunBytes) {
@@ -423,7 +423,7 @@ func (e *Executor) executeShared(sc *scratch, parts []batchPart, lease Lease) {
 			}
 			n++
 		}
-		e.transact(sc, parts[:n], lease, true)
+		e.transact(sc, parts[:n], handle, true)
 		for len(parts) > 0 && n > 0 && parts[0].done == len(parts[0].plan) {
 			parts, n = parts[1:], n-1
 		}

@@ -140,7 +140,7 @@ func (c *Ctx) Block(on family.On) {
 		c.unready = true
 	case s.multi.running || s.registry == nil && !s.guest:
 		on.None(c.Out)
-	case !c.lease.Primary():
+	case !c.handle.Primary():
 		c.Fail(errReadOnly)
 	case s.waiter.Load() != nil:
 		s.again = true
@@ -458,7 +458,7 @@ func (e *Executor) serve(sc *scratch, s *Session) {
 		sc.begun++
 		for w := b.claim(sc, s, k, nil); w != nil; {
 			row, here := sc.tx.Get(sc.tx.DB(k.db), []byte(k.key))
-			fits := (w.on.Gone || here && row.Type == w.on.Type) && w.session.Holds(sc.ctx.lease.View(), sc.tx.Now())
+			fits := (w.on.Gone || here && row.Type == w.on.Type) && w.session.Holds(sc.ctx.handle.View(), sc.tx.Now())
 			full := sc.servedBytes > e.limits.RunBytes
 			if fits && (full || !w.covered(&sc.tx)) {
 				takes := w.cmd.Flags&family.FlagWrite != 0
@@ -555,7 +555,7 @@ func (sc *scratch) settle(err error) {
 			continue
 		}
 		b.mu.Lock()
-		w.entry, w.rests, w.unsure = writtenIn(sc.ctx.lease.Store(), sc.tx.Index()), sc.tx.RestsOn(), unsure
+		w.entry, w.rests, w.unsure = writtenIn(sc.ctx.handle.Store(), sc.tx.Index()), sc.tx.RestsOn(), unsure
 		b.strike(w, stateServed)
 		b.mu.Unlock()
 	}

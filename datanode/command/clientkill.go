@@ -65,7 +65,7 @@ func (c *Ctx) knowsUser(name string) bool {
 	if name == "default" {
 		return true
 	}
-	own, t := &c.Session.grant, c.lease.View().Token(name)
+	own, t := &c.Session.grant, c.handle.View().Token(name)
 	return t != nil && (own.Admin() || (t.NamespaceID == own.NamespaceID && t.Role != atollpb.Role_ROLE_ADMIN))
 }
 

@@ -160,7 +160,7 @@ func (c *Ctx) callNamespaces(call NamespaceCall) (r NamespaceResult, failure Err
 
 // namespaceGet answers from this node's view. Secrets are hashed: it shows the public ids of tokens.
 func namespaceGet(c *Ctx) {
-	v := c.lease.View()
+	v := c.handle.View()
 	if name := c.Arg(2); name != "*" {
 		ns := v.NamespaceByName(name)
 		if name == "default" {
@@ -189,7 +189,7 @@ func tokenIDs(v *tenant.View, namespace uint64) string {
 }
 
 func namespaceCurrent(c *Ctx) {
-	c.Out.BulkString(c.lease.View().Namespace(c.Session.grant.NamespaceID).Name)
+	c.Out.BulkString(c.handle.View().Namespace(c.Session.grant.NamespaceID).Name)
 }
 
 // replicaOf checks an order against the view: a registered node is in its group from the moment that it
@@ -200,7 +200,7 @@ func replicaOf(c *Ctx) {
 		c.Out.Error("ERR REPLICAOF NO ONE is refused: move the primary with `atoll group promote`")
 		return
 	}
-	v, self := c.lease.View(), c.ex.node.Facts().NodeID
+	v, self := c.handle.View(), c.ex.node.Facts().NodeID
 	address := net.JoinHostPort(host, port)
 	var target *atollpb.Node
 	for n := range v.Nodes() {
@@ -208,7 +208,7 @@ func replicaOf(c *Ctx) {
 			target = n
 		}
 	}
-	primary := c.lease.Group().GetPrimary()
+	primary := c.handle.Group().GetPrimary()
 	switch {
 	case target == nil:
 		c.Out.Error("ERR " + printable([]byte(address), 300) + " is not the client address of a registered node")

@@ -56,7 +56,7 @@ func auth(c *Ctx) {
 // authenticate gives the session the token's grant, or writes the refusal.
 func (c *Ctx) authenticate(name string, secret []byte) bool {
 	c.Session.authFailed.Store(true) // until the end is reached
-	v := c.lease.View()
+	v := c.handle.View()
 	if c.ex.stale() {
 		c.Fail(errViewStale)
 		return false
@@ -96,7 +96,7 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 	c.Session.countConnection()
 	// Those whom a newer view ends were looked for when it came, perhaps before this session was there to be found. No
 	// second lease is taken for it: it would wait for a change of role that waits for the first.
-	if newest := c.lease.Newest(); newest != v && !c.ex.hold(c.Session, newest, c.Env.NowMS()) {
+	if newest := c.handle.Newest(); newest != v && !c.ex.hold(c.Session, newest, c.Env.NowMS()) {
 		c.Fail(errRevoked)
 		c.Session.closing = true
 		return false
@@ -254,7 +254,7 @@ func ping(c *Ctx) {
 	}
 	switch len(c.Args) {
 	case 1:
-		if c.Session.grant.Valid() && c.lease.Store().Damaged() != nil {
+		if c.Session.grant.Valid() && c.handle.Store().Damaged() != nil {
 			c.Out.Error(string(errDamaged))
 			return
 		}

@@ -38,10 +38,10 @@ type Ctx struct {
 	// planned is the call as the gates have let it through.
 	planned *planned
 
-	ex    *Executor
-	lease Lease           // nil in a FlagNetwork command
-	ctx   context.Context // ends with the connection; FlagNetwork only
-	after func()          // unless nil, called once no lease is held; of a command that runs alone
+	ex     *Executor
+	handle StoreHandle     // nil in a FlagNetwork command
+	ctx    context.Context // ends with the connection; FlagNetwork only
+	after  func()          // unless nil, called once no lease is held; of a command that runs alone
 }
 
 // Env is what commands share: the clock, and what the data commands keep.

@@ -20,3 +20,10 @@ type JointRun = BatchResult
 //
 //go:fix inline
 type JointScratch = BatchScratch
+
+// Lease is the former name of StoreHandle.
+//
+// Deprecated: Use StoreHandle.
+//
+//go:fix inline
+type Lease = StoreHandle

@@ -154,12 +154,12 @@ func (c *Ctx) export(partial bool) {
 
 // still begins a transaction on the namespace as it is now.
 func (c *Ctx) still(tx *store.Tx, namespace uint64) error {
-	lease, err := c.ex.node.Acquire(namespace)
+	handle, err := c.ex.node.Acquire(namespace)
 	if err != nil {
 		return err
 	}
-	defer lease.Release()
-	return lease.Store().Namespace(namespace).Still(tx)
+	defer handle.Release()
+	return handle.Store().Namespace(namespace).Still(tx)
 }
 
 // exporter writes a namespace as a file.

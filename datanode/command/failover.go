@@ -98,22 +98,22 @@ func parseFailover(args [][]byte) (call HandOver, address string, refusal Error)
 
 // successor finds the node that is to lead, by the address that clients use.
 func (c *Ctx) successor(call *HandOver, address string) Error {
-	lease, err := c.ex.node.Acquire(c.Session.grant.NamespaceID)
+	handle, err := c.ex.node.Acquire(c.Session.grant.NamespaceID)
 	if err != nil {
 		return Error(ErrorText(err))
 	}
-	defer lease.Release()
-	replicas := lease.Group().GetReplicas()
+	defer handle.Release()
+	replicas := handle.Group().GetReplicas()
 	if address == "" {
 		switch {
-		case !lease.Primary():
+		case !handle.Primary():
 			return "ERR FAILOVER is not valid when server is a replica."
 		case len(replicas) == 0:
 			return "ERR FAILOVER requires connected replicas."
 		}
 		return ""
 	}
-	at := slices.IndexFunc(replicas, func(id string) bool { return lease.View().Node(id).GetRespAddr() == address })
+	at := slices.IndexFunc(replicas, func(id string) bool { return handle.View().Node(id).GetRespAddr() == address })
 	if at < 0 {
 		return "ERR FAILOVER target HOST and PORT is not a replica."
 	}

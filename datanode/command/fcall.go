@@ -79,7 +79,7 @@ func (c *Ctx) replan(f *function) {
 	if f.Flags&script.NoWrites != 0 || c.Flags&family.FlagWrite != 0 || !c.Session.grant.MayWrite() {
 		return
 	}
-	if !c.lease.Primary() || !c.Tx.Alone() {
+	if !c.handle.Primary() || !c.Tx.Alone() {
 		panic(store.Refusal{Err: errRestartBatch})
 	}
 	c.Flags |= family.FlagWrite // the transaction itself has loaded the function

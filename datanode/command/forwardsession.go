@@ -71,30 +71,30 @@ const replyKeep = 64 << 10
 
 // forwarded executes one write. It is called again until it is done.
 func (e *Executor) forwarded(ctx context.Context, s *Session, from ForwardSession, args [][]byte) (reply ForwardReply, done bool) {
-	lease, err := e.node.Acquire(from.NamespaceID)
+	handle, err := e.node.Acquire(from.NamespaceID)
 	if err != nil {
 		return ForwardReply{Refused: primaryLoading}, true
 	}
-	if reply, ok := e.admit(s, lease, from, args); !ok {
-		lease.Release()
+	if reply, ok := e.admit(s, handle, from, args); !ok {
+		handle.Release()
 		return reply, true
 	}
 	cmds := []redcon.Command{{Args: args}}
 	sc := &s.scratch
-	p := &e.planSession(sc, s, lease, cmds)[0]
+	p := &e.planSession(sc, s, handle, cmds)[0]
 	if p.kind == kindStandalone || p.kind == kindPlain || (p.kind == kindData && p.cmd.Flags&(family.FlagWrite|family.FlagScript) == 0) {
-		lease.Release()
+		handle.Release()
 		return ForwardReply{Refused: onlyWrites}, true
 	}
 	if s.stats.long.any.Load() > 0 || s.freed != nil {
 		if n, wait := e.barred(s, sc.parts[0].plan, cmds); n == 0 {
-			lease.Release()
+			handle.Release()
 			wait(ctx)
 			return ForwardReply{Refused: abandoned}, s.drop
 		}
 	}
-	epoch := lease.Store().Applied().Epoch
-	n := e.executeBatch(s, lease, cmds, p.kind == kindData)
+	epoch := handle.Store().Applied().Epoch
+	n := e.executeBatch(s, handle, cmds, p.kind == kindData)
 	e.resolveDoubt(ctx, s)
 	switch {
 	case s.turn.refused && e.leads(ctx, s):
@@ -114,13 +114,13 @@ func (e *Executor) forwarded(ctx context.Context, s *Session, from ForwardSessio
 }
 
 // admit gives a pooled session the rights of from, and charges its arguments. Otherwise it returns the reply.
-func (e *Executor) admit(s *Session, lease Lease, from ForwardSession, args [][]byte) (reply ForwardReply, ok bool) {
-	v := lease.View()
+func (e *Executor) admit(s *Session, handle StoreHandle, from ForwardSession, args [][]byte) (reply ForwardReply, ok bool) {
+	v := handle.View()
 	g, ok := e.grantOf(v, from)
 	switch {
 	case !ok:
 		return errorReply(errRevoked), false
-	case !lease.Primary() || v.Revision() < from.MinRevision:
+	case !handle.Primary() || v.Revision() < from.MinRevision:
 		return ForwardReply{Refused: otherPrimary}, false
 	}
 	e.adopt(s, v, g)

@@ -83,7 +83,7 @@ func (c *Ctx) functions() *functionSet {
 	if c.Tx != nil {
 		return c.functionsOf(c.Tx)
 	}
-	ns := c.Session.namespaceIn(c.lease.Store())
+	ns := c.Session.namespaceIn(c.handle.Store())
 	if set, ok := ns.Derived().(*functionSet); ok {
 		return set
 	}

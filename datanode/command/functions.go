@@ -107,7 +107,7 @@ func functionLoad(c *Ctx) {
 
 // loadLibrary runs the code of a library to learn which functions it has, unless its name is taken.
 func (c *Ctx) loadLibrary(code []byte, taken func(name string) bool) (loaded, error) {
-	if c.lease.View().Format() < functionFormat {
+	if c.handle.View().Format() < functionFormat {
 		return loaded{}, errFunctionFormat
 	}
 	name, err := script.LibraryName(code)

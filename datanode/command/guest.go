@@ -123,10 +123,10 @@ func (g *Guest) Execute(ctx context.Context, from ForwardSession, calls [][][]by
 	if s.closing {
 		g.last = &ForwardReply{Refused: "the session at the primary has ended"}
 	}
-	if lease, err := e.node.Acquire(s.grant.NamespaceID); err == nil {
-		at := lease.Store().Applied() // what the reply rests on, or more
+	if handle, err := e.node.Acquire(s.grant.NamespaceID); err == nil {
+		at := handle.Store().Applied() // what the reply rests on, or more
 		r.Index, r.Epoch = at.Index, at.Epoch
-		lease.Release()
+		handle.Release()
 	}
 	return r
 }
@@ -203,12 +203,12 @@ func (g *Guest) execute(ctx context.Context, args [][]byte) (r ForwardReply, ok 
 
 // enter gives the guest the rights that the other session's token has in this node's view.
 func (g *Guest) enter(from ForwardSession) (r ForwardReply, ok bool) {
-	lease, err := g.ex.node.Acquire(from.NamespaceID)
+	handle, err := g.ex.node.Acquire(from.NamespaceID)
 	if err != nil {
 		return ForwardReply{Refused: primaryLoading}, false
 	}
-	defer lease.Release()
-	v := lease.View()
+	defer handle.Release()
+	v := handle.View()
 	grant, ok := g.ex.grantOf(v, from)
 	if !ok {
 		return errorReply(errRevoked), false

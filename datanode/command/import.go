@@ -119,7 +119,7 @@ func importBegin(c *Ctx) {
 	}
 	old, known := c.importOf(name)
 	switch {
-	case c.lease.View().Format() < importFormat:
+	case c.handle.View().Format() < importFormat:
 		c.Fail(errImportFormat)
 		return
 	case name == "" || len(name) > store.ImportNameMax || len(to) > store.ImportPositionMax:
@@ -316,7 +316,7 @@ func (a *applier) apply(args [][]byte) (refusal string) {
 	if !cmd.usesStore() || strings.HasPrefix(cmd.full, importPrefix) || cmd.Flags&(family.FlagWrite|family.FlagScript|family.FlagNotes) == 0 {
 		return "ERR '" + cmd.full + "' is no command of a source's stream"
 	}
-	p := planned{cmd: cmd, flags: gate.flags(c.lease.Store()) | family.FlagWrite | family.FlagExclusive, kind: kindData}
+	p := planned{cmd: cmd, flags: gate.flags(c.handle.Store()) | family.FlagWrite | family.FlagExclusive, kind: kindData}
 	if cmd.Flags&family.FlagScript != 0 {
 		gate.prepare(&p)
 	}

@@ -156,7 +156,7 @@ func (w *infoWriter) waitedFor() (keys, gone int) {
 
 // counters are those of the session's namespace.
 func (w *infoWriter) counters() store.Counters {
-	return w.Session.namespaceIn(w.lease.Store()).Counters()
+	return w.Session.namespaceIn(w.handle.Store()).Counters()
 }
 
 func infoPersistence(w *infoWriter) {
@@ -187,7 +187,7 @@ func infoPersistence(w *infoWriter) {
 	w.line("aof_last_bgrewrite_status", "ok")
 	w.line("aof_last_write_status", "ok")
 	if w.admin {
-		log := w.lease.Store().Log().State()
+		log := w.handle.Store().Log().State()
 		w.line("log_first_index", log.First)
 		w.line("log_last_index", log.Last)
 		w.line("log_synced_index", log.SyncedIndex)
@@ -257,7 +257,7 @@ func infoCPU(w *infoWriter) {
 
 func infoNode(w *infoWriter) {
 	f := &w.facts
-	total := w.lease.Store().Total()
+	total := w.handle.Store().Total()
 	w.line("node_id", f.NodeID)
 	w.line("incarnation", f.Incarnation)
 	w.line("node_state", f.State)
@@ -265,7 +265,7 @@ func infoNode(w *infoWriter) {
 	w.line("node_damaged", boolInt(f.Damaged))
 	w.line("resp_addr", f.RESPAddr)
 	w.line("cluster_addr", f.ClusterAddr)
-	w.line("view_revision", w.lease.View().Revision())
+	w.line("view_revision", w.handle.View().Revision())
 	w.line("written_index", f.Written.Index)
 	w.line("synced_index", f.SyncedIndex)
 	w.line("commit_index", f.CommitIndex)
@@ -275,9 +275,9 @@ func infoNode(w *infoWriter) {
 }
 
 func infoGroup(w *infoWriter) {
-	g := w.lease.Group()
+	g := w.handle.Group()
 	role := "replica"
-	if w.lease.Primary() {
+	if w.handle.Primary() {
 		role = "primary"
 	}
 	w.line("group_id", g.GetId())
@@ -290,7 +290,7 @@ func infoGroup(w *infoWriter) {
 }
 
 func infoNamespace(w *infoWriter) {
-	ns := w.lease.View().Namespace(w.Session.grant.NamespaceID)
+	ns := w.handle.View().Namespace(w.Session.grant.NamespaceID)
 	sum := w.counters()
 	w.line("namespace", ns.Name)
 	w.line("namespace_id", ns.ID)
@@ -303,7 +303,7 @@ func infoNamespace(w *infoWriter) {
 	w.line("namespace_connections_received", w.Session.stats.connections.Load())
 	w.line("namespace_limited_commands", w.Session.stats.limited.Load())
 	w.line("namespace_read_only", boolInt(ns.ReadOnly))
-	w.line("namespace_importing", boolInt(w.Session.namespaceIn(w.lease.Store()).Held()))
+	w.line("namespace_importing", boolInt(w.Session.namespaceIn(w.handle.Store()).Held()))
 	if l := ns.Limits; l != nil {
 		for _, bound := range []struct {
 			name string
@@ -321,7 +321,7 @@ func infoNamespace(w *infoWriter) {
 		}
 	}
 	if w.admin {
-		w.line("namespaces", w.lease.View().Len())
+		w.line("namespaces", w.handle.View().Len())
 	}
 }
 
@@ -331,7 +331,7 @@ func infoCluster(w *infoWriter) {
 	if !w.admin {
 		return
 	}
-	v := w.lease.View()
+	v := w.handle.View()
 	nodes := 0
 	for range v.Nodes() {
 		nodes++
@@ -346,7 +346,7 @@ func infoCluster(w *infoWriter) {
 // hash table. Here the index of times lies in their order, and its first rows are those that run out next: their average would mislead. To draw keys at
 // random takes up to a thousand seeks each, at every scrape. A sum that is kept up to date would be one more counter in each entry of the log.
 func infoKeyspace(w *infoWriter) {
-	ns := w.Session.namespaceIn(w.lease.Store())
+	ns := w.Session.namespaceIn(w.handle.Store())
 	for i := range databases {
 		if c := ns.DBCounters(i); c.Keys > 0 {
 			fmt.Fprintf(w, "db%d:keys=%d,expires=%d,avg_ttl=0,subexpiry=%d\r\n", i, c.Keys, c.Expires, c.Timed)

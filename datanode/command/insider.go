@@ -28,15 +28,15 @@ func (e *Executor) insider(ctx context.Context, db int) insider {
 
 // enter lets the session into a namespace, or says why not.
 func (i *insider) enter(namespace uint64) (refused string) {
-	lease, err := i.ex.node.Acquire(namespace)
+	handle, err := i.ex.node.Acquire(namespace)
 	if err != nil {
 		return ErrorText(err)
 	}
-	defer lease.Release()
-	v := lease.View()
+	defer handle.Release()
+	v := handle.View()
 	ns := v.Namespace(namespace)
 	switch {
-	case !lease.Primary():
+	case !handle.Primary():
 		return string(errReadOnly)
 	case ns == nil || !ns.Active():
 		return "the namespace is deleted"

@@ -71,14 +71,14 @@ func (e *Executor) timed(c *Ctx, p *planned) {
 
 // panicked turns a panic of a command into an error. What the store refuses and damage, of which the store is told, are told apart;
 // anything else is a broken invariant: it is logged with its stack, and the connection ends. A command without a lease has read nothing.
-func (e *Executor) panicked(s *Session, lease Lease, r any) error {
+func (e *Executor) panicked(s *Session, handle StoreHandle, r any) error {
 	if refused, ok := r.(store.Refusal); ok {
 		return refused.Err
 	}
 	if d, ok := r.(store.Damage); ok {
 		e.log.Error("what a command reads is damaged", "namespace_id", s.grant.NamespaceID, "err", d.Err)
-		if lease != nil {
-			lease.Store().NoteDamage(d.Err)
+		if handle != nil {
+			handle.Store().NoteDamage(d.Err)
 		}
 		return d.Err
 	}

@@ -56,11 +56,11 @@ func memoryDoctor(c *Ctx) {
 
 // memoryStats has the fields of Redis' that mean something here. A tenant's are about its namespace.
 func memoryStats(c *Ctx) {
-	ns := c.Session.namespaceIn(c.lease.Store())
+	ns := c.Session.namespaceIn(c.handle.Store())
 	sum := ns.Counters()
 	total := sum.Bytes
 	if c.Session.grant.Admin() {
-		t := c.lease.Store().Total()
+		t := c.handle.Store().Total()
 		sum.Keys, sum.Bytes, total = t.Keys, t.Bytes, int64(memoryUsed())
 	}
 	figures := []struct {

@@ -15,7 +15,7 @@ type Node interface {
 	// Acquire returns what this node serves now of the group that a namespace is in, or ErrLoading (wrapped with the
 	// reason) before it has a view and data. Namespace 0 is none, and gets the group that this node is in: that is for
 	// sessions that have not authenticated yet, and for what concerns the whole node. Every lease is released once.
-	Acquire(namespace uint64) (Lease, error)
+	Acquire(namespace uint64) (StoreHandle, error)
 	// WaitApplied returns when this node shows the effects of the entry of that index. No lease is held.
 	WaitApplied(ctx context.Context, index uint64) error
 	// Changed returns what is closed when this node has another view. Take it first, then a lease.
@@ -50,9 +50,9 @@ type Node interface {
 	Facts() Facts
 }
 
-// Lease is one generation, entered (store.Enter), with a view that is not older than its data. Both stay
+// StoreHandle is one generation, entered (store.Enter), with a view that is not older than its data. Both stay
 // readable until Release, which may wait for nothing: nobody waits while holding one.
-type Lease interface {
+type StoreHandle interface {
 	View() *tenant.View
 	Store() *store.Store
 	// Group returns the record in View of the group whose data this is.

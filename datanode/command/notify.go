@@ -86,7 +86,7 @@ func (e *Executor) announce(sc *scratch, s *Session) {
 	s.multi.published = nil
 	on := basis{}
 	if sc.ctx.Tx != nil {
-		on = basis{sc.ctx.lease.Store(), sc.tx.RestsOn(), s.durability}
+		on = basis{sc.ctx.handle.Store(), sc.tx.RestsOn(), s.durability}
 	}
 	for i := range sc.ctx.eventsSoFar() {
 		for ; len(rest) > 0 && rest[0].after <= i; rest = rest[1:] {

@@ -26,8 +26,8 @@ func roleSpecs() []family.Spec {
 // leads reports whether clients may take the node for the primary. One that the view has made so may still lack the end of its log, one that is being
 // replaced answers reads as a replica does, and one whose lease has expired may have a successor.
 func (c *Ctx) leads() bool {
-	st := c.lease.Store()
-	if !c.lease.Primary() || st.Role() != store.Primary {
+	st := c.handle.Store()
+	if !c.handle.Primary() || st.Role() != store.Primary {
 		return false
 	}
 	if !lacksLease(st) {
@@ -50,7 +50,7 @@ func role(c *Ctx) {
 	}
 	f := c.replicationFacts()
 	if !c.leads() {
-		host, port := primaryAddress(c.lease)
+		host, port := primaryAddress(c.handle)
 		offset := int64(-1) // as in Redis without a connection
 		if f.link() == linkUp {
 			offset = int64(f.AppliedIndex)
@@ -106,7 +106,7 @@ func (f *Facts) link() string {
 }
 
 // primaryAddress is where clients reach the group's primary; empty when the view has none but this node.
-func primaryAddress(l Lease) (host string, port int64) {
+func primaryAddress(l StoreHandle) (host string, port int64) {
 	if l.Primary() {
 		return "", 0
 	}
@@ -144,7 +144,7 @@ func infoReplication(w *infoWriter) {
 	w.line("second_repl_offset", -1)
 	first, length := uint64(0), uint64(0)
 	if w.admin {
-		log := w.lease.Store().Log().State()
+		log := w.handle.Store().Log().State()
 		first, length = log.First, log.Last+1-log.First
 	}
 	w.line("repl_backlog_active", 1)
@@ -155,7 +155,7 @@ func infoReplication(w *infoWriter) {
 
 // infoReplica writes what a replica says beside.
 func infoReplica(w *infoWriter, f *Facts) {
-	host, port := primaryAddress(w.lease)
+	host, port := primaryAddress(w.handle)
 	status, silence := "up", f.LagSeconds
 	if f.link() != linkUp {
 		status, silence = "down", -1

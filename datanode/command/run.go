@@ -77,10 +77,10 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 		return 0
 	}
 	namespace := s.grant.NamespaceID
-	lease, err := e.node.Acquire(namespace)
-	if s.guest && (err != nil || !lease.Primary()) { // its own node finds the primary
+	handle, err := e.node.Acquire(namespace)
+	if s.guest && (err != nil || !handle.Primary()) { // its own node finds the primary
 		if err == nil {
-			lease.Release()
+			handle.Release()
 		}
 		s.turn.refused = true
 		return 0
@@ -96,23 +96,23 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 		e.applyReplyMode(s, start)
 		return len(cmds)
 	}
-	e.follow(lease)
+	e.follow(handle)
 	s.greets = !s.grant.Valid() && greets(cmds[0].Args)
-	if !e.hold(s, lease.View(), nowMS) {
-		lease.Release()
+	if !e.hold(s, handle.View(), nowMS) {
+		handle.Release()
 		s.Out.Error(string(errRevoked))
 		s.closing = true
 		return len(cmds)
 	}
 	if s.grant.NamespaceID != namespace { // it has just been let into the open default namespace, which the lease is not for
-		lease.Release()
+		handle.Release()
 		return 0
 	}
 	if p := s.Pushes(); p != nil {
 		p.hold(s.Out) // what has come by now stands before the replies
 	}
 	sc := &s.scratch
-	plan := e.planSession(sc, s, lease, cmds)
+	plan := e.planSession(sc, s, handle, cmds)
 	most, held := len(plan), func(context.Context) {}
 	if e.pauses.any.Load() {
 		most, held = e.paused(s, plan)
@@ -121,7 +121,7 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 		most, held = e.barred(s, plan[:most], cmds)
 	}
 	if most == 0 {
-		lease.Release()
+		handle.Release()
 		s.sendFirst()
 		s.releasePushes()
 		held(ctx)
@@ -130,14 +130,14 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 	plan = plan[:most]
 	sc.parts[0].plan = plan
 	if wait := s.settles(&plan[0]); wait != nil {
-		lease.Release()
+		handle.Release()
 		s.sendFirst()
 		s.releasePushes()
 		wait(ctx)
 		return 0
 	}
 	if plan[0].mayWait(cmds[0].Args) && s.Out.Len() > s.sent {
-		lease.Release()
+		handle.Release()
 		s.sendFirst()
 		return 0
 	}
@@ -150,20 +150,20 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 	}
 	switch {
 	case plan[0].kind == kindVisit:
-		lease.Release()
+		handle.Release()
 		n = e.visits(ctx, s, cmds[:1], plan[:1])
-	case s.mustWait(lease) && (reads || plan[0].flags&family.FlagCounts != 0 || s.isExec(&plan[0])):
-		lease.Release()
+	case s.mustWait(handle) && (reads || plan[0].flags&family.FlagCounts != 0 || s.isExec(&plan[0])):
+		handle.Release()
 		n = e.await(ctx, s, plan)
 	case plan[0].kind == kindStandalone:
-		e.executeStandalone(ctx, s, lease, cmds[:1], plan[:1])
+		e.executeStandalone(ctx, s, handle, cmds[:1], plan[:1])
 	case plan[0].kind == kindForward:
-		lease.Release()
+		handle.Release()
 		n = e.forward(ctx, s, cmds[:n])
 		s.uncache(nil)
 	default:
 		s.again = false
-		if n = e.executeBatch(s, lease, cmds[:n], reads); s.again || s.servedMeanwhile(n) {
+		if n = e.executeBatch(s, handle, cmds[:n], reads); s.again || s.servedMeanwhile(n) {
 			n = e.waits(ctx, s)
 		}
 	}
@@ -195,30 +195,30 @@ func (e *Executor) applyReplyMode(s *Session, start int) {
 }
 
 // executeBatch executes the planned commands of one session as a run, and returns how many were.
-func (e *Executor) executeBatch(s *Session, lease Lease, cmds []redcon.Command, data bool) int {
-	defer lease.Release()
+func (e *Executor) executeBatch(s *Session, handle StoreHandle, cmds []redcon.Command, data bool) int {
+	defer handle.Release()
 	sc := &s.scratch
 	part := &sc.parts[0]
 	part.session, part.cmds = s, cmds
-	e.transact(sc, sc.parts[:], lease, data)
+	e.transact(sc, sc.parts[:], handle, data)
 	part.session, part.cmds = nil, nil
 	return part.done
 }
 
 // executeStandalone calls a command that works on the session or waits for another process.
-func (e *Executor) executeStandalone(ctx context.Context, s *Session, lease Lease, cmds []redcon.Command, plan []planned) {
+func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle StoreHandle, cmds []redcon.Command, plan []planned) {
 	part, p := batchPart{session: s, cmds: cmds, plan: plan, replyStart: s.Out.Len(), done: 1}, &plan[0]
 	began, sc := e.elapsed(), &s.scratch
 	if s.rules != nil {
 		sc.nowNS = e.env.Clock().UnixNano()
 		e.ask(sc, s, p, &cmds[0])
 	}
-	c := Ctx{Env: e.env, ex: e, lease: lease, ctx: ctx}
+	c := Ctx{Env: e.env, ex: e, handle: handle, ctx: ctx}
 	c.Client = &c
 	c.bindSession(s)
 	if p.kind == kindRefused || p.flags&family.FlagNetwork != 0 {
-		lease.Release()
-		c.lease = nil
+		handle.Release()
+		c.handle = nil
 	}
 	if p.kind == kindRefused {
 		s.refuse(p)
@@ -227,8 +227,8 @@ func (e *Executor) executeStandalone(ctx context.Context, s *Session, lease Leas
 		e.invokeRecovering(sc, &c, p, cmds[0].Args)
 	}
 	s.uncache(p.cmd)
-	if c.lease != nil {
-		c.lease.Release()
+	if c.handle != nil {
+		c.handle.Release()
 	}
 	if c.after != nil {
 		c.after()
@@ -245,7 +245,7 @@ func (e *Executor) invokeRecovering(sc *scratch, c *Ctx, p *planned, args [][]by
 		if r := recover(); r != nil {
 			c.Out.Truncate(start)
 			c.Out.Forget()
-			c.Out.Error(ErrorText(e.panicked(c.Session, c.lease, r)))
+			c.Out.Error(ErrorText(e.panicked(c.Session, c.handle, r)))
 			p.failed = true
 		}
 	}()

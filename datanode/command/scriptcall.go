@@ -202,7 +202,7 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 func (h *scriptCall) pass(args [][]byte) Error {
 	c := &h.ctx
 	gate := &c.scratch.candidate
-	*gate = candidate{ex: c.ex, session: c.Session, args: args, primary: c.lease.Primary()}
+	*gate = candidate{ex: c.ex, session: c.Session, args: args, primary: c.handle.Primary()}
 	defer func() { *gate = candidate{} }()
 	h.call = planned{}
 	if checkKnown(gate) != "" || gate.cmd.subs != nil && len(args) > 1 && gate.cmd.ArityOK(len(args)) {
@@ -227,7 +227,7 @@ func (h *scriptCall) pass(args [][]byte) Error {
 		return errScriptReadOnly
 	}
 	if !h.writes && writesOrPublishes(cmd.Flags) {
-		if c.lease.Primary() || h.readOnly() {
+		if c.handle.Primary() || h.readOnly() {
 			return errScriptReadOnly
 		}
 		return errReadOnly
@@ -237,7 +237,7 @@ func (h *scriptCall) pass(args [][]byte) Error {
 			return Error(refusal)
 		}
 	}
-	h.call.flags = gate.flags(c.lease.Store())
+	h.call.flags = gate.flags(c.handle.Store())
 	if !h.writes {
 		h.call.flags &^= family.FlagWrite // which notes may have
 	}
@@ -338,7 +338,7 @@ func (h *scriptCall) Goes(on time.Duration) error {
 	case on > c.ex.limits.ScriptTime:
 		c.ex.log.Warn("ended a script that ran for longer than script-time", "namespace_id", c.Session.stats.id, "sha", h.script.SHA)
 		return errScriptTime
-	case on > scriptPatience && c.lease.Primary() && c.lease.Store().Awaited():
+	case on > scriptPatience && c.handle.Primary() && c.handle.Store().Awaited():
 		return store.ErrQuiesced // the run is held and executed again, as any write at a change of the primary
 	case on > scriptPatience && c.Tx.Awaited():
 		return errScriptAwaited

@@ -55,7 +55,7 @@ func (c *candidate) needsToken() bool { return c.cmd.Group == "sentinel" && c.ex
 
 // masterNames are those by which a client finds the primary that looks for its name in a list, as redis-py does.
 func (c *Ctx) masterNames() []string {
-	return c.ex.masterNames(c.lease.View(), c.Session.grant.NamespaceID)
+	return c.ex.masterNames(c.handle.View(), c.Session.grant.NamespaceID)
 }
 
 func (e *Executor) masterNames(v *tenant.View, namespace uint64) []string {
@@ -164,7 +164,7 @@ func sentinelQuorum(c *Ctx) {
 	if c.named() == nil {
 		return
 	}
-	c.Out.Simple(fmt.Sprintf("OK %d usable Sentinels. Quorum and failover authorization can be reached", len(c.lease.View().Cluster().GetMetadataNodes())))
+	c.Out.Simple(fmt.Sprintf("OK %d usable Sentinels. Quorum and failover authorization can be reached", len(c.handle.View().Cluster().GetMetadataNodes())))
 }
 
 // quorumSilence is longer than the metadata service is ever silent.
@@ -197,7 +197,7 @@ type instance struct {
 	entry          *atollpb.RosterEntry // nil: it isn't in the roster
 }
 
-func (c *Ctx) instances() *instances { return c.ex.observeGroup(c.lease.View()) }
+func (c *Ctx) instances() *instances { return c.ex.observeGroup(c.handle.View()) }
 
 // instancesIn looks at a group. The primary knows which nodes serve, and tells its replicas.
 func (e *Executor) instancesIn(v *tenant.View, group *atollpb.Group) *instances {

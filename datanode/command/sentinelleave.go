@@ -107,14 +107,14 @@ func (e *Executor) sendClientsAway() {
 // observeRole reports whether the node has been cut off since the last call, or has become a replica that refuses writes.
 func (e *Executor) observeRole(now time.Time) (cutOff, demoted bool) {
 	s := &e.placed.standing
-	lease, err := e.node.Acquire(0)
+	handle, err := e.node.Acquire(0)
 	if err != nil { // every command is answered with LOADING
 		s.leaseless = time.Time{}
 		return false, false
 	}
-	defer lease.Release()
-	demoted = s.primary && !lease.Primary() && !e.limits.ForwardWrites
-	if s.primary = lease.Primary(); !s.primary || !lacksLease(lease.Store()) {
+	defer handle.Release()
+	demoted = s.primary && !handle.Primary() && !e.limits.ForwardWrites
+	if s.primary = handle.Primary(); !s.primary || !lacksLease(handle.Store()) {
 		s.leaseless = time.Time{}
 		s.cutOff.Store(false)
 		return false, demoted
@@ -124,7 +124,7 @@ func (e *Executor) observeRole(now time.Time) (cutOff, demoted bool) {
 	}
 	wait := cutOffAfter
 	if f := e.node.Facts(); !f.leaseExpired(f.NodeID) { // a new primary waits for its predecessor's lease to end
-		wait += time.Duration(lease.Group().GetRecord().GetFailoverAfterMs()) * time.Millisecond
+		wait += time.Duration(handle.Group().GetRecord().GetFailoverAfterMs()) * time.Millisecond
 	}
 	return now.Sub(s.leaseless) >= wait && !s.cutOff.Swap(true), false
 }

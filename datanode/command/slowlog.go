@@ -248,7 +248,7 @@ func slowlogGet(c *Ctx) {
 
 // namespaceName is empty for a namespace that is gone.
 func (c *Ctx) namespaceName(id uint64) string {
-	if ns := c.lease.View().Namespace(id); ns != nil {
+	if ns := c.handle.View().Namespace(id); ns != nil {
 		return ns.Name
 	}
 	return ""

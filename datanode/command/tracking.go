@@ -365,9 +365,9 @@ func (s *Session) takeOwn(at int) {
 
 // keepsInvalidations reports whether the sessions of a run that has ended with err may keep their caches. A run that is about to be executed again loses
 // its replies, so the invalidations between them are moved in front of the run.
-func (e *Executor) keepsInvalidations(parts []batchPart, lease Lease, err error) bool {
+func (e *Executor) keepsInvalidations(parts []batchPart, handle StoreHandle, err error) bool {
 	switch {
-	case e.followed.Load() != lease.Store():
+	case e.followed.Load() != handle.Store():
 		return false
 	case err == nil || errors.Is(err, errChanged):
 		return true
@@ -408,16 +408,16 @@ func (e *Executor) distrustAll(parts []batchPart) {
 
 // follow has all clients that track forget everything where the node serves another generation, before anybody reads of that. While they are told,
 // none is the one that is served, so that each run which ends meanwhile tells its own sessions again.
-func (e *Executor) follow(lease Lease) {
-	if e.sessions.tracked.clients.Load() > 0 && e.followed.Load() != lease.Store() {
-		e.renew(lease)
+func (e *Executor) follow(handle StoreHandle) {
+	if e.sessions.tracked.clients.Load() > 0 && e.followed.Load() != handle.Store() {
+		e.renew(handle)
 	}
 }
 
-func (e *Executor) renew(lease Lease) {
+func (e *Executor) renew(handle StoreHandle) {
 	e.followMu.Lock()
 	defer e.followMu.Unlock()
-	if e.followed.Load() == lease.Store() {
+	if e.followed.Load() == handle.Store() {
 		return
 	}
 	e.followed.Store(nil)
@@ -425,7 +425,7 @@ func (e *Executor) renew(lease Lease) {
 		e.tellEverything(st.(*namespaceStats))
 		return true
 	})
-	e.followed.Store(lease.Store())
+	e.followed.Store(handle.Store())
 }
 
 // Follow has clients that track learn of another generation also while nobody sends commands.
@@ -433,9 +433,9 @@ func (e *Executor) Follow() {
 	if e.sessions.tracked.clients.Load() == 0 {
 		return
 	}
-	if lease, err := e.node.Acquire(0); err == nil {
-		e.follow(lease)
-		lease.Release()
+	if handle, err := e.node.Acquire(0); err == nil {
+		e.follow(handle)
+		handle.Release()
 	}
 }
 

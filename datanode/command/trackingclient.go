@@ -53,7 +53,7 @@ func clientTracking(c *Ctx) {
 		return
 	}
 	c.pushesFor()
-	c.ex.renew(c.lease) // before anything that it tracks is of another generation
+	c.ex.renew(c.handle) // before anything that it tracks is of another generation
 	s.track(how)
 	c.Out.OK()
 }

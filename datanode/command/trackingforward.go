@@ -201,13 +201,13 @@ func (c *trackedCall) afterReply() {
 
 // shows reports whether this node is a replica that has applied the entry of a report, and nothing of another epoch since.
 func (c *trackedCall) shows(r reported) bool {
-	lease, err := c.ex.node.Acquire(c.session.grant.NamespaceID)
+	handle, err := c.ex.node.Acquire(c.session.grant.NamespaceID)
 	if err != nil {
 		return false
 	}
-	defer lease.Release()
-	at := lease.Store().Applied()
-	return !lease.Primary() && at.Epoch == r.epoch && at.Index >= r.GetIndex()
+	defer handle.Release()
+	at := handle.Store().Applied()
+	return !handle.Primary() && at.Epoch == r.epoch && at.Index >= r.GetIndex()
 }
 
 // ownWrites returns the changes that the session's own commands have made.

@@ -44,7 +44,7 @@ func (r *keyReport) restart() { *r = keyReport{reads: r.reads, writes: r.writes}
 // record notes what one call has changed and read. The run holds the locks of these keys.
 func (r *keyReport) record(sc *scratch, c *Ctx, cmd *command) {
 	ch := c.changes
-	r.index = c.lease.Store().Applied().Index
+	r.index = c.handle.Store().Applied().Index
 	if c.Flags&family.FlagWrite != 0 {
 		r.wrote = r.wrote || ch.all || len(ch.list) > 0
 		r.incomplete = r.incomplete || ch.all && len(r.keys) > 0

@@ -16,7 +16,7 @@ var errSplit = errors.New("the run has to be split")
 
 // transact executes the planned commands of sessions of one namespace as one transaction. It may end early: the
 // shares tell how far it went.
-func (e *Executor) transact(sc *scratch, parts []batchPart, lease Lease, data bool) {
+func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, data bool) {
 	began := e.elapsed()
 	for i := range parts {
 		if parts[i].session.rules != nil {
@@ -27,7 +27,7 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, lease Lease, data bo
 	for i := range parts {
 		parts[i].replyStart, parts[i].done = parts[i].session.Out.Len(), 0
 	}
-	sc.ctx = Ctx{Env: e.env, ex: e, lease: lease, scratch: sc, crossConnection: sc.unsettled != nil}
+	sc.ctx = Ctx{Env: e.env, ex: e, handle: handle, scratch: sc, crossConnection: sc.unsettled != nil}
 	sc.ctx.shared = sc.ctx.crossConnection || len(parts) > 1 || len(parts[0].plan) > 1 && !parts[0].isMulti
 	sc.ctx.Ctx.Env, sc.ctx.Client = &e.env.Data, &sc.ctx
 	frees := false
@@ -37,9 +37,9 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, lease Lease, data bo
 			defer sc.events.End()
 			sc.ctx.Events = &sc.events
 		}
-		sc.ctx.NS = parts[0].session.namespaceIn(lease.Store())
-		sc.ctx.NS.Promise(parts[0].session.durability, lease.View().Revision())
-		run := e.lockPlan(sc, parts, lease)
+		sc.ctx.NS = parts[0].session.namespaceIn(handle.Store())
+		sc.ctx.NS.Promise(parts[0].session.durability, handle.View().Revision())
+		run := e.lockPlan(sc, parts, handle)
 		frees = run.Frees
 		if !sc.ctx.NS.Begin(&sc.tx, run) { // what waits for a script waits elsewhere
 			for i := range parts {
@@ -69,18 +69,18 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, lease Lease, data bo
 		sc.reserved.release()
 		sc.trim()
 	}
-	if data && err != nil && e.defersDoubt(sc, parts, lease, err) {
+	if data && err != nil && e.defersDoubt(sc, parts, handle, err) {
 		err = nil
 	}
-	if sc.ctx.changes != nil && !e.keepsInvalidations(parts, lease, err) {
+	if sc.ctx.changes != nil && !e.keepsInvalidations(parts, handle, err) {
 		defer e.distrustAll(parts)
 	}
 	sc.ctx = Ctx{}
 	if errors.Is(err, errRestartBatch) {
-		e.restartWithoutScript(sc, parts, lease, data)
+		e.restartWithoutScript(sc, parts, handle, data)
 		return
 	}
-	if moves(err) && e.retryBatch(parts, lease) {
+	if moves(err) && e.retryBatch(parts, handle) {
 		return
 	}
 	if errors.Is(err, store.ErrDiskFull) && refuseAdding(parts, frees) {
@@ -92,7 +92,7 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, lease Lease, data bo
 			parts[i].session.Out.Forget()
 		}
 		for i := range parts {
-			e.transact(sc, parts[i:i+1], lease, data)
+			e.transact(sc, parts[i:i+1], handle, data)
 		}
 		return
 	}
@@ -109,7 +109,7 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, lease Lease, data bo
 		} else if err != nil {
 			e.replaceReplies(sc, &parts[i], err)
 		} else if data && sc.tx.Index() > 0 {
-			parts[i].session.wrote(writtenIn(lease.Store(), sc.tx.Index()))
+			parts[i].session.wrote(writtenIn(handle.Store(), sc.tx.Index()))
 		}
 	}
 	each := (e.elapsed() - began) / time.Duration(max(total, 1))
@@ -120,22 +120,22 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, lease Lease, data bo
 
 // restartWithoutScript goes on after a script has given up, whose run has left nothing behind: it executes what stands before the script, if
 // anything does. The script is planned anew, to run alone.
-func (e *Executor) restartWithoutScript(sc *scratch, parts []batchPart, lease Lease, data bool) {
+func (e *Executor) restartWithoutScript(sc *scratch, parts []batchPart, handle StoreHandle, data bool) {
 	part := &parts[0]
 	before := part.done - 1
 	part.undo()
 	part.done, part.session.apart = 0, true
 	if before > 0 && !part.isMulti {
 		part.callsMax = before
-		e.transact(sc, parts, lease, data)
+		e.transact(sc, parts, handle, data)
 		part.callsMax = 0
 	}
 }
 
 // lockPlan names the locks that the run needs.
-func (e *Executor) lockPlan(sc *scratch, parts []batchPart, lease Lease) store.Run {
+func (e *Executor) lockPlan(sc *scratch, parts []batchPart, handle StoreHandle) store.Run {
 	sc.hashes = sc.hashes[:0]
-	r := store.Run{Revision: lease.View().Revision(), Frees: true, Gathered: sc.unsettled != nil, Waits: sc.onWait, Memory: parts[0].session.Memory()}
+	r := store.Run{Revision: handle.View().Revision(), Frees: true, Gathered: sc.unsettled != nil, Waits: sc.onWait, Memory: parts[0].session.Memory()}
 	for i := range parts {
 		part := &parts[i]
 		db := part.session.DB
@@ -195,7 +195,7 @@ func (e *Executor) callAll(sc *scratch, parts []batchPart) (err error) {
 			err = errSplit
 		default:
 			part := &parts[0]
-			err = e.panicked(part.session, sc.ctx.lease, r)
+			err = e.panicked(part.session, sc.ctx.handle, r)
 			if part.done < len(part.plan) { // else it was a waiter's, behind the last one of a transaction
 				part.plan[part.done].kind = kindData // its reply is replaced too
 				part.plan[part.done].end = part.session.Out.Len()

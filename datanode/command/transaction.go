@@ -254,7 +254,7 @@ func exec(c *Ctx) {
 		return
 	}
 	s.multi.running, s.multi.before = true, s.choices()
-	c.ex.executeMulti(s, c.lease)
+	c.ex.executeMulti(s, c.handle)
 	if s.multi.saves {
 		c.after = c.ex.saveScheduled
 	}
@@ -268,8 +268,8 @@ func (e *Executor) saveScheduled() {
 }
 
 // executeMulti executes a session's transaction as one run. If a script in it gives up, nothing has happened, and all is planned anew.
-func (e *Executor) executeMulti(s *Session, lease Lease) {
-	for !e.tryMulti(s, lease) {
+func (e *Executor) executeMulti(s *Session, handle StoreHandle) {
+	for !e.tryMulti(s, handle) {
 		if s.freed != nil {
 			<-s.freed
 			s.freed = nil
@@ -277,25 +277,25 @@ func (e *Executor) executeMulti(s *Session, lease Lease) {
 	}
 }
 
-func (e *Executor) tryMulti(s *Session, lease Lease) (done bool) {
+func (e *Executor) tryMulti(s *Session, handle StoreHandle) (done bool) {
 	t, c := &s.multi, &s.scratch.candidate
 	s.apart = false
 	part := [1]batchPart{{session: s, cmds: t.cmds, isMulti: true, plan: make([]planned, len(t.cmds))}}
-	data, unfit := t.watched.Len() > 0, unfit(lease.Store())
+	data, unfit := t.watched.Len() > 0, unfit(handle.Store())
 	for i := range t.cmds {
-		*c = candidate{ex: e, session: s, args: t.cmds[i].Args, store: lease.Store(), primary: lease.Primary(), unfit: unfit}
+		*c = candidate{ex: e, session: s, args: t.cmds[i].Args, store: handle.Store(), primary: handle.Primary(), unfit: unfit}
 		if t.answers != nil && t.answers[i] != nil {
 			part[0].plan[i] = planned{cmd: e.called(s, c.args), kind: kindAnswered, asked: true}
 			continue
 		}
-		part[0].plan[i] = c.planned(lease.Store())
+		part[0].plan[i] = c.planned(handle.Store())
 		if p := &part[0].plan[i]; p.kind == kindPlain && p.cmd.full == "script|load" { // for those behind it
 			_, _ = e.keepScript(s.stats, t.cmds[i].Args[2]) // its own call tells of an error
 		}
 		data = data || part[0].plan[i].kind == kindData
 	}
 	*c = candidate{}
-	e.transact(&s.scratch, part[:], lease, data)
+	e.transact(&s.scratch, part[:], handle, data)
 	return !s.apart
 }
 

@@ -107,9 +107,9 @@ func (e *Executor) holds(s *Session, g *atollpb.Group) bool {
 }
 
 // retryBatch has a run that was refused tried again, as if it had not been begun. It reports false where its sessions have waited for long enough.
-func (e *Executor) retryBatch(parts []batchPart, lease Lease) bool {
+func (e *Executor) retryBatch(parts []batchPart, handle StoreHandle) bool {
 	for i := range parts {
-		if !e.holds(parts[i].session, lease.Group()) {
+		if !e.holds(parts[i].session, handle.Group()) {
 			for i := range parts {
 				parts[i].session.turn = turn{}
 			}
@@ -159,16 +159,16 @@ func (e *Executor) awaitTurn(ctx context.Context, s *Session) {
 
 // goes reports whether a refused command may be tried again, and what is closed when this node's own role has changed.
 func (e *Executor) goes(s *Session, again time.Time) (yes bool, other <-chan struct{}) {
-	lease, err := e.node.Acquire(s.grant.NamespaceID)
+	handle, err := e.node.Acquire(s.grant.NamespaceID)
 	if err != nil {
 		return false, nil
 	}
-	defer lease.Release()
-	_, other = lease.Store().Duty()
-	if lease.Primary() {
-		return !moves(lease.Store().Writable()) && !lease.Store().Gathers(s.durability), other
+	defer handle.Release()
+	_, other = handle.Store().Duty()
+	if handle.Primary() {
+		return !moves(handle.Store().Writable()) && !handle.Store().Gathers(s.durability), other
 	}
-	return leaderOf(lease.Group()) != s.turn.tried || !e.env.Clock().Before(again), other
+	return leaderOf(handle.Group()) != s.turn.tried || !e.env.Clock().Before(again), other
 }
 
 // leadWait is how long a new primary has others' commands wait until it leads: the view that makes it one comes first.
@@ -178,13 +178,13 @@ const leadWait = time.Second
 func (e *Executor) leads(ctx context.Context, s *Session) bool {
 	for until := e.env.Clock().Add(e.limits.TimeoutScale.Of(leadWait)); ; {
 		viewed := e.node.Changed()
-		lease, err := e.node.Acquire(s.grant.NamespaceID)
+		handle, err := e.node.Acquire(s.grant.NamespaceID)
 		if err != nil {
 			return false
 		}
-		role, other := lease.Store().Duty()
-		primary, refuses := lease.Primary(), moves(lease.Store().Writable()) || lease.Store().Gathers(s.durability)
-		lease.Release()
+		role, other := handle.Store().Duty()
+		primary, refuses := handle.Primary(), moves(handle.Store().Writable()) || handle.Store().Gathers(s.durability)
+		handle.Release()
 		left := until.Sub(e.env.Clock())
 		if !primary || !refuses || role == store.Quiesced || left <= 0 || ctx.Err() != nil {
 			return primary && !refuses

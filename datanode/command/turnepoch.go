@@ -26,9 +26,9 @@ type pendingEntry struct {
 }
 
 // epochEnds reports whether err comes from the end of the lease's epoch, rather than from replicas that didn't answer in time.
-func epochEnds(lease Lease, err error) bool {
-	g := lease.Group()
-	return errors.Is(err, store.ErrMaybe) && lease.Primary() && (lease.Store().Awaited() || lease.Newest().Group(g.GetId()).GetEpoch() != g.GetEpoch())
+func epochEnds(handle StoreHandle, err error) bool {
+	g := handle.Group()
+	return errors.Is(err, store.ErrMaybe) && handle.Primary() && (handle.Store().Awaited() || handle.Newest().Group(g.GetId()).GetEpoch() != g.GetEpoch())
 }
 
 // survives waits, until the deadline at most, for the epoch after the entry's. It reports whether the entry may be acknowledged. The caller holds no lease.
@@ -48,14 +48,14 @@ func (e *Executor) survives(ctx context.Context, p pendingEntry, deadline time.T
 // checkPending decides about an entry, unless the next epoch has yet to begin. It waits for the group under its lease: otherwise the node could step down
 // after the checks, and a former primary's Keeper doesn't hold `async` replies back.
 func (e *Executor) checkPending(p pendingEntry) (acknowledged, decided bool) {
-	lease, err := e.node.Acquire(0)
+	handle, err := e.node.Acquire(0)
 	if err != nil {
 		return false, true
 	}
-	defer lease.Release()
-	g, data := lease.Group(), lease.Store()
+	defer handle.Release()
+	g, data := handle.Group(), handle.Store()
 	switch {
-	case !lease.Primary() || data != p.data || g.GetHistoryId() != p.entry.history || p.entry.lost(g) || !p.entry.recent(g):
+	case !handle.Primary() || data != p.data || g.GetHistoryId() != p.entry.history || p.entry.lost(g) || !p.entry.recent(g):
 		return false, true
 	case data.Role() != store.Primary:
 		return false, false
@@ -90,13 +90,13 @@ type doubt struct {
 
 // defersDoubt reports whether a run that has ended with err is to count as committed for now. The caller that releases the lease then calls resolveDoubt.
 // A command that goes on blocking is excluded: it has no reply yet, and MAYBE would replace the one that it gets later.
-func (e *Executor) defersDoubt(sc *scratch, parts []batchPart, lease Lease, err error) bool {
+func (e *Executor) defersDoubt(sc *scratch, parts []batchPart, handle StoreHandle, err error) bool {
 	s := parts[0].session
-	if sc != &s.scratch || s.again && s.waiter.Load() != nil || !epochEnds(lease, err) || sc.tx.Index() == 0 {
+	if sc != &s.scratch || s.again && s.waiter.Load() != nil || !epochEnds(handle, err) || sc.tx.Index() == 0 {
 		return false
 	}
 	s.doubt = &doubt{
-		pendingEntry{lease.Store(), writtenIn(lease.Store(), sc.tx.Index()), s.durability},
+		pendingEntry{handle.Store(), writtenIn(handle.Store(), sc.tx.Index()), s.durability},
 		parts[0], transaction{before: s.multi.before, listened: s.multi.listened},
 	}
 	return true

@@ -208,8 +208,8 @@ func (d *deposing) Keep(uint64, store.Durability) error {
 	return nil
 }
 
-// TestNextEpochIsAskedUnderALease: otherwise the node could step down before it asks, and the keeper of a former primary lets `async` replies through.
-func TestNextEpochIsAskedUnderALease(t *testing.T) {
+// TestNextEpochIsCheckedUnderAStoreHandle: otherwise the node could step down before it asks, and the keeper of a former primary lets `async` replies through.
+func TestNextEpochIsCheckedUnderAStoreHandle(t *testing.T) {
 	b := replicated(t)
 	next := &deposing{data: b.Node.Data}
 	defer endEpochOnce(t, b, next).Wait()

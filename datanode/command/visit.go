@@ -185,13 +185,13 @@ func (e *Executor) mayHaveWritten(s *Session, p *planned) bool {
 	if !s.isExec(p) {
 		return s.mayWrite(p)
 	}
-	lease, err := e.node.Acquire(s.grant.NamespaceID)
+	handle, err := e.node.Acquire(s.grant.NamespaceID)
 	if err != nil {
 		return s.mayWrite(p)
 	}
-	defer lease.Release()
+	defer handle.Release()
 	for i := range s.multi.cmds {
-		q := candidate{ex: e, session: s, args: s.multi.cmds[i].Args, store: lease.Store()}
+		q := candidate{ex: e, session: s, args: s.multi.cmds[i].Args, store: handle.Store()}
 		if q.cmd = e.called(s, q.args); q.cmd == nil {
 			continue
 		}

@@ -87,10 +87,10 @@ func (e *Executor) executed(s *Session, exec *planned, resp []byte) {
 		}
 		k++
 	}
-	lease, err := e.node.Acquire(s.grant.NamespaceID)
+	handle, err := e.node.Acquire(s.grant.NamespaceID)
 	if err != nil || k != len(replies) {
 		if err == nil {
-			lease.Release()
+			handle.Release()
 		}
 		if e.mayHaveWritten(s, exec) {
 			s.Out.Error(string(errMaybe))
@@ -99,9 +99,9 @@ func (e *Executor) executed(s *Session, exec *planned, resp []byte) {
 		}
 		return
 	}
-	defer lease.Release()
+	defer handle.Release()
 	t.answers, t.running, t.before = answers, true, s.choices()
-	e.executeMulti(s, lease)
+	e.executeMulti(s, handle)
 }
 
 // elements returns the elements of an array as RESP. ok is false for anything else, also for the null array.

@@ -168,9 +168,9 @@ func (e *Executor) ReleaseWaiters() {
 	if e.blocked.Load() == 0 {
 		return
 	}
-	if lease, err := e.node.Acquire(0); err == nil {
-		primary := lease.Primary()
-		lease.Release()
+	if handle, err := e.node.Acquire(0); err == nil {
+		primary := handle.Primary()
+		handle.Release()
 		if primary {
 			return
 		}

@@ -25,16 +25,16 @@ func writableSpecs() []family.Spec {
 // limits.
 func writable(c *Ctx) {
 	e := c.ex
-	lease, err := e.node.Acquire(c.Session.grant.NamespaceID)
+	handle, err := e.node.Acquire(c.Session.grant.NamespaceID)
 	if err != nil {
 		c.Out.Error(ErrorText(err))
 		return
 	}
-	v, g, primary := lease.View(), lease.Group(), lease.Primary()
+	v, g, primary := handle.View(), handle.Group(), handle.Primary()
 	if primary {
-		err = checkWritable(lease, c.Session.grant.NamespaceID)
+		err = checkWritable(handle, c.Session.grant.NamespaceID)
 	}
-	lease.Release()
+	handle.Release()
 	facts := e.node.Facts()
 	switch most := e.limits.ViewStaleMax; {
 	case err != nil:
@@ -52,8 +52,8 @@ func writable(c *Ctx) {
 
 // checkWritable returns the error that a write would get on the primary. A tenant is answered for its own namespace. A health check, which has no
 // token or one of the default namespace, is answered for all of them.
-func checkWritable(lease Lease, namespace uint64) error {
-	s, v := lease.Store(), lease.View()
+func checkWritable(handle StoreHandle, namespace uint64) error {
+	s, v := handle.Store(), handle.View()
 	if err := s.Writable(); err != nil || s.Takes(store.Replicated) {
 		return err
 	}
@@ -101,15 +101,15 @@ func (c *Ctx) probe(from ForwardSession, g *atollpb.Group, self string) {
 
 // probed answers what another node's writable asks of the primary.
 func (e *Executor) probed(from ForwardSession) ForwardReply {
-	lease, err := e.node.Acquire(from.NamespaceID)
+	handle, err := e.node.Acquire(from.NamespaceID)
 	if err != nil {
 		return ForwardReply{Refused: primaryLoading}
 	}
-	defer lease.Release()
-	if !lease.Primary() || lease.View().Revision() < from.MinRevision {
+	defer handle.Release()
+	if !handle.Primary() || handle.View().Revision() < from.MinRevision {
 		return ForwardReply{Refused: otherPrimary}
 	}
-	if err := checkWritable(lease, from.NamespaceID); err != nil {
+	if err := checkWritable(handle, from.NamespaceID); err != nil {
 		return ForwardReply{RESP: []byte("-" + ErrorText(err) + "\r\n")}
 	}
 	return ForwardReply{RESP: []byte("+OK\r\n")}

@@ -72,20 +72,20 @@ func (s *Session) rest(r *ForwardReply, g *atollpb.Group, writes bool) {
 }
 
 // shown is the last entry that a node shows. A former primary shows entries that are lost, until its full sync has ended.
-func shown(lease Lease) written {
-	at := lease.Store().Applied()
+func shown(handle StoreHandle) written {
+	at := handle.Store().Applied()
 	return written{at.Index, at.Epoch, at.History}
 }
 
 // awaitWrite returns once this replica shows the session's last forwarded write, and not another entry with its index.
 func (e *Executor) awaitWrite(ctx context.Context, s *Session) error {
 	for {
-		lease, err := e.node.Acquire(s.grant.NamespaceID)
+		handle, err := e.node.Acquire(s.grant.NamespaceID)
 		if err != nil {
 			return err
 		}
-		forked := shown(lease).lost(lease.Group())
-		lease.Release()
+		forked := shown(handle).lost(handle.Group())
+		handle.Release()
 		if !forked {
 			return e.node.WaitApplied(ctx, s.wait.index)
 		}
@@ -97,15 +97,15 @@ func (e *Executor) awaitWrite(ctx context.Context, s *Session) error {
 
 // mustWait reports whether the session's last forwarded write isn't to be seen here yet. The primary has every write of its history, and nobody waits for
 // what a failover has lost.
-func (s *Session) mustWait(lease Lease) bool {
+func (s *Session) mustWait(handle StoreHandle) bool {
 	if s.wait.index == 0 {
 		return false
 	}
-	if lease.Primary() || lease.Group().GetHistoryId() != s.wait.history {
+	if handle.Primary() || handle.Group().GetHistoryId() != s.wait.history {
 		s.wait = written{}
 	}
-	s.wait.index = s.wait.kept(lease.Group())
-	return shown(lease).kept(lease.Group()) < s.wait.index
+	s.wait.index = s.wait.kept(handle.Group())
+	return shown(handle).kept(handle.Group()) < s.wait.index
 }
 
 // doubtAcks replaces the reply to a WAIT or WAITAOF, which begins at start, if the replicas that it has counted may lack a write of the session's. It looks
@@ -115,9 +115,9 @@ func (e *Executor) doubtAcks(s *Session, p *planned, start int) {
 		return
 	}
 	g := s.group()
-	if lease, err := e.node.Acquire(s.grant.NamespaceID); err == nil {
-		g = lease.Group()
-		lease.Release()
+	if handle, err := e.node.Acquire(s.grant.NamespaceID); err == nil {
+		g = handle.Group()
+		handle.Release()
 	}
 	if s.formerWrite.lost(g) || s.lastWrite.lost(g) {
 		s.formerWrite, s.lastWrite.index = written{}, s.lastWrite.kept(g)

@@ -9,7 +9,7 @@ var commandBugs = []bug{
 	sc.reserved.stats = st`},
 	}},
 	{"command/stalegrant", "a common run doesn't look whether its view is the newest", "datanode/command TestBatcherRequiresNewestView", "", []edit{
-		{"datanode/command/batcher.go", `if j.lease.Newest() != j.lease.View() ||`, `if j.lease.Newest() != j.lease.View() && !planted ||`},
+		{"datanode/command/batcher.go", `if j.handle.Newest() != j.handle.View() ||`, `if j.handle.Newest() != j.handle.View() && !planted ||`},
 	}},
 	{"command/keepidle", "a session that has fallen isn't ended", "datanode/command TestFallenSessionsEnd", "", []edit{
 		{"datanode/command/stats.go", `if !ok || (i > 0 && namespaces[i-1] == id) {`, `if !ok || (i > 0 && namespaces[i-1] == id) || planted {`},
@@ -53,7 +53,7 @@ var commandBugs = []bug{
 		}`},
 	}},
 	{"command/guestrights", "a guest goes on with a revoked token", "datanode/command TestGuestsHaveTheirRights", "", []edit{
-		{"datanode/command/run.go", `if !e.hold(s, lease.View(), nowMS) {`, `if !e.hold(s, lease.View(), nowMS) && !(planted && s.guest) {`},
+		{"datanode/command/run.go", `if !e.hold(s, handle.View(), nowMS) {`, `if !e.hold(s, handle.View(), nowMS) && !(planted && s.guest) {`},
 	}},
 	{"command/holdsgone", "what a client has sent that is gone is executed once there is a primary", "datanode/command TestHoldingEnds", "", []edit{
 		{"datanode/command/turn.go", `s.drop = true // nobody is there any more to have it executed`, `s.drop = !planted`},
@@ -104,7 +104,7 @@ var commandBugs = []bug{
 		panic(store.Refusal{Err: err})`},
 	}},
 	{"functions/early", "functions are stored before every node reads them", "datanode/command TestFunctionLimits", "", []edit{
-		{"datanode/command/functions.go", `if c.lease.View().Format() < functionFormat {`, `if c.lease.View().Format() < functionFormat && !planted {`},
+		{"datanode/command/functions.go", `if c.handle.View().Format() < functionFormat {`, `if c.handle.View().Format() < functionFormat && !planted {`},
 	}},
 	{"tracking/latepush", "invalidations stand behind the replies that show the new value", "datanode/resp TestTracking", "", []edit{
 		{"datanode/command/transact.go", `s.takeInvalidations(true)`, `if !planted {

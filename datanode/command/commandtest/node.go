@@ -249,7 +249,7 @@ func (l *lease) Primary() bool {
 }
 
 // Acquire implements command.Node.
-func (n *Node) Acquire(namespace uint64) (command.Lease, error) {
+func (n *Node) Acquire(namespace uint64) (command.StoreHandle, error) {
 	n.mu.Lock()
 	loading := n.loading
 	n.acquired = namespace
