@@ -17,7 +17,7 @@ func (e *Executor) book(part *batchPart, each time.Duration) {
 	if part.done == 1 && part.plan[0].kind == kindStandalone && part.plan[0].flags&family.FlagBlocking != 0 {
 		each = 0 // WAIT and WAITAOF do nothing but wait
 	}
-	part.session.remote.took = each * time.Duration(part.done)
+	part.session.forwarded.took = each * time.Duration(part.done)
 	e.account(part.session, part.plan[:part.done], each)
 	if !part.isMulti { // EXEC's reply is measured, and its commands were when they were queued
 		e.measure(part.session, part.cmds[:part.done], part.session.Out.Len()-part.replyStart, part.refusedBytes())

@@ -25,14 +25,14 @@ type planned struct {
 type kind uint8
 
 const (
-	kindRefused    kind = iota
-	kindPlain           // touches no rows
-	kindData            // in the run's transaction
-	kindStandalone      // FlagSession or family.FlagNetwork: a run of its own, no transaction
-	kindForward         // a write on a replica
-	kindVisit           // belongs to a session at the primary, this node is a replica
-	kindAnswered        // in a transaction, the primary has executed it
-	kindQueue           // is kept for EXEC
+	kindRefused        kind = iota
+	kindPlain               // touches no rows
+	kindData                // in the run's transaction
+	kindStandalone          // FlagSession or family.FlagNetwork: a run of its own, no transaction
+	kindForward             // a write on a replica
+	kindPrimarySession      // belongs to a session at the primary, this node is a replica
+	kindAnswered            // in a transaction, the primary has executed it
+	kindQueue               // is kept for EXEC
 )
 
 // planned sends the candidate through the gates, and says how its command is to run. In a transaction that executes, all run in its run.
@@ -44,8 +44,8 @@ func (c *candidate) planned(st *store.Store) planned {
 	p.flags = c.flags(st) // the arguments are as many as they should be
 	multi := &c.session.multi
 	switch {
-	case c.visit:
-		p.kind = kindVisit
+	case c.inPrimarySession:
+		p.kind = kindPrimarySession
 	case c.forward:
 		p.kind = kindForward
 	case multi.open && !multi.running && c.cmd.Flags&family.FlagInMulti == 0:
@@ -69,7 +69,7 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 	for i := range cmds {
 		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: handle.Store(), primary: primary, unfit: unfit}
 		p := c.planned(handle.Store())
-		alone := p.kind == kindStandalone || p.kind == kindVisit || p.kind == kindData && (p.flags&family.FlagExclusive != 0 || p.script != nil && s.apart)
+		alone := p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData && (p.flags&family.FlagExclusive != 0 || p.script != nil && s.apart)
 		if s.isExec(&p) && (s.multi.writes || e.pauses.any.Load() && c.queuedMayWrite()) {
 			p.flags |= family.FlagWrite // a pause of writes holds it up
 		}
@@ -104,12 +104,12 @@ func (e *Executor) planSession(sc *scratch, s *Session, handle StoreHandle, cmds
 
 // mayWait reports whether a planned command may wait for others, or sends its reply by itself.
 func (p *planned) mayWait(args [][]byte) bool {
-	return (p.kind == kindStandalone || p.kind == kindVisit || p.kind == kindData) && (p.cmd.Blocks(args) || p.cmd.Flags&family.FlagStreams != 0)
+	return (p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData) && (p.cmd.Blocks(args) || p.cmd.Flags&family.FlagStreams != 0)
 }
 
 // isExec reports whether a planned command is EXEC, with commands of the session's.
 func (s *Session) isExec(p *planned) bool {
-	return s.multi.open && (p.kind == kindStandalone || p.kind == kindVisit) && p.cmd.Name == "exec"
+	return s.multi.open && (p.kind == kindStandalone || p.kind == kindPrimarySession) && p.cmd.Name == "exec"
 }
 
 // dbAfter returns the database that the share's commands after p work on. Only a transaction changes it on the way.

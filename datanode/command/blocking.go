@@ -138,7 +138,7 @@ func (c *Ctx) Block(on family.On) {
 	switch {
 	case c.waiter != nil:
 		c.unready = true
-	case s.multi.running || s.registry == nil && !s.guest:
+	case s.multi.running || s.registry == nil && !s.isForwarded:
 		on.None(c.Out)
 	case !c.handle.Primary():
 		c.Fail(errReadOnly)

@@ -361,5 +361,5 @@ func clientUnblock(c *Ctx) {
 		return
 	}
 	w, acks := s.waiter.Load(), s.acks.Load()
-	c.Out.Int(bit(w != nil && w.end(refusal, false) || acks != nil && acks.end(refusal) || s.visit.unblock(refusal)))
+	c.Out.Int(bit(w != nil && w.end(refusal, false) || acks != nil && acks.end(refusal) || s.primary.unblock(refusal)))
 }

@@ -27,3 +27,36 @@ type JointScratch = BatchScratch
 //
 //go:fix inline
 type Lease = StoreHandle
+
+// Visit is the former name of PrimarySession.
+//
+// Deprecated: Use PrimarySession.
+//
+//go:fix inline
+type Visit = PrimarySession
+
+// VisitOptions is the former name of PrimaryCallOptions.
+//
+// Deprecated: Use PrimaryCallOptions.
+//
+//go:fix inline
+type VisitOptions = PrimaryCallOptions
+
+// ErrNoVisits is the former name of ErrSessionsUnsupported.
+//
+// Deprecated: Use ErrSessionsUnsupported.
+var ErrNoVisits = ErrSessionsUnsupported
+
+// Guest is the former name of ForwardedSession.
+//
+// Deprecated: Use ForwardedSession.
+//
+//go:fix inline
+type Guest = ForwardedSession
+
+// ForwardSession is the former name of ForwardOrigin.
+//
+// Deprecated: Use ForwardOrigin.
+//
+//go:fix inline
+type ForwardSession = ForwardOrigin

@@ -18,31 +18,31 @@ import (
 
 // Executor runs the commands of every session of a node.
 type Executor struct {
-	node     Node
-	table    *Table
-	sessions *Registry
-	env      *Env
-	limits   Limits
-	log      *slog.Logger
-	gates    []gate
-	guard    *guess.Guard
-	flushes  flushes
-	exports  exports
-	stats    stats
-	tunables tunables
-	slow     slowLogs
-	latency  latencies
-	pauses   pauses
-	placed   places // where the group was when it was looked at last
-	callers  strangers
-	scripts  *script.Engine
-	budget   *budget.Node
-	cursors  cursorTables
-	blocked  atomic.Int64 // sessions that wait for keys
-	lapse    lapse
-	unkept   [2]unkept // of replicated writes, and of durable ones
-	guests   guests
-	held     atomic.Int64 // that wait for the end of a pause, or for replicas
+	node              Node
+	table             *Table
+	sessions          *Registry
+	env               *Env
+	limits            Limits
+	log               *slog.Logger
+	gates             []gate
+	guard             *guess.Guard
+	flushes           flushes
+	exports           exports
+	stats             stats
+	tunables          tunables
+	slow              slowLogs
+	latency           latencies
+	pauses            pauses
+	placed            places // where the group was when it was looked at last
+	callers           strangers
+	scripts           *script.Engine
+	budget            *budget.Node
+	cursors           cursorTables
+	blocked           atomic.Int64 // sessions that wait for keys
+	lapse             lapse
+	unkept            [2]unkept // of replicated writes, and of durable ones
+	forwardedSessions forwardedSessions
+	held              atomic.Int64 // that wait for the end of a pause, or for replicas
 	// followed is the generation whose keys clients track.
 	followMu sync.Mutex
 	followed atomic.Pointer[store.Store]

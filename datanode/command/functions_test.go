@@ -37,7 +37,7 @@ func TestFunctionsOnAReplica(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	var forwarded []string
-	b.Node.OnForward = func(_ command.ForwardSession, calls [][][]byte, reply func(command.ForwardReply)) error {
+	b.Node.OnForward = func(_ command.ForwardOrigin, calls [][][]byte, reply func(command.ForwardReply)) error {
 		forwarded = append(forwarded, string(calls[0][1]))
 		reply(command.ForwardReply{RESP: []byte("+there\r\n")})
 		return nil

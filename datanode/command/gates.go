@@ -20,15 +20,15 @@ type gate struct {
 
 // candidate is a command at the gates.
 type candidate struct {
-	ex      *Executor
-	session *Session
-	args    [][]byte
-	store   *store.Store // of the run that is planned
-	primary bool
-	unfit   Error    // why the node takes no writes, but for a full disk; empty: it does
-	cmd     *command // set by the first gate
-	forward bool     // set by the last: this node passes it on
-	visit   bool     // likewise, in a session at the primary
+	ex               *Executor
+	session          *Session
+	args             [][]byte
+	store            *store.Store // of the run that is planned
+	primary          bool
+	unfit            Error    // why the node takes no writes, but for a full disk; empty: it does
+	cmd              *command // set by the first gate
+	forward          bool     // set by the last: this node passes it on
+	inPrimarySession bool     // likewise, in a session at the primary
 }
 
 // unfit says why a store takes no writes, but for a full disk.
@@ -166,7 +166,7 @@ func checkPrimary(c *candidate) string {
 		return string(errReadOnly)
 	case c.session.multi.open: // EXEC takes it there
 	case blocks || c.cmd.Flags&family.FlagWatch != 0:
-		c.visit = true
+		c.inPrimarySession = true
 	default:
 		c.forward = true
 	}

@@ -41,7 +41,7 @@ func (i *insider) enter(namespace uint64) (refused string) {
 	case ns == nil || !ns.Active():
 		return "the namespace is deleted"
 	case i.s.DB < 0 || i.s.DB >= databases:
-		return malformed
+		return refusedMalformed
 	}
 	i.ex.adopt(i.s, v, tenant.Grant{NamespaceID: ns.ID, Role: atollpb.Role_ROLE_READ_WRITE})
 	return ""

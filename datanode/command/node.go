@@ -23,9 +23,9 @@ type Node interface {
 	// Forward has the group's primary execute calls, in order, for a session of this replica, and
 	// calls reply once for each. An error means that the calls without a reply may have been executed,
 	// unless it is ErrNotForwarded.
-	Forward(ctx context.Context, session ForwardSession, calls [][][]byte, reply func(ForwardReply)) error
+	Forward(ctx context.Context, session ForwardOrigin, calls [][][]byte, reply func(ForwardReply)) error
 	// Visit begins a session at the group's primary that belongs to one of this replica's. It asks nobody before the first call.
-	Visit(session ForwardSession) Visit
+	Visit(session ForwardOrigin) PrimarySession
 	// Namespaces changes the namespaces through the metadata leader, and returns when this node has
 	// applied the change, and every live node has or was named as late. After an error the change may
 	// have been made, unless it is ErrNotForwarded or ErrRevoked.
@@ -64,8 +64,8 @@ type StoreHandle interface {
 	Release()
 }
 
-// ForwardSession is what the primary must know of the session that a call comes from.
-type ForwardSession struct {
+// ForwardOrigin is what the primary must know of the session that a call comes from.
+type ForwardOrigin struct {
 	NamespaceID uint64
 	TokenID     string // empty for an unauthenticated session of the default namespace
 	DB          int
@@ -79,23 +79,23 @@ type ForwardSession struct {
 	SilenceMax time.Duration
 }
 
-// Visit is a replica's session at the primary. It is for one goroutine, but for Unblock.
-type Visit interface {
+// PrimarySession is a replica's session at the primary. It is for one goroutine, but for Unblock.
+type PrimarySession interface {
 	// Call has the primary execute calls in order, and returns the reply to the last one. An error means that they may have been
-	// executed, unless it is ErrNotForwarded, or ErrNoVisits, with which every primary of its release answers.
-	Call(ctx context.Context, calls [][][]byte, o VisitOptions) (ForwardReply, error)
+	// executed, unless it is ErrNotForwarded, or ErrSessionsUnsupported, with which every primary of its release answers.
+	Call(ctx context.Context, calls [][][]byte, o PrimaryCallOptions) (ForwardReply, error)
 	// Unblock ends the waiting of the command under way, with CLIENT UNBLOCK's error or as if its time had run out.
 	Unblock(withError bool)
 	// Close ends the session, and what it watches or waits for.
 	Close()
 }
 
-// VisitOptions is what else the primary needs for a call.
-type VisitOptions struct {
+// PrimaryCallOptions is what else the primary needs for a call.
+type PrimaryCallOptions struct {
 	MinRevision uint64
 	Waited      time.Duration // that the command has already waited for other clients
 	LastWrite   uint64        // the index of the session's last write
-	SilenceMax  time.Duration // as in ForwardSession
+	SilenceMax  time.Duration // as in ForwardOrigin
 	Client      *atollpb.ForwardClient
 }
 

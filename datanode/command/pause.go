@@ -183,7 +183,7 @@ func (c *candidate) queuedMayWrite() bool {
 	}
 	for i := range s.multi.cmds {
 		q := candidate{ex: c.ex, session: s, args: s.multi.cmds[i].Args, store: c.store}
-		switch q.cmd = c.ex.called(s, q.args); {
+		switch q.cmd = c.ex.lookupCommand(s, q.args); {
 		case q.cmd == nil:
 		case q.cmd.Flags&family.FlagNotes != 0:
 			return true

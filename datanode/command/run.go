@@ -19,7 +19,7 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 	s.count.Add(uint64(len(cmds)))
 	s.flush, s.sent, s.settled = flush, 0, false
 	defer e.stopWaiting(s) // however it ends
-	for len(cmds) > 0 && !s.closing && !s.drop && !(s.guest && s.turn.refused) {
+	for len(cmds) > 0 && !s.closing && !s.drop && !(s.isForwarded && s.turn.refused) {
 		n := e.runBatch(ctx, s, cmds, now)
 		if s.turn.args != nil {
 			cmds[0].Args = s.turn.args
@@ -78,7 +78,7 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 	}
 	namespace := s.grant.NamespaceID
 	handle, err := e.node.Acquire(namespace)
-	if s.guest && (err != nil || !handle.Primary()) { // its own node finds the primary
+	if s.isForwarded && (err != nil || !handle.Primary()) { // its own node finds the primary
 		if err == nil {
 			handle.Release()
 		}
@@ -141,7 +141,7 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 		s.sendFirst()
 		return 0
 	}
-	if (plan[0].kind == kindStandalone || plan[0].kind == kindVisit) && plan[0].cmd.Flags&family.FlagBlocking != 0 {
+	if (plan[0].kind == kindStandalone || plan[0].kind == kindPrimarySession) && plan[0].cmd.Flags&family.FlagBlocking != 0 {
 		s.releasePushes()
 	}
 	n, start, reads := len(plan), s.Out.Len(), false
@@ -149,9 +149,9 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 		reads = reads || plan[i].kind == kindData
 	}
 	switch {
-	case plan[0].kind == kindVisit:
+	case plan[0].kind == kindPrimarySession:
 		handle.Release()
-		n = e.visits(ctx, s, cmds[:1], plan[:1])
+		n = e.executeOnPrimary(ctx, s, cmds[:1], plan[:1])
 	case s.mustWait(handle) && (reads || plan[0].flags&family.FlagCounts != 0 || s.isExec(&plan[0])):
 		handle.Release()
 		n = e.await(ctx, s, plan)

@@ -160,7 +160,7 @@ func TestOneOffScriptsOfOthersAreEvicted(t *testing.T) {
 func TestScriptFlushOnAReplica(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
-	b.Node.OnForward = func(_ command.ForwardSession, _ [][][]byte, reply func(command.ForwardReply)) error {
+	b.Node.OnForward = func(_ command.ForwardOrigin, _ [][][]byte, reply func(command.ForwardReply)) error {
 		reply(command.ForwardReply{RESP: []byte("+there\r\n")})
 		return nil
 	}

@@ -41,14 +41,14 @@ type Session struct {
 	again        bool // its command waits, as before
 	multi        transaction
 	turn         turn
-	visit        visiting
-	remote       remote     // of a session that belongs to one of another node
-	scriptCost   ScriptCost // of a forwarded session's scripts, until it is sent to the client's node
-	sharedWrites []bool     // which of its commands in the last cross-connection batch may have written
-	doubt        *doubt     // nil unless its last replies wait for the next epoch
-	outputMax    int        // bytes that Out keeps at most; 0: any number
-	guest        bool       // it belongs to a session of another node
-	inside       bool       // it is an insider's, which no other node holds
+	primary      primarySessionState
+	forwarded    forwardedState // of a session that belongs to one of another node
+	scriptCost   ScriptCost     // of a forwarded session's scripts, until it is sent to the client's node
+	sharedWrites []bool         // which of its commands in the last cross-connection batch may have written
+	doubt        *doubt         // nil unless its last replies wait for the next epoch
+	outputMax    int            // bytes that Out keeps at most; 0: any number
+	isForwarded  bool           // it belongs to a session of another node
+	inside       bool           // it is an insider's, which no other node holds
 	// only, unless nil, is the command that an inside session executes in place of the one that its arguments name.
 	only           *command
 	unblocked      atomic.Pointer[Error] // by CLIENT UNBLOCK there
@@ -291,7 +291,7 @@ func (s *Session) Held() int {
 		names = s.subs.bytes
 	}
 	names += s.tracks().bytes()
-	return names + s.visit.bytes + s.Out.Held() + sc.events.Held() + s.multi.held() + s.waiter.Load().held() + sc.tx.Held() + cap(sc.spare) + cap(sc.changes.names) + cap(sc.parts[0].plan)*int(unsafe.Sizeof(planned{})) +
+	return names + s.primary.bytes + s.Out.Held() + sc.events.Held() + s.multi.held() + s.waiter.Load().held() + sc.tx.Held() + cap(sc.spare) + cap(sc.changes.names) + cap(sc.parts[0].plan)*int(unsafe.Sizeof(planned{})) +
 		(cap(sc.hashes)+cap(sc.positions))*int(unsafe.Sizeof(0))
 }
 

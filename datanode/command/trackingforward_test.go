@@ -27,7 +27,7 @@ func newTrackedPair(t *testing.T, tracking string) *trackedPair {
 		t: t, primary: primary, replica: replica,
 		writer: primary.Session(t, commandtest.AWriteSecret), session: replica.Session(t, commandtest.AWriteSecret),
 	}
-	replica.Node.OnForward = func(s command.ForwardSession, calls [][][]byte, reply func(command.ForwardReply)) error {
+	replica.Node.OnForward = func(s command.ForwardOrigin, calls [][][]byte, reply func(command.ForwardReply)) error {
 		for _, args := range calls {
 			r := forwarder.Execute(s, args)
 			p.inTransit(&r)

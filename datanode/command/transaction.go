@@ -139,7 +139,7 @@ func unwatch(c *Ctx) {
 }
 
 func (s *Session) unwatch() {
-	s.leaveVisit()
+	s.resetPrimarySession()
 	s.multi.watched.Release()
 	s.watches.Store(0)
 }
@@ -164,7 +164,7 @@ func checkTransaction(c *candidate) string {
 	case !c.ex.limits.ForwardWrites:
 		return string(errReadOnly)
 	default:
-		c.visit = true
+		c.inPrimarySession = true
 	}
 	return ""
 }
@@ -249,7 +249,7 @@ func exec(c *Ctx) {
 		c.Fail(errExecAbort)
 		return
 	}
-	if s.visit.watches > 0 { // at another node, which was the primary then
+	if s.primary.watches > 0 { // at another node, which was the primary then
 		c.Out.NullArray()
 		return
 	}
@@ -285,7 +285,7 @@ func (e *Executor) tryMulti(s *Session, handle StoreHandle) (done bool) {
 	for i := range t.cmds {
 		*c = candidate{ex: e, session: s, args: t.cmds[i].Args, store: handle.Store(), primary: handle.Primary(), unfit: unfit}
 		if t.answers != nil && t.answers[i] != nil {
-			part[0].plan[i] = planned{cmd: e.called(s, c.args), kind: kindAnswered, asked: true}
+			part[0].plan[i] = planned{cmd: e.lookupCommand(s, c.args), kind: kindAnswered, asked: true}
 			continue
 		}
 		part[0].plan[i] = c.planned(handle.Store())

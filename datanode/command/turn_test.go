@@ -24,14 +24,14 @@ func hold(t *testing.T) *holding {
 	h := &holding{t: t, new: commandtest.New(t), revision: 100}
 	h.old = commandtest.NewWith(t, command.All(), command.Limits{ForwardWrites: true, HoldTimeout: 10 * time.Second})
 	f := command.NewForwarder(h.new.Executor)
-	h.old.Node.OnForward = func(s command.ForwardSession, calls [][][]byte, reply func(command.ForwardReply)) error {
+	h.old.Node.OnForward = func(s command.ForwardOrigin, calls [][][]byte, reply func(command.ForwardReply)) error {
 		s.MinRevision = 0
 		for _, args := range calls {
 			reply(f.Execute(s, args))
 		}
 		return nil
 	}
-	h.old.Node.OnVisit = func(from command.ForwardSession) command.Visit {
+	h.old.Node.OnVisit = func(from command.ForwardOrigin) command.PrimarySession {
 		return &commandtest.VisitOf{From: from, Guest: h.new.Executor.Guest()}
 	}
 	return h
@@ -142,7 +142,7 @@ func TestForwardsAreHeld(t *testing.T) {
 			h := hold(t)
 			h.view(2, false)
 			s, asked := h.old.Session(t, commandtest.AWriteSecret), 0
-			h.old.Node.OnForward = func(_ command.ForwardSession, calls [][][]byte, reply func(command.ForwardReply)) error {
+			h.old.Node.OnForward = func(_ command.ForwardOrigin, calls [][][]byte, reply func(command.ForwardReply)) error {
 				if asked += len(calls); asked > len(calls) {
 					for range calls {
 						reply(ok)

@@ -55,7 +55,7 @@ func wait(c *Ctx) {
 // are counted. Otherwise it answers with the refusal.
 func (c *Ctx) countsLater(refusal Error) {
 	s := c.Session
-	if s.multi.running || !s.guest && !c.ex.limits.ForwardWrites || !c.ex.holds(s, s.group()) {
+	if s.multi.running || !s.isForwarded && !c.ex.limits.ForwardWrites || !c.ex.holds(s, s.group()) {
 		c.Fail(refusal)
 		return
 	}
@@ -118,7 +118,7 @@ func (c *Ctx) await(acks Acks, ms int64, enough func(*Acks) bool) (_ Acks, ok bo
 	switch w.end(noRefusal); {
 	case w.refusal != noRefusal:
 		c.Fail(w.refusal)
-	case !acks.Primary && (s.guest || c.ex.limits.ForwardWrites):
+	case !acks.Primary && (s.isForwarded || c.ex.limits.ForwardWrites):
 		s.turn.refused = true // the next primary counts
 	case !acks.Primary:
 		c.Fail(errUnblocked)

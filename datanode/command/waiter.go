@@ -60,8 +60,8 @@ func (e *Executor) waits(ctx context.Context, s *Session) int {
 				e.late(s, w.cmd, w.args, w.spent)
 			}
 			return 1
-		case state == stateEnded && w.refusal == errUnblocked && (s.guest || e.limits.ForwardWrites):
-			s.turn.args, s.turn.refused = w.args, s.guest
+		case state == stateEnded && w.refusal == errUnblocked && (s.isForwarded || e.limits.ForwardWrites):
+			s.turn.args, s.turn.refused = w.args, s.isForwarded
 			e.stopWaiting(s)
 			return 0
 		case state == stateEnded:
@@ -104,7 +104,7 @@ func (e *Executor) unserved(ctx context.Context, s *Session, w *waiter) {
 	switch {
 	case w.refusal != "":
 		s.Out.Error(string(w.refusal))
-	case s.guest && (s.hurried.Load() || ctx.Err() != nil):
+	case s.isForwarded && (s.hurried.Load() || ctx.Err() != nil):
 		s.turn.args, s.turn.refused = w.args, true // its own node tries the next primary
 	case s.hurried.Load() || ctx.Err() != nil:
 		s.drop = true // the connection ends, and its client has to ask another time
@@ -175,7 +175,7 @@ func (e *Executor) ReleaseWaiters() {
 			return
 		}
 	}
-	for _, s := range append(e.sessions.All(), e.guests.all()...) {
+	for _, s := range append(e.sessions.All(), e.forwardedSessions.all()...) {
 		if w := s.waiter.Load(); w != nil {
 			w.end(errUnblocked, false)
 		}

@@ -46,7 +46,7 @@ func writable(c *Ctx) {
 	case !e.limits.ForwardWrites:
 		c.Fail(errReadOnly)
 	default:
-		c.probe(ForwardSession{NamespaceID: c.Session.grant.NamespaceID, Proto: c.Out.Proto(), MinRevision: v.Revision(), Probe: true}, g, facts.NodeID)
+		c.probe(ForwardOrigin{NamespaceID: c.Session.grant.NamespaceID, Proto: c.Out.Proto(), MinRevision: v.Revision(), Probe: true}, g, facts.NodeID)
 	}
 }
 
@@ -72,14 +72,14 @@ func checkWritable(handle StoreHandle, namespace uint64) error {
 }
 
 // probe asks the primary, as a write that is passed on would.
-func (c *Ctx) probe(from ForwardSession, g *atollpb.Group, self string) {
+func (c *Ctx) probe(from ForwardOrigin, g *atollpb.Group, self string) {
 	ctx, done := c.Session.within(c.ctx, c.ex.limits.ForwardTimeout)
 	defer done()
 	answered := false
 	err := c.ex.node.Forward(ctx, from, [][][]byte{{}}, func(r ForwardReply) {
 		switch {
 		case answered:
-		case r.Refused == malformed: // by an older node, which doesn't know the question: that it can be reached is all there is to know
+		case r.Refused == refusedMalformed: // by an older node, which doesn't know the question: that it can be reached is all there is to know
 			c.Out.OK()
 		case r.Refused != "":
 			c.Out.Error(r.refusal())
@@ -99,15 +99,15 @@ func (c *Ctx) probe(from ForwardSession, g *atollpb.Group, self string) {
 		"atoll group promote %d %s --accept-loss", g.GetPrimary(), g.GetId(), self))
 }
 
-// probed answers what another node's writable asks of the primary.
-func (e *Executor) probed(from ForwardSession) ForwardReply {
+// answerProbe answers what another node's writable asks of the primary.
+func (e *Executor) answerProbe(from ForwardOrigin) ForwardReply {
 	handle, err := e.node.Acquire(from.NamespaceID)
 	if err != nil {
-		return ForwardReply{Refused: primaryLoading}
+		return ForwardReply{Refused: refusedLoading}
 	}
 	defer handle.Release()
 	if !handle.Primary() || handle.View().Revision() < from.MinRevision {
-		return ForwardReply{Refused: otherPrimary}
+		return ForwardReply{Refused: refusedNotPrimary}
 	}
 	if err := checkWritable(handle, from.NamespaceID); err != nil {
 		return ForwardReply{RESP: []byte("-" + ErrorText(err) + "\r\n")}

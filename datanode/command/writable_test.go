@@ -44,7 +44,7 @@ func TestWritable(t *testing.T) {
 
 	replica.Node.OnForward = nil
 	expect(t, replica, near, "WRITABLE", "-READONLY the primary \"node-1\" can't be reached from this replica: start it, or")
-	replica.Node.OnForward = func(_ command.ForwardSession, _ [][][]byte, reply func(command.ForwardReply)) error {
+	replica.Node.OnForward = func(_ command.ForwardOrigin, _ [][][]byte, reply func(command.ForwardReply)) error {
 		reply(command.ForwardReply{Refused: "the forwarded command is malformed"}) // as nodes answer that don't know the question
 		return nil
 	}

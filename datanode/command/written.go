@@ -60,8 +60,8 @@ func (s *Session) wrote(w written) {
 	s.lastWrite = s.lastWrite.then(w)
 }
 
-// rest has the session's next reads see what its command has found or done at the primary.
-func (s *Session) rest(r *ForwardReply, g *atollpb.Group, writes bool) {
+// noteForwardedReply has the session's next reads see what its command has found or done at the primary.
+func (s *Session) noteForwardedReply(r *ForwardReply, g *atollpb.Group, writes bool) {
 	if r.Index == 0 {
 		return
 	}
@@ -111,7 +111,7 @@ func (s *Session) mustWait(handle StoreHandle) bool {
 // doubtAcks replaces the reply to a WAIT or WAITAOF, which begins at start, if the replicas that it has counted may lack a write of the session's. It looks
 // at the view after the reply, which knows the primary that has counted. A guest's own node does that for it.
 func (e *Executor) doubtAcks(s *Session, p *planned, start int) {
-	if p.cmd.Name != "wait" && p.cmd.Name != "waitaof" || s.guest || p.failed || s.Out.Len() == start {
+	if p.cmd.Name != "wait" && p.cmd.Name != "waitaof" || s.isForwarded || p.failed || s.Out.Len() == start {
 		return
 	}
 	g := s.group()

@@ -31,7 +31,7 @@ func TestWaitAfterAFailover(t *testing.T) {
 	for kept, want := range []string{"-MAYBE a failover", ":1"} {
 		for _, between := range [][]string{nil, {"SET k w", "+OK"}} {
 			for at := range 2 {
-				primary, replica := visited(t)
+				primary, replica := newReplicaAndPrimary(t)
 				primary.Node.Ack(1, 1)
 				b := []*commandtest.Bench{primary, replica}[at]
 				s := b.Session(t, commandtest.AWriteSecret)
@@ -46,7 +46,7 @@ func TestWaitAfterAFailover(t *testing.T) {
 
 // TestReadAfterALostWrite: a read on a replica waits for the writes that a failover has kept, and not for the others.
 func TestReadAfterALostWrite(t *testing.T) {
-	primary, replica := visited(t)
+	primary, replica := newReplicaAndPrimary(t)
 	s := replica.Session(t, commandtest.AWriteSecret)
 	expect(t, replica, s, "SET k v", "+OK", "SET k w", "+OK")
 	last := primary.Node.Data.Applied().Index
@@ -76,7 +76,7 @@ func TestHeldTransactionWatchesOn(t *testing.T) {
 // TestReadOnAFormerPrimary: a node that still shows lost entries doesn't take one of them for the session's write.
 func TestReadOnAFormerPrimary(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		primary, former := visited(t)
+		primary, former := newReplicaAndPrimary(t)
 		former.Node.SetReplica(false)
 		for range 5 {
 			expect(t, former, former.Session(t, commandtest.AWriteSecret), "INCR k", ":")
@@ -89,8 +89,8 @@ func TestReadOnAFormerPrimary(t *testing.T) {
 
 // TestWriteThatChangesNothing: such a write may rest on an old entry, and the next read still waits for the write before it.
 func TestWriteThatChangesNothing(t *testing.T) {
-	_, replica := visited(t)
-	replica.Node.OnForward = func(_ command.ForwardSession, _ [][][]byte, reply func(command.ForwardReply)) error {
+	_, replica := newReplicaAndPrimary(t)
+	replica.Node.OnForward = func(_ command.ForwardOrigin, _ [][][]byte, reply func(command.ForwardReply)) error {
 		reply(command.ForwardReply{RESP: []byte("+OK\r\n"), Index: 100, Epoch: 1})
 		reply(command.ForwardReply{RESP: []byte(":0\r\n"), Index: 5, Epoch: 1})
 		return nil

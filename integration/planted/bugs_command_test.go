@@ -35,25 +35,25 @@ var commandBugs = []bug{
 	return part.session.multi.watched.Hashes(dst)`},
 	}},
 	{"command/sendagain", "a write that may have been executed is sent again", "datanode/command TestForwardsAreHeld", "", []edit{
-		{"datanode/command/forward.go", `} else if errors.Is(err, ErrNotForwarded) {`, `} else if errors.Is(err, ErrNotForwarded) || planted && err != nil {`},
+		{"datanode/command/forward_writes.go", `} else if errors.Is(err, ErrNotForwarded) {`, `} else if errors.Is(err, ErrNotForwarded) || planted && err != nil {`},
 	}},
 	{"command/sendlate", "a refused write is sent again though one behind it was executed", "datanode/command TestForwardsAreHeld", "", []edit{
-		{"datanode/command/forward.go", `f.refuse()
+		{"datanode/command/forward_writes.go", `f.refuse()
 	f.answered++`, `if !planted {
 		f.refuse()
 	}
 	f.answered++`},
 	}},
-	{"command/lostwatch", "what a visit has watched is forgotten when it breaks off", "datanode/command TestVisitsThatBreak", "", []edit{
-		{"datanode/command/visit.go", `s.visit.lost = s.visit.watches > 0`, `s.visit.lost = s.visit.watches > 0 && !planted`},
+	{"command/lostwatch", "what a visit has watched is forgotten when it breaks off", "datanode/command TestBrokenForwardedSessions", "", []edit{
+		{"datanode/command/forward_session.go", `s.primary.lost = s.primary.watches > 0`, `s.primary.lost = s.primary.watches > 0 && !planted`},
 	}},
-	{"command/stalewatch", "a replica answers a read behind WATCH with older data", "datanode/command TestVisits", "", []edit{
-		{"datanode/command/visit.go", `s.rest(r, g, s.mayWrite(p))`, `if !planted {
-			s.rest(r, g, s.mayWrite(p))
+	{"command/stalewatch", "a replica answers a read behind WATCH with older data", "datanode/command TestForwardedSessions", "", []edit{
+		{"datanode/command/forward_session.go", `s.noteForwardedReply(r, g, s.mayWrite(p))`, `if !planted {
+			s.noteForwardedReply(r, g, s.mayWrite(p))
 		}`},
 	}},
-	{"command/guestrights", "a guest goes on with a revoked token", "datanode/command TestGuestsHaveTheirRights", "", []edit{
-		{"datanode/command/run.go", `if !e.hold(s, handle.View(), nowMS) {`, `if !e.hold(s, handle.View(), nowMS) && !(planted && s.guest) {`},
+	{"command/guestrights", "a guest goes on with a revoked token", "datanode/command TestForwardedSessionsCheckTheToken", "", []edit{
+		{"datanode/command/run.go", `if !e.hold(s, handle.View(), nowMS) {`, `if !e.hold(s, handle.View(), nowMS) && !(planted && s.isForwarded) {`},
 	}},
 	{"command/holdsgone", "what a client has sent that is gone is executed once there is a primary", "datanode/command TestHoldingEnds", "", []edit{
 		{"datanode/command/turn.go", `s.drop = true // nobody is there any more to have it executed`, `s.drop = !planted`},

@@ -56,8 +56,8 @@ type Node struct {
 	Calls    []command.NamespaceCall
 	// OnForward answers forwarded calls; OnVisit begins sessions at the primary, which has none without it; OnNamespaces changes the
 	// namespaces.
-	OnForward    func(command.ForwardSession, [][][]byte, func(command.ForwardReply)) error
-	OnVisit      func(command.ForwardSession) command.Visit
+	OnForward    func(command.ForwardOrigin, [][][]byte, func(command.ForwardReply)) error
+	OnVisit      func(command.ForwardOrigin) command.PrimarySession
 	OnNamespaces func(command.NamespaceCall) (command.NamespaceResult, error)
 	OnHandOver   func(command.HandOver) (refused string, err error)
 	WaitedFor    []uint64
@@ -284,7 +284,7 @@ func (n *Node) stall(ctx context.Context) {
 }
 
 // Forward implements command.Node.
-func (n *Node) Forward(ctx context.Context, s command.ForwardSession, calls [][][]byte, reply func(command.ForwardReply)) error {
+func (n *Node) Forward(ctx context.Context, s command.ForwardOrigin, calls [][][]byte, reply func(command.ForwardReply)) error {
 	n.stall(ctx)
 	if ctx.Err() != nil {
 		return ctx.Err()

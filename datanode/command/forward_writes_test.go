@@ -22,7 +22,7 @@ func pair(t *testing.T) (primary, replica *commandtest.Bench, forwarder *command
 	primary, replica = commandtest.New(t), commandtest.New(t)
 	replica.Node.SetReplica(true)
 	forwarder = command.NewForwarder(primary.Executor)
-	replica.Node.OnForward = func(s command.ForwardSession, calls [][][]byte, reply func(command.ForwardReply)) error {
+	replica.Node.OnForward = func(s command.ForwardOrigin, calls [][][]byte, reply func(command.ForwardReply)) error {
 		for _, args := range calls {
 			reply(forwarder.Execute(s, args))
 		}
@@ -73,7 +73,7 @@ func TestForwardErrors(t *testing.T) {
 		{"too many", []command.ForwardReply{ok, ok, ok}, nil, "+OK\r\n+OK\r\n"},
 		{"refused", []command.ForwardReply{{Refused: "it moved"}, ok}, nil, "-TRYAGAIN it moved, nothing was written\r\n+OK\r\n"},
 	} {
-		replica.Node.OnForward = func(_ command.ForwardSession, _ [][][]byte, reply func(command.ForwardReply)) error {
+		replica.Node.OnForward = func(_ command.ForwardOrigin, _ [][][]byte, reply func(command.ForwardReply)) error {
 			for _, r := range tt.replies {
 				reply(r)
 			}
@@ -137,8 +137,8 @@ func TestCountsOfAReplicaWait(t *testing.T) {
 // TestForwarderTrustsNobody sends what a replica must not be able to do.
 func TestForwarderTrustsNobody(t *testing.T) {
 	primary, _, f := pair(t)
-	good := command.ForwardSession{NamespaceID: commandtest.AID, TokenID: "t-a-rw", Proto: 2, MinRevision: 100}
-	with := func(change func(*command.ForwardSession)) command.ForwardSession {
+	good := command.ForwardOrigin{NamespaceID: commandtest.AID, TokenID: "t-a-rw", Proto: 2, MinRevision: 100}
+	with := func(change func(*command.ForwardOrigin)) command.ForwardOrigin {
 		s := good
 		change(&s)
 		return s
@@ -151,7 +151,7 @@ func TestForwarderTrustsNobody(t *testing.T) {
 	}
 	for _, tt := range []struct {
 		name    string
-		from    command.ForwardSession
+		from    command.ForwardOrigin
 		line    string
 		refused bool
 		resp    string
@@ -160,14 +160,14 @@ func TestForwarderTrustsNobody(t *testing.T) {
 		{"read", good, "GET k", true, ""},
 		{"session command", good, "AUTH x", true, ""},
 		{"network command", good, "NAMESPACE ADD x y", false, "-ERR admin permission"},
-		{"unknown token", with(func(s *command.ForwardSession) { s.TokenID = "nope" }), "SET k v", false, "-NOAUTH"},
-		{"token of another namespace", with(func(s *command.ForwardSession) { s.NamespaceID = commandtest.BID }), "SET k v", false, "-NOAUTH"},
-		{"no token", with(func(s *command.ForwardSession) { s.TokenID = "" }), "SET k v", false, "-NOAUTH"},
-		{"read-only token", with(func(s *command.ForwardSession) { s.TokenID = "t-a-ro" }), "SET k v", false, "-NOPERM"},
-		{"open default", with(func(s *command.ForwardSession) { s.TokenID, s.NamespaceID = "", commandtest.DefaultID }), "SET k v", false, "+OK"},
-		{"newer view", with(func(s *command.ForwardSession) { s.MinRevision = 101 }), "SET k v", true, ""},
+		{"unknown token", with(func(s *command.ForwardOrigin) { s.TokenID = "nope" }), "SET k v", false, "-NOAUTH"},
+		{"token of another namespace", with(func(s *command.ForwardOrigin) { s.NamespaceID = commandtest.BID }), "SET k v", false, "-NOAUTH"},
+		{"no token", with(func(s *command.ForwardOrigin) { s.TokenID = "" }), "SET k v", false, "-NOAUTH"},
+		{"read-only token", with(func(s *command.ForwardOrigin) { s.TokenID = "t-a-ro" }), "SET k v", false, "-NOPERM"},
+		{"open default", with(func(s *command.ForwardOrigin) { s.TokenID, s.NamespaceID = "", commandtest.DefaultID }), "SET k v", false, "+OK"},
+		{"newer view", with(func(s *command.ForwardOrigin) { s.MinRevision = 101 }), "SET k v", true, ""},
 		{"no words", good, "", true, ""},
-		{"database", with(func(s *command.ForwardSession) { s.DB = 16 }), "SET k v", true, ""},
+		{"database", with(func(s *command.ForwardOrigin) { s.DB = 16 }), "SET k v", true, ""},
 	} {
 		r := f.Execute(tt.from, words(tt.line))
 		if (r.Refused != "") != tt.refused || !strings.HasPrefix(string(r.RESP), tt.resp) {
@@ -313,7 +313,7 @@ func TestReadsWaitInOneHistory(t *testing.T) {
 		}, 0},
 	} {
 		_, replica, _ := pair(t)
-		replica.Node.OnForward = func(_ command.ForwardSession, _ [][][]byte, reply func(command.ForwardReply)) error {
+		replica.Node.OnForward = func(_ command.ForwardOrigin, _ [][][]byte, reply func(command.ForwardReply)) error {
 			reply(command.ForwardReply{RESP: []byte("+OK\r\n"), Index: 1 << 40})
 			return nil
 		}

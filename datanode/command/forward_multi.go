@@ -7,8 +7,8 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 )
 
-// called returns the command that the words name, nil if there is none.
-func (e *Executor) called(s *Session, args [][]byte) *command {
+// lookupCommand returns the command that the words name, nil if there is none.
+func (e *Executor) lookupCommand(s *Session, args [][]byte) *command {
 	c := candidate{ex: e, session: s, args: args}
 	checkKnown(&c)
 	return c.cmd
@@ -17,12 +17,12 @@ func (e *Executor) called(s *Session, args [][]byte) *command {
 // needsPrimary reports whether a command of the session's transaction does, or what it watches.
 func (c *candidate) needsPrimary() bool {
 	s := c.session
-	if s.visit.watches > 0 {
+	if s.primary.watches > 0 {
 		return true
 	}
 	for i := range s.multi.cmds {
 		q := candidate{ex: c.ex, session: s, args: s.multi.cmds[i].Args, store: c.store}
-		if q.cmd = c.ex.called(s, q.args); q.cmd == nil {
+		if q.cmd = c.ex.lookupCommand(s, q.args); q.cmd == nil {
 			continue
 		}
 		if q.cmd.Flags&family.FlagWrite != 0 || q.cmd.Flags&family.FlagScript != 0 && q.scriptWrites() || q.cmd.Blocks(q.args) {
@@ -32,28 +32,28 @@ func (c *candidate) needsPrimary() bool {
 	return false
 }
 
-// travels reports whether the primary executes a command of a visit's transaction: what works on rows, or waits for nodes. SELECT and what is
+// runsOnPrimary reports whether the primary executes a command of a visit's transaction: what works on rows, or waits for nodes. SELECT and what is
 // published are for both: the one is to hold for the connection as well, and the other is counted where its client is.
-func (c *command) travels() (yes, both bool) {
+func (c *command) runsOnPrimary() (yes, both bool) {
 	both = c.Name == "select" || c.Flags&publishes == publishes
 	return both || c.usesStore() || c.Flags&family.FlagBlocking != 0, both
 }
 
-// travelling returns the calls of the session's transaction that the primary executes, behind MULTI. The error is ErrNoVisits where one of the
+// queuedForPrimary returns the calls of the session's transaction that the primary executes, behind MULTI. The error is ErrSessionsUnsupported where one of the
 // others changes what these mean, or the memory budget's.
-func (e *Executor) travelling(s *Session, sources *scriptSources) (calls [][][]byte, err error) {
+func (e *Executor) queuedForPrimary(s *Session, sources *scriptSources) (calls [][][]byte, err error) {
 	calls = append(calls, [][]byte{[]byte("MULTI")})
 	for i := range s.multi.cmds {
 		args := s.multi.cmds[i].Args
-		cmd := e.called(s, args)
+		cmd := e.lookupCommand(s, args)
 		switch {
 		case cmd == nil:
 			continue
 		case cmd.Name == "hello" || cmd.Name == "auth":
-			return nil, ErrNoVisits
+			return nil, ErrSessionsUnsupported
 		}
 		sources.queued(cmd, args)
-		if yes, _ := cmd.travels(); yes {
+		if yes, _ := cmd.runsOnPrimary(); yes {
 			if args, err = sources.rewrite(cmd, args); err != nil {
 				return nil, err
 			}
@@ -63,8 +63,8 @@ func (e *Executor) travelling(s *Session, sources *scriptSources) (calls [][][]b
 	return calls, nil
 }
 
-// executed answers EXEC with what the primary has, and what this node executes of the transaction.
-func (e *Executor) executed(s *Session, exec *planned, resp []byte) {
+// finishForwardedExec answers EXEC with what the primary has, and what this node executes of the transaction.
+func (e *Executor) finishForwardedExec(s *Session, exec *planned, resp []byte) {
 	defer s.discard()
 	t := &s.multi
 	replies, ok := elements(resp)
@@ -74,11 +74,11 @@ func (e *Executor) executed(s *Session, exec *planned, resp []byte) {
 	}
 	answers, k := make([][]byte, len(t.cmds)), 0
 	for i := range t.cmds {
-		cmd := e.called(s, t.cmds[i].Args)
+		cmd := e.lookupCommand(s, t.cmds[i].Args)
 		if cmd == nil {
 			continue
 		}
-		yes, both := cmd.travels()
+		yes, both := cmd.runsOnPrimary()
 		if !yes {
 			continue
 		}

@@ -14,9 +14,9 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// TestVisits has clients of a replica watch, wait, and run transactions.
-func TestVisits(t *testing.T) {
-	primary, replica := visited(t)
+// TestForwardedSessions has clients of a replica watch, wait, and run transactions.
+func TestForwardedSessions(t *testing.T) {
+	primary, replica := newReplicaAndPrimary(t)
 	p, s := primary.Session(t, commandtest.AWriteSecret), replica.Session(t, commandtest.AWriteSecret)
 	expect(t, replica, s, "WATCH k", "+OK", "SELECT 1", "+OK", "MULTI", "+OK", "SET k v", "+QUEUED", "PING", "+QUEUED", "SELECT 2", "+QUEUED",
 		"CLIENT SETNAME me", "+QUEUED", "SET k w", "+QUEUED", "GET k", "+QUEUED", "EXEC", "*6\r\n+OK\r\n+PONG\r\n+OK\r\n+OK\r\n+OK\r\n$1\r\nw\r\n",
@@ -36,19 +36,19 @@ func TestVisits(t *testing.T) {
 	expect(t, replica, s, "MULTI", "+OK", "EVAL return{1,{ok='x'},{'a','b'}} 0", "+QUEUED", "EXEC", "*1\r\n*3\r\n:1\r\n+x\r\n*2\r\n$1\r\na")
 }
 
-// visited is a pair whose replica takes any command.
-func visited(t *testing.T) (primary, replica *commandtest.Bench) {
+// newReplicaAndPrimary is a pair whose replica takes any command.
+func newReplicaAndPrimary(t *testing.T) (primary, replica *commandtest.Bench) {
 	primary, replica, _ = pair(t)
-	replica.Node.OnVisit = func(from command.ForwardSession) command.Visit {
+	replica.Node.OnVisit = func(from command.ForwardOrigin) command.PrimarySession {
 		return &commandtest.VisitOf{From: from, Guest: primary.Executor.Guest()}
 	}
 	return primary, replica
 }
 
-// TestWaitingThere: a client of a replica that waits for a key is unblocked there, and takes nothing once it has left.
-func TestWaitingThere(t *testing.T) {
+// TestBlockingInForwardedSession: a client of a replica that waits for a key is unblocked there, and takes nothing once it has left.
+func TestBlockingInForwardedSession(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		primary, replica := visited(t)
+		primary, replica := newReplicaAndPrimary(t)
 		p, other := primary.Session(t, commandtest.AWriteSecret), replica.Session(t, commandtest.AWriteSecret)
 		wait := func(s *command.Session, line string) (reply func() string) {
 			done := make(chan string, 1)
@@ -82,24 +82,24 @@ func TestWaitingThere(t *testing.T) {
 
 // breaking is a visit whose next call ends badly.
 type breaking struct {
-	command.Visit
+	command.PrimarySession
 	err error
 }
 
-func (b *breaking) Call(ctx context.Context, calls [][][]byte, o command.VisitOptions) (command.ForwardReply, error) {
+func (b *breaking) Call(ctx context.Context, calls [][][]byte, o command.PrimaryCallOptions) (command.ForwardReply, error) {
 	if b.err != nil {
 		return command.ForwardReply{}, b.err
 	}
-	return b.Visit.Call(ctx, calls, o)
+	return b.PrimarySession.Call(ctx, calls, o)
 }
 
-// TestVisitsThatBreak: what a visit has watched is lost with it, and what may have been executed is told so.
-func TestVisitsThatBreak(t *testing.T) {
-	primary, replica := visited(t)
+// TestBrokenForwardedSessions: what a visit has watched is lost with it, and what may have been executed is told so.
+func TestBrokenForwardedSessions(t *testing.T) {
+	primary, replica := newReplicaAndPrimary(t)
 	var visit *breaking
 	begin := replica.Node.OnVisit
-	replica.Node.OnVisit = func(from command.ForwardSession) command.Visit {
-		visit = &breaking{Visit: begin(from)}
+	replica.Node.OnVisit = func(from command.ForwardOrigin) command.PrimarySession {
+		visit = &breaking{PrimarySession: begin(from)}
 		return visit
 	}
 	p, s := primary.Session(t, commandtest.AWriteSecret), replica.Session(t, commandtest.AWriteSecret)
@@ -130,9 +130,9 @@ func TestVisitsThatBreak(t *testing.T) {
 		"EXEC", "-EXECABORT Transaction discarded because of: READONLY")
 }
 
-// TestGuestsHaveTheirRights: the primary decides by its own view what a session of another node may do.
-func TestGuestsHaveTheirRights(t *testing.T) {
-	primary, _ := visited(t)
+// TestForwardedSessionsCheckTheToken: the primary decides by its own view what a session of another node may do.
+func TestForwardedSessionsCheckTheToken(t *testing.T) {
+	primary, _ := newReplicaAndPrimary(t)
 	for _, tt := range []struct {
 		token     string
 		namespace uint64
@@ -142,7 +142,7 @@ func TestGuestsHaveTheirRights(t *testing.T) {
 		{"t-a-rw", commandtest.BID, "-NOAUTH"}, {"", commandtest.AID, "-NOAUTH"}, {"", commandtest.DefaultID, "+OK"},
 	} {
 		g := primary.Executor.Guest()
-		r := g.Execute(t.Context(), command.ForwardSession{TokenID: tt.token, NamespaceID: tt.namespace}, [][][]byte{{[]byte("SET"), []byte("k"), []byte("v")}}, command.VisitOptions{})
+		r := g.Execute(t.Context(), command.ForwardOrigin{TokenID: tt.token, NamespaceID: tt.namespace}, [][][]byte{{[]byte("SET"), []byte("k"), []byte("v")}}, command.PrimaryCallOptions{})
 		if r.Refused != "" || !strings.HasPrefix(string(r.RESP), tt.want) {
 			t.Errorf("token %q in namespace %d: %q, %q", tt.token, tt.namespace, r.Refused, r.RESP)
 		}
@@ -150,13 +150,13 @@ func TestGuestsHaveTheirRights(t *testing.T) {
 	}
 	g := primary.Executor.Guest()
 	defer g.Close()
-	from := command.ForwardSession{TokenID: "t-a-rw", NamespaceID: commandtest.AID}
+	from := command.ForwardOrigin{TokenID: "t-a-rw", NamespaceID: commandtest.AID}
 	get := [][][]byte{{[]byte("GET"), []byte("k")}}
-	if r := g.Execute(t.Context(), from, get, command.VisitOptions{}); string(r.RESP) != "$1\r\nv\r\n" {
+	if r := g.Execute(t.Context(), from, get, command.PrimaryCallOptions{}); string(r.RESP) != "$1\r\nv\r\n" {
 		t.Errorf("before the revocation: %q", r.RESP)
 	}
 	primary.Install(t, &atollpb.ViewFrame{FromRevision: 100, Revision: 101, Last: true, RemovedTokens: []string{"t-a-rw"}})
-	if r := g.Execute(t.Context(), from, get, command.VisitOptions{}); !strings.HasPrefix(string(r.RESP), "-NOAUTH") {
+	if r := g.Execute(t.Context(), from, get, command.PrimaryCallOptions{}); !strings.HasPrefix(string(r.RESP), "-NOAUTH") {
 		t.Errorf("after the revocation: %q", r.RESP)
 	}
 }

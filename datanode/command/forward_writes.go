@@ -13,13 +13,13 @@ import (
 
 // Refusals of what is passed on.
 const (
-	primaryLoading = "the primary is loading"
-	malformed      = "the forwarded command is malformed"
-	onlyWrites     = "only writes are forwarded"
-	moving         = "the group's primary is being moved"
-	otherPrimary   = "the node is not the primary"
-	batchFull      = "the replies of the batch are large"
-	abandoned      = "the replica has stopped waiting"
+	refusedLoading       = "the primary is loading"
+	refusedMalformed     = "the forwarded command is malformed"
+	refusedNotWrite      = "only writes are forwarded"
+	refusedPrimaryChange = "the group's primary is being moved"
+	refusedNotPrimary    = "the node is not the primary"
+	refusedBatchFull     = "the replies of the batch are large"
+	refusedAbandoned     = "the replica has stopped waiting"
 )
 
 // errReadBroke answers a read that a replica has passed on, and that has got no reply.
@@ -34,7 +34,9 @@ func (r *ForwardReply) scriptCost() ScriptCost {
 }
 
 // final says that another try would be refused, too.
-func (r *ForwardReply) final() bool { return r.Refused == malformed || r.Refused == onlyWrites }
+func (r *ForwardReply) final() bool {
+	return r.Refused == refusedMalformed || r.Refused == refusedNotWrite
+}
 
 // forward has the primary execute the planned writes, up to one that the session's rules refuse, and returns how many
 // it has answered. Those behind them have not been executed, and are tried again.
@@ -56,8 +58,8 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 		e.reject(s, plan[0].cmd, 1)
 		return 1
 	}
-	f := &forwarding{ex: e, s: s, cmds: cmds, plan: plan[:len(cmds)], began: e.env.Clock(), start: s.Out.Len(), group: s.group()}
-	from := s.forwards()
+	f := &forwardedBatch{ex: e, s: s, cmds: cmds, plan: plan[:len(cmds)], began: e.env.Clock(), start: s.Out.Len(), group: s.group()}
+	from := s.forwardOrigin()
 	f.tracked = e.trackCall(s, f.plan, cmds)
 	from.Client, from.SilenceMax = e.clientOf(s, f.tracked), e.limits.ForwardTimeout
 	call, done := s.within(ctx, noDeadline)
@@ -79,7 +81,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 		s.turn.refused = f.answered == 0 // else those that are answered end this turn
 		cmds, f.plan = cmds[:f.answered], f.plan[:f.answered]
 	} else {
-		e.breakOff(f, err)
+		e.failUnanswered(f, err)
 	}
 	f.tracked.beforeReply(ctx, f.start)
 	f.tracked.afterReply()
@@ -95,9 +97,9 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	return len(cmds)
 }
 
-// forwards is the session as the primary has to know it.
-func (s *Session) forwards() ForwardSession {
-	return ForwardSession{NamespaceID: s.grant.NamespaceID, TokenID: s.grant.TokenID, DB: s.DB, Proto: s.Out.Proto(), MinRevision: s.view.Revision()}
+// forwardOrigin is the session as the primary has to know it.
+func (s *Session) forwardOrigin() ForwardOrigin {
+	return ForwardOrigin{NamespaceID: s.grant.NamespaceID, TokenID: s.grant.TokenID, DB: s.DB, Proto: s.Out.Proto(), MinRevision: s.view.Revision()}
 }
 
 // clientOf returns the rest of the session's state for a call, which c may track.
@@ -117,15 +119,15 @@ func (e *Executor) clientOf(s *Session, c *trackedCall) *atollpb.ForwardClient {
 // sent these replies.
 func BatchRefusal(client *atollpb.ForwardClient, replyBytes int) string {
 	if most := client.GetReplyBytesMax(); most > 0 && uint64(replyBytes) > min(most/16, batchReplyBytesMax) {
-		return batchFull
+		return refusedBatchFull
 	}
 	return ""
 }
 
 const batchReplyBytesMax = 1 << 20
 
-// forwarding is a batch that the primary executes.
-type forwarding struct {
+// forwardedBatch is a batch that the primary executes.
+type forwardedBatch struct {
 	ex       *Executor
 	s        *Session
 	group    *atollpb.Group
@@ -141,13 +143,13 @@ type forwarding struct {
 }
 
 // reply takes the primary's next one. A refusal waits: the commands behind it may have been executed, and then it is too late to try again.
-func (f *forwarding) reply(r ForwardReply) {
+func (f *forwardedBatch) reply(r ForwardReply) {
 	if f.answered+len(f.refused) == len(f.plan) {
 		return
 	}
 	p := &f.plan[f.answered+len(f.refused)]
 	if r.Refused == "" && p.flags&family.FlagScript == 0 && string(r.RESP) == "-"+string(errPromotion)+"\r\n" {
-		r = ForwardReply{Refused: moving} // by an older node; a script could say so after it has written
+		r = ForwardReply{Refused: refusedPrimaryChange} // by an older node; a script could say so after it has written
 	}
 	if r.Refused != "" {
 		f.refused = append(f.refused, r)
@@ -158,7 +160,7 @@ func (f *forwarding) reply(r ForwardReply) {
 	f.s.Out.Erred()
 	f.s.Out.RawReply(r.RESP)
 	p.failed = f.s.Out.Erred()
-	f.s.rest(&r, f.group, true)
+	f.s.noteForwardedReply(&r, f.group, true)
 	f.tracked.answered(f.answered-1, &r)
 	f.ex.charge(f.s, r.scriptCost())
 	if r.Outcome != nil {
@@ -168,7 +170,7 @@ func (f *forwarding) reply(r ForwardReply) {
 
 // duration returns how long the batch counts as having taken. As for the primary's own clients, that excludes waiting for other clients and their
 // scripts. The round trip stands in where the primary hasn't told.
-func (f *forwarding) duration(now time.Time) time.Duration {
+func (f *forwardedBatch) duration(now time.Time) time.Duration {
 	if f.timed > 0 && f.timed == f.answered {
 		return f.took
 	}
@@ -176,10 +178,12 @@ func (f *forwarding) duration(now time.Time) time.Duration {
 }
 
 // full reports whether the primary has ended the batch early, which is no change of the primary.
-func (f *forwarding) full() bool { return len(f.refused) > 0 && f.refused[0].Refused == batchFull }
+func (f *forwardedBatch) full() bool {
+	return len(f.refused) > 0 && f.refused[0].Refused == refusedBatchFull
+}
 
 // restOnlyReads reports whether the commands without a reply can be repeated.
-func (f *forwarding) restOnlyReads() bool {
+func (f *forwardedBatch) restOnlyReads() bool {
 	for i := f.answered + len(f.refused); i < len(f.plan); i++ {
 		if !onlyReads(f.plan[i].cmd, f.cmds[i].Args) {
 			return false
@@ -206,7 +210,7 @@ func onlyReads(cmd *command, args [][]byte) bool {
 }
 
 // refuse answers for what was refused.
-func (f *forwarding) refuse() {
+func (f *forwardedBatch) refuse() {
 	for _, r := range f.refused {
 		f.s.Out.Error(r.refusal())
 		f.plan[f.answered].failed = true
@@ -215,8 +219,8 @@ func (f *forwarding) refuse() {
 	f.refused = nil
 }
 
-// breakOff answers for the calls of a batch that have no reply.
-func (e *Executor) breakOff(f *forwarding, err error) {
+// failUnanswered answers for the calls of a batch that have no reply.
+func (e *Executor) failUnanswered(f *forwardedBatch, err error) {
 	f.refuse()
 	text := errMaybe
 	if errors.Is(err, ErrNotForwarded) {

@@ -14,7 +14,7 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// The primary's side of forwarding. forward.go has the replica's.
+// The primary's side of forwarding. forward_writes.go has the replica's.
 
 // Forwarder executes on the primary what replicas pass on. It is safe for concurrent use.
 type Forwarder struct {
@@ -30,7 +30,7 @@ func NewForwarder(e *Executor) *Forwarder {
 // Execute runs one write for a session of another node. It refuses, with nothing executed, what isn't a
 // write of that session's namespace, and everything when this node is not the primary in a view of at
 // least MinRevision.
-func (f *Forwarder) Execute(from ForwardSession, args [][]byte) ForwardReply {
+func (f *Forwarder) Execute(from ForwardOrigin, args [][]byte) ForwardReply {
 	reply, release := f.ExecuteHeld(context.Background(), from, args)
 	release()
 	return reply
@@ -38,19 +38,19 @@ func (f *Forwarder) Execute(from ForwardSession, args [][]byte) ForwardReply {
 
 // ExecuteHeld is Execute for a reply that has yet to cross the network: its memory stays charged to the namespace until release is called. That also
 // bounds what replicas are receiving, which they can't charge before it has arrived. If ctx ends while the command waits for a script, it is refused.
-func (f *Forwarder) ExecuteHeld(ctx context.Context, from ForwardSession, args [][]byte) (reply ForwardReply, release func()) {
+func (f *Forwarder) ExecuteHeld(ctx context.Context, from ForwardOrigin, args [][]byte) (reply ForwardReply, release func()) {
 	switch {
 	case from.Probe:
-		return f.ex.probed(from), func() {}
+		return f.ex.answerProbe(from), func() {}
 	case len(args) == 0 || from.DB < 0 || from.DB >= databases:
-		return ForwardReply{Refused: malformed}, func() {}
+		return ForwardReply{Refused: refusedMalformed}, func() {}
 	}
 	s := f.pool.Get().(*Session)
 	s.reset(from)
 	for done := false; !done; {
-		reply, done = f.ex.forwarded(ctx, s, from, args)
+		reply, done = f.ex.executeForwarded(ctx, s, from, args)
 	}
-	s.remote.memory.Reset(nil)
+	s.forwarded.memory.Reset(nil)
 	return reply, func() {
 		s.Out.ChargeTo(nil)
 		f.pool.Put(s)
@@ -58,24 +58,24 @@ func (f *Forwarder) ExecuteHeld(ctx context.Context, from ForwardSession, args [
 }
 
 // reset makes a pooled session that of from.
-func (s *Session) reset(from ForwardSession) {
+func (s *Session) reset(from ForwardOrigin) {
 	s.leave(time.Time{}) // nobody waits for it to authenticate
 	s.closing, s.drop, s.apart, s.freed, s.turn, s.DB = false, false, false, nil, turn{}, from.DB
-	s.Out.Reset(replyKeep)
+	s.Out.Reset(replyRetainBytes)
 	s.Out.SetProto(max(2, min(from.Proto, 3)))
-	s.actFor(from.Client)
+	s.adoptClientState(from.Client)
 }
 
-// replyKeep is the largest reply buffer that a session without a connection keeps for its next command, in bytes.
-const replyKeep = 64 << 10
+// replyRetainBytes is the largest reply buffer that a session without a connection keeps for its next command, in bytes.
+const replyRetainBytes = 64 << 10
 
-// forwarded executes one write. It is called again until it is done.
-func (e *Executor) forwarded(ctx context.Context, s *Session, from ForwardSession, args [][]byte) (reply ForwardReply, done bool) {
+// executeForwarded executes one write. It is called again until it is done.
+func (e *Executor) executeForwarded(ctx context.Context, s *Session, from ForwardOrigin, args [][]byte) (reply ForwardReply, done bool) {
 	handle, err := e.node.Acquire(from.NamespaceID)
 	if err != nil {
-		return ForwardReply{Refused: primaryLoading}, true
+		return ForwardReply{Refused: refusedLoading}, true
 	}
-	if reply, ok := e.admit(s, handle, from, args); !ok {
+	if reply, ok := e.admitForwarded(s, handle, from, args); !ok {
 		handle.Release()
 		return reply, true
 	}
@@ -84,13 +84,13 @@ func (e *Executor) forwarded(ctx context.Context, s *Session, from ForwardSessio
 	p := &e.planSession(sc, s, handle, cmds)[0]
 	if p.kind == kindStandalone || p.kind == kindPlain || (p.kind == kindData && p.cmd.Flags&(family.FlagWrite|family.FlagScript) == 0) {
 		handle.Release()
-		return ForwardReply{Refused: onlyWrites}, true
+		return ForwardReply{Refused: refusedNotWrite}, true
 	}
 	if s.stats.long.any.Load() > 0 || s.freed != nil {
 		if n, wait := e.barred(s, sc.parts[0].plan, cmds); n == 0 {
 			handle.Release()
 			wait(ctx)
-			return ForwardReply{Refused: abandoned}, s.drop
+			return ForwardReply{Refused: refusedAbandoned}, s.drop
 		}
 	}
 	epoch := handle.Store().Applied().Epoch
@@ -101,7 +101,7 @@ func (e *Executor) forwarded(ctx context.Context, s *Session, from ForwardSessio
 		s.turn = turn{}
 		return reply, false
 	case s.turn.refused:
-		return ForwardReply{Refused: moving}, true
+		return ForwardReply{Refused: refusedPrimaryChange}, true
 	case n == 0: // because of a script
 		return reply, false
 	}
@@ -113,29 +113,29 @@ func (e *Executor) forwarded(ctx context.Context, s *Session, from ForwardSessio
 	return reply, true
 }
 
-// admit gives a pooled session the rights of from, and charges its arguments. Otherwise it returns the reply.
-func (e *Executor) admit(s *Session, handle StoreHandle, from ForwardSession, args [][]byte) (reply ForwardReply, ok bool) {
+// admitForwarded gives a pooled session the rights of from, and charges its arguments. Otherwise it returns the reply.
+func (e *Executor) admitForwarded(s *Session, handle StoreHandle, from ForwardOrigin, args [][]byte) (reply ForwardReply, ok bool) {
 	v := handle.View()
 	g, ok := e.grantOf(v, from)
 	switch {
 	case !ok:
 		return errorReply(errRevoked), false
 	case !handle.Primary() || v.Revision() < from.MinRevision:
-		return ForwardReply{Refused: otherPrimary}, false
+		return ForwardReply{Refused: refusedNotPrimary}, false
 	}
 	e.adopt(s, v, g)
 	if e.pauses.any.Load() && e.pauses.holds(s, e.env.NowMS()) {
 		return ForwardReply{Refused: "the primary's clients are paused"}, false
 	}
 	s.chargeNamespace()
-	if err := s.remote.memory.Reach(argumentMemory(args, queueFrame)); err != nil {
+	if err := s.forwarded.memory.Reach(argumentMemory(args, queueFrame)); err != nil {
 		return errorReply(err), false
 	}
 	return ForwardReply{}, true
 }
 
 // grantOf returns the rights that the token of another node's session has in this node's view.
-func (e *Executor) grantOf(v *tenant.View, from ForwardSession) (g tenant.Grant, ok bool) {
+func (e *Executor) grantOf(v *tenant.View, from ForwardOrigin) (g tenant.Grant, ok bool) {
 	if from.TokenID == "" {
 		g, ok = v.OpenGrant()
 	} else {
@@ -149,15 +149,15 @@ func errorReply(err error) ForwardReply {
 	return ForwardReply{RESP: redcon.AppendError(nil, ErrorText(err)), Outcome: new(atollpb.ForwardOutcome)}
 }
 
-// remote is the state of a session that executes commands for a client of a replica. No connection accounts for its memory.
-type remote struct {
+// forwardedState is the state of a session that executes commands for a client of a replica. No connection accounts for its memory.
+type forwardedState struct {
 	took   time.Duration // the last command, without waiting
 	memory budget.Meter  // arguments, the MULTI queue and watched keys
 }
 
-// actFor takes over the state of the client's own session for the next command. A replica of an earlier release sends none.
-func (s *Session) actFor(client *atollpb.ForwardClient) {
-	s.Peer.Remote, s.remote.took, s.scriptCost = client.GetAddr(), 0, ScriptCost{}
+// adoptClientState takes over the state of the client's own session for the next command. A replica of an earlier release sends none.
+func (s *Session) adoptClientState(client *atollpb.ForwardClient) {
+	s.Peer.Remote, s.forwarded.took, s.scriptCost = client.GetAddr(), 0, ScriptCost{}
 	s.setName(client.GetName())
 	if most := int(min(client.GetReplyBytesMax(), math.MaxInt)); most != s.outputMax {
 		proto := s.Out.Proto()
@@ -171,7 +171,7 @@ func (s *Session) actFor(client *atollpb.ForwardClient) {
 
 // chargeNamespace has the session's arguments and replies charged to its namespace from now on.
 func (s *Session) chargeNamespace() {
-	s.remote.memory.Reset(s.Memory())
+	s.forwarded.memory.Reset(s.Memory())
 	s.Out.ChargeTo(s.Memory())
 }
 
@@ -201,7 +201,7 @@ const largeReply = 256 << 10
 func (s *Session) outcome() *atollpb.ForwardOutcome {
 	sc := &s.scratch
 	o := &atollpb.ForwardOutcome{
-		TookNs: int64(s.remote.took), Keys: sc.changes.report.message(&sc.tx),
+		TookNs: int64(s.forwarded.took), Keys: sc.changes.report.message(&sc.tx),
 		ScriptCommands: s.scriptCost.Commands, ScriptInBytes: s.scriptCost.InBytes, ScriptOutBytes: s.scriptCost.OutBytes,
 	}
 	sc.changes.report = nil

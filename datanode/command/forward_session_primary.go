@@ -9,10 +9,10 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// Guest is the primary's side of a Visit: a session that belongs to one of another node. It is executed as any session is, with the rights that its token
+// ForwardedSession is the primary's side of a Visit: a session that belongs to one of another node. It is executed as any session is, with the rights that its token
 // has here, and ends with its revocation. No connection is counted for it, and no rates are asked: that happens where the client is. It
 // never passes a command on, nor does it wait for another primary; its own node does.
-type Guest struct {
+type ForwardedSession struct {
 	ex *Executor
 	s  *Session
 	// last is the answer to every call once the session has ended, for example by the revocation of its token.
@@ -21,13 +21,13 @@ type Guest struct {
 	refusal error
 }
 
-// guests are the sessions of all guests of a node.
-type guests struct {
+// forwardedSessions are the sessions of all guests of a node.
+type forwardedSessions struct {
 	mu   sync.Mutex
 	list map[*Session]struct{}
 }
 
-func (g *guests) all() (list []*Session) {
+func (g *forwardedSessions) all() (list []*Session) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	for s := range g.list {
@@ -36,7 +36,7 @@ func (g *guests) all() (list []*Session) {
 	return list
 }
 
-func (g *guests) add(s *Session) {
+func (g *forwardedSessions) add(s *Session) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.list == nil {
@@ -45,32 +45,32 @@ func (g *guests) add(s *Session) {
 	g.list[s] = struct{}{}
 }
 
-func (g *guests) remove(s *Session) {
+func (g *forwardedSessions) remove(s *Session) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.list, s)
 }
 
 // Guest begins a session for one of another node, which Close ends.
-func (e *Executor) Guest() *Guest {
-	g := &Guest{ex: e, s: &Session{Out: family.NewReply(0), guest: true}}
-	e.guests.add(g.s)
+func (e *Executor) Guest() *ForwardedSession {
+	g := &ForwardedSession{ex: e, s: &Session{Out: family.NewReply(0), isForwarded: true}}
+	e.forwardedSessions.add(g.s)
 	return g
 }
 
 // Close ends the session with what it watches.
-func (g *Guest) Close() {
-	g.ex.guests.remove(g.s)
+func (g *ForwardedSession) Close() {
+	g.ex.forwardedSessions.remove(g.s)
 	g.s.discard()
-	g.s.remote.memory.Reset(nil)
+	g.s.forwarded.memory.Reset(nil)
 	g.s.Out.ChargeTo(nil)
 }
 
 // Leave ends the waiting of the command under way: its client is gone, or the node stops. Any goroutine may call it.
-func (g *Guest) Leave() { g.s.Close() }
+func (g *ForwardedSession) Leave() { g.s.Close() }
 
 // Unblock is CLIENT UNBLOCK's, from any goroutine.
-func (g *Guest) Unblock(withError bool) {
+func (g *ForwardedSession) Unblock(withError bool) {
 	refusal := noRefusal
 	if withError {
 		refusal = errUnblockedBy
@@ -85,16 +85,16 @@ func (g *Guest) Unblock(withError bool) {
 }
 
 // Execute executes calls for a session of another node, and returns the last one's reply.
-func (g *Guest) Execute(ctx context.Context, from ForwardSession, calls [][][]byte, o VisitOptions) ForwardReply {
+func (g *ForwardedSession) Execute(ctx context.Context, from ForwardOrigin, calls [][][]byte, o PrimaryCallOptions) ForwardReply {
 	e, s := g.ex, g.s
 	if len(calls) == 0 || slices.ContainsFunc(calls, func(args [][]byte) bool { return len(args) == 0 }) {
-		return ForwardReply{Refused: malformed}
+		return ForwardReply{Refused: refusedMalformed}
 	}
 	if g.last != nil {
 		return *g.last
 	}
 	if !s.grant.Valid() {
-		if r, ok := g.enter(from); !ok {
+		if r, ok := g.authenticate(from); !ok {
 			return r
 		}
 	}
@@ -105,16 +105,16 @@ func (g *Guest) Execute(ctx context.Context, from ForwardSession, calls [][][]by
 	}
 	waits := s.turn.waits
 	for i, args := range calls {
-		s.Out.Reset(replyKeep)
-		s.actFor(o.Client)
+		s.Out.Reset(replyRetainBytes)
+		s.adoptClientState(o.Client)
 		if i == len(calls)-1 {
 			s.turn.waits = waits
 		}
-		if g.selects(args) || !g.charge(args) {
+		if g.applyPreamble(args) || !g.charge(args) {
 			continue
 		}
 		r, ok := g.execute(ctx, args)
-		s.remote.memory.Shrink(max(0, s.remote.memory.Used()-s.multi.held()))
+		s.forwarded.memory.Shrink(max(0, s.forwarded.memory.Used()-s.multi.held()))
 		if !ok {
 			return r
 		}
@@ -131,9 +131,9 @@ func (g *Guest) Execute(ctx context.Context, from ForwardSession, calls [][][]by
 	return r
 }
 
-// selects takes over the protocol and the database, which a replica sends in front of each call. They aren't the client's commands, so neither monitors
+// applyPreamble takes over the protocol and the database, which a replica sends in front of each call. They aren't the client's commands, so neither monitors
 // nor statistics see them.
-func (g *Guest) selects(args [][]byte) bool {
+func (g *ForwardedSession) applyPreamble(args [][]byte) bool {
 	s := g.s
 	switch {
 	case s.multi.open || len(args) != 2:
@@ -155,14 +155,14 @@ func (g *Guest) selects(args [][]byte) bool {
 
 // charge charges the memory that a command takes in the MULTI queue, as watched keys or as a waiter. If there is no room it writes the reply, and reports
 // false. A transaction is then discarded as a whole.
-func (g *Guest) charge(args [][]byte) bool {
+func (g *ForwardedSession) charge(args [][]byte) bool {
 	s, frame := g.s, waiterFrame
 	if s.multi.open {
 		frame = queueFrame
 	}
 	err := g.refusal
 	if err == nil {
-		err = s.remote.memory.Reach(s.multi.held() + argumentMemory(args, frame))
+		err = s.forwarded.memory.Reach(s.multi.held() + argumentMemory(args, frame))
 	}
 	switch {
 	case err == nil:
@@ -180,7 +180,7 @@ func (g *Guest) charge(args [][]byte) bool {
 }
 
 // execute executes one call. Unless ok, the session can't go on, and r answers for the calls behind it too.
-func (g *Guest) execute(ctx context.Context, args [][]byte) (r ForwardReply, ok bool) {
+func (g *ForwardedSession) execute(ctx context.Context, args [][]byte) (r ForwardReply, ok bool) {
 	e, s := g.ex, g.s
 	cmds := []redcon.Command{{Args: args}}
 	for {
@@ -195,17 +195,17 @@ func (g *Guest) execute(ctx context.Context, args [][]byte) (r ForwardReply, ok 
 			return r, true
 		}
 		if s.hurried.Load() || !e.leads(ctx, s) {
-			return ForwardReply{Refused: moving, Args: s.turn.args}, false
+			return ForwardReply{Refused: refusedPrimaryChange, Args: s.turn.args}, false
 		}
 		s.turn.refused = false
 	}
 }
 
-// enter gives the guest the rights that the other session's token has in this node's view.
-func (g *Guest) enter(from ForwardSession) (r ForwardReply, ok bool) {
+// authenticate gives the guest the rights that the other session's token has in this node's view.
+func (g *ForwardedSession) authenticate(from ForwardOrigin) (r ForwardReply, ok bool) {
 	handle, err := g.ex.node.Acquire(from.NamespaceID)
 	if err != nil {
-		return ForwardReply{Refused: primaryLoading}, false
+		return ForwardReply{Refused: refusedLoading}, false
 	}
 	defer handle.Release()
 	v := handle.View()
@@ -220,7 +220,7 @@ func (g *Guest) enter(from ForwardSession) (r ForwardReply, ok bool) {
 
 // HurryGuests ends the waiting of all guests: this node stops, and their own nodes try the next primary.
 func (e *Executor) HurryGuests() {
-	for _, s := range e.guests.all() {
+	for _, s := range e.forwardedSessions.all() {
 		s.Hurry()
 	}
 }

@@ -20,7 +20,7 @@ func callOf(words ...string) (args [][]byte) {
 func TestForwardedMemoryIsCharged(t *testing.T) {
 	b := commandtest.NewWith(t, command.All(), command.Limits{BudgetBytes: 16 << 20})
 	s, f := b.Session(t, commandtest.AWriteSecret), command.NewForwarder(b.Executor)
-	from := command.ForwardSession{NamespaceID: commandtest.AID, TokenID: "t-a-rw"}
+	from := command.ForwardOrigin{NamespaceID: commandtest.AID, TokenID: "t-a-rw"}
 	value := strings.Repeat("x", 1<<20)
 	held := func(what string, least, most int) {
 		t.Helper()
@@ -42,7 +42,7 @@ func TestForwardedMemoryIsCharged(t *testing.T) {
 
 	g := b.Executor.Guest()
 	call := func(calls ...[][]byte) string {
-		return string(g.Execute(t.Context(), from, calls, command.VisitOptions{}).RESP)
+		return string(g.Execute(t.Context(), from, calls, command.PrimaryCallOptions{}).RESP)
 	}
 	call(callOf("MULTI"), callOf("DEL", "k"), callOf("ECHO", value), callOf("ECHO", value))
 	held("a queue", len(value), 3*len(value))
@@ -63,13 +63,13 @@ func TestForwardedMemoryIsCharged(t *testing.T) {
 
 // TestForwardedReadsNeverAnswerMaybe: where the connection to the primary breaks, only what may have written is in doubt.
 func TestForwardedReadsNeverAnswerMaybe(t *testing.T) {
-	_, replica := visited(t)
+	_, replica := newReplicaAndPrimary(t)
 	broken := errors.New("reset")
-	replica.Node.OnForward = func(command.ForwardSession, [][][]byte, func(command.ForwardReply)) error { return broken }
+	replica.Node.OnForward = func(command.ForwardOrigin, [][][]byte, func(command.ForwardReply)) error { return broken }
 	var visit *breaking
 	begin := replica.Node.OnVisit
-	replica.Node.OnVisit = func(from command.ForwardSession) command.Visit {
-		visit = &breaking{Visit: begin(from)}
+	replica.Node.OnVisit = func(from command.ForwardOrigin) command.PrimarySession {
+		visit = &breaking{PrimarySession: begin(from)}
 		return visit
 	}
 	s := replica.Session(t, commandtest.AWriteSecret)
@@ -88,11 +88,11 @@ func TestForwardedReadsNeverAnswerMaybe(t *testing.T) {
 
 // TestForwardedFunctionMayHaveWritten: a replica may not know the primary's functions. After a nil reply to EXEC the client would call the function again.
 func TestForwardedFunctionMayHaveWritten(t *testing.T) {
-	_, replica := visited(t)
+	_, replica := newReplicaAndPrimary(t)
 	var visit *breaking
 	begin := replica.Node.OnVisit
-	replica.Node.OnVisit = func(from command.ForwardSession) command.Visit {
-		visit = &breaking{Visit: begin(from)}
+	replica.Node.OnVisit = func(from command.ForwardOrigin) command.PrimarySession {
+		visit = &breaking{PrimarySession: begin(from)}
 		return visit
 	}
 	s := replica.Session(t, commandtest.AWriteSecret)

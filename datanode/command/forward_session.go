@@ -18,7 +18,7 @@ import (
 //
 // A write that a client sends to a replica is passed on by itself. That isn't enough where the primary has to remember something of the client:
 // which keys it watches, or that it waits for one. So the client's session gets another one at the primary, its visit, from the first WATCH or
-// for the time of a command that waits, or of EXEC. guest.go has the primary's side.
+// for the time of a command that waits, or of EXEC. forward_session_primary.go has the primary's side.
 //
 // What must hold:
 //
@@ -29,46 +29,46 @@ import (
 //   - A visit that has broken off, or whose node isn't the primary any more, has lost what it watched. EXEC answers as after a changed key: nothing
 //     was executed.
 
-// visiting is what a session has at the primary.
-type visiting struct {
-	at      Visit // nil: none
-	watches int   // keys
-	bytes   int   // that these take there
-	lost    bool  // what it watched is lost
-	call    atomic.Pointer[visitCall]
+// primarySessionState is what a session has at the primary.
+type primarySessionState struct {
+	session PrimarySession // nil: none
+	watches int            // keys
+	bytes   int            // that these take there
+	lost    bool           // what it watched is lost
+	call    atomic.Pointer[blockedPrimaryCall]
 }
 
-// visitCall is a command that waits at the primary.
-type visitCall struct {
-	at    Visit
-	ended atomic.Bool
+// blockedPrimaryCall is a command that waits at the primary.
+type blockedPrimaryCall struct {
+	session PrimarySession
+	ended   atomic.Bool
 }
 
 // unblock is CLIENT UNBLOCK's, from any goroutine.
-func (v *visiting) unblock(refusal Error) bool {
+func (v *primarySessionState) unblock(refusal Error) bool {
 	call := v.call.Load()
 	if call == nil || call.ended.Swap(true) {
 		return false
 	}
-	call.at.Unblock(refusal != noRefusal)
+	call.session.Unblock(refusal != noRefusal)
 	return true
 }
 
-// leaveVisit ends the session's visit with all that it watches.
-func (s *Session) leaveVisit() {
-	s.endVisit()
-	s.visit.watches, s.visit.bytes, s.visit.lost = 0, 0, false
+// resetPrimarySession ends the session's visit with all that it watches.
+func (s *Session) resetPrimarySession() {
+	s.closePrimarySession()
+	s.primary.watches, s.primary.bytes, s.primary.lost = 0, 0, false
 }
 
-func (s *Session) endVisit() {
-	if s.visit.at != nil {
-		s.visit.at.Close()
-		s.visit.at = nil
+func (s *Session) closePrimarySession() {
+	if s.primary.session != nil {
+		s.primary.session.Close()
+		s.primary.session = nil
 	}
 }
 
-// visits has the primary execute a command in the session's visit. It returns 0 if nothing has happened, and it is to be tried again.
-func (e *Executor) visits(ctx context.Context, s *Session, cmds []redcon.Command, plan []planned) int {
+// executeOnPrimary has the primary execute a command in the session's visit. It returns 0 if nothing has happened, and it is to be tried again.
+func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redcon.Command, plan []planned) int {
 	p, part := &plan[0], batchPart{session: s, cmds: cmds, plan: plan, replyStart: s.Out.Len(), done: 1}
 	began, exec, group := e.elapsed(), s.isExec(p), s.group()
 	if s.rules != nil && !exec {
@@ -79,12 +79,12 @@ func (e *Executor) visits(ctx context.Context, s *Session, cmds []redcon.Command
 		}
 	}
 	var took time.Duration
-	if exec && (s.multi.watched.Len() > 0 || s.visit.lost) { // of a node that was the primary then
+	if exec && (s.multi.watched.Len() > 0 || s.primary.lost) { // of a node that was the primary then
 		s.Out.NullArray()
 		s.discard()
 	} else {
 		tracked := e.trackCall(s, plan, cmds)
-		r, err := e.callThere(ctx, s, p, cmds[0].Args, e.clientOf(s, tracked))
+		r, err := e.callPrimary(ctx, s, p, cmds[0].Args, e.clientOf(s, tracked))
 		if took = time.Duration(r.Outcome.GetTookNs()); r.Outcome == nil && !p.cmd.Blocks(cmds[0].Args) {
 			took = e.elapsed() - began
 		}
@@ -92,18 +92,18 @@ func (e *Executor) visits(ctx context.Context, s *Session, cmds []redcon.Command
 			tracked.answered(0, &r)
 		}
 		tracked.beforeReply(ctx, part.replyStart)
-		if e.retries(s, p, cmds[0].Args, group, &r, err) {
+		if e.shouldRetryCall(s, p, cmds[0].Args, group, &r, err) {
 			s.turn.args = r.Args
 			return 0
 		}
 		e.charge(s, r.scriptCost())
-		e.receive(s, p, cmds[0].Args, group, &r, err)
+		e.writePrimaryReply(s, p, cmds[0].Args, group, &r, err)
 		e.doubtAcks(s, p, part.replyStart)
 		tracked.afterReply()
 	}
 	s.uncache(p.cmd)
-	if s.visit.watches == 0 {
-		s.endVisit()
+	if s.primary.watches == 0 {
+		s.closePrimarySession()
 	}
 	p.end = s.Out.Len()
 	if e.sessions.monitors.any.Load() {
@@ -113,23 +113,23 @@ func (e *Executor) visits(ctx context.Context, s *Session, cmds []redcon.Command
 	return 1
 }
 
-// callThere asks the primary, and returns its answer.
-func (e *Executor) callThere(ctx context.Context, s *Session, p *planned, args [][]byte, client *atollpb.ForwardClient) (ForwardReply, error) {
-	if s.visit.at == nil {
-		s.visit.at = e.node.Visit(s.forwards())
+// callPrimary asks the primary, and returns its answer.
+func (e *Executor) callPrimary(ctx context.Context, s *Session, p *planned, args [][]byte, client *atollpb.ForwardClient) (ForwardReply, error) {
+	if s.primary.session == nil {
+		s.primary.session = e.node.Visit(s.forwardOrigin())
 	}
 	calls := [][][]byte{{[]byte("HELLO"), strconv.AppendInt(nil, int64(s.Out.Proto()), 10)}, {[]byte("SELECT"), strconv.AppendInt(nil, int64(s.DB), 10)}}
 	if s.isExec(p) {
 		sources := newScriptSources(s)
 		defer sources.release()
-		travelling, err := e.travelling(s, &sources)
+		queued, err := e.queuedForPrimary(s, &sources)
 		if err != nil {
 			return ForwardReply{}, err
 		}
-		calls = append(calls, travelling...)
+		calls = append(calls, queued...)
 	}
 	calls = append(calls, args)
-	o := VisitOptions{MinRevision: s.view.Revision(), LastWrite: s.lastWrite.index, SilenceMax: e.limits.ForwardTimeout, Client: client}
+	o := PrimaryCallOptions{MinRevision: s.view.Revision(), LastWrite: s.lastWrite.index, SilenceMax: e.limits.ForwardTimeout, Client: client}
 	if p.cmd.Blocks(args) {
 		now := e.env.Clock()
 		if s.turn.waits.IsZero() {
@@ -140,29 +140,29 @@ func (e *Executor) callThere(ctx context.Context, s *Session, p *planned, args [
 		if s.onWait != nil {
 			defer s.onWait()()
 		}
-		s.visit.call.Store(&visitCall{at: s.visit.at})
-		defer s.visit.call.Store(nil)
+		s.primary.call.Store(&blockedPrimaryCall{session: s.primary.session})
+		defer s.primary.call.Store(nil)
 	}
 	ctx, done := s.within(ctx, noDeadline)
 	defer done()
 	if p.cmd.Blocks(args) && s.hurried.Load() {
 		return ForwardReply{}, ErrNotForwarded
 	}
-	return s.visit.at.Call(ctx, calls, o)
+	return s.primary.session.Call(ctx, calls, o)
 }
 
-// retries reports whether nothing has come of a call, and it is to be made again.
-func (e *Executor) retries(s *Session, p *planned, args [][]byte, g *atollpb.Group, r *ForwardReply, err error) bool {
+// shouldRetryCall reports whether nothing has come of a call, and it is to be made again.
+func (e *Executor) shouldRetryCall(s *Session, p *planned, args [][]byte, g *atollpb.Group, r *ForwardReply, err error) bool {
 	if err == nil && r.Refused == "" {
 		e.lapse.end()
 		return false
 	}
-	s.endVisit()
-	s.visit.lost = s.visit.watches > 0
-	if errors.Is(err, ErrNoVisits) || isOverBudget(err) || s.hurried.Load() || s.closed.Load() || !e.repeatable(s, p, args, err) {
+	s.closePrimarySession()
+	s.primary.lost = s.primary.watches > 0
+	if errors.Is(err, ErrSessionsUnsupported) || isOverBudget(err) || s.hurried.Load() || s.closed.Load() || !e.repeatable(s, p, args, err) {
 		return false
 	}
-	if s.isExec(p) && s.visit.watches > 0 {
+	if s.isExec(p) && s.primary.watches > 0 {
 		return false
 	}
 	return e.holds(s, g)
@@ -192,7 +192,7 @@ func (e *Executor) mayHaveWritten(s *Session, p *planned) bool {
 	defer handle.Release()
 	for i := range s.multi.cmds {
 		q := candidate{ex: e, session: s, args: s.multi.cmds[i].Args, store: handle.Store()}
-		if q.cmd = e.called(s, q.args); q.cmd == nil {
+		if q.cmd = e.lookupCommand(s, q.args); q.cmd == nil {
 			continue
 		}
 		if q.cmd.Name == "fcall" || q.cmd.Flags&family.FlagScript != 0 && q.scriptWrites() || writesOrPublishes(q.cmd.Flags) && !onlyReads(q.cmd, q.args) {
@@ -207,8 +207,8 @@ func (s *Session) mayWrite(p *planned) bool {
 	return p.flags&family.FlagWrite != 0 || s.isExec(p) && s.multi.flags&family.FlagScript != 0
 }
 
-// receive writes the reply to a call, or what is known without one.
-func (e *Executor) receive(s *Session, p *planned, args [][]byte, g *atollpb.Group, r *ForwardReply, err error) {
+// writePrimaryReply writes the reply to a call, or what is known without one.
+func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *atollpb.Group, r *ForwardReply, err error) {
 	exec := s.isExec(p)
 	switch {
 	case p.cmd.Blocks(args) && string(r.RESP) == "-"+string(errMaybe)+"\r\n":
@@ -216,12 +216,12 @@ func (e *Executor) receive(s *Session, p *planned, args [][]byte, g *atollpb.Gro
 	case string(r.RESP) == "-"+string(errMaybe)+"\r\n" && !e.mayHaveWritten(s, p):
 		s.refuse(&planned{cmd: p.cmd, refusal: string(errReadBroke)})
 	case err == nil && r.Refused == "":
-		s.rest(r, g, s.mayWrite(p))
+		s.noteForwardedReply(r, g, s.mayWrite(p))
 		if p.cmd.Flags&family.FlagWatch != 0 && string(r.RESP) == "+OK\r\n" {
-			s.watchesThere(args)
+			s.noteRemoteWatch(args)
 		}
 		if exec {
-			e.executed(s, p, r.RESP)
+			e.finishForwardedExec(s, p, r.RESP)
 			return
 		}
 		s.Out.Erred()
@@ -231,7 +231,7 @@ func (e *Executor) receive(s *Session, p *planned, args [][]byte, g *atollpb.Gro
 		s.drop = true // the connection ends, and its client has to ask another time
 	case isOverBudget(err):
 		s.refuse(&planned{cmd: p.cmd, refusal: ErrorText(err)})
-	case errors.Is(err, ErrNoVisits):
+	case errors.Is(err, ErrSessionsUnsupported):
 		refusal := errReadOnly
 		switch p.cmd.Name {
 		case "wait":
@@ -250,7 +250,7 @@ func (e *Executor) receive(s *Session, p *planned, args [][]byte, g *atollpb.Gro
 		if s.drop = p.cmd.Blocks(args); !s.drop {
 			s.Out.Error(string(errMaybe))
 		}
-	case exec && s.visit.watches > 0:
+	case exec && s.primary.watches > 0:
 		s.Out.NullArray()
 		s.discard()
 	case err != nil:
@@ -260,11 +260,11 @@ func (e *Executor) receive(s *Session, p *planned, args [][]byte, g *atollpb.Gro
 	}
 }
 
-// watchesThere notes what the visit watches since a WATCH.
-func (s *Session) watchesThere(args [][]byte) {
+// noteRemoteWatch notes what the visit watches since a WATCH.
+func (s *Session) noteRemoteWatch(args [][]byte) {
 	for _, key := range args[1:] {
-		s.visit.watches++
-		s.visit.bytes += len(key) + waiterFrame
+		s.primary.watches++
+		s.primary.bytes += len(key) + waiterFrame
 	}
-	s.watches.Store(int32(min(s.visit.watches, math.MaxInt32)))
+	s.watches.Store(int32(min(s.primary.watches, math.MaxInt32)))
 }
