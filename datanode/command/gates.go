@@ -86,7 +86,7 @@ func (c *candidate) flags(st *store.Store) family.Flags {
 }
 
 func checkKnown(c *candidate) string {
-	if c.cmd = c.session.only; c.cmd != nil {
+	if c.cmd = c.session.fixedCommand; c.cmd != nil {
 		return ""
 	}
 	if c.cmd = find(c.ex.table.byName, c.args[0]); c.cmd == nil {

@@ -48,9 +48,9 @@ type Session struct {
 	doubt        *doubt         // nil unless its last replies wait for the next epoch
 	outputMax    int            // bytes that Out keeps at most; 0: any number
 	isForwarded  bool           // it belongs to a session of another node
-	inside       bool           // it is an insider's, which no other node holds
-	// only, unless nil, is the command that an inside session executes in place of the one that its arguments name.
-	only           *command
+	isInternal   bool           // it is an insider's, which no other node holds
+	// fixedCommand, unless nil, is the command that an inside session executes in place of the one that its arguments name.
+	fixedCommand   *command
 	unblocked      atomic.Pointer[Error] // by CLIENT UNBLOCK there
 	wait           written               // the last forwarded write: reads on a replica wait for it
 	lastWrite      written               // WAIT waits for it

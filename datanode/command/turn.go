@@ -92,7 +92,7 @@ func moves(err error) bool {
 // holds notes that a session's command was refused by the leader of g, and reports whether it is to be tried again.
 func (e *Executor) holds(s *Session, g *atollpb.Group) bool {
 	now, most, at := e.env.Clock(), e.limits.HoldTimeout, leaderOf(g)
-	if s.registry == nil && !s.inside { // its own node holds it
+	if s.registry == nil && !s.isInternal { // its own node holds it
 		s.turn.refused = true
 		return true
 	}

@@ -33,8 +33,8 @@ func (e *Executor) CopyIn(ctx context.Context, namespace uint64, from datatype.S
 		}
 	}
 	for try := 1; ; try++ {
-		i := e.insider(ctx, from.DB.Index())
-		i.s.only = &restore
+		i := e.newInternalSession(ctx, from.DB.Index())
+		i.s.fixedCommand = &restore
 		if refused = i.enter(namespace); refused == "" {
 			if out := i.run(words("RESTORE", key, []byte("0"), nil)); !bytes.Equal(out, []byte("+OK\r\n")) {
 				refused = cmp.Or(refusalText(out), "the namespace has changed meanwhile")

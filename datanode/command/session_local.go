@@ -11,23 +11,23 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// insider is a session without a socket, for what an operator has the primary do in a namespace: under all limits, with the namespace's durability, and told
+// internalSession is a session without a socket, for what an operator has the primary do in a namespace: under all limits, with the namespace's durability, and told
 // to whoever waits for keys or keeps copies of them.
-type insider struct {
+type internalSession struct {
 	ex  *Executor
 	ctx context.Context
 	s   *Session
 }
 
-// insider returns a session in a database. The caller ends it by leave.
-func (e *Executor) insider(ctx context.Context, db int) insider {
-	i := insider{e, ctx, &Session{Out: family.NewReply(0), DB: db, inside: true}}
+// newInternalSession returns a session in a database. The caller ends it by leave.
+func (e *Executor) newInternalSession(ctx context.Context, db int) internalSession {
+	i := internalSession{e, ctx, &Session{Out: family.NewReply(0), DB: db, isInternal: true}}
 	i.s.Out.SetProto(2)
 	return i
 }
 
 // enter lets the session into a namespace, or says why not.
-func (i *insider) enter(namespace uint64) (refused string) {
+func (i *internalSession) enter(namespace uint64) (refused string) {
 	handle, err := i.ex.node.Acquire(namespace)
 	if err != nil {
 		return ErrorText(err)
@@ -51,7 +51,7 @@ func (i *insider) enter(namespace uint64) (refused string) {
 func words(name string, args ...[]byte) [][]byte { return append([][]byte{[]byte(name)}, args...) }
 
 // run executes commands, and returns what they answer, until the next one.
-func (i *insider) run(cmds ...[][]byte) []byte {
+func (i *internalSession) run(cmds ...[][]byte) []byte {
 	list := make([]redcon.Command, len(cmds))
 	for n := range cmds {
 		list[n].Args = cmds[n]
@@ -70,7 +70,7 @@ func refusalText(reply []byte) string {
 
 // Unflush brings back what a flush has deleted, or says why not.
 func (e *Executor) Unflush(ctx context.Context, namespace, flush uint64) (refused string) {
-	i := e.insider(ctx, 0)
+	i := e.newInternalSession(ctx, 0)
 	defer func() { i.s.leave(e.env.Clock()) }()
 	if refused := i.enter(namespace); refused != "" {
 		return refused

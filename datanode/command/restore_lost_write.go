@@ -19,7 +19,7 @@ const putBackTries = 10
 // watched, so that no write escapes both.
 func (e *Executor) PutBack(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, string) {
 	for range putBackTries {
-		w := &backWriter{insider: e.insider(ctx, int(v.GetDb())), v: v}
+		w := &lostWriteRestorer{internalSession: e.newInternalSession(ctx, int(v.GetDb())), v: v}
 		result, refused, again := w.write(changed)
 		w.s.leave(e.env.Clock()) // and watches nothing more
 		if !again {
@@ -29,13 +29,13 @@ func (e *Executor) PutBack(ctx context.Context, v *atollpb.LostValue, changed fu
 	return atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED, ""
 }
 
-// backWriter writes one value back, in a session of its own.
-type backWriter struct {
-	insider
+// lostWriteRestorer writes one value back, in a session of its own.
+type lostWriteRestorer struct {
+	internalSession
 	v *atollpb.LostValue
 }
 
-func (w *backWriter) write(changed func() (bool, error)) (result atollpb.PutBackResult, refused string, again bool) {
+func (w *lostWriteRestorer) write(changed func() (bool, error)) (result atollpb.PutBackResult, refused string, again bool) {
 	if refused := w.enter(w.v.GetNamespaceId()); refused != "" {
 		return atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED, refused, false
 	}
@@ -81,16 +81,16 @@ func (w *backWriter) write(changed func() (bool, error)) (result atollpb.PutBack
 }
 
 // refused is an error reply. A change of the view ends a session that no token has let in: then it is done again.
-func (w *backWriter) refused(out []byte) (atollpb.PutBackResult, string, bool) {
+func (w *lostWriteRestorer) refused(out []byte) (atollpb.PutBackResult, string, bool) {
 	return atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED, strings.TrimPrefix(refusalText(out), execAborted), w.s.closing
 }
 
-func (w *backWriter) absent() bool {
+func (w *lostWriteRestorer) absent() bool {
 	return bytes.Equal(w.run(words("EXISTS", w.v.GetKey())), []byte(":0\r\n"))
 }
 
 // same reports whether the cluster has what was lost.
-func (w *backWriter) same() bool {
+func (w *lostWriteRestorer) same() bool {
 	if w.v.GetRemoved() {
 		return w.absent()
 	}
