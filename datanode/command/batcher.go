@@ -148,12 +148,12 @@ func (u *Unsettled) GiveUp() {
 
 // end notes how the wait has ended. The lease is held.
 func (u *Unsettled) end(err error) {
-	if u.settled = err == nil; epochEnds(u.handle, err) {
+	if u.settled = err == nil; endedByEpochChange(u.handle, err) {
 		u.pending = &pendingEntry{u.handle.Store(), writtenIn(u.handle.Store(), u.index), u.level}
 	}
 }
 
-// Survive reports whether replies whose Settled has failed may be sent after all, because this node leads the next epoch too (turnepoch.go). It waits for
+// Survive reports whether replies whose Settled has failed may be sent after all, because this node leads the next epoch too (primary_change_unconfirmed.go). It waits for
 // that epoch, so the caller must not hold up the release of any lease.
 func Survive(all []*Unsettled) bool {
 	var deadline time.Time
@@ -167,7 +167,7 @@ func Survive(all []*Unsettled) bool {
 		if deadline.IsZero() {
 			deadline = u.ex.env.Clock().Add(u.ex.limits.HoldTimeout)
 		}
-		if !u.ex.survives(context.Background(), *u.pending, deadline) {
+		if !u.ex.survivesEpochChange(context.Background(), *u.pending, deadline) {
 			return false
 		}
 	}
@@ -432,7 +432,7 @@ func (e *Executor) executeShared(sc *scratch, parts []batchPart, handle StoreHan
 			part.cmds, part.plan = part.cmds[part.done:], part.plan[part.done:]
 			s := part.session
 			ends := s.closing || s.drop || s.Out.Overflowed()
-			if len(part.cmds) > 0 && (ends || s.apart || s.turn.refused || s.Out.Len() > e.limits.RunBytes/16) {
+			if len(part.cmds) > 0 && (ends || s.apart || s.retry.pending || s.Out.Len() > e.limits.RunBytes/16) {
 				if !ends {
 					part.rest = part.cmds
 				}

@@ -166,11 +166,11 @@ func (c *Ctx) Block(on family.On) {
 		for _, key := range on.Also {
 			w.also = append(w.also, dbKey{s.DB, string(key)})
 		}
-		if s.turn.waits.IsZero() {
-			s.turn.waits = c.Env.Clock()
+		if s.retry.blockedSince.IsZero() {
+			s.retry.blockedSince = c.Env.Clock()
 		}
 		if on.Timeout > 0 {
-			w.deadline = s.turn.waits.Add(on.Timeout)
+			w.deadline = s.retry.blockedSince.Add(on.Timeout)
 		}
 		s.again = true
 		s.waiter.Store(w)

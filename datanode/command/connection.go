@@ -140,7 +140,7 @@ func hello(c *Ctx) {
 	switch {
 	case sentinel:
 		mode, role = "sentinel", ""
-	case !c.leads():
+	case !c.isPrimary():
 		role = "replica"
 	}
 	c.Out.Map(6 + int(bit(role != "")))

@@ -39,7 +39,7 @@ type Executor struct {
 	budget            *budget.Node
 	cursors           cursorTables
 	blocked           atomic.Int64 // sessions that wait for keys
-	lapse             lapse
+	outage            writeOutage
 	unkept            [2]unkept // of replicated writes, and of durable ones
 	forwardedSessions forwardedSessions
 	held              atomic.Int64 // that wait for the end of a pause, or for replicas

@@ -93,12 +93,12 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 		}
 		tracked.beforeReply(ctx, part.replyStart)
 		if e.shouldRetryCall(s, p, cmds[0].Args, group, &r, err) {
-			s.turn.args = r.Args
+			s.retry.args = r.Args
 			return 0
 		}
 		e.charge(s, r.scriptCost())
 		e.writePrimaryReply(s, p, cmds[0].Args, group, &r, err)
-		e.doubtAcks(s, p, part.replyStart)
+		e.checkWaitReply(s, p, part.replyStart)
 		tracked.afterReply()
 	}
 	s.uncache(p.cmd)
@@ -132,10 +132,10 @@ func (e *Executor) callPrimary(ctx context.Context, s *Session, p *planned, args
 	o := PrimaryCallOptions{MinRevision: s.view.Revision(), LastWrite: s.lastWrite.index, SilenceMax: e.limits.ForwardTimeout, Client: client}
 	if p.cmd.Blocks(args) {
 		now := e.env.Clock()
-		if s.turn.waits.IsZero() {
-			s.turn.waits = now
+		if s.retry.blockedSince.IsZero() {
+			s.retry.blockedSince = now
 		}
-		o.Waited, o.SilenceMax = now.Sub(s.turn.waits), 0 // it ends with the connection to the primary, or with a failover
+		o.Waited, o.SilenceMax = now.Sub(s.retry.blockedSince), 0 // it ends with the connection to the primary, or with a failover
 		defer e.holdUp(s)()
 		if s.onWait != nil {
 			defer s.onWait()()
@@ -154,7 +154,7 @@ func (e *Executor) callPrimary(ctx context.Context, s *Session, p *planned, args
 // shouldRetryCall reports whether nothing has come of a call, and it is to be made again.
 func (e *Executor) shouldRetryCall(s *Session, p *planned, args [][]byte, g *atollpb.Group, r *ForwardReply, err error) bool {
 	if err == nil && r.Refused == "" {
-		e.lapse.end()
+		e.outage.end()
 		return false
 	}
 	s.closePrimarySession()
@@ -165,7 +165,7 @@ func (e *Executor) shouldRetryCall(s *Session, p *planned, args [][]byte, g *ato
 	if s.isExec(p) && s.primary.watches > 0 {
 		return false
 	}
-	return e.holds(s, g)
+	return e.scheduleRetry(s, g)
 }
 
 // repeatable reports whether a call without an answer has certainly changed nothing, and would mean the same another time.

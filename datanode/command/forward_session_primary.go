@@ -98,17 +98,17 @@ func (g *ForwardedSession) Execute(ctx context.Context, from ForwardOrigin, call
 			return r
 		}
 	}
-	s.turn, s.lastWrite = turn{}, written{index: o.LastWrite}
+	s.retry, s.lastWrite = retryState{}, written{index: o.LastWrite}
 	s.unblocked.Store(nil)
 	if o.Waited > 0 {
-		s.turn.waits = e.env.Clock().Add(-o.Waited)
+		s.retry.blockedSince = e.env.Clock().Add(-o.Waited)
 	}
-	waits := s.turn.waits
+	waits := s.retry.blockedSince
 	for i, args := range calls {
 		s.Out.Reset(replyRetainBytes)
 		s.adoptClientState(o.Client)
 		if i == len(calls)-1 {
-			s.turn.waits = waits
+			s.retry.blockedSince = waits
 		}
 		if g.applyPreamble(args) || !g.charge(args) {
 			continue
@@ -191,13 +191,13 @@ func (g *ForwardedSession) execute(ctx context.Context, args [][]byte) (r Forwar
 			g.last = new(errorReply(errRevoked))
 			return *g.last, false
 		}
-		if !s.turn.refused {
+		if !s.retry.pending {
 			return r, true
 		}
-		if s.hurried.Load() || !e.leads(ctx, s) {
-			return ForwardReply{Refused: refusedPrimaryChange, Args: s.turn.args}, false
+		if s.hurried.Load() || !e.awaitPromotion(ctx, s) {
+			return ForwardReply{Refused: refusedPrimaryChange, Args: s.retry.args}, false
 		}
-		s.turn.refused = false
+		s.retry.pending = false
 	}
 }
 

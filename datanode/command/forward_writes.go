@@ -75,10 +75,10 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 		rest = len(calls) - f.answered
 	}
 	if f.answered > 0 {
-		e.lapse.end()
+		e.outage.end()
 	}
-	if rest > 0 && f.answered+rest == len(calls) && (f.answered > 0 && f.full() || e.holds(s, f.group)) {
-		s.turn.refused = f.answered == 0 // else those that are answered end this turn
+	if rest > 0 && f.answered+rest == len(calls) && (f.answered > 0 && f.full() || e.scheduleRetry(s, f.group)) {
+		s.retry.pending = f.answered == 0 // else those that are answered end this turn
 		cmds, f.plan = cmds[:f.answered], f.plan[:f.answered]
 	} else {
 		e.failUnanswered(f, err)

@@ -60,7 +60,7 @@ func (f *Forwarder) ExecuteHeld(ctx context.Context, from ForwardOrigin, args []
 // reset makes a pooled session that of from.
 func (s *Session) reset(from ForwardOrigin) {
 	s.leave(time.Time{}) // nobody waits for it to authenticate
-	s.closing, s.drop, s.apart, s.freed, s.turn, s.DB = false, false, false, nil, turn{}, from.DB
+	s.closing, s.drop, s.apart, s.freed, s.retry, s.DB = false, false, false, nil, retryState{}, from.DB
 	s.Out.Reset(replyRetainBytes)
 	s.Out.SetProto(max(2, min(from.Proto, 3)))
 	s.adoptClientState(from.Client)
@@ -95,12 +95,12 @@ func (e *Executor) executeForwarded(ctx context.Context, s *Session, from Forwar
 	}
 	epoch := handle.Store().Applied().Epoch
 	n := e.executeBatch(s, handle, cmds, p.kind == kindData)
-	e.resolveDoubt(ctx, s)
+	e.resolveUnconfirmed(ctx, s)
 	switch {
-	case s.turn.refused && e.leads(ctx, s):
-		s.turn = turn{}
+	case s.retry.pending && e.awaitPromotion(ctx, s):
+		s.retry = retryState{}
 		return reply, false
-	case s.turn.refused:
+	case s.retry.pending:
 		return ForwardReply{Refused: refusedPrimaryChange}, true
 	case n == 0: // because of a script
 		return reply, false

@@ -23,9 +23,9 @@ func roleSpecs() []family.Spec {
 	}}
 }
 
-// leads reports whether clients may take the node for the primary. One that the view has made so may still lack the end of its log, one that is being
+// isPrimary reports whether clients may take the node for the primary. One that the view has made so may still lack the end of its log, one that is being
 // replaced answers reads as a replica does, and one whose lease has expired may have a successor.
-func (c *Ctx) leads() bool {
+func (c *Ctx) isPrimary() bool {
 	st := c.handle.Store()
 	if !c.handle.Primary() || st.Role() != store.Primary {
 		return false
@@ -49,7 +49,7 @@ func role(c *Ctx) {
 		return
 	}
 	f := c.replicationFacts()
-	if !c.leads() {
+	if !c.isPrimary() {
 		host, port := primaryAddress(c.handle)
 		offset := int64(-1) // as in Redis without a connection
 		if f.link() == linkUp {
@@ -123,7 +123,7 @@ func splitAddress(address string) (host, port string) {
 
 func infoReplication(w *infoWriter) {
 	f := w.replicationFacts()
-	if w.leads() {
+	if w.isPrimary() {
 		w.line("role", "master")
 		w.line("connected_slaves", len(f.Followers))
 		for i, s := range f.Followers {

@@ -19,14 +19,14 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 	s.count.Add(uint64(len(cmds)))
 	s.flush, s.sent, s.settled = flush, 0, false
 	defer e.stopWaiting(s) // however it ends
-	for len(cmds) > 0 && !s.closing && !s.drop && !(s.isForwarded && s.turn.refused) {
+	for len(cmds) > 0 && !s.closing && !s.drop && !(s.isForwarded && s.retry.pending) {
 		n := e.runBatch(ctx, s, cmds, now)
-		if s.turn.args != nil {
-			cmds[0].Args = s.turn.args
+		if s.retry.args != nil {
+			cmds[0].Args = s.retry.args
 		}
 		if n > 0 {
 			e.stopWaiting(s)
-			s.apart, s.freed, s.turn = false, nil, turn{}
+			s.apart, s.freed, s.retry = false, nil, retryState{}
 		}
 		e.tally(s)
 		cmds = cmds[n:]
@@ -72,8 +72,8 @@ func (s *Session) refuseReply(at int, flags family.Flags) {
 // runBatch executes the longest start of cmds that makes one run, and returns its length; 0 after it has waited for something:
 // they are planned anew.
 func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Command, nowMS int64) int {
-	if s.turn.refused {
-		e.awaitTurn(ctx, s)
+	if s.retry.pending {
+		e.awaitRetry(ctx, s)
 		return 0
 	}
 	namespace := s.grant.NamespaceID
@@ -82,7 +82,7 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 		if err == nil {
 			handle.Release()
 		}
-		s.turn.refused = true
+		s.retry.pending = true
 		return 0
 	}
 	if err != nil {
@@ -167,8 +167,8 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 			n = e.waits(ctx, s)
 		}
 	}
-	e.resolveDoubt(ctx, s)
-	if s.turn.refused {
+	e.resolveUnconfirmed(ctx, s)
+	if s.retry.pending {
 		return 0
 	}
 	if n > 0 { // else the command is tried again, and its reply is still to come
@@ -233,7 +233,7 @@ func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle Sto
 	if c.after != nil {
 		c.after()
 	}
-	e.doubtAcks(s, p, part.replyStart)
+	e.checkWaitReply(s, p, part.replyStart)
 	p.end = s.Out.Len()
 	e.book(&part, e.elapsed()-began)
 }

@@ -105,7 +105,7 @@ func (c *Ctx) runScript(x *script.Execution) {
 		x.Script.SetAlone()
 		again = true
 	}
-	if !again && !moves(err) { // else the next try is shown and charged
+	if !again && !isPrimaryChange(err) { // else the next try is shown and charged
 		h.trace.flush(c)
 		if c.Session.rules != nil {
 			c.chargeScript(h.cost, c.Out.Len()-from)
@@ -254,12 +254,12 @@ func (h *scriptCall) givesUp(args [][]byte) bool {
 	switch {
 	case !h.covers(args):
 		h.script.Undeclared.Store(true)
-		run.Session.turn.scriptFlags |= family.FlagExclusive
+		run.Session.retry.scriptFlags |= family.FlagExclusive
 	case run.crossConnection && p.kind == kindData && p.flags&family.FlagShort == 0:
 		h.script.SetAlone()
 	case p.flags&publishes == publishes && run.Flags&publishes != publishes && !run.Session.multi.open:
 		h.script.Publishes.Store(true)
-		run.Session.turn.scriptFlags |= publishes
+		run.Session.retry.scriptFlags |= publishes
 	default:
 		return false
 	}

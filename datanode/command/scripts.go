@@ -64,7 +64,7 @@ func (c *candidate) prepare(p *planned) {
 	if !c.primary && c.namesScript() && c.scriptWrites() { // it was loaded after the gates, which would have forwarded the call
 		p.refusal = string(script.ErrUnknown)
 	}
-	p.flags |= c.session.turn.scriptFlags
+	p.flags |= c.session.retry.scriptFlags
 	if s.Undeclared.Load() {
 		p.flags |= family.FlagExclusive
 	}

@@ -40,15 +40,15 @@ type Session struct {
 	replies      replyMode
 	again        bool // its command waits, as before
 	multi        transaction
-	turn         turn
+	retry        retryState
 	primary      primarySessionState
-	forwarded    forwardedState // of a session that belongs to one of another node
-	scriptCost   ScriptCost     // of a forwarded session's scripts, until it is sent to the client's node
-	sharedWrites []bool         // which of its commands in the last cross-connection batch may have written
-	doubt        *doubt         // nil unless its last replies wait for the next epoch
-	outputMax    int            // bytes that Out keeps at most; 0: any number
-	isForwarded  bool           // it belongs to a session of another node
-	isInternal   bool           // it is an insider's, which no other node holds
+	forwarded    forwardedState    // of a session that belongs to one of another node
+	scriptCost   ScriptCost        // of a forwarded session's scripts, until it is sent to the client's node
+	sharedWrites []bool            // which of its commands in the last cross-connection batch may have written
+	unconfirmed  *unconfirmedBatch // nil unless its last replies wait for the next epoch
+	outputMax    int               // bytes that Out keeps at most; 0: any number
+	isForwarded  bool              // it belongs to a session of another node
+	isInternal   bool              // it is an insider's, which no other node holds
 	// fixedCommand, unless nil, is the command that an inside session executes in place of the one that its arguments name.
 	fixedCommand   *command
 	unblocked      atomic.Pointer[Error] // by CLIENT UNBLOCK there

@@ -323,7 +323,7 @@ func (c *changes) ended(key []byte) bool {
 
 // uncache ends what CLIENT CACHING has said of the next command, which may be a transaction.
 func (s *Session) uncache(cmd *command) {
-	if s.caching && !s.multi.open && !s.again && !s.turn.refused && (cmd == nil || !strings.HasPrefix(cmd.full, "client|")) {
+	if s.caching && !s.multi.open && !s.again && !s.retry.pending && (cmd == nil || !strings.HasPrefix(cmd.full, "client|")) {
 		s.caching = false
 	}
 }

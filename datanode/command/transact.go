@@ -69,7 +69,7 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 		sc.reserved.release()
 		sc.trim()
 	}
-	if data && err != nil && e.defersDoubt(sc, parts, handle, err) {
+	if data && err != nil && e.deferUnconfirmed(sc, parts, handle, err) {
 		err = nil
 	}
 	if sc.ctx.changes != nil && !e.keepsInvalidations(parts, handle, err) {
@@ -80,7 +80,7 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 		e.restartWithoutScript(sc, parts, handle, data)
 		return
 	}
-	if moves(err) && e.retryBatch(parts, handle) {
+	if isPrimaryChange(err) && e.retryBatch(parts, handle) {
 		return
 	}
 	if errors.Is(err, store.ErrDiskFull) && refuseAdding(parts, frees) {

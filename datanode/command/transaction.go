@@ -239,7 +239,7 @@ func exec(c *Ctx) {
 		return
 	}
 	defer func() {
-		if s.turn.refused { // it is tried again
+		if s.retry.pending { // it is tried again
 			s.multi.running = false
 			return
 		}

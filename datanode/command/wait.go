@@ -55,11 +55,11 @@ func wait(c *Ctx) {
 // are counted. Otherwise it answers with the refusal.
 func (c *Ctx) countsLater(refusal Error) {
 	s := c.Session
-	if s.multi.running || !s.isForwarded && !c.ex.limits.ForwardWrites || !c.ex.holds(s, s.group()) {
+	if s.multi.running || !s.isForwarded && !c.ex.limits.ForwardWrites || !c.ex.scheduleRetry(s, s.group()) {
 		c.Fail(refusal)
 		return
 	}
-	s.pause(c.ctx, againMin) // the store may take writes already, and then nothing else would wait
+	s.pause(c.ctx, retryBackoffMin) // the store may take writes already, and then nothing else would wait
 }
 
 // ackWait is a session's WAIT, which CLIENT UNBLOCK may end.
@@ -100,10 +100,10 @@ func (c *Ctx) await(acks Acks, ms int64, enough func(*Acks) bool) (_ Acks, ok bo
 	if by := s.unblocked.Load(); by != nil {
 		w.end(*by)
 	}
-	began := s.turn.waits
+	began := s.retry.blockedSince
 	if began.IsZero() {
 		began = c.Env.Clock()
-		s.turn.waits = began
+		s.retry.blockedSince = began
 	}
 	for acks.Primary && !enough(&acks) {
 		over := left - c.Env.Clock().Sub(began)
@@ -119,7 +119,7 @@ func (c *Ctx) await(acks Acks, ms int64, enough func(*Acks) bool) (_ Acks, ok bo
 	case w.refusal != noRefusal:
 		c.Fail(w.refusal)
 	case !acks.Primary && (s.isForwarded || c.ex.limits.ForwardWrites):
-		s.turn.refused = true // the next primary counts
+		s.retry.pending = true // the next primary counts
 	case !acks.Primary:
 		c.Fail(errUnblocked)
 	default:

@@ -50,7 +50,7 @@ func (e *Executor) waits(ctx context.Context, s *Session) int {
 			if w.entry.index > 0 {
 				s.wrote(w.entry)
 			}
-			if (w.unsure || !e.settled(w.rests, s.durability)) && !e.servedSurvives(ctx, w) {
+			if (w.unsure || !e.settled(w.rests, s.durability)) && !e.servedReplySurvives(ctx, w) {
 				s.drop = true
 				return 1
 			}
@@ -61,12 +61,12 @@ func (e *Executor) waits(ctx context.Context, s *Session) int {
 			}
 			return 1
 		case state == stateEnded && w.refusal == errUnblocked && (s.isForwarded || e.limits.ForwardWrites):
-			s.turn.args, s.turn.refused = w.args, s.isForwarded
+			s.retry.args, s.retry.pending = w.args, s.isForwarded
 			e.stopWaiting(s)
 			return 0
 		case state == stateEnded:
 			e.unserved(ctx, s, w)
-			return int(bit(!s.turn.refused))
+			return int(bit(!s.retry.pending))
 		case state == stateWaiting && retry:
 			return 0
 		}
@@ -105,7 +105,7 @@ func (e *Executor) unserved(ctx context.Context, s *Session, w *waiter) {
 	case w.refusal != "":
 		s.Out.Error(string(w.refusal))
 	case s.isForwarded && (s.hurried.Load() || ctx.Err() != nil):
-		s.turn.args, s.turn.refused = w.args, true // its own node tries the next primary
+		s.retry.args, s.retry.pending = w.args, true // its own node tries the next primary
 	case s.hurried.Load() || ctx.Err() != nil:
 		s.drop = true // the connection ends, and its client has to ask another time
 	default:
@@ -130,12 +130,12 @@ func (e *Executor) stopWaiting(s *Session) {
 // held, and until the waiter is withdrawn others may serve it. The element is gone from its key then, so it takes the place of the error or of the next try.
 func (s *Session) servedMeanwhile(answered int) bool {
 	w := s.waiter.Load()
-	if w == nil || answered == 0 && !s.turn.refused || !w.withdraw() {
+	if w == nil || answered == 0 && !s.retry.pending || !w.withdraw() {
 		return false
 	}
 	s.Out.Truncate(s.scratch.parts[0].replyStart)
 	s.Out.Forget()
-	s.turn.refused = false
+	s.retry.pending = false
 	return true
 }
 

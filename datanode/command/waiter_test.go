@@ -21,8 +21,8 @@ func popBeside(t *testing.T, b *commandtest.Bench) (reply <-chan string) {
 	return done
 }
 
-// TestHeldPopTakesOneElement: a pop finds nothing at a primary that takes no writes yet. It is answered once, with the first element.
-func TestHeldPopTakesOneElement(t *testing.T) {
+// TestRetriedPopTakesOneElement: a pop finds nothing at a primary that takes no writes yet. It is answered once, with the first element.
+func TestRetriedPopTakesOneElement(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: time.Minute})
 		b.Node.Data.Stop(store.Quiesced)

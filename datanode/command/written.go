@@ -89,7 +89,7 @@ func (e *Executor) awaitWrite(ctx context.Context, s *Session) error {
 		if !forked {
 			return e.node.WaitApplied(ctx, s.wait.index)
 		}
-		if s.pause(ctx, againMin); ctx.Err() != nil || s.hurried.Load() {
+		if s.pause(ctx, retryBackoffMin); ctx.Err() != nil || s.hurried.Load() {
 			return errNotApplied
 		}
 	}
@@ -108,9 +108,9 @@ func (s *Session) mustWait(handle StoreHandle) bool {
 	return shown(handle).kept(handle.Group()) < s.wait.index
 }
 
-// doubtAcks replaces the reply to a WAIT or WAITAOF, which begins at start, if the replicas that it has counted may lack a write of the session's. It looks
+// checkWaitReply replaces the reply to a WAIT or WAITAOF, which begins at start, if the replicas that it has counted may lack a write of the session's. It looks
 // at the view after the reply, which knows the primary that has counted. A guest's own node does that for it.
-func (e *Executor) doubtAcks(s *Session, p *planned, start int) {
+func (e *Executor) checkWaitReply(s *Session, p *planned, start int) {
 	if p.cmd.Name != "wait" && p.cmd.Name != "waitaof" || s.isForwarded || p.failed || s.Out.Len() == start {
 		return
 	}

@@ -57,8 +57,8 @@ func TestReadAfterALostWrite(t *testing.T) {
 	}
 }
 
-// TestHeldTransactionWatchesOn: an UNWATCH in a try that was refused has not happened.
-func TestHeldTransactionWatchesOn(t *testing.T) {
+// TestRetriedTransactionKeepsWatches: an UNWATCH in a try that was refused has not happened.
+func TestRetriedTransactionKeepsWatches(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := commandtest.NewWith(t, command.All(), command.Limits{HoldTimeout: time.Minute})
 		s, reply := b.Session(t, commandtest.AWriteSecret), make(chan string)

@@ -34,10 +34,10 @@ var commandBugs = []bug{
 	}
 	return part.session.multi.watched.Hashes(dst)`},
 	}},
-	{"command/sendagain", "a write that may have been executed is sent again", "datanode/command TestForwardsAreHeld", "", []edit{
+	{"command/sendagain", "a write that may have been executed is sent again", "datanode/command TestForwardedWritesAreRetried", "", []edit{
 		{"datanode/command/forward_writes.go", `} else if errors.Is(err, ErrNotForwarded) {`, `} else if errors.Is(err, ErrNotForwarded) || planted && err != nil {`},
 	}},
-	{"command/sendlate", "a refused write is sent again though one behind it was executed", "datanode/command TestForwardsAreHeld", "", []edit{
+	{"command/sendlate", "a refused write is sent again though one behind it was executed", "datanode/command TestForwardedWritesAreRetried", "", []edit{
 		{"datanode/command/forward_writes.go", `f.refuse()
 	f.answered++`, `if !planted {
 		f.refuse()
@@ -55,8 +55,8 @@ var commandBugs = []bug{
 	{"command/guestrights", "a guest goes on with a revoked token", "datanode/command TestForwardedSessionsCheckTheToken", "", []edit{
 		{"datanode/command/run.go", `if !e.hold(s, handle.View(), nowMS) {`, `if !e.hold(s, handle.View(), nowMS) && !(planted && s.isForwarded) {`},
 	}},
-	{"command/holdsgone", "what a client has sent that is gone is executed once there is a primary", "datanode/command TestHoldingEnds", "", []edit{
-		{"datanode/command/turn.go", `s.drop = true // nobody is there any more to have it executed`, `s.drop = !planted`},
+	{"command/holdsgone", "what a client has sent that is gone is executed once there is a primary", "datanode/command TestRetryEnds", "", []edit{
+		{"datanode/command/primary_change_retry.go", `s.drop = true // nobody is there any more to have it executed`, `s.drop = !planted`},
 	}},
 	{"command/onehub", "all namespaces have the same channels", "datanode/command TestP6Channels", "", []edit{
 		{"datanode/command/pubsub.go", `names, h := c.Args[1:], c.hub()

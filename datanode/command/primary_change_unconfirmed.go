@@ -25,14 +25,14 @@ type pendingEntry struct {
 	level store.Durability
 }
 
-// epochEnds reports whether err comes from the end of the lease's epoch, rather than from replicas that didn't answer in time.
-func epochEnds(handle StoreHandle, err error) bool {
+// endedByEpochChange reports whether err comes from the end of the lease's epoch, rather than from replicas that didn't answer in time.
+func endedByEpochChange(handle StoreHandle, err error) bool {
 	g := handle.Group()
 	return errors.Is(err, store.ErrMaybe) && handle.Primary() && (handle.Store().Awaited() || handle.Newest().Group(g.GetId()).GetEpoch() != g.GetEpoch())
 }
 
-// survives waits, until the deadline at most, for the epoch after the entry's. It reports whether the entry may be acknowledged. The caller holds no lease.
-func (e *Executor) survives(ctx context.Context, p pendingEntry, deadline time.Time) bool {
+// survivesEpochChange waits, until the deadline at most, for the epoch after the entry's. It reports whether the entry may be acknowledged. The caller holds no lease.
+func (e *Executor) survivesEpochChange(ctx context.Context, p pendingEntry, deadline time.Time) bool {
 	for {
 		if acknowledged, decided := e.checkPending(p); decided || !e.env.Clock().Before(deadline) {
 			return acknowledged
@@ -40,7 +40,7 @@ func (e *Executor) survives(ctx context.Context, p pendingEntry, deadline time.T
 		select {
 		case <-ctx.Done():
 			return false
-		case <-time.After(againMin):
+		case <-time.After(retryBackoffMin):
 		}
 	}
 }
@@ -73,51 +73,51 @@ func (w written) recent(g *atollpb.Group) bool {
 	return g.GetEpoch() == w.epoch || len(epochs) > 1 && epochs[len(epochs)-2].GetEpoch() == w.epoch
 }
 
-// servedSurvives is survives for the entry in which another session's run has served a blocked command.
-func (e *Executor) servedSurvives(ctx context.Context, w *waiter) bool {
+// servedReplySurvives is survives for the entry in which another session's run has served a blocked command.
+func (e *Executor) servedReplySurvives(ctx context.Context, w *waiter) bool {
 	s := w.session
 	p := pendingEntry{s.nsStore, w.entry, s.durability}
 	p.entry.index = max(p.entry.index, w.rests)
-	return e.survives(ctx, p, e.env.Clock().Add(e.limits.HoldTimeout))
+	return e.survivesEpochChange(ctx, p, e.env.Clock().Add(e.limits.HoldTimeout))
 }
 
-// doubt is a run of one session whose replies wait for the next epoch.
-type doubt struct {
+// unconfirmedBatch is a run of one session whose replies wait for the next epoch.
+type unconfirmedBatch struct {
 	pendingEntry
-	share batchPart
+	part  batchPart
 	multi transaction // what a failed transaction has to take back
 }
 
-// defersDoubt reports whether a run that has ended with err is to count as committed for now. The caller that releases the lease then calls resolveDoubt.
+// deferUnconfirmed reports whether a run that has ended with err is to count as committed for now. The caller that releases the lease then calls resolveUnconfirmed.
 // A command that goes on blocking is excluded: it has no reply yet, and MAYBE would replace the one that it gets later.
-func (e *Executor) defersDoubt(sc *scratch, parts []batchPart, handle StoreHandle, err error) bool {
+func (e *Executor) deferUnconfirmed(sc *scratch, parts []batchPart, handle StoreHandle, err error) bool {
 	s := parts[0].session
-	if sc != &s.scratch || s.again && s.waiter.Load() != nil || !epochEnds(handle, err) || sc.tx.Index() == 0 {
+	if sc != &s.scratch || s.again && s.waiter.Load() != nil || !endedByEpochChange(handle, err) || sc.tx.Index() == 0 {
 		return false
 	}
-	s.doubt = &doubt{
+	s.unconfirmed = &unconfirmedBatch{
 		pendingEntry{handle.Store(), writtenIn(handle.Store(), sc.tx.Index()), s.durability},
 		parts[0], transaction{before: s.multi.before, listened: s.multi.listened},
 	}
 	return true
 }
 
-// resolveDoubt replaces the replies of the session's last run with MAYBE, if that is in doubt and its entry doesn't survive. No lease is held.
-func (e *Executor) resolveDoubt(ctx context.Context, s *Session) {
-	d := s.doubt
+// resolveUnconfirmed replaces the replies of the session's last run with MAYBE, if that is in doubt and its entry doesn't survive. No lease is held.
+func (e *Executor) resolveUnconfirmed(ctx context.Context, s *Session) {
+	d := s.unconfirmed
 	if d == nil {
 		return
 	}
-	s.doubt = nil
-	if e.survives(ctx, d.pendingEntry, e.env.Clock().Add(e.limits.HoldTimeout)) {
+	s.unconfirmed = nil
+	if e.survivesEpochChange(ctx, d.pendingEntry, e.env.Clock().Add(e.limits.HoldTimeout)) {
 		return
 	}
-	if d.share.isMulti {
+	if d.part.isMulti {
 		s.multi = d.multi
-		d.share.failMulti(store.ErrMaybe)
+		d.part.failMulti(store.ErrMaybe)
 		s.multi = transaction{}
 	} else {
-		e.replaceReplies(&s.scratch, &d.share, store.ErrMaybe)
+		e.replaceReplies(&s.scratch, &d.part, store.ErrMaybe)
 	}
 	e.distrust(s)
 }

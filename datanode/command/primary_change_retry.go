@@ -28,90 +28,90 @@ import (
 //     at once, until it takes one or has another primary.
 //   - A client that leaves takes what it has sent with it.
 
-// turn is what a session remembers between the attempts at one command, mostly of a change of the primary. It is good until the command is answered.
-type turn struct {
-	refused bool      // nothing has happened: it is to be tried again
-	tried   leader    // by whom
-	since   time.Time // when it was refused first
-	pause   time.Duration
-	// waits is since when the command has waited for other clients, and args are its words with what $ stood for then.
-	waits time.Time
-	args  [][]byte
+// retryState is what a session remembers between the attempts at one command, mostly of a change of the primary. It is good until the command is answered.
+type retryState struct {
+	pending   bool        // nothing has happened: it is to be tried again
+	refusedBy primaryTerm // by whom
+	since     time.Time   // when it was refused first
+	backoff   time.Duration
+	// blockedSince is since when the command has waited for other clients, and args are its words with what $ stood for then.
+	blockedSince time.Time
+	args         [][]byte
 	// scriptFlags are what a script has given up for. Its Script knows that too, but the cache may have lost it before the next attempt.
 	scriptFlags family.Flags
 }
 
-// leader is who has the writes of a group, as a view has it.
-type leader struct {
+// primaryTerm is who has the writes of a group, as a view has it.
+type primaryTerm struct {
 	primary          string
 	epoch, promotion uint64
 }
 
-func leaderOf(g *atollpb.Group) leader {
-	return leader{g.GetPrimary(), g.GetEpoch(), g.GetPromotion().GetRevision()}
+func primaryTermOf(g *atollpb.Group) primaryTerm {
+	return primaryTerm{g.GetPrimary(), g.GetEpoch(), g.GetPromotion().GetRevision()}
 }
 
-// lapse is since when a group's writes have been refused.
-type lapse struct {
-	any         atomic.Bool // false: they are taken, which is all that most look at
+// writeOutage is since when a group's writes have been refused.
+type writeOutage struct {
+	active      atomic.Bool // false: they are taken, which is all that most look at
 	mu          sync.Mutex
-	at          leader
+	at          primaryTerm
 	since, last time.Time
 }
 
 // begin returns since when the leader has refused writes. What nobody has tried for the time of most isn't remembered.
-func (l *lapse) begin(at leader, now time.Time, most time.Duration) time.Time {
+func (l *writeOutage) begin(at primaryTerm, now time.Time, most time.Duration) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.at != at || !l.any.Load() || now.Sub(l.last) > most {
+	if l.at != at || !l.active.Load() || now.Sub(l.last) > most {
 		l.at, l.since = at, now
-		l.any.Store(true)
+		l.active.Store(true)
 	}
 	l.last = now
 	return l.since
 }
 
 // end notes that a write was taken.
-func (l *lapse) end() {
-	if l.any.Load() {
-		l.any.Store(false)
+func (l *writeOutage) end() {
+	if l.active.Load() {
+		l.active.Store(false)
 	}
 }
 
 // Between two tries on a leader that has refused, unless another one comes first.
 const (
-	againMin = 10 * time.Millisecond
-	againMax = 500 * time.Millisecond
+	retryBackoffMin = 10 * time.Millisecond
+	retryBackoffMax = 500 * time.Millisecond
 )
 
-// moves reports whether a run was refused since the group's primary is being changed.
-func moves(err error) bool {
+// isPrimaryChange reports whether a run was refused since the group's primary is being changed.
+func isPrimaryChange(err error) bool {
 	return errors.Is(err, store.ErrQuiesced) || errors.Is(err, store.ErrNotPrimary) || errors.Is(err, store.ErrUnheard)
 }
 
-// holds notes that a session's command was refused by the leader of g, and reports whether it is to be tried again.
-func (e *Executor) holds(s *Session, g *atollpb.Group) bool {
-	now, most, at := e.env.Clock(), e.limits.HoldTimeout, leaderOf(g)
+// scheduleRetry notes that a session's command was refused by the leader of g, and reports whether it is to be tried again.
+func (e *Executor) scheduleRetry(s *Session, g *atollpb.Group) bool {
+	now, most, at := e.env.Clock(), e.limits.HoldTimeout, primaryTermOf(g)
 	if s.registry == nil && !s.isInternal { // its own node holds it
-		s.turn.refused = true
+		s.retry.pending = true
 		return true
 	}
-	if s.turn.since.IsZero() {
-		s.turn.since = now
+	if s.retry.since.IsZero() {
+		s.retry.since = now
 	}
-	if since := e.lapse.begin(at, now, most); s.hurried.Load() || now.Sub(since) >= most || now.Sub(s.turn.since) >= most {
+	if since := e.outage.begin(at, now, most); s.hurried.Load() || now.Sub(since) >= most || now.Sub(s.retry.since) >= most {
 		return false
 	}
-	s.turn.refused, s.turn.tried = true, at
+	s.retry.pending, s.retry.refusedBy = true, at
 	return true
 }
 
 // retryBatch has a run that was refused tried again, as if it had not been begun. It reports false where its sessions have waited for long enough.
 func (e *Executor) retryBatch(parts []batchPart, handle StoreHandle) bool {
 	for i := range parts {
-		if !e.holds(parts[i].session, handle.Group()) {
+		if !e.scheduleRetry(parts[i].session, handle.Group()) {
 			for i := range parts {
-				parts[i].session.turn = turn{}
+				parts[i].session.retry = retryState{}
 			}
 			return false
 		}
@@ -127,10 +127,10 @@ func (e *Executor) retryBatch(parts []batchPart, handle StoreHandle) bool {
 	return true
 }
 
-// awaitTurn waits, under no lock, until the session's command may be tried again, or has waited for as long as it may.
-func (e *Executor) awaitTurn(ctx context.Context, s *Session) {
-	t := &s.turn
-	t.refused = false
+// awaitRetry waits, under no lock, until the session's command may be tried again, or has waited for as long as it may.
+func (e *Executor) awaitRetry(ctx context.Context, s *Session) {
+	t := &s.retry
+	t.pending = false
 	if t.since.IsZero() {
 		t.since = e.env.Clock()
 	}
@@ -141,24 +141,24 @@ func (e *Executor) awaitTurn(ctx context.Context, s *Session) {
 	if s.onWait != nil {
 		defer s.onWait()()
 	}
-	t.pause = min(max(2*t.pause, againMin), againMax)
-	again, until := e.env.Clock().Add(t.pause), t.since.Add(e.limits.HoldTimeout)
+	t.backoff = min(max(2*t.backoff, retryBackoffMin), retryBackoffMax)
+	again, until := e.env.Clock().Add(t.backoff), t.since.Add(e.limits.HoldTimeout)
 	for !s.closed.Load() && !s.hurried.Load() && ctx.Err() == nil {
 		viewed := e.node.Changed()
-		goes, other := e.goes(s, again)
+		goes, other := e.canRetry(s, again)
 		left := until.Sub(e.env.Clock())
 		if goes || left <= 0 {
 			return
 		}
-		s.waitFor(ctx, min(left, t.pause), viewed, other)
+		s.waitFor(ctx, min(left, t.backoff), viewed, other)
 	}
 	if s.closed.Load() || ctx.Err() != nil {
 		s.drop = true // nobody is there any more to have it executed
 	}
 }
 
-// goes reports whether a refused command may be tried again, and what is closed when this node's own role has changed.
-func (e *Executor) goes(s *Session, again time.Time) (yes bool, other <-chan struct{}) {
+// canRetry reports whether a refused command may be tried again, and what is closed when this node's own role has changed.
+func (e *Executor) canRetry(s *Session, again time.Time) (yes bool, other <-chan struct{}) {
 	handle, err := e.node.Acquire(s.grant.NamespaceID)
 	if err != nil {
 		return false, nil
@@ -166,29 +166,29 @@ func (e *Executor) goes(s *Session, again time.Time) (yes bool, other <-chan str
 	defer handle.Release()
 	_, other = handle.Store().Duty()
 	if handle.Primary() {
-		return !moves(handle.Store().Writable()) && !handle.Store().Gathers(s.durability), other
+		return !isPrimaryChange(handle.Store().Writable()) && !handle.Store().Gathers(s.durability), other
 	}
-	return leaderOf(handle.Group()) != s.turn.tried || !e.env.Clock().Before(again), other
+	return primaryTermOf(handle.Group()) != s.retry.refusedBy || !e.env.Clock().Before(again), other
 }
 
-// leadWait is how long a new primary has others' commands wait until it leads: the view that makes it one comes first.
-const leadWait = time.Second
+// promotionWait is how long a new primary has others' commands wait until it leads: the view that makes it one comes first.
+const promotionWait = time.Second
 
-// leads waits, under no lock, until this node takes the writes that it is to take by its view. It reports false where that isn't to be expected.
-func (e *Executor) leads(ctx context.Context, s *Session) bool {
-	for until := e.env.Clock().Add(e.limits.TimeoutScale.Of(leadWait)); ; {
+// awaitPromotion waits, under no lock, until this node takes the writes that it is to take by its view. It reports false where that isn't to be expected.
+func (e *Executor) awaitPromotion(ctx context.Context, s *Session) bool {
+	for until := e.env.Clock().Add(e.limits.TimeoutScale.Of(promotionWait)); ; {
 		viewed := e.node.Changed()
 		handle, err := e.node.Acquire(s.grant.NamespaceID)
 		if err != nil {
 			return false
 		}
 		role, other := handle.Store().Duty()
-		primary, refuses := handle.Primary(), moves(handle.Store().Writable()) || handle.Store().Gathers(s.durability)
+		primary, refuses := handle.Primary(), isPrimaryChange(handle.Store().Writable()) || handle.Store().Gathers(s.durability)
 		handle.Release()
 		left := until.Sub(e.env.Clock())
 		if !primary || !refuses || role == store.Quiesced || left <= 0 || ctx.Err() != nil {
 			return primary && !refuses
 		}
-		s.waitFor(ctx, min(left, againMin), viewed, other)
+		s.waitFor(ctx, min(left, retryBackoffMin), viewed, other)
 	}
 }

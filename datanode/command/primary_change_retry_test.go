@@ -68,8 +68,8 @@ func words(lines ...string) (list [][]string) {
 	return list
 }
 
-// TestWritesAreHeld: while the group changes its primary writes wait, and are executed once, by the one that comes.
-func TestWritesAreHeld(t *testing.T) {
+// TestWritesAreRetriedAfterPrimaryChange: while the group changes its primary writes wait, and are executed once, by the one that comes.
+func TestWritesAreRetriedAfterPrimaryChange(t *testing.T) {
 	const said = ":1\r\n:2\r\n+OK\r\n+QUEUED\r\n*1\r\n:3\r\n$1\r\n3\r\n"
 	lines := words("INCR n", "INCR n", "MULTI", "INCR n", "EXEC", "GET n")
 	for name, end := range map[string]func(*holding){
@@ -97,8 +97,8 @@ func TestWritesAreHeld(t *testing.T) {
 	}
 }
 
-// TestHoldingEnds: a client that leaves takes its write along, and where there is no primary for long errors come at once.
-func TestHoldingEnds(t *testing.T) {
+// TestRetryEnds: a client that leaves takes its write along, and where there is no primary for long errors come at once.
+func TestRetryEnds(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		h := hold(t)
 		gone, s := h.old.Session(t, commandtest.AWriteSecret), h.old.Session(t, commandtest.AWriteSecret)
@@ -120,8 +120,8 @@ func TestHoldingEnds(t *testing.T) {
 	})
 }
 
-// TestForwardsAreHeld: what a primary has refused is sent again, unless something behind it was executed; what may have been executed isn't.
-func TestForwardsAreHeld(t *testing.T) {
+// TestForwardedWritesAreRetried: what a primary has refused is sent again, unless something behind it was executed; what may have been executed isn't.
+func TestForwardedWritesAreRetried(t *testing.T) {
 	ok, refused := command.ForwardReply{RESP: []byte("+OK\r\n")}, command.ForwardReply{Refused: "it moved"}
 	const maybe = "-MAYBE the write may or may not have been done\r\n"
 	for _, tt := range []struct {
@@ -161,8 +161,8 @@ func TestForwardsAreHeld(t *testing.T) {
 	}
 }
 
-// TestWaitersMove: who waits for a key when the primary changes waits at the next one, for what is left of the time.
-func TestWaitersMove(t *testing.T) {
+// TestBlockedClientsFollowThePrimary: who waits for a key when the primary changes waits at the next one, for what is left of the time.
+func TestBlockedClientsFollowThePrimary(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		h := hold(t)
 		a, b, watches := h.old.Session(t, commandtest.AWriteSecret), h.old.Session(t, commandtest.AWriteSecret), h.old.Session(t, commandtest.AWriteSecret)
