@@ -63,9 +63,9 @@ type batchGroup struct {
 	write  bool
 	shares []batchPart
 	// commands are there altogether.
-	commands  int
-	unsettled uint64 // the entry that its replies rest on, or 0
-	level     store.Durability
+	commands   int
+	awaitIndex uint64 // the entry that its replies rest on, or 0
+	level      store.Durability
 }
 
 // BatchResult is a run whose replies are there.
@@ -76,27 +76,27 @@ type BatchResult struct {
 	// Cold says that so many of its commands have waited for the disk that they had better done so at the same time.
 	Cold bool
 	// Unsettled, if not nil, has to be settled before its replies are sent.
-	Unsettled *Unsettled
+	Unsettled *PendingCommit
 }
 
-// Unsettled is what a run's replies rest on, and isn't as durable yet as they say.
-type Unsettled struct {
+// PendingCommit is what a run's replies rest on, and isn't as durable yet as they say.
+type PendingCommit struct {
 	handle *sharedHandle
 	index  uint64
 	level  store.Durability
-	// looked says that some of the replies, though of writes, rest on nothing but what this node has: it must still be the one to answer.
-	looked bool
-	// settled says that the replies may be sent. Else pending is their entry if the next epoch may commit it, and nil if none will.
-	settled bool
-	pending *pendingEntry
-	ex      *Executor
+	// needsLease says that some of the replies, though of writes, rest on nothing but what this node has: it must still be the one to answer.
+	needsLease bool
+	// committed says that the replies may be sent. Else pending is their entry if the next epoch may commit it, and nil if none will.
+	committed bool
+	pending   *pendingEntry
+	ex        *Executor
 }
 
 // Levels is how many durabilities there are, each of which is one thing to wait for.
 const Levels = int(store.Durabilities)
 
 // Level is the number of the one that the replies wait for.
-func (u *Unsettled) Level() int { return int(u.level &^ store.Seen) }
+func (u *PendingCommit) Level() int { return int(u.level &^ store.Seen) }
 
 // sharedHandle is released by the last of its holders. To acquire another one could mean to wait for a change of role, which waits for
 // the first.
@@ -123,17 +123,17 @@ func (s *Session) Unsure(n int, err error) bool {
 		if writes {
 			s.Out.Error(string(errMaybe))
 		} else {
-			s.Out.Error(string(errUnkept))
+			s.Out.Error(string(errReadUnconfirmed))
 		}
 	}
 	return true
 }
 
 // Settled is the store's, and must be called once.
-func (u *Unsettled) Settled() error {
+func (u *PendingCommit) Settled() error {
 	defer u.handle.Release()
 	err := u.handle.Store().Settled(u.index, u.level)
-	if err == nil && u.looked {
+	if err == nil && u.needsLease {
 		err = u.handle.Store().Settled(0, store.Async)
 	}
 	u.end(err)
@@ -141,24 +141,24 @@ func (u *Unsettled) Settled() error {
 }
 
 // GiveUp is called instead of Settled where the replies aren't sent.
-func (u *Unsettled) GiveUp() {
+func (u *PendingCommit) GiveUp() {
 	u.end(store.ErrMaybe)
 	u.handle.Release()
 }
 
 // end notes how the wait has ended. The lease is held.
-func (u *Unsettled) end(err error) {
-	if u.settled = err == nil; endedByEpochChange(u.handle, err) {
-		u.pending = &pendingEntry{u.handle.Store(), writtenIn(u.handle.Store(), u.index), u.level}
+func (u *PendingCommit) end(err error) {
+	if u.committed = err == nil; endedByEpochChange(u.handle, err) {
+		u.pending = &pendingEntry{u.handle.Store(), positionIn(u.handle.Store(), u.index), u.level}
 	}
 }
 
-// Survive reports whether replies whose Settled has failed may be sent after all, because this node leads the next epoch too (primary_change_unconfirmed.go). It waits for
+// SurviveEpochChange reports whether replies whose Settled has failed may be sent after all, because this node leads the next epoch too (primary_change_unconfirmed.go). It waits for
 // that epoch, so the caller must not hold up the release of any lease.
-func Survive(all []*Unsettled) bool {
+func SurviveEpochChange(all []*PendingCommit) bool {
 	var deadline time.Time
 	for _, u := range all {
-		if u.settled {
+		if u.committed {
 			continue
 		}
 		if u.pending == nil {
@@ -335,7 +335,7 @@ func (g *batchGroup) rangeEnd(from int) int {
 
 // executeRange executes the shares of a group from one on to before another.
 func (j *Batcher) executeRange(sc *BatchScratch, g *batchGroup, from, to int, waits func()) BatchResult {
-	sc.diskReads, sc.unsettled, sc.looked, sc.onWait = 0, &g.unsettled, false, waits
+	sc.diskReads, sc.awaitIndex, sc.hadNoWrite, sc.onWait = 0, &g.awaitIndex, false, waits
 	j.ex.executeSharedRecovering(&sc.scratch, g.shares[from:to], j.handle)
 	commands := 0
 	for k := from; k < to; k++ {
@@ -347,14 +347,14 @@ func (j *Batcher) executeRange(sc *BatchScratch, g *batchGroup, from, to int, wa
 		part.session.count.Add(-uint64(len(part.rest))) // they are counted again
 	}
 	r := BatchResult{Numbers: g.Numbers[from:to], Rests: g.Rests[from:to], Replies: g.Replies[from:to], Cold: sc.diskReads*coldRatio > commands}
-	st, looked := j.handle.Store(), g.write && sc.looked
-	if !st.IsSettled(g.unsettled, g.level) || looked && !st.IsSettled(0, store.Async) {
-		r.Unsettled = &Unsettled{handle: j.retainHandle(), index: g.unsettled, level: g.level, looked: looked, ex: j.ex}
+	st, looked := j.handle.Store(), g.write && sc.hadNoWrite
+	if !st.IsSettled(g.awaitIndex, g.level) || looked && !st.IsSettled(0, store.Async) {
+		r.Unsettled = &PendingCommit{handle: j.retainHandle(), index: g.awaitIndex, level: g.level, needsLease: looked, ex: j.ex}
 	}
 	if sc.tx.Held() > scratchRetainBytes {
 		sc.scratch = scratch{}
 	}
-	sc.unsettled, sc.onWait = nil, nil
+	sc.awaitIndex, sc.onWait = nil, nil
 	return r
 }
 
@@ -385,7 +385,7 @@ func (j *Batcher) End() {
 			*part = batchPart{plan: part.plan[:0]}
 			part.trimPlan()
 		}
-		g.ns, g.commands, g.unsettled, g.level = nil, 0, 0, store.Async
+		g.ns, g.commands, g.awaitIndex, g.level = nil, 0, 0, store.Async
 		clear(g.Rests)
 		g.shares, g.BatchResult = g.shares[:0], BatchResult{Numbers: g.Numbers[:0], Rests: g.Rests[:0], Replies: g.Replies[:0]}
 		if cap(g.shares) > retainParts || i >= retainGroups {

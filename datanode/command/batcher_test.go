@@ -202,13 +202,13 @@ func TestLargeSharedBatch(t *testing.T) {
 	}
 }
 
-// TestUnsettledReplies: where a reply says that a write is on the disk, it has to wait for that, also one that has changed
+// TestRepliesWaitForCommit: where a reply says that a write is on the disk, it has to wait for that, also one that has changed
 // nothing; a read hasn't. Somebody who waited for the write waits for the disk, too.
-func TestUnsettledReplies(t *testing.T) {
+func TestRepliesWaitForCommit(t *testing.T) {
 	b := commandtest.New(t)
 	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_LOCAL })
 	j, log := b.Executor.NewJoint(), b.Node.Data.Log()
-	execute := func(line string) (unsettled *command.Unsettled) {
+	execute := func(line string) (unsettled *command.PendingCommit) {
 		t.Helper()
 		if !j.Begin() {
 			t.Fatal("no lease")

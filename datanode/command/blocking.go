@@ -107,17 +107,17 @@ type waiter struct {
 	// spent is what its attempts took, for the slow log; of whoever makes one.
 	spent time.Duration
 
-	batch   *scratch // that has claimed it last
-	passed  bool     // by another run since it was answered, which had something for it too
-	out     *Reply   // of whoever has claimed it
-	entry   written  // in which it was served
-	unsure  bool     // nobody knows whether that entry stays
-	rests   uint64   // the entry that its reply rests on
-	state   waiterState
-	wanted  bool  // while it is claimed: it would rather give up
-	retry   bool  // try again by yourself: somebody has passed it, and those behind it
-	solo    bool  // nobody else does: that has panicked
-	refusal Error // of CLIENT UNBLOCK and the like
+	batch       *scratch    // that has claimed it last
+	passed      bool        // by another run since it was answered, which had something for it too
+	out         *Reply      // of whoever has claimed it
+	entry       logPosition // in which it was served
+	unconfirmed bool        // nobody knows whether that entry stays
+	dependsOn   uint64      // the entry that its reply rests on
+	state       waiterState
+	wanted      bool  // while it is claimed: it would rather give up
+	retry       bool  // try again by yourself: somebody has passed it, and those behind it
+	solo        bool  // nobody else does: that has panicked
+	refusal     Error // of CLIENT UNBLOCK and the like
 }
 
 type waiterState uint8
@@ -544,8 +544,8 @@ func (e *Executor) attempt(sc *scratch, r *rules, b *waiting, w *waiter, k dbKey
 	return true
 }
 
-// settle tells the waiters that the run has served so, or, if it has failed, that nothing happened.
-func (sc *scratch) settle(err error) {
+// finishWaiters tells the waiters that the run has served so, or, if it has failed, that nothing happened.
+func (sc *scratch) finishWaiters(err error) {
 	sc.ready, sc.begun, sc.servedBytes = sc.ready[:0], 0, 0
 	for _, w := range sc.served {
 		b, unsure := w.in, errors.Is(err, store.ErrMaybe) || errors.Is(err, errMaybe)
@@ -555,7 +555,7 @@ func (sc *scratch) settle(err error) {
 			continue
 		}
 		b.mu.Lock()
-		w.entry, w.rests, w.unsure = writtenIn(sc.ctx.handle.Store(), sc.tx.Index()), sc.tx.RestsOn(), unsure
+		w.entry, w.dependsOn, w.unconfirmed = positionIn(sc.ctx.handle.Store(), sc.tx.Index()), sc.tx.RestsOn(), unsure
 		b.strike(w, stateServed)
 		b.mu.Unlock()
 	}

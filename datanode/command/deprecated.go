@@ -60,3 +60,17 @@ type Guest = ForwardedSession
 //
 //go:fix inline
 type ForwardSession = ForwardOrigin
+
+// Unsettled is the former name of PendingCommit.
+//
+// Deprecated: Use PendingCommit.
+//
+//go:fix inline
+type Unsettled = PendingCommit
+
+// Survive is the former name of SurviveEpochChange.
+//
+// Deprecated: Use SurviveEpochChange.
+//
+//go:fix inline
+func Survive(all []*PendingCommit) bool { return SurviveEpochChange(all) }

@@ -40,7 +40,7 @@ type Executor struct {
 	cursors           cursorTables
 	blocked           atomic.Int64 // sessions that wait for keys
 	outage            writeOutage
-	unkept            [2]unkept // of replicated writes, and of durable ones
+	publishQueues     [2]publishQueue // of replicated writes, and of durable ones
 	forwardedSessions forwardedSessions
 	held              atomic.Int64 // that wait for the end of a pause, or for replicas
 	// followed is the generation whose keys clients track.
@@ -123,8 +123,8 @@ func NewExecutor(c Config) *Executor {
 	}
 	e.gates, e.guard, e.flushes = gates(), guess.NewGuard(), newFlushes()
 	e.scripts = script.NewEngine(l.ScriptBytes, c.Yield)
-	for i := range e.unkept {
-		e.unkept[i].ready = make(chan struct{}, 1)
+	for i := range e.publishQueues {
+		e.publishQueues[i].ready = make(chan struct{}, 1)
 	}
 	e.tunables.begin()
 	e.tunables.tracked = &e.sessions.tracked.most
@@ -143,20 +143,20 @@ func setDefault[T comparable](v *T, d T) {
 
 // scratch is what is reused from run to run, so that a command allocates nothing.
 type scratch struct {
-	tx        store.Tx
-	ctx       Ctx
-	candidate candidate
-	parts     [1]batchPart // of a run of one session
-	hashes    []uint64
-	positions []int
-	spare     []byte  // replies that are being replaced
-	diskReads int     // reads that waited for the disk, since a Joint looked
-	rests     uint64  // the entry that the replies of the last run on data rest on, or 0
-	looked    bool    // since unsettled was set, a run has changed nothing: its replies are those of a read
-	unsettled *uint64 // if not nil, gets the entry that the replies rest on; else the run itself waits until that is settled
-	onWait    func()  // the Waits of its runs
-	ready     []dbKey // that somebody waits for, and the run has written
-	begun     int     // of ready
+	tx         store.Tx
+	ctx        Ctx
+	candidate  candidate
+	parts      [1]batchPart // of a run of one session
+	hashes     []uint64
+	positions  []int
+	spare      []byte  // replies that are being replaced
+	diskReads  int     // reads that waited for the disk, since a Joint looked
+	dependsOn  uint64  // the entry that the replies of the last run on data rest on, or 0
+	hadNoWrite bool    // since unsettled was set, a run has changed nothing: its replies are those of a read
+	awaitIndex *uint64 // if not nil, gets the entry that the replies rest on; else the run itself waits until that is settled
+	onWait     func()  // the Waits of its runs
+	ready      []dbKey // that somebody waits for, and the run has written
+	begun      int     // of ready
 	// servedBytes are in the replies of served.
 	servedBytes int
 	served      []*waiter // by the run, if it is committed

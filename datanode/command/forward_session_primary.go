@@ -98,7 +98,7 @@ func (g *ForwardedSession) Execute(ctx context.Context, from ForwardOrigin, call
 			return r
 		}
 	}
-	s.retry, s.lastWrite = retryState{}, written{index: o.LastWrite}
+	s.retry, s.lastWrite = retryState{}, logPosition{index: o.LastWrite}
 	s.unblocked.Store(nil)
 	if o.Waited > 0 {
 		s.retry.blockedSince = e.env.Clock().Add(-o.Waited)

@@ -108,7 +108,7 @@ func (e *Executor) executeForwarded(ctx context.Context, s *Session, from Forwar
 	s.apart = false
 	reply = ForwardReply{RESP: s.takeReply(), Epoch: epoch, Outcome: s.outcome()}
 	if p.kind == kindData {
-		reply.Index = sc.rests // also of a write that has found something and changed nothing: the client may look at what it has found
+		reply.Index = sc.dependsOn // also of a write that has found something and changed nothing: the client may look at what it has found
 	}
 	return reply, true
 }

@@ -263,7 +263,7 @@ func (e *Executor) adopt(s *Session, v *tenant.View, g tenant.Grant) {
 		s.unwatch()
 		s.ns, s.nsStore = nil, nil
 		s.stats = e.namespaceStats(g.NamespaceID)
-		s.wait = written{}
+		s.wait = logPosition{}
 	}
 	e.enter(s, s.stats, &g, 0) // if authenticate didn't
 	s.grant, s.view = g, v
@@ -325,7 +325,7 @@ func (s *Session) leave(now time.Time) {
 	}
 	s.shared.grant, s.shared.namespace = tenant.Grant{}, ""
 	s.grant, s.view, s.ns, s.nsStore, s.stats, s.rules = tenant.Grant{}, nil, nil, nil, nil, nil
-	s.wait = written{}
+	s.wait = logPosition{}
 	s.discard()
 }
 

@@ -84,19 +84,19 @@ type published struct {
 func (e *Executor) announce(sc *scratch, s *Session) {
 	rest := s.multi.published
 	s.multi.published = nil
-	on := basis{}
+	on := commitPoint{}
 	if sc.ctx.Tx != nil {
-		on = basis{sc.ctx.handle.Store(), sc.tx.RestsOn(), s.durability}
+		on = commitPoint{sc.ctx.handle.Store(), sc.tx.RestsOn(), s.durability}
 	}
 	for i := range sc.ctx.eventsSoFar() {
 		for ; len(rest) > 0 && rest[0].after <= i; rest = rest[1:] {
-			e.publishOn(on, rest[0].Message)
+			e.publishAfterCommit(on, rest[0].Message)
 		}
 		db, key, name := sc.events.At(i)
 		e.tell(on, s.grant.NamespaceID, s.notify, sc.tx.Index(), db, key, name)
 	}
 	for _, m := range rest {
-		e.publishOn(on, m.Message)
+		e.publishAfterCommit(on, m.Message)
 	}
 }
 
@@ -109,12 +109,12 @@ func (c *Ctx) eventsSoFar() int {
 }
 
 // tell publishes an event of a key in the ways that the namespace has chosen. Index is that of the entry that it comes from.
-func (e *Executor) tell(on basis, namespace uint64, ways keyevent.Classes, index uint64, db int, key []byte, name string) {
+func (e *Executor) tell(on commitPoint, namespace uint64, ways keyevent.Classes, index uint64, db int, key []byte, name string) {
 	if ways&keyevent.Keyspace != 0 && len(key) <= channelBytesMax-channelFrame { // else nobody could subscribe to it
-		e.publishOn(on, &Message{Namespace: namespace, Channel: append(eventChannel("keyspace", db, len(key)), key...), Payload: []byte(name), Index: index})
+		e.publishAfterCommit(on, &Message{Namespace: namespace, Channel: append(eventChannel("keyspace", db, len(key)), key...), Payload: []byte(name), Index: index})
 	}
 	if ways&keyevent.Keyevent != 0 {
-		e.publishOn(on, &Message{Namespace: namespace, Channel: append(eventChannel("keyevent", db, len(name)), name...), Payload: key, Index: index})
+		e.publishAfterCommit(on, &Message{Namespace: namespace, Channel: append(eventChannel("keyevent", db, len(name)), name...), Payload: key, Index: index})
 	}
 }
 
@@ -139,7 +139,7 @@ func (e *Executor) Swept(v *tenant.View, swept store.Swept) {
 	if ns == nil || ns.Notify.Told() == 0 {
 		return
 	}
-	on := basis{swept.Store, swept.Index, durabilities[ns.Durability]}
+	on := commitPoint{swept.Store, swept.Index, durabilities[ns.Durability]}
 	tell := func(k *store.SweptKey, event string) {
 		if ns.Notify.Tells(event) {
 			e.tell(on, ns.ID, ns.Notify, swept.Index, swept.Database, k.Key, event)

@@ -21,7 +21,7 @@ import (
 // pendingEntry is an entry whose epoch has ended before it was acknowledged.
 type pendingEntry struct {
 	data  *store.Store
-	entry written
+	entry logPosition
 	level store.Durability
 }
 
@@ -68,7 +68,7 @@ func (e *Executor) checkPending(p pendingEntry) (acknowledged, decided bool) {
 
 // recent reports whether the entry's epoch is the group's current one or the one before it. Otherwise another node may have led in between, and what the
 // run has read may have been overwritten before it began.
-func (w written) recent(g *atollpb.Group) bool {
+func (w logPosition) recent(g *atollpb.Group) bool {
 	epochs := g.GetEpochs()
 	return g.GetEpoch() == w.epoch || len(epochs) > 1 && epochs[len(epochs)-2].GetEpoch() == w.epoch
 }
@@ -77,7 +77,7 @@ func (w written) recent(g *atollpb.Group) bool {
 func (e *Executor) servedReplySurvives(ctx context.Context, w *waiter) bool {
 	s := w.session
 	p := pendingEntry{s.nsStore, w.entry, s.durability}
-	p.entry.index = max(p.entry.index, w.rests)
+	p.entry.index = max(p.entry.index, w.dependsOn)
 	return e.survivesEpochChange(ctx, p, e.env.Clock().Add(e.limits.HoldTimeout))
 }
 
@@ -96,7 +96,7 @@ func (e *Executor) deferUnconfirmed(sc *scratch, parts []batchPart, handle Store
 		return false
 	}
 	s.unconfirmed = &unconfirmedBatch{
-		pendingEntry{handle.Store(), writtenIn(handle.Store(), sc.tx.Index()), s.durability},
+		pendingEntry{handle.Store(), positionIn(handle.Store(), sc.tx.Index()), s.durability},
 		parts[0], transaction{before: s.multi.before, listened: s.multi.listened},
 	}
 	return true

@@ -109,10 +109,10 @@ func inBatch(t *testing.T, b *commandtest.Bench, s *command.Session, lines ...st
 	if !j.Begin() || !j.Add(s, pipelineOf(lines...)) {
 		t.Fatal("the commands don't join")
 	}
-	var u *command.Unsettled
+	var u *command.PendingCommit
 	j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) { u = r.Unsettled })
 	j.End()
-	if err := u.Settled(); err != nil && !command.Survive([]*command.Unsettled{u}) {
+	if err := u.Settled(); err != nil && !command.SurviveEpochChange([]*command.PendingCommit{u}) {
 		s.Unsure(len(lines), err)
 	}
 	return string(s.Out.Bytes())

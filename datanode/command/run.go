@@ -154,7 +154,7 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 		n = e.executeOnPrimary(ctx, s, cmds[:1], plan[:1])
 	case s.mustWait(handle) && (reads || plan[0].flags&family.FlagCounts != 0 || s.isExec(&plan[0])):
 		handle.Release()
-		n = e.await(ctx, s, plan)
+		n = e.awaitOwnWrite(ctx, s, plan)
 	case plan[0].kind == kindStandalone:
 		e.executeStandalone(ctx, s, handle, cmds[:1], plan[:1])
 	case plan[0].kind == kindForward:
@@ -252,13 +252,13 @@ func (e *Executor) invokeRecovering(sc *scratch, c *Ctx, p *planned, args [][]by
 	e.invoke(sc, c, p, args)
 }
 
-// await waits, under no lock, until this replica has applied the session's forwarded write. It answers
+// awaitOwnWrite waits, under no lock, until this replica has applied the session's forwarded write. It answers
 // for the planned commands when that takes too long, else for none: they are planned again.
-func (e *Executor) await(ctx context.Context, s *Session, plan []planned) int {
+func (e *Executor) awaitOwnWrite(ctx context.Context, s *Session, plan []planned) int {
 	ctx, done := s.within(ctx, e.limits.ApplyTimeout)
 	defer done()
-	if err := e.awaitWrite(ctx, s); err == nil {
-		s.wait = written{}
+	if err := e.awaitApplied(ctx, s); err == nil {
+		s.wait = logPosition{}
 		return 0
 	}
 	for i := range plan {

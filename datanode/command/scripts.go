@@ -158,7 +158,7 @@ func (c *Ctx) execution(x script.Execution) *script.Execution {
 }
 
 func scriptLoad(c *Ctx) {
-	s, err := c.ex.keepScript(c.Session.stats, c.Args[2])
+	s, err := c.ex.cacheScript(c.Session.stats, c.Args[2])
 	if err != nil {
 		c.Fail(err)
 		return

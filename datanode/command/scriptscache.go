@@ -18,8 +18,8 @@ func (e *Executor) initScripts(st *namespaceStats) {
 	}
 }
 
-// keepScript compiles a script, and keeps it until SCRIPT FLUSH.
-func (e *Executor) keepScript(st *namespaceStats, source []byte) (*script.Script, error) {
+// cacheScript compiles a script, and keeps it until SCRIPT FLUSH.
+func (e *Executor) cacheScript(st *namespaceStats, source []byte) (*script.Script, error) {
 	return st.scripts.Load(source)
 }
 

@@ -52,9 +52,9 @@ type Session struct {
 	// fixedCommand, unless nil, is the command that an inside session executes in place of the one that its arguments name.
 	fixedCommand   *command
 	unblocked      atomic.Pointer[Error] // by CLIENT UNBLOCK there
-	wait           written               // the last forwarded write: reads on a replica wait for it
-	lastWrite      written               // WAIT waits for it
-	formerWrite    written               // the last one of an earlier epoch
+	wait           logPosition           // the last forwarded write: reads on a replica wait for it
+	lastWrite      logPosition           // WAIT waits for it
+	formerWrite    logPosition           // the last one of an earlier epoch
 	scripted       bool                  // a script of its is calling commands
 	planningShared bool                  // its commands are being planned where other connections wait for that
 	apart          bool                  // the next script runs alone: in a run with others it has given up

@@ -229,14 +229,14 @@ func (c *changes) at(i int) []byte {
 
 // end forgets them, and lets go of what many have taken.
 func (c *changes) end() {
-	if cap(c.names) > trackingKeep || cap(c.list) > trackingKeep/16 {
+	if cap(c.names) > changesRetainBytes || cap(c.list) > changesRetainBytes/16 {
 		c.names, c.list = nil, nil
 	}
 	c.names, c.list, c.all = c.names[:0], c.list[:0], false
 }
 
-// trackingKeep is how much of the names of changed keys is kept from one command to the next, in bytes.
-const trackingKeep = 64 << 10
+// changesRetainBytes is how much of the names of changed keys is kept from one command to the next, in bytes.
+const changesRetainBytes = 64 << 10
 
 // listen has the run of a transaction tell what it changes, if somebody tracks keys of its namespace, here or on the replica that has forwarded it. Its locks are held.
 func (sc *scratch) listen(st *namespaceStats) {

@@ -27,7 +27,7 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 	for i := range parts {
 		parts[i].replyStart, parts[i].done = parts[i].session.Out.Len(), 0
 	}
-	sc.ctx = Ctx{Env: e.env, ex: e, handle: handle, scratch: sc, crossConnection: sc.unsettled != nil}
+	sc.ctx = Ctx{Env: e.env, ex: e, handle: handle, scratch: sc, crossConnection: sc.awaitIndex != nil}
 	sc.ctx.shared = sc.ctx.crossConnection || len(parts) > 1 || len(parts[0].plan) > 1 && !parts[0].isMulti
 	sc.ctx.Ctx.Env, sc.ctx.Client = &e.env.Data, &sc.ctx
 	frees := false
@@ -62,9 +62,9 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 		}
 	}
 	if data {
-		sc.settle(err)
+		sc.finishWaiters(err)
 		sc.diskReads += sc.tx.SlowReads()
-		sc.rests = sc.tx.RestsOn()
+		sc.dependsOn = sc.tx.RestsOn()
 		sc.tx.End()
 		sc.reserved.release()
 		sc.trim()
@@ -109,7 +109,7 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 		} else if err != nil {
 			e.replaceReplies(sc, &parts[i], err)
 		} else if data && sc.tx.Index() > 0 {
-			parts[i].session.wrote(writtenIn(handle.Store(), sc.tx.Index()))
+			parts[i].session.recordWrite(positionIn(handle.Store(), sc.tx.Index()))
 		}
 	}
 	each := (e.elapsed() - began) / time.Duration(max(total, 1))
@@ -135,7 +135,7 @@ func (e *Executor) restartWithoutScript(sc *scratch, parts []batchPart, handle S
 // lockPlan names the locks that the run needs.
 func (e *Executor) lockPlan(sc *scratch, parts []batchPart, handle StoreHandle) store.Run {
 	sc.hashes = sc.hashes[:0]
-	r := store.Run{Revision: handle.View().Revision(), Frees: true, Gathered: sc.unsettled != nil, Waits: sc.onWait, Memory: parts[0].session.Memory()}
+	r := store.Run{Revision: handle.View().Revision(), Frees: true, Gathered: sc.awaitIndex != nil, Waits: sc.onWait, Memory: parts[0].session.Memory()}
 	for i := range parts {
 		part := &parts[i]
 		db := part.session.DB
@@ -316,17 +316,17 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 // commit commits the run, and then, under its locks, sends what it has to tell: so the events of a key come in the order of its
 // writes. Nobody waits for those who are told.
 func (e *Executor) commit(sc *scratch, s *Session) error {
-	if sc.unsettled == nil {
+	if sc.awaitIndex == nil {
 		err := e.commitAndPublish(sc, s, s.durability)
 		if errors.Is(err, store.ErrMaybe) && !sc.tx.Wrote() {
-			return errUnkept
+			return errReadUnconfirmed
 		}
 		return err
 	}
 	err := e.commitAndPublish(sc, s, store.Later)
-	sc.looked = sc.looked || sc.tx.Index() == 0
+	sc.hadNoWrite = sc.hadNoWrite || sc.tx.Index() == 0
 	if err == nil && s.durability != store.Async {
-		*sc.unsettled = max(*sc.unsettled, sc.tx.RestsOn())
+		*sc.awaitIndex = max(*sc.awaitIndex, sc.tx.RestsOn())
 	}
 	return err
 }
@@ -345,7 +345,7 @@ func (e *Executor) commitAndPublish(sc *scratch, s *Session, durability store.Du
 // failure returns the reply of a data command whose run has failed with text. A read never answers MAYBE.
 func (p *planned) failure(text string) string {
 	if text == string(errMaybe) && p.flags&family.FlagWrite == 0 {
-		return string(errUnkept)
+		return string(errReadUnconfirmed)
 	}
 	return text
 }

@@ -290,7 +290,7 @@ func (e *Executor) tryMulti(s *Session, handle StoreHandle) (done bool) {
 		}
 		part[0].plan[i] = c.planned(handle.Store())
 		if p := &part[0].plan[i]; p.kind == kindPlain && p.cmd.full == "script|load" { // for those behind it
-			_, _ = e.keepScript(s.stats, t.cmds[i].Args[2]) // its own call tells of an error
+			_, _ = e.cacheScript(s.stats, t.cmds[i].Args[2]) // its own call tells of an error
 		}
 		data = data || part[0].plan[i].kind == kindData
 	}

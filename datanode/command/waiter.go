@@ -48,9 +48,9 @@ func (e *Executor) waits(ctx context.Context, s *Session) int {
 		switch {
 		case state == stateServed:
 			if w.entry.index > 0 {
-				s.wrote(w.entry)
+				s.recordWrite(w.entry)
 			}
-			if (w.unsure || !e.settled(w.rests, s.durability)) && !e.servedReplySurvives(ctx, w) {
+			if (w.unconfirmed || !e.awaitCommit(w.dependsOn, s.durability)) && !e.servedReplySurvives(ctx, w) {
 				s.drop = true
 				return 1
 			}
@@ -193,9 +193,9 @@ func (w *waiter) held() int {
 	return w.bytes
 }
 
-// settled returns once what others have served the session with is as durable as d says. Where the node serves nothing any more, it is: the store has
+// awaitCommit returns once what others have served the session with is as durable as d says. Where the node serves nothing any more, it is: the store has
 // been closed.
-func (e *Executor) settled(index uint64, d store.Durability) bool {
+func (e *Executor) awaitCommit(index uint64, d store.Durability) bool {
 	err := e.node.Settled(index, d)
 	return err == nil || errors.Is(err, ErrLoading)
 }

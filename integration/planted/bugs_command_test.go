@@ -81,8 +81,8 @@ var commandBugs = []bug{
 	}
 	if err := sc.tx.Commit(store.Later); err != nil {`},
 	}},
-	{"command/tellunkept", "events of keys are told before the group keeps their write", "datanode/command TestEventsOfWhatIsKept", "", []edit{
-		{"datanode/command/kept.go", `if !b.promises() {`, `if !b.promises() || planted {`},
+	{"command/tellunkept", "events of keys are told before the group keeps their write", "datanode/command TestEventsWaitForCommit", "", []edit{
+		{"datanode/command/pubsub_after_commit.go", `if !b.needsReplicas() {`, `if !b.needsReplicas() || planted {`},
 	}},
 	{"command/telllate", "events of keys are told when the locks of their run are given up", "datanode/command TestEventsComeInTheOrderOfWrites", "", []edit{
 		{"datanode/command/transact.go", `e.announce(sc, s)

@@ -22,8 +22,8 @@ func (unleased) Takes() (now, soon bool)                 { return true, true }
 func (unleased) Appending(uint64)                        {}
 func (unleased) Keep(_ uint64, _ store.Durability) error { return store.ErrMaybe }
 
-// TestWritesThatOnlyLook: a write that has changed nothing answers with what this node has, as a read does. So the node must still be the one to answer.
-func TestWritesThatOnlyLook(t *testing.T) {
+// TestNoOpWritesNeedTheLease: a write that has changed nothing answers with what this node has, as a read does. So the node must still be the one to answer.
+func TestNoOpWritesNeedTheLease(t *testing.T) {
 	b := commandtest.New(t)
 	settle(t, b, func(a *atollpb.Namespace) { a.Durability = atollpb.Durability_DURABILITY_REPLICATED })
 	b.Node.Data.KeptBy(unleased{})

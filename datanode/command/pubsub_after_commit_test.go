@@ -33,9 +33,9 @@ func (b *behind) Keep(index uint64, d store.Durability) error {
 	return nil
 }
 
-// TestEventsOfWhatIsKept: nobody is told of a write that promises to outlive the primary before the group keeps it, and of none that it doesn't keep. No connection
+// TestEventsWaitForCommit: nobody is told of a write that promises to outlive the primary before the group keeps it, and of none that it doesn't keep. No connection
 // waits for that, and the order stays.
-func TestEventsOfWhatIsKept(t *testing.T) {
+func TestEventsWaitForCommit(t *testing.T) {
 	b := commandtest.New(t)
 	settle(t, b, func(a *atollpb.Namespace) {
 		a.Durability, a.NotifyEvents = atollpb.Durability_DURABILITY_REPLICATED, "EA"

@@ -21,25 +21,25 @@ import (
 // Invalidations of tracked keys don't wait. They say only that a value may be old, and whoever reads it again waits for what the new one rests on. If they came
 // later, a client could read from its cache what another client knows to be overwritten.
 
-// basis is what a run's messages rest on. The zero basis is nothing.
-type basis struct {
+// commitPoint is what a run's messages rest on. The zero basis is nothing.
+type commitPoint struct {
 	store *store.Store
 	index uint64
 	level store.Durability
 }
 
-// promises reports whether the write has to outlive the primary.
-func (b basis) promises() bool { return b.store != nil && b.level >= store.Replicated }
+// needsReplicas reports whether the write has to outlive the primary.
+func (b commitPoint) needsReplicas() bool { return b.store != nil && b.level >= store.Replicated }
 
-// news is a message that waits for its basis.
-type news struct {
-	basis
+// delayedMessage is a message that waits for its basis.
+type delayedMessage struct {
+	commitPoint
 	*Message
 	memory *budget.Account // that it is charged to
 }
 
 // size is what a message takes while it waits, in bytes.
-func (m *Message) size() int { return len(m.Channel) + len(m.Payload) + newsFrame }
+func (m *Message) size() int { return len(m.Channel) + len(m.Payload) + delayedMessageOverhead }
 
 // clone returns the message in memory of its own.
 func (m *Message) clone() *Message {
@@ -49,27 +49,27 @@ func (m *Message) clone() *Message {
 }
 
 const (
-	newsFrame    = 128
-	newsBytesMax = 16 << 20 // of one namespace in a queue; what comes beyond is dropped, as it is for a slow subscriber
+	delayedMessageOverhead = 128
+	delayedBytesMax        = 16 << 20 // of one namespace in a queue; what comes beyond is dropped, as it is for a slow subscriber
 )
 
-// unkept is a queue of news.
-type unkept struct {
+// publishQueue is a queue of news.
+type publishQueue struct {
 	mu      sync.Mutex
-	waiting []news
+	waiting []delayedMessage
 	bytes   map[uint64]int // by namespace
 	ready   chan struct{}  // holds one
 }
 
-// publishOn publishes a message once its basis is settled. It keeps nothing of the message, and waits for nobody.
-func (e *Executor) publishOn(b basis, m *Message) {
-	if !b.promises() {
+// publishAfterCommit publishes a message once its basis is settled. It keeps nothing of the message, and waits for nobody.
+func (e *Executor) publishAfterCommit(b commitPoint, m *Message) {
+	if !b.needsReplicas() {
 		e.Publish(m)
 		return
 	}
-	q := &e.unkept[0]
+	q := &e.publishQueues[0]
 	if b.level == store.Durable {
-		q = &e.unkept[1]
+		q = &e.publishQueues[1]
 	}
 	q.mu.Lock()
 	if len(q.waiting) == 0 && b.store.IsSettled(b.index, b.level) {
@@ -79,14 +79,14 @@ func (e *Executor) publishOn(b basis, m *Message) {
 	}
 	defer q.mu.Unlock()
 	memory := e.namespaceStats(m.Namespace).memory
-	if q.bytes[m.Namespace]+m.size() > newsBytesMax || memory.Charge(m.size()) != nil {
+	if q.bytes[m.Namespace]+m.size() > delayedBytesMax || memory.Charge(m.size()) != nil {
 		e.stats.untold.Add(1)
 		return
 	}
 	if q.bytes == nil {
 		q.bytes = make(map[uint64]int)
 	}
-	q.waiting = append(q.waiting, news{b, m.clone(), memory})
+	q.waiting = append(q.waiting, delayedMessage{b, m.clone(), memory})
 	q.bytes[m.Namespace] += m.size()
 	select {
 	case q.ready <- struct{}{}:
@@ -97,15 +97,15 @@ func (e *Executor) publishOn(b basis, m *Message) {
 // TellKept publishes what has waited for the group to keep a write, until ctx ends.
 func (e *Executor) TellKept(ctx context.Context) {
 	var all sync.WaitGroup
-	for i := range e.unkept {
+	for i := range e.publishQueues {
 		all.Go(func() {
-			for q := &e.unkept[i]; ; {
+			for q := &e.publishQueues[i]; ; {
 				select {
 				case <-ctx.Done():
 					return
 				case <-q.ready:
 				}
-				for ctx.Err() == nil && q.next(e) {
+				for ctx.Err() == nil && q.publishNext(e) {
 				}
 			}
 		})
@@ -113,8 +113,8 @@ func (e *Executor) TellKept(ctx context.Context) {
 	all.Wait()
 }
 
-// next publishes the first message, and reports whether there was one. Until then the message stays in the queue, so that none overtakes it.
-func (q *unkept) next(e *Executor) bool {
+// publishNext publishes the first message, and reports whether there was one. Until then the message stays in the queue, so that none overtakes it.
+func (q *publishQueue) publishNext(e *Executor) bool {
 	q.mu.Lock()
 	if len(q.waiting) == 0 {
 		q.waiting, q.bytes = nil, nil
@@ -130,7 +130,7 @@ func (q *unkept) next(e *Executor) bool {
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	q.waiting[0] = news{}
+	q.waiting[0] = delayedMessage{}
 	q.waiting = q.waiting[1:]
 	q.bytes[n.Namespace] -= n.size()
 	n.memory.Release(n.size())

@@ -13,21 +13,21 @@ import (
 
 const errWriteLost = Error("MAYBE a failover may have lost earlier writes of this connection")
 
-// written is where a write is in the log. An index means nothing in another history, such as the one that a forced promotion begins.
-type written struct {
+// logPosition is where a write is in the log. An index means nothing in another history, such as the one that a forced promotion begins.
+type logPosition struct {
 	index   uint64 // 0: no write
 	epoch   uint64 // of the primary that has answered
 	history string
 }
 
-// writtenIn names an entry of a primary's store, for the holder of a lease.
-func writtenIn(data *store.Store, index uint64) written {
+// positionIn names an entry of a primary's store, for the holder of a lease.
+func positionIn(data *store.Store, index uint64) logPosition {
 	at := data.Applied()
-	return written{index, at.Epoch, at.History}
+	return logPosition{index, at.Epoch, at.History}
 }
 
-// kept returns how far the group's log still is the one that the write was in, up to the write's own index.
-func (w written) kept(g *atollpb.Group) uint64 {
+// survivingIndex returns how far the group's log still is the one that the write was in, up to the write's own index.
+func (w logPosition) survivingIndex(g *atollpb.Group) uint64 {
 	epochs := g.GetEpochs()
 	for i, e := range epochs {
 		switch {
@@ -41,23 +41,23 @@ func (w written) kept(g *atollpb.Group) uint64 {
 	return w.index
 }
 
-func (w written) lost(g *atollpb.Group) bool { return w.kept(g) < w.index }
+func (w logPosition) lost(g *atollpb.Group) bool { return w.survivingIndex(g) < w.index }
 
-// then returns what stands for both w and the next write. A write that changes nothing may rest on an earlier entry than w's.
-func (w written) then(next written) written {
+// merge returns what stands for both w and the next write. A write that changes nothing may rest on an earlier entry than w's.
+func (w logPosition) merge(next logPosition) logPosition {
 	if w.epoch == next.epoch {
 		next.index = max(next.index, w.index)
 	}
 	return next
 }
 
-// wrote notes the session's last write. WAIT speaks for all earlier ones too, so the last write of the epoch before is remembered, and one that is lost
+// recordWrite notes the session's last write. WAIT speaks for all earlier ones too, so the last write of the epoch before is remembered, and one that is lost
 // stays until WAIT has told of it.
-func (s *Session) wrote(w written) {
+func (s *Session) recordWrite(w logPosition) {
 	if w.epoch != s.lastWrite.epoch && !s.formerWrite.lost(s.group()) {
 		s.formerWrite = s.lastWrite
 	}
-	s.lastWrite = s.lastWrite.then(w)
+	s.lastWrite = s.lastWrite.merge(w)
 }
 
 // noteForwardedReply has the session's next reads see what its command has found or done at the primary.
@@ -65,26 +65,26 @@ func (s *Session) noteForwardedReply(r *ForwardReply, g *atollpb.Group, writes b
 	if r.Index == 0 {
 		return
 	}
-	w := written{r.Index, r.Epoch, g.GetHistoryId()}
-	if s.wait = s.wait.then(w); writes {
-		s.wrote(w)
+	w := logPosition{r.Index, r.Epoch, g.GetHistoryId()}
+	if s.wait = s.wait.merge(w); writes {
+		s.recordWrite(w)
 	}
 }
 
-// shown is the last entry that a node shows. A former primary shows entries that are lost, until its full sync has ended.
-func shown(handle StoreHandle) written {
+// appliedPosition is the last entry that a node shows. A former primary shows entries that are lost, until its full sync has ended.
+func appliedPosition(handle StoreHandle) logPosition {
 	at := handle.Store().Applied()
-	return written{at.Index, at.Epoch, at.History}
+	return logPosition{at.Index, at.Epoch, at.History}
 }
 
-// awaitWrite returns once this replica shows the session's last forwarded write, and not another entry with its index.
-func (e *Executor) awaitWrite(ctx context.Context, s *Session) error {
+// awaitApplied returns once this replica shows the session's last forwarded write, and not another entry with its index.
+func (e *Executor) awaitApplied(ctx context.Context, s *Session) error {
 	for {
 		handle, err := e.node.Acquire(s.grant.NamespaceID)
 		if err != nil {
 			return err
 		}
-		forked := shown(handle).lost(handle.Group())
+		forked := appliedPosition(handle).lost(handle.Group())
 		handle.Release()
 		if !forked {
 			return e.node.WaitApplied(ctx, s.wait.index)
@@ -102,10 +102,10 @@ func (s *Session) mustWait(handle StoreHandle) bool {
 		return false
 	}
 	if handle.Primary() || handle.Group().GetHistoryId() != s.wait.history {
-		s.wait = written{}
+		s.wait = logPosition{}
 	}
-	s.wait.index = s.wait.kept(handle.Group())
-	return shown(handle).kept(handle.Group()) < s.wait.index
+	s.wait.index = s.wait.survivingIndex(handle.Group())
+	return appliedPosition(handle).survivingIndex(handle.Group()) < s.wait.index
 }
 
 // checkWaitReply replaces the reply to a WAIT or WAITAOF, which begins at start, if the replicas that it has counted may lack a write of the session's. It looks
@@ -120,7 +120,7 @@ func (e *Executor) checkWaitReply(s *Session, p *planned, start int) {
 		handle.Release()
 	}
 	if s.formerWrite.lost(g) || s.lastWrite.lost(g) {
-		s.formerWrite, s.lastWrite.index = written{}, s.lastWrite.kept(g)
+		s.formerWrite, s.lastWrite.index = logPosition{}, s.lastWrite.survivingIndex(g)
 		s.Out.Truncate(start)
 		s.Out.Error(string(errWriteLost))
 		p.failed = true
