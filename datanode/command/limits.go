@@ -274,15 +274,15 @@ func (r *rules) room(sc *scratch, st *namespaceStats, db int, cmd *command, args
 			return r.reserve(sc, st, db, cmd, args, keys, bytes)
 		}
 	case r.counted && cmd.adds():
-		keys, bytes := sc.expected(db, cmd, args)
+		keys, bytes := sc.estimateGrowth(db, cmd, args)
 		return r.reserve(sc, st, db, cmd, args, keys, bytes)
 	}
 	return noRefusal
 }
 
-// expected returns the most that a command is expected to add. It may still add more bytes: a collection that spreads over
+// estimateGrowth returns the most that a command is expected to add. It may still add more bytes: a collection that spreads over
 // rows of its own, which hold a sorted set's members twice. cover makes up for that.
-func (sc *scratch) expected(db int, cmd *command, args [][]byte) (keys, bytes int64) {
+func (sc *scratch) estimateGrowth(db int, cmd *command, args [][]byte) (keys, bytes int64) {
 	if !cmd.CountsKeys {
 		sc.positions = cmd.Keys.Positions(args, sc.positions[:0])
 		keys = int64(len(sc.positions))

@@ -206,7 +206,7 @@ func (e *Executor) callAll(sc *scratch, parts []batchPart) (err error) {
 	replies, expected := 0, 0
 	for i := range parts {
 		if i == expected {
-			expected += sc.expect(parts[i:])
+			expected += sc.prefetch(parts[i:])
 		}
 		part := &parts[i]
 		more, err := e.callPart(sc, part, e.limits.RunBytes-replies, len(parts) > 1)

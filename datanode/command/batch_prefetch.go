@@ -8,20 +8,20 @@ import (
 )
 
 const (
-	// expectMin is how many keys a run has at least if naming them ahead is to pay.
-	expectMin = 4
-	// expectEach keys end a part of a run that is named at once; a share isn't divided. A run may have thousands, and the first ones would have left
+	// prefetchKeysMin is how many keys a run has at least if naming them ahead is to pay.
+	prefetchKeysMin = 4
+	// prefetchKeysMax keys end a part of a run that is named at once; a share isn't divided. A run may have thousands, and the first ones would have left
 	// the processor's nearest caches before their commands are called.
-	expectEach = 128
+	prefetchKeysMax = 128
 )
 
-// expect tells the run's transaction which rows the first shares will ask for, and returns the number of these shares. The keys come first, since their rows say
+// prefetch tells the run's transaction which rows the first shares will ask for, and returns the number of these shares. The keys come first, since their rows say
 // where members are. A wrong guess, as after a SELECT in a transaction, costs only time.
-func (sc *scratch) expect(parts []batchPart) (n int) {
-	if sc.ctx.Tx == nil || len(sc.hashes) < expectMin {
+func (sc *scratch) prefetch(parts []batchPart) (n int) {
+	if sc.ctx.Tx == nil || len(sc.hashes) < prefetchKeysMin {
 		return len(parts)
 	}
-	for keys := 0; n < len(parts) && keys < expectEach; n++ {
+	for keys := 0; n < len(parts) && keys < prefetchKeysMax; n++ {
 		keys += parts[n].keys
 	}
 	parts = parts[:n]
