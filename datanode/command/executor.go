@@ -33,8 +33,8 @@ type Executor struct {
 	slow              slowLogs
 	latency           latencies
 	pauses            pauses
-	placed            places // where the group was when it was looked at last
-	callers           strangers
+	announcer         announcerState // where the group was when it was looked at last
+	anonymous         anonymousHosts
 	scripts           *script.Engine
 	budget            *budget.Node
 	cursors           cursorTables

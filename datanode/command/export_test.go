@@ -43,9 +43,9 @@ func BrokenScript() family.Spec {
 	})
 }
 
-// Strangers is how many hosts are remembered from which somebody has asked for the primary without a token.
-func (e *Executor) Strangers() int {
-	e.callers.mu.Lock()
-	defer e.callers.mu.Unlock()
-	return len(e.callers.hosts)
+// AnonymousHosts is how many hosts are remembered from which somebody has asked for the primary without a token.
+func (e *Executor) AnonymousHosts() int {
+	e.anonymous.mu.Lock()
+	defer e.anonymous.mu.Unlock()
+	return len(e.anonymous.hosts)
 }

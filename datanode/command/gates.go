@@ -122,7 +122,7 @@ func checkAuthenticated(c *candidate) string {
 	if c.unfit != "" && c.session.grant.TokenID == "" && c.session.Peer.SameHost && c.cmd.Name == "ping" {
 		return string(c.unfit) // `atoll health` has no token
 	}
-	if c.session.grant.Valid() || c.cmd.Scope == family.ScopeConnection && !c.needsToken() || c.openToStrangers() {
+	if c.session.grant.Valid() || c.cmd.Scope == family.ScopeConnection && !c.needsToken() || c.allowedWithoutToken() {
 		return ""
 	}
 	if c.session.Peer.SameHost && c.cmd.Name == writableName { // which `atoll health` asks, too
@@ -152,7 +152,7 @@ func checkRole(c *candidate) string {
 }
 
 func checkPrimary(c *candidate) string {
-	if c.ex.placed.standing.cutOff.Load() && c.primary && c.store != nil && lacksLease(c.store) {
+	if c.ex.announcer.role.cutOff.Load() && c.primary && c.store != nil && lacksLease(c.store) {
 		return c.checkCutOff()
 	}
 	blocks, writes := c.cmd.Blocks(c.args), c.cmd.Flags&(family.FlagWrite|family.FlagWatch) != 0

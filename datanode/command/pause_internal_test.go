@@ -7,13 +7,13 @@ func TestPauseOver(t *testing.T) {
 	var p pauses
 	p.set(7, pause{untilMS: 100}, 0)
 	p.set(8, pause{untilMS: 300}, 0)
-	stranger := &Session{}
-	stranger.grant.NamespaceID = 9
+	anonymous := &Session{}
+	anonymous.grant.NamespaceID = 9
 	for _, c := range []struct {
 		nowMS int64
 		parts int
 	}{{99, 2}, {100, 1}, {299, 1}, {300, 0}} {
-		if left, _, _ := p.hold(stranger, c.nowMS); left != 0 {
+		if left, _, _ := p.hold(anonymous, c.nowMS); left != 0 {
 			t.Errorf("at %d ms a stranger waits %s", c.nowMS, left)
 		}
 		if len(p.parts) != c.parts || p.any.Load() != (c.parts > 0) {

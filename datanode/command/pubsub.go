@@ -13,12 +13,12 @@ import (
 // it can, to those on the other nodes of the group. Nothing of it is in the log.
 
 const (
-	errShardInMulti = Error("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client")
-	errChannelLong  = Error("LIMIT channel: the name of a channel or a pattern may have 4096 bytes")
-	errManyOwn      = Error("LIMIT subscriptions: a connection may have 65536, nothing was subscribed to")
-	errManyStranger = Error("LIMIT subscriptions: a connection without a token may have 64, nothing was subscribed to")
-	errManyAll      = Error("LIMIT subscriptions: a namespace may have 1048576 on a node, nothing was subscribed to")
-	errManyPatterns = Error("LIMIT patterns: those of a namespace may have 1048576 bytes on a node, nothing was subscribed to")
+	errShardInMulti           = Error("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client")
+	errChannelLong            = Error("LIMIT channel: the name of a channel or a pattern may have 4096 bytes")
+	errManyOwn                = Error("LIMIT subscriptions: a connection may have 65536, nothing was subscribed to")
+	errAnonymousSubscriptions = Error("LIMIT subscriptions: a connection without a token may have 64, nothing was subscribed to")
+	errManyAll                = Error("LIMIT subscriptions: a namespace may have 1048576 on a node, nothing was subscribed to")
+	errManyPatterns           = Error("LIMIT patterns: those of a namespace may have 1048576 bytes on a node, nothing was subscribed to")
 )
 
 // publishes are the flags of what sends messages. As in Redis, a pause of writes holds it up.
@@ -84,11 +84,11 @@ func (c *Ctx) refuseSubscriptions(h *hub, kind int, names [][]byte) Error {
 	}
 	s, most := c.Session, int64(subscriptionsMax)
 	if s.stats == nil {
-		most = strangerSubscriptionsMax
+		most = anonymousSubscriptionsMax
 	}
 	if have := s.subscriptions() + s.subscribed[toShard].Load(); have+int64(len(names)) > most && have+s.fresh(kind, names) > most {
 		if s.stats == nil {
-			return errManyStranger
+			return errAnonymousSubscriptions
 		}
 		return errManyOwn
 	}

@@ -34,7 +34,7 @@ func (c *Ctx) isPrimary() bool {
 		return true
 	}
 	f := c.ex.node.Facts()
-	return !f.leaseExpired(f.NodeID) && !c.ex.placed.standing.cutOff.Load()
+	return !f.leaseExpired(f.NodeID) && !c.ex.announcer.role.cutOff.Load()
 }
 
 func role(c *Ctx) {

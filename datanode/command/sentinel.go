@@ -68,7 +68,7 @@ func (e *Executor) masterNames(v *tenant.View, namespace uint64) []string {
 
 // sentinelAddress answers nil where no primary is known, as Sentinel does for a name that it doesn't know. Clients then ask their next Sentinel.
 func sentinelAddress(c *Ctx) {
-	c.called(c.Args[2])
+	c.noteMasterName(c.Args[2])
 	primary := c.instances().primary
 	if primary == nil {
 		c.Out.NullArray()
@@ -172,7 +172,7 @@ const quorumSilence = 10 * time.Second
 
 // named returns the group for a subcommand that names it, or nil and writes the refusal.
 func (c *Ctx) named() *instances {
-	c.called(c.Args[2])
+	c.noteMasterName(c.Args[2])
 	g := c.instances()
 	if g.primary == nil {
 		c.Fail(errNoMaster)
@@ -208,7 +208,7 @@ func (e *Executor) instancesIn(v *tenant.View, group *atollpb.Group) *instances 
 	current := f.hasRosterOf(group.GetPrimary())
 	// A node that hears neither of a primary nor of the metadata service wouldn't learn of a failover.
 	isolated := f.ViewAge > quorumSilence && (!linked || leads && !current)
-	leaseless := linked && f.leaseExpired(group.GetPrimary()) || leads && e.placed.standing.cutOff.Load()
+	leaseless := linked && f.leaseExpired(group.GetPrimary()) || leads && e.announcer.role.cutOff.Load()
 	if !isolated && !leaseless {
 		g.primary = g.instance(v.Node(group.GetPrimary()))
 	}

@@ -213,8 +213,8 @@ func TestSentinelTellsOfReplicas(t *testing.T) {
 	}
 }
 
-// TestStrangersLearnNothing: the commands that need no token tell nothing of tenants' messages, or of the node's disk.
-func TestStrangersLearnNothing(t *testing.T) {
+// TestAnonymousClientsLearnNothing: the commands that need no token tell nothing of tenants' messages, or of the node's disk.
+func TestAnonymousClientsLearnNothing(t *testing.T) {
 	b := commandtest.New(t)
 	c := from(t, b, "192.0.2.9:1", false)
 	answer(t, c, "HELLO", "3")
@@ -264,14 +264,14 @@ func TestReplicaAsSentinel(t *testing.T) {
 	}
 }
 
-// TestStrangersAreBounded: hosts without a listener are forgotten, and one too many still gets its answers.
-func TestStrangersAreBounded(t *testing.T) {
+// TestAnonymousClientsAreBounded: hosts without a listener are forgotten, and one too many still gets its answers.
+func TestAnonymousClientsAreBounded(t *testing.T) {
 	b := commandtest.New(t)
 	for i := range 5000 {
 		c := from(t, b, net.JoinHostPort(fmt.Sprintf("10.1.%d.%d", i/256, i%256), "1"), false)
 		answer(t, c, "SENTINEL", "get-master-addr-by-name", "x")
 	}
-	if n := b.Executor.Strangers(); n == 0 || n > 4096 {
+	if n := b.Executor.AnonymousHosts(); n == 0 || n > 4096 {
 		t.Errorf("%d hosts are remembered", n)
 	}
 	c := from(t, b, "192.0.2.9:1", true)

@@ -17,17 +17,17 @@ const (
 	calledBytesMax = 128
 	// hostsMax is how many hosts have names of their own.
 	hostsMax = 4096
-	// strangerSubscriptionsMax is how many subscriptions a session without a token may have.
-	strangerSubscriptionsMax = 64
+	// anonymousSubscriptionsMax is how many subscriptions a session without a token may have.
+	anonymousSubscriptionsMax = 64
 )
 
-// calledNames are names by which somebody has asked for the primary, the last one first.
-type calledNames struct {
+// requestedNames are names by which somebody has asked for the primary, the last one first.
+type requestedNames struct {
 	mu   sync.Mutex
 	list []string
 }
 
-func (n *calledNames) note(name []byte) {
+func (n *requestedNames) note(name []byte) {
 	if len(name) > calledBytesMax || checkClientName("", name) != "" { // it would make more than a word of the message
 		return
 	}
@@ -42,7 +42,7 @@ func (n *calledNames) note(name []byte) {
 }
 
 // with returns the names and those that are listed anyway.
-func (n *calledNames) with(listed ...string) []string {
+func (n *requestedNames) with(listed ...string) []string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	list := slices.Concat(listed, n.list)
@@ -50,29 +50,29 @@ func (n *calledNames) with(listed ...string) []string {
 	return slices.Compact(list)
 }
 
-// strangers are sessions without a token that listen for changes of the primary.
-type strangers struct {
+// anonymousHosts are sessions without a token that listen for changes of the primary.
+type anonymousHosts struct {
 	mu    sync.Mutex
-	hosts map[string]*stranger
+	hosts map[string]*anonymousHost
 }
 
-// stranger is a host from which they come.
-type stranger struct {
+// anonymousHost is a host from which they come.
+type anonymousHost struct {
 	hub   hub
-	names calledNames
+	names requestedNames
 }
 
-// stranger returns the session's host. Where there are too many, those from which nobody listens are forgotten, or, if there is none, the session
+// anonymousHostOf returns the session's host. Where there are too many, those from which nobody listens are forgotten, or, if there is none, the session
 // has one to itself, which nobody tells anything: its client finds the primary when it connects anew.
-func (e *Executor) stranger(s *Session) *stranger {
+func (e *Executor) anonymousHostOf(s *Session) *anonymousHost {
 	host, _ := splitAddress(s.Peer.Remote)
-	k := &e.callers
+	k := &e.anonymous
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if found := k.hosts[host]; found != nil {
 		return found
 	}
-	made := new(stranger)
+	made := new(anonymousHost)
 	made.hub.account.whole = &e.sessions.pushed
 	if len(k.hosts) >= hostsMax {
 		for name, h := range k.hosts {
@@ -82,7 +82,7 @@ func (e *Executor) stranger(s *Session) *stranger {
 		}
 	}
 	if k.hosts == nil {
-		k.hosts = make(map[string]*stranger)
+		k.hosts = make(map[string]*anonymousHost)
 	}
 	if len(k.hosts) < hostsMax {
 		k.hosts[host] = made
@@ -98,25 +98,25 @@ func (c *Ctx) hub() *hub {
 	case s.stats != nil:
 		return &s.stats.hub
 	}
-	return &c.ex.stranger(c.Session).hub
+	return &c.ex.anonymousHostOf(c.Session).hub
 }
 
-// called notes the name that a client has for the primary.
-func (c *Ctx) called(name []byte) {
+// noteMasterName notes the name that a client has for the primary.
+func (c *Ctx) noteMasterName(name []byte) {
 	c.Session.askedSentinel.Store(true)
 	if st := c.Session.stats; st != nil {
-		st.called.note(name)
+		st.masterNames.note(name)
 		return
 	}
-	c.ex.stranger(c.Session).names.note(name)
+	c.ex.anonymousHostOf(c.Session).names.note(name)
 }
 
-// places is what TellPlaces remembers between two calls.
-type places struct {
+// announcerState is what TellPlaces remembers between two calls.
+type announcerState struct {
 	mu       sync.Mutex // guards told and revision, and orders the events
 	told     topology
 	revision uint64 // of the view that told comes from
-	standing standing
+	role     roleState
 }
 
 // topology is where clients reach the nodes of a group.
@@ -129,14 +129,14 @@ type topology struct {
 // observeGroup returns the current state of the group's nodes, and publishes the events for whatever has changed. Replies
 // use it too: a client that is told that a replica is up then gets +sdown, however soon the replica fails.
 func (e *Executor) observeGroup(v *tenant.View) *instances {
-	e.placed.mu.Lock()
-	defer e.placed.mu.Unlock()
+	e.announcer.mu.Lock()
+	defer e.announcer.mu.Unlock()
 	group := v.GroupOf(0)
 	g := e.instancesIn(v, group)
-	if v.Revision() < e.placed.revision { // another caller has already published a newer view
+	if v.Revision() < e.announcer.revision { // another caller has already published a newer view
 		return g
 	}
-	e.placed.revision = v.Revision()
+	e.announcer.revision = v.Revision()
 	now := topology{primary: v.Node(group.GetPrimary()).GetRespAddr()}
 	for _, i := range g.replicas {
 		now.replicas = append(now.replicas, i.address())
@@ -189,29 +189,29 @@ func spaced(address string) string {
 func (e *Executor) TellPlaces(v *tenant.View) {
 	if v != nil {
 		e.observeGroup(v)
-		e.sendClientsAway()
+		e.disconnectClients()
 	}
 }
 
 func (e *Executor) publishChanges(v *tenant.View, now topology) {
-	old := e.placed.told
+	old := e.announcer.told
 	if now.primary == "" {
 		return
 	}
-	e.placed.told = now
+	e.announcer.told = now
 	if old.primary == "" || old.primary == now.primary && slices.Equal(old.replicas, now.replicas) && slices.Equal(old.down, now.down) {
 		return
 	}
 	e.stats.namespaces.Range(func(_, found any) bool {
 		st := found.(*namespaceStats)
 		if st.hub.live.Load() > 0 {
-			e.tellPlaces(&st.hub, st.called.with(e.masterNames(v, st.id)...), &old, &now)
+			e.tellPlaces(&st.hub, st.masterNames.with(e.masterNames(v, st.id)...), &old, &now)
 		}
 		return true
 	})
-	e.callers.mu.Lock()
-	defer e.callers.mu.Unlock()
-	for _, h := range e.callers.hosts {
+	e.anonymous.mu.Lock()
+	defer e.anonymous.mu.Unlock()
+	for _, h := range e.anonymous.hosts {
 		if h.hub.live.Load() > 0 {
 			e.tellPlaces(&h.hub, h.names.with(e.limits.SentinelNames...), &old, &now)
 		}

@@ -44,7 +44,7 @@ type namespaceStats struct {
 	marked                                 atomic.Bool  // it is in stats.marks
 	told                                   told         // Usage's own
 	hub                                    hub
-	called                                 calledNames
+	masterNames                            requestedNames
 	tracking                               tracking
 
 	mu       sync.Mutex

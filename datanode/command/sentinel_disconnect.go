@@ -25,8 +25,8 @@ const (
 	closeAfter = 500 * time.Millisecond
 )
 
-// standing is what a node remembers of its role, and of the connections that it is about to close.
-type standing struct {
+// roleState is what a node remembers of its role, and of the connections that it is about to close.
+type roleState struct {
 	cutOff atomic.Bool
 
 	// Of the goroutine that calls TellPlaces.
@@ -38,7 +38,7 @@ type standing struct {
 }
 
 // closeSoon has a session stop waiting, and ends it after closeAfter.
-func (s *standing) closeSoon(session *Session, now time.Time) {
+func (s *roleState) closeSoon(session *Session, now time.Time) {
 	session.Hurry()
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -51,7 +51,7 @@ func (s *standing) closeSoon(session *Session, now time.Time) {
 }
 
 // due removes and returns the sessions whose time is over.
-func (s *standing) due(now time.Time) (list []*Session) {
+func (s *roleState) due(now time.Time) (list []*Session) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for session, at := range s.closing {
@@ -75,15 +75,15 @@ func (c *candidate) checkCutOff() string {
 	case s.planningShared: // every reply of a cross-connection batch would wait for the lease, and such a batch takes no forwarded command
 		c.forward = true
 	case c.cmd.usesStore() && s.registry != nil:
-		c.ex.placed.standing.closeSoon(s, c.ex.env.Clock())
+		c.ex.announcer.role.closeSoon(s, c.ex.env.Clock())
 		return string(errCutOff)
 	}
 	return ""
 }
 
-// sendClientsAway closes the connections that should look for another node.
-func (e *Executor) sendClientsAway() {
-	s, now := &e.placed.standing, e.env.Clock()
+// disconnectClients closes the connections that should look for another node.
+func (e *Executor) disconnectClients() {
+	s, now := &e.announcer.role, e.env.Clock()
 	for _, session := range s.due(now) {
 		session.Close()
 	}
@@ -106,7 +106,7 @@ func (e *Executor) sendClientsAway() {
 
 // observeRole reports whether the node has been cut off since the last call, or has become a replica that refuses writes.
 func (e *Executor) observeRole(now time.Time) (cutOff, demoted bool) {
-	s := &e.placed.standing
+	s := &e.announcer.role
 	handle, err := e.node.Acquire(0)
 	if err != nil { // every command is answered with LOADING
 		s.leaseless = time.Time{}

@@ -10,8 +10,8 @@ import (
 // A port of its own for Sentinel's commands is for clients that insist on a Sentinel: StackExchange.Redis goes by redis_mode, and rueidis wants a HELLO that
 // needs no token. There a session begins as a stranger, whatever its address, and may stay one.
 
-// ofSentinel reports whether a Sentinel knows a command.
-func ofSentinel(name []byte) bool {
+// isSentinelCommand reports whether a Sentinel knows a command.
+func isSentinelCommand(name []byte) bool {
 	switch strings.ToLower(printable(name, nameBytesMax)) {
 	case "auth", "client", "hello", "info", "ping", "psubscribe", "punsubscribe", "quit", "reset", "role", "sentinel", "subscribe", "unsubscribe":
 		return true
@@ -21,24 +21,24 @@ func ofSentinel(name []byte) bool {
 
 // checkPort knows no other command on such a port.
 func checkPort(c *candidate) string {
-	if c.session.Peer.Sentinel && !ofSentinel(c.args[0]) {
+	if c.session.Peer.Sentinel && !isSentinelCommand(c.args[0]) {
 		return unknownCommand(c.args)
 	}
 	return ""
 }
 
-// openToStrangers reports whether a tenant command is also allowed without a token, since clients need it beside SENTINEL to follow the primary. On
+// allowedWithoutToken reports whether a tenant command is also allowed without a token, since clients need it beside SENTINEL to follow the primary. On
 // a port for data these are only the commands that a client sends before its first question, and fails without. Subscriptions get Sentinel's events alone.
-func (c *candidate) openToStrangers() bool {
+func (c *candidate) allowedWithoutToken() bool {
 	if c.ex.limits.SentinelToken {
 		return false
 	}
 	ownPort := c.session.Peer.Sentinel
 	switch c.cmd.full {
 	case "subscribe":
-		return ownPort || ofEvents(c.args[1:])
+		return ownPort || areSentinelEvents(c.args[1:])
 	case "psubscribe":
-		return ownPort || ofEvents(c.args[1:]) || len(c.args) == 2 && is(c.args[1], "*")
+		return ownPort || areSentinelEvents(c.args[1:]) || len(c.args) == 2 && is(c.args[1], "*")
 	case "ping": // after a refused token, PONG would tell a health check that the token works
 		return ownPort || len(c.args) == 1 && !c.session.authFailed.Load() || c.session.Subscribed()
 	case "unsubscribe", "punsubscribe":
@@ -60,8 +60,8 @@ func (s *Session) UsesSentinel() bool {
 // events are the messages of a Sentinel that clients listen for, without the sign before them.
 var events = [...]string{"switch-master", "slave", "sdown", "odown", "sentinel", "reboot", "replica-reconf-done", "slave-reconf-done", "failover-end", "reset-master", "tilt"}
 
-// ofEvents reports whether all channels or patterns are events' names.
-func ofEvents(names [][]byte) bool {
+// areSentinelEvents reports whether all channels or patterns are events' names.
+func areSentinelEvents(names [][]byte) bool {
 	return !slices.ContainsFunc(names, func(name []byte) bool {
 		text, either := strings.CutPrefix(printable(name, nameBytesMax), "[-+]")
 		if !either {
