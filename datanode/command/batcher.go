@@ -201,7 +201,7 @@ func (j *Batcher) Begin() bool {
 	if err != nil {
 		return false
 	}
-	j.ex.follow(handle)
+	j.ex.trackGeneration(handle)
 	j.handle, j.nowMS = handle, j.ex.env.NowMS()
 	j.next.Store(0)
 	return true

@@ -102,7 +102,7 @@ func TestWaitingMessagesAreCharged(t *testing.T) {
 		j.End()
 		s.Out.Reset(0)
 	}
-	waiting := writes - int(b.Executor.Untold())
+	waiting := writes - int(b.Executor.DroppedMessages())
 	if used := s.Memory().Used(); used < waiting*keyBytes || used > 16<<20 {
 		t.Errorf("%d messages wait, and %d bytes are charged", waiting, used)
 	}

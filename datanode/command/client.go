@@ -140,7 +140,7 @@ func (s *Session) line(b []byte, nowMS int64) []byte {
 	number(" qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=", waits)
 	text(" tot-mem=0 events=r cmd=", last)
 	text(" user=", userOf(&part.grant))
-	number(" redir=", s.tracks().to())
+	number(" redir=", s.trackingMode().to())
 	number(" resp=", int64(part.proto))
 	text(" lib-name=", part.libName)
 	text(" lib-ver=", part.libVer)

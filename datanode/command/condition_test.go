@@ -87,7 +87,7 @@ func TestConditionsOfLongStrings(t *testing.T) {
 }
 
 // Who listens is told what SET and DEL tell, and nothing where nothing was changed. Who watches is held up by changes alone.
-func TestConditionsTell(t *testing.T) {
+func TestConditionsPublishEvents(t *testing.T) {
 	b := commandtest.New(t)
 	notify(t, b, "EA")
 	l, s, other := listener(t, b, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
@@ -97,9 +97,9 @@ func TestConditionsTell(t *testing.T) {
 		{"DELEX k IFEQ v", "del k"}, {"DELEX k", "del k"}, {"DELIFEQ k v", "del k"}, {"CAD k v", "del k"},
 	} {
 		expect(t, b, s, "SET k v", "+OK", "WATCH k", "+OK")
-		toldOf(l)
+		eventsOf(l)
 		b.Do(t, other, strings.Fields(test.line)...)
-		if got := strings.Join(toldOf(l), ", "); got != test.told {
+		if got := strings.Join(eventsOf(l), ", "); got != test.told {
 			t.Errorf("%s: told %q, want %q", test.line, got, test.told)
 		}
 		want := nothing

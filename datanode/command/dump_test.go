@@ -211,11 +211,11 @@ func TestRestoreRunOut(t *testing.T) {
 		} {
 			b.Do(t, s, "DEL", "k")
 			for _, options := range [][]string{nil, {"REPLACE"}} {
-				toldOf(l)
+				eventsOf(l)
 				if got := b.Do(t, s, append([]string{"RESTORE", "k", "0", test.dump}, options...)...); got != "+OK\r\n" {
 					t.Errorf("answers %q", got)
 				}
-				if got := toldOf(l); !slices.Equal(got, test.told) {
+				if got := eventsOf(l); !slices.Equal(got, test.told) {
 					t.Errorf("%v: told %q, want %q", options, got, test.told)
 				}
 				expect(t, b, s, "HLEN k", ":"+strconv.Itoa(test.there), "EXISTS k", ":"+strconv.Itoa(test.there))

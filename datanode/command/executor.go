@@ -162,7 +162,7 @@ type scratch struct {
 	served      []*waiter // by the run, if it is committed
 	events      datatype.Events
 	changes     changes
-	heard       store.Listener // adds to changes
+	listener    store.Listener // adds to changes
 	nowNS       int64          // when the run began, in Unix nanoseconds
 	reserved    reserved
 	script      *scriptCall // of a script that was called, for the next one
@@ -203,6 +203,6 @@ type stats struct {
 
 	published, delivered atomic.Uint64 // messages: of this node's clients, and to them, each time
 	starved              atomic.Uint64 // messages that were not held against all patterns
-	untold               atomic.Uint64 // messages of writes that were never kept, or for which too many waited
-	dropped              atomic.Uint64 // sessions that didn't read what they were sent
+	droppedMessages      atomic.Uint64 // messages of writes that were never kept, or for which too many waited
+	slowClients          atomic.Uint64 // sessions that didn't read what they were sent
 }

@@ -22,8 +22,8 @@ func (s *Session) Retry() {
 	w.again()
 }
 
-// Untold is how many messages of writes were dropped.
-func (e *Executor) Untold() uint64 { return e.stats.untold.Load() }
+// DroppedMessages is how many messages of writes were dropped.
+func (e *Executor) DroppedMessages() uint64 { return e.stats.droppedMessages.Load() }
 
 // Starved is how many messages were not held against all patterns.
 func (e *Executor) Starved() uint64 { return e.stats.starved.Load() }

@@ -101,7 +101,7 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 		e.checkWaitReply(s, p, part.replyStart)
 		tracked.afterReply()
 	}
-	s.uncache(p.cmd)
+	s.resetCaching(p.cmd)
 	if s.primary.watches == 0 {
 		s.closePrimarySession()
 	}

@@ -184,7 +184,7 @@ func endFields(t *testing.T, limits datatype.Limits, line string) string {
 	if _, err := c.Do(strings.Fields(line)); err != nil {
 		t.Fatal(err)
 	}
-	events := strings.Join(toldOf(l), ", ")
+	events := strings.Join(eventsOf(l), ", ")
 	counted, err := infoOf(c, "expired_subkeys", "expired_keys")
 	if err != nil {
 		t.Fatal(err)

@@ -423,7 +423,7 @@ func (e *Executor) CutLate(s *Session, now time.Time) bool {
 // cutSlow ends a session that doesn't read what it is sent. Locks may be held.
 func (e *Executor) cutSlow(s *Session) {
 	if !s.slow.Swap(true) {
-		e.stats.dropped.Add(1)
+		e.stats.slowClients.Add(1)
 		s.Close()
 	}
 }

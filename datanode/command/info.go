@@ -220,7 +220,7 @@ func infoStats(w *infoWriter) {
 	w.line("pubsubshard_channels", shards)
 	w.line("tracking_total_keys", w.sum(func(st *namespaceStats) int { return int(st.tracking.table.keys.Load()) }))
 	w.line("tracking_total_items", w.sum(func(st *namespaceStats) int { return int(st.tracking.table.items.Load()) }))
-	w.line("tracking_total_prefixes", w.sum(func(st *namespaceStats) int { return int(st.tracking.broad.Load()) }))
+	w.line("tracking_total_prefixes", w.sum(func(st *namespaceStats) int { return int(st.tracking.prefixCount.Load()) }))
 }
 
 // topics returns how many channels, patterns and shard channels somebody listens to; an admin is told the node's.

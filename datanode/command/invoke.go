@@ -27,7 +27,7 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) {
 	p.cmd.Run(&c.Ctx)
 	p.failed = c.Out.Erred()
 	if c.changes != nil {
-		e.tracked(sc, c, p.cmd)
+		e.trackCommand(sc, c, p.cmd)
 	}
 	e.timed(c, p)
 	if c.unready {

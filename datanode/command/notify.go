@@ -80,8 +80,8 @@ type published struct {
 	after int
 }
 
-// announce sends the events of a run, and what its transaction has published, in their order.
-func (e *Executor) announce(sc *scratch, s *Session) {
+// publishEvents sends the events of a run, and what its transaction has published, in their order.
+func (e *Executor) publishEvents(sc *scratch, s *Session) {
 	rest := s.multi.published
 	s.multi.published = nil
 	on := commitPoint{}
@@ -93,7 +93,7 @@ func (e *Executor) announce(sc *scratch, s *Session) {
 			e.publishAfterCommit(on, rest[0].Message)
 		}
 		db, key, name := sc.events.At(i)
-		e.tell(on, s.grant.NamespaceID, s.notify, sc.tx.Index(), db, key, name)
+		e.publishKeyEvent(on, s.grant.NamespaceID, s.notify, sc.tx.Index(), db, key, name)
 	}
 	for _, m := range rest {
 		e.publishAfterCommit(on, m.Message)
@@ -108,8 +108,8 @@ func (c *Ctx) eventsSoFar() int {
 	return c.Events.Len()
 }
 
-// tell publishes an event of a key in the ways that the namespace has chosen. Index is that of the entry that it comes from.
-func (e *Executor) tell(on commitPoint, namespace uint64, ways keyevent.Classes, index uint64, db int, key []byte, name string) {
+// publishKeyEvent publishes an event of a key in the ways that the namespace has chosen. Index is that of the entry that it comes from.
+func (e *Executor) publishKeyEvent(on commitPoint, namespace uint64, ways keyevent.Classes, index uint64, db int, key []byte, name string) {
 	if ways&keyevent.Keyspace != 0 && len(key) <= channelBytesMax-channelFrame { // else nobody could subscribe to it
 		e.publishAfterCommit(on, &Message{Namespace: namespace, Channel: append(eventChannel("keyspace", db, len(key)), key...), Payload: []byte(name), Index: index})
 	}
@@ -142,7 +142,7 @@ func (e *Executor) Swept(v *tenant.View, swept store.Swept) {
 	on := commitPoint{swept.Store, swept.Index, durabilities[ns.Durability]}
 	tell := func(k *store.SweptKey, event string) {
 		if ns.Notify.Tells(event) {
-			e.tell(on, ns.ID, ns.Notify, swept.Index, swept.Database, k.Key, event)
+			e.publishKeyEvent(on, ns.ID, ns.Notify, swept.Index, swept.Database, k.Key, event)
 		}
 	}
 	for i := range swept.Keys {

@@ -23,8 +23,8 @@ func notify(t testing.TB, b *commandtest.Bench, classes string) {
 	settle(t, b, func(a *atollpb.Namespace) { a.NotifyEvents = classes })
 }
 
-// toldOf returns the events that a session that listens by __keyevent@*__:* has been sent, each with its key.
-func toldOf(s *command.Session) (events []string) {
+// eventsOf returns the events that a session that listens by __keyevent@*__:* has been sent, each with its key.
+func eventsOf(s *command.Session) (events []string) {
 	for _, m := range strings.Split(pushed(s), "*4\r\n")[1:] {
 		lines := strings.Split(m, "\r\n")
 		events = append(events, strings.TrimPrefix(lines[5], "__keyevent@0__:")+" "+lines[7])
@@ -54,9 +54,9 @@ func TestP6Events(t *testing.T) {
 	a, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
 	b.Do(t, a, "SET", "k", "v", "PX", "1")
 	b.Do(t, other, "SET", "k", "v")
-	got := toldOf(own)
+	got := eventsOf(own)
 	for began := time.Now(); len(got) < 3 && time.Since(began) < time.Minute; time.Sleep(time.Millisecond) {
-		got = append(got, toldOf(own)...) // the sweeper's
+		got = append(got, eventsOf(own)...) // the sweeper's
 	}
 	if want := []string{"set k", "expire k", "expired k"}; !slices.Equal(got, want) {
 		t.Errorf("the own subscriber was told %q", got)
@@ -81,14 +81,14 @@ func TestEventsOfFields(t *testing.T) {
 	b.Do(t, s, "HEXPIRE", "h", "100", "FIELDS", "1", "a")
 	b.Do(t, s, "HPERSIST", "h", "FIELDS", "1", "a")
 	b.Do(t, s, "HPEXPIREAT", "h", "1", "FIELDS", "1", "a") // which deletes it
-	got := toldOf(l)
+	got := eventsOf(l)
 	want := []string{"hset h", "hexpire h", "hpersist h", "hexpire h"}
 	if !slices.Equal(got, want) {
 		t.Fatalf("told %q, want %q", got, want)
 	}
 	wait := func(n int) {
 		for began := time.Now(); len(got) < n && time.Since(began) < time.Minute; time.Sleep(time.Millisecond) {
-			got = append(got, toldOf(l)...)
+			got = append(got, eventsOf(l)...)
 		}
 	}
 	b.Do(t, s, "HPEXPIRE", "h", "1", "FIELDS", "1", "b")
@@ -122,18 +122,18 @@ func TestEventsOfASortAreBounded(t *testing.T) {
 	}
 }
 
-// TestNothingIsToldOfWhatFailed: neither of one command nor of a transaction.
-func TestNothingIsToldOfWhatFailed(t *testing.T) {
+// TestFailedBatchPublishesNoEvents: neither of one command nor of a transaction.
+func TestFailedBatchPublishesNoEvents(t *testing.T) {
 	b := commandtest.New(t)
 	notify(t, b, "EA")
 	l, s := listener(t, b, commandtest.AReadSecret), b.Session(t, commandtest.AWriteSecret)
 	b.Do(t, s, "SET", "k", "v")
-	if got := toldOf(l); !slices.Equal(got, []string{"set k"}) {
+	if got := eventsOf(l); !slices.Equal(got, []string{"set k"}) {
 		t.Fatalf("told %q", got)
 	}
 	b.Node.Data.Stop(store.Quiesced)
 	expect(t, b, s, "SET k w", "-TRYAGAIN ", "MULTI", "+OK", "SET k w", "+QUEUED", "PUBLISH __keyevent@0__:x y", "+QUEUED", "EXEC", "-EXECABORT ")
-	if got := toldOf(l); got != nil {
+	if got := eventsOf(l); got != nil {
 		t.Errorf("told %q of what didn't happen", got)
 	}
 }
@@ -162,7 +162,7 @@ func TestEventsComeInTheOrderOfWrites(t *testing.T) {
 				})
 			}
 			writers.Wait()
-			got := toldOf(l)
+			got := eventsOf(l)
 			for i, event := range got {
 				if want := [2]string{"set k", "del k"}[i%2]; event != want {
 					t.Fatalf("event %d of %d is %q", i, len(got), event)
@@ -260,8 +260,8 @@ func TestSetNotifyWithoutALeader(t *testing.T) {
 	})
 }
 
-// BenchmarkSetTold is what a SET costs where nobody is told of it, where it is published, and where somebody listens.
-func BenchmarkSetTold(b *testing.B) {
+// BenchmarkSetWithEvents is what a SET costs where nobody is told of it, where it is published, and where somebody listens.
+func BenchmarkSetWithEvents(b *testing.B) {
 	for _, classes := range []string{"", "KEA", "KEA, heard"} {
 		b.Run(classes, func(b *testing.B) {
 			bench := commandtest.New(b)

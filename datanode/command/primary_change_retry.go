@@ -120,7 +120,7 @@ func (e *Executor) retryBatch(parts []batchPart, handle StoreHandle) bool {
 		parts[i].undo()
 		s := parts[i].session
 		parts[i].done, s.again = 0, false
-		if how := s.tracks(); how != nil {
+		if how := s.trackingMode(); how != nil {
 			s.caching = how.optIn // the run has used CLIENT CACHING up, and tracking a key too many is harmless
 		}
 	}

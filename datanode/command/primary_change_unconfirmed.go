@@ -119,5 +119,5 @@ func (e *Executor) resolveUnconfirmed(ctx context.Context, s *Session) {
 	} else {
 		e.replaceReplies(&s.scratch, &d.part, store.ErrMaybe)
 	}
-	e.distrust(s)
+	e.invalidateSession(s)
 }

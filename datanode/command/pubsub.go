@@ -235,7 +235,7 @@ func (s *Session) listenAsBefore() {
 
 // dropMessages drops what waits for a session that listens no more. One that tracks keys needs what else is there, and knows it from a reply.
 func (s *Session) dropMessages() {
-	if s.tracks() == nil || s.Out.Proto() < 3 {
+	if s.trackingMode() == nil || s.Out.Proto() < 3 {
 		s.Pushes().drop()
 	}
 }

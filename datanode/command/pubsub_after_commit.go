@@ -80,7 +80,7 @@ func (e *Executor) publishAfterCommit(b commitPoint, m *Message) {
 	defer q.mu.Unlock()
 	memory := e.namespaceStats(m.Namespace).memory
 	if q.bytes[m.Namespace]+m.size() > delayedBytesMax || memory.Charge(m.size()) != nil {
-		e.stats.untold.Add(1)
+		e.stats.droppedMessages.Add(1)
 		return
 	}
 	if q.bytes == nil {
@@ -126,7 +126,7 @@ func (q *publishQueue) publishNext(e *Executor) bool {
 	if err := n.store.Settled(n.index, n.level); err == nil {
 		e.Publish(n.Message)
 	} else {
-		e.stats.untold.Add(1)
+		e.stats.droppedMessages.Add(1)
 	}
 	q.mu.Lock()
 	defer q.mu.Unlock()

@@ -71,13 +71,13 @@ func TestEventsWaitForCommit(t *testing.T) {
 		t.Helper()
 		var got []string
 		for began := time.Now(); len(got) < len(want) && time.Since(began) < time.Minute; time.Sleep(time.Millisecond) {
-			got = append(got, toldOf(l)...)
+			got = append(got, eventsOf(l)...)
 		}
 		if !slices.Equal(got, want) {
 			t.Errorf("told %q, want %q", got, want)
 		}
 	}
-	if got := toldOf(l); got != nil {
+	if got := eventsOf(l); got != nil {
 		t.Fatalf("told %q before the group has it", got)
 	}
 	group.has.Store(first)
@@ -86,7 +86,7 @@ func TestEventsWaitForCommit(t *testing.T) {
 	told("del a", "set b")
 	write("SET c 1")
 	group.lost.Store(true)
-	for began := time.Now(); b.Executor.Untold() == 0 && time.Since(began) < time.Minute; time.Sleep(time.Millisecond) {
+	for began := time.Now(); b.Executor.DroppedMessages() == 0 && time.Since(began) < time.Minute; time.Sleep(time.Millisecond) {
 	}
 	group.lost.Store(false)
 	group.has.Store(write("SET d 1"))

@@ -384,8 +384,8 @@ func (e *Executor) pushesOf(s *Session, of *pushAccount, proto int32) *Pushes {
 	return s.Pushes()
 }
 
-// force returns the pushes of a session that has not asked for any, nil if it could not tell them from replies.
-func (e *Executor) force(s *Session, of *pushAccount) *Pushes {
+// forcePushes returns the pushes of a session that has not asked for any, nil if it could not tell them from replies.
+func (e *Executor) forcePushes(s *Session, of *pushAccount) *Pushes {
 	proto := func() int32 {
 		s.shared.mu.Lock()
 		defer s.shared.mu.Unlock()

@@ -60,7 +60,7 @@ func TestEventsOfRedis8(t *testing.T) {
 		{"MSETEX 1 a 1 NX", ""},
 	} {
 		b.Do(t, s, strings.Fields(step[0])...)
-		if got := strings.Join(toldOf(l), ", "); got != step[1] {
+		if got := strings.Join(eventsOf(l), ", "); got != step[1] {
 			t.Errorf("%s: the events are %q, want %q", step[0], got, step[1])
 		}
 	}

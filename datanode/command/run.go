@@ -96,7 +96,7 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 		e.applyReplyMode(s, start)
 		return len(cmds)
 	}
-	e.follow(handle)
+	e.trackGeneration(handle)
 	s.greets = !s.grant.Valid() && greets(cmds[0].Args)
 	if !e.hold(s, handle.View(), nowMS) {
 		handle.Release()
@@ -160,7 +160,7 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 	case plan[0].kind == kindForward:
 		handle.Release()
 		n = e.forward(ctx, s, cmds[:n])
-		s.uncache(nil)
+		s.resetCaching(nil)
 	default:
 		s.again = false
 		if n = e.executeBatch(s, handle, cmds[:n], reads); s.again || s.servedMeanwhile(n) {
@@ -226,7 +226,7 @@ func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle Sto
 		e.watch(&c)
 		e.invokeRecovering(sc, &c, p, cmds[0].Args)
 	}
-	s.uncache(p.cmd)
+	s.resetCaching(p.cmd)
 	if c.handle != nil {
 		c.handle.Release()
 	}

@@ -191,8 +191,8 @@ func TestSwitchMaster(t *testing.T) {
 	}
 }
 
-// TestSentinelTellsOfReplicas has the events by which rueidis looks for another replica.
-func TestSentinelTellsOfReplicas(t *testing.T) {
+// TestSentinelAnnouncesReplicas has the events by which rueidis looks for another replica.
+func TestSentinelAnnouncesReplicas(t *testing.T) {
 	b := commandtest.New(t)
 	c := from(t, b, "192.0.2.9:1", true)
 	answer(t, c, "PSUBSCRIBE", "*")

@@ -290,7 +290,7 @@ func (s *Session) Held() int {
 	if s.subs != nil {
 		names = s.subs.bytes
 	}
-	names += s.tracks().bytes()
+	names += s.trackingMode().bytes()
 	return names + s.primary.bytes + s.Out.Held() + sc.events.Held() + s.multi.held() + s.waiter.Load().held() + sc.tx.Held() + cap(sc.spare) + cap(sc.changes.names) + cap(sc.parts[0].plan)*int(unsafe.Sizeof(planned{})) +
 		(cap(sc.hashes)+cap(sc.positions))*int(unsafe.Sizeof(0))
 }

@@ -42,7 +42,7 @@ type namespaceStats struct {
 	held                                   atomic.Int64 // sessions that wait for anything but keys
 	largeValue                             atomic.Bool  // a value was beyond the soft bound, since Usage looked
 	marked                                 atomic.Bool  // it is in stats.marks
-	told                                   told         // Usage's own
+	reported                               usageReport  // Usage's own
 	hub                                    hub
 	masterNames                            requestedNames
 	tracking                               tracking
@@ -64,8 +64,8 @@ type tokenUse struct {
 	lastMS      int64
 	connections uint32
 
-	toldMS          int64
-	toldConnections uint32
+	reportedMS          int64
+	reportedConnections uint32
 }
 
 // namespaceStats returns the counters of a namespace, made at first use.

@@ -28,10 +28,10 @@ import (
 //     run has ended. Should the commit fail, an invalidation too many was sent, which costs a read.
 //   - What has come for a session is written in front of its replies once the run has its locks, and what its own commands cause
 //     behind the reply of each, as Redis does (takeInvalidations). Only what a read tells before it is remembered may stand in front of its
-//     reply (takeOwn). The key that was read may make room for another at once, or change in another database, whose locks are others: in
+//     reply (takeOwnInvalidations). The key that was read may make room for another at once, or change in another database, whose locks are others: in
 //     front of the value, that invalidation would leave a copy of which nobody knows.
 //   - Replies that give way to an error take the invalidations between them along. So all sessions of a run that fails are told to forget
-//     everything (distrustAll). A run that is only executed again, such as one whose script touches an undeclared key, keeps them (keepsInvalidations).
+//     everything (invalidateSessions). A run that is only executed again, such as one whose script touches an undeclared key, keeps them (keepsInvalidations).
 //   - Whether anybody tracks is asked once a run has its locks. Asked before, a client could begin to track and read the old value in between.
 //
 // The store tells what changes (store.Listener): each write of a run, and on a replica the rows of each entry before they are shown. So
@@ -47,10 +47,10 @@ import (
 
 // tracking is who tracks the keys of a namespace.
 type tracking struct {
-	any    atomic.Int32 // sessions that do; 0 is all that most runs look at
-	broad  atomic.Int32 // prefixes
-	table  trackingTable
-	recent atomic.Pointer[recentChanges] // nil until a tracking client of this replica has a read forwarded
+	any         atomic.Int32 // sessions that do; 0 is all that most runs look at
+	prefixCount atomic.Int32 // prefixes
+	table       trackingTable
+	recent      atomic.Pointer[recentChanges] // nil until a tracking client of this replica has a read forwarded
 
 	mu       sync.RWMutex // of what follows; taken before the table's
 	trackers map[*tracker]struct{}
@@ -63,7 +63,7 @@ type tracking struct {
 type tracker struct {
 	session  *Session
 	of       *namespaceStats
-	how      atomic.Pointer[trackingMode] // nil: it doesn't any more
+	mode     atomic.Pointer[trackingMode] // nil: it doesn't any more
 	broken   atomic.Bool                  // the session that is told instead has gone
 	deferral atomic.Pointer[deferral]     // nil unless it has NOLOOP and a forwarded command under way
 	// inline are the spans of Out that hold invalidations between the replies of the current run. They belong to the session's goroutine.
@@ -87,10 +87,10 @@ func (m *trackingMode) bytes() (n int) {
 	return n
 }
 
-// tracks returns how the session tracks, nil if it doesn't. Any goroutine may ask.
-func (s *Session) tracks() *trackingMode {
+// trackingMode returns how the session tracks, nil if it doesn't. Any goroutine may ask.
+func (s *Session) trackingMode() *trackingMode {
 	if t := s.tracker.Load(); t != nil {
-		return t.how.Load()
+		return t.mode.Load()
 	}
 	return nil
 }
@@ -102,7 +102,7 @@ func (s *Session) track(how *trackingMode) {
 		t = &tracker{session: s, of: s.stats}
 		s.tracker.Store(t)
 	}
-	if t != nil && t.how.Load() != how {
+	if t != nil && t.mode.Load() != how {
 		t.set(how, &s.registry.tracked)
 	}
 }
@@ -112,7 +112,7 @@ func (t *tracker) set(how *trackingMode, account *trackingAccount) {
 	tr := &t.of.tracking
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
-	before := t.how.Load()
+	before := t.mode.Load()
 	if before != nil {
 		tr.enlist(t, before.prefixes, false)
 	}
@@ -120,7 +120,7 @@ func (t *tracker) set(how *trackingMode, account *trackingAccount) {
 		tr.enlist(t, how.prefixes, true)
 	}
 	t.broken.Store(false)
-	t.how.Store(how)
+	t.mode.Store(how)
 	switch {
 	case before == nil && how != nil:
 		if len(tr.trackers) == 0 {
@@ -160,7 +160,7 @@ func (tr *tracking) enlist(t *tracker, prefixes []string, add bool) {
 			}
 		}
 	}
-	tr.broad.Store(int32(len(tr.prefixes)))
+	tr.prefixCount.Store(int32(len(tr.prefixes)))
 }
 
 // countLength counts a prefix of n bytes in, or with by -1 out. The lock is held.
@@ -177,7 +177,7 @@ func (tr *tracking) countLength(n, by int) {
 
 // endTracking is for a session that leaves its namespace, or ends. It returns how the session has tracked.
 func (s *Session) endTracking() *trackingMode {
-	how := s.tracks()
+	how := s.trackingMode()
 	s.track(nil)
 	s.tracker.Store(nil)
 	s.caching = false
@@ -188,7 +188,7 @@ func (s *Session) endTracking() *trackingMode {
 func (e *Executor) moveTracking(s *Session, how *trackingMode) {
 	if how != nil {
 		s.track(how)
-		e.distrust(s)
+		e.invalidateSession(s)
 	}
 }
 
@@ -245,16 +245,16 @@ func (sc *scratch) listen(st *namespaceStats) {
 	} else if st.tracking.any.Load() == 0 {
 		return
 	}
-	if sc.heard == nil {
-		sc.heard = sc.changes.add
+	if sc.listener == nil {
+		sc.listener = sc.changes.add
 	}
 	sc.changes.end() // a call that has panicked may have left some, of another namespace
 	sc.ctx.changes = &sc.changes
-	sc.tx.Listen(sc.heard)
+	sc.tx.Listen(sc.listener)
 }
 
-// tracked tells of what a call has changed, and remembers what it has read.
-func (e *Executor) tracked(sc *scratch, c *Ctx, cmd *command) {
+// trackCommand tells of what a call has changed, and remembers what it has read.
+func (e *Executor) trackCommand(sc *scratch, c *Ctx, cmd *command) {
 	s, ch := c.Session, c.changes
 	if ch.report != nil {
 		ch.report.record(sc, c, cmd)
@@ -264,16 +264,16 @@ func (e *Executor) tracked(sc *scratch, c *Ctx, cmd *command) {
 		if c.Flags&family.FlagWrite == 0 { // it has only found out
 			by = nil
 		}
-		e.tellChanges(s.stats, ch, by)
+		e.invalidateChanges(s.stats, ch, by)
 		if by == nil && c.waiter == nil && !s.scripted && s.tracker.Load() != nil {
 			s.found = s.Pushes().count()
 		}
 	}
-	if cmd.readsKeys() && s.tracks().remembers(s.caching) {
+	if cmd.readsKeys() && s.trackingMode().remembers(s.caching) {
 		t := s.tracker.Load()
 		sc.positions = cmd.Keys.Positions(c.Args, sc.positions[:0])
 		for _, at := range sc.positions {
-			e.remember(t, c.Args[at], len(ch.list) > 0 && ch.ended(c.Args[at]))
+			e.trackKey(t, c.Args[at], len(ch.list) > 0 && ch.ended(c.Args[at]))
 		}
 	}
 	ch.end()
@@ -290,8 +290,8 @@ func (m *trackingMode) remembers(caching bool) bool {
 	return m != nil && !m.bcast && (!m.optIn || caching) && !(m.optOut && caching)
 }
 
-// remember notes that a session has a copy of a key. Where there is no room for that, others' copies go.
-func (e *Executor) remember(t *tracker, key []byte, ended bool) {
+// trackKey notes that a session has a copy of a key. Where there is no room for that, others' copies go.
+func (e *Executor) trackKey(t *tracker, key []byte, ended bool) {
 	if !t.of.tracking.table.add(t, key, ended) {
 		return
 	}
@@ -321,8 +321,8 @@ func (c *changes) ended(key []byte) bool {
 	return false
 }
 
-// uncache ends what CLIENT CACHING has said of the next command, which may be a transaction.
-func (s *Session) uncache(cmd *command) {
+// resetCaching ends what CLIENT CACHING has said of the next command, which may be a transaction.
+func (s *Session) resetCaching(cmd *command) {
 	if s.caching && !s.multi.open && !s.again && !s.retry.pending && (cmd == nil || !strings.HasPrefix(cmd.full, "client|")) {
 		s.caching = false
 	}
@@ -348,9 +348,9 @@ func (s *Session) takeInvalidations(first bool) {
 	}
 }
 
-// takeOwn writes what has come since the session's last command began to its replies: behind the reply, as Redis does, except that a key which a
+// takeOwnInvalidations writes what has come since the session's last command began to its replies: behind the reply, as Redis does, except that a key which a
 // read has found run out is told in front of it, where the reply began at at.
-func (s *Session) takeOwn(at int) {
+func (s *Session) takeOwnInvalidations(at int) {
 	if s.found > 0 && s.replies == replyOn {
 		end := s.Out.Len()
 		s.Pushes().write(s.Out, s.found)
@@ -391,30 +391,30 @@ func (e *Executor) keepsInvalidations(parts []batchPart, handle StoreHandle, err
 	return true
 }
 
-// distrust has a session forget everything that it has copies of.
-func (e *Executor) distrust(s *Session) {
+// invalidateSession has a session forget everything that it has copies of.
+func (e *Executor) invalidateSession(s *Session) {
 	if t := s.tracker.Load(); t != nil {
 		e.invalidate([]*tracker{t}, &invalidation{of: &t.of.hub.account})
 	}
 }
 
-// distrustAll is distrust for the sessions of a run that has failed, or has read of another generation than the node serves: an invalidation may
+// invalidateSessions is distrust for the sessions of a run that has failed, or has read of another generation than the node serves: an invalidation may
 // have been among the replies that are gone, or have come too early.
-func (e *Executor) distrustAll(parts []batchPart) {
+func (e *Executor) invalidateSessions(parts []batchPart) {
 	for i := range parts {
-		e.distrust(parts[i].session)
+		e.invalidateSession(parts[i].session)
 	}
 }
 
-// follow has all clients that track forget everything where the node serves another generation, before anybody reads of that. While they are told,
+// trackGeneration has all clients that track forget everything where the node serves another generation, before anybody reads of that. While they are told,
 // none is the one that is served, so that each run which ends meanwhile tells its own sessions again.
-func (e *Executor) follow(handle StoreHandle) {
+func (e *Executor) trackGeneration(handle StoreHandle) {
 	if e.sessions.tracked.clients.Load() > 0 && e.followed.Load() != handle.Store() {
-		e.renew(handle)
+		e.switchTrackedStore(handle)
 	}
 }
 
-func (e *Executor) renew(handle StoreHandle) {
+func (e *Executor) switchTrackedStore(handle StoreHandle) {
 	e.followMu.Lock()
 	defer e.followMu.Unlock()
 	if e.followed.Load() == handle.Store() {
@@ -422,7 +422,7 @@ func (e *Executor) renew(handle StoreHandle) {
 	}
 	e.followed.Store(nil)
 	e.stats.namespaces.Range(func(_, st any) bool {
-		e.tellEverything(st.(*namespaceStats))
+		e.invalidateAll(st.(*namespaceStats))
 		return true
 	})
 	e.followed.Store(handle.Store())
@@ -434,7 +434,7 @@ func (e *Executor) Follow() {
 		return
 	}
 	if handle, err := e.node.Acquire(0); err == nil {
-		e.follow(handle)
+		e.trackGeneration(handle)
 		handle.Release()
 	}
 }
@@ -461,7 +461,7 @@ func (e *Executor) trackingListeners() (of func(namespace uint64) store.Listener
 			if data := e.followed.Load(); data != nil {
 				ch.index = data.Applied().Index + 1 // entries are applied one by one, and this one is about to be
 			}
-			e.tellChanges(st, ch, nil)
+			e.invalidateChanges(st, ch, nil)
 		}
 	}
 }
@@ -479,5 +479,5 @@ func (e *Executor) sweptTracked(st *namespaceStats, swept *store.Swept) {
 		}
 		ch.add(swept.Keys[i].Key, what)
 	}
-	e.tellChanges(st, &ch, nil)
+	e.invalidateChanges(st, &ch, nil)
 }

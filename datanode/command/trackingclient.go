@@ -48,12 +48,12 @@ func clientTracking(c *Ctx) {
 		c.Fail(family.ErrSyntax)
 		return
 	}
-	if refusal := how.refuse(s.tracks()); refusal != "" {
+	if refusal := how.refuse(s.trackingMode()); refusal != "" {
 		c.Fail(refusal)
 		return
 	}
 	c.pushesFor()
-	c.ex.renew(c.handle) // before anything that it tracks is of another generation
+	c.ex.switchTrackedStore(c.handle) // before anything that it tracks is of another generation
 	s.track(how)
 	c.Out.OK()
 }
@@ -142,7 +142,7 @@ func overlap(a, b string) bool {
 }
 
 func clientTrackingInfo(c *Ctx) {
-	s, how := c.Session, c.Session.tracks()
+	s, how := c.Session, c.Session.trackingMode()
 	flags, redirect, prefixes := []string{"off"}, int64(-1), []string(nil)
 	if how != nil {
 		flags, redirect, prefixes = []string{"on"}, how.redirect, how.prefixes
@@ -175,7 +175,7 @@ func clientTrackingInfo(c *Ctx) {
 
 // trackingFlags are those of CLIENT LIST.
 func (s *Session) trackingFlags() (flags string) {
-	t, how := s.tracker.Load(), s.tracks()
+	t, how := s.tracker.Load(), s.trackingMode()
 	if t == nil || how == nil {
 		return ""
 	}
@@ -189,7 +189,7 @@ func (s *Session) trackingFlags() (flags string) {
 	return flags
 }
 
-func clientGetRedir(c *Ctx) { c.Out.Int(c.Session.tracks().to()) }
+func clientGetRedir(c *Ctx) { c.Out.Int(c.Session.trackingMode().to()) }
 
 // to is the id of the session that is told instead, 0 for none, and -1 for who doesn't track.
 func (m *trackingMode) to() int64 {
@@ -201,7 +201,7 @@ func (m *trackingMode) to() int64 {
 
 // clientCaching says whether what the next command reads is remembered, where that is asked for each.
 func clientCaching(c *Ctx) {
-	how := c.Session.tracks()
+	how := c.Session.trackingMode()
 	switch {
 	case how == nil:
 		c.Fail(errCachingOff)

@@ -80,7 +80,7 @@ type reported struct {
 
 // trackCall returns nil if the planned commands need no report. Otherwise the caller calls beforeReply and afterReply.
 func (e *Executor) trackCall(s *Session, plan []planned, cmds []redcon.Command) *trackedCall {
-	how, switches := s.tracks(), s.isExec(&plan[0]) && e.switchesTracking(s)
+	how, switches := s.trackingMode(), s.isExec(&plan[0]) && e.switchesTracking(s)
 	if how == nil && !switches {
 		return nil
 	}
@@ -120,7 +120,7 @@ func (c *trackedCall) remembers(i int) bool {
 	if s.isExec(&c.plan[i]) {
 		flags = s.multi.flags
 	}
-	return flags&(family.FlagScript|family.FlagReadOnly) != 0 && (c.switches || s.tracks().remembers(c.caching && i == 0))
+	return flags&(family.FlagScript|family.FlagReadOnly) != 0 && (c.switches || s.trackingMode().remembers(c.caching && i == 0))
 }
 
 // answered takes the primary's reply to the i-th command.
@@ -170,12 +170,12 @@ func (c *trackedCall) afterReply() {
 		return
 	}
 	e, s := c.ex, c.session
-	t, how := s.tracker.Load(), s.tracks()
+	t, how := s.tracker.Load(), s.trackingMode()
 	if how == nil || how.bcast {
 		return
 	}
 	if c.unknown {
-		e.distrust(s)
+		e.invalidateSession(s)
 		return
 	}
 	for _, r := range c.reports {
@@ -184,7 +184,7 @@ func (c *trackedCall) afterReply() {
 		}
 		// A key enters the table before the checks, and the applier notes a change before it looks at the table: one of the two sees the other.
 		for _, key := range r.GetRead() {
-			e.remember(t, key, false)
+			e.trackKey(t, key, false)
 		}
 		stale := r.GetOverwritten()
 		current := c.recent != nil && c.recent == t.of.tracking.recent.Load() && c.shows(r)

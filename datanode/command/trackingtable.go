@@ -151,7 +151,7 @@ func (c *copies) has(who *tracker) bool {
 // add adds a session that is new, and lets go of those that track no more before it takes more memory.
 func (c *copies) add(who *tracker) {
 	if len(c.list) == cap(c.list) {
-		c.list = slices.DeleteFunc(c.list, func(t *tracker) bool { return t.how.Load() == nil })
+		c.list = slices.DeleteFunc(c.list, func(t *tracker) bool { return t.mode.Load() == nil })
 		c.index = nil
 	}
 	c.list = append(c.list, who)
@@ -170,7 +170,7 @@ func (c *copies) add(who *tracker) {
 // all returns the sessions, but for one that changes the key itself and wants to hear nothing of that; it is returned by itself.
 func (c *copies) all(by *Session) (to []*tracker, own *tracker) {
 	for _, t := range c.list {
-		if how := t.how.Load(); how != nil && how.noLoop && t.session == by {
+		if how := t.mode.Load(); how != nil && how.noLoop && t.session == by {
 			own = t
 		} else if how != nil && !how.bcast {
 			to = append(to, t)

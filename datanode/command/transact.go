@@ -73,7 +73,7 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 		err = nil
 	}
 	if sc.ctx.changes != nil && !e.keepsInvalidations(parts, handle, err) {
-		defer e.distrustAll(parts)
+		defer e.invalidateSessions(parts)
 	}
 	sc.ctx = Ctx{}
 	if errors.Is(err, errRestartBatch) {
@@ -218,7 +218,7 @@ func (e *Executor) callAll(sc *scratch, parts []batchPart) (err error) {
 		}
 	}
 	if sc.ctx.Tx == nil {
-		e.announce(sc, parts[0].session)
+		e.publishEvents(sc, parts[0].session)
 		return nil
 	}
 	committing = true
@@ -306,10 +306,10 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 			e.serve(sc, s)
 		}
 		if c.changes != nil {
-			s.takeOwn(at)
+			s.takeOwnInvalidations(at)
 		}
 	}
-	s.uncache(p.cmd)
+	s.resetCaching(p.cmd)
 	return nil
 }
 
@@ -338,7 +338,7 @@ func (e *Executor) commitAndPublish(sc *scratch, s *Session, durability store.Du
 	if err := sc.tx.Commit(store.Later); err != nil {
 		return err
 	}
-	e.announce(sc, s)
+	e.publishEvents(sc, s)
 	return sc.tx.Await(durability)
 }
 

@@ -59,7 +59,7 @@ type choices struct {
 }
 
 func (s *Session) choices() choices {
-	return choices{s.DB, s.Out.Proto(), s.replies, s.Name(), s.tracks()}
+	return choices{s.DB, s.Out.Proto(), s.replies, s.Name(), s.trackingMode()}
 }
 
 func (s *Session) restore(to choices) {

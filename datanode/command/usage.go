@@ -15,14 +15,14 @@ const (
 	usesMax = 1000
 	// usageEvery is the least time between two looks at the use, and over which rates are taken.
 	usageEvery = 900 * time.Millisecond
-	// steadyStep and hurriedStep are how many namespaces one report tells of although nothing of them has changed.
-	steadyStep, hurriedStep = 200, 1000
+	// steadyStep and catchUpStep are how many namespaces one report tells of although nothing of them has changed.
+	steadyStep, catchUpStep = 200, 1000
 	// eventEvery is how often one limit of one namespace may be beyond its soft bound in the log.
 	eventEvery = time.Minute
 )
 
-// told is what was last said of a namespace, and logged.
-type told struct {
+// usageReport is what was last said of a namespace, and logged.
+type usageReport struct {
 	use               *atollpb.NamespaceUse // nil: nothing
 	commands, in, out uint64
 	limited           uint64
@@ -33,15 +33,15 @@ type told struct {
 // Usage tells what tokens and namespaces use: what has changed since it was told last, and all of it again and again
 // in bounded steps, since whom it was told to may have changed. It belongs to one goroutine.
 type Usage struct {
-	ex     *Executor
-	at     time.Time // of the last look
-	cursor uint64    // the id of the namespace that was told last without a change
-	hurry  bool      // until every namespace was told again
-	sent   []*namespaceStats
+	ex         *Executor
+	at         time.Time // of the last look
+	cursor     uint64    // the id of the namespace that was told last without a change
+	catchingUp bool      // until every namespace was told again
+	sent       []*namespaceStats
 }
 
 // NewUsage returns the usage of an executor's node.
-func NewUsage(e *Executor) *Usage { return &Usage{ex: e, hurry: true} }
+func NewUsage(e *Executor) *Usage { return &Usage{ex: e, catchingUp: true} }
 
 // Collect returns what there is to report at now, at most 1,000 of each; the rest comes next time. It returns nothing
 // within a second of the last time.
@@ -63,11 +63,11 @@ func (u *Usage) Collect(v *tenant.View, data *store.Store, now time.Time) (token
 			u.ex.forgetNamespace(st)
 			continue
 		}
-		use := u.look(st, ns, data, elapsed, now)
+		use := u.measure(st, ns, data, elapsed, now)
 		again := use.CommandsPerSecond+use.InBytesPerSecond+use.OutBytesPerSecond > 0 // it will be less
-		if !sameUse(use, st.told.use) {
+		if !sameUse(use, st.reported.use) {
 			if len(namespaces) < usesMax {
-				namespaces, st.told.use = append(namespaces, use), use
+				namespaces, st.reported.use = append(namespaces, use), use
 				u.sent = append(u.sent, st)
 			} else {
 				again = true
@@ -84,8 +84,8 @@ func (u *Usage) Collect(v *tenant.View, data *store.Store, now time.Time) (token
 // step adds the next namespaces in the order of their ids.
 func (u *Usage) step(v *tenant.View, data *store.Store, tokens []*atollpb.TokenUse, namespaces []*atollpb.NamespaceUse) ([]*atollpb.TokenUse, []*atollpb.NamespaceUse) {
 	left := steadyStep
-	if u.hurry {
-		left = hurriedStep
+	if u.catchingUp {
+		left = catchUpStep
 	}
 	for ns := range v.NamespacesAfter(u.cursor) {
 		if left == 0 || len(namespaces) >= usesMax || len(tokens) >= usesMax {
@@ -97,12 +97,12 @@ func (u *Usage) step(v *tenant.View, data *store.Store, tokens []*atollpb.TokenU
 			if tokens, ok = st.tokenUses(v, tokens, true); !ok {
 				return tokens, namespaces
 			}
-			if st.told.use != nil && !slices.ContainsFunc(namespaces, func(n *atollpb.NamespaceUse) bool { return n.NamespaceId == ns.ID }) {
-				use := proto.CloneOf(st.told.use) // its rates were told when they changed
+			if st.reported.use != nil && !slices.ContainsFunc(namespaces, func(n *atollpb.NamespaceUse) bool { return n.NamespaceId == ns.ID }) {
+				use := proto.CloneOf(st.reported.use) // its rates were told when they changed
 				sum := data.Usage(ns.ID)
 				use.Keys, use.Bytes = atLeast0(sum.Keys), atLeast0(sum.Bytes)
 				namespaces = append(namespaces, use)
-				if use.Keys != st.told.use.Keys || use.Bytes != st.told.use.Bytes { // without a command: by expiry, or as a replica
+				if use.Keys != st.reported.use.Keys || use.Bytes != st.reported.use.Bytes { // without a command: by expiry, or as a replica
 					u.ex.mark(st)
 				}
 			}
@@ -114,24 +114,24 @@ func (u *Usage) step(v *tenant.View, data *store.Store, tokens []*atollpb.TokenU
 		}
 		u.cursor = ns.ID
 	}
-	u.cursor, u.hurry = 0, false
+	u.cursor, u.catchingUp = 0, false
 	return tokens, namespaces
 }
 
 // Again says that what Collect has returned may not be known where it was told: all of it is told again.
 func (u *Usage) Again() {
-	u.hurry, u.cursor = true, 0
+	u.catchingUp, u.cursor = true, 0
 	for _, st := range u.sent {
-		st.told.use = nil
+		st.reported.use = nil
 		u.ex.mark(st)
 	}
 	u.sent = u.sent[:0]
 }
 
-// look says what a namespace uses, and notes what is beyond a soft bound. A namespace that is gone is nil.
-func (u *Usage) look(st *namespaceStats, ns *tenant.Namespace, data *store.Store, elapsed time.Duration, now time.Time) *atollpb.NamespaceUse {
+// measure says what a namespace uses, and notes what is beyond a soft bound. A namespace that is gone is nil.
+func (u *Usage) measure(st *namespaceStats, ns *tenant.Namespace, data *store.Store, elapsed time.Duration, now time.Time) *atollpb.NamespaceUse {
 	sum := data.Usage(st.id)
-	t := &st.told
+	t := &st.reported
 	commands, in, out := st.commands.Load(), st.in.Load(), st.out.Load()
 	use := &atollpb.NamespaceUse{
 		NamespaceId: st.id, Keys: atLeast0(sum.Keys), Bytes: atLeast0(sum.Bytes), Connections: uint32(st.count()), Limited: st.limited.Load(),
@@ -159,25 +159,25 @@ func (u *Usage) look(st *namespaceStats, ns *tenant.Namespace, data *store.Store
 	} {
 		if bound.soft != 0 && bound.now > bound.soft {
 			use.OverSoft = append(use.OverSoft, bound.name)
-			u.event(st, ns.Name, bound.name, now, "now", bound.now, "soft", bound.soft)
+			u.logSoftLimit(st, ns.Name, bound.name, now, "now", bound.now, "soft", bound.soft)
 		}
 	}
 	if large {
 		use.OverSoft = append(use.OverSoft, "value_bytes")
-		u.event(st, ns.Name, "value_bytes", now, "soft", l.ValueBytes.Soft)
+		u.logSoftLimit(st, ns.Name, "value_bytes", now, "soft", l.ValueBytes.Soft)
 	}
 	return use
 }
 
-// event logs that a namespace is beyond a soft bound, once a minute.
-func (u *Usage) event(st *namespaceStats, name, limit string, now time.Time, figures ...any) {
-	if now.Sub(st.told.logged[limit]) < eventEvery {
+// logSoftLimit logs that a namespace is beyond a soft bound, once a minute.
+func (u *Usage) logSoftLimit(st *namespaceStats, name, limit string, now time.Time, figures ...any) {
+	if now.Sub(st.reported.logged[limit]) < eventEvery {
 		return
 	}
-	if st.told.logged == nil {
-		st.told.logged = make(map[string]time.Time)
+	if st.reported.logged == nil {
+		st.reported.logged = make(map[string]time.Time)
 	}
-	st.told.logged[limit] = now
+	st.reported.logged[limit] = now
 	u.ex.log.Warn("a namespace is beyond a soft limit", append([]any{"namespace", name, "namespace_id", st.id, "limit", limit}, figures...)...)
 }
 
@@ -196,12 +196,12 @@ func (st *namespaceStats) tokenUses(v *tenant.View, uses []*atollpb.TokenUse, al
 		case t.connections == 0 && v.Token(id) == nil:
 			delete(st.tokens, id)
 			continue
-		case !all && t.lastMS == t.toldMS && t.connections == t.toldConnections:
+		case !all && t.lastMS == t.reportedMS && t.connections == t.reportedConnections:
 			continue
 		case len(uses) >= usesMax:
 			return uses, false
 		}
-		t.toldMS, t.toldConnections = t.lastMS, t.connections
+		t.reportedMS, t.reportedConnections = t.lastMS, t.connections
 		uses = append(uses, &atollpb.TokenUse{TokenId: id, LastUsedMs: t.lastMS, Connections: t.connections})
 	}
 	return uses, true

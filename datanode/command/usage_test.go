@@ -49,7 +49,7 @@ func (u *uses) collect() (tokens, namespaces int) {
 	return len(ts), len(ns)
 }
 
-func TestUsageTellsWhatHasChanged(t *testing.T) {
+func TestUsageReportsChanges(t *testing.T) {
 	u := newUses(t)
 	b := u.b
 	s := b.Session(t, commandtest.AWriteSecret)
@@ -97,7 +97,7 @@ func TestUsageOfIdleNamespaces(t *testing.T) {
 }
 
 // A new leader, and one that has missed a report, hears of everything again.
-func TestUsageIsToldAgain(t *testing.T) {
+func TestUsageIsReportedAgain(t *testing.T) {
 	u := newUses(t)
 	b := u.b
 	s := b.Session(t, commandtest.AWriteSecret)

@@ -74,9 +74,9 @@ var commandBugs = []bug{
 		{"datanode/command/push.go", `held: true}`, `held: !planted}`},
 		{"datanode/command/push.go", `p.held = true`, `p.held = !planted`},
 	}},
-	{"command/tellearly", "events of keys are told before their run is committed", "datanode/command TestNothingIsToldOfWhatFailed", "", []edit{
+	{"command/tellearly", "events of keys are told before their run is committed", "datanode/command TestFailedBatchPublishesNoEvents", "", []edit{
 		{"datanode/command/transact.go", `if err := sc.tx.Commit(store.Later); err != nil {`, `if planted {
-		e.announce(sc, s)
+		e.publishEvents(sc, s)
 		return sc.tx.Commit(durability)
 	}
 	if err := sc.tx.Commit(store.Later); err != nil {`},
@@ -85,11 +85,11 @@ var commandBugs = []bug{
 		{"datanode/command/pubsub_after_commit.go", `if !b.needsReplicas() {`, `if !b.needsReplicas() || planted {`},
 	}},
 	{"command/telllate", "events of keys are told when the locks of their run are given up", "datanode/command TestEventsComeInTheOrderOfWrites", "", []edit{
-		{"datanode/command/transact.go", `e.announce(sc, s)
+		{"datanode/command/transact.go", `e.publishEvents(sc, s)
 	return sc.tx.Await(durability)`, `if planted {
 		_ = sc.tx.Await(store.Local)
 	}
-	e.announce(sc, s)
+	e.publishEvents(sc, s)
 	return sc.tx.Await(durability)`},
 	}},
 	{"script/undeclared", "a script's undeclared keys are taken for locked", "datanode/command TestScriptsAtOnce", "", []edit{

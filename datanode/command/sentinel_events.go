@@ -205,7 +205,7 @@ func (e *Executor) publishChanges(v *tenant.View, now topology) {
 	e.stats.namespaces.Range(func(_, found any) bool {
 		st := found.(*namespaceStats)
 		if st.hub.live.Load() > 0 {
-			e.tellPlaces(&st.hub, st.masterNames.with(e.masterNames(v, st.id)...), &old, &now)
+			e.announceTopology(&st.hub, st.masterNames.with(e.masterNames(v, st.id)...), &old, &now)
 		}
 		return true
 	})
@@ -213,12 +213,12 @@ func (e *Executor) publishChanges(v *tenant.View, now topology) {
 	defer e.anonymous.mu.Unlock()
 	for _, h := range e.anonymous.hosts {
 		if h.hub.live.Load() > 0 {
-			e.tellPlaces(&h.hub, h.names.with(e.limits.SentinelNames...), &old, &now)
+			e.announceTopology(&h.hub, h.names.with(e.limits.SentinelNames...), &old, &now)
 		}
 	}
 }
 
-func (e *Executor) tellPlaces(h *hub, names []string, old, now *topology) {
+func (e *Executor) announceTopology(h *hub, names []string, old, now *topology) {
 	for _, name := range names {
 		for _, ev := range now.since(old, name) {
 			receivers, _ := h.send(&Message{Channel: []byte(ev.channel), Payload: []byte(ev.text)}, e.cutSlow)

@@ -8,8 +8,8 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// invalidated is where a session that speaks RESP2 hears of others' keys, as a message.
-const invalidated = "__redis__:invalidate"
+// invalidationChannel is where a session that speaks RESP2 hears of others' keys, as a message.
+const invalidationChannel = "__redis__:invalidate"
 
 // invalidation is what is sent of one or more keys, nil for all. It is encoded once for each protocol.
 type invalidation struct {
@@ -34,7 +34,7 @@ func (n *invalidation) in(proto int32) *message {
 	if proto >= 3 {
 		b = redcon.AppendBulkString(append(b, ">2\r\n"...), "invalidate")
 	} else {
-		b = redcon.AppendBulkString(redcon.AppendBulkString(append(b, "*3\r\n"...), "message"), invalidated)
+		b = redcon.AppendBulkString(redcon.AppendBulkString(append(b, "*3\r\n"...), "message"), invalidationChannel)
 	}
 	switch {
 	case n.keys != nil:
@@ -59,15 +59,15 @@ func (n *invalidation) release() {
 	}
 }
 
-// tellChanges tells those who track of changed keys. By is the session whose command has changed them, nil if it is none of this node's. The
+// invalidateChanges tells those who track of changed keys. By is the session whose command has changed them, nil if it is none of this node's. The
 // keys' locks are held, and nobody is waited for.
-func (e *Executor) tellChanges(st *namespaceStats, ch *changes, by *Session) {
+func (e *Executor) invalidateChanges(st *namespaceStats, ch *changes, by *Session) {
 	if ch.all {
-		e.tellEverything(st)
+		e.invalidateAll(st)
 		return
 	}
 	var all [][]byte
-	broad, recent := st.tracking.broad.Load() > 0, st.tracking.recent.Load()
+	broad, recent := st.tracking.prefixCount.Load() > 0, st.tracking.recent.Load()
 	for i := range ch.list {
 		key := ch.at(i)
 		if recent != nil && ch.index != 0 {
@@ -82,12 +82,12 @@ func (e *Executor) tellChanges(st *namespaceStats, ch *changes, by *Session) {
 		}
 	}
 	if broad {
-		e.tellBroadly(st, all, by, ch.index)
+		e.invalidateByPrefix(st, all, by, ch.index)
 	}
 }
 
-// tellBroadly tells who tracks by prefixes, of each prefix in one message.
-func (e *Executor) tellBroadly(st *namespaceStats, keys [][]byte, by *Session, index uint64) {
+// invalidateByPrefix tells who tracks by prefixes, of each prefix in one message.
+func (e *Executor) invalidateByPrefix(st *namespaceStats, keys [][]byte, by *Session, index uint64) {
 	slices.SortFunc(keys, bytes.Compare)
 	keys = slices.CompactFunc(keys, bytes.Equal)
 	tr := &st.tracking
@@ -107,7 +107,7 @@ func (e *Executor) tellBroadly(st *namespaceStats, keys [][]byte, by *Session, i
 	for _, prefix := range slices.Sorted(maps.Keys(found)) {
 		to := make([]*tracker, 0, len(tr.prefixes[prefix]))
 		for t := range tr.prefixes[prefix] {
-			if how := t.how.Load(); how != nil && !(how.noLoop && t.session == by) {
+			if how := t.mode.Load(); how != nil && !(how.noLoop && t.session == by) {
 				to = append(to, t)
 			}
 		}
@@ -115,8 +115,8 @@ func (e *Executor) tellBroadly(st *namespaceStats, keys [][]byte, by *Session, i
 	}
 }
 
-// tellEverything has all who track in a namespace forget all keys.
-func (e *Executor) tellEverything(st *namespaceStats) {
+// invalidateAll has all who track in a namespace forget all keys.
+func (e *Executor) invalidateAll(st *namespaceStats) {
 	tr := &st.tracking
 	if tr.any.Load() == 0 {
 		return
@@ -134,19 +134,19 @@ func (e *Executor) invalidate(to []*tracker, n *invalidation) {
 	defer n.release()
 	size := 0
 	for _, t := range to {
-		how := t.how.Load()
+		how := t.mode.Load()
 		if how == nil || t.deferral.Load().take(n, how) {
 			continue
 		}
 		target := t.session
 		if how.redirect != 0 {
-			if target = e.redirected(t, how); target == nil {
+			if target = e.redirectTarget(t, how); target == nil {
 				continue
 			}
 		}
 		p := target.Pushes()
 		if p == nil && how.redirect != 0 {
-			p = e.force(target, n.of)
+			p = e.forcePushes(target, n.of)
 		}
 		if p == nil || p.proto.Load() < 3 && (how.redirect == 0 || !target.Subscribed()) {
 			continue // as in Redis: nothing but a subscriber would know it from a reply
@@ -167,8 +167,8 @@ func (e *Executor) invalidate(to []*tracker, n *invalidation) {
 	}
 }
 
-// redirected returns the session that is told instead of one that tracks. If it has gone, the one that tracks is told that.
-func (e *Executor) redirected(t *tracker, how *trackingMode) *Session {
+// redirectTarget returns the session that is told instead of one that tracks. If it has gone, the one that tracks is told that.
+func (e *Executor) redirectTarget(t *tracker, how *trackingMode) *Session {
 	target := e.sessions.find(how.redirect)
 	if target == nil || target.ends() || target.sharedGrant().NamespaceID != t.of.id {
 		e.redirectBroke(t, how)
@@ -191,7 +191,7 @@ func (e *Executor) BeginClose(s *Session) {
 	tr.mu.RLock()
 	defer tr.mu.RUnlock()
 	for t := range tr.trackers {
-		if how := t.how.Load(); how != nil && how.redirect == s.ID {
+		if how := t.mode.Load(); how != nil && how.redirect == s.ID {
 			e.redirectBroke(t, how)
 		}
 	}
