@@ -74,3 +74,10 @@ type Unsettled = PendingCommit
 //
 //go:fix inline
 func Survive(all []*PendingCommit) bool { return SurviveEpochChange(all) }
+
+// HandOver is the former name of Switchover.
+//
+// Deprecated: Use Switchover.
+//
+//go:fix inline
+type HandOver = Switchover

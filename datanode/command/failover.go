@@ -57,7 +57,7 @@ func failover(c *Ctx) {
 const failoverTime = 10 * time.Second
 
 // parseFailover reads the arguments as Redis does. address is what stands behind TO.
-func parseFailover(args [][]byte) (call HandOver, address string, refusal Error) {
+func parseFailover(args [][]byte) (call Switchover, address string, refusal Error) {
 	force := false
 	for len(args) > 0 {
 		n := 1
@@ -97,7 +97,7 @@ func parseFailover(args [][]byte) (call HandOver, address string, refusal Error)
 }
 
 // successor finds the node that is to lead, by the address that clients use.
-func (c *Ctx) successor(call *HandOver, address string) Error {
+func (c *Ctx) successor(call *Switchover, address string) Error {
 	handle, err := c.ex.node.Acquire(c.Session.grant.NamespaceID)
 	if err != nil {
 		return Error(ErrorText(err))

@@ -40,9 +40,9 @@ type Node interface {
 	// Save makes a save of this node's group. It returns once that has begun, or, if wait is set, once it has ended.
 	// Errors are ErrSaving, and why nothing is saved. No lease is held.
 	Save(ctx context.Context, wait bool) error
-	// HandOver has another node of the group lead, and returns once this one knows, or says why nothing has changed. After an error it may
+	// Switchover has another node of the group lead, and returns once this one knows, or says why nothing has changed. After an error it may
 	// have, unless that is ErrNotForwarded. No lease is held.
-	HandOver(ctx context.Context, call HandOver) (refused string, err error)
+	HandOver(ctx context.Context, call Switchover) (refused string, err error)
 	// Saves tells of the node's saves. It may be called while a lease is held.
 	Saves() Saves
 	// Facts returns what INFO says about the node. It is called while a lease is held, so it acquires
@@ -182,8 +182,8 @@ type Saves struct {
 	Took   time.Duration // it took; negative: there was none
 }
 
-// HandOver is a planned change of the primary.
-type HandOver struct {
+// Switchover is a planned change of the primary.
+type Switchover struct {
 	To      string        // the id of the node that is to lead; empty: whichever has everything
 	Timeout time.Duration // after which it is given up
 	Abort   bool          // gives up the one that is under way instead

@@ -287,13 +287,13 @@ func TestAnonymousClientsAreBounded(t *testing.T) {
 func TestFailover(t *testing.T) {
 	b := commandtest.New(t)
 	b.Install(t, groupOf(101, nodeA, nodeA, nodeB, nodeC))
-	var got command.HandOver
-	b.Node.OnHandOver = func(call command.HandOver) (string, error) {
+	var got command.Switchover
+	b.Node.OnHandOver = func(call command.Switchover) (string, error) {
 		got = call
 		return "", nil
 	}
 	admin := b.Session(t, commandtest.AdminSecret)
-	for line, want := range map[string]command.HandOver{
+	for line, want := range map[string]command.Switchover{
 		"FAILOVER":                              {Timeout: 10 * time.Second},
 		"FAILOVER ABORT":                        {Abort: true, Timeout: 10 * time.Second},
 		"FAILOVER TO fd00::3 6379 TIMEOUT 1500": {To: "node at " + nodeC, Timeout: 1500 * time.Millisecond},
@@ -310,7 +310,7 @@ func TestFailover(t *testing.T) {
 		refused string
 		err     error
 	}{"-ERR no other node": {"no other node has everything and answers", nil}, "-MAYBE ": {"", io.ErrUnexpectedEOF}, "-ERR the metadata service can't": {"", command.ErrNotForwarded}} {
-		b.Node.OnHandOver = func(command.HandOver) (string, error) { return answer.refused, answer.err }
+		b.Node.OnHandOver = func(command.Switchover) (string, error) { return answer.refused, answer.err }
 		expect(t, b, admin, "FAILOVER", want)
 	}
 	b.Node.OnHandOver = nil

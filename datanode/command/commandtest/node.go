@@ -59,7 +59,7 @@ type Node struct {
 	OnForward    func(command.ForwardOrigin, [][][]byte, func(command.ForwardReply)) error
 	OnVisit      func(command.ForwardOrigin) command.PrimarySession
 	OnNamespaces func(command.NamespaceCall) (command.NamespaceResult, error)
-	OnHandOver   func(command.HandOver) (refused string, err error)
+	OnHandOver   func(command.Switchover) (refused string, err error)
 	WaitedFor    []uint64
 	Syncs        atomic.Int64 // calls of Settled
 	// OnPublish is told of what is passed on to other nodes.
@@ -360,8 +360,8 @@ func (n *Node) Save(_ context.Context, wait bool) error {
 	return nil
 }
 
-// HandOver implements command.Node.
-func (n *Node) HandOver(ctx context.Context, call command.HandOver) (refused string, err error) {
+// Switchover implements command.Node.
+func (n *Node) HandOver(ctx context.Context, call command.Switchover) (refused string, err error) {
 	n.stall(ctx)
 	if ctx.Err() != nil {
 		return "", ctx.Err()
