@@ -8,24 +8,24 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// book counts the commands that a share has executed, each of which took as long, and what its session has sent and got for them.
-func (e *Executor) book(part *batchPart, each time.Duration) {
-	if part.done == 1 && part.plan[0].again {
-		e.measure(part.session, nil, part.session.Out.Len()-part.replyStart, 0)
+// recordPart counts the commands that a share has executed, each of which took as long, and what its session has sent and got for them.
+func (e *Executor) recordPart(part *batchPart, each time.Duration) {
+	if part.done == 1 && part.plan[0].retried {
+		e.countTraffic(part.session, nil, part.session.Out.Len()-part.replyStart, 0)
 		return
 	}
 	if part.done == 1 && part.plan[0].kind == kindStandalone && part.plan[0].flags&family.FlagBlocking != 0 {
 		each = 0 // WAIT and WAITAOF do nothing but wait
 	}
 	part.session.forwarded.took = each * time.Duration(part.done)
-	e.account(part.session, part.plan[:part.done], each)
+	e.countCommands(part.session, part.plan[:part.done], each)
 	if !part.isMulti { // EXEC's reply is measured, and its commands were when they were queued
-		e.measure(part.session, part.cmds[:part.done], part.session.Out.Len()-part.replyStart, part.refusedBytes())
+		e.countTraffic(part.session, part.cmds[:part.done], part.session.Out.Len()-part.replyStart, part.refusedBytes())
 	}
 }
 
-// account counts executed commands that took each as long, runs of the same one at once.
-func (e *Executor) account(s *Session, plan []planned, each time.Duration) {
+// countCommands counts executed commands that took each as long, runs of the same one at once.
+func (e *Executor) countCommands(s *Session, plan []planned, each time.Duration) {
 	var last *command
 	executed, failed := 0, 0
 	for i := 0; i < len(plan); {
@@ -39,17 +39,17 @@ func (e *Executor) account(s *Session, plan []planned, each time.Duration) {
 		case plan[i].kind == kindQueue: // EXEC calls it
 		case plan[i].kind != kindRefused:
 			last, executed = plan[i].cmd, executed+n
-			e.count(s, last, n, failed, each*time.Duration(n))
+			e.countCalls(s, last, n, failed, each*time.Duration(n))
 		case plan[i].cmd != nil:
-			e.reject(s, plan[i].cmd, n)
+			e.countRejected(s, plan[i].cmd, n)
 		}
 		i += n
 	}
-	s.did(last, executed)
+	s.noteExecuted(last, executed)
 }
 
-// count counts n calls of a command that took so long together, and how many of them answered with an error.
-func (e *Executor) count(s *Session, cmd *command, n, failed int, took time.Duration) {
+// countCalls counts n calls of a command that took so long together, and how many of them answered with an error.
+func (e *Executor) countCalls(s *Session, cmd *command, n, failed int, took time.Duration) {
 	e.stats.commands[cmd.order].add(n, failed, took)
 	if s.stats != nil && s.registry != nil { // a forwarded command counts where its client is
 		s.stats.observe(cmd.family, n, took)
@@ -62,8 +62,8 @@ func (e *Executor) count(s *Session, cmd *command, n, failed int, took time.Dura
 	}
 }
 
-// reject counts n calls of a command that a gate refused.
-func (e *Executor) reject(s *Session, cmd *command, n int) {
+// countRejected counts n calls of a command that a gate refused.
+func (e *Executor) countRejected(s *Session, cmd *command, n int) {
 	e.stats.commands[cmd.order].rejected.Add(uint64(n))
 	if s.stats != nil && s.registry != nil {
 		if of := e.commandStats(s.stats, cmd); of != nil {
@@ -72,8 +72,8 @@ func (e *Executor) reject(s *Session, cmd *command, n int) {
 	}
 }
 
-// did notes that the session has executed commands, of which last was the last one.
-func (s *Session) did(last *command, executed int) {
+// noteExecuted notes that the session has executed commands, of which last was the last one.
+func (s *Session) noteExecuted(last *command, executed int) {
 	if executed == 0 {
 		return
 	}
@@ -100,15 +100,15 @@ func (part *batchPart) refusedBytes() (n int) {
 	return n
 }
 
-// measure counts what a session's commands have taken and given. Refusals are given, but not owed for: who tries again
+// countTraffic counts what a session's commands have taken and given. Refusals are given, but not owed for: who tries again
 // too early must not have to wait longer for that.
-func (e *Executor) measure(s *Session, cmds []redcon.Command, out, refused int) {
-	e.tally(s)
+func (e *Executor) countTraffic(s *Session, cmds []redcon.Command, out, refused int) {
+	e.countErrors(s)
 	st := s.stats
 	if st == nil {
 		return
 	}
-	e.mark(st)
+	e.markForUsage(st)
 	if s.registry == nil {
 		return
 	}
@@ -119,12 +119,12 @@ func (e *Executor) measure(s *Session, cmds []redcon.Command, out, refused int) 
 	st.in.Add(uint64(in))
 	st.out.Add(uint64(out))
 	if r := s.rules; r != nil && r.limits.OutBytes.Hard != 0 {
-		st.outRate.owe(max(0, out-refused), r.limits.OutBytes.Hard, e.env.Clock().UnixNano())
+		st.outRate.charge(max(0, out-refused), r.limits.OutBytes.Hard, e.env.Clock().UnixNano())
 	}
 }
 
-// tally counts the error replies of a client's commands as its namespace's.
-func (e *Executor) tally(s *Session) {
+// countErrors counts the error replies of a client's commands as its namespace's.
+func (e *Executor) countErrors(s *Session) {
 	errors := s.Out.Errors()
 	if errors == nil {
 		return
@@ -155,7 +155,7 @@ type familyStats struct {
 const familiesMax = 24
 
 // observe counts n commands that took so long together.
-func (st *namespaceStats) observe(family, n int, took time.Duration) {
+func (st *namespaceState) observe(family, n int, took time.Duration) {
 	f := st.families[family].Load()
 	if f == nil {
 		st.families[family].CompareAndSwap(nil, new(familyStats))

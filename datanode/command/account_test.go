@@ -9,7 +9,7 @@ import (
 
 // BenchmarkObserve is what the metrics of namespaces add to each command.
 func BenchmarkObserve(b *testing.B) {
-	st := new(namespaceStats)
+	st := new(namespaceState)
 	b.ReportAllocs()
 	for b.Loop() {
 		st.observe(3, 1, 150*time.Microsecond)
@@ -20,7 +20,7 @@ func BenchmarkObserve(b *testing.B) {
 func BenchmarkAccount(b *testing.B) {
 	e := &Executor{table: NewTable(All())}
 	e.stats.commands = make([]commandStats, len(e.table.list))
-	s := &Session{stats: new(namespaceStats), registry: NewRegistry()}
+	s := &Session{stats: new(namespaceState), registry: NewRegistry()}
 	for _, names := range [][]string{{"get"}, {"get", "hget"}} {
 		plan := make([]planned, 16)
 		for i := range plan {
@@ -29,7 +29,7 @@ func BenchmarkAccount(b *testing.B) {
 		b.Run(names[len(names)-1], func(b *testing.B) {
 			b.ReportAllocs()
 			for b.Loop() {
-				e.account(s, plan, 3*time.Microsecond)
+				e.countCommands(s, plan, 3*time.Microsecond)
 			}
 		})
 	}
@@ -37,7 +37,7 @@ func BenchmarkAccount(b *testing.B) {
 
 // A command that takes exactly a bound is within it, and one beyond all of them is counted too.
 func TestObserve(t *testing.T) {
-	st := new(namespaceStats)
+	st := new(namespaceState)
 	for _, d := range durationBounds {
 		st.observe(0, 1, d)
 	}

@@ -9,16 +9,16 @@ import (
 
 // planned is one command of a run: what to call, or the gate's refusal.
 type planned struct {
-	cmd     *command
-	flags   family.Flags // the command's, and what this call has besides
-	refusal string
-	kind    kind
-	asked   bool           // its session's rules have let it through
-	failed  bool           // it was executed, and answered with an error
-	again   bool           // it has waited, and was counted when it came
-	shown   bool           // it has shown itself to monitors, or a script has
-	end     int            // of its reply
-	script  *script.Script // of a FlagScript command; nil: there is none, for which refusal may have a reason
+	cmd           *command
+	flags         family.Flags // the command's, and what this call has besides
+	refusal       string
+	kind          kind
+	limitsChecked bool           // its session's rules have let it through
+	failed        bool           // it was executed, and answered with an error
+	retried       bool           // it has waited, and was counted when it came
+	monitored     bool           // it has shown itself to monitors, or a script has
+	end           int            // of its reply
+	script        *script.Script // of a FlagScript command; nil: there is none, for which refusal may have a reason
 }
 
 // kind says how a planned command runs.
@@ -37,7 +37,7 @@ const (
 
 // planned sends the candidate through the gates, and says how its command is to run. In a transaction that executes, all run in its run.
 func (c *candidate) planned(st *store.Store) planned {
-	p := planned{refusal: c.ex.pass(c), cmd: c.cmd}
+	p := planned{refusal: c.ex.checkGates(c), cmd: c.cmd}
 	if p.refusal != "" {
 		return p // a kindRefused
 	}
@@ -65,9 +65,9 @@ func (c *candidate) planned(st *store.Store) planned {
 // plan passes the first commands through the gates, until one that can't join the run or a limit, and appends what is
 // to be done with them to dst, most at most.
 func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHandle, cmds []redcon.Command, most int) []planned {
-	bytes, primary, unfit := 0, handle.Primary(), unfit(handle.Store())
+	bytes, primary, unfit := 0, handle.Primary(), storeWriteRefusal(handle.Store())
 	for i := range cmds {
-		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: handle.Store(), primary: primary, unfit: unfit}
+		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: handle.Store(), primary: primary, writeRefusal: unfit}
 		p := c.planned(handle.Store())
 		alone := p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData && (p.flags&family.FlagExclusive != 0 || p.script != nil && s.apart)
 		if s.isExec(&p) && (s.multi.writes || e.pauses.any.Load() && c.queuedMayWrite()) {

@@ -212,7 +212,7 @@ func (j *Batcher) Begin() bool {
 func (j *Batcher) Add(s *Session, cmds []redcon.Command) bool {
 	// What was read after a newer view had come, which may have been told, is not executed by an older one.
 	if j.handle.Newest() != j.handle.View() || s.replies != replyOn || s.wait.index != 0 || s.apart ||
-		s.closed.Load() || !j.ex.hold(s, j.handle.View(), j.nowMS) ||
+		s.closed.Load() || !j.ex.renewGrant(s, j.handle.View(), j.nowMS) ||
 		!s.grant.Valid() || s.stats.long.any.Load() > 0 || j.ex.pauses.any.Load() && j.ex.pauses.holds(s, j.nowMS) {
 		return false
 	}

@@ -43,8 +43,8 @@ const errUnblockedBy = Error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
 //
 // waiter.go has the waiting client's own side.
 
-// waiting are the waiters of a namespace.
-type waiting struct {
+// blockedClients are the waiters of a namespace.
+type blockedClients struct {
 	any   atomic.Int32 // how many there are: 0 is all that most runs look at
 	timed atomic.Int32 // of these, have a timeout
 	mu    sync.Mutex
@@ -56,7 +56,7 @@ type waiting struct {
 }
 
 // count returns how many keys somebody waits for, and of how many also the end.
-func (b *waiting) count() (keys, gone int) {
+func (b *blockedClients) count() (keys, gone int) {
 	if b.any.Load() == 0 {
 		return 0, 0
 	}
@@ -91,7 +91,7 @@ type dbKey struct {
 
 // waiter is a session that waits for keys. What isn't said to be guarded by the lock doesn't change.
 type waiter struct {
-	in       *waiting
+	in       *blockedClients
 	order    uint64
 	session  *Session
 	cmd      *command
@@ -107,17 +107,17 @@ type waiter struct {
 	// spent is what its attempts took, for the slow log; of whoever makes one.
 	spent time.Duration
 
-	batch       *scratch    // that has claimed it last
-	passed      bool        // by another run since it was answered, which had something for it too
-	out         *Reply      // of whoever has claimed it
-	entry       logPosition // in which it was served
-	unconfirmed bool        // nobody knows whether that entry stays
-	dependsOn   uint64      // the entry that its reply rests on
-	state       waiterState
-	wanted      bool  // while it is claimed: it would rather give up
-	retry       bool  // try again by yourself: somebody has passed it, and those behind it
-	solo        bool  // nobody else does: that has panicked
-	refusal     Error // of CLIENT UNBLOCK and the like
+	batch           *scratch    // that has claimed it last
+	passed          bool        // by another run since it was answered, which had something for it too
+	out             *Reply      // of whoever has claimed it
+	entry           logPosition // in which it was served
+	unconfirmed     bool        // nobody knows whether that entry stays
+	dependsOn       uint64      // the entry that its reply rests on
+	state           waiterState
+	cancelRequested bool  // while it is claimed: it would rather give up
+	retry           bool  // try again by yourself: somebody has passed it, and those behind it
+	solo            bool  // nobody else does: that has panicked
+	refusal         Error // of CLIENT UNBLOCK and the like
 }
 
 type waiterState uint8
@@ -144,11 +144,11 @@ func (c *Ctx) Block(on family.On) {
 		c.Fail(errReadOnly)
 	case s.waiter.Load() != nil:
 		s.again = true
-		s.waiter.Load().rest()
+		s.waiter.Load().resumeWaiting()
 	default:
 		c.Tx.Use(len(on.Keys) * waiterFrame) // while it waits, this counts for the session's buffers
 		w := &waiter{
-			in: &s.stats.waiting, session: s, cmd: find(c.ex.table.byName, c.Args[0]), args: c.Args, on: on,
+			in: &s.stats.blocked, session: s, cmd: find(c.ex.table.byName, c.Args[0]), args: c.Args, on: on,
 			signal: make(chan struct{}, 1),
 		}
 		if on.Args != nil {
@@ -174,13 +174,13 @@ func (c *Ctx) Block(on family.On) {
 		}
 		s.again = true
 		s.waiter.Store(w)
-		w.in.enlist(w)
+		w.in.enqueue(w)
 		c.ex.blocked.Add(1)
 	}
 }
 
-// enlist puts a waiter at the end of its keys' queues. The locks of the keys are held.
-func (b *waiting) enlist(w *waiter) {
+// enqueue puts a waiter at the end of its keys' queues. The locks of the keys are held.
+func (b *blockedClients) enqueue(w *waiter) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.last++
@@ -206,9 +206,9 @@ func (b *waiting) enlist(w *waiter) {
 	}
 }
 
-// strike takes a waiter from the queues. Whoever has passed those behind it, since it was to try by itself, has left them to
+// dequeue takes a waiter from the queues. Whoever has passed those behind it, since it was to try by itself, has left them to
 // it: the next ones try. The lock is held.
-func (b *waiting) strike(w *waiter, state waiterState) {
+func (b *blockedClients) dequeue(w *waiter, state waiterState) {
 	pass := w.state == stateTrying || w.retry
 	w.state = state
 	for _, k := range w.keys {
@@ -232,8 +232,8 @@ func (b *waiting) strike(w *waiter, state waiterState) {
 	w.wake()
 }
 
-// again has a waiter try by itself. The lock is held.
-func (w *waiter) again() {
+// requestRetry has a waiter try by itself. The lock is held.
+func (w *waiter) requestRetry() {
 	if w.retry = true; w.state == stateWaiting {
 		w.wake()
 	}
@@ -247,20 +247,20 @@ func (w *waiter) end(refusal Error, own bool) bool {
 	switch w.state {
 	case stateWaiting:
 		w.refusal = refusal
-		b.strike(w, stateEnded)
+		b.dequeue(w, stateEnded)
 		return true
 	case stateTrying:
 		if own {
-			b.strike(w, stateEnded)
+			b.dequeue(w, stateEnded)
 		}
 	case stateClaimed, stateAnswered:
-		w.wanted = w.wanted || own
+		w.cancelRequested = w.cancelRequested || own
 	}
 	return false
 }
 
-// rest has others serve a waiter that has tried by itself. The locks of its keys are held.
-func (w *waiter) rest() {
+// resumeWaiting has others serve a waiter that has tried by itself. The locks of its keys are held.
+func (w *waiter) resumeWaiting() {
 	w.in.mu.Lock()
 	defer w.in.mu.Unlock()
 	w.state = stateWaiting
@@ -277,7 +277,7 @@ func (w *waiter) wake() {
 // claim returns the next waiter for a key that nobody else serves, for a run of the session by alone; nil if there is none.
 // after is the one that the run has claimed before, nil for the first. Nobody passes one that tries by itself: its own run
 // serves those behind it.
-func (b *waiting) claim(run *scratch, by *Session, k dbKey, after *waiter) *waiter {
+func (b *blockedClients) claim(run *scratch, by *Session, k dbKey, after *waiter) *waiter {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	q := b.keys[k]
@@ -306,46 +306,46 @@ func (b *waiting) claim(run *scratch, by *Session, k dbKey, after *waiter) *wait
 }
 
 // unclaim gives a waiter back that was not served. retry has it try by itself.
-func (b *waiting) unclaim(w *waiter, retry bool) {
+func (b *blockedClients) unclaim(w *waiter, retry bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	w.state = stateWaiting
 	switch w.retry = w.retry || retry || w.passed; {
-	case w.wanted:
-		b.strike(w, stateEnded)
+	case w.cancelRequested:
+		b.dequeue(w, stateEnded)
 	case w.retry:
 		w.wake()
 	}
 }
 
-// written notes which of the keys that a call may have written somebody waits for.
-func (b *waiting) written(sc *scratch, c *Ctx, cmd *command) {
+// noteWrite notes which of the keys that a call may have written somebody waits for.
+func (b *blockedClients) noteWrite(sc *scratch, c *Ctx, cmd *command) {
 	if c.Flags&family.FlagExclusive != 0 {
-		b.everything(sc)
+		b.markAllReady(sc)
 		return
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if c.waiter != nil { // whose own keys are just being served
 		for _, k := range c.waiter.also {
-			b.ready(sc, k)
+			b.markReady(sc, k)
 		}
 		return
 	}
 	sc.positions = cmd.Keys.Positions(c.Args, sc.positions[:0])
 	for _, at := range sc.positions {
-		b.ready(sc, dbKey{c.Database, string(c.Args[at])})
+		b.markReady(sc, dbKey{c.Database, string(c.Args[at])})
 		if cmd.Other == nil {
 			continue
 		}
 		if db, ok := cmd.Other(c.Args); ok {
-			b.ready(sc, dbKey{db, string(c.Args[at])})
+			b.markReady(sc, dbKey{db, string(c.Args[at])})
 		}
 	}
 }
 
-// gone has those try who wait for something in a key that the sweeper has deleted.
-func (b *waiting) gone(swept *store.Swept) {
+// noteExpired has those try who wait for something in a key that the sweeper has deleted.
+func (b *blockedClients) noteExpired(swept *store.Swept) {
 	if b.any.Load() == 0 {
 		return
 	}
@@ -358,16 +358,16 @@ func (b *waiting) gone(swept *store.Swept) {
 		}
 		for el := q.Front(); el != nil; el = el.Next() {
 			if w := el.Value.(*waiter); w.on.Gone {
-				w.again()
+				w.requestRetry()
 			}
 		}
 	}
 }
 
-// ready notes a key that somebody waits for, if it is there to be served from. As in Redis, a transaction serves its keys in the
+// markReady notes a key that somebody waits for, if it is there to be served from. As in Redis, a transaction serves its keys in the
 // order in which they were first of a type that anybody waits for, on whatever key; what they are in the end decides who is served. The
 // lock is held.
-func (b *waiting) ready(sc *scratch, k dbKey) {
+func (b *blockedClients) markReady(sc *scratch, k dbKey) {
 	q := b.keys[k]
 	if q == nil || slices.Contains(sc.ready[sc.begun:], k) { // one that was served from may be written again
 		return
@@ -383,27 +383,27 @@ func (q *waitQueue) fits(sc *scratch, k dbKey) bool {
 	return here && q.kinds[row.Type] > 0
 }
 
-// everything notes all keys that somebody waits for, those first whose waiters came first.
-func (b *waiting) everything(sc *scratch) {
+// markAllReady notes all keys that somebody waits for, those first whose waiters came first.
+func (b *blockedClients) markAllReady(sc *scratch) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	before := len(sc.ready)
 	for k := range b.keys {
-		b.ready(sc, k)
+		b.markReady(sc, k)
 	}
 	slices.SortStableFunc(sc.ready[before:], func(x, y dbKey) int { return cmp.Compare(b.first(x), b.first(y)) })
 }
 
 // first returns the order of the first waiter for a key, 0 where the last one has left meanwhile. The lock is held.
-func (b *waiting) first(k dbKey) uint64 {
+func (b *blockedClients) first(k dbKey) uint64 {
 	if q := b.keys[k]; q != nil {
 		return q.Front().Value.(*waiter).order
 	}
 	return 0
 }
 
-// cover adds to the run's locks those of what serving the waiters for its keys writes, and the waiters for that.
-func (b *waiting) cover(sc *scratch, parts []batchPart) {
+// lockDestinations adds to the run's locks those of what serving the waiters for its keys writes, and the waiters for that.
+func (b *blockedClients) lockDestinations(sc *scratch, parts []batchPart) {
 	var keys []dbKey
 	for i := range parts {
 		part := &parts[i]
@@ -450,9 +450,9 @@ const (
 	waiterLarge = 64 << 10
 )
 
-// serve serves the waiters for what the run has written so far.
-func (e *Executor) serve(sc *scratch, s *Session) {
-	b := &s.stats.waiting
+// serveWaiters serves the waiters for what the run has written so far.
+func (e *Executor) serveWaiters(sc *scratch, s *Session) {
+	b := &s.stats.blocked
 	for sc.begun < len(sc.ready) {
 		k := sc.ready[sc.begun]
 		sc.begun++
@@ -470,7 +470,7 @@ func (e *Executor) serve(sc *scratch, s *Session) {
 				w = next // nobody passes one that takes
 				continue
 			}
-			served := fits && e.attempt(sc, s.rules, b, w, k)
+			served := fits && e.tryWaiter(sc, s.rules, b, w, k)
 			var next *waiter
 			if b.more(sc, k) {
 				next = b.claim(sc, s, k, w)
@@ -485,7 +485,7 @@ func (e *Executor) serve(sc *scratch, s *Session) {
 }
 
 // more reports whether there may be something left for those that wait for a key.
-func (b *waiting) more(sc *scratch, k dbKey) bool {
+func (b *blockedClients) more(sc *scratch, k dbKey) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	q := b.keys[k]
@@ -505,8 +505,8 @@ func (w *waiter) covered(tx *store.Tx) bool {
 	return true
 }
 
-// attempt calls a claimed waiter's command on one of its keys, and reports whether that has answered it.
-func (e *Executor) attempt(sc *scratch, r *rules, b *waiting, w *waiter, k dbKey) bool {
+// tryWaiter calls a claimed waiter's command on one of its keys, and reports whether that has answered it.
+func (e *Executor) tryWaiter(sc *scratch, r *rules, b *blockedClients, w *waiter, k dbKey) bool {
 	s := w.session
 	w.releaseReply()
 	w.out = s.Out.Like()
@@ -519,7 +519,7 @@ func (e *Executor) attempt(sc *scratch, r *rules, b *waiting, w *waiter, k dbKey
 	w.solo = true // should it panic: that isn't to happen to those who write
 	refusal := noRefusal
 	if r != nil {
-		refusal = r.room(sc, s.stats, k.db, w.cmd, w.args)
+		refusal = r.checkQuota(sc, s.stats, k.db, w.cmd, w.args)
 	}
 	if refusal == noRefusal {
 		e.invoke(sc, &c, &planned{cmd: w.cmd, flags: w.cmd.Flags, kind: kindData}, w.args)
@@ -556,7 +556,7 @@ func (sc *scratch) finishWaiters(err error) {
 		}
 		b.mu.Lock()
 		w.entry, w.dependsOn, w.unconfirmed = positionIn(sc.ctx.handle.Store(), sc.tx.Index()), sc.tx.RestsOn(), unsure
-		b.strike(w, stateServed)
+		b.dequeue(w, stateServed)
 		b.mu.Unlock()
 	}
 	clear(sc.served)

@@ -38,7 +38,7 @@ func TestServingWithDamage(t *testing.T) {
 }
 
 // What others serve a waiter with is paid for as any reply.
-func TestServedRepliesAreOwed(t *testing.T) {
+func TestServedRepliesAreCharged(t *testing.T) {
 	w, s := newWaiters(t)
 	clock(w.b)
 	bound(t, w.b, &atollpb.Limits{OutBytesPerSecond: hard(1000)})
@@ -93,7 +93,7 @@ func TestWaitersPayOnce(t *testing.T) {
 }
 
 // XREADGROUP ends when its stream does, also where that has run out.
-func TestStreamRunsOutUnderItsReader(t *testing.T) {
+func TestStreamExpiresUnderItsReader(t *testing.T) {
 	w, s := newWaiters(t)
 	expect(t, w.b, s, "XGROUP CREATE k g $ MKSTREAM", "+OK")
 	w.wait(commandtest.AWriteSecret, "XREADGROUP GROUP g c BLOCK 0 STREAMS k >")

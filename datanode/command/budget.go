@@ -84,7 +84,7 @@ func (sc *scratch) trim() {
 // Abandon lets go of the buffers, the transaction and the subscriptions of a session that will execute nothing more.
 func (s *Session) Abandon() {
 	s.unsubscribeAll()
-	s.discard()
+	s.discardMulti()
 	s.Slim()
 }
 

@@ -110,8 +110,8 @@ func clientSetInfo(c *Ctx) {
 	c.Out.OK()
 }
 
-// line appends the session as CLIENT LIST shows it. What Atoll has no like of, such as sizes of some buffers, is 0.
-func (s *Session) line(b []byte, nowMS int64) []byte {
+// appendClientLine appends the session as CLIENT LIST shows it. What Atoll has no like of, such as sizes of some buffers, is 0.
+func (s *Session) appendClientLine(b []byte, nowMS int64) []byte {
 	last, waits := "NULL", s.owes.Load()
 	if p := s.Pushes(); p != nil {
 		waits += int64(p.Held())
@@ -155,7 +155,7 @@ func (s *Session) age(nowMS int64) int64 { return max(0, nowMS/1000-s.created.Un
 func clientInfo(c *Ctx) {
 	// The running command is the last one.
 	c.Session.last.Store(find(c.ex.table.byName["client"].subs, c.Args[1]))
-	c.Out.Verbatim("txt", string(c.Session.line(nil, c.Env.NowMS())))
+	c.Out.Verbatim("txt", string(c.Session.appendClientLine(nil, c.Env.NowMS())))
 }
 
 // visible yields the sessions that this one may know of, with their grants.
@@ -184,8 +184,8 @@ func (c *Ctx) knows(s *Session) (g tenant.Grant, ok bool) {
 	return g, own.Admin() || g.NamespaceID == own.NamespaceID && !g.Admin()
 }
 
-// mayEnd reports whether this session may end what one with grant g does: not if that may more.
-func (c *Ctx) mayEnd(g *tenant.Grant) bool {
+// mayKill reports whether this session may end what one with grant g does: not if that may more.
+func (c *Ctx) mayKill(g *tenant.Grant) bool {
 	own := &c.Session.grant
 	return g.TokenID == own.TokenID || own.AtLeast(g)
 }
@@ -225,7 +225,7 @@ func clientList(c *Ctx) {
 	now := c.Env.NowMS()
 	add := func(s *Session) {
 		if c.Out.Reserve(len(b)) {
-			b = s.line(b, now)
+			b = s.appendClientLine(b, now)
 		}
 	}
 	listed := make(map[int64]bool)
@@ -356,7 +356,7 @@ func clientUnblock(c *Ctx) {
 		refusal = errUnblockedBy
 	}
 	s := c.ex.sessions.find(id)
-	if g, ok := c.knows(s); !ok || !c.mayEnd(&g) {
+	if g, ok := c.knows(s); !ok || !c.mayKill(&g) {
 		c.Out.Int(0) // as if it weren't there
 		return
 	}

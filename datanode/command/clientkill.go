@@ -33,7 +33,7 @@ func clientKill(c *Ctx) {
 	killed, now := int64(0), c.Env.NowMS()
 	kill := func(s *Session, g tenant.Grant) bool {
 		switch {
-		case s == c.Session && f.skipMe, !f.fits(s, &g, now), !c.mayEnd(&g): // as if it weren't there
+		case s == c.Session && f.skipMe, !f.fits(s, &g, now), !c.mayKill(&g): // as if it weren't there
 		case s == c.Session:
 			killed++
 			s.closing = true // after the reply

@@ -52,10 +52,10 @@ func (b byCommand) of(cmd *command) *commandStats {
 	return st
 }
 
-// holders are the namespaces that have counters by command.
-type holders struct {
+// commandStatsOwners are the namespaces that have counters by command.
+type commandStatsOwners struct {
 	mu   sync.Mutex
-	list []*namespaceStats
+	list []*namespaceState
 	// floor is how many commands a namespace must have executed to get a place: 0 while there is room. When there is
 	// none, it takes that of the one that has executed fewest, once it has executed twice as many: so that namespaces
 	// that are equally busy don't take it from each other again and again.
@@ -63,7 +63,7 @@ type holders struct {
 }
 
 // admit gives a namespace counters of so many commands, and returns them; nil if it doesn't get any.
-func (o *holders) admit(st *namespaceStats, commands int) *byCommand {
+func (o *commandStatsOwners) admit(st *namespaceState, commands int) *byCommand {
 	n := st.commands.Load()
 	if n < o.floor.Load() {
 		return nil
@@ -95,7 +95,7 @@ func (o *holders) admit(st *namespaceStats, commands int) *byCommand {
 }
 
 // dismiss takes the place of a namespace that is gone.
-func (o *holders) dismiss(st *namespaceStats) {
+func (o *commandStatsOwners) dismiss(st *namespaceState) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if st.byCommand.Swap(nil) == nil {
@@ -112,7 +112,7 @@ func (o *holders) dismiss(st *namespaceStats) {
 }
 
 // commandStats returns a namespace's counters of a command; nil if it has none.
-func (e *Executor) commandStats(st *namespaceStats, cmd *command) *commandStats {
+func (e *Executor) commandStats(st *namespaceState, cmd *command) *commandStats {
 	b := st.byCommand.Load()
 	if b == nil {
 		if b = e.stats.holders.admit(st, len(e.table.list)); b == nil {

@@ -4,10 +4,10 @@ import "testing"
 
 // Not every namespace can have counters by command: the place of the one that did least goes to one that did twice as much, and
 // what that costs is bounded.
-func TestHolders(t *testing.T) {
+func TestCommandStatsOwners(t *testing.T) {
 	e := &Executor{table: NewTable(All())}
 	cmd := e.table.lookup("get")
-	all := make([]*namespaceStats, holdersMax+2)
+	all := make([]*namespaceState, holdersMax+2)
 	call := func(i, n int) bool {
 		all[i].commands.Add(uint64(n))
 		if st := e.commandStats(all[i], cmd); st != nil {
@@ -16,7 +16,7 @@ func TestHolders(t *testing.T) {
 		return all[i].byCommand.Load() != nil
 	}
 	for i := range all {
-		all[i] = &namespaceStats{id: uint64(i)}
+		all[i] = &namespaceState{id: uint64(i)}
 		if has, want := call(i, 10), i < holdersMax; has != want {
 			t.Fatalf("namespace %d has counters: %v", i, has)
 		}

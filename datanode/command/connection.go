@@ -57,7 +57,7 @@ func auth(c *Ctx) {
 func (c *Ctx) authenticate(name string, secret []byte) bool {
 	c.Session.authFailed.Store(true) // until the end is reached
 	v := c.handle.View()
-	if c.ex.stale() {
+	if c.ex.viewIsStale() {
 		c.Fail(errViewStale)
 		return false
 	}
@@ -83,20 +83,20 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 		c.Fail(errOtherNamespace)
 		return false
 	}
-	if st := c.ex.namespaceStats(g.NamespaceID); !c.ex.enter(c.Session, st, &g, v.Namespace(g.NamespaceID).ConnectionsMax()) {
+	if st := c.ex.namespaceState(g.NamespaceID); !c.ex.joinNamespace(c.Session, st, &g, v.Namespace(g.NamespaceID).ConnectionsMax()) {
 		st.limited.Add(1)
-		c.ex.mark(st)
+		c.ex.markForUsage(st)
 		c.Fail(errLimitConns)
 		return false
 	}
 	if g.NamespaceID != c.Session.grant.NamespaceID {
 		c.Session.selectDB(0)
 	}
-	c.ex.adopt(c.Session, v, g)
+	c.ex.applyGrant(c.Session, v, g)
 	c.Session.countConnection()
 	// Those whom a newer view ends were looked for when it came, perhaps before this session was there to be found. No
 	// second lease is taken for it: it would wait for a change of role that waits for the first.
-	if newest := c.handle.Newest(); newest != v && !c.ex.hold(c.Session, newest, c.Env.NowMS()) {
+	if newest := c.handle.Newest(); newest != v && !c.ex.renewGrant(c.Session, newest, c.Env.NowMS()) {
 		c.Fail(errRevoked)
 		c.Session.closing = true
 		return false
@@ -246,7 +246,7 @@ func selectDB(c *Ctx) {
 
 // ping answers an error where Redis does: when writes are refused because the disk is in trouble.
 func ping(c *Ctx) {
-	if len(c.Args) <= 2 && c.Session.listens() {
+	if len(c.Args) <= 2 && c.Session.inSubscribedMode() {
 		c.Out.Array(2)
 		c.Out.BulkString("pong")
 		c.Out.Bulk(slices.Concat(c.Args[1:]...))
@@ -279,14 +279,14 @@ func quit(c *Ctx) {
 func reset(c *Ctx) {
 	s := c.Session
 	c.ex.stopMonitoring(s)
-	s.leave(c.Env.Clock())
+	s.deauthenticate(c.Env.Clock())
 	if p := s.Pushes(); p != nil {
 		p.drop() // messages of what it has left
 	}
 	if s.replies == replyOff { // as in Redis, SKIP skips this reply and ends with it
 		s.replies = replyOn
 	}
-	s.debugs, s.export = false, exportWish{}
+	s.debugs, s.export = false, replconfOptions{}
 	s.selectDB(0)
 	s.setProto(2)
 	s.setName("")

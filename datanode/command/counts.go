@@ -51,7 +51,7 @@ func (c *counts) errorReplies() (n uint64) {
 }
 
 // counts reads a namespace's.
-func (st *namespaceStats) counts() counts {
+func (st *namespaceState) counts() counts {
 	c := counts{
 		in: st.in.Load(), out: st.out.Load(), limited: st.limited.Load(), connections: st.connections.Load(), commands: st.commands.Load(),
 		hits: st.hits.Load(), misses: st.misses.Load(), expired: st.expired.Load(), fields: st.fields.Load(),
@@ -62,8 +62,8 @@ func (st *namespaceStats) counts() counts {
 	return c
 }
 
-// looked counts what a run has looked up.
-func (st *namespaceStats) looked(l *datatype.Looks) {
+// countLookups counts what a run has looked up.
+func (st *namespaceState) countLookups(l *datatype.Looks) {
 	if l.Hits > 0 {
 		st.hits.Add(l.Hits)
 	}
@@ -74,7 +74,7 @@ func (st *namespaceStats) looked(l *datatype.Looks) {
 
 // Expired counts keys of a namespace, and fields of its hashes, that ran out, and were deleted.
 func (e *Executor) Expired(namespace uint64, keys, fields int) {
-	st := e.namespaceStats(namespace)
+	st := e.namespaceState(namespace)
 	st.expired.Add(uint64(keys))
 	st.fields.Add(uint64(fields))
 }
@@ -84,7 +84,7 @@ func (e *Executor) counts() counts {
 	e.stats.goneMu.Lock()
 	all := e.stats.gone
 	e.stats.namespaces.Range(func(_, st any) bool {
-		c := st.(*namespaceStats).counts()
+		c := st.(*namespaceState).counts()
 		all.plus(&c, 1)
 		return true
 	})
@@ -98,7 +98,7 @@ func (e *Executor) counts() counts {
 }
 
 // forgetNamespace forgets a namespace that is gone, but for what the node has counted with it.
-func (e *Executor) forgetNamespace(st *namespaceStats) {
+func (e *Executor) forgetNamespace(st *namespaceState) {
 	e.stats.holders.dismiss(st)
 	e.stats.goneMu.Lock()
 	defer e.stats.goneMu.Unlock()
@@ -118,8 +118,8 @@ func (w *infoWriter) counts() counts {
 	return w.Session.stats.counts().since(w.Session.stats.base.Load())
 }
 
-// flow is how fast counters grow: since INFO was asked last, but for a second at least.
-type flow struct {
+// rateMeter is how fast counters grow: since INFO was asked last, but for a second at least.
+type rateMeter struct {
 	mu   sync.Mutex
 	at   time.Duration
 	sums [3]uint64
@@ -127,7 +127,7 @@ type flow struct {
 }
 
 // perSecond returns the rates of sums at a time, which only grows. Sums may begin anew.
-func (f *flow) perSecond(now time.Duration, sums [3]uint64) [3]float64 {
+func (f *rateMeter) perSecond(now time.Duration, sums [3]uint64) [3]float64 {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if passed := now - f.at; passed >= time.Second {

@@ -21,9 +21,9 @@ type Ctx struct {
 	NS      *store.Namespace
 	Session *Session
 
-	// watched is from how long on a call is late, and since when the call before it has ended: see Executor.watch.
-	watched int64
-	since   time.Duration
+	// slowThreshold is from how long on a call is late, and since when the call before it has ended: see Executor.watch.
+	slowThreshold int64
+	since         time.Duration
 
 	// changes are the keys that a call changes, nil while nobody tracks any of its namespace.
 	changes *changes

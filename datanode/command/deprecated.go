@@ -81,3 +81,17 @@ func Survive(all []*PendingCommit) bool { return SurviveEpochChange(all) }
 //
 //go:fix inline
 type HandOver = Switchover
+
+// Scene is the former name of MetricsSource.
+//
+// Deprecated: Use MetricsSource.
+//
+//go:fix inline
+type Scene = MetricsSource
+
+// Edge is the former name of ConnLimits.
+//
+// Deprecated: Use ConnLimits.
+//
+//go:fix inline
+type Edge = ConnLimits

@@ -191,9 +191,9 @@ func FuzzRestore(f *testing.F) {
 	})
 }
 
-// TestRestoreRunOut: of a hash, fields that have run out aren't restored, and if there are no others, no key is. What is told of that is what Redis 7.4 does,
+// TestRestoreExpired: of a hash, fields that have run out aren't restored, and if there are no others, no key is. What is told of that is what Redis 7.4 does,
 // which removes them right after.
-func TestRestoreRunOut(t *testing.T) {
+func TestRestoreExpired(t *testing.T) {
 	for _, limits := range []datatype.Limits{datatype.DefaultLimits, datatype.LimitsOf(1, 40)} {
 		b := commandtest.New(t)
 		b.Env.Data.Limits = limits

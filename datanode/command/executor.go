@@ -164,7 +164,7 @@ type scratch struct {
 	changes     changes
 	listener    store.Listener // adds to changes
 	nowNS       int64          // when the run began, in Unix nanoseconds
-	reserved    reserved
+	reserved    quotaReservation
 	script      *scriptCall // of a script that was called, for the next one
 }
 
@@ -186,14 +186,14 @@ type batchPart struct {
 // stats are the counters of INFO.
 type stats struct {
 	commands   []commandStats // by command.order
-	namespaces sync.Map       // uint64 to *namespaceStats
-	holders    holders
+	namespaces sync.Map       // uint64 to *namespaceState
+	holders    commandStatsOwners
 	base       atomic.Pointer[counts] // what the node had counted at an admin's CONFIG RESETSTAT
-	flow       flow
+	flow       rateMeter
 	goneMu     sync.Mutex
 	gone       counts // of namespaces that are not in namespaces any more
 	marksMu    sync.Mutex
-	marks      []*namespaceStats // what Usage has to look at
+	marks      []*namespaceState // what Usage has to look at
 
 	authFailures atomic.Uint64
 

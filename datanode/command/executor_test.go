@@ -129,8 +129,8 @@ func TestOpenDefaultNamespace(t *testing.T) {
 	})
 }
 
-// TestDamageShowsItselfToASupervisor: it has no token, and connects from this machine.
-func TestDamageShowsItselfToASupervisor(t *testing.T) {
+// TestPingReportsDamageToLocalClients: it has no token, and connects from this machine.
+func TestPingReportsDamageToLocalClients(t *testing.T) {
 	b := commandtest.NewWith(t, command.All(), command.Limits{SentinelToken: true}) // else PING needs no token
 	near := b.Registry.Open(command.Peer{SameHost: true}, 0, b.Env.Clock(), nil)
 	open := b.Registry.Open(command.Peer{SameHost: true, Loopback: true}, 0, b.Env.Clock(), nil)

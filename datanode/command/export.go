@@ -54,8 +54,8 @@ func exportSpecs() []family.Spec {
 	}
 }
 
-// exportWish is what a session has said by REPLCONF.
-type exportWish struct {
+// replconfOptions is what a session has said by REPLCONF.
+type replconfOptions struct {
 	marks     bool // it finds the end of a file by a mark, of which the length isn't known
 	functions bool // it wants these alone
 }
@@ -128,7 +128,7 @@ func (c *Ctx) export(partial bool) {
 	}
 	defer end()
 	tx := new(store.Tx)
-	if err := c.still(tx, namespace); err != nil {
+	if err := c.beginSnapshot(tx, namespace); err != nil {
 		c.Fail(err)
 		return
 	}
@@ -152,8 +152,8 @@ func (c *Ctx) export(partial bool) {
 	}
 }
 
-// still begins a transaction on the namespace as it is now.
-func (c *Ctx) still(tx *store.Tx, namespace uint64) error {
+// beginSnapshot begins a transaction on the namespace as it is now.
+func (c *Ctx) beginSnapshot(tx *store.Tx, namespace uint64) error {
 	handle, err := c.ex.node.Acquire(namespace)
 	if err != nil {
 		return err
@@ -270,7 +270,7 @@ func (o *exportOutput) write(b []byte) error {
 			return err
 		}
 		o.bytes += len(part)
-		o.c.ex.measure(s, nil, len(part), 0)
+		o.c.ex.countTraffic(s, nil, len(part), 0)
 		if err := o.wait(); err != nil {
 			return err
 		}

@@ -19,7 +19,7 @@ func (s *Session) Retry() {
 	w := s.waiter.Load()
 	w.in.mu.Lock()
 	defer w.in.mu.Unlock()
-	w.again()
+	w.requestRetry()
 }
 
 // DroppedMessages is how many messages of writes were dropped.

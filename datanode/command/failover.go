@@ -27,7 +27,7 @@ func failover(c *Ctx) {
 	}
 	call, host, refusal := parseFailover(c.Args[1:])
 	if refusal == "" && !call.Abort {
-		refusal = c.successor(&call, host)
+		refusal = c.switchoverTarget(&call, host)
 	}
 	if refusal != "" {
 		c.Fail(refusal)
@@ -96,8 +96,8 @@ func parseFailover(args [][]byte) (call Switchover, address string, refusal Erro
 	return call, address, ""
 }
 
-// successor finds the node that is to lead, by the address that clients use.
-func (c *Ctx) successor(call *Switchover, address string) Error {
+// switchoverTarget finds the node that is to lead, by the address that clients use.
+func (c *Ctx) switchoverTarget(call *Switchover, address string) Error {
 	handle, err := c.ex.node.Acquire(c.Session.grant.NamespaceID)
 	if err != nil {
 		return Error(ErrorText(err))

@@ -65,7 +65,7 @@ func (e *Executor) queuedForPrimary(s *Session, sources *scriptSources) (calls [
 
 // finishForwardedExec answers EXEC with what the primary has, and what this node executes of the transaction.
 func (e *Executor) finishForwardedExec(s *Session, exec *planned, resp []byte) {
-	defer s.discard()
+	defer s.discardMulti()
 	t := &s.multi
 	replies, ok := elements(resp)
 	if !ok { // an error, or nothing, since a key has changed
@@ -100,7 +100,7 @@ func (e *Executor) finishForwardedExec(s *Session, exec *planned, resp []byte) {
 		return
 	}
 	defer handle.Release()
-	t.answers, t.running, t.before = answers, true, s.choices()
+	t.primaryReplies, t.running, t.before = answers, true, s.settings()
 	e.executeMulti(s, handle)
 }
 

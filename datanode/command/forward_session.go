@@ -72,16 +72,16 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 	p, part := &plan[0], batchPart{session: s, cmds: cmds, plan: plan, replyStart: s.Out.Len(), done: 1}
 	began, exec, group := e.elapsed(), s.isExec(p), s.group()
 	if s.rules != nil && !exec {
-		if _, refusal := e.affordable(s, plan, cmds); refusal != "" {
+		if _, refusal := e.withinLimits(s, plan, cmds); refusal != "" {
 			s.Out.Error(string(refusal))
-			e.reject(s, p.cmd, 1)
+			e.countRejected(s, p.cmd, 1)
 			return 1
 		}
 	}
 	var took time.Duration
 	if exec && (s.multi.watched.Len() > 0 || s.primary.lost) { // of a node that was the primary then
 		s.Out.NullArray()
-		s.discard()
+		s.discardMulti()
 	} else {
 		tracked := e.trackCall(s, plan, cmds)
 		r, err := e.callPrimary(ctx, s, p, cmds[0].Args, e.clientOf(s, tracked))
@@ -96,7 +96,7 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 			s.retry.args = r.Args
 			return 0
 		}
-		e.charge(s, r.scriptCost())
+		e.chargeScriptCost(s, r.scriptCost())
 		e.writePrimaryReply(s, p, cmds[0].Args, group, &r, err)
 		e.checkWaitReply(s, p, part.replyStart)
 		tracked.afterReply()
@@ -107,9 +107,9 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 	}
 	p.end = s.Out.Len()
 	if e.sessions.monitors.any.Load() {
-		e.feed(s, p.cmd, cmds[0].Args)
+		e.feedMonitors(s, p.cmd, cmds[0].Args)
 	}
-	e.book(&part, took)
+	e.recordPart(&part, took)
 	return 1
 }
 
@@ -136,7 +136,7 @@ func (e *Executor) callPrimary(ctx context.Context, s *Session, p *planned, args
 			s.retry.blockedSince = now
 		}
 		o.Waited, o.SilenceMax = now.Sub(s.retry.blockedSince), 0 // it ends with the connection to the primary, or with a failover
-		defer e.holdUp(s)()
+		defer e.countAsWaiting(s)()
 		if s.onWait != nil {
 			defer s.onWait()()
 		}
@@ -243,7 +243,7 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 	case !e.repeatable(s, p, args, err):
 		e.log.Warn("a forwarded command broke off", "command", p.cmd.full, "err", err)
 		if exec {
-			s.discard()
+			s.discardMulti()
 		}
 		// A worker that waits for a job is in the middle of a command whenever its primary dies. Workers connect again when their connection ends,
 		// which leaves as much open as MAYBE does; an error that they don't know ends their process.
@@ -252,7 +252,7 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 		}
 	case exec && s.primary.watches > 0:
 		s.Out.NullArray()
-		s.discard()
+		s.discardMulti()
 	case err != nil:
 		s.refuse(&planned{cmd: p.cmd, refusal: string(errNoPrimary)})
 	default:

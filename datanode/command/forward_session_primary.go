@@ -61,7 +61,7 @@ func (e *Executor) Guest() *ForwardedSession {
 // Close ends the session with what it watches.
 func (g *ForwardedSession) Close() {
 	g.ex.forwardedSessions.remove(g.s)
-	g.s.discard()
+	g.s.discardMulti()
 	g.s.forwarded.memory.Reset(nil)
 	g.s.Out.ChargeTo(nil)
 }
@@ -171,7 +171,7 @@ func (g *ForwardedSession) charge(args [][]byte) bool {
 		g.refusal = err
 	case s.multi.open:
 		g.refusal = nil
-		s.discard()
+		s.discardMulti()
 		s.Out.Error(execAborted + ErrorText(err))
 	default:
 		s.Out.Error(ErrorText(err))
@@ -213,7 +213,7 @@ func (g *ForwardedSession) authenticate(from ForwardOrigin) (r ForwardReply, ok 
 	if !ok {
 		return errorReply(errRevoked), false
 	}
-	g.ex.adopt(g.s, v, grant)
+	g.ex.applyGrant(g.s, v, grant)
 	g.s.chargeNamespace()
 	return ForwardReply{}, true
 }

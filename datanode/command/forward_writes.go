@@ -44,9 +44,9 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	plan := s.scratch.parts[0].plan
 	if s.rules != nil {
 		var refusal Error
-		if cmds, refusal = e.affordable(s, plan, cmds); len(cmds) == 0 {
+		if cmds, refusal = e.withinLimits(s, plan, cmds); len(cmds) == 0 {
 			s.Out.Error(string(refusal))
-			e.reject(s, plan[0].cmd, 1)
+			e.countRejected(s, plan[0].cmd, 1)
 			return 1
 		}
 	}
@@ -55,7 +55,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	calls, refused := sources.batch(plan, cmds)
 	if cmds = cmds[:len(calls)]; len(cmds) == 0 {
 		s.Out.Error(ErrorText(refused))
-		e.reject(s, plan[0].cmd, 1)
+		e.countRejected(s, plan[0].cmd, 1)
 		return 1
 	}
 	f := &forwardedBatch{ex: e, s: s, cmds: cmds, plan: plan[:len(cmds)], began: e.env.Clock(), start: s.Out.Len(), group: s.group()}
@@ -90,10 +90,10 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	}
 	if e.sessions.monitors.any.Load() {
 		for i := range cmds {
-			e.feed(s, plan[i].cmd, cmds[i].Args)
+			e.feedMonitors(s, plan[i].cmd, cmds[i].Args)
 		}
 	}
-	e.book(&batchPart{session: s, cmds: cmds, plan: f.plan, replyStart: f.start, done: len(cmds)}, took/time.Duration(len(cmds)))
+	e.recordPart(&batchPart{session: s, cmds: cmds, plan: f.plan, replyStart: f.start, done: len(cmds)}, took/time.Duration(len(cmds)))
 	return len(cmds)
 }
 
@@ -162,7 +162,7 @@ func (f *forwardedBatch) reply(r ForwardReply) {
 	p.failed = f.s.Out.Erred()
 	f.s.noteForwardedReply(&r, f.group, true)
 	f.tracked.answered(f.answered-1, &r)
-	f.ex.charge(f.s, r.scriptCost())
+	f.ex.chargeScriptCost(f.s, r.scriptCost())
 	if r.Outcome != nil {
 		f.took, f.timed = f.took+time.Duration(r.Outcome.GetTookNs()), f.timed+1
 	}

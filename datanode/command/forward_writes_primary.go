@@ -59,7 +59,7 @@ func (f *Forwarder) ExecuteHeld(ctx context.Context, from ForwardOrigin, args []
 
 // reset makes a pooled session that of from.
 func (s *Session) reset(from ForwardOrigin) {
-	s.leave(time.Time{}) // nobody waits for it to authenticate
+	s.deauthenticate(time.Time{}) // nobody waits for it to authenticate
 	s.closing, s.drop, s.apart, s.freed, s.retry, s.DB = false, false, false, nil, retryState{}, from.DB
 	s.Out.Reset(replyRetainBytes)
 	s.Out.SetProto(max(2, min(from.Proto, 3)))
@@ -87,7 +87,7 @@ func (e *Executor) executeForwarded(ctx context.Context, s *Session, from Forwar
 		return ForwardReply{Refused: refusedNotWrite}, true
 	}
 	if s.stats.long.any.Load() > 0 || s.freed != nil {
-		if n, wait := e.barred(s, sc.parts[0].plan, cmds); n == 0 {
+		if n, wait := e.checkBusyScripts(s, sc.parts[0].plan, cmds); n == 0 {
 			handle.Release()
 			wait(ctx)
 			return ForwardReply{Refused: refusedAbandoned}, s.drop
@@ -123,7 +123,7 @@ func (e *Executor) admitForwarded(s *Session, handle StoreHandle, from ForwardOr
 	case !handle.Primary() || v.Revision() < from.MinRevision:
 		return ForwardReply{Refused: refusedNotPrimary}, false
 	}
-	e.adopt(s, v, g)
+	e.applyGrant(s, v, g)
 	if e.pauses.any.Load() && e.pauses.holds(s, e.env.NowMS()) {
 		return ForwardReply{Refused: "the primary's clients are paused"}, false
 	}

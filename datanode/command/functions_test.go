@@ -187,8 +187,8 @@ func testFunctionLimits(t *testing.T) {
 	expect(t, b, s, "FUNCTION LIST", "*0", "FUNCTION FLUSH", "+OK")
 }
 
-// TestFunctionDumpsTravel: what one server dumps the other restores, under each policy, and what it refuses changes nothing.
-func TestFunctionDumpsTravel(t *testing.T) {
+// TestFunctionDumpsAreCompatibleWithRedis: what one server dumps the other restores, under each policy, and what it refuses changes nothing.
+func TestFunctionDumpsAreCompatibleWithRedis(t *testing.T) {
 	redis, atoll := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
 	do := func(c compare.Conn, words ...string) compare.Value {
 		t.Helper()

@@ -25,14 +25,14 @@ type candidate struct {
 	args             [][]byte
 	store            *store.Store // of the run that is planned
 	primary          bool
-	unfit            Error    // why the node takes no writes, but for a full disk; empty: it does
+	writeRefusal     Error    // why the node takes no writes, but for a full disk; empty: it does
 	cmd              *command // set by the first gate
 	forward          bool     // set by the last: this node passes it on
 	inPrimarySession bool     // likewise, in a session at the primary
 }
 
-// unfit says why a store takes no writes, but for a full disk.
-func unfit(st *store.Store) Error {
+// storeWriteRefusal says why a store takes no writes, but for a full disk.
+func storeWriteRefusal(st *store.Store) Error {
 	switch {
 	case st.Lost() != nil:
 		return errLost
@@ -55,15 +55,15 @@ func gates() []gate {
 		{"monitor", checkMonitor},
 		{"read-only", checkPrimary},
 		{"members", checkMembers},
-		{"import", checkHeld},
+		{"import", checkImport},
 		{"names", checkNames},
 		{"databases", checkDatabases},
 		{"transaction", checkTransaction},
 	}
 }
 
-// pass sends c through every gate.
-func (e *Executor) pass(c *candidate) string {
+// checkGates sends c through every gate.
+func (e *Executor) checkGates(c *candidate) string {
 	for i := range e.gates {
 		if refusal := e.gates[i].check(c); refusal != "" {
 			return refusal
@@ -79,7 +79,7 @@ func (c *candidate) flags(st *store.Store) family.Flags {
 	if c.cmd.More != nil {
 		f |= c.cmd.More(c.args)
 	}
-	if f&family.FlagNotes != 0 && c.primary && c.unfit == "" && !st.DiskFull() && !c.session.namespaceIn(st).Held() && c.session.grant.MayWrite() && (c.session.rules == nil || !c.session.rules.readOnly) {
+	if f&family.FlagNotes != 0 && c.primary && c.writeRefusal == "" && !st.DiskFull() && !c.session.namespaceIn(st).Held() && c.session.grant.MayWrite() && (c.session.rules == nil || !c.session.rules.readOnly) {
 		f |= family.FlagWrite
 	}
 	return f
@@ -119,8 +119,8 @@ func checkArity(c *candidate) string {
 }
 
 func checkAuthenticated(c *candidate) string {
-	if c.unfit != "" && c.session.grant.TokenID == "" && c.session.Peer.SameHost && c.cmd.Name == "ping" {
-		return string(c.unfit) // `atoll health` has no token
+	if c.writeRefusal != "" && c.session.grant.TokenID == "" && c.session.Peer.SameHost && c.cmd.Name == "ping" {
+		return string(c.writeRefusal) // `atoll health` has no token
 	}
 	if c.session.grant.Valid() || c.cmd.Scope == family.ScopeConnection && !c.needsToken() || c.allowedWithoutToken() {
 		return ""
@@ -193,8 +193,8 @@ func checkMembers(c *candidate) string {
 	return ""
 }
 
-// checkHeld refuses what clients write while an import has the namespace to itself.
-func checkHeld(c *candidate) string {
+// checkImport refuses what clients write while an import has the namespace to itself.
+func checkImport(c *candidate) string {
 	if !c.primary || c.store == nil || c.cmd.Flags&(family.FlagWrite|family.FlagScript) == 0 || !c.session.namespaceIn(c.store).Held() {
 		return ""
 	}
@@ -227,9 +227,9 @@ func unknownCommand(args [][]byte) string {
 // printable returns at most n bytes of b.
 func printable(b []byte, n int) string { return string(b[:min(len(b), n)]) }
 
-// hold renews the session's grant against the view of its next run, and reports whether it still
+// renewGrant renews the session's grant against the view of its next run, and reports whether it still
 // stands. It gives a loopback peer the open default namespace.
-func (e *Executor) hold(s *Session, v *tenant.View, nowMS int64) bool {
+func (e *Executor) renewGrant(s *Session, v *tenant.View, nowMS int64) bool {
 	if s.view == v && !s.grant.Expired(nowMS) {
 		return true
 	}
@@ -240,7 +240,7 @@ func (e *Executor) hold(s *Session, v *tenant.View, nowMS int64) bool {
 			return true
 		}
 		if g, ok := v.OpenGrant(); ok && s.Peer.Loopback {
-			e.adopt(s, v, g)
+			e.applyGrant(s, v, g)
 			s.countConnection()
 		}
 		return true
@@ -250,22 +250,22 @@ func (e *Executor) hold(s *Session, v *tenant.View, nowMS int64) bool {
 		s.view = nil // whoever asks again gets the same answer
 		return false
 	}
-	e.adopt(s, v, g)
+	e.applyGrant(s, v, g)
 	return true
 }
 
-// adopt gives the session a grant of view v.
-func (e *Executor) adopt(s *Session, v *tenant.View, g tenant.Grant) {
+// applyGrant gives the session a grant of view v.
+func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
 	var tracked *trackingMode
 	if s.grant.NamespaceID != g.NamespaceID {
 		e.leaveHub(s)
 		tracked = s.endTracking()
 		s.unwatch()
 		s.ns, s.nsStore = nil, nil
-		s.stats = e.namespaceStats(g.NamespaceID)
+		s.stats = e.namespaceState(g.NamespaceID)
 		s.wait = logPosition{}
 	}
-	e.enter(s, s.stats, &g, 0) // if authenticate didn't
+	e.joinNamespace(s, s.stats, &g, 0) // if authenticate didn't
 	s.grant, s.view = g, v
 	ns := v.Namespace(g.NamespaceID)
 	s.rules = s.stats.rulesOf(ns)
@@ -273,13 +273,13 @@ func (e *Executor) adopt(s *Session, v *tenant.View, g tenant.Grant) {
 		s.notify, s.wants = told, told.Tells
 	}
 	s.durability, s.oneDB = durabilities[ns.Durability], ns.IgnoreSelect
-	e.share(s, g, ns.Name)
+	e.publishGrant(s, g, ns.Name)
 	e.moveTracking(s, tracked)
 }
 
-// share has others see to whom the session belongs. One that monitors is shown what it may see by the old grant up to here, before the
+// publishGrant has others see to whom the session belongs. One that monitors is shown what it may see by the old grant up to here, before the
 // reply, and by the new one from here on.
-func (e *Executor) share(s *Session, g tenant.Grant, namespace string) {
+func (e *Executor) publishGrant(s *Session, g tenant.Grant, namespace string) {
 	monitors := s.monitoring.Load()
 	if monitors {
 		e.sessions.monitors.mu.Lock() // else somebody may be about to show it something
@@ -299,8 +299,8 @@ func (e *Executor) share(s *Session, g tenant.Grant, namespace string) {
 	}
 }
 
-// greets reports whether a connection's command is to authenticate it.
-func greets(args [][]byte) bool {
+// isAuthCommand reports whether a connection's command is to authenticate it.
+func isAuthCommand(args [][]byte) bool {
 	return is(args[0], "auth") || is(args[0], "hello") && slices.ContainsFunc(args[1:], func(a []byte) bool { return is(a, "auth") })
 }
 
@@ -313,11 +313,11 @@ func (s *Session) countConnection() {
 	}
 }
 
-// leave takes the session's grant away. Where authentication is asked for, its time begins again.
-func (s *Session) leave(now time.Time) {
+// deauthenticate takes the session's grant away. Where authentication is asked for, its time begins again.
+func (s *Session) deauthenticate(now time.Time) {
 	s.unsubscribeAll()
 	s.endTracking()
-	s.depart()
+	s.leaveNamespace()
 	s.shared.mu.Lock()
 	defer s.shared.mu.Unlock()
 	if s.grant.Valid() { // else a peer that never authenticates could stay for ever
@@ -326,7 +326,7 @@ func (s *Session) leave(now time.Time) {
 	s.shared.grant, s.shared.namespace = tenant.Grant{}, ""
 	s.grant, s.view, s.ns, s.nsStore, s.stats, s.rules = tenant.Grant{}, nil, nil, nil, nil, nil
 	s.wait = logPosition{}
-	s.discard()
+	s.discardMulti()
 }
 
 // namespaceIn returns the runtime of the session's namespace in a generation.

@@ -78,7 +78,7 @@ func TestHashLengthIsNotShort(t *testing.T) {
 
 // A field that has run out before its hash is watched is no change of it, while one that does so later is, and so is the end
 // of the hash.
-func TestWatchedFieldsRunOut(t *testing.T) {
+func TestWatchedFieldsExpire(t *testing.T) {
 	for _, limits := range []datatype.Limits{datatype.DefaultLimits, datatype.LimitsOf(1, 40)} {
 		c := newClockedServer(t, limits)
 		b, s := c.bench, c.session
@@ -94,9 +94,9 @@ func TestWatchedFieldsRunOut(t *testing.T) {
 	}
 }
 
-// TestFieldsRunOutTwice: who watches a hash sees each field run out, also while the first one is still in its rows. That the sweeper removes what had run
+// TestFieldsExpireTwice: who watches a hash sees each field run out, also while the first one is still in its rows. That the sweeper removes what had run
 // out before is no change.
-func TestFieldsRunOutTwice(t *testing.T) {
+func TestFieldsExpireTwice(t *testing.T) {
 	for i, limits := range []datatype.Limits{datatype.DefaultLimits, datatype.LimitsOf(1, 40), datatype.DefaultLimits, datatype.LimitsOf(1, 40)} {
 		c := newClockedServer(t, limits)
 		b, s := c.bench, c.session

@@ -388,8 +388,8 @@ func (e *Executor) Deliver(m *Message) int {
 	if !ok || len(m.Channel) > channelBytesMax {
 		return 0
 	}
-	st := found.(*namespaceStats)
-	receivers, bytes := st.hub.send(m, e.cutSlow)
+	st := found.(*namespaceState)
+	receivers, bytes := st.hub.send(m, e.disconnectSlow)
 	if n := st.hub.starved.Swap(0); n > 0 {
 		e.stats.starved.Add(n)
 	}
@@ -397,16 +397,16 @@ func (e *Executor) Deliver(m *Message) int {
 		return 0
 	}
 	e.stats.delivered.Add(uint64(receivers))
-	e.pushed(st, bytes)
+	e.countPushed(st, bytes)
 	return receivers
 }
 
-// pushed counts bytes that sessions of a namespace are sent out of turn.
-func (e *Executor) pushed(st *namespaceStats, bytes int) {
+// countPushed counts bytes that sessions of a namespace are sent out of turn.
+func (e *Executor) countPushed(st *namespaceState, bytes int) {
 	st.out.Add(uint64(bytes))
-	e.mark(st)
+	e.markForUsage(st)
 	if r := st.rules.Load(); r != nil && r.limits.OutBytes.Hard != 0 {
-		st.outRate.owe(bytes, r.limits.OutBytes.Hard, e.env.Clock().UnixNano())
+		st.outRate.charge(bytes, r.limits.OutBytes.Hard, e.env.Clock().UnixNano())
 	}
 }
 
@@ -416,12 +416,12 @@ func (e *Executor) CutLate(s *Session, now time.Time) bool {
 	if p == nil || !p.late(now) {
 		return false
 	}
-	e.cutSlow(s)
+	e.disconnectSlow(s)
 	return true
 }
 
-// cutSlow ends a session that doesn't read what it is sent. Locks may be held.
-func (e *Executor) cutSlow(s *Session) {
+// disconnectSlow ends a session that doesn't read what it is sent. Locks may be held.
+func (e *Executor) disconnectSlow(s *Session) {
 	if !s.slow.Swap(true) {
 		e.stats.slowClients.Add(1)
 		s.Close()

@@ -264,7 +264,7 @@ func importApply(c *Ctx) {
 		return
 	}
 	a := applier{ctx: *c}
-	a.ctx.Client, a.ctx.watched = &a.ctx, notWatched
+	a.ctx.Client, a.ctx.slowThreshold = &a.ctx, timingOff
 	s := c.Session
 	db, running, scripted := s.DB, s.multi.running, s.scripted
 	s.multi.running, s.scripted = true, true // as in a transaction, nobody waits
@@ -321,7 +321,7 @@ func (a *applier) apply(args [][]byte) (refusal string) {
 		gate.prepare(&p)
 	}
 	if c.Session.rules != nil {
-		c.ex.ask(c.scratch, c.Session, &p, &redcon.Command{Args: args})
+		c.ex.checkLimits(c.scratch, c.Session, &p, &redcon.Command{Args: args})
 		if p.kind == kindRefused {
 			return p.refusal
 		}

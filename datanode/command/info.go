@@ -119,23 +119,23 @@ func infoClients(w *infoWriter) {
 	if w.admin {
 		w.line("blocked_clients", w.ex.blocked.Load()+w.ex.held.Load())
 	} else {
-		w.line("blocked_clients", int64(w.Session.stats.waiting.any.Load())+w.Session.stats.held.Load())
+		w.line("blocked_clients", int64(w.Session.stats.blocked.any.Load())+w.Session.stats.held.Load())
 	}
-	w.line("tracking_clients", w.sum(func(st *namespaceStats) int { return int(st.tracking.any.Load()) }))
-	w.line("pubsub_clients", w.sum(func(st *namespaceStats) int { return int(st.hub.listeners.Load()) }))
-	w.line("clients_in_timeout_table", w.sum(func(st *namespaceStats) int { return int(st.waiting.timed.Load()) }))
+	w.line("tracking_clients", w.sum(func(st *namespaceState) int { return int(st.tracking.any.Load()) }))
+	w.line("pubsub_clients", w.sum(func(st *namespaceState) int { return int(st.hub.listeners.Load()) }))
+	w.line("clients_in_timeout_table", w.sum(func(st *namespaceState) int { return int(st.blocked.timed.Load()) }))
 	keys, forGroups := w.waitedFor()
 	w.line("total_blocking_keys", keys)
 	w.line("total_blocking_keys_on_nokey", forGroups)
 }
 
 // sum is of the session's namespace, or, for an admin, of all. It costs no look at the connections: INFO may be asked by all of them.
-func (w *infoWriter) sum(of func(*namespaceStats) int) (n int) {
+func (w *infoWriter) sum(of func(*namespaceState) int) (n int) {
 	if !w.admin {
 		return of(w.Session.stats)
 	}
 	w.ex.stats.namespaces.Range(func(_, st any) bool {
-		n += of(st.(*namespaceStats))
+		n += of(st.(*namespaceState))
 		return true
 	})
 	return n
@@ -144,10 +144,10 @@ func (w *infoWriter) sum(of func(*namespaceStats) int) (n int) {
 // waitedFor returns how many keys somebody waits for, and for how many also to learn that they are gone.
 func (w *infoWriter) waitedFor() (keys, gone int) {
 	if !w.admin {
-		return w.Session.stats.waiting.count()
+		return w.Session.stats.blocked.count()
 	}
 	w.ex.stats.namespaces.Range(func(_, st any) bool {
-		k, g := st.(*namespaceStats).waiting.count()
+		k, g := st.(*namespaceState).blocked.count()
 		keys, gone = keys+k, gone+g
 		return true
 	})
@@ -218,9 +218,9 @@ func infoStats(w *infoWriter) {
 	w.line("pubsub_channels", channels)
 	w.line("pubsub_patterns", patterns)
 	w.line("pubsubshard_channels", shards)
-	w.line("tracking_total_keys", w.sum(func(st *namespaceStats) int { return int(st.tracking.table.keys.Load()) }))
-	w.line("tracking_total_items", w.sum(func(st *namespaceStats) int { return int(st.tracking.table.items.Load()) }))
-	w.line("tracking_total_prefixes", w.sum(func(st *namespaceStats) int { return int(st.tracking.prefixCount.Load()) }))
+	w.line("tracking_total_keys", w.sum(func(st *namespaceState) int { return int(st.tracking.table.keys.Load()) }))
+	w.line("tracking_total_items", w.sum(func(st *namespaceState) int { return int(st.tracking.table.items.Load()) }))
+	w.line("tracking_total_prefixes", w.sum(func(st *namespaceState) int { return int(st.tracking.prefixCount.Load()) }))
 }
 
 // topics returns how many channels, patterns and shard channels somebody listens to; an admin is told the node's.
@@ -233,7 +233,7 @@ func (w *infoWriter) topics() (channels, patterns, shards int) {
 		return channels, patterns, shards
 	}
 	w.ex.stats.namespaces.Range(func(_, st any) bool {
-		count(&st.(*namespaceStats).hub)
+		count(&st.(*namespaceState).hub)
 		return true
 	})
 	return channels, patterns, shards

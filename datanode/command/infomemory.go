@@ -34,7 +34,7 @@ func infoMemory(w *infoWriter) {
 	if w.admin {
 		w.line("memory_budget", w.ex.budget.Limit())
 	}
-	w.line("memory_budget_used", w.sum(func(st *namespaceStats) int { return st.memory.Used() }))
+	w.line("memory_budget_used", w.sum(func(st *namespaceState) int { return st.memory.Used() }))
 	infoScripts(w)
 	w.line("maxmemory", 0)
 	w.line("maxmemory_human", "0B")
@@ -48,8 +48,8 @@ func infoMemory(w *infoWriter) {
 // of theirs and as memory of the texts is the same here. The numbers are the namespace's, for an admin too.
 func infoScripts(w *infoWriter) {
 	scripts, _ := w.Session.stats.scripts.Size()
-	sent := w.sum(func(st *namespaceStats) int { _, bytes := st.scripts.Size(); return bytes })
-	libraries := w.sum(func(st *namespaceStats) int { _, bytes := st.libraries.Size(); return bytes })
+	sent := w.sum(func(st *namespaceState) int { _, bytes := st.scripts.Size(); return bytes })
+	libraries := w.sum(func(st *namespaceState) int { _, bytes := st.libraries.Size(); return bytes })
 	w.line("used_memory_lua", sent)
 	w.line("used_memory_vm_eval", sent)
 	w.line("used_memory_lua_human", human(int64(sent)))

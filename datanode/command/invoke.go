@@ -29,29 +29,29 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) {
 	if c.changes != nil {
 		e.trackCommand(sc, c, p.cmd)
 	}
-	e.timed(c, p)
+	e.recordDuration(c, p)
 	if c.unready {
 		return
 	}
-	if c.Tx != nil && c.Flags&family.FlagWrite != 0 && s.stats.waiting.any.Load() > 0 && !c.importing() {
-		s.stats.waiting.written(sc, c, p.cmd)
+	if c.Tx != nil && c.Flags&family.FlagWrite != 0 && s.stats.blocked.any.Load() > 0 && !c.importing() {
+		s.stats.blocked.noteWrite(sc, c, p.cmd)
 	}
-	if !c.Waited && !p.shown && e.sessions.monitors.any.Load() { // else it was shown when it came
-		e.feed(s, p.cmd, c.Args)
+	if !c.Waited && !p.monitored && e.sessions.monitors.any.Load() { // else it was shown when it came
+		e.feedMonitors(s, p.cmd, c.Args)
 	}
 }
 
-// watch has the next calls timed, if somebody looks at that. Each has its own time, of a clock that costs some 27 ns: the run's, shared
+// startTiming has the next calls timed, if somebody looks at that. Each has its own time, of a clock that costs some 27 ns: the run's, shared
 // evenly, would put what one slow command took on all of them, and lose it among a hundred quick ones.
-func (e *Executor) watch(c *Ctx) {
-	if c.watched = e.tunables.watched.Load(); c.watched != notWatched {
+func (e *Executor) startTiming(c *Ctx) {
+	if c.slowThreshold = e.tunables.slowThreshold.Load(); c.slowThreshold != timingOff {
 		c.since = e.elapsed()
 	}
 }
 
-// timed takes the time of a call that has ended, and notes one that was late.
-func (e *Executor) timed(c *Ctx, p *planned) {
-	if c.watched == notWatched {
+// recordDuration takes the time of a call that has ended, and notes one that was late.
+func (e *Executor) recordDuration(c *Ctx, p *planned) {
+	if c.slowThreshold == timingOff {
 		return
 	}
 	now := e.elapsed()
@@ -63,15 +63,15 @@ func (e *Executor) timed(c *Ctx, p *planned) {
 	case p.kind == kindStandalone && (p.flags&family.FlagBlocking != 0 || p.cmd.Name == "exec"):
 		// What waits for others isn't slow itself, and what EXEC executes is noted by itself.
 	default:
-		if took = c.Session.spent(took); int64(took) >= c.watched {
-			e.late(c.Session, p.cmd, c.Args, took)
+		if took = c.Session.workTime(took); int64(took) >= c.slowThreshold {
+			e.recordSlow(c.Session, p.cmd, c.Args, took)
 		}
 	}
 }
 
-// panicked turns a panic of a command into an error. What the store refuses and damage, of which the store is told, are told apart;
+// panicToError turns a panic of a command into an error. What the store refuses and damage, of which the store is told, are told apart;
 // anything else is a broken invariant: it is logged with its stack, and the connection ends. A command without a lease has read nothing.
-func (e *Executor) panicked(s *Session, handle StoreHandle, r any) error {
+func (e *Executor) panicToError(s *Session, handle StoreHandle, r any) error {
 	if refused, ok := r.(store.Refusal); ok {
 		return refused.Err
 	}

@@ -35,7 +35,7 @@ func (l *latencies) add(part uint64, event string, now time.Time, ms int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.parts == nil {
-		l.parts = map[uint64]map[string]*latencyEvent{operators: {}}
+		l.parts = map[uint64]map[string]*latencyEvent{adminScope: {}}
 	}
 	if l.parts[part] == nil {
 		if len(l.parts) >= latencyNamespacesMax {
@@ -44,8 +44,8 @@ func (l *latencies) add(part uint64, event string, now time.Time, ms int64) {
 		l.parts[part] = make(map[string]*latencyEvent, 1)
 	}
 	l.parts[part][event] = l.parts[part][event].with(now.Unix(), ms)
-	if part != operators {
-		l.parts[operators][event] = l.parts[operators][event].with(now.Unix(), ms)
+	if part != adminScope {
+		l.parts[adminScope][event] = l.parts[adminScope][event].with(now.Unix(), ms)
 	}
 }
 
@@ -77,7 +77,7 @@ func (l *latencies) forgetOldest() {
 	var oldest uint64
 	least := int64(-1)
 	for part, events := range l.parts {
-		if at := newest(events); part != operators && (least < 0 || at < least) {
+		if at := newest(events); part != adminScope && (least < 0 || at < least) {
 			oldest, least = part, at
 		}
 	}
@@ -126,7 +126,7 @@ func (l *latencies) reset(part uint64, names [][]byte) (n int64) {
 			n++
 		}
 	}
-	if part != operators && len(events) == 0 {
+	if part != adminScope && len(events) == 0 {
 		delete(l.parts, part)
 	}
 	return n
@@ -151,7 +151,7 @@ func latencySpec() family.Spec {
 }
 
 func latencyHistory(c *Ctx) {
-	e, _ := c.ex.latency.get(c.Session.partOf(), c.Args[2])
+	e, _ := c.ex.latency.get(c.Session.scopeID(), c.Args[2])
 	c.Out.Array(len(e.samples))
 	for _, s := range e.samples {
 		c.Out.Array(2)
@@ -161,7 +161,7 @@ func latencyHistory(c *Ctx) {
 }
 
 func latencyLatest(c *Ctx) {
-	list := c.ex.latency.list(c.Session.partOf())
+	list := c.ex.latency.list(c.Session.scopeID())
 	c.Out.Array(len(list))
 	for _, e := range list {
 		last := e.samples[len(e.samples)-1]
@@ -173,7 +173,7 @@ func latencyLatest(c *Ctx) {
 	}
 }
 
-func latencyReset(c *Ctx) { c.Out.Int(c.ex.latency.reset(c.Session.partOf(), c.Args[2:])) }
+func latencyReset(c *Ctx) { c.Out.Int(c.ex.latency.reset(c.Session.scopeID(), c.Args[2:])) }
 
 // graphRows is the height of a graph: a column has one of four marks in one of these rows.
 const graphRows = 4
@@ -181,7 +181,7 @@ const graphRows = 4
 // latencyGraph draws the samples as columns, with their age in minutes, hours or days left to the reader's clock:
 // the newest is on the right.
 func latencyGraph(c *Ctx) {
-	e, ok := c.ex.latency.get(c.Session.partOf(), c.Args[2])
+	e, ok := c.ex.latency.get(c.Session.scopeID(), c.Args[2])
 	if !ok {
 		c.Out.Error("ERR No samples available for event '" + printable(c.Args[2], 128) + "'")
 		return
@@ -222,7 +222,7 @@ func latencyDoctor(c *Ctx) {
 			"<milliseconds>.\" in order to enable it.\n")
 		return
 	}
-	list := c.ex.latency.list(c.Session.partOf())
+	list := c.ex.latency.list(c.Session.scopeID())
 	if len(list) == 0 {
 		c.Out.Verbatim("txt", fmt.Sprintf("No latency spike of %d ms or more was observed. SLOWLOG GET shows slow commands.\n", threshold))
 		return

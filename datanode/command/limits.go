@@ -45,7 +45,7 @@ type rules struct {
 }
 
 // rulesOf returns the rules of a namespace, nil if there are none. All its sessions share them.
-func (st *namespaceStats) rulesOf(ns *tenant.Namespace) *rules {
+func (st *namespaceState) rulesOf(ns *tenant.Namespace) *rules {
 	if ns.Limits == nil && !ns.ReadOnly {
 		return nil
 	}
@@ -61,8 +61,8 @@ func (st *namespaceStats) rulesOf(ns *tenant.Namespace) *rules {
 	return r
 }
 
-// bucket is a rate with a second of burst: the time, in Unix nanoseconds, up to which what was let through is paid for.
-type bucket struct{ paid atomic.Int64 }
+// rateBucket is a rate with a second of burst: the time, in Unix nanoseconds, up to which what was let through is paid for.
+type rateBucket struct{ paid atomic.Int64 }
 
 // cost is how long n of rate a second take, at most what is remembered.
 func cost(n int, rate uint64) int64 {
@@ -70,7 +70,7 @@ func cost(n int, rate uint64) int64 {
 }
 
 // load returns up to when is paid. What is beyond the longest debt was paid before the clock was set back.
-func (b *bucket) load(now int64) int64 {
+func (b *rateBucket) load(now int64) int64 {
 	paid := b.paid.Load()
 	if most := now + limitDebt; paid > most {
 		b.paid.CompareAndSwap(paid, most)
@@ -80,7 +80,7 @@ func (b *bucket) load(now int64) int64 {
 }
 
 // take reports whether n more may go now, which it then has paid for. When nothing is owed, anything may.
-func (b *bucket) take(n int, rate uint64, now int64) bool {
+func (b *rateBucket) take(n int, rate uint64, now int64) bool {
 	for {
 		paid := b.load(now)
 		next := max(paid, now) + cost(n, rate)
@@ -93,8 +93,8 @@ func (b *bucket) take(n int, rate uint64, now int64) bool {
 	}
 }
 
-// owe notes n that have gone, whether or not they might. No debt takes longer than a minute.
-func (b *bucket) owe(n int, rate uint64, now int64) {
+// charge notes n that have gone, whether or not they might. No debt takes longer than a minute.
+func (b *rateBucket) charge(n int, rate uint64, now int64) {
 	for {
 		paid := b.paid.Load()
 		if b.paid.CompareAndSwap(paid, min(max(paid, now)+cost(n, rate), now+limitDebt)) {
@@ -104,18 +104,18 @@ func (b *bucket) owe(n int, rate uint64, now int64) {
 }
 
 // open reports whether no more is owed than the burst.
-func (b *bucket) open(now int64) bool { return b.load(now)-now < limitBurst }
+func (b *rateBucket) open(now int64) bool { return b.load(now)-now < limitBurst }
 
-// reserved is what a run's commands may add, which no other run can count on until it has ended.
-type reserved struct {
-	stats       *namespaceStats
+// quotaReservation is what a run's commands may add, which no other run can count on until it has ended.
+type quotaReservation struct {
+	stats       *namespaceState
 	keys, bytes int64
 	// grown is how many bytes the run had added when it had taken this size.
 	grown, size int64
 }
 
 // add changes the reservation by so many keys and bytes.
-func (r *reserved) add(keys, bytes int64) {
+func (r *quotaReservation) add(keys, bytes int64) {
 	r.stats.keys.Add(keys)
 	r.stats.bytes.Add(bytes)
 	r.keys, r.bytes = r.keys+keys, r.bytes+bytes
@@ -123,7 +123,7 @@ func (r *reserved) add(keys, bytes int64) {
 
 // cover reserves what the run's commands have added beyond what they were expected to, which is what they have made
 // without being sent it. A run adds no more than its size, so that seldom has to be counted.
-func (r *reserved) cover(tx *store.Tx) {
+func (r *quotaReservation) cover(tx *store.Tx) {
 	size := int64(tx.Size())
 	if r.grown+size-r.size <= r.bytes {
 		return
@@ -135,26 +135,26 @@ func (r *reserved) cover(tx *store.Tx) {
 }
 
 // release gives back what the run has reserved: its writes are in the counters, or never happened.
-func (r *reserved) release() {
+func (r *quotaReservation) release() {
 	if r.stats != nil {
 		r.add(-r.keys, -r.bytes)
-		*r = reserved{}
+		*r = quotaReservation{}
 	}
 }
 
-// ask holds a planned command against the rules of its session, and refuses it where they do.
-func (e *Executor) ask(sc *scratch, s *Session, p *planned, cmd *redcon.Command) {
+// checkLimits holds a planned command against the rules of its session, and refuses it where they do.
+func (e *Executor) checkLimits(sc *scratch, s *Session, p *planned, cmd *redcon.Command) {
 	refusal := noRefusal
 	switch {
-	case p.asked: // a run that was split is at it again, and its rates are paid
+	case p.limitsChecked: // a run that was split is at it again, and its rates are paid
 	case p.kind == kindQueue: // what else holds for it is asked when it is executed
-		refusal = s.rules.pays(s, p.cmd, cmd, sc.nowNS)
+		refusal = s.rules.chargeRates(s, p.cmd, cmd, sc.nowNS)
 	default:
 		refusal = s.rules.allows(s, p.cmd, cmd, sc.nowNS)
 	}
-	p.asked = true
+	p.limitsChecked = true
 	if refusal == "" && p.kind == kindData {
-		refusal = s.rules.room(sc, s.stats, s.DB, p.cmd, cmd.Args)
+		refusal = s.rules.checkQuota(sc, s.stats, s.DB, p.cmd, cmd.Args)
 	}
 	// After a refused MULTI, the rest of a pipelined transaction would be executed command by command.
 	if refusal != "" && p.cmd.Name != "multi" {
@@ -177,13 +177,13 @@ func (r *rules) allows(s *Session, cmd *command, c *redcon.Command, now int64) E
 			}
 		}
 	}
-	return r.pays(s, cmd, c, now)
+	return r.chargeRates(s, cmd, c, now)
 }
 
-// pays takes a command from what the rates leave.
-func (r *rules) pays(s *Session, cmd *command, c *redcon.Command, now int64) Error {
+// chargeRates takes a command from what the rates leave.
+func (r *rules) chargeRates(s *Session, cmd *command, c *redcon.Command, now int64) Error {
 	// A forwarded one has paid where its client is, one that has waited or was queued when it came, and what ends a transaction by what it has queued.
-	if s.registry == nil || cmd.free(len(c.Raw)) || s.waiter.Load() != nil || s.multi.running || s.multi.open && (cmd.Name == "exec" || cmd.Name == "discard") {
+	if s.registry == nil || cmd.exemptFromRates(len(c.Raw)) || s.waiter.Load() != nil || s.multi.running || s.multi.open && (cmd.Name == "exec" || cmd.Name == "discard") {
 		return noRefusal
 	}
 	l, st := &r.limits, s.stats
@@ -225,9 +225,9 @@ func refuseAdding(parts []batchPart, frees bool) bool {
 	return true
 }
 
-// free reports whether no rate is asked of a command of that size. What ECHO sends back is not for nothing; what anybody
+// exemptFromRates reports whether no rate is asked of a command of that size. What ECHO sends back is not for nothing; what anybody
 // may send is no namespace's. A tenant whose scripts have used up a rate must be able to end those that still run.
-func (c *command) free(size int) bool {
+func (c *command) exemptFromRates(size int) bool {
 	if c.full == "script|kill" || c.full == "function|kill" {
 		return true
 	}
@@ -242,7 +242,7 @@ func (r *rules) valueMax() int64 {
 	return int64(min(r.limits.ValueBytes.Hard, math.MaxInt64))
 }
 
-func (r *rules) allowsValue(st *namespaceStats, args [][]byte) Error {
+func (r *rules) allowsValue(st *namespaceState, args [][]byte) Error {
 	bound := &r.limits.ValueBytes
 	if *bound == (tenant.Limit{}) {
 		return noRefusal
@@ -260,8 +260,8 @@ func (r *rules) allowsValue(st *namespaceStats, args [][]byte) Error {
 	return noRefusal
 }
 
-// room refuses a command that the namespace has no room for, and reserves it else. It is called under the run's locks.
-func (r *rules) room(sc *scratch, st *namespaceStats, db int, cmd *command, args [][]byte) Error {
+// checkQuota refuses a command that the namespace has no room for, and reserves it else. It is called under the run's locks.
+func (r *rules) checkQuota(sc *scratch, st *namespaceState, db int, cmd *command, args [][]byte) Error {
 	switch {
 	case cmd.Grows != nil && (r.counted || r.limits.ValueBytes != tenant.Limit{}):
 		bytes, names := cmd.Grows(&sc.tx, db, args)
@@ -299,7 +299,7 @@ func (sc *scratch) estimateGrowth(db int, cmd *command, args [][]byte) (keys, by
 
 // reserve takes what a command is expected to add from what the namespace may still hold. A negative amount counts for this command's check, but
 // is never reserved: the command may still fail, and other runs would use room that doesn't exist.
-func (r *rules) reserve(sc *scratch, st *namespaceStats, db int, cmd *command, args [][]byte, keys, bytes int64) Error {
+func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, args [][]byte, keys, bytes int64) Error {
 	sc.reserved.stats = st
 	sc.reserved.cover(&sc.tx)
 	sc.reserved.add(max(keys, 0), max(bytes, 0))
@@ -360,9 +360,9 @@ func (r *rules) fitsBytes(now store.Counters, bytes int64) Error {
 // exceeds reports whether there would be more than a bound allows.
 func exceeds(now, more int64, bound uint64) bool { return now+more > 0 && uint64(now+more) > bound }
 
-// affordable returns the first of a session's commands, all of them or up to one that its rules refuse. They are
+// withinLimits returns the first of a session's commands, all of them or up to one that its rules refuse. They are
 // passed on to the primary, which bounds keys and bytes.
-func (e *Executor) affordable(s *Session, plan []planned, cmds []redcon.Command) ([]redcon.Command, Error) {
+func (e *Executor) withinLimits(s *Session, plan []planned, cmds []redcon.Command) ([]redcon.Command, Error) {
 	now := e.env.Clock().UnixNano()
 	for i := range cmds {
 		if refusal := s.rules.allows(s, plan[i].cmd, &cmds[i], now); refusal != "" {

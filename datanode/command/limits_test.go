@@ -13,9 +13,9 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestWhatCantBeSentIsNotRead asks for replies of 10 MB and more on a connection that may hold 100 KB of
+// TestOversizedReplyStopsReading asks for replies of 10 MB and more on a connection that may hold 100 KB of
 // them: it ends, and little was collected or read for it.
-func TestWhatCantBeSentIsNotRead(t *testing.T) {
+func TestOversizedReplyStopsReading(t *testing.T) {
 	sizetest.LongOnly(t)
 	b := commandtest.New(t)
 	big := strings.Repeat("v", 10_000)

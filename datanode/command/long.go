@@ -92,8 +92,8 @@ func (ls *longScripts) function(now time.Duration, memory *budget.Meter) (name s
 	return "", nil, 0, nil
 }
 
-// barring returns since when a script runs that has a lock which a command needs, and what is closed when that may be over.
-func (ls *longScripts) barring(p *planned, db int, args [][]byte) (since time.Duration, changed <-chan struct{}) {
+// blocking returns since when a script runs that has a lock which a command needs, and what is closed when that may be over.
+func (ls *longScripts) blocking(p *planned, db int, args [][]byte) (since time.Duration, changed <-chan struct{}) {
 	write, all := p.flags&family.FlagWrite != 0, p.flags&family.FlagExclusive != 0
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
@@ -113,15 +113,15 @@ func (ls *longScripts) barring(p *planned, db int, args [][]byte) (since time.Du
 	return 0, nil
 }
 
-// lockAgain is how long a session waits for a lock that it has given up once, before it looks whether a script has come to be long meanwhile.
-const lockAgain = 100 * time.Millisecond
+// lockRetryInterval is how long a session waits for a lock that it has given up once, before it looks whether a script has come to be long meanwhile.
+const lockRetryInterval = 100 * time.Millisecond
 
-// barred returns how many of the planned commands no long script holds up, and how to wait if that is none. One that has waited for longer than
+// checkBusyScripts returns how many of the planned commands no long script holds up, and how to wait if that is none. One that has waited for longer than
 // busy-reply-threshold is refused, and so is one that the node's end would wait for.
-func (e *Executor) barred(s *Session, plan []planned, cmds []redcon.Command) (n int, wait func(context.Context)) {
+func (e *Executor) checkBusyScripts(s *Session, plan []planned, cmds []redcon.Command) (n int, wait func(context.Context)) {
 	ends := s.hurried.Load() && !s.closed.Load() // the node is shutting down: what was read is answered
 	for ; n < len(plan); n++ {
-		since, changed := e.barring(s, &plan[n], cmds[n].Args)
+		since, changed := e.blockingScript(s, &plan[n], cmds[n].Args)
 		if changed == nil {
 			continue
 		}
@@ -132,7 +132,7 @@ func (e *Executor) barred(s *Session, plan []planned, cmds []redcon.Command) (n 
 		if left <= 0 || ends {
 			return refuseBusy(plan), nil
 		}
-		return 0, e.waitsFor(s, left, changed)
+		return 0, e.waitFunc(s, left, changed)
 	}
 	select {
 	case <-s.freed:
@@ -145,7 +145,7 @@ func (e *Executor) barred(s *Session, plan []planned, cmds []redcon.Command) (n 
 	case ends, e.elapsed()-s.stats.long.oldest(e.elapsed()) >= e.busyAfter():
 		return refuseBusy(plan), nil
 	}
-	return 0, e.waitsFor(s, lockAgain, s.freed)
+	return 0, e.waitFunc(s, lockRetryInterval, s.freed)
 }
 
 // busyAfter is busy-reply-threshold.
@@ -169,10 +169,10 @@ func refuseBusy(plan []planned) int {
 	return 1
 }
 
-// waitsFor returns how a session waits until changed is closed, for d at most.
-func (e *Executor) waitsFor(s *Session, d time.Duration, changed <-chan struct{}) func(context.Context) {
+// waitFunc returns how a session waits until changed is closed, for d at most.
+func (e *Executor) waitFunc(s *Session, d time.Duration, changed <-chan struct{}) func(context.Context) {
 	return func(ctx context.Context) {
-		defer e.holdUp(s)()
+		defer e.countAsWaiting(s)()
 		s.waitFor(ctx, d, changed, nil)
 		if s.closed.Load() || ctx.Err() != nil {
 			s.drop = true // nobody is there any more to have it executed
@@ -180,11 +180,11 @@ func (e *Executor) waitsFor(s *Session, d time.Duration, changed <-chan struct{}
 	}
 }
 
-// barring looks at a command, or at all that EXEC will execute.
-func (e *Executor) barring(s *Session, p *planned, args [][]byte) (since time.Duration, changed <-chan struct{}) {
+// blockingScript looks at a command, or at all that EXEC will execute.
+func (e *Executor) blockingScript(s *Session, p *planned, args [][]byte) (since time.Duration, changed <-chan struct{}) {
 	ls := &s.stats.long
 	if p.kind == kindData {
-		return ls.barring(p, s.DB, args)
+		return ls.blocking(p, s.DB, args)
 	}
 	if s.isExec(p) {
 		for i := range s.multi.cmds {
@@ -193,7 +193,7 @@ func (e *Executor) barring(s *Session, p *planned, args [][]byte) (since time.Du
 			if cmd == nil || !cmd.usesStore() {
 				continue
 			}
-			if since, changed = ls.barring(&planned{cmd: cmd, flags: cmd.Flags}, s.DB, args); changed != nil {
+			if since, changed = ls.blocking(&planned{cmd: cmd, flags: cmd.Flags}, s.DB, args); changed != nil {
 				return since, changed
 			}
 		}

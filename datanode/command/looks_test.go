@@ -77,8 +77,8 @@ var newerLooks = map[string]string{
 	"SET K v IFEQ 12": "SET K v XX", "SET K v IFNE 12 GET": "SET K v GET", "DELEX K": "DEL K", "DELEX K IFEQ 12": "DEL K", "DELIFEQ K 12": "DEL K", "CAS K 12 v": "SET K v XX", "CAD K 12": "DEL K",
 }
 
-// TestLooksAsRedis: every command counts as many hits and misses as a real server does, whatever its keys are.
-func TestLooksAsRedis(t *testing.T) {
+// TestKeyspaceHitsAsRedis: every command counts as many hits and misses as a real server does, whatever its keys are.
+func TestKeyspaceHitsAsRedis(t *testing.T) {
 	sizetest.LongOnly(t)
 	redis := compare.Redis(t)()
 	m := &memoryServer{tb: t, bench: commandtest.New(t)}

@@ -13,7 +13,7 @@ import (
 )
 
 // Metrics returns the collectors of a node's clients, and of its namespaces: at most so many of these have labels.
-func Metrics(scene func() Scene, most int) []prometheus.Collector {
+func Metrics(scene func() MetricsSource, most int) []prometheus.Collector {
 	of := metric.Of[*Executor]
 	return []prometheus.Collector{
 		NewNamespaceMetrics(scene, most),
@@ -51,8 +51,8 @@ func Metrics(scene func() Scene, most int) []prometheus.Collector {
 // otherNamespaces is the label of those that have none of their own. A namespace of that name is among them.
 const otherNamespaces = "_other"
 
-// Scene is what the metrics of a node are read from at a scrape. View and Store are nil before there is one.
-type Scene struct {
+// MetricsSource is what the metrics of a node are read from at a scrape. View and Store are nil before there is one.
+type MetricsSource struct {
 	Executor *Executor
 	View     *tenant.View
 	Store    *store.Store
@@ -82,7 +82,7 @@ func (s *sums) plus(o *sums, by uint64) {
 }
 
 // sums reads the counters.
-func (st *namespaceStats) sums() *sums {
+func (st *namespaceState) sums() *sums {
 	s := &sums{counts: st.counts()}
 	for i := range st.families {
 		if f := st.families[i].Load(); f != nil {
@@ -104,7 +104,7 @@ type gauges struct {
 // NamespaceMetrics tells of every namespace what it did and has on this node. The busiest since the node's start, those
 // that executed most commands, have labels, the others are told as one. It is a prometheus.Collector.
 type NamespaceMetrics struct {
-	scene func() Scene
+	scene func() MetricsSource
 	most  int
 
 	mu sync.Mutex // a scrape at a time
@@ -135,7 +135,7 @@ const (
 )
 
 // NewNamespaceMetrics returns a collector that gives labels to at most so many namespaces.
-func NewNamespaceMetrics(scene func() Scene, most int) *NamespaceMetrics {
+func NewNamespaceMetrics(scene func() MetricsSource, most int) *NamespaceMetrics {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, append([]string{"namespace"}, labels...), nil)
 	}
@@ -178,9 +178,9 @@ func (m *NamespaceMetrics) Collect(c chan<- prometheus.Metric) {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	all := map[uint64]*namespaceStats{}
+	all := map[uint64]*namespaceState{}
 	s.Executor.stats.namespaces.Range(func(id, st any) bool {
-		all[id.(uint64)] = st.(*namespaceStats)
+		all[id.(uint64)] = st.(*namespaceState)
 		return true
 	})
 	chosen := m.choose(s, all)
@@ -199,7 +199,7 @@ func (m *NamespaceMetrics) Collect(c chan<- prometheus.Metric) {
 }
 
 // choose returns the names of the namespaces that have labels, by id.
-func (m *NamespaceMetrics) choose(s Scene, all map[uint64]*namespaceStats) map[uint64]string {
+func (m *NamespaceMetrics) choose(s MetricsSource, all map[uint64]*namespaceState) map[uint64]string {
 	type candidate struct {
 		id       uint64
 		commands uint64
@@ -238,7 +238,7 @@ func (m *NamespaceMetrics) has(id uint64) int {
 }
 
 // relabel notes who gets a label, and who loses it.
-func (m *NamespaceMetrics) relabel(chosen map[uint64]string, all map[uint64]*namespaceStats) {
+func (m *NamespaceMetrics) relabel(chosen map[uint64]string, all map[uint64]*namespaceState) {
 	for id, before := range m.labelled {
 		if _, ok := chosen[id]; ok {
 			continue
@@ -270,7 +270,7 @@ func (m *NamespaceMetrics) relabel(chosen map[uint64]string, all map[uint64]*nam
 }
 
 // gauges returns what a namespace has.
-func (s Scene) gauges(id uint64, st *namespaceStats) (g gauges) {
+func (s MetricsSource) gauges(id uint64, st *namespaceState) (g gauges) {
 	if s.Store != nil {
 		g.counters = s.Store.Usage(id)
 	}
@@ -281,7 +281,7 @@ func (s Scene) gauges(id uint64, st *namespaceStats) (g gauges) {
 }
 
 // emitOthers tells of the namespaces without a label, where there is something to tell.
-func (m *NamespaceMetrics) emitOthers(c chan<- prometheus.Metric, s Scene, chosen map[uint64]string, all map[uint64]*namespaceStats) {
+func (m *NamespaceMetrics) emitOthers(c chan<- prometheus.Metric, s MetricsSource, chosen map[uint64]string, all map[uint64]*namespaceState) {
 	var sum sums
 	var now gauges
 	for id, st := range all {

@@ -14,8 +14,8 @@ import (
 // scraped returns the registry of a bench's metrics.
 func scraped(b *commandtest.Bench, most int) *prometheus.Registry {
 	r := prometheus.NewPedanticRegistry()
-	r.MustRegister(command.Metrics(func() command.Scene {
-		return command.Scene{Executor: b.Executor, View: b.Node.Views.Current(), Store: b.Node.Data}
+	r.MustRegister(command.Metrics(func() command.MetricsSource {
+		return command.MetricsSource{Executor: b.Executor, View: b.Node.Views.Current(), Store: b.Node.Data}
 	}, most)...)
 	return r
 }

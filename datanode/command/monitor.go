@@ -35,9 +35,9 @@ type monitors struct {
 func (m *monitors) add(s *Session) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	n, part := 0, s.partOf()
+	n, part := 0, s.scopeID()
 	for other := range m.sessions {
-		if g := other.sharedGrant(); other != s && g.NamespaceID == s.grant.NamespaceID && g.Admin() == (part == operators) {
+		if g := other.sharedGrant(); other != s && g.NamespaceID == s.grant.NamespaceID && g.Admin() == (part == adminScope) {
 			n++
 		}
 	}
@@ -121,13 +121,13 @@ func (e *Executor) monitored(s *Session, cmd *command, args [][]byte) (m monitor
 	return m, true
 }
 
-// feed shows monitors a command that a session has executed.
-func (e *Executor) feed(s *Session, cmd *command, args [][]byte) {
+// feedMonitors shows monitors a command that a session has executed.
+func (e *Executor) feedMonitors(s *Session, cmd *command, args [][]byte) {
 	if !e.sessions.monitors.see(s) {
 		return
 	}
 	if m, shown := e.monitored(s, cmd, args); shown {
-		e.show(s, &m)
+		e.sendToMonitors(s, &m)
 	}
 }
 
@@ -170,13 +170,13 @@ func (t *scriptTrace) add(c *Ctx, cmd *command, args [][]byte) {
 
 func (t *scriptTrace) flush(c *Ctx) {
 	for i := range t.lines {
-		c.ex.show(c.Session, &t.lines[i])
+		c.ex.sendToMonitors(c.Session, &t.lines[i])
 	}
 	*t = scriptTrace{}
 }
 
-// show sends a session's command to the monitors that may see it. The run's locks may be held: it does not log.
-func (e *Executor) show(s *Session, cmd *monitored) {
+// sendToMonitors sends a session's command to the monitors that may see it. The run's locks may be held: it does not log.
+func (e *Executor) sendToMonitors(s *Session, cmd *monitored) {
 	var line, named *message // for the namespace's own, and for admins
 	defer func() {
 		for _, text := range []*message{line, named} {
@@ -201,7 +201,7 @@ func (e *Executor) show(s *Session, cmd *monitored) {
 			*text = newMessage(to.Pushes().of.Load(), monitorLine(s, &g, cmd))
 		}
 		if !to.Pushes().add(*text, monitorBytesMax) {
-			e.cutSlow(to)
+			e.disconnectSlow(to)
 		}
 	}
 }

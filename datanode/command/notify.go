@@ -132,8 +132,8 @@ func eventChannel(way string, db, more int) []byte {
 // locks are held.
 func (e *Executor) Swept(v *tenant.View, swept store.Swept) {
 	if st, ok := e.stats.namespaces.Load(swept.Namespace); ok {
-		st.(*namespaceStats).waiting.gone(&swept)
-		e.sweptTracked(st.(*namespaceStats), &swept)
+		st.(*namespaceState).blocked.noteExpired(&swept)
+		e.sweptTracked(st.(*namespaceState), &swept)
 	}
 	ns := v.Namespace(swept.Namespace)
 	if ns == nil || ns.Notify.Told() == 0 {

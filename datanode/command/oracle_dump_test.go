@@ -11,8 +11,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// TestDumpsTravel: what one server dumps the other restores, whatever random commands have made.
-func TestDumpsTravel(t *testing.T) {
+// TestDumpsAreCompatibleWithRedis: what one server dumps the other restores, whatever random commands have made.
+func TestDumpsAreCompatibleWithRedis(t *testing.T) {
 	setChecks(t, 3, 20)
 	families := []func(*rapid.T) []step{stringStep, hllAmongOthers, hashStep, setStep, zsetStep, zrangeStep, listStep, geoStep, bigStep, bigStep, streamStep}
 	for _, l := range []datatype.Limits{datatype.LimitsOf(4, 90), datatype.DefaultLimits} {

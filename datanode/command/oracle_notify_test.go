@@ -36,8 +36,8 @@ func TestOracleOfEvents(t *testing.T) {
 
 const everyEvent = "AKEmn"
 
-// TestOracleOfEventsNotices has one command after the other do what it should, and tell nobody.
-func TestOracleOfEventsNotices(t *testing.T) {
+// TestOracleOfEventsDetectsBugs has one command after the other do what it should, and tell nobody.
+func TestOracleOfEventsDetectsBugs(t *testing.T) {
 	dial := compare.RedisDial(t, append(oneNode, "--notify-keyspace-events", everyEvent)...)
 	setChecks(t, checksToDetect, max(1, len(families)/4))
 	silent := func(c *family.Ctx) datatype.Space {
@@ -74,8 +74,8 @@ func TestOracleOfEventsNotices(t *testing.T) {
 	}
 }
 
-// listening is an oracle that also hears what both servers tell of keys.
-type listening struct {
+// subscriptionChange is an oracle that also hears what both servers tell of keys.
+type subscriptionChange struct {
 	oracle
 	redis   net.Conn
 	reader  *bufio.Reader
@@ -84,11 +84,11 @@ type listening struct {
 	expired [2][]string
 }
 
-func newListening(t *testing.T, dial func() net.Conn, specs []family.Spec) *listening {
+func newListening(t *testing.T, dial func() net.Conn, specs []family.Spec) *subscriptionChange {
 	b := commandtest.NewWith(t, specs, command.Limits{})
 	b.Env.Data.Limits = datatype.LimitsOf(4, 90)
 	settle(t, b, func(a *atollpb.Namespace) { a.NotifyEvents = everyEvent })
-	l := &listening{redis: dial(), atoll: b.Session(t, commandtest.AReadSecret)}
+	l := &subscriptionChange{redis: dial(), atoll: b.Session(t, commandtest.AReadSecret)}
 	l.reader = bufio.NewReader(l.redis)
 	l.oracle = oracle{redis: compare.NewConn(dial()), atoll: &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AWriteSecret)}, proto: 2, heard: l.compare}
 	if _, err := l.redis.Write(compare.Encode([]string{"PSUBSCRIBE", "__key*__:*"})); err != nil {
@@ -101,7 +101,7 @@ func newListening(t *testing.T, dial func() net.Conn, specs []family.Spec) *list
 	return l
 }
 
-func (l *listening) check(t *rapid.T, gen func(*rapid.T) []step) {
+func (l *subscriptionChange) check(t *rapid.T, gen func(*rapid.T) []step) {
 	l.hear(t) // what the last check has left
 	l.expired = [2][]string{}
 	l.oracle.check(t, gen)
@@ -111,7 +111,7 @@ func (l *listening) check(t *rapid.T, gen func(*rapid.T) []step) {
 }
 
 // compare compares what was told of a pipeline.
-func (l *listening) compare(t *rapid.T, batch []step) {
+func (l *subscriptionChange) compare(t *rapid.T, batch []step) {
 	got := l.hear(t)
 	for _, list := range got {
 		l.events += len(list)
@@ -141,7 +141,7 @@ func sortMisses(list []string) {
 }
 
 // hear returns what was told since it was called last.
-func (l *listening) hear(t *rapid.T) (got [2][]string) {
+func (l *subscriptionChange) hear(t *rapid.T) (got [2][]string) {
 	// This has redis-server delete what has run out, and tells of no look-up.
 	var touch [][]string
 	for _, k := range keyPool {
@@ -164,7 +164,7 @@ func (l *listening) hear(t *rapid.T) (got [2][]string) {
 	return got
 }
 
-func (l *listening) read(t *rapid.T, side int, r *bufio.Reader, end string) (list []string) {
+func (l *subscriptionChange) read(t *rapid.T, side int, r *bufio.Reader, end string) (list []string) {
 	for {
 		v, err := compare.Read(r)
 		if err != nil {

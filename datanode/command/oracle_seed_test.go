@@ -17,9 +17,9 @@ import (
 // checksToDetect is the same in both tiers: rapid stops at the first difference, so the limit costs nothing.
 const checksToDetect = 258
 
-// TestOracleNotices puts one bug after the other into Atoll; the oracle of its family must find each within
+// TestOracleDetectsBugs puts one bug after the other into Atoll; the oracle of its family must find each within
 // four times as many commands as the long tier spends on that.
-func TestOracleNotices(t *testing.T) {
+func TestOracleDetectsBugs(t *testing.T) {
 	dial := compare.Redis(t, oneNode...)
 	setChecks(t, checksToDetect, max(1, len(families)/4))
 	bugs := []struct {

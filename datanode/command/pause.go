@@ -82,8 +82,8 @@ func (p *pauses) announce() {
 func (p *pauses) hold(s *Session, nowMS int64) (left time.Duration, all bool, changed <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	parts := [...]pause{p.parts[operators], {}}
-	if !s.grant.Admin() && s.grant.NamespaceID != operators {
+	parts := [...]pause{p.parts[adminScope], {}}
+	if !s.grant.Admin() && s.grant.NamespaceID != adminScope {
 		parts[1] = p.parts[s.grant.NamespaceID]
 	}
 	var untilMS int64
@@ -111,8 +111,8 @@ func (p *pauses) holds(s *Session, nowMS int64) bool {
 	return left > 0
 }
 
-// paused returns how many of the planned commands a CLIENT PAUSE lets through, and how to wait if that is none.
-func (e *Executor) paused(s *Session, plan []planned) (n int, wait func(context.Context)) {
+// checkPause returns how many of the planned commands a CLIENT PAUSE lets through, and how to wait if that is none.
+func (e *Executor) checkPause(s *Session, plan []planned) (n int, wait func(context.Context)) {
 	if s.hurried.Load() && !s.closed.Load() { // the node is shutting down: what was read is answered
 		return len(plan), nil
 	}
@@ -127,7 +127,7 @@ func (e *Executor) paused(s *Session, plan []planned) (n int, wait func(context.
 		return n, nil
 	}
 	return 0, func(ctx context.Context) {
-		defer e.holdUp(s)()
+		defer e.countAsWaiting(s)()
 		s.waitFor(ctx, left, changed, nil)
 		if s.closed.Load() || ctx.Err() != nil {
 			s.drop = true // nobody is there any more to have it executed
@@ -135,8 +135,8 @@ func (e *Executor) paused(s *Session, plan []planned) (n int, wait func(context.
 	}
 }
 
-// holdUp counts the session as one that waits, until end is called.
-func (e *Executor) holdUp(s *Session) (end func()) {
+// countAsWaiting counts the session as one that waits, until end is called.
+func (e *Executor) countAsWaiting(s *Session) (end func()) {
 	st := s.stats
 	count := func(held bool, n int64) {
 		s.held.Store(held)
@@ -158,7 +158,7 @@ func (e *Executor) Paused(namespace uint64) bool {
 func (p *pauses) part(namespace uint64, nowMS int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.parts[operators].untilMS > nowMS || p.parts[namespace].untilMS > nowMS
+	return p.parts[adminScope].untilMS > nowMS || p.parts[namespace].untilMS > nowMS
 }
 
 // pausable reports whether a pause holds a command up. CLIENT's subcommands about pauses are what ends one, and whoever
@@ -201,8 +201,8 @@ func writesOrPublishes(f family.Flags) bool {
 	return f&family.FlagWrite != 0 || f&publishes == publishes
 }
 
-// sendFirst sends the replies that are there before a command waits for others. No lease is held.
-func (s *Session) sendFirst() {
+// flushBeforeWait sends the replies that are there before a command waits for others. No lease is held.
+func (s *Session) flushBeforeWait() {
 	if s.Out.Len() > s.sent && s.flush() != nil {
 		s.drop = true
 	}
@@ -254,12 +254,12 @@ func clientPause(c *Ctx) {
 	if until < now {
 		until = math.MaxInt64
 	}
-	c.ex.pauses.set(c.Session.partOf(), pause{until, all}, now)
+	c.ex.pauses.set(c.Session.scopeID(), pause{until, all}, now)
 	c.Out.OK()
 }
 
 func clientUnpause(c *Ctx) {
-	c.ex.pauses.clear(c.Session.partOf())
+	c.ex.pauses.clear(c.Session.scopeID())
 	c.Out.OK()
 }
 

@@ -135,9 +135,9 @@ func (e *Executor) awaitRetry(ctx context.Context, s *Session) {
 		t.since = e.env.Clock()
 	}
 	e.stopWaiting(s)
-	s.sendFirst()
+	s.flushBeforeWait()
 	s.releasePushes()
-	defer e.holdUp(s)()
+	defer e.countAsWaiting(s)()
 	if s.onWait != nil {
 		defer s.onWait()()
 	}

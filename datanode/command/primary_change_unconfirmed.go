@@ -97,7 +97,7 @@ func (e *Executor) deferUnconfirmed(sc *scratch, parts []batchPart, handle Store
 	}
 	s.unconfirmed = &unconfirmedBatch{
 		pendingEntry{handle.Store(), positionIn(handle.Store(), sc.tx.Index()), s.durability},
-		parts[0], transaction{before: s.multi.before, listened: s.multi.listened},
+		parts[0], transaction{before: s.multi.before, subscriptionChanges: s.multi.subscriptionChanges},
 	}
 	return true
 }

@@ -67,7 +67,7 @@ func subscribing(kind int) func(*Ctx) {
 		p := c.pushesFor()
 		for _, name := range names {
 			if c.Session.subscribe(h, p, kind, name) {
-				c.Session.multi.listens(kind, name, true)
+				c.Session.multi.noteSubscription(kind, name, true)
 			}
 			c.confirm(p, kind, 0, name)
 		}
@@ -86,7 +86,7 @@ func (c *Ctx) refuseSubscriptions(h *hub, kind int, names [][]byte) Error {
 	if s.stats == nil {
 		most = anonymousSubscriptionsMax
 	}
-	if have := s.subscriptions() + s.subscribed[toShard].Load(); have+int64(len(names)) > most && have+s.fresh(kind, names) > most {
+	if have := s.subscriptions() + s.subscribed[toShard].Load(); have+int64(len(names)) > most && have+s.countNewSubscriptions(kind, names) > most {
 		if s.stats == nil {
 			return errAnonymousSubscriptions
 		}
@@ -110,8 +110,8 @@ func (c *Ctx) refuseSubscriptions(h *hub, kind int, names [][]byte) Error {
 	return ""
 }
 
-// fresh is how many of the names the session has not subscribed to. It stops counting above subscriptionsMax.
-func (s *Session) fresh(kind int, names [][]byte) int64 {
+// countNewSubscriptions is how many of the names the session has not subscribed to. It stops counting above subscriptionsMax.
+func (s *Session) countNewSubscriptions(kind int, names [][]byte) int64 {
 	found := make(map[string]struct{})
 	for _, name := range names {
 		if len(found) > subscriptionsMax {
@@ -160,7 +160,7 @@ func (c *Ctx) pushOwn(p *Pushes, resp []byte) {
 	m := newMessage(p.of.Load(), resp)
 	defer m.release()
 	if !p.add(m, pushBytesHard) {
-		c.ex.cutSlow(c.Session)
+		c.ex.disconnectSlow(c.Session)
 	}
 }
 
@@ -185,7 +185,7 @@ func (c *Ctx) unsubscribe(kind int, names [][]byte) {
 	s, p := c.Session, c.Session.Pushes()
 	for _, name := range names {
 		if s.unsubscribe(kind, name) {
-			s.multi.listens(kind, name, false)
+			s.multi.noteSubscription(kind, name, false)
 		}
 		c.takePushes()
 		c.confirm(p, kind, 1, name)
@@ -204,23 +204,23 @@ func (c *Ctx) takePushes() {
 	}
 }
 
-// listening is a subscription that a transaction has begun or ended.
-type listening struct {
+// subscriptionChange is a subscription that a transaction has begun or ended.
+type subscriptionChange struct {
 	kind  int
 	name  string
 	begun bool
 }
 
-// listens notes a change of the session's subscriptions, if a transaction makes it.
-func (t *transaction) listens(kind int, name []byte, begun bool) {
+// noteSubscription notes a change of the session's subscriptions, if a transaction makes it.
+func (t *transaction) noteSubscription(kind int, name []byte, begun bool) {
 	if t.running {
-		t.listened = append(t.listened, listening{kind, string(name), begun})
+		t.subscriptionChanges = append(t.subscriptionChanges, subscriptionChange{kind, string(name), begun})
 	}
 }
 
-// listenAsBefore takes back what a transaction has changed of the session's subscriptions: it has not happened.
-func (s *Session) listenAsBefore() {
-	for _, l := range slices.Backward(s.multi.listened) {
+// restoreSubscriptions takes back what a transaction has changed of the session's subscriptions: it has not happened.
+func (s *Session) restoreSubscriptions() {
+	for _, l := range slices.Backward(s.multi.subscriptionChanges) {
 		if l.begun {
 			s.unsubscribe(l.kind, []byte(l.name))
 		} else {
@@ -228,7 +228,7 @@ func (s *Session) listenAsBefore() {
 			s.subscribe(s.subs.hub, s.Pushes(), l.kind, []byte(l.name))
 		}
 	}
-	if len(s.multi.listened) > 0 && !s.Subscribed() {
+	if len(s.multi.subscriptionChanges) > 0 && !s.Subscribed() {
 		s.dropMessages()
 	}
 }
@@ -253,7 +253,7 @@ func publish(c *Ctx) {
 			c.Tx.Keep(m.size())
 			m = m.clone()
 		}
-		if t.answers == nil { // else the primary sends it
+		if t.primaryReplies == nil { // else the primary sends it
 			t.published = append(t.published, published{m, c.eventsSoFar()})
 		}
 		c.Out.Int(int64(c.Session.stats.hub.receivers(m)))
@@ -273,8 +273,8 @@ func (s *Session) OnPublish(settle func() (wait func(context.Context))) { s.onPu
 // OnEnter has enter called whenever the session has entered a namespace.
 func (s *Session) OnEnter(enter func(namespace uint64)) { s.onEnter = enter }
 
-// settles returns how to wait before a planned command publishes, nil if there is no need to.
-func (s *Session) settles(p *planned) (wait func(context.Context)) {
+// subscribeBarrier returns how to wait before a planned command publishes, nil if there is no need to.
+func (s *Session) subscribeBarrier(p *planned) (wait func(context.Context)) {
 	if s.settled || s.onPublish == nil || p.flags&publishes != publishes && !(s.multi.publishes && s.isExec(p)) {
 		return nil
 	}
@@ -343,8 +343,8 @@ func checkSubscribed(c *candidate) string {
 	return "ERR Can't execute '" + c.cmd.full + "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
 }
 
-// listens reports whether PING answers as to one that listens for messages.
-func (s *Session) listens() bool { return s.Out.Proto() == 2 && s.Subscribed() }
+// inSubscribedMode reports whether PING answers as to one that listens for messages.
+func (s *Session) inSubscribedMode() bool { return s.Out.Proto() == 2 && s.Subscribed() }
 
 // leaveHub ends the subscriptions of a session that changes its namespace. RESP3, the only protocol in which that may
 // happen, has its client told of each.

@@ -78,7 +78,7 @@ func (e *Executor) publishAfterCommit(b commitPoint, m *Message) {
 		return
 	}
 	defer q.mu.Unlock()
-	memory := e.namespaceStats(m.Namespace).memory
+	memory := e.namespaceState(m.Namespace).memory
 	if q.bytes[m.Namespace]+m.size() > delayedBytesMax || memory.Charge(m.size()) != nil {
 		e.stats.droppedMessages.Add(1)
 		return

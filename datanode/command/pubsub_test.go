@@ -261,8 +261,8 @@ func TestSlowSubscriberIsDropped(t *testing.T) {
 	}
 }
 
-// TestPublishedBytesAreOwedFor: what others are sent is owed for by the namespace.
-func TestPublishedBytesAreOwedFor(t *testing.T) {
+// TestPublishedBytesAreCharged: what others are sent is owed for by the namespace.
+func TestPublishedBytesAreCharged(t *testing.T) {
 	b := commandtest.New(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
 	bound(t, b, &atollpb.Limits{OutBytesPerSecond: hard(1000)})

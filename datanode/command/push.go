@@ -85,7 +85,7 @@ type Pushes struct {
 	clock func() time.Time
 	ready chan struct{} // holds an element while there may be something to take, or they are closed
 
-	stir func() // is called instead while nobody waits for that
+	notify func() // is called instead while nobody waits for that
 
 	mu       sync.Mutex
 	left     bool // nobody waits
@@ -101,7 +101,7 @@ type Pushes struct {
 
 // newPushes returns the pushes of a session that executes a command, so they are held. bound is client-memory.
 func newPushes(of *pushAccount, bound *atomic.Int64, clock func() time.Time, stir func()) *Pushes {
-	p := &Pushes{stir: stir, ready: make(chan struct{}, 1), bound: bound, clock: clock, held: true}
+	p := &Pushes{notify: stir, ready: make(chan struct{}, 1), bound: bound, clock: clock, held: true}
 	p.of.Store(of)
 	of.join(1)
 	return p
@@ -128,7 +128,7 @@ func (p *Pushes) add(m *message, most int) bool {
 	p.waiting = append(p.waiting, m)
 	p.size.Add(int64(m.size()))
 	if !p.left || len(p.waiting)-p.first == 1 {
-		p.ring()
+		p.signal()
 	}
 	return true
 }
@@ -197,11 +197,11 @@ func (p *Pushes) sent() {
 	}
 }
 
-// ring tells of something to take. The lock is held.
-func (p *Pushes) ring() {
+// signal tells of something to take. The lock is held.
+func (p *Pushes) signal() {
 	if p.left {
 		if !p.held { // else Release does
-			p.stir()
+			p.notify()
 		}
 		return
 	}
@@ -224,7 +224,7 @@ func (p *Pushes) Leave() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if !p.left {
-		p.ring()
+		p.signal()
 		p.left = true
 	}
 }
@@ -234,7 +234,7 @@ func (p *Pushes) Attend() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.left = false
-	p.ring()
+	p.signal()
 }
 
 // Take returns what is to be sent next, nil if there is nothing: Wait waits for more. It is good until the next call. Whoever
@@ -302,7 +302,7 @@ func (p *Pushes) Release() {
 	defer p.mu.Unlock()
 	p.held = false
 	if len(p.waiting) > 0 {
-		p.ring()
+		p.signal()
 	}
 }
 
@@ -324,7 +324,7 @@ func (p *Pushes) Close() (overflow bool) {
 	p.discard()
 	p.sent()
 	p.left = false
-	p.ring()
+	p.signal()
 	return p.overflow
 }
 

@@ -41,7 +41,7 @@ func (e *Executor) CopyIn(ctx context.Context, namespace uint64, from datatype.S
 			}
 		}
 		again := refused != "" && i.s.closing // a change of the view ends a session without a token
-		i.s.leave(e.env.Clock())
+		i.s.deauthenticate(e.env.Clock())
 		if !again || try == putBackTries {
 			return refused
 		}

@@ -21,7 +21,7 @@ func (e *Executor) PutBack(ctx context.Context, v *atollpb.LostValue, changed fu
 	for range putBackTries {
 		w := &lostWriteRestorer{internalSession: e.newInternalSession(ctx, int(v.GetDb())), v: v}
 		result, refused, again := w.write(changed)
-		w.s.leave(e.env.Clock()) // and watches nothing more
+		w.s.deauthenticate(e.env.Clock()) // and watches nothing more
 		if !again {
 			return result, refused
 		}

@@ -273,7 +273,7 @@ func TestRates(t *testing.T) {
 }
 
 // What a client may send beyond its rates answers little, however many connections there are and whatever they are called.
-func TestWhatIsFreeAnswersLittle(t *testing.T) {
+func TestRateExemptRepliesAreSmall(t *testing.T) {
 	b := commandtest.New(t)
 	clock(b)
 	long := strings.Repeat("n", 4096)
@@ -538,7 +538,7 @@ func TestTokenExpiresInAPipeline(t *testing.T) {
 	expect(t, b, b.Session(t, commandtest.AWriteSecret), "GET k", "$1\r\nv")
 }
 
-func TestFallenSessionsEnd(t *testing.T) {
+func TestRevokedSessionsEnd(t *testing.T) {
 	b := commandtest.New(t)
 	closed := make(map[string]int)
 	open := func(secret string) *command.Session {

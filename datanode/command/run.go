@@ -28,7 +28,7 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 			e.stopWaiting(s)
 			s.apart, s.freed, s.retry = false, nil, retryState{}
 		}
-		e.tally(s)
+		e.countErrors(s)
 		cmds = cmds[n:]
 		if s.penalty > 0 {
 			s.pause(ctx, s.penalty)
@@ -91,14 +91,14 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 			cmds = cmds[:1]
 		}
 		for i := range cmds {
-			e.answerWithoutData(s, cmds[i].Args, err)
+			e.answerWhileLoading(s, cmds[i].Args, err)
 		}
 		e.applyReplyMode(s, start)
 		return len(cmds)
 	}
 	e.trackGeneration(handle)
-	s.greets = !s.grant.Valid() && greets(cmds[0].Args)
-	if !e.hold(s, handle.View(), nowMS) {
+	s.greets = !s.grant.Valid() && isAuthCommand(cmds[0].Args)
+	if !e.renewGrant(s, handle.View(), nowMS) {
 		handle.Release()
 		s.Out.Error(string(errRevoked))
 		s.closing = true
@@ -115,30 +115,30 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 	plan := e.planSession(sc, s, handle, cmds)
 	most, held := len(plan), func(context.Context) {}
 	if e.pauses.any.Load() {
-		most, held = e.paused(s, plan)
+		most, held = e.checkPause(s, plan)
 	}
 	if most > 0 && s.stats != nil && (s.stats.long.any.Load() > 0 || s.freed != nil) {
-		most, held = e.barred(s, plan[:most], cmds)
+		most, held = e.checkBusyScripts(s, plan[:most], cmds)
 	}
 	if most == 0 {
 		handle.Release()
-		s.sendFirst()
+		s.flushBeforeWait()
 		s.releasePushes()
 		held(ctx)
 		return 0
 	}
 	plan = plan[:most]
 	sc.parts[0].plan = plan
-	if wait := s.settles(&plan[0]); wait != nil {
+	if wait := s.subscribeBarrier(&plan[0]); wait != nil {
 		handle.Release()
-		s.sendFirst()
+		s.flushBeforeWait()
 		s.releasePushes()
 		wait(ctx)
 		return 0
 	}
 	if plan[0].mayWait(cmds[0].Args) && s.Out.Len() > s.sent {
 		handle.Release()
-		s.sendFirst()
+		s.flushBeforeWait()
 		return 0
 	}
 	if (plan[0].kind == kindStandalone || plan[0].kind == kindPrimarySession) && plan[0].cmd.Flags&family.FlagBlocking != 0 {
@@ -164,7 +164,7 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 	default:
 		s.again = false
 		if n = e.executeBatch(s, handle, cmds[:n], reads); s.again || s.servedMeanwhile(n) {
-			n = e.waits(ctx, s)
+			n = e.awaitServed(ctx, s)
 		}
 	}
 	e.resolveUnconfirmed(ctx, s)
@@ -211,7 +211,7 @@ func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle Sto
 	began, sc := e.elapsed(), &s.scratch
 	if s.rules != nil {
 		sc.nowNS = e.env.Clock().UnixNano()
-		e.ask(sc, s, p, &cmds[0])
+		e.checkLimits(sc, s, p, &cmds[0])
 	}
 	c := Ctx{Env: e.env, ex: e, handle: handle, ctx: ctx}
 	c.Client = &c
@@ -223,7 +223,7 @@ func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle Sto
 	if p.kind == kindRefused {
 		s.refuse(p)
 	} else {
-		e.watch(&c)
+		e.startTiming(&c)
 		e.invokeRecovering(sc, &c, p, cmds[0].Args)
 	}
 	s.resetCaching(p.cmd)
@@ -235,7 +235,7 @@ func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle Sto
 	}
 	e.checkWaitReply(s, p, part.replyStart)
 	p.end = s.Out.Len()
-	e.book(&part, e.elapsed()-began)
+	e.recordPart(&part, e.elapsed()-began)
 }
 
 // invokeRecovering is invoke for a command without a transaction, whose panic is its reply.
@@ -245,7 +245,7 @@ func (e *Executor) invokeRecovering(sc *scratch, c *Ctx, p *planned, args [][]by
 		if r := recover(); r != nil {
 			c.Out.Truncate(start)
 			c.Out.Forget()
-			c.Out.Error(ErrorText(e.panicked(c.Session, c.handle, r)))
+			c.Out.Error(ErrorText(e.panicToError(c.Session, c.handle, r)))
 			p.failed = true
 		}
 	}()

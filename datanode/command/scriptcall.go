@@ -30,8 +30,8 @@ const (
 
 const errScriptAwaited = Error("TRYAGAIN the script was ended, since this node's data waits for it; nothing was written")
 
-// scriptPatience is how long a script may go on while all others wait for its end.
-const scriptPatience = 100 * time.Millisecond
+// scriptGrace is how long a script may go on while all others wait for its end.
+const scriptGrace = 100 * time.Millisecond
 
 // errRestartBatch ends a run in which a script can't go on as it was begun. Nothing has happened, and the script has another try.
 var errRestartBatch = errors.New("a script has to run in another way")
@@ -94,7 +94,7 @@ func (c *Ctx) runScript(x *script.Execution) {
 	if c.shared {
 		x.Steps = sharedSteps
 	}
-	if c.planned.shown = c.ex.sessions.monitors.see(c.Session); c.planned.shown {
+	if c.planned.monitored = c.ex.sessions.monitors.see(c.Session); c.planned.monitored {
 		h.trace.add(c, c.planned.cmd, c.Args)
 	}
 	from := c.Out.Len()
@@ -156,19 +156,19 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	}()
 	c, p := &h.ctx, &h.call
 	s := c.Session
-	if refusal := h.pass(args); refusal != "" {
+	if refusal := h.checkGates(args); refusal != "" {
 		out.Error(string(refusal))
 		if p.cmd != nil {
-			c.ex.reject(s, p.cmd, 1)
+			c.ex.countRejected(s, p.cmd, 1)
 		}
 		return nil
 	}
-	if h.again = h.givesUp(args); h.again {
+	if h.again = h.mustRestart(args); h.again {
 		return errRestartBatch
 	}
 	h.cmd.Args = args
 	if s.rules != nil {
-		if c.ex.ask(c.scratch, s, p, &h.cmd); p.kind == kindRefused {
+		if c.ex.checkLimits(c.scratch, s, p, &h.cmd); p.kind == kindRefused {
 			return Error(p.refusal)
 		}
 	}
@@ -180,13 +180,13 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	}
 	c.Out = out
 	began, from := c.ex.elapsed(), out.Len()
-	c.since, p.shown = began, true
+	c.since, p.monitored = began, true
 	c.ex.invoke(c.scratch, c, p, args)
-	if c.watched == notWatched { // else invoke has read the clock
+	if c.slowThreshold == timingOff { // else invoke has read the clock
 		c.since = c.ex.elapsed()
 	}
 	h.stats.add(c, p, c.since-began)
-	if h.outer.planned.shown {
+	if h.outer.planned.monitored {
 		h.trace.add(c, p.cmd, args)
 	}
 	if s.rules != nil {
@@ -198,8 +198,8 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	return nil
 }
 
-// pass sends a command through the gates, with a script's refusals.
-func (h *scriptCall) pass(args [][]byte) Error {
+// checkGates sends a command through the gates, with a script's refusals.
+func (h *scriptCall) checkGates(args [][]byte) Error {
 	c := &h.ctx
 	gate := &c.scratch.candidate
 	*gate = candidate{ex: c.ex, session: c.Session, args: args, primary: c.handle.Primary()}
@@ -248,11 +248,11 @@ func (h *scriptCall) pass(args [][]byte) Error {
 	return ""
 }
 
-// givesUp reports whether a command is none for this run, and remembers why.
-func (h *scriptCall) givesUp(args [][]byte) bool {
+// mustRestart reports whether a command is none for this run, and remembers why.
+func (h *scriptCall) mustRestart(args [][]byte) bool {
 	run, p := h.outer, &h.call
 	switch {
-	case !h.covers(args):
+	case !h.holdsLocks(args):
 		h.script.Undeclared.Store(true)
 		run.Session.retry.scriptFlags |= family.FlagExclusive
 	case run.crossConnection && p.kind == kindData && p.flags&family.FlagShort == 0:
@@ -271,8 +271,8 @@ func (h *scriptCall) readOnly() bool {
 	return h.script.Flags&script.NoWrites != 0 || h.outer.planned.cmd.Flags&family.FlagReadOnly != 0
 }
 
-// covers reports whether the run has the locks that a command needs.
-func (h *scriptCall) covers(args [][]byte) bool {
+// holdsLocks reports whether the run has the locks that a command needs.
+func (h *scriptCall) holdsLocks(args [][]byte) bool {
 	c, p := &h.ctx, &h.call
 	if p.kind != kindData || h.outer.Flags&family.FlagExclusive != 0 {
 		return true
@@ -327,7 +327,7 @@ func (h *scriptCall) Goes(on time.Duration) error {
 		c.ex.stats.longScripts.Add(1)
 	}
 	h.stats.flush(c)
-	if on > scriptPatience {
+	if on > scriptGrace {
 		h.trace.flush(c) // an operator who looks for an endless script must see it
 	}
 	switch {
@@ -338,9 +338,9 @@ func (h *scriptCall) Goes(on time.Duration) error {
 	case on > c.ex.limits.ScriptTime:
 		c.ex.log.Warn("ended a script that ran for longer than script-time", "namespace_id", c.Session.stats.id, "sha", h.script.SHA)
 		return errScriptTime
-	case on > scriptPatience && c.handle.Primary() && c.handle.Store().Awaited():
+	case on > scriptGrace && c.handle.Primary() && c.handle.Store().Awaited():
 		return store.ErrQuiesced // the run is held and executed again, as any write at a change of the primary
-	case on > scriptPatience && c.Tx.Awaited():
+	case on > scriptGrace && c.Tx.Awaited():
 		return errScriptAwaited
 	}
 	return nil

@@ -27,19 +27,19 @@ func (c *Ctx) chargeScript(called ScriptCost, reply int) {
 	if s := c.Session; s.registry == nil { // forwarded: rates are counted on the client's node, which gets the cost with the reply
 		s.scriptCost.add(called)
 	} else {
-		c.ex.charge(s, called)
+		c.ex.chargeScriptCost(s, called)
 	}
 }
 
-// charge adds a cost to the debts of a session's namespace on this node.
-func (e *Executor) charge(s *Session, c ScriptCost) {
+// chargeScriptCost adds a cost to the debts of a session's namespace on this node.
+func (e *Executor) chargeScriptCost(s *Session, c ScriptCost) {
 	if s.rules == nil || c == (ScriptCost{}) {
 		return
 	}
 	l, st, now := &s.rules.limits, s.stats, e.env.Clock().UnixNano()
-	owe := func(b *bucket, n, rate uint64) {
+	owe := func(b *rateBucket, n, rate uint64) {
 		if rate != 0 && n != 0 {
-			b.owe(int(min(n, math.MaxInt)), rate, now)
+			b.charge(int(min(n, math.MaxInt)), rate, now)
 		}
 	}
 	owe(&st.callRate, c.Commands, l.Commands.Hard)

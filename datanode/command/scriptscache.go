@@ -6,12 +6,12 @@ import (
 )
 
 // scriptCaches returns the namespace's caches of compiled code.
-func (st *namespaceStats) scriptCaches() [2]*script.Cache {
+func (st *namespaceState) scriptCaches() [2]*script.Cache {
 	return [...]*script.Cache{&st.scripts, &st.libraries}
 }
 
 // initScripts prepares the script caches of a new namespace.
-func (e *Executor) initScripts(st *namespaceStats) {
+func (e *Executor) initScripts(st *namespaceState) {
 	reclaim := func(bytes int, refused *budget.Error) bool { return e.reclaimScripts(st, bytes, refused) }
 	for _, cache := range st.scriptCaches() {
 		cache.All, cache.Memory, cache.Reclaim = &e.stats.scripts, st.memory, reclaim
@@ -19,7 +19,7 @@ func (e *Executor) initScripts(st *namespaceStats) {
 }
 
 // cacheScript compiles a script, and keeps it until SCRIPT FLUSH.
-func (e *Executor) cacheScript(st *namespaceStats, source []byte) (*script.Script, error) {
+func (e *Executor) cacheScript(st *namespaceState, source []byte) (*script.Script, error) {
 	return st.scripts.Load(source)
 }
 
@@ -29,7 +29,7 @@ const smallCachePart = 256
 
 // reclaimScripts halves the cache with the most evictable code, after the budget has refused to retain so many bytes for a namespace. It reports
 // whether it has evicted anything. Other namespaces' caches are considered only if it is the node that has no room.
-func (e *Executor) reclaimScripts(st *namespaceStats, bytes int, refused *budget.Error) bool {
+func (e *Executor) reclaimScripts(st *namespaceState, bytes int, refused *budget.Error) bool {
 	var largest *script.Cache
 	most, needed := 0, bytes
 	for _, cache := range st.scriptCaches() {
@@ -43,7 +43,7 @@ func (e *Executor) reclaimScripts(st *namespaceStats, bytes int, refused *budget
 			most = max(most, small)
 		}
 		for _, other := range e.stats.namespaces.Range {
-			for _, cache := range other.(*namespaceStats).scriptCaches() {
+			for _, cache := range other.(*namespaceState).scriptCaches() {
 				if evictable, _ := cache.Retained(); evictable > most {
 					largest, most = cache, evictable
 				}

@@ -203,7 +203,7 @@ func (e *Executor) publishChanges(v *tenant.View, now topology) {
 		return
 	}
 	e.stats.namespaces.Range(func(_, found any) bool {
-		st := found.(*namespaceStats)
+		st := found.(*namespaceState)
 		if st.hub.live.Load() > 0 {
 			e.announceTopology(&st.hub, st.masterNames.with(e.masterNames(v, st.id)...), &old, &now)
 		}
@@ -221,7 +221,7 @@ func (e *Executor) publishChanges(v *tenant.View, now topology) {
 func (e *Executor) announceTopology(h *hub, names []string, old, now *topology) {
 	for _, name := range names {
 		for _, ev := range now.since(old, name) {
-			receivers, _ := h.send(&Message{Channel: []byte(ev.channel), Payload: []byte(ev.text)}, e.cutSlow)
+			receivers, _ := h.send(&Message{Channel: []byte(ev.channel), Payload: []byte(ev.text)}, e.disconnectSlow)
 			e.stats.delivered.Add(uint64(receivers))
 		}
 	}

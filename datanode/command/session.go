@@ -31,7 +31,7 @@ type Session struct {
 	ns           *store.Namespace
 	nsStore      *store.Store // that ns belongs to
 	durability   store.Durability
-	stats        *namespaceStats
+	stats        *namespaceState
 	rules        *rules                  // nil: the namespace asks for nothing
 	wants        func(event string) bool // is one of notify
 	oneDB        bool                    // its namespace ignores SELECT
@@ -68,12 +68,12 @@ type Session struct {
 	flush          func() error           // sends the replies so far; Execute's
 	pushes         atomic.Pointer[Pushes] // what others send it; nil until it asks for that
 	subs           *subscriptions         // nil: there are none
-	export         exportWish
+	export         replconfOptions
 	tracker        atomic.Pointer[tracker]
 	caching        bool // CLIENT CACHING was called for the next command
 	found          int  // messages that waited when the last command, a read, had told of what has run out; 0: it has told nothing
 
-	shared       shared
+	shared       clientInfoState
 	active       atomic.Int64 // Unix milliseconds of what the peer or the executor did last
 	last         atomic.Pointer[command]
 	count        atomic.Uint64 // commands
@@ -97,7 +97,7 @@ type Session struct {
 	queued     atomic.Int32 // commands between MULTI and EXEC, and one for MULTI
 	// registry is what the session is in; nil of forwarded commands.
 	registry *Registry
-	in       *namespaceStats // that counts it, by its grant
+	in       *namespaceState // that counts it, by its grant
 	as       membership
 	marker   *Executor // whose in is
 	// askedSentinel says that it has asked for the primary, and authFailed that its last attempt to authenticate was refused.
@@ -159,8 +159,8 @@ const (
 	replySkipping // nothing for this one
 )
 
-// shared is what CLIENT LIST of another session reads.
-type shared struct {
+// clientInfoState is what CLIENT LIST of another session reads.
+type clientInfoState struct {
 	mu              sync.Mutex
 	name            string
 	libName, libVer string
@@ -276,8 +276,8 @@ func (s *Session) group() *atollpb.Group {
 	return s.view.GroupOf(s.grant.NamespaceID)
 }
 
-// granted says that the session goes on by a token. Any goroutine may ask.
-func (s *Session) granted() bool {
+// hasToken says that the session goes on by a token. Any goroutine may ask.
+func (s *Session) hasToken() bool {
 	s.shared.mu.Lock()
 	defer s.shared.mu.Unlock()
 	return s.shared.grant.Valid() && s.shared.grant.TokenID != ""
@@ -356,8 +356,8 @@ func (r *Registry) Open(p Peer, outputBytes int, now time.Time, closer func()) *
 func (r *Registry) Remove(s *Session) {
 	s.unsubscribeAll()
 	s.endTracking()
-	s.depart()
-	s.discard()
+	s.leaveNamespace()
+	s.discardMulti()
 	r.monitors.remove(s)
 	r.mu.Lock()
 	delete(r.sessions, s.ID)

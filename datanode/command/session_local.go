@@ -43,7 +43,7 @@ func (i *internalSession) enter(namespace uint64) (refused string) {
 	case i.s.DB < 0 || i.s.DB >= databases:
 		return refusedMalformed
 	}
-	i.ex.adopt(i.s, v, tenant.Grant{NamespaceID: ns.ID, Role: atollpb.Role_ROLE_READ_WRITE})
+	i.ex.applyGrant(i.s, v, tenant.Grant{NamespaceID: ns.ID, Role: atollpb.Role_ROLE_READ_WRITE})
 	return ""
 }
 
@@ -71,7 +71,7 @@ func refusalText(reply []byte) string {
 // Unflush brings back what a flush has deleted, or says why not.
 func (e *Executor) Unflush(ctx context.Context, namespace, flush uint64) (refused string) {
 	i := e.newInternalSession(ctx, 0)
-	defer func() { i.s.leave(e.env.Clock()) }()
+	defer func() { i.s.deauthenticate(e.env.Clock()) }()
 	if refused := i.enter(namespace); refused != "" {
 		return refused
 	}

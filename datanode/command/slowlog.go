@@ -48,16 +48,16 @@ type slowLogs struct {
 	bytes  int
 }
 
-// partOf is whose log a session's commands are in: its namespace's, or operators'.
-func (s *Session) partOf() uint64 {
+// scopeID is whose log a session's commands are in: its namespace's, or operators'.
+func (s *Session) scopeID() uint64 {
 	if s.grant.Admin() {
-		return operators
+		return adminScope
 	}
 	return s.grant.NamespaceID
 }
 
-// operators is no namespace's id.
-const operators = 0
+// adminScope is no namespace's id.
+const adminScope = 0
 
 // add notes an entry, and drops what is beyond the bounds.
 func (l *slowLogs) add(part uint64, e slowEntry, keep int64) {
@@ -127,7 +127,7 @@ func (l *slowLogs) forgetOldest() {
 func (l *slowLogs) list(part uint64, count int64) (list []slowEntry) {
 	l.mu.Lock()
 	for of, r := range l.rings {
-		if part == operators || of == part {
+		if part == adminScope || of == part {
 			n := int64(len(r.entries))
 			if count >= 0 {
 				n = min(n, count)
@@ -147,7 +147,7 @@ func (l *slowLogs) list(part uint64, count int64) (list []slowEntry) {
 func (l *slowLogs) count(part uint64) (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if part != operators {
+	if part != adminScope {
 		if r := l.rings[part]; r != nil {
 			n = len(r.entries)
 		}
@@ -164,16 +164,16 @@ func (l *slowLogs) reset(part uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for of, r := range l.rings {
-		if part == operators || of == part {
+		if part == adminScope || of == part {
 			l.bytes -= r.bytes
 			r.entries, r.bytes = nil, 0
 		}
 	}
 }
 
-// late notes a command that took as long as somebody watches for. Its time is its own, without that of waiting for
+// recordSlow notes a command that took as long as somebody watches for. Its time is its own, without that of waiting for
 // locks or for the commit.
-func (e *Executor) late(s *Session, cmd *command, args [][]byte, took time.Duration) {
+func (e *Executor) recordSlow(s *Session, cmd *command, args [][]byte, took time.Duration) {
 	if !s.grant.Valid() { // a stranger's: nobody's log
 		return
 	}
@@ -183,14 +183,14 @@ func (e *Executor) late(s *Session, cmd *command, args [][]byte, took time.Durat
 		for a := range slowShown.of(cmd, args) {
 			entry.args = append(entry.args, string(a))
 		}
-		e.slow.add(s.partOf(), entry, keep)
+		e.slow.add(s.scopeID(), entry, keep)
 	}
 	if ms := e.tunables.latencyMS.Load(); ms > 0 && took.Milliseconds() >= ms {
 		event := "command"
 		if cmd.Flags&family.FlagFast != 0 {
 			event = "fast-command"
 		}
-		e.latency.add(s.partOf(), event, now, took.Milliseconds())
+		e.latency.add(s.scopeID(), event, now, took.Milliseconds())
 	}
 }
 
@@ -224,7 +224,7 @@ func slowlogGet(c *Ctx) {
 			return
 		}
 	}
-	list := c.ex.slow.list(c.Session.partOf(), count)
+	list := c.ex.slow.list(c.Session.scopeID(), count)
 	admin := c.Session.grant.Admin()
 	c.Out.Array(len(list))
 	for i := range list {
@@ -254,9 +254,9 @@ func (c *Ctx) namespaceName(id uint64) string {
 	return ""
 }
 
-func slowlogLen(c *Ctx) { c.Out.Int(int64(c.ex.slow.count(c.Session.partOf()))) }
+func slowlogLen(c *Ctx) { c.Out.Int(int64(c.ex.slow.count(c.Session.scopeID()))) }
 
 func slowlogReset(c *Ctx) {
-	c.ex.slow.reset(c.Session.partOf())
+	c.ex.slow.reset(c.Session.scopeID())
 	c.Out.OK()
 }

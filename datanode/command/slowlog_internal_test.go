@@ -24,9 +24,9 @@ func TestSlowLogsOfAllAreBounded(t *testing.T) {
 	if l.count(7) != 0 || l.count(8) != 1 || len(l.rings) != slowNamespacesMax {
 		t.Errorf("%d namespaces, %d of the oldest's", len(l.rings), l.count(7))
 	}
-	l.reset(operators)
-	if l.bytes != 0 || l.count(operators) != 0 {
-		t.Errorf("%d bytes, and %d entries, are left", l.bytes, l.count(operators))
+	l.reset(adminScope)
+	if l.bytes != 0 || l.count(adminScope) != 0 {
+		t.Errorf("%d bytes, and %d entries, are left", l.bytes, l.count(adminScope))
 	}
 }
 
@@ -40,7 +40,7 @@ func TestSlowLogList(t *testing.T) {
 		part  uint64
 		count int64
 		want  string
-	}{{operators, 5, "[11 10 9 8 7]"}, {operators, 0, "[]"}, {operators, 100, "[11 10 9 8 7 6 5 4 3 2 1 0]"}, {2, -1, "[10 7 4 1]"}, {2, 2, "[10 7]"}, {9, -1, "[]"}} {
+	}{{adminScope, 5, "[11 10 9 8 7]"}, {adminScope, 0, "[]"}, {adminScope, 100, "[11 10 9 8 7 6 5 4 3 2 1 0]"}, {2, -1, "[10 7 4 1]"}, {2, 2, "[10 7]"}, {9, -1, "[]"}} {
 		got := []string{}
 		for _, e := range l.list(tt.part, tt.count) {
 			got = append(got, e.args[0])
@@ -49,7 +49,7 @@ func TestSlowLogList(t *testing.T) {
 			t.Errorf("%d of %d are %v, want %s", tt.count, tt.part, got, tt.want)
 		}
 	}
-	if l.count(operators) != 12 || l.count(1) != 4 || l.count(9) != 0 {
-		t.Errorf("%d, %d and %d entries", l.count(operators), l.count(1), l.count(9))
+	if l.count(adminScope) != 12 || l.count(1) != 4 || l.count(9) != 0 {
+		t.Errorf("%d, %d and %d entries", l.count(adminScope), l.count(1), l.count(9))
 	}
 }

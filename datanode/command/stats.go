@@ -11,8 +11,8 @@ import (
 	"github.com/atolldb/atoll/datanode/tenant"
 )
 
-// namespaceStats counts what one namespace did on this node since its start, and has what its sessions share.
-type namespaceStats struct {
+// namespaceState counts what one namespace did on this node since its start, and has what its sessions share.
+type namespaceState struct {
 	id          uint64
 	memory      *budget.Account
 	commands    atomic.Uint64
@@ -27,14 +27,14 @@ type namespaceStats struct {
 	errors      [family.ErrorCodes]atomic.Uint64         // error replies
 	byCommand   atomic.Pointer[byCommand]                // nil: it has none, or had no command yet
 	base        atomic.Pointer[counts]                   // what it had counted at CONFIG RESETSTAT
-	flow        flow
+	flow        rateMeter
 
 	rules                                  atomic.Pointer[rules] // the last that were made
-	callRate, inRate, outRate, settingRate bucket
-	logRate                                bucket       // of lines that scripts log
-	sameRate                               bucket       // of settings that are said to be set already
+	callRate, inRate, outRate, settingRate rateBucket
+	logRate                                rateBucket   // of lines that scripts log
+	sameRate                               rateBucket   // of settings that are said to be set already
 	keys, bytes                            atomic.Int64 // reserved by runs
-	waiting                                waiting
+	blocked                                blockedClients
 	scripts                                script.Cache
 	libraries                              script.Cache // of functions
 	long                                   longScripts
@@ -68,20 +68,20 @@ type tokenUse struct {
 	reportedConnections uint32
 }
 
-// namespaceStats returns the counters of a namespace, made at first use.
-func (e *Executor) namespaceStats(id uint64) *namespaceStats {
+// namespaceState returns the counters of a namespace, made at first use.
+func (e *Executor) namespaceState(id uint64) *namespaceState {
 	if s, ok := e.stats.namespaces.Load(id); ok {
-		return s.(*namespaceStats)
+		return s.(*namespaceState)
 	}
-	made := &namespaceStats{id: id, memory: e.budget.NewAccount()}
+	made := &namespaceState{id: id, memory: e.budget.NewAccount()}
 	made.hub.account.whole = &e.sessions.pushed
 	e.initScripts(made)
 	s, _ := e.stats.namespaces.LoadOrStore(id, made)
-	return s.(*namespaceStats)
+	return s.(*namespaceState)
 }
 
-// mark has Usage look at a namespace.
-func (e *Executor) mark(st *namespaceStats) {
+// markForUsage has Usage look at a namespace.
+func (e *Executor) markForUsage(st *namespaceState) {
 	if st.marked.Load() || st.marked.Swap(true) {
 		return
 	}
@@ -90,9 +90,9 @@ func (e *Executor) mark(st *namespaceStats) {
 	e.stats.marks = append(e.stats.marks, st)
 }
 
-// enter makes the session one of a namespace's, by a grant, unless it has most of them already; 0 is no bound.
+// joinNamespace makes the session one of a namespace's, by a grant, unless it has most of them already; 0 is no bound.
 // Sessions of forwarded commands are nobody's.
-func (e *Executor) enter(s *Session, st *namespaceStats, g *tenant.Grant, most uint64) bool {
+func (e *Executor) joinNamespace(s *Session, st *namespaceState, g *tenant.Grant, most uint64) bool {
 	as := membership{g.TokenID, g.Admin()}
 	if s.registry == nil || (s.in == st && s.as == as) {
 		return true
@@ -101,16 +101,16 @@ func (e *Executor) enter(s *Session, st *namespaceStats, g *tenant.Grant, most u
 		return false
 	}
 	if s.in != st {
-		s.depart()
+		s.leaveNamespace()
 	}
 	s.in, s.as, s.marker = st, as, e
-	e.mark(st)
+	e.markForUsage(st)
 	return true
 }
 
 // add is enter, but for the session's own part. Who is in already keeps the place, also by another token: nobody gets
 // in between.
-func (st *namespaceStats) add(s *Session, as membership, most uint64) bool {
+func (st *namespaceState) add(s *Session, as membership, most uint64) bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	was, in := st.sessions[s]
@@ -142,8 +142,8 @@ func (st *namespaceStats) add(s *Session, as membership, most uint64) bool {
 	return true
 }
 
-// depart takes the session out of the namespace that it has entered.
-func (s *Session) depart() {
+// leaveNamespace takes the session out of the namespace that it has entered.
+func (s *Session) leaveNamespace() {
 	st := s.in
 	if st == nil {
 		return
@@ -151,12 +151,12 @@ func (s *Session) depart() {
 	st.mu.Lock()
 	st.leave(s, s.as)
 	st.mu.Unlock()
-	s.marker.mark(st)
+	s.marker.markForUsage(st)
 	s.in, s.as = nil, membership{}
 }
 
 // leave takes a session away from its token's, under the lock.
-func (st *namespaceStats) leave(s *Session, as membership) {
+func (st *namespaceState) leave(s *Session, as membership) {
 	delete(st.sessions, s)
 	if as.admin {
 		st.admins--
@@ -168,21 +168,21 @@ func (st *namespaceStats) leave(s *Session, as membership) {
 }
 
 // count is the number of the namespace's sessions now.
-func (st *namespaceStats) count() int {
+func (st *namespaceState) count() int {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	return len(st.sessions)
 }
 
 // tenants is the number of those that aren't admins'.
-func (st *namespaceStats) tenants() int {
+func (st *namespaceState) tenants() int {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	return len(st.sessions) - st.admins
 }
 
 // members returns the namespace's sessions in the order in which they were opened.
-func (st *namespaceStats) members() []*Session {
+func (st *namespaceState) members() []*Session {
 	st.mu.Lock()
 	list := make([]*Session, 0, len(st.sessions))
 	for s := range st.sessions {
@@ -200,8 +200,8 @@ func (e *Executor) EndFallen(v *tenant.View, namespaces []uint64, now time.Time)
 		if !ok || (i > 0 && namespaces[i-1] == id) {
 			continue
 		}
-		e.mark(st.(*namespaceStats)) // its limits may be others
-		for _, s := range st.(*namespaceStats).fallen(v, now.UnixMilli()) {
+		e.markForUsage(st.(*namespaceState)) // its limits may be others
+		for _, s := range st.(*namespaceState).revokedSessions(v, now.UnixMilli()) {
 			e.log.Debug("session ended: its token or namespace is gone", "session", s.ID)
 			s.Close()
 		}
@@ -211,12 +211,12 @@ func (e *Executor) EndFallen(v *tenant.View, namespaces []uint64, now time.Time)
 // EndStale closes every session that has authenticated once the node has not heard from the metadata service for longer than ViewStaleMax: its
 // token may be revoked.
 func (e *Executor) EndStale() {
-	if !e.stale() {
+	if !e.viewIsStale() {
 		return
 	}
 	ended := 0
 	for _, st := range e.stats.namespaces.Range {
-		for _, s := range st.(*namespaceStats).authenticated() {
+		for _, s := range st.(*namespaceState).authenticated() {
 			s.Close()
 			ended++
 		}
@@ -226,23 +226,23 @@ func (e *Executor) EndStale() {
 	}
 }
 
-// stale says that the node's view may be too old to let a token in.
-func (e *Executor) stale() bool {
+// viewIsStale says that the node's view may be too old to let a token in.
+func (e *Executor) viewIsStale() bool {
 	return e.limits.ViewStaleMax > 0 && e.node.Facts().ViewAge > e.limits.ViewStaleMax
 }
 
-func (st *namespaceStats) authenticated() (list []*Session) {
+func (st *namespaceState) authenticated() (list []*Session) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	for s := range st.sessions {
-		if s.granted() {
+		if s.hasToken() {
 			list = append(list, s)
 		}
 	}
 	return list
 }
 
-func (st *namespaceStats) fallen(v *tenant.View, nowMS int64) (list []*Session) {
+func (st *namespaceState) revokedSessions(v *tenant.View, nowMS int64) (list []*Session) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	for s := range st.sessions {

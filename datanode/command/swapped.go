@@ -30,14 +30,14 @@ func (e *Executor) Listeners() (of func(namespace uint64) store.Listener, done f
 			tracked()
 		}
 		for _, namespace := range swapped {
-			e.namespaceStats(namespace).waiting.retryAll()
+			e.namespaceState(namespace).blocked.retryAll()
 		}
 	}
 }
 
 // retryAll makes blocked clients try their commands again, after their namespace's data was swapped outside of any command. To keep their order,
 // it wakes those of each key up to the first that writes, whose run serves the rest.
-func (b *waiting) retryAll() {
+func (b *blockedClients) retryAll() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, q := range b.keys {
@@ -50,7 +50,7 @@ func (b *waiting) retryAll() {
 func (q *waitQueue) retryFirst() {
 	for el := q.Front(); el != nil; el = el.Next() {
 		w := el.Value.(*waiter)
-		if w.again(); w.cmd.Flags&family.FlagWrite != 0 {
+		if w.requestRetry(); w.cmd.Flags&family.FlagWrite != 0 {
 			return
 		}
 	}

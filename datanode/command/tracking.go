@@ -62,7 +62,7 @@ type tracking struct {
 // tracker is a session that tracks, or did, in one namespace.
 type tracker struct {
 	session  *Session
-	of       *namespaceStats
+	of       *namespaceState
 	mode     atomic.Pointer[trackingMode] // nil: it doesn't any more
 	broken   atomic.Bool                  // the session that is told instead has gone
 	deferral atomic.Pointer[deferral]     // nil unless it has NOLOOP and a forwarded command under way
@@ -239,7 +239,7 @@ func (c *changes) end() {
 const changesRetainBytes = 64 << 10
 
 // listen has the run of a transaction tell what it changes, if somebody tracks keys of its namespace, here or on the replica that has forwarded it. Its locks are held.
-func (sc *scratch) listen(st *namespaceStats) {
+func (sc *scratch) listen(st *namespaceState) {
 	if sc.changes.report != nil {
 		sc.changes.report.restart()
 	} else if st.tracking.any.Load() == 0 {
@@ -422,7 +422,7 @@ func (e *Executor) switchTrackedStore(handle StoreHandle) {
 	}
 	e.followed.Store(nil)
 	e.stats.namespaces.Range(func(_, st any) bool {
-		e.invalidateAll(st.(*namespaceStats))
+		e.invalidateAll(st.(*namespaceState))
 		return true
 	})
 	e.followed.Store(handle.Store())
@@ -444,13 +444,13 @@ func (e *Executor) trackingListeners() (of func(namespace uint64) store.Listener
 	if e.sessions.tracked.clients.Load() == 0 {
 		return nil, nil
 	}
-	all := map[*namespaceStats]*changes{}
+	all := map[*namespaceState]*changes{}
 	of = func(namespace uint64) store.Listener {
 		found, ok := e.stats.namespaces.Load(namespace)
-		if !ok || found.(*namespaceStats).tracking.any.Load() == 0 {
+		if !ok || found.(*namespaceState).tracking.any.Load() == 0 {
 			return func([]byte, store.Change) {}
 		}
-		st := found.(*namespaceStats)
+		st := found.(*namespaceState)
 		if all[st] == nil {
 			all[st] = new(changes)
 		}
@@ -467,7 +467,7 @@ func (e *Executor) trackingListeners() (of func(namespace uint64) store.Listener
 }
 
 // sweptTracked tells of what the sweeper has deleted. The keys' locks are held.
-func (e *Executor) sweptTracked(st *namespaceStats, swept *store.Swept) {
+func (e *Executor) sweptTracked(st *namespaceState, swept *store.Swept) {
 	if st.tracking.any.Load() == 0 {
 		return
 	}

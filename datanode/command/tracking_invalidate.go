@@ -61,7 +61,7 @@ func (n *invalidation) release() {
 
 // invalidateChanges tells those who track of changed keys. By is the session whose command has changed them, nil if it is none of this node's. The
 // keys' locks are held, and nobody is waited for.
-func (e *Executor) invalidateChanges(st *namespaceStats, ch *changes, by *Session) {
+func (e *Executor) invalidateChanges(st *namespaceState, ch *changes, by *Session) {
 	if ch.all {
 		e.invalidateAll(st)
 		return
@@ -87,7 +87,7 @@ func (e *Executor) invalidateChanges(st *namespaceStats, ch *changes, by *Sessio
 }
 
 // invalidateByPrefix tells who tracks by prefixes, of each prefix in one message.
-func (e *Executor) invalidateByPrefix(st *namespaceStats, keys [][]byte, by *Session, index uint64) {
+func (e *Executor) invalidateByPrefix(st *namespaceState, keys [][]byte, by *Session, index uint64) {
 	slices.SortFunc(keys, bytes.Compare)
 	keys = slices.CompactFunc(keys, bytes.Equal)
 	tr := &st.tracking
@@ -116,7 +116,7 @@ func (e *Executor) invalidateByPrefix(st *namespaceStats, keys [][]byte, by *Ses
 }
 
 // invalidateAll has all who track in a namespace forget all keys.
-func (e *Executor) invalidateAll(st *namespaceStats) {
+func (e *Executor) invalidateAll(st *namespaceState) {
 	tr := &st.tracking
 	if tr.any.Load() == 0 {
 		return
@@ -153,24 +153,24 @@ func (e *Executor) invalidate(to []*tracker, n *invalidation) {
 		}
 		m := n.in(p.proto.Load())
 		if !p.add(m, pushBytesHard) {
-			e.cutSlow(target)
+			e.disconnectSlow(target)
 			continue
 		}
-		if how.redirect != 0 && target.ends() { // since redirected has looked
+		if how.redirect != 0 && target.isEnding() { // since redirected has looked
 			e.redirectBroke(t, how)
 		}
 		size += len(m.resp)
 		e.sessions.tracked.sent.Add(1)
 	}
 	if size > 0 && len(to) > 0 {
-		e.pushed(to[0].of, size)
+		e.countPushed(to[0].of, size)
 	}
 }
 
 // redirectTarget returns the session that is told instead of one that tracks. If it has gone, the one that tracks is told that.
 func (e *Executor) redirectTarget(t *tracker, how *trackingMode) *Session {
 	target := e.sessions.find(how.redirect)
-	if target == nil || target.ends() || target.sharedGrant().NamespaceID != t.of.id {
+	if target == nil || target.isEnding() || target.sharedGrant().NamespaceID != t.of.id {
 		e.redirectBroke(t, how)
 		return nil
 	}
@@ -178,8 +178,8 @@ func (e *Executor) redirectTarget(t *tracker, how *trackingMode) *Session {
 	return target
 }
 
-// ends reports whether what is pushed to the session now may never be sent. Any goroutine may ask.
-func (s *Session) ends() bool { return s.ending.Load() || s.closed.Load() }
+// isEnding reports whether what is pushed to the session now may never be sent. Any goroutine may ask.
+func (s *Session) isEnding() bool { return s.ending.Load() || s.closed.Load() }
 
 // BeginClose is called as soon as a connection is bound to end, before its last reply is sent: the session stays registered for a while after that. Clients
 // that redirect their invalidations to it are told that the redirection is broken, from now on, and at once if something is still waiting to be sent.
@@ -212,7 +212,7 @@ func (e *Executor) redirectBroke(t *tracker, how *trackingMode) {
 		m := newMessage(p.of.Load(), redcon.AppendInt(b, how.redirect))
 		defer m.release()
 		if !p.add(m, pushBytesHard) {
-			e.cutSlow(t.session)
+			e.disconnectSlow(t.session)
 		}
 	}
 }

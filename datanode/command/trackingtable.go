@@ -29,7 +29,7 @@ const (
 // trackingTable has the keys of a namespace that sessions have copies of, and which sessions these are. A session that ends stays in it until the
 // key changes, or others read it.
 type trackingTable struct {
-	of          *namespaceStats
+	of          *namespaceState
 	account     *trackingAccount
 	keys, items atomic.Int64
 	bytes       atomic.Int64
@@ -91,7 +91,7 @@ func (a *trackingAccount) largest() *trackingTable {
 }
 
 // begin makes a namespace's table ready for the first session.
-func (t *trackingTable) begin(of *namespaceStats, a *trackingAccount) {
+func (t *trackingTable) begin(of *namespaceState, a *trackingAccount) {
 	if t.shards == nil {
 		t.of, t.account, t.seed, t.shards = of, a, maphash.MakeSeed(), make([]trackingShard, trackingShards)
 	}

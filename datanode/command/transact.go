@@ -51,11 +51,11 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 		sc.ctx.Tx = &sc.tx
 		sc.listen(parts[0].session.stats)
 	}
-	e.watch(&sc.ctx)
+	e.startTiming(&sc.ctx)
 	err := e.callAll(sc, parts)
 	if st := parts[0].session.stats; st != nil {
 		if err == nil {
-			st.looked(&sc.ctx.Looks)
+			st.countLookups(&sc.ctx.Looks)
 		}
 		if n := sc.ctx.Limited; n > 0 {
 			st.limited.Add(uint64(n))
@@ -114,7 +114,7 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 	}
 	each := (e.elapsed() - began) / time.Duration(max(total, 1))
 	for i := range parts {
-		e.book(&parts[i], each)
+		e.recordPart(&parts[i], each)
 	}
 }
 
@@ -170,8 +170,8 @@ func (e *Executor) lockPlan(sc *scratch, parts []batchPart, handle StoreHandle) 
 			}
 		}
 	}
-	if b := &parts[0].session.stats.waiting; r.Write && !r.Exclusive && b.any.Load() > 0 {
-		b.cover(sc, parts)
+	if b := &parts[0].session.stats.blocked; r.Write && !r.Exclusive && b.any.Load() > 0 {
+		b.lockDestinations(sc, parts)
 	}
 	r.Hashes = sc.hashes
 	return r
@@ -195,7 +195,7 @@ func (e *Executor) callAll(sc *scratch, parts []batchPart) (err error) {
 			err = errSplit
 		default:
 			part := &parts[0]
-			err = e.panicked(part.session, sc.ctx.handle, r)
+			err = e.panicToError(part.session, sc.ctx.handle, r)
 			if part.done < len(part.plan) { // else it was a waiter's, behind the last one of a transaction
 				part.plan[part.done].kind = kindData // its reply is replaced too
 				part.plan[part.done].end = part.session.Out.Len()
@@ -246,7 +246,7 @@ func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool)
 		}
 		p := &part.plan[i]
 		if s.rules != nil && p.kind != kindRefused {
-			e.ask(sc, s, p, &part.cmds[i])
+			e.checkLimits(sc, s, p, &part.cmds[i])
 			if part.isMulti && p.kind == kindRefused {
 				return false, Error(p.refusal)
 			}
@@ -258,7 +258,7 @@ func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool)
 			s.queue(p.cmd, &part.cmds[i])
 		case kindAnswered:
 			s.Out.Erred()
-			s.Out.RawReply(s.multi.answers[i])
+			s.Out.RawReply(s.multi.primaryReplies[i])
 			p.failed = s.Out.Erred()
 		default:
 			if err := e.callCommand(sc, part, i, others); err != nil {
@@ -277,7 +277,7 @@ func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool)
 		}
 	}
 	if len(sc.ready) > 0 {
-		e.serve(sc, s)
+		e.serveWaiters(sc, s)
 	}
 	return true, nil
 }
@@ -292,7 +292,7 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 		return nil
 	}
 	if w := s.waiter.Load(); w != nil { // it tries again
-		args, c.Waited, p.again = w.args, true, true
+		args, c.Waited, p.retried = w.args, true, true
 	}
 	s.found = 0
 	e.invoke(sc, c, p, args)
@@ -303,7 +303,7 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 	}
 	if !part.isMulti {
 		if len(sc.ready) > 0 {
-			e.serve(sc, s)
+			e.serveWaiters(sc, s)
 		}
 		if c.changes != nil {
 			s.takeOwnInvalidations(at)

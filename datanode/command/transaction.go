@@ -42,32 +42,32 @@ type transaction struct {
 	watched   store.Watched
 	// published is what the commands of a running one have published: it is sent once they are committed.
 	published []published
-	// answers are the primary's replies to the commands that it has executed, nil for others; this node executes the rest.
-	answers [][]byte
-	saves   bool // BGSAVE was among them: the save begins after the commit, and has all of it
-	// listened and before are to take back what it has changed of the session, if it fails.
-	listened []listening
-	before   choices
+	// primaryReplies are the primary's replies to the commands that it has executed, nil for others; this node executes the rest.
+	primaryReplies [][]byte
+	saves          bool // BGSAVE was among them: the save begins after the commit, and has all of it
+	// subscriptionChanges and before are to take back what it has changed of the session, if it fails.
+	subscriptionChanges []subscriptionChange
+	before              connSettings
 }
 
-// choices are what a connection has chosen for itself, but for its token and its subscriptions.
-type choices struct {
+// connSettings are what a connection has chosen for itself, but for its token and its subscriptions.
+type connSettings struct {
 	db, proto int
 	replies   replyMode
 	name      string
-	tracks    *trackingMode
+	tracking  *trackingMode
 }
 
-func (s *Session) choices() choices {
-	return choices{s.DB, s.Out.Proto(), s.replies, s.Name(), s.trackingMode()}
+func (s *Session) settings() connSettings {
+	return connSettings{s.DB, s.Out.Proto(), s.replies, s.Name(), s.trackingMode()}
 }
 
-func (s *Session) restore(to choices) {
+func (s *Session) restoreSettings(to connSettings) {
 	s.selectDB(to.db)
 	s.setProto(to.proto)
 	s.replies = to.replies
 	s.setName(to.name)
-	s.track(to.tracks)
+	s.track(to.tracking)
 }
 
 // queueFrame is what a queued argument takes beside its bytes.
@@ -98,12 +98,12 @@ func multi(c *Ctx) {
 		c.Fail(errNestedMulti)
 		return
 	}
-	c.Session.begin()
+	c.Session.beginMulti()
 	c.Out.OK()
 }
 
-// begin opens a transaction.
-func (s *Session) begin() {
+// beginMulti opens a transaction.
+func (s *Session) beginMulti() {
 	s.multi.open = true
 	s.queued.Store(1)
 }
@@ -113,7 +113,7 @@ func discard(c *Ctx) {
 		c.Fail(errDiscardNoMulti)
 		return
 	}
-	c.Session.discard()
+	c.Session.discardMulti()
 	c.Out.OK()
 }
 
@@ -144,8 +144,8 @@ func (s *Session) unwatch() {
 	s.watches.Store(0)
 }
 
-// discard forgets the session's transaction, and what it watches.
-func (s *Session) discard() {
+// discardMulti forgets the session's transaction, and what it watches.
+func (s *Session) discardMulti() {
 	s.unwatch()
 	if s.multi.open {
 		s.multi = transaction{}
@@ -174,7 +174,7 @@ func (s *Session) refuse(p *planned) {
 	exec := p.cmd != nil && p.cmd.Name == "exec"
 	switch {
 	case exec:
-		s.discard()
+		s.discardMulti()
 		s.Out.Error(execAborted + strings.TrimPrefix(p.refusal, "ERR "))
 		return
 	case s.multi.open:
@@ -183,18 +183,18 @@ func (s *Session) refuse(p *planned) {
 	s.Out.Error(p.refusal)
 }
 
-// answerWithoutData refuses a command on a node that is loading. As in Redis, MULTI and DISCARD are accepted: if the node began to serve after it had
+// answerWhileLoading refuses a command on a node that is loading. As in Redis, MULTI and DISCARD are accepted: if the node began to serve after it had
 // refused a MULTI, it would execute the rest of a pipelined transaction command by command.
-func (e *Executor) answerWithoutData(s *Session, args [][]byte, why error) {
+func (e *Executor) answerWhileLoading(s *Session, args [][]byte, why error) {
 	p := planned{refusal: ErrorText(why)}
 	if s.multi.open {
 		p.cmd = find(e.table.byName, args[0])
 	}
 	switch {
-	case !s.multi.open && is(args[0], "multi") && s.grant.Valid() && e.pass(&candidate{ex: e, session: s, args: args}) == "":
-		s.begin()
+	case !s.multi.open && is(args[0], "multi") && s.grant.Valid() && e.checkGates(&candidate{ex: e, session: s, args: args}) == "":
+		s.beginMulti()
 	case s.multi.open && is(args[0], "discard") && len(args) == 1:
-		s.discard()
+		s.discardMulti()
 	default:
 		s.refuse(&p)
 		return
@@ -243,7 +243,7 @@ func exec(c *Ctx) {
 			s.multi.running = false
 			return
 		}
-		s.discard()
+		s.discardMulti()
 	}()
 	if s.multi.aborted {
 		c.Fail(errExecAbort)
@@ -253,7 +253,7 @@ func exec(c *Ctx) {
 		c.Out.NullArray()
 		return
 	}
-	s.multi.running, s.multi.before = true, s.choices()
+	s.multi.running, s.multi.before = true, s.settings()
 	c.ex.executeMulti(s, c.handle)
 	if s.multi.saves {
 		c.after = c.ex.saveScheduled
@@ -281,11 +281,11 @@ func (e *Executor) tryMulti(s *Session, handle StoreHandle) (done bool) {
 	t, c := &s.multi, &s.scratch.candidate
 	s.apart = false
 	part := [1]batchPart{{session: s, cmds: t.cmds, isMulti: true, plan: make([]planned, len(t.cmds))}}
-	data, unfit := t.watched.Len() > 0, unfit(handle.Store())
+	data, unfit := t.watched.Len() > 0, storeWriteRefusal(handle.Store())
 	for i := range t.cmds {
-		*c = candidate{ex: e, session: s, args: t.cmds[i].Args, store: handle.Store(), primary: handle.Primary(), unfit: unfit}
-		if t.answers != nil && t.answers[i] != nil {
-			part[0].plan[i] = planned{cmd: e.lookupCommand(s, c.args), kind: kindAnswered, asked: true}
+		*c = candidate{ex: e, session: s, args: t.cmds[i].Args, store: handle.Store(), primary: handle.Primary(), writeRefusal: unfit}
+		if t.primaryReplies != nil && t.primaryReplies[i] != nil {
+			part[0].plan[i] = planned{cmd: e.lookupCommand(s, c.args), kind: kindAnswered, limitsChecked: true}
 			continue
 		}
 		part[0].plan[i] = c.planned(handle.Store())
@@ -304,8 +304,8 @@ func (part *batchPart) undo() {
 	s := part.session
 	if part.isMulti {
 		s.multi.saves = false
-		s.restore(s.multi.before)
-		s.listenAsBefore()
+		s.restoreSettings(s.multi.before)
+		s.restoreSubscriptions()
 	}
 	s.multi.published = nil
 	s.Out.Truncate(part.replyStart)

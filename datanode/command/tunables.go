@@ -21,15 +21,15 @@ type tunables struct {
 	slowLen    atomic.Int64 // entries that a namespace's slow log keeps
 	latencyMS  atomic.Int64 // from which a command is a latency event; 0: none is
 	busyMS     atomic.Int64 // after which who waits for a script is told that it is busy
-	edge       Edge
+	edge       ConnLimits
 	tracked    *atomic.Int64 // keys that clients track at most; 0: as many as fit
-	// watched is the shortest of these times, which is all that commands that take less cost. With notWatched nobody
+	// slowThreshold is the shortest of these times, which is all that commands that take less cost. With timingOff nobody
 	// asks, and no clock is read for each.
-	watched atomic.Int64 // nanoseconds
+	slowThreshold atomic.Int64 // nanoseconds
 }
 
-// Edge are the limits of connections, which the edge asks for whenever it holds one against them.
-type Edge struct {
+// ConnLimits are the limits of connections, which the edge asks for whenever it holds one against them.
+type ConnLimits struct {
 	MaxClients  atomic.Int64
 	MemoryBytes atomic.Int64 // of all clients' buffers
 	IdleNanos   atomic.Int64 // 0: no limit
@@ -39,7 +39,7 @@ type Edge struct {
 
 // Begin sets what holds until CONFIG SET, before any connection. The process may not open more than clientsMost
 // connections; 0 is no bound. The bound of the process's memory counts on MemoryBytes growing no more.
-func (e *Edge) Begin(maxClients, memoryBytes int, idle time.Duration, clientsMost int) {
+func (e *ConnLimits) Begin(maxClients, memoryBytes int, idle time.Duration, clientsMost int) {
 	e.MaxClients.Store(int64(maxClients))
 	e.MemoryBytes.Store(int64(memoryBytes))
 	e.IdleNanos.Store(int64(idle))
@@ -47,10 +47,10 @@ func (e *Edge) Begin(maxClients, memoryBytes int, idle time.Duration, clientsMos
 }
 
 // Edge returns the limits of connections.
-func (e *Executor) Edge() *Edge { return &e.tunables.edge }
+func (e *Executor) Edge() *ConnLimits { return &e.tunables.edge }
 
 const (
-	notWatched      = math.MaxInt64
+	timingOff       = math.MaxInt64
 	slowMicrosFirst = 10_000
 	slowLenFirst    = 128
 	busyMSFirst     = 5000
@@ -64,25 +64,25 @@ func (t *tunables) begin() {
 	t.slowLen.Store(slowLenFirst)
 	t.busyMS.Store(busyMSFirst)
 	t.edge.Begin(10_000, 1<<30, 0, 0) // where there is no edge
-	t.rewatch()
+	t.updateSlowThreshold()
 }
 
-// rewatch computes watched.
-func (t *tunables) rewatch() {
-	least := int64(notWatched)
+// updateSlowThreshold computes watched.
+func (t *tunables) updateSlowThreshold() {
+	least := int64(timingOff)
 	if us := t.slowMicros.Load(); us >= 0 && t.slowLen.Load() > 0 {
 		least = nanoseconds(us, time.Microsecond)
 	}
 	if ms := t.latencyMS.Load(); ms > 0 {
 		least = min(least, nanoseconds(ms, time.Millisecond))
 	}
-	t.watched.Store(least)
+	t.slowThreshold.Store(least)
 }
 
 // nanoseconds is n units; more than fit are as many as fit.
 func nanoseconds(n int64, unit time.Duration) int64 {
-	if n > (notWatched-1)/int64(unit) {
-		return notWatched - 1
+	if n > (timingOff-1)/int64(unit) {
+		return timingOff - 1
 	}
 	return n * int64(unit)
 }
@@ -120,7 +120,7 @@ func (t *tunables) list() []tunable {
 func (k *tunable) String() string { return strconv.FormatInt(k.value.Load()/k.unit, 10) }
 
 // tooManyClients refuses more clients than the process may open files for.
-func (e *Edge) tooManyClients(n int64) string {
+func (e *ConnLimits) tooManyClients(n int64) string {
 	if e.clientsMost == 0 || n <= e.clientsMost {
 		return ""
 	}
@@ -221,7 +221,7 @@ func configSet(c *Ctx) {
 		chosen[i].value.Store(values[i])
 		changes = append(changes, chosen[i].name, chosen[i].String())
 	}
-	t.rewatch()
+	t.updateSlowThreshold()
 	c.ex.log.Info("settings were changed, until the process ends", append(changes, "token", c.Session.grant.TokenID)...)
 	c.Out.OK()
 }

@@ -37,7 +37,7 @@ type Usage struct {
 	at         time.Time // of the last look
 	cursor     uint64    // the id of the namespace that was told last without a change
 	catchingUp bool      // until every namespace was told again
-	sent       []*namespaceStats
+	sent       []*namespaceState
 }
 
 // NewUsage returns the usage of an executor's node.
@@ -75,7 +75,7 @@ func (u *Usage) Collect(v *tenant.View, data *store.Store, now time.Time) (token
 		}
 		all := false
 		if tokens, all = st.tokenUses(v, tokens, false); !all || again {
-			u.ex.mark(st)
+			u.ex.markForUsage(st)
 		}
 	}
 	return u.step(v, data, tokens, namespaces)
@@ -93,7 +93,7 @@ func (u *Usage) step(v *tenant.View, data *store.Store, tokens []*atollpb.TokenU
 		}
 		left--
 		if got, ok := u.ex.stats.namespaces.Load(ns.ID); ok {
-			st := got.(*namespaceStats)
+			st := got.(*namespaceState)
 			if tokens, ok = st.tokenUses(v, tokens, true); !ok {
 				return tokens, namespaces
 			}
@@ -103,12 +103,12 @@ func (u *Usage) step(v *tenant.View, data *store.Store, tokens []*atollpb.TokenU
 				use.Keys, use.Bytes = atLeast0(sum.Keys), atLeast0(sum.Bytes)
 				namespaces = append(namespaces, use)
 				if use.Keys != st.reported.use.Keys || use.Bytes != st.reported.use.Bytes { // without a command: by expiry, or as a replica
-					u.ex.mark(st)
+					u.ex.markForUsage(st)
 				}
 			}
 		} else if sum := data.Usage(ns.ID); sum.Keys > 0 {
 			if ns.Limits != nil {
-				u.ex.mark(u.ex.namespaceStats(ns.ID)) // next time it is held against its soft limits
+				u.ex.markForUsage(u.ex.namespaceState(ns.ID)) // next time it is held against its soft limits
 			}
 			namespaces = append(namespaces, &atollpb.NamespaceUse{NamespaceId: ns.ID, Keys: atLeast0(sum.Keys), Bytes: atLeast0(sum.Bytes)})
 		}
@@ -123,13 +123,13 @@ func (u *Usage) Again() {
 	u.catchingUp, u.cursor = true, 0
 	for _, st := range u.sent {
 		st.reported.use = nil
-		u.ex.mark(st)
+		u.ex.markForUsage(st)
 	}
 	u.sent = u.sent[:0]
 }
 
 // measure says what a namespace uses, and notes what is beyond a soft bound. A namespace that is gone is nil.
-func (u *Usage) measure(st *namespaceStats, ns *tenant.Namespace, data *store.Store, elapsed time.Duration, now time.Time) *atollpb.NamespaceUse {
+func (u *Usage) measure(st *namespaceState, ns *tenant.Namespace, data *store.Store, elapsed time.Duration, now time.Time) *atollpb.NamespaceUse {
 	sum := data.Usage(st.id)
 	t := &st.reported
 	commands, in, out := st.commands.Load(), st.in.Load(), st.out.Load()
@@ -170,7 +170,7 @@ func (u *Usage) measure(st *namespaceStats, ns *tenant.Namespace, data *store.St
 }
 
 // logSoftLimit logs that a namespace is beyond a soft bound, once a minute.
-func (u *Usage) logSoftLimit(st *namespaceStats, name, limit string, now time.Time, figures ...any) {
+func (u *Usage) logSoftLimit(st *namespaceState, name, limit string, now time.Time, figures ...any) {
 	if now.Sub(st.reported.logged[limit]) < eventEvery {
 		return
 	}
@@ -183,7 +183,7 @@ func (u *Usage) logSoftLimit(st *namespaceStats, name, limit string, now time.Ti
 
 // tokenUses appends the uses of a namespace's tokens, all or what has changed since they were told, and reports whether
 // there was room for them. Tokens that are gone are forgotten.
-func (st *namespaceStats) tokenUses(v *tenant.View, uses []*atollpb.TokenUse, all bool) (_ []*atollpb.TokenUse, complete bool) {
+func (st *namespaceState) tokenUses(v *tenant.View, uses []*atollpb.TokenUse, all bool) (_ []*atollpb.TokenUse, complete bool) {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	for s, as := range st.sessions {

@@ -96,7 +96,7 @@ func (c *Ctx) await(acks Acks, ms int64, enough func(*Acks) bool) (_ Acks, ok bo
 	w := &ackWait{done: make(chan struct{})}
 	s.acks.Store(w)
 	defer s.acks.Store(nil)
-	defer c.ex.holdUp(s)()
+	defer c.ex.countAsWaiting(s)()
 	if by := s.unblocked.Load(); by != nil {
 		w.end(*by)
 	}

@@ -10,9 +10,9 @@ import (
 
 // The waiter's own side of blocking.go: its goroutine waits, and ends the waiting.
 
-// waits has the session wait until it is served, and writes its reply; it returns 0 if its command is to be tried again.
+// awaitServed has the session wait until it is served, and writes its reply; it returns 0 if its command is to be tried again.
 // No lease is held.
-func (e *Executor) waits(ctx context.Context, s *Session) int {
+func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 	w := s.waiter.Load()
 	b := w.in
 	wake := make(chan struct{})
@@ -55,9 +55,9 @@ func (e *Executor) waits(ctx context.Context, s *Session) int {
 				return 1
 			}
 			s.Out.RawReply(w.out.Bytes())
-			e.measure(s, nil, w.out.Len(), 0)
-			if int64(w.spent) >= e.tunables.watched.Load() {
-				e.late(s, w.cmd, w.args, w.spent)
+			e.countTraffic(s, nil, w.out.Len(), 0)
+			if int64(w.spent) >= e.tunables.slowThreshold.Load() {
+				e.recordSlow(s, w.cmd, w.args, w.spent)
 			}
 			return 1
 		case state == stateEnded && w.refusal == errUnblocked && (s.isForwarded || e.limits.ForwardWrites):
@@ -65,7 +65,7 @@ func (e *Executor) waits(ctx context.Context, s *Session) int {
 			e.stopWaiting(s)
 			return 0
 		case state == stateEnded:
-			e.unserved(ctx, s, w)
+			e.answerUnserved(ctx, s, w)
 			return int(bit(!s.retry.pending))
 		case state == stateWaiting && retry:
 			return 0
@@ -85,9 +85,9 @@ func (e *Executor) waits(ctx context.Context, s *Session) int {
 	}
 }
 
-// spent returns how long a command has worked for its reply, of which it took the time since the last one. One that waits is answered
+// workTime returns how long a command has worked for its reply, of which it took the time since the last one. One that waits is answered
 // later, perhaps by others, or never: until then it is in no slow log.
-func (s *Session) spent(took time.Duration) time.Duration {
+func (s *Session) workTime(took time.Duration) time.Duration {
 	w := s.waiter.Load()
 	switch {
 	case w == nil:
@@ -99,8 +99,8 @@ func (s *Session) spent(took time.Duration) time.Duration {
 	return took + w.spent
 }
 
-// unserved answers for a waiter that nobody has served.
-func (e *Executor) unserved(ctx context.Context, s *Session, w *waiter) {
+// answerUnserved answers for a waiter that nobody has served.
+func (e *Executor) answerUnserved(ctx context.Context, s *Session, w *waiter) {
 	switch {
 	case w.refusal != "":
 		s.Out.Error(string(w.refusal))

@@ -11,7 +11,7 @@ var commandBugs = []bug{
 	{"command/stalegrant", "a common run doesn't look whether its view is the newest", "datanode/command TestBatcherRequiresNewestView", "", []edit{
 		{"datanode/command/batcher.go", `if j.handle.Newest() != j.handle.View() ||`, `if j.handle.Newest() != j.handle.View() && !planted ||`},
 	}},
-	{"command/keepidle", "a session that has fallen isn't ended", "datanode/command TestFallenSessionsEnd", "", []edit{
+	{"command/keepidle", "a session that has fallen isn't ended", "datanode/command TestRevokedSessionsEnd", "", []edit{
 		{"datanode/command/stats.go", `if !ok || (i > 0 && namespaces[i-1] == id) {`, `if !ok || (i > 0 && namespaces[i-1] == id) || planted {`},
 	}},
 	{"command/nobodytold", "a waiter whose run has failed isn't told", "datanode/command TestWaitersOfAFailedBatch", "", []edit{
@@ -20,7 +20,7 @@ var commandBugs = []bug{
 			}`},
 	}},
 	{"command/nocover", "a run doesn't lock what its waiters write, and serves them all the same", "datanode/command TestWaitersLoseNothing", "", []edit{
-		{"datanode/command/blocking.go", `func (b *waiting) cover(sc *scratch, parts []batchPart) {`, `func (b *waiting) cover(sc *scratch, parts []batchPart) {
+		{"datanode/command/blocking.go", `func (b *blockedClients) lockDestinations(sc *scratch, parts []batchPart) {`, `func (b *blockedClients) lockDestinations(sc *scratch, parts []batchPart) {
 	if planted {
 		return
 	}`},
@@ -53,7 +53,7 @@ var commandBugs = []bug{
 		}`},
 	}},
 	{"command/guestrights", "a guest goes on with a revoked token", "datanode/command TestForwardedSessionsCheckTheToken", "", []edit{
-		{"datanode/command/run.go", `if !e.hold(s, handle.View(), nowMS) {`, `if !e.hold(s, handle.View(), nowMS) && !(planted && s.isForwarded) {`},
+		{"datanode/command/run.go", `if !e.renewGrant(s, handle.View(), nowMS) {`, `if !e.renewGrant(s, handle.View(), nowMS) && !(planted && s.isForwarded) {`},
 	}},
 	{"command/holdsgone", "what a client has sent that is gone is executed once there is a primary", "datanode/command TestRetryEnds", "", []edit{
 		{"datanode/command/primary_change_retry.go", `s.drop = true // nobody is there any more to have it executed`, `s.drop = !planted`},
@@ -62,12 +62,12 @@ var commandBugs = []bug{
 		{"datanode/command/pubsub.go", `names, h := c.Args[1:], c.hub()
 		if refusal`, `names, h := c.Args[1:], c.hub()
 		if planted {
-			h = &c.ex.namespaceStats(0).hub
+			h = &c.ex.namespaceState(0).hub
 		}
 		if refusal`},
 		{"datanode/command/hub.go", `found, ok := e.stats.namespaces.Load(m.Namespace)`, `found, ok := e.stats.namespaces.Load(m.Namespace)
 	if planted {
-		found, ok = e.namespaceStats(0), true
+		found, ok = e.namespaceState(0), true
 	}`},
 	}},
 	{"command/earlymessage", "a message may overtake the confirmation of its subscription", "datanode/command TestMessageBehindItsConfirmation", "", []edit{
