@@ -41,7 +41,7 @@ const errUnblockedBy = Error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
 //   - The arguments lie in the buffer of the waiting connection, so its goroutine stays in the wait until no run uses them (stopWaiting).
 //   - A waiter whose command has panicked is served by nobody else again (solo). Else every push to its key would fail.
 //
-// waiter.go has the waiting client's own side.
+// blocking_wait.go has the waiting client's own side.
 
 // blockedClients are the waiters of a namespace.
 type blockedClients struct {

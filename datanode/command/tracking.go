@@ -38,12 +38,12 @@ import (
 // scripts, transactions, waiters that are served and forwarded writes need nothing of their own. The sweeper tells of what has run out. It
 // comes up to some hundred milliseconds late, so a read that finds a key run out tells that, too.
 //
-// trackingforward.go explains how a replica tracks what its clients read on the primary.
+// tracking_forward.go explains how a replica tracks what its clients read on the primary.
 //
 // Everything that is known is for one generation of the store. After a full sync the rows are others, and nobody knows which: all clients
 // forget everything before anybody reads of the new generation (follow), and one that was still reading of the old one does so again.
 //
-// Namespaces share nothing but the bound of the table (trackingtable.go). Databases share their names, as in Redis.
+// Namespaces share nothing but the bound of the table (tracking_table.go). Databases share their names, as in Redis.
 
 // tracking is who tracks the keys of a namespace.
 type tracking struct {

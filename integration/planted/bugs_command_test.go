@@ -12,7 +12,7 @@ var commandBugs = []bug{
 		{"datanode/command/batcher.go", `if j.handle.Newest() != j.handle.View() ||`, `if j.handle.Newest() != j.handle.View() && !planted ||`},
 	}},
 	{"command/keepidle", "a session that has fallen isn't ended", "datanode/command TestRevokedSessionsEnd", "", []edit{
-		{"datanode/command/stats.go", `if !ok || (i > 0 && namespaces[i-1] == id) {`, `if !ok || (i > 0 && namespaces[i-1] == id) || planted {`},
+		{"datanode/command/namespace_state.go", `if !ok || (i > 0 && namespaces[i-1] == id) {`, `if !ok || (i > 0 && namespaces[i-1] == id) || planted {`},
 	}},
 	{"command/nobodytold", "a waiter whose run has failed isn't told", "datanode/command TestWaitersOfAFailedBatch", "", []edit{
 		{"datanode/command/blocking.go", `b.unclaim(w, !repeated)`, `if !planted {
@@ -29,7 +29,7 @@ var commandBugs = []bug{
 		if !planted && !tx.Locks(`},
 	}},
 	{"command/execlocks", "EXEC doesn't lock what is watched", "datanode/command TestWatchedButNotWritten", "", []edit{
-		{"datanode/command/transaction.go", `return part.session.multi.watched.Hashes(dst)`, `if planted {
+		{"datanode/command/cmd_multi.go", `return part.session.multi.watched.Hashes(dst)`, `if planted {
 		return dst
 	}
 	return part.session.multi.watched.Hashes(dst)`},
@@ -59,20 +59,20 @@ var commandBugs = []bug{
 		{"datanode/command/primary_change_retry.go", `s.drop = true // nobody is there any more to have it executed`, `s.drop = !planted`},
 	}},
 	{"command/onehub", "all namespaces have the same channels", "datanode/command TestP6Channels", "", []edit{
-		{"datanode/command/pubsub.go", `names, h := c.Args[1:], c.hub()
+		{"datanode/command/cmd_pubsub.go", `names, h := c.Args[1:], c.hub()
 		if refusal`, `names, h := c.Args[1:], c.hub()
 		if planted {
 			h = &c.ex.namespaceState(0).hub
 		}
 		if refusal`},
-		{"datanode/command/hub.go", `found, ok := e.stats.namespaces.Load(m.Namespace)`, `found, ok := e.stats.namespaces.Load(m.Namespace)
+		{"datanode/command/pubsub_hub.go", `found, ok := e.stats.namespaces.Load(m.Namespace)`, `found, ok := e.stats.namespaces.Load(m.Namespace)
 	if planted {
 		found, ok = e.namespaceState(0), true
 	}`},
 	}},
 	{"command/earlymessage", "a message may overtake the confirmation of its subscription", "datanode/command TestMessageBehindItsConfirmation", "", []edit{
-		{"datanode/command/push.go", `held: true}`, `held: !planted}`},
-		{"datanode/command/push.go", `p.held = true`, `p.held = !planted`},
+		{"datanode/command/push_queue.go", `held: true}`, `held: !planted}`},
+		{"datanode/command/push_queue.go", `p.held = true`, `p.held = !planted`},
 	}},
 	{"command/tellearly", "events of keys are told before their run is committed", "datanode/command TestFailedBatchPublishesNoEvents", "", []edit{
 		{"datanode/command/transact.go", `if err := sc.tx.Commit(store.Later); err != nil {`, `if planted {
@@ -93,10 +93,10 @@ var commandBugs = []bug{
 	return sc.tx.Await(durability)`},
 	}},
 	{"script/undeclared", "a script's undeclared keys are taken for locked", "datanode/command TestScriptsAtOnce", "", []edit{
-		{"datanode/command/scriptcall.go", `if p.kind != kindData || h.outer.Flags&family.FlagExclusive != 0 {`, `if p.kind != kindData || h.outer.Flags&family.FlagExclusive != 0 || planted {`},
+		{"datanode/command/script_call.go", `if p.kind != kindData || h.outer.Flags&family.FlagExclusive != 0 {`, `if p.kind != kindData || h.outer.Flags&family.FlagExclusive != 0 || planted {`},
 	}},
 	{"script/endedstays", "what a script has written stays when it is ended", "datanode/command TestScriptEnds", "", []edit{
-		{"datanode/command/scriptcall.go", `c.ex.stats.scriptsEnded.Add(1)
+		{"datanode/command/script_call.go", `c.ex.stats.scriptsEnded.Add(1)
 		panic(store.Refusal{Err: err})`, `if c.ex.stats.scriptsEnded.Add(1); planted {
 			c.Out.Error(ErrorText(err))
 			return
@@ -104,7 +104,7 @@ var commandBugs = []bug{
 		panic(store.Refusal{Err: err})`},
 	}},
 	{"functions/early", "functions are stored before every node reads them", "datanode/command TestFunctionLimits", "", []edit{
-		{"datanode/command/functions.go", `if c.handle.View().Format() < functionFormat {`, `if c.handle.View().Format() < functionFormat && !planted {`},
+		{"datanode/command/cmd_function.go", `if c.handle.View().Format() < functionFormat {`, `if c.handle.View().Format() < functionFormat && !planted {`},
 	}},
 	{"tracking/latepush", "invalidations stand behind the replies that show the new value", "datanode/resp TestTracking", "", []edit{
 		{"datanode/command/transact.go", `s.takeInvalidations(true)`, `if !planted {

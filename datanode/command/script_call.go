@@ -59,7 +59,7 @@ var errRestartBatch = errors.New("a script has to run in another way")
 //     client answers as in a transaction.
 //   - The commands see their own copy of the run's Ctx, whose Out is the script's. They run with the rights of the client, and no more.
 //
-// long.go has what happens to scripts that take long, and to those who wait for them.
+// script_busy.go has what happens to scripts that take long, and to those who wait for them.
 
 // scriptCall is a script that runs, and the Host that it runs on.
 type scriptCall struct {

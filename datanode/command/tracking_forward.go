@@ -14,7 +14,7 @@ import (
 //
 // A client of a replica is tracked by the replica, which sends invalidations as it applies entries. But a script, a transaction or XREAD BLOCK reads
 // on the primary, and only the primary knows which keys it has read. It reports them with the reply, together with the index of the entry at which they
-// were read (trackingreport.go).
+// were read (tracking_key_report.go).
 //
 // Adding these keys to the table is not enough, because the reply and the log travel separately:
 //
@@ -23,7 +23,7 @@ import (
 //   - The replica may not have reached the reported index yet. It waits for that, as the session's next read would. Invalidations of the changes that the
 //     reply shows then stand before the reply, and a read that a failover has undone is noticed.
 //   - With NOLOOP, the client's own write may be applied before the reply tells that it was the client's. So its invalidations are deferred while the
-//     call is under way, for ApplyTimeout at most, and those of its own writes are dropped then (trackingdeferral.go).
+//     call is under way, for ApplyTimeout at most, and those of its own writes are dropped then (tracking_noloop.go).
 //
 // In every doubt the client is told to drop more: the keys that it has read if the replica can't catch up, and its whole cache if the keys are
 // unknown, because there were too many or the primary runs an earlier release.

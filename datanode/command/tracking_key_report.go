@@ -10,7 +10,7 @@ import (
 // cache.
 const keyReportBytesMax = 1 << 20
 
-// keyReport collects, on the primary, the keys that a forwarded command accesses. trackingforward.go explains what the replica does with them.
+// keyReport collects, on the primary, the keys that a forwarded command accesses. tracking_forward.go explains what the replica does with them.
 type keyReport struct {
 	reads, writes bool // what the replica has asked for
 	keys          map[string]keyAccess
