@@ -99,7 +99,7 @@ func TestPackedSizes(t *testing.T) {
 // data doesn't see it.
 func TestOracleOfOtherLimits(t *testing.T) {
 	dial := compare.Redis(t, oneNode...)
-	setChecks(t, 2, len(families))
+	setChecks(t, 1, len(families))
 	for _, f := range families {
 		t.Run(f.name, func(t *testing.T) {
 			o := &oracle{redis: dial(), atoll: newMemoryServer(t, datatype.DefaultLimits), proto: 2}

@@ -183,6 +183,7 @@ func TestSubscribedConnectionsInClientList(t *testing.T) {
 
 // TestSubscriptionLimits: what is beyond them is refused whole.
 func TestSubscriptionLimits(t *testing.T) {
+	sizetest.LongOnly(t)
 	b := commandtest.New(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
 	long := strings.Repeat("x", 4097)

@@ -17,6 +17,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/rdb"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // synced returns the file that SYNC sends, and what stands before its length or its mark.
@@ -72,6 +73,7 @@ func manyCommands() (list [][]string) {
 
 // TestSyncLoads: what SYNC sends, redis-server loads, and then has what it has from the same commands, key by key. A read-only token is enough.
 func TestSyncLoads(t *testing.T) {
+	sizetest.LongOnly(t)
 	const library = "#!lua name=l\nredis.register_function('f', function() return 7 end)"
 	b := commandtest.New(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)

@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -39,6 +40,7 @@ func compressedZeros(n int) string {
 
 // A dump counts against a run's memory by what reading it allocates, not by what it could unpack to.
 func TestRestoreMemory(t *testing.T) {
+	sizetest.LongOnly(t)
 	const most = 12 << 20
 	b := withRunMemory(t, most)
 	s := b.Session(t, commandtest.AWriteSecret)

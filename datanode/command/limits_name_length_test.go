@@ -7,11 +7,13 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // What would add a name beyond the bound is refused, which the error names; of the pipeline and transaction around it, what Redis would do is done. A
 // value may be as long.
 func TestLongNames(t *testing.T) {
+	sizetest.LongOnly(t)
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	long, longest := strings.Repeat("n", datatype.NameMax+1), strings.Repeat("n", datatype.NameMax)
@@ -45,6 +47,7 @@ func TestLongNames(t *testing.T) {
 
 // Names beyond the bound that are there already can be read, renamed and deleted.
 func TestLongNamesOfBefore(t *testing.T) {
+	sizetest.LongOnly(t)
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	long := strings.Repeat("n", datatype.NameMax+1)

@@ -11,17 +11,16 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"pgregory.net/rapid"
 )
-
-// checksToDetect is the same in both tiers: rapid stops at the first difference, so the limit costs nothing.
-const checksToDetect = 258
 
 // TestOracleDetectsBugs puts one bug after the other into Atoll; the oracle of its family must find each within
 // four times as many commands as the long tier spends on that.
 func TestOracleDetectsBugs(t *testing.T) {
+	sizetest.LongOnly(t)
 	dial := compare.Redis(t, oneNode...)
-	setChecks(t, checksToDetect, max(1, len(families)/4))
+	setChecks(t, 0, max(1, len(families)/4))
 	bugs := []struct {
 		name, family, command string
 		run                   func(right func(*family.Ctx)) func(*family.Ctx)

@@ -9,11 +9,13 @@ import (
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // TestEveryCommandInAScript has a script call every command that Redis has too, with few arguments: both refuse the same ones, and let the others
 // say what is wrong.
 func TestEveryCommandInAScript(t *testing.T) {
+	sizetest.LongOnly(t)
 	redis, atoll := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
 	const source = "local r=redis.pcall(unpack(ARGV)) return type(r)=='table' and r.err or 'fine'"
 	called := 0

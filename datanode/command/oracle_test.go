@@ -28,7 +28,7 @@ func TestOracle(t *testing.T) {
 		name string
 		datatype.Limits
 	}{{"small", datatype.LimitsOf(4, 90)}, {"default", datatype.DefaultLimits}}
-	setChecks(t, 2, len(families)*len(limits)*2)
+	setChecks(t, 1, len(families)*len(limits)*2)
 	total := 0
 	for _, f := range families {
 		for _, l := range limits {

@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -105,6 +106,7 @@ func TestSwappedDataIsNoticed(t *testing.T) {
 
 // A key that is copied in needn't fit into the memory of a run, and counts against the namespace's limits.
 func TestCopyIn(t *testing.T) {
+	sizetest.LongOnly(t)
 	b := withRunMemory(t, 12<<20)
 	a, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.BWriteSecret)
 	for i := range 16 {

@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // memoryServer is a session of an executor over a store in memory.
@@ -69,6 +70,7 @@ func TestTranscripts(t *testing.T) {
 		})
 	})
 	t.Run("redis", func(t *testing.T) {
+		sizetest.LongOnly(t) // This checks the transcripts, not Atoll.
 		dial := compare.Redis(t)
 		compare.Transcripts(t, "testdata/transcript", func(t *testing.T) compare.Conn {
 			c := dial()
