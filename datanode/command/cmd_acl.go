@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/reference"
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -155,7 +156,7 @@ func aclGetUser(c *Ctx) {
 }
 
 func aclCat(c *Ctx) {
-	categories := categories()
+	categories := reference.Categories()
 	switch len(c.Args) {
 	case 2:
 		c.Out.Array(len(categories))
@@ -170,7 +171,7 @@ func aclCat(c *Ctx) {
 		}
 		var found []string
 		for _, cmd := range c.ex.table.list {
-			if slices.Contains(categoriesOf(cmd), name) {
+			if slices.Contains(reference.CategoriesOf(cmd.describe()), name) {
 				found = append(found, cmd.full)
 			}
 		}

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/reference"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
@@ -52,7 +53,7 @@ func commandAll(c *Ctx) {
 	}
 	c.Out.Array(len(c.ex.table.byName))
 	for cmd := range c.ex.table.top {
-		writeInfo(c.Out, cmd)
+		reference.WriteInfo(c.Out, cmd.describe())
 	}
 }
 
@@ -67,39 +68,10 @@ func commandInfo(c *Ctx) {
 	c.Out.Array(len(c.Args) - 2)
 	for i := 2; i < len(c.Args); i++ {
 		if cmd := c.ex.table.lookup(c.Arg(i)); cmd != nil {
-			writeInfo(c.Out, cmd)
+			reference.WriteInfo(c.Out, cmd.describe())
 			continue
 		}
 		c.Out.Null()
-	}
-}
-
-// writeInfo writes the ten elements of COMMAND INFO.
-func writeInfo(out *Reply, cmd *command) {
-	out.Array(10)
-	out.BulkString(cmd.full)
-	out.Int(int64(cmd.Arity))
-	writeWords(out, flagsOf(cmd))
-	out.Int(int64(cmd.Keys.First))
-	out.Int(int64(cmd.Keys.Last))
-	out.Int(int64(cmd.Keys.Step))
-	names := categoriesOf(cmd)
-	for i := range names {
-		names[i] = "@" + names[i]
-	}
-	writeWords(out, names)
-	tips := tipsOf(cmd)
-	out.Set(len(tips))
-	for _, tip := range tips {
-		out.BulkString(tip)
-	}
-	out.Set(len(cmd.Keys.Uses))
-	for i := range cmd.Keys.Uses {
-		writeUse(out, &cmd.Keys.Uses[i])
-	}
-	out.Set(len(cmd.Subs))
-	for i := range cmd.Subs {
-		writeInfo(out, cmd.subs[cmd.Subs[i].Name])
 	}
 }
 
@@ -113,7 +85,7 @@ func commandList(c *Ctx) {
 	case len(c.Args) == 5 && is(c.Args[2], "filterby") && is(c.Args[3], "aclcat"):
 		want := strings.ToLower(c.Arg(4))
 		fits = func(cmd *command) bool {
-			return slices.Contains(categoriesOf(cmd), want)
+			return slices.Contains(reference.CategoriesOf(cmd.describe()), want)
 		}
 	case len(c.Args) == 5 && is(c.Args[2], "filterby") && is(c.Args[3], "pattern"):
 		m = datatype.NewPattern(bytes.ToLower(c.Args[4]))
@@ -153,32 +125,7 @@ func commandDocs(c *Ctx) {
 	c.Out.Map(len(list))
 	for _, cmd := range list {
 		c.Out.BulkString(cmd.full)
-		writeDocs(c.Out, cmd)
-	}
-}
-
-func writeDocs(out *Reply, cmd *command) {
-	arguments := parseArguments(cmd.Args)
-	out.Map(3 + int(bit(len(arguments) > 0)+bit(len(cmd.Subs) > 0)))
-	out.BulkString("summary")
-	out.BulkString(cmd.Summary)
-	out.BulkString("since")
-	out.BulkString(cmd.Since)
-	out.BulkString("group")
-	out.BulkString(cmd.Group)
-	if len(arguments) > 0 {
-		out.BulkString("arguments")
-		writeArguments(out, arguments)
-	}
-	if len(cmd.Subs) == 0 {
-		return
-	}
-	out.BulkString("subcommands")
-	out.Map(len(cmd.Subs))
-	for i := range cmd.Subs {
-		sub := cmd.subs[cmd.Subs[i].Name]
-		out.BulkString(sub.full)
-		writeDocs(out, sub)
+		reference.WriteDocs(c.Out, cmd.describe())
 	}
 }
 
@@ -192,4 +139,55 @@ func help(c *Ctx) {
 		c.Out.Simple(strings.TrimSpace(strings.ToUpper(s.Name) + " " + s.Args))
 		c.Out.Simple("    " + s.Summary)
 	}
+}
+
+// keysOfCall returns the call that COMMAND GETKEYS and the like are asked about, and its keys; ok is false where it has refused.
+func (c *Ctx) keysOfCall() (args [][]byte, keys []reference.Key, ok bool) {
+	args = c.Args[2:]
+	cmd := find(c.ex.table.byName, args[0])
+	if cmd != nil && cmd.subs != nil && len(args) > 1 {
+		cmd = find(cmd.subs, args[1])
+	}
+	switch {
+	case cmd == nil:
+		c.Out.Error("ERR Invalid command specified")
+	case !cmd.Keys.Any() || cmd.Keys.NotKey:
+		c.Out.Error("ERR The command has no key arguments")
+	case !cmd.ArityOK(len(args)):
+		c.Out.Error("ERR Invalid number of arguments specified for command")
+	case len(cmd.Keys.Positions(args, nil)) == 0 && cmd.Flags&family.FlagScript == 0: // a script needs no keys
+		c.Out.Error("ERR Invalid arguments specified for command")
+	default:
+		return args, reference.KeysOf(&cmd.Spec, args), true
+	}
+	return nil, nil, false
+}
+
+// commandGetKeys answers with the keys of a call, and, if asked, what it does with each.
+func commandGetKeys(flags bool) func(*Ctx) {
+	return func(c *Ctx) {
+		args, keys, ok := c.keysOfCall()
+		if !ok {
+			return
+		}
+		c.Out.Array(len(keys))
+		for _, k := range keys {
+			if flags {
+				c.Out.Array(2)
+			}
+			c.Out.Bulk(args[k.Index])
+			if flags {
+				reference.WriteSet(c.Out, k.Flags)
+			}
+		}
+	}
+}
+
+// describe returns the command and its subcommands for package reference.
+func (c *command) describe() reference.Command {
+	d := reference.Command{Spec: &c.Spec, FullName: c.full}
+	for i := range c.Subs {
+		d.Subcommands = append(d.Subcommands, c.subs[c.Subs[i].Name].describe())
+	}
+	return d
 }

@@ -6,11 +6,12 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/reference"
 )
 
 // All returns the spec of every command, in the order of COMMAND. Families add their slice here.
 func All() []family.Spec {
-	return withArgs(slices.Concat(
+	return reference.WithArgs(slices.Concat(
 		connectionSpecs(),
 		clientSpecs(),
 		serverSpecs(),

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/command/internal/reference"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
@@ -26,9 +27,9 @@ func tooLong(name []byte) bool { return len(name) > datatype.NameMax }
 // newNames yields the arguments that a write may add as names.
 func (c *command) newNames(args [][]byte) iter.Seq[[]byte] {
 	return func(yield func([]byte) bool) {
-		for _, k := range c.usedKeys(args) {
-			makes := slices.Contains(k.flags, "insert") || slices.Contains(k.flags, "update") && (c.adds() || slices.Contains(k.flags, "OW"))
-			if makes && !yield(args[k.at]) {
+		for _, k := range reference.KeysOf(&c.Spec, args) {
+			makes := slices.Contains(k.Flags, "insert") || slices.Contains(k.Flags, "update") && (c.adds() || slices.Contains(k.Flags, "OW"))
+			if makes && !yield(args[k.Index]) {
 				return
 			}
 		}

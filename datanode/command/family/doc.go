@@ -11,7 +11,7 @@
 //     Redis version that has it first, and a summary. No other keys are locked, so a command may touch none.
 //  2. Write its function, which takes a Ctx and a work. The types of package datatype, which work embeds, know how values lie in rows.
 //     Read the arguments, look, and answer with an error before anything is written: what a command has written stays.
-//  3. Write its arguments in ../syntax.txt, for clients' hints, and run go test ./datanode/command -run TestCommandReference -update.
+//  3. Write its arguments in ../internal/reference/syntax.txt, for clients' hints, and run go test ./datanode/command -run TestCommandReference -update.
 //  4. Show what it answers in ../testdata/transcript, which is run against a redis-server too, and add a call to ../looks_test.go, which
 //     compares what counts as a hit or a miss of a key.
 package family

@@ -1,4 +1,4 @@
-package command
+package reference
 
 import (
 	"slices"
@@ -6,9 +6,6 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 )
-
-// What COMMAND INFO and ACL CAT tell of a command beside its arity and keys. Most of it follows from the spec; the rest is
-// listed here by name, and a test holds all of it to redis-server.
 
 // flagNames are Redis' words for the flags that it has too.
 var flagNames = [...]struct {
@@ -21,7 +18,7 @@ var flagNames = [...]struct {
 }
 
 // flagsOf are the flags that Redis would show.
-func flagsOf(cmd *command) []string {
+func flagsOf(cmd Command) []string {
 	var names []string
 	for _, f := range flagNames {
 		if cmd.Flags&f.flag != 0 && (f.flag != family.FlagReadOnly || readsKeys(cmd)) {
@@ -34,7 +31,7 @@ func flagsOf(cmd *command) []string {
 	if cmd.Flags&family.FlagScript != 0 {
 		names = append(names, "no_mandatory_keys", "skip_monitor")
 	}
-	switch cmd.full {
+	switch cmd.FullName {
 	case "auth", "discard", "hello", "multi", "quit", "reset", "function|kill", "function|stats", "replconf", "script|kill", "shutdown", "unwatch", "watch":
 		names = append(names, "allow_busy")
 	case "bgrewriteaof", "bgsave", "psync", "save", "replicaof", "slaveof", "sync":
@@ -46,22 +43,22 @@ func flagsOf(cmd *command) []string {
 }
 
 // readsKeys reports whether a command reads what Redis, too, has among the keys, which functions aren't.
-func readsKeys(cmd *command) bool {
-	return cmd.Flags&family.FlagReadOnly != 0 && !strings.HasPrefix(cmd.full, "function|")
+func readsKeys(cmd Command) bool {
+	return cmd.Flags&family.FlagReadOnly != 0 && !strings.HasPrefix(cmd.FullName, "function|")
 }
 
-// categories are those of ACL CAT, in Redis' order.
-func categories() []string {
+// Categories are those of ACL CAT, in Redis' order.
+func Categories() []string {
 	return strings.Fields("keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast slow " +
 		"blocking dangerous connection transaction scripting")
 }
 
 // ownCategories are the categories of a command that don't follow from its flags.
-func ownCategories(cmd *command) string {
+func ownCategories(cmd Command) string {
 	if cmd.Run == nil {
 		return "" // a container
 	}
-	switch cmd.full {
+	switch cmd.FullName {
 	case "sort", "sort_ro":
 		return "set sortedset list dangerous"
 	case "keys", "restore", "flushall", "flushdb", "swapdb":
@@ -83,7 +80,7 @@ func ownCategories(cmd *command) string {
 	case "transactions":
 		return "transaction"
 	case "server", "cluster", "pubsub":
-		if strings.HasPrefix(cmd.full+"|", "command|") {
+		if strings.HasPrefix(cmd.FullName+"|", "command|") {
 			return "connection"
 		}
 		return ""
@@ -91,11 +88,11 @@ func ownCategories(cmd *command) string {
 	return cmd.Group
 }
 
-// categoriesOf are the ACL categories of a command, as Redis has them.
-func categoriesOf(cmd *command) []string {
+// CategoriesOf are the ACL categories of a command, as Redis has them.
+func CategoriesOf(cmd Command) []string {
 	own := strings.Fields(ownCategories(cmd))
 	has := func(f family.Flags) bool { return cmd.Flags&f != 0 }
-	return slices.DeleteFunc(categories(), func(name string) bool {
+	return slices.DeleteFunc(Categories(), func(name string) bool {
 		switch name {
 		case "read":
 			return !readsKeys(cmd) || has(family.FlagScript)
@@ -117,12 +114,12 @@ func categoriesOf(cmd *command) []string {
 }
 
 // tipsOf is what proxies and clients of clusters go by: whether a reply repeats, and how those of several nodes become one.
-func tipsOf(cmd *command) []string {
+func tipsOf(cmd Command) []string {
 	const random, unordered = "nondeterministic_output", "nondeterministic_output_order"
 	const everyNode, everyShard, byKey = "request_policy:all_nodes", "request_policy:all_shards", "request_policy:multi_shard"
 	const special, sum, least, succeeded = "response_policy:special", "response_policy:agg_sum", "response_policy:agg_min", "response_policy:all_succeeded"
 	const both, one = "response_policy:agg_logical_and", "response_policy:one_succeeded"
-	switch cmd.full {
+	switch cmd.FullName {
 	case "client|info", "client|list", "dump", "hrandfield", "hscan", "lastsave", "object|encoding", "object|freq", "object|idletime",
 		"object|refcount", "pttl", "spop", "srandmember", "sscan", "time", "ttl", "xadd", "xautoclaim", "xclaim", "xinfo|consumers",
 		"xpending", "xtrim", "zrandmember", "zscan", "hpttl", "httl":

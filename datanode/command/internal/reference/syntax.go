@@ -1,4 +1,4 @@
-package command
+package reference
 
 import (
 	_ "embed"
@@ -14,8 +14,8 @@ import (
 //go:embed syntax.txt
 var syntaxes string
 
-// withArgs gives the specs what syntax.txt says of them.
-func withArgs(specs []family.Spec) []family.Spec {
+// WithArgs gives the specs what syntax.txt says of them.
+func WithArgs(specs []family.Spec) []family.Spec {
 	args := make(map[string]string)
 	for line := range strings.Lines(syntaxes) {
 		name, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
@@ -41,12 +41,12 @@ func withArgs(specs []family.Spec) []family.Spec {
 
 // argument is one of COMMAND DOCS, which clients make hints of.
 type argument struct {
-	name, kind string // the kind is Redis' type
-	token      string // the word that it is sent as, or stands behind
-	optional   bool
-	multiple   bool
-	again      bool // the token too, each time
-	parts      []argument
+	name, kind  string // the kind is Redis' type
+	token       string // the word that it is sent as, or stands behind
+	optional    bool
+	multiple    bool
+	repeatToken bool // The token is repeated with every value.
+	parts       []argument
 }
 
 const (
@@ -80,16 +80,16 @@ func (r *syntaxReader) sequence() (list []argument) {
 			if n < 0 {
 				n = len(r.text)
 			}
-			list = append(list, word(r.text[:n]))
+			list = append(list, parseWord(r.text[:n]))
 			r.text = r.text[n:]
 		}
 	}
 }
 
-// repeated returns how many of the last in a list the argument repeats: together they are one.
+// repeated returns how many of the last in a list the argument repeats: combine they are one.
 func (a *argument) repeated(list []argument) int {
 	once := *a
-	once.optional, once.multiple, once.again = false, false, false
+	once.optional, once.multiple, once.repeatToken = false, false, false
 	parts := []argument{once}
 	if once.kind == kindBlock && once.token == "" {
 		parts = once.parts
@@ -117,7 +117,7 @@ func (r *syntaxReader) group() argument {
 	if len(ways) > 1 {
 		a = argument{name: ways[0].name + "_" + ways[1].name, kind: kindOneOf, parts: ways}
 	}
-	a.again = many && a.token != "" && a.kind != kindToken
+	a.repeatToken = many && a.token != "" && a.kind != kindToken
 	a.optional, a.multiple = optional, many || a.multiple
 	return a
 }
@@ -136,7 +136,7 @@ func executeShared(list []argument) argument {
 	return argument{name: list[0].name + "_" + list[1].name, kind: kindBlock, parts: list}
 }
 
-func word(text string) argument {
+func parseWord(text string) argument {
 	if text == strings.ToUpper(text) {
 		return argument{name: strings.ToLower(text), kind: kindToken, token: text}
 	}
@@ -159,7 +159,7 @@ func word(text string) argument {
 }
 
 // writeArguments writes them as COMMAND DOCS does.
-func writeArguments(out *Reply, list []argument) {
+func writeArguments(out *family.Reply, list []argument) {
 	out.Array(len(list))
 	for i := range list {
 		a := &list[i]
@@ -167,12 +167,12 @@ func writeArguments(out *Reply, list []argument) {
 		for _, f := range []struct {
 			name string
 			set  bool
-		}{{"optional", a.optional}, {"multiple", a.multiple}, {"multiple_token", a.again}} {
+		}{{"optional", a.optional}, {"multiple", a.multiple}, {"multiple_token", a.repeatToken}} {
 			if f.set {
 				flags = append(flags, f.name)
 			}
 		}
-		out.Map(2 + int(bit(a.token != "")+bit(len(flags) > 0)+bit(len(a.parts) > 0)))
+		out.Map(2 + countTrue(a.token != "", len(flags) > 0, len(a.parts) > 0))
 		out.BulkString("name")
 		out.BulkString(a.name)
 		out.BulkString("type")
@@ -183,7 +183,7 @@ func writeArguments(out *Reply, list []argument) {
 		}
 		if len(flags) > 0 {
 			out.BulkString("flags")
-			writeWords(out, flags)
+			WriteSet(out, flags)
 		}
 		if len(a.parts) > 0 {
 			out.BulkString("arguments")

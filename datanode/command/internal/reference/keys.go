@@ -1,0 +1,72 @@
+package reference
+
+import (
+	"strings"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+)
+
+// writeKeySpec writes a key specification as COMMAND INFO has it.
+func writeKeySpec(out *family.Reply, u *family.KeyUse) {
+	out.Map(3)
+	out.BulkString("flags")
+	WriteSet(out, u.Flags)
+	search := func(name, kind string, fields ...any) {
+		out.BulkString(name)
+		out.Map(2)
+		out.BulkString("type")
+		out.BulkString(kind)
+		out.BulkString("spec")
+		out.Map(len(fields) / 2)
+		for _, f := range fields {
+			switch f := f.(type) {
+			case string:
+				out.BulkString(f)
+			case int:
+				out.Int(int64(f))
+			}
+		}
+	}
+	switch {
+	case u.Unknown:
+		search("begin_search", "unknown")
+	case u.Word != "":
+		search("begin_search", "keyword", "keyword", u.Word, "startfrom", u.From)
+	default:
+		search("begin_search", "index", "index", u.From)
+	}
+	switch {
+	case u.Unknown:
+		search("find_keys", "unknown")
+	case u.Number:
+		search("find_keys", "keynum", "keynumidx", 0, "firstkey", 1, "keystep", u.Step)
+	default:
+		search("find_keys", "range", "lastkey", u.Last, "keystep", u.Step, "limit", u.Limit)
+	}
+}
+
+// Key is a key among the arguments of a call.
+type Key struct {
+	Index int      // Its position in the arguments.
+	Flags []string // How the call uses it, such as "RW" and "update".
+}
+
+// KeysOf returns the keys of a call as COMMAND GETKEYSANDFLAGS lists them.
+func KeysOf(c *family.Spec, args [][]byte) (keys []Key) {
+	found := make([]bool, len(args))
+	for i := range c.Keys.Uses {
+		flags := c.Keys.Uses[i].Flags
+		if c.UsesOf != nil {
+			flags = strings.Fields(c.UsesOf(args))
+		}
+		for _, at := range c.Keys.Uses[i].Positions(args, nil) {
+			keys, found[at] = append(keys, Key{at, flags}), true
+		}
+	}
+	for _, at := range c.Keys.Positions(args, nil) { // those that no place tells
+		if !found[at] {
+			keys = append(keys, Key{at, c.Keys.Uses[len(c.Keys.Uses)-1].Flags})
+		}
+	}
+	return keys
+}
