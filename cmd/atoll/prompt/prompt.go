@@ -17,6 +17,7 @@ import (
 	"golang.org/x/term"
 
 	"github.com/atolldb/atoll/datanode"
+	"github.com/atolldb/atoll/internal/respclient"
 )
 
 // ErrReplies says that the server answered some commands with errors, which were printed.
@@ -64,7 +65,7 @@ func (c *Client) connect(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("connect to %s: %w", c.Name, err)
 	}
-	c.conn, c.in = conn, bufio.NewReaderSize(conn, lineBytesMax)
+	c.conn, c.in = conn, bufio.NewReaderSize(conn, respclient.LineBytesMax)
 	// Whoever interrupts a command doesn't wait for its reply.
 	c.stop = context.AfterFunc(ctx, func() { _ = conn.Close() })
 	var greeting [][]string
@@ -96,7 +97,7 @@ func (c *Client) call(words []string) (reply, error) {
 	if _, err := io.WriteString(c.conn, b.String()); err != nil {
 		return reply{}, err
 	}
-	return readReply(c.in, 0)
+	return readReply(c.in)
 }
 
 // streams are the commands behind which the server goes on sending.
@@ -126,7 +127,7 @@ func (c *Client) Do(ctx context.Context, words []string) error {
 		if !more || v.failed() || v.kind == '+' && v.text == "QUEUED" {
 			return nil
 		}
-		v, err = readReply(c.in, 0)
+		v, err = readReply(c.in)
 	}
 }
 

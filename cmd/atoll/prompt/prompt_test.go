@@ -15,6 +15,8 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode"
+
+	"github.com/atolldb/atoll/internal/respclient"
 )
 
 // What redis-cli 7.0 prints for the same replies.
@@ -39,7 +41,7 @@ func TestReplies(t *testing.T) {
 		{"=7\r\ntxt:abc\r\n", "abc\n", "abc\n"},
 		{"|1\r\n+a\r\n+b\r\n:3\r\n", "(integer) 3\n", "3\n"},
 	} {
-		v, err := readReply(bufio.NewReader(strings.NewReader(c.wire)), 0)
+		v, err := readReply(bufio.NewReader(strings.NewReader(c.wire)))
 		if err != nil {
 			t.Errorf("%q: %v", c.wire, err)
 			continue
@@ -56,14 +58,14 @@ func TestReplies(t *testing.T) {
 func TestBadReplies(t *testing.T) {
 	for _, wire := range []string{
 		"?\r\n", "\r\n", "+OK\n", "$x\r\n", "$-2\r\n", "$1\r\nab\r\n", "*-2\r\n", "*999999999999\r\n",
-		strings.Repeat("*1\r\n", depthMax+2), "+" + strings.Repeat("a", lineBytesMax+1) + "\r\n",
+		strings.Repeat("*1\r\n", depthMax+2), "+" + strings.Repeat("a", respclient.LineBytesMax+1) + "\r\n",
 	} {
-		if _, err := readReply(bufio.NewReaderSize(strings.NewReader(wire), lineBytesMax), 0); !errors.Is(err, errProtocol) {
+		if _, err := readReply(bufio.NewReaderSize(strings.NewReader(wire), respclient.LineBytesMax)); !errors.Is(err, respclient.ErrProtocol) {
 			t.Errorf("%.20q: %v", wire, err)
 		}
 	}
 	for _, wire := range []string{"$5\r\nab", "*2\r\n:1\r\n", "$536870912\r\nabc", "*536870912\r\n"} {
-		if _, err := readReply(bufio.NewReader(strings.NewReader(wire)), 0); !errors.Is(err, io.ErrUnexpectedEOF) {
+		if _, err := readReply(bufio.NewReader(strings.NewReader(wire))); !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Errorf("%q: %v", wire, err)
 		}
 	}
@@ -73,7 +75,7 @@ func FuzzReply(f *testing.F) {
 	f.Add([]byte("*2\r\n$1\r\na\r\n%1\r\n:1\r\n_\r\n"))
 	f.Add([]byte("|1\r\n+a\r\n+b\r\n=7\r\ntxt:abc\r\n"))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		v, err := readReply(bufio.NewReaderSize(bytes.NewReader(b), lineBytesMax), 0)
+		v, err := readReply(bufio.NewReaderSize(bytes.NewReader(b), respclient.LineBytesMax))
 		if err != nil {
 			return
 		}
@@ -100,7 +102,7 @@ func (s *server) dial(answer func(string) string) func(context.Context) (net.Con
 			defer far.Close()
 			r := bufio.NewReader(far)
 			for {
-				v, err := readReply(r, 0)
+				v, err := readReply(r)
 				if err != nil {
 					return
 				}

@@ -2,21 +2,18 @@ package prompt
 
 import (
 	"bufio"
-	"errors"
 	"fmt"
-	"io"
 	"strconv"
 	"strings"
+
+	"github.com/atolldb/atoll/internal/respclient"
 )
 
 // The bounds of a reply: what the server sends is not trusted with this process's memory or stack.
 const (
-	lineBytesMax = 64 << 10
 	bulkBytesMax = 512 << 20
 	depthMax     = 64
 )
-
-var errProtocol = errors.New("what the server sent is no RESP")
 
 // reply is one value of RESP2 or RESP3.
 type reply struct {
@@ -26,101 +23,14 @@ type reply struct {
 }
 
 // readReply reads one whole reply.
-func readReply(r *bufio.Reader, depth int) (reply, error) {
-	if depth > depthMax {
-		return reply{}, fmt.Errorf("%w: aggregates lie deeper than %d", errProtocol, depthMax)
-	}
-	line, err := readLine(r)
-	if err != nil {
-		return reply{}, err
-	}
-	v := reply{kind: line[0], text: line[1:]}
-	switch v.kind {
-	case '+', '-', ':', ',', '#', '(':
-		return v, nil
-	case '_':
-		return reply{kind: '_'}, nil
-	case '$', '=', '!':
-		return readBulk(r, v)
-	case '*', '~', '>', '%', '|':
-		return readItems(r, v, depth)
-	}
-	return reply{}, fmt.Errorf("%w: it begins with %q", errProtocol, line[:1])
-}
-
-// readLine reads a line that isn't empty, without its end.
-func readLine(r *bufio.Reader) (string, error) {
-	line, err := r.ReadSlice('\n')
-	if errors.Is(err, bufio.ErrBufferFull) {
-		return "", fmt.Errorf("%w: a line is longer than %d bytes", errProtocol, lineBytesMax)
-	}
-	if err != nil {
-		return "", err
-	}
-	text, ok := strings.CutSuffix(string(line), "\r\n")
-	if !ok || text == "" {
-		return "", fmt.Errorf("%w: a line is empty or ends without CR", errProtocol)
-	}
-	return text, nil
-}
-
-func readBulk(r *bufio.Reader, v reply) (reply, error) {
-	n, err := strconv.Atoi(v.text)
-	if n == -1 && err == nil {
-		return reply{kind: '_'}, nil
-	}
-	if err != nil || n < 0 || n > bulkBytesMax {
-		return reply{}, fmt.Errorf("%w: a string of %q bytes", errProtocol, v.text)
-	}
-	var b strings.Builder // grows as bytes come, whatever was announced
-	if _, err := io.CopyN(&b, r, int64(n)); err != nil {
-		return reply{}, noEOF(err)
-	}
-	var end [2]byte
-	if _, err := io.ReadFull(r, end[:]); err != nil {
-		return reply{}, noEOF(err)
-	}
-	if end != [2]byte{'\r', '\n'} {
-		return reply{}, fmt.Errorf("%w: a string doesn't end where it should", errProtocol)
-	}
-	v.text = b.String()
-	if v.kind == '=' && len(v.text) >= 4 { // the format, such as txt:
-		v.text = v.text[4:]
-	}
-	return v, nil
-}
-
-func readItems(r *bufio.Reader, v reply, depth int) (reply, error) {
-	n, err := strconv.Atoi(v.text)
-	if n == -1 && err == nil {
-		return reply{kind: '_'}, nil
-	}
-	if err != nil || n < 0 || n > bulkBytesMax {
-		return reply{}, fmt.Errorf("%w: an aggregate of %q", errProtocol, v.text)
-	}
-	if v.kind == '%' || v.kind == '|' {
-		n *= 2
-	}
-	v.text = ""
-	for range n {
-		item, err := readReply(r, depth+1)
-		if err != nil {
-			return reply{}, noEOF(err)
+func readReply(r *bufio.Reader) (reply, error) {
+	limits := respclient.Limits{BulkBytes: bulkBytesMax, Items: bulkBytesMax, Depth: depthMax}
+	return respclient.Read(r, limits, func(kind byte, text []byte, items []reply) (reply, error) {
+		if kind == '=' && len(text) >= 4 { // A verbatim string begins with its format, such as "txt:".
+			text = text[4:]
 		}
-		v.items = append(v.items, item)
-	}
-	if v.kind == '|' { // attributes: what they are about follows
-		return readReply(r, depth+1)
-	}
-	return v, nil
-}
-
-// noEOF tells an end in the middle of a reply from one between two.
-func noEOF(err error) error {
-	if errors.Is(err, io.EOF) {
-		return io.ErrUnexpectedEOF
-	}
-	return err
+		return reply{kind: kind, text: string(text), items: items}, nil
+	})
 }
 
 // failed reports whether the server answered an error.

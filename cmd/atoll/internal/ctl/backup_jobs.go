@@ -13,6 +13,7 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -60,9 +61,7 @@ func (a *adminCall) await(ctx context.Context, job backupJob) (all adminapi.Back
 		} else if p, ok := errors.AsType[*adminapi.Problem](err); ok && p.Code() == adminapi.CodePrecondition || time.Since(heard) > backupOutageMax {
 			return all, err // after other errors, another node may be taking over
 		}
-		select {
-		case <-time.After(backupPoll):
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, backupPoll) {
 			return all, ctx.Err()
 		}
 	}

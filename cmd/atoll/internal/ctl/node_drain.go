@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -34,10 +35,8 @@ func nodeDrain(p *cli.Program) *cobra.Command {
 				if !d.mayRetry(err) || time.Now().After(end) {
 					return err
 				}
-				select {
-				case <-ctx.Done():
+				if !retry.Sleep(ctx, promotionPoll) {
 					return err
-				case <-time.After(promotionPoll):
 				}
 			}
 		})

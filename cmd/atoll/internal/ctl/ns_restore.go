@@ -12,6 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -135,10 +136,8 @@ func (a *adminCall) awaitRestore(ctx context.Context, r adminapi.Restore) (admin
 	defer a.ShowProgress(ctx, func() cli.Progress { return *latest.Load() })()
 	for r.State == adminapi.RestoreRunning {
 		latest.Store(&cli.Progress{Text: r.Step, Done: int64(r.Done), Total: int64(r.Most)})
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, restorePoll) {
 			return r, fmt.Errorf("the restore goes on without this command: see ns restores: %w", ctx.Err())
-		case <-time.After(restorePoll):
 		}
 		list, err := callWithTimeout(ctx, a, a.client.Restores)
 		if err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/metadata"
 )
 
@@ -47,10 +48,8 @@ func tokenRecover(p *cli.Program) *cobra.Command {
 			defer cancel()
 			r := recovered{File: file}
 			for running {
-				select {
-				case <-ctx.Done():
+				if !retry.Sleep(ctx, recoverPoll) {
 					return fmt.Errorf("the node has not made the token yet: it does once the metadata service has a leader, and writes it to %s", file)
-				case <-time.After(recoverPoll):
 				}
 				_, err := os.Lstat(file + metadata.AskedSuffix)
 				if r.Good = errors.Is(err, fs.ErrNotExist); r.Good {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/atolldb/atoll/cmd/atoll/internal/cli"
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -41,12 +42,8 @@ func TopCommand(p *cli.Program) *cobra.Command {
 			err = a.liveTop(ctx, out, every, fetch)
 		} else {
 			err = a.printTop(fetch(ctx))
-			for err == nil && !once && ctx.Err() == nil {
-				select {
-				case <-ctx.Done():
-				case <-time.After(every):
-					err = a.printTop(fetch(ctx))
-				}
+			for err == nil && !once && retry.Sleep(ctx, every) {
+				err = a.printTop(fetch(ctx))
 			}
 		}
 		if ctx.Err() != nil {
