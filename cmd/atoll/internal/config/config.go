@@ -39,7 +39,6 @@ type Config struct {
 
 // Load merges flags over environment over file over defaults, and checks every value.
 func Load(flags *pflag.FlagSet, environ []string) (*Config, error) {
-	table := Keys()
 	defaults, set := map[string]any{}, map[string]any{}
 	for _, k := range table {
 		defaults[k.Name] = k.Default
@@ -69,7 +68,7 @@ func Load(flags *pflag.FlagSet, environ []string) (*Config, error) {
 	if err := merged.Load(confmap.Provider(defaults, "."), nil); err != nil {
 		return nil, fmt.Errorf("read configuration: %w", err)
 	}
-	c := &Config{values: map[string]any{}, Source: map[string]string{}, UnknownVars: unknownVariables(table, environ)}
+	c := &Config{values: map[string]any{}, Source: map[string]string{}, UnknownVars: unknownVariables(environ)}
 	if name := top.String(FileKey); name != "" {
 		k, err := loadFile(name)
 		if err != nil {
@@ -118,7 +117,7 @@ func (c *Config) valueError(key string, err error) error {
 var foreignVariables = regexp.MustCompile(`^ATOLL_(SOURCE_PASSWORD|REQUIRE|KVROCKS|S3|IMAGE|JOIN_DIR|BACKUP_DIR|HTTP_PORT|RESP_(PORT|ADVERTISE)_\d+|(\w+_)?(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP)(_\w+)?))=|^ATOLL_\w*PORT=(tcp|udp)://`)
 
 // unknownVariables returns the variables with Atoll's prefix that are no key's and nobody else's. They are no error, but may be mistyped.
-func unknownVariables(table []key, environ []string) []string {
+func unknownVariables(environ []string) []string {
 	var unknown []string
 	for _, e := range environ {
 		name, _, _ := strings.Cut(e, "=")

@@ -24,11 +24,11 @@ func TestForeignVariables(t *testing.T) {
 	for _, m := range taken {
 		environ = append(environ, m[1]+"=1")
 	}
-	if unknown := unknownVariables(Keys(), environ); len(unknown) > 0 {
+	if unknown := unknownVariables(environ); len(unknown) > 0 {
 		t.Errorf("warned of %v", unknown)
 	}
 	mistyped := []string{"ATOLL_RESP_PORT=6379", "ATOLL_MAX_CLIENT=1", "ATOLL_IMAGES=x"}
-	if unknown := unknownVariables(Keys(), mistyped); !slices.Equal(unknown, []string{"ATOLL_RESP_PORT", "ATOLL_MAX_CLIENT", "ATOLL_IMAGES"}) {
+	if unknown := unknownVariables(mistyped); !slices.Equal(unknown, []string{"ATOLL_RESP_PORT", "ATOLL_MAX_CLIENT", "ATOLL_IMAGES"}) {
 		t.Errorf("warned of %v alone", unknown)
 	}
 }

@@ -18,7 +18,7 @@ type Setting struct {
 // Settings lists the keys in the table's order.
 func (c *Config) Settings(changed bool) []Setting {
 	list := []Setting{}
-	for _, k := range Keys() {
+	for _, k := range table {
 		s := Setting{Key: k.Name, Value: c.displayValue(k), From: c.Source[k.Name]}
 		if s.From == "" {
 			s.From = "default"

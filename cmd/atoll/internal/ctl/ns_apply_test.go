@@ -12,6 +12,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 const declaredNamespaces = `namespaces:
@@ -150,9 +152,10 @@ func TestApplyPrunesByAList(t *testing.T) {
 
 // The time limit is of each step, and not of all together.
 func TestApplyTakesItsTime(t *testing.T) {
+	delay := sizetest.Pick(t, 20*time.Millisecond, waitSlack/2+100*time.Millisecond)
 	a := newAPI(t, func(w http.ResponseWriter, r *http.Request) {
 		select {
-		case <-time.After(waitSlack/2 + 100*time.Millisecond):
+		case <-time.After(delay):
 		case <-r.Context().Done():
 		}
 		if r.Method == http.MethodGet {
