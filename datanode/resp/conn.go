@@ -310,7 +310,7 @@ func (c *conn) refuse(err error) {
 	case errors.Is(err, io.EOF): // of what it sends: it may read on, as one does that is fed by a pipe
 		c.finishSending()
 	case errors.Is(err, ErrCrossProtocol):
-		if suppressed, ok := c.server.crossLines.pass(time.Now()); ok {
+		if suppressed, ok := c.server.crossProtocolLog.allow(time.Now()); ok {
 			c.server.Log.Warn("connection closed: a possible cross-protocol attack", "remote_addr", c.session.Peer.Remote, "suppressed", suppressed)
 		}
 	}

@@ -217,7 +217,7 @@ func TestOutsidersLinesAreFew(t *testing.T) {
 			for range 10 {
 				provoke(t, r, l)
 			}
-			time.Sleep(lineEvery)
+			time.Sleep(logEvery)
 			for range 2 {
 				provoke(t, r, l)
 			}

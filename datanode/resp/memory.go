@@ -88,7 +88,7 @@ func (s *Server) end(cut []eviction, own *conn) {
 			e.conn.tell(errMemory)
 			e.conn.session.Close()
 		}
-		if suppressed, ok := s.cutLines.pass(time.Now()); ok {
+		if suppressed, ok := s.evictionLog.allow(time.Now()); ok {
 			s.Log.Warn("connection cut: the clients' buffers hold too much", "session", e.conn.session.ID, "remote_addr", e.conn.session.Peer.Remote,
 				"bytes", e.freed, "limit", s.Executor.Edge().MemoryBytes.Load(), "suppressed", suppressed)
 		}

@@ -44,7 +44,7 @@ func (c *conn) leavePushes() bool {
 func (c *conn) endSending() {
 	c.server.Executor.BeginClose(c.session)
 	if p := c.session.Pushes(); p != nil && p.Close() {
-		if suppressed, ok := c.server.pushLines.pass(time.Now()); ok {
+		if suppressed, ok := c.server.pushOverflowLog.allow(time.Now()); ok {
 			c.server.Log.Warn("connection cut: too much waited to be sent to it", "session", c.session.ID, "remote_addr", c.session.Peer.Remote, "suppressed", suppressed)
 		}
 	}

@@ -90,7 +90,7 @@ type Server struct {
 	settles    atomic.Uint64   // PUBLISHes that have waited
 	commands   context.Context // of what they execute
 
-	cutLines, crossLines, pushLines, stuckLines rarely
+	evictionLog, crossProtocolLog, pushOverflowLog, stuckLog logLimiter
 }
 
 // WithDefaults returns l with the defaults in place of zero fields.
@@ -230,7 +230,7 @@ func (s *Server) sweepAll(view *tenant.View, now time.Time) {
 	for _, c := range list {
 		if reason := c.stuck(now); reason != "" {
 			s.Sessions.Stick()
-			if suppressed, ok := s.stuckLines.pass(now); ok {
+			if suppressed, ok := s.stuckLog.allow(now); ok {
 				owes, _ := s.owed(c)
 				s.Log.Warn("connection cut: "+reason, "session", c.session.ID, "remote_addr", c.session.Peer.Remote, "waiting_bytes", owes,
 					"after", s.Limits.WriteTimeout, "suppressed", suppressed)
