@@ -86,7 +86,7 @@ func TestPublishWaitsForNoStranger(t *testing.T) {
 	served, stranger, neighbour := r.conn(a), r.conn(b), r.conn(own)
 	r.parkAgain(t, 3, a, b, own)
 	for _, c := range r.held(t) { // any attempt to read from a connection would overwrite the marks that are set below
-		defer c.loop.rest(c)
+		defer c.loop.unclaim(c)
 	}
 	found, ok := r.server.arrivals.Load(uint64(commandtest.AID))
 	if !ok {

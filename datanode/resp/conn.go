@@ -52,7 +52,7 @@ type conn struct {
 
 	loop   *loop
 	tenant *loopTenant
-	cost   int          // of what it has sent last, see turnCost; of who serves it
+	cost   int          // of what it has sent last, see iterationCost; of who serves it
 	state  atomic.Int32 // who serves it
 	hup    atomic.Bool  // the peer has ended its side, or more
 	woken  atomic.Bool  // by shed
@@ -75,17 +75,17 @@ type conn struct {
 
 // The states of a connection.
 const (
-	stateAway    = iota // it has a goroutine, or has ended
-	stateIdle           // it is parked
-	stateClaimed        // a worker of its loop serves it
-	stateAgain          // that, and more has happened since
+	stateUnparked = iota // it has a goroutine, or has ended
+	stateIdle            // it is parked
+	stateClaimed         // a worker of its loop serves it
+	stateAgain           // that, and more has happened since
 )
 
 // claim takes a parked connection for the caller. Where a worker has it already, that is told to look again.
 func (c *conn) claim() bool {
 	for {
 		switch c.state.Load() {
-		case stateAway, stateAgain:
+		case stateUnparked, stateAgain:
 			return false
 		case stateIdle:
 			if c.state.CompareAndSwap(stateIdle, stateClaimed) {
@@ -235,7 +235,7 @@ func (c *conn) end() {
 	defer c.mu.Unlock()
 	c.ended = true
 	if c.fd > 0 {
-		c.hangParked()
+		c.shutdownParked()
 		return
 	}
 	_ = c.raw.Close()

@@ -18,8 +18,8 @@ import (
 const (
 	// loopEvents is how many connections one turn of a loop serves.
 	loopEvents = 128
-	// turnCommands end a turn's reading: with them it takes some milliseconds.
-	turnCommands = 4096
+	// iterationCommands end a turn's reading: with them it takes some milliseconds.
+	iterationCommands = 4096
 	// lateAfter is how long a turn may take before another goroutine goes on with its loop: longer than the kernel keeps a
 	// thread waiting for a processor, since another one would have it wait longer.
 	lateAfter = 20 * time.Millisecond
@@ -27,8 +27,8 @@ const (
 	stallAfter = 500 * time.Microsecond
 	// yieldEvery is after how many turns without a wait a loop lets other goroutines run.
 	yieldEvery = 8
-	// After coldRuns in a row that have waited for the disk their connections get goroutines, which wait at the same time.
-	coldRuns = 3
+	// After coldBatches in a row that have waited for the disk their connections get goroutines, which wait at the same time.
+	coldBatches = 3
 	// sparesMax workers are kept. Under load visitors and helpers come and go all the time, and a new worker has to grow all its buffers.
 	sparesMax = 4
 
@@ -40,27 +40,27 @@ const (
 type loop struct {
 	server *Server
 	ep     int // of epoll. Go's own poller doesn't know it: it would wake a thread for each event, also while the loop works
-	bell   int // an eventfd among the polled, which wakes the one that polls
+	wakeFD int // an eventfd among the polled, which wakes the one that polls
 
 	// Replies have a batcher of their own, since syncers send them while a worker reads.
-	reads, writes *batcher
+	reads, writes *aioBatcher
 
-	turned  atomic.Int64 // when the last turn began, in nanoseconds after the server was born
-	mu      sync.Mutex
-	conns   []*conn // by file descriptor
-	tenants map[uint64]*loopTenant
-	turn    uint64  // number of the last one that ration has seen
-	posted  []*conn // to be looked at without an event
-	again   []*conn // claimed already, by a worker that is done with what it has read
-	polling bool
-	waits   bool // the one that polls does nothing but wait
-	rung    bool // and has been woken
-	closed  bool
-	cold    int       // runs in a row that have waited for the disk
-	spares  []*worker // that have ended, with what they have to reuse
-	visitor *worker   // that Yield has started
-	workers sync.WaitGroup
-	syncers [command.Levels]syncer // by what their replies wait for
+	lastIteration atomic.Int64 // when the last turn began, in nanoseconds after the server was born
+	mu            sync.Mutex
+	conns         []*conn // by file descriptor
+	tenants       map[uint64]*loopTenant
+	iteration     uint64  // number of the last one that ration has seen
+	posted        []*conn // to be looked at without an event
+	requeued      []*conn // claimed already, by a worker that is done with what it has read
+	polling       bool
+	blocked       bool // the one that polls does nothing but wait
+	signaled      bool // and has been woken
+	closed        bool
+	cold          int       // runs in a row that have waited for the disk
+	spares        []*worker // that have ended, with what they have to reuse
+	visitor       *worker   // that Yield has started
+	workers       sync.WaitGroup
+	commitWaiters [command.Levels]commitWaiter // by what their replies wait for
 }
 
 // newLoops returns the loops of a server; none if they can't be had.
@@ -78,7 +78,7 @@ func newLoops(s *Server) []*loop {
 	if err := openBatchers(loops); err != nil {
 		s.Log.Info("transfers on sockets are made one by one, which costs up to a fifth of the speed", "err", err)
 	}
-	s.raised.Store(leaveProcessor(len(loops)))
+	s.raised.Store(reserveProcessor(len(loops)))
 	for _, l := range loops {
 		l.workers.Add(1)
 		go newWorker(l).run(nil)
@@ -104,22 +104,22 @@ func newLoop(s *Server) (*loop, error) {
 	if err != nil {
 		return nil, fmt.Errorf("create epoll: %w", err)
 	}
-	l := &loop{server: s, ep: ep, bell: -1, tenants: make(map[uint64]*loopTenant)}
-	if err := l.hang(); err != nil {
-		l.shut()
+	l := &loop{server: s, ep: ep, wakeFD: -1, tenants: make(map[uint64]*loopTenant)}
+	if err := l.openWakeFD(); err != nil {
+		l.close()
 		return nil, err
 	}
 	return l, nil
 }
 
-// hang makes the bell.
-func (l *loop) hang() error {
+// openWakeFD makes the bell.
+func (l *loop) openWakeFD() error {
 	r, _, errno := syscall.Syscall(syscall.SYS_EVENTFD2, 0, syscall.O_CLOEXEC|syscall.O_NONBLOCK, 0)
 	if errno != 0 {
 		return fmt.Errorf("create eventfd: %w", errno)
 	}
-	l.bell = int(r)
-	if err := l.add(l.bell); err != nil {
+	l.wakeFD = int(r)
+	if err := l.add(l.wakeFD); err != nil {
 		return fmt.Errorf("poll eventfd: %w", err)
 	}
 	return nil
@@ -131,12 +131,12 @@ func (l *loop) add(fd int) error {
 	})
 }
 
-func (l *loop) shut() {
+func (l *loop) close() {
 	l.reads.close()
 	l.writes.close()
 	_ = syscall.Close(l.ep)
-	if l.bell >= 0 {
-		_ = syscall.Close(l.bell)
+	if l.wakeFD >= 0 {
+		_ = syscall.Close(l.wakeFD)
 	}
 }
 
@@ -147,19 +147,19 @@ func closeLoops(loops []*loop) {
 	for _, l := range loops {
 		l.mu.Lock()
 		l.closed = true
-		l.ring()
+		l.wakePoller()
 		l.mu.Unlock()
 		l.workers.Wait()
-		shutting.Go(l.shut)
+		shutting.Go(l.close)
 	}
 }
 
-// ring wakes the worker that polls, if it waits. The lock is held.
-func (l *loop) ring() {
-	if l.waits && !l.rung {
-		l.rung = true
+// wakePoller wakes the worker that polls, if it waits. The lock is held.
+func (l *loop) wakePoller() {
+	if l.blocked && !l.signaled {
+		l.signaled = true
 		one := [8]byte{1}
-		_, _ = syscall.Write(l.bell, one[:]) // a full counter wakes too
+		_, _ = syscall.Write(l.wakeFD, one[:]) // a full counter wakes too
 	}
 }
 
@@ -168,15 +168,15 @@ func (l *loop) post(c *conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.posted = append(l.posted, c)
-	l.ring()
+	l.wakePoller()
 }
 
-// repeat has a connection looked at that its worker has claimed.
-func (l *loop) repeat(c *conn) {
+// requeue has a connection looked at that its worker has claimed.
+func (l *loop) requeue(c *conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	l.again = append(l.again, c)
-	l.ring()
+	l.requeued = append(l.requeued, c)
+	l.wakePoller()
 }
 
 // park hands a connection that has answered what it has read over to a loop, and reports whether it could: then the
@@ -192,7 +192,7 @@ func (c *conn) park() bool {
 	if !ok || c.nc != c.raw || !(c.trusted || c.session.Authenticated()) {
 		return false
 	}
-	s.begun.Do(func() { s.loops.Store(new(newLoops(s))) })
+	s.startLoops.Do(func() { s.loops.Store(new(newLoops(s))) })
 	loops := *s.loops.Load()
 	if len(loops) == 0 {
 		return false
@@ -211,11 +211,11 @@ func (c *conn) park() bool {
 		return false
 	}
 	l := loops[int(s.parked.Add(1))%len(loops)]
-	l.enlist(fd, c)
+	l.register(fd, c)
 	c.mu.Lock()
 	if c.ended || s.draining.Load() || l.add(fd) != nil {
 		c.mu.Unlock()
-		l.strike(fd)
+		l.unregister(fd)
 		_ = syscall.Close(fd)
 		return false
 	}
@@ -239,8 +239,8 @@ func dup(fd uintptr) (int, error) {
 // one, or is closed: whoever wants to know something of it meanwhile waits.
 func (c *conn) detach() int {
 	fd := c.fd
-	c.state.Store(stateAway)
-	c.loop.strike(fd)
+	c.state.Store(stateUnparked)
+	c.loop.unregister(fd)
 	_ = syscall.EpollCtl(c.loop.ep, syscall.EPOLL_CTL_DEL, fd, nil) // it is there
 	c.fd = 0
 	return fd
@@ -248,7 +248,7 @@ func (c *conn) detach() int {
 
 // unpark gives a claimed connection a goroutine, which executes cmds first, and goes on.
 func (c *conn) unpark(cmds []redcon.Command) {
-	if err := c.revive(); err != nil {
+	if err := c.toGoPoller(); err != nil {
 		c.server.Log.Warn("connection dropped: it can't be polled", "session", c.session.ID, "err", err)
 		c.endSending()
 		c.finish()
@@ -257,8 +257,8 @@ func (c *conn) unpark(cmds []redcon.Command) {
 	go c.serve(cmds)
 }
 
-// revive gives a claimed connection back to Go's poller.
-func (c *conn) revive() error {
+// toGoPoller gives a claimed connection back to Go's poller.
+func (c *conn) toGoPoller() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	f := os.NewFile(uintptr(c.detach()), "connection")
@@ -285,19 +285,19 @@ func (c *conn) drop() {
 	c.finish()
 }
 
-// hangParked has the loop see that a parked connection has ended. c.mu is held, else the descriptor may be another's.
-func (c *conn) hangParked() { _ = syscall.Shutdown(c.fd, syscall.SHUT_RDWR) }
+// shutdownParked has the loop see that a parked connection has ended. c.mu is held, else the descriptor may be another's.
+func (c *conn) shutdownParked() { _ = syscall.Shutdown(c.fd, syscall.SHUT_RDWR) }
 
 // errAgain says that a parked connection has nothing more to read.
 var errAgain = errors.New("nothing to read")
 
-// errTurn says that a parked connection has read what it may in one turn.
-var errTurn = errors.New("its turn is over")
+// errReadLimit says that a parked connection has read what it may in one turn.
+var errReadLimit = errors.New("its turn is over")
 
 func (c *conn) readParked(b []byte) (int, error) {
 	if c.hasRead {
 		c.arrival.take(false)
-		return 0, errTurn
+		return 0, errReadLimit
 	}
 	c.hasRead = true
 	c.arrival.take(true)
@@ -327,14 +327,14 @@ func (l *loop) poll(w *worker) bool {
 	}
 	l.polling = true
 	for !l.closed {
-		wait := len(l.posted) == 0 && len(l.again) == 0
-		l.waits, l.rung = wait, false
+		wait := len(l.posted) == 0 && len(l.requeued) == 0
+		l.blocked, l.signaled = wait, false
 		l.mu.Unlock()
 		n := l.wait(w.events[:], wait)
 		l.mu.Lock()
-		l.waits = false
+		l.blocked = false
 		l.claim(w, n)
-		if l.ration(w); len(w.claimed) > 0 {
+		if l.schedule(w); len(w.claimed) > 0 {
 			break
 		}
 	}
@@ -355,9 +355,9 @@ func (l *loop) wait(events []syscall.EpollEvent, wait bool) int {
 
 // claim takes the connections of n events, and those that were posted, for w. The lock is held.
 func (l *loop) claim(w *worker, n int) {
-	w.claimed = append(w.claimed[:0], l.again...)
-	clear(l.again)
-	l.again = l.again[:0]
+	w.claimed = append(w.claimed[:0], l.requeued...)
+	clear(l.requeued)
+	l.requeued = l.requeued[:0]
 	for _, c := range l.posted {
 		if c.claim() {
 			w.claimed = append(w.claimed, c)
@@ -367,9 +367,9 @@ func (l *loop) claim(w *worker, n int) {
 	l.posted = l.posted[:0]
 	for i := range n {
 		e := &w.events[i]
-		if int(e.Fd) == l.bell {
+		if int(e.Fd) == l.wakeFD {
 			var b [8]byte
-			_, _ = syscall.Read(l.bell, b[:])
+			_, _ = syscall.Read(l.wakeFD, b[:])
 			continue
 		}
 		c := l.conns[e.Fd]
@@ -385,8 +385,8 @@ func (l *loop) claim(w *worker, n int) {
 	}
 }
 
-// note notes whether a run has waited for the disk, and reports whether they all do lately.
-func (l *loop) note(cold bool) bool {
+// recordCold notes whether a run has waited for the disk, and reports whether they all do lately.
+func (l *loop) recordCold(cold bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if !cold {
@@ -394,5 +394,5 @@ func (l *loop) note(cold bool) bool {
 		return false
 	}
 	l.cold++
-	return l.cold >= coldRuns
+	return l.cold >= coldBatches
 }

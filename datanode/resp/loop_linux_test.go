@@ -122,7 +122,7 @@ func TestArrivalBehindALongBatch(t *testing.T) {
 	}
 	_, _ = io.WriteString(c, "PING\r\n")
 	until(t, "event", func() bool { return held.state.Load() == stateAgain })
-	held.loop.rest(held)
+	held.loop.unclaim(held)
 	left := commands - len(cmds)
 	if got := c.say("", left+1); got != strings.Repeat(":0\r\n", left)+"+PONG\r\n" {
 		t.Errorf("got %q", got)
@@ -293,11 +293,11 @@ func TestStuckHelper(t *testing.T) {
 	_, _ = io.WriteString(other, "INCR n\r\n")
 	w := newWorker(conns[0].loop)
 	w.claimed = conns
-	turned := make(chan struct{})
+	last := make(chan struct{})
 	go func() {
-		defer close(turned)
+		defer close(last)
 		time.Sleep(10 * time.Millisecond) // all three have arrived
-		w.turn()
+		w.iterate()
 	}()
 	<-stalled
 	<-stalled
@@ -305,7 +305,7 @@ func TestStuckHelper(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 	free()
-	<-turned
+	<-last
 	if got := reader.say("", 1) + writer.say("", 1); got != "+OK\r\n+OK\r\n" {
 		t.Errorf("got %q", got)
 	}
@@ -401,18 +401,18 @@ func TestDurableWriteBesideAStuckRead(t *testing.T) {
 	_, _ = io.WriteString(writer, "INCR n\r\n")
 	w := newWorker(conns[0].loop)
 	w.claimed = conns
-	turned := make(chan struct{})
+	last := make(chan struct{})
 	go func() {
-		defer close(turned)
+		defer close(last)
 		time.Sleep(10 * time.Millisecond) // both have arrived
-		w.turn()
+		w.iterate()
 	}()
 	<-stalled
 	if got := writer.say("", 1); got != ":1\r\n" { // it waits 20 s at most
 		t.Errorf("got %q", got)
 	}
 	free()
-	<-turned
+	<-last
 	if got := reader.say("", 1); got != "+OK\r\n" {
 		t.Errorf("got %q", got)
 	}

@@ -29,7 +29,7 @@ func (*loop) post(*conn) {}
 
 func (c *conn) readParked([]byte) (int, error) { return 0, errors.ErrUnsupported }
 
-func (c *conn) hangParked() {}
+func (c *conn) shutdownParked() {}
 
 // gone reports nothing: a command that waits without end ends with the node, or the connection.
 func (c *conn) gone() bool { return false }

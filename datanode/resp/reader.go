@@ -147,7 +147,7 @@ func (r *Reader) fill() error {
 // hungry reports whether Next would begin with a read. Then the source's owner may make that read itself: room, got.
 func (r *Reader) hungry() bool { return !r.capped && r.err == nil }
 
-// putOff notes that Next won't be called for a while after got: the source isn't to be read before.
+// postpone notes that Next won't be called for a while after got: the source isn't to be read before.
 func (r *Reader) putOff() { r.capped = true }
 
 // unparsed returns what was read and isn't among the commands that were returned.

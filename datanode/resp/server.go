@@ -82,8 +82,8 @@ type Server struct {
 	wg         sync.WaitGroup          // of connections
 	loops      atomic.Pointer[[]*loop] // since begun, when the first connection was parked
 	raised     atomic.Bool             // the number of processors was set for them
-	begun      sync.Once
-	born       time.Time
+	startLoops sync.Once
+	started    time.Time
 	keepsUntil atomic.Int64    // nanoseconds after born; see giveWay
 	parked     atomic.Uint32   // connections, ever: the loops take turns
 	arrivals   sync.Map        // by namespace
@@ -118,7 +118,7 @@ func NewServer(c Config) *Server {
 	l := c.Limits.WithDefaults()
 	c.Limits = l
 	c.Executor.Edge().Begin(l.MaxClients, l.MemoryBytes, l.IdleTimeout, l.ClientsMost)
-	return &Server{Config: c, born: time.Now(), conns: make(map[*conn]struct{})}
+	return &Server{Config: c, started: time.Now(), conns: make(map[*conn]struct{})}
 }
 
 // Run serves until ctx ends. Then it accepts nothing more, lets every connection finish and answer the

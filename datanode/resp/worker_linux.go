@@ -16,19 +16,19 @@ import (
 
 // worker is a goroutine that takes turns at a loop, and what it reuses.
 type worker struct {
-	loop    *loop
-	joint   *command.Joint
-	scratch command.JointScratch
-	events  [loopEvents]syscall.EpollEvent
-	claimed []*conn
-	tenants []*loopTenant // of these; the loop's mutex guards it
-	replies []reply
-	sockets sockets
-	batch   []*conn // whose commands are executed
-	taken   int     // of these
-	alarm   *time.Timer
-	hurried bool // the alarm comes after stallAfter
-	stalls  func()
+	loop       *loop
+	joint      *command.Joint
+	scratch    command.JointScratch
+	events     [loopEvents]syscall.EpollEvent
+	claimed    []*conn
+	tenants    []*loopTenant // of these; the loop's mutex guards it
+	replies    []reply
+	io         ioBatch
+	conns      []*conn // whose commands are executed
+	commands   int     // of these
+	alarm      *time.Timer
+	alarmShort bool // the alarm comes after stallAfter
+	stalls     func()
 
 	mu      sync.Mutex
 	open    bool    // others may help with the batch
@@ -38,22 +38,22 @@ type worker struct {
 
 func newWorker(l *loop) *worker {
 	w := &worker{loop: l, joint: l.server.Executor.NewJoint()}
-	w.alarm = time.AfterFunc(time.Hour, w.relieve)
+	w.alarm = time.AfterFunc(time.Hour, w.replace)
 	w.alarm.Stop()
-	w.stalls = w.hurry
+	w.stalls = w.shortenAlarm
 	return w
 }
 
-// hurry has another worker come soon, since a run is about to wait.
-func (w *worker) hurry() {
-	if !w.hurried {
-		w.hurried = true
+// shortenAlarm has another worker come soon, since a run is about to wait.
+func (w *worker) shortenAlarm() {
+	if !w.alarmShort {
+		w.alarmShort = true
 		w.alarm.Reset(stallAfter)
 	}
 }
 
-// relieve starts a worker in the place of one that is stuck.
-func (w *worker) relieve() {
+// replace starts a worker in the place of one that is stuck.
+func (w *worker) replace() {
 	w.mu.Lock()
 	of := w.of // a helper that is stuck needs help with the batch that it helps with
 	w.mu.Unlock()
@@ -66,8 +66,8 @@ func (w *worker) relieve() {
 	if l.visitor == w {
 		l.visitor = nil
 	}
-	if l.release(w); len(l.again) > 0 {
-		l.ring() // whom w would have served next
+	if l.release(w); len(l.requeued) > 0 {
+		l.wakePoller() // whom w would have served next
 	}
 	l.workers.Add(1)
 	go l.worker().run(of)
@@ -100,13 +100,13 @@ func (w *worker) run(stuck *worker) {
 		w.mu.Lock()
 		w.of = stuck
 		w.mu.Unlock()
-		w.watch()
+		w.armAlarm()
 		w.help(stuck)
 		w.alarm.Stop()
 	}
-	for turns := 1; l.poll(w); turns++ {
-		w.turn()
-		if turns%yieldEvery == 0 {
+	for iterations := 1; l.poll(w); iterations++ {
+		w.iterate()
+		if iterations%yieldEvery == 0 {
 			runtime.Gosched()
 		}
 	}
@@ -123,9 +123,9 @@ func (w *worker) end() {
 	w.loop.spare(w)
 }
 
-// watch sets the alarm for a batch.
-func (w *worker) watch() {
-	w.hurried = false
+// armAlarm sets the alarm for a batch.
+func (w *worker) armAlarm() {
+	w.alarmShort = false
 	w.alarm.Reset(lateAfter)
 }
 
@@ -142,36 +142,36 @@ func (w *worker) help(stuck *worker) {
 	w.serve(stuck)
 }
 
-// turn serves the claimed connections.
-func (w *worker) turn() {
+// iterate serves the claimed connections.
+func (w *worker) iterate() {
 	now := time.Now()
-	w.loop.turned.Store(int64(now.Sub(w.loop.server.born)))
+	w.loop.lastIteration.Store(int64(now.Sub(w.loop.server.started)))
 	ready := w.joint.Begin()
-	w.taken = 0
+	w.commands = 0
 	read := 0 // connections
 	for i, c := range w.claimed {
-		if i == read && w.taken < turnCommands {
+		if i == read && w.commands < iterationCommands {
 			read += w.read(w.claimed[i:])
 		}
 		switch {
-		case c.state.Load() == stateAway: // it has panicked
-		case w.taken < turnCommands:
-			w.take(c, ready, now)
+		case c.state.Load() == stateUnparked: // it has panicked
+		case w.commands < iterationCommands:
+			w.collect(c, ready, now)
 		default:
 			if i < read {
-				c.putOff()
+				c.postpone()
 			}
-			w.loop.repeat(c)
+			w.loop.requeue(c)
 		}
 	}
 	if ready {
-		if len(w.batch) > 0 {
+		if len(w.conns) > 0 {
 			w.execute()
 		}
 		w.joint.End()
 	}
-	clear(w.batch)
-	w.batch = w.batch[:0]
+	clear(w.conns)
+	w.conns = w.conns[:0]
 	clear(w.claimed)
 	w.claimed = w.claimed[:0]
 }
@@ -182,7 +182,7 @@ func (w *worker) execute() {
 	w.mu.Lock()
 	w.open, w.of = true, w
 	w.mu.Unlock()
-	w.watch()
+	w.armAlarm()
 	w.serve(w)
 	w.alarm.Stop()
 	w.mu.Lock()
@@ -195,15 +195,15 @@ func (w *worker) execute() {
 func (w *worker) serve(of *worker) {
 	of.joint.Execute(&w.scratch, w.stalls, func(r command.JointRun) {
 		now := time.Now()
-		cold := w.loop.note(r.Cold)
+		cold := w.loop.recordCold(r.Cold)
 		w.replies = w.replies[:0]
 		for k, i := range r.Numbers {
-			w.replies = append(w.replies, reply{of.batch[i], r.Rests[k], r.Replies[k], cold})
+			w.replies = append(w.replies, reply{of.conns[i], r.Rests[k], r.Replies[k], cold})
 		}
 		if r.Unsettled != nil {
-			w.loop.syncers[r.Unsettled.Level()].send(w.loop, w.replies, r.Unsettled)
+			w.loop.commitWaiters[r.Unsettled.Level()].send(w.loop, w.replies, r.Unsettled)
 		} else {
-			w.loop.answer(w.replies, &w.sockets, now)
+			w.loop.answer(w.replies, &w.io, now)
 		}
 		clear(w.replies)
 	})
@@ -211,9 +211,9 @@ func (w *worker) serve(of *worker) {
 
 // read reads from the first connections together, and returns from how many. Where it gets nothing, take reads once more, and finds out why.
 func (w *worker) read(conns []*conn) (n int) {
-	s := &w.sockets
+	s := &w.io
 	for ; n < min(len(conns), batchMax) && !s.full(); n++ {
-		if room := conns[n].room(); room != nil {
+		if room := conns[n].prepareRead(); room != nil {
 			s.add(reply{conn: conns[n]}, room)
 		}
 	}
@@ -229,23 +229,23 @@ func (w *worker) read(conns []*conn) (n int) {
 	return n
 }
 
-// room begins a connection's turn, and returns what to read into; nil where take has to decide.
-func (c *conn) room() []byte {
-	defer c.guard()
+// prepareRead begins a connection's turn, and returns what to read into; nil where take has to decide.
+func (c *conn) prepareRead() []byte {
+	defer c.recoverPanic()
 	c.hasRead = false
 	if !c.reader.hungry() || c.server.draining.Load() {
 		return nil
 	}
 	room, err := c.reader.room()
-	if err != nil || len(room) > briefBytes {
+	if err != nil || len(room) > rawSyscallBytes {
 		return nil
 	}
 	c.arrival.take(true)
 	return room
 }
 
-// putOff leaves what room and read have begun to the connection's next turn. Meanwhile a PUBLISH waits for the connection only if a SUBSCRIBE may have come.
-func (c *conn) putOff() {
+// postpone leaves what room and read have begun to the connection's next turn. Meanwhile a PUBLISH waits for the connection only if a SUBSCRIBE may have come.
+func (c *conn) postpone() {
 	if c.hasRead {
 		c.reader.putOff()
 	}
@@ -254,22 +254,22 @@ func (c *conn) putOff() {
 	}
 }
 
-// take puts what has arrived on a connection into the batch, if its commands can be there.
-func (w *worker) take(c *conn, ready bool, now time.Time) {
-	defer c.guard()
+// collect puts what has arrived on a connection into the batch, if its commands can be there.
+func (w *worker) collect(c *conn, ready bool, now time.Time) {
+	defer c.recoverPanic()
 	if c.server.draining.Load() {
 		c.unpark(nil)
 		return
 	}
 	cmds, err := c.reader.Next(c.trusted || c.session.Authenticated())
 	switch {
-	case errors.Is(err, errTurn): // a part of a command
+	case errors.Is(err, errReadLimit): // a part of a command
 		c.session.Touch(now)
 		if c.reader.large() {
 			c.unpark(nil)
 			return
 		}
-		w.loop.repeat(c)
+		w.loop.requeue(c)
 		return
 	case errors.Is(err, errAgain):
 		if c.woken.CompareAndSwap(true, false) {
@@ -278,12 +278,12 @@ func (w *worker) take(c *conn, ready bool, now time.Time) {
 		if p := c.session.Pushes(); p != nil {
 			p.Leave() // others may have made them
 			if c.session.TakePushes() {
-				w.loop.answer([]reply{{conn: c}}, &w.sockets, now)
+				w.loop.answer([]reply{{conn: c}}, &w.io, now)
 				return
 			}
 			p.Release()
 		}
-		w.loop.rest(c)
+		w.loop.unclaim(c)
 		return
 	case errors.Is(err, io.EOF) || errors.Is(err, syscall.ECONNRESET):
 		c.drop()
@@ -301,26 +301,26 @@ func (w *worker) take(c *conn, ready bool, now time.Time) {
 		c.drop() // the account has seen it idle, and forgotten what it holds
 	case ready && w.joint.Add(c.session, cmds):
 		c.cost = connCost + len(cmds)
-		w.taken += len(cmds)
-		w.batch = append(w.batch, c)
+		w.commands += len(cmds)
+		w.conns = append(w.conns, c)
 		c.arrival.take(false)
 	default:
 		c.unpark(cmds)
 	}
 }
 
-// guard ends a connection whose turn panics.
-func (c *conn) guard() {
+// recoverPanic ends a connection whose turn panics.
+func (c *conn) recoverPanic() {
 	if r := recover(); r != nil {
 		c.server.Log.Error("connection panicked", "panic", fmt.Sprint(r), "stack", string(debug.Stack()))
-		if c.state.Load() != stateAway {
+		if c.state.Load() != stateUnparked {
 			c.drop()
 		}
 	}
 }
 
-// rest lets go of a connection that has been served, unless there is more to do.
-func (l *loop) rest(c *conn) {
+// unclaim lets go of a connection that has been served, unless there is more to do.
+func (l *loop) unclaim(c *conn) {
 	if !c.reader.more() {
 		if !c.hup.Swap(false) && c.state.CompareAndSwap(stateClaimed, stateIdle) {
 			return
@@ -329,5 +329,5 @@ func (l *loop) rest(c *conn) {
 		// what is in the buffer doesn't: then stateAgain has to stay, since the event of what arrived comes once.
 		c.state.Store(stateClaimed)
 	}
-	l.repeat(c)
+	l.requeue(c)
 }

@@ -19,12 +19,12 @@ const (
 // of them, for some milliseconds each. Here its next turn comes at once.
 func (s *Server) Yield() {
 	if loops := s.loops.Load(); loops != nil {
-		var turned int64
+		var last int64
 		for _, l := range *loops {
 			l.attend()
-			turned = max(turned, l.turned.Load())
+			last = max(last, l.lastIteration.Load())
 		}
-		s.giveWay(turned)
+		s.giveWay(last)
 	}
 	runtime.Gosched() // to the workers that were just started
 }
@@ -32,13 +32,13 @@ func (s *Server) Yield() {
 // giveWay lets the kernel run another thread, if there has been a turn lately. A thread that waits for this processor may have taken a client's event, or hold
 // a lock that the client's run needs, and the kernel would switch only at its next tick. Other programs may keep the processor for milliseconds, so after each
 // time all long work goes on for half as long as this one has waited, up to keepMax.
-func (s *Server) giveWay(turned int64) {
-	began := time.Since(s.born)
-	if began-time.Duration(turned) > clientsFor || began < time.Duration(s.keepsUntil.Load()) {
+func (s *Server) giveWay(last int64) {
+	began := time.Since(s.started)
+	if began-time.Duration(last) > clientsFor || began < time.Duration(s.keepsUntil.Load()) {
 		return
 	}
 	_, _, _ = syscall.Syscall(syscall.SYS_SCHED_YIELD, 0, 0, 0) // always succeeds
-	now := time.Since(s.born)
+	now := time.Since(s.started)
 	s.keepsUntil.Store(int64(now + min((now-began)/2, keepMax)))
 }
 
@@ -63,15 +63,15 @@ func (l *loop) attend() {
 }
 
 // attended reports whether the worker that polls does more than wait, or nobody is needed. The lock is held.
-func (l *loop) attended() bool { return l.closed || l.polling && !l.waits }
+func (l *loop) attended() bool { return l.closed || l.polling && !l.blocked }
 
 // look claims what has come for w, as poll does, but waits for nothing. The lock is held.
 func (l *loop) look(w *worker) bool {
 	// A raw call keeps Go's processor: others want the lock.
 	n, _, _ := syscall.RawSyscall6(syscall.SYS_EPOLL_PWAIT, uintptr(l.ep), uintptr(unsafe.Pointer(&w.events[0])), loopEvents, 0, 0, 0)
 	l.claim(w, max(int(n), 0)) // -1 is an interruption by a signal
-	l.rung = false             // the bell's event may have been among them
-	l.ration(w)
+	l.signaled = false         // the bell's event may have been among them
+	l.schedule(w)
 	return len(w.claimed) > 0
 }
 
@@ -81,7 +81,7 @@ func (w *worker) visit() {
 	defer l.workers.Done()
 	defer w.end()
 	for more := true; more; {
-		w.turn()
+		w.iterate()
 		more = l.stay(w)
 	}
 }

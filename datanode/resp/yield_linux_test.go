@@ -14,7 +14,7 @@ func TestYieldServesALoop(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.server.begun.Do(func() { r.server.loops.Store(&[]*loop{l}) })
+	r.server.startLoops.Do(func() { r.server.loops.Store(&[]*loop{l}) })
 	// The alarm of a slow turn would start a worker that polls. So all visits use one worker, whose alarm does nothing.
 	visitor := newWorker(l)
 	visitor.alarm = time.AfterFunc(0, func() {})
@@ -26,7 +26,7 @@ func TestYieldServesALoop(t *testing.T) {
 	state := func(polling, waits bool) {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		l.polling, l.waits = polling, waits
+		l.polling, l.blocked = polling, waits
 	}
 	c := r.dial(t)
 	c.say("PING\r\n", 1)
@@ -74,7 +74,7 @@ func TestLongReadsYield(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			r.server.begun.Do(func() { r.server.loops.Store(&[]*loop{l}) })
+			r.server.startLoops.Do(func() { r.server.loops.Store(&[]*loop{l}) })
 			quiet := r.dial(t)
 			quiet.say("PING\r\n", 1)
 			r.parked(t, 1)
@@ -137,9 +137,9 @@ func TestStuckVisitorIsReplaced(t *testing.T) {
 	_, _ = io.WriteString(c, "PING\r\n")
 	for end := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) { // until the one that polls has seen it, and waits
 		l.mu.Lock()
-		waits := l.waits && !l.rung && held.state.Load() == stateAgain
+		waits := l.blocked && !l.signaled && held.state.Load() == stateAgain
 		if waits {
-			l.visitor, l.again = stuck, append(l.again, held)
+			l.visitor, l.requeued = stuck, append(l.requeued, held)
 		}
 		l.mu.Unlock()
 		if waits {
@@ -149,7 +149,7 @@ func TestStuckVisitorIsReplaced(t *testing.T) {
 			t.Fatal("nobody polls")
 		}
 	}
-	stuck.relieve()
+	stuck.replace()
 	if got := c.say("", 1); got != "+PONG\r\n" { // it waits 20 s at most
 		t.Errorf("got %q", got)
 	}

@@ -10,9 +10,9 @@ import (
 // processorsEvery is how often the number of processors is looked at.
 const processorsEvery = 10 * time.Second
 
-// leaveProcessor sees to it that Go uses a processor more than there are loops, and reports whether it had to. A loop that waits keeps
+// reserveProcessor sees to it that Go uses a processor more than there are loops, and reports whether it had to. A loop that waits keeps
 // one for up to 20 ms, and all else needs one that no loop has.
-func leaveProcessor(loops int) (raised bool) {
+func reserveProcessor(loops int) (raised bool) {
 	if raised = runtime.GOMAXPROCS(0) <= loops; raised {
 		runtime.GOMAXPROCS(loops + 1)
 	}
@@ -42,5 +42,5 @@ func (s *Server) adaptProcessors() {
 	if s.raised.Load() && os.Getenv("GOMAXPROCS") == "" {
 		runtime.SetDefaultGOMAXPROCS() // which has Go follow again
 	}
-	s.raised.Store(leaveProcessor(len(*loops)))
+	s.raised.Store(reserveProcessor(len(*loops)))
 }

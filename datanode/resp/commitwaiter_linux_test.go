@@ -30,7 +30,7 @@ func TestSyncerWaitsOnce(t *testing.T) {
 	if !j.Begin() {
 		t.Fatal("no lease")
 	}
-	s, l := new(syncer), new(loop)
+	s, l := new(commitWaiter), new(loop)
 	for _, secret := range []string{commandtest.AWriteSecret, commandtest.BWriteSecret} {
 		get := redcon.Command{Raw: []byte("*2\r\n$3\r\nGET\r\n$1\r\nk\r\n"), Args: [][]byte{[]byte("GET"), []byte("k")}}
 		if !j.Add(b.Session(t, secret), []redcon.Command{get}) {

@@ -16,22 +16,22 @@ type reply struct {
 	cold bool
 }
 
-// sockets is the transfers of one batch, and whose each is.
-type sockets struct {
-	list  [batchMax]batched
+// ioBatch is the transfers of one batch, and whose each is.
+type ioBatch struct {
+	list  [batchMax]socketIO
 	of    [batchMax]reply
 	n     int
 	bytes int
 }
 
-func (s *sockets) add(r reply, b []byte) {
-	s.list[s.n], s.of[s.n] = batched{fd: r.conn.fd, b: b}, r
+func (s *ioBatch) add(r reply, b []byte) {
+	s.list[s.n], s.of[s.n] = socketIO{fd: r.conn.fd, b: b}, r
 	s.n, s.bytes = s.n+1, s.bytes+len(b)
 }
 
-func (s *sockets) full() bool { return s.n == batchMax || s.bytes >= batchBytes }
+func (s *ioBatch) full() bool { return s.n == batchMax || s.bytes >= batchBytes }
 
-func (s *sockets) clear() {
+func (s *ioBatch) clear() {
 	clear(s.list[:s.n])
 	clear(s.of[:s.n])
 	s.n, s.bytes = 0, 0
@@ -43,11 +43,11 @@ func harmless(err error) bool {
 }
 
 // answer writes the replies of connections, short ones together.
-func (l *loop) answer(replies []reply, s *sockets, now time.Time) {
+func (l *loop) answer(replies []reply, s *ioBatch, now time.Time) {
 	for i, r := range replies {
 		switch c := r.conn; {
 		case !c.mayAnswer():
-		case c.session.Out.Len() > 0 && c.session.Out.Len() <= briefBytes:
+		case c.session.Out.Len() > 0 && c.session.Out.Len() <= rawSyscallBytes:
 			s.add(r, c.session.Out.Bytes())
 		default:
 			n, err := transfer(syscall.SYS_WRITE, c.fd, c.session.Out.Bytes())
@@ -66,7 +66,7 @@ func (l *loop) answer(replies []reply, s *sockets, now time.Time) {
 
 // mayAnswer reports whether a connection is to get its replies. If not, it has ended.
 func (c *conn) mayAnswer() bool {
-	defer c.guard()
+	defer c.recoverPanic()
 	closing, drop := c.session.Closing()
 	if drop || !closing && c.account() != nil {
 		c.drop()
@@ -78,7 +78,7 @@ func (c *conn) mayAnswer() bool {
 // answered goes on with a connection of whose replies n bytes were written.
 func (l *loop) answered(r reply, n int, err error, now time.Time) {
 	c := r.conn
-	defer c.guard()
+	defer c.recoverPanic()
 	if !harmless(err) {
 		c.drop()
 		return
@@ -97,5 +97,5 @@ func (l *loop) answered(r reply, n int, err error, now time.Time) {
 	if p := c.session.Pushes(); p != nil {
 		p.Release()
 	}
-	l.rest(c)
+	l.unclaim(c)
 }

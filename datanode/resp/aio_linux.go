@@ -19,10 +19,10 @@ const (
 	batchMin = 3
 )
 
-// errNoBatches says that the kernel gives this process no asynchronous I/O.
-var errNoBatches = errors.New("no asynchronous I/O")
+// errNoAIO says that the kernel gives this process no asynchronous I/O.
+var errNoAIO = errors.New("no asynchronous I/O")
 
-// batcher reads from several non-blocking sockets, or writes to them, with two system calls.
+// aioBatcher reads from several non-blocking sockets, or writes to them, with two system calls.
 //
 // A command that comes alone costs a read and a write, and on a virtual machine entering the kernel is half of what these take. Linux' old interface for
 // asynchronous I/O saves that: on a socket that doesn't block, io_submit makes each transfer at once, as read or write would, and io_getevents only fetches the
@@ -30,7 +30,7 @@ var errNoBatches = errors.New("no asynchronous I/O")
 // containers forbids it.
 //
 // A nil batcher, or one that another goroutine uses just now, makes the transfers one by one.
-type batcher struct {
+type aioBatcher struct {
 	log      *slog.Logger
 	mu       sync.Mutex
 	context  uintptr // of io_setup; 0 once the batcher is closed, or has failed
@@ -38,13 +38,13 @@ type batcher struct {
 	pointers [batchMax]*aioRequest
 	events   [batchMax]aioEvent
 	// pinned is the transfers that requests has the addresses of. Through it their buffers escape to the heap, where nothing moves, and stay alive.
-	pinned []batched
+	pinned []socketIO
 }
 
-// batched is one transfer and its result, which is that of transfer.
-type batched struct {
+// socketIO is one transfer and its result, which is that of transfer.
+type socketIO struct {
 	fd  int
-	b   []byte // at most briefBytes, and not empty
+	b   []byte // at most rawSyscallBytes, and not empty
 	n   int
 	err error
 }
@@ -73,10 +73,10 @@ type aioEvent struct {
 const aioRead, aioWrite = 0, 1
 
 // openBatcher returns a batcher that was seen to work. The kernel may be without the interface, a sandbox may forbid it, and fs.aio-max-nr may be used up.
-func openBatcher(log *slog.Logger) (*batcher, error) {
-	b := &batcher{log: log}
+func openBatcher(log *slog.Logger) (*aioBatcher, error) {
+	b := &aioBatcher{log: log}
 	if _, _, errno := syscall.Syscall(unix.SYS_IO_SETUP, batchMax, uintptr(unsafe.Pointer(&b.context)), 0); errno != 0 {
-		return nil, fmt.Errorf("%w: io_setup: %w", errNoBatches, errno)
+		return nil, fmt.Errorf("%w: io_setup: %w", errNoAIO, errno)
 	}
 	for i := range b.pointers {
 		b.pointers[i] = &b.requests[i]
@@ -89,13 +89,13 @@ func openBatcher(log *slog.Logger) (*batcher, error) {
 }
 
 // probe tries a write, a read, and a read that finds nothing, on sockets of its own.
-func (b *batcher) probe() error {
+func (b *aioBatcher) probe() error {
 	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return fmt.Errorf("make sockets: %w", err)
 	}
 	defer func() { _, _ = syscall.Close(pair[0]), syscall.Close(pair[1]) }()
-	list := []batched{{fd: pair[0], b: []byte{1}}, {fd: pair[1], b: []byte{0}}, {fd: pair[1], b: []byte{0}}}
+	list := []socketIO{{fd: pair[0], b: []byte{1}}, {fd: pair[1], b: []byte{0}}, {fd: pair[1], b: []byte{0}}}
 	for i, opcode := range [...]uint16{aioWrite, aioRead, aioRead} {
 		if b.submit(opcode, list[i:i+1]) != 1 {
 			return errors.New("io_submit takes no socket")
@@ -107,7 +107,7 @@ func (b *batcher) probe() error {
 	return nil
 }
 
-func (b *batcher) close() {
+func (b *aioBatcher) close() {
 	if b != nil && b.context != 0 {
 		_, _, _ = syscall.Syscall(unix.SYS_IO_DESTROY, b.context, 0, 0) // which waits for whatever is under way
 		b.context = 0
@@ -115,7 +115,7 @@ func (b *batcher) close() {
 }
 
 // transfer makes up to batchMax transfers; call is SYS_READ or SYS_WRITE.
-func (b *batcher) transfer(call uintptr, list []batched) {
+func (b *aioBatcher) transfer(call uintptr, list []socketIO) {
 	if b != nil && len(list) >= batchMin && b.mu.TryLock() {
 		opcode := uint16(aioRead)
 		if call == syscall.SYS_WRITE {
@@ -131,7 +131,7 @@ func (b *batcher) transfer(call uintptr, list []batched) {
 }
 
 // submit makes the first transfers, all of them as a rule, and returns how many.
-func (b *batcher) submit(opcode uint16, list []batched) int {
+func (b *aioBatcher) submit(opcode uint16, list []socketIO) int {
 	if b.context == 0 {
 		return 0
 	}

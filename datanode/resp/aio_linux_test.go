@@ -28,7 +28,7 @@ func socketPair(t *testing.T) (ours, peers int) {
 // TestBatcher: transfers of one batch have the results of read and write, each its own, also where the kernel takes only some of them, and without a batcher.
 func TestBatcher(t *testing.T) {
 	open, err := openBatcher(slog.Default())
-	if errors.Is(err, errNoBatches) {
+	if errors.Is(err, errNoAIO) {
 		t.Skip(err)
 	} else if err != nil {
 		t.Fatal(err)
@@ -39,7 +39,7 @@ func TestBatcher(t *testing.T) {
 		t.Fatal(err)
 	}
 	closed.close()
-	for name, b := range map[string]*batcher{"open": open, "closed": closed, "none": nil} {
+	for name, b := range map[string]*aioBatcher{"open": open, "closed": closed, "none": nil} {
 		t.Run(name, func(t *testing.T) { testBatcher(t, b) })
 	}
 	if open.context == 0 {
@@ -47,13 +47,13 @@ func TestBatcher(t *testing.T) {
 	}
 }
 
-func testBatcher(t *testing.T, b *batcher) {
+func testBatcher(t *testing.T, b *aioBatcher) {
 	const talks, silent, gone, bad, behind = 0, 1, 2, 3, 4
-	var list []batched
+	var list []socketIO
 	var peers []int
 	for i := range behind + 1 {
 		ours, peer := socketPair(t)
-		list, peers = append(list, batched{fd: ours, b: make([]byte, 16)}), append(peers, peer)
+		list, peers = append(list, socketIO{fd: ours, b: make([]byte, 16)}), append(peers, peer)
 		if i == gone {
 			_ = syscall.Close(peer)
 			continue
@@ -102,7 +102,7 @@ func testBatcher(t *testing.T, b *batcher) {
 // TestTurnEndsWithinABatch: of connections that were read together, those beyond a turn's commands wait for the next turn, although no event tells of them again.
 func TestTurnEndsWithinABatch(t *testing.T) {
 	r := start(t, true, Limits{Threads: 1})
-	const conns, commands = 8, turnCommands / 3
+	const conns, commands = 8, iterationCommands / 3
 	pipeline := strings.Repeat("PING\r\n", commands)
 	clients := make([]*client, conns)
 	for i := range clients {
@@ -121,9 +121,9 @@ func TestTurnEndsWithinABatch(t *testing.T) {
 	}
 	w := newWorker(held[0].loop)
 	w.claimed = slices.Clone(held)
-	w.turn()
-	if w.taken < turnCommands || w.taken >= turnCommands+commands {
-		t.Errorf("the turn has taken %d commands, its bound is %d", w.taken, turnCommands)
+	w.iterate()
+	if w.commands < iterationCommands || w.commands >= iterationCommands+commands {
+		t.Errorf("the turn has taken %d commands, its bound is %d", w.commands, iterationCommands)
 	}
 	for i, c := range clients {
 		if got := c.say("", commands); got != strings.Repeat("+PONG\r\n", commands) {

@@ -4,22 +4,22 @@ package resp
 type loopTenant struct {
 	namespace uint64
 	conns     int
-	turn      uint64  // the last one that has served any
+	iteration uint64  // the last one that has served any
 	cost      int     // of those that it served
-	server    *worker // whose turn has some of them now, and isn't stuck
-	behind    []*conn // claimed, and to be served after that turn
+	worker    *worker // whose turn has some of them now, and isn't stuck
+	waiting   []*conn // claimed, and to be served after that turn
 }
 
-// Where several namespaces share a loop, one turn serves connections of each until they cost turnCost, and the others
+// Where several namespaces share a loop, one turn serves connections of each until they cost iterationCost, and the others
 // wait for the next turn: a command waits for what others may send in one turn, not for all that they have sent. The
 // unit is a command: one in a pipeline takes a microsecond or less, and a read and a write on a socket ten.
 const (
-	turnCost = 512
-	connCost = 16
+	iterationCost = 512
+	connCost      = 16
 )
 
-// enlist makes the connection one of the loop's.
-func (l *loop) enlist(fd int, c *conn) {
+// register makes the connection one of the loop's.
+func (l *loop) register(fd int, c *conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for fd >= len(l.conns) {
@@ -36,8 +36,8 @@ func (l *loop) enlist(fd int, c *conn) {
 	c.tenant, c.cost = t, connCost
 }
 
-// strike undoes enlist.
-func (l *loop) strike(fd int) {
+// unregister undoes enlist.
+func (l *loop) unregister(fd int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	t := l.conns[fd].tenant
@@ -47,26 +47,26 @@ func (l *loop) strike(fd int) {
 	l.conns[fd] = nil
 }
 
-// ration leaves w the claimed connections that its turn serves, and puts the others back. What a connection costs is known
+// schedule leaves w the claimed connections that its turn serves, and puts the others back. What a connection costs is known
 // when it has been read; it is taken to send as much as the last time. The lock is held.
 //
 // A namespace is in one turn at a time. Two runs of hundreds of keys always share a lock, so a second turn would only wait, count as stuck, and call
 // for a third one. Such a queue of workers, each of which needs a processor when the one before it is done, made the slowest replies of a busy node.
-func (l *loop) ration(w *worker) {
-	l.turn++
+func (l *loop) schedule(w *worker) {
+	l.iteration++
 	served := w.claimed[:0]
 	for _, c := range w.claimed {
 		t := c.tenant
-		if t.server != nil && t.server != w {
-			t.behind = append(t.behind, c)
+		if t.worker != nil && t.worker != w {
+			t.waiting = append(t.waiting, c)
 			continue
 		}
-		if t.turn != l.turn {
-			t.turn, t.cost, t.server = l.turn, 0, w
+		if t.iteration != l.iteration {
+			t.iteration, t.cost, t.worker = l.iteration, 0, w
 			w.tenants = append(w.tenants, t)
 		}
-		if t.cost >= turnCost && len(l.tenants) > 1 {
-			l.again = append(l.again, c)
+		if t.cost >= iterationCost && len(l.tenants) > 1 {
+			l.requeued = append(l.requeued, c)
 			continue
 		}
 		t.cost += c.cost
@@ -80,14 +80,14 @@ func (l *loop) ration(w *worker) {
 // lock is held.
 func (l *loop) release(w *worker) (waited bool) {
 	for _, t := range w.tenants {
-		waited = waited || len(t.behind) > 0
-		l.again = append(l.again, t.behind...)
-		clear(t.behind)
-		t.server, t.behind = nil, t.behind[:0]
+		waited = waited || len(t.waiting) > 0
+		l.requeued = append(l.requeued, t.waiting...)
+		clear(t.waiting)
+		t.worker, t.waiting = nil, t.waiting[:0]
 	}
 	clear(w.tenants)
 	if w.tenants = w.tenants[:0]; waited {
-		l.ring()
+		l.wakePoller()
 	}
 	return waited
 }

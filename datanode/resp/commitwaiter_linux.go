@@ -8,32 +8,32 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 )
 
-// syncer sends the replies that have to wait for an fsync, or for the members of the group. Its loop goes on meanwhile, and what that executes shares the
+// commitWaiter sends the replies that have to wait for an fsync, or for the members of the group. Its loop goes on meanwhile, and what that executes shares the
 // next one. It has a goroutine while there is something to send. A loop has one for each durability, so that nobody waits for what another namespace was
 // promised.
-type syncer struct {
+type commitWaiter struct {
 	mu      sync.Mutex
 	replies []reply
 	entries []*command.Unsettled // what they wait for
-	runs    bool
+	running bool
 
-	sockets sockets // of the goroutine that runs
+	io ioBatch // of the goroutine that runs
 }
 
 // send sends replies as soon as what they wait for is on the disk.
-func (s *syncer) send(l *loop, replies []reply, u *command.Unsettled) {
+func (s *commitWaiter) send(l *loop, replies []reply, u *command.Unsettled) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.replies = append(s.replies, replies...)
 	s.entries = append(s.entries, u)
-	if !s.runs {
-		s.runs = true
+	if !s.running {
+		s.running = true
 		l.workers.Add(1)
 		go s.run(l)
 	}
 }
 
-func (s *syncer) run(l *loop) {
+func (s *commitWaiter) run(l *loop) {
 	defer l.workers.Done()
 	var replies []reply
 	var entries []*command.Unsettled
@@ -41,7 +41,7 @@ func (s *syncer) run(l *loop) {
 		s.mu.Lock()
 		s.replies, replies = replies, s.replies
 		s.entries, entries = entries, s.entries
-		s.runs = len(entries) > 0
+		s.running = len(entries) > 0
 		s.mu.Unlock()
 		if len(entries) == 0 {
 			return
@@ -58,7 +58,7 @@ func (s *syncer) run(l *loop) {
 			doubted, all := slices.Clone(replies), slices.Clone(entries)
 			l.workers.Go(func() { l.answerInDoubt(doubted, all, failed) })
 		} else {
-			l.answer(replies, &s.sockets, time.Now())
+			l.answer(replies, &s.io, time.Now())
 		}
 		clear(replies)
 		clear(entries)
@@ -77,5 +77,5 @@ func (l *loop) answerInDoubt(replies []reply, entries []*command.Unsettled, fail
 			return ends
 		})
 	}
-	l.answer(replies, new(sockets), time.Now())
+	l.answer(replies, new(ioBatch), time.Now())
 }

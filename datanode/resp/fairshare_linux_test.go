@@ -20,13 +20,13 @@ func TestRation(t *testing.T) {
 	}
 	ration := func(claimed []*conn) []*conn {
 		w := &worker{claimed: claimed}
-		l.ration(w)
+		l.schedule(w)
 		l.release(w)
 		return w.claimed
 	}
-	loud := conns(1, 100, turnCost/10)
-	if got := ration(slices.Clone(loud)); !slices.Equal(got, loud) || len(l.again) > 0 {
-		t.Errorf("%d connections of the only namespace are served, %d wait", len(got), len(l.again))
+	loud := conns(1, 100, iterationCost/10)
+	if got := ration(slices.Clone(loud)); !slices.Equal(got, loud) || len(l.requeued) > 0 {
+		t.Errorf("%d connections of the only namespace are served, %d wait", len(got), len(l.requeued))
 	}
 	quiet := conns(2, 2, connCost)
 	most := 11 // that begin before the cost is reached
@@ -40,7 +40,7 @@ func TestRation(t *testing.T) {
 		if !slices.Equal(got, want) {
 			t.Fatalf("turn %d serves %d connections, want %d", turn, len(got), len(want))
 		}
-		claimed, l.again = l.again, nil
+		claimed, l.requeued = l.requeued, nil
 	}
 }
 
@@ -50,16 +50,16 @@ func TestOneTurnOfANamespace(t *testing.T) {
 	l := &loop{tenants: map[uint64]*loopTenant{1: busy, 2: other}}
 	late, quiet := &conn{tenant: busy}, &conn{tenant: other}
 	first, second := &worker{claimed: []*conn{{tenant: busy}}}, &worker{claimed: []*conn{late, quiet}}
-	l.ration(first)
-	l.ration(second)
-	if !slices.Equal(second.claimed, []*conn{quiet}) || l.release(second) || len(l.again) > 0 {
-		t.Fatalf("the second worker serves %d connections, and %d are due", len(second.claimed), len(l.again))
+	l.schedule(first)
+	l.schedule(second)
+	if !slices.Equal(second.claimed, []*conn{quiet}) || l.release(second) || len(l.requeued) > 0 {
+		t.Fatalf("the second worker serves %d connections, and %d are due", len(second.claimed), len(l.requeued))
 	}
-	if !l.release(first) || !slices.Equal(l.again, []*conn{late}) {
-		t.Fatalf("after the first turn %d connections are due", len(l.again))
+	if !l.release(first) || !slices.Equal(l.requeued, []*conn{late}) {
+		t.Fatalf("after the first turn %d connections are due", len(l.requeued))
 	}
-	second.claimed, l.again = l.again, nil
-	if l.ration(second); !slices.Equal(second.claimed, []*conn{late}) {
+	second.claimed, l.requeued = l.requeued, nil
+	if l.schedule(second); !slices.Equal(second.claimed, []*conn{late}) {
 		t.Errorf("the next turn serves %d connections", len(second.claimed))
 	}
 }
