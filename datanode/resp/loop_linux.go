@@ -58,7 +58,7 @@ type loop struct {
 	closed        bool
 	cold          int       // runs in a row that have waited for the disk
 	spares        []*worker // that have ended, with what they have to reuse
-	visitor       *worker   // that Yield has started
+	standIn       *worker   // that Yield has started
 	workers       sync.WaitGroup
 	commitWaiters [command.Levels]commitWaiter // by what their replies wait for
 }

@@ -78,17 +78,17 @@ type Server struct {
 	conns    map[*conn]struct{}
 	draining atomic.Bool
 	// strangers are the connections that had not authenticated when a place was last looked for, oldest first.
-	strangers  list.List
-	wg         sync.WaitGroup          // of connections
-	loops      atomic.Pointer[[]*loop] // since begun, when the first connection was parked
-	raised     atomic.Bool             // the number of processors was set for them
-	startLoops sync.Once
-	started    time.Time
-	keepsUntil atomic.Int64    // nanoseconds after born; see giveWay
-	parked     atomic.Uint32   // connections, ever: the loops take turns
-	arrivals   sync.Map        // by namespace
-	settles    atomic.Uint64   // PUBLISHes that have waited
-	commands   context.Context // of what they execute
+	strangers    list.List
+	wg           sync.WaitGroup          // of connections
+	loops        atomic.Pointer[[]*loop] // since begun, when the first connection was parked
+	raised       atomic.Bool             // the number of processors was set for them
+	startLoops   sync.Once
+	started      time.Time
+	noYieldUntil atomic.Int64    // nanoseconds after born; see yieldThread
+	parked       atomic.Uint32   // connections, ever: the loops take turns
+	arrivals     sync.Map        // by namespace
+	settles      atomic.Uint64   // PUBLISHes that have waited
+	commands     context.Context // of what they execute
 
 	evictionLog, crossProtocolLog, pushOverflowLog, stuckLog logLimiter
 }

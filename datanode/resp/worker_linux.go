@@ -63,8 +63,8 @@ func (w *worker) replace() {
 	if l.closed { // then nobody is stuck: it was late
 		return
 	}
-	if l.visitor == w {
-		l.visitor = nil
+	if l.standIn == w {
+		l.standIn = nil
 	}
 	if l.release(w); len(l.requeued) > 0 {
 		l.wakePoller() // whom w would have served next

@@ -8,10 +8,10 @@ import (
 )
 
 const (
-	// clientsFor is how long after a loop's last turn Yield expects another one.
-	clientsFor = 100 * time.Millisecond
-	// keepMax bounds how long Yield keeps the processor from other threads.
-	keepMax = time.Millisecond
+	// activeFor is how long after a loop's last turn Yield expects another one.
+	activeFor = 100 * time.Millisecond
+	// noYieldMax bounds how long Yield keeps the processor from other threads.
+	noYieldMax = time.Millisecond
 )
 
 // Yield lets others have the processor, clients first. Who works for long, on data of one namespace or on files, calls it every few
@@ -21,52 +21,52 @@ func (s *Server) Yield() {
 	if loops := s.loops.Load(); loops != nil {
 		var last int64
 		for _, l := range *loops {
-			l.attend()
+			l.startStandIn()
 			last = max(last, l.lastIteration.Load())
 		}
-		s.giveWay(last)
+		s.yieldThread(last)
 	}
 	runtime.Gosched() // to the workers that were just started
 }
 
-// giveWay lets the kernel run another thread, if there has been a turn lately. A thread that waits for this processor may have taken a client's event, or hold
+// yieldThread lets the kernel run another thread, if there has been a turn lately. A thread that waits for this processor may have taken a client's event, or hold
 // a lock that the client's run needs, and the kernel would switch only at its next tick. Other programs may keep the processor for milliseconds, so after each
-// time all long work goes on for half as long as this one has waited, up to keepMax.
-func (s *Server) giveWay(last int64) {
+// time all long work goes on for half as long as this one has waited, up to noYieldMax.
+func (s *Server) yieldThread(last int64) {
 	began := time.Since(s.started)
-	if began-time.Duration(last) > clientsFor || began < time.Duration(s.keepsUntil.Load()) {
+	if began-time.Duration(last) > activeFor || began < time.Duration(s.noYieldUntil.Load()) {
 		return
 	}
 	_, _, _ = syscall.Syscall(syscall.SYS_SCHED_YIELD, 0, 0, 0) // always succeeds
 	now := time.Since(s.started)
-	s.keepsUntil.Store(int64(now + min((now-began)/2, keepMax)))
+	s.noYieldUntil.Store(int64(now + min((now-began)/2, noYieldMax)))
 }
 
-// attend has a worker take turns if something has come to the loop, and nobody is at it: the one that polls may have been woken, and be
+// startStandIn has a worker take turns if something has come to the loop, and nobody is at it: the one that polls may have been woken, and be
 // without a processor, as may be one that has just ended its turn. There is one visitor at a time.
-func (l *loop) attend() {
+func (l *loop) startStandIn() {
 	if !l.mu.TryLock() {
 		return // somebody is at it
 	}
 	defer l.mu.Unlock()
-	if l.visitor != nil || l.attended() {
+	if l.standIn != nil || l.pollerActive() {
 		return
 	}
 	w := l.worker()
-	if !l.look(w) {
+	if !l.tryPoll(w) {
 		l.spare(w)
 		return
 	}
-	l.visitor = w
+	l.standIn = w
 	l.workers.Add(1)
-	go w.visit()
+	go w.runStandIn()
 }
 
-// attended reports whether the worker that polls does more than wait, or nobody is needed. The lock is held.
-func (l *loop) attended() bool { return l.closed || l.polling && !l.blocked }
+// pollerActive reports whether the worker that polls does more than wait, or nobody is needed. The lock is held.
+func (l *loop) pollerActive() bool { return l.closed || l.polling && !l.blocked }
 
-// look claims what has come for w, as poll does, but waits for nothing. The lock is held.
-func (l *loop) look(w *worker) bool {
+// tryPoll claims what has come for w, as poll does, but waits for nothing. The lock is held.
+func (l *loop) tryPoll(w *worker) bool {
 	// A raw call keeps Go's processor: others want the lock.
 	n, _, _ := syscall.RawSyscall6(syscall.SYS_EPOLL_PWAIT, uintptr(l.ep), uintptr(unsafe.Pointer(&w.events[0])), loopEvents, 0, 0, 0)
 	l.claim(w, max(int(n), 0)) // -1 is an interruption by a signal
@@ -75,28 +75,28 @@ func (l *loop) look(w *worker) bool {
 	return len(w.claimed) > 0
 }
 
-// visit takes turns until nothing is left, or somebody else is at it.
-func (w *worker) visit() {
+// runStandIn takes turns until nothing is left, or somebody else is at it.
+func (w *worker) runStandIn() {
 	l := w.loop
 	defer l.workers.Done()
 	defer w.end()
 	for more := true; more; {
 		w.iterate()
-		more = l.stay(w)
+		more = l.continueStandIn(w)
 	}
 }
 
-// stay claims the next turn of a visitor, or ends its visit.
-func (l *loop) stay(w *worker) bool {
+// continueStandIn claims the next turn of a visitor, or ends its visit.
+func (l *loop) continueStandIn(w *worker) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	polled := l.release(w) // then the worker that polls has a processor again
-	if l.visitor != w {
+	if l.standIn != w {
 		return false // it was stuck, and others have taken over
 	}
-	if !polled && !l.attended() && l.look(w) {
+	if !polled && !l.pollerActive() && l.tryPoll(w) {
 		return true
 	}
-	l.visitor = nil
+	l.standIn = nil
 	return false
 }

@@ -139,7 +139,7 @@ func TestStuckVisitorIsReplaced(t *testing.T) {
 		l.mu.Lock()
 		waits := l.blocked && !l.signaled && held.state.Load() == stateAgain
 		if waits {
-			l.visitor, l.requeued = stuck, append(l.requeued, held)
+			l.standIn, l.requeued = stuck, append(l.requeued, held)
 		}
 		l.mu.Unlock()
 		if waits {
@@ -155,7 +155,7 @@ func TestStuckVisitorIsReplaced(t *testing.T) {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.visitor == stuck {
+	if l.standIn == stuck {
 		t.Error("the stuck visitor keeps others away")
 	}
 }
