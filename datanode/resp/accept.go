@@ -60,7 +60,7 @@ func (s *Server) start(l Listener, nc net.Conn) {
 	}
 	s.wg.Add(1)
 	if c.trusted {
-		c.join(s.openNamespace()) // under no lock that other tenants need: it may have to wait for a PUBLISH
+		c.joinBarrier(s.openNamespace()) // under no lock that other tenants need: it may have to wait for a PUBLISH
 	}
 	go c.begin()
 }
@@ -86,7 +86,7 @@ func (s *Server) admit(l Listener, nc net.Conn) (c, ousted *conn) {
 		c.wrap(l.Certificates)
 	}
 	c.out.moved = make(chan struct{}, 1)
-	c.in.begin(c.raw, &c.arrival)
+	c.in.init(c.raw, &c.barrier)
 	c.out.try.begin(c.raw)
 	c.reader = NewReader(c, s.Limits.Reader)
 	c.reader.grown, c.reader.yield = c.account, s.Yield

@@ -58,14 +58,14 @@ type conn struct {
 	woken  atomic.Bool  // by shed
 	stay   int          // batches until it may be parked
 
-	in     intake
+	in     socketReader
 	out    sender
 	pushes bool // one of out's routines sends what others do
 
 	hasRead   bool // in this turn of the loop
 	readSince int  // bytes since its goroutine has let others go first
 
-	arrival arrival
+	barrier barrierMember
 
 	busy    atomic.Bool  // executing, or its replies aren't on their way yet
 	writing atomic.Int64 // Unix milliseconds since when a write has waited; 0: none
@@ -135,7 +135,7 @@ func (c *conn) serve(cmds []redcon.Command) {
 				return
 			}
 		}
-		c.arrival.take(subscribes(cmds))
+		c.barrier.setMarked(subscribes(cmds))
 		c.busy.Store(true)
 		if c.cut.Load() {
 			c.busy.Store(false)
@@ -143,7 +143,7 @@ func (c *conn) serve(cmds []redcon.Command) {
 			return // the account has seen it idle, and forgotten what it holds
 		}
 		err := c.server.Executor.Execute(c.server.commands, c.session, cmds, c.flush)
-		c.arrival.executed()
+		c.barrier.executed()
 		cmds = nil
 		if err != nil || !c.settle() {
 			return
@@ -218,7 +218,7 @@ func (c *conn) settle() bool {
 func (c *conn) finish() {
 	s := c.server
 	s.Sessions.Remove(c.session)
-	c.part()
+	c.leaveBarrier()
 	s.release(c)
 	s.mu.Lock()
 	delete(s.conns, c)

@@ -268,7 +268,7 @@ func (c *conn) toGoPoller() error {
 		return err
 	}
 	c.raw, c.nc = nc, nc
-	c.in.begin(nc, &c.arrival)
+	c.in.init(nc, &c.barrier)
 	c.out.try.begin(nc)
 	if c.ended {
 		_ = nc.Close()
@@ -296,11 +296,11 @@ var errReadLimit = errors.New("its turn is over")
 
 func (c *conn) readParked(b []byte) (int, error) {
 	if c.hasRead {
-		c.arrival.take(false)
+		c.barrier.setMarked(false)
 		return 0, errReadLimit
 	}
 	c.hasRead = true
-	c.arrival.take(true)
+	c.barrier.setMarked(true)
 	for {
 		n, err := transfer(syscall.SYS_READ, c.fd, b)
 		switch {
@@ -309,7 +309,7 @@ func (c *conn) readParked(b []byte) (int, error) {
 		case err == nil:
 			return 0, io.EOF
 		case errors.Is(err, syscall.EAGAIN):
-			c.arrival.take(false)
+			c.barrier.setMarked(false)
 			return 0, errAgain
 		case !errors.Is(err, syscall.EINTR):
 			return 0, err

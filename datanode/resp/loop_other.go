@@ -11,9 +11,9 @@ import (
 
 // Without epoll every connection has a goroutine.
 type (
-	loop       struct{}
-	loopTenant struct{}
-	arrival    struct{}
+	loop          struct{}
+	loopTenant    struct{}
+	barrierMember struct{}
 )
 
 func newLoops(*Server) []*loop { return nil }
@@ -34,20 +34,20 @@ func (c *conn) shutdownParked() {}
 // gone reports nothing: a command that waits without end ends with the node, or the connection.
 func (c *conn) gone() bool { return false }
 
-// othersFirst keeps no order between a PUBLISH and others' SUBSCRIBE.
-func (c *conn) othersFirst() func(context.Context) { return nil }
+// publishBarrier keeps no order between a PUBLISH and others' SUBSCRIBE.
+func (c *conn) publishBarrier() func(context.Context) { return nil }
 
-func (*arrival) take(bool) {}
+func (*barrierMember) setMarked(bool) {}
 
-func (*arrival) executed() {}
+func (*barrierMember) executed() {}
 
-func (c *conn) join(uint64) {}
+func (c *conn) joinBarrier(uint64) {}
 
-func (c *conn) part() {}
+func (c *conn) leaveBarrier() {}
 
 func (s *Server) openNamespace() uint64 { return 0 }
 
-func (s *Server) sweepArrivals(bool) {}
+func (s *Server) sweepBarriers(bool) {}
 
 // control calls nothing: a connection that is cut ends without a word.
 func (c *conn) control(func(fd int)) {}

@@ -357,8 +357,8 @@ func (c *conn) abandon() {
 func (c *conn) newSession(peer command.Peer) {
 	c.session = c.server.Sessions.Open(peer, c.server.Limits.OutputBytes, time.Now(), c.end)
 	c.session.OnWait(c.watchPeer)
-	c.session.OnPublish(c.othersFirst)
-	c.session.OnEnter(c.join)
+	c.session.OnPublish(c.publishBarrier)
+	c.session.OnEnter(c.joinBarrier)
 	c.session.OnPushes(c.wake)
 	c.session.Out.OnGrow(func() bool { return c.account() == nil })
 }

@@ -86,8 +86,8 @@ type Server struct {
 	started      time.Time
 	noYieldUntil atomic.Int64    // nanoseconds after born; see yieldThread
 	parked       atomic.Uint32   // connections, ever: the loops take turns
-	arrivals     sync.Map        // by namespace
-	settles      atomic.Uint64   // PUBLISHes that have waited
+	barriers     sync.Map        // by namespace
+	barrierWaits atomic.Uint64   // PUBLISHes that have waited
 	commands     context.Context // of what they execute
 
 	evictionLog, crossProtocolLog, pushOverflowLog, stuckLog logLimiter
@@ -148,7 +148,7 @@ func (s *Server) Run(ctx context.Context) error {
 	}
 	own.Wait()
 	s.drain(stop)
-	s.sweepArrivals(true)
+	s.sweepBarriers(true)
 	if loops := s.loops.Load(); loops != nil {
 		closeLoops(*loops)
 	}
@@ -225,7 +225,7 @@ func (s *Server) sweep(ctx context.Context) {
 func (s *Server) sweepAll(view *tenant.View, now time.Time) {
 	list := s.list()
 	s.shed(list, now)
-	s.sweepArrivals(false)
+	s.sweepBarriers(false)
 	s.relieve()
 	for _, c := range list {
 		if reason := c.stuck(now); reason != "" {

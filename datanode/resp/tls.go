@@ -32,7 +32,7 @@ type meter struct {
 	rest  []byte
 	try   attempt
 
-	in intake
+	in socketReader
 }
 
 // Write writes b behind what is left.
@@ -115,7 +115,7 @@ func (c *conn) wrap(certificates *tlsfiles.Certificates) {
 	config := certificates.Current()
 	c.meter = &meter{Conn: c.raw, left: handshakeBytes}
 	c.meter.try.begin(c.raw)
-	c.meter.in.begin(c.raw, &c.arrival)
+	c.meter.in.init(c.raw, &c.barrier)
 	if config.ClientAuth != tls.NoClientCert {
 		c.meter.left = handshakeChainBytes
 	}

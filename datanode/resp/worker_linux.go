@@ -240,7 +240,7 @@ func (c *conn) prepareRead() []byte {
 	if err != nil || len(room) > rawSyscallBytes {
 		return nil
 	}
-	c.arrival.take(true)
+	c.barrier.setMarked(true)
 	return room
 }
 
@@ -249,8 +249,8 @@ func (c *conn) postpone() {
 	if c.hasRead {
 		c.reader.putOff()
 	}
-	if c.arrival.taken.Load() && !mentionsSubscribe(c.reader.unparsed()) {
-		c.arrival.take(false)
+	if c.barrier.marked.Load() && !mentionsSubscribe(c.reader.unparsed()) {
+		c.barrier.setMarked(false)
 	}
 }
 
@@ -303,7 +303,7 @@ func (w *worker) collect(c *conn, ready bool, now time.Time) {
 		c.cost = connCost + len(cmds)
 		w.commands += len(cmds)
 		w.conns = append(w.conns, c)
-		c.arrival.take(false)
+		c.barrier.setMarked(false)
 	default:
 		c.unpark(cmds)
 	}

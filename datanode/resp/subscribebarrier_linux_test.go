@@ -53,8 +53,8 @@ func TestSubscribeBeforePublish(t *testing.T) {
 			_, _ = fmt.Fprintf(c, "%s %s\r\n", subscribe, channel)
 			began := time.Now()
 			got := publisher.say(publish+" "+channel+" m\r\n", 1)
-			// A PUBLISH waits no longer than settleMost for a subscriber that gets no processor.
-			if gaveUp := got == ":0\r\n" && time.Since(began) >= settleMost; got != ":1\r\n" && !gaveUp {
+			// A PUBLISH waits no longer than barrierWaitMax for a subscriber that gets no processor.
+			if gaveUp := got == ":0\r\n" && time.Since(began) >= barrierWaitMax; got != ":1\r\n" && !gaveUp {
 				t.Errorf("%s %d: %s answered %q", subscribe, i, publish, got)
 			}
 			_ = c.Close()
@@ -64,13 +64,13 @@ func TestSubscribeBeforePublish(t *testing.T) {
 
 // settled reports whether all connections are known to the arrivals of the namespace that they are in. A connection is counted a moment before that.
 func (r *rig) settled() bool {
-	if _, watched := r.server.arrivals.Load(r.server.openNamespace()); !watched {
+	if _, watched := r.server.barriers.Load(r.server.openNamespace()); !watched {
 		return true // whoever makes the arrivals finds all connections
 	}
 	for _, c := range r.server.list() {
-		c.arrival.mu.Lock()
-		in := c.arrival.in
-		c.arrival.mu.Unlock()
+		c.barrier.mu.Lock()
+		in := c.barrier.in
+		c.barrier.mu.Unlock()
 		if in == nil {
 			return false
 		}
@@ -88,33 +88,33 @@ func TestPublishWaitsForNoStranger(t *testing.T) {
 	for _, c := range r.held(t) { // any attempt to read from a connection would overwrite the marks that are set below
 		defer c.loop.unclaim(c)
 	}
-	found, ok := r.server.arrivals.Load(uint64(commandtest.AID))
+	found, ok := r.server.barriers.Load(uint64(commandtest.AID))
 	if !ok {
 		t.Fatal("nothing is known of the namespace's arrivals")
 	}
-	in := found.(*arrivals)
+	in := found.(*subscribeBarrier)
 	arrived := func(c *conn) {
-		c.arrival.take(true)
+		c.barrier.setMarked(true)
 	}
 	arrived(stranger)
-	if len(in.unsettled(served)) > 0 {
+	if len(in.scan(served)) > 0 {
 		t.Error("it waits for another namespace")
 	}
 	arrived(neighbour)
-	if len(in.unsettled(served)) == 0 {
+	if len(in.scan(served)) == 0 {
 		t.Error("it doesn't wait for its own namespace")
 	}
-	served.arrival.settling.Store(1)
-	neighbour.arrival.settling.Store(2)
-	if len(in.unsettled(served)) > 0 {
+	served.barrier.waitOrder.Store(1)
+	neighbour.barrier.waitOrder.Store(2)
+	if len(in.scan(served)) > 0 {
 		t.Error("the earlier waits for the later")
 	}
 	arrived(served)
-	if len(in.unsettled(neighbour)) == 0 {
+	if len(in.scan(neighbour)) == 0 {
 		t.Error("the later doesn't wait for the earlier")
 	}
-	neighbour.arrival.take(false)
-	if len(in.unsettled(served)) > 0 {
+	neighbour.barrier.setMarked(false)
+	if len(in.scan(served)) > 0 {
 		t.Error("it waits for what is executed")
 	}
 }
@@ -140,12 +140,12 @@ func TestArrivalsOfWhoComesBack(t *testing.T) {
 	served := r.conn(c) // has a goroutine from now on, and so one descriptor
 	publisher.say("PUBLISH c m\r\n", 1)
 	r.as(t, commandtest.BWriteSecret).say("PUBLISH c m\r\n", 1)
-	found, _ := r.server.arrivals.Load(uint64(commandtest.AID))
-	in := found.(*arrivals)
-	of := func() *arrivals {
-		served.arrival.mu.Lock()
-		defer served.arrival.mu.Unlock()
-		return served.arrival.in
+	found, _ := r.server.barriers.Load(uint64(commandtest.AID))
+	in := found.(*subscribeBarrier)
+	of := func() *subscribeBarrier {
+		served.barrier.mu.Lock()
+		defer served.barrier.mu.Unlock()
+		return served.barrier.in
 	}
 	if of() != in {
 		t.Fatal("it isn't among its namespace's")
@@ -165,8 +165,8 @@ func TestPublishWaitsForNoSlowReader(t *testing.T) {
 	r := start(t, false, Limits{})
 	publisher, c := r.as(t, commandtest.AWriteSecret), r.as(t, commandtest.AWriteSecret)
 	publisher.say("PUBLISH c m\r\n", 1)
-	found, _ := r.server.arrivals.Load(uint64(commandtest.AID))
-	in, by := found.(*arrivals), r.conn(publisher)
+	found, _ := r.server.barriers.Load(uint64(commandtest.AID))
+	in, by := found.(*subscribeBarrier), r.conn(publisher)
 	value := strings.Repeat("v", 16<<20)
 	c.say(fmt.Sprintf("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", len(value), value), 1)
 	served := r.conn(c)
@@ -174,5 +174,5 @@ func TestPublishWaitsForNoSlowReader(t *testing.T) {
 	until(t, "reply that waits", func() bool { return served.writing.Load() != 0 })
 	_, _ = io.WriteString(c, "*x\r\n") // malformed: it ends once its replies were taken
 	until(t, "end of what it has sent", func() bool { return !served.unread() })
-	until(t, "publisher that goes on", func() bool { return len(in.unsettled(by)) == 0 })
+	until(t, "publisher that goes on", func() bool { return len(in.scan(by)) == 0 })
 }

@@ -15,17 +15,17 @@ import (
 )
 
 const (
-	// settleMost bounds how long a PUBLISH waits for others' SUBSCRIBE, and settleSpins how often it looks again at once.
-	settleMost  = time.Second
-	settleSpins = 50
+	// barrierWaitMax bounds how long a PUBLISH waits for others' SUBSCRIBE, and barrierSpins how often it looks again at once.
+	barrierWaitMax = time.Second
+	barrierSpins   = 50
 	// peekBytes of what has arrived on a connection are looked at: a SUBSCRIBE behind more than that has no order with a PUBLISH.
 	peekBytes = 16 << 10
-	// arrivalsIdle is after how many sweeps without a PUBLISH a namespace's arrivals aren't watched any more.
-	arrivalsIdle = 60
-	marksBlock   = 256
+	// barrierIdleSweeps is after how many sweeps without a PUBLISH a namespace's arrivals aren't watched any more.
+	barrierIdleSweeps = 60
+	marksBlock        = 256
 )
 
-// arrivals tell which connections of a namespace may have a SUBSCRIBE that has arrived and isn't executed.
+// subscribeBarrier tell which connections of a namespace may have a SUBSCRIBE that has arrived and isn't executed.
 //
 // Redis executes commands in the order in which they reach it, and its clients count on one case of that: they subscribe on one
 // connection, don't wait for the confirmation, and publish on another. Here connections are served side by side, and a PUBLISH could be
@@ -37,12 +37,12 @@ const (
 // An edge-triggered epoll would miss some: it doesn't tell of what was read meanwhile.
 //
 // Only namespaces that publish have arrivals, and only their own connections are in them, so no tenant waits for another.
-type arrivals struct {
+type subscribeBarrier struct {
 	namespace uint64
 	ep        int // of epoll
 	used      atomic.Bool
 	unused    int           // sweeps; the sweeper's
-	looks     atomic.Uint64 // that have begun
+	scans     atomic.Uint64 // that have begun
 
 	mu     sync.Mutex // guards what follows
 	closed bool
@@ -54,64 +54,64 @@ type arrivals struct {
 	peeked [peekBytes]byte
 }
 
-// arrival is a connection's part of that.
-type arrival struct {
-	// taken says that something was taken from the socket that may be a SUBSCRIBE, and isn't executed.
-	taken    atomic.Bool
-	mark     atomic.Pointer[atomic.Bool] // shows that to the arrivals that the connection is in; it may be behind
-	rounds   atomic.Uint32               // batches with a SUBSCRIBE that were executed
-	settling atomic.Uint64               // not 0 while a PUBLISH waits for others; it grows with the time of its begin
+// barrierMember is a connection's part of that.
+type barrierMember struct {
+	// marked says that something was taken from the socket that may be a SUBSCRIBE, and isn't executed.
+	marked    atomic.Bool
+	mark      atomic.Pointer[atomic.Bool] // shows that to the arrivals that the connection is in; it may be behind
+	rounds    atomic.Uint32               // batches with a SUBSCRIBE that were executed
+	waitOrder atomic.Uint64               // not 0 while a PUBLISH waits for others; it grows with the time of its begin
 
 	mu  sync.Mutex // guards what follows; taken before that of arrivals
-	in  *arrivals
+	in  *subscribeBarrier
 	key int32
 }
 
-// take says that something is about to be taken from the socket, or, with false, that there is no SUBSCRIBE in what was.
-func (a *arrival) take(may bool) {
-	a.taken.Store(may)
+// setMarked says that something is about to be taken from the socket, or, with false, that there is no SUBSCRIBE in what was.
+func (a *barrierMember) setMarked(may bool) {
+	a.marked.Store(may)
 	if mark := a.mark.Load(); mark != nil {
 		mark.Store(may)
 	}
 }
 
 // executed says that what was taken is executed.
-func (a *arrival) executed() {
-	if a.taken.Load() {
+func (a *barrierMember) executed() {
+	if a.marked.Load() {
 		a.rounds.Add(1)
-		a.take(false)
+		a.setMarked(false)
 	}
 }
 
-// othersFirst returns how to wait until what other connections of the namespace have subscribed to holds, nil if it does.
-func (c *conn) othersFirst() (wait func(context.Context)) {
+// publishBarrier returns how to wait until what other connections of the namespace have subscribed to holds, nil if it does.
+func (c *conn) publishBarrier() (wait func(context.Context)) {
 	namespace, _ := c.session.Owner()
-	found, ok := c.server.arrivals.Load(namespace)
+	found, ok := c.server.barriers.Load(namespace)
 	if !ok {
 		return func(ctx context.Context) {
-			if a, err := c.server.watch(namespace); err == nil { // else no order is kept
-				a.settle(ctx, c)
+			if a, err := c.server.openBarrier(namespace); err == nil { // else no order is kept
+				a.wait(ctx, c)
 			}
 		}
 	}
-	a := found.(*arrivals)
+	a := found.(*subscribeBarrier)
 	a.used.Store(true)
-	if len(a.unsettled(c)) == 0 {
+	if len(a.scan(c)) == 0 {
 		return nil
 	}
-	return func(ctx context.Context) { a.settle(ctx, c) }
+	return func(ctx context.Context) { a.wait(ctx, c) }
 }
 
-// watch makes the arrivals of a namespace.
-func (s *Server) watch(namespace uint64) (*arrivals, error) {
+// openBarrier makes the arrivals of a namespace.
+func (s *Server) openBarrier(namespace uint64) (*subscribeBarrier, error) {
 	ep, err := syscall.EpollCreate1(syscall.EPOLL_CLOEXEC)
 	if err != nil {
 		return nil, fmt.Errorf("create epoll: %w", err)
 	}
-	a := &arrivals{namespace: namespace, ep: ep}
-	if found, there := s.arrivals.LoadOrStore(namespace, a); there {
+	a := &subscribeBarrier{namespace: namespace, ep: ep}
+	if found, there := s.barriers.LoadOrStore(namespace, a); there {
 		_ = syscall.Close(ep)
-		return found.(*arrivals), nil
+		return found.(*subscribeBarrier), nil
 	}
 	for _, c := range s.list() { // who enters the namespace from now on joins by itself
 		if a.has(c) {
@@ -122,7 +122,7 @@ func (s *Server) watch(namespace uint64) (*arrivals, error) {
 }
 
 // has reports whether a connection is one of the namespace, or will be with its first command.
-func (a *arrivals) has(c *conn) bool {
+func (a *subscribeBarrier) has(c *conn) bool {
 	namespace, _ := c.session.Owner()
 	return namespace == a.namespace || namespace == 0 && c.trusted && c.server.openNamespace() == a.namespace
 }
@@ -137,23 +137,23 @@ func (s *Server) openNamespace() uint64 {
 	return 0
 }
 
-// join makes a connection that has entered a namespace known to its arrivals, if there are any, and to no others.
-func (c *conn) join(namespace uint64) {
-	if a, ok := c.server.arrivals.Load(namespace); ok {
-		a.(*arrivals).add(c)
+// joinBarrier makes a connection that has entered a namespace known to its arrivals, if there are any, and to no others.
+func (c *conn) joinBarrier(namespace uint64) {
+	if a, ok := c.server.barriers.Load(namespace); ok {
+		a.(*subscribeBarrier).add(c)
 	} else {
-		c.part()
+		c.leaveBarrier()
 	}
 }
 
 // add takes in a connection that is one of the namespace.
-func (a *arrivals) add(c *conn) {
-	c.arrival.mu.Lock()
-	defer c.arrival.mu.Unlock()
-	if c.arrival.in == a || !a.has(c) {
+func (a *subscribeBarrier) add(c *conn) {
+	c.barrier.mu.Lock()
+	defer c.barrier.mu.Unlock()
+	if c.barrier.in == a || !a.has(c) {
 		return
 	}
-	c.leave()
+	c.leaveBarrierLocked()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.closed {
@@ -174,36 +174,38 @@ func (a *arrivals) add(c *conn) {
 		}
 		a.free = a.free[:len(a.free)-1]
 		a.conns[key] = c
-		c.arrival.in, c.arrival.key = a, key
+		c.barrier.in, c.barrier.key = a, key
 		mark := a.markOf(key)
-		c.arrival.mark.Store(mark)
+		c.barrier.mark.Store(mark)
 		mark.Store(true) // something may have been taken before
 	})
 }
 
-func (a *arrivals) markOf(key int32) *atomic.Bool { return &a.marks[key/marksBlock][key%marksBlock] }
-
-// part has nobody ask for a connection that has ended, or goes to another namespace.
-func (c *conn) part() {
-	c.arrival.mu.Lock()
-	defer c.arrival.mu.Unlock()
-	c.leave()
+func (a *subscribeBarrier) markOf(key int32) *atomic.Bool {
+	return &a.marks[key/marksBlock][key%marksBlock]
 }
 
-// leave is part with the arrival's lock held.
-func (c *conn) leave() {
-	a := c.arrival.in
+// leaveBarrier has nobody ask for a connection that has ended, or goes to another namespace.
+func (c *conn) leaveBarrier() {
+	c.barrier.mu.Lock()
+	defer c.barrier.mu.Unlock()
+	c.leaveBarrierLocked()
+}
+
+// leaveBarrierLocked is part with the arrival's lock held.
+func (c *conn) leaveBarrierLocked() {
+	a := c.barrier.in
 	if a == nil {
 		return
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	c.arrival.in = nil
+	c.barrier.in = nil
 	if a.closed {
 		return
 	}
-	c.arrival.mark.Store(nil)
-	key := c.arrival.key
+	c.barrier.mark.Store(nil)
+	key := c.barrier.key
 	a.conns[key] = nil
 	a.markOf(key).Store(false)
 	a.free = append(a.free, key)
@@ -212,41 +214,41 @@ func (c *conn) leave() {
 	})
 }
 
-// pending is a connection on which a SUBSCRIBE has arrived that isn't executed.
-type pending struct {
+// pendingSubscribe is a connection on which a SUBSCRIBE has arrived that isn't executed.
+type pendingSubscribe struct {
 	conn   *conn
 	rounds uint32 // when it was found
 }
 
-// settle waits until the SUBSCRIBEs are executed that others have sent by now. What they send on holds nobody up: a connection executes
+// wait waits until the SUBSCRIBEs are executed that others have sent by now. What they send on holds nobody up: a connection executes
 // what it has taken, and then what had arrived by then.
-func (a *arrivals) settle(ctx context.Context, by *conn) {
-	by.arrival.settling.Store(by.server.settles.Add(1))
-	defer by.arrival.settling.Store(0)
-	list, end := a.unsettled(by), time.Now().Add(settleMost)
+func (a *subscribeBarrier) wait(ctx context.Context, by *conn) {
+	by.barrier.waitOrder.Store(by.server.barrierWaits.Add(1))
+	defer by.barrier.waitOrder.Store(0)
+	list, end := a.scan(by), time.Now().Add(barrierWaitMax)
 	for spins := 0; len(list) > 0 && ctx.Err() == nil; spins++ {
-		if spins < settleSpins {
+		if spins < barrierSpins {
 			runtime.Gosched()
 		} else if time.Sleep(50 * time.Microsecond); time.Now().After(end) {
 			return
 		}
 		a.mu.Lock()
-		list = slices.DeleteFunc(list, func(p pending) bool {
-			return p.conn.arrival.rounds.Load()-p.rounds >= 2 || p.conn.excused(by) || !a.unread(p.conn) && !p.conn.arrival.taken.Load()
+		list = slices.DeleteFunc(list, func(p pendingSubscribe) bool {
+			return p.conn.barrier.rounds.Load()-p.rounds >= 2 || p.conn.excused(by) || !a.unreadSubscribe(p.conn) && !p.conn.barrier.marked.Load()
 		})
 		a.mu.Unlock()
 	}
 }
 
-// unsettled returns the other connections that may have a SUBSCRIBE which has arrived and isn't executed.
-func (a *arrivals) unsettled(by *conn) (list []pending) {
-	before := a.looks.Load()
+// scan returns the other connections that may have a SUBSCRIBE which has arrived and isn't executed.
+func (a *subscribeBarrier) scan(by *conn) (list []pendingSubscribe) {
+	before := a.scans.Load()
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	if a.closed || a.clean > before { // one look serves all who have come before it
 		return nil
 	}
-	look, found := a.looks.Add(1), false
+	look, found := a.scans.Add(1), false
 	defer func() {
 		if !found {
 			a.clean = look
@@ -255,14 +257,14 @@ func (a *arrivals) unsettled(by *conn) (list []pending) {
 	add := func(c *conn) {
 		found = true
 		if c != by && !c.excused(by) && a.has(c) {
-			list = append(list, pending{c, c.arrival.rounds.Load()})
+			list = append(list, pendingSubscribe{c, c.barrier.rounds.Load()})
 		}
 	}
 	for left := len(a.conns); left > 0; left -= len(a.events) { // where there are more than it tells at once, the kernel goes round
 		// A raw call keeps Go's processor: it doesn't wait.
 		n, _, errno := syscall.RawSyscall6(syscall.SYS_EPOLL_PWAIT, uintptr(a.ep), uintptr(unsafe.Pointer(&a.events[0])), uintptr(len(a.events)), 0, 0, 0)
 		for i := 0; errno == 0 && i < int(n); i++ {
-			if c := a.conns[a.events[i].Fd]; c != nil && a.unread(c) {
+			if c := a.conns[a.events[i].Fd]; c != nil && a.unreadSubscribe(c) {
 				add(c)
 			}
 		}
@@ -275,7 +277,7 @@ func (a *arrivals) unsettled(by *conn) (list []pending) {
 			if !block[k].Load() {
 				continue
 			}
-			if c := a.conns[i*marksBlock+k]; c != nil && c.arrival.taken.Load() {
+			if c := a.conns[i*marksBlock+k]; c != nil && c.barrier.marked.Load() {
 				add(c)
 			}
 		}
@@ -286,12 +288,12 @@ func (a *arrivals) unsettled(by *conn) (list []pending) {
 // excused reports whether nobody waits for c on behalf of by: it waits itself, for others or, longer than for a peer that reads, for its
 // peer, or for by.
 func (c *conn) excused(by *conn) bool {
-	own, other, since := by.arrival.settling.Load(), c.arrival.settling.Load(), c.awaits.Load()
+	own, other, since := by.barrier.waitOrder.Load(), c.barrier.waitOrder.Load(), c.awaits.Load()
 	return c.session.Waiting() || since != 0 && time.Now().UnixMilli()-since > aheadWait.Milliseconds() || other != 0 && (own == 0 || own < other)
 }
 
-// unread reports whether there is a SUBSCRIBE in a connection's socket. The lock is held.
-func (a *arrivals) unread(c *conn) (yes bool) {
+// unreadSubscribe reports whether there is a SUBSCRIBE in a connection's socket. The lock is held.
+func (a *subscribeBarrier) unreadSubscribe(c *conn) (yes bool) {
 	c.control(func(fd int) {
 		n, _, err := unix.Recvfrom(fd, a.peeked[:], unix.MSG_PEEK|unix.MSG_DONTWAIT)
 		switch {
@@ -305,29 +307,29 @@ func (a *arrivals) unread(c *conn) (yes bool) {
 	return yes
 }
 
-// sweepArrivals forgets those of namespaces that don't publish any more, or all.
-func (s *Server) sweepArrivals(all bool) {
-	s.arrivals.Range(func(namespace, found any) bool {
-		a := found.(*arrivals)
+// sweepBarriers forgets those of namespaces that don't publish any more, or all.
+func (s *Server) sweepBarriers(all bool) {
+	s.barriers.Range(func(namespace, found any) bool {
+		a := found.(*subscribeBarrier)
 		if a.unused++; a.used.Swap(false) {
 			a.unused = 0
 		}
-		if all || a.unused > arrivalsIdle {
-			s.arrivals.Delete(namespace)
+		if all || a.unused > barrierIdleSweeps {
+			s.barriers.Delete(namespace)
 			a.close()
 		}
 		return true
 	})
 }
 
-func (a *arrivals) close() {
+func (a *subscribeBarrier) close() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.closed = true
 	_ = syscall.Close(a.ep)
 	for _, c := range a.conns {
 		if c != nil {
-			c.arrival.mark.Store(nil)
+			c.barrier.mark.Store(nil)
 		}
 	}
 	a.conns, a.marks = nil, nil
