@@ -44,10 +44,10 @@ func (s *Server) accept(ctx context.Context, l Listener) error {
 
 // start serves nc, or turns it away when there are too many.
 func (s *Server) start(l Listener, nc net.Conn) {
-	c, ousted := s.admit(l, nc)
-	if ousted != nil {
+	c, displaced := s.admit(l, nc)
+	if displaced != nil {
 		s.Sessions.Reject()
-		ousted.session.Close()
+		displaced.session.Close()
 	}
 	if c == nil {
 		s.Sessions.Reject()
@@ -67,14 +67,14 @@ func (s *Server) start(l Listener, nc net.Conn) {
 
 // admit makes a connection of nc. When there are MaxClients, the one in ousted has to end for it; where there is none
 // that may, c is nil.
-func (s *Server) admit(l Listener, nc net.Conn) (c, ousted *conn) {
+func (s *Server) admit(l Listener, nc net.Conn) (c, displaced *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if int64(len(s.conns)) >= s.Executor.Edge().MaxClients.Load() {
-		if ousted = s.oldestStranger(); ousted == nil {
+		if displaced = s.oldestAnonymous(); displaced == nil {
 			return nil, nil
 		}
-		delete(s.conns, ousted)
+		delete(s.conns, displaced)
 	}
 	peer := command.NewPeer(nc, l.Addr())
 	peer.Loopback = peer.Loopback || s.OpenHere && l.Certificates == nil && peer.SameHost
@@ -93,17 +93,17 @@ func (s *Server) admit(l Listener, nc net.Conn) (c, ousted *conn) {
 	c.newSession(peer)
 	s.conns[c] = struct{}{}
 	if !c.trusted {
-		c.stranger = s.strangers.PushBack(c)
+		c.anonymousEntry = s.anonymous.PushBack(c)
 	}
-	return c, ousted
+	return c, displaced
 }
 
-// oldestStranger returns the connection that has been open longest of those that have not authenticated, and
+// oldestAnonymous returns the connection that has been open longest of those that have not authenticated, and
 // needed to: outsiders who take every place must not keep tenants out. It is nil if there is none. One that has
 // authenticated once is not looked at again, so that looking costs little even if every place is taken.
-func (s *Server) oldestStranger() *conn {
-	for e := s.strangers.Front(); e != nil; e = s.strangers.Front() {
-		c := s.strangers.Remove(e).(*conn)
+func (s *Server) oldestAnonymous() *conn {
+	for e := s.anonymous.Front(); e != nil; e = s.anonymous.Front() {
+		c := s.anonymous.Remove(e).(*conn)
 		if _, anonymous := c.session.AnonymousSince(); anonymous {
 			return c
 		}

@@ -191,7 +191,7 @@ func TestStrangersMakeWay(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 	r.stop()
-	if n := r.server.strangers.Len(); n != 0 {
+	if n := r.server.anonymous.Len(); n != 0 {
 		t.Errorf("%d that have ended are still in the list", n)
 	}
 }
@@ -205,7 +205,7 @@ func TestStrangersThatEndAreForgotten(t *testing.T) {
 		_ = c.Close()
 	}
 	r.stop()
-	if n := r.server.strangers.Len(); n != 0 {
+	if n := r.server.anonymous.Len(); n != 0 {
 		t.Errorf("%d that have ended are still in the list", n)
 	}
 }

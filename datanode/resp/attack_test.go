@@ -314,7 +314,7 @@ func TestIdleConnections(t *testing.T) {
 		}
 		conns[i] = nc
 	}
-	r.holding(t, func(total, _ int) bool { return total <= n*shedBytes })
+	r.holding(t, func(total, _ int) bool { return total <= n*shrinkBytes })
 	live() // stacks shrink by a collection
 	each := (int64(live()) - int64(before)) / int64(n)
 	t.Logf("%d idle connections cost %d bytes each", n, each)

@@ -34,29 +34,29 @@ type conn struct {
 	session *command.Session
 	reader  *Reader
 	trusted bool // a local peer, which the open default namespace is for
-	// stranger is its place in the server's list of them.
-	stranger *list.Element
+	// anonymousEntry is its place in the server's list of them.
+	anonymousEntry *list.Element
 
 	// What the account of the memory was told; the connection's own.
-	told          int
-	toldAnonymous bool
+	reported          int
+	reportedAnonymous bool
 	// Guarded by the account.
-	held      int
-	owes      int    // bytes of replies that wait for the peer
-	debtor    uint64 // the namespace that these count for
-	anonymous bool
-	cut       atomic.Bool // set under the account's lock
-	dying     int         // what it held when it was cut, if it was executing
-	dyingIn   uint64      // the namespace that this counts for
-	wokenAt   time.Time   // the idle time for which shed has woken it
+	held        int
+	unsent      int    // bytes of replies that wait for the peer
+	unsentIn    uint64 // the namespace that these count for
+	anonymous   bool
+	evicted     atomic.Bool // set under the account's lock
+	lingering   int         // what it held when it was cut, if it was executing
+	lingeringIn uint64      // the namespace that this counts for
+	wokenAt     time.Time   // the idle time for which shed has woken it
 
-	loop   *loop
-	tenant *loopTenant
-	cost   int          // of what it has sent last, see iterationCost; of who serves it
-	state  atomic.Int32 // who serves it
-	hup    atomic.Bool  // the peer has ended its side, or more
-	woken  atomic.Bool  // by shed
-	stay   int          // batches until it may be parked
+	loop            *loop
+	tenant          *loopTenant
+	cost            int          // of what it has sent last, see iterationCost; of who serves it
+	state           atomic.Int32 // who serves it
+	hup             atomic.Bool  // the peer has ended its side, or more
+	shrinkRequested atomic.Bool  // by shed
+	stay            int          // batches until it may be parked
 
 	in     socketReader
 	out    sender
@@ -137,9 +137,9 @@ func (c *conn) serve(cmds []redcon.Command) {
 		}
 		c.barrier.setMarked(subscribes(cmds))
 		c.busy.Store(true)
-		if c.cut.Load() {
+		if c.evicted.Load() {
 			c.busy.Store(false)
-			c.tell(errMemory)
+			c.trySendError(errMemory)
 			return // the account has seen it idle, and forgotten what it holds
 		}
 		err := c.server.Executor.Execute(c.server.commands, c.session, cmds, c.flush)
@@ -169,7 +169,7 @@ func (c *conn) next() (cmds []redcon.Command, ok bool) {
 		if err == nil {
 			return cmds, true
 		}
-		if c.slim(err) {
+		if c.resumeAfterWake(err) {
 			if c.server.draining.Load() {
 				c.hangUp()
 				return nil, false
@@ -209,9 +209,9 @@ func (c *conn) settle() bool {
 		c.refuse(err)
 		return false
 	}
-	owes, err := c.give()
+	unsent, err := c.give()
 	c.busy.Store(false)
-	return err == nil && (!owes || c.awaitRoom() == nil)
+	return err == nil && (!unsent || c.awaitRoom() == nil)
 }
 
 // finish forgets a connection that has ended.
@@ -222,8 +222,8 @@ func (c *conn) finish() {
 	s.release(c)
 	s.mu.Lock()
 	delete(s.conns, c)
-	if c.stranger != nil {
-		s.strangers.Remove(c.stranger) // if it is still there
+	if c.anonymousEntry != nil {
+		s.anonymous.Remove(c.anonymousEntry) // if it is still there
 	}
 	s.mu.Unlock()
 	s.wg.Done()
@@ -298,7 +298,7 @@ func (c *conn) refuse(err error) {
 		if c.flush() == nil {
 			c.readAway(0)
 		}
-	case errors.Is(err, errCut):
+	case errors.Is(err, errEvicted):
 		if !c.session.Silenced() {
 			c.session.Out.Error(errMemory)
 		}
@@ -379,9 +379,9 @@ func (c *conn) endWriting(left int64, wait time.Duration) {
 	}
 }
 
-// tell sends a connection that was cut an error as its last reply, from any goroutine, if nothing else is being executed or sent, and the
+// trySendError sends a connection that was cut an error as its last reply, from any goroutine, if nothing else is being executed or sent, and the
 // socket takes it at once.
-func (c *conn) tell(text string) {
+func (c *conn) trySendError(text string) {
 	if c.busy.Load() || !c.out.writeMu.TryLock() {
 		return
 	}

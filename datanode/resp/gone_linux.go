@@ -82,7 +82,7 @@ func (c *conn) watchPeer() (end func()) {
 		<-done
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if !c.server.draining.Load() && !c.woken.Load() { // else somebody has set it, too
+		if !c.server.draining.Load() && !c.shrinkRequested.Load() { // else somebody has set it, too
 			_ = nc.SetReadDeadline(time.Time{})
 		}
 	}

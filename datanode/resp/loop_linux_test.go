@@ -55,10 +55,10 @@ func testLoops(t *testing.T, r *rig) {
 					}
 				}
 				text := send.String()
-				if cut := rng.IntN(len(text)); rng.IntN(3) == 0 {
-					_, _ = io.WriteString(c, text[:cut])
+				if evicted := rng.IntN(len(text)); rng.IntN(3) == 0 {
+					_, _ = io.WriteString(c, text[:evicted])
 					time.Sleep(time.Millisecond)
-					text = text[cut:]
+					text = text[evicted:]
 				}
 				if got := c.say(text, strings.Count(want.String(), "\r\n")); got != want.String() {
 					t.Errorf("client %d: got %q, want %q", id, got, want.String())

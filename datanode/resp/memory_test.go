@@ -215,11 +215,11 @@ func TestWhoIsCutIsNotWaitedFor(t *testing.T) {
 	value := strings.Repeat("v", 1<<20)
 	c.say(fmt.Sprintf("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", len(value), value), 1)
 	served := r.conn(c)
-	owes := func() int {
-		bytes, _ := r.server.owed(served)
+	unsent := func() int {
+		bytes, _ := r.server.unsent(served)
 		return bytes
 	}
-	for owes() < 2<<20 {
+	for unsent() < 2<<20 {
 		before := served.session.LastActive()
 		time.Sleep(2 * time.Millisecond)
 		_, _ = io.WriteString(c, "GET k\r\n")
@@ -234,7 +234,7 @@ func TestWhoIsCutIsNotWaitedFor(t *testing.T) {
 	})
 	r.server.memory.mu.Lock()
 	defer r.server.memory.mu.Unlock()
-	if held := r.server.memory.dying; held != 0 {
+	if held := r.server.memory.lingering; held != 0 {
 		t.Errorf("%d bytes are still held", held)
 	}
 }

@@ -103,29 +103,29 @@ func (a *attempt) offer(b []byte) (n int, err error) {
 
 // flush sends what is buffered. What the peer doesn't take at once waits, and only if that is too much, so does the caller.
 func (c *conn) flush() error {
-	owes, err := c.give()
-	if err != nil || !owes {
+	unsent, err := c.give()
+	if err != nil || !unsent {
 		return err
 	}
 	return c.awaitRoom()
 }
 
 // give is flush, but waits for nothing: it reports whether any replies do.
-func (c *conn) give() (owes bool, err error) {
+func (c *conn) give() (unsent bool, err error) {
 	if err := c.account(); err != nil {
 		return false, err
 	}
-	if owes, err = c.send(); err != nil {
+	if unsent, err = c.send(); err != nil {
 		return false, err
 	}
 	if c.session.Out.Reset(keepOutput) {
 		_ = c.account() // of less; one that was cut ends by itself
 	}
-	return owes, nil
+	return unsent, nil
 }
 
 // send gives the peer what is buffered, and reports whether any of it waits.
-func (c *conn) send() (owes bool, err error) {
+func (c *conn) send() (unsent bool, err error) {
 	o, out := &c.out, c.session.Out
 	left := false
 	if o.writeMu.TryLock() { // else a piece is being written, and this comes behind
@@ -143,7 +143,7 @@ func (c *conn) send() (owes bool, err error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.broken {
-		return false, errCut
+		return false, errEvicted
 	}
 	if out.Len() > 0 || left {
 		c.keep(out)
@@ -174,7 +174,7 @@ func (c *conn) keep(out *command.Reply) {
 	case len(b) >= keepWhole:
 		held := out.Held()
 		o.pieces = append(o.pieces, piece{out.Take(), held})
-		c.server.owe(c, held)
+		c.server.addUnsent(c, held)
 	default:
 		size := len(b)
 		if last >= 0 { // it is a slow one: more will come
@@ -182,7 +182,7 @@ func (c *conn) keep(out *command.Reply) {
 		}
 		kept := append(make([]byte, 0, size), b...)
 		o.pieces = append(o.pieces, piece{kept, cap(kept)})
-		c.server.owe(c, cap(kept))
+		c.server.addUnsent(c, cap(kept))
 	}
 	if !o.runs {
 		o.runs = true
@@ -217,7 +217,7 @@ func (c *conn) deliverNext(p *command.Pushes) (more bool, err error) {
 		o.broken, o.pieces = true, nil
 		o.mu.Unlock()
 	}
-	c.server.owe(c, -next.held)
+	c.server.addUnsent(c, -next.held)
 	return err == nil, err
 }
 
@@ -295,17 +295,17 @@ func (c *conn) awaitRoom() error {
 	defer c.awaits.Store(0)
 	for {
 		o.mu.Lock()
-		broken, taken, owes := o.broken, o.taken, len(o.pieces) > 0
+		broken, taken, unsent := o.broken, o.taken, len(o.pieces) > 0
 		o.mu.Unlock()
 		if broken {
-			return errCut
+			return errEvicted
 		}
 		if taken != o.seen {
 			o.seen, o.stalled = taken, false
 			c.crowded.Store(0)
 		}
-		ahead, room := c.server.owed(c)
-		if !owes || room && (ahead <= aheadBytes || o.stalled) {
+		ahead, room := c.server.unsent(c)
+		if !unsent || room && (ahead <= aheadBytes || o.stalled) {
 			return nil
 		}
 		if !room && c.crowded.Load() == 0 {
@@ -335,7 +335,7 @@ func (c *conn) awaitRoom() error {
 func (c *conn) finishSending() bool {
 	o := &c.out
 	var late <-chan time.Time
-	if c.cut.Load() {
+	if c.evicted.Load() {
 		late = time.After(hangUpWait)
 	}
 	c.awaits.Store(time.Now().UnixMilli()) // to its end

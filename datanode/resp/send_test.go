@@ -46,7 +46,7 @@ func TestPipelineThatIsReadAtItsEnd(t *testing.T) {
 		c := r.dial(t)
 		check(t, c)
 		until(t, "account that is even", func() bool {
-			bytes, _ := r.server.owed(r.conn(c))
+			bytes, _ := r.server.unsent(r.conn(c))
 			return bytes == 0
 		})
 	})
@@ -115,28 +115,28 @@ func TestPeersThatOweShareTheRoom(t *testing.T) {
 	stranger := r.holder(t, "", 0)
 	check := func(what string, c *conn, want bool) {
 		t.Helper()
-		if _, room := r.server.owed(c); room != want {
+		if _, room := r.server.unsent(c); room != want {
 			t.Errorf("%s: there is room: %v", what, room)
 		}
 	}
-	r.server.owe(many[0], 5*mib)
+	r.server.addUnsent(many[0], 5*mib)
 	check("a large one alone", many[0], true)
-	r.server.owe(many[0], 2*mib)
+	r.server.addUnsent(many[0], 2*mib)
 	check("a larger one", many[0], false)
-	r.server.owe(many[1], mib/2)
-	r.server.owe(one, mib/2)
+	r.server.addUnsent(many[1], mib/2)
+	r.server.addUnsent(one, mib/2)
 	check("a small one of the same namespace", many[1], true)
 	check("a small one of another namespace", one, true)
 	check("one that waits for nothing", many[2], true)
-	r.server.owe(many[0], -7*mib)
+	r.server.addUnsent(many[0], -7*mib)
 	check("after it has read", many[0], true)
-	r.server.owe(stranger, 1)
+	r.server.addUnsent(stranger, 1)
 	check("one without a token", stranger, false)
 	for _, c := range []*conn{many[1], one, stranger} {
 		r.server.release(c)
 	}
-	if m := &r.server.memory; m.total != 0 || m.anonymous != 0 || len(m.debts) != 0 {
-		t.Errorf("%d bytes are left, %d of the anonymous, and %d debts", m.total, m.anonymous, len(m.debts))
+	if m := &r.server.memory; m.total != 0 || m.anonymous != 0 || len(m.backlogs) != 0 {
+		t.Errorf("%d bytes are left, %d of the anonymous, and %d debts", m.total, m.anonymous, len(m.backlogs))
 	}
 }
 

@@ -73,12 +73,12 @@ type Config struct {
 // Server accepts connections and executes what they send.
 type Server struct {
 	Config
-	memory   memory
+	memory   memoryAccount
 	mu       sync.Mutex
 	conns    map[*conn]struct{}
 	draining atomic.Bool
-	// strangers are the connections that had not authenticated when a place was last looked for, oldest first.
-	strangers    list.List
+	// anonymous are the connections that had not authenticated when a place was last looked for, oldest first.
+	anonymous    list.List
 	wg           sync.WaitGroup          // of connections
 	loops        atomic.Pointer[[]*loop] // since begun, when the first connection was parked
 	raised       atomic.Bool             // the number of processors was set for them
@@ -224,15 +224,15 @@ func (s *Server) sweep(ctx context.Context) {
 
 func (s *Server) sweepAll(view *tenant.View, now time.Time) {
 	list := s.list()
-	s.shed(list, now)
+	s.shrinkIdle(list, now)
 	s.sweepBarriers(false)
-	s.relieve()
+	s.enforceMemoryLimit()
 	for _, c := range list {
 		if reason := c.stuck(now); reason != "" {
 			s.Sessions.Stick()
 			if suppressed, ok := s.stuckLog.allow(now); ok {
-				owes, _ := s.owed(c)
-				s.Log.Warn("connection cut: "+reason, "session", c.session.ID, "remote_addr", c.session.Peer.Remote, "waiting_bytes", owes,
+				unsent, _ := s.unsent(c)
+				s.Log.Warn("connection cut: "+reason, "session", c.session.ID, "remote_addr", c.session.Peer.Remote, "waiting_bytes", unsent,
 					"after", s.Limits.WriteTimeout, "suppressed", suppressed)
 			}
 			c.session.Close()

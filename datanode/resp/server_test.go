@@ -75,8 +75,8 @@ func serveOn(t testing.TB, b *commandtest.Bench, l Limits, listeners ...Listener
 		if n := r.Registry.Len(); n != 0 {
 			t.Errorf("%d sessions are left", n)
 		}
-		if m := &s.memory; m.total != 0 || m.anonymous != 0 || m.dying != 0 {
-			t.Errorf("%d bytes are on the account of nobody, %d of the anonymous, %d of the dying", m.total, m.anonymous, m.dying)
+		if m := &s.memory; m.total != 0 || m.anonymous != 0 || m.lingering != 0 {
+			t.Errorf("%d bytes are on the account of nobody, %d of the anonymous, %d of the dying", m.total, m.anonymous, m.lingering)
 		}
 	}
 	t.Cleanup(r.stop)

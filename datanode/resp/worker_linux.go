@@ -272,8 +272,8 @@ func (w *worker) collect(c *conn, ready bool, now time.Time) {
 		w.loop.requeue(c)
 		return
 	case errors.Is(err, errAgain):
-		if c.woken.CompareAndSwap(true, false) {
-			_ = c.letGo() // of less
+		if c.shrinkRequested.CompareAndSwap(true, false) {
+			_ = c.shrink() // of less
 		}
 		if p := c.session.Pushes(); p != nil {
 			p.Leave() // others may have made them
@@ -295,9 +295,9 @@ func (w *worker) collect(c *conn, ready bool, now time.Time) {
 	c.session.Touch(now)
 	c.busy.Store(true)
 	switch {
-	case c.cut.Load():
+	case c.evicted.Load():
 		c.busy.Store(false)
-		c.tell(errMemory)
+		c.trySendError(errMemory)
 		c.drop() // the account has seen it idle, and forgotten what it holds
 	case ready && w.joint.Add(c.session, cmds):
 		c.cost = connCost + len(cmds)

@@ -66,18 +66,18 @@ func TestCutWhileItWaitsForALock(t *testing.T) {
 		until(t, "end or start of the command", func() bool {
 			m.mu.Lock()
 			defer m.mu.Unlock()
-			return s.cut.Load() || (s.busy.Load() && s.held > size/2)
+			return s.evicted.Load() || (s.busy.Load() && s.held > size/2)
 		})
 		m.mu.Lock()
-		if sum := m.total + m.dying; sum > bound+size {
-			t.Errorf("%d bytes are held, %d by those that were cut", sum, m.dying)
+		if sum := m.total + m.lingering; sum > bound+size {
+			t.Errorf("%d bytes are held, %d by those that were cut", sum, m.lingering)
 		}
 		m.mu.Unlock()
 	}
 	m := &r.server.memory
 	m.mu.Lock()
-	if m.dying < size/2 {
-		t.Errorf("%d bytes are held by connections that were cut and wait for the lock", m.dying)
+	if m.lingering < size/2 {
+		t.Errorf("%d bytes are held by connections that were cut and wait for the lock", m.lingering)
 	}
 	m.mu.Unlock()
 	if got := max(live(), before) - before; got > 2*bound {
@@ -91,7 +91,7 @@ func TestCutWhileItWaitsForALock(t *testing.T) {
 	until(t, "room", func() bool {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		return m.dying == 0
+		return m.lingering == 0
 	})
 	if got := r.as(t, commandtest.AWriteSecret).say("SET k "+strings.Repeat("v", 60<<10)+"\r\n", 1); got != "+OK\r\n" {
 		t.Errorf("got %q", got)
@@ -134,14 +134,14 @@ func TestRoomIsMadeOfTenantsAfterTheAnonymous(t *testing.T) {
 	r := start(t, false, Limits{MemoryBytes: bound})
 	anonymous := []*conn{r.holder(t, "", 3<<20), r.holder(t, "", 3<<20)}
 	tenants := []*conn{r.holder(t, commandtest.AWriteSecret, 3<<20+1), r.holder(t, commandtest.BWriteSecret, 3<<20), r.holder(t, commandtest.DefaultSecret, 0)}
-	if err := r.server.hold(tenants[2], 3<<20, false); err != nil {
+	if err := r.server.charge(tenants[2], 3<<20, false); err != nil {
 		t.Errorf("the caller: %v", err)
 	}
-	if m := &r.server.memory; m.total != 6<<20 || m.anonymous != 0 || m.dying != 0 {
-		t.Errorf("%d of %d bytes are held, %d by the anonymous, %d by the dying", m.total, bound, m.anonymous, m.dying)
+	if m := &r.server.memory; m.total != 6<<20 || m.anonymous != 0 || m.lingering != 0 {
+		t.Errorf("%d of %d bytes are held, %d by the anonymous, %d by the dying", m.total, bound, m.anonymous, m.lingering)
 	}
 	for i, c := range append(anonymous, tenants...) {
-		if want := i < 3; c.cut.Load() != want {
+		if want := i < 3; c.evicted.Load() != want {
 			t.Errorf("connection %d: cut is %v, want %v", i, !want, want)
 		}
 	}
@@ -159,16 +159,16 @@ func TestReclaimMakesRoomToSpare(t *testing.T) {
 		for range n {
 			all = append(all, r.holder(t, tt.secret, tt.share/n))
 		}
-		cut := func() (k int) {
+		evicted := func() (k int) {
 			for _, c := range all {
-				if c.cut.Load() {
+				if c.evicted.Load() {
 					k++
 				}
 			}
 			return k
 		}
-		_ = r.server.hold(all[0], tt.share/n+1, tt.secret == "")
-		if got := cut(); got != n/8 { // one of them is a byte larger
+		_ = r.server.charge(all[0], tt.share/n+1, tt.secret == "")
+		if got := evicted(); got != n/8 { // one of them is a byte larger
 			t.Errorf("%d connections were cut, want %d", got, n/8)
 		}
 		for _, c := range all {
@@ -207,7 +207,7 @@ func TestOutsidersLinesAreFew(t *testing.T) {
 			_, _ = io.Copy(io.Discard, c)
 		},
 		"cut": func(t *testing.T, r *rig, _ *script) {
-			_ = r.server.hold(r.holder(t, "", 0), 1<<20, true)
+			_ = r.server.charge(r.holder(t, "", 0), 1<<20, true)
 		},
 	} {
 		bubbletest.Run(t, func(t *testing.T) {
@@ -256,7 +256,7 @@ func TestWhoIsCutIsToldTheTruth(t *testing.T) {
 		for began := time.Now(); served.busy.Load() && time.Since(began) < 50*time.Millisecond; {
 			time.Sleep(time.Millisecond)
 		}
-		served.tell(errMemory)
+		served.trySendError(errMemory)
 		m.mu.Unlock()
 		if got := c.say("", 1); got != "+OK\r\n" {
 			t.Errorf("%s: got %q", who, got)
@@ -291,13 +291,13 @@ func TestRefusedReplyHoldsNothing(t *testing.T) {
 	r := start(t, false, Limits{MemoryBytes: bound})
 	c := r.conn(r.as(t, commandtest.AWriteSecret))
 	c.busy.Store(true)
-	if err := r.server.hold(c, 100*bound, false); err == nil {
+	if err := r.server.charge(c, 100*bound, false); err == nil {
 		t.Fatal("it is not cut")
 	}
 	m := &r.server.memory
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if m.dying > bound {
-		t.Errorf("%d bytes count as held", m.dying)
+	if m.lingering > bound {
+		t.Errorf("%d bytes count as held", m.lingering)
 	}
 }
