@@ -83,11 +83,11 @@ func (s *Server) admit(l Listener, nc net.Conn) (c, displaced *conn) {
 	}
 	c = &conn{server: s, raw: nc, nc: nc, trusted: peer.Loopback}
 	if l.Certificates != nil {
-		c.wrap(l.Certificates)
+		c.useTLS(l.Certificates)
 	}
-	c.out.moved = make(chan struct{}, 1)
+	c.out.progress = make(chan struct{}, 1)
 	c.in.init(c.raw, &c.barrier)
-	c.out.try.begin(c.raw)
+	c.out.writer.init(c.raw)
 	c.reader = NewReader(c, s.Limits.Reader)
 	c.reader.grown, c.reader.yield = c.account, s.Yield
 	c.newSession(peer)

@@ -29,8 +29,8 @@ type conn struct {
 	raw     net.Conn   // closing it never blocks, as closing a TLS connection may
 	fd      int        // while it is parked; else 0
 	ended   bool
-	nc      net.Conn // raw, or TLS over it
-	meter   *meter   // of a TLS connection
+	nc      net.Conn      // raw, or TLS over it
+	tls     *tlsTransport // of a TLS connection
 	session *command.Session
 	reader  *Reader
 	trusted bool // a local peer, which the open default namespace is for
@@ -56,7 +56,7 @@ type conn struct {
 	state           atomic.Int32 // who serves it
 	hup             atomic.Bool  // the peer has ended its side, or more
 	shrinkRequested atomic.Bool  // by shed
-	stay            int          // batches until it may be parked
+	parkDelay       int          // batches until it may be parked
 
 	in     socketReader
 	out    sender
@@ -124,10 +124,10 @@ func (c *conn) serve(cmds []redcon.Command) {
 			c.finish()
 		}
 	}()
-	if !c.settle() { // one that has to close may have sent all of its replies
+	if !c.endPipeline() { // one that has to close may have sent all of its replies
 		return
 	}
-	c.pushing()
+	c.startPushes()
 	for len(cmds) > 0 || !c.server.draining.Load() { // what was read is answered, also at the end
 		if len(cmds) == 0 {
 			var ok bool
@@ -145,19 +145,19 @@ func (c *conn) serve(cmds []redcon.Command) {
 		err := c.server.Executor.Execute(c.server.commands, c.session, cmds, c.flush)
 		c.barrier.executed()
 		cmds = nil
-		if err != nil || !c.settle() {
+		if err != nil || !c.endPipeline() {
 			return
 		}
-		if c.pushing() {
+		if c.startPushes() {
 			continue
 		}
 		if c.reader.large() {
-			c.stay = parkAfter // who sends much keeps its goroutine: a loop has others to serve
+			c.parkDelay = parkAfter // who sends much keeps its goroutine: a loop has others to serve
 		}
 		if parked = c.park(); parked {
 			return
 		}
-		c.pushing()
+		c.startPushes()
 	}
 	c.hangUp()
 }
@@ -176,7 +176,7 @@ func (c *conn) next() (cmds []redcon.Command, ok bool) {
 			}
 			if p := c.session.Pushes(); p != nil { // which others may have made
 				p.Release()
-				c.pushing()
+				c.startPushes()
 			}
 			continue
 		}
@@ -188,8 +188,8 @@ func (c *conn) next() (cmds []redcon.Command, ok bool) {
 	}
 }
 
-// settle sends the replies of a batch, and reports whether the connection goes on.
-func (c *conn) settle() bool {
+// endPipeline sends the replies of a batch, and reports whether the connection goes on.
+func (c *conn) endPipeline() bool {
 	closing, drop := c.session.Closing()
 	if drop {
 		c.finishSending() // of the commands before
@@ -209,7 +209,7 @@ func (c *conn) settle() bool {
 		c.refuse(err)
 		return false
 	}
-	unsent, err := c.give()
+	unsent, err := c.flushNoWait()
 	c.busy.Store(false)
 	return err == nil && (!unsent || c.awaitRoom() == nil)
 }
@@ -269,7 +269,7 @@ func (c *conn) Read(b []byte) (int, error) {
 	b = b[:min(len(b), readStep)]
 	var n int
 	var err error
-	if c.in.raw != nil && c.meter == nil {
+	if c.in.raw != nil && c.tls == nil {
 		n, err = c.in.Read(b)
 	} else {
 		n, err = c.nc.Read(b)
@@ -294,18 +294,18 @@ func (c *conn) refuse(err error) {
 		if !c.session.Silenced() {
 			c.session.Out.Error(p.Error())
 		}
-		c.reader.rest()
+		c.reader.discard()
 		if c.flush() == nil {
-			c.readAway(0)
+			c.hangUpMidCommand(0)
 		}
 	case errors.Is(err, errEvicted):
 		if !c.session.Silenced() {
 			c.session.Out.Error(errMemory)
 		}
-		rest := c.reader.rest()
+		rest := c.reader.discard()
 		if _, err := c.send(); err == nil {
 			c.abandon()
-			c.readAway(rest)
+			c.hangUpMidCommand(rest)
 		}
 	case errors.Is(err, io.EOF): // of what it sends: it may read on, as one does that is fed by a pipe
 		c.finishSending()
@@ -317,12 +317,12 @@ func (c *conn) refuse(err error) {
 }
 
 // hangUpWait is how long a connection that ends reads on, and hangUpBytes how much. The rest of a command that was refused while it came
-// is read for readAwayMax, until the peer pauses for readAwayWait.
+// is read for discardMax, until the peer pauses for discardWait.
 const (
-	hangUpWait   = 100 * time.Millisecond
-	hangUpBytes  = 256 << 10
-	readAwayWait = 5 * time.Second
-	readAwayMax  = time.Minute
+	hangUpWait  = 100 * time.Millisecond
+	hangUpBytes = 256 << 10
+	discardWait = 5 * time.Second
+	discardMax  = time.Minute
 )
 
 // hangUp ends the writing side once the peer has taken all replies, and reads away a little of what is still coming, so that the
@@ -333,15 +333,15 @@ func (c *conn) hangUp() {
 	}
 }
 
-// readAway is hangUp for a peer whose command was refused while it came. Most clients read no reply before they have sent everything, and would
+// hangUpMidCommand is hangUp for a peer whose command was refused while it came. Most clients read no reply before they have sent everything, and would
 // see a broken pipe instead of the error. Of an unauthenticated peer, it reads only the rest of the current argument, which has so many bytes.
-func (c *conn) readAway(rest int) {
+func (c *conn) hangUpMidCommand(rest int) {
 	switch {
 	case !c.finishSending():
 	case c.trusted || c.session.Authenticated():
 		c.discardInput()
 	case rest > 0:
-		c.endWriting(int64(rest)+hangUpBytes, readAwayWait)
+		c.endWriting(int64(rest)+hangUpBytes, discardWait)
 	default:
 		c.endWriting(hangUpBytes, hangUpWait)
 	}
@@ -353,8 +353,8 @@ func (c *conn) discardInput() {
 	if !ok || half.CloseWrite() != nil {
 		return
 	}
-	for end := time.Now().Add(readAwayMax); time.Now().Before(end) && !c.server.draining.Load(); {
-		idle := time.Now().Add(readAwayWait)
+	for end := time.Now().Add(discardMax); time.Now().Before(end) && !c.server.draining.Load(); {
+		idle := time.Now().Add(discardWait)
 		_ = c.nc.SetReadDeadline(idle)
 		n, err := io.CopyN(io.Discard, c.nc, readStep)
 		woken := time.Now().Before(idle) // by wake, which sets a deadline
@@ -386,7 +386,7 @@ func (c *conn) trySendError(text string) {
 		return
 	}
 	defer c.out.writeMu.Unlock()
-	if !c.out.waits() && c.meter == nil {
+	if !c.out.hasQueued() && c.tls == nil {
 		c.control(func(fd int) { _, _ = syscall.Write(fd, []byte("-"+text+"\r\n")) })
 	}
 }

@@ -183,11 +183,11 @@ func (l *loop) requeue(c *conn) {
 // caller has nothing more to do with it.
 func (c *conn) park() bool {
 	s := c.server
-	if c.stay > 0 || !c.out.idle() {
-		c.stay = max(0, c.stay-1)
+	if c.parkDelay > 0 || !c.out.idle() {
+		c.parkDelay = max(0, c.parkDelay-1)
 		return false
 	}
-	c.stay = parkAfter
+	c.parkDelay = parkAfter
 	sc, ok := c.raw.(syscall.Conn)
 	if !ok || c.nc != c.raw || !(c.trusted || c.session.Authenticated()) {
 		return false
@@ -198,7 +198,7 @@ func (c *conn) park() bool {
 		return false
 	}
 	raw, err := sc.SyscallConn()
-	if err != nil || !c.leavePushes() {
+	if err != nil || !c.stopPushes() {
 		return false
 	}
 	fd := -1
@@ -269,7 +269,7 @@ func (c *conn) toGoPoller() error {
 	}
 	c.raw, c.nc = nc, nc
 	c.in.init(nc, &c.barrier)
-	c.out.try.begin(nc)
+	c.out.writer.init(nc)
 	if c.ended {
 		_ = nc.Close()
 	}

@@ -338,7 +338,7 @@ func (c *conn) resumeAfterWake(err error) bool {
 
 // shrink lets go of unused buffers.
 func (c *conn) shrink() error {
-	c.reader.slim()
+	c.reader.shrink()
 	c.session.Slim()
 	return c.account()
 }
@@ -347,7 +347,7 @@ func (c *conn) shrink() error {
 // the peer can read the error. Its replies must have been sent.
 func (c *conn) abandon() {
 	if c.evicted.Load() {
-		c.reader.rest()
+		c.reader.discard()
 		c.session.Abandon()
 		c.server.release(c)
 	}

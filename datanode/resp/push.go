@@ -2,9 +2,9 @@ package resp
 
 import "time"
 
-// pushing reports whether others send the session something all the time, so that it is never parked. Whatever they send is written by a goroutine
+// startPushes reports whether others send the session something all the time, so that it is never parked. Whatever they send is written by a goroutine
 // beside the connection's own, and while the connection is parked by its loop.
-func (c *conn) pushing() bool {
+func (c *conn) startPushes() bool {
 	p := c.session.Pushes()
 	if p == nil {
 		return false
@@ -24,8 +24,8 @@ func (c *conn) pushing() bool {
 	return c.session.Watches()
 }
 
-// leavePushes ends the goroutine that writes what others send, unless it is writing, and has the loop look for that.
-func (c *conn) leavePushes() bool {
+// stopPushes ends the goroutine that writes what others send, unless it is writing, and has the loop look for that.
+func (c *conn) stopPushes() bool {
 	p := c.session.Pushes()
 	if p == nil {
 		return true

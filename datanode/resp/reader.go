@@ -130,12 +130,12 @@ func (r *Reader) recycle() {
 
 // fill reads once. Nothing refers to the buffer then.
 func (r *Reader) fill() error {
-	room, err := r.room()
+	room, err := r.readBuffer()
 	if err != nil {
 		return err
 	}
 	n, err := r.src.Read(room)
-	if r.got(n); n > 0 {
+	if r.advance(n); n > 0 {
 		return nil
 	}
 	if err == nil {
@@ -144,23 +144,23 @@ func (r *Reader) fill() error {
 	return err
 }
 
-// hungry reports whether Next would begin with a read. Then the source's owner may make that read itself: room, got.
-func (r *Reader) hungry() bool { return !r.capped && r.err == nil }
+// needsInput reports whether Next would begin with a read. Then the source's owner may make that read itself: room, got.
+func (r *Reader) needsInput() bool { return !r.capped && r.err == nil }
 
 // postpone notes that Next won't be called for a while after got: the source isn't to be read before.
-func (r *Reader) putOff() { r.capped = true }
+func (r *Reader) postpone() { r.capped = true }
 
 // unparsed returns what was read and isn't among the commands that were returned.
 func (r *Reader) unparsed() []byte { return r.buf[r.start:r.end] }
 
-// got notes that n bytes were read into the room.
-func (r *Reader) got(n int) {
+// advance notes that n bytes were read into the room.
+func (r *Reader) advance(n int) {
 	r.end += n
 	r.filled = r.end == len(r.buf)
 }
 
-// room returns where the next bytes go. Commands that were returned before are dead.
-func (r *Reader) room() ([]byte, error) {
+// readBuffer returns where the next bytes go. Commands that were returned before are dead.
+func (r *Reader) readBuffer() ([]byte, error) {
 	pending := r.end - r.start
 	switch {
 	case len(r.buf) > keepBytes && pending < startBytes && r.want() <= keepBytes:
@@ -225,16 +225,16 @@ func (r *Reader) held() int {
 	return r.coming + cap(r.buf) + cap(r.marks)*int(unsafe.Sizeof(0)) + cap(r.words)*int(unsafe.Sizeof([]byte{})) + cap(r.cmds)*int(unsafe.Sizeof(redcon.Command{}))
 }
 
-// rest lets go of what was read, and returns how many bytes of the argument in progress are still to come.
-func (r *Reader) rest() int {
+// discard lets go of what was read, and returns how many bytes of the argument in progress are still to come.
+func (r *Reader) discard() int {
 	rest := max(0, r.want()-(r.end-r.start))
 	freeBuffer(r.buf)
 	r.buf, r.start, r.end, r.cmds, r.words, r.marks = nil, 0, 0, nil, nil, nil
 	return rest
 }
 
-// slim lets go of buffers that hold nothing, between two calls of Next.
-func (r *Reader) slim() {
+// shrink lets go of buffers that hold nothing, between two calls of Next.
+func (r *Reader) shrink() {
 	r.cmds, r.words, r.filled = nil, nil, false
 	if r.args == 0 {
 		r.marks = nil
@@ -341,7 +341,7 @@ func (r *Reader) finish() error {
 	if len(args) == 0 {
 		return nil
 	}
-	if foreign(args[0]) {
+	if isHTTP(args[0]) {
 		return ErrCrossProtocol
 	}
 	r.cmds = append(r.cmds, redcon.Command{Raw: raw, Args: args})
@@ -410,8 +410,8 @@ func (r *Reader) inline(trusted bool) (whole bool, err error) {
 	return true, r.finish()
 }
 
-// foreign reports whether a command is the beginning of an HTTP request.
-func foreign(name []byte) bool {
+// isHTTP reports whether a command is the beginning of an HTTP request.
+func isHTTP(name []byte) bool {
 	return bytes.EqualFold(name, []byte("post")) || bytes.EqualFold(name, []byte("host:"))
 }
 

@@ -10,9 +10,9 @@ import (
 )
 
 const (
-	// keepWhole is the size from which replies that wait stay in the buffer that they were written to; shorter ones are copied, so that the
+	// takeBufferBytes is the size from which replies that wait stay in the buffer that they were written to; shorter ones are copied, so that the
 	// buffer serves the next commands.
-	keepWhole = 1 << 20
+	takeBufferBytes = 1 << 20
 	// pieceBytes is the room that short replies share which wait.
 	pieceBytes = 64 << 10
 	// aheadBytes is how far commands run ahead of a peer that reads: beyond it they wait for the peer, unless it takes nothing for
@@ -34,18 +34,18 @@ const (
 // writeMu from before it chooses until that is written. Messages are released under mu, in the same step in which the replies before them
 // are queued.
 type sender struct {
-	writeMu sync.Mutex // of whoever writes to the peer; taken before mu
-	try     attempt    // under writeMu
+	writeMu sync.Mutex        // of whoever writes to the peer; taken before mu
+	writer  nonblockingWriter // under writeMu
 
-	mu     sync.Mutex // guards what follows
-	pieces []piece    // oldest first
-	runs   bool       // a goroutine sends them
-	broken bool       // the peer takes nothing any more
-	taken  int        // bytes that the peer has taken of what waited
+	mu      sync.Mutex // guards what follows
+	pieces  []piece    // oldest first
+	running bool       // a goroutine sends them
+	broken  bool       // the peer takes nothing any more
+	sent    int        // bytes that the peer has taken of what waited
 
-	moved    chan struct{} // holds an element after any of this has changed; the connection's goroutine waits for it
+	progress chan struct{} // holds an element after any of this has changed; the connection's goroutine waits for it
 	stalled  bool          // the peer has taken nothing since seen; that goroutine's own
-	seen     int           // of taken
+	sentSeen int           // of taken
 	routines sync.WaitGroup
 }
 
@@ -55,8 +55,8 @@ type piece struct {
 	held int // bytes of memory that it is a part of
 }
 
-// attempt is a write that doesn't wait. It is a struct so that trying allocates nothing.
-type attempt struct {
+// nonblockingWriter is a write that doesn't wait. It is a struct so that trying allocates nothing.
+type nonblockingWriter struct {
 	raw syscall.RawConn // nil: the connection has none
 	do  func(fd uintptr) bool
 	b   []byte
@@ -64,8 +64,8 @@ type attempt struct {
 	err error
 }
 
-// begin makes the attempts those of a connection.
-func (a *attempt) begin(nc any) {
+// init makes the attempts those of a connection.
+func (a *nonblockingWriter) init(nc any) {
 	a.raw = nil
 	if sc, ok := nc.(syscall.Conn); ok {
 		a.raw, _ = sc.SyscallConn()
@@ -75,7 +75,7 @@ func (a *attempt) begin(nc any) {
 	}
 }
 
-func (a *attempt) write(fd uintptr) bool {
+func (a *nonblockingWriter) write(fd uintptr) bool {
 	for {
 		a.n, a.err = syscall.Write(int(fd), a.b)
 		if !errors.Is(a.err, syscall.EINTR) {
@@ -85,7 +85,7 @@ func (a *attempt) write(fd uintptr) bool {
 }
 
 // offer writes as much of b as the socket takes at once.
-func (a *attempt) offer(b []byte) (n int, err error) {
+func (a *nonblockingWriter) offer(b []byte) (n int, err error) {
 	if a.raw == nil || len(b) == 0 {
 		return 0, nil
 	}
@@ -103,15 +103,15 @@ func (a *attempt) offer(b []byte) (n int, err error) {
 
 // flush sends what is buffered. What the peer doesn't take at once waits, and only if that is too much, so does the caller.
 func (c *conn) flush() error {
-	unsent, err := c.give()
+	unsent, err := c.flushNoWait()
 	if err != nil || !unsent {
 		return err
 	}
 	return c.awaitRoom()
 }
 
-// give is flush, but waits for nothing: it reports whether any replies do.
-func (c *conn) give() (unsent bool, err error) {
+// flushNoWait is flush, but waits for nothing: it reports whether any replies do.
+func (c *conn) flushNoWait() (unsent bool, err error) {
 	if err := c.account(); err != nil {
 		return false, err
 	}
@@ -130,14 +130,14 @@ func (c *conn) send() (unsent bool, err error) {
 	left := false
 	if o.writeMu.TryLock() { // else a piece is being written, and this comes behind
 		defer o.writeMu.Unlock()
-		if !o.waits() && out.Len() > 0 {
+		if !o.hasQueued() && out.Len() > 0 {
 			n, err := c.offer(out.Bytes())
 			if err != nil {
 				return false, err
 			}
 			c.session.Touch(time.Now())
 			out.Skip(n)
-			left = c.meter != nil && len(c.meter.rest) > 0
+			left = c.tls != nil && len(c.tls.rest) > 0
 		}
 	}
 	o.mu.Lock()
@@ -146,7 +146,7 @@ func (c *conn) send() (unsent bool, err error) {
 		return false, errEvicted
 	}
 	if out.Len() > 0 || left {
-		c.keep(out)
+		c.enqueue(out)
 	}
 	if closing, _ := c.session.Closing(); !closing { // else that was its last word
 		if p := c.session.Pushes(); p != nil {
@@ -158,20 +158,20 @@ func (c *conn) send() (unsent bool, err error) {
 
 // offer gives the peer as much of b as it takes at once. writeMu is held.
 func (c *conn) offer(b []byte) (n int, err error) {
-	if c.meter != nil {
-		return c.meter.offer(c.nc, b)
+	if c.tls != nil {
+		return c.tls.offer(c.nc, b)
 	}
-	return c.out.try.offer(b)
+	return c.out.writer.offer(b)
 }
 
-// keep has the buffered replies wait. The sender's lock is held.
-func (c *conn) keep(out *command.Reply) {
+// enqueue has the buffered replies wait. The sender's lock is held.
+func (c *conn) enqueue(out *command.Reply) {
 	o, b := &c.out, out.Bytes()
 	last := len(o.pieces) - 1
 	switch {
 	case last >= 0 && len(o.pieces[last].b)+len(b) <= min(cap(o.pieces[last].b), pieceBytes):
 		o.pieces[last].b = append(o.pieces[last].b, b...)
-	case len(b) >= keepWhole:
+	case len(b) >= takeBufferBytes:
 		held := out.Held()
 		o.pieces = append(o.pieces, piece{out.Take(), held})
 		c.server.addUnsent(c, held)
@@ -184,8 +184,8 @@ func (c *conn) keep(out *command.Reply) {
 		o.pieces = append(o.pieces, piece{kept, cap(kept)})
 		c.server.addUnsent(c, cap(kept))
 	}
-	if !o.runs {
-		o.runs = true
+	if !o.running {
+		o.running = true
 		o.routines.Go(func() {
 			if c.deliver(nil) != nil {
 				c.session.Close() // its own goroutine may wait for commands
@@ -207,7 +207,7 @@ func (c *conn) deliverNext(p *command.Pushes) (more bool, err error) {
 	o := &c.out
 	o.writeMu.Lock()
 	defer o.writeMu.Unlock()
-	defer o.tell()
+	defer o.notify()
 	next, more := o.next(p)
 	if !more {
 		return false, nil
@@ -234,15 +234,15 @@ func (o *sender) next(p *command.Pushes) (next piece, ok bool) {
 		return next, true
 	}
 	if p == nil {
-		o.runs = false
+		o.running = false
 		return piece{}, false
 	}
 	next.b = p.Take()
 	return next, next.b != nil
 }
 
-// waits reports whether any replies do.
-func (o *sender) waits() bool {
+// hasQueued reports whether any replies do.
+func (o *sender) hasQueued() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return len(o.pieces) > 0
@@ -252,13 +252,13 @@ func (o *sender) waits() bool {
 func (o *sender) idle() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return len(o.pieces) == 0 && !o.runs
+	return len(o.pieces) == 0 && !o.running
 }
 
-// tell has the connection's goroutine look again.
-func (o *sender) tell() {
+// notify has the connection's goroutine look again.
+func (o *sender) notify() {
 	select {
-	case o.moved <- struct{}{}:
+	case o.progress <- struct{}{}:
 	default:
 	}
 }
@@ -268,7 +268,7 @@ func (c *conn) write(b []byte) error {
 	for first := true; first || len(b) > 0; first = false {
 		n := min(len(b), writeChunk)
 		c.writing.Store(time.Now().UnixMilli())
-		err := c.meter.finish()
+		err := c.tls.finish()
 		if err == nil && n > 0 {
 			_, err = c.nc.Write(b[:n])
 		}
@@ -278,9 +278,9 @@ func (c *conn) write(b []byte) error {
 		}
 		c.session.Touch(time.Now())
 		c.out.mu.Lock()
-		c.out.taken += max(n, 1)
+		c.out.sent += max(n, 1)
 		c.out.mu.Unlock()
-		c.out.tell()
+		c.out.notify()
 		b = b[n:]
 	}
 	return nil
@@ -295,13 +295,13 @@ func (c *conn) awaitRoom() error {
 	defer c.awaits.Store(0)
 	for {
 		o.mu.Lock()
-		broken, taken, unsent := o.broken, o.taken, len(o.pieces) > 0
+		broken, taken, unsent := o.broken, o.sent, len(o.pieces) > 0
 		o.mu.Unlock()
 		if broken {
 			return errEvicted
 		}
-		if taken != o.seen {
-			o.seen, o.stalled = taken, false
+		if taken != o.sentSeen {
+			o.sentSeen, o.stalled = taken, false
 			c.crowded.Store(0)
 		}
 		ahead, room := c.server.unsent(c)
@@ -323,7 +323,7 @@ func (c *conn) awaitRoom() error {
 			t.Reset(wait)
 		}
 		select {
-		case <-o.moved:
+		case <-o.progress:
 		case <-t.C:
 			o.stalled = true
 		}
@@ -341,13 +341,13 @@ func (c *conn) finishSending() bool {
 	c.awaits.Store(time.Now().UnixMilli()) // to its end
 	for {
 		o.mu.Lock()
-		broken, done := o.broken, len(o.pieces) == 0 && !o.runs
+		broken, done := o.broken, len(o.pieces) == 0 && !o.running
 		o.mu.Unlock()
 		if broken || done {
 			return !broken
 		}
 		select {
-		case <-o.moved:
+		case <-o.progress:
 		case <-late:
 			return false
 		}

@@ -298,7 +298,7 @@ func (a *subscribeBarrier) unreadSubscribe(c *conn) (yes bool) {
 		n, _, err := unix.Recvfrom(fd, a.peeked[:], unix.MSG_PEEK|unix.MSG_DONTWAIT)
 		switch {
 		case err != nil || n <= 0:
-		case c.meter != nil: // nobody can tell, but for the size
+		case c.tls != nil: // nobody can tell, but for the size
 			yes = n < startBytes
 		default:
 			yes = mentionsSubscribe(a.peeked[:n])

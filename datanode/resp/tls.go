@@ -21,25 +21,25 @@ const (
 
 var errHandshakeBytes = errors.New("the handshake is too long")
 
-// meter is what TLS reads from and writes to. It bounds what is read from a peer before its handshake is done, and lets who sends
+// tlsTransport is what TLS reads from and writes to. It bounds what is read from a peer before its handshake is done, and lets who sends
 // replies have TLS write without waiting for the peer.
-type meter struct {
+type tlsTransport struct {
 	net.Conn
 	left int // bytes; below 0: any number
 
-	mu    sync.Mutex // of whoever writes: TLS answers some of what it reads
-	hasty bool       // nobody waits, and rest is what was not written
-	rest  []byte
-	try   attempt
+	mu          sync.Mutex // of whoever writes: TLS answers some of what it reads
+	nonblocking bool       // nobody waits, and rest is what was not written
+	rest        []byte
+	writer      nonblockingWriter
 
 	in socketReader
 }
 
 // Write writes b behind what is left.
-func (m *meter) Write(b []byte) (int, error) {
+func (m *tlsTransport) Write(b []byte) (int, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if !m.hasty {
+	if !m.nonblocking {
 		if err := m.finishLocked(); err != nil {
 			return 0, err
 		}
@@ -48,7 +48,7 @@ func (m *meter) Write(b []byte) (int, error) {
 	n := 0
 	if len(m.rest) == 0 {
 		var err error
-		if n, err = m.try.offer(b); err != nil {
+		if n, err = m.writer.offer(b); err != nil {
 			return n, err
 		}
 	}
@@ -57,9 +57,9 @@ func (m *meter) Write(b []byte) (int, error) {
 }
 
 // offer has nc, which is TLS over m, write as much of b as the peer takes at once, and little more, which is left.
-func (m *meter) offer(nc net.Conn, b []byte) (n int, err error) {
-	m.setHasty(true)
-	defer m.setHasty(false)
+func (m *tlsTransport) offer(nc net.Conn, b []byte) (n int, err error) {
+	m.setNonblocking(true)
+	defer m.setNonblocking(false)
 	for n < len(b) && len(m.rest) == 0 {
 		end := min(len(b), n+recordBytes)
 		if _, err := nc.Write(b[n:end]); err != nil {
@@ -70,14 +70,14 @@ func (m *meter) offer(nc net.Conn, b []byte) (n int, err error) {
 	return n, nil
 }
 
-func (m *meter) setHasty(v bool) {
+func (m *tlsTransport) setNonblocking(v bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.hasty = v
+	m.nonblocking = v
 }
 
 // finish writes what is left. Without TLS nothing ever is.
-func (m *meter) finish() error {
+func (m *tlsTransport) finish() error {
 	if m == nil {
 		return nil
 	}
@@ -86,7 +86,7 @@ func (m *meter) finish() error {
 	return m.finishLocked()
 }
 
-func (m *meter) finishLocked() error {
+func (m *tlsTransport) finishLocked() error {
 	if len(m.rest) == 0 {
 		return nil
 	}
@@ -95,7 +95,7 @@ func (m *meter) finishLocked() error {
 	return err
 }
 
-func (m *meter) Read(b []byte) (int, error) {
+func (m *tlsTransport) Read(b []byte) (int, error) {
 	if m.left < 0 && m.in.raw != nil {
 		return m.in.Read(b)
 	}
@@ -110,16 +110,16 @@ func (m *meter) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// wrap makes c one that speaks TLS.
-func (c *conn) wrap(certificates *tlsfiles.Certificates) {
+// useTLS makes c one that speaks TLS.
+func (c *conn) useTLS(certificates *tlsfiles.Certificates) {
 	config := certificates.Current()
-	c.meter = &meter{Conn: c.raw, left: handshakeBytes}
-	c.meter.try.begin(c.raw)
-	c.meter.in.init(c.raw, &c.barrier)
+	c.tls = &tlsTransport{Conn: c.raw, left: handshakeBytes}
+	c.tls.writer.init(c.raw)
+	c.tls.in.init(c.raw, &c.barrier)
 	if config.ClientAuth != tls.NoClientCert {
-		c.meter.left = handshakeChainBytes
+		c.tls.left = handshakeChainBytes
 	}
-	c.nc = tls.Server(c.meter, config)
+	c.nc = tls.Server(c.tls, config)
 }
 
 // handshake opens a TLS connection, in the time that a peer has to authenticate.
@@ -137,6 +137,6 @@ func (c *conn) handshake() error {
 	if err := t.Handshake(); err != nil {
 		return err
 	}
-	c.meter.left = -1
+	c.tls.left = -1
 	return c.raw.SetDeadline(time.Time{}) // the caller looks whether the server is draining
 }

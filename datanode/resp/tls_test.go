@@ -289,7 +289,7 @@ func TestUnfinishedHandshakes(t *testing.T) {
 }
 
 func TestHandshakeBytesAreBounded(t *testing.T) {
-	m := &meter{left: 10}
+	m := &tlsTransport{left: 10}
 	ours, theirs := net.Pipe()
 	m.Conn = ours
 	go func() {

@@ -220,7 +220,7 @@ func (w *worker) read(conns []*conn) (n int) {
 	w.loop.reads.transfer(syscall.SYS_READ, s.list[:s.n])
 	for i, t := range s.list[:s.n] {
 		c := s.of[i].conn
-		c.reader.got(max(t.n, 0))
+		c.reader.advance(max(t.n, 0))
 		if c.hasRead = t.n > 0; !harmless(t.err) {
 			c.reader.err = t.err
 		}
@@ -233,10 +233,10 @@ func (w *worker) read(conns []*conn) (n int) {
 func (c *conn) prepareRead() []byte {
 	defer c.recoverPanic()
 	c.hasRead = false
-	if !c.reader.hungry() || c.server.draining.Load() {
+	if !c.reader.needsInput() || c.server.draining.Load() {
 		return nil
 	}
-	room, err := c.reader.room()
+	room, err := c.reader.readBuffer()
 	if err != nil || len(room) > rawSyscallBytes {
 		return nil
 	}
@@ -247,7 +247,7 @@ func (c *conn) prepareRead() []byte {
 // postpone leaves what room and read have begun to the connection's next turn. Meanwhile a PUBLISH waits for the connection only if a SUBSCRIBE may have come.
 func (c *conn) postpone() {
 	if c.hasRead {
-		c.reader.putOff()
+		c.reader.postpone()
 	}
 	if c.barrier.marked.Load() && !mentionsSubscribe(c.reader.unparsed()) {
 		c.barrier.setMarked(false)
