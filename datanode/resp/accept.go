@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	// acceptBackoffMin and acceptBackoffMax bound the pause after a failed accept, e.g. without file
-	// descriptors.
+	// acceptBackoffMin and acceptBackoffMax bound the delay after a failed accept, for example when the process has run
+	// out of file descriptors.
 	acceptBackoffMin = 5 * time.Millisecond
 	acceptBackoffMax = time.Second
 )
@@ -42,7 +42,7 @@ func (s *Server) accept(ctx context.Context, l Listener) error {
 	}
 }
 
-// start serves nc, or turns it away when there are too many.
+// start serves a new connection, or rejects it if there are too many clients.
 func (s *Server) start(l Listener, nc net.Conn) {
 	c, displaced := s.admit(l, nc)
 	if displaced != nil {
@@ -51,22 +51,23 @@ func (s *Server) start(l Listener, nc net.Conn) {
 	}
 	if c == nil {
 		s.Sessions.Reject()
-		if l.Certificates == nil { // else nothing can be said before a handshake
+		if l.Certificates == nil { // On a TLS port, no error can be sent before a handshake.
 			_ = nc.SetWriteDeadline(time.Now().Add(time.Second))
-			_, _ = nc.Write([]byte("-ERR max number of clients reached\r\n")) // as a courtesy
+			_, _ = nc.Write([]byte("-ERR max number of clients reached\r\n")) // Best effort.
 		}
 		_ = nc.Close()
 		return
 	}
 	s.wg.Add(1)
 	if c.trusted {
-		c.joinBarrier(s.openNamespace()) // under no lock that other tenants need: it may have to wait for a PUBLISH
+		// This may block on a PUBLISH in that namespace, so it must happen outside admit's server-wide lock.
+		c.joinBarrier(s.openNamespace())
 	}
 	go c.begin()
 }
 
-// admit makes a connection of nc. When there are MaxClients, the one in ousted has to end for it; where there is none
-// that may, c is nil.
+// admit registers a new connection. At MaxClients it makes room by picking an unauthenticated connection, which the
+// caller must close. If there is none, c is nil.
 func (s *Server) admit(l Listener, nc net.Conn) (c, displaced *conn) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -79,7 +80,7 @@ func (s *Server) admit(l Listener, nc net.Conn) (c, displaced *conn) {
 	peer := command.NewPeer(nc, l.Addr())
 	peer.Loopback = peer.Loopback || s.OpenHere && l.Certificates == nil && peer.SameHost
 	if peer.Sentinel = l.Sentinel; peer.Sentinel {
-		peer.Loopback = false // the default namespace has nothing to do with it
+		peer.Loopback = false // The Sentinel port never gives access to the default namespace.
 	}
 	c = &conn{server: s, raw: nc, nc: nc, trusted: peer.Loopback}
 	if l.Certificates != nil {
@@ -98,9 +99,9 @@ func (s *Server) admit(l Listener, nc net.Conn) (c, displaced *conn) {
 	return c, displaced
 }
 
-// oldestAnonymous returns the connection that has been open longest of those that have not authenticated, and
-// needed to: outsiders who take every place must not keep tenants out. It is nil if there is none. One that has
-// authenticated once is not looked at again, so that looking costs little even if every place is taken.
+// oldestAnonymous removes and returns the oldest connection that still has to authenticate, or nil if there is none.
+// Closing it for a new client keeps peers without a token from locking tenants out. Connections that have authenticated
+// are dropped from the list on the way, so the search stays cheap when the server is full.
 func (s *Server) oldestAnonymous() *conn {
 	for e := s.anonymous.Front(); e != nil; e = s.anonymous.Front() {
 		c := s.anonymous.Remove(e).(*conn)

@@ -13,38 +13,41 @@ import (
 )
 
 const (
-	// A batch ends at batchMax transfers, or at batchBytes. It takes some hundred microseconds then, for which Go can't stop the goroutine.
+	// An I/O batch is limited to batchMax transfers and about batchBytes. It then takes a few hundred microseconds,
+	// during which the Go runtime can't preempt the goroutine.
 	batchMax, batchBytes = 16, 256 << 10
-	// batchMin transfers are worth the two system calls of a batch.
+	// batchMin is the smallest number of transfers that is worth the two system calls of a batch.
 	batchMin = 3
 )
 
-// errNoAIO says that the kernel gives this process no asynchronous I/O.
+// errNoAIO means that the kernel doesn't let this process use asynchronous I/O.
 var errNoAIO = errors.New("no asynchronous I/O")
 
-// aioBatcher reads from several non-blocking sockets, or writes to them, with two system calls.
+// aioBatcher reads from or writes to several non-blocking sockets with just two system calls.
 //
-// A command that comes alone costs a read and a write, and on a virtual machine entering the kernel is half of what these take. Linux' old interface for
-// asynchronous I/O saves that: on a socket that doesn't block, io_submit makes each transfer at once, as read or write would, and io_getevents only fetches the
-// results. So nothing is under way between two calls, and buffers have the owners that they always had. io_uring is no faster at this, and the default profile of
-// containers forbids it.
+// A command that isn't pipelined costs one read and one write, and on a virtual machine half of that time goes into
+// entering the kernel. Linux AIO avoids this. On a non-blocking socket, io_submit performs each transfer synchronously,
+// as read or write would, and io_getevents only collects the results. No I/O is in flight between calls, so the buffers
+// need no special ownership rules. io_uring is no faster at this, and the default seccomp profile of containers forbids
+// it.
 //
-// A nil batcher, or one that another goroutine uses just now, makes the transfers one by one.
+// If the aioBatcher is nil or in use by another goroutine, the transfers are made with one system call each.
 type aioBatcher struct {
 	log      *slog.Logger
 	mu       sync.Mutex
-	context  uintptr // of io_setup; 0 once the batcher is closed, or has failed
+	context  uintptr // From io_setup. It is 0 after the batcher was closed or has failed.
 	requests [batchMax]aioRequest
 	pointers [batchMax]*aioRequest
 	events   [batchMax]aioEvent
-	// pinned is the transfers that requests has the addresses of. Through it their buffers escape to the heap, where nothing moves, and stay alive.
+	// pinned holds the transfers whose buffer addresses are in requests. Storing them here makes the buffers escape to
+	// the heap, where they don't move, and keeps them alive.
 	pinned []socketIO
 }
 
-// socketIO is one transfer and its result, which is that of transfer.
+// socketIO is one read or write of a batch. n and err are its result, as the function transfer would return it.
 type socketIO struct {
 	fd  int
-	b   []byte // at most rawSyscallBytes, and not empty
+	b   []byte // Not empty, and at most rawSyscallBytes long.
 	n   int
 	err error
 }
@@ -72,7 +75,8 @@ type aioEvent struct {
 // The opcodes IOCB_CMD_PREAD and IOCB_CMD_PWRITE.
 const aioRead, aioWrite = 0, 1
 
-// openBatcher returns a batcher that was seen to work. The kernel may be without the interface, a sandbox may forbid it, and fs.aio-max-nr may be used up.
+// openBatcher returns an aioBatcher that has passed a self-test. It fails if the kernel lacks AIO, a sandbox forbids
+// it, or fs.aio-max-nr is exhausted.
 func openBatcher(log *slog.Logger) (*aioBatcher, error) {
 	b := &aioBatcher{log: log}
 	if _, _, errno := syscall.Syscall(unix.SYS_IO_SETUP, batchMax, uintptr(unsafe.Pointer(&b.context)), 0); errno != 0 {
@@ -88,7 +92,7 @@ func openBatcher(log *slog.Logger) (*aioBatcher, error) {
 	return b, nil
 }
 
-// probe tries a write, a read, and a read that finds nothing, on sockets of its own.
+// probe tests a write, a read, and a read that would block, on a temporary socket pair.
 func (b *aioBatcher) probe() error {
 	pair, err := syscall.Socketpair(syscall.AF_UNIX, syscall.SOCK_STREAM|syscall.SOCK_NONBLOCK|syscall.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -109,12 +113,12 @@ func (b *aioBatcher) probe() error {
 
 func (b *aioBatcher) close() {
 	if b != nil && b.context != 0 {
-		_, _, _ = syscall.Syscall(unix.SYS_IO_DESTROY, b.context, 0, 0) // which waits for whatever is under way
+		_, _, _ = syscall.Syscall(unix.SYS_IO_DESTROY, b.context, 0, 0) // io_destroy waits for any I/O in flight.
 		b.context = 0
 	}
 }
 
-// transfer makes up to batchMax transfers; call is SYS_READ or SYS_WRITE.
+// transfer performs up to batchMax transfers. call is SYS_READ or SYS_WRITE.
 func (b *aioBatcher) transfer(call uintptr, list []socketIO) {
 	if b != nil && len(list) >= batchMin && b.mu.TryLock() {
 		opcode := uint16(aioRead)
@@ -130,7 +134,7 @@ func (b *aioBatcher) transfer(call uintptr, list []socketIO) {
 	}
 }
 
-// submit makes the first transfers, all of them as a rule, and returns how many.
+// submit performs a prefix of the transfers, normally all of them, and returns the length of that prefix.
 func (b *aioBatcher) submit(opcode uint16, list []socketIO) int {
 	if b.context == 0 {
 		return 0
@@ -139,7 +143,7 @@ func (b *aioBatcher) submit(opcode uint16, list []socketIO) int {
 		t := &list[i]
 		buffer := uint64(uintptr(unsafe.Pointer(unsafe.SliceData(t.b))))
 		b.requests[i] = aioRequest{data: uint64(i), opcode: opcode, fd: uint32(t.fd), buffer: buffer, bytes: uint64(len(t.b))}
-		t.n, t.err = -1, syscall.EIO // unless a result comes
+		t.n, t.err = -1, syscall.EIO // Overwritten when the result arrives.
 	}
 	b.pinned = list
 	defer func() { b.pinned = nil }()
@@ -153,7 +157,8 @@ func (b *aioBatcher) submit(opcode uint16, list []socketIO) int {
 		if errno == syscall.EINTR {
 			continue
 		}
-		if errno != 0 || n == 0 { // nobody knows what has become of the rest, so their connections end
+		// The outcome of the remaining transfers is unknown. They keep EIO, which closes their connections.
+		if errno != 0 || n == 0 {
 			b.log.Error("the kernel doesn't tell the results of transfers on sockets: these connections end, and no more batches are made", "connections", left, "errno", int(errno))
 			b.close()
 			break

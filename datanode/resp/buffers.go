@@ -5,11 +5,11 @@ import (
 	"sync"
 )
 
-// Large buffers go from one connection to the next: to have the kernel map and clear memory anew may cost more than to read what it is
-// for. The garbage collector takes what nobody has asked for in a while.
+// largeBuffers pools read buffers by size class, for all connections. Having the kernel map and zero new memory can
+// cost more than reading the data that fills it. The garbage collector frees buffers that stay unused.
 var largeBuffers [8 * bits.UintSize]sync.Pool
 
-// sizeClass rounds a size up by less than an eighth, and numbers what comes of it.
+// sizeClass rounds size up by less than an eighth, and returns the result with its index in largeBuffers.
 func sizeClass(size int) (rounded, class int) {
 	n := bits.Len(uint(size - 1))
 	step := 1 << max(n-4, 0)
@@ -25,7 +25,7 @@ func bufferSize(size int) int {
 	return size
 }
 
-// newBuffer returns a buffer of any content.
+// newBuffer returns a buffer of the given length. Its content is arbitrary.
 func newBuffer(size int) []byte {
 	if size <= keepBytes {
 		return make([]byte, size)
@@ -37,7 +37,7 @@ func newBuffer(size int) []byte {
 	return make([]byte, size, rounded)
 }
 
-// freeBuffer takes back a buffer of newBuffer's that nothing refers to any more.
+// freeBuffer returns a buffer from newBuffer to the pool. Nothing may refer to it any more.
 func freeBuffer(b []byte) {
 	if cap(b) > keepBytes {
 		_, class := sizeClass(cap(b))
@@ -45,11 +45,11 @@ func freeBuffer(b []byte) {
 	}
 }
 
-// pieceMax is how much is copied at once, in bytes: while it copies, a goroutine can't be stopped, and the collector has everybody wait
-// until all are. It is small because the kernel may have yet to map each page of it.
+// pieceMax is the number of bytes that one copy may move. A goroutine can't be preempted inside copy, so a long one
+// would stall every goroutine during a GC pause. The limit is small because each page may also fault.
 const pieceMax = 128 << 10
 
-// copyPieces is copy for what may be large. It calls between after each piece except the last.
+// copyPieces is like copy, but works in pieces of pieceMax bytes and calls between after each piece except the last.
 func copyPieces(dst, src []byte, between func()) (n int) {
 	for len(src)-n > pieceMax {
 		n += copy(dst[n:], src[n:n+pieceMax])

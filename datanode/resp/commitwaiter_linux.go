@@ -8,19 +8,19 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 )
 
-// commitWaiter sends the replies that have to wait for an fsync, or for the members of the group. Its loop goes on meanwhile, and what that executes shares the
-// next one. It has a goroutine while there is something to send. A loop has one for each durability, so that nobody waits for what another namespace was
-// promised.
+// commitWaiter holds back replies until their log entries are fsynced or replicated, and then sends them. Its loop
+// keeps executing in the meantime, and those writes share the next fsync. It runs a goroutine only while it has
+// replies. A loop has one per durability level, so that no namespace waits for another's stricter level.
 type commitWaiter struct {
 	mu      sync.Mutex
 	replies []reply
-	entries []*command.Unsettled // what they wait for
+	entries []*command.Unsettled // The log entries that the replies wait for.
 	running bool
 
-	io ioBatch // of the goroutine that runs
+	io ioBatch // Used only by the running goroutine.
 }
 
-// send sends replies as soon as what they wait for is on the disk.
+// send queues replies, to be sent as soon as the entry u is durable.
 func (s *commitWaiter) send(l *loop, replies []reply, u *command.Unsettled) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -47,14 +47,16 @@ func (s *commitWaiter) run(l *loop) {
 			return
 		}
 		var failed error
-		for _, u := range slices.Backward(entries) { // the last one's fsync is the others', too
-			if failed != nil { // each would wait as long again
+		for _, u := range slices.Backward(entries) { // Wait for the newest entry first: its fsync covers the older ones.
+			if failed != nil { // Each of the other entries would wait for the same timeout again.
 				u.GiveUp()
 				continue
 			}
 			failed = u.Settled()
 		}
-		if failed != nil { // the entries that are queued meanwhile hold leases, which the next epoch waits for
+		// answerInDoubt waits for the next epoch, and that epoch waits for the store handles of the entries that are
+		// queued here in the meantime. So it needs its own goroutine.
+		if failed != nil {
 			doubted, all := slices.Clone(replies), slices.Clone(entries)
 			l.workers.Go(func() { l.answerInDoubt(doubted, all, failed) })
 		} else {
@@ -66,7 +68,8 @@ func (s *commitWaiter) run(l *loop) {
 	}
 }
 
-// answerInDoubt sends replies whose wait has failed if the next epoch commits their entries, and errors otherwise.
+// answerInDoubt handles replies whose commit has failed. It sends them after all if the next epoch commits their
+// entries. Otherwise it replaces them with errors, or closes the connection where that isn't possible.
 func (l *loop) answerInDoubt(replies []reply, entries []*command.Unsettled, failed error) {
 	if !command.Survive(entries) {
 		replies = slices.DeleteFunc(replies, func(r reply) bool {

@@ -18,23 +18,23 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// parkAfter is how many batches a connection has a goroutine for after it has needed one.
+// parkAfter is the number of pipelines for which a connection keeps its goroutine after it has needed one.
 const parkAfter = 64
 
-// conn is one connection. Its goroutine reads a pipeline, executes it, and answers with one write; while it is parked,
-// a loop does.
+// conn is a client connection. It is served either by its own goroutine, which reads a pipeline, executes it and writes
+// the replies, or by an event loop. In the second case it is called parked.
 type conn struct {
 	server  *Server
-	mu      sync.Mutex // guards raw, fd and ended against those who don't serve the connection
-	raw     net.Conn   // closing it never blocks, as closing a TLS connection may
-	fd      int        // while it is parked; else 0
+	mu      sync.Mutex // Guards raw, fd and ended against goroutines that don't serve the connection.
+	raw     net.Conn   // The socket. Unlike closing a TLS connection, closing it never blocks.
+	fd      int        // The socket's descriptor while the connection is parked, and otherwise 0.
 	ended   bool
-	nc      net.Conn      // raw, or TLS over it
-	tls     *tlsTransport // of a TLS connection
+	nc      net.Conn      // Either raw, or a TLS connection over it.
+	tls     *tlsTransport // Nil without TLS.
 	session *command.Session
 	reader  *Reader
-	trusted bool // a local peer, which the open default namespace is for
-	// anonymousEntry is its place in the server's list of them.
+	trusted bool // The client is local, and may use an open default namespace without a token.
+	// anonymousEntry is the connection's element in Server.anonymous, if it was added there.
 	anonymousEntry *list.Element
 
 	// What the account of the memory was told; the connection's own.
@@ -52,36 +52,37 @@ type conn struct {
 
 	loop            *loop
 	tenant          *loopTenant
-	cost            int          // of what it has sent last, see iterationCost; of who serves it
-	state           atomic.Int32 // who serves it
-	hup             atomic.Bool  // the peer has ended its side, or more
-	shrinkRequested atomic.Bool  // by shed
-	parkDelay       int          // batches until it may be parked
+	cost            int          // Estimated from the last pipeline: see iterationCost.
+	state           atomic.Int32 // One of the state constants below.
+	hup             atomic.Bool  // Epoll has reported that the client closed the connection or its sending side.
+	shrinkRequested atomic.Bool  // The sweep has asked the connection to shrink its buffers.
+	parkDelay       int          // Number of pipelines left before the connection may be parked.
 
 	in     socketReader
 	out    sender
-	pushes bool // one of out's routines sends what others do
+	pushes bool // A goroutine is running that sends push messages.
 
-	hasRead   bool // in this turn of the loop
-	readSince int  // bytes since its goroutine has let others go first
+	hasRead   bool // The socket was already read in this iteration of the loop.
+	readSince int  // Bytes read since the goroutine last called Yield.
 
 	barrier barrierMember
 
-	busy    atomic.Bool  // executing, or its replies aren't on their way yet
+	busy    atomic.Bool  // Commands are executing, or their replies haven't been passed to the sender yet.
 	writing atomic.Int64 // Unix milliseconds since when a write has waited; 0: none
 	awaits  atomic.Int64 // since when its goroutine has waited for the peer to take replies; 0: it doesn't
 	crowded atomic.Int64 // since when the peer has taken nothing while there is no room for more replies; 0: there is
 }
 
-// The states of a connection.
+// The values of conn.state, which say who serves the connection.
 const (
-	stateUnparked = iota // it has a goroutine, or has ended
-	stateIdle            // it is parked
-	stateClaimed         // a worker of its loop serves it
-	stateAgain           // that, and more has happened since
+	stateUnparked = iota // It has its own goroutine, or is closed.
+	stateIdle            // It is parked and waits for an event.
+	stateClaimed         // It is parked, and a worker of its loop is serving it.
+	stateAgain           // Like stateClaimed, but another event has arrived in the meantime.
 )
 
-// claim takes a parked connection for the caller. Where a worker has it already, that is told to look again.
+// claim tries to take an idle parked connection for the calling worker. If another worker has it, claim records the
+// event, so that the other worker reads the socket again.
 func (c *conn) claim() bool {
 	for {
 		switch c.state.Load() {
@@ -99,7 +100,7 @@ func (c *conn) claim() bool {
 	}
 }
 
-// begin serves a new connection.
+// begin is the first goroutine of a new connection.
 func (c *conn) begin() {
 	if err := c.handshake(); err != nil {
 		c.server.Log.Debug("no TLS handshake", "remote_addr", c.session.Peer.Remote, "err", err)
@@ -110,8 +111,8 @@ func (c *conn) begin() {
 	c.serve(nil)
 }
 
-// serve sends what is still to be sent, and executes cmds, if there are any, and what the peer sends, until one of them
-// ends it or it is parked.
+// serve runs the connection on the calling goroutine until it closes or is parked. It first sends any replies that a
+// loop has left, and executes cmds, which may be empty.
 func (c *conn) serve(cmds []redcon.Command) {
 	parked := false
 	defer func() {
@@ -124,11 +125,11 @@ func (c *conn) serve(cmds []redcon.Command) {
 			c.finish()
 		}
 	}()
-	if !c.endPipeline() { // one that has to close may have sent all of its replies
+	if !c.endPipeline() { // Even with no replies left, the session may have asked to close.
 		return
 	}
 	c.startPushes()
-	for len(cmds) > 0 || !c.server.draining.Load() { // what was read is answered, also at the end
+	for len(cmds) > 0 || !c.server.draining.Load() { // Commands that were already read are answered even during shutdown.
 		if len(cmds) == 0 {
 			var ok bool
 			if cmds, ok = c.next(); !ok {
@@ -140,7 +141,7 @@ func (c *conn) serve(cmds []redcon.Command) {
 		if c.evicted.Load() {
 			c.busy.Store(false)
 			c.trySendError(errMemory)
-			return // the account has seen it idle, and forgotten what it holds
+			return // The evictor may have seen the connection as idle and stopped counting its memory, so it must not execute.
 		}
 		err := c.server.Executor.Execute(c.server.commands, c.session, cmds, c.flush)
 		c.barrier.executed()
@@ -152,7 +153,7 @@ func (c *conn) serve(cmds []redcon.Command) {
 			continue
 		}
 		if c.reader.large() {
-			c.parkDelay = parkAfter // who sends much keeps its goroutine: a loop has others to serve
+			c.parkDelay = parkAfter // A client that sends large commands would delay a loop's other connections.
 		}
 		if parked = c.park(); parked {
 			return
@@ -162,7 +163,7 @@ func (c *conn) serve(cmds []redcon.Command) {
 	c.hangUp()
 }
 
-// next returns the commands that come next. ok is false when the connection has to end.
+// next reads the next pipeline. ok is false if the connection must be closed.
 func (c *conn) next() (cmds []redcon.Command, ok bool) {
 	for {
 		cmds, err := c.reader.Next(c.trusted || c.session.Authenticated())
@@ -174,7 +175,7 @@ func (c *conn) next() (cmds []redcon.Command, ok bool) {
 				c.hangUp()
 				return nil, false
 			}
-			if p := c.session.Pushes(); p != nil { // which others may have made
+			if p := c.session.Pushes(); p != nil { // Another session may have created the push queue and woken this one.
 				p.Release()
 				c.startPushes()
 			}
@@ -188,14 +189,14 @@ func (c *conn) next() (cmds []redcon.Command, ok bool) {
 	}
 }
 
-// endPipeline sends the replies of a batch, and reports whether the connection goes on.
+// endPipeline sends the replies of a pipeline, and reports whether the connection stays open.
 func (c *conn) endPipeline() bool {
 	closing, drop := c.session.Closing()
 	if drop {
-		c.finishSending() // of the commands before
+		c.finishSending() // Deliver the replies of earlier pipelines.
 		return false
 	}
-	if closing { // also one that was cut for its last reply, and has an error instead
+	if closing { // This includes a connection that was evicted for its last reply, which an error has replaced.
 		_, err := c.send()
 		c.busy.Store(false)
 		if err == nil {
@@ -204,7 +205,7 @@ func (c *conn) endPipeline() bool {
 		}
 		return false
 	}
-	if err := c.account(); err != nil { // its commands were executed, so it gets their replies before it ends
+	if err := c.account(); err != nil { // The connection was evicted. Its commands were executed, so it still gets their replies.
 		c.busy.Store(false)
 		c.refuse(err)
 		return false
@@ -214,7 +215,7 @@ func (c *conn) endPipeline() bool {
 	return err == nil && (!unsent || c.awaitRoom() == nil)
 }
 
-// finish forgets a connection that has ended.
+// finish unregisters a closed connection.
 func (c *conn) finish() {
 	s := c.server
 	s.Sessions.Remove(c.session)
@@ -223,13 +224,13 @@ func (c *conn) finish() {
 	s.mu.Lock()
 	delete(s.conns, c)
 	if c.anonymousEntry != nil {
-		s.anonymous.Remove(c.anonymousEntry) // if it is still there
+		s.anonymous.Remove(c.anonymousEntry) // This does nothing if it was already removed.
 	}
 	s.mu.Unlock()
 	s.wg.Done()
 }
 
-// end closes the connection, from any goroutine.
+// end closes the connection. It may be called from any goroutine.
 func (c *conn) end() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -241,7 +242,8 @@ func (c *conn) end() {
 	_ = c.raw.Close()
 }
 
-// wake has the connection stop waiting for commands and look why, from any goroutine.
+// wake interrupts the connection's wait for input, so that it checks for shutdown, push messages and requests to shrink
+// its buffers. It may be called from any goroutine.
 func (c *conn) wake() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -253,15 +255,17 @@ func (c *conn) wake() {
 }
 
 const (
-	// readStep bytes are read at once: a peer that sends large values always has more, and one read of megabytes takes a millisecond.
+	// readStep limits the size of one read. A client that sends large values always has more data, and reading
+	// megabytes at once would take a millisecond.
 	readStep = 128 << 10
-	// Yield is called after yieldBytes, and after yieldLargeBytes of a large command. Many connections may each have a part of one to read before they wait for
-	// each other, and a loop would wait for all these reads.
+	// A connection's goroutine calls Yield after reading yieldBytes, or after yieldLargeBytes within a large command.
+	// Otherwise an event loop could have to wait for a processor until many connections had each read a large chunk.
 	yieldBytes      = 256 << 10
 	yieldLargeBytes = 32 << 10
 )
 
-// Read reads from the peer for the reader. A command that takes its time to arrive is no idle connection.
+// Read is the source of the connection's Reader. Every read counts as activity, so that a slowly arriving command
+// doesn't hit the idle timeout.
 func (c *conn) Read(b []byte) (int, error) {
 	if c.fd > 0 {
 		return c.readParked(b)
@@ -285,7 +289,8 @@ func (c *conn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// refuse answers malformed input; for everything else the connection just ends.
+// refuse handles an error that ends the connection. After a protocol error or an eviction, it sends the client an error
+// reply.
 func (c *conn) refuse(err error) {
 	c.server.Executor.BeginClose(c.session)
 	var p ProtocolError
@@ -307,7 +312,7 @@ func (c *conn) refuse(err error) {
 			c.abandon()
 			c.hangUpMidCommand(rest)
 		}
-	case errors.Is(err, io.EOF): // of what it sends: it may read on, as one does that is fed by a pipe
+	case errors.Is(err, io.EOF): // The client may have closed only its sending side and still be reading, as with piped input.
 		c.finishSending()
 	case errors.Is(err, ErrCrossProtocol):
 		if suppressed, ok := c.server.crossProtocolLog.allow(time.Now()); ok {
@@ -316,8 +321,8 @@ func (c *conn) refuse(err error) {
 	}
 }
 
-// hangUpWait is how long a connection that ends reads on, and hangUpBytes how much. The rest of a command that was refused while it came
-// is read for discardMax, until the peer pauses for discardWait.
+// A closing connection discards up to hangUpBytes of input, for up to hangUpWait. After a command was rejected before
+// it had fully arrived, input is discarded for up to discardMax, or until the client pauses for discardWait.
 const (
 	hangUpWait  = 100 * time.Millisecond
 	hangUpBytes = 256 << 10
@@ -325,16 +330,17 @@ const (
 	discardMax  = time.Minute
 )
 
-// hangUp ends the writing side once the peer has taken all replies, and reads away a little of what is still coming, so that the
-// last one isn't lost to a reset.
+// hangUp waits until all replies are sent, closes the sending side, and discards a little input. Closing a socket with
+// unread input would send a TCP reset, which can destroy the last reply.
 func (c *conn) hangUp() {
 	if c.finishSending() {
 		c.endWriting(hangUpBytes, hangUpWait)
 	}
 }
 
-// hangUpMidCommand is hangUp for a peer whose command was refused while it came. Most clients read no reply before they have sent everything, and would
-// see a broken pipe instead of the error. Of an unauthenticated peer, it reads only the rest of the current argument, which has so many bytes.
+// hangUpMidCommand is hangUp for a command that was rejected before it had fully arrived. Most clients read no reply
+// until they have sent the whole command, and would see a broken pipe instead of the error. From an unauthenticated
+// client it reads only about rest bytes, the remainder of the current argument.
 func (c *conn) hangUpMidCommand(rest int) {
 	switch {
 	case !c.finishSending():
@@ -347,7 +353,8 @@ func (c *conn) hangUpMidCommand(rest int) {
 	}
 }
 
-// discardInput ends the writing side, and reads until the peer closes or pauses, or the server stops.
+// discardInput closes the sending side, and discards input until the client closes or pauses, discardMax has passed, or
+// the server stops.
 func (c *conn) discardInput() {
 	half, ok := c.nc.(interface{ CloseWrite() error })
 	if !ok || half.CloseWrite() != nil {
@@ -357,7 +364,7 @@ func (c *conn) discardInput() {
 		idle := time.Now().Add(discardWait)
 		_ = c.nc.SetReadDeadline(idle)
 		n, err := io.CopyN(io.Discard, c.nc, readStep)
-		woken := time.Now().Before(idle) // by wake, which sets a deadline
+		woken := time.Now().Before(idle) // An early timeout comes from wake, not from a pause of the client.
 		if err != nil && (!errors.Is(err, os.ErrDeadlineExceeded) || n == 0 && !woken) {
 			return
 		}
@@ -373,14 +380,14 @@ func (c *conn) endWriting(left int64, wait time.Duration) {
 	for end := time.Now().Add(wait); left > 0 && time.Now().Before(end); {
 		_ = c.nc.SetReadDeadline(end)
 		n, err := io.CopyN(io.Discard, c.nc, left)
-		if left -= n; !errors.Is(err, os.ErrDeadlineExceeded) { // of drain, which may come after ours
+		if left -= n; !errors.Is(err, os.ErrDeadlineExceeded) { // If wake has overwritten the deadline, the loop sets it again.
 			return
 		}
 	}
 }
 
-// trySendError sends a connection that was cut an error as its last reply, from any goroutine, if nothing else is being executed or sent, and the
-// socket takes it at once.
+// trySendError writes a last error reply to an evicted connection without blocking. It does nothing with TLS, or if a
+// command is executing or other replies are unsent. It may be called from any goroutine.
 func (c *conn) trySendError(text string) {
 	if c.busy.Load() || !c.out.writeMu.TryLock() {
 		return
@@ -391,20 +398,21 @@ func (c *conn) trySendError(text string) {
 	}
 }
 
-// stuck says why nothing will come of what is to be sent to the peer, empty when that may be taken yet, however slowly.
+// stuck returns the reason why the connection's unsent replies will never be delivered, or "" if they still may be,
+// however slowly.
 func (c *conn) stuck(now time.Time) string {
 	d := c.server.Limits.WriteTimeout
 	long := func(since int64) bool { return since != 0 && now.Sub(time.UnixMilli(since)) > d }
 	switch {
 	case long(c.writing.Load()) && c.vanished(d):
 		return "its peer does not answer any more"
-	case long(c.crowded.Load()) && (c.busy.Load() || c.unread()): // both wait for each other
+	case long(c.crowded.Load()) && (c.busy.Load() || c.unread()): // Client and server are each waiting for the other to read.
 		return "it sends more commands than there is room for replies, and reads none"
 	}
 	return ""
 }
 
-// overdue says why the connection must end at now, empty when it may go on.
+// overdue returns the reason why the sweep must close the connection, or "" if it may stay open.
 func (c *conn) overdue(view *tenant.View, now time.Time) string {
 	limits := &c.server.Limits
 	if c.session.Waiting() && c.gone() {
@@ -413,7 +421,7 @@ func (c *conn) overdue(view *tenant.View, now time.Time) string {
 	if view != nil && !c.session.Holds(view, now.UnixMilli()) {
 		return "its token or namespace is gone"
 	}
-	// Also while it is busy: one that guesses tokens waits for its replies nearly all the time.
+	// This applies to busy connections too: a client that guesses tokens is nearly always waiting for a delayed reply.
 	since, anonymous := c.session.AnonymousSince()
 	if anonymous && !c.trusted && !c.session.UsesSentinel() && view != nil && now.Sub(since) > limits.AuthTimeout {
 		return "it did not authenticate"
@@ -421,7 +429,7 @@ func (c *conn) overdue(view *tenant.View, now time.Time) string {
 	if c.server.Executor.CutLate(c.session, now) {
 		return "it does not read what it is sent"
 	}
-	if c.session.Subscribed() { // which it may be for as long as it likes
+	if c.session.Subscribed() { // Subscribers are exempt from the idle timeout.
 		return ""
 	}
 	if idle := time.Duration(c.server.Executor.Edge().IdleNanos.Load()); !c.busy.Load() && idle > 0 && now.Sub(c.session.LastActive()) > idle {

@@ -1,24 +1,26 @@
 package resp
 
-// loopTenant is the connections of one namespace at one loop. Guarded by the loop's mutex.
+// loopTenant is the scheduling state of one namespace in one loop. The loop's mutex guards it.
 type loopTenant struct {
 	namespace uint64
 	conns     int
-	iteration uint64  // the last one that has served any
-	cost      int     // of those that it served
-	worker    *worker // whose turn has some of them now, and isn't stuck
-	waiting   []*conn // claimed, and to be served after that turn
+	iteration uint64  // The last iteration that served any of its connections.
+	cost      int     // Total cost of the connections served in that iteration.
+	worker    *worker // The worker that is serving the namespace, or nil if there is none or it has stalled.
+	waiting   []*conn // Claimed connections that wait until that worker is done.
 }
 
-// Where several namespaces share a loop, one turn serves connections of each until they cost iterationCost, and the others
-// wait for the next turn: a command waits for what others may send in one turn, not for all that they have sent. The
-// unit is a command: one in a pipeline takes a microsecond or less, and a read and a write on a socket ten.
+// If several namespaces share a loop, an iteration serves each namespace's connections only up to a cost of
+// iterationCost, and leaves the others to the next iteration. This bounds how long one tenant can delay another.
+//
+// The unit of cost is one pipelined command, which takes about a microsecond. Each connection adds connCost for its
+// read and write system calls.
 const (
 	iterationCost = 512
 	connCost      = 16
 )
 
-// register makes the connection one of the loop's.
+// register adds a connection to the loop's tables.
 func (l *loop) register(fd int, c *conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -26,7 +28,7 @@ func (l *loop) register(fd int, c *conn) {
 		l.conns = append(l.conns, make([]*conn, max(64, len(l.conns)))...)
 	}
 	l.conns[fd] = c
-	id := c.session.Grant().NamespaceID // which no command changes that a loop executes
+	id := c.session.Grant().NamespaceID // Commands that change the namespace, such as AUTH, are never executed in a loop.
 	t := l.tenants[id]
 	if t == nil {
 		t = &loopTenant{namespace: id}
@@ -36,7 +38,7 @@ func (l *loop) register(fd int, c *conn) {
 	c.tenant, c.cost = t, connCost
 }
 
-// unregister undoes enlist.
+// unregister undoes register.
 func (l *loop) unregister(fd int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -47,11 +49,11 @@ func (l *loop) unregister(fd int) {
 	l.conns[fd] = nil
 }
 
-// schedule leaves w the claimed connections that its turn serves, and puts the others back. What a connection costs is known
-// when it has been read; it is taken to send as much as the last time. The lock is held.
+// schedule decides which of w's claimed connections this iteration serves, and requeues the others. A connection's cost
+// isn't known before it is read, so the cost of its previous pipeline is used. l.mu must be held.
 //
-// A namespace is in one turn at a time. Two runs of hundreds of keys always share a lock, so a second turn would only wait, count as stuck, and call
-// for a third one. Such a queue of workers, each of which needs a processor when the one before it is done, made the slowest replies of a busy node.
+// Only one worker serves a namespace at a time. Two batches of hundreds of keys nearly always share a lock. A second
+// worker would just block on it, count as stalled and start a third, and such convoys cause high tail latency.
 func (l *loop) schedule(w *worker) {
 	l.iteration++
 	served := w.claimed[:0]
@@ -76,8 +78,8 @@ func (l *loop) schedule(w *worker) {
 	w.claimed = served
 }
 
-// release lets other workers serve the namespaces of w's turn, which has ended or is stuck. It reports whether connections have waited for that. The
-// lock is held.
+// release lets other workers serve the namespaces of w's iteration, which has ended or stalled. It reports whether any
+// connections were waiting for that. l.mu must be held.
 func (l *loop) release(w *worker) (waited bool) {
 	for _, t := range w.tenants {
 		waited = waited || len(t.waiting) > 0

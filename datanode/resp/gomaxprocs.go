@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-// processorsEvery is how often the number of processors is looked at.
+// processorsEvery is the interval at which GOMAXPROCS is adjusted.
 const processorsEvery = 10 * time.Second
 
-// reserveProcessor sees to it that Go uses a processor more than there are loops, and reports whether it had to. A loop that waits keeps
-// one for up to 20 ms, and all else needs one that no loop has.
+// reserveProcessor raises GOMAXPROCS to one more than the number of loops if necessary, and reports whether it did. A
+// loop that blocks in epoll_wait can keep its P for up to 20 ms, so all other goroutines need one that no loop uses.
 func reserveProcessor(loops int) (raised bool) {
 	if raised = runtime.GOMAXPROCS(0) <= loops; raised {
 		runtime.GOMAXPROCS(loops + 1)
@@ -19,8 +19,9 @@ func reserveProcessor(loops int) (raised bool) {
 	return raised
 }
 
-// followProcessors goes on following the limit of the container and the machine's processors, which Go ends once anybody sets their number, and
-// leaves one to all else also where that limit sinks. A number that the environment gives stays.
+// followProcessors keeps GOMAXPROCS in line with the container's CPU limit and the machine's processors. Go stops doing
+// that itself once a program has set the value. It also keeps one P free of loops if the limit drops. A GOMAXPROCS
+// environment variable is never replaced by Go's default.
 func (s *Server) followProcessors(ctx context.Context) {
 	tick := time.NewTicker(processorsEvery)
 	defer tick.Stop()
@@ -40,7 +41,7 @@ func (s *Server) adaptProcessors() {
 		return
 	}
 	if s.raised.Load() && os.Getenv("GOMAXPROCS") == "" {
-		runtime.SetDefaultGOMAXPROCS() // which has Go follow again
+		runtime.SetDefaultGOMAXPROCS() // This turns Go's automatic adjustment back on.
 	}
 	s.raised.Store(reserveProcessor(len(*loops)))
 }

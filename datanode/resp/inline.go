@@ -1,9 +1,11 @@
 package resp
 
-// splitInline splits a line into words as Redis does: words end at white space, "..." takes \n, \r, \t,
-// \b, \a, \xHH and \ before any byte, '...' takes \' alone. Quoted words are decoded in place, which
-// never makes them longer. It appends from and to of each word to marks; ok is false when a quote isn't
-// closed, or is closed inside a word.
+// splitInline splits an inline command into arguments as Redis does. Arguments end at white space. Double quotes
+// support the escapes for newline, carriage return, tab, backspace, bell and hex bytes, and a backslash before any
+// other byte stands for that byte. Single quotes support only an escaped single quote.
+//
+// Quoted arguments are decoded in place, which never makes them longer. The start and end offset of each argument are
+// appended to marks. The result is false if a quote isn't closed, or is closed in the middle of an argument.
 func splitInline(line []byte, marks []int) ([]int, bool) {
 	i := 0
 	for {
@@ -23,8 +25,8 @@ func splitInline(line []byte, marks []int) ([]int, bool) {
 	}
 }
 
-// inlineWord decodes the word at i to where it starts, and returns the position behind the source and
-// the end of the decoded word.
+// inlineWord decodes the argument at offset i in place. It returns the offset after the encoded argument, and the end
+// of the decoded one.
 func inlineWord(line []byte, i int) (next, to int, ok bool) {
 	to = i
 	for i < len(line) && !space(line[i]) && line[i] != 0 {
@@ -46,7 +48,7 @@ func inlineWord(line []byte, i int) (next, to int, ok bool) {
 	return i, to, true
 }
 
-// inlineQuoted decodes what follows an opening quote.
+// inlineQuoted decodes the text after an opening quote, reading at offset i and writing at offset to.
 func inlineQuoted(line []byte, i, to int, quote byte) (next, end int, ok bool) {
 	for i < len(line) && line[i] != 0 {
 		c := line[i]
@@ -103,8 +105,8 @@ func space(c byte) bool {
 	return c == ' ' || (c >= '\t' && c <= '\r')
 }
 
-// SplitInline splits an inline command into its words, as the server does. The line is overwritten; ok is false when
-// its quotes don't match.
+// SplitInline splits an inline command into its arguments, as the server does. It overwrites line. ok is false if the
+// quotes are unbalanced.
 func SplitInline(line []byte) (words []string, ok bool) {
 	marks, ok := splitInline(line, nil)
 	for i := 0; i < len(marks); i += 2 {

@@ -5,17 +5,18 @@ import (
 	"time"
 )
 
-// logEvery is how often a line is logged that outsiders can cause: else they could fill the disk.
+// logEvery is the minimum interval between log lines of a kind that clients can provoke. Without it they could fill the
+// disk.
 const logEvery = time.Minute
 
-// logLimiter lets a line of one kind into the log once in a while, and counts the others.
+// logLimiter allows one log line per logEvery, and counts the lines that it suppresses.
 type logLimiter struct {
 	mu         sync.Mutex
 	next       time.Time
 	suppressed int
 }
 
-// allow reports whether a line may be logged at now, and how many could not since the last one.
+// allow reports whether a line may be logged at now, and how many were suppressed since the last one.
 func (r *logLimiter) allow(now time.Time) (suppressed int, ok bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -16,54 +16,74 @@ import (
 )
 
 const (
-	// loopEvents is how many connections one turn of a loop serves.
+	// loopEvents is the number of epoll events that one iteration of a loop handles.
 	loopEvents = 128
-	// iterationCommands end a turn's reading: with them it takes some milliseconds.
+	// An iteration stops reading once it has iterationCommands commands, which take a few milliseconds to execute.
 	iterationCommands = 4096
-	// lateAfter is how long a turn may take before another goroutine goes on with its loop: longer than the kernel keeps a
-	// thread waiting for a processor, since another one would have it wait longer.
+	// lateAfter is how long an iteration may execute before another worker takes over the loop. It is longer than the
+	// kernel usually keeps a thread waiting for a processor, because another worker would only prolong that wait.
 	lateAfter = 20 * time.Millisecond
-	// stallAfter is how long a turn may wait for others.
+	// stallAfter replaces lateAfter once a batch announces that it is about to block.
 	stallAfter = 500 * time.Microsecond
-	// yieldEvery is after how many turns without a wait a loop lets other goroutines run.
+	// yieldEvery is the number of iterations after which a worker lets other goroutines run.
 	yieldEvery = 8
-	// After coldBatches in a row that have waited for the disk their connections get goroutines, which wait at the same time.
+	// After coldBatches consecutive batches that had to read from disk, connections get their own goroutines, so that
+	// their disk reads overlap.
 	coldBatches = 3
-	// sparesMax workers are kept. Under load visitors and helpers come and go all the time, and a new worker has to grow all its buffers.
+	// sparesMax is the number of idle workers that are kept for reuse. Under load, extra workers start and end all the
+	// time, and a new one would have to grow all its buffers again.
 	sparesMax = 4
 
 	edgeTriggered = syscall.EPOLLET & 0xffffffff
 )
 
-// loop serves parked connections: it waits for all of them at once, and executes what has arrived on them together.
-// One worker at a time polls; what it then does may take long, and another one polls meanwhile.
+// loop is an epoll event loop that serves parked connections.
+//
+// The simple design, a goroutine per connection, pays for a wakeup, an extra read and a commit with every command of a
+// client that doesn't pipeline. A loop instead waits for many connections at once. Each iteration reads all that are
+// ready, executes their commands in cross-connection batches (command.Joint), and writes the replies.
+//
+// A loop must never block for long, because all its connections would wait. The rules are:
+//
+//   - Only one worker polls at a time, and it claims each ready connection (conn.claim). Only the worker that holds the
+//     claim touches the connection.
+//   - Work that is known to block is moved to a goroutine (conn.unpark): blocking or slow commands, large requests, and
+//     replies that the socket doesn't accept at once.
+//   - Replies that must wait for an fsync or for replicas go to a commitWaiter.
+//   - If an iteration stalls anyway, a timer starts another worker. That worker executes the batches that the first one
+//     has not started, and then polls.
+//
+// Epoll is edge-triggered, so an event is reported only once. A connection may become idle only after its socket and
+// its buffer have been drained (loop.unclaim).
 type loop struct {
 	server *Server
-	ep     int // of epoll. Go's own poller doesn't know it: it would wake a thread for each event, also while the loop works
-	wakeFD int // an eventfd among the polled, which wakes the one that polls
+	// The epoll descriptor. It isn't registered with Go's poller, which would wake a thread for every event, even while
+	// the loop is busy.
+	ep     int
+	wakeFD int // An eventfd in the epoll set, which wakes the polling worker.
 
-	// Replies have a batcher of their own, since syncers send them while a worker reads.
+	// Writes have their own batcher, because commit waiters send replies while a worker reads.
 	reads, writes *aioBatcher
 
-	lastIteration atomic.Int64 // when the last turn began, in nanoseconds after the server was born
+	lastIteration atomic.Int64 // Start of the last iteration, in nanoseconds since Server.started.
 	mu            sync.Mutex
-	conns         []*conn // by file descriptor
+	conns         []*conn // Indexed by file descriptor.
 	tenants       map[uint64]*loopTenant
-	iteration     uint64  // number of the last one that ration has seen
-	posted        []*conn // to be looked at without an event
-	requeued      []*conn // claimed already, by a worker that is done with what it has read
+	iteration     uint64  // Number of the last iteration that schedule has planned.
+	posted        []*conn // Connections to serve although they have no event.
+	requeued      []*conn // Connections that are still claimed, and need another iteration.
 	polling       bool
-	blocked       bool // the one that polls does nothing but wait
-	signaled      bool // and has been woken
+	blocked       bool // The polling worker is blocked in epoll_wait.
+	signaled      bool // wakeFD has been signaled for that wait.
 	closed        bool
-	cold          int       // runs in a row that have waited for the disk
-	spares        []*worker // that have ended, with what they have to reuse
-	standIn       *worker   // that Yield has started
+	cold          int       // Number of consecutive batches that had to read from disk.
+	spares        []*worker // Idle workers, kept for their buffers.
+	standIn       *worker   // The worker that Yield has started, or nil.
 	workers       sync.WaitGroup
-	commitWaiters [command.Levels]commitWaiter // by what their replies wait for
+	commitWaiters [command.Levels]commitWaiter // Indexed by durability level.
 }
 
-// newLoops returns the loops of a server; none if they can't be had.
+// newLoops starts the server's event loops. It returns nil if they can't be created.
 func newLoops(s *Server) []*loop {
 	loops := make([]*loop, 0, s.Limits.Threads)
 	for range s.Limits.Threads {
@@ -86,7 +106,7 @@ func newLoops(s *Server) []*loop {
 	return loops
 }
 
-// openBatchers gives loops their batchers, until there is none to be had.
+// openBatchers gives each loop its batchers. It stops at the first error, and the remaining loops work without.
 func openBatchers(loops []*loop) (err error) {
 	for _, l := range loops {
 		if l.reads, err = openBatcher(l.server.Log); err != nil {
@@ -112,7 +132,7 @@ func newLoop(s *Server) (*loop, error) {
 	return l, nil
 }
 
-// openWakeFD makes the bell.
+// openWakeFD creates the eventfd and adds it to the epoll set.
 func (l *loop) openWakeFD() error {
 	r, _, errno := syscall.Syscall(syscall.SYS_EVENTFD2, 0, syscall.O_CLOEXEC|syscall.O_NONBLOCK, 0)
 	if errno != 0 {
@@ -140,9 +160,9 @@ func (l *loop) close() {
 	}
 }
 
-// closeLoops ends loops whose connections have all ended.
+// closeLoops stops the loops. All their connections must be closed.
 func closeLoops(loops []*loop) {
-	var shutting sync.WaitGroup // the kernel takes tens of milliseconds to close a batcher
+	var shutting sync.WaitGroup // Close the loops concurrently, because io_destroy takes tens of milliseconds.
 	defer shutting.Wait()
 	for _, l := range loops {
 		l.mu.Lock()
@@ -154,16 +174,16 @@ func closeLoops(loops []*loop) {
 	}
 }
 
-// wakePoller wakes the worker that polls, if it waits. The lock is held.
+// wakePoller wakes the polling worker if it is blocked. l.mu must be held.
 func (l *loop) wakePoller() {
 	if l.blocked && !l.signaled {
 		l.signaled = true
 		one := [8]byte{1}
-		_, _ = syscall.Write(l.wakeFD, one[:]) // a full counter wakes too
+		_, _ = syscall.Write(l.wakeFD, one[:]) // This fails only if the counter is full, which also wakes the poller.
 	}
 }
 
-// post has a connection looked at.
+// post queues an unclaimed connection for the next iteration, as if it had an event.
 func (l *loop) post(c *conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -171,7 +191,7 @@ func (l *loop) post(c *conn) {
 	l.wakePoller()
 }
 
-// requeue has a connection looked at that its worker has claimed.
+// requeue queues a connection that the caller has claimed for the next iteration, and passes the claim on.
 func (l *loop) requeue(c *conn) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -179,8 +199,8 @@ func (l *loop) requeue(c *conn) {
 	l.wakePoller()
 }
 
-// park hands a connection that has answered what it has read over to a loop, and reports whether it could: then the
-// caller has nothing more to do with it.
+// park tries to move the connection from its goroutine to an event loop. Only an authenticated or local connection
+// without TLS and without unsent replies can be parked. If park returns true, the caller must not touch c again.
 func (c *conn) park() bool {
 	s := c.server
 	if c.parkDelay > 0 || !c.out.idle() {
@@ -219,11 +239,11 @@ func (c *conn) park() bool {
 		_ = syscall.Close(fd)
 		return false
 	}
-	_ = c.raw.Close() // takes it from Go's poller; the duplicate keeps it open
+	_ = c.raw.Close() // This removes the socket from Go's poller. The duplicate descriptor keeps it open.
 	c.fd, c.loop = fd, l
 	c.mu.Unlock()
 	c.state.Store(stateIdle)
-	l.post(c) // what has arrived meanwhile, or is in the buffer, makes no event
+	l.post(c) // Input that arrived in the meantime, or is already buffered, causes no event.
 	return true
 }
 
@@ -235,18 +255,18 @@ func dup(fd uintptr) (int, error) {
 	return int(r), nil
 }
 
-// detach takes a claimed connection away from its loop, and gives the caller its descriptor. c.mu is held until the connection has another
-// one, or is closed: whoever wants to know something of it meanwhile waits.
+// detach removes a claimed connection from its loop, and returns its descriptor. The caller must hold c.mu until the
+// connection has a new descriptor or is closed, so that other goroutines never see it without one.
 func (c *conn) detach() int {
 	fd := c.fd
 	c.state.Store(stateUnparked)
 	c.loop.unregister(fd)
-	_ = syscall.EpollCtl(c.loop.ep, syscall.EPOLL_CTL_DEL, fd, nil) // it is there
+	_ = syscall.EpollCtl(c.loop.ep, syscall.EPOLL_CTL_DEL, fd, nil) // This can't fail, because the descriptor is registered.
 	c.fd = 0
 	return fd
 }
 
-// unpark gives a claimed connection a goroutine, which executes cmds first, and goes on.
+// unpark moves a claimed connection from its loop to a new goroutine, which starts by executing cmds.
 func (c *conn) unpark(cmds []redcon.Command) {
 	if err := c.toGoPoller(); err != nil {
 		c.server.Log.Warn("connection dropped: it can't be polled", "session", c.session.ID, "err", err)
@@ -257,7 +277,7 @@ func (c *conn) unpark(cmds []redcon.Command) {
 	go c.serve(cmds)
 }
 
-// toGoPoller gives a claimed connection back to Go's poller.
+// toGoPoller moves a claimed connection's socket back to Go's poller.
 func (c *conn) toGoPoller() error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -276,7 +296,7 @@ func (c *conn) toGoPoller() error {
 	return nil
 }
 
-// drop ends a claimed connection.
+// drop closes a claimed connection.
 func (c *conn) drop() {
 	c.mu.Lock()
 	_ = syscall.Close(c.detach())
@@ -285,13 +305,14 @@ func (c *conn) drop() {
 	c.finish()
 }
 
-// shutdownParked has the loop see that a parked connection has ended. c.mu is held, else the descriptor may be another's.
+// shutdownParked shuts down a parked connection's socket, which makes its loop close it. c.mu must be held, or the
+// descriptor might already belong to another connection.
 func (c *conn) shutdownParked() { _ = syscall.Shutdown(c.fd, syscall.SHUT_RDWR) }
 
-// errAgain says that a parked connection has nothing more to read.
+// errAgain means that a parked connection's socket has no more data.
 var errAgain = errors.New("nothing to read")
 
-// errReadLimit says that a parked connection has read what it may in one turn.
+// errReadLimit means that a parked connection has used its one read of this iteration.
 var errReadLimit = errors.New("its turn is over")
 
 func (c *conn) readParked(b []byte) (int, error) {
@@ -317,7 +338,8 @@ func (c *conn) readParked(b []byte) (int, error) {
 	}
 }
 
-// poll waits for connections, which it claims for w. It reports false when w isn't needed.
+// poll waits until connections are ready, and claims them for w. It returns false if w should exit, because another
+// worker is polling or the loop is closed.
 func (l *loop) poll(w *worker) bool {
 	l.mu.Lock()
 	l.release(w)
@@ -343,17 +365,17 @@ func (l *loop) poll(w *worker) bool {
 	return len(w.claimed) > 0
 }
 
-// wait returns the number of events, which may be 0 if it need not wait for one.
+// wait calls epoll_wait and returns the number of events. It blocks only if wait is true.
 func (l *loop) wait(events []syscall.EpollEvent, wait bool) int {
 	timeout := 0
 	if wait {
 		timeout = -1
 	}
-	n, _ := syscall.EpollWait(l.ep, events, timeout) // interrupted by a signal, it is called again
+	n, _ := syscall.EpollWait(l.ep, events, timeout) // After EINTR the caller polls again.
 	return max(n, 0)
 }
 
-// claim takes the connections of n events, and those that were posted, for w. The lock is held.
+// claim claims for w the queued connections, and those of the first n events in w.events. l.mu must be held.
 func (l *loop) claim(w *worker, n int) {
 	w.claimed = append(w.claimed[:0], l.requeued...)
 	clear(l.requeued)
@@ -374,7 +396,7 @@ func (l *loop) claim(w *worker, n int) {
 		}
 		c := l.conns[e.Fd]
 		if c == nil {
-			continue // it has left
+			continue // The connection has left the loop.
 		}
 		if e.Events&(syscall.EPOLLRDHUP|syscall.EPOLLHUP|syscall.EPOLLERR) != 0 {
 			c.hup.Store(true)
@@ -385,7 +407,7 @@ func (l *loop) claim(w *worker, n int) {
 	}
 }
 
-// recordCold notes whether a run has waited for the disk, and reports whether they all do lately.
+// recordCold records whether a batch had to read from disk, and reports whether the last coldBatches batches all did.
 func (l *loop) recordCold(cold bool) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -55,10 +55,10 @@ func testLoops(t *testing.T, r *rig) {
 					}
 				}
 				text := send.String()
-				if evicted := rng.IntN(len(text)); rng.IntN(3) == 0 {
-					_, _ = io.WriteString(c, text[:evicted])
+				if split := rng.IntN(len(text)); rng.IntN(3) == 0 {
+					_, _ = io.WriteString(c, text[:split])
 					time.Sleep(time.Millisecond)
-					text = text[evicted:]
+					text = text[split:]
 				}
 				if got := c.say(text, strings.Count(want.String(), "\r\n")); got != want.String() {
 					t.Errorf("client %d: got %q, want %q", id, got, want.String())

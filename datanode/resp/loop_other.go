@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// Without epoll every connection has a goroutine.
+// Without epoll there are no event loops, and every connection has its own goroutine.
 type (
 	loop          struct{}
 	loopTenant    struct{}
@@ -20,7 +20,7 @@ func newLoops(*Server) []*loop { return nil }
 
 func closeLoops([]*loop) {}
 
-// Yield lets others have the processor.
+// Yield lets other goroutines run.
 func (*Server) Yield() { runtime.Gosched() }
 
 func (c *conn) park() bool { return false }
@@ -31,10 +31,10 @@ func (c *conn) readParked([]byte) (int, error) { return 0, errors.ErrUnsupported
 
 func (c *conn) shutdownParked() {}
 
-// gone reports nothing: a command that waits without end ends with the node, or the connection.
+// gone always returns false here, so a blocked command doesn't notice that its client has disconnected.
 func (c *conn) gone() bool { return false }
 
-// publishBarrier keeps no order between a PUBLISH and others' SUBSCRIBE.
+// publishBarrier never waits here, so a PUBLISH may overtake another connection's SUBSCRIBE.
 func (c *conn) publishBarrier() func(context.Context) { return nil }
 
 func (*barrierMember) setMarked(bool) {}
@@ -49,14 +49,14 @@ func (s *Server) openNamespace() uint64 { return 0 }
 
 func (s *Server) sweepBarriers(bool) {}
 
-// control calls nothing: a connection that is cut ends without a word.
+// control never calls its argument here, so an evicted connection is closed without an error reply.
 func (c *conn) control(func(fd int)) {}
 
-// vanished reports nothing: TCP itself gives up at some time.
+// vanished always returns false here. TCP's own timeout eventually closes such a connection.
 func (c *conn) vanished(time.Duration) bool { return false }
 
-// unread takes a peer for one that sends on.
+// unread can't ask the kernel here, and assumes that the client keeps sending.
 func (c *conn) unread() bool { return true }
 
-// watchPeer watches nothing, for the same reason.
+// watchPeer does nothing here: see gone.
 func (c *conn) watchPeer() func() { return func() {} }

@@ -8,15 +8,15 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// reply is a claimed connection whose replies are there.
+// reply refers to a claimed connection whose replies are ready in its session's output buffer.
 type reply struct {
 	conn *conn
-	rest []redcon.Command // that were not executed
-	n    int              // of the others, each of which has a reply
+	rest []redcon.Command // Commands that were read but not executed.
+	n    int              // Number of commands that were executed, each with one reply.
 	cold bool
 }
 
-// ioBatch is the transfers of one batch, and whose each is.
+// ioBatch collects socket reads or writes for an aioBatcher. list[i] belongs to the connection of[i].
 type ioBatch struct {
 	list  [batchMax]socketIO
 	of    [batchMax]reply
@@ -37,12 +37,12 @@ func (s *ioBatch) clear() {
 	s.n, s.bytes = 0, 0
 }
 
-// harmless reports whether the error of a transfer, if it has one, leaves the connection as it was.
+// harmless reports whether a connection is still usable after a read or write that returned err.
 func harmless(err error) bool {
 	return err == nil || errors.Is(err, syscall.EAGAIN) || errors.Is(err, syscall.EINTR)
 }
 
-// answer writes the replies of connections, short ones together.
+// answer writes the replies of claimed connections. Short replies are written in batches, to save system calls.
 func (l *loop) answer(replies []reply, s *ioBatch, now time.Time) {
 	for i, r := range replies {
 		switch c := r.conn; {
@@ -64,7 +64,7 @@ func (l *loop) answer(replies []reply, s *ioBatch, now time.Time) {
 	}
 }
 
-// mayAnswer reports whether a connection is to get its replies. If not, it has ended.
+// mayAnswer reports whether the connection's replies should be written. If not, it closes the connection.
 func (c *conn) mayAnswer() bool {
 	defer c.recoverPanic()
 	closing, drop := c.session.Closing()
@@ -75,7 +75,8 @@ func (c *conn) mayAnswer() bool {
 	return true
 }
 
-// answered goes on with a connection of whose replies n bytes were written.
+// answered handles the result of writing a connection's replies, of which the socket took n bytes. The connection stays
+// with the loop unless something is left that may block.
 func (l *loop) answered(r reply, n int, err error, now time.Time) {
 	c := r.conn
 	defer c.recoverPanic()
@@ -92,7 +93,7 @@ func (l *loop) answered(r reply, n int, err error, now time.Time) {
 	}
 	c.busy.Store(false)
 	if out.Reset(keepOutput) {
-		_ = c.account() // of less; one that was cut ends by itself
+		_ = c.account() // Usage has only shrunk. If the connection was evicted, the evictor closes it.
 	}
 	if p := c.session.Pushes(); p != nil {
 		p.Release()

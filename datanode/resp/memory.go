@@ -10,46 +10,49 @@ import (
 )
 
 const (
-	// anonymousShare of the memory is what connections that have not authenticated may hold together.
+	// Unauthenticated connections may together hold 1/anonymousShare of the memory limit.
 	anonymousShare = 8
-	// bystanderShare of the memory is what a connection may hold while cut connections of other namespaces still fill it.
+	// While evicted connections of other namespaces still fill the memory, a connection may grow to 1/bystanderShare of
+	// the limit.
 	bystanderShare = 16
-	// shrinkAfter is how long a connection keeps the buffers that it doesn't use, beyond shrinkBytes.
+	// A connection that holds more than shrinkBytes frees its unused buffers after being idle for shrinkAfter.
 	shrinkAfter = 2 * time.Second
 	shrinkBytes = 4 << 10
 )
 
-// errEvicted ends a connection that was cut to make room for others.
+// errEvicted ends a connection that was evicted to free client memory. The sender also returns it after a failed write.
 var errEvicted = errors.New("the clients' buffers hold too much")
 
-// memoryAccount is the account of what the connections' buffers hold: queries being read, batches, and replies
-// waiting. The first startBytes of each are nobody's, since MaxClients bounds them.
+// memoryAccount tracks the memory of all connections' buffers, which is limited by Limits.MemoryBytes: partly read
+// requests, parsed commands and unsent replies. The first startBytes of each connection aren't counted, because
+// MaxClients bounds them. All sizes are in bytes.
 type memoryAccount struct {
 	mu        sync.Mutex
-	total     int // bytes; of connections that were not cut
-	anonymous int // of these, by peers that have not authenticated
-	// backlogs are the replies that wait for their peers, by namespace.
+	total     int // Held by all connections that haven't been evicted.
+	anonymous int // The part of total that unauthenticated connections hold.
+	// backlogs sums up the unsent replies by namespace.
 	backlogs map[uint64]*backlog
-	// lingering is what those hold that were cut while they executed: a command that waits for a lock ends when it has it.
+	// lingering is held by connections that were evicted while executing. Their memory is freed only when the command
+	// ends, which may take a while if it waits for a lock.
 	lingering int
-	// lingeringIn is the same by namespace, without those that have none.
+	// lingeringIn is lingering by namespace. It has no zero entries.
 	lingeringIn map[uint64]int
 }
 
-// backlog is what waits for the peers of one namespace.
+// backlog counts the connections of one namespace that have unsent replies, and the bytes of those replies.
 type backlog struct{ conns, bytes int }
 
-// eviction is a connection that was cut to make room for others.
+// eviction is a connection that was evicted, and still has to be closed.
 type eviction struct {
 	conn  *conn
-	freed int // bytes
+	freed int // In bytes.
 }
 
-// errMemory is what a connection reads that is cut while no command of it is executed.
+// errMemory is the error reply to a connection that is evicted while none of its commands is executing.
 const errMemory = string(command.ErrClientMemory)
 
-// account tells the server what the connection's buffers hold, if that has changed since it was told last. It
-// returns errEvicted once the connection was cut.
+// account reports the size of the connection's buffers to the server, if it has changed since the last call. It returns
+// errEvicted once the connection has been evicted.
 func (c *conn) account() error {
 	if c.evicted.Load() {
 		return errEvicted
@@ -63,14 +66,15 @@ func (c *conn) account() error {
 	return c.server.charge(c, size, anonymous)
 }
 
-// charge notes what c holds. Where that is more than there is room for, connections are cut.
+// charge records the size of c's buffers. If that exceeds a limit, it evicts and closes connections, possibly c.
 func (s *Server) charge(c *conn, size int, anonymous bool) error {
 	evicted, err := s.chargeAndEvict(c, size, anonymous)
 	s.closeEvicted(evicted, c)
 	return err
 }
 
-// enforceMemoryLimit cuts connections if what others send them has grown beyond what there is room for.
+// enforceMemoryLimit evicts connections if a limit is exceeded. The sweep calls it, because push messages and tracked
+// keys grow without a call of charge.
 func (s *Server) enforceMemoryLimit() {
 	var evicted []eviction
 	s.memory.mu.Lock()
@@ -81,7 +85,8 @@ func (s *Server) enforceMemoryLimit() {
 	s.closeEvicted(evicted, nil)
 }
 
-// closeEvicted ends connections that were cut, but for the caller's own, which ends by itself. It is called under no lock: the log may block.
+// closeEvicted closes evicted connections, except own, which the caller closes. No lock may be held, because logging
+// can block.
 func (s *Server) closeEvicted(evicted []eviction, own *conn) {
 	for _, e := range evicted {
 		if e.conn != own {
@@ -95,7 +100,7 @@ func (s *Server) closeEvicted(evicted []eviction, own *conn) {
 	}
 }
 
-// chargeAndEvict is hold but for the log; it returns which connections it cut.
+// chargeAndEvict is the part of charge that runs under the lock. It returns the connections that it has evicted.
 func (s *Server) chargeAndEvict(c *conn, size int, anonymous bool) (evicted []eviction, err error) {
 	m := &s.memory
 	m.mu.Lock()
@@ -110,14 +115,16 @@ func (s *Server) chargeAndEvict(c *conn, size int, anonymous bool) (evicted []ev
 	switch namespace, spared := c.session.Owner(); {
 	case !grown:
 	case m.lingering > 0 && m.total+m.lingering > bound && size > shrinkBytes && !spared && (m.lingeringIn[namespace] > 0 || size > bound/bystanderShare):
-		// Cutting others may free nothing while they execute, and would go on until nobody is left. Those that
-		// hold no more than an idle connection may are still served, and so are the ordinary commands of other namespaces.
+		// Evicting a connection that is executing frees nothing at once, so evicting others could go on until none is
+		// left. Evict the growing connection instead. Connections no larger than an idle one are still served, and so
+		// are ordinary commands of other namespaces.
 		evicted = append(evicted, s.evict(c))
 	case m.total+s.Sessions.Aside() > bound || m.anonymous > bound/anonymousShare:
 		evicted = s.reclaim()
 	}
 	if c.evicted.Load() {
-		if refused := c.lingering - before; refused > 0 { // it has asked before allocating them
+		// Buffers are charged before they are allocated, so the refused growth doesn't linger.
+		if refused := c.lingering - before; refused > 0 {
 			m.addLingering(c.lingeringIn, -refused)
 			c.lingering = before
 		}
@@ -126,7 +133,7 @@ func (s *Server) chargeAndEvict(c *conn, size int, anonymous bool) (evicted []ev
 	return evicted, nil
 }
 
-// set replaces what is on the account of c: the size of its buffers, and of the replies that wait for its peer.
+// set replaces c's entry in the account: the size of its buffers and of its unsent replies.
 func (m *memoryAccount) set(c *conn, held, unsent int, anonymous bool) {
 	m.total += held + unsent - c.held - c.unsent
 	if c.anonymous {
@@ -138,13 +145,14 @@ func (m *memoryAccount) set(c *conn, held, unsent int, anonymous bool) {
 	c.held, c.unsent, c.anonymous = held, unsent, anonymous
 }
 
-// drop takes what c holds off the account.
+// drop removes c's memory from the account.
 func (m *memoryAccount) drop(c *conn) {
 	m.addUnsent(c, -c.unsent)
 	m.set(c, 0, 0, false)
 }
 
-// addUnsent notes that so many bytes more wait for the peer of c. Until none do, they count for the namespace that it was in at first.
+// addUnsent adds more bytes, which may be negative, to c's unsent replies. Until those are all sent, they count for the
+// namespace that c was in when the first of them was queued.
 func (m *memoryAccount) addUnsent(c *conn, more int) {
 	if more == 0 {
 		return
@@ -171,18 +179,20 @@ func (m *memoryAccount) addUnsent(c *conn, more int) {
 	}
 }
 
-// addUnsent notes that so many bytes more wait for the peer of c.
+// addUnsent adds more bytes, which may be negative, to c's unsent replies.
 func (s *Server) addUnsent(c *conn, more int) {
 	s.memory.mu.Lock()
 	defer s.memory.mu.Unlock()
-	if !c.evicted.Load() { // else nothing of it is on the account
+	if !c.evicted.Load() { // An evicted connection is no longer in the account.
 		s.memory.addUnsent(c, more)
 	}
 }
 
-// unsent returns how many bytes wait for the peer of c, and whether there is room for more. A quarter of the memory is kept for queries and
-// large replies, since beyond the whole of it connections are cut. Where less is left, a connection has no room that holds more than its
-// part of its namespace's, if that holds more than its own part.
+// unsent returns the size of c's unsent replies, and whether c may queue more.
+//
+// Queuing is throttled once three quarters of the memory are in use, which leaves the rest for requests and large
+// replies before evictions start. From then on, c may not queue more if its namespace exceeds an equal share of the
+// three quarters and c exceeds an equal share within that namespace.
 func (s *Server) unsent(c *conn) (bytes int, room bool) {
 	m := &s.memory
 	m.mu.Lock()
@@ -201,7 +211,7 @@ func (s *Server) unsent(c *conn) (bytes int, room bool) {
 	return c.unsent, d.bytes <= part || c.unsent <= part/d.conns
 }
 
-// addLingering notes that cut connections of a namespace hold so many bytes more.
+// addLingering adds more bytes, which may be negative, to the memory that a namespace's evicted connections still hold.
 func (m *memoryAccount) addLingering(namespace uint64, more int) {
 	if m.lingeringIn == nil {
 		m.lingeringIn = make(map[uint64]int)
@@ -212,7 +222,7 @@ func (m *memoryAccount) addLingering(namespace uint64, more int) {
 	}
 }
 
-// release takes a connection that has ended off the account.
+// release removes a connection from the account for good, including its lingering memory.
 func (s *Server) release(c *conn) {
 	m := &s.memory
 	m.mu.Lock()
@@ -223,10 +233,11 @@ func (s *Server) release(c *conn) {
 	c.evicted.Store(true)
 }
 
-// reclaim cuts connections once the others are beyond a bound, until they are an eighth below it: looking at
-// every connection must not be what each growth of one costs. Redis cuts the one that holds most; here it is
-// that one of the namespace that holds most, so that a tenant with many connections can't have another's only
-// one cut. The account's lock is held.
+// reclaim evicts connections until usage is an eighth below the limit that was exceeded. The margin keeps every small
+// growth from causing another scan of all connections. s.memory.mu must be held.
+//
+// Redis evicts the largest connection. Here it is the largest connection of the largest namespace, so that a tenant
+// with many small connections can't get another tenant's only connection evicted.
 func (s *Server) reclaim() (evicted []eviction) {
 	m := &s.memory
 	by := make(map[uint64][]*conn)
@@ -252,11 +263,11 @@ func (s *Server) reclaim() (evicted []eviction) {
 			evicted = append(evicted, s.evict(c))
 		}
 	}
-	pushed := s.Sessions.Aside() // what is cut lets go of its part later
+	pushed := s.Sessions.Aside() // Tracked locally, because an evicted connection frees its push messages only later.
 	if m.total+pushed <= bound {
 		return evicted
 	}
-	for m.total+pushed > bound-bound/8 && len(sums) > 0 { // else what is left is spared
+	for m.total+pushed > bound-bound/8 && len(sums) > 0 { // Once sums is empty, only CLIENT NO-EVICT connections remain.
 		most, sum := uint64(0), -1
 		for namespace, n := range sums {
 			if n > sum {
@@ -275,7 +286,7 @@ func (s *Server) reclaim() (evicted []eviction) {
 	return evicted
 }
 
-// largest returns the connection that holds most of those that may be cut, nil if there is none.
+// largest returns the connection with the most memory among those that satisfy may and aren't evicted yet, or nil.
 func largest(list []*conn, may func(*conn) bool) *conn {
 	var most *conn
 	for _, c := range list {
@@ -286,7 +297,8 @@ func largest(list []*conn, may func(*conn) bool) *conn {
 	return most
 }
 
-// pushBytes is how many bytes wait to be sent to c out of turn. Those that others wait for too count in full.
+// pushBytes returns the size of the push messages that are queued for c. Shared messages count in full for each
+// recipient.
 func (c *conn) pushBytes() int {
 	if p := c.session.Pushes(); p != nil {
 		return p.Held()
@@ -294,15 +306,18 @@ func (c *conn) pushBytes() int {
 	return 0
 }
 
-// memoryBytes is what c is cut for. The account's lock is held.
+// memoryBytes returns the total by which c is ranked for eviction. The account's lock must be held.
 func (c *conn) memoryBytes() int { return c.held + c.unsent + c.pushBytes() }
 
-// evict takes c off the account, but for what it goes on holding. The caller ends it once the account's lock is free, which is held.
+// evict marks c as evicted and removes it from the account. If c is executing, its buffers count as lingering.
+// s.memory.mu must be held, and the caller must close c after unlocking.
 func (s *Server) evict(c *conn) eviction {
 	e := eviction{c, c.memoryBytes()}
 	lingering := c.held
 	s.memory.drop(c)
-	c.evicted.Store(true) // before it looks whether c executes: serve does these in the other order
+	// Set evicted before reading busy. serve sets busy before it reads evicted, so at least one of the two sees the
+	// other.
+	c.evicted.Store(true)
 	if c.busy.Load() {
 		c.lingering = lingering
 		c.lingeringIn, _ = c.session.Owner()
@@ -312,39 +327,41 @@ func (s *Server) evict(c *conn) eviction {
 	return e
 }
 
-// shrinkIdle wakes connections that idle with large buffers, so that they let go of them.
+// shrinkIdle wakes the idle connections that have large buffers, so that they free them.
 func (s *Server) shrinkIdle(list []*conn, now time.Time) {
 	s.memory.mu.Lock()
 	defer s.memory.mu.Unlock()
 	for _, c := range list {
 		last := c.session.LastActive()
 		if c.held > shrinkBytes && !c.busy.Load() && now.Sub(last) > shrinkAfter && !last.Equal(c.wokenAt) {
-			c.wokenAt = last // once, if the rest of a command doesn't come
+			c.wokenAt = last // Wake it once per idle period: a partly read command may keep the buffer large.
 			c.shrinkRequested.Store(true)
 			c.wake()
 		}
 	}
 }
 
-// resumeAfterWake lets go of unused buffers if err says that the server has woken the connection for that.
+// resumeAfterWake checks whether a read error was caused by wake. If so, it frees unused buffers and reports whether
+// the connection can continue.
 func (c *conn) resumeAfterWake(err error) bool {
 	if !errors.Is(err, os.ErrDeadlineExceeded) || c.server.draining.Load() {
 		return false
 	}
 	c.shrinkRequested.Store(false)
-	// The caller looks whether the server is draining: its deadline may be gone by this.
+	// Clearing the deadline may undo the wake of a shutdown, so the caller must check draining again.
 	return c.raw.SetReadDeadline(time.Time{}) == nil && c.shrink() == nil
 }
 
-// shrink lets go of unused buffers.
+// shrink frees the connection's unused buffers.
 func (c *conn) shrink() error {
 	c.reader.shrink()
 	c.session.Slim()
 	return c.account()
 }
 
-// abandon lets go of everything that a connection holds if it was cut. It is off the account then, and may stay open for a while, so that
-// the peer can read the error. Its replies must have been sent.
+// abandon frees all memory of an evicted connection, and does nothing for any other. An evicted connection is no longer
+// in the account, but may stay open for a while so that the client can read the error. Its replies must have been
+// passed to the sender.
 func (c *conn) abandon() {
 	if c.evicted.Load() {
 		c.reader.discard()
@@ -353,7 +370,7 @@ func (c *conn) abandon() {
 	}
 }
 
-// newSession registers c's session, with replies that are on the account.
+// newSession creates and registers c's session, and connects the session's callbacks to c.
 func (c *conn) newSession(peer command.Peer) {
 	c.session = c.server.Sessions.Open(peer, c.server.Limits.OutputBytes, time.Now(), c.end)
 	c.session.OnWait(c.watchPeer)

@@ -7,14 +7,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// gone reports whether the peer has ended its side, from any goroutine. Nobody reads from a connection whose command
-// waits, so only this tells that nobody waits for the reply.
+// gone reports whether the client has closed its side. Nothing reads from a connection while its command is blocked, so
+// the close would otherwise go unnoticed. It may be called from any goroutine.
 func (c *conn) gone() (gone bool) {
 	c.control(func(fd int) { gone = hungUp(uintptr(fd)) })
 	return gone
 }
 
-// control calls f with the connection's descriptor, from any goroutine, unless the connection has ended.
+// control calls f with the socket's descriptor, unless the connection is closed. It may be called from any goroutine.
 func (c *conn) control(f func(fd int)) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -27,12 +27,13 @@ func (c *conn) control(f func(fd int)) {
 		return
 	}
 	if raw, err := sc.SyscallConn(); err == nil {
-		_ = raw.Control(func(fd uintptr) { f(int(fd)) }) // after an error the connection has ended
+		_ = raw.Control(func(fd uintptr) { f(int(fd)) }) // An error means that the connection is closed.
 	}
 }
 
-// vanished reports whether the peer's host has been silent for d, although it was asked more than once to take or confirm something.
-// One that is there confirms that it has no room, for as long as its program doesn't read: TCP_USER_TIMEOUT would end that, too.
+// vanished reports whether the client's host has acknowledged nothing for d, despite at least two retransmissions or
+// zero-window probes. A live host answers the probes even while its program doesn't read. TCP_USER_TIMEOUT can't be
+// used, because it would close such slow connections too.
 func (c *conn) vanished(d time.Duration) (yes bool) {
 	c.control(func(fd int) {
 		info, err := unix.GetsockoptTCPInfo(fd, unix.IPPROTO_TCP, unix.TCP_INFO)
@@ -41,7 +42,7 @@ func (c *conn) vanished(d time.Duration) (yes bool) {
 	return yes
 }
 
-// unread reports whether the peer has sent something that was not read.
+// unread reports whether the socket has unread input.
 func (c *conn) unread() (yes bool) {
 	c.control(func(fd int) {
 		n, err := unix.IoctlGetInt(fd, unix.TIOCINQ)
@@ -56,8 +57,8 @@ func hungUp(fd uintptr) bool {
 	return err == nil && n > 0 && p[0].Revents&(unix.POLLRDHUP|unix.POLLHUP|unix.POLLERR) != 0
 }
 
-// watchPeer ends the session as soon as the peer has ended its side, until end is called: what its command waits for must go
-// to those that are still there.
+// watchPeer closes the session as soon as the client closes its side, until end is called. It runs while a command is
+// blocked, so that an element for BLPOP, for example, goes to a client that is still connected.
 func (c *conn) watchPeer() (end func()) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -72,7 +73,7 @@ func (c *conn) watchPeer() (end func()) {
 	nc, done := c.raw, make(chan struct{})
 	go func() {
 		defer close(done)
-		// Go's poller calls again whenever more has happened. An error is the end of the connection, or a deadline.
+		// Go's poller calls the function again on every event. An error means a closed connection or a deadline.
 		if gone := false; raw.Read(func(fd uintptr) bool { gone = hungUp(fd); return gone }) == nil && gone {
 			c.session.Close()
 		}
@@ -82,7 +83,7 @@ func (c *conn) watchPeer() (end func()) {
 		<-done
 		c.mu.Lock()
 		defer c.mu.Unlock()
-		if !c.server.draining.Load() && !c.shrinkRequested.Load() { // else somebody has set it, too
+		if !c.server.draining.Load() && !c.shrinkRequested.Load() { // Otherwise wake has set the deadline too, and it must stay.
 			_ = nc.SetReadDeadline(time.Time{})
 		}
 	}

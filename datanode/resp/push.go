@@ -2,8 +2,9 @@ package resp
 
 import "time"
 
-// startPushes reports whether others send the session something all the time, so that it is never parked. Whatever they send is written by a goroutine
-// beside the connection's own, and while the connection is parked by its loop.
+// startPushes starts the goroutine that sends the session's push messages, if the session has a push queue and the
+// goroutine isn't running. It reports whether the session is a subscriber or a monitor. Those receive messages all the
+// time, and are never parked.
 func (c *conn) startPushes() bool {
 	p := c.session.Pushes()
 	if p == nil {
@@ -15,7 +16,7 @@ func (c *conn) startPushes() bool {
 		c.out.routines.Go(func() {
 			for p.Wait() {
 				if c.deliver(p) != nil {
-					c.session.Close() // its own goroutine may wait for commands
+					c.session.Close() // Wake the connection's goroutine, which may be waiting for input.
 					return
 				}
 			}
@@ -24,7 +25,8 @@ func (c *conn) startPushes() bool {
 	return c.session.Watches()
 }
 
-// stopPushes ends the goroutine that writes what others send, unless it is writing, and has the loop look for that.
+// stopPushes stops the goroutine that sends push messages, so that an event loop can take over that job. It returns
+// false if a write is in progress.
 func (c *conn) stopPushes() bool {
 	p := c.session.Pushes()
 	if p == nil {
@@ -40,7 +42,8 @@ func (c *conn) stopPushes() bool {
 	return true
 }
 
-// endSending ends the goroutines that send, and waits for them. The connection is closed, so that none can be writing for long.
+// endSending stops the sending goroutines and waits for them. The socket must already be closed, so that no write
+// blocks.
 func (c *conn) endSending() {
 	c.server.Executor.BeginClose(c.session)
 	if p := c.session.Pushes(); p != nil && p.Close() {

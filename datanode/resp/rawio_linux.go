@@ -5,11 +5,12 @@ import (
 	"unsafe"
 )
 
-// rawSyscallBytes is up to how many bytes a transfer is brief, since it copies them within microseconds.
+// rawSyscallBytes is the size up to which a read or write takes only microseconds, so that it can be a raw system call.
 const rawSyscallBytes = 64 << 10
 
-// transfer reads from a non-blocking socket, or writes to it. A brief one doesn't tell Go's scheduler, which saves a
-// twentieth of what a GET costs: it can't block, and a collection waits for it no longer than for a loop that runs.
+// transfer reads from or writes to a non-blocking socket. call is SYS_READ or SYS_WRITE. A small transfer bypasses the
+// Go scheduler, which saves about 5% of the cost of a GET. That is safe because it can't block, and so delays a GC
+// pause only by microseconds.
 func transfer(call uintptr, fd int, b []byte) (int, error) {
 	if len(b) == 0 {
 		return 0, nil

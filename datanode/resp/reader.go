@@ -1,5 +1,8 @@
-// Package resp is the edge that Redis clients connect to: it reads commands, keeps connections within
-// their limits, and writes replies. What commands mean is package command's.
+// Package resp is the server that Redis clients connect to. It parses commands, keeps connections within their limits,
+// and writes replies. Package command executes the commands.
+//
+// Start reading at conn.serve, which serves one connection on a goroutine, and then at type loop, which serves many
+// connections with epoll. DESIGN.md gives an overview.
 package resp
 
 import (
@@ -13,39 +16,41 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// ProtocolError is malformed input. Its text is the RESP error, in Redis' words; the connection ends
-// after it.
+// ProtocolError is malformed input. Its text is the error reply that Redis would send. The connection is closed after
+// it.
 type ProtocolError string
 
 func (e ProtocolError) Error() string { return "ERR Protocol error: " + string(e) }
 
-// ErrCrossProtocol says that the peer speaks HTTP, as a browser does that was talked into it. The
-// connection ends without a word.
+// ErrCrossProtocol means that the client sent an HTTP request, as a browser does in a cross-protocol attack. The
+// connection is closed without a reply.
 var ErrCrossProtocol = errors.New("HTTP on the RESP port")
 
-// ReaderLimits bound what one connection may send; sizes are bytes.
+// ReaderLimits bound what one connection may send. Sizes are in bytes. Before authentication, an argument or inline
+// command is also limited to 16 KiB, and a command to ten arguments.
 type ReaderLimits struct {
-	BulkBytes int // one argument; default 512 MiB
-	Args      int // arguments of one command; default 1,048,576
-	// InlineBytes is the line of a length, and half of an inline command: of those Redis executes longer ones
-	// than its 64 KiB when their end arrives in time, and here the time doesn't matter. Default 64 KiB.
+	BulkBytes int // Size of one argument. The default is 512 MiB.
+	Args      int // Number of arguments of one command. The default is 1,048,576.
+	// InlineBytes limits a line that announces a length. The default is 64 KiB, as in Redis. An inline command may be
+	// twice as long, because Redis also accepts a longer one if its end arrives in the same read.
 	InlineBytes int
-	QueryBytes  int // one command; default 1 GiB
-	// Before authentication an argument has at most 16 KiB, an inline command too, and a command at
-	// most ten arguments.
+	QueryBytes  int // Size of one command. The default is 1 GiB.
 }
 
 const (
 	anonymousBulkBytes = 16 << 10
 	anonymousArgs      = 10
-	// startBytes is the buffer of a new or idle connection, keepBytes the largest that outlives a batch.
+	// startBytes is the buffer size of a new or idle connection. A buffer above keepBytes is freed after its pipeline.
 	startBytes = 4 << 10
 	keepBytes  = 64 << 10
-	// From largeBytes on a buffer grows by a quarter, where it isn't known how large it has to be; else it may grow growMost times.
+	// A full buffer doubles, or grows by a quarter from largeBytes on. If the size of the current argument is known,
+	// the buffer may grow by up to growMost times at once. For an argument of at least wideBytes it gets extra space
+	// for the arguments that follow.
 	largeBytes = 64 << 20
 	growMost   = 4
 	wideBytes  = 1 << 20
-	// keepArgs is how many argument slots outlive a batch. A batch ends at batchArgs, whose slots are within that.
+	// keepArgs is the number of argument slots that are kept between pipelines. Next stops parsing after batchArgs
+	// arguments, so that ordinary pipelines fit into those slots.
 	keepArgs  = 4096
 	batchArgs = 2048
 )
@@ -57,41 +62,44 @@ func (l *ReaderLimits) setDefaults() {
 	orDefault(&l.QueryBytes, 1<<30)
 }
 
-// Reader reads commands from one buffer. It goes on where it stopped when more bytes arrive, never
-// reads a byte twice, and allocates only to grow the buffer, which follows what has arrived.
+// Reader parses commands incrementally from a single buffer. When more bytes arrive it resumes where it stopped, so no
+// byte is parsed twice. It allocates only to grow its buffers, and the growth depends on the bytes that have arrived,
+// not on the lengths that a client announces.
 type Reader struct {
 	src    io.Reader
 	limits ReaderLimits
 	buf    []byte
-	start  int  // of the first command that wasn't returned
-	end    int  // of what was read
-	filled bool // the last read left no room
-	capped bool // the last batch has ended before what was read
-	coming int  // bytes by which the buffers are about to grow
+	start  int  // Offset of the first command that Next hasn't returned.
+	end    int  // Offset after the last byte that was read.
+	filled bool // The last read filled the buffer.
+	capped bool // The buffer may hold complete commands that Next hasn't returned yet.
+	coming int  // Bytes by which the buffers are about to grow.
 	err    error
-	grown  func() error // called before a read, when the buffers may have grown; an error ends the reading
-	yield  func()       // called between the pieces of a long copy
+	grown  func() error // Called before each read and each large allocation. An error stops the Reader.
+	yield  func()       // Called between the pieces of a long copy.
 
-	// The command in progress. Positions count from start, so that the buffer may move.
-	pos   int   // the next byte to look at
-	scan  int   // up to here there is no end of the line
-	args  int   // still to come; 0 between commands
-	bulk  int   // length of the argument at pos; -1 when its line comes next
-	marks []int // from and to of each argument
+	// The state of the partly parsed command. Offsets are relative to start, so that the data can be moved.
+	pos   int   // The next byte to parse.
+	scan  int   // The search for the end of the line resumes here.
+	args  int   // Number of arguments still to come, or 0 between commands.
+	bulk  int   // Length of the argument at pos, or -1 if its length line comes next.
+	marks []int // Start and end offset of each parsed argument.
 
 	cmds  []redcon.Command
 	words [][]byte
 }
 
-// NewReader returns a Reader of src.
+// NewReader returns a Reader that reads from src.
 func NewReader(src io.Reader, limits ReaderLimits) *Reader {
 	limits.setDefaults()
 	return &Reader{src: src, limits: limits, buf: make([]byte, startBytes), bulk: -1, yield: func() {}}
 }
 
-// Next returns every whole command that has been read, at least one. They are good until the next
-// call. Of a peer that isn't trusted it returns one command at a time, within tighter limits. Errors
-// are a ProtocolError, ErrCrossProtocol, and the source's; commands before the error come first.
+// Next returns the complete commands in the buffer, and reads until there is at least one. They are valid until the
+// next call. If the client isn't trusted, it returns one command at a time and applies tighter limits.
+//
+// The error is a ProtocolError, ErrCrossProtocol, or an error of the source. The commands that precede an error are
+// returned first.
 func (r *Reader) Next(trusted bool) ([]redcon.Command, error) {
 	r.recycle()
 	for {
@@ -117,7 +125,7 @@ func (r *Reader) Next(trusted bool) ([]redcon.Command, error) {
 	}
 }
 
-// recycle forgets the commands of the last batch.
+// recycle drops the commands that Next returned last, and frees their slices if those have grown large.
 func (r *Reader) recycle() {
 	if cap(r.words) > keepArgs {
 		r.words = nil
@@ -128,7 +136,7 @@ func (r *Reader) recycle() {
 	r.cmds, r.words = r.cmds[:0], r.words[:0]
 }
 
-// fill reads once. Nothing refers to the buffer then.
+// fill reads from the source once. It may move the buffer, so no returned command may still be in use.
 func (r *Reader) fill() error {
 	room, err := r.readBuffer()
 	if err != nil {
@@ -144,30 +152,32 @@ func (r *Reader) fill() error {
 	return err
 }
 
-// needsInput reports whether Next would begin with a read. Then the source's owner may make that read itself: room, got.
+// needsInput reports whether Next would have to start with a read. If so, the caller may do that read itself, by
+// calling readBuffer and then advance.
 func (r *Reader) needsInput() bool { return !r.capped && r.err == nil }
 
-// postpone notes that Next won't be called for a while after got: the source isn't to be read before.
+// postpone records that the data passed to advance won't be parsed right away. needsInput is false until it has been.
 func (r *Reader) postpone() { r.capped = true }
 
-// unparsed returns what was read and isn't among the commands that were returned.
+// unparsed returns the buffered bytes that aren't part of a returned command.
 func (r *Reader) unparsed() []byte { return r.buf[r.start:r.end] }
 
-// advance notes that n bytes were read into the room.
+// advance records that n bytes were read into the slice from readBuffer.
 func (r *Reader) advance(n int) {
 	r.end += n
 	r.filled = r.end == len(r.buf)
 }
 
-// readBuffer returns where the next bytes go. Commands that were returned before are dead.
+// readBuffer returns the free part of the buffer, after growing, shrinking or compacting the buffer as needed. It
+// invalidates the commands that Next returned.
 func (r *Reader) readBuffer() ([]byte, error) {
 	pending := r.end - r.start
 	switch {
 	case len(r.buf) > keepBytes && pending < startBytes && r.want() <= keepBytes:
 		r.resize(max(startBytes, r.want()))
-		r.cmds, r.words = nil, nil // whose arguments hold on to the large buffer
+		r.cmds, r.words = nil, nil // Their arguments would keep the large buffer alive.
 	case r.filled && len(r.buf) < keepBytes:
-		r.resize(2 * len(r.buf)) // the peer sends faster than the buffer takes
+		r.resize(2 * len(r.buf)) // The client sends more than the buffer takes in one read.
 	case r.start > 0:
 		r.end, r.start = copy(r.buf, r.buf[r.start:r.end]), 0
 	}
@@ -187,7 +197,7 @@ func (r *Reader) readBuffer() ([]byte, error) {
 	return r.buf[r.end:], nil
 }
 
-// announce has the buffers counted, with n bytes that are about to be allocated.
+// announce reports the size of the buffers to the grown callback, plus n bytes that are about to be allocated.
 func (r *Reader) announce(n int) error {
 	if r.grown == nil {
 		return nil
@@ -198,8 +208,9 @@ func (r *Reader) announce(n int) error {
 	return err
 }
 
-// larger returns the size of the buffer that comes after a full one. It follows what has arrived, however much was announced: four times
-// that at most for an argument that has to be whole, so that little is copied on the way. Behind a wide one there is room for short ones.
+// larger returns the next size for a full buffer. If the current argument doesn't fit, the buffer grows toward that
+// argument's size in big steps, to copy little. A step is at most a factor of growMost, so that announcing a huge
+// length doesn't allocate anything before the data arrives.
 func (r *Reader) larger() int {
 	size := 2 * len(r.buf)
 	if len(r.buf) >= largeBytes {
@@ -214,10 +225,10 @@ func (r *Reader) larger() int {
 	return size
 }
 
-// more reports whether there may be something to read without the source saying so again.
+// more reports whether Next may have something to return even if no new epoll event arrives.
 func (r *Reader) more() bool { return r.filled || r.capped || r.err != nil }
 
-// large reports whether the buffer is larger than what outlives a batch.
+// large reports whether the buffer has grown beyond keepBytes.
 func (r *Reader) large() bool { return len(r.buf) > keepBytes }
 
 // held returns the size of the buffers, in bytes.
@@ -225,7 +236,7 @@ func (r *Reader) held() int {
 	return r.coming + cap(r.buf) + cap(r.marks)*int(unsafe.Sizeof(0)) + cap(r.words)*int(unsafe.Sizeof([]byte{})) + cap(r.cmds)*int(unsafe.Sizeof(redcon.Command{}))
 }
 
-// discard lets go of what was read, and returns how many bytes of the argument in progress are still to come.
+// discard frees the buffers for good, and returns how many bytes of the current argument have not arrived yet.
 func (r *Reader) discard() int {
 	rest := max(0, r.want()-(r.end-r.start))
 	freeBuffer(r.buf)
@@ -233,7 +244,7 @@ func (r *Reader) discard() int {
 	return rest
 }
 
-// shrink lets go of buffers that hold nothing, between two calls of Next.
+// shrink frees unused buffer space. It invalidates the commands that Next returned.
 func (r *Reader) shrink() {
 	r.cmds, r.words, r.filled = nil, nil, false
 	if r.args == 0 {
@@ -244,14 +255,14 @@ func (r *Reader) shrink() {
 	}
 }
 
-// resize moves what is pending to a new buffer. Nothing refers to the old one.
+// resize moves the unparsed bytes to a new buffer and frees the old one, which must no longer be referenced.
 func (r *Reader) resize(size int) {
 	old, b := r.buf, newBuffer(max(size, r.end-r.start))
 	r.end, r.start, r.buf = copyPieces(b, old[r.start:r.end], r.yield), 0, b
 	freeBuffer(old)
 }
 
-// want is how many bytes from start the argument in progress needs; 0 when none is.
+// want returns the offset, relative to start, at which the current argument ends. It is 0 between arguments.
 func (r *Reader) want() int {
 	if r.bulk < 0 {
 		return 0
@@ -259,11 +270,11 @@ func (r *Reader) want() int {
 	return r.pos + r.bulk + 2
 }
 
-// at returns the bytes from the parser's position on.
+// at returns the buffered bytes from the parser's position on.
 func (r *Reader) at() []byte { return r.buf[r.start+r.pos : r.end] }
 
-// parse goes on with the command in progress, and reports whether it took a step to its end: a whole
-// command, or nothing that has to be answered.
+// parse continues to parse the current command, and reports whether it has reached the end. A complete command is
+// appended to r.cmds, unless it is empty.
 func (r *Reader) parse(trusted bool) (whole bool, err error) {
 	if r.args == 0 {
 		b := r.at()
@@ -292,7 +303,7 @@ func (r *Reader) parse(trusted bool) (whole bool, err error) {
 	return r.multibulk(trusted)
 }
 
-// multibulk reads the arguments that are still to come.
+// multibulk parses the remaining arguments of the current command.
 func (r *Reader) multibulk(trusted bool) (whole bool, err error) {
 	for r.args > 0 {
 		if r.bulk < 0 {
@@ -316,14 +327,14 @@ func (r *Reader) multibulk(trusted bool) (whole bool, err error) {
 			return false, nil
 		}
 		r.marks = append(r.marks, r.pos, r.pos+r.bulk)
-		r.pos += r.bulk + 2 // like Redis, it doesn't look at the two bytes behind
+		r.pos += r.bulk + 2 // Like Redis, skip the trailing CRLF without checking it.
 		r.scan, r.bulk = r.pos, -1
 		r.args--
 	}
 	return true, r.finish()
 }
 
-// finish makes a command of the marks.
+// finish builds a command from r.marks, and appends it to r.cmds.
 func (r *Reader) finish() error {
 	from := len(r.words)
 	if n := len(r.marks) / 2; n > keepArgs {
@@ -348,7 +359,7 @@ func (r *Reader) finish() error {
 	return nil
 }
 
-// consume moves behind the command in progress.
+// consume advances past the current command and resets the parser.
 func (r *Reader) consume() {
 	r.start += r.pos
 	r.pos, r.scan, r.args, r.bulk = 0, 0, 0, -1
@@ -358,7 +369,7 @@ func (r *Reader) consume() {
 	r.marks = r.marks[:0]
 }
 
-// line returns the line at pos, without its end, and moves behind it. ok is false when it isn't whole.
+// line returns the line at pos without its CRLF, and advances past it. ok is false if the line is incomplete.
 func (r *Reader) line(tooBig ProtocolError) (line []byte, ok bool, err error) {
 	b := r.buf[r.start:r.end]
 	i := bytes.IndexByte(b[r.scan:], '\r')
@@ -379,7 +390,7 @@ func (r *Reader) line(tooBig ProtocolError) (line []byte, ok bool, err error) {
 	return line, true, nil
 }
 
-// inline reads a command of words in one line.
+// inline parses an inline command, which is one line of arguments separated by spaces.
 func (r *Reader) inline(trusted bool) (whole bool, err error) {
 	limit := 2 * r.limits.InlineBytes
 	if !trusted {
@@ -410,7 +421,7 @@ func (r *Reader) inline(trusted bool) (whole bool, err error) {
 	return true, r.finish()
 }
 
-// isHTTP reports whether a command is the beginning of an HTTP request.
+// isHTTP reports whether a command name shows that the client is sending an HTTP request.
 func isHTTP(name []byte) bool {
 	return bytes.EqualFold(name, []byte("post")) || bytes.EqualFold(name, []byte("host:"))
 }
@@ -422,7 +433,7 @@ func first(line []byte) byte {
 	return line[0]
 }
 
-// length reads the decimal number of a length, as strictly as Redis does.
+// length parses a decimal length as strictly as Redis does.
 func length(b []byte) (n int, ok bool) {
 	negative := len(b) > 0 && b[0] == '-'
 	if negative {

@@ -2,6 +2,7 @@ package resp
 
 import (
 	"errors"
+	"net"
 	"sync"
 	"syscall"
 	"time"
@@ -10,98 +11,102 @@ import (
 )
 
 const (
-	// takeBufferBytes is the size from which replies that wait stay in the buffer that they were written to; shorter ones are copied, so that the
-	// buffer serves the next commands.
+	// Unsent replies of at least takeBufferBytes are queued by taking over the session's output buffer. Shorter ones
+	// are copied, so that the buffer can be reused.
 	takeBufferBytes = 1 << 20
-	// pieceBytes is the room that short replies share which wait.
+	// pieceBytes is the size of the buffers into which short unsent replies are packed.
 	pieceBytes = 64 << 10
-	// aheadBytes is how far commands run ahead of a peer that reads: beyond it they wait for the peer, unless it takes nothing for
-	// aheadWait.
+	// Once aheadBytes of replies are unsent, execution pauses until the client has read some. If the client reads
+	// nothing for aheadWait, it is probably still sending its pipeline, and execution continues.
 	aheadBytes = 1 << 20
 	aheadWait  = 10 * time.Millisecond
-	// roomEvery is how often a connection without room looks whether others have made some.
+	// roomEvery is how often a throttled connection checks whether other connections have freed memory.
 	roomEvery = 100 * time.Millisecond
 )
 
-// sender is what a connection has to send and its peer has not taken.
+// sender queues the replies that a connection's socket has not accepted yet.
 //
-// Clients send whole pipelines before they read the first reply. If the connection's goroutine waited for the peer then, the peer would
-// wait for it, both for ever. So that goroutine gives the socket what it takes at once, leaves the rest here, and goes on reading. Another
-// goroutine sends what waits, and ends when nothing does.
+// Many clients send a whole pipeline before they read the first reply. If the connection's goroutine blocked in a
+// write, it would stop reading, and both sides would wait forever. So that goroutine writes only what the socket
+// accepts at once, queues the rest here, and continues to read. A second goroutine sends the queue, and exits when it
+// is empty.
 //
-// The order of what is sent must be that in which it was written, and messages of others (command.Pushes) stand between the replies. So
-// the connection's goroutine writes to the socket itself only while nothing waits, and whoever takes the next piece, or a message, holds
-// writeMu from before it chooses until that is written. Messages are released under mu, in the same step in which the replies before them
-// are queued.
+// Replies and push messages (command.Pushes) must reach the client in order. Three rules ensure that:
+//
+//   - The connection's goroutine writes directly only while the queue is empty.
+//   - A goroutine holds writeMu from before it picks the next piece or message until it has written it.
+//   - Push messages are released under mu, in the same critical section that queues the replies before them.
 type sender struct {
-	writeMu sync.Mutex        // of whoever writes to the peer; taken before mu
-	writer  nonblockingWriter // under writeMu
+	writeMu sync.Mutex        // Held while writing to the socket. It is locked before mu.
+	writer  nonblockingWriter // Guarded by writeMu.
 
-	mu      sync.Mutex // guards what follows
-	pieces  []piece    // oldest first
-	running bool       // a goroutine sends them
-	broken  bool       // the peer takes nothing any more
-	sent    int        // bytes that the peer has taken of what waited
+	mu      sync.Mutex // Guards the next four fields.
+	pieces  []piece    // The queue, oldest first.
+	running bool       // A goroutine is sending the queue.
+	broken  bool       // A write has failed.
+	sent    int        // Grows whenever the socket accepts queued bytes.
 
-	progress chan struct{} // holds an element after any of this has changed; the connection's goroutine waits for it
-	stalled  bool          // the peer has taken nothing since seen; that goroutine's own
-	sentSeen int           // of taken
+	progress chan struct{} // Signals the connection's goroutine that the fields above have changed.
+	stalled  bool          // No progress since sentSeen was read. Only the connection's goroutine uses it.
+	sentSeen int           // The value of sent that the connection's goroutine saw last.
 	routines sync.WaitGroup
 }
 
-// piece is a part of the replies.
+// piece is a chunk of unsent replies.
 type piece struct {
 	b    []byte
-	held int // bytes of memory that it is a part of
+	held int // Size of the underlying buffer, which is what the memory account counts.
 }
 
-// nonblockingWriter is a write that doesn't wait. It is a struct so that trying allocates nothing.
+// nonblockingWriter writes to a socket without waiting. Its fields hold the arguments and results of the callback, so
+// that a write doesn't allocate a closure.
 type nonblockingWriter struct {
-	raw syscall.RawConn // nil: the connection has none
+	raw syscall.RawConn // Nil if the connection is not a socket.
 	do  func(fd uintptr) bool
 	b   []byte
 	n   int
 	err error
 }
 
-// init makes the attempts those of a connection.
-func (a *nonblockingWriter) init(nc any) {
-	a.raw = nil
+// init points the writer at a connection.
+func (w *nonblockingWriter) init(nc net.Conn) {
+	w.raw = nil
 	if sc, ok := nc.(syscall.Conn); ok {
-		a.raw, _ = sc.SyscallConn()
+		w.raw, _ = sc.SyscallConn()
 	}
-	if a.do == nil {
-		a.do = a.write
+	if w.do == nil {
+		w.do = w.write
 	}
 }
 
-func (a *nonblockingWriter) write(fd uintptr) bool {
+func (w *nonblockingWriter) write(fd uintptr) bool {
 	for {
-		a.n, a.err = syscall.Write(int(fd), a.b)
-		if !errors.Is(a.err, syscall.EINTR) {
+		w.n, w.err = syscall.Write(int(fd), w.b)
+		if !errors.Is(w.err, syscall.EINTR) {
 			return true
 		}
 	}
 }
 
-// offer writes as much of b as the socket takes at once.
-func (a *nonblockingWriter) offer(b []byte) (n int, err error) {
-	if a.raw == nil || len(b) == 0 {
+// offer writes as much of b as the socket accepts without blocking.
+func (w *nonblockingWriter) offer(b []byte) (n int, err error) {
+	if w.raw == nil || len(b) == 0 {
 		return 0, nil
 	}
-	a.b = b
-	err = a.raw.Write(a.do)
-	a.b = nil
+	w.b = b
+	err = w.raw.Write(w.do)
+	w.b = nil
 	switch {
 	case err != nil:
 		return 0, err
-	case errors.Is(a.err, syscall.EAGAIN):
+	case errors.Is(w.err, syscall.EAGAIN):
 		return 0, nil
 	}
-	return max(a.n, 0), a.err
+	return max(w.n, 0), w.err
 }
 
-// flush sends what is buffered. What the peer doesn't take at once waits, and only if that is too much, so does the caller.
+// flush sends the session's buffered replies, and queues what the socket doesn't accept. It blocks only if too much is
+// queued.
 func (c *conn) flush() error {
 	unsent, err := c.flushNoWait()
 	if err != nil || !unsent {
@@ -110,7 +115,7 @@ func (c *conn) flush() error {
 	return c.awaitRoom()
 }
 
-// flushNoWait is flush, but waits for nothing: it reports whether any replies do.
+// flushNoWait is flush without the blocking. It reports whether any replies are queued.
 func (c *conn) flushNoWait() (unsent bool, err error) {
 	if err := c.account(); err != nil {
 		return false, err
@@ -119,16 +124,16 @@ func (c *conn) flushNoWait() (unsent bool, err error) {
 		return false, err
 	}
 	if c.session.Out.Reset(keepOutput) {
-		_ = c.account() // of less; one that was cut ends by itself
+		_ = c.account() // Usage has only shrunk. If the connection was evicted, the evictor closes it.
 	}
 	return unsent, nil
 }
 
-// send gives the peer what is buffered, and reports whether any of it waits.
+// send writes or queues the session's buffered replies, and reports whether any replies are queued.
 func (c *conn) send() (unsent bool, err error) {
 	o, out := &c.out, c.session.Out
 	left := false
-	if o.writeMu.TryLock() { // else a piece is being written, and this comes behind
+	if o.writeMu.TryLock() { // Otherwise another write is in progress, and these replies are queued behind it.
 		defer o.writeMu.Unlock()
 		if !o.hasQueued() && out.Len() > 0 {
 			n, err := c.offer(out.Bytes())
@@ -148,7 +153,7 @@ func (c *conn) send() (unsent bool, err error) {
 	if out.Len() > 0 || left {
 		c.enqueue(out)
 	}
-	if closing, _ := c.session.Closing(); !closing { // else that was its last word
+	if closing, _ := c.session.Closing(); !closing { // No push message may follow a closing session's last reply.
 		if p := c.session.Pushes(); p != nil {
 			p.Release()
 		}
@@ -156,7 +161,7 @@ func (c *conn) send() (unsent bool, err error) {
 	return len(o.pieces) > 0, nil
 }
 
-// offer gives the peer as much of b as it takes at once. writeMu is held.
+// offer writes as much of b as the socket accepts without blocking, through TLS if needed. writeMu must be held.
 func (c *conn) offer(b []byte) (n int, err error) {
 	if c.tls != nil {
 		return c.tls.offer(c.nc, b)
@@ -164,7 +169,8 @@ func (c *conn) offer(b []byte) (n int, err error) {
 	return c.out.writer.offer(b)
 }
 
-// enqueue has the buffered replies wait. The sender's lock is held.
+// enqueue queues the buffered replies, and starts the goroutine that sends the queue if necessary. c.out.mu must be
+// held.
 func (c *conn) enqueue(out *command.Reply) {
 	o, b := &c.out, out.Bytes()
 	last := len(o.pieces) - 1
@@ -177,7 +183,7 @@ func (c *conn) enqueue(out *command.Reply) {
 		c.server.addUnsent(c, held)
 	default:
 		size := len(b)
-		if last >= 0 { // it is a slow one: more will come
+		if last >= 0 { // The client is slow, so leave space for further replies.
 			size = max(size, pieceBytes)
 		}
 		kept := append(make([]byte, 0, size), b...)
@@ -188,13 +194,13 @@ func (c *conn) enqueue(out *command.Reply) {
 		o.running = true
 		o.routines.Go(func() {
 			if c.deliver(nil) != nil {
-				c.session.Close() // its own goroutine may wait for commands
+				c.session.Close() // Wake the connection's goroutine, which may be waiting for input.
 			}
 		})
 	}
 }
 
-// deliver sends what waits, and then what others send the session, if there is p, until there is nothing more.
+// deliver sends the queued replies and then, if p isn't nil, the push messages, until nothing is left.
 func (c *conn) deliver(p *command.Pushes) error {
 	for {
 		if more, err := c.deliverNext(p); !more {
@@ -221,7 +227,7 @@ func (c *conn) deliverNext(p *command.Pushes) (more bool, err error) {
 	return err == nil, err
 }
 
-// next takes the piece that is to be sent next: replies, and where none wait a message out of turn.
+// next removes and returns the oldest queued replies or, if there are none, the next push message of p.
 func (o *sender) next(p *command.Pushes) (next piece, ok bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -241,21 +247,21 @@ func (o *sender) next(p *command.Pushes) (next piece, ok bool) {
 	return next, next.b != nil
 }
 
-// hasQueued reports whether any replies do.
+// hasQueued reports whether any replies are queued.
 func (o *sender) hasQueued() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return len(o.pieces) > 0
 }
 
-// idle reports whether nothing waits, and nobody sends.
+// idle reports whether the queue is empty and its goroutine has exited.
 func (o *sender) idle() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return len(o.pieces) == 0 && !o.running
 }
 
-// notify has the connection's goroutine look again.
+// notify wakes the connection's goroutine if it is waiting for the sender's progress.
 func (o *sender) notify() {
 	select {
 	case o.progress <- struct{}{}:
@@ -263,7 +269,8 @@ func (o *sender) notify() {
 	}
 }
 
-// write writes b as one piece, and waits for the peer. writeMu is held.
+// write writes all of b, blocking as long as necessary, and records the progress after each chunk. writeMu must be
+// held.
 func (c *conn) write(b []byte) error {
 	for first := true; first || len(b) > 0; first = false {
 		n := min(len(b), writeChunk)
@@ -286,8 +293,9 @@ func (c *conn) write(b []byte) error {
 	return nil
 }
 
-// awaitRoom waits while more replies wait than may: a while, for a peer that reads, and as long as it takes where there is no room for
-// more. The sweep ends a connection for which that takes too long.
+// awaitRoom applies backpressure while too many replies are queued. Above aheadBytes it waits as long as the client
+// keeps reading. If the memory account allows no more, it waits until it does. The sweep closes a connection that makes
+// no progress for too long.
 func (c *conn) awaitRoom() error {
 	o := &c.out
 	var t *time.Timer
@@ -330,15 +338,15 @@ func (c *conn) awaitRoom() error {
 	}
 }
 
-// finishSending returns once the peer has taken everything, which it reports, or takes nothing any more. One that was cut for what it has
-// caused itself has hangUpWait for that: what it holds is on no account, and as long as it is there others have less.
+// finishSending waits until all queued replies are sent, and returns false if that fails. An evicted connection waits
+// only for hangUpWait, because its queue takes memory that the account no longer counts.
 func (c *conn) finishSending() bool {
 	o := &c.out
 	var late <-chan time.Time
 	if c.evicted.Load() {
 		late = time.After(hangUpWait)
 	}
-	c.awaits.Store(time.Now().UnixMilli()) // to its end
+	c.awaits.Store(time.Now().UnixMilli()) // Never reset, because the connection is closing.
 	for {
 		o.mu.Lock()
 		broken, done := o.broken, len(o.pieces) == 0 && !o.running

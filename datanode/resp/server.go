@@ -16,49 +16,50 @@ import (
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
-// Limits of the edge. A zero field takes its default. MaxClients, MemoryBytes and IdleTimeout are the Executor's once
-// there is a server: CONFIG SET changes them.
+// Limits are the server's limits. A zero field takes its default. MaxClients, MemoryBytes and IdleTimeout are only
+// initial values: the Executor holds the current ones, which CONFIG SET can change.
 type Limits struct {
 	Reader ReaderLimits
-	// Threads serve the connections that have nothing to wait for; default half of the processors, at least one. The
-	// others are for compaction, the log and the collector, and for the kernel's part of what clients send.
+	// Threads is the number of event loops. The default is half of the processors, and at least one. The other
+	// processors are left for compaction, the log, garbage collection and the kernel's network stack.
 	Threads     int
-	MaxClients  int // connections; default 10,000
-	ClientsMost int // that CONFIG SET may make of MaxClients; default no bound
-	// OutputBytes are the replies of one connection that may wait in memory: while there are more, no more of its commands are executed. One
-	// reply may have as many; default 1 GiB.
+	MaxClients  int // Maximum number of connections. The default is 10,000.
+	ClientsMost int // Upper bound for MaxClients in CONFIG SET. The default is no bound.
+	// OutputBytes limits the unsent replies of one connection, and the size of a single reply. At the limit, the
+	// connection's commands wait. The default is 1 GiB.
 	OutputBytes int
-	// MemoryBytes is what the buffers of all connections may hold beyond 4 KiB each; default 1 GiB. Those that have not
-	// authenticated have an eighth of it.
+	// MemoryBytes limits the buffers of all connections together, not counting the first 4 KiB of each. Unauthenticated
+	// connections may use an eighth of it. The default is 1 GiB.
 	MemoryBytes int
-	IdleTimeout time.Duration // in which the peer neither sends nor takes anything; default none
-	// AuthTimeout is how long a connection may take to authenticate, once opened or RESET; default 60 s.
+	IdleTimeout time.Duration // Closes connections that neither send nor read for this long. The default is never.
+	// AuthTimeout is how long a connection may take to authenticate after it was opened or RESET. The default is 60 s.
 	AuthTimeout time.Duration
-	// WriteTimeout is how long a peer's host may be silent that is sent something, and how long a peer may take nothing that has more
-	// replies waiting than there is room for, and sends more commands; default 1 min. For what else it reads it may take its time.
+	// WriteTimeout closes a connection with unsent replies in two cases: the client's host has acknowledged nothing for
+	// this long, or the client has read nothing for this long while it is at its output limit and has sent more
+	// commands. A client that is merely slow is never closed. The default is 1 min.
 	WriteTimeout time.Duration
-	// DrainTimeout is how long Run waits for running commands at its end; default 5 s.
+	// DrainTimeout is how long Run waits for running commands at shutdown. The default is 5 s.
 	DrainTimeout time.Duration
 }
 
 const (
-	// sweepEvery is how often connections are held against their time limits, and so the bound on how
-	// late one ends. A new view is held against the sessions at once.
+	// sweepEvery is the interval at which all connections are checked against their timeouts, and so bounds how late a
+	// timeout fires. Revocations in a new view are applied at once.
 	sweepEvery = time.Second
-	// writeChunk is written under one time limit, in bytes.
+	// writeChunk is the size of one blocking write. WriteTimeout is measured from the start of each chunk.
 	writeChunk = 256 << 10
-	// keepOutput is the largest output buffer that outlives a batch, in bytes.
+	// keepOutput is the size of the largest output buffer that is kept between pipelines.
 	keepOutput = 64 << 10
 )
 
-// Listener is a port or a socket that clients connect to.
+// Listener is a TCP port or a Unix socket that clients connect to.
 type Listener struct {
 	net.Listener
-	Certificates *tlsfiles.Certificates // nil: plain text
-	Sentinel     bool                   // takes Sentinel's commands alone, and asks for no token
+	Certificates *tlsfiles.Certificates // Nil if the listener doesn't use TLS.
+	Sentinel     bool                   // Serves only Sentinel commands, and requires no token.
 }
 
-// Config is what a Server is made of.
+// Config configures a Server.
 type Config struct {
 	Listeners []Listener
 	Executor  *command.Executor
@@ -66,29 +67,29 @@ type Config struct {
 	Views     *tenant.Views
 	Limits    Limits
 	Log       *slog.Logger
-	// OpenHere has peers on the same host, of listeners without TLS, count as those of a loopback address.
+	// OpenHere treats clients on the same host as loopback clients, on listeners without TLS.
 	OpenHere bool
 }
 
-// Server accepts connections and executes what they send.
+// Server accepts client connections and has the Executor run their commands.
 type Server struct {
 	Config
 	memory   memoryAccount
 	mu       sync.Mutex
 	conns    map[*conn]struct{}
 	draining atomic.Bool
-	// anonymous are the connections that had not authenticated when a place was last looked for, oldest first.
+	// anonymous lists the connections that may still have to authenticate, oldest first. See oldestAnonymous.
 	anonymous    list.List
-	wg           sync.WaitGroup          // of connections
-	loops        atomic.Pointer[[]*loop] // since begun, when the first connection was parked
-	raised       atomic.Bool             // the number of processors was set for them
+	wg           sync.WaitGroup          // Counts the open connections.
+	loops        atomic.Pointer[[]*loop] // Nil until the first connection is parked.
+	raised       atomic.Bool             // GOMAXPROCS was raised for the loops.
 	startLoops   sync.Once
 	started      time.Time
-	noYieldUntil atomic.Int64    // nanoseconds after born; see yieldThread
-	parked       atomic.Uint32   // connections, ever: the loops take turns
-	barriers     sync.Map        // by namespace
-	barrierWaits atomic.Uint64   // PUBLISHes that have waited
-	commands     context.Context // of what they execute
+	noYieldUntil atomic.Int64    // In nanoseconds since started. See yieldThread.
+	parked       atomic.Uint32   // Counts calls of park, to pick loops round-robin.
+	barriers     sync.Map        // Maps a namespace id to its *subscribeBarrier.
+	barrierWaits atomic.Uint64   // Number of PUBLISH commands that have waited at a barrier.
+	commands     context.Context // The context of all commands. It outlasts Run's by up to DrainTimeout.
 
 	evictionLog, crossProtocolLog, pushOverflowLog, stuckLog logLimiter
 }
@@ -113,7 +114,7 @@ func orDefault[T comparable](v *T, d T) {
 	}
 }
 
-// NewServer returns a server that Run starts.
+// NewServer returns a server. Call Run to start it.
 func NewServer(c Config) *Server {
 	l := c.Limits.WithDefaults()
 	c.Limits = l
@@ -121,8 +122,8 @@ func NewServer(c Config) *Server {
 	return &Server{Config: c, started: time.Now(), conns: make(map[*conn]struct{})}
 }
 
-// Run serves until ctx ends. Then it accepts nothing more, lets every connection finish and answer the
-// pipeline it is executing, for at most DrainTimeout, and closes them.
+// Run serves until ctx ends. It then stops accepting, gives each connection up to DrainTimeout to finish and answer its
+// current pipeline, and closes all connections.
 func (s *Server) Run(ctx context.Context) error {
 	var stop context.CancelFunc
 	s.commands, stop = context.WithCancel(context.WithoutCancel(ctx))
@@ -140,9 +141,10 @@ func (s *Server) Run(ctx context.Context) error {
 		})
 		own.Go(func() {
 			<-ctx.Done()
-			_ = l.Close() // ends the accept
+			_ = l.Close() // This unblocks Accept.
 		})
-		if l.Certificates != nil && !l.Sentinel { // which has the certificates of another
+		// The Sentinel port shares the TLS port's certificates, which are already watched.
+		if l.Certificates != nil && !l.Sentinel {
 			own.Go(func() { l.Certificates.Watch(ctx, s.Log) })
 		}
 	}
@@ -155,7 +157,7 @@ func (s *Server) Run(ctx context.Context) error {
 	return errors.Join(errs...)
 }
 
-// drain ends every connection: those that wait for a command at once, the others after their batch.
+// drain closes all connections: idle ones at once, and busy ones after their current pipeline or at DrainTimeout.
 func (s *Server) drain(stop context.CancelFunc) {
 	s.draining.Store(true)
 	for _, c := range s.list() {
@@ -193,8 +195,9 @@ func (s *Server) list() []*conn {
 	return list
 }
 
-// sweep closes connections that outlived a time limit or whose token has expired, and at once those whose token or
-// namespace a new view doesn't hold any more. A change costs what it touches, not a look at every connection.
+// sweep runs the periodic checks until ctx ends. Every sweepEvery it checks all connections for timeouts and expired
+// tokens. On each new view it closes the sessions whose token or namespace was removed, looking only at the namespaces
+// that changed.
 func (s *Server) sweep(ctx context.Context) {
 	tick := time.NewTicker(sweepEvery)
 	defer tick.Stop()

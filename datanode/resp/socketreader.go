@@ -7,55 +7,56 @@ import (
 	"syscall"
 )
 
-// socketReader reads from a socket. Before it takes anything from there it says so: a PUBLISH that finds the socket empty must know of a
-// SUBSCRIBE that isn't executed yet.
+// socketReader reads from a socket, and marks the connection for its subscribeBarrier right before each read system
+// call. A PUBLISH that finds the socket empty then still notices a SUBSCRIBE that was read but not yet executed.
 type socketReader struct {
 	barrier *barrierMember
-	raw     syscall.RawConn // nil: there is none
+	raw     syscall.RawConn // Nil if the connection is not a socket.
 	do      func(fd uintptr) bool
 	b       []byte
 	n       int
 	err     error
 }
 
-// init makes it nc's.
-func (i *socketReader) init(nc net.Conn, of *barrierMember) {
-	i.barrier, i.raw = of, nil
+// init points the reader at a connection.
+func (r *socketReader) init(nc net.Conn, barrier *barrierMember) {
+	r.barrier, r.raw = barrier, nil
 	if sc, ok := nc.(syscall.Conn); ok {
-		i.raw, _ = sc.SyscallConn()
+		r.raw, _ = sc.SyscallConn()
 	}
-	if i.do == nil {
-		i.do = i.tryRead
+	if r.do == nil {
+		r.do = r.tryRead
 	}
 }
 
-// tryRead reports false where there is nothing to read: then it is called again once there is.
-func (i *socketReader) tryRead(fd uintptr) bool {
-	i.barrier.setMarked(true)
+// tryRead is the callback for RawConn.Read. It returns false if there is no data, and is then called again when there
+// is.
+func (r *socketReader) tryRead(fd uintptr) bool {
+	r.barrier.setMarked(true)
 	for {
-		if i.n, i.err = syscall.Read(int(fd), i.b); !errors.Is(i.err, syscall.EINTR) {
+		if r.n, r.err = syscall.Read(int(fd), r.b); !errors.Is(r.err, syscall.EINTR) {
 			break
 		}
 	}
-	if errors.Is(i.err, syscall.EAGAIN) {
-		i.barrier.setMarked(false)
+	if errors.Is(r.err, syscall.EAGAIN) {
+		r.barrier.setMarked(false)
 		return false
 	}
 	return true
 }
 
-// Read waits until there is something to read. There must be a raw connection.
-func (i *socketReader) Read(b []byte) (int, error) {
-	i.b = b
-	err := i.raw.Read(i.do)
-	i.b = nil
+// Read blocks until data arrives. r.raw must not be nil.
+func (r *socketReader) Read(b []byte) (int, error) {
+	r.b = b
+	err := r.raw.Read(r.do)
+	r.b = nil
 	switch {
 	case err != nil:
 		return 0, err
-	case i.err != nil:
-		return 0, i.err
-	case i.n == 0:
+	case r.err != nil:
+		return 0, r.err
+	case r.n == 0:
 		return 0, io.EOF
 	}
-	return i.n, nil
+	return r.n, nil
 }

@@ -15,119 +15,129 @@ import (
 )
 
 const (
-	// barrierWaitMax bounds how long a PUBLISH waits for others' SUBSCRIBE, and barrierSpins how often it looks again at once.
+	// barrierWaitMax bounds how long a PUBLISH waits for SUBSCRIBEs. It rechecks barrierSpins times before it starts to
+	// sleep between checks.
 	barrierWaitMax = time.Second
 	barrierSpins   = 50
-	// peekBytes of what has arrived on a connection are looked at: a SUBSCRIBE behind more than that has no order with a PUBLISH.
+	// peekBytes is how much of a socket's unread data is searched for a SUBSCRIBE. A PUBLISH doesn't wait for one that
+	// is further back.
 	peekBytes = 16 << 10
-	// barrierIdleSweeps is after how many sweeps without a PUBLISH a namespace's arrivals aren't watched any more.
+	// barrierIdleSweeps is the number of sweeps without a PUBLISH after which a namespace's barrier is removed.
 	barrierIdleSweeps = 60
 	marksBlock        = 256
 )
 
-// subscribeBarrier tell which connections of a namespace may have a SUBSCRIBE that has arrived and isn't executed.
+// subscribeBarrier makes a PUBLISH wait for the SUBSCRIBEs of its namespace that have reached the server but have not
+// been executed yet.
 //
-// Redis executes commands in the order in which they reach it, and its clients count on one case of that: they subscribe on one
-// connection, don't wait for the confirmation, and publish on another. Here connections are served side by side, and a PUBLISH could be
-// quicker than a SUBSCRIBE that had arrived before it was sent. So a PUBLISH asks where there is one, and waits for it.
+// Redis executes commands in the order in which they arrive, and clients rely on one case of that: they subscribe on
+// one connection, don't wait for the confirmation, and publish on another. Atoll serves connections concurrently, so
+// the PUBLISH could overtake a SUBSCRIBE that arrived before the PUBLISH was sent.
 //
-// A SUBSCRIBE is in the socket first, and the kernel tells in one call which sockets have something; what that is, is peeked at. Then it
-// is taken from there, and executed a little later. Whoever reads from a socket marks the connection before that, and takes the mark away
-// once it has seen that there is no SUBSCRIBE, or has executed it. So who asks the kernel first, and looks at the marks then, misses none.
-// An edge-triggered epoll would miss some: it doesn't tell of what was read meanwhile.
+// A pending SUBSCRIBE is in one of two places:
 //
-// Only namespaces that publish have arrivals, and only their own connections are in them, so no tenant waits for another.
+//   - In the socket. One epoll call lists the sockets with unread data, and MSG_PEEK shows that data.
+//   - In the connection's read buffer. A reader marks the connection before it reads from the socket. It clears the
+//     mark once it has seen that there is no SUBSCRIBE, or has executed it.
+//
+// A publisher checks the sockets first and the marks second, so it can't miss a SUBSCRIBE that moves from one to the
+// other. The epoll instance is level-triggered, because an edge-triggered one could miss data.
+//
+// Only namespaces that publish have a barrier. It contains only that namespace's connections, so no tenant waits for
+// another.
 type subscribeBarrier struct {
 	namespace uint64
-	ep        int // of epoll
+	ep        int // The epoll descriptor.
 	used      atomic.Bool
-	unused    int           // sweeps; the sweeper's
-	scans     atomic.Uint64 // that have begun
+	unused    int           // Consecutive sweeps without b PUBLISH. Only the sweep goroutine uses it.
+	scans     atomic.Uint64 // Number of scans that have started.
 
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // Guards the fields below.
 	closed bool
-	clean  uint64  // the last look that has found no SUBSCRIBE at all
-	conns  []*conn // by the key of their events
-	free   []int32 // keys
+	clean  uint64  // Number of the last scan that found no SUBSCRIBE at all.
+	conns  []*conn // Indexed by key, which is the user data of the connection's epoll events.
+	free   []int32 // Unused keys.
 	marks  []*[marksBlock]atomic.Bool
 	events [loopEvents]syscall.EpollEvent
 	peeked [peekBytes]byte
 }
 
-// barrierMember is a connection's part of that.
+// barrierMember is a connection's state for the subscribeBarrier of its namespace.
 type barrierMember struct {
-	// marked says that something was taken from the socket that may be a SUBSCRIBE, and isn't executed.
+	// marked is true while the connection has read data that may contain a SUBSCRIBE, and hasn't executed it yet.
 	marked    atomic.Bool
-	mark      atomic.Pointer[atomic.Bool] // shows that to the arrivals that the connection is in; it may be behind
-	rounds    atomic.Uint32               // batches with a SUBSCRIBE that were executed
-	waitOrder atomic.Uint64               // not 0 while a PUBLISH waits for others; it grows with the time of its begin
+	mark      atomic.Pointer[atomic.Bool] // The barrier's copy of marked, which is faster to scan. It may lag.
+	rounds    atomic.Uint32               // Number of executed pipelines that contained b SUBSCRIBE.
+	waitOrder atomic.Uint64               // Nonzero while this connection's PUBLISH waits. Later waits have higher numbers.
 
-	mu  sync.Mutex // guards what follows; taken before that of arrivals
+	mu  sync.Mutex // Guards the fields below. It is locked before subscribeBarrier.mu.
 	in  *subscribeBarrier
 	key int32
 }
 
-// setMarked says that something is about to be taken from the socket, or, with false, that there is no SUBSCRIBE in what was.
-func (a *barrierMember) setMarked(may bool) {
-	a.marked.Store(may)
-	if mark := a.mark.Load(); mark != nil {
+// setMarked is called with true before a read from the socket, and with false once the data that was read is known to
+// contain no pending SUBSCRIBE.
+func (m *barrierMember) setMarked(may bool) {
+	m.marked.Store(may)
+	if mark := m.mark.Load(); mark != nil {
 		mark.Store(may)
 	}
 }
 
-// executed says that what was taken is executed.
-func (a *barrierMember) executed() {
-	if a.marked.Load() {
-		a.rounds.Add(1)
-		a.setMarked(false)
+// executed records that the commands that were read have been executed.
+func (m *barrierMember) executed() {
+	if m.marked.Load() {
+		m.rounds.Add(1)
+		m.setMarked(false)
 	}
 }
 
-// publishBarrier returns how to wait until what other connections of the namespace have subscribed to holds, nil if it does.
+// publishBarrier is called before a PUBLISH. It returns a function that waits for the pending SUBSCRIBEs of the
+// namespace's other connections, or nil if there are none.
 func (c *conn) publishBarrier() (wait func(context.Context)) {
 	namespace, _ := c.session.Owner()
 	found, ok := c.server.barriers.Load(namespace)
 	if !ok {
 		return func(ctx context.Context) {
-			if a, err := c.server.openBarrier(namespace); err == nil { // else no order is kept
-				a.wait(ctx, c)
+			if b, err := c.server.openBarrier(namespace); err == nil { // Without b barrier, the PUBLISH just doesn't wait.
+				b.wait(ctx, c)
 			}
 		}
 	}
-	a := found.(*subscribeBarrier)
-	a.used.Store(true)
-	if len(a.scan(c)) == 0 {
+	b := found.(*subscribeBarrier)
+	b.used.Store(true)
+	if len(b.scan(c)) == 0 {
 		return nil
 	}
-	return func(ctx context.Context) { a.wait(ctx, c) }
+	return func(ctx context.Context) { b.wait(ctx, c) }
 }
 
-// openBarrier makes the arrivals of a namespace.
+// openBarrier returns the barrier of a namespace, and creates it if necessary.
 func (s *Server) openBarrier(namespace uint64) (*subscribeBarrier, error) {
 	ep, err := syscall.EpollCreate1(syscall.EPOLL_CLOEXEC)
 	if err != nil {
 		return nil, fmt.Errorf("create epoll: %w", err)
 	}
-	a := &subscribeBarrier{namespace: namespace, ep: ep}
-	if found, there := s.barriers.LoadOrStore(namespace, a); there {
+	b := &subscribeBarrier{namespace: namespace, ep: ep}
+	if found, there := s.barriers.LoadOrStore(namespace, b); there {
 		_ = syscall.Close(ep)
 		return found.(*subscribeBarrier), nil
 	}
-	for _, c := range s.list() { // who enters the namespace from now on joins by itself
-		if a.has(c) {
-			a.add(c)
+	for _, c := range s.list() { // Connections that enter the namespace later call joinBarrier themselves.
+		if b.has(c) {
+			b.add(c)
 		}
 	}
-	return a, nil
+	return b, nil
 }
 
-// has reports whether a connection is one of the namespace, or will be with its first command.
-func (a *subscribeBarrier) has(c *conn) bool {
+// has reports whether a connection is in the barrier's namespace, or will enter it with its first command.
+func (b *subscribeBarrier) has(c *conn) bool {
 	namespace, _ := c.session.Owner()
-	return namespace == a.namespace || namespace == 0 && c.trusted && c.server.openNamespace() == a.namespace
+	return namespace == b.namespace || namespace == 0 && c.trusted && c.server.openNamespace() == b.namespace
 }
 
-// openNamespace is that of peers without a token, 0 if there is none.
+// openNamespace returns the id of the namespace that local clients may use without a token, or 0 if there is none.
 func (s *Server) openNamespace() uint64 {
 	if v := s.Views.Current(); v != nil {
 		if g, ok := v.OpenGrant(); ok {
@@ -137,147 +147,153 @@ func (s *Server) openNamespace() uint64 {
 	return 0
 }
 
-// joinBarrier makes a connection that has entered a namespace known to its arrivals, if there are any, and to no others.
+// joinBarrier is called when a connection enters a namespace. It moves the connection from its previous barrier, if
+// any, to that namespace's barrier, if any.
 func (c *conn) joinBarrier(namespace uint64) {
-	if a, ok := c.server.barriers.Load(namespace); ok {
-		a.(*subscribeBarrier).add(c)
+	if b, ok := c.server.barriers.Load(namespace); ok {
+		b.(*subscribeBarrier).add(c)
 	} else {
 		c.leaveBarrier()
 	}
 }
 
-// add takes in a connection that is one of the namespace.
-func (a *subscribeBarrier) add(c *conn) {
+// add adds a connection to the barrier if it belongs to the namespace.
+func (b *subscribeBarrier) add(c *conn) {
 	c.barrier.mu.Lock()
 	defer c.barrier.mu.Unlock()
-	if c.barrier.in == a || !a.has(c) {
+	if c.barrier.in == b || !b.has(c) {
 		return
 	}
 	c.leaveBarrierLocked()
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.closed {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.closed {
 		return
 	}
-	if len(a.free) == 0 {
-		a.free = append(a.free, int32(len(a.conns)))
-		a.conns = append(a.conns, nil)
-		if len(a.conns) > len(a.marks)*marksBlock {
-			a.marks = append(a.marks, new([marksBlock]atomic.Bool))
+	if len(b.free) == 0 {
+		b.free = append(b.free, int32(len(b.conns)))
+		b.conns = append(b.conns, nil)
+		if len(b.conns) > len(b.marks)*marksBlock {
+			b.marks = append(b.marks, new([marksBlock]atomic.Bool))
 		}
 	}
-	key := a.free[len(a.free)-1]
+	key := b.free[len(b.free)-1]
 	c.control(func(fd int) {
 		e := syscall.EpollEvent{Events: syscall.EPOLLIN, Fd: key}
-		if syscall.EpollCtl(a.ep, syscall.EPOLL_CTL_ADD, fd, &e) != nil { // it ends with the socket, whatever number that has by then
+		// The registration follows the socket, so it survives the change of descriptor when the connection is parked.
+		if syscall.EpollCtl(b.ep, syscall.EPOLL_CTL_ADD, fd, &e) != nil {
 			return
 		}
-		a.free = a.free[:len(a.free)-1]
-		a.conns[key] = c
-		c.barrier.in, c.barrier.key = a, key
-		mark := a.markOf(key)
+		b.free = b.free[:len(b.free)-1]
+		b.conns[key] = c
+		c.barrier.in, c.barrier.key = b, key
+		mark := b.markOf(key)
 		c.barrier.mark.Store(mark)
-		mark.Store(true) // something may have been taken before
+		mark.Store(true) // The connection may have read b SUBSCRIBE before it was added.
 	})
 }
 
-func (a *subscribeBarrier) markOf(key int32) *atomic.Bool {
-	return &a.marks[key/marksBlock][key%marksBlock]
+func (b *subscribeBarrier) markOf(key int32) *atomic.Bool {
+	return &b.marks[key/marksBlock][key%marksBlock]
 }
 
-// leaveBarrier has nobody ask for a connection that has ended, or goes to another namespace.
+// leaveBarrier removes a connection from its barrier when it closes or changes its namespace.
 func (c *conn) leaveBarrier() {
 	c.barrier.mu.Lock()
 	defer c.barrier.mu.Unlock()
 	c.leaveBarrierLocked()
 }
 
-// leaveBarrierLocked is part with the arrival's lock held.
+// leaveBarrierLocked is leaveBarrier for a caller that holds c.barrier.mu.
 func (c *conn) leaveBarrierLocked() {
-	a := c.barrier.in
-	if a == nil {
+	b := c.barrier.in
+	if b == nil {
 		return
 	}
-	a.mu.Lock()
-	defer a.mu.Unlock()
+	b.mu.Lock()
+	defer b.mu.Unlock()
 	c.barrier.in = nil
-	if a.closed {
+	if b.closed {
 		return
 	}
 	c.barrier.mark.Store(nil)
 	key := c.barrier.key
-	a.conns[key] = nil
-	a.markOf(key).Store(false)
-	a.free = append(a.free, key)
-	c.control(func(fd int) { // else it couldn't come back; under a number that it had before it stays, and tells of nobody
-		_ = syscall.EpollCtl(a.ep, syscall.EPOLL_CTL_DEL, fd, nil)
+	b.conns[key] = nil
+	b.markOf(key).Store(false)
+	b.free = append(b.free, key)
+	// Unregister the socket, or adding it again would fail. If its descriptor has changed since it was added, the old
+	// registration stays. That is harmless, because a scan checks the connection behind each event.
+	c.control(func(fd int) {
+		_ = syscall.EpollCtl(b.ep, syscall.EPOLL_CTL_DEL, fd, nil)
 	})
 }
 
-// pendingSubscribe is a connection on which a SUBSCRIBE has arrived that isn't executed.
+// pendingSubscribe is a connection that has received a SUBSCRIBE and hasn't executed it yet.
 type pendingSubscribe struct {
 	conn   *conn
-	rounds uint32 // when it was found
+	rounds uint32 // The connection's barrierMember.rounds when the SUBSCRIBE was found.
 }
 
-// wait waits until the SUBSCRIBEs are executed that others have sent by now. What they send on holds nobody up: a connection executes
-// what it has taken, and then what had arrived by then.
-func (a *subscribeBarrier) wait(ctx context.Context, by *conn) {
+// wait blocks the publisher by until the SUBSCRIBEs that other connections have received so far are executed, or until
+// barrierWaitMax has passed. A connection that keeps subscribing is waited for through two pipelines only: the one that
+// it had already read, and the one that was in its socket.
+func (b *subscribeBarrier) wait(ctx context.Context, by *conn) {
 	by.barrier.waitOrder.Store(by.server.barrierWaits.Add(1))
 	defer by.barrier.waitOrder.Store(0)
-	list, end := a.scan(by), time.Now().Add(barrierWaitMax)
+	list, end := b.scan(by), time.Now().Add(barrierWaitMax)
 	for spins := 0; len(list) > 0 && ctx.Err() == nil; spins++ {
 		if spins < barrierSpins {
 			runtime.Gosched()
 		} else if time.Sleep(50 * time.Microsecond); time.Now().After(end) {
 			return
 		}
-		a.mu.Lock()
+		b.mu.Lock()
 		list = slices.DeleteFunc(list, func(p pendingSubscribe) bool {
-			return p.conn.barrier.rounds.Load()-p.rounds >= 2 || p.conn.excused(by) || !a.unreadSubscribe(p.conn) && !p.conn.barrier.marked.Load()
+			return p.conn.barrier.rounds.Load()-p.rounds >= 2 || p.conn.excused(by) || !b.unreadSubscribe(p.conn) && !p.conn.barrier.marked.Load()
 		})
-		a.mu.Unlock()
+		b.mu.Unlock()
 	}
 }
 
-// scan returns the other connections that may have a SUBSCRIBE which has arrived and isn't executed.
-func (a *subscribeBarrier) scan(by *conn) (list []pendingSubscribe) {
-	before := a.scans.Load()
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	if a.closed || a.clean > before { // one look serves all who have come before it
+// scan returns the connections other than by that may have a pending SUBSCRIBE.
+func (b *subscribeBarrier) scan(by *conn) (list []pendingSubscribe) {
+	before := b.scans.Load()
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.closed || b.clean > before { // A scan that started after this call did has found nothing.
 		return nil
 	}
-	look, found := a.scans.Add(1), false
+	look, found := b.scans.Add(1), false
 	defer func() {
 		if !found {
-			a.clean = look
+			b.clean = look
 		}
 	}()
 	add := func(c *conn) {
 		found = true
-		if c != by && !c.excused(by) && a.has(c) {
+		if c != by && !c.excused(by) && b.has(c) {
 			list = append(list, pendingSubscribe{c, c.barrier.rounds.Load()})
 		}
 	}
-	for left := len(a.conns); left > 0; left -= len(a.events) { // where there are more than it tells at once, the kernel goes round
-		// A raw call keeps Go's processor: it doesn't wait.
-		n, _, errno := syscall.RawSyscall6(syscall.SYS_EPOLL_PWAIT, uintptr(a.ep), uintptr(unsafe.Pointer(&a.events[0])), uintptr(len(a.events)), 0, 0, 0)
+	// If more sockets are ready than fit into events, successive epoll calls return them round-robin.
+	for left := len(b.conns); left > 0; left -= len(b.events) {
+		// The call doesn't block, so a raw system call can skip the Go scheduler.
+		n, _, errno := syscall.RawSyscall6(syscall.SYS_EPOLL_PWAIT, uintptr(b.ep), uintptr(unsafe.Pointer(&b.events[0])), uintptr(len(b.events)), 0, 0, 0)
 		for i := 0; errno == 0 && i < int(n); i++ {
-			if c := a.conns[a.events[i].Fd]; c != nil && a.unreadSubscribe(c) {
+			if c := b.conns[b.events[i].Fd]; c != nil && b.unreadSubscribe(c) {
 				add(c)
 			}
 		}
-		if errno != 0 || int(n) < len(a.events) {
+		if errno != 0 || int(n) < len(b.events) {
 			break
 		}
 	}
-	for i, block := range a.marks {
+	for i, block := range b.marks {
 		for k := range block {
 			if !block[k].Load() {
 				continue
 			}
-			if c := a.conns[i*marksBlock+k]; c != nil && c.barrier.marked.Load() {
+			if c := b.conns[i*marksBlock+k]; c != nil && c.barrier.marked.Load() {
 				add(c)
 			}
 		}
@@ -285,52 +301,53 @@ func (a *subscribeBarrier) scan(by *conn) (list []pendingSubscribe) {
 	return list
 }
 
-// excused reports whether nobody waits for c on behalf of by: it waits itself, for others or, longer than for a peer that reads, for its
-// peer, or for by.
+// excused reports whether the publisher by should not wait for c. That is so if c is blocked in a command, has been
+// stalled by a slow client for more than aheadWait, or is itself a waiting publisher. Of two waiting publishers only
+// the later one waits for the other, which prevents a deadlock.
 func (c *conn) excused(by *conn) bool {
 	own, other, since := by.barrier.waitOrder.Load(), c.barrier.waitOrder.Load(), c.awaits.Load()
 	return c.session.Waiting() || since != 0 && time.Now().UnixMilli()-since > aheadWait.Milliseconds() || other != 0 && (own == 0 || own < other)
 }
 
-// unreadSubscribe reports whether there is a SUBSCRIBE in a connection's socket. The lock is held.
-func (a *subscribeBarrier) unreadSubscribe(c *conn) (yes bool) {
+// unreadSubscribe reports whether a connection's socket may contain a SUBSCRIBE. b.mu must be held.
+func (b *subscribeBarrier) unreadSubscribe(c *conn) (yes bool) {
 	c.control(func(fd int) {
-		n, _, err := unix.Recvfrom(fd, a.peeked[:], unix.MSG_PEEK|unix.MSG_DONTWAIT)
+		n, _, err := unix.Recvfrom(fd, b.peeked[:], unix.MSG_PEEK|unix.MSG_DONTWAIT)
 		switch {
 		case err != nil || n <= 0:
-		case c.tls != nil: // nobody can tell, but for the size
+		case c.tls != nil: // TLS data is opaque, so assume that any short message may be b SUBSCRIBE.
 			yes = n < startBytes
 		default:
-			yes = mentionsSubscribe(a.peeked[:n])
+			yes = mentionsSubscribe(b.peeked[:n])
 		}
 	})
 	return yes
 }
 
-// sweepBarriers forgets those of namespaces that don't publish any more, or all.
+// sweepBarriers removes the barriers of namespaces that have stopped publishing, or all barriers if all is set.
 func (s *Server) sweepBarriers(all bool) {
 	s.barriers.Range(func(namespace, found any) bool {
-		a := found.(*subscribeBarrier)
-		if a.unused++; a.used.Swap(false) {
-			a.unused = 0
+		b := found.(*subscribeBarrier)
+		if b.unused++; b.used.Swap(false) {
+			b.unused = 0
 		}
-		if all || a.unused > barrierIdleSweeps {
+		if all || b.unused > barrierIdleSweeps {
 			s.barriers.Delete(namespace)
-			a.close()
+			b.close()
 		}
 		return true
 	})
 }
 
-func (a *subscribeBarrier) close() {
-	a.mu.Lock()
-	defer a.mu.Unlock()
-	a.closed = true
-	_ = syscall.Close(a.ep)
-	for _, c := range a.conns {
+func (b *subscribeBarrier) close() {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.closed = true
+	_ = syscall.Close(b.ep)
+	for _, c := range b.conns {
 		if c != nil {
 			c.barrier.mark.Store(nil)
 		}
 	}
-	a.conns, a.marks = nil, nil
+	b.conns, b.marks = nil, nil
 }

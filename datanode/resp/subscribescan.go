@@ -8,12 +8,13 @@ import (
 
 var wordSubscribe = []byte("subscribe")
 
-// namesSubscribe reports whether b begins with SUBSCRIBE, UNSUBSCRIBE, or one of their kinds: they have up to three letters before that.
+// namesSubscribe reports whether b starts with the name of a command of the SUBSCRIBE family. Those names have up to
+// three letters before "subscribe", as PUNSUBSCRIBE does.
 func namesSubscribe(b []byte) bool {
 	if len(b) < len(wordSubscribe) {
 		return false
 	}
-	switch b[0] | 0x20 { // in lower case
+	switch b[0] | 0x20 { // Convert to lower case.
 	case 's', 'p', 'u':
 	default:
 		return false
@@ -26,7 +27,7 @@ func namesSubscribe(b []byte) bool {
 	return false
 }
 
-// mentionsSubscribe reports whether a line of b does.
+// mentionsSubscribe reports whether any line of the raw input b starts with the name of such a command.
 func mentionsSubscribe(b []byte) bool {
 	for {
 		if namesSubscribe(b) {
@@ -40,7 +41,7 @@ func mentionsSubscribe(b []byte) bool {
 	}
 }
 
-// subscribes reports whether one of the commands does.
+// subscribes reports whether any of the commands is of the SUBSCRIBE family.
 func subscribes(cmds []redcon.Command) bool {
 	for i := range cmds {
 		if namesSubscribe(cmds[i].Args[0]) {

@@ -11,56 +11,57 @@ import (
 )
 
 const (
-	// handshakeBytes is what a peer may send before its handshake is done, and handshakeChainBytes if its
-	// certificates are part of it.
+	// handshakeBytes limits what a client may send during the TLS handshake. handshakeChainBytes is the limit if client
+	// certificates are requested.
 	handshakeBytes      = 16 << 10
 	handshakeChainBytes = 64 << 10
-	// recordBytes is the most that one record of TLS holds.
+	// recordBytes is the largest payload of a TLS record.
 	recordBytes = 16 << 10
 )
 
 var errHandshakeBytes = errors.New("the handshake is too long")
 
-// tlsTransport is what TLS reads from and writes to. It bounds what is read from a peer before its handshake is done, and lets who sends
-// replies have TLS write without waiting for the peer.
+// tlsTransport sits between crypto/tls and the socket. It limits how much is read during the handshake. It also adds
+// non-blocking writes, which crypto/tls lacks, by buffering the ciphertext that the socket doesn't accept.
 type tlsTransport struct {
 	net.Conn
-	left int // bytes; below 0: any number
+	left int // Bytes that may still be read, or negative after the handshake.
 
-	mu          sync.Mutex // of whoever writes: TLS answers some of what it reads
-	nonblocking bool       // nobody waits, and rest is what was not written
+	mu          sync.Mutex // Guards writes. crypto/tls also writes from within Read.
+	nonblocking bool       // Write must not block, and appends what the socket refuses to rest.
 	rest        []byte
 	writer      nonblockingWriter
 
 	in socketReader
 }
 
-// Write writes b behind what is left.
-func (m *tlsTransport) Write(b []byte) (int, error) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if !m.nonblocking {
-		if err := m.finishLocked(); err != nil {
+// Write writes b after any buffered ciphertext.
+func (t *tlsTransport) Write(b []byte) (int, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if !t.nonblocking {
+		if err := t.finishLocked(); err != nil {
 			return 0, err
 		}
-		return m.Conn.Write(b)
+		return t.Conn.Write(b)
 	}
 	n := 0
-	if len(m.rest) == 0 {
+	if len(t.rest) == 0 {
 		var err error
-		if n, err = m.writer.offer(b); err != nil {
+		if n, err = t.writer.offer(b); err != nil {
 			return n, err
 		}
 	}
-	m.rest = append(m.rest, b[n:]...)
+	t.rest = append(t.rest, b[n:]...)
 	return len(b), nil
 }
 
-// offer has nc, which is TLS over m, write as much of b as the peer takes at once, and little more, which is left.
-func (m *tlsTransport) offer(nc net.Conn, b []byte) (n int, err error) {
-	m.setNonblocking(true)
-	defer m.setNonblocking(false)
-	for n < len(b) && len(m.rest) == 0 {
+// offer writes b to nc, the TLS connection over t, without blocking. It stops after the first record that the socket
+// doesn't fully accept, and buffers the rest of that record. n counts plaintext bytes.
+func (t *tlsTransport) offer(nc net.Conn, b []byte) (n int, err error) {
+	t.setNonblocking(true)
+	defer t.setNonblocking(false)
+	for n < len(b) && len(t.rest) == 0 {
 		end := min(len(b), n+recordBytes)
 		if _, err := nc.Write(b[n:end]); err != nil {
 			return n, err
@@ -70,47 +71,47 @@ func (m *tlsTransport) offer(nc net.Conn, b []byte) (n int, err error) {
 	return n, nil
 }
 
-func (m *tlsTransport) setNonblocking(v bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.nonblocking = v
+func (t *tlsTransport) setNonblocking(v bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.nonblocking = v
 }
 
-// finish writes what is left. Without TLS nothing ever is.
-func (m *tlsTransport) finish() error {
-	if m == nil {
+// finish writes the buffered ciphertext, blocking if necessary. t is nil for a connection without TLS.
+func (t *tlsTransport) finish() error {
+	if t == nil {
 		return nil
 	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.finishLocked()
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.finishLocked()
 }
 
-func (m *tlsTransport) finishLocked() error {
-	if len(m.rest) == 0 {
+func (t *tlsTransport) finishLocked() error {
+	if len(t.rest) == 0 {
 		return nil
 	}
-	_, err := m.Conn.Write(m.rest)
-	m.rest = nil
+	_, err := t.Conn.Write(t.rest)
+	t.rest = nil
 	return err
 }
 
-func (m *tlsTransport) Read(b []byte) (int, error) {
-	if m.left < 0 && m.in.raw != nil {
-		return m.in.Read(b)
+func (t *tlsTransport) Read(b []byte) (int, error) {
+	if t.left < 0 && t.in.raw != nil {
+		return t.in.Read(b)
 	}
-	if m.left < 0 {
-		return m.Conn.Read(b)
+	if t.left < 0 {
+		return t.Conn.Read(b)
 	}
-	if m.left == 0 {
+	if t.left == 0 {
 		return 0, errHandshakeBytes
 	}
-	n, err := m.Conn.Read(b[:min(len(b), m.left)])
-	m.left -= n
+	n, err := t.Conn.Read(b[:min(len(b), t.left)])
+	t.left -= n
 	return n, err
 }
 
-// useTLS makes c one that speaks TLS.
+// useTLS makes c a TLS connection.
 func (c *conn) useTLS(certificates *tlsfiles.Certificates) {
 	config := certificates.Current()
 	c.tls = &tlsTransport{Conn: c.raw, left: handshakeBytes}
@@ -122,7 +123,7 @@ func (c *conn) useTLS(certificates *tlsfiles.Certificates) {
 	c.nc = tls.Server(c.tls, config)
 }
 
-// handshake opens a TLS connection, in the time that a peer has to authenticate.
+// handshake performs the TLS handshake within AuthTimeout. It does nothing for a connection without TLS.
 func (c *conn) handshake() error {
 	t, ok := c.nc.(*tls.Conn)
 	if !ok {
@@ -131,12 +132,12 @@ func (c *conn) handshake() error {
 	if err := c.raw.SetDeadline(time.Now().Add(c.server.Limits.AuthTimeout)); err != nil {
 		return err
 	}
-	if c.server.draining.Load() { // its deadline was overwritten
+	if c.server.draining.Load() { // The deadline above may have overwritten the one that drain set.
 		return errors.New("the server is stopping")
 	}
 	if err := t.Handshake(); err != nil {
 		return err
 	}
 	c.tls.left = -1
-	return c.raw.SetDeadline(time.Time{}) // the caller looks whether the server is draining
+	return c.raw.SetDeadline(time.Time{}) // This may undo the wake of a shutdown, so the caller checks draining.
 }

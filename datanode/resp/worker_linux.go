@@ -14,25 +14,25 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 )
 
-// worker is a goroutine that takes turns at a loop, and what it reuses.
+// worker is a goroutine that runs iterations of a loop, together with the buffers that it reuses.
 type worker struct {
 	loop       *loop
 	joint      *command.Joint
 	scratch    command.JointScratch
 	events     [loopEvents]syscall.EpollEvent
 	claimed    []*conn
-	tenants    []*loopTenant // of these; the loop's mutex guards it
+	tenants    []*loopTenant // The namespaces of the claimed connections. Guarded by the loop's mutex.
 	replies    []reply
 	io         ioBatch
-	conns      []*conn // whose commands are executed
-	commands   int     // of these
+	conns      []*conn // The connections whose commands were added to joint, in that order.
+	commands   int     // Number of commands that were added to joint.
 	alarm      *time.Timer
-	alarmShort bool // the alarm comes after stallAfter
+	alarmShort bool // The alarm was shortened to stallAfter.
 	stalls     func()
 
 	mu      sync.Mutex
-	open    bool    // others may help with the batch
-	of      *worker // whose batch it executes
+	open    bool    // Other workers may help to execute joint. mu guards this field and the next.
+	of      *worker // The worker whose batches this one is executing, which may be itself.
 	helpers sync.WaitGroup
 }
 
@@ -44,7 +44,7 @@ func newWorker(l *loop) *worker {
 	return w
 }
 
-// shortenAlarm has another worker come soon, since a run is about to wait.
+// shortenAlarm is called when a batch is about to block. It makes the alarm fire after stallAfter.
 func (w *worker) shortenAlarm() {
 	if !w.alarmShort {
 		w.alarmShort = true
@@ -52,28 +52,28 @@ func (w *worker) shortenAlarm() {
 	}
 }
 
-// replace starts a worker in the place of one that is stuck.
+// replace is the alarm's callback. It starts another worker, because w has stalled.
 func (w *worker) replace() {
 	w.mu.Lock()
-	of := w.of // a helper that is stuck needs help with the batch that it helps with
+	of := w.of // If w is itself a helper, the new worker helps the same original worker.
 	w.mu.Unlock()
 	l := w.loop
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.closed { // then nobody is stuck: it was late
+	if l.closed { // The alarm fired late, after the loop was closed.
 		return
 	}
 	if l.standIn == w {
 		l.standIn = nil
 	}
 	if l.release(w); len(l.requeued) > 0 {
-		l.wakePoller() // whom w would have served next
+		l.wakePoller() // Let the polling worker serve the connections that w has requeued.
 	}
 	l.workers.Add(1)
 	go l.worker().run(of)
 }
 
-// worker returns one that nobody needs. The lock is held.
+// worker returns an idle worker, or a new one. l.mu must be held.
 func (l *loop) worker() *worker {
 	n := len(l.spares)
 	if n == 0 {
@@ -84,14 +84,14 @@ func (l *loop) worker() *worker {
 	return w
 }
 
-// spare keeps a worker that nobody needs now. The lock is held.
+// spare keeps an idle worker for reuse. l.mu must be held.
 func (l *loop) spare(w *worker) {
 	if len(l.spares) < sparesMax {
 		l.spares = append(l.spares, w)
 	}
 }
 
-// run takes turns until another worker polls. stuck is a worker that may need help.
+// run runs iterations until it finds that another worker is polling. If stuck isn't nil, it first helps that worker.
 func (w *worker) run(stuck *worker) {
 	l := w.loop
 	defer l.workers.Done()
@@ -112,7 +112,7 @@ func (w *worker) run(stuck *worker) {
 	}
 }
 
-// end keeps the worker for the next time that one is needed: under load that is every other turn.
+// end returns the worker to the loop's spares. Under load, a worker may be needed as often as every other iteration.
 func (w *worker) end() {
 	w.alarm.Stop()
 	w.mu.Lock()
@@ -123,13 +123,13 @@ func (w *worker) end() {
 	w.loop.spare(w)
 }
 
-// armAlarm sets the alarm for a batch.
+// armAlarm starts the timer that detects a stalled iteration.
 func (w *worker) armAlarm() {
 	w.alarmShort = false
 	w.alarm.Reset(lateAfter)
 }
 
-// help executes what a stuck worker has not begun.
+// help executes the batches that a stalled worker has not started.
 func (w *worker) help(stuck *worker) {
 	stuck.mu.Lock()
 	if !stuck.open {
@@ -142,19 +142,20 @@ func (w *worker) help(stuck *worker) {
 	w.serve(stuck)
 }
 
-// iterate serves the claimed connections.
+// iterate is one iteration of the loop. It reads the claimed connections, executes their commands, and sends the
+// replies.
 func (w *worker) iterate() {
 	now := time.Now()
 	w.loop.lastIteration.Store(int64(now.Sub(w.loop.server.started)))
 	ready := w.joint.Begin()
 	w.commands = 0
-	read := 0 // connections
+	read := 0 // Number of connections that have been read.
 	for i, c := range w.claimed {
 		if i == read && w.commands < iterationCommands {
 			read += w.read(w.claimed[i:])
 		}
 		switch {
-		case c.state.Load() == stateUnparked: // it has panicked
+		case c.state.Load() == stateUnparked: // The connection was closed after a panic.
 		case w.commands < iterationCommands:
 			w.collect(c, ready, now)
 		default:
@@ -176,7 +177,7 @@ func (w *worker) iterate() {
 	w.claimed = w.claimed[:0]
 }
 
-// execute executes the batch, with the help of others if it takes long.
+// execute executes the iteration's batches. If that stalls, other workers help, and execute waits for them.
 func (w *worker) execute() {
 	w.joint.Order()
 	w.mu.Lock()
@@ -191,7 +192,7 @@ func (w *worker) execute() {
 	w.helpers.Wait()
 }
 
-// serve executes what nobody else does of another's batch, or its own, and answers.
+// serve executes those batches of the worker of that nobody has started, and sends their replies. of may be w.
 func (w *worker) serve(of *worker) {
 	of.joint.Execute(&w.scratch, w.stalls, func(r command.JointRun) {
 		now := time.Now()
@@ -209,7 +210,8 @@ func (w *worker) serve(of *worker) {
 	})
 }
 
-// read reads from the first connections together, and returns from how many. Where it gets nothing, take reads once more, and finds out why.
+// read reads from a prefix of conns in one I/O batch, and returns the length of that prefix. If a connection yields no
+// data, collect reads from it again to find out why.
 func (w *worker) read(conns []*conn) (n int) {
 	s := &w.io
 	for ; n < min(len(conns), batchMax) && !s.full(); n++ {
@@ -229,7 +231,8 @@ func (w *worker) read(conns []*conn) (n int) {
 	return n
 }
 
-// prepareRead begins a connection's turn, and returns what to read into; nil where take has to decide.
+// prepareRead starts a connection's iteration, and returns the buffer for a batched read. It returns nil if the
+// connection should be left to collect.
 func (c *conn) prepareRead() []byte {
 	defer c.recoverPanic()
 	c.hasRead = false
@@ -244,7 +247,8 @@ func (c *conn) prepareRead() []byte {
 	return room
 }
 
-// postpone leaves what room and read have begun to the connection's next turn. Meanwhile a PUBLISH waits for the connection only if a SUBSCRIBE may have come.
+// postpone leaves a connection that was read, but doesn't fit into this iteration, for the next one. It clears the
+// subscribeBarrier's mark unless the input may contain a SUBSCRIBE.
 func (c *conn) postpone() {
 	if c.hasRead {
 		c.reader.postpone()
@@ -254,7 +258,8 @@ func (c *conn) postpone() {
 	}
 }
 
-// collect puts what has arrived on a connection into the batch, if its commands can be there.
+// collect parses a connection's input and adds the commands to the iteration's batches. If they can't be batched, it
+// moves the connection to a goroutine. ready is false while the node can't serve commands.
 func (w *worker) collect(c *conn, ready bool, now time.Time) {
 	defer c.recoverPanic()
 	if c.server.draining.Load() {
@@ -263,7 +268,7 @@ func (w *worker) collect(c *conn, ready bool, now time.Time) {
 	}
 	cmds, err := c.reader.Next(c.trusted || c.session.Authenticated())
 	switch {
-	case errors.Is(err, errReadLimit): // a part of a command
+	case errors.Is(err, errReadLimit): // Only part of a command has arrived.
 		c.session.Touch(now)
 		if c.reader.large() {
 			c.unpark(nil)
@@ -273,10 +278,10 @@ func (w *worker) collect(c *conn, ready bool, now time.Time) {
 		return
 	case errors.Is(err, errAgain):
 		if c.shrinkRequested.CompareAndSwap(true, false) {
-			_ = c.shrink() // of less
+			_ = c.shrink() // Usage can only shrink, so this evicts nothing.
 		}
 		if p := c.session.Pushes(); p != nil {
-			p.Leave() // others may have made them
+			p.Leave() // Another session may have created the push queue. Make it wake this loop.
 			if c.session.TakePushes() {
 				w.loop.answer([]reply{{conn: c}}, &w.io, now)
 				return
@@ -289,7 +294,7 @@ func (w *worker) collect(c *conn, ready bool, now time.Time) {
 		c.drop()
 		return
 	case err != nil:
-		c.unpark(nil) // its reader says it again
+		c.unpark(nil) // The goroutine gets the same error from the Reader, and handles it.
 		return
 	}
 	c.session.Touch(now)
@@ -298,7 +303,7 @@ func (w *worker) collect(c *conn, ready bool, now time.Time) {
 	case c.evicted.Load():
 		c.busy.Store(false)
 		c.trySendError(errMemory)
-		c.drop() // the account has seen it idle, and forgotten what it holds
+		c.drop() // The evictor may have seen the connection as idle and stopped counting its memory, so it must not execute.
 	case ready && w.joint.Add(c.session, cmds):
 		c.cost = connCost + len(cmds)
 		w.commands += len(cmds)
@@ -309,7 +314,7 @@ func (w *worker) collect(c *conn, ready bool, now time.Time) {
 	}
 }
 
-// recoverPanic ends a connection whose turn panics.
+// recoverPanic is deferred by code that serves a claimed connection, so that a panic closes only that connection.
 func (c *conn) recoverPanic() {
 	if r := recover(); r != nil {
 		c.server.Log.Error("connection panicked", "panic", fmt.Sprint(r), "stack", string(debug.Stack()))
@@ -319,14 +324,14 @@ func (c *conn) recoverPanic() {
 	}
 }
 
-// unclaim lets go of a connection that has been served, unless there is more to do.
+// unclaim makes a served connection idle, or requeues it if it may have more input.
 func (l *loop) unclaim(c *conn) {
 	if !c.reader.more() {
 		if !c.hup.Swap(false) && c.state.CompareAndSwap(stateClaimed, stateIdle) {
 			return
 		}
-		// Its next turn reads until the socket has nothing, so it sees whatever stateAgain tells of. A turn that only goes on with
-		// what is in the buffer doesn't: then stateAgain has to stay, since the event of what arrived comes once.
+		// Resetting stateAgain is safe here, because the next iteration reads the socket until it is empty. If that
+		// iteration only parses buffered input, stateAgain must stay, because epoll reports each event only once.
 		c.state.Store(stateClaimed)
 	}
 	l.requeue(c)

@@ -8,15 +8,17 @@ import (
 )
 
 const (
-	// activeFor is how long after a loop's last turn Yield expects another one.
+	// activeFor is how long after a loop's last iteration Yield assumes that clients are still active.
 	activeFor = 100 * time.Millisecond
-	// noYieldMax bounds how long Yield keeps the processor from other threads.
+	// noYieldMax bounds the time for which yieldThread skips its yields.
 	noYieldMax = time.Millisecond
 )
 
-// Yield lets others have the processor, clients first. Who works for long, on data of one namespace or on files, calls it every few
-// hundred microseconds. Where all processors are busy, the kernel and Go keep a loop whose clients have sent something waiting for one
-// of them, for some milliseconds each. Here its next turn comes at once.
+// Yield gives up the processor, preferably to waiting clients. Long-running work, such as a large command or file I/O,
+// should call it every few hundred microseconds.
+//
+// When all processors are busy, both the kernel and the Go scheduler can keep a loop with ready connections waiting for
+// milliseconds. Yield therefore checks each loop, and starts a worker for it on the current processor.
 func (s *Server) Yield() {
 	if loops := s.loops.Load(); loops != nil {
 		var last int64
@@ -26,27 +28,31 @@ func (s *Server) Yield() {
 		}
 		s.yieldThread(last)
 	}
-	runtime.Gosched() // to the workers that were just started
+	runtime.Gosched() // Run the workers that were just started.
 }
 
-// yieldThread lets the kernel run another thread, if there has been a turn lately. A thread that waits for this processor may have taken a client's event, or hold
-// a lock that the client's run needs, and the kernel would switch only at its next tick. Other programs may keep the processor for milliseconds, so after each
-// time all long work goes on for half as long as this one has waited, up to noYieldMax.
+// yieldThread lets the kernel run another thread, if a loop was active recently. A thread that waits for this processor
+// may have received a client's event or hold a lock that a command needs, and the kernel would otherwise switch only at
+// its next tick.
+//
+// The processor may instead go to another program for milliseconds. So that long work still progresses, all yields are
+// skipped afterwards for half of the time that this one took, up to noYieldMax.
 func (s *Server) yieldThread(last int64) {
 	began := time.Since(s.started)
 	if began-time.Duration(last) > activeFor || began < time.Duration(s.noYieldUntil.Load()) {
 		return
 	}
-	_, _, _ = syscall.Syscall(syscall.SYS_SCHED_YIELD, 0, 0, 0) // always succeeds
+	_, _, _ = syscall.Syscall(syscall.SYS_SCHED_YIELD, 0, 0, 0) // This always succeeds.
 	now := time.Since(s.started)
 	s.noYieldUntil.Store(int64(now + min((now-began)/2, noYieldMax)))
 }
 
-// startStandIn has a worker take turns if something has come to the loop, and nobody is at it: the one that polls may have been woken, and be
-// without a processor, as may be one that has just ended its turn. There is one visitor at a time.
+// startStandIn starts an extra worker if the loop has ready connections and no worker is collecting them. The polling
+// worker may have been woken but still be waiting for a processor, as may one that just finished an iteration. A loop
+// has at most one stand-in at a time.
 func (l *loop) startStandIn() {
 	if !l.mu.TryLock() {
-		return // somebody is at it
+		return // A worker is active.
 	}
 	defer l.mu.Unlock()
 	if l.standIn != nil || l.pollerActive() {
@@ -62,20 +68,21 @@ func (l *loop) startStandIn() {
 	go w.runStandIn()
 }
 
-// pollerActive reports whether the worker that polls does more than wait, or nobody is needed. The lock is held.
+// pollerActive reports whether a stand-in is unnecessary, because the polling worker is running or the loop is closed.
+// l.mu must be held.
 func (l *loop) pollerActive() bool { return l.closed || l.polling && !l.blocked }
 
-// tryPoll claims what has come for w, as poll does, but waits for nothing. The lock is held.
+// tryPoll is like poll, but doesn't block. It reports whether it has claimed any connections. l.mu must be held.
 func (l *loop) tryPoll(w *worker) bool {
-	// A raw call keeps Go's processor: others want the lock.
+	// A raw system call keeps the Go processor, so l.mu isn't held while waiting to get one back.
 	n, _, _ := syscall.RawSyscall6(syscall.SYS_EPOLL_PWAIT, uintptr(l.ep), uintptr(unsafe.Pointer(&w.events[0])), loopEvents, 0, 0, 0)
-	l.claim(w, max(int(n), 0)) // -1 is an interruption by a signal
-	l.signaled = false         // the bell's event may have been among them
+	l.claim(w, max(int(n), 0)) // n is -1 after EINTR.
+	l.signaled = false         // This call may have consumed the event of wakeFD, so allow another signal.
 	l.schedule(w)
 	return len(w.claimed) > 0
 }
 
-// runStandIn takes turns until nothing is left, or somebody else is at it.
+// runStandIn runs iterations until no connection is ready, or another worker takes over.
 func (w *worker) runStandIn() {
 	l := w.loop
 	defer l.workers.Done()
@@ -86,13 +93,13 @@ func (w *worker) runStandIn() {
 	}
 }
 
-// continueStandIn claims the next turn of a visitor, or ends its visit.
+// continueStandIn claims connections for the stand-in's next iteration. It returns false if the stand-in should exit.
 func (l *loop) continueStandIn(w *worker) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	polled := l.release(w) // then the worker that polls has a processor again
+	polled := l.release(w) // If connections were waiting, the polling worker has claimed them, so it is running again.
 	if l.standIn != w {
-		return false // it was stuck, and others have taken over
+		return false // w had stalled, and was replaced.
 	}
 	if !polled && !l.pollerActive() && l.tryPoll(w) {
 		return true
