@@ -102,7 +102,7 @@ func (b *aioBatcher) probe() error {
 	list := []socketIO{{fd: pair[0], b: []byte{1}}, {fd: pair[1], b: []byte{0}}, {fd: pair[1], b: []byte{0}}}
 	for i, opcode := range [...]uint16{aioWrite, aioRead, aioRead} {
 		if b.submit(opcode, list[i:i+1]) != 1 {
-			return errors.New("io_submit takes no socket")
+			return errors.New("io_submit rejects sockets")
 		}
 	}
 	if list[0].n != 1 || list[1].n != 1 || list[1].b[0] != 1 || !errors.Is(list[2].err, syscall.EAGAIN) {
@@ -159,7 +159,7 @@ func (b *aioBatcher) submit(opcode uint16, list []socketIO) int {
 		}
 		// The outcome of the remaining transfers is unknown. They keep EIO, which closes their connections.
 		if errno != 0 || n == 0 {
-			b.log.Error("the kernel doesn't tell the results of transfers on sockets: these connections end, and no more batches are made", "connections", left, "errno", int(errno))
+			b.log.Error("io_getevents returned no results: closing the affected connections, and no longer batching socket I/O", "connections", left, "errno", int(errno))
 			b.close()
 			break
 		}

@@ -37,19 +37,7 @@ type conn struct {
 	// anonymousEntry is the connection's element in Server.anonymous, if it was added there.
 	anonymousEntry *list.Element
 
-	// What the account of the memory was told; the connection's own.
-	reported          int
-	reportedAnonymous bool
-	// Guarded by the account.
-	held        int
-	unsent      int    // bytes of replies that wait for the peer
-	unsentIn    uint64 // the namespace that these count for
-	anonymous   bool
-	evicted     atomic.Bool // set under the account's lock
-	lingering   int         // what it held when it was cut, if it was executing
-	lingeringIn uint64      // the namespace that this counts for
-	wokenAt     time.Time   // the idle time for which shed has woken it
-
+	// The state of a parked connection.
 	loop            *loop
 	tenant          *loopTenant
 	cost            int          // Estimated from the last pipeline: see iterationCost.
@@ -65,12 +53,9 @@ type conn struct {
 	hasRead   bool // The socket was already read in this iteration of the loop.
 	readSince int  // Bytes read since the goroutine last called Yield.
 
+	mem     connMemory
 	barrier barrierMember
-
-	busy    atomic.Bool  // Commands are executing, or their replies haven't been passed to the sender yet.
-	writing atomic.Int64 // Unix milliseconds since when a write has waited; 0: none
-	awaits  atomic.Int64 // since when its goroutine has waited for the peer to take replies; 0: it doesn't
-	crowded atomic.Int64 // since when the peer has taken nothing while there is no room for more replies; 0: there is
+	busy    atomic.Bool // Commands are executing, or their replies haven't been passed to the sender yet.
 }
 
 // The values of conn.state, which say who serves the connection.
@@ -138,7 +123,7 @@ func (c *conn) serve(cmds []redcon.Command) {
 		}
 		c.barrier.setMarked(subscribes(cmds))
 		c.busy.Store(true)
-		if c.evicted.Load() {
+		if c.mem.evicted.Load() {
 			c.busy.Store(false)
 			c.trySendError(errMemory)
 			return // The evictor may have seen the connection as idle and stopped counting its memory, so it must not execute.
@@ -404,9 +389,9 @@ func (c *conn) stuck(now time.Time) string {
 	d := c.server.Limits.WriteTimeout
 	long := func(since int64) bool { return since != 0 && now.Sub(time.UnixMilli(since)) > d }
 	switch {
-	case long(c.writing.Load()) && c.vanished(d):
+	case long(c.out.writingSince.Load()) && c.vanished(d):
 		return "its peer does not answer any more"
-	case long(c.crowded.Load()) && (c.busy.Load() || c.unread()): // Client and server are each waiting for the other to read.
+	case long(c.out.fullSince.Load()) && (c.busy.Load() || c.unread()): // Client and server are each waiting for the other to read.
 		return "it sends more commands than there is room for replies, and reads none"
 	}
 	return ""

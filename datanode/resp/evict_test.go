@@ -66,7 +66,7 @@ func TestCutWhileItWaitsForALock(t *testing.T) {
 		until(t, "end or start of the command", func() bool {
 			m.mu.Lock()
 			defer m.mu.Unlock()
-			return s.evicted.Load() || (s.busy.Load() && s.held > size/2)
+			return s.mem.evicted.Load() || (s.busy.Load() && s.mem.held > size/2)
 		})
 		m.mu.Lock()
 		if sum := m.total + m.lingering; sum > bound+size {
@@ -106,11 +106,11 @@ func (r *rig) holder(t *testing.T, secret string, size int) *conn {
 	if secret != "" {
 		r.Do(t, s, "AUTH", secret)
 	}
-	c := &conn{server: r.server, raw: ours, nc: ours, session: s, held: size, anonymous: secret == ""}
+	c := &conn{server: r.server, raw: ours, nc: ours, session: s, mem: connMemory{held: size, anonymous: secret == ""}}
 	m := &r.server.memory
 	m.mu.Lock()
 	m.total += size
-	if c.anonymous {
+	if c.mem.anonymous {
 		m.anonymous += size
 	}
 	m.mu.Unlock()
@@ -141,7 +141,7 @@ func TestRoomIsMadeOfTenantsAfterTheAnonymous(t *testing.T) {
 		t.Errorf("%d of %d bytes are held, %d by the anonymous, %d by the dying", m.total, bound, m.anonymous, m.lingering)
 	}
 	for i, c := range append(anonymous, tenants...) {
-		if want := i < 3; c.evicted.Load() != want {
+		if want := i < 3; c.mem.evicted.Load() != want {
 			t.Errorf("connection %d: cut is %v, want %v", i, !want, want)
 		}
 	}
@@ -161,7 +161,7 @@ func TestReclaimMakesRoomToSpare(t *testing.T) {
 		}
 		evicted := func() (k int) {
 			for _, c := range all {
-				if c.evicted.Load() {
+				if c.mem.evicted.Load() {
 					k++
 				}
 			}

@@ -96,7 +96,7 @@ func newLoops(s *Server) []*loop {
 		loops = append(loops, l)
 	}
 	if err := openBatchers(loops); err != nil {
-		s.Log.Info("transfers on sockets are made one by one, which costs up to a fifth of the speed", "err", err)
+		s.Log.Info("socket I/O is not batched, which costs up to a fifth of the throughput", "err", err)
 	}
 	s.raised.Store(reserveProcessor(len(loops)))
 	for _, l := range loops {
@@ -313,7 +313,7 @@ func (c *conn) shutdownParked() { _ = syscall.Shutdown(c.fd, syscall.SHUT_RDWR) 
 var errAgain = errors.New("nothing to read")
 
 // errReadLimit means that a parked connection has used its one read of this iteration.
-var errReadLimit = errors.New("its turn is over")
+var errReadLimit = errors.New("already read in this iteration")
 
 func (c *conn) readParked(b []byte) (int, error) {
 	if c.hasRead {

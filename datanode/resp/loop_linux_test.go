@@ -129,7 +129,7 @@ func TestArrivalBehindALongBatch(t *testing.T) {
 	}
 	r.server.memory.mu.Lock()
 	defer r.server.memory.mu.Unlock()
-	if !held.wokenAt.IsZero() {
+	if !held.mem.shrunkAt.IsZero() {
 		t.Error("the connection slept until the server looked for idle ones")
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
@@ -21,7 +22,7 @@ const (
 )
 
 // errEvicted ends a connection that was evicted to free client memory. The sender also returns it after a failed write.
-var errEvicted = errors.New("the clients' buffers hold too much")
+var errEvicted = errors.New("client memory limit exceeded")
 
 // memoryAccount tracks the memory of all connections' buffers, which is limited by Limits.MemoryBytes: partly read
 // requests, parsed commands and unsent replies. The first startBytes of each connection aren't counted, because
@@ -39,6 +40,23 @@ type memoryAccount struct {
 	lingeringIn map[uint64]int
 }
 
+// connMemory is a connection's entry in the memoryAccount. All sizes are in bytes.
+type connMemory struct {
+	// The values that conn.account reported last. Only the goroutine that serves the connection uses them.
+	reported          int
+	reportedAnonymous bool
+
+	// The account's lock guards the other fields, but evicted may be read without it.
+	evicted     atomic.Bool
+	anonymous   bool
+	held        int       // Size of the connection's buffers.
+	unsent      int       // Size of the replies that are queued in the sender.
+	unsentIn    uint64    // The namespace that unsent counts for.
+	lingering   int       // The value of held at the eviction, if a command was executing then.
+	lingeringIn uint64    // The namespace that lingering counts for.
+	shrunkAt    time.Time // Start of the idle period in which shrinkIdle last woke the connection.
+}
+
 // backlog counts the connections of one namespace that have unsent replies, and the bytes of those replies.
 type backlog struct{ conns, bytes int }
 
@@ -54,15 +72,15 @@ const errMemory = string(command.ErrClientMemory)
 // account reports the size of the connection's buffers to the server, if it has changed since the last call. It returns
 // errEvicted once the connection has been evicted.
 func (c *conn) account() error {
-	if c.evicted.Load() {
+	if c.mem.evicted.Load() {
 		return errEvicted
 	}
 	size := c.reader.held() - startBytes + c.session.Held()
 	anonymous := !c.trusted && !c.session.Authenticated()
-	if size == c.reported && anonymous == c.reportedAnonymous {
+	if size == c.mem.reported && anonymous == c.mem.reportedAnonymous {
 		return nil
 	}
-	c.reported, c.reportedAnonymous = size, anonymous
+	c.mem.reported, c.mem.reportedAnonymous = size, anonymous
 	return c.server.charge(c, size, anonymous)
 }
 
@@ -105,12 +123,12 @@ func (s *Server) chargeAndEvict(c *conn, size int, anonymous bool) (evicted []ev
 	m := &s.memory
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if c.evicted.Load() {
+	if c.mem.evicted.Load() {
 		return nil, errEvicted
 	}
-	before := c.held
-	grown := size > c.held || anonymous != c.anonymous
-	m.set(c, size, c.unsent, anonymous)
+	before := c.mem.held
+	grown := size > c.mem.held || anonymous != c.mem.anonymous
+	m.set(c, size, c.mem.unsent, anonymous)
 	bound := int(s.Executor.Edge().MemoryBytes.Load())
 	switch namespace, spared := c.session.Owner(); {
 	case !grown:
@@ -122,11 +140,11 @@ func (s *Server) chargeAndEvict(c *conn, size int, anonymous bool) (evicted []ev
 	case m.total+s.Sessions.Aside() > bound || m.anonymous > bound/anonymousShare:
 		evicted = s.reclaim()
 	}
-	if c.evicted.Load() {
+	if c.mem.evicted.Load() {
 		// Buffers are charged before they are allocated, so the refused growth doesn't linger.
-		if refused := c.lingering - before; refused > 0 {
-			m.addLingering(c.lingeringIn, -refused)
-			c.lingering = before
+		if refused := c.mem.lingering - before; refused > 0 {
+			m.addLingering(c.mem.lingeringIn, -refused)
+			c.mem.lingering = before
 		}
 		return evicted, errEvicted
 	}
@@ -135,19 +153,19 @@ func (s *Server) chargeAndEvict(c *conn, size int, anonymous bool) (evicted []ev
 
 // set replaces c's entry in the account: the size of its buffers and of its unsent replies.
 func (m *memoryAccount) set(c *conn, held, unsent int, anonymous bool) {
-	m.total += held + unsent - c.held - c.unsent
-	if c.anonymous {
-		m.anonymous -= c.held + c.unsent
+	m.total += held + unsent - c.mem.held - c.mem.unsent
+	if c.mem.anonymous {
+		m.anonymous -= c.mem.held + c.mem.unsent
 	}
 	if anonymous {
 		m.anonymous += held + unsent
 	}
-	c.held, c.unsent, c.anonymous = held, unsent, anonymous
+	c.mem.held, c.mem.unsent, c.mem.anonymous = held, unsent, anonymous
 }
 
 // drop removes c's memory from the account.
 func (m *memoryAccount) drop(c *conn) {
-	m.addUnsent(c, -c.unsent)
+	m.addUnsent(c, -c.mem.unsent)
 	m.set(c, 0, 0, false)
 }
 
@@ -157,25 +175,25 @@ func (m *memoryAccount) addUnsent(c *conn, more int) {
 	if more == 0 {
 		return
 	}
-	if c.unsent == 0 {
-		c.unsentIn, _ = c.session.Owner()
-		if m.backlogs[c.unsentIn] == nil {
+	if c.mem.unsent == 0 {
+		c.mem.unsentIn, _ = c.session.Owner()
+		if m.backlogs[c.mem.unsentIn] == nil {
 			if m.backlogs == nil {
 				m.backlogs = make(map[uint64]*backlog)
 			}
-			m.backlogs[c.unsentIn] = new(backlog)
+			m.backlogs[c.mem.unsentIn] = new(backlog)
 		}
-		m.backlogs[c.unsentIn].conns++
+		m.backlogs[c.mem.unsentIn].conns++
 	}
-	d := m.backlogs[c.unsentIn]
+	d := m.backlogs[c.mem.unsentIn]
 	d.bytes += more
-	m.set(c, c.held, c.unsent+more, c.anonymous)
-	c.session.Owe(c.unsent)
-	if c.unsent > 0 {
+	m.set(c, c.mem.held, c.mem.unsent+more, c.mem.anonymous)
+	c.session.Owe(c.mem.unsent)
+	if c.mem.unsent > 0 {
 		return
 	}
 	if d.conns--; d.conns == 0 {
-		delete(m.backlogs, c.unsentIn)
+		delete(m.backlogs, c.mem.unsentIn)
 	}
 }
 
@@ -183,7 +201,7 @@ func (m *memoryAccount) addUnsent(c *conn, more int) {
 func (s *Server) addUnsent(c *conn, more int) {
 	s.memory.mu.Lock()
 	defer s.memory.mu.Unlock()
-	if !c.evicted.Load() { // An evicted connection is no longer in the account.
+	if !c.mem.evicted.Load() { // An evicted connection is no longer in the account.
 		s.memory.addUnsent(c, more)
 	}
 }
@@ -199,16 +217,16 @@ func (s *Server) unsent(c *conn) (bytes int, room bool) {
 	defer m.mu.Unlock()
 	most := int(s.Executor.Edge().MemoryBytes.Load()) / 4 * 3
 	switch {
-	case c.unsent == 0:
+	case c.mem.unsent == 0:
 		return 0, true
-	case c.anonymous || c.unsent >= s.Limits.OutputBytes:
-		return c.unsent, false
+	case c.mem.anonymous || c.mem.unsent >= s.Limits.OutputBytes:
+		return c.mem.unsent, false
 	case m.total+s.Sessions.Aside() <= most:
-		return c.unsent, true
+		return c.mem.unsent, true
 	}
-	d := m.backlogs[c.unsentIn]
+	d := m.backlogs[c.mem.unsentIn]
 	part := most / len(m.backlogs)
-	return c.unsent, d.bytes <= part || c.unsent <= part/d.conns
+	return c.mem.unsent, d.bytes <= part || c.mem.unsent <= part/d.conns
 }
 
 // addLingering adds more bytes, which may be negative, to the memory that a namespace's evicted connections still hold.
@@ -228,9 +246,9 @@ func (s *Server) release(c *conn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.drop(c)
-	m.addLingering(c.lingeringIn, -c.lingering)
-	c.lingering = 0
-	c.evicted.Store(true)
+	m.addLingering(c.mem.lingeringIn, -c.mem.lingering)
+	c.mem.lingering = 0
+	c.mem.evicted.Store(true)
 }
 
 // reclaim evicts connections until usage is an eighth below the limit that was exceeded. The margin keeps every small
@@ -245,7 +263,7 @@ func (s *Server) reclaim() (evicted []eviction) {
 	s.mu.Lock()
 	for c := range s.conns {
 		namespace, spared := c.session.Owner()
-		if c.evicted.Load() || c.memoryBytes() <= 0 || spared {
+		if c.mem.evicted.Load() || c.memoryBytes() <= 0 || spared {
 			continue
 		}
 		by[namespace] = append(by[namespace], c)
@@ -255,7 +273,7 @@ func (s *Server) reclaim() (evicted []eviction) {
 	bound := int(s.Executor.Edge().MemoryBytes.Load())
 	if share := bound / anonymousShare; m.anonymous > share {
 		for m.anonymous > share-share/8 {
-			c := largest(by[0], func(c *conn) bool { return c.anonymous })
+			c := largest(by[0], func(c *conn) bool { return c.mem.anonymous })
 			if c == nil {
 				break
 			}
@@ -290,7 +308,7 @@ func (s *Server) reclaim() (evicted []eviction) {
 func largest(list []*conn, may func(*conn) bool) *conn {
 	var most *conn
 	for _, c := range list {
-		if !c.evicted.Load() && may(c) && (most == nil || c.memoryBytes() > most.memoryBytes()) {
+		if !c.mem.evicted.Load() && may(c) && (most == nil || c.memoryBytes() > most.memoryBytes()) {
 			most = c
 		}
 	}
@@ -307,21 +325,21 @@ func (c *conn) pushBytes() int {
 }
 
 // memoryBytes returns the total by which c is ranked for eviction. The account's lock must be held.
-func (c *conn) memoryBytes() int { return c.held + c.unsent + c.pushBytes() }
+func (c *conn) memoryBytes() int { return c.mem.held + c.mem.unsent + c.pushBytes() }
 
 // evict marks c as evicted and removes it from the account. If c is executing, its buffers count as lingering.
 // s.memory.mu must be held, and the caller must close c after unlocking.
 func (s *Server) evict(c *conn) eviction {
 	e := eviction{c, c.memoryBytes()}
-	lingering := c.held
+	lingering := c.mem.held
 	s.memory.drop(c)
 	// Set evicted before reading busy. serve sets busy before it reads evicted, so at least one of the two sees the
 	// other.
-	c.evicted.Store(true)
+	c.mem.evicted.Store(true)
 	if c.busy.Load() {
-		c.lingering = lingering
-		c.lingeringIn, _ = c.session.Owner()
-		s.memory.addLingering(c.lingeringIn, lingering)
+		c.mem.lingering = lingering
+		c.mem.lingeringIn, _ = c.session.Owner()
+		s.memory.addLingering(c.mem.lingeringIn, lingering)
 	}
 	s.Sessions.Evict()
 	return e
@@ -333,8 +351,8 @@ func (s *Server) shrinkIdle(list []*conn, now time.Time) {
 	defer s.memory.mu.Unlock()
 	for _, c := range list {
 		last := c.session.LastActive()
-		if c.held > shrinkBytes && !c.busy.Load() && now.Sub(last) > shrinkAfter && !last.Equal(c.wokenAt) {
-			c.wokenAt = last // Wake it once per idle period: a partly read command may keep the buffer large.
+		if c.mem.held > shrinkBytes && !c.busy.Load() && now.Sub(last) > shrinkAfter && !last.Equal(c.mem.shrunkAt) {
+			c.mem.shrunkAt = last // Wake it once per idle period: a partly read command may keep the buffer large.
 			c.shrinkRequested.Store(true)
 			c.wake()
 		}
@@ -363,7 +381,7 @@ func (c *conn) shrink() error {
 // in the account, but may stay open for a while so that the client can read the error. Its replies must have been
 // passed to the sender.
 func (c *conn) abandon() {
-	if c.evicted.Load() {
+	if c.mem.evicted.Load() {
 		c.reader.discard()
 		c.session.Abandon()
 		c.server.release(c)

@@ -57,7 +57,7 @@ func TestVanishedPeer(t *testing.T) {
 	c.say(fmt.Sprintf("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", size, strings.Repeat("v", size)), 1)
 	served := r.conn(c)
 	_, _ = io.WriteString(c, "GET k\r\n")
-	until(t, "write that waits", func() bool { return served.writing.Load() != 0 })
+	until(t, "write that waits", func() bool { return served.out.writingSince.Load() != 0 })
 	until(t, "third question whether there is room", func() bool {
 		if served.vanished(0) {
 			t.Fatal("a peer is taken for gone that answers each time")

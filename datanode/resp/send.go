@@ -4,6 +4,7 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"time"
 
@@ -50,6 +51,11 @@ type sender struct {
 	stalled  bool          // No progress since sentSeen was read. Only the connection's goroutine uses it.
 	sentSeen int           // The value of sent that the connection's goroutine saw last.
 	routines sync.WaitGroup
+
+	// Times in Unix milliseconds that other goroutines read. Each is 0 while its condition doesn't hold.
+	writingSince atomic.Int64 // A blocking write is in progress.
+	blockedSince atomic.Int64 // The connection's goroutine waits for the client to read.
+	fullSince    atomic.Int64 // No more replies may be queued, and the client has read nothing.
 }
 
 // piece is a chunk of unsent replies.
@@ -274,12 +280,12 @@ func (o *sender) notify() {
 func (c *conn) write(b []byte) error {
 	for first := true; first || len(b) > 0; first = false {
 		n := min(len(b), writeChunk)
-		c.writing.Store(time.Now().UnixMilli())
+		c.out.writingSince.Store(time.Now().UnixMilli())
 		err := c.tls.finish()
 		if err == nil && n > 0 {
 			_, err = c.nc.Write(b[:n])
 		}
-		c.writing.Store(0)
+		c.out.writingSince.Store(0)
 		if err != nil {
 			return err
 		}
@@ -299,8 +305,8 @@ func (c *conn) write(b []byte) error {
 func (c *conn) awaitRoom() error {
 	o := &c.out
 	var t *time.Timer
-	defer c.crowded.Store(0)
-	defer c.awaits.Store(0)
+	defer c.out.fullSince.Store(0)
+	defer c.out.blockedSince.Store(0)
 	for {
 		o.mu.Lock()
 		broken, taken, unsent := o.broken, o.sent, len(o.pieces) > 0
@@ -310,21 +316,21 @@ func (c *conn) awaitRoom() error {
 		}
 		if taken != o.sentSeen {
 			o.sentSeen, o.stalled = taken, false
-			c.crowded.Store(0)
+			c.out.fullSince.Store(0)
 		}
 		ahead, room := c.server.unsent(c)
 		if !unsent || room && (ahead <= aheadBytes || o.stalled) {
 			return nil
 		}
-		if !room && c.crowded.Load() == 0 {
-			c.crowded.Store(time.Now().UnixMilli())
+		if !room && c.out.fullSince.Load() == 0 {
+			c.out.fullSince.Store(time.Now().UnixMilli())
 		}
 		wait := aheadWait
 		if o.stalled {
 			wait = roomEvery
 		}
 		if t == nil {
-			c.awaits.Store(time.Now().UnixMilli())
+			c.out.blockedSince.Store(time.Now().UnixMilli())
 			t = time.NewTimer(wait)
 			defer t.Stop()
 		} else {
@@ -343,10 +349,10 @@ func (c *conn) awaitRoom() error {
 func (c *conn) finishSending() bool {
 	o := &c.out
 	var late <-chan time.Time
-	if c.evicted.Load() {
+	if c.mem.evicted.Load() {
 		late = time.After(hangUpWait)
 	}
-	c.awaits.Store(time.Now().UnixMilli()) // Never reset, because the connection is closing.
+	c.out.blockedSince.Store(time.Now().UnixMilli()) // Never reset, because the connection is closing.
 	for {
 		o.mu.Lock()
 		broken, done := o.broken, len(o.pieces) == 0 && !o.running

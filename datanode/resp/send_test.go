@@ -96,7 +96,7 @@ func TestSlowPeerIsKept(t *testing.T) {
 	c.say(fmt.Sprintf("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", size, strings.Repeat("v", size)), 1)
 	served := r.conn(c)
 	_, _ = io.WriteString(c, "GET k\r\nPING\r\n")
-	until(t, "write that waits", func() bool { return served.writing.Load() != 0 })
+	until(t, "write that waits", func() bool { return served.out.writingSince.Load() != 0 })
 	if why := served.stuck(time.Now().Add(time.Hour)); why != "" {
 		t.Errorf("it would be cut: %s", why)
 	}

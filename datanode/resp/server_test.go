@@ -281,9 +281,9 @@ func TestDrainLosesNoReply(t *testing.T) {
 	_ = c.Conn.(*net.TCPConn).SetReadBuffer(64 << 10)
 	c.say(fmt.Sprintf("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", size, strings.Repeat("v", size)), 1)
 	served := r.conn(c)
-	until(t, "end of the write of OK", func() bool { return served.writing.Load() == 0 })
+	until(t, "end of the write of OK", func() bool { return served.out.writingSince.Load() == 0 })
 	_, _ = io.WriteString(c, "GET k\r\n")
-	until(t, "write that waits", func() bool { return served.writing.Load() != 0 })
+	until(t, "write that waits", func() bool { return served.out.writingSince.Load() != 0 })
 	_, _ = io.WriteString(c, "PING\r\n")
 	stopped := make(chan struct{})
 	go func() {

@@ -305,7 +305,7 @@ func (b *subscribeBarrier) scan(by *conn) (list []pendingSubscribe) {
 // stalled by a slow client for more than aheadWait, or is itself a waiting publisher. Of two waiting publishers only
 // the later one waits for the other, which prevents a deadlock.
 func (c *conn) excused(by *conn) bool {
-	own, other, since := by.barrier.waitOrder.Load(), c.barrier.waitOrder.Load(), c.awaits.Load()
+	own, other, since := by.barrier.waitOrder.Load(), c.barrier.waitOrder.Load(), c.out.blockedSince.Load()
 	return c.session.Waiting() || since != 0 && time.Now().UnixMilli()-since > aheadWait.Milliseconds() || other != 0 && (own == 0 || own < other)
 }
 

@@ -171,7 +171,7 @@ func TestPublishWaitsForNoSlowReader(t *testing.T) {
 	c.say(fmt.Sprintf("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", len(value), value), 1)
 	served := r.conn(c)
 	_, _ = io.WriteString(c, "GET k\r\n")
-	until(t, "reply that waits", func() bool { return served.writing.Load() != 0 })
+	until(t, "reply that waits", func() bool { return served.out.writingSince.Load() != 0 })
 	_, _ = io.WriteString(c, "*x\r\n") // malformed: it ends once its replies were taken
 	until(t, "end of what it has sent", func() bool { return !served.unread() })
 	until(t, "publisher that goes on", func() bool { return len(in.scan(by)) == 0 })

@@ -300,7 +300,7 @@ func (w *worker) collect(c *conn, ready bool, now time.Time) {
 	c.session.Touch(now)
 	c.busy.Store(true)
 	switch {
-	case c.evicted.Load():
+	case c.mem.evicted.Load():
 		c.busy.Store(false)
 		c.trySendError(errMemory)
 		c.drop() // The evictor may have seen the connection as idle and stopped counting its memory, so it must not execute.
