@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // attack has the tests of this file run in the sizes of real attacks: gigabytes, thousands of connections, minutes.
@@ -140,7 +141,7 @@ const (
 // Peers that never read what they ask for are cut when their replies take too much, and nobody else is.
 func TestSlowReaders(t *testing.T) {
 	const value = 4 << 20
-	n, limit := sized(1000, 60), sized(256<<20, 16<<20)
+	n, limit := sized(1000, sizetest.Pick(t, 20, 60)), sized(256<<20, 16<<20)
 	r := start(t, false, Limits{MemoryBytes: limit, WriteTimeout: time.Minute})
 	c := r.as(t, commandtest.AWriteSecret)
 	c.say(fmt.Sprintf("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", value, strings.Repeat("v", value)), 1)
@@ -155,7 +156,7 @@ func TestSlowReaders(t *testing.T) {
 
 // Values that are announced and sent but for the end: their buffers are real.
 func TestUnfinishedValues(t *testing.T) {
-	value, n, limit := sized(512<<20, 8<<20), sized(12, 20), sized(1<<30, 24<<20)
+	value, n, limit := sized(512<<20, 8<<20), sized(12, sizetest.Pick(t, 8, 20)), sized(1<<30, 24<<20)
 	r := start(t, false, Limits{MemoryBytes: limit})
 	payload := bytes.Repeat([]byte("v"), 1<<20)
 	r.watched(t, uint64(limit+n*room+slack+value), func() {
@@ -175,7 +176,7 @@ func TestUnfinishedValues(t *testing.T) {
 
 // The largest value goes through, one byte more is refused in Redis' words.
 func TestLargestValue(t *testing.T) {
-	value := sized(512<<20, 8<<20)
+	value := sized(512<<20, sizetest.Pick(t, 2<<20, 8<<20))
 	r := start(t, false, Limits{Reader: ReaderLimits{BulkBytes: value}})
 	c := r.as(t, commandtest.AWriteSecret)
 	_ = c.SetDeadline(time.Now().Add(5 * time.Minute))
@@ -201,7 +202,7 @@ func TestLargestValue(t *testing.T) {
 
 // A command of many arguments costs several times its bytes, and is cut by them.
 func TestCommandsOfManyArguments(t *testing.T) {
-	n, limit := sized(100, 20), sized(256<<20, 16<<20)
+	n, limit := sized(100, sizetest.Pick(t, 4, 20)), sized(256<<20, 16<<20)
 	r := start(t, false, Limits{MemoryBytes: limit})
 	payload := []byte(strings.Repeat("$1\r\na\r\n", 100_000))
 	r.watched(t, uint64(limit+n*room+2*slack), func() {
@@ -220,7 +221,7 @@ func TestCommandsOfManyArguments(t *testing.T) {
 // A command larger than a query may be ends its connection.
 func TestTooLargeCommands(t *testing.T) {
 	r := start(t, false, Limits{Reader: ReaderLimits{QueryBytes: 4 << 20}})
-	for range 3 {
+	for range sizetest.Pick(t, 1, 3) {
 		c := r.as(t, commandtest.AWriteSecret)
 		_, _ = io.WriteString(c, "*1000\r\n"+strings.Repeat("$100000\r\n"+strings.Repeat("v", 100_000)+"\r\n", 50))
 		if got := c.ends(); got != "-ERR Protocol error: too big query\r\n" && got != "" { // a reset may take the words away
@@ -231,7 +232,7 @@ func TestTooLargeCommands(t *testing.T) {
 
 // Pipelines without an end, some read and some not, are executed in parts.
 func TestEndlessPipelines(t *testing.T) {
-	n := sized(200, 20)
+	n := sized(200, sizetest.Pick(t, 6, 20))
 	r := start(t, false, Limits{MemoryBytes: 16 << 20, WriteTimeout: time.Second})
 	payload := []byte(strings.Repeat("*1\r\n$4\r\nPING\r\n*2\r\n$4\r\nECHO\r\n$1\r\nx\r\n", 5000))
 	r.watched(t, uint64(16<<20+n*room+slack), func() {
@@ -256,7 +257,7 @@ func TestEndlessPipelines(t *testing.T) {
 
 // Commands that come byte by byte, from many at once, are answered, and cost no more than others.
 func TestDrips(t *testing.T) {
-	n := sized(2000, 100)
+	n := sized(2000, sizetest.Pick(t, 30, 100))
 	r := start(t, false, Limits{})
 	text := "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$10\r\n0123456789\r\n"
 	r.watched(t, uint64(n*room+slack), func() {
@@ -282,7 +283,7 @@ func TestDrips(t *testing.T) {
 
 // An idle connection costs at most 32 KiB, also after it had large buffers: heap and stacks of both of its ends.
 func TestIdleConnections(t *testing.T) {
-	n := sized(10_000, 1000)
+	n := sized(10_000, sizetest.Pick(t, 150, 1000))
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
 		t.Fatal(err)

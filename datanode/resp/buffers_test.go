@@ -1,10 +1,14 @@
 package resp
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/atolldb/atoll/internal/sizetest"
+)
 
 func TestSizeClasses(t *testing.T) {
 	before, last := 0, -1
-	for size := keepBytes + 1; size < 64<<20; size += size/53 + 1 {
+	for size := keepBytes + 1; size < sizetest.Pick(t, 2<<20, 64<<20); size += size/53 + 1 {
 		rounded, class := sizeClass(size)
 		if rounded < size || rounded > size+size/8+1 {
 			t.Errorf("%d bytes become %d", size, rounded)

@@ -6,11 +6,12 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // A client that sends all of a command before it reads gets the error for the bound that it has passed, not a broken pipe.
 func TestErrorOfOversizedCommandIsRead(t *testing.T) {
-	const parts = 512 // of 64 KiB: more than the sockets' buffers hold
+	parts := sizetest.Pick(t, 192, 512) // of 64 KiB: more than the sockets' buffers hold
 	part := "$65536\r\n" + strings.Repeat("v", 64<<10) + "\r\n"
 	for name, test := range map[string]struct {
 		limits     Limits

@@ -16,7 +16,9 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/atolldb/atoll/rpc/seedtest"
 	"github.com/tidwall/redcon"
 )
 
@@ -30,12 +32,13 @@ func TestLoops(t *testing.T) {
 func testLoops(t *testing.T, r *rig) {
 	t.Helper()
 	var wg sync.WaitGroup
+	seed := seedtest.Seed(t)
 	for id := range 40 {
 		c := r.dial(t)
 		wg.Go(func() {
-			rng := rand.New(rand.NewPCG(1, uint64(id)))
+			rng := rand.New(rand.NewPCG(seed, uint64(id)))
 			n := 0
-			for range 150 {
+			for range sizetest.Pick(t, 15, 150) {
 				var send, want strings.Builder
 				for range 1 + rng.IntN(20) {
 					switch rng.IntN(8) {
@@ -291,17 +294,19 @@ func TestStuckHelper(t *testing.T) {
 	_, _ = io.WriteString(reader, "STALLREAD\r\n")
 	_, _ = io.WriteString(writer, "STALLWRITE\r\n")
 	_, _ = io.WriteString(other, "INCR n\r\n")
+	for _, c := range conns {
+		until(t, "arrival of the command", c.unread)
+	}
 	w := newWorker(conns[0].loop)
 	w.claimed = conns
 	last := make(chan struct{})
 	go func() {
 		defer close(last)
-		time.Sleep(10 * time.Millisecond) // all three have arrived
 		w.iterate()
 	}()
 	<-stalled
 	<-stalled
-	if got := other.say("", 1); got != ":1\r\n" { // it waits 20 s at most
+	if got := other.say("", 1); got != ":1\r\n" {
 		t.Errorf("got %q", got)
 	}
 	free()
@@ -399,16 +404,18 @@ func TestDurableWriteBesideAStuckRead(t *testing.T) {
 	conns := r.held(t)
 	_, _ = io.WriteString(reader, "STALL\r\n")
 	_, _ = io.WriteString(writer, "INCR n\r\n")
+	for _, c := range conns {
+		until(t, "arrival of the command", c.unread)
+	}
 	w := newWorker(conns[0].loop)
 	w.claimed = conns
 	last := make(chan struct{})
 	go func() {
 		defer close(last)
-		time.Sleep(10 * time.Millisecond) // both have arrived
 		w.iterate()
 	}()
 	<-stalled
-	if got := writer.say("", 1); got != ":1\r\n" { // it waits 20 s at most
+	if got := writer.say("", 1); got != ":1\r\n" {
 		t.Errorf("got %q", got)
 	}
 	free()
@@ -454,15 +461,16 @@ func TestLoopsUnderChurn(t *testing.T) {
 	r := start(t, true, Limits{MemoryBytes: 8 << 20, MaxClients: 60})
 	large := "*3\r\n$3\r\nSET\r\n$1\r\nl\r\n$300000\r\n" + strings.Repeat("v", 300_000) + "\r\n"
 	var wg sync.WaitGroup
-	end := time.Now().Add(time.Duration(sized(20, 2)) * time.Second)
+	end := time.Now().Add(sized(20*time.Second, sizetest.Pick(t, 200*time.Millisecond, 2*time.Second)))
 	wg.Go(func() {
 		for time.Now().Before(end) {
 			r.server.Yield()
 		}
 	})
+	seed := seedtest.Seed(t)
 	for id := range 40 {
 		wg.Go(func() {
-			rng := rand.New(rand.NewPCG(2, uint64(id)))
+			rng := rand.New(rand.NewPCG(seed, uint64(id)))
 			for time.Now().Before(end) {
 				nc, err := net.Dial("tcp", r.addr)
 				if err != nil {
@@ -572,7 +580,7 @@ func TestConnectionsAreAlwaysThere(t *testing.T) {
 			}
 		}
 	}()
-	for range 100 { // parked, and with a goroutine again
+	for range sizetest.Pick(t, 5, 100) { // parked, and with a goroutine again
 		c.say("PING\r\n", 1)
 		for range parkAfter {
 			c.say("PING\r\n", 1)

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/internal/sizetest"
 	"golang.org/x/sys/unix"
 )
 
@@ -35,6 +36,7 @@ func loopback(t *testing.T, up bool) {
 
 // TestVanishedPeer: a peer whose host is silent is told from one that reads slowly, and cut.
 func TestVanishedPeer(t *testing.T) {
+	sizetest.LongOnly(t)   // It waits for several of the kernel's zero-window probes.
 	runtime.LockOSThread() // for good: the thread ends with the test, and its namespace with the last socket
 	if err := unix.Unshare(unix.CLONE_NEWNET); err != nil {
 		t.Skip("no network namespace of its own: ", err)

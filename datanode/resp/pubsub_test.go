@@ -3,6 +3,7 @@ package resp
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
@@ -16,11 +17,12 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/redis/go-redis/v9"
 )
 
-var pubsubMany = flag.Int("pubsub.subscribers", 300, "connections that TestManySubscribers has listen to one channel")
+var pubsubMany = flag.Int("pubsub.subscribers", 0, "connections that TestManySubscribers has listen to one channel")
 
 // TestConversations holds what connections of one server hear of each other against redis-server. To write its answers
 // into the file: go test ./datanode/resp -run TestConversations/redis -rewrite
@@ -147,7 +149,8 @@ func TestManySubscribers(t *testing.T) {
 	r := start(t, true, Limits{})
 	var ready, all sync.WaitGroup
 	const messages = 20
-	for i := range *pubsubMany {
+	subscribers := cmp.Or(*pubsubMany, sizetest.Pick(t, 40, 300))
+	for i := range subscribers {
 		c := r.as(t, commandtest.AReadSecret)
 		if i%2 == 0 {
 			c.say("HELLO 3\r\n", 26)
@@ -182,7 +185,7 @@ func TestManySubscribers(t *testing.T) {
 	ready.Wait()
 	p := r.as(t, commandtest.AWriteSecret)
 	for i := range messages {
-		if got := p.say("PUBLISH c "+strconv.Itoa(i)+"\r\n", 1); got != fmt.Sprintf(":%d\r\n", *pubsubMany) {
+		if got := p.say("PUBLISH c "+strconv.Itoa(i)+"\r\n", 1); got != fmt.Sprintf(":%d\r\n", subscribers) {
 			t.Errorf("PUBLISH answered %q", got)
 		}
 	}

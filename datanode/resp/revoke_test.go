@@ -1,6 +1,7 @@
 package resp
 
 import (
+	"cmp"
 	"flag"
 	"fmt"
 	"slices"
@@ -11,12 +12,13 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 var (
-	revokeTrials = flag.Int("revoke.trials", 50, "tokens that TestRevocationCuts revokes; with 1,000 and more the 99th percentile is required to be below 200 ms")
-	revokeIdle   = flag.Int("revoke.idle", 200, "connections of other tokens that TestRevocationCuts keeps")
+	revokeTrials = flag.Int("revoke.trials", 0, "tokens that TestRevocationCuts revokes; with 1,000 and more the 99th percentile is required to be below 200 ms")
+	revokeIdle   = flag.Int("revoke.idle", 0, "connections of other tokens that TestRevocationCuts keeps")
 )
 
 // next installs a change of the view.
@@ -30,14 +32,14 @@ func (r *rig) next(t testing.TB, f *atollpb.ViewFrame) {
 // the revocation had been told is executed.
 func TestRevocationCuts(t *testing.T) {
 	r := start(t, true, Limits{})
-	trials, now := *revokeTrials, time.Now()
+	trials, now := cmp.Or(*revokeTrials, sizetest.Pick(t, 15, 50)), time.Now()
 	f := &atollpb.ViewFrame{}
 	for i := range trials {
 		f.Tokens = append(f.Tokens, commandtest.Token(fmt.Sprint("t", i), commandtest.AID, fmt.Sprint("secret", i), atollpb.Role_ROLE_READ_WRITE))
 	}
 	r.next(t, f)
 	var idle []*client
-	for range *revokeIdle {
+	for range cmp.Or(*revokeIdle, sizetest.Pick(t, 20, 200)) {
 		c := r.as(t, commandtest.BWriteSecret)
 		c.say("PING\r\n", 1)
 		idle = append(idle, c)

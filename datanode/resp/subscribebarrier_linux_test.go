@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/tidwall/redcon"
 )
 
@@ -34,7 +35,7 @@ func TestSubscribeBeforePublish(t *testing.T) {
 		}
 	})
 	for subscribe, publish := range kinds {
-		for i := range 80 {
+		for i := range sizetest.Pick(t, 12, 80) {
 			before := r.Registry.Total()
 			c := r.dial(t)
 			switch i % 4 {

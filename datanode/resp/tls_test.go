@@ -21,6 +21,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
@@ -268,6 +269,7 @@ func readFile(t *testing.T, name string) string {
 // A handshake that never ends, one that is too long, and none at all: the accept loop goes on meanwhile, and the
 // peer is cut. Nobody is spared for being local.
 func TestUnfinishedHandshakes(t *testing.T) {
+	sizetest.LongOnly(t) // It waits for a timeout that is long enough for a handshake on a busy machine.
 	a := newAuthority(t)
 	cert, key := a.issue("server", 2)
 	r := serveTLS(t, true, Limits{AuthTimeout: 10 * time.Second}, tlsfiles.Files{Cert: cert, Key: key})

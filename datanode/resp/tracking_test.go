@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/compare"
+	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
 // TestTracking has many clients cache what they read, while all of them write and delete, empty databases, and set what runs out. None sees a
@@ -30,15 +32,16 @@ func TestTracking(t *testing.T) {
 		}
 		cachers[i] = c
 	}
+	seed, steps := seedtest.Seed(t), sizetest.Pick(t, 250, 1000)
 	var last atomic.Int64
 	var all sync.WaitGroup
 	for i, c := range cachers {
 		all.Go(func() {
-			rng, most := rand.New(rand.NewPCG(1, uint64(i))), 100
+			rng, most := rand.New(rand.NewPCG(seed, uint64(i))), 100
 			if i >= len(cachers)/2 {
 				most = 89 // what the event loop executes: these clients stay there
 			}
-			for range 1000 {
+			for range steps {
 				if _, err := c.Do(cacherSteps(rng, &last, most)...); err != nil {
 					t.Errorf("client %d: %v", i, err)
 					return
@@ -55,7 +58,7 @@ func TestTracking(t *testing.T) {
 		}
 		heard += c.Invalidated
 	}
-	if t.Logf("%d copies were invalidated, %d were left", heard, kept); heard < 1000 || kept < 20 {
+	if t.Logf("%d copies were invalidated, %d were left", heard, kept); heard < steps || kept < 20 {
 		t.Error("too few to say anything")
 	}
 }
