@@ -19,14 +19,14 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// notary notes flushes, and loses its answer to the first call.
-type notary struct {
+// flushRecorder notes flushes, and loses its answer to the first call.
+type flushRecorder struct {
 	atollpb.UnimplementedMetadataServer
 	calls chan *atollpb.NamespacesRequest
 	once  sync.Once
 }
 
-func (m *notary) Namespaces(_ context.Context, r *atollpb.NamespacesRequest) (*atollpb.NamespacesResponse, error) {
+func (m *flushRecorder) Namespaces(_ context.Context, r *atollpb.NamespacesRequest) (*atollpb.NamespacesResponse, error) {
 	lost := false
 	m.once.Do(func() { lost = true })
 	m.calls <- r
@@ -59,8 +59,8 @@ func (w watchedFlushes) settle() {
 }
 
 // The metadata service is told of flushes once the cluster's format version has room for them, and of each under one id.
-func TestFlushesAreTold(t *testing.T) {
-	m := &notary{calls: make(chan *atollpb.NamespacesRequest, 16)}
+func TestFlushesAreReported(t *testing.T) {
+	m := &flushRecorder{calls: make(chan *atollpb.NamespacesRequest, 16)}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -273,8 +273,8 @@ func TestDiscardData(t *testing.T) {
 	}
 }
 
-// TestDiscardCutShort: a crash in the middle of a discarding is made good by the next start.
-func TestDiscardCutShort(t *testing.T) {
+// TestInterruptedDiscard: a crash in the middle of a discarding is made good by the next start.
+func TestInterruptedDiscard(t *testing.T) {
 	dir := used(t)
 	if err := os.WriteFile(filepath.Join(dir, discardFile), nil, 0o600); err != nil {
 		t.Fatal(err)

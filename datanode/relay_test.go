@@ -19,15 +19,15 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// islander is a node that leads by itself, and knows others as its replicas.
-type islander struct {
+// testNode is a node that leads by itself, and knows others as its replicas.
+type testNode struct {
 	*Node
 	t    *testing.T
 	stop func() // stops that
 }
 
 // serveCluster serves the node's services at its address.
-func (i *islander) serveCluster() {
+func (i *testNode) serveCluster() {
 	i.t.Helper()
 	l, err := net.Listen("tcp", i.cfg.ClusterAddr)
 	if err != nil {
@@ -47,14 +47,14 @@ func (i *islander) serveCluster() {
 	i.t.Cleanup(func() { i.stop() })
 }
 
-// islands returns nodes that serve clients and are one group; nobody is there that they had it from.
-func islands(t *testing.T, ids ...string) []*islander {
+// startGroup returns nodes that serve clients and are one group; nobody is there that they had it from.
+func startGroup(t *testing.T, ids ...string) []*testNode {
 	t.Helper()
-	var list []*islander
+	var list []*testNode
 	for _, id := range ids {
 		c := config(t, t.TempDir())
 		c.NodeID, c.ClusterAddr = id, porttest.Addr(t)
-		i := &islander{Node: open(t, c), t: t}
+		i := &testNode{Node: open(t, c), t: t}
 		i.serveCluster()
 		list = append(list, i)
 	}
@@ -86,7 +86,7 @@ func islands(t *testing.T, ids ...string) []*islander {
 }
 
 // find returns once what clients of the node publish reaches those of another one.
-func (i *islander) find(other *islander) {
+func (i *testNode) find(other *testNode) {
 	i.t.Helper()
 	c := other.client("")
 	channel := "found by " + i.cfg.NodeID // messages of the other nodes may still be on their way
@@ -110,7 +110,7 @@ func (i *islander) find(other *islander) {
 }
 
 // show installs a view in which the node is the primary, and the others are its replicas.
-func (i *islander) show(revision uint64, members ...*islander) {
+func (i *testNode) show(revision uint64, members ...*testNode) {
 	i.t.Helper()
 	g := &atollpb.Group{
 		Id: i.member.GroupID(), Primary: i.cfg.NodeID, PrimaryIncarnation: i.identity.Incarnation(), Epoch: 3, HistoryId: "h",
@@ -158,7 +158,7 @@ type redisClient struct {
 }
 
 // client connects to the node, and authenticates if there is a secret.
-func (i *islander) client(secret string) *redisClient {
+func (i *testNode) client(secret string) *redisClient {
 	i.t.Helper()
 	nc, err := net.Dial("tcp", i.cfg.RESPAddr)
 	if err != nil {
@@ -209,7 +209,7 @@ func texts(v compare.Value) string {
 
 // TestMessagesReachEveryNode: from whichever node, in the order of each publisher, in its namespace only, and once.
 func TestMessagesReachEveryNode(t *testing.T) {
-	nodes := islands(t, "n1", "n2", "n3")
+	nodes := startGroup(t, "n1", "n2", "n3")
 	const each = 200
 	var listeners, others []*redisClient
 	for _, n := range nodes {
@@ -268,7 +268,7 @@ func TestMessagesReachEveryNode(t *testing.T) {
 // TestEventsWaitForTheirWrites: who is told of a write by a node that hasn't applied it yet is told when it has, and of what came
 // behind it after that. Other namespaces don't wait, and nobody waits for ever.
 func TestEventsWaitForTheirWrites(t *testing.T) {
-	nodes := islands(t, "n1", "n2")
+	nodes := startGroup(t, "n1", "n2")
 	one, two := nodes[1].client(""), nodes[1].client("secret-of-two")
 	one.do("SUBSCRIBE", "c")
 	two.do("SUBSCRIBE", "c")

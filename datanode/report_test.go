@@ -46,7 +46,7 @@ func (l *leader) Report(_ context.Context, r *atollpb.ReportRequest) (*atollpb.R
 }
 
 // What tokens and namespaces use reaches the leader, also if a report is lost.
-func TestReportTellsTheUse(t *testing.T) {
+func TestReportIncludesUsage(t *testing.T) {
 	l := &leader{reports: make(chan *atollpb.NodeReport, 1), lost: make(chan struct{})}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -132,8 +132,8 @@ func installUser(t *testing.T, n *Node) {
 	}
 }
 
-// TestReportNamesAnyPath: a report that names a path which isn't UTF-8 can be sent.
-func TestReportNamesAnyPath(t *testing.T) {
+// TestReportWithInvalidUTF8Path: a report that names a path which isn't UTF-8 can be sent.
+func TestReportWithInvalidUTF8Path(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "donn\xe9es")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)

@@ -16,7 +16,7 @@ import (
 // saved makes a save of a node that leads, and returns its directory.
 func saved(t *testing.T) string {
 	t.Helper()
-	dir := kept(t)
+	dir := directoryWithRows(t)
 	t.Run("save", func(t *testing.T) {
 		n := open(t, config(t, dir))
 		n.lead(t)

@@ -13,8 +13,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// kept makes a directory of a node that was a primary, with rows of namespaces 2 ("a") and 3 ("b").
-func kept(t *testing.T) string {
+// directoryWithRows makes a directory of a node that was a primary, with rows of namespaces 2 ("a") and 3 ("b").
+func directoryWithRows(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	t.Run("keep", func(t *testing.T) {
@@ -109,7 +109,7 @@ func TestVerifyDirectory(t *testing.T) {
 		}, "", "which the stored view of revision 3 doesn't know", []string{"id 2"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			dir := kept(t)
+			dir := directoryWithRows(t)
 			c.change(t, dir)
 			sum, found := verifyDir(t, dir)
 			if c.what == "" && c.file == "" {

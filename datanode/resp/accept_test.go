@@ -113,7 +113,7 @@ func TestRejectedConnectionsAreCounted(t *testing.T) {
 }
 
 // A guesser of tokens is cut by the time to authenticate though it is never idle, and doesn't hold up the end.
-func TestGuessersAreCut(t *testing.T) {
+func TestTokenGuesserHitsAuthTimeout(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		l := newScript()
 		r := serve(t, Limits{AuthTimeout: time.Minute, DrainTimeout: time.Hour}, Listener{Listener: l})
@@ -156,7 +156,7 @@ func TestGuessersAreCut(t *testing.T) {
 }
 
 // Whoever takes every place without a token can't keep out those that have one.
-func TestStrangersMakeWay(t *testing.T) {
+func TestUnauthenticatedConnectionsAreDisplaced(t *testing.T) {
 	r := start(t, false, Limits{MaxClients: 5})
 	tenant := r.as(t, commandtest.AdminSecret) // who sees the node's counters
 	var silent []*client
@@ -197,7 +197,7 @@ func TestStrangersMakeWay(t *testing.T) {
 }
 
 // Those that come and go while there is room leave nothing behind.
-func TestStrangersThatEndAreForgotten(t *testing.T) {
+func TestClosedConnectionsLeaveAnonymousList(t *testing.T) {
 	r := start(t, false, Limits{})
 	for range 3 {
 		c := r.dial(t)

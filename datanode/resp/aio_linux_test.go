@@ -99,8 +99,8 @@ func testBatcher(t *testing.T, b *aioBatcher) {
 	}
 }
 
-// TestTurnEndsWithinABatch: of connections that were read together, those beyond a turn's commands wait for the next turn, although no event tells of them again.
-func TestTurnEndsWithinABatch(t *testing.T) {
+// TestIterationEndsWithinIOBatch: of connections that were read together, those beyond a turn's commands wait for the next turn, although no event tells of them again.
+func TestIterationEndsWithinIOBatch(t *testing.T) {
 	r := start(t, true, Limits{Threads: 1})
 	const conns, commands = 8, iterationCommands / 3
 	pipeline := strings.Repeat("PING\r\n", commands)

@@ -256,7 +256,7 @@ func TestEndlessPipelines(t *testing.T) {
 }
 
 // Commands that come byte by byte, from many at once, are answered, and cost no more than others.
-func TestDrips(t *testing.T) {
+func TestCommandsSentByteByByte(t *testing.T) {
 	n := sized(2000, sizetest.Pick(t, 30, 100))
 	r := start(t, false, Limits{})
 	text := "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$10\r\n0123456789\r\n"
@@ -326,7 +326,7 @@ func TestIdleConnections(t *testing.T) {
 }
 
 // The buffer of a large command is gone with it, though its connection stays and says nothing more.
-func TestLargeArgumentsAreLetGo(t *testing.T) {
+func TestLargeArgumentsAreFreed(t *testing.T) {
 	const size = 8 << 20
 	r := start(t, false, Limits{})
 	c := r.as(t, commandtest.AWriteSecret)

@@ -21,8 +21,8 @@ func (s silent) Keep(uint64, store.Durability) error {
 	return store.ErrMaybe
 }
 
-// TestSyncerWaitsOnce: where the group doesn't answer, replies that came together wait for that together, not one after another.
-func TestSyncerWaitsOnce(t *testing.T) {
+// TestCommitWaiterTimesOutOnce: where the group doesn't answer, replies that came together wait for that together, not one after another.
+func TestCommitWaiterTimesOutOnce(t *testing.T) {
 	b := commandtest.New(t)
 	asked := new(atomic.Int64)
 	b.Node.Data.KeptBy(silent{asked})

@@ -8,8 +8,8 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 )
 
-// TestConfigSetOfTheEdge: what an admin sets holds for the connections that there are, and for those that come.
-func TestConfigSetOfTheEdge(t *testing.T) {
+// TestConfigSetOfServerLimits: what an admin sets holds for the connections that there are, and for those that come.
+func TestConfigSetOfServerLimits(t *testing.T) {
 	r := start(t, false, Limits{MaxClients: 1, ClientsMost: 3, MemoryBytes: 64 << 20})
 	admin := r.as(t, commandtest.AdminSecret)
 	set := func(line, want string) {

@@ -44,7 +44,7 @@ func TestTimeToAuthenticateBeginsAgainAtReset(t *testing.T) {
 	check("reset", 2*time.Minute, "it did not authenticate")
 }
 
-func TestWhatMovesIsNotIdle(t *testing.T) {
+func TestSlowTransferIsNotIdle(t *testing.T) {
 	b := commandtest.New(t)
 	now := time.Now()
 	b.Env.Clock = func() time.Time { return now }

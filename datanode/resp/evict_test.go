@@ -43,7 +43,7 @@ func until(t testing.TB, what string, f func() bool) {
 }
 
 // What a connection holds that was cut while it waits for a lock counts until it has ended.
-func TestCutWhileItWaitsForALock(t *testing.T) {
+func TestEvictionWhileWaitingForLock(t *testing.T) {
 	const bound, size = 8 << 20, 3 << 20
 	r := start(t, false, Limits{MemoryBytes: bound})
 	lease, err := r.Node.Acquire(0)
@@ -129,7 +129,7 @@ func (r *rig) holder(t *testing.T, secret string, size int) *conn {
 }
 
 // What the anonymous have lost isn't theirs any more when the largest namespace is looked for.
-func TestRoomIsMadeOfTenantsAfterTheAnonymous(t *testing.T) {
+func TestReclaimEvictsAnonymousFirst(t *testing.T) {
 	const bound = 8 << 20
 	r := start(t, false, Limits{MemoryBytes: bound})
 	anonymous := []*conn{r.holder(t, "", 3<<20), r.holder(t, "", 3<<20)}
@@ -148,7 +148,7 @@ func TestRoomIsMadeOfTenantsAfterTheAnonymous(t *testing.T) {
 }
 
 // One reclaim makes room for many growths: each looks at every connection.
-func TestReclaimMakesRoomToSpare(t *testing.T) {
+func TestReclaimLeavesMargin(t *testing.T) {
 	const bound, n = 8 << 20, 128
 	r := start(t, false, Limits{MemoryBytes: bound})
 	for _, tt := range []struct {
@@ -199,7 +199,7 @@ func (l *lines) Handle(_ context.Context, record slog.Record) error {
 }
 
 // Those without a token can't fill the disk with log lines.
-func TestOutsidersLinesAreFew(t *testing.T) {
+func TestLogLinesAreRateLimited(t *testing.T) {
 	for what, provoke := range map[string]func(*testing.T, *rig, *script){
 		"cross-protocol": func(t *testing.T, _ *rig, l *script) {
 			c := l.dial(t)
@@ -232,7 +232,7 @@ func TestOutsidersLinesAreFew(t *testing.T) {
 }
 
 // Who is cut isn't told that nothing was executed while the reply of a command that was is still to be sent.
-func TestWhoIsCutIsToldTheTruth(t *testing.T) {
+func TestEvictionErrorNeverReplacesPendingReply(t *testing.T) {
 	for who, pings := range map[string]int{"goroutine": 0, "loop": 2 * parkAfter} {
 		r := start(t, false, Limits{})
 		c := r.as(t, commandtest.AWriteSecret)
@@ -265,7 +265,7 @@ func TestWhoIsCutIsToldTheTruth(t *testing.T) {
 }
 
 // A connection that was cut may go on sending for a minute, and isn't on the account then. It holds nothing meanwhile.
-func TestCutConnectionsLetGo(t *testing.T) {
+func TestEvictedConnectionsFreeMemory(t *testing.T) {
 	const bound, size = 8 << 20, 1 << 20
 	r := start(t, false, Limits{MemoryBytes: bound})
 	set := fmt.Sprintf("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", size, strings.Repeat("v", size))

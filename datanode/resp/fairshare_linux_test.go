@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-// TestRation: a turn serves connections of each namespace up to what it may cost, those that have waited first, and
+// TestFairShare: a turn serves connections of each namespace up to what it may cost, those that have waited first, and
 // forgets none.
-func TestRation(t *testing.T) {
+func TestFairShare(t *testing.T) {
 	l := &loop{tenants: make(map[uint64]*loopTenant)}
 	conns := func(namespace uint64, n, cost int) []*conn {
 		tenant := &loopTenant{namespace: namespace, conns: n}
@@ -44,8 +44,8 @@ func TestRation(t *testing.T) {
 	}
 }
 
-// TestOneTurnOfANamespace: a second worker serves other namespaces alone, and what it has left is served once the first one's turn is over.
-func TestOneTurnOfANamespace(t *testing.T) {
+// TestOneWorkerPerNamespace: a second worker serves other namespaces alone, and what it has left is served once the first one's turn is over.
+func TestOneWorkerPerNamespace(t *testing.T) {
 	busy, other := &loopTenant{namespace: 1}, &loopTenant{namespace: 2}
 	l := &loop{tenants: map[uint64]*loopTenant{1: busy, 2: other}}
 	late, quiet := &conn{tenant: busy}, &conn{tenant: other}

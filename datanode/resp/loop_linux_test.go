@@ -73,8 +73,8 @@ func testLoops(t *testing.T, r *rig) {
 	wg.Wait()
 }
 
-// TestLoopsLeaveAProcessor: where there is one only, a loop that waits would have all else wait for 10 ms and more.
-func TestLoopsLeaveAProcessor(t *testing.T) {
+// TestLoopsReserveProcessor: where there is one only, a loop that waits would have all else wait for 10 ms and more.
+func TestLoopsReserveProcessor(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	r := start(t, true, Limits{Threads: 2})
 	r.dial(t).say("PING\r\n", 1)
@@ -211,8 +211,8 @@ func TestSlowReaderOfALoop(t *testing.T) {
 	r.parkAgain(t, 2, slow)
 }
 
-// TestStalledTurn: while a turn of the loop waits, others go on: those that came with it, and those that come later.
-func TestStalledTurn(t *testing.T) {
+// TestStalledIteration: while a turn of the loop waits, others go on: those that came with it, and those that come later.
+func TestStalledIteration(t *testing.T) {
 	stalled, release := make(chan struct{}, 8), make(chan struct{})
 	stall := family.Spec{Name: "stall", Arity: 1, Flags: family.FlagReadOnly | family.FlagShort, Scope: family.ScopeTenant}
 	stall.Run = func(c *family.Ctx) {
@@ -558,8 +558,8 @@ func TestProcessorsAreFollowed(t *testing.T) {
 	}
 }
 
-// TestConnectionsAreAlwaysThere: whoever asks something of a connection, or ends it, finds its descriptor also while it changes hands.
-func TestConnectionsAreAlwaysThere(t *testing.T) {
+// TestDescriptorAvailableWhileParking: whoever asks something of a connection, or ends it, finds its descriptor also while it changes hands.
+func TestDescriptorAvailableWhileParking(t *testing.T) {
 	r := start(t, true, Limits{})
 	c := r.dial(t)
 	served := r.conn(c)

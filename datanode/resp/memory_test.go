@@ -46,7 +46,7 @@ func (c *client) part(size, sent int) {
 	}
 }
 
-func TestTheLargestOfTheLargestNamespaceIsCut(t *testing.T) {
+func TestEvictsLargestOfLargestNamespace(t *testing.T) {
 	r := start(t, false, Limits{MemoryBytes: 8 << 20})
 	var many []*client
 	for i := range 12 { // b holds 5.4 MiB in all, none of it much; the one is what makes room enough
@@ -75,7 +75,7 @@ func TestTheLargestOfTheLargestNamespaceIsCut(t *testing.T) {
 	}
 }
 
-func TestTheAnonymousHoldLess(t *testing.T) {
+func TestAnonymousMemoryShare(t *testing.T) {
 	r := start(t, false, Limits{MemoryBytes: 8 << 20, AuthTimeout: time.Hour})
 	var hogs []*client
 	for range 40 { // each near what one may hold before authentication
@@ -99,7 +99,7 @@ func TestTheAnonymousHoldLess(t *testing.T) {
 }
 
 // A reply that grows within one command is on the account too.
-func TestAReplyIsCutWhileItGrows(t *testing.T) {
+func TestEvictionWhileReplyGrows(t *testing.T) {
 	r := start(t, false, Limits{MemoryBytes: 4 << 20})
 	c := r.as(t, commandtest.AWriteSecret)
 	value := strings.Repeat("v", 1<<20)
@@ -140,7 +140,7 @@ func TestOptionsBehindALargeValue(t *testing.T) {
 }
 
 // Who is cut while a command arrives reads an error once all of it is sent, and another one that is cut for it reads one, too.
-func TestWhoIsCutIsTold(t *testing.T) {
+func TestEvictedClientGetsError(t *testing.T) {
 	r := start(t, false, Limits{MemoryBytes: 4 << 20})
 	const want = "-" + errMemory + "\r\n"
 	c := r.as(t, commandtest.AWriteSecret)
@@ -175,7 +175,7 @@ func TestNoEvictIsForAdmins(t *testing.T) {
 	}
 }
 
-func TestIdleConnectionsShedTheirBuffers(t *testing.T) {
+func TestIdleConnectionsShrinkBuffers(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		l := newScript()
 		r := serve(t, Limits{}, Listener{Listener: l})
@@ -209,7 +209,7 @@ func TestIdleConnectionsShedTheirBuffers(t *testing.T) {
 
 // Who is cut for its own reply, and reads none of those before, ends nevertheless: what it holds isn't on the account any more, and as long as
 // it is there others have less.
-func TestWhoIsCutIsNotWaitedFor(t *testing.T) {
+func TestEvictedClientIsNotWaitedFor(t *testing.T) {
 	r := start(t, false, Limits{MemoryBytes: 16 << 20})
 	c := r.as(t, commandtest.AWriteSecret)
 	value := strings.Repeat("v", 1<<20)

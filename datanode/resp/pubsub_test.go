@@ -115,9 +115,9 @@ func TestSubscriberThatDoesNotRead(t *testing.T) {
 	until(t, "nothing to wait", func() bool { return r.Registry.Pushed() == 0 })
 }
 
-// TestWhatWaitsIsOnTheAccount: of client-memory, so that the connection for which most waits is cut, though each may have
+// TestQueuedMessagesCountAsClientMemory: of client-memory, so that the connection for which most waits is cut, though each may have
 // as much.
-func TestWhatWaitsIsOnTheAccount(t *testing.T) {
+func TestQueuedMessagesCountAsClientMemory(t *testing.T) {
 	r := start(t, true, Limits{MemoryBytes: 32 << 20})
 	publisher, other := r.as(t, commandtest.AWriteSecret), r.listen(t, commandtest.BWriteSecret, "c")
 	for i := range 8 {
@@ -192,9 +192,9 @@ func TestManySubscribers(t *testing.T) {
 	all.Wait()
 }
 
-// TestComingAndGoing: while others publish, nothing of a channel comes before the confirmation of the begin or after that
+// TestSubscribeAndUnsubscribeDuringPublish: while others publish, nothing of a channel comes before the confirmation of the begin or after that
 // of the end, and replies and messages stay whole.
-func TestComingAndGoing(t *testing.T) {
+func TestSubscribeAndUnsubscribeDuringPublish(t *testing.T) {
 	r := start(t, true, Limits{})
 	ctx, stop := context.WithCancel(t.Context())
 	var all sync.WaitGroup

@@ -108,7 +108,7 @@ func TestReaderBeforeAuthentication(t *testing.T) {
 	}
 }
 
-func TestReaderLetsGoOfLargeBuffers(t *testing.T) {
+func TestReaderFreesLargeBuffers(t *testing.T) {
 	input := "*2\r\n$4\r\nECHO\r\n$8000000\r\n" + strings.Repeat("v", 8000000) + "\r\n"
 	r := NewReader(strings.NewReader(input), ReaderLimits{})
 	if _, err := r.Next(true); err != nil {

@@ -17,8 +17,8 @@ import (
 )
 
 var (
-	revokeTrials = flag.Int("revoke.trials", 0, "tokens that TestRevocationCuts revokes; with 1,000 and more the 99th percentile is required to be below 200 ms")
-	revokeIdle   = flag.Int("revoke.idle", 0, "connections of other tokens that TestRevocationCuts keeps")
+	revokeTrials = flag.Int("revoke.trials", 0, "tokens that TestRevocationClosesConnections revokes; with 1,000 and more the 99th percentile is required to be below 200 ms")
+	revokeIdle   = flag.Int("revoke.idle", 0, "connections of other tokens that TestRevocationClosesConnections keeps")
 )
 
 // next installs a change of the view.
@@ -30,7 +30,7 @@ func (r *rig) next(t testing.TB, f *atollpb.ViewFrame) {
 
 // A revoked token's connections end at once, idle or busy, parked or not, and none of their commands that was sent after
 // the revocation had been told is executed.
-func TestRevocationCuts(t *testing.T) {
+func TestRevocationClosesConnections(t *testing.T) {
 	r := start(t, true, Limits{})
 	trials, now := cmp.Or(*revokeTrials, sizetest.Pick(t, 15, 50)), time.Now()
 	f := &atollpb.ViewFrame{}
@@ -106,7 +106,7 @@ func TestRevocationCuts(t *testing.T) {
 }
 
 // A token that expires takes its idle connections with it.
-func TestExpiryCutsIdleConnections(t *testing.T) {
+func TestExpiryClosesIdleConnections(t *testing.T) {
 	r := start(t, true, Limits{})
 	token := commandtest.Token("t-short", commandtest.AID, "short", atollpb.Role_ROLE_READ_WRITE)
 	r.next(t, &atollpb.ViewFrame{Tokens: []*atollpb.Token{token}})

@@ -106,8 +106,8 @@ func TestSlowPeerIsKept(t *testing.T) {
 	}
 }
 
-// TestPeersThatOweShareTheRoom: where replies that wait have filled the room for them, those wait who hold more than their part.
-func TestPeersThatOweShareTheRoom(t *testing.T) {
+// TestUnsentRepliesShareMemory: where replies that wait have filled the room for them, those wait who hold more than their part.
+func TestUnsentRepliesShareMemory(t *testing.T) {
 	const mib = 1 << 20
 	r := start(t, false, Limits{MemoryBytes: 8 * mib}) // 6 MiB of it for replies that wait
 	many := []*conn{r.holder(t, commandtest.AWriteSecret, 0), r.holder(t, commandtest.AWriteSecret, 0), r.holder(t, commandtest.AWriteSecret, 0)}
@@ -140,8 +140,8 @@ func TestPeersThatOweShareTheRoom(t *testing.T) {
 	}
 }
 
-// TestPeerThatEndsItsSideReadsOn: as one does that is fed by a pipe.
-func TestPeerThatEndsItsSideReadsOn(t *testing.T) {
+// TestHalfClosedClientGetsReplies: as one does that is fed by a pipe.
+func TestHalfClosedClientGetsReplies(t *testing.T) {
 	const times, size = 1500, 15_000
 	r := start(t, true, Limits{})
 	c := r.dial(t)

@@ -230,7 +230,7 @@ func TestTimeLimits(t *testing.T) {
 	idle.ends()
 }
 
-func TestStalledPeerIsCut(t *testing.T) {
+func TestStalledClientIsClosed(t *testing.T) {
 	r := start(t, true, Limits{WriteTimeout: time.Millisecond, OutputBytes: 1 << 20})
 	c := r.dial(t)
 	c.say("SET k "+strings.Repeat("v", 60<<10)+"\r\n", 1)

@@ -79,8 +79,8 @@ func (r *rig) settled() bool {
 	return true
 }
 
-// TestPublishWaitsForNoStranger: neither for another namespace, nor for one who can't subscribe yet, nor for two that wait for each other.
-func TestPublishWaitsForNoStranger(t *testing.T) {
+// TestPublishIgnoresUnrelatedConnections: neither for another namespace, nor for one who can't subscribe yet, nor for two that wait for each other.
+func TestPublishIgnoresUnrelatedConnections(t *testing.T) {
 	r := start(t, false, Limits{})
 	a, b, own := r.as(t, commandtest.AWriteSecret), r.as(t, commandtest.BWriteSecret), r.as(t, commandtest.AWriteSecret)
 	a.say("PUBLISH c m\r\n", 1)
@@ -120,7 +120,7 @@ func TestPublishWaitsForNoStranger(t *testing.T) {
 	}
 }
 
-func TestNamesOfSubscribing(t *testing.T) {
+func TestSubscribeCommandNames(t *testing.T) {
 	for text, want := range map[string]bool{
 		"subscribe a\r\n": true, "PING\r\nPSUBSCRIBE a": true, "*2\r\n$10\r\nssubscribe\r\n$1\r\na\r\n": true, "punsubscribe": true, "UnSubscribe": true,
 		"": false, "subscrib": false, "SET k subscribe\r\n": false, "*1\r\n$4\r\nPING\r\n": false, "xsubscribe": false, "s\np\nu\n": false,
@@ -134,8 +134,8 @@ func TestNamesOfSubscribing(t *testing.T) {
 	}
 }
 
-// TestArrivalsOfWhoComesBack: a connection that was in another namespace meanwhile is waited for again.
-func TestArrivalsOfWhoComesBack(t *testing.T) {
+// TestBarrierAfterNamespaceChange: a connection that was in another namespace meanwhile is waited for again.
+func TestBarrierAfterNamespaceChange(t *testing.T) {
 	r := start(t, false, Limits{})
 	publisher, c := r.as(t, commandtest.AWriteSecret), r.as(t, commandtest.AWriteSecret)
 	served := r.conn(c) // has a goroutine from now on, and so one descriptor

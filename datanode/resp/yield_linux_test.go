@@ -96,8 +96,8 @@ func TestLongReadsYield(t *testing.T) {
 	}
 }
 
-// TestYieldLeavesTheBell: who takes the bell's event away from the worker that waits lets it be rung again.
-func TestYieldLeavesTheBell(t *testing.T) {
+// TestYieldKeepsWakeupWorking: who takes the bell's event away from the worker that waits lets it be rung again.
+func TestYieldKeepsWakeupWorking(t *testing.T) {
 	r := start(t, true, Limits{})
 	r.dial(t).say("PING\r\n", 1)
 	r.parked(t, 1)
@@ -124,9 +124,9 @@ func TestYieldLeavesTheBell(t *testing.T) {
 	}
 }
 
-// TestStuckVisitorIsReplaced: what a visitor has left for its next turn goes to the worker that polls once the visitor is stuck, and
+// TestStuckStandInIsReplaced: what a visitor has left for its next turn goes to the worker that polls once the visitor is stuck, and
 // Yield may start another.
-func TestStuckVisitorIsReplaced(t *testing.T) {
+func TestStuckStandInIsReplaced(t *testing.T) {
 	r := start(t, true, Limits{})
 	c := r.dial(t)
 	c.say("PING\r\n", 1)
