@@ -111,7 +111,8 @@ func (n *Node) openParts() error {
 		FS: vfs.Default, Dir: n.cfg.Dir, GroupID: tenant.GroupID(n.identity.Joined().GetGroup()), NodeID: n.cfg.NodeID, Incarnation: n.identity.Incarnation(),
 		ClusterAddr: n.cfg.ClusterAddr, ClusterID: n.identity.ClusterID, SentinelAddr: n.cfg.sentinelAddr(),
 		BootID: bootID(n.cfg.Dir), HadData: n.identity.HasData(), Views: n.views, Options: n.storeOptions,
-		Peers: n.placement, NoteData: n.identity.NoteData, BeginEpoch: n.beginEpoch, Lease: n.askLease, ChangeGroup: n.changeGroup, Conn: n.conns.Get,
+		Peers: n.placement, NoteData: n.identity.NoteData, BeginEpoch: n.beginEpoch, Lease: n.askLease, TimeoutScale: n.cfg.TimeoutScale,
+		ChangeGroup: n.changeGroup, Conn: n.conns.Get,
 		BytesPerSecond: n.cfg.SyncRateBytes, SnapshotIdle: n.cfg.SnapshotIdle, ComparePerSecond: n.cfg.CompareRateBytes, SavesKept: n.cfg.SavesKept, Now: time.Now, Logger: n.cfg.Log,
 		AutoSavesEvery: n.cfg.AutoSavesEvery, AutoSavesKept: n.cfg.AutoSavesKept, Lost: n.lostValues(),
 	})
