@@ -41,12 +41,12 @@ func (n *Node) hasApplied(index uint64) bool {
 }
 
 // Forward implements command.Node. It has the primary execute a session's writes.
-func (n *Node) Forward(ctx context.Context, session command.ForwardSession, calls [][][]byte, reply func(command.ForwardReply)) error {
+func (n *Node) Forward(ctx context.Context, session command.ForwardOrigin, calls [][][]byte, reply func(command.ForwardReply)) error {
 	return n.forwardClient.Forward(ctx, session, calls, reply)
 }
 
 // Visit implements command.Node. It returns a forwarded session on the primary.
-func (n *Node) Visit(from command.ForwardSession) command.Visit {
+func (n *Node) Visit(from command.ForwardOrigin) command.PrimarySession {
 	return n.forwardClient.NewSession(from)
 }
 

@@ -22,8 +22,8 @@ func (n *Node) Metrics(namespaces int) []prometheus.Collector {
 		relay.Metrics(func() *relay.Relay { return n.relay }),
 		replication.Metrics(func() *replication.Member { return n.member }),
 		tenant.Metrics(func() *tenant.Views { return n.views }),
-		command.Metrics(func() command.Scene {
-			return command.Scene{Executor: n.executor, View: n.views.Current(), Store: n.member.Store()}
+		command.Metrics(func() command.MetricsSource {
+			return command.MetricsSource{Executor: n.executor, View: n.views.Current(), Store: n.member.Store()}
 		}, namespaces),
 	)
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// storeHandle implements command.Lease. It pairs an entered generation of the store with a view that is new enough for
+// storeHandle implements command.StoreHandle. It pairs an entered generation of the store with a view that is new enough for
 // its data. All callers that acquire the same pair share one handle, so Acquire normally doesn't allocate.
 type storeHandle struct {
 	views   *tenant.Views
@@ -26,7 +26,7 @@ type storeHandle struct {
 //
 // It enters the store before it compares the revisions. A replica waits for all entered readers before it applies an
 // entry that needs a newer view, so the comparison stays true until Release.
-func (n *Node) Acquire(_ uint64) (command.Lease, error) {
+func (n *Node) Acquire(_ uint64) (command.StoreHandle, error) {
 	for {
 		s := n.member.Store()
 		switch {
@@ -64,20 +64,20 @@ func (n *Node) handleFor(s *store.Store, in *store.Door, v *tenant.View) *storeH
 	return h
 }
 
-// View implements command.Lease.
+// View implements command.StoreHandle.
 func (h *storeHandle) View() *tenant.View { return h.view }
 
-// Group implements command.Lease.
+// Group implements command.StoreHandle.
 func (h *storeHandle) Group() *atollpb.Group { return h.group }
 
-// Store implements command.Lease.
+// Store implements command.StoreHandle.
 func (h *storeHandle) Store() *store.Store { return h.store }
 
-// Primary implements command.Lease.
+// Primary implements command.StoreHandle.
 func (h *storeHandle) Primary() bool { return h.primary }
 
-// Newest implements command.Lease.
+// Newest implements command.StoreHandle.
 func (h *storeHandle) Newest() *tenant.View { return h.views.Current() }
 
-// Release implements command.Lease.
+// Release implements command.StoreHandle.
 func (h *storeHandle) Release() { h.in.Leave() }

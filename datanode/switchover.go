@@ -14,7 +14,7 @@ import (
 const answerTime = 2 * time.Second
 
 // HandOver implements command.Node. It asks the metadata service for a switchover, and waits for the resulting view.
-func (n *Node) HandOver(ctx context.Context, call command.HandOver) (refused string, err error) {
+func (n *Node) HandOver(ctx context.Context, call command.Switchover) (refused string, err error) {
 	r := &atollpb.HandOverRequest{
 		ClusterId: n.identity.ClusterID(), NodeId: n.cfg.NodeID, Target: call.To, Reason: "FAILOVER", TimeoutMs: call.Timeout.Milliseconds(), Abort: call.Abort,
 		TokenId: call.TokenID, ClientAddr: strings.ToValidUTF8(call.Client, "?"),

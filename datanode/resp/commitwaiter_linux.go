@@ -14,14 +14,14 @@ import (
 type commitWaiter struct {
 	mu      sync.Mutex
 	replies []reply
-	entries []*command.Unsettled // The log entries that the replies wait for.
+	entries []*command.PendingCommit // The log entries that the replies wait for.
 	running bool
 
 	io ioBatch // Used only by the running goroutine.
 }
 
 // send queues replies, to be sent as soon as the entry u is durable.
-func (s *commitWaiter) send(l *loop, replies []reply, u *command.Unsettled) {
+func (s *commitWaiter) send(l *loop, replies []reply, u *command.PendingCommit) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.replies = append(s.replies, replies...)
@@ -36,7 +36,7 @@ func (s *commitWaiter) send(l *loop, replies []reply, u *command.Unsettled) {
 func (s *commitWaiter) run(l *loop) {
 	defer l.workers.Done()
 	var replies []reply
-	var entries []*command.Unsettled
+	var entries []*command.PendingCommit
 	for {
 		s.mu.Lock()
 		s.replies, replies = replies, s.replies
@@ -70,8 +70,8 @@ func (s *commitWaiter) run(l *loop) {
 
 // answerInDoubt handles replies whose commit has failed. It sends them after all if the next epoch commits their
 // entries. Otherwise it replaces them with errors, or closes the connection where that isn't possible.
-func (l *loop) answerInDoubt(replies []reply, entries []*command.Unsettled, failed error) {
-	if !command.Survive(entries) {
+func (l *loop) answerInDoubt(replies []reply, entries []*command.PendingCommit, failed error) {
+	if !command.SurviveEpochChange(entries) {
 		replies = slices.DeleteFunc(replies, func(r reply) bool {
 			ends := !r.conn.session.Unsure(r.n, failed)
 			if ends {

@@ -37,7 +37,7 @@ func TestCommitWaiterTimesOutOnce(t *testing.T) {
 			t.Fatal("GET doesn't join")
 		}
 	}
-	j.Execute(new(command.JointScratch), nil, func(r command.JointRun) { s.entries = append(s.entries, r.Unsettled) })
+	j.Execute(new(command.BatchScratch), nil, func(r command.BatchResult) { s.entries = append(s.entries, r.Unsettled) })
 	j.End()
 	if len(s.entries) != 2 || s.entries[0] == nil {
 		t.Fatalf("%d runs wait", len(s.entries))

@@ -41,7 +41,7 @@ const (
 //
 // The simple design, a goroutine per connection, pays for a wakeup, an extra read and a commit with every command of a
 // client that doesn't pipeline. A loop instead waits for many connections at once. Each iteration reads all that are
-// ready, executes their commands in cross-connection batches (command.Joint), and writes the replies.
+// ready, executes their commands in cross-connection batches (command.Batcher), and writes the replies.
 //
 // A loop must never block for long, because all its connections would wait. The rules are:
 //

@@ -17,27 +17,27 @@ import (
 // worker is a goroutine that runs iterations of a loop, together with the buffers that it reuses.
 type worker struct {
 	loop       *loop
-	joint      *command.Joint
-	scratch    command.JointScratch
+	batcher    *command.Batcher
+	scratch    command.BatchScratch
 	events     [loopEvents]syscall.EpollEvent
 	claimed    []*conn
 	tenants    []*loopTenant // The namespaces of the claimed connections. Guarded by the loop's mutex.
 	replies    []reply
 	io         ioBatch
-	conns      []*conn // The connections whose commands were added to joint, in that order.
-	commands   int     // Number of commands that were added to joint.
+	conns      []*conn // The connections whose commands were added to batcher, in that order.
+	commands   int     // Number of commands that were added to batcher.
 	alarm      *time.Timer
 	alarmShort bool // The alarm was shortened to stallAfter.
 	stalls     func()
 
 	mu      sync.Mutex
-	open    bool    // Other workers may help to execute joint. mu guards this field and the next.
+	open    bool    // Other workers may help to execute batcher. mu guards this field and the next.
 	of      *worker // The worker whose batches this one is executing, which may be itself.
 	helpers sync.WaitGroup
 }
 
 func newWorker(l *loop) *worker {
-	w := &worker{loop: l, joint: l.server.Executor.NewJoint()}
+	w := &worker{loop: l, batcher: l.server.Executor.NewJoint()}
 	w.alarm = time.AfterFunc(time.Hour, w.replace)
 	w.alarm.Stop()
 	w.stalls = w.shortenAlarm
@@ -147,7 +147,7 @@ func (w *worker) help(stuck *worker) {
 func (w *worker) iterate() {
 	now := time.Now()
 	w.loop.lastIteration.Store(int64(now.Sub(w.loop.server.started)))
-	ready := w.joint.Begin()
+	ready := w.batcher.Begin()
 	w.commands = 0
 	read := 0 // Number of connections that have been read.
 	for i, c := range w.claimed {
@@ -169,7 +169,7 @@ func (w *worker) iterate() {
 		if len(w.conns) > 0 {
 			w.execute()
 		}
-		w.joint.End()
+		w.batcher.End()
 	}
 	clear(w.conns)
 	w.conns = w.conns[:0]
@@ -179,7 +179,7 @@ func (w *worker) iterate() {
 
 // execute executes the iteration's batches. If that stalls, other workers help, and execute waits for them.
 func (w *worker) execute() {
-	w.joint.Order()
+	w.batcher.Order()
 	w.mu.Lock()
 	w.open, w.of = true, w
 	w.mu.Unlock()
@@ -194,7 +194,7 @@ func (w *worker) execute() {
 
 // serve executes those batches of the worker of that nobody has started, and sends their replies. of may be w.
 func (w *worker) serve(of *worker) {
-	of.joint.Execute(&w.scratch, w.stalls, func(r command.JointRun) {
+	of.batcher.Execute(&w.scratch, w.stalls, func(r command.BatchResult) {
 		now := time.Now()
 		cold := w.loop.recordCold(r.Cold)
 		w.replies = w.replies[:0]
@@ -304,7 +304,7 @@ func (w *worker) collect(c *conn, ready bool, now time.Time) {
 		c.busy.Store(false)
 		c.trySendError(errMemory)
 		c.drop() // The evictor may have seen the connection as idle and stopped counting its memory, so it must not execute.
-	case ready && w.joint.Add(c.session, cmds):
+	case ready && w.batcher.Add(c.session, cmds):
 		c.cost = connCost + len(cmds)
 		w.commands += len(cmds)
 		w.conns = append(w.conns, c)

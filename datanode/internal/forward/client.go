@@ -43,7 +43,7 @@ type Client struct {
 func NewClient(c Config) *Client { return &Client{cfg: c, tenures: make(map[uint32]*tenure)} }
 
 // Forward has the primary execute a session's writes in order, on one stream. See command.Node for the contract.
-func (c *Client) Forward(ctx context.Context, session command.ForwardSession, calls [][][]byte, reply func(command.ForwardReply)) error {
+func (c *Client) Forward(ctx context.Context, session command.ForwardOrigin, calls [][][]byte, reply func(command.ForwardReply)) error {
 	to, err := c.primaryOf(session.NamespaceID)
 	if err != nil {
 		return err
@@ -87,7 +87,7 @@ func (c *Client) groupOf(v *tenant.View, namespace uint64) *atollpb.Group {
 
 // sendCalls sends the commands and leaves the stream open. The primary takes the end of the stream to mean that the
 // last reply has arrived, and then releases that reply's memory.
-func (c *Client) sendCalls(stream atollpb.Replication_ForwardClient, to string, epoch uint64, from command.ForwardSession, calls [][][]byte) error {
+func (c *Client) sendCalls(stream atollpb.Replication_ForwardClient, to string, epoch uint64, from command.ForwardOrigin, calls [][][]byte) error {
 	for _, args := range calls {
 		r := &atollpb.ForwardRequest{
 			ClusterId: c.cfg.ClusterID(), ToNodeId: to, Epoch: epoch, NamespaceId: from.NamespaceID, TokenId: from.TokenID,

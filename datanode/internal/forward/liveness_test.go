@@ -36,21 +36,21 @@ func TestCallsLastWhileThePrimaryAnswers(t *testing.T) {
 	c, address := newClient(t), serve(t, primary)
 	c.setPrimary(t, 3, "primary", address)
 	calls := [][][]byte{{[]byte("INCR"), []byte("k")}}
-	for what, call := range map[string]func(command.ForwardSession) error{
-		"a write": func(from command.ForwardSession) error {
+	for what, call := range map[string]func(command.ForwardOrigin) error{
+		"a write": func(from command.ForwardOrigin) error {
 			return c.Forward(t.Context(), from, calls, func(command.ForwardReply) {})
 		},
-		"a session": func(from command.ForwardSession) error {
+		"a session": func(from command.ForwardOrigin) error {
 			v := c.NewSession(from)
 			defer v.Close()
-			_, err := v.Call(t.Context(), calls, command.VisitOptions{SilenceMax: from.SilenceMax})
+			_, err := v.Call(t.Context(), calls, command.PrimaryCallOptions{SilenceMax: from.SilenceMax})
 			return err
 		},
 	} {
 		// A busy machine looks like a silent primary, so the bound grows until all probes were answered in time.
 		for silence := 100 * time.Millisecond; ; silence *= 2 {
 			primary.probes.Store(2 * silentChecks)
-			err := call(command.ForwardSession{NamespaceID: 1, Proto: 2, SilenceMax: silence})
+			err := call(command.ForwardOrigin{NamespaceID: 1, Proto: 2, SilenceMax: silence})
 			if err != nil && !errors.Is(err, command.ErrNotForwarded) && primary.probes.Load() <= 0 {
 				break
 			}

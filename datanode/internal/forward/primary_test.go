@@ -102,14 +102,14 @@ func TestCallsEndWithTheirPrimary(t *testing.T) {
 	running.Go(func() { c.Run(t.Context()) })
 	t.Cleanup(running.Wait)
 	calls := [][][]byte{{[]byte("INCR"), []byte("k")}}
-	from := command.ForwardSession{NamespaceID: 1, Proto: 2}
+	from := command.ForwardOrigin{NamespaceID: 1, Proto: 2}
 	revision := uint64(3)
 	for what, call := range map[string]func() error{
 		"a write": func() error { return c.Forward(t.Context(), from, calls, func(command.ForwardReply) {}) },
 		"a session": func() error {
 			v := c.NewSession(from)
 			defer v.Close()
-			_, err := v.Call(t.Context(), calls, command.VisitOptions{})
+			_, err := v.Call(t.Context(), calls, command.PrimaryCallOptions{})
 			return err
 		},
 	} {

@@ -72,7 +72,7 @@ func (s *Server) Forward(stream atollpb.Replication_ForwardServer) error {
 		reply, previous := command.ForwardReply{Refused: refused}, release
 		release = func() {}
 		if refused == "" {
-			reply, release = s.forwarder.ExecuteHeld(stream.Context(), command.ForwardSession{
+			reply, release = s.forwarder.ExecuteHeld(stream.Context(), command.ForwardOrigin{
 				NamespaceID: r.GetNamespaceId(), TokenID: r.GetTokenId(), DB: int(r.GetDb()), Proto: int(r.GetProtocol()),
 				MinRevision: r.GetMinRevision(), Probe: r.GetProbe(), Client: r.GetClient(),
 			}, r.GetArgs())
@@ -98,7 +98,7 @@ func (s *Server) Session(stream atollpb.Replication_SessionServer) error {
 	if err := s.checkPeer(of); err != nil {
 		return err
 	}
-	h := &hostedSession{server: s, stream: stream, session: s.executor.Guest(), from: command.ForwardSession{NamespaceID: of.GetNamespaceId(), TokenID: of.GetTokenId()}}
+	h := &hostedSession{server: s, stream: stream, session: s.executor.Guest(), from: command.ForwardOrigin{NamespaceID: of.GetNamespaceId(), TokenID: of.GetTokenId()}}
 	defer h.session.Close()
 	requests := make(chan *atollpb.SessionRequest)
 	var serving sync.WaitGroup
@@ -127,8 +127,8 @@ func (s *Server) Session(stream atollpb.Replication_SessionServer) error {
 type hostedSession struct {
 	server  *Server
 	stream  atollpb.Replication_SessionServer
-	session *command.Guest
-	from    command.ForwardSession
+	session *command.ForwardedSession
+	from    command.ForwardOrigin
 	failed  bool // A request was refused or a reply couldn't be sent. Later requests are ignored.
 }
 
@@ -144,7 +144,7 @@ func (h *hostedSession) serve(r *atollpb.SessionRequest) {
 	ctx := h.stream.Context()
 	reply := command.ForwardReply{Refused: h.server.awaitReplicaView(ctx, r.GetMinRevision())}
 	if reply.Refused == "" {
-		reply = h.session.Execute(ctx, h.from, calls, command.VisitOptions{
+		reply = h.session.Execute(ctx, h.from, calls, command.PrimaryCallOptions{
 			Waited: time.Duration(r.GetWaitedMs()) * time.Millisecond, LastWrite: r.GetLastIndex(), Client: r.GetClient(),
 		})
 	}

@@ -17,14 +17,14 @@ import (
 const callsBytesMax = 1 << 20
 
 // NewSession returns a forwarded session. It contacts the primary only on the first Call.
-func (c *Client) NewSession(from command.ForwardSession) command.Visit {
+func (c *Client) NewSession(from command.ForwardOrigin) command.PrimarySession {
 	return &session{client: c, from: from}
 }
 
-// session is the replica's side of a forwarded session. It implements command.Visit on its own gRPC stream.
+// session is the replica's side of a forwarded session. It implements command.PrimarySession on its own gRPC stream.
 type session struct {
 	client *Client
-	from   command.ForwardSession
+	from   command.ForwardOrigin
 	to     target
 	cancel context.CancelCauseFunc
 
@@ -53,7 +53,7 @@ func (s *session) open(ctx context.Context) error {
 }
 
 // Call has the primary execute the commands in order, and returns the reply to the last one.
-func (s *session) Call(ctx context.Context, calls [][][]byte, o command.VisitOptions) (command.ForwardReply, error) {
+func (s *session) Call(ctx context.Context, calls [][][]byte, o command.PrimaryCallOptions) (command.ForwardReply, error) {
 	var opening context.Context
 	if s.stream == nil {
 		to, err := s.client.primaryOf(s.from.NamespaceID)
@@ -82,7 +82,7 @@ func (s *session) Call(ctx context.Context, calls [][][]byte, o command.VisitOpt
 		s.to.alive.answers.Add(1)
 		return command.ForwardReply{RESP: r.GetReply(), Index: r.GetIndex(), Epoch: r.GetEpoch(), Refused: r.GetRefused(), Args: r.GetArgs(), Outcome: r.GetOutcome()}, nil
 	case codes.Unimplemented:
-		return command.ForwardReply{}, command.ErrNoVisits
+		return command.ForwardReply{}, command.ErrSessionsUnsupported
 	case codes.FailedPrecondition:
 		unsent = err
 	}
@@ -94,7 +94,7 @@ func (s *session) Call(ctx context.Context, calls [][][]byte, o command.VisitOpt
 
 // send sends the commands, with the last command in a final message by itself. Every message carries the view's
 // revision, because a primary that doesn't know the session's token yet would skip the leading SELECT.
-func (s *session) send(calls [][][]byte, o command.VisitOptions) error {
+func (s *session) send(calls [][][]byte, o command.PrimaryCallOptions) error {
 	r, size := &atollpb.SessionRequest{More: true, MinRevision: o.MinRevision, Client: o.Client}, 0
 	for i, args := range calls {
 		if i == len(calls)-1 || size > callsBytesMax {
