@@ -72,6 +72,7 @@ func refusedFor(err error, text string) bool {
 // leadership moves meanwhile; one that is locked out by force comes back by a token, with its directory, and isn't taken back
 // to the old authority by its own state, which is behind.
 func TestReplacementOfTheAuthority(t *testing.T) {
+	t.Parallel()
 	all := voters(t)
 	first, second, third := all[0], all[1], all[2]
 	admin := second.adminOf(first)
@@ -188,6 +189,7 @@ func shortly(t *testing.T) context.Context {
 
 // TestRemovedMetadataNodeIsOut: its certificate is good until the authority is replaced, and not after.
 func TestRemovedMetadataNodeIsOut(t *testing.T) {
+	t.Parallel()
 	all := voters(t)
 	first, removed := all[0], all[2]
 	admin := first.adminOf(first)
@@ -240,6 +242,7 @@ func TestRemovedMetadataNodeIsOut(t *testing.T) {
 
 // TestResignGoesForward: what a metadata node had kept when it was killed takes it to the next authority, and never back.
 func TestResignGoesForward(t *testing.T) {
+	t.Parallel()
 	now, name := time.Now(), mtls.Name{ClusterID: "c1", NodeID: "m1", Roles: []mtls.Role{mtls.Meta}}
 	made := func() *mtls.Authority {
 		t.Helper()

@@ -19,11 +19,13 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/porttest"
+	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
 // fast makes a cluster fail over in about a second, and takes snapshots all the time.
@@ -37,7 +39,7 @@ func fast(c *Config) {
 	}
 }
 
-// steadyLease outlasts the pauses of a busy machine. The first election takes up to twice as long, so tests with this lease run in parallel.
+// steadyLease outlasts the pauses of a busy machine.
 const steadyLease = 5 * time.Second
 
 // steady takes snapshots as fast does, but the node has steadyLease, and stands for election only after the given silence.
@@ -125,6 +127,7 @@ func TestThreeVoters(t *testing.T) {
 }
 
 func TestThreeVotersOutliveTheirLeader(t *testing.T) {
+	t.Parallel()
 	ps := newCluster(t)
 	cluster := ps[0].node.Status().ClusterID
 	newDataNode(t, "n1").joins(ps[2])
@@ -157,6 +160,7 @@ func TestThreeVotersOutliveTheirLeader(t *testing.T) {
 // A voter whose disk was emptied has forgotten its votes: neither under its old address nor under another
 // does it get its old place back. With its disk it does.
 func TestWipedVoterStaysOut(t *testing.T) {
+	t.Parallel()
 	ps := newCluster(t)
 	p := ps[2]
 	dir, addr := p.dir, p.addr
@@ -188,6 +192,7 @@ func TestWipedVoterStaysOut(t *testing.T) {
 
 // A disk that was only missing comes back after an empty one has taken its place: it has forgotten what that one has acknowledged.
 func TestReplacedDirectoryStaysOut(t *testing.T) {
+	t.Parallel()
 	first := newProcessWith(t, "meta1", fast)
 	first.ready()
 	newProcessWith(t, "meta2", fast, first.addr)
@@ -227,6 +232,7 @@ func TestReplacedDirectoryStaysOut(t *testing.T) {
 // Under a new id at its old address an emptied voter would vote as the old one, whose place Raft keeps: it is
 // not told the cluster, also by one that has no majority to ask. Another id and another address are a new node.
 func TestWipedVoterUnderANewIDStaysOut(t *testing.T) {
+	t.Parallel()
 	ps := newCluster(t)
 	p := ps[2]
 	addr := p.addr
@@ -256,6 +262,7 @@ func TestWipedVoterUnderANewIDStaysOut(t *testing.T) {
 
 // Without the emptied voter there is no majority to ask, and it hears why it is refused all the same.
 func TestWipedVoterOfTwoIsTold(t *testing.T) {
+	t.Parallel()
 	first := newProcessWith(t, "meta1", fast)
 	first.ready()
 	p := newProcessWith(t, "meta2", fast, first.addr)
@@ -438,19 +445,21 @@ func registerModel() porcupine.Model {
 
 // Histories of admin operations through all nodes, with leaders killed and restarted, are linearizable.
 func TestP2HistoriesAreLinearizable(t *testing.T) {
+	t.Parallel()
 	ps := newCluster(t)
 	var nodes [3]atomic.Pointer[consensus.Node]
 	for i, p := range ps {
 		nodes[i].Store(p.node.consensus)
 	}
 	begin := time.Now()
+	seed := seedtest.Seed(t)
 	var mu sync.Mutex
 	var history []porcupine.Operation
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
 	for client := range 6 {
 		wg.Go(func() {
-			random := rand.New(rand.NewPCG(1, uint64(client)))
+			random := rand.New(rand.NewPCG(seed, uint64(client)))
 			for i := 0; ; i++ {
 				select {
 				case <-stop:
@@ -478,7 +487,7 @@ func TestP2HistoriesAreLinearizable(t *testing.T) {
 			}
 		})
 	}
-	for range 3 {
+	for range sizetest.Pick(t, 1, 3) {
 		time.Sleep(500 * time.Millisecond) // of work between two kills; nothing depends on it
 		for i, p := range ps {
 			if p == leaderOf(ps) {

@@ -11,6 +11,7 @@ import (
 
 // TestLease: any metadata node answers a primary, by the leader's word, and nobody does without a majority.
 func TestLease(t *testing.T) {
+	t.Parallel()
 	ps := newCluster(t)
 	n1 := newDataNode(t, "n1")
 	n1.join.Boot, n1.join.ClusterAddr = "1", porttest.Addr(t) // where nobody listens

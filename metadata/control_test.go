@@ -44,6 +44,7 @@ func promote(p *process, target string, acceptLoss bool) (raftfsm.Result, error)
 }
 
 func TestPlannedPromotion(t *testing.T) {
+	t.Parallel()
 	p, n1, n2 := pair(t, nil)
 	begun, err := promote(p, "n2", false)
 	if err != nil {
@@ -75,6 +76,7 @@ func TestPlannedPromotion(t *testing.T) {
 // After a restore from an older backup the data of a node may be newer than the state: it goes on as the primary only if no other may have
 // been it since, and who was can be promoted.
 func TestDataIsNewerThanTheState(t *testing.T) {
+	t.Parallel()
 	p, n1, n2 := pair(t, nil)
 	p.restart() // which forgets what was reported
 	p.ready()
@@ -113,6 +115,7 @@ func TestDataIsNewerThanTheState(t *testing.T) {
 }
 
 func TestPromotionIsAborted(t *testing.T) {
+	t.Parallel()
 	p, _, _ := pair(t, func(c *Config) { c.promotion = time.Millisecond })
 	begun, err := promote(p, "n2", false)
 	if err != nil {
@@ -128,6 +131,7 @@ func TestPromotionIsAborted(t *testing.T) {
 }
 
 func TestPromotionIsRefused(t *testing.T) {
+	t.Parallel()
 	p, n1, n2 := pair(t, nil)
 	refused := func(what, message string, acceptLoss bool) {
 		t.Helper()
@@ -173,6 +177,7 @@ func TestPromotionIsRefused(t *testing.T) {
 // The control plane's half of promise P7: a deleted namespace's id stays, in full views too, until every
 // registered node has reported that it has purged it, and a report survives a change of leader or process.
 func TestP7TombstoneStaysUntilAllReported(t *testing.T) {
+	t.Parallel()
 	p, n1, n2 := pair(t, nil)
 	id := p.namespaces(atollpb.NamespacesOp_NAMESPACES_OP_ADD, "a", "s").Revision
 	kept := p.namespaces(atollpb.NamespacesOp_NAMESPACES_OP_ADD, "b", "s2").Revision
@@ -203,6 +208,7 @@ func TestP7TombstoneStaysUntilAllReported(t *testing.T) {
 
 // Many purges cost few commands: a promotion under way waits for no more than the one at hand.
 func TestPurgesAreBatched(t *testing.T) {
+	t.Parallel()
 	p, n1, n2 := pair(t, nil)
 	const many = 200
 	var ids []uint64
@@ -233,6 +239,7 @@ func TestPurgesAreBatched(t *testing.T) {
 }
 
 func TestWaitAppliedAfterChangeOfLeader(t *testing.T) {
+	t.Parallel()
 	p, _, _ := pair(t, nil)
 	p.restart()
 	p.ready()
@@ -246,6 +253,7 @@ func TestWaitAppliedAfterChangeOfLeader(t *testing.T) {
 // The control plane's half of promise P3: the reply names a node that can't be reached, and doesn't wait
 // for it.
 func TestP3UnreachableNodesAreNamed(t *testing.T) {
+	t.Parallel()
 	p, n1, _ := pair(t, nil)
 	revision := p.namespaces(atollpb.NamespacesOp_NAMESPACES_OP_ADD, "a", "s").Revision
 	p.until("the silence of both nodes", func() bool {
@@ -267,6 +275,7 @@ func TestP3UnreachableNodesAreNamed(t *testing.T) {
 }
 
 func TestWaitAppliedWithoutALeader(t *testing.T) {
+	t.Parallel()
 	ps := newCluster(t)
 	newDataNode(t, "n1").joins(ps[0])
 	ps[0].until("the node", func() bool { return ps[0].node.consensus.State().Node("n1") != nil })

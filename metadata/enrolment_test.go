@@ -84,6 +84,7 @@ func (p *process) dialAs(i *mtls.Identity) *grpc.ClientConn {
 
 // TestEnrolment is a node's way into a cluster, and out of it.
 func TestEnrolment(t *testing.T) {
+	t.Parallel()
 	first := newSecure(t, "m1", nil)
 	cluster := first.ready()
 	first.until("a certificate", func() bool { own, ok := first.identity.Own(); return ok && own.ClusterID == cluster })
@@ -171,6 +172,7 @@ func TestEnrolment(t *testing.T) {
 
 // TestRefusalsDontFillTheLog: strangers may try again and again.
 func TestRefusalsDontFillTheLog(t *testing.T) {
+	t.Parallel()
 	var lines bytes.Buffer
 	s := &enrolmentService{node: &Node{config: Config{Log: slog.New(slog.NewTextHandler(&lines, nil))}, refusals: newRefusals()}}
 	for range 1000 {
@@ -183,6 +185,7 @@ func TestRefusalsDontFillTheLog(t *testing.T) {
 
 // TestLiveNodeKeepsItsKey: an invitation for a node's id doesn't cut that node off while it lives.
 func TestLiveNodeKeepsItsKey(t *testing.T) {
+	t.Parallel()
 	p := newSecure(t, "m1", nil)
 	cluster := p.ready()
 	node := newIdentity(t)
@@ -211,6 +214,7 @@ func TestLiveNodeKeepsItsKey(t *testing.T) {
 
 // TestBadRequests are what anybody may send to Enroll.
 func TestBadRequests(t *testing.T) {
+	t.Parallel()
 	p := newSecure(t, "m1", nil)
 	p.ready()
 	token := p.invites("", mtls.Data)
@@ -246,6 +250,7 @@ func TestBadRequests(t *testing.T) {
 
 // TestCertificatesThatEnded: a cluster that was down until its certificates had ended comes up again.
 func TestCertificatesThatEnded(t *testing.T) {
+	t.Parallel()
 	first := newSecure(t, "m1", nil)
 	first.ready()
 	second := newSecure(t, "m2", first)
@@ -280,6 +285,7 @@ func TestCertificatesThatEnded(t *testing.T) {
 
 // TestRenewalIsOfTheEnrolledKey: a certificate with the authority's signature isn't enough to get the next one.
 func TestRenewalIsOfTheEnrolledKey(t *testing.T) {
+	t.Parallel()
 	p := newSecure(t, "m1", nil)
 	cluster := p.ready()
 	node, other := newIdentity(t), newIdentity(t)

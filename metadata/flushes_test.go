@@ -10,6 +10,7 @@ import (
 
 // What a data node tells of flushes is in the audit, once.
 func TestFlushesAreAudited(t *testing.T) {
+	t.Parallel()
 	p := newProcess(t, "m1")
 	p.ready()
 	d := newDataNode(t, "n1")

@@ -51,6 +51,7 @@ func backupOf(t *testing.T, format uint64, nodes ...string) *bytes.Buffer {
 
 // TestFormatIsRaised begins with the backup of an earlier program, whose data nodes come back one after the other.
 func TestFormatIsRaised(t *testing.T) {
+	t.Parallel()
 	p := &process{t: t, id: "meta-1", dir: t.TempDir(), addr: porttest.Addr(t), config: fast}
 	_, err := Restore(RestoreConfig{
 		Dir: p.dir, NodeID: p.id, ClusterAddr: p.addr, HTTPAddr: "127.0.0.1:1",

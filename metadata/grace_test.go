@@ -20,6 +20,7 @@ const (
 // NAMESPACE DEL leaves a namespace in grace, whose data no node may purge; the leader ends the grace when its time
 // has come, and no sooner.
 func TestGraceOfNamespaceDel(t *testing.T) {
+	t.Parallel()
 	p := newProcessWith(t, "meta1", func(c *Config) { c.DeleteGrace = time.Hour })
 	p.ready()
 	id := p.namespaces(atollpb.NamespacesOp_NAMESPACES_OP_ADD, "a", "s").Revision

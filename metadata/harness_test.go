@@ -81,6 +81,7 @@ func (p *process) start() {
 		Dir: p.dir, NodeID: p.id, ClusterAddr: p.addr, HTTPAddr: h.Addr().String(),
 		RaftListener: p.mux.Raft(), HTTPListener: h, Join: p.join,
 		AdminTokenFile: filepath.Join(p.dir, "admin-token"), Version: "test", Log: slog.New(slog.DiscardHandler),
+		TimeoutScale: 4,
 	}
 	if p.identity != nil {
 		c.Identity, c.Roles = p.identity, []mtls.Role{mtls.Meta}

@@ -142,6 +142,7 @@ func (keyedRequest) model() porcupine.Model {
 
 // The models can fail. Each history is of operations one after the other, but for those whose outcome is unknown.
 func TestHistoryModels(t *testing.T) {
+	t.Parallel()
 	set := func(expect, value string, o outcome) operation {
 		return registerChange{expect: expect, set: value, outcome: o}
 	}

@@ -2,6 +2,7 @@ package metadata
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	crand "crypto/rand"
 	"encoding/json"
@@ -19,11 +20,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-var historyRounds = flag.Int("histories.rounds", 8, "changes of the leader that TestP2HTTPHistories makes, every other one by a kill")
+var historyRounds = flag.Int("histories.rounds", 0, "changes of the leader that TestP2HTTPHistories makes, every other one by a kill; 0: by the test tier")
 
 // The errors of a connection that loses requests and replies.
 var (
@@ -383,6 +385,7 @@ func (s *storm) blow(kill bool) {
 // What If-Match and Idempotency-Key promise holds under lost requests and replies, repetition at other nodes, and
 // leaders that hand over, or are killed and come back from a snapshot.
 func TestP2HTTPHistories(t *testing.T) {
+	t.Parallel()
 	s := newStorm(t)
 	for _, name := range []string{"register0", "register1", "register2", "keyed"} {
 		for made := false; !made; {
@@ -398,7 +401,7 @@ func TestP2HTTPHistories(t *testing.T) {
 	for client := range 3 {
 		clients.Go(func() { s.keyed(4 + client) })
 	}
-	for round := range *historyRounds {
+	for round := range cmp.Or(*historyRounds, sizetest.Pick(t, 2, 8)) {
 		time.Sleep(400 * time.Millisecond) // of work between two changes; nothing depends on it
 		s.blow(round%2 == 1)
 	}

@@ -3,6 +3,7 @@ package metadata
 import (
 	"bytes"
 	"context"
+	"flag"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -20,9 +21,16 @@ import (
 	"github.com/atolldb/atoll/rpc/audit"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	// The tests mostly wait for timers, so more of them run at once than there are cores. -parallel still overrides it.
+	if err := flag.Set("test.parallel", "8"); err != nil {
+		panic(err)
+	}
+	goleak.VerifyTestMain(m)
+}
 
 func TestOneNode(t *testing.T) {
+	t.Parallel()
 	p := newProcess(t, "meta1")
 	cluster := p.ready()
 
@@ -103,6 +111,7 @@ func (p *process) namespaces(op atollpb.NamespacesOp, name, secret string) *atol
 
 // What a tenant sets of its own namespace leaves no request in the state: it would push out those that others may repeat.
 func TestTenantsPushNoRequestsOut(t *testing.T) {
+	t.Parallel()
 	p := newProcess(t, "meta1")
 	p.ready()
 	id := p.namespaces(atollpb.NamespacesOp_NAMESPACES_OP_ADD, "a", "s").Revision
@@ -132,6 +141,7 @@ func TestTenantsPushNoRequestsOut(t *testing.T) {
 }
 
 func TestNamespacesCommand(t *testing.T) {
+	t.Parallel()
 	p := newProcess(t, "meta1")
 	p.ready()
 	const add, set, del = atollpb.NamespacesOp_NAMESPACES_OP_ADD, atollpb.NamespacesOp_NAMESPACES_OP_SET, atollpb.NamespacesOp_NAMESPACES_OP_DEL
@@ -169,6 +179,7 @@ func TestNamespacesCommand(t *testing.T) {
 
 // TestNamespacesCommandIsAudited: the record names the session's token beside the node whose word that is.
 func TestNamespacesCommandIsAudited(t *testing.T) {
+	t.Parallel()
 	p := newProcess(t, "meta1")
 	cluster := p.ready()
 	long := strings.Repeat("n", 60)
@@ -221,6 +232,7 @@ func (p *process) token(id, namespace string, role atollpb.Role) {
 // TestP3NamespacesOfARevokedToken: a data node whose view is behind lets the token's holder through. What was done before the
 // revocation is answered to a retry all the same.
 func TestP3NamespacesOfARevokedToken(t *testing.T) {
+	t.Parallel()
 	p := newProcess(t, "meta1")
 	cluster := p.ready()
 	p.token("tok_x", raftfsm.DefaultNamespace, atollpb.Role_ROLE_ADMIN)
@@ -263,6 +275,7 @@ func TestP3NamespacesOfARevokedToken(t *testing.T) {
 }
 
 func TestMayAsk(t *testing.T) {
+	t.Parallel()
 	p := newProcess(t, "meta1")
 	p.ready()
 	id := p.namespaces(atollpb.NamespacesOp_NAMESPACES_OP_ADD, "a", "s1").Revision
@@ -307,6 +320,7 @@ func TestMayAsk(t *testing.T) {
 
 // A retry of a deletion finds the name gone, and still answers what the first one would have.
 func TestNamespacesRetryHasOneEffect(t *testing.T) {
+	t.Parallel()
 	p := newProcess(t, "meta1")
 	cluster := p.ready()
 	p.namespaces(atollpb.NamespacesOp_NAMESPACES_OP_ADD, "a", "s1")
@@ -331,6 +345,7 @@ func TestNamespacesRetryHasOneEffect(t *testing.T) {
 }
 
 func TestForeignersAreRefused(t *testing.T) {
+	t.Parallel()
 	p := newProcess(t, "meta1")
 	p.ready()
 	d := newDataNode(t, "n1")
@@ -373,6 +388,7 @@ func TestForeignersAreRefused(t *testing.T) {
 
 // TestOtherVersionsAreRefused: the first message of everybody who calls names the version that it speaks.
 func TestOtherVersionsAreRefused(t *testing.T) {
+	t.Parallel()
 	p := newProcess(t, "meta1")
 	p.ready()
 	client := p.metadata()
@@ -394,6 +410,7 @@ func TestOtherVersionsAreRefused(t *testing.T) {
 }
 
 func TestWatchEndsAtStop(t *testing.T) {
+	t.Parallel()
 	p := newProcess(t, "meta1")
 	p.ready()
 	v := newView(t)

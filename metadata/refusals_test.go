@@ -114,6 +114,7 @@ func (p *process) knocks(authority *mtls.Authority, name mtls.Name, at time.Time
 
 // TestRefusalsAreAudited: each kind of it, with who, from where, and no secret.
 func TestRefusalsAreAudited(t *testing.T) {
+	t.Parallel()
 	p := newRefusing(t)
 	cluster := p.ready()
 	token := p.invites("", mtls.Data)
@@ -237,6 +238,7 @@ func expires(t *testing.T, p *process, id string) {
 
 // TestRefusalsDontFillTheAudit: a flood makes few records, which hold all of it, and hardly any memory.
 func TestRefusalsDontFillTheAudit(t *testing.T) {
+	t.Parallel()
 	p := newRefusing(t)
 	p.ready()
 	token := p.invites("", mtls.Data)
@@ -268,6 +270,7 @@ func TestRefusalsDontFillTheAudit(t *testing.T) {
 
 // TestRefusalsWaitForALeader: what was counted while nobody leads comes into the audit later, once.
 func TestRefusalsWaitForALeader(t *testing.T) {
+	t.Parallel()
 	first := newRefusing(t)
 	first.ready()
 	second := newSecure(t, "m2", first)

@@ -19,6 +19,7 @@ import (
 // that the rebuilt node knows, neither join it nor make it follow them, though it has the id and the address of one of
 // theirs and they are a majority.
 func TestLostNodesComeBack(t *testing.T) {
+	t.Parallel()
 	old := newCluster(t)
 	var backup bytes.Buffer
 	if err := old[0].node.consensus.State().WriteSnapshot(&backup); err != nil {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/audit"
 )
@@ -78,6 +79,7 @@ func TestAuditHoldsNoSecrets(t *testing.T) {
 
 // The table of records is bounded, and what stays is a chain.
 func TestAuditIsBounded(t *testing.T) {
+	sizetest.LongOnly(t)
 	m := newCluster(t)
 	for i := range AuditMax + 50 {
 		m.propose(Proposal{Command: &CreateNamespace{Name: fmt.Sprintf("n%d", i)}})

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -304,6 +305,7 @@ func TestRequestHasOneEffect(t *testing.T) {
 }
 
 func TestRequestsAreBounded(t *testing.T) {
+	sizetest.LongOnly(t)
 	m := newCluster(t)
 	id := m.do(&CreateNamespace{Name: "a"}).NamespaceID
 	toggle := func(i int) Command {

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 	"pgregory.net/rapid"
 
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -288,6 +289,7 @@ func checkNamespaces(t *rapid.T, s *State) {
 // Applying everything gives what applying a part, a snapshot, a restore and the rest gives; the feed's
 // deltas give the state; and two state machines give the same bytes.
 func TestEveryPrefixRestores(t *testing.T) {
+	commandsMax := sizetest.Pick(t, 15, 40)
 	rapid.Check(t, func(t *rapid.T) {
 		whole, err := New()
 		if err != nil {
@@ -296,7 +298,7 @@ func TestEveryPrefixRestores(t *testing.T) {
 		commands := [][]byte{}
 		outcomes := [][]byte{}
 		view := newModel()
-		n := rapid.IntRange(1, 40).Draw(t, "n")
+		n := rapid.IntRange(1, commandsMax).Draw(t, "n")
 		begin := initCluster()
 		begin.FormatVersion = rapid.Uint64Range(0, rpc.FormatNewest).Draw(t, "format")
 		for i := range n {

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // A secret that was revoked, or has run out, is another namespace's no more than one that lives.
@@ -106,6 +108,7 @@ func TestExpiredAdminTokenStays(t *testing.T) {
 }
 
 func TestRevokedIsBounded(t *testing.T) {
+	sizetest.LongOnly(t)
 	m := newCluster(t)
 	a := m.do(&CreateNamespace{Name: "a"}).NamespaceID
 	b := m.do(&CreateNamespace{Name: "b"}).NamespaceID

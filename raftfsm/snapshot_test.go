@@ -13,6 +13,7 @@ import (
 	"sync"
 	"testing"
 
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc"
 	grouprules "github.com/atolldb/atoll/rpc/group"
 )
@@ -67,10 +68,11 @@ func TestDamagedSnapshotsAreRefused(t *testing.T) {
 			t.Fatalf("%s: the state changed", what)
 		}
 	}
-	for n := range len(good) {
+	stride := sizetest.Pick(t, 7, 1)
+	for n := 0; n < len(good); n += stride {
 		refuse(fmt.Sprintf("cut at %d", n), good[:n], ErrSnapshotCorrupt)
 	}
-	for i := range len(good) {
+	for i := 0; i < len(good); i += stride {
 		bad := bytes.Clone(good)
 		bad[i] ^= 0x10
 		want := ErrSnapshotCorrupt

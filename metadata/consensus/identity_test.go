@@ -11,6 +11,7 @@ import (
 
 // TestDamagedIdentity: a flipped bit or a cut is found, or changes nothing.
 func TestDamagedIdentity(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	id := identity{Format: identityFormat, NodeID: "meta1", Incarnation: newID(), ClusterID: newID(), Joined: true, Voters: 3}
 	if err := id.save(dir); err != nil {

@@ -3,6 +3,7 @@ package consensus
 import (
 	"context"
 	"errors"
+	"flag"
 	"io"
 	"log/slog"
 	"net"
@@ -24,7 +25,13 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+func TestMain(m *testing.M) {
+	// The tests mostly wait for timers, so more of them run at once than there are cores. -parallel still overrides it.
+	if err := flag.Set("test.parallel", "8"); err != nil {
+		panic(err)
+	}
+	goleak.VerifyTestMain(m)
+}
 
 func testConfig(t testing.TB, dir string) Config {
 	t.Helper()
@@ -87,6 +94,7 @@ func (r *running) ready() {
 }
 
 func TestAdminTokenFileIsReused(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	c := testConfig(t, dir)
 	const secret = "a-secret-of-the-operator"
@@ -108,6 +116,7 @@ func TestAdminTokenFileIsReused(t *testing.T) {
 }
 
 func TestBadAdminTokenFileStops(t *testing.T) {
+	t.Parallel()
 	c := testConfig(t, t.TempDir())
 	if err := os.WriteFile(c.AdminTokenFile, []byte("short"), 0o600); err != nil {
 		t.Fatal(err)
@@ -122,6 +131,7 @@ func TestBadAdminTokenFileStops(t *testing.T) {
 // A node id that the state machine would refuse is refused before it is written down, and what else it
 // refuses at the start ends the node.
 func TestBadValuesAreRefusedAtTheStart(t *testing.T) {
+	t.Parallel()
 	c := testConfig(t, t.TempDir())
 	c.NodeID = "a b"
 	if _, err := Open(c); err == nil || !strings.Contains(err.Error(), `node id "a b" takes letters`) {
@@ -141,6 +151,7 @@ func TestBadValuesAreRefusedAtTheStart(t *testing.T) {
 
 // The first attempt may have had its effect without an answer in time.
 func TestInitialisedAlreadyIsDone(t *testing.T) {
+	t.Parallel()
 	r := run(t, testConfig(t, t.TempDir()))
 	r.ready()
 	before := r.State().Revision()
@@ -150,6 +161,7 @@ func TestInitialisedAlreadyIsDone(t *testing.T) {
 }
 
 func TestDeadJoinAddressIsWarnedOf(t *testing.T) {
+	t.Parallel()
 	dead := porttest.Addr(t)
 	c := testConfig(t, t.TempDir())
 	c.Join = []string{dead}
@@ -174,6 +186,7 @@ func (w lineWriter) Write(line []byte) (int, error) {
 }
 
 func TestReasonsAreWarnedOfOnce(t *testing.T) {
+	t.Parallel()
 	lines := make(lineWriter, 100)
 	log := slog.New(slog.NewTextHandler(lines, nil))
 	r := reasons{}
@@ -200,6 +213,7 @@ func TestReasonsAreWarnedOfOnce(t *testing.T) {
 }
 
 func TestForeignDirectoriesAreRefused(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	c := testConfig(t, dir)
 	r := run(t, c)
@@ -242,6 +256,7 @@ func TestForeignDirectoriesAreRefused(t *testing.T) {
 
 // A restarted voter with other addresses is found under them.
 func TestAddressesFollowTheConfiguration(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	r := run(t, testConfig(t, dir))
 	r.ready()
@@ -268,6 +283,7 @@ func TestAddressesFollowTheConfiguration(t *testing.T) {
 
 // A committed command of a newer version stops the node, which neither applies nor snapshots any more.
 func TestUnknownCommandStopsTheNode(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	r := run(t, testConfig(t, dir))
 	r.ready()
@@ -300,6 +316,7 @@ func TestUnknownCommandStopsTheNode(t *testing.T) {
 }
 
 func TestProposalsAreCheckedBeforeTheLog(t *testing.T) {
+	t.Parallel()
 	r := run(t, testConfig(t, t.TempDir()))
 	r.ready()
 	for what, request := range map[string]*atollpb.ProposeRequest{
@@ -328,6 +345,7 @@ func TestProposalsAreCheckedBeforeTheLog(t *testing.T) {
 // The leader commits a change, and is slow to apply it. A follower may have shown it already, so a read
 // that begins now has to wait for it.
 func TestReadWaitsForWhatIsCommitted(t *testing.T) {
+	t.Parallel()
 	r := run(t, testConfig(t, t.TempDir()))
 	r.ready()
 	r.adaptor.mu.Lock() // the state machine stops behind the first command
@@ -352,6 +370,7 @@ func TestReadWaitsForWhatIsCommitted(t *testing.T) {
 }
 
 func TestStreamRefusesOtherClusters(t *testing.T) {
+	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -421,6 +440,7 @@ func TestStreamRefusesOtherClusters(t *testing.T) {
 }
 
 func TestSecrets(t *testing.T) {
+	t.Parallel()
 	a, b := NewSecret(), NewSecret()
 	if a == b || len(a) != len(secretPrefix)+secretChars || !strings.HasPrefix(a, secretPrefix) {
 		t.Errorf("secrets %q %q", a, b)
@@ -429,6 +449,7 @@ func TestSecrets(t *testing.T) {
 
 // A node may become the leader between two looks: then there is no record yet that a voter's addresses could go into.
 func TestVoterBeforeTheFirstRecord(t *testing.T) {
+	t.Parallel()
 	n, err := Open(testConfig(t, t.TempDir()))
 	if err != nil {
 		t.Fatal(err)
@@ -450,6 +471,7 @@ func TestVoterBeforeTheFirstRecord(t *testing.T) {
 
 // Every read ends when the node does: Raft leaves questions without an answer that wait while it shuts down.
 func TestReadsEndWithTheNode(t *testing.T) {
+	t.Parallel()
 	for range 5 {
 		r := run(t, testConfig(t, t.TempDir()))
 		r.ready()
@@ -477,6 +499,7 @@ func TestReadsEndWithTheNode(t *testing.T) {
 
 // By a clock that is a day behind, the grace of a deleted namespace would be over at once.
 func TestGraceByAWrongClock(t *testing.T) {
+	t.Parallel()
 	r := run(t, testConfig(t, t.TempDir()))
 	r.ready()
 	made, err := r.Propose(t.Context(), &raftfsm.CreateNamespace{Name: "a"}, ProposeOptions{})
@@ -508,6 +531,7 @@ func TestGraceByAWrongClock(t *testing.T) {
 
 // TestLostFiles: a node whose files are removed or replaced under it changes nothing, and isn't ready; what was only moved is good again.
 func TestLostFiles(t *testing.T) {
+	t.Parallel()
 	dir := filepath.Join(t.TempDir(), "meta")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
@@ -558,6 +582,7 @@ func (f silentFuture) Error() error { <-f; return nil }
 
 // Raft leaves some questions without an answer once the node has stopped for good: who asks must not hold up its end.
 func TestQuestionThatRaftNeverAnswers(t *testing.T) {
+	t.Parallel()
 	n := &Node{log: slog.New(slog.DiscardHandler), failed: make(chan struct{}), closing: make(chan struct{})}
 	f, answered := make(silentFuture), make(chan error, 1)
 	go func() { answered <- n.answer(func() raft.Future { return f }) }()
@@ -576,6 +601,7 @@ func TestQuestionThatRaftNeverAnswers(t *testing.T) {
 
 // The log of a cluster whose format version wasn't raised has no command that an earlier program ends at.
 func TestFormatThatIsNotRaised(t *testing.T) {
+	t.Parallel()
 	r := run(t, testConfig(t, t.TempDir()))
 	r.ready()
 	term, _ := r.Leading()
@@ -594,6 +620,7 @@ func TestFormatThatIsNotRaised(t *testing.T) {
 
 // With scaled timeouts the only voter must not wait for them at its start, which would take hours here.
 func TestOnlyVoterLeadsAtOnce(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	for range 2 {
 		c := testConfig(t, dir)

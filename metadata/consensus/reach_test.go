@@ -40,6 +40,7 @@ func reachOf(t *testing.T, dir string) reach {
 // A hole below the newest snapshot is what c6888c0 keeps once the leader has sent it one. The start closes it. Above, the
 // same hole is damage.
 func TestHolesInTheLog(t *testing.T) {
+	t.Parallel()
 	dir, logs := used(t)
 	newest, err := newestSnapshot(filepath.Join(dir, snapshotsDir, snapshotsDir))
 	if err != nil || newest.index == 0 {
@@ -89,6 +90,7 @@ func TestHolesInTheLog(t *testing.T) {
 
 // The highest index that a damaged key can name ends the walk.
 func TestReach(t *testing.T) {
+	t.Parallel()
 	var has reach
 	for _, index := range []uint64{3, 4, 7, 1<<64 - 2, 1<<64 - 1} {
 		has.add(index)
@@ -186,6 +188,7 @@ func (l *leader) close() {
 
 // A follower that was caught up by a snapshot has a log without a hole, and starts again whenever it was stopped.
 func TestCaughtUpBySnapshot(t *testing.T) {
+	t.Parallel()
 	state, at := backupOf(t)
 	for _, entries := range []uint64{0, 3} { // behind the snapshot, when the follower stops
 		dir := t.TempDir()
@@ -221,6 +224,7 @@ func TestCaughtUpBySnapshot(t *testing.T) {
 
 // What a follower has acknowledged beyond a snapshot that it is sent stays in its log.
 func TestSnapshotBelowTheEndOfTheLog(t *testing.T) {
+	t.Parallel()
 	state, at := backupOf(t)
 	dir := t.TempDir()
 	l := follow(t, dir)
@@ -240,6 +244,7 @@ func TestSnapshotBelowTheEndOfTheLog(t *testing.T) {
 // A follower that led for a while holds entries that were never committed. Where a snapshot ends among them, Raft refuses what
 // follows for ever, as it knows the follower's log by heart: the follower drops the log, and takes them once it is started again.
 func TestSnapshotAmongUncommittedEntries(t *testing.T) {
+	t.Parallel()
 	state, at := backupOf(t)
 	for _, beyond := range []uint64{0, 3} {
 		dir := t.TempDir()
@@ -265,6 +270,7 @@ func TestSnapshotAmongUncommittedEntries(t *testing.T) {
 
 // An append that was refused may show in the file: the next one takes its place whole.
 func TestAppendAfterARefusedOne(t *testing.T) {
+	t.Parallel()
 	store := raft.NewInmemStore()
 	if err := store.StoreLogs([]*raft.Log{{Index: 1, Term: 1}, {Index: 2, Term: 1}, {Index: 3, Term: 1}, {Index: 4, Term: 1}}); err != nil {
 		t.Fatal(err)

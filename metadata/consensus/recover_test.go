@@ -12,6 +12,7 @@ import (
 
 // TestRecoverAdmin: a token that is asked for in the data directory is made, once, and recorded; a good one stays.
 func TestRecoverAdmin(t *testing.T) {
+	t.Parallel()
 	c := testConfig(t, t.TempDir())
 	n := run(t, c)
 	n.ready()

@@ -69,6 +69,7 @@ func wantInGrace(t *testing.T, r Restored) {
 
 // A directory that was rebuilt passes the check of directories, and goes on above the floor and above the backup.
 func TestRestore(t *testing.T) {
+	t.Parallel()
 	backup, applied := backupOf(t)
 	for _, floor := range []uint64{1, 5000} {
 		c := restoreConfig(t, backup, floor)
@@ -105,6 +106,7 @@ func TestRestore(t *testing.T) {
 }
 
 func TestRestoreRefusesABrokenBackup(t *testing.T) {
+	t.Parallel()
 	backup, _ := backupOf(t)
 	for _, b := range [][]byte{nil, backup[:len(backup)/2], append(bytes.Clone(backup), 0)} {
 		c := restoreConfig(t, b, 1)
@@ -119,6 +121,7 @@ func TestRestoreRefusesABrokenBackup(t *testing.T) {
 
 // A directory that was made of a save is that of another cluster, goes on above the floor, and passes the check.
 func TestRestoreSave(t *testing.T) {
+	t.Parallel()
 	backup, applied := backupOf(t)
 	f, err := raftfsm.Backup(bytes.NewReader(backup))
 	if err != nil {

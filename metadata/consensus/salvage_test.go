@@ -10,6 +10,7 @@ import (
 
 // The state of a stopped node is that of its snapshot and of all that its log has behind it, or none.
 func TestSalvage(t *testing.T) {
+	t.Parallel()
 	dir, logs := used(t)
 	last := uint64(0)
 	for index := range logs {

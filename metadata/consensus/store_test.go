@@ -56,6 +56,7 @@ func (r *running) written() {
 }
 
 func TestDiskTrouble(t *testing.T) {
+	t.Parallel()
 	hang, stalled := make(chan struct{}), make(chan error, 1)
 	d, fatal := diskOf(t, &badStore{hang: hang}, time.Millisecond)
 	go func() { stalled <- d.StoreLog(&raft.Log{}) }()
@@ -92,6 +93,7 @@ func TestDiskTrouble(t *testing.T) {
 
 // Raft panics when it is told that its term can't be stored: it isn't, and the node stops.
 func TestTermThatCannotBeStored(t *testing.T) {
+	t.Parallel()
 	d, fatal := diskOf(t, &badStore{err: syscall.EIO}, time.Hour)
 	d.serves.Store(true)
 	returned, ended := false, make(chan struct{})
@@ -108,6 +110,7 @@ func TestTermThatCannotBeStored(t *testing.T) {
 
 // A disk or a quota that is full refuses writes, also where bbolt keeps only the error's text, and ends nothing.
 func TestNoRoom(t *testing.T) {
+	t.Parallel()
 	for _, full := range []error{
 		syscall.ENOSPC, &fs.PathError{Op: "write", Path: "raft.db", Err: syscall.EDQUOT},
 		fmt.Errorf("file sync error: %s", syscall.ENOSPC), fmt.Errorf("file resize error: %s", syscall.EDQUOT), //nolint:errorlint // as bbolt does
@@ -129,6 +132,7 @@ func TestNoRoom(t *testing.T) {
 
 // Whoever makes room may take the spare for something to delete.
 func TestSpareThatIsRemoved(t *testing.T) {
+	t.Parallel()
 	s := &badStore{}
 	d, _ := diskOf(t, s, time.Hour)
 	if !d.holdRoom() {
@@ -162,6 +166,7 @@ func (f *lostMeta) Sync() error { f.disk = f.dirty; return nil }
 // After a meta page's fsync has failed, the next change writes over pages that only the older meta page needs, which the disk
 // still has. A power cut then loses entries that were durable, unless the meta page was written again before.
 func TestMetaPageThatNeverCameToTheDisk(t *testing.T) {
+	t.Parallel()
 	dir, _ := used(t)
 	path := filepath.Join(dir, boltFile)
 	store, _, err := openStore(dir)

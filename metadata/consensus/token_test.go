@@ -7,6 +7,7 @@ import (
 )
 
 func TestDerivedSecrets(t *testing.T) {
+	t.Parallel()
 	key := []byte(strings.Repeat("k", 32))
 	one := DeriveSecret(key, "caller", "a-key-of-16-bytes", "id")
 	if !regexp.MustCompile(`^atoll_[0-9A-Za-z]{40}$`).MatchString(one) {

@@ -2,6 +2,7 @@ package consensus
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"flag"
 	"fmt"
@@ -16,11 +17,12 @@ import (
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
 
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-var harms = flag.Int("harms", 300, "damaged files in TestDamagedStore")
+var harms = flag.Int("harms", 0, "damaged files in TestDamagedStore; 0: by the test tier")
 
 // used makes the directory of a stopped node, with a log behind a snapshot, and returns its log.
 func used(t *testing.T) (dir string, logs map[uint64]*raft.Log) {
@@ -76,6 +78,7 @@ func check(t *testing.T, dir string) (Verified, []Finding) {
 // change nothing. The number of a tree's page may turn into that of an older one of the same tree, which is whole: about
 // one flip in ten thousand hides the log's end.
 func TestDamagedStore(t *testing.T) {
+	t.Parallel()
 	dir, logs := used(t)
 	if sum, found := check(t, dir); len(found) > 0 || sum.Entries != uint64(len(logs)) || sum.Snapshots != 1 {
 		t.Fatalf("clean: %+v, %+v", sum, found)
@@ -87,8 +90,8 @@ func TestDamagedStore(t *testing.T) {
 	}
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
-	refused, hidden := 0, 0
-	for i := range *harms {
+	files, refused, hidden := cmp.Or(*harms, sizetest.Pick(t, 60, 300)), 0, 0
+	for i := range files {
 		bad, how := bytes.Clone(good), ""
 		if at := rng.IntN(len(bad)); i%10 == 0 {
 			bad, how = bad[:at], fmt.Sprintf("a cut at byte %d", at)
@@ -124,14 +127,15 @@ func TestDamagedStore(t *testing.T) {
 			hidden++
 		}
 	}
-	t.Logf("%d harms, %d errors, %d hidden", *harms, refused, hidden)
-	if refused < *harms/10 || hidden > 1+*harms/1000 {
-		t.Errorf("%d errors in %d harms, %d hidden", refused, *harms, hidden)
+	t.Logf("%d harms, %d errors, %d hidden", files, refused, hidden)
+	if refused < files/10 || hidden > 1+files/1000 {
+		t.Errorf("%d errors in %d harms, %d hidden", refused, files, hidden)
 	}
 }
 
 // TestDamageIsRefusedAtTheStart: entries, values, snapshots and the reach of the log.
 func TestDamageIsRefusedAtTheStart(t *testing.T) {
+	t.Parallel()
 	put := func(bucket, key string, change func([]byte) []byte) func(t *testing.T, dir string) {
 		return func(t *testing.T, dir string) {
 			db, err := bbolt.Open(filepath.Join(dir, boltFile), 0o600, &bbolt.Options{Timeout: time.Second})
@@ -209,6 +213,7 @@ func TestDamageIsRefusedAtTheStart(t *testing.T) {
 
 // TestStrangerInTheDirectory: the check names what belongs to nothing.
 func TestStrangerInTheDirectory(t *testing.T) {
+	t.Parallel()
 	dir, _ := used(t)
 	if err := os.WriteFile(filepath.Join(dir, "notes.txt"), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -220,6 +225,7 @@ func TestStrangerInTheDirectory(t *testing.T) {
 
 // TestKilledAtFirstStart: a store without anything in it is begun anew.
 func TestKilledAtFirstStart(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	db, err := bbolt.Open(filepath.Join(dir, boltFile), 0o600, nil)
 	if err == nil {

@@ -1,9 +1,12 @@
 package grouptest
 
 import (
+	"cmp"
 	"flag"
 	"testing"
 	"time"
+
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 var (
@@ -12,7 +15,7 @@ var (
 	states = flag.Int("states", 1e8, "at which TestSearch ends")
 )
 
-// searches are what TestSearch takes. Each has its own depth, which -depth replaces.
+// searches are what TestSearch takes. Each has its depth for the long tier. The quick tier takes one step less.
 var searches = []struct {
 	name  string
 	depth int
@@ -33,10 +36,7 @@ func TestSearch(t *testing.T) {
 	for _, tt := range searches {
 		t.Run(tt.name, func(t *testing.T) {
 			began := time.Now()
-			if *depth > 0 {
-				tt.depth = *depth
-			}
-			found := Search(tt.setup, tt.depth, *states, *heal)
+			found := Search(tt.setup, cmp.Or(*depth, sizetest.Pick(t, tt.depth-1, tt.depth)), *states, *heal)
 			if found.Violation != nil {
 				t.Fatalf("after %d schedules: %v", found.Steps, found.Violation)
 			}

@@ -400,6 +400,7 @@ func TestFirstCertificateAndRenewal(t *testing.T) {
 
 // TestSilentHandshakes: who connects and says nothing is gone after a while, and holds nobody up.
 func TestSilentHandshakes(t *testing.T) {
+	t.Parallel()
 	now := time.Now()
 	c := newCluster(t, "c1", now)
 	s := serve(t, c.identity("m1", now, Meta), known)

@@ -77,6 +77,7 @@ func report1(t *testing.T, conn *grpc.ClientConn, opts ...grpc.CallOption) error
 // TestReplacement takes a server and a client through a change of the authority, in both orders: calls work at every
 // step on one client, new connections too, and in the end what hasn't renewed is out.
 func TestReplacement(t *testing.T) {
+	t.Parallel()
 	for name, serverFirst := range map[string]bool{"the server first": true, "the client first": false} {
 		t.Run(name, func(t *testing.T) {
 			now := time.Now()
