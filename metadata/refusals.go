@@ -15,6 +15,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/grpc/status"
 
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/ident"
@@ -112,7 +113,9 @@ func (n *Node) auditRefusals(ctx context.Context) {
 	if first == 0 {
 		first = refusalWindow
 	}
-	for window := first; ; window = min(2*window, refusalWindowMax) {
+	windows := retry.Backoff{Min: first, Max: max(first, refusalWindowMax)}
+	for {
+		window := windows.Next()
 		quiet := time.NewTimer(window)
 		select {
 		case <-ctx.Done():
@@ -121,10 +124,10 @@ func (n *Node) auditRefusals(ctx context.Context) {
 		case <-n.refusals.some:
 			quiet.Stop()
 		case <-quiet.C:
-			window = first / 2 // the next one is the first again
+			windows.Reset()
 			continue
 		}
-		if !pause(ctx, window) {
+		if !retry.Sleep(ctx, window) {
 			return
 		}
 		c, o := n.refusals.take(), consensus.ProposeOptions{RequestID: "refusals:" + newID(), Actor: n.config.NodeID}
@@ -133,22 +136,10 @@ func (n *Node) auditRefusals(ctx context.Context) {
 			if _, refused := errors.AsType[*raftfsm.Error](err); err == nil || refused {
 				break
 			}
-			if !pause(ctx, first) {
+			if !retry.Sleep(ctx, first) {
 				return
 			}
 		}
-	}
-}
-
-// pause waits; false says that the context has ended.
-func pause(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
 	}
 }
 

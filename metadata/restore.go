@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"time"
 
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/metadata/consensus"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -68,10 +69,8 @@ func (n *Node) LacksBackupSchedule(ctx context.Context) bool {
 		if state, err := n.consensus.Read(ctx); err == nil {
 			return state.Cluster().GetBackups() == nil
 		}
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, time.Second) {
 			return false
-		case <-time.After(time.Second):
 		}
 	}
 }

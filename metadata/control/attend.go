@@ -5,6 +5,7 @@ import (
 	"errors"
 	"time"
 
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 )
@@ -63,16 +64,14 @@ func (k *keeper) attendAll(ctx context.Context, r group.Record) {
 
 // attend keeps a connection to a node's process. When it ends the next attempt comes at once, and tells whether the process is gone.
 func (k *keeper) attend(ctx context.Context, id string) {
-	pause := time.Duration(0)
-	for ctx.Err() == nil {
+	backoff := retry.Backoff{Min: redialMin, Max: redialMax}
+	for first := true; ctx.Err() == nil; first = false {
 		began := time.Now()
-		if k.visit(ctx, id) && time.Since(began) >= redialMax {
-			pause = 0
+		if lasted := k.visit(ctx, id) && time.Since(began) >= redialMax; lasted || first {
+			backoff.Reset()
+		} else {
+			backoff.Wait(ctx)
 		}
-		if pause > 0 && !sleep(ctx, pause) {
-			return
-		}
-		pause = min(max(2*pause, redialMin), redialMax)
 	}
 }
 

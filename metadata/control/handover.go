@@ -130,8 +130,7 @@ func (k *keeper) fails(r group.Record, p *atollpb.Promotion, why string) {
 		clear(k.failed)
 	}
 	k.failed[p.Revision], k.last.Failed = why, why
-	k.pause = min(max(2*k.pause, pauseMin), pauseMax)
-	k.later = time.Now().Add(k.pause)
+	k.later = time.Now().Add(k.pause.Next())
 	k.log.Warn("the hand-over was given up", "target", p.Target, "primary", r.Primary.Node, "why", why)
 }
 

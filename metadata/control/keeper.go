@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/raftfsm"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -53,7 +54,7 @@ type keeper struct {
 	plannedAt time.Time         // the keeper has seen it
 	failed    map[uint64]string // promotions that came to nothing, by their revisions, and why
 	later     time.Time         // no hand-over that nobody has asked for before
-	pause     time.Duration     // after the next one that fails
+	pause     retry.Backoff     // after the next one that fails
 }
 
 const (
@@ -71,6 +72,7 @@ func (k *keeper) now() time.Duration { return time.Since(k.began) + 1 } // 0 is 
 // begin makes what a new keeper has.
 func (k *keeper) begin() {
 	k.began, k.woken, k.nodes, k.failed = time.Now(), make(chan struct{}, 1), map[string]*attended{}, map[uint64]string{}
+	k.pause = retry.Backoff{Min: pauseMin, Max: pauseMax}
 }
 
 // wake has the keeper look again.
@@ -86,15 +88,15 @@ func (k *keeper) run(ctx context.Context) {
 	defer k.wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	again := againMin
+	backoff := retry.Backoff{Min: againMin, Max: againMax}
 	for ctx.Err() == nil {
 		changed := k.changed()
 		wait, busy := k.step(ctx)
 		if busy { // what was tried didn't help yet, and some events come again and again
-			sleep(ctx, againMin)
-			wait, again = again, min(2*again, againMax)
+			retry.Sleep(ctx, againMin)
+			wait = backoff.Next()
 		} else {
-			again = againMin
+			backoff.Reset()
 		}
 		began, timer := time.Now(), time.NewTimer(wait)
 		select {
@@ -116,17 +118,6 @@ func (k *keeper) recount() {
 	defer k.mu.Unlock()
 	k.watch.Leased = k.now()
 	k.log.Warn("the metadata leader stood still, and counts the primary's silence anew")
-}
-
-func sleep(ctx context.Context, d time.Duration) bool {
-	timer := time.NewTimer(d)
-	defer timer.Stop()
-	select {
-	case <-ctx.Done():
-		return false
-	case <-timer.C:
-		return true
-	}
 }
 
 // record returns the group as it is now, after the watch has learnt its epoch.

@@ -3,6 +3,8 @@ package control
 import (
 	"context"
 	"time"
+
+	"github.com/atolldb/atoll/internal/retry"
 )
 
 // ReportsNow is Reports for who compares what the live nodes have: each has gathered its report since the call. That takes as long as two reports, or until a
@@ -31,7 +33,7 @@ func newest(ctx context.Context, read func(context.Context) ([]Report, error)) (
 		case !waits:
 			since, first = time.Now(), false
 		}
-		if !sleep(ctx, pollInterval) {
+		if !retry.Sleep(ctx, pollInterval) {
 			return nil, ctx.Err()
 		}
 	}

@@ -74,7 +74,7 @@ func (k *keeper) decided(was group.Record) {
 	f.Epoch, f.DecidedUs = r.Epoch, time.Since(k.noticed).Microseconds()
 	if f.From != f.To {
 		k.tally.add(Cause(f.Cause))
-		k.pause = 0
+		k.pause.Reset()
 	}
 	ms := func(us int64) time.Duration {
 		return (time.Duration(us) * time.Microsecond).Round(100 * time.Microsecond)

@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -107,7 +108,8 @@ func (i *Identity) Enroll(ctx context.Context, in Invitation, log *slog.Logger) 
 		WireVersion: rpc.WireVersion,
 	}
 	warned := ""
-	for pause := 50 * time.Millisecond; ; pause = min(2*pause, enrollPause) {
+	backoff := retry.Backoff{Min: 50 * time.Millisecond, Max: enrollPause}
+	for {
 		err := i.enrollOnce(ctx, in, r)
 		switch {
 		case err == nil:
@@ -118,14 +120,11 @@ func (i *Identity) Enroll(ctx context.Context, in Invitation, log *slog.Logger) 
 		case errors.Is(err, ErrRefused), errors.Is(err, ErrForeign), errors.Is(err, ErrClock), errors.Is(err, ErrOtherCluster):
 			return fmt.Errorf("enroll: %w", err)
 		}
-		if pause == enrollPause && err.Error() != warned {
+		if backoff.Peek() == enrollPause && err.Error() != warned {
 			warned = err.Error()
 			log.Warn("can't enroll yet", "err", err)
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
+		backoff.Wait(ctx)
 	}
 }
 
