@@ -16,23 +16,23 @@ func TestOnlyMemberKeepsItsEpoch(t *testing.T) {
 				for _, id := range []string{"b", "c"} {
 					r.do(r.change(group.Change{Kind: group.Remove, Member: r.nodes[id].member, Operator: true}))
 				}
-				k, end := r.leads()
+				fc, end := r.leads()
 				defer end()
-				r.leases(k, 2*time.Second)
+				r.leases(fc, 2*time.Second)
 				a, epoch, s := r.nodes["a"], r.record().Epoch, &GroupState{}
 				if fault == "killed" {
 					a.kill()
 					time.Sleep(time.Minute)
-					if k.tell(s); s.Stuck == "" {
+					if fc.tell(s); s.Stuck == "" {
 						t.Errorf("the state doesn't say that the group waits for its primary: %v", s)
 					}
 					a.start()
 				}
 				time.Sleep(time.Minute)
-				if k.tell(s); r.record().Epoch != epoch || a.promised() > epoch || s.Stuck != "" {
+				if fc.tell(s); r.record().Epoch != epoch || a.promised() > epoch || s.Stuck != "" {
 					t.Errorf("epoch %d, was %d; the primary obeys %d; the state is %v", r.record().Epoch, epoch, a.promised(), s)
 				}
-				r.settles(k)
+				r.settles(fc)
 			})
 		})
 	}

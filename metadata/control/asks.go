@@ -18,8 +18,8 @@ import (
 // confirmWait bounds how long the other metadata nodes may take to say that they follow this one.
 const confirmWait = time.Second
 
-// keeping returns the keeper of a group on the leader. On another node leader is the one to ask; forwarded says that another node has taken this one for it.
-func (c *Controller) keeping(clusterID string, id uint32, forwarded bool) (k *keeper, term uint64, leader atollpb.MetadataClient, err error) {
+// route returns the keeper of a group on the leader. On another node leader is the one to ask; forwarded says that another node has taken this one for it.
+func (c *Controller) route(clusterID string, id uint32, forwarded bool) (fc *failoverController, term uint64, leader atollpb.MetadataClient, err error) {
 	if clusterID != c.node.ClusterID() {
 		return nil, 0, nil, status.Error(codes.FailedPrecondition, consensus.ErrForeign.Error())
 	}
@@ -37,15 +37,15 @@ func (c *Controller) keeping(clusterID string, id uint32, forwarded bool) (k *ke
 	if c.node.State().Group(id).GetRecord() == nil {
 		return nil, 0, nil, status.Errorf(codes.FailedPrecondition, "group %d has no record yet", id)
 	}
-	if k = c.keeper(term, id); k == nil {
+	if fc = c.failoverOf(term, id); fc == nil {
 		return nil, 0, nil, status.Error(codes.Unavailable, "the metadata leader has only begun")
 	}
-	return k, term, nil, nil
+	return fc, term, nil, nil
 }
 
 // HandleLease answers Metadata.Lease, or has the leader do so.
 func (c *Controller) HandleLease(ctx context.Context, r *atollpb.LeaseRequest) (*atollpb.LeaseResponse, error) {
-	k, term, leader, err := c.keeping(r.ClusterId, r.GroupId, r.Forwarded)
+	fc, term, leader, err := c.route(r.ClusterId, r.GroupId, r.Forwarded)
 	if err != nil {
 		return nil, err
 	}
@@ -61,29 +61,29 @@ func (c *Controller) HandleLease(ctx context.Context, r *atollpb.LeaseRequest) (
 	if err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
-	return &atollpb.LeaseResponse{Confirmed: k.confirm(r)}, nil
+	return &atollpb.LeaseResponse{Confirmed: fc.confirm(r)}, nil
 }
 
 // confirm gives the primary its lease, unless its epoch is over or about to be. The majority has been heard since the question.
-func (k *keeper) confirm(r *atollpb.LeaseRequest) bool {
-	_, record, ok := k.record()
+func (fc *failoverController) confirm(r *atollpb.LeaseRequest) bool {
+	_, record, ok := fc.record()
 	if !ok || group.MemberOf(r.Primary) != record.Primary {
 		return false
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	next, ok := k.watch.Confirm(record, r.Epoch, k.now())
-	k.watch = next
-	if ok && record.Failover == group.Arming && r.RecordRevision == record.Revision && k.arms != record.Revision {
-		k.arms = record.Revision
-		k.wake()
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	next, ok := fc.watch.Confirm(record, r.Epoch, fc.now())
+	fc.watch = next
+	if ok && record.Failover == group.Arming && r.RecordRevision == record.Revision && fc.arms != record.Revision {
+		fc.arms = record.Revision
+		fc.wake()
 	}
 	return ok
 }
 
 // HandleChangeGroup answers Metadata.ChangeGroup, or has the leader do so.
 func (c *Controller) HandleChangeGroup(ctx context.Context, r *atollpb.ChangeGroupRequest) (*atollpb.ChangeGroupResponse, error) {
-	k, _, leader, err := c.keeping(r.ClusterId, r.GroupId, r.Forwarded)
+	fc, _, leader, err := c.route(r.ClusterId, r.GroupId, r.Forwarded)
 	if err != nil {
 		return nil, err
 	}
@@ -91,11 +91,11 @@ func (c *Controller) HandleChangeGroup(ctx context.Context, r *atollpb.ChangeGro
 		r.Forwarded = true
 		return leader.ChangeGroup(ctx, r)
 	}
-	change, why := k.requested(r)
+	change, why := fc.requested(r)
 	if why != "" {
 		return &atollpb.ChangeGroupResponse{Refused: why}, nil
 	}
-	result, err := k.change(ctx, change)
+	result, err := fc.change(ctx, change)
 	if refusal, ok := errors.AsType[*raftfsm.Error](err); ok {
 		return &atollpb.ChangeGroupResponse{Refused: refusal.Message}, nil
 	}
@@ -114,17 +114,17 @@ func unavailable(err error) error {
 }
 
 // requested returns the change that a primary asks for, or why it isn't proposed.
-func (k *keeper) requested(r *atollpb.ChangeGroupRequest) (c group.Change, refused string) {
-	_, record, _ := k.record()
+func (fc *failoverController) requested(r *atollpb.ChangeGroupRequest) (c group.Change, refused string) {
+	_, record, _ := fc.record()
 	c = group.Change{Revision: r.RecordRevision, Member: group.MemberOf(r.Member)}
 	if primary := group.MemberOf(r.Primary); primary != record.Primary || r.Epoch != record.Epoch {
 		return c, fmt.Sprintf("node %s isn't the primary of epoch %d: node %s is that of epoch %d", primary.Node, r.Epoch, record.Primary.Node, record.Epoch)
 	}
 	switch r.Kind {
 	case atollpb.GroupChangeKind_GROUP_CHANGE_KIND_ADD:
-		k.mu.Lock()
-		defer k.mu.Unlock()
-		if k.present(c.Member) == nil {
+		fc.mu.Lock()
+		defer fc.mu.Unlock()
+		if fc.present(c.Member) == nil {
 			return c, fmt.Sprintf("node %s doesn't answer the metadata leader", c.Member.Node)
 		}
 		c.Kind = group.Add

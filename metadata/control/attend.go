@@ -41,33 +41,33 @@ func (a *attended) is(c atollpb.Contact) {
 }
 
 // attendAll attends every node of the record, and no other.
-func (k *keeper) attendAll(ctx context.Context, r group.Record) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
+func (fc *failoverController) attendAll(ctx context.Context, r group.Record) {
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
 	known := map[string]bool{}
 	for _, n := range r.Nodes {
 		known[n.Node] = true
-		if k.nodes[n.Node] != nil {
+		if fc.nodes[n.Node] != nil {
 			continue
 		}
 		ctx, end := context.WithCancel(ctx)
-		k.nodes[n.Node] = &attended{since: time.Now(), end: end}
-		k.wg.Go(func() { k.attend(ctx, n.Node) })
+		fc.nodes[n.Node] = &attended{since: time.Now(), end: end}
+		fc.wg.Go(func() { fc.attend(ctx, n.Node) })
 	}
-	for id, a := range k.nodes {
+	for id, a := range fc.nodes {
 		if !known[id] {
 			a.end()
-			delete(k.nodes, id)
+			delete(fc.nodes, id)
 		}
 	}
 }
 
 // attend keeps a connection to a node's process. When it ends the next attempt comes at once, and tells whether the process is gone.
-func (k *keeper) attend(ctx context.Context, id string) {
+func (fc *failoverController) attend(ctx context.Context, id string) {
 	backoff := retry.Backoff{Min: redialMin, Max: redialMax}
 	for first := true; ctx.Err() == nil; first = false {
 		began := time.Now()
-		if lasted := k.visit(ctx, id) && time.Since(began) >= redialMax; lasted || first {
+		if lasted := fc.visit(ctx, id) && time.Since(began) >= redialMax; lasted || first {
 			backoff.Reset()
 		} else {
 			backoff.Wait(ctx)
@@ -76,32 +76,32 @@ func (k *keeper) attend(ctx context.Context, id string) {
 }
 
 // visit listens to a node's process until the connection ends, and reports whether the process has said anything.
-func (k *keeper) visit(ctx context.Context, id string) (answered bool) {
-	k.mu.Lock()
-	heard := k.heard
-	k.mu.Unlock()
-	l, err := k.reach.to(k.state().Node(id).GetClusterAddr())
+func (fc *failoverController) visit(ctx context.Context, id string) (answered bool) {
+	fc.mu.Lock()
+	heard := fc.heard
+	fc.mu.Unlock()
+	l, err := fc.reach.to(fc.state().Node(id).GetClusterAddr())
 	if err == nil {
-		err = l.attend(ctx, &atollpb.AttendRequest{ClusterId: k.cluster, ToNodeId: id, GroupId: k.id}, k.scale.Of(LiveMax), func(said *atollpb.AttendResponse) {
+		err = l.attend(ctx, &atollpb.AttendRequest{ClusterId: fc.cluster, ToNodeId: id, GroupId: fc.id}, fc.scale.Of(LiveMax), func(said *atollpb.AttendResponse) {
 			answered = true
-			k.told(id, l, said)
+			fc.told(id, l, said)
 		})
 		defer func() { _ = l.Close() }()
 	}
 	if ctx.Err() != nil {
 		return answered
 	}
-	k.log.Debug("a data node's connection has ended", "node_id", id, "answered", answered, "err", err)
-	k.ended(id, answered, errors.Is(err, errRefused), heard)
+	fc.log.Debug("a data node's connection has ended", "node_id", id, "answered", answered, "err", err)
+	fc.ended(id, answered, errors.Is(err, errRefused), heard)
 	return answered
 }
 
 // ended notes how an attempt to listen to a node has ended. One that began before the newest promise says nothing of whether the process is gone since.
-func (k *keeper) ended(id string, answered, refused bool, heard uint64) {
-	_, r, ok := k.record()
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	a := k.nodes[id]
+func (fc *failoverController) ended(id string, answered, refused bool, heard uint64) {
+	_, r, ok := fc.record()
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	a := fc.nodes[id]
 	if a == nil {
 		return
 	}
@@ -111,13 +111,13 @@ func (k *keeper) ended(id string, answered, refused bool, heard uint64) {
 	case refused:
 		news := a.contact != atollpb.Contact_CONTACT_REFUSED
 		a.is(atollpb.Contact_CONTACT_REFUSED)
-		if ok && heard == k.heard {
-			next := k.watch.Lost(r, id)
-			news = news || next.Gone != k.watch.Gone
-			k.watch = next
+		if ok && heard == fc.heard {
+			next := fc.watch.Lost(r, id)
+			news = news || next.Gone != fc.watch.Gone
+			fc.watch = next
 		}
 		if news {
-			k.wake()
+			fc.wake()
 		}
 	default:
 		a.is(atollpb.Contact_CONTACT_SILENT)
@@ -125,10 +125,10 @@ func (k *keeper) ended(id string, answered, refused bool, heard uint64) {
 }
 
 // told notes what a process says.
-func (k *keeper) told(id string, l *line, said *atollpb.AttendResponse) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	a := k.nodes[id]
+func (fc *failoverController) told(id string, l *line, said *atollpb.AttendResponse) {
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	a := fc.nodes[id]
 	if a == nil || said.GetMember().GetNode() != id {
 		return
 	}
@@ -137,13 +137,13 @@ func (k *keeper) told(id string, l *line, said *atollpb.AttendResponse) {
 	a.is(atollpb.Contact_CONTACT_ANSWERS)
 	a.told, a.toldAt, a.line = said, time.Now(), l
 	if news {
-		k.wake()
+		fc.wake()
 	}
 }
 
 // present returns the last word of a member whose process answers, nil if it doesn't.
-func (k *keeper) present(m group.Member) *atollpb.AttendResponse {
-	a := k.nodes[m.Node]
+func (fc *failoverController) present(m group.Member) *atollpb.AttendResponse {
+	a := fc.nodes[m.Node]
 	if a == nil || a.contact != atollpb.Contact_CONTACT_ANSWERS || group.MemberOf(a.told.Member) != m {
 		return nil
 	}

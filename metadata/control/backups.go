@@ -50,8 +50,8 @@ func BackupNode(state *raftfsm.State, reports []Report) *atollpb.Node {
 	return node
 }
 
-// keepBackups names the node while this one leads and there is a schedule.
-func (c *Controller) keepBackups(ctx context.Context) {
+// runBackupAssignment names the node while this one leads and there is a schedule.
+func (c *Controller) runBackupAssignment(ctx context.Context) {
 	tick := time.NewTicker(tendEvery)
 	defer tick.Stop()
 	var failing outage.Teller

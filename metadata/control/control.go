@@ -77,12 +77,12 @@ type Controller struct {
 	purgeRevision uint64               // of the last state, as Run saw it, without a tombstone to drop
 	slowClock     string               // node whose clock Run has said to be behind
 
-	tally     tally
-	confirmed *rounds            // of the majority that follows this node
-	keepers   map[uint32]*keeper // by group, of keepTerm
-	keepTerm  uint64
+	tally        tally
+	confirmed    *rounds                        // of the majority that follows this node
+	failovers    map[uint32]*failoverController // by group, of failoverTerm
+	failoverTerm uint64
 
-	behindIDs []string  // of the nodes that are behind, as keepFormat saw them
+	behindIDs []string  // of the nodes that are behind, as runFormatUpgrade saw them
 	behindAt  time.Time // when the log names them next
 }
 

@@ -35,29 +35,29 @@ const (
 const startOneOf = "only nodes that have everything may lead, and none of them answers: start one of "
 
 // cause returns why the primary's epoch has to end, with the reason in words; empty: it needn't.
-func (k *keeper) cause(r group.Record) (Cause, string) {
-	revision := k.state().Revision()
-	k.mu.Lock()
-	defer k.mu.Unlock()
+func (fc *failoverController) cause(r group.Record) (Cause, string) {
+	revision := fc.state().Revision()
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
 	refused := ""
 	for _, n := range r.Nodes {
-		if a := k.nodes[n.Node]; a != nil && a.told.GetObeys() > r.Epoch && a.told.GetObeys() <= revision+1 { // no epoch is above the state's revision
+		if a := fc.nodes[n.Node]; a != nil && a.told.GetObeys() > r.Epoch && a.told.GetObeys() <= revision+1 { // no epoch is above the state's revision
 			refused = n.Node
 		}
 	}
-	for _, p := range k.watch.Promises {
+	for _, p := range fc.watch.Promises {
 		refused = p.Member.Node
 	}
-	if !k.watch.Due(r, refused != "", k.now()) {
+	if !fc.watch.Due(r, refused != "", fc.now()) {
 		return "", ""
 	}
-	if k.lastOf == r.Epoch && k.last.Failed == "" { // one that goes on has its cause
-		return Cause(k.last.Cause), k.last.Reason
+	if fc.lastOf == r.Epoch && fc.last.Failed == "" { // one that goes on has its cause
+		return Cause(fc.last.Cause), fc.last.Reason
 	}
 	switch primary := r.Primary.Node; {
 	case r.Marked(r.Primary):
 		return Restarted, fmt.Sprintf("node %s has come back after a restart of its machine, or without its disk", primary)
-	case k.watch.Gone:
+	case fc.watch.Gone:
 		return Gone, fmt.Sprintf("the process of node %s is gone: its port refuses connections", primary)
 	case refused != "":
 		return Refused, fmt.Sprintf("node %s has promised the end of the epoch for a failover that was begun before", refused)
@@ -66,28 +66,28 @@ func (k *keeper) cause(r group.Record) (Cause, string) {
 }
 
 // failOver has the members promise the end of the epoch, and proposes the best of them. It reports whether a new epoch has begun.
-func (k *keeper) failOver(ctx context.Context, r group.Record, cause Cause, reason string) bool {
-	k.notice(r, cause, reason)
-	k.promises(ctx, r)
-	if k.decide(ctx, r.Epoch, "") {
+func (fc *failoverController) failOver(ctx context.Context, r group.Record, cause Cause, reason string) bool {
+	fc.notice(r, cause, reason)
+	fc.promises(ctx, r)
+	if fc.decide(ctx, r.Epoch, "") {
 		return true
 	}
-	if !k.hasPromised(r.Primary) { // without a promise after which it was gone nobody could be chosen
-		look, end := context.WithTimeout(ctx, k.scale.Of(lookWait))
-		k.visit(look, r.Primary.Node)
+	if !fc.hasPromised(r.Primary) { // without a promise after which it was gone nobody could be chosen
+		look, end := context.WithTimeout(ctx, fc.scale.Of(lookWait))
+		fc.visit(look, r.Primary.Node)
 		end()
-		if k.decide(ctx, r.Epoch, "") {
+		if fc.decide(ctx, r.Epoch, "") {
 			return true
 		}
 	}
-	k.note(r)
+	fc.note(r)
 	return false
 }
 
 // promises asks the members of the in-sync set, and the primary, all at once. Any of them would do, and the one with most is best: once one has promised the
 // others have lateWait. Those of earlier attempts needn't be asked again.
-func (k *keeper) promises(ctx context.Context, r group.Record) {
-	ctx, cancel := context.WithTimeout(ctx, k.scale.Of(promiseWait))
+func (fc *failoverController) promises(ctx context.Context, r group.Record) {
+	ctx, cancel := context.WithTimeout(ctx, fc.scale.Of(promiseWait))
 	defer cancel()
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -97,15 +97,15 @@ func (k *keeper) promises(ctx context.Context, r group.Record) {
 	}
 	slices.Sort(ask)
 	for _, id := range slices.Compact(ask) {
-		if k.hasPromised(memberOf(r, id)) {
+		if fc.hasPromised(memberOf(r, id)) {
 			continue
 		}
 		wg.Go(func() {
-			if _, err := k.promise(ctx, id, &atollpb.PromiseRequest{Epoch: r.Epoch}); err != nil {
-				k.log.Debug("no promise", "node_id", id, "epoch", r.Epoch, "err", err)
+			if _, err := fc.promise(ctx, id, &atollpb.PromiseRequest{Epoch: r.Epoch}); err != nil {
+				fc.log.Debug("no promise", "node_id", id, "epoch", r.Epoch, "err", err)
 				return
 			}
-			time.AfterFunc(k.scale.Of(lateWait), cancel)
+			time.AfterFunc(fc.scale.Of(lateWait), cancel)
 		})
 	}
 }
@@ -119,27 +119,27 @@ func memberOf(r group.Record, id string) group.Member {
 	return r.Nodes[i].Member
 }
 
-func (k *keeper) hasPromised(m group.Member) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return slices.ContainsFunc(k.watch.Promises, func(p group.Promise) bool { return p.Member == m })
+func (fc *failoverController) hasPromised(m group.Member) bool {
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	return slices.ContainsFunc(fc.watch.Promises, func(p group.Promise) bool { return p.Member == m })
 }
 
 // promise asks a node to promise the end of an epoch, and notes it.
-func (k *keeper) promise(ctx context.Context, id string, r *atollpb.PromiseRequest) (p group.Promise, err error) {
-	k.mu.Lock()
+func (fc *failoverController) promise(ctx context.Context, id string, r *atollpb.PromiseRequest) (p group.Promise, err error) {
+	fc.mu.Lock()
 	var l *line
-	if a := k.nodes[id]; a != nil {
+	if a := fc.nodes[id]; a != nil {
 		l = a.line
 	}
-	k.mu.Unlock()
+	fc.mu.Unlock()
 	if l == nil {
-		if l, err = k.reach.to(k.state().Node(id).GetClusterAddr()); err != nil {
+		if l, err = fc.reach.to(fc.state().Node(id).GetClusterAddr()); err != nil {
 			return p, err
 		}
 		defer func() { _ = l.Close() }()
 	}
-	r.ClusterId, r.ToNodeId, r.GroupId = k.cluster, id, k.id
+	r.ClusterId, r.ToNodeId, r.GroupId = fc.cluster, id, fc.id
 	answer, err := atollpb.NewReplicationClient(l).Promise(ctx, r)
 	switch {
 	case err != nil:
@@ -153,41 +153,41 @@ func (k *keeper) promise(ctx context.Context, id string, r *atollpb.PromiseReque
 		Member: group.MemberOf(answer.Member), Epoch: answer.Epoch, Opened: answer.Opened,
 		Log: group.Log{History: answer.HistoryId, Epochs: group.StartsOf(answer.Epochs), Last: answer.LastIndex},
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.watch = k.watch.Heard(p)
-	k.heard++
-	if k.last != nil && k.lastOf == p.Epoch {
-		k.last.PromisedUs = time.Since(k.noticed).Microseconds()
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	fc.watch = fc.watch.Heard(p)
+	fc.heard++
+	if fc.last != nil && fc.lastOf == p.Epoch {
+		fc.last.PromisedUs = time.Since(fc.noticed).Microseconds()
 	}
 	return p, nil
 }
 
 // decide proposes the next primary, if one can be chosen, and reports whether the epoch has ended. The record may change meanwhile, as the primary asks:
 // the choice is made again then.
-func (k *keeper) decide(ctx context.Context, epoch uint64, target string) bool {
+func (fc *failoverController) decide(ctx context.Context, epoch uint64, target string) bool {
 	for ctx.Err() == nil {
-		_, r, ok := k.record()
+		_, r, ok := fc.record()
 		if !ok || r.Epoch != epoch {
 			return true
 		}
-		k.mu.Lock()
-		next, c, ok := k.watch.Choose(r, target, k.now())
-		k.watch = next
+		fc.mu.Lock()
+		next, c, ok := fc.watch.Choose(r, target, fc.now())
+		fc.watch = next
 		if ok {
-			k.chosen(r, c)
+			fc.chosen(r, c)
 		}
-		k.mu.Unlock()
+		fc.mu.Unlock()
 		if !ok {
 			return false
 		}
-		_, err := k.change(ctx, c)
+		_, err := fc.change(ctx, c)
 		if err == nil {
-			k.decided(r)
+			fc.decided(r)
 			return true
 		}
 		if refusal, refused := errors.AsType[*raftfsm.Error](err); !refused || refusal.Code != raftfsm.CodeConflict {
-			k.log.Warn("the new primary is not decided yet", "node_id", c.Member.Node, "err", err)
+			fc.log.Warn("the new primary is not decided yet", "node_id", c.Member.Node, "err", err)
 			return false
 		}
 	}
@@ -195,15 +195,15 @@ func (k *keeper) decide(ctx context.Context, epoch uint64, target string) bool {
 }
 
 // note says why nobody can become the primary.
-func (k *keeper) note(r group.Record) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if time.Since(k.noticed) < stuckAfter {
+func (fc *failoverController) note(r group.Record) {
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	if time.Since(fc.noticed) < stuckAfter {
 		return
 	}
 	var missing []string
 	for _, m := range r.InSync {
-		if !slices.ContainsFunc(k.watch.Promises, func(p group.Promise) bool { return p.Member.Node == m.Node }) {
+		if !slices.ContainsFunc(fc.watch.Promises, func(p group.Promise) bool { return p.Member.Node == m.Node }) {
 			missing = append(missing, m.Node)
 		}
 	}
@@ -214,31 +214,31 @@ func (k *keeper) note(r group.Record) {
 	case len(missing) == 0:
 		why = "the nodes that have everything answer, and none of them may lead"
 	}
-	k.stick(why)
+	fc.stick(why)
 }
 
 // stick says once why the group has no primary that answers. It is called with mu.
-func (k *keeper) stick(why string) {
-	if k.stuck == why {
+func (fc *failoverController) stick(why string) {
+	if fc.stuck == why {
 		return
 	}
-	if k.stuck = why; why != "" {
-		k.log.Warn("the group has no primary, and waits", "why", why)
+	if fc.stuck = why; why != "" {
+		fc.log.Warn("the group has no primary, and waits", "why", why)
 	}
 }
 
 // notePrimary notes whether a primary that is not to be replaced answers.
-func (k *keeper) notePrimary(r group.Record) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	a := k.nodes[r.Primary.Node]
+func (fc *failoverController) notePrimary(r group.Record) {
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	a := fc.nodes[r.Primary.Node]
 	lost := a != nil && (a.contact == atollpb.Contact_CONTACT_REFUSED || a.contact == atollpb.Contact_CONTACT_SILENT)
 	switch {
 	case !lost:
-		k.stick("")
+		fc.stick("")
 	case r.Failover == group.Off:
-		k.stick(fmt.Sprintf("failover is off, and the primary, node %s, can't be reached: start it, or promote another node", r.Primary.Node))
+		fc.stick(fmt.Sprintf("failover is off, and the primary, node %s, can't be reached: start it, or promote another node", r.Primary.Node))
 	case r.Alone():
-		k.stick(startOneOf + r.Primary.Node)
+		fc.stick(startOneOf + r.Primary.Node)
 	}
 }

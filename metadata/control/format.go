@@ -119,8 +119,8 @@ func (c *Controller) behind(state *raftfsm.State) (list []Behind) {
 	return list
 }
 
-// keepFormat tells the leader which format version this node's program reads, or, while this node leads, raises the cluster's once every node has told.
-func (c *Controller) keepFormat(ctx context.Context) {
+// runFormatUpgrade tells the leader which format version this node's program reads, or, while this node leads, raises the cluster's once every node has told.
+func (c *Controller) runFormatUpgrade(ctx context.Context) {
 	for ctx.Err() == nil {
 		leader := c.node.LeaderChanged()
 		if state := c.node.State(); state.Cluster() != nil && state.Format() < rpc.FormatNewest {

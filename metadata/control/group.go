@@ -59,8 +59,8 @@ func (c *Controller) HandleGroup(_ context.Context, r *atollpb.GroupRequest) (*a
 func (c *Controller) groupHere(id uint32) *GroupState {
 	s := &GroupState{GroupId: id}
 	if term, ok := c.lead(); ok {
-		if k := c.keeper(term, id); k != nil {
-			k.tell(s)
+		if fc := c.failoverOf(term, id); fc != nil {
+			fc.tell(s)
 		}
 	}
 	return s

@@ -28,34 +28,34 @@ func (t *tally) of(c Cause) float64 {
 }
 
 // notice begins the account of a failover, unless it goes on.
-func (k *keeper) notice(r group.Record, cause Cause, reason string) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.last != nil && k.lastOf == r.Epoch && k.last.Failed == "" {
+func (fc *failoverController) notice(r group.Record, cause Cause, reason string) {
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	if fc.last != nil && fc.lastOf == r.Epoch && fc.last.Failed == "" {
 		return
 	}
-	k.lastOf = r.Epoch
-	k.last = &atollpb.GroupState_Failover{Cause: string(cause), Reason: reason, From: r.Primary.Node, NoticedMs: time.Now().UnixMilli()}
-	k.noticed = time.Now()
-	k.log.Info("the group needs a new epoch", "cause", cause, "reason", reason, "primary", r.Primary.Node, "epoch", r.Epoch)
+	fc.lastOf = r.Epoch
+	fc.last = &atollpb.GroupState_Failover{Cause: string(cause), Reason: reason, From: r.Primary.Node, NoticedMs: time.Now().UnixMilli()}
+	fc.noticed = time.Now()
+	fc.log.Info("the group needs a new epoch", "cause", cause, "reason", reason, "primary", r.Primary.Node, "epoch", r.Epoch)
 }
 
 // chosen notes who is proposed. It is called with mu.
-func (k *keeper) chosen(r group.Record, c group.Change) {
-	f := k.last
-	if f == nil || k.lastOf != r.Epoch {
+func (fc *failoverController) chosen(r group.Record, c group.Change) {
+	f := fc.last
+	if f == nil || fc.lastOf != r.Epoch {
 		return
 	}
-	f.To, f.ChosenUs = c.Member.Node, time.Since(k.noticed).Microseconds()
+	f.To, f.ChosenUs = c.Member.Node, time.Since(fc.noticed).Microseconds()
 	f.Lost, f.LostExact = 0, false
 	// A primary that has promised writes nothing more, so its log's end is final. Otherwise only its last heartbeat is known.
-	if i := slices.IndexFunc(k.watch.Promises, func(p group.Promise) bool { return p.Member == r.Primary }); i >= 0 {
-		if end := k.watch.Promises[i].Log; end.History == c.Log.History {
+	if i := slices.IndexFunc(fc.watch.Promises, func(p group.Promise) bool { return p.Member == r.Primary }); i >= 0 {
+		if end := fc.watch.Promises[i].Log; end.History == c.Log.History {
 			f.Lost, f.LostExact = end.Last-min(end.Last, c.Log.Last), true
 			return
 		}
 	}
-	if a := k.nodes[r.Primary.Node]; a != nil && c.Member.Node != r.Primary.Node {
+	if a := fc.nodes[r.Primary.Node]; a != nil && c.Member.Node != r.Primary.Node {
 		if end := a.told.GetWritten(); end.GetHistoryId() == c.Log.History && end.GetIndex() > c.Log.Last {
 			f.Lost = end.GetIndex() - c.Log.Last
 		}
@@ -63,18 +63,18 @@ func (k *keeper) chosen(r group.Record, c group.Change) {
 }
 
 // decided notes that the new epoch has begun.
-func (k *keeper) decided(was group.Record) {
-	_, r, _ := k.record()
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	f := k.last
-	if f == nil || k.lastOf != was.Epoch {
+func (fc *failoverController) decided(was group.Record) {
+	_, r, _ := fc.record()
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	f := fc.last
+	if f == nil || fc.lastOf != was.Epoch {
 		return
 	}
-	f.Epoch, f.DecidedUs = r.Epoch, time.Since(k.noticed).Microseconds()
+	f.Epoch, f.DecidedUs = r.Epoch, time.Since(fc.noticed).Microseconds()
 	if f.From != f.To {
-		k.tally.add(Cause(f.Cause))
-		k.pause.Reset()
+		fc.tally.add(Cause(f.Cause))
+		fc.pause.Reset()
 	}
 	ms := func(us int64) time.Duration {
 		return (time.Duration(us) * time.Microsecond).Round(100 * time.Microsecond)
@@ -86,8 +86,8 @@ func (k *keeper) decided(was group.Record) {
 		args = append(args, "entries_only_the_former_primary_has", f.Lost)
 	}
 	if f.From == f.To {
-		k.log.Info("the primary goes on in a new epoch", args...)
+		fc.log.Info("the primary goes on in a new epoch", args...)
 		return
 	}
-	k.log.Info("the group has a new primary", args...)
+	fc.log.Info("the group has a new primary", args...)
 }

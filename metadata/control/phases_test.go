@@ -15,9 +15,9 @@ func TestLossOfTheSamePrimary(t *testing.T) {
 				for _, id := range []string{"b", "c"} {
 					r.do(r.change(group.Change{Kind: group.Remove, Member: r.nodes[id].member, Operator: true}))
 				}
-				k, end := r.leads()
+				fc, end := r.leads()
 				defer end()
-				r.leases(k, 2*time.Second)
+				r.leases(fc, 2*time.Second)
 				a, epoch := r.nodes["a"], r.record().Epoch
 				if rebooted {
 					a.kill()
@@ -29,10 +29,10 @@ func TestLossOfTheSamePrimary(t *testing.T) {
 				}
 				r.until("the next epoch", func() bool { return r.record().Epoch > epoch })
 				s := &GroupState{}
-				if k.tell(s); s.Last.GetTo() != "a" || s.Last.Lost != 0 || s.Last.LostExact == rebooted {
+				if fc.tell(s); s.Last.GetTo() != "a" || s.Last.Lost != 0 || s.Last.LostExact == rebooted {
 					t.Errorf("the last failover is %v", s.Last)
 				}
-				r.settles(k)
+				r.settles(fc)
 			})
 		})
 	}

@@ -17,7 +17,7 @@ import (
 // HandleHandOver answers Metadata.HandOver, or has the leader do so. It begins a planned promotion, which the group's keeper carries out, and waits for its end.
 func (c *Controller) HandleHandOver(ctx context.Context, r *atollpb.HandOverRequest, o consensus.ProposeOptions) (*atollpb.HandOverResponse, error) {
 	g := c.node.State().GroupOf(r.NodeId)
-	k, _, leader, err := c.keeping(r.ClusterId, g.GetId(), r.Forwarded)
+	fc, _, leader, err := c.route(r.ClusterId, g.GetId(), r.Forwarded)
 	if err != nil {
 		return nil, err
 	}
@@ -33,53 +33,53 @@ func (c *Controller) HandleHandOver(ctx context.Context, r *atollpb.HandOverRequ
 			return refused("no hand-over is under way")
 		}
 		_, err := c.node.Propose(ctx, &raftfsm.AbortPromotion{PromotionRevision: g.Promotion.Revision}, o)
-		return k.handedOver(g.Primary, "", err)
+		return fc.handedOver(g.Primary, "", err)
 	}
-	target, why := k.heir(r)
+	target, why := fc.heir(r)
 	if why != "" {
 		return refused("%s", why)
 	}
 	if target == "" { // the asking node has been relieved already
-		return k.handedOver("", "", nil)
+		return fc.handedOver("", "", nil)
 	}
-	target, begun, err := c.beginPromotion(ctx, k, target, r.Target == "", o)
+	target, begun, err := c.beginPromotion(ctx, fc, target, r.Target == "", o)
 	if err != nil {
-		return k.handedOver(target, "", err)
+		return fc.handedOver(target, "", err)
 	}
-	k.log.Info("a hand-over is asked for", "to", target, "by", r.NodeId, "reason", r.Reason)
+	fc.log.Info("a hand-over is asked for", "to", target, "by", r.NodeId, "reason", r.Reason)
 	wait := c.config.PromotionMax
 	if r.TimeoutMs > 0 {
 		wait = min(wait, time.Duration(r.TimeoutMs)*time.Millisecond)
 	}
-	if k.over(ctx, begun, wait) {
-		return k.handedOver(target, k.why(begun), nil)
+	if fc.over(ctx, begun, wait) {
+		return fc.handedOver(target, fc.why(begun), nil)
 	}
 	_, err = c.node.Propose(context.WithoutCancel(ctx), &raftfsm.AbortPromotion{PromotionRevision: begun}, o)
 	if errors.Is(err, &raftfsm.Error{Code: raftfsm.CodeConflict}) { // it has ended just now
 		err = nil
 	}
-	return k.handedOver(target, fmt.Sprintf("node %s couldn't take over within %v", target, wait), err)
+	return fc.handedOver(target, fmt.Sprintf("node %s couldn't take over within %v", target, wait), err)
 }
 
 // beginPromotion returns the revision of a planned promotion of the target, or of the one under way if that will do: the keeper begins one by itself
 // when the primary says that it is about to end.
-func (c *Controller) beginPromotion(ctx context.Context, k *keeper, target string, anybody bool, o consensus.ProposeOptions) (string, uint64, error) {
+func (c *Controller) beginPromotion(ctx context.Context, fc *failoverController, target string, anybody bool, o consensus.ProposeOptions) (string, uint64, error) {
 	begun, err := c.node.Propose(ctx, &raftfsm.BeginPromotion{Target: target}, o)
-	if p := k.state().Group(k.id).GetPromotion(); err != nil && p != nil && (anybody || p.Target == target) {
+	if p := fc.state().Group(fc.id).GetPromotion(); err != nil && p != nil && (anybody || p.Target == target) {
 		return p.Target, p.Revision, nil
 	}
 	return target, begun.Revision, err
 }
 
 // handedOver answers with the group as it is now. why is told where the target doesn't lead.
-func (k *keeper) handedOver(target, why string, err error) (*atollpb.HandOverResponse, error) {
+func (fc *failoverController) handedOver(target, why string, err error) (*atollpb.HandOverResponse, error) {
 	if refusal, ok := errors.AsType[*raftfsm.Error](err); ok {
 		return &atollpb.HandOverResponse{Refused: refusal.Message}, nil
 	}
 	if err != nil {
 		return nil, unavailable(err)
 	}
-	g, _, _ := k.record()
+	g, _, _ := fc.record()
 	r := &atollpb.HandOverResponse{Revision: g.GetEpoch(), Primary: g.GetPrimary()}
 	if target != "" && target != r.Primary {
 		r.Refused = cmp.Or(why, "it was given up")
@@ -88,22 +88,22 @@ func (k *keeper) handedOver(target, why string, err error) (*atollpb.HandOverRes
 }
 
 // why returns why the promotion of a revision has come to nothing; empty: it hasn't.
-func (k *keeper) why(promotion uint64) string {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.failed[promotion]
+func (fc *failoverController) why(promotion uint64) string {
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	return fc.failed[promotion]
 }
 
 // heir returns who is to lead, as a request says, or why nobody can. Both are empty where the asking node has been relieved already.
-func (k *keeper) heir(r *atollpb.HandOverRequest) (target, why string) {
-	_, record, _ := k.record()
-	k.mu.Lock()
-	defer k.mu.Unlock()
+func (fc *failoverController) heir(r *atollpb.HandOverRequest) (target, why string) {
+	_, record, _ := fc.record()
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
 	switch {
 	case r.Target == record.Primary.Node, r.Target == "" && r.NodeId != record.Primary.Node:
 		return "", ""
 	case r.Target == "":
-		if target = k.best(record, record.Primary.Node); target == "" {
+		if target = fc.best(record, record.Primary.Node); target == "" {
 			return "", "no other node has everything and answers"
 		}
 		return target, ""
@@ -114,12 +114,12 @@ func (k *keeper) heir(r *atollpb.HandOverRequest) (target, why string) {
 }
 
 // over waits until the promotion of a revision isn't under way any more.
-func (k *keeper) over(ctx context.Context, revision uint64, wait time.Duration) bool {
+func (fc *failoverController) over(ctx context.Context, revision uint64, wait time.Duration) bool {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	for {
-		changed := k.changed()
-		if g := k.state().Group(k.id); g.GetPromotion().GetRevision() != revision {
+		changed := fc.changed()
+		if g := fc.state().Group(fc.id); g.GetPromotion().GetRevision() != revision {
 			return true
 		}
 		select {

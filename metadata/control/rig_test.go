@@ -160,13 +160,13 @@ func (r *rig) cuts(steps int, after bool) {
 var errCut = errors.New("the leader has ended")
 
 // leads starts a metadata leader's keeper, which ends with the returned function.
-func (r *rig) leads() (k *keeper, end func()) {
+func (r *rig) leads() (fc *failoverController, end func()) {
 	ctx, cancel := context.WithCancel(r.t.Context())
 	out := io.Discard
-	if os.Getenv("KEEPER_LOG") != "" {
+	if os.Getenv("FAILOVER_LOG") != "" {
 		out = os.Stderr
 	}
-	k = &keeper{
+	fc = &failoverController{
 		id: 1, cluster: "c", log: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelDebug})), tally: &r.tally, patience: PromotionMax,
 		reach: reach{[]grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}, r.dial},
 		scale: r.scale, state: r.fsm.State, changed: r.fsm.Feed().Changed,
@@ -177,13 +177,13 @@ func (r *rig) leads() (k *keeper, end func()) {
 			return r.apply(c)
 		},
 	}
-	k.begin()
+	fc.begin()
 	r.mu.Lock()
 	r.end = cancel
 	r.mu.Unlock()
 	done := make(chan struct{})
-	go func() { k.run(ctx); close(done) }()
-	return k, func() { cancel(); <-done }
+	go func() { fc.run(ctx); close(done) }()
+	return fc, func() { cancel(); <-done }
 }
 
 func (r *rig) dial(ctx context.Context, addr string) (net.Conn, error) {
@@ -323,16 +323,16 @@ func (r *rig) until(what string, ok func() bool) time.Duration {
 }
 
 // leases has the primary ask for its lease as long as it is one, every half second.
-func (r *rig) leases(k *keeper, d time.Duration) {
+func (r *rig) leases(fc *failoverController, d time.Duration) {
 	for began := time.Now(); time.Since(began) < d; time.Sleep(500 * time.Millisecond) {
 		record := r.record()
-		k.confirm(&atollpb.LeaseRequest{Primary: record.Primary.Message(), Epoch: record.Epoch, RecordRevision: record.Revision})
+		fc.confirm(&atollpb.LeaseRequest{Primary: record.Primary.Message(), Epoch: record.Epoch, RecordRevision: record.Revision})
 	}
 	bubbletest.Wait() // timers of the keeper and of the nodes fire at this very moment
 }
 
 // settles checks that the group has a primary whose epoch everybody obeys, and stays so.
-func (r *rig) settles(k *keeper) {
+func (r *rig) settles(fc *failoverController) {
 	r.t.Helper()
 	obeyed := func() bool {
 		record := r.record()
@@ -344,9 +344,9 @@ func (r *rig) settles(k *keeper) {
 		})
 	}
 	r.until("an epoch that all obey", obeyed)
-	r.leases(k, 5*time.Second)
+	r.leases(fc, 5*time.Second)
 	epoch := r.record().Epoch
-	r.leases(k, 5*time.Second)
+	r.leases(fc, 5*time.Second)
 	if r.record().Epoch != epoch || !obeyed() {
 		r.t.Errorf("the group doesn't settle: %+v", r.record())
 	}

@@ -16,9 +16,9 @@ import (
 func (c *Controller) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { c.keepFormat(ctx) })
-	wg.Go(func() { c.keepGroups(ctx) })
-	wg.Go(func() { c.keepBackups(ctx) })
+	wg.Go(func() { c.runFormatUpgrade(ctx) })
+	wg.Go(func() { c.runFailover(ctx) })
+	wg.Go(func() { c.runBackupAssignment(ctx) })
 	for ctx.Err() == nil {
 		c.mu.Lock()
 		reported := c.reported

@@ -15,7 +15,7 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// keeper sees to it that one group has a primary, for one term of the metadata leader. The decisions are rpc/group's; this has the network and the clock.
+// failoverController sees to it that one group has a primary, for one term of the metadata leader. The decisions are rpc/group's; this has the network and the clock.
 //
 // One goroutine acts (run): it takes the newest record, and does the first thing that is to be done. It waits for nothing but events: a change of the
 // state, a word of a node, the end of a connection, a question of the primary, and the moment at which a silent primary's lease has ended. The nodes'
@@ -25,7 +25,7 @@ import (
 // What must hold: a promise is asked for only in an epoch that has to end, since there is no way back; whatever is begun goes on until a new epoch has begun,
 // be it the same primary's. A new leader needs no memory of what the one before was about: the nodes tell which epochs they obey, and the state has
 // the planned promotion.
-type keeper struct {
+type failoverController struct {
 	id       uint32
 	cluster  string
 	log      *slog.Logger
@@ -67,31 +67,31 @@ const (
 	failedMax = 16
 )
 
-func (k *keeper) now() time.Duration { return time.Since(k.began) + 1 } // 0 is never
+func (fc *failoverController) now() time.Duration { return time.Since(fc.began) + 1 } // 0 is never
 
 // begin makes what a new keeper has.
-func (k *keeper) begin() {
-	k.began, k.woken, k.nodes, k.failed = time.Now(), make(chan struct{}, 1), map[string]*attended{}, map[uint64]string{}
-	k.pause = retry.Backoff{Min: pauseMin, Max: pauseMax}
+func (fc *failoverController) begin() {
+	fc.began, fc.woken, fc.nodes, fc.failed = time.Now(), make(chan struct{}, 1), map[string]*attended{}, map[uint64]string{}
+	fc.pause = retry.Backoff{Min: pauseMin, Max: pauseMax}
 }
 
 // wake has the keeper look again.
-func (k *keeper) wake() {
+func (fc *failoverController) wake() {
 	select {
-	case k.woken <- struct{}{}:
+	case fc.woken <- struct{}{}:
 	default:
 	}
 }
 
 // run acts until the context ends.
-func (k *keeper) run(ctx context.Context) {
-	defer k.wg.Wait()
+func (fc *failoverController) run(ctx context.Context) {
+	defer fc.wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	backoff := retry.Backoff{Min: againMin, Max: againMax}
 	for ctx.Err() == nil {
-		changed := k.changed()
-		wait, busy := k.step(ctx)
+		changed := fc.changed()
+		wait, busy := fc.step(ctx)
 		if busy { // what was tried didn't help yet, and some events come again and again
 			retry.Sleep(ctx, againMin)
 			wait = backoff.Next()
@@ -102,108 +102,108 @@ func (k *keeper) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-changed:
-		case <-k.woken:
+		case <-fc.woken:
 		case <-timer.C:
 		}
 		timer.Stop()
 		if time.Since(began) > wait+stoodMin {
-			k.recount()
+			fc.recount()
 		}
 	}
 }
 
 // recount has the primary's silence count from now on: this process stood still, and heard no question of anybody.
-func (k *keeper) recount() {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	k.watch.Leased = k.now()
-	k.log.Warn("the metadata leader stood still, and counts the primary's silence anew")
+func (fc *failoverController) recount() {
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	fc.watch.Leased = fc.now()
+	fc.log.Warn("the metadata leader stood still, and counts the primary's silence anew")
 }
 
 // record returns the group as it is now, after the watch has learnt its epoch.
-func (k *keeper) record() (*atollpb.Group, group.Record, bool) {
-	g := k.state().Group(k.id)
+func (fc *failoverController) record() (*atollpb.Group, group.Record, bool) {
+	g := fc.state().Group(fc.id)
 	r, ok := group.RecordOf(g)
 	if !ok {
 		return g, r, false
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.watch.Epoch != r.Epoch {
-		k.watch, k.stuck = r.Watch(k.now()), ""
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	if fc.watch.Epoch != r.Epoch {
+		fc.watch, fc.stuck = r.Watch(fc.now()), ""
 	}
 	return g, r, true
 }
 
 // step does the first thing that is to be done. busy says that it is still to be done; else the next one is due after wait, or an event.
-func (k *keeper) step(ctx context.Context) (wait time.Duration, busy bool) {
-	g, r, ok := k.record()
+func (fc *failoverController) step(ctx context.Context) (wait time.Duration, busy bool) {
+	g, r, ok := fc.record()
 	if !ok {
 		return stepMax, false
 	}
-	k.attendAll(ctx, r)
-	if k.arm(ctx, r) {
+	fc.attendAll(ctx, r)
+	if fc.arm(ctx, r) {
 		return 0, false
 	}
 	if p := g.Promotion; p != nil {
-		if acted, busy := k.handOver(ctx, r, p); acted {
+		if acted, busy := fc.handOver(ctx, r, p); acted {
 			return 0, busy
 		}
 	}
-	cause, reason := k.cause(r)
+	cause, reason := fc.cause(r)
 	if cause != "" {
-		return 0, !k.failOver(ctx, r, cause, reason)
+		return 0, !fc.failOver(ctx, r, cause, reason)
 	}
-	k.notePrimary(r)
+	fc.notePrimary(r)
 	if g.Promotion == nil {
-		k.relieve(ctx, r)
+		fc.relieve(ctx, r)
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
 	if r.Failover == group.On && !r.Alone() {
-		return min(stepMax, max(0, r.FailoverAfter-(k.now()-k.watch.Leased))), false
+		return min(stepMax, max(0, r.FailoverAfter-(fc.now()-fc.watch.Leased))), false
 	}
 	return stepMax, false
 }
 
 // arm has failover begin, once the primary knows the record by which it needs a lease.
-func (k *keeper) arm(ctx context.Context, r group.Record) bool {
-	k.mu.Lock()
-	arms := k.arms
-	k.mu.Unlock()
+func (fc *failoverController) arm(ctx context.Context, r group.Record) bool {
+	fc.mu.Lock()
+	arms := fc.arms
+	fc.mu.Unlock()
 	if r.Failover != group.Arming || arms != r.Revision {
 		return false
 	}
-	if _, err := k.change(ctx, group.Change{Kind: group.Arm, Revision: r.Revision}); err != nil {
-		k.log.Debug("failover is not armed yet", "err", err)
+	if _, err := fc.change(ctx, group.Change{Kind: group.Arm, Revision: r.Revision}); err != nil {
+		fc.log.Debug("failover is not armed yet", "err", err)
 		return false
 	}
-	k.log.Info("failover is on: the group replaces a primary that is gone or silent", "failover_after", r.FailoverAfter)
+	fc.log.Info("failover is on: the group replaces a primary that is gone or silent", "failover_after", r.FailoverAfter)
 	return true
 }
 
-func (k *keeper) change(ctx context.Context, c group.Change) (raftfsm.Result, error) {
-	return k.propose(ctx, &raftfsm.ChangeGroup{GroupID: k.id, Change: c})
+func (fc *failoverController) change(ctx context.Context, c group.Change) (raftfsm.Result, error) {
+	return fc.propose(ctx, &raftfsm.ChangeGroup{GroupID: fc.id, Change: c})
 }
 
 // tell returns what this leader knows of the group.
-func (k *keeper) tell(s *GroupState) {
-	_, r, ok := k.record()
+func (fc *failoverController) tell(s *GroupState) {
+	_, r, ok := fc.record()
 	if !ok {
 		return
 	}
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	s.Stuck = k.stuck
-	if k.last != nil {
-		s.Last = proto.Clone(k.last).(*atollpb.GroupState_Failover)
+	fc.mu.Lock()
+	defer fc.mu.Unlock()
+	s.Stuck = fc.stuck
+	if fc.last != nil {
+		s.Last = proto.Clone(fc.last).(*atollpb.GroupState_Failover)
 	}
 	for _, n := range r.Nodes {
 		m := &atollpb.MemberState{NodeId: n.Node}
-		if a := k.nodes[n.Node]; a != nil {
+		if a := fc.nodes[n.Node]; a != nil {
 			a.tell(m)
 		}
-		for _, p := range k.watch.Promises {
+		for _, p := range fc.watch.Promises {
 			m.Promised = m.Promised || p.Member.Node == n.Node
 		}
 		s.Members = append(s.Members, m)

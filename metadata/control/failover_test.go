@@ -16,9 +16,9 @@ func (r *rig) primary() string { return r.record().Primary.Node }
 // TestPrimaryIsGone: the one with the longest log follows at once, and needn't wait for the lease of the one before.
 func TestPrimaryIsGone(t *testing.T) {
 	inRig(t, func(r *rig) {
-		k, end := r.leads()
+		fc, end := r.leads()
 		defer end()
-		r.leases(k, 5*time.Second)
+		r.leases(fc, 5*time.Second)
 		r.nodes["a"].is(func() { r.nodes["a"].log.Last = 15 })
 		r.nodes["c"].is(func() { r.nodes["c"].log.Last = 12 })
 		time.Sleep(2 * time.Second) // a has told it
@@ -30,20 +30,20 @@ func TestPrimaryIsGone(t *testing.T) {
 			t.Errorf("its successor waits: %+v", record.Before)
 		}
 		s := &GroupState{}
-		k.tell(s)
+		fc.tell(s)
 		if f := s.Last; f.Cause != string(Gone) || f.From != "a" || f.To != "c" || f.Lost != 3 || f.Epoch != r.record().Epoch || r.tally.of(Gone) != 1 {
 			t.Errorf("the account is %v", f)
 		}
-		r.settles(k)
+		r.settles(fc)
 	})
 }
 
 // TestPrimaryIsSilent: nobody replaces it before its lease is over.
 func TestPrimaryIsSilent(t *testing.T) {
 	inRig(t, func(r *rig) {
-		k, end := r.leads()
+		fc, end := r.leads()
 		defer end()
-		r.leases(k, 10*time.Second)
+		r.leases(fc, 10*time.Second)
 		r.nodes["a"].freeze()
 		took := r.until("the next primary", func() bool { return r.primary() != "a" })
 		if after := r.record().FailoverAfter; took < after-time.Second || took > after+500*time.Millisecond {
@@ -59,15 +59,15 @@ func TestPrimaryIsSilent(t *testing.T) {
 func TestFailoverIsOff(t *testing.T) {
 	inRig(t, func(r *rig) {
 		r.do(&raftfsm.ConfigureGroup{GroupID: 1, Failover: raftfsm.Off})
-		k, end := r.leads()
+		fc, end := r.leads()
 		defer end()
-		r.leases(k, 2*time.Second)
+		r.leases(fc, 2*time.Second)
 		r.nodes["a"].is(func() { r.nodes["a"].stopping = true })
 		time.Sleep(time.Second)
 		r.nodes["a"].kill()
 		time.Sleep(time.Minute)
 		s := &GroupState{}
-		k.tell(s)
+		fc.tell(s)
 		if r.primary() != "a" || s.Stuck == "" || s.Members[0].Contact != atollpb.Contact_CONTACT_REFUSED {
 			t.Errorf("%s leads, and the state is %v", r.primary(), s)
 		}
@@ -79,10 +79,10 @@ func TestOperatorReplacesTheGone(t *testing.T) {
 	for _, gone := range []bool{true, false} {
 		inRig(t, func(r *rig) {
 			r.do(&raftfsm.ConfigureGroup{GroupID: 1, Failover: raftfsm.Off})
-			k, end := r.leads()
+			fc, end := r.leads()
 			defer end()
 			r.nodes["a"].is(func() { r.nodes["a"].log.Last = 13 })
-			r.leases(k, 2*time.Second)
+			r.leases(fc, 2*time.Second)
 			if gone {
 				r.nodes["a"].kill()
 			} else {
@@ -92,7 +92,7 @@ func TestOperatorReplacesTheGone(t *testing.T) {
 			r.do(&raftfsm.BeginPromotion{Target: "c"})
 			r.until("the end of the promotion", func() bool { return r.fsm.State().Group(1).Promotion == nil })
 			s := &GroupState{}
-			k.tell(s)
+			fc.tell(s)
 			if !gone {
 				if r.primary() != "a" || s.Last.Failed == "" {
 					t.Errorf("%s leads after a silent primary: %v", r.primary(), s)
@@ -102,7 +102,7 @@ func TestOperatorReplacesTheGone(t *testing.T) {
 			if f := s.Last; r.primary() != "c" || f.Cause != string(Planned) || f.Lost != 3 || f.Failed != "" {
 				t.Errorf("%s leads, by %v", r.primary(), f)
 			}
-			r.settles(k)
+			r.settles(fc)
 		})
 	}
 }
@@ -110,9 +110,9 @@ func TestOperatorReplacesTheGone(t *testing.T) {
 // TestMachineRestarts: the primary's node comes back with another boot and may lack entries.
 func TestMachineRestarts(t *testing.T) {
 	inRig(t, func(r *rig) {
-		k, end := r.leads()
+		fc, end := r.leads()
 		defer end()
-		r.leases(k, 5*time.Second)
+		r.leases(fc, 5*time.Second)
 		r.do(&raftfsm.ConfigureGroup{GroupID: 1, Failover: raftfsm.Off}) // the process was too quick to be missed
 		r.nodes["a"].kill()
 		r.nodes["a"].is(func() { r.nodes["a"].member.Boot = "2" })
@@ -122,7 +122,7 @@ func TestMachineRestarts(t *testing.T) {
 		if r.tally.of(Restarted) != 1 {
 			t.Error("another cause is counted")
 		}
-		r.settles(k)
+		r.settles(fc)
 	})
 }
 
@@ -132,13 +132,13 @@ func TestPromisedBefore(t *testing.T) {
 		epoch := r.record().Epoch
 		b := r.nodes["b"]
 		b.is(func() { b.vote = b.vote.End(epoch) })
-		k, end := r.leads()
+		fc, end := r.leads()
 		defer end()
 		r.until("another epoch", func() bool { return r.record().Epoch != epoch })
 		if r.primary() != "a" {
 			t.Errorf("%s leads, though the primary has as much", r.primary())
 		}
-		r.settles(k)
+		r.settles(fc)
 	})
 }
 
@@ -147,9 +147,9 @@ func TestPromisesAreLost(t *testing.T) {
 	for _, planned := range []bool{false, true} {
 		t.Run(fmt.Sprint("planned ", planned), func(t *testing.T) {
 			inRig(t, func(r *rig) {
-				k, end := r.leads()
+				fc, end := r.leads()
 				defer end()
-				r.leases(k, 5*time.Second)
+				r.leases(fc, 5*time.Second)
 				for _, n := range r.nodes {
 					n.is(func() { n.unheard = 2 })
 				}
@@ -160,7 +160,7 @@ func TestPromisesAreLost(t *testing.T) {
 					r.nodes["a"].kill()
 				}
 				r.until("another epoch", func() bool { return r.record().Epoch != epoch })
-				r.settles(k)
+				r.settles(fc)
 			})
 		})
 	}
@@ -169,21 +169,21 @@ func TestPromisesAreLost(t *testing.T) {
 // TestNobodyCanLead: the state says whom the group waits for, and goes on with whoever of them comes back.
 func TestNobodyCanLead(t *testing.T) {
 	inRig(t, func(r *rig) {
-		k, end := r.leads()
+		fc, end := r.leads()
 		defer end()
-		r.leases(k, 5*time.Second)
+		r.leases(fc, 5*time.Second)
 		for _, id := range []string{"c", "b", "a"} { // the primary last, or another node may replace it in between
 			r.nodes[id].kill()
 		}
 		time.Sleep(time.Minute)
 		s := &GroupState{}
-		k.tell(s)
+		fc.tell(s)
 		if s.Stuck == "" {
 			t.Errorf("the state is %v", s)
 		}
 		r.nodes["b"].start()
 		r.until("the next primary", func() bool { return r.primary() == "b" })
-		if k.tell(s); s.Stuck != "" {
+		if fc.tell(s); s.Stuck != "" {
 			t.Errorf("the state is %v", s)
 		}
 	})
@@ -191,9 +191,9 @@ func TestNobodyCanLead(t *testing.T) {
 
 func TestHandOver(t *testing.T) {
 	inRig(t, func(r *rig) {
-		k, end := r.leads()
+		fc, end := r.leads()
 		defer end()
-		r.leases(k, 5*time.Second)
+		r.leases(fc, 5*time.Second)
 		r.nodes["a"].is(func() { r.nodes["a"].log.Last = 20 })
 		r.do(&raftfsm.BeginPromotion{Target: "b"})
 		if took := r.until("the next primary", func() bool { return r.primary() == "b" }); took > 10*time.Millisecond {
@@ -203,17 +203,17 @@ func TestHandOver(t *testing.T) {
 		if last := g.Epochs[len(g.Epochs)-1]; g.Promotion != nil || last.StartIndex != 21 || !r.record().Before.Ended {
 			t.Errorf("the group is %v", g)
 		}
-		r.settles(k)
+		r.settles(fc)
 	})
 }
 
 // TestPrimaryStops: a process that is about to end hands over to the best of those that stay.
 func TestPrimaryStops(t *testing.T) {
 	inRig(t, func(r *rig) {
-		k, end := r.leads()
+		fc, end := r.leads()
 		defer end()
 		r.nodes["c"].is(func() { r.nodes["c"].log.Last = 11 })
-		r.leases(k, 5*time.Second)
+		r.leases(fc, 5*time.Second)
 		r.nodes["c"].is(func() { r.nodes["c"].stopping = true })
 		r.nodes["a"].is(func() { r.nodes["a"].stopping = true })
 		if took := r.until("the next primary", func() bool { return r.primary() == "b" }); took > 10*time.Millisecond {
@@ -225,9 +225,9 @@ func TestPrimaryStops(t *testing.T) {
 // TestTargetStopsHalfWay: the primary goes on within a moment, and the reason is told.
 func TestTargetStopsHalfWay(t *testing.T) {
 	inRig(t, func(r *rig) {
-		k, end := r.leads()
+		fc, end := r.leads()
 		defer end()
-		r.leases(k, 5*time.Second)
+		r.leases(fc, 5*time.Second)
 		epoch := r.record().Epoch
 		r.nodes["b"].is(func() { r.nodes["b"].short = true })
 		promotion := r.do(&raftfsm.BeginPromotion{Target: "b"})
@@ -235,10 +235,10 @@ func TestTargetStopsHalfWay(t *testing.T) {
 		if g := r.fsm.State().Group(1); g.Primary != "a" || g.Promotion != nil {
 			t.Errorf("the group is %v", g)
 		}
-		if k.why(promotion) == "" {
+		if fc.why(promotion) == "" {
 			t.Error("nobody is told why")
 		}
-		r.settles(k)
+		r.settles(fc)
 	})
 }
 
@@ -247,12 +247,12 @@ func TestTimeoutScale(t *testing.T) {
 	for scale, want := range map[rpc.TimeoutScale]string{1: "a", 5: "b"} {
 		inRig(t, func(r *rig) {
 			r.scale = scale
-			k, end := r.leads()
+			fc, end := r.leads()
 			defer end()
 			r.nodes["b"].is(func() { r.nodes["b"].delay = 2 * time.Second })
-			r.leases(k, time.Second)
+			r.leases(fc, time.Second)
 			r.do(&raftfsm.BeginPromotion{Target: "b"})
-			r.leases(k, 5*time.Second)
+			r.leases(fc, 5*time.Second)
 			if r.primary() != want {
 				t.Errorf("scale %d: node %s leads, want %s", scale, r.primary(), want)
 			}
@@ -263,11 +263,11 @@ func TestTimeoutScale(t *testing.T) {
 // TestTargetIsNotReady: the primary goes on until the target may lead, or for as long as a promotion may take.
 func TestTargetIsNotReady(t *testing.T) {
 	inRig(t, func(r *rig) {
-		k, end := r.leads()
+		fc, end := r.leads()
 		defer end()
 		r.do(r.change(group.Change{Kind: group.Remove, Member: r.nodes["b"].member}))
 		r.do(&raftfsm.BeginPromotion{Target: "b"})
-		r.leases(k, 5*time.Second)
+		r.leases(fc, 5*time.Second)
 		if r.nodes["a"].promised() > r.record().Epoch {
 			t.Error("the primary has stopped already")
 		}
@@ -275,7 +275,7 @@ func TestTargetIsNotReady(t *testing.T) {
 		r.until("the next primary", func() bool { return r.primary() == "b" })
 		r.do(r.change(group.Change{Kind: group.Remove, Member: r.nodes["c"].member, Operator: true}))
 		r.do(&raftfsm.BeginPromotion{Target: "c"})
-		r.leases(k, PromotionMax+time.Second)
+		r.leases(fc, PromotionMax+time.Second)
 		if g := r.fsm.State().Group(1); g.Promotion != nil || g.Primary != "b" {
 			t.Errorf("the group is %v", g)
 		}
@@ -290,8 +290,8 @@ func TestLeaderChanges(t *testing.T) {
 			for _, after := range []bool{false, true} {
 				t.Run(fmt.Sprintf("planned %v, step %d, after %v", planned, cut, after), func(t *testing.T) {
 					inRig(t, func(r *rig) {
-						k, end := r.leads()
-						r.leases(k, 5*time.Second)
+						fc, end := r.leads()
+						r.leases(fc, 5*time.Second)
 						r.cuts(cut, after)
 						if planned {
 							r.do(&raftfsm.BeginPromotion{Target: "b"})
@@ -300,13 +300,13 @@ func TestLeaderChanges(t *testing.T) {
 						}
 						time.Sleep(5 * time.Second)
 						end()
-						k, end = r.leads()
+						fc, end = r.leads()
 						defer end()
 						r.until("the next primary", func() bool { return r.primary() != "a" })
 						if planned && r.primary() != "b" {
 							t.Errorf("%s leads", r.primary())
 						}
-						r.settles(k)
+						r.settles(fc)
 					})
 				})
 			}
@@ -317,25 +317,25 @@ func TestLeaderChanges(t *testing.T) {
 // TestRequests: only the primary changes the set, and nobody comes into it whom the leader can't reach.
 func TestRequests(t *testing.T) {
 	inRig(t, func(r *rig) {
-		k, end := r.leads()
+		fc, end := r.leads()
 		defer end()
 		r.do(r.change(group.Change{Kind: group.Remove, Member: r.nodes["c"].member}))
-		r.leases(k, 2*time.Second)
+		r.leases(fc, 2*time.Second)
 		record := r.record()
 		add := &atollpb.ChangeGroupRequest{
 			Primary: record.Primary.Message(), Epoch: record.Epoch, Kind: atollpb.GroupChangeKind_GROUP_CHANGE_KIND_ADD,
 			RecordRevision: record.Revision, Member: r.nodes["c"].member.Message(),
 		}
-		if _, why := k.requested(add); why != "" {
+		if _, why := fc.requested(add); why != "" {
 			t.Errorf("refused: %s", why)
 		}
 		r.nodes["c"].kill()
 		time.Sleep(time.Second)
-		if _, why := k.requested(add); why == "" {
+		if _, why := fc.requested(add); why == "" {
 			t.Error("a node that is gone comes into the set")
 		}
 		add.Primary = r.nodes["b"].member.Message()
-		if _, why := k.requested(add); why == "" {
+		if _, why := fc.requested(add); why == "" {
 			t.Error("a replica changes the set")
 		}
 	})
