@@ -124,7 +124,7 @@ func (fc *failoverController) requested(r *atollpb.ChangeGroupRequest) (c group.
 	case atollpb.GroupChangeKind_GROUP_CHANGE_KIND_ADD:
 		fc.mu.Lock()
 		defer fc.mu.Unlock()
-		if fc.present(c.Member) == nil {
+		if fc.liveHeartbeat(c.Member) == nil {
 			return c, fmt.Sprintf("node %s doesn't answer the metadata leader", c.Member.Node)
 		}
 		c.Kind = group.Add

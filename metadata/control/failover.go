@@ -41,7 +41,7 @@ func (fc *failoverController) cause(r group.Record) (Cause, string) {
 	defer fc.mu.Unlock()
 	refused := ""
 	for _, n := range r.Nodes {
-		if a := fc.nodes[n.Node]; a != nil && a.told.GetObeys() > r.Epoch && a.told.GetObeys() <= revision+1 { // no epoch is above the state's revision
+		if a := fc.nodes[n.Node]; a != nil && a.last.GetObeys() > r.Epoch && a.last.GetObeys() <= revision+1 { // no epoch is above the state's revision
 			refused = n.Node
 		}
 	}
@@ -73,8 +73,8 @@ func (fc *failoverController) failOver(ctx context.Context, r group.Record, caus
 		return true
 	}
 	if !fc.hasPromised(r.Primary) { // without a promise after which it was gone nobody could be chosen
-		look, end := context.WithTimeout(ctx, fc.scale.Of(lookWait))
-		fc.visit(look, r.Primary.Node)
+		probe, end := context.WithTimeout(ctx, fc.scale.Of(probeTimeout))
+		fc.streamLiveness(probe, r.Primary.Node)
 		end()
 		if fc.decide(ctx, r.Epoch, "") {
 			return true
@@ -128,13 +128,13 @@ func (fc *failoverController) hasPromised(m group.Member) bool {
 // promise asks a node to promise the end of an epoch, and notes it.
 func (fc *failoverController) promise(ctx context.Context, id string, r *atollpb.PromiseRequest) (p group.Promise, err error) {
 	fc.mu.Lock()
-	var l *line
+	var l *nodeConn
 	if a := fc.nodes[id]; a != nil {
-		l = a.line
+		l = a.conn
 	}
 	fc.mu.Unlock()
 	if l == nil {
-		if l, err = fc.reach.to(fc.state().Node(id).GetClusterAddr()); err != nil {
+		if l, err = fc.dialer.connect(fc.state().Node(id).GetClusterAddr()); err != nil {
 			return p, err
 		}
 		defer func() { _ = l.Close() }()

@@ -29,7 +29,7 @@ type failoverController struct {
 	id       uint32
 	cluster  string
 	log      *slog.Logger
-	reach    reach
+	dialer   dialer
 	tally    *tally
 	began    time.Time // the zero of rpc/group's times
 	state    func() *raftfsm.State
@@ -45,7 +45,7 @@ type failoverController struct {
 	watch     group.Watch
 	heard     uint64 // promises, so far
 	arms      uint64 // the revision of the record by which the primary knows that it needs a lease
-	nodes     map[string]*attended
+	nodes     map[string]*liveness
 	last      *atollpb.GroupState_Failover
 	lastOf    uint64 // the epoch that it ends
 	noticed   time.Time
@@ -71,7 +71,7 @@ func (fc *failoverController) now() time.Duration { return time.Since(fc.began) 
 
 // begin makes what a new keeper has.
 func (fc *failoverController) begin() {
-	fc.began, fc.woken, fc.nodes, fc.failed = time.Now(), make(chan struct{}, 1), map[string]*attended{}, map[uint64]string{}
+	fc.began, fc.woken, fc.nodes, fc.failed = time.Now(), make(chan struct{}, 1), map[string]*liveness{}, map[uint64]string{}
 	fc.pause = retry.Backoff{Min: pauseMin, Max: pauseMax}
 }
 
@@ -141,7 +141,7 @@ func (fc *failoverController) step(ctx context.Context) (wait time.Duration, bus
 	if !ok {
 		return stepMax, false
 	}
-	fc.attendAll(ctx, r)
+	fc.watchNodes(ctx, r)
 	if fc.arm(ctx, r) {
 		return 0, false
 	}
@@ -201,7 +201,7 @@ func (fc *failoverController) tell(s *GroupState) {
 	for _, n := range r.Nodes {
 		m := &atollpb.MemberState{NodeId: n.Node}
 		if a := fc.nodes[n.Node]; a != nil {
-			a.tell(m)
+			a.describe(m)
 		}
 		for _, p := range fc.watch.Promises {
 			m.Promised = m.Promised || p.Member.Node == n.Node

@@ -23,8 +23,8 @@ func (fc *failoverController) handOver(ctx context.Context, r group.Record, p *a
 		fc.planned, fc.plannedAt = p.Revision, time.Now()
 	}
 	since := fc.plannedAt
-	why, looking := fc.unready(r, p.Target), fc.looking(r.Primary.Node) || fc.looking(p.Target)
-	replaces := r.Failover == group.Off && fc.watch.Gone && r.MayLead(memberOf(r, p.Target)) && fc.present(memberOf(r, p.Target)) != nil
+	why, unknown := fc.unready(r, p.Target), fc.contactUnknown(r.Primary.Node) || fc.contactUnknown(p.Target)
+	replaces := r.Failover == group.Off && fc.watch.Gone && r.MayLead(memberOf(r, p.Target)) && fc.liveHeartbeat(memberOf(r, p.Target)) != nil
 	fc.mu.Unlock()
 	switch {
 	case failed: // the primary goes on in a new epoch, which ends the promotion too
@@ -33,7 +33,7 @@ func (fc *failoverController) handOver(ctx context.Context, r group.Record, p *a
 		return true, !fc.swap(ctx, r, p)
 	case replaces:
 		return true, !fc.replace(ctx, r, p)
-	case looking: // the leader before may have had the primary stop already, for this target
+	case unknown: // the leader before may have had the primary stop already, for this target
 		return true, true
 	case time.Since(since) < fc.patience:
 		return false, false
@@ -42,8 +42,8 @@ func (fc *failoverController) handOver(ctx context.Context, r group.Record, p *a
 	return true, false
 }
 
-// looking reports whether the leader doesn't know yet if a node answers. It is called with mu.
-func (fc *failoverController) looking(id string) bool {
+// contactUnknown reports whether the leader doesn't know yet if a node answers. It is called with mu.
+func (fc *failoverController) contactUnknown(id string) bool {
 	a := fc.nodes[id]
 	return a != nil && a.contact == atollpb.Contact_CONTACT_UNSPECIFIED
 }
@@ -52,13 +52,13 @@ func (fc *failoverController) looking(id string) bool {
 func (fc *failoverController) unready(r group.Record, target string) string {
 	m := memberOf(r, target)
 	switch {
-	case fc.present(r.Primary) == nil && r.Failover == group.Off:
+	case fc.liveHeartbeat(r.Primary) == nil && r.Failover == group.Off:
 		return fmt.Sprintf("the primary, node %s, doesn't answer, and may still serve clients while failover is off: stop its process, or end its machine and use --accept-loss", r.Primary.Node)
-	case fc.present(r.Primary) == nil:
+	case fc.liveHeartbeat(r.Primary) == nil:
 		return fmt.Sprintf("the primary, node %s, doesn't answer the metadata leader", r.Primary.Node)
 	case !r.MayLead(m):
 		return fmt.Sprintf("node %s doesn't have everything yet", target)
-	case fc.present(m) == nil:
+	case fc.liveHeartbeat(m) == nil:
 		return fmt.Sprintf("node %s doesn't answer the metadata leader", target)
 	}
 	return ""
@@ -151,27 +151,27 @@ func (fc *failoverController) relieve(ctx context.Context, r group.Record) {
 
 // burdened says why another node should lead in the primary's place; empty: none should. With failover off only an operator's word counts.
 func (fc *failoverController) burdened(r group.Record) string {
-	said := fc.present(r.Primary)
+	heartbeat := fc.liveHeartbeat(r.Primary)
 	switch {
 	case slices.ContainsFunc(r.Nodes, func(n group.Node) bool { return n.Member == r.Primary && n.Draining }):
 		return "it is draining"
-	case r.Failover == group.Off || said == nil:
+	case r.Failover == group.Off || heartbeat == nil:
 		return ""
-	case said.Stopping:
+	case heartbeat.Stopping:
 		return "its process is about to end"
 	}
-	return said.Unfit
+	return heartbeat.Unfit
 }
 
 // best returns the node that can take over with the least delay; empty: none can. It is called with mu.
 func (fc *failoverController) best(r group.Record, but string) string {
 	best, end := "", group.Position{}
 	for _, n := range r.Nodes {
-		said := fc.present(n.Member)
-		if n.Node == but || n.Draining || n.Follows || said == nil || said.Stopping || said.Unfit != "" || !r.MayLead(n.Member) {
+		heartbeat := fc.liveHeartbeat(n.Member)
+		if n.Node == but || n.Draining || n.Follows || heartbeat == nil || heartbeat.Stopping || heartbeat.Unfit != "" || !r.MayLead(n.Member) {
 			continue
 		}
-		at := group.Position{Epoch: said.Written.GetEpoch(), Index: said.Written.GetIndex()}
+		at := group.Position{Epoch: heartbeat.Written.GetEpoch(), Index: heartbeat.Written.GetIndex()}
 		if best == "" || at.Epoch > end.Epoch || at.Epoch == end.Epoch && at.Index > end.Index {
 			best, end = n.Node, at
 		}

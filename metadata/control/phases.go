@@ -56,7 +56,7 @@ func (fc *failoverController) chosen(r group.Record, c group.Change) {
 		}
 	}
 	if a := fc.nodes[r.Primary.Node]; a != nil && c.Member.Node != r.Primary.Node {
-		if end := a.told.GetWritten(); end.GetHistoryId() == c.Log.History && end.GetIndex() > c.Log.Last {
+		if end := a.last.GetWritten(); end.GetHistoryId() == c.Log.History && end.GetIndex() > c.Log.Last {
 			f.Lost = end.GetIndex() - c.Log.Last
 		}
 	}

@@ -168,8 +168,8 @@ func (r *rig) leads() (fc *failoverController, end func()) {
 	}
 	fc = &failoverController{
 		id: 1, cluster: "c", log: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelDebug})), tally: &r.tally, patience: PromotionMax,
-		reach: reach{[]grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}, r.dial},
-		scale: r.scale, state: r.fsm.State, changed: r.fsm.Feed().Changed,
+		dialer: dialer{[]grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}, r.dial},
+		scale:  r.scale, state: r.fsm.State, changed: r.fsm.Feed().Changed,
 		propose: func(ctx context.Context, c raftfsm.Command) (raftfsm.Result, error) {
 			if ctx.Err() != nil || !r.step() {
 				return raftfsm.Result{}, errCut
@@ -246,7 +246,7 @@ func (n *fake) Attend(_ *atollpb.AttendRequest, stream grpc.ServerStreamingServe
 		n.mu.Lock()
 		told, frozen := n.told, n.frozen
 		end := n.log.End()
-		said := &atollpb.AttendResponse{
+		heartbeat := &atollpb.AttendResponse{
 			Member: n.member.Message(), Obeys: n.vote.Promised, Stopping: n.stopping,
 			Written: &atollpb.Position{HistoryId: end.History, Epoch: end.Epoch, Index: end.Index},
 		}
@@ -257,7 +257,7 @@ func (n *fake) Attend(_ *atollpb.AttendRequest, stream grpc.ServerStreamingServe
 			return nil
 		default:
 		}
-		if err := stream.Send(said); err != nil {
+		if err := stream.Send(heartbeat); err != nil {
 			return err
 		}
 		timer := time.NewTimer(time.Second)

@@ -18,26 +18,26 @@ import (
 // errRefused means that nothing listens at a data node's address: its process is gone.
 var errRefused = errors.New("the node's port refuses connections")
 
-// reach connects to data nodes.
-type reach struct {
+// dialer connects to data nodes.
+type dialer struct {
 	options []grpc.DialOption
 	dial    func(ctx context.Context, addr string) (net.Conn, error)
 }
 
-func newReach(options []grpc.DialOption) reach {
+func newDialer(options []grpc.DialOption) dialer {
 	var d net.Dialer
-	return reach{options, func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }}
+	return dialer{options, func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }}
 }
 
-// line is a connection to one process. Another process at the same address needs another line: gRPC would make the connection anew by itself, but tell of
+// nodeConn is a connection to one process. Another process at the same address needs another line: gRPC would make the connection anew by itself, but tell of
 // an attempt of before.
-type line struct {
+type nodeConn struct {
 	*grpc.ClientConn
 	refused atomic.Bool
 }
 
-func (r reach) to(addr string) (*line, error) {
-	l := &line{}
+func (r dialer) connect(addr string) (*nodeConn, error) {
+	l := &nodeConn{}
 	conn, err := rpc.Dial(addr, append([]grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) {
 		conn, err := r.dial(ctx, addr)
 		if errors.Is(err, syscall.ECONNREFUSED) {
@@ -52,19 +52,19 @@ func (r reach) to(addr string) (*line, error) {
 	return l, nil
 }
 
-// attend calls heard with all that the process says, until it ends, has said nothing for silence, or the context ends. The error is errRefused if there is no
+// receiveHeartbeats calls heard with all that the process says, until it ends, has said nothing for silence, or the context ends. The error is errRefused if there is no
 // process.
-func (l *line) attend(ctx context.Context, r *atollpb.AttendRequest, silence time.Duration, heard func(*atollpb.AttendResponse)) error {
+func (l *nodeConn) receiveHeartbeats(ctx context.Context, r *atollpb.AttendRequest, silence time.Duration, heard func(*atollpb.AttendResponse)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	quiet := time.AfterFunc(silence, cancel)
 	defer quiet.Stop()
 	stream, err := atollpb.NewReplicationClient(l).Attend(ctx, r)
 	for err == nil {
-		var said *atollpb.AttendResponse
-		if said, err = stream.Recv(); err == nil {
+		var heartbeat *atollpb.AttendResponse
+		if heartbeat, err = stream.Recv(); err == nil {
 			quiet.Reset(silence)
-			heard(said)
+			heard(heartbeat)
 		}
 	}
 	if l.refused.Load() {
