@@ -26,45 +26,45 @@ import (
 // be it the same primary's. A new leader needs no memory of what the one before was about: the nodes tell which epochs they obey, and the state has
 // the planned promotion.
 type failoverController struct {
-	id       uint32
-	cluster  string
-	log      *slog.Logger
-	dialer   dialer
-	tally    *tally
-	began    time.Time // the zero of rpc/group's times
-	state    func() *raftfsm.State
-	changed  func() <-chan struct{} // closes at the next change of the state: take it before the state
-	propose  func(context.Context, raftfsm.Command) (raftfsm.Result, error)
-	patience time.Duration // for the target of a promotion to be ready
-	scale    rpc.TimeoutScale
-	wg       sync.WaitGroup
+	id           uint32
+	cluster      string
+	log          *slog.Logger
+	dialer       dialer
+	tally        *tally
+	began        time.Time // the zero of rpc/group's times
+	state        func() *raftfsm.State
+	changed      func() <-chan struct{} // closes at the next change of the state: take it before the state
+	propose      func(context.Context, raftfsm.Command) (raftfsm.Result, error)
+	promotionMax time.Duration // for the target of a promotion to be ready
+	scale        rpc.TimeoutScale
+	wg           sync.WaitGroup
 
 	woken chan struct{} // holds one
 
-	mu        sync.Mutex
-	watch     group.Watch
-	heard     uint64 // promises, so far
-	arms      uint64 // the revision of the record by which the primary knows that it needs a lease
-	nodes     map[string]*liveness
-	last      *atollpb.GroupState_Failover
-	lastOf    uint64 // the epoch that it ends
-	noticed   time.Time
-	stuck     string
-	planned   uint64            // the revision of the promotion under way
-	plannedAt time.Time         // the keeper has seen it
-	failed    map[uint64]string // promotions that came to nothing, by their revisions, and why
-	later     time.Time         // no hand-over that nobody has asked for before
-	pause     retry.Backoff     // after the next one that fails
+	mu                    sync.Mutex
+	watch                 group.Watch
+	heard                 uint64 // promises, so far
+	arms                  uint64 // the revision of the record by which the primary knows that it needs a lease
+	nodes                 map[string]*liveness
+	last                  *atollpb.GroupState_Failover
+	lastOf                uint64 // the epoch that it ends
+	noticed               time.Time
+	stuck                 string
+	planned               uint64            // the revision of the promotion under way
+	plannedAt             time.Time         // the keeper has seen it
+	failed                map[uint64]string // promotions that came to nothing, by their revisions, and why
+	autoSwitchoverAt      time.Time         // no hand-over that nobody has asked for before
+	autoSwitchoverBackoff retry.Backoff     // after the next one that fails
 }
 
 const (
-	stepMax   = time.Second           // without an event
-	stoodMin  = time.Second           // late: the process stood still
-	againMin  = 20 * time.Millisecond // between attempts at a failover
-	againMax  = time.Second
-	pauseMin  = time.Second // between hand-overs that nobody has asked for and that fail
-	pauseMax  = 30 * time.Second
-	failedMax = 16
+	stepMax                  = time.Second           // without an event
+	stoodMin                 = time.Second           // late: the process stood still
+	againMin                 = 20 * time.Millisecond // between attempts at a failover
+	againMax                 = time.Second
+	autoSwitchoverBackoffMin = time.Second // between hand-overs that nobody has asked for and that fail
+	autoSwitchoverBackoffMax = 30 * time.Second
+	failedMax                = 16
 )
 
 func (fc *failoverController) now() time.Duration { return time.Since(fc.began) + 1 } // 0 is never
@@ -72,7 +72,7 @@ func (fc *failoverController) now() time.Duration { return time.Since(fc.began) 
 // begin makes what a new keeper has.
 func (fc *failoverController) begin() {
 	fc.began, fc.woken, fc.nodes, fc.failed = time.Now(), make(chan struct{}, 1), map[string]*liveness{}, map[uint64]string{}
-	fc.pause = retry.Backoff{Min: pauseMin, Max: pauseMax}
+	fc.autoSwitchoverBackoff = retry.Backoff{Min: autoSwitchoverBackoffMin, Max: autoSwitchoverBackoffMax}
 }
 
 // wake has the keeper look again.
@@ -146,7 +146,7 @@ func (fc *failoverController) step(ctx context.Context) (wait time.Duration, bus
 		return 0, false
 	}
 	if p := g.Promotion; p != nil {
-		if acted, busy := fc.handOver(ctx, r, p); acted {
+		if acted, busy := fc.stepSwitchover(ctx, r, p); acted {
 			return 0, busy
 		}
 	}
@@ -156,7 +156,7 @@ func (fc *failoverController) step(ctx context.Context) (wait time.Duration, bus
 	}
 	fc.notePrimary(r)
 	if g.Promotion == nil {
-		fc.relieve(ctx, r)
+		fc.beginAutoSwitchover(ctx, r)
 	}
 	fc.mu.Lock()
 	defer fc.mu.Unlock()

@@ -235,7 +235,7 @@ func TestTargetStopsHalfWay(t *testing.T) {
 		if g := r.fsm.State().Group(1); g.Primary != "a" || g.Promotion != nil {
 			t.Errorf("the group is %v", g)
 		}
-		if fc.why(promotion) == "" {
+		if fc.switchoverFailure(promotion) == "" {
 			t.Error("nobody is told why")
 		}
 		r.settles(fc)

@@ -74,7 +74,7 @@ func (fc *failoverController) decided(was group.Record) {
 	f.Epoch, f.DecidedUs = r.Epoch, time.Since(fc.noticed).Microseconds()
 	if f.From != f.To {
 		fc.tally.add(Cause(f.Cause))
-		fc.pause.Reset()
+		fc.autoSwitchoverBackoff.Reset()
 	}
 	ms := func(us int64) time.Duration {
 		return (time.Duration(us) * time.Microsecond).Round(100 * time.Microsecond)

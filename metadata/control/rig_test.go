@@ -167,7 +167,7 @@ func (r *rig) leads() (fc *failoverController, end func()) {
 		out = os.Stderr
 	}
 	fc = &failoverController{
-		id: 1, cluster: "c", log: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelDebug})), tally: &r.tally, patience: PromotionMax,
+		id: 1, cluster: "c", log: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelDebug})), tally: &r.tally, promotionMax: PromotionMax,
 		dialer: dialer{[]grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}, r.dial},
 		scale:  r.scale, state: r.fsm.State, changed: r.fsm.Feed().Changed,
 		propose: func(ctx context.Context, c raftfsm.Command) (raftfsm.Result, error) {

@@ -39,9 +39,9 @@ func (w *World) govern(s Step) bool {
 			return false
 		}
 		w.watch = w.watch.Lost(w.record, ids[s.a])
-	case choose, handOver:
+	case choose, switchover:
 		target := ""
-		if s.op == handOver {
+		if s.op == switchover {
 			target = ids[s.a]
 		}
 		next, c, ok := w.watch.Choose(w.record, target, w.clock)

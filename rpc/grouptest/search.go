@@ -116,7 +116,7 @@ func (s *Setup) steps() (all []Step) {
 			all = append(all, Step{op: o, a: a})
 		}
 		if s.Operations > 0 {
-			all = append(all, Step{op: takeOut, a: a}, Step{op: forget, a: a}, Step{op: end, a: a, n: 1}, Step{op: handOver, a: a}, Step{op: minimum, n: uint16(a) + 1})
+			all = append(all, Step{op: takeOut, a: a}, Step{op: forget, a: a}, Step{op: end, a: a, n: 1}, Step{op: switchover, a: a}, Step{op: minimum, n: uint16(a) + 1})
 		}
 		if s.FailoverAfter > 0 {
 			all = append(all, Step{op: ask, a: a}, Step{op: lost, a: a})

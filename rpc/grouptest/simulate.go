@@ -16,7 +16,7 @@ type Violation struct {
 
 // weights say how often each step is drawn. Faults are rare enough for the group to get somewhere between them.
 var weights = [ops]int{
-	write: 120, ship: 120, fsync: 60, decide: 100, miss: 10, learn: 200, ask: 20, commit: 150, end: 40, lost: 20, choose: 150, handOver: 50, term: 2,
+	write: 120, ship: 120, fsync: 60, decide: 100, miss: 10, learn: 200, ask: 20, commit: 150, end: 40, lost: 20, choose: 150, switchover: 50, term: 2,
 	kill: 4, power: 3, blackout: 1, wipe: 1, start: 60, register: 60, pass: 12, minimum: 1, takeOut: 1, forget: 1, deliver: 300, repeat: 10, drop: 15, link: 4, pause: 3,
 }
 

@@ -12,34 +12,34 @@ import (
 type op uint8
 
 const (
-	write    op = iota // node A takes a write of kind N
-	ship               // primary A sends up to N entries to B; see unheard
-	fsync              // A
-	decide             // primary A asks for what it wants
-	miss               // primary A finds B silent
-	learn              // A gets the record
-	ask                // A, as primary, asks for its lease
-	commit             // the N-th request is committed
-	end                // the metadata leader asks A to promise
-	lost               // the metadata leader finds A gone
-	choose             // the metadata leader proposes a primary
-	handOver           // the same, planned: A
-	term               // another metadata leader
-	kill               // A's process
-	power              // of A fails; N entries of those that aren't fsynced stay
-	blackout           // of all; N has two bits for each, as power has
-	wipe               // A's disk, if another member has everything
-	start              // A
-	register           // A, which asks again to join
-	pass               // N ms
-	minimum            // min_insync becomes N, and failover_after A quarters longer
-	takeOut            // an operator takes A out of the set
-	forget             // an operator removes A from the group, which may join again
-	deliver            // the N-th message of A to B
-	repeat             // the same, which stays on its way
-	drop               // the N-th message of A to B
-	link               // between A and B goes down, or up again
-	pause              // A, or has it go on
+	write      op = iota // node A takes a write of kind N
+	ship                 // primary A sends up to N entries to B; see unheard
+	fsync                // A
+	decide               // primary A asks for what it wants
+	miss                 // primary A finds B silent
+	learn                // A gets the record
+	ask                  // A, as primary, asks for its lease
+	commit               // the N-th request is committed
+	end                  // the metadata leader asks A to promise
+	lost                 // the metadata leader finds A gone
+	choose               // the metadata leader proposes a primary
+	switchover           // the same, planned: A
+	term                 // another metadata leader
+	kill                 // A's process
+	power                // of A fails; N entries of those that aren't fsynced stay
+	blackout             // of all; N has two bits for each, as power has
+	wipe                 // A's disk, if another member has everything
+	start                // A
+	register             // A, which asks again to join
+	pass                 // N ms
+	minimum              // min_insync becomes N, and failover_after A quarters longer
+	takeOut              // an operator takes A out of the set
+	forget               // an operator removes A from the group, which may join again
+	deliver              // the N-th message of A to B
+	repeat               // the same, which stays on its way
+	drop                 // the N-th message of A to B
+	link                 // between A and B goes down, or up again
+	pause                // A, or has it go on
 	ops
 )
 
@@ -90,7 +90,7 @@ func (w *World) Do(s Step) bool {
 	case write, ship, fsync, decide, miss, learn, ask:
 		n := &w.nodes[s.a]
 		return n.up && !n.paused && w.work(s, n)
-	case commit, end, lost, choose, handOver, term, minimum, takeOut, forget:
+	case commit, end, lost, choose, switchover, term, minimum, takeOut, forget:
 		return w.govern(s)
 	case kill, power, blackout, wipe, start, register, pause:
 		return w.harm(s)

@@ -33,46 +33,46 @@ func (c *Controller) HandleHandOver(ctx context.Context, r *atollpb.HandOverRequ
 			return refused("no hand-over is under way")
 		}
 		_, err := c.node.Propose(ctx, &raftfsm.AbortPromotion{PromotionRevision: g.Promotion.Revision}, o)
-		return fc.handedOver(g.Primary, "", err)
+		return fc.switchoverResponse(g.Primary, "", err)
 	}
-	target, why := fc.heir(r)
+	target, why := fc.switchoverTarget(r)
 	if why != "" {
 		return refused("%s", why)
 	}
 	if target == "" { // the asking node has been relieved already
-		return fc.handedOver("", "", nil)
+		return fc.switchoverResponse("", "", nil)
 	}
 	target, begun, err := c.beginPromotion(ctx, fc, target, r.Target == "", o)
 	if err != nil {
-		return fc.handedOver(target, "", err)
+		return fc.switchoverResponse(target, "", err)
 	}
 	fc.log.Info("a hand-over is asked for", "to", target, "by", r.NodeId, "reason", r.Reason)
 	wait := c.config.PromotionMax
 	if r.TimeoutMs > 0 {
 		wait = min(wait, time.Duration(r.TimeoutMs)*time.Millisecond)
 	}
-	if fc.over(ctx, begun, wait) {
-		return fc.handedOver(target, fc.why(begun), nil)
+	if fc.awaitSwitchover(ctx, begun, wait) {
+		return fc.switchoverResponse(target, fc.switchoverFailure(begun), nil)
 	}
 	_, err = c.node.Propose(context.WithoutCancel(ctx), &raftfsm.AbortPromotion{PromotionRevision: begun}, o)
 	if errors.Is(err, &raftfsm.Error{Code: raftfsm.CodeConflict}) { // it has ended just now
 		err = nil
 	}
-	return fc.handedOver(target, fmt.Sprintf("node %s couldn't take over within %v", target, wait), err)
+	return fc.switchoverResponse(target, fmt.Sprintf("node %s couldn't take over within %v", target, wait), err)
 }
 
 // beginPromotion returns the revision of a planned promotion of the target, or of the one under way if that will do: the keeper begins one by itself
 // when the primary says that it is about to end.
-func (c *Controller) beginPromotion(ctx context.Context, fc *failoverController, target string, anybody bool, o consensus.ProposeOptions) (string, uint64, error) {
+func (c *Controller) beginPromotion(ctx context.Context, fc *failoverController, target string, anyTarget bool, o consensus.ProposeOptions) (string, uint64, error) {
 	begun, err := c.node.Propose(ctx, &raftfsm.BeginPromotion{Target: target}, o)
-	if p := fc.state().Group(fc.id).GetPromotion(); err != nil && p != nil && (anybody || p.Target == target) {
+	if p := fc.state().Group(fc.id).GetPromotion(); err != nil && p != nil && (anyTarget || p.Target == target) {
 		return p.Target, p.Revision, nil
 	}
 	return target, begun.Revision, err
 }
 
-// handedOver answers with the group as it is now. why is told where the target doesn't lead.
-func (fc *failoverController) handedOver(target, why string, err error) (*atollpb.HandOverResponse, error) {
+// switchoverResponse answers with the group as it is now. why is told where the target doesn't lead.
+func (fc *failoverController) switchoverResponse(target, why string, err error) (*atollpb.HandOverResponse, error) {
 	if refusal, ok := errors.AsType[*raftfsm.Error](err); ok {
 		return &atollpb.HandOverResponse{Refused: refusal.Message}, nil
 	}
@@ -87,15 +87,15 @@ func (fc *failoverController) handedOver(target, why string, err error) (*atollp
 	return r, nil
 }
 
-// why returns why the promotion of a revision has come to nothing; empty: it hasn't.
-func (fc *failoverController) why(promotion uint64) string {
+// switchoverFailure returns why the promotion of a revision has come to nothing; empty: it hasn't.
+func (fc *failoverController) switchoverFailure(promotion uint64) string {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	return fc.failed[promotion]
 }
 
-// heir returns who is to lead, as a request says, or why nobody can. Both are empty where the asking node has been relieved already.
-func (fc *failoverController) heir(r *atollpb.HandOverRequest) (target, why string) {
+// switchoverTarget returns who is to lead, as a request says, or why nobody can. Both are empty where the asking node has been relieved already.
+func (fc *failoverController) switchoverTarget(r *atollpb.HandOverRequest) (target, why string) {
 	_, record, _ := fc.record()
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
@@ -103,7 +103,7 @@ func (fc *failoverController) heir(r *atollpb.HandOverRequest) (target, why stri
 	case r.Target == record.Primary.Node, r.Target == "" && r.NodeId != record.Primary.Node:
 		return "", ""
 	case r.Target == "":
-		if target = fc.best(record, record.Primary.Node); target == "" {
+		if target = fc.bestSuccessor(record, record.Primary.Node); target == "" {
 			return "", "no other node has everything and answers"
 		}
 		return target, ""
@@ -113,8 +113,8 @@ func (fc *failoverController) heir(r *atollpb.HandOverRequest) (target, why stri
 	return r.Target, ""
 }
 
-// over waits until the promotion of a revision isn't under way any more.
-func (fc *failoverController) over(ctx context.Context, revision uint64, wait time.Duration) bool {
+// awaitSwitchover waits until the promotion of a revision isn't under way any more.
+func (fc *failoverController) awaitSwitchover(ctx context.Context, revision uint64, wait time.Duration) bool {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()
 	for {

@@ -11,34 +11,34 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// reachWait is how long a planned hand-over may hold writes for: the target gets the last of the primary's log in that time.
-const reachWait = time.Second
+// catchUpTimeout is how long a planned hand-over may hold writes for: the target gets the last of the primary's log in that time.
+const catchUpTimeout = time.Second
 
-// handOver goes on with the planned promotion of a group. It waits until the target may lead, and only then has the primary stop. acted is false where there
+// stepSwitchover goes on with the planned promotion of a group. It waits until the target may lead, and only then has the primary stop. acted is false where there
 // is nothing to do but wait.
-func (fc *failoverController) handOver(ctx context.Context, r group.Record, p *atollpb.Promotion) (acted, busy bool) {
+func (fc *failoverController) stepSwitchover(ctx context.Context, r group.Record, p *atollpb.Promotion) (acted, busy bool) {
 	fc.mu.Lock()
 	_, failed := fc.failed[p.Revision]
 	if fc.planned != p.Revision {
 		fc.planned, fc.plannedAt = p.Revision, time.Now()
 	}
 	since := fc.plannedAt
-	why, unknown := fc.unready(r, p.Target), fc.contactUnknown(r.Primary.Node) || fc.contactUnknown(p.Target)
+	why, unknown := fc.switchoverBlocker(r, p.Target), fc.contactUnknown(r.Primary.Node) || fc.contactUnknown(p.Target)
 	replaces := r.Failover == group.Off && fc.watch.Gone && r.MayLead(memberOf(r, p.Target)) && fc.liveHeartbeat(memberOf(r, p.Target)) != nil
 	fc.mu.Unlock()
 	switch {
 	case failed: // the primary goes on in a new epoch, which ends the promotion too
 		return false, false
 	case why == "":
-		return true, !fc.swap(ctx, r, p)
+		return true, !fc.switchOver(ctx, r, p)
 	case replaces:
-		return true, !fc.replace(ctx, r, p)
+		return true, !fc.replaceGonePrimary(ctx, r, p)
 	case unknown: // the leader before may have had the primary stop already, for this target
 		return true, true
-	case time.Since(since) < fc.patience:
+	case time.Since(since) < fc.promotionMax:
 		return false, false
 	}
-	fc.giveUp(ctx, r, p, why)
+	fc.abortSwitchover(ctx, r, p, why)
 	return true, false
 }
 
@@ -48,8 +48,8 @@ func (fc *failoverController) contactUnknown(id string) bool {
 	return a != nil && a.contact == atollpb.Contact_CONTACT_UNSPECIFIED
 }
 
-// unready says why a node can't take over now; empty: it can. It is called with mu.
-func (fc *failoverController) unready(r group.Record, target string) string {
+// switchoverBlocker says why a node can't take over now; empty: it can. It is called with mu.
+func (fc *failoverController) switchoverBlocker(r group.Record, target string) string {
 	m := memberOf(r, target)
 	switch {
 	case fc.liveHeartbeat(r.Primary) == nil && r.Failover == group.Off:
@@ -64,16 +64,16 @@ func (fc *failoverController) unready(r group.Record, target string) string {
 	return ""
 }
 
-// swap has the primary stop and the target take over all of its log. Where that fails, the primary gets a new epoch at once. It reports whether a new epoch
+// switchOver has the primary stop and the target take over all of its log. Where that fails, the primary gets a new epoch at once. It reports whether a new epoch
 // has begun.
-func (fc *failoverController) swap(ctx context.Context, r group.Record, p *atollpb.Promotion) bool {
+func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p *atollpb.Promotion) bool {
 	fc.notice(r, Planned, fmt.Sprintf("node %s is to lead", p.Target))
-	timeout := fc.scale.Of(reachWait)
+	timeout := fc.scale.Of(catchUpTimeout)
 	wait, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	stopped, err := fc.promise(wait, r.Primary.Node, &atollpb.PromiseRequest{Epoch: r.Epoch})
 	if err != nil { // it may have promised all the same: then it says so, and gets a new epoch
-		fc.giveUp(ctx, r, p, fmt.Sprintf("the primary, node %s, hasn't stopped: %v", r.Primary.Node, err))
+		fc.abortSwitchover(ctx, r, p, fmt.Sprintf("the primary, node %s, hasn't stopped: %v", r.Primary.Node, err))
 		return true
 	}
 	end := stopped.Log.End()
@@ -89,13 +89,13 @@ func (fc *failoverController) swap(ctx context.Context, r group.Record, p *atoll
 	if err != nil {
 		why += ": " + err.Error()
 	}
-	fc.fails(r, p, why)
+	fc.recordSwitchoverFailure(r, p, why)
 	return fc.decide(ctx, r.Epoch, "")
 }
 
-// replace does for an operator what a group with failover does by itself: the primary's process has ended. The target promises first, and so leads unless another
+// replaceGonePrimary does for an operator what a group with failover does by itself: the primary's process has ended. The target promises first, and so leads unless another
 // member has more.
-func (fc *failoverController) replace(ctx context.Context, r group.Record, p *atollpb.Promotion) bool {
+func (fc *failoverController) replaceGonePrimary(ctx context.Context, r group.Record, p *atollpb.Promotion) bool {
 	reason := fmt.Sprintf("node %s is to lead, and the process of node %s is gone", p.Target, r.Primary.Node)
 	fc.notice(r, Planned, reason)
 	wait, cancel := context.WithTimeout(ctx, fc.scale.Of(promiseWait))
@@ -113,16 +113,16 @@ func replaceable(g *atollpb.Group, target string) bool {
 	return ok && r.Failover == group.Off && r.MayLead(memberOf(r, target))
 }
 
-// giveUp ends a promotion that hasn't made the primary stop.
-func (fc *failoverController) giveUp(ctx context.Context, r group.Record, p *atollpb.Promotion, why string) {
-	fc.fails(r, p, why)
+// abortSwitchover ends a promotion that hasn't made the primary stop.
+func (fc *failoverController) abortSwitchover(ctx context.Context, r group.Record, p *atollpb.Promotion, why string) {
+	fc.recordSwitchoverFailure(r, p, why)
 	if _, err := fc.propose(ctx, &raftfsm.AbortPromotion{PromotionRevision: p.Revision}); err != nil {
 		fc.log.Debug("the promotion isn't aborted", "err", err)
 	}
 }
 
-// fails notes why a promotion comes to nothing.
-func (fc *failoverController) fails(r group.Record, p *atollpb.Promotion, why string) {
+// recordSwitchoverFailure notes why a promotion comes to nothing.
+func (fc *failoverController) recordSwitchoverFailure(r group.Record, p *atollpb.Promotion, why string) {
 	fc.notice(r, Planned, fmt.Sprintf("node %s is to lead", p.Target))
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
@@ -130,15 +130,15 @@ func (fc *failoverController) fails(r group.Record, p *atollpb.Promotion, why st
 		clear(fc.failed)
 	}
 	fc.failed[p.Revision], fc.last.Failed = why, why
-	fc.later = time.Now().Add(fc.pause.Next())
+	fc.autoSwitchoverAt = time.Now().Add(fc.autoSwitchoverBackoff.Next())
 	fc.log.Warn("the hand-over was given up", "target", p.Target, "primary", r.Primary.Node, "why", why)
 }
 
-// relieve begins a hand-over from a primary that is about to end, unfit, or draining.
-func (fc *failoverController) relieve(ctx context.Context, r group.Record) {
+// beginAutoSwitchover begins a hand-over from a primary that is about to end, unfit, or draining.
+func (fc *failoverController) beginAutoSwitchover(ctx context.Context, r group.Record) {
 	fc.mu.Lock()
-	why, target := fc.burdened(r), fc.best(r, r.Primary.Node)
-	wait := time.Until(fc.later)
+	why, target := fc.autoSwitchoverReason(r), fc.bestSuccessor(r, r.Primary.Node)
+	wait := time.Until(fc.autoSwitchoverAt)
 	fc.mu.Unlock()
 	if why == "" || target == "" || wait > 0 {
 		return
@@ -149,8 +149,8 @@ func (fc *failoverController) relieve(ctx context.Context, r group.Record) {
 	}
 }
 
-// burdened says why another node should lead in the primary's place; empty: none should. With failover off only an operator's word counts.
-func (fc *failoverController) burdened(r group.Record) string {
+// autoSwitchoverReason says why another node should lead in the primary's place; empty: none should. With failover off only an operator's word counts.
+func (fc *failoverController) autoSwitchoverReason(r group.Record) string {
 	heartbeat := fc.liveHeartbeat(r.Primary)
 	switch {
 	case slices.ContainsFunc(r.Nodes, func(n group.Node) bool { return n.Member == r.Primary && n.Draining }):
@@ -163,12 +163,12 @@ func (fc *failoverController) burdened(r group.Record) string {
 	return heartbeat.Unfit
 }
 
-// best returns the node that can take over with the least delay; empty: none can. It is called with mu.
-func (fc *failoverController) best(r group.Record, but string) string {
+// bestSuccessor returns the node that can take over with the least delay; empty: none can. It is called with mu.
+func (fc *failoverController) bestSuccessor(r group.Record, except string) string {
 	best, end := "", group.Position{}
 	for _, n := range r.Nodes {
 		heartbeat := fc.liveHeartbeat(n.Member)
-		if n.Node == but || n.Draining || n.Follows || heartbeat == nil || heartbeat.Stopping || heartbeat.Unfit != "" || !r.MayLead(n.Member) {
+		if n.Node == except || n.Draining || n.Follows || heartbeat == nil || heartbeat.Stopping || heartbeat.Unfit != "" || !r.MayLead(n.Member) {
 			continue
 		}
 		at := group.Position{Epoch: heartbeat.Written.GetEpoch(), Index: heartbeat.Written.GetIndex()}
