@@ -17,8 +17,8 @@ import (
 // The leader names one data node that makes the backups, again and again. What is to be done is in the view, and what was done in the storage, so
 // nothing is lost when the leader or the node changes.
 const (
-	tendEvery = 5 * time.Second // well below the time for which a node takes itself for named
-	tendWait  = 3 * time.Second
+	backupAssignEvery   = 5 * time.Second // well below the time for which a node takes itself for named
+	backupAssignTimeout = 3 * time.Second
 	// overdueFactor times the schedule's interval is the age of the newest backup from which on it is overdue.
 	overdueFactor = 2
 )
@@ -52,7 +52,7 @@ func BackupNode(state *raftfsm.State, reports []Report) *atollpb.Node {
 
 // runBackupAssignment names the node while this one leads and there is a schedule.
 func (c *Controller) runBackupAssignment(ctx context.Context) {
-	tick := time.NewTicker(tendEvery)
+	tick := time.NewTicker(backupAssignEvery)
 	defer tick.Stop()
 	var failing outage.Teller
 	for {
@@ -65,11 +65,11 @@ func (c *Controller) runBackupAssignment(ctx context.Context) {
 		if _, ok := c.lead(); !ok || state.Cluster().GetBackups() == nil {
 			continue
 		}
-		node := BackupNode(state, c.here(&atollpb.ReportsRequest{}))
+		node := BackupNode(state, c.localReports(&atollpb.ReportsRequest{}))
 		if node == nil {
 			continue
 		}
-		if err := c.tend(ctx, node); err != nil && ctx.Err() == nil {
+		if err := c.assignBackups(ctx, node); err != nil && ctx.Err() == nil {
 			if tell, times := failing.Failed(time.Now(), err.Error()); tell {
 				c.log.Warn("can't have a data node make the backups; trying on", "node", node.Id, "err", err, "times", times)
 			}
@@ -77,8 +77,8 @@ func (c *Controller) runBackupAssignment(ctx context.Context) {
 	}
 }
 
-func (c *Controller) tend(ctx context.Context, node *atollpb.Node) error {
-	ctx, cancel := context.WithTimeout(ctx, tendWait)
+func (c *Controller) assignBackups(ctx context.Context, node *atollpb.Node) error {
+	ctx, cancel := context.WithTimeout(ctx, backupAssignTimeout)
 	defer cancel()
 	conn, err := c.node.Peers().Conn(node.ClusterAddr)
 	if err != nil {
@@ -128,7 +128,7 @@ func backups(controller func() *Controller) prometheus.Collector {
 		if _, ok := c.lead(); !ok || plan == nil {
 			return
 		}
-		_, s := BackupState(c.here(&atollpb.ReportsRequest{}))
+		_, s := BackupState(c.localReports(&atollpb.ReportsRequest{}))
 		age, overdue := BackupAge(plan, s, time.Now())
 		emit(backupReading{age, time.Since(time.UnixMilli(max(s.LogMs, plan.SetMs))), overdue, len(s.Damaged)})
 	},

@@ -33,7 +33,7 @@ const (
 	pollInterval = 10 * time.Millisecond // of a follower that waits for the leader's reports
 	noteBytesMax = 256
 	purgeMax     = 1024        // tombstones that one command is about
-	clockSlop    = time.Minute // that clocks may differ by before it is said
+	clockSkewMax = time.Minute // that clocks may differ by before it is said
 )
 
 // Config is what a Controller needs.
@@ -69,27 +69,27 @@ type Controller struct {
 	mu       sync.Mutex
 	term     uint64 // that the rest belongs to
 	since    time.Time
-	reports  map[string]received
-	formats  map[string]told // by metadata node
-	reported chan struct{}   // closed at the next report
+	reports  map[string]receivedReport
+	formats  map[string]formatReport // by metadata node
+	reported chan struct{}           // closed at the next report
 
 	promotions    map[uint64]time.Time // those under way by their revisions, and since when Run has seen them
 	purgeRevision uint64               // of the last state, as Run saw it, without a tombstone to drop
 	slowClock     string               // node whose clock Run has said to be behind
 
-	tally        tally
-	confirmed    *rounds                        // of the majority that follows this node
-	failovers    map[uint32]*failoverController // by group, of failoverTerm
-	failoverTerm uint64
+	failoverCounts   causeCounts
+	leadershipChecks *batcher                       // of the majority that follows this node
+	failovers        map[uint32]*failoverController // by group, of failoverTerm
+	failoverTerm     uint64
 
 	behindIDs []string  // of the nodes that are behind, as runFormatUpgrade saw them
 	behindAt  time.Time // when the log names them next
 }
 
-type received struct {
+type receivedReport struct {
 	report *atollpb.NodeReport // without uses
 	at     time.Time
-	uses   *uses
+	uses   *nodeUsage
 }
 
 // New returns a controller; Run makes it act.
@@ -102,8 +102,8 @@ func New(config Config) *Controller {
 	}
 	return &Controller{
 		config: config, node: config.Node, log: config.Log,
-		reports: map[string]received{}, reported: make(chan struct{}),
-		confirmed: newRounds(), tally: tally{counts: map[Cause]int{}},
+		reports: map[string]receivedReport{}, reported: make(chan struct{}),
+		leadershipChecks: newBatcher(), failoverCounts: causeCounts{counts: map[Cause]int{}},
 	}
 }
 
@@ -118,7 +118,7 @@ func (c *Controller) lead() (uint64, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.term != term {
-		c.term, c.since, c.reports, c.formats = term, time.Now(), map[string]received{}, map[string]told{}
+		c.term, c.since, c.reports, c.formats = term, time.Now(), map[string]receivedReport{}, map[string]formatReport{}
 	}
 	return term, true
 }
@@ -155,7 +155,7 @@ func (c *Controller) HandleReport(ctx context.Context, r *atollpb.ReportRequest)
 		r.Report.Note = strings.ToValidUTF8(r.Report.Note[:noteBytesMax], "")
 	}
 	c.mu.Lock()
-	c.reports[r.Report.NodeId] = received{r.Report, time.Now(), c.takeUses(state, r.Report)}
+	c.reports[r.Report.NodeId] = receivedReport{r.Report, time.Now(), c.takeUses(state, r.Report)}
 	close(c.reported)
 	c.reported = make(chan struct{})
 	c.mu.Unlock()
@@ -180,7 +180,7 @@ func (c *Controller) UsesOf(ctx context.Context, namespaceIDs []uint64) ([]Repor
 
 func (c *Controller) reportsWith(ctx context.Context, r *atollpb.ReportsRequest) ([]Report, error) {
 	if _, ok := c.lead(); ok {
-		return c.here(r), nil
+		return c.localReports(r), nil
 	}
 	leader, _, err := c.node.LeaderClient()
 	if err != nil {
@@ -199,10 +199,10 @@ func (c *Controller) reportsWith(ctx context.Context, r *atollpb.ReportsRequest)
 	return reports, nil
 }
 
-// here returns the reports that this node, the leader, has. A node that has not reported to it yet counts
+// localReports returns the reports that this node, the leader, has. A node that has not reported to it yet counts
 // as live until the leader is old enough to know better: else a wait for every live node would pass over
 // all of them after a change of leader. They come with the uses that r asks for.
-func (c *Controller) here(r *atollpb.ReportsRequest) []Report {
+func (c *Controller) localReports(r *atollpb.ReportsRequest) []Report {
 	state := c.node.State()
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -211,7 +211,7 @@ func (c *Controller) here(r *atollpb.ReportsRequest) []Report {
 	for node := range state.Nodes() {
 		last, ok := c.reports[node.Id]
 		if !ok || last.report.Incarnation != node.Incarnation {
-			last = received{&atollpb.NodeReport{NodeId: node.Id, Incarnation: node.Incarnation}, c.since, nil}
+			last = receivedReport{&atollpb.NodeReport{NodeId: node.Id, Incarnation: node.Incarnation}, c.since, nil}
 		}
 		age, report := now.Sub(last.at), last.report
 		if last.uses != nil {
@@ -231,7 +231,7 @@ func (c *Controller) HandleReports(_ context.Context, r *atollpb.ReportsRequest)
 		return nil, status.Error(codes.Unavailable, consensus.ErrNoLeader.Error())
 	}
 	response := &atollpb.ReportsResponse{}
-	for _, report := range c.here(r) {
+	for _, report := range c.localReports(r) {
 		response.Entries = append(response.Entries, &atollpb.ReportsResponse_Entry{
 			Report: report.NodeReport, AgeMs: report.Age.Milliseconds(),
 		})

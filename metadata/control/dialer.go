@@ -54,7 +54,7 @@ func (r dialer) connect(addr string) (*nodeConn, error) {
 
 // receiveHeartbeats calls heard with all that the process says, until it ends, has said nothing for silence, or the context ends. The error is errRefused if there is no
 // process.
-func (l *nodeConn) receiveHeartbeats(ctx context.Context, r *atollpb.AttendRequest, silence time.Duration, heard func(*atollpb.AttendResponse)) error {
+func (l *nodeConn) receiveHeartbeats(ctx context.Context, r *atollpb.AttendRequest, silence time.Duration, promiseCount func(*atollpb.AttendResponse)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	quiet := time.AfterFunc(silence, cancel)
@@ -64,7 +64,7 @@ func (l *nodeConn) receiveHeartbeats(ctx context.Context, r *atollpb.AttendReque
 		var heartbeat *atollpb.AttendResponse
 		if heartbeat, err = stream.Recv(); err == nil {
 			quiet.Reset(silence)
-			heard(heartbeat)
+			promiseCount(heartbeat)
 		}
 	}
 	if l.refused.Load() {

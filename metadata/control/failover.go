@@ -27,9 +27,9 @@ const (
 )
 
 const (
-	promiseWait = time.Second            // for the first promise
-	lateWait    = 200 * time.Millisecond // for the others
-	stuckAfter  = 2 * time.Second        // it is said why nobody can become the primary
+	promiseTimeout     = time.Second            // for the first promise
+	latePromiseTimeout = 200 * time.Millisecond // for the others
+	stuckAfter         = 2 * time.Second        // it is said why nobody can become the primary
 )
 
 const startOneOf = "only nodes that have everything may lead, and none of them answers: start one of "
@@ -51,7 +51,7 @@ func (fc *failoverController) cause(r group.Record) (Cause, string) {
 	if !fc.watch.Due(r, refused != "", fc.now()) {
 		return "", ""
 	}
-	if fc.lastOf == r.Epoch && fc.last.Failed == "" { // one that goes on has its cause
+	if fc.lastEpoch == r.Epoch && fc.last.Failed == "" { // one that goes on has its cause
 		return Cause(fc.last.Cause), fc.last.Reason
 	}
 	switch primary := r.Primary.Node; {
@@ -67,27 +67,27 @@ func (fc *failoverController) cause(r group.Record) (Cause, string) {
 
 // failOver has the members promise the end of the epoch, and proposes the best of them. It reports whether a new epoch has begun.
 func (fc *failoverController) failOver(ctx context.Context, r group.Record, cause Cause, reason string) bool {
-	fc.notice(r, cause, reason)
-	fc.promises(ctx, r)
-	if fc.decide(ctx, r.Epoch, "") {
+	fc.recordStart(r, cause, reason)
+	fc.collectPromises(ctx, r)
+	if fc.proposePrimary(ctx, r.Epoch, "") {
 		return true
 	}
 	if !fc.hasPromised(r.Primary) { // without a promise after which it was gone nobody could be chosen
 		probe, end := context.WithTimeout(ctx, fc.scale.Of(probeTimeout))
 		fc.streamLiveness(probe, r.Primary.Node)
 		end()
-		if fc.decide(ctx, r.Epoch, "") {
+		if fc.proposePrimary(ctx, r.Epoch, "") {
 			return true
 		}
 	}
-	fc.note(r)
+	fc.noteStuck(r)
 	return false
 }
 
-// promises asks the members of the in-sync set, and the primary, all at once. Any of them would do, and the one with most is best: once one has promised the
-// others have lateWait. Those of earlier attempts needn't be asked again.
-func (fc *failoverController) promises(ctx context.Context, r group.Record) {
-	ctx, cancel := context.WithTimeout(ctx, fc.scale.Of(promiseWait))
+// collectPromises asks the members of the in-sync set, and the primary, all at once. Any of them would do, and the one with most is best: once one has promised the
+// others have latePromiseTimeout. Those of earlier attempts needn't be asked again.
+func (fc *failoverController) collectPromises(ctx context.Context, r group.Record) {
+	ctx, cancel := context.WithTimeout(ctx, fc.scale.Of(promiseTimeout))
 	defer cancel()
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -101,11 +101,11 @@ func (fc *failoverController) promises(ctx context.Context, r group.Record) {
 			continue
 		}
 		wg.Go(func() {
-			if _, err := fc.promise(ctx, id, &atollpb.PromiseRequest{Epoch: r.Epoch}); err != nil {
+			if _, err := fc.requestPromise(ctx, id, &atollpb.PromiseRequest{Epoch: r.Epoch}); err != nil {
 				fc.log.Debug("no promise", "node_id", id, "epoch", r.Epoch, "err", err)
 				return
 			}
-			time.AfterFunc(fc.scale.Of(lateWait), cancel)
+			time.AfterFunc(fc.scale.Of(latePromiseTimeout), cancel)
 		})
 	}
 }
@@ -125,8 +125,8 @@ func (fc *failoverController) hasPromised(m group.Member) bool {
 	return slices.ContainsFunc(fc.watch.Promises, func(p group.Promise) bool { return p.Member == m })
 }
 
-// promise asks a node to promise the end of an epoch, and notes it.
-func (fc *failoverController) promise(ctx context.Context, id string, r *atollpb.PromiseRequest) (p group.Promise, err error) {
+// requestPromise asks a node to promise the end of an epoch, and notes it.
+func (fc *failoverController) requestPromise(ctx context.Context, id string, r *atollpb.PromiseRequest) (p group.Promise, err error) {
 	fc.mu.Lock()
 	var l *nodeConn
 	if a := fc.nodes[id]; a != nil {
@@ -156,16 +156,16 @@ func (fc *failoverController) promise(ctx context.Context, id string, r *atollpb
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	fc.watch = fc.watch.Heard(p)
-	fc.heard++
-	if fc.last != nil && fc.lastOf == p.Epoch {
-		fc.last.PromisedUs = time.Since(fc.noticed).Microseconds()
+	fc.promiseCount++
+	if fc.last != nil && fc.lastEpoch == p.Epoch {
+		fc.last.PromisedUs = time.Since(fc.noticedAt).Microseconds()
 	}
 	return p, nil
 }
 
-// decide proposes the next primary, if one can be chosen, and reports whether the epoch has ended. The record may change meanwhile, as the primary asks:
+// proposePrimary proposes the next primary, if one can be chosen, and reports whether the epoch has ended. The record may change meanwhile, as the primary asks:
 // the choice is made again then.
-func (fc *failoverController) decide(ctx context.Context, epoch uint64, target string) bool {
+func (fc *failoverController) proposePrimary(ctx context.Context, epoch uint64, target string) bool {
 	for ctx.Err() == nil {
 		_, r, ok := fc.record()
 		if !ok || r.Epoch != epoch {
@@ -175,15 +175,15 @@ func (fc *failoverController) decide(ctx context.Context, epoch uint64, target s
 		next, c, ok := fc.watch.Choose(r, target, fc.now())
 		fc.watch = next
 		if ok {
-			fc.chosen(r, c)
+			fc.recordChoice(r, c)
 		}
 		fc.mu.Unlock()
 		if !ok {
 			return false
 		}
-		_, err := fc.change(ctx, c)
+		_, err := fc.proposeChange(ctx, c)
 		if err == nil {
-			fc.decided(r)
+			fc.recordDecision(r)
 			return true
 		}
 		if refusal, refused := errors.AsType[*raftfsm.Error](err); !refused || refusal.Code != raftfsm.CodeConflict {
@@ -194,11 +194,11 @@ func (fc *failoverController) decide(ctx context.Context, epoch uint64, target s
 	return false
 }
 
-// note says why nobody can become the primary.
-func (fc *failoverController) note(r group.Record) {
+// noteStuck says why nobody can become the primary.
+func (fc *failoverController) noteStuck(r group.Record) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	if time.Since(fc.noticed) < stuckAfter {
+	if time.Since(fc.noticedAt) < stuckAfter {
 		return
 	}
 	var missing []string
@@ -214,11 +214,11 @@ func (fc *failoverController) note(r group.Record) {
 	case len(missing) == 0:
 		why = "the nodes that have everything answer, and none of them may lead"
 	}
-	fc.stick(why)
+	fc.setStuck(why)
 }
 
-// stick says once why the group has no primary that answers. It is called with mu.
-func (fc *failoverController) stick(why string) {
+// setStuck says once why the group has no primary that answers. It is called with mu.
+func (fc *failoverController) setStuck(why string) {
 	if fc.stuck == why {
 		return
 	}
@@ -227,18 +227,18 @@ func (fc *failoverController) stick(why string) {
 	}
 }
 
-// notePrimary notes whether a primary that is not to be replaced answers.
-func (fc *failoverController) notePrimary(r group.Record) {
+// checkPrimaryContact notes whether a primary that is not to be replaced answers.
+func (fc *failoverController) checkPrimaryContact(r group.Record) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	a := fc.nodes[r.Primary.Node]
 	lost := a != nil && (a.contact == atollpb.Contact_CONTACT_REFUSED || a.contact == atollpb.Contact_CONTACT_SILENT)
 	switch {
 	case !lost:
-		fc.stick("")
+		fc.setStuck("")
 	case r.Failover == group.Off:
-		fc.stick(fmt.Sprintf("failover is off, and the primary, node %s, can't be reached: start it, or promote another node", r.Primary.Node))
+		fc.setStuck(fmt.Sprintf("failover is off, and the primary, node %s, can't be reached: start it, or promote another node", r.Primary.Node))
 	case r.Alone():
-		fc.stick(startOneOf + r.Primary.Node)
+		fc.setStuck(startOneOf + r.Primary.Node)
 	}
 }

@@ -30,7 +30,7 @@ type failoverController struct {
 	cluster      string
 	log          *slog.Logger
 	dialer       dialer
-	tally        *tally
+	counts       *causeCounts
 	began        time.Time // the zero of rpc/group's times
 	state        func() *raftfsm.State
 	changed      func() <-chan struct{} // closes at the next change of the state: take it before the state
@@ -43,14 +43,14 @@ type failoverController struct {
 
 	mu                    sync.Mutex
 	watch                 group.Watch
-	heard                 uint64 // promises, so far
-	arms                  uint64 // the revision of the record by which the primary knows that it needs a lease
+	promiseCount          uint64 // promises, so far
+	armRevision           uint64 // the revision of the record by which the primary knows that it needs a lease
 	nodes                 map[string]*liveness
 	last                  *atollpb.GroupState_Failover
-	lastOf                uint64 // the epoch that it ends
-	noticed               time.Time
+	lastEpoch             uint64 // the epoch that it ends
+	noticedAt             time.Time
 	stuck                 string
-	planned               uint64            // the revision of the promotion under way
+	plannedRevision       uint64            // the revision of the promotion under way
 	plannedAt             time.Time         // the keeper has seen it
 	failed                map[uint64]string // promotions that came to nothing, by their revisions, and why
 	autoSwitchoverAt      time.Time         // no hand-over that nobody has asked for before
@@ -58,10 +58,10 @@ type failoverController struct {
 }
 
 const (
-	stepMax                  = time.Second           // without an event
-	stoodMin                 = time.Second           // late: the process stood still
-	againMin                 = 20 * time.Millisecond // between attempts at a failover
-	againMax                 = time.Second
+	idleStepInterval         = time.Second           // without an event
+	stallMin                 = time.Second           // late: the process stood still
+	failoverBackoffMin       = 20 * time.Millisecond // between attempts at a failover
+	failoverBackoffMax       = time.Second
 	autoSwitchoverBackoffMin = time.Second // between hand-overs that nobody has asked for and that fail
 	autoSwitchoverBackoffMax = 30 * time.Second
 	failedMax                = 16
@@ -69,8 +69,8 @@ const (
 
 func (fc *failoverController) now() time.Duration { return time.Since(fc.began) + 1 } // 0 is never
 
-// begin makes what a new keeper has.
-func (fc *failoverController) begin() {
+// init makes what a new keeper has.
+func (fc *failoverController) init() {
 	fc.began, fc.woken, fc.nodes, fc.failed = time.Now(), make(chan struct{}, 1), map[string]*liveness{}, map[uint64]string{}
 	fc.autoSwitchoverBackoff = retry.Backoff{Min: autoSwitchoverBackoffMin, Max: autoSwitchoverBackoffMax}
 }
@@ -88,12 +88,12 @@ func (fc *failoverController) run(ctx context.Context) {
 	defer fc.wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	backoff := retry.Backoff{Min: againMin, Max: againMax}
+	backoff := retry.Backoff{Min: failoverBackoffMin, Max: failoverBackoffMax}
 	for ctx.Err() == nil {
 		changed := fc.changed()
 		wait, busy := fc.step(ctx)
 		if busy { // what was tried didn't help yet, and some events come again and again
-			retry.Sleep(ctx, againMin)
+			retry.Sleep(ctx, failoverBackoffMin)
 			wait = backoff.Next()
 		} else {
 			backoff.Reset()
@@ -106,14 +106,14 @@ func (fc *failoverController) run(ctx context.Context) {
 		case <-timer.C:
 		}
 		timer.Stop()
-		if time.Since(began) > wait+stoodMin {
-			fc.recount()
+		if time.Since(began) > wait+stallMin {
+			fc.resetSilence()
 		}
 	}
 }
 
-// recount has the primary's silence count from now on: this process stood still, and heard no question of anybody.
-func (fc *failoverController) recount() {
+// resetSilence has the primary's silence count from now on: this process stood still, and heard no question of anybody.
+func (fc *failoverController) resetSilence() {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	fc.watch.Leased = fc.now()
@@ -139,7 +139,7 @@ func (fc *failoverController) record() (*atollpb.Group, group.Record, bool) {
 func (fc *failoverController) step(ctx context.Context) (wait time.Duration, busy bool) {
 	g, r, ok := fc.record()
 	if !ok {
-		return stepMax, false
+		return idleStepInterval, false
 	}
 	fc.watchNodes(ctx, r)
 	if fc.arm(ctx, r) {
@@ -154,27 +154,27 @@ func (fc *failoverController) step(ctx context.Context) (wait time.Duration, bus
 	if cause != "" {
 		return 0, !fc.failOver(ctx, r, cause, reason)
 	}
-	fc.notePrimary(r)
+	fc.checkPrimaryContact(r)
 	if g.Promotion == nil {
 		fc.beginAutoSwitchover(ctx, r)
 	}
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	if r.Failover == group.On && !r.Alone() {
-		return min(stepMax, max(0, r.FailoverAfter-(fc.now()-fc.watch.Leased))), false
+		return min(idleStepInterval, max(0, r.FailoverAfter-(fc.now()-fc.watch.Leased))), false
 	}
-	return stepMax, false
+	return idleStepInterval, false
 }
 
 // arm has failover begin, once the primary knows the record by which it needs a lease.
 func (fc *failoverController) arm(ctx context.Context, r group.Record) bool {
 	fc.mu.Lock()
-	arms := fc.arms
+	armRevision := fc.armRevision
 	fc.mu.Unlock()
-	if r.Failover != group.Arming || arms != r.Revision {
+	if r.Failover != group.Arming || armRevision != r.Revision {
 		return false
 	}
-	if _, err := fc.change(ctx, group.Change{Kind: group.Arm, Revision: r.Revision}); err != nil {
+	if _, err := fc.proposeChange(ctx, group.Change{Kind: group.Arm, Revision: r.Revision}); err != nil {
 		fc.log.Debug("failover is not armed yet", "err", err)
 		return false
 	}
@@ -182,12 +182,12 @@ func (fc *failoverController) arm(ctx context.Context, r group.Record) bool {
 	return true
 }
 
-func (fc *failoverController) change(ctx context.Context, c group.Change) (raftfsm.Result, error) {
+func (fc *failoverController) proposeChange(ctx context.Context, c group.Change) (raftfsm.Result, error) {
 	return fc.propose(ctx, &raftfsm.ChangeGroup{GroupID: fc.id, Change: c})
 }
 
-// tell returns what this leader knows of the group.
-func (fc *failoverController) tell(s *GroupState) {
+// describe returns what this leader knows of the group.
+func (fc *failoverController) describe(s *GroupState) {
 	_, r, ok := fc.record()
 	if !ok {
 		return

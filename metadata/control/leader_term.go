@@ -63,13 +63,13 @@ func (c *Controller) runFailoverInTerm(ctx context.Context, term uint64) {
 // newFailoverController makes the keeper of a group, whom questions of this term find from now on.
 func (c *Controller) newFailoverController(term uint64, id uint32) *failoverController {
 	fc := &failoverController{
-		id: id, cluster: c.node.ClusterID(), log: c.log.With("group", id), dialer: newDialer(c.config.DialOptions), tally: &c.tally, promotionMax: c.config.PromotionMax,
+		id: id, cluster: c.node.ClusterID(), log: c.log.With("group", id), dialer: newDialer(c.config.DialOptions), counts: &c.failoverCounts, promotionMax: c.config.PromotionMax,
 		scale: c.config.TimeoutScale, state: c.node.State, changed: c.node.Feed().Changed,
 		propose: func(ctx context.Context, command raftfsm.Command) (raftfsm.Result, error) {
 			return c.node.ProposeInTerm(ctx, term, command)
 		},
 	}
-	fc.begin()
+	fc.init()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.failovers == nil {

@@ -78,7 +78,7 @@ func (fc *failoverController) watchNode(ctx context.Context, id string) {
 // streamLiveness listens to a node's process until the connection ends, and reports whether the process has said anything.
 func (fc *failoverController) streamLiveness(ctx context.Context, id string) (answered bool) {
 	fc.mu.Lock()
-	heard := fc.heard
+	promiseCount := fc.promiseCount
 	fc.mu.Unlock()
 	l, err := fc.dialer.connect(fc.state().Node(id).GetClusterAddr())
 	if err == nil {
@@ -92,12 +92,12 @@ func (fc *failoverController) streamLiveness(ctx context.Context, id string) (an
 		return answered
 	}
 	fc.log.Debug("a data node's connection has ended", "node_id", id, "answered", answered, "err", err)
-	fc.streamEnded(id, answered, errors.Is(err, errRefused), heard)
+	fc.streamEnded(id, answered, errors.Is(err, errRefused), promiseCount)
 	return answered
 }
 
 // streamEnded notes how an attempt to listen to a node has ended. One that began before the newest promise says nothing of whether the process is gone since.
-func (fc *failoverController) streamEnded(id string, answered, refused bool, heard uint64) {
+func (fc *failoverController) streamEnded(id string, answered, refused bool, promiseCount uint64) {
 	_, r, ok := fc.record()
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
@@ -111,7 +111,7 @@ func (fc *failoverController) streamEnded(id string, answered, refused bool, hea
 	case refused:
 		changed := a.contact != atollpb.Contact_CONTACT_REFUSED
 		a.setContact(atollpb.Contact_CONTACT_REFUSED)
-		if ok && heard == fc.heard {
+		if ok && promiseCount == fc.promiseCount {
 			next := fc.watch.Lost(r, id)
 			changed = changed || next.Gone != fc.watch.Gone
 			fc.watch = next

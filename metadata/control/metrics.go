@@ -29,7 +29,7 @@ func Metrics(controller func() *Controller) []prometheus.Collector {
 		for range state.Groups() {
 			r.groups++
 		}
-		for _, report := range c.here(&atollpb.ReportsRequest{}) {
+		for _, report := range c.localReports(&atollpb.ReportsRequest{}) {
 			r.registered++
 			if report.Live {
 				r.live++
@@ -54,7 +54,7 @@ func clocks(controller func() *Controller) prometheus.Collector {
 		if _, ok := c.lead(); !ok {
 			return
 		}
-		reports := c.here(&atollpb.ReportsRequest{})
+		reports := c.localReports(&atollpb.ReportsRequest{})
 		now := time.Now()
 		for _, r := range reports {
 			if t, ok := r.clock(); ok && r.Live {
@@ -72,7 +72,7 @@ func groups(controller func() *Controller) prometheus.Collector {
 		}
 		for g := range c.node.State().Groups() {
 			if g.Record != nil {
-				emit(c.groupHere(g.Id), strconv.FormatUint(uint64(g.Id), 10))
+				emit(c.localGroupState(g.Id), strconv.FormatUint(uint64(g.Id), 10))
 			}
 		}
 	},
@@ -93,7 +93,7 @@ func inSync(controller func() *Controller) prometheus.Collector {
 		if _, ok := c.lead(); !ok {
 			return
 		}
-		reports := c.here(&atollpb.ReportsRequest{})
+		reports := c.localReports(&atollpb.ReportsRequest{})
 		for g := range c.node.State().Groups() {
 			if g.Record == nil {
 				continue
@@ -116,7 +116,7 @@ func failovers(controller func() *Controller) prometheus.Collector {
 	return metric.New([]string{"cause"}, func(emit func(float64, ...string)) {
 		c := controller()
 		for _, cause := range []Cause{Gone, Silent, Restarted, Refused, Planned} {
-			emit(c.tally.of(cause), string(cause))
+			emit(c.failoverCounts.of(cause), string(cause))
 		}
 	}, metric.Of("atoll_group_failovers_total", "New primaries that this process has brought about as the metadata leader, by cause: gone, silent, restarted, refused (a failover that was begun before) or planned.", func(n float64) float64 { return n }))
 }

@@ -30,7 +30,7 @@ type rig struct {
 	t     *testing.T
 	fsm   *raftfsm.FSM
 	nodes map[string]*fake
-	tally tally
+	tally causeCounts
 	scale rpc.TimeoutScale
 
 	mu    sync.Mutex
@@ -66,7 +66,7 @@ func inRig(t *testing.T, f func(*rig)) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := &rig{t: t, fsm: fsm, nodes: map[string]*fake{}, tally: tally{counts: map[Cause]int{}}}
+		r := &rig{t: t, fsm: fsm, nodes: map[string]*fake{}, tally: causeCounts{counts: map[Cause]int{}}}
 		r.do(&raftfsm.InitCluster{
 			ClusterID: "c", MetadataHistoryID: "m", TokenKey: make([]byte, raftfsm.HashBytes), FormatVersion: rpc.FormatNewest,
 			AdminToken:   raftfsm.NewToken{ID: "admin", Hash: make([]byte, raftfsm.HashBytes), Role: atollpb.Role_ROLE_ADMIN},
@@ -167,7 +167,7 @@ func (r *rig) leads() (fc *failoverController, end func()) {
 		out = os.Stderr
 	}
 	fc = &failoverController{
-		id: 1, cluster: "c", log: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelDebug})), tally: &r.tally, promotionMax: PromotionMax,
+		id: 1, cluster: "c", log: slog.New(slog.NewTextHandler(out, &slog.HandlerOptions{Level: slog.LevelDebug})), counts: &r.tally, promotionMax: PromotionMax,
 		dialer: dialer{[]grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}, r.dial},
 		scale:  r.scale, state: r.fsm.State, changed: r.fsm.Feed().Changed,
 		propose: func(ctx context.Context, c raftfsm.Command) (raftfsm.Result, error) {
@@ -177,7 +177,7 @@ func (r *rig) leads() (fc *failoverController, end func()) {
 			return r.apply(c)
 		},
 	}
-	fc.begin()
+	fc.init()
 	r.mu.Lock()
 	r.end = cancel
 	r.mu.Unlock()
@@ -244,7 +244,7 @@ func (n *fake) freeze() { close(n.frozen) }
 func (n *fake) Attend(_ *atollpb.AttendRequest, stream grpc.ServerStreamingServer[atollpb.AttendResponse]) error {
 	for {
 		n.mu.Lock()
-		told, frozen := n.told, n.frozen
+		reported, frozen := n.told, n.frozen
 		end := n.log.End()
 		heartbeat := &atollpb.AttendResponse{
 			Member: n.member.Message(), Obeys: n.vote.Promised, Stopping: n.stopping,
@@ -262,7 +262,7 @@ func (n *fake) Attend(_ *atollpb.AttendRequest, stream grpc.ServerStreamingServe
 		}
 		timer := time.NewTimer(time.Second)
 		select {
-		case <-told:
+		case <-reported:
 		case <-frozen:
 		case <-timer.C:
 		case <-stream.Context().Done():
@@ -326,7 +326,7 @@ func (r *rig) until(what string, ok func() bool) time.Duration {
 func (r *rig) leases(fc *failoverController, d time.Duration) {
 	for began := time.Now(); time.Since(began) < d; time.Sleep(500 * time.Millisecond) {
 		record := r.record()
-		fc.confirm(&atollpb.LeaseRequest{Primary: record.Primary.Message(), Epoch: record.Epoch, RecordRevision: record.Revision})
+		fc.grantLease(&atollpb.LeaseRequest{Primary: record.Primary.Message(), Epoch: record.Epoch, RecordRevision: record.Revision})
 	}
 	bubbletest.Wait() // timers of the keeper and of the nodes fire at this very moment
 }

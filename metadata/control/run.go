@@ -42,8 +42,8 @@ func (c *Controller) Run(ctx context.Context) {
 // step does what the state and the reports of one term call for.
 func (c *Controller) step(ctx context.Context, term uint64) {
 	state := c.node.State()
-	reports := c.here(&atollpb.ReportsRequest{})
-	c.promote(ctx, term, state, reports)
+	reports := c.localReports(&atollpb.ReportsRequest{})
+	c.stepLegacyPromotions(ctx, term, state, reports)
 	c.endGraces(ctx, term, state, reports)
 	c.purge(ctx, term, state, reports)
 }
@@ -70,7 +70,7 @@ type slowClock struct {
 // graceOver returns the namespaces whose time in grace is over by the leader's clock and by those of the live data nodes:
 // a purge can't be undone, and a leader whose clock is a day ahead would do it a day too soon. There are none while one of
 // these nodes has yet to report, or a primary is down, without which no row is purged. A clock is named if a namespace
-// waits for it that was due clockSlop ago.
+// waits for it that was due clockSkewMax ago.
 func graceOver(state *raftfsm.State, now time.Time, reports []Report) (ids []uint64, slow slowClock) {
 	for _, r := range reports {
 		if !r.Live && r.NodeId != state.GroupOf(r.NodeId).GetPrimary() {
@@ -79,13 +79,13 @@ func graceOver(state *raftfsm.State, now time.Time, reports []Report) (ids []uin
 		if !r.Live || r.State == atollpb.NodeState_NODE_STATE_UNSPECIFIED {
 			return nil, slowClock{}
 		}
-		if t, told := r.clock(); told && now.Sub(t) > slow.by {
+		if t, reported := r.clock(); reported && now.Sub(t) > slow.by {
 			slow = slowClock{r.NodeId, now.Sub(t)}
 		}
 	}
 	for namespace := range state.Due() {
 		late := now.Sub(time.UnixMilli(namespace.PurgeAtMs))
-		if late < slow.by && late > clockSlop {
+		if late < slow.by && late > clockSkewMax {
 			return ids, slow
 		}
 		if late < slow.by || len(ids) == purgeMax {
@@ -99,11 +99,11 @@ func graceOver(state *raftfsm.State, now time.Time, reports []Report) (ids []uin
 // propose hands a decision to the log. A refusal means that the state has moved on since.
 func (c *Controller) propose(ctx context.Context, term uint64, command raftfsm.Command) bool {
 	_, err := c.node.ProposeInTerm(ctx, term, command)
-	return c.took(ctx, command, err)
+	return c.succeeded(ctx, command, err)
 }
 
-// took reports whether a decision had its effect, and logs why not.
-func (c *Controller) took(ctx context.Context, command raftfsm.Command, err error) bool {
+// succeeded reports whether a decision had its effect, and logs why not.
+func (c *Controller) succeeded(ctx context.Context, command raftfsm.Command, err error) bool {
 	var refusal *raftfsm.Error
 	switch {
 	case err == nil:
@@ -116,8 +116,8 @@ func (c *Controller) took(ctx context.Context, command raftfsm.Command, err erro
 	return false
 }
 
-// promote goes on with the planned promotion of each group without a record that has one under way.
-func (c *Controller) promote(ctx context.Context, term uint64, state *raftfsm.State, reports []Report) {
+// stepLegacyPromotions goes on with the planned promotion of each group without a record that has one under way.
+func (c *Controller) stepLegacyPromotions(ctx context.Context, term uint64, state *raftfsm.State, reports []Report) {
 	seen := c.promotions
 	c.promotions = map[uint64]time.Time{}
 	for group := range state.Groups() {
@@ -130,13 +130,13 @@ func (c *Controller) promote(ctx context.Context, term uint64, state *raftfsm.St
 			since = time.Now()
 		}
 		c.promotions[p.Revision] = since
-		c.promoteIn(ctx, term, group, since, reports)
+		c.stepLegacyPromotion(ctx, term, group, since, reports)
 	}
 }
 
-// promoteIn completes the planned promotion under way in a group once the target has all that the quiesced primary
+// stepLegacyPromotion completes the planned promotion under way in a group once the target has all that the quiesced primary
 // wrote, and ends it when that takes too long.
-func (c *Controller) promoteIn(ctx context.Context, term uint64, group *atollpb.Group, since time.Time, reports []Report) {
+func (c *Controller) stepLegacyPromotion(ctx context.Context, term uint64, group *atollpb.Group, since time.Time, reports []Report) {
 	p := group.Promotion
 	primary, target := find(reports, group.Primary), find(reports, p.Target)
 	if final, ok := caughtUp(group, primary, target); ok {

@@ -19,8 +19,8 @@ const catchUpTimeout = time.Second
 func (fc *failoverController) stepSwitchover(ctx context.Context, r group.Record, p *atollpb.Promotion) (acted, busy bool) {
 	fc.mu.Lock()
 	_, failed := fc.failed[p.Revision]
-	if fc.planned != p.Revision {
-		fc.planned, fc.plannedAt = p.Revision, time.Now()
+	if fc.plannedRevision != p.Revision {
+		fc.plannedRevision, fc.plannedAt = p.Revision, time.Now()
 	}
 	since := fc.plannedAt
 	why, unknown := fc.switchoverBlocker(r, p.Target), fc.contactUnknown(r.Primary.Node) || fc.contactUnknown(p.Target)
@@ -67,22 +67,22 @@ func (fc *failoverController) switchoverBlocker(r group.Record, target string) s
 // switchOver has the primary stop and the target take over all of its log. Where that fails, the primary gets a new epoch at once. It reports whether a new epoch
 // has begun.
 func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p *atollpb.Promotion) bool {
-	fc.notice(r, Planned, fmt.Sprintf("node %s is to lead", p.Target))
+	fc.recordStart(r, Planned, fmt.Sprintf("node %s is to lead", p.Target))
 	timeout := fc.scale.Of(catchUpTimeout)
 	wait, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	stopped, err := fc.promise(wait, r.Primary.Node, &atollpb.PromiseRequest{Epoch: r.Epoch})
+	stopped, err := fc.requestPromise(wait, r.Primary.Node, &atollpb.PromiseRequest{Epoch: r.Epoch})
 	if err != nil { // it may have promised all the same: then it says so, and gets a new epoch
 		fc.abortSwitchover(ctx, r, p, fmt.Sprintf("the primary, node %s, hasn't stopped: %v", r.Primary.Node, err))
 		return true
 	}
 	end := stopped.Log.End()
-	late, cancel := context.WithTimeout(ctx, timeout+fc.scale.Of(lateWait))
+	late, cancel := context.WithTimeout(ctx, timeout+fc.scale.Of(latePromiseTimeout))
 	defer cancel()
-	_, err = fc.promise(late, p.Target, &atollpb.PromiseRequest{
+	_, err = fc.requestPromise(late, p.Target, &atollpb.PromiseRequest{
 		Epoch: r.Epoch, WaitMs: timeout.Milliseconds(), Reach: &atollpb.Position{HistoryId: end.History, Epoch: end.Epoch, Index: end.Index},
 	})
-	if err == nil && fc.decide(ctx, r.Epoch, p.Target) {
+	if err == nil && fc.proposePrimary(ctx, r.Epoch, p.Target) {
 		return true
 	}
 	why := fmt.Sprintf("node %s didn't get the end of the log within %v", p.Target, timeout)
@@ -90,17 +90,17 @@ func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p 
 		why += ": " + err.Error()
 	}
 	fc.recordSwitchoverFailure(r, p, why)
-	return fc.decide(ctx, r.Epoch, "")
+	return fc.proposePrimary(ctx, r.Epoch, "")
 }
 
 // replaceGonePrimary does for an operator what a group with failover does by itself: the primary's process has ended. The target promises first, and so leads unless another
 // member has more.
 func (fc *failoverController) replaceGonePrimary(ctx context.Context, r group.Record, p *atollpb.Promotion) bool {
 	reason := fmt.Sprintf("node %s is to lead, and the process of node %s is gone", p.Target, r.Primary.Node)
-	fc.notice(r, Planned, reason)
-	wait, cancel := context.WithTimeout(ctx, fc.scale.Of(promiseWait))
+	fc.recordStart(r, Planned, reason)
+	wait, cancel := context.WithTimeout(ctx, fc.scale.Of(promiseTimeout))
 	defer cancel()
-	if _, err := fc.promise(wait, p.Target, &atollpb.PromiseRequest{Epoch: r.Epoch}); err != nil {
+	if _, err := fc.requestPromise(wait, p.Target, &atollpb.PromiseRequest{Epoch: r.Epoch}); err != nil {
 		fc.log.Debug("no promise", "node_id", p.Target, "epoch", r.Epoch, "err", err)
 		return false
 	}
@@ -123,7 +123,7 @@ func (fc *failoverController) abortSwitchover(ctx context.Context, r group.Recor
 
 // recordSwitchoverFailure notes why a promotion comes to nothing.
 func (fc *failoverController) recordSwitchoverFailure(r group.Record, p *atollpb.Promotion, why string) {
-	fc.notice(r, Planned, fmt.Sprintf("node %s is to lead", p.Target))
+	fc.recordStart(r, Planned, fmt.Sprintf("node %s is to lead", p.Target))
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	if len(fc.failed) >= failedMax {

@@ -10,20 +10,20 @@ import (
 // sweepMin is how many uses a node may tell of before those of what is gone are looked for.
 const sweepMin = 1024
 
-// uses is what a node has told of its uses, report by report. What the state doesn't know isn't kept, so it is
+// nodeUsage is what a node has told of its uses, report by report. What the state doesn't know isn't kept, so it is
 // bounded by the state.
-type uses struct {
+type nodeUsage struct {
 	tokens     map[string]*atollpb.TokenUse
 	namespaces map[uint64]*atollpb.NamespaceUse
 	sweepAt    int // size at which what is gone is looked for
 }
 
 // takeUses moves the uses out of a report into what is known of its node, and returns that. The caller holds mu.
-func (c *Controller) takeUses(state *raftfsm.State, r *atollpb.NodeReport) *uses {
+func (c *Controller) takeUses(state *raftfsm.State, r *atollpb.NodeReport) *nodeUsage {
 	last := c.reports[r.NodeId]
 	u := last.uses
 	if u == nil || r.UsesBegin || last.report.Incarnation != r.Incarnation {
-		u = &uses{tokens: map[string]*atollpb.TokenUse{}, namespaces: map[uint64]*atollpb.NamespaceUse{}, sweepAt: sweepMin}
+		u = &nodeUsage{tokens: map[string]*atollpb.TokenUse{}, namespaces: map[uint64]*atollpb.NamespaceUse{}, sweepAt: sweepMin}
 	}
 	for _, use := range r.TokenUses {
 		if state.Token(use.TokenId) != nil {
@@ -43,7 +43,7 @@ func (c *Controller) takeUses(state *raftfsm.State, r *atollpb.NodeReport) *uses
 }
 
 // sweep forgets what the state has no more.
-func (u *uses) sweep(state *raftfsm.State) {
+func (u *nodeUsage) sweep(state *raftfsm.State) {
 	for id := range u.tokens {
 		if state.Token(id) == nil {
 			delete(u.tokens, id)
@@ -58,7 +58,7 @@ func (u *uses) sweep(state *raftfsm.State) {
 }
 
 // with returns the report with the uses that r asks for.
-func (u *uses) with(report *atollpb.NodeReport, state *raftfsm.State, r *atollpb.ReportsRequest) *atollpb.NodeReport {
+func (u *nodeUsage) with(report *atollpb.NodeReport, state *raftfsm.State, r *atollpb.ReportsRequest) *atollpb.NodeReport {
 	ids := r.NamespaceIds
 	if r.NamespaceId != 0 {
 		ids = []uint64{r.NamespaceId}

@@ -10,12 +10,12 @@ import (
 // ReportsNow is Reports for who compares what the live nodes have: each has gathered its report since the call. That takes as long as two reports, or until a
 // node that has ended isn't live any more.
 func (c *Controller) ReportsNow(ctx context.Context) ([]Report, error) {
-	return newest(ctx, c.Reports)
+	return freshReports(ctx, c.Reports)
 }
 
-// newest waits for two reports of each live node. The first one may have been gathered before the call and have come after it; a node gathers the second once
+// freshReports waits for two reports of each live node. The first one may have been gathered before the call and have come after it; a node gathers the second once
 // the first is answered.
-func newest(ctx context.Context, read func(context.Context) ([]Report, error)) ([]Report, error) {
+func freshReports(ctx context.Context, read func(context.Context) ([]Report, error)) ([]Report, error) {
 	for since, first := time.Now(), true; ; {
 		asked := time.Now()
 		reports, err := read(ctx)

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	tellWait    = 2 * time.Second  // for the leader's answer
-	behindFirst = 30 * time.Second // after which the log names the nodes that are behind
-	behindEvery = 10 * time.Minute
+	formatReportTimeout = 2 * time.Second  // for the leader's answer
+	behindLogFirst      = 30 * time.Second // after which the log names the nodes that are behind
+	behindLogEvery      = 10 * time.Minute
 )
 
 // Behind is a node that a later format version of the cluster waits for: its program doesn't read it, or it is down, and nobody knows by which
@@ -28,8 +28,8 @@ type Behind struct {
 	Format uint64 // the latest that its program reads; 0: it has not told the present leader lately
 }
 
-// told is a metadata node's word on the format version that its program reads.
-type told struct {
+// formatReport is a metadata node's word on the format version that its program reads.
+type formatReport struct {
 	format uint64
 	at     time.Time
 }
@@ -48,7 +48,7 @@ func (c *Controller) Behind(ctx context.Context) ([]Behind, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, c.config.TimeoutScale.Of(tellWait))
+	ctx, cancel := context.WithTimeout(ctx, c.config.TimeoutScale.Of(formatReportTimeout))
 	defer cancel()
 	id, _, _ := c.node.Leader()
 	r, err := leader.ReadIndex(ctx, &atollpb.ReadIndexRequest{ClusterId: c.node.ClusterID(), VoterId: c.node.NodeID(), FormatVersion: rpc.FormatNewest})
@@ -76,7 +76,7 @@ func (c *Controller) HandleReadIndex(ctx context.Context, r *atollpb.ReadIndexRe
 		return response, nil
 	}
 	c.mu.Lock()
-	c.formats[r.VoterId] = told{r.FormatVersion, time.Now()}
+	c.formats[r.VoterId] = formatReport{r.FormatVersion, time.Now()}
 	c.mu.Unlock()
 	for _, b := range c.behind(c.node.State()) {
 		response.Behind = append(response.Behind, &atollpb.FormatOf{NodeId: b.NodeID, Role: b.Role, FormatVersion: b.Format})
@@ -108,7 +108,7 @@ func (c *Controller) behind(state *raftfsm.State) (list []Behind) {
 		add(id, atollpb.NodeRole_NODE_ROLE_META, t.format)
 	}
 	c.mu.Unlock()
-	for _, r := range c.here(&atollpb.ReportsRequest{}) {
+	for _, r := range c.localReports(&atollpb.ReportsRequest{}) {
 		switch {
 		case !r.Live || r.State == atollpb.NodeState_NODE_STATE_UNSPECIFIED:
 			add(r.NodeId, atollpb.NodeRole_NODE_ROLE_DATA, 0)
@@ -143,7 +143,7 @@ func (c *Controller) runFormatUpgrade(ctx context.Context) {
 // raiseFormat proposes the latest format version if no node of the state is behind. The command is refused if others are there by then.
 func (c *Controller) raiseFormat(ctx context.Context, term uint64, state *raftfsm.State) {
 	list := c.behind(state)
-	c.noteBehind(state, list)
+	c.logBehind(state, list)
 	if len(list) > 0 {
 		return
 	}
@@ -151,25 +151,25 @@ func (c *Controller) raiseFormat(ctx context.Context, term uint64, state *raftfs
 	for n := range state.Nodes() {
 		command.Nodes = append(command.Nodes, raftfsm.AskedOf(n))
 	}
-	if _, err := c.node.RaiseFormat(ctx, term, command); c.took(ctx, command, err) {
+	if _, err := c.node.RaiseFormat(ctx, term, command); c.succeeded(ctx, command, err) {
 		c.log.Warn("the cluster's format version is raised: earlier programs can't run its nodes any more", "was", state.Format(), "is", rpc.FormatNewest)
 	}
 }
 
-// noteBehind logs from time to time whom the latest format version waits for.
-func (c *Controller) noteBehind(state *raftfsm.State, list []Behind) {
+// logBehind logs from time to time whom the latest format version waits for.
+func (c *Controller) logBehind(state *raftfsm.State, list []Behind) {
 	ids := make([]string, len(list))
 	for i, b := range list {
 		ids[i] = b.NodeID
 	}
 	now := time.Now()
 	if !slices.Equal(ids, c.behindIDs) {
-		c.behindIDs, c.behindAt = ids, now.Add(behindFirst)
+		c.behindIDs, c.behindAt = ids, now.Add(behindLogFirst)
 	}
 	if len(list) == 0 || now.Before(c.behindAt) {
 		return
 	}
-	c.behindAt = now.Add(behindEvery)
+	c.behindAt = now.Add(behindLogEvery)
 	c.log.Warn("some features wait for nodes that run an earlier program or are down: upgrade, start or remove them",
 		"format_version", state.Format(), "next", rpc.FormatNewest, "nodes", strings.Join(ids, " "))
 }

@@ -17,13 +17,13 @@ func TestUsesOfWhatIsGoneAreForgotten(t *testing.T) {
 		return raftfsm.NewToken{ID: id, Hash: hash, Role: atollpb.Role_ROLE_READ_ONLY}
 	}
 	c := New(Config{})
-	take := func(tokens []string, begin bool) *uses {
+	take := func(tokens []string, begin bool) *nodeUsage {
 		r := &atollpb.NodeReport{NodeId: "n", Incarnation: "i", UsesBegin: begin}
 		for _, id := range tokens {
 			r.TokenUses = append(r.TokenUses, &atollpb.TokenUse{TokenId: id})
 		}
 		u := c.takeUses(fsm.State(), r)
-		c.reports["n"] = received{report: r, uses: u}
+		c.reports["n"] = receivedReport{report: r, uses: u}
 		if len(r.TokenUses) != 0 {
 			t.Fatal("the report keeps its uses")
 		}
@@ -46,7 +46,7 @@ func TestUsesOfWhatIsGoneAreForgotten(t *testing.T) {
 	if u := take(nil, true); len(u.tokens) != 0 {
 		t.Errorf("after a start of the node %d tokens are kept", len(u.tokens))
 	}
-	c.reports["n"] = received{report: &atollpb.NodeReport{NodeId: "n", Incarnation: "wiped"}, uses: take([]string{"kept"}, false)}
+	c.reports["n"] = receivedReport{report: &atollpb.NodeReport{NodeId: "n", Incarnation: "wiped"}, uses: take([]string{"kept"}, false)}
 	if u := take(nil, false); len(u.tokens) != 0 {
 		t.Error("uses of another disk are kept")
 	}

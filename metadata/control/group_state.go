@@ -29,7 +29,7 @@ type GroupState = atollpb.GroupState
 // Group returns what the leader knows of a group, wherever that leader is. The error is consensus.ErrNoLeader.
 func (c *Controller) Group(ctx context.Context, id uint32) (*GroupState, error) {
 	if _, ok := c.lead(); ok {
-		return c.groupHere(id), nil
+		return c.localGroupState(id), nil
 	}
 	leader, _, err := c.node.LeaderClient()
 	if err != nil {
@@ -53,14 +53,14 @@ func (c *Controller) HandleGroup(_ context.Context, r *atollpb.GroupRequest) (*a
 	if _, ok := c.lead(); !ok {
 		return nil, status.Error(codes.Unavailable, consensus.ErrNoLeader.Error())
 	}
-	return c.groupHere(r.GroupId), nil
+	return c.localGroupState(r.GroupId), nil
 }
 
-func (c *Controller) groupHere(id uint32) *GroupState {
+func (c *Controller) localGroupState(id uint32) *GroupState {
 	s := &GroupState{GroupId: id}
 	if term, ok := c.lead(); ok {
 		if fc := c.failoverOf(term, id); fc != nil {
-			fc.tell(s)
+			fc.describe(s)
 		}
 	}
 	return s

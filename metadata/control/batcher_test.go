@@ -11,12 +11,12 @@ import (
 // TestRounds: a hundred questions that come during a round share the next one, and none is answered by a round that began before it.
 func TestRounds(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		q := newRounds()
+		b := newBatcher()
 		var wg sync.WaitGroup
 		var asked int // one round at a time
 		ask := func() {
 			came, began := time.Now(), time.Time{}
-			_ = q.ask(func() error {
+			_ = b.do(func() error {
 				asked++
 				began = time.Now()
 				time.Sleep(time.Second)

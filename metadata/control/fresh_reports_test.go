@@ -16,7 +16,7 @@ func TestReportsNow(t *testing.T) {
 		began := time.Now()
 		time.Sleep(10*time.Second + 15*time.Millisecond) // a report is on its way
 		written := uint64(time.Since(began))
-		reports, err := newest(t.Context(), func(context.Context) ([]Report, error) {
+		reports, err := freshReports(t.Context(), func(context.Context) ([]Report, error) {
 			age := (time.Since(began) - onTheWay) % time.Second
 			gathered := uint64(time.Since(began) - age - onTheWay)
 			gone := time.Since(began) - 9*time.Second

@@ -15,8 +15,8 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// confirmWait bounds how long the other metadata nodes may take to say that they follow this one.
-const confirmWait = time.Second
+// confirmTimeout bounds how long the other metadata nodes may take to say that they follow this one.
+const confirmTimeout = time.Second
 
 // route returns the keeper of a group on the leader. On another node leader is the one to ask; forwarded says that another node has taken this one for it.
 func (c *Controller) route(clusterID string, id uint32, forwarded bool) (fc *failoverController, term uint64, leader atollpb.MetadataClient, err error) {
@@ -53,19 +53,19 @@ func (c *Controller) HandleLease(ctx context.Context, r *atollpb.LeaseRequest) (
 		r.Forwarded = true
 		return leader.Lease(ctx, r)
 	}
-	err = c.confirmed.ask(func() error {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.config.TimeoutScale.Of(confirmWait))
+	err = c.leadershipChecks.do(func() error {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), c.config.TimeoutScale.Of(confirmTimeout))
 		defer cancel()
 		return c.node.Confirm(ctx, term)
 	})
 	if err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
-	return &atollpb.LeaseResponse{Confirmed: fc.confirm(r)}, nil
+	return &atollpb.LeaseResponse{Confirmed: fc.grantLease(r)}, nil
 }
 
-// confirm gives the primary its lease, unless its epoch is over or about to be. The majority has been heard since the question.
-func (fc *failoverController) confirm(r *atollpb.LeaseRequest) bool {
+// grantLease gives the primary its lease, unless its epoch is over or about to be. The majority has been heard since the question.
+func (fc *failoverController) grantLease(r *atollpb.LeaseRequest) bool {
 	_, record, ok := fc.record()
 	if !ok || group.MemberOf(r.Primary) != record.Primary {
 		return false
@@ -74,8 +74,8 @@ func (fc *failoverController) confirm(r *atollpb.LeaseRequest) bool {
 	defer fc.mu.Unlock()
 	next, ok := fc.watch.Confirm(record, r.Epoch, fc.now())
 	fc.watch = next
-	if ok && record.Failover == group.Arming && r.RecordRevision == record.Revision && fc.arms != record.Revision {
-		fc.arms = record.Revision
+	if ok && record.Failover == group.Arming && r.RecordRevision == record.Revision && fc.armRevision != record.Revision {
+		fc.armRevision = record.Revision
 		fc.wake()
 	}
 	return ok
@@ -91,11 +91,11 @@ func (c *Controller) HandleChangeGroup(ctx context.Context, r *atollpb.ChangeGro
 		r.Forwarded = true
 		return leader.ChangeGroup(ctx, r)
 	}
-	change, why := fc.requested(r)
+	change, why := fc.requestedChange(r)
 	if why != "" {
 		return &atollpb.ChangeGroupResponse{Refused: why}, nil
 	}
-	result, err := fc.change(ctx, change)
+	result, err := fc.proposeChange(ctx, change)
 	if refusal, ok := errors.AsType[*raftfsm.Error](err); ok {
 		return &atollpb.ChangeGroupResponse{Refused: refusal.Message}, nil
 	}
@@ -113,8 +113,8 @@ func unavailable(err error) error {
 	return status.Error(codes.Unavailable, err.Error())
 }
 
-// requested returns the change that a primary asks for, or why it isn't proposed.
-func (fc *failoverController) requested(r *atollpb.ChangeGroupRequest) (c group.Change, refused string) {
+// requestedChange returns the change that a primary asks for, or why it isn't proposed.
+func (fc *failoverController) requestedChange(r *atollpb.ChangeGroupRequest) (c group.Change, refused string) {
 	_, record, _ := fc.record()
 	c = group.Change{Revision: r.RecordRevision, Member: group.MemberOf(r.Member)}
 	if primary := group.MemberOf(r.Primary); primary != record.Primary || r.Epoch != record.Epoch {

@@ -9,44 +9,44 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// tally counts the failovers that this process has brought about as the metadata leader.
-type tally struct {
+// causeCounts counts the failovers that this process has brought about as the metadata leader.
+type causeCounts struct {
 	mu     sync.Mutex
 	counts map[Cause]int
 }
 
-func (t *tally) add(c Cause) {
+func (t *causeCounts) add(c Cause) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.counts[c]++
 }
 
-func (t *tally) of(c Cause) float64 {
+func (t *causeCounts) of(c Cause) float64 {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return float64(t.counts[c])
 }
 
-// notice begins the account of a failover, unless it goes on.
-func (fc *failoverController) notice(r group.Record, cause Cause, reason string) {
+// recordStart begins the account of a failover, unless it goes on.
+func (fc *failoverController) recordStart(r group.Record, cause Cause, reason string) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
-	if fc.last != nil && fc.lastOf == r.Epoch && fc.last.Failed == "" {
+	if fc.last != nil && fc.lastEpoch == r.Epoch && fc.last.Failed == "" {
 		return
 	}
-	fc.lastOf = r.Epoch
+	fc.lastEpoch = r.Epoch
 	fc.last = &atollpb.GroupState_Failover{Cause: string(cause), Reason: reason, From: r.Primary.Node, NoticedMs: time.Now().UnixMilli()}
-	fc.noticed = time.Now()
+	fc.noticedAt = time.Now()
 	fc.log.Info("the group needs a new epoch", "cause", cause, "reason", reason, "primary", r.Primary.Node, "epoch", r.Epoch)
 }
 
-// chosen notes who is proposed. It is called with mu.
-func (fc *failoverController) chosen(r group.Record, c group.Change) {
+// recordChoice notes who is proposed. It is called with mu.
+func (fc *failoverController) recordChoice(r group.Record, c group.Change) {
 	f := fc.last
-	if f == nil || fc.lastOf != r.Epoch {
+	if f == nil || fc.lastEpoch != r.Epoch {
 		return
 	}
-	f.To, f.ChosenUs = c.Member.Node, time.Since(fc.noticed).Microseconds()
+	f.To, f.ChosenUs = c.Member.Node, time.Since(fc.noticedAt).Microseconds()
 	f.Lost, f.LostExact = 0, false
 	// A primary that has promised writes nothing more, so its log's end is final. Otherwise only its last heartbeat is known.
 	if i := slices.IndexFunc(fc.watch.Promises, func(p group.Promise) bool { return p.Member == r.Primary }); i >= 0 {
@@ -62,18 +62,18 @@ func (fc *failoverController) chosen(r group.Record, c group.Change) {
 	}
 }
 
-// decided notes that the new epoch has begun.
-func (fc *failoverController) decided(was group.Record) {
+// recordDecision notes that the new epoch has begun.
+func (fc *failoverController) recordDecision(was group.Record) {
 	_, r, _ := fc.record()
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	f := fc.last
-	if f == nil || fc.lastOf != was.Epoch {
+	if f == nil || fc.lastEpoch != was.Epoch {
 		return
 	}
-	f.Epoch, f.DecidedUs = r.Epoch, time.Since(fc.noticed).Microseconds()
+	f.Epoch, f.DecidedUs = r.Epoch, time.Since(fc.noticedAt).Microseconds()
 	if f.From != f.To {
-		fc.tally.add(Cause(f.Cause))
+		fc.counts.add(Cause(f.Cause))
 		fc.autoSwitchoverBackoff.Reset()
 	}
 	ms := func(us int64) time.Duration {
