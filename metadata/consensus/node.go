@@ -164,7 +164,7 @@ func (n *Node) start() error {
 	})
 	n.raft.RegisterObserver(n.observer)
 	n.wg.Go(n.observe)
-	n.wg.Go(n.hasten)
+	n.wg.Go(n.runEarlyElection)
 	n.wg.Go(n.holdRoom)
 	n.wg.Go(n.watchPlace)
 	return nil

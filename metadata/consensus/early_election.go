@@ -11,19 +11,19 @@ import (
 )
 
 const (
-	hasteTick = 50 * time.Millisecond
-	hasteStep = 100 * time.Millisecond // between the followers, so that they don't vote for themselves at the same time
-	hasteLook = 200 * time.Millisecond // for the leader's port
+	earlyElectionTick    = 50 * time.Millisecond
+	earlyElectionStagger = 100 * time.Millisecond // between the followers, so that they don't vote for themselves at the same time
+	leaderProbeTimeout   = 200 * time.Millisecond // for the leader's port
 )
 
-// hasten has this node stand for election sooner when the leader's process is gone. Raft waits for heartbeats, for as long as a slow disk or a busy
+// runEarlyElection has this node stand for election sooner when the leader's process is gone. Raft waits for heartbeats, for as long as a slow disk or a busy
 // machine may hold them back. But no heartbeat comes any more from a process whose port refuses connections, and groups that have lost their primary in that
 // process wait for the next leader. The vote itself is as ever, so haste can't do harm.
-func (n *Node) hasten() {
-	tick := time.NewTicker(hasteTick)
+func (n *Node) runEarlyElection() {
+	tick := time.NewTicker(earlyElectionTick)
 	defer tick.Stop()
 	usual := n.raft.ReloadableConfig()
-	hasty := false
+	early := false
 	for {
 		select {
 		case <-n.closing:
@@ -33,20 +33,20 @@ func (n *Node) hasten() {
 		case <-tick.C:
 		}
 		switch {
-		case !hasty:
-			if usual = n.raft.ReloadableConfig(); n.orphaned(usual.HeartbeatTimeout) {
+		case !early:
+			if usual = n.raft.ReloadableConfig(); n.earlyElectionDue(usual.HeartbeatTimeout) {
 				next := usual
 				next.HeartbeatTimeout, next.ElectionTimeout = n.lease, n.lease
-				hasty = n.raft.ReloadConfig(next) == nil // which has a follower look at the time at once
+				early = n.raft.ReloadConfig(next) == nil // which has a follower look at the time at once
 			}
 		case n.raft.State() == raft.Leader, n.raft.State() == raft.Follower && time.Since(n.raft.LastContact()) < n.lease:
-			hasty = n.raft.ReloadConfig(usual) != nil
+			early = n.raft.ReloadConfig(usual) != nil
 		}
 	}
 }
 
-// orphaned reports whether it is this follower's turn to stand for election because the leader's process is gone.
-func (n *Node) orphaned(heartbeat time.Duration) bool {
+// earlyElectionDue reports whether it is this follower's turn to stand for election because the leader's process is gone.
+func (n *Node) earlyElectionDue(heartbeat time.Duration) bool {
 	_, leader := n.raft.LeaderWithID()
 	silence := time.Since(n.raft.LastContact())
 	if n.raft.State() != raft.Follower || leader == "" || silence < n.lease || heartbeat <= n.lease {
@@ -62,10 +62,10 @@ func (n *Node) orphaned(heartbeat time.Duration) bool {
 		}
 	}
 	slices.Sort(others)
-	if turn := slices.Index(others, n.config.NodeID); turn < 0 || silence < n.lease+time.Duration(turn)*hasteStep {
+	if rank := slices.Index(others, n.config.NodeID); rank < 0 || silence < n.lease+time.Duration(rank)*earlyElectionStagger {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), hasteLook)
+	ctx, cancel := context.WithTimeout(context.Background(), leaderProbeTimeout)
 	defer cancel()
 	conn, err := n.stream.connect(ctx, addr)
 	if err == nil {
