@@ -108,9 +108,9 @@ func newestMeta(f metaReader) (newest boltMeta, stale bool, err error) {
 
 // content is what a walk over the pages of a store has found.
 type content struct {
-	begun bool  // Raft's buckets are there
-	stale bool  // newestMeta's
-	reach reach // the entries of the log
+	begun bool        // Raft's buckets are there
+	stale bool        // newestMeta's
+	reach indexRanges // the entries of the log
 }
 
 // checkPages checks every page that bbolt can reach, and that the store's buckets are there: either none, since a
@@ -154,7 +154,7 @@ type pages struct {
 	f *os.File
 	boltMeta
 	seen  []bool
-	reach reach
+	reach indexRanges
 }
 
 // leaf is told each key of a tree. The slices are good until it returns.

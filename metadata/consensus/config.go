@@ -97,16 +97,16 @@ func (t Timing) scaled(s rpc.TimeoutScale) Timing {
 }
 
 const (
-	proposalsMax     = 4096             // waiting on one node
-	peerWait         = 10 * time.Second // for another node's Raft
-	callWait         = 10 * time.Second // of Propose and Read whose context has no deadline
-	enqueueWait      = 2 * time.Second
-	retryWait        = 50 * time.Millisecond
-	closeWait        = 5 * time.Second // for a stopped node's Raft, which may hang on its disk
-	reconcileWait    = time.Second
-	roomWait         = time.Second // between two attempts to get the spare's room back
-	snapshotsKept    = 2
-	closeSnapshotMin = 2048 // entries since the last snapshot that make Close take one
+	proposalsMax       = 4096             // waiting on one node
+	peerWait           = 10 * time.Second // for another node's Raft
+	callWait           = 10 * time.Second // of Propose and Read whose context has no deadline
+	enqueueWait        = 2 * time.Second
+	retryWait          = 50 * time.Millisecond
+	closeWait          = 5 * time.Second // for a stopped node's Raft, which may hang on its disk
+	reconcileWait      = time.Second
+	reserveRefillEvery = time.Second // between two attempts to get the spare's room back
+	snapshotsKept      = 2
+	closeSnapshotMin   = 2048 // entries since the last snapshot that make Close take one
 )
 
 func (c *Config) raftConfig(timing Timing) *raft.Config {

@@ -121,7 +121,7 @@ func (n *Node) start() error {
 		return fmt.Errorf("make raft log cache: %w", err)
 	}
 	n.logs = gapless{cached}
-	newest, err := n.checkReach(has, snapshots)
+	newest, err := n.checkLogGaps(has, snapshots)
 	if err != nil {
 		return err
 	}
@@ -165,8 +165,8 @@ func (n *Node) start() error {
 	n.raft.RegisterObserver(n.observer)
 	n.wg.Go(n.observe)
 	n.wg.Go(n.runEarlyElection)
-	n.wg.Go(n.holdRoom)
-	n.wg.Go(n.watchPlace)
+	n.wg.Go(n.runDiskReserve)
+	n.wg.Go(n.watchLogFile)
 	return nil
 }
 
@@ -199,9 +199,9 @@ func storeTerm(stable checkedStable) error {
 	return nil
 }
 
-// checkReach refuses a log that doesn't follow on the newest snapshot: Raft passes over snapshots that it can't read,
+// checkLogGaps refuses a log that doesn't follow on the newest snapshot: Raft passes over snapshots that it can't read,
 // and would apply the log to an older state, or to none.
-func (n *Node) checkReach(has reach, snapshots raft.SnapshotStore) (newest restorable, err error) {
+func (n *Node) checkLogGaps(has indexRanges, snapshots raft.SnapshotStore) (newest restorable, err error) {
 	list, err := snapshots.List()
 	if err != nil {
 		return newest, fmt.Errorf("list raft snapshots: %w", err)
@@ -361,7 +361,7 @@ func (n *Node) updateIdentity(change func(*identity)) error {
 		return nil
 	}
 	err := next.save(n.config.Dir)
-	if noRoom(err) && n.store.giveRoom() {
+	if isDiskFull(err) && n.store.releaseReserve() {
 		err = next.save(n.config.Dir)
 	}
 	if err != nil {

@@ -464,7 +464,7 @@ func TestVoterBeforeTheFirstRecord(t *testing.T) {
 			t.Fatal("no leader")
 		}
 	}
-	if err := n.settle(t.Context(), nil); err == nil || !strings.Contains(err.Error(), "not initialised") {
+	if err := n.ensureVoter(t.Context(), nil); err == nil || !strings.Contains(err.Error(), "not initialised") {
 		t.Errorf("got %v", err)
 	}
 }
@@ -585,7 +585,7 @@ func TestQuestionThatRaftNeverAnswers(t *testing.T) {
 	t.Parallel()
 	n := &Node{log: slog.New(slog.DiscardHandler), failed: make(chan struct{}), closing: make(chan struct{})}
 	f, answered := make(silentFuture), make(chan error, 1)
-	go func() { answered <- n.answer(func() raft.Future { return f }) }()
+	go func() { answered <- n.awaitRaft(func() raft.Future { return f }) }()
 	n.fail(errors.New("disk"))
 	select {
 	case err := <-answered:

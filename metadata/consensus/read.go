@@ -68,7 +68,7 @@ func (n *Node) readIndexHere() (uint64, error) {
 	if err != nil {
 		return 0, err
 	}
-	if err := n.answer(func() raft.Future { return n.raft.VerifyLeader() }); err != nil {
+	if err := n.awaitRaft(func() raft.Future { return n.raft.VerifyLeader() }); err != nil {
 		return 0, err
 	}
 	if n.raft.CurrentTerm() != term { // lost and won again: another may have led between
@@ -77,8 +77,8 @@ func (n *Node) readIndexHere() (uint64, error) {
 	return index, nil
 }
 
-// answer asks Raft and waits for its answer; ErrStopped once Close has begun, or the node has stopped for good.
-func (n *Node) answer(ask func() raft.Future) error {
+// awaitRaft asks Raft and waits for its answer; ErrStopped once Close has begun, or the node has stopped for good.
+func (n *Node) awaitRaft(ask func() raft.Future) error {
 	answered := make(chan error, 1)
 	if !n.goes(func() { answered <- ask().Error() }) {
 		return ErrStopped
@@ -116,7 +116,7 @@ func (n *Node) ready() (uint64, error) {
 		return term, nil
 	}
 	term := n.raft.CurrentTerm()
-	if err := n.answer(func() raft.Future { return n.raft.Barrier(enqueueWait) }); err != nil {
+	if err := n.awaitRaft(func() raft.Future { return n.raft.Barrier(enqueueWait) }); err != nil {
 		return 0, err
 	}
 	if n.raft.CurrentTerm() != term || n.raft.State() != raft.Leader {

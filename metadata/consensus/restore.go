@@ -56,7 +56,7 @@ type InGrace struct {
 // revision is handed out twice. A new admin token is written to AdminTokenFile. After an error the directory is
 // worth nothing.
 func Restore(c RestoreConfig) (Restored, error) {
-	if err := c.nobodys(); err != nil {
+	if err := c.checkDirUnused(); err != nil {
 		return Restored{}, err
 	}
 	fsm, err := raftfsm.Backup(c.Backup)
@@ -77,8 +77,8 @@ func Restore(c RestoreConfig) (Restored, error) {
 		})
 }
 
-// nobodys refuses a directory that is in use.
-func (c *Config) nobodys() error {
+// checkDirUnused refuses a directory that is in use.
+func (c *Config) checkDirUnused() error {
 	if _, err := os.Stat(filepath.Join(c.Dir, identityFile)); !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("metadata directory %s is somebody's already: a restore takes an empty one", c.Dir)
 	}
@@ -100,7 +100,7 @@ type SaveConfig struct {
 // The cluster that was saved may still run, so the new one has an id of its own: neither takes a node, a record or a
 // certificate of the other. Otherwise it is as Restore.
 func RestoreSave(c SaveConfig) (Restored, error) {
-	if err := c.nobodys(); err != nil {
+	if err := c.checkDirUnused(); err != nil {
 		return Restored{}, err
 	}
 	fsm, err := raftfsm.FromView(c.View)

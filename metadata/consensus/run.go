@@ -97,7 +97,7 @@ func (n *Node) reconcile(ctx context.Context) error {
 	if err := n.noteVoters(); err != nil {
 		return err
 	}
-	if err := n.settle(ctx, cluster); err != nil {
+	if err := n.ensureVoter(ctx, cluster); err != nil {
 		return err
 	}
 	return n.recoverAdmin(ctx, cluster)
@@ -202,8 +202,8 @@ func (n *Node) checkReplaced(ctx context.Context) error {
 	return nil
 }
 
-// settle makes this node a voter under its present addresses, if it isn't.
-func (n *Node) settle(ctx context.Context, cluster *atollpb.ClusterInfo) error {
+// ensureVoter makes this node a voter under its present addresses, if it isn't.
+func (n *Node) ensureVoter(ctx context.Context, cluster *atollpb.ClusterInfo) error {
 	m, settled := metadataNode(cluster, n.config.NodeID), false
 	if m != nil && m.Incarnation != n.incarnation {
 		return n.checkReplaced(ctx)

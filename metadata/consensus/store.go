@@ -28,7 +28,7 @@ const (
 
 // openStore opens Raft's log. It reads all of an existing one first: bbolt and Raft end the process on some of what
 // is broken, and say little. It returns which entries the log has, too.
-func openStore(dir string) (*disk, reach, error) {
+func openStore(dir string) (*disk, indexRanges, error) {
 	var has content
 	if info, err := os.Stat(filepath.Join(dir, boltFile)); err == nil && info.Size() > 0 {
 		var broken error
@@ -37,7 +37,7 @@ func openStore(dir string) (*disk, reach, error) {
 			return nil, nil, err
 		}
 	}
-	room := &spare{path: filepath.Join(dir, spareFile)}
+	room := &diskReserve{path: filepath.Join(dir, spareFile)}
 	d := &disk{path: filepath.Join(dir, boltFile), room: room, doubt: true, stallMax: time.Hour, fatal: func(error) {}}
 	err := d.write(0, func() (err error) {
 		d.boltStore, err = raftboltdb.New(raftboltdb.Options{
@@ -50,7 +50,7 @@ func openStore(dir string) (*disk, reach, error) {
 		return err
 	})
 	if err == nil {
-		d.place, err = openPlace(d.path)
+		d.place, err = openLogFile(d.path)
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("open raft log: %w", err)
@@ -75,12 +75,12 @@ type boltStore interface {
 type disk struct {
 	boltStore
 	path     string
-	room     *spare
+	room     *diskReserve
 	stallMax time.Duration
 	fatal    func(error)
 	serves   atomic.Bool // Raft runs
 	refused  atomic.Bool // the last append found no room
-	place    *place      // of the file; nil: nobody looks
+	place    *logFile    // of the file; nil: nobody looks
 
 	mu     sync.Mutex // one write at a time
 	doubt  bool       // the newest meta page may not be on the disk
@@ -96,7 +96,7 @@ func (d *disk) StoreLogs(logs []*raft.Log) error {
 		return err
 	}
 	err := d.write(spareTerms, func() error { return d.boltStore.StoreLogs(logs) })
-	d.refused.Store(noRoom(err))
+	d.refused.Store(isDiskFull(err))
 	return err
 }
 
@@ -128,10 +128,10 @@ func (d *disk) write(leave int64, change func() error) error {
 		return d.broken
 	}
 	err := d.attempt(change)
-	for noRoom(err) && d.room.give(leave) {
+	for isDiskFull(err) && d.room.release(leave) {
 		err = d.attempt(change)
 	}
-	if err != nil && !noRoom(err) { // a full disk refuses changes; it breaks no promise
+	if err != nil && !isDiskFull(err) { // a full disk refuses changes; it breaks no promise
 		d.broken = fmt.Errorf("write to the raft log: %w", err)
 		d.fatal(d.broken)
 	}
@@ -140,7 +140,7 @@ func (d *disk) write(leave int64, change func() error) error {
 
 func (d *disk) attempt(change func() error) error {
 	if d.doubt {
-		if err := restate(d.path); err != nil {
+		if err := rewriteMetaFile(d.path); err != nil {
 			return err
 		}
 	}
@@ -149,8 +149,8 @@ func (d *disk) attempt(change func() error) error {
 	return err
 }
 
-// restate writes the newest meta page of a store again.
-func restate(path string) (err error) {
+// rewriteMetaFile writes the newest meta page of a store again.
+func rewriteMetaFile(path string) (err error) {
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -189,8 +189,8 @@ func rewriteMeta(f interface {
 	return nil
 }
 
-// noRoom reports whether a write has failed because the disk, or the quota, is full. Of some errors bbolt keeps only the text.
-func noRoom(err error) bool {
+// isDiskFull reports whether a write has failed because the disk, or the quota, is full. Of some errors bbolt keeps only the text.
+func isDiskFull(err error) bool {
 	if err == nil {
 		return false
 	}

@@ -38,7 +38,7 @@ func diskOf(t *testing.T, s *badStore, stallMax time.Duration) (d *disk, fatal c
 	fatal = make(chan error, 2)
 	dir := t.TempDir()
 	return &disk{
-		boltStore: s, path: filepath.Join(dir, boltFile), room: &spare{path: filepath.Join(dir, spareFile)}, stallMax: stallMax,
+		boltStore: s, path: filepath.Join(dir, boltFile), room: &diskReserve{path: filepath.Join(dir, spareFile)}, stallMax: stallMax,
 		fatal: func(err error) { fatal <- err },
 	}, fatal
 }
@@ -50,7 +50,7 @@ func (r *running) written() {
 	if err := r.reconcile(r.t.Context()); err != nil {
 		r.t.Fatal(err)
 	}
-	if !r.store.holdRoom() {
+	if !r.store.refillReserve() {
 		r.t.Fatal("no room for the spare")
 	}
 }
@@ -124,7 +124,7 @@ func TestNoRoom(t *testing.T) {
 		if err := d.StoreLog(&raft.Log{}); err != nil || d.refused.Load() {
 			t.Errorf("with room again: %v, refused: %v", err, d.refused.Load())
 		}
-		if !d.holdRoom() {
+		if !d.refillReserve() {
 			t.Error("the spare isn't whole where there is room")
 		}
 	}
@@ -135,7 +135,7 @@ func TestSpareThatIsRemoved(t *testing.T) {
 	t.Parallel()
 	s := &badStore{}
 	d, _ := diskOf(t, s, time.Hour)
-	if !d.holdRoom() {
+	if !d.refillReserve() {
 		t.Fatal("the spare isn't whole where there is room")
 	}
 	if err := os.Remove(d.room.path); err != nil {
@@ -145,7 +145,7 @@ func TestSpareThatIsRemoved(t *testing.T) {
 	if err := d.StoreLog(&raft.Log{}); !errors.Is(err, syscall.ENOSPC) || d.room.full.Load() != true {
 		t.Error(err)
 	}
-	if !d.holdRoom() {
+	if !d.refillReserve() {
 		t.Error("changes are refused for ever, though there is room again")
 	}
 }

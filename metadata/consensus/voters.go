@@ -112,10 +112,10 @@ func (n *Node) replaceVoter(ctx context.Context, r *atollpb.AddVoterRequest, ref
 	if p.NodeID != r.NodeId || !p.Known() {
 		return refusal
 	}
-	i := placeFor(n.fsm.State(), r, p)
+	i := replacementInvitation(n.fsm.State(), r, p)
 	if i == nil { // this node may be behind
 		if state, err := n.Read(ctx); err == nil {
-			i = placeFor(state, r, p)
+			i = replacementInvitation(state, r, p)
 		}
 	}
 	if i == nil {
@@ -144,8 +144,8 @@ func (n *Node) spend(ctx context.Context, i *atollpb.Invite) error {
 	return err
 }
 
-// placeFor returns the invitation by which a node has enrolled that may take the place of the voter of its id; nil if there is none.
-func placeFor(state *raftfsm.State, r *atollpb.AddVoterRequest, p mtls.Peer) *atollpb.Invite {
+// replacementInvitation returns the invitation by which a node has enrolled that may take the place of the voter of its id; nil if there is none.
+func replacementInvitation(state *raftfsm.State, r *atollpb.AddVoterRequest, p mtls.Peer) *atollpb.Invite {
 	m := metadataNode(state.Cluster(), r.NodeId)
 	if m == nil || m.Incarnation == r.Incarnation {
 		return nil
@@ -200,7 +200,7 @@ func (n *Node) addVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
 		return string(server.ID) == r.NodeId && string(server.Address) == r.ClusterAddr
 	})
 	if !known {
-		if err := n.reach(ctx, r); err != nil {
+		if err := n.probeVoter(ctx, r); err != nil {
 			return err
 		}
 	}
@@ -229,9 +229,9 @@ func (n *Node) RaiseFormat(ctx context.Context, term uint64, c *raftfsm.RaiseFor
 	return n.ProposeInTerm(ctx, term, c)
 }
 
-// reach checks a new voter's address: one that can't be reached would count for the majority and never
+// probeVoter checks a new voter's address: one that can't be reached would count for the majority and never
 // answer.
-func (n *Node) reach(ctx context.Context, r *atollpb.AddVoterRequest) error {
+func (n *Node) probeVoter(ctx context.Context, r *atollpb.AddVoterRequest) error {
 	if r.NodeId == n.config.NodeID {
 		return nil
 	}

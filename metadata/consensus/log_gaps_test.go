@@ -28,7 +28,7 @@ func cut(t *testing.T, dir string, from, to uint64) {
 }
 
 // reachOf returns which entries a stopped node's log has.
-func reachOf(t *testing.T, dir string) reach {
+func reachOf(t *testing.T, dir string) indexRanges {
 	t.Helper()
 	c, err := checkPages(filepath.Join(dir, boltFile))
 	if err != nil {
@@ -91,7 +91,7 @@ func TestHolesInTheLog(t *testing.T) {
 // The highest index that a damaged key can name ends the walk.
 func TestReach(t *testing.T) {
 	t.Parallel()
-	var has reach
+	var has indexRanges
 	for _, index := range []uint64{3, 4, 7, 1<<64 - 2, 1<<64 - 1} {
 		has.add(index)
 	}
@@ -99,13 +99,13 @@ func TestReach(t *testing.T) {
 		t.Errorf("%v yields %v", has, got)
 	}
 	for _, tt := range []struct {
-		has      reach
+		has      indexRanges
 		snapshot uint64
 		whole    bool
 	}{
-		{nil, 0, true}, {nil, 9, true}, {reach{{1, 5}}, 0, true}, {reach{{2, 5}}, 0, false}, {reach{{2, 5}}, 1, true},
-		{reach{{1, 5}}, 9, true}, {reach{{1, 5}, {10, 12}}, 9, true}, {reach{{1, 5}, {10, 12}}, 8, false},
-		{reach{{1, 5}, {7, 8}, {10, 12}}, 9, true}, {reach{{1, 5}, {7, 8}, {10, 12}}, 7, false}, {reach{{1, 5}, {7, 12}}, 9, true},
+		{nil, 0, true}, {nil, 9, true}, {indexRanges{{1, 5}}, 0, true}, {indexRanges{{2, 5}}, 0, false}, {indexRanges{{2, 5}}, 1, true},
+		{indexRanges{{1, 5}}, 9, true}, {indexRanges{{1, 5}, {10, 12}}, 9, true}, {indexRanges{{1, 5}, {10, 12}}, 8, false},
+		{indexRanges{{1, 5}, {7, 8}, {10, 12}}, 9, true}, {indexRanges{{1, 5}, {7, 8}, {10, 12}}, 7, false}, {indexRanges{{1, 5}, {7, 12}}, 9, true},
 	} {
 		if err := tt.has.follows(tt.snapshot); (err == nil) != tt.whole {
 			t.Errorf("%v behind a snapshot at %d: %v", tt.has, tt.snapshot, err)
@@ -201,9 +201,9 @@ func TestCaughtUpBySnapshot(t *testing.T) {
 			t.Fatal("it takes no entries behind the snapshot")
 		}
 		l.close()
-		var want reach // nothing of before the snapshot, which a leader would send to others
+		var want indexRanges // nothing of before the snapshot, which a leader would send to others
 		if entries > 0 {
-			want = reach{{at + 1, at + entries}}
+			want = indexRanges{{at + 1, at + entries}}
 		}
 		if has := reachOf(t, dir); !slices.Equal(has, want) {
 			t.Errorf("%d entries behind a snapshot at %d: the log has %v, not %v", entries, at, has, want)
@@ -216,7 +216,7 @@ func TestCaughtUpBySnapshot(t *testing.T) {
 			t.Errorf("%d entries behind the snapshot: it doesn't go on after a start", entries)
 		}
 		l.close()
-		if has := reachOf(t, dir); len(has) != 1 || has[0] != (stretch{at + 1, at + entries + 5}) {
+		if has := reachOf(t, dir); len(has) != 1 || has[0] != (indexRange{at + 1, at + entries + 5}) {
 			t.Errorf("%d entries behind a snapshot at %d: after a start the log has %v", entries, at, has)
 		}
 	}
@@ -262,7 +262,7 @@ func TestSnapshotAmongUncommittedEntries(t *testing.T) {
 			t.Errorf("%d entries beyond: it doesn't go on after a start", beyond)
 		}
 		l.close()
-		if has := reachOf(t, dir); len(has) != 1 || has[0] != (stretch{at + 1, at + 5}) {
+		if has := reachOf(t, dir); len(has) != 1 || has[0] != (indexRange{at + 1, at + 5}) {
 			t.Errorf("%d entries beyond: the log has %v", beyond, has)
 		}
 	}

@@ -26,23 +26,23 @@ import (
 // followed. Nothing behind that one was ever committed. Raft remembers the end of its log, and would refuse all that
 // follows on the snapshot, so the log is dropped and the node has to start anew (diverged).
 
-// reach is which entries a log has: stretches without a gap, in order.
-type reach []stretch
+// indexRanges is which entries a log has: stretches without a gap, in order.
+type indexRanges []indexRange
 
-// stretch is the first and the last entry of one.
-type stretch struct{ first, last uint64 }
+// indexRange is the first and the last entry of one.
+type indexRange struct{ first, last uint64 }
 
 // add adds the next entry, whose index is above all others.
-func (r *reach) add(index uint64) {
+func (r *indexRanges) add(index uint64) {
 	if n := len(*r); n > 0 && (*r)[n-1].last+1 == index {
 		(*r)[n-1].last = index
 		return
 	}
-	*r = append(*r, stretch{index, index})
+	*r = append(*r, indexRange{index, index})
 }
 
 // entries yields the index of each entry.
-func (r reach) entries() iter.Seq[uint64] {
+func (r indexRanges) entries() iter.Seq[uint64] {
 	return func(yield func(uint64) bool) {
 		for _, s := range r {
 			for index := s.first; ; index++ {
@@ -58,7 +58,7 @@ func (r reach) entries() iter.Seq[uint64] {
 }
 
 // follows refuses a log that lacks an entry between a snapshot and its own end.
-func (r reach) follows(snapshot uint64) error {
+func (r indexRanges) follows(snapshot uint64) error {
 	next := snapshot + 1
 	for _, s := range r {
 		switch {
@@ -76,7 +76,7 @@ func (r reach) follows(snapshot uint64) error {
 type gapless struct{ raft.LogStore }
 
 // heal brings a log that follows on its newest snapshot into the form that gapless keeps.
-func (g gapless) heal(r reach, newest restorable) error {
+func (g gapless) heal(r indexRanges, newest restorable) error {
 	_, err := g.follow(newest.index, newest.term)
 	if err == nil && len(r) > 1 {
 		err = g.DeleteRange(0, r[len(r)-2].last) // all holes are below the snapshot

@@ -120,12 +120,12 @@ func (n *Node) removeVoter(ctx context.Context, id string, o ProposeOptions) err
 		return voterRefusal(raftfsm.CodeNotFound, "metadata node %q was not found", id)
 	}
 	if target.ID != "" {
-		if n.answers(ctx, target) {
+		if n.voterReachable(ctx, target) {
 			return voterRefusal(raftfsm.CodePrecondition, "metadata node %q is live, and would join again: stop it first", id)
 		}
 		live := 0
 		for _, server := range others {
-			if string(server.ID) == n.config.NodeID || n.answers(ctx, server) {
+			if string(server.ID) == n.config.NodeID || n.voterReachable(ctx, server) {
 				live++
 			}
 		}
@@ -145,8 +145,8 @@ func (n *Node) removeVoter(ctx context.Context, id string, o ProposeOptions) err
 	return n.unpublish(ctx, id, o)
 }
 
-// answers reports whether a voter's process takes connections of this cluster.
-func (n *Node) answers(ctx context.Context, server raft.Server) bool {
+// voterReachable reports whether a voter's process takes connections of this cluster.
+func (n *Node) voterReachable(ctx context.Context, server raft.Server) bool {
 	ctx, cancel := context.WithTimeout(ctx, silentWait)
 	defer cancel()
 	conn, err := n.stream.dial(ctx, string(server.Address))

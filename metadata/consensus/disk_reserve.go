@@ -17,16 +17,16 @@ const (
 	spareTerms = 256 << 10 // of it, for Raft's term and votes alone
 )
 
-// spare is a file that only holds room on the disk. Where others have filled it, a leader could neither begin its
+// diskReserve is a file that only holds room on the disk. Where others have filled it, a leader could neither begin its
 // term nor store that a node leads a group, and nobody could read the metadata.
-type spare struct {
+type diskReserve struct {
 	path string
 	held int64       // bytes of the file
 	full atomic.Bool // it holds less than it should
 }
 
-// give gives a piece of the room up, down to so many bytes, and reports whether it did.
-func (s *spare) give(leave int64) bool {
+// release gives a piece of the room up, down to so many bytes, and reports whether it did.
+func (s *diskReserve) release(leave int64) bool {
 	s.full.Store(true)
 	s.held = 0 // of a file that somebody has removed
 	if info, err := os.Stat(s.path); err == nil {
@@ -39,12 +39,12 @@ func (s *spare) give(leave int64) bool {
 	return os.Truncate(s.path, s.held) == nil
 }
 
-// hold has the file hold as much as it should, or as the disk has room for. What it holds is nobody's, so it isn't fsynced, and an
+// refill has the file hold as much as it should, or as the disk has room for. What it holds is nobody's, so it isn't fsynced, and an
 // error of it is only less room. Its bytes are random, or a filesystem could keep them in fewer.
-func (s *spare) hold() {
+func (s *diskReserve) refill() {
 	f, err := os.OpenFile(s.path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
-		s.full.Store(noRoom(err))
+		s.full.Store(isDiskFull(err))
 		return
 	}
 	defer f.Close()
@@ -61,23 +61,23 @@ func (s *spare) hold() {
 		n, err = f.WriteAt(b, s.held)
 		s.held += int64(n)
 	}
-	s.full.Store(noRoom(err))
+	s.full.Store(isDiskFull(err))
 }
 
-// holdRoom keeps the spare whole until Close. A leader without room hands the leadership over, once each time: the others may be
+// refillReserve keeps the spare whole until Close. A leader without room hands the leadership over, once each time: the others may be
 // as full.
-func (n *Node) holdRoom() {
+func (n *Node) runDiskReserve() {
 	handed := false
-	tick := time.NewTicker(roomWait)
+	tick := time.NewTicker(reserveRefillEvery)
 	defer tick.Stop()
 	for {
-		if n.store.holdRoom() {
+		if n.store.refillReserve() {
 			handed = false
 		} else if !handed && n.raft.State() == raft.Leader {
 			handed = true
 			n.log.Error("the disk of the metadata is full: changes are refused until it has room again", "dir", n.config.Dir)
 			if len(n.servers()) > 1 {
-				if err := n.answer(func() raft.Future { return n.raft.LeadershipTransfer() }); err != nil {
+				if err := n.awaitRaft(func() raft.Future { return n.raft.LeadershipTransfer() }); err != nil {
 					n.log.Warn("the leadership was not handed over", "err", err)
 				}
 			}
@@ -90,21 +90,21 @@ func (n *Node) holdRoom() {
 	}
 }
 
-// holdRoom reports whether the spare is whole.
-func (d *disk) holdRoom() bool {
+// refillReserve reports whether the spare is whole.
+func (d *disk) refillReserve() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.room.held < spareBytes && d.broken == nil {
-		d.room.hold()
+		d.room.refill()
 	}
 	return !d.room.full.Load()
 }
 
-// giveRoom gives a piece of the spare to another file of the node.
-func (d *disk) giveRoom() bool {
+// releaseReserve gives a piece of the spare to another file of the node.
+func (d *disk) releaseReserve() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.room.give(spareTerms)
+	return d.room.release(spareTerms)
 }
 
 // mayWait says of a command that the cluster goes on without it. On a full disk such ones are refused, so that what is left serves a

@@ -10,22 +10,22 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// placeEvery is how often a node looks whether its files are where they were.
-const placeEvery = time.Second
+// logFileCheckEvery is how often a node looks whether its files are where they were.
+const logFileCheckEvery = time.Second
 
-// place is the file of Raft's log as it was opened. bbolt holds it open, so that the filesystem gives its number to no other.
-type place struct {
+// logFile is the file of Raft's log as it was opened. bbolt holds it open, so that the filesystem gives its number to no other.
+type logFile struct {
 	path string
 	info os.FileInfo
 }
 
-func openPlace(path string) (*place, error) {
+func openLogFile(path string) (*logFile, error) {
 	info, err := os.Stat(path)
-	return &place{path, info}, err
+	return &logFile{path, info}, err
 }
 
 // lost returns ErrLost if the file was removed or replaced: what is written to it ends with the process.
-func (p *place) lost() error {
+func (p *logFile) lost() error {
 	if p == nil {
 		return nil
 	}
@@ -39,9 +39,9 @@ func (p *place) lost() error {
 	return nil // what can't be looked at shows at an append
 }
 
-// watchPlace says when the node's files go and come back. Without them it can't stay leader: nothing could be changed.
-func (n *Node) watchPlace() {
-	tick := time.NewTicker(placeEvery)
+// watchLogFile says when the node's files go and come back. Without them it can't stay leader: nothing could be changed.
+func (n *Node) watchLogFile() {
+	tick := time.NewTicker(logFileCheckEvery)
 	defer tick.Stop()
 	gone := false
 	for {
@@ -58,7 +58,7 @@ func (n *Node) watchPlace() {
 			n.log.Warn("the metadata node's files are back; it takes changes again")
 		}
 		if gone = err != nil; gone && n.raft.State() == raft.Leader && len(n.servers()) > 1 {
-			if err := n.answer(func() raft.Future { return n.raft.LeadershipTransfer() }); err != nil {
+			if err := n.awaitRaft(func() raft.Future { return n.raft.LeadershipTransfer() }); err != nil {
 				n.log.Warn("no other metadata node takes the lead", "err", err)
 			}
 		}

@@ -85,12 +85,12 @@ func TestFullDisk(t *testing.T) {
 		r = run(t, testConfig(t, dir))
 		r.ready()
 	}
-	r.store.holdRoom() // the node finds the disk full by itself, a little later
+	r.store.refillReserve() // the node finds the disk full by itself, a little later
 	if err := create("still"); !errors.Is(err, ErrNoRoom) {
 		t.Errorf("after a start on the full disk: %v", err)
 	}
 	free()
-	for !r.store.holdRoom() {
+	for !r.store.refillReserve() {
 	}
 	if err := create("again"); err != nil {
 		t.Errorf("with room again: %v", err)
