@@ -169,7 +169,7 @@ func comesBack(t *testing.T, all []*process, old, next []byte) {
 	third.stop()
 	first.enrols(third.identity, first.invites("m3", mtls.Meta), "m3", mtls.Meta)
 	third.start()
-	if err := resign(third.identity, time.Now()); err != nil {
+	if err := renewOwnCertificate(third.identity, time.Now()); err != nil {
 		t.Error(err)
 	}
 	third.until("that it is back", func() bool {
@@ -283,7 +283,7 @@ func TestResignGoesForward(t *testing.T) {
 		i := newIdentity(t)
 		err := errors.Join(sign(i, tt.shows, name, tt.signed), i.KeepAuthority(tt.kept))
 		before := i.NotAfter()
-		if err = errors.Join(err, resign(i, now)); err != nil {
+		if err = errors.Join(err, renewOwnCertificate(i, now)); err != nil {
 			t.Fatal(err)
 		}
 		renewed := !bytes.Equal(i.Authority(), tt.shows.CA.Raw) || !i.NotAfter().Equal(before)

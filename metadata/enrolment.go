@@ -27,10 +27,10 @@ const (
 	renewEvery = time.Hour
 )
 
-// resign renews the certificate of a metadata node by the authority that it has kept, if it is due, or of one that this has
+// renewOwnCertificate renews the certificate of a metadata node by the authority that it has kept, if it is due, or of one that this has
 // replaced: a cluster that was down until all certificates had ended has no other way to itself. An authority that was
 // replaced signs nothing.
-func resign(id *mtls.Identity, now time.Time) error {
+func renewOwnCertificate(id *mtls.Identity, now time.Time) error {
 	own, ok := id.Own()
 	if !ok {
 		return nil
@@ -51,9 +51,9 @@ func sign(id *mtls.Identity, a *mtls.Authority, name mtls.Name, now time.Time) e
 	return id.Install(c)
 }
 
-// keepEnrolled sees to it that the cluster has an authority, and this process a certificate of it, until the context
+// runEnrolment sees to it that the cluster has an authority, and this process a certificate of it, until the context
 // ends.
-func (n *Node) keepEnrolled(ctx context.Context) {
+func (n *Node) runEnrolment(ctx context.Context) {
 	for reason := ""; ; {
 		seen := n.consensus.State().Authority()
 		err := n.enrolSelf(ctx)
@@ -153,18 +153,18 @@ func (n *Node) makeAuthority(ctx context.Context) error {
 // enrolmentService is what processes call for their certificates.
 type enrolmentService struct {
 	atollpb.UnimplementedEnrolmentServer
-	node    *Node
-	lookups chan struct{} // held while an unknown token is looked up beyond this node
-	told    atomic.Int64  // when a refusal was last logged, in Unix milliseconds
+	node     *Node
+	lookups  chan struct{} // held while an unknown token is looked up beyond this node
+	loggedAt atomic.Int64  // when a refusal was last logged, in Unix milliseconds
 }
 
-// tell counts a refusal for the audit, and logs it, one a second at most: strangers must not fill the log.
-func (s *enrolmentService) tell(ctx context.Context, r *atollpb.EnrollRequest, reason string, refusal error) {
+// recordRefusal counts a refusal for the audit, and logs it, one a second at most: strangers must not fill the log.
+func (s *enrolmentService) recordRefusal(ctx context.Context, r *atollpb.EnrollRequest, reason string, refusal error) {
 	from := addrOf(ctx)
 	s.node.refusals.add(reason, r.GetNodeId(), r.GetRoles(), from)
-	now, last := time.Now().UnixMilli(), s.told.Load()
-	if now-last >= 1000 && s.told.CompareAndSwap(last, now) {
-		s.node.config.Log.Warn("a node may not enrol", "node_id", claimed(r.GetNodeId()), "invite", shown(r.GetInviteId()), "remote_addr", from, "err", refusal)
+	now, last := time.Now().UnixMilli(), s.loggedAt.Load()
+	if now-last >= 1000 && s.loggedAt.CompareAndSwap(last, now) {
+		s.node.config.Log.Warn("a node may not enrol", "node_id", claimed(r.GetNodeId()), "invite", truncateForLog(r.GetInviteId()), "remote_addr", from, "err", refusal)
 	}
 }
 
@@ -174,12 +174,12 @@ const lookupsMax = 16
 // Enroll implements atollpb.EnrolmentServer. FailedPrecondition and InvalidArgument are refusals.
 func (s *enrolmentService) Enroll(ctx context.Context, r *atollpb.EnrollRequest) (*atollpb.EnrollResponse, error) {
 	if err := rpc.CheckWire(r.GetWireVersion()); err != nil {
-		s.tell(ctx, r, raftfsm.RefusedMalformed, err)
+		s.recordRefusal(ctx, r, raftfsm.RefusedMalformed, err)
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}
 	public, sum, err := mtls.ReadRequest(r.GetRequest())
 	if err != nil {
-		s.tell(ctx, r, raftfsm.RefusedMalformed, err)
+		s.recordRefusal(ctx, r, raftfsm.RefusedMalformed, err)
 		return nil, status.Error(codes.InvalidArgument, err.Error())
 	}
 	raft, hash := s.node.consensus, sha256.Sum256(r.GetSecret())
@@ -188,7 +188,7 @@ func (s *enrolmentService) Enroll(ctx context.Context, r *atollpb.EnrollRequest)
 		return nil, err
 	}
 	if err := mtls.CheckClock(r.GetTimeMs(), time.Now()); err != nil { // its certificate would be refused, sooner or later
-		s.tell(ctx, r, raftfsm.RefusedClock, err)
+		s.recordRefusal(ctx, r, raftfsm.RefusedClock, err)
 		return nil, status.Error(codes.OutOfRange, err.Error())
 	}
 	if err := s.keyFree(ctx, r.GetNodeId(), sum); err != nil {
@@ -226,14 +226,14 @@ func (s *enrolmentService) checkInvite(ctx context.Context, r *atollpb.EnrollReq
 		return statusError(err)
 	}
 	if refusal := c.Check(state, time.Now().UnixMilli()); refusal != nil {
-		s.tell(ctx, r, refusal.Reason, refusal)
+		s.recordRefusal(ctx, r, refusal.Reason, refusal)
 		return statusError(refusal)
 	}
 	return nil
 }
 
-// shown cuts what a stranger has sent for the log.
-func shown(s string) string { return s[:min(len(s), 64)] }
+// truncateForLog cuts what a stranger has sent for the log.
+func truncateForLog(s string) string { return s[:min(len(s), 64)] }
 
 // keyFree answers Unavailable while a data node lives that has the id with another key. What the state says besides is
 // left to the state machine.

@@ -69,8 +69,8 @@ func (l *lossy) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// storm is a cluster whose leader changes while clients work.
-type storm struct {
+// workload is a cluster whose leader changes while clients work.
+type workload struct {
 	t       *testing.T
 	nodes   []*process
 	addrs   [3]atomic.Pointer[string] // of the nodes' HTTP ports
@@ -82,12 +82,12 @@ type storm struct {
 	stop    chan struct{}
 }
 
-func newStorm(t *testing.T) *storm {
+func newWorkload(t *testing.T) *workload {
 	seed := seedtest.Seed(t)
 	transport := &http.Transport{MaxIdleConnsPerHost: 16}
 	t.Cleanup(transport.CloseIdleConnections)
 	network := &lossy{base: transport, random: rand.New(rand.NewPCG(seed, 0))}
-	s := &storm{t: t, nodes: newCluster(t), network: network, http: &http.Client{Transport: network}, begin: time.Now(), stop: make(chan struct{})}
+	s := &workload{t: t, nodes: newCluster(t), network: network, http: &http.Client{Transport: network}, begin: time.Now(), stop: make(chan struct{})}
 	for i := range s.nodes {
 		s.moved(i)
 	}
@@ -100,14 +100,14 @@ func newStorm(t *testing.T) *storm {
 }
 
 // moved notes where a node listens since its start.
-func (s *storm) moved(i int) {
+func (s *workload) moved(i int) {
 	addr := s.nodes[i].node.config.HTTPAddr
 	s.addrs[i].Store(&addr)
 }
 
-func (s *storm) now() time.Duration { return time.Since(s.begin) }
+func (s *workload) now() time.Duration { return time.Since(s.begin) }
 
-func (s *storm) stopped() bool {
+func (s *workload) stopped() bool {
 	select {
 	case <-s.stop:
 		return true
@@ -125,7 +125,7 @@ type reply struct {
 }
 
 // ask sends a request to any node, once, and reads the answer into out.
-func (s *storm) ask(method, path string, header map[string]string, in, out any) reply {
+func (s *workload) ask(method, path string, header map[string]string, in, out any) reply {
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Second)
 	defer cancel()
 	body, err := json.Marshal(in)
@@ -179,7 +179,7 @@ func (s *storm) ask(method, path string, header map[string]string, in, out any) 
 }
 
 // settings reads and changes registers until the storm is over.
-func (s *storm) settings(client int) {
+func (s *workload) settings(client int) {
 	for !s.stopped() {
 		name := fmt.Sprintf("register%d", s.network.roll(3))
 		value, revision, ok := s.look(client, name)
@@ -214,7 +214,7 @@ func (s *storm) settings(client int) {
 }
 
 // look reads a register.
-func (s *storm) look(client int, name string) (value string, revision uint64, ok bool) {
+func (s *workload) look(client int, name string) (value string, revision uint64, ok bool) {
 	var n adminapi.Namespace
 	call := s.now()
 	r := s.ask(http.MethodGet, "/v1/namespaces/"+name, nil, nil, &n)
@@ -229,7 +229,7 @@ func (s *storm) look(client int, name string) (value string, revision uint64, ok
 }
 
 // shown notes what an answer shows of a register.
-func (s *storm) shown(client int, n adminapi.Namespace, r reply, call time.Duration) {
+func (s *workload) shown(client int, n adminapi.Namespace, r reply, call time.Duration) {
 	if r.header.Get("ETag") != adminapi.ETag(n.ModifiedRevision) {
 		s.t.Errorf("ETag %s of %+v", r.header.Get("ETag"), n)
 	}
@@ -245,7 +245,7 @@ type request struct {
 
 // keyed makes namespaces and tokens, and rotates tokens, until the storm is over. Each request is repeated until it
 // has succeeded, by two at once at times, and again at any later time.
-func (s *storm) keyed(client int) {
+func (s *workload) keyed(client int) {
 	const namespace = "keyed"
 	var all []*request
 	next := 0 // of all: not rotated yet
@@ -276,7 +276,7 @@ func (s *storm) keyed(client int) {
 }
 
 // complete repeats a request until it has succeeded.
-func (s *storm) complete(client int, r *request) bool {
+func (s *workload) complete(client int, r *request) bool {
 	for deadline := time.Now().Add(2 * time.Minute); time.Now().Before(deadline) && !s.t.Failed(); {
 		var made [2]string
 		var wg sync.WaitGroup
@@ -299,7 +299,7 @@ func (s *storm) complete(client int, r *request) bool {
 }
 
 // attempt sends a request once, and returns the id of what it made, or an empty string.
-func (s *storm) attempt(client int, r *request) string {
+func (s *workload) attempt(client int, r *request) string {
 	op := keyedRequest{key: r.key}
 	call := s.now()
 	header := map[string]string{adminapi.IdempotencyKey: r.key}
@@ -323,7 +323,7 @@ func (s *storm) attempt(client int, r *request) string {
 }
 
 // lookFor looks at what a request has made.
-func (s *storm) lookFor(client int, r *request) {
+func (s *workload) lookFor(client int, r *request) {
 	op := keyedRequest{key: r.key, look: true, outcome: done}
 	call := s.now()
 	if r.path == "/v1/namespaces" {
@@ -356,8 +356,8 @@ func (s *storm) lookFor(client int, r *request) {
 	s.history.add(client, op, call, s.now())
 }
 
-// blow changes the leader: it hands over, or is killed and comes back from its disk.
-func (s *storm) blow(kill bool) {
+// changeLeader changes the leader: it hands over, or is killed and comes back from its disk.
+func (s *workload) changeLeader(kill bool) {
 	leader := -1
 	s.nodes[0].until("a leader", func() bool {
 		for i, p := range s.nodes {
@@ -386,7 +386,7 @@ func (s *storm) blow(kill bool) {
 // leaders that hand over, or are killed and come back from a snapshot.
 func TestP2HTTPHistories(t *testing.T) {
 	t.Parallel()
-	s := newStorm(t)
+	s := newWorkload(t)
 	for _, name := range []string{"register0", "register1", "register2", "keyed"} {
 		for made := false; !made; {
 			var out adminapi.CreatedNamespace
@@ -403,7 +403,7 @@ func TestP2HTTPHistories(t *testing.T) {
 	}
 	for round := range cmp.Or(*historyRounds, sizetest.Pick(t, 2, 8)) {
 		time.Sleep(400 * time.Millisecond) // of work between two changes; nothing depends on it
-		s.blow(round%2 == 1)
+		s.changeLeader(round%2 == 1)
 	}
 	time.Sleep(400 * time.Millisecond)
 	close(s.stop)

@@ -75,7 +75,7 @@ func Open(_ context.Context, c Config) (*Node, error) {
 	}
 	if c.Identity != nil {
 		config.DialRaft, config.DialOptions = c.Identity.DialRaft, c.Identity.DialOptions()
-		if err := resign(c.Identity, time.Now()); err != nil {
+		if err := renewOwnCertificate(c.Identity, time.Now()); err != nil {
 			return nil, fmt.Errorf("open metadata node: %w", err)
 		}
 	}
@@ -127,7 +127,7 @@ func (n *Node) Run(ctx context.Context) error {
 	})
 	wg.Go(func() { n.control.Run(ctx) })
 	if n.config.Identity != nil {
-		wg.Go(func() { n.keepEnrolled(ctx) })
+		wg.Go(func() { n.runEnrolment(ctx) })
 		wg.Go(func() { n.auditRefusals(ctx) })
 		wg.Go(func() { n.recordProofs(ctx) })
 	}

@@ -101,7 +101,7 @@ func (s *metadataService) ChangeGroup(ctx context.Context, r *atollpb.ChangeGrou
 
 // HandOver implements atollpb.MetadataServer.
 func (s *metadataService) HandOver(ctx context.Context, r *atollpb.HandOverRequest) (*atollpb.HandOverResponse, error) {
-	options, err := askedBy(r)
+	options, err := clientRequestOf(r)
 	if err != nil {
 		return nil, statusError(err)
 	}
@@ -258,16 +258,16 @@ func (s *metadataService) Namespaces(ctx context.Context, r *atollpb.NamespacesR
 	return response, nil
 }
 
-// asked is what a data node passes on for a client.
-type asked interface {
+// clientRequest is what a data node passes on for a client.
+type clientRequest interface {
 	GetNodeId() string
 	GetTokenId() string
 	GetClientAddr() string
 }
 
-// askedBy names who sent a command, as token@node: the data node that passed it on has checked the secret, and
+// clientRequestOf names who sent a command, as token@node: the data node that passed it on has checked the secret, and
 // this node takes its word for it. An older node doesn't say.
-func askedBy(r asked) (consensus.ProposeOptions, error) {
+func clientRequestOf(r clientRequest) (consensus.ProposeOptions, error) {
 	o := consensus.ProposeOptions{Actor: r.GetNodeId()}
 	if r.GetTokenId() == "" {
 		return o, nil
@@ -300,7 +300,7 @@ func mayAsk(state *raftfsm.State, r *atollpb.NamespacesRequest, nowMs int64) boo
 
 func (s *metadataService) namespaces(ctx context.Context, r *atollpb.NamespacesRequest) (raftfsm.Result, error) {
 	raft := s.node.consensus
-	options, err := askedBy(r)
+	options, err := clientRequestOf(r)
 	if err != nil {
 		return raftfsm.Result{}, err
 	}
