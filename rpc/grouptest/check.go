@@ -7,32 +7,32 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// kept is an entry that the group has to keep; without an epoch it is none.
-type kept struct {
+// requiredEntry is an entry that the group has to keep; without an epoch it is none.
+type requiredEntry struct {
 	entry
 	acknowledged bool
 }
 
-func (w *World) breach(format string, args ...any) {
-	if w.broken == "" {
-		w.broken = fmt.Sprintf(format, args...)
+func (w *World) violate(format string, args ...any) {
+	if w.violation == "" {
+		w.violation = fmt.Sprintf(format, args...)
 	}
 }
 
-// keep notes that somebody has seen an entry at a node, and relies on it.
-func (w *World) keep(i int, e entry, at *node) {
+// require notes that somebody has seen an entry at a node, and relies on it.
+func (w *World) require(i int, e entry, at *node) {
 	if e.kind == epochBegins || e.kind != durable && e.epoch < w.since {
 		return
 	}
-	for len(w.must) <= i {
-		w.must = append(slices.Clip(w.must), kept{})
+	for len(w.required) <= i {
+		w.required = append(slices.Clip(w.required), requiredEntry{})
 	}
-	switch had := w.must[i]; {
+	switch had := w.required[i]; {
 	case had.epoch == 0:
-		w.must = slices.Clone(w.must)
-		w.must[i] = kept{entry: e}
+		w.required = slices.Clone(w.required)
+		w.required[i] = requiredEntry{entry: e}
 	case had.entry != e:
-		w.breach("entry %d was acknowledged or seen as %v, and is seen at %s as %v", i+1, had.entry, at.Node, e)
+		w.violate("entry %d was acknowledged or seen as %v, and is seen at %s as %v", i+1, had.entry, at.Node, e)
 	}
 }
 
@@ -49,22 +49,22 @@ func (w *World) Check() string {
 			continue
 		}
 		if answering >= 0 {
-			w.breach("%s and %s both answer by a lease", w.nodes[answering].Node, n.Node)
+			w.violate("%s and %s both answer by a lease", w.nodes[answering].Node, n.Node)
 		}
 		answering = i
-		w.has(n, "answers")
+		w.checkHasRequired(n, "answers")
 	}
 	// The record's primary has to have everything, unless it has lost its power again.
 	if p := &w.nodes[w.primary()]; p.Member == w.record.Primary {
-		w.has(p, "was made primary")
+		w.checkHasRequired(p, "was made primary")
 	}
-	w.compare()
+	w.checkLogsMatch()
 	for i := range w.nodes {
 		if n := &w.nodes[i]; n.rows > len(n.log) {
-			w.breach("%s has cut entries that it has shown", n.Node)
+			w.violate("%s has cut entries that it has shown", n.Node)
 		}
 	}
-	return w.broken
+	return w.violation
 }
 
 // reply has a primary send what it may.
@@ -73,12 +73,12 @@ func (w *World) reply(n *node) {
 		if e.kind != replicated && e.kind != durable || e.kind == replicated && e.epoch < w.since || !n.lead.Keeps(uint64(i+1), e.kind == durable) {
 			continue
 		}
-		w.keep(i, e, n)
-		if e.epoch != n.lead.Epoch || w.must[i].acknowledged || !n.lead.Acknowledges(uint64(i+1), e.kind == durable, n.clock) {
+		w.require(i, e, n)
+		if e.epoch != n.lead.Epoch || w.required[i].acknowledged || !n.lead.Acknowledges(uint64(i+1), e.kind == durable, n.clock) {
 			continue
 		}
-		w.must = slices.Clone(w.must)
-		w.must[i].acknowledged = true
+		w.required = slices.Clone(w.required)
+		w.required[i].acknowledged = true
 		copies := 0
 		for m := range w.nodes {
 			if o := &w.nodes[m]; len(o.log) > i && o.log[i] == e && (e.kind != durable || o.synced > i) {
@@ -86,29 +86,29 @@ func (w *World) reply(n *node) {
 			}
 		}
 		if copies < n.lead.Known.MinInSync && w.cuts+w.wiped == 0 {
-			w.breach("entry %d, %v, was acknowledged with %d copies", i+1, e, copies)
+			w.violate("entry %d, %v, was acknowledged with %d copies", i+1, e, copies)
 		}
 	}
 }
 
-// has checks that a node has all that the group keeps.
-func (w *World) has(n *node, does string) {
-	for i, e := range w.must {
+// checkHasRequired checks that a node has all that the group keeps.
+func (w *World) checkHasRequired(n *node, does string) {
+	for i, e := range w.required {
 		if e.epoch != 0 && (len(n.log) <= i || n.log[i] != e.entry) {
-			w.breach("%s %s without entry %d, %v, which was acknowledged or seen", n.Node, does, i+1, e.entry)
+			w.violate("%s %s without entry %d, %v, which was acknowledged or seen", n.Node, does, i+1, e.entry)
 			return
 		}
 	}
 }
 
-// compare looks for two entries that have the same epoch and index.
-func (w *World) compare() {
+// checkLogsMatch looks for two entries that have the same epoch and index.
+func (w *World) checkLogsMatch() {
 	for a := range w.nodes {
 		for b := range a {
 			x, y := w.nodes[a].log, w.nodes[b].log
 			for i := range min(len(x), len(y)) {
 				if x[i].epoch == y[i].epoch && x[i] != y[i] {
-					w.breach("%s and %s have two entries %d of epoch %d", w.nodes[a].Node, w.nodes[b].Node, i+1, x[i].epoch)
+					w.violate("%s and %s have two entries %d of epoch %d", w.nodes[a].Node, w.nodes[b].Node, i+1, x[i].epoch)
 				}
 			}
 		}
@@ -124,14 +124,14 @@ func (w *World) elected(c group.Change) {
 		return
 	}
 	w.since = w.revision + 1 // a message of before may still show what is lost
-	w.must = slices.Clone(w.must)
-	for i, e := range w.must {
+	w.required = slices.Clone(w.required)
+	for i, e := range w.required {
 		if e.epoch == 0 || e.kind == durable || len(n.log) > i && n.log[i] == e.entry {
 			continue
 		}
-		for j := i; j < len(w.must); j++ {
-			if w.must[j].kind != durable {
-				w.must[j] = kept{}
+		for j := i; j < len(w.required); j++ {
+			if w.required[j].kind != durable {
+				w.required[j] = requiredEntry{}
 			}
 		}
 		return

@@ -7,8 +7,8 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// govern is what the metadata service does, and an operator there.
-func (w *World) govern(s Step) bool {
+// stepMetadata is what the metadata service does, and an operator there.
+func (w *World) stepMetadata(s Step) bool {
 	switch s.op {
 	case commit:
 		if int(s.n) >= len(w.pending) {
@@ -50,7 +50,7 @@ func (w *World) govern(s Step) bool {
 		}
 		w.watch = next
 		if w.request(c); w.search && w.FailoverAfter == 0 { // nothing that happens in between makes a difference
-			return w.govern(Step{op: commit, n: uint16(len(w.pending) - 1)})
+			return w.stepMetadata(Step{op: commit, n: uint16(len(w.pending) - 1)})
 		}
 	case term:
 		if w.terms++; w.terms > w.Epochs {
@@ -60,12 +60,12 @@ func (w *World) govern(s Step) bool {
 		w.pending = slices.DeleteFunc(slices.Clone(w.pending), func(c group.Change) bool { return c.Kind == group.Lead })
 		w.watch = w.record.Watch(w.clock)
 	default:
-		return w.operate(s)
+		return w.stepOperator(s)
 	}
 	return true
 }
 
-func (w *World) operate(s Step) bool {
+func (w *World) stepOperator(s Step) bool {
 	if w.operations == w.Operations {
 		return false
 	}
@@ -110,8 +110,8 @@ func (w *World) refused() bool {
 	return false
 }
 
-// harm ends processes and takes power away, and brings both back.
-func (w *World) harm(s Step) bool {
+// stepFault ends processes and takes power away, and brings both back.
+func (w *World) stepFault(s Step) bool {
 	n := &w.nodes[s.a]
 	switch s.op {
 	case kill:
@@ -137,7 +137,7 @@ func (w *World) harm(s Step) bool {
 			w.nodes[i].power(int(s.n) >> (2 * i) & 3)
 		}
 	case wipe:
-		if w.faults == w.Faults || !w.spares(int(s.a)) {
+		if w.faults == w.Faults || !w.survivesWipe(int(s.a)) {
 			return false
 		}
 		w.faults++
@@ -151,7 +151,7 @@ func (w *World) harm(s Step) bool {
 			return false
 		}
 		n.up, n.paused, n.given = true, false, group.Began(n.clock)
-		w.act(n) // by the view that it has stored
+		w.applyRecord(n) // by the view that it has stored
 		w.register(int(s.a))
 	case register:
 		if !n.up || n.paused || !w.record.Marked(n.Member) {
@@ -164,11 +164,11 @@ func (w *World) harm(s Step) bool {
 	return true
 }
 
-// spares reports whether the loss of a node's disk is the only one, which the group promises to survive: no other member's disk was emptied just now, and
+// survivesWipe reports whether the loss of a node's disk is the only one, which the group promises to survive: no other member's disk was emptied just now, and
 // one that surely has everything has fsynced what is `durable`. A new primary counts the one before it as having done so.
-func (w *World) spares(gone int) bool {
+func (w *World) survivesWipe(gone int) bool {
 	last := 0
-	for i, e := range w.must {
+	for i, e := range w.required {
 		if e.kind == durable {
 			last = i + 1
 		}

@@ -65,13 +65,13 @@ func (w *World) recover(gone int) string {
 		return "nobody leads"
 	}
 	for range 3 {
-		w.feed(at, gone)
+		w.replicate(at, gone)
 		if w.Do(Step{op: decide, a: uint8(at)}) && len(w.pending) > 0 {
 			w.Do(Step{op: commit, n: uint16(len(w.pending) - 1)})
 			w.Do(Step{op: learn, a: uint8(at)})
 		}
 	}
-	return w.works(at, gone)
+	return w.checkRecovered(at, gone)
 }
 
 // replace elects a new primary.
@@ -90,8 +90,8 @@ func (w *World) replace() {
 	w.pass(w.record.FailoverAfter * 5 / 4)
 }
 
-// feed has all members take the primary's log and fsync it.
-func (w *World) feed(at, gone int) {
+// replicate has all members take the primary's log and fsync it.
+func (w *World) replicate(at, gone int) {
 	w.Do(Step{op: ask, a: uint8(at)})
 	w.Do(Step{op: fsync, a: uint8(at)})
 	for i := range w.nodes {
@@ -107,8 +107,8 @@ func (w *World) feed(at, gone int) {
 	}
 }
 
-// works has the primary take a guaranteed write where enough nodes are there for one, and says what is wrong.
-func (w *World) works(at, gone int) string {
+// checkRecovered has the primary take a guaranteed write where enough nodes are there for one, and says what is wrong.
+func (w *World) checkRecovered(at, gone int) string {
 	p := &w.nodes[at]
 	live := len(w.nodes)
 	if gone >= 0 {
@@ -118,11 +118,11 @@ func (w *World) works(at, gone int) string {
 		if !w.Do(Step{op: write, a: uint8(at), n: uint16(durable)}) {
 			return "guaranteed writes are refused"
 		}
-		w.feed(at, gone)
+		w.replicate(at, gone)
 		if !p.lead.Acknowledges(uint64(len(p.log)), true, p.clock) {
 			return "a guaranteed write isn't acknowledged"
 		}
-	} else if dead := &w.nodes[gone]; w.record.Before.Primary == dead.Member && !p.lead.Keeps(uint64(p.took), true) {
+	} else if dead := &w.nodes[gone]; w.record.Before.Primary == dead.Member && !p.lead.Keeps(uint64(p.inherited), true) {
 		return "what the dead primary has left can't be read"
 	}
 	if w.FailoverAfter > 0 && !p.lead.Answers(p.clock) {

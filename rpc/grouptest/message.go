@@ -125,7 +125,7 @@ func (w *World) follow(m message) {
 	shown := int(min(m.commit, uint64(len(n.log))))
 	n.rows = max(n.rows, shown)
 	for i, e := range n.log[:shown] {
-		w.keep(i, e, n)
+		w.require(i, e, n)
 	}
 	n.given = n.given.Give(m.epoch, n.clock)
 	if !m.unheard {

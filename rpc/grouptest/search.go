@@ -20,7 +20,7 @@ func Search(setup Setup, depth, states int, heal bool) Found {
 	s := &setup
 	s.instant, s.search = true, true
 	first := New(s)
-	k := newKeyer(s.Nodes)
+	k := newStateHasher(s.Nodes)
 	seen := newKeys()
 	seen.add(k.key(first))
 	t := &tree{states: []from{{}}, worlds: []*World{first}, ids: []uint32{0}}

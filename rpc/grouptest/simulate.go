@@ -94,7 +94,7 @@ func (w *World) pick(r *rand.Rand, odds *[ops]int, total int) Step {
 		s.n = uint16(r.IntN(max(1, len(w.pending))))
 	case deliver, repeat, drop:
 		if len(w.net) > 0 {
-			s.a, s.b, s.n = w.name(r.IntN(len(w.net)))
+			s.a, s.b, s.n = w.stepOfMessage(r.IntN(len(w.net)))
 		}
 	case power:
 		s.n = uint16(r.IntN(3))
@@ -140,7 +140,7 @@ func (v *Violation) run(steps []Step) (took []Step, why string) {
 			continue
 		}
 		if took = append(took, s); w.Check() != "" {
-			return took, w.broken
+			return took, w.violation
 		}
 	}
 	return took, w.heals()

@@ -89,16 +89,16 @@ func (w *World) Do(s Step) bool {
 	switch s.op {
 	case write, ship, fsync, decide, miss, learn, ask:
 		n := &w.nodes[s.a]
-		return n.up && !n.paused && w.work(s, n)
+		return n.up && !n.paused && w.stepNode(s, n)
 	case commit, end, lost, choose, switchover, term, minimum, takeOut, forget:
-		return w.govern(s)
+		return w.stepMetadata(s)
 	case kill, power, blackout, wipe, start, register, pause:
-		return w.harm(s)
+		return w.stepFault(s)
 	case pass:
 		w.pass(time.Duration(s.n) * time.Millisecond)
 		return true
 	}
-	return w.carry(s)
+	return w.stepNetwork(s)
 }
 
 // pass has time go by, on each clock as it runs.
@@ -109,8 +109,8 @@ func (w *World) pass(d time.Duration) {
 	}
 }
 
-// work is what a running node does.
-func (w *World) work(s Step, n *node) bool {
+// stepNode is what a running node does.
+func (w *World) stepNode(s Step, n *node) bool {
 	switch s.op {
 	case fsync:
 		if n.synced == len(n.log) {
@@ -193,12 +193,12 @@ func (w *World) learn(i int) bool {
 	}
 	r := w.record
 	n.view = &r
-	w.act(n)
+	w.applyRecord(n)
 	return true
 }
 
-// act has a node do what the record that it has stored wants.
-func (w *World) act(n *node) {
+// applyRecord has a node do what the record that it has stored wants.
+func (w *World) applyRecord(n *node) {
 	r := *n.view
 	if n.lead != nil && n.lead.Epoch == r.Epoch {
 		p := n.lead.Learn(r)
@@ -221,10 +221,10 @@ func (w *World) act(n *node) {
 // begin is the first time that a node leads an epoch. In the product that takes an entry.
 func (w *World) begin(n *node) {
 	if last := n.view.Epochs[len(n.view.Epochs)-1]; last.Index != uint64(len(n.log)+1) {
-		w.breach("%s begins its epoch at %d, and the record has %d", n.Node, len(n.log)+1, last.Index)
+		w.violate("%s begins its epoch at %d, and the record has %d", n.Node, len(n.log)+1, last.Index)
 	}
-	if n.took = 0; n.vote.Followed == n.view.Before.Epoch && n.vote.Source == n.view.Before.Primary {
-		n.took = len(n.log)
+	if n.inherited = 0; n.vote.Followed == n.view.Before.Epoch && n.vote.Source == n.view.Before.Primary {
+		n.inherited = len(n.log)
 	}
 	n.vote = n.vote.Follow(n.view.Epoch, n.Member)
 	if w.BeginEntries {

@@ -42,9 +42,9 @@ type node struct {
 	note   group.Note
 	view   *group.Record // the newest that it has stored
 
-	given group.Given
-	lead  *group.Primary // of the process, as is given
-	took  int            // entries that it had from the primary before it, when it became one
+	given     group.Given
+	lead      *group.Primary // of the process, as is given
+	inherited int            // entries that it had from the primary before it, when it became one
 }
 
 // World is a group with its metadata service, at one moment.
@@ -59,9 +59,9 @@ type World struct {
 	net      []message     // this world's alone
 	cut      uint32        // links that are down, as bits
 
-	must   []kept // by index: what was acknowledged or seen, and may not be undone
-	since  uint64 // the epoch after the last power cut of the whole set; of the epochs before, only `durable` entries are promised
-	broken string // the first promise that was
+	required  []requiredEntry // by index: what was acknowledged or seen, and may not be undone
+	since     uint64          // the epoch after the last power cut of the whole set; of the epochs before, only `durable` entries are promised
+	violation string          // the first promise that was
 
 	elections, faults, cuts, wiped, operations, terms int // so far; cuts are of power
 }
@@ -119,7 +119,7 @@ func New(s *Setup) *World {
 			w.nodes[i].drift = s.Drift[i]
 		}
 	}
-	w.act(&w.nodes[0])
+	w.applyRecord(&w.nodes[0])
 	return w
 }
 

@@ -3,7 +3,7 @@ package grouptest
 import "time"
 
 // node writes a member, with all that its next steps rest on.
-func (k *keyer) node(w *World, n *node) {
+func (k *stateHasher) node(w *World, n *node) {
 	k.member(n.Member)
 	k.flags(n.up, n.lead != nil, n.view.Primary == n.Member, n.view.Revision == w.record.Revision)
 	if n.view.Primary == n.Member && n.view.Revision != w.record.Revision {
@@ -32,7 +32,7 @@ func (k *keyer) node(w *World, n *node) {
 	}
 }
 
-func (k *keyer) note(n *node) {
+func (k *stateHasher) note(n *node) {
 	if n.view.Primary != n.Member || n.note.Self != n.Member || n.note.Epoch < n.view.Epoch { // it is of no use any more
 		return
 	}
@@ -47,7 +47,7 @@ func (k *keyer) note(n *node) {
 	}
 }
 
-func (k *keyer) lead(w *World, n *node) {
+func (k *stateHasher) lead(w *World, n *node) {
 	p := n.lead
 	k.order(p.Epoch)
 	k.order(p.Known.Revision)

@@ -2,8 +2,8 @@ package grouptest
 
 import "slices"
 
-// carry is what a network does with the messages on their way.
-func (w *World) carry(s Step) bool {
+// stepNetwork is what a network does with the messages on their way.
+func (w *World) stepNetwork(s Step) bool {
 	if s.op == link {
 		b := min(int(s.b), w.Nodes)
 		if int(s.a) == b {
@@ -42,8 +42,8 @@ func (w *World) find(s Step) int {
 	return -1
 }
 
-// name is the contrary of find.
-func (w *World) name(i int) (a, b uint8, n uint16) {
+// stepOfMessage is the contrary of find.
+func (w *World) stepOfMessage(i int) (a, b uint8, n uint16) {
 	m := w.net[i]
 	for _, other := range w.net[:i] {
 		if other.from == m.from && other.to == m.to {

@@ -8,9 +8,9 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// keyer makes one number of all worlds that go on alike. Members are interchangeable, so it takes the least over all ways to name them. Of revisions and
+// stateHasher makes one number of all worlds that go on alike. Members are interchangeable, so it takes the least over all ways to name them. Of revisions and
 // boots only the order counts, not the number: else no state would ever come again once the record has changed.
-type keyer struct {
+type stateHasher struct {
 	seed      maphash.Seed
 	names     [][]byte // every order of the members
 	revisions uint64   // that occur, as bits
@@ -20,13 +20,13 @@ type keyer struct {
 	buf       []byte
 }
 
-func newKeyer(nodes int) *keyer {
-	k := &keyer{seed: maphash.MakeSeed()}
+func newStateHasher(nodes int) *stateHasher {
+	k := &stateHasher{seed: maphash.MakeSeed()}
 	k.permute(nil, nodes)
 	return k
 }
 
-func (k *keyer) permute(names []byte, nodes int) {
+func (k *stateHasher) permute(names []byte, nodes int) {
 	if len(names) == nodes {
 		k.names = append(k.names, append([]byte(nil), names...))
 		return
@@ -42,7 +42,7 @@ func (k *keyer) permute(names []byte, nodes int) {
 	}
 }
 
-func (k *keyer) key(w *World) uint64 {
+func (k *stateHasher) key(w *World) uint64 {
 	k.collect(w)
 	for i := range w.nodes {
 		k.likes[i] = k.like(w, &w.nodes[i])
@@ -60,7 +60,7 @@ func (k *keyer) key(w *World) uint64 {
 }
 
 // like is the same number for members that may be interchangeable. Only names that follow its order are tried, mostly one.
-func (k *keyer) like(w *World, n *node) uint64 {
+func (k *stateHasher) like(w *World, n *node) uint64 {
 	h := uint64(len(n.log)<<24 | n.synced<<16 | n.rows<<8 | bits.OnesCount64(k.boots[n.Node[0]-'A']&(1<<n.boot-1)))
 	mix := func(b uint64) { h = (h ^ b) * 0x9e3779b97f4a7c15; h ^= h >> 29 }
 	for _, f := range [...]bool{n.up, n.lead != nil, w.record.Primary.Node == n.Node, w.inSet(n.Node).Node != ""} {
@@ -77,7 +77,7 @@ func (k *keyer) like(w *World, n *node) uint64 {
 	return h
 }
 
-func (k *keyer) sorted(name []byte) bool {
+func (k *stateHasher) sorted(name []byte) bool {
 	var by [5]uint64
 	for i, n := range name {
 		by[n] = k.likes[i]
@@ -91,7 +91,7 @@ func (k *keyer) sorted(name []byte) bool {
 }
 
 // collect notes which revisions and boots occur.
-func (k *keyer) collect(w *World) {
+func (k *stateHasher) collect(w *World) {
 	k.revisions, k.boots = 0, [5]uint64{}
 	k.see(&w.record)
 	for _, c := range w.pending {
@@ -101,7 +101,7 @@ func (k *keyer) collect(w *World) {
 	for _, p := range w.watch.Promises {
 		k.seeMember(p.Member)
 	}
-	for _, e := range w.must {
+	for _, e := range w.required {
 		k.revisions |= 1 << e.epoch
 	}
 	for i := range w.nodes {
@@ -127,7 +127,7 @@ func (k *keyer) collect(w *World) {
 	}
 }
 
-func (k *keyer) see(r *group.Record) {
+func (k *stateHasher) see(r *group.Record) {
 	k.revisions |= 1<<r.Revision | 1<<r.Epoch | 1<<r.Before.Epoch
 	k.seeMember(r.Primary)
 	k.seeMember(r.Before.Primary)
@@ -139,15 +139,15 @@ func (k *keyer) see(r *group.Record) {
 	}
 }
 
-func (k *keyer) seeMember(m group.Member) {
+func (k *stateHasher) seeMember(m group.Member) {
 	if m.Node != "" {
 		k.boots[m.Node[0]-'A'] |= 1 << (m.Boot[0] - '0')
 	}
 }
 
-func (k *keyer) put(b ...byte) { k.buf = append(k.buf, b...) }
+func (k *stateHasher) put(b ...byte) { k.buf = append(k.buf, b...) }
 
-func (k *keyer) flags(all ...bool) {
+func (k *stateHasher) flags(all ...bool) {
 	b := byte(0)
 	for _, f := range all {
 		b <<= 1
@@ -159,11 +159,11 @@ func (k *keyer) flags(all ...bool) {
 }
 
 // order is how many of the revisions that occur are lower.
-func (k *keyer) order(revision uint64) {
+func (k *stateHasher) order(revision uint64) {
 	k.put(byte(bits.OnesCount64(k.revisions & (1<<revision - 1))))
 }
 
-func (k *keyer) member(m group.Member) {
+func (k *stateHasher) member(m group.Member) {
 	if m.Node == "" {
 		k.put(0xff)
 		return
@@ -173,7 +173,7 @@ func (k *keyer) member(m group.Member) {
 }
 
 // set writes members in the order of their new names.
-func (k *keyer) set(members []group.Member) {
+func (k *stateHasher) set(members []group.Member) {
 	for name := range byte(len(k.name)) {
 		for _, m := range members {
 			if k.name[m.Node[0]-'A'] == name {
@@ -184,7 +184,7 @@ func (k *keyer) set(members []group.Member) {
 	k.put(0xfe)
 }
 
-func (k *keyer) record(r *group.Record) {
+func (k *stateHasher) record(r *group.Record) {
 	k.order(r.Revision)
 	k.order(r.Epoch)
 	k.order(r.Before.Epoch)
@@ -202,7 +202,7 @@ func (k *keyer) record(r *group.Record) {
 }
 
 // age writes how long ago something was, up to when it no longer counts.
-func (k *keyer) age(w *World, now, then time.Duration) {
+func (k *stateHasher) age(w *World, now, then time.Duration) {
 	switch {
 	case w.FailoverAfter == 0:
 	case then == 0:
@@ -212,7 +212,7 @@ func (k *keyer) age(w *World, now, then time.Duration) {
 	}
 }
 
-func (k *keyer) world(w *World) {
+func (k *stateHasher) world(w *World) {
 	k.record(&w.record)
 	for _, c := range w.pending {
 		k.put(byte(c.Kind))
@@ -235,7 +235,7 @@ func (k *keyer) world(w *World) {
 	}
 	k.put(byte(w.elections), byte(w.faults), byte(w.operations), byte(w.terms))
 	k.order(w.since)
-	for _, e := range w.must {
+	for _, e := range w.required {
 		k.entry(e.entry)
 		k.flags(e.acknowledged)
 	}
@@ -248,7 +248,7 @@ func (k *keyer) world(w *World) {
 	}
 }
 
-func (k *keyer) entry(e entry) {
+func (k *stateHasher) entry(e entry) {
 	k.order(e.epoch)
 	k.put(e.boot<<4 | byte(e.kind))
 }
