@@ -8,7 +8,7 @@ import (
 // Held returns up to which entry all that the primary waits for have written the log, and have fsynced it.
 func (p Primary) Held() (written, synced uint64) {
 	written, synced = p.Last, p.Synced
-	p.each(func(peer Peer) {
+	p.eachAwaited(func(peer Peer) {
 		written, synced = min(written, peer.Written), min(synced, peer.Synced)
 	})
 	return written, synced

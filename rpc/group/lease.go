@@ -28,7 +28,7 @@ func (p Primary) Until() time.Duration {
 		return asked + p.Known.FailoverAfter*3/4
 	}
 	members := time.Duration(math.MaxInt64)
-	p.each(func(peer Peer) { members = min(members, end(peer.Confirmed)) })
+	p.eachAwaited(func(peer Peer) { members = min(members, end(peer.Confirmed)) })
 	return max(end(p.Leased), members)
 }
 

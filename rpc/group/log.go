@@ -36,8 +36,8 @@ func (l Log) End() Position {
 	return Position{History: l.History, Index: l.Last}
 }
 
-// begin returns the epochs of a log to which the first entry of a new epoch comes next.
-func (l Log) begin(epoch uint64) []EpochStart {
+// withEpoch returns the epochs of a log to which the first entry of a new epoch comes next.
+func (l Log) withEpoch(epoch uint64) []EpochStart {
 	kept := len(l.Epochs)
 	for kept > 0 && l.Epochs[kept-1].Index > l.Last {
 		kept--

@@ -59,7 +59,7 @@ func TestJoins(t *testing.T) {
 func TestEpochsOfANewPrimary(t *testing.T) {
 	// Epoch 5 has begun after the log's end, at a primary that never wrote.
 	l := logOf(6, EpochStart{1, 1}, EpochStart{3, 4}, EpochStart{5, 7})
-	if got := l.begin(9); len(got) != 3 || got[2] != (EpochStart{9, 7}) {
+	if got := l.withEpoch(9); len(got) != 3 || got[2] != (EpochStart{9, 7}) {
 		t.Errorf("the epochs are %v", got)
 	}
 	if got := l.End(); got != (Position{"h", 3, 6}) {

@@ -144,8 +144,8 @@ func (p *Primary) peer(m Member) int {
 	return slices.IndexFunc(p.Peers, func(peer Peer) bool { return peer.Member == m })
 }
 
-// each calls f for every member that the primary waits for, itself left out. One that it hasn't heard is all zero.
-func (p *Primary) each(f func(Peer)) {
+// eachAwaited calls f for every member that the primary waits for, itself left out. One that it hasn't heard is all zero.
+func (p *Primary) eachAwaited(f func(Peer)) {
 	call := func(m Member) {
 		if i := p.peer(m); i >= 0 {
 			f(p.Peers[i])

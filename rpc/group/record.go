@@ -146,7 +146,7 @@ func (r Record) without(m Member, operator bool) ([]Member, error) {
 	case m.Node == r.Primary.Node:
 		return nil, ErrPrimary
 	case operator:
-	case len(r.InSync) <= r.MinInSync, !r.Marked(m) && r.sure(m.Node) < r.MinInSync:
+	case len(r.InSync) <= r.MinInSync, !r.Marked(m) && r.unmarkedCount(m.Node) < r.MinInSync:
 		return nil, ErrFew
 	}
 	return drop(r.InSync, m.Node), nil
@@ -159,7 +159,7 @@ func (r Record) lead(c Change, revision uint64) (Record, error) {
 	}
 	r.Before = Term{r.Epoch, r.Primary, c.Ended, c.Opened}
 	r.InSync = with(r.InSync, c.Member) // after a power cut of all it is in the set with its boot of before
-	if old := r.Primary.Node; old != c.Member.Node && r.inSync(old) && len(r.InSync) > r.MinInSync && (r.Marked(r.Before.Primary) || r.sure(old) >= r.MinInSync) {
+	if old := r.Primary.Node; old != c.Member.Node && r.inSync(old) && len(r.InSync) > r.MinInSync && (r.Marked(r.Before.Primary) || r.unmarkedCount(old) >= r.MinInSync) {
 		r.InSync = drop(r.InSync, old)
 	}
 	r.Primary, r.Epoch = c.Member, revision
@@ -168,7 +168,7 @@ func (r Record) lead(c Change, revision uint64) (Record, error) {
 		return r, nil
 	}
 	// The table is the new primary's own, not the record's: an epoch whose primary never wrote isn't in any log, and one that the record had to forget may be.
-	r.Epochs = c.Log.begin(revision)
+	r.Epochs = c.Log.withEpoch(revision)
 	return r, nil
 }
 
@@ -257,8 +257,8 @@ func (r Record) follows(m Member) bool {
 	return slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Member == m && n.Follows })
 }
 
-// sure returns how many members of the in-sync set have everything for sure, one node left out.
-func (r Record) sure(without string) (n int) {
+// unmarkedCount returns how many members of the in-sync set have everything for sure, one node left out.
+func (r Record) unmarkedCount(without string) (n int) {
 	for _, m := range r.InSync {
 		if m.Node != without && !r.Marked(m) {
 			n++

@@ -68,7 +68,7 @@ func (w Watch) Choose(r Record, target string, now time.Duration) (next Watch, c
 	if w.Epoch != r.Epoch || !ended && !w.silent(r, now) {
 		return w, c, false
 	}
-	best, found := w.most(r)
+	best, found := w.bestPromise(r)
 	if !found {
 		return w, c, false
 	}
@@ -83,10 +83,10 @@ func (w Watch) Choose(r Record, target string, now time.Duration) (next Watch, c
 	return w, Change{Kind: Lead, Revision: r.Revision, Member: best.Member, Log: best.Log, Ended: ended, Opened: stopped && w.Promises[at].Opened}, true
 }
 
-// most returns the promise of the member that may lead and has most; the present primary, if others have as much. After a power cut of the whole set all of
+// bestPromise returns the promise of the member that may lead and has most; the present primary, if others have as much. After a power cut of the whole set all of
 // it must have come back, since only the best of its logs has all `durable` writes.
-func (w Watch) most(r Record) (best Promise, found bool) {
-	if r.AllMarked() && !w.allBack(r) {
+func (w Watch) bestPromise(r Record) (best Promise, found bool) {
+	if r.AllMarked() && !w.allPromised(r) {
 		return best, false
 	}
 	for _, p := range w.Promises {
@@ -101,7 +101,7 @@ func (w Watch) most(r Record) (best Promise, found bool) {
 	return best, found
 }
 
-func (w Watch) allBack(r Record) bool {
+func (w Watch) allPromised(r Record) bool {
 	for _, m := range r.InSync {
 		if !slices.ContainsFunc(w.Promises, func(p Promise) bool { return p.Member.Node == m.Node && r.MayLead(p.Member) }) {
 			return false
