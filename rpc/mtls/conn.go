@@ -174,12 +174,12 @@ func infoOf(p Peer) authInfo {
 // serverCredentials take connections that Accept has made.
 type serverCredentials struct {
 	i      *Identity
-	guests *guests
+	guests *anonymousConns
 }
 
 // ServerCredentials returns gRPC's credentials for the connections of Accept.
 func (i *Identity) ServerCredentials() credentials.TransportCredentials {
-	return serverCredentials{i, new(guests)}
+	return serverCredentials{i, new(anonymousConns)}
 }
 
 // ServerHandshake implements credentials.TransportCredentials.

@@ -434,13 +434,13 @@ func TestGuests(t *testing.T) {
 	s := serve(t, c.identity("m1", now, Meta), known)
 	s.enroll = func(*atollpb.EnrollRequest) (*atollpb.EnrollResponse, error) { return &atollpb.EnrollResponse{}, nil }
 	pinned := grpc.WithTransportCredentials(c.pinned())
-	large := &atollpb.EnrollRequest{NodeId: strings.Repeat("x", 2*guestBytesMax)}
+	large := &atollpb.EnrollRequest{NodeId: strings.Repeat("x", 2*anonymousBytesMax)}
 	if _, err := atollpb.NewEnrolmentClient(s.dial(t, pinned)).Enroll(t.Context(), large); status.Code(err) != codes.Unavailable {
 		t.Errorf("a large message: %v", err)
 	}
 	small := &atollpb.EnrollRequest{NodeId: "n1"}
 	var conns []*grpc.ClientConn
-	for range guestsMax {
+	for range anonymousConnsMax {
 		conn := s.dial(t, pinned)
 		conns = append(conns, conn)
 		if _, err := atollpb.NewEnrolmentClient(conn).Enroll(t.Context(), small, grpc.WaitForReady(true)); err != nil {

@@ -10,39 +10,39 @@ import (
 // What a connection without a certificate may do: Enroll takes a few messages of a few hundred bytes. Whatever else it
 // sends is read into memory before anybody looks at it, so it has to be little.
 const (
-	guestsMax     = 64       // at once
-	guestBytesMax = 64 << 10 // that one may send
-	guestWait     = 30 * time.Second
+	anonymousConnsMax = 64       // at once
+	anonymousBytesMax = 64 << 10 // that one may send
+	anonymousTimeout  = 30 * time.Second
 )
 
-var errGuests = errors.New("too many connections without a certificate")
+var errTooManyAnonymous = errors.New("too many connections without a certificate")
 
-// guests counts the connections without a certificate.
-type guests struct {
+// anonymousConns counts the connections without a certificate.
+type anonymousConns struct {
 	mu   sync.Mutex
 	open int
 }
 
 // admit bounds a connection without a certificate, in bytes and in time; it is an error when there are too many.
-func (g *guests) admit(conn net.Conn) (net.Conn, error) {
+func (g *anonymousConns) admit(conn net.Conn) (net.Conn, error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.open == guestsMax {
-		return nil, errGuests
+	if g.open == anonymousConnsMax {
+		return nil, errTooManyAnonymous
 	}
 	g.open++
-	c := &guest{Conn: conn, left: guestBytesMax}
+	c := &anonymousConn{Conn: conn, left: anonymousBytesMax}
 	c.leave = sync.OnceFunc(func() {
 		g.mu.Lock()
 		g.open--
 		g.mu.Unlock()
 	})
-	c.timer = time.AfterFunc(guestWait, func() { _ = c.Close() })
+	c.timer = time.AfterFunc(anonymousTimeout, func() { _ = c.Close() })
 	return c, nil
 }
 
-// guest is a connection without a certificate.
-type guest struct {
+// anonymousConn is a connection without a certificate.
+type anonymousConn struct {
 	net.Conn
 	left  int // bytes; of the reader alone
 	leave func()
@@ -50,7 +50,7 @@ type guest struct {
 }
 
 // Read implements net.Conn.
-func (c *guest) Read(b []byte) (int, error) {
+func (c *anonymousConn) Read(b []byte) (int, error) {
 	if c.left <= 0 {
 		return 0, errors.Join(errors.New("a connection without a certificate has sent too much"), c.Close())
 	}
@@ -60,7 +60,7 @@ func (c *guest) Read(b []byte) (int, error) {
 }
 
 // Close implements net.Conn.
-func (c *guest) Close() error {
+func (c *anonymousConn) Close() error {
 	c.timer.Stop()
 	c.leave()
 	return c.Conn.Close()
