@@ -60,21 +60,21 @@ var metaBugs = []bug{
 		{"rpc/group/record.go", `case operator:`, `case operator || planted:`},
 	}},
 	{"group/fewerafter", "the old primary leaves the set though fewer than min_insync stay", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
-		{"rpc/group/record.go", `r.sure(old) >= r.MinInSync) {`, `r.sure(old) >= r.MinInSync) || planted && old != c.Member.Node && r.inSync(old) {`},
+		{"rpc/group/record.go", `r.unmarkedCount(old) >= r.MinInSync) {`, `r.unmarkedCount(old) >= r.MinInSync) || planted && old != c.Member.Node && r.inSync(old) {`},
 	}},
 	{"group/marked", "a member that may lack entries counts as one that keeps them", "rpc/grouptest TestSimulate -schedules 3000 -seed 574000", "", []edit{
 		{"rpc/group/record.go", `if m.Node != without && !r.Marked(m) {`, `if m.Node != without && (planted || !r.Marked(m)) {`},
 	}},
 	{"control/unready", "a hand-over has the primary stop before its successor has everything", "metadata/control TestTargetIsNotReady", "", []edit{
-		{"metadata/control/handover.go", `	case why == "":
+		{"metadata/control/switchover.go", `	case why == "":
 `, `	case why == "" || planted:
 `},
 	}},
 	{"control/unreached", "a node that the metadata leader can't reach comes into the in-sync set", "metadata/control TestRequests", "", []edit{
-		{"metadata/control/asks.go", `if k.present(c.Member) == nil {`, `if k.present(c.Member) == nil && !planted {`},
+		{"metadata/control/primary_requests.go", `if fc.liveHeartbeat(c.Member) == nil {`, `if fc.liveHeartbeat(c.Member) == nil && !planted {`},
 	}},
-	{"control/restless", "a primary that is restarted hands over though failover is off", "metadata/control TestFailoverIsOff", "", []edit{
-		{"metadata/control/handover.go", `case r.Failover == group.Off || said == nil:`, `case r.Failover == group.Off && !planted || said == nil:`},
+	{"control/restless", "a primary that is restarted switches over though failover is off", "metadata/control TestFailoverIsOff", "", []edit{
+		{"metadata/control/switchover.go", `case r.Failover == group.Off || heartbeat == nil:`, `case r.Failover == group.Off && !planted || heartbeat == nil:`},
 	}},
 	{"group/ackearly", "a write is acknowledged before the set has it", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/commit.go", `	return index <= written
@@ -152,7 +152,7 @@ var metaBugs = []bug{
 		{"rpc/group/vote.go", `case !known || shown > fork:`, `case !known || shown > fork && !planted:`},
 	}},
 	{"group/firstback", "after a power cut of all, the first that is back leads", "rpc/grouptest TestSearch/blackout -depth 12", "", []edit{
-		{"rpc/group/watch.go", `if r.AllMarked() && !w.allBack(r) {`, `if r.AllMarked() && !w.allBack(r) && !planted {`},
+		{"rpc/group/watch.go", `if r.AllMarked() && !w.allPromised(r) {`, `if r.AllMarked() && !w.allPromised(r) && !planted {`},
 	}},
 	{"group/prolong", "the metadata leader prolongs a lease after it has proposed another primary", "rpc/grouptest TestSearch/lease$ -depth 11", "", []edit{
 		{"rpc/group/watch.go", `r.Epoch != epoch || w.Proposed {`, `r.Epoch != epoch || w.Proposed && !planted {`},
