@@ -16,9 +16,10 @@ const (
 	leaderProbeTimeout   = 200 * time.Millisecond // for the leader's port
 )
 
-// runEarlyElection has this node stand for election sooner when the leader's process is gone. Raft waits for heartbeats, for as long as a slow disk or a busy
-// machine may hold them back. But no heartbeat comes any more from a process whose port refuses connections, and groups that have lost their primary in that
-// process wait for the next leader. The vote itself is as ever, so haste can't do harm.
+// runEarlyElection makes this follower start an election sooner when the leader's process is gone. Raft's heartbeat
+// timeout has to allow for slow disks and busy machines. But a process whose port refuses connections will send no more
+// heartbeats, and a group whose primary ran in that process can't fail over until there is a new leader. Only the
+// timeouts change, not the voting rules, so an unnecessary election is safe.
 func (n *Node) runEarlyElection() {
 	tick := time.NewTicker(earlyElectionTick)
 	defer tick.Stop()
@@ -45,7 +46,7 @@ func (n *Node) runEarlyElection() {
 	}
 }
 
-// earlyElectionDue reports whether it is this follower's turn to stand for election because the leader's process is gone.
+// earlyElectionDue reports whether the leader's process is gone, and this follower has waited for its staggered delay.
 func (n *Node) earlyElectionDue(heartbeat time.Duration) bool {
 	_, leader := n.raft.LeaderWithID()
 	silence := time.Since(n.raft.LastContact())

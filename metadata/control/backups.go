@@ -14,17 +14,18 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// The leader names one data node that makes the backups, again and again. What is to be done is in the view, and what was done in the storage, so
-// nothing is lost when the leader or the node changes.
+// The metadata leader periodically assigns the scheduled backups to one data node. The schedule is in the metadata, and
+// finished backups are in the backup storage, so no state is lost when the leader or the assigned node changes.
 const (
-	backupAssignEvery   = 5 * time.Second // well below the time for which a node takes itself for named
+	backupAssignEvery   = 5 * time.Second // Must be well below the time after which a data node lets its assignment expire.
 	backupAssignTimeout = 3 * time.Second
-	// overdueFactor times the schedule's interval is the age of the newest backup from which on it is overdue.
+	// A backup is overdue when the newest one is older than overdueFactor times the schedule's interval.
 	overdueFactor = 2
 )
 
-// BackupNode returns the data node that makes the backups, or that is to: the one that does, so that it goes on with what it has sent; else a replica that is
-// in sync, whose clients are fewer; else the primary. Nil: there is none.
+// BackupNode returns the data node that should make the backups, or nil if no node can. It prefers the node that makes
+// them already, which can continue its uploads; then an in-sync replica, which has fewer clients; then the primary;
+// then any other replica.
 func BackupNode(state *raftfsm.State, reports []Report) *atollpb.Node {
 	rank := func(r Report) int {
 		group := state.GroupOf(r.NodeId)
@@ -42,7 +43,7 @@ func BackupNode(state *raftfsm.State, reports []Report) *atollpb.Node {
 	}
 	best := 0
 	var node *atollpb.Node
-	for _, r := range reports { // by id
+	for _, r := range reports { // Reports are sorted by node id, so the lowest id wins a tie.
 		if n := rank(r); n > best {
 			best, node = n, state.Node(r.NodeId)
 		}
@@ -50,7 +51,7 @@ func BackupNode(state *raftfsm.State, reports []Report) *atollpb.Node {
 	return node
 }
 
-// runBackupAssignment names the node while this one leads and there is a schedule.
+// runBackupAssignment renews the backup assignment while this node is the leader and a backup schedule exists.
 func (c *Controller) runBackupAssignment(ctx context.Context) {
 	tick := time.NewTicker(backupAssignEvery)
 	defer tick.Stop()
@@ -90,7 +91,8 @@ func (c *Controller) assignBackups(ctx context.Context, node *atollpb.Node) erro
 	return err
 }
 
-// BackupState joins what the nodes tell of the backups: that of the node that makes them, with the newest of each time.
+// BackupState merges the backup state in the nodes' reports. It returns the id and the state of the node that makes the
+// backups, with LastMs and LogMs set to the newest values that any node reported.
 func BackupState(reports []Report) (of string, s *atollpb.BackupState) {
 	s = &atollpb.BackupState{}
 	last, log := int64(0), int64(0)
@@ -106,20 +108,21 @@ func BackupState(reports []Report) (of string, s *atollpb.BackupState) {
 	return of, s
 }
 
-// BackupAge returns the age of the newest backup, and whether the next is overdue. It counts from the schedule's last change at the earliest.
+// BackupAge returns the age of the newest backup, and whether the next is overdue. If the schedule was changed after
+// that backup, the age counts from the change.
 func BackupAge(plan *atollpb.BackupSchedule, s *atollpb.BackupState, now time.Time) (age time.Duration, overdue bool) {
 	age = now.Sub(time.UnixMilli(max(s.LastMs, plan.SetMs)))
 	return age, age > overdueFactor*time.Duration(plan.EveryMs)*time.Millisecond
 }
 
-// backupReading is what the leader knows of the backups while there is a schedule.
+// backupReading holds the values of the backup metrics for one scrape.
 type backupReading struct {
 	age, log time.Duration
 	overdue  bool
 	damaged  int
 }
 
-// backups tells how old the newest backup is. One that was never made is as old as the schedule.
+// backups returns the collector of the backup metrics. Only the leader reports them, and only while a schedule exists.
 func backups(controller func() *Controller) prometheus.Collector {
 	of := metric.Of[backupReading]
 	return metric.New(nil, func(emit func(backupReading, ...string)) {

@@ -2,12 +2,13 @@ package control
 
 import "sync"
 
-// batcher lets questions that wait at the same time share one answer, which is about a moment after each of them.
+// batcher lets concurrent callers share one call of a function. Each caller gets the result of a call that started
+// after the caller arrived, as a leadership check requires.
 type batcher struct {
-	running chan struct{} // full while a round is under way
+	running chan struct{} // A semaphore that is held while a call runs.
 
 	mu   sync.Mutex
-	next *batch // that questions join; nil: the next question begins one
+	next *batch // The batch that new callers join. If it is nil, the next caller starts a batch.
 }
 
 type batch struct {
@@ -17,7 +18,8 @@ type batch struct {
 
 func newBatcher() *batcher { return &batcher{running: make(chan struct{}, 1)} }
 
-// do calls question, or waits for the answer to another caller's that begins after this call.
+// do returns the result of a call that starts after do was entered: either its own call, or that of another caller in
+// the same batch.
 func (b *batcher) do(call func() error) error {
 	b.mu.Lock()
 	if r := b.next; r != nil {

@@ -1,5 +1,9 @@
-// Package control holds the leader's soft state about data nodes, their reports, and the controllers
-// that act on it: planned promotions, and the purge of deleted namespaces.
+// Package control runs the metadata leader's controllers, and holds the in-memory reports of data nodes that they act
+// on. The controllers perform failovers and switchovers, purge deleted namespaces, raise the cluster's format version,
+// and assign backups to a data node. On a follower, the package forwards requests to the leader.
+//
+// A group that has a record (see package rpc/group) gets a failoverController. A group without one, in a cluster at
+// format version 1, supports only planned promotions that are driven by reports (see stepLegacyPromotion).
 package control
 
 import (
@@ -24,75 +28,77 @@ import (
 )
 
 const (
-	// LiveMax is the age up to which a report says that its node is live.
+	// LiveMax is how long a data node counts as live after its last report, before Config.TimeoutScale is applied.
 	LiveMax = 3 * time.Second
-	// PromotionMax is how long a planned promotion may keep the primary from acknowledging writes.
+	// PromotionMax is how long a planned promotion may wait for its target before it is aborted.
 	PromotionMax = 30 * time.Second
 
 	tick         = time.Second
-	pollInterval = 10 * time.Millisecond // of a follower that waits for the leader's reports
+	pollInterval = 10 * time.Millisecond // Interval for polling reports when no notification is available.
 	noteBytesMax = 256
-	purgeMax     = 1024        // tombstones that one command is about
-	clockSkewMax = time.Minute // that clocks may differ by before it is said
+	purgeMax     = 1024        // Maximum number of deleted namespaces in one Raft command.
+	clockSkewMax = time.Minute // A warning is logged if a slow clock delays a purge by more than this.
 )
 
-// Config is what a Controller needs.
+// Config configures a Controller.
 type Config struct {
 	Node *consensus.Node
 	Log  *slog.Logger
-	// PromotionMax overrides the constant; 0 keeps it.
+	// PromotionMax overrides the constant of the same name, unless it is 0.
 	PromotionMax time.Duration
-	// TimeoutScale multiplies LiveMax, and how long the leader waits for a node's answer.
+	// TimeoutScale multiplies LiveMax, and the timeouts of the leader's calls to other nodes.
 	TimeoutScale rpc.TimeoutScale
-	// DialOptions are those of connections to data nodes.
+	// DialOptions are used for connections to data nodes. The default is plain text.
 	DialOptions []grpc.DialOption
 }
 
-// Report is the last report of a registered data node.
+// Report is the latest status report of a registered data node.
 type Report struct {
-	*atollpb.NodeReport               // only NodeId is set before the first one
-	Age                 time.Duration // since the leader received it, or since it became leader
+	*atollpb.NodeReport               // Only NodeId and Incarnation are set until the node has reported.
+	Age                 time.Duration // Time since the report arrived or, if there is none, since the leader was elected.
 	Live                bool
 }
 
-// clock returns what the node's clock shows now; false if it hasn't told yet, or is of a version that doesn't.
+// clock estimates the current time on the node's clock. It returns false if the node has not reported its time, which
+// older releases don't do.
 func (r Report) clock() (time.Time, bool) {
 	return time.UnixMilli(r.GetTimeMs()).Add(r.Age), r.GetTimeMs() != 0
 }
 
-// Controller keeps the reports on the leader, and answers for them on every node.
+// Controller runs on every metadata node. On the leader it stores the data nodes' reports and runs the controllers. On
+// a follower it forwards requests to the leader.
 type Controller struct {
 	config Config
 	node   *consensus.Node
 	log    *slog.Logger
 
 	mu       sync.Mutex
-	term     uint64 // that the rest belongs to
+	term     uint64 // The Raft term to which since, reports and formats belong.
 	since    time.Time
 	reports  map[string]receivedReport
-	formats  map[string]formatReport // by metadata node
-	reported chan struct{}           // closed at the next report
+	formats  map[string]formatReport // Keyed by metadata node id.
+	reported chan struct{}           // Closed and replaced whenever a report arrives.
 
-	promotions    map[uint64]time.Time // those under way by their revisions, and since when Run has seen them
-	purgeRevision uint64               // of the last state, as Run saw it, without a tombstone to drop
-	slowClock     string               // node whose clock Run has said to be behind
+	promotions    map[uint64]time.Time // When Run first saw each pending legacy promotion, keyed by its revision.
+	purgeRevision uint64               // The last revision at which Run found no tombstone to drop.
+	slowClock     string               // The node whose slow clock Run last warned about.
 
 	failoverCounts   causeCounts
-	leadershipChecks *batcher                       // of the majority that follows this node
-	failovers        map[uint32]*failoverController // by group, of failoverTerm
+	leadershipChecks *batcher                       // Shares one check of Raft leadership among concurrent lease requests.
+	failovers        map[uint32]*failoverController // Keyed by group id. They belong to failoverTerm.
 	failoverTerm     uint64
 
-	behindIDs []string  // of the nodes that are behind, as runFormatUpgrade saw them
-	behindAt  time.Time // when the log names them next
+	behindIDs []string  // The nodes that blocked the format upgrade at the last check.
+	behindAt  time.Time // When behindIDs is logged next.
 }
 
 type receivedReport struct {
-	report *atollpb.NodeReport // without uses
+	report *atollpb.NodeReport // Its usage statistics have been moved to uses.
 	at     time.Time
 	uses   *nodeUsage
 }
 
-// New returns a controller; Run makes it act.
+// New returns a Controller. Call Run to start its background work.
 func New(config Config) *Controller {
 	if config.PromotionMax == 0 {
 		config.PromotionMax = PromotionMax
@@ -109,7 +115,8 @@ func New(config Config) *Controller {
 
 func (c *Controller) liveMax() time.Duration { return c.config.TimeoutScale.Of(LiveMax) }
 
-// lead returns the term in which this node leads, with the soft state of that term. It takes mu.
+// lead reports whether this node is the Raft leader, and returns its term. On the first call in a new term it discards
+// the reports of the previous term. The caller must not hold mu.
 func (c *Controller) lead() (uint64, bool) {
 	term, ok := c.node.Leading()
 	if !ok {
@@ -123,15 +130,15 @@ func (c *Controller) lead() (uint64, bool) {
 	return term, true
 }
 
-// HandleReport takes a data node's report, or hands it to the leader. It answers FailedPrecondition to a
-// node that isn't registered with that incarnation and address, and Unavailable when there is no leader.
+// HandleReport stores a data node's report, or forwards it to the leader. It returns FailedPrecondition if the node is
+// not registered with the report's incarnation and address, and Unavailable if there is no leader.
 func (c *Controller) HandleReport(ctx context.Context, r *atollpb.ReportRequest) (*atollpb.ReportResponse, error) {
 	if r.ClusterId != c.node.ClusterID() {
 		return nil, status.Errorf(codes.FailedPrecondition, "node %q %v", r.Report.GetNodeId(), consensus.ErrForeign)
 	}
 	if _, ok := c.lead(); !ok {
 		_, leader, err := c.node.LeaderClient()
-		if err == nil && r.Forwarded { // two nodes that each take the other for the leader must not hand it to and fro
+		if err == nil && r.Forwarded { // Forward only once: two nodes may each believe that the other is the leader.
 			err = consensus.ErrNoLeader
 		}
 		if err != nil {
@@ -145,10 +152,11 @@ func (c *Controller) HandleReport(ctx context.Context, r *atollpb.ReportRequest)
 	if node == nil || node.Incarnation != r.Report.Incarnation {
 		return nil, status.Errorf(codes.FailedPrecondition, "node %q is not registered with this incarnation", r.Report.GetNodeId())
 	}
-	if at := r.Report.ClusterAddr; at != "" && at != node.ClusterAddr { // an earlier version doesn't tell
+	if at := r.Report.ClusterAddr; at != "" && at != node.ClusterAddr { // Older releases don't report their address.
 		return nil, status.Errorf(codes.FailedPrecondition, "node %q is registered at %s, not at %s", node.Id, node.ClusterAddr, at)
 	}
-	if refusal := state.Reads(node.Id, r.Report.FormatVersion); refusal != nil { // an earlier program was started just when the version was raised
+	// An older release may have started just as the format version was raised.
+	if refusal := state.Reads(node.Id, r.Report.FormatVersion); refusal != nil {
 		return nil, status.Error(codes.FailedPrecondition, refusal.Message)
 	}
 	if len(r.Report.Note) > noteBytesMax {
@@ -162,18 +170,17 @@ func (c *Controller) HandleReport(ctx context.Context, r *atollpb.ReportRequest)
 	return &atollpb.ReportResponse{Revision: state.Revision()}, nil
 }
 
-// Reports returns the last report of every registered node, by id, without its uses.
+// Reports returns the latest report of every registered node, sorted by node id and without usage statistics.
 func (c *Controller) Reports(ctx context.Context) ([]Report, error) {
 	return c.reportsWith(ctx, &atollpb.ReportsRequest{})
 }
 
-// Uses returns the last report of every registered node, by id, with all that it has told of its uses of a
-// namespace and of the namespace's tokens.
+// Uses is like Reports, but includes each node's usage statistics for one namespace and its tokens.
 func (c *Controller) Uses(ctx context.Context, namespaceID uint64) ([]Report, error) {
 	return c.reportsWith(ctx, &atollpb.ReportsRequest{NamespaceId: namespaceID})
 }
 
-// UsesOf is Uses for several namespaces, without what was told of tokens.
+// UsesOf is like Uses for several namespaces, but omits the statistics of tokens.
 func (c *Controller) UsesOf(ctx context.Context, namespaceIDs []uint64) ([]Report, error) {
 	return c.reportsWith(ctx, &atollpb.ReportsRequest{NamespaceIds: namespaceIDs})
 }
@@ -199,9 +206,9 @@ func (c *Controller) reportsWith(ctx context.Context, r *atollpb.ReportsRequest)
 	return reports, nil
 }
 
-// localReports returns the reports that this node, the leader, has. A node that has not reported to it yet counts
-// as live until the leader is old enough to know better: else a wait for every live node would pass over
-// all of them after a change of leader. They come with the uses that r asks for.
+// localReports returns the reports stored on this node, which must be the leader, with the usage statistics that r asks
+// for. A node that has not reported yet counts as live for the first LiveMax of the term. Otherwise WaitApplied would
+// skip every node right after an election.
 func (c *Controller) localReports(r *atollpb.ReportsRequest) []Report {
 	state := c.node.State()
 	c.mu.Lock()
@@ -222,7 +229,7 @@ func (c *Controller) localReports(r *atollpb.ReportsRequest) []Report {
 	return reports
 }
 
-// HandleReports answers Consensus.Reports.
+// HandleReports implements the Consensus.Reports RPC, by which followers fetch the leader's reports.
 func (c *Controller) HandleReports(_ context.Context, r *atollpb.ReportsRequest) (*atollpb.ReportsResponse, error) {
 	if r.ClusterId != c.node.ClusterID() {
 		return nil, status.Error(codes.FailedPrecondition, consensus.ErrForeign.Error())
@@ -239,14 +246,14 @@ func (c *Controller) HandleReports(_ context.Context, r *atollpb.ReportsRequest)
 	return response, nil
 }
 
-// Lag names the registered nodes that have not applied a revision, as far as the leader has heard.
+// Lag lists the registered data nodes that have not applied a revision, according to their latest reports.
 type Lag struct {
-	Nodes       []string // every one of them
-	Unreachable []string // those of them that are not live: they may act on the state before
+	Nodes       []string // All nodes that lag.
+	Unreachable []string // The lagging nodes that are not live. They may still be serving with older metadata.
 }
 
-// WaitApplied waits at most d for every live data node to report a view at or above a revision. Where
-// nobody can say who has applied it, every registered node lags.
+// WaitApplied waits at most d until every live data node reports that it has applied a metadata revision, and returns
+// the nodes that have not. If the reports can't be fetched, it returns every registered node.
 func (c *Controller) WaitApplied(ctx context.Context, revision uint64, d time.Duration) Lag {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -297,9 +304,9 @@ func (c *Controller) lag(ctx context.Context, revision uint64) (lag Lag, err err
 	return lag, nil
 }
 
-// Promote makes a replica the primary. Without acceptLoss it begins a planned promotion, which loses
-// nothing and needs the present primary; the result's revision is that of its beginning. With acceptLoss
-// a new history begins at once. The target has to be live and to hold the group's data in both cases.
+// Promote makes a replica the primary. Without acceptLoss it begins a planned promotion, which loses no writes, and
+// returns the revision at which the promotion began. With acceptLoss it forces the promotion, and the group begins a
+// new history at once. In both cases the target must be live and hold the group's data.
 func (c *Controller) Promote(ctx context.Context, target string, acceptLoss bool, o consensus.ProposeOptions) (raftfsm.Result, error) {
 	state, err := c.node.Read(ctx)
 	if err != nil {
@@ -322,13 +329,13 @@ func (c *Controller) Promote(ctx context.Context, target string, acceptLoss bool
 	return c.node.Propose(ctx, &raftfsm.BeginPromotion{Target: target}, o)
 }
 
-// repeated reports whether the state machine will answer from memory.
+// repeated reports whether the request is a retry, which the state machine answers with the first attempt's result.
 func repeated(state *raftfsm.State, o consensus.ProposeOptions) bool {
 	_, ok := state.Recall(o.RequestID, o.Digest)
 	return ok
 }
 
-// promotable checks what only reports can say; the state machine checks the rest.
+// promotable checks the preconditions of a promotion that depend on reports. The state machine checks the others.
 func promotable(group *atollpb.Group, reports []Report, target string, acceptLoss bool, liveMax time.Duration) error {
 	refuse := func(format string, args ...any) error {
 		return &raftfsm.Error{Code: raftfsm.CodePrecondition, Field: "node", Message: fmt.Sprintf(format, args...)}
@@ -345,7 +352,8 @@ func promotable(group *atollpb.Group, reports []Report, target string, acceptLos
 	switch {
 	case !t.Live:
 		return refuse("node %q has not reported within %v: it can't be promoted", target, liveMax)
-	case acceptLoss && t.Written.GetEpoch() > group.Epoch: // the metadata was restored from a backup of before it was the primary
+	// The metadata was restored from a backup that is older than the target's data.
+	case acceptLoss && t.Written.GetEpoch() > group.Epoch:
 		return nil
 	case t.State != atollpb.NodeState_NODE_STATE_SERVING:
 		return refuse("node %q is not serving yet: it can't be promoted", target)
@@ -361,7 +369,7 @@ func promotable(group *atollpb.Group, reports []Report, target string, acceptLos
 	return nil
 }
 
-// ahead returns a live replica that serves more of the group's history than t, empty if there is none.
+// ahead returns the id of a live, serving replica that has more of the group's log than t, or "" if there is none.
 func ahead(group *atollpb.Group, reports []Report, t Report) string {
 	for _, r := range reports {
 		if r.Live && !r.Syncing && r.NodeId != group.Primary && r.State == atollpb.NodeState_NODE_STATE_SERVING &&
@@ -372,5 +380,5 @@ func ahead(group *atollpb.Group, reports []Report, t Report) string {
 	return ""
 }
 
-// newID returns 130 random bits in letters and digits.
+// newID returns 130 random bits as lower-case letters and digits.
 func newID() string { return strings.ToLower(rand.Text()) }

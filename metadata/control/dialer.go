@@ -15,10 +15,10 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// errRefused means that nothing listens at a data node's address: its process is gone.
+// errRefused means that a data node's port refuses connections, which is taken as proof that its process has ended.
 var errRefused = errors.New("the node's port refuses connections")
 
-// dialer connects to data nodes.
+// dialer opens gRPC connections to data nodes.
 type dialer struct {
 	options []grpc.DialOption
 	dial    func(ctx context.Context, addr string) (net.Conn, error)
@@ -29,8 +29,8 @@ func newDialer(options []grpc.DialOption) dialer {
 	return dialer{options, func(ctx context.Context, addr string) (net.Conn, error) { return d.DialContext(ctx, "tcp", addr) }}
 }
 
-// nodeConn is a connection to one process. Another process at the same address needs another line: gRPC would make the connection anew by itself, but tell of
-// an attempt of before.
+// nodeConn is a gRPC connection to one process of a data node. Each attempt to reach a node uses a new nodeConn: gRPC
+// would reconnect by itself, but could then report the error of an earlier attempt.
 type nodeConn struct {
 	*grpc.ClientConn
 	refused atomic.Bool
@@ -52,9 +52,10 @@ func (r dialer) connect(addr string) (*nodeConn, error) {
 	return l, nil
 }
 
-// receiveHeartbeats calls heard with all that the process says, until it ends, has said nothing for silence, or the context ends. The error is errRefused if there is no
-// process.
-func (l *nodeConn) receiveHeartbeats(ctx context.Context, r *atollpb.AttendRequest, silence time.Duration, promiseCount func(*atollpb.AttendResponse)) error {
+// receiveHeartbeats opens the node's liveness stream (the Attend RPC), and calls received for each heartbeat. It
+// returns when the stream ends, when no heartbeat arrives within silence, or when ctx ends. The error is errRefused if
+// the node's port refused the connection.
+func (l *nodeConn) receiveHeartbeats(ctx context.Context, r *atollpb.AttendRequest, silence time.Duration, received func(*atollpb.AttendResponse)) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	quiet := time.AfterFunc(silence, cancel)
@@ -64,11 +65,11 @@ func (l *nodeConn) receiveHeartbeats(ctx context.Context, r *atollpb.AttendReque
 		var heartbeat *atollpb.AttendResponse
 		if heartbeat, err = stream.Recv(); err == nil {
 			quiet.Reset(silence)
-			promiseCount(heartbeat)
+			received(heartbeat)
 		}
 	}
 	if l.refused.Load() {
 		return errRefused
 	}
-	return fmt.Errorf("attend data node %q: %w", r.ToNodeId, err)
+	return fmt.Errorf("receive heartbeats of data node %q: %w", r.ToNodeId, err)
 }

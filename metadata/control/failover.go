@@ -14,34 +14,36 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// Cause says why a group's primary is replaced, or goes on in a new epoch.
+// Cause is the reason why a group needs a new epoch. The new epoch usually has a different primary.
 type Cause string
 
-// The causes, as GroupState and the metrics name them.
+// The causes. Their values appear in GroupState and as metric labels.
 const (
-	Gone      Cause = "gone"      // its process has ended
-	Silent    Cause = "silent"    // it has had no lease for failover_after
-	Restarted Cause = "restarted" // its machine has, or its disk may have lost what wasn't fsynced
-	Refused   Cause = "refused"   // a node has promised the end of its epoch, for a failover that had been begun
-	Planned   Cause = "planned"   // somebody has asked for it, or the primary is about to end or unfit
+	Gone      Cause = "gone"      // The primary's process has ended.
+	Silent    Cause = "silent"    // The primary has not renewed its lease for failover_after.
+	Restarted Cause = "restarted" // The primary's machine has rebooted, or its disk may have lost unsynced writes.
+	Refused   Cause = "refused"   // A node rejects the current epoch, because an earlier failover was not completed.
+	Planned   Cause = "planned"   // A switchover was requested, or the primary is stopping, draining or unfit to lead.
 )
 
 const (
-	promiseTimeout     = time.Second            // for the first promise
-	latePromiseTimeout = 200 * time.Millisecond // for the others
-	stuckAfter         = 2 * time.Second        // it is said why nobody can become the primary
+	promiseTimeout     = time.Second            // How long to wait for the first member's promise to end an epoch.
+	latePromiseTimeout = 200 * time.Millisecond // How long to wait for more promises after the first.
+	stuckAfter         = 2 * time.Second        // After this time, an unfinished failover is reported as stuck.
 )
 
 const startOneOf = "only nodes that have everything may lead, and none of them answers: start one of "
 
-// cause returns why the primary's epoch has to end, with the reason in words; empty: it needn't.
+// cause returns why the current epoch must end, with an explanation for operators. It returns "" if the epoch may
+// continue.
 func (fc *failoverController) cause(r group.Record) (Cause, string) {
 	revision := fc.state().Revision()
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	refused := ""
 	for _, n := range r.Nodes {
-		if a := fc.nodes[n.Node]; a != nil && a.last.GetObeys() > r.Epoch && a.last.GetObeys() <= revision+1 { // no epoch is above the state's revision
+		// An epoch is a metadata revision, so a promise beyond the current revision is ignored.
+		if a := fc.nodes[n.Node]; a != nil && a.last.GetObeys() > r.Epoch && a.last.GetObeys() <= revision+1 {
 			refused = n.Node
 		}
 	}
@@ -51,7 +53,7 @@ func (fc *failoverController) cause(r group.Record) (Cause, string) {
 	if !fc.watch.Due(r, refused != "", fc.now()) {
 		return "", ""
 	}
-	if fc.lastEpoch == r.Epoch && fc.last.Failed == "" { // one that goes on has its cause
+	if fc.lastEpoch == r.Epoch && fc.last.Failed == "" { // A failover in progress keeps its original cause.
 		return Cause(fc.last.Cause), fc.last.Reason
 	}
 	switch primary := r.Primary.Node; {
@@ -65,14 +67,16 @@ func (fc *failoverController) cause(r group.Record) (Cause, string) {
 	return Silent, fmt.Sprintf("node %s has had no lease for %v", r.Primary.Node, r.FailoverAfter)
 }
 
-// failOver has the members promise the end of the epoch, and proposes the best of them. It reports whether a new epoch has begun.
+// failOver makes one attempt at a failover: it collects the members' promises to end the epoch, and proposes the most
+// up-to-date member as the primary. It reports whether a new epoch has begun.
 func (fc *failoverController) failOver(ctx context.Context, r group.Record, cause Cause, reason string) bool {
 	fc.recordStart(r, cause, reason)
 	fc.collectPromises(ctx, r)
 	if fc.proposePrimary(ctx, r.Epoch, "") {
 		return true
 	}
-	if !fc.hasPromised(r.Primary) { // without a promise after which it was gone nobody could be chosen
+	// Probe the primary again: it only counts as gone if its port refuses a connection after the last promise.
+	if !fc.hasPromised(r.Primary) {
 		probe, end := context.WithTimeout(ctx, fc.scale.Of(probeTimeout))
 		fc.streamLiveness(probe, r.Primary.Node)
 		end()
@@ -84,8 +88,9 @@ func (fc *failoverController) failOver(ctx context.Context, r group.Record, caus
 	return false
 }
 
-// collectPromises asks the members of the in-sync set, and the primary, all at once. Any of them would do, and the one with most is best: once one has promised the
-// others have latePromiseTimeout. Those of earlier attempts needn't be asked again.
+// collectPromises asks the primary and all in-sync members, concurrently, to promise to end the epoch. Members that
+// have already promised are skipped. One promise is enough for safety, but more promises may reveal a longer log, so
+// the other members get latePromiseTimeout after the first reply.
 func (fc *failoverController) collectPromises(ctx context.Context, r group.Record) {
 	ctx, cancel := context.WithTimeout(ctx, fc.scale.Of(promiseTimeout))
 	defer cancel()
@@ -110,7 +115,7 @@ func (fc *failoverController) collectPromises(ctx context.Context, r group.Recor
 	}
 }
 
-// memberOf returns a node with the disk and the boot that it has now.
+// memberOf returns the Member under which a node is currently registered, with its incarnation and boot id.
 func memberOf(r group.Record, id string) group.Member {
 	i := slices.IndexFunc(r.Nodes, func(n group.Node) bool { return n.Node == id })
 	if i < 0 {
@@ -125,7 +130,7 @@ func (fc *failoverController) hasPromised(m group.Member) bool {
 	return slices.ContainsFunc(fc.watch.Promises, func(p group.Promise) bool { return p.Member == m })
 }
 
-// requestPromise asks a node to promise the end of an epoch, and notes it.
+// requestPromise asks a node to accept no more entries of an epoch, and records its promise in the watch.
 func (fc *failoverController) requestPromise(ctx context.Context, id string, r *atollpb.PromiseRequest) (p group.Promise, err error) {
 	fc.mu.Lock()
 	var l *nodeConn
@@ -163,8 +168,8 @@ func (fc *failoverController) requestPromise(ctx context.Context, id string, r *
 	return p, nil
 }
 
-// proposePrimary proposes the next primary, if one can be chosen, and reports whether the epoch has ended. The record may change meanwhile, as the primary asks:
-// the choice is made again then.
+// proposePrimary proposes the next primary to Raft, if one can be chosen, and reports whether the epoch has ended. If
+// the proposal conflicts with a concurrent change of the in-sync set, it chooses again.
 func (fc *failoverController) proposePrimary(ctx context.Context, epoch uint64, target string) bool {
 	for ctx.Err() == nil {
 		_, r, ok := fc.record()
@@ -194,7 +199,7 @@ func (fc *failoverController) proposePrimary(ctx context.Context, epoch uint64, 
 	return false
 }
 
-// noteStuck says why nobody can become the primary.
+// noteStuck records why no node can become the primary, once the failover has taken longer than stuckAfter.
 func (fc *failoverController) noteStuck(r group.Record) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
@@ -217,7 +222,8 @@ func (fc *failoverController) noteStuck(r group.Record) {
 	fc.setStuck(why)
 }
 
-// setStuck says once why the group has no primary that answers. It is called with mu.
+// setStuck stores why the group has no working primary, and logs the reason if it is new. An empty reason clears it.
+// The caller must hold mu.
 func (fc *failoverController) setStuck(why string) {
 	if fc.stuck == why {
 		return
@@ -227,7 +233,8 @@ func (fc *failoverController) setStuck(why string) {
 	}
 }
 
-// checkPrimaryContact notes whether a primary that is not to be replaced answers.
+// checkPrimaryContact marks the group as stuck if its primary is unreachable and can't be replaced, because failover is
+// off or no other member is in sync. It clears the mark when the primary responds.
 func (fc *failoverController) checkPrimaryContact(r group.Record) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()

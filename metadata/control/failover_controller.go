@@ -15,67 +15,75 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// failoverController sees to it that one group has a primary, for one term of the metadata leader. The decisions are rpc/group's; this has the network and the clock.
+// failoverController makes sure that one group has a working primary. It lives for one Raft term of the metadata
+// leader. Package rpc/group makes the decisions; this type supplies the network and the clock.
 //
-// One goroutine acts (run): it takes the newest record, and does the first thing that is to be done. It waits for nothing but events: a change of the
-// state, a word of a node, the end of a connection, a question of the primary, and the moment at which a silent primary's lease has ended. The nodes'
-// connections have a goroutine each (attend.go), and questions come from the servers' goroutines (asks.go). All of them meet in mu, which nobody holds while
-// waiting.
+// To replace a primary, the controller asks the in-sync members to promise that they accept no more entries of the
+// current epoch. Each promise carries the end of the member's log. The controller then proposes the most up-to-date
+// member to Raft as the primary of a new epoch (failover.go). A switchover is the planned form, in which the primary
+// promises first and the target catches up (switchover.go).
 //
-// What must hold: a promise is asked for only in an epoch that has to end, since there is no way back; whatever is begun goes on until a new epoch has begun,
-// be it the same primary's. A new leader needs no memory of what the one before was about: the nodes tell which epochs they obey, and the state has
-// the planned promotion.
+// One goroutine (run) reads the newest record and performs the most urgent step. It is woken by a change of the
+// metadata, a node's heartbeat, a broken connection, a lease request, or the expiry of the primary's lease. Each node's
+// liveness stream has its own goroutine (liveness.go), and the primary's requests arrive on gRPC's goroutines
+// (primary_requests.go). They share the state under mu, which is never held during a wait.
+//
+// A promise can't be withdrawn. So the controller asks for promises only when the epoch must end, and then keeps trying
+// until a new epoch has begun, even if the primary stays the same. A new metadata leader doesn't know about a failover
+// in progress, and doesn't need to: heartbeats show which epochs the nodes reject, and a pending switchover is stored
+// in the metadata.
 type failoverController struct {
 	id           uint32
 	cluster      string
 	log          *slog.Logger
 	dialer       dialer
 	counts       *causeCounts
-	began        time.Time // the zero of rpc/group's times
+	began        time.Time // Origin of the clock readings that are passed to rpc/group.
 	state        func() *raftfsm.State
-	changed      func() <-chan struct{} // closes at the next change of the state: take it before the state
+	changed      func() <-chan struct{} // The channel closes at the next change. Get it before reading the state.
 	propose      func(context.Context, raftfsm.Command) (raftfsm.Result, error)
-	promotionMax time.Duration // for the target of a promotion to be ready
+	promotionMax time.Duration // How long a switchover waits for its target to become ready.
 	scale        rpc.TimeoutScale
 	wg           sync.WaitGroup
 
-	woken chan struct{} // holds one
+	woken chan struct{} // Wakes run. It buffers one signal.
 
 	mu                    sync.Mutex
 	watch                 group.Watch
-	promiseCount          uint64 // promises, so far
-	armRevision           uint64 // the revision of the record by which the primary knows that it needs a lease
+	promiseCount          uint64 // Number of promises received. It shows whether a probe began before the last promise.
+	armRevision           uint64 // Revision of the Arming record that the primary has acknowledged in a lease request.
 	nodes                 map[string]*liveness
 	last                  *atollpb.GroupState_Failover
-	lastEpoch             uint64 // the epoch that it ends
+	lastEpoch             uint64 // The epoch that the failover in last is ending, or has ended.
 	noticedAt             time.Time
 	stuck                 string
-	plannedRevision       uint64            // the revision of the promotion under way
-	plannedAt             time.Time         // the keeper has seen it
-	failed                map[uint64]string // promotions that came to nothing, by their revisions, and why
-	autoSwitchoverAt      time.Time         // no hand-over that nobody has asked for before
-	autoSwitchoverBackoff retry.Backoff     // after the next one that fails
+	plannedRevision       uint64            // Revision at which the pending switchover began.
+	plannedAt             time.Time         // When this controller first saw the pending switchover.
+	failed                map[uint64]string // Why recent switchovers failed, keyed by the revision at which they began.
+	autoSwitchoverAt      time.Time         // No automatic switchover begins before this time.
+	autoSwitchoverBackoff retry.Backoff     // Delays automatic switchovers after a failed switchover.
 }
 
 const (
-	idleStepInterval         = time.Second           // without an event
-	stallMin                 = time.Second           // late: the process stood still
-	failoverBackoffMin       = 20 * time.Millisecond // between attempts at a failover
+	idleStepInterval         = time.Second           // Longest time between two steps when no event arrives.
+	stallMin                 = time.Second           // A timer that fires this much too late means that the process was paused.
+	failoverBackoffMin       = 20 * time.Millisecond // Shortest delay between two attempts at a failover.
 	failoverBackoffMax       = time.Second
-	autoSwitchoverBackoffMin = time.Second // between hand-overs that nobody has asked for and that fail
+	autoSwitchoverBackoffMin = time.Second // Shortest delay of an automatic switchover after a failed switchover.
 	autoSwitchoverBackoffMax = 30 * time.Second
 	failedMax                = 16
 )
 
-func (fc *failoverController) now() time.Duration { return time.Since(fc.began) + 1 } // 0 is never
+// now returns the clock reading for rpc/group. It is never 0, which that package reads as "never".
+func (fc *failoverController) now() time.Duration { return time.Since(fc.began) + 1 }
 
-// init makes what a new keeper has.
-func (fc *failoverController) init() {
+// setup initializes the internal state of a new controller.
+func (fc *failoverController) setup() {
 	fc.began, fc.woken, fc.nodes, fc.failed = time.Now(), make(chan struct{}, 1), map[string]*liveness{}, map[uint64]string{}
 	fc.autoSwitchoverBackoff = retry.Backoff{Min: autoSwitchoverBackoffMin, Max: autoSwitchoverBackoffMax}
 }
 
-// wake has the keeper look again.
+// wake makes run take another step. It doesn't block.
 func (fc *failoverController) wake() {
 	select {
 	case fc.woken <- struct{}{}:
@@ -83,7 +91,7 @@ func (fc *failoverController) wake() {
 	}
 }
 
-// run acts until the context ends.
+// run takes steps until ctx ends.
 func (fc *failoverController) run(ctx context.Context) {
 	defer fc.wg.Wait()
 	ctx, cancel := context.WithCancel(ctx)
@@ -92,7 +100,7 @@ func (fc *failoverController) run(ctx context.Context) {
 	for ctx.Err() == nil {
 		changed := fc.changed()
 		wait, busy := fc.step(ctx)
-		if busy { // what was tried didn't help yet, and some events come again and again
+		if busy { // Always wait a little before a retry, so that a stream of events can't cause a busy loop.
 			retry.Sleep(ctx, failoverBackoffMin)
 			wait = backoff.Next()
 		} else {
@@ -112,15 +120,17 @@ func (fc *failoverController) run(ctx context.Context) {
 	}
 }
 
-// resetSilence has the primary's silence count from now on: this process stood still, and heard no question of anybody.
+// resetSilence restarts the primary's lease timer after this process was paused. The primary's lease requests could not
+// be handled during the pause, so its silence proves nothing.
 func (fc *failoverController) resetSilence() {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	fc.watch.Leased = fc.now()
-	fc.log.Warn("the metadata leader stood still, and counts the primary's silence anew")
+	fc.log.Warn("the metadata leader was paused; restarting the primary's lease timer")
 }
 
-// record returns the group as it is now, after the watch has learnt its epoch.
+// record returns the group and its record from the current metadata, or false if the group has no record. It resets the
+// watch if the epoch has changed. The caller must not hold mu.
 func (fc *failoverController) record() (*atollpb.Group, group.Record, bool) {
 	g := fc.state().Group(fc.id)
 	r, ok := group.RecordOf(g)
@@ -135,7 +145,8 @@ func (fc *failoverController) record() (*atollpb.Group, group.Record, bool) {
 	return g, r, true
 }
 
-// step does the first thing that is to be done. busy says that it is still to be done; else the next one is due after wait, or an event.
+// step performs the most urgent action for the group. busy means that the action is unfinished and must be retried with
+// backoff. Otherwise the next step is due after wait, or at the next event.
 func (fc *failoverController) step(ctx context.Context) (wait time.Duration, busy bool) {
 	g, r, ok := fc.record()
 	if !ok {
@@ -166,7 +177,8 @@ func (fc *failoverController) step(ctx context.Context) (wait time.Duration, bus
 	return idleStepInterval, false
 }
 
-// arm has failover begin, once the primary knows the record by which it needs a lease.
+// arm moves failover from Arming to On, once the primary has shown that it knows that it needs a lease. It reports
+// whether the change was committed.
 func (fc *failoverController) arm(ctx context.Context, r group.Record) bool {
 	fc.mu.Lock()
 	armRevision := fc.armRevision
@@ -186,7 +198,7 @@ func (fc *failoverController) proposeChange(ctx context.Context, c group.Change)
 	return fc.propose(ctx, &raftfsm.ChangeGroup{GroupID: fc.id, Change: c})
 }
 
-// describe returns what this leader knows of the group.
+// describe fills in s with this leader's knowledge of the group.
 func (fc *failoverController) describe(s *GroupState) {
 	_, r, ok := fc.record()
 	if !ok {

@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// causeCounts counts the failovers that this process has brought about as the metadata leader.
+// causeCounts counts, by cause, the changes of primary that this process has made as the metadata leader.
 type causeCounts struct {
 	mu     sync.Mutex
 	counts map[Cause]int
@@ -27,7 +27,8 @@ func (t *causeCounts) of(c Cause) float64 {
 	return float64(t.counts[c])
 }
 
-// recordStart begins the account of a failover, unless it goes on.
+// recordStart begins the progress report of a failover in fc.last, unless a failover of this epoch is already in
+// progress.
 func (fc *failoverController) recordStart(r group.Record, cause Cause, reason string) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
@@ -40,7 +41,8 @@ func (fc *failoverController) recordStart(r group.Record, cause Cause, reason st
 	fc.log.Info("the group needs a new epoch", "cause", cause, "reason", reason, "primary", r.Primary.Node, "epoch", r.Epoch)
 }
 
-// recordChoice notes who is proposed. It is called with mu.
+// recordChoice adds the proposed primary to the progress report, with the number of entries that only the old primary
+// has. The caller must hold mu.
 func (fc *failoverController) recordChoice(r group.Record, c group.Change) {
 	f := fc.last
 	if f == nil || fc.lastEpoch != r.Epoch {
@@ -48,7 +50,8 @@ func (fc *failoverController) recordChoice(r group.Record, c group.Change) {
 	}
 	f.To, f.ChosenUs = c.Member.Node, time.Since(fc.noticedAt).Microseconds()
 	f.Lost, f.LostExact = 0, false
-	// A primary that has promised writes nothing more, so its log's end is final. Otherwise only its last heartbeat is known.
+	// A primary that has promised writes nothing more, so the count is exact. Otherwise only its last heartbeat is
+	// known, which gives a lower bound.
 	if i := slices.IndexFunc(fc.watch.Promises, func(p group.Promise) bool { return p.Member == r.Primary }); i >= 0 {
 		if end := fc.watch.Promises[i].Log; end.History == c.Log.History {
 			f.Lost, f.LostExact = end.Last-min(end.Last, c.Log.Last), true
@@ -62,7 +65,7 @@ func (fc *failoverController) recordChoice(r group.Record, c group.Change) {
 	}
 }
 
-// recordDecision notes that the new epoch has begun.
+// recordDecision completes and logs the progress report after the new epoch has been committed.
 func (fc *failoverController) recordDecision(was group.Record) {
 	_, r, _ := fc.record()
 	fc.mu.Lock()

@@ -142,7 +142,7 @@ func TestPromisedBefore(t *testing.T) {
 	})
 }
 
-// TestPromisesAreLost: they are asked for again, in a failover and in a hand-over.
+// TestPromisesAreLost: they are asked for again, in a failover and in a switchover.
 func TestPromisesAreLost(t *testing.T) {
 	for _, planned := range []bool{false, true} {
 		t.Run(fmt.Sprint("planned ", planned), func(t *testing.T) {
@@ -189,7 +189,7 @@ func TestNobodyCanLead(t *testing.T) {
 	})
 }
 
-func TestHandOver(t *testing.T) {
+func TestSwitchover(t *testing.T) {
 	inRig(t, func(r *rig) {
 		fc, end := r.leads()
 		defer end()
@@ -207,7 +207,7 @@ func TestHandOver(t *testing.T) {
 	})
 }
 
-// TestPrimaryStops: a process that is about to end hands over to the best of those that stay.
+// TestPrimaryStops: a process that is about to end switches over to the best of those that stay.
 func TestPrimaryStops(t *testing.T) {
 	inRig(t, func(r *rig) {
 		fc, end := r.leads()
@@ -282,7 +282,7 @@ func TestTargetIsNotReady(t *testing.T) {
 	})
 }
 
-// TestLeaderChanges ends the metadata leader at each step of a failover and of a hand-over, before the step has its effect and after it. The next leader
+// TestLeaderChanges ends the metadata leader at each step of a failover and of a switchover, before the step has its effect and after it. The next leader
 // brings it to an end.
 func TestLeaderChanges(t *testing.T) {
 	for _, planned := range []bool{false, true} {

@@ -15,27 +15,28 @@ import (
 )
 
 const (
-	formatReportTimeout = 2 * time.Second  // for the leader's answer
-	behindLogFirst      = 30 * time.Second // after which the log names the nodes that are behind
+	formatReportTimeout = 2 * time.Second  // How long a follower waits for the leader's reply to its format version.
+	behindLogFirst      = 30 * time.Second // Delay of the first warning about nodes that block the format upgrade.
 	behindLogEvery      = 10 * time.Minute
 )
 
-// Behind is a node that a later format version of the cluster waits for: its program doesn't read it, or it is down, and nobody knows by which
-// program it will come back.
+// Behind is a node that blocks raising the cluster's format version. Either its program doesn't support the newest
+// version, or the node is down, so that it is unknown which program it will run next.
 type Behind struct {
 	NodeID string
 	Role   atollpb.NodeRole
-	Format uint64 // the latest that its program reads; 0: it has not told the present leader lately
+	Format uint64 // The newest version that the node supports, or 0 if it has not reported to this leader recently.
 }
 
-// formatReport is a metadata node's word on the format version that its program reads.
+// formatReport is the newest format version that a metadata node supports, and when the node reported it.
 type formatReport struct {
 	format uint64
 	at     time.Time
 }
 
-// Behind returns the nodes that a later format version waits for, as the leader knows them. With none the cluster has the latest that this
-// program reads, or will within seconds.
+// Behind returns the nodes that block raising the format version, as the leader knows them. If there are none, the
+// cluster has the newest version that this program supports, or will have it within seconds. On a follower, the call
+// also reports this node's version to the leader.
 func (c *Controller) Behind(ctx context.Context) ([]Behind, error) {
 	state := c.node.State()
 	if state.Format() >= rpc.FormatNewest {
@@ -55,7 +56,7 @@ func (c *Controller) Behind(ctx context.Context) ([]Behind, error) {
 	if err != nil {
 		return nil, fmt.Errorf("tell the leader the format version: %w: %w", consensus.ErrNoLeader, err)
 	}
-	if r.FormatVersion == 0 { // it runs an earlier program, which keeps no account
+	if r.FormatVersion == 0 { // The leader runs the first release, which doesn't track format versions.
 		return []Behind{{id, atollpb.NodeRole_NODE_ROLE_META, 1}}, nil
 	}
 	var list []Behind
@@ -65,7 +66,8 @@ func (c *Controller) Behind(ctx context.Context) ([]Behind, error) {
 	return list, nil
 }
 
-// HandleReadIndex answers Consensus.ReadIndex, with which metadata nodes tell the leader what they read.
+// HandleReadIndex implements the Consensus.ReadIndex RPC. Followers also use that RPC to report their format version to
+// the leader, and to learn which nodes are behind.
 func (c *Controller) HandleReadIndex(ctx context.Context, r *atollpb.ReadIndexRequest) (*atollpb.ReadIndexResponse, error) {
 	response, err := c.node.HandleReadIndex(ctx, r)
 	if err != nil || r.VoterId == "" {
@@ -84,14 +86,16 @@ func (c *Controller) HandleReadIndex(ctx context.Context, r *atollpb.ReadIndexRe
 	return response, nil
 }
 
-// behind compares the nodes of a state with what they have told this node, the leader.
+// behind returns the nodes of state that have not recently reported support for the newest format version. This node
+// must be the leader.
 func (c *Controller) behind(state *raftfsm.State) (list []Behind) {
 	add := func(id string, role atollpb.NodeRole, format uint64) {
 		if format < rpc.FormatNewest {
 			list = append(list, Behind{id, role, format})
 		}
 	}
-	voters := map[string]bool{} // of the record and of Raft: one that is being added or removed is in one of the two
+	// A voter that is being added or removed is only in the metadata or only in Raft's configuration, so take both.
+	voters := map[string]bool{}
 	for _, m := range state.Cluster().GetMetadataNodes() {
 		voters[m.Id] = true
 	}
@@ -112,14 +116,15 @@ func (c *Controller) behind(state *raftfsm.State) (list []Behind) {
 		switch {
 		case !r.Live || r.State == atollpb.NodeState_NODE_STATE_UNSPECIFIED:
 			add(r.NodeId, atollpb.NodeRole_NODE_ROLE_DATA, 0)
-		default: // an earlier program doesn't tell
+		default: // The first release supports version 1 and doesn't report it.
 			add(r.NodeId, atollpb.NodeRole_NODE_ROLE_DATA, max(r.FormatVersion, 1))
 		}
 	}
 	return list
 }
 
-// runFormatUpgrade tells the leader which format version this node's program reads, or, while this node leads, raises the cluster's once every node has told.
+// runFormatUpgrade raises the cluster's format version once every node supports the newest one. A follower periodically
+// reports its version to the leader, and the leader proposes the change.
 func (c *Controller) runFormatUpgrade(ctx context.Context) {
 	for ctx.Err() == nil {
 		leader := c.node.LeaderChanged()
@@ -140,7 +145,8 @@ func (c *Controller) runFormatUpgrade(ctx context.Context) {
 	}
 }
 
-// raiseFormat proposes the latest format version if no node of the state is behind. The command is refused if others are there by then.
+// raiseFormat proposes the newest format version if no node is behind. The command lists the nodes that were checked,
+// and the state machine refuses it if another node has registered in the meantime.
 func (c *Controller) raiseFormat(ctx context.Context, term uint64, state *raftfsm.State) {
 	list := c.behind(state)
 	c.logBehind(state, list)
@@ -156,7 +162,7 @@ func (c *Controller) raiseFormat(ctx context.Context, term uint64, state *raftfs
 	}
 }
 
-// logBehind logs from time to time whom the latest format version waits for.
+// logBehind periodically logs the nodes that block the format upgrade.
 func (c *Controller) logBehind(state *raftfsm.State, list []Behind) {
 	ids := make([]string, len(list))
 	for i, b := range list {

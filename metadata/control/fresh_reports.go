@@ -7,14 +7,14 @@ import (
 	"github.com/atolldb/atoll/internal/retry"
 )
 
-// ReportsNow is Reports for who compares what the live nodes have: each has gathered its report since the call. That takes as long as two reports, or until a
-// node that has ended isn't live any more.
+// ReportsNow is like Reports, but each live node's report was collected after the call began. Use it to compare the
+// nodes' logs. It waits for two reports of each node, or until the node no longer counts as live.
 func (c *Controller) ReportsNow(ctx context.Context) ([]Report, error) {
 	return freshReports(ctx, c.Reports)
 }
 
-// freshReports waits for two reports of each live node. The first one may have been gathered before the call and have come after it; a node gathers the second once
-// the first is answered.
+// freshReports waits for two reports of each live node. The first may have been collected before the call and arrived
+// after it. A node collects the second only after the first was answered, so the second is fresh.
 func freshReports(ctx context.Context, read func(context.Context) ([]Report, error)) ([]Report, error) {
 	for since, first := time.Now(), true; ; {
 		asked := time.Now()
@@ -24,7 +24,8 @@ func freshReports(ctx context.Context, read func(context.Context) ([]Report, err
 		}
 		waits := false
 		for _, r := range reports {
-			came := asked.Add(-r.Age - time.Millisecond) // at the earliest; an age may come in whole milliseconds
+			// The earliest possible arrival time: Age may have been rounded down to milliseconds.
+			came := asked.Add(-r.Age - time.Millisecond)
 			waits = waits || r.Live && !came.After(since)
 		}
 		switch {

@@ -11,22 +11,23 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// GroupState is what the metadata leader knows of a group beyond its record, so it begins anew with each leader. It is empty but for GroupId where
-// the group has no record.
+// GroupState is the metadata leader's in-memory knowledge of a group. It starts empty with each new leader. For a group
+// without a record, only GroupId is set.
 //
-// Members has every node of the group, by id: Contact says whether its process answers the leader (ContactMs: for how long that has been so), and from
-// Member on there is what it told last, ToldMs ago: the end of its log (Written), the lowest epoch that it obeys, whether it is Stopping, and why it is
-// Unfit to lead. Promised says that it has ended the present epoch.
+// Members lists the group's nodes, sorted by id. Contact says whether the leader can reach the node, and ContactMs for
+// how long that has been so. Member, Written (the end of its log), Obeys (the lowest epoch that it accepts), Stopping
+// and Unfit (why it should not lead) come from the node's last heartbeat, which is ToldMs old. Promised means that the
+// node has promised to end the current epoch.
 //
-// Last is the newest change of the primary under this leader: its Cause (see there) and the Reason in words, From whom To whom, when it was noticed
-// (NoticedMs, Unix milliseconds) and how many microseconds later members had promised, the new primary was chosen, and the change decided. Epoch is 0 while it
-// is under way, Failed says why nothing came of it, and Lost counts the entries that the former primary had told of and its successor hasn't.
-// Unless LostExact is set, that is a lower bound.
+// Last describes the latest failover or switchover under this leader: its Cause and Reason, and the old and the new
+// primary (From and To). NoticedMs is when it began, in Unix milliseconds. PromisedUs, ChosenUs and DecidedUs are the
+// microseconds from then until the end of each phase. Epoch is 0 while it is in progress, and Failed says why it was
+// aborted. Lost counts the entries that only the old primary has; it is a lower bound unless LostExact is set.
 //
-// Stuck says why a group without a primary that answers can't get another one.
+// Stuck says why a group without a working primary can't get a new one.
 type GroupState = atollpb.GroupState
 
-// Group returns what the leader knows of a group, wherever that leader is. The error is consensus.ErrNoLeader.
+// Group returns the leader's state of a group; a follower asks the leader. Errors wrap consensus.ErrNoLeader.
 func (c *Controller) Group(ctx context.Context, id uint32) (*GroupState, error) {
 	if _, ok := c.lead(); ok {
 		return c.localGroupState(id), nil
@@ -36,7 +37,7 @@ func (c *Controller) Group(ctx context.Context, id uint32) (*GroupState, error) 
 		return nil, err
 	}
 	s, err := leader.Group(ctx, &atollpb.GroupRequest{ClusterId: c.node.ClusterID(), GroupId: id})
-	if status.Code(err) == codes.Unimplemented { // the leader runs the first release, which doesn't watch groups
+	if status.Code(err) == codes.Unimplemented { // The leader runs the first release, which has no failover.
 		return &GroupState{GroupId: id}, nil
 	}
 	if err != nil {
@@ -45,7 +46,7 @@ func (c *Controller) Group(ctx context.Context, id uint32) (*GroupState, error) 
 	return s, nil
 }
 
-// HandleGroup answers Consensus.Group.
+// HandleGroup implements the Consensus.Group RPC, by which followers fetch the leader's state of a group.
 func (c *Controller) HandleGroup(_ context.Context, r *atollpb.GroupRequest) (*atollpb.GroupState, error) {
 	if r.ClusterId != c.node.ClusterID() {
 		return nil, status.Error(codes.FailedPrecondition, consensus.ErrForeign.Error())

@@ -8,12 +8,13 @@ import (
 	"github.com/atolldb/atoll/raftfsm"
 )
 
-// runFailover has a keeper see to each group with a record while this node leads.
+// runFailover runs the groups' failover controllers whenever this node is the Raft leader, until ctx ends.
 func (c *Controller) runFailover(ctx context.Context) {
 	for ctx.Err() == nil {
 		leader := c.node.LeaderChanged()
 		if id, _, ok := c.node.Leader(); ok && id == c.node.NodeID() {
-			// A read waits until everything of earlier terms is applied: a primary that the leader before has proposed is decided then.
+			// A linearizable read waits until all entries of earlier terms are applied. After it, any primary that the
+			// previous leader proposed is either in the state or will never be committed.
 			if _, err := c.node.Read(ctx); err == nil {
 				if term, ok := c.lead(); ok {
 					c.runFailoverInTerm(ctx, term)
@@ -31,7 +32,7 @@ func (c *Controller) runFailover(ctx context.Context) {
 	}
 }
 
-// runFailoverInTerm has keepers for one term, and returns when it is over.
+// runFailoverInTerm runs a failover controller for each group that has a record, and returns when the Raft term ends.
 func (c *Controller) runFailoverInTerm(ctx context.Context, term uint64) {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -60,7 +61,7 @@ func (c *Controller) runFailoverInTerm(ctx context.Context, term uint64) {
 	}
 }
 
-// newFailoverController makes the keeper of a group, whom questions of this term find from now on.
+// newFailoverController creates a group's controller, and registers it so that requests in this term can find it.
 func (c *Controller) newFailoverController(term uint64, id uint32) *failoverController {
 	fc := &failoverController{
 		id: id, cluster: c.node.ClusterID(), log: c.log.With("group", id), dialer: newDialer(c.config.DialOptions), counts: &c.failoverCounts, promotionMax: c.config.PromotionMax,
@@ -69,7 +70,7 @@ func (c *Controller) newFailoverController(term uint64, id uint32) *failoverCont
 			return c.node.ProposeInTerm(ctx, term, command)
 		},
 	}
-	fc.init()
+	fc.setup()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.failovers == nil {
@@ -79,7 +80,7 @@ func (c *Controller) newFailoverController(term uint64, id uint32) *failoverCont
 	return fc
 }
 
-// failoverOf returns the keeper of a group in a term, nil if there is none yet.
+// failoverOf returns a group's failover controller for a Raft term, or nil if it has not been started.
 func (c *Controller) failoverOf(term uint64, id uint32) *failoverController {
 	c.mu.Lock()
 	defer c.mu.Unlock()

@@ -13,16 +13,16 @@ import (
 const (
 	redialMin    = 25 * time.Millisecond
 	redialMax    = time.Second
-	probeTimeout = 300 * time.Millisecond // to find out whether a process is gone
+	probeTimeout = 300 * time.Millisecond // How long a failover waits for the probe of whether the primary's process is gone.
 )
 
-// liveness is what the leader knows of a node's process.
+// liveness is what the metadata leader knows about a data node from the node's stream of heartbeats.
 type liveness struct {
 	contact atollpb.Contact
-	since   time.Time // it has been so
+	since   time.Time // When contact last changed.
 	last    *atollpb.AttendResponse
 	lastAt  time.Time
-	conn    *nodeConn // while it answers
+	conn    *nodeConn // The connection of the stream, or nil while there is no stream.
 	stop    context.CancelFunc
 }
 
@@ -40,7 +40,8 @@ func (a *liveness) setContact(c atollpb.Contact) {
 	}
 }
 
-// watchNodes attends every node of the record, and no other.
+// watchNodes starts a liveness stream for each node of the record that has none, and stops the streams of nodes that
+// have left the group.
 func (fc *failoverController) watchNodes(ctx context.Context, r group.Record) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
@@ -62,7 +63,8 @@ func (fc *failoverController) watchNodes(ctx context.Context, r group.Record) {
 	}
 }
 
-// watchNode keeps a connection to a node's process. When it ends the next attempt comes at once, and tells whether the process is gone.
+// watchNode keeps a liveness stream to a node open until ctx ends. When an established stream breaks, it reconnects at
+// once, because a refused connection shows that the process is gone. Repeated failures are retried with backoff.
 func (fc *failoverController) watchNode(ctx context.Context, id string) {
 	backoff := retry.Backoff{Min: redialMin, Max: redialMax}
 	for first := true; ctx.Err() == nil; first = false {
@@ -75,7 +77,8 @@ func (fc *failoverController) watchNode(ctx context.Context, id string) {
 	}
 }
 
-// streamLiveness listens to a node's process until the connection ends, and reports whether the process has said anything.
+// streamLiveness connects to a node and receives its heartbeats until the stream ends. It reports whether any heartbeat
+// arrived.
 func (fc *failoverController) streamLiveness(ctx context.Context, id string) (answered bool) {
 	fc.mu.Lock()
 	promiseCount := fc.promiseCount
@@ -96,7 +99,8 @@ func (fc *failoverController) streamLiveness(ctx context.Context, id string) (an
 	return answered
 }
 
-// streamEnded notes how an attempt to listen to a node has ended. One that began before the newest promise says nothing of whether the process is gone since.
+// streamEnded records the outcome of a liveness stream. promiseCount is the controller's count from before the attempt.
+// A refused connection counts for the failover only if no promise has arrived since then (see group.Watch.Heard).
 func (fc *failoverController) streamEnded(id string, answered, refused bool, promiseCount uint64) {
 	_, r, ok := fc.record()
 	fc.mu.Lock()
@@ -107,7 +111,7 @@ func (fc *failoverController) streamEnded(id string, answered, refused bool, pro
 	}
 	a.conn = nil
 	switch {
-	case answered: // the next attempt, which comes now, will tell
+	case answered: // A working stream broke. The next attempt shows whether the process is gone.
 	case refused:
 		changed := a.contact != atollpb.Contact_CONTACT_REFUSED
 		a.setContact(atollpb.Contact_CONTACT_REFUSED)
@@ -124,7 +128,7 @@ func (fc *failoverController) streamEnded(id string, answered, refused bool, pro
 	}
 }
 
-// heartbeatReceived notes what a process says.
+// heartbeatReceived stores a node's heartbeat, and wakes the controller if the node's status has changed.
 func (fc *failoverController) heartbeatReceived(id string, l *nodeConn, heartbeat *atollpb.AttendResponse) {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
@@ -141,7 +145,8 @@ func (fc *failoverController) heartbeatReceived(id string, l *nodeConn, heartbea
 	}
 }
 
-// liveHeartbeat returns the last word of a member whose process answers, nil if it doesn't.
+// liveHeartbeat returns a member's last heartbeat. It returns nil if the node is unreachable, or responds with another
+// incarnation or boot id. The caller must hold mu.
 func (fc *failoverController) liveHeartbeat(m group.Member) *atollpb.AttendResponse {
 	a := fc.nodes[m.Node]
 	if a == nil || a.contact != atollpb.Contact_CONTACT_ANSWERS || group.MemberOf(a.last.Member) != m {

@@ -10,13 +10,14 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// reading counts the data nodes, as the leader sees them.
+// reading holds the counts of data nodes and groups for one scrape of the leader's metrics.
 type reading struct {
 	registered, live, serving int
-	groups, led               int // all of them, and those whose primary is live and serves
+	groups, led               int // The number of groups, and of those whose primary is live and serving.
 }
 
-// Metrics returns the collectors of the controller that controller returns at a scrape. Only the leader tells anything.
+// Metrics returns this package's Prometheus collectors. They call controller at each scrape. Except for the count of
+// failovers, only the leader reports values.
 func Metrics(controller func() *Controller) []prometheus.Collector {
 	of := metric.Of[reading]
 	return []prometheus.Collector{clocks(controller), groups(controller), inSync(controller), failovers(controller), backups(controller), metric.New(nil, func(emit func(reading, ...string)) {
@@ -84,7 +85,7 @@ func groups(controller func() *Controller) prometheus.Collector {
 	)
 }
 
-// inSyncReading is a group's live members of the in-sync set, and how many it needs.
+// inSyncReading holds the number of live members in a group's in-sync set, and the group's min_insync.
 type inSyncReading struct{ live, needed int }
 
 func inSync(controller func() *Controller) prometheus.Collector {

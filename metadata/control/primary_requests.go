@@ -15,10 +15,12 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// confirmTimeout bounds how long the other metadata nodes may take to say that they follow this one.
+// confirmTimeout bounds the check that a majority of the metadata nodes still follows this leader.
 const confirmTimeout = time.Second
 
-// route returns the keeper of a group on the leader. On another node leader is the one to ask; forwarded says that another node has taken this one for it.
+// route decides where a data node's request for a group is handled. On the Raft leader it returns the group's failover
+// controller and the term. On a follower it returns a client of the leader, unless the request was already forwarded
+// once. Errors are gRPC statuses.
 func (c *Controller) route(clusterID string, id uint32, forwarded bool) (fc *failoverController, term uint64, leader atollpb.MetadataClient, err error) {
 	if clusterID != c.node.ClusterID() {
 		return nil, 0, nil, status.Error(codes.FailedPrecondition, consensus.ErrForeign.Error())
@@ -43,7 +45,8 @@ func (c *Controller) route(clusterID string, id uint32, forwarded bool) (fc *fai
 	return fc, term, nil, nil
 }
 
-// HandleLease answers Metadata.Lease, or has the leader do so.
+// HandleLease implements the Metadata.Lease RPC, by which a primary renews its lease. A follower forwards it to the
+// leader.
 func (c *Controller) HandleLease(ctx context.Context, r *atollpb.LeaseRequest) (*atollpb.LeaseResponse, error) {
 	fc, term, leader, err := c.route(r.ClusterId, r.GroupId, r.Forwarded)
 	if err != nil {
@@ -64,7 +67,8 @@ func (c *Controller) HandleLease(ctx context.Context, r *atollpb.LeaseRequest) (
 	return &atollpb.LeaseResponse{Confirmed: fc.grantLease(r)}, nil
 }
 
-// grantLease gives the primary its lease, unless its epoch is over or about to be. The majority has been heard since the question.
+// grantLease renews the primary's lease, unless its epoch has ended or a successor has been proposed. The caller must
+// have confirmed its Raft leadership after the request arrived.
 func (fc *failoverController) grantLease(r *atollpb.LeaseRequest) bool {
 	_, record, ok := fc.record()
 	if !ok || group.MemberOf(r.Primary) != record.Primary {
@@ -81,7 +85,8 @@ func (fc *failoverController) grantLease(r *atollpb.LeaseRequest) bool {
 	return ok
 }
 
-// HandleChangeGroup answers Metadata.ChangeGroup, or has the leader do so.
+// HandleChangeGroup implements the Metadata.ChangeGroup RPC, by which a primary adds or removes an in-sync member. A
+// follower forwards it to the leader.
 func (c *Controller) HandleChangeGroup(ctx context.Context, r *atollpb.ChangeGroupRequest) (*atollpb.ChangeGroupResponse, error) {
 	fc, _, leader, err := c.route(r.ClusterId, r.GroupId, r.Forwarded)
 	if err != nil {
@@ -105,7 +110,8 @@ func (c *Controller) HandleChangeGroup(ctx context.Context, r *atollpb.ChangeGro
 	return &atollpb.ChangeGroupResponse{Revision: result.Revision}, nil
 }
 
-// unavailable returns the status of a change that wasn't refused: DeadlineExceeded says that it may have happened, and Unavailable that it hasn't.
+// unavailable converts the error of a failed proposal to a gRPC status. DeadlineExceeded means that the change may have
+// been committed, and Unavailable that it was not.
 func unavailable(err error) error {
 	if errors.Is(err, consensus.ErrIndeterminate) {
 		return status.Error(codes.DeadlineExceeded, err.Error())
@@ -113,7 +119,7 @@ func unavailable(err error) error {
 	return status.Error(codes.Unavailable, err.Error())
 }
 
-// requestedChange returns the change that a primary asks for, or why it isn't proposed.
+// requestedChange validates a primary's request and returns the change to propose, or the reason for refusing it.
 func (fc *failoverController) requestedChange(r *atollpb.ChangeGroupRequest) (c group.Change, refused string) {
 	_, record, _ := fc.record()
 	c = group.Change{Revision: r.RecordRevision, Member: group.MemberOf(r.Member)}

@@ -159,7 +159,7 @@ func (r *rig) cuts(steps int, after bool) {
 
 var errCut = errors.New("the leader has ended")
 
-// leads starts a metadata leader's keeper, which ends with the returned function.
+// leads starts a metadata leader's failover controller, which ends with the returned function.
 func (r *rig) leads() (fc *failoverController, end func()) {
 	ctx, cancel := context.WithCancel(r.t.Context())
 	out := io.Discard
@@ -177,7 +177,7 @@ func (r *rig) leads() (fc *failoverController, end func()) {
 			return r.apply(c)
 		},
 	}
-	fc.init()
+	fc.setup()
 	r.mu.Lock()
 	r.end = cancel
 	r.mu.Unlock()
@@ -309,7 +309,7 @@ func (n *fake) Promise(ctx context.Context, r *atollpb.PromiseRequest) (*atollpb
 	}, nil
 }
 
-// until waits, for a minute of the bubble's time, and returns how long it took. It looks only while the keeper rests, so it never sees half of a step.
+// until waits, for a minute of the bubble's time, and returns how long it took. It looks only while the failover controller rests, so it never sees half of a step.
 func (r *rig) until(what string, ok func() bool) time.Duration {
 	r.t.Helper()
 	began := time.Now()
@@ -328,7 +328,7 @@ func (r *rig) leases(fc *failoverController, d time.Duration) {
 		record := r.record()
 		fc.grantLease(&atollpb.LeaseRequest{Primary: record.Primary.Message(), Epoch: record.Epoch, RecordRevision: record.Revision})
 	}
-	bubbletest.Wait() // timers of the keeper and of the nodes fire at this very moment
+	bubbletest.Wait() // timers of the failover controller and of the nodes fire at this very moment
 }
 
 // settles checks that the group has a primary whose epoch everybody obeys, and stays so.

@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// Run lets the controllers act while this node leads, until the context ends.
+// Run runs the controllers until ctx ends. They act only while this node is the Raft leader.
 func (c *Controller) Run(ctx context.Context) {
 	var wg sync.WaitGroup
 	defer wg.Wait()
@@ -39,7 +39,7 @@ func (c *Controller) Run(ctx context.Context) {
 	}
 }
 
-// step does what the state and the reports of one term call for.
+// step runs the controllers that are driven by reports once. Their proposals are valid only in the given Raft term.
 func (c *Controller) step(ctx context.Context, term uint64) {
 	state := c.node.State()
 	reports := c.localReports(&atollpb.ReportsRequest{})
@@ -48,7 +48,8 @@ func (c *Controller) step(ctx context.Context, term uint64) {
 	c.purge(ctx, term, state, reports)
 }
 
-// endGraces makes tombstones of the namespaces whose time in grace is over.
+// endGraces turns deleted namespaces into tombstones once their grace period, in which they can be undeleted, has
+// expired.
 func (c *Controller) endGraces(ctx context.Context, term uint64, state *raftfsm.State, reports []Report) {
 	ids, slow := graceOver(state, time.Now(), reports)
 	if slow.node != "" && c.slowClock != slow.node {
@@ -61,16 +62,16 @@ func (c *Controller) endGraces(ctx context.Context, term uint64, state *raftfsm.
 	}
 }
 
-// slowClock is a data node's that is behind the leader's.
+// slowClock names a data node whose clock is behind the leader's, and says by how much.
 type slowClock struct {
 	node string
 	by   time.Duration
 }
 
-// graceOver returns the namespaces whose time in grace is over by the leader's clock and by those of the live data nodes:
-// a purge can't be undone, and a leader whose clock is a day ahead would do it a day too soon. There are none while one of
-// these nodes has yet to report, or a primary is down, without which no row is purged. A clock is named if a namespace
-// waits for it that was due clockSkewMax ago.
+// graceOver returns the deleted namespaces whose grace period has expired both by the leader's clock and by the clock
+// of every live data node. A purge can't be undone, so a leader whose clock runs ahead must not decide alone. It
+// returns none while a live node has not reported yet, or while a primary is down, because only a primary can purge
+// rows. slow is set if a node's clock delays a namespace by more than clockSkewMax.
 func graceOver(state *raftfsm.State, now time.Time, reports []Report) (ids []uint64, slow slowClock) {
 	for _, r := range reports {
 		if !r.Live && r.NodeId != state.GroupOf(r.NodeId).GetPrimary() {
@@ -96,13 +97,14 @@ func graceOver(state *raftfsm.State, now time.Time, reports []Report) (ids []uin
 	return ids, slowClock{}
 }
 
-// propose hands a decision to the log. A refusal means that the state has moved on since.
+// propose submits a command to Raft in the given term, and reports whether it was applied. A refusal is normal: it
+// means that the state has changed since the controller read it.
 func (c *Controller) propose(ctx context.Context, term uint64, command raftfsm.Command) bool {
 	_, err := c.node.ProposeInTerm(ctx, term, command)
 	return c.succeeded(ctx, command, err)
 }
 
-// succeeded reports whether a decision had its effect, and logs why not.
+// succeeded reports whether err is nil, and logs the error otherwise. Expected errors are logged at debug level.
 func (c *Controller) succeeded(ctx context.Context, command raftfsm.Command, err error) bool {
 	var refusal *raftfsm.Error
 	switch {
@@ -116,7 +118,8 @@ func (c *Controller) succeeded(ctx context.Context, command raftfsm.Command, err
 	return false
 }
 
-// stepLegacyPromotions goes on with the planned promotion of each group without a record that has one under way.
+// stepLegacyPromotions advances the pending promotions of groups that have no record, and therefore no failover
+// controller.
 func (c *Controller) stepLegacyPromotions(ctx context.Context, term uint64, state *raftfsm.State, reports []Report) {
 	seen := c.promotions
 	c.promotions = map[uint64]time.Time{}
@@ -134,8 +137,8 @@ func (c *Controller) stepLegacyPromotions(ctx context.Context, term uint64, stat
 	}
 }
 
-// stepLegacyPromotion completes the planned promotion under way in a group once the target has all that the quiesced primary
-// wrote, and ends it when that takes too long.
+// stepLegacyPromotion completes a group's pending promotion once the target has the whole log of the primary, which has
+// stopped taking writes. It aborts the promotion after PromotionMax.
 func (c *Controller) stepLegacyPromotion(ctx context.Context, term uint64, group *atollpb.Group, since time.Time, reports []Report) {
 	p := group.Promotion
 	primary, target := find(reports, group.Primary), find(reports, p.Target)
@@ -164,10 +167,10 @@ func find(reports []Report, id string) *atollpb.NodeReport {
 	return reports[i].NodeReport
 }
 
-// caughtUp reports whether the primary has quiesced for the group's promotion and the target has applied and
-// fsynced its log to the end, with the end's index. What was fsynced before an acknowledgement must outlive a
-// power cut of the new primary too. A quiesced primary stays so while the promotion lasts, so an
-// old report of it is as good as a new one.
+// caughtUp reports whether the primary has stopped writing for the pending promotion, and the target has applied and
+// fsynced the primary's whole log. It also returns the log's last index. The fsync is needed because writes that were
+// acknowledged as fsynced must survive a power cut of the new primary too. The primary stays stopped for the whole
+// promotion, so the age of its report doesn't matter.
 func caughtUp(group *atollpb.Group, primary, target *atollpb.NodeReport) (uint64, bool) {
 	final := primary.GetWritten()
 	switch {
@@ -184,8 +187,8 @@ func caughtUp(group *atollpb.Group, primary, target *atollpb.NodeReport) (uint64
 	return final.GetIndex(), true
 }
 
-// purge writes reported purges into tombstones, and drops those that every registered node has purged. One
-// step proposes a bounded part of what there is: a promotion must not wait behind a thousand deletions.
+// purge records which nodes have purged the data of deleted namespaces, and drops the tombstones that every registered
+// node has purged. Each command covers at most purgeMax namespaces, so that a mass deletion can't delay a promotion.
 func (c *Controller) purge(ctx context.Context, term uint64, state *raftfsm.State, reports []Report) {
 	for _, r := range reports {
 		if ids := purged(state, r); len(ids) > 0 {
@@ -197,7 +200,7 @@ func (c *Controller) purge(ctx context.Context, term uint64, state *raftfsm.Stat
 	}
 	ids := droppable(state)
 	if len(ids) == 0 {
-		c.purgeRevision = state.Revision() // only another state can have more
+		c.purgeRevision = state.Revision() // Skip the search until the state changes.
 		return
 	}
 	if c.propose(ctx, term, &raftfsm.DropTombstones{IDs: ids}) {
@@ -205,8 +208,8 @@ func (c *Controller) purge(ctx context.Context, term uint64, state *raftfsm.Stat
 	}
 }
 
-// purged returns the tombstones that a node has purged and that don't say so yet. A node reports a purge
-// until its view has it, so these are few.
+// purged returns the deleted namespaces that a node reports as purged, but whose tombstones don't record that yet. A
+// node stops reporting a purge once it sees it recorded, so the list is short.
 func purged(state *raftfsm.State, r Report) []uint64 {
 	var ids []uint64
 	for _, id := range r.PurgedNamespaces {
@@ -225,8 +228,9 @@ func purged(state *raftfsm.State, r Report) []uint64 {
 	return ids
 }
 
-// droppable returns tombstones that no registered node has yet to purge. While a primary isn't registered, which is so after a restore,
-// there are none: its rows would be nobody's.
+// droppable returns the tombstones that every registered node has purged. It returns none while a primary is not
+// registered, as after a restore from a backup: that node may still hold rows, and without the tombstone nothing would
+// ever delete them.
 func droppable(state *raftfsm.State) []uint64 {
 	for group := range state.Groups() {
 		if state.Node(group.Primary) == nil {

@@ -11,11 +11,12 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// catchUpTimeout is how long a planned hand-over may hold writes for: the target gets the last of the primary's log in that time.
+// catchUpTimeout bounds each of the two phases in which a switchover blocks writes: stopping the primary, and waiting
+// for the target to receive the rest of the log.
 const catchUpTimeout = time.Second
 
-// stepSwitchover goes on with the planned promotion of a group. It waits until the target may lead, and only then has the primary stop. acted is false where there
-// is nothing to do but wait.
+// stepSwitchover advances the group's pending switchover. The primary keeps taking writes until the target is ready to
+// lead. acted is false if there is nothing to do but wait, and busy is true if the step must be retried.
 func (fc *failoverController) stepSwitchover(ctx context.Context, r group.Record, p *atollpb.Promotion) (acted, busy bool) {
 	fc.mu.Lock()
 	_, failed := fc.failed[p.Revision]
@@ -27,13 +28,13 @@ func (fc *failoverController) stepSwitchover(ctx context.Context, r group.Record
 	replaces := r.Failover == group.Off && fc.watch.Gone && r.MayLead(memberOf(r, p.Target)) && fc.liveHeartbeat(memberOf(r, p.Target)) != nil
 	fc.mu.Unlock()
 	switch {
-	case failed: // the primary goes on in a new epoch, which ends the promotion too
+	case failed: // The failover logic now gives the primary a new epoch, which also clears the promotion.
 		return false, false
 	case why == "":
 		return true, !fc.switchOver(ctx, r, p)
 	case replaces:
 		return true, !fc.replaceGonePrimary(ctx, r, p)
-	case unknown: // the leader before may have had the primary stop already, for this target
+	case unknown: // Wait for first contact: the previous leader may already have stopped the primary for this switchover.
 		return true, true
 	case time.Since(since) < fc.promotionMax:
 		return false, false
@@ -42,13 +43,13 @@ func (fc *failoverController) stepSwitchover(ctx context.Context, r group.Record
 	return true, false
 }
 
-// contactUnknown reports whether the leader doesn't know yet if a node answers. It is called with mu.
+// contactUnknown reports whether the first attempt to reach a node is still in progress. The caller must hold mu.
 func (fc *failoverController) contactUnknown(id string) bool {
 	a := fc.nodes[id]
 	return a != nil && a.contact == atollpb.Contact_CONTACT_UNSPECIFIED
 }
 
-// switchoverBlocker says why a node can't take over now; empty: it can. It is called with mu.
+// switchoverBlocker returns why target can't take over now, or "" if it can. The caller must hold mu.
 func (fc *failoverController) switchoverBlocker(r group.Record, target string) string {
 	m := memberOf(r, target)
 	switch {
@@ -64,15 +65,16 @@ func (fc *failoverController) switchoverBlocker(r group.Record, target string) s
 	return ""
 }
 
-// switchOver has the primary stop and the target take over all of its log. Where that fails, the primary gets a new epoch at once. It reports whether a new epoch
-// has begun.
+// switchOver stops the primary, waits for the target to receive its whole log, and proposes the target as the new
+// primary. If the target doesn't catch up in time, the old primary gets a new epoch instead, so that writes resume. It
+// returns false if the step must be retried.
 func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p *atollpb.Promotion) bool {
 	fc.recordStart(r, Planned, fmt.Sprintf("node %s is to lead", p.Target))
 	timeout := fc.scale.Of(catchUpTimeout)
 	wait, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	stopped, err := fc.requestPromise(wait, r.Primary.Node, &atollpb.PromiseRequest{Epoch: r.Epoch})
-	if err != nil { // it may have promised all the same: then it says so, and gets a new epoch
+	if err != nil { // If the primary promised despite the error, its next heartbeat shows that, and it gets a new epoch.
 		fc.abortSwitchover(ctx, r, p, fmt.Sprintf("the primary, node %s, hasn't stopped: %v", r.Primary.Node, err))
 		return true
 	}
@@ -93,8 +95,9 @@ func (fc *failoverController) switchOver(ctx context.Context, r group.Record, p 
 	return fc.proposePrimary(ctx, r.Epoch, "")
 }
 
-// replaceGonePrimary does for an operator what a group with failover does by itself: the primary's process has ended. The target promises first, and so leads unless another
-// member has more.
+// replaceGonePrimary carries out an operator's promotion when failover is off and the primary's process has ended. It
+// runs an ordinary failover, but asks the target for its promise first, so the target wins unless another member has a
+// longer log.
 func (fc *failoverController) replaceGonePrimary(ctx context.Context, r group.Record, p *atollpb.Promotion) bool {
 	reason := fmt.Sprintf("node %s is to lead, and the process of node %s is gone", p.Target, r.Primary.Node)
 	fc.recordStart(r, Planned, reason)
@@ -107,13 +110,14 @@ func (fc *failoverController) replaceGonePrimary(ctx context.Context, r group.Re
 	return fc.failOver(ctx, r, Planned, reason)
 }
 
-// replaceable reports whether a node may take the place of a primary that is gone, though failover is off: the group's keeper looks whether it is.
+// replaceable reports whether target could replace a dead primary in a group whose failover is off. The failover
+// controller checks later that the primary's process has really ended.
 func replaceable(g *atollpb.Group, target string) bool {
 	r, ok := group.RecordOf(g)
 	return ok && r.Failover == group.Off && r.MayLead(memberOf(r, target))
 }
 
-// abortSwitchover ends a promotion that hasn't made the primary stop.
+// abortSwitchover records why a switchover failed, and removes the pending promotion from the metadata.
 func (fc *failoverController) abortSwitchover(ctx context.Context, r group.Record, p *atollpb.Promotion, why string) {
 	fc.recordSwitchoverFailure(r, p, why)
 	if _, err := fc.propose(ctx, &raftfsm.AbortPromotion{PromotionRevision: p.Revision}); err != nil {
@@ -121,7 +125,7 @@ func (fc *failoverController) abortSwitchover(ctx context.Context, r group.Recor
 	}
 }
 
-// recordSwitchoverFailure notes why a promotion comes to nothing.
+// recordSwitchoverFailure stores and logs why a switchover failed, and delays the next automatic switchover.
 func (fc *failoverController) recordSwitchoverFailure(r group.Record, p *atollpb.Promotion, why string) {
 	fc.recordStart(r, Planned, fmt.Sprintf("node %s is to lead", p.Target))
 	fc.mu.Lock()
@@ -131,10 +135,11 @@ func (fc *failoverController) recordSwitchoverFailure(r group.Record, p *atollpb
 	}
 	fc.failed[p.Revision], fc.last.Failed = why, why
 	fc.autoSwitchoverAt = time.Now().Add(fc.autoSwitchoverBackoff.Next())
-	fc.log.Warn("the hand-over was given up", "target", p.Target, "primary", r.Primary.Node, "why", why)
+	fc.log.Warn("the switchover was aborted", "target", p.Target, "primary", r.Primary.Node, "why", why)
 }
 
-// beginAutoSwitchover begins a hand-over from a primary that is about to end, unfit, or draining.
+// beginAutoSwitchover begins a switchover if the primary is draining, stopping or unfit to lead, and another node can
+// take over.
 func (fc *failoverController) beginAutoSwitchover(ctx context.Context, r group.Record) {
 	fc.mu.Lock()
 	why, target := fc.autoSwitchoverReason(r), fc.bestSuccessor(r, r.Primary.Node)
@@ -143,13 +148,14 @@ func (fc *failoverController) beginAutoSwitchover(ctx context.Context, r group.R
 	if why == "" || target == "" || wait > 0 {
 		return
 	}
-	fc.log.Info("the primary hands over", "primary", r.Primary.Node, "to", target, "why", why)
+	fc.log.Info("beginning an automatic switchover", "primary", r.Primary.Node, "to", target, "why", why)
 	if _, err := fc.propose(ctx, &raftfsm.BeginPromotion{Target: target}); err != nil {
-		fc.log.Debug("the hand-over doesn't begin", "err", err)
+		fc.log.Debug("can't begin the switchover", "err", err)
 	}
 }
 
-// autoSwitchoverReason says why another node should lead in the primary's place; empty: none should. With failover off only an operator's word counts.
+// autoSwitchoverReason returns why the primary should be replaced by a switchover, or "" if it should stay. With
+// failover off, only draining by an operator counts. The caller must hold mu.
 func (fc *failoverController) autoSwitchoverReason(r group.Record) string {
 	heartbeat := fc.liveHeartbeat(r.Primary)
 	switch {
@@ -163,7 +169,8 @@ func (fc *failoverController) autoSwitchoverReason(r group.Record) string {
 	return heartbeat.Unfit
 }
 
-// bestSuccessor returns the node that can take over with the least delay; empty: none can. It is called with mu.
+// bestSuccessor returns the healthy in-sync node with the most up-to-date log, other than except, or "" if there is
+// none. The caller must hold mu.
 func (fc *failoverController) bestSuccessor(r group.Record, except string) string {
 	best, end := "", group.Position{}
 	for _, n := range r.Nodes {

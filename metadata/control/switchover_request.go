@@ -14,7 +14,9 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// HandleHandOver answers Metadata.HandOver, or has the leader do so. It begins a planned promotion, which the group's keeper carries out, and waits for its end.
+// HandleHandOver implements the Metadata.HandOver RPC, by which a data node requests or aborts a switchover. It records
+// the promotion in the metadata, and waits until the failover controller has carried it out. A follower forwards the
+// request to the leader.
 func (c *Controller) HandleHandOver(ctx context.Context, r *atollpb.HandOverRequest, o consensus.ProposeOptions) (*atollpb.HandOverResponse, error) {
 	g := c.node.State().GroupOf(r.NodeId)
 	fc, _, leader, err := c.route(r.ClusterId, g.GetId(), r.Forwarded)
@@ -30,7 +32,7 @@ func (c *Controller) HandleHandOver(ctx context.Context, r *atollpb.HandOverRequ
 	}
 	if r.Abort {
 		if g.Promotion == nil {
-			return refused("no hand-over is under way")
+			return refused("no switchover is in progress")
 		}
 		_, err := c.node.Propose(ctx, &raftfsm.AbortPromotion{PromotionRevision: g.Promotion.Revision}, o)
 		return fc.switchoverResponse(g.Primary, "", err)
@@ -39,14 +41,14 @@ func (c *Controller) HandleHandOver(ctx context.Context, r *atollpb.HandOverRequ
 	if why != "" {
 		return refused("%s", why)
 	}
-	if target == "" { // the asking node has been relieved already
+	if target == "" { // The switchover is not needed, or has already happened.
 		return fc.switchoverResponse("", "", nil)
 	}
 	target, begun, err := c.beginPromotion(ctx, fc, target, r.Target == "", o)
 	if err != nil {
 		return fc.switchoverResponse(target, "", err)
 	}
-	fc.log.Info("a hand-over is asked for", "to", target, "by", r.NodeId, "reason", r.Reason)
+	fc.log.Info("a switchover was requested", "to", target, "by", r.NodeId, "reason", r.Reason)
 	wait := c.config.PromotionMax
 	if r.TimeoutMs > 0 {
 		wait = min(wait, time.Duration(r.TimeoutMs)*time.Millisecond)
@@ -55,14 +57,15 @@ func (c *Controller) HandleHandOver(ctx context.Context, r *atollpb.HandOverRequ
 		return fc.switchoverResponse(target, fc.switchoverFailure(begun), nil)
 	}
 	_, err = c.node.Propose(context.WithoutCancel(ctx), &raftfsm.AbortPromotion{PromotionRevision: begun}, o)
-	if errors.Is(err, &raftfsm.Error{Code: raftfsm.CodeConflict}) { // it has ended just now
+	if errors.Is(err, &raftfsm.Error{Code: raftfsm.CodeConflict}) { // The promotion ended just before the abort.
 		err = nil
 	}
 	return fc.switchoverResponse(target, fmt.Sprintf("node %s couldn't take over within %v", target, wait), err)
 }
 
-// beginPromotion returns the revision of a planned promotion of the target, or of the one under way if that will do: the keeper begins one by itself
-// when the primary says that it is about to end.
+// beginPromotion proposes a planned promotion of target, and returns its target and revision. If a promotion is already
+// pending, it joins that one, provided that the target matches or anyTarget is set. This is common, because the
+// failover controller begins a promotion by itself when the primary reports that it is stopping.
 func (c *Controller) beginPromotion(ctx context.Context, fc *failoverController, target string, anyTarget bool, o consensus.ProposeOptions) (string, uint64, error) {
 	begun, err := c.node.Propose(ctx, &raftfsm.BeginPromotion{Target: target}, o)
 	if p := fc.state().Group(fc.id).GetPromotion(); err != nil && p != nil && (anyTarget || p.Target == target) {
@@ -71,7 +74,8 @@ func (c *Controller) beginPromotion(ctx context.Context, fc *failoverController,
 	return target, begun.Revision, err
 }
 
-// switchoverResponse answers with the group as it is now. why is told where the target doesn't lead.
+// switchoverResponse builds the reply to a switchover request from the group's current state. If target did not become
+// the primary, the reply is a refusal that gives why as its reason.
 func (fc *failoverController) switchoverResponse(target, why string, err error) (*atollpb.HandOverResponse, error) {
 	if refusal, ok := errors.AsType[*raftfsm.Error](err); ok {
 		return &atollpb.HandOverResponse{Refused: refusal.Message}, nil
@@ -87,14 +91,16 @@ func (fc *failoverController) switchoverResponse(target, why string, err error) 
 	return r, nil
 }
 
-// switchoverFailure returns why the promotion of a revision has come to nothing; empty: it hasn't.
+// switchoverFailure returns why the switchover that began at a revision failed, or "" if no failure is known.
 func (fc *failoverController) switchoverFailure(promotion uint64) string {
 	fc.mu.Lock()
 	defer fc.mu.Unlock()
 	return fc.failed[promotion]
 }
 
-// switchoverTarget returns who is to lead, as a request says, or why nobody can. Both are empty where the asking node has been relieved already.
+// switchoverTarget returns the node that a switchover request should promote, or the reason why there is none. Both are
+// empty if nothing needs to be done: the named target is already the primary, or no target is named and the requesting
+// node is not the primary.
 func (fc *failoverController) switchoverTarget(r *atollpb.HandOverRequest) (target, why string) {
 	_, record, _ := fc.record()
 	fc.mu.Lock()
@@ -113,7 +119,8 @@ func (fc *failoverController) switchoverTarget(r *atollpb.HandOverRequest) (targ
 	return r.Target, ""
 }
 
-// awaitSwitchover waits until the promotion of a revision isn't under way any more.
+// awaitSwitchover waits until the switchover that began at a revision has succeeded or failed. It returns false if wait
+// elapses or ctx ends first.
 func (fc *failoverController) awaitSwitchover(ctx context.Context, revision uint64, wait time.Duration) bool {
 	timer := time.NewTimer(wait)
 	defer timer.Stop()

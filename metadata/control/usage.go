@@ -7,18 +7,19 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// sweepMin is how many uses a node may tell of before those of what is gone are looked for.
+// sweepMin is the number of usage entries that a node may accumulate before stale entries are swept.
 const sweepMin = 1024
 
-// nodeUsage is what a node has told of its uses, report by report. What the state doesn't know isn't kept, so it is
-// bounded by the state.
+// nodeUsage accumulates the per-namespace and per-token usage statistics from one node's reports. Entries for unknown
+// namespaces and tokens are dropped, so its size is bounded by the metadata.
 type nodeUsage struct {
 	tokens     map[string]*atollpb.TokenUse
 	namespaces map[uint64]*atollpb.NamespaceUse
-	sweepAt    int // size at which what is gone is looked for
+	sweepAt    int // Number of entries at which the next sweep runs.
 }
 
-// takeUses moves the uses out of a report into what is known of its node, and returns that. The caller holds mu.
+// takeUses moves the usage statistics out of a report, merges them into the node's nodeUsage, and returns that. The
+// caller must hold mu.
 func (c *Controller) takeUses(state *raftfsm.State, r *atollpb.NodeReport) *nodeUsage {
 	last := c.reports[r.NodeId]
 	u := last.uses
@@ -42,7 +43,7 @@ func (c *Controller) takeUses(state *raftfsm.State, r *atollpb.NodeReport) *node
 	return u
 }
 
-// sweep forgets what the state has no more.
+// sweep removes the entries of namespaces and tokens that no longer exist.
 func (u *nodeUsage) sweep(state *raftfsm.State) {
 	for id := range u.tokens {
 		if state.Token(id) == nil {
@@ -57,7 +58,8 @@ func (u *nodeUsage) sweep(state *raftfsm.State) {
 	u.sweepAt = max(sweepMin, 2*(len(u.tokens)+len(u.namespaces)))
 }
 
-// with returns the report with the uses that r asks for.
+// with returns a copy of the report that includes the usage statistics that r asks for. If r asks for none, it returns
+// the report itself.
 func (u *nodeUsage) with(report *atollpb.NodeReport, state *raftfsm.State, r *atollpb.ReportsRequest) *atollpb.NodeReport {
 	ids := r.NamespaceIds
 	if r.NamespaceId != 0 {

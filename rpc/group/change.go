@@ -2,8 +2,9 @@ package group
 
 import "slices"
 
-// Next returns what the primary asks of the metadata service now, if anything: one change, since a second one of the same revision would be refused. The Note
-// of the state that it returns has to be on the disk before the change is sent.
+// Next returns the change of the in-sync set that the primary should request from the metadata service now, if any. It
+// returns at most one change, because a second change of the same revision would be refused. The caller must write the
+// Note of the returned state to disk before it sends the change.
 func (p Primary) Next() (next Primary, c Change, ask bool) {
 	p.Asked = slices.Clone(p.Asked)
 	p.awaitCaughtUp()
@@ -19,14 +20,16 @@ func (p Primary) Next() (next Primary, c Change, ask bool) {
 	return p, Change{}, false
 }
 
-// awaitCaughtUp begins to wait for each follower that has all that the group may have promised to keep: what the set has written, acknowledged or not, and
-// what this process began with, since it can't know what was acknowledged before.
+// awaitCaughtUp starts waiting for each replica outside the in-sync set that has every entry that may have been
+// acknowledged. These are the entries that the whole set has written, and the entries that this process started with,
+// because it can't know which of those were acknowledged earlier.
 //
-// The simple way would be to ask for a follower once it has fsynced the whole log. Under load that moment never comes, as the log runs on. So
-// the primary waits for the follower first, from which moment the follower has each new entry that is acknowledged, and asks once that has fsynced the
-// entries of before.
+// The simple way would be to add a replica once it has fsynced the whole log. Under load that never happens, because
+// the log keeps growing. So the primary first starts waiting for the replica, which from then on has every newly
+// acknowledged entry. It requests the addition once the replica has fsynced the earlier entries.
 func (p *Primary) awaitCaughtUp() {
-	p.Asked = slices.DeleteFunc(p.Asked, func(a Ask) bool { // nobody has been asked for it, so it can't be in the set
+	// Stop waiting for silent members whose addition was never requested: they can't be in the set.
+	p.Asked = slices.DeleteFunc(p.Asked, func(a Ask) bool {
 		i := p.peer(a.Member)
 		return !a.Sent && (i < 0 || p.Peers[i].Silent)
 	})
@@ -44,8 +47,9 @@ func (p *Primary) waitsFor(m Member) bool {
 	return slices.Contains(p.Known.InSync, m) || slices.ContainsFunc(p.Asked, func(a Ask) bool { return a.Member == m })
 }
 
-// removable returns a silent member that the primary would rather not wait for. One that was asked for may be in the set by now, or come into it when
-// a late request arrives: only a record of a later revision without it ends the waiting.
+// removable returns a silent member that the primary waits for and that the record allows to be removed. This includes
+// a member whose addition was only requested. That request may be committed already or arrive late, so the primary may
+// stop waiting only when it sees a later revision without the member.
 func (p *Primary) removable() (Member, bool) {
 	for _, peer := range p.Peers {
 		if !peer.Silent || !p.waitsFor(peer.Member) {

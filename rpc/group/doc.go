@@ -1,9 +1,11 @@
-// Package group has the decisions of a group: the data nodes that hold the same data, one of which is the primary. Who may lead, which entries are
-// committed, what may be acknowledged or shown, whom the primary waits for, how long it may answer, and where two logs part.
+// Package group implements the replication protocol of a group: the data nodes that hold the same data, one of which is
+// the primary. It decides which node may become the primary, which entries are committed, which replies may be sent,
+// which replicas the primary waits for, how long its lease lasts, and where two logs diverge.
 //
-// Each decision is a function from a state and an event to the next state and what to do. None of them reads a clock, a disk or the network, draws a random
-// number or starts a goroutine, and none changes a value that it was given: slices are replaced, never written. So the metadata service and the data
-// nodes use the same code as the simulator and the exhaustive search of package grouptest.
+// Each decision is a pure function from a state and an event to the next state and an action. No function uses a clock,
+// a disk, the network, random numbers or goroutines, and none modifies its arguments: slices are copied before they are
+// changed. The metadata service and the data nodes therefore run the same code that package grouptest simulates and
+// model-checks.
 //
-// DESIGN.md has the rules, and says why each clause is there. wire.go alone knows of messages.
+// DESIGN.md states the rules and the reason for each. Only wire.go depends on protobuf messages.
 package group

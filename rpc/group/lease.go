@@ -5,20 +5,21 @@ import (
 	"time"
 )
 
-// All times are durations on the clock of the node that notes them, which must go on while the process is stopped. No two nodes compare theirs: they only
-// have to run equally fast, within the quarter that the primary leaves of failover_after.
+// All times in this package are readings of the local node's monotonic clock, which must keep running while the process
+// is paused. Nodes never compare their clocks. The clocks only have to run at about the same rate: a lease lasts three
+// quarters of failover_after, which leaves a quarter for drift.
 
-// Answers reports whether the primary may send a reply that rests on nothing but its own word: to a read, or to an `async` or `local` write. It is asked
-// once the work is done, not before: the process may have been stopped in between.
+// Answers reports whether the primary holds its lease, which it needs to reply to a read or to an `async` or `local`
+// write. Call it after the command has run, not before, because the process may have been paused in between.
 func (p Primary) Answers(now time.Duration) bool { return now >= p.Opens && now < p.Until() }
 
 // Until returns when the primary's lease ends.
 //
-// The lease counts from the moment at which the primary asked, since the answer may have been long on its way. Either the metadata leader has
-// confirmed the epoch with its majority, or every other member that the primary waits for has, among which the next primary is. A
-// group of one needs nobody.
+// A lease is granted either by the metadata leader, or by all other members that the primary waits for, because the
+// next primary is one of them. It counts from the time of the request, because the response may have been delayed. If
+// the primary waits for no other member, the lease never ends.
 func (p Primary) Until() time.Duration {
-	if p.Known.Failover == Off { // nobody replaces it without its promise, except for an operator who insists
+	if p.Known.Failover == Off { // Only a forced promotion can replace a running primary without stopping it first.
 		return math.MaxInt64
 	}
 	end := func(asked time.Duration) time.Duration {
@@ -32,23 +33,25 @@ func (p Primary) Until() time.Duration {
 	return max(end(p.Leased), members)
 }
 
-// Lease notes that the metadata service has confirmed the epoch, as the primary asked it to at a moment.
+// Lease records that the metadata leader granted the lease that the primary requested at time asked.
 func (p Primary) Lease(asked time.Duration) Primary {
 	p.Leased = max(p.Leased, asked)
 	return p
 }
 
-// Given is what a member remembers of the leases that it has given, since a primary may answer by them.
+// Given records when a member last granted a lease to a primary. If the member becomes the primary, it must wait for
+// those leases to expire.
 type Given struct {
-	Epoch uint64        // of the last one; 0: none since the process began
-	Last  time.Duration // when it gave the last one, or when its process began, which has forgotten those before
-	Older time.Duration // when it gave the last one of an epoch before that, or its process began
+	Epoch uint64        // Epoch of the last lease granted, or 0 if this process has granted none.
+	Last  time.Duration // When the last lease was granted. Before the first, when this process started.
+	Older time.Duration // Like Last, but for leases of epochs before Epoch.
 }
 
-// Began is what a new process knows: the one before it may have given a lease just now.
+// Began returns the Given of a process that has just started. It assumes that the previous process granted a lease just
+// now.
 func Began(now time.Duration) Given { return Given{Last: now, Older: now} }
 
-// Give notes a lease that the member gives to the primary of an epoch.
+// Give records that the member grants a lease to the primary of an epoch.
 func (g Given) Give(epoch uint64, now time.Duration) Given {
 	if epoch != g.Epoch {
 		g.Epoch, g.Older = epoch, g.Last
@@ -57,8 +60,8 @@ func (g Given) Give(epoch uint64, now time.Duration) Given {
 	return g
 }
 
-// opens returns when the primary of a new epoch may begin to answer: once nobody can rely any more on what this node has confirmed. Where the primary of
-// the epoch before has ended, only those before it count.
+// opens returns when this node, as the primary of the record's epoch, may start serving: after every lease that it
+// granted has expired. If the previous primary is known to have stopped, only the leases of older epochs count.
 func (g Given) opens(r Record) time.Duration {
 	switch {
 	case r.Before.Epoch == 0, r.Before.Ended && r.Before.Opened:

@@ -1,29 +1,31 @@
 package group
 
-// Position names an entry. Entries of two histories are never the same; within one history two entries with the same epoch and index are.
+// Position identifies a log entry. Within one history, two entries with the same epoch and index are identical. Entries
+// of different histories are never identical.
 type Position struct {
 	History string
 	Epoch   uint64
 	Index   uint64
 }
 
-// before reports whether a log that ends at p has less than one that ends at q: the last entry's epoch counts first. It is not the epoch that
-// a member has promised, which says nothing of what is in its log.
+// before reports whether a log that ends at p is less up to date than a log that ends at q. As in Raft, the epoch of
+// the last entry is compared first, and then its index. The epoch that a member has promised plays no part.
 func (p Position) before(q Position) bool {
 	return p.Epoch < q.Epoch || p.Epoch == q.Epoch && p.Index < q.Index
 }
 
-// EpochStart says which index the first entry of an epoch has in a log.
+// EpochStart is the index of an epoch's first entry in a log.
 type EpochStart struct {
 	Epoch uint64
 	Index uint64
 }
 
-// Log says where a log ends and which epochs its entries are of, ascending. Old epochs may be missing at the beginning.
+// Log summarizes a log: its last index, and where each epoch starts, in ascending order. The oldest epochs may be
+// missing.
 type Log struct {
 	History string
 	Epochs  []EpochStart
-	Last    uint64 // index of the last entry
+	Last    uint64 // Index of the last entry.
 }
 
 // End returns the position of the log's last entry.
@@ -36,7 +38,7 @@ func (l Log) End() Position {
 	return Position{History: l.History, Index: l.Last}
 }
 
-// withEpoch returns the epochs of a log to which the first entry of a new epoch comes next.
+// withEpoch returns the log's epochs followed by a new epoch that starts after the last entry.
 func (l Log) withEpoch(epoch uint64) []EpochStart {
 	kept := len(l.Epochs)
 	for kept > 0 && l.Epochs[kept-1].Index > l.Last {
@@ -45,11 +47,12 @@ func (l Log) withEpoch(epoch uint64) []EpochStart {
 	return append(l.Epochs[:kept:kept], EpochStart{epoch, l.Last + 1})
 }
 
-// Fork returns the last index up to which two logs have the same entries. If known is false, the epochs don't tell: the histories differ, or no epoch is in both.
+// Fork returns the last index up to which two logs are identical. known is false if that can't be determined, because
+// the histories differ or the logs share no epoch.
 //
-// One primary writes an epoch, and it begins with the log that it has. So what two logs have of the newest epoch that both know is the same as far as
-// both go, and everything before it too. To compare the last epoch alone, as a first version of Kafka's protocol did, fails where one node has
-// entries of an epoch that the other never heard of (KIP-279).
+// Each epoch is written by a single primary, which appends to the log that it already has. So the logs agree on the
+// newest epoch that they share, up to the shorter of its two ends, and on everything before it. Comparing only the last
+// epoch, as Kafka's protocol first did, fails if one node has entries of an epoch that the other never saw (KIP-279).
 func Fork(a, b Log) (last uint64, known bool) {
 	if a.History != b.History {
 		return 0, false

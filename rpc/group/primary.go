@@ -5,58 +5,60 @@ import (
 	"time"
 )
 
-// Peer is what a primary has heard from a member in its epoch.
+// Peer is a replica's progress as the primary knows it in the current epoch.
 type Peer struct {
 	Member    Member
 	Written   uint64
 	Synced    uint64
-	Confirmed time.Duration // when the primary asked what the member has answered last; 0: never. See Primary.Answers
-	Silent    bool          // it hasn't acknowledged for a while, or its connection has ended
+	Confirmed time.Duration // When the primary sent the last message that the replica answered, or 0. The lease counts from it.
+	Silent    bool          // The replica has not acknowledged anything for a while, or its connection has ended.
 }
 
-// Ask is a member that the primary waits for beyond the record's set, since the record may have it sooner than the primary knows.
+// Ask is a pending addition to the in-sync set. The primary already waits for the member, because the addition may be
+// committed before the primary learns of it.
 type Ask struct {
 	Member Member
-	Needs  uint64 // that the member must have fsynced before the primary asks for it
-	Sent   bool   // the request may be on its way
+	Needs  uint64 // Log index that the member must fsync before the primary requests the addition.
+	Sent   bool   // The request may have been sent.
 }
 
-// Primary is the state of a node that leads an epoch.
+// Primary is the protocol state of the node that is the primary of an epoch.
 type Primary struct {
 	Self    Member
 	Epoch   uint64
-	Known   Record // the newest that it knows
-	Last    uint64 // index of its log's last entry
-	Synced  uint64 // the last entry that it has fsynced
-	Began   uint64 // the end of its log when its process, or its epoch, began
+	Known   Record // The newest record of the group that the primary has seen.
+	Last    uint64 // Index of the last entry in the primary's log.
+	Synced  uint64 // Index of the last entry that the primary has fsynced.
+	Began   uint64 // Value of Last when this process started leading the epoch.
 	Peers   []Peer
 	Asked   []Ask
-	Leased  time.Duration // when it asked what the metadata service has confirmed last; 0: never
-	Opens   time.Duration // it answers nothing before
-	Settled bool          // an answer has been given: Opens is over
-	Heir    uint64        // the end of what it took over from the primary before it; 0: nothing, or from another one
+	Leased  time.Duration // When the primary requested the last lease that the metadata leader granted, or 0.
+	Opens   time.Duration // The primary must not serve before this time: an earlier primary may still hold a lease.
+	Settled bool          // Opens has passed, so the primary may have served clients.
+	Heir    uint64        // Last index replicated from the previous epoch's primary, or 0 if this node didn't follow it.
 }
 
-// Note is what a primary keeps on its disk, so that its next process on the same boot goes on in its epoch. It needs no fsync: after a power cut
-// the boot is another one, and the epoch has ended.
+// Note is the part of a primary's state that is stored on disk, so that a restarted process can continue the epoch. It
+// needs no fsync: after a power cut the node has a new boot id, which ends the epoch anyway.
 type Note struct {
 	Self     Member
 	Epoch    uint64
-	Revision uint64 // of the record that the requests are about
+	Revision uint64 // Revision of the record that the additions in Asked refer to.
 	Asked    []Ask
 	Settled  bool
 	Heir     uint64
 }
 
-// Note returns what has to be on the disk before the node acts by this state.
+// Note returns the state that must be written to disk before the node acts on p.
 func (p Primary) Note() Note {
 	return Note{p.Self, p.Epoch, p.Known.Revision, p.Asked, p.Settled, p.Heir}
 }
 
-// Begin makes a node the primary that the record names. ok is false where it may not lead: the record means another disk or boot, or the node has
-// ended this epoch already, and needs a new one.
+// Begin returns the initial state of the primary that the record names. ok is false if this node may not lead: either
+// the record names another node, disk or boot, or the node has already promised to end the epoch and needs a new one.
 //
-// note is the node's last one, by which a restarted process goes on in its epoch. The lease that the node has given as a member decides when it opens.
+// note is the last Note that the node stored; it lets a restarted process continue its epoch. given holds the leases
+// that the node granted as a replica, which determine when it may start serving.
 func Begin(self Member, r Record, own Log, synced uint64, v Vote, note Note, given Given) (p Primary, ok bool) {
 	if r.Primary != self || !v.Obeys(r.Epoch) {
 		return Primary{}, false
@@ -73,32 +75,34 @@ func Begin(self Member, r Record, own Log, synced uint64, v Vote, note Note, giv
 		}
 		p.Heir = note.Heir
 	case note.Self == before.Primary && note.Epoch == before.Epoch && before.Primary.Node == self.Node:
-		if note.Settled { // this very node has led until now, and whoever led before that has long ended
+		if note.Settled { // This node was already serving in the previous epoch, so all older leases have expired.
 			p.Opens, p.Settled = 0, true
 		}
 	case v.Followed == before.Epoch && v.Source == before.Primary && before.Primary != self:
 		p.Heir = own.Last
 	}
-	// The primary before has all that this node took from it. Otherwise a group of two whose primary has died couldn't read its last rows.
+	// The previous primary has every entry that this node replicated from it, so it counts as having acknowledged them.
+	// Otherwise a group of two whose primary has died could not serve reads of the last writes.
 	if p.Heir > 0 {
 		p.Peers = []Peer{{Member: before.Primary, Written: p.Heir, Synced: p.Heir}}
 	}
 	return p, true
 }
 
-// Wrote notes how far the node's own log goes.
+// Wrote records the last written and the last fsynced index of the primary's own log.
 func (p Primary) Wrote(last, synced uint64) Primary {
 	p.Last, p.Synced = last, synced
 	return p
 }
 
-// Settle notes that the primary has opened, so that its next process needn't wait again.
+// Settle records whether Opens has passed, so that a restarted process need not wait again.
 func (p Primary) Settle(now time.Duration) Primary {
 	p.Settled = now >= p.Opens
 	return p
 }
 
-// Heard notes what a member has acknowledged in this epoch. asked is when the primary sent what the member has answered.
+// Heard records a replica's acknowledgement in this epoch. asked is when the primary sent the message that the replica
+// is answering.
 func (p Primary) Heard(m Member, written, synced uint64, asked time.Duration) Primary {
 	p.Peers = slices.Clone(p.Peers)
 	i := p.peer(m)
@@ -107,12 +111,12 @@ func (p Primary) Heard(m Member, written, synced uint64, asked time.Duration) Pr
 		p.Peers = append(p.Peers, Peer{Member: m})
 	}
 	peer := &p.Peers[i]
-	peer.Written, peer.Synced = max(peer.Written, written), max(peer.Synced, synced) // a late message says less
+	peer.Written, peer.Synced = max(peer.Written, written), max(peer.Synced, synced) // Acknowledgements may arrive out of order.
 	peer.Confirmed, peer.Silent = max(peer.Confirmed, asked), false
 	return p
 }
 
-// Miss notes that a member is silent.
+// Miss records that a member has stopped responding.
 func (p Primary) Miss(m Member) Primary {
 	p.Peers = slices.Clone(p.Peers)
 	if i := p.peer(m); i >= 0 {
@@ -123,8 +127,9 @@ func (p Primary) Miss(m Member) Primary {
 	return p
 }
 
-// Learn takes a newer record of the same epoch. With it nothing that was asked for before can be committed any more, since a request names the revision that it
-// changes. So whom the new record doesn't have, the primary needn't wait for.
+// Learn installs a newer record of the same epoch, and ignores any other record. A request names the revision that it
+// changes, so no earlier request can be committed any more. The primary therefore stops waiting for pending additions
+// that the new record doesn't contain.
 func (p Primary) Learn(r Record) Primary {
 	if r.Epoch != p.Epoch || r.Revision <= p.Known.Revision {
 		return p
@@ -144,7 +149,8 @@ func (p *Primary) peer(m Member) int {
 	return slices.IndexFunc(p.Peers, func(peer Peer) bool { return peer.Member == m })
 }
 
-// eachAwaited calls f for every member that the primary waits for, itself left out. One that it hasn't heard is all zero.
+// eachAwaited calls f for each other member that the primary waits for: the in-sync set and the pending additions. A
+// member that has not been heard from is passed with zero progress.
 func (p *Primary) eachAwaited(f func(Peer)) {
 	call := func(m Member) {
 		if i := p.peer(m); i >= 0 {

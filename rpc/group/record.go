@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Why the record refuses a change. Nothing has changed then.
+// The reasons for which a change of the record is refused. A refused change has no effect.
 var (
 	ErrRevision = errors.New("the group has changed since")
 	ErrMember   = errors.New("the node is registered with another disk or after another boot, or is not registered")
@@ -18,82 +18,86 @@ var (
 	ErrNotLast  = errors.New("the node may lack entries that the group has promised to keep")
 )
 
-// Member is a node between two losses of what its disk had not fsynced. What (node, incarnation, boot) has acknowledged, promised or answered says nothing
-// about the same node with another incarnation or boot.
+// Member identifies a node together with its disk and its boot. A new disk or a reboot may have lost data, so what a
+// Member has acknowledged or promised doesn't carry over to the same node with another incarnation or boot.
 type Member struct {
 	Node        string
-	Incarnation string // new for each wiped or first-started disk
-	Boot        string // new for each boot of the machine, and whenever the disk may have lost written bytes without one
+	Incarnation string // Identifies the data directory. A new or wiped disk gets a new incarnation.
+	Boot        string // Changes at each reboot, and whenever the disk may have lost unsynced writes without one.
 }
 
-// Node is a node of the group as it has registered last.
+// Node is the latest registration of one of the group's nodes.
 type Node struct {
 	Member
 	Draining bool
-	Follows  bool // it is never made the primary, unless an operator names it
+	Follows  bool // The node is not chosen as the primary automatically, unless the whole in-sync set has rebooted.
 }
 
-// Failover says whether the group replaces its primary by itself, and so whether the primary needs a lease for what it answers.
+// Failover says whether the primary is replaced automatically. If it is, the primary needs a lease to serve.
 type Failover uint8
 
-// The states of failover. Between off and on the primary has to learn that it needs a lease: who replaced it for its silence before would leave it answering
-// beside its successor.
+// The states of failover. Arming lies between Off and On, and lasts until the primary has learned that it needs a
+// lease. If a silent primary were replaced before that, it would keep serving alongside its successor.
 const (
 	Off Failover = iota
 	Arming
 	On
 )
 
-// Term is an epoch that has ended.
+// Term describes a past epoch and how it ended.
 type Term struct {
 	Epoch   uint64
 	Primary Member
-	// Ended says that this primary had stopped answering before the next epoch began: its process was gone, or had promised to stop. Else it was only
-	// silent, and may have answered until its lease ended.
+	// Ended means that the primary had stopped serving before the next epoch began: its process was gone, or it had
+	// promised to stop. Otherwise it was only unreachable, and may have served until its lease expired.
 	Ended bool
-	// Opened says that this primary had begun to answer: nobody before it could any more.
+	// Opened means that the primary had started serving, so the leases of all earlier primaries had expired.
 	Opened bool
 }
 
-// Record is what the metadata service knows of a group. Its methods return the next record, and are all that may change one.
+// Record is a group's configuration, which the metadata service stores in Raft. Only its methods may change it, and
+// they return the new record.
 type Record struct {
-	Revision      uint64 // of the last change of the record
-	History       string
-	Epoch         uint64 // the revision that made the present primary
-	Epochs        []EpochStart
-	Primary       Member
-	Before        Term     // the epoch before
-	InSync        []Member // by node; they alone may lead
-	MinInSync     int
-	MinSet        bool // by an operator. Else it becomes 2 with the set's second member, and follows the number of nodes down
+	Revision  uint64 // Metadata revision of the record's last change.
+	History   string
+	Epoch     uint64 // Metadata revision at which the current primary was appointed.
+	Epochs    []EpochStart
+	Primary   Member
+	Before    Term     // The previous epoch.
+	InSync    []Member // Sorted by node id. Only these members may become the primary.
+	MinInSync int
+	// MinSet means that an operator has set MinInSync. Otherwise MinInSync rises to 2 when the set gets its second
+	// member, and falls when fewer nodes remain in the group.
+	MinSet        bool
 	FailoverAfter time.Duration
 	Failover      Failover
-	Nodes         []Node // by id
+	Nodes         []Node // Sorted by node id.
 }
 
-// Kind is what a Change asks for.
+// Kind is the type of a Change.
 type Kind uint8
 
 // The kinds of a Change.
 const (
-	Add    Kind = iota + 1 // to the in-sync set
-	Remove                 // from the in-sync set
-	Lead                   // in a new epoch
-	Arm                    // has failover begin, once the primary knows a record by which it needs a lease
+	Add    Kind = iota + 1 // Add the member to the in-sync set.
+	Remove                 // Remove the member from the in-sync set.
+	Lead                   // Make the member the primary of a new epoch.
+	Arm                    // Move failover from Arming to On, once the primary knows that it needs a lease.
 )
 
-// Change is a request to change the in-sync set or the primary. It may arrive late, twice, or never.
+// Change is a request to change the in-sync set, the primary or the state of failover. It may arrive late, twice, or
+// never.
 type Change struct {
 	Kind     Kind
-	Revision uint64 // of the record that it changes
+	Revision uint64 // The change is refused unless the record still has this revision.
 	Member   Member
-	Operator bool // Remove: even where fewer than min_insync stay
-	Log      Log  // Lead: the member's, since its promise
-	Ended    bool // Lead: see Term
-	Opened   bool // the same
+	Operator bool // For Remove: allow fewer than min_insync members to remain.
+	Log      Log  // For Lead: the member's log, as reported with its promise.
+	Ended    bool // For Lead: the previous primary had stopped serving. See Term.
+	Opened   bool // For Lead: the previous primary had started serving. See Term.
 }
 
-// Apply returns the record after a change that is committed at a revision.
+// Apply returns the record that results from committing c at a metadata revision.
 func (r Record) Apply(c Change, revision uint64) (Record, error) {
 	if c.Revision != r.Revision {
 		return r, ErrRevision
@@ -124,7 +128,7 @@ func (r Record) Apply(c Change, revision uint64) (Record, error) {
 	return next, nil
 }
 
-// Admits says why a node may not come into the in-sync set; nil: it may.
+// Admits returns nil if the member may join the in-sync set, and otherwise the reason why not.
 func (r Record) Admits(m Member) error {
 	for _, n := range r.Nodes {
 		if n.Member == m {
@@ -137,8 +141,8 @@ func (r Record) Admits(m Member) error {
 	return ErrMember
 }
 
-// without returns the in-sync set without a member. To remove one that isn't in it is a change too: a request to add it, which may still be on its way, is
-// of an older revision then.
+// without returns the in-sync set with m removed, or the reason why m must stay. Removing a member that is not in the
+// set succeeds: that still raises the revision, which invalidates any delayed request to add the member.
 func (r Record) without(m Member, operator bool) ([]Member, error) {
 	switch {
 	case !slices.Contains(r.InSync, m):
@@ -152,41 +156,44 @@ func (r Record) without(m Member, operator bool) ([]Member, error) {
 	return drop(r.InSync, m.Node), nil
 }
 
-// lead makes a member the primary. The one before it leaves the in-sync set, unless too few would stay.
+// lead makes a member the primary of a new epoch. The previous primary leaves the in-sync set, unless too few members
+// would remain.
 func (r Record) lead(c Change, revision uint64) (Record, error) {
 	if !r.MayLead(c.Member) {
 		return r, ErrNotLast
 	}
 	r.Before = Term{r.Epoch, r.Primary, c.Ended, c.Opened}
-	r.InSync = with(r.InSync, c.Member) // after a power cut of all it is in the set with its boot of before
+	r.InSync = with(r.InSync, c.Member) // If the whole set has rebooted, this replaces the member's old boot id.
 	if old := r.Primary.Node; old != c.Member.Node && r.inSync(old) && len(r.InSync) > r.MinInSync && (r.Marked(r.Before.Primary) || r.unmarkedCount(old) >= r.MinInSync) {
 		r.InSync = drop(r.InSync, old)
 	}
 	r.Primary, r.Epoch = c.Member, revision
-	if c.Log.History != r.History { // see forced
+	if c.Log.History != r.History { // A forced primary has not begun its new history yet; see forced.
 		r.Epochs = []EpochStart{{revision, 1}}
 		return r, nil
 	}
-	// The table is the new primary's own, not the record's: an epoch whose primary never wrote isn't in any log, and one that the record had to forget may be.
+	// The epochs come from the new primary's log, not from the old record. The record may list epochs in which nothing
+	// was written, and may have dropped old epochs that the log still contains.
 	r.Epochs = c.Log.withEpoch(revision)
 	return r, nil
 }
 
-// Force makes a node the primary by an operator's word, whatever it lacks. What the others have that it hasn't is lost, so a new history begins, which none
-// of them takes for its own.
+// Force makes a node the primary at an operator's request, even if it lacks entries. Entries that only other nodes have
+// are lost. The group therefore begins a new history, so that no node mistakes its own log for a prefix of the new one.
 func (r Record) Force(m Member, history string, revision uint64) Record {
 	r.Before, r.Primary, r.InSync = Term{Epoch: r.Epoch, Primary: r.Primary}, m, []Member{m}
 	r.History, r.Epoch, r.Epochs, r.Revision = history, revision, []EpochStart{{revision, 1}}, revision
 	return r
 }
 
-// forced reports whether a member is to begin the group's history, and may not have done so: its log is of another one until then.
+// forced reports whether m is the primary of the first epoch of the group's history, as after Force. Its log may then
+// still belong to the previous history.
 func (r Record) forced(m Member) bool {
 	return m.Node == r.Primary.Node && len(r.Epochs) == 1 && r.Epochs[0] == EpochStart{r.Epoch, 1}
 }
 
-// Register notes which disk and boot a node has now. With another boot it stays in the in-sync set, marked: Marked tells by the difference. With another
-// disk it has nothing of what the set keeps, and leaves it.
+// Register records a node's current disk and boot. After a reboot, the in-sync set keeps the node under its old boot
+// id, which makes it marked (see Marked). A node with a new disk has none of the data, and leaves the set.
 func (r Record) Register(n Node, revision uint64) Record {
 	i, known := slices.BinarySearchFunc(r.Nodes, n.Node, func(a Node, id string) int { return cmp.Compare(a.Node, id) })
 	if known && r.Nodes[i] == n {
@@ -205,7 +212,7 @@ func (r Record) Register(n Node, revision uint64) Record {
 	return r
 }
 
-// Forget removes a node from the group.
+// Forget removes a node from the group. The primary can't be removed.
 func (r Record) Forget(node string, revision uint64) (Record, error) {
 	if node == r.Primary.Node {
 		return r, ErrPrimary
@@ -218,8 +225,8 @@ func (r Record) Forget(node string, revision uint64) (Record, error) {
 	return r, nil
 }
 
-// Configure changes min_insync and failover_after. The latter can only grow: who waits for a lease to end may know the record before the primary does, which
-// would go on answering by the longer one.
+// Configure changes min_insync and failover_after. failover_after may only grow: a successor could learn of a shorter
+// value before the primary does, and start serving while the primary still relies on the longer lease.
 func (r Record) Configure(minInSync int, failoverAfter time.Duration, revision uint64) (Record, error) {
 	if failoverAfter < r.FailoverAfter {
 		return r, ErrShorter
@@ -229,7 +236,7 @@ func (r Record) Configure(minInSync int, failoverAfter time.Duration, revision u
 	return r, nil
 }
 
-// Switch turns failover on or off. On begins with Arming.
+// Switch turns failover on or off. Turning it on sets the state to Arming.
 func (r Record) Switch(on bool, revision uint64) Record {
 	if on == (r.Failover != Off) {
 		return r
@@ -241,12 +248,15 @@ func (r Record) Switch(on bool, revision uint64) Record {
 	return r
 }
 
-// Marked reports whether a member of the in-sync set has come back with another boot, so that it may lack entries until the primary has added it again.
+// Marked reports whether m is not the current registration of its node, typically because the machine has rebooted. A
+// marked member of the in-sync set may have lost unsynced entries, so it is not trusted until the primary adds it
+// again.
 func (r Record) Marked(m Member) bool {
 	return !slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Member == m })
 }
 
-// rebooted reports whether the primary's node has come back with another boot: the process that led has ended then.
+// rebooted reports whether the primary's node has registered with a new boot id, which proves that the process that was
+// leading has ended.
 func (r Record) rebooted() bool {
 	return slices.ContainsFunc(r.Nodes, func(n Node) bool {
 		return n.Node == r.Primary.Node && n.Incarnation == r.Primary.Incarnation && n.Boot != r.Primary.Boot
@@ -257,7 +267,8 @@ func (r Record) follows(m Member) bool {
 	return slices.ContainsFunc(r.Nodes, func(n Node) bool { return n.Member == m && n.Follows })
 }
 
-// unmarkedCount returns how many members of the in-sync set have everything for sure, one node left out.
+// unmarkedCount returns the number of in-sync members that are not marked, and so are sure to have every acknowledged
+// entry. The node named by without is not counted.
 func (r Record) unmarkedCount(without string) (n int) {
 	for _, m := range r.InSync {
 		if m.Node != without && !r.Marked(m) {
@@ -267,15 +278,16 @@ func (r Record) unmarkedCount(without string) (n int) {
 	return n
 }
 
-// Alone reports whether the primary is the only member of the in-sync set, so that no other node may lead.
+// Alone reports whether the primary is the only member of the in-sync set, so that no other node may replace it.
 func (r Record) Alone() bool { return len(r.InSync) == 1 && r.InSync[0] == r.Primary }
 
-// AllMarked reports whether no member of the in-sync set is sure to have everything.
+// AllMarked reports whether every member of the in-sync set is marked, as after a power cut of the whole group.
 func (r Record) AllMarked() bool {
 	return !slices.ContainsFunc(r.InSync, func(m Member) bool { return !r.Marked(m) })
 }
 
-// MayLead reports whether a member may be made the primary. Where the whole set is marked, Watch.Choose sees to it that the best of them is.
+// MayLead reports whether a member may become the primary. If the whole in-sync set is marked, any of its nodes may,
+// and Watch.Choose picks the node with the most up-to-date log.
 func (r Record) MayLead(m Member) bool {
 	if r.Marked(m) {
 		return false
@@ -283,12 +295,12 @@ func (r Record) MayLead(m Member) bool {
 	return slices.Contains(r.InSync, m) || r.AllMarked() && r.inSync(m.Node)
 }
 
-// inSync reports whether a node is in the set, with whatever boot.
+// inSync reports whether a node is in the in-sync set, regardless of its boot id.
 func (r Record) inSync(node string) bool {
 	return slices.ContainsFunc(r.InSync, func(m Member) bool { return m.Node == node })
 }
 
-// with returns a set with a member, in place of the same node's earlier boot.
+// with returns a copy of a sorted set that contains m, replacing any other entry of the same node.
 func with(set []Member, m Member) []Member {
 	set = drop(set, m.Node)
 	i, _ := slices.BinarySearchFunc(set, m.Node, func(a Member, id string) int { return cmp.Compare(a.Node, id) })

@@ -106,9 +106,9 @@ func TestChoose(t *testing.T) {
 		{"the last entry's epoch counts first", trio(), true, []Promise{told(b, 5, 4), told(c, 4, 6)}, "", time.Second, "b"},
 		{"the present primary has as much", trio(), false, []Promise{told(b, 5, 6), told(a, 5, 6), told(c, 5, 6)}, "", time.Second, "a"},
 		{"nobody has promised", trio(), true, nil, "", time.Second, ""},
-		{"hand-over", trio(), false, []Promise{told(a, 5, 6), told(b, 5, 6)}, "b", time.Second, "b"},
-		{"hand-over to one that lacks entries", trio(), false, []Promise{told(a, 5, 6), told(b, 5, 5)}, "b", time.Second, ""},
-		{"hand-over before the primary has stopped", trio(), true, []Promise{told(b, 5, 6)}, "b", time.Second, ""},
+		{"switchover", trio(), false, []Promise{told(a, 5, 6), told(b, 5, 6)}, "b", time.Second, "b"},
+		{"switchover to one that lacks entries", trio(), false, []Promise{told(a, 5, 6), told(b, 5, 5)}, "b", time.Second, ""},
+		{"switchover before the primary has stopped", trio(), true, []Promise{told(b, 5, 6)}, "b", time.Second, ""},
 		{"power cut of all, not all are back", off, true, []Promise{told(a2, 5, 6), told(b2, 5, 7)}, "", time.Second, ""},
 		{"power cut of all", off, true, []Promise{told(a2, 5, 6), told(b2, 5, 7), told(c2, 5, 1)}, "", time.Second, "b"},
 	} {

@@ -1,48 +1,54 @@
 package group
 
-// Vote is what a member keeps on its disk, fsynced, about epochs. It outlives every power cut, as the log's fsynced part does.
+// Vote is a member's persistent state about epochs, comparable to Raft's current term. It must be fsynced before the
+// member acts on it.
 type Vote struct {
-	Promised uint64 // the lowest epoch whose primary the member still obeys
-	// The epoch and primary that it has followed last. Its log was the same as that primary's, as far as it went.
+	Promised uint64 // The member rejects the primaries of all epochs below this one.
+	// Followed and Source are the epoch and the primary that the member last followed. The member's log was a prefix of
+	// that primary's log.
 	Followed uint64
 	Source   Member
 }
 
-// Promise is a member's answer to the metadata leader, which ends its part in an epoch. The end of its log is told with the promise, never
-// before it: until then the log grows, and what comes in may be acknowledged because the member has it.
+// Promise is a member's reply to the metadata leader during a failover: the member accepts no more entries of the
+// epoch. The end of its log must be read after the promise is made. Until then the log can grow, and the old primary
+// may acknowledge new entries because this member has them.
 type Promise struct {
 	Member Member
-	Epoch  uint64 // that it has ended for the member, with all before
+	Epoch  uint64 // The member rejects this epoch and all earlier ones.
 	Log    Log
-	Opened bool // the member led that epoch, and had begun to answer
+	Opened bool // The member was the primary of that epoch, and had started serving.
 }
 
-// End has the member take nothing more from an epoch and those before it. A primary that ends its own epoch acknowledges and answers nothing from then
-// on, and only hands on the log that it has.
+// End returns a vote that rejects the given epoch and all earlier ones. A primary that ends its own epoch stops serving
+// and acknowledging, but still sends its existing log to the replicas.
 func (v Vote) End(epoch uint64) Vote {
 	v.Promised = max(v.Promised, epoch+1)
 	return v
 }
 
-// Obeys reports whether the member takes entries, and questions for a lease, from the primary of an epoch; and as a primary, whether it still acts as one.
+// Obeys reports whether the member accepts entries and lease requests from the primary of an epoch. On a primary, it
+// reports whether the node may still lead that epoch.
 func (v Vote) Obeys(epoch uint64) bool { return epoch >= v.Promised }
 
-// Follow has the member follow the primary of an epoch, which it obeys.
+// Follow returns the vote of a member that follows source in an epoch. The caller must have checked Obeys.
 func (v Vote) Follow(epoch uint64, source Member) Vote {
 	return Vote{Promised: epoch, Followed: epoch, Source: source}
 }
 
-// Join is what a member does before it takes entries from a primary.
+// Join is what a replica must do with its log before it can follow a primary.
 type Join uint8
 
-// The ways to join.
+// The ways in which a replica can join.
 const (
-	Continue Join = iota // its log is the beginning of the primary's
-	Cut                  // cut the log after an index, and continue
-	Sync                 // take a full sync, and serve what is there until that is complete
+	Continue Join = iota // The replica's log is a prefix of the primary's log.
+	Cut                  // Truncate the log after the point of divergence, and then continue.
+	Sync                 // Take a full sync, and serve the old data until it is complete.
 )
 
-// Joins compares a member's log with the primary's. Only what nobody has seen may be cut: shown is the last entry that the member's rows hold.
+// Joins compares a replica's log with the primary's, and returns how to join and after which index to continue. shown
+// is the last entry that the replica has applied. Applied entries can't be undone, so a divergence below shown needs a
+// full sync.
 func Joins(own, primary Log, shown uint64) (how Join, after uint64) {
 	fork, known := Fork(own, primary)
 	switch {

@@ -5,20 +5,23 @@ import (
 	"time"
 )
 
-// Watch is what the metadata leader knows of a group's primary, and of who may follow it. It lasts for one term of that leader, and one epoch.
+// Watch is the metadata leader's in-memory failover state for a group: the primary's lease, and the promises collected
+// so far. It is valid for one Raft term of that leader and one epoch of the group.
 type Watch struct {
 	Epoch    uint64
-	Leased   time.Duration // when the leader last confirmed the epoch to the primary, or began to watch
-	Gone     bool          // the primary's connections have ended and new ones are refused, since the last promise
-	Proposed bool          // a new primary, which the record may have any moment
+	Leased   time.Duration // When the leader last granted the primary a lease, or created the Watch.
+	Gone     bool          // The primary's port has refused a connection since the last promise was received.
+	Proposed bool          // A new primary has been proposed, and may be committed at any moment.
 	Promises []Promise
 }
 
-// Watch starts to watch the epoch. An earlier leader may have confirmed it just now, so it counts from here.
+// Watch returns a new Watch for the record's epoch. It assumes that a previous metadata leader granted a lease just
+// now.
 func (r Record) Watch(now time.Duration) Watch { return Watch{Epoch: r.Epoch, Leased: now} }
 
-// Confirm answers a primary that asks for its lease. The leader must have heard from its majority since the question came in: else a deposed leader would
-// prolong a deposed primary's lease. Once a new primary is proposed, there is no way back to the old one.
+// Confirm decides whether to grant the primary's request for a lease. The caller must have confirmed its Raft
+// leadership after the request arrived; otherwise a deposed leader could extend a deposed primary's lease. No lease is
+// granted once a new primary has been proposed.
 func (w Watch) Confirm(r Record, epoch uint64, now time.Duration) (Watch, bool) {
 	if w.Epoch != epoch || r.Epoch != epoch || w.Proposed {
 		return w, false
@@ -27,29 +30,32 @@ func (w Watch) Confirm(r Record, epoch uint64, now time.Duration) (Watch, bool) 
 	return w, true
 }
 
-// Lost notes that a node's process is gone: its connections have ended, and new ones are refused. Where it has promised it can't be chosen, until it does
-// so again.
+// Lost records that a node's process is gone: its port refuses connections. Any promise from that node is discarded, so
+// the node can't be chosen until it promises again.
 func (w Watch) Lost(r Record, node string) Watch {
 	w.Promises = slices.DeleteFunc(slices.Clone(w.Promises), func(p Promise) bool { return p.Member.Node == node })
 	w.Gone = w.Gone || node == r.Primary.Node
 	return w
 }
 
-// Due reports whether the members have to promise the end of the epoch. refused says that a node has promised that already, to an earlier
-// leader perhaps: it can't come back to the set, or keeps every guaranteed write from it, until a new epoch begins, which may be the same primary's. What was
-// begun is brought to an end for the same reason. A primary that is gone or silent keeps its epoch where nobody could replace it.
+// Due reports whether a new epoch is needed, so that the leader must collect promises. That is the case if:
+//   - a new primary has already been proposed;
+//   - some node has already promised to end this epoch (refused), perhaps to an earlier metadata leader. That node
+//     can't follow the primary again until a new epoch begins, even if the primary stays the same;
+//   - the primary has rebooted or lost its disk; or
+//   - failover is on, the primary is gone or silent, and the in-sync set has another member.
 func (w Watch) Due(r Record, refused bool, now time.Duration) bool {
 	return w.Proposed || refused || r.Marked(r.Primary) || !r.Alone() && (w.Gone && r.Failover != Off || w.silent(r, now))
 }
 
-// silent reports whether the primary has had no lease for so long that it answers nothing any more. One that may not know yet that it needs a lease is never
-// silent.
+// silent reports whether the leader has granted the primary no lease for failover_after. It is false unless failover is
+// On, because until then the primary may not know that it needs a lease.
 func (w Watch) silent(r Record, now time.Duration) bool {
 	return r.Failover == On && now-w.Leased >= r.FailoverAfter
 }
 
-// Heard notes a member's promise. Whether the primary is gone has to be looked at again after it: a new process of the primary may have got a lease from
-// this member before.
+// Heard records a member's promise. It resets Gone, which must be established again after each promise: the primary may
+// have restarted in the meantime, and got a lease from this member before the promise.
 func (w Watch) Heard(p Promise) Watch {
 	if p.Epoch < w.Epoch {
 		return w
@@ -59,8 +65,9 @@ func (w Watch) Heard(p Promise) Watch {
 	return w
 }
 
-// Choose proposes the next primary: of those that have promised and may lead, the one with most. In a planned hand-over target names it; then the present
-// primary must have promised, and the target have all of its log. ok is false as long as nobody can be proposed.
+// Choose returns the change that appoints the next primary: the eligible member with the most up-to-date log among
+// those that have promised. In a switchover, target names the node instead; then the current primary must have
+// promised, and the target must have its whole log. ok is false if no member can be proposed yet.
 func (w Watch) Choose(r Record, target string, now time.Duration) (next Watch, c Change, ok bool) {
 	at := slices.IndexFunc(w.Promises, func(p Promise) bool { return p.Member == r.Primary })
 	stopped := at >= 0
@@ -83,8 +90,9 @@ func (w Watch) Choose(r Record, target string, now time.Duration) (next Watch, c
 	return w, Change{Kind: Lead, Revision: r.Revision, Member: best.Member, Log: best.Log, Ended: ended, Opened: stopped && w.Promises[at].Opened}, true
 }
 
-// bestPromise returns the promise of the member that may lead and has most; the present primary, if others have as much. After a power cut of the whole set all of
-// it must have come back, since only the best of its logs has all `durable` writes.
+// bestPromise returns the promise of the eligible member with the most up-to-date log. The current primary wins a tie.
+// If the whole in-sync set has rebooted, every member must have promised, because only the best of their logs is sure
+// to contain all `durable` writes.
 func (w Watch) bestPromise(r Record) (best Promise, found bool) {
 	if r.AllMarked() && !w.allPromised(r) {
 		return best, false

@@ -6,12 +6,12 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// MemberOf reads a member from its message; nil is the zero Member.
+// MemberOf converts a protobuf message to a Member. A nil message gives the zero Member.
 func MemberOf(m *atollpb.Member) Member {
 	return Member{Node: m.GetNode(), Incarnation: m.GetIncarnation(), Boot: m.GetBoot()}
 }
 
-// Message returns the member's message, nil for the zero Member.
+// Message converts the member to its protobuf message. The zero Member gives nil.
 func (m Member) Message() *atollpb.Member {
 	if m == (Member{}) {
 		return nil
@@ -19,7 +19,7 @@ func (m Member) Message() *atollpb.Member {
 	return &atollpb.Member{Node: m.Node, Incarnation: m.Incarnation, Boot: m.Boot}
 }
 
-// StartsOf reads the epochs of a log from their messages.
+// StartsOf converts protobuf messages to the epochs of a log.
 func StartsOf(list []*atollpb.EpochStart) []EpochStart {
 	starts := make([]EpochStart, len(list))
 	for i, e := range list {
@@ -28,7 +28,7 @@ func StartsOf(list []*atollpb.EpochStart) []EpochStart {
 	return starts
 }
 
-// StartMessages is the contrary of StartsOf.
+// StartMessages is the inverse of StartsOf.
 func StartMessages(starts []EpochStart) []*atollpb.EpochStart {
 	list := make([]*atollpb.EpochStart, len(starts))
 	for i, e := range starts {
@@ -37,7 +37,8 @@ func StartMessages(starts []EpochStart) []*atollpb.EpochStart {
 	return list
 }
 
-// RecordOf returns what the metadata keeps of a group; ok is false for a group that has no record yet.
+// RecordOf extracts the Record from a group's protobuf message. ok is false if the group has no record yet, as in a
+// cluster whose format version is 1.
 func RecordOf(g *atollpb.Group) (r Record, ok bool) {
 	m := g.GetRecord()
 	if m == nil {
@@ -58,7 +59,8 @@ func RecordOf(g *atollpb.Group) (r Record, ok bool) {
 	return r, true
 }
 
-// Put writes the record into the group's message, which nobody else may be reading. The fields that a program without records reads say the same.
+// Put writes the record into g, which must not be in use by another goroutine. It also fills in the older fields of g,
+// which programs that predate records read.
 func (r Record) Put(g *atollpb.Group) {
 	m := &atollpb.GroupRecord{
 		Revision: r.Revision, Primary: r.Primary.Message(), MinInsync: uint32(r.MinInSync), MinInsyncSet: r.MinSet,
