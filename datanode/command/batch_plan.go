@@ -69,7 +69,7 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 	for i := range cmds {
 		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: handle.Store(), primary: primary, writeRefusal: unfit}
 		p := c.planned(handle.Store())
-		alone := p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData && (p.flags&family.FlagExclusive != 0 || p.script != nil && s.apart)
+		alone := p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData && (p.flags&family.FlagExclusive != 0 || p.script != nil && s.script.needsOwnBatch)
 		if s.isExec(&p) && (s.multi.writes || e.pauses.any.Load() && c.queuedMayWrite()) {
 			p.flags |= family.FlagWrite // a pause of writes holds it up
 		}
@@ -80,7 +80,7 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 		}
 		dst = append(dst, p)
 		bytes += len(cmds[i].Raw)
-		if alone || p.mayWait(cmds[i].Args) || len(dst) >= most || bytes >= e.limits.RunBytes || s.replies == replySkipping {
+		if alone || p.mayWait(cmds[i].Args) || len(dst) >= most || bytes >= e.limits.RunBytes || s.output.mode == replySkipping {
 			break
 		}
 	}

@@ -56,6 +56,12 @@ type Batcher struct {
 	next      atomic.Int32
 }
 
+// batcherState is a session's part in cross-connection batches.
+type batcherState struct {
+	planning bool   // A Batcher is planning the session's commands, so other connections wait for that.
+	writes   []bool // For each command of the last cross-connection batch, whether it may have written.
+}
+
 // batchGroup is the shares of a batch that one run can take.
 type batchGroup struct {
 	BatchResult
@@ -114,12 +120,12 @@ func (l *sharedHandle) Release() {
 // Unsure puts an error in the place of the last n replies of a session, since what they rest on may be lost. It reports false where the connection has to end
 // instead: nobody knows any more what the disk holds, or others have sent something between the replies.
 func (s *Session) Unsure(n int, err error) bool {
-	if !errors.Is(err, store.ErrMaybe) || s.Pushes() != nil || s.closing {
+	if !errors.Is(err, store.ErrMaybe) || s.Pushes() != nil || s.conn.closing {
 		return false
 	}
 	s.Out.Truncate(0)
 	s.Out.Forget()
-	for _, writes := range s.sharedWrites[:n] {
+	for _, writes := range s.batcher.writes[:n] {
 		if writes {
 			s.Out.Error(string(errMaybe))
 		} else {
@@ -211,25 +217,25 @@ func (j *Batcher) Begin() bool {
 // for a disk, for another process or for another client. Otherwise nothing has happened.
 func (j *Batcher) Add(s *Session, cmds []redcon.Command) bool {
 	// What was read after a newer view had come, which may have been told, is not executed by an older one.
-	if j.handle.Newest() != j.handle.View() || s.replies != replyOn || s.wait.index != 0 || s.apart ||
-		s.closed.Load() || !j.ex.renewGrant(s, j.handle.View(), j.nowMS) ||
-		!s.grant.Valid() || s.stats.long.any.Load() > 0 || j.ex.pauses.any.Load() && j.ex.pauses.holds(s, j.nowMS) {
+	if j.handle.Newest() != j.handle.View() || s.output.mode != replyOn || s.writes.awaited.index != 0 || s.script.needsOwnBatch ||
+		s.conn.closed.Load() || !j.ex.renewGrant(s, j.handle.View(), j.nowMS) ||
+		!s.auth.grant.Valid() || s.ns.state.long.any.Load() > 0 || j.ex.pauses.any.Load() && j.ex.pauses.holds(s, j.nowMS) {
 		return false
 	}
 	n := len(j.groups)
 	part := j.nextPart(n) // decided upon once the commands are known
-	s.planningShared = true
+	s.batcher.planning = true
 	part.plan = j.ex.plan(slices.Grow(part.plan[:0], len(cmds)), &j.candidate, s, j.handle, cmds, len(cmds))
-	s.planningShared = false
+	s.batcher.planning = false
 	write, ok := canShareBatch(part.plan, len(cmds))
 	if !ok {
 		part.trimPlan()
 		return false
 	}
-	s.count.Add(uint64(len(cmds)))
-	s.sharedWrites = s.sharedWrites[:0]
+	s.activity.commands.Add(uint64(len(cmds)))
+	s.batcher.writes = s.batcher.writes[:0]
 	for i := range part.plan {
-		s.sharedWrites = append(s.sharedWrites, part.plan[i].flags&family.FlagWrite != 0)
+		s.batcher.writes = append(s.batcher.writes, part.plan[i].flags&family.FlagWrite != 0)
 	}
 	ns := s.namespaceIn(j.handle.Store())
 	to := part
@@ -251,7 +257,7 @@ func (j *Batcher) Add(s *Session, cmds []redcon.Command) bool {
 	g.Numbers = append(g.Numbers, j.added)
 	g.Replies = append(g.Replies, len(cmds))
 	g.commands += len(cmds)
-	g.level = max(g.level, s.durability)
+	g.level = max(g.level, s.ns.durability)
 	j.added++
 	return true
 }
@@ -344,7 +350,7 @@ func (j *Batcher) executeRange(sc *BatchScratch, g *batchGroup, from, to int, wa
 		commands += g.Replies[k]
 		g.Rests = append(g.Rests, part.rest)
 		g.Replies[k] -= len(part.rest)
-		part.session.count.Add(-uint64(len(part.rest))) // they are counted again
+		part.session.activity.commands.Add(-uint64(len(part.rest))) // they are counted again
 	}
 	r := BatchResult{Numbers: g.Numbers[from:to], Rests: g.Rests[from:to], Replies: g.Replies[from:to], Cold: sc.diskReads*coldRatio > commands}
 	st, looked := j.handle.Store(), g.write && sc.hadNoWrite
@@ -402,7 +408,7 @@ func (e *Executor) executeSharedRecovering(sc *scratch, parts []batchPart, handl
 		if r := recover(); r != nil {
 			e.log.Error("run panicked", "panic", fmt.Sprint(r), "stack", string(debug.Stack()))
 			for i := range parts {
-				parts[i].session.drop = true
+				parts[i].session.conn.drop = true
 			}
 			sc.reserved.release()
 			*sc = scratch{}
@@ -431,8 +437,8 @@ func (e *Executor) executeShared(sc *scratch, parts []batchPart, handle StoreHan
 			part := &parts[i]
 			part.cmds, part.plan = part.cmds[part.done:], part.plan[part.done:]
 			s := part.session
-			ends := s.closing || s.drop || s.Out.Overflowed()
-			if len(part.cmds) > 0 && (ends || s.apart || s.retry.pending || s.Out.Len() > e.limits.RunBytes/16) {
+			ends := s.conn.closing || s.conn.drop || s.Out.Overflowed()
+			if len(part.cmds) > 0 && (ends || s.script.needsOwnBatch || s.retry.pending || s.Out.Len() > e.limits.RunBytes/16) {
 				if !ends {
 					part.rest = part.cmds
 				}

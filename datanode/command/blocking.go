@@ -142,13 +142,13 @@ func (c *Ctx) Block(on family.On) {
 		on.None(c.Out)
 	case !c.handle.Primary():
 		c.Fail(errReadOnly)
-	case s.waiter.Load() != nil:
-		s.again = true
-		s.waiter.Load().resumeWaiting()
+	case s.block.waiter.Load() != nil:
+		s.block.waiting = true
+		s.block.waiter.Load().resumeWaiting()
 	default:
 		c.Tx.Use(len(on.Keys) * waiterFrame) // while it waits, this counts for the session's buffers
 		w := &waiter{
-			in: &s.stats.blocked, session: s, cmd: find(c.ex.table.byName, c.Args[0]), args: c.Args, on: on,
+			in: &s.ns.state.blocked, session: s, cmd: find(c.ex.table.byName, c.Args[0]), args: c.Args, on: on,
 			signal: make(chan struct{}, 1),
 		}
 		if on.Args != nil {
@@ -172,8 +172,8 @@ func (c *Ctx) Block(on family.On) {
 		if on.Timeout > 0 {
 			w.deadline = s.retry.blockedSince.Add(on.Timeout)
 		}
-		s.again = true
-		s.waiter.Store(w)
+		s.block.waiting = true
+		s.block.waiter.Store(w)
 		w.in.enqueue(w)
 		c.ex.blocked.Add(1)
 	}
@@ -452,7 +452,7 @@ const (
 
 // serveWaiters serves the waiters for what the run has written so far.
 func (e *Executor) serveWaiters(sc *scratch, s *Session) {
-	b := &s.stats.blocked
+	b := &s.ns.state.blocked
 	for sc.begun < len(sc.ready) {
 		k := sc.ready[sc.begun]
 		sc.begun++
@@ -470,7 +470,7 @@ func (e *Executor) serveWaiters(sc *scratch, s *Session) {
 				w = next // nobody passes one that takes
 				continue
 			}
-			served := fits && e.tryWaiter(sc, s.rules, b, w, k)
+			served := fits && e.tryWaiter(sc, s.ns.rules, b, w, k)
 			var next *waiter
 			if b.more(sc, k) {
 				next = b.claim(sc, s, k, w)
@@ -519,13 +519,13 @@ func (e *Executor) tryWaiter(sc *scratch, r *rules, b *blockedClients, w *waiter
 	w.solo = true // should it panic: that isn't to happen to those who write
 	refusal := noRefusal
 	if r != nil {
-		refusal = r.checkQuota(sc, s.stats, k.db, w.cmd, w.args)
+		refusal = r.checkQuota(sc, s.ns.state, k.db, w.cmd, w.args)
 	}
 	if refusal == noRefusal {
 		e.invoke(sc, &c, &planned{cmd: w.cmd, flags: w.cmd.Flags, kind: kindData}, w.args)
 		sc.ctx.since, sc.ctx.Limited = c.since, c.Limited
 	} else {
-		s.stats.limited.Add(1)
+		s.ns.state.counters.limited.Add(1)
 		w.out.Error(string(refusal))
 	}
 	if w.out.Overflowed() { // the run is repeated without the waiter, which then tries by itself, with its connection's buffers

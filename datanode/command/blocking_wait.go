@@ -3,6 +3,7 @@ package command
 import (
 	"context"
 	"errors"
+	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
@@ -10,17 +11,27 @@ import (
 
 // The waiter's own side of blocking.go: its goroutine waits, and ends the waiting.
 
+// blockState is the state of a session whose command waits.
+type blockState struct {
+	waiting   bool                    // The command has found nothing, so the session must wait for its keys.
+	waiter    atomic.Pointer[waiter]  // Set while the session waits for keys.
+	acks      atomic.Pointer[ackWait] // Set during WAIT and WAITAOF.
+	delayed   atomic.Bool             // The command waits for anything other than keys, such as the end of a pause.
+	unblocked atomic.Pointer[Error]   // In a forwarded session, a CLIENT UNBLOCK that the replica has passed on.
+	onWait    func() func()           // See OnWait.
+}
+
 // awaitServed has the session wait until it is served, and writes its reply; it returns 0 if its command is to be tried again.
 // No lease is held.
 func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
-	w := s.waiter.Load()
+	w := s.block.waiter.Load()
 	b := w.in
 	wake := make(chan struct{})
-	s.wake.Store(&wake)
-	defer s.wake.Store(nil)
-	s.releasePushes() // they don't wait with it
-	if s.onWait != nil {
-		defer s.onWait()()
+	s.conn.wake.Store(&wake)
+	defer s.conn.wake.Store(nil)
+	s.push.release() // they don't wait with it
+	if s.block.onWait != nil {
+		defer s.block.onWait()()
 	}
 	var over <-chan time.Time
 	if !w.deadline.IsZero() {
@@ -29,13 +40,13 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 		over = t.C
 	}
 	hurried, done := wake, ctx.Done()
-	if s.hurried.Load() {
+	if s.conn.hurried.Load() {
 		w.end(noRefusal, true)
 	}
-	if by := s.unblocked.Load(); by != nil {
+	if by := s.block.unblocked.Load(); by != nil {
 		w.end(*by, false)
 	}
-	if w.bytes > waiterLarge && s.flush() != nil { // which has the memory counted
+	if w.bytes > waiterLarge && s.output.flush() != nil { // which has the memory counted
 		w.end(noRefusal, true)
 	}
 	for {
@@ -50,8 +61,8 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 			if w.entry.index > 0 {
 				s.recordWrite(w.entry)
 			}
-			if (w.unconfirmed || !e.awaitCommit(w.dependsOn, s.durability)) && !e.servedReplySurvives(ctx, w) {
-				s.drop = true
+			if (w.unconfirmed || !e.awaitCommit(w.dependsOn, s.ns.durability)) && !e.servedReplySurvives(ctx, w) {
+				s.conn.drop = true
 				return 1
 			}
 			s.Out.RawReply(w.out.Bytes())
@@ -87,12 +98,12 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 
 // workTime returns how long a command has worked for its reply, of which it took the time since the last one. One that waits is answered
 // later, perhaps by others, or never: until then it is in no slow log.
-func (s *Session) workTime(took time.Duration) time.Duration {
-	w := s.waiter.Load()
+func (b *blockState) workTime(took time.Duration) time.Duration {
+	w := b.waiter.Load()
 	switch {
 	case w == nil:
 		return took
-	case s.again:
+	case b.waiting:
 		w.spent += took
 		return -1
 	}
@@ -104,10 +115,10 @@ func (e *Executor) answerUnserved(ctx context.Context, s *Session, w *waiter) {
 	switch {
 	case w.refusal != "":
 		s.Out.Error(string(w.refusal))
-	case s.isForwarded && (s.hurried.Load() || ctx.Err() != nil):
+	case s.isForwarded && (s.conn.hurried.Load() || ctx.Err() != nil):
 		s.retry.args, s.retry.pending = w.args, true // its own node tries the next primary
-	case s.hurried.Load() || ctx.Err() != nil:
-		s.drop = true // the connection ends, and its client has to ask another time
+	case s.conn.hurried.Load() || ctx.Err() != nil:
+		s.conn.drop = true // the connection ends, and its client has to ask another time
 	default:
 		s.Out.NullArray()
 	}
@@ -116,20 +127,20 @@ func (e *Executor) answerUnserved(ctx context.Context, s *Session, w *waiter) {
 // stopWaiting forgets the session's waiter, if it has one, after its command was answered or given up. A run that serves it
 // reads what it was called with, and is waited for.
 func (e *Executor) stopWaiting(s *Session) {
-	w := s.waiter.Load()
+	w := s.block.waiter.Load()
 	if w == nil {
 		return
 	}
 	w.withdraw()
 	w.releaseReply()
-	s.waiter.Store(nil)
+	s.block.waiter.Store(nil)
 	e.blocked.Add(-1)
 }
 
 // servedMeanwhile is asked after a run that has answered so many commands, and hasn't left the session waiting. A run may enlist a waiter and then fail or be
 // held, and until the waiter is withdrawn others may serve it. The element is gone from its key then, so it takes the place of the error or of the next try.
 func (s *Session) servedMeanwhile(answered int) bool {
-	w := s.waiter.Load()
+	w := s.block.waiter.Load()
 	if w == nil || answered == 0 && !s.retry.pending || !w.withdraw() {
 		return false
 	}
@@ -176,14 +187,14 @@ func (e *Executor) ReleaseWaiters() {
 		}
 	}
 	for _, s := range append(e.sessions.All(), e.forwardedSessions.all()...) {
-		if w := s.waiter.Load(); w != nil {
+		if w := s.block.waiter.Load(); w != nil {
 			w.end(errUnblocked, false)
 		}
 	}
 }
 
 // OnWait has begin called whenever a command of the session begins to wait for others, and what it returns when that is over.
-func (s *Session) OnWait(begin func() (end func())) { s.onWait = begin }
+func (s *Session) OnWait(begin func() (end func())) { s.block.onWait = begin }
 
 // held returns the size of what a session that waits holds for that, in bytes.
 func (w *waiter) held() int {

@@ -53,7 +53,7 @@ func userOf(g *tenant.Grant) string {
 	return g.TokenID
 }
 
-func aclWhoAmI(c *Ctx) { c.Out.BulkString(userOf(&c.Session.grant)) }
+func aclWhoAmI(c *Ctx) { c.Out.BulkString(userOf(&c.Session.auth.grant)) }
 
 // user is a token, or the open default namespace, in Redis' terms.
 type user struct {
@@ -65,7 +65,7 @@ type user struct {
 
 // users are those of the own namespace that the session may know of: admins' tokens are for admins.
 func (c *Ctx) users() (list []user) {
-	own, v, now := &c.Session.grant, c.handle.View(), c.Env.NowMS()
+	own, v, now := &c.Session.auth.grant, c.handle.View(), c.Env.NowMS()
 	if g, ok := v.OpenGrant(); ok && g.NamespaceID == own.NamespaceID {
 		list = append(list, user{defaultUser, g.Role, true, true})
 	}
@@ -191,7 +191,8 @@ func aclDryRun(c *Ctx) {
 		c.Out.Error("ERR User '" + printable(c.Args[2], 128) + "' not found")
 		return
 	}
-	as := &Session{grant: tenant.Grant{NamespaceID: c.Session.grant.NamespaceID, TokenID: u.name, Role: u.role}}
+	as := new(Session)
+	as.auth.grant = tenant.Grant{NamespaceID: c.Session.auth.grant.NamespaceID, TokenID: u.name, Role: u.role}
 	on := &candidate{ex: c.ex, session: as, args: c.Args[3:]}
 	if checkKnown(on) != "" {
 		c.Out.Error("ERR Command '" + printable(c.Args[3], 128) + "' not found")

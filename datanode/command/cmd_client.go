@@ -67,9 +67,9 @@ func checkClientName(what string, b []byte) Error {
 }
 
 func (s *Session) setName(name string) {
-	s.shared.mu.Lock()
-	defer s.shared.mu.Unlock()
-	s.shared.name = name
+	s.info.mu.Lock()
+	defer s.info.mu.Unlock()
+	s.info.name = name
 }
 
 func clientGetName(c *Ctx) {
@@ -99,7 +99,7 @@ func clientSetInfo(c *Ctx) {
 		c.Fail(refusal)
 		return
 	}
-	s := &c.Session.shared
+	s := &c.Session.info
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if option == "lib-name" {
@@ -112,59 +112,56 @@ func clientSetInfo(c *Ctx) {
 
 // appendClientLine appends the session as CLIENT LIST shows it. What Atoll has no like of, such as sizes of some buffers, is 0.
 func (s *Session) appendClientLine(b []byte, nowMS int64) []byte {
-	last, waits := "NULL", s.owes.Load()
+	last, waits := "NULL", s.activity.unsentBytes.Load()
 	if p := s.Pushes(); p != nil {
 		waits += int64(p.Held())
 	}
-	if cmd := s.last.Load(); cmd != nil {
+	if cmd := s.activity.lastCommand.Load(); cmd != nil {
 		last = cmd.full
 	}
-	s.shared.mu.Lock()
-	defer s.shared.mu.Unlock()
-	part := &s.shared
+	s.info.mu.Lock()
+	defer s.info.mu.Unlock()
+	part := &s.info
 	text := func(name, value string) { b = append(append(b, name...), value...) }
 	number := func(name string, value int64) { b = strconv.AppendInt(append(b, name...), value, 10) }
 	number("id=", s.ID)
 	text(" addr=", s.Peer.Remote)
 	text(" laddr=", s.Peer.Local)
 	text(" fd=0 name=", part.name)
-	number(" age=", s.age(nowMS))
-	number(" idle=", max(0, nowMS-s.active.Load())/1000)
+	number(" age=", s.activity.age(nowMS))
+	number(" idle=", max(0, nowMS-s.activity.lastActiveMS.Load())/1000)
 	text(" flags=", s.flags())
 	number(" db=", int64(part.db))
-	number(" sub=", s.subscribed[toChannel].Load())
-	number(" psub=", s.subscribed[toPattern].Load())
-	number(" ssub=", s.subscribed[toShard].Load())
-	number(" multi=", int64(s.queued.Load()-1))
-	number(" watch=", int64(s.watches.Load()))
+	number(" sub=", s.pubsub.counts[toChannel].Load())
+	number(" psub=", s.pubsub.counts[toPattern].Load())
+	number(" ssub=", s.pubsub.counts[toShard].Load())
+	number(" multi=", int64(s.activity.queued.Load()-1))
+	number(" watch=", int64(s.activity.watchedKeys.Load()))
 	number(" qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=", waits)
 	text(" tot-mem=0 events=r cmd=", last)
 	text(" user=", userOf(&part.grant))
-	number(" redir=", s.trackingMode().to())
+	number(" redir=", s.tracking.mode().to())
 	number(" resp=", int64(part.proto))
 	text(" lib-name=", part.libName)
 	text(" lib-ver=", part.libVer)
 	text(" namespace=", part.namespace)
-	number(" tot-cmds=", int64(s.count.Load()))
+	number(" tot-cmds=", int64(s.activity.commands.Load()))
 	return append(b, '\n')
 }
 
-// age is how many seconds have begun since the one in which the session was opened, as Redis counts them.
-func (s *Session) age(nowMS int64) int64 { return max(0, nowMS/1000-s.created.Unix()) }
-
 func clientInfo(c *Ctx) {
 	// The running command is the last one.
-	c.Session.last.Store(find(c.ex.table.byName["client"].subs, c.Args[1]))
+	c.Session.activity.lastCommand.Store(find(c.ex.table.byName["client"].subs, c.Args[1]))
 	c.Out.Verbatim("txt", string(c.Session.appendClientLine(nil, c.Env.NowMS())))
 }
 
 // visible yields the sessions that this one may know of, with their grants.
 func (c *Ctx) visible(yield func(*Session, tenant.Grant) bool) {
 	var list []*Session
-	if c.Session.grant.Admin() {
+	if c.Session.auth.grant.Admin() {
 		list = c.ex.sessions.All()
 	} else {
-		list = c.Session.stats.members()
+		list = c.Session.ns.state.members()
 	}
 	for _, s := range list {
 		if g, ok := c.knows(s); ok && !yield(s, g) {
@@ -179,21 +176,21 @@ func (c *Ctx) knows(s *Session) (g tenant.Grant, ok bool) {
 	if s == nil {
 		return g, false
 	}
-	own := &c.Session.grant
+	own := &c.Session.auth.grant
 	g = s.sharedGrant()
 	return g, own.Admin() || g.NamespaceID == own.NamespaceID && !g.Admin()
 }
 
 // mayKill reports whether this session may end what one with grant g does: not if that may more.
 func (c *Ctx) mayKill(g *tenant.Grant) bool {
-	own := &c.Session.grant
+	own := &c.Session.auth.grant
 	return g.TokenID == own.TokenID || own.AtLeast(g)
 }
 
 func (s *Session) sharedGrant() tenant.Grant {
-	s.shared.mu.Lock()
-	defer s.shared.mu.Unlock()
-	return s.shared.grant
+	s.info.mu.Lock()
+	defer s.info.mu.Unlock()
+	return s.info.grant
 }
 
 func clientList(c *Ctx) {
@@ -220,7 +217,7 @@ func clientList(c *Ctx) {
 		c.Fail(family.ErrSyntax)
 		return
 	}
-	c.Session.last.Store(find(c.ex.table.byName["client"].subs, c.Args[1]))
+	c.Session.activity.lastCommand.Store(find(c.ex.table.byName["client"].subs, c.Args[1]))
 	var b []byte
 	now := c.Env.NowMS()
 	add := func(s *Session) {
@@ -269,16 +266,16 @@ func (s *Session) kind() string {
 
 // flags are the session's in CLIENT LIST.
 func (s *Session) flags() (flags string) {
-	if s.monitoring.Load() {
+	if s.push.monitoring.Load() {
 		flags = "O"
 	}
 	if s.Subscribed() {
 		flags += "P"
 	}
-	if s.queued.Load() > 0 {
+	if s.activity.queued.Load() > 0 {
 		flags += "x"
 	}
-	if s.waiter.Load() != nil || s.held.Load() {
+	if s.block.waiter.Load() != nil || s.block.delayed.Load() {
 		flags += "b"
 	}
 	flags += s.trackingFlags()
@@ -305,18 +302,18 @@ func onOff(c *Ctx) (on, ok bool) {
 
 func clientNoEvict(c *Ctx) {
 	if on, ok := onOff(c); ok {
-		c.Session.shared.mu.Lock()
-		c.Session.shared.noEvict = on
-		c.Session.shared.mu.Unlock()
+		c.Session.info.mu.Lock()
+		c.Session.info.noEvict = on
+		c.Session.info.mu.Unlock()
 		c.Out.OK()
 	}
 }
 
 func clientNoTouch(c *Ctx) {
 	if on, ok := onOff(c); ok {
-		c.Session.shared.mu.Lock()
-		c.Session.shared.noTouch = on
-		c.Session.shared.mu.Unlock()
+		c.Session.info.mu.Lock()
+		c.Session.info.noTouch = on
+		c.Session.info.mu.Unlock()
 		c.Out.OK()
 	}
 }
@@ -324,13 +321,13 @@ func clientNoTouch(c *Ctx) {
 func clientReply(c *Ctx) {
 	switch {
 	case is(c.Args[2], "on"):
-		c.Session.replies = replyOn
+		c.Session.output.mode = replyOn
 		c.Out.OK()
 	case is(c.Args[2], "off"):
-		c.Session.replies = replyOff
+		c.Session.output.mode = replyOff
 	case is(c.Args[2], "skip"):
-		if c.Session.replies != replyOff {
-			c.Session.replies = replySkip
+		if c.Session.output.mode != replyOff {
+			c.Session.output.mode = replySkip
 		}
 	default:
 		c.Fail(family.ErrSyntax)
@@ -360,6 +357,6 @@ func clientUnblock(c *Ctx) {
 		c.Out.Int(0) // as if it weren't there
 		return
 	}
-	w, acks := s.waiter.Load(), s.acks.Load()
+	w, acks := s.block.waiter.Load(), s.block.acks.Load()
 	c.Out.Int(bit(w != nil && w.end(refusal, false) || acks != nil && acks.end(refusal) || s.primary.unblock(refusal)))
 }

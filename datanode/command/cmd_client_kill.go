@@ -21,7 +21,7 @@ func fitsText(want *string, text string) bool { return want == nil || *want == t
 
 func (f *killFilter) fits(s *Session, g *tenant.Grant, nowMS int64) bool {
 	return (f.kind == "" || f.kind == s.kind()) && (f.id == 0 || f.id == s.ID) && fitsText(f.addr, s.Peer.Remote) &&
-		fitsText(f.laddr, s.Peer.Local) && fitsText(f.user, userOf(g)) && (f.maxAge == 0 || s.age(nowMS) >= f.maxAge)
+		fitsText(f.laddr, s.Peer.Local) && fitsText(f.user, userOf(g)) && (f.maxAge == 0 || s.activity.age(nowMS) >= f.maxAge)
 }
 
 func clientKill(c *Ctx) {
@@ -36,7 +36,7 @@ func clientKill(c *Ctx) {
 		case s == c.Session && f.skipMe, !f.fits(s, &g, now), !c.mayKill(&g): // as if it weren't there
 		case s == c.Session:
 			killed++
-			s.closing = true // after the reply
+			s.conn.closing = true // after the reply
 		default:
 			killed++
 			s.Close()
@@ -65,7 +65,7 @@ func (c *Ctx) knowsUser(name string) bool {
 	if name == "default" {
 		return true
 	}
-	own, t := &c.Session.grant, c.handle.View().Token(name)
+	own, t := &c.Session.auth.grant, c.handle.View().Token(name)
 	return t != nil && (own.Admin() || (t.NamespaceID == own.NamespaceID && t.Role != atollpb.Role_ROLE_ADMIN))
 }
 

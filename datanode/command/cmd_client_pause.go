@@ -83,8 +83,8 @@ func (p *pauses) hold(s *Session, nowMS int64) (left time.Duration, all bool, ch
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	parts := [...]pause{p.parts[adminScope], {}}
-	if !s.grant.Admin() && s.grant.NamespaceID != adminScope {
-		parts[1] = p.parts[s.grant.NamespaceID]
+	if !s.auth.grant.Admin() && s.auth.grant.NamespaceID != adminScope {
+		parts[1] = p.parts[s.auth.grant.NamespaceID]
 	}
 	var untilMS int64
 	for _, part := range parts {
@@ -113,7 +113,7 @@ func (p *pauses) holds(s *Session, nowMS int64) bool {
 
 // checkPause returns how many of the planned commands a CLIENT PAUSE lets through, and how to wait if that is none.
 func (e *Executor) checkPause(s *Session, plan []planned) (n int, wait func(context.Context)) {
-	if s.hurried.Load() && !s.closed.Load() { // the node is shutting down: what was read is answered
+	if s.conn.hurried.Load() && !s.conn.closed.Load() { // the node is shutting down: what was read is answered
 		return len(plan), nil
 	}
 	left, all, changed := e.pauses.hold(s, e.env.NowMS())
@@ -128,21 +128,19 @@ func (e *Executor) checkPause(s *Session, plan []planned) (n int, wait func(cont
 	}
 	return 0, func(ctx context.Context) {
 		defer e.countAsWaiting(s)()
-		s.waitFor(ctx, left, changed, nil)
-		if s.closed.Load() || ctx.Err() != nil {
-			s.drop = true // nobody is there any more to have it executed
-		}
+		s.conn.waitFor(ctx, left, changed, nil)
+		s.conn.dropIfGone(ctx)
 	}
 }
 
 // countAsWaiting counts the session as one that waits, until end is called.
 func (e *Executor) countAsWaiting(s *Session) (end func()) {
-	st := s.stats
+	st := s.ns.state
 	count := func(held bool, n int64) {
-		s.held.Store(held)
-		e.held.Add(n)
+		s.block.delayed.Store(held)
+		e.delayed.Add(n)
 		if st != nil {
-			st.held.Add(n)
+			st.delayed.Add(n)
 		}
 	}
 	count(true, 1)
@@ -178,7 +176,7 @@ func (p *planned) pausable(all bool) bool {
 // that doesn't say no-writes. A script that isn't known yet counts too.
 func (c *candidate) queuedMayWrite() bool {
 	s := c.session
-	if s.multi.flags&(family.FlagNotes|family.FlagScript) == 0 || !s.grant.MayWrite() {
+	if s.multi.flags&(family.FlagNotes|family.FlagScript) == 0 || !s.auth.grant.MayWrite() {
 		return false
 	}
 	for i := range s.multi.cmds {
@@ -203,32 +201,10 @@ func writesOrPublishes(f family.Flags) bool {
 
 // flushBeforeWait sends the replies that are there before a command waits for others. No lease is held.
 func (s *Session) flushBeforeWait() {
-	if s.Out.Len() > s.sent && s.flush() != nil {
-		s.drop = true
+	if s.Out.Len() > s.output.flushed && s.output.flush() != nil {
+		s.conn.drop = true
 	}
-	s.sent = s.Out.Len()
-}
-
-// Waiting reports whether a command of the session waits for others or for time to pass, from any goroutine.
-func (s *Session) Waiting() bool { return s.wake.Load() != nil }
-
-// waitFor waits, under no lock, for d at most, until changed or ended is closed, the session is hurried or closed, or ctx ends.
-func (s *Session) waitFor(ctx context.Context, d time.Duration, changed, ended <-chan struct{}) {
-	wake := make(chan struct{})
-	s.wake.Store(&wake)
-	defer s.wake.Store(nil)
-	if s.hurried.Load() {
-		return
-	}
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-changed:
-	case <-ended:
-	case <-wake:
-	case <-ctx.Done():
-	}
+	s.output.flushed = s.Out.Len()
 }
 
 // clientPause pauses the namespace's connections; an admin's pauses all namespaces' on this node.

@@ -8,7 +8,7 @@ func TestPauseOver(t *testing.T) {
 	p.set(7, pause{untilMS: 100}, 0)
 	p.set(8, pause{untilMS: 300}, 0)
 	anonymous := &Session{}
-	anonymous.grant.NamespaceID = 9
+	anonymous.auth.grant.NamespaceID = 9
 	for _, c := range []struct {
 		nowMS int64
 		parts int
@@ -22,7 +22,7 @@ func TestPauseOver(t *testing.T) {
 	}
 	p.set(7, pause{untilMS: 500}, 400)
 	paused := &Session{}
-	paused.grant.NamespaceID = 7
+	paused.auth.grant.NamespaceID = 7
 	if left, _, _ := p.hold(paused, 400); left.Milliseconds() != 100 || !p.any.Load() {
 		t.Errorf("a new pause holds for %s", left)
 	}

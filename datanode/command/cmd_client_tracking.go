@@ -28,7 +28,7 @@ const (
 )
 
 func clientTracking(c *Ctx) {
-	if c.Session.stats == nil { // on a port of Sentinel's, where there are no keys
+	if c.Session.ns.state == nil { // on a port of Sentinel's, where there are no keys
 		c.Out.OK()
 		return
 	}
@@ -41,14 +41,14 @@ func clientTracking(c *Ctx) {
 	switch {
 	case is(c.Args[2], "off"):
 		s.track(nil)
-		s.caching = false
+		s.tracking.caching = false
 		c.Out.OK()
 		return
 	case !is(c.Args[2], "on"):
 		c.Fail(family.ErrSyntax)
 		return
 	}
-	if refusal := how.refuse(s.trackingMode()); refusal != "" {
+	if refusal := how.refuse(s.tracking.mode()); refusal != "" {
 		c.Fail(refusal)
 		return
 	}
@@ -58,7 +58,7 @@ func clientTracking(c *Ctx) {
 	c.Out.OK()
 }
 
-// trackingMode reads the options of CLIENT TRACKING.
+// mode reads the options of CLIENT TRACKING.
 func (c *Ctx) trackingMode() (how *trackingMode, refusal Error) {
 	how = new(trackingMode)
 	for i := 3; i < len(c.Args); i++ {
@@ -73,7 +73,7 @@ func (c *Ctx) trackingMode() (how *trackingMode, refusal Error) {
 			if !ok {
 				return nil, family.ErrNotInteger
 			}
-			if g, known := c.knows(c.ex.sessions.find(id)); !known || g.NamespaceID != c.Session.grant.NamespaceID {
+			if g, known := c.knows(c.ex.sessions.find(id)); !known || g.NamespaceID != c.Session.auth.grant.NamespaceID {
 				return nil, errTrackingNobody
 			}
 			how.redirect = id
@@ -142,7 +142,7 @@ func overlap(a, b string) bool {
 }
 
 func clientTrackingInfo(c *Ctx) {
-	s, how := c.Session, c.Session.trackingMode()
+	s, how := c.Session, c.Session.tracking.mode()
 	flags, redirect, prefixes := []string{"off"}, int64(-1), []string(nil)
 	if how != nil {
 		flags, redirect, prefixes = []string{"on"}, how.redirect, how.prefixes
@@ -150,8 +150,8 @@ func clientTrackingInfo(c *Ctx) {
 			name string
 			on   bool
 		}{
-			{"bcast", how.bcast}, {"optin", how.optIn}, {"caching-yes", how.optIn && s.caching}, {"optout", how.optOut},
-			{"caching-no", how.optOut && s.caching}, {"noloop", how.noLoop}, {"broken_redirect", s.tracker.Load().broken.Load()},
+			{"bcast", how.bcast}, {"optin", how.optIn}, {"caching-yes", how.optIn && s.tracking.caching}, {"optout", how.optOut},
+			{"caching-no", how.optOut && s.tracking.caching}, {"noloop", how.noLoop}, {"broken_redirect", s.tracking.tracker.Load().broken.Load()},
 		} {
 			if f.on {
 				flags = append(flags, f.name)
@@ -175,7 +175,7 @@ func clientTrackingInfo(c *Ctx) {
 
 // trackingFlags are those of CLIENT LIST.
 func (s *Session) trackingFlags() (flags string) {
-	t, how := s.tracker.Load(), s.trackingMode()
+	t, how := s.tracking.tracker.Load(), s.tracking.mode()
 	if t == nil || how == nil {
 		return ""
 	}
@@ -189,7 +189,7 @@ func (s *Session) trackingFlags() (flags string) {
 	return flags
 }
 
-func clientGetRedir(c *Ctx) { c.Out.Int(c.Session.trackingMode().to()) }
+func clientGetRedir(c *Ctx) { c.Out.Int(c.Session.tracking.mode().to()) }
 
 // to is the id of the session that is told instead, 0 for none, and -1 for who doesn't track.
 func (m *trackingMode) to() int64 {
@@ -201,7 +201,7 @@ func (m *trackingMode) to() int64 {
 
 // clientCaching says whether what the next command reads is remembered, where that is asked for each.
 func clientCaching(c *Ctx) {
-	how := c.Session.trackingMode()
+	how := c.Session.tracking.mode()
 	switch {
 	case how == nil:
 		c.Fail(errCachingOff)
@@ -212,7 +212,7 @@ func clientCaching(c *Ctx) {
 	case !is(c.Args[2], "yes") && !is(c.Args[2], "no"):
 		c.Fail(family.ErrSyntax)
 	default:
-		c.Session.caching = true
+		c.Session.tracking.caching = true
 		c.Out.OK()
 	}
 }

@@ -93,8 +93,8 @@ func namespaceDel(c *Ctx) {
 // changeNamespace has the metadata leader make the change. What the view can refuse for certain about
 // the arguments is refused here; whether a name or a token is taken, only the leader knows.
 func (c *Ctx) changeNamespace(op NamespaceOp, name string, secret []byte, forbidden Error) {
-	v := c.Session.view
-	call := NamespaceCall{Op: op, Name: name, TokenID: c.Session.grant.TokenID, Client: c.Session.Peer.Remote}
+	v := c.Session.auth.view
+	call := NamespaceCall{Op: op, Name: name, TokenID: c.Session.auth.grant.TokenID, Client: c.Session.Peer.Remote}
 	switch {
 	case v.Default() != nil && (name == v.Default().Name || name == "default" && op != NamespaceAdd):
 		c.Fail(forbidden)
@@ -189,7 +189,7 @@ func tokenIDs(v *tenant.View, namespace uint64) string {
 }
 
 func namespaceCurrent(c *Ctx) {
-	c.Out.BulkString(c.handle.View().Namespace(c.Session.grant.NamespaceID).Name)
+	c.Out.BulkString(c.handle.View().Namespace(c.Session.auth.grant.NamespaceID).Name)
 }
 
 // replicaOf checks an order against the view: a registered node is in its group from the moment that it

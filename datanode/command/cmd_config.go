@@ -181,7 +181,7 @@ func parseMemory(b []byte) (v int64, refusal string) {
 // the own namespace, which is the cluster's.
 func configSet(c *Ctx) {
 	for i := 2; i < len(c.Args); i += 2 {
-		if !is(c.Args[i], settingNotify) && !c.Session.grant.Admin() {
+		if !is(c.Args[i], settingNotify) && !c.Session.auth.grant.Admin() {
 			c.Fail(errAdmin)
 			return
 		}
@@ -222,7 +222,7 @@ func configSet(c *Ctx) {
 		changes = append(changes, chosen[i].name, chosen[i].String())
 	}
 	t.updateSlowThreshold()
-	c.ex.log.Info("settings were changed, until the process ends", append(changes, "token", c.Session.grant.TokenID)...)
+	c.ex.log.Info("settings were changed, until the process ends", append(changes, "token", c.Session.auth.grant.TokenID)...)
 	c.Out.OK()
 }
 

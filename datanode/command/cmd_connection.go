@@ -55,13 +55,13 @@ func auth(c *Ctx) {
 
 // authenticate gives the session the token's grant, or writes the refusal.
 func (c *Ctx) authenticate(name string, secret []byte) bool {
-	c.Session.authFailed.Store(true) // until the end is reached
+	c.Session.auth.failed.Store(true) // until the end is reached
 	v := c.handle.View()
 	if c.ex.viewIsStale() {
 		c.Fail(errViewStale)
 		return false
 	}
-	if c.Session.penalty > 0 || c.Session.closing { // a transaction's next guess must not come before the last one's wait
+	if c.Session.auth.penalty > 0 || c.Session.conn.closing { // a transaction's next guess must not come before the last one's wait
 		c.Fail(errWrongPass)
 		return false
 	}
@@ -76,32 +76,32 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 		if wait > 0 || !cut {
 			c.Fail(errWrongPass)
 		}
-		c.Session.penalty, c.Session.closing = wait, cut || c.Session.closing
+		c.Session.auth.penalty, c.Session.conn.closing = wait, cut || c.Session.conn.closing
 		return false
 	}
-	if c.Session.multi.running && g.NamespaceID != c.Session.grant.NamespaceID {
+	if c.Session.multi.running && g.NamespaceID != c.Session.auth.grant.NamespaceID {
 		c.Fail(errOtherNamespace)
 		return false
 	}
 	if st := c.ex.namespaceState(g.NamespaceID); !c.ex.joinNamespace(c.Session, st, &g, v.Namespace(g.NamespaceID).ConnectionsMax()) {
-		st.limited.Add(1)
+		st.counters.limited.Add(1)
 		c.ex.markForUsage(st)
 		c.Fail(errLimitConns)
 		return false
 	}
-	if g.NamespaceID != c.Session.grant.NamespaceID {
+	if g.NamespaceID != c.Session.auth.grant.NamespaceID {
 		c.Session.selectDB(0)
 	}
 	c.ex.applyGrant(c.Session, v, g)
-	c.Session.countConnection()
+	c.Session.ns.countConnection()
 	// Those whom a newer view ends were looked for when it came, perhaps before this session was there to be found. No
 	// second lease is taken for it: it would wait for a change of role that waits for the first.
 	if newest := c.handle.Newest(); newest != v && !c.ex.renewGrant(c.Session, newest, c.Env.NowMS()) {
 		c.Fail(errRevoked)
-		c.Session.closing = true
+		c.Session.conn.closing = true
 		return false
 	}
-	c.Session.authFailed.Store(false)
+	c.Session.auth.failed.Store(false)
 	return true
 }
 
@@ -125,7 +125,7 @@ func hello(c *Ctx) {
 		return
 	}
 	sentinel := c.Session.Peer.Sentinel
-	if !c.Session.grant.Valid() && (c.ex.limits.SentinelToken || !sentinel && o.proto == 0) { // Sentinel clients choose their protocol without a token
+	if !c.Session.auth.grant.Valid() && (c.ex.limits.SentinelToken || !sentinel && o.proto == 0) { // Sentinel clients choose their protocol without a token
 		c.Out.Error("NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> " +
 			"AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time")
 		return
@@ -195,9 +195,9 @@ func parseHello(args [][]byte) (o helloOptions, refusal Error) {
 
 func (s *Session) setProto(v int) {
 	s.Out.SetProto(v)
-	s.shared.mu.Lock()
-	s.shared.proto = v
-	s.shared.mu.Unlock()
+	s.info.mu.Lock()
+	s.info.proto = v
+	s.info.mu.Unlock()
 	if p := s.Pushes(); p != nil { // others may make them, and look at shared then
 		p.proto.Store(int32(v))
 	}
@@ -205,14 +205,14 @@ func (s *Session) setProto(v int) {
 
 func (s *Session) selectDB(i int) {
 	s.DB = i
-	s.shared.mu.Lock()
-	defer s.shared.mu.Unlock()
-	s.shared.db = i
+	s.info.mu.Lock()
+	defer s.info.mu.Unlock()
+	s.info.db = i
 }
 
 // checkDatabases refuses what would put keys into a database that nobody can select, since the namespace ignores SELECT.
 func checkDatabases(c *candidate) string {
-	if !c.session.oneDB {
+	if !c.session.ns.ignoreSelect {
 		return ""
 	}
 	if c.cmd.Name == "swapdb" {
@@ -228,7 +228,7 @@ func checkDatabases(c *candidate) string {
 
 // selected returns the database that SELECT with an argument leads to.
 func (s *Session) selected(arg []byte) (db int, refusal Error) {
-	if s.oneDB {
+	if s.ns.ignoreSelect {
 		return 0, ""
 	}
 	return family.ParseDB(arg)
@@ -254,7 +254,7 @@ func ping(c *Ctx) {
 	}
 	switch len(c.Args) {
 	case 1:
-		if c.Session.grant.Valid() && c.handle.Store().Damaged() != nil {
+		if c.Session.auth.grant.Valid() && c.handle.Store().Damaged() != nil {
 			c.Out.Error(string(errDamaged))
 			return
 		}
@@ -272,7 +272,7 @@ func echo(c *Ctx) { c.Out.Bulk(c.Args[1]) }
 func quit(c *Ctx) {
 	c.Session.unsubscribeAll()
 	c.Out.OK()
-	c.Session.closing = true
+	c.Session.conn.closing = true
 }
 
 // reset makes the session what it was when it connected.
@@ -283,16 +283,16 @@ func reset(c *Ctx) {
 	if p := s.Pushes(); p != nil {
 		p.drop() // messages of what it has left
 	}
-	if s.replies == replyOff { // as in Redis, SKIP skips this reply and ends with it
-		s.replies = replyOn
+	if s.output.mode == replyOff { // as in Redis, SKIP skips this reply and ends with it
+		s.output.mode = replyOn
 	}
-	s.debugs, s.export = false, replconfOptions{}
+	s.script.debug, s.replconf = false, replconfOptions{}
 	s.selectDB(0)
 	s.setProto(2)
 	s.setName("")
-	s.shared.mu.Lock()
-	s.shared.noEvict, s.shared.noTouch = false, false
-	s.shared.mu.Unlock()
+	s.info.mu.Lock()
+	s.info.noEvict, s.info.noTouch = false, false
+	s.info.mu.Unlock()
 	c.Out.Simple("RESET")
 }
 

@@ -71,7 +71,7 @@ func (c *candidate) prepare(p *planned) {
 	if s.Publishes.Load() {
 		p.flags |= publishes
 	}
-	if c.cmd.Flags&family.FlagReadOnly == 0 && s.Flags&script.NoWrites == 0 && c.primary && c.session.grant.MayWrite() {
+	if c.cmd.Flags&family.FlagReadOnly == 0 && s.Flags&script.NoWrites == 0 && c.primary && c.session.auth.grant.MayWrite() {
 		p.flags |= family.FlagWrite
 	}
 }
@@ -83,7 +83,7 @@ func (p *planned) scriptCanShareBatch() bool {
 
 // findScript returns the script that a call names or brings. Its error is the reply.
 func (c *candidate) findScript() (*script.Script, error) {
-	known := &c.session.stats.scripts
+	known := &c.session.ns.state.scripts
 	switch c.cmd.Name {
 	case "fcall", "fcall_ro":
 		return c.findFunction(), nil
@@ -95,7 +95,7 @@ func (c *candidate) findScript() (*script.Script, error) {
 		}
 		return nil, script.ErrUnknown
 	}
-	if c.session.planningShared && len(c.args[1]) > compiledAtOnce && !known.Has(script.Sum(c.args[1])) {
+	if c.session.batcher.planning && len(c.args[1]) > compiledAtOnce && !known.Has(script.Sum(c.args[1])) {
 		return nil, script.ErrUnknown // it is planned again, where it can take its time
 	}
 	return known.Take(c.args[1])
@@ -106,7 +106,7 @@ const compiledAtOnce = 1 << 10
 
 // scriptWrites reports whether a script may write, for all that it says of itself: then a replica passes it on.
 func (c *candidate) scriptWrites() bool {
-	if c.cmd.Flags&family.FlagReadOnly != 0 || !c.session.grant.MayWrite() || c.session.debugs {
+	if c.cmd.Flags&family.FlagReadOnly != 0 || !c.session.auth.grant.MayWrite() || c.session.script.debug {
 		return false
 	}
 	s, _ := c.findScript()
@@ -127,7 +127,7 @@ func eval(c *Ctx) {
 	n, ok := datatype.ParseInt(c.Args[2])
 	rest := c.Args[3:]
 	switch {
-	case c.Session.debugs:
+	case c.Session.script.debug:
 		c.refuseDebugger()
 	case !ok:
 		c.Fail(family.ErrNotInteger)
@@ -142,7 +142,7 @@ func eval(c *Ctx) {
 		if !strings.HasPrefix(c.Spec.Name, "evalsha") {
 			source = func() []byte { return c.Args[1] }
 		}
-		code, err := c.Session.stats.scripts.Code(c.planned.script, source)
+		code, err := c.Session.ns.state.scripts.Code(c.planned.script, source)
 		if err != nil {
 			c.Fail(err)
 			return
@@ -153,12 +153,12 @@ func eval(c *Ctx) {
 
 // execution completes x with what the session's namespace shares among its scripts.
 func (c *Ctx) execution(x script.Execution) *script.Execution {
-	x.Memory, x.Turns = c.Session.Memory(), &c.Session.stats.scriptTurns
+	x.Memory, x.Turns = c.Session.Memory(), &c.Session.ns.state.scriptTurns
 	return &x
 }
 
 func scriptLoad(c *Ctx) {
-	s, err := c.ex.cacheScript(c.Session.stats, c.Args[2])
+	s, err := c.ex.cacheScript(c.Session.ns.state, c.Args[2])
 	if err != nil {
 		c.Fail(err)
 		return
@@ -170,7 +170,7 @@ func scriptExists(c *Ctx) {
 	c.Out.Array(len(c.Args) - 2)
 	for _, name := range c.Args[2:] {
 		sha, ok := script.ParseSHA(name)
-		c.Out.Int(bit(ok && c.Session.stats.scripts.Has(sha)))
+		c.Out.Int(bit(ok && c.Session.ns.state.scripts.Has(sha)))
 	}
 }
 
@@ -184,7 +184,7 @@ func scriptFlush(c *Ctx) {
 		c.Fail(errFlushMode)
 		return
 	}
-	c.Session.stats.scripts.Flush()
+	c.Session.ns.state.scripts.Flush()
 	c.Out.OK()
 }
 
@@ -192,7 +192,7 @@ func scriptFlush(c *Ctx) {
 func scriptDebug(c *Ctx) {
 	switch {
 	case is(c.Args[2], "yes"), is(c.Args[2], "sync"), is(c.Args[2], "no"):
-		c.Session.debugs = !is(c.Args[2], "no")
+		c.Session.script.debug = !is(c.Args[2], "no")
 		c.Out.OK()
 	default:
 		c.Out.Error("ERR Use SCRIPT DEBUG YES/SYNC/NO")
@@ -202,7 +202,7 @@ func scriptDebug(c *Ctx) {
 // refuseDebugger answers EVAL as Redis does where a debugging session can't begin: by two replies, the session's end and the reason.
 // Whoever has sent SCRIPT DEBUG expects both.
 func (c *Ctx) refuseDebugger() {
-	c.Session.debugs = false
+	c.Session.script.debug = false
 	if c.Spec.Name == "eval" && !c.Session.multi.running {
 		c.Out.Array(1)
 		c.Out.Simple("<endsession>")
@@ -211,7 +211,7 @@ func (c *Ctx) refuseDebugger() {
 }
 
 func scriptKill(c *Ctx) {
-	if !c.Session.stats.long.kill(false) {
+	if !c.Session.ns.state.long.kill(false) {
 		c.Fail(errNotBusy)
 		return
 	}

@@ -34,8 +34,8 @@ func failover(c *Ctx) {
 		return
 	}
 	call.Timeout = cmp.Or(call.Timeout, c.ex.limits.TimeoutScale.Of(failoverTime))
-	call.TokenID, call.Client = c.Session.grant.TokenID, c.Session.Peer.Remote
-	ctx, done := c.Session.within(c.ctx, 2*(call.Timeout+c.ex.limits.ForwardTimeout)) // also where the first metadata node stands still
+	call.TokenID, call.Client = c.Session.auth.grant.TokenID, c.Session.Peer.Remote
+	ctx, done := c.Session.conn.withTimeout(c.ctx, 2*(call.Timeout+c.ex.limits.ForwardTimeout)) // also where the first metadata node stands still
 	defer done()
 	refused, err := c.ex.node.HandOver(ctx, call)
 	if err != nil {
@@ -98,7 +98,7 @@ func parseFailover(args [][]byte) (call Switchover, address string, refusal Erro
 
 // switchoverTarget finds the node that is to lead, by the address that clients use.
 func (c *Ctx) switchoverTarget(call *Switchover, address string) Error {
-	handle, err := c.ex.node.Acquire(c.Session.grant.NamespaceID)
+	handle, err := c.ex.node.Acquire(c.Session.auth.grant.NamespaceID)
 	if err != nil {
 		return Error(ErrorText(err))
 	}

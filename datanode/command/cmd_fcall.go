@@ -61,7 +61,7 @@ func fcall(c *Ctx) {
 
 // compiledLibrary returns a library from the namespace's cache, or compiles its stored code.
 func (c *Ctx) compiledLibrary(lib *datatype.Library) (*script.Script, *script.Code, error) {
-	cache := &c.Session.stats.libraries
+	cache := &c.Session.ns.state.libraries
 	source := func() []byte {
 		code, _ := c.librariesOf(c.Tx).Code(lib.Name)
 		return code
@@ -76,7 +76,7 @@ func (c *Ctx) compiledLibrary(lib *datatype.Library) (*script.Script, *script.Co
 
 // replan gives the run up where it was planned for a function that writes nothing, or for none, and this one writes.
 func (c *Ctx) replan(f *function) {
-	if f.Flags&script.NoWrites != 0 || c.Flags&family.FlagWrite != 0 || !c.Session.grant.MayWrite() {
+	if f.Flags&script.NoWrites != 0 || c.Flags&family.FlagWrite != 0 || !c.Session.auth.grant.MayWrite() {
 		return
 	}
 	if !c.handle.Primary() || !c.Tx.Alone() {

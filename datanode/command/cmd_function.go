@@ -51,7 +51,7 @@ func functionDelete(c *Ctx) {
 	}
 	if known {
 		set = set.without(c.Arg(2))
-		_ = c.Session.stats.libraries.SetIndexBytes(set.size()) // deleting needs no room
+		_ = c.Session.ns.state.libraries.SetIndexBytes(set.size()) // deleting needs no room
 		c.Tx.Derive(set)
 	}
 	c.Out.OK()
@@ -120,7 +120,7 @@ func (c *Ctx) loadLibrary(code []byte, taken func(name string) bool) (loaded, er
 	h := &scriptCall{ctx: *c, outer: c, script: &script.Script{Function: name}}
 	defer func() {
 		if h.long.script != nil {
-			c.Session.stats.long.remove(&h.long)
+			c.Session.ns.state.long.remove(&h.long)
 			c.ex.stats.longScripts.Add(-1)
 		}
 	}()
@@ -141,7 +141,7 @@ func (c *Ctx) putFunctions(kept *functionSet, added []loaded) error {
 	if kept.tooLarge() {
 		return script.ErrFunctions
 	}
-	if err := c.Session.stats.libraries.SetIndexBytes(kept.size()); err != nil {
+	if err := c.Session.ns.state.libraries.SetIndexBytes(kept.size()); err != nil {
 		return err
 	}
 	all := c.librariesOf(c.Tx)

@@ -73,8 +73,8 @@ func (c *Ctx) loadDump(dump []byte) (list []loaded, err error) {
 	case err != nil:
 		return nil, err
 	}
-	if r := c.Session.rules; r != nil {
-		r.allowsValue(c.Session.stats, codes) // notes a library beyond the soft limit
+	if r := c.Session.ns.rules; r != nil {
+		r.allowsValue(c.Session.ns.state, codes) // notes a library beyond the soft limit
 	}
 	names, all := make(map[string]bool), newFunctionSet()
 	for _, code := range codes {
@@ -97,7 +97,7 @@ func (c *Ctx) admitDump(dump []byte) error {
 	if count > script.FunctionsMax { // each library has a function
 		return script.ErrFunctions
 	}
-	if most := c.Session.rules.valueMax(); most > 0 && int64(largest) > most {
+	if most := c.Session.ns.rules.valueMax(); most > 0 && int64(largest) > most {
 		c.Limited++
 		return family.ErrLimitValue
 	}

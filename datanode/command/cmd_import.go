@@ -153,7 +153,7 @@ func importBegin(c *Ctx) {
 		}
 	}
 	c.Tx.PutImport(store.Import{Name: name, Position: to, Held: hold || beside})
-	c.ex.log.Info("an import begins", "namespace_id", c.Session.grant.NamespaceID, "import", name, "holds", hold || beside)
+	c.ex.log.Info("an import begins", "namespace_id", c.Session.auth.grant.NamespaceID, "import", name, "holds", hold || beside)
 	c.Out.OK()
 }
 
@@ -169,7 +169,7 @@ func importEnd(c *Ctx) {
 	}
 	c.Tx.Imports(false)
 	c.Tx.EndImport(c.Arg(2))
-	c.ex.log.Info("an import ends", "namespace_id", c.Session.grant.NamespaceID, "import", c.Arg(2))
+	c.ex.log.Info("an import ends", "namespace_id", c.Session.auth.grant.NamespaceID, "import", c.Arg(2))
 	c.Out.OK()
 }
 
@@ -212,7 +212,7 @@ func (c *Ctx) importDB(at int, arg []byte) int {
 	if refusal != "" {
 		stopImport(at, string(errImportShape))
 	}
-	if db != 0 && c.Session.oneDB {
+	if db != 0 && c.Session.ns.ignoreSelect {
 		stopImport(at, string(errImportDB))
 	}
 	return db
@@ -266,10 +266,10 @@ func importApply(c *Ctx) {
 	a := applier{ctx: *c}
 	a.ctx.Client, a.ctx.slowThreshold = &a.ctx, timingOff
 	s := c.Session
-	db, running, scripted := s.DB, s.multi.running, s.scripted
-	s.multi.running, s.scripted = true, true // as in a transaction, nobody waits
+	db, running, scripted := s.DB, s.multi.running, s.script.running
+	s.multi.running, s.script.running = true, true // as in a transaction, nobody waits
 	defer func() {
-		s.multi.running, s.scripted = running, scripted
+		s.multi.running, s.script.running = running, scripted
 		s.selectDB(db)
 	}()
 	rest, n := c.Args[6:], 0
@@ -320,7 +320,7 @@ func (a *applier) apply(args [][]byte) (refusal string) {
 	if cmd.Flags&family.FlagScript != 0 {
 		gate.prepare(&p)
 	}
-	if c.Session.rules != nil {
+	if c.Session.ns.rules != nil {
 		c.ex.checkLimits(c.scratch, c.Session, &p, &redcon.Command{Args: args})
 		if p.kind == kindRefused {
 			return p.refusal

@@ -78,7 +78,7 @@ func (l *loader) load(key, value []byte, expireMS int64) error {
 	if l.fresh && l.Exists(key) {
 		return Error("BUSYKEY Target key name already exists.")
 	}
-	if value[0] == 0 && c.Session.rules == nil {
+	if value[0] == 0 && c.Session.ns.rules == nil {
 		if text, ok := loadText(value[1:], &l.text); ok {
 			l.SetString(key, text, expireMS)
 			l.Tell("restore", key)
@@ -89,10 +89,10 @@ func (l *loader) load(key, value []byte, expireMS int64) error {
 	if err != nil {
 		return err
 	}
-	if r := c.Session.rules; r != nil && r.counted {
+	if r := c.Session.ns.rules; r != nil && r.counted {
 		d.CountIn(c.Tx)
 		c.scratch.positions = append(c.scratch.positions[:0], 0)
-		if refusal := r.reserve(c.scratch, c.Session.stats, l.DB.Index(), c.planned.cmd, [][]byte{key}, 1, int64(len(key))+d.Bytes()); refusal != noRefusal {
+		if refusal := r.reserve(c.scratch, c.Session.ns.state, l.DB.Index(), c.planned.cmd, [][]byte{key}, 1, int64(len(key))+d.Bytes()); refusal != noRefusal {
 			return refusal
 		}
 	}

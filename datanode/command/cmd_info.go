@@ -56,7 +56,7 @@ func info(c *Ctx) {
 		infoSentinel(c)
 		return
 	}
-	w := &infoWriter{Ctx: c, facts: c.ex.node.Facts(), admin: c.Session.grant.Admin()}
+	w := &infoWriter{Ctx: c, facts: c.ex.node.Facts(), admin: c.Session.auth.grant.Admin()}
 	for _, s := range infoSections() {
 		if (s.admins && !w.admin) || !infoAsked(c.Args[1:], &s) {
 			continue
@@ -113,13 +113,13 @@ func infoClients(w *infoWriter) {
 	if w.admin {
 		w.line("connected_clients", w.ex.sessions.Len())
 	} else {
-		w.line("connected_clients", w.Session.stats.tenants())
+		w.line("connected_clients", w.Session.ns.state.tenants())
 	}
 	w.line("maxclients", w.ex.Edge().MaxClients.Load())
 	if w.admin {
-		w.line("blocked_clients", w.ex.blocked.Load()+w.ex.held.Load())
+		w.line("blocked_clients", w.ex.blocked.Load()+w.ex.delayed.Load())
 	} else {
-		w.line("blocked_clients", int64(w.Session.stats.blocked.any.Load())+w.Session.stats.held.Load())
+		w.line("blocked_clients", int64(w.Session.ns.state.blocked.any.Load())+w.Session.ns.state.delayed.Load())
 	}
 	w.line("tracking_clients", w.sum(func(st *namespaceState) int { return int(st.tracking.any.Load()) }))
 	w.line("pubsub_clients", w.sum(func(st *namespaceState) int { return int(st.hub.listeners.Load()) }))
@@ -132,7 +132,7 @@ func infoClients(w *infoWriter) {
 // sum is of the session's namespace, or, for an admin, of all. It costs no look at the connections: INFO may be asked by all of them.
 func (w *infoWriter) sum(of func(*namespaceState) int) (n int) {
 	if !w.admin {
-		return of(w.Session.stats)
+		return of(w.Session.ns.state)
 	}
 	w.ex.stats.namespaces.Range(func(_, st any) bool {
 		n += of(st.(*namespaceState))
@@ -144,7 +144,7 @@ func (w *infoWriter) sum(of func(*namespaceState) int) (n int) {
 // waitedFor returns how many keys somebody waits for, and for how many also to learn that they are gone.
 func (w *infoWriter) waitedFor() (keys, gone int) {
 	if !w.admin {
-		return w.Session.stats.blocked.count()
+		return w.Session.ns.state.blocked.count()
 	}
 	w.ex.stats.namespaces.Range(func(_, st any) bool {
 		k, g := st.(*namespaceState).blocked.count()
@@ -229,7 +229,7 @@ func (w *infoWriter) topics() (channels, patterns, shards int) {
 		channels, patterns, shards = channels+h.count(toChannel), patterns+h.count(toPattern), shards+h.count(toShard)
 	}
 	if !w.admin {
-		count(&w.Session.stats.hub)
+		count(&w.Session.ns.state.hub)
 		return channels, patterns, shards
 	}
 	w.ex.stats.namespaces.Range(func(_, st any) bool {
@@ -290,7 +290,7 @@ func infoGroup(w *infoWriter) {
 }
 
 func infoNamespace(w *infoWriter) {
-	ns := w.handle.View().Namespace(w.Session.grant.NamespaceID)
+	ns := w.handle.View().Namespace(w.Session.auth.grant.NamespaceID)
 	sum := w.counters()
 	w.line("namespace", ns.Name)
 	w.line("namespace_id", ns.ID)
@@ -298,10 +298,10 @@ func infoNamespace(w *infoWriter) {
 	w.line("namespace_keys", sum.Keys)
 	w.line("namespace_bytes", sum.Bytes)
 	w.line("namespace_expires", sum.Expires)
-	w.line("namespace_commands", w.Session.stats.commands.Load())
-	w.line("namespace_connections", w.Session.stats.count())
-	w.line("namespace_connections_received", w.Session.stats.connections.Load())
-	w.line("namespace_limited_commands", w.Session.stats.limited.Load())
+	w.line("namespace_commands", w.Session.ns.state.counters.commands.Load())
+	w.line("namespace_connections", w.Session.ns.state.count())
+	w.line("namespace_connections_received", w.Session.ns.state.counters.connections.Load())
+	w.line("namespace_limited_commands", w.Session.ns.state.counters.limited.Load())
 	w.line("namespace_read_only", boolInt(ns.ReadOnly))
 	w.line("namespace_importing", boolInt(w.Session.namespaceIn(w.handle.Store()).Held()))
 	if l := ns.Limits; l != nil {

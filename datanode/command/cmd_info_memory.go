@@ -47,7 +47,7 @@ func infoMemory(w *infoWriter) {
 // infoScripts tells of what was compiled of scripts and functions, which is all that interpreters keep between two calls: so what Redis has as memory
 // of theirs and as memory of the texts is the same here. The numbers are the namespace's, for an admin too.
 func infoScripts(w *infoWriter) {
-	scripts, _ := w.Session.stats.scripts.Size()
+	scripts, _ := w.Session.ns.state.scripts.Size()
 	sent := w.sum(func(st *namespaceState) int { _, bytes := st.scripts.Size(); return bytes })
 	libraries := w.sum(func(st *namespaceState) int { _, bytes := st.libraries.Size(); return bytes })
 	w.line("used_memory_lua", sent)

@@ -59,7 +59,7 @@ func memoryStats(c *Ctx) {
 	ns := c.Session.namespaceIn(c.handle.Store())
 	sum := ns.Counters()
 	total := sum.Bytes
-	if c.Session.grant.Admin() {
+	if c.Session.auth.grant.Admin() {
 		t := c.handle.Store().Total()
 		sum.Keys, sum.Bytes, total = t.Keys, t.Bytes, int64(memoryUsed())
 	}

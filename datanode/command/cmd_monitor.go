@@ -37,7 +37,7 @@ func (m *monitors) add(s *Session) bool {
 	defer m.mu.Unlock()
 	n, part := 0, s.scopeID()
 	for other := range m.sessions {
-		if g := other.sharedGrant(); other != s && g.NamespaceID == s.grant.NamespaceID && g.Admin() == (part == adminScope) {
+		if g := other.sharedGrant(); other != s && g.NamespaceID == s.auth.grant.NamespaceID && g.Admin() == (part == adminScope) {
 			n++
 		}
 	}
@@ -74,14 +74,14 @@ func monitor(c *Ctx) {
 		c.Out.Error("ERR too many connections monitor this namespace: at most " + strconv.Itoa(monitorsMax))
 		return
 	}
-	s.monitoring.Store(true)
+	s.push.monitoring.Store(true)
 	c.Out.OK()
 }
 
 // stopMonitoring is RESET's.
 func (e *Executor) stopMonitoring(s *Session) {
-	if s.monitoring.Load() {
-		s.monitoring.Store(false)
+	if s.push.monitoring.Load() {
+		s.push.monitoring.Store(false)
 		e.sessions.monitors.remove(s)
 		s.Pushes().drop()
 	}
@@ -89,7 +89,7 @@ func (e *Executor) stopMonitoring(s *Session) {
 
 // checkMonitor refuses a monitor the commands on rows, as Redis does.
 func checkMonitor(c *candidate) string {
-	if c.cmd.Flags&(family.FlagWrite|family.FlagReadOnly) != 0 && c.session.monitoring.Load() {
+	if c.cmd.Flags&(family.FlagWrite|family.FlagReadOnly) != 0 && c.session.push.monitoring.Load() {
 		return "ERR Replica can't interact with the keyspace"
 	}
 	return ""
@@ -108,7 +108,7 @@ func (e *Executor) monitored(s *Session, cmd *command, args [][]byte) (m monitor
 	if cmd.Flags&family.FlagAdmin != 0 {
 		return m, false
 	}
-	m = monitored{at: e.env.Clock(), db: s.DB, scripted: s.scripted}
+	m = monitored{at: e.env.Clock(), db: s.DB, scripted: s.script.running}
 	n := 0
 	for a := range monitorShown.of(cmd, args) {
 		if len(m.args) > monitorLineMax {
@@ -148,7 +148,7 @@ func (m *monitors) see(s *Session) bool {
 
 // visibleTo reports whether a monitor with grant g is shown the session's commands. A tenant sees the sessions that CLIENT LIST shows it.
 func (s *Session) visibleTo(g *tenant.Grant) bool {
-	return g.Admin() || g.Valid() && g.NamespaceID == s.grant.NamespaceID && !s.grant.Admin()
+	return g.Admin() || g.Valid() && g.NamespaceID == s.auth.grant.NamespaceID && !s.auth.grant.Admin()
 }
 
 // scriptTrace holds back the lines of a script and its commands, so that monitors don't see a try that is given up and repeated. It holds at most
@@ -218,9 +218,9 @@ func monitorLine(s *Session, g *tenant.Grant, cmd *monitored) []byte {
 		addr = "unix:" + addr
 	}
 	if g.Admin() {
-		s.shared.mu.Lock()
-		name := s.shared.namespace
-		s.shared.mu.Unlock()
+		s.info.mu.Lock()
+		name := s.info.namespace
+		s.info.mu.Unlock()
 		if name != "" {
 			addr = name + " " + addr
 		}

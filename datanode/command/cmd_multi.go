@@ -59,13 +59,13 @@ type connSettings struct {
 }
 
 func (s *Session) settings() connSettings {
-	return connSettings{s.DB, s.Out.Proto(), s.replies, s.Name(), s.trackingMode()}
+	return connSettings{s.DB, s.Out.Proto(), s.output.mode, s.Name(), s.tracking.mode()}
 }
 
 func (s *Session) restoreSettings(to connSettings) {
 	s.selectDB(to.db)
 	s.setProto(to.proto)
-	s.replies = to.replies
+	s.output.mode = to.replies
 	s.setName(to.name)
 	s.track(to.tracking)
 }
@@ -105,7 +105,7 @@ func multi(c *Ctx) {
 // beginMulti opens a transaction.
 func (s *Session) beginMulti() {
 	s.multi.open = true
-	s.queued.Store(1)
+	s.activity.queued.Store(1)
 }
 
 func discard(c *Ctx) {
@@ -127,7 +127,7 @@ func watch(c *Ctx) {
 		next := datatype.Space{Tx: c.Tx, DB: c.DB}.NextField(key)
 		c.Session.multi.watched.Watch(c.Tx, c.DB, key, next)
 	}
-	c.Session.watches.Store(int32(c.Session.multi.watched.Len()))
+	c.Session.activity.watchedKeys.Store(int32(c.Session.multi.watched.Len()))
 	c.Out.OK()
 }
 
@@ -141,7 +141,7 @@ func unwatch(c *Ctx) {
 func (s *Session) unwatch() {
 	s.resetPrimarySession()
 	s.multi.watched.Release()
-	s.watches.Store(0)
+	s.activity.watchedKeys.Store(0)
 }
 
 // discardMulti forgets the session's transaction, and what it watches.
@@ -149,7 +149,7 @@ func (s *Session) discardMulti() {
 	s.unwatch()
 	if s.multi.open {
 		s.multi = transaction{}
-		s.queued.Store(0)
+		s.activity.queued.Store(0)
 	}
 }
 
@@ -191,7 +191,7 @@ func (e *Executor) answerWhileLoading(s *Session, args [][]byte, why error) {
 		p.cmd = find(e.table.byName, args[0])
 	}
 	switch {
-	case !s.multi.open && is(args[0], "multi") && s.grant.Valid() && e.checkGates(&candidate{ex: e, session: s, args: args}) == "":
+	case !s.multi.open && is(args[0], "multi") && s.auth.grant.Valid() && e.checkGates(&candidate{ex: e, session: s, args: args}) == "":
 		s.beginMulti()
 	case s.multi.open && is(args[0], "discard") && len(args) == 1:
 		s.discardMulti()
@@ -227,7 +227,7 @@ func (s *Session) queue(cmd *command, c *redcon.Command) {
 		t.publishes = t.publishes || cmd.Flags&publishes == publishes
 		t.writes = t.writes || writesOrPublishes(cmd.Flags)
 	}
-	s.queued.Add(1)
+	s.activity.queued.Add(1)
 	s.Out.Simple("QUEUED")
 }
 
@@ -270,16 +270,16 @@ func (e *Executor) saveScheduled() {
 // executeMulti executes a session's transaction as one run. If a script in it gives up, nothing has happened, and all is planned anew.
 func (e *Executor) executeMulti(s *Session, handle StoreHandle) {
 	for !e.tryMulti(s, handle) {
-		if s.freed != nil {
-			<-s.freed
-			s.freed = nil
+		if s.script.lockFreed != nil {
+			<-s.script.lockFreed
+			s.script.lockFreed = nil
 		}
 	}
 }
 
 func (e *Executor) tryMulti(s *Session, handle StoreHandle) (done bool) {
 	t, c := &s.multi, &s.scratch.candidate
-	s.apart = false
+	s.script.needsOwnBatch = false
 	part := [1]batchPart{{session: s, cmds: t.cmds, isMulti: true, plan: make([]planned, len(t.cmds))}}
 	data, unfit := t.watched.Len() > 0, storeWriteRefusal(handle.Store())
 	for i := range t.cmds {
@@ -290,13 +290,13 @@ func (e *Executor) tryMulti(s *Session, handle StoreHandle) (done bool) {
 		}
 		part[0].plan[i] = c.planned(handle.Store())
 		if p := &part[0].plan[i]; p.kind == kindPlain && p.cmd.full == "script|load" { // for those behind it
-			_, _ = e.cacheScript(s.stats, t.cmds[i].Args[2]) // its own call tells of an error
+			_, _ = e.cacheScript(s.ns.state, t.cmds[i].Args[2]) // its own call tells of an error
 		}
 		data = data || part[0].plan[i].kind == kindData
 	}
 	*c = candidate{}
 	e.transact(&s.scratch, part[:], handle, data)
-	return !s.apart
+	return !s.script.needsOwnBatch
 }
 
 // undo takes back what a run has done to its session beside the rows: its replies, and, of a transaction, its choices.

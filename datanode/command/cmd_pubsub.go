@@ -83,11 +83,11 @@ func (c *Ctx) refuseSubscriptions(h *hub, kind int, names [][]byte) Error {
 		}
 	}
 	s, most := c.Session, int64(subscriptionsMax)
-	if s.stats == nil {
+	if s.ns.state == nil {
 		most = anonymousSubscriptionsMax
 	}
-	if have := s.subscriptions() + s.subscribed[toShard].Load(); have+int64(len(names)) > most && have+s.countNewSubscriptions(kind, names) > most {
-		if s.stats == nil {
+	if have := s.pubsub.count() + s.pubsub.counts[toShard].Load(); have+int64(len(names)) > most && have+s.pubsub.countNew(kind, names) > most {
+		if s.ns.state == nil {
 			return errAnonymousSubscriptions
 		}
 		return errManyOwn
@@ -110,28 +110,14 @@ func (c *Ctx) refuseSubscriptions(h *hub, kind int, names [][]byte) Error {
 	return ""
 }
 
-// countNewSubscriptions is how many of the names the session has not subscribed to. It stops counting above subscriptionsMax.
-func (s *Session) countNewSubscriptions(kind int, names [][]byte) int64 {
-	found := make(map[string]struct{})
-	for _, name := range names {
-		if len(found) > subscriptionsMax {
-			break
-		}
-		if s.subs == nil || s.subs.by[kind][string(name)] == nil {
-			found[string(name)] = struct{}{}
-		}
-	}
-	return int64(len(found))
-}
-
 // confirm tells that the session has subscribed (end 0) or unsubscribed (1). What CLIENT REPLY keeps from the peer are
 // replies: as in Redis, not this.
 func (c *Ctx) confirm(p *Pushes, kind, end int, name []byte) {
-	n := c.Session.subscriptions()
+	n := c.Session.pubsub.count()
 	if kind == toShard {
-		n = c.Session.subscribed[toShard].Load()
+		n = c.Session.pubsub.counts[toShard].Load()
 	}
-	if c.Session.replies == replyOn {
+	if c.Session.output.mode == replyOn {
 		writeConfirmation(c.Out, subscribeWords[kind][end], name, n)
 		return
 	}
@@ -167,8 +153,8 @@ func (c *Ctx) pushOwn(p *Pushes, resp []byte) {
 func unsubscribing(kind int) func(*Ctx) {
 	return func(c *Ctx) {
 		names := c.Args[1:]
-		if len(names) == 0 && c.Session.subs != nil {
-			for _, name := range slices.Sorted(maps.Keys(c.Session.subs.by[kind])) {
+		if len(names) == 0 && c.Session.pubsub.subs != nil {
+			for _, name := range slices.Sorted(maps.Keys(c.Session.pubsub.subs.by[kind])) {
 				names = append(names, []byte(name))
 			}
 		}
@@ -196,7 +182,7 @@ func (c *Ctx) unsubscribe(kind int, names [][]byte) {
 // of a transaction, whose replies are one; but who has left all channels by then would take it for another reply.
 func (c *Ctx) takePushes() {
 	switch p := c.Session.Pushes(); {
-	case p == nil || c.Session.replies != replyOn:
+	case p == nil || c.Session.output.mode != replyOn:
 	case !c.Session.multi.running:
 		p.hold(c.Out)
 	case !c.Session.Subscribed():
@@ -224,8 +210,8 @@ func (s *Session) restoreSubscriptions() {
 		if l.begun {
 			s.unsubscribe(l.kind, []byte(l.name))
 		} else {
-			s.subs.hub.live.Add(1)
-			s.subscribe(s.subs.hub, s.Pushes(), l.kind, []byte(l.name))
+			s.pubsub.subs.hub.live.Add(1)
+			s.subscribe(s.pubsub.subs.hub, s.Pushes(), l.kind, []byte(l.name))
 		}
 	}
 	if len(s.multi.subscriptionChanges) > 0 && !s.Subscribed() {
@@ -235,7 +221,7 @@ func (s *Session) restoreSubscriptions() {
 
 // dropMessages drops what waits for a session that listens no more. One that tracks keys needs what else is there, and knows it from a reply.
 func (s *Session) dropMessages() {
-	if s.trackingMode() == nil || s.Out.Proto() < 3 {
+	if s.tracking.mode() == nil || s.Out.Proto() < 3 {
 		s.Pushes().drop()
 	}
 }
@@ -247,16 +233,16 @@ func publish(c *Ctx) {
 		c.Fail(errChannelLong)
 		return
 	}
-	m := &Message{Namespace: c.Session.grant.NamespaceID, Channel: c.Args[1], Payload: c.Args[2], Shard: c.Spec.Name == "spublish"}
+	m := &Message{Namespace: c.Session.auth.grant.NamespaceID, Channel: c.Args[1], Payload: c.Args[2], Shard: c.Spec.Name == "spublish"}
 	if t := &c.Session.multi; t.running {
-		if c.Session.scripted { // a transaction's arguments are in its queue; a script's would be kept only for this
+		if c.Session.script.running { // a transaction's arguments are in its queue; a script's would be kept only for this
 			c.Tx.Keep(m.size())
 			m = m.clone()
 		}
 		if t.primaryReplies == nil { // else the primary sends it
 			t.published = append(t.published, published{m, c.eventsSoFar()})
 		}
-		c.Out.Int(int64(c.Session.stats.hub.receivers(m)))
+		c.Out.Int(int64(c.Session.ns.state.hub.receivers(m)))
 		return
 	}
 	n := c.ex.Publish(m)
@@ -268,18 +254,18 @@ func publish(c *Ctx) {
 
 // OnPublish has settle called before the session publishes something for the first time in a batch. It returns how to wait until what
 // other connections of the namespace had subscribed to before holds, nil if it does.
-func (s *Session) OnPublish(settle func() (wait func(context.Context))) { s.onPublish = settle }
+func (s *Session) OnPublish(settle func() (wait func(context.Context))) { s.pubsub.onPublish = settle }
 
 // OnEnter has enter called whenever the session has entered a namespace.
-func (s *Session) OnEnter(enter func(namespace uint64)) { s.onEnter = enter }
+func (s *Session) OnEnter(enter func(namespace uint64)) { s.auth.onEnter = enter }
 
 // subscribeBarrier returns how to wait before a planned command publishes, nil if there is no need to.
 func (s *Session) subscribeBarrier(p *planned) (wait func(context.Context)) {
-	if s.settled || s.onPublish == nil || p.flags&publishes != publishes && !(s.multi.publishes && s.isExec(p)) {
+	if s.pubsub.synced || s.pubsub.onPublish == nil || p.flags&publishes != publishes && !(s.multi.publishes && s.isExec(p)) {
 		return nil
 	}
-	s.settled = true
-	return s.onPublish()
+	s.pubsub.synced = true
+	return s.pubsub.onPublish()
 }
 
 func listChannels(kind int) func(*Ctx) {
@@ -288,7 +274,7 @@ func listChannels(kind int) func(*Ctx) {
 			c.FailSubcommand("PUBSUB")
 			return
 		}
-		names := c.Session.stats.hub.names(kind)
+		names := c.Session.ns.state.hub.names(kind)
 		if len(c.Args) == 3 { // without the hub's lock, which messages wait for
 			m := datatype.NewPattern(c.Args[2])
 			names = slices.DeleteFunc(names, func(name string) bool { return !m.Match([]byte(name)) })
@@ -306,7 +292,7 @@ func listChannels(kind int) func(*Ctx) {
 
 func countSubscribers(kind int) func(*Ctx) {
 	return func(c *Ctx) {
-		h := &c.Session.stats.hub
+		h := &c.Session.ns.state.hub
 		c.Out.Array(2 * (len(c.Args) - 2))
 		for _, name := range c.Args[2:] {
 			n := 0
@@ -319,7 +305,7 @@ func countSubscribers(kind int) func(*Ctx) {
 	}
 }
 
-func countPatterns(c *Ctx) { c.Out.Int(int64(c.Session.stats.hub.count(toPattern))) }
+func countPatterns(c *Ctx) { c.Out.Int(int64(c.Session.ns.state.hub.count(toPattern))) }
 
 // names returns those of the topics of a kind.
 func (h *hub) names(kind int) []string {
@@ -349,16 +335,16 @@ func (s *Session) inSubscribedMode() bool { return s.Out.Proto() == 2 && s.Subsc
 // leaveHub ends the subscriptions of a session that changes its namespace. RESP3, the only protocol in which that may
 // happen, has its client told of each.
 func (e *Executor) leaveHub(s *Session) {
-	if s.subs == nil {
+	if s.pubsub.subs == nil {
 		return
 	}
 	c := Ctx{Ctx: family.Ctx{Out: s.Out}, Session: s, Env: e.env, ex: e}
-	for kind := range s.subs.by {
+	for kind := range s.pubsub.subs.by {
 		var names [][]byte
-		for _, name := range slices.Sorted(maps.Keys(s.subs.by[kind])) {
+		for _, name := range slices.Sorted(maps.Keys(s.pubsub.subs.by[kind])) {
 			names = append(names, []byte(name))
 		}
 		c.unsubscribe(kind, names)
 	}
-	s.subs = nil
+	s.pubsub.subs = nil
 }

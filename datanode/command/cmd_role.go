@@ -34,7 +34,7 @@ func (c *Ctx) isPrimary() bool {
 		return true
 	}
 	f := c.ex.node.Facts()
-	return !f.leaseExpired(f.NodeID) && !c.ex.announcer.role.cutOff.Load()
+	return !f.leaseExpired(f.NodeID) && !c.ex.sentinel.announcer.role.cutOff.Load()
 }
 
 func role(c *Ctx) {
@@ -83,7 +83,7 @@ func (c *Ctx) replicationFacts() Facts {
 	f := c.ex.node.Facts()
 	f.Followers = slices.DeleteFunc(f.Followers, func(s FollowerFacts) bool { return s.RESPAddr == "" }) // the view doesn't know it
 	slices.SortFunc(f.Followers, func(a, b FollowerFacts) int { return cmp.Compare(a.RESPAddr, b.RESPAddr) })
-	if !c.Session.grant.Admin() {
+	if !c.Session.auth.grant.Admin() {
 		f.AppliedIndex, f.Written.Index = 0, 0
 		for i := range f.Followers {
 			f.Followers[i].AppliedIndex = 0

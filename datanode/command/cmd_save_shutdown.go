@@ -109,8 +109,8 @@ func shutdown(c *Ctx) {
 	case c.ex.shutdown == nil:
 		c.Out.Error("ERR SHUTDOWN is refused here: stop the process instead")
 	default:
-		c.ex.log.Warn("SHUTDOWN was asked for", "session", c.Session.ID, "remote_addr", c.Session.Peer.Remote, "token", c.Session.grant.TokenID)
-		c.Session.drop = true
+		c.ex.log.Warn("SHUTDOWN was asked for", "session", c.Session.ID, "remote_addr", c.Session.Peer.Remote, "token", c.Session.auth.grant.TokenID)
+		c.Session.conn.drop = true
 		c.ex.shutdown()
 	}
 }
@@ -125,6 +125,6 @@ func debugSleep(c *Ctx) {
 		c.Out.Error("ERR the seconds to sleep are not in 0 to " + strconv.Itoa(int(sleepMax.Seconds())))
 		return
 	}
-	c.Session.waitFor(c.ctx, time.Duration(seconds*float64(time.Second)), nil, nil)
+	c.Session.conn.waitFor(c.ctx, time.Duration(seconds*float64(time.Second)), nil, nil)
 	c.Out.OK()
 }

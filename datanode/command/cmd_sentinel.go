@@ -55,7 +55,7 @@ func (c *candidate) needsToken() bool { return c.cmd.Group == "sentinel" && c.ex
 
 // masterNames are those by which a client finds the primary that looks for its name in a list, as redis-py does.
 func (c *Ctx) masterNames() []string {
-	return c.ex.masterNames(c.handle.View(), c.Session.grant.NamespaceID)
+	return c.ex.masterNames(c.handle.View(), c.Session.auth.grant.NamespaceID)
 }
 
 func (e *Executor) masterNames(v *tenant.View, namespace uint64) []string {
@@ -100,9 +100,9 @@ func sentinelMasters(c *Ctx) {
 
 // isStackExchange goes by what that client says of itself: newer versions their library's name, and older ones a connection's.
 func (s *Session) isStackExchange() bool {
-	s.shared.mu.Lock()
-	defer s.shared.mu.Unlock()
-	return s.shared.libName == "SE.Redis" || strings.Contains(s.shared.name, "(SE.Redis-v")
+	s.info.mu.Lock()
+	defer s.info.mu.Unlock()
+	return s.info.libName == "SE.Redis" || strings.Contains(s.info.name, "(SE.Redis-v")
 }
 
 func sentinelMaster(c *Ctx) {
@@ -208,7 +208,7 @@ func (e *Executor) instancesIn(v *tenant.View, group *atollpb.Group) *instances 
 	current := f.hasRosterOf(group.GetPrimary())
 	// A node that hears neither of a primary nor of the metadata service wouldn't learn of a failover.
 	isolated := f.ViewAge > quorumSilence && (!linked || leads && !current)
-	leaseless := linked && f.leaseExpired(group.GetPrimary()) || leads && e.announcer.role.cutOff.Load()
+	leaseless := linked && f.leaseExpired(group.GetPrimary()) || leads && e.sentinel.announcer.role.cutOff.Load()
 	if !isolated && !leaseless {
 		g.primary = g.instance(v.Node(group.GetPrimary()))
 	}

@@ -75,7 +75,7 @@ func settings(c *Ctx) [][2]string {
 		{"hz", "10"},
 		{"maxmemory", "0"},
 		{"maxmemory-policy", "noeviction"},
-		{settingNotify, c.Session.view.Namespace(c.Session.grant.NamespaceID).Notify.String()},
+		{settingNotify, c.Session.auth.view.Namespace(c.Session.auth.grant.NamespaceID).Notify.String()},
 		{"port", port},
 		{"proto-max-bulk-len", strconv.Itoa(c.ex.limits.BulkBytes)},
 		{"replica-read-only", readOnly},

@@ -50,10 +50,10 @@ type slowLogs struct {
 
 // scopeID is whose log a session's commands are in: its namespace's, or operators'.
 func (s *Session) scopeID() uint64 {
-	if s.grant.Admin() {
+	if s.auth.grant.Admin() {
 		return adminScope
 	}
-	return s.grant.NamespaceID
+	return s.auth.grant.NamespaceID
 }
 
 // adminScope is no namespace's id.
@@ -174,12 +174,12 @@ func (l *slowLogs) reset(part uint64) {
 // recordSlow notes a command that took as long as somebody watches for. Its time is its own, without that of waiting for
 // locks or for the commit.
 func (e *Executor) recordSlow(s *Session, cmd *command, args [][]byte, took time.Duration) {
-	if !s.grant.Valid() { // a stranger's: nobody's log
+	if !s.auth.grant.Valid() { // a stranger's: nobody's log
 		return
 	}
 	now := e.env.Clock()
 	if us, keep := e.tunables.slowMicros.Load(), e.tunables.slowLen.Load(); us >= 0 && keep > 0 && took.Microseconds() >= us {
-		entry := slowEntry{namespace: s.grant.NamespaceID, at: now, took: took, addr: s.Peer.Remote, name: s.Name()}
+		entry := slowEntry{namespace: s.auth.grant.NamespaceID, at: now, took: took, addr: s.Peer.Remote, name: s.Name()}
 		for a := range slowShown.of(cmd, args) {
 			entry.args = append(entry.args, string(a))
 		}
@@ -225,7 +225,7 @@ func slowlogGet(c *Ctx) {
 		}
 	}
 	list := c.ex.slow.list(c.Session.scopeID(), count)
-	admin := c.Session.grant.Admin()
+	admin := c.Session.auth.grant.Admin()
 	c.Out.Array(len(list))
 	for i := range list {
 		e := &list[i]

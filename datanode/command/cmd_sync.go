@@ -66,7 +66,7 @@ func replconf(c *Ctx) {
 		c.Fail(family.ErrSyntax)
 		return
 	}
-	wish := c.Session.export
+	wish := c.Session.replconf
 	for i := 1; i < len(c.Args); i += 2 {
 		name, value := c.Args[i], c.Args[i+1]
 		switch {
@@ -85,7 +85,7 @@ func replconf(c *Ctx) {
 			return
 		}
 	}
-	c.Session.export = wish
+	c.Session.replconf = wish
 	c.Out.OK()
 }
 
@@ -120,7 +120,7 @@ func (c *Ctx) export(partial bool) {
 	if s.Silenced() {
 		return
 	}
-	namespace := s.grant.NamespaceID
+	namespace := s.auth.grant.NamespaceID
 	end, refusal := c.ex.exports.begin(namespace)
 	if refusal != noRefusal {
 		c.Fail(refusal)
@@ -141,12 +141,12 @@ func (c *Ctx) export(partial bool) {
 	out := &exportOutput{c: c, tx: tx}
 	defer func() {
 		if out.bytes > 0 && (out.err != nil || !out.done) { // also in a panic: an error would be taken for a part of the file
-			s.drop = true
+			s.conn.drop = true
 			c.ex.log.Warn("an export has ended early", "session", s.ID, "remote_addr", s.Peer.Remote, "namespace_id", namespace, "bytes", out.bytes, "err", out.err)
 		}
 	}()
-	e := exporter{tx: tx, space: datatype.Space{Tx: tx, Buf: new(datatype.Buffers)}, functions: s.export.functions, now: begun}
-	if e.send(out, s.export.marks, partial); out.err == nil {
+	e := exporter{tx: tx, space: datatype.Space{Tx: tx, Buf: new(datatype.Buffers)}, functions: s.replconf.functions, now: begun}
+	if e.send(out, s.replconf.marks, partial); out.err == nil {
 		out.done = true
 		c.ex.log.Info("exported a namespace", "session", s.ID, "remote_addr", s.Peer.Remote, "namespace_id", namespace, "keys", e.keys, "bytes", out.bytes, "took", c.Env.Clock().Sub(begun))
 	}
@@ -266,7 +266,7 @@ func (o *exportOutput) write(b []byte) error {
 		if o.c.Out.Overflowed() {
 			return errExportSlow
 		}
-		if err := s.flush(); err != nil {
+		if err := s.output.flush(); err != nil {
 			return err
 		}
 		o.bytes += len(part)
@@ -286,20 +286,20 @@ func (o *exportOutput) wait() error {
 			return err
 		}
 		now := o.c.Env.Clock()
-		late := s.owes.Load() > exportAhead
-		limited := s.rules != nil && s.rules.limits.OutBytes.Hard != 0 && !s.stats.outRate.open(now.UnixNano())
+		late := s.activity.unsentBytes.Load() > exportAhead
+		limited := s.ns.rules != nil && s.ns.rules.limits.OutBytes.Hard != 0 && !s.ns.state.rates.outBytes.open(now.UnixNano())
 		switch {
 		case !late && !limited:
 			return nil
 		case late && now.Sub(since) > exportWait:
 			return errExportSlow
 		}
-		s.pause(o.c.ctx, exportLook)
+		s.conn.sleep(o.c.ctx, exportLook)
 	}
 }
 
 func (o *exportOutput) ended() error {
-	if o.tx.Over() || o.c.Session.closed.Load() || o.c.Session.hurried.Load() {
+	if o.tx.Over() || o.c.Session.conn.closed.Load() || o.c.Session.conn.hurried.Load() {
 		return errExportOver
 	}
 	return context.Cause(o.c.ctx)

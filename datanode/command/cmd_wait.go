@@ -31,7 +31,7 @@ func waitSpecs() []family.Spec {
 // wait answers how many replicas have written the session's last write, once they are as many as asked for or
 // the time is over.
 func wait(c *Ctx) {
-	acks := c.ex.node.Acks(c.Session.lastWrite.index)
+	acks := c.ex.node.Acks(c.Session.writes.last.index)
 	if !acks.Primary {
 		c.countsLater(errWait)
 		return
@@ -59,7 +59,7 @@ func (c *Ctx) countsLater(refusal Error) {
 		c.Fail(refusal)
 		return
 	}
-	s.pause(c.ctx, retryBackoffMin) // the store may take writes already, and then nothing else would wait
+	s.conn.sleep(c.ctx, retryBackoffMin) // the store may take writes already, and then nothing else would wait
 }
 
 // ackWait is a session's WAIT, which CLIENT UNBLOCK may end.
@@ -94,10 +94,10 @@ func (c *Ctx) await(acks Acks, ms int64, enough func(*Acks) bool) (_ Acks, ok bo
 		left = time.Duration(nanoseconds(ms, time.Millisecond))
 	}
 	w := &ackWait{done: make(chan struct{})}
-	s.acks.Store(w)
-	defer s.acks.Store(nil)
+	s.block.acks.Store(w)
+	defer s.block.acks.Store(nil)
 	defer c.ex.countAsWaiting(s)()
-	if by := s.unblocked.Load(); by != nil {
+	if by := s.block.unblocked.Load(); by != nil {
 		w.end(*by)
 	}
 	began := s.retry.blockedSince
@@ -107,13 +107,13 @@ func (c *Ctx) await(acks Acks, ms int64, enough func(*Acks) bool) (_ Acks, ok bo
 	}
 	for acks.Primary && !enough(&acks) {
 		over := left - c.Env.Clock().Sub(began)
-		if over <= 0 || s.hurried.Load() || c.ctx.Err() != nil {
+		if over <= 0 || s.conn.hurried.Load() || c.ctx.Err() != nil {
 			break
 		}
-		if s.waitFor(c.ctx, over, acks.Changed, w.done); isClosed(w.done) {
+		if s.conn.waitFor(c.ctx, over, acks.Changed, w.done); isClosed(w.done) {
 			break
 		}
-		acks = c.ex.node.Acks(s.lastWrite.index)
+		acks = c.ex.node.Acks(s.writes.last.index)
 	}
 	switch w.end(noRefusal); {
 	case w.refusal != noRefusal:
@@ -161,17 +161,17 @@ func waitAOF(c *Ctx) {
 	if !ok {
 		return
 	}
-	acks := c.ex.node.Acks(c.Session.lastWrite.index)
+	acks := c.ex.node.Acks(c.Session.writes.last.index)
 	if !acks.Primary {
 		c.countsLater(errWaitAOF)
 		return
 	}
 	if local == 1 && !acks.LocalSynced && !c.Session.multi.running { // which holds locks, and nobody waits there
-		if err := c.ex.node.Settled(c.Session.lastWrite.index, store.Local); err != nil {
+		if err := c.ex.node.Settled(c.Session.writes.last.index, store.Local); err != nil {
 			c.Fail(err)
 			return
 		}
-		acks = c.ex.node.Acks(c.Session.lastWrite.index)
+		acks = c.ex.node.Acks(c.Session.writes.last.index)
 	}
 	if acks, ok = c.await(acks, ms, func(a *Acks) bool { return (local == 0 || a.LocalSynced) && int64(a.Synced) >= replicas }); !ok {
 		return

@@ -25,14 +25,14 @@ func writableSpecs() []family.Spec {
 // limits.
 func writable(c *Ctx) {
 	e := c.ex
-	handle, err := e.node.Acquire(c.Session.grant.NamespaceID)
+	handle, err := e.node.Acquire(c.Session.auth.grant.NamespaceID)
 	if err != nil {
 		c.Out.Error(ErrorText(err))
 		return
 	}
 	v, g, primary := handle.View(), handle.Group(), handle.Primary()
 	if primary {
-		err = checkWritable(handle, c.Session.grant.NamespaceID)
+		err = checkWritable(handle, c.Session.auth.grant.NamespaceID)
 	}
 	handle.Release()
 	facts := e.node.Facts()
@@ -46,7 +46,7 @@ func writable(c *Ctx) {
 	case !e.limits.ForwardWrites:
 		c.Fail(errReadOnly)
 	default:
-		c.probe(ForwardOrigin{NamespaceID: c.Session.grant.NamespaceID, Proto: c.Out.Proto(), MinRevision: v.Revision(), Probe: true}, g, facts.NodeID)
+		c.probe(ForwardOrigin{NamespaceID: c.Session.auth.grant.NamespaceID, Proto: c.Out.Proto(), MinRevision: v.Revision(), Probe: true}, g, facts.NodeID)
 	}
 }
 
@@ -73,7 +73,7 @@ func checkWritable(handle StoreHandle, namespace uint64) error {
 
 // probe asks the primary, as a write that is passed on would.
 func (c *Ctx) probe(from ForwardOrigin, g *atollpb.Group, self string) {
-	ctx, done := c.Session.within(c.ctx, c.ex.limits.ForwardTimeout)
+	ctx, done := c.Session.conn.withTimeout(c.ctx, c.ex.limits.ForwardTimeout)
 	defer done()
 	answered := false
 	err := c.ex.node.Forward(ctx, from, [][][]byte{{}}, func(r ForwardReply) {

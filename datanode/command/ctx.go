@@ -73,7 +73,7 @@ func onSession(run func(*Ctx)) func(*family.Ctx) {
 // bindSession has the next commands called for a session.
 func (c *Ctx) bindSession(s *Session) {
 	c.Session, c.Out = s, s.Out
-	c.Bounded, c.Longest = s.rules != nil, s.rules.valueMax()
+	c.Bounded, c.Longest = s.ns.rules != nil, s.ns.rules.valueMax()
 }
 
 // Fail writes err as the command's only reply, by the one table of errors.
@@ -85,17 +85,17 @@ func (c *Ctx) Arg(i int) string { return string(c.Args[i]) }
 // The methods of family.Client: all that a data command can reach beside its transaction.
 
 // Gone reports whether the connection has ended.
-func (c *Ctx) Gone() bool { return c.Session.closed.Load() }
+func (c *Ctx) Gone() bool { return c.Session.conn.closed.Load() }
 
 // Cursors are those of the session's namespace.
-func (c *Ctx) Cursors() *family.Cursors { return c.ex.cursors.of(c.Session.grant.NamespaceID) }
+func (c *Ctx) Cursors() *family.Cursors { return c.ex.cursors.of(c.Session.auth.grant.NamespaceID) }
 
 // ReplyBytes is client-memory.
 func (c *Ctx) ReplyBytes() int64 { return c.ex.Edge().MemoryBytes.Load() }
 
 // Room returns how many bytes the namespace may still take, with what the run has written so far.
 func (c *Ctx) Room() int64 {
-	r := c.Session.rules
+	r := c.Session.ns.rules
 	if r.limits.Bytes.Hard == 0 {
 		return math.MaxInt64
 	}
@@ -104,5 +104,5 @@ func (c *Ctx) Room() int64 {
 
 // RefuseName holds a name against the limit of a value's bytes.
 func (c *Ctx) RefuseName(name []byte) Error {
-	return c.Session.rules.allowsValue(c.Session.stats, [][]byte{name})
+	return c.Session.ns.rules.allowsValue(c.Session.ns.state, [][]byte{name})
 }

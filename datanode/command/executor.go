@@ -33,8 +33,7 @@ type Executor struct {
 	slow              slowLogs
 	latency           latencies
 	pauses            pauses
-	announcer         announcerState // where the group was when it was looked at last
-	anonymous         anonymousHosts
+	sentinel          sentinelState
 	scripts           *script.Engine
 	budget            *budget.Node
 	cursors           cursorTables
@@ -42,13 +41,13 @@ type Executor struct {
 	outage            writeOutage
 	publishQueues     [2]publishQueue // of replicated writes, and of durable ones
 	forwardedSessions forwardedSessions
-	held              atomic.Int64 // that wait for the end of a pause, or for replicas
+	delayed           atomic.Int64 // that wait for the end of a pause, or for replicas
 	// followed is the generation whose keys clients track.
-	followMu sync.Mutex
-	followed atomic.Pointer[store.Store]
-	shutdown func()
-	started  time.Time
-	version  string
+	trackedStoreMu sync.Mutex
+	trackedStore   atomic.Pointer[store.Store]
+	shutdown       func()
+	started        time.Time
+	version        string
 }
 
 // Limits bound what one run holds.

@@ -16,7 +16,7 @@ func (e *Executor) NamespacesKept() (n int) {
 
 // Retry has a session that waits try by itself, as after the run that was to serve it has failed.
 func (s *Session) Retry() {
-	w := s.waiter.Load()
+	w := s.block.waiter.Load()
 	w.in.mu.Lock()
 	defer w.in.mu.Unlock()
 	w.requestRetry()
@@ -30,7 +30,7 @@ func (e *Executor) Starved() uint64 { return e.stats.starved.Load() }
 
 // Trying reports whether a session that waits is to try by itself.
 func (s *Session) Trying() bool {
-	w := s.waiter.Load()
+	w := s.block.waiter.Load()
 	w.in.mu.Lock()
 	defer w.in.mu.Unlock()
 	return w.state == stateTrying
@@ -45,7 +45,7 @@ func BrokenScript() family.Spec {
 
 // AnonymousHosts is how many hosts are remembered from which somebody has asked for the primary without a token.
 func (e *Executor) AnonymousHosts() int {
-	e.anonymous.mu.Lock()
-	defer e.anonymous.mu.Unlock()
-	return len(e.anonymous.hosts)
+	e.sentinel.anonymous.mu.Lock()
+	defer e.sentinel.anonymous.mu.Unlock()
+	return len(e.sentinel.anonymous.hosts)
 }

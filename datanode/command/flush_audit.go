@@ -45,18 +45,18 @@ func (e *Executor) noteFlushes(s *Session, cmd *command, n int) {
 	f, now := &e.flushes, e.env.Clock()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	note := f.by[s.grant.NamespaceID]
+	note := f.by[s.auth.grant.NamespaceID]
 	if note == nil {
 		note = &flushNote{}
 		if len(f.by) < flushesKept {
-			f.by[s.grant.NamespaceID] = note
+			f.by[s.auth.grant.NamespaceID] = note
 		}
 	}
 	if note.since.Count == 0 {
-		note.since.NamespaceId, note.since.SinceMs = s.grant.NamespaceID, now.UnixMilli()
+		note.since.NamespaceId, note.since.SinceMs = s.auth.grant.NamespaceID, now.UnixMilli()
 	}
 	note.since.Count += uint64(n)
-	note.since.TokenId = s.grant.TokenID
+	note.since.TokenId = s.auth.grant.TokenID
 	note.since.Source = strings.ToValidUTF8(s.Peer.Remote[:min(len(s.Peer.Remote), flushSourceMax)], "?")
 	select {
 	case f.some <- struct{}{}:
@@ -66,8 +66,8 @@ func (e *Executor) noteFlushes(s *Session, cmd *command, n int) {
 		note.notLogged += n
 		return
 	}
-	e.log.Info("a client has emptied its namespace, or a database of it", "command", cmd.Name, "namespace", s.view.Namespace(s.grant.NamespaceID).Name,
-		"db", s.DB, "token", s.grant.TokenID, "client", s.Peer.Remote, "not_logged", note.notLogged)
+	e.log.Info("a client has emptied its namespace, or a database of it", "command", cmd.Name, "namespace", s.auth.view.Namespace(s.auth.grant.NamespaceID).Name,
+		"db", s.DB, "token", s.auth.grant.TokenID, "client", s.Peer.Remote, "not_logged", note.notLogged)
 	note.logged, note.notLogged = now, 0
 }
 

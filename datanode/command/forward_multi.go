@@ -87,7 +87,7 @@ func (e *Executor) finishForwardedExec(s *Session, exec *planned, resp []byte) {
 		}
 		k++
 	}
-	handle, err := e.node.Acquire(s.grant.NamespaceID)
+	handle, err := e.node.Acquire(s.auth.grant.NamespaceID)
 	if err != nil || k != len(replies) {
 		if err == nil {
 			handle.Release()

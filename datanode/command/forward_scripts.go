@@ -31,7 +31,7 @@ func (f *scriptSources) release() { f.memory.Reset(nil) }
 func (f *scriptSources) queued(cmd *command, args [][]byte) {
 	switch cmd.full {
 	case "script|load":
-		if s, err := f.session.stats.scripts.Load(args[2]); err == nil && f.loaded != nil { // its own call reports an error
+		if s, err := f.session.ns.state.scripts.Load(args[2]); err == nil && f.loaded != nil { // its own call reports an error
 			f.loaded[s.SHA] = true
 		}
 	case "script|flush":
@@ -86,7 +86,7 @@ func (f *scriptSources) text(name []byte) (text string, ok bool) {
 	if !ok || f.loaded != nil && !f.loaded[sha] {
 		return "", false
 	}
-	s := f.session.stats.scripts.Find(sha)
+	s := f.session.ns.state.scripts.Find(sha)
 	if s == nil {
 		return "", false
 	}

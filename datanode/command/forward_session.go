@@ -71,7 +71,7 @@ func (s *Session) closePrimarySession() {
 func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redcon.Command, plan []planned) int {
 	p, part := &plan[0], batchPart{session: s, cmds: cmds, plan: plan, replyStart: s.Out.Len(), done: 1}
 	began, exec, group := e.elapsed(), s.isExec(p), s.group()
-	if s.rules != nil && !exec {
+	if s.ns.rules != nil && !exec {
 		if _, refusal := e.withinLimits(s, plan, cmds); refusal != "" {
 			s.Out.Error(string(refusal))
 			e.countRejected(s, p.cmd, 1)
@@ -129,7 +129,7 @@ func (e *Executor) callPrimary(ctx context.Context, s *Session, p *planned, args
 		calls = append(calls, queued...)
 	}
 	calls = append(calls, args)
-	o := PrimaryCallOptions{MinRevision: s.view.Revision(), LastWrite: s.lastWrite.index, SilenceMax: e.limits.ForwardTimeout, Client: client}
+	o := PrimaryCallOptions{MinRevision: s.auth.view.Revision(), LastWrite: s.writes.last.index, SilenceMax: e.limits.ForwardTimeout, Client: client}
 	if p.cmd.Blocks(args) {
 		now := e.env.Clock()
 		if s.retry.blockedSince.IsZero() {
@@ -137,15 +137,15 @@ func (e *Executor) callPrimary(ctx context.Context, s *Session, p *planned, args
 		}
 		o.Waited, o.SilenceMax = now.Sub(s.retry.blockedSince), 0 // it ends with the connection to the primary, or with a failover
 		defer e.countAsWaiting(s)()
-		if s.onWait != nil {
-			defer s.onWait()()
+		if s.block.onWait != nil {
+			defer s.block.onWait()()
 		}
 		s.primary.call.Store(&blockedPrimaryCall{session: s.primary.session})
 		defer s.primary.call.Store(nil)
 	}
-	ctx, done := s.within(ctx, noDeadline)
+	ctx, done := s.conn.withTimeout(ctx, noDeadline)
 	defer done()
-	if p.cmd.Blocks(args) && s.hurried.Load() {
+	if p.cmd.Blocks(args) && s.conn.hurried.Load() {
 		return ForwardReply{}, ErrNotForwarded
 	}
 	return s.primary.session.Call(ctx, calls, o)
@@ -159,7 +159,7 @@ func (e *Executor) shouldRetryCall(s *Session, p *planned, args [][]byte, g *ato
 	}
 	s.closePrimarySession()
 	s.primary.lost = s.primary.watches > 0
-	if errors.Is(err, ErrSessionsUnsupported) || isOverBudget(err) || s.hurried.Load() || s.closed.Load() || !e.repeatable(s, p, args, err) {
+	if errors.Is(err, ErrSessionsUnsupported) || isOverBudget(err) || s.conn.hurried.Load() || s.conn.closed.Load() || !e.repeatable(s, p, args, err) {
 		return false
 	}
 	if s.isExec(p) && s.primary.watches > 0 {
@@ -185,7 +185,7 @@ func (e *Executor) mayHaveWritten(s *Session, p *planned) bool {
 	if !s.isExec(p) {
 		return s.mayWrite(p)
 	}
-	handle, err := e.node.Acquire(s.grant.NamespaceID)
+	handle, err := e.node.Acquire(s.auth.grant.NamespaceID)
 	if err != nil {
 		return s.mayWrite(p)
 	}
@@ -212,7 +212,7 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 	exec := s.isExec(p)
 	switch {
 	case p.cmd.Blocks(args) && string(r.RESP) == "-"+string(errMaybe)+"\r\n":
-		s.drop = true // as below, and as the primary does with its own clients
+		s.conn.drop = true // as below, and as the primary does with its own clients
 	case string(r.RESP) == "-"+string(errMaybe)+"\r\n" && !e.mayHaveWritten(s, p):
 		s.refuse(&planned{cmd: p.cmd, refusal: string(errReadBroke)})
 	case err == nil && r.Refused == "":
@@ -227,8 +227,8 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 		s.Out.Erred()
 		s.Out.RawReply(r.RESP)
 		p.failed = s.Out.Erred()
-	case s.closed.Load() || s.hurried.Load() && !exec && p.cmd.Flags&family.FlagBlocking != 0:
-		s.drop = true // the connection ends, and its client has to ask another time
+	case s.conn.closed.Load() || s.conn.hurried.Load() && !exec && p.cmd.Flags&family.FlagBlocking != 0:
+		s.conn.drop = true // the connection ends, and its client has to ask another time
 	case isOverBudget(err):
 		s.refuse(&planned{cmd: p.cmd, refusal: ErrorText(err)})
 	case errors.Is(err, ErrSessionsUnsupported):
@@ -247,7 +247,7 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 		}
 		// A worker that waits for a job is in the middle of a command whenever its primary dies. Workers connect again when their connection ends,
 		// which leaves as much open as MAYBE does; an error that they don't know ends their process.
-		if s.drop = p.cmd.Blocks(args); !s.drop {
+		if s.conn.drop = p.cmd.Blocks(args); !s.conn.drop {
 			s.Out.Error(string(errMaybe))
 		}
 	case exec && s.primary.watches > 0:
@@ -266,5 +266,5 @@ func (s *Session) noteRemoteWatch(args [][]byte) {
 		s.primary.watches++
 		s.primary.bytes += len(key) + waiterFrame
 	}
-	s.watches.Store(int32(min(s.primary.watches, math.MaxInt32)))
+	s.activity.watchedKeys.Store(int32(min(s.primary.watches, math.MaxInt32)))
 }

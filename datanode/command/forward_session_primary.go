@@ -75,11 +75,11 @@ func (g *ForwardedSession) Unblock(withError bool) {
 	if withError {
 		refusal = errUnblockedBy
 	}
-	g.s.unblocked.Store(&refusal)
-	if w := g.s.waiter.Load(); w != nil {
+	g.s.block.unblocked.Store(&refusal)
+	if w := g.s.block.waiter.Load(); w != nil {
 		w.end(refusal, false)
 	}
-	if acks := g.s.acks.Load(); acks != nil {
+	if acks := g.s.block.acks.Load(); acks != nil {
 		acks.end(refusal)
 	}
 }
@@ -93,13 +93,13 @@ func (g *ForwardedSession) Execute(ctx context.Context, from ForwardOrigin, call
 	if g.last != nil {
 		return *g.last
 	}
-	if !s.grant.Valid() {
+	if !s.auth.grant.Valid() {
 		if r, ok := g.authenticate(from); !ok {
 			return r
 		}
 	}
-	s.retry, s.lastWrite = retryState{}, logPosition{index: o.LastWrite}
-	s.unblocked.Store(nil)
+	s.retry, s.writes.last = retryState{}, logPosition{index: o.LastWrite}
+	s.block.unblocked.Store(nil)
 	if o.Waited > 0 {
 		s.retry.blockedSince = e.env.Clock().Add(-o.Waited)
 	}
@@ -120,10 +120,10 @@ func (g *ForwardedSession) Execute(ctx context.Context, from ForwardOrigin, call
 		}
 	}
 	r := ForwardReply{RESP: s.takeReply(), Outcome: s.outcome()}
-	if s.closing {
+	if s.conn.closing {
 		g.last = &ForwardReply{Refused: "the session at the primary has ended"}
 	}
-	if handle, err := e.node.Acquire(s.grant.NamespaceID); err == nil {
+	if handle, err := e.node.Acquire(s.auth.grant.NamespaceID); err == nil {
 		at := handle.Store().Applied() // what the reply rests on, or more
 		r.Index, r.Epoch = at.Index, at.Epoch
 		handle.Release()
@@ -184,17 +184,17 @@ func (g *ForwardedSession) execute(ctx context.Context, args [][]byte) (r Forwar
 	e, s := g.ex, g.s
 	cmds := []redcon.Command{{Args: args}}
 	for {
-		if err := e.Execute(ctx, s, cmds, func() error { return nil }); err != nil || s.drop {
+		if err := e.Execute(ctx, s, cmds, func() error { return nil }); err != nil || s.conn.drop {
 			return errorReply(errMaybe), false
 		}
-		if s.closing && s.view == nil { // its token is revoked
+		if s.conn.closing && s.auth.view == nil { // its token is revoked
 			g.last = new(errorReply(errRevoked))
 			return *g.last, false
 		}
 		if !s.retry.pending {
 			return r, true
 		}
-		if s.hurried.Load() || !e.awaitPromotion(ctx, s) {
+		if s.conn.hurried.Load() || !e.awaitPromotion(ctx, s) {
 			return ForwardReply{Refused: refusedPrimaryChange, Args: s.retry.args}, false
 		}
 		s.retry.pending = false

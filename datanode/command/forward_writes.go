@@ -42,7 +42,7 @@ func (r *ForwardReply) final() bool {
 // it has answered. Those behind them have not been executed, and are tried again.
 func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Command) int {
 	plan := s.scratch.parts[0].plan
-	if s.rules != nil {
+	if s.ns.rules != nil {
 		var refusal Error
 		if cmds, refusal = e.withinLimits(s, plan, cmds); len(cmds) == 0 {
 			s.Out.Error(string(refusal))
@@ -62,7 +62,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 	from := s.forwardOrigin()
 	f.tracked = e.trackCall(s, f.plan, cmds)
 	from.Client, from.SilenceMax = e.clientOf(s, f.tracked), e.limits.ForwardTimeout
-	call, done := s.within(ctx, noDeadline)
+	call, done := s.conn.withTimeout(ctx, noDeadline)
 	err := e.node.Forward(call, from, calls, f.reply)
 	done()
 	took := f.duration(e.env.Clock())
@@ -71,7 +71,7 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 		rest = 0
 	} else if errors.Is(err, ErrNotForwarded) {
 		rest = len(calls) - f.answered
-	} else if err != nil && !s.closed.Load() && f.restOnlyReads() {
+	} else if err != nil && !s.conn.closed.Load() && f.restOnlyReads() {
 		rest = len(calls) - f.answered
 	}
 	if f.answered > 0 {
@@ -99,14 +99,14 @@ func (e *Executor) forward(ctx context.Context, s *Session, cmds []redcon.Comman
 
 // forwardOrigin is the session as the primary has to know it.
 func (s *Session) forwardOrigin() ForwardOrigin {
-	return ForwardOrigin{NamespaceID: s.grant.NamespaceID, TokenID: s.grant.TokenID, DB: s.DB, Proto: s.Out.Proto(), MinRevision: s.view.Revision()}
+	return ForwardOrigin{NamespaceID: s.auth.grant.NamespaceID, TokenID: s.auth.grant.TokenID, DB: s.DB, Proto: s.Out.Proto(), MinRevision: s.auth.view.Revision()}
 }
 
 // clientOf returns the rest of the session's state for a call, which c may track.
 func (e *Executor) clientOf(s *Session, c *trackedCall) *atollpb.ForwardClient {
 	replyMax := e.Edge().MemoryBytes.Load()
-	if s.outputMax > 0 {
-		replyMax = min(replyMax, int64(s.outputMax))
+	if s.output.bytesMax > 0 {
+		replyMax = min(replyMax, int64(s.output.bytesMax))
 	}
 	return &atollpb.ForwardClient{
 		Addr: s.Peer.Remote, Name: s.Name(), ReportReads: c != nil && c.reads, ReportWrites: c != nil && c.deferral != nil,
@@ -225,7 +225,7 @@ func (e *Executor) failUnanswered(f *forwardedBatch, err error) {
 	text := errMaybe
 	if errors.Is(err, ErrNotForwarded) {
 		text = errNoPrimary
-	} else if f.answered < len(f.plan) && !f.s.closed.Load() {
+	} else if f.answered < len(f.plan) && !f.s.conn.closed.Load() {
 		e.log.Warn("a forwarded write broke off", "answered", f.answered, "calls", len(f.plan), "err", err)
 	}
 	for ; f.answered < len(f.plan); f.answered++ {

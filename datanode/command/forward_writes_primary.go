@@ -60,7 +60,7 @@ func (f *Forwarder) ExecuteHeld(ctx context.Context, from ForwardOrigin, args []
 // reset makes a pooled session that of from.
 func (s *Session) reset(from ForwardOrigin) {
 	s.deauthenticate(time.Time{}) // nobody waits for it to authenticate
-	s.closing, s.drop, s.apart, s.freed, s.retry, s.DB = false, false, false, nil, retryState{}, from.DB
+	s.conn.closing, s.conn.drop, s.script.needsOwnBatch, s.script.lockFreed, s.retry, s.DB = false, false, false, nil, retryState{}, from.DB
 	s.Out.Reset(replyRetainBytes)
 	s.Out.SetProto(max(2, min(from.Proto, 3)))
 	s.adoptClientState(from.Client)
@@ -86,11 +86,11 @@ func (e *Executor) executeForwarded(ctx context.Context, s *Session, from Forwar
 		handle.Release()
 		return ForwardReply{Refused: refusedNotWrite}, true
 	}
-	if s.stats.long.any.Load() > 0 || s.freed != nil {
+	if s.ns.state.long.any.Load() > 0 || s.script.lockFreed != nil {
 		if n, wait := e.checkBusyScripts(s, sc.parts[0].plan, cmds); n == 0 {
 			handle.Release()
 			wait(ctx)
-			return ForwardReply{Refused: refusedAbandoned}, s.drop
+			return ForwardReply{Refused: refusedAbandoned}, s.conn.drop
 		}
 	}
 	epoch := handle.Store().Applied().Epoch
@@ -105,7 +105,7 @@ func (e *Executor) executeForwarded(ctx context.Context, s *Session, from Forwar
 	case n == 0: // because of a script
 		return reply, false
 	}
-	s.apart = false
+	s.script.needsOwnBatch = false
 	reply = ForwardReply{RESP: s.takeReply(), Epoch: epoch, Outcome: s.outcome()}
 	if p.kind == kindData {
 		reply.Index = sc.dependsOn // also of a write that has found something and changed nothing: the client may look at what it has found
@@ -151,18 +151,19 @@ func errorReply(err error) ForwardReply {
 
 // forwardedState is the state of a session that executes commands for a client of a replica. No connection accounts for its memory.
 type forwardedState struct {
-	took   time.Duration // the last command, without waiting
-	memory budget.Meter  // arguments, the MULTI queue and watched keys
+	took       time.Duration // the last command, without waiting
+	memory     budget.Meter  // arguments, the MULTI queue and watched keys
+	scriptCost ScriptCost    // of the last command's scripts, until it is sent to the replica
 }
 
 // adoptClientState takes over the state of the client's own session for the next command. A replica of an earlier release sends none.
 func (s *Session) adoptClientState(client *atollpb.ForwardClient) {
-	s.Peer.Remote, s.forwarded.took, s.scriptCost = client.GetAddr(), 0, ScriptCost{}
+	s.Peer.Remote, s.forwarded.took, s.forwarded.scriptCost = client.GetAddr(), 0, ScriptCost{}
 	s.setName(client.GetName())
-	if most := int(min(client.GetReplyBytesMax(), math.MaxInt)); most != s.outputMax {
+	if most := int(min(client.GetReplyBytesMax(), math.MaxInt)); most != s.output.bytesMax {
 		proto := s.Out.Proto()
 		s.Out.ChargeTo(nil)
-		s.Out, s.outputMax = family.NewReply(most), most
+		s.Out, s.output.bytesMax = family.NewReply(most), most
 		s.Out.SetProto(proto)
 		s.Out.ChargeTo(s.Memory())
 	}
@@ -188,7 +189,7 @@ func (s *Session) takeReply() []byte {
 	switch {
 	case s.Out.Len() > largeReply:
 		return s.Out.Take()
-	case s.closing: // its reply was too large, which doesn't end the client's connection to the replica
+	case s.conn.closing: // its reply was too large, which doesn't end the client's connection to the replica
 		return bytes.Replace(s.Out.Bytes(), []byte(", the connection ends"), nil, 1)
 	}
 	return append([]byte(nil), s.Out.Bytes()...)
@@ -202,7 +203,7 @@ func (s *Session) outcome() *atollpb.ForwardOutcome {
 	sc := &s.scratch
 	o := &atollpb.ForwardOutcome{
 		TookNs: int64(s.forwarded.took), Keys: sc.changes.report.message(&sc.tx),
-		ScriptCommands: s.scriptCost.Commands, ScriptInBytes: s.scriptCost.InBytes, ScriptOutBytes: s.scriptCost.OutBytes,
+		ScriptCommands: s.forwarded.scriptCost.Commands, ScriptInBytes: s.forwarded.scriptCost.InBytes, ScriptOutBytes: s.forwarded.scriptCost.OutBytes,
 	}
 	sc.changes.report = nil
 	return o

@@ -37,7 +37,7 @@ func (c *Ctx) functionsOf(tx *store.Tx) *functionSet {
 		set.add(&lib)
 	}
 	// Stored functions must stay callable and deletable without room in the budget. FunctionsMax and FunctionNamesMax bound the set.
-	_ = c.Session.stats.libraries.SetIndexBytes(set.size())
+	_ = c.Session.ns.state.libraries.SetIndexBytes(set.size())
 	tx.Derive(set)
 	return set
 }

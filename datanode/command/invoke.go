@@ -33,8 +33,8 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) {
 	if c.unready {
 		return
 	}
-	if c.Tx != nil && c.Flags&family.FlagWrite != 0 && s.stats.blocked.any.Load() > 0 && !c.importing() {
-		s.stats.blocked.noteWrite(sc, c, p.cmd)
+	if c.Tx != nil && c.Flags&family.FlagWrite != 0 && s.ns.state.blocked.any.Load() > 0 && !c.importing() {
+		s.ns.state.blocked.noteWrite(sc, c, p.cmd)
 	}
 	if !c.Waited && !p.monitored && e.sessions.monitors.any.Load() { // else it was shown when it came
 		e.feedMonitors(s, p.cmd, c.Args)
@@ -63,7 +63,7 @@ func (e *Executor) recordDuration(c *Ctx, p *planned) {
 	case p.kind == kindStandalone && (p.flags&family.FlagBlocking != 0 || p.cmd.Name == "exec"):
 		// What waits for others isn't slow itself, and what EXEC executes is noted by itself.
 	default:
-		if took = c.Session.workTime(took); int64(took) >= c.slowThreshold {
+		if took = c.Session.block.workTime(took); int64(took) >= c.slowThreshold {
 			e.recordSlow(c.Session, p.cmd, c.Args, took)
 		}
 	}
@@ -76,13 +76,13 @@ func (e *Executor) panicToError(s *Session, handle StoreHandle, r any) error {
 		return refused.Err
 	}
 	if d, ok := r.(store.Damage); ok {
-		e.log.Error("what a command reads is damaged", "namespace_id", s.grant.NamespaceID, "err", d.Err)
+		e.log.Error("what a command reads is damaged", "namespace_id", s.auth.grant.NamespaceID, "err", d.Err)
 		if handle != nil {
 			handle.Store().NoteDamage(d.Err)
 		}
 		return d.Err
 	}
 	e.log.Error("command panicked", "panic", fmt.Sprint(r), "stack", string(debug.Stack()))
-	s.closing = true
+	s.conn.closing = true
 	return family.ErrInternal
 }

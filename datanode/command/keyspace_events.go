@@ -48,12 +48,12 @@ func notifySetting() tunable {
 // has the last word where the leader can't be asked, or was often in this second: they start then, too.
 func (c *Ctx) setNotify(events keyevent.Classes) bool {
 	s := c.Session
-	id, now := s.grant.NamespaceID, c.Env.Clock().UnixNano()
-	same := s.view.Namespace(id).Notify == events
-	if same && !s.stats.sameRate.take(1, notifyChanges, now) {
+	id, now := s.auth.grant.NamespaceID, c.Env.Clock().UnixNano()
+	same := s.auth.view.Namespace(id).Notify == events
+	if same && !s.ns.state.rates.configNoOps.take(1, notifyChanges, now) {
 		return true
 	}
-	if !same && !s.stats.settingRate.take(1, notifyChanges, now) {
+	if !same && !s.ns.state.rates.configChanges.take(1, notifyChanges, now) {
 		c.Fail(errNotifyOften)
 		return false
 	}
@@ -62,7 +62,7 @@ func (c *Ctx) setNotify(events keyevent.Classes) bool {
 		defer cancel()
 		c.ctx = ctx
 	}
-	r, failure := c.callNamespaces(NamespaceCall{Op: NamespaceNotify, ID: id, Events: events, TokenID: s.grant.TokenID, Client: s.Peer.Remote})
+	r, failure := c.callNamespaces(NamespaceCall{Op: NamespaceNotify, ID: id, Events: events, TokenID: s.auth.grant.TokenID, Client: s.Peer.Remote})
 	switch {
 	case failure != "" && !same, failure == errRevoked:
 		c.Fail(failure)
@@ -86,14 +86,14 @@ func (e *Executor) publishEvents(sc *scratch, s *Session) {
 	s.multi.published = nil
 	on := commitPoint{}
 	if sc.ctx.Tx != nil {
-		on = commitPoint{sc.ctx.handle.Store(), sc.tx.RestsOn(), s.durability}
+		on = commitPoint{sc.ctx.handle.Store(), sc.tx.RestsOn(), s.ns.durability}
 	}
 	for i := range sc.ctx.eventsSoFar() {
 		for ; len(rest) > 0 && rest[0].after <= i; rest = rest[1:] {
 			e.publishAfterCommit(on, rest[0].Message)
 		}
 		db, key, name := sc.events.At(i)
-		e.publishKeyEvent(on, s.grant.NamespaceID, s.notify, sc.tx.Index(), db, key, name)
+		e.publishKeyEvent(on, s.auth.grant.NamespaceID, s.ns.notify, sc.tx.Index(), db, key, name)
 	}
 	for _, m := range rest {
 		e.publishAfterCommit(on, m.Message)

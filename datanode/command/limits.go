@@ -61,6 +61,14 @@ func (st *namespaceState) rulesOf(ns *tenant.Namespace) *rules {
 	return r
 }
 
+// namespaceRates are the rate limiters of one namespace on this node.
+type namespaceRates struct {
+	commands, inBytes, outBytes rateBucket
+	configChanges               rateBucket // CONFIG SET notify-keyspace-events with a new value.
+	configNoOps                 rateBucket // The same with the current value.
+	scriptLogLines              rateBucket
+}
+
 // rateBucket is a rate with a second of burst: the time, in Unix nanoseconds, up to which what was let through is paid for.
 type rateBucket struct{ paid atomic.Int64 }
 
@@ -116,8 +124,8 @@ type quotaReservation struct {
 
 // add changes the reservation by so many keys and bytes.
 func (r *quotaReservation) add(keys, bytes int64) {
-	r.stats.keys.Add(keys)
-	r.stats.bytes.Add(bytes)
+	r.stats.reservedKeys.Add(keys)
+	r.stats.reservedBytes.Add(bytes)
 	r.keys, r.bytes = r.keys+keys, r.bytes+bytes
 }
 
@@ -148,18 +156,18 @@ func (e *Executor) checkLimits(sc *scratch, s *Session, p *planned, cmd *redcon.
 	switch {
 	case p.limitsChecked: // a run that was split is at it again, and its rates are paid
 	case p.kind == kindQueue: // what else holds for it is asked when it is executed
-		refusal = s.rules.chargeRates(s, p.cmd, cmd, sc.nowNS)
+		refusal = s.ns.rules.chargeRates(s, p.cmd, cmd, sc.nowNS)
 	default:
-		refusal = s.rules.allows(s, p.cmd, cmd, sc.nowNS)
+		refusal = s.ns.rules.allows(s, p.cmd, cmd, sc.nowNS)
 	}
 	p.limitsChecked = true
 	if refusal == "" && p.kind == kindData {
-		refusal = s.rules.checkQuota(sc, s.stats, s.DB, p.cmd, cmd.Args)
+		refusal = s.ns.rules.checkQuota(sc, s.ns.state, s.DB, p.cmd, cmd.Args)
 	}
 	// After a refused MULTI, the rest of a pipelined transaction would be executed command by command.
 	if refusal != "" && p.cmd.Name != "multi" {
 		if refusal != errNSReadOnly {
-			s.stats.limited.Add(1)
+			s.ns.state.counters.limited.Add(1)
 		}
 		p.kind, p.refusal = kindRefused, string(refusal)
 	}
@@ -172,7 +180,7 @@ func (r *rules) allows(s *Session, cmd *command, c *redcon.Command, now int64) E
 			return errNSReadOnly
 		}
 		if cmd.adds() {
-			if refusal := r.allowsValue(s.stats, c.Args[1:]); refusal != "" {
+			if refusal := r.allowsValue(s.ns.state, c.Args[1:]); refusal != "" {
 				return refusal
 			}
 		}
@@ -183,16 +191,16 @@ func (r *rules) allows(s *Session, cmd *command, c *redcon.Command, now int64) E
 // chargeRates takes a command from what the rates leave.
 func (r *rules) chargeRates(s *Session, cmd *command, c *redcon.Command, now int64) Error {
 	// A forwarded one has paid where its client is, one that has waited or was queued when it came, and what ends a transaction by what it has queued.
-	if s.registry == nil || cmd.exemptFromRates(len(c.Raw)) || s.waiter.Load() != nil || s.multi.running || s.multi.open && (cmd.Name == "exec" || cmd.Name == "discard") {
+	if s.registry == nil || cmd.exemptFromRates(len(c.Raw)) || s.block.waiter.Load() != nil || s.multi.running || s.multi.open && (cmd.Name == "exec" || cmd.Name == "discard") {
 		return noRefusal
 	}
-	l, st := &r.limits, s.stats
+	l, st := &r.limits, s.ns.state
 	switch {
-	case l.OutBytes.Hard != 0 && !st.outRate.open(now):
+	case l.OutBytes.Hard != 0 && !st.rates.outBytes.open(now):
 		return errLimitOut
-	case l.Commands.Hard != 0 && !st.callRate.take(1, l.Commands.Hard, now):
+	case l.Commands.Hard != 0 && !st.rates.commands.take(1, l.Commands.Hard, now):
 		return errLimitCalls
-	case l.InBytes.Hard != 0 && !st.inRate.take(len(c.Raw), l.InBytes.Hard, now):
+	case l.InBytes.Hard != 0 && !st.rates.inBytes.take(len(c.Raw), l.InBytes.Hard, now):
 		return errLimitIn
 	}
 	return noRefusal
@@ -305,7 +313,7 @@ func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, a
 	sc.reserved.add(max(keys, 0), max(bytes, 0))
 	// The counters are read after what is reserved: a run gives back once its writes are counted, so they are in
 	// one of the two.
-	k, b := st.keys.Load(), st.bytes.Load()
+	k, b := st.reservedKeys.Load(), st.reservedBytes.Load()
 	sum := sc.ctx.NS.Counters()
 	if r.fits(sum, k, b) == noRefusal {
 		return noRefusal
@@ -365,9 +373,9 @@ func exceeds(now, more int64, bound uint64) bool { return now+more > 0 && uint64
 func (e *Executor) withinLimits(s *Session, plan []planned, cmds []redcon.Command) ([]redcon.Command, Error) {
 	now := e.env.Clock().UnixNano()
 	for i := range cmds {
-		if refusal := s.rules.allows(s, plan[i].cmd, &cmds[i], now); refusal != "" {
+		if refusal := s.ns.rules.allows(s, plan[i].cmd, &cmds[i], now); refusal != "" {
 			if i == 0 && refusal != errNSReadOnly {
-				s.stats.limited.Add(1)
+				s.ns.state.counters.limited.Add(1)
 			}
 			return cmds[:i], refusal
 		}

@@ -10,10 +10,10 @@ func (e *Executor) Budget() *budget.Node { return e.budget }
 
 // Memory returns the account of the session's namespace, nil while the session is in none.
 func (s *Session) Memory() *budget.Account {
-	if s.stats == nil {
+	if s.ns.state == nil {
 		return nil
 	}
-	return s.stats.memory
+	return s.ns.state.memory
 }
 
 const (
@@ -33,7 +33,7 @@ func (s *Session) reserve(n int) bool {
 		return true
 	}
 	ok := s.Out.Announce(n)
-	s.closing = s.closing || !ok
+	s.conn.closing = s.conn.closing || !ok
 	return ok
 }
 
@@ -44,7 +44,7 @@ func (s *Session) dropReply(at int) error {
 	if s.Out.Rewind(at); err != nil {
 		return err
 	}
-	s.closing, s.overflowed = true, true
+	s.conn.closing, s.output.overflowed = true, true
 	return errReplyLarge
 }
 

@@ -5,52 +5,46 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/tenant"
 )
 
-// namespaceState counts what one namespace did on this node since its start, and has what its sessions share.
+// namespaceState is what the sessions of one namespace share on this node.
 type namespaceState struct {
-	id          uint64
-	memory      *budget.Account
-	commands    atomic.Uint64
-	connections atomic.Uint64                            // that authenticated
-	in, out     atomic.Uint64                            // bytes of requests and replies
-	limited     atomic.Uint64                            // commands that a hard limit refused
-	hits        atomic.Uint64                            // keys that were looked up to be read, and were there
-	misses      atomic.Uint64                            // and were not
-	expired     atomic.Uint64                            // keys that ran out, and were deleted
-	fields      atomic.Uint64                            // fields of hashes that did
-	families    [familiesMax]atomic.Pointer[familyStats] // by command.family; nil before the first command of it
-	errors      [family.ErrorCodes]atomic.Uint64         // error replies
-	byCommand   atomic.Pointer[byCommand]                // nil: it has none, or had no command yet
-	base        atomic.Pointer[counts]                   // what it had counted at CONFIG RESETSTAT
-	flow        rateMeter
+	id       uint64
+	memory   *budget.Account
+	counters namespaceCounters
 
-	rules                                  atomic.Pointer[rules] // the last that were made
-	callRate, inRate, outRate, settingRate rateBucket
-	logRate                                rateBucket   // of lines that scripts log
-	sameRate                               rateBucket   // of settings that are said to be set already
-	keys, bytes                            atomic.Int64 // reserved by runs
-	blocked                                blockedClients
-	scripts                                script.Cache
-	libraries                              script.Cache // of functions
-	long                                   longScripts
-	scriptTurns                            script.Turns
-	held                                   atomic.Int64 // sessions that wait for anything but keys
-	largeValue                             atomic.Bool  // a value was beyond the soft bound, since Usage looked
-	marked                                 atomic.Bool  // it is in stats.marks
-	reported                               usageReport  // Usage's own
-	hub                                    hub
-	masterNames                            requestedNames
-	tracking                               tracking
+	rules                       atomic.Pointer[rules] // A cache for rulesOf.
+	rates                       namespaceRates
+	reservedKeys, reservedBytes atomic.Int64 // Quota that batches in flight have reserved.
+
+	blocked     blockedClients
+	delayed     atomic.Int64 // The number of sessions that wait for anything other than keys.
+	scripts     script.Cache
+	libraries   script.Cache // Of functions.
+	long        longScripts
+	scriptTurns script.Turns
+	hub         hub
+	masterNames requestedNames
+	tracking    tracking
+
+	largeValue atomic.Bool // A value has exceeded the soft limit since Usage last checked.
+	marked     atomic.Bool // The namespace is in stats.marks.
+	reported   usageReport // Belongs to Usage.
 
 	mu       sync.Mutex
 	sessions map[*Session]membership
-	admins   int // of the sessions
+	admins   int // How many of the sessions are admins.
 	tokens   map[string]*tokenUse
+}
+
+// namespaceMember records which namespace lists a session among its connections.
+type namespaceMember struct {
+	of *namespaceState // Nil if none does.
+	as membership
+	ex *Executor // The owner of the namespace's state.
 }
 
 // membership is how a session has entered a namespace.
@@ -94,16 +88,16 @@ func (e *Executor) markForUsage(st *namespaceState) {
 // Sessions of forwarded commands are nobody's.
 func (e *Executor) joinNamespace(s *Session, st *namespaceState, g *tenant.Grant, most uint64) bool {
 	as := membership{g.TokenID, g.Admin()}
-	if s.registry == nil || (s.in == st && s.as == as) {
+	if s.registry == nil || (s.member.of == st && s.member.as == as) {
 		return true
 	}
 	if !st.add(s, as, most) {
 		return false
 	}
-	if s.in != st {
+	if s.member.of != st {
 		s.leaveNamespace()
 	}
-	s.in, s.as, s.marker = st, as, e
+	s.member.of, s.member.as, s.member.ex = st, as, e
 	e.markForUsage(st)
 	return true
 }
@@ -137,22 +131,22 @@ func (st *namespaceState) add(s *Session, as membership, most uint64) bool {
 			st.tokens[token] = t
 		}
 		t.connections++
-		t.lastMS = max(t.lastMS, s.active.Load())
+		t.lastMS = max(t.lastMS, s.activity.lastActiveMS.Load())
 	}
 	return true
 }
 
 // leaveNamespace takes the session out of the namespace that it has entered.
 func (s *Session) leaveNamespace() {
-	st := s.in
+	st := s.member.of
 	if st == nil {
 		return
 	}
 	st.mu.Lock()
-	st.leave(s, s.as)
+	st.leave(s, s.member.as)
 	st.mu.Unlock()
-	s.marker.markForUsage(st)
-	s.in, s.as = nil, membership{}
+	s.member.ex.markForUsage(st)
+	s.member.of, s.member.as = nil, membership{}
 }
 
 // leave takes a session away from its token's, under the lock.
@@ -163,7 +157,7 @@ func (st *namespaceState) leave(s *Session, as membership) {
 	}
 	if t := st.tokens[as.token]; t != nil {
 		t.connections--
-		t.lastMS = max(t.lastMS, s.active.Load())
+		t.lastMS = max(t.lastMS, s.activity.lastActiveMS.Load())
 	}
 }
 

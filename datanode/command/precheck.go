@@ -1,14 +1,10 @@
 package command
 
 import (
-	"slices"
 	"strings"
-	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/datanode/tenant"
-	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // gate is one condition that a command must meet before it runs. check returns the refusal, empty to
@@ -79,7 +75,7 @@ func (c *candidate) flags(st *store.Store) family.Flags {
 	if c.cmd.More != nil {
 		f |= c.cmd.More(c.args)
 	}
-	if f&family.FlagNotes != 0 && c.primary && c.writeRefusal == "" && !st.DiskFull() && !c.session.namespaceIn(st).Held() && c.session.grant.MayWrite() && (c.session.rules == nil || !c.session.rules.readOnly) {
+	if f&family.FlagNotes != 0 && c.primary && c.writeRefusal == "" && !st.DiskFull() && !c.session.namespaceIn(st).Held() && c.session.auth.grant.MayWrite() && (c.session.ns.rules == nil || !c.session.ns.rules.readOnly) {
 		f |= family.FlagWrite
 	}
 	return f
@@ -119,10 +115,10 @@ func checkArity(c *candidate) string {
 }
 
 func checkAuthenticated(c *candidate) string {
-	if c.writeRefusal != "" && c.session.grant.TokenID == "" && c.session.Peer.SameHost && c.cmd.Name == "ping" {
+	if c.writeRefusal != "" && c.session.auth.grant.TokenID == "" && c.session.Peer.SameHost && c.cmd.Name == "ping" {
 		return string(c.writeRefusal) // `atoll health` has no token
 	}
-	if c.session.grant.Valid() || c.cmd.Scope == family.ScopeConnection && !c.needsToken() || c.allowedWithoutToken() {
+	if c.session.auth.grant.Valid() || c.cmd.Scope == family.ScopeConnection && !c.needsToken() || c.allowedWithoutToken() {
 		return ""
 	}
 	if c.session.Peer.SameHost && c.cmd.Name == writableName { // which `atoll health` asks, too
@@ -136,7 +132,7 @@ func checkScope(c *candidate) string {
 	case family.ScopeConnection, family.ScopeTenant:
 		return ""
 	case family.ScopeAdmin:
-		if c.session.grant.Admin() {
+		if c.session.auth.grant.Admin() {
 			return ""
 		}
 		return string(errAdmin)
@@ -145,14 +141,14 @@ func checkScope(c *candidate) string {
 }
 
 func checkRole(c *candidate) string {
-	if c.cmd.Flags&(family.FlagWrite|family.FlagShared) == 0 || c.session.grant.MayWrite() {
+	if c.cmd.Flags&(family.FlagWrite|family.FlagShared) == 0 || c.session.auth.grant.MayWrite() {
 		return ""
 	}
 	return noPermission(c.cmd)
 }
 
 func checkPrimary(c *candidate) string {
-	if c.ex.announcer.role.cutOff.Load() && c.primary && c.store != nil && lacksLease(c.store) {
+	if c.ex.sentinel.announcer.role.cutOff.Load() && c.primary && c.store != nil && lacksLease(c.store) {
 		return c.checkCutOff()
 	}
 	blocks, writes := c.cmd.Blocks(c.args), c.cmd.Flags&(family.FlagWrite|family.FlagWatch) != 0
@@ -173,20 +169,13 @@ func checkPrimary(c *candidate) string {
 	return ""
 }
 
-// durabilities are those of namespaces; one that isn't set is async.
-var durabilities = map[atollpb.Durability]store.Durability{
-	atollpb.Durability_DURABILITY_LOCAL:      store.Local,
-	atollpb.Durability_DURABILITY_REPLICATED: store.Replicated,
-	atollpb.Durability_DURABILITY_DURABLE:    store.Durable,
-}
-
 // checkMembers refuses a write that is to outlive the primary while too few members answer.
 func checkMembers(c *candidate) string {
-	if !c.primary || c.session.durability < store.Replicated || c.store == nil {
+	if !c.primary || c.session.ns.durability < store.Replicated || c.store == nil {
 		return ""
 	}
 	writes := c.cmd.Flags&family.FlagWrite != 0 || c.cmd.Flags&family.FlagScript != 0 && c.scriptWrites()
-	takes := func() bool { return c.store.Takes(c.session.durability) }
+	takes := func() bool { return c.store.Takes(c.session.ns.durability) }
 	if writes && !takes() && c.store.Role() == store.Primary && !takes() { // else the view names this node, and the store has yet to begin: the write waits for that
 		return string(errNoReplicas)
 	}
@@ -226,113 +215,3 @@ func unknownCommand(args [][]byte) string {
 
 // printable returns at most n bytes of b.
 func printable(b []byte, n int) string { return string(b[:min(len(b), n)]) }
-
-// renewGrant renews the session's grant against the view of its next run, and reports whether it still
-// stands. It gives a loopback peer the open default namespace.
-func (e *Executor) renewGrant(s *Session, v *tenant.View, nowMS int64) bool {
-	if s.view == v && !s.grant.Expired(nowMS) {
-		return true
-	}
-	s.view = v
-	if !s.grant.Valid() {
-		if s.greets { // it is about to enter a namespace, perhaps another one, whose connections aren't to be seen here
-			s.view = nil
-			return true
-		}
-		if g, ok := v.OpenGrant(); ok && s.Peer.Loopback {
-			e.applyGrant(s, v, g)
-			s.countConnection()
-		}
-		return true
-	}
-	g, ok := v.Renew(s.grant, nowMS)
-	if !ok {
-		s.view = nil // whoever asks again gets the same answer
-		return false
-	}
-	e.applyGrant(s, v, g)
-	return true
-}
-
-// applyGrant gives the session a grant of view v.
-func (e *Executor) applyGrant(s *Session, v *tenant.View, g tenant.Grant) {
-	var tracked *trackingMode
-	if s.grant.NamespaceID != g.NamespaceID {
-		e.leaveHub(s)
-		tracked = s.endTracking()
-		s.unwatch()
-		s.ns, s.nsStore = nil, nil
-		s.stats = e.namespaceState(g.NamespaceID)
-		s.wait = logPosition{}
-	}
-	e.joinNamespace(s, s.stats, &g, 0) // if authenticate didn't
-	s.grant, s.view = g, v
-	ns := v.Namespace(g.NamespaceID)
-	s.rules = s.stats.rulesOf(ns)
-	if told := ns.Notify.Told(); told != s.notify {
-		s.notify, s.wants = told, told.Tells
-	}
-	s.durability, s.oneDB = durabilities[ns.Durability], ns.IgnoreSelect
-	e.publishGrant(s, g, ns.Name)
-	e.moveTracking(s, tracked)
-}
-
-// publishGrant has others see to whom the session belongs. One that monitors is shown what it may see by the old grant up to here, before the
-// reply, and by the new one from here on.
-func (e *Executor) publishGrant(s *Session, g tenant.Grant, namespace string) {
-	monitors := s.monitoring.Load()
-	if monitors {
-		e.sessions.monitors.mu.Lock() // else somebody may be about to show it something
-	}
-	s.shared.mu.Lock()
-	entered := s.shared.grant.NamespaceID != g.NamespaceID
-	s.shared.grant, s.shared.namespace = g, namespace
-	s.shared.mu.Unlock()
-	if monitors {
-		e.sessions.monitors.mu.Unlock()
-		if p := s.Pushes(); entered && p != nil {
-			p.hold(s.Out)
-		}
-	}
-	if entered && s.onEnter != nil {
-		s.onEnter(g.NamespaceID)
-	}
-}
-
-// isAuthCommand reports whether a connection's command is to authenticate it.
-func isAuthCommand(args [][]byte) bool {
-	return is(args[0], "auth") || is(args[0], "hello") && slices.ContainsFunc(args[1:], func(a []byte) bool { return is(a, "auth") })
-}
-
-// countConnection counts a connection in the namespace that it has entered, once for each time that it
-// changes it. Sessions of forwarded commands are nobody's connection.
-func (s *Session) countConnection() {
-	if s.countedIn != s.grant.NamespaceID {
-		s.countedIn = s.grant.NamespaceID
-		s.stats.connections.Add(1)
-	}
-}
-
-// deauthenticate takes the session's grant away. Where authentication is asked for, its time begins again.
-func (s *Session) deauthenticate(now time.Time) {
-	s.unsubscribeAll()
-	s.endTracking()
-	s.leaveNamespace()
-	s.shared.mu.Lock()
-	defer s.shared.mu.Unlock()
-	if s.grant.Valid() { // else a peer that never authenticates could stay for ever
-		s.shared.anonymousSince = now
-	}
-	s.shared.grant, s.shared.namespace = tenant.Grant{}, ""
-	s.grant, s.view, s.ns, s.nsStore, s.stats, s.rules = tenant.Grant{}, nil, nil, nil, nil, nil
-	s.wait = logPosition{}
-	s.discardMulti()
-}
-
-// namespaceIn returns the runtime of the session's namespace in a generation.
-func (s *Session) namespaceIn(st *store.Store) *store.Namespace {
-	if s.nsStore != st {
-		s.ns, s.nsStore = st.Namespace(s.grant.NamespaceID), st
-	}
-	return s.ns
-}

@@ -99,7 +99,7 @@ func (e *Executor) scheduleRetry(s *Session, g *atollpb.Group) bool {
 	if s.retry.since.IsZero() {
 		s.retry.since = now
 	}
-	if since := e.outage.begin(at, now, most); s.hurried.Load() || now.Sub(since) >= most || now.Sub(s.retry.since) >= most {
+	if since := e.outage.begin(at, now, most); s.conn.hurried.Load() || now.Sub(since) >= most || now.Sub(s.retry.since) >= most {
 		return false
 	}
 	s.retry.pending, s.retry.refusedBy = true, at
@@ -119,9 +119,9 @@ func (e *Executor) retryBatch(parts []batchPart, handle StoreHandle) bool {
 	for i := range parts {
 		parts[i].undo()
 		s := parts[i].session
-		parts[i].done, s.again = 0, false
-		if how := s.trackingMode(); how != nil {
-			s.caching = how.optIn // the run has used CLIENT CACHING up, and tracking a key too many is harmless
+		parts[i].done, s.block.waiting = 0, false
+		if how := s.tracking.mode(); how != nil {
+			s.tracking.caching = how.optIn // the run has used CLIENT CACHING up, and tracking a key too many is harmless
 		}
 	}
 	return true
@@ -136,37 +136,35 @@ func (e *Executor) awaitRetry(ctx context.Context, s *Session) {
 	}
 	e.stopWaiting(s)
 	s.flushBeforeWait()
-	s.releasePushes()
+	s.push.release()
 	defer e.countAsWaiting(s)()
-	if s.onWait != nil {
-		defer s.onWait()()
+	if s.block.onWait != nil {
+		defer s.block.onWait()()
 	}
 	t.backoff = min(max(2*t.backoff, retryBackoffMin), retryBackoffMax)
 	again, until := e.env.Clock().Add(t.backoff), t.since.Add(e.limits.HoldTimeout)
-	for !s.closed.Load() && !s.hurried.Load() && ctx.Err() == nil {
+	for !s.conn.closed.Load() && !s.conn.hurried.Load() && ctx.Err() == nil {
 		viewed := e.node.Changed()
 		goes, other := e.canRetry(s, again)
 		left := until.Sub(e.env.Clock())
 		if goes || left <= 0 {
 			return
 		}
-		s.waitFor(ctx, min(left, t.backoff), viewed, other)
+		s.conn.waitFor(ctx, min(left, t.backoff), viewed, other)
 	}
-	if s.closed.Load() || ctx.Err() != nil {
-		s.drop = true // nobody is there any more to have it executed
-	}
+	s.conn.dropIfGone(ctx)
 }
 
 // canRetry reports whether a refused command may be tried again, and what is closed when this node's own role has changed.
 func (e *Executor) canRetry(s *Session, again time.Time) (yes bool, other <-chan struct{}) {
-	handle, err := e.node.Acquire(s.grant.NamespaceID)
+	handle, err := e.node.Acquire(s.auth.grant.NamespaceID)
 	if err != nil {
 		return false, nil
 	}
 	defer handle.Release()
 	_, other = handle.Store().Duty()
 	if handle.Primary() {
-		return !isPrimaryChange(handle.Store().Writable()) && !handle.Store().Gathers(s.durability), other
+		return !isPrimaryChange(handle.Store().Writable()) && !handle.Store().Gathers(s.ns.durability), other
 	}
 	return primaryTermOf(handle.Group()) != s.retry.refusedBy || !e.env.Clock().Before(again), other
 }
@@ -178,17 +176,17 @@ const promotionWait = time.Second
 func (e *Executor) awaitPromotion(ctx context.Context, s *Session) bool {
 	for until := e.env.Clock().Add(e.limits.TimeoutScale.Of(promotionWait)); ; {
 		viewed := e.node.Changed()
-		handle, err := e.node.Acquire(s.grant.NamespaceID)
+		handle, err := e.node.Acquire(s.auth.grant.NamespaceID)
 		if err != nil {
 			return false
 		}
 		role, other := handle.Store().Duty()
-		primary, refuses := handle.Primary(), isPrimaryChange(handle.Store().Writable()) || handle.Store().Gathers(s.durability)
+		primary, refuses := handle.Primary(), isPrimaryChange(handle.Store().Writable()) || handle.Store().Gathers(s.ns.durability)
 		handle.Release()
 		left := until.Sub(e.env.Clock())
 		if !primary || !refuses || role == store.Quiesced || left <= 0 || ctx.Err() != nil {
 			return primary && !refuses
 		}
-		s.waitFor(ctx, min(left, retryBackoffMin), viewed, other)
+		s.conn.waitFor(ctx, min(left, retryBackoffMin), viewed, other)
 	}
 }

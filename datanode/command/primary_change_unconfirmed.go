@@ -76,7 +76,7 @@ func (w logPosition) recent(g *atollpb.Group) bool {
 // servedReplySurvives is survives for the entry in which another session's run has served a blocked command.
 func (e *Executor) servedReplySurvives(ctx context.Context, w *waiter) bool {
 	s := w.session
-	p := pendingEntry{s.nsStore, w.entry, s.durability}
+	p := pendingEntry{s.ns.store, w.entry, s.ns.durability}
 	p.entry.index = max(p.entry.index, w.dependsOn)
 	return e.survivesEpochChange(ctx, p, e.env.Clock().Add(e.limits.HoldTimeout))
 }
@@ -92,11 +92,11 @@ type unconfirmedBatch struct {
 // A command that goes on blocking is excluded: it has no reply yet, and MAYBE would replace the one that it gets later.
 func (e *Executor) deferUnconfirmed(sc *scratch, parts []batchPart, handle StoreHandle, err error) bool {
 	s := parts[0].session
-	if sc != &s.scratch || s.again && s.waiter.Load() != nil || !endedByEpochChange(handle, err) || sc.tx.Index() == 0 {
+	if sc != &s.scratch || s.block.waiting && s.block.waiter.Load() != nil || !endedByEpochChange(handle, err) || sc.tx.Index() == 0 {
 		return false
 	}
 	s.unconfirmed = &unconfirmedBatch{
-		pendingEntry{handle.Store(), positionIn(handle.Store(), sc.tx.Index()), s.durability},
+		pendingEntry{handle.Store(), positionIn(handle.Store(), sc.tx.Index()), s.ns.durability},
 		parts[0], transaction{before: s.multi.before, subscriptionChanges: s.multi.subscriptionChanges},
 	}
 	return true

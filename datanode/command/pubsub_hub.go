@@ -1,6 +1,7 @@
 package command
 
 import (
+	"context"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -75,6 +76,31 @@ type subscription struct {
 	pushes  *Pushes
 	topic   *topic
 	at      int // in the topic's list
+}
+
+// pubsubState is a session's side of pub/sub.
+type pubsubState struct {
+	subs      *subscriptions // Nil if there are none.
+	counts    [subscriptionKinds]atomic.Int64
+	onPublish func() func(context.Context) // See OnPublish.
+	synced    bool                         // onPublish was called in this pipeline.
+}
+
+// count returns the number that SUBSCRIBE and PSUBSCRIBE report. It excludes shard channels.
+func (p *pubsubState) count() int64 { return p.counts[toChannel].Load() + p.counts[toPattern].Load() }
+
+// countNew is how many of the names the session has not subscribed to. It stops counting above subscriptionsMax.
+func (p *pubsubState) countNew(kind int, names [][]byte) int64 {
+	found := make(map[string]struct{})
+	for _, name := range names {
+		if len(found) > subscriptionsMax {
+			break
+		}
+		if p.subs == nil || p.subs.by[kind][string(name)] == nil {
+			found[string(name)] = struct{}{}
+		}
+	}
+	return int64(len(found))
 }
 
 // subscriptions are a session's, by kind and name. They belong to the goroutine that executes its commands.
@@ -156,10 +182,10 @@ func (t *topic) count() int {
 
 // subscribe makes the session a subscriber, and reports whether it was none. The hub has counted it already.
 func (s *Session) subscribe(h *hub, p *Pushes, kind int, name []byte) bool {
-	if s.subs == nil {
-		s.subs = &subscriptions{hub: h}
+	if s.pubsub.subs == nil {
+		s.pubsub.subs = &subscriptions{hub: h}
 	}
-	if s.subs.by[kind][string(name)] != nil {
+	if s.pubsub.subs.by[kind][string(name)] != nil {
 		h.live.Add(-1)
 		return false
 	}
@@ -171,37 +197,37 @@ func (s *Session) subscribe(h *hub, p *Pushes, kind int, name []byte) bool {
 		}
 		h.forget(kind, t)
 	}
-	if s.subs.by[kind] == nil {
-		s.subs.by[kind] = make(map[string]*subscription)
+	if s.pubsub.subs.by[kind] == nil {
+		s.pubsub.subs.by[kind] = make(map[string]*subscription)
 	}
-	s.subs.by[kind][sub.topic.name] = sub
-	s.subs.bytes += len(name) + subscriptionFrame
+	s.pubsub.subs.by[kind][sub.topic.name] = sub
+	s.pubsub.subs.bytes += len(name) + subscriptionFrame
 	if !s.Subscribed() {
 		h.listeners.Add(1)
 	}
-	s.subscribed[kind].Add(1)
+	s.pubsub.counts[kind].Add(1)
 	return true
 }
 
 // unsubscribe ends one subscription, and reports whether there was one: nothing of it is added to the session's pushes any more.
 func (s *Session) unsubscribe(kind int, name []byte) bool {
-	if s.subs == nil {
+	if s.pubsub.subs == nil {
 		return false
 	}
-	sub, h := s.subs.by[kind][string(name)], s.subs.hub
+	sub, h := s.pubsub.subs.by[kind][string(name)], s.pubsub.subs.hub
 	if sub == nil {
 		return false
 	}
-	delete(s.subs.by[kind], sub.topic.name)
-	if len(s.subs.by[kind]) == 0 {
-		s.subs.by[kind] = nil
+	delete(s.pubsub.subs.by[kind], sub.topic.name)
+	if len(s.pubsub.subs.by[kind]) == 0 {
+		s.pubsub.subs.by[kind] = nil
 	}
 	if sub.topic.remove(sub) {
 		h.forget(kind, sub.topic)
 	}
 	h.live.Add(-1)
-	s.subs.bytes -= len(name) + subscriptionFrame
-	if s.subscribed[kind].Add(-1); !s.Subscribed() {
+	s.pubsub.subs.bytes -= len(name) + subscriptionFrame
+	if s.pubsub.counts[kind].Add(-1); !s.Subscribed() {
 		h.listeners.Add(-1)
 	}
 	return true
@@ -209,23 +235,20 @@ func (s *Session) unsubscribe(kind int, name []byte) bool {
 
 // unsubscribeAll ends every subscription without a word. No command of the session is executed.
 func (s *Session) unsubscribeAll() {
-	if s.subs == nil {
+	if s.pubsub.subs == nil {
 		return
 	}
-	for kind := range s.subs.by {
-		for name := range s.subs.by[kind] {
+	for kind := range s.pubsub.subs.by {
+		for name := range s.pubsub.subs.by[kind] {
 			s.unsubscribe(kind, []byte(name))
 		}
 	}
-	s.subs = nil
+	s.pubsub.subs = nil
 }
 
 // Subscribed reports whether the session has subscribed to anything. Any goroutine may ask.
-func (s *Session) Subscribed() bool { return s.subscriptions() > 0 || s.subscribed[toShard].Load() > 0 }
-
-// subscriptions is the number that SUBSCRIBE and PSUBSCRIBE tell.
-func (s *Session) subscriptions() int64 {
-	return s.subscribed[toChannel].Load() + s.subscribed[toPattern].Load()
+func (s *Session) Subscribed() bool {
+	return s.pubsub.count() > 0 || s.pubsub.counts[toShard].Load() > 0
 }
 
 // outgoing is a message on its way to those who have subscribed to one topic: it is encoded once for each protocol.
@@ -287,7 +310,7 @@ func (t *topic) send(o *outgoing, cut func(*Session)) (receivers, bytes int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for _, sub := range t.subs {
-		if sub.session.slow.Load() { // it is cut already: thousands of its patterns must not each get a copy
+		if sub.session.push.tooSlow.Load() { // it is cut already: thousands of its patterns must not each get a copy
 			continue
 		}
 		if len(o.parts[o.n-1]) > pushBytesHard {
@@ -403,10 +426,10 @@ func (e *Executor) Deliver(m *Message) int {
 
 // countPushed counts bytes that sessions of a namespace are sent out of turn.
 func (e *Executor) countPushed(st *namespaceState, bytes int) {
-	st.out.Add(uint64(bytes))
+	st.counters.out.Add(uint64(bytes))
 	e.markForUsage(st)
 	if r := st.rules.Load(); r != nil && r.limits.OutBytes.Hard != 0 {
-		st.outRate.charge(bytes, r.limits.OutBytes.Hard, e.env.Clock().UnixNano())
+		st.rates.outBytes.charge(bytes, r.limits.OutBytes.Hard, e.env.Clock().UnixNano())
 	}
 }
 
@@ -422,7 +445,7 @@ func (e *Executor) CutLate(s *Session, now time.Time) bool {
 
 // disconnectSlow ends a session that doesn't read what it is sent. Locks may be held.
 func (e *Executor) disconnectSlow(s *Session) {
-	if !s.slow.Swap(true) {
+	if !s.push.tooSlow.Swap(true) {
 		e.stats.slowClients.Add(1)
 		s.Close()
 	}

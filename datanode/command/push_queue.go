@@ -306,13 +306,6 @@ func (p *Pushes) Release() {
 	}
 }
 
-// releasePushes is for a session that may wait for long, and has no replies that aren't sent.
-func (s *Session) releasePushes() {
-	if p := s.Pushes(); p != nil {
-		p.Release()
-	}
-}
-
 // Close ends Wait and Take, and drops what waits. It reports whether too much has waited.
 func (p *Pushes) Close() (overflow bool) {
 	p.mu.Lock()
@@ -344,9 +337,25 @@ func (p *Pushes) move(to *pushAccount) {
 	}
 }
 
+// pushState is a session's side of out-of-band messages: pub/sub, invalidations and MONITOR.
+type pushState struct {
+	queue      atomic.Pointer[Pushes] // Nil until the session first needs it.
+	notify     func()                 // See OnPushes.
+	monitoring atomic.Bool
+	tooSlow    atomic.Bool // The session was closed because too much was queued for it.
+	ending     atomic.Bool // Queued messages may never be sent. See BeginClose.
+}
+
+// release lets messages be delivered while the session waits. All its replies must have been sent.
+func (p *pushState) release() {
+	if q := p.queue.Load(); q != nil {
+		q.Release()
+	}
+}
+
 // Pushes returns what others send the session, nil if nobody ever does. Any goroutine may ask; once there are some they
 // stay the session's for good.
-func (s *Session) Pushes() *Pushes { return s.pushes.Load() }
+func (s *Session) Pushes() *Pushes { return s.push.queue.Load() }
 
 // TakePushes writes what others have sent the session to its replies, and reports whether there was any. Nobody executes its commands.
 func (s *Session) TakePushes() bool {
@@ -360,7 +369,7 @@ func (s *Session) TakePushes() bool {
 
 // OnPushes has stir called when the connection has to look for pushes: others have begun to send some for which it had not asked, or nobody waits for
 // them. Locks are held, of rows too.
-func (s *Session) OnPushes(stir func()) { s.stir = stir }
+func (s *Session) OnPushes(stir func()) { s.push.notify = stir }
 
 // pushesFor returns the session's pushes, for messages of its namespace. The goroutine that executes its commands calls it.
 func (c *Ctx) pushesFor() *Pushes {
@@ -375,9 +384,9 @@ func (c *Ctx) pushesFor() *Pushes {
 
 // pushesOf gives a session pushes that has none.
 func (e *Executor) pushesOf(s *Session, of *pushAccount, proto int32) *Pushes {
-	p := newPushes(of, &e.Edge().MemoryBytes, e.env.Clock, s.stir)
+	p := newPushes(of, &e.Edge().MemoryBytes, e.env.Clock, s.push.notify)
 	p.proto.Store(proto)
-	if s.pushes.CompareAndSwap(nil, p) {
+	if s.push.queue.CompareAndSwap(nil, p) {
 		return p
 	}
 	p.Close()
@@ -387,9 +396,9 @@ func (e *Executor) pushesOf(s *Session, of *pushAccount, proto int32) *Pushes {
 // forcePushes returns the pushes of a session that has not asked for any, nil if it could not tell them from replies.
 func (e *Executor) forcePushes(s *Session, of *pushAccount) *Pushes {
 	proto := func() int32 {
-		s.shared.mu.Lock()
-		defer s.shared.mu.Unlock()
-		return int32(s.shared.proto)
+		s.info.mu.Lock()
+		defer s.info.mu.Unlock()
+		return int32(s.info.proto)
 	}
 	if proto() < 3 {
 		return nil
@@ -399,8 +408,8 @@ func (e *Executor) forcePushes(s *Session, of *pushAccount) *Pushes {
 	if e.sessions.find(s.ID) == nil {
 		p.Close() // it has ended meanwhile
 	}
-	if s.stir != nil {
-		s.stir()
+	if s.push.notify != nil {
+		s.push.notify()
 	}
 	return p
 }

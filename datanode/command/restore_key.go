@@ -40,7 +40,7 @@ func (e *Executor) CopyIn(ctx context.Context, namespace uint64, from datatype.S
 				refused = cmp.Or(refusalText(out), "the namespace has changed meanwhile")
 			}
 		}
-		again := refused != "" && i.s.closing // a change of the view ends a session without a token
+		again := refused != "" && i.s.conn.closing // a change of the view ends a session without a token
 		i.s.deauthenticate(e.env.Clock())
 		if !again || try == putBackTries {
 			return refused

@@ -82,7 +82,7 @@ func (w *lostWriteRestorer) write(changed func() (bool, error)) (result atollpb.
 
 // refused is an error reply. A change of the view ends a session that no token has let in: then it is done again.
 func (w *lostWriteRestorer) refused(out []byte) (atollpb.PutBackResult, string, bool) {
-	return atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED, strings.TrimPrefix(refusalText(out), execAborted), w.s.closing
+	return atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED, strings.TrimPrefix(refusalText(out), execAborted), w.s.conn.closing
 }
 
 func (w *lostWriteRestorer) absent() bool {

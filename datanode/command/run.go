@@ -12,27 +12,27 @@ import (
 func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Command, flush func() error) error {
 	now := e.env.NowMS()
 	defer func() {
-		if s.Touch(e.env.Clock()); s.closing || s.drop {
+		if s.Touch(e.env.Clock()); s.conn.closing || s.conn.drop {
 			e.BeginClose(s)
 		}
 	}()
-	s.count.Add(uint64(len(cmds)))
-	s.flush, s.sent, s.settled = flush, 0, false
+	s.activity.commands.Add(uint64(len(cmds)))
+	s.output.flush, s.output.flushed, s.pubsub.synced = flush, 0, false
 	defer e.stopWaiting(s) // however it ends
-	for len(cmds) > 0 && !s.closing && !s.drop && !(s.isForwarded && s.retry.pending) {
+	for len(cmds) > 0 && !s.conn.closing && !s.conn.drop && !(s.isForwarded && s.retry.pending) {
 		n := e.runBatch(ctx, s, cmds, now)
 		if s.retry.args != nil {
 			cmds[0].Args = s.retry.args
 		}
 		if n > 0 {
 			e.stopWaiting(s)
-			s.apart, s.freed, s.retry = false, nil, retryState{}
+			s.script.needsOwnBatch, s.script.lockFreed, s.retry = false, nil, retryState{}
 		}
 		e.countErrors(s)
 		cmds = cmds[n:]
-		if s.penalty > 0 {
-			s.pause(ctx, s.penalty)
-			s.penalty = 0
+		if s.auth.penalty > 0 {
+			s.conn.sleep(ctx, s.auth.penalty)
+			s.auth.penalty = 0
 			e.guard.Waited(s.Peer.Remote)
 		}
 		e.logOverflowed(s)
@@ -51,8 +51,8 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 
 // logOverflowed tells of a session whose reply was refused.
 func (e *Executor) logOverflowed(s *Session) {
-	if s.overflowed {
-		s.overflowed = false
+	if s.output.overflowed {
+		s.output.overflowed = false
 		e.log.Warn("connection ended: a reply is larger than output-max or client-memory have room for", "session", s.ID, "remote_addr", s.Peer.Remote)
 	}
 }
@@ -66,7 +66,7 @@ func (s *Session) refuseReply(at int, flags family.Flags) {
 		return
 	}
 	s.Out.EndWith(at, string(errReplyLost))
-	s.closing, s.overflowed = true, true
+	s.conn.closing, s.output.overflowed = true, true
 }
 
 // runBatch executes the longest start of cmds that makes one run, and returns its length; 0 after it has waited for something:
@@ -76,7 +76,7 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 		e.awaitRetry(ctx, s)
 		return 0
 	}
-	namespace := s.grant.NamespaceID
+	namespace := s.auth.grant.NamespaceID
 	handle, err := e.node.Acquire(namespace)
 	if s.isForwarded && (err != nil || !handle.Primary()) { // its own node finds the primary
 		if err == nil {
@@ -97,14 +97,14 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 		return len(cmds)
 	}
 	e.trackGeneration(handle)
-	s.greets = !s.grant.Valid() && isAuthCommand(cmds[0].Args)
+	s.auth.inProgress = !s.auth.grant.Valid() && isAuthCommand(cmds[0].Args)
 	if !e.renewGrant(s, handle.View(), nowMS) {
 		handle.Release()
 		s.Out.Error(string(errRevoked))
-		s.closing = true
+		s.conn.closing = true
 		return len(cmds)
 	}
-	if s.grant.NamespaceID != namespace { // it has just been let into the open default namespace, which the lease is not for
+	if s.auth.grant.NamespaceID != namespace { // it has just been let into the open default namespace, which the lease is not for
 		handle.Release()
 		return 0
 	}
@@ -117,13 +117,13 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 	if e.pauses.any.Load() {
 		most, held = e.checkPause(s, plan)
 	}
-	if most > 0 && s.stats != nil && (s.stats.long.any.Load() > 0 || s.freed != nil) {
+	if most > 0 && s.ns.state != nil && (s.ns.state.long.any.Load() > 0 || s.script.lockFreed != nil) {
 		most, held = e.checkBusyScripts(s, plan[:most], cmds)
 	}
 	if most == 0 {
 		handle.Release()
 		s.flushBeforeWait()
-		s.releasePushes()
+		s.push.release()
 		held(ctx)
 		return 0
 	}
@@ -132,17 +132,17 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 	if wait := s.subscribeBarrier(&plan[0]); wait != nil {
 		handle.Release()
 		s.flushBeforeWait()
-		s.releasePushes()
+		s.push.release()
 		wait(ctx)
 		return 0
 	}
-	if plan[0].mayWait(cmds[0].Args) && s.Out.Len() > s.sent {
+	if plan[0].mayWait(cmds[0].Args) && s.Out.Len() > s.output.flushed {
 		handle.Release()
 		s.flushBeforeWait()
 		return 0
 	}
 	if (plan[0].kind == kindStandalone || plan[0].kind == kindPrimarySession) && plan[0].cmd.Flags&family.FlagBlocking != 0 {
-		s.releasePushes()
+		s.push.release()
 	}
 	n, start, reads := len(plan), s.Out.Len(), false
 	for i := range plan {
@@ -152,7 +152,7 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 	case plan[0].kind == kindPrimarySession:
 		handle.Release()
 		n = e.executeOnPrimary(ctx, s, cmds[:1], plan[:1])
-	case s.mustWait(handle) && (reads || plan[0].flags&family.FlagCounts != 0 || s.isExec(&plan[0])):
+	case s.writes.mustWait(handle) && (reads || plan[0].flags&family.FlagCounts != 0 || s.isExec(&plan[0])):
 		handle.Release()
 		n = e.awaitOwnWrite(ctx, s, plan)
 	case plan[0].kind == kindStandalone:
@@ -162,8 +162,8 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 		n = e.forward(ctx, s, cmds[:n])
 		s.resetCaching(nil)
 	default:
-		s.again = false
-		if n = e.executeBatch(s, handle, cmds[:n], reads); s.again || s.servedMeanwhile(n) {
+		s.block.waiting = false
+		if n = e.executeBatch(s, handle, cmds[:n], reads); s.block.waiting || s.servedMeanwhile(n) {
 			n = e.awaitServed(ctx, s)
 		}
 	}
@@ -182,15 +182,15 @@ func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Comma
 
 // applyReplyMode drops what was written since start as CLIENT REPLY asks.
 func (e *Executor) applyReplyMode(s *Session, start int) {
-	switch s.replies {
+	switch s.output.mode {
 	case replyOff:
 		s.Out.Truncate(start)
 	case replySkipping:
 		s.Out.Truncate(start)
-		s.replies = replyOn
+		s.output.mode = replyOn
 	case replySkip:
 		s.Out.Truncate(start)
-		s.replies = replySkipping
+		s.output.mode = replySkipping
 	}
 }
 
@@ -209,7 +209,7 @@ func (e *Executor) executeBatch(s *Session, handle StoreHandle, cmds []redcon.Co
 func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle StoreHandle, cmds []redcon.Command, plan []planned) {
 	part, p := batchPart{session: s, cmds: cmds, plan: plan, replyStart: s.Out.Len(), done: 1}, &plan[0]
 	began, sc := e.elapsed(), &s.scratch
-	if s.rules != nil {
+	if s.ns.rules != nil {
 		sc.nowNS = e.env.Clock().UnixNano()
 		e.checkLimits(sc, s, p, &cmds[0])
 	}
@@ -255,10 +255,10 @@ func (e *Executor) invokeRecovering(sc *scratch, c *Ctx, p *planned, args [][]by
 // awaitOwnWrite waits, under no lock, until this replica has applied the session's forwarded write. It answers
 // for the planned commands when that takes too long, else for none: they are planned again.
 func (e *Executor) awaitOwnWrite(ctx context.Context, s *Session, plan []planned) int {
-	ctx, done := s.within(ctx, e.limits.ApplyTimeout)
+	ctx, done := s.conn.withTimeout(ctx, e.limits.ApplyTimeout)
 	defer done()
 	if err := e.awaitApplied(ctx, s); err == nil {
-		s.wait = logPosition{}
+		s.writes.awaited = logPosition{}
 		return 0
 	}
 	for i := range plan {

@@ -119,7 +119,7 @@ const lockRetryInterval = 100 * time.Millisecond
 // checkBusyScripts returns how many of the planned commands no long script holds up, and how to wait if that is none. One that has waited for longer than
 // busy-reply-threshold is refused, and so is one that the node's end would wait for.
 func (e *Executor) checkBusyScripts(s *Session, plan []planned, cmds []redcon.Command) (n int, wait func(context.Context)) {
-	ends := s.hurried.Load() && !s.closed.Load() // the node is shutting down: what was read is answered
+	ends := s.conn.hurried.Load() && !s.conn.closed.Load() // the node is shutting down: what was read is answered
 	for ; n < len(plan); n++ {
 		since, changed := e.blockingScript(s, &plan[n], cmds[n].Args)
 		if changed == nil {
@@ -135,17 +135,17 @@ func (e *Executor) checkBusyScripts(s *Session, plan []planned, cmds []redcon.Co
 		return 0, e.waitFunc(s, left, changed)
 	}
 	select {
-	case <-s.freed:
-		s.freed = nil
+	case <-s.script.lockFreed:
+		s.script.lockFreed = nil
 	default:
 	}
 	switch {
-	case s.freed == nil:
+	case s.script.lockFreed == nil:
 		return n, nil
-	case ends, e.elapsed()-s.stats.long.oldest(e.elapsed()) >= e.busyAfter():
+	case ends, e.elapsed()-s.ns.state.long.oldest(e.elapsed()) >= e.busyAfter():
 		return refuseBusy(plan), nil
 	}
-	return 0, e.waitFunc(s, lockRetryInterval, s.freed)
+	return 0, e.waitFunc(s, lockRetryInterval, s.script.lockFreed)
 }
 
 // busyAfter is busy-reply-threshold.
@@ -173,16 +173,14 @@ func refuseBusy(plan []planned) int {
 func (e *Executor) waitFunc(s *Session, d time.Duration, changed <-chan struct{}) func(context.Context) {
 	return func(ctx context.Context) {
 		defer e.countAsWaiting(s)()
-		s.waitFor(ctx, d, changed, nil)
-		if s.closed.Load() || ctx.Err() != nil {
-			s.drop = true // nobody is there any more to have it executed
-		}
+		s.conn.waitFor(ctx, d, changed, nil)
+		s.conn.dropIfGone(ctx)
 	}
 }
 
 // blockingScript looks at a command, or at all that EXEC will execute.
 func (e *Executor) blockingScript(s *Session, p *planned, args [][]byte) (since time.Duration, changed <-chan struct{}) {
-	ls := &s.stats.long
+	ls := &s.ns.state.long
 	if p.kind == kindData {
 		return ls.blocking(p, s.DB, args)
 	}

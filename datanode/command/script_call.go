@@ -61,6 +61,15 @@ var errRestartBatch = errors.New("a script has to run in another way")
 //
 // script_busy.go has what happens to scripts that take long, and to those who wait for them.
 
+// scriptState is what a session remembers about its scripts.
+type scriptState struct {
+	running       bool // A script is calling commands.
+	needsOwnBatch bool // The last batch was abandoned, so the next script must not share its batch.
+	// lockFreed is set when a batch gives up waiting for a lock that a script holds. It is closed once the lock is free.
+	lockFreed <-chan struct{}
+	debug     bool // SCRIPT DEBUG asked for the debugger for the next script.
+}
+
 // scriptCall is a script that runs, and the Host that it runs on.
 type scriptCall struct {
 	ctx       Ctx // of the commands that it calls
@@ -107,7 +116,7 @@ func (c *Ctx) runScript(x *script.Execution) {
 	}
 	if !again && !isPrimaryChange(err) { // else the next try is shown and charged
 		h.trace.flush(c)
-		if c.Session.rules != nil {
+		if c.Session.ns.rules != nil {
 			c.chargeScript(h.cost, c.Out.Len()-from)
 		}
 	}
@@ -128,14 +137,14 @@ func (c *Ctx) runScript(x *script.Execution) {
 func (h *scriptCall) execute(x *script.Execution) error {
 	c, s := h.outer, h.outer.Session
 	db, running := s.DB, s.multi.running
-	s.multi.running, s.scripted = true, true // as in a transaction, nobody waits, and messages are sent after the commit
+	s.multi.running, s.script.running = true, true // as in a transaction, nobody waits, and messages are sent after the commit
 	defer func() {
-		s.multi.running, s.scripted = running, false
+		s.multi.running, s.script.running = running, false
 		if s.DB != db {
 			s.selectDB(db)
 		}
 		if h.long.script != nil {
-			s.stats.long.remove(&h.long)
+			s.ns.state.long.remove(&h.long)
 			c.ex.stats.longScripts.Add(-1)
 		}
 		c.Looks, c.Limited = h.ctx.Looks, h.ctx.Limited
@@ -167,7 +176,7 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 		return errRestartBatch
 	}
 	h.cmd.Args = args
-	if s.rules != nil {
+	if s.ns.rules != nil {
 		if c.ex.checkLimits(c.scratch, s, p, &h.cmd); p.kind == kindRefused {
 			return Error(p.refusal)
 		}
@@ -189,7 +198,7 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	if h.outer.planned.monitored {
 		h.trace.add(c, p.cmd, args)
 	}
-	if s.rules != nil {
+	if s.ns.rules != nil {
 		h.cost.add(ScriptCost{1, argumentBytes(args), uint64(max(out.Len()-from, 0))})
 	}
 	if c.Tx.Size() > store.MaxRunBytes {
@@ -312,8 +321,8 @@ var scriptLevels = [...]slog.Level{slog.LevelDebug, slog.LevelDebug, slog.LevelI
 // Log writes a line of redis.log.
 func (h *scriptCall) Log(level int, text string) {
 	c := &h.ctx
-	st := c.Session.stats
-	if st.logRate.take(1, scriptLines, c.Env.Clock().UnixNano()) {
+	st := c.Session.ns.state
+	if st.rates.scriptLogLines.take(1, scriptLines, c.Env.Clock().UnixNano()) {
 		c.ex.log.Log(context.Background(), scriptLevels[level], "a script says", "namespace_id", st.id, "text", text)
 	}
 }
@@ -323,7 +332,7 @@ func (h *scriptCall) Goes(on time.Duration) error {
 	c := &h.ctx
 	if h.long.script == nil {
 		h.long.begin(h, on)
-		c.Session.stats.long.add(&h.long)
+		c.Session.ns.state.long.add(&h.long)
 		c.ex.stats.longScripts.Add(1)
 	}
 	h.stats.flush(c)
@@ -336,7 +345,7 @@ func (h *scriptCall) Goes(on time.Duration) error {
 	case h.long.killed.Load():
 		return errScriptKilled
 	case on > c.ex.limits.ScriptTime:
-		c.ex.log.Warn("ended a script that ran for longer than script-time", "namespace_id", c.Session.stats.id, "sha", h.script.SHA)
+		c.ex.log.Warn("ended a script that ran for longer than script-time", "namespace_id", c.Session.ns.state.id, "sha", h.script.SHA)
 		return errScriptTime
 	case on > scriptGrace && c.handle.Primary() && c.handle.Store().Awaited():
 		return store.ErrQuiesced // the run is held and executed again, as any write at a change of the primary

@@ -25,7 +25,7 @@ func (c *Ctx) chargeScript(called ScriptCost, reply int) {
 	called.InBytes -= min(called.InBytes, argumentBytes(c.Args))
 	called.OutBytes -= min(called.OutBytes, uint64(max(reply, 0)))
 	if s := c.Session; s.registry == nil { // forwarded: rates are counted on the client's node, which gets the cost with the reply
-		s.scriptCost.add(called)
+		s.forwarded.scriptCost.add(called)
 	} else {
 		c.ex.chargeScriptCost(s, called)
 	}
@@ -33,16 +33,16 @@ func (c *Ctx) chargeScript(called ScriptCost, reply int) {
 
 // chargeScriptCost adds a cost to the debts of a session's namespace on this node.
 func (e *Executor) chargeScriptCost(s *Session, c ScriptCost) {
-	if s.rules == nil || c == (ScriptCost{}) {
+	if s.ns.rules == nil || c == (ScriptCost{}) {
 		return
 	}
-	l, st, now := &s.rules.limits, s.stats, e.env.Clock().UnixNano()
+	l, st, now := &s.ns.rules.limits, s.ns.state, e.env.Clock().UnixNano()
 	owe := func(b *rateBucket, n, rate uint64) {
 		if rate != 0 && n != 0 {
 			b.charge(int(min(n, math.MaxInt)), rate, now)
 		}
 	}
-	owe(&st.callRate, c.Commands, l.Commands.Hard)
-	owe(&st.inRate, c.InBytes, l.InBytes.Hard)
-	owe(&st.outRate, c.OutBytes, l.OutBytes.Hard)
+	owe(&st.rates.commands, c.Commands, l.Commands.Hard)
+	owe(&st.rates.inBytes, c.InBytes, l.InBytes.Hard)
+	owe(&st.rates.outBytes, c.OutBytes, l.OutBytes.Hard)
 }

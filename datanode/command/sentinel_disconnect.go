@@ -72,10 +72,10 @@ func lacksLease(st *store.Store) bool {
 // own node.
 func (c *candidate) checkCutOff() string {
 	switch s := c.session; {
-	case s.planningShared: // every reply of a cross-connection batch would wait for the lease, and such a batch takes no forwarded command
+	case s.batcher.planning: // every reply of a cross-connection batch would wait for the lease, and such a batch takes no forwarded command
 		c.forward = true
 	case c.cmd.usesStore() && s.registry != nil:
-		c.ex.announcer.role.closeSoon(s, c.ex.env.Clock())
+		c.ex.sentinel.announcer.role.closeSoon(s, c.ex.env.Clock())
 		return string(errCutOff)
 	}
 	return ""
@@ -83,7 +83,7 @@ func (c *candidate) checkCutOff() string {
 
 // disconnectClients closes the connections that should look for another node.
 func (e *Executor) disconnectClients() {
-	s, now := &e.announcer.role, e.env.Clock()
+	s, now := &e.sentinel.announcer.role, e.env.Clock()
 	for _, session := range s.due(now) {
 		session.Close()
 	}
@@ -106,7 +106,7 @@ func (e *Executor) disconnectClients() {
 
 // observeRole reports whether the node has been cut off since the last call, or has become a replica that refuses writes.
 func (e *Executor) observeRole(now time.Time) (cutOff, demoted bool) {
-	s := &e.announcer.role
+	s := &e.sentinel.announcer.role
 	handle, err := e.node.Acquire(0)
 	if err != nil { // every command is answered with LOADING
 		s.leaseless = time.Time{}

@@ -50,6 +50,12 @@ func (n *requestedNames) with(listed ...string) []string {
 	return slices.Compact(list)
 }
 
+// sentinelState is what a node remembers in its role as a Sentinel.
+type sentinelState struct {
+	announcer announcerState
+	anonymous anonymousHosts
+}
+
 // anonymousHosts are sessions without a token that listen for changes of the primary.
 type anonymousHosts struct {
 	mu    sync.Mutex
@@ -66,7 +72,7 @@ type anonymousHost struct {
 // has one to itself, which nobody tells anything: its client finds the primary when it connects anew.
 func (e *Executor) anonymousHostOf(s *Session) *anonymousHost {
 	host, _ := splitAddress(s.Peer.Remote)
-	k := &e.anonymous
+	k := &e.sentinel.anonymous
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if found := k.hosts[host]; found != nil {
@@ -93,10 +99,10 @@ func (e *Executor) anonymousHostOf(s *Session) *anonymousHost {
 // hub is where the session's subscriptions are.
 func (c *Ctx) hub() *hub {
 	switch s := c.Session; {
-	case s.subs != nil:
-		return s.subs.hub
-	case s.stats != nil:
-		return &s.stats.hub
+	case s.pubsub.subs != nil:
+		return s.pubsub.subs.hub
+	case s.ns.state != nil:
+		return &s.ns.state.hub
 	}
 	return &c.ex.anonymousHostOf(c.Session).hub
 }
@@ -104,7 +110,7 @@ func (c *Ctx) hub() *hub {
 // noteMasterName notes the name that a client has for the primary.
 func (c *Ctx) noteMasterName(name []byte) {
 	c.Session.askedSentinel.Store(true)
-	if st := c.Session.stats; st != nil {
+	if st := c.Session.ns.state; st != nil {
 		st.masterNames.note(name)
 		return
 	}
@@ -129,14 +135,14 @@ type topology struct {
 // observeGroup returns the current state of the group's nodes, and publishes the events for whatever has changed. Replies
 // use it too: a client that is told that a replica is up then gets +sdown, however soon the replica fails.
 func (e *Executor) observeGroup(v *tenant.View) *instances {
-	e.announcer.mu.Lock()
-	defer e.announcer.mu.Unlock()
+	e.sentinel.announcer.mu.Lock()
+	defer e.sentinel.announcer.mu.Unlock()
 	group := v.GroupOf(0)
 	g := e.instancesIn(v, group)
-	if v.Revision() < e.announcer.revision { // another caller has already published a newer view
+	if v.Revision() < e.sentinel.announcer.revision { // another caller has already published a newer view
 		return g
 	}
-	e.announcer.revision = v.Revision()
+	e.sentinel.announcer.revision = v.Revision()
 	now := topology{primary: v.Node(group.GetPrimary()).GetRespAddr()}
 	for _, i := range g.replicas {
 		now.replicas = append(now.replicas, i.address())
@@ -194,11 +200,11 @@ func (e *Executor) TellPlaces(v *tenant.View) {
 }
 
 func (e *Executor) publishChanges(v *tenant.View, now topology) {
-	old := e.announcer.told
+	old := e.sentinel.announcer.told
 	if now.primary == "" {
 		return
 	}
-	e.announcer.told = now
+	e.sentinel.announcer.told = now
 	if old.primary == "" || old.primary == now.primary && slices.Equal(old.replicas, now.replicas) && slices.Equal(old.down, now.down) {
 		return
 	}
@@ -209,9 +215,9 @@ func (e *Executor) publishChanges(v *tenant.View, now topology) {
 		}
 		return true
 	})
-	e.anonymous.mu.Lock()
-	defer e.anonymous.mu.Unlock()
-	for _, h := range e.anonymous.hosts {
+	e.sentinel.anonymous.mu.Lock()
+	defer e.sentinel.anonymous.mu.Unlock()
+	for _, h := range e.sentinel.anonymous.hosts {
 		if h.hub.live.Load() > 0 {
 			e.announceTopology(&h.hub, h.names.with(e.limits.SentinelNames...), &old, &now)
 		}

@@ -40,7 +40,7 @@ func (c *candidate) allowedWithoutToken() bool {
 	case "psubscribe":
 		return ownPort || areSentinelEvents(c.args[1:]) || len(c.args) == 2 && is(c.args[1], "*")
 	case "ping": // after a refused token, PONG would tell a health check that the token works
-		return ownPort || len(c.args) == 1 && !c.session.authFailed.Load() || c.session.Subscribed()
+		return ownPort || len(c.args) == 1 && !c.session.auth.failed.Load() || c.session.Subscribed()
 	case "unsubscribe", "punsubscribe":
 		return ownPort || c.session.Subscribed()
 	case "client|setname", "client|setinfo":
@@ -54,7 +54,7 @@ func (c *candidate) allowedWithoutToken() bool {
 // UsesSentinel reports whether the session uses this node as a Sentinel, and so may stay connected without a token. On a port for data, a session whose
 // token was refused may not. Any goroutine may call it.
 func (s *Session) UsesSentinel() bool {
-	return s.Peer.Sentinel || (s.askedSentinel.Load() || s.Subscribed()) && !s.authFailed.Load()
+	return s.Peer.Sentinel || (s.askedSentinel.Load() || s.Subscribed()) && !s.auth.failed.Load()
 }
 
 // events are the messages of a Sentinel that clients listen for, without the sign before them.

@@ -13,6 +13,13 @@ import (
 
 const errWriteLost = Error("MAYBE a failover may have lost earlier writes of this connection")
 
+// sessionWrites are the log positions of a session's recent writes.
+type sessionWrites struct {
+	awaited       logPosition // The last forwarded write. Reads on a replica wait until it is applied.
+	last          logPosition // The write that WAIT waits for.
+	previousEpoch logPosition // The last write of an earlier epoch.
+}
+
 // logPosition is where a write is in the log. An index means nothing in another history, such as the one that a forced promotion begins.
 type logPosition struct {
 	index   uint64 // 0: no write
@@ -54,10 +61,10 @@ func (w logPosition) merge(next logPosition) logPosition {
 // recordWrite notes the session's last write. WAIT speaks for all earlier ones too, so the last write of the epoch before is remembered, and one that is lost
 // stays until WAIT has told of it.
 func (s *Session) recordWrite(w logPosition) {
-	if w.epoch != s.lastWrite.epoch && !s.formerWrite.lost(s.group()) {
-		s.formerWrite = s.lastWrite
+	if w.epoch != s.writes.last.epoch && !s.writes.previousEpoch.lost(s.group()) {
+		s.writes.previousEpoch = s.writes.last
 	}
-	s.lastWrite = s.lastWrite.merge(w)
+	s.writes.last = s.writes.last.merge(w)
 }
 
 // noteForwardedReply has the session's next reads see what its command has found or done at the primary.
@@ -66,7 +73,7 @@ func (s *Session) noteForwardedReply(r *ForwardReply, g *atollpb.Group, writes b
 		return
 	}
 	w := logPosition{r.Index, r.Epoch, g.GetHistoryId()}
-	if s.wait = s.wait.merge(w); writes {
+	if s.writes.awaited = s.writes.awaited.merge(w); writes {
 		s.recordWrite(w)
 	}
 }
@@ -80,16 +87,16 @@ func appliedPosition(handle StoreHandle) logPosition {
 // awaitApplied returns once this replica shows the session's last forwarded write, and not another entry with its index.
 func (e *Executor) awaitApplied(ctx context.Context, s *Session) error {
 	for {
-		handle, err := e.node.Acquire(s.grant.NamespaceID)
+		handle, err := e.node.Acquire(s.auth.grant.NamespaceID)
 		if err != nil {
 			return err
 		}
 		forked := appliedPosition(handle).lost(handle.Group())
 		handle.Release()
 		if !forked {
-			return e.node.WaitApplied(ctx, s.wait.index)
+			return e.node.WaitApplied(ctx, s.writes.awaited.index)
 		}
-		if s.pause(ctx, retryBackoffMin); ctx.Err() != nil || s.hurried.Load() {
+		if s.conn.sleep(ctx, retryBackoffMin); ctx.Err() != nil || s.conn.hurried.Load() {
 			return errNotApplied
 		}
 	}
@@ -97,15 +104,15 @@ func (e *Executor) awaitApplied(ctx context.Context, s *Session) error {
 
 // mustWait reports whether the session's last forwarded write isn't to be seen here yet. The primary has every write of its history, and nobody waits for
 // what a failover has lost.
-func (s *Session) mustWait(handle StoreHandle) bool {
-	if s.wait.index == 0 {
+func (w *sessionWrites) mustWait(handle StoreHandle) bool {
+	if w.awaited.index == 0 {
 		return false
 	}
-	if handle.Primary() || handle.Group().GetHistoryId() != s.wait.history {
-		s.wait = logPosition{}
+	if handle.Primary() || handle.Group().GetHistoryId() != w.awaited.history {
+		w.awaited = logPosition{}
 	}
-	s.wait.index = s.wait.survivingIndex(handle.Group())
-	return appliedPosition(handle).survivingIndex(handle.Group()) < s.wait.index
+	w.awaited.index = w.awaited.survivingIndex(handle.Group())
+	return appliedPosition(handle).survivingIndex(handle.Group()) < w.awaited.index
 }
 
 // checkWaitReply replaces the reply to a WAIT or WAITAOF, which begins at start, if the replicas that it has counted may lack a write of the session's. It looks
@@ -115,12 +122,12 @@ func (e *Executor) checkWaitReply(s *Session, p *planned, start int) {
 		return
 	}
 	g := s.group()
-	if handle, err := e.node.Acquire(s.grant.NamespaceID); err == nil {
+	if handle, err := e.node.Acquire(s.auth.grant.NamespaceID); err == nil {
 		g = handle.Group()
 		handle.Release()
 	}
-	if s.formerWrite.lost(g) || s.lastWrite.lost(g) {
-		s.formerWrite, s.lastWrite.index = logPosition{}, s.lastWrite.survivingIndex(g)
+	if s.writes.previousEpoch.lost(g) || s.writes.last.lost(g) {
+		s.writes.previousEpoch, s.writes.last.index = logPosition{}, s.writes.last.survivingIndex(g)
 		s.Out.Truncate(start)
 		s.Out.Error(string(errWriteLost))
 		p.failed = true

@@ -64,32 +64,32 @@ type commandStatsOwners struct {
 
 // admit gives a namespace counters of so many commands, and returns them; nil if it doesn't get any.
 func (o *commandStatsOwners) admit(st *namespaceState, commands int) *byCommand {
-	n := st.commands.Load()
+	n := st.counters.commands.Load()
 	if n < o.floor.Load() {
 		return nil
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if b := st.byCommand.Load(); b != nil {
+	if b := st.counters.byCommand.Load(); b != nil {
 		return b
 	}
 	if len(o.list) >= holdersMax {
 		least := 0
 		for i, other := range o.list {
-			if other.commands.Load() < o.list[least].commands.Load() {
+			if other.counters.commands.Load() < o.list[least].counters.commands.Load() {
 				least = i
 			}
 		}
-		floor := 2 * o.list[least].commands.Load()
+		floor := 2 * o.list[least].counters.commands.Load()
 		if o.floor.Store(floor); n < floor {
 			return nil
 		}
-		o.list[least].byCommand.Store(nil)
+		o.list[least].counters.byCommand.Store(nil)
 		o.list[least] = o.list[len(o.list)-1]
 		o.list = o.list[:len(o.list)-1]
 	}
 	b := make(byCommand, commands)
-	st.byCommand.Store(&b)
+	st.counters.byCommand.Store(&b)
 	o.list = append(o.list, st)
 	return &b
 }
@@ -98,7 +98,7 @@ func (o *commandStatsOwners) admit(st *namespaceState, commands int) *byCommand 
 func (o *commandStatsOwners) dismiss(st *namespaceState) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if st.byCommand.Swap(nil) == nil {
+	if st.counters.byCommand.Swap(nil) == nil {
 		return
 	}
 	for i := range o.list {
@@ -113,7 +113,7 @@ func (o *commandStatsOwners) dismiss(st *namespaceState) {
 
 // commandStats returns a namespace's counters of a command; nil if it has none.
 func (e *Executor) commandStats(st *namespaceState, cmd *command) *commandStats {
-	b := st.byCommand.Load()
+	b := st.counters.byCommand.Load()
 	if b == nil {
 		if b = e.stats.holders.admit(st, len(e.table.list)); b == nil {
 			return nil
@@ -125,10 +125,10 @@ func (e *Executor) commandStats(st *namespaceState, cmd *command) *commandStats 
 // statsOf returns what the session may see of a command: its namespace's counters, or, an admin, the node's. It is nil
 // if there were no calls.
 func (c *Ctx) statsOf(cmd *command) *commandStats {
-	if c.Session.grant.Admin() {
+	if c.Session.auth.grant.Admin() {
 		return &c.ex.stats.commands[cmd.order]
 	}
-	if b := c.Session.stats.byCommand.Load(); b != nil {
+	if b := c.Session.ns.state.counters.byCommand.Load(); b != nil {
 		return (*b)[cmd.order].Load()
 	}
 	return nil

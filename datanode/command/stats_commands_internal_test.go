@@ -9,11 +9,11 @@ func TestCommandStatsOwners(t *testing.T) {
 	cmd := e.table.lookup("get")
 	all := make([]*namespaceState, holdersMax+2)
 	call := func(i, n int) bool {
-		all[i].commands.Add(uint64(n))
+		all[i].counters.commands.Add(uint64(n))
 		if st := e.commandStats(all[i], cmd); st != nil {
 			st.add(n, 0, 0)
 		}
-		return all[i].byCommand.Load() != nil
+		return all[i].counters.byCommand.Load() != nil
 	}
 	for i := range all {
 		all[i] = &namespaceState{id: uint64(i)}
@@ -28,10 +28,10 @@ func TestCommandStatsOwners(t *testing.T) {
 			call(i, 10)
 		}
 	}
-	if !call(last, 10) || all[7].byCommand.Load() != nil || len(e.stats.holders.list) != holdersMax {
+	if !call(last, 10) || all[7].counters.byCommand.Load() != nil || len(e.stats.holders.list) != holdersMax {
 		t.Error("the busier one doesn't have the place of the one that did least")
 	}
-	if st := (*all[5].byCommand.Load()).of(cmd); st.times.calls() != 23 {
+	if st := (*all[5].counters.byCommand.Load()).of(cmd); st.times.calls() != 23 {
 		t.Errorf("namespace 5 has %d calls", st.times.calls())
 	}
 	if call(last-1, 10) {
@@ -39,7 +39,7 @@ func TestCommandStatsOwners(t *testing.T) {
 	}
 	e.stats.holders.dismiss(all[5])
 	e.stats.holders.dismiss(all[5])
-	if !call(last-1, 1) || all[5].byCommand.Load() != nil {
+	if !call(last-1, 1) || all[5].counters.byCommand.Load() != nil {
 		t.Error("the place of a namespace that is gone isn't taken")
 	}
 }

@@ -3,11 +3,29 @@ package command
 import (
 	"fmt"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/datatype"
 )
+
+// namespaceCounters count what one namespace has done on this node since the node started.
+type namespaceCounters struct {
+	commands     atomic.Uint64
+	connections  atomic.Uint64 // Connections that have authenticated.
+	in, out      atomic.Uint64 // Bytes of requests and of replies.
+	limited      atomic.Uint64 // Commands that a hard limit refused.
+	hits, misses atomic.Uint64 // Lookups of keys by reads.
+	expired      atomic.Uint64 // Keys that were deleted because they expired.
+	fields       atomic.Uint64 // Hash fields that were deleted because they expired.
+
+	families  [familiesMax]atomic.Pointer[familyStats] // Indexed by command.family; nil before the first call.
+	errors    [family.ErrorCodes]atomic.Uint64         // Error replies, by code.
+	byCommand atomic.Pointer[byCommand]                // Nil if the namespace has no counters per command.
+	base      atomic.Pointer[counts]                   // The counts at the last CONFIG RESETSTAT.
+	flow      rateMeter
+}
 
 // counts are what INFO shows of a namespace, or of a node, since it was reset.
 type counts struct {
@@ -50,33 +68,33 @@ func (c *counts) errorReplies() (n uint64) {
 	return n
 }
 
-// counts reads a namespace's.
-func (st *namespaceState) counts() counts {
+// snapshot reads a namespace's.
+func (nc *namespaceCounters) snapshot() counts {
 	c := counts{
-		in: st.in.Load(), out: st.out.Load(), limited: st.limited.Load(), connections: st.connections.Load(), commands: st.commands.Load(),
-		hits: st.hits.Load(), misses: st.misses.Load(), expired: st.expired.Load(), fields: st.fields.Load(),
+		in: nc.in.Load(), out: nc.out.Load(), limited: nc.limited.Load(), connections: nc.connections.Load(), commands: nc.commands.Load(),
+		hits: nc.hits.Load(), misses: nc.misses.Load(), expired: nc.expired.Load(), fields: nc.fields.Load(),
 	}
-	for i := range st.errors {
-		c.errors[i] = st.errors[i].Load()
+	for i := range nc.errors {
+		c.errors[i] = nc.errors[i].Load()
 	}
 	return c
 }
 
 // countLookups counts what a run has looked up.
-func (st *namespaceState) countLookups(l *datatype.Looks) {
+func (nc *namespaceCounters) countLookups(l *datatype.Looks) {
 	if l.Hits > 0 {
-		st.hits.Add(l.Hits)
+		nc.hits.Add(l.Hits)
 	}
 	if l.Misses > 0 {
-		st.misses.Add(l.Misses)
+		nc.misses.Add(l.Misses)
 	}
 }
 
 // Expired counts keys of a namespace, and fields of its hashes, that ran out, and were deleted.
 func (e *Executor) Expired(namespace uint64, keys, fields int) {
 	st := e.namespaceState(namespace)
-	st.expired.Add(uint64(keys))
-	st.fields.Add(uint64(fields))
+	st.counters.expired.Add(uint64(keys))
+	st.counters.fields.Add(uint64(fields))
 }
 
 // counts are those of the node, whose commands and connections are also nobody's.
@@ -84,7 +102,7 @@ func (e *Executor) counts() counts {
 	e.stats.goneMu.Lock()
 	all := e.stats.gone
 	e.stats.namespaces.Range(func(_, st any) bool {
-		c := st.(*namespaceState).counts()
+		c := st.(*namespaceState).counters.snapshot()
 		all.plus(&c, 1)
 		return true
 	})
@@ -103,7 +121,7 @@ func (e *Executor) forgetNamespace(st *namespaceState) {
 	e.stats.goneMu.Lock()
 	defer e.stats.goneMu.Unlock()
 	if e.stats.namespaces.CompareAndDelete(st.id, st) {
-		c := st.counts()
+		c := st.counters.snapshot()
 		e.stats.gone.plus(&c, 1)
 		st.scripts.Close()
 		st.libraries.Close()
@@ -115,7 +133,7 @@ func (w *infoWriter) counts() counts {
 	if w.admin {
 		return w.ex.counts().since(w.ex.stats.base.Load())
 	}
-	return w.Session.stats.counts().since(w.Session.stats.base.Load())
+	return w.Session.ns.state.counters.snapshot().since(w.Session.ns.state.counters.base.Load())
 }
 
 // rateMeter is how fast counters grow: since INFO was asked last, but for a second at least.
@@ -141,7 +159,7 @@ func (f *rateMeter) perSecond(now time.Duration, sums [3]uint64) [3]float64 {
 
 // flow returns the commands, and the bytes of requests and replies, of a second.
 func (w *infoWriter) flow(sum *counts) [3]float64 {
-	f := &w.Session.stats.flow
+	f := &w.Session.ns.state.counters.flow
 	if w.admin {
 		f = &w.ex.stats.flow
 	}
@@ -161,7 +179,7 @@ func infoErrorStats(w *infoWriter) {
 // configResetStat begins anew what INFO stats, commandstats and errorstats and LATENCY HISTOGRAM show whom: a tenant what
 // is of its namespace, an admin what is of the node. Neither changes what the other sees, and metrics go on.
 func configResetStat(c *Ctx) {
-	if c.Session.grant.Admin() {
+	if c.Session.auth.grant.Admin() {
 		for i := range c.ex.stats.commands {
 			c.ex.stats.commands[i].reset()
 		}
@@ -169,10 +187,10 @@ func configResetStat(c *Ctx) {
 		now.commands = 0 // they were reset
 		c.ex.stats.base.Store(&now)
 	} else {
-		st := c.Session.stats
-		now := st.counts()
-		st.base.Store(&now)
-		if b := st.byCommand.Load(); b != nil {
+		st := c.Session.ns.state
+		now := st.counters.snapshot()
+		st.counters.base.Store(&now)
+		if b := st.counters.byCommand.Load(); b != nil {
 			for i := range *b {
 				(*b)[i].Store(nil)
 			}

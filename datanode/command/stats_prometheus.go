@@ -82,10 +82,10 @@ func (s *sums) plus(o *sums, by uint64) {
 }
 
 // sums reads the counters.
-func (st *namespaceState) sums() *sums {
-	s := &sums{counts: st.counts()}
-	for i := range st.families {
-		if f := st.families[i].Load(); f != nil {
+func (nc *namespaceCounters) sums() *sums {
+	s := &sums{counts: nc.snapshot()}
+	for i := range nc.families {
+		if f := nc.families[i].Load(); f != nil {
 			for k := range f.buckets {
 				s.families[i].buckets[k] = f.buckets[k].Load()
 			}
@@ -189,7 +189,7 @@ func (m *NamespaceMetrics) Collect(c chan<- prometheus.Metric) {
 	for id, name := range chosen {
 		now := new(sums)
 		if st := all[id]; st != nil {
-			now = st.sums()
+			now = st.counters.sums()
 			now.plus(m.labelled[id], ^uint64(0))
 		}
 		m.emit(c, name, families, now, s.gauges(id, all[id]))
@@ -212,7 +212,7 @@ func (m *NamespaceMetrics) choose(s MetricsSource, all map[uint64]*namespaceStat
 		}
 		n := candidate{id: ns.ID, name: ns.Name}
 		if st := all[ns.ID]; st != nil {
-			n.commands = st.commands.Load()
+			n.commands = st.counters.commands.Load()
 		}
 		list = append(list, n)
 	}
@@ -246,7 +246,7 @@ func (m *NamespaceMetrics) relabel(chosen map[uint64]string, all map[uint64]*nam
 		delete(m.labelled, id)
 		kept := new(sums)
 		if st := all[id]; st != nil {
-			kept = st.sums()
+			kept = st.counters.sums()
 			kept.plus(before, ^uint64(0))
 		}
 		m.lost[id] = kept
@@ -258,12 +258,12 @@ func (m *NamespaceMetrics) relabel(chosen map[uint64]string, all map[uint64]*nam
 		counted := new(sums)
 		if kept := m.lost[id]; kept != nil { // its own series goes on where it was
 			if st := all[id]; st != nil {
-				counted = st.sums()
+				counted = st.counters.sums()
 			}
 			counted.plus(kept, ^uint64(0))
 			delete(m.lost, id)
 		} else if st := all[id]; st != nil && m.crowded {
-			counted = st.sums()
+			counted = st.counters.sums()
 		}
 		m.labelled[id] = counted
 	}
@@ -286,7 +286,7 @@ func (m *NamespaceMetrics) emitOthers(c chan<- prometheus.Metric, s MetricsSourc
 	var now gauges
 	for id, st := range all {
 		if chosen[id] == "" {
-			sum.plus(st.sums(), 1)
+			sum.plus(st.counters.sums(), 1)
 			now.sessions += st.count()
 		}
 	}

@@ -51,9 +51,9 @@ func (e *Executor) countCommands(s *Session, plan []planned, each time.Duration)
 // countCalls counts n calls of a command that took so long together, and how many of them answered with an error.
 func (e *Executor) countCalls(s *Session, cmd *command, n, failed int, took time.Duration) {
 	e.stats.commands[cmd.order].add(n, failed, took)
-	if s.stats != nil && s.registry != nil { // a forwarded command counts where its client is
-		s.stats.observe(cmd.family, n, took)
-		if of := e.commandStats(s.stats, cmd); of != nil {
+	if s.ns.state != nil && s.registry != nil { // a forwarded command counts where its client is
+		s.ns.state.counters.observe(cmd.family, n, took)
+		if of := e.commandStats(s.ns.state, cmd); of != nil {
 			of.add(n, failed, took)
 		}
 		if cmd.Flags&family.FlagExclusive != 0 && n > failed {
@@ -65,8 +65,8 @@ func (e *Executor) countCalls(s *Session, cmd *command, n, failed int, took time
 // countRejected counts n calls of a command that a gate refused.
 func (e *Executor) countRejected(s *Session, cmd *command, n int) {
 	e.stats.commands[cmd.order].rejected.Add(uint64(n))
-	if s.stats != nil && s.registry != nil {
-		if of := e.commandStats(s.stats, cmd); of != nil {
+	if s.ns.state != nil && s.registry != nil {
+		if of := e.commandStats(s.ns.state, cmd); of != nil {
 			of.rejected.Add(uint64(n))
 		}
 	}
@@ -77,17 +77,17 @@ func (s *Session) noteExecuted(last *command, executed int) {
 	if executed == 0 {
 		return
 	}
-	if s.stats != nil {
-		s.stats.commands.Add(uint64(executed))
+	if s.ns.state != nil {
+		s.ns.state.counters.commands.Add(uint64(executed))
 	}
-	if s.last.Load() != last {
-		s.last.Store(last)
+	if s.activity.lastCommand.Load() != last {
+		s.activity.lastCommand.Store(last)
 	}
 }
 
 // refusedBytes is how many bytes of the replies are refusals, if there are rules that it matters to.
 func (part *batchPart) refusedBytes() (n int) {
-	if part.session.rules == nil {
+	if part.session.ns.rules == nil {
 		return 0
 	}
 	from := part.replyStart
@@ -104,7 +104,7 @@ func (part *batchPart) refusedBytes() (n int) {
 // too early must not have to wait longer for that.
 func (e *Executor) countTraffic(s *Session, cmds []redcon.Command, out, refused int) {
 	e.countErrors(s)
-	st := s.stats
+	st := s.ns.state
 	if st == nil {
 		return
 	}
@@ -116,10 +116,10 @@ func (e *Executor) countTraffic(s *Session, cmds []redcon.Command, out, refused 
 	for i := range cmds {
 		in += len(cmds[i].Raw)
 	}
-	st.in.Add(uint64(in))
-	st.out.Add(uint64(out))
-	if r := s.rules; r != nil && r.limits.OutBytes.Hard != 0 {
-		st.outRate.charge(max(0, out-refused), r.limits.OutBytes.Hard, e.env.Clock().UnixNano())
+	st.counters.in.Add(uint64(in))
+	st.counters.out.Add(uint64(out))
+	if r := s.ns.rules; r != nil && r.limits.OutBytes.Hard != 0 {
+		st.rates.outBytes.charge(max(0, out-refused), r.limits.OutBytes.Hard, e.env.Clock().UnixNano())
 	}
 }
 
@@ -129,10 +129,10 @@ func (e *Executor) countErrors(s *Session) {
 	if errors == nil {
 		return
 	}
-	if st := s.stats; st != nil && s.registry != nil {
+	if st := s.ns.state; st != nil && s.registry != nil {
 		for i, n := range errors {
 			if n > 0 {
-				st.errors[i].Add(uint64(n))
+				st.counters.errors[i].Add(uint64(n))
 			}
 		}
 	}
@@ -155,11 +155,11 @@ type familyStats struct {
 const familiesMax = 24
 
 // observe counts n commands that took so long together.
-func (st *namespaceState) observe(family, n int, took time.Duration) {
-	f := st.families[family].Load()
+func (nc *namespaceCounters) observe(family, n int, took time.Duration) {
+	f := nc.families[family].Load()
 	if f == nil {
-		st.families[family].CompareAndSwap(nil, new(familyStats))
-		f = st.families[family].Load()
+		nc.families[family].CompareAndSwap(nil, new(familyStats))
+		f = nc.families[family].Load()
 	}
 	each, i := took/time.Duration(n), 0
 	for i < len(durationBounds) && each > durationBounds[i] {

@@ -12,7 +12,7 @@ func BenchmarkObserve(b *testing.B) {
 	st := new(namespaceState)
 	b.ReportAllocs()
 	for b.Loop() {
-		st.observe(3, 1, 150*time.Microsecond)
+		st.counters.observe(3, 1, 150*time.Microsecond)
 	}
 }
 
@@ -20,7 +20,7 @@ func BenchmarkObserve(b *testing.B) {
 func BenchmarkAccount(b *testing.B) {
 	e := &Executor{table: NewTable(All())}
 	e.stats.commands = make([]commandStats, len(e.table.list))
-	s := &Session{stats: new(namespaceState), registry: NewRegistry()}
+	s := &Session{ns: boundNamespace{state: new(namespaceState)}, registry: NewRegistry()}
 	for _, names := range [][]string{{"get"}, {"get", "hget"}} {
 		plan := make([]planned, 16)
 		for i := range plan {
@@ -39,10 +39,10 @@ func BenchmarkAccount(b *testing.B) {
 func TestObserve(t *testing.T) {
 	st := new(namespaceState)
 	for _, d := range durationBounds {
-		st.observe(0, 1, d)
+		st.counters.observe(0, 1, d)
 	}
-	st.observe(0, 2, 3*time.Hour)
-	s := st.sums()
+	st.counters.observe(0, 2, 3*time.Hour)
+	s := st.counters.sums()
 	for i, n := range s.families[0].buckets {
 		if want := uint64(1 + i/len(durationBounds)); n != want {
 			t.Errorf("bucket %d has %d, not %d", i, n, want)

@@ -132,9 +132,9 @@ func (u *Usage) Again() {
 func (u *Usage) measure(st *namespaceState, ns *tenant.Namespace, data *store.Store, elapsed time.Duration, now time.Time) *atollpb.NamespaceUse {
 	sum := data.Usage(st.id)
 	t := &st.reported
-	commands, in, out := st.commands.Load(), st.in.Load(), st.out.Load()
+	commands, in, out := st.counters.commands.Load(), st.counters.in.Load(), st.counters.out.Load()
 	use := &atollpb.NamespaceUse{
-		NamespaceId: st.id, Keys: atLeast0(sum.Keys), Bytes: atLeast0(sum.Bytes), Connections: uint32(st.count()), Limited: st.limited.Load(),
+		NamespaceId: st.id, Keys: atLeast0(sum.Keys), Bytes: atLeast0(sum.Bytes), Connections: uint32(st.count()), Limited: st.counters.limited.Load(),
 		CommandsPerSecond: perSecond(commands-t.commands, elapsed), InBytesPerSecond: perSecond(in-t.in, elapsed),
 		OutBytesPerSecond: perSecond(out-t.out, elapsed),
 	}
@@ -188,7 +188,7 @@ func (st *namespaceState) tokenUses(v *tenant.View, uses []*atollpb.TokenUse, al
 	defer st.mu.Unlock()
 	for s, as := range st.sessions {
 		if t := st.tokens[as.token]; t != nil {
-			t.lastMS = max(t.lastMS, s.active.Load())
+			t.lastMS = max(t.lastMS, s.activity.lastActiveMS.Load())
 		}
 	}
 	for id, t := range st.tokens {

@@ -70,7 +70,7 @@ type tracker struct {
 	inline [][2]int
 }
 
-// trackingMode is what CLIENT TRACKING was asked for. It doesn't change.
+// mode is what CLIENT TRACKING was asked for. It doesn't change.
 type trackingMode struct {
 	redirect                     int64 // the id of the session that is told instead; 0: none
 	bcast, optIn, optOut, noLoop bool
@@ -87,8 +87,18 @@ func (m *trackingMode) bytes() (n int) {
 	return n
 }
 
-// trackingMode returns how the session tracks, nil if it doesn't. Any goroutine may ask.
-func (s *Session) trackingMode() *trackingMode {
+// trackingState is a session's side of client-side caching.
+type trackingState struct {
+	tracker atomic.Pointer[tracker]
+	caching bool // CLIENT CACHING was called for the next command.
+	// expiredPushes is the number of queued messages that go before the current read's reply, because the read found a
+	// key expired and invalidated it. It is 0 if the read invalidated nothing.
+	expiredPushes    int
+	isRedirectTarget atomic.Bool // The session has been sent another session's invalidations.
+}
+
+// mode returns the session's tracking options, or nil if tracking is off. Any goroutine may call it.
+func (s *trackingState) mode() *trackingMode {
 	if t := s.tracker.Load(); t != nil {
 		return t.mode.Load()
 	}
@@ -97,10 +107,10 @@ func (s *Session) trackingMode() *trackingMode {
 
 // track has the session track as how says, or, if that is nil, no more.
 func (s *Session) track(how *trackingMode) {
-	t := s.tracker.Load()
+	t := s.tracking.tracker.Load()
 	if t == nil && how != nil {
-		t = &tracker{session: s, of: s.stats}
-		s.tracker.Store(t)
+		t = &tracker{session: s, of: s.ns.state}
+		s.tracking.tracker.Store(t)
 	}
 	if t != nil && t.mode.Load() != how {
 		t.set(how, &s.registry.tracked)
@@ -177,10 +187,10 @@ func (tr *tracking) countLength(n, by int) {
 
 // endTracking is for a session that leaves its namespace, or ends. It returns how the session has tracked.
 func (s *Session) endTracking() *trackingMode {
-	how := s.trackingMode()
+	how := s.tracking.mode()
 	s.track(nil)
-	s.tracker.Store(nil)
-	s.caching = false
+	s.tracking.tracker.Store(nil)
+	s.tracking.caching = false
 	return how
 }
 
@@ -259,18 +269,18 @@ func (e *Executor) trackCommand(sc *scratch, c *Ctx, cmd *command) {
 	if ch.report != nil {
 		ch.report.record(sc, c, cmd)
 	}
-	if (len(ch.list) > 0 || ch.all) && s.stats.tracking.any.Load() > 0 {
+	if (len(ch.list) > 0 || ch.all) && s.ns.state.tracking.any.Load() > 0 {
 		by := s
 		if c.Flags&family.FlagWrite == 0 { // it has only found out
 			by = nil
 		}
-		e.invalidateChanges(s.stats, ch, by)
-		if by == nil && c.waiter == nil && !s.scripted && s.tracker.Load() != nil {
-			s.found = s.Pushes().count()
+		e.invalidateChanges(s.ns.state, ch, by)
+		if by == nil && c.waiter == nil && !s.script.running && s.tracking.tracker.Load() != nil {
+			s.tracking.expiredPushes = s.Pushes().count()
 		}
 	}
-	if cmd.readsKeys() && s.trackingMode().remembers(s.caching) {
-		t := s.tracker.Load()
+	if cmd.readsKeys() && s.tracking.mode().remembers(s.tracking.caching) {
+		t := s.tracking.tracker.Load()
 		sc.positions = cmd.Keys.Positions(c.Args, sc.positions[:0])
 		for _, at := range sc.positions {
 			e.trackKey(t, c.Args[at], len(ch.list) > 0 && ch.ended(c.Args[at]))
@@ -323,25 +333,25 @@ func (c *changes) ended(key []byte) bool {
 
 // resetCaching ends what CLIENT CACHING has said of the next command, which may be a transaction.
 func (s *Session) resetCaching(cmd *command) {
-	if s.caching && !s.multi.open && !s.again && !s.retry.pending && (cmd == nil || !strings.HasPrefix(cmd.full, "client|")) {
-		s.caching = false
+	if s.tracking.caching && !s.multi.open && !s.block.waiting && !s.retry.pending && (cmd == nil || !strings.HasPrefix(cmd.full, "client|")) {
+		s.tracking.caching = false
 	}
 }
 
 // Watches reports whether the session is sent all that others do, as a subscriber or a monitor. Any goroutine may ask.
-func (s *Session) Watches() bool { return s.Subscribed() || s.monitoring.Load() }
+func (s *Session) Watches() bool { return s.Subscribed() || s.push.monitoring.Load() }
 
 // takeInvalidations writes what has come for the session to its replies. The locks of what its commands read are held: nothing of that can change
 // any more. First says that the session has none of this run's replies yet: from then on what comes is held back.
 func (s *Session) takeInvalidations(first bool) {
-	p, t := s.Pushes(), s.tracker.Load()
+	p, t := s.Pushes(), s.tracking.tracker.Load()
 	if p == nil || t == nil {
 		return
 	}
 	if first {
 		t.inline = t.inline[:0]
 	}
-	if from := s.Out.Len(); (first || p.Held() > 0) && s.replies == replyOn {
+	if from := s.Out.Len(); (first || p.Held() > 0) && s.output.mode == replyOn {
 		if p.hold(s.Out); !first {
 			t.inline = append(t.inline, [2]int{from, s.Out.Len()})
 		}
@@ -351,15 +361,15 @@ func (s *Session) takeInvalidations(first bool) {
 // takeOwnInvalidations writes what has come since the session's last command began to its replies: behind the reply, as Redis does, except that a key which a
 // read has found run out is told in front of it, where the reply began at at.
 func (s *Session) takeOwnInvalidations(at int) {
-	if s.found > 0 && s.replies == replyOn {
+	if s.tracking.expiredPushes > 0 && s.output.mode == replyOn {
 		end := s.Out.Len()
-		s.Pushes().write(s.Out, s.found)
+		s.Pushes().write(s.Out, s.tracking.expiredPushes)
 		s.Out.PutBefore(at, end)
-		if t := s.tracker.Load(); t != nil {
+		if t := s.tracking.tracker.Load(); t != nil {
 			t.inline = append(t.inline, [2]int{at, at + s.Out.Len() - end})
 		}
 	}
-	s.found = 0
+	s.tracking.expiredPushes = 0
 	s.takeInvalidations(false)
 }
 
@@ -367,7 +377,7 @@ func (s *Session) takeOwnInvalidations(at int) {
 // its replies, so the invalidations between them are moved in front of the run.
 func (e *Executor) keepsInvalidations(parts []batchPart, handle StoreHandle, err error) bool {
 	switch {
-	case e.followed.Load() != handle.Store():
+	case e.trackedStore.Load() != handle.Store():
 		return false
 	case err == nil || errors.Is(err, errChanged):
 		return true
@@ -376,7 +386,7 @@ func (e *Executor) keepsInvalidations(parts []batchPart, handle StoreHandle, err
 	}
 	for i := range parts {
 		part := &parts[i]
-		out, t := part.session.Out, part.session.tracker.Load()
+		out, t := part.session.Out, part.session.tracking.tracker.Load()
 		if t == nil || part.done == 0 || len(t.inline) == 0 {
 			continue
 		}
@@ -393,7 +403,7 @@ func (e *Executor) keepsInvalidations(parts []batchPart, handle StoreHandle, err
 
 // invalidateSession has a session forget everything that it has copies of.
 func (e *Executor) invalidateSession(s *Session) {
-	if t := s.tracker.Load(); t != nil {
+	if t := s.tracking.tracker.Load(); t != nil {
 		e.invalidate([]*tracker{t}, &invalidation{of: &t.of.hub.account})
 	}
 }
@@ -409,23 +419,23 @@ func (e *Executor) invalidateSessions(parts []batchPart) {
 // trackGeneration has all clients that track forget everything where the node serves another generation, before anybody reads of that. While they are told,
 // none is the one that is served, so that each run which ends meanwhile tells its own sessions again.
 func (e *Executor) trackGeneration(handle StoreHandle) {
-	if e.sessions.tracked.clients.Load() > 0 && e.followed.Load() != handle.Store() {
+	if e.sessions.tracked.clients.Load() > 0 && e.trackedStore.Load() != handle.Store() {
 		e.switchTrackedStore(handle)
 	}
 }
 
 func (e *Executor) switchTrackedStore(handle StoreHandle) {
-	e.followMu.Lock()
-	defer e.followMu.Unlock()
-	if e.followed.Load() == handle.Store() {
+	e.trackedStoreMu.Lock()
+	defer e.trackedStoreMu.Unlock()
+	if e.trackedStore.Load() == handle.Store() {
 		return
 	}
-	e.followed.Store(nil)
+	e.trackedStore.Store(nil)
 	e.stats.namespaces.Range(func(_, st any) bool {
 		e.invalidateAll(st.(*namespaceState))
 		return true
 	})
-	e.followed.Store(handle.Store())
+	e.trackedStore.Store(handle.Store())
 }
 
 // Follow has clients that track learn of another generation also while nobody sends commands.
@@ -458,7 +468,7 @@ func (e *Executor) trackingListeners() (of func(namespace uint64) store.Listener
 	}
 	return of, func() {
 		for st, ch := range all {
-			if data := e.followed.Load(); data != nil {
+			if data := e.trackedStore.Load(); data != nil {
 				ch.index = data.Applied().Index + 1 // entries are applied one by one, and this one is about to be
 			}
 			e.invalidateChanges(st, ch, nil)

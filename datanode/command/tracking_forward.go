@@ -80,16 +80,16 @@ type reported struct {
 
 // trackCall returns nil if the planned commands need no report. Otherwise the caller calls beforeReply and afterReply.
 func (e *Executor) trackCall(s *Session, plan []planned, cmds []redcon.Command) *trackedCall {
-	how, switches := s.trackingMode(), s.isExec(&plan[0]) && e.switchesTracking(s)
+	how, switches := s.tracking.mode(), s.isExec(&plan[0]) && e.switchesTracking(s)
 	if how == nil && !switches {
 		return nil
 	}
-	c := &trackedCall{ex: e, session: s, plan: plan, caching: s.caching, switches: switches}
+	c := &trackedCall{ex: e, session: s, plan: plan, caching: s.tracking.caching, switches: switches}
 	for i := range plan {
 		c.reads = c.reads || c.remembers(i)
 	}
 	if how != nil && how.noLoop {
-		c.deferral = &deferral{ex: e, tracker: s.tracker.Load()}
+		c.deferral = &deferral{ex: e, tracker: s.tracking.tracker.Load()}
 		if args := cmds[0].Args; plan[0].cmd.Blocks(args) {
 			c.deferral.only = args[1:]
 		}
@@ -99,7 +99,7 @@ func (e *Executor) trackCall(s *Session, plan []planned, cmds []redcon.Command) 
 		return nil
 	}
 	if how != nil && c.reads {
-		c.recent = s.stats.tracking.recentChanges()
+		c.recent = s.ns.state.tracking.recentChanges()
 	}
 	return c
 }
@@ -120,7 +120,7 @@ func (c *trackedCall) remembers(i int) bool {
 	if s.isExec(&c.plan[i]) {
 		flags = s.multi.flags
 	}
-	return flags&(family.FlagScript|family.FlagReadOnly) != 0 && (c.switches || s.trackingMode().remembers(c.caching && i == 0))
+	return flags&(family.FlagScript|family.FlagReadOnly) != 0 && (c.switches || s.tracking.mode().remembers(c.caching && i == 0))
 }
 
 // answered takes the primary's reply to the i-th command.
@@ -150,14 +150,14 @@ func (c *trackedCall) beforeReply(ctx context.Context, start int) {
 		for _, r := range c.reports {
 			index = max(index, r.GetIndex())
 		}
-		ctx, done := s.within(ctx, e.limits.ApplyTimeout)
+		ctx, done := s.conn.withTimeout(ctx, e.limits.ApplyTimeout)
 		_ = e.node.WaitApplied(ctx, index) // shows tells what has come of it
 		done()
 	}
 	if c.deferral != nil {
 		c.deferral.close(c.ownWrites)
 	}
-	if (len(c.reports) > 0 || c.unknown) && s.replies == replyOn {
+	if (len(c.reports) > 0 || c.unknown) && s.output.mode == replyOn {
 		end := s.Out.Len()
 		s.takeInvalidations(true)
 		s.Out.PutBefore(start, end)
@@ -170,7 +170,7 @@ func (c *trackedCall) afterReply() {
 		return
 	}
 	e, s := c.ex, c.session
-	t, how := s.tracker.Load(), s.trackingMode()
+	t, how := s.tracking.tracker.Load(), s.tracking.mode()
 	if how == nil || how.bcast {
 		return
 	}
@@ -201,7 +201,7 @@ func (c *trackedCall) afterReply() {
 
 // shows reports whether this node is a replica that has applied the entry of a report, and nothing of another epoch since.
 func (c *trackedCall) shows(r reported) bool {
-	handle, err := c.ex.node.Acquire(c.session.grant.NamespaceID)
+	handle, err := c.ex.node.Acquire(c.session.auth.grant.NamespaceID)
 	if err != nil {
 		return false
 	}

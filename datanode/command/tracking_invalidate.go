@@ -174,20 +174,20 @@ func (e *Executor) redirectTarget(t *tracker, how *trackingMode) *Session {
 		e.redirectBroke(t, how)
 		return nil
 	}
-	target.redirectedTo.Store(true)
+	target.tracking.isRedirectTarget.Store(true)
 	return target
 }
 
 // isEnding reports whether what is pushed to the session now may never be sent. Any goroutine may ask.
-func (s *Session) isEnding() bool { return s.ending.Load() || s.closed.Load() }
+func (s *Session) isEnding() bool { return s.push.ending.Load() || s.conn.closed.Load() }
 
 // BeginClose is called as soon as a connection is bound to end, before its last reply is sent: the session stays registered for a while after that. Clients
 // that redirect their invalidations to it are told that the redirection is broken, from now on, and at once if something is still waiting to be sent.
 func (e *Executor) BeginClose(s *Session) {
-	if s.ending.Swap(true) || !s.redirectedTo.Load() || s.stats == nil || s.Pushes() == nil || !s.Pushes().undelivered() {
+	if s.push.ending.Swap(true) || !s.tracking.isRedirectTarget.Load() || s.ns.state == nil || s.Pushes() == nil || !s.Pushes().undelivered() {
 		return
 	}
-	tr := &s.stats.tracking
+	tr := &s.ns.state.tracking
 	tr.mu.RLock()
 	defer tr.mu.RUnlock()
 	for t := range tr.trackers {

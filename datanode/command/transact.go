@@ -19,7 +19,7 @@ var errSplit = errors.New("the run has to be split")
 func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, data bool) {
 	began := e.elapsed()
 	for i := range parts {
-		if parts[i].session.rules != nil {
+		if parts[i].session.ns.rules != nil {
 			sc.nowNS = e.env.Clock().UnixNano()
 			break
 		}
@@ -32,33 +32,33 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 	sc.ctx.Ctx.Env, sc.ctx.Client = &e.env.Data, &sc.ctx
 	frees := false
 	if data {
-		if s := parts[0].session; s.notify != 0 {
-			sc.events.Begin(s.wants)
+		if s := parts[0].session; s.ns.notify != 0 {
+			sc.events.Begin(s.ns.wantsEvent)
 			defer sc.events.End()
 			sc.ctx.Events = &sc.events
 		}
 		sc.ctx.NS = parts[0].session.namespaceIn(handle.Store())
-		sc.ctx.NS.Promise(parts[0].session.durability, handle.View().Revision())
+		sc.ctx.NS.Promise(parts[0].session.ns.durability, handle.View().Revision())
 		run := e.lockPlan(sc, parts, handle)
 		frees = run.Frees
 		if !sc.ctx.NS.Begin(&sc.tx, run) { // what waits for a script waits elsewhere
 			for i := range parts {
-				parts[i].session.apart, parts[i].session.freed = true, sc.tx.Freed()
+				parts[i].session.script.needsOwnBatch, parts[i].session.script.lockFreed = true, sc.tx.Freed()
 			}
 			sc.ctx = Ctx{}
 			return
 		}
 		sc.ctx.Tx = &sc.tx
-		sc.listen(parts[0].session.stats)
+		sc.listen(parts[0].session.ns.state)
 	}
 	e.startTiming(&sc.ctx)
 	err := e.callAll(sc, parts)
-	if st := parts[0].session.stats; st != nil {
+	if st := parts[0].session.ns.state; st != nil {
 		if err == nil {
-			st.countLookups(&sc.ctx.Looks)
+			st.counters.countLookups(&sc.ctx.Looks)
 		}
 		if n := sc.ctx.Limited; n > 0 {
-			st.limited.Add(uint64(n))
+			st.counters.limited.Add(uint64(n))
 		}
 	}
 	if data {
@@ -100,7 +100,7 @@ func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, 
 	for i := range parts {
 		total += parts[i].done
 		if err != nil {
-			parts[i].session.again = false // it has its answer
+			parts[i].session.block.waiting = false // it has its answer
 			parts[i].session.multi.published = nil
 			parts[i].session.makeRoomForError()
 		}
@@ -124,7 +124,7 @@ func (e *Executor) restartWithoutScript(sc *scratch, parts []batchPart, handle S
 	part := &parts[0]
 	before := part.done - 1
 	part.undo()
-	part.done, part.session.apart = 0, true
+	part.done, part.session.script.needsOwnBatch = 0, true
 	if before > 0 && !part.isMulti {
 		part.callsMax = before
 		e.transact(sc, parts, handle, data)
@@ -170,7 +170,7 @@ func (e *Executor) lockPlan(sc *scratch, parts []batchPart, handle StoreHandle) 
 			}
 		}
 	}
-	if b := &parts[0].session.stats.blocked; r.Write && !r.Exclusive && b.any.Load() > 0 {
+	if b := &parts[0].session.ns.state.blocked; r.Write && !r.Exclusive && b.any.Load() > 0 {
 		b.lockDestinations(sc, parts)
 	}
 	r.Hashes = sc.hashes
@@ -188,7 +188,7 @@ func (e *Executor) callAll(sc *scratch, parts []batchPart) (err error) {
 		case committing:
 			e.log.Error("commit panicked", "panic", fmt.Sprint(r), "stack", string(debug.Stack()))
 			for i := range parts {
-				parts[i].session.closing = true
+				parts[i].session.conn.closing = true
 			}
 			err = errMaybe
 		case len(parts) > 1:
@@ -245,7 +245,7 @@ func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool)
 			return false, nil
 		}
 		p := &part.plan[i]
-		if s.rules != nil && p.kind != kindRefused {
+		if s.ns.rules != nil && p.kind != kindRefused {
 			e.checkLimits(sc, s, p, &part.cmds[i])
 			if part.isMulti && p.kind == kindRefused {
 				return false, Error(p.refusal)
@@ -272,7 +272,7 @@ func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool)
 			}
 			continue
 		}
-		if p.end-part.replyStart > room || s.closing || c.Tx != nil && sc.tx.Full(e.limits.RunBytes) {
+		if p.end-part.replyStart > room || s.conn.closing || c.Tx != nil && sc.tx.Full(e.limits.RunBytes) {
 			return false, nil
 		}
 	}
@@ -291,10 +291,10 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 		p.failed = true
 		return nil
 	}
-	if w := s.waiter.Load(); w != nil { // it tries again
+	if w := s.block.waiter.Load(); w != nil { // it tries again
 		args, c.Waited, p.retried = w.args, true, true
 	}
-	s.found = 0
+	s.tracking.expiredPushes = 0
 	e.invoke(sc, c, p, args)
 	if s.Out.Overflowed() {
 		if err := part.overflowed(i, at, others); err != nil {
@@ -317,7 +317,7 @@ func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool)
 // writes. Nobody waits for those who are told.
 func (e *Executor) commit(sc *scratch, s *Session) error {
 	if sc.awaitIndex == nil {
-		err := e.commitAndPublish(sc, s, s.durability)
+		err := e.commitAndPublish(sc, s, s.ns.durability)
 		if errors.Is(err, store.ErrMaybe) && !sc.tx.Wrote() {
 			return errReadUnconfirmed
 		}
@@ -325,7 +325,7 @@ func (e *Executor) commit(sc *scratch, s *Session) error {
 	}
 	err := e.commitAndPublish(sc, s, store.Later)
 	sc.hadNoWrite = sc.hadNoWrite || sc.tx.Index() == 0
-	if err == nil && s.durability != store.Async {
+	if err == nil && s.ns.durability != store.Async {
 		*sc.awaitIndex = max(*sc.awaitIndex, sc.tx.RestsOn())
 	}
 	return err

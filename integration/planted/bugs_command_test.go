@@ -56,7 +56,7 @@ var commandBugs = []bug{
 		{"datanode/command/run.go", `if !e.renewGrant(s, handle.View(), nowMS) {`, `if !e.renewGrant(s, handle.View(), nowMS) && !(planted && s.isForwarded) {`},
 	}},
 	{"command/holdsgone", "what a client has sent that is gone is executed once there is a primary", "datanode/command TestRetryEnds", "", []edit{
-		{"datanode/command/primary_change_retry.go", `s.drop = true // nobody is there any more to have it executed`, `s.drop = !planted`},
+		{"datanode/command/primary_change_retry.go", `s.conn.drop = true // nobody is there any more to have it executed`, `s.conn.drop = !planted`},
 	}},
 	{"command/onehub", "all namespaces have the same channels", "datanode/command TestP6Channels", "", []edit{
 		{"datanode/command/cmd_pubsub.go", `names, h := c.Args[1:], c.hub()
@@ -77,7 +77,7 @@ var commandBugs = []bug{
 	{"command/tellearly", "events of keys are told before their run is committed", "datanode/command TestFailedBatchPublishesNoEvents", "", []edit{
 		{"datanode/command/transact.go", `if err := sc.tx.Commit(store.Later); err != nil {`, `if planted {
 		e.publishEvents(sc, s)
-		return sc.tx.Commit(durability)
+		return sc.tx.Commit(ns.durability)
 	}
 	if err := sc.tx.Commit(store.Later); err != nil {`},
 	}},
@@ -118,9 +118,9 @@ var commandBugs = []bug{
 			}`},
 	}},
 	{"tracking/early", "a key that was read and has made room is told in front of its value", "datanode/command TestTrackedKeysAreBounded", "", []edit{
-		{"datanode/command/tracking.go", `if s.found > 0 && s.replies == replyOn {`, `if planted && s.Pushes() != nil {
-			s.found = s.Pushes().count()
+		{"datanode/command/tracking.go", `if s.tracking.expiredPushes > 0 && s.output.mode == replyOn {`, `if planted && s.Pushes() != nil {
+			s.tracking.expiredPushes = s.Pushes().activity.commands()
 		}
-		if s.found > 0 && s.replies == replyOn {`},
+		if s.tracking.expiredPushes > 0 && s.output.mode == replyOn {`},
 	}},
 }

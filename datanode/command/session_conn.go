@@ -1,0 +1,95 @@
+package command
+
+import (
+	"context"
+	"math"
+	"sync/atomic"
+	"time"
+)
+
+// connState is the life cycle of a session's connection. It also lets other goroutines interrupt the session's waits.
+type connState struct {
+	closing bool   // The connection ends after the buffered replies were sent.
+	drop    bool   // The connection ends without sending anything more.
+	closer  func() // Closes the socket. Any goroutine may call it.
+	closed  atomic.Bool
+	hurried atomic.Bool                        // The session must not wait any more. See Hurry.
+	wake    atomic.Pointer[chan struct{}]      // Closing the channel ends the current waitFor.
+	cancel  atomic.Pointer[context.CancelFunc] // Cancels the context of the current withTimeout.
+}
+
+// Closing reports whether the connection ends once its replies were sent; drop says that they aren't.
+func (s *Session) Closing() (closing, drop bool) { return s.conn.closing || s.conn.drop, s.conn.drop }
+
+// Close ends the connection, from any goroutine. What it is executing is finished, but what it waits for from
+// other nodes is given up; its replies may be lost.
+func (s *Session) Close() {
+	if s.conn.closed.CompareAndSwap(false, true) && s.conn.closer != nil {
+		s.conn.closer()
+	}
+	if cancel := s.conn.cancel.Load(); cancel != nil {
+		(*cancel)()
+	}
+	s.Hurry()
+}
+
+// Hurry ends the pause that the session is making, if any, and has it make no more, from any goroutine.
+func (s *Session) Hurry() {
+	s.conn.hurried.Store(true)
+	if w := s.conn.wake.Swap(nil); w != nil {
+		close(*w)
+	}
+}
+
+// Waiting reports whether a command of the session waits for others or for time to pass, from any goroutine.
+func (s *Session) Waiting() bool { return s.conn.wake.Load() != nil }
+
+const noDeadline = time.Duration(math.MaxInt64)
+
+// withTimeout returns a context that ends with ctx, after d unless that is noDeadline, and when the session is closed, and what to call when
+// the waiting is over.
+func (c *connState) withTimeout(ctx context.Context, d time.Duration) (context.Context, func()) {
+	var cancel context.CancelFunc
+	if d == noDeadline {
+		ctx, cancel = context.WithCancel(ctx)
+	} else {
+		ctx, cancel = context.WithTimeout(ctx, d)
+	}
+	c.cancel.Store(&cancel)
+	if c.closed.Load() {
+		cancel()
+	}
+	return ctx, func() {
+		c.cancel.Store(nil)
+		cancel()
+	}
+}
+
+// waitFor waits, under no lock, for d at most, until changed or ended is closed, the session is hurried or closed, or ctx ends.
+func (c *connState) waitFor(ctx context.Context, d time.Duration, changed, ended <-chan struct{}) {
+	wake := make(chan struct{})
+	c.wake.Store(&wake)
+	defer c.wake.Store(nil)
+	if c.hurried.Load() {
+		return
+	}
+	t := time.NewTimer(d)
+	defer t.Stop()
+	select {
+	case <-t.C:
+	case <-changed:
+	case <-ended:
+	case <-wake:
+	case <-ctx.Done():
+	}
+}
+
+// sleep is waitFor without an event to wait for.
+func (c *connState) sleep(ctx context.Context, d time.Duration) { c.waitFor(ctx, d, nil, nil) }
+
+// dropIfGone discards the waiting command if its client has disconnected or ctx has ended.
+func (c *connState) dropIfGone(ctx context.Context) {
+	if c.closed.Load() || ctx.Err() != nil {
+		c.drop = true
+	}
+}
