@@ -126,3 +126,58 @@ func (part *batchPart) dbAfter(p *planned, db int, args [][]byte) int {
 func (c *command) usesStore() bool {
 	return c.Flags&(family.FlagWrite|family.FlagReadOnly|family.FlagWatch|family.FlagScript) != 0
 }
+
+// lockPlan names the locks that the run needs.
+func (e *Executor) lockPlan(sc *scratch, parts []batchPart, handle StoreHandle) store.Run {
+	sc.hashes = sc.hashes[:0]
+	r := store.Run{Revision: handle.View().Revision(), Frees: true, Gathered: sc.awaitIndex != nil, Waits: sc.onWait, Memory: parts[0].session.Memory()}
+	for i := range parts {
+		part := &parts[i]
+		db := part.session.DB
+		if part.isMulti {
+			sc.hashes = part.appendWatchLocks(sc.hashes)
+		}
+		part.keys = 0
+		for k := range part.plan {
+			p, args := &part.plan[k], part.cmds[k].Args
+			r.Bytes += len(part.cmds[k].Raw)
+			if p.kind != kindData {
+				db = part.dbAfter(p, db, args)
+				continue
+			}
+			r.Write = r.Write || p.flags&family.FlagWrite != 0
+			r.Script = r.Script || p.script != nil
+			r.Exclusive = r.Exclusive || p.flags&family.FlagExclusive != 0
+			r.Frees = r.Frees && !p.cmd.adds()
+			sc.positions = p.cmd.Keys.Positions(args, sc.positions[:0])
+			r.Walks = r.Walks || len(sc.positions) == 0
+			part.keys += len(sc.positions)
+			for _, at := range sc.positions {
+				sc.hashes = append(sc.hashes, store.HashKey(db, args[at]))
+			}
+			if p.cmd.Other == nil {
+				continue
+			}
+			if other, ok := p.cmd.Other(args); ok {
+				for _, at := range sc.positions {
+					sc.hashes = append(sc.hashes, store.HashKey(other, args[at]))
+				}
+			}
+		}
+	}
+	if b := &parts[0].session.ns.state.blocked; r.Write && !r.Exclusive && b.any.Load() > 0 {
+		b.lockDestinations(sc, parts)
+	}
+	r.Hashes = sc.hashes
+	return r
+}
+
+// usesData reports whether any of the planned commands needs a store transaction.
+func usesData(plan []planned) bool {
+	for i := range plan {
+		if plan[i].kind == kindData {
+			return true
+		}
+	}
+	return false
+}

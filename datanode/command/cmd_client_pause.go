@@ -199,14 +199,6 @@ func writesOrPublishes(f family.Flags) bool {
 	return f&family.FlagWrite != 0 || f&publishes == publishes
 }
 
-// flushBeforeWait sends the replies that are there before a command waits for others. No lease is held.
-func (s *Session) flushBeforeWait() {
-	if s.Out.Len() > s.output.flushed && s.output.flush() != nil {
-		s.conn.drop = true
-	}
-	s.output.flushed = s.Out.Len()
-}
-
 // clientPause pauses the namespace's connections; an admin's pauses all namespaces' on this node.
 func clientPause(c *Ctx) {
 	all := true

@@ -7,13 +7,11 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/family"
-	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/script"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/guess"
-	"github.com/tidwall/redcon"
 )
 
 // Executor runs the commands of every session of a node.
@@ -138,48 +136,6 @@ func setDefault[T comparable](v *T, d T) {
 	if *v == zero {
 		*v = d
 	}
-}
-
-// scratch is what is reused from run to run, so that a command allocates nothing.
-type scratch struct {
-	tx         store.Tx
-	ctx        Ctx
-	candidate  candidate
-	parts      [1]batchPart // of a run of one session
-	hashes     []uint64
-	positions  []int
-	spare      []byte  // replies that are being replaced
-	diskReads  int     // reads that waited for the disk, since a Joint looked
-	dependsOn  uint64  // the entry that the replies of the last run on data rest on, or 0
-	hadNoWrite bool    // since unsettled was set, a run has changed nothing: its replies are those of a read
-	awaitIndex *uint64 // if not nil, gets the entry that the replies rest on; else the run itself waits until that is settled
-	onWait     func()  // the Waits of its runs
-	ready      []dbKey // that somebody waits for, and the run has written
-	begun      int     // of ready
-	// servedBytes are in the replies of served.
-	servedBytes int
-	served      []*waiter // by the run, if it is committed
-	events      datatype.Events
-	changes     changes
-	listener    store.Listener // adds to changes
-	nowNS       int64          // when the run began, in Unix nanoseconds
-	reserved    quotaReservation
-	script      *scriptCall // of a script that was called, for the next one
-}
-
-// batchPart is what one session has in a run: commands that passed the gates, or didn't.
-type batchPart struct {
-	session    *Session
-	cmds       []redcon.Command
-	plan       []planned // of the first commands
-	keys       int       // that these name; lockPlan counts them
-	replyStart int       // where its replies begin
-	done       int       // how many of the planned commands were called
-	callsMax   int       // of them are to be; 0: all
-	// isMulti says that the commands are a transaction's: all of them happen or none, and they have one reply.
-	isMulti bool
-	// rest is what a common run leaves to the caller.
-	rest []redcon.Command
 }
 
 // stats are the counters of INFO.

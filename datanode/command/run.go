@@ -2,13 +2,48 @@ package command
 
 import (
 	"context"
+	"errors"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/tidwall/redcon"
 )
 
-// Execute runs the commands of one pipeline in order and writes their replies to s.Out. Whenever many
-// bytes are buffered between two runs, it calls flush. It returns flush's error.
+// The path of a command, such as SET.
+//
+// The simple way is to execute a pipeline one command at a time: lock the key, write, commit, reply. But the locks, the
+// log entry and the commit cost more than the SET itself. So consecutive commands form a batch, which has one set of
+// locks, one store transaction and one commit. The functions below are in the order in which a SET passes them:
+//
+//  1. Execute cuts the pipeline that package resp has read into batches.
+//  2. runBatch acquires a store handle, renews the session's grant, and plans the batch: it looks up each command and
+//     runs its prechecks (batch_plan.go, precheck.go).
+//  3. transact locks the keys of all planned commands, and opens the transaction.
+//  4. callAll, callPart and callCommand check the namespace's limits for each command, and invoke calls its function.
+//     SET's is in family/string.go. It writes rows into the transaction and +OK into the session's reply buffer.
+//  5. commit writes the transaction as one log entry, and waits until it is as durable as the namespace requires.
+//  6. transact releases the locks and records statistics. The caller of Execute then sends the replies.
+//
+// A batch has one part for each session. Execute makes batches of one part. A Batcher (batcher.go) combines the
+// commands of many connections, and enters the path at step 3.
+//
+// What must hold:
+//
+//   - No reply is sent before its batch is committed. If the commit fails, the error replaces the buffered replies of
+//     the batch's data commands (batch_failure.go).
+//   - A batch takes all its locks before its first command and none later, so no command waits for a lock.
+//   - A batch sees one store and one view, and the view is at least as new as the data. The grant is checked against
+//     that view, so a revoked token fails at the next batch.
+//   - Every path releases the handle exactly once, and before it waits for a client, a pause or a new primary. A change
+//     of the node's role waits for all handles.
+//   - A command is only tried again if it has certainly changed nothing. runBatch then returns 0.
+//
+// The side cases are in other files. batch_admission.go has a loading node, a revoked token and commands that must wait
+// before they start. batch_standalone.go has commands without a transaction, forward_*.go writes on a replica,
+// blocking*.go commands such as BLPOP, and primary_change_*.go batches that a failover interrupts.
+
+// Execute runs the commands of one pipeline in order and writes their replies to s.Out. It calls flush between two
+// batches if many bytes are buffered, and returns flush's error.
 func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Command, flush func() error) error {
 	now := e.env.NowMS()
 	defer func() {
@@ -18,25 +53,11 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 	}()
 	s.activity.commands.Add(uint64(len(cmds)))
 	s.output.flush, s.output.flushed, s.pubsub.synced = flush, 0, false
-	defer e.stopWaiting(s) // however it ends
+	defer e.stopWaiting(s)
 	for len(cmds) > 0 && !s.conn.closing && !s.conn.drop && !(s.isForwarded && s.retry.pending) {
 		n := e.runBatch(ctx, s, cmds, now)
-		if s.retry.args != nil {
-			cmds[0].Args = s.retry.args
-		}
-		if n > 0 {
-			e.stopWaiting(s)
-			s.script.needsOwnBatch, s.script.lockFreed, s.retry = false, nil, retryState{}
-		}
-		e.countErrors(s)
-		cmds = cmds[n:]
-		if s.auth.penalty > 0 {
-			s.conn.sleep(ctx, s.auth.penalty)
-			s.auth.penalty = 0
-			e.guard.Waited(s.Peer.Remote)
-		}
-		e.logOverflowed(s)
-		if len(cmds) == 0 {
+		e.finishAttempt(ctx, s, cmds, n)
+		if cmds = cmds[n:]; len(cmds) == 0 {
 			break
 		}
 		if s.Out.Len() > e.limits.RunBytes/16 {
@@ -44,157 +65,53 @@ func (e *Executor) Execute(ctx context.Context, s *Session, cmds []redcon.Comman
 				return err
 			}
 		}
-		now = e.env.NowMS() // the run may have waited for long, and the token be at its end
+		now = e.env.NowMS() // The token may have expired while the batch waited.
 	}
 	return nil
 }
 
-// logOverflowed tells of a session whose reply was refused.
-func (e *Executor) logOverflowed(s *Session) {
-	if s.output.overflowed {
-		s.output.overflowed = false
-		e.log.Warn("connection ended: a reply is larger than output-max or client-memory have room for", "session", s.ID, "remote_addr", s.Peer.Remote)
-	}
-}
-
-// refuseReply puts an error in the place of a reply that was too large, which began at at. It is the connection's last one: there may be
-// no room for what follows either.
-func (s *Session) refuseReply(at int, flags family.Flags) {
-	const effects = family.FlagWrite | family.FlagShared | family.FlagAdmin | family.FlagNetwork | family.FlagScript | family.FlagInMulti
-	if flags&family.FlagReadOnly != 0 || flags&effects == 0 {
-		s.Out.EndWith(at, ErrorText(s.dropReply(at)))
-		return
-	}
-	s.Out.EndWith(at, string(errReplyLost))
-	s.conn.closing, s.output.overflowed = true, true
-}
-
-// runBatch executes the longest start of cmds that makes one run, and returns its length; 0 after it has waited for something:
-// they are planned anew.
+// runBatch executes the longest prefix of cmds that forms one batch, and returns the number of commands answered. It
+// returns 0 if the commands must be planned again, usually after it has waited for something.
 func (e *Executor) runBatch(ctx context.Context, s *Session, cmds []redcon.Command, nowMS int64) int {
 	if s.retry.pending {
 		e.awaitRetry(ctx, s)
 		return 0
 	}
-	namespace := s.auth.grant.NamespaceID
-	handle, err := e.node.Acquire(namespace)
-	if s.isForwarded && (err != nil || !handle.Primary()) { // its own node finds the primary
-		if err == nil {
-			handle.Release()
-		}
-		s.retry.pending = true
-		return 0
-	}
-	if err != nil {
-		start := s.Out.Len()
-		if s.Silenced() {
-			cmds = cmds[:1]
-		}
-		for i := range cmds {
-			e.answerWhileLoading(s, cmds[i].Args, err)
-		}
-		e.applyReplyMode(s, start)
-		return len(cmds)
-	}
-	e.trackGeneration(handle)
-	s.auth.inProgress = !s.auth.grant.Valid() && isAuthCommand(cmds[0].Args)
-	if !e.renewGrant(s, handle.View(), nowMS) {
-		handle.Release()
-		s.Out.Error(string(errRevoked))
-		s.conn.closing = true
-		return len(cmds)
-	}
-	if s.auth.grant.NamespaceID != namespace { // it has just been let into the open default namespace, which the lease is not for
-		handle.Release()
-		return 0
+	handle, refused := e.acquireHandle(s, cmds, nowMS)
+	if handle == nil {
+		return refused
 	}
 	if p := s.Pushes(); p != nil {
-		p.hold(s.Out) // what has come by now stands before the replies
+		p.hold(s.Out) // Messages that have already arrived go before the replies.
 	}
-	sc := &s.scratch
-	plan := e.planSession(sc, s, handle, cmds)
-	most, held := len(plan), func(context.Context) {}
-	if e.pauses.any.Load() {
-		most, held = e.checkPause(s, plan)
-	}
-	if most > 0 && s.ns.state != nil && (s.ns.state.long.any.Load() > 0 || s.script.lockFreed != nil) {
-		most, held = e.checkBusyScripts(s, plan[:most], cmds)
-	}
-	if most == 0 {
-		handle.Release()
-		s.flushBeforeWait()
-		s.push.release()
-		held(ctx)
+	plan := e.planSession(&s.scratch, s, handle, cmds)
+	if plan = e.admit(ctx, s, handle, cmds, plan); plan == nil {
 		return 0
 	}
-	plan = plan[:most]
-	sc.parts[0].plan = plan
-	if wait := s.subscribeBarrier(&plan[0]); wait != nil {
-		handle.Release()
-		s.flushBeforeWait()
-		s.push.release()
-		wait(ctx)
-		return 0
-	}
-	if plan[0].mayWait(cmds[0].Args) && s.Out.Len() > s.output.flushed {
-		handle.Release()
-		s.flushBeforeWait()
-		return 0
-	}
-	if (plan[0].kind == kindStandalone || plan[0].kind == kindPrimarySession) && plan[0].cmd.Flags&family.FlagBlocking != 0 {
-		s.push.release()
-	}
-	n, start, reads := len(plan), s.Out.Len(), false
-	for i := range plan {
-		reads = reads || plan[i].kind == kindData
-	}
-	switch {
-	case plan[0].kind == kindPrimarySession:
-		handle.Release()
-		n = e.executeOnPrimary(ctx, s, cmds[:1], plan[:1])
-	case s.writes.mustWait(handle) && (reads || plan[0].flags&family.FlagCounts != 0 || s.isExec(&plan[0])):
-		handle.Release()
-		n = e.awaitOwnWrite(ctx, s, plan)
-	case plan[0].kind == kindStandalone:
-		e.executeStandalone(ctx, s, handle, cmds[:1], plan[:1])
-	case plan[0].kind == kindForward:
-		handle.Release()
-		n = e.forward(ctx, s, cmds[:n])
-		s.resetCaching(nil)
-	default:
+
+	start, data := s.Out.Len(), usesData(plan)
+	n, handled := e.runWithoutBatch(ctx, s, handle, cmds, plan, data)
+	if !handled {
 		s.block.waiting = false
-		if n = e.executeBatch(s, handle, cmds[:n], reads); s.block.waiting || s.servedMeanwhile(n) {
+		n = e.executeBatch(s, handle, cmds[:len(plan)], data)
+		if s.block.waiting || s.servedMeanwhile(n) {
 			n = e.awaitServed(ctx, s)
 		}
 	}
+
 	e.resolveUnconfirmed(ctx, s)
-	if s.retry.pending {
+	if n == 0 || s.retry.pending {
 		return 0
 	}
-	if n > 0 { // else the command is tried again, and its reply is still to come
-		if s.Out.Overflowed() {
-			s.refuseReply(start, plan[0].flags)
-		}
-		e.applyReplyMode(s, start)
+	if s.Out.Overflowed() {
+		s.refuseReply(start, plan[0].flags)
 	}
+	e.applyReplyMode(s, start)
 	return n
 }
 
-// applyReplyMode drops what was written since start as CLIENT REPLY asks.
-func (e *Executor) applyReplyMode(s *Session, start int) {
-	switch s.output.mode {
-	case replyOff:
-		s.Out.Truncate(start)
-	case replySkipping:
-		s.Out.Truncate(start)
-		s.output.mode = replyOn
-	case replySkip:
-		s.Out.Truncate(start)
-		s.output.mode = replySkipping
-	}
-}
-
-// executeBatch executes the planned commands of one session as a run, and returns how many were.
+// executeBatch executes one session's planned commands as a batch, releases the handle, and returns the number of
+// commands executed.
 func (e *Executor) executeBatch(s *Session, handle StoreHandle, cmds []redcon.Command, data bool) int {
 	defer handle.Release()
 	sc := &s.scratch
@@ -205,67 +122,229 @@ func (e *Executor) executeBatch(s *Session, handle StoreHandle, cmds []redcon.Co
 	return part.done
 }
 
-// executeStandalone calls a command that works on the session or waits for another process.
-func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle StoreHandle, cmds []redcon.Command, plan []planned) {
-	part, p := batchPart{session: s, cmds: cmds, plan: plan, replyStart: s.Out.Len(), done: 1}, &plan[0]
-	began, sc := e.elapsed(), &s.scratch
-	if s.ns.rules != nil {
-		sc.nowNS = e.env.Clock().UnixNano()
-		e.checkLimits(sc, s, p, &cmds[0])
+// transact executes a batch from its locks to its commit. All parts belong to one namespace. data is false if no
+// command uses the store; then there is no transaction. A batch may end early: each part's done says how far it got.
+func (e *Executor) transact(sc *scratch, parts []batchPart, handle StoreHandle, data bool) {
+	began, s, onlyFrees := e.elapsed(), parts[0].session, false
+	e.beginBatch(sc, parts, handle)
+	if data {
+		if s.ns.notify != 0 {
+			sc.events.Begin(s.ns.wantsEvent)
+			defer sc.events.End()
+			sc.ctx.Events = &sc.events
+		}
+		sc.ctx.NS = s.namespaceIn(handle.Store())
+		sc.ctx.NS.Promise(s.ns.durability, handle.View().Revision())
+		locks := e.lockPlan(sc, parts, handle)
+		if !sc.ctx.NS.Begin(&sc.tx, locks) {
+			sc.yieldToScript(parts)
+			return
+		}
+		sc.ctx.Tx, onlyFrees = &sc.tx, locks.Frees
+		sc.listen(s.ns.state)
 	}
-	c := Ctx{Env: e.env, ex: e, handle: handle, ctx: ctx}
-	c.Client = &c
+
+	e.startTiming(&sc.ctx)
+	err := e.callAll(sc, parts)
+	if data && err == nil {
+		err = e.commit(sc, parts)
+	}
+	sc.endBatch(s.ns.state, err)
+
+	if data && err != nil && e.deferUnconfirmed(sc, parts, handle, err) {
+		err = nil
+	}
+	if sc.ctx.changes != nil && !e.keepsInvalidations(parts, handle, err) {
+		defer e.invalidateSessions(parts)
+	}
+	sc.ctx = Ctx{}
+	if err != nil {
+		if e.restartBatch(sc, parts, handle, data, onlyFrees, err) {
+			return
+		}
+		e.failBatch(sc, parts, err)
+	} else if data && sc.tx.Index() > 0 {
+		for i := range parts {
+			parts[i].session.recordWrite(positionIn(handle.Store(), sc.tx.Index()))
+		}
+	}
+	e.recordBatch(parts, e.elapsed()-began)
+}
+
+// callAll calls the commands of all parts, and stops early if the replies or the written rows get large. After an
+// error the batch must not be committed.
+func (e *Executor) callAll(sc *scratch, parts []batchPart) (err error) {
+	defer e.recoverCommand(sc, parts, &err)
+	replyBytes, prefetched := 0, 0
+	for i := range parts {
+		if i == prefetched {
+			prefetched += sc.prefetch(parts[i:])
+		}
+		part := &parts[i]
+		more, err := e.callPart(sc, part, e.limits.RunBytes-replyBytes, len(parts) > 1)
+		if err != nil {
+			return err
+		}
+		if replyBytes += part.session.Out.Len() - part.replyStart; !more {
+			break
+		}
+	}
+	if sc.ctx.Tx == nil { // There is no commit for the PUBLISH commands of a MULTI to wait for.
+		e.publishEvents(sc, parts[0].session)
+	}
+	return nil
+}
+
+// callPart calls one session's commands until their replies exceed room bytes or the transaction gets large. more
+// reports whether the batch may go on. others is true if the batch has other parts.
+func (e *Executor) callPart(sc *scratch, part *batchPart, room int, others bool) (more bool, err error) {
+	c, s := &sc.ctx, part.session
 	c.bindSession(s)
-	if p.kind == kindRefused || p.flags&family.FlagNetwork != 0 {
-		handle.Release()
-		c.handle = nil
+	if c.changes != nil {
+		s.takeInvalidations(true)
+		part.replyStart = s.Out.Len()
 	}
-	if p.kind == kindRefused {
-		s.refuse(p)
-	} else {
-		e.startTiming(&c)
-		e.invokeRecovering(sc, &c, p, cmds[0].Args)
+	if part.isMulti {
+		if c.Tx != nil && s.multi.watched.Changed(c.Tx) {
+			return false, errChanged
+		}
+		s.Out.Array(len(part.plan))
+	}
+	for i := range part.plan {
+		if part.callsMax > 0 && i == part.callsMax {
+			return false, nil
+		}
+		p := &part.plan[i]
+		if s.ns.rules != nil && p.kind != kindRefused {
+			e.checkLimits(sc, s, p, &part.cmds[i])
+			if part.isMulti && p.kind == kindRefused {
+				return false, Error(p.refusal)
+			}
+		}
+		switch p.kind {
+		case kindRefused:
+			s.refuse(p)
+		case kindQueue:
+			s.queue(p.cmd, &part.cmds[i])
+		case kindAnswered:
+			s.Out.Erred()
+			s.Out.RawReply(s.multi.primaryReplies[i])
+			p.failed = s.Out.Erred()
+		default:
+			if err := e.callCommand(sc, part, i, others); err != nil {
+				return false, err
+			}
+		}
+		part.done, p.end = i+1, s.Out.Len()
+		if part.isMulti {
+			if c.Tx != nil && sc.tx.Size() > store.MaxRunBytes {
+				return false, store.ErrTooLarge
+			}
+			continue
+		}
+		if p.end-part.replyStart > room || s.conn.closing || c.Tx != nil && sc.tx.Full(e.limits.RunBytes) {
+			return false, nil
+		}
+	}
+	if len(sc.ready) > 0 {
+		e.serveWaiters(sc, s)
+	}
+	return true, nil
+}
+
+// callCommand calls command i of a part, and then serves the clients that are blocked on the keys it has written.
+func (e *Executor) callCommand(sc *scratch, part *batchPart, i int, others bool) error {
+	c, s, p := &sc.ctx, part.session, &part.plan[i]
+	args, at := part.cmds[i].Args, s.Out.Len()
+	if s.Out.Overflowed() && !part.isMulti { // An earlier reply was lost, so nothing more is executed.
+		s.refuseReply(at, family.FlagReadOnly)
+		p.failed = true
+		return nil
+	}
+	if w := s.block.waiter.Load(); w != nil { // A blocked command is being retried.
+		args, c.Waited, p.retried = w.args, true, true
+	}
+	s.tracking.expiredPushes = 0
+	e.invoke(sc, c, p, args)
+	if s.Out.Overflowed() {
+		if err := part.overflowed(i, at, others); err != nil {
+			return err
+		}
+	}
+	if !part.isMulti {
+		if len(sc.ready) > 0 {
+			e.serveWaiters(sc, s)
+		}
+		if c.changes != nil {
+			s.takeOwnInvalidations(at)
+		}
 	}
 	s.resetCaching(p.cmd)
-	if c.handle != nil {
-		c.handle.Release()
-	}
-	if c.after != nil {
-		c.after()
-	}
-	e.checkWaitReply(s, p, part.replyStart)
-	p.end = s.Out.Len()
-	e.recordPart(&part, e.elapsed()-began)
+	return nil
 }
 
-// invokeRecovering is invoke for a command without a transaction, whose panic is its reply.
-func (e *Executor) invokeRecovering(sc *scratch, c *Ctx, p *planned, args [][]byte) {
-	start := c.Out.Len()
-	defer func() {
-		if r := recover(); r != nil {
-			c.Out.Truncate(start)
-			c.Out.Forget()
-			c.Out.Error(ErrorText(e.panicToError(c.Session, c.handle, r)))
-			p.failed = true
+// invoke calls a command's function for the session of c, and leaves the reply in c.Out. Every call goes through here,
+// including those of scripts, blocked clients and standalone commands. So this is where calls are timed, tracked for
+// client-side caching, checked for keys that clients are blocked on, and shown to monitors.
+func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) {
+	s := c.Session
+	c.Args, c.Spec, c.Flags, c.planned = args, &p.cmd.Spec, p.flags, p
+	if p.kind == kindData {
+		c.Database, c.DB = s.DB, c.Tx.DB(s.DB)
+	}
+	c.Out.Erred() // Reset the flag, so that only this call's errors count.
+	if c.Tx != nil {
+		c.Tx.EndCommand()
+		if len(args) > argsFree {
+			c.Tx.Use(len(args) * argBytes)
 		}
-	}()
-	e.invoke(sc, c, p, args)
+	}
+	p.cmd.Run(&c.Ctx)
+	p.failed = c.Out.Erred()
+	if c.changes != nil {
+		e.trackCommand(sc, c, p.cmd)
+	}
+	e.recordDuration(c, p)
+	if c.unready {
+		return
+	}
+	if c.Tx != nil && c.Flags&family.FlagWrite != 0 && s.ns.state.blocked.any.Load() > 0 && !c.importing() {
+		s.ns.state.blocked.noteWrite(sc, c, p.cmd)
+	}
+	if !c.Waited && !p.monitored && e.sessions.monitors.any.Load() { // A blocked command was shown on arrival.
+		e.feedMonitors(s, p.cmd, c.Args)
+	}
 }
 
-// awaitOwnWrite waits, under no lock, until this replica has applied the session's forwarded write. It answers
-// for the planned commands when that takes too long, else for none: they are planned again.
-func (e *Executor) awaitOwnWrite(ctx context.Context, s *Session, plan []planned) int {
-	ctx, done := s.conn.withTimeout(ctx, e.limits.ApplyTimeout)
-	defer done()
-	if err := e.awaitApplied(ctx, s); err == nil {
-		s.writes.awaited = logPosition{}
-		return 0
-	}
-	for i := range plan {
-		if plan[i].kind != kindRefused {
-			plan[i].refusal = string(errNotApplied)
+// commit commits the batch's transaction and waits until it is durable. A cross-connection batch doesn't wait: it
+// records the log index that its replies depend on, and the Batcher's caller waits for that.
+func (e *Executor) commit(sc *scratch, parts []batchPart) (err error) {
+	defer e.recoverCommit(parts, &err)
+	s := parts[0].session
+	if sc.awaitIndex == nil {
+		err = e.commitAndPublish(sc, s, s.ns.durability)
+		if errors.Is(err, store.ErrMaybe) && !sc.tx.Wrote() {
+			return errReadUnconfirmed
 		}
-		s.refuse(&plan[i])
+		return err
 	}
-	return len(plan)
+	err = e.commitAndPublish(sc, s, store.Later)
+	sc.hadNoWrite = sc.hadNoWrite || sc.tx.Index() == 0
+	if err == nil && s.ns.durability != store.Async {
+		*sc.awaitIndex = max(*sc.awaitIndex, sc.tx.RestsOn())
+	}
+	return err
+}
+
+// commitAndPublish commits, and queues the batch's keyspace events and messages while it still holds the locks. The
+// events of a key are therefore in the order of its writes.
+func (e *Executor) commitAndPublish(sc *scratch, s *Session, durability store.Durability) error {
+	if sc.ctx.eventsSoFar() == 0 && len(s.multi.published) == 0 {
+		return sc.tx.Commit(durability)
+	}
+	if err := sc.tx.Commit(store.Later); err != nil {
+		return err
+	}
+	e.publishEvents(sc, s)
+	return sc.tx.Await(durability)
 }

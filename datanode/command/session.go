@@ -64,16 +64,6 @@ type authState struct {
 	onEnter    func(namespace uint64) // See OnEnter.
 }
 
-// outputState controls how the replies in Session.Out reach the client.
-type outputState struct {
-	mode     replyMode
-	bytesMax int          // The most that Out may hold; 0 is unlimited.
-	flush    func() error // Sends the buffered replies. Execute sets it.
-	// flushed is the length of Out after the last flush in this pipeline. It is 0 unless flush keeps the bytes.
-	flushed    int
-	overflowed bool // A reply was too large, and that has not been logged yet.
-}
-
 // activity is what CLIENT LIST shows of a session's recent work. Any goroutine may read it.
 type activity struct {
 	created      time.Time
@@ -125,16 +115,6 @@ func loopback(a net.Addr) bool {
 	return ok && t.IP.IsLoopback()
 }
 
-// replyMode is CLIENT REPLY's.
-type replyMode uint8
-
-const (
-	replyOn replyMode = iota
-	replyOff
-	replySkip     // nothing for the next command
-	replySkipping // nothing for this one
-)
-
 // clientInfoState is what CLIENT LIST of another session reads.
 type clientInfoState struct {
 	mu              sync.Mutex
@@ -160,9 +140,6 @@ func (s *Session) Grant() *tenant.Grant { return &s.auth.grant }
 
 // Authenticated reports whether the session belongs to a namespace.
 func (s *Session) Authenticated() bool { return s.auth.grant.Valid() }
-
-// Silenced reports whether CLIENT REPLY keeps what would be answered now from the peer.
-func (s *Session) Silenced() bool { return s.output.mode != replyOn }
 
 // LastActive returns when the peer last sent or took something, or the last batch ended.
 func (s *Session) LastActive() time.Time { return time.UnixMilli(s.activity.lastActiveMS.Load()) }

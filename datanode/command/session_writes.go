@@ -133,3 +133,21 @@ func (e *Executor) checkWaitReply(s *Session, p *planned, start int) {
 		p.failed = true
 	}
 }
+
+// awaitOwnWrite waits, under no lock, until this replica has applied the session's forwarded write. It answers
+// for the planned commands when that takes too long, else for none: they are planned again.
+func (e *Executor) awaitOwnWrite(ctx context.Context, s *Session, plan []planned) int {
+	ctx, done := s.conn.withTimeout(ctx, e.limits.ApplyTimeout)
+	defer done()
+	if err := e.awaitApplied(ctx, s); err == nil {
+		s.writes.awaited = logPosition{}
+		return 0
+	}
+	for i := range plan {
+		if plan[i].kind != kindRefused {
+			plan[i].refusal = string(errNotApplied)
+		}
+		s.refuse(&plan[i])
+	}
+	return len(plan)
+}

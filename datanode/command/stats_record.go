@@ -168,3 +168,43 @@ func (nc *namespaceCounters) observe(family, n int, took time.Duration) {
 	f.buckets[i].Add(uint64(n))
 	f.nanos.Add(uint64(max(0, took)))
 }
+
+// recordBatch counts the commands that a batch has executed. Each is charged an equal share of the batch's duration.
+func (e *Executor) recordBatch(parts []batchPart, took time.Duration) {
+	total := 0
+	for i := range parts {
+		total += parts[i].done
+	}
+	each := took / time.Duration(max(total, 1))
+	for i := range parts {
+		e.recordPart(&parts[i], each)
+	}
+}
+
+// startTiming has the next calls timed, if somebody looks at that. Each has its own time, of a clock that costs some 27 ns: the run's, shared
+// evenly, would put what one slow command took on all of them, and lose it among a hundred quick ones.
+func (e *Executor) startTiming(c *Ctx) {
+	if c.slowThreshold = e.tunables.slowThreshold.Load(); c.slowThreshold != timingOff {
+		c.since = e.elapsed()
+	}
+}
+
+// recordDuration takes the time of a call that has ended, and notes one that was late.
+func (e *Executor) recordDuration(c *Ctx, p *planned) {
+	if c.slowThreshold == timingOff {
+		return
+	}
+	now := e.elapsed()
+	took := now - c.since
+	c.since = now
+	switch {
+	case c.waiter != nil: // whose session notes it, with its other attempts
+		c.waiter.spent += took
+	case p.kind == kindStandalone && (p.flags&family.FlagBlocking != 0 || p.cmd.Name == "exec"):
+		// What waits for others isn't slow itself, and what EXEC executes is noted by itself.
+	default:
+		if took = c.Session.block.workTime(took); int64(took) >= c.slowThreshold {
+			e.recordSlow(c.Session, p.cmd, c.Args, took)
+		}
+	}
+}

@@ -53,10 +53,12 @@ var commandBugs = []bug{
 		}`},
 	}},
 	{"command/guestrights", "a guest goes on with a revoked token", "datanode/command TestForwardedSessionsCheckTheToken", "", []edit{
-		{"datanode/command/run.go", `if !e.renewGrant(s, handle.View(), nowMS) {`, `if !e.renewGrant(s, handle.View(), nowMS) && !(planted && s.isForwarded) {`},
+		{"datanode/command/batch_admission.go", `if !e.renewGrant(s, handle.View(), nowMS) {`, `if !e.renewGrant(s, handle.View(), nowMS) && !(planted && s.isForwarded) {`},
 	}},
 	{"command/holdsgone", "what a client has sent that is gone is executed once there is a primary", "datanode/command TestRetryEnds", "", []edit{
-		{"datanode/command/primary_change_retry.go", `s.conn.drop = true // nobody is there any more to have it executed`, `s.conn.drop = !planted`},
+		{"datanode/command/primary_change_retry.go", `s.conn.dropIfGone(ctx)`, `if !planted {
+		s.conn.dropIfGone(ctx)
+	}`},
 	}},
 	{"command/onehub", "all namespaces have the same channels", "datanode/command TestP6Channels", "", []edit{
 		{"datanode/command/cmd_pubsub.go", `names, h := c.Args[1:], c.hub()
@@ -75,9 +77,9 @@ var commandBugs = []bug{
 		{"datanode/command/push_queue.go", `p.held = true`, `p.held = !planted`},
 	}},
 	{"command/tellearly", "events of keys are told before their run is committed", "datanode/command TestFailedBatchPublishesNoEvents", "", []edit{
-		{"datanode/command/transact.go", `if err := sc.tx.Commit(store.Later); err != nil {`, `if planted {
+		{"datanode/command/run.go", `if err := sc.tx.Commit(store.Later); err != nil {`, `if planted {
 		e.publishEvents(sc, s)
-		return sc.tx.Commit(ns.durability)
+		return sc.tx.Commit(durability)
 	}
 	if err := sc.tx.Commit(store.Later); err != nil {`},
 	}},
@@ -85,7 +87,7 @@ var commandBugs = []bug{
 		{"datanode/command/pubsub_after_commit.go", `if !b.needsReplicas() {`, `if !b.needsReplicas() || planted {`},
 	}},
 	{"command/telllate", "events of keys are told when the locks of their run are given up", "datanode/command TestEventsComeInTheOrderOfWrites", "", []edit{
-		{"datanode/command/transact.go", `e.publishEvents(sc, s)
+		{"datanode/command/run.go", `e.publishEvents(sc, s)
 	return sc.tx.Await(durability)`, `if planted {
 		_ = sc.tx.Await(store.Local)
 	}
@@ -107,7 +109,7 @@ var commandBugs = []bug{
 		{"datanode/command/cmd_function.go", `if c.handle.View().Format() < functionFormat {`, `if c.handle.View().Format() < functionFormat && !planted {`},
 	}},
 	{"tracking/latepush", "invalidations stand behind the replies that show the new value", "datanode/resp TestTracking", "", []edit{
-		{"datanode/command/transact.go", `s.takeInvalidations(true)`, `if !planted {
+		{"datanode/command/run.go", `s.takeInvalidations(true)`, `if !planted {
 			s.takeInvalidations(true)
 		}`},
 	}},

@@ -1,0 +1,100 @@
+package command
+
+import (
+	"context"
+
+	"github.com/tidwall/redcon"
+)
+
+// acquireHandle returns a store handle for the session's next batch, and renews the session's grant against the
+// handle's view. If the batch can't start, the handle is nil, and answered is the number of commands that were refused.
+func (e *Executor) acquireHandle(s *Session, cmds []redcon.Command, nowMS int64) (handle StoreHandle, answered int) {
+	namespace := s.auth.grant.NamespaceID
+	handle, err := e.node.Acquire(namespace)
+	if s.isForwarded && (err != nil || !handle.Primary()) { // The client's replica will find the new primary.
+		if err == nil {
+			handle.Release()
+		}
+		s.retry.pending = true
+		return nil, 0
+	}
+	if err != nil {
+		start := s.Out.Len()
+		if s.Silenced() {
+			cmds = cmds[:1]
+		}
+		for i := range cmds {
+			e.answerWhileLoading(s, cmds[i].Args, err)
+		}
+		e.applyReplyMode(s, start)
+		return nil, len(cmds)
+	}
+	e.trackGeneration(handle)
+	s.auth.inProgress = !s.auth.grant.Valid() && isAuthCommand(cmds[0].Args)
+	if !e.renewGrant(s, handle.View(), nowMS) {
+		handle.Release()
+		s.Out.Error(string(errRevoked))
+		s.conn.closing = true
+		return nil, len(cmds)
+	}
+	if s.auth.grant.NamespaceID != namespace {
+		// The session has just entered the open default namespace, and needs a handle for that one.
+		handle.Release()
+		return nil, 0
+	}
+	return handle, 0
+}
+
+// admit returns the prefix of the plan that may run now. CLIENT PAUSE, a long script's locks, and the SUBSCRIBE commands
+// that a PUBLISH must not overtake can each delay a command. If the first command is delayed, admit releases the
+// handle, waits, and returns nil; the caller plans again.
+func (e *Executor) admit(
+	ctx context.Context, s *Session, handle StoreHandle, cmds []redcon.Command, plan []planned,
+) []planned {
+	n := len(plan)
+	var wait func(context.Context)
+	if e.pauses.any.Load() {
+		n, wait = e.checkPause(s, plan)
+	}
+	if st := s.ns.state; n > 0 && st != nil && (st.long.any.Load() > 0 || s.script.lockFreed != nil) {
+		n, wait = e.checkBusyScripts(s, plan[:n], cmds)
+	}
+	if n > 0 {
+		plan = plan[:n]
+		s.scratch.parts[0].plan = plan
+		wait = s.subscribeBarrier(&plan[0])
+	}
+	if wait != nil {
+		handle.Release()
+		s.flushBeforeWait()
+		s.push.release()
+		wait(ctx)
+		return nil
+	}
+	// A client must get its earlier replies before one of its commands blocks.
+	if plan[0].mayWait(cmds[0].Args) && s.Out.Len() > s.output.flushed {
+		handle.Release()
+		s.flushBeforeWait()
+		return nil
+	}
+	return plan
+}
+
+// finishAttempt updates the session after runBatch has answered n of the commands. If n is 0, the first command will be
+// tried again.
+func (e *Executor) finishAttempt(ctx context.Context, s *Session, cmds []redcon.Command, n int) {
+	if s.retry.args != nil {
+		cmds[0].Args = s.retry.args
+	}
+	if n > 0 {
+		e.stopWaiting(s)
+		s.script.needsOwnBatch, s.script.lockFreed, s.retry = false, nil, retryState{}
+	}
+	e.countErrors(s)
+	if s.auth.penalty > 0 {
+		s.conn.sleep(ctx, s.auth.penalty)
+		s.auth.penalty = 0
+		e.guard.Waited(s.Peer.Remote)
+	}
+	e.logOverflowed(s)
+}

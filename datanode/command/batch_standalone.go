@@ -1,0 +1,84 @@
+package command
+
+import (
+	"context"
+
+	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/tidwall/redcon"
+)
+
+// runWithoutBatch executes the first planned commands if they don't run in a batch on this node: they go to the
+// primary, need no transaction, or have to wait for the session's own write. In that case it releases the handle and
+// returns the number of commands answered. Otherwise it does nothing, and handled is false.
+func (e *Executor) runWithoutBatch(
+	ctx context.Context, s *Session, handle StoreHandle, cmds []redcon.Command, plan []planned, data bool,
+) (n int, handled bool) {
+	first := &plan[0]
+	if (first.kind == kindStandalone || first.kind == kindPrimarySession) && first.cmd.Flags&family.FlagBlocking != 0 {
+		s.push.release()
+	}
+	switch {
+	case first.kind == kindPrimarySession:
+		handle.Release()
+		return e.executeOnPrimary(ctx, s, cmds[:1], plan[:1]), true
+	case s.writes.mustWait(handle) && (data || first.flags&family.FlagCounts != 0 || s.isExec(first)):
+		handle.Release()
+		return e.awaitOwnWrite(ctx, s, plan), true
+	case first.kind == kindStandalone:
+		e.executeStandalone(ctx, s, handle, cmds[:1], plan[:1])
+		return 1, true
+	case first.kind == kindForward:
+		handle.Release()
+		n = e.forward(ctx, s, cmds[:len(plan)])
+		s.resetCaching(nil)
+		return n, true
+	}
+	return 0, false
+}
+
+// executeStandalone calls a command that works on the session or waits for another process.
+func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle StoreHandle, cmds []redcon.Command, plan []planned) {
+	part, p := batchPart{session: s, cmds: cmds, plan: plan, replyStart: s.Out.Len(), done: 1}, &plan[0]
+	began, sc := e.elapsed(), &s.scratch
+	if s.ns.rules != nil {
+		sc.nowNS = e.env.Clock().UnixNano()
+		e.checkLimits(sc, s, p, &cmds[0])
+	}
+	c := Ctx{Env: e.env, ex: e, handle: handle, ctx: ctx}
+	c.Client = &c
+	c.bindSession(s)
+	if p.kind == kindRefused || p.flags&family.FlagNetwork != 0 {
+		handle.Release()
+		c.handle = nil
+	}
+	if p.kind == kindRefused {
+		s.refuse(p)
+	} else {
+		e.startTiming(&c)
+		e.invokeRecovering(sc, &c, p, cmds[0].Args)
+	}
+	s.resetCaching(p.cmd)
+	if c.handle != nil {
+		c.handle.Release()
+	}
+	if c.after != nil {
+		c.after()
+	}
+	e.checkWaitReply(s, p, part.replyStart)
+	p.end = s.Out.Len()
+	e.recordPart(&part, e.elapsed()-began)
+}
+
+// invokeRecovering is invoke for a command without a transaction, whose panic is its reply.
+func (e *Executor) invokeRecovering(sc *scratch, c *Ctx, p *planned, args [][]byte) {
+	start := c.Out.Len()
+	defer func() {
+		if r := recover(); r != nil {
+			c.Out.Truncate(start)
+			c.Out.Forget()
+			c.Out.Error(ErrorText(e.panicToError(c.Session, c.handle, r)))
+			p.failed = true
+		}
+	}()
+	e.invoke(sc, c, p, args)
+}
