@@ -1,10 +1,10 @@
 package command
 
 import (
-	"bytes"
-	"strconv"
+	"math"
 
 	"github.com/atolldb/atoll/datanode/command/family"
+	"github.com/atolldb/atoll/internal/respclient"
 )
 
 // lookupCommand returns the command that the words name, nil if there is none.
@@ -67,7 +67,7 @@ func (e *Executor) queuedForPrimary(s *Session, sources *scriptSources) (calls [
 func (e *Executor) finishForwardedExec(s *Session, exec *planned, resp []byte) {
 	defer s.discardMulti()
 	t := &s.multi
-	replies, ok := elements(resp)
+	replies, ok := arrayElements(resp)
 	if !ok { // an error, or nothing, since a key has changed
 		s.Out.RawReply(resp)
 		return
@@ -104,67 +104,18 @@ func (e *Executor) finishForwardedExec(s *Session, exec *planned, resp []byte) {
 	e.executeMulti(s, handle)
 }
 
-// elements returns the elements of an array as RESP. ok is false for anything else, also for the null array.
-func elements(resp []byte) (list [][]byte, ok bool) {
-	if len(resp) == 0 || resp[0] != '*' {
+// arrayElements splits a RESP array into its encoded elements. ok is false for any other reply, including the null array.
+func arrayElements(resp []byte) (list [][]byte, ok bool) {
+	array, size := respclient.Next(resp)
+	if size <= 0 || array.Kind != '*' || array.N < 0 {
 		return nil, false
 	}
-	n, rest, ok := header(resp)
-	if !ok || n < 0 {
-		return nil, false
-	}
-	for range n {
-		end := valueEnd(rest)
-		if end < 0 {
+	rest := resp[size:]
+	for range array.N {
+		if size = respclient.Length(rest, math.MaxInt); size <= 0 {
 			return nil, false
 		}
-		list, rest = append(list, rest[:end]), rest[end:]
+		list, rest = append(list, rest[:size]), rest[size:]
 	}
 	return list, len(rest) == 0
-}
-
-// header reads the number of a value's first line, and returns what is behind it.
-func header(resp []byte) (n int, rest []byte, ok bool) {
-	end := bytes.IndexByte(resp, '\n')
-	if end < 2 {
-		return 0, nil, false
-	}
-	n, err := strconv.Atoi(string(resp[1 : end-1]))
-	return n, resp[end+1:], err == nil
-}
-
-// valueEnd returns where the first value of resp ends, -1 if it doesn't.
-func valueEnd(resp []byte) int {
-	at := 0
-	for open := 1; open > 0; open-- {
-		line := bytes.IndexByte(resp[at:], '\n')
-		if line < 2 {
-			return -1
-		}
-		kind, here := resp[at], resp[at:]
-		at += line + 1
-		switch kind {
-		case '$', '=', '!', '*', '~', '>', '%', '|':
-		default:
-			continue
-		}
-		n, _, ok := header(here)
-		switch {
-		case !ok:
-			return -1
-		case n < 0:
-		case kind == '$' || kind == '=' || kind == '!':
-			at += n + 2
-		case kind == '%':
-			open += 2 * n
-		case kind == '|':
-			open += 2*n + 1 // and the value that the attributes are of
-		default:
-			open += n
-		}
-		if at > len(resp) {
-			return -1
-		}
-	}
-	return at
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/family"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -33,7 +34,7 @@ type retryState struct {
 	pending   bool        // nothing has happened: it is to be tried again
 	refusedBy primaryTerm // by whom
 	since     time.Time   // when it was refused first
-	backoff   time.Duration
+	backoff   retry.Backoff
 	// blockedSince is since when the command has waited for other clients, and args are its words with what $ stood for then.
 	blockedSince time.Time
 	args         [][]byte
@@ -141,8 +142,9 @@ func (e *Executor) awaitRetry(ctx context.Context, s *Session) {
 	if s.block.onWait != nil {
 		defer s.block.onWait()()
 	}
-	t.backoff = min(max(2*t.backoff, retryBackoffMin), retryBackoffMax)
-	again, until := e.env.Clock().Add(t.backoff), t.since.Add(e.limits.HoldTimeout)
+	t.backoff.Min, t.backoff.Max = retryBackoffMin, retryBackoffMax
+	delay := t.backoff.Next()
+	again, until := e.env.Clock().Add(delay), t.since.Add(e.limits.HoldTimeout)
 	for !s.conn.closed.Load() && !s.conn.hurried.Load() && ctx.Err() == nil {
 		viewed := e.node.Changed()
 		goes, other := e.canRetry(s, again)
@@ -150,7 +152,7 @@ func (e *Executor) awaitRetry(ctx context.Context, s *Session) {
 		if goes || left <= 0 {
 			return
 		}
-		s.conn.waitFor(ctx, min(left, t.backoff), viewed, other)
+		s.conn.waitFor(ctx, min(left, delay), viewed, other)
 	}
 	s.conn.dropIfGone(ctx)
 }

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
@@ -37,10 +38,8 @@ func (e *Executor) survivesEpochChange(ctx context.Context, p pendingEntry, dead
 		if acknowledged, decided := e.checkPending(p); decided || !e.env.Clock().Before(deadline) {
 			return acknowledged
 		}
-		select {
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, retryBackoffMin) {
 			return false
-		case <-time.After(retryBackoffMin):
 		}
 	}
 }

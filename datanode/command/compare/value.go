@@ -5,10 +5,11 @@ package compare
 import (
 	"bufio"
 	"fmt"
-	"io"
+	"math"
 	"slices"
-	"strconv"
 	"strings"
+
+	"github.com/atolldb/atoll/internal/respclient"
 )
 
 // Value is one RESP value. Kind is its first byte; '_' also stands for the absent values of RESP2.
@@ -20,50 +21,10 @@ type Value struct {
 
 // Read reads one value.
 func Read(r *bufio.Reader) (Value, error) {
-	line, err := r.ReadString('\n')
-	if err != nil {
-		return Value{}, err
-	}
-	if len(line) < 3 || !strings.HasSuffix(line, "\r\n") {
-		return Value{}, fmt.Errorf("malformed line %q", line)
-	}
-	v := Value{Kind: line[0], Text: line[1 : len(line)-2]}
-	switch v.Kind {
-	case '+', '-', ':', ',', '#', '(':
-		return v, nil
-	case '_':
-		return Value{Kind: '_'}, nil
-	case '$', '=', '*', '~', '%', '>':
-	default:
-		return Value{}, fmt.Errorf("unknown kind in %q", line)
-	}
-	n, err := strconv.Atoi(v.Text)
-	if err != nil {
-		return Value{}, fmt.Errorf("length: %w", err)
-	}
-	if n < 0 {
-		return Value{Kind: '_'}, nil
-	}
-	v.Text = ""
-	if v.Kind == '$' || v.Kind == '=' {
-		b := make([]byte, n+2)
-		if _, err := io.ReadFull(r, b); err != nil {
-			return Value{}, err
-		}
-		v.Text = string(b[:n])
-		return v, nil
-	}
-	if v.Kind == '%' {
-		n *= 2
-	}
-	for range n {
-		e, err := Read(r)
-		if err != nil {
-			return Value{}, err
-		}
-		v.List = append(v.List, e)
-	}
-	return v, nil
+	unlimited := respclient.Limits{BulkBytes: math.MaxInt, Items: math.MaxInt, Depth: math.MaxInt}
+	return respclient.Read(r, unlimited, func(kind byte, text []byte, items []Value) (Value, error) {
+		return Value{kind, string(text), items}, nil
+	})
 }
 
 // String renders a value on one or more lines, so that every difference in RESP shows.
