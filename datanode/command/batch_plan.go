@@ -37,7 +37,7 @@ const (
 
 // planned sends the candidate through the gates, and says how its command is to run. In a transaction that executes, all run in its run.
 func (c *candidate) planned(st *store.Store) planned {
-	p := planned{refusal: c.ex.checkGates(c), cmd: c.cmd}
+	p := planned{refusal: c.ex.runPrechecks(c), cmd: c.cmd}
 	if p.refusal != "" {
 		return p // a kindRefused
 	}

@@ -303,22 +303,22 @@ type applier struct {
 // apply returns the error that a command was answered with.
 func (a *applier) apply(args [][]byte) (refusal string) {
 	c := &a.ctx
-	gate := &c.scratch.candidate
-	*gate = candidate{ex: c.ex, session: c.Session, args: args, primary: true}
-	defer func() { *gate = candidate{} }()
+	cand := &c.scratch.candidate
+	*cand = candidate{ex: c.ex, session: c.Session, args: args, primary: true}
+	defer func() { *cand = candidate{} }()
 	a.executed = false
 	for _, check := range [...]func(*candidate) string{checkKnown, checkArity, checkScope, checkNames, checkDatabases} {
-		if refusal := check(gate); refusal != "" {
+		if refusal := check(cand); refusal != "" {
 			return refusal
 		}
 	}
-	cmd := gate.cmd
+	cmd := cand.cmd
 	if !cmd.usesStore() || strings.HasPrefix(cmd.full, importPrefix) || cmd.Flags&(family.FlagWrite|family.FlagScript|family.FlagNotes) == 0 {
 		return "ERR '" + cmd.full + "' is no command of a source's stream"
 	}
-	p := planned{cmd: cmd, flags: gate.flags(c.handle.Store()) | family.FlagWrite | family.FlagExclusive, kind: kindData}
+	p := planned{cmd: cmd, flags: cand.flags(c.handle.Store()) | family.FlagWrite | family.FlagExclusive, kind: kindData}
 	if cmd.Flags&family.FlagScript != 0 {
-		gate.prepare(&p)
+		cand.prepare(&p)
 	}
 	if c.Session.ns.rules != nil {
 		c.ex.checkLimits(c.scratch, c.Session, &p, &redcon.Command{Args: args})

@@ -191,7 +191,7 @@ func (e *Executor) answerWhileLoading(s *Session, args [][]byte, why error) {
 		p.cmd = find(e.table.byName, args[0])
 	}
 	switch {
-	case !s.multi.open && is(args[0], "multi") && s.auth.grant.Valid() && e.checkGates(&candidate{ex: e, session: s, args: args}) == "":
+	case !s.multi.open && is(args[0], "multi") && s.auth.grant.Valid() && e.runPrechecks(&candidate{ex: e, session: s, args: args}) == "":
 		s.beginMulti()
 	case s.multi.open && is(args[0], "discard") && len(args) == 1:
 		s.discardMulti()

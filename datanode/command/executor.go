@@ -22,7 +22,7 @@ type Executor struct {
 	env               *Env
 	limits            Limits
 	log               *slog.Logger
-	gates             []gate
+	prechecks         []precheck
 	guard             *guess.Guard
 	flushes           flushes
 	exports           exports
@@ -118,7 +118,7 @@ func NewExecutor(c Config) *Executor {
 		node: c.Node, table: NewTable(c.Specs), sessions: c.Sessions, env: c.Env, limits: *l,
 		log: c.Log, version: c.Version, shutdown: c.Shutdown, started: c.Env.Clock(), budget: budget.New(l.BudgetBytes),
 	}
-	e.gates, e.guard, e.flushes = gates(), guess.NewGuard(), newFlushes()
+	e.prechecks, e.guard, e.flushes = prechecks(), guess.NewGuard(), newFlushes()
 	e.scripts = script.NewEngine(l.ScriptBytes, c.Yield)
 	for i := range e.publishQueues {
 		e.publishQueues[i].ready = make(chan struct{}, 1)

@@ -7,9 +7,9 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// gate is one condition that a command must meet before it runs. check returns the refusal, empty to
+// precheck is one condition that a command must meet before it runs. check returns the refusal, empty to
 // let it through. Before any gate, a node without a view or data has refused with LOADING.
-type gate struct {
+type precheck struct {
 	name  string
 	check func(*candidate) string
 }
@@ -38,9 +38,9 @@ func storeWriteRefusal(st *store.Store) Error {
 	return ""
 }
 
-// gates returns the gates in their order. The order of the first four is Redis'.
-func gates() []gate {
-	return []gate{
+// prechecks returns the gates in their order. The order of the first four is Redis'.
+func prechecks() []precheck {
+	return []precheck{
 		{"port", checkPort},
 		{"known", checkKnown},
 		{"arity", checkArity},
@@ -58,10 +58,10 @@ func gates() []gate {
 	}
 }
 
-// checkGates sends c through every gate.
-func (e *Executor) checkGates(c *candidate) string {
-	for i := range e.gates {
-		if refusal := e.gates[i].check(c); refusal != "" {
+// runPrechecks sends c through every gate.
+func (e *Executor) runPrechecks(c *candidate) string {
+	for i := range e.prechecks {
+		if refusal := e.prechecks[i].check(c); refusal != "" {
 			return refusal
 		}
 	}

@@ -165,7 +165,7 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	}()
 	c, p := &h.ctx, &h.call
 	s := c.Session
-	if refusal := h.checkGates(args); refusal != "" {
+	if refusal := h.runPrechecks(args); refusal != "" {
 		out.Error(string(refusal))
 		if p.cmd != nil {
 			c.ex.countRejected(s, p.cmd, 1)
@@ -207,20 +207,20 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 	return nil
 }
 
-// checkGates sends a command through the gates, with a script's refusals.
-func (h *scriptCall) checkGates(args [][]byte) Error {
+// runPrechecks sends a command through the gates, with a script's refusals.
+func (h *scriptCall) runPrechecks(args [][]byte) Error {
 	c := &h.ctx
-	gate := &c.scratch.candidate
-	*gate = candidate{ex: c.ex, session: c.Session, args: args, primary: c.handle.Primary()}
-	defer func() { *gate = candidate{} }()
+	cand := &c.scratch.candidate
+	*cand = candidate{ex: c.ex, session: c.Session, args: args, primary: c.handle.Primary()}
+	defer func() { *cand = candidate{} }()
 	h.call = planned{}
-	if checkKnown(gate) != "" || gate.cmd.subs != nil && len(args) > 1 && gate.cmd.ArityOK(len(args)) {
+	if checkKnown(cand) != "" || cand.cmd.subs != nil && len(args) > 1 && cand.cmd.ArityOK(len(args)) {
 		return errScriptUnknown
 	}
-	cmd := gate.cmd
+	cmd := cand.cmd
 	h.call.cmd = cmd
 	switch {
-	case checkArity(gate) != "":
+	case checkArity(cand) != "":
 		return errScriptArity
 	case cmd.Flags&family.FlagNoScript != 0, cmd.Flags&(family.FlagNetwork|family.FlagBlocking) == family.FlagNetwork: // WAIT only counts here
 		return errScriptCommand
@@ -228,7 +228,7 @@ func (h *scriptCall) checkGates(args [][]byte) Error {
 		return Error("ERR " + printable(args[0], 128) + " command is not allowed with BLOCK option from scripts")
 	}
 	for _, check := range [...]func(*candidate) string{checkScope, checkRole} {
-		if refusal := check(gate); refusal != "" {
+		if refusal := check(cand); refusal != "" {
 			return "ERR ACL failure in script: " + Error(strings.TrimPrefix(strings.TrimPrefix(refusal, "NOPERM "), "ERR "))
 		}
 	}
@@ -242,11 +242,11 @@ func (h *scriptCall) checkGates(args [][]byte) Error {
 		return errReadOnly
 	}
 	for _, check := range [...]func(*candidate) string{checkNames, checkDatabases} {
-		if refusal := check(gate); refusal != "" {
+		if refusal := check(cand); refusal != "" {
 			return Error(refusal)
 		}
 	}
-	h.call.flags = gate.flags(c.handle.Store())
+	h.call.flags = cand.flags(c.handle.Store())
 	if !h.writes {
 		h.call.flags &^= family.FlagWrite // which notes may have
 	}
@@ -305,11 +305,11 @@ func (h *scriptCall) holdsLocks(args [][]byte) bool {
 
 // Allows is redis.acl_check_cmd.
 func (h *scriptCall) Allows(args [][]byte) (allowed, known bool) {
-	gate := candidate{ex: h.ctx.ex, session: h.ctx.Session, args: args}
-	if checkKnown(&gate) != "" {
+	cand := candidate{ex: h.ctx.ex, session: h.ctx.Session, args: args}
+	if checkKnown(&cand) != "" {
 		return false, false
 	}
-	return checkScope(&gate) == "" && checkRole(&gate) == "", true
+	return checkScope(&cand) == "" && checkRole(&cand) == "", true
 }
 
 // scriptLines is how many lines a second the scripts of a namespace may write to the node's log.
