@@ -64,7 +64,7 @@ func (c *candidate) planned(st *store.Store) planned {
 
 // plan passes the first commands through the gates, until one that can't join the run or a limit, and appends what is
 // to be done with them to dst, most at most.
-func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHandle, cmds []redcon.Command, most int) []planned {
+func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHandle, cmds []redcon.Command, limit int) []planned {
 	bytes, primary, unfit := 0, handle.Primary(), storeWriteRefusal(handle.Store())
 	for i := range cmds {
 		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: handle.Store(), primary: primary, writeRefusal: unfit}
@@ -80,7 +80,7 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 		}
 		dst = append(dst, p)
 		bytes += len(cmds[i].Raw)
-		if alone || p.mayWait(cmds[i].Args) || len(dst) >= most || bytes >= e.limits.RunBytes || s.output.mode == replySkipping {
+		if alone || p.mayWait(cmds[i].Args) || len(dst) >= limit || bytes >= e.limits.RunBytes || s.output.mode == replySkipping {
 			break
 		}
 	}

@@ -146,7 +146,7 @@ func (c *Ctx) Block(on family.On) {
 		s.block.waiting = true
 		s.block.waiter.Load().resumeWaiting()
 	default:
-		c.Tx.Use(len(on.Keys) * waiterFrame) // while it waits, this counts for the session's buffers
+		c.Tx.Use(len(on.Keys) * waiterOverhead) // while it waits, this counts for the session's buffers
 		w := &waiter{
 			in: &s.ns.state.blocked, session: s, cmd: find(c.ex.table.byName, c.Args[0]), args: c.Args, on: on,
 			signal: make(chan struct{}, 1),
@@ -161,7 +161,7 @@ func (c *Ctx) Block(on family.On) {
 				w.places[k] = nil
 				w.keys = append(w.keys, k)
 			}
-			w.bytes += len(key) + waiterFrame
+			w.bytes += len(key) + waiterOverhead
 		}
 		for _, key := range on.Also {
 			w.also = append(w.also, dbKey{s.DB, string(key)})
@@ -444,8 +444,8 @@ func (b *blockedClients) lockDestinations(sc *scratch, parts []batchPart) {
 const (
 	// coverMax is how many waiters a run plans locks for; others that need some try by themselves.
 	coverMax = 64
-	// waiterFrame is what a key takes that is waited for beside its bytes, about.
-	waiterFrame = 256
+	// waiterOverhead is what a key takes that is waited for beside its bytes, about.
+	waiterOverhead = 256
 	// waiterLarge is from where on a waiter has its memory counted, in bytes.
 	waiterLarge = 64 << 10
 )

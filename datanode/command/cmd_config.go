@@ -33,17 +33,17 @@ type ConnLimits struct {
 	MaxClients  atomic.Int64
 	MemoryBytes atomic.Int64 // of all clients' buffers
 	IdleNanos   atomic.Int64 // 0: no limit
-	memoryMost  int64        // that MemoryBytes had at the start
-	clientsMost int64        // that the process has files for; 0: as many as may be
+	memoryMax   int64        // that MemoryBytes had at the start
+	clientsMax  int64        // that the process has files for; 0: as many as may be
 }
 
-// Begin sets what holds until CONFIG SET, before any connection. The process may not open more than clientsMost
+// Begin sets what holds until CONFIG SET, before any connection. The process may not open more than clientsMax
 // connections; 0 is no bound. The bound of the process's memory counts on MemoryBytes growing no more.
 func (e *ConnLimits) Begin(maxClients, memoryBytes int, idle time.Duration, clientsMost int) {
 	e.MaxClients.Store(int64(maxClients))
 	e.MemoryBytes.Store(int64(memoryBytes))
 	e.IdleNanos.Store(int64(idle))
-	e.memoryMost, e.clientsMost = int64(memoryBytes), int64(clientsMost)
+	e.memoryMax, e.clientsMax = int64(memoryBytes), int64(clientsMost)
 }
 
 // Edge returns the limits of connections.
@@ -89,10 +89,10 @@ func nanoseconds(n int64, unit time.Duration) int64 {
 
 // tunable is one of them, by Redis' name.
 type tunable struct {
-	name        string
-	least, most int64 // in units
-	unit        int64 // of value
-	value       *atomic.Int64
+	name     string
+	min, max int64 // in units
+	unit     int64 // of value
+	value    *atomic.Int64
 	// read, unless nil, is how a value is read that isn't a plain integer.
 	read func([]byte) (v int64, refusal string)
 	// refuse, unless nil, refuses a value within the bounds.
@@ -104,15 +104,15 @@ func (t *tunables) list() []tunable {
 	const unbounded = math.MaxInt64
 	e := &t.edge
 	return []tunable{
-		{name: "busy-reply-threshold", most: unbounded, unit: 1, value: &t.busyMS},
-		{name: "latency-monitor-threshold", most: unbounded, unit: 1, value: &t.latencyMS},
-		{name: "lua-time-limit", most: unbounded, unit: 1, value: &t.busyMS},
-		{name: "maxclients", least: 1, most: math.MaxUint32, unit: 1, value: &e.MaxClients, refuse: e.tooManyClients},
-		{name: "maxmemory-clients", least: min(memoryLeast, e.memoryMost), most: e.memoryMost, unit: 1, value: &e.MemoryBytes, read: parseMemory},
-		{name: "slowlog-log-slower-than", least: -1, most: unbounded, unit: 1, value: &t.slowMicros},
-		{name: "slowlog-max-len", most: unbounded, unit: 1, value: &t.slowLen},
-		{name: "tracking-table-max-keys", most: unbounded, unit: 1, value: t.tracked},
-		{name: "timeout", most: math.MaxInt32, unit: int64(time.Second), value: &e.IdleNanos},
+		{name: "busy-reply-threshold", max: unbounded, unit: 1, value: &t.busyMS},
+		{name: "latency-monitor-threshold", max: unbounded, unit: 1, value: &t.latencyMS},
+		{name: "lua-time-limit", max: unbounded, unit: 1, value: &t.busyMS},
+		{name: "maxclients", min: 1, max: math.MaxUint32, unit: 1, value: &e.MaxClients, refuse: e.tooManyClients},
+		{name: "maxmemory-clients", min: min(memoryLeast, e.memoryMax), max: e.memoryMax, unit: 1, value: &e.MemoryBytes, read: parseMemory},
+		{name: "slowlog-log-slower-than", min: -1, max: unbounded, unit: 1, value: &t.slowMicros},
+		{name: "slowlog-max-len", max: unbounded, unit: 1, value: &t.slowLen},
+		{name: "tracking-table-max-keys", max: unbounded, unit: 1, value: t.tracked},
+		{name: "timeout", max: math.MaxInt32, unit: int64(time.Second), value: &e.IdleNanos},
 	}
 }
 
@@ -121,10 +121,10 @@ func (k *tunable) String() string { return strconv.FormatInt(k.value.Load()/k.un
 
 // tooManyClients refuses more clients than the process may open files for.
 func (e *ConnLimits) tooManyClients(n int64) string {
-	if e.clientsMost == 0 || n <= e.clientsMost {
+	if e.clientsMax == 0 || n <= e.clientsMax {
 		return ""
 	}
-	return "The operating system is not able to handle the specified number of clients, try with " + strconv.FormatInt(e.clientsMost, 10)
+	return "The operating system is not able to handle the specified number of clients, try with " + strconv.FormatInt(e.clientsMax, 10)
 }
 
 // parse reads a value, or tells in Redis' words what is wrong with it.
@@ -136,8 +136,8 @@ func (k *tunable) parse(b []byte) (v int64, refusal string) {
 	if v, refusal = read(b); refusal != "" {
 		return 0, refusal
 	}
-	if v < k.least || v > k.most {
-		return 0, "argument must be between " + strconv.FormatInt(k.least, 10) + " and " + strconv.FormatInt(k.most, 10) + " inclusive"
+	if v < k.min || v > k.max {
+		return 0, "argument must be between " + strconv.FormatInt(k.min, 10) + " and " + strconv.FormatInt(k.max, 10) + " inclusive"
 	}
 	if k.refuse != nil {
 		refusal = k.refuse(v)

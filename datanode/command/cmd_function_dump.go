@@ -97,7 +97,7 @@ func (c *Ctx) admitDump(dump []byte) error {
 	if count > script.FunctionsMax { // each library has a function
 		return script.ErrFunctions
 	}
-	if most := c.Session.ns.rules.valueMax(); most > 0 && int64(largest) > most {
+	if limit := c.Session.ns.rules.valueMax(); limit > 0 && int64(largest) > limit {
 		c.Limited++
 		return family.ErrLimitValue
 	}

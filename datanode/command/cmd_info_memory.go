@@ -69,7 +69,7 @@ func infoScripts(w *infoWriter) {
 
 // residentMemory returns how much of the process is in memory, and how much that was at most; both are what is used where the
 // system doesn't tell.
-func residentMemory(used int64) (now, most int64) {
+func residentMemory(used int64) (now, limit int64) {
 	now = used
 	if b, err := os.ReadFile("/proc/self/statm"); err == nil {
 		if words := bytes.Fields(b); len(words) > 1 {
@@ -78,12 +78,12 @@ func residentMemory(used int64) (now, most int64) {
 			}
 		}
 	}
-	most = max(now, used)
+	limit = max(now, used)
 	var u syscall.Rusage
 	if runtime.GOOS == "linux" && syscall.Getrusage(syscall.RUSAGE_SELF, &u) == nil {
-		most = max(most, u.Maxrss<<10)
+		limit = max(limit, u.Maxrss<<10)
 	}
-	return now, most
+	return now, limit
 }
 
 // systemMemory is the machine's, 0 where it doesn't tell.

@@ -22,7 +22,7 @@ type latencySample struct{ at, ms int64 }
 // latencyEvent is what one kind of event has seen, oldest first.
 type latencyEvent struct {
 	samples []latencySample
-	most    int64 // ms, since the last reset
+	max     int64 // ms, since the last reset
 }
 
 // latencies are the latency events of a node's namespaces, and, as operators', of the whole node.
@@ -54,7 +54,7 @@ func (e *latencyEvent) with(at, ms int64) *latencyEvent {
 	if e == nil {
 		e = new(latencyEvent)
 	}
-	e.most = max(e.most, ms)
+	e.max = max(e.max, ms)
 	if n := len(e.samples); n > 0 && e.samples[n-1].at == at {
 		e.samples[n-1].ms = max(e.samples[n-1].ms, ms)
 		return e
@@ -96,7 +96,7 @@ func (l *latencies) list(part uint64) []namedEvent {
 	defer l.mu.Unlock()
 	list := make([]namedEvent, 0, 2)
 	for name, e := range l.parts[part] {
-		list = append(list, namedEvent{name, latencyEvent{slices.Clone(e.samples), e.most}})
+		list = append(list, namedEvent{name, latencyEvent{slices.Clone(e.samples), e.max}})
 	}
 	slices.SortFunc(list, func(a, b namedEvent) int { return cmp.Compare(a.name, b.name) })
 	return list
@@ -169,7 +169,7 @@ func latencyLatest(c *Ctx) {
 		c.Out.BulkString(e.name)
 		c.Out.Int(last.at)
 		c.Out.Int(last.ms)
-		c.Out.Int(e.most)
+		c.Out.Int(e.max)
 	}
 }
 
@@ -191,7 +191,7 @@ func latencyGraph(c *Ctx) {
 		low, high = min(low, s.ms), max(high, s.ms)
 	}
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s - high %d ms, low %d ms (all time high %d ms)\n%s\n", c.Arg(2), high, low, e.most, strings.Repeat("-", 80))
+	fmt.Fprintf(&b, "%s - high %d ms, low %d ms (all time high %d ms)\n%s\n", c.Arg(2), high, low, e.max, strings.Repeat("-", 80))
 	shown := e.samples[max(0, len(e.samples)-80):]
 	const marks = "_o#"
 	for row := graphRows - 1; row >= 0; row-- {
@@ -234,7 +234,7 @@ func latencyDoctor(c *Ctx) {
 			sum, low = sum+s.ms, min(low, s.ms)
 		}
 		fmt.Fprintf(&b, "%s: %d latency spikes (average %d ms, least %d ms). Worst all time event %d ms.\n",
-			e.name, len(e.samples), sum/int64(len(e.samples)), low, e.most)
+			e.name, len(e.samples), sum/int64(len(e.samples)), low, e.max)
 	}
 	b.WriteString("SLOWLOG GET shows which commands are slow.\n")
 	c.Out.Verbatim("txt", b.String())

@@ -161,7 +161,7 @@ type scriptTrace struct {
 func (t *scriptTrace) add(c *Ctx, cmd *command, args [][]byte) {
 	if m, shown := c.ex.monitored(c.Session, cmd, args); shown {
 		t.lines = append(t.lines, m)
-		t.bytes += len(m.args) + messageFrame
+		t.bytes += len(m.args) + messageOverhead
 	}
 	if t.bytes > monitorLineMax {
 		t.flush(c)

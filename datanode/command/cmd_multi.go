@@ -70,8 +70,8 @@ func (s *Session) restoreSettings(to connSettings) {
 	s.track(to.tracking)
 }
 
-// queueFrame is what a queued argument takes beside its bytes.
-const queueFrame = int(unsafe.Sizeof([]byte{}))
+// queuedArgOverhead is what a queued argument takes beside its bytes.
+const queuedArgOverhead = int(unsafe.Sizeof([]byte{}))
 
 // held returns the size of it all, in bytes.
 func (t *transaction) held() int { return t.bytes + t.watched.Bytes() }
@@ -210,7 +210,7 @@ func (s *Session) queue(cmd *command, c *redcon.Command) {
 		for _, a := range c.Args {
 			size += len(a)
 		}
-		held := size + queueFrame*len(c.Args) + int(unsafe.Sizeof(redcon.Command{})+unsafe.Sizeof(planned{}))
+		held := size + queuedArgOverhead*len(c.Args) + int(unsafe.Sizeof(redcon.Command{})+unsafe.Sizeof(planned{}))
 		if !s.reserve(held) {
 			t.aborted = true
 			s.Out.Error(string(ErrClientMemory))

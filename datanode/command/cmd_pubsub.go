@@ -82,17 +82,17 @@ func (c *Ctx) refuseSubscriptions(h *hub, kind int, names [][]byte) Error {
 			return errChannelLong
 		}
 	}
-	s, most := c.Session, int64(subscriptionsMax)
+	s, limit := c.Session, int64(subscriptionsMax)
 	if s.ns.state == nil {
-		most = anonymousSubscriptionsMax
+		limit = anonymousSubscriptionsMax
 	}
-	if have := s.pubsub.count() + s.pubsub.counts[toShard].Load(); have+int64(len(names)) > most && have+s.pubsub.countNew(kind, names) > most {
+	if have := s.pubsub.count() + s.pubsub.counts[toShard].Load(); have+int64(len(names)) > limit && have+s.pubsub.countNew(kind, names) > limit {
 		if s.ns.state == nil {
 			return errAnonymousSubscriptions
 		}
 		return errManyOwn
 	}
-	if !s.reserve(bytes + min(len(names), int(most))*subscriptionFrame) {
+	if !s.reserve(bytes + min(len(names), int(limit))*subscriptionOverhead) {
 		return ErrClientMemory
 	}
 	if kind == toPattern {

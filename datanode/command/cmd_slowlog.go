@@ -88,13 +88,13 @@ func (l *slowLogs) add(part uint64, e slowEntry, keep int64) {
 		l.drop(r)
 	}
 	for l.bytes > slowBytesMax { // of who holds most: nobody's log can push out another's
-		most := r
+		limit := r
 		for _, other := range l.rings {
-			if other.bytes > most.bytes {
-				most = other
+			if other.bytes > limit.bytes {
+				limit = other
 			}
 		}
-		l.drop(most)
+		l.drop(limit)
 	}
 }
 

@@ -36,10 +36,10 @@ func writable(c *Ctx) {
 	}
 	handle.Release()
 	facts := e.node.Facts()
-	switch most := e.limits.ViewStaleMax; {
+	switch limit := e.limits.ViewStaleMax; {
 	case err != nil:
 		c.Out.Error(ErrorText(err))
-	case most > 0 && facts.ViewAge > most:
+	case limit > 0 && facts.ViewAge > limit:
 		c.Fail(errViewStale)
 	case primary:
 		c.Out.OK()

@@ -322,8 +322,8 @@ func TestPicksAmongOwnRows(t *testing.T) {
 		}
 		return least
 	}
-	few, most := took(members/64), took(members/2)
-	if few > 4*most {
-		t.Errorf("%d members took %v, and %d took %v", members/64, few, members/2, most)
+	few, limit := took(members/64), took(members/2)
+	if few > 4*limit {
+		t.Errorf("%d members took %v, and %d took %v", members/64, few, members/2, limit)
 	}
 }

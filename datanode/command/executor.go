@@ -124,8 +124,8 @@ func NewExecutor(c Config) *Executor {
 		e.publishQueues[i].ready = make(chan struct{}, 1)
 	}
 	e.tunables.begin()
-	e.tunables.tracked = &e.sessions.tracked.most
-	e.sessions.tracked.most.Store(trackingMost)
+	e.tunables.tracked = &e.sessions.tracked.keysMax
+	e.sessions.tracked.keysMax.Store(trackedKeysMaxDefault)
 	e.sessions.tracked.memory = &e.tunables.edge.MemoryBytes
 	e.stats.commands = make([]commandStats, len(e.table.list))
 	return e

@@ -22,10 +22,10 @@ func TestForwardedMemoryIsCharged(t *testing.T) {
 	s, f := b.Session(t, commandtest.AWriteSecret), command.NewForwarder(b.Executor)
 	from := command.ForwardOrigin{NamespaceID: commandtest.AID, TokenID: "t-a-rw"}
 	value := strings.Repeat("x", 1<<20)
-	held := func(what string, least, most int) {
+	held := func(what string, least, limit int) {
 		t.Helper()
-		if used := s.Memory().Used(); used < least || used > most {
-			t.Errorf("%s: %d bytes are charged, want %d to %d", what, used, least, most)
+		if used := s.Memory().Used(); used < least || used > limit {
+			t.Errorf("%s: %d bytes are charged, want %d to %d", what, used, least, limit)
 		}
 	}
 	b.Do(t, s, "SET", "k", value)

@@ -264,7 +264,7 @@ func (e *Executor) writePrimaryReply(s *Session, p *planned, args [][]byte, g *a
 func (s *Session) noteRemoteWatch(args [][]byte) {
 	for _, key := range args[1:] {
 		s.primary.watches++
-		s.primary.bytes += len(key) + waiterFrame
+		s.primary.bytes += len(key) + waiterOverhead
 	}
 	s.activity.watchedKeys.Store(int32(min(s.primary.watches, math.MaxInt32)))
 }

@@ -156,9 +156,9 @@ func (g *ForwardedSession) applyPreamble(args [][]byte) bool {
 // charge charges the memory that a command takes in the MULTI queue, as watched keys or as a waiter. If there is no room it writes the reply, and reports
 // false. A transaction is then discarded as a whole.
 func (g *ForwardedSession) charge(args [][]byte) bool {
-	s, frame := g.s, waiterFrame
+	s, frame := g.s, waiterOverhead
 	if s.multi.open {
-		frame = queueFrame
+		frame = queuedArgOverhead
 	}
 	err := g.refusal
 	if err == nil {

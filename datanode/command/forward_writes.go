@@ -118,7 +118,7 @@ func (e *Executor) clientOf(s *Session, c *trackedCall) *atollpb.ForwardClient {
 // the replies of a whole batch, and the result of a write that it has no room for would be lost. It sends the refused commands again once its client has been
 // sent these replies.
 func BatchRefusal(client *atollpb.ForwardClient, replyBytes int) string {
-	if most := client.GetReplyBytesMax(); most > 0 && uint64(replyBytes) > min(most/16, batchReplyBytesMax) {
+	if limit := client.GetReplyBytesMax(); limit > 0 && uint64(replyBytes) > min(limit/16, batchReplyBytesMax) {
 		return refusedBatchFull
 	}
 	return ""

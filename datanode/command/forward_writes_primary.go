@@ -128,7 +128,7 @@ func (e *Executor) admitForwarded(s *Session, handle StoreHandle, from ForwardOr
 		return ForwardReply{Refused: "the primary's clients are paused"}, false
 	}
 	s.chargeNamespace()
-	if err := s.forwarded.memory.Reach(argumentMemory(args, queueFrame)); err != nil {
+	if err := s.forwarded.memory.Reach(argumentMemory(args, queuedArgOverhead)); err != nil {
 		return errorReply(err), false
 	}
 	return ForwardReply{}, true
@@ -160,10 +160,10 @@ type forwardedState struct {
 func (s *Session) adoptClientState(client *atollpb.ForwardClient) {
 	s.Peer.Remote, s.forwarded.took, s.forwarded.scriptCost = client.GetAddr(), 0, ScriptCost{}
 	s.setName(client.GetName())
-	if most := int(min(client.GetReplyBytesMax(), math.MaxInt)); most != s.output.bytesMax {
+	if limit := int(min(client.GetReplyBytesMax(), math.MaxInt)); limit != s.output.bytesMax {
 		proto := s.Out.Proto()
 		s.Out.ChargeTo(nil)
-		s.Out, s.output.bytesMax = family.NewReply(most), most
+		s.Out, s.output.bytesMax = family.NewReply(limit), limit
 		s.Out.SetProto(proto)
 		s.Out.ChargeTo(s.Memory())
 	}

@@ -34,7 +34,7 @@ const (
 
 // notifySetting is the setting as CONFIG SET reads it.
 func notifySetting() tunable {
-	return tunable{name: settingNotify, most: math.MaxInt64, unit: 1, value: new(atomic.Int64), read: func(b []byte) (int64, string) {
+	return tunable{name: settingNotify, max: math.MaxInt64, unit: 1, value: new(atomic.Int64), read: func(b []byte) (int64, string) {
 		classes, err := keyevent.Parse(string(b))
 		if err != nil {
 			return 0, errNotifyClass
@@ -110,7 +110,7 @@ func (c *Ctx) eventsSoFar() int {
 
 // publishKeyEvent publishes an event of a key in the ways that the namespace has chosen. Index is that of the entry that it comes from.
 func (e *Executor) publishKeyEvent(on commitPoint, namespace uint64, ways keyevent.Classes, index uint64, db int, key []byte, name string) {
-	if ways&keyevent.Keyspace != 0 && len(key) <= channelBytesMax-channelFrame { // else nobody could subscribe to it
+	if ways&keyevent.Keyspace != 0 && len(key) <= channelBytesMax-channelPrefixMax { // else nobody could subscribe to it
 		e.publishAfterCommit(on, &Message{Namespace: namespace, Channel: append(eventChannel("keyspace", db, len(key)), key...), Payload: []byte(name), Index: index})
 	}
 	if ways&keyevent.Keyevent != 0 {
@@ -118,12 +118,12 @@ func (e *Executor) publishKeyEvent(on commitPoint, namespace uint64, ways keyeve
 	}
 }
 
-// channelFrame is what the name of such a channel has at most beside the key or the event.
-const channelFrame = len("__keyspace@15__:")
+// channelPrefixMax is what the name of such a channel has at most beside the key or the event.
+const channelPrefixMax = len("__keyspace@15__:")
 
 // eventChannel returns the start of a channel's name, with room for more.
 func eventChannel(way string, db, more int) []byte {
-	b := make([]byte, 0, channelFrame+more)
+	b := make([]byte, 0, channelPrefixMax+more)
 	b = append(append(b, "__"...), way...)
 	return append(strconv.AppendInt(append(b, '@'), int64(db), 10), "__:"...)
 }

@@ -25,8 +25,8 @@ const (
 )
 
 const (
-	argumentFrame = 32 // bytes that a row may take beside an argument's own
-	limitBurst    = int64(time.Second)
+	argumentOverhead = 32 // bytes that a row may take beside an argument's own
+	limitBurst       = int64(time.Second)
 	// limitDebt is the most that one large command or reply makes those after it wait.
 	limitDebt = int64(time.Minute)
 	// freeGroup is the group of the commands that no rate is asked of, so that clients can connect at a limit, unless they are
@@ -80,9 +80,9 @@ func cost(n int, rate uint64) int64 {
 // load returns up to when is paid. What is beyond the longest debt was paid before the clock was set back.
 func (b *rateBucket) load(now int64) int64 {
 	paid := b.paid.Load()
-	if most := now + limitDebt; paid > most {
-		b.paid.CompareAndSwap(paid, most)
-		return most
+	if limit := now + limitDebt; paid > limit {
+		b.paid.CompareAndSwap(paid, limit)
+		return limit
 	}
 	return paid
 }
@@ -296,7 +296,7 @@ func (sc *scratch) estimateGrowth(db int, cmd *command, args [][]byte) (keys, by
 		keys = int64(len(sc.positions))
 	}
 	for _, a := range args[1:] {
-		bytes += int64(len(a)) + argumentFrame
+		bytes += int64(len(a)) + argumentOverhead
 	}
 	if cmd.Unsent != nil {
 		made, more := cmd.Unsent(&sc.tx, db, args)

@@ -86,12 +86,12 @@ func (e *Executor) markForUsage(st *namespaceState) {
 
 // joinNamespace makes the session one of a namespace's, by a grant, unless it has most of them already; 0 is no bound.
 // Sessions of forwarded commands are nobody's.
-func (e *Executor) joinNamespace(s *Session, st *namespaceState, g *tenant.Grant, most uint64) bool {
+func (e *Executor) joinNamespace(s *Session, st *namespaceState, g *tenant.Grant, limit uint64) bool {
 	as := membership{g.TokenID, g.Admin()}
 	if s.registry == nil || (s.member.of == st && s.member.as == as) {
 		return true
 	}
-	if !st.add(s, as, most) {
+	if !st.add(s, as, limit) {
 		return false
 	}
 	if s.member.of != st {
@@ -104,14 +104,14 @@ func (e *Executor) joinNamespace(s *Session, st *namespaceState, g *tenant.Grant
 
 // add is enter, but for the session's own part. Who is in already keeps the place, also by another token: nobody gets
 // in between.
-func (st *namespaceState) add(s *Session, as membership, most uint64) bool {
+func (st *namespaceState) add(s *Session, as membership, limit uint64) bool {
 	st.mu.Lock()
 	defer st.mu.Unlock()
 	was, in := st.sessions[s]
 	switch {
 	case in:
 		st.leave(s, was)
-	case most != 0 && uint64(len(st.sessions)) >= most:
+	case limit != 0 && uint64(len(st.sessions)) >= limit:
 		return false
 	}
 	if st.sessions == nil {

@@ -36,13 +36,13 @@ func TestOracleOfWaiters(t *testing.T) {
 			waits = append(waits, blockingLine(t))
 		}
 		for i := range rapid.SampledFrom([]int{1, 1, 2, 4}).Draw(t, "writes") {
-			most := 8
+			limit := 8
 			if i > 0 {
 				// redis-server goes by when a transaction makes a key, Atoll by when it writes it. That differs where a key that was there,
 				// and had nothing for who waits for it, is written, then another one, and then the first is made anew.
-				most = 2
+				limit = 2
 			}
-			writes = append(writes, waitedLines(t, most)...)
+			writes = append(writes, waitedLines(t, limit)...)
 		}
 		// Of keys that one SWAPDB brings at once redis-server serves those first that come first in its hash table, so it brings one.
 		swapped := false
@@ -134,7 +134,7 @@ func blockingLine(t *rapid.T) []string {
 // waitedLines are writes that may serve waiters, at times a transaction of most at most. Of those that overwrite a key by another
 // type there is none: redis-server 7.0 leaves who waits for that waiting. Nor is
 // there one that takes an entry back in the same transaction: it would answer without any.
-func waitedLines(t *rapid.T, most int) [][]string {
+func waitedLines(t *rapid.T, limit int) [][]string {
 	k := func() string { return one(t, "key", "a", "b", "c") }
 	line := func() []string {
 		switch one(t, "write", "push", "push", "push", "ZADD", "ZADD", "SET", "DEL", "RENAME", "LMOVE", "LPOP", "COPY", "SWAPDB", "LLEN", "XADD", "XADD", "XADD") {
@@ -168,12 +168,12 @@ func waitedLines(t *rapid.T, most int) [][]string {
 	switch rapid.IntRange(0, 5).Draw(t, "transaction") {
 	case 0, 1:
 	case 2:
-		return [][]string{scriptOf(line, rapid.IntRange(1, most).Draw(t, "inside"), rapid.Bool().Draw(t, "declared"))}
+		return [][]string{scriptOf(line, rapid.IntRange(1, limit).Draw(t, "inside"), rapid.Bool().Draw(t, "declared"))}
 	default:
 		return [][]string{line()}
 	}
 	lines := [][]string{{"MULTI"}}
-	for range rapid.IntRange(1, most).Draw(t, "inside") {
+	for range rapid.IntRange(1, limit).Draw(t, "inside") {
 		lines = append(lines, line())
 	}
 	return append(lines, []string{"EXEC"})

@@ -61,10 +61,10 @@ type writeOutage struct {
 }
 
 // begin returns since when the leader has refused writes. What nobody has tried for the time of most isn't remembered.
-func (l *writeOutage) begin(at primaryTerm, now time.Time, most time.Duration) time.Time {
+func (l *writeOutage) begin(at primaryTerm, now time.Time, limit time.Duration) time.Time {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.at != at || !l.active.Load() || now.Sub(l.last) > most {
+	if l.at != at || !l.active.Load() || now.Sub(l.last) > limit {
 		l.at, l.since = at, now
 		l.active.Store(true)
 	}
@@ -92,7 +92,7 @@ func isPrimaryChange(err error) bool {
 
 // scheduleRetry notes that a session's command was refused by the leader of g, and reports whether it is to be tried again.
 func (e *Executor) scheduleRetry(s *Session, g *atollpb.Group) bool {
-	now, most, at := e.env.Clock(), e.limits.HoldTimeout, primaryTermOf(g)
+	now, limit, at := e.env.Clock(), e.limits.HoldTimeout, primaryTermOf(g)
 	if s.registry == nil && !s.isInternal { // its own node holds it
 		s.retry.pending = true
 		return true
@@ -100,7 +100,7 @@ func (e *Executor) scheduleRetry(s *Session, g *atollpb.Group) bool {
 	if s.retry.since.IsZero() {
 		s.retry.since = now
 	}
-	if since := e.outage.begin(at, now, most); s.conn.hurried.Load() || now.Sub(since) >= most || now.Sub(s.retry.since) >= most {
+	if since := e.outage.begin(at, now, limit); s.conn.hurried.Load() || now.Sub(since) >= limit || now.Sub(s.retry.since) >= limit {
 		return false
 	}
 	s.retry.pending, s.retry.refusedBy = true, at

@@ -24,8 +24,8 @@ const (
 	subscriptionsMax = 65_536
 	// namespaceSubscriptionsMax is how many those of a namespace may have on a node.
 	namespaceSubscriptionsMax = 1 << 20
-	// subscriptionFrame is what a subscription takes beside its name, about, in bytes.
-	subscriptionFrame = 256
+	// subscriptionOverhead is what a subscription takes beside its name, about, in bytes.
+	subscriptionOverhead = 256
 )
 
 // The kinds of subscriptions.
@@ -201,7 +201,7 @@ func (s *Session) subscribe(h *hub, p *Pushes, kind int, name []byte) bool {
 		s.pubsub.subs.by[kind] = make(map[string]*subscription)
 	}
 	s.pubsub.subs.by[kind][sub.topic.name] = sub
-	s.pubsub.subs.bytes += len(name) + subscriptionFrame
+	s.pubsub.subs.bytes += len(name) + subscriptionOverhead
 	if !s.Subscribed() {
 		h.listeners.Add(1)
 	}
@@ -226,7 +226,7 @@ func (s *Session) unsubscribe(kind int, name []byte) bool {
 		h.forget(kind, sub.topic)
 	}
 	h.live.Add(-1)
-	s.pubsub.subs.bytes -= len(name) + subscriptionFrame
+	s.pubsub.subs.bytes -= len(name) + subscriptionOverhead
 	if s.pubsub.counts[kind].Add(-1); !s.Subscribed() {
 		h.listeners.Add(-1)
 	}
@@ -275,7 +275,7 @@ func (o *outgoing) in(proto int32) *message {
 func (o *outgoing) size() int {
 	size := 16
 	for _, b := range o.parts[:o.n] {
-		size += len(b) + partFrame
+		size += len(b) + partOverhead
 	}
 	return size
 }
@@ -288,8 +288,8 @@ func (o *outgoing) release() {
 	}
 }
 
-// partFrame is more than RESP writes around a part, in bytes.
-const partFrame = 32
+// partOverhead is more than RESP writes around a part, in bytes.
+const partOverhead = 32
 
 // appendPush appends an out-of-band message, but for what isn't a bulk string of it.
 func appendPush(dst []byte, proto int32, parts ...[]byte) []byte {

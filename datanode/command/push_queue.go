@@ -19,8 +19,8 @@ const (
 	// pushShare of client-memory is what may wait for all sessions. Beyond it those are cut for which more than their
 	// part of it waits, of the namespaces for which more than theirs does.
 	pushShare = 4
-	// messageFrame is what a message takes beside its bytes.
-	messageFrame = 64
+	// messageOverhead is what a message takes beside its bytes.
+	messageOverhead = 64
 	// pushChunk is how much of small messages is sent at once.
 	pushChunk = 16 << 10
 )
@@ -65,7 +65,7 @@ func newMessage(of *pushAccount, resp []byte) *message {
 	return m
 }
 
-func (m *message) size() int { return len(m.resp) + messageFrame }
+func (m *message) size() int { return len(m.resp) + messageOverhead }
 
 func (m *message) release() {
 	if m.refs.Add(-1) == 0 {
@@ -108,13 +108,13 @@ func newPushes(of *pushAccount, bound *atomic.Int64, clock func() time.Time, sti
 }
 
 // add appends a message, and reports false if more than most bytes wait then, too much of all sessions', or did before.
-func (p *Pushes) add(m *message, most int) bool {
+func (p *Pushes) add(m *message, limit int) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.closed {
 		return true
 	}
-	if p.overflow || p.full(int64(m.size()), int64(most)) {
+	if p.overflow || p.full(int64(m.size()), int64(limit)) {
 		p.overflow = true
 		p.discard()
 		return false
@@ -134,10 +134,10 @@ func (p *Pushes) add(m *message, most int) bool {
 }
 
 // full reports whether n bytes more are too much. The lock is held.
-func (p *Pushes) full(n, most int64) bool {
+func (p *Pushes) full(n, limit int64) bool {
 	n += p.size.Load()
 	switch {
-	case n > most:
+	case n > limit:
 		return true
 	case n <= pushBytesSoft:
 		p.since = time.Time{}
@@ -277,14 +277,14 @@ func (p *Pushes) count() int {
 func (p *Pushes) hold(out *Reply) { p.write(out, math.MaxInt) }
 
 // write is hold for the first most messages alone.
-func (p *Pushes) write(out *Reply, most int) {
+func (p *Pushes) write(out *Reply, limit int) {
 	p.mu.Lock()
 	p.held = true
 	list := p.waiting[p.first:]
 	switch {
-	case len(list) > most:
-		list = slices.Clone(list[:most])
-		p.waiting, p.first = slices.Clone(p.waiting[p.first+most:]), 0
+	case len(list) > limit:
+		list = slices.Clone(list[:limit])
+		p.waiting, p.first = slices.Clone(p.waiting[p.first+limit:]), 0
 	case len(list) > 0:
 		p.waiting, p.first, p.since = nil, 0, time.Time{}
 	}

@@ -18,10 +18,10 @@ func queue(of *pushAccount, bound int64, clock func() time.Time) *Pushes {
 	return p
 }
 
-func (p *Pushes) addBytes(b []byte, most int) bool {
+func (p *Pushes) addBytes(b []byte, limit int) bool {
 	m := newMessage(p.of.Load(), b)
 	defer m.release()
-	return p.add(m, most)
+	return p.add(m, limit)
 }
 
 // TestPushesOfAllAreBounded: those of many sessions that take nothing don't grow as those of one may, neither another

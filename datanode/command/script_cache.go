@@ -31,21 +31,21 @@ const smallCachePart = 256
 // whether it has evicted anything. Other namespaces' caches are considered only if it is the node that has no room.
 func (e *Executor) reclaimScripts(st *namespaceState, bytes int, refused *budget.Error) bool {
 	var largest *script.Cache
-	most, needed := 0, bytes
+	limit, needed := 0, bytes
 	for _, cache := range st.scriptCaches() {
 		evictable, fixed := cache.Retained()
-		if needed += fixed; evictable > most {
-			largest, most = cache, evictable
+		if needed += fixed; evictable > limit {
+			largest, limit = cache, evictable
 		}
 	}
 	if refused.Max == 0 {
 		if small := e.budget.Limit() / smallCachePart; needed > small {
-			most = max(most, small)
+			limit = max(limit, small)
 		}
 		for _, other := range e.stats.namespaces.Range {
 			for _, cache := range other.(*namespaceState).scriptCaches() {
-				if evictable, _ := cache.Retained(); evictable > most {
-					largest, most = cache, evictable
+				if evictable, _ := cache.Retained(); evictable > limit {
+					largest, limit = cache, evictable
 				}
 			}
 		}

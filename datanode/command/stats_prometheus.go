@@ -13,10 +13,10 @@ import (
 )
 
 // Metrics returns the collectors of a node's clients, and of its namespaces: at most so many of these have labels.
-func Metrics(scene func() MetricsSource, most int) []prometheus.Collector {
+func Metrics(scene func() MetricsSource, limit int) []prometheus.Collector {
 	of := metric.Of[*Executor]
 	return []prometheus.Collector{
-		NewNamespaceMetrics(scene, most),
+		NewNamespaceMetrics(scene, limit),
 		metric.New(nil, func(emit func(*Executor, ...string)) {
 			if s := scene(); s.Executor != nil {
 				emit(s.Executor)
@@ -104,8 +104,8 @@ type gauges struct {
 // NamespaceMetrics tells of every namespace what it did and has on this node. The busiest since the node's start, those
 // that executed most commands, have labels, the others are told as one. It is a prometheus.Collector.
 type NamespaceMetrics struct {
-	scene func() MetricsSource
-	most  int
+	source    func() MetricsSource
+	labelsMax int
 
 	mu sync.Mutex // a scrape at a time
 	// The sum of the others must not shrink when one of them gets a label, or loses it. So it has what those that have a
@@ -135,12 +135,12 @@ const (
 )
 
 // NewNamespaceMetrics returns a collector that gives labels to at most so many namespaces.
-func NewNamespaceMetrics(scene func() MetricsSource, most int) *NamespaceMetrics {
+func NewNamespaceMetrics(scene func() MetricsSource, limit int) *NamespaceMetrics {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc(name, help, append([]string{"namespace"}, labels...), nil)
 	}
 	return &NamespaceMetrics{
-		scene: scene, most: most, labelled: map[uint64]*sums{}, lost: map[uint64]*sums{},
+		source: scene, labelsMax: limit, labelled: map[uint64]*sums{}, lost: map[uint64]*sums{},
 		perName: map[string]*prometheus.Desc{
 			metricIn:          desc(metricIn, "Bytes of requests of this node's clients."),
 			metricOut:         desc(metricOut, "Bytes of replies to this node's clients."),
@@ -172,7 +172,7 @@ func (m *NamespaceMetrics) Describe(c chan<- *prometheus.Desc) {
 
 // Collect is prometheus.Collector.
 func (m *NamespaceMetrics) Collect(c chan<- prometheus.Metric) {
-	s := m.scene()
+	s := m.source()
 	if s.Executor == nil || s.View == nil {
 		return
 	}
@@ -216,11 +216,11 @@ func (m *NamespaceMetrics) choose(s MetricsSource, all map[uint64]*namespaceStat
 		}
 		list = append(list, n)
 	}
-	if len(list) > m.most { // of two that did as much, the one that has a label keeps it
+	if len(list) > m.labelsMax { // of two that did as much, the one that has a label keeps it
 		slices.SortFunc(list, func(a, b candidate) int {
 			return cmp.Or(cmp.Compare(b.commands, a.commands), m.has(b.id)-m.has(a.id), cmp.Compare(a.id, b.id))
 		})
-		list = list[:m.most]
+		list = list[:m.labelsMax]
 	}
 	chosen := make(map[uint64]string, len(list))
 	for _, n := range list {

@@ -12,11 +12,11 @@ import (
 )
 
 // scraped returns the registry of a bench's metrics.
-func scraped(b *commandtest.Bench, most int) *prometheus.Registry {
+func scraped(b *commandtest.Bench, limit int) *prometheus.Registry {
 	r := prometheus.NewPedanticRegistry()
 	r.MustRegister(command.Metrics(func() command.MetricsSource {
 		return command.MetricsSource{Executor: b.Executor, View: b.Node.Views.Current(), Store: b.Node.Data}
-	}, most)...)
+	}, limit)...)
 	return r
 }
 

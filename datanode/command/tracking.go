@@ -81,7 +81,7 @@ type trackingMode struct {
 func (m *trackingMode) bytes() (n int) {
 	if m != nil {
 		for _, p := range m.prefixes {
-			n += len(p) + prefixFrame
+			n += len(p) + prefixOverhead
 		}
 	}
 	return n
@@ -316,7 +316,7 @@ func (e *Executor) trackKey(t *tracker, key []byte, ended bool) {
 			return
 		}
 		a.evicted.Add(1)
-		freed += len(name) + trackingFrame
+		freed += len(name) + trackedKeyOverhead
 		e.invalidate(to, &invalidation{of: &from.of.hub.account, keys: [][]byte{[]byte(name)}})
 	}
 }

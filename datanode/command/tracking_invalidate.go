@@ -28,7 +28,7 @@ func (n *invalidation) in(proto int32) *message {
 		return n.resp[i]
 	}
 	for _, k := range n.keys {
-		size += len(k) + partFrame
+		size += len(k) + partOverhead
 	}
 	b := make([]byte, 0, size)
 	if proto >= 3 {

@@ -6,7 +6,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// keyReportBytesMax bounds the keys that are reported for one forwarded command, each with trackingFrame. Beyond it the client is told to drop its whole
+// keyReportBytesMax bounds the keys that are reported for one forwarded command, each with trackedKeyOverhead. Beyond it the client is told to drop its whole
 // cache.
 const keyReportBytesMax = 1 << 20
 
@@ -76,7 +76,7 @@ func (r *keyReport) changed(key []byte, byWaiter bool) {
 func (r *keyReport) add(key []byte, access keyAccess) {
 	before := r.keys[string(key)]
 	if before == 0 {
-		r.bytes += len(key) + trackingFrame
+		r.bytes += len(key) + trackedKeyOverhead
 	}
 	if r.incomplete = r.incomplete || r.bytes > keyReportBytesMax; r.incomplete || before&access != 0 {
 		return

@@ -34,7 +34,7 @@ func (d *deferral) take(n *invalidation, how *trackingMode) bool {
 	if d == nil || n.index == 0 {
 		return false
 	}
-	table, size := &d.tracker.of.tracking.table, argumentMemory(n.keys, trackingFrame)
+	table, size := &d.tracker.of.tracking.table, argumentMemory(n.keys, trackedKeyOverhead)
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if a := table.account; d.closed || !d.concerns(n) || d.bytes+size > keyReportBytesMax || a.deferred.Load() > a.memory.Load()/deferredShare {

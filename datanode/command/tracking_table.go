@@ -13,15 +13,15 @@ const (
 	trackingShards = 16
 	// trackingShare of client-memory is what the tables of all namespaces may take.
 	trackingShare = 8
-	// trackingFrame is what a key takes beside its name, and trackerFrame what each session does that has read it, in bytes, about.
-	trackingFrame = 128
-	trackerFrame  = 16
-	// prefixFrame is what a BCAST prefix takes beside its name, in bytes, about.
-	prefixFrame = 256
+	// trackedKeyOverhead is what a key takes beside its name, and trackerOverhead what each session does that has read it, in bytes, about.
+	trackedKeyOverhead = 128
+	trackerOverhead    = 16
+	// prefixOverhead is what a BCAST prefix takes beside its name, in bytes, about.
+	prefixOverhead = 256
 	// trackersFew are looked through one by one.
 	trackersFew = 32
-	// trackingMost is tracking-table-max-keys until CONFIG SET.
-	trackingMost = 1_000_000
+	// trackedKeysMaxDefault is tracking-table-max-keys until CONFIG SET.
+	trackedKeysMaxDefault = 1_000_000
 	// trackingEvicts is how many keys make room for one, unless its name takes more than they do.
 	trackingEvicts = 16
 )
@@ -60,7 +60,7 @@ type trackingAccount struct {
 	deferred atomic.Int64  // bytes of invalidations that wait for the replies to NOLOOP clients
 	evicted  atomic.Uint64 // keys that made room for others
 	sent     atomic.Uint64 // invalidations
-	most     atomic.Int64  // keys; 0 is no bound
+	keysMax  atomic.Int64  // keys; 0 is no bound
 	memory   *atomic.Int64 // client-memory
 
 	mu     sync.Mutex
@@ -70,8 +70,8 @@ type trackingAccount struct {
 
 // full reports whether a key has to go.
 func (a *trackingAccount) full() bool {
-	most := a.most.Load()
-	return most != 0 && a.keys.Load() > most || a.bytes.Load() > a.memory.Load()/trackingShare
+	limit := a.keysMax.Load()
+	return limit != 0 && a.keys.Load() > limit || a.bytes.Load() > a.memory.Load()/trackingShare
 }
 
 // largest returns the table that is to make room: one that has more than its part.
@@ -137,7 +137,7 @@ func (t *trackingTable) count(keys, items, bytes int) {
 }
 
 // size is what the key takes in memory, about.
-func (c *copies) size(name int) int { return name + trackingFrame + trackerFrame*len(c.list) }
+func (c *copies) size(name int) int { return name + trackedKeyOverhead + trackerOverhead*len(c.list) }
 
 // has reports whether a session is among them.
 func (c *copies) has(who *tracker) bool {
@@ -204,7 +204,7 @@ func (t *trackingTable) add(who *tracker, key []byte, ended bool) bool {
 	}
 	before := len(c.list)
 	c.add(who)
-	t.count(0, len(c.list)-before, trackerFrame*(len(c.list)-before))
+	t.count(0, len(c.list)-before, trackerOverhead*(len(c.list)-before))
 	return true
 }
 
