@@ -53,10 +53,10 @@ func (e *Executor) admit(
 ) []planned {
 	n := len(plan)
 	var wait func(context.Context)
-	if e.pauses.any.Load() {
+	if e.pauses.active.Load() {
 		n, wait = e.checkPause(s, plan)
 	}
-	if st := s.ns.state; n > 0 && st != nil && (st.long.any.Load() > 0 || s.script.lockFreed != nil) {
+	if st := s.ns.state; n > 0 && st != nil && (st.long.count.Load() > 0 || s.script.lockFreed != nil) {
 		n, wait = e.checkBusyScripts(s, plan[:n], cmds)
 	}
 	if n > 0 {

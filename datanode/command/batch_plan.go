@@ -70,7 +70,7 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: handle.Store(), primary: primary, writeRefusal: unfit}
 		p := c.planned(handle.Store())
 		alone := p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData && (p.flags&family.FlagExclusive != 0 || p.script != nil && s.script.needsOwnBatch)
-		if s.isExec(&p) && (s.multi.writes || e.pauses.any.Load() && c.queuedMayWrite()) {
+		if s.isExec(&p) && (s.multi.writes || e.pauses.active.Load() && c.queuedMayWrite()) {
 			p.flags |= family.FlagWrite // a pause of writes holds it up
 		}
 		// What WATCH watches changes with what its run has written; and what was answered is sent before one waits.
@@ -165,7 +165,7 @@ func (e *Executor) lockPlan(sc *scratch, parts []batchPart, handle StoreHandle) 
 			}
 		}
 	}
-	if b := &parts[0].session.ns.state.blocked; r.Write && !r.Exclusive && b.any.Load() > 0 {
+	if b := &parts[0].session.ns.state.blocked; r.Write && !r.Exclusive && b.total.Load() > 0 {
 		b.lockDestinations(sc, parts)
 	}
 	r.Hashes = sc.hashes

@@ -65,9 +65,9 @@ type batcherState struct {
 // batchGroup is the shares of a batch that one run can take.
 type batchGroup struct {
 	BatchResult
-	ns     *store.Namespace
-	write  bool
-	shares []batchPart
+	ns    *store.Namespace
+	write bool
+	parts []batchPart
 	// commands are there altogether.
 	commands   int
 	awaitIndex uint64 // the entry that its replies rest on, or 0
@@ -219,7 +219,7 @@ func (j *Batcher) Add(s *Session, cmds []redcon.Command) bool {
 	// What was read after a newer view had come, which may have been told, is not executed by an older one.
 	if j.handle.Newest() != j.handle.View() || s.output.mode != replyOn || s.writes.awaited.index != 0 || s.script.needsOwnBatch ||
 		s.conn.closed.Load() || !j.ex.renewGrant(s, j.handle.View(), j.nowMS) ||
-		!s.auth.grant.Valid() || s.ns.state.long.any.Load() > 0 || j.ex.pauses.any.Load() && j.ex.pauses.holds(s, j.nowMS) {
+		!s.auth.grant.Valid() || s.ns.state.long.count.Load() > 0 || j.ex.pauses.active.Load() && j.ex.pauses.sessionPaused(s, j.nowMS) {
 		return false
 	}
 	n := len(j.groups)
@@ -253,7 +253,7 @@ func (j *Batcher) Add(s *Session, cmds []redcon.Command) bool {
 		j.groups[n].ns, j.groups[n].write = ns, write
 	}
 	g := &j.groups[n]
-	g.shares = g.shares[:len(g.shares)+1]
+	g.parts = g.parts[:len(g.parts)+1]
 	g.Numbers = append(g.Numbers, j.added)
 	g.Replies = append(g.Replies, len(cmds))
 	g.commands += len(cmds)
@@ -275,11 +275,11 @@ func (j *Batcher) nextPart(i int) *batchPart {
 		j.groups = append(j.groups, batchGroup{})[:i]
 	}
 	g := &j.groups[:i+1][i]
-	n := len(g.shares)
-	if n == cap(g.shares) {
-		g.shares = append(g.shares, batchPart{})[:n]
+	n := len(g.parts)
+	if n == cap(g.parts) {
+		g.parts = append(g.parts, batchPart{})[:n]
 	}
-	return &g.shares[:n+1][n]
+	return &g.parts[:n+1][n]
 }
 
 // canShareBatch says whether a session's planned commands may share a run, and whether it is a writing one.
@@ -320,7 +320,7 @@ func (j *Batcher) Execute(sc *BatchScratch, waits func(), done func(r BatchResul
 		if !g.write {
 			g.level |= store.Seen
 		}
-		for from := 0; from < len(g.shares); {
+		for from := 0; from < len(g.parts); {
 			to := g.rangeEnd(from)
 			done(j.executeRange(sc, g, from, to, waits))
 			from = to
@@ -331,21 +331,21 @@ func (j *Batcher) Execute(sc *BatchScratch, waits func(), done func(r BatchResul
 // rangeEnd returns up to which share a group is executed before replies are sent. Reads end behind a session whose last replies were large: those it gets now are
 // likely to be, and are sent while the processor still has them in its cache.
 func (g *batchGroup) rangeEnd(from int) int {
-	for k := from; k < len(g.shares) && !g.write; k++ {
-		if g.shares[k].session.Out.Large() {
+	for k := from; k < len(g.parts) && !g.write; k++ {
+		if g.parts[k].session.Out.Large() {
 			return k + 1
 		}
 	}
-	return len(g.shares)
+	return len(g.parts)
 }
 
 // executeRange executes the shares of a group from one on to before another.
 func (j *Batcher) executeRange(sc *BatchScratch, g *batchGroup, from, to int, waits func()) BatchResult {
 	sc.diskReads, sc.awaitIndex, sc.hadNoWrite, sc.onWait = 0, &g.awaitIndex, false, waits
-	j.ex.executeSharedRecovering(&sc.scratch, g.shares[from:to], j.handle)
+	j.ex.executeSharedRecovering(&sc.scratch, g.parts[from:to], j.handle)
 	commands := 0
 	for k := from; k < to; k++ {
-		part := &g.shares[k]
+		part := &g.parts[k]
 		j.ex.logOverflowed(part.session)
 		commands += g.Replies[k]
 		g.Rests = append(g.Rests, part.rest)
@@ -386,15 +386,15 @@ func (j *Batcher) End() {
 	j.handle, j.shared = nil, nil
 	for i := range j.groups {
 		g := &j.groups[i]
-		for k := range g.shares {
-			part := &g.shares[k]
+		for k := range g.parts {
+			part := &g.parts[k]
 			*part = batchPart{plan: part.plan[:0]}
 			part.trimPlan()
 		}
 		g.ns, g.commands, g.awaitIndex, g.level = nil, 0, 0, store.Async
 		clear(g.Rests)
-		g.shares, g.BatchResult = g.shares[:0], BatchResult{Numbers: g.Numbers[:0], Rests: g.Rests[:0], Replies: g.Replies[:0]}
-		if cap(g.shares) > retainParts || i >= retainGroups {
+		g.parts, g.BatchResult = g.parts[:0], BatchResult{Numbers: g.Numbers[:0], Rests: g.Rests[:0], Replies: g.Replies[:0]}
+		if cap(g.parts) > retainParts || i >= retainGroups {
 			*g = batchGroup{}
 		}
 	}

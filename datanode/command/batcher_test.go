@@ -81,14 +81,14 @@ func TestShortBatchesFirst(t *testing.T) {
 // TestSharedBatchMatchesSeparateBatches: connections that are executed together get the replies that they would have got one after
 // another, when none touches another's keys.
 func TestSharedBatchMatchesSeparateBatches(t *testing.T) {
-	joint, alone := commandtest.NewStanding(t), commandtest.NewStanding(t) // a TTL is the same a moment later
+	batched, alone := commandtest.NewStanding(t), commandtest.NewStanding(t) // a TTL is the same a moment later
 	secrets := []string{commandtest.AWriteSecret, commandtest.BWriteSecret, commandtest.AReadSecret, commandtest.AWriteSecret}
 	var one, other []*command.Session
 	for i := range 12 {
-		one = append(one, joint.Session(t, secrets[i%len(secrets)]))
+		one = append(one, batched.Session(t, secrets[i%len(secrets)]))
 		other = append(other, alone.Session(t, secrets[i%len(secrets)]))
 	}
-	j := joint.Executor.NewJoint()
+	j := batched.Executor.NewJoint()
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 1))
 	forms := []string{ // # is the session's number, ~ a small one
@@ -124,10 +124,10 @@ func TestSharedBatchMatchesSeparateBatches(t *testing.T) {
 			}
 		}
 	}
-	if a, b := joint.Node.Data.Namespace(commandtest.AID).Counters(), alone.Node.Data.Namespace(commandtest.AID).Counters(); a != b {
+	if a, b := batched.Node.Data.Namespace(commandtest.AID).Counters(), alone.Node.Data.Namespace(commandtest.AID).Counters(); a != b {
 		t.Errorf("counters together %+v, alone %+v", a, b)
 	}
-	if a, b := joint.Node.Data.Applied().Index, alone.Node.Data.Applied().Index; a >= b {
+	if a, b := batched.Node.Data.Applied().Index, alone.Node.Data.Applied().Index; a >= b {
 		t.Errorf("%d entries together, %d alone", a, b)
 	}
 }

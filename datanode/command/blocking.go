@@ -45,7 +45,7 @@ const errUnblockedBy = Error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
 
 // blockedClients are the waiters of a namespace.
 type blockedClients struct {
-	any   atomic.Int32 // how many there are: 0 is all that most runs look at
+	total atomic.Int32 // how many there are: 0 is all that most runs look at
 	timed atomic.Int32 // of these, have a timeout
 	mu    sync.Mutex
 	last  uint64
@@ -55,9 +55,9 @@ type blockedClients struct {
 	kinds [store.TypesEnd]int
 }
 
-// count returns how many keys somebody waits for, and of how many also the end.
-func (b *blockedClients) count() (keys, gone int) {
-	if b.any.Load() == 0 {
+// countKeys returns how many keys somebody waits for, and of how many also the end.
+func (b *blockedClients) countKeys() (keys, gone int) {
+	if b.total.Load() == 0 {
 		return 0, 0
 	}
 	b.mu.Lock()
@@ -76,7 +76,7 @@ type waitQueue struct {
 // count counts a waiter that comes or goes.
 func (q *waitQueue) count(w *waiter, n int) {
 	q.kinds[w.on.Type] += n
-	if len(w.also) > 0 {
+	if len(w.destinations) > 0 {
 		q.movers += n
 	}
 	if w.on.Gone {
@@ -91,24 +91,24 @@ type dbKey struct {
 
 // waiter is a session that waits for keys. What isn't said to be guarded by the lock doesn't change.
 type waiter struct {
-	in       *blockedClients
-	order    uint64
-	session  *Session
-	cmd      *command
-	bytes    int
-	args     [][]byte // in the buffer of the connection, which doesn't read on
-	on       family.On
-	keys     []dbKey
-	also     []dbKey // that serving it writes beside those
-	places   map[dbKey]*list.Element
-	deadline time.Time // zero: none
+	in           *blockedClients
+	order        uint64
+	session      *Session
+	cmd          *command
+	bytes        int
+	args         [][]byte // in the buffer of the connection, which doesn't read on
+	on           family.On
+	keys         []dbKey
+	destinations []dbKey // that serving it writes beside those
+	queueEntries map[dbKey]*list.Element
+	deadline     time.Time // zero: none
 	// signal has it look at its state.
 	signal chan struct{}
 	// spent is what its attempts took, for the slow log; of whoever makes one.
 	spent time.Duration
 
 	batch           *scratch    // that has claimed it last
-	passed          bool        // by another run since it was answered, which had something for it too
+	skipped         bool        // by another run since it was answered, which had something for it too
 	out             *Reply      // of whoever has claimed it
 	entry           logPosition // in which it was served
 	unconfirmed     bool        // nobody knows whether that entry stays
@@ -116,7 +116,7 @@ type waiter struct {
 	state           waiterState
 	cancelRequested bool  // while it is claimed: it would rather give up
 	retry           bool  // try again by yourself: somebody has passed it, and those behind it
-	solo            bool  // nobody else does: that has panicked
+	panicked        bool  // nobody else does: that has panicked
 	refusal         Error // of CLIENT UNBLOCK and the like
 }
 
@@ -137,7 +137,7 @@ func (c *Ctx) Block(on family.On) {
 	s := c.Session
 	switch {
 	case c.waiter != nil:
-		c.unready = true
+		c.waiterNotServed = true
 	case s.multi.running || s.registry == nil && !s.isForwarded:
 		on.None(c.Out)
 	case !c.handle.Primary():
@@ -154,17 +154,17 @@ func (c *Ctx) Block(on family.On) {
 		if on.Args != nil {
 			w.args = on.Args
 		}
-		w.places = make(map[dbKey]*list.Element, len(on.Keys))
+		w.queueEntries = make(map[dbKey]*list.Element, len(on.Keys))
 		for _, key := range on.Keys {
 			k := dbKey{s.DB, string(key)}
-			if _, twice := w.places[k]; !twice {
-				w.places[k] = nil
+			if _, twice := w.queueEntries[k]; !twice {
+				w.queueEntries[k] = nil
 				w.keys = append(w.keys, k)
 			}
 			w.bytes += len(key) + waiterOverhead
 		}
 		for _, key := range on.Also {
-			w.also = append(w.also, dbKey{s.DB, string(key)})
+			w.destinations = append(w.destinations, dbKey{s.DB, string(key)})
 		}
 		if s.retry.blockedSince.IsZero() {
 			s.retry.blockedSince = c.Env.Clock()
@@ -194,13 +194,13 @@ func (b *blockedClients) enqueue(w *waiter) {
 			q = new(waitQueue)
 			b.keys[k] = q
 		}
-		w.places[k] = q.PushBack(w)
+		w.queueEntries[k] = q.PushBack(w)
 		if q.count(w, 1); w.on.Gone && q.gone == 1 {
 			b.ends++
 		}
 	}
 	b.kinds[w.on.Type]++
-	b.any.Add(1)
+	b.total.Add(1)
 	if !w.deadline.IsZero() {
 		b.timed.Add(1)
 	}
@@ -213,7 +213,7 @@ func (b *blockedClients) dequeue(w *waiter, state waiterState) {
 	w.state = state
 	for _, k := range w.keys {
 		q := b.keys[k]
-		q.Remove(w.places[k])
+		q.Remove(w.queueEntries[k])
 		if q.count(w, -1); w.on.Gone && q.gone == 0 {
 			b.ends--
 		}
@@ -225,7 +225,7 @@ func (b *blockedClients) dequeue(w *waiter, state waiterState) {
 		}
 	}
 	b.kinds[w.on.Type]--
-	b.any.Add(-1)
+	b.total.Add(-1)
 	if !w.deadline.IsZero() {
 		b.timed.Add(-1)
 	}
@@ -286,7 +286,7 @@ func (b *blockedClients) claim(run *scratch, by *Session, k dbKey, after *waiter
 	}
 	el := q.Front()
 	if after != nil {
-		el = after.places[k].Next()
+		el = after.queueEntries[k].Next()
 	}
 	for ; el != nil; el = el.Next() {
 		switch w := el.Value.(*waiter); {
@@ -296,9 +296,9 @@ func (b *blockedClients) claim(run *scratch, by *Session, k dbKey, after *waiter
 		case w.state == stateClaimed: // by a run on another key, which may have nothing for it
 			w.retry = true
 		case w.state == stateAnswered && w.batch != run:
-			w.passed = true
+			w.skipped = true
 		case w.state == stateWaiting:
-			w.state, w.batch, w.passed = stateClaimed, run, false
+			w.state, w.batch, w.skipped = stateClaimed, run, false
 			return w
 		}
 	}
@@ -310,7 +310,7 @@ func (b *blockedClients) unclaim(w *waiter, retry bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	w.state = stateWaiting
-	switch w.retry = w.retry || retry || w.passed; {
+	switch w.retry = w.retry || retry || w.skipped; {
 	case w.cancelRequested:
 		b.dequeue(w, stateEnded)
 	case w.retry:
@@ -327,7 +327,7 @@ func (b *blockedClients) noteWrite(sc *scratch, c *Ctx, cmd *command) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if c.waiter != nil { // whose own keys are just being served
-		for _, k := range c.waiter.also {
+		for _, k := range c.waiter.destinations {
 			b.markReady(sc, k)
 		}
 		return
@@ -346,7 +346,7 @@ func (b *blockedClients) noteWrite(sc *scratch, c *Ctx, cmd *command) {
 
 // noteExpired has those try who wait for something in a key that the sweeper has deleted.
 func (b *blockedClients) noteExpired(swept *store.Swept) {
-	if b.any.Load() == 0 {
+	if b.total.Load() == 0 {
 		return
 	}
 	b.mu.Lock()
@@ -431,7 +431,7 @@ func (b *blockedClients) lockDestinations(sc *scratch, parts []batchPart) {
 		}
 		for el := q.Front(); el != nil && looked < coverMax; el = el.Next() {
 			looked++
-			for _, k := range el.Value.(*waiter).also {
+			for _, k := range el.Value.(*waiter).destinations {
 				if !slices.Contains(keys, k) {
 					keys = append(keys, k)
 					sc.hashes = append(sc.hashes, store.HashKey(k.db, []byte(k.key)))
@@ -494,10 +494,10 @@ func (b *blockedClients) more(sc *scratch, k dbKey) bool {
 
 // covered reports whether the run has locked what serving the waiter writes.
 func (w *waiter) covered(tx *store.Tx) bool {
-	if w.solo {
+	if w.panicked {
 		return false
 	}
-	for _, k := range w.also {
+	for _, k := range w.destinations {
 		if !tx.Locks(store.HashKey(k.db, []byte(k.key))) {
 			return false
 		}
@@ -516,7 +516,7 @@ func (e *Executor) tryWaiter(sc *scratch, r *rules, b *blockedClients, w *waiter
 	c.Client = &c
 	c.bindSession(s)
 	c.Out, c.waiter, c.Waited, c.Served, c.ServedKey = w.out, w, true, true, k.key
-	w.solo = true // should it panic: that isn't to happen to those who write
+	w.panicked = true // should it panic: that isn't to happen to those who write
 	refusal := noRefusal
 	if r != nil {
 		refusal = r.checkQuota(sc, s.ns.state, k.db, w.cmd, w.args)
@@ -532,8 +532,8 @@ func (e *Executor) tryWaiter(sc *scratch, r *rules, b *blockedClients, w *waiter
 		w.releaseReply()
 		panic(store.Refusal{Err: errRestartBatch})
 	}
-	w.solo = false
-	if c.unready {
+	w.panicked = false
+	if c.waiterNotServed {
 		sc.served = sc.served[:len(sc.served)-1]
 		return false
 	}

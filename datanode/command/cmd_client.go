@@ -155,8 +155,8 @@ func clientInfo(c *Ctx) {
 	c.Out.Verbatim("txt", string(c.Session.appendClientLine(nil, c.Env.NowMS())))
 }
 
-// visible yields the sessions that this one may know of, with their grants.
-func (c *Ctx) visible(yield func(*Session, tenant.Grant) bool) {
+// visibleSessions yields the sessions that this one may know of, with their grants.
+func (c *Ctx) visibleSessions(yield func(*Session, tenant.Grant) bool) {
 	var list []*Session
 	if c.Session.auth.grant.Admin() {
 		list = c.ex.sessions.All()
@@ -164,15 +164,15 @@ func (c *Ctx) visible(yield func(*Session, tenant.Grant) bool) {
 		list = c.Session.ns.state.members()
 	}
 	for _, s := range list {
-		if g, ok := c.knows(s); ok && !yield(s, g) {
+		if g, ok := c.canSee(s); ok && !yield(s, g) {
 			return
 		}
 	}
 }
 
-// knows reports whether this session may know of another one, which may be nil: of those of its namespace, but not of those of admins,
+// canSee reports whether this session may know of another one, which may be nil: of those of its namespace, but not of those of admins,
 // which are in the default namespace; an admin of every one.
-func (c *Ctx) knows(s *Session) (g tenant.Grant, ok bool) {
+func (c *Ctx) canSee(s *Session) (g tenant.Grant, ok bool) {
 	if s == nil {
 		return g, false
 	}
@@ -228,7 +228,7 @@ func clientList(c *Ctx) {
 	listed := make(map[int64]bool)
 	for _, id := range ids {
 		s := c.ex.sessions.find(id)
-		if _, ok := c.knows(s); ok && !listed[id] { // each once: a million ids must not make a reply of hundreds of megabytes
+		if _, ok := c.canSee(s); ok && !listed[id] { // each once: a million ids must not make a reply of hundreds of megabytes
 			listed[id] = true
 			add(s)
 		}
@@ -237,7 +237,7 @@ func clientList(c *Ctx) {
 		c.Out.Verbatim("txt", string(b))
 		return
 	}
-	for s := range c.visible {
+	for s := range c.visibleSessions {
 		if kind == "" || kind == s.kind() {
 			add(s)
 		}
@@ -353,7 +353,7 @@ func clientUnblock(c *Ctx) {
 		refusal = errUnblockedBy
 	}
 	s := c.ex.sessions.find(id)
-	if g, ok := c.knows(s); !ok || !c.mayKill(&g) {
+	if g, ok := c.canSee(s); !ok || !c.mayKill(&g) {
 		c.Out.Int(0) // as if it weren't there
 		return
 	}

@@ -17,11 +17,11 @@ type killFilter struct {
 	addr, laddr, user *string
 }
 
-func fitsText(want *string, text string) bool { return want == nil || *want == text }
+func matchesText(want *string, text string) bool { return want == nil || *want == text }
 
-func (f *killFilter) fits(s *Session, g *tenant.Grant, nowMS int64) bool {
-	return (f.kind == "" || f.kind == s.kind()) && (f.id == 0 || f.id == s.ID) && fitsText(f.addr, s.Peer.Remote) &&
-		fitsText(f.laddr, s.Peer.Local) && fitsText(f.user, userOf(g)) && (f.maxAge == 0 || s.activity.age(nowMS) >= f.maxAge)
+func (f *killFilter) matches(s *Session, g *tenant.Grant, nowMS int64) bool {
+	return (f.kind == "" || f.kind == s.kind()) && (f.id == 0 || f.id == s.ID) && matchesText(f.addr, s.Peer.Remote) &&
+		matchesText(f.laddr, s.Peer.Local) && matchesText(f.user, userOf(g)) && (f.maxAge == 0 || s.activity.age(nowMS) >= f.maxAge)
 }
 
 func clientKill(c *Ctx) {
@@ -33,7 +33,7 @@ func clientKill(c *Ctx) {
 	killed, now := int64(0), c.Env.NowMS()
 	kill := func(s *Session, g tenant.Grant) bool {
 		switch {
-		case s == c.Session && f.skipMe, !f.fits(s, &g, now), !c.mayKill(&g): // as if it weren't there
+		case s == c.Session && f.skipMe, !f.matches(s, &g, now), !c.mayKill(&g): // as if it weren't there
 		case s == c.Session:
 			killed++
 			s.conn.closing = true // after the reply
@@ -44,9 +44,9 @@ func clientKill(c *Ctx) {
 		return true
 	}
 	if f.id == 0 {
-		c.visible(kill)
+		c.visibleSessions(kill)
 	} else if s := c.ex.sessions.find(f.id); s != nil {
-		if g, ok := c.knows(s); ok {
+		if g, ok := c.canSee(s); ok {
 			kill(s, g)
 		}
 	}

@@ -21,9 +21,9 @@ type pause struct {
 // pauses are the paused namespaces of a node; operators' is for all of them. Whoever is paused waits under no lock and
 // on no lease.
 type pauses struct {
-	any     atomic.Bool // false: nobody is paused, the usual case
+	active  atomic.Bool // false: nobody is paused, the usual case
 	mu      sync.Mutex
-	parts   map[uint64]pause
+	byScope map[uint64]pause
 	nextMS  int64         // no pause is over before
 	changed chan struct{} // closed at the next change
 }
@@ -32,59 +32,59 @@ type pauses struct {
 func (p *pauses) set(part uint64, n pause, nowMS int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.forget(nowMS)
-	old := p.parts[part]
+	p.removeExpired(nowMS)
+	old := p.byScope[part]
 	n.untilMS, n.all = max(n.untilMS, old.untilMS), n.all || old.all
-	if p.parts == nil {
-		p.parts = make(map[uint64]pause)
+	if p.byScope == nil {
+		p.byScope = make(map[uint64]pause)
 	}
-	p.parts[part] = n
+	p.byScope[part] = n
 	p.nextMS = min(p.nextMS, n.untilMS)
-	p.any.Store(true)
-	p.announce()
+	p.active.Store(true)
+	p.wakeWaiters()
 }
 
 func (p *pauses) clear(part uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.parts, part)
-	p.any.Store(len(p.parts) > 0)
-	p.announce()
+	delete(p.byScope, part)
+	p.active.Store(len(p.byScope) > 0)
+	p.wakeWaiters()
 }
 
-// forget forgets the pauses that are over, whosever they are: their own connections may never come back. The lock is
+// removeExpired forgets the pauses that are over, whosever they are: their own connections may never come back. The lock is
 // held.
-func (p *pauses) forget(nowMS int64) {
+func (p *pauses) removeExpired(nowMS int64) {
 	if nowMS < p.nextMS {
 		return
 	}
 	p.nextMS = math.MaxInt64
-	for part, old := range p.parts {
+	for part, old := range p.byScope {
 		if old.untilMS <= nowMS {
-			delete(p.parts, part)
+			delete(p.byScope, part)
 		} else {
 			p.nextMS = min(p.nextMS, old.untilMS)
 		}
 	}
-	p.any.Store(len(p.parts) > 0)
+	p.active.Store(len(p.byScope) > 0)
 }
 
-// announce has those that wait look again. The lock is held.
-func (p *pauses) announce() {
+// wakeWaiters has those that wait look again. The lock is held.
+func (p *pauses) wakeWaiters() {
 	if p.changed != nil {
 		close(p.changed)
 		p.changed = nil
 	}
 }
 
-// hold returns how long a session is still paused, and whether it is for all commands; and what is closed when that
+// remaining returns how long a session is still paused, and whether it is for all commands; and what is closed when that
 // may have changed. A tenant's pause is none for admins.
-func (p *pauses) hold(s *Session, nowMS int64) (left time.Duration, all bool, changed <-chan struct{}) {
+func (p *pauses) remaining(s *Session, nowMS int64) (left time.Duration, all bool, changed <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	parts := [...]pause{p.parts[adminScope], {}}
+	parts := [...]pause{p.byScope[adminScope], {}}
 	if !s.auth.grant.Admin() && s.auth.grant.NamespaceID != adminScope {
-		parts[1] = p.parts[s.auth.grant.NamespaceID]
+		parts[1] = p.byScope[s.auth.grant.NamespaceID]
 	}
 	var untilMS int64
 	for _, part := range parts {
@@ -96,7 +96,7 @@ func (p *pauses) hold(s *Session, nowMS int64) (left time.Duration, all bool, ch
 		}
 	}
 	if untilMS == 0 {
-		p.forget(nowMS)
+		p.removeExpired(nowMS)
 		return 0, false, nil
 	}
 	if p.changed == nil {
@@ -105,9 +105,9 @@ func (p *pauses) hold(s *Session, nowMS int64) (left time.Duration, all bool, ch
 	return time.Duration(min(untilMS-nowMS, int64(math.MaxInt64/time.Millisecond))) * time.Millisecond, all, p.changed
 }
 
-// holds reports whether a session is paused, perhaps for writes alone.
-func (p *pauses) holds(s *Session, nowMS int64) bool {
-	left, _, _ := p.hold(s, nowMS)
+// sessionPaused reports whether a session is paused, perhaps for writes alone.
+func (p *pauses) sessionPaused(s *Session, nowMS int64) bool {
+	left, _, _ := p.remaining(s, nowMS)
 	return left > 0
 }
 
@@ -116,7 +116,7 @@ func (e *Executor) checkPause(s *Session, plan []planned) (n int, wait func(cont
 	if s.conn.hurried.Load() && !s.conn.closed.Load() { // the node is shutting down: what was read is answered
 		return len(plan), nil
 	}
-	left, all, changed := e.pauses.hold(s, e.env.NowMS())
+	left, all, changed := e.pauses.remaining(s, e.env.NowMS())
 	if left == 0 {
 		return len(plan), nil
 	}
@@ -149,14 +149,14 @@ func (e *Executor) countAsWaiting(s *Session) (end func()) {
 
 // Paused reports whether a namespace's clients may not write: then its keys stay as they are, also those whose time has run out.
 func (e *Executor) Paused(namespace uint64) bool {
-	return e.pauses.any.Load() && e.pauses.part(namespace, e.env.NowMS())
+	return e.pauses.active.Load() && e.pauses.namespacePaused(namespace, e.env.NowMS())
 }
 
-// part reports whether a namespace is paused.
-func (p *pauses) part(namespace uint64, nowMS int64) bool {
+// namespacePaused reports whether a namespace is paused.
+func (p *pauses) namespacePaused(namespace uint64, nowMS int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.parts[adminScope].untilMS > nowMS || p.parts[namespace].untilMS > nowMS
+	return p.byScope[adminScope].untilMS > nowMS || p.byScope[namespace].untilMS > nowMS
 }
 
 // pausable reports whether a pause holds a command up. CLIENT's subcommands about pauses are what ends one, and whoever

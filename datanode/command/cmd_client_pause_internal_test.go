@@ -13,17 +13,17 @@ func TestPauseOver(t *testing.T) {
 		nowMS int64
 		parts int
 	}{{99, 2}, {100, 1}, {299, 1}, {300, 0}} {
-		if left, _, _ := p.hold(anonymous, c.nowMS); left != 0 {
+		if left, _, _ := p.remaining(anonymous, c.nowMS); left != 0 {
 			t.Errorf("at %d ms a stranger waits %s", c.nowMS, left)
 		}
-		if len(p.parts) != c.parts || p.any.Load() != (c.parts > 0) {
-			t.Errorf("at %d ms %d pauses are kept, any is %t; want %d", c.nowMS, len(p.parts), p.any.Load(), c.parts)
+		if len(p.byScope) != c.parts || p.active.Load() != (c.parts > 0) {
+			t.Errorf("at %d ms %d pauses are kept, any is %t; want %d", c.nowMS, len(p.byScope), p.active.Load(), c.parts)
 		}
 	}
 	p.set(7, pause{untilMS: 500}, 400)
 	paused := &Session{}
 	paused.auth.grant.NamespaceID = 7
-	if left, _, _ := p.hold(paused, 400); left.Milliseconds() != 100 || !p.any.Load() {
+	if left, _, _ := p.remaining(paused, 400); left.Milliseconds() != 100 || !p.active.Load() {
 		t.Errorf("a new pause holds for %s", left)
 	}
 }

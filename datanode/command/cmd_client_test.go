@@ -27,8 +27,8 @@ func TestUnblockNeedsTheRole(t *testing.T) {
 	w.answered(0, "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n")
 }
 
-// TestIDsTellTheTime: and not how many others have connected.
-func TestIDsTellTheTime(t *testing.T) {
+// TestClientIDsAreTimestamps: and not how many others have connected.
+func TestClientIDsAreTimestamps(t *testing.T) {
 	r := command.NewRegistry()
 	now := time.Now()
 	open := func(at time.Time) int64 { return r.Open(command.Peer{}, 0, at, nil).ID }

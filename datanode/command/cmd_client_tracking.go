@@ -32,7 +32,7 @@ func clientTracking(c *Ctx) {
 		c.Out.OK()
 		return
 	}
-	how, refusal := c.trackingMode()
+	mode, refusal := c.trackingMode()
 	if refusal != "" {
 		c.Fail(refusal)
 		return
@@ -48,24 +48,24 @@ func clientTracking(c *Ctx) {
 		c.Fail(family.ErrSyntax)
 		return
 	}
-	if refusal := how.refuse(s.tracking.mode()); refusal != "" {
+	if refusal := mode.refuse(s.tracking.mode()); refusal != "" {
 		c.Fail(refusal)
 		return
 	}
 	c.pushesFor()
 	c.ex.switchTrackedStore(c.handle) // before anything that it tracks is of another generation
-	s.track(how)
+	s.track(mode)
 	c.Out.OK()
 }
 
 // mode reads the options of CLIENT TRACKING.
-func (c *Ctx) trackingMode() (how *trackingMode, refusal Error) {
-	how = new(trackingMode)
+func (c *Ctx) trackingMode() (mode *trackingMode, refusal Error) {
+	mode = new(trackingMode)
 	for i := 3; i < len(c.Args); i++ {
 		more := i+1 < len(c.Args)
 		switch a := c.Args[i]; {
 		case is(a, "redirect") && more:
-			if how.redirect != 0 {
+			if mode.redirect != 0 {
 				return nil, errTrackingTwice
 			}
 			i++
@@ -73,26 +73,26 @@ func (c *Ctx) trackingMode() (how *trackingMode, refusal Error) {
 			if !ok {
 				return nil, family.ErrNotInteger
 			}
-			if g, known := c.knows(c.ex.sessions.find(id)); !known || g.NamespaceID != c.Session.auth.grant.NamespaceID {
+			if g, known := c.canSee(c.ex.sessions.find(id)); !known || g.NamespaceID != c.Session.auth.grant.NamespaceID {
 				return nil, errTrackingNobody
 			}
-			how.redirect = id
+			mode.redirect = id
 		case is(a, "prefix") && more:
 			i++
-			how.prefixes = append(how.prefixes, string(c.Args[i]))
+			mode.prefixes = append(mode.prefixes, string(c.Args[i]))
 		case is(a, "bcast"):
-			how.bcast = true
+			mode.bcast = true
 		case is(a, "optin"):
-			how.optIn = true
+			mode.optIn = true
 		case is(a, "optout"):
-			how.optOut = true
+			mode.optOut = true
 		case is(a, "noloop"):
-			how.noLoop = true
+			mode.noLoop = true
 		default:
 			return nil, family.ErrSyntax
 		}
 	}
-	return how, ""
+	return mode, ""
 }
 
 // refuse says why a session that tracks as before can't track so too, or completes the mode by the prefixes that the session has.
@@ -142,16 +142,16 @@ func overlap(a, b string) bool {
 }
 
 func clientTrackingInfo(c *Ctx) {
-	s, how := c.Session, c.Session.tracking.mode()
+	s, mode := c.Session, c.Session.tracking.mode()
 	flags, redirect, prefixes := []string{"off"}, int64(-1), []string(nil)
-	if how != nil {
-		flags, redirect, prefixes = []string{"on"}, how.redirect, how.prefixes
+	if mode != nil {
+		flags, redirect, prefixes = []string{"on"}, mode.redirect, mode.prefixes
 		for _, f := range []struct {
 			name string
 			on   bool
 		}{
-			{"bcast", how.bcast}, {"optin", how.optIn}, {"caching-yes", how.optIn && s.tracking.caching}, {"optout", how.optOut},
-			{"caching-no", how.optOut && s.tracking.caching}, {"noloop", how.noLoop}, {"broken_redirect", s.tracking.tracker.Load().broken.Load()},
+			{"bcast", mode.bcast}, {"optin", mode.optIn}, {"caching-yes", mode.optIn && s.tracking.caching}, {"optout", mode.optOut},
+			{"caching-no", mode.optOut && s.tracking.caching}, {"noloop", mode.noLoop}, {"broken_redirect", s.tracking.tracker.Load().broken.Load()},
 		} {
 			if f.on {
 				flags = append(flags, f.name)
@@ -175,15 +175,15 @@ func clientTrackingInfo(c *Ctx) {
 
 // trackingFlags are those of CLIENT LIST.
 func (s *Session) trackingFlags() (flags string) {
-	t, how := s.tracking.tracker.Load(), s.tracking.mode()
-	if t == nil || how == nil {
+	t, mode := s.tracking.tracker.Load(), s.tracking.mode()
+	if t == nil || mode == nil {
 		return ""
 	}
 	flags = "t"
 	if t.broken.Load() {
 		flags += "R"
 	}
-	if how.bcast {
+	if mode.bcast {
 		flags += "B"
 	}
 	return flags
@@ -201,13 +201,13 @@ func (m *trackingMode) to() int64 {
 
 // clientCaching says whether what the next command reads is remembered, where that is asked for each.
 func clientCaching(c *Ctx) {
-	how := c.Session.tracking.mode()
+	mode := c.Session.tracking.mode()
 	switch {
-	case how == nil:
+	case mode == nil:
 		c.Fail(errCachingOff)
-	case is(c.Args[2], "yes") && !how.optIn:
+	case is(c.Args[2], "yes") && !mode.optIn:
 		c.Fail(errCachingYes)
-	case is(c.Args[2], "no") && !how.optOut:
+	case is(c.Args[2], "no") && !mode.optOut:
 		c.Fail(errCachingNo)
 	case !is(c.Args[2], "yes") && !is(c.Args[2], "no"):
 		c.Fail(family.ErrSyntax)

@@ -103,7 +103,7 @@ func TestOracleOfOtherLimits(t *testing.T) {
 	for _, f := range families {
 		t.Run(f.name, func(t *testing.T) {
 			o := &oracle{redis: dial(), atoll: newMemoryServer(t, datatype.DefaultLimits), proto: 2}
-			o.aside = func(t *rapid.T) [][]string {
+			o.atollOnly = func(t *rapid.T) [][]string {
 				limit := func(kind string) datatype.Limit {
 					return datatype.Limit{
 						Members: rapid.SampledFrom([]int{1, 2, 4, 8, 128}).Draw(t, kind), Bytes: rapid.SampledFrom([]int{40, 90, 2 << 10}).Draw(t, kind+" size"),

@@ -77,8 +77,8 @@ func (c *Ctx) failSub() {
 	c.Out.Error("ERR unknown subcommand or wrong number of arguments for '" + printable(c.Args[1], 128) + "'. Try " + strings.ToUpper(string(c.Args[0])) + " HELP.")
 }
 
-// loaded is a library that was loaded, and is to be stored.
-type loaded struct {
+// loadedLibrary is a library that was loaded, and is to be stored.
+type loadedLibrary struct {
 	*datatype.Library
 	code []byte
 }
@@ -96,7 +96,7 @@ func functionLoad(c *Ctx) {
 	set := c.functionsOf(c.Tx)
 	lib, err := c.loadLibrary(code, func(name string) bool { return !replace && set.libraries.get(name) != nil })
 	if err == nil {
-		err = c.putFunctions(set.without(lib.Name), []loaded{lib})
+		err = c.putFunctions(set.without(lib.Name), []loadedLibrary{lib})
 	}
 	if err != nil {
 		c.Fail(err)
@@ -106,16 +106,16 @@ func functionLoad(c *Ctx) {
 }
 
 // loadLibrary runs the code of a library to learn which functions it has, unless its name is taken.
-func (c *Ctx) loadLibrary(code []byte, taken func(name string) bool) (loaded, error) {
+func (c *Ctx) loadLibrary(code []byte, taken func(name string) bool) (loadedLibrary, error) {
 	if c.handle.View().Format() < functionFormat {
-		return loaded{}, errFunctionFormat
+		return loadedLibrary{}, errFunctionFormat
 	}
 	name, err := script.LibraryName(code)
 	if err != nil {
-		return loaded{}, err
+		return loadedLibrary{}, err
 	}
 	if taken(name) {
-		return loaded{}, Error("ERR Library '" + name + "' already exists")
+		return loadedLibrary{}, Error("ERR Library '" + name + "' already exists")
 	}
 	h := &scriptCall{ctx: *c, outer: c, script: &script.Script{Function: name}}
 	defer func() {
@@ -125,12 +125,12 @@ func (c *Ctx) loadLibrary(code []byte, taken func(name string) bool) (loaded, er
 		}
 	}()
 	lib, err := c.ex.scripts.LoadLibrary(code, c.execution(script.Execution{Host: h}))
-	return loaded{lib, code}, err
+	return loadedLibrary{lib, code}, err
 }
 
 // putFunctions makes kept and the added libraries all that the namespace has. kept is a new set: an empty one, or the present one without the
 // libraries that the added ones replace. It writes nothing if a function would be there twice, or there would be too many.
-func (c *Ctx) putFunctions(kept *functionSet, added []loaded) error {
+func (c *Ctx) putFunctions(kept *functionSet, added []loadedLibrary) error {
 	old, flush := c.functionsOf(c.Tx), kept.libraries == nil
 	for _, lib := range added {
 		if name := kept.collides(lib.Library); name != "" {

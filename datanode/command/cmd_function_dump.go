@@ -58,7 +58,7 @@ func functionRestore(c *Ctx) {
 }
 
 // loadDump loads all libraries of a dump, in which none may be twice.
-func (c *Ctx) loadDump(dump []byte) (list []loaded, err error) {
+func (c *Ctx) loadDump(dump []byte) (list []loadedLibrary, err error) {
 	if err := c.admitDump(dump); err != nil {
 		return nil, err
 	}
@@ -74,7 +74,7 @@ func (c *Ctx) loadDump(dump []byte) (list []loaded, err error) {
 		return nil, err
 	}
 	if r := c.Session.ns.rules; r != nil {
-		r.allowsValue(c.Session.ns.state, codes) // notes a library beyond the soft limit
+		r.checkValueSize(c.Session.ns.state, codes) // notes a library beyond the soft limit
 	}
 	names, all := make(map[string]bool), newFunctionSet()
 	for _, code := range codes {

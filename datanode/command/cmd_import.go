@@ -173,8 +173,8 @@ func importEnd(c *Ctx) {
 	c.Out.OK()
 }
 
-// advance begins a step of an import, whose first arguments are `name from to`, and reports whether it may go on.
-func (c *Ctx) advance() bool {
+// beginImportStep begins a step of an import, whose first arguments are `name from to`, and reports whether it may go on.
+func (c *Ctx) beginImportStep() bool {
 	i, known := c.importOf(c.Arg(2))
 	if !known || string(i.Position) != c.Arg(3) {
 		c.Fail(errImportMoved)
@@ -231,7 +231,7 @@ func importLoad(c *Ctx) {
 		c.Fail(errImportShape)
 		return
 	}
-	if !c.advance() {
+	if !c.beginImportStep() {
 		return
 	}
 	l := loader{ctx: c, form: form, fresh: fresh}
@@ -260,7 +260,7 @@ func importApply(c *Ctx) {
 		c.Fail(errImportShape)
 		return
 	}
-	if !c.advance() {
+	if !c.beginImportStep() {
 		return
 	}
 	a := applier{ctx: *c}

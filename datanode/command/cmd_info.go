@@ -119,9 +119,9 @@ func infoClients(w *infoWriter) {
 	if w.admin {
 		w.line("blocked_clients", w.ex.blocked.Load()+w.ex.delayed.Load())
 	} else {
-		w.line("blocked_clients", int64(w.Session.ns.state.blocked.any.Load())+w.Session.ns.state.delayed.Load())
+		w.line("blocked_clients", int64(w.Session.ns.state.blocked.total.Load())+w.Session.ns.state.delayed.Load())
 	}
-	w.line("tracking_clients", w.sum(func(st *namespaceState) int { return int(st.tracking.any.Load()) }))
+	w.line("tracking_clients", w.sum(func(st *namespaceState) int { return int(st.tracking.sessions.Load()) }))
 	w.line("pubsub_clients", w.sum(func(st *namespaceState) int { return int(st.hub.listeners.Load()) }))
 	w.line("clients_in_timeout_table", w.sum(func(st *namespaceState) int { return int(st.blocked.timed.Load()) }))
 	keys, forGroups := w.waitedFor()
@@ -144,10 +144,10 @@ func (w *infoWriter) sum(of func(*namespaceState) int) (n int) {
 // waitedFor returns how many keys somebody waits for, and for how many also to learn that they are gone.
 func (w *infoWriter) waitedFor() (keys, gone int) {
 	if !w.admin {
-		return w.Session.ns.state.blocked.count()
+		return w.Session.ns.state.blocked.countKeys()
 	}
 	w.ex.stats.namespaces.Range(func(_, st any) bool {
-		k, g := st.(*namespaceState).blocked.count()
+		k, g := st.(*namespaceState).blocked.countKeys()
 		keys, gone = keys+k, gone+g
 		return true
 	})

@@ -21,15 +21,15 @@ func infoMemory(w *infoWriter) {
 		resident, peak = residentMemory(used)
 	}
 	w.line("used_memory", used)
-	w.line("used_memory_human", human(used))
+	w.line("used_memory_human", humanBytes(used))
 	w.line("used_memory_rss", resident)
-	w.line("used_memory_rss_human", human(resident))
+	w.line("used_memory_rss_human", humanBytes(resident))
 	w.line("used_memory_peak", peak)
-	w.line("used_memory_peak_human", human(peak))
+	w.line("used_memory_peak_human", humanBytes(peak))
 	w.line("used_memory_peak_perc", fmt.Sprintf("%.2f%%", 100*float64(used)/float64(max(1, peak))))
 	if total := systemMemory(); w.admin && total > 0 {
 		w.line("total_system_memory", total)
-		w.line("total_system_memory_human", human(total))
+		w.line("total_system_memory_human", humanBytes(total))
 	}
 	if w.admin {
 		w.line("memory_budget", w.ex.budget.Limit())
@@ -52,7 +52,7 @@ func infoScripts(w *infoWriter) {
 	libraries := w.sum(func(st *namespaceState) int { _, bytes := st.libraries.Size(); return bytes })
 	w.line("used_memory_lua", sent)
 	w.line("used_memory_vm_eval", sent)
-	w.line("used_memory_lua_human", human(int64(sent)))
+	w.line("used_memory_lua_human", humanBytes(int64(sent)))
 	w.line("used_memory_scripts_eval", sent)
 	w.line("number_of_cached_scripts", scripts)
 	if set := w.functions(); set != nil {
@@ -61,10 +61,10 @@ func infoScripts(w *infoWriter) {
 	}
 	w.line("used_memory_vm_functions", libraries)
 	w.line("used_memory_vm_total", sent+libraries)
-	w.line("used_memory_vm_total_human", human(int64(sent+libraries)))
+	w.line("used_memory_vm_total_human", humanBytes(int64(sent+libraries)))
 	w.line("used_memory_functions", libraries)
 	w.line("used_memory_scripts", sent+libraries)
-	w.line("used_memory_scripts_human", human(int64(sent+libraries)))
+	w.line("used_memory_scripts_human", humanBytes(int64(sent+libraries)))
 }
 
 // residentMemory returns how much of the process is in memory, and how much that was at most; both are what is used where the
@@ -110,8 +110,8 @@ func memoryUsed() uint64 {
 	return s[0].Value.Uint64() - s[1].Value.Uint64()
 }
 
-// human writes a size as Redis does: 1.50K, 2.00M.
-func human(n int64) string {
+// humanBytes writes a size as Redis does: 1.50K, 2.00M.
+func humanBytes(n int64) string {
 	if n < 1024 {
 		return strconv.FormatInt(n, 10) + "B"
 	}

@@ -27,25 +27,25 @@ type latencyEvent struct {
 
 // latencies are the latency events of a node's namespaces, and, as operators', of the whole node.
 type latencies struct {
-	mu    sync.Mutex
-	parts map[uint64]map[string]*latencyEvent
+	mu      sync.Mutex
+	byScope map[uint64]map[string]*latencyEvent
 }
 
 func (l *latencies) add(part uint64, event string, now time.Time, ms int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.parts == nil {
-		l.parts = map[uint64]map[string]*latencyEvent{adminScope: {}}
+	if l.byScope == nil {
+		l.byScope = map[uint64]map[string]*latencyEvent{adminScope: {}}
 	}
-	if l.parts[part] == nil {
-		if len(l.parts) >= latencyNamespacesMax {
+	if l.byScope[part] == nil {
+		if len(l.byScope) >= latencyNamespacesMax {
 			l.forgetOldest()
 		}
-		l.parts[part] = make(map[string]*latencyEvent, 1)
+		l.byScope[part] = make(map[string]*latencyEvent, 1)
 	}
-	l.parts[part][event] = l.parts[part][event].with(now.Unix(), ms)
+	l.byScope[part][event] = l.byScope[part][event].with(now.Unix(), ms)
 	if part != adminScope {
-		l.parts[adminScope][event] = l.parts[adminScope][event].with(now.Unix(), ms)
+		l.byScope[adminScope][event] = l.byScope[adminScope][event].with(now.Unix(), ms)
 	}
 }
 
@@ -76,12 +76,12 @@ func (l *latencies) forgetOldest() {
 	}
 	var oldest uint64
 	least := int64(-1)
-	for part, events := range l.parts {
+	for part, events := range l.byScope {
 		if at := newest(events); part != adminScope && (least < 0 || at < least) {
 			oldest, least = part, at
 		}
 	}
-	delete(l.parts, oldest)
+	delete(l.byScope, oldest)
 }
 
 // namedEvent is a copy of an event with its name.
@@ -95,7 +95,7 @@ func (l *latencies) list(part uint64) []namedEvent {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	list := make([]namedEvent, 0, 2)
-	for name, e := range l.parts[part] {
+	for name, e := range l.byScope[part] {
 		list = append(list, namedEvent{name, latencyEvent{slices.Clone(e.samples), e.max}})
 	}
 	slices.SortFunc(list, func(a, b namedEvent) int { return cmp.Compare(a.name, b.name) })
@@ -115,7 +115,7 @@ func (l *latencies) get(part uint64, event []byte) (latencyEvent, bool) {
 func (l *latencies) reset(part uint64, names [][]byte) (n int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	events := l.parts[part]
+	events := l.byScope[part]
 	if len(names) == 0 {
 		n = int64(len(events))
 		clear(events)
@@ -127,7 +127,7 @@ func (l *latencies) reset(part uint64, names [][]byte) (n int64) {
 		}
 	}
 	if part != adminScope && len(events) == 0 {
-		delete(l.parts, part)
+		delete(l.byScope, part)
 	}
 	return n
 }

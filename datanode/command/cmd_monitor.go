@@ -26,7 +26,7 @@ const monitorBytesMax = 1 << 20
 
 // monitors are the sessions that MONITOR.
 type monitors struct {
-	any      atomic.Bool // false: there are none, which is all that a run looks at
+	active   atomic.Bool // false: there are none, which is all that a run looks at
 	mu       sync.RWMutex
 	sessions map[*Session]struct{}
 }
@@ -48,18 +48,18 @@ func (m *monitors) add(s *Session) bool {
 		m.sessions = make(map[*Session]struct{})
 	}
 	m.sessions[s] = struct{}{}
-	m.any.Store(true)
+	m.active.Store(true)
 	return true
 }
 
 func (m *monitors) remove(s *Session) {
-	if !m.any.Load() {
+	if !m.active.Load() {
 		return
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	delete(m.sessions, s)
-	m.any.Store(len(m.sessions) > 0)
+	m.active.Store(len(m.sessions) > 0)
 }
 
 // monitor makes the session one that is shown what others of its namespace do; an admin's, what all do.
@@ -123,7 +123,7 @@ func (e *Executor) monitored(s *Session, cmd *command, args [][]byte) (m monitor
 
 // feedMonitors shows monitors a command that a session has executed.
 func (e *Executor) feedMonitors(s *Session, cmd *command, args [][]byte) {
-	if !e.sessions.monitors.see(s) {
+	if !e.sessions.monitors.watching(s) {
 		return
 	}
 	if m, shown := e.monitored(s, cmd, args); shown {
@@ -131,9 +131,9 @@ func (e *Executor) feedMonitors(s *Session, cmd *command, args [][]byte) {
 	}
 }
 
-// see reports whether any monitor is shown the session's commands.
-func (m *monitors) see(s *Session) bool {
-	if !m.any.Load() {
+// watching reports whether any monitor is shown the session's commands.
+func (m *monitors) watching(s *Session) bool {
+	if !m.active.Load() {
 		return false
 	}
 	m.mu.RLock()

@@ -41,7 +41,7 @@ type transaction struct {
 	publishes bool
 	watched   store.Watched
 	// published is what the commands of a running one have published: it is sent once they are committed.
-	published []published
+	published []queuedMessage
 	// primaryReplies are the primary's replies to the commands that it has executed, nil for others; this node executes the rest.
 	primaryReplies [][]byte
 	saves          bool // BGSAVE was among them: the save begins after the commit, and has all of it

@@ -240,7 +240,7 @@ func publish(c *Ctx) {
 			m = m.clone()
 		}
 		if t.primaryReplies == nil { // else the primary sends it
-			t.published = append(t.published, published{m, c.eventsSoFar()})
+			t.published = append(t.published, queuedMessage{m, c.eventsSoFar()})
 		}
 		c.Out.Int(int64(c.Session.ns.state.hub.receivers(m)))
 		return

@@ -379,7 +379,7 @@ func TestHostilePatterns(t *testing.T) {
 	if got := b.Do(t, s, "PUBLISH", channel, "m"); got != ":1\r\n" {
 		t.Errorf("PUBLISH answered %q", got)
 	}
-	if got := b.Executor.Starved(); got != 1 {
+	if got := b.Executor.PatternBudgetExceeded(); got != 1 {
 		t.Errorf("%d messages have met the bound", got)
 	}
 	words = []string{"PSUBSCRIBE"}
@@ -391,7 +391,7 @@ func TestHostilePatterns(t *testing.T) {
 	if got := b.Do(t, b.Session(t, commandtest.BWriteSecret), "PUBLISH", "news.today.topic-09999.cx", "m"); got != ":1\r\n" {
 		t.Errorf("PUBLISH answered %q", got)
 	}
-	if got := b.Executor.Starved(); got != 1 {
+	if got := b.Executor.PatternBudgetExceeded(); got != 1 {
 		t.Errorf("%d messages have met the bound", got)
 	}
 }

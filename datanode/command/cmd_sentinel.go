@@ -106,13 +106,13 @@ func (s *Session) isStackExchange() bool {
 }
 
 func sentinelMaster(c *Ctx) {
-	if g := c.named(); g != nil {
+	if g := c.namedGroup(); g != nil {
 		g.writeMaster(c.Out, c.Arg(2))
 	}
 }
 
 func sentinelReplicas(c *Ctx) {
-	g := c.named()
+	g := c.namedGroup()
 	if g == nil {
 		return
 	}
@@ -131,7 +131,7 @@ func sentinelReplicas(c *Ctx) {
 
 // sentinelOthers names the other nodes by the kind of port that this one was asked on. A node without a Sentinel port answers on its port for data.
 func sentinelOthers(c *Ctx) {
-	g := c.named()
+	g := c.namedGroup()
 	if g == nil {
 		return
 	}
@@ -161,7 +161,7 @@ func sentinelQuorum(c *Ctx) {
 			"Not enough available Sentinels to reach the majority and authorize a failover")
 		return
 	}
-	if c.named() == nil {
+	if c.namedGroup() == nil {
 		return
 	}
 	c.Out.Simple(fmt.Sprintf("OK %d usable Sentinels. Quorum and failover authorization can be reached", len(c.handle.View().Cluster().GetMetadataNodes())))
@@ -170,8 +170,8 @@ func sentinelQuorum(c *Ctx) {
 // quorumSilence is longer than the metadata service is ever silent.
 const quorumSilence = 10 * time.Second
 
-// named returns the group for a subcommand that names it, or nil and writes the refusal.
-func (c *Ctx) named() *instances {
+// namedGroup returns the group for a subcommand that names it, or nil and writes the refusal.
+func (c *Ctx) namedGroup() *instances {
 	c.noteMasterName(c.Args[2])
 	g := c.instances()
 	if g.primary == nil {
@@ -279,11 +279,11 @@ func (g *instances) writeMaster(out *Reply, name string) {
 	).write(out)
 }
 
-// description is the fields of an instance and their values by turns.
-type description []string
+// instanceFields is the fields of an instance and their values by turns.
+type instanceFields []string
 
 // describe returns the fields that Sentinel has of every instance, in its order.
-func (i *instance) describe(kind, name string) description {
+func (i *instance) describe(kind, name string) instanceFields {
 	flags := kind
 	if i.down() {
 		flags = "s_down," + kind
@@ -292,7 +292,7 @@ func (i *instance) describe(kind, name string) description {
 		flags += ",disconnected"
 	}
 	ms := max(i.silent, 0) * 1000
-	d := description{}.and("name", name, "ip", i.host, "port", i.port, "runid", i.run, "flags", flags, "link-pending-commands", 0, "link-refcount", 1,
+	d := instanceFields{}.and("name", name, "ip", i.host, "port", i.port, "runid", i.run, "flags", flags, "link-pending-commands", 0, "link-refcount", 1,
 		"last-ping-sent", 0, "last-ok-ping-reply", ms, "last-ping-reply", ms)
 	if i.down() {
 		d = d.and("s-down-time", ms)
@@ -304,14 +304,14 @@ func (i *instance) describe(kind, name string) description {
 	return d
 }
 
-func (d description) and(more ...any) description {
+func (d instanceFields) and(more ...any) instanceFields {
 	for _, v := range more {
 		d = append(d, fmt.Sprint(v))
 	}
 	return d
 }
 
-func (d description) write(out *Reply) {
+func (d instanceFields) write(out *Reply) {
 	out.Map(len(d) / 2)
 	for _, word := range d {
 		out.BulkString(word)

@@ -24,9 +24,9 @@ const (
 	// exportsMax is how many namespaces a node exports at once: each holds memory and disk that its store would have given back.
 	exportsMax = 4
 	// exportAhead is how much may wait for the peer, and exportWait for how long it may stay that much.
-	exportAhead = 1 << 20
-	exportWait  = 30 * time.Second
-	exportLook  = 2 * time.Millisecond
+	exportAhead        = 1 << 20
+	exportWait         = 30 * time.Second
+	exportPollInterval = 2 * time.Millisecond
 	// exportID is how long the names of a stream and of its end are.
 	exportID = 40
 )
@@ -294,7 +294,7 @@ func (o *exportOutput) wait() error {
 		case late && now.Sub(since) > exportWait:
 			return errExportSlow
 		}
-		s.conn.sleep(o.c.ctx, exportLook)
+		s.conn.sleep(o.c.ctx, exportPollInterval)
 	}
 }
 

@@ -65,11 +65,11 @@ func TestWaitInTransaction(t *testing.T) {
 func TestUnblockWait(t *testing.T) {
 	b := commandtest.New(t)
 	s, other := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AWriteSecret)
-	for how, want := range map[string]string{"": ":0\r\n", " TIMEOUT": ":0\r\n", " ERROR": "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n"} {
+	for mode, want := range map[string]string{"": ":0\r\n", " TIMEOUT": ":0\r\n", " ERROR": "-UNBLOCKED client unblocked via CLIENT UNBLOCK\r\n"} {
 		reply := begun(t, b, s, "WAIT", "1", "0")
-		play(t, b, other, []exchange{{fmt.Sprint("CLIENT UNBLOCK ", s.ID, how), ":1\r\n"}})
+		play(t, b, other, []exchange{{fmt.Sprint("CLIENT UNBLOCK ", s.ID, mode), ":1\r\n"}})
 		if got := <-reply; got != want {
-			t.Errorf("CLIENT UNBLOCK%s: WAIT answered %q", how, got)
+			t.Errorf("CLIENT UNBLOCK%s: WAIT answered %q", mode, got)
 		}
 		play(t, b, other, []exchange{{fmt.Sprint("CLIENT UNBLOCK ", s.ID), ":0\r\n"}})
 	}

@@ -29,8 +29,8 @@ type Ctx struct {
 	changes *changes
 
 	// waiter is who is served by another's run, else nil, and unready says that it could not be.
-	waiter  *waiter
-	unready bool
+	waiter          *waiter
+	waiterNotServed bool
 	// shared says that other commands share the run, and joint that other connections may: what a script does isn't to be at their cost.
 	shared, crossConnection bool
 	// scratch is the run's: of the session, or of a Joint's worker. It is nil without a transaction.
@@ -104,5 +104,5 @@ func (c *Ctx) Room() int64 {
 
 // RefuseName holds a name against the limit of a value's bytes.
 func (c *Ctx) RefuseName(name []byte) Error {
-	return c.Session.ns.rules.allowsValue(c.Session.ns.state, [][]byte{name})
+	return c.Session.ns.rules.checkValueSize(c.Session.ns.state, [][]byte{name})
 }

@@ -142,11 +142,11 @@ func setDefault[T comparable](v *T, d T) {
 type stats struct {
 	commands   []commandStats // by command.order
 	namespaces sync.Map       // uint64 to *namespaceState
-	holders    commandStatsOwners
+	owners     commandStatsOwners
 	base       atomic.Pointer[counts] // what the node had counted at an admin's CONFIG RESETSTAT
 	flow       rateMeter
-	goneMu     sync.Mutex
-	gone       counts // of namespaces that are not in namespaces any more
+	deletedMu  sync.Mutex
+	deleted    counts // of namespaces that are not in namespaces any more
 	marksMu    sync.Mutex
 	marks      []*namespaceState // what Usage has to look at
 
@@ -156,8 +156,8 @@ type stats struct {
 	scriptsEnded atomic.Uint64 // from outside
 	longScripts  atomic.Int64  // that run now
 
-	published, delivered atomic.Uint64 // messages: of this node's clients, and to them, each time
-	starved              atomic.Uint64 // messages that were not held against all patterns
-	droppedMessages      atomic.Uint64 // messages of writes that were never kept, or for which too many waited
-	slowClients          atomic.Uint64 // sessions that didn't read what they were sent
+	published, delivered  atomic.Uint64 // messages: of this node's clients, and to them, each time
+	patternBudgetExceeded atomic.Uint64 // messages that were not held against all patterns
+	droppedMessages       atomic.Uint64 // messages of writes that were never kept, or for which too many waited
+	slowClients           atomic.Uint64 // sessions that didn't read what they were sent
 }

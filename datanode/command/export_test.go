@@ -5,8 +5,8 @@ import (
 	"github.com/atolldb/atoll/datanode/script"
 )
 
-// NamespacesKept is of how many namespaces the executor keeps counters.
-func (e *Executor) NamespacesKept() (n int) {
+// NamespaceStates is of how many namespaces the executor keeps counters.
+func (e *Executor) NamespaceStates() (n int) {
 	e.stats.namespaces.Range(func(any, any) bool {
 		n++
 		return true
@@ -25,8 +25,8 @@ func (s *Session) Retry() {
 // DroppedMessages is how many messages of writes were dropped.
 func (e *Executor) DroppedMessages() uint64 { return e.stats.droppedMessages.Load() }
 
-// Starved is how many messages were not held against all patterns.
-func (e *Executor) Starved() uint64 { return e.stats.starved.Load() }
+// PatternBudgetExceeded is how many messages were not held against all patterns.
+func (e *Executor) PatternBudgetExceeded() uint64 { return e.stats.patternBudgetExceeded.Load() }
 
 // Trying reports whether a session that waits is to try by itself.
 func (s *Session) Trying() bool {

@@ -11,8 +11,8 @@ import (
 )
 
 const (
-	flushesKept     = 1000               // namespaces whose flushes are counted at once; of others the log alone tells
-	flushesTold     = 12                 // namespaces of one TakeFlushes
+	flushNotesMax   = 1000               // namespaces whose flushes are counted at once; of others the log alone tells
+	flushReportMax  = 12                 // namespaces of one TakeFlushes
 	flushLogEvery   = time.Second        // of one namespace
 	flushSourceMax  = 128                // bytes
 	flushNoteExpiry = 10 * flushLogEvery // after which a namespace that was told of is forgotten
@@ -48,7 +48,7 @@ func (e *Executor) noteFlushes(s *Session, cmd *command, n int) {
 	note := f.by[s.auth.grant.NamespaceID]
 	if note == nil {
 		note = &flushNote{}
-		if len(f.by) < flushesKept {
+		if len(f.by) < flushNotesMax {
 			f.by[s.auth.grant.NamespaceID] = note
 		}
 	}
@@ -89,16 +89,16 @@ func (e *Executor) TakeFlushes() (list []*atollpb.Flushes) {
 	slices.SortFunc(list, func(a, b *atollpb.Flushes) int {
 		return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.NamespaceId, b.NamespaceId))
 	})
-	if len(list) > flushesTold {
-		list = list[:flushesTold]
+	if len(list) > flushReportMax {
+		list = list[:flushReportMax]
 		select {
 		case f.some <- struct{}{}:
 		default:
 		}
 	}
-	for i, told := range list {
-		list[i] = &atollpb.Flushes{NamespaceId: told.NamespaceId, Count: told.Count, TokenId: told.TokenId, Source: told.Source, SinceMs: told.SinceMs}
-		told.Count = 0
+	for i, events := range list {
+		list[i] = &atollpb.Flushes{NamespaceId: events.NamespaceId, Count: events.Count, TokenId: events.TokenId, Source: events.Source, SinceMs: events.SinceMs}
+		events.Count = 0
 	}
 	return list
 }

@@ -106,7 +106,7 @@ func (e *Executor) executeOnPrimary(ctx context.Context, s *Session, cmds []redc
 		s.closePrimarySession()
 	}
 	p.end = s.Out.Len()
-	if e.sessions.monitors.any.Load() {
+	if e.sessions.monitors.active.Load() {
 		e.feedMonitors(s, p.cmd, cmds[0].Args)
 	}
 	e.recordPart(&part, took)

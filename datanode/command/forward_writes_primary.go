@@ -86,7 +86,7 @@ func (e *Executor) executeForwarded(ctx context.Context, s *Session, from Forwar
 		handle.Release()
 		return ForwardReply{Refused: refusedNotWrite}, true
 	}
-	if s.ns.state.long.any.Load() > 0 || s.script.lockFreed != nil {
+	if s.ns.state.long.count.Load() > 0 || s.script.lockFreed != nil {
 		if n, wait := e.checkBusyScripts(s, sc.parts[0].plan, cmds); n == 0 {
 			handle.Release()
 			wait(ctx)
@@ -124,7 +124,7 @@ func (e *Executor) admitForwarded(s *Session, handle StoreHandle, from ForwardOr
 		return ForwardReply{Refused: refusedNotPrimary}, false
 	}
 	e.applyGrant(s, v, g)
-	if e.pauses.any.Load() && e.pauses.holds(s, e.env.NowMS()) {
+	if e.pauses.active.Load() && e.pauses.sessionPaused(s, e.env.NowMS()) {
 		return ForwardReply{Refused: "the primary's clients are paused"}, false
 	}
 	s.chargeNamespace()

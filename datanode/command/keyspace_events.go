@@ -74,8 +74,8 @@ func (c *Ctx) setNotify(events keyevent.Classes) bool {
 	return true
 }
 
-// published is a message of a transaction, and how many events of keys come before it.
-type published struct {
+// queuedMessage is a message of a transaction, and how many events of keys come before it.
+type queuedMessage struct {
 	*Message
 	after int
 }

@@ -158,7 +158,7 @@ func (e *Executor) checkLimits(sc *scratch, s *Session, p *planned, cmd *redcon.
 	case p.kind == kindQueue: // what else holds for it is asked when it is executed
 		refusal = s.ns.rules.chargeRates(s, p.cmd, cmd, sc.nowNS)
 	default:
-		refusal = s.ns.rules.allows(s, p.cmd, cmd, sc.nowNS)
+		refusal = s.ns.rules.checkCommand(s, p.cmd, cmd, sc.nowNS)
 	}
 	p.limitsChecked = true
 	if refusal == "" && p.kind == kindData {
@@ -173,14 +173,14 @@ func (e *Executor) checkLimits(sc *scratch, s *Session, p *planned, cmd *redcon.
 	}
 }
 
-// allows is ask without what only the primary knows: how much there is.
-func (r *rules) allows(s *Session, cmd *command, c *redcon.Command, now int64) Error {
+// checkCommand is ask without what only the primary knows: how much there is.
+func (r *rules) checkCommand(s *Session, cmd *command, c *redcon.Command, now int64) Error {
 	if cmd.Flags&family.FlagWrite != 0 {
 		if r.readOnly {
 			return errNSReadOnly
 		}
 		if cmd.adds() {
-			if refusal := r.allowsValue(s.ns.state, c.Args[1:]); refusal != "" {
+			if refusal := r.checkValueSize(s.ns.state, c.Args[1:]); refusal != "" {
 				return refusal
 			}
 		}
@@ -250,7 +250,7 @@ func (r *rules) valueMax() int64 {
 	return int64(min(r.limits.ValueBytes.Hard, math.MaxInt64))
 }
 
-func (r *rules) allowsValue(st *namespaceState, args [][]byte) Error {
+func (r *rules) checkValueSize(st *namespaceState, args [][]byte) Error {
 	bound := &r.limits.ValueBytes
 	if *bound == (tenant.Limit{}) {
 		return noRefusal
@@ -273,7 +273,7 @@ func (r *rules) checkQuota(sc *scratch, st *namespaceState, db int, cmd *command
 	switch {
 	case cmd.Grows != nil && (r.counted || r.limits.ValueBytes != tenant.Limit{}):
 		bytes, names := cmd.Grows(&sc.tx, db, args)
-		if refusal := r.allowsValue(st, names); refusal != noRefusal || bytes == 0 || !r.counted {
+		if refusal := r.checkValueSize(st, names); refusal != noRefusal || bytes == 0 || !r.counted {
 			return refusal
 		}
 		return r.reserve(sc, st, db, cmd, args, 0, bytes)
@@ -315,13 +315,13 @@ func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, a
 	// one of the two.
 	k, b := st.reservedKeys.Load(), st.reservedBytes.Load()
 	sum := sc.ctx.NS.Counters()
-	if r.fits(sum, k, b) == noRefusal {
+	if r.checkCounts(sum, k, b) == noRefusal {
 		return noRefusal
 	}
 	// What the run has done so far may take less than what it has reserved: the same key again, or fewer bytes.
 	grown := sc.tx.Growth()
 	others, more := k-sc.reserved.keys, b-sc.reserved.bytes+bytes+grown.Bytes
-	refusal := r.fits(sum, others+keys+grown.Keys, more)
+	refusal := r.checkCounts(sum, others+keys+grown.Keys, more)
 	if refusal == errLimitKeys { // keys that are there already are no more keys
 		if keys > 0 && !cmd.CountsKeys {
 			there := keys - sc.missing(db, args)
@@ -329,9 +329,9 @@ func (r *rules) reserve(sc *scratch, st *namespaceState, db int, cmd *command, a
 			keys -= there
 		}
 		if keys > 0 {
-			refusal = r.fits(sum, others+keys+grown.Keys, more)
+			refusal = r.checkCounts(sum, others+keys+grown.Keys, more)
 		} else { // however many there are
-			refusal = r.fitsBytes(sum, more)
+			refusal = r.checkBytes(sum, more)
 		}
 	}
 	if refusal != noRefusal {
@@ -351,14 +351,14 @@ func (sc *scratch) missing(db int, args [][]byte) (n int64) {
 	return n
 }
 
-func (r *rules) fits(now store.Counters, keys, bytes int64) Error {
+func (r *rules) checkCounts(now store.Counters, keys, bytes int64) Error {
 	if l := r.limits.Keys.Hard; l != 0 && exceeds(now.Keys, keys, l) {
 		return errLimitKeys
 	}
-	return r.fitsBytes(now, bytes)
+	return r.checkBytes(now, bytes)
 }
 
-func (r *rules) fitsBytes(now store.Counters, bytes int64) Error {
+func (r *rules) checkBytes(now store.Counters, bytes int64) Error {
 	if l := r.limits.Bytes.Hard; l != 0 && exceeds(now.Bytes, bytes, l) {
 		return family.ErrLimitBytes
 	}
@@ -373,7 +373,7 @@ func exceeds(now, more int64, bound uint64) bool { return now+more > 0 && uint64
 func (e *Executor) withinLimits(s *Session, plan []planned, cmds []redcon.Command) ([]redcon.Command, Error) {
 	now := e.env.Clock().UnixNano()
 	for i := range cmds {
-		if refusal := s.ns.rules.allows(s, plan[i].cmd, &cmds[i], now); refusal != "" {
+		if refusal := s.ns.rules.checkCommand(s, plan[i].cmd, &cmds[i], now); refusal != "" {
 			if i == 0 && refusal != errNSReadOnly {
 				s.ns.state.counters.limited.Add(1)
 			}

@@ -14,14 +14,14 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// quotaSetup leaves one key of each type, named as lookLines expect them, and a flush of database 3 that UNFLUSH can bring back.
+// quotaSetup leaves one key of each type, named as lookupLines expect them, and a flush of database 3 that UNFLUSH can bring back.
 var quotaSetup = []string{
 	"FLUSHALL", "FUNCTION FLUSH", "SELECT 3", "MSET a 1 b 2", "FLUSHDB", "SELECT 0",
 	"SET s 12", "HSET h f v", "ZADD z 1 a 2 b", "RPUSH l a b", "SADD c a b", "PFADD p a",
 	"XADD e 1-1 f v", "XADD e 1-2 f v", "XGROUP CREATE e g 0", "XREADGROUP GROUP g first COUNT 1 STREAMS e >",
 }
 
-// gainLines are calls that lookLines lack: they make a new key, or far more bytes than they send. LONG is a long word, DUMP the dump of K.
+// gainLines are calls that lookupLines lack: they make a new key, or far more bytes than they send. LONG is a long word, DUMP the dump of K.
 var gainLines = []string{
 	"UNFLUSH", "RESTORE new 0 DUMP", "RENAME K LONG", "RENAMENX K LONG", "COPY K LONG", "COPY K LONG DB 2",
 	"SMOVE K LONG a", "LMOVE K LONG LEFT LEFT", "RPOPLPUSH K LONG", "BLMOVE K LONG LEFT LEFT 0.001", "BRPOPLPUSH K LONG 0.001",
@@ -87,7 +87,7 @@ func TestEveryWriteAsksTheLimits(t *testing.T) {
 			untried[l.String()] = l.words[0] != "import" && (l.words[0] != "function" || l.words[1] == "load") // the others have tests of their own
 		}
 	}
-	for _, line := range slices.Concat(lookLines, slices.Sorted(maps.Keys(newerLooks)), gainLines) {
+	for _, line := range slices.Concat(lookupLines, slices.Sorted(maps.Keys(newerLookupLines)), gainLines) {
 		names := strings.Fields(strings.ToLower(line))
 		name := names[0]
 		if _, writes := untried[name]; !writes {
@@ -113,10 +113,10 @@ func TestEveryWriteAsksTheLimits(t *testing.T) {
 				gains++
 				b.Pipeline(t, s, setup...)
 				bound(t, b, l)
-				for how, call := range callers {
+				for mode, call := range callers {
 					got := b.Pipeline(t, s, call(words)...)
 					if now := usage(); now != before || !strings.Contains(got, "LIMIT ") && !strings.Contains(got, "not allowed from script") {
-						t.Errorf("%s with K=%s %s, limit %v: answered %.80q, usage went from %+v to %+v", line, key, how, l, got, before, now)
+						t.Errorf("%s with K=%s %s, limit %v: answered %.80q, usage went from %+v to %+v", line, key, mode, l, got, before, now)
 						break
 					}
 				}

@@ -68,7 +68,7 @@ func (e *Executor) namespaceState(id uint64) *namespaceState {
 		return s.(*namespaceState)
 	}
 	made := &namespaceState{id: id, memory: e.budget.NewAccount()}
-	made.hub.account.whole = &e.sessions.pushed
+	made.hub.account.node = &e.sessions.pushed
 	e.initScripts(made)
 	s, _ := e.stats.namespaces.LoadOrStore(id, made)
 	return s.(*namespaceState)

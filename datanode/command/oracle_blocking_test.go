@@ -59,12 +59,12 @@ func TestOracleOfWaiters(t *testing.T) {
 		if got[0] != got[1] {
 			t.Fatalf("%q, then %q:\nredis:\n%s\natoll:\n%s", waits, writes, got[0], got[1])
 		}
-		told := l.hear(t)
-		for i := range told { // what is missed by one who then waits may be told behind what the next one has missed
-			told[i] = slices.DeleteFunc(told[i], func(event string) bool { return strings.Contains(event, "keymiss") })
+		events := l.hear(t)
+		for i := range events { // what is missed by one who then waits may be told behind what the next one has missed
+			events[i] = slices.DeleteFunc(events[i], func(event string) bool { return strings.Contains(event, "keymiss") })
 		}
-		if !slices.Equal(told[0], told[1]) {
-			t.Fatalf("%q, then %q tell\nredis: %q\natoll: %q", waits, writes, told[0], told[1])
+		if !slices.Equal(events[0], events[1]) {
+			t.Fatalf("%q, then %q tell\nredis: %q\natoll: %q", waits, writes, events[0], events[1])
 		}
 	})
 	t.Logf("%d rounds without a difference", rounds)

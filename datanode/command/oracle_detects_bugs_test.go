@@ -92,15 +92,15 @@ func TestOracleDetectsBugs(t *testing.T) {
 			b := commandtest.NewWith(t, specs, command.Limits{})
 			b.Env.Data.Limits = datatype.LimitsOf(4, 90)
 			o := &oracle{redis: dial(), atoll: &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AWriteSecret)}, proto: 2}
-			if !notices(t, o.check, bug.family) {
+			if !detects(t, o.check, bug.family) {
 				t.Errorf("%d commands show no difference", o.commands)
 			}
 		})
 	}
 }
 
-// notices reports whether the oracle of a family fails.
-func notices(t *testing.T, check func(*rapid.T, func(*rapid.T) []step), family string) bool {
+// detects reports whether the oracle of a family fails.
+func detects(t *testing.T, check func(*rapid.T, func(*rapid.T) []step), family string) bool {
 	setFlag(t, "rapid.shrinktime", "0s")
 	for _, f := range families {
 		if f.name != family {

@@ -28,9 +28,9 @@ func TestDumpsAreCompatibleWithRedis(t *testing.T) {
 			o.check(t, rapid.SampledFrom(families).Draw(t, "family"))
 			keys := o.compare(t, []step{{[]string{"KEYS", "*"}, unordered(1)}})[0]
 			for _, k := range keys.List {
-				o.travel(t, k.Text, "copy of "+k.Text)
+				o.roundTripDump(t, k.Text, "copy of "+k.Text)
 			}
-			o.whole(t)
+			o.compareDatabases(t)
 		})
 	}
 }
@@ -66,8 +66,8 @@ var restorable = slices.DeleteFunc(append(olderDumps(), streamDumps()...), func(
 	return strictly[d.name] || !d.whole && strings.HasPrefix(d.name, "stream")
 })
 
-// travel restores each server's dump of a key into the other.
-func (o *oracle) travel(t interface{ Fatal(...any) }, key, to string) {
+// roundTripDump restores each server's dump of a key into the other.
+func (o *oracle) roundTripDump(t interface{ Fatal(...any) }, key, to string) {
 	dump := func(c compare.Conn) string {
 		replies, err := c.Do([]string{"DUMP", key})
 		if err != nil || replies[0].Kind != '$' {

@@ -17,7 +17,7 @@ func TestOracleOfTimedHashes(t *testing.T) {
 	for name, gen := range map[string]func(*rapid.T) []step{"hash": hashStep, "mixed": mixedStep} {
 		for _, limits := range []datatype.Limits{datatype.LimitsOf(4, 90), datatype.DefaultLimits} {
 			t.Run(fmt.Sprintf("%s/%d", name, limits.Hash.Members), func(t *testing.T) {
-				o := &oracle{redis: dial(), atoll: newMemoryServer(t, limits), proto: 2, aside: expireAside}
+				o := &oracle{redis: dial(), atoll: newMemoryServer(t, limits), proto: 2, atollOnly: expireFieldsInAtollOnly}
 				timed := int64(0)
 				rapid.Check(t, func(t *rapid.T) {
 					o.check(t, gen)
@@ -31,8 +31,8 @@ func TestOracleOfTimedHashes(t *testing.T) {
 	}
 }
 
-// expireAside is what Atoll is asked for alone.
-func expireAside(t *rapid.T) [][]string {
+// expireFieldsInAtollOnly is what Atoll is asked for alone.
+func expireFieldsInAtollOnly(t *rapid.T) [][]string {
 	var lines [][]string
 	for range rapid.IntRange(0, 3).Draw(t, "aside") {
 		lines = append(lines, []string{one(t, "change", "HEXPIREAT", "HEXPIREAT", "HEXPIREAT", "HPERSIST"), key(t), fmt.Sprint(farSeconds + rapid.IntRange(0, 3).Draw(t, "at")), "FIELDS", "2", field(t), field(t)})

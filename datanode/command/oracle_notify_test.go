@@ -69,7 +69,7 @@ func TestOracleOfEventsDetectsBugs(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			specs := slices.Clone(command.All())
 			specs[slices.IndexFunc(specs, func(s family.Spec) bool { return s.Name == name })].Run = bug.run
-			if l := newListening(t, dial, specs); !notices(t, l.check, bug.family) {
+			if l := newListening(t, dial, specs); !detects(t, l.check, bug.family) {
 				t.Errorf("%d commands show no difference", l.commands)
 			}
 		})
@@ -92,7 +92,7 @@ func newListening(t *testing.T, dial func() net.Conn, specs []family.Spec) *subs
 	settle(t, b, func(a *atollpb.Namespace) { a.NotifyEvents = everyEvent })
 	l := &subscriptionChange{redis: dial(), atoll: b.Session(t, commandtest.AReadSecret)}
 	l.reader = bufio.NewReader(l.redis)
-	l.oracle = oracle{redis: compare.NewConn(dial()), atoll: &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AWriteSecret)}, proto: 2, heard: l.compare}
+	l.oracle = oracle{redis: compare.NewConn(dial()), atoll: &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AWriteSecret)}, proto: 2, afterPipeline: l.compare}
 	if _, err := l.redis.Write(compare.Encode([]string{"PSUBSCRIBE", "__key*__:*"})); err != nil {
 		t.Fatal(err)
 	}

@@ -185,14 +185,14 @@ func (s *scriptText) words(t *rapid.T, st step) string {
 // word writes an argument: as a declared key, as itself, as a number, or as what an earlier command has replied.
 func (s *scriptText) word(t *rapid.T, arg string) string {
 	declared := slices.Contains(keyPool, arg)
-	switch how := rapid.IntRange(0, 19).Draw(t, "word"); {
-	case declared && how < 14:
+	switch mode := rapid.IntRange(0, 19).Draw(t, "word"); {
+	case declared && mode < 14:
 		return "KEYS[" + position(&s.keys, arg) + "]"
-	case how == 19 && len(s.plain) > 0 && !declared:
+	case mode == 19 && len(s.plain) > 0 && !declared:
 		return fmt.Sprintf("r[%d][1]", rapid.SampledFrom(s.plain).Draw(t, "of part"))
-	case how > 15:
+	case mode > 15:
 		return "ARGV[" + position(&s.argv, arg) + "]"
-	case how > 10:
+	case mode > 10:
 		if n, err := strconv.Atoi(arg); err == nil && strconv.Itoa(n) == arg && max(n, -n) < 1<<50 {
 			return arg
 		}

@@ -134,13 +134,13 @@ func shape(a, b compare.Value) bool {
 }
 
 type oracle struct {
-	redis    compare.Conn
-	atoll    *memoryServer
-	proto    int
-	commands int
-	heard    func(t *rapid.T, batch []step) // after each pipeline; nil: nobody listens
-	// aside, unless nil, returns commands that only Atoll gets before each pipeline, and which must change nothing to Redis.
-	aside func(t *rapid.T) [][]string
+	redis         compare.Conn
+	atoll         *memoryServer
+	proto         int
+	commands      int
+	afterPipeline func(t *rapid.T, batch []step) // after each pipeline; nil: nobody listens
+	// atollOnly, unless nil, returns commands that only Atoll gets before each pipeline, and which must change nothing to Redis.
+	atollOnly func(t *rapid.T) [][]string
 }
 
 func (o *oracle) check(t *rapid.T, gen func(*rapid.T) []step) {
@@ -166,8 +166,8 @@ func (o *oracle) check(t *rapid.T, gen func(*rapid.T) []step) {
 		}
 		o.compare(t, batch)
 	}
-	o.looks(t)
-	o.whole(t)
+	o.compareLookups(t)
+	o.compareDatabases(t)
 	for db := range 2 {
 		if err := datatypetest.Check(o.atoll.store(), commandtest.AID, db); err != nil {
 			t.Fatal(err)
@@ -181,8 +181,8 @@ func (o *oracle) compare(t *rapid.T, batch []step) []compare.Value {
 	for i := range batch {
 		commands[i] = batch[i].args
 	}
-	if o.aside != nil {
-		if _, err := o.atoll.Do(o.aside(t)...); err != nil {
+	if o.atollOnly != nil {
+		if _, err := o.atoll.Do(o.atollOnly(t)...); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -200,19 +200,19 @@ func (o *oracle) compare(t *rapid.T, batch []step) []compare.Value {
 			t.Fatalf("%q\nredis: %v\natoll: %v", batch[i].args, want[i], got[i])
 		}
 	}
-	if o.heard != nil {
-		o.heard(t, batch)
+	if o.afterPipeline != nil {
+		o.afterPipeline(t, batch)
 	}
 	return want
 }
 
-// looks compares how many keys were looked up, and found.
-func (o *oracle) looks(t *rapid.T) {
-	want, err := infoOf(o.redis, looksCounted...)
+// compareLookups compares how many keys were looked up, and found.
+func (o *oracle) compareLookups(t *rapid.T) {
+	want, err := infoOf(o.redis, lookupCounters...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := infoOf(o.atoll, looksCounted...)
+	got, err := infoOf(o.atoll, lookupCounters...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -221,8 +221,8 @@ func (o *oracle) looks(t *rapid.T) {
 	}
 }
 
-// whole compares all that is left.
-func (o *oracle) whole(t *rapid.T) {
+// compareDatabases compares all that is left.
+func (o *oracle) compareDatabases(t *rapid.T) {
 	// Redis counts a key that has run out until somebody asks for it.
 	keys := o.compare(t, []step{exact(append([]string{"EXISTS"}, keyPool...)...), exact("DBSIZE"), {[]string{"KEYS", "*"}, unordered(1)}})[2]
 	for _, k := range keys.List {

@@ -121,8 +121,8 @@ func (e *Executor) retryBatch(parts []batchPart, handle StoreHandle) bool {
 		parts[i].undo()
 		s := parts[i].session
 		parts[i].done, s.block.waiting = 0, false
-		if how := s.tracking.mode(); how != nil {
-			s.tracking.caching = how.optIn // the run has used CLIENT CACHING up, and tracking a key too many is harmless
+		if mode := s.tracking.mode(); mode != nil {
+			s.tracking.caching = mode.optIn // the run has used CLIENT CACHING up, and tracking a key too many is harmless
 		}
 	}
 	return true
@@ -146,13 +146,13 @@ func (e *Executor) awaitRetry(ctx context.Context, s *Session) {
 	delay := t.backoff.Next()
 	again, until := e.env.Clock().Add(delay), t.since.Add(e.limits.HoldTimeout)
 	for !s.conn.closed.Load() && !s.conn.hurried.Load() && ctx.Err() == nil {
-		viewed := e.node.Changed()
+		viewChanged := e.node.Changed()
 		goes, other := e.canRetry(s, again)
 		left := until.Sub(e.env.Clock())
 		if goes || left <= 0 {
 			return
 		}
-		s.conn.waitFor(ctx, min(left, delay), viewed, other)
+		s.conn.waitFor(ctx, min(left, delay), viewChanged, other)
 	}
 	s.conn.dropIfGone(ctx)
 }
@@ -177,7 +177,7 @@ const promotionWait = time.Second
 // awaitPromotion waits, under no lock, until this node takes the writes that it is to take by its view. It reports false where that isn't to be expected.
 func (e *Executor) awaitPromotion(ctx context.Context, s *Session) bool {
 	for until := e.env.Clock().Add(e.limits.TimeoutScale.Of(promotionWait)); ; {
-		viewed := e.node.Changed()
+		viewChanged := e.node.Changed()
 		handle, err := e.node.Acquire(s.auth.grant.NamespaceID)
 		if err != nil {
 			return false
@@ -189,6 +189,6 @@ func (e *Executor) awaitPromotion(ctx context.Context, s *Session) bool {
 		if !primary || !refuses || role == store.Quiesced || left <= 0 || ctx.Err() != nil {
 			return primary && !refuses
 		}
-		s.conn.waitFor(ctx, min(left, retryBackoffMin), viewed, other)
+		s.conn.waitFor(ctx, min(left, retryBackoffMin), viewChanged, other)
 	}
 }

@@ -67,7 +67,7 @@ func TestEventsWaitForCommit(t *testing.T) {
 	first := write("SET a 1")
 	write("DEL a")
 	last := write("SET b 1")
-	told := func(want ...string) {
+	events := func(want ...string) {
 		t.Helper()
 		var got []string
 		for began := time.Now(); len(got) < len(want) && time.Since(began) < time.Minute; time.Sleep(time.Millisecond) {
@@ -81,14 +81,14 @@ func TestEventsWaitForCommit(t *testing.T) {
 		t.Fatalf("told %q before the group has it", got)
 	}
 	group.has.Store(first)
-	told("set a")
+	events("set a")
 	group.has.Store(last)
-	told("del a", "set b")
+	events("del a", "set b")
 	write("SET c 1")
 	group.lost.Store(true)
 	for began := time.Now(); b.Executor.DroppedMessages() == 0 && time.Since(began) < time.Minute; time.Sleep(time.Millisecond) {
 	}
 	group.lost.Store(false)
 	group.has.Store(write("SET d 1"))
-	told("set d")
+	events("set d")
 }

@@ -251,8 +251,8 @@ func (s *Session) Subscribed() bool {
 	return s.pubsub.count() > 0 || s.pubsub.counts[toShard].Load() > 0
 }
 
-// outgoing is a message on its way to those who have subscribed to one topic: it is encoded once for each protocol.
-type outgoing struct {
+// encodedMessage is a message on its way to those who have subscribed to one topic: it is encoded once for each protocol.
+type encodedMessage struct {
 	of    *pushAccount
 	parts [4][]byte
 	n     int // of parts
@@ -260,7 +260,7 @@ type outgoing struct {
 }
 
 // in returns the message in a protocol.
-func (o *outgoing) in(proto int32) *message {
+func (o *encodedMessage) in(proto int32) *message {
 	i := 0
 	if proto >= 3 {
 		i = 1
@@ -272,7 +272,7 @@ func (o *outgoing) in(proto int32) *message {
 }
 
 // size is at least the length of the encoded message.
-func (o *outgoing) size() int {
+func (o *encodedMessage) size() int {
 	size := 16
 	for _, b := range o.parts[:o.n] {
 		size += len(b) + partOverhead
@@ -280,7 +280,7 @@ func (o *outgoing) size() int {
 	return size
 }
 
-func (o *outgoing) release() {
+func (o *encodedMessage) release() {
 	for _, m := range o.resp {
 		if m != nil {
 			m.release()
@@ -305,7 +305,7 @@ func appendPush(dst []byte, proto int32, parts ...[]byte) []byte {
 }
 
 // send adds a message to the pushes of all who have subscribed, and cuts those for which too much waits.
-func (t *topic) send(o *outgoing, cut func(*Session)) (receivers, bytes int) {
+func (t *topic) send(o *encodedMessage, cut func(*Session)) (receivers, bytes int) {
 	defer o.release()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -340,7 +340,7 @@ func (h *hub) send(m *Message, cut func(*Session)) (receivers, bytes int) {
 	if m.Shard {
 		word = wordShardMessage
 	}
-	exact, patterns, whole := h.audience(m)
+	exact, patterns, whole := h.matchingTopics(m)
 	if !whole {
 		h.starved.Add(1)
 	}
@@ -350,18 +350,18 @@ func (h *hub) send(m *Message, cut func(*Session)) (receivers, bytes int) {
 	h.order.Lock()
 	defer h.order.Unlock()
 	if exact != nil {
-		receivers, bytes = exact.send(&outgoing{of: &h.account, parts: [4][]byte{word, m.Channel, m.Payload}, n: 3}, cut)
+		receivers, bytes = exact.send(&encodedMessage{of: &h.account, parts: [4][]byte{word, m.Channel, m.Payload}, n: 3}, cut)
 	}
 	for _, t := range patterns {
-		n, size := t.send(&outgoing{of: &h.account, parts: [4][]byte{wordPatternMessage, []byte(t.name), m.Channel, m.Payload}, n: 4}, cut)
+		n, size := t.send(&encodedMessage{of: &h.account, parts: [4][]byte{wordPatternMessage, []byte(t.name), m.Channel, m.Payload}, n: 4}, cut)
 		receivers, bytes = receivers+n, bytes+size
 	}
 	return receivers, bytes
 }
 
-// audience returns what a message is for: its channel, nil if nobody has subscribed to that, and the patterns that fit. whole
+// matchingTopics returns what a message is for: its channel, nil if nobody has subscribed to that, and the patterns that fit. whole
 // says that it was held against all of them.
-func (h *hub) audience(m *Message) (exact *topic, patterns []*topic, whole bool) {
+func (h *hub) matchingTopics(m *Message) (exact *topic, patterns []*topic, whole bool) {
 	if h.live.Load() == 0 {
 		return nil, nil, true
 	}
@@ -386,7 +386,7 @@ func (h *hub) audience(m *Message) (exact *topic, patterns []*topic, whole bool)
 
 // receivers is how often a message would be sent now.
 func (h *hub) receivers(m *Message) (n int) {
-	exact, patterns, _ := h.audience(m)
+	exact, patterns, _ := h.matchingTopics(m)
 	if exact != nil {
 		n = exact.count()
 	}
@@ -414,7 +414,7 @@ func (e *Executor) Deliver(m *Message) int {
 	st := found.(*namespaceState)
 	receivers, bytes := st.hub.send(m, e.disconnectSlow)
 	if n := st.hub.starved.Swap(0); n > 0 {
-		e.stats.starved.Add(n)
+		e.stats.patternBudgetExceeded.Add(n)
 	}
 	if receivers == 0 {
 		return 0

@@ -27,26 +27,26 @@ const (
 
 // pushAccount is how much waits to be sent to the sessions of a namespace, or, where whole is nil, to all of a node.
 type pushAccount struct {
-	bytes  atomic.Int64 // of messages; one that waits for many sessions counts once
-	queues atomic.Int64 // sessions
-	parts  atomic.Int64 // of the whole: namespaces that have such sessions
-	whole  *pushAccount
+	bytes      atomic.Int64 // of messages; one that waits for many sessions counts once
+	queues     atomic.Int64 // sessions
+	namespaces atomic.Int64 // of the whole: namespaces that have such sessions
+	node       *pushAccount
 }
 
-func (a *pushAccount) hold(bytes int) {
+func (a *pushAccount) addBytes(bytes int) {
 	a.bytes.Add(int64(bytes))
-	a.whole.bytes.Add(int64(bytes))
+	a.node.bytes.Add(int64(bytes))
 }
 
 // join counts a session in, or, with by -1, out.
 func (a *pushAccount) join(by int64) {
 	n := a.queues.Add(by)
-	a.whole.queues.Add(by)
+	a.node.queues.Add(by)
 	switch {
 	case by > 0 && n == 1:
-		a.whole.parts.Add(1)
+		a.node.namespaces.Add(1)
 	case by < 0 && n == 0:
-		a.whole.parts.Add(-1)
+		a.node.namespaces.Add(-1)
 	}
 }
 
@@ -61,7 +61,7 @@ type message struct {
 func newMessage(of *pushAccount, resp []byte) *message {
 	m := &message{resp: resp, of: of}
 	m.refs.Store(1)
-	of.hold(m.size())
+	of.addBytes(m.size())
 	return m
 }
 
@@ -69,7 +69,7 @@ func (m *message) size() int { return len(m.resp) + messageOverhead }
 
 func (m *message) release() {
 	if m.refs.Add(-1) == 0 {
-		m.of.hold(-m.size())
+		m.of.addBytes(-m.size())
 	}
 }
 
@@ -88,7 +88,7 @@ type Pushes struct {
 	notify func() // is called instead while nobody waits for that
 
 	mu       sync.Mutex
-	left     bool // nobody waits
+	detached bool // nobody waits
 	waiting  []*message
 	first    int // of waiting
 	held     bool
@@ -127,7 +127,7 @@ func (p *Pushes) add(m *message, limit int) bool {
 	}
 	p.waiting = append(p.waiting, m)
 	p.size.Add(int64(m.size()))
-	if !p.left || len(p.waiting)-p.first == 1 {
+	if !p.detached || len(p.waiting)-p.first == 1 {
 		p.signal()
 	}
 	return true
@@ -147,7 +147,7 @@ func (p *Pushes) full(n, limit int64) bool {
 		return true
 	}
 	share, of := p.bound.Load()/pushShare, p.of.Load()
-	return of.whole.bytes.Load() > share && of.bytes.Load() > share/max(1, of.whole.parts.Load()) && n > share/max(1, of.whole.queues.Load())
+	return of.node.bytes.Load() > share && of.bytes.Load() > share/max(1, of.node.namespaces.Load()) && n > share/max(1, of.node.queues.Load())
 }
 
 // late reports whether too much has waited for too long.
@@ -199,7 +199,7 @@ func (p *Pushes) sent() {
 
 // signal tells of something to take. The lock is held.
 func (p *Pushes) signal() {
-	if p.left {
+	if p.detached {
 		if !p.held { // else Release does
 			p.notify()
 		}
@@ -216,16 +216,16 @@ func (p *Pushes) Wait() bool {
 	<-p.ready
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return !p.closed && !p.left
+	return !p.closed && !p.detached
 }
 
 // Leave ends Wait, and has what OnPushes was given called when there is something for TakePushes.
 func (p *Pushes) Leave() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.left {
+	if !p.detached {
 		p.signal()
-		p.left = true
+		p.detached = true
 	}
 }
 
@@ -233,7 +233,7 @@ func (p *Pushes) Leave() {
 func (p *Pushes) Attend() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.left = false
+	p.detached = false
 	p.signal()
 }
 
@@ -243,7 +243,7 @@ func (p *Pushes) Take() []byte {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.sent()
-	if p.held || p.closed || p.left || len(p.waiting) == 0 {
+	if p.held || p.closed || p.detached || len(p.waiting) == 0 {
 		p.chunk = nil
 		return nil
 	}
@@ -316,7 +316,7 @@ func (p *Pushes) Close() (overflow bool) {
 	}
 	p.discard()
 	p.sent()
-	p.left = false
+	p.detached = false
 	p.signal()
 	return p.overflow
 }

@@ -28,7 +28,7 @@ func (p *Pushes) addBytes(b []byte, limit int) bool {
 // namespace's nor those that take what they are sent are cut for them, and whatever ends them, nothing stays counted.
 func TestPushesOfAllAreBounded(t *testing.T) {
 	whole := new(pushAccount)
-	hog, other := &pushAccount{whole: whole}, &pushAccount{whole: whole}
+	hog, other := &pushAccount{node: whole}, &pushAccount{node: whole}
 	const bound, sessions = 64 << 20, 64
 	text := bytes.Repeat([]byte("x"), 100<<10)
 	stuck, good := make([]*Pushes, sessions), queue(other, bound, time.Now)
@@ -71,8 +71,8 @@ func TestPushesOfAllAreBounded(t *testing.T) {
 		}
 	}
 	for _, a := range []*pushAccount{whole, hog, other} {
-		if a.bytes.Load() != 0 || a.queues.Load() != 0 || a.parts.Load() != 0 {
-			t.Errorf("%d bytes, %d sessions and %d namespaces stay counted", a.bytes.Load(), a.queues.Load(), a.parts.Load())
+		if a.bytes.Load() != 0 || a.queues.Load() != 0 || a.namespaces.Load() != 0 {
+			t.Errorf("%d bytes, %d sessions and %d namespaces stay counted", a.bytes.Load(), a.queues.Load(), a.namespaces.Load())
 		}
 	}
 }
@@ -81,7 +81,7 @@ func TestPushesOfAllAreBounded(t *testing.T) {
 func TestPushesOfOneAreBounded(t *testing.T) {
 	now := time.Now()
 	clock := func() time.Time { return now }
-	account := &pushAccount{whole: new(pushAccount)}
+	account := &pushAccount{node: new(pushAccount)}
 	text := make([]byte, 1<<20)
 	p := queue(account, 1<<40, clock)
 	n := 0
@@ -113,7 +113,7 @@ func TestPushesOfOneAreBounded(t *testing.T) {
 
 // TestPushesKeepTheirOrder: however they are taken, what was added first comes first, and small ones come together.
 func TestPushesKeepTheirOrder(t *testing.T) {
-	p := queue(&pushAccount{whole: new(pushAccount)}, 1<<30, time.Now)
+	p := queue(&pushAccount{node: new(pushAccount)}, 1<<30, time.Now)
 	var want, got []byte
 	out, pieces := family.NewReply(0), 0
 	for i := range 5000 {

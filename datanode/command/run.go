@@ -305,13 +305,13 @@ func (e *Executor) invoke(sc *scratch, c *Ctx, p *planned, args [][]byte) {
 		e.trackCommand(sc, c, p.cmd)
 	}
 	e.recordDuration(c, p)
-	if c.unready {
+	if c.waiterNotServed {
 		return
 	}
-	if c.Tx != nil && c.Flags&family.FlagWrite != 0 && s.ns.state.blocked.any.Load() > 0 && !c.importing() {
+	if c.Tx != nil && c.Flags&family.FlagWrite != 0 && s.ns.state.blocked.total.Load() > 0 && !c.importing() {
 		s.ns.state.blocked.noteWrite(sc, c, p.cmd)
 	}
-	if !c.Waited && !p.monitored && e.sessions.monitors.any.Load() { // A blocked command was shown on arrival.
+	if !c.Waited && !p.monitored && e.sessions.monitors.active.Load() { // A blocked command was shown on arrival.
 		e.feedMonitors(s, p.cmd, c.Args)
 	}
 }

@@ -19,7 +19,7 @@ const errBusy = Error("BUSY Atoll is busy running a script of this namespace, wh
 // longScripts are the scripts of a namespace that take longer than a millisecond. Runs that need a lock of theirs don't wait for it with a
 // worker of the edge: their sessions wait, under no lock, until the script has ended, or are told that it is busy. All others go on.
 type longScripts struct {
-	any     atomic.Int32 // how many there are: 0 is all that most runs look at
+	count   atomic.Int32 // how many there are: 0 is all that most runs look at
 	mu      sync.Mutex
 	list    []*longScript // in the order in which they came
 	changed chan struct{} // closed when one has ended
@@ -40,7 +40,7 @@ func (ls *longScripts) add(l *longScript) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	ls.list = append(ls.list, l)
-	ls.any.Add(1)
+	ls.count.Add(1)
 }
 
 // remove is called when the script ends, under the locks of its run.
@@ -48,7 +48,7 @@ func (ls *longScripts) remove(l *longScript) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	ls.list = slices.DeleteFunc(ls.list, func(other *longScript) bool { return other == l })
-	ls.any.Add(-1)
+	ls.count.Add(-1)
 	if ls.changed != nil {
 		close(ls.changed)
 		ls.changed = nil
@@ -70,9 +70,9 @@ func (ls *longScripts) kill(function bool) bool {
 	return false
 }
 
-// function returns the name of the function that has run longest, the command that has called it, and how long ago that was. The copy of
+// longestFunction returns the name of the function that has run longest, the command that has called it, and how long ago that was. The copy of
 // the command is charged to memory, and the error is the budget's.
-func (ls *longScripts) function(now time.Duration, memory *budget.Meter) (name string, args []string, on time.Duration, err error) {
+func (ls *longScripts) longestFunction(now time.Duration, memory *budget.Meter) (name string, args []string, on time.Duration, err error) {
 	const headerBytes = 16 // of a string
 	ls.mu.Lock()
 	defer ls.mu.Unlock()

@@ -80,7 +80,7 @@ type scriptCall struct {
 	cmd       redcon.Command
 	positions []int
 	panicked  any
-	again     bool // it has given up
+	restart   bool // it has given up
 	long      longScript
 	cost      ScriptCost // counted only if the namespace has rules
 	trace     scriptTrace
@@ -103,13 +103,13 @@ func (c *Ctx) runScript(x *script.Execution) {
 	if c.shared {
 		x.Steps = sharedSteps
 	}
-	if c.planned.monitored = c.ex.sessions.monitors.see(c.Session); c.planned.monitored {
+	if c.planned.monitored = c.ex.sessions.monitors.watching(c.Session); c.planned.monitored {
 		h.trace.add(c, c.planned.cmd, c.Args)
 	}
 	from := c.Out.Len()
 	err := h.execute(x)
 	h.stats.flush(c)
-	panicked, again := h.panicked, h.again
+	panicked, again := h.panicked, h.restart
 	if panicked == nil && err != nil && !again && c.shared {
 		x.Script.SetAlone()
 		again = true
@@ -172,7 +172,7 @@ func (h *scriptCall) Call(args [][]byte, out *family.Reply) (err error) {
 		}
 		return nil
 	}
-	if h.again = h.mustRestart(args); h.again {
+	if h.restart = h.mustRestart(args); h.restart {
 		return errRestartBatch
 	}
 	h.cmd.Args = args

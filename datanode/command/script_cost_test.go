@@ -36,8 +36,8 @@ func TestScriptsPayForTheirCommands(t *testing.T) {
 		{"-LIMIT request bytes per second", "for i=1,5 do redis.call('set','k',string.rep('v',1e4)) end", &atollpb.Limits{InBytesPerSecond: hard(10_000)}},
 		{"-LIMIT reply bytes per second", "for i=1,5 do redis.call('get','k') end", &atollpb.Limits{OutBytesPerSecond: hard(10_000)}},
 	} {
-		for how, caller := range scriptCallers {
-			t.Run(tt.refusal[len("-LIMIT "):]+"/"+how, func(t *testing.T) {
+		for mode, caller := range scriptCallers {
+			t.Run(tt.refusal[len("-LIMIT "):]+"/"+mode, func(t *testing.T) {
 				b := commandtest.New(t)
 				now := clock(b)
 				s, second := b.Session(t, commandtest.AWriteSecret), b.Session(t, commandtest.AReadSecret)

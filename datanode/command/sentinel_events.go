@@ -64,8 +64,8 @@ type anonymousHosts struct {
 
 // anonymousHost is a host from which they come.
 type anonymousHost struct {
-	hub   hub
-	names requestedNames
+	hub         hub
+	masterNames requestedNames
 }
 
 // anonymousHostOf returns the session's host. Where there are too many, those from which nobody listens are forgotten, or, if there is none, the session
@@ -79,7 +79,7 @@ func (e *Executor) anonymousHostOf(s *Session) *anonymousHost {
 		return found
 	}
 	made := new(anonymousHost)
-	made.hub.account.whole = &e.sessions.pushed
+	made.hub.account.node = &e.sessions.pushed
 	if len(k.hosts) >= hostsMax {
 		for name, h := range k.hosts {
 			if h.hub.live.Load() == 0 && h.hub.account.queues.Load() == 0 {
@@ -114,15 +114,15 @@ func (c *Ctx) noteMasterName(name []byte) {
 		st.masterNames.note(name)
 		return
 	}
-	c.ex.anonymousHostOf(c.Session).names.note(name)
+	c.ex.anonymousHostOf(c.Session).masterNames.note(name)
 }
 
 // announcerState is what TellPlaces remembers between two calls.
 type announcerState struct {
-	mu       sync.Mutex // guards told and revision, and orders the events
-	told     topology
-	revision uint64 // of the view that told comes from
-	role     roleState
+	mu        sync.Mutex // guards told and revision, and orders the events
+	announced topology
+	revision  uint64 // of the view that told comes from
+	role      roleState
 }
 
 // topology is where clients reach the nodes of a group.
@@ -154,17 +154,17 @@ func (e *Executor) observeGroup(v *tenant.View) *instances {
 	return g
 }
 
-// event is a message of a Sentinel.
-type event struct{ channel, text string }
+// sentinelEvent is a message of a Sentinel.
+type sentinelEvent struct{ channel, text string }
 
 // since returns what a Sentinel would say of a change, to clients that have the name for the primary.
-func (p *topology) since(old *topology, name string) (list []event) {
+func (p *topology) since(old *topology, name string) (list []sentinelEvent) {
 	replica := func(channel, address string) {
-		list = append(list, event{channel, "slave " + address + " " + spaced(address) + " @ " + name + " " + spaced(p.primary)})
+		list = append(list, sentinelEvent{channel, "slave " + address + " " + eventAddress(address) + " @ " + name + " " + eventAddress(p.primary)})
 	}
 	moved := old.primary != p.primary
 	if moved {
-		list = append(list, event{"+switch-master", name + " " + spaced(old.primary) + " " + spaced(p.primary)})
+		list = append(list, sentinelEvent{"+switch-master", name + " " + eventAddress(old.primary) + " " + eventAddress(p.primary)})
 	}
 	for _, address := range p.replicas {
 		switch down, was := slices.Contains(p.down, address), slices.Contains(old.down, address); {
@@ -184,8 +184,8 @@ func (p *topology) since(old *topology, name string) (list []event) {
 	return list
 }
 
-// spaced is an address as events have it.
-func spaced(address string) string {
+// eventAddress is an address as events have it.
+func eventAddress(address string) string {
 	host, port := splitAddress(address)
 	return host + " " + port
 }
@@ -200,11 +200,11 @@ func (e *Executor) TellPlaces(v *tenant.View) {
 }
 
 func (e *Executor) publishChanges(v *tenant.View, now topology) {
-	old := e.sentinel.announcer.told
+	old := e.sentinel.announcer.announced
 	if now.primary == "" {
 		return
 	}
-	e.sentinel.announcer.told = now
+	e.sentinel.announcer.announced = now
 	if old.primary == "" || old.primary == now.primary && slices.Equal(old.replicas, now.replicas) && slices.Equal(old.down, now.down) {
 		return
 	}
@@ -219,7 +219,7 @@ func (e *Executor) publishChanges(v *tenant.View, now topology) {
 	defer e.sentinel.anonymous.mu.Unlock()
 	for _, h := range e.sentinel.anonymous.hosts {
 		if h.hub.live.Load() > 0 {
-			e.announceTopology(&h.hub, h.names.with(e.limits.SentinelNames...), &old, &now)
+			e.announceTopology(&h.hub, h.masterNames.with(e.limits.SentinelNames...), &old, &now)
 		}
 	}
 }

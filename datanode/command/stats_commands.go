@@ -115,7 +115,7 @@ func (o *commandStatsOwners) dismiss(st *namespaceState) {
 func (e *Executor) commandStats(st *namespaceState, cmd *command) *commandStats {
 	b := st.counters.byCommand.Load()
 	if b == nil {
-		if b = e.stats.holders.admit(st, len(e.table.list)); b == nil {
+		if b = e.stats.owners.admit(st, len(e.table.list)); b == nil {
 			return nil
 		}
 	}

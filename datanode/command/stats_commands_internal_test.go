@@ -28,7 +28,7 @@ func TestCommandStatsOwners(t *testing.T) {
 			call(i, 10)
 		}
 	}
-	if !call(last, 10) || all[7].counters.byCommand.Load() != nil || len(e.stats.holders.list) != holdersMax {
+	if !call(last, 10) || all[7].counters.byCommand.Load() != nil || len(e.stats.owners.list) != holdersMax {
 		t.Error("the busier one doesn't have the place of the one that did least")
 	}
 	if st := (*all[5].counters.byCommand.Load()).of(cmd); st.times.calls() != 23 {
@@ -37,8 +37,8 @@ func TestCommandStatsOwners(t *testing.T) {
 	if call(last-1, 10) {
 		t.Error("one that isn't twice as busy has a place")
 	}
-	e.stats.holders.dismiss(all[5])
-	e.stats.holders.dismiss(all[5])
+	e.stats.owners.dismiss(all[5])
+	e.stats.owners.dismiss(all[5])
 	if !call(last-1, 1) || all[5].counters.byCommand.Load() != nil {
 		t.Error("the place of a namespace that is gone isn't taken")
 	}

@@ -99,14 +99,14 @@ func (e *Executor) Expired(namespace uint64, keys, fields int) {
 
 // counts are those of the node, whose commands and connections are also nobody's.
 func (e *Executor) counts() counts {
-	e.stats.goneMu.Lock()
-	all := e.stats.gone
+	e.stats.deletedMu.Lock()
+	all := e.stats.deleted
 	e.stats.namespaces.Range(func(_, st any) bool {
 		c := st.(*namespaceState).counters.snapshot()
 		all.plus(&c, 1)
 		return true
 	})
-	e.stats.goneMu.Unlock()
+	e.stats.deletedMu.Unlock()
 	all.connections, all.commands = e.sessions.Total(), 0
 	all.rejected, all.evicted = e.sessions.rejected.Load(), e.sessions.evicted.Load()
 	for i := range e.stats.commands {
@@ -117,12 +117,12 @@ func (e *Executor) counts() counts {
 
 // forgetNamespace forgets a namespace that is gone, but for what the node has counted with it.
 func (e *Executor) forgetNamespace(st *namespaceState) {
-	e.stats.holders.dismiss(st)
-	e.stats.goneMu.Lock()
-	defer e.stats.goneMu.Unlock()
+	e.stats.owners.dismiss(st)
+	e.stats.deletedMu.Lock()
+	defer e.stats.deletedMu.Unlock()
 	if e.stats.namespaces.CompareAndDelete(st.id, st) {
 		c := st.counters.snapshot()
-		e.stats.gone.plus(&c, 1)
+		e.stats.deleted.plus(&c, 1)
 		st.scripts.Close()
 		st.libraries.Close()
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-var looksCounted = []string{"keyspace_hits", "keyspace_misses"}
+var lookupCounters = []string{"keyspace_hits", "keyspace_misses"}
 
 // infoOf returns fields of INFO stats.
 func infoOf(c compare.Conn, fields ...string) (string, error) {
@@ -31,8 +31,8 @@ func infoOf(c compare.Conn, fields ...string) (string, error) {
 	return strings.Join(found, " "), nil
 }
 
-// lookLines call each command on keys, where K is one of every type in turn.
-var lookLines = []string{
+// lookupLines call each command on keys, where K is one of every type in turn.
+var lookupLines = []string{
 	"APPEND K x", "COPY K new", "COPY K s", "COPY K s REPLACE", "COPY m K", "COPY K new DB 1", "COPY K K", "DECR K", "DECRBY K 2", "DEL K m", "EXISTS K K m", "EXPIRE K 100", "EXPIRE K -1",
 	"EXPIRE K 5 FOO", "EXPIREAT K 33177117420", "EXPIRETIME K", "GET K", "GETDEL K", "GETEX K", "GETEX K EX 100", "GETEX K EX 0", "GETEX K FOO", "GETEX K PERSIST", "GETRANGE K 0 1", "GETRANGE K x 1",
 	"GETSET K v", "HDEL K f", "HEXISTS K f", "HGET K f", "HGETALL K", "HINCRBY K n 1", "HINCRBY K n x", "HINCRBYFLOAT K n 1.5", "HKEYS K", "HLEN K", "HMGET K f g", "HMSET K f v", "HRANDFIELD K",
@@ -68,8 +68,8 @@ var lookLines = []string{
 	"BLMOVE K l LEFT LEFT 0.001", "BLMOVE l K LEFT LEFT 0.001", "BLMPOP 0.001 2 m K LEFT", "BLPOP K 0.001", "BRPOP m K 0.001", "BRPOPLPUSH K l 0.001", "BZMPOP 0.001 2 m K MIN", "BZPOPMAX m K 0.001", "BZPOPMIN K 0.001",
 }
 
-// newerLooks are commands that Redis 7.0 doesn't have, each with one that looks up the same.
-var newerLooks = map[string]string{
+// newerLookupLines are commands that Redis 7.0 doesn't have, each with one that looks up the same.
+var newerLookupLines = map[string]string{
 	"HEXPIRE K 100 FIELDS 1 f": "HDEL K f", "HEXPIREAT K 33177117420 FIELDS 1 f": "HDEL K f", "HPEXPIRE K 100 FIELDS 1 f": "HDEL K f",
 	"HPEXPIREAT K 33177117420 FIELDS 1 f": "HDEL K f", "HPERSIST K FIELDS 1 f": "HDEL K f", "HTTL K FIELDS 1 f": "HMGET K f",
 	"HPTTL K FIELDS 1 f": "HMGET K f", "HEXPIRETIME K FIELDS 1 f": "HMGET K f", "HPEXPIRETIME K FIELDS 1 f": "HMGET K f",
@@ -90,7 +90,7 @@ func TestKeyspaceHitsAsRedis(t *testing.T) {
 		}
 	}
 	seen, counted := map[string]bool{}, 0
-	for _, line := range slices.AppendSeq(slices.Clone(lookLines), maps.Keys(newerLooks)) {
+	for _, line := range slices.AppendSeq(slices.Clone(lookupLines), maps.Keys(newerLookupLines)) {
 		for _, key := range []string{"s", "h", "z", "l", "c", "e", "p", "m"} {
 			words := strings.Fields(line)
 			seen[strings.ToLower(words[0])], seen[strings.ToLower(strings.Join(words[:min(2, len(words))], "|"))] = true, true
@@ -101,12 +101,12 @@ func TestKeyspaceHitsAsRedis(t *testing.T) {
 			}
 			var texts [2]string
 			for i, c := range []compare.Conn{m, redis} {
-				if like, ok := newerLooks[line]; ok && c == redis {
+				if like, ok := newerLookupLines[line]; ok && c == redis {
 					words = strings.Fields(strings.Replace(like, "K", key, 1))
 				}
 				_, err := c.Do([]string{"FLUSHALL"}, []string{"SET", "s", "12"}, []string{"HSET", "h", "f", "v"}, []string{"ZADD", "z", "1", "a"}, []string{"RPUSH", "l", "a", "b"}, []string{"SADD", "c", "a", "b"}, []string{"XADD", "e", "1-1", "f", "v"}, []string{"XGROUP", "CREATE", "e", "g", "0"}, []string{"PFADD", "p", "a"}, []string{"CONFIG", "RESETSTAT"}, words)
 				if err == nil {
-					texts[i], err = infoOf(c, looksCounted...)
+					texts[i], err = infoOf(c, lookupCounters...)
 				}
 				if err != nil {
 					t.Fatal(err)
@@ -143,7 +143,7 @@ func TestExpiredKeys(t *testing.T) {
 	m := &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AWriteSecret)}
 	admin := &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AdminSecret)}
 	other := &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.BWriteSecret)}
-	fields := append(slices.Clone(looksCounted), "expired_keys")
+	fields := append(slices.Clone(lookupCounters), "expired_keys")
 	want := "expired_keys:6 keyspace_hits:1 keyspace_misses:2"
 	for _, c := range []compare.Conn{redis, m} {
 		lines := [][]string{{"CONFIG", "RESETSTAT"}, {"SET", "stays", "v"}}

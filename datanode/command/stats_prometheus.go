@@ -32,7 +32,7 @@ func Metrics(scene func() MetricsSource, limit int) []prometheus.Collector {
 			of("atoll_pubsub_delivered_total", "Messages to clients of this node: one counts for each that it is for.", func(e *Executor) float64 { return float64(e.stats.delivered.Load()) }),
 			of("atoll_pubsub_waiting_bytes", "Bytes of messages, and of lines of MONITOR, that wait to be sent to clients.", func(e *Executor) float64 { return float64(e.sessions.Pushed()) }),
 			of("atoll_pubsub_untold_total", "Messages of replicated and durable writes that were dropped: the group may not have kept the write, or too many waited for that.", func(e *Executor) float64 { return float64(e.stats.droppedMessages.Load()) }),
-			of("atoll_pubsub_unmatched_total", "Messages that were not held against all patterns of their namespace, since those take too many steps.", func(e *Executor) float64 { return float64(e.stats.starved.Load()) }),
+			of("atoll_pubsub_unmatched_total", "Messages that were not held against all patterns of their namespace, since those take too many steps.", func(e *Executor) float64 { return float64(e.stats.patternBudgetExceeded.Load()) }),
 			of("atoll_pubsub_dropped_subscribers_total", "Connections that were cut since they read too little of what was published, or of MONITOR.", func(e *Executor) float64 { return float64(e.stats.slowClients.Load()) }),
 			of("atoll_scripts_long", "Scripts that run now, and have for more than a millisecond.", func(e *Executor) float64 { return float64(e.stats.longScripts.Load()) }),
 			of("atoll_scripts_ended_total", "Scripts that were ended: by SCRIPT KILL, their time, their memory, a limit, or a full disk.", func(e *Executor) float64 { return float64(e.stats.scriptsEnded.Load()) }),
@@ -58,8 +58,8 @@ type MetricsSource struct {
 	Store    *store.Store
 }
 
-// sums are a namespace's counters, or those of many together.
-type sums struct {
+// metricSums are a namespace's counters, or those of many together.
+type metricSums struct {
 	counts
 	families [familiesMax]familySums
 }
@@ -70,7 +70,7 @@ type familySums struct {
 }
 
 // plus adds o, times by (1 or -1, modulo 2^64).
-func (s *sums) plus(o *sums, by uint64) {
+func (s *metricSums) plus(o *metricSums, by uint64) {
 	s.counts.plus(&o.counts, by)
 	for i := range o.families {
 		f, of := &s.families[i], &o.families[i]
@@ -82,8 +82,8 @@ func (s *sums) plus(o *sums, by uint64) {
 }
 
 // sums reads the counters.
-func (nc *namespaceCounters) sums() *sums {
-	s := &sums{counts: nc.snapshot()}
+func (nc *namespaceCounters) sums() *metricSums {
+	s := &metricSums{counts: nc.snapshot()}
 	for i := range nc.families {
 		if f := nc.families[i].Load(); f != nil {
 			for k := range f.buckets {
@@ -110,9 +110,9 @@ type NamespaceMetrics struct {
 	mu sync.Mutex // a scrape at a time
 	// The sum of the others must not shrink when one of them gets a label, or loses it. So it has what those that have a
 	// label now had counted before, and lacks what those that lost it had counted until then.
-	labelled map[uint64]*sums // what it counted as one of the others
-	lost     map[uint64]*sums // what it counted with its label
-	crowded  bool             // there were namespaces without a label
+	labelled map[uint64]*metricSums // what it counted as one of the others
+	lost     map[uint64]*metricSums // what it counted with its label
+	crowded  bool                   // there were namespaces without a label
 
 	perName             map[string]*prometheus.Desc
 	commands, durations *prometheus.Desc
@@ -140,7 +140,7 @@ func NewNamespaceMetrics(scene func() MetricsSource, limit int) *NamespaceMetric
 		return prometheus.NewDesc(name, help, append([]string{"namespace"}, labels...), nil)
 	}
 	return &NamespaceMetrics{
-		source: scene, labelsMax: limit, labelled: map[uint64]*sums{}, lost: map[uint64]*sums{},
+		source: scene, labelsMax: limit, labelled: map[uint64]*metricSums{}, lost: map[uint64]*metricSums{},
 		perName: map[string]*prometheus.Desc{
 			metricIn:          desc(metricIn, "Bytes of requests of this node's clients."),
 			metricOut:         desc(metricOut, "Bytes of replies to this node's clients."),
@@ -187,7 +187,7 @@ func (m *NamespaceMetrics) Collect(c chan<- prometheus.Metric) {
 	m.relabel(chosen, all)
 	families := s.Executor.table.families
 	for id, name := range chosen {
-		now := new(sums)
+		now := new(metricSums)
 		if st := all[id]; st != nil {
 			now = st.counters.sums()
 			now.plus(m.labelled[id], ^uint64(0))
@@ -244,7 +244,7 @@ func (m *NamespaceMetrics) relabel(chosen map[uint64]string, all map[uint64]*nam
 			continue
 		}
 		delete(m.labelled, id)
-		kept := new(sums)
+		kept := new(metricSums)
 		if st := all[id]; st != nil {
 			kept = st.counters.sums()
 			kept.plus(before, ^uint64(0))
@@ -255,7 +255,7 @@ func (m *NamespaceMetrics) relabel(chosen map[uint64]string, all map[uint64]*nam
 		if m.labelled[id] != nil {
 			continue
 		}
-		counted := new(sums)
+		counted := new(metricSums)
 		if kept := m.lost[id]; kept != nil { // its own series goes on where it was
 			if st := all[id]; st != nil {
 				counted = st.counters.sums()
@@ -282,7 +282,7 @@ func (s MetricsSource) gauges(id uint64, st *namespaceState) (g gauges) {
 
 // emitOthers tells of the namespaces without a label, where there is something to tell.
 func (m *NamespaceMetrics) emitOthers(c chan<- prometheus.Metric, s MetricsSource, chosen map[uint64]string, all map[uint64]*namespaceState) {
-	var sum sums
+	var sum metricSums
 	var now gauges
 	for id, st := range all {
 		if chosen[id] == "" {
@@ -303,14 +303,14 @@ func (m *NamespaceMetrics) emitOthers(c chan<- prometheus.Metric, s MetricsSourc
 			now.counters.Bytes += n.Bytes
 		}
 	}
-	if len(chosen) == s.View.Len() && sum == (sums{}) {
+	if len(chosen) == s.View.Len() && sum == (metricSums{}) {
 		return
 	}
 	m.emit(c, otherNamespaces, s.Executor.table.families, &sum, now)
 }
 
 // emit tells of one label.
-func (m *NamespaceMetrics) emit(c chan<- prometheus.Metric, name string, families []string, s *sums, g gauges) {
+func (m *NamespaceMetrics) emit(c chan<- prometheus.Metric, name string, families []string, s *metricSums, g gauges) {
 	for metricName, value := range map[string]float64{
 		metricIn: float64(s.in), metricOut: float64(s.out), metricLimited: float64(s.limited), metricOpened: float64(s.connections),
 		metricConnections: float64(g.sessions), metricKeys: float64(max(0, g.counters.Keys)), metricBytes: float64(max(0, g.counters.Bytes)),

@@ -119,7 +119,7 @@ func TestUsageIsReportedAgain(t *testing.T) {
 func TestUsageForgetsNamespaces(t *testing.T) {
 	u := newUses(t)
 	b := u.b
-	before := b.Executor.NamespacesKept()
+	before := b.Executor.NamespaceStates()
 	for i := range 10 {
 		v := b.Node.Views.Current()
 		id, secret := uint64(1000+i), fmt.Sprint("secret", i)
@@ -134,12 +134,12 @@ func TestUsageForgetsNamespaces(t *testing.T) {
 			Namespaces: []*atollpb.Namespace{{Id: id, State: atollpb.NamespaceState_NAMESPACE_STATE_DELETED, DeletedRevision: v.Revision() + 1}}})
 		b.Executor.EndFallen(gone, []uint64{id}, time.Now())
 		u.collect()
-		if n := b.Executor.NamespacesKept(); n != before+1 {
+		if n := b.Executor.NamespaceStates(); n != before+1 {
 			t.Errorf("while its session ends, %d are kept", n-before)
 		}
 		b.Registry.Remove(s)
 		u.collect()
-		if n := b.Executor.NamespacesKept(); n != before {
+		if n := b.Executor.NamespaceStates(); n != before {
 			t.Errorf("%d are kept for ever", n-before)
 		}
 	}

@@ -47,7 +47,7 @@ import (
 
 // tracking is who tracks the keys of a namespace.
 type tracking struct {
-	any         atomic.Int32 // sessions that do; 0 is all that most runs look at
+	sessions    atomic.Int32 // sessions that do; 0 is all that most runs look at
 	prefixCount atomic.Int32 // prefixes
 	table       trackingTable
 	recent      atomic.Pointer[recentChanges] // nil until a tracking client of this replica has a read forwarded
@@ -106,19 +106,19 @@ func (s *trackingState) mode() *trackingMode {
 }
 
 // track has the session track as how says, or, if that is nil, no more.
-func (s *Session) track(how *trackingMode) {
+func (s *Session) track(mode *trackingMode) {
 	t := s.tracking.tracker.Load()
-	if t == nil && how != nil {
+	if t == nil && mode != nil {
 		t = &tracker{session: s, of: s.ns.state}
 		s.tracking.tracker.Store(t)
 	}
-	if t != nil && t.mode.Load() != how {
-		t.set(how, &s.registry.tracked)
+	if t != nil && t.mode.Load() != mode {
+		t.set(mode, &s.registry.tracked)
 	}
 }
 
 // set switches a tracker on, off, or to another mode.
-func (t *tracker) set(how *trackingMode, account *trackingAccount) {
+func (t *tracker) set(mode *trackingMode, account *trackingAccount) {
 	tr := &t.of.tracking
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -126,23 +126,23 @@ func (t *tracker) set(how *trackingMode, account *trackingAccount) {
 	if before != nil {
 		tr.enlist(t, before.prefixes, false)
 	}
-	if how != nil {
-		tr.enlist(t, how.prefixes, true)
+	if mode != nil {
+		tr.enlist(t, mode.prefixes, true)
 	}
 	t.broken.Store(false)
-	t.mode.Store(how)
+	t.mode.Store(mode)
 	switch {
-	case before == nil && how != nil:
+	case before == nil && mode != nil:
 		if len(tr.trackers) == 0 {
 			tr.table.begin(t.of, account)
 			tr.trackers = make(map[*tracker]struct{})
 		}
 		tr.trackers[t] = struct{}{}
-		tr.any.Add(1)
+		tr.sessions.Add(1)
 		account.clients.Add(1)
-	case before != nil && how == nil:
+	case before != nil && mode == nil:
 		account.clients.Add(-1)
-		tr.any.Add(-1)
+		tr.sessions.Add(-1)
 		if delete(tr.trackers, t); len(tr.trackers) == 0 {
 			tr.table.end()
 			tr.recent.Store(nil)
@@ -187,17 +187,17 @@ func (tr *tracking) countLength(n, by int) {
 
 // endTracking is for a session that leaves its namespace, or ends. It returns how the session has tracked.
 func (s *Session) endTracking() *trackingMode {
-	how := s.tracking.mode()
+	mode := s.tracking.mode()
 	s.track(nil)
 	s.tracking.tracker.Store(nil)
 	s.tracking.caching = false
-	return how
+	return mode
 }
 
 // moveTracking has a session go on tracking that has entered another namespace, whose keys it knows nothing of.
-func (e *Executor) moveTracking(s *Session, how *trackingMode) {
-	if how != nil {
-		s.track(how)
+func (e *Executor) moveTracking(s *Session, mode *trackingMode) {
+	if mode != nil {
+		s.track(mode)
 		e.invalidateSession(s)
 	}
 }
@@ -237,8 +237,8 @@ func (c *changes) at(i int) []byte {
 	return c.names[from:c.list[i].end]
 }
 
-// end forgets them, and lets go of what many have taken.
-func (c *changes) end() {
+// reset forgets them, and lets go of what many have taken.
+func (c *changes) reset() {
 	if cap(c.names) > changesRetainBytes || cap(c.list) > changesRetainBytes/16 {
 		c.names, c.list = nil, nil
 	}
@@ -252,13 +252,13 @@ const changesRetainBytes = 64 << 10
 func (sc *scratch) listen(st *namespaceState) {
 	if sc.changes.report != nil {
 		sc.changes.report.restart()
-	} else if st.tracking.any.Load() == 0 {
+	} else if st.tracking.sessions.Load() == 0 {
 		return
 	}
 	if sc.listener == nil {
 		sc.listener = sc.changes.add
 	}
-	sc.changes.end() // a call that has panicked may have left some, of another namespace
+	sc.changes.reset() // a call that has panicked may have left some, of another namespace
 	sc.ctx.changes = &sc.changes
 	sc.tx.Listen(sc.listener)
 }
@@ -269,7 +269,7 @@ func (e *Executor) trackCommand(sc *scratch, c *Ctx, cmd *command) {
 	if ch.report != nil {
 		ch.report.record(sc, c, cmd)
 	}
-	if (len(ch.list) > 0 || ch.all) && s.ns.state.tracking.any.Load() > 0 {
+	if (len(ch.list) > 0 || ch.all) && s.ns.state.tracking.sessions.Load() > 0 {
 		by := s
 		if c.Flags&family.FlagWrite == 0 { // it has only found out
 			by = nil
@@ -283,10 +283,10 @@ func (e *Executor) trackCommand(sc *scratch, c *Ctx, cmd *command) {
 		t := s.tracking.tracker.Load()
 		sc.positions = cmd.Keys.Positions(c.Args, sc.positions[:0])
 		for _, at := range sc.positions {
-			e.trackKey(t, c.Args[at], len(ch.list) > 0 && ch.ended(c.Args[at]))
+			e.trackKey(t, c.Args[at], len(ch.list) > 0 && ch.expired(c.Args[at]))
 		}
 	}
-	ch.end()
+	ch.reset()
 }
 
 // scripting is the group of commands that run scripts. Their keys are only declared: what a script reads is tracked by itself.
@@ -321,8 +321,8 @@ func (e *Executor) trackKey(t *tracker, key []byte, ended bool) {
 	}
 }
 
-// ended reports whether a key was found run out.
-func (c *changes) ended(key []byte) bool {
+// expired reports whether a key was found run out.
+func (c *changes) expired(key []byte) bool {
 	for i := range c.list {
 		if c.list[i].what == store.Ended && string(c.at(i)) == string(key) {
 			return true
@@ -457,7 +457,7 @@ func (e *Executor) trackingListeners() (of func(namespace uint64) store.Listener
 	all := map[*namespaceState]*changes{}
 	of = func(namespace uint64) store.Listener {
 		found, ok := e.stats.namespaces.Load(namespace)
-		if !ok || found.(*namespaceState).tracking.any.Load() == 0 {
+		if !ok || found.(*namespaceState).tracking.sessions.Load() == 0 {
 			return func([]byte, store.Change) {}
 		}
 		st := found.(*namespaceState)
@@ -478,7 +478,7 @@ func (e *Executor) trackingListeners() (of func(namespace uint64) store.Listener
 
 // sweptTracked tells of what the sweeper has deleted. The keys' locks are held.
 func (e *Executor) sweptTracked(st *namespaceState, swept *store.Swept) {
-	if st.tracking.any.Load() == 0 {
+	if st.tracking.sessions.Load() == 0 {
 		return
 	}
 	var ch changes

@@ -66,13 +66,13 @@ type trackedCall struct {
 	switches bool      // the call is a transaction that contains CLIENT TRACKING or CLIENT CACHING
 	reads    bool      // the primary is asked for the keys that are read
 
-	reports []reported
+	reports []commandReport
 	bytes   int  // of reports
 	unknown bool // the client has read keys that were not reported
 }
 
-// reported is the report of one command.
-type reported struct {
+// commandReport is the report of one command.
+type commandReport struct {
 	*atollpb.KeyReport
 	epoch     uint64
 	remembers bool
@@ -80,15 +80,15 @@ type reported struct {
 
 // trackCall returns nil if the planned commands need no report. Otherwise the caller calls beforeReply and afterReply.
 func (e *Executor) trackCall(s *Session, plan []planned, cmds []redcon.Command) *trackedCall {
-	how, switches := s.tracking.mode(), s.isExec(&plan[0]) && e.switchesTracking(s)
-	if how == nil && !switches {
+	mode, switches := s.tracking.mode(), s.isExec(&plan[0]) && e.switchesTracking(s)
+	if mode == nil && !switches {
 		return nil
 	}
 	c := &trackedCall{ex: e, session: s, plan: plan, caching: s.tracking.caching, switches: switches}
 	for i := range plan {
 		c.reads = c.reads || c.remembers(i)
 	}
-	if how != nil && how.noLoop {
+	if mode != nil && mode.noLoop {
 		c.deferral = &deferral{ex: e, tracker: s.tracking.tracker.Load()}
 		if args := cmds[0].Args; plan[0].cmd.Blocks(args) {
 			c.deferral.only = args[1:]
@@ -98,7 +98,7 @@ func (e *Executor) trackCall(s *Session, plan []planned, cmds []redcon.Command) 
 	if !c.reads && c.deferral == nil {
 		return nil
 	}
-	if how != nil && c.reads {
+	if mode != nil && c.reads {
 		c.recent = s.ns.state.tracking.recentChanges()
 	}
 	return c
@@ -134,7 +134,7 @@ func (c *trackedCall) answered(i int, r *ForwardReply) {
 	case r.Outcome == nil || keys.GetIncomplete() || c.bytes > trackedCallBytesMax:
 		c.unknown = c.unknown || remembers
 	case len(keys.GetWritten()) > 0 || remembers && len(keys.GetRead())+len(keys.GetOverwritten()) > 0:
-		c.reports = append(c.reports, reported{keys, r.Epoch, remembers})
+		c.reports = append(c.reports, commandReport{keys, r.Epoch, remembers})
 	}
 }
 
@@ -170,8 +170,8 @@ func (c *trackedCall) afterReply() {
 		return
 	}
 	e, s := c.ex, c.session
-	t, how := s.tracking.tracker.Load(), s.tracking.mode()
-	if how == nil || how.bcast {
+	t, mode := s.tracking.tracker.Load(), s.tracking.mode()
+	if mode == nil || mode.bcast {
 		return
 	}
 	if c.unknown {
@@ -187,7 +187,7 @@ func (c *trackedCall) afterReply() {
 			e.trackKey(t, key, false)
 		}
 		stale := r.GetOverwritten()
-		current := c.recent != nil && c.recent == t.of.tracking.recent.Load() && c.shows(r)
+		current := c.recent != nil && c.recent == t.of.tracking.recent.Load() && c.hasApplied(r)
 		for _, key := range r.GetRead() {
 			if !current || c.recent.of(key).Load() > r.GetIndex() {
 				stale = append(stale, key)
@@ -199,8 +199,8 @@ func (c *trackedCall) afterReply() {
 	}
 }
 
-// shows reports whether this node is a replica that has applied the entry of a report, and nothing of another epoch since.
-func (c *trackedCall) shows(r reported) bool {
+// hasApplied reports whether this node is a replica that has applied the entry of a report, and nothing of another epoch since.
+func (c *trackedCall) hasApplied(r commandReport) bool {
 	handle, err := c.ex.node.Acquire(c.session.auth.grant.NamespaceID)
 	if err != nil {
 		return false
@@ -214,7 +214,7 @@ func (c *trackedCall) shows(r reported) bool {
 func (c *trackedCall) ownWrites() map[ownWrite]bool {
 	own := make(map[ownWrite]bool)
 	for _, r := range c.reports {
-		if len(r.GetWritten()) > 0 && c.shows(r) {
+		if len(r.GetWritten()) > 0 && c.hasApplied(r) {
 			for _, key := range r.GetWritten() {
 				own[ownWrite{r.GetIndex(), string(key)}] = true
 			}

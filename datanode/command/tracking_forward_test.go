@@ -121,8 +121,8 @@ func TestTrackingRacesWithTheLog(t *testing.T) {
 	}
 }
 
-// TestRerunKeepsInvalidations: when a script has its run executed again, the invalidations between the run's replies are not lost with them.
-func TestRerunKeepsInvalidations(t *testing.T) {
+// TestRestartedBatchKeepsInvalidations: when a script has its run executed again, the invalidations between the run's replies are not lost with them.
+func TestRestartedBatchKeepsInvalidations(t *testing.T) {
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	expect(t, b, s, "HELLO 3", "%", "CLIENT TRACKING ON", "+OK", "MGET a b", "*2")

@@ -107,7 +107,7 @@ func (e *Executor) invalidateByPrefix(st *namespaceState, keys [][]byte, by *Ses
 	for _, prefix := range slices.Sorted(maps.Keys(found)) {
 		to := make([]*tracker, 0, len(tr.prefixes[prefix]))
 		for t := range tr.prefixes[prefix] {
-			if how := t.mode.Load(); how != nil && !(how.noLoop && t.session == by) {
+			if mode := t.mode.Load(); mode != nil && !(mode.noLoop && t.session == by) {
 				to = append(to, t)
 			}
 		}
@@ -118,7 +118,7 @@ func (e *Executor) invalidateByPrefix(st *namespaceState, keys [][]byte, by *Ses
 // invalidateAll has all who track in a namespace forget all keys.
 func (e *Executor) invalidateAll(st *namespaceState) {
 	tr := &st.tracking
-	if tr.any.Load() == 0 {
+	if tr.sessions.Load() == 0 {
 		return
 	}
 	tr.mu.RLock()
@@ -134,21 +134,21 @@ func (e *Executor) invalidate(to []*tracker, n *invalidation) {
 	defer n.release()
 	size := 0
 	for _, t := range to {
-		how := t.mode.Load()
-		if how == nil || t.deferral.Load().take(n, how) {
+		mode := t.mode.Load()
+		if mode == nil || t.deferral.Load().take(n, mode) {
 			continue
 		}
 		target := t.session
-		if how.redirect != 0 {
-			if target = e.redirectTarget(t, how); target == nil {
+		if mode.redirect != 0 {
+			if target = e.redirectTarget(t, mode); target == nil {
 				continue
 			}
 		}
 		p := target.Pushes()
-		if p == nil && how.redirect != 0 {
+		if p == nil && mode.redirect != 0 {
 			p = e.forcePushes(target, n.of)
 		}
-		if p == nil || p.proto.Load() < 3 && (how.redirect == 0 || !target.Subscribed()) {
+		if p == nil || p.proto.Load() < 3 && (mode.redirect == 0 || !target.Subscribed()) {
 			continue // as in Redis: nothing but a subscriber would know it from a reply
 		}
 		m := n.in(p.proto.Load())
@@ -156,8 +156,8 @@ func (e *Executor) invalidate(to []*tracker, n *invalidation) {
 			e.disconnectSlow(target)
 			continue
 		}
-		if how.redirect != 0 && target.isEnding() { // since redirected has looked
-			e.redirectBroke(t, how)
+		if mode.redirect != 0 && target.isEnding() { // since redirected has looked
+			e.redirectBroke(t, mode)
 		}
 		size += len(m.resp)
 		e.sessions.tracked.sent.Add(1)
@@ -168,10 +168,10 @@ func (e *Executor) invalidate(to []*tracker, n *invalidation) {
 }
 
 // redirectTarget returns the session that is told instead of one that tracks. If it has gone, the one that tracks is told that.
-func (e *Executor) redirectTarget(t *tracker, how *trackingMode) *Session {
-	target := e.sessions.find(how.redirect)
+func (e *Executor) redirectTarget(t *tracker, mode *trackingMode) *Session {
+	target := e.sessions.find(mode.redirect)
 	if target == nil || target.isEnding() || target.sharedGrant().NamespaceID != t.of.id {
-		e.redirectBroke(t, how)
+		e.redirectBroke(t, mode)
 		return nil
 	}
 	target.tracking.isRedirectTarget.Store(true)
@@ -191,8 +191,8 @@ func (e *Executor) BeginClose(s *Session) {
 	tr.mu.RLock()
 	defer tr.mu.RUnlock()
 	for t := range tr.trackers {
-		if how := t.mode.Load(); how != nil && how.redirect == s.ID {
-			e.redirectBroke(t, how)
+		if mode := t.mode.Load(); mode != nil && mode.redirect == s.ID {
+			e.redirectBroke(t, mode)
 		}
 	}
 }
@@ -205,11 +205,11 @@ func (p *Pushes) undelivered() bool {
 }
 
 // redirectBroke tells a tracking session that an invalidation could not be sent to the session which it redirects to.
-func (e *Executor) redirectBroke(t *tracker, how *trackingMode) {
+func (e *Executor) redirectBroke(t *tracker, mode *trackingMode) {
 	t.broken.Store(true)
 	if p := t.session.Pushes(); p != nil && p.proto.Load() >= 3 {
 		b := redcon.AppendBulkString([]byte(">2\r\n"), "tracking-redir-broken")
-		m := newMessage(p.of.Load(), redcon.AppendInt(b, how.redirect))
+		m := newMessage(p.of.Load(), redcon.AppendInt(b, mode.redirect))
 		defer m.release()
 		if !p.add(m, pushBytesHard) {
 			e.disconnectSlow(t.session)

@@ -30,7 +30,7 @@ type ownWrite struct {
 }
 
 // take defers an invalidation that an applied entry has caused, and reports whether it has. A nil deferral takes nothing.
-func (d *deferral) take(n *invalidation, how *trackingMode) bool {
+func (d *deferral) take(n *invalidation, mode *trackingMode) bool {
 	if d == nil || n.index == 0 {
 		return false
 	}
@@ -45,7 +45,7 @@ func (d *deferral) take(n *invalidation, how *trackingMode) bool {
 	keys := make([][]byte, len(n.keys))
 	for i, key := range n.keys {
 		keys[i] = bytes.Clone(key)
-		if !how.bcast {
+		if !mode.bcast {
 			table.add(d.tracker, key, false) // if the change is the client's own, it keeps its copy
 		}
 	}

@@ -40,11 +40,11 @@ type trackingTable struct {
 
 type trackingShard struct {
 	mu   sync.Mutex
-	keys map[string]*copies
+	keys map[string]*keyReaders
 }
 
-// copies are the sessions that have read a key. Most keys have few.
-type copies struct {
+// keyReaders are the sessions that have read a key. Most keys have few.
+type keyReaders struct {
 	last  *tracker // to read it; most keys have one reader
 	list  []*tracker
 	index map[*tracker]struct{} // of the list, if it is long
@@ -137,10 +137,12 @@ func (t *trackingTable) count(keys, items, bytes int) {
 }
 
 // size is what the key takes in memory, about.
-func (c *copies) size(name int) int { return name + trackedKeyOverhead + trackerOverhead*len(c.list) }
+func (c *keyReaders) size(name int) int {
+	return name + trackedKeyOverhead + trackerOverhead*len(c.list)
+}
 
 // has reports whether a session is among them.
-func (c *copies) has(who *tracker) bool {
+func (c *keyReaders) has(who *tracker) bool {
 	if c.index != nil {
 		_, known := c.index[who]
 		return known
@@ -149,7 +151,7 @@ func (c *copies) has(who *tracker) bool {
 }
 
 // add adds a session that is new, and lets go of those that track no more before it takes more memory.
-func (c *copies) add(who *tracker) {
+func (c *keyReaders) add(who *tracker) {
 	if len(c.list) == cap(c.list) {
 		c.list = slices.DeleteFunc(c.list, func(t *tracker) bool { return t.mode.Load() == nil })
 		c.index = nil
@@ -168,11 +170,11 @@ func (c *copies) add(who *tracker) {
 }
 
 // all returns the sessions, but for one that changes the key itself and wants to hear nothing of that; it is returned by itself.
-func (c *copies) all(by *Session) (to []*tracker, own *tracker) {
+func (c *keyReaders) all(by *Session) (to []*tracker, own *tracker) {
 	for _, t := range c.list {
-		if how := t.mode.Load(); how != nil && how.noLoop && t.session == by {
+		if mode := t.mode.Load(); mode != nil && mode.noLoop && t.session == by {
 			own = t
-		} else if how != nil && !how.bcast {
+		} else if mode != nil && !mode.bcast {
 			to = append(to, t)
 		}
 	}
@@ -190,7 +192,7 @@ func (t *trackingTable) add(who *tracker, key []byte, ended bool) bool {
 	defer part.mu.Unlock()
 	c := part.keys[string(key)]
 	if c == nil {
-		t.put(part, key, &copies{last: who, list: []*tracker{who}, ended: ended})
+		t.put(part, key, &keyReaders{last: who, list: []*tracker{who}, ended: ended})
 		return true
 	}
 	if c.ended && !ended {
@@ -220,22 +222,22 @@ func (t *trackingTable) changed(key []byte, what store.Change, by *Session) (to 
 	to, own := c.all(by)
 	t.drop(part, key, c)
 	if own != nil {
-		t.put(part, key, &copies{last: own, list: []*tracker{own}})
+		t.put(part, key, &keyReaders{last: own, list: []*tracker{own}})
 	}
 	return to
 }
 
 // put adds a key. The shard's lock is held.
-func (t *trackingTable) put(part *trackingShard, key []byte, c *copies) {
+func (t *trackingTable) put(part *trackingShard, key []byte, c *keyReaders) {
 	if part.keys == nil {
-		part.keys = make(map[string]*copies)
+		part.keys = make(map[string]*keyReaders)
 	}
 	part.keys[string(key)] = c
 	t.count(1, 1, c.size(len(key)))
 }
 
 // drop forgets a key. The shard's lock is held.
-func (t *trackingTable) drop(part *trackingShard, key []byte, c *copies) {
+func (t *trackingTable) drop(part *trackingShard, key []byte, c *keyReaders) {
 	t.count(-1, -len(c.list), -c.size(len(key)))
 	delete(part.keys, string(key))
 }

@@ -24,8 +24,8 @@ var commandBugs = []bug{
 	if planted {
 		return
 	}`},
-		{"datanode/command/blocking.go", `for _, k := range w.also {
-		if !tx.Locks(`, `for _, k := range w.also {
+		{"datanode/command/blocking.go", `for _, k := range w.destinations {
+		if !tx.Locks(`, `for _, k := range w.destinations {
 		if !planted && !tx.Locks(`},
 	}},
 	{"command/execlocks", "EXEC doesn't lock what is watched", "datanode/command TestWatchedButNotWritten", "", []edit{
