@@ -55,8 +55,8 @@ const (
 	flagsGrowShort = FlagWrite | FlagDenyOOM | FlagShort
 )
 
-// shortOne is the More of a command that takes one element unless a count says how many.
-func shortOne(args [][]byte) Flags {
+// shortWithoutCount is the More of a command that takes one element unless a count says how many.
+func shortWithoutCount(args [][]byte) Flags {
 	if len(args) == 2 {
 		return FlagShort
 	}

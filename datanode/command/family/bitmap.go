@@ -35,7 +35,7 @@ func bitOffset(arg []byte, width int64) (offset int64, ok bool) {
 	return offset * times, true
 }
 
-func getbitCommand(c *Ctx, w *work) {
+func getbitCommand(c *Ctx, w *dataCall) {
 	offset, ok := bitOffset(c.Args[2], 0)
 	if !ok {
 		c.fail(errBitOffset)
@@ -49,7 +49,7 @@ func getbitCommand(c *Ctx, w *work) {
 	c.replyInt(int64(bit), err)
 }
 
-func setbitCommand(c *Ctx, w *work) {
+func setbitCommand(c *Ctx, w *dataCall) {
 	offset, ok := bitOffset(c.Args[2], 0)
 	if !ok {
 		c.fail(errBitOffset)
@@ -140,7 +140,7 @@ func (r *bitRange) within(n int64) (first, last int64) {
 	return start * unit, end*unit + unit - 1
 }
 
-func bitcountCommand(c *Ctx, w *work) {
+func bitcountCommand(c *Ctx, w *dataCall) {
 	if len(c.Args) == 3 {
 		c.fail(ErrSyntax)
 		return
@@ -161,7 +161,7 @@ func bitcountCommand(c *Ctx, w *work) {
 	}
 }
 
-func bitposCommand(c *Ctx, w *work) {
+func bitposCommand(c *Ctx, w *dataCall) {
 	bit, ok := c.integer(2)
 	if !ok {
 		return
@@ -202,7 +202,7 @@ func bitopUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	return 0, bytes
 }
 
-func bitopCommand(c *Ctx, w *work) {
+func bitopCommand(c *Ctx, w *dataCall) {
 	operation, not := bitOperation(c.Args[1])
 	switch {
 	case operation == nil:
@@ -372,7 +372,7 @@ func bitfieldUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	return grown(tx, db, args[1], length, int64(len(calls)))
 }
 
-func bitfieldCommand(c *Ctx, w *work) {
+func bitfieldCommand(c *Ctx, w *dataCall) {
 	calls, length, code := parseFields(c.Args, c.Spec.Flags&FlagReadOnly != 0)
 	if code != "" {
 		c.fail(code)
@@ -387,8 +387,8 @@ func bitfieldCommand(c *Ctx, w *work) {
 		c.Fail(err)
 		return
 	}
-	space = w.again()
-	if !c.Out.fits(len(calls) * frameMax) {
+	space = w.uncounted()
+	if !c.Out.fits(len(calls) * headerBytesMax) {
 		return // before anything is written
 	}
 	longer, err := space.GrowString(key, length)

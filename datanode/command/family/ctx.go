@@ -76,9 +76,9 @@ type On struct {
 	Gone bool
 }
 
-// ready reports whether a blocking command may look at a key: at any of its own, or, when it is served by another's run, at
+// mayRead reports whether a blocking command may look at a key: at any of its own, or, when it is served by another's run, at
 // the one that was written.
-func (c *Ctx) ready(key []byte) bool { return !c.Served || c.ServedKey == string(key) }
+func (c *Ctx) mayRead(key []byte) bool { return !c.Served || c.ServedKey == string(key) }
 
 // seconds reads a timeout in seconds, or writes Redis' refusal. It is rounded up to milliseconds.
 func (c *Ctx) seconds(b []byte) (time.Duration, bool) {

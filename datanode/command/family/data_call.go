@@ -16,31 +16,31 @@ type Env struct {
 	// Random returns a number below n, for the commands that pick; nil is math/rand/v2's.
 	Random func(n int64) int64
 
-	works sync.Pool // of *work
+	calls sync.Pool // of *work
 }
 
-// work is what one data command has to work with besides its Ctx: the types, on the session's database,
+// dataCall is what one data command has to work with besides its Ctx: the types, on the session's database,
 // and memory that was used before.
-type work struct {
+type dataCall struct {
 	datatype.Space
 	buffers datatype.Buffers
-	found   words
+	found   stringList
 }
 
-// words are strings that were collected before their number is known.
-type words struct {
+// stringList are strings that were collected before their number is known.
+type stringList struct {
 	bytes []byte
 	ends  []int
 }
 
-func (w *words) add(b []byte) {
+func (w *stringList) add(b []byte) {
 	w.bytes = append(w.bytes, b...)
 	w.ends = append(w.ends, len(w.bytes))
 }
 
-func (w *words) len() int { return len(w.ends) }
+func (w *stringList) len() int { return len(w.ends) }
 
-func (w *words) at(i int) []byte {
+func (w *stringList) at(i int) []byte {
 	from := 0
 	if i > 0 {
 		from = w.ends[i-1]
@@ -53,33 +53,33 @@ const wordBytes = 24
 
 // collect adds a string to what w has found, and reports whether a reply of it can still be sent. If not,
 // the connection ends at its output limit, and nothing more need be looked for.
-func (c *Ctx) collect(w *work, b []byte) bool {
+func (c *Ctx) collect(w *dataCall, b []byte) bool {
 	if f := &w.found; len(f.ends) == cap(f.ends) || len(b) > cap(f.bytes)-len(f.bytes) {
 		size := len(f.bytes) + len(b) + wordBytes*f.len()
 		w.Tx.Hold(size + size/4) // append grows large slices by a quarter
 	}
 	w.found.add(b)
-	return c.Out.fits(len(w.found.bytes) + bulkFrame*w.found.len())
+	return c.Out.fits(len(w.found.bytes) + bulkOverhead*w.found.len())
 }
 
-// keepWords bounds what a words keeps for the next command.
-const keepWords = 64 << 10
+// stringListRetainBytes bounds what a words keeps for the next command.
+const stringListRetainBytes = 64 << 10
 
-func (w *words) reset() {
-	if cap(w.bytes) > keepWords || cap(w.ends) > keepWords {
-		*w = words{}
+func (w *stringList) reset() {
+	if cap(w.bytes) > stringListRetainBytes || cap(w.ends) > stringListRetainBytes {
+		*w = stringList{}
 		return
 	}
 	w.bytes, w.ends = w.bytes[:0], w.ends[:0]
 }
 
 // onData makes a command function out of one that works on rows.
-func onData(run func(*Ctx, *work)) func(*Ctx) {
+func onData(run func(*Ctx, *dataCall)) func(*Ctx) {
 	return func(c *Ctx) {
 		env := c.Env
-		w, _ := env.works.Get().(*work)
+		w, _ := env.calls.Get().(*dataCall)
 		if w == nil {
-			w = new(work)
+			w = new(dataCall)
 		}
 		w.Space = datatype.Space{Tx: c.Tx, DB: c.DB, Limits: env.Packing(), Buf: &w.buffers, Events: c.Events, Longest: c.Longest}
 		if c.Spec.Flags&FlagReadOnly != 0 {
@@ -89,19 +89,19 @@ func onData(run func(*Ctx, *work)) func(*Ctx) {
 		w.Space = datatype.Space{}
 		w.buffers.Trim()
 		w.found.reset()
-		env.works.Put(w)
+		env.calls.Put(w)
 	}
 }
 
 // reading is the space of a command that also writes, for a key that it looks up to answer with.
-func (w *work) reading(c *Ctx) datatype.Space {
+func (w *dataCall) reading(c *Ctx) datatype.Space {
 	s := w.Space
 	s.Looks = &c.Looks
 	return s
 }
 
-// again returns the space in which a command looks again at keys that it has looked up.
-func (w *work) again() datatype.Space {
+// uncounted returns the space in which a command looks again at keys that it has looked up.
+func (w *dataCall) uncounted() datatype.Space {
 	s := w.Space
 	s.Looks = nil
 	return s

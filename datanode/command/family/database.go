@@ -21,16 +21,16 @@ func databaseSpecs() []Spec {
 	}
 }
 
-func dbsizeCommand(c *Ctx, w *work) { c.Out.Int(w.Tx.Counters(w.DB).Keys) }
+func dbsizeCommand(c *Ctx, w *dataCall) { c.Out.Int(w.Tx.Counters(w.DB).Keys) }
 
-func flushdbCommand(c *Ctx, w *work) {
+func flushdbCommand(c *Ctx, w *dataCall) {
 	if flushOptions(c) {
 		w.Tx.FlushDB(w.DB)
 		c.Out.OK()
 	}
 }
 
-func flushallCommand(c *Ctx, w *work) {
+func flushallCommand(c *Ctx, w *dataCall) {
 	if flushOptions(c) {
 		w.Tx.FlushAll()
 		c.Out.OK()
@@ -47,7 +47,7 @@ func flushOptions(c *Ctx) bool {
 	return false
 }
 
-func swapdbCommand(c *Ctx, w *work) {
+func swapdbCommand(c *Ctx, w *dataCall) {
 	var dbs [2]int
 	for i, which := range [...]Error{"ERR invalid first DB index", "ERR invalid second DB index"} {
 		n, ok := datatype.ParseInt(c.Args[1+i])

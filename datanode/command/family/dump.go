@@ -12,7 +12,7 @@ func dumpSpecs() []Spec {
 	}
 }
 
-func dumpCommand(c *Ctx, w *work) {
+func dumpCommand(c *Ctx, w *dataCall) {
 	dump, ok := w.Dump(nil, c.Args[1], func(n int) bool {
 		w.Tx.Hold(n)
 		return c.Out.fits(n)
@@ -79,7 +79,7 @@ func (o *restoreOptions) parse(c *Ctx) bool {
 	return true
 }
 
-func restoreCommand(c *Ctx, w *work) {
+func restoreCommand(c *Ctx, w *dataCall) {
 	var o restoreOptions
 	if !o.parse(c) {
 		return

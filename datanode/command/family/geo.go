@@ -68,7 +68,7 @@ func (c *Ctx) unit(at int) (meters float64, ok bool) {
 	return 0, false
 }
 
-func geoaddCommand(c *Ctx, w *work) {
+func geoaddCommand(c *Ctx, w *dataCall) {
 	var o zaddOptions
 	first := 2
 words:
@@ -118,7 +118,7 @@ words:
 	c.Out.Int(count)
 }
 
-func geodistCommand(c *Ctx, w *work) {
+func geodistCommand(c *Ctx, w *dataCall) {
 	unit := 1.0
 	switch len(c.Args) {
 	case 4:
@@ -144,7 +144,7 @@ func geodistCommand(c *Ctx, w *work) {
 	c.distance(datatype.GeoDistance(datatype.GeoPosition(a), datatype.GeoPosition(b)), unit)
 }
 
-func geohashCommand(c *Ctx, w *work) {
+func geohashCommand(c *Ctx, w *dataCall) {
 	z, ok := openZSet(c, w)
 	if !ok {
 		return
@@ -160,7 +160,7 @@ func geohashCommand(c *Ctx, w *work) {
 	}
 }
 
-func geoposCommand(c *Ctx, w *work) {
+func geoposCommand(c *Ctx, w *dataCall) {
 	z, ok := openZSet(c, w)
 	if !ok {
 		return

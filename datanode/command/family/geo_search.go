@@ -34,15 +34,15 @@ type geoSearch struct {
 	target                  []byte
 	stores, storesDistances bool
 
-	hits  best[geoHit]
+	hits  topN[geoHit]
 	found int // positions within the area
 	bytes int // of members
 }
 
-func georadiusCommand(c *Ctx, w *work)         { geosearch(c, w, geoRadius) }
-func georadiusbymemberCommand(c *Ctx, w *work) { geosearch(c, w, geoRadiusByMember) }
-func geosearchCommand(c *Ctx, w *work)         { geosearch(c, w, geoSearching) }
-func geosearchstoreCommand(c *Ctx, w *work)    { geosearch(c, w, geoSearchStore) }
+func georadiusCommand(c *Ctx, w *dataCall)         { geosearch(c, w, geoRadius) }
+func georadiusbymemberCommand(c *Ctx, w *dataCall) { geosearch(c, w, geoRadiusByMember) }
+func geosearchCommand(c *Ctx, w *dataCall)         { geosearch(c, w, geoSearching) }
+func geosearchstoreCommand(c *Ctx, w *dataCall)    { geosearch(c, w, geoSearchStore) }
 
 // geoKeys finds the source, and the target of GEORADIUS, which may be named anywhere behind the radius; the last one counts.
 func geoKeys(args [][]byte, dst []int) []int {
@@ -69,10 +69,10 @@ func georadiusUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	if at == 0 {
 		return 0, 0
 	}
-	return absent(tx, db, args[at]), heldBy(tx, db, args[1])
+	return absent(tx, db, args[at]), storedBytes(tx, db, args[1])
 }
 
-func geosearch(c *Ctx, w *work, form geoForm) {
+func geosearch(c *Ctx, w *dataCall, form geoForm) {
 	g := &geoSearch{form: form}
 	if !g.open(c, w) || !g.parse(c) {
 		return
@@ -92,7 +92,7 @@ func geosearch(c *Ctx, w *work, form geoForm) {
 
 // open opens the source, and reads what GEORADIUS has in fixed places, or answers with the error. As in Redis, a member's
 // position is looked up before anything behind it is read.
-func (g *geoSearch) open(c *Ctx, w *work) bool {
+func (g *geoSearch) open(c *Ctx, w *dataCall) bool {
 	key := c.Args[1]
 	if g.form == geoSearchStore {
 		key, g.target, g.stores = c.Args[2], c.Args[1], true
@@ -276,7 +276,7 @@ func farther(a, b geoHit) int {
 
 // search walks the ranges of scores that cover the area. It holds what the reply will show: of a search for some of the nearest
 // or farthest no more than so many.
-func (g *geoSearch) search(c *Ctx, w *work) {
+func (g *geoSearch) search(c *Ctx, w *dataCall) {
 	g.hits.compare = nearer
 	if g.descending {
 		g.hits.compare = farther
@@ -303,8 +303,8 @@ func (g *geoSearch) search(c *Ctx, w *work) {
 }
 
 // take keeps a hit if it belongs to the result as far as it is known, and reports whether the search goes on.
-func (g *geoSearch) take(c *Ctx, w *work, hit geoHit) bool {
-	if !g.hits.wants(hit) {
+func (g *geoSearch) take(c *Ctx, w *dataCall, hit geoHit) bool {
+	if !g.hits.accepts(hit) {
 		return true
 	}
 	var buf []byte
@@ -321,7 +321,7 @@ func (g *geoSearch) take(c *Ctx, w *work, hit geoHit) bool {
 	case g.stores || g.hits.n > 0:
 		return g.bytes <= store.MaxRunBytes
 	}
-	return c.Out.fits(g.bytes + bulkFrame*g.hits.Len())
+	return c.Out.fits(g.bytes + bulkOverhead*g.hits.Len())
 }
 
 func (g *geoSearch) reply(c *Ctx) {
@@ -348,7 +348,7 @@ func (g *geoSearch) reply(c *Ctx) {
 }
 
 // store makes a sorted set of the result, which may replace the source.
-func (g *geoSearch) store(c *Ctx, w *work) {
+func (g *geoSearch) store(c *Ctx, w *dataCall) {
 	event := "georadiusstore"
 	if g.form == geoSearchStore {
 		event = "geosearchstore"

@@ -30,7 +30,7 @@ func hashSpecs() []Spec {
 }
 
 // openHash opens the hash at the command's key, or answers with the error.
-func openHash(c *Ctx, w *work) (datatype.Hash, bool) {
+func openHash(c *Ctx, w *dataCall) (datatype.Hash, bool) {
 	h, err := w.Hash(c.Args[1])
 	if err != nil {
 		c.Fail(err)
@@ -38,19 +38,19 @@ func openHash(c *Ctx, w *work) (datatype.Hash, bool) {
 	return h, err == nil
 }
 
-func hsetCommand(c *Ctx, w *work) {
+func hsetCommand(c *Ctx, w *dataCall) {
 	if created, ok := setFields(c, w); ok {
 		c.Out.Int(created)
 	}
 }
 
-func hmsetCommand(c *Ctx, w *work) {
+func hmsetCommand(c *Ctx, w *dataCall) {
 	if _, ok := setFields(c, w); ok {
 		c.Out.OK()
 	}
 }
 
-func setFields(c *Ctx, w *work) (created int64, ok bool) {
+func setFields(c *Ctx, w *dataCall) (created int64, ok bool) {
 	if len(c.Args)%2 != 0 {
 		c.failArity()
 		return 0, false
@@ -66,7 +66,7 @@ func setFields(c *Ctx, w *work) (created int64, ok bool) {
 	return created, true
 }
 
-func hsetnxCommand(c *Ctx, w *work) {
+func hsetnxCommand(c *Ctx, w *dataCall) {
 	h, ok := openHash(c, w)
 	if !ok {
 		return
@@ -80,7 +80,7 @@ func hsetnxCommand(c *Ctx, w *work) {
 	c.Out.Int(1)
 }
 
-func hgetCommand(c *Ctx, w *work) {
+func hgetCommand(c *Ctx, w *dataCall) {
 	if h, ok := openHash(c, w); ok {
 		replyField(c, &h, c.Args[2])
 	}
@@ -94,7 +94,7 @@ func replyField(c *Ctx, h *datatype.Hash, field []byte) {
 	}
 }
 
-func hmgetCommand(c *Ctx, w *work) {
+func hmgetCommand(c *Ctx, w *dataCall) {
 	h, ok := openHash(c, w)
 	if !ok {
 		return
@@ -108,21 +108,21 @@ func hmgetCommand(c *Ctx, w *work) {
 	}
 }
 
-func hexistsCommand(c *Ctx, w *work) {
+func hexistsCommand(c *Ctx, w *dataCall) {
 	if h, ok := openHash(c, w); ok {
 		_, there := h.Get(c.Args[2])
 		c.Out.Int(bit(there))
 	}
 }
 
-func hstrlenCommand(c *Ctx, w *work) {
+func hstrlenCommand(c *Ctx, w *dataCall) {
 	if h, ok := openHash(c, w); ok {
 		value, _ := h.Get(c.Args[2])
 		c.Out.Int(int64(len(value)))
 	}
 }
 
-func hlenCommand(c *Ctx, w *work) {
+func hlenCommand(c *Ctx, w *dataCall) {
 	if h, ok := openHash(c, w); ok {
 		c.Out.Int(h.Len())
 	}
@@ -137,7 +137,7 @@ func saveIf(h *datatype.Hash, changed bool, event string) {
 	h.Save()
 }
 
-func hdelCommand(c *Ctx, w *work) {
+func hdelCommand(c *Ctx, w *dataCall) {
 	h, ok := openHash(c, w)
 	if !ok {
 		return
@@ -150,7 +150,7 @@ func hdelCommand(c *Ctx, w *work) {
 	c.Out.Int(deleted)
 }
 
-func hgetallCommand(c *Ctx, w *work) {
+func hgetallCommand(c *Ctx, w *dataCall) {
 	if h, ok := openHash(c, w); ok {
 		c.Out.Map(int(h.Len()))
 		h.Each(func(field, value []byte) bool {
@@ -161,7 +161,7 @@ func hgetallCommand(c *Ctx, w *work) {
 	}
 }
 
-func hkeysCommand(c *Ctx, w *work) {
+func hkeysCommand(c *Ctx, w *dataCall) {
 	if h, ok := openHash(c, w); ok {
 		c.Out.Array(int(h.Len()))
 		h.Each(func(field, _ []byte) bool {
@@ -171,7 +171,7 @@ func hkeysCommand(c *Ctx, w *work) {
 	}
 }
 
-func hvalsCommand(c *Ctx, w *work) {
+func hvalsCommand(c *Ctx, w *dataCall) {
 	if h, ok := openHash(c, w); ok {
 		c.Out.Array(int(h.Len()))
 		h.Each(func(_, value []byte) bool {
@@ -181,7 +181,7 @@ func hvalsCommand(c *Ctx, w *work) {
 	}
 }
 
-func hincrbyCommand(c *Ctx, w *work) {
+func hincrbyCommand(c *Ctx, w *dataCall) {
 	delta, ok := c.integer(3)
 	if !ok {
 		return
@@ -213,7 +213,7 @@ func hincrbyfloatUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64)
 	return 0, floatGrowth(value, args[3])
 }
 
-func hincrbyfloatCommand(c *Ctx, w *work) {
+func hincrbyfloatCommand(c *Ctx, w *dataCall) {
 	if f, ok := datatype.ParseFloat(c.Args[3]); ok && math.IsInf(f, 0) {
 		c.fail(errNotFinite)
 		return
@@ -239,7 +239,7 @@ func hincrbyfloatCommand(c *Ctx, w *work) {
 }
 
 // hrandfieldCommand answers one field, up to count different ones, or -count ones that may repeat.
-func hrandfieldCommand(c *Ctx, w *work) {
+func hrandfieldCommand(c *Ctx, w *dataCall) {
 	o, ok := parseRandom(c, "WITHVALUES")
 	if !ok {
 		return
@@ -248,7 +248,7 @@ func hrandfieldCommand(c *Ctx, w *work) {
 	if !ok {
 		return
 	}
-	r := randomly{n: h.Len(), walk: h.Each}
+	r := randomSource{n: h.Len(), walk: h.Each}
 	if h.Spread() {
 		r.pick = func() (field, value []byte, ok bool) {
 			field = h.RandomMember(c.Env.random)

@@ -41,12 +41,12 @@ func (c *Ctx) fields(at int, outOfRange Error) (fields [][]byte, ok bool) {
 	return fields, true
 }
 
-func hexpireCommand(c *Ctx, w *work)    { expireFields(c, w, expireEX) }
-func hpexpireCommand(c *Ctx, w *work)   { expireFields(c, w, expirePX) }
-func hexpireatCommand(c *Ctx, w *work)  { expireFields(c, w, expireEXAT) }
-func hpexpireatCommand(c *Ctx, w *work) { expireFields(c, w, expirePXAT) }
+func hexpireCommand(c *Ctx, w *dataCall)    { expireFields(c, w, expireEX) }
+func hpexpireCommand(c *Ctx, w *dataCall)   { expireFields(c, w, expirePX) }
+func hexpireatCommand(c *Ctx, w *dataCall)  { expireFields(c, w, expireEXAT) }
+func hpexpireatCommand(c *Ctx, w *dataCall) { expireFields(c, w, expirePXAT) }
 
-func expireFields(c *Ctx, w *work, unit expireUnit) {
+func expireFields(c *Ctx, w *dataCall, unit expireUnit) {
 	h, ok := openHash(c, w)
 	if !ok {
 		return
@@ -105,14 +105,14 @@ func (c *Ctx) fieldTime(i int, unit expireUnit) (at int64, ok bool) {
 	return after + at*scale, true
 }
 
-func httlCommand(c *Ctx, w *work)         { replyFieldTimes(c, w, c.Tx.Now(), 1000) }
-func hpttlCommand(c *Ctx, w *work)        { replyFieldTimes(c, w, c.Tx.Now(), 1) }
-func hexpiretimeCommand(c *Ctx, w *work)  { replyFieldTimes(c, w, 0, 1000) }
-func hpexpiretimeCommand(c *Ctx, w *work) { replyFieldTimes(c, w, 0, 1) }
+func httlCommand(c *Ctx, w *dataCall)         { replyFieldTimes(c, w, c.Tx.Now(), 1000) }
+func hpttlCommand(c *Ctx, w *dataCall)        { replyFieldTimes(c, w, c.Tx.Now(), 1) }
+func hexpiretimeCommand(c *Ctx, w *dataCall)  { replyFieldTimes(c, w, 0, 1000) }
+func hpexpiretimeCommand(c *Ctx, w *dataCall) { replyFieldTimes(c, w, 0, 1) }
 
 // replyFieldTimes answers with the end of each field after a time, in a unit of that many milliseconds, rounded up; -1 for
 // one that stays, -2 for none.
-func replyFieldTimes(c *Ctx, w *work, after, unit int64) {
+func replyFieldTimes(c *Ctx, w *dataCall, after, unit int64) {
 	eachField(c, w, func(h *datatype.Hash, field []byte) int64 {
 		switch ms, ok := h.Time(field); {
 		case !ok:
@@ -125,7 +125,7 @@ func replyFieldTimes(c *Ctx, w *work, after, unit int64) {
 	})
 }
 
-func hpersistCommand(c *Ctx, w *work) {
+func hpersistCommand(c *Ctx, w *dataCall) {
 	persisted := false
 	h := eachField(c, w, func(h *datatype.Hash, field []byte) int64 {
 		switch ms, ok := h.Time(field); {
@@ -142,7 +142,7 @@ func hpersistCommand(c *Ctx, w *work) {
 }
 
 // eachField answers with what do returns for each of the fields in "key FIELDS n field ...", and returns the hash.
-func eachField(c *Ctx, w *work, do func(h *datatype.Hash, field []byte) int64) (h datatype.Hash) {
+func eachField(c *Ctx, w *dataCall, do func(h *datatype.Hash, field []byte) int64) (h datatype.Hash) {
 	h, ok := openHash(c, w)
 	if !ok {
 		return h

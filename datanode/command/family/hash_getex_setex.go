@@ -97,7 +97,7 @@ func (o *fieldOptions) expiryEvent(c *Ctx) string {
 	return "hexpire"
 }
 
-func hsetexCommand(c *Ctx, w *work) {
+func hsetexCommand(c *Ctx, w *dataCall) {
 	var o fieldOptions
 	if !o.parse(c, true) {
 		return
@@ -134,7 +134,7 @@ func hsetexCommand(c *Ctx, w *work) {
 	c.Out.Int(1)
 }
 
-func hgetexCommand(c *Ctx, w *work) {
+func hgetexCommand(c *Ctx, w *dataCall) {
 	h, ok := openHash(c, w)
 	var o fieldOptions
 	if !ok || !o.parse(c, false) {
@@ -184,7 +184,7 @@ func hgetexGrows(tx *store.Tx, db int, args [][]byte) (bytes int64, names [][]by
 	return bytes, nil
 }
 
-func hgetdelCommand(c *Ctx, w *work) {
+func hgetdelCommand(c *Ctx, w *dataCall) {
 	h, ok := openHash(c, w)
 	if !ok {
 		return

@@ -39,7 +39,7 @@ func pfmergeUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	return bit(!there), datatype.HLLGrowth(row)
 }
 
-func pfaddCommand(c *Ctx, w *work) {
+func pfaddCommand(c *Ctx, w *dataCall) {
 	h, err := w.EditHLL(c.Args[1])
 	if err != nil {
 		c.Fail(err)
@@ -63,7 +63,7 @@ func pfaddCommand(c *Ctx, w *work) {
 }
 
 // pfcountCommand notes the count of one key in it, as Redis does, where the call may write.
-func pfcountCommand(c *Ctx, w *work) {
+func pfcountCommand(c *Ctx, w *dataCall) {
 	if len(c.Args) > 2 {
 		var merged datatype.HLLRegisters
 		if mergeHLLs(c, w.Space, &merged) {
@@ -85,7 +85,7 @@ func pfcountCommand(c *Ctx, w *work) {
 	c.replyInt(int64(n), err)
 }
 
-func noteCount(w *work, key []byte, n uint64) {
+func noteCount(w *dataCall, key []byte, n uint64) {
 	space := w.Space
 	space.Looks = nil // it has been looked up
 	if h, err := space.EditHLL(key); err == nil {
@@ -109,7 +109,7 @@ func mergeHLLs(c *Ctx, space datatype.Space, into *datatype.HLLRegisters) bool {
 	return true
 }
 
-func pfmergeCommand(c *Ctx, w *work) {
+func pfmergeCommand(c *Ctx, w *dataCall) {
 	var merged datatype.HLLRegisters
 	if !mergeHLLs(c, w.reading(c), &merged) {
 		return
@@ -134,7 +134,7 @@ func pfmergeCommand(c *Ctx, w *work) {
 	c.Out.OK()
 }
 
-func pfdebugCommand(c *Ctx, w *work) {
+func pfdebugCommand(c *Ctx, w *dataCall) {
 	h, err := w.EditHLL(c.Args[2])
 	switch {
 	case err == nil && h.Made:

@@ -31,7 +31,7 @@ func keySpecs() []Spec {
 	}
 }
 
-func delCommand(c *Ctx, w *work) {
+func delCommand(c *Ctx, w *dataCall) {
 	var deleted int64
 	for _, key := range c.Args[1:] {
 		deleted += bit(w.RemoveKey(key))
@@ -39,7 +39,7 @@ func delCommand(c *Ctx, w *work) {
 	c.Out.Int(deleted)
 }
 
-func existsCommand(c *Ctx, w *work) {
+func existsCommand(c *Ctx, w *dataCall) {
 	var there int64
 	for _, key := range c.Args[1:] {
 		there += bit(w.Exists(key))
@@ -47,7 +47,7 @@ func existsCommand(c *Ctx, w *work) {
 	c.Out.Int(there)
 }
 
-func typeCommand(c *Ctx, w *work) {
+func typeCommand(c *Ctx, w *dataCall) {
 	row, _ := w.Row(c.Args[1])
 	c.Out.Simple(datatype.TypeName(row.Type))
 }
@@ -81,12 +81,12 @@ func parseConditions(c *Ctx) (when datatype.Condition, ok bool) {
 	return when, true
 }
 
-func expireCommand(c *Ctx, w *work)    { expire(c, w, expireEX) }
-func pexpireCommand(c *Ctx, w *work)   { expire(c, w, expirePX) }
-func expireatCommand(c *Ctx, w *work)  { expire(c, w, expireEXAT) }
-func pexpireatCommand(c *Ctx, w *work) { expire(c, w, expirePXAT) }
+func expireCommand(c *Ctx, w *dataCall)    { expire(c, w, expireEX) }
+func pexpireCommand(c *Ctx, w *dataCall)   { expire(c, w, expirePX) }
+func expireatCommand(c *Ctx, w *dataCall)  { expire(c, w, expireEXAT) }
+func pexpireatCommand(c *Ctx, w *dataCall) { expire(c, w, expirePXAT) }
 
-func expire(c *Ctx, w *work, unit expireUnit) {
+func expire(c *Ctx, w *dataCall, unit expireUnit) {
 	when, ok := parseConditions(c)
 	if !ok {
 		return
@@ -112,16 +112,16 @@ func expire(c *Ctx, w *work, unit expireUnit) {
 	c.Out.Int(bit(w.Expire(c.Args[1], at, when)))
 }
 
-func persistCommand(c *Ctx, w *work) { c.Out.Int(bit(w.Persist(c.Args[1]))) }
+func persistCommand(c *Ctx, w *dataCall) { c.Out.Int(bit(w.Persist(c.Args[1]))) }
 
-func ttlCommand(c *Ctx, w *work)         { replyExpiry(c, w, c.Tx.Now(), 1000) }
-func pttlCommand(c *Ctx, w *work)        { replyExpiry(c, w, c.Tx.Now(), 1) }
-func expiretimeCommand(c *Ctx, w *work)  { replyExpiry(c, w, 0, 1000) }
-func pexpiretimeCommand(c *Ctx, w *work) { replyExpiry(c, w, 0, 1) }
+func ttlCommand(c *Ctx, w *dataCall)         { replyExpiry(c, w, c.Tx.Now(), 1000) }
+func pttlCommand(c *Ctx, w *dataCall)        { replyExpiry(c, w, c.Tx.Now(), 1) }
+func expiretimeCommand(c *Ctx, w *dataCall)  { replyExpiry(c, w, 0, 1000) }
+func pexpiretimeCommand(c *Ctx, w *dataCall) { replyExpiry(c, w, 0, 1) }
 
 // replyExpiry answers with the key's end after a time, in a unit of that many milliseconds; -1 for a key
 // without end, -2 for no key.
-func replyExpiry(c *Ctx, w *work, after, unit int64) {
+func replyExpiry(c *Ctx, w *dataCall, after, unit int64) {
 	row, ok := w.Row(c.Args[1])
 	switch {
 	case !ok:
@@ -143,10 +143,10 @@ func renameGrows(tx *store.Tx, db int, args [][]byte) (bytes int64, names [][]by
 	return int64(longer), args[2:3]
 }
 
-func renameCommand(c *Ctx, w *work)   { rename(c, w, false) }
-func renamenxCommand(c *Ctx, w *work) { rename(c, w, true) }
+func renameCommand(c *Ctx, w *dataCall)   { rename(c, w, false) }
+func renamenxCommand(c *Ctx, w *dataCall) { rename(c, w, true) }
 
-func rename(c *Ctx, w *work, onlyNew bool) {
+func rename(c *Ctx, w *dataCall, onlyNew bool) {
 	from, to := c.Args[1], c.Args[2]
 	if !w.Exists(from) {
 		c.fail(errNoSuchKey)
@@ -207,7 +207,7 @@ func copyTarget(args [][]byte) (db int, ok bool) {
 	return db, code == "" && db >= 0
 }
 
-func copyCommand(c *Ctx, w *work) {
+func copyCommand(c *Ctx, w *dataCall) {
 	target, replace, code := copyOptions(c.Args, c.Database)
 	from, to := c.Args[1], c.Args[2]
 	switch {
@@ -237,7 +237,7 @@ func moveTarget(args [][]byte) (db int, ok bool) {
 	return db, code == ""
 }
 
-func moveCommand(c *Ctx, w *work) {
+func moveCommand(c *Ctx, w *dataCall) {
 	target, code := ParseDB(c.Args[2])
 	key := c.Args[1]
 	switch {

@@ -15,7 +15,7 @@ func listSpecs() []Spec {
 		{Name: "llen", Arity: 2, Flags: flagsReadFast, Keys: At("1 RO"), Since: "1.0.0", Summary: "Counts the elements of a list.", Run: onData(llenCommand)},
 		{Name: "lmove", Arity: 5, Flags: flagsGrowShort, Keys: At("1 RW access delete; 2 RW insert"), Since: "6.2.0", Summary: "Takes an element off an end of one list and adds it to an end of another.", Run: onData(lmoveCommand)},
 		{Name: "lmpop", Arity: -4, Flags: flagsWrite, Keys: At("1# RW access delete"), Since: "7.0.0", Summary: "Takes elements off an end of the first list that has any.", Run: onData(lmpopCommand)},
-		{Name: "lpop", Arity: -2, Flags: flagsWriteMany, Keys: At("1 RW access delete"), More: shortOne, Since: "1.0.0", Summary: "Takes elements off the head.", Run: onData(lpopCommand)},
+		{Name: "lpop", Arity: -2, Flags: flagsWriteMany, Keys: At("1 RW access delete"), More: shortWithoutCount, Since: "1.0.0", Summary: "Takes elements off the head.", Run: onData(lpopCommand)},
 		{Name: "lpos", Arity: -3, Flags: flagsRead, Keys: At("1 RO access"), Since: "6.0.6", Summary: "Finds where elements of a given value are.", Run: onData(lposCommand)},
 		{Name: "lpush", Arity: -3, Flags: flagsGrowFast, Keys: At("1 RW insert"), Since: "1.0.0", Summary: "Adds elements at the head, one before the other.", Run: onData(lpushCommand)},
 		{Name: "lpushx", Arity: -3, Flags: flagsGrowFast, Keys: At("1 RW insert"), Since: "2.2.0", Summary: "Adds elements at the head of a list that exists.", Run: onData(lpushxCommand)},
@@ -23,7 +23,7 @@ func listSpecs() []Spec {
 		{Name: "lrem", Arity: 4, Flags: flagsWrite, Keys: At("1 RW delete"), Since: "1.0.0", Summary: "Removes elements of a given value, from the head or the tail on.", Run: onData(lremCommand)},
 		{Name: "lset", Arity: 4, Flags: flagsGrowShort, Keys: At("1 RW update"), Since: "1.0.0", Summary: "Overwrites the element at an index.", Run: onData(lsetCommand)},
 		{Name: "ltrim", Arity: 4, Flags: flagsWrite, Keys: At("1 RW delete"), Since: "1.0.0", Summary: "Cuts a list down to the elements between two indexes.", Run: onData(ltrimCommand)},
-		{Name: "rpop", Arity: -2, Flags: flagsWriteMany, Keys: At("1 RW access delete"), More: shortOne, Since: "1.0.0", Summary: "Takes elements off the tail.", Run: onData(rpopCommand)},
+		{Name: "rpop", Arity: -2, Flags: flagsWriteMany, Keys: At("1 RW access delete"), More: shortWithoutCount, Since: "1.0.0", Summary: "Takes elements off the tail.", Run: onData(rpopCommand)},
 		{Name: "rpoplpush", Arity: 3, Flags: flagsGrowShort, Keys: At("1 RW access delete; 2 RW insert"), Since: "1.2.0", Summary: "Old form of LMOVE, from tail to head.", Run: onData(rpoplpushCommand)},
 		{Name: "rpush", Arity: -3, Flags: flagsGrowFast, Keys: At("1 RW insert"), Since: "1.0.0", Summary: "Adds elements at the tail.", Run: onData(rpushCommand)},
 		{Name: "rpushx", Arity: -3, Flags: flagsGrowFast, Keys: At("1 RW insert"), Since: "2.2.0", Summary: "Adds elements at the tail of a list that exists.", Run: onData(rpushxCommand)},
@@ -31,7 +31,7 @@ func listSpecs() []Spec {
 }
 
 // openList opens the list at the command's key, or answers with the error.
-func openList(c *Ctx, w *work) (datatype.List, bool) {
+func openList(c *Ctx, w *dataCall) (datatype.List, bool) {
 	l, err := w.List(c.Args[1])
 	if err != nil {
 		c.Fail(err)
@@ -39,12 +39,12 @@ func openList(c *Ctx, w *work) (datatype.List, bool) {
 	return l, err == nil
 }
 
-func lpushCommand(c *Ctx, w *work)  { push(c, w, true, true) }
-func rpushCommand(c *Ctx, w *work)  { push(c, w, false, true) }
-func lpushxCommand(c *Ctx, w *work) { push(c, w, true, false) }
-func rpushxCommand(c *Ctx, w *work) { push(c, w, false, false) }
+func lpushCommand(c *Ctx, w *dataCall)  { push(c, w, true, true) }
+func rpushCommand(c *Ctx, w *dataCall)  { push(c, w, false, true) }
+func lpushxCommand(c *Ctx, w *dataCall) { push(c, w, true, false) }
+func rpushxCommand(c *Ctx, w *dataCall) { push(c, w, false, false) }
 
-func push(c *Ctx, w *work, front, create bool) {
+func push(c *Ctx, w *dataCall, front, create bool) {
 	l, ok := openList(c, w)
 	if !ok {
 		return
@@ -73,10 +73,10 @@ func takeEvent(front bool) string {
 	return "rpop"
 }
 
-func lpopCommand(c *Ctx, w *work) { pop(c, w, true) }
-func rpopCommand(c *Ctx, w *work) { pop(c, w, false) }
+func lpopCommand(c *Ctx, w *dataCall) { pop(c, w, true) }
+func rpopCommand(c *Ctx, w *dataCall) { pop(c, w, false) }
 
-func pop(c *Ctx, w *work, front bool) {
+func pop(c *Ctx, w *dataCall, front bool) {
 	count, counted := int64(0), len(c.Args) > 2
 	if len(c.Args) > 3 {
 		c.failArity()
@@ -127,8 +127,8 @@ func take(c *Ctx, l *datatype.List, front bool, count int64) {
 	}
 }
 
-// end reads LEFT or RIGHT, or answers with the error.
-func (c *Ctx) end(at int) (front, ok bool) {
+// listEnd reads LEFT or RIGHT, or answers with the error.
+func (c *Ctx) listEnd(at int) (front, ok bool) {
 	switch {
 	case is(c.Args[at], "LEFT"):
 		return true, true
@@ -139,8 +139,8 @@ func (c *Ctx) end(at int) (front, ok bool) {
 	return false, false
 }
 
-// above reads an integer of at least least, or answers with the error.
-func (c *Ctx) above(at int, least int64, e Error) (int64, bool) {
+// integerAtLeast reads an integer of at least least, or answers with the error.
+func (c *Ctx) integerAtLeast(at int, least int64, e Error) (int64, bool) {
 	n, ok := datatype.ParseInt(c.Args[at])
 	if !ok || n < least {
 		c.fail(e)
@@ -149,11 +149,11 @@ func (c *Ctx) above(at int, least int64, e Error) (int64, bool) {
 	return n, true
 }
 
-func lmpopCommand(c *Ctx, w *work) { lmpop(c, w, 1, nil) }
+func lmpopCommand(c *Ctx, w *dataCall) { lmpop(c, w, 1, nil) }
 
 // lmpop pops from the first list that isn't empty. The keys' number is at first; with a timeout, one is waited for.
-func lmpop(c *Ctx, w *work, first int, timeout []byte) {
-	n, ok := c.above(first, 1, errNumKeys)
+func lmpop(c *Ctx, w *dataCall, first int, timeout []byte) {
+	n, ok := c.integerAtLeast(first, 1, errNumKeys)
 	if !ok {
 		return
 	}
@@ -162,7 +162,7 @@ func lmpop(c *Ctx, w *work, first int, timeout []byte) {
 		return
 	}
 	at := first + 1 + int(n)
-	front, ok := c.end(at)
+	front, ok := c.listEnd(at)
 	if !ok {
 		return
 	}
@@ -173,7 +173,7 @@ func lmpop(c *Ctx, w *work, first int, timeout []byte) {
 		c.fail(ErrSyntax)
 		return
 	default:
-		if count, ok = c.above(at+2, 1, errCountPositive); !ok {
+		if count, ok = c.integerAtLeast(at+2, 1, errCountPositive); !ok {
 			return
 		}
 		if len(rest) > 2 {
@@ -202,9 +202,9 @@ func lmpop(c *Ctx, w *work, first int, timeout []byte) {
 }
 
 // firstList opens the first of the lists that isn't empty, or answers with an error; key is nil if there is none.
-func firstList(c *Ctx, w *work, keys [][]byte) (l datatype.List, key []byte, ok bool) {
+func firstList(c *Ctx, w *dataCall, keys [][]byte) (l datatype.List, key []byte, ok bool) {
 	for _, key := range keys {
-		if !c.ready(key) {
+		if !c.mayRead(key) {
 			continue
 		}
 		l, err := w.List(key)
@@ -222,21 +222,21 @@ func firstList(c *Ctx, w *work, keys [][]byte) (l datatype.List, key []byte, ok 
 	return l, nil, true
 }
 
-func lmoveCommand(c *Ctx, w *work) {
-	from, ok := c.end(3)
+func lmoveCommand(c *Ctx, w *dataCall) {
+	from, ok := c.listEnd(3)
 	if !ok {
 		return
 	}
-	if to, ok := c.end(4); ok {
+	if to, ok := c.listEnd(4); ok {
 		move(c, w, from, to, nil)
 	}
 }
 
-func rpoplpushCommand(c *Ctx, w *work) { move(c, w, false, true, nil) }
+func rpoplpushCommand(c *Ctx, w *dataCall) { move(c, w, false, true, nil) }
 
 // move takes an element off an end of one list, and puts it on an end of another or of the same. With a timeout, one is
 // waited for.
-func move(c *Ctx, w *work, from, to bool, timeout []byte) {
+func move(c *Ctx, w *dataCall, from, to bool, timeout []byte) {
 	on := On{Keys: c.Args[1:2], Also: c.Args[2:3], Type: store.TypeList, None: (*Reply).Null}
 	if timeout != nil {
 		var ok bool
@@ -285,14 +285,14 @@ func move(c *Ctx, w *work, from, to bool, timeout []byte) {
 	}
 }
 
-func llenCommand(c *Ctx, w *work) {
+func llenCommand(c *Ctx, w *dataCall) {
 	if l, ok := openList(c, w); ok {
 		c.Out.Int(l.Len())
 	}
 }
 
 // lindexCommand looks at the index only where there is a list, as Redis does.
-func lindexCommand(c *Ctx, w *work) {
+func lindexCommand(c *Ctx, w *dataCall) {
 	l, ok := openList(c, w)
 	if !ok {
 		return
@@ -312,7 +312,7 @@ func lindexCommand(c *Ctx, w *work) {
 	}
 }
 
-func lsetCommand(c *Ctx, w *work) {
+func lsetCommand(c *Ctx, w *dataCall) {
 	l, ok := openList(c, w)
 	if !ok {
 		return
@@ -334,7 +334,7 @@ func lsetCommand(c *Ctx, w *work) {
 }
 
 // listRange reads the range of LRANGE and LTRIM and opens the list, or answers with the error.
-func listRange(c *Ctx, w *work) (l datatype.List, from, n int64, ok bool) {
+func listRange(c *Ctx, w *dataCall) (l datatype.List, from, n int64, ok bool) {
 	start, ok := c.integer(2)
 	if !ok {
 		return l, 0, 0, false
@@ -362,7 +362,7 @@ func shortRange(args [][]byte) Flags {
 	return 0
 }
 
-func lrangeCommand(c *Ctx, w *work) {
+func lrangeCommand(c *Ctx, w *dataCall) {
 	l, from, n, ok := listRange(c, w)
 	if !ok {
 		return
@@ -374,7 +374,7 @@ func lrangeCommand(c *Ctx, w *work) {
 	})
 }
 
-func ltrimCommand(c *Ctx, w *work) {
+func ltrimCommand(c *Ctx, w *dataCall) {
 	if l, from, n, ok := listRange(c, w); ok {
 		if l.Len() > 0 {
 			l.Trim(from, n)
@@ -384,7 +384,7 @@ func ltrimCommand(c *Ctx, w *work) {
 	}
 }
 
-func linsertCommand(c *Ctx, w *work) {
+func linsertCommand(c *Ctx, w *dataCall) {
 	behind := is(c.Args[2], "AFTER")
 	if !behind && !is(c.Args[2], "BEFORE") {
 		c.fail(ErrSyntax)
@@ -406,7 +406,7 @@ func linsertCommand(c *Ctx, w *work) {
 	l.SaveAs("linsert")
 }
 
-func lremCommand(c *Ctx, w *work) {
+func lremCommand(c *Ctx, w *dataCall) {
 	count, ok := c.integer(2)
 	if !ok {
 		return
@@ -426,8 +426,8 @@ func lremCommand(c *Ctx, w *work) {
 	c.Out.Int(n)
 }
 
-// intFrame is the least that RESP takes for an integer, in bytes.
-const intFrame = len(":0\r\n")
+// intOverhead is the least that RESP takes for an integer, in bytes.
+const intOverhead = len(":0\r\n")
 
 // posOptions are LPOS' options.
 type posOptions struct {
@@ -435,7 +435,7 @@ type posOptions struct {
 	skip    int64 // matches before the first that counts
 	counted bool
 	count   int64 // matches; 0: all
-	most    int64 // elements to look at; 0: all
+	maxLen  int64 // elements to look at; 0: all
 }
 
 // parsePos reads the options, or answers with the error.
@@ -460,12 +460,12 @@ func parsePos(c *Ctx) (o posOptions, ok bool) {
 			}
 			o.reverse, o.skip = rank < 0, max(rank, -rank)-1
 		case is(arg, "COUNT"):
-			if o.count, ok = c.above(at+1, 0, "ERR COUNT can't be negative"); !ok {
+			if o.count, ok = c.integerAtLeast(at+1, 0, "ERR COUNT can't be negative"); !ok {
 				return o, false
 			}
 			o.counted = true
 		case is(arg, "MAXLEN"):
-			if o.most, ok = c.above(at+1, 0, "ERR MAXLEN can't be negative"); !ok {
+			if o.maxLen, ok = c.integerAtLeast(at+1, 0, "ERR MAXLEN can't be negative"); !ok {
 				return o, false
 			}
 		default:
@@ -476,7 +476,7 @@ func parsePos(c *Ctx) (o posOptions, ok bool) {
 	return o, true
 }
 
-func lposCommand(c *Ctx, w *work) {
+func lposCommand(c *Ctx, w *dataCall) {
 	o, ok := parsePos(c)
 	if !ok {
 		return
@@ -486,11 +486,11 @@ func lposCommand(c *Ctx, w *work) {
 		return
 	}
 	from, n := int64(0), l.Len()
-	if o.most > 0 && o.most < n {
+	if o.maxLen > 0 && o.maxLen < n {
 		if o.reverse {
-			from = n - o.most
+			from = n - o.maxLen
 		}
-		n = o.most
+		n = o.maxLen
 	}
 	if !o.counted {
 		o.count = 1
@@ -507,7 +507,7 @@ func lposCommand(c *Ctx, w *work) {
 			c.Tx.Hold(2 * 8 * len(found))
 		}
 		found = append(found, i)
-		return int64(len(found)) != o.count && c.Out.fits(intFrame*len(found))
+		return int64(len(found)) != o.count && c.Out.fits(intOverhead*len(found))
 	})
 	switch {
 	case o.counted:

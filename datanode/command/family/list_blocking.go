@@ -15,10 +15,10 @@ func listBlockSpecs() []Spec {
 	}
 }
 
-func blpopCommand(c *Ctx, w *work) { bpop(c, w, true) }
-func brpopCommand(c *Ctx, w *work) { bpop(c, w, false) }
+func blpopCommand(c *Ctx, w *dataCall) { bpop(c, w, true) }
+func brpopCommand(c *Ctx, w *dataCall) { bpop(c, w, false) }
 
-func bpop(c *Ctx, w *work, front bool) {
+func bpop(c *Ctx, w *dataCall, front bool) {
 	last := len(c.Args) - 1
 	timeout, ok := c.seconds(c.Args[last])
 	if !ok {
@@ -36,16 +36,16 @@ func bpop(c *Ctx, w *work, front bool) {
 	}
 }
 
-func blmoveCommand(c *Ctx, w *work) {
-	from, ok := c.end(3)
+func blmoveCommand(c *Ctx, w *dataCall) {
+	from, ok := c.listEnd(3)
 	if !ok {
 		return
 	}
-	if to, ok := c.end(4); ok {
+	if to, ok := c.listEnd(4); ok {
 		move(c, w, from, to, c.Args[5])
 	}
 }
 
-func brpoplpushCommand(c *Ctx, w *work) { move(c, w, false, true, c.Args[3]) }
+func brpoplpushCommand(c *Ctx, w *dataCall) { move(c, w, false, true, c.Args[3]) }
 
-func blmpopCommand(c *Ctx, w *work) { lmpop(c, w, 2, c.Args[1]) }
+func blmpopCommand(c *Ctx, w *dataCall) { lmpop(c, w, 2, c.Args[1]) }

@@ -46,8 +46,8 @@ const (
 // pickBytes is what one pick of a batch takes: its place in three lists, and in a map.
 const pickBytes = 3*8 + mapEntryBytes
 
-// randomly is how random elements are found.
-type randomly struct {
+// randomSource is how random elements are found.
+type randomSource struct {
 	n int64 // elements
 	// walk calls its function for every element, always in the same order.
 	walk func(func(name, value []byte) bool)
@@ -60,7 +60,7 @@ const pickSteps = 64
 
 // pickEach is gather with one pick for each element, where that is quicker than a walk; ok is false if it isn't, or wasn't: each pick looks at
 // the rows that the run has written.
-func (r *randomly) pickEach(c *Ctx, w *work, o randomOptions, count int64) (order []int, ok bool) {
+func (r *randomSource) pickEach(c *Ctx, w *dataCall, o randomOptions, count int64) (order []int, ok bool) {
 	if r.pick == nil || count > max(r.n/pickSteps, 1) {
 		return nil, false
 	}
@@ -87,7 +87,7 @@ func (r *randomly) pickEach(c *Ctx, w *work, o randomOptions, count int64) (orde
 }
 
 // replyRandom answers with random elements of a collection. reply writes the second half of an element.
-func replyRandom(c *Ctx, w *work, o randomOptions, r randomly, reply func(value []byte)) {
+func replyRandom(c *Ctx, w *dataCall, o randomOptions, r randomSource, reply func(value []byte)) {
 	n := r.n
 	if n == 0 || o.count == 0 {
 		if o.counted {
@@ -133,7 +133,7 @@ func replyRandom(c *Ctx, w *work, o randomOptions, r randomly, reply func(value 
 
 // gather collects count elements in w.found, names and, if asked for, values in turn, and returns which of
 // them to answer with, in order.
-func gather(c *Ctx, w *work, o randomOptions, r *randomly, count int64) []int {
+func gather(c *Ctx, w *dataCall, o randomOptions, r *randomSource, count int64) []int {
 	w.found.reset()
 	if order, ok := r.pickEach(c, w, o, count); ok {
 		return order

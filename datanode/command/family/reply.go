@@ -31,8 +31,8 @@ type Reply struct {
 	errors *[ErrorCodes]uint32
 }
 
-// frameMax is more than RESP writes around a value, in bytes.
-const frameMax = 32
+// headerBytesMax is more than RESP writes around a value, in bytes.
+const headerBytesMax = 32
 
 const (
 	// replyRoom is what a Reply may hold before it asks, in bytes.
@@ -186,8 +186,8 @@ func (r *Reply) extend(n int) bool {
 		return false
 	}
 	before := r.room
-	if need <= replyPooled-frameMax {
-		r.room = replyPooled - frameMax
+	if need <= replyPooled-headerBytesMax {
+		r.room = replyPooled - headerBytesMax
 	} else if r.room < replyLarge-replyPooled {
 		r.room = max(2*r.room, need)
 	} else {
@@ -205,21 +205,21 @@ func (r *Reply) extend(n int) bool {
 		return false
 	}
 	var larger []byte
-	if r.room == replyPooled-frameMax {
+	if r.room == replyPooled-headerBytesMax {
 		larger = replies.Get().(*[replyPooled]byte)[:]
 	} else {
-		larger = make([]byte, r.room+frameMax) // append would take more than was asked for
+		larger = make([]byte, r.room+headerBytesMax) // append would take more than was asked for
 	}
 	r.replace(appendPieces(larger[:0], r.buf))
 	return true
 }
 
-// bulkFrame is the least that RESP writes around a bulk string, in bytes.
-const bulkFrame = len("$0\r\n\r\n")
+// bulkOverhead is the least that RESP writes around a bulk string, in bytes.
+const bulkOverhead = len("$0\r\n\r\n")
 
 // fitsBulks reports whether n more bulk strings, if only empty ones, stay within the limit.
 func (r *Reply) fitsBulks(n int64) bool {
-	if r.limit > 0 && n > int64(r.limit/bulkFrame) {
+	if r.limit > 0 && n > int64(r.limit/bulkOverhead) {
 		r.over = true
 	}
 	return !r.over
@@ -401,7 +401,7 @@ func (r *Reply) PutBefore(at, end int) {
 	if r.over {
 		return
 	}
-	var short [2 * frameMax]byte // most of what is moved fits in
+	var short [2 * headerBytesMax]byte // most of what is moved fits in
 	moved := append(short[:0], r.buf[end:]...)
 	copy(r.buf[at+len(moved):], r.buf[at:end])
 	copy(r.buf[at:], moved)

@@ -28,7 +28,7 @@ func TestRandomPicksWalkSeldom(t *testing.T) {
 		}
 	}
 	c := &Ctx{Out: NewReply(0), Env: new(Env)}
-	replyRandom(c, &work{Space: datatype.Space{Tx: tx}}, randomOptions{count: -count, counted: true, with: true}, randomly{n: n, walk: walk}, func([]byte) { answered++ })
+	replyRandom(c, &dataCall{Space: datatype.Space{Tx: tx}}, randomOptions{count: -count, counted: true, with: true}, randomSource{n: n, walk: walk}, func([]byte) { answered++ })
 	if answered != count || walks > count/n+1 {
 		t.Errorf("%d answers, %d walks", answered, walks)
 	}
@@ -38,7 +38,7 @@ func TestRandomPicksWalkSeldom(t *testing.T) {
 func TestMgetStopsAtTheLimit(t *testing.T) {
 	c := &Ctx{Out: NewReply(1), Args: [][]byte{[]byte("MGET"), []byte("k")}}
 	c.Out.Bulk([]byte("too long"))
-	mgetCommand(c, new(work))
+	mgetCommand(c, new(dataCall))
 	if !c.Out.Overflowed() || c.Out.Len() > 0 {
 		t.Errorf("answered %q", c.Out.Bytes())
 	}

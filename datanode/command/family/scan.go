@@ -15,7 +15,7 @@ func scanSpecs() []Spec {
 	}
 }
 
-func keysCommand(c *Ctx, w *work) {
+func keysCommand(c *Ctx, w *dataCall) {
 	m := datatype.NewPattern(c.Args[1])
 	for key := range w.Tx.Keys(w.DB, store.KeyBounds{Prefix: m.Prefix}) {
 		if m.Match(key) && !c.collect(w, key) || m.Tired {
@@ -32,7 +32,7 @@ func keysCommand(c *Ctx, w *work) {
 	}
 }
 
-func randomkeyCommand(c *Ctx, w *work) {
+func randomkeyCommand(c *Ctx, w *dataCall) {
 	if key, ok := w.RandomKey(c.Env.random); ok {
 		c.Out.Bulk(key)
 	} else {
@@ -136,7 +136,7 @@ func (c *Ctx) nextCursor(kind scanKind, key, last []byte) int64 {
 }
 
 // replyScan answers with the cursor and what was found.
-func replyScan(c *Ctx, w *work, cursor int64) {
+func replyScan(c *Ctx, w *dataCall, cursor int64) {
 	c.Out.Array(2)
 	c.Out.BulkInt(cursor)
 	c.Out.Array(w.found.len())
@@ -146,7 +146,7 @@ func replyScan(c *Ctx, w *work, cursor int64) {
 }
 
 // reply answers with what the scan has found, and with the cursor of what is behind last.
-func (o *scanOptions) reply(c *Ctx, w *work, kind scanKind, key, last []byte) {
+func (o *scanOptions) reply(c *Ctx, w *dataCall, kind scanKind, key, last []byte) {
 	if o.Tired {
 		c.Fail(ErrPattern)
 		return
@@ -154,8 +154,8 @@ func (o *scanOptions) reply(c *Ctx, w *work, kind scanKind, key, last []byte) {
 	replyScan(c, w, c.nextCursor(kind, key, last))
 }
 
-// behind is the smallest name after last, or the start.
-func behind(last []byte) []byte {
+// nameAfter is the smallest name after last, or the start.
+func nameAfter(last []byte) []byte {
 	if last == nil {
 		return nil
 	}
@@ -164,7 +164,7 @@ func behind(last []byte) []byte {
 
 // scanCommand looks at COUNT keys in the order of their bytes, from behind the last one that was looked at:
 // whatever comes and goes meanwhile, a key that is there all the time is passed exactly once.
-func scanCommand(c *Ctx, w *work) {
+func scanCommand(c *Ctx, w *dataCall) {
 	number, ok := c.cursor(1)
 	if !ok {
 		return
@@ -178,7 +178,7 @@ func scanCommand(c *Ctx, w *work) {
 		return
 	}
 	last = o.scan(c, w, func(visit func(name, value []byte, row store.Row) bool) {
-		for key, row := range w.Tx.Keys(w.DB, store.KeyBounds{From: behind(last), Prefix: o.Prefix, Loose: true}) {
+		for key, row := range w.Tx.Keys(w.DB, store.KeyBounds{From: nameAfter(last), Prefix: o.Prefix, Loose: true}) {
 			if !visit(key, nil, row) {
 				return
 			}
@@ -189,7 +189,7 @@ func scanCommand(c *Ctx, w *work) {
 
 // scan collects up to count elements of a walk, or to the next one that a cursor can remember, and returns
 // the name of the last one that was looked at, nil when the walk came to its end.
-func (o *scanOptions) scan(c *Ctx, w *work, walk func(visit func(name, value []byte, row store.Row) bool), pairs bool) (last []byte) {
+func (o *scanOptions) scan(c *Ctx, w *dataCall, walk func(visit func(name, value []byte, row store.Row) bool), pairs bool) (last []byte) {
 	var seen int64
 	walk(func(name, value []byte, row store.Row) bool {
 		match := o.Match(name)
@@ -216,7 +216,7 @@ func (o *scanOptions) scan(c *Ctx, w *work, walk func(visit func(name, value []b
 
 // A packed collection is answered whole, at once. A spread one is walked in an order that stays.
 
-func hscanCommand(c *Ctx, w *work) {
+func hscanCommand(c *Ctx, w *dataCall) {
 	number, ok := c.cursor(2)
 	if !ok {
 		return
@@ -225,7 +225,7 @@ func hscanCommand(c *Ctx, w *work) {
 	if !ok {
 		return
 	}
-	scanCollection(c, w, scanned{scanHash, number, h.Empty(), h.Spread(), true}, func(last []byte, fn func(name, value []byte) bool) {
+	scanCollection(c, w, scanTarget{scanHash, number, h.Empty(), h.Spread(), true}, func(last []byte, fn func(name, value []byte) bool) {
 		if h.Spread() {
 			h.EachBehind(last, fn)
 		} else {
@@ -234,7 +234,7 @@ func hscanCommand(c *Ctx, w *work) {
 	})
 }
 
-func zscanCommand(c *Ctx, w *work) {
+func zscanCommand(c *Ctx, w *dataCall) {
 	number, ok := c.cursor(2)
 	if !ok {
 		return
@@ -244,7 +244,7 @@ func zscanCommand(c *Ctx, w *work) {
 		return
 	}
 	var text [32]byte
-	scanCollection(c, w, scanned{scanZSet, number, z.Len() == 0, z.Spread(), true}, func(last []byte, fn func(name, value []byte) bool) {
+	scanCollection(c, w, scanTarget{scanZSet, number, z.Len() == 0, z.Spread(), true}, func(last []byte, fn func(name, value []byte) bool) {
 		each := func(member []byte, score float64) bool { return fn(member, AppendDouble(text[:0], score)) }
 		if z.Spread() {
 			z.EachBehind(last, each)
@@ -254,7 +254,7 @@ func zscanCommand(c *Ctx, w *work) {
 	})
 }
 
-func sscanCommand(c *Ctx, w *work) {
+func sscanCommand(c *Ctx, w *dataCall) {
 	number, ok := c.cursor(2)
 	if !ok {
 		return
@@ -263,7 +263,7 @@ func sscanCommand(c *Ctx, w *work) {
 	if !ok {
 		return
 	}
-	scanCollection(c, w, scanned{scanSet, number, s.Len() == 0, s.Spread(), false}, func(last []byte, fn func(name, value []byte) bool) {
+	scanCollection(c, w, scanTarget{scanSet, number, s.Len() == 0, s.Spread(), false}, func(last []byte, fn func(name, value []byte) bool) {
 		each := func(member []byte) bool { return fn(member, nil) }
 		if s.Spread() {
 			s.EachBehind(last, each)
@@ -273,15 +273,15 @@ func sscanCommand(c *Ctx, w *work) {
 	})
 }
 
-// scanned is a collection under a scan.
-type scanned struct {
+// scanTarget is a collection under a scan.
+type scanTarget struct {
 	kind          scanKind
 	cursor        int64
 	empty, spread bool
 	pairs         bool // its elements have a name and a value
 }
 
-func scanCollection(c *Ctx, w *work, s scanned, each func(last []byte, fn func(name, value []byte) bool)) {
+func scanCollection(c *Ctx, w *dataCall, s scanTarget, each func(last []byte, fn func(name, value []byte) bool)) {
 	if s.empty { // as in Redis, before the options are looked at, and wherever the cursor is
 		replyScan(c, w, 0)
 		return

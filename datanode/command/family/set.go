@@ -16,15 +16,15 @@ func setSpecs() []Spec {
 		{Name: "smembers", Arity: 2, Flags: flagsRead, Keys: At("1 RO access"), Since: "1.0.0", Summary: "Lists the members of a set.", Run: onData(sinterCommand)},
 		{Name: "smismember", Arity: -3, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "6.2.0", Summary: "Says of each argument whether a set has it.", Run: onData(smismemberCommand)},
 		{Name: "smove", Arity: 4, Flags: flagsWriteFast, Keys: At("1 RW access delete; 2 RW insert"), Names: At("3"), Since: "1.0.0", Summary: "Takes a member out of one set and adds it to another.", Run: onData(smoveCommand), Unsent: smoveUnsent, CountsKeys: true},
-		{Name: "spop", Arity: -2, Flags: flagsWriteMany, Keys: At("1 RW access delete"), More: shortOne, Since: "1.0.0", Summary: "Takes out members at random.", Run: onData(spopCommand)},
-		{Name: "srandmember", Arity: -2, Flags: flagsRead, Keys: At("1 RO access"), More: shortOne, Since: "1.0.0", Summary: "Picks members at random and leaves them in.", Run: onData(srandmemberCommand)},
+		{Name: "spop", Arity: -2, Flags: flagsWriteMany, Keys: At("1 RW access delete"), More: shortWithoutCount, Since: "1.0.0", Summary: "Takes out members at random.", Run: onData(spopCommand)},
+		{Name: "srandmember", Arity: -2, Flags: flagsRead, Keys: At("1 RO access"), More: shortWithoutCount, Since: "1.0.0", Summary: "Picks members at random and leaves them in.", Run: onData(srandmemberCommand)},
 		{Name: "srem", Arity: -3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Members: At("2..-1"), Since: "1.0.0", Summary: "Removes members of a set; its key goes with the last one.", Run: onData(sremCommand)},
 		{Name: "sscan", Arity: -3, Flags: flagsRead, Keys: At("1 RO access"), Since: "2.8.0", Summary: "Lists members of a set part by part, with a cursor.", Run: onData(sscanCommand)},
 	}
 }
 
 // openSet opens the set at the command's key, or answers with the error.
-func openSet(c *Ctx, w *work) (datatype.Set, bool) {
+func openSet(c *Ctx, w *dataCall) (datatype.Set, bool) {
 	s, err := w.Set(c.Args[1])
 	if err != nil {
 		c.Fail(err)
@@ -32,7 +32,7 @@ func openSet(c *Ctx, w *work) (datatype.Set, bool) {
 	return s, err == nil
 }
 
-func saddCommand(c *Ctx, w *work) {
+func saddCommand(c *Ctx, w *dataCall) {
 	s, ok := openSet(c, w)
 	if !ok {
 		return
@@ -47,7 +47,7 @@ func saddCommand(c *Ctx, w *work) {
 	c.Out.Int(added)
 }
 
-func sremCommand(c *Ctx, w *work) {
+func sremCommand(c *Ctx, w *dataCall) {
 	s, ok := openSet(c, w)
 	if !ok {
 		return
@@ -62,19 +62,19 @@ func sremCommand(c *Ctx, w *work) {
 	c.Out.Int(removed)
 }
 
-func scardCommand(c *Ctx, w *work) {
+func scardCommand(c *Ctx, w *dataCall) {
 	if s, ok := openSet(c, w); ok {
 		c.Out.Int(s.Len())
 	}
 }
 
-func sismemberCommand(c *Ctx, w *work) {
+func sismemberCommand(c *Ctx, w *dataCall) {
 	if s, ok := openSet(c, w); ok {
 		c.Out.Int(bit(s.Has(c.Args[2])))
 	}
 }
 
-func smismemberCommand(c *Ctx, w *work) {
+func smismemberCommand(c *Ctx, w *dataCall) {
 	s, ok := openSet(c, w)
 	if !ok {
 		return
@@ -96,7 +96,7 @@ func smoveUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 }
 
 // smoveCommand looks at the target only if there is a source, as Redis does.
-func smoveCommand(c *Ctx, w *work) {
+func smoveCommand(c *Ctx, w *dataCall) {
 	from, ok := openSet(c, w)
 	if !ok {
 		return
@@ -123,7 +123,7 @@ func smoveCommand(c *Ctx, w *work) {
 	c.Out.Int(1)
 }
 
-func spopCommand(c *Ctx, w *work) {
+func spopCommand(c *Ctx, w *dataCall) {
 	counted := len(c.Args) > 2
 	count := int64(1)
 	if len(c.Args) > 3 {
@@ -163,7 +163,7 @@ func spopCommand(c *Ctx, w *work) {
 }
 
 // popInto moves count random members into w.found, and reports whether a reply can hold them.
-func popInto(c *Ctx, w *work, s *datatype.Set, count int64) bool {
+func popInto(c *Ctx, w *dataCall, s *datatype.Set, count int64) bool {
 	switch {
 	case count == 0:
 		return true
@@ -193,7 +193,7 @@ func popInto(c *Ctx, w *work, s *datatype.Set, count int64) bool {
 	return true
 }
 
-func srandmemberCommand(c *Ctx, w *work) {
+func srandmemberCommand(c *Ctx, w *dataCall) {
 	o := randomOptions{count: 1}
 	switch {
 	case len(c.Args) > 3:
@@ -217,8 +217,8 @@ func srandmemberCommand(c *Ctx, w *work) {
 	replyRandom(c, w, o, *randomMembers(c, &s), nil)
 }
 
-func randomMembers(c *Ctx, s *datatype.Set) *randomly {
-	r := &randomly{n: s.Len(), walk: func(fn func(name, value []byte) bool) {
+func randomMembers(c *Ctx, s *datatype.Set) *randomSource {
+	r := &randomSource{n: s.Len(), walk: func(fn func(name, value []byte) bool) {
 		s.Each(func(member []byte) bool { return fn(member, nil) })
 	}}
 	if s.Spread() {
@@ -228,32 +228,32 @@ func randomMembers(c *Ctx, s *datatype.Set) *randomly {
 }
 
 // openSets opens the sets at some keys, or answers with the error.
-func openSets(c *Ctx, w *work, keys [][]byte) ([]datatype.Set, bool) {
+func openSets(c *Ctx, w *dataCall, keys [][]byte) ([]datatype.Set, bool) {
 	sets, space := allocate[datatype.Set](c, len(keys))[:0], w.reading(c)
-	var repeated repeats
+	var repeated seenKeys
 	for i, key := range keys {
 		set, err := space.Set(key)
 		if err != nil {
 			c.Fail(err)
 			return nil, false
 		}
-		if i == 0 || len(keys) == 2 || !repeated.see(key) { // the first may be one that is taken away from itself
+		if i == 0 || len(keys) == 2 || !repeated.addSeen(key) { // the first may be one that is taken away from itself
 			sets = append(sets, set)
 		}
 	}
 	return sets, true
 }
 
-// repeats are the keys that a command has named: a million times the same would cost as much as a million sets.
-type repeats map[string]struct{}
+// seenKeys are the keys that a command has named: a million times the same would cost as much as a million sets.
+type seenKeys map[string]struct{}
 
-// see reports whether the key came before.
-func (r *repeats) see(key []byte) bool {
+// addSeen reports whether the key came before.
+func (r *seenKeys) addSeen(key []byte) bool {
 	if _, ok := (*r)[string(key)]; ok {
 		return true
 	}
 	if *r == nil {
-		*r = repeats{}
+		*r = seenKeys{}
 	}
 	(*r)[string(key)] = struct{}{}
 	return false

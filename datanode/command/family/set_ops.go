@@ -80,11 +80,11 @@ func difference(sets []datatype.Set, fn func(member []byte) bool) {
 	})
 }
 
-func sinterCommand(c *Ctx, w *work) { replySets(c, w, intersect) }
-func sunionCommand(c *Ctx, w *work) { replySets(c, w, union) }
-func sdiffCommand(c *Ctx, w *work)  { replySets(c, w, difference) }
+func sinterCommand(c *Ctx, w *dataCall) { replySets(c, w, intersect) }
+func sunionCommand(c *Ctx, w *dataCall) { replySets(c, w, union) }
+func sdiffCommand(c *Ctx, w *dataCall)  { replySets(c, w, difference) }
 
-func replySets(c *Ctx, w *work, operation setOperation) {
+func replySets(c *Ctx, w *dataCall, operation setOperation) {
 	sets, ok := openSets(c, w, c.Args[1:])
 	if !ok {
 		return
@@ -96,12 +96,12 @@ func replySets(c *Ctx, w *work, operation setOperation) {
 	}
 }
 
-func sinterstoreCommand(c *Ctx, w *work) { storeSets(c, w, intersect, "sinterstore") }
-func sunionstoreCommand(c *Ctx, w *work) { storeSets(c, w, union, "sunionstore") }
-func sdiffstoreCommand(c *Ctx, w *work)  { storeSets(c, w, difference, "sdiffstore") }
+func sinterstoreCommand(c *Ctx, w *dataCall) { storeSets(c, w, intersect, "sinterstore") }
+func sunionstoreCommand(c *Ctx, w *dataCall) { storeSets(c, w, union, "sunionstore") }
+func sdiffstoreCommand(c *Ctx, w *dataCall)  { storeSets(c, w, difference, "sdiffstore") }
 
 // storeSets writes the result while it finds it. The target may be one of the sets: it is replaced at the end.
-func storeSets(c *Ctx, w *work, operation setOperation, event string) {
+func storeSets(c *Ctx, w *dataCall, operation setOperation, event string) {
 	sets, ok := openSets(c, w, c.Args[2:])
 	if !ok {
 		return
@@ -119,7 +119,7 @@ func storeSets(c *Ctx, w *work, operation setOperation, event string) {
 }
 
 // replaces makes room at a key for a result of so many elements. If that is none, the key ends, and the command has its answer.
-func (w *work) replaces(c *Ctx, key []byte, n int64) bool {
+func (w *dataCall) replaces(c *Ctx, key []byte, n int64) bool {
 	if n == 0 {
 		w.RemoveKey(key)
 		c.Out.Int(0)
@@ -133,24 +133,24 @@ func (w *work) replaces(c *Ctx, key []byte, n int64) bool {
 
 func storeAll(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	for _, key := range args[2:] {
-		bytes += heldBy(tx, db, key)
+		bytes += storedBytes(tx, db, key)
 	}
 	return absent(tx, db, args[1]), bytes
 }
 
 func storeSmallest(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
-	bytes = heldBy(tx, db, args[2])
+	bytes = storedBytes(tx, db, args[2])
 	for _, key := range args[3:] {
-		bytes = min(bytes, heldBy(tx, db, key))
+		bytes = min(bytes, storedBytes(tx, db, key))
 	}
 	return absent(tx, db, args[1]), bytes
 }
 
 func storeFirst(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
-	return absent(tx, db, args[1]), heldBy(tx, db, args[2])
+	return absent(tx, db, args[1]), storedBytes(tx, db, args[2])
 }
 
-func heldBy(tx *store.Tx, db int, key []byte) int64 {
+func storedBytes(tx *store.Tx, db int, key []byte) int64 {
 	row, _ := tx.Get(tx.DB(db), key)
 	return int64(len(row.Data)) + int64(row.Bytes)
 }
@@ -160,8 +160,8 @@ func absent(tx *store.Tx, db int, key []byte) int64 {
 	return bit(!ok)
 }
 
-func sintercardCommand(c *Ctx, w *work) {
-	n, ok := c.above(1, 1, errNumKeys)
+func sintercardCommand(c *Ctx, w *dataCall) {
+	n, ok := c.integerAtLeast(1, 1, errNumKeys)
 	if !ok {
 		return
 	}

@@ -148,7 +148,7 @@ func sortUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	if o.open(args[1]) != nil {
 		return 0, 0
 	}
-	bytes = heldBy(tx, db, args[1]) + row*o.size
+	bytes = storedBytes(tx, db, args[1]) + row*o.size
 	if len(s.gets) > 0 {
 		bytes = 0
 		o.each(false, 0, o.size, func(element []byte) bool {
@@ -170,7 +170,7 @@ type sorter struct {
 	size  int64 // elements
 	key   []byte
 
-	items best[sortItem]
+	items topN[sortItem]
 	bytes int // of their elements
 	seen  int
 }
@@ -236,7 +236,7 @@ func (o *sorter) values(element []byte, fn func(value []byte, ok bool)) {
 	}
 }
 
-func sortCommand(c *Ctx, w *work) {
+func sortCommand(c *Ctx, w *dataCall) {
 	s, code := parseSort(c.Tx, c.Args, c.Spec.Flags&FlagReadOnly != 0)
 	if code != "" {
 		c.fail(code)
@@ -313,13 +313,13 @@ func (o *sorter) sort(c *Ctx, first, shown int64) bool {
 	}
 	if shown > 0 {
 		o.space.Tx.Hold(int(min(first, o.size)) * sortItemBytes)
-		o.items.expects(o.size)
+		o.items.preallocate(o.size)
 	}
 	whole := o.target == 0 && len(o.gets) == 0 && first == o.size && shown == first // what is held is the reply
 	numbers, more := true, true
 	o.each(false, 0, o.size, func(element []byte) bool {
 		item, ok := o.weigh(element)
-		if numbers = numbers && ok; shown > 0 && o.items.wants(item) {
+		if numbers = numbers && ok; shown > 0 && o.items.accepts(item) {
 			if o.items.full() {
 				o.bytes -= len(o.items.list[0].element)
 			}
@@ -328,7 +328,7 @@ func (o *sorter) sort(c *Ctx, first, shown int64) bool {
 			o.items.add(item)
 		}
 		o.seen++
-		more = o.fits() && (!whole || c.Out.fits(o.bytes+bulkFrame*o.items.Len()))
+		more = o.fits() && (!whole || c.Out.fits(o.bytes+bulkOverhead*o.items.Len()))
 		return more
 	})
 	switch {
@@ -381,7 +381,7 @@ func (o *sorter) compare(a, b sortItem) int {
 }
 
 // store makes a list of the result, which may replace what was sorted.
-func (o *sorter) store(c *Ctx, w *work, walk func(func(element []byte) bool)) {
+func (o *sorter) store(c *Ctx, w *dataCall, walk func(func(element []byte) bool)) {
 	key := c.Args[o.target]
 	list := w.FreshList(key)
 	walk(func(element []byte) bool {

@@ -116,20 +116,20 @@ func openStream(c *Ctx, s datatype.Space, key []byte) (datatype.Stream, bool) {
 // trimLimit is how many entries an approximate trimming takes at most, where nothing else is said.
 const trimLimit = 100 * datatype.TrimStep
 
-// additions are the options of XADD and XTRIM.
-type additions struct {
+// streamAddOptions are the options of XADD and XTRIM.
+type streamAddOptions struct {
 	datatype.Trim
 	trims, limited, onlyThere bool
 	at                        int // of XADD's id
 }
 
 // parse reads the options, or answers with the error.
-func (o *additions) parse(c *Ctx, add bool) bool {
+func (o *streamAddOptions) parse(c *Ctx, add bool) bool {
 	for o.at = 2; o.at < len(c.Args); o.at++ {
 		arg, more := c.Args[o.at], len(c.Args)-o.at-1
 		switch {
 		case add && len(arg) == 1 && arg[0] == '*':
-			return o.checked(c, add)
+			return o.validate(c, add)
 		case more > 0 && (is(arg, "MAXLEN") || is(arg, "MINID")):
 			if !o.parseTrim(c) {
 				return false
@@ -152,17 +152,17 @@ func (o *additions) parse(c *Ctx, add bool) bool {
 				c.fail(errStreamID)
 				return false
 			}
-			return o.checked(c, add)
+			return o.validate(c, add)
 		default:
 			c.fail(ErrSyntax)
 			return false
 		}
 	}
-	return o.checked(c, add)
+	return o.validate(c, add)
 }
 
 // parseTrim reads MAXLEN or MINID with what belongs to it.
-func (o *additions) parseTrim(c *Ctx) bool {
+func (o *streamAddOptions) parseTrim(c *Ctx) bool {
 	if o.trims {
 		c.fail(errTrimTwice)
 		return false
@@ -187,8 +187,8 @@ func (o *additions) parseTrim(c *Ctx) bool {
 	return ok
 }
 
-// checked reports whether the options go together, or answers with the error.
-func (o *additions) checked(c *Ctx, add bool) bool {
+// validate reports whether the options go together, or answers with the error.
+func (o *streamAddOptions) validate(c *Ctx, add bool) bool {
 	switch {
 	case o.Limit != 0 && !o.trims:
 		c.fail(errTrimNoLimit)
@@ -205,8 +205,8 @@ func (o *additions) checked(c *Ctx, add bool) bool {
 	return true
 }
 
-func xaddCommand(c *Ctx, w *work) {
-	var o additions
+func xaddCommand(c *Ctx, w *dataCall) {
+	var o streamAddOptions
 	if !o.parse(c, true) {
 		return
 	}
@@ -258,8 +258,8 @@ func xaddCommand(c *Ctx, w *work) {
 	c.Out.streamID(id)
 }
 
-func xtrimCommand(c *Ctx, w *work) {
-	var o additions
+func xtrimCommand(c *Ctx, w *dataCall) {
+	var o streamAddOptions
 	if !o.parse(c, false) {
 		return
 	}
@@ -273,7 +273,7 @@ func xtrimCommand(c *Ctx, w *work) {
 	}
 }
 
-func xdelCommand(c *Ctx, w *work) {
+func xdelCommand(c *Ctx, w *dataCall) {
 	s, ok := openStream(c, w.Space, c.Args[1])
 	if !ok {
 		return
@@ -297,17 +297,17 @@ func xdelCommand(c *Ctx, w *work) {
 	c.Out.Int(deleted)
 }
 
-func xlenCommand(c *Ctx, w *work) {
+func xlenCommand(c *Ctx, w *dataCall) {
 	if s, ok := openStream(c, w.Space, c.Args[1]); ok {
 		c.Out.Int(s.Len())
 	}
 }
 
-func xrangeCommand(c *Ctx, w *work)    { streamRange(c, w, 2, 3) }
-func xrevrangeCommand(c *Ctx, w *work) { streamRange(c, w, 3, 2) }
+func xrangeCommand(c *Ctx, w *dataCall)    { streamRange(c, w, 2, 3) }
+func xrevrangeCommand(c *Ctx, w *dataCall) { streamRange(c, w, 3, 2) }
 
 // streamRange answers with the entries between the ids in two arguments, backwards if the later one comes first.
-func streamRange(c *Ctx, w *work, at, end int) {
+func streamRange(c *Ctx, w *dataCall, at, end int) {
 	from, ok := c.intervalFrom(at)
 	if !ok {
 		return
@@ -350,7 +350,7 @@ func entries(c *Ctx, s *datatype.Stream, from, to datatype.StreamID, reverse boo
 	return n
 }
 
-func xsetidCommand(c *Ctx, w *work) {
+func xsetidCommand(c *Ctx, w *dataCall) {
 	id, ok := c.exactID(2)
 	if !ok {
 		return

@@ -68,7 +68,7 @@ func (o *claimOptions) parse(c *Ctx) (ok bool) {
 	o.ids, o.retries = i-5, -1
 	number := func(e Error) (n int64) {
 		if i++; i < len(c.Args) {
-			n, ok = c.above(i, math.MinInt64, e)
+			n, ok = c.integerAtLeast(i, math.MinInt64, e)
 		}
 		return n
 	}
@@ -102,7 +102,7 @@ func (o *claimOptions) parse(c *Ctx) (ok bool) {
 	return true
 }
 
-func xclaimCommand(c *Ctx, w *work) {
+func xclaimCommand(c *Ctx, w *dataCall) {
 	s, ok := openStream(c, w.reading(c), c.Args[1])
 	if !ok {
 		return
@@ -112,7 +112,7 @@ func xclaimCommand(c *Ctx, w *work) {
 		c.failNoGroup()
 		return
 	}
-	minIdle, ok := c.above(4, math.MinInt64, errClaimIdle)
+	minIdle, ok := c.integerAtLeast(4, math.MinInt64, errClaimIdle)
 	if !ok {
 		return
 	}
@@ -124,7 +124,7 @@ func xclaimCommand(c *Ctx, w *work) {
 	if o.force {
 		forced = int64(o.ids)
 	}
-	if !c.admits(&s, g, c.Args[3], forced) {
+	if !c.checkGroupQuota(&s, g, c.Args[3], forced) {
 		return
 	}
 	if g.Last.Less(o.last) {
@@ -163,13 +163,13 @@ func (o *claim) one(c *Ctx, id datatype.StreamID, force bool) bool {
 
 // autoClaimDefault is COUNT of XAUTOCLAIM, which looks at up to ten times as many entries.
 const (
-	autoClaimDefault = 100
-	autoClaimLooks   = 10
+	autoClaimDefault    = 100
+	autoClaimScanFactor = 10
 )
 
-func xautoclaimCommand(c *Ctx, w *work) {
+func xautoclaimCommand(c *Ctx, w *dataCall) {
 	s, err := w.reading(c).Stream(c.Args[1])
-	minIdle, ok := c.above(4, math.MinInt64, errAutoIdle)
+	minIdle, ok := c.integerAtLeast(4, math.MinInt64, errAutoIdle)
 	if !ok {
 		return
 	}
@@ -182,7 +182,7 @@ func xautoclaimCommand(c *Ctx, w *work) {
 		switch {
 		case is(c.Args[i], "COUNT") && i+1 < len(c.Args):
 			i++
-			if count, ok = c.above(i, 1, errAutoCount); !ok {
+			if count, ok = c.integerAtLeast(i, 1, errAutoCount); !ok {
 				return
 			}
 			if count > math.MaxInt64/autoClaimUnit {
@@ -209,7 +209,7 @@ func xautoclaimCommand(c *Ctx, w *work) {
 		c.Fail(err)
 		return
 	}
-	if !c.admits(&s, g, c.Args[3], 0) {
+	if !c.checkGroupQuota(&s, g, c.Args[3], 0) {
 		return
 	}
 	cl := claim{s: &s, g: g, consumer: seenConsumer(g, c.Args[3]), minIdle: minIdle, at: uint64(c.Tx.Clock()), retries: -1, justID: justID}
@@ -222,9 +222,9 @@ func xautoclaimCommand(c *Ctx, w *work) {
 const autoClaimUnit = 16
 
 // auto claims what has been pending for long enough from an entry on.
-func (o *claim) auto(c *Ctx, w *work, from datatype.StreamID, count int64) {
-	looks := count * autoClaimLooks
-	if count > math.MaxInt64/autoClaimLooks {
+func (o *claim) auto(c *Ctx, w *dataCall, from datatype.StreamID, count int64) {
+	looks := count * autoClaimScanFactor
+	if count > math.MaxInt64/autoClaimScanFactor {
 		looks = math.MaxInt64
 	}
 	now := c.Tx.Clock()

@@ -75,7 +75,7 @@ func (o *groupOptions) parse(c *Ctx, create bool) bool {
 }
 
 // openGroup opens the stream and group of an XGROUP subcommand, which must be there, or answers with the error.
-func openGroup(c *Ctx, w *work) (*datatype.Stream, *datatype.Group, bool) {
+func openGroup(c *Ctx, w *dataCall) (*datatype.Stream, *datatype.Group, bool) {
 	s, ok := openStream(c, w.Space, c.Args[2])
 	if !ok {
 		return nil, nil, false
@@ -91,7 +91,7 @@ func openGroup(c *Ctx, w *work) (*datatype.Stream, *datatype.Group, bool) {
 	return &s, g, ok // the group has its stream's address
 }
 
-func xgroupCreateCommand(c *Ctx, w *work) {
+func xgroupCreateCommand(c *Ctx, w *dataCall) {
 	var o groupOptions
 	if !o.parse(c, true) {
 		return
@@ -121,7 +121,7 @@ func xgroupCreateCommand(c *Ctx, w *work) {
 	c.Out.OK()
 }
 
-func xgroupSetidCommand(c *Ctx, w *work) {
+func xgroupSetidCommand(c *Ctx, w *dataCall) {
 	var o groupOptions
 	if !o.parse(c, false) {
 		return
@@ -144,7 +144,7 @@ func xgroupSetidCommand(c *Ctx, w *work) {
 	c.Out.OK()
 }
 
-func xgroupDestroyCommand(c *Ctx, w *work) {
+func xgroupDestroyCommand(c *Ctx, w *dataCall) {
 	s, ok := openStream(c, w.Space, c.Args[2])
 	switch {
 	case !ok:
@@ -166,7 +166,7 @@ func createconsumerUnsent(_ *store.Tx, _ int, args [][]byte) (keys, bytes int64)
 	return 0, int64(len(args[4]))
 }
 
-func xgroupCreateconsumerCommand(c *Ctx, w *work) {
+func xgroupCreateconsumerCommand(c *Ctx, w *dataCall) {
 	s, g, ok := openGroup(c, w)
 	if !ok {
 		return
@@ -180,7 +180,7 @@ func xgroupCreateconsumerCommand(c *Ctx, w *work) {
 	c.Out.Int(bit(!there))
 }
 
-func xgroupDelconsumerCommand(c *Ctx, w *work) {
+func xgroupDelconsumerCommand(c *Ctx, w *dataCall) {
 	s, g, ok := openGroup(c, w)
 	if !ok {
 		return
@@ -201,7 +201,7 @@ func xgroupDelconsumerCommand(c *Ctx, w *work) {
 	c.Out.Int(int64(pending))
 }
 
-func xackCommand(c *Ctx, w *work) {
+func xackCommand(c *Ctx, w *dataCall) {
 	s, ok := openStream(c, w.reading(c), c.Args[1])
 	if !ok {
 		return
@@ -267,7 +267,7 @@ func (q *pendingQuery) parse(c *Ctx) (ok bool) {
 	return true
 }
 
-func xpendingCommand(c *Ctx, w *work) {
+func xpendingCommand(c *Ctx, w *dataCall) {
 	var q pendingQuery
 	if len(c.Args) != 3 && !q.parse(c) {
 		return

@@ -12,7 +12,7 @@ func xinfoSpecs() []Spec {
 }
 
 // openInfo opens the stream that XINFO asks about, or answers with the error.
-func openInfo(c *Ctx, w *work) (datatype.Stream, bool) {
+func openInfo(c *Ctx, w *dataCall) (datatype.Stream, bool) {
 	s, ok := openStream(c, w.Space, c.Args[2])
 	if ok && !s.There() {
 		c.fail(errNoSuchKey)
@@ -48,7 +48,7 @@ func groupCounts(c *Ctx, g *datatype.Group) {
 	}
 }
 
-func xinfoGroupsCommand(c *Ctx, w *work) {
+func xinfoGroupsCommand(c *Ctx, w *dataCall) {
 	s, ok := openInfo(c, w)
 	if !ok {
 		return
@@ -67,7 +67,7 @@ func xinfoGroupsCommand(c *Ctx, w *work) {
 }
 
 // xinfoConsumersCommand answers as Redis 7.2, which tells apart when a consumer has asked and when it got something.
-func xinfoConsumersCommand(c *Ctx, w *work) {
+func xinfoConsumersCommand(c *Ctx, w *dataCall) {
 	s, ok := openInfo(c, w)
 	if !ok {
 		return
@@ -97,7 +97,7 @@ func xinfoConsumersCommand(c *Ctx, w *work) {
 // fullDefault is how many entries XINFO STREAM FULL shows of each list.
 const fullDefault = 10
 
-func xinfoStreamCommand(c *Ctx, w *work) {
+func xinfoStreamCommand(c *Ctx, w *dataCall) {
 	s, ok := openInfo(c, w)
 	if !ok {
 		return

@@ -88,11 +88,11 @@ func (r *streamRead) full(c *Ctx) bool {
 // newEntries stands for the entries that nobody of a group has got. No entry comes behind the id that it is.
 var newEntries = datatype.MaxStreamID
 
-func xreadCommand(c *Ctx, w *work)      { readStreams(c, w, &streamRead{}) }
-func xreadgroupCommand(c *Ctx, w *work) { readStreams(c, w, &streamRead{grouped: true}) }
+func xreadCommand(c *Ctx, w *dataCall)      { readStreams(c, w, &streamRead{}) }
+func xreadgroupCommand(c *Ctx, w *dataCall) { readStreams(c, w, &streamRead{grouped: true}) }
 
 // readStreams answers, or has the session wait if it is to. What $ stands for stays what it was when the call came.
-func readStreams(c *Ctx, w *work, r *streamRead) {
+func readStreams(c *Ctx, w *dataCall, r *streamRead) {
 	at, ok := r.parse(c)
 	if !ok || !r.resolve(c, w.reading(c), at) {
 		return
@@ -195,11 +195,11 @@ func (c *Ctx) blockTime(at int) (int64, bool) {
 func (r *streamRead) resolve(c *Ctx, space datatype.Space, at int) bool {
 	r.after = make([]datatype.StreamID, len(r.keys))
 	for i, key := range r.keys {
-		if !c.ready(key) {
+		if !c.mayRead(key) {
 			continue
 		}
 		s, err := space.Stream(key)
-		if err != nil && !r.passes(c) {
+		if err != nil && !r.skipsWrongType(c) {
 			c.Fail(err)
 			return false
 		}
@@ -238,11 +238,11 @@ func (r *streamRead) resolve(c *Ctx, space datatype.Space, at int) bool {
 	return true
 }
 
-// passes reports whether a key of another type is none that the call waits for.
-func (r *streamRead) passes(c *Ctx) bool { return !r.grouped && c.Waited }
+// skipsWrongType reports whether a key of another type is none that the call waits for.
+func (r *streamRead) skipsWrongType(c *Ctx) bool { return !r.grouped && c.Waited }
 
 // answer writes the reply if there is anything to answer with, and reports whether there was.
-func (r *streamRead) answer(c *Ctx, w *work) bool {
+func (r *streamRead) answer(c *Ctx, w *dataCall) bool {
 	start, streams := c.Out.Len(), 0
 	r.start, r.entries = start, 0
 	read := r.plain
@@ -253,11 +253,11 @@ func (r *streamRead) answer(c *Ctx, w *work) bool {
 		read = r.ofGroup
 	}
 	for i, key := range r.keys {
-		if !c.ready(key) {
+		if !c.mayRead(key) {
 			continue
 		}
 		s, err := w.reading(c).Stream(key)
-		if err != nil && r.passes(c) {
+		if err != nil && r.skipsWrongType(c) {
 			continue
 		}
 		if err != nil {
@@ -300,10 +300,10 @@ func (r *streamRead) plain(c *Ctx, s *datatype.Stream, after datatype.StreamID) 
 
 // fits reports whether what may become pending can be written by one run, or answers with the error: nothing has been
 // written yet. What it may be at most is nearly always little enough; else it is counted.
-func (r *streamRead) fits(c *Ctx, w *work) bool {
+func (r *streamRead) fits(c *Ctx, w *dataCall) bool {
 	var sum uint64
 	for i, key := range r.keys {
-		if !c.ready(key) {
+		if !c.mayRead(key) {
 			continue
 		}
 		s, ok := openStream(c, w.Space, key)
@@ -320,7 +320,7 @@ func (r *streamRead) fits(c *Ctx, w *work) bool {
 			if isNew && !r.noAck {
 				more = undelivered(&s, g, 1)
 			}
-			if !c.admits(&s, g, r.consumer, int64(more)) {
+			if !c.checkGroupQuota(&s, g, r.consumer, int64(more)) {
 				return false
 			}
 		}
@@ -394,7 +394,7 @@ func (r *streamRead) deliver(c *Ctx, s *datatype.Stream, g *datatype.Group, cons
 	}
 	now, most := uint64(c.Tx.Clock()), int64(math.MaxInt64)
 	if !r.noAck {
-		most = c.groupRoom(s).entries()
+		most = c.groupQuota(s).entries()
 	}
 	var ids []datatype.StreamID
 	s.Each(from, datatype.MaxStreamID, false, func(id datatype.StreamID, f datatype.Fields) bool {

@@ -38,7 +38,7 @@ func stringSpecs() []Spec {
 
 // replyValue writes the string at a key, or its absence, or the error, and says whether it was one of the
 // first two.
-func replyValue(c *Ctx, w *work, key []byte) bool {
+func replyValue(c *Ctx, w *dataCall, key []byte) bool {
 	space := w.reading(c)
 	row, ok, err := space.StringRow(key)
 	switch {
@@ -62,26 +62,26 @@ func replyPart(c *Ctx, space datatype.Space, key []byte, row *store.Row, from, t
 	}
 }
 
-func getCommand(c *Ctx, w *work) { replyValue(c, w, c.Args[1]) }
+func getCommand(c *Ctx, w *dataCall) { replyValue(c, w, c.Args[1]) }
 
-func getdelCommand(c *Ctx, w *work) {
+func getdelCommand(c *Ctx, w *dataCall) {
 	if replyValue(c, w, c.Args[1]) && !c.Out.Overflowed() {
 		w.RemoveKey(c.Args[1])
 	}
 }
 
-func getsetCommand(c *Ctx, w *work) {
+func getsetCommand(c *Ctx, w *dataCall) {
 	if replyValue(c, w, c.Args[1]) {
 		w.set(c.Args[1], c.Args[2])
 	}
 }
 
-func strlenCommand(c *Ctx, w *work) {
+func strlenCommand(c *Ctx, w *dataCall) {
 	row, _, err := w.StringRow(c.Args[1])
 	c.replyInt(datatype.StringLen(&row), err)
 }
 
-func getrangeCommand(c *Ctx, w *work) {
+func getrangeCommand(c *Ctx, w *dataCall) {
 	start, ok := c.integer(2)
 	if !ok {
 		return
@@ -108,7 +108,7 @@ func setrangeUnsent(tx *store.Tx, db int, args [][]byte) (keys, bytes int64) {
 	return grown(tx, db, args[1], offset, 1)
 }
 
-func setrangeCommand(c *Ctx, w *work) {
+func setrangeCommand(c *Ctx, w *dataCall) {
 	offset, ok := c.integer(2)
 	if !ok {
 		return
@@ -133,7 +133,7 @@ func (c *Ctx) replyInt(n int64, err error) {
 	c.Out.Int(n)
 }
 
-func appendCommand(c *Ctx, w *work) {
+func appendCommand(c *Ctx, w *dataCall) {
 	n, err := w.Append(c.Args[1], c.Args[2])
 	if err == nil {
 		w.Tell("append", c.Args[1])
@@ -141,7 +141,7 @@ func appendCommand(c *Ctx, w *work) {
 	c.replyInt(n, err)
 }
 
-func mgetCommand(c *Ctx, w *work) {
+func mgetCommand(c *Ctx, w *dataCall) {
 	c.Out.Array(len(c.Args) - 1)
 	for _, key := range c.Args[1:] {
 		if c.Out.Overflowed() {
@@ -155,7 +155,7 @@ func mgetCommand(c *Ctx, w *work) {
 	}
 }
 
-func msetCommand(c *Ctx, w *work) {
+func msetCommand(c *Ctx, w *dataCall) {
 	if len(c.Args)%2 == 0 {
 		c.failArity()
 		return
@@ -164,7 +164,7 @@ func msetCommand(c *Ctx, w *work) {
 	c.Out.OK()
 }
 
-func msetnxCommand(c *Ctx, w *work) {
+func msetnxCommand(c *Ctx, w *dataCall) {
 	if len(c.Args)%2 == 0 {
 		c.failArity()
 		return
@@ -179,7 +179,7 @@ func msetnxCommand(c *Ctx, w *work) {
 	c.Out.Int(1)
 }
 
-func msetexCommand(c *Ctx, w *work) {
+func msetexCommand(c *Ctx, w *dataCall) {
 	n, ok := datatype.ParseInt(c.Args[1])
 	switch {
 	case !ok || n < 1 || n > math.MaxInt32:
@@ -225,13 +225,13 @@ func msetexCommand(c *Ctx, w *work) {
 	c.Out.Int(1)
 }
 
-func setPairs(c *Ctx, w *work) {
+func setPairs(c *Ctx, w *dataCall) {
 	for i := 1; i < len(c.Args); i += 2 {
 		w.set(c.Args[i], c.Args[i+1])
 	}
 }
 
-func setnxCommand(c *Ctx, w *work) {
+func setnxCommand(c *Ctx, w *dataCall) {
 	if w.Exists(c.Args[1]) {
 		c.Out.Int(0)
 		return
@@ -240,16 +240,16 @@ func setnxCommand(c *Ctx, w *work) {
 	c.Out.Int(1)
 }
 
-func incrCommand(c *Ctx, w *work) { increment(c, w, 1) }
-func decrCommand(c *Ctx, w *work) { increment(c, w, -1) }
+func incrCommand(c *Ctx, w *dataCall) { increment(c, w, 1) }
+func decrCommand(c *Ctx, w *dataCall) { increment(c, w, -1) }
 
-func incrbyCommand(c *Ctx, w *work) {
+func incrbyCommand(c *Ctx, w *dataCall) {
 	if delta, ok := c.integer(2); ok {
 		increment(c, w, delta)
 	}
 }
 
-func decrbyCommand(c *Ctx, w *work) {
+func decrbyCommand(c *Ctx, w *dataCall) {
 	delta, ok := c.integer(2)
 	switch {
 	case !ok:
@@ -260,7 +260,7 @@ func decrbyCommand(c *Ctx, w *work) {
 	}
 }
 
-func increment(c *Ctx, w *work, delta int64) {
+func increment(c *Ctx, w *dataCall, delta int64) {
 	n, err := w.Increment(c.Args[1], delta)
 	if err == nil {
 		w.Tell("incrby", c.Args[1])
@@ -283,7 +283,7 @@ func floatGrowth(value, increment []byte) int64 {
 	return int64(max(0, len(sum)-len(value)))
 }
 
-func incrbyfloatCommand(c *Ctx, w *work) {
+func incrbyfloatCommand(c *Ctx, w *dataCall) {
 	sum, err := w.IncrementFloat(c.Args[1], c.Args[2])
 	if err != nil {
 		c.Fail(err)
@@ -387,13 +387,13 @@ func (c *Ctx) failExpiry() bool {
 }
 
 // set makes a string of the value at key, without expiry. The value stays as it is until the run ends, as arguments do.
-func (w *work) set(key, value []byte) {
+func (w *dataCall) set(key, value []byte) {
 	w.LendString(key, value, 0)
 	w.Tell("set", key)
 }
 
 // setUntil is set with an expiry in Unix milliseconds. One that has passed deletes the key.
-func (w *work) setUntil(key, value []byte, at int64) {
+func (w *dataCall) setUntil(key, value []byte, at int64) {
 	w.LendString(key, value, at)
 	w.Tell("set", key)
 	w.Tell("expire", key)
@@ -402,7 +402,7 @@ func (w *work) setUntil(key, value []byte, at int64) {
 	}
 }
 
-func setCommand(c *Ctx, w *work) {
+func setCommand(c *Ctx, w *dataCall) {
 	key := c.Args[1]
 	if len(c.Args) == 3 { // by far the most frequent form
 		w.set(key, c.Args[2])
@@ -453,17 +453,17 @@ func setCommand(c *Ctx, w *work) {
 	}
 }
 
-func setexCommand(c *Ctx, w *work)  { setWithExpiry(c, w, expireEX) }
-func psetexCommand(c *Ctx, w *work) { setWithExpiry(c, w, expirePX) }
+func setexCommand(c *Ctx, w *dataCall)  { setWithExpiry(c, w, expireEX) }
+func psetexCommand(c *Ctx, w *dataCall) { setWithExpiry(c, w, expirePX) }
 
-func setWithExpiry(c *Ctx, w *work, unit expireUnit) {
+func setWithExpiry(c *Ctx, w *dataCall, unit expireUnit) {
 	if at, ok := c.expiry(2, unit); ok {
 		w.setUntil(c.Args[1], c.Args[3], at)
 		c.Out.OK()
 	}
 }
 
-func getexCommand(c *Ctx, w *work) {
+func getexCommand(c *Ctx, w *dataCall) {
 	o, ok := parseSetOptions(c.Args, 2, false)
 	if !ok {
 		c.fail(ErrSyntax)

@@ -38,7 +38,7 @@ func conditionWord(arg []byte) comparison {
 }
 
 // meets reports whether what is at key meets the condition. What isn't a string is an error.
-func (w *work) meets(key []byte, when condition) (bool, error) {
+func (w *dataCall) meets(key []byte, when condition) (bool, error) {
 	if !when.given() {
 		return true, nil
 	}
@@ -50,7 +50,7 @@ func (w *work) meets(key []byte, when condition) (bool, error) {
 	return equal == (when.compare == whenEqual), nil
 }
 
-func delexCommand(c *Ctx, w *work) {
+func delexCommand(c *Ctx, w *dataCall) {
 	var when condition
 	switch len(c.Args) {
 	case 2:
@@ -67,10 +67,10 @@ func delexCommand(c *Ctx, w *work) {
 	c.removeWhen(w, when)
 }
 
-func delifeqCommand(c *Ctx, w *work) { c.removeWhen(w, condition{whenEqual, c.Args[2]}) }
+func delifeqCommand(c *Ctx, w *dataCall) { c.removeWhen(w, condition{whenEqual, c.Args[2]}) }
 
 // removeWhen deletes the key that a command names first if it meets the condition, and answers with 1 if it was there.
-func (c *Ctx) removeWhen(w *work, when condition) {
+func (c *Ctx) removeWhen(w *dataCall, when condition) {
 	meets, err := w.meets(c.Args[1], when)
 	if err != nil {
 		c.Fail(err)
@@ -90,7 +90,7 @@ func delexUses(args [][]byte) string {
 // missingKey is what Kvrocks' commands answer where there is no key.
 const missingKey = -1
 
-func cadCommand(c *Ctx, w *work) {
+func cadCommand(c *Ctx, w *dataCall) {
 	if !w.Exists(c.Args[1]) {
 		c.Out.Int(missingKey)
 		return
@@ -98,7 +98,7 @@ func cadCommand(c *Ctx, w *work) {
 	delifeqCommand(c, w)
 }
 
-func casCommand(c *Ctx, w *work) {
+func casCommand(c *Ctx, w *dataCall) {
 	key, value := c.Args[1], c.Args[3]
 	var expire int64
 	if len(c.Args) > 4 {

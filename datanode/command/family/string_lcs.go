@@ -37,7 +37,7 @@ func (o *lcsOptions) parse(c *Ctx) bool {
 	return true
 }
 
-func lcsCommand(c *Ctx, w *work) {
+func lcsCommand(c *Ctx, w *dataCall) {
 	rowA, _, errA := w.StringRow(c.Args[1])
 	rowB, _, errB := w.StringRow(c.Args[2])
 	if errA != nil || errB != nil {
@@ -52,7 +52,7 @@ func lcsCommand(c *Ctx, w *work) {
 		c.fail(errLCSMemory)
 		return
 	}
-	space := w.again()
+	space := w.uncounted()
 	a, _, _ := space.String(c.Args[1])
 	b, _, _ := space.String(c.Args[2])
 	if o.length {

@@ -14,12 +14,12 @@ const (
 
 // unflushCommand answers LIST with an array for each flush: its number, when it was, up to when it is kept, and for each database its number, keys and bytes.
 // Else it brings a flush back, and answers with the same of that one.
-func unflushCommand(c *Ctx, w *work) {
+func unflushCommand(c *Ctx, w *dataCall) {
 	if len(c.Args) == 2 && is(c.Args[1], "LIST") {
 		list := w.Tx.Aside()
 		c.Out.Array(len(list))
 		for i := range list {
-			replyAside(c, &list[i])
+			replyDetached(c, &list[i])
 		}
 		return
 	}
@@ -32,7 +32,7 @@ func unflushCommand(c *Ctx, w *work) {
 	case errors.Is(err, store.ErrNotAside): // a command before it in the same transaction has brought it back
 		c.fail(errFlushGone)
 	default:
-		replyAside(c, chosen)
+		replyDetached(c, chosen)
 	}
 }
 
@@ -72,7 +72,7 @@ func unflushExchange(tx *store.Tx, args [][]byte) (keys, bytes int64) {
 	return keys, bytes
 }
 
-func replyAside(c *Ctx, a *store.Aside) {
+func replyDetached(c *Ctx, a *store.Aside) {
 	c.Out.Array(3 + len(a.Databases))
 	c.Out.Int(int64(a.Flush))
 	c.Out.Int(a.SinceMS)

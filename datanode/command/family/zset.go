@@ -15,9 +15,9 @@ func zsetSpecs() []Spec {
 		{Name: "zincrby", Arity: 4, Flags: flagsGrowFast, Keys: At("1 RW access update"), Names: At("3"), Members: At("3"), Since: "1.2.0", Summary: "Adds to a member's score, which begins at 0.", Run: onData(zincrbyCommand)},
 		{Name: "zlexcount", Arity: 4, Flags: flagsReadWalk, Keys: At("1 RO access"), Since: "2.8.9", Summary: "Counts the members between two names.", Run: onData(zlexcountCommand)},
 		{Name: "zmscore", Arity: -3, Flags: flagsReadFast, Keys: At("1 RO access"), Since: "6.2.0", Summary: "Returns several members' scores; nil stands for a missing one.", Run: onData(zmscoreCommand)},
-		{Name: "zpopmax", Arity: -2, Flags: flagsWriteMany, Keys: At("1 RW access delete"), More: shortOne, Since: "5.0.0", Summary: "Takes out the members with the highest scores.", Run: onData(zpopmaxCommand)},
-		{Name: "zpopmin", Arity: -2, Flags: flagsWriteMany, Keys: At("1 RW access delete"), More: shortOne, Since: "5.0.0", Summary: "Takes out the members with the lowest scores.", Run: onData(zpopminCommand)},
-		{Name: "zrandmember", Arity: -2, Flags: flagsRead, Keys: At("1 RO access"), More: shortOne, Since: "6.2.0", Summary: "Picks members at random, on request with their scores.", Run: onData(zrandmemberCommand)},
+		{Name: "zpopmax", Arity: -2, Flags: flagsWriteMany, Keys: At("1 RW access delete"), More: shortWithoutCount, Since: "5.0.0", Summary: "Takes out the members with the highest scores.", Run: onData(zpopmaxCommand)},
+		{Name: "zpopmin", Arity: -2, Flags: flagsWriteMany, Keys: At("1 RW access delete"), More: shortWithoutCount, Since: "5.0.0", Summary: "Takes out the members with the lowest scores.", Run: onData(zpopminCommand)},
+		{Name: "zrandmember", Arity: -2, Flags: flagsRead, Keys: At("1 RO access"), More: shortWithoutCount, Since: "6.2.0", Summary: "Picks members at random, on request with their scores.", Run: onData(zrandmemberCommand)},
 		{Name: "zrank", Arity: -3, Flags: flagsReadWalk, Keys: At("1 RO access"), Since: "2.0.0", Summary: "Tells how many members come before one.", Run: onData(zrankCommand)},
 		{Name: "zrem", Arity: -3, Flags: flagsWriteFast, Keys: At("1 RW delete"), Members: At("2..-1"), Since: "1.2.0", Summary: "Removes members of a sorted set; its key goes with the last one.", Run: onData(zremCommand)},
 		{Name: "zrevrank", Arity: -3, Flags: flagsReadWalk, Keys: At("1 RO access"), Since: "2.0.0", Summary: "Tells how many members come after one.", Run: onData(zrevrankCommand)},
@@ -27,7 +27,7 @@ func zsetSpecs() []Spec {
 }
 
 // openZSet opens the sorted set at the command's key, or answers with the error.
-func openZSet(c *Ctx, w *work) (datatype.ZSet, bool) {
+func openZSet(c *Ctx, w *dataCall) (datatype.ZSet, bool) {
 	z, err := w.ZSet(c.Args[1])
 	if err != nil {
 		c.Fail(err)
@@ -81,15 +81,15 @@ words:
 	return o, 0, false
 }
 
-func zaddCommand(c *Ctx, w *work) {
+func zaddCommand(c *Ctx, w *dataCall) {
 	if o, first, ok := parseZadd(c); ok {
 		zadd(c, w, o, first)
 	}
 }
 
-func zincrbyCommand(c *Ctx, w *work) { zadd(c, w, zaddOptions{increment: true}, 2) }
+func zincrbyCommand(c *Ctx, w *dataCall) { zadd(c, w, zaddOptions{increment: true}, 2) }
 
-func zadd(c *Ctx, w *work, o zaddOptions, first int) {
+func zadd(c *Ctx, w *dataCall, o zaddOptions, first int) {
 	for i := first; i < len(c.Args); i += 2 {
 		if _, ok := datatype.ParseFloat(c.Args[i]); !ok {
 			c.fail(errNotFloat)
@@ -170,7 +170,7 @@ func replyScore(c *Ctx, score float64, there bool) {
 	}
 }
 
-func zremCommand(c *Ctx, w *work) {
+func zremCommand(c *Ctx, w *dataCall) {
 	z, ok := openZSet(c, w)
 	if !ok {
 		return
@@ -185,14 +185,14 @@ func zremCommand(c *Ctx, w *work) {
 	c.Out.Int(removed)
 }
 
-func zscoreCommand(c *Ctx, w *work) {
+func zscoreCommand(c *Ctx, w *dataCall) {
 	if z, ok := openZSet(c, w); ok {
 		score, there := z.Score(c.Args[2])
 		replyScore(c, score, there)
 	}
 }
 
-func zmscoreCommand(c *Ctx, w *work) {
+func zmscoreCommand(c *Ctx, w *dataCall) {
 	z, ok := openZSet(c, w)
 	if !ok {
 		return
@@ -204,13 +204,13 @@ func zmscoreCommand(c *Ctx, w *work) {
 	}
 }
 
-func zcardCommand(c *Ctx, w *work) {
+func zcardCommand(c *Ctx, w *dataCall) {
 	if z, ok := openZSet(c, w); ok {
 		c.Out.Int(z.Len())
 	}
 }
 
-func zcountCommand(c *Ctx, w *work) {
+func zcountCommand(c *Ctx, w *dataCall) {
 	r, err := datatype.ParseScoreRange(c.Args[2], c.Args[3])
 	if err != nil {
 		c.Fail(err)
@@ -221,7 +221,7 @@ func zcountCommand(c *Ctx, w *work) {
 	}
 }
 
-func zlexcountCommand(c *Ctx, w *work) {
+func zlexcountCommand(c *Ctx, w *dataCall) {
 	r, err := datatype.ParseLexRange(c.Args[2], c.Args[3])
 	if err != nil {
 		c.Fail(err)
@@ -232,11 +232,11 @@ func zlexcountCommand(c *Ctx, w *work) {
 	}
 }
 
-func zrankCommand(c *Ctx, w *work)    { replyRank(c, w, false) }
-func zrevrankCommand(c *Ctx, w *work) { replyRank(c, w, true) }
+func zrankCommand(c *Ctx, w *dataCall)    { replyRank(c, w, false) }
+func zrevrankCommand(c *Ctx, w *dataCall) { replyRank(c, w, true) }
 
 // replyRank answers with a member's rank, and its score if WITHSCORE asks for it.
-func replyRank(c *Ctx, w *work, reverse bool) {
+func replyRank(c *Ctx, w *dataCall, reverse bool) {
 	with := len(c.Args) > 3
 	switch {
 	case len(c.Args) > 4:
@@ -266,8 +266,8 @@ func replyRank(c *Ctx, w *work, reverse bool) {
 	}
 }
 
-func zpopminCommand(c *Ctx, w *work) { zpop(c, w, false) }
-func zpopmaxCommand(c *Ctx, w *work) { zpop(c, w, true) }
+func zpopminCommand(c *Ctx, w *dataCall) { zpop(c, w, false) }
+func zpopmaxCommand(c *Ctx, w *dataCall) { zpop(c, w, true) }
 
 // popEvent is how Redis calls the removal from the end with the lowest scores, or the other one.
 func popEvent(reverse bool) string {
@@ -277,7 +277,7 @@ func popEvent(reverse bool) string {
 	return "zpopmin"
 }
 
-func zpop(c *Ctx, w *work, reverse bool) {
+func zpop(c *Ctx, w *dataCall, reverse bool) {
 	count, counted := int64(1), len(c.Args) > 2
 	if len(c.Args) > 3 {
 		c.fail(ErrSyntax)
@@ -318,7 +318,7 @@ func zpop(c *Ctx, w *work, reverse bool) {
 	z.SaveAs(popEvent(reverse))
 }
 
-func zrandmemberCommand(c *Ctx, w *work) {
+func zrandmemberCommand(c *Ctx, w *dataCall) {
 	o, ok := parseRandom(c, "WITHSCORES")
 	if !ok {
 		return
@@ -328,7 +328,7 @@ func zrandmemberCommand(c *Ctx, w *work) {
 		return
 	}
 	var bits [8]byte
-	r := randomly{n: z.Len(), walk: func(add func(name, value []byte) bool) {
+	r := randomSource{n: z.Len(), walk: func(add func(name, value []byte) bool) {
 		z.Walk(z.All(), false, 0, -1, func(member []byte, score float64) bool {
 			return add(member, binary.NativeEndian.AppendUint64(bits[:0], math.Float64bits(score)))
 		})

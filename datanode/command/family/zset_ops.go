@@ -117,22 +117,26 @@ type zsetOperation struct {
 	limit      int64
 }
 
-func zunionCommand(c *Ctx, w *work) { replyZSets(c, w, &zsetOperation{combine: zunion, weighs: true}) }
-func zinterCommand(c *Ctx, w *work) { replyZSets(c, w, &zsetOperation{combine: zinter, weighs: true}) }
-func zdiffCommand(c *Ctx, w *work)  { replyZSets(c, w, &zsetOperation{combine: zdiff}) }
-func zunionstoreCommand(c *Ctx, w *work) {
+func zunionCommand(c *Ctx, w *dataCall) {
+	replyZSets(c, w, &zsetOperation{combine: zunion, weighs: true})
+}
+func zinterCommand(c *Ctx, w *dataCall) {
+	replyZSets(c, w, &zsetOperation{combine: zinter, weighs: true})
+}
+func zdiffCommand(c *Ctx, w *dataCall) { replyZSets(c, w, &zsetOperation{combine: zdiff}) }
+func zunionstoreCommand(c *Ctx, w *dataCall) {
 	storeZSets(c, w, &zsetOperation{combine: zunion, weighs: true}, "zunionstore")
 }
-func zinterstoreCommand(c *Ctx, w *work) {
+func zinterstoreCommand(c *Ctx, w *dataCall) {
 	storeZSets(c, w, &zsetOperation{combine: zinter, weighs: true}, "zinterstore")
 }
-func zdiffstoreCommand(c *Ctx, w *work) {
+func zdiffstoreCommand(c *Ctx, w *dataCall) {
 	storeZSets(c, w, &zsetOperation{combine: zdiff}, "zdiffstore")
 }
 
 // parse opens the sources, whose number is in Args[at], and reads the options, or answers with the error. As in Redis, a
 // source of another type is noticed before an option.
-func (o *zsetOperation) parse(c *Ctx, w *work, at int, stores bool) bool {
+func (o *zsetOperation) parse(c *Ctx, w *dataCall, at int, stores bool) bool {
 	n, ok := c.integer(at)
 	if !ok {
 		return false
@@ -265,7 +269,7 @@ func zdiff(o *zsetOperation, fn func(member []byte, score float64) bool) {
 	})
 }
 
-func replyZSets(c *Ctx, w *work, o *zsetOperation) {
+func replyZSets(c *Ctx, w *dataCall, o *zsetOperation) {
 	if !o.parse(c, w, 1, false) {
 		return
 	}
@@ -290,7 +294,7 @@ func replyZSets(c *Ctx, w *work, o *zsetOperation) {
 	})
 }
 
-func storeZSets(c *Ctx, w *work, o *zsetOperation, event string) {
+func storeZSets(c *Ctx, w *dataCall, o *zsetOperation, event string) {
 	if !o.parse(c, w, 2, true) {
 		return
 	}
@@ -299,7 +303,7 @@ func storeZSets(c *Ctx, w *work, o *zsetOperation, event string) {
 
 // storeScored makes the sorted set at key of what find finds, each member once, and answers with its size. The key may be one of those where
 // that is found: it is replaced at the end.
-func storeScored(c *Ctx, w *work, key []byte, event string, find func(add func(member []byte, score float64) bool)) {
+func storeScored(c *Ctx, w *dataCall, key []byte, event string, find func(add func(member []byte, score float64) bool)) {
 	z := w.FreshZSet(key)
 	find(func(member []byte, score float64) bool {
 		z.Append(member, score)
@@ -312,7 +316,7 @@ func storeScored(c *Ctx, w *work, key []byte, event string, find func(add func(m
 	c.Out.Int(z.Len())
 }
 
-func zintercardCommand(c *Ctx, w *work) {
+func zintercardCommand(c *Ctx, w *dataCall) {
 	o := &zsetOperation{combine: zinter, counts: true}
 	if !o.parse(c, w, 1, false) {
 		return
@@ -325,7 +329,7 @@ func zintercardCommand(c *Ctx, w *work) {
 	c.Out.Int(found)
 }
 
-func zrangestoreCommand(c *Ctx, w *work) {
+func zrangestoreCommand(c *Ctx, w *dataCall) {
 	o := rangeOptions{limit: -1, stores: true}
 	if !o.parse(c, 5, true) {
 		return

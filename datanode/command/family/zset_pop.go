@@ -16,10 +16,10 @@ func zsetPopSpecs() []Spec {
 	}
 }
 
-func bzpopminCommand(c *Ctx, w *work) { bzpop(c, w, false) }
-func bzpopmaxCommand(c *Ctx, w *work) { bzpop(c, w, true) }
+func bzpopminCommand(c *Ctx, w *dataCall) { bzpop(c, w, false) }
+func bzpopmaxCommand(c *Ctx, w *dataCall) { bzpop(c, w, true) }
 
-func bzpop(c *Ctx, w *work, reverse bool) {
+func bzpop(c *Ctx, w *dataCall, reverse bool) {
 	last := len(c.Args) - 1
 	timeout, ok := c.seconds(c.Args[last])
 	if !ok {
@@ -46,13 +46,13 @@ func bzpop(c *Ctx, w *work, reverse bool) {
 	z.SaveAs(popEvent(reverse))
 }
 
-func bzmpopCommand(c *Ctx, w *work) { zmpop(c, w, 2, c.Args[1]) }
+func bzmpopCommand(c *Ctx, w *dataCall) { zmpop(c, w, 2, c.Args[1]) }
 
-func zmpopCommand(c *Ctx, w *work) { zmpop(c, w, 1, nil) }
+func zmpopCommand(c *Ctx, w *dataCall) { zmpop(c, w, 1, nil) }
 
 // zmpop pops from the first sorted set that isn't empty. The keys' number is at first; with a timeout, one is waited for.
-func zmpop(c *Ctx, w *work, first int64, timeout []byte) {
-	n, ok := c.above(int(first), 1, errNumKeys)
+func zmpop(c *Ctx, w *dataCall, first int64, timeout []byte) {
+	n, ok := c.integerAtLeast(int(first), 1, errNumKeys)
 	if !ok {
 		return
 	}
@@ -111,9 +111,9 @@ func zmpop(c *Ctx, w *work, first int64, timeout []byte) {
 }
 
 // firstZSet opens the first of the sorted sets that isn't empty, or answers with an error; key is nil if there is none.
-func firstZSet(c *Ctx, w *work, keys [][]byte) (z datatype.ZSet, key []byte, ok bool) {
+func firstZSet(c *Ctx, w *dataCall, keys [][]byte) (z datatype.ZSet, key []byte, ok bool) {
 	for _, key := range keys {
-		if !c.ready(key) {
+		if !c.mayRead(key) {
 			continue
 		}
 		z, err := w.ZSet(key)

@@ -34,16 +34,20 @@ type rangeOptions struct {
 	offset, limit int64
 }
 
-func zrangeCommand(c *Ctx, w *work)    { zrange(c, w, rangeOptions{limit: -1}, true) }
-func zrevrangeCommand(c *Ctx, w *work) { zrange(c, w, rangeOptions{limit: -1, reverse: true}, false) }
-func zrangebyscoreCommand(c *Ctx, w *work) {
+func zrangeCommand(c *Ctx, w *dataCall) { zrange(c, w, rangeOptions{limit: -1}, true) }
+func zrevrangeCommand(c *Ctx, w *dataCall) {
+	zrange(c, w, rangeOptions{limit: -1, reverse: true}, false)
+}
+func zrangebyscoreCommand(c *Ctx, w *dataCall) {
 	zrange(c, w, rangeOptions{limit: -1, kind: byScore}, false)
 }
-func zrangebylexCommand(c *Ctx, w *work) { zrange(c, w, rangeOptions{limit: -1, kind: byLex}, false) }
-func zrevrangebyscoreCommand(c *Ctx, w *work) {
+func zrangebylexCommand(c *Ctx, w *dataCall) {
+	zrange(c, w, rangeOptions{limit: -1, kind: byLex}, false)
+}
+func zrevrangebyscoreCommand(c *Ctx, w *dataCall) {
 	zrange(c, w, rangeOptions{limit: -1, kind: byScore, reverse: true}, false)
 }
-func zrevrangebylexCommand(c *Ctx, w *work) {
+func zrevrangebylexCommand(c *Ctx, w *dataCall) {
 	zrange(c, w, rangeOptions{limit: -1, kind: byLex, reverse: true}, false)
 }
 
@@ -135,7 +139,7 @@ func (b *rangeBounds) span(z *datatype.ZSet, reverse bool) datatype.Span {
 	return z.ByRank(b.start, b.stop, reverse)
 }
 
-func zrange(c *Ctx, w *work, o rangeOptions, free bool) {
+func zrange(c *Ctx, w *dataCall, o rangeOptions, free bool) {
 	if !o.parse(c, 4, free) {
 		return
 	}
@@ -194,11 +198,11 @@ func replyMembers(c *Ctx, o rangeOptions, n int64, walk func(func([]byte, float6
 	})
 }
 
-func zremrangebyrankCommand(c *Ctx, w *work)  { zremrange(c, w, byRank, "zremrangebyrank") }
-func zremrangebyscoreCommand(c *Ctx, w *work) { zremrange(c, w, byScore, "zremrangebyscore") }
-func zremrangebylexCommand(c *Ctx, w *work)   { zremrange(c, w, byLex, "zremrangebylex") }
+func zremrangebyrankCommand(c *Ctx, w *dataCall)  { zremrange(c, w, byRank, "zremrangebyrank") }
+func zremrangebyscoreCommand(c *Ctx, w *dataCall) { zremrange(c, w, byScore, "zremrangebyscore") }
+func zremrangebylexCommand(c *Ctx, w *dataCall)   { zremrange(c, w, byLex, "zremrangebylex") }
 
-func zremrange(c *Ctx, w *work, kind rangeKind, event string) {
+func zremrange(c *Ctx, w *dataCall, kind rangeKind, event string) {
 	b, ok := parseBounds(c, 2, kind, false)
 	if !ok {
 		return
