@@ -15,7 +15,7 @@ type scratch struct {
 	hashes     []uint64
 	positions  []int
 	spare      []byte  // replies that are being replaced
-	diskReads  int     // reads that waited for the disk, since a Joint looked
+	diskReads  int     // reads that waited for the disk, since a Batcher looked
 	dependsOn  uint64  // the entry that the replies of the last run on data rest on, or 0
 	hadNoWrite bool    // since unsettled was set, a run has changed nothing: its replies are those of a read
 	awaitIndex *uint64 // if not nil, gets the entry that the replies rest on; else the run itself waits until that is settled

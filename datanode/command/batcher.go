@@ -15,7 +15,7 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// Joint runs.
+// Cross-connection batches.
 //
 // The simple way to serve many clients is a goroutine for each connection, which reads a command, executes it as a run of its own, and
 // writes the reply. A GET or a SET then costs more around it than in it: the wake-up of the goroutine, the locks, the transaction, the
@@ -23,7 +23,7 @@ import (
 // command and wait for its reply, and there are many of them.
 //
 // So the server makes the pipelines itself. An event loop of package resp takes all that has arrived on its connections in one turn, and
-// a Joint makes as few runs of it as it can: one for the reads of each namespace, which share their locks, and one for its writes.
+// a Batcher makes as few runs of it as it can: one for the reads of each namespace, which share their locks, and one for its writes.
 // Nothing is held back to wait for company. While one turn is executed the next commands arrive, so the runs grow with the load.
 //
 // A client must not notice that it shares a run. Therefore:
@@ -35,7 +35,7 @@ import (
 //     committed, and each session's share is executed alone (errSplit).
 //   - A revoked token stays revoked. The batch works on one lease, which was taken before the commands were read. If a newer view has
 //     come since, the commands may have been sent after somebody was told of a revocation in it, so Add refuses them.
-//   - A reply is sent when its own run is done, and not when the batch is. What must be durable first is handed on as Unsettled, so that
+//   - A reply is sent when its own run is done, and not when the batch is. What must be durable first is handed on as a PendingCommit, so that
 //     the loop goes on, and what it writes meanwhile shares the next fsync.
 //   - One slow run delays no other namespace. Short runs come first, and while one is stuck another worker of the loop executes those
 //     that nobody has begun.
@@ -190,7 +190,7 @@ const (
 	sharedBatchBytesMax = 128 << 10
 	// coldRatio: a run of which one command in so many has waited for the disk is cold.
 	coldRatio = 8
-	// A Joint keeps room for so many groups, shares of one, and commands of one.
+	// A Batcher keeps room for so many groups, shares of one, and commands of one.
 	retainGroups   = 16
 	retainParts    = 128
 	retainCommands = 32
@@ -198,7 +198,7 @@ const (
 	scratchRetainBytes = 4 << 20
 )
 
-// NewJoint returns a Joint of the executor's.
+// NewJoint returns a Batcher of the executor's.
 func (e *Executor) NewJoint() *Batcher { return &Batcher{ex: e} }
 
 // Begin starts a batch. It reports false while the node serves nothing; then Execute of the Executor says so.

@@ -81,7 +81,7 @@ func TestShortBatchesFirst(t *testing.T) {
 // TestSharedBatchMatchesSeparateBatches: connections that are executed together get the replies that they would have got one after
 // another, when none touches another's keys.
 func TestSharedBatchMatchesSeparateBatches(t *testing.T) {
-	batched, alone := commandtest.NewStanding(t), commandtest.NewStanding(t) // a TTL is the same a moment later
+	batched, alone := commandtest.NewFrozen(t), commandtest.NewFrozen(t) // a TTL is the same a moment later
 	secrets := []string{commandtest.AWriteSecret, commandtest.BWriteSecret, commandtest.AReadSecret, commandtest.AWriteSecret}
 	var one, other []*command.Session
 	for i := range 12 {

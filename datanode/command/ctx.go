@@ -33,7 +33,7 @@ type Ctx struct {
 	waiterNotServed bool
 	// shared says that other commands share the run, and joint that other connections may: what a script does isn't to be at their cost.
 	shared, crossConnection bool
-	// scratch is the run's: of the session, or of a Joint's worker. It is nil without a transaction.
+	// scratch is the run's: of the session, or of a Batcher's worker. It is nil without a transaction.
 	scratch *scratch
 	// planned is the call as the gates have let it through.
 	planned *planned

@@ -77,7 +77,7 @@ func TestRestoreMemory(t *testing.T) {
 
 // A value that is split into commands arrives as RESTORE would have written it, in every form of dump.
 func TestSplitEqualsRestore(t *testing.T) {
-	b := commandtest.NewStanding(t)
+	b := commandtest.NewFrozen(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	dumps := slices.Concat(olderDumps(), streamDumps())
 	for _, d := range timedDumps {

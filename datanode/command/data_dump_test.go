@@ -160,7 +160,7 @@ func FuzzRestore(f *testing.F) {
 	for _, d := range timedDumps {
 		f.Add([]byte(d.dump[:len(d.dump)-10]))
 	}
-	b := commandtest.NewStanding(f)
+	b := commandtest.NewFrozen(f)
 	b.Env.Data.Limits = datatype.LimitsOf(4, 90)
 	s := b.Session(f, commandtest.AWriteSecret)
 	f.Fuzz(func(t *testing.T, body []byte) {

@@ -13,7 +13,7 @@ import (
 // What Redis 7.2 does otherwise than 7.0, which the transcripts are compared with: a consumer comes to be by asking,
 // whatever it gets, and when it asked is told apart from when it got anything.
 func TestStreamsAsInRedis72(t *testing.T) {
-	b := commandtest.NewStanding(t)
+	b := commandtest.NewFrozen(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	consumers := func(pending, inactive int) string {
 		return fmt.Sprintf("*1\r\n*8\r\n$4\r\nname\r\n$1\r\nc\r\n$7\r\npending\r\n:%d\r\n$4\r\nidle\r\n:0\r\n$8\r\ninactive\r\n:%d\r\n", pending, inactive)
@@ -123,7 +123,7 @@ func TestStreamApproximateTrims(t *testing.T) {
 
 // Ids that are given follow the clock, and never go back.
 func TestStreamGivenIDs(t *testing.T) {
-	b := commandtest.NewStanding(t)
+	b := commandtest.NewFrozen(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	first := strings.Split(b.Do(t, s, "XADD", "s", "*", "f", "v"), "\r\n")[1]
 	ms, ok := strings.CutSuffix(first, "-0")

@@ -13,7 +13,7 @@ var (
 	// ErrNotForwarded says that nothing happened, since the primary or the metadata leader was never
 	// asked.
 	ErrNotForwarded = errors.New("the other node was not asked")
-	// ErrSessionsUnsupported says that nothing happened, since the primary is of a release that knows no Visit.
+	// ErrSessionsUnsupported says that nothing happened, since the primary is of a release that knows no PrimarySession.
 	ErrSessionsUnsupported = errors.New("the primary takes no sessions of replicas")
 	// ErrRevoked says that nothing happened, since the session's token is revoked, which this node's view doesn't show yet.
 	ErrRevoked = errors.New("the token is revoked")

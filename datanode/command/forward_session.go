@@ -14,7 +14,7 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// Visits.
+// Forwarded sessions.
 //
 // A write that a client sends to a replica is passed on by itself. That isn't enough where the primary has to remember something of the client:
 // which keys it watches, or that it waits for one. So the client's session gets another one at the primary, its visit, from the first WATCH or

@@ -9,7 +9,7 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// ForwardedSession is the primary's side of a Visit: a session that belongs to one of another node. It is executed as any session is, with the rights that its token
+// ForwardedSession is the primary's side of a PrimarySession: a session that belongs to one of another node. It is executed as any session is, with the rights that its token
 // has here, and ends with its revocation. No connection is counted for it, and no rates are asked: that happens where the client is. It
 // never passes a command on, nor does it wait for another primary; its own node does.
 type ForwardedSession struct {

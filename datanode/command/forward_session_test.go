@@ -40,7 +40,7 @@ func TestForwardedSessions(t *testing.T) {
 func newReplicaAndPrimary(t *testing.T) (primary, replica *commandtest.Bench) {
 	primary, replica, _ = pair(t)
 	replica.Node.OnVisit = func(from command.ForwardOrigin) command.PrimarySession {
-		return &commandtest.VisitOf{From: from, Guest: primary.Executor.Guest()}
+		return &commandtest.LocalPrimarySession{From: from, Guest: primary.Executor.Guest()}
 	}
 	return primary, replica
 }

@@ -280,7 +280,7 @@ func checkReply(t *testing.T, role string, l leaf, line []string, got string) {
 // is an error, the namespace is as it was. The clock stands still, since DBSIZE counts a key that has run
 // out until the sweeper gets to it.
 func TestP8AnErrorChangesNothing(t *testing.T) {
-	b := commandtest.NewStanding(t)
+	b := commandtest.NewFrozen(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	rng := rand.New(rand.NewPCG(8, 8))
 	errors := 0

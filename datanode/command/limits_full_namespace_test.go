@@ -38,7 +38,7 @@ var grows = map[string]string{
 func TestNothingGrowsInAFullNamespace(t *testing.T) {
 	for name, limits := range map[string]*atollpb.Limits{"bytes": {Bytes: hard(1)}, "value bytes": {ValueBytes: hard(1000)}} {
 		t.Run(name, func(t *testing.T) {
-			b := commandtest.NewStanding(t)
+			b := commandtest.NewFrozen(t)
 			s := b.Session(t, commandtest.AWriteSecret)
 			rng, long := rand.New(rand.NewPCG(2, 2)), strings.Repeat("n", 50_000)
 			call := func(command string, line []string) {

@@ -74,7 +74,7 @@ func freeBytes(name string) int64 {
 
 // TestEveryWriteAsksTheLimits measures what each write adds, sets a limit just below that, and calls it again in every way.
 func TestEveryWriteAsksTheLimits(t *testing.T) {
-	b := commandtest.NewStanding(t)
+	b := commandtest.NewFrozen(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	var setup [][]string
 	for _, line := range quotaSetup {
@@ -171,7 +171,7 @@ func TestUnflushAsksTheLimits(t *testing.T) {
 
 // Each UNFLUSH of a transaction fits by itself, but not all together.
 func TestUnflushesOfOneTransactionAddUp(t *testing.T) {
-	b := commandtest.NewStanding(t)
+	b := commandtest.NewFrozen(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	bound(t, b, &atollpb.Limits{Keys: hard(3)})
 	for db := range 2 {
@@ -219,7 +219,7 @@ func TestFailedUnflushMakesNoRoom(t *testing.T) {
 		"LIMIT keys":  {&atollpb.Limits{Keys: hard(4)}, "SET a " + strings.Repeat("v", 1000), "MSET a 1 b 2 c 3"},
 		"LIMIT bytes": {&atollpb.Limits{Bytes: hard(1000)}, "MSET a 1 b 2 c 3", "SET a " + strings.Repeat("v", 600)},
 	} {
-		b := commandtest.NewStanding(t)
+		b := commandtest.NewFrozen(t)
 		s := b.Session(t, commandtest.AWriteSecret)
 		bound(t, b, tt.limits)
 		expect(t, b, s, tt.flushed, "+OK", "FLUSHDB", "+OK")

@@ -31,7 +31,7 @@ func newMemoryServer(tb testing.TB, limits datatype.Limits) *memoryServer {
 // newFrozenServer returns a server whose replies don't depend on the machine's speed: the store's clock is frozen, and
 // the slow log is off.
 func newFrozenServer(t *testing.T, limits datatype.Limits) *memoryServer {
-	b := commandtest.NewStanding(t)
+	b := commandtest.NewFrozen(t)
 	b.Env.Data.Limits = limits
 	m := &memoryServer{tb: t, bench: b, session: b.Session(t, commandtest.AWriteSecret)}
 	expect(t, m.bench, m.bench.Session(t, commandtest.AdminSecret), "CONFIG SET slowlog-log-slower-than -1", "+OK")

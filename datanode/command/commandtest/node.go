@@ -91,8 +91,8 @@ func New(tb testing.TB) *Bench {
 	return NewWith(tb, command.All(), command.Limits{ForwardWrites: true})
 }
 
-// NewStanding is New with a store whose clock stands still: nothing in it changes by itself.
-func NewStanding(tb testing.TB) *Bench {
+// NewFrozen is New with a store whose clock stands still: nothing in it changes by itself.
+func NewFrozen(tb testing.TB) *Bench {
 	tb.Helper()
 	now := time.Now()
 	return NewClocked(tb, func() time.Time { return now })
@@ -231,18 +231,18 @@ func (n *Node) set(f func()) {
 	f()
 }
 
-type lease struct {
+type storeHandle struct {
 	node *Node
 	view *tenant.View
 	in   *store.Door
 }
 
-func (l *lease) View() *tenant.View    { return l.view }
-func (l *lease) Group() *atollpb.Group { return l.view.GroupOf(0) }
-func (l *lease) Store() *store.Store   { return l.node.Data }
-func (l *lease) Release()              { l.in.Leave() }
-func (l *lease) Newest() *tenant.View  { return l.node.Views.Current() }
-func (l *lease) Primary() bool {
+func (l *storeHandle) View() *tenant.View    { return l.view }
+func (l *storeHandle) Group() *atollpb.Group { return l.view.GroupOf(0) }
+func (l *storeHandle) Store() *store.Store   { return l.node.Data }
+func (l *storeHandle) Release()              { l.in.Leave() }
+func (l *storeHandle) Newest() *tenant.View  { return l.node.Views.Current() }
+func (l *storeHandle) Primary() bool {
 	l.node.mu.Lock()
 	defer l.node.mu.Unlock()
 	return !l.node.replica
@@ -262,7 +262,7 @@ func (n *Node) Acquire(namespace uint64) (command.StoreHandle, error) {
 	if in == nil {
 		return nil, command.ErrLoading
 	}
-	return &lease{n, v, in}, nil
+	return &storeHandle{n, v, in}, nil
 }
 
 // Changed implements command.Node.
