@@ -1,5 +1,9 @@
 package command
 
+import (
+	"github.com/atolldb/atoll/datanode/command/family"
+)
+
 // Joint is the former name of Batcher.
 //
 // Deprecated: Use Batcher.
@@ -95,3 +99,100 @@ type Scene = MetricsSource
 //
 //go:fix inline
 type Edge = ConnLimits
+
+// SinkFacts is the former name of FollowerFacts.
+//
+// Deprecated: Use FollowerFacts.
+//
+//go:fix inline
+type SinkFacts = FollowerFacts
+
+// Unsynced is the former name of PendingCommit.
+//
+// Deprecated: Use PendingCommit.
+//
+//go:fix inline
+type Unsynced = PendingCommit
+
+// Spec is the former name of family.Spec.
+//
+// Deprecated: Use family.Spec.
+//
+//go:fix inline
+type Spec = family.Spec
+
+// KeySpec is the former name of family.Keys.
+//
+// Deprecated: Use family.Keys.
+//
+//go:fix inline
+type KeySpec = family.Keys
+
+// Flags is the former name of family.Flags.
+//
+// Deprecated: Use family.Flags.
+//
+//go:fix inline
+type Flags = family.Flags
+
+// Scope is the former name of family.Scope.
+//
+// Deprecated: Use family.Scope.
+//
+//go:fix inline
+type Scope = family.Scope
+
+// FamilyEnv is the former name of family.Env.
+//
+// Deprecated: Use family.Env.
+//
+//go:fix inline
+type FamilyEnv = family.Env
+
+// NewReply is the former name of family.NewReply.
+//
+// Deprecated: Use family.NewReply.
+//
+//go:fix inline
+func NewReply(limit int) *family.Reply { return family.NewReply(limit) }
+
+// AppendDouble is the former name of family.AppendDouble.
+//
+// Deprecated: Use family.AppendDouble.
+//
+//go:fix inline
+func AppendDouble(dst []byte, f float64) []byte { return family.AppendDouble(dst, f) }
+
+// The flags and scopes have moved to package family.
+//
+// Deprecated: Use the constants of the same names in package family.
+//
+//go:fix inline
+const (
+	FlagAdmin       = family.FlagAdmin
+	FlagBlocking    = family.FlagBlocking
+	FlagDenyOOM     = family.FlagDenyOOM
+	FlagExclusive   = family.FlagExclusive
+	FlagFast        = family.FlagFast
+	FlagInMulti     = family.FlagInMulti
+	FlagLoading     = family.FlagLoading
+	FlagNetwork     = family.FlagNetwork
+	FlagNoAuth      = family.FlagNoAuth
+	FlagNoMulti     = family.FlagNoMulti
+	FlagNoScript    = family.FlagNoScript
+	FlagNotes       = family.FlagNotes
+	FlagPaid        = family.FlagPaid
+	FlagPubSub      = family.FlagPubSub
+	FlagReadOnly    = family.FlagReadOnly
+	FlagSession     = family.FlagSession
+	FlagShared      = family.FlagShared
+	FlagShort       = family.FlagShort
+	FlagStale       = family.FlagStale
+	FlagSubscribed  = family.FlagSubscribed
+	FlagWatch       = family.FlagWatch
+	FlagWrite       = family.FlagWrite
+	ScopeAdmin      = family.ScopeAdmin
+	ScopeConnection = family.ScopeConnection
+	ScopeDeny       = family.ScopeDeny
+	ScopeTenant     = family.ScopeTenant
+)
