@@ -4,7 +4,7 @@ package planted
 var commandBugs = []bug{
 	{"command/noreserve", "runs don't know of what others are about to add", "datanode/command TestLimitsOvershootNothing", "", []edit{
 		{"datanode/command/limits.go", `sc.reserved.stats = st`, `if planted {
-		return r.fits(sc.ctx.NS.Counters(), keys, bytes)
+		return r.checkCounts(sc.ctx.NS.Counters(), keys, bytes)
 	}
 	sc.reserved.stats = st`},
 	}},
@@ -121,7 +121,7 @@ var commandBugs = []bug{
 	}},
 	{"tracking/early", "a key that was read and has made room is told in front of its value", "datanode/command TestTrackedKeysAreBounded", "", []edit{
 		{"datanode/command/tracking.go", `if s.tracking.expiredPushes > 0 && s.output.mode == replyOn {`, `if planted && s.Pushes() != nil {
-			s.tracking.expiredPushes = s.Pushes().activity.commands()
+			s.tracking.expiredPushes = s.Pushes().count()
 		}
 		if s.tracking.expiredPushes > 0 && s.output.mode == replyOn {`},
 	}},
