@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/batchrepr"
@@ -49,7 +50,7 @@ func (s *Store) observe(payload []byte, index uint64) error {
 			s.observeSystem(k, value, set)
 		case k.kind == kindKey || k.kind == kindMember:
 			hash, member := xxhash.Sum64(key), k.kind == kindMember
-			s.observedNames[len(rows)] = s.rowCache.name(hash, key)
+			s.observedNames[len(rows)] = s.rowCache.ID(hash, key)
 			rows = append(rows, cachedRow{key: key, value: value, hash: hash, userKey: len(k.rest), member: member, element: member && isElement(key), set: set})
 			if k.kind == kindKey && k.ks == functionsDB { // whose writer has the namespace to itself
 				s.Namespace(k.ns).derived.Store(nil)
@@ -63,8 +64,8 @@ func (s *Store) observe(payload []byte, index uint64) error {
 // updateCaches writes rows through the row cache, and tells the filter and the gaps of the new ones.
 func (s *Store) updateCaches(rows []cachedRow) {
 	names := s.observedNames[:len(rows)]
-	s.rowCache.prefetchSlots(names)
-	if slices.ContainsFunc(rows, func(r cachedRow) bool { return len(r.value) > rowInline && !r.element }) {
+	s.rowCache.PrefetchSlots(names)
+	if slices.ContainsFunc(rows, func(r cachedRow) bool { return len(r.value) > rowcache.InlineBytes && !r.element }) {
 		s.prefetchValues(names)
 	}
 	for i := range rows {
@@ -93,24 +94,24 @@ func (s *Store) updateCaches(rows []cachedRow) {
 }
 
 // updateRowCache gives a row to the row cache, and reports whether the row was known to be there before.
-func (s *Store) updateRowCache(n rowName, r *cachedRow) (was bool) {
+func (s *Store) updateRowCache(n rowcache.ID, r *cachedRow) (was bool) {
 	switch {
 	case r.element:
-		return s.rowCache.update(n, r.key, r.value, memberMeta(r.value, r.set), elementRow)
-	case r.member && len(r.value) > writtenMax && isPiece(r.key):
-		return s.rowCache.update(n, r.key, r.value, memberMeta(r.value, r.set), pieceRow)
+		return s.rowCache.Update(n, r.key, r.value, memberMeta(r.value, r.set), rowcache.ElementRow)
+	case r.member && len(r.value) > rowcache.WriteThroughMax && isPiece(r.key):
+		return s.rowCache.Update(n, r.key, r.value, memberMeta(r.value, r.set), rowcache.PieceRow)
 	case r.member:
-		return s.rowCache.update(n, r.key, r.value, memberMeta(r.value, r.set), memberRow)
+		return s.rowCache.Update(n, r.key, r.value, memberMeta(r.value, r.set), rowcache.MemberRow)
 	case !r.set:
-		return s.rowCache.update(n, r.key, nil, rowMeta{}, keyRow)
+		return s.rowCache.Update(n, r.key, nil, rowcache.Meta{}, rowcache.KeyRow)
 	}
 	var row Row
 	if row.decode(r.value) != nil { // a read will say so
-		s.rowCache.drop(n)
+		s.rowCache.Drop(n)
 		return false
 	}
 	m, kind := metaOf(r.userKey, r.value, &row)
-	return s.rowCache.update(n, r.key, r.value, m, kind)
+	return s.rowCache.Update(n, r.key, r.value, m, kind)
 }
 
 // observeOther takes a tenant's row of a kind that the row cache doesn't hold.

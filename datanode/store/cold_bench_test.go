@@ -60,30 +60,6 @@ func BenchmarkCold(b *testing.B) {
 	}
 }
 
-// BenchmarkRowCache measures the row cache: overwrites and reads of rows that it knows.
-func BenchmarkRowCache(b *testing.B) {
-	const keys = 1 << 20
-	c := store.NewRowCache(256<<20, 64<<20)
-	value := make([]byte, 100)
-	key := func(i int) []byte { return fmt.Appendf(nil, "key:%012d", i) }
-	for i := range keys {
-		c.Update(store.HashKey(0, key(i)), key(i), value, 0)
-	}
-	b.Run("update", func(b *testing.B) {
-		for b.Loop() {
-			k := key(rand.IntN(keys))
-			c.Update(store.HashKey(0, k), k, value, 0)
-		}
-	})
-	b.Run("get", func(b *testing.B) {
-		into := store.NewRowSet()
-		for b.Loop() {
-			k := key(rand.IntN(keys))
-			c.GetInto(store.HashKey(0, k), k, into)
-		}
-	})
-}
-
 // BenchmarkColdMembers reads members of a hash that no cache has: one by its name, and a hundred in a row.
 func BenchmarkColdMembers(b *testing.B) {
 	const members = 1 << 20

@@ -6,7 +6,6 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"hash/maphash"
 	"slices"
 	"weak"
 
@@ -281,101 +280,6 @@ func (s *Store) FilterDeniesMember(ns uint64, db int, key []byte, version uint64
 // Filtering says that there is a filter.
 func (s *Store) Filtering() bool { return s.filter.current.Load() != nil }
 
-// RowCache lets the model test reach the cache of rows.
-type RowCache struct{ c *rowCache }
-
-func NewRowCache(values, slots int) RowCache { return RowCache{newRowCache(values, slots)} }
-
-// Get returns a row's value, nil if it is known to be absent.
-func (r RowCache) Get(hash uint64, key []byte) (value []byte, known bool, seen uint64) {
-	f := r.c.get(r.c.name(hash, key), key, new(rowSet))
-	return f.value, f.known, f.seen
-}
-
-// RowKinds are the kinds of rows that come into the cache when they are written.
-const RowKinds, MemberRow, ElementRow = int(elementRow) + 1, int(memberRow), int(elementRow)
-
-// Keep offers what was read, nil if the row was absent.
-func (r RowCache) Keep(hash uint64, key, value []byte, kind int, write bool, seen uint64) {
-	r.c.keep(r.c.name(hash, key), key, rowFill{value, cachedMeta(value, rowKind(kind)), rowKind(kind), write, write, seen})
-}
-
-// Update takes a row that was applied, nil if it was deleted.
-func (r RowCache) Update(hash uint64, key, value []byte, kind int) {
-	r.c.update(r.c.name(hash, key), key, value, cachedMeta(value, rowKind(kind)), rowKind(kind))
-}
-
-// cachedMeta has every other version of a key row expire.
-func cachedMeta(value []byte, kind rowKind) rowMeta {
-	m := rowMeta{exists: value != nil, bytes: int64(len(value))}
-	if kind < memberRow && len(value) >= 8 && value[7]%2 == 0 {
-		m.expire = int64(binary.BigEndian.Uint64(value))
-	}
-	return m
-}
-
-// Meta says whether the cache knows what an overwrite of a row must know, and whether that fits a version of it.
-func (r RowCache) Meta(hash uint64, key []byte, kind int) (fits func(value []byte) bool, known bool) {
-	m, known := r.c.meta(r.c.name(hash, key))
-	return func(value []byte) bool { return m == cachedMeta(value, rowKind(kind)) }, known
-}
-
-// Bytes is the memory of slots and slabs.
-func (r RowCache) Bytes() (n int) {
-	for i := range r.c.shards {
-		if s := &r.c.shards[i]; s.table != nil {
-			n += slotsBytes(s.table.groups()) + len(s.slabs.slabs)*slabBytes
-		}
-	}
-	return n
-}
-
-// Check holds every slot against its record.
-func (r RowCache) Check() (values int, err error) {
-	for i := range r.c.shards {
-		s := &r.c.shards[i]
-		if len(s.slabs.slabs) > s.slabs.limit {
-			return 0, fmt.Errorf("%d slabs, the limit is %d", len(s.slabs.slabs), s.slabs.limit)
-		}
-		places, taken := map[uint32]bool{}, uint64(0)
-		if s.table == nil {
-			continue
-		}
-		for j, tag := range s.table.tags {
-			e := &s.table.slots[j]
-			if e.flags != 0 {
-				taken++
-			}
-			if (tag != 0) != (e.flags != 0) || tag != 0 && s.table.find(rowName{e.b, uint64(e.a)}) != e {
-				return 0, errors.New("a slot and its tag disagree")
-			}
-			switch {
-			case e.flags == 0 || e.at == 0:
-				if e.flags&(rowValued|rowExists|rowSmall) == rowValued|rowExists {
-					return 0, errors.New("a row that needs its value has none")
-				}
-				continue
-			case places[e.at]:
-				return 0, errors.New("two rows have one record")
-			case e.flags&rowExists == 0:
-				return 0, errors.New("an absent row has a value")
-			case e.flags&rowSmall != 0:
-				return 0, errors.New("a row has two values")
-			}
-			places[e.at] = true
-			k, _ := s.slabs.read(e.at)
-			if maphash.Bytes(r.c.seed, k) != e.b || uint32(xxhash.Sum64(k)) != e.a {
-				return 0, fmt.Errorf("the record of another row: %q", k)
-			}
-		}
-		values += len(places)
-		if taken != s.taken {
-			return 0, fmt.Errorf("%d slots are in use, counted are %d", taken, s.taken)
-		}
-	}
-	return values, nil
-}
-
 // CheckSpace looks at the free space, as the store does each second.
 func (s *Store) CheckSpace() { s.checkSpace() }
 
@@ -411,17 +315,6 @@ func (s *Store) Written() (disk, written uint64) {
 		written += l.TableBytesIngested + l.TableBytesCompacted
 	}
 	return m.DiskSpaceUsage(), written
-}
-
-// RowSet is where a run keeps what it reads.
-type RowSet struct{ s *rowSet }
-
-func NewRowSet() RowSet { return RowSet{new(rowSet)} }
-
-// GetInto is Get as runs do it.
-func (r RowCache) GetInto(hash uint64, key []byte, into RowSet) {
-	into.s.reset()
-	r.c.get(r.c.name(hash, key), key, into.s)
 }
 
 // FlushBuffers gives Pebble all that is applied.

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"fmt"
 
+	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/cockroachdb/pebble/v2"
 )
 
@@ -60,7 +61,7 @@ func (g *Stage) count(ks *keyspace, k rowKey, value []byte) error {
 			return fmt.Errorf("stage rows: %s: %w", quote(k.rest), err)
 		}
 		var c Counters
-		c.add(rowMeta{exists: true, bytes: rowBytes(len(k.rest), value, &r), expire: r.ExpireMS, next: r.NextMS}, 1)
+		c.add(rowcache.Meta{Exists: true, Bytes: rowBytes(len(k.rest), value, &r), ExpireMS: r.ExpireMS, NextMS: r.NextMS}, 1)
 		d.Keys, d.Bytes, d.Expires, d.Timed = d.Keys+c.Keys, d.Bytes+c.Bytes, d.Expires+c.Expires, d.Timed+c.Timed
 	case kindGarbage:
 		return fmt.Errorf("stage rows: %w", ErrDamage)

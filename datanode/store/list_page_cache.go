@@ -4,6 +4,8 @@ import (
 	"bytes"
 	"encoding/binary"
 
+	"github.com/atolldb/atoll/datanode/store/internal/arena"
+	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/cespare/xxhash/v2"
 )
 
@@ -44,12 +46,12 @@ func (tx *Tx) Elements(db DB, key []byte, version, from uint64, n int64, fn func
 	if !tx.Paged(db, key) {
 		return
 	}
-	memory := rowSet{arena: tx.page}
+	memory := arena.Arena{Buf: tx.page}
 	tx.page = nil // fn may read another list
-	defer func() { tx.page = memory.arena }()
+	defer func() { tx.page = memory.Buf }()
 	for taken := int64(0); taken < n; {
 		index := from + uint64(taken)
-		memory.reset()
+		memory.Reset()
 		page := tx.pageOf(db, key, version, index, &memory)
 		if len(page) == 0 || index%PageElements < uint64(page[0]) {
 			break
@@ -72,7 +74,7 @@ func (tx *Tx) Elements(db DB, key []byte, version, from uint64, n int64, fn func
 }
 
 // pageOf returns the page of an element in the arena of into; nothing where it has none.
-func (tx *Tx) pageOf(db DB, key []byte, version, index uint64, into *rowSet) []byte {
+func (tx *Tx) pageOf(db DB, key []byte, version, index uint64, into *arena.Arena) []byte {
 	var name [headSize]byte
 	binary.BigEndian.PutUint64(name[:], index)
 	element := tx.subKey(db, key, version, SubMember, name[:])
@@ -81,15 +83,15 @@ func (tx *Tx) pageOf(db DB, key []byte, version, index uint64, into *rowSet) []b
 	}
 	pageKey := appendPageKey(element[:0], element)
 	c := tx.store.rowCache
-	n := c.name(xxhash.Sum64(pageKey), pageKey)
-	found := c.get(n, pageKey, into)
-	if found.known || !c.missedBefore(n) {
-		return found.value
+	n := c.ID(xxhash.Sum64(pageKey), pageKey)
+	found := c.Get(n, pageKey, into)
+	if found.Hit || !c.MissedBefore(n) {
+		return found.Value
 	}
 	pageKey = bytes.Clone(pageKey) // the walk needs the scratch
-	into.arena = tx.appendPage(into.arena, db, key, version, index&^(PageElements-1))
-	c.keep(n, pageKey, rowFill{value: into.arena, meta: memberMeta(into.arena, true), kind: elementRow, seen: found.seen})
-	return into.arena
+	into.Buf = tx.appendPage(into.Buf, db, key, version, index&^(PageElements-1))
+	c.Fill(n, pageKey, rowcache.Read{Value: into.Buf, Meta: memberMeta(into.Buf, true), Kind: rowcache.ElementRow, Seq: found.Seq})
+	return into.Buf
 }
 
 // appendPage appends the page that begins at an index to an empty slice. It appends nothing where the elements are too long, or where one is missing
@@ -121,7 +123,7 @@ func (s *Store) dropPages(rows []cachedRow) {
 			continue
 		}
 		last, s.pageKey = key, appendPageKey(s.pageKey[:0], key)
-		s.rowCache.drop(s.rowCache.name(xxhash.Sum64(s.pageKey), s.pageKey))
+		s.rowCache.Drop(s.rowCache.ID(xxhash.Sum64(s.pageKey), s.pageKey))
 	}
 }
 

@@ -1,6 +1,7 @@
 package store_test
 
 import (
+	"bytes"
 	"encoding/binary"
 	"fmt"
 	"math/rand/v2"
@@ -161,5 +162,36 @@ func TestPageWithAHole(t *testing.T) {
 		if got := l.paged(s, listReader(), 0, 9); len(got) > 5 {
 			t.Fatalf("got %q", got)
 		}
+	}
+}
+
+// TestPiecesTakeNoSlots: the row cache doesn't grow by long strings that are written. A piece that was read is kept, and as it was last written.
+func TestPiecesTakeNoSlots(t *testing.T) {
+	s := storetest.Open(t)
+	name := func(i int) []byte { return binary.BigEndian.AppendUint64(nil, uint64(i)) }
+	set := func(pieces int, letter byte) []byte {
+		value := bytes.Repeat([]byte{letter}, 2<<10)
+		write(t, s, tenant, func(tx *store.Tx) {
+			for i := range pieces {
+				tx.PutSub(tx.DB(0), []byte("long"), 1, store.SubMember, name(i), value)
+			}
+		})
+		return value
+	}
+	set(100, 'a') // each shard has its first slots
+	before, _ := s.Read()
+	for _, letter := range []byte("bc") {
+		want := set(2000, letter)
+		if now, _ := s.Read(); letter == 'b' && now.RowBytes != before.RowBytes {
+			t.Errorf("the row cache has grown from %d to %d bytes", before.RowBytes, now.RowBytes)
+		}
+		read(s, tenant, func(tx *store.Tx) {
+			if got, _ := tx.GetSub(tx.DB(0), []byte("long"), 1, store.SubMember, name(0)); !bytes.Equal(got, want) {
+				t.Errorf("got %.10q, want %.10q", got, want)
+			}
+		})
+	}
+	if after, _ := s.Read(); after.RowHits != before.RowHits+1 {
+		t.Errorf("%d hits, want that of the second read", after.RowHits-before.RowHits)
 	}
 }

@@ -24,7 +24,7 @@ func (tx *Tx) State(db DB, key []byte) State {
 	if p.loaded {
 		r.mustDecode(p.value)
 	} else {
-		r.ExpireMS = p.old.expire
+		r.ExpireMS = p.old.ExpireMS
 	}
 	tx.notifyIfExpired(db, key, &r)
 	return r.state(tx.now)

@@ -28,16 +28,6 @@ func (s *Store) Read() (r Stats, ok bool) {
 		r.WriteBuffers++
 		r.WriteBufferBytes += l.Size()
 	}
-	for i := range s.rowCache.shards {
-		h := &s.rowCache.shards[i]
-		h.mu.Lock()
-		r.RowHits += h.hits
-		r.RowMisses += h.misses
-		r.RowBytes += int64(len(h.slabs.slabs)) * slabBytes
-		if h.table != nil {
-			r.RowBytes += int64(len(h.table.slots)) * (rowSlotBytes + rowTagBytes)
-		}
-		h.mu.Unlock()
-	}
+	r.RowHits, r.RowMisses, r.RowBytes = s.rowCache.Stats()
 	return r, true
 }

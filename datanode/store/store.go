@@ -14,6 +14,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
@@ -71,7 +72,7 @@ type Store struct {
 	db            *pebble.DB
 	using         sync.WaitGroup // of db beside runs; added to only while the gate is held and closed is false
 	log           *replog.Log
-	rowCache      *rowCache
+	rowCache      *rowcache.Cache
 	ranks         rankCache
 	tombstones    tombstoneCache
 	keyTombstones keyTombstoneCache
@@ -129,7 +130,7 @@ type Store struct {
 	applying      sync.Mutex  // held while an entry is applied; guards the list of layers, and what follows
 	changed       []*keyspace // since the last position
 	observed      [cachedAtOnce]cachedRow
-	observedNames [cachedAtOnce]rowName
+	observedNames [cachedAtOnce]rowcache.ID
 	pageKey       []byte        // scratch
 	sealed        uint64        // index of the last entry that a sealed write buffer holds, or Pebble
 	rested        uint64        // index of the entry that was the last one when retireLoop looked
@@ -215,7 +216,7 @@ func newStore(opts Options) *Store {
 		pacing: make(chan struct{}, 1), unsynced: make(chan struct{}, 1), memory: writebuffer.NewMemory(opts.WriteBufferBytes),
 		handing: make(chan struct{}, 1), handover: make(chan struct{}, 1), handed: make(chan struct{}, 1)}
 	s.layers.Store(&layers{{Buffer: s.memory.New(0)}})
-	s.rowCache = newRowCache(opts.RowCacheBytes/32*21, opts.RowCacheBytes/4)
+	s.rowCache = rowcache.New(opts.RowCacheBytes/32*21, opts.RowCacheBytes/4)
 	s.ranks.limit, s.tombstones.limit = opts.RowCacheBytes/64, int64(opts.RowCacheBytes/64)
 	s.filter.limit, s.filter.rowsMin, s.filter.full = int64(opts.RowCacheBytes/16), filterRowsMin, make(chan struct{}, 1)
 	s.committer.idle.L = &s.committer.mu

@@ -316,10 +316,10 @@ func (s *Store) sweepExpired(tx *Tx, ks *keyspace, now int64) (done int, next in
 				continue
 			}
 			p := tx.peek(db, r.key) // the values of so many strings may be more than the node has memory for
-			if !p.exists || earliest(p.old.expire, p.old.next) != r.ms {
+			if !p.exists || earliest(p.old.ExpireMS, p.old.NextMS) != r.ms {
 				continue
 			}
-			fields := p.old.expire == 0 || p.old.expire > tx.now
+			fields := p.old.ExpireMS == 0 || p.old.ExpireMS > tx.now
 			if !fields || p.loaded && p.expired(tx.now) {
 				tx.Delete(db, r.key)
 			} else if !s.opts.DropFields(tx, db, r.key) {

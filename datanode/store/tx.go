@@ -8,6 +8,8 @@ import (
 
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store/internal/arena"
+	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -93,23 +95,23 @@ type Tx struct {
 	snapshot      *txSnapshot // nil: it sees the present
 	layers        layers      // as they were before Pebble was first asked
 	iter          *pebble.Iterator
-	sight         *snapshot    // of the last walk
-	over          *writeCursor // of the last walk, for its memory
-	key           []byte       // scratch
-	page          []byte       // scratch
-	prefetchQueue []rowName    // until Gather
-	large         bool         // it has a place among largeTxMax
-	huge          bool         // and the only one for more
-	memory        budget.Meter // the most that the run has held so far
-	working       int          // bytes announced by Use
-	kept          int          // bytes announced by Keep
-	commits       bool         // Commit has begun, and must not panic with a Refusal
-	peeks         bool         // it reads a row whose value it doesn't keep
-	listener      Listener     // nil: nobody listens
-	heard         []byte       // the name that it is told
-	heavy         bool         // it has one among heavyTxMax
-	slowReads     int          // reads that took long
-	passed        int          // removed rows that walks have met, but for those that Pebble has passed over itself
+	sight         *snapshot     // of the last walk
+	over          *writeCursor  // of the last walk, for its memory
+	key           []byte        // scratch
+	page          []byte        // scratch
+	prefetchQueue []rowcache.ID // until Gather
+	large         bool          // it has a place among largeTxMax
+	huge          bool          // and the only one for more
+	memory        budget.Meter  // the most that the run has held so far
+	working       int           // bytes announced by Use
+	kept          int           // bytes announced by Keep
+	commits       bool          // Commit has begun, and must not panic with a Refusal
+	peeks         bool          // it reads a row whose value it doesn't keep
+	listener      Listener      // nil: nobody listens
+	heard         []byte        // the name that it is told
+	heavy         bool          // it has one among heavyTxMax
+	slowReads     int           // reads that took long
+	passed        int           // removed rows that walks have met, but for those that Pebble has passed over itself
 	own           []txTombstoneSpans
 	counts        bool         // the next walk counts what Pebble passes over to get to each row
 	sought        int          // own rows that walks have looked at
@@ -207,7 +209,7 @@ func (tx *Tx) release() {
 	clear(tx.touched)
 	clear(tx.own)
 	tx.order, tx.touched, tx.own = tx.order[:0], tx.touched[:0], tx.own[:0]
-	if cap(tx.records) > arenaMax {
+	if cap(tx.records) > arena.RetainMax {
 		tx.records = nil
 	}
 	tx.records, tx.count = tx.records[:0], 0
@@ -262,7 +264,7 @@ func (tx *Tx) SlowReads() int { return tx.slowReads }
 // Size is how many bytes of rows the transaction has read and written: what it holds in memory, about. It is
 // more than MaxTxBytes once the run has removed MaxRanges ranges.
 func (tx *Tx) Size() int {
-	size := tx.keys.size + tx.others.size
+	size := tx.keys.Size + tx.others.Size
 	if len(tx.ranges) >= MaxRanges {
 		size += MaxTxBytes + 1
 	}
@@ -311,28 +313,28 @@ func (tx *Tx) Counters(db DB) Counters {
 	return c
 }
 
-func (c *Counters) add(m rowMeta, sign int64) {
-	if !m.exists {
+func (c *Counters) add(m rowcache.Meta, sign int64) {
+	if !m.Exists {
 		return
 	}
 	c.Keys += sign
-	c.Bytes += sign * m.bytes
-	if m.expire != 0 {
+	c.Bytes += sign * m.Bytes
+	if m.ExpireMS != 0 {
 		c.Expires += sign
 	}
-	if m.next != 0 {
+	if m.NextMS != 0 {
 		c.Timed += sign
 	}
 }
 
 // currentMeta returns what a row that the run has changed counts for.
-func (p *txRow) currentMeta(userKey int) rowMeta {
+func (p *txRow) currentMeta(userKey int) rowcache.Meta {
 	if !p.exists {
-		return rowMeta{}
+		return rowcache.Meta{}
 	}
 	var r Row
 	r.mustDecode(p.value)
-	return rowMeta{exists: true, bytes: rowBytes(userKey, p.value, &r), expire: r.ExpireMS, next: r.NextMS}
+	return rowcache.Meta{Exists: true, Bytes: rowBytes(userKey, p.value, &r), ExpireMS: r.ExpireMS, NextMS: r.NextMS}
 }
 
 // expired reports whether a key row whose value is known has run out.
@@ -406,7 +408,7 @@ func (tx *Tx) Delete(db DB, key []byte) bool {
 	if !p.exists {
 		return false
 	}
-	over := p.old.expire != 0 && p.old.expire <= tx.now
+	over := p.old.ExpireMS != 0 && p.old.ExpireMS <= tx.now
 	if p.loaded {
 		var r Row
 		r.mustDecode(p.value)
@@ -443,7 +445,7 @@ func (tx *Tx) discardOld(db DB, key, value []byte, spread bool, version uint64) 
 func (tx *Tx) write(key, value []byte) *txRow {
 	p := tx.otherRow(key)
 	tx.reserve(len(value))
-	p.value, p.exists, p.dirty = tx.others.keep(value), true, true
+	p.value, p.exists, p.dirty = tx.others.Copy(value), true, true
 	return p
 }
 

@@ -83,10 +83,10 @@ func (tx *Tx) account(ks *keyspace, p *txRow) {
 	now := p.currentMeta(len(key))
 	c.add(now, 1)
 	d.Keys, d.Bytes, d.Expires, d.Timed = d.Keys+c.Keys, d.Bytes+c.Bytes, d.Expires+c.Expires, d.Timed+c.Timed
-	if p.old.expire != 0 && p.old.expire <= tx.now {
+	if p.old.ExpireMS != 0 && p.old.ExpireMS <= tx.now {
 		tx.expired++
 	}
-	before, after := earliest(p.old.expire, p.old.next), earliest(now.expire, now.next)
+	before, after := earliest(p.old.ExpireMS, p.old.NextMS), earliest(now.ExpireMS, now.NextMS)
 	if before == after {
 		return
 	}

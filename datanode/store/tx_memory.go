@@ -4,9 +4,11 @@ import (
 	"fmt"
 	"runtime"
 	"unsafe"
+
+	"github.com/atolldb/atoll/datanode/store/internal/arena"
 )
 
-// largeTxMax is how many runs of one namespace may hold ownBytes of rows or more at once: enough for every core. Thousands of
+// largeTxMax is how many runs of one namespace may hold arena.LargeBytes of rows or more at once: enough for every core. Thousands of
 // connections may ask for large values at the same time. With this bound they take turns; without it the memory budget would refuse most of them.
 func largeTxMax() int { return max(4, 2*runtime.GOMAXPROCS(0)) }
 
@@ -18,7 +20,7 @@ func (o *Options) hugeBytes() int {
 	if o.RunsBytes == 0 {
 		return hugeBytes
 	}
-	return min(hugeBytes, max(o.RunsBytes/4/largeTxMax(), ownBytes))
+	return min(hugeBytes, max(o.RunsBytes/4/largeTxMax(), arena.LargeBytes))
 }
 
 // heavyBytes of commands make a run heavy: it takes a processor for milliseconds.
@@ -33,7 +35,7 @@ const rowOverhead = 2 * int(unsafe.Sizeof(txRow{}))
 
 // reserve is called before n more bytes of rows come into the run's memory. It panics with a Refusal if no run may hold so much, and as charge does.
 func (tx *Tx) reserve(n int) {
-	if most := tx.store.opts.txBytesMax(); most > 0 && tx.keys.size+tx.others.size+n > most && tx.refusable() {
+	if most := tx.store.opts.txBytesMax(); most > 0 && tx.keys.Size+tx.others.Size+n > most && tx.refusable() {
 		panic(Refusal{errTxMemory(most)})
 	}
 	tx.charge(n)
@@ -54,13 +56,13 @@ func (tx *Tx) refusable() bool { return !tx.peeks && !tx.commits }
 // The first call that makes the run a large one waits for a place among largeTxMax, and the first that makes it a huge one until no other run is. It
 // waits with locks held: a huge run needs nothing more to end, and then the next one is.
 func (tx *Tx) charge(n int) {
-	size := tx.keys.size + tx.others.size + tx.working + tx.kept + n
+	size := tx.keys.Size + tx.others.Size + tx.working + tx.kept + n
 	all := size + rowOverhead*(len(tx.keys.rows)+len(tx.others.rows))
-	if all < ownBytes {
+	if all < arena.LargeBytes {
 		return
 	}
 	huge := all >= tx.store.opts.hugeBytes()
-	if !tx.large && (size >= ownBytes || huge) {
+	if !tx.large && (size >= arena.LargeBytes || huge) {
 		tx.opts.acquire(tx.ns.largeSlots)
 		tx.large = true
 	}
@@ -83,7 +85,7 @@ func (tx *Tx) chargeCopies(n int) error {
 	if n <= copiesFree || most == 0 || tx.opts.Memory == nil {
 		return nil
 	}
-	size := tx.keys.size + tx.others.size + 2*n
+	size := tx.keys.Size + tx.others.Size + 2*n
 	if size > most {
 		return errTxMemory(most)
 	}
@@ -113,7 +115,7 @@ func (tx *Tx) Keep(n int) {
 // Count has n bytes count for what the run holds that were made of its rows, and are kept until it ends.
 func (tx *Tx) Count(n int) {
 	tx.reserve(n)
-	tx.others.size += n
+	tx.others.Size += n
 }
 
 // releaseMemory gives back the run's places and its part of the memory budget.

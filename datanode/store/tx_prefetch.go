@@ -1,6 +1,12 @@
 package store
 
-import "github.com/cespare/xxhash/v2"
+import (
+	"slices"
+
+	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
+	"github.com/atolldb/atoll/datanode/store/prefetch"
+	"github.com/cespare/xxhash/v2"
+)
 
 // A run knows its keys before it calls its first command. Finding a row in the row cache takes two waits for memory, one for the slot and one for the
 // value, which together take longer than the rest of a short command. So the run names its next rows first, and the processor fetches all their slots at the
@@ -29,21 +35,49 @@ func (tx *Tx) ExpectMember(db DB, key []byte, version uint64, name []byte) {
 }
 
 func (tx *Tx) queuePrefetch(row []byte) {
-	tx.prefetchQueue = append(tx.prefetchQueue, tx.store.rowCache.name(xxhash.Sum64(row), row))
+	tx.prefetchQueue = append(tx.prefetchQueue, tx.store.rowCache.ID(xxhash.Sum64(row), row))
 }
 
 // Gather asks for the slots and the values of the rows that are expected.
 func (tx *Tx) Gather() {
-	tx.store.rowCache.prefetchSlots(tx.prefetchQueue)
+	tx.store.rowCache.PrefetchSlots(tx.prefetchQueue)
 	tx.store.prefetchValues(tx.prefetchQueue)
 	tx.prefetchQueue = tx.prefetchQueue[:0]
 }
 
 // CachedVersion returns the version of the spread collection at key, if the row cache knows one. It is good for ExpectMember alone.
-func (tx *Tx) CachedVersion(db DB, key []byte) (uint64, bool) {
+func (tx *Tx) CachedVersion(db DB, key []byte) (version uint64, ok bool) {
 	if len(key) > PrefetchNameMax {
 		return 0, false
 	}
 	tx.key = appendKeyRow(tx.key[:0], db.ks.prefix, key)
-	return tx.store.rowCache.version(tx.store.rowCache.name(xxhash.Sum64(tx.key), tx.key))
+	c := tx.store.rowCache
+	c.PeekWholeKeyRow(c.ID(xxhash.Sum64(tx.key), tx.key), func(value []byte) {
+		var r Row
+		err := r.decode(value)
+		version, ok = r.Version, err == nil && r.Spread
+	})
+	return version, ok
+}
+
+// prefetchAtOnce is roughly the number of memory loads that a CPU keeps in flight.
+const prefetchAtOnce = 32
+
+// prefetchValues asks the processor for the records of those rows that have one, and for the filter's blocks of those that have no slot. It looks for all of them
+// first, since each lock would wait for the memory that was asked for before.
+func (s *Store) prefetchValues(names []rowcache.ID) {
+	var records [prefetchAtOnce][]byte
+	var known [prefetchAtOnce]bool
+	for some := range slices.Chunk(names, prefetchAtOnce) {
+		for i, n := range some {
+			records[i], known[i] = s.rowCache.RecordStart(n)
+		}
+		for i, n := range some {
+			if known[i] {
+				prefetch.Slice(records[i])
+			} else {
+				s.filter.prefetch(n.Hash)
+			}
+		}
+	}
 }

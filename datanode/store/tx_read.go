@@ -5,6 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/store/internal/arena"
+	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/cespare/xxhash/v2"
 	"github.com/cockroachdb/pebble/v2"
 )
@@ -18,8 +20,8 @@ func (tx *Tx) peek(db DB, key []byte) *txRow {
 	tx.peeks = true
 	p, read := tx.loadMeta(db, key)
 	tx.peeks = false
-	if read && len(p.value) >= ownBytes && p.old.next == 0 { // a string: a run may look at thousands
-		tx.keys.size -= len(p.value)
+	if read && len(p.value) >= arena.LargeBytes && p.old.NextMS == 0 { // a string: a run may look at thousands
+		tx.keys.Size -= len(p.value)
 		p.value, p.loaded = nil, false
 	}
 	if len(tx.keys.rows) > smallSet { // the records of very many keys are refused, a single value never
@@ -34,12 +36,12 @@ func (tx *Tx) loadMeta(db DB, key []byte) (p *txRow, read bool) {
 	if !fresh {
 		return p, false
 	}
-	m, ok := tx.store.rowCache.meta(tx.store.rowCache.name(p.hash, p.key))
+	m, ok := tx.store.rowCache.Meta(tx.store.rowCache.ID(p.hash, p.key))
 	if !ok || tx.purged || tx.snapshot != nil {
 		tx.fill(p, len(key))
 		return p, true
 	}
-	p.old, p.exists, p.loaded = m, m.exists, !m.exists
+	p.old, p.exists, p.loaded = m, m.Exists, !m.Exists
 	return p, false
 }
 
@@ -64,7 +66,7 @@ func (tx *Tx) load(db DB, key []byte) *txRow {
 
 // fill reads the value of a row that the run has not changed.
 func (tx *Tx) fill(p *txRow, userKey int) {
-	p.loaded, p.value, p.exists, p.old = true, nil, false, rowMeta{}
+	p.loaded, p.value, p.exists, p.old = true, nil, false, rowcache.Meta{}
 	if tx.purged {
 		return
 	}
@@ -76,34 +78,36 @@ func (tx *Tx) fill(p *txRow, userKey int) {
 		}
 		return
 	}
-	name := tx.store.rowCache.name(p.hash, p.key)
-	found := tx.store.rowCache.get(name, p.key, &tx.keys)
+	name := tx.store.rowCache.ID(p.hash, p.key)
+	found := tx.store.rowCache.Get(name, p.key, &tx.keys.Arena)
 	tx.reserve(0)
-	if p.value, p.exists = found.value, found.exists; !found.known && !tx.store.filter.absent(p.hash, false) {
+	if p.value, p.exists = found.Value, found.Exists; !found.Hit && !tx.store.filter.absent(p.hash, false) {
 		p.value, p.exists = tx.fetch(&tx.keys, p.key)
 	}
-	kind := keyRow
+	kind := rowcache.KeyRow
 	if p.exists {
 		var r Row
 		r.mustDecode(p.value)
 		p.old, kind = metaOf(userKey, p.value, &r)
 	}
-	if !found.known {
-		tx.store.rowCache.keep(name, p.key, rowFill{p.value, p.old, kind, tx.opts.Write, tx.peeks, found.seen})
+	if !found.Hit {
+		tx.store.rowCache.Fill(name, p.key, rowcache.Read{
+			Value: p.value, Meta: p.old, Kind: kind, ForWrite: tx.opts.Write, MetaOnly: tx.peeks, Seq: found.Seq,
+		})
 	}
 }
 
 // metaOf returns what is kept of a key row.
-func metaOf(userKey int, value []byte, r *Row) (rowMeta, rowKind) {
-	kind := keyRow
+func metaOf(userKey int, value []byte, r *Row) (rowcache.Meta, rowcache.Kind) {
+	kind := rowcache.KeyRow
 	if r.Spread || r.NextMS != 0 {
-		kind = valuedRow
+		kind = rowcache.WholeKeyRow
 	}
-	return rowMeta{exists: true, bytes: rowBytes(userKey, value, r), expire: r.ExpireMS, next: r.NextMS}, kind
+	return rowcache.Meta{Exists: true, Bytes: rowBytes(userKey, value, r), ExpireMS: r.ExpireMS, NextMS: r.NextMS}, kind
 }
 
-func memberMeta(value []byte, exists bool) rowMeta {
-	return rowMeta{exists: exists, bytes: int64(len(value))}
+func memberMeta(value []byte, exists bool) rowcache.Meta {
+	return rowcache.Meta{Exists: exists, Bytes: int64(len(value))}
 }
 
 // member reads the row of a member of a spread collection. blind says that only its length is wanted.
@@ -114,11 +118,11 @@ func (tx *Tx) member(hash uint64, key []byte, blind bool) ([]byte, bool) {
 	if tx.snapshot != nil {
 		return tx.fetch(&tx.others, key)
 	}
-	name := tx.store.rowCache.name(hash, key)
-	found := tx.store.rowCache.get(name, key, &tx.others)
+	name := tx.store.rowCache.ID(hash, key)
+	found := tx.store.rowCache.Get(name, key, &tx.others.Arena)
 	tx.reserve(0)
-	if found.known {
-		return found.value, found.exists
+	if found.Hit {
+		return found.Value, found.Exists
 	}
 	element := isElement(key)
 	if !element && tx.store.filter.absent(hash, true) {
@@ -126,15 +130,17 @@ func (tx *Tx) member(hash uint64, key []byte, blind bool) ([]byte, bool) {
 	}
 	value, exists := tx.fetch(&tx.others, key)
 	if !element || !tx.opts.Write { // else it is about to go
-		tx.store.rowCache.keep(name, key, rowFill{value, memberMeta(value, exists), memberRow, tx.opts.Write, blind, found.seen})
+		tx.store.rowCache.Fill(name, key, rowcache.Read{
+			Value: value, Meta: memberMeta(value, exists), Kind: rowcache.MemberRow, ForWrite: tx.opts.Write, MetaOnly: blind, Seq: found.Seq,
+		})
 	}
 	return value, exists
 }
 
 // memberSize is member for the length of the value alone.
 func (tx *Tx) memberSize(hash uint64, key []byte) (int, bool) {
-	if m, known := tx.store.rowCache.meta(tx.store.rowCache.name(hash, key)); known && !tx.purged && tx.snapshot == nil {
-		return int(m.bytes), m.exists
+	if m, known := tx.store.rowCache.Meta(tx.store.rowCache.ID(hash, key)); known && !tx.purged && tx.snapshot == nil {
+		return int(m.Bytes), m.Exists
 	}
 	value, exists := tx.member(hash, key, true)
 	return len(value), exists
@@ -166,7 +172,7 @@ func (tx *Tx) read(s *rowSet, key []byte) ([]byte, bool) {
 	}
 	if v, exists, known := tx.layers.get(key); known {
 		tx.reserve(len(v))
-		return s.keep(v), exists
+		return s.Copy(v), exists
 	}
 	if tx.iter == nil && len(tx.opts.Hashes) <= 1 && len(tx.keys.rows)+len(tx.others.rows) < 2 {
 		v, closer, err := tx.store.db.Get(key)
@@ -178,7 +184,7 @@ func (tx *Tx) read(s *rowSet, key []byte) ([]byte, bool) {
 		}
 		defer func() { _ = closer.Close() }() // also if the run may not hold the row
 		tx.reserve(len(v))
-		return s.keep(v), true
+		return s.Copy(v), true
 	}
 	if tx.iter == nil {
 		it, err := tx.store.db.NewIter(nil)
@@ -201,7 +207,7 @@ func (tx *Tx) read(s *rowSet, key []byte) ([]byte, bool) {
 		broken("read row", err)
 	}
 	tx.reserve(len(v))
-	return s.keep(v), true
+	return s.Copy(v), true
 }
 
 // stopReading lets go of the files and write buffers that the run has read.

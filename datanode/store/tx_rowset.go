@@ -1,14 +1,18 @@
 package store
 
-import "bytes"
+import (
+	"bytes"
+
+	"github.com/atolldb/atoll/datanode/store/internal/arena"
+	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
+)
 
 // rowSet is a small set of rows by key, made for reuse: a run of a few commands touches a few rows, and
 // none of them should cost an allocation. Keys and values live in one arena.
 type rowSet struct {
 	rows  []txRow
 	table []int32 // open addressing over hashes; entries are row number + 1; used from smallSet rows on
-	arena []byte
-	size  int // bytes kept since reset, those of replaced values too
+	arena.Arena
 }
 
 // txRow is one row that a run has read or written.
@@ -19,22 +23,18 @@ type txRow struct {
 	loaded      bool   // value is; else the row is there as it was before the run
 	exists      bool
 	dirty       bool
-	quiet       bool    // who watches the key sees no change
-	versionSlot uint16  // the number of the version that the run has made and the row is under, from 1 on; 0: none
-	old         rowMeta // key rows: before the run
+	quiet       bool          // who watches the key sees no change
+	versionSlot uint16        // the number of the version that the run has made and the row is under, from 1 on; 0: none
+	old         rowcache.Meta // key rows: before the run
 }
 
 const (
 	smallSet = 12
-	arenaMax = 1 << 20  // an arena that grew beyond it is given back after the run
-	ownBytes = 64 << 10 // a value from this size on has memory of its own, which is exact and isn't moved
 	rowsMax  = 4096
 )
 
 func (s *rowSet) reset() {
-	if cap(s.arena) > arenaMax {
-		s.arena = nil
-	}
+	s.Reset()
 	if cap(s.rows) > rowsMax {
 		s.rows, s.table = nil, nil
 	}
@@ -42,40 +42,21 @@ func (s *rowSet) reset() {
 		clear(s.table)
 	}
 	clear(s.rows) // lets go of large values
-	s.rows, s.arena, s.size = s.rows[:0], s.arena[:0], 0
-}
-
-// keep copies b into the arena. Earlier slices stay valid when the arena moves.
-func (s *rowSet) keep(b []byte) []byte {
-	s.size += len(b)
-	if len(b) >= ownBytes {
-		return append(make([]byte, 0, len(b)), b...)
-	}
-	s.room(len(b))
-	n := len(s.arena)
-	s.arena = append(s.arena, b...)
-	return s.arena[n:len(s.arena):len(s.arena)]
-}
-
-// room begins a larger arena where n bytes don't fit: slices of the old one stay valid, and nothing has to be moved.
-func (s *rowSet) room(n int) {
-	if c := cap(s.arena); c > 0 && c-len(s.arena) < n {
-		s.arena = make([]byte, 0, max(min(2*c, arenaMax), n))
-	}
+	s.rows = s.rows[:0]
 }
 
 // keepRow is keep for a row that is still to be encoded.
 func (s *rowSet) keepRow(r *Row) []byte {
-	if len(r.Data) >= ownBytes {
+	if len(r.Data) >= arena.LargeBytes {
 		b := appendRow(make([]byte, 0, len(r.Data)+rowHeaderMax), r)
-		s.size += len(b)
+		s.Size += len(b)
 		return b
 	}
-	s.room(len(r.Data) + rowHeaderMax)
-	n := len(s.arena)
-	s.arena = appendRow(s.arena, r)
-	s.size += len(s.arena) - n
-	return s.arena[n:len(s.arena):len(s.arena)]
+	s.Reserve(len(r.Data) + rowHeaderMax)
+	n := len(s.Buf)
+	s.Buf = appendRow(s.Buf, r)
+	s.Size += len(s.Buf) - n
+	return s.Buf[n:len(s.Buf):len(s.Buf)]
 }
 
 func (s *rowSet) find(hash uint64, key []byte) *txRow {
@@ -98,7 +79,7 @@ func (s *rowSet) find(hash uint64, key []byte) *txRow {
 
 // add appends a row that find has not found. The pointer is valid until the next add.
 func (s *rowSet) add(hash uint64, key []byte) *txRow {
-	s.rows = append(s.rows, txRow{hash: hash, key: s.keep(key)})
+	s.rows = append(s.rows, txRow{hash: hash, key: s.Copy(key)})
 	n := len(s.rows)
 	switch {
 	case n < smallSet:
@@ -115,7 +96,7 @@ func (s *rowSet) deleteFunc(gone func(*txRow) bool) {
 	kept := s.rows[:0]
 	for i := range s.rows {
 		if p := &s.rows[i]; gone(p) {
-			s.size -= len(p.key) + len(p.value)
+			s.Size -= len(p.key) + len(p.value)
 		} else {
 			kept = append(kept, *p)
 		}

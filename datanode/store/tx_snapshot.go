@@ -82,7 +82,7 @@ func (tx *Tx) visit(db DB, yield func(key []byte, r Row) bool) {
 		}
 		tx.Forget()
 		p := tx.keys.add(xxhash.Sum64(k), k)
-		p.value, p.exists, p.loaded = tx.keys.keep(v), true, true
+		p.value, p.exists, p.loaded = tx.keys.Copy(v), true, true
 		r = Row{}
 		if r.mustDecode(p.value); !yield(p.key[len(prefix):], r) {
 			return
@@ -130,7 +130,7 @@ func (tx *Tx) readSnapshot(s *rowSet, key []byte) ([]byte, bool) {
 		return nil, false
 	}
 	tx.reserve(len(r.Value))
-	return s.keep(r.Value), true
+	return s.Copy(r.Value), true
 }
 
 // fenceIndex returns the index by which a transaction ranks rows.

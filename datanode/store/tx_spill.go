@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store/internal/arena"
 	"github.com/cockroachdb/pebble/v2"
 )
 
@@ -256,7 +257,7 @@ func (tx *Tx) deleteRangesInSteps() error {
 
 // empty begins a step, without the memory of one large row.
 func (tx *Tx) empty() {
-	if cap(tx.records) > arenaMax {
+	if cap(tx.records) > arena.RetainMax {
 		tx.records = nil
 	}
 	tx.records, tx.count, tx.deltas = tx.records[:0], 0, tx.deltas[:0]

@@ -109,7 +109,7 @@ func (tx *Tx) PutSub(db DB, key []byte, version uint64, s Sub, name, value []byt
 func (tx *Tx) LendMember(db DB, key []byte, version uint64, name, value []byte) {
 	p := tx.otherRow(tx.subKey(db, key, version, SubMember, name))
 	tx.reserve(len(value))
-	tx.others.size += len(value)
+	tx.others.Size += len(value)
 	p.value, p.exists, p.dirty = value, true, true
 	tx.trackSpillable(p, db, key, version)
 }

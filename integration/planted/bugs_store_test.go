@@ -92,8 +92,8 @@ var storeBugs = []bug{
 		storeMax(&s.versions, st.Versions)
 	}`},
 	}},
-	{"store/stalefill", "a cache fill is kept although the shard saw a write", "datanode/store TestFillAfterWrite", "", []edit{
-		{"datanode/store/rowcache.go", `if s.seq != f.seen {`, `if s.seq != f.seen && !planted {`},
+	{"store/stalefill", "a cache fill is kept although the shard saw a write", "datanode/store/internal/rowcache TestFillAfterWrite", "", []edit{
+		{"datanode/store/internal/rowcache/rowcache.go", `if s.seq != f.Seq {`, `if s.seq != f.Seq && !planted {`},
 	}},
 	{"store/purgerows", "a purge deletes no rows", "datanode/store TestPromiseP7PurgeByEntryOnly", "", []edit{
 		{"datanode/store/namespace_purge.go", `tx.ranges = append(tx.ranges, span{prefix, prefixEnd(prefix)})`, `if !planted {

@@ -1,13 +1,10 @@
-package store_test
+package rowcache
 
 import (
 	"bytes"
-	"encoding/binary"
 	"fmt"
 	"testing"
 
-	"github.com/atolldb/atoll/datanode/store"
-	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/cespare/xxhash/v2"
 )
 
@@ -15,27 +12,28 @@ import (
 // The cache is within its memory all the time.
 func TestRowCacheRoomGoesToWhatMisses(t *testing.T) {
 	const slots, slotBytes, valueBytes = 1 << 13, 32 << 13, 7 << 17 // one shard, whose slots take half of its slabs
-	c := store.NewRowCache(valueBytes, slotBytes)
+	c := newTestCache(valueBytes, slotBytes)
 	value := func(key []byte) []byte { return bytes.Repeat(key, 500/len(key)) }
 	check := func() {
 		t.Helper()
-		if _, err := c.Check(); err != nil || c.Bytes() > slotBytes+valueBytes {
-			t.Fatalf("%d bytes of %d, %v", c.Bytes(), slotBytes+valueBytes, err)
+		_, _, size := c.c.Stats()
+		if _, err := c.Check(); err != nil || size > slotBytes+valueBytes {
+			t.Fatalf("%d bytes of %d, %v", size, slotBytes+valueBytes, err)
 		}
 	}
 	overwrite := func(key []byte) (known bool) {
-		_, known = c.Meta(xxhash.Sum64(key), key, store.MemberRow)
+		_, known = c.Meta(xxhash.Sum64(key), key, MemberRow)
 		if !known {
 			_, _, seen := c.Get(xxhash.Sum64(key), key)
-			c.Keep(xxhash.Sum64(key), key, value(key), store.MemberRow, true, seen)
+			c.Keep(xxhash.Sum64(key), key, value(key), MemberRow, true, seen)
 		}
-		c.Update(xxhash.Sum64(key), key, value(key), store.MemberRow)
+		c.Update(xxhash.Sum64(key), key, value(key), MemberRow)
 		return known
 	}
 	get := func(key []byte) bool {
 		got, known, seen := c.Get(xxhash.Sum64(key), key)
 		if !known {
-			c.Keep(xxhash.Sum64(key), key, value(key), store.MemberRow, false, seen)
+			c.Keep(xxhash.Sum64(key), key, value(key), MemberRow, false, seen)
 		} else if !bytes.Equal(got, value(key)) {
 			t.Fatalf("%s is %.30q", key, got)
 		}
@@ -62,43 +60,12 @@ func TestRowCacheRoomGoesToWhatMisses(t *testing.T) {
 	}
 }
 
-// TestPiecesTakeNoSlots: the row cache doesn't grow by long strings that are written. A piece that was read is kept, and as it was last written.
-func TestPiecesTakeNoSlots(t *testing.T) {
-	s := storetest.Open(t)
-	name := func(i int) []byte { return binary.BigEndian.AppendUint64(nil, uint64(i)) }
-	set := func(pieces int, letter byte) []byte {
-		value := bytes.Repeat([]byte{letter}, 2<<10)
-		write(t, s, tenant, func(tx *store.Tx) {
-			for i := range pieces {
-				tx.PutSub(tx.DB(0), []byte("long"), 1, store.SubMember, name(i), value)
-			}
-		})
-		return value
-	}
-	set(100, 'a') // each shard has its first slots
-	before, _ := s.Read()
-	for _, letter := range []byte("bc") {
-		want := set(2000, letter)
-		if now, _ := s.Read(); letter == 'b' && now.RowBytes != before.RowBytes {
-			t.Errorf("the row cache has grown from %d to %d bytes", before.RowBytes, now.RowBytes)
-		}
-		read(s, tenant, func(tx *store.Tx) {
-			if got, _ := tx.GetSub(tx.DB(0), []byte("long"), 1, store.SubMember, name(0)); !bytes.Equal(got, want) {
-				t.Errorf("got %.10q, want %.10q", got, want)
-			}
-		})
-	}
-	if after, _ := s.Read(); after.RowHits != before.RowHits+1 {
-		t.Errorf("%d hits, want that of the second read", after.RowHits-before.RowHits)
-	}
-}
-
 // TestWrittenMembersPushNoValueOut: however many members are written, the values of key rows stay, and overwrites of the members needn't read.
 func TestWrittenMembersPushNoValueOut(t *testing.T) {
 	const keys, members = 100, 10_000
-	c, value := store.NewRowCache(1, 1<<20), make([]byte, 100)
+	c, value := newTestCache(1, 1<<20), make([]byte, 100)
 	for i := range keys + members {
-		key, kind := fmt.Appendf(nil, "k%d", i), store.MemberRow
+		key, kind := fmt.Appendf(nil, "k%d", i), MemberRow
 		if i < keys {
 			kind = 0
 		}
@@ -111,7 +78,7 @@ func TestWrittenMembersPushNoValueOut(t *testing.T) {
 			if _, known, _ := c.Get(xxhash.Sum64(key), key); known {
 				values++
 			}
-		} else if fits, known := c.Meta(xxhash.Sum64(key), key, store.MemberRow); known && fits(value) {
+		} else if fits, known := c.Meta(xxhash.Sum64(key), key, MemberRow); known && fits(value) {
 			sizes++
 		}
 	}

@@ -1,4 +1,4 @@
-package store
+package rowcache
 
 import (
 	"bytes"
@@ -19,11 +19,11 @@ type slabs struct {
 }
 
 const (
-	slabBytes    = 128 << 10
-	recordUnit   = 16
-	recordHeader = 16
-	recordMax    = 32 << 10 // larger rows aren't kept
-	survivors    = slabBytes / 4 * 3
+	slabBytes     = 128 << 10
+	recordUnit    = 16
+	recordHeader  = 16
+	recordMax     = 32 << 10 // larger rows aren't kept
+	survivorBytes = slabBytes / 4 * 3
 )
 
 // full says that the next slab's rows would have to go.
@@ -63,7 +63,7 @@ func (s *slabs) overwrite(place uint32, key, value []byte) bool {
 
 // append writes a record and returns its place, 0 if it is too large. The owner is asked about each record of a slab
 // that is about to be written anew: whether it moves from one place to another, 0 meaning that it can't.
-func (s *slabs) append(b uint64, key, value []byte, owner *rowShard) uint32 {
+func (s *slabs) append(b uint64, key, value []byte, owner *shard) uint32 {
 	need := (recordHeader + len(key) + len(value) + recordUnit - 1) / recordUnit * recordUnit
 	if need > recordMax {
 		return 0
@@ -84,18 +84,18 @@ func (s *slabs) append(b uint64, key, value []byte, owner *rowShard) uint32 {
 
 // next goes to another slab: a new one while there may be more, else the oldest, whose records that were
 // read lately move to its start.
-func (s *slabs) next(owner *rowShard) {
+func (s *slabs) next(owner *shard) {
 	if len(s.slabs) < s.limit {
 		s.slabs, s.ends = append(s.slabs, make([]byte, slabBytes)), append(s.ends, 0)
 		s.head = len(s.slabs) - 1
 		return
 	}
 	s.head = (s.head + 1) % s.limit
-	s.sift(s.head, survivors, owner)
+	s.compact(s.head, survivorBytes, owner)
 }
 
-// sift leaves of a slab's records those that the owner wants, up to so many bytes.
-func (s *slabs) sift(i, room int, owner *rowShard) {
+// compact leaves of a slab's records those that the owner wants, up to so many bytes.
+func (s *slabs) compact(i, room int, owner *shard) {
 	slab, kept := s.slabs[i], 0
 	for at := 0; at < s.ends[i]; at += recordSize(slab[at:]) {
 		owner.prefetchSlot(binary.LittleEndian.Uint64(slab[at:]))
@@ -106,7 +106,7 @@ func (s *slabs) sift(i, room int, owner *rowShard) {
 		if kept+size <= room {
 			to = s.place(i, kept)
 		}
-		if owner.turn(binary.LittleEndian.Uint64(slab[at:]), s.place(i, at), to) {
+		if owner.relocate(binary.LittleEndian.Uint64(slab[at:]), s.place(i, at), to) {
 			copy(slab[kept:], slab[at:at+size])
 			kept += size
 		}
@@ -116,13 +116,13 @@ func (s *slabs) sift(i, room int, owner *rowShard) {
 }
 
 // shrink lowers the limit. The owner is told of each record that goes.
-func (s *slabs) shrink(limit int, owner *rowShard) {
+func (s *slabs) shrink(limit int, owner *shard) {
 	s.limit = limit
 	if len(s.slabs) <= limit {
 		return
 	}
 	for i := limit; i < len(s.slabs); i++ {
-		s.sift(i, 0, owner)
+		s.compact(i, 0, owner)
 	}
 	clear(s.slabs[limit:])
 	s.slabs, s.ends, s.head = s.slabs[:limit], s.ends[:limit], min(s.head, limit-1)

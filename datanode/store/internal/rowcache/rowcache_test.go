@@ -1,4 +1,4 @@
-package store_test
+package rowcache
 
 import (
 	"bytes"
@@ -9,21 +9,21 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/store/internal/arena"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/cespare/xxhash/v2"
 )
 
 // TestFillAfterWrite: what was read before a row was written, or deleted, doesn't come into the cache behind that.
 func TestFillAfterWrite(t *testing.T) {
-	for kind := range store.RowKinds {
+	for kind := range writtenKinds {
 		for _, now := range [][]byte{[]byte("new"), nil} {
-			c := store.NewRowCache(1<<20, 1<<20)
+			c := newTestCache(1<<20, 1<<20)
 			key, hash, _ := cachedKey(1)
 			_, _, seen := c.Get(hash, key)
 			c.Update(hash, key, now, kind)
 			c.Keep(hash, key, []byte("old"), kind, true, seen)
-			kept := kind < store.MemberRow || now != nil
+			kept := kind < MemberRow || now != nil
 			if value, known, _ := c.Get(hash, key); known && !bytes.Equal(value, now) || known != kept {
 				t.Errorf("kind %d: %q, %v after a write of %q", kind, value, known, now)
 			}
@@ -43,12 +43,12 @@ func TestRowCacheNeverServesOldRows(t *testing.T) {
 		{"few slabs", 1, 1 << 20, 400},
 	} {
 		t.Run(room.name, func(t *testing.T) {
-			rowCacheNeverServesOldRows(t, store.NewRowCache(room.values, room.slots), room.keys)
+			rowCacheNeverServesOldRows(t, newTestCache(room.values, room.slots), room.keys)
 		})
 	}
 }
 
-func rowCacheNeverServesOldRows(t *testing.T, c store.RowCache, keys int) {
+func rowCacheNeverServesOldRows(t *testing.T, c testCache, keys int) {
 	rounds := sizetest.Pick(t, 4000, 20000)
 	disk, applied := make([]atomic.Uint64, keys), make([]atomic.Uint64, keys)
 	var wg sync.WaitGroup
@@ -125,9 +125,9 @@ func oneOf(i int, from, to uint64, like func(value []byte) bool) bool {
 }
 
 // cachedKey returns a key and its row's kind.
-func cachedKey(i int) (key []byte, hash uint64, kind int) {
+func cachedKey(i int) (key []byte, hash uint64, kind Kind) {
 	key = fmt.Appendf(nil, "k%d", i)
-	return key, xxhash.Sum64(key), i % store.RowKinds
+	return key, xxhash.Sum64(key), Kind(i % int(writtenKinds))
 }
 
 // cachedValue is a version's value: of many sizes, now and then too large to be kept, and nil every seventh.
@@ -144,7 +144,7 @@ func cachedValue(i int, n uint64) []byte {
 // TestRowCacheKeepsWhatIsRead: rows that are read go on being served while many times the cache's size passes
 // through it.
 func TestRowCacheKeepsWhatIsRead(t *testing.T) {
-	c := store.NewRowCache(1<<20, 1<<20)
+	c := newTestCache(1<<20, 1<<20)
 	value := make([]byte, 100)
 	served := 0
 	for i := range 100_000 {
@@ -169,10 +169,10 @@ func TestRowCacheKeepsWhatIsRead(t *testing.T) {
 // TestRowCacheUsesItsSlots: a cache that is half full still knows nearly every row.
 func TestRowCacheUsesItsSlots(t *testing.T) {
 	const slots = 1 << 14
-	c := store.NewRowCache(1, slots*32)
+	c := newTestCache(1, slots*32)
 	for i := range slots / 2 {
 		key := fmt.Appendf(nil, "k%d", i)
-		c.Update(xxhash.Sum64(key), key, []byte("v"), i%store.ElementRow)
+		c.Update(xxhash.Sum64(key), key, []byte("v"), Kind(i%int(ElementRow)))
 	}
 	known := 0
 	for i := range slots / 2 {
@@ -190,11 +190,11 @@ func TestRowCacheUsesItsSlots(t *testing.T) {
 func TestElementsPushNoRowOut(t *testing.T) {
 	const slots, rows = 1 << 14, 100
 	for _, size := range []int{1, 100} {
-		c, value := store.NewRowCache(1, slots*32), make([]byte, size)
+		c, value := newTestCache(1, slots*32), make([]byte, size)
 		for i := range rows + 4*slots {
-			key, kind := fmt.Appendf(nil, "k%d", i), store.ElementRow
+			key, kind := fmt.Appendf(nil, "k%d", i), ElementRow
 			if i < rows {
-				kind = store.MemberRow
+				kind = MemberRow
 			}
 			c.Update(xxhash.Sum64(key), key, value, kind)
 		}
@@ -216,7 +216,7 @@ func TestElementsPushNoRowOut(t *testing.T) {
 func TestRowCacheLearnsOtherRows(t *testing.T) {
 	const slots, rows, rounds = 1 << 14, 1 << 12, 3
 	for _, read := range []bool{false, true} {
-		c := store.NewRowCache(1, slots*32)
+		c := newTestCache(1, slots*32)
 		for i := range 4 * slots {
 			key := fmt.Appendf(nil, "old:%d", i)
 			if c.Update(xxhash.Sum64(key), key, []byte("v"), 0); read {
@@ -238,4 +238,29 @@ func TestRowCacheLearnsOtherRows(t *testing.T) {
 			t.Errorf("old rows were read: %v; %d of %d rows are unknown in round %d", read, missed, rows, rounds)
 		}
 	}
+}
+
+// BenchmarkRowCache measures the row cache: overwrites and reads of rows that it knows.
+func BenchmarkRowCache(b *testing.B) {
+	const keys = 1 << 20
+	c := newTestCache(256<<20, 64<<20)
+	value := make([]byte, 100)
+	key := func(i int) []byte { return fmt.Appendf(nil, "key:%012d", i) }
+	for i := range keys {
+		c.Update(xxhash.Sum64(key(i)), key(i), value, 0)
+	}
+	b.Run("update", func(b *testing.B) {
+		for b.Loop() {
+			k := key(rand.IntN(keys))
+			c.Update(xxhash.Sum64(k), k, value, 0)
+		}
+	})
+	b.Run("get", func(b *testing.B) {
+		var into arena.Arena
+		for b.Loop() {
+			k := key(rand.IntN(keys))
+			into.Reset()
+			c.c.Get(c.c.ID(xxhash.Sum64(k), k), k, &into)
+		}
+	})
 }

@@ -1,0 +1,42 @@
+// Package arena provides the reusable memory that a transaction copies keys and values into.
+package arena
+
+const (
+	// RetainMax is the largest buffer, in bytes, that Reset keeps for reuse.
+	RetainMax = 1 << 20
+	// LargeBytes is the size from which a value gets its own allocation.
+	LargeBytes = 64 << 10
+)
+
+// Arena is a bump allocator. The slices that it returns stay valid until Reset. The zero value is ready to use.
+type Arena struct {
+	Buf  []byte // The current buffer. A caller may append to it after Reserve.
+	Size int    // Bytes in use since Reset, including large values and earlier buffers.
+}
+
+// Copy returns a copy of b.
+func (a *Arena) Copy(b []byte) []byte {
+	a.Size += len(b)
+	if len(b) >= LargeBytes {
+		return append(make([]byte, 0, len(b)), b...)
+	}
+	a.Reserve(len(b))
+	n := len(a.Buf)
+	a.Buf = append(a.Buf, b...)
+	return a.Buf[n:len(a.Buf):len(a.Buf)]
+}
+
+// Reserve starts a larger buffer if n more bytes don't fit. Nothing is moved, so earlier slices stay valid.
+func (a *Arena) Reserve(n int) {
+	if c := cap(a.Buf); c > 0 && c-len(a.Buf) < n {
+		a.Buf = make([]byte, 0, max(min(2*c, RetainMax), n))
+	}
+}
+
+// Reset invalidates all slices and makes the memory available again.
+func (a *Arena) Reset() {
+	if cap(a.Buf) > RetainMax {
+		a.Buf = nil
+	}
+	a.Buf, a.Size = a.Buf[:0], 0
+}
