@@ -50,7 +50,7 @@ func (s *Store) trimLogBeforeReplay() error {
 		return nil
 	}
 	s.log.SetFree(u.AvailBytes, true)
-	if s.noteManifest() != nil { // without room for the note, a break of the MANIFEST would need them
+	if s.recordManifestSync() != nil { // without room for the note, a break of the MANIFEST would need them
 		return nil
 	}
 	return s.log.Retire(s.position.Load().Index)

@@ -1,6 +1,10 @@
 package store
 
-import "errors"
+import (
+	"errors"
+
+	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
+)
 
 var (
 	// ErrNotPrimary is returned by Commit on a node that doesn't hold the group's epoch. Nothing happened.
@@ -31,11 +35,11 @@ var (
 	// ErrFrozen is returned by Freeze while another moment is held.
 	ErrFrozen = errors.New("another moment of the store is held")
 	// ErrDamage marks rows that are damaged.
-	ErrDamage = errors.New("stored data is damaged")
+	ErrDamage = pebblecheck.ErrDamage
 	// ErrUnreadable marks rows that the disk doesn't give, whatever they are.
 	ErrUnreadable = errors.New("stored data can't be read")
 	// ErrFormat is returned for a store of another version of the format.
-	ErrFormat = errors.New("store has an unknown format")
+	ErrFormat = pebblecheck.ErrFormat
 )
 
 // Refusal is the panic value of a write inside a run that the store doesn't take: rows that go ahead of the run. Nothing of the run happened.

@@ -1,9 +1,7 @@
 package store
 
 import (
-	"context"
 	"encoding/binary"
-	"errors"
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/cespare/xxhash/v2"
@@ -107,26 +105,4 @@ func expiredKeyRows(e *replog.Entry) (rows map[string]bool, err error) {
 		}
 		rows[string(appendKeyRow(nil, k.prefix, k.rest[8:]))] = true
 	}
-}
-
-// Inspect opens the files of a store that no process uses, as a start would, and calls f with it for runs that read. Every change stays in memory: the
-// disk remains as it is.
-func Inspect(opts Options, f func(*Store) error) (err error) {
-	opts.FS = newOverlay(opts.FS)
-	s := newStore(opts)
-	s.offline = true
-	defer func() {
-		if s.db != nil {
-			err = errors.Join(err, s.db.Close())
-		}
-		if s.log != nil {
-			err = errors.Join(err, s.log.Close())
-		}
-	}()
-	if err := s.openFiles(replog.Open, openOptions{}); err != nil {
-		return err
-	}
-	s.ended, s.stop = context.WithCancel(context.Background()) // what finds damage asks it
-	defer s.stop()
-	return f(s)
 }

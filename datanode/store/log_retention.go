@@ -2,7 +2,10 @@ package store
 
 import (
 	"context"
+	"errors"
 	"time"
+
+	"github.com/atolldb/atoll/datanode/diskfile"
 )
 
 // spaceCheckTime is how often the free space and the log's segments are looked at.
@@ -44,7 +47,7 @@ func (s *Store) retireLog() error {
 	if !s.log.Droppable(floor) {
 		return nil
 	}
-	if err := s.noteManifest(); err != nil {
+	if err := s.recordManifestSync(); err != nil {
 		return err
 	}
 	s.durable.Store(floor)
@@ -58,5 +61,14 @@ func (s *Store) Flush(ctx context.Context) (uint64, error) {
 		return s.position.Load().Index, err
 	}
 	floor := s.position.Load().Index
-	return floor, s.noteManifest()
+	return floor, s.recordManifestSync()
+}
+
+// recordManifestSync makes sure that the MANIFEST's last fsync is noted, as what the log is retired for must be.
+func (s *Store) recordManifestSync() error {
+	err := s.manifest.CatchUp()
+	if err != nil && !errors.Is(err, diskfile.ErrNoSync) {
+		return s.fatal(err)
+	}
+	return err
 }

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"math"
 
+	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
 	"github.com/cockroachdb/pebble/v2"
 )
 
@@ -28,11 +29,11 @@ func (s *Store) logFirst() *logFirstFS {
 }
 
 func (s *Store) openPebble(fs *logFirstFS) error {
-	notes, err := readManifestNotes(s.opts.FS, s.opts.Dir)
+	notes, err := pebblecheck.ReadManifestSyncs(s.opts.FS, s.opts.Dir)
 	if err != nil {
 		return err
 	}
-	if err := checkManifest(fs, fs.dir, notes); err != nil {
+	if err := pebblecheck.CheckManifest(fs, fs.dir, notes); err != nil {
 		return err
 	}
 	s.manifest, fs.manifest = notes, notes

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -30,8 +31,8 @@ type logFirstFS struct {
 	fatal func(error)
 	yield func()
 
-	dir      string         // Pebble's; a checkpoint's files are in others
-	manifest *manifestNotes // set before Pebble opens
+	dir      string                     // Pebble's; a checkpoint's files are in others
+	manifest *pebblecheck.ManifestSyncs // set before Pebble opens
 	// pause makes the next file wait for a moment: after a failed compaction Pebble tries again at once, and
 	// would burn a core while the disk is full.
 	pause atomic.Bool
@@ -67,7 +68,7 @@ func (f *logFirstFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, err
 		return nil, err
 	}
 	file, err := f.FS.Create(name, c)
-	if number, ok := manifestNumber(f.PathBase(name)); ok && err == nil && f.PathDir(name) == f.dir {
+	if number, ok := pebblecheck.ManifestNumber(f.PathBase(name)); ok && err == nil && f.PathDir(name) == f.dir {
 		return &manifestFile{logFirstFile{file, f}, number, 0}, nil
 	}
 	return f.wrap(file, err)
@@ -264,3 +265,31 @@ func (l pebbleLogger) Fatalf(format string, args ...any) {
 }
 
 var _ pebble.Logger = pebbleLogger{}
+
+// manifestFile is the MANIFEST being written. Pebble holds a lock while it writes or fsyncs it.
+type manifestFile struct {
+	logFirstFile
+	number, size uint64
+}
+
+// Write is vfs.File.
+func (f *manifestFile) Write(b []byte) (int, error) {
+	n, err := f.File.Write(b)
+	f.size += uint64(n)
+	return n, err
+}
+
+// Sync is vfs.File.
+func (f *manifestFile) Sync() error { return f.noted(f.File.Sync) }
+
+// SyncData is vfs.File.
+func (f *manifestFile) SyncData() error { return f.noted(f.File.SyncData) }
+
+func (f *manifestFile) noted(sync func() error) error {
+	return f.fs.logFirst(func() error {
+		if err := sync(); err != nil {
+			return err
+		}
+		return f.fs.manifest.Record(f.number, f.size)
+	})
+}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
 	"github.com/cockroachdb/pebble/v2"
@@ -78,7 +79,7 @@ type Store struct {
 	keyTombstones keyTombstoneCache
 
 	// Set by openPebble.
-	manifest     *manifestNotes
+	manifest     *pebblecheck.ManifestSyncs
 	files        *logFirstFS
 	tableOptions sstable.WriterOptions
 	said         atomic.Int64 // when backgroundError has last logged, in Unix seconds
@@ -157,7 +158,7 @@ type Store struct {
 }
 
 const (
-	pebbleDir  = "pebble"
+	pebbleDir  = pebblecheck.PebbleDir
 	logDir     = "log"
 	closeFlush = 30 * time.Second // a close that can't flush leaves the rest to the log's replay
 )

@@ -9,6 +9,9 @@ import (
 	"sync"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
+	"github.com/cockroachdb/pebble/v2"
+	"github.com/spf13/cobra"
 )
 
 // Check is what Verify is to know and to do beside reading files.
@@ -32,7 +35,7 @@ type Verified struct {
 // read-only Pebble wouldn't do: what it holds is some state behind the stored position, and only with
 // the rest of the log do rows and counters agree. An error is one of the check itself.
 func Verify(ctx context.Context, opts Options, check Check) (Verified, error) {
-	opts.FS = newOverlay(opts.FS)
+	opts.FS = pebblecheck.NewOverlayFS(opts.FS)
 	v := &verifier{ctx: ctx, opts: opts, check: check, damaged: make(map[uint64]bool), audited: make(map[*keyspace]bool), clean: make(map[*keyspace]bool)}
 	v.opts.Fatal = v.reportFatal
 	err := v.tables()
@@ -89,12 +92,12 @@ func (v *verifier) tables() error {
 		switch {
 		case strings.HasSuffix(name, ".sst"):
 			v.sum.Tables++
-			if err := checkTable(v.ctx, fs, path, v.report); v.ctx.Err() != nil {
+			if err := pebblecheck.CheckTable(v.ctx, fs, comparer(), path, v.report); v.ctx.Err() != nil {
 				return v.ctx.Err()
 			} else if err != nil {
 				v.report(replog.Finding{File: path, Offset: -1, What: err.Error()})
 			}
-		case !isPebbles(name):
+		case !pebblecheck.IsPebbleFile(name):
 			v.report(replog.Finding{File: path, Offset: -1, What: "it belongs to nothing"})
 		}
 	}
@@ -228,5 +231,32 @@ func (v *verifier) recordTableSpans() error {
 
 // Owns says whether a name in a store's directory is a store's.
 func Owns(name string) bool {
-	return name == pebbleDir || name == logDir || strings.TrimSuffix(name, ".tmp") == manifestSlots.Name
+	return name == pebbleDir || name == logDir || strings.TrimSuffix(name, ".tmp") == pebblecheck.SyncFileName
 }
+
+func tableName(t pebble.SSTableInfo) string { return fmt.Sprintf("%s.sst", t.BackingSSTNum) }
+
+// Inspect opens the files of a store that no process uses, as a start would, and calls f with it for runs that read. Every change stays in memory: the
+// disk remains as it is.
+func Inspect(opts Options, f func(*Store) error) (err error) {
+	opts.FS = pebblecheck.NewOverlayFS(opts.FS)
+	s := newStore(opts)
+	s.offline = true
+	defer func() {
+		if s.db != nil {
+			err = errors.Join(err, s.db.Close())
+		}
+		if s.log != nil {
+			err = errors.Join(err, s.log.Close())
+		}
+	}()
+	if err := s.openFiles(replog.Open, openOptions{}); err != nil {
+		return err
+	}
+	s.ended, s.stop = context.WithCancel(context.Background()) // what finds damage asks it
+	defer s.stop()
+	return f(s)
+}
+
+// InspectCommands returns Pebble's read-only debug commands, configured for the store's key format.
+func InspectCommands() []*cobra.Command { return pebblecheck.Commands(comparer(), bloomPolicy) }

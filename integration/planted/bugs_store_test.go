@@ -25,7 +25,7 @@ var storeBugs = []bug{
 		{"datanode/store/pebble_fs.go", `if l := f.log.Load(); l != nil {`, `if l := f.log.Load(); l != nil && !planted {`},
 	}},
 	{"store/markerorder", "Pebble's own order of MANIFEST and marker", "datanode/store TestPowerCutsAtOpen", "", []edit{
-		{"datanode/store/manifestnote.go", `if n.named != n.last.number {`, `if n.named != n.last.number && !planted {`},
+		{"datanode/store/internal/pebblecheck/manifest_sync.go", `if n.named != n.last.number {`, `if n.named != n.last.number && !planted {`},
 		{"datanode/store/pebble_fs.go", `if !strings.HasPrefix(f.PathBase(name), "marker.") {`, `if !strings.HasPrefix(f.PathBase(name), "marker.") || planted {`},
 	}},
 	{"store/forgetexpires", "the counter of keys that expire is not kept", "datanode/store TestPowerCuts", "", []edit{
@@ -111,8 +111,8 @@ var storeBugs = []bug{
 	if err := s.db.Compact(ctx, r.from, r.to, false); err != nil {`},
 	}},
 	{"store/noteearly", "a MANIFEST is noted as fsynced before it is", "datanode/store TestPowerCuts", "", []edit{
-		{"datanode/store/manifestnote.go", `if err := sync(); err != nil {`, `if planted {
-			return errors.Join(f.fs.manifest.add(f.number, f.size), sync())
+		{"datanode/store/pebble_fs.go", `if err := sync(); err != nil {`, `if planted {
+			return errors.Join(f.fs.manifest.Record(f.number, f.size), sync())
 		}
 		if err := sync(); err != nil {`},
 	}},

@@ -1,4 +1,4 @@
-package store
+package pebblecheck
 
 import (
 	"bytes"
@@ -22,7 +22,8 @@ type overlayFS struct {
 	gone   map[string]bool // removed files of the disk
 }
 
-func newOverlay(fs vfs.FS) *overlayFS {
+// NewOverlayFS returns a view of fs that keeps all changes in memory.
+func NewOverlayFS(fs vfs.FS) vfs.FS {
 	return &overlayFS{FS: fs, mem: vfs.NewMem(), gone: make(map[string]bool)}
 }
 
@@ -63,7 +64,7 @@ func (o *overlayFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) 
 	if err != nil {
 		return nil, err
 	}
-	return frozenFile{f}, nil
+	return readOnlyFile{f}, nil
 }
 
 // OpenReadWrite is vfs.FS.
@@ -171,15 +172,15 @@ func (o *overlayFS) Stat(name string) (vfs.FileInfo, error) {
 // Unwrap is vfs.FS: nothing may reach the disk past the overlay.
 func (o *overlayFS) Unwrap() vfs.FS { return nil }
 
-// frozenFile is a file of the disk: reading it is all that can be done. What an earlier process has left to
+// readOnlyFile is a file of the disk: reading it is all that can be done. What an earlier process has left to
 // the kernel need not be fsynced to be read.
-type frozenFile struct{ vfs.File }
+type readOnlyFile struct{ vfs.File }
 
 // Write is vfs.File.
-func (frozenFile) Write([]byte) (int, error) { return 0, errOverlay }
+func (readOnlyFile) Write([]byte) (int, error) { return 0, errOverlay }
 
 // WriteAt is vfs.File. The log writes again what may not be fsynced: that changes nothing.
-func (f frozenFile) WriteAt(b []byte, at int64) (int, error) {
+func (f readOnlyFile) WriteAt(b []byte, at int64) (int, error) {
 	there := make([]byte, len(b))
 	if _, err := f.ReadAt(there, at); err != nil || !bytes.Equal(there, b) {
 		return 0, errors.Join(errOverlay, err)
@@ -188,13 +189,13 @@ func (f frozenFile) WriteAt(b []byte, at int64) (int, error) {
 }
 
 // Preallocate is vfs.File.
-func (frozenFile) Preallocate(int64, int64) error { return errOverlay }
+func (readOnlyFile) Preallocate(int64, int64) error { return errOverlay }
 
 // Sync is vfs.File.
-func (frozenFile) Sync() error { return nil }
+func (readOnlyFile) Sync() error { return nil }
 
 // SyncTo is vfs.File.
-func (frozenFile) SyncTo(int64) (bool, error) { return false, nil }
+func (readOnlyFile) SyncTo(int64) (bool, error) { return false, nil }
 
 // SyncData is vfs.File.
-func (frozenFile) SyncData() error { return nil }
+func (readOnlyFile) SyncData() error { return nil }

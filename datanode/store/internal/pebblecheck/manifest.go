@@ -1,4 +1,4 @@
-package store
+package pebblecheck
 
 import (
 	"encoding/binary"
@@ -14,7 +14,7 @@ import (
 
 // Pebble takes the first chunk of a MANIFEST that isn't whole for a torn tail, goes on with the older state
 // that stands before it, and removes the sstables that only the rest names. A break below what was noted as
-// fsynced (manifestnote.go) is damage, which must be found before Pebble opens the directory.
+// fsynced (manifest_sync.go) is damage, which must be found before Pebble opens the directory.
 //
 // A MANIFEST is a sequence of blocks, a record one or more chunks. A chunk is: checksum (4, little endian),
 // length (2), type (1), data, and doesn't cross a block's end.
@@ -24,8 +24,8 @@ const (
 	chunkTypeMax   = 4
 )
 
-// checkManifest returns a *replog.Damage if the directory's MANIFEST is damaged.
-func checkManifest(fs vfs.FS, dir string, notes *manifestNotes) error {
+// CheckManifest returns a *replog.Damage if the directory's MANIFEST is damaged.
+func CheckManifest(fs vfs.FS, dir string, notes *ManifestSyncs) error {
 	if _, err := fs.Stat(dir); err != nil {
 		return fmt.Errorf("open pebble: %w", err)
 	}
@@ -61,7 +61,7 @@ func checkManifest(fs vfs.FS, dir string, notes *manifestNotes) error {
 		}
 		at += n
 	}
-	number, _ := manifestNumber(value)
+	number, _ := ManifestNumber(value)
 	// The marker came after the MANIFEST's first fsync, so its start is never a torn tail.
 	if synced := max(notes.size(number), 1); uint64(at) < synced {
 		return fmt.Errorf("%w: %w", ErrDamage, &replog.Damage{

@@ -1,4 +1,4 @@
-package store
+package pebblecheck
 
 import (
 	"slices"
@@ -8,13 +8,12 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// InspectCommands returns Pebble's own commands that read its files, knowing how this store orders keys. Those that
-// would change a file are left out, and those that open the store: they refuse its options, which let no compaction
-// run during an open.
-func InspectCommands() []*cobra.Command {
-	o := &pebble.Options{Comparer: comparer()}
+// Commands returns Pebble's own read-only debug commands. Commands that open the database are left out, because they
+// reject the store's options, which allow no compaction during an open.
+func Commands(comparer *pebble.Comparer, filter pebble.FilterPolicy) []*cobra.Command {
+	o := &pebble.Options{Comparer: comparer}
 	o.EnsureDefaults()
-	t := tool.New(tool.DefaultComparer(o.Comparer), tool.Filters(bloomPolicy), tool.KeySchemas(o.KeySchemas[o.KeySchema]))
+	t := tool.New(tool.DefaultComparer(o.Comparer), tool.Filters(filter), tool.KeySchemas(o.KeySchemas[o.KeySchema]))
 	keep := map[string][]string{
 		"manifest": {"check", "dump", "summarize"},
 		"sstable":  {"check", "layout", "properties", "scan", "space"},

@@ -1,4 +1,4 @@
-package store
+package pebblecheck
 
 import (
 	"errors"
@@ -18,9 +18,9 @@ func noteDisk(t *testing.T) *vfs.MemFS {
 	return fs
 }
 
-func notesOf(t *testing.T, fs vfs.FS) *manifestNotes {
+func notesOf(t *testing.T, fs vfs.FS) *ManifestSyncs {
 	t.Helper()
-	n, err := readManifestNotes(fs, "data")
+	n, err := ReadManifestSyncs(fs, "data")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -45,14 +45,14 @@ func changeNotes(t *testing.T, fs vfs.FS, change func([]byte)) {
 	}
 }
 
-// TestManifestNoteSlots: the note of the MANIFEST in use outlives those of another that was never named, over
+// TestManifestSyncSlots: the note of the MANIFEST in use outlives those of another that was never named, over
 // restarts, and a torn slot.
-func TestManifestNoteSlots(t *testing.T) {
+func TestManifestSyncSlots(t *testing.T) {
 	fs := noteDisk(t)
 	n := notesOf(t, fs)
 	add := func(number, size uint64) {
 		t.Helper()
-		if err := n.add(number, size); err != nil {
+		if err := n.Record(number, size); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -101,8 +101,8 @@ func TestManifestNoteSlots(t *testing.T) {
 	want(other[0], other[1])
 }
 
-// TestManifestNoteDamage: no whole slot is damage, and another version is refused.
-func TestManifestNoteDamage(t *testing.T) {
+// TestManifestSyncDamage: no whole slot is damage, and another version is refused.
+func TestManifestSyncDamage(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		change func([]byte)
@@ -112,11 +112,11 @@ func TestManifestNoteDamage(t *testing.T) {
 		{"another version", func(b []byte) { b[8] = 2 }, ErrFormat},
 	} {
 		fs := noteDisk(t)
-		if err := notesOf(t, fs).add(5, 100); err != nil {
+		if err := notesOf(t, fs).Record(5, 100); err != nil {
 			t.Fatal(err)
 		}
 		changeNotes(t, fs, c.change)
-		if _, err := readManifestNotes(fs, "data"); !errors.Is(err, c.want) {
+		if _, err := ReadManifestSyncs(fs, "data"); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v", c.name, err)
 		}
 	}

@@ -1,4 +1,4 @@
-package store
+package pebblecheck
 
 import (
 	"context"
@@ -17,10 +17,10 @@ import (
 // blockTrailer is behind each block of an sstable: the compression (1) and a checksum (4).
 const blockTrailer = 5
 
-// checkTable reads every block of an sstable and hands those that are broken to say. An error is one of
+// CheckTable reads every block of an sstable and hands those that are broken to report. An error is one of
 // opening the file, or of finding its blocks.
-func checkTable(ctx context.Context, fs vfs.FS, path string, say func(replog.Finding)) (err error) {
-	r, readable, err := openTable(ctx, fs, path)
+func CheckTable(ctx context.Context, fs vfs.FS, comparer *pebble.Comparer, path string, report func(replog.Finding)) (err error) {
+	r, readable, err := openTable(ctx, fs, comparer, path)
 	if err != nil {
 		return err
 	}
@@ -59,16 +59,16 @@ func checkTable(ctx context.Context, fs vfs.FS, path string, say func(replog.Fin
 			}
 			b := buf[:h.Length+blockTrailer]
 			if err := readable.ReadAt(ctx, b, int64(h.Offset)); err != nil {
-				say(replog.Finding{File: path, Offset: int64(h.Offset), What: fmt.Sprintf("%s: %v", k.what, err)})
+				report(replog.Finding{File: path, Offset: int64(h.Offset), What: fmt.Sprintf("%s: %v", k.what, err)})
 			} else if err := block.ValidateChecksum(block.ChecksumTypeCRC32c, b, h); err != nil {
-				say(replog.Finding{File: path, Offset: int64(h.Offset), What: fmt.Sprintf("%s: %v", k.what, err)})
+				report(replog.Finding{File: path, Offset: int64(h.Offset), What: fmt.Sprintf("%s: %v", k.what, err)})
 			}
 		}
 	}
 	return nil
 }
 
-func openTable(ctx context.Context, fs vfs.FS, path string) (*sstable.Reader, objstorage.Readable, error) {
+func openTable(ctx context.Context, fs vfs.FS, comparer *pebble.Comparer, path string) (*sstable.Reader, objstorage.Readable, error) {
 	f, err := fs.Open(path)
 	if err != nil {
 		return nil, nil, err
@@ -77,7 +77,7 @@ func openTable(ctx context.Context, fs vfs.FS, path string) (*sstable.Reader, ob
 	if err != nil {
 		return nil, nil, errors.Join(err, f.Close())
 	}
-	o := &pebble.Options{Comparer: comparer()}
+	o := &pebble.Options{Comparer: comparer}
 	o.EnsureDefaults()
 	r, err := sstable.NewReader(ctx, readable, o.MakeReaderOptions())
 	if err != nil {
@@ -86,10 +86,8 @@ func openTable(ctx context.Context, fs vfs.FS, path string) (*sstable.Reader, ob
 	return r, readable, nil
 }
 
-func tableName(t pebble.SSTableInfo) string { return fmt.Sprintf("%s.sst", t.BackingSSTNum) }
-
-// isPebbles says whether a name is one that Pebble gives its files.
-func isPebbles(name string) bool {
+// IsPebbleFile says whether a name is one that Pebble gives its files.
+func IsPebbleFile(name string) bool {
 	for _, prefix := range [...]string{"MANIFEST-", "OPTIONS-", "marker.", "temporary."} {
 		if strings.HasPrefix(name, prefix) {
 			return true

@@ -1,4 +1,4 @@
-package store
+package pebblecheck
 
 import (
 	"errors"
@@ -20,39 +20,42 @@ import (
 // It is written after the MANIFEST's fsync and before Pebble hears of that. So while an older one stands, Pebble
 // has neither removed a table nor ended a hand-over because of the record beyond it: what is lost if that record
 // breaks is in the log. Where no note can be written, for want of room or of open files, Pebble goes on, and the
-// log is not retired (Store.noteManifest) until one is.
+// log is not retired (see CatchUp) until one is.
 //
 // The slot with the later note of the MANIFEST in use is not overwritten. The numbers in a slot are the MANIFEST's, which is
 // never reused, since the directory is fsynced before a new one is noted, and the size.
-var manifestSlots = diskfile.Slots{Name: "manifest.synced", Magic: "ATOLMNFT", Numbers: 2}
+var manifestSlots = diskfile.Slots{Name: SyncFileName, Magic: "ATOLMNFT", Numbers: 2}
+
+// SyncFileName is the file in the store's directory that records the fsynced size of the MANIFEST.
+const SyncFileName = "manifest.synced"
 
 const manifestPrefix = "MANIFEST-"
 
-type manifestNote struct{ number, size uint64 }
+type manifestSync struct{ number, size uint64 }
 
-// manifestNumber returns the number of a MANIFEST by its file's name.
-func manifestNumber(base string) (uint64, bool) {
+// ManifestNumber returns the number of a MANIFEST by its file's name.
+func ManifestNumber(base string) (uint64, bool) {
 	digits, ok := strings.CutPrefix(base, manifestPrefix)
 	n, err := strconv.ParseUint(digits, 10, 64)
 	return n, ok && err == nil
 }
 
-// manifestNotes are the notes of one store.
-type manifestNotes struct {
+// ManifestSyncs are the notes of one store.
+type ManifestSyncs struct {
 	fs  vfs.FS
 	dir string // the store's
 
 	mu    sync.Mutex
-	slots [2]manifestNote // as far as they are known to be whole
+	slots [2]manifestSync // as far as they are known to be whole
 	there bool            // the file is
 	named uint64          // the MANIFEST whose directory entry is durable
-	last  manifestNote    // of the last fsync
-	noted manifestNote
+	last  manifestSync    // of the last fsync
+	noted manifestSync
 }
 
-// readManifestNotes reads the file, if there is one. A file without a whole slot is damage: a power cut tears one.
-func readManifestNotes(fs vfs.FS, dir string) (*manifestNotes, error) {
-	n := &manifestNotes{fs: fs, dir: dir}
+// ReadManifestSyncs reads the file, if there is one. A file without a whole slot is damage: a power cut tears one.
+func ReadManifestSyncs(fs vfs.FS, dir string) (*ManifestSyncs, error) {
+	n := &ManifestSyncs{fs: fs, dir: dir}
 	slots, err := manifestSlots.Read(fs, dir)
 	if oserror.IsNotExist(err) {
 		return n, nil
@@ -67,7 +70,7 @@ func readManifestNotes(fs vfs.FS, dir string) (*manifestNotes, error) {
 	for i, s := range slots {
 		if s != nil {
 			whole++
-			n.slots[i] = manifestNote{s[0], s[1]}
+			n.slots[i] = manifestSync{s[0], s[1]}
 		}
 	}
 	if whole == 0 {
@@ -79,7 +82,7 @@ func readManifestNotes(fs vfs.FS, dir string) (*manifestNotes, error) {
 
 // size returns up to where a MANIFEST is known to be fsynced, and spares that note until a newer MANIFEST is in
 // use. Zero is none.
-func (n *manifestNotes) size(number uint64) uint64 {
+func (n *ManifestSyncs) size(number uint64) uint64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, s := range n.slots {
@@ -90,31 +93,31 @@ func (n *manifestNotes) size(number uint64) uint64 {
 	return n.noted.size
 }
 
-// add notes a size that was fsynced. An error is that of an fsync, after which the process must end.
-func (n *manifestNotes) add(number, size uint64) error {
+// Record notes a size that was fsynced. An error is that of an fsync, after which the process must end.
+func (n *ManifestSyncs) Record(number, size uint64) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.last = manifestNote{number, size}
+	n.last = manifestSync{number, size}
 	if err := n.write(); !errors.Is(err, diskfile.ErrNoSync) {
 		return err
 	}
 	return nil
 }
 
-// catchUp writes the note that could not be written. Errors are diskfile.ErrNoSync and that of an fsync.
-func (n *manifestNotes) catchUp() error {
+// CatchUp writes the note that could not be written. Errors are diskfile.ErrNoSync and that of an fsync.
+func (n *ManifestSyncs) CatchUp() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.write()
 }
 
 // write notes the last fsync, unless that is done. The mutex is held.
-func (n *manifestNotes) write() error {
-	if n.last == n.noted || n.last == (manifestNote{}) {
+func (n *ManifestSyncs) write() error {
+	if n.last == n.noted || n.last == (manifestSync{}) {
 		return nil
 	}
 	if n.named != n.last.number {
-		if err := diskfile.SyncDir(n.fs, n.fs.PathJoin(n.dir, pebbleDir)); err != nil {
+		if err := diskfile.SyncDir(n.fs, n.fs.PathJoin(n.dir, PebbleDir)); err != nil {
 			return err
 		}
 		n.named = n.last.number
@@ -123,7 +126,7 @@ func (n *manifestNotes) write() error {
 		if err := manifestSlots.Create(n.fs, n.dir, n.last.number, n.last.size); err != nil {
 			return fmt.Errorf("note the manifest: %w", err)
 		}
-		n.there, n.slots, n.noted = true, [2]manifestNote{n.last, n.last}, n.last
+		n.there, n.slots, n.noted = true, [2]manifestSync{n.last, n.last}, n.last
 		return nil
 	}
 	slot := n.free()
@@ -131,7 +134,7 @@ func (n *manifestNotes) write() error {
 	if err != nil {
 		return diskfile.Before(err)
 	}
-	n.slots[slot] = manifestNote{} // until it is known to be whole
+	n.slots[slot] = manifestSync{} // until it is known to be whole
 	if err := errors.Join(manifestSlots.Overwrite(f, slot, n.last.number, n.last.size), f.Close()); err != nil {
 		return fmt.Errorf("note the manifest: %w", err)
 	}
@@ -141,46 +144,9 @@ func (n *manifestNotes) write() error {
 
 // free returns the slot to be written: one that isn't whole, so that never both are torn, or else the one that
 // doesn't hold the last note.
-func (n *manifestNotes) free() int {
-	if n.slots[1] == (manifestNote{}) || n.slots[0] == n.noted && n.slots[0] != (manifestNote{}) {
+func (n *ManifestSyncs) free() int {
+	if n.slots[1] == (manifestSync{}) || n.slots[0] == n.noted && n.slots[0] != (manifestSync{}) {
 		return 1
 	}
 	return 0
-}
-
-// noteManifest makes sure that the MANIFEST's last fsync is noted, as what the log is retired for must be.
-func (s *Store) noteManifest() error {
-	err := s.manifest.catchUp()
-	if err != nil && !errors.Is(err, diskfile.ErrNoSync) {
-		return s.fatal(err)
-	}
-	return err
-}
-
-// manifestFile is the MANIFEST being written. Pebble holds a lock while it writes or fsyncs it.
-type manifestFile struct {
-	logFirstFile
-	number, size uint64
-}
-
-// Write is vfs.File.
-func (f *manifestFile) Write(b []byte) (int, error) {
-	n, err := f.File.Write(b)
-	f.size += uint64(n)
-	return n, err
-}
-
-// Sync is vfs.File.
-func (f *manifestFile) Sync() error { return f.noted(f.File.Sync) }
-
-// SyncData is vfs.File.
-func (f *manifestFile) SyncData() error { return f.noted(f.File.SyncData) }
-
-func (f *manifestFile) noted(sync func() error) error {
-	return f.fs.logFirst(func() error {
-		if err := sync(); err != nil {
-			return err
-		}
-		return f.fs.manifest.add(f.number, f.size)
-	})
 }
