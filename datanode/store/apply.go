@@ -4,8 +4,11 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"sync"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
+	"github.com/cockroachdb/pebble/v2"
 )
 
 // Applied is the last entry whose effects the store shows.
@@ -17,16 +20,27 @@ type Applied struct {
 	Versions    uint64
 }
 
+// applyState belongs to the goroutine that is applying an entry.
+type applyState struct {
+	mu    sync.Mutex  // Held while an entry is applied, and while the list of write buffers is replaced.
+	dirty []*keyspace // Keyspaces whose counters changed since the last seal.
+
+	// Scratch space for updating the caches.
+	rows    [cachedAtOnce]cachedRow
+	ids     [cachedAtOnce]rowcache.ID
+	pageKey []byte
+}
+
 // apply puts one entry into the write buffer, the cache and the counters. Entries come in log order, from one goroutine at a time. The
 // rows' stripes are held: by their writers on the primary, by the applier on a replica (apply_replica.go). The entry's payload is the end of rec,
 // which lies in the Room of a write buffer that the caller holds.
 func (s *Store) apply(e *replog.Entry, rec []byte, in *layer) error {
-	s.applying.Lock()
-	defer s.applying.Unlock()
+	s.applier.mu.Lock()
+	defer s.applier.mu.Unlock()
 	for i := range e.Deltas {
 		s.applyDelta(&e.Deltas[i]) // before the rows ring their alarms, or a sweep in between would see nothing to do
 	}
-	buffer := (*s.layers.Load())[0]
+	buffer := s.buffers.load()[0]
 	if len(e.Payload) > batchHeader {
 		if in != buffer { // it was sealed meanwhile, and its memory will be used again before this buffer's
 			rec = bytes.Clone(rec)
@@ -51,7 +65,7 @@ func (s *Store) apply(e *replog.Entry, rec []byte, in *layer) error {
 	}
 	storeMax(&s.versions, st.Versions)
 	s.applied.Store(&st)
-	s.advance()
+	s.appliedSignal.broadcast()
 	if buffer.Full(s.opts.WriteBufferBytes) {
 		s.sealLocked()
 	}
@@ -70,11 +84,11 @@ func (s *Store) applyDelta(d *replog.Delta) {
 	ks.timed.Add(d.Timed)
 	if ks.garbage.Add(d.Garbage); d.Garbage > 0 {
 		ks.scheduleSweep(0)
-		s.sweepSoon()
+		s.sweeper.trigger()
 	}
 	if !ks.dirty {
 		ks.dirty = true
-		s.changed = append(s.changed, ks)
+		s.applier.dirty = append(s.applier.dirty, ks)
 	}
 }
 
@@ -134,4 +148,25 @@ func decodePosition(b []byte) (Applied, error) {
 	}
 	f := func(i int) uint64 { return binary.BigEndian.Uint64(b[1+8*i:]) }
 	return Applied{Epoch: f(0), Index: f(1), MinRevision: f(2), Versions: f(3), History: string(b[33:])}, nil
+}
+
+// positionBatch makes a batch of the position and of the counters that have changed since the last one, between two entries:
+// whatever Pebble holds after a crash, the two agree.
+func (a *applyState) positionBatch(st *Applied) []byte {
+	b := make([]byte, batchHeader)
+	count := uint32(1)
+	for _, ks := range a.dirty {
+		ks.dirty = false
+		count++
+		key := systemRow(sysCounters, ks.ns.id, ks.number)
+		if row := ks.encodeCounters(); row == nil || ks.ns.purgedNow() {
+			b = appendDelete(b, key)
+		} else {
+			b = appendRecord(b, byte(pebble.InternalKeyKindSet), key, row)
+		}
+	}
+	a.dirty = a.dirty[:0]
+	b = appendRecord(b, byte(pebble.InternalKeyKindSet), systemRow(sysPosition), encodePosition(st))
+	binary.LittleEndian.PutUint32(b[8:], count)
+	return b
 }

@@ -27,7 +27,7 @@ type cachedRow struct {
 
 // observe looks at the rows that the batch of an entry has changed, for what is kept of them in memory.
 func (s *Store) observe(payload []byte, index uint64) error {
-	rows := s.observed[:0]
+	rows := s.applier.rows[:0]
 	for r := batchrepr.Read(payload); ; {
 		kind, key, value, ok, err := r.Next()
 		if !ok || len(rows) == cachedAtOnce {
@@ -50,7 +50,7 @@ func (s *Store) observe(payload []byte, index uint64) error {
 			s.observeSystem(k, value, set)
 		case k.kind == kindKey || k.kind == kindMember:
 			hash, member := xxhash.Sum64(key), k.kind == kindMember
-			s.observedNames[len(rows)] = s.rowCache.ID(hash, key)
+			s.applier.ids[len(rows)] = s.rowCache.ID(hash, key)
 			rows = append(rows, cachedRow{key: key, value: value, hash: hash, userKey: len(k.rest), member: member, element: member && isElement(key), set: set})
 			if k.kind == kindKey && k.ks == functionsDB { // whose writer has the namespace to itself
 				s.Namespace(k.ns).derived.Store(nil)
@@ -63,7 +63,7 @@ func (s *Store) observe(payload []byte, index uint64) error {
 
 // updateCaches writes rows through the row cache, and tells the filter and the gaps of the new ones.
 func (s *Store) updateCaches(rows []cachedRow) {
-	names := s.observedNames[:len(rows)]
+	names := s.applier.ids[:len(rows)]
 	s.rowCache.PrefetchSlots(names)
 	if slices.ContainsFunc(rows, func(r cachedRow) bool { return len(r.value) > rowcache.InlineBytes && !r.element }) {
 		s.prefetchValues(names)

@@ -4,9 +4,16 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 
 	"github.com/atolldb/atoll/datanode/replog"
 )
+
+// replicaState serializes the appliers of a replica.
+type replicaState struct {
+	mu    sync.Mutex // Also held by role changes and Close. It is taken before the gate.
+	locks entryLocks // Locks of the entry that is being applied.
+}
 
 // Append takes an entry from the primary, on a replica: into the log, not yet shown. The caller has
 // checked that the node's view has reached the entry's min_revision. ErrDiskFull and ErrLost say that nothing happened.
@@ -17,15 +24,15 @@ func (s *Store) Append(rec []byte) error {
 	if err := s.Lost(); err != nil {
 		return err
 	}
-	if !s.takes(len(rec)) {
+	if !s.disk.reserve(len(rec)) {
 		return ErrDiskFull
 	}
 	err := s.log.Append(rec)
 	if errors.Is(err, replog.ErrFull) {
-		if lost := s.checkPlaces(); lost != nil {
+		if lost := s.checkDirs(); lost != nil {
 			return lost
 		}
-		s.noteFull()
+		s.disk.markFull()
 		return fmt.Errorf("%w: %w", ErrDiskFull, err)
 	}
 	return err
@@ -57,10 +64,10 @@ func (s *Store) Append(rec []byte) error {
 
 // ApplyTo shows every entry of the log up to index, on a replica. After ErrDiskFull it has shown nothing more.
 func (s *Store) ApplyTo(ctx context.Context, r *replog.Reader, index uint64) error {
-	s.applyMu.Lock()
-	defer s.applyMu.Unlock()
+	s.replica.mu.Lock()
+	defer s.replica.mu.Unlock()
 	if err := s.log.NoteShown(index); errors.Is(err, replog.ErrFull) {
-		if s.ended != nil { // at open the log itself tells how much is to be shown, and will again
+		if s.life.ctx != nil { // at open the log itself tells how much is to be shown, and will again
 			return fmt.Errorf("%w: %w", ErrDiskFull, err)
 		}
 	} else if err != nil {
@@ -96,7 +103,7 @@ func (s *Store) applyNext(r *replog.Reader) error {
 	if err != nil {
 		return fmt.Errorf("read back entry: %w", err)
 	}
-	e := &s.claims.entry
+	e := &s.replica.locks.entry
 	defer func() { e.Note, e.Payload = nil, nil }() // they are the reader's, and the write buffer's, which may go before the next entry comes
 	if err := e.Decode(body); err != nil {
 		return err
@@ -106,35 +113,35 @@ func (s *Store) applyNext(r *replog.Reader) error {
 		return fmt.Errorf("apply entry %d after %d: %w", e.Index, st.Index, replog.ErrOrder)
 	}
 	switch {
-	case s.ended == nil: // replaying at open: nobody reads
+	case s.life.ctx == nil: // replaying at open: nobody reads
 	case e.Kind != replog.KindData:
 		in.Leave()
 		in = nil
-		s.gate.Lock()
-		defer s.gate.Unlock()
-		clear(s.claims.invisible) // the entry may show some of them
-		if s.closed {
+		s.life.gate.Lock()
+		defer s.life.gate.Unlock()
+		clear(s.replica.locks.invisible) // the entry may show some of them
+		if s.life.closed {
 			return ErrClosed
 		}
 	default:
 		if e.MinRevision > st.MinRevision {
 			in.Leave()
-			s.gate.awaitReaders()
+			s.life.gate.awaitReaders()
 			if in = s.Enter(); in == nil {
 				return ErrClosed
 			}
 		}
-		if err := s.claims.collect(s, e.Payload); err != nil {
-			s.claims.reset()
+		if err := s.replica.locks.collect(s, e.Payload); err != nil {
+			s.replica.locks.reset()
 			return fmt.Errorf("apply entry %d: %w", e.Index, err)
 		}
-		s.claims.lock()
-		defer s.claims.unlock()
+		s.replica.locks.lock()
+		defer s.replica.locks.unlock()
 		if err := s.notifyReplicaListeners(e.Payload); err != nil {
 			return fmt.Errorf("apply entry %d: %w", e.Index, err)
 		}
 	}
-	top := s.holdTop()
+	top := s.buffers.pinActive()
 	defer top.Release()
 	e.Payload = append(top.Room(len(e.Payload)), e.Payload...) // the reader reuses its bytes
 	return s.apply(e, e.Payload, top)

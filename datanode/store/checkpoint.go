@@ -21,18 +21,18 @@ type Checkpoint struct {
 // Checkpoint writes one into dir, which must not exist. It flushes first, so that little is to be
 // replayed. Runs and changes of role go on meanwhile; Close ends it. The caller releases the pin.
 func (s *Store) Checkpoint(ctx context.Context, dir string) (c Checkpoint, err error) {
-	if !s.use() {
+	if !s.life.addUser() {
 		return c, ErrClosed
 	}
-	defer s.using.Done()
+	defer s.life.users.Done()
 	err = s.checkpoint(ctx, dir, &c, func(ctx context.Context) error {
 		if err := s.flushSealed(ctx); err != nil { // as drain does
 			return err
 		}
-		s.applying.Lock()
+		s.applier.mu.Lock()
 		c.From = *s.applied.Load()
 		s.sealLocked()
-		s.applying.Unlock()
+		s.applier.mu.Unlock()
 		return s.flushSealed(ctx)
 	})
 	last := s.applied.Load()
@@ -49,8 +49,8 @@ func (s *Store) checkpoint(ctx context.Context, dir string, c *Checkpoint, give 
 	}()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(s.ended, cancel)()
-	if c.Pin, err = s.log.Pin(s.position.Load().Index); err != nil {
+	defer context.AfterFunc(s.life.ctx, cancel)()
+	if c.Pin, err = s.log.Pin(s.flusher.position.Load().Index); err != nil {
 		return err
 	}
 	defer func() {
@@ -76,17 +76,17 @@ type FreezePoint struct {
 
 // Freeze holds the present moment. There is one at a time. Errors are ErrClosed and ErrFrozen.
 func (s *Store) Freeze() (*FreezePoint, error) {
-	if !s.use() {
+	if !s.life.addUser() {
 		return nil, ErrClosed
 	}
-	s.applying.Lock()
-	defer s.applying.Unlock()
+	s.applier.mu.Lock()
+	defer s.applier.mu.Unlock()
 	m := &FreezePoint{At: *s.applied.Load(), store: s, released: make(chan struct{})}
-	if !s.frozen.CompareAndSwap(nil, m) {
-		s.using.Done()
+	if !s.flusher.frozen.CompareAndSwap(nil, m) {
+		s.life.users.Done()
 		return nil, ErrFrozen
 	}
-	if len(*s.layers.Load()) == 1 { // else writers would wait for two; the log has what the newest one holds
+	if len(s.buffers.load()) == 1 { // else writers would wait for two; the log has what the newest one holds
 		s.sealLocked()
 	}
 	return m, nil
@@ -95,9 +95,9 @@ func (s *Store) Freeze() (*FreezePoint, error) {
 // Release lets Pebble have what is newer. It may be called more than once.
 func (m *FreezePoint) Release() {
 	m.once.Do(func() {
-		m.store.frozen.Store(nil)
+		m.store.flusher.frozen.Store(nil)
 		close(m.released)
-		m.store.using.Done()
+		m.store.life.users.Done()
 	})
 }
 
@@ -107,7 +107,7 @@ func (m *FreezePoint) Checkpoint(ctx context.Context, dir string) (c Checkpoint,
 	s := m.store
 	err = s.checkpoint(ctx, dir, &c, func(ctx context.Context) error {
 		_, err := s.flushUntilFrozen(ctx)
-		c.From = *s.position.Load()
+		c.From = *s.flusher.position.Load()
 		return err
 	})
 	c.To, c.History = m.At.Index, m.At.History
@@ -117,10 +117,10 @@ func (m *FreezePoint) Checkpoint(ctx context.Context, dir string) (c Checkpoint,
 // CopyLog makes a log of its own in dir, which holds the entries from a checkpoint's position to index, fsynced.
 // Checkpoint's files and it are a store: with PebbleDir's, in one directory. The pin is still held.
 func (s *Store) CopyLog(ctx context.Context, dir string, from Applied, index uint64) (err error) {
-	if !s.use() {
+	if !s.life.addUser() {
 		return ErrClosed
 	}
-	defer s.using.Done()
+	defer s.life.users.Done()
 	o := s.opts.log()
 	o.Dir = s.opts.FS.PathJoin(dir, logDir)
 	if err := o.FS.MkdirAll(o.Dir, 0o755); err != nil {

@@ -13,16 +13,6 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 )
 
-// Role is what a node may do with its store.
-type Role uint8
-
-// The roles. Only a primary's Commit succeeds; only a replica's Append does.
-const (
-	Replica Role = iota
-	Primary
-	Quiesced // a primary that has stopped acknowledging writes for a planned promotion
-)
-
 const (
 	groupBytes = 1 << 20  // a group stops growing above it; one run may be larger
 	largeBytes = 64 << 10 // what makes a run large
@@ -71,10 +61,21 @@ type committer struct {
 	busy        bool
 	closed      bool
 
+	admission chan struct{} // Held by the large transaction that is being committed: see admit.
+
 	// Only the leader touches what follows.
 	entry         replog.Entry
 	deltas        []replog.Delta
 	unsyncedBytes int // bytes since an fsync was asked for
+}
+
+// commitRequest is a transaction's state in the commit queue.
+type commitRequest struct {
+	wake          chan bool     // Receives true to lead the next group, or false when another leader has committed.
+	err           error         // The result of the group's commit.
+	queued        bool          // Guarded by committer.mu.
+	deadline      time.Time     // For a spill step: how long it may wait for admission.
+	blockedOthers time.Duration // How long a large transaction kept other namespaces waiting.
 }
 
 // setRole gives the store its role. The lock is held.
@@ -102,32 +103,21 @@ func (c *committer) checkRole() error {
 }
 
 // checkPrimary returns the error of a commit where the store isn't a primary's.
-func (s *Store) checkPrimary() error {
-	s.committer.mu.Lock()
-	defer s.committer.mu.Unlock()
-	return s.committer.checkRole()
-}
-
-// checkHealthy says what keeps the store from writing anything, also what frees space.
-func (s *Store) checkHealthy() error {
-	switch {
-	case s.damage.Load() != nil:
-		return ErrReadOnly
-	case s.failed.Load():
-		return ErrClosed
-	}
-	return nil
+func (c *committer) checkPrimary() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.checkRole()
 }
 
 // Writable returns the error that a transaction which adds something would get from Commit, nil if none. It writes nothing.
 func (s *Store) Writable() error {
-	if s.lost.Load() != nil {
+	if s.dirs.lost.Load() != nil {
 		return ErrLost
 	}
-	if s.diskFull.Load() {
+	if s.disk.full.Load() {
 		return ErrDiskFull
 	}
-	if err := s.checkHealthy(); err != nil {
+	if err := s.health.check(); err != nil {
 		return err
 	}
 	if !s.IsSettled(0, Async) {
@@ -140,23 +130,23 @@ func (s *Store) Writable() error {
 }
 
 func (s *Store) commit(tx *Tx) error {
-	if len(tx.records) > MaxTxBytes {
-		return fmt.Errorf("%w: %d bytes, the bound is %d", ErrTooLarge, len(tx.records), MaxTxBytes)
+	if len(tx.entry.records) > MaxTxBytes {
+		return fmt.Errorf("%w: %d bytes, the bound is %d", ErrTooLarge, len(tx.entry.records), MaxTxBytes)
 	}
-	if s.lost.Load() != nil {
+	if s.dirs.lost.Load() != nil {
 		return ErrLost
 	}
-	if s.diskFull.Load() && !(tx.opts.Frees && s.takes(len(tx.records))) {
+	if s.disk.full.Load() && !(tx.opts.Frees && s.disk.reserve(len(tx.entry.records))) {
 		return ErrDiskFull
 	}
-	if err := s.checkHealthy(); err != nil {
+	if err := s.health.check(); err != nil {
 		return err
 	}
 	if !s.IsSettled(0, Async) || s.Gathers(tx.durability) { // else another primary would know nothing of what is written here
 		return ErrPrimaryUnconfirmed
 	}
-	if tx.wake == nil {
-		tx.wake = make(chan bool, 1)
+	if tx.queue.wake == nil {
+		tx.queue.wake = make(chan bool, 1)
 	}
 	if tx.isLarge() && s.admit(tx) {
 		defer s.releaseAdmission(tx)
@@ -167,7 +157,7 @@ func (s *Store) commit(tx *Tx) error {
 		c.mu.Unlock()
 		return err
 	}
-	tx.err, tx.queued = nil, true
+	tx.queue.err, tx.queue.queued = nil, true
 	c.queue = append(c.queue, tx)
 	if !c.busy && !tx.opts.Gathered && !tx.isLarge() {
 		// Connections that could run already do so first: what they have to commit joins the group, where each would have
@@ -176,11 +166,11 @@ func (s *Store) commit(tx *Tx) error {
 		runtime.Gosched()
 		c.mu.Lock()
 	}
-	if c.busy || !tx.queued {
+	if c.busy || !tx.queue.queued {
 		c.mu.Unlock()
 		tx.opts.beforeWait()
-		if lead := <-tx.wake; !lead {
-			return tx.err
+		if lead := <-tx.queue.wake; !lead {
+			return tx.queue.err
 		}
 	} else {
 		c.busy = true
@@ -189,7 +179,7 @@ func (s *Store) commit(tx *Tx) error {
 		c.mu.Unlock()
 	}
 	s.leadGroup(tx)
-	return tx.err
+	return tx.queue.err
 }
 
 // leadGroup commits one group, which contains self, and passes the lead on.
@@ -200,7 +190,7 @@ func (s *Store) leadGroup(self *Tx) {
 	epoch := c.epoch
 	c.mu.Unlock()
 
-	if !s.roomy() {
+	if !s.buffers.hasRoom() {
 		self.opts.beforeWait()
 	}
 	err, began := ErrMaybe, time.Now()
@@ -221,12 +211,12 @@ func (c *committer) finishGroup(self *Tx, group []*Tx, err error, took time.Dura
 	}
 	c.mu.Unlock()
 	if next != nil {
-		next.wake <- true
+		next.queue.wake <- true
 	}
 	for i, tx := range group {
-		tx.err = err
+		tx.queue.err = err
 		if tx != self {
-			tx.wake <- false
+			tx.queue.wake <- false
 		}
 		group[i] = nil
 	}
@@ -241,11 +231,11 @@ func (c *committer) finishGroup(self *Tx, group []*Tx, err error, took time.Dura
 func (c *committer) takeGroup() []*Tx {
 	size, n := 0, 0
 	for _, tx := range c.queue {
-		if n > 0 && (size+len(tx.records) > groupBytes || tx.needsOwnEntry() || c.queue[0].needsOwnEntry()) {
+		if n > 0 && (size+len(tx.entry.records) > groupBytes || tx.entry.standsAlone() || c.queue[0].entry.standsAlone()) {
 			break
 		}
-		size += len(tx.records)
-		tx.queued = false
+		size += len(tx.entry.records)
+		tx.queue.queued = false
 		n++
 	}
 	group := append(c.spare[:0], c.queue[:n]...)
@@ -254,9 +244,6 @@ func (c *committer) takeGroup() []*Tx {
 	return group
 }
 
-// needsOwnEntry says that the run can't share an entry with others.
-func (tx *Tx) needsOwnEntry() bool { return tx.kind != replog.KindData }
-
 // writeGroup makes one entry of the group: in the log first, then in the write buffer.
 func (s *Store) writeGroup(group []*Tx, epoch uint64) (err error) {
 	defer func() {
@@ -264,37 +251,37 @@ func (s *Store) writeGroup(group []*Tx, epoch uint64) (err error) {
 			err = s.fatal(fmt.Errorf("panic in a commit: %v\n%s", r, debug.Stack()))
 		}
 	}()
-	if s.failed.Load() {
+	if s.health.failed.Load() {
 		return ErrClosed
 	}
-	_ = s.awaitRoom(s.ended) // a store that closes takes what is under way
+	_ = s.awaitRoom(s.life.ctx) // a store that closes takes what is under way
 	c := &s.committer
 	e := &c.entry
 	st := s.applied.Load()
 	*e = replog.Entry{
-		Kind: group[0].kind, Subject: group[0].subject, Epoch: epoch, Index: st.Index + 1,
+		Kind: group[0].entry.kind, Subject: group[0].entry.subject, Epoch: epoch, Index: st.Index + 1,
 		CommitIndex: s.log.CommittedOf(st.Index), TimeMS: group[0].clock, Versions: s.versions.Load(), Deltas: c.deltas[:0],
 	}
 	count, size, durable := uint32(0), entryMax, false
 	for _, tx := range group {
 		durable = durable || tx.durability == Durable
-		count += tx.count
-		size += len(tx.records)
+		count += tx.entry.count
+		size += len(tx.entry.records)
 		e.MinRevision = max(e.MinRevision, tx.opts.Revision)
-		e.Deltas = mergeDeltas(e.Deltas, tx.deltas)
+		e.Deltas = mergeDeltas(e.Deltas, tx.entry.deltas)
 	}
 	c.deltas = e.Deltas
-	top := s.holdTop()
+	top := s.buffers.pinActive()
 	defer top.Release()
 	buf := replog.AppendHeader(top.Room(size+deltaMax*len(e.Deltas)), e)
 	at := len(buf)
 	buf = append(buf, make([]byte, batchHeader)...)
 	binary.LittleEndian.PutUint32(buf[at+8:], count)
 	for _, tx := range group {
-		buf = append(buf, tx.records...)
+		buf = append(buf, tx.entry.records...)
 	}
 	e.Payload = buf[at:]
-	if k := s.keeper.Load(); durable && k != nil {
+	if k := s.waiter.current.Load(); durable && k != nil {
 		(*k).Appending(e.Index)
 	}
 	if err := s.log.Append(buf); err != nil {
@@ -317,11 +304,11 @@ func (s *Store) writeGroup(group []*Tx, epoch uint64) (err error) {
 // appendFailed says what an append's error means for the writers.
 func (s *Store) appendFailed(err error) error {
 	if errors.Is(err, replog.ErrFull) {
-		if lost := s.checkPlaces(); lost != nil {
+		if lost := s.checkDirs(); lost != nil {
 			return lost
 		}
 		s.opts.Logger.Error("the log can't be written; refusing writes", "err", err)
-		s.noteFull()
+		s.disk.markFull()
 		return fmt.Errorf("%w: %w", ErrDiskFull, err)
 	}
 	return s.fatal(err)
@@ -329,7 +316,7 @@ func (s *Store) appendFailed(err error) error {
 
 // fatal asks for the end of the process. Until then nothing is committed any more.
 func (s *Store) fatal(err error) error {
-	s.failed.Store(true)
+	s.health.failed.Store(true)
 	s.opts.Fatal(err)
 	return fmt.Errorf("%w: %w", ErrMaybe, err)
 }
@@ -350,111 +337,4 @@ next:
 		sum = append(sum, d)
 	}
 	return sum
-}
-
-// BeginEpoch makes the store a primary's: the first entry of the epoch goes into the log, and Commit
-// is open. The log's end must be the position that the epoch was given for.
-func (s *Store) BeginEpoch(epoch uint64, history string, revision uint64) error {
-	s.applyMu.Lock()
-	defer s.applyMu.Unlock()
-	s.stopping.Add(1)
-	defer s.stopping.Add(-1)
-	s.gate.Lock() // no run that began on a replica goes on
-	defer s.gate.Unlock()
-	c := &s.committer
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.role == Primary {
-		return errors.New("begin epoch: the store is a primary's already")
-	}
-	if s.closed || s.failed.Load() {
-		return ErrClosed
-	}
-	st := s.applied.Load()
-	if last := s.log.State().Last; last != st.Index {
-		return fmt.Errorf("begin epoch: the log ends at entry %d, applied is %d", last, st.Index)
-	}
-	if epoch <= st.Epoch {
-		return fmt.Errorf("begin epoch: epoch %d is not above %d", epoch, st.Epoch)
-	}
-	if err := s.log.Lead(); err != nil {
-		return s.appendFailed(err)
-	}
-	e := &replog.Entry{
-		Kind: replog.KindEpoch, Epoch: epoch, Index: st.Index + 1, CommitIndex: s.log.CommittedOf(st.Index),
-		MinRevision: revision, TimeMS: s.opts.Now().UnixMilli(), Versions: s.versions.Load(), Note: []byte(history),
-	}
-	rec := replog.AppendHeader(nil, e)
-	if err := new(replog.Entry).Decode(rec[replog.RecordHeader:]); err != nil {
-		return fmt.Errorf("begin epoch: %w", err)
-	}
-	if err := s.log.Append(rec); err != nil {
-		return s.appendFailed(err)
-	}
-	if err := s.log.Sync(); err != nil {
-		return s.fatal(err)
-	}
-	if err := s.apply(e, nil, nil); err != nil {
-		return s.fatal(err)
-	}
-	s.beginLeading(st.Index)
-	c.epoch = epoch
-	c.setRole(Primary)
-	return nil
-}
-
-// Resume makes the store a primary's again in the epoch of its log's end: after a planned promotion
-// was given up, or after a restart of the process on the same boot.
-func (s *Store) Resume() {
-	s.applyMu.Lock()
-	defer s.applyMu.Unlock()
-	s.stopping.Add(1)
-	defer s.stopping.Add(-1)
-	s.gate.Lock()
-	defer s.gate.Unlock()
-	c := &s.committer
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	st := s.applied.Load()
-	s.beginLeading(st.Index)
-	c.epoch = st.Epoch
-	c.setRole(Primary)
-}
-
-// Stop ends acknowledging writes: for good as a replica, or until Resume as Quiesced. When it returns,
-// no write is under way, and the log's end is final.
-func (s *Store) Stop(to Role) {
-	s.stopping.Add(1)
-	defer s.stopping.Add(-1)
-	s.gate.Lock()
-	defer s.gate.Unlock()
-	c := &s.committer
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.setRole(to)
-	for c.busy {
-		c.idle.Wait()
-	}
-}
-
-// Awaited reports whether everybody waits for the runs that are under way: the store's role changes, or it closes. A run that can be given up
-// should be.
-func (s *Store) Awaited() bool { return s.stopping.Load() > 0 || s.closing.Load() }
-
-// Role returns what the store's node may do.
-func (s *Store) Role() Role {
-	s.committer.mu.Lock()
-	defer s.committer.mu.Unlock()
-	return s.committer.role
-}
-
-// Duty returns what the store's node may do, and what is closed once that is something else.
-func (s *Store) Duty() (Role, <-chan struct{}) {
-	c := &s.committer
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.roleChanged == nil {
-		c.roleChanged = make(chan struct{})
-	}
-	return c.role, c.roleChanged
 }

@@ -20,25 +20,25 @@ const (
 // on all the same. If pace reports that the run has the place of large runs, the caller calls paced when the run is committed.
 func (s *Store) admit(tx *Tx) (taken bool) {
 	tx.yield()
-	tx.heldUp = 0 // a run that is refused has held up nobody
+	tx.queue.blockedOthers = 0 // a run that is refused has held up nobody
 	select {
-	case s.pacing <- struct{}{}:
-		if taken = true; !s.backlogged(len(tx.records)) {
+	case s.committer.admission <- struct{}{}:
+		if taken = true; !s.backlogged(len(tx.entry.records)) {
 			return true
 		}
 	default:
 	}
 	tx.opts.beforeWait()
 	until := time.Now().Add(admissionWaitMax)
-	if !tx.patience.IsZero() && tx.patience.Before(until) {
-		until = tx.patience
+	if !tx.queue.deadline.IsZero() && tx.queue.deadline.Before(until) {
+		until = tx.queue.deadline
 	}
 	tick := time.NewTicker(admissionPoll)
 	defer tick.Stop()
-	late := func() bool { return s.stopping.Load() > 0 || s.ended.Err() != nil || !time.Now().Before(until) }
+	late := func() bool { return s.life.stopping.Load() > 0 || s.life.ctx.Err() != nil || !time.Now().Before(until) }
 	for !taken {
 		select {
-		case s.pacing <- struct{}{}:
+		case s.committer.admission <- struct{}{}:
 			taken = true
 		case <-tick.C:
 			if late() {
@@ -46,7 +46,7 @@ func (s *Store) admit(tx *Tx) (taken bool) {
 			}
 		}
 	}
-	for s.backlogged(len(tx.records)) && !late() {
+	for s.backlogged(len(tx.entry.records)) && !late() {
 		<-tick.C
 	}
 	return true
@@ -54,10 +54,10 @@ func (s *Store) admit(tx *Tx) (taken bool) {
 
 // releaseAdmission gives the place of large runs to the next one, after a rest if others have waited.
 func (s *Store) releaseAdmission(tx *Tx) {
-	if tx.heldUp > 0 {
-		time.AfterFunc(min(cooldownFactor*tx.heldUp, admissionWaitMax), func() { <-s.pacing })
+	if tx.queue.blockedOthers > 0 {
+		time.AfterFunc(min(cooldownFactor*tx.queue.blockedOthers, admissionWaitMax), func() { <-s.committer.admission })
 	} else {
-		<-s.pacing
+		<-s.committer.admission
 	}
 	tx.yield()
 }
@@ -65,22 +65,24 @@ func (s *Store) releaseAdmission(tx *Tx) {
 // yield lets others have the processor before and after the commit of a large run. A run that is large only since many clients share it keeps the
 // processor: the next turn of its loop would begin beside it, and wait for its locks.
 func (tx *Tx) yield() {
-	if !tx.opts.Gathered || len(tx.records) >= heavyBytes {
+	if !tx.opts.Gathered || len(tx.entry.records) >= heavyBytes {
 		tx.opts.beforeWait()
 		tx.store.opts.Yield()
 	}
 }
 
 // isLarge says that a run is large, or a step of one.
-func (tx *Tx) isLarge() bool { return len(tx.records) >= largeBytes || !tx.patience.IsZero() }
+func (tx *Tx) isLarge() bool {
+	return len(tx.entry.records) >= largeBytes || !tx.queue.deadline.IsZero()
+}
 
 // recordBlocking notes for the large runs of a group whether another namespace has waited for its end. The mutex is held.
 func (c *committer) recordBlocking(group []*Tx, took time.Duration) {
 	for _, tx := range group {
-		tx.heldUp = 0
+		tx.queue.blockedOthers = 0
 		another := func(other *Tx) bool { return other.ns != tx.ns }
 		if tx.isLarge() && (slices.ContainsFunc(c.queue, another) || slices.ContainsFunc(group, another)) {
-			tx.heldUp = took
+			tx.queue.blockedOthers = took
 		}
 	}
 }
@@ -91,11 +93,11 @@ func (s *Store) backlogged(bytes int) bool {
 		s.syncSoon()
 		return true
 	}
-	return !s.room(bytes)
+	return !s.fitsInBuffer(bytes)
 }
 
-// room reports whether the write buffer takes so many bytes without a wait for Pebble.
-func (s *Store) room(bytes int) bool {
-	l := *s.layers.Load()
+// fitsInBuffer reports whether the write buffer takes so many bytes without a wait for Pebble.
+func (s *Store) fitsInBuffer(bytes int) bool {
+	l := s.buffers.load()
 	return len(l) <= sealedMax || len(l) == 1+sealedMax && l[0].Size()+bytes < s.opts.WriteBufferBytes
 }

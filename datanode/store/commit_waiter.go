@@ -18,23 +18,31 @@ type CommitWaiter interface {
 	Keep(index uint64, d Durability) error
 }
 
+// commitWaiters holds the CommitWaiter of the replication group.
+type commitWaiters struct {
+	current atomic.Pointer[CommitWaiter] // Nil if replies don't wait for a group.
+	next    atomic.Pointer[CommitWaiter] // Replaces current when the store becomes a primary.
+	// inherited is the last entry at the time the store became a primary, or 0 if that entry was already committed.
+	inherited atomic.Uint64
+}
+
 // KeptBy gives a store its group's word.
-func (s *Store) KeptBy(k CommitWaiter) { s.keeper.Store(&k) }
+func (s *Store) KeptBy(k CommitWaiter) { s.waiter.current.Store(&k) }
 
 // KeptNextBy gives the group's word on what the store does as a primary: from the next BeginEpoch or Resume on. These wait for the runs that are under way,
 // which were let in by a replica. If such runs waited for the word on a primary, each would wait for the other.
-func (s *Store) KeptNextBy(k CommitWaiter) { s.next.Store(&k) }
+func (s *Store) KeptNextBy(k CommitWaiter) { s.waiter.next.Store(&k) }
 
 // beginLeading begins the store's time as a primary, which has inherited the entries up to an index. No run is under way. Until the group has said that it keeps all of
 // these, whoever reads in a namespace whose writes outlive the primary waits for that: nobody knows which rows the last entries have changed.
 func (s *Store) beginLeading(inherited uint64) {
-	if k := s.next.Swap(nil); k != nil {
-		s.keeper.Store(k)
+	if k := s.waiter.next.Swap(nil); k != nil {
+		s.waiter.current.Store(k)
 	}
 	if s.log.Committed() >= inherited {
 		inherited = 0
 	}
-	s.inherited.Store(inherited)
+	s.waiter.inherited.Store(inherited)
 }
 
 // IsSettled reports whether Settled would return at once.
@@ -43,7 +51,7 @@ func (s *Store) IsSettled(index uint64, d Durability) bool {
 	if index != 0 && (level == Local || level == Durable) && s.log.State().SyncedIndex < index {
 		return false
 	}
-	k := s.keeper.Load()
+	k := s.waiter.current.Load()
 	if k == nil {
 		return true
 	}
@@ -55,21 +63,21 @@ func (s *Store) IsSettled(index uint64, d Durability) bool {
 
 // Takes reports whether a write of a durability is worth executing on a primary, now or in a moment.
 func (s *Store) Takes(d Durability) bool {
-	now, soon := s.quorumReachable(d)
+	now, soon := s.waiter.quorumReachable(d)
 	return now || soon
 }
 
 // Gathers reports whether a primary has yet to hear of members that a write of a durability needs. Commit returns ErrPrimaryUnconfirmed then.
 func (s *Store) Gathers(d Durability) bool {
-	now, soon := s.quorumReachable(d)
+	now, soon := s.waiter.quorumReachable(d)
 	return soon && !now
 }
 
-func (s *Store) quorumReachable(d Durability) (now, soon bool) {
+func (w *commitWaiters) quorumReachable(d Durability) (now, soon bool) {
 	if d < Replicated {
 		return true, true
 	}
-	k := s.keeper.Load()
+	k := w.current.Load()
 	if k == nil {
 		return false, false
 	}
@@ -115,7 +123,7 @@ func (tx *Tx) readDependency() uint64 {
 		return 0
 	}
 	n := tx.ns
-	seen := max(n.durabilityRaisedAt.Load(), n.lastExclusiveWrite, n.store.inherited.Load())
+	seen := max(n.durabilityRaisedAt.Load(), n.lastExclusiveWrite, n.store.waiter.inherited.Load())
 	if tx.opts.Exclusive || tx.opts.Walks {
 		return max(seen, n.lastWrite.Load())
 	}

@@ -5,11 +5,31 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"sync"
+	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2"
 )
+
+// health records the failures after which the store rejects writes for good.
+type health struct {
+	damage      atomic.Pointer[error] // The first corruption that was found.
+	loggedFiles sync.Map              // Paths of the damaged files that were logged.
+	failed      atomic.Bool           // Options.Fatal was called.
+}
+
+// check says what keeps the store from writing anything, also what frees space.
+func (h *health) check() error {
+	switch {
+	case h.damage.Load() != nil:
+		return ErrReadOnly
+	case h.failed.Load():
+		return ErrClosed
+	}
+	return nil
+}
 
 // Damage is the panic value of a read that failed inside a run. The executor recovers it.
 type Damage struct{ Err error }
@@ -38,7 +58,7 @@ func isDamage(err error) bool {
 // in-sync set of this version is the primary alone: what it holds may be the only copy, and a write may rest
 // on a read of what is damaged. Reads of everything else go on, and so does a replica's applier.
 func (s *Store) NoteDamage(err error) {
-	if !isDamage(err) || s.checkPlaces() != nil || !s.damage.CompareAndSwap(nil, &err) {
+	if !isDamage(err) || s.checkDirs() != nil || !s.health.damage.CompareAndSwap(nil, &err) {
 		return
 	}
 	s.opts.Logger.Error("damage was found: this store takes no writes any more; `atoll debug verify` tells what is hit", "err", err.Error())
@@ -47,13 +67,13 @@ func (s *Store) NoteDamage(err error) {
 // LogUnreadable is told that the log's entry index can't be read. Where the rows have all of it, that part of the log is dropped, and replicas
 // that need it take a full sync; else the store is damaged. What fails on the way is done when the next reader comes to that place.
 func (s *Store) LogUnreadable(ctx context.Context, index uint64, why error) {
-	if errors.Is(why, replog.ErrGone) || errors.Is(why, replog.ErrClosed) || !s.use() {
+	if errors.Is(why, replog.ErrGone) || errors.Is(why, replog.ErrClosed) || !s.life.addUser() {
 		return
 	}
-	defer s.using.Done()
+	defer s.life.users.Done()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	defer context.AfterFunc(s.ended, cancel)()
+	defer context.AfterFunc(s.life.ctx, cancel)()
 	floor, err := s.Flush(ctx)
 	if err != nil {
 		return
@@ -70,7 +90,7 @@ func (s *Store) LogUnreadable(ctx context.Context, index uint64, why error) {
 
 // Damaged returns the first damage that was found since the store was opened, or nil.
 func (s *Store) Damaged() error {
-	if err := s.damage.Load(); err != nil {
+	if err := s.health.damage.Load(); err != nil {
 		return *err
 	}
 	return nil
@@ -78,7 +98,7 @@ func (s *Store) Damaged() error {
 
 // corrupted is Pebble's word of a damaged file, from a read or a compaction.
 func (s *Store) corrupted(i pebble.DataCorruptionInfo) {
-	if _, said := s.harmed.LoadOrStore(i.Path, nil); !said {
+	if _, said := s.health.loggedFiles.LoadOrStore(i.Path, nil); !said {
 		args := []any{"file", i.Path, "err", i.Details.Error()} // its long form is a stack trace
 		if from, _, ok := decodeNumber(i.Bounds.Start); ok {
 			args = append(args, "from_namespace_id", from)

@@ -46,12 +46,12 @@ func (r *replayCanceler) noteError(err error) {
 // those entries durably.
 func (s *Store) trimLogBeforeReplay() error {
 	u, err := s.opts.FS.GetDiskUsage(s.opts.Dir)
-	if err != nil || s.offline || s.log == nil || u.AvailBytes >= lowSpaceFactor*s.opts.ReserveBytes {
+	if err != nil || s.lsm.offline || s.log == nil || u.AvailBytes >= lowSpaceFactor*s.opts.ReserveBytes {
 		return nil
 	}
 	s.log.SetFree(u.AvailBytes, true)
 	if s.recordManifestSync() != nil { // without room for the note, a break of the MANIFEST would need them
 		return nil
 	}
-	return s.log.Retire(s.position.Load().Index)
+	return s.log.Retire(s.flusher.position.Load().Index)
 }

@@ -12,7 +12,7 @@ import (
 // reclaimQueue is what was removed and takes space on the disk yet, and which namespaces are gone for good.
 type reclaimQueue struct {
 	bytes atomic.Int64 // of rows that the newest write buffer has removed, about
-	wake  chan struct{}
+	wake  signal
 
 	mu     sync.Mutex
 	ranges []*removal
@@ -53,10 +53,7 @@ func (d *reclaimQueue) add(r *removal) {
 func (s *Store) notePurged(id uint64) {
 	prefix := namespacePrefix(id)
 	s.removed.add(&removal{span: span{prefix, prefixEnd(prefix)}, purged: id})
-	select {
-	case s.removed.wake <- struct{}{}:
-	default:
-	}
+	s.removed.wake.notify()
 }
 
 // reclaimLoop gives the space of removed rows back. They are hidden already, and a crash keeps that, so this may come late. It also has stairs
@@ -110,7 +107,7 @@ func (s *Store) reclaim(ctx context.Context) error {
 			return err
 		}
 	}
-	known := s.position.Load().Index
+	known := s.flusher.position.Load().Index
 	ranges = slices.DeleteFunc(ranges, func(r *removal) bool { return r.index > known })
 	for _, r := range ranges {
 		if err := s.compactEdges(ctx, r); err != nil {
@@ -135,7 +132,7 @@ func (s *Store) worthFlush(ranges []*removal) (worth bool, err error) {
 		s.removed.bytes.Add(int64(size))
 	}
 	share := flushShare
-	if s.scarce.Load() {
+	if s.disk.low.Load() {
 		share = scarceShare
 	}
 	return worth || s.removed.bytes.Load() >= int64(s.opts.WriteBufferBytes/share), nil
@@ -176,7 +173,7 @@ func (s *Store) compactEmptied(ctx context.Context) error {
 	var list []*keyspace
 	s.namespaces.Range(func(_, n any) bool {
 		for _, ks := range n.(*Namespace).keyspaces() {
-			if left, gone := ks.bytes.Load(), ks.removed.Load(); gone >= max(least, left) && uint64(left) < s.free.Load()/2 {
+			if left, gone := ks.bytes.Load(), ks.removed.Load(); gone >= max(least, left) && uint64(left) < s.disk.free.Load()/2 {
 				list = append(list, ks)
 			}
 		}

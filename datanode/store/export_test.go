@@ -27,14 +27,14 @@ func L0Full(m *pebble.Metrics) bool { return l0Full(m) }
 
 // CompactL0Chain is compactL0Chain on a disk with so many bytes free.
 func (s *Store) CompactL0Chain(ctx context.Context, free uint64) error {
-	s.free.Store(free)
+	s.disk.free.Store(free)
 	return s.compactL0Chain(ctx)
 }
 
 // EndWorkers leaves the store as it is during a replay: nothing happens behind.
 func (s *Store) EndWorkers() {
-	s.stop()
-	s.worker.Wait()
+	s.life.cancel()
+	s.life.workers.Wait()
 }
 
 // Free is free.
@@ -290,8 +290,8 @@ func (s *Store) Compact(ctx context.Context) error {
 
 // WithoutSweeper runs f while the store's sweeper doesn't.
 func (s *Store) WithoutSweeper(f func() error) error {
-	s.sweepMu.Lock()
-	defer s.sweepMu.Unlock()
+	s.sweeper.mu.Lock()
+	defer s.sweeper.mu.Unlock()
 	return f()
 }
 
@@ -325,19 +325,19 @@ func (s *Store) RetireLog() error { return s.retireLog() }
 
 // BlockFlushes keeps rows from being handed over until release is called.
 func (s *Store) BlockFlushes() (release func()) {
-	s.handover <- struct{}{}
-	return func() { <-s.handover }
+	s.flusher.sem <- struct{}{}
+	return func() { <-s.flusher.sem }
 }
 
 // Newest says of the write buffer that takes what is applied now whether it is in memory.
 func (s *Store) Newest() (held func() bool) {
-	p := weak.Make((*s.layers.Load())[0].Buffer)
+	p := weak.Make(s.buffers.load()[0].Buffer)
 	return func() bool { return p.Value() != nil }
 }
 
 // NewestReleased says of the write buffer that takes what is applied now whether its last holder has released it.
 func (s *Store) NewestReleased() (released func() bool) {
-	top := (*s.layers.Load())[0]
+	top := s.buffers.load()[0]
 	return func() bool {
 		held := top.Hold()
 		if held {
@@ -351,10 +351,10 @@ func (s *Store) NewestReleased() (released func() bool) {
 func (s *Store) Seal() { s.seal() }
 
 // Durable is the position that retireLoop has last had noted.
-func (s *Store) Durable() uint64 { return s.durable.Load() }
+func (s *Store) Durable() uint64 { return s.retention.safeIndex.Load() }
 
 // WritesScanned is how many rows of its own the walks of a run have looked at.
-func (tx *Tx) WritesScanned() int { return tx.sought }
+func (tx *Tx) WritesScanned() int { return tx.reader.writesScanned }
 
 // TombstoneSpanBytes is the memory that is counted for what walks have found to be gone, and what it takes.
 func (s *Store) TombstoneSpanBytes() (counted, held int64) {
@@ -368,12 +368,12 @@ func (s *Store) TombstoneSpanBytes() (counted, held int64) {
 
 // BlockAdmission has large runs wait for their place until release is called.
 func (s *Store) BlockAdmission() (release func()) {
-	s.pacing <- struct{}{}
-	return func() { <-s.pacing }
+	s.committer.admission <- struct{}{}
+	return func() { <-s.committer.admission }
 }
 
 // Skipped is how many removed rows the walks of a run have met, about.
-func (tx *Tx) Skipped() int { return tx.passed }
+func (tx *Tx) Skipped() int { return tx.reader.skipped }
 
 // DeadCollections returns how many collections of a database wait for the sweeper, and where it begins to look for them.
 func (s *Store) DeadCollections(ns uint64, db int) (left int64, start string) {

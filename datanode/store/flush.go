@@ -2,14 +2,13 @@ package store
 
 import (
 	"context"
-	"encoding/binary"
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
-	"github.com/cockroachdb/pebble/v2"
 )
 
 const (
@@ -19,29 +18,38 @@ const (
 	diskFullRetryDelay = 100 * time.Millisecond
 )
 
+// flusher is the state of flushing, which writes sealed write buffers to Pebble as sstables.
+type flusher struct {
+	wake signal        // A write buffer was sealed.
+	done signal        // A write buffer was flushed.
+	sem  chan struct{} // Held during a flush: see lock.
+
+	position      atomic.Pointer[Applied]     // The last entry that was flushed.
+	frozen        atomic.Pointer[FreezePoint] // If set, no newer entry is flushed.
+	sealedIndex   uint64                      // The last entry that is sealed or flushed. Guarded by applyState.mu.
+	tablesWritten int                         // Numbers the temporary sstables. Guarded by sem.
+}
+
 // seal begins a new write buffer, between two entries. The old one goes to Pebble behind.
 func (s *Store) seal() {
-	s.applying.Lock()
-	defer s.applying.Unlock()
+	s.applier.mu.Lock()
+	defer s.applier.mu.Unlock()
 	s.sealLocked()
 }
 
 // sealLocked is seal for who applies entries.
 func (s *Store) sealLocked() {
-	l := *s.layers.Load()
+	l := s.buffers.load()
 	st := s.applied.Load()
-	if st.Index == s.sealed {
+	if st.Index == s.flusher.sealedIndex {
 		return
 	}
-	s.sealed = st.Index
-	l[0].position, l[0].at = s.positionBatch(st), st
+	s.flusher.sealedIndex = st.Index
+	l[0].position, l[0].at = s.applier.positionBatch(st), st
 	s.removed.bytes.Store(0)
-	next := append(layers{{Buffer: s.memory.New(l[0].Len())}}, l...)
-	s.layers.Store(&next)
-	select {
-	case s.handing <- struct{}{}:
-	default:
-	}
+	next := append(layers{{Buffer: s.buffers.memory.New(l[0].Len())}}, l...)
+	s.buffers.list.Store(&next)
+	s.flusher.wake.notify()
 }
 
 // flushLoop gives sealed write buffers to Pebble.
@@ -50,9 +58,9 @@ func (s *Store) flushLoop(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-s.handing:
+		case <-s.flusher.wake:
 		}
-		if err := s.flushSealed(ctx); err != nil && ctx.Err() == nil && !s.failed.Load() {
+		if err := s.flushSealed(ctx); err != nil && ctx.Err() == nil && !s.health.failed.Load() {
 			_ = s.fatal(err)
 		}
 	}
@@ -75,38 +83,35 @@ func (s *Store) flushSealed(ctx context.Context) error {
 
 // flushUntilFrozen is flushSealed up to the moment that is held, which it returns if there is more.
 func (s *Store) flushUntilFrozen(ctx context.Context) (*FreezePoint, error) {
-	if err := s.takePebble(ctx); err != nil {
+	if err := s.flusher.lock(ctx); err != nil {
 		return nil, fmt.Errorf("hand rows over: %w", err)
 	}
-	defer s.leavePebble()
+	defer s.flusher.unlock()
 	for {
-		l := *s.layers.Load()
+		l := s.buffers.load()
 		if len(l) == 1 {
 			return nil, nil
 		}
 		// After the list: a moment that begins later has all that the list has sealed.
-		if m := s.frozen.Load(); m != nil && l[len(l)-1].at.Index > m.At.Index {
+		if m := s.flusher.frozen.Load(); m != nil && l[len(l)-1].at.Index > m.At.Index {
 			return m, nil
 		}
 		if err := s.flushBuffer(ctx, l[len(l)-1]); err != nil {
 			return nil, fmt.Errorf("hand rows over: %w", err)
 		}
-		s.position.Store(l[len(l)-1].at)
+		s.flusher.position.Store(l[len(l)-1].at)
 		s.dropOldestBuffer()
 	}
 }
 
 // dropOldestBuffer drops the oldest write buffer, which Pebble has.
 func (s *Store) dropOldestBuffer() {
-	s.applying.Lock() // seal changes the list too
-	l := *s.layers.Load()
-	s.layers.Store(new(slices.Clone(l[:len(l)-1])))
-	s.applying.Unlock()
+	s.applier.mu.Lock() // seal changes the list too
+	l := s.buffers.load()
+	s.buffers.list.Store(new(slices.Clone(l[:len(l)-1])))
+	s.applier.mu.Unlock()
 	l[len(l)-1].Release()
-	select {
-	case s.handed <- struct{}{}:
-	default:
-	}
+	s.flusher.done.notify()
 }
 
 // flushBuffer makes a buffer's rows and its position Pebble's, durably and in one step. Where the disk is full or fails, it tries on until the context ends.
@@ -125,7 +130,7 @@ func (s *Store) flushBuffer(ctx context.Context, l *layer) error {
 			return err
 		}
 		err := s.ingest(ctx, l.Buffer, again)
-		if err == nil || s.failed.Load() {
+		if err == nil || s.health.failed.Load() {
 			return err
 		}
 		if ctx.Err() != nil { // that is why there is no other attempt, whatever this one has met
@@ -134,7 +139,7 @@ func (s *Store) flushBuffer(ctx context.Context, l *layer) error {
 		if s.backgroundError(err); !again { // the second attempt is of another kind
 			continue
 		}
-		if err := s.files.wait(ctx); err != nil {
+		if err := s.lsm.fs.wait(ctx); err != nil {
 			return err
 		}
 	}
@@ -155,21 +160,21 @@ func (s *Store) recordFlushIndex(ctx context.Context, index uint64) error {
 	}
 }
 
-// takePebble is called before write buffers are given to Pebble, by one at a time.
-func (s *Store) takePebble(ctx context.Context) error {
+// lock is called before write buffers are given to Pebble, by one at a time.
+func (f *flusher) lock(ctx context.Context) error {
 	select {
-	case s.handover <- struct{}{}:
+	case f.sem <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (s *Store) leavePebble() { <-s.handover }
+func (f *flusher) unlock() { <-f.sem }
 
 // awaitL0Room returns when level 0 has room: Pebble takes tables however far its compactions are behind. Offline nothing compacts.
 func (s *Store) awaitL0Room(ctx context.Context) error {
-	for !s.offline && l0Full(s.db.Metrics()) {
+	for !s.lsm.offline && l0Full(s.db.Metrics()) {
 		// Pebble looks for a compaction when a snapshot ends. Nothing else would make it look once the pause is over that follows a failed one.
 		if err := s.db.NewSnapshot().Close(); err != nil {
 			return err
@@ -181,27 +186,6 @@ func (s *Store) awaitL0Room(ctx context.Context) error {
 		}
 	}
 	return nil
-}
-
-// positionBatch makes a batch of the position and of the counters that have changed since the last one, between two entries:
-// whatever Pebble holds after a crash, the two agree.
-func (s *Store) positionBatch(st *Applied) []byte {
-	b := make([]byte, batchHeader)
-	count := uint32(1)
-	for _, ks := range s.changed {
-		ks.dirty = false
-		count++
-		key := systemRow(sysCounters, ks.ns.id, ks.number)
-		if row := ks.encodeCounters(); row == nil || ks.ns.purgedNow() {
-			b = appendDelete(b, key)
-		} else {
-			b = appendRecord(b, byte(pebble.InternalKeyKindSet), key, row)
-		}
-	}
-	s.changed = s.changed[:0]
-	b = appendRecord(b, byte(pebble.InternalKeyKindSet), systemRow(sysPosition), encodePosition(st))
-	binary.LittleEndian.PutUint32(b[8:], count)
-	return b
 }
 
 // flushAll has Pebble hold everything that is applied now, durably. It seals a buffer only when no other is on its way: writers would
@@ -217,29 +201,17 @@ func (s *Store) flushAll(ctx context.Context) error {
 // awaitRoom returns once the write buffer takes an entry. On a replica its caller holds no gate, since readers must not wait
 // with it.
 func (s *Store) awaitRoom(ctx context.Context) error {
-	if s.ended == nil {
+	if s.life.ctx == nil {
 		return s.flushSealed(ctx) // replaying at open: nobody else does it
 	}
-	for !s.roomy() {
+	for !s.buffers.hasRoom() {
 		select {
-		case <-s.handed:
+		case <-s.flusher.done:
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-s.ended.Done():
+		case <-s.life.ctx.Done():
 			return ErrClosed
 		}
 	}
 	return nil
-}
-
-// roomy reports whether the write buffer takes an entry now.
-func (s *Store) roomy() bool { return len(*s.layers.Load()) <= 1+sealedMax }
-
-// holdTop returns the write buffer that takes entries now. The caller releases it.
-func (s *Store) holdTop() *layer {
-	for {
-		if top := (*s.layers.Load())[0]; top.Hold() {
-			return top
-		}
-	}
 }

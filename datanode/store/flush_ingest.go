@@ -116,16 +116,16 @@ func isNewTable(path string) bool { return strings.HasSuffix(path, newTableSuffi
 
 // openTable makes the next file.
 func (t *tableWriter) openTable() error {
-	fs := t.s.files
-	t.s.written++
-	path := fs.PathJoin(fs.dir, fmt.Sprintf("temporary.%06d%s", t.s.written, newTableSuffix))
+	fs := t.s.lsm.fs
+	t.s.flusher.tablesWritten++
+	path := fs.PathJoin(fs.dir, fmt.Sprintf("temporary.%06d%s", t.s.flusher.tablesWritten, newTableSuffix))
 	f, err := fs.wrap(fs.FS.Create(path, vfs.WriteCategoryUnspecified)) // without the pause that is for Pebble's retries
 	if err != nil {
 		return err
 	}
 	t.paths = append(t.paths, path)
 	f = vfs.NewSyncingFile(f, vfs.SyncingFileOptions{BytesPerSync: writeBackBytes})
-	t.current = sstable.NewWriter(objstorageprovider.NewFileWritable(f), t.s.tableOptions)
+	t.current = sstable.NewWriter(objstorageprovider.NewFileWritable(f), t.s.lsm.tableOptions)
 	return nil
 }
 
@@ -155,7 +155,7 @@ func (t *tableWriter) discard() {
 		_ = t.current.Close() // fails as a rule, for the reason that is known
 	}
 	for _, path := range t.paths {
-		err = errors.Join(err, t.s.files.Remove(path))
+		err = errors.Join(err, t.s.lsm.fs.Remove(path))
 	}
 	if err != nil {
 		t.s.opts.Logger.Debug("remove tables that Pebble hasn't taken; they go at the next start", "err", err)

@@ -26,7 +26,7 @@ type keyFilter struct {
 	limit       int64                      // bytes
 	rowsMin     int64                      // rows that a filter has room for
 	lastMembers int64                      // members at the last scan; only the builder uses it
-	full        chan struct{}              // whole has no more room
+	full        signal                     // whole has no more room
 }
 
 // filterBits is a split block Bloom filter: each row sets one bit in each of the eight words of one block, so
@@ -124,10 +124,7 @@ func (f *keyFilter) add(hash uint64, member bool) {
 		return
 	}
 	if whole.add(hash); whole.rows.Load() > whole.capacity {
-		select {
-		case f.full <- struct{}{}:
-		default:
-		}
+		f.full.notify()
 	}
 }
 

@@ -84,7 +84,7 @@ func (n *Namespace) observeDropped(number uint64, value []byte, set bool) {
 		ks.detached.Store(nil)
 		ks.dropped.Store(true)
 		ks.scheduleSweep(0)
-		n.store.sweepSoon()
+		n.store.sweeper.trigger()
 		return
 	}
 	storeMax(&n.lastFlushID, a.flushID)
@@ -222,7 +222,7 @@ func (s *Store) detachedBytes() (bytes int64) {
 func (ks *keyspace) endGrace() {
 	ks.detachedUntilMS.Store(0)
 	ks.scheduleSweep(0)
-	ks.ns.store.sweepSoon()
+	ks.ns.store.sweeper.trigger()
 }
 
 // earlyExpiry is flushed data whose grace was ended for want of room, and which takes some yet.
@@ -234,8 +234,8 @@ type earlyExpiry struct {
 // expireDetachedForSpace ends the graces of flushed data, oldest first, until that gives back what the disk lacks. Pebble needs a while for that.
 func (s *Store) expireDetachedForSpace(lacking int64) {
 	now := s.opts.Now().UnixMilli()
-	if now-s.given.at.Load() > sweepRetryDelay.Milliseconds() {
-		s.given.bytes.Store(0)
+	if now-s.disk.earlyExpiry.at.Load() > sweepRetryDelay.Milliseconds() {
+		s.disk.earlyExpiry.bytes.Store(0)
 	}
 	var list []*keyspace
 	s.namespaces.Range(func(_, v any) bool {
@@ -244,15 +244,15 @@ func (s *Store) expireDetachedForSpace(lacking int64) {
 	})
 	slices.SortFunc(list, byAge)
 	for _, ks := range list {
-		if s.given.bytes.Load() >= lacking {
+		if s.disk.earlyExpiry.bytes.Load() >= lacking {
 			return
 		}
 		size, a := ks.bytes.Load(), ks.detached.Load()
 		if a == nil { // adopted or dropped since it was listed
 			continue
 		}
-		s.given.bytes.Add(size)
-		s.given.at.Store(now)
+		s.disk.earlyExpiry.bytes.Add(size)
+		s.disk.earlyExpiry.at.Store(now)
 		ks.endGrace()
 		s.opts.Logger.Warn("the disk is short of room: what was flushed is deleted before its grace is over", "namespace_id", ks.ns.id,
 			"database", a.db, "flushed_at", time.UnixMilli(a.since).UTC(), "bytes", size)

@@ -43,8 +43,8 @@ func (g *Stage) Add(db int, row, value []byte) error {
 		return err
 	}
 	g.tx.key = append(append(g.tx.key[:0], ks.prefix...), row...)
-	g.tx.records = appendRecord(g.tx.records, byte(pebble.InternalKeyKindSet), g.tx.key, value)
-	if g.tx.count++; len(g.tx.records) < g.ns.store.spillStepBytes() {
+	g.tx.entry.records = appendRecord(g.tx.entry.records, byte(pebble.InternalKeyKindSet), g.tx.key, value)
+	if g.tx.entry.count++; len(g.tx.entry.records) < g.ns.store.spillStepBytes() {
 		return nil
 	}
 	return g.Flush()
@@ -72,7 +72,7 @@ func (g *Stage) count(ks *keyspace, k rowKey, value []byte) error {
 // Flush commits what was added.
 func (g *Stage) Flush() error {
 	s := g.ns.store
-	if g.tx.count == 0 {
+	if g.tx.entry.count == 0 {
 		return nil
 	}
 	in := s.Enter()
@@ -98,15 +98,15 @@ func (g *Stage) Flush() error {
 		for db, ks := range g.spaces {
 			if ks != nil {
 				a := detachment{db: db, since: now}
-				g.tx.records = appendRecord(g.tx.records, byte(pebble.InternalKeyKindSet), systemRow(sysDropped, g.ns.id, ks.number), a.encode(g.until))
-				g.tx.count++
+				g.tx.entry.records = appendRecord(g.tx.entry.records, byte(pebble.InternalKeyKindSet), systemRow(sysDropped, g.ns.id, ks.number), a.encode(g.until))
+				g.tx.entry.count++
 			}
 		}
 	}
 	step := run.beginSpillStep()
-	step.records, g.tx.records = g.tx.records, step.records[:0]
-	step.deltas, g.tx.deltas = g.tx.deltas, step.deltas[:0]
-	step.count, g.tx.count = g.tx.count, 0
+	step.entry.records, g.tx.entry.records = g.tx.entry.records, step.entry.records[:0]
+	step.entry.deltas, g.tx.entry.deltas = g.tx.entry.deltas, step.entry.deltas[:0]
+	step.entry.count, g.tx.entry.count = g.tx.entry.count, 0
 	return s.commit(step)
 }
 

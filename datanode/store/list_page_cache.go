@@ -122,8 +122,8 @@ func (s *Store) dropPages(rows []cachedRow) {
 		if !rows[i].element || samePage(key, last) {
 			continue
 		}
-		last, s.pageKey = key, appendPageKey(s.pageKey[:0], key)
-		s.rowCache.Drop(s.rowCache.ID(xxhash.Sum64(s.pageKey), s.pageKey))
+		last, s.applier.pageKey = key, appendPageKey(s.applier.pageKey[:0], key)
+		s.rowCache.Drop(s.rowCache.ID(xxhash.Sum64(s.applier.pageKey), s.applier.pageKey))
 	}
 }
 

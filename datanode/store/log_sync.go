@@ -21,7 +21,7 @@ func (s *Store) syncLoop(ctx context.Context) {
 			return
 		case <-space.C:
 			s.checkSpace()
-		case <-s.unsynced:
+		case <-s.syncWake:
 			if !s.syncLog() {
 				return
 			}
@@ -50,19 +50,14 @@ func (s *Store) syncLog() bool {
 }
 
 // syncSoon has the log fsynced now.
-func (s *Store) syncSoon() {
-	select {
-	case s.unsynced <- struct{}{}:
-	default:
-	}
-}
+func (s *Store) syncSoon() { s.syncWake.notify() }
 
 // SyncLog fsyncs what the log holds. After ErrClosed nothing happened; any other error ends the process.
 func (s *Store) SyncLog() error {
-	if !s.use() {
+	if !s.life.addUser() {
 		return ErrClosed
 	}
-	defer s.using.Done()
+	defer s.life.users.Done()
 	return s.log.Sync()
 }
 
@@ -80,7 +75,7 @@ func (s *Store) Settled(index uint64, d Durability) error {
 			return s.fatal(err)
 		}
 	}
-	k := s.keeper.Load()
+	k := s.waiter.current.Load()
 	if k == nil {
 		return nil
 	}

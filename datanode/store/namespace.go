@@ -97,7 +97,7 @@ func (a *dueTime) lower(ms int64) {
 func (ks *keyspace) scheduleSweep(ms int64) {
 	ks.due.lower(ms)
 	ks.ns.due.lower(ms)
-	ks.ns.store.due.lower(ms)
+	ks.ns.store.sweeper.due.lower(ms)
 }
 
 // Counters of a database or a namespace, exact as of the last applied entry. Keys counts expired rows

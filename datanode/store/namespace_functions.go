@@ -9,14 +9,20 @@ package store
 // the functions stay as they are until it ends, without any lock of its own.
 const functionsDB = Databases
 
+// txFunctions is a transaction's private view of the value that Derive caches.
+type txFunctions struct {
+	changed bool // The transaction has changed a function, so the namespace's cached value doesn't apply.
+	derived any
+}
+
 // Functions returns the database that holds the namespace's functions. Only an exclusive run may change it.
 func (tx *Tx) Functions() DB { return DB{tx.ns.keyspace(functionsDB), functionsDB} }
 
 // Derived returns what Derive was given last, nil if a function has changed since. It costs a call next to nothing to ask.
 func (tx *Tx) Derived() any {
 	switch {
-	case tx.ownFunctions:
-		return tx.derived
+	case tx.functions.changed:
+		return tx.functions.derived
 	case tx.purged:
 		return nil
 	}
@@ -34,8 +40,8 @@ func (n *Namespace) Derived() any {
 // Derive keeps what somebody has made of the namespace's functions as the run sees them, until one of them changes. What a run has made of
 // changes of its own is kept for that run alone until it commits.
 func (tx *Tx) Derive(v any) {
-	if tx.ownFunctions {
-		tx.derived = v
+	if tx.functions.changed {
+		tx.functions.derived = v
 	} else if !tx.purged {
 		tx.ns.derived.Store(&v)
 	}
@@ -44,8 +50,8 @@ func (tx *Tx) Derive(v any) {
 // publishDerived is called after a commit, which has cleared the namespace's derived value if it changed functions. The run still has the namespace to
 // itself, so what it derived after its last change is current.
 func (tx *Tx) publishDerived() {
-	if tx.derived != nil {
-		v := tx.derived
+	if tx.functions.derived != nil {
+		v := tx.functions.derived
 		tx.ns.derived.Store(&v)
 	}
 }
@@ -55,5 +61,5 @@ func (tx *Tx) changesFunctions() {
 	if !tx.opts.Exclusive {
 		panic("store: functions changed outside an exclusive run")
 	}
-	tx.ownFunctions, tx.derived = true, nil
+	tx.functions.changed, tx.functions.derived = true, nil
 }

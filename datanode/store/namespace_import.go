@@ -121,6 +121,6 @@ func (n *Namespace) observeImport(name, value []byte, set bool) {
 		for _, ks := range n.spaces { // has keys that have run out meanwhile
 			ks.scheduleSweep(0)
 		}
-		n.store.sweepSoon()
+		n.store.sweeper.trigger()
 	}
 }

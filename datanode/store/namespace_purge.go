@@ -53,7 +53,7 @@ func (s *Store) PurgeNamespace(id, revision uint64) error {
 		return nil
 	}
 	tx.Imports(false)
-	tx.kind, tx.subject = replog.KindPurge, id
+	tx.entry.kind, tx.entry.subject = replog.KindPurge, id
 	prefix := namespacePrefix(id)
 	tx.ranges = append(tx.ranges, span{prefix, prefixEnd(prefix)})
 	for _, kind := range [...]byte{sysMapping, sysCounters, sysDropped, sysImport} {

@@ -3,9 +3,11 @@ package store
 import (
 	"fmt"
 	"math"
+	"sync/atomic"
 
 	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
 	"github.com/cockroachdb/pebble/v2"
+	"github.com/cockroachdb/pebble/v2/sstable"
 )
 
 const (
@@ -21,10 +23,25 @@ const blockBytes = 16 << 10 // of tables
 // sync sends the files to nodes of earlier programs. So a higher number is a migration, and must never come with an update of the library.
 const pebbleFormat pebble.FormatMajorVersion = 24
 
+// pebbleState is how Pebble is opened, and what flushes need to write its files.
+type pebbleState struct {
+	create  bool // Pebble's files don't exist yet.
+	offline bool // The store is only inspected, so Pebble must not compact.
+
+	// Set by openPebble.
+	manifest     *pebblecheck.ManifestSyncs
+	fs           *logFirstFS
+	tableOptions sstable.WriterOptions
+	opened       atomic.Bool
+
+	lastErrorLog atomic.Int64 // When backgroundError last logged, in Unix seconds.
+	replay       replayCanceler
+}
+
 func (s *Store) logFirst() *logFirstFS {
 	return &logFirstFS{
 		FS: s.opts.FS, dir: s.opts.FS.PathJoin(s.opts.Dir, pebbleDir), fatal: func(err error) { _ = s.fatal(err) }, yield: s.opts.Yield,
-		permanentFailure: func() bool { return (s.Damaged() != nil || s.Lost() != nil) && !s.closing.Load() }, // a compaction of what is damaged, or into no directory
+		permanentFailure: func() bool { return (s.Damaged() != nil || s.Lost() != nil) && !s.life.closing.Load() }, // a compaction of what is damaged, or into no directory
 	}
 }
 
@@ -36,21 +53,21 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 	if err := pebblecheck.CheckManifest(fs, fs.dir, notes); err != nil {
 		return err
 	}
-	s.manifest, fs.manifest = notes, notes
+	s.lsm.manifest, fs.manifest = notes, notes
 	o := &pebble.Options{
 		FS:                          fs,
 		Comparer:                    comparer(),
 		Cache:                       s.opts.BlockCache,
 		DisableWAL:                  true,
-		ErrorIfNotExists:            !s.fresh, // else a lost marker would make it remove all rows
-		DisableAutomaticCompactions: s.offline,
+		ErrorIfNotExists:            !s.lsm.create, // else a lost marker would make it remove all rows
+		DisableAutomaticCompactions: s.lsm.offline,
 		FormatMajorVersion:          pebbleFormat,
 		MemTableSize:                memTableBytes,
 		L0CompactionThreshold:       8,
 		L0StopWritesThreshold:       math.MaxInt, // see awaitL0Room
 		LBaseMaxBytes:               256 << 20,
 		MaxOpenFiles:                4096,
-		CompactionConcurrencyRange:  s.compactions,
+		CompactionConcurrencyRange:  s.lsm.compactionConcurrency,
 		Logger:                      pebbleLogger{s.opts.Logger, fs.fatal},
 		BlockPropertyCollectors:     []func() pebble.BlockPropertyCollector{func() pebble.BlockPropertyCollector { return &yielder{yield: fs.yield} }},
 	}
@@ -72,25 +89,25 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 	if err != nil {
 		return fmt.Errorf("open pebble, of formats up to %s: %w", pebbleFormat, err)
 	}
-	s.db, s.files = db, fs
-	s.tableOptions = o.MakeWriterOptions(0, db.TableFormat())
-	s.tableOptions.DisableValueBlocks = true // as by the span policy
-	s.opened.Store(true)
+	s.db, s.lsm.fs = db, fs
+	s.lsm.tableOptions = o.MakeWriterOptions(0, db.TableFormat())
+	s.lsm.tableOptions.DisableValueBlocks = true // as by the span policy
+	s.lsm.opened.Store(true)
 	return nil
 }
 
 // backgroundError is told why a hand-over or a compaction has failed that is tried again.
 func (s *Store) backgroundError(err error) {
-	s.replaying.noteError(err)
-	if now, last := s.opts.Now().Unix(), s.said.Load(); now-last >= errorLogSeconds && s.said.CompareAndSwap(last, now) {
+	s.lsm.replay.noteError(err)
+	if now, last := s.opts.Now().Unix(), s.lsm.lastErrorLog.Load(); now-last >= errorLogSeconds && s.lsm.lastErrorLog.CompareAndSwap(last, now) {
 		s.opts.Logger.Error("write tables; trying again", "err", err.Error())
 	}
 }
 
-// compactions bounds Pebble's concurrent compactions: none while it opens, since Open waits for those
+// compactionConcurrency bounds Pebble's concurrent compactions: none while it opens, since Open waits for those
 // that it has begun, and a full sync or a restart would wait for a rewrite of level 0.
-func (s *Store) compactions() (low, high int) {
-	if !s.opened.Load() {
+func (p *pebbleState) compactionConcurrency() (low, high int) {
+	if !p.opened.Load() {
 		return 0, 1 // an upper bound of 0 makes Pebble divide by it
 	}
 	return 1, 2

@@ -37,7 +37,7 @@ func (s *Store) compactL0Chain(ctx context.Context) error {
 	if m.Levels[0].Sublevels < chainSublevelsMax || willCompact(m) || s.Damaged() != nil {
 		return nil
 	}
-	if s.scarce.Load() || uint64(m.Levels[0].TablesSize) > s.free.Load()/2 {
+	if s.disk.low.Load() || uint64(m.Levels[0].TablesSize) > s.disk.free.Load()/2 {
 		return nil
 	}
 	levels, err := s.db.SSTables()

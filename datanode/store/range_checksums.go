@@ -48,19 +48,19 @@ var checksumSpans = [...]span{
 // Look returns the rows at the last entry that is shown, unless at refuses that one's index. No entry is applied meanwhile, so at must be short.
 // Close must follow soon: what a look holds can't be given back. It returns nil once the store is closed, and if at has refused.
 func (s *Store) Look(namespace uint64, at func(index uint64) bool) (*ChecksumSnapshot, error) {
-	if !s.use() {
+	if !s.life.addUser() {
 		return nil, nil
 	}
-	s.applying.Lock()
-	defer s.applying.Unlock()
+	s.applier.mu.Lock()
+	defer s.applier.mu.Unlock()
 	l := &ChecksumSnapshot{store: s, Index: s.applied.Load().Index}
 	if !at(l.Index) {
-		s.using.Done()
+		s.life.users.Done()
 		return nil, nil
 	}
 	v, err := s.openSnapshot()
 	if err != nil {
-		s.using.Done()
+		s.life.users.Done()
 		return nil, fmt.Errorf("look at rows: %w", err)
 	}
 	l.snapshot = v
@@ -73,7 +73,7 @@ func (s *Store) Look(namespace uint64, at func(index uint64) bool) (*ChecksumSna
 // Close lets go of the rows.
 func (l *ChecksumSnapshot) Close() {
 	l.snapshot.close()
-	l.store.using.Done()
+	l.store.life.users.Done()
 }
 
 // Digest reads the rows from a key on, which is empty at first: so many, or bytes of them, whichever ends sooner. Two nodes that have the same

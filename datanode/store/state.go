@@ -31,7 +31,7 @@ func (tx *Tx) State(db DB, key []byte) State {
 }
 
 // FieldsEnded counts fields of hashes that the run removes since their time has run out.
-func (tx *Tx) FieldsEnded(n int) { tx.fields += n }
+func (tx *Tx) FieldsEnded(n int) { tx.expired.fields += n }
 
 // Await makes a run that was committed as Async as durable as d says. It gives up the run's locks: what must happen under
 // them comes between the two. Meanwhile others may read what isn't on the disk yet, and write over it: should it be lost,

@@ -19,12 +19,12 @@ type Stats struct {
 
 // Read returns a reading; ok is false once the store is closed. It walks over the namespaces, and holds up no run.
 func (s *Store) Read() (r Stats, ok bool) {
-	if !s.use() {
+	if !s.life.addUser() {
 		return r, false
 	}
-	defer s.using.Done()
+	defer s.life.users.Done()
 	r = Stats{Metrics: s.db.Metrics(), Total: s.Total(), AsideBytes: s.detachedBytes(), DiskFull: s.DiskFull(), Damaged: s.Damaged() != nil, Lost: s.Lost() != nil}
-	for _, l := range *s.layers.Load() {
+	for _, l := range s.buffers.load() {
 		r.WriteBuffers++
 		r.WriteBufferBytes += l.Size()
 	}

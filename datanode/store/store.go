@@ -18,7 +18,6 @@ import (
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
 	"github.com/cockroachdb/pebble/v2"
-	"github.com/cockroachdb/pebble/v2/sstable"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
@@ -69,92 +68,43 @@ type Options struct {
 
 // Store is one generation: a Pebble store, its replicated log, and what is derived from the rows.
 type Store struct {
-	opts          Options
-	db            *pebble.DB
-	using         sync.WaitGroup // of db beside runs; added to only while the gate is held and closed is false
-	log           *replog.Log
+	opts Options
+	db   *pebble.DB
+	log  *replog.Log
+	lsm  pebbleState
+
+	namespaces sync.Map // id -> *Namespace
+	importing  sync.Map // Ids of the namespaces that an import has locked.
+
+	// The write path, in the order in which a write passes through it.
+	versions      atomic.Uint64 // The highest version that was handed out.
+	spilling      sync.Map      // Versions whose rows a running transaction has spilled.
+	committer     committer
+	replica       replicaState
+	applier       applyState
+	applied       atomic.Pointer[Applied]
+	appliedSignal broadcaster // Wakes WaitApplied.
+	waiter        commitWaiters
+	buffers       bufferList
+	flusher       flusher
+
+	// Caches. The applier keeps them consistent with the rows.
 	rowCache      *rowcache.Cache
+	filter        keyFilter
 	ranks         rankCache
 	tombstones    tombstoneCache
 	keyTombstones keyTombstoneCache
 
-	// Set by openPebble.
-	manifest     *pebblecheck.ManifestSyncs
-	files        *logFirstFS
-	tableOptions sstable.WriterOptions
-	said         atomic.Int64 // when backgroundError has last logged, in Unix seconds
+	// Background work.
+	syncWake  signal // Wakes syncLoop.
+	retention logRetention
+	removed   reclaimQueue
+	sweeper   sweeper
 
-	filter   keyFilter
-	pacing   chan struct{} // held by the large run that is being committed
-	unsynced chan struct{} // wakes syncLoop
-
-	memory *writebuffer.Memory
-	layers atomic.Pointer[layers]
-
-	namespaces sync.Map // id -> *Namespace
-	importing  sync.Map // ids of the namespaces that an import holds
-	committer  committer
-	versions   atomic.Uint64
-	spilling   sync.Map     // versions that runs commit rows of ahead
-	stopping   atomic.Int32 // calls of Stop, which wait for runs, and everybody else behind them
-	fresh      bool         // Pebble's files are to be made
-	offline    bool         // Pebble doesn't compact
-	opened     atomic.Bool  // Pebble is open: it may compact
-	replaying  replayCanceler
-	checking   sync.Mutex // one checkSpace at a time
-	diskFull   atomic.Bool
-	scarce     atomic.Bool           // the disk will soon be full
-	free       atomic.Uint64         // bytes of the disk, as far as is known
-	spare      atomic.Int64          // bytes of the log that are taken until checkSpace looks again, while diskFull is set
-	damage     atomic.Pointer[error] // the first that was found
-	lost       atomic.Pointer[error] // why the files that are open aren't those of Dir
-	dirs       []openDir
-	placed     atomic.Bool // dirs is whole
-	harmed     sync.Map    // paths of damaged files that were logged
-
-	// gate lets in every run of an executor (Enter), and is closed where the whole generation changes under readers: a change
-	// of role, closing. A replica's applier passes it before the first entry that needs a newer view.
-	gate   epochGate
-	closed bool
-
-	keeper atomic.Pointer[CommitWaiter] // nil: the node needs nobody's word
-	next   atomic.Pointer[CommitWaiter] // keeper, once the store is a primary's
-	// inherited is the last entry when the store became a primary's, if its group wasn't sure to keep that; else 0.
-	inherited atomic.Uint64
-	applied   atomic.Pointer[Applied]
-	position  atomic.Pointer[Applied]     // the last one that Pebble was given
-	frozen    atomic.Pointer[FreezePoint] // Pebble is given nothing newer; nil: there is none
-	durable   atomic.Uint64               // a position that retireLoop has had noted in the MANIFEST's note
-	applyMu   sync.Mutex                  // serializes appliers on a replica and changes of role; taken before the gate
-	claims    entryLocks                  // of the entry that a replica applies; applyMu guards it
-
-	applying      sync.Mutex  // held while an entry is applied; guards the list of layers, and what follows
-	changed       []*keyspace // since the last position
-	observed      [cachedAtOnce]cachedRow
-	observedNames [cachedAtOnce]rowcache.ID
-	pageKey       []byte        // scratch
-	sealed        uint64        // index of the last entry that a sealed write buffer holds, or Pebble
-	rested        uint64        // index of the entry that was the last one when retireLoop looked
-	handing       chan struct{} // a write buffer was sealed
-	handover      chan struct{} // held by whoever writes to Pebble
-	handed        chan struct{} // Pebble has got one
-	written       int           // tables, by whoever holds handover
-
-	waitMu   sync.Mutex
-	waiting  atomic.Bool
-	advanced chan struct{} // closed when applied moves
-
-	removed reclaimQueue
-	given   earlyExpiry
-	sweep   chan struct{}
-	sweepMu sync.Mutex // one pass at a time
-	due     dueTime    // of all namespaces
-	failed  atomic.Bool
-	closing atomic.Bool
-
-	ended  context.Context // of the workers
-	stop   context.CancelFunc
-	worker sync.WaitGroup
+	disk   diskSpace
+	dirs   dirCheck
+	health health
+	life   lifecycle
 }
 
 const (
@@ -213,18 +163,19 @@ func newStore(opts Options) *Store {
 	if opts.Yield == nil {
 		opts.Yield = runtime.Gosched
 	}
-	s := &Store{opts: opts, sweep: make(chan struct{}, 1),
-		pacing: make(chan struct{}, 1), unsynced: make(chan struct{}, 1), memory: writebuffer.NewMemory(opts.WriteBufferBytes),
-		handing: make(chan struct{}, 1), handover: make(chan struct{}, 1), handed: make(chan struct{}, 1)}
-	s.layers.Store(&layers{{Buffer: s.memory.New(0)}})
+	s := &Store{opts: opts, syncWake: newSignal()}
+	s.sweeper.wake, s.removed.wake = newSignal(), newSignal()
+	s.flusher.wake, s.flusher.done, s.flusher.sem = newSignal(), newSignal(), make(chan struct{}, 1)
+	s.committer.admission = make(chan struct{}, 1)
+	s.buffers.memory = writebuffer.NewMemory(opts.WriteBufferBytes)
+	s.buffers.list.Store(&layers{{Buffer: s.buffers.memory.New(0)}})
 	s.rowCache = rowcache.New(opts.RowCacheBytes/32*21, opts.RowCacheBytes/4)
 	s.ranks.limit, s.tombstones.limit = opts.RowCacheBytes/64, int64(opts.RowCacheBytes/64)
-	s.filter.limit, s.filter.rowsMin, s.filter.full = int64(opts.RowCacheBytes/16), filterRowsMin, make(chan struct{}, 1)
+	s.filter.limit, s.filter.rowsMin, s.filter.full = int64(opts.RowCacheBytes/16), filterRowsMin, newSignal()
 	s.committer.idle.L = &s.committer.mu
 	s.applied.Store(&Applied{})
-	s.position.Store(&Applied{})
-	s.removed.wake = make(chan struct{}, 1)
-	s.free.Store(math.MaxUint64)
+	s.flusher.position.Store(&Applied{})
+	s.disk.free.Store(math.MaxUint64)
 	return s
 }
 
@@ -238,13 +189,13 @@ type openOptions struct {
 
 func open(opts Options, openLog func(replog.Options) (*replog.Log, error), what openOptions) (*Store, error) {
 	s := newStore(opts)
-	s.fresh = what.create
+	s.lsm.create = what.create
 	err := s.openFiles(openLog, what)
 	if err == nil {
-		err = s.openPlaces()
+		err = s.dirs.open(opts.FS, opts.Dir)
 	}
 	if err != nil {
-		err = errors.Join(err, s.closePlaces())
+		err = errors.Join(err, s.dirs.close())
 		if s.db != nil {
 			err = errors.Join(err, s.db.Close())
 		}
@@ -254,13 +205,13 @@ func open(opts Options, openLog func(replog.Options) (*replog.Log, error), what 
 		return nil, fmt.Errorf("open store %s: %w", opts.Dir, err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	s.ended, s.stop = ctx, cancel
-	s.worker.Go(func() { s.syncLoop(ctx) })
-	s.worker.Go(func() { s.retireLoop(ctx) })
-	s.worker.Go(func() { s.flushLoop(ctx) })
-	s.worker.Go(func() { s.sweepLoop(ctx) })
-	s.worker.Go(func() { s.reclaimLoop(ctx) })
-	s.worker.Go(func() { s.filterLoop(ctx) })
+	s.life.ctx, s.life.cancel = ctx, cancel
+	s.life.workers.Go(func() { s.syncLoop(ctx) })
+	s.life.workers.Go(func() { s.retireLoop(ctx) })
+	s.life.workers.Go(func() { s.flushLoop(ctx) })
+	s.life.workers.Go(func() { s.sweepLoop(ctx) })
+	s.life.workers.Go(func() { s.reclaimLoop(ctx) })
+	s.life.workers.Go(func() { s.filterLoop(ctx) })
 	return s, nil
 }
 
@@ -331,8 +282,8 @@ func (s *Store) loadRow(key, value []byte) error {
 			return err
 		}
 		s.applied.Store(&a)
-		s.position.Store(&a)
-		s.sealed = a.Index
+		s.flusher.position.Store(&a)
+		s.flusher.sealedIndex = a.Index
 		s.versions.Store(a.Versions)
 	case sysCounters:
 		ns, rest, _ := decodeNumber(k.rest)
@@ -368,7 +319,7 @@ func (s *Store) replay(whole bool) error {
 		return fmt.Errorf("replay: %w", err)
 	}
 	began := s.opts.Now()
-	ctx, done := s.replaying.begin()
+	ctx, done := s.lsm.replay.begin()
 	defer done()
 	if err := s.ApplyTo(ctx, r, to); err != nil {
 		return fmt.Errorf("replay: %w", cmp.Or(context.Cause(ctx), err))
@@ -377,41 +328,13 @@ func (s *Store) replay(whole bool) error {
 	return nil
 }
 
-// Enter lets a run in, which has to Leave by the same door. It returns nil once the generation is closed.
-func (s *Store) Enter() *ReaderEpoch {
-	in := s.gate.enter()
-	if s.closed {
-		in.Leave()
-		return nil
-	}
-	return in
-}
-
-// use keeps Close waiting until using.Done, without holding up anybody else. It fails once the generation
-// is closed.
-func (s *Store) use() bool {
-	in := s.Enter()
-	if in == nil {
-		return false
-	}
-	defer in.Leave()
-	s.using.Add(1)
-	return true
-}
-
 // Applied returns the last entry whose effects the store shows.
 func (s *Store) Applied() Applied { return *s.applied.Load() }
 
 // WaitApplied returns once the store shows the entry of that index.
 func (s *Store) WaitApplied(ctx context.Context, index uint64) error {
 	for {
-		s.waitMu.Lock()
-		if s.advanced == nil {
-			s.advanced = make(chan struct{})
-		}
-		advanced := s.advanced
-		s.waiting.Store(true)
-		s.waitMu.Unlock()
+		advanced := s.appliedSignal.subscribe()
 		if s.applied.Load().Index >= index {
 			return nil
 		}
@@ -419,22 +342,10 @@ func (s *Store) WaitApplied(ctx context.Context, index uint64) error {
 		case <-advanced:
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-s.ended.Done():
+		case <-s.life.ctx.Done():
 			return ErrClosed
 		}
 	}
-}
-
-// advance wakes those in WaitApplied. Nobody waiting costs one load.
-func (s *Store) advance() {
-	if !s.waiting.Load() {
-		return
-	}
-	s.waitMu.Lock()
-	defer s.waitMu.Unlock()
-	s.waiting.Store(false)
-	close(s.advanced)
-	s.advanced = nil
 }
 
 // Log returns the store's log, for replication.
@@ -461,40 +372,4 @@ func (s *Store) Metrics() *pebble.Metrics { return s.db.Metrics() }
 func (s *Store) Dir() string { return s.opts.Dir }
 
 // DiskFull says whether writes are refused for want of space, but for those that free some.
-func (s *Store) DiskFull() bool { return s.diskFull.Load() }
-
-// Close waits for runs, flushes, and closes the store. Later Enters and Commits fail.
-func (s *Store) Close() error { return s.close(true) }
-
-// CloseUnflushed is Close, and leaves the store as the end of the process would: what Pebble lacks is replayed from the log at the next open, as far as that shows
-// the log.
-func (s *Store) CloseUnflushed() error { return s.close(false) }
-
-func (s *Store) close(flush bool) error {
-	s.closing.Store(true)
-	s.stop()
-	s.worker.Wait()
-	s.applyMu.Lock()
-	defer s.applyMu.Unlock()
-	s.gate.Lock()
-	defer s.gate.Unlock()
-	if s.closed {
-		return nil
-	}
-	s.closed = true
-	c := &s.committer
-	c.mu.Lock()
-	c.closed = true
-	for c.busy {
-		c.idle.Wait()
-	}
-	c.mu.Unlock()
-	s.using.Wait()
-	var err error
-	if flush && !s.failed.Load() && s.checkPlaces() == nil { // else nobody knows what the disk holds, or it holds nothing
-		ctx, cancel := context.WithTimeout(context.Background(), closeFlush)
-		defer cancel()
-		err = s.flushAll(ctx)
-	}
-	return errors.Join(err, s.db.Close(), s.log.Close(), s.closePlaces())
-}
+func (s *Store) DiskFull() bool { return s.disk.full.Load() }

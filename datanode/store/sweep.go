@@ -6,6 +6,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
+	"sync"
 	"time"
 )
 
@@ -18,12 +19,14 @@ const (
 	sweepNotifyBudget = 50 * time.Millisecond // about as long one keyspace's run may take to tell of them: others wait
 )
 
-func (s *Store) sweepSoon() {
-	select {
-	case s.sweep <- struct{}{}:
-	default:
-	}
+// sweeper schedules the deletion of expired keys and of unreferenced rows.
+type sweeper struct {
+	wake signal
+	mu   sync.Mutex // Serializes passes.
+	due  dueTime    // The earliest due time of all namespaces.
 }
+
+func (w *sweeper) trigger() { w.wake.notify() }
 
 // sweepLoop deletes what has run out and what nothing refers to any more, on the primary; replicas get
 // the effect.
@@ -36,7 +39,7 @@ func (s *Store) sweepLoop(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-		case <-s.sweep:
+		case <-s.sweeper.wake:
 		}
 		if s.Role() == Primary {
 			s.Sweep(ctx, tx)
@@ -47,18 +50,18 @@ func (s *Store) sweepLoop(ctx context.Context) {
 // Sweep makes one pass over what is due in all namespaces: expired keys, dead collections, emptied
 // databases. It returns how many rows or ranges it deleted.
 func (s *Store) Sweep(ctx context.Context, tx *Tx) int {
-	s.sweepMu.Lock()
-	defer s.sweepMu.Unlock()
+	s.sweeper.mu.Lock()
+	defer s.sweeper.mu.Unlock()
 	now := s.opts.Now().UnixMilli()
-	if s.due.Load() > now {
+	if s.sweeper.due.Load() > now {
 		return 0
 	}
-	s.due.Store(math.MaxInt64) // lowered again by what is found, and by writes meanwhile
+	s.sweeper.due.Store(math.MaxInt64) // lowered again by what is found, and by writes meanwhile
 	total := 0
 	s.namespaces.Range(func(_, v any) bool {
 		n := v.(*Namespace)
 		if due := n.due.Load(); due > now {
-			s.due.lower(due)
+			s.sweeper.due.lower(due)
 			return true
 		}
 		n.due.Store(math.MaxInt64)
@@ -101,7 +104,7 @@ func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) 
 		s.opts.Logger.Error("sweep", "namespace_id", ks.ns.id, "keyspace", ks.number, "err", err)
 		next = now + sweepRetryDelay.Milliseconds()
 	case next <= now:
-		s.sweepSoon()
+		s.sweeper.trigger()
 	}
 	ks.scheduleSweep(next)
 	return done, nil

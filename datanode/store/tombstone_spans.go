@@ -175,9 +175,9 @@ func (tx *Tx) writes() bool { return tx.opts.Write || tx.opts.Exclusive }
 
 // tombstoneSpans returns what is known of a prefix, as the transaction sees it; nil: nothing.
 func (tx *Tx) tombstoneSpans(prefix []byte) *tombstoneSpans {
-	for i := range tx.own {
-		if tx.own[i].prefix == string(prefix) {
-			return tx.own[i].set
+	for i := range tx.reader.spans {
+		if tx.reader.spans[i].prefix == string(prefix) {
+			return tx.reader.spans[i].set
 		}
 	}
 	s := tx.store.tombstones.get(prefix)
@@ -190,7 +190,7 @@ func (tx *Tx) tombstoneSpans(prefix []byte) *tombstoneSpans {
 			s.splitAt(p.key)
 		}
 	}
-	tx.own = append(tx.own, txTombstoneSpans{string(prefix), s})
+	tx.reader.spans = append(tx.reader.spans, txTombstoneSpans{string(prefix), s})
 	return s
 }
 
@@ -203,7 +203,7 @@ func (tx *Tx) addTombstoneSpan(prefix, from, to []byte, passed int) {
 	if s == nil {
 		s = &tombstoneSpans{}
 		if tx.writes() {
-			tx.own = append(tx.own, txTombstoneSpans{string(prefix), s})
+			tx.reader.spans = append(tx.reader.spans, txTombstoneSpans{string(prefix), s})
 		}
 	}
 	s.add(tombstoneSpan{string(from), string(to), passed})
@@ -213,18 +213,18 @@ func (tx *Tx) addTombstoneSpan(prefix, from, to []byte, passed int) {
 }
 
 // splitTombstoneSpans takes a row that the transaction has written.
-func (tx *Tx) splitTombstoneSpans(key []byte) {
-	for i := range tx.own {
-		if bytes.HasPrefix(key, []byte(tx.own[i].prefix)) {
-			tx.own[i].set.splitAt(key)
+func (r *txReader) splitTombstoneSpans(key []byte) {
+	for i := range r.spans {
+		if bytes.HasPrefix(key, []byte(r.spans[i].prefix)) {
+			r.spans[i].set.splitAt(key)
 		}
 	}
 }
 
 // publishTombstoneSpans tells everybody, now that the run's rows are theirs, too.
 func (tx *Tx) publishTombstoneSpans() {
-	for i := range tx.own {
-		tx.store.tombstones.put(tx.own[i].prefix, tx.own[i].set)
+	for i := range tx.reader.spans {
+		tx.store.tombstones.put(tx.reader.spans[i].prefix, tx.reader.spans[i].set)
 	}
 }
 
@@ -233,11 +233,11 @@ func (tx *Tx) publishTombstoneSpans() {
 func (tx *Tx) scanSubRows(prefix, lower, upper []byte, reverse bool) iter.Seq2[[]byte, []byte] {
 	return func(yield func(k, v []byte) bool) {
 		known, own := tx.tombstoneSpans(prefix), tx.openWriteCursor(&tx.others, lower, upper, reverse)
-		tx.sought += len(tx.others.rows)
-		passed, jumps, first := tx.passed, 0, true
+		tx.reader.writesScanned += len(tx.others.rows)
+		passed, jumps, first := tx.reader.skipped, 0, true
 		// met is called with each row, and with nil at the end.
 		met := func(row []byte) {
-			if n := tx.passed - passed; n > spanTombstonesMin || jumps > 1 || jumps > 0 && n > 0 {
+			if n := tx.reader.skipped - passed; n > spanTombstonesMin || jumps > 1 || jumps > 0 && n > 0 {
 				low, high := lower, upper
 				if row != nil && reverse {
 					low = append(bytes.Clone(row), 0)
@@ -252,7 +252,7 @@ func (tx *Tx) scanSubRows(prefix, lower, upper []byte, reverse bool) iter.Seq2[[
 					}
 				}
 			}
-			passed, jumps, first = tx.passed, 0, false
+			passed, jumps, first = tx.reader.skipped, 0, false
 		}
 		for from, to := lower, upper; bytes.Compare(from, to) < 0; jumps++ {
 			low, high := from, to
@@ -265,7 +265,7 @@ func (tx *Tx) scanSubRows(prefix, lower, upper []byte, reverse bool) iter.Seq2[[
 			if bytes.Compare(low, high) < 0 {
 				for k, v := range tx.scan(own, low, high, reverse) {
 					if met(k); !yield(k, v) {
-						tx.reuseWriteCursor(own)
+						tx.reader.reuseWriteCursor(own)
 						return
 					}
 				}
@@ -278,6 +278,6 @@ func (tx *Tx) scanSubRows(prefix, lower, upper []byte, reverse bool) iter.Seq2[[
 			}
 		}
 		met(nil)
-		tx.reuseWriteCursor(own)
+		tx.reader.reuseWriteCursor(own)
 	}
 }

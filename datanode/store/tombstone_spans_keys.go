@@ -170,13 +170,13 @@ func (tx *Tx) scanKeyRows(own *writeCursor, lower, upper []byte) iter.Seq2[[]byt
 				tx.store.verifyTombstoneSpan(g)
 			}
 		}()
-		from, passed := bytes.Clone(lower), tx.passed
+		from, passed := bytes.Clone(lower), tx.reader.skipped
 		// met is called with where removed rows end.
 		met := func(at []byte) {
-			if n := tx.passed - passed; n > spanTombstonesMin && len(found) < spansPerScanMax {
+			if n := tx.reader.skipped - passed; n > spanTombstonesMin && len(found) < spansPerScanMax {
 				found = append(found, tombstoneSpan{string(from), string(at), n})
 			}
-			passed = tx.passed
+			passed = tx.reader.skipped
 		}
 		known := tx.store.keyTombstones.load()
 		for bytes.Compare(from, upper) < 0 {
@@ -187,7 +187,7 @@ func (tx *Tx) scanKeyRows(own *writeCursor, lower, upper []byte) iter.Seq2[[]byt
 				high = []byte(g.from)
 			}
 			if bytes.Compare(from, high) < 0 {
-				tx.counts = true
+				tx.reader.countSkipped = true
 				for k, v := range tx.scan(own, from, high, false) {
 					if met(k); !yield(k, v) {
 						return

@@ -4,14 +4,11 @@ import (
 	"bytes"
 	"encoding/binary"
 	"slices"
-	"time"
 
 	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/replog"
-	"github.com/atolldb/atoll/datanode/store/internal/arena"
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 	"github.com/cespare/xxhash/v2"
-	"github.com/cockroachdb/pebble/v2"
 )
 
 // Durability is when Commit returns.
@@ -75,71 +72,36 @@ type Tx struct {
 	store      *Store
 	ns         *Namespace
 	opts       TxOptions
-	clock      int64 // when the run began, in Unix milliseconds
-	now        int64 // what has run out for it: clock, but for an import's
-	isImport   bool  // it is a part of one
-	index      uint64
-	dependsOn  uint64     // the last entry with a promise that the run may have read something of
-	durability Durability // of what it writes
-	// locked says that the run holds its stripes, or the namespace's gate.
-	locked bool
-	// purged passes the caches over: the namespace's rows are gone, and theirs may not be yet. It holds for
-	// the whole run, since a purge takes the namespace, or the generation, for itself.
+	snapshot   *txSnapshot // Set only in a snapshot transaction.
+	clock      int64       // When the transaction began, in Unix milliseconds.
+	now        int64       // The time that decides what has expired. It equals clock, except during an import.
+	index      uint64      // The log entry that Commit wrote, or 0.
+	dependsOn  uint64      // The last replicated write that the transaction may have read.
+	durability Durability  // What the namespace promises for writes.
+	isImport   bool        // The transaction may write while an import has locked the namespace.
+	locked     bool        // The transaction holds its stripes or the namespace's gate.
+	// purged makes reads bypass the caches, which may still hold rows of a purged namespace. It can't change during
+	// the transaction, because a purge locks the whole namespace.
 	purged bool
 
-	keys          rowSet // key rows that were read or written
-	others        rowSet // all other rows that were written
-	ranges        []span // deleted before anything else of the transaction
-	remap         []remap
-	flushID       uint64      // what the present command has emptied is set aside under this version; 0: nothing yet
-	snapshot      *txSnapshot // nil: it sees the present
-	layers        layers      // as they were before Pebble was first asked
-	iter          *pebble.Iterator
-	sight         *snapshot     // of the last walk
-	over          *writeCursor  // of the last walk, for its memory
-	key           []byte        // scratch
-	page          []byte        // scratch
-	prefetchQueue []rowcache.ID // until Gather
-	large         bool          // it has a place among largeTxMax
-	huge          bool          // and the only one for more
-	memory        budget.Meter  // the most that the run has held so far
-	working       int           // bytes announced by Use
-	kept          int           // bytes announced by Keep
-	commits       bool          // Commit has begun, and must not panic with a Refusal
-	peeks         bool          // it reads a row whose value it doesn't keep
-	listener      Listener      // nil: nobody listens
-	heard         []byte        // the name that it is told
-	heavy         bool          // it has one among heavyTxMax
-	slowReads     int           // reads that took long
-	passed        int           // removed rows that walks have met, but for those that Pebble has passed over itself
-	own           []txTombstoneSpans
-	counts        bool         // the next walk counts what Pebble passes over to get to each row
-	sought        int          // own rows that walks have looked at
-	touched       []*watch     // of whole databases that it empties or swaps
-	made          []newVersion // versions, ascending
-	unsent        int          // bytes of rows under them that are still to be committed
-	unsentRows    int          // rows under them since the last step
-	sent          int          // and of those that are
-	step          *Tx          // commits rows ahead
-	stepped       int          // how often it has: who walks looks at the store anew then
-	// ownFunctions says that the run has changed functions, of which derived is what was made then.
-	ownFunctions bool
-	derived      any
-	// expired is how many of the rows that it removes or replaces had run out, and fields how many fields of hashes.
-	expired, fields int
+	// The read and write sets.
+	keys    rowSet // Key rows that were read or written.
+	others  rowSet // All other rows that were written.
+	ranges  []span // Range deletions, which are applied before the other writes.
+	remap   []remap
+	flushID uint64 // Identifies the keyspaces that the current command has detached, or 0.
 
-	// What Commit makes of it.
-	kind     replog.Kind
-	subject  uint64
-	records  []byte
-	count    uint32
-	deltas   []replog.Delta
-	order    []*txRow
-	err      error
-	wake     chan bool     // true: lead the next group; false: done
-	patience time.Time     // up to when it waits for the disk, if it is a step
-	heldUp   time.Duration // for which the run, a large one, has kept others of another namespace waiting
-	queued   bool          // for the next group; the committer's mutex guards it
+	key, page     []byte        // Scratch space.
+	prefetchQueue []rowcache.ID // Rows that the next Gather prefetches.
+
+	reader    txReader
+	mem       txMemory
+	spill     txSpill
+	changes   txChanges
+	functions txFunctions
+	expired   struct{ keys, fields int } // Expired keys and hash fields that the transaction removes or replaces.
+	entry     txEntry
+	queue     commitRequest
 }
 
 type span struct{ from, to []byte }
@@ -163,20 +125,20 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 	tx.store, tx.ns, tx.opts = n.store, n, r
 	if r.Bytes >= heavyBytes {
 		tx.opts.acquire(n.heavySlots) // before any lock
-		tx.heavy = true
+		tx.mem.heavy = true
 	}
 	if !n.lock(&tx.opts) {
-		tx.releaseMemory()
+		tx.mem.release(tx.ns)
 		return false
 	}
-	tx.locked, tx.peeks, tx.commits = true, false, false
-	tx.memory.Reset(r.Memory)
+	tx.locked, tx.mem.peeking, tx.mem.committing = true, false, false
+	tx.mem.meter.Reset(r.Memory)
 	tx.durability = Durability(n.durability.Load())
 	tx.purged = n.purged.Load()
 	tx.clock, tx.isImport = n.store.opts.Now().UnixMilli(), false
 	tx.now = tx.clock
 	tx.dependsOn = 0
-	tx.kind, tx.subject, tx.index, tx.slowReads, tx.fields, tx.sought = replog.KindData, 0, 0, 0, 0, 0
+	tx.entry.kind, tx.entry.subject, tx.index, tx.reader.slowReads, tx.expired.fields, tx.reader.writesScanned = replog.KindData, 0, 0, 0, 0, 0
 	return true
 }
 
@@ -189,32 +151,29 @@ func (tx *Tx) Freed() <-chan struct{} { return tx.opts.freed }
 func (tx *Tx) End() {
 	tx.release()
 	tx.closeSnapshot()
-	tx.store, tx.ns, tx.listener = nil, nil, nil
+	tx.store, tx.ns, tx.changes.listener = nil, nil, nil
 }
 
 // release gives back the locks, and then the memory.
 func (tx *Tx) release() {
-	tx.stopReading()
+	tx.reader.close()
 	if tx.locked {
 		tx.locked = false
 		tx.ns.unlock(&tx.opts)
 	}
 	tx.keys.reset()
 	tx.others.reset()
-	tx.dropOverlay()
-	tx.resetSpill()
+	tx.reader.resetWriteCursor()
+	tx.spill.reset(tx.store)
 	clear(tx.ranges)
-	tx.ranges, tx.remap, tx.deltas = tx.ranges[:0], tx.remap[:0], tx.deltas[:0]
-	clear(tx.order)
-	clear(tx.touched)
-	clear(tx.own)
-	tx.order, tx.touched, tx.own = tx.order[:0], tx.touched[:0], tx.own[:0]
-	if cap(tx.records) > arena.RetainMax {
-		tx.records = nil
-	}
-	tx.records, tx.count = tx.records[:0], 0
-	tx.ownFunctions, tx.derived, tx.flushID = false, nil, 0
-	tx.releaseMemory()
+	tx.ranges, tx.remap = tx.ranges[:0], tx.remap[:0]
+	clear(tx.entry.order)
+	clear(tx.changes.touched)
+	clear(tx.reader.spans)
+	tx.entry.order, tx.changes.touched, tx.reader.spans = tx.entry.order[:0], tx.changes.touched[:0], tx.reader.spans[:0]
+	tx.entry.reset()
+	tx.functions, tx.flushID = txFunctions{}, 0
+	tx.mem.release(tx.ns)
 }
 
 // Locks reports whether the run has the lock of a key for itself; hash is its HashKey.
@@ -256,10 +215,10 @@ func (tx *Tx) Now() int64 { return tx.now }
 func (tx *Tx) Clock() int64 { return tx.clock }
 
 // Wrote reports whether Commit had rows for the log, whatever has come of them.
-func (tx *Tx) Wrote() bool { return tx.index > 0 || tx.count > 0 }
+func (tx *Tx) Wrote() bool { return tx.index > 0 || tx.entry.count > 0 }
 
 // SlowReads is how many reads of the transaction took so long that they have waited for the disk, about.
-func (tx *Tx) SlowReads() int { return tx.slowReads }
+func (tx *Tx) SlowReads() int { return tx.reader.slowReads }
 
 // Size is how many bytes of rows the transaction has read and written: what it holds in memory, about. It is
 // more than MaxTxBytes once the run has removed MaxRanges ranges.
@@ -279,7 +238,7 @@ func (tx *Tx) Dragging() bool { return tx.DragsAfter(0) }
 
 // DragsAfter reports whether it would be after so many more walks.
 func (tx *Tx) DragsAfter(walks int) bool {
-	return tx.sought+walks*len(tx.others.rows) > writesScannedMax
+	return tx.reader.writesScanned+walks*len(tx.others.rows) > writesScannedMax
 }
 
 // Full says that the run had better be committed before it does more: it holds more than so many bytes, or its walks drag.
@@ -381,8 +340,8 @@ func (tx *Tx) put(db DB, key []byte, r *Row) {
 	if p.exists && p.loaded {
 		tx.discardOld(db, key, p.value, r.Spread, r.Version)
 	}
-	if r.Spread && len(tx.made) > 0 {
-		if m, _ := tx.madeOf(r.Version); m != nil {
+	if r.Spread && len(tx.spill.versions) > 0 {
+		if m, _ := tx.spill.find(r.Version); m != nil {
 			m.referenced = true
 		}
 	}
@@ -425,12 +384,12 @@ func (tx *Tx) discardOld(db DB, key, value []byte, spread bool, version uint64) 
 	var old Row
 	old.mustDecode(value)
 	if count := tx.store.opts.CountFields; count != nil && old.state(tx.now) == Emptied {
-		tx.fields += count(old)
+		tx.expired.fields += count(old)
 	}
 	if !old.Spread || (spread && version == old.Version) {
 		return
 	}
-	if m, _ := tx.madeOf(old.Version); m != nil {
+	if m, _ := tx.spill.find(old.Version); m != nil {
 		if m.referenced, m.dropped = false, true; m.spilled { // it has a garbage row
 			return
 		}
@@ -465,13 +424,13 @@ func (tx *Tx) otherRow(key []byte) *txRow {
 
 // delta returns the change of a keyspace's counters that the transaction makes.
 func (tx *Tx) delta(ks *keyspace) *replog.Delta {
-	for i := range tx.deltas {
-		if d := &tx.deltas[i]; d.Keyspace == ks.number {
+	for i := range tx.entry.deltas {
+		if d := &tx.entry.deltas[i]; d.Keyspace == ks.number {
 			return d
 		}
 	}
-	tx.deltas = append(tx.deltas, replog.Delta{Namespace: tx.ns.id, Keyspace: ks.number})
-	return &tx.deltas[len(tx.deltas)-1]
+	tx.entry.deltas = append(tx.entry.deltas, replog.Delta{Namespace: tx.ns.id, Keyspace: ks.number})
+	return &tx.entry.deltas[len(tx.entry.deltas)-1]
 }
 
 // Commit makes the run's writes one part of a log entry, and returns once they are applied and as
@@ -481,11 +440,11 @@ func (tx *Tx) delta(ks *keyspace) *replog.Delta {
 func (tx *Tx) Commit(d Durability) error {
 	if len(tx.ranges) == 0 && !anyDirty(&tx.keys) && !anyDirty(&tx.others) {
 		if tx.opts.Write {
-			if err := tx.store.checkPrimary(); err != nil { // what it has found may be old
+			if err := tx.store.committer.checkPrimary(); err != nil { // what it has found may be old
 				return err
 			}
 		}
-		if len(tx.touched) > 0 {
+		if len(tx.changes.touched) > 0 {
 			tx.bumpWatches()
 		}
 		tx.publishTombstoneSpans()
@@ -501,7 +460,7 @@ func (tx *Tx) Commit(d Durability) error {
 	if tx.ns.importing.Load() && !tx.isImport {
 		return ErrImporting
 	}
-	tx.commits = true
+	tx.mem.committing = true
 	if err := tx.spillBeforeCommit(); err != nil {
 		return err
 	}
@@ -509,7 +468,7 @@ func (tx *Tx) Commit(d Durability) error {
 	if err := tx.encode(); err != nil {
 		return err
 	}
-	tx.stopReading() // a commit may wait for Pebble to free space
+	tx.reader.close() // a commit may wait for Pebble to free space
 	if err := tx.store.commit(tx); err != nil {
 		return err
 	}
@@ -517,8 +476,8 @@ func (tx *Tx) Commit(d Durability) error {
 	tx.publishTombstoneSpans()
 	tx.publishDerived()
 	tx.recordReplicatedWrite()
-	if tx.expired+tx.fields > 0 && tx.store.opts.Expired != nil {
-		tx.store.opts.Expired(tx.ns.id, tx.expired, tx.fields)
+	if tx.expired.keys+tx.expired.fields > 0 && tx.store.opts.Expired != nil {
+		tx.store.opts.Expired(tx.ns.id, tx.expired.keys, tx.expired.fields)
 	}
 	return tx.Await(d)
 }

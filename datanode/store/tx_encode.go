@@ -5,14 +5,37 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store/internal/arena"
 	"github.com/cockroachdb/pebble/v2"
 )
+
+// txEntry is a transaction's part of a log entry.
+type txEntry struct {
+	kind    replog.Kind
+	subject uint64
+	records []byte // Records of a Pebble batch, without its header.
+	count   uint32 // Number of records.
+	deltas  []replog.Delta
+	order   []*txRow // Scratch space: the rows to encode.
+}
+
+// reset empties the entry. It keeps the buffer for reuse unless a large row has grown it.
+func (e *txEntry) reset() {
+	if cap(e.records) > arena.RetainMax {
+		e.records = nil
+	}
+	e.records, e.count, e.deltas = e.records[:0], 0, e.deltas[:0]
+}
+
+// standsAlone says that the run can't share an entry with others.
+func (e *txEntry) standsAlone() bool { return e.kind != replog.KindData }
 
 // encode turns the dirty rows into records of a Pebble batch, and sums up what they change in the counters. The write buffer takes rows in any order, so
 // they are sorted only where the order says something: an exclusive run may give a database a keyspace that was set aside, and that mapping must be
 // applied before the keyspace's note is removed (keyspace_detach.go).
 func (tx *Tx) encode() error {
-	tx.expired = 0
+	tx.expired.keys = 0
 	var ks *keyspace // of the row before
 	for i := range tx.keys.rows {
 		p := &tx.keys.rows[i]
@@ -28,32 +51,32 @@ func (tx *Tx) encode() error {
 	for _, s := range [...]*rowSet{&tx.keys, &tx.others} {
 		for i := range s.rows {
 			if s.rows[i].dirty {
-				tx.order = append(tx.order, &s.rows[i])
+				tx.entry.order = append(tx.entry.order, &s.rows[i])
 			}
 		}
 	}
 	if tx.opts.Exclusive {
-		slices.SortFunc(tx.order, func(a, b *txRow) int { return bytes.Compare(a.key, b.key) })
+		slices.SortFunc(tx.entry.order, func(a, b *txRow) int { return bytes.Compare(a.key, b.key) })
 	}
 	size := 0
-	for _, p := range tx.order {
+	for _, p := range tx.entry.order {
 		size += len(p.key) + len(p.value) + recordLengths
 	}
 	if err := tx.chargeCopies(size); err != nil {
 		return err
 	}
-	b := slices.Grow(tx.records, size)
+	b := slices.Grow(tx.entry.records, size)
 	for _, r := range tx.ranges {
 		b = appendRecord(b, byte(pebble.InternalKeyKindRangeDelete), r.from, r.to)
 	}
-	for _, p := range tx.order {
+	for _, p := range tx.entry.order {
 		if p.exists {
 			b = appendRecord(b, byte(pebble.InternalKeyKindSet), p.key, p.value)
 		} else {
 			b = appendDelete(b, p.key)
 		}
 	}
-	tx.records, tx.count = b, uint32(len(tx.ranges)+len(tx.order))
+	tx.entry.records, tx.entry.count = b, uint32(len(tx.ranges)+len(tx.entry.order))
 	return nil
 }
 
@@ -84,7 +107,7 @@ func (tx *Tx) account(ks *keyspace, p *txRow) {
 	c.add(now, 1)
 	d.Keys, d.Bytes, d.Expires, d.Timed = d.Keys+c.Keys, d.Bytes+c.Bytes, d.Expires+c.Expires, d.Timed+c.Timed
 	if p.old.ExpireMS != 0 && p.old.ExpireMS <= tx.now {
-		tx.expired++
+		tx.expired.keys++
 	}
 	before, after := earliest(p.old.ExpireMS, p.old.NextMS), earliest(now.ExpireMS, now.NextMS)
 	if before == after {

@@ -22,8 +22,15 @@ const (
 // has changed may not have been committed yet.
 type Listener func(key []byte, what Change)
 
+// txChanges holds the listener and the watches that are notified of a transaction's changes.
+type txChanges struct {
+	listener Listener // May be nil.
+	lastKey  []byte   // A copy of the key that the listener was last given.
+	touched  []*watch // Watches to invalidate at commit although their key rows weren't written.
+}
+
 // Listen has l told of what the run does from now on, until End.
-func (tx *Tx) Listen(l Listener) { tx.listener = l }
+func (tx *Tx) Listen(l Listener) { tx.changes.listener = l }
 
 // ListenForAll has those told of what the run does whom a replica tells of entries, since no session has the run. The caller calls done once the run is
 // committed, before End.
@@ -44,19 +51,19 @@ const changeBytes = 32
 
 // notify tells of a change, if somebody listens. That gets a copy of the name, or every caller's would have to be on the heap.
 func (tx *Tx) notify(db DB, key []byte, what Change) {
-	if tx.listener != nil && db.i != functionsDB {
-		if string(key) != string(tx.heard) { // listeners note a key once for all of its rows
+	if tx.changes.listener != nil && db.i != functionsDB {
+		if string(key) != string(tx.changes.lastKey) { // listeners note a key once for all of its rows
 			tx.Keep(len(key) + changeBytes)
 		}
-		tx.heard = append(tx.heard[:0], key...)
-		tx.listener(tx.heard, what)
+		tx.changes.lastKey = append(tx.changes.lastKey[:0], key...)
+		tx.changes.listener(tx.changes.lastKey, what)
 	}
 }
 
 // notifyIfExpired tells what a read has found to have changed by itself: the key has run out, or fields of a hash have.
 func (tx *Tx) notifyIfExpired(db DB, key []byte, r *Row) {
 	switch {
-	case tx.listener == nil:
+	case tx.changes.listener == nil:
 	case r.expired(tx.now):
 		tx.notify(db, key, Ended)
 	case r.NextMS != 0 && r.NextMS <= tx.now:
@@ -95,7 +102,7 @@ func (s *Store) notifyReplicaListeners(payload []byte) error {
 			of(k.ns)(k.rest, Written)
 		case k.kind == kindMember && set: // another value of the same size leaves the key's own row as it is
 			name, version := k.userKey()
-			if _, invisible := s.claims.invisible[version]; !invisible && name != nil {
+			if _, invisible := s.replica.locks.invisible[version]; !invisible && name != nil {
 				of(k.ns)(name, Written)
 			}
 		}

@@ -5,6 +5,7 @@ import (
 	"runtime"
 	"unsafe"
 
+	"github.com/atolldb/atoll/datanode/internal/budget"
 	"github.com/atolldb/atoll/datanode/store/internal/arena"
 )
 
@@ -33,9 +34,20 @@ func heavyTxMax() int { return max(1, runtime.GOMAXPROCS(0)-1) }
 // rowOverhead is the memory that a run needs for each row beside its key and value: the record, spare capacity, and hash table slots.
 const rowOverhead = 2 * int(unsafe.Sizeof(txRow{}))
 
+// txMemory is a transaction's share of the memory budget and of its namespace's slots.
+type txMemory struct {
+	meter    budget.Meter // The transaction's peak usage.
+	working  int          // Bytes announced by Use.
+	retained int          // Bytes announced by Keep.
+
+	heavy, large, huge bool // The slots of the namespace that the transaction holds.
+	committing         bool // Commit has begun, and must not panic with a Refusal.
+	peeking            bool // The row that is being read won't be retained.
+}
+
 // reserve is called before n more bytes of rows come into the run's memory. It panics with a Refusal if no run may hold so much, and as charge does.
 func (tx *Tx) reserve(n int) {
-	if most := tx.store.opts.txBytesMax(); most > 0 && tx.keys.Size+tx.others.Size+n > most && tx.refusable() {
+	if most := tx.store.opts.txBytesMax(); most > 0 && tx.keys.Size+tx.others.Size+n > most && tx.mem.refusable() {
 		panic(Refusal{errTxMemory(most)})
 	}
 	tx.charge(n)
@@ -49,28 +61,28 @@ func errTxMemory(most int) error {
 }
 
 // refusable reports whether the run may be refused memory at this point.
-func (tx *Tx) refusable() bool { return !tx.peeks && !tx.commits }
+func (m *txMemory) refusable() bool { return !m.peeking && !m.committing }
 
 // charge charges what the run holds, and n bytes more, to the namespace's memory budget. It panics with a Refusal if that has no room.
 //
 // The first call that makes the run a large one waits for a place among largeTxMax, and the first that makes it a huge one until no other run is. It
 // waits with locks held: a huge run needs nothing more to end, and then the next one is.
 func (tx *Tx) charge(n int) {
-	size := tx.keys.Size + tx.others.Size + tx.working + tx.kept + n
+	size := tx.keys.Size + tx.others.Size + tx.mem.working + tx.mem.retained + n
 	all := size + rowOverhead*(len(tx.keys.rows)+len(tx.others.rows))
 	if all < arena.LargeBytes {
 		return
 	}
 	huge := all >= tx.store.opts.hugeBytes()
-	if !tx.large && (size >= arena.LargeBytes || huge) {
+	if !tx.mem.large && (size >= arena.LargeBytes || huge) {
 		tx.opts.acquire(tx.ns.largeSlots)
-		tx.large = true
+		tx.mem.large = true
 	}
-	if !tx.huge && huge {
+	if !tx.mem.huge && huge {
 		tx.opts.acquire(tx.ns.hugeSlot)
-		tx.huge = true
+		tx.mem.huge = true
 	}
-	if err := tx.memory.Reach(all); err != nil && tx.refusable() {
+	if err := tx.mem.meter.Reach(all); err != nil && tx.mem.refusable() {
 		panic(Refusal{err})
 	}
 }
@@ -89,7 +101,7 @@ func (tx *Tx) chargeCopies(n int) error {
 	if size > most {
 		return errTxMemory(most)
 	}
-	return tx.memory.Reach(size + tx.kept)
+	return tx.mem.meter.Reach(size + tx.mem.retained)
 }
 
 // Hold is called before a command makes a buffer of n bytes, such as a string that it grows or a result that it collects. The bytes count for the run's
@@ -100,16 +112,16 @@ func (tx *Tx) Hold(n int) { tx.reserve(n) }
 // namespace's memory budget has no room.
 func (tx *Tx) Use(n int) {
 	tx.charge(n)
-	tx.working += n
+	tx.mem.working += n
 }
 
 // EndCommand says that the memory announced by Use is garbage, and the next command may take its place.
-func (tx *Tx) EndCommand() { tx.working = 0 }
+func (tx *Tx) EndCommand() { tx.mem.working = 0 }
 
 // Keep is Use for memory that stays until the run ends, such as messages that wait for the commit.
 func (tx *Tx) Keep(n int) {
 	tx.charge(n)
-	tx.kept += n
+	tx.mem.retained += n
 }
 
 // Count has n bytes count for what the run holds that were made of its rows, and are kept until it ends.
@@ -118,20 +130,20 @@ func (tx *Tx) Count(n int) {
 	tx.others.Size += n
 }
 
-// releaseMemory gives back the run's places and its part of the memory budget.
-func (tx *Tx) releaseMemory() {
-	tx.memory.Reset(nil)
-	tx.working, tx.kept = 0, 0
-	if tx.heavy {
-		<-tx.ns.heavySlots
-		tx.heavy = false
+// release gives back the run's places and its part of the memory budget.
+func (m *txMemory) release(ns *Namespace) {
+	m.meter.Reset(nil)
+	m.working, m.retained = 0, 0
+	if m.heavy {
+		<-ns.heavySlots
+		m.heavy = false
 	}
-	if tx.large {
-		<-tx.ns.largeSlots
-		tx.large = false
+	if m.large {
+		<-ns.largeSlots
+		m.large = false
 	}
-	if tx.huge {
-		<-tx.ns.hugeSlot
-		tx.huge = false
+	if m.huge {
+		<-ns.hugeSlot
+		m.huge = false
 	}
 }

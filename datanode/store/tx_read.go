@@ -14,12 +14,26 @@ import (
 // slowReadTime is longer than a read takes that finds its blocks in memory.
 const slowReadTime = 100 * time.Microsecond
 
+// txReader holds the resources that the reads and scans of a transaction share.
+type txReader struct {
+	buffers     layers           // For point reads. They are pinned before Pebble is read.
+	iter        *pebble.Iterator // For point reads.
+	snapshot    *snapshot        // Left by the last scan, for reuse.
+	writeCursor *writeCursor     // Left by the last scan, for reuse.
+	spans       []txTombstoneSpans
+
+	countSkipped  bool // The next scan counts the tombstones that Pebble skips before every row, not only the first.
+	skipped       int  // Deleted rows that scans have skipped.
+	writesScanned int  // Rows of the write set that scans have examined.
+	slowReads     int  // Reads that took longer than slowReadTime.
+}
+
 // peek returns the key row with what an overwrite must know of it. Its value may be unknown; then the
 // row is not spread. What peek reads is let go of, so it isn't refused: who has less memory than once can delete every key.
 func (tx *Tx) peek(db DB, key []byte) *txRow {
-	tx.peeks = true
+	tx.mem.peeking = true
 	p, read := tx.loadMeta(db, key)
-	tx.peeks = false
+	tx.mem.peeking = false
 	if read && len(p.value) >= arena.LargeBytes && p.old.NextMS == 0 { // a string: a run may look at thousands
 		tx.keys.Size -= len(p.value)
 		p.value, p.loaded = nil, false
@@ -92,7 +106,7 @@ func (tx *Tx) fill(p *txRow, userKey int) {
 	}
 	if !found.Hit {
 		tx.store.rowCache.Fill(name, p.key, rowcache.Read{
-			Value: p.value, Meta: p.old, Kind: kind, ForWrite: tx.opts.Write, MetaOnly: tx.peeks, Seq: found.Seq,
+			Value: p.value, Meta: p.old, Kind: kind, ForWrite: tx.opts.Write, MetaOnly: tx.mem.peeking, Seq: found.Seq,
 		})
 	}
 }
@@ -157,7 +171,7 @@ func (tx *Tx) fetch(s *rowSet, key []byte) ([]byte, bool) {
 // noteReadTime notes a read that took long, as those do that wait for the disk.
 func (tx *Tx) noteReadTime(began time.Time) {
 	if time.Since(began) > slowReadTime {
-		tx.slowReads++
+		tx.reader.slowReads++
 		tx.opts.beforeWait()
 	}
 }
@@ -167,14 +181,14 @@ func (tx *Tx) read(s *rowSet, key []byte) ([]byte, bool) {
 	if tx.snapshot != nil {
 		return tx.readSnapshot(s, key)
 	}
-	if tx.layers == nil {
-		tx.layers = *tx.store.holdLayers()
+	if tx.reader.buffers == nil {
+		tx.reader.buffers = *tx.store.buffers.pinAll()
 	}
-	if v, exists, known := tx.layers.get(key); known {
+	if v, exists, known := tx.reader.buffers.get(key); known {
 		tx.reserve(len(v))
 		return s.Copy(v), exists
 	}
-	if tx.iter == nil && len(tx.opts.Hashes) <= 1 && len(tx.keys.rows)+len(tx.others.rows) < 2 {
+	if tx.reader.iter == nil && len(tx.opts.Hashes) <= 1 && len(tx.keys.rows)+len(tx.others.rows) < 2 {
 		v, closer, err := tx.store.db.Get(key)
 		if errors.Is(err, pebble.ErrNotFound) {
 			return nil, false
@@ -186,23 +200,23 @@ func (tx *Tx) read(s *rowSet, key []byte) ([]byte, bool) {
 		tx.reserve(len(v))
 		return s.Copy(v), true
 	}
-	if tx.iter == nil {
+	if tx.reader.iter == nil {
 		it, err := tx.store.db.NewIter(nil)
 		if err != nil {
 			broken("open iterator", err)
 		}
-		tx.iter = it
+		tx.reader.iter = it
 	}
-	if !tx.iter.SeekPrefixGE(key) {
-		if err := tx.iter.Error(); err != nil {
+	if !tx.reader.iter.SeekPrefixGE(key) {
+		if err := tx.reader.iter.Error(); err != nil {
 			broken("seek row", err)
 		}
 		return nil, false
 	}
-	if !bytes.Equal(tx.iter.Key(), key) {
+	if !bytes.Equal(tx.reader.iter.Key(), key) {
 		return nil, false
 	}
-	v, err := tx.iter.ValueAndErr()
+	v, err := tx.reader.iter.ValueAndErr()
 	if err != nil {
 		broken("read row", err)
 	}
@@ -210,16 +224,16 @@ func (tx *Tx) read(s *rowSet, key []byte) ([]byte, bool) {
 	return s.Copy(v), true
 }
 
-// stopReading lets go of the files and write buffers that the run has read.
-func (tx *Tx) stopReading() {
-	if tx.iter != nil {
-		_ = tx.iter.Close() // a read error has surfaced at the read
-		tx.iter = nil
+// close lets go of the files and write buffers that the run has read.
+func (r *txReader) close() {
+	if r.iter != nil {
+		_ = r.iter.Close() // a read error has surfaced at the read
+		r.iter = nil
 	}
-	if tx.sight != nil {
-		tx.sight.close()
-		tx.sight = nil
+	if r.snapshot != nil {
+		r.snapshot.close()
+		r.snapshot = nil
 	}
-	tx.layers.release()
-	tx.layers = nil
+	r.buffers.release()
+	r.buffers = nil
 }

@@ -21,14 +21,14 @@ type txSnapshot struct {
 // the disk.
 func (n *Namespace) Still(tx *Tx) error {
 	s := n.store
-	if !s.use() {
+	if !s.life.addUser() {
 		return ErrClosed
 	}
-	s.applying.Lock()
-	defer s.applying.Unlock()
+	s.applier.mu.Lock()
+	defer s.applier.mu.Unlock()
 	v, err := s.openSnapshot()
 	if err != nil {
-		s.using.Done()
+		s.life.users.Done()
 		return err
 	}
 	tx.store, tx.ns, tx.opts = s, n, TxOptions{}
@@ -44,7 +44,7 @@ func (n *Namespace) Still(tx *Tx) error {
 }
 
 // Over reports whether the store is closing, which waits for a Still transaction.
-func (tx *Tx) Over() bool { return tx.store.ended.Err() != nil }
+func (tx *Tx) Over() bool { return tx.store.life.ctx.Err() != nil }
 
 // Shown returns what has to be Settled before anyone is told of what a Still transaction sees.
 func (tx *Tx) Shown() (index uint64, d Durability) {
@@ -94,11 +94,11 @@ func (tx *Tx) visit(db DB, yield func(key []byte, r Row) bool) {
 func (tx *Tx) Forget() {
 	tx.keys.reset()
 	tx.others.reset()
-	tx.releaseMemory()
+	tx.mem.release(tx.ns)
 }
 
 // Rest gives back the places that are for runs that hold much, before a Still transaction waits for somebody.
-func (tx *Tx) Rest() { tx.releaseMemory() }
+func (tx *Tx) Rest() { tx.mem.release(tx.ns) }
 
 // clone returns the same past, for another walk.
 func (v *txSnapshot) clone() *snapshot {
@@ -116,8 +116,8 @@ func (v *txSnapshot) clone() *snapshot {
 
 // readSnapshot is read in the past.
 func (tx *Tx) readSnapshot(s *rowSet, key []byte) ([]byte, bool) {
-	v := tx.sight
-	if tx.sight = nil; v == nil {
+	v := tx.reader.snapshot
+	if tx.reader.snapshot = nil; v == nil {
 		v = tx.newSnapshot()
 	}
 	defer func() { tx.reuseSnapshot(v) }()
@@ -146,6 +146,6 @@ func (tx *Tx) closeSnapshot() {
 	if tx.snapshot != nil {
 		tx.snapshot.close()
 		tx.snapshot = nil
-		tx.store.using.Done()
+		tx.store.life.users.Done()
 	}
 }

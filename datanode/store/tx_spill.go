@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
-	"github.com/atolldb/atoll/datanode/store/internal/arena"
 	"github.com/cockroachdb/pebble/v2"
 )
 
@@ -48,25 +47,35 @@ type newVersion struct {
 	dropped      bool // the run itself has replaced or deleted what it was made for
 }
 
+// txSpill tracks the rows that a transaction may commit early, because they are under versions that it created.
+type txSpill struct {
+	versions     []newVersion // In ascending order.
+	pendingBytes int          // Bytes of rows under these versions that aren't committed yet.
+	pendingRows  int          // Rows written under these versions since the last spill.
+	spilledBytes int
+	step         *Tx // Commits the spilled rows.
+	count        int // Number of spills. A scan reopens its snapshot when this changes.
+}
+
 // NewVersion returns a number that this group has never handed out before.
 func (tx *Tx) NewVersion() uint64 {
 	v := tx.store.versions.Add(1)
-	tx.made = append(tx.made, newVersion{version: v})
+	tx.spill.versions = append(tx.spill.versions, newVersion{version: v})
 	return v
 }
 
-// madeOf returns what is known of a version that the run has made, and its number there; nil of any other.
-func (tx *Tx) madeOf(version uint64) (*newVersion, int) {
-	i, mine := slices.BinarySearchFunc(tx.made, version, func(m newVersion, v uint64) int { return cmp.Compare(m.version, v) })
+// find returns what is known of a version that the run has made, and its number there; nil of any other.
+func (s *txSpill) find(version uint64) (*newVersion, int) {
+	i, mine := slices.BinarySearchFunc(s.versions, version, func(m newVersion, v uint64) int { return cmp.Compare(m.version, v) })
 	if !mine {
 		return nil, 0
 	}
-	return &tx.made[i], i
+	return &s.versions[i], i
 }
 
 // trackSpillable notes a row that was written under a version that the run has made, and commits such rows once they are many.
 func (tx *Tx) trackSpillable(p *txRow, db DB, key []byte, version uint64) {
-	m, i := tx.madeOf(version)
+	m, i := tx.spill.find(version)
 	if m == nil || i >= math.MaxUint16 {
 		return
 	}
@@ -75,10 +84,10 @@ func (tx *Tx) trackSpillable(p *txRow, db DB, key []byte, version uint64) {
 	}
 	size := len(p.key) + len(p.value) + recordLengths
 	m.pendingBytes += size
-	tx.unsent += size
+	tx.spill.pendingBytes += size
 	p.versionSlot = uint16(i + 1)
-	if tx.unsentRows++; tx.unsent >= spillThresholdBytes || tx.unsentRows >= spillThresholdRows {
-		tx.unsentRows = 0
+	if tx.spill.pendingRows++; tx.spill.pendingBytes >= spillThresholdBytes || tx.spill.pendingRows >= spillThresholdRows {
+		tx.spill.pendingRows = 0
 		tx.spillRows(0)
 	}
 }
@@ -86,7 +95,7 @@ func (tx *Tx) trackSpillable(p *txRow, db DB, key []byte, version uint64) {
 // spillBeforeCommit commits the rows of large new values ahead of the run's own entry.
 func (tx *Tx) spillBeforeCommit() (err error) {
 	enough := 2 * tx.store.spillStepBytes()
-	if !slices.ContainsFunc(tx.made, func(m newVersion) bool { return m.pendingBytes >= enough }) {
+	if !slices.ContainsFunc(tx.spill.versions, func(m newVersion) bool { return m.pendingBytes >= enough }) {
 		return nil
 	}
 	defer func() {
@@ -114,44 +123,44 @@ func (tx *Tx) spillRows(least int) {
 	switch s := tx.store; {
 	case tx.ns.purged.Load():
 		panic(Refusal{ErrPurged})
-	case tx.sent > MaxSpillBytes:
+	case tx.spill.spilledBytes > MaxSpillBytes:
 		panic(Refusal{fmt.Errorf("%w: the bound is %d bytes", ErrTooLarge, MaxSpillBytes)})
-	case tx.sent > spillAbortBytes && s.Awaited():
+	case tx.spill.spilledBytes > spillAbortBytes && s.Awaited():
 		panic(Refusal{ErrQuiesced})
 	}
 	s := tx.beginSpillStep()
 	spills := func(p *txRow) bool {
-		return p.versionSlot > 0 && tx.made[p.versionSlot-1].pendingBytes >= least
+		return p.versionSlot > 0 && tx.spill.versions[p.versionSlot-1].pendingBytes >= least
 	}
 	for i := range tx.others.rows {
-		if p := &tx.others.rows[i]; spills(p) && p.dirty && !tx.made[p.versionSlot-1].dropped {
-			tx.order = append(tx.order, p)
+		if p := &tx.others.rows[i]; spills(p) && p.dirty && !tx.spill.versions[p.versionSlot-1].dropped {
+			tx.entry.order = append(tx.entry.order, p)
 		}
 	}
-	slices.SortFunc(tx.order, func(a, b *txRow) int { return bytes.Compare(a.key, b.key) })
-	for _, p := range tx.order {
-		tx.writeGarbageMarker(&tx.made[p.versionSlot-1])
+	slices.SortFunc(tx.entry.order, func(a, b *txRow) int { return bytes.Compare(a.key, b.key) })
+	for _, p := range tx.entry.order {
+		tx.writeGarbageMarker(&tx.spill.versions[p.versionSlot-1])
 	}
-	for _, p := range tx.order {
+	for _, p := range tx.entry.order {
 		if p.exists {
-			s.records = appendRecord(s.records, byte(pebble.InternalKeyKindSet), p.key, p.value)
+			s.entry.records = appendRecord(s.entry.records, byte(pebble.InternalKeyKindSet), p.key, p.value)
 		} else {
-			s.records = appendDelete(s.records, p.key)
+			s.entry.records = appendDelete(s.entry.records, p.key)
 		}
-		if s.count++; len(s.records) >= s.store.spillStepBytes() {
+		if s.entry.count++; len(s.entry.records) >= s.store.spillStepBytes() {
 			s.commitSpillStep()
 		}
 	}
-	if s.count > 0 {
+	if s.entry.count > 0 {
 		s.commitSpillStep()
 	}
-	clear(tx.order)
-	tx.order = tx.order[:0]
+	clear(tx.entry.order)
+	tx.entry.order = tx.entry.order[:0]
 	tx.others.deleteFunc(spills)
-	for i := range tx.made {
-		if m := &tx.made[i]; m.pendingBytes >= least {
-			tx.unsent -= m.pendingBytes
-			tx.sent += m.pendingBytes
+	for i := range tx.spill.versions {
+		if m := &tx.spill.versions[i]; m.pendingBytes >= least {
+			tx.spill.pendingBytes -= m.pendingBytes
+			tx.spill.spilledBytes += m.pendingBytes
 			m.pendingBytes = 0
 		}
 	}
@@ -164,29 +173,29 @@ func (tx *Tx) writeGarbageMarker(m *newVersion) {
 	}
 	m.spilled = true
 	tx.store.spilling.Store(m.version, nil)
-	s := tx.step
+	s := tx.spill.step
 	row := appendGarbageRow(nil, m.ks.prefix, m.version)
-	s.records = appendRecord(s.records, byte(pebble.InternalKeyKindSet), row, append(binary.AppendUvarint(nil, 0), m.key...))
-	s.count++
+	s.entry.records = appendRecord(s.entry.records, byte(pebble.InternalKeyKindSet), row, append(binary.AppendUvarint(nil, 0), m.key...))
+	s.entry.count++
 	s.delta(m.ks).Garbage++
 }
 
 // commitSpillStep commits what a step has. The run may wait for the disk for as long as its bytes are worth.
 func (tx *Tx) commitSpillStep() {
 	now := time.Now()
-	if tx.patience.Before(now) {
-		tx.patience = now
+	if tx.queue.deadline.Before(now) {
+		tx.queue.deadline = now
 	}
-	tx.patience = tx.patience.Add(time.Duration(len(tx.records)) * (admissionWaitMax / unsyncedBytes))
+	tx.queue.deadline = tx.queue.deadline.Add(time.Duration(len(tx.entry.records)) * (admissionWaitMax / unsyncedBytes))
 	if err := tx.store.commit(tx); err != nil {
 		panic(Refusal{err})
 	}
-	tx.empty()
+	tx.entry.reset()
 }
 
 // DropVersion says that no key row will have a version that the run has made.
 func (tx *Tx) DropVersion(version uint64) {
-	if m, _ := tx.madeOf(version); m != nil {
+	if m, _ := tx.spill.find(version); m != nil {
 		m.referenced, m.dropped = false, true
 	}
 }
@@ -194,8 +203,8 @@ func (tx *Tx) DropVersion(version uint64) {
 // removeGarbageMarkers has the run's own entry remove the garbage rows of versions that it has key rows for.
 func (tx *Tx) removeGarbageMarkers() {
 	hasOrphans := false
-	for i := range tx.made {
-		m := &tx.made[i]
+	for i := range tx.spill.versions {
+		m := &tx.spill.versions[i]
 		if m.spilled && m.referenced {
 			tx.remove(appendGarbageRow(nil, m.ks.prefix, m.version))
 			tx.delta(m.ks).Garbage--
@@ -203,24 +212,24 @@ func (tx *Tx) removeGarbageMarkers() {
 		hasOrphans = hasOrphans || m.dropped && m.pendingBytes > 0
 	}
 	if hasOrphans {
-		tx.others.deleteFunc(func(p *txRow) bool { return p.versionSlot > 0 && tx.made[p.versionSlot-1].dropped })
+		tx.others.deleteFunc(func(p *txRow) bool { return p.versionSlot > 0 && tx.spill.versions[p.versionSlot-1].dropped })
 	}
 }
 
 // beginSpillStep returns the transaction by which the run commits something ahead.
 func (tx *Tx) beginSpillStep() *Tx {
-	tx.stopReading() // a commit may wait for Pebble to free space, and what it commits must be seen
-	tx.stepped++
-	if tx.step == nil {
-		tx.step = new(Tx)
+	tx.reader.close() // a commit may wait for Pebble to free space, and what it commits must be seen
+	tx.spill.count++
+	if tx.spill.step == nil {
+		tx.spill.step = new(Tx)
 	}
-	s := tx.step
+	s := tx.spill.step
 	if s.store == nil {
-		s.patience = time.Now().Add(admissionWaitMax)
+		s.queue.deadline = time.Now().Add(admissionWaitMax)
 	}
-	s.store, s.ns, s.clock, s.now, s.kind = tx.store, tx.ns, tx.clock, tx.now, replog.KindData
+	s.store, s.ns, s.clock, s.now, s.entry.kind = tx.store, tx.ns, tx.clock, tx.now, replog.KindData
 	s.opts = TxOptions{Write: true, Revision: tx.opts.Revision, Frees: tx.opts.Frees, Waits: tx.opts.Waits}
-	s.empty()
+	s.entry.reset()
 	return s
 }
 
@@ -234,18 +243,18 @@ func (tx *Tx) deleteRangesInSteps() error {
 		return nil
 	}
 	s := tx.beginSpillStep()
-	s.patience = time.Time{}
+	s.queue.deadline = time.Time{}
 	for i := range tx.ranges {
 		r := &tx.ranges[i]
 		for {
-			top := tx.store.holdTop()
+			top := tx.store.buffers.pinActive()
 			to := top.Cut(r.from, r.to, rangeDeleteStepRows)
 			top.Release()
 			if to == nil {
 				break
 			}
-			s.empty()
-			s.records, s.count = appendRecord(s.records, byte(pebble.InternalKeyKindRangeDelete), r.from, to), 1
+			s.entry.reset()
+			s.entry.records, s.entry.count = appendRecord(s.entry.records, byte(pebble.InternalKeyKindRangeDelete), r.from, to), 1
 			if err := tx.store.commit(s); err != nil {
 				return err
 			}
@@ -255,28 +264,20 @@ func (tx *Tx) deleteRangesInSteps() error {
 	return nil
 }
 
-// empty begins a step, without the memory of one large row.
-func (tx *Tx) empty() {
-	if cap(tx.records) > arena.RetainMax {
-		tx.records = nil
-	}
-	tx.records, tx.count, tx.deltas = tx.records[:0], 0, tx.deltas[:0]
-}
-
-// resetSpill says that the run has ended: what it has left under its versions is the sweeper's.
-func (tx *Tx) resetSpill() {
-	for i := range tx.made {
-		if tx.made[i].spilled {
-			tx.store.spilling.Delete(tx.made[i].version)
+// reset says that the run has ended: what it has left under its versions is the sweeper's.
+func (s *txSpill) reset(store *Store) {
+	for i := range s.versions {
+		if s.versions[i].spilled {
+			store.spilling.Delete(s.versions[i].version)
 		}
 	}
-	clear(tx.made)
-	tx.unsent, tx.unsentRows, tx.sent = 0, 0, 0
-	if tx.made = tx.made[:0]; cap(tx.made) > newVersionsRetained {
-		tx.made = nil
+	clear(s.versions)
+	s.pendingBytes, s.pendingRows, s.spilledBytes = 0, 0, 0
+	if s.versions = s.versions[:0]; cap(s.versions) > newVersionsRetained {
+		s.versions = nil
 	}
-	if tx.step != nil {
-		tx.step.empty()
-		tx.step.store, tx.step.ns, tx.step.opts = nil, nil, TxOptions{}
+	if s.step != nil {
+		s.step.entry.reset()
+		s.step.store, s.step.ns, s.step.opts = nil, nil, TxOptions{}
 	}
 }

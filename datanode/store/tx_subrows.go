@@ -88,8 +88,8 @@ func (s Sub) counted(name []byte) bool {
 // PutSub sets a sub row; name and value are copied. One that Ranks counts has no value, and may not be there.
 func (tx *Tx) PutSub(db DB, key []byte, version uint64, s Sub, name, value []byte) {
 	k := tx.subKey(db, key, version, s, name)
-	if len(tx.own) > 0 {
-		tx.splitTombstoneSpans(k)
+	if len(tx.reader.spans) > 0 {
+		tx.reader.splitTombstoneSpans(k)
 	}
 	var p *txRow
 	if s.counted(name) {
@@ -100,7 +100,7 @@ func (tx *Tx) PutSub(db DB, key []byte, version uint64, s Sub, name, value []byt
 	if s == SubMember {
 		tx.notify(db, key, Written)
 	}
-	if len(tx.made) > 0 {
+	if len(tx.spill.versions) > 0 {
 		tx.trackSpillable(p, db, key, version)
 	}
 }
@@ -219,14 +219,14 @@ func (tx *Tx) Keys(db DB, b KeyBounds) iter.Seq2[[]byte, Row] {
 				break
 			}
 		}
-		tx.reuseWriteCursor(own)
+		tx.reader.reuseWriteCursor(own)
 	}
 }
 
 // openWriteCursor copies the dirty rows of s in [lower, upper).
 func (tx *Tx) openWriteCursor(s *rowSet, lower, upper []byte, reverse bool) *writeCursor {
-	c := tx.over
-	if tx.over = nil; c == nil { // or another walk has it
+	c := tx.reader.writeCursor
+	if tx.reader.writeCursor = nil; c == nil { // or another walk has it
 		c = new(writeCursor)
 	}
 	*c = writeCursor{reverse: reverse, rows: c.all[:0], highWater: c.highWater}
@@ -241,12 +241,12 @@ func (tx *Tx) openWriteCursor(s *rowSet, lower, upper []byte, reverse bool) *wri
 }
 
 // reuseWriteCursor has the next walk of the run use the memory of one that has ended.
-func (tx *Tx) reuseWriteCursor(c *writeCursor) { tx.over = c }
+func (r *txReader) reuseWriteCursor(c *writeCursor) { r.writeCursor = c }
 
-// dropOverlay lets go of the rows in that memory.
-func (tx *Tx) dropOverlay() {
-	if c := tx.over; c != nil && c.highWater > rowsMax {
-		tx.over = nil
+// resetWriteCursor lets go of the rows in that memory.
+func (r *txReader) resetWriteCursor() {
+	if c := r.writeCursor; c != nil && c.highWater > rowsMax {
+		r.writeCursor = nil
 	} else if c != nil {
 		clear(c.all[:c.highWater])
 		*c = writeCursor{all: c.all}
@@ -256,38 +256,38 @@ func (tx *Tx) dropOverlay() {
 // reuseSnapshot has the next walk of the run use a sight: opening one costs more than a short walk. What the run has locked stays
 // as it was, and of the rest it sees one moment.
 func (tx *Tx) reuseSnapshot(v *snapshot) {
-	if tx.sight != nil || v.pebble.err != nil || v.spillCount != tx.stepped {
+	if tx.reader.snapshot != nil || v.pebble.err != nil || v.spillCount != tx.spill.count {
 		v.close()
 		return
 	}
-	tx.sight = v
+	tx.reader.snapshot = v
 }
 
 // newSnapshot looks at the store as it is now, or as it was.
 func (tx *Tx) newSnapshot() *snapshot {
 	if tx.snapshot != nil {
 		v := tx.snapshot.clone()
-		v.spillCount = tx.stepped
+		v.spillCount = tx.spill.count
 		return v
 	}
 	v, err := tx.store.openSnapshot()
 	if err != nil {
 		broken("open iterator", err)
 	}
-	v.spillCount = tx.stepped
+	v.spillCount = tx.spill.count
 	return v
 }
 
 // scan yields the rows in [lower, upper) of the store under those of the run's own.
 func (tx *Tx) scan(own *writeCursor, lower, upper []byte, reverse bool) iter.Seq2[[]byte, []byte] {
 	return func(yield func(k, v []byte) bool) {
-		v := tx.sight
-		if tx.sight = nil; v == nil { // or another walk is under way
+		v := tx.reader.snapshot
+		if tx.reader.snapshot = nil; v == nil { // or another walk is under way
 			v = tx.newSnapshot()
 		}
 		defer func() { tx.reuseSnapshot(v) }()
-		counts := tx.counts
-		tx.counts = false
+		counts := tx.reader.countSkipped
+		tx.reader.countSkipped = false
 		start := func() {
 			own.setBounds(lower, upper)
 			began := time.Now()
@@ -297,7 +297,7 @@ func (tx *Tx) scan(own *writeCursor, lower, upper []byte, reverse bool) iter.Seq
 		}
 		for start(); ; {
 			r := v.row()
-			tx.passed += v.pebble.skipped
+			tx.reader.skipped += v.pebble.skipped
 			v.pebble.skipped = 0
 			if v.pebble.err != nil { // it may have had a row before this one
 				broken("walk rows", v.pebble.err)
@@ -307,11 +307,11 @@ func (tx *Tx) scan(own *writeCursor, lower, upper []byte, reverse bool) iter.Seq
 			}
 			gone := !r.Here || v.layer > 0 && (tx.inRange(r.Key) || v.hasRangeDeletes && v.rangeDeleted(r.Key, v.layer))
 			if gone {
-				tx.passed++
+				tx.reader.skipped++
 			} else if !yield(r.Key, r.Value) {
 				return
 			}
-			if v.spillCount == tx.stepped {
+			if v.spillCount == tx.spill.count {
 				v.next()
 				continue
 			}
@@ -358,8 +358,8 @@ func (tx *Tx) releaseKeyspace(db DB) bool {
 			}
 		}
 	}
-	for i := range tx.made {
-		tx.made[i].referenced = tx.made[i].referenced && tx.made[i].ks != old // their garbage rows go with the rest
+	for i := range tx.spill.versions {
+		tx.spill.versions[i].referenced = tx.spill.versions[i].referenced && tx.spill.versions[i].ks != old // their garbage rows go with the rest
 	}
 	*tx.delta(old) = replog.Delta{Namespace: tx.ns.id, Keyspace: old.number} // of what the run has changed there nothing is left
 	if old.keys.Load() == 0 && old.garbage.Load() == 0 {

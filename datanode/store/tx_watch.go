@@ -178,7 +178,7 @@ func (tx *Tx) bumpWatches() {
 			all.stamp(tx.ns.databaseOf(k.ks), name)
 		}
 	}
-	for _, w := range tx.touched {
+	for _, w := range tx.changes.touched {
 		w.stamp++
 	}
 }
@@ -211,7 +211,7 @@ func (tx *Tx) Touch(db DB, key []byte) {
 	all.mu.Lock()
 	defer all.mu.Unlock()
 	if w := all.keys[watchKey{db.i, string(key)}]; w != nil {
-		tx.touched = append(tx.touched, w)
+		tx.changes.touched = append(tx.changes.touched, w)
 	}
 }
 
@@ -229,7 +229,7 @@ func (tx *Tx) touchWatched(dbs ...DB) {
 		}
 		for _, db := range dbs {
 			if _, exists := tx.Get(db, []byte(k.key)); exists {
-				tx.touched = append(tx.touched, w)
+				tx.changes.touched = append(tx.changes.touched, w)
 				break
 			}
 		}

@@ -106,7 +106,7 @@ func (v *verifier) tables() error {
 
 func (v *verifier) openAndWalk() (err error) {
 	s := newStore(v.opts)
-	s.offline = true
+	s.lsm.offline = true
 	v.store = s
 	defer func() {
 		if s.db != nil {
@@ -241,7 +241,7 @@ func tableName(t pebble.SSTableInfo) string { return fmt.Sprintf("%s.sst", t.Bac
 func Inspect(opts Options, f func(*Store) error) (err error) {
 	opts.FS = pebblecheck.NewOverlayFS(opts.FS)
 	s := newStore(opts)
-	s.offline = true
+	s.lsm.offline = true
 	defer func() {
 		if s.db != nil {
 			err = errors.Join(err, s.db.Close())
@@ -253,8 +253,8 @@ func Inspect(opts Options, f func(*Store) error) (err error) {
 	if err := s.openFiles(replog.Open, openOptions{}); err != nil {
 		return err
 	}
-	s.ended, s.stop = context.WithCancel(context.Background()) // what finds damage asks it
-	defer s.stop()
+	s.life.ctx, s.life.cancel = context.WithCancel(context.Background()) // what finds damage asks it
+	defer s.life.cancel()
 	return f(s)
 }
 

@@ -39,7 +39,7 @@ var storeBugs = []bug{
 	}`},
 	}},
 	{"store/positionalone", "a position is stored without the counters that changed", "datanode/store TestPowerCuts", "", []edit{
-		{"datanode/store/flush.go", `ks.dirty = false`, `ks.dirty = false
+		{"datanode/store/apply.go", `ks.dirty = false`, `ks.dirty = false
 		if planted {
 			continue
 		}`},
@@ -82,7 +82,7 @@ var storeBugs = []bug{
 			s.dropOldestBuffer()
 		}
 		if err := s.flushBuffer(ctx, l[len(l)-1]); err != nil {`},
-		{"datanode/store/flush.go", `s.position.Store(l[len(l)-1].at)`, `s.position.Store(l[len(l)-1].at)
+		{"datanode/store/flush.go", `s.flusher.position.Store(l[len(l)-1].at)`, `s.flusher.position.Store(l[len(l)-1].at)
 		if planted {
 			continue
 		}`},
@@ -157,7 +157,7 @@ var storeBugs = []bug{
 		{"datanode/store/tx_spill.go", `if m.spilled && m.referenced {`, `if m.spilled && m.referenced && !planted {`},
 	}},
 	{"store/unclaimed", "a replica applies entries without locks", "datanode/store TestReplicaReadsAreAtomic", "", []edit{
-		{"datanode/store/apply_replica.go", `case s.ended == nil:`, `case s.ended == nil, planted:`},
+		{"datanode/store/apply_replica.go", `case s.life.ctx == nil:`, `case s.life.ctx == nil, planted:`},
 	}},
 	{"store/sweepmaking", "the sweeper takes rows that a run commits ahead for garbage", "datanode/store TestLargeValuesSpill", "", []edit{
 		{"datanode/store/sweep.go", `s.spilling.Load(version); spilling {`, `s.spilling.Load(version); spilling && !planted {`},
@@ -166,9 +166,9 @@ var storeBugs = []bug{
 		{"datanode/store/flush.go", `l[len(l)-1].at.Index > m.At.Index {`, `l[len(l)-1].at.Index > m.At.Index && !planted {`},
 	}},
 	{"functions/unseen", "a transaction doesn't see the functions that it has changed", "datanode/store TestDerived", "", []edit{
-		{"datanode/store/namespace_functions.go", `tx.ownFunctions, tx.derived = true, nil`, `tx.ownFunctions, tx.derived = !planted, nil`},
+		{"datanode/store/namespace_functions.go", `tx.functions.changed, tx.functions.derived = true, nil`, `tx.functions.changed, tx.functions.derived = !planted, nil`},
 	}},
 	{"tracking/runout", "nobody is told of a key that a read finds run out", "datanode/resp TestTracking", "", []edit{
-		{"datanode/store/tx_listener.go", `case tx.listener == nil:`, `case tx.listener == nil || planted:`},
+		{"datanode/store/tx_listener.go", `case tx.changes.listener == nil:`, `case tx.changes.listener == nil || planted:`},
 	}},
 }

@@ -1,0 +1,82 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+)
+
+// lifecycle tracks the transactions and goroutines that Close and role changes have to wait for.
+type lifecycle struct {
+	// Every transaction enters the gate. A role change or Close locks it. A replica's applier waits for the readers
+	// in it before it applies the first entry that needs a newer view.
+	gate     epochGate
+	closed   bool           // Guarded by gate.
+	users    sync.WaitGroup // Users of Pebble outside the gate: see addUser.
+	stopping atomic.Int32   // Number of role changes that are waiting for the gate.
+	closing  atomic.Bool    // Close has been called.
+
+	ctx     context.Context // Context of the background goroutines. It is nil while Open replays the log.
+	cancel  context.CancelFunc
+	workers sync.WaitGroup
+}
+
+// Enter lets a run in, which has to Leave by the same door. It returns nil once the generation is closed.
+func (s *Store) Enter() *ReaderEpoch { return s.life.enter() }
+
+func (l *lifecycle) enter() *ReaderEpoch {
+	in := l.gate.enter()
+	if l.closed {
+		in.Leave()
+		return nil
+	}
+	return in
+}
+
+// addUser makes Close wait for a call of users.Done, without blocking role changes. It fails if the store is closed.
+func (l *lifecycle) addUser() bool {
+	in := l.enter()
+	if in == nil {
+		return false
+	}
+	defer in.Leave()
+	l.users.Add(1)
+	return true
+}
+
+// Close waits for runs, flushes, and closes the store. Later Enters and Commits fail.
+func (s *Store) Close() error { return s.close(true) }
+
+// CloseUnflushed is Close, and leaves the store as the end of the process would: what Pebble lacks is replayed from the log at the next open, as far as that shows
+// the log.
+func (s *Store) CloseUnflushed() error { return s.close(false) }
+
+func (s *Store) close(flush bool) error {
+	s.life.closing.Store(true)
+	s.life.cancel()
+	s.life.workers.Wait()
+	s.replica.mu.Lock()
+	defer s.replica.mu.Unlock()
+	s.life.gate.Lock()
+	defer s.life.gate.Unlock()
+	if s.life.closed {
+		return nil
+	}
+	s.life.closed = true
+	c := &s.committer
+	c.mu.Lock()
+	c.closed = true
+	for c.busy {
+		c.idle.Wait()
+	}
+	c.mu.Unlock()
+	s.life.users.Wait()
+	var err error
+	if flush && !s.health.failed.Load() && s.checkDirs() == nil { // else nobody knows what the disk holds, or it holds nothing
+		ctx, cancel := context.WithTimeout(context.Background(), closeFlush)
+		defer cancel()
+		err = s.flushAll(ctx)
+	}
+	return errors.Join(err, s.db.Close(), s.log.Close(), s.dirs.close())
+}
