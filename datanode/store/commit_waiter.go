@@ -141,3 +141,40 @@ func storeMax(v *atomic.Uint64, to uint64) {
 		}
 	}
 }
+
+// Await makes a run that was committed as Async as durable as d says. It gives up the run's locks: what must happen under
+// them comes between the two. Meanwhile others may read what isn't on the disk yet, and write over it: should it be lost,
+// theirs is too, since the log is one. A hot key would otherwise take one write for each fsync, and what large values hold
+// would make others wait for this one's.
+func (tx *Tx) Await(d Durability) error {
+	if d == Later {
+		return nil
+	}
+	index := uint64(0)
+	if d != Async {
+		index = tx.RestsOn()
+	}
+	if tx.index == 0 {
+		d |= Seen
+	}
+	if tx.store.IsSettled(index, d) {
+		return nil
+	}
+	tx.release()
+	return tx.store.Settled(index, d)
+}
+
+// RestsOn returns the entry that has to be Settled before anyone is told what a committed run has done or found; 0 if there is none. Where entries are
+// promised to outlive the primary, a run also rests on what it has read of them. Else a writing run that has changed nothing rests on the last entry, which
+// may have made what it has found.
+func (tx *Tx) RestsOn() uint64 {
+	switch {
+	case tx.index != 0:
+		return tx.index
+	case tx.durability >= Replicated:
+		return tx.dependsOn
+	case tx.opts.Write:
+		return tx.store.applied.Load().Index
+	}
+	return 0
+}

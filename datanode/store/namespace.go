@@ -1,6 +1,7 @@
 package store
 
 import (
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -185,4 +186,24 @@ func (n *Namespace) FunctionBytes() int64 {
 		return ks.bytes.Load()
 	}
 	return 0
+}
+
+// NamespacesWithData returns the ids of the namespaces that have keys or functions, ascending.
+func (s *Store) NamespacesWithData() (ids []uint64) {
+	s.namespaces.Range(func(id, n any) bool {
+		if c := n.(*Namespace).Counters(); c.Keys > 0 || c.Bytes > 0 {
+			ids = append(ids, id.(uint64))
+		}
+		return true
+	})
+	slices.Sort(ids)
+	return ids
+}
+
+// Usage returns a namespace's counters; zero of one that has none. Unlike Namespace it makes nothing.
+func (s *Store) Usage(id uint64) Counters {
+	if n, ok := s.namespaces.Load(id); ok {
+		return n.(*Namespace).Counters()
+	}
+	return Counters{}
 }

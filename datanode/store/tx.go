@@ -118,6 +118,9 @@ type DB struct {
 	i  int
 }
 
+// Index returns the database's number in its namespace.
+func (db DB) Index() int { return db.i }
+
 // Begin starts a run on the namespace. The caller has entered the store (Store.Enter), and leaves it
 // after End: changes of role, a replica's applier and Close wait for that. It reports false, and has begun nothing, where a script has the locks
 // that the run needs, for which it isn't Patient.

@@ -237,3 +237,33 @@ func (r *txReader) close() {
 	r.buffers.release()
 	r.buffers = nil
 }
+
+// State is what there is of a key.
+type State uint8
+
+// The states.
+const (
+	Missing State = iota
+	Live
+	Expired // its time has run out, and it was not deleted yet
+	Emptied // a hash that is still there, while the time of all its fields has run out
+)
+
+// State reads no value that an overwrite wouldn't.
+func (tx *Tx) State(db DB, key []byte) State {
+	p := tx.peek(db, key)
+	if !p.exists {
+		return Missing
+	}
+	var r Row
+	if p.loaded {
+		r.mustDecode(p.value)
+	} else {
+		r.ExpireMS = p.old.ExpireMS
+	}
+	tx.notifyIfExpired(db, key, &r)
+	return r.state(tx.now)
+}
+
+// FieldsEnded counts fields of hashes that the run removes since their time has run out.
+func (tx *Tx) FieldsEnded(n int) { tx.expired.fields += n }
