@@ -7,6 +7,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/atolldb/atoll/internal/retry"
 )
 
 // reclaimQueue is what was removed and takes space on the disk yet, and which namespaces are gone for good.
@@ -77,10 +79,7 @@ func (s *Store) reclaimLoop(ctx context.Context) {
 		}
 		if err != nil && ctx.Err() == nil {
 			s.opts.Logger.Error("reclaim the space of removed rows", "err", err, "retry_in", sweepRetryDelay)
-			select {
-			case <-ctx.Done():
-			case <-time.After(sweepRetryDelay):
-			}
+			retry.Sleep(ctx, sweepRetryDelay)
 		}
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/internal/retry"
 )
 
 const (
@@ -152,9 +153,7 @@ func (s *Store) recordFlushIndex(ctx context.Context, index uint64) error {
 		if !errors.Is(err, replog.ErrFull) {
 			return err
 		}
-		select {
-		case <-time.After(diskFullRetryDelay):
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, diskFullRetryDelay) {
 			return ctx.Err()
 		}
 	}
@@ -179,9 +178,7 @@ func (s *Store) awaitL0Room(ctx context.Context) error {
 		if err := s.db.NewSnapshot().Close(); err != nil {
 			return err
 		}
-		select {
-		case <-time.After(admissionPoll):
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, admissionPoll) {
 			return ctx.Err()
 		}
 	}

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store/prefetch"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/cespare/xxhash/v2"
 )
 
@@ -137,10 +138,8 @@ const filterRetryInterval = 10 * time.Minute
 
 // filterLoop builds the filter, and a larger one when it gets crowded.
 func (s *Store) filterLoop(ctx context.Context) {
-	select {
-	case <-ctx.Done():
+	if !retry.Sleep(ctx, filterDelay) {
 		return
-	case <-time.After(filterDelay):
 	}
 	again := time.NewTicker(filterRetryInterval)
 	defer again.Stop()

@@ -12,6 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store/internal/pebblecheck"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/cockroachdb/errors/oserror"
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/bloom"
@@ -48,9 +49,7 @@ const (
 // wait is the pause after a failure. Its error is the context's.
 func (f *logFirstFS) wait(ctx context.Context) error {
 	for began := time.Now(); ; {
-		select {
-		case <-time.After(retryPause):
-		case <-ctx.Done():
+		if !retry.Sleep(ctx, retryPause) {
 			return ctx.Err()
 		}
 		if !f.permanentFailure() || time.Since(began) >= longPause {
