@@ -34,7 +34,7 @@ type applyState struct {
 // apply puts one entry into the write buffer, the cache and the counters. Entries come in log order, from one goroutine at a time. The
 // rows' stripes are held: by their writers on the primary, by the applier on a replica (apply_replica.go). The entry's payload is the end of rec,
 // which lies in the Room of a write buffer that the caller holds.
-func (s *Store) apply(e *replog.Entry, rec []byte, in *layer) error {
+func (s *Store) apply(e *replog.Entry, rec []byte, in *writeBuffer) error {
 	s.applier.mu.Lock()
 	defer s.applier.mu.Unlock()
 	for i := range e.Deltas {

@@ -22,7 +22,7 @@ type cachedRow struct {
 	element    bool // a member of which isElement holds
 	member     bool
 	set        bool
-	fresh      bool // the row is there now, and wasn't known to be
+	added      bool // the row is there now, and wasn't known to be
 }
 
 // observe looks at the rows that the batch of an entry has changed, for what is kept of them in memory.
@@ -69,17 +69,17 @@ func (s *Store) updateCaches(rows []cachedRow) {
 		s.prefetchValues(names)
 	}
 	for i := range rows {
-		rows[i].fresh = !s.updateRowCache(names[i], &rows[i]) && rows[i].set
+		rows[i].added = !s.updateRowCache(names[i], &rows[i]) && rows[i].set
 	}
 	s.dropPages(rows)
 	for i := range rows {
-		if rows[i].fresh && !rows[i].element {
+		if rows[i].added && !rows[i].element {
 			s.filter.prefetch(rows[i].hash)
 		}
 	}
 	for i := range rows {
 		r := &rows[i]
-		if !r.fresh {
+		if !r.added {
 			continue
 		}
 		if !r.element {
@@ -148,7 +148,7 @@ func (s *Store) observeSystem(k rowKey, value []byte, set bool) {
 	switch {
 	case k.kind == sysPurged && set:
 		s.Namespace(ns).purged.Store(true)
-		s.notePurged(ns)
+		s.queuePurge(ns)
 	case !ok:
 	case k.kind == sysMapping && set:
 		if ks, _, ok := decodeNumber(value); ok && n < Databases {

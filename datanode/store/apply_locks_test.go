@@ -48,12 +48,12 @@ func follow(t *testing.T, primary *store.Store) *follower {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.show(1) // the epoch's, for which the applier has the store for itself
+	f.applyNext(1) // the epoch's, for which the applier has the store for itself
 	return f
 }
 
-// show appends what comes next in the primary's log as one entry, and applies it.
-func (f *follower) show(entries int) {
+// applyNext appends what comes next in the primary's log as one entry, and applies it.
+func (f *follower) applyNext(entries int) {
 	var all replog.Entry
 	var records []byte
 	count := uint32(0)
@@ -122,12 +122,12 @@ func TestLongReadsOfAReplica(t *testing.T) {
 	readHolding(f.Store, 7, func(*store.Tx) { // as KEYS does
 		set(t, primary, 7, "k")
 		set(t, primary, 8, "k")
-		f.show(1)
-		f.show(1)
+		f.applyNext(1)
+		f.applyNext(1)
 	})
 	readHolding(f.Store, 7, func(*store.Tx) {
 		set(t, primary, 7, "other")
-		f.show(1)
+		f.applyNext(1)
 	}, "k")
 
 	for what, c := range map[string]struct {
@@ -147,7 +147,7 @@ func TestLongReadsOfAReplica(t *testing.T) {
 			last := primary.Log().State().Last
 			go func() {
 				defer close(done)
-				f.show(int(last - f.seen))
+				f.applyNext(int(last - f.seen))
 				shown.Store(true)
 			}()
 			for range 50 { // the applier waits
@@ -164,7 +164,7 @@ func TestLongReadsOfAReplica(t *testing.T) {
 	}
 	err := primary.WithoutSweeper(func() error {
 		for f.seen < primary.Log().State().Last { // what the sweeper has done since
-			f.show(1)
+			f.applyNext(1)
 		}
 		sameRows(t, primary, f.Store)
 		return nil
@@ -220,7 +220,7 @@ func TestReplicaReadsAreAtomic(t *testing.T) {
 			tx.Put(db, []byte("a"), str(v))
 		})
 		for f.primary.Log().State().Last > f.seen {
-			f.show(1)
+			f.applyNext(1)
 		}
 	}
 	end.Store(true)
@@ -242,7 +242,7 @@ func TestPromiseP1RunsOfOlderViews(t *testing.T) {
 	readHolding(f.Store, 8, func(*store.Tx) {
 		go func() {
 			defer close(done)
-			f.show(1)
+			f.applyNext(1)
 		}()
 		for range 50 {
 			time.Sleep(time.Millisecond)
@@ -271,7 +271,7 @@ func TestRemovalEndsBetweenSteps(t *testing.T) {
 			}
 			eventually(t, "the steps", func() bool { return primary.Log().State().Last >= before+10 })
 			for f.seen < before+8 {
-				if f.show(1); f.seen < before && !sizetest.Long(t) {
+				if f.applyNext(1); f.seen < before && !sizetest.Long(t) {
 					continue // the entries that fill the store
 				}
 				if err := f.Verify(); err != nil {
@@ -295,7 +295,7 @@ func TestInvisibleRowsApplyWithoutLocks(t *testing.T) {
 	f := follow(t, primary)
 	show := func(to uint64) {
 		for f.seen < to {
-			f.show(1)
+			f.applyNext(1)
 		}
 	}
 	show(primary.Log().State().Last)
@@ -332,7 +332,7 @@ func TestInvisibleRowsApplyWithoutLocks(t *testing.T) {
 	}
 	beside("a value that is not there yet", ahead)
 	for version() == old {
-		f.show(1)
+		f.applyNext(1)
 	}
 	eventually(t, "the old value to go", func() bool {
 		list, err := primary.Rows()
@@ -348,7 +348,7 @@ func TestInvisibleRowsApplyWithoutLocks(t *testing.T) {
 		t.Fatal(err)
 	}
 	show(ahead)
-	for old = version(); version() == old; f.show(1) {
+	for old = version(); version() == old; f.applyNext(1) {
 		f.needs++
 	}
 	write(t, primary, 7, func(tx *store.Tx) { // and not the key's own row

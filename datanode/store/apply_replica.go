@@ -74,7 +74,7 @@ func (s *Store) ApplyTo(ctx context.Context, r *replog.Reader, index uint64) err
 		return s.fatal(err)
 	}
 	for s.applied.Load().Index < index {
-		if err := s.awaitRoom(ctx); err != nil {
+		if err := s.awaitBufferRoom(ctx); err != nil {
 			return err
 		}
 		if err := s.applyNext(r); err != nil {

@@ -6,7 +6,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store/writebuffer"
 )
 
-// layers are the write buffers that lie over Pebble, newest first: entries are applied to the first, the others are on their
+// writeBuffers are the write buffers that lie over Pebble, newest first: entries are applied to the first, the others are on their
 // way into Pebble. A list is never changed; a new one takes its place.
 //
 // The simple way would be to apply each entry to Pebble. Pebble keeps what is new in a skip list, in which each step misses the processor's cache, and
@@ -30,10 +30,10 @@ import (
 //   - The position is in Pebble together with all rows that it speaks of, and with the counters. After a crash the log is replayed from there. In files of the
 //     first release rows may be ahead of the position. The replay changes nothing for these, since entries hold rows and not commands, and makes the counters exact.
 //   - One buffer may be on its way. Where the next one is full too, writers wait, and so the memory has a bound.
-type layers []*layer
+type writeBuffers []*writeBuffer
 
-// layer is a write buffer. Once it is sealed it has the position up to which it holds every entry.
-type layer struct {
+// writeBuffer is a write buffer. Once it is sealed it has the position up to which it holds every entry.
+type writeBuffer struct {
 	*writebuffer.Buffer
 	position []byte   // a Pebble batch: the position row, and the counters that have changed; nil once give has added it to the buffer
 	at       *Applied // what position says
@@ -42,23 +42,23 @@ type layer struct {
 // bufferList publishes the current write buffers. It is read without a lock, and replaced under applyState.mu.
 type bufferList struct {
 	memory *writebuffer.Memory
-	list   atomic.Pointer[layers]
+	list   atomic.Pointer[writeBuffers]
 }
 
 // load returns the current buffers, newest first, without pinning them.
-func (b *bufferList) load() layers { return *b.list.Load() }
+func (b *bufferList) load() writeBuffers { return *b.list.Load() }
 
 // pinAll returns the list as it is now. The caller releases it.
-func (b *bufferList) pinAll() *layers {
+func (b *bufferList) pinAll() *writeBuffers {
 	for {
-		if l := b.list.Load(); l.hold() { // else a buffer has left the list meanwhile
+		if l := b.list.Load(); l.pin() { // else a buffer has left the list meanwhile
 			return l
 		}
 	}
 }
 
 // pinActive returns the write buffer that takes entries now. The caller releases it.
-func (b *bufferList) pinActive() *layer {
+func (b *bufferList) pinActive() *writeBuffer {
 	for {
 		if top := b.load()[0]; top.Hold() {
 			return top
@@ -69,25 +69,25 @@ func (b *bufferList) pinActive() *layer {
 // hasRoom reports whether the write buffer takes an entry now.
 func (b *bufferList) hasRoom() bool { return len(b.load()) <= 1+sealedMax }
 
-// hold holds all buffers or none.
-func (l layers) hold() bool {
+// pin holds all buffers or none.
+func (l writeBuffers) pin() bool {
 	for i, b := range l {
 		if !b.Hold() {
-			l[:i].release()
+			l[:i].unpin()
 			return false
 		}
 	}
 	return true
 }
 
-func (l layers) release() {
+func (l writeBuffers) unpin() {
 	for _, b := range l {
 		b.Release()
 	}
 }
 
 // get looks for a row from the newest buffer down. If it isn't known, Pebble has it.
-func (l layers) get(key []byte) (value []byte, exists, known bool) {
+func (l writeBuffers) get(key []byte) (value []byte, exists, known bool) {
 	hash := l[0].Hash(key)
 	for _, b := range l {
 		if value, exists, known = b.Get(hash, key); known {

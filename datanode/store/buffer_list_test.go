@@ -41,8 +41,8 @@ func (f unreadableFile) ReadAt(p []byte, at int64) (int, error) {
 	return f.File.ReadAt(p, at)
 }
 
-// TestWalkSeesABrokenRead: a row of the write buffer isn't taken for the first one where Pebble's can't be read.
-func TestWalkSeesABrokenRead(t *testing.T) {
+// TestScanReportsReadError: a row of the write buffer isn't taken for the first one where Pebble's can't be read.
+func TestScanReportsReadError(t *testing.T) {
 	fs := unreadable{vfs.NewMem(), new(atomic.Bool)}
 	s := storetest.OpenWith(t, storetest.Options(t, fs, "data"))
 	for _, name := range []string{"a", "b"} {
@@ -80,9 +80,9 @@ func TestWalkSeesABrokenRead(t *testing.T) {
 	}
 }
 
-// TestWalksSeeWholeEntries: a walk beside runs that give each key another name meets every key once, whatever is handed over to
+// TestScansSeeWholeEntries: a walk beside runs that give each key another name meets every key once, whatever is handed over to
 // Pebble meanwhile.
-func TestWalksSeeWholeEntries(t *testing.T) {
+func TestScansSeeWholeEntries(t *testing.T) {
 	const keys = 40
 	walks := sizetest.Pick(t, 100, 400)
 	s := storetest.Open(t)
@@ -139,8 +139,8 @@ func TestWalksSeeWholeEntries(t *testing.T) {
 	<-moved
 }
 
-// TestCheckpointLetsWritersGoOn: a checkpoint that comes while a write buffer is on its way waits for it, and nobody with it.
-func TestCheckpointLetsWritersGoOn(t *testing.T) {
+// TestCheckpointBlocksNoWriter: a checkpoint that comes while a write buffer is on its way waits for it, and nobody with it.
+func TestCheckpointBlocksNoWriter(t *testing.T) {
 	s := storetest.Open(t)
 	release := s.BlockFlushes()
 	for range 130 { // more than a write buffer, less than two
@@ -215,7 +215,7 @@ func TestCommitReleasesReadState(t *testing.T) {
 
 // TestFullDiskRetiresTheLog: what a pin has held goes when it ends, also while there is no room for a flush.
 func TestFullDiskRetiresTheLog(t *testing.T) {
-	fs := newUnflushable()
+	fs := newNoTablesFS()
 	o := storetest.Options(t, fs, "data")
 	o.WriteBufferBytes, o.SegmentBytes, o.RetainBytes = 256<<10, 64<<10, 1<<20
 	s := storetest.OpenWith(t, o)

@@ -254,7 +254,7 @@ func (s *Store) writeGroup(group []*Tx, epoch uint64) (err error) {
 	if s.health.failed.Load() {
 		return ErrClosed
 	}
-	_ = s.awaitRoom(s.life.ctx) // a store that closes takes what is under way
+	_ = s.awaitBufferRoom(s.life.ctx) // a store that closes takes what is under way
 	c := &s.committer
 	e := &c.entry
 	st := s.applied.Load()

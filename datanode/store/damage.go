@@ -38,8 +38,8 @@ func (d Damage) Error() string { return d.Err.Error() }
 
 func (d Damage) Unwrap() error { return d.Err }
 
-// broken panics with a Damage: a run can't go on without the row it asked for.
-func broken(what string, err error) {
+// panicOnReadError panics with a Damage: a run can't go on without the row it asked for.
+func panicOnReadError(what string, err error) {
 	kind := ErrUnreadable
 	if isDamage(err) {
 		kind = ErrDamage
@@ -96,8 +96,8 @@ func (s *Store) Damaged() error {
 	return nil
 }
 
-// corrupted is Pebble's word of a damaged file, from a read or a compaction.
-func (s *Store) corrupted(i pebble.DataCorruptionInfo) {
+// onCorruption is Pebble's word of a damaged file, from a read or a compaction.
+func (s *Store) onCorruption(i pebble.DataCorruptionInfo) {
 	if _, said := s.health.loggedFiles.LoadOrStore(i.Path, nil); !said {
 		args := []any{"file", i.Path, "err", i.Details.Error()} // its long form is a stack trace
 		if from, _, ok := decodeNumber(i.Bounds.Start); ok {

@@ -40,8 +40,8 @@ func TestDamage(t *testing.T) {
 	tally := make(map[string]*struct{ harms, found int })
 	for seed, left := seedtest.Seed(t), cmp.Or(*harms, sizetest.Pick(t, 15, 200)); left > 0; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			disk, o, w, noted := worked(t, seed, 300)
-			h := newHarm(t, seed, w, noted)
+			disk, o, w, noted := crashedWorkload(t, seed, 300)
+			h := newCorruptor(t, seed, w, noted)
 			for range min(left, 100) {
 				left--
 				kind, found := h.try(o, clone(t, disk))
@@ -67,19 +67,19 @@ func TestDamage(t *testing.T) {
 	}
 }
 
-// harm damages disks that a workload has left.
-type harm struct {
+// corruptor damages disks that a workload has left.
+type corruptor struct {
 	t      *testing.T
 	rng    *rand.Rand
 	w      *workload
-	worlds []*world // by the number of runs
+	models []*model // by the number of runs
 	must   int      // runs that were fsynced
 	noted  bool     // so says the log
 	spaces []uint64
 }
 
-func newHarm(t *testing.T, seed uint64, w *workload, noted bool) *harm {
-	h := &harm{t: t, noted: noted, rng: rand.New(rand.NewPCG(seed, 4)), w: w, spaces: []uint64{7, 300}}
+func newCorruptor(t *testing.T, seed uint64, w *workload, noted bool) *corruptor {
+	h := &corruptor{t: t, noted: noted, rng: rand.New(rand.NewPCG(seed, 4)), w: w, spaces: []uint64{7, 300}}
 	for id := uint64(70000); id < w.nextNS; id++ {
 		h.spaces = append(h.spaces, id)
 	}
@@ -87,13 +87,13 @@ func newHarm(t *testing.T, seed uint64, w *workload, noted bool) *harm {
 	if noted {
 		h.must = len(w.ops)
 	}
-	now := newWorld()
+	now := newModel()
 	for i := 0; ; i++ {
-		kept := newWorld()
+		kept := newModel()
 		for at, db := range now.dbs {
 			kept.dbs[at] = maps.Clone(db)
 		}
-		h.worlds = append(h.worlds, kept)
+		h.models = append(h.models, kept)
 		if i == len(w.ops) {
 			return h
 		}
@@ -102,7 +102,7 @@ func newHarm(t *testing.T, seed uint64, w *workload, noted bool) *harm {
 }
 
 // try damages one file, and says of which kind it is and whether that was found.
-func (h *harm) try(o store.Options, disk *vfs.MemFS) (kind string, found bool) {
+func (h *corruptor) try(o store.Options, disk *vfs.MemFS) (kind string, found bool) {
 	h.t.Helper()
 	files := content(h.t, disk)
 	path, kind := h.choose(files)
@@ -110,7 +110,7 @@ func (h *harm) try(o store.Options, disk *vfs.MemFS) (kind string, found bool) {
 	if kind == "log" && !h.noted {
 		must = 0 // nothing behind the place may know that it was fsynced: it looks like a torn tail then
 	}
-	how := h.spoil(disk, path, []byte(files[path]))
+	how := h.corrupt(disk, path, []byte(files[path]))
 	o.FS, o.Fatal = disk, func(error) {}
 	before := content(h.t, disk)
 	_, findings := verify(h.t, o, h.spaces...)
@@ -130,7 +130,7 @@ func (h *harm) try(o store.Options, disk *vfs.MemFS) (kind string, found bool) {
 }
 
 // choose takes a kind first, so that the few files of some are damaged as often as the many of others.
-func (h *harm) choose(files map[string]string) (path, kind string) {
+func (h *corruptor) choose(files map[string]string) (path, kind string) {
 	kinds := map[string][]string{}
 	for path := range files {
 		name := path[strings.LastIndex(path, "/")+1:]
@@ -155,7 +155,7 @@ func (h *harm) choose(files map[string]string) (path, kind string) {
 	return kinds[kind][h.rng.IntN(len(kinds[kind]))], kind
 }
 
-func (h *harm) spoil(disk *vfs.MemFS, path string, b []byte) (how string) {
+func (h *corruptor) corrupt(disk *vfs.MemFS, path string, b []byte) (how string) {
 	at := 0
 	if len(b) > 0 {
 		at = h.rng.IntN(len(b))
@@ -198,14 +198,14 @@ func writeFile(t *testing.T, disk *vfs.MemFS, path string, b []byte) {
 }
 
 // read opens the store and reads every key. It returns what was refused, nil if nothing was.
-func (h *harm) read(o store.Options, must int, what string) (refused error) {
+func (h *corruptor) read(o store.Options, must int, what string) (refused error) {
 	h.t.Helper()
 	s, err := store.Open(o)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = s.Close() }() // it may not be able to flush
-	left := h.worlds[must:]
+	left := h.models[must:]
 	for _, ns := range h.spaces {
 		for db := range 3 {
 			for k := range 40 {
@@ -219,10 +219,10 @@ func (h *harm) read(o store.Options, must int, what string) (refused error) {
 					refused = err
 					continue
 				}
-				left = slices.DeleteFunc(slices.Clone(left), func(w *world) bool { return !h.says(w, modelDB{ns, db}, key, v) })
+				left = slices.DeleteFunc(slices.Clone(left), func(w *model) bool { return !h.matches(w, modelDB{ns, db}, key, v) })
 				if len(left) == 0 {
 					h.t.Fatalf("%s: namespace %d, database %d: %s reads as %+v, which no state of %d to %d runs says that all reads before agree with",
-						what, ns, db, key, v, must, len(h.worlds)-1)
+						what, ns, db, key, v, must, len(h.models)-1)
 				}
 			}
 		}
@@ -233,8 +233,8 @@ func (h *harm) read(o store.Options, must int, what string) (refused error) {
 	return refused
 }
 
-// says whether a state has that value; an empty one is no key.
-func (h *harm) says(w *world, at modelDB, key string, got value) bool {
+// matches whether a state has that value; an empty one is no key.
+func (h *corruptor) matches(w *model, at modelDB, key string, got value) bool {
 	want, ok := w.dbs[at][key]
 	if !ok || want.expire != 0 && want.expire <= h.w.now.Load() {
 		want = value{}
@@ -280,8 +280,8 @@ func large(text string) []byte {
 	return b
 }
 
-// settled returns a closed store on disk, whose namespaces each have one large row in the same sstable.
-func settled(t *testing.T, fs *vfs.MemFS, spaces ...uint64) store.Options {
+// closedStoreWithRows returns a closed store on disk, whose namespaces each have one large row in the same sstable.
+func closedStoreWithRows(t *testing.T, fs *vfs.MemFS, spaces ...uint64) store.Options {
 	t.Helper()
 	o := storetest.Options(t, fs, "data")
 	o.WriteBufferBytes = 8 << 20 // one buffer has all rows: of two, the second's first block would have a row and the system's
@@ -303,8 +303,8 @@ func settled(t *testing.T, fs *vfs.MemFS, spaces ...uint64) store.Options {
 	return o
 }
 
-// spoilRow flips a bit in the row of a namespace.
-func spoilRow(t *testing.T, fs *vfs.MemFS, ns uint64) {
+// corruptRow flips a bit in the row of a namespace.
+func corruptRow(t *testing.T, fs *vfs.MemFS, ns uint64) {
 	t.Helper()
 	spoiled := 0
 	for path, b := range content(t, fs) {
@@ -345,10 +345,10 @@ func reopenStore(t *testing.T, o store.Options) *store.Store {
 // log names the file, nothing is written from then on, and what is whole is served.
 func TestDamageOfRunningStore(t *testing.T) {
 	fs := vfs.NewMem()
-	o := settled(t, fs, 7, 8)
+	o := closedStoreWithRows(t, fs, 7, 8)
 	var said syncBuffer
 	o.Logger = slog.New(slog.NewTextHandler(&said, nil))
-	spoilRow(t, fs, 7) // before, or a compaction might have read it by then
+	corruptRow(t, fs, 7) // before, or a compaction might have read it by then
 	s := reopenStore(t, o)
 	if v, err := readKey(s, 7, 0, "k"); !errors.Is(err, store.ErrDamage) {
 		t.Fatalf("read %d bytes, %v", len(v.data), err)
@@ -386,8 +386,8 @@ func TestPurgeBesideDamage(t *testing.T) {
 	for _, beside := range []uint64{7, 9} {
 		t.Run(fmt.Sprint(beside), func(t *testing.T) {
 			fs := vfs.NewMem()
-			o := settled(t, fs, 7, 8, 9)
-			spoilRow(t, fs, beside)
+			o := closedStoreWithRows(t, fs, 7, 8, 9)
+			corruptRow(t, fs, beside)
 			s := reopenStore(t, o)
 			if err := s.PurgeNamespace(8, 0); err != nil {
 				t.Fatal(err)

@@ -19,17 +19,17 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// shortage is a disk that has no room while on is set, but for Pebble's MANIFEST: the reserve is for that.
-type shortage struct {
+// fullDiskFS is a disk that has no room while on is set, but for Pebble's MANIFEST: the reserve is for that.
+type fullDiskFS struct {
 	vfs.FS
 	on   *atomic.Bool
 	says bool // GetDiskUsage knows it
 }
 
-func newShortage(says bool) *shortage {
-	s := &shortage{on: new(atomic.Bool), says: says}
+func newFullDiskFS(says bool) *fullDiskFS {
+	s := &fullDiskFS{on: new(atomic.Bool), says: says}
 	s.FS = errorfs.Wrap(vfs.NewCrashableMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-		if s.on.Load() && full.may(op) && !strings.Contains(op.Path, "MANIFEST") {
+		if s.on.Load() && faultENOSPC.may(op) && !strings.Contains(op.Path, "MANIFEST") {
 			return syscall.ENOSPC
 		}
 		return nil
@@ -38,7 +38,7 @@ func newShortage(says bool) *shortage {
 }
 
 // GetDiskUsage is vfs.FS.
-func (s *shortage) GetDiskUsage(path string) (vfs.DiskUsage, error) {
+func (s *fullDiskFS) GetDiskUsage(path string) (vfs.DiskUsage, error) {
 	if !s.says {
 		return s.FS.GetDiskUsage(path)
 	}
@@ -52,11 +52,11 @@ func (s *shortage) GetDiskUsage(path string) (vfs.DiskUsage, error) {
 // TestShortageOfSpace: while the disk is full writes are refused with nothing done, and reads go on; when it
 // has room again, writes go on in the same process. Found by a write that fails, or before one does.
 func TestShortageOfSpace(t *testing.T) {
-	t.Run("found", func(t *testing.T) { runShortages(t, newShortage(false)) })
-	t.Run("foreseen", func(t *testing.T) { runShortages(t, newShortage(true)) })
+	t.Run("found", func(t *testing.T) { runFullDisk(t, newFullDiskFS(false)) })
+	t.Run("foreseen", func(t *testing.T) { runFullDisk(t, newFullDiskFS(true)) })
 }
 
-func runShortages(t *testing.T, disk *shortage) {
+func runFullDisk(t *testing.T, disk *fullDiskFS) {
 	seed := seedtest.Seed(t)
 	w := newWorkload(t, rand.New(rand.NewPCG(seed, 1)))
 	o := storetest.Options(t, disk, "data")

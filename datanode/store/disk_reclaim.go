@@ -51,8 +51,8 @@ func (d *reclaimQueue) add(r *removal) {
 	d.ranges = append(d.ranges, r)
 }
 
-// notePurged is called where a purge entry is applied, and at open for those of the past.
-func (s *Store) notePurged(id uint64) {
+// queuePurge is called where a purge entry is applied, and at open for those of the past.
+func (s *Store) queuePurge(id uint64) {
 	prefix := namespacePrefix(id)
 	s.removed.add(&removal{span: span{prefix, prefixEnd(prefix)}, purged: id})
 	s.removed.wake.notify()
@@ -123,7 +123,7 @@ func (s *Store) worthFlush(ranges []*removal) (worth bool, err error) {
 		if worth = worth || r.purged != 0; r.sized || r.purged != 0 {
 			continue
 		}
-		size, err := s.estimate(r)
+		size, err := s.estimateDiskUsage(r)
 		if err != nil {
 			return false, err
 		}
@@ -137,8 +137,8 @@ func (s *Store) worthFlush(ranges []*removal) (worth bool, err error) {
 	return worth || s.removed.bytes.Load() >= int64(s.opts.WriteBufferBytes/share), nil
 }
 
-// estimate returns what a removed range takes of the disk. It reads tables, and is called for up to rangesMax ranges in a row.
-func (s *Store) estimate(r *removal) (uint64, error) {
+// estimateDiskUsage returns what a removed range takes of the disk. It reads tables, and is called for up to rangesMax ranges in a row.
+func (s *Store) estimateDiskUsage(r *removal) (uint64, error) {
 	s.opts.Yield()
 	size, err := s.db.EstimateDiskUsage(r.from, r.to)
 	if err != nil {
@@ -149,7 +149,7 @@ func (s *Store) estimate(r *removal) (uint64, error) {
 
 // compactEdges rewrites the sstables that have rows of a removed range beside others.
 func (s *Store) compactEdges(ctx context.Context, r *removal) error {
-	size, err := s.estimate(r)
+	size, err := s.estimateDiskUsage(r)
 	if err != nil || size < uint64(s.opts.WriteBufferBytes) {
 		return err
 	}

@@ -37,8 +37,8 @@ func (s *Store) EndWorkers() {
 	s.life.workers.Wait()
 }
 
-// Free is free.
-func (n *Namespace) Free() bool { return n.free() }
+// GateFree is free.
+func (n *Namespace) GateFree() bool { return n.gateFree() }
 
 // HeavyTxMax is heavyTxMax.
 func HeavyTxMax() int { return heavyTxMax() }
@@ -66,7 +66,7 @@ func (s *Store) walk(f func(k rowKey, key, value []byte) error) (err error) {
 			panic(r)
 		}
 	}()
-	for key, value := range s.rows(nil, nil) {
+	for key, value := range s.scanRows(nil, nil) {
 		k, ok := parseRowKey(key)
 		if !ok {
 			return fmt.Errorf("row %x can't be parsed", key)

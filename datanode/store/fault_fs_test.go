@@ -14,9 +14,9 @@ import (
 type fault int
 
 const (
-	broken fault = iota // EIO, at any operation
-	full                // ENOSPC, where room is needed
-	short               // half of a write is done, then ENOSPC
+	faultEIO        fault = iota // EIO, at any operation
+	faultENOSPC                  // ENOSPC, where room is needed
+	faultShortWrite              // half of a write is done, then ENOSPC
 )
 
 func (h fault) String() string { return [...]string{"EIO", "ENOSPC", "short write"}[h] }
@@ -27,11 +27,11 @@ func (h fault) may(op errorfs.Op) bool {
 	case errorfs.OpFileWrite, errorfs.OpFileWriteAt:
 		return true
 	case errorfs.OpCreate, errorfs.OpLink, errorfs.OpRename, errorfs.OpReuseForWrite, errorfs.OpMkdirAll, errorfs.OpFilePreallocate:
-		return h != short
+		return h != faultShortWrite
 	case errorfs.OpGetDiskUsage:
 		return false // memory doesn't know it either
 	}
-	return h == broken
+	return h == faultEIO
 }
 
 // faults fails the operation number at, counted from 0, of those that the fault can happen to.
@@ -47,7 +47,7 @@ type faults struct {
 }
 
 // disk is the filesystem with the faults.
-func (f *faults) disk() vfs.FS { return errorfs.Wrap(halfFS{f.inner, f}, f) }
+func (f *faults) disk() vfs.FS { return errorfs.Wrap(shortWriteFS{f.inner, f}, f) }
 
 func (f *faults) String() string {
 	f.mu.Lock()
@@ -71,7 +71,7 @@ func (f *faults) MaybeError(op errorfs.Op) error {
 		return nil
 	}
 	f.hit = &op
-	if f.how == short {
+	if f.how == faultShortWrite {
 		f.half = op.Path
 		return nil
 	}
@@ -80,7 +80,7 @@ func (f *faults) MaybeError(op errorfs.Op) error {
 
 func (f *faults) errorOf(op errorfs.Op) error {
 	errno := syscall.ENOSPC
-	if f.how == broken {
+	if f.how == faultEIO {
 		errno = syscall.EIO
 	}
 	return &fs.PathError{Op: fmt.Sprintf("operation of kind %d on", op.Kind), Path: op.Path, Err: errno}
@@ -104,36 +104,36 @@ func (f *faults) stops(name string) bool {
 	return true
 }
 
-// halfFS does what errorfs can't: a part of a write.
-type halfFS struct {
+// shortWriteFS does what errorfs can't: a part of a write.
+type shortWriteFS struct {
 	vfs.FS
 	f *faults
 }
 
-func (h halfFS) wrap(name string, file vfs.File, err error) (vfs.File, error) {
+func (h shortWriteFS) wrap(name string, file vfs.File, err error) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return halfFile{file, name, h.f}, nil
+	return shortWriteFile{file, name, h.f}, nil
 }
 
-func (h halfFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (h shortWriteFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	file, err := h.FS.Create(name, c)
 	return h.wrap(name, file, err)
 }
 
-func (h halfFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (vfs.File, error) {
+func (h shortWriteFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (vfs.File, error) {
 	file, err := h.FS.OpenReadWrite(name, c, o...)
 	return h.wrap(name, file, err)
 }
 
-type halfFile struct {
+type shortWriteFile struct {
 	vfs.File
 	name string
 	f    *faults
 }
 
-func (h halfFile) Write(b []byte) (int, error) {
+func (h shortWriteFile) Write(b []byte) (int, error) {
 	if !h.f.stops(h.name) {
 		return h.File.Write(b)
 	}
@@ -144,7 +144,7 @@ func (h halfFile) Write(b []byte) (int, error) {
 	return n, err
 }
 
-func (h halfFile) WriteAt(b []byte, at int64) (int, error) {
+func (h shortWriteFile) WriteAt(b []byte, at int64) (int, error) {
 	if !h.f.stops(h.name) {
 		return h.File.WriteAt(b, at)
 	}

@@ -38,7 +38,7 @@ func TestErrorsAtOpen(t *testing.T) {
 // They run in processes of their own, since the end of some is that of the process.
 func everyFault(t *testing.T, kind string, quickStep int) {
 	seed, step := seedtest.Seed(t), cmp.Or(*errorStep, sizetest.Pick(t, quickStep, 9))
-	for _, how := range []fault{broken, full, short} {
+	for _, how := range []fault{faultEIO, faultENOSPC, faultShortWrite} {
 		t.Run(how.String(), func(t *testing.T) {
 			ends, at := 0, int(seed%uint64(step)) // different seeds cover different operations
 			for ; ; at += step {
@@ -46,7 +46,7 @@ func everyFault(t *testing.T, kind string, quickStep int) {
 					fmt.Sprintln(kind, seed, int(how), at, step))
 				cmd.Env = append(os.Environ(), "GORACE=atexit_sleep_ms=0") // else a second for each
 				out, err := cmd.CombinedOutput()
-				said := lifeSaid.FindSubmatch(out)
+				said := exitLine.FindSubmatch(out)
 				if err != nil || said == nil {
 					t.Fatalf("%v\n%s", err, out)
 				}
@@ -69,7 +69,7 @@ const (
 	processEnds = "the process ends"
 )
 
-var lifeSaid = regexp.MustCompile(`(?m)^(` + allDone + `|` + processEnds + `) at operation (\d+)$`)
+var exitLine = regexp.MustCompile(`(?m)^(` + allDone + `|` + processEnds + `) at operation (\d+)$`)
 
 // TestLives is a process of TestErrors: life after life, until one of them ends the process.
 func TestLives(t *testing.T) {
@@ -82,19 +82,19 @@ func TestLives(t *testing.T) {
 	if _, err := fmt.Sscan(*errorLife, &kind, &seed, &how, &at, &step); err != nil {
 		t.Fatal(err)
 	}
-	var b *base
+	var b *crashedStore
 	if kind != "whole" {
-		b = newBase(t, seed, kind == "staged")
+		b = newCrashedStore(t, seed, kind == "staged")
 	}
 	for ; !t.Failed(); at += step {
-		l := newLife(t, seed, fault(how), at)
+		l := newFaultRun(t, seed, fault(how), at)
 		if b == nil {
 			l.run()
 		} else {
-			l.runAgain(b)
+			l.runOpen(b)
 		}
 		l.finish()
-		if l.gone && !t.Failed() {
+		if l.exited && !t.Failed() {
 			fmt.Printf("\n%s at operation %d\n", processEnds, at)
 			os.Exit(0) // a process doesn't go on without its store, and Pebble leaves goroutines behind
 		}

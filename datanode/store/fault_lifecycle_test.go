@@ -16,8 +16,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// life is one store from its making to its end, on a disk with one fault.
-type life struct {
+// faultRun is one store from its making to its end, on a disk with one fault.
+type faultRun struct {
 	t     *testing.T
 	w     *workload
 	o     store.Options
@@ -27,15 +27,15 @@ type life struct {
 	s     *store.Store
 	epoch uint64
 
-	made   bool          // before that a node begins anew; mu guards it, and closed
-	closed bool          // in order: everything is on the disk
-	gone   bool          // after an error that a process ends with
-	ending chan struct{} // closed where the process ends
-	mu     sync.Mutex    // held for ever from there on, so that nothing goes on
+	created bool          // before that a node begins anew; mu guards it, and closed
+	closed  bool          // in order: everything is on the disk
+	exited  bool          // after an error that a process ends with
+	ending  chan struct{} // closed where the process ends
+	mu      sync.Mutex    // held for ever from there on, so that nothing goes on
 }
 
-func newLife(t *testing.T, seed uint64, how fault, at int) *life {
-	l := &life{t: t, mem: vfs.NewCrashableMem(), open: store.Open, ending: make(chan struct{})}
+func newFaultRun(t *testing.T, seed uint64, how fault, at int) *faultRun {
+	l := &faultRun{t: t, mem: vfs.NewCrashableMem(), open: store.Open, ending: make(chan struct{})}
 	l.w = newWorkload(t, rand.New(rand.NewPCG(seed, 1)))
 	l.fault = &faults{how: how, at: at, inner: l.mem}
 	l.o = storetest.Options(t, l.fault.disk(), "data")
@@ -47,7 +47,7 @@ func newLife(t *testing.T, seed uint64, how fault, at int) *life {
 }
 
 // end is the end of the process, from any goroutine. What the disk holds then is what the next one finds.
-func (l *life) end(err error) {
+func (l *faultRun) end(err error) {
 	l.mu.Lock()
 	close(l.ending)
 	code := 1
@@ -55,8 +55,8 @@ func (l *life) end(err error) {
 	if happened, _ := l.fault.failed(); !happened {
 		l.t.Errorf("nothing has failed, and the process ends: %v", err)
 	}
-	if l.made {
-		l.judge()
+	if l.created {
+		l.verifyDisk()
 	}
 	if l.t.Failed() {
 		l.t.Logf("the process ends: %v", err)
@@ -66,9 +66,9 @@ func (l *life) end(err error) {
 	code = 0
 }
 
-// judge holds what is on the disk against the model.
-func (l *life) judge() {
-	c := cut{percent: []int{0, 50, 100}[l.fault.at%3]}
+// verifyDisk holds what is on the disk against the model.
+func (l *faultRun) verifyDisk() {
+	c := crashImage{percent: []int{0, 50, 100}[l.fault.at%3]}
 	c.take(l.w, l.mem, uint64(l.fault.at))
 	if l.closed {
 		c.must = c.all
@@ -84,10 +84,10 @@ func (l *life) judge() {
 }
 
 // finish judges a life that hasn't ended the process.
-func (l *life) finish() {
+func (l *faultRun) finish() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, fsync := l.fault.failed(); fsync && !l.gone {
+	if _, fsync := l.fault.failed(); fsync && !l.exited {
 		l.t.Errorf("the process goes on after a failed fsync")
 	}
 	if l.s != nil {
@@ -96,34 +96,34 @@ func (l *life) finish() {
 		}
 		l.s, l.closed = nil, true
 	}
-	if l.made {
-		l.judge()
+	if l.created {
+		l.verifyDisk()
 	}
 }
 
 // expect takes the error of an operation that may fail.
-func (l *life) expect(what string, err error) {
+func (l *faultRun) expect(what string, err error) {
 	if happened, _ := l.fault.failed(); err != nil && !happened {
 		l.errorf("%s: nothing has failed yet: %v", what, err)
 	}
 }
 
 // errorf blames only a process that lives.
-func (l *life) errorf(format string, args ...any) {
+func (l *faultRun) errorf(format string, args ...any) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.t.Errorf(format, args...)
 }
 
-func (l *life) run() {
+func (l *faultRun) run() {
 	s, err := store.Create(l.o, replog.Start{})
 	if err != nil {
-		l.gone = true
+		l.exited = true
 		l.expect("create", err)
 		return
 	}
 	l.mu.Lock()
-	l.made = true
+	l.created = true
 	l.mu.Unlock()
 	l.begin(s)
 	for i := 0; i < 120 && l.s != nil; i++ {
@@ -150,7 +150,7 @@ func (l *life) run() {
 }
 
 // begin makes a store the primary's.
-func (l *life) begin(s *store.Store) {
+func (l *faultRun) begin(s *store.Store) {
 	l.s, l.w.s = s, s
 	l.epoch++
 	err := s.BeginEpoch(l.epoch, "history", 0)
@@ -165,7 +165,7 @@ func (l *life) begin(s *store.Store) {
 }
 
 // step makes one run. Where it is refused, the store must be as it was, and take the next one.
-func (l *life) step() {
+func (l *faultRun) step() {
 	err := l.w.try()
 	if err == nil {
 		return
@@ -191,7 +191,7 @@ func (l *life) step() {
 }
 
 // compare reads everything. The fault may come to one of the reads.
-func (l *life) compare() {
+func (l *faultRun) compare() {
 	before, _ := l.fault.failed()
 	err := l.s.WithoutSweeper(l.w.differs)
 	if after, _ := l.fault.failed(); err != nil && !before && after {
@@ -202,7 +202,7 @@ func (l *life) compare() {
 	}
 }
 
-func (l *life) flush() {
+func (l *faultRun) flush() {
 	l.expect("sync the log", l.s.SyncLog())
 	floor, err := l.s.Flush(l.t.Context())
 	l.expect("flush", err)
@@ -211,7 +211,7 @@ func (l *life) flush() {
 	}
 }
 
-func (l *life) checkpoint(dir string) {
+func (l *faultRun) checkpoint(dir string) {
 	cp, err := l.s.Checkpoint(l.t.Context(), dir)
 	l.expect("checkpoint", err)
 	if err == nil {
@@ -220,7 +220,7 @@ func (l *life) checkpoint(dir string) {
 }
 
 // purge deletes a namespace, and waits for its space to be given back unless the fault comes to that.
-func (l *life) purge() {
+func (l *faultRun) purge() {
 	for err := l.w.purge(); err != nil; err = l.w.purge() {
 		l.expect("purge", err)
 		l.s.CheckSpace()
@@ -232,28 +232,28 @@ func (l *life) purge() {
 	})
 }
 
-func (l *life) close() {
+func (l *faultRun) close() {
 	err := l.s.Close()
 	l.expect("close", err)
-	l.s, l.gone = nil, err != nil
+	l.s, l.exited = nil, err != nil
 	l.setClosed(err == nil)
 }
 
-func (l *life) setClosed(closed bool) {
+func (l *faultRun) setClosed(closed bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.closed = closed
 }
 
 // reopen ends the life where it fails: nobody goes on without a store.
-func (l *life) reopen() {
+func (l *faultRun) reopen() {
 	l.close()
 	if !l.closed {
 		return
 	}
 	s, err := l.open(l.o)
 	if err != nil {
-		l.gone = true
+		l.exited = true
 		l.expect("open", err)
 		return
 	}

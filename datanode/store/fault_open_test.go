@@ -14,17 +14,17 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// base is what a killed process has left, and the model of it.
-type base struct {
-	disk cut
+// crashedStore is what a killed process has left, and the model of it.
+type crashedStore struct {
+	disk crashImage
 	w    *workload
 	dir  string
 	open opener
 }
 
-// newBase makes a store with a log to replay, or a checkpoint of it.
-func newBase(t *testing.T, seed uint64, staged bool) *base {
-	l := newLife(t, seed, broken, -1)
+// newCrashedStore makes a store with a log to replay, or a checkpoint of it.
+func newCrashedStore(t *testing.T, seed uint64, staged bool) *crashedStore {
+	l := newFaultRun(t, seed, faultEIO, -1)
 	s, err := store.Create(l.o, replog.Start{})
 	if err != nil {
 		t.Fatal(err)
@@ -39,7 +39,7 @@ func newBase(t *testing.T, seed uint64, staged bool) *base {
 			l.purge()
 		}
 	}
-	b := &base{w: l.w, dir: l.o.Dir, open: store.Open, disk: cut{percent: 100}}
+	b := &crashedStore{w: l.w, dir: l.o.Dir, open: store.Open, disk: crashImage{percent: 100}}
 	if staged {
 		b.dir, b.open = "staged", func(o store.Options) (*store.Store, error) { return store.OpenSnapshot(o, 0, nil) }
 		if err := l.mem.MkdirAll(b.dir, 0o755); err != nil {
@@ -54,25 +54,25 @@ func newBase(t *testing.T, seed uint64, staged bool) *base {
 	return b
 }
 
-// runAgain opens what a base has left, with the fault.
-func (l *life) runAgain(b *base) {
+// runOpen opens what a base has left, with the fault.
+func (l *faultRun) runOpen(b *crashedStore) {
 	l.w, l.open, l.o.Dir, l.o.Now = b.w, b.open, b.dir, b.w.clock
 	l.o.DropFields, l.o.FlushGrace = dropFirst, flushGrace
 	l.mem = b.disk.disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: l.w.rng})
 	l.fault.inner = l.mem
 	l.o.FS = l.fault.disk()
-	l.made, l.closed = true, true // everything is on the disk already
+	l.created, l.closed = true, true // everything is on the disk already
 	s, err := l.open(l.o)
 	l.expect("open", err)
 	if err != nil {
-		l.gone = true
+		l.exited = true
 		if errors.Is(err, store.ErrDamage) || errors.Is(err, replog.ErrDamaged) {
 			l.errorf("the fault is taken for damage: %v", err)
 		}
 		return
 	}
 	w := l.w.copyWith(s, &b.disk)
-	w.lose(len(b.disk.ops))
+	w.rollBackTo(len(b.disk.ops))
 	l.mu.Lock()
 	l.s, l.w = s, w
 	l.mu.Unlock()
@@ -84,14 +84,14 @@ func (l *life) runAgain(b *base) {
 // there before is there after the next one.
 func TestPowerCutsAtOpen(t *testing.T) {
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 1))
-	b := newBase(t, rng.Uint64(), false)
+	b := newCrashedStore(t, rng.Uint64(), false)
 	o := storetest.Options(t, nil, b.dir)
 	o.Now, o.WriteBufferBytes, o.SegmentBytes = b.w.clock, 64<<10, 16<<10
 	o.DropFields, o.FlushGrace = dropFirst, flushGrace
 	for range sizetest.Pick(t, 1, 6) {
 		disk := b.disk.disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: rng})
 		var mu sync.Mutex
-		var cuts []cut
+		var cuts []crashImage
 		o.FS = powerFS{disk, func() {
 			mu.Lock()
 			defer mu.Unlock()

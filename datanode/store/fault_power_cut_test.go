@@ -36,7 +36,7 @@ var powerCuts = flag.Int("cuts", 0, "power cuts in TestPowerCuts (0: the default
 func TestPowerCuts(t *testing.T) {
 	for seed, left := seedtest.Seed(t), cmp.Or(*powerCuts, sizetest.Pick(t, 20, 600)); left > 0; seed++ {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
-			p := &power{t: t, rng: rand.New(rand.NewPCG(seed, 1)), most: min(left, 300)}
+			p := &powerCutRun{t: t, rng: rand.New(rand.NewPCG(seed, 1)), most: min(left, 300)}
 			left -= p.run()
 		})
 		if t.Failed() {
@@ -45,24 +45,24 @@ func TestPowerCuts(t *testing.T) {
 	}
 }
 
-// power runs one workload over many lives of a disk.
-type power struct {
+// powerCutRun runs one workload over many lives of a disk.
+type powerCutRun struct {
 	t    *testing.T
 	rng  *rand.Rand // of the test's goroutine
 	most int
 	done int
 	o    store.Options // with the disk of this life
 
-	mu    sync.Mutex // what follows is used by Pebble's goroutines too
-	disk  *vfs.MemFS
-	w     *workload
-	chose *rand.Rand
-	armed bool // the store is made: before that nothing points to it
-	taken []cut
+	mu     sync.Mutex // what follows is used by Pebble's goroutines too
+	disk   *vfs.MemFS
+	w      *workload
+	chose  *rand.Rand
+	armed  bool // the store is made: before that nothing points to it
+	images []crashImage
 }
 
-// cut is a disk after a power cut, with what it may and must hold.
-type cut struct {
+// crashImage is a disk after a power cut, with what it may and must hold.
+type crashImage struct {
 	disk    *vfs.MemFS
 	percent int
 	ns      []uint64
@@ -72,9 +72,9 @@ type cut struct {
 	all     int         // acknowledged: with everything kept, nothing of it may be missing
 }
 
-const cutsAtOnce = 20
+const imagesAtOnce = 20
 
-func (p *power) run() int {
+func (p *powerCutRun) run() int {
 	p.w = newWorkload(p.t, p.rng)
 	p.chose = rand.New(rand.NewPCG(p.rng.Uint64(), 2))
 	p.o = storetest.Options(p.t, nil, "data")
@@ -86,7 +86,7 @@ func (p *power) run() int {
 	p.armed = true
 	p.mu.Unlock()
 	for epoch := uint64(1); err == nil && p.done < p.most; epoch++ {
-		s, err = p.live(s, epoch)
+		s, err = p.runUntilCut(s, epoch)
 	}
 	if err == nil {
 		err = s.Close()
@@ -94,18 +94,18 @@ func (p *power) run() int {
 	if err != nil {
 		p.t.Fatal(err)
 	}
-	p.settle()
+	p.checkImages()
 	return p.done
 }
 
-func (p *power) use(disk *vfs.MemFS) {
+func (p *powerCutRun) use(disk *vfs.MemFS) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.disk, p.o.FS = disk, powerFS{disk, p.cut}
 }
 
-// live runs a store until a power cut, and opens what that has left.
-func (p *power) live(s *store.Store, epoch uint64) (*store.Store, error) {
+// runUntilCut runs a store until a power cut, and opens what that has left.
+func (p *powerCutRun) runUntilCut(s *store.Store, epoch uint64) (*store.Store, error) {
 	if err := s.BeginEpoch(epoch, "history", 0); err != nil {
 		return nil, err
 	}
@@ -117,9 +117,9 @@ func (p *power) live(s *store.Store, epoch uint64) (*store.Store, error) {
 	if err := s.Close(); err != nil {
 		return nil, err
 	}
-	p.settle()
+	p.checkImages()
 	// The model first, by a copy: a second cut may come while the disk is opened.
-	p.w.goOn(p.check(cut{
+	p.w.continueFrom(p.check(crashImage{
 		disk: next.disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: 100, RNG: p.rng}), percent: next.percent,
 		ns: next.ns, next: next.next, ops: next.ops, must: next.must, all: next.all,
 	}))
@@ -127,7 +127,7 @@ func (p *power) live(s *store.Store, epoch uint64) (*store.Store, error) {
 	return store.Open(p.o)
 }
 
-func (p *power) step() {
+func (p *powerCutRun) step() {
 	p.w.step()
 	if p.rng.IntN(40) == 0 {
 		floor, err := p.w.s.Flush(p.t.Context())
@@ -144,17 +144,17 @@ func (p *power) step() {
 		cancel()
 	}
 	p.mu.Lock()
-	full := len(p.taken) >= cutsAtOnce
+	full := len(p.images) >= imagesAtOnce
 	p.mu.Unlock()
 	if full {
-		p.settle()
+		p.checkImages()
 	}
 }
 
 // cut is called where an fsync begins and where it has ended.
-func (p *power) cut() {
+func (p *powerCutRun) cut() {
 	p.mu.Lock()
-	wanted := p.armed && len(p.taken) < cutsAtOnce && p.chose.IntN(4) == 0
+	wanted := p.armed && len(p.images) < imagesAtOnce && p.chose.IntN(4) == 0
 	p.mu.Unlock()
 	if !wanted {
 		return
@@ -162,30 +162,30 @@ func (p *power) cut() {
 	c := p.clone()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.taken = append(p.taken, c)
+	p.images = append(p.images, c)
 }
 
-func (p *power) clone() cut {
+func (p *powerCutRun) clone() crashImage {
 	p.mu.Lock()
 	disk, seed := p.disk, p.chose.Uint64()
-	c := cut{percent: []int{0, 10, 50, 90, 100}[p.chose.IntN(5)]}
+	c := crashImage{percent: []int{0, 10, 50, 90, 100}[p.chose.IntN(5)]}
 	p.mu.Unlock()
 	c.take(p.w, disk, seed)
 	return c
 }
 
 // take copies the disk. What must be there is asked before, and what may be there after.
-func (c *cut) take(w *workload, disk *vfs.MemFS, seed uint64) {
+func (c *crashImage) take(w *workload, disk *vfs.MemFS, seed uint64) {
 	c.must, c.all = w.acknowledged()
 	c.disk = disk.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: c.percent, RNG: rand.New(rand.NewPCG(seed, 3))})
 	w.begun(c)
 }
 
-// settle checks the disks that were cut since the last time.
-func (p *power) settle() {
+// checkImages checks the disks that were cut since the last time.
+func (p *powerCutRun) checkImages() {
 	p.mu.Lock()
-	taken := p.taken
-	p.taken = nil
+	taken := p.images
+	p.images = nil
 	p.mu.Unlock()
 	for _, c := range taken {
 		p.check(c)
@@ -193,7 +193,7 @@ func (p *power) settle() {
 }
 
 // check opens a cut disk, holds it against the model, and returns the model at the place that it is at.
-func (p *power) check(c cut) *workload {
+func (p *powerCutRun) check(c crashImage) *workload {
 	p.t.Helper()
 	p.done++
 	return p.w.check(p.o, c, store.Open)
@@ -201,7 +201,7 @@ func (p *power) check(c cut) *workload {
 
 type opener func(store.Options) (*store.Store, error)
 
-func (w *workload) check(o store.Options, c cut, open opener) *workload {
+func (w *workload) check(o store.Options, c crashImage, open opener) *workload {
 	w.t.Helper()
 	o.FS = c.disk
 	s, err := open(o)
@@ -209,11 +209,11 @@ func (w *workload) check(o store.Options, c cut, open opener) *workload {
 		w.t.Fatalf("%d %% kept: %v", c.percent, err)
 	}
 	x := w.copyWith(s, &c)
-	held := x.holds()
+	held := x.countApplied()
 	if held < c.must || c.percent == 100 && held < c.all {
 		w.t.Fatalf("%d of %d runs after a cut that kept %d %%, %d were acknowledged as fsynced, %d at all", held, len(c.ops), c.percent, c.must, c.all)
 	}
-	x.lose(held)
+	x.rollBackTo(held)
 	x.compare()
 	if err := s.Close(); err != nil {
 		w.t.Fatal(err)
@@ -264,8 +264,8 @@ func (f powerFile) Sync() error     { return f.around(f.File.Sync) }
 func (f powerFile) SyncData() error { return f.around(f.File.SyncData) }
 
 // copyWith is the workload that a cut disk is checked with: its model is this one's before the cut's runs.
-func (w *workload) copyWith(s *store.Store, c *cut) *workload {
-	out := &workload{t: w.t, rng: w.rng, s: s, now: w.now, ns: slices.Clone(c.ns), nextNS: c.next, base: newWorld(), done: w.done, ops: c.ops}
+func (w *workload) copyWith(s *store.Store, c *crashImage) *workload {
+	out := &workload{t: w.t, rng: w.rng, s: s, now: w.now, ns: slices.Clone(c.ns), nextNS: c.next, base: newModel(), done: w.done, ops: c.ops}
 	for at, db := range w.base.dbs {
 		out.base.dbs[at] = maps.Clone(db)
 	}
@@ -274,8 +274,8 @@ func (w *workload) copyWith(s *store.Store, c *cut) *workload {
 	return out
 }
 
-// goOn takes the model of a copy.
-func (w *workload) goOn(from *workload) {
+// continueFrom takes the model of a copy.
+func (w *workload) continueFrom(from *workload) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.ns, w.nextNS, w.base, w.done, w.ops, w.live, w.top = from.ns, from.nextNS, from.base, from.done, from.ops, from.live, from.top
@@ -295,7 +295,7 @@ func (w *workload) acknowledged() (fsynced, all int) {
 
 // begun notes the runs that were acknowledged, and the one that is under way, if one is; with the
 // namespaces.
-func (w *workload) begun(c *cut) {
+func (w *workload) begun(c *crashImage) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	c.ops = slices.Clone(w.ops)

@@ -48,7 +48,7 @@ func (s *Store) sealLocked() {
 	s.flusher.sealedIndex = st.Index
 	l[0].position, l[0].at = s.applier.positionBatch(st), st
 	s.removed.bytes.Store(0)
-	next := append(layers{{Buffer: s.buffers.memory.New(l[0].Len())}}, l...)
+	next := append(writeBuffers{{Buffer: s.buffers.memory.New(l[0].Len())}}, l...)
 	s.buffers.list.Store(&next)
 	s.flusher.wake.notify()
 }
@@ -116,7 +116,7 @@ func (s *Store) dropOldestBuffer() {
 }
 
 // flushBuffer makes a buffer's rows and its position Pebble's, durably and in one step. Where the disk is full or fails, it tries on until the context ends.
-func (s *Store) flushBuffer(ctx context.Context, l *layer) error {
+func (s *Store) flushBuffer(ctx context.Context, l *writeBuffer) error {
 	if err := s.recordFlushIndex(ctx, l.at.Index); err != nil {
 		return err
 	}
@@ -195,9 +195,9 @@ func (s *Store) flushAll(ctx context.Context) error {
 	return s.flushSealed(ctx)
 }
 
-// awaitRoom returns once the write buffer takes an entry. On a replica its caller holds no gate, since readers must not wait
+// awaitBufferRoom returns once the write buffer takes an entry. On a replica its caller holds no gate, since readers must not wait
 // with it.
-func (s *Store) awaitRoom(ctx context.Context) error {
+func (s *Store) awaitBufferRoom(ctx context.Context) error {
 	if s.life.ctx == nil {
 		return s.flushSealed(ctx) // replaying at open: nobody else does it
 	}

@@ -114,8 +114,8 @@ func TestAppendsAreIngestedAtBottomLevel(t *testing.T) {
 // TestFlushWithDamagedTable: a buffer gets into Pebble although the table that encloses its rows is broken just there. A replica would stand still else.
 func TestFlushWithDamagedTable(t *testing.T) {
 	fs := vfs.NewMem()
-	o := settled(t, fs, 7, 8, 9)
-	spoilRow(t, fs, 8)
+	o := closedStoreWithRows(t, fs, 7, 8, 9)
+	corruptRow(t, fs, 8)
 	s := reopenStore(t, o) // without room for a filter, whose scan would meet the damage too
 	write(t, s, 7, func(tx *store.Tx) { putEntries(tx, 0, manyRows, 1) })
 	flushBuffers(t, s)

@@ -18,18 +18,18 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// unflushable refuses to make sstables while on is set, as a disk without room does.
-type unflushable struct {
+// noTablesFS refuses to make sstables while on is set, as a disk without room does.
+type noTablesFS struct {
 	vfs.FS
 	on    *atomic.Bool
 	tried chan struct{}
 }
 
-func newUnflushable() unflushable {
-	return unflushable{vfs.NewMem(), new(atomic.Bool), make(chan struct{}, 1)}
+func newNoTablesFS() noTablesFS {
+	return noTablesFS{vfs.NewMem(), new(atomic.Bool), make(chan struct{}, 1)}
 }
 
-func (f unflushable) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (f noTablesFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	if f.on.Load() && storetest.IsTable(name) {
 		select {
 		case f.tried <- struct{}{}:
@@ -53,7 +53,7 @@ func (f *fakeDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 // TestStuckCheckpoint: a checkpoint whose flush finds no room holds up neither a change of role nor
 // readers, and ends with its caller's patience.
 func TestStuckCheckpoint(t *testing.T) {
-	fs := newUnflushable()
+	fs := newNoTablesFS()
 	s := storetest.OpenWith(t, storetest.Options(t, fs, "data"))
 	write(t, s, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), []byte("k"), str("v")) })
 	fs.on.Store(true)
@@ -79,12 +79,12 @@ func TestStuckCheckpoint(t *testing.T) {
 
 // cancelingDisk ends a context while it refuses a table.
 type cancelingDisk struct {
-	unflushable
+	noTablesFS
 	cancel context.CancelFunc
 }
 
 func (f cancelingDisk) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	file, err := f.unflushable.Create(name, c)
+	file, err := f.noTablesFS.Create(name, c)
 	if err != nil {
 		f.cancel()
 	}
@@ -95,7 +95,7 @@ func (f cancelingDisk) Create(name string, c vfs.DiskWriteCategory) (vfs.File, e
 func TestCheckpointEndsDuringAnAttempt(t *testing.T) {
 	for range 5 {
 		ctx, cancel := context.WithCancel(t.Context())
-		fs := cancelingDisk{newUnflushable(), cancel}
+		fs := cancelingDisk{newNoTablesFS(), cancel}
 		s := storetest.OpenWith(t, storetest.Options(t, fs, "data"))
 		write(t, s, tenant, func(tx *store.Tx) { tx.Put(tx.DB(0), []byte("k"), str("v")) })
 		fs.on.Store(true)
@@ -117,7 +117,7 @@ func TestStuckReplica(t *testing.T) {
 			}
 		})
 	}
-	fs := newUnflushable()
+	fs := newNoTablesFS()
 	o := storetest.Options(t, fs, "data")
 	o.WriteBufferBytes = scale * 128 << 10
 	replica, err := store.Create(o, replog.Start{})

@@ -28,7 +28,7 @@ func TestOtherFormatsAreRefused(t *testing.T) {
 			})
 		}, store.ErrFormat, []string{"version 4", "versions 2 to 3"}},
 		{"comparer", func(fs *vfs.MemFS) error {
-			if err := errors.Join(fs.RemoveAll("data/pebble"), fs.Remove(manifestNotes)); err != nil { // the note is of the MANIFEST that goes
+			if err := errors.Join(fs.RemoveAll("data/pebble"), fs.Remove(manifestSyncPath)); err != nil { // the note is of the MANIFEST that goes
 				return err
 			}
 			other := *pebble.DefaultComparer

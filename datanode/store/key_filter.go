@@ -58,8 +58,8 @@ func newFilterBits(rows int64, members bool) *filterBits {
 	return &filterBits{words: make([]atomic.Uint32, blocks*blockWords), capacity: blocks * blockRows, members: members}
 }
 
-// touch has the kernel map the filter's memory. Else the first rows would each wait for a page, in commits that all tenants wait for.
-func (b *filterBits) touch(yield func()) {
+// prefault has the kernel map the filter's memory. Else the first rows would each wait for a page, in commits that all tenants wait for.
+func (b *filterBits) prefault(yield func()) {
 	const pageWords, stepPages = 4 << 10 / 4, 16
 	for page := 0; page*pageWords < len(b.words); page++ {
 		if b.words[page*pageWords].Store(0); page%stepPages == stepPages-1 {
@@ -184,7 +184,7 @@ func (s *Store) buildFilter(ctx context.Context) error {
 			return nil
 		}
 		b := newFilterBits(max(rows, grown), members)
-		b.touch(s.opts.Yield)
+		b.prefault(s.opts.Yield)
 		saw, err := s.scanInto(ctx, b)
 		if err != nil {
 			f.current.Store(nil)

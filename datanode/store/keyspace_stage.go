@@ -134,12 +134,12 @@ func (s *Store) EachRow(ctx context.Context, namespace uint64, yield func(db int
 func (s *Store) eachRowOf(ctx context.Context, ks *keyspace, yield func(row, value []byte) error) error {
 	dead, rows := make(map[uint64]bool), 0
 	garbage := append(append([]byte(nil), ks.prefix...), kindGarbage)
-	for k := range s.rows(garbage, prefixEnd(garbage)) {
+	for k := range s.scanRows(garbage, prefixEnd(garbage)) {
 		if len(k) == len(garbage)+8 {
 			dead[binary.BigEndian.Uint64(k[len(garbage):])] = true
 		}
 	}
-	for k, v := range s.rows(ks.prefix, prefixEnd(ks.prefix)) {
+	for k, v := range s.scanRows(ks.prefix, prefixEnd(ks.prefix)) {
 		if rows++; rows%yieldEvery == 0 && ctx.Err() != nil {
 			return ctx.Err()
 		}

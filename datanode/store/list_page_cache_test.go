@@ -93,7 +93,7 @@ func TestPages(t *testing.T) {
 			}
 		})
 		for replica.seen < s.Applied().Index {
-			replica.show(1)
+			replica.applyNext(1)
 		}
 		if round%100 == 0 {
 			if err := s.FlushBuffers(t.Context()); err != nil {

@@ -113,8 +113,8 @@ func TestFsyncWaitBlocksNoOtherWriter(t *testing.T) {
 	}
 }
 
-// held returns a store whose log's fsyncs wait from now on, and a function that ends that.
-func held(t *testing.T) (s *store.Store, fs *heldSyncFS, end func()) {
+// storeWithBlockedSyncs returns a store whose log's fsyncs wait from now on, and a function that ends that.
+func storeWithBlockedSyncs(t *testing.T) (s *store.Store, fs *heldSyncFS, end func()) {
 	fs = &heldSyncFS{FS: vfs.NewMem(), began: make(chan struct{}), let: make(chan struct{})}
 	o := storetest.Options(t, fs, "data")
 	o.SyncEvery, o.WriteBufferBytes = time.Hour, 4<<20 // Pebble takes nothing while the log isn't fsynced
@@ -136,7 +136,7 @@ func held(t *testing.T) (s *store.Store, fs *heldSyncFS, end func()) {
 // TestLocalWaitsForWhatItFound: a DEL that finds nothing is acknowledged once the DEL before it can't be lost
 // any more.
 func TestLocalWaitsForWhatItFound(t *testing.T) {
-	s, fs, end := held(t)
+	s, fs, end := storeWithBlockedSyncs(t)
 	del := func(done chan<- error) {
 		in := s.Enter()
 		defer in.Leave()
@@ -170,7 +170,7 @@ func TestLocalWaitsForWhatItFound(t *testing.T) {
 // TestFsyncWaitFreesLargeTxSlots: many large writes wait for one fsync, and nobody's large reads with them.
 func TestFsyncWaitFreesLargeTxSlots(t *testing.T) {
 	const writers = 50
-	s, fs, end := held(t)
+	s, fs, end := storeWithBlockedSyncs(t)
 	run := func(ns uint64, key string, d store.Durability) error {
 		in := s.Enter()
 		defer in.Leave()

@@ -19,13 +19,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-const manifestNotes = "data/manifest.synced"
+const manifestSyncPath = "data/manifest.synced"
 
 // TestLastManifestRecord: a bit that flips in the last record, which has no other behind it, is damage, and no table
 // is removed for it. The log may not reach back.
 func TestLastManifestRecord(t *testing.T) {
 	fs := vfs.NewMem()
-	o := settled(t, fs, 7)
+	o := closedStoreWithRows(t, fs, 7)
 	name := manifest(t, fs)
 	good := readFile(t, fs, name)
 	bad := bytes.Clone(good)
@@ -52,7 +52,7 @@ func TestTornManifest(t *testing.T) {
 	chunk := binary.LittleEndian.AppendUint32(nil, (sum>>15|sum<<17)+0xa282ead8)
 	key := "zzz" + string(append(chunk, 0, 0, 1)) + "zzzzzzzzz" // a whole chunk of no bytes
 	fs := vfs.NewMem()
-	o := settled(t, fs, 7)
+	o := closedStoreWithRows(t, fs, 7)
 	s, err := store.Open(o)
 	if err != nil {
 		t.Fatal(err)
@@ -64,7 +64,7 @@ func TestTornManifest(t *testing.T) {
 	if err := put(s, 7, key, []byte("v")); err != nil {
 		t.Fatal(err)
 	}
-	noted := readFile(t, fs, manifestNotes)
+	noted := readFile(t, fs, manifestSyncPath)
 	if _, err := s.Flush(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -81,21 +81,21 @@ func TestTornManifest(t *testing.T) {
 	if s, err := store.Open(o); !errors.Is(err, store.ErrDamage) {
 		t.Fatalf("torn below its note it opens: %v, %v", s != nil, err)
 	}
-	writeFile(t, fs, manifestNotes, noted) // the power went before the record was noted
+	writeFile(t, fs, manifestSyncPath, noted) // the power went before the record was noted
 	s = reopenStore(t, o)
 	if v, err := readKey(s, 7, 0, key); err != nil || v.data != "v" {
 		t.Errorf("the row reads as %q, %v", v.data, err)
 	}
 }
 
-// noteFS fails what is done to the MANIFEST's notes: the making or the fsync.
-type noteFS struct {
+// manifestSyncFS fails what is done to the MANIFEST's notes: the making or the fsync.
+type manifestSyncFS struct {
 	vfs.FS
 	noRoom, noSync atomic.Bool
 }
 
-func (f *noteFS) wrap(name string, open func() (vfs.File, error)) (vfs.File, error) {
-	if !strings.HasPrefix(name, manifestNotes) {
+func (f *manifestSyncFS) wrap(name string, open func() (vfs.File, error)) (vfs.File, error) {
+	if !strings.HasPrefix(name, manifestSyncPath) {
 		return open()
 	}
 	if f.noRoom.Load() {
@@ -105,36 +105,36 @@ func (f *noteFS) wrap(name string, open func() (vfs.File, error)) (vfs.File, err
 	if err != nil {
 		return nil, err
 	}
-	return noteSyncFile{file, f}, nil
+	return manifestSyncFile{file, f}, nil
 }
 
-func (f *noteFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (f *manifestSyncFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	return f.wrap(name, func() (vfs.File, error) { return f.FS.Create(name, c) })
 }
 
-func (f *noteFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (vfs.File, error) {
+func (f *manifestSyncFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (vfs.File, error) {
 	return f.wrap(name, func() (vfs.File, error) { return f.FS.OpenReadWrite(name, c, o...) })
 }
 
-type noteSyncFile struct {
+type manifestSyncFile struct {
 	vfs.File
-	fs *noteFS
+	fs *manifestSyncFS
 }
 
-func (f noteSyncFile) sync(sync func() error) error {
+func (f manifestSyncFile) sync(sync func() error) error {
 	if f.fs.noSync.Load() {
 		return syscall.ENOSPC
 	}
 	return sync()
 }
 
-func (f noteSyncFile) Sync() error     { return f.sync(f.File.Sync) }
-func (f noteSyncFile) SyncData() error { return f.sync(f.File.SyncData) }
+func (f manifestSyncFile) Sync() error     { return f.sync(f.File.Sync) }
+func (f manifestSyncFile) SyncData() error { return f.sync(f.File.SyncData) }
 
-// TestManifestNoteWithoutRoom: a MANIFEST that can't be noted holds up nothing but the log's retirement.
-func TestManifestNoteWithoutRoom(t *testing.T) {
+// TestManifestSyncRecordOnAFullDisk: a MANIFEST that can't be noted holds up nothing but the log's retirement.
+func TestManifestSyncRecordOnAFullDisk(t *testing.T) {
 	for _, made := range []bool{false, true} {
-		fs := &noteFS{FS: vfs.NewMem()}
+		fs := &manifestSyncFS{FS: vfs.NewMem()}
 		fs.noRoom.Store(!made)
 		o := storetest.Options(t, fs, "data")
 		o.SegmentBytes, o.RetainBytes = 32<<10, 64<<10
@@ -164,9 +164,9 @@ func TestManifestNoteWithoutRoom(t *testing.T) {
 	}
 }
 
-// TestManifestNoteSyncFails: a failed fsync of the note ends the process.
-func TestManifestNoteSyncFails(t *testing.T) {
-	fs := &noteFS{FS: vfs.NewMem()}
+// TestManifestSyncRecordFsyncFails: a failed fsync of the note ends the process.
+func TestManifestSyncRecordFsyncFails(t *testing.T) {
+	fs := &manifestSyncFS{FS: vfs.NewMem()}
 	o := storetest.Options(t, fs, "data")
 	ends := make(chan error, 1)
 	o.Fatal = func(err error) {

@@ -42,7 +42,7 @@ func TestBrokenManifest(t *testing.T) {
 			b := readFile(t, fs, manifest(t, fs))
 			b[10] ^= 1
 			writeFile(t, fs, manifest(t, fs), b)
-			if err := fs.Remove(manifestNotes); err != nil {
+			if err := fs.Remove(manifestSyncPath); err != nil {
 				t.Fatal(err)
 			}
 		}, store.ErrDamage},
@@ -62,7 +62,7 @@ func TestBrokenManifest(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			fs := vfs.NewMem()
-			o := settled(t, fs, 7)
+			o := closedStoreWithRows(t, fs, 7)
 			c.harm(t, fs)
 			before := sstableNames(content(t, fs))
 			s, err := store.Open(o)

@@ -27,7 +27,7 @@ func TestDerived(t *testing.T) {
 	expect := func(when string, want any) {
 		t.Helper()
 		for f.seen < primary.Log().State().Last {
-			f.show(1)
+			f.applyNext(1)
 		}
 		if a, b := derived(primary), derived(f.Store); a != want || b != want {
 			t.Errorf("%s: %v, on the replica %v, want %v", when, a, b, want)

@@ -37,7 +37,7 @@ func TestImportRows(t *testing.T) {
 	})
 	const want = "[{a [49] true} {b [50] false}] true"
 	for f.seen < s.Log().State().Last {
-		f.show(1)
+		f.applyNext(1)
 	}
 	if a, b := imports(s), imports(f.Store); a != want || b != want {
 		t.Errorf("imports are %s, on the replica %s", a, b)

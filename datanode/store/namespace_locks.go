@@ -133,8 +133,8 @@ func (n *Namespace) growStripes() {
 	n.gate.Unlock()
 }
 
-// free says that no run has the namespace for itself, or waits for that.
-func (n *Namespace) free() bool {
+// gateFree says that no run has the namespace for itself, or waits for that.
+func (n *Namespace) gateFree() bool {
 	if !n.gate.TryRLock() {
 		return false
 	}

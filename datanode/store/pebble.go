@@ -38,7 +38,7 @@ type pebbleState struct {
 	replay       replayCanceler
 }
 
-func (s *Store) logFirst() *logFirstFS {
+func (s *Store) newLogFirstFS() *logFirstFS {
 	return &logFirstFS{
 		FS: s.opts.FS, dir: s.opts.FS.PathJoin(s.opts.Dir, pebbleDir), fatal: func(err error) { _ = s.fatal(err) }, yield: s.opts.Yield,
 		permanentFailure: func() bool { return (s.Damaged() != nil || s.Lost() != nil) && !s.life.closing.Load() }, // a compaction of what is damaged, or into no directory
@@ -79,7 +79,7 @@ func (s *Store) openPebble(fs *logFirstFS) error {
 	o.EventListener = &pebble.EventListener{BackgroundError: func(err error) {
 		s.backgroundError(err)
 		fs.pause.Store(true)
-	}, DataCorruption: s.corrupted}
+	}, DataCorruption: s.onCorruption}
 	for i := range o.Levels {
 		o.Levels[i].BlockSize = blockBytes
 		o.Levels[i].FilterPolicy = bloomPolicy

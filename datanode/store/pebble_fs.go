@@ -143,7 +143,7 @@ func (f *logFirstFS) wrap(file vfs.File, err error) (vfs.File, error) {
 	return &logFirstFile{File: file, fs: f}, nil
 }
 
-// logFirst ends the process when an fsync fails, since nobody can say then what the disk holds.
+// newLogFirstFS ends the process when an fsync fails, since nobody can say then what the disk holds.
 func (f *logFirstFS) logFirst(sync func() error) (err error) {
 	if l := f.log.Load(); l != nil {
 		if err = l.Sync(); err == nil {
@@ -279,12 +279,12 @@ func (f *manifestFile) Write(b []byte) (int, error) {
 }
 
 // Sync is vfs.File.
-func (f *manifestFile) Sync() error { return f.noted(f.File.Sync) }
+func (f *manifestFile) Sync() error { return f.syncAndRecord(f.File.Sync) }
 
 // SyncData is vfs.File.
-func (f *manifestFile) SyncData() error { return f.noted(f.File.SyncData) }
+func (f *manifestFile) SyncData() error { return f.syncAndRecord(f.File.SyncData) }
 
-func (f *manifestFile) noted(sync func() error) error {
+func (f *manifestFile) syncAndRecord(sync func() error) error {
 	return f.fs.logFirst(func() error {
 		if err := sync(); err != nil {
 			return err

@@ -146,7 +146,7 @@ func (r *Ranks) addFences(trail []fenceCandidate, below int64, reverse bool) {
 		r.index.Split(p.name, at-r.ownBelow(p.name))
 	}
 	if r.tx.snapshot == nil {
-		r.tx.store.ranks.grown(r.prefix)
+		r.tx.store.ranks.fencesAdded(r.prefix)
 	}
 }
 

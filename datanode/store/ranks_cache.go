@@ -57,8 +57,8 @@ func (t *rankCache) open(prefix []byte, rows int64) *fence.Index {
 	return s.index
 }
 
-// grown is called after fences were added.
-func (t *rankCache) grown(prefix []byte) {
+// fencesAdded is called after fences were added.
+func (t *rankCache) fencesAdded(prefix []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if e := t.sets[string(prefix)]; e != nil {

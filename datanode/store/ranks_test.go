@@ -127,8 +127,8 @@ func TestRanks(t *testing.T) {
 	}
 }
 
-// TestRanksAtOnce: many ask while one moves rows, and each sees one state.
-func TestRanksAtOnce(t *testing.T) {
+// TestConcurrentRanks: many ask while one moves rows, and each sees one state.
+func TestConcurrentRanks(t *testing.T) {
 	s := storetest.Open(t)
 	m := &ranked{rng: rand.New(rand.NewPCG(1, 2))}
 	write(t, s, tenant, func(tx *store.Tx) {
@@ -181,8 +181,8 @@ func TestRanksAtOnce(t *testing.T) {
 	readers.Wait()
 }
 
-// TestRanksForget: fences take no more memory than they may. The sets that were asked last keep theirs.
-func TestRanksForget(t *testing.T) {
+// TestRankCacheEvicts: fences take no more memory than they may. The sets that were asked last keep theirs.
+func TestRankCacheEvicts(t *testing.T) {
 	const rows = 1500
 	sets := sizetest.Pick(t, 25, 200)
 	o := storetest.Options(t, vfs.NewMem(), "data")

@@ -65,7 +65,7 @@ func TestRejoin(t *testing.T) {
 		fork, common := replica.Applied().Index, len(w.ops)
 		primary.Log().Commit(fork - min(fork, rng.Uint64N(3)))
 		loseTail(t, w, primary)
-		w.lose(common)
+		w.rollBackTo(common)
 		if shown := primary.Applied().Index; shown > fork { // a flush has stored some of the tail: it takes a full sync
 			primary = newMember(t, w)
 		} else if err := errors.Join(primary.Log().Cut(shown), primary.Log().Follow()); err != nil {

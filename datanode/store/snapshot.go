@@ -9,8 +9,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// before says that a walk meets a before b.
-func before(a, b []byte, reverse bool) bool {
+// precedes says that a walk meets a before b.
+func precedes(a, b []byte, reverse bool) bool {
 	c := bytes.Compare(a, b)
 	return c < 0 && !reverse || c > 0 && reverse
 }
@@ -23,7 +23,7 @@ type cursor interface {
 
 // snapshot is the rows of all layers as they were at one moment.
 type snapshot struct {
-	buffers         layers
+	buffers         writeBuffers
 	views           []writebuffer.View
 	viewCursors     []writebuffer.Cursor // of each
 	pebble          pebbleCursor
@@ -49,14 +49,14 @@ func (s *Store) openSnapshot() (*snapshot, error) {
 		}
 		it, err := s.db.NewIter(nil)
 		if err != nil {
-			l.release()
+			l.unpin()
 			return nil, err
 		}
 		if s.buffers.list.Load() == l { // else Pebble may show what came after the views
 			v.buffers, v.pebble.it = *l, it
 			break
 		}
-		l.release()
+		l.unpin()
 		if err := it.Close(); err != nil {
 			return nil, err
 		}
@@ -78,7 +78,7 @@ func (v *snapshot) close() {
 	}
 	clear(v.cursors)
 	clear(v.heads)
-	v.buffers.release()
+	v.buffers.unpin()
 	v.buffers, v.pebble, v.until = nil, pebbleCursor{}, nil
 	snapshotPool.Put(v)
 }
@@ -105,7 +105,7 @@ func (v *snapshot) row() *writebuffer.Row { return v.heads[v.layer] }
 
 // next goes to the next row. Most come from the layer of the one before.
 func (v *snapshot) next() {
-	if r := v.advance(v.layer); r == nil || v.until != nil && !before(r.Key, v.until, v.reverse) {
+	if r := v.advance(v.layer); r == nil || v.until != nil && !precedes(r.Key, v.until, v.reverse) {
 		v.pickLayer()
 	}
 }
@@ -129,9 +129,9 @@ func (v *snapshot) pickLayer() {
 		case at == nil:
 		case r == nil:
 			r, v.layer = at, i
-		case before(at.Key, r.Key, v.reverse):
+		case precedes(at.Key, r.Key, v.reverse):
 			r, v.layer, v.until = at, i, r.Key
-		case v.until == nil || before(at.Key, v.until, v.reverse):
+		case v.until == nil || precedes(at.Key, v.until, v.reverse):
 			v.until = at.Key
 		}
 	}
@@ -181,7 +181,7 @@ func (c *writeCursor) setBounds(lower, upper []byte) {
 // add appends a row that isn't in order yet, but for the first one.
 func (c *writeCursor) add(rows []txRow, p *txRow) []txRow {
 	rows = append(rows, *p)
-	if first := &rows[0]; before(p.key, first.key, c.reverse) {
+	if first := &rows[0]; precedes(p.key, first.key, c.reverse) {
 		*first, rows[len(rows)-1] = *p, *first
 	}
 	return rows

@@ -168,7 +168,7 @@ func newStore(opts Options) *Store {
 	s.flusher.wake, s.flusher.done, s.flusher.sem = newSignal(), newSignal(), make(chan struct{}, 1)
 	s.committer.admission = make(chan struct{}, 1)
 	s.buffers.memory = writebuffer.NewMemory(opts.WriteBufferBytes)
-	s.buffers.list.Store(&layers{{Buffer: s.buffers.memory.New(0)}})
+	s.buffers.list.Store(&writeBuffers{{Buffer: s.buffers.memory.New(0)}})
 	s.rowCache = rowcache.New(opts.RowCacheBytes/32*21, opts.RowCacheBytes/4)
 	s.ranks.limit, s.tombstones.limit = opts.RowCacheBytes/64, int64(opts.RowCacheBytes/64)
 	s.filter.limit, s.filter.rowsMin, s.filter.full = int64(opts.RowCacheBytes/16), filterRowsMin, newSignal()
@@ -218,7 +218,7 @@ func open(opts Options, openLog func(replog.Options) (*replog.Log, error), what 
 // openFiles opens the log, then Pebble: opening a log fsyncs it, and Pebble makes durable what a killed
 // process had only written. A snapshot's log begins where its Pebble says.
 func (s *Store) openFiles(openLog func(replog.Options) (*replog.Log, error), what openOptions) (err error) {
-	fs := s.logFirst()
+	fs := s.newLogFirstFS()
 	if openLog != nil {
 		if s.log, err = openLog(s.opts.log()); err != nil {
 			return err
@@ -228,7 +228,7 @@ func (s *Store) openFiles(openLog func(replog.Options) (*replog.Log, error), wha
 	if err := s.openPebble(fs); err != nil {
 		return err
 	}
-	if err := s.load(); err != nil {
+	if err := s.loadSystemRows(); err != nil {
 		return err
 	}
 	if err := s.trimLogBeforeReplay(); err != nil {
@@ -255,8 +255,8 @@ func (s *Store) openFiles(openLog func(replog.Options) (*replog.Log, error), wha
 	return nil
 }
 
-// load reads the position and what else the node keeps about its keyspaces.
-func (s *Store) load() error {
+// loadSystemRows reads the position and what else the node keeps about its keyspaces.
+func (s *Store) loadSystemRows() error {
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{0}, UpperBound: []byte{1}})
 	if err != nil {
 		return err
@@ -264,13 +264,13 @@ func (s *Store) load() error {
 	for ok := it.First(); ok && err == nil; ok = it.Next() {
 		var v []byte
 		if v, err = it.ValueAndErr(); err == nil {
-			err = s.loadRow(it.Key(), v)
+			err = s.loadSystemRow(it.Key(), v)
 		}
 	}
 	return errors.Join(err, it.Error(), it.Close())
 }
 
-func (s *Store) loadRow(key, value []byte) error {
+func (s *Store) loadSystemRow(key, value []byte) error {
 	k, ok := parseRowKey(key)
 	if !ok {
 		return fmt.Errorf("%w: system row %x", ErrDamage, key)

@@ -204,7 +204,7 @@ func TestConcurrentTransactions(t *testing.T) {
 	}
 }
 
-func TestSpreadCollectionIsSweptBehind(t *testing.T) {
+func TestDeletedCollectionIsSwept(t *testing.T) {
 	s := storetest.Open(t)
 	key := []byte("h")
 	var version uint64

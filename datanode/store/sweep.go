@@ -86,7 +86,7 @@ func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) 
 		ks.scheduleSweep(next) // the outer alarms were cleared
 		return 0, nil
 	}
-	if !ks.ns.free() { // all others' rows would wait too
+	if !ks.ns.gateFree() { // all others' rows would wait too
 		ks.scheduleSweep(now)
 		return 0, nil
 	}
@@ -227,10 +227,10 @@ func (s *Store) sweepGarbage(tx *Tx, ks *keyspace) (int, error) {
 	from := ks.garbageCursor.take()
 	rest := []byte(rowsEnd) // where what stays begins
 	defer func() { ks.garbageCursor.lower(from) }()
-	for k, v := range s.rows(append(lower[:n:n], from...), prefixEnd(lower)) {
+	for k, v := range s.scanRows(append(lower[:n:n], from...), prefixEnd(lower)) {
 		_, w := binary.Uvarint(v)
 		if w <= 0 || len(k) != n+8 {
-			broken("garbage row", ErrDamage)
+			panicOnReadError("garbage row", ErrDamage)
 		}
 		if len(list) == sweepKeys {
 			rest = append([]byte(nil), k[n:]...)
@@ -268,7 +268,7 @@ func (s *Store) sweepCollection(tx *Tx, ks *keyspace, row, key []byte) {
 	for _, kind := range [...]byte{kindMember, kindScore, kindEntry, kindGroup, kindTime} {
 		prefix := appendSubPrefix(nil, ks.prefix, kind, key, version)
 		n, bytes := 0, 0
-		for k, v := range s.rows(prefix, prefixEnd(prefix)) {
+		for k, v := range s.scanRows(prefix, prefixEnd(prefix)) {
 			if n, bytes = n+1, bytes+len(v); n > sweepSubRows || bytes > sweepSubBytes {
 				break
 			}
@@ -365,8 +365,8 @@ func (ks *keyspace) database() (DB, bool) {
 	return DB{}, false
 }
 
-// rows yields Pebble's rows in [lower, upper); the slices are valid for one step.
-func (s *Store) rows(lower, upper []byte) func(yield func(k, v []byte) bool) {
+// scanRows yields Pebble's rows in [lower, upper); the slices are valid for one step.
+func (s *Store) scanRows(lower, upper []byte) func(yield func(k, v []byte) bool) {
 	return func(yield func(k, v []byte) bool) {
 		tx := &Tx{store: s}
 		defer tx.release()

@@ -53,7 +53,7 @@ func (s *Store) dueRows(ks *keyspace, from []byte, now int64) (list []dueRow, ne
 	}
 	lower := append(append([]byte(nil), ks.prefix...), kindExpiry)
 	n := len(lower)
-	for k := range s.rows(append(lower[:n:n], from...), prefixEnd(lower)) {
+	for k := range s.scanRows(append(lower[:n:n], from...), prefixEnd(lower)) {
 		ms := int64(binary.BigEndian.Uint64(k[n:]))
 		if ms > now || len(list) == most {
 			return list, ms, append([]byte(nil), k[n:]...)

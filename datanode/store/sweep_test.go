@@ -60,19 +60,19 @@ func TestSweepMissesNothing(t *testing.T) {
 	}
 }
 
-// leased is a group whose primary may answer unless its lease has lapsed.
-type leased struct{ lapsed atomic.Bool }
+// leaseWaiter is a group whose primary may answer unless its lease has lapsed.
+type leaseWaiter struct{ lapsed atomic.Bool }
 
-func (l *leased) Kept(uint64, store.Durability) bool { return !l.lapsed.Load() }
-func (*leased) Takes() (now, soon bool)              { return true, true }
-func (*leased) Appending(uint64)                     {}
-func (*leased) Keep(uint64, store.Durability) error  { return nil }
+func (l *leaseWaiter) Kept(uint64, store.Durability) bool { return !l.lapsed.Load() }
+func (*leaseWaiter) Takes() (now, soon bool)              { return true, true }
+func (*leaseWaiter) Appending(uint64)                     {}
+func (*leaseWaiter) Keep(uint64, store.Durability) error  { return nil }
 
 // TestSweepAfterLeaseExpiry: what was due while the primary had no lease is swept as soon as the lease is back.
 func TestSweepAfterLeaseExpiry(t *testing.T) {
 	s, clock := expiring(t)
 	write(t, s, tenant, func(tx *store.Tx) { expireAt(tx, "k", tx.Now()+1) })
-	group := new(leased)
+	group := new(leaseWaiter)
 	s.KeptBy(group)
 	for _, want := range []int64{1, 0} {
 		group.lapsed.Store(want == 1)
@@ -165,7 +165,7 @@ func TestSweepSkipsLockedNamespace(t *testing.T) {
 			s.Namespace(tenant).Begin(tx, store.TxOptions{Exclusive: true})
 			tx.End()
 		}()
-		eventually(t, "the wait to begin", func() bool { return !s.Namespace(tenant).Free() }) // nothing is due before
+		eventually(t, "the wait to begin", func() bool { return !s.Namespace(tenant).GateFree() }) // nothing is due before
 		eventually(t, "the other's key to be swept", func() bool {
 			clock.Add(10)
 			s.Sweep(t.Context(), new(store.Tx))

@@ -80,7 +80,7 @@ func TestKeyTombstoneSpans(t *testing.T) {
 			ask(tx)
 		}
 		if round%7 == 3 {
-			giveUp(s, change)
+			writeAndAbort(s, change)
 			copy(exists, committed)
 		} else {
 			write(t, s, tenant, change)
@@ -96,9 +96,9 @@ func TestKeyTombstoneSpans(t *testing.T) {
 	}
 }
 
-// TestWalksAfterDeletion: after many keys are gone, the first walk meets them, and the next ones don't: in memory, in Pebble, at the beginning and between
+// TestScansAfterDeletion: after many keys are gone, the first walk meets them, and the next ones don't: in memory, in Pebble, at the beginning and between
 // others, and when some have come back.
-func TestWalksAfterDeletion(t *testing.T) {
+func TestScansAfterDeletion(t *testing.T) {
 	many := sizetest.Pick(t, 4000, 20_000)
 	for _, flushed := range []bool{false, true} {
 		o := storetest.Options(t, vfs.NewMem(), "data")

@@ -14,25 +14,25 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// giveUp has a run write, and not commit.
-func giveUp(s *store.Store, f func(tx *store.Tx)) {
+// writeAndAbort has a run write, and not commit.
+func writeAndAbort(s *store.Store, f func(tx *store.Tx)) {
 	var tx store.Tx
 	s.Namespace(tenant).Begin(&tx, store.TxOptions{Exclusive: true})
 	defer tx.End()
 	f(&tx)
 }
 
-// spare is the members of a set of which most come and go, and what they should be.
-type spare struct {
+// sparseSet is the members of a set of which most come and go, and what they should be.
+type sparseSet struct {
 	rng  *rand.Rand
 	here map[int]bool
 }
 
-const spareNames = 3000
+const sparseSetSize = 3000
 
-func (m *spare) name(i int) []byte { return fmt.Appendf(nil, "%06d", i) }
+func (m *sparseSet) name(i int) []byte { return fmt.Appendf(nil, "%06d", i) }
 
-func (m *spare) change(tx *store.Tx, i int, exists bool) {
+func (m *sparseSet) change(tx *store.Tx, i int, exists bool) {
 	if exists {
 		tx.PutSub(tx.DB(0), rankedKey, rankedVersion, store.SubMember, m.name(i), nil)
 	} else {
@@ -42,11 +42,11 @@ func (m *spare) change(tx *store.Tx, i int, exists bool) {
 }
 
 // ask walks from some member on to another, one way or the other, to the end or not.
-func (m *spare) ask(t *testing.T, tx *store.Tx) {
+func (m *sparseSet) ask(t *testing.T, tx *store.Tx) {
 	t.Helper()
-	from, to, most := m.rng.IntN(spareNames), m.rng.IntN(spareNames), 1+m.rng.IntN(50)
+	from, to, most := m.rng.IntN(sparseSetSize), m.rng.IntN(sparseSetSize), 1+m.rng.IntN(50)
 	if from > to || m.rng.IntN(3) == 0 {
-		from, to = 0, spareNames
+		from, to = 0, sparseSetSize
 	}
 	var want []string
 	for i := from; i < to; i++ {
@@ -72,7 +72,7 @@ func (m *spare) ask(t *testing.T, tx *store.Tx) {
 // TestTombstoneSpans: walks that pass over what is known to be gone miss nothing, within a run that changes rows, after it or after it
 // was given up, and on a replica.
 func TestTombstoneSpans(t *testing.T) {
-	m := &spare{rng: rand.New(rand.NewPCG(8, 5)), here: make(map[int]bool)}
+	m := &sparseSet{rng: rand.New(rand.NewPCG(8, 5)), here: make(map[int]bool)}
 	primary := storetest.Open(t)
 	replica, err := store.Create(storetest.Options(t, vfs.NewMem(), "data"), replog.Start{})
 	if err != nil {
@@ -80,19 +80,19 @@ func TestTombstoneSpans(t *testing.T) {
 	}
 	some := func(tx *store.Tx) {
 		for range 1 + m.rng.IntN(20) {
-			m.change(tx, m.rng.IntN(spareNames), m.rng.IntN(3) == 0)
+			m.change(tx, m.rng.IntN(sparseSetSize), m.rng.IntN(3) == 0)
 			m.ask(t, tx)
 		}
 	}
 	for round := range sizetest.Pick(t, 15, 150) {
 		write(t, primary, tenant, func(tx *store.Tx) {
 			if round%30 == 0 {
-				for i := range spareNames {
+				for i := range sparseSetSize {
 					m.change(tx, i, true)
 				}
 			}
 			if round%10 == 0 { // most of them go
-				for i := range spareNames {
+				for i := range sparseSetSize {
 					if m.rng.IntN(100) > 0 {
 						m.change(tx, i, false)
 					}
@@ -109,7 +109,7 @@ func TestTombstoneSpans(t *testing.T) {
 		})
 		committed := make(map[int]bool)
 		maps.Copy(committed, m.here)
-		giveUp(primary, some)
+		writeAndAbort(primary, some)
 		m.here = committed
 		look := func(tx *store.Tx) {
 			for range 20 {
@@ -181,7 +181,7 @@ func TestScansSkipTombstonesOnce(t *testing.T) {
 			t.Errorf("reverse %v: %d blocks are looked at to find the first rows", reverse, n)
 		}
 		left := slices.Clone(m.names)
-		giveUp(s, func(tx *store.Tx) {
+		writeAndAbort(s, func(tx *store.Tx) {
 			for i := range part / 2 {
 				m.flip(tx, name(rows-part+i))
 			}
@@ -204,7 +204,7 @@ func TestScansSkipTombstonesOnce(t *testing.T) {
 // a long key that comes into a gap isn't kept for it.
 func TestTombstoneSpansCostLittle(t *testing.T) {
 	s := storetest.Open(t)
-	m := &spare{here: make(map[int]bool)}
+	m := &sparseSet{here: make(map[int]bool)}
 	const left = 120
 	rows := sizetest.Pick(t, 24_000, 60_000)
 	save := func(tx *store.Tx, count, bytes int) {

@@ -349,7 +349,7 @@ func (tx *Tx) put(db DB, key []byte, r *Row) {
 		}
 	}
 	tx.reserve(len(r.Data))
-	p.value = tx.keys.keepRow(r)
+	p.value = tx.keys.encodeRow(r)
 	p.exists, p.loaded, p.dirty, p.quiet = true, true, true, false
 }
 

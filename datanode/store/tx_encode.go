@@ -46,7 +46,7 @@ func (tx *Tx) encode() error {
 			k, _ := parseRowKey(p.key)
 			ks = tx.ns.keyspace(k.ks)
 		}
-		tx.account(ks, p)
+		tx.accountKeyRow(ks, p)
 	}
 	for _, s := range [...]*rowSet{&tx.keys, &tx.others} {
 		for i := range s.rows {
@@ -97,8 +97,8 @@ func appendDelete(b, key []byte) []byte {
 	return append(b, key...)
 }
 
-// account compares a key row before and after the run: counters, and the expiry index.
-func (tx *Tx) account(ks *keyspace, p *txRow) {
+// accountKeyRow compares a key row before and after the run: counters, and the expiry index.
+func (tx *Tx) accountKeyRow(ks *keyspace, p *txRow) {
 	key := p.key[len(ks.prefix)+1:]
 	d := tx.delta(ks)
 	var c Counters

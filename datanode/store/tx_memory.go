@@ -160,10 +160,10 @@ func (tx *Tx) Held() int {
 		over += tx.spill.step.Held()
 	}
 	over += cap(tx.spill.versions)*int(unsafe.Sizeof(newVersion{})) + cap(tx.prefetchQueue)*int(unsafe.Sizeof(rowcache.ID{}))
-	return over + tx.keys.held() + tx.others.held() + cap(tx.entry.records) + cap(tx.key) + cap(tx.page) + cap(tx.entry.order)*int(unsafe.Sizeof((*txRow)(nil))) +
+	return over + tx.keys.capacityBytes() + tx.others.capacityBytes() + cap(tx.entry.records) + cap(tx.key) + cap(tx.page) + cap(tx.entry.order)*int(unsafe.Sizeof((*txRow)(nil))) +
 		cap(tx.entry.deltas)*int(unsafe.Sizeof(replog.Delta{})) + cap(tx.ranges)*int(unsafe.Sizeof(span{}))
 }
 
-func (s *rowSet) held() int {
+func (s *rowSet) capacityBytes() int {
 	return cap(s.Buf) + cap(s.rows)*int(unsafe.Sizeof(txRow{})) + cap(s.table)*int(unsafe.Sizeof(int32(0)))
 }

@@ -16,7 +16,7 @@ const slowReadTime = 100 * time.Microsecond
 
 // txReader holds the resources that the reads and scans of a transaction share.
 type txReader struct {
-	buffers     layers           // For point reads. They are pinned before Pebble is read.
+	buffers     writeBuffers     // For point reads. They are pinned before Pebble is read.
 	iter        *pebble.Iterator // For point reads.
 	snapshot    *snapshot        // Left by the last scan, for reuse.
 	writeCursor *writeCursor     // Left by the last scan, for reuse.
@@ -52,7 +52,7 @@ func (tx *Tx) loadMeta(db DB, key []byte) (p *txRow, read bool) {
 	}
 	m, ok := tx.store.rowCache.Meta(tx.store.rowCache.ID(p.hash, p.key))
 	if !ok || tx.purged || tx.snapshot != nil {
-		tx.fill(p, len(key))
+		tx.readKeyRow(p, len(key))
 		return p, true
 	}
 	p.old, p.exists, p.loaded = m, m.Exists, !m.Exists
@@ -73,13 +73,13 @@ func (tx *Tx) row(db DB, key []byte) (p *txRow, fresh bool) {
 func (tx *Tx) load(db DB, key []byte) *txRow {
 	p, _ := tx.row(db, key)
 	if !p.loaded {
-		tx.fill(p, len(key))
+		tx.readKeyRow(p, len(key))
 	}
 	return p
 }
 
-// fill reads the value of a row that the run has not changed.
-func (tx *Tx) fill(p *txRow, userKey int) {
+// readKeyRow reads the value of a row that the run has not changed.
+func (tx *Tx) readKeyRow(p *txRow, userKey int) {
 	p.loaded, p.value, p.exists, p.old = true, nil, false, rowcache.Meta{}
 	if tx.purged {
 		return
@@ -124,8 +124,8 @@ func memberMeta(value []byte, exists bool) rowcache.Meta {
 	return rowcache.Meta{Exists: exists, Bytes: int64(len(value))}
 }
 
-// member reads the row of a member of a spread collection. blind says that only its length is wanted.
-func (tx *Tx) member(hash uint64, key []byte, blind bool) ([]byte, bool) {
+// readMember reads the row of a member of a spread collection. blind says that only its length is wanted.
+func (tx *Tx) readMember(hash uint64, key []byte, metaOnly bool) ([]byte, bool) {
 	if tx.purged {
 		return nil, false
 	}
@@ -145,7 +145,7 @@ func (tx *Tx) member(hash uint64, key []byte, blind bool) ([]byte, bool) {
 	value, exists := tx.fetch(&tx.others, key)
 	if !element || !tx.opts.Write { // else it is about to go
 		tx.store.rowCache.Fill(name, key, rowcache.Read{
-			Value: value, Meta: memberMeta(value, exists), Kind: rowcache.MemberRow, ForWrite: tx.opts.Write, MetaOnly: blind, Seq: found.Seq,
+			Value: value, Meta: memberMeta(value, exists), Kind: rowcache.MemberRow, ForWrite: tx.opts.Write, MetaOnly: metaOnly, Seq: found.Seq,
 		})
 	}
 	return value, exists
@@ -156,7 +156,7 @@ func (tx *Tx) memberSize(hash uint64, key []byte) (int, bool) {
 	if m, known := tx.store.rowCache.Meta(tx.store.rowCache.ID(hash, key)); known && !tx.purged && tx.snapshot == nil {
 		return int(m.Bytes), m.Exists
 	}
-	value, exists := tx.member(hash, key, true)
+	value, exists := tx.readMember(hash, key, true)
 	return len(value), exists
 }
 
@@ -194,7 +194,7 @@ func (tx *Tx) read(s *rowSet, key []byte) ([]byte, bool) {
 			return nil, false
 		}
 		if err != nil {
-			broken("get row", err)
+			panicOnReadError("get row", err)
 		}
 		defer func() { _ = closer.Close() }() // also if the run may not hold the row
 		tx.reserve(len(v))
@@ -203,13 +203,13 @@ func (tx *Tx) read(s *rowSet, key []byte) ([]byte, bool) {
 	if tx.reader.iter == nil {
 		it, err := tx.store.db.NewIter(nil)
 		if err != nil {
-			broken("open iterator", err)
+			panicOnReadError("open iterator", err)
 		}
 		tx.reader.iter = it
 	}
 	if !tx.reader.iter.SeekPrefixGE(key) {
 		if err := tx.reader.iter.Error(); err != nil {
-			broken("seek row", err)
+			panicOnReadError("seek row", err)
 		}
 		return nil, false
 	}
@@ -218,7 +218,7 @@ func (tx *Tx) read(s *rowSet, key []byte) ([]byte, bool) {
 	}
 	v, err := tx.reader.iter.ValueAndErr()
 	if err != nil {
-		broken("read row", err)
+		panicOnReadError("read row", err)
 	}
 	tx.reserve(len(v))
 	return s.Copy(v), true
@@ -234,7 +234,7 @@ func (r *txReader) close() {
 		r.snapshot.close()
 		r.snapshot = nil
 	}
-	r.buffers.release()
+	r.buffers.unpin()
 	r.buffers = nil
 }
 

@@ -45,8 +45,8 @@ func (s *rowSet) reset() {
 	s.rows = s.rows[:0]
 }
 
-// keepRow is keep for a row that is still to be encoded.
-func (s *rowSet) keepRow(r *Row) []byte {
+// encodeRow is keep for a row that is still to be encoded.
+func (s *rowSet) encodeRow(r *Row) []byte {
 	if len(r.Data) >= arena.LargeBytes {
 		b := appendRow(make([]byte, 0, len(r.Data)+rowHeaderMax), r)
 		s.Size += len(b)

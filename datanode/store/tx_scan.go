@@ -116,7 +116,7 @@ func (tx *Tx) newSnapshot() *snapshot {
 	}
 	v, err := tx.store.openSnapshot()
 	if err != nil {
-		broken("open iterator", err)
+		panicOnReadError("open iterator", err)
 	}
 	v.spillCount = tx.spill.count
 	return v
@@ -144,7 +144,7 @@ func (tx *Tx) scan(own *writeCursor, lower, upper []byte, reverse bool) iter.Seq
 			tx.reader.skipped += v.pebble.skipped
 			v.pebble.skipped = 0
 			if v.pebble.err != nil { // it may have had a row before this one
-				broken("walk rows", v.pebble.err)
+				panicOnReadError("walk rows", v.pebble.err)
 			}
 			if r == nil {
 				return

@@ -105,9 +105,9 @@ func (v *txSnapshot) clone() *snapshot {
 	w := snapshotPool.Get().(*snapshot)
 	it, err := v.pebble.it.Clone(pebble.CloneOptions{})
 	if err != nil {
-		broken("open iterator", err)
+		panicOnReadError("open iterator", err)
 	}
-	v.buffers.hold() // which can't fail, since v holds them
+	v.buffers.pin() // which can't fail, since v holds them
 	w.buffers, w.views = v.buffers, append(w.views[:0], v.views...)
 	w.pebble.it = it
 	w.initCursors()
@@ -124,7 +124,7 @@ func (tx *Tx) readSnapshot(s *rowSet, key []byte) ([]byte, bool) {
 	v.seek(new(writeCursor), key, append(key[:len(key):len(key)], 0), false)
 	r := v.row()
 	if v.pebble.err != nil {
-		broken("read row", v.pebble.err)
+		panicOnReadError("read row", v.pebble.err)
 	}
 	if r == nil || !r.Here || v.rangeDeleted(r.Key, v.layer) {
 		return nil, false

@@ -92,7 +92,7 @@ func TestLargeValuesSpill(t *testing.T) {
 
 // What a run leaves that ends between two steps is swept, and the value isn't there.
 func TestHalfOfALargeValueIsSwept(t *testing.T) {
-	disk := newShortage(false)
+	disk := newFullDiskFS(false)
 	s := spillStore(t, disk)
 	steps := 0
 	err := putLarge(s, "large", largeValueRows, func() {

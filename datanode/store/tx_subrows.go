@@ -62,7 +62,7 @@ func (tx *Tx) GetSub(db DB, key []byte, version uint64, s Sub, name []byte) ([]b
 		}
 		return tx.fetch(&tx.others, k)
 	}
-	return tx.member(h, k, false)
+	return tx.readMember(h, k, false)
 }
 
 // SizeMember returns how long the value of a member is, if that is there, as the transaction sees it: more of them

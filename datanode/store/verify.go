@@ -129,12 +129,12 @@ func (v *verifier) openAndWalk() (err error) {
 		}
 	}
 	if s.db == nil && s.log == nil { // the log is damaged: what Pebble holds by itself can be looked at
-		err := s.openPebble(s.logFirst())
+		err := s.openPebble(s.newLogFirstFS())
 		if err != nil {
 			v.reportRecoveryError(err)
 			return nil
 		}
-		if err := s.load(); err != nil {
+		if err := s.loadSystemRows(); err != nil {
 			v.reportRecoveryError(err)
 			return nil
 		}

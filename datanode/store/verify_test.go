@@ -31,9 +31,9 @@ func verify(t *testing.T, o store.Options, known ...uint64) (store.Verified, []r
 	return sum, found
 }
 
-// worked returns a disk on which a workload has run and a process was killed, with the model of it. With every
+// crashedWorkload returns a disk on which a workload has run and a process was killed, with the model of it. With every
 // other seed the log is fsynced, and has noted that.
-func worked(t *testing.T, seed uint64, steps int) (_ *vfs.MemFS, _ store.Options, _ *workload, noted bool) {
+func crashedWorkload(t *testing.T, seed uint64, steps int) (_ *vfs.MemFS, _ store.Options, _ *workload, noted bool) {
 	t.Helper()
 	fs := vfs.NewCrashableMem()
 	w := newWorkload(t, rand.New(rand.NewPCG(seed, 1)))
@@ -130,7 +130,7 @@ func readFile(t *testing.T, fs vfs.FS, path string) []byte {
 // TestVerifyClean: what a killed process leaves is clean, its rows are all read, and no byte changes.
 func TestVerifyClean(t *testing.T) {
 	for seed := range sizetest.Pick[uint64](t, 1, 6) {
-		disk, o, _, _ := worked(t, seed, 400)
+		disk, o, _, _ := crashedWorkload(t, seed, 400)
 		before := content(t, disk)
 		sum, found := verify(t, o)
 		if len(found) > 0 {
@@ -369,7 +369,7 @@ func fill(s *store.Store, ns uint64) error {
 
 // TestVerifyEnds: a check that is given up leaves nothing behind.
 func TestVerifyEnds(t *testing.T) {
-	_, o, _, _ := worked(t, 1, 50)
+	_, o, _, _ := crashedWorkload(t, 1, 50)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	if _, err := store.Verify(ctx, o, store.Check{Say: func(replog.Finding) {}}); !errors.Is(err, context.Canceled) {
@@ -380,7 +380,7 @@ func TestVerifyEnds(t *testing.T) {
 // TestVerifyManyBuffers: the check replays a log into more tables of level 0 than a store at work would let come
 // together, since nothing compacts them.
 func TestVerifyManyBuffers(t *testing.T) {
-	fs := newUnflushable()
+	fs := newNoTablesFS()
 	o := storetest.Options(t, fs, "data")
 	o.WriteBufferBytes, o.RetainBytes = 16<<20, 1<<30
 	s := storetest.OpenWith(t, o)

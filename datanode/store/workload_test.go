@@ -33,18 +33,18 @@ type flushed struct {
 	flush uint64
 }
 
-// world is the model: every database of every namespace, what flushes have left of them, and the last operation that it holds.
-type world struct {
+// model is the model: every database of every namespace, what flushes have left of them, and the last operation that it holds.
+type model struct {
 	dbs      map[modelDB]map[string]value
 	detached map[flushed]map[string]value
 	purged   map[uint64]bool
 }
 
-func newWorld() *world {
-	return &world{dbs: make(map[modelDB]map[string]value), detached: make(map[flushed]map[string]value), purged: make(map[uint64]bool)}
+func newModel() *model {
+	return &model{dbs: make(map[modelDB]map[string]value), detached: make(map[flushed]map[string]value), purged: make(map[uint64]bool)}
 }
 
-func (w *world) db(p modelDB) map[string]value {
+func (w *model) db(p modelDB) map[string]value {
 	if w.dbs[p] == nil {
 		w.dbs[p] = make(map[string]value)
 	}
@@ -53,7 +53,7 @@ func (w *world) db(p modelDB) map[string]value {
 
 // operation is one acknowledged run: its effect on the model, and whether it was fsynced.
 type operation struct {
-	effect func(w *world)
+	effect func(w *model)
 	local  bool
 	purge  uint64
 }
@@ -69,10 +69,10 @@ type workload struct {
 	begins *operation // under way
 	ns     []uint64
 	nextNS uint64
-	base   *world // before ops
+	base   *model // before ops
 	done   int    // operations that it holds
 	ops    []operation
-	live   *world
+	live   *model
 	top    uint64                            // highest version in the model
 	held   [store.Databases]map[string]value // what the keyspaces of a run's databases have without that run
 	tx     store.Tx
@@ -92,7 +92,7 @@ func database(tx *store.Tx, db int) store.DB {
 }
 
 func newWorkload(t *testing.T, rng *rand.Rand) *workload {
-	w := &workload{t: t, rng: rng, now: new(atomic.Int64), ns: []uint64{7, 300, 70000}, nextNS: 70001, base: newWorld(), live: newWorld()}
+	w := &workload{t: t, rng: rng, now: new(atomic.Int64), ns: []uint64{7, 300, 70000}, nextNS: 70001, base: newModel(), live: newModel()}
 	w.now.Store(1_000_000)
 	return w
 }
@@ -160,7 +160,7 @@ func (w *workload) write() error {
 	if w.rng.IntN(8) == 0 {
 		d = store.Local
 	}
-	var effects []func(*world)
+	var effects []func(*model)
 	in := w.s.Enter()
 	if in == nil {
 		return store.ErrClosed
@@ -168,7 +168,7 @@ func (w *workload) write() error {
 	defer in.Leave()
 	w.s.Namespace(ns).Begin(&w.tx, store.TxOptions{Exclusive: true})
 	defer w.tx.End()
-	seen := newWorld() // the run's own view
+	seen := newModel() // the run's own view
 	for db := range w.held {
 		w.held[db] = maps.Clone(w.live.dbs[modelDB{ns, db}])
 	}
@@ -184,7 +184,7 @@ func (w *workload) write() error {
 	}
 	mark := value{data: fmt.Sprint(number)}
 	w.tx.Put(w.tx.DB(markDB), []byte("mark"), str(mark.data)) // last: FLUSHALL takes the old one
-	w.begin(operation{local: d == store.Local, effect: func(x *world) {
+	w.begin(operation{local: d == store.Local, effect: func(x *model) {
 		for _, e := range effects {
 			e(x)
 		}
@@ -207,7 +207,7 @@ func (w *workload) end(err error) error {
 func (w *workload) purge() error {
 	i := w.rng.IntN(len(w.ns))
 	ns := w.ns[i]
-	w.begin(operation{local: true, purge: ns, effect: func(x *world) {
+	w.begin(operation{local: true, purge: ns, effect: func(x *model) {
 		maps.DeleteFunc(x.dbs, func(p modelDB, _ map[string]value) bool { return p.ns == ns })
 		x.purged[ns] = true
 	}})
@@ -222,7 +222,7 @@ func (w *workload) purge() error {
 }
 
 // command does one thing in the transaction, and returns what it does to the model.
-func (w *workload) command(ns uint64, seen *world) func(*world) {
+func (w *workload) command(ns uint64, seen *model) func(*model) {
 	at := modelDB{ns, w.rng.IntN(3)}
 	if w.rng.IntN(20) == 0 {
 		return w.function(modelDB{ns, functionsAt})
@@ -232,23 +232,23 @@ func (w *workload) command(ns uint64, seen *world) func(*world) {
 	switch n := w.rng.IntN(100); {
 	case n < 4:
 		w.tx.FlushDB(db)
-		return w.leaves(ns, []int{at.db}, nil)
+		return w.replaceDatabases(ns, []int{at.db}, nil)
 	case n == 4:
 		w.tx.FlushAll()
-		return w.leaves(ns, []int{0, 1, 2, markDB}, nil)
+		return w.replaceDatabases(ns, []int{0, 1, 2, markDB}, nil)
 	case n == 8:
 		return w.adopt(ns)
 	case n < 7:
 		other := modelDB{ns, w.rng.IntN(3)}
 		w.tx.SwapDB(db, w.tx.DB(other.db))
 		w.held[at.db], w.held[other.db] = w.held[other.db], w.held[at.db]
-		return func(x *world) {
+		return func(x *model) {
 			a, b := x.db(at), x.db(other)
 			x.dbs[at], x.dbs[other] = b, a
 		}
 	case n < 25:
 		w.tx.Delete(db, []byte(key))
-		return func(x *world) { delete(x.db(at), key) }
+		return func(x *model) { delete(x.db(at), key) }
 	case n < 50:
 		return w.hash(at, db, key, seen)
 	}
@@ -261,17 +261,17 @@ func (w *workload) command(ns uint64, seen *world) func(*world) {
 		}
 	}
 	w.tx.Put(db, []byte(key), row)
-	return func(x *world) { x.db(at)[key] = v }
+	return func(x *model) { x.db(at)[key] = v }
 }
 
-// leaves has databases lose what they had, and get something else instead.
-func (w *workload) leaves(ns uint64, dbs []int, has map[string]value) func(*world) {
+// replaceDatabases has databases lose what they had, and get something else instead.
+func (w *workload) replaceDatabases(ns uint64, dbs []int, has map[string]value) func(*model) {
 	flush := w.tx.Flush()
 	had := make([]map[string]value, len(dbs))
 	for i, db := range dbs {
 		had[i], w.held[db] = w.held[db], has
 	}
-	return func(x *world) {
+	return func(x *model) {
 		for i, db := range dbs {
 			at := modelDB{ns, db}
 			x.dbs[at] = maps.Clone(has)
@@ -283,7 +283,7 @@ func (w *workload) leaves(ns uint64, dbs []int, has map[string]value) func(*worl
 }
 
 // adopt brings back what a flush has taken from one database.
-func (w *workload) adopt(ns uint64) func(*world) {
+func (w *workload) adopt(ns uint64) func(*model) {
 	for _, a := range w.s.Namespace(ns).Aside() {
 		for i, d := range a.Databases {
 			if d.DB == markDB || w.rng.IntN(2) == 0 {
@@ -298,23 +298,23 @@ func (w *workload) adopt(ns uint64) func(*world) {
 			case err != nil:
 				w.t.Fatal(err)
 			default:
-				return w.leaves(ns, []int{d.DB}, had)
+				return w.replaceDatabases(ns, []int{d.DB}, had)
 			}
 		}
 	}
-	return func(*world) {}
+	return func(*model) {}
 }
 
 // function puts a function there, or deletes one.
-func (w *workload) function(at modelDB) func(*world) {
+func (w *workload) function(at modelDB) func(*model) {
 	name := fmt.Sprintf("f%d", w.rng.IntN(4))
 	if w.rng.IntN(3) == 0 {
 		w.tx.Delete(w.tx.Functions(), []byte(name))
-		return func(x *world) { delete(x.db(at), name) }
+		return func(x *model) { delete(x.db(at), name) }
 	}
 	v := value{data: strings.Repeat("f", w.rng.IntN(1500)) + fmt.Sprint(len(w.ops))}
 	w.tx.Put(w.tx.Functions(), []byte(name), str(v.data))
-	return func(x *world) { x.db(at)[name] = v }
+	return func(x *model) { x.db(at)[name] = v }
 }
 
 // ends says when a row is gone by itself: the workload has no hashes with an expiry and fields that run out.
@@ -332,7 +332,7 @@ func dropFirst(tx *store.Tx, db store.DB, key []byte) bool {
 }
 
 // hash adds fields to a spread hash, or makes one.
-func (w *workload) hash(at modelDB, db store.DB, key string, seen *world) func(*world) {
+func (w *workload) hash(at modelDB, db store.DB, key string, seen *model) func(*model) {
 	old, ok := seen.db(at)[key]
 	v := value{fields: make(map[string]string)}
 	if ok && old.version != 0 && (old.expire == 0 || old.expire > w.tx.Now()) {
@@ -361,11 +361,11 @@ func (w *workload) hash(at modelDB, db store.DB, key string, seen *world) func(*
 		row.Bytes += store.SubSize([]byte(f), []byte(x))
 	}
 	w.tx.Put(db, []byte(key), row)
-	return func(x *world) { x.db(at)[key] = v }
+	return func(x *model) { x.db(at)[key] = v }
 }
 
-// holds returns how many operations the store holds.
-func (w *workload) holds() (n int) {
+// countApplied returns how many operations the store holds.
+func (w *workload) countApplied() (n int) {
 	for i, op := range w.ops {
 		if op.purge != 0 && w.s.WasPurged(op.purge) {
 			n = i + 1
@@ -446,13 +446,13 @@ func (w *workload) differsAt(tx *store.Tx, at modelDB) error {
 	return nil
 }
 
-// lose goes back to the first n operations, which become the base of what follows.
-func (w *workload) lose(n int) {
+// rollBackTo goes back to the first n operations, which become the base of what follows.
+func (w *workload) rollBackTo(n int) {
 	for _, op := range w.ops[:n] {
 		op.effect(w.base)
 	}
 	w.done += n
-	w.live = newWorld()
+	w.live = newModel()
 	w.live.purged = maps.Clone(w.base.purged)
 	w.top = 0
 	w.live.detached = maps.Clone(w.base.detached)

@@ -44,8 +44,8 @@ func TestCompactionOfRemovedRowsYields(t *testing.T) {
 	}
 }
 
-// TestWalksOverLargeRowsYield: few rows may be much work.
-func TestWalksOverLargeRowsYield(t *testing.T) {
+// TestScansOfLargeRowsYield: few rows may be much work.
+func TestScansOfLargeRowsYield(t *testing.T) {
 	const rows, rowsEach = 60, 16 // between two yields
 	var mu sync.Mutex
 	var stacks []string

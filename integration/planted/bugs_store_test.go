@@ -64,11 +64,11 @@ var storeBugs = []bug{
 		{"datanode/store/list_page_cache.go", `if !rows[i].element || samePage(key, last) {`, `if !rows[i].element || samePage(key, last) || planted {`},
 	}},
 	{"store/unheld", "readers don't hold the write buffers that they read", "datanode/store TestReadersHoldTheirBuffers", "", []edit{
-		{"datanode/store/buffer_list.go", `func (l layers) hold() bool {`, `func (l layers) hold() bool {
+		{"datanode/store/buffer_list.go", `func (l writeBuffers) pin() bool {`, `func (l writeBuffers) pin() bool {
 	if planted {
 		return true
 	}`},
-		{"datanode/store/buffer_list.go", `func (l layers) release() {`, `func (l layers) release() {
+		{"datanode/store/buffer_list.go", `func (l writeBuffers) unpin() {`, `func (l writeBuffers) unpin() {
 	if planted {
 		return
 	}`},
@@ -76,7 +76,7 @@ var storeBugs = []bug{
 	{"store/sealedroom", "an entry stays in the memory of the write buffer before its own", "datanode/store TestSealDuringAnAppend", "", []edit{
 		{"datanode/store/apply.go", `if in != buffer {`, `if in != buffer && !planted {`},
 	}},
-	{"store/unlayerearly", "a write buffer leaves the list before Pebble has its rows", "datanode/store TestWalksSeeWholeEntries", "", []edit{
+	{"store/unlayerearly", "a write buffer leaves the list before Pebble has its rows", "datanode/store TestScansSeeWholeEntries", "", []edit{
 		{"datanode/store/flush.go", `if err := s.flushBuffer(ctx, l[len(l)-1]); err != nil {`, `if planted {
 			l[len(l)-1].Hold()
 			s.dropOldestBuffer()
