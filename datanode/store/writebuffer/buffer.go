@@ -23,8 +23,8 @@ const (
 	ownShare = 4
 	// rowBytes is what a row takes beside its record, about: its place in rows, slots and order.
 	rowBytes = 64
-	// removedMax ranges fill a buffer: every row that lies below is held against them.
-	removedMax = 4096
+	// rangeDeletesMax ranges fill a buffer: every row that lies below is held against them.
+	rangeDeletesMax = 4096
 	// addAtOnce rows are looked up together.
 	addAtOnce = 32
 	// readersWait for so many rows at most.
@@ -34,22 +34,22 @@ const (
 // Buffer holds the rows of entries, one after the other. One goroutine adds, any number read. What it returns stays as it
 // is for as long as the buffer is held (memory.go).
 type Buffer struct {
-	memory  *Memory
-	holders atomic.Int32
+	memory *Memory
+	refs   atomic.Int32
 
 	mu sync.RWMutex
 	index
-	chunks  [][]byte // of records, as they stand in the entries' batches; never written again
-	lent    [][]byte // those among them that go back to memory
-	offered []byte   // a chunk of memory's that Room has returned, and that has no entry yet
-	open    int      // the number of the chunk that takes the next ones, +1
-	used    int      // of that
-	order   order
-	removed spans
-	shown   bool   // a view has removed
-	entries uint32 // that were added as a whole
-	walked  uint32 // of them the newest that a view shows
-	bytes   int
+	chunks       [][]byte // of records, as they stand in the entries' batches; never written again
+	pooledChunks [][]byte // those among them that go back to memory
+	reserved     []byte   // a chunk of memory's that Room has returned, and that has no entry yet
+	open         int      // the number of the chunk that takes the next ones, +1
+	used         int      // of that
+	sorted       sortedIndex
+	removed      spans
+	rangesShared bool   // a view has removed
+	entries      uint32 // that were added as a whole
+	newestViewed uint32 // of them the newest that a view shows
+	bytes        int
 
 	next    [addAtOnce]record // rows that are about to be added
 	touched uint64
@@ -69,7 +69,7 @@ type row struct {
 	older uint32 // number in old + 1; the top bit says that the row was removed as one of a range
 }
 
-const gone = 1 << 31
+const rangeDeletedBit = 1 << 31
 
 // Room returns memory for n bytes, empty, in which an entry may be encoded for this buffer's Add.
 func (b *Buffer) Room(n int) []byte {
@@ -83,20 +83,20 @@ func (b *Buffer) Room(n int) []byte {
 	if n >= b.memory.chunkBytes/ownShare {
 		return make([]byte, 0, n)
 	}
-	if b.offered == nil {
-		b.offered = b.memory.chunk()
+	if b.reserved == nil {
+		b.reserved = b.memory.chunk()
 	}
-	return b.offered[:0]
+	return b.reserved[:0]
 }
 
-// take notes the memory of an entry, and returns its place.
-func (b *Buffer) take(entry []byte) uint64 {
+// adoptEntry notes the memory of an entry, and returns its place.
+func (b *Buffer) adoptEntry(entry []byte) uint64 {
 	switch {
 	case b.open > 0 && b.used < len(b.chunks[b.open-1]) && &entry[0] == &b.chunks[b.open-1][b.used]:
 		b.used += len(entry)
 		return uint64(b.open-1)<<32 + uint64(b.used-len(entry))
-	case b.offered != nil && &entry[0] == &b.offered[0]:
-		b.chunks, b.lent, b.offered = append(b.chunks, b.offered), append(b.lent, b.offered), nil
+	case b.reserved != nil && &entry[0] == &b.reserved[0]:
+		b.chunks, b.pooledChunks, b.reserved = append(b.chunks, b.reserved), append(b.pooledChunks, b.reserved), nil
 		b.open, b.used = len(b.chunks), len(entry)
 	default:
 		b.chunks = append(b.chunks, entry)
@@ -109,13 +109,13 @@ func (b *Buffer) take(entry []byte) uint64 {
 func (b *Buffer) Add(entry []byte, batch int) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	at := b.take(entry) + uint64(batch)
+	at := b.adoptEntry(entry) + uint64(batch)
 	b.bytes += len(entry)
 	payload := entry[batch:]
 	h, _ := batchrepr.ReadHeader(payload)
 	long := h.Count > readersWait
 	if long {
-		b.walked = b.entries // views may be taken between its rows
+		b.newestViewed = b.entries // views may be taken between its rows
 	}
 	r := batchrepr.Read(payload)
 	for n, all := 0, 0; ; all++ {
@@ -139,7 +139,7 @@ func (b *Buffer) Add(entry []byte, batch int) error {
 		case kind == pebble.InternalKeyKindRangeDelete:
 			b.putAll(n)
 			n = 0
-			b.remove(key, value)
+			b.deleteRange(key, value)
 		default:
 			b.next[n] = record{key, b.Hash(key), at + offset}
 			n++
@@ -173,7 +173,7 @@ func (b *Buffer) putAll(n int) {
 			fresh = append(fresh, r.key)
 		}
 	}
-	b.order.addAll(fresh, first)
+	b.sorted.addAll(fresh, first)
 }
 
 // put sets a row to the record at a place, and reports whether the row is new: then the caller gives it to the order.
@@ -193,23 +193,23 @@ func (b *Buffer) put(h uint32, key []byte, at uint64) (fresh bool) {
 
 // rewrite gives a row another version, and keeps the present one if a view shows it.
 func (b *Buffer) rewrite(r *row, next row) {
-	next.older |= r.older &^ gone
-	if r.entry != next.entry && r.entry <= b.walked {
+	next.older |= r.older &^ rangeDeletedBit
+	if r.entry != next.entry && r.entry <= b.newestViewed {
 		b.old = append(b.old, *r)
-		next.older = next.older&gone | uint32(len(b.old))
+		next.older = next.older&rangeDeletedBit | uint32(len(b.old))
 	}
 	*r = next
 }
 
-// remove takes the rows of a range away, from here and from what lies below.
-func (b *Buffer) remove(from, to []byte) {
-	if b.shown {
-		b.removed, b.shown = slices.Clone(b.removed), false
+// deleteRange takes the rows of a range away, from here and from what lies below.
+func (b *Buffer) deleteRange(from, to []byte) {
+	if b.rangesShared {
+		b.removed, b.rangesShared = slices.Clone(b.removed), false
 	}
 	b.removed.add(from, to)
-	b.order.walk(from, to, func(i uint32) {
-		if r := &b.rows[i]; r.older&gone == 0 {
-			b.rewrite(r, row{at: r.at, entry: b.entries + 1, older: gone})
+	b.sorted.forEach(from, to, func(i uint32) {
+		if r := &b.rows[i]; r.older&rangeDeletedBit == 0 {
+			b.rewrite(r, row{at: r.at, entry: b.entries + 1, older: rangeDeletedBit})
 		}
 	})
 }
@@ -276,25 +276,25 @@ func field(r []byte) (b, rest []byte) {
 func (b *Buffer) Hash(key []byte) uint32 { return uint32(maphash.Bytes(b.memory.seed, key)) }
 
 // Get returns the newest version of a row. If it isn't known, what lies below has it.
-func (b *Buffer) Get(hash uint32, key []byte) (value []byte, here, known bool) {
+func (b *Buffer) Get(hash uint32, key []byte) (value []byte, exists, known bool) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	_, i := b.find(hash, key)
 	if i < 0 {
 		return nil, false, b.removed.has(key)
 	}
-	if b.rows[i].older&gone != 0 {
+	if b.rows[i].older&rangeDeletedBit != 0 {
 		return nil, false, true
 	}
-	_, value, here = read(b.chunks, b.rows[i].at)
-	return value, here, true
+	_, value, exists = read(b.chunks, b.rows[i].at)
+	return value, exists, true
 }
 
 // Cut returns where to end a range from one key on, so that it has about so many rows; nil if there are fewer before to.
 func (b *Buffer) Cut(from, to []byte, rows int) []byte {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	return bytes.Clone(b.order.cut(from, to, rows))
+	return bytes.Clone(b.sorted.cut(from, to, rows))
 }
 
 // Len returns how many rows there are, deleted ones among them.
@@ -315,12 +315,12 @@ func (b *Buffer) Size() int {
 func (b *Buffer) Full(bytes int) bool {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	return b.bytes+rowBytes*len(b.rows) >= bytes || len(b.removed) >= removedMax
+	return b.bytes+rowBytes*len(b.rows) >= bytes || len(b.removed) >= rangeDeletesMax
 }
 
 // Samples returns keys in order, between two of which lie a few hundred rows.
 func (b *Buffer) Samples() [][]byte {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
-	return slices.Clone(b.order.lows[min(1, len(b.order.lows)):])
+	return slices.Clone(b.sorted.lowerBounds[min(1, len(b.sorted.lowerBounds)):])
 }

@@ -31,12 +31,12 @@ func (b *batch) add(kind pebble.InternalKeyKind, fields ...string) {
 	b.count++
 }
 
-// world is the model: what lies in the buffer over what lies below.
-type world struct {
+// model is the model: what lies in the buffer over what lies below.
+type model struct {
 	below, rows map[string]string
 }
 
-func (w world) clone() world { return world{w.below, maps.Clone(w.rows)} }
+func (w model) clone() model { return model{w.below, maps.Clone(w.rows)} }
 
 // key draws keys that share beginnings of many lengths.
 func key(rng *rand.Rand) string {
@@ -63,14 +63,14 @@ func TestModel(t *testing.T) {
 
 func runModel(t *testing.T, rng *rand.Rand) {
 	b := writebuffer.NewMemory(64 << 20).New(0)
-	w := world{map[string]string{}, map[string]string{}}
+	w := model{map[string]string{}, map[string]string{}}
 	for range 200 { // rows that lie below, as far as a range may hide them
 		w.below[key(rng)] = "below"
 	}
 	w.rows = maps.Clone(w.below)
 	type old struct {
 		v writebuffer.View
-		w world
+		w model
 	}
 	var views []old
 	size := 1 + rng.IntN(100)
@@ -97,12 +97,12 @@ func runModel(t *testing.T, rng *rand.Rand) {
 		}
 		for range 20 {
 			k := key(rng)
-			value, here, known := b.Get(b.Hash([]byte(k)), []byte(k))
+			value, exists, known := b.Get(b.Hash([]byte(k)), []byte(k))
 			if !known {
-				value, here = []byte(w.below[k]), w.below[k] != ""
+				value, exists = []byte(w.below[k]), w.below[k] != ""
 			}
-			if want, ok := w.rows[k]; here != ok || string(value) != want {
-				t.Fatalf("%q is %q, %v; want %q, %v", k, value, here, want, ok)
+			if want, ok := w.rows[k]; exists != ok || string(value) != want {
+				t.Fatalf("%q is %q, %v; want %q, %v", k, value, exists, want, ok)
 			}
 		}
 	}
@@ -162,7 +162,7 @@ func addBatch(t *testing.T, b *writebuffer.Buffer, e batch) {
 }
 
 // checkWalk lays a view's rows over those below.
-func checkWalk(t *testing.T, v writebuffer.View, w world, bounds writebuffer.Bounds) {
+func checkWalk(t *testing.T, v writebuffer.View, w model, bounds writebuffer.Bounds) {
 	t.Helper()
 	within := func(k string) bool {
 		return k >= string(bounds.From) && (bounds.To == nil || k < string(bounds.To))
@@ -195,7 +195,7 @@ func checkWalk(t *testing.T, v writebuffer.View, w world, bounds writebuffer.Bou
 }
 
 // checkAll writes everything over what lies below, as the store does with Pebble.
-func checkAll(t *testing.T, b *writebuffer.Buffer, w world) {
+func checkAll(t *testing.T, b *writebuffer.Buffer, w model) {
 	t.Helper()
 	found, keys := maps.Clone(w.below), []string(nil)
 	err := b.All(func(from, to []byte) error {

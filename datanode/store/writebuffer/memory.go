@@ -51,8 +51,8 @@ func NewMemory(bufferBytes int) *Memory {
 // New returns an empty buffer with room for about so many rows. The caller holds it.
 func (m *Memory) New(rows int) *Buffer {
 	b := &Buffer{memory: m, index: m.index(rows)}
-	b.order.key, b.order.memory = b.key, m
-	b.holders.Store(1)
+	b.sorted.key, b.sorted.memory = b.key, m
+	b.refs.Store(1)
 	return b
 }
 
@@ -74,7 +74,7 @@ func (m *Memory) chunk() []byte {
 func (m *Memory) leaf(prefix []byte) *leaf {
 	l, ok := m.leaves.Get().(*leaf)
 	if !ok {
-		l = &leaf{rows: make([]place, 0, leafRows)}
+		l = &leaf{rows: make([]sortKey, 0, leafRows)}
 	}
 	l.prefix = prefix
 	return l
@@ -82,8 +82,8 @@ func (m *Memory) leaf(prefix []byte) *leaf {
 
 // Hold keeps a buffer's rows as they are until Release. It reports false if the last holder has released it before.
 func (b *Buffer) Hold() bool {
-	for n := b.holders.Load(); n > 0; n = b.holders.Load() {
-		if b.holders.CompareAndSwap(n, n+1) {
+	for n := b.refs.Load(); n > 0; n = b.refs.Load() {
+		if b.refs.CompareAndSwap(n, n+1) {
 			return true
 		}
 	}
@@ -92,19 +92,19 @@ func (b *Buffer) Hold() bool {
 
 // Release ends a hold. After the last one the buffer is empty: only Len, Size and Full may be asked.
 func (b *Buffer) Release() {
-	switch n := b.holders.Add(-1); {
+	switch n := b.refs.Add(-1); {
 	case n < 0:
 		panic("writebuffer: released more often than held")
 	case n == 0:
 		b.mu.Lock()
-		chunks, leaves, x := b.lent, b.order.leaves, b.index
-		b.chunks, b.lent, b.offered, b.order, b.index, b.removed, b.bytes = nil, nil, nil, order{}, index{}, nil, 0
+		chunks, leaves, x := b.pooledChunks, b.sorted.leaves, b.index
+		b.chunks, b.pooledChunks, b.reserved, b.sorted, b.index, b.removed, b.bytes = nil, nil, nil, sortedIndex{}, index{}, nil, 0
 		b.mu.Unlock()
-		b.memory.takeBack(chunks, leaves, x)
+		b.memory.recycle(chunks, leaves, x)
 	}
 }
 
-func (m *Memory) takeBack(chunks [][]byte, leaves []*leaf, x index) {
+func (m *Memory) recycle(chunks [][]byte, leaves []*leaf, x index) {
 	for _, c := range chunks {
 		if clearsChunks {
 			clear(c)

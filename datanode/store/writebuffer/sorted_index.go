@@ -10,37 +10,37 @@ import (
 	"github.com/atolldb/atoll/datanode/store/prefetch"
 )
 
-// order keeps rows in the order of their keys, as far as somebody wants to know it: leaves of rows lie in order, and within a
+// sortedIndex keeps rows in the order of their keys, as far as somebody wants to know it: leaves of rows lie in order, and within a
 // leaf rows lie as they came until somebody walks there.
-type order struct {
-	lows   [][]byte // no key of a leaf is below; the first one's is empty
-	heads  []head   // of lows
-	leaves []*leaf
-	last   int    // the leaf that has got the last row
-	again  bool   // and the row before it
-	bounds []byte // memory of lows and prefixes
-	key    func(row uint32) []byte
-	memory *Memory
+type sortedIndex struct {
+	lowerBounds [][]byte // no key of a leaf is below; the first one's is empty
+	heads       []head   // of lows
+	leaves      []*leaf
+	last        int    // the leaf that has got the last row
+	sequential  bool   // and the row before it
+	keyArena    []byte // memory of lows and prefixes
+	key         func(row uint32) []byte
+	memory      *Memory
 }
 
 const leafRows = 512
 
 type leaf struct {
 	prefix []byte // that all keys begin with
-	rows   []place
+	rows   []sortKey
 	sorted int  // so many of rows are in order
 	tight  bool // no much longer prefix is that of all keys
 }
 
-// place is a row by the sixteen bytes of its key behind the leaf's prefix: that is enough to compare most rows, without a
+// sortKey is a row by the sixteen bytes of its key behind the leaf's prefix: that is enough to compare most rows, without a
 // look at their keys. Eight aren't for fields of hashes and the like, whose keys have a version in the middle.
-type place struct {
+type sortKey struct {
 	word, next uint64
 	row        uint32
 }
 
-func placeOf(b []byte, row uint32) place {
-	return place{word(b), word(b[min(8, len(b)):]), row}
+func sortKeyOf(b []byte, row uint32) sortKey {
+	return sortKey{word(b), word(b[min(8, len(b)):]), row}
 }
 
 func word(b []byte) uint64 {
@@ -60,7 +60,7 @@ func headOf(key []byte) head {
 }
 
 // find returns the leaf that a key belongs to. No branch depends on which of two heads is the lower: the processor would guess half of them wrong.
-func (o *order) find(key []byte) (leaf int) {
+func (o *sortedIndex) find(key []byte) (leaf int) {
 	h := headOf(key)
 	for n := len(o.heads); n > 1; n -= n / 2 {
 		mid := leaf + n/2
@@ -68,7 +68,7 @@ func (o *order) find(key []byte) (leaf int) {
 		c, below := bits.Sub64(h.c, low.c, 0)
 		b, below := bits.Sub64(h.b, low.b, below)
 		a, below := bits.Sub64(h.a, low.a, below)
-		if a|b|c == 0 && bytes.Compare(key, o.lows[mid]) < 0 {
+		if a|b|c == 0 && bytes.Compare(key, o.lowerBounds[mid]) < 0 {
 			below = 1
 		}
 		leaf += n / 2 & int(below-1)
@@ -77,38 +77,38 @@ func (o *order) find(key []byte) (leaf int) {
 }
 
 // has reports whether a key belongs to a leaf.
-func (o *order) has(leaf int, key []byte) bool {
-	return bytes.Compare(o.lows[leaf], key) <= 0 && (leaf+1 == len(o.lows) || bytes.Compare(key, o.lows[leaf+1]) < 0)
+func (o *sortedIndex) has(leaf int, key []byte) bool {
+	return bytes.Compare(o.lowerBounds[leaf], key) <= 0 && (leaf+1 == len(o.lowerBounds) || bytes.Compare(key, o.lowerBounds[leaf+1]) < 0)
 }
 
-// keep returns a copy of a short key beside other such copies. A new row is compared with its leaf's prefix, and with the lows that have its head. In their
+// copyKey returns a copy of a short key beside other such copies. A new row is compared with its leaf's prefix, and with the lows that have its head. In their
 // records each of these would lie on a page of its own.
-func (o *order) keep(key []byte) []byte {
+func (o *sortedIndex) copyKey(key []byte) []byte {
 	const short, block = 128, 16 << 10
 	if len(key) > short {
 		return key
 	}
-	if cap(o.bounds)-len(o.bounds) < len(key) {
-		o.bounds = make([]byte, 0, block)
+	if cap(o.keyArena)-len(o.keyArena) < len(key) {
+		o.keyArena = make([]byte, 0, block)
 	}
-	at := len(o.bounds)
-	o.bounds = append(o.bounds, key...)
-	return slices.Clip(o.bounds[at:])
+	at := len(o.keyArena)
+	o.keyArena = append(o.keyArena, key...)
+	return slices.Clip(o.keyArena[at:])
 }
 
 // addAll takes up to addAtOnce rows that aren't there, whose numbers follow each other from first on. Their keys stay as they are. A leaf and its last row
 // are seldom in the processor's cache, so it asks for those of all rows first.
-func (o *order) addAll(keys [][]byte, first uint32) {
+func (o *sortedIndex) addAll(keys [][]byte, first uint32) {
 	if len(o.leaves) == 0 && len(keys) > 0 {
-		o.lows, o.heads, o.leaves = [][]byte{nil}, []head{{}}, []*leaf{o.memory.leaf(nil)}
+		o.lowerBounds, o.heads, o.leaves = [][]byte{nil}, []head{{}}, []*leaf{o.memory.leaf(nil)}
 	}
 	var found [addAtOnce]int
 	for k, key := range keys {
 		i := o.last
-		if !o.again || !o.has(i, key) { // rows of a list or a stream come to one place
+		if !o.sequential || !o.has(i, key) { // rows of a list or a stream come to one place
 			i = o.find(key)
 		}
-		found[k], o.last, o.again = i, i, i == o.last
+		found[k], o.last, o.sequential = i, i, i == o.last
 	}
 	for _, i := range found[:len(keys)] {
 		prefetch.Line(o.leaves[i])
@@ -129,15 +129,15 @@ func (o *order) addAll(keys [][]byte, first uint32) {
 }
 
 // add puts a row into its leaf.
-func (o *order) add(i int, key []byte, row uint32) {
+func (o *sortedIndex) add(i int, key []byte, row uint32) {
 	l := o.leaves[i]
 	if len(l.rows) == 0 {
 		l.prefix = key
 	} else if !bytes.HasPrefix(key, l.prefix) {
-		o.rename(l, common(l.prefix, key))
+		o.setPrefix(l, commonPrefix(l.prefix, key))
 		l.tight = false
 	}
-	p := placeOf(key[len(l.prefix):], row)
+	p := sortKeyOf(key[len(l.prefix):], row)
 	if n := len(l.rows); l.sorted == n && (n == 0 || o.less(l.rows[n-1], p)) {
 		l.sorted++
 	}
@@ -146,8 +146,8 @@ func (o *order) add(i int, key []byte, row uint32) {
 	}
 }
 
-// common returns what two keys both begin with.
-func common(a, b []byte) []byte {
+// commonPrefix returns what two keys both begin with.
+func commonPrefix(a, b []byte) []byte {
 	n := min(len(a), len(b))
 	for i := range n {
 		if a[i] != b[i] {
@@ -157,11 +157,11 @@ func common(a, b []byte) []byte {
 	return a[:n]
 }
 
-// rename gives a leaf another prefix.
-func (o *order) rename(l *leaf, prefix []byte) {
-	l.prefix = o.keep(prefix)
+// setPrefix gives a leaf another prefix.
+func (o *sortedIndex) setPrefix(l *leaf, prefix []byte) {
+	l.prefix = o.copyKey(prefix)
 	for i := range l.rows {
-		l.rows[i] = placeOf(o.key(l.rows[i].row)[len(prefix):], l.rows[i].row)
+		l.rows[i] = sortKeyOf(o.key(l.rows[i].row)[len(prefix):], l.rows[i].row)
 	}
 }
 
@@ -172,11 +172,11 @@ const wordMin = 4
 const samples = 15
 
 // split makes two leaves of a full one, without sorting it. Where rows come in order, the left one stays full.
-func (o *order) split(i int) {
+func (o *sortedIndex) split(i int) {
 	l := o.leaves[i]
 	low := l.rows[len(l.rows)-1]
 	if l.sorted < len(l.rows) {
-		var some [samples]place
+		var some [samples]sortKey
 		for k := range some {
 			some[k] = l.rows[k*(leafRows-1)/(samples-1)]
 		}
@@ -195,36 +195,36 @@ func (o *order) split(i int) {
 			to.sorted++
 		}
 	}
-	o.lows = slices.Insert(o.lows, i+1, o.keep(o.key(low.row)))
-	o.heads = slices.Insert(o.heads, i+1, headOf(o.lows[i+1]))
+	o.lowerBounds = slices.Insert(o.lowerBounds, i+1, o.copyKey(o.key(low.row)))
+	o.heads = slices.Insert(o.heads, i+1, headOf(o.lowerBounds[i+1]))
 	o.leaves = slices.Insert(o.leaves, i+1, right)
-	o.lengthen(i)
-	o.lengthen(i + 1)
+	o.extendPrefix(i)
+	o.extendPrefix(i + 1)
 }
 
-// lengthen gives a leaf a longer prefix if that is worth it. Where others lie on both sides, it is one that later keys will
+// extendPrefix gives a leaf a longer prefix if that is worth it. Where others lie on both sides, it is one that later keys will
 // have too.
-func (o *order) lengthen(i int) {
+func (o *sortedIndex) extendPrefix(i int) {
 	l := o.leaves[i]
 	var p []byte
 	if i > 0 && i+1 < len(o.leaves) {
-		p = common(o.lows[i], o.lows[i+1])
+		p = commonPrefix(o.lowerBounds[i], o.lowerBounds[i+1])
 	} else {
-		p = common(o.key(slices.MinFunc(l.rows, o.compare).row), o.key(slices.MaxFunc(l.rows, o.compare).row))
+		p = commonPrefix(o.key(slices.MinFunc(l.rows, o.compare).row), o.key(slices.MaxFunc(l.rows, o.compare).row))
 	}
 	if len(p) >= len(l.prefix)+wordMin {
-		o.rename(l, p)
+		o.setPrefix(l, p)
 	}
 }
 
 // sort puts the rows of a leaf in order. Few new ones are each put in their place. Where none has come since the last time, others
 // will look there too: it is worth a prefix that lets them compare words.
-func (o *order) sort(l *leaf) {
+func (o *sortedIndex) sort(l *leaf) {
 	const few = 8
 	if n := len(l.rows); l.sorted == n && !l.tight && n > 0 {
 		l.tight = true
-		if p := common(o.key(l.rows[0].row), o.key(l.rows[n-1].row)); len(p) >= len(l.prefix)+wordMin {
-			o.rename(l, p)
+		if p := commonPrefix(o.key(l.rows[0].row), o.key(l.rows[n-1].row)); len(p) >= len(l.prefix)+wordMin {
+			o.setPrefix(l, p)
 		}
 	}
 	if len(l.rows)-l.sorted > few {
@@ -240,14 +240,14 @@ func (o *order) sort(l *leaf) {
 	l.sorted = len(l.rows)
 }
 
-func (o *order) less(a, b place) bool {
+func (o *sortedIndex) less(a, b sortKey) bool {
 	if a.word != b.word {
 		return a.word < b.word
 	}
 	return o.compare(a, b) < 0
 }
 
-func (o *order) compare(a, b place) int {
+func (o *sortedIndex) compare(a, b sortKey) int {
 	switch {
 	case a.word != b.word:
 		return cmp.Compare(a.word, b.word)
@@ -257,27 +257,27 @@ func (o *order) compare(a, b place) int {
 	return bytes.Compare(o.key(a.row), o.key(b.row))
 }
 
-// from returns the place of the first row at or behind a key.
-func (o *order) from(key []byte) (leaf, at int) {
+// seek returns the place of the first row at or behind a key.
+func (o *sortedIndex) seek(key []byte) (leaf, at int) {
 	if len(o.leaves) == 0 {
 		return 0, 0
 	}
 	leaf = o.find(key)
 	l := o.leaves[leaf]
 	o.sort(l)
-	return leaf, o.within(l, key)
+	return leaf, o.rank(l, key)
 }
 
-// within returns how many rows of a leaf, which are in order, lie before a key.
-func (o *order) within(l *leaf, key []byte) int {
+// rank returns how many rows of a leaf, which are in order, lie before a key.
+func (o *sortedIndex) rank(l *leaf, key []byte) int {
 	if !bytes.HasPrefix(key, l.prefix) { // then it is before all of them, or behind
 		if bytes.Compare(key, l.prefix) > 0 {
 			return len(l.rows)
 		}
 		return 0
 	}
-	w := placeOf(key[len(l.prefix):], 0)
-	at, _ := slices.BinarySearchFunc(l.rows, key, func(p place, key []byte) int {
+	w := sortKeyOf(key[len(l.prefix):], 0)
+	at, _ := slices.BinarySearchFunc(l.rows, key, func(p sortKey, key []byte) int {
 		switch {
 		case p.word != w.word:
 			return cmp.Compare(p.word, w.word)
@@ -289,12 +289,12 @@ func (o *order) within(l *leaf, key []byte) int {
 	return at
 }
 
-// walk calls f with the rows from a key on to before another. It looks at no key of a leaf that lies between the two.
-func (o *order) walk(from, to []byte, f func(row uint32)) {
-	i, at := o.from(from)
+// forEach calls f with the rows from a key on to before another. It looks at no key of a leaf that lies between the two.
+func (o *sortedIndex) forEach(from, to []byte, f func(row uint32)) {
+	i, at := o.seek(from)
 	for ; i < len(o.leaves); i, at = i+1, 0 {
 		l := o.leaves[i]
-		whole := i+1 < len(o.leaves) && bytes.Compare(o.lows[i+1], to) <= 0
+		whole := i+1 < len(o.leaves) && bytes.Compare(o.lowerBounds[i+1], to) <= 0
 		for _, p := range l.rows[at:] {
 			if whole || bytes.Compare(o.key(p.row), to) < 0 {
 				f(p.row)
@@ -307,24 +307,24 @@ func (o *order) walk(from, to []byte, f func(row uint32)) {
 }
 
 // cut returns a key behind from, and before to, with about so many rows between them; nil if there are fewer up to to.
-func (o *order) cut(from, to []byte, rows int) []byte {
-	for i := o.find(from); i+1 < len(o.leaves) && bytes.Compare(o.lows[i+1], to) < 0; i++ {
+func (o *sortedIndex) cut(from, to []byte, rows int) []byte {
+	for i := o.find(from); i+1 < len(o.leaves) && bytes.Compare(o.lowerBounds[i+1], to) < 0; i++ {
 		if rows -= len(o.leaves[i].rows); rows <= 0 {
-			return o.lows[i+1]
+			return o.lowerBounds[i+1]
 		}
 	}
 	return nil
 }
 
 // ascend calls f with the rows from a key on to before another, nil: to the end, in order, until it returns false.
-func (o *order) ascend(from, to []byte, f func(row uint32) bool) {
-	i, at := o.from(from)
+func (o *sortedIndex) ascend(from, to []byte, f func(row uint32) bool) {
+	i, at := o.seek(from)
 	for ; i < len(o.leaves); i, at = i+1, 0 {
 		l := o.leaves[i]
 		o.sort(l)
 		end, last := len(l.rows), false
-		if to != nil && (i+1 == len(o.leaves) || bytes.Compare(o.lows[i+1], to) > 0) {
-			end, last = o.within(l, to), true
+		if to != nil && (i+1 == len(o.leaves) || bytes.Compare(o.lowerBounds[i+1], to) > 0) {
+			end, last = o.rank(l, to), true
 		}
 		for ; at < end; at++ {
 			if !f(l.rows[at].row) {
@@ -338,10 +338,10 @@ func (o *order) ascend(from, to []byte, f func(row uint32) bool) {
 }
 
 // descend calls f with the rows before a key, nil: with all, down to another one, the last first, until it returns false.
-func (o *order) descend(to, from []byte, f func(row uint32) bool) {
+func (o *sortedIndex) descend(to, from []byte, f func(row uint32) bool) {
 	i, at := len(o.leaves)-1, -1
 	if to != nil && i >= 0 {
-		i, at = o.from(to)
+		i, at = o.seek(to)
 	}
 	for ; i >= 0; i, at = i-1, -1 {
 		l := o.leaves[i]
@@ -350,8 +350,8 @@ func (o *order) descend(to, from []byte, f func(row uint32) bool) {
 			at = len(l.rows)
 		}
 		first, last := 0, false
-		if bytes.Compare(o.lows[i], from) <= 0 {
-			first, last = o.within(l, from), true
+		if bytes.Compare(o.lowerBounds[i], from) <= 0 {
+			first, last = o.rank(l, from), true
 		}
 		for at--; at >= first; at-- {
 			if !f(l.rows[at].row) {

@@ -26,7 +26,7 @@ type View struct {
 func (b *Buffer) View() View {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.walked, b.shown = b.entries, true
+	b.newestViewed, b.rangesShared = b.entries, true
 	return View{b, b.entries, b.chunks, b.removed}
 }
 
@@ -41,7 +41,7 @@ type Cursor struct {
 	v      View
 	bounds Bounds
 	behind []byte          // a key that bounds has
-	places [stepMax]uint64 // of the records of some rows, with wentWithRange
+	addrs  [stepMax]uint64 // of the records of some rows, with rangeDeletedAddr
 	n      int             // of them
 	next   int             // the one that the cursor is on
 	step   int
@@ -55,8 +55,8 @@ const (
 	stepMax = 256
 )
 
-// wentWithRange marks the place of a row that was removed as one of a range.
-const wentWithRange = 1 << 63
+// rangeDeletedAddr marks the place of a row that was removed as one of a range.
+const rangeDeletedAddr = 1 << 63
 
 // Walk goes to the first row of a view in bounds.
 func (c *Cursor) Walk(v View, bounds Bounds) {
@@ -94,9 +94,9 @@ func (c *Cursor) read() {
 	if c.next == c.n {
 		return
 	}
-	at := c.places[c.next]
-	c.row.Key, c.row.Value, c.row.Here = read(c.v.chunks, at&^wentWithRange)
-	if at&wentWithRange != 0 {
+	at := c.addrs[c.next]
+	c.row.Key, c.row.Value, c.row.Here = read(c.v.chunks, at&^rangeDeletedAddr)
+	if at&rangeDeletedAddr != 0 {
 		c.row.Value, c.row.Here = nil, false
 	}
 }
@@ -108,12 +108,12 @@ func (c *Cursor) fill() {
 	defer b.mu.Unlock()
 	c.n, c.next = 0, 0
 	if c.bounds.Reverse {
-		b.order.descend(c.bounds.To, c.bounds.From, c.add)
+		b.sorted.descend(c.bounds.To, c.bounds.From, c.add)
 	} else {
-		b.order.ascend(c.bounds.From, c.bounds.To, c.add)
+		b.sorted.ascend(c.bounds.From, c.bounds.To, c.add)
 	}
-	for _, at := range c.places[:c.n] {
-		prefetch.Line(&c.v.chunks[at&^wentWithRange>>32][uint32(at)])
+	for _, at := range c.addrs[:c.n] {
+		prefetch.Line(&c.v.chunks[at&^rangeDeletedAddr>>32][uint32(at)])
 	}
 	c.more = c.n == c.step
 	c.step = min(16*c.step, stepMax)
@@ -127,15 +127,15 @@ func (c *Cursor) add(number uint32) bool {
 	b := c.v.b
 	r := &b.rows[number]
 	for r.entry > c.v.entries {
-		older := r.older &^ gone
+		older := r.older &^ rangeDeletedBit
 		if older == 0 {
 			return true
 		}
 		r = &b.old[older-1]
 	}
-	c.places[c.n] = r.at
-	if r.older&gone != 0 {
-		c.places[c.n] |= wentWithRange
+	c.addrs[c.n] = r.at
+	if r.older&rangeDeletedBit != 0 {
+		c.addrs[c.n] |= rangeDeletedAddr
 	}
 	c.n++
 	return true
@@ -150,11 +150,11 @@ func (b *Buffer) All(removed func(from, to []byte) error, set func(Row) error) e
 		}
 	}
 	places := make([]uint64, 0, leafRows)
-	for _, l := range b.order.leaves {
-		places = b.placesOf(l, places[:0])
+	for _, l := range b.sorted.leaves {
+		places = b.recordAddrs(l, places[:0])
 		for _, at := range places { // which lie all over the buffer
 			r := b.chunks[at>>32][uint32(at):]
-			prefetch.Slice(r[:min(len(r), recordAhead)])
+			prefetch.Slice(r[:min(len(r), prefetchRecordBytes)])
 		}
 		for _, at := range places {
 			var r Row
@@ -167,16 +167,16 @@ func (b *Buffer) All(removed func(from, to []byte) error, set func(Row) error) e
 	return nil
 }
 
-// recordAhead is how much of a record is asked for before it is read, in bytes.
-const recordAhead = 128
+// prefetchRecordBytes is how much of a record is asked for before it is read, in bytes.
+const prefetchRecordBytes = 128
 
-// placesOf appends where the records of a leaf are, in order, except those that went with a range.
-func (b *Buffer) placesOf(l *leaf, places []uint64) []uint64 {
+// recordAddrs appends where the records of a leaf are, in order, except those that went with a range.
+func (b *Buffer) recordAddrs(l *leaf, places []uint64) []uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.order.sort(l)
+	b.sorted.sort(l)
 	for _, p := range l.rows {
-		if v := &b.rows[p.row]; v.older&gone == 0 {
+		if v := &b.rows[p.row]; v.older&rangeDeletedBit == 0 {
 			places = append(places, v.at)
 		}
 	}
