@@ -30,7 +30,7 @@ import (
 )
 
 // quickScripts are the transcripts that the quick tier runs.
-var quickScripts = []string{"api", "ns", "token"}
+var quickScripts = []string{"api", "token"}
 
 // TestScripts runs the transcripts of the operator's commands, one a family, each against a server of its own. They are
 // what the manual pages show as examples.
@@ -366,6 +366,7 @@ func TestEveryVerbIsInATranscript(t *testing.T) {
 
 // TestEveryOperationIsInATranscript holds the transcripts to the description of the API that a server gives.
 func TestEveryOperationIsInATranscript(t *testing.T) {
+	t.Parallel()
 	s := cluster.StartServer(t)
 	resp, err := http.Get("http://" + s.HTTPAddr + "/openapi.json")
 	if err != nil {

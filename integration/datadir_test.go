@@ -66,6 +66,7 @@ func TestLostDirectory(t *testing.T) {
 }
 
 // TestIgnoredSignal: while a stop waits for a client that doesn't read, another signal ends the process, also one that a shell has it ignore.
+// It is not parallel: if another test forks while the script is open for writing, running the script fails with ETXTBSY.
 func TestIgnoredSignal(t *testing.T) {
 	sizetest.LongOnly(t)
 	s := cluster.NewProcess(t, "server", "--drain-wait", "10m")
@@ -99,6 +100,7 @@ func TestIgnoredSignal(t *testing.T) {
 // TestFilesArePrivate: nobody else may read a file of a node, nor of its saves.
 func TestFilesArePrivate(t *testing.T) {
 	sizetest.LongOnly(t)
+	t.Parallel()
 	s := cluster.StartServer(t)
 	ctx := t.Context()
 	for _, args := range [][]any{{"SET", "k", "v"}, {"SAVE"}} {

@@ -112,6 +112,7 @@ func (w gatedWriter) Write(p []byte) (int, error) {
 // code with the import finds no difference, and a new node lists every namespace in its first answer.
 func TestFromKvrocks(t *testing.T) {
 	sizetest.LongOnly(t)
+	t.Parallel()
 	k, server := kvrockstest.Start(t, kvrockstest.Options{Password: "admin"}), cluster.StartServer(t)
 	each, tokens := *kvrocksKeys/tenants+1, map[string]string{}
 	var list []string

@@ -53,6 +53,7 @@ func (r *importRun) kill() {
 // TestImport moves a redis-server that is written to, while the importer, the node and the source's connections are cut at random: in the end both have the same.
 func TestImport(t *testing.T) {
 	sizetest.LongOnly(t)
+	t.Parallel()
 	cluster.NeedProgram(t, "redis-server")
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))

@@ -30,6 +30,7 @@ var roundTrips = flag.Int("roundtrip.rounds", 1, "data sets that TestRoundTrip s
 // both halves of that rule are exercised.
 func TestRoundTrip(t *testing.T) {
 	sizetest.LongOnly(t)
+	t.Parallel()
 	cluster.NeedProgram(t, "redis-server")
 	seed := seedtest.Seed(t)
 	for _, way := range []struct {

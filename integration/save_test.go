@@ -24,6 +24,7 @@ import (
 // TestSave saves a cluster under way, and begins another one from that: with what was there, with ids that none had, and
 // beside the first.
 func TestSave(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t, "--delete-grace", "1h")
 	d := s.JoinData()

@@ -15,6 +15,7 @@ import (
 // TestTranscripts runs the commands' transcripts, which hold a real Redis' replies, against a whole node over TCP, each file in a
 // namespace of its own.
 func TestTranscripts(t *testing.T) {
+	t.Parallel()
 	s := cluster.StartServer(t)
 	transcripts(t, s, s)
 }
@@ -22,6 +23,7 @@ func TestTranscripts(t *testing.T) {
 // TestTranscriptsOnAReplica runs the same ones against a replica: any node takes any command, and answers alike.
 func TestTranscriptsOnAReplica(t *testing.T) {
 	sizetest.LongOnly(t)
+	t.Parallel()
 	s := cluster.StartServer(t)
 	replica := s.JoinData()
 	replica.WaitReady()

@@ -21,6 +21,7 @@ var testPackage = flag.Bool("package", false, "build the Debian package and look
 // TestUnits has systemd check the units, and how much of the system a broken node could reach.
 func TestUnits(t *testing.T) {
 	sizetest.LongOnly(t)
+	t.Parallel()
 	cluster.NeedProgram(t, "systemd-analyze")
 	const worst = 15 // of 100
 	for _, kind := range []string{"server", "meta", "data"} {

@@ -15,7 +15,6 @@ import (
 
 	"github.com/atolldb/atoll/internal/programtest"
 	"github.com/atolldb/atoll/rpc/adminapi"
-	_ "github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // AdminToken returns the cluster's admin token.

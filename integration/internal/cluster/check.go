@@ -3,8 +3,6 @@ package cluster
 import (
 	"testing"
 	"time"
-
-	_ "github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // Must fails the test at once if err is not nil.

@@ -15,8 +15,6 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/datanode/command/compare"
-
-	_ "github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // Redis returns a client of this node that doesn't retry. With an empty token it uses the default namespace.

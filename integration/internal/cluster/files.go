@@ -9,8 +9,6 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-
-	_ "github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // ReadText returns a file's content, or the error's text if the file can't be read.

@@ -9,7 +9,6 @@ import (
 	"sync"
 
 	"github.com/atolldb/atoll/rpc/adminapi"
-	_ "github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // MetaNodes maps a cluster address to the *Process that runs a metadata node there. Start uses it to get a join token

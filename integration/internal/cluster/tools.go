@@ -10,7 +10,6 @@ import (
 	"testing"
 	"time"
 
-	_ "github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
