@@ -14,15 +14,15 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// TestWaitForAReplica: WAIT and WAITAOF count a replica that follows, and none that has ended.
+// TestWaitForAReplica checks that WAIT and WAITAOF count a running replica, but not a stopped one.
 func TestWaitForAReplica(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t)
 	replica := server.JoinData()
-	server.IDOf(replica) // once it serves
+	server.IDOf(replica) // Waits until the replica serves.
 	token := server.CreateNamespace("tenant")
-	c := server.Redis(token).Conn() // of one session
+	c := server.Redis(token).Conn() // WAIT counts the writes of its own connection.
 	defer func() { _ = c.Close() }()
 	copied := replica.Redis(token)
 	for i := range 20 {
@@ -32,12 +32,13 @@ func TestWaitForAReplica(t *testing.T) {
 		if n, err := c.Do(t.Context(), "WAIT", 1, 20_000).Int(); err != nil || n != 1 {
 			t.Fatalf("WAIT: %d, %v", n, err)
 		}
-		cluster.WaitFor(t, func() bool { return copied.Get(t.Context(), "k").Val() == fmt.Sprint(i) }) // WAIT counts what is written, which is applied later
+		// WAIT counts an entry when the replica has logged it. The replica applies it later.
+		cluster.WaitFor(t, func() bool { return copied.Get(t.Context(), "k").Val() == fmt.Sprint(i) })
 	}
 	if got, err := c.Do(t.Context(), "WAITAOF", 1, 1, 20_000).Slice(); err != nil || fmt.Sprint(got) != "[1 1]" {
 		t.Errorf("WAITAOF: %v, %v", got, err)
 	}
-	if n, err := replica.Redis(token).Do(t.Context(), "WAIT", 1, 20_000).Int(); err != nil || n != 1 { // which passes it on
+	if n, err := replica.Redis(token).Do(t.Context(), "WAIT", 1, 20_000).Int(); err != nil || n != 1 { // The replica forwards it.
 		t.Errorf("WAIT on a replica: %d, %v", n, err)
 	}
 	replica.Stop()
@@ -49,8 +50,8 @@ func TestWaitForAReplica(t *testing.T) {
 	}
 }
 
-// TestNamespaceCommandIsAudited: a change by RESP's NAMESPACE is that of the token that the client has shown to the
-// node, and is found by token and by node.
+// TestNamespaceCommandIsAudited checks that the audit log attributes a NAMESPACE command to the client's token and to
+// the node that received the command, and can be filtered by either.
 func TestNamespaceCommandIsAudited(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -76,7 +77,7 @@ func TestNamespaceCommandIsAudited(t *testing.T) {
 	}
 }
 
-// TestShutdownCommand: SHUTDOWN stops the process as a signal does, and what was written is there again.
+// TestShutdownCommand checks that SHUTDOWN stops the process cleanly, and that the data survives.
 func TestShutdownCommand(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -106,7 +107,7 @@ func TestShutdownCommand(t *testing.T) {
 	}
 }
 
-// TestSlowLogOfAProcess: a client reads an entry of the slow log.
+// TestSlowLogOfAProcess checks that a client library can parse an entry of the slow log.
 func TestSlowLogOfAProcess(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

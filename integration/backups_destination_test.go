@@ -14,7 +14,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// refusesBackup runs a backup command that must fail with a text.
+// refusesBackup runs a backup command, and requires that it fails with a message that contains want.
 func refusesBackup(p *cluster.Process, want string, args ...string) {
 	p.T.Helper()
 	if _, stderr, err := p.CLI(append([]string{"backup"}, args...)...); err == nil || !strings.Contains(stderr, want) {
@@ -22,7 +22,8 @@ func refusesBackup(p *cluster.Process, want string, args ...string) {
 	}
 }
 
-// A place that can't be used is refused when it is scheduled. A volume that is gone later fails every command, also after a restart.
+// An unusable backup destination is refused when it is scheduled. If its volume is unmounted later, every backup
+// command fails, also after a restart.
 func TestBackupDestinationIsChecked(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -58,7 +59,7 @@ func TestBackupDestinationIsChecked(t *testing.T) {
 	p.MustCLI("backup", "run")
 }
 
-// awaitBackupNode waits until a data node answers questions about backups, if only with a refusal.
+// awaitBackupNode waits until a data node answers requests about backups, even if only with an error.
 func awaitBackupNode(p *cluster.Process) {
 	p.Until("a data node to answer", func(ctx context.Context) error {
 		if _, err := p.Admin().Backups(ctx); err != nil && !strings.Contains(err.Error(), "mount what") {
@@ -68,7 +69,7 @@ func awaitBackupNode(p *cluster.Process) {
 	})
 }
 
-// A node that has lost its key adds nothing to encrypted backups.
+// A node that has lost its backup key doesn't write plaintext next to encrypted backups.
 func TestBackupWithoutTheKey(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -95,7 +96,8 @@ func TestBackupWithoutTheKey(t *testing.T) {
 	}
 }
 
-// A new key works in the same place. A backup follows at once, since the log with the new key continues no backup that this key reads.
+// A new key works with the same destination. A new backup is made at once, because the log that is encrypted with the
+// new key needs a base backup that this key can read.
 func TestBackupWithANewKey(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -113,7 +115,8 @@ func TestBackupWithANewKey(t *testing.T) {
 				return err
 			}
 			all, err := p.Admin().Backups(ctx)
-			if err == nil && (len(all.Backups) <= i || all.State.Running || len(all.Log) == 0) { // without a stored log, every start brings a backup
+			// Without a stored log, every start makes a backup.
+			if err == nil && (len(all.Backups) <= i || all.State.Running || len(all.Log) == 0) {
 				err = fmt.Errorf("there is %+v", all)
 			}
 			return err
@@ -129,7 +132,8 @@ func TestBackupWithANewKey(t *testing.T) {
 	}
 }
 
-// A data directory is put back from a copy, so that table numbers and indexes repeat. Every backup still has its own data.
+// The data directory is rolled back to a copy, so that table numbers and log indexes repeat. Every backup must still
+// have its own data.
 func TestBackupAfterDirectoryRollback(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -140,7 +144,7 @@ func TestBackupAfterDirectoryRollback(t *testing.T) {
 	if err := os.CopyFS(saved, os.DirFS(p.Dir)); err != nil {
 		t.Fatal(err)
 	}
-	values := map[string]string{} // by backup
+	values := map[string]string{} // By backup name.
 	for life := range 2 {
 		p.Restart()
 		awaitBackupNode(p)
@@ -149,7 +153,7 @@ func TestBackupAfterDirectoryRollback(t *testing.T) {
 			if _, err := p.Do(t.Context(), token, "SET", "k", value); err != nil {
 				t.Fatal(err)
 			}
-			stdout, stderr, err := p.CLI("backup", "run") // it may warn that the stored log is ahead
+			stdout, stderr, err := p.CLI("backup", "run") // It may warn that the stored log is ahead.
 			if err != nil {
 				t.Fatalf("%v: %s", err, stderr)
 			}

@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// TestBundle looks into a bundle of a real node: what it is for is there, and no secret or value.
+// TestBundle checks that a debug bundle has the expected diagnostics, and no secret or stored value.
 func TestBundle(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

@@ -32,16 +32,16 @@ import (
 // quickScripts are the transcripts that the quick tier runs.
 var quickScripts = []string{"api", "token"}
 
-// TestScripts runs the transcripts of the operator's commands, one a family, each against a server of its own. They are
-// what the manual pages show as examples.
+// TestScripts runs the transcripts of the operator's commands. There is one for each command family, and each has its
+// own server. The manual pages use their lines as examples.
 //
-// Beside testscript's own commands there are:
+// The transcripts may use these commands in addition to those of testscript:
 //
-//	api METHOD PATH [BODY] [HEADER=VALUE...]   sends a request to the admin API, and prints the answer; a stream's first event
-//	until COMMAND...          repeats a command until it succeeds
-//	await REGEXP COMMAND...   repeats a command until its output matches; one that goes on is interrupted then
-//	capture NAME REGEXP       puts what the first group matches of stdout into a variable
-//	glob NAME PATTERN         puts the first file of a pattern into a variable
+//   - api METHOD PATH [BODY] [HEADER=VALUE...] calls the admin API and prints the response, or a stream's first event.
+//   - until COMMAND... repeats a command until it succeeds.
+//   - await REGEXP COMMAND... repeats a command until its output matches, and interrupts it if it is still running.
+//   - capture NAME REGEXP sets a variable to the first group that matches in stdout.
+//   - glob NAME PATTERN sets a variable to the first file that matches.
 func TestScripts(t *testing.T) {
 	t.Parallel()
 	for _, file := range scriptFiles(t) {
@@ -72,7 +72,7 @@ func scriptFiles(t *testing.T) []string {
 	return files
 }
 
-// setScript makes the environment that of an operator beside the server, and finds addresses for other nodes.
+// setScript points the script's environment at the server, and reserves addresses for further nodes.
 func setScript(t *testing.T, s *cluster.Process, e *testscript.Env) error {
 	e.Vars = slices.DeleteFunc(e.Vars, func(v string) bool { return strings.HasPrefix(v, "ATOLL_") })
 	e.Setenv("PATH", filepath.Dir(programtest.Path(t))+string(os.PathListSeparator)+e.Getenv("PATH"))
@@ -98,12 +98,12 @@ func apiCommand(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// statusError is a status that is no success.
+// statusError is an HTTP status outside 2xx.
 type statusError int
 
 func (e statusError) Error() string { return fmt.Sprintf("HTTP status %d", int(e)) }
 
-// call sends a request, and prints the answer as far as the first event of a stream.
+// call sends a request and prints the response. Of an event stream it prints only the first event.
 func call(ts *testscript.TestScript, args []string) error {
 	if len(args) < 2 {
 		ts.Fatalf("usage: api METHOD PATH [BODY] [HEADER=VALUE...]")
@@ -134,7 +134,7 @@ func call(ts *testscript.TestScript, args []string) error {
 	defer resp.Body.Close()
 	for lines := bufio.NewReader(resp.Body); ; {
 		line, err := lines.ReadString('\n')
-		_, _ = ts.Stdout().Write([]byte(line)) // into memory
+		_, _ = ts.Stdout().Write([]byte(line)) // Writing to memory can't fail.
 		if err == io.EOF || line == "\n" && resp.Header.Get("Content-Type") == "text/event-stream" {
 			break
 		}
@@ -164,12 +164,12 @@ func untilCommand(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// watched is an output that tells when it matches.
+// watched is a buffer that closes a channel when its content matches a pattern.
 type watched struct {
 	mu      sync.Mutex
 	b       bytes.Buffer
 	want    *regexp.Regexp
-	matched chan struct{} // closed once
+	matched chan struct{}
 }
 
 func (w *watched) Write(p []byte) (int, error) {
@@ -221,7 +221,7 @@ func watch(ctx context.Context, ts *testscript.TestScript, out *watched, args []
 		return err
 	}
 	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }() // ends with the process, which the context ends
+	go func() { ended <- cmd.Wait() }() // The context kills the process, which ends this goroutine.
 	select {
 	case err := <-ended:
 		return err
@@ -260,8 +260,7 @@ func globCommand(ts *testscript.TestScript, neg bool, args []string) {
 
 var scriptLine = regexp.MustCompile(`^(?:exec |until |await .*? )(atoll( .*?)?)( &\w*&?)?$`)
 
-// scriptLines returns the command lines of the program in the transcripts that succeed, as a reader would type them, but
-// for their variables.
+// scriptLines returns the atoll command lines that the transcripts expect to succeed. Variables are not expanded.
 func scriptLines(t *testing.T) []string {
 	t.Helper()
 	var lines []string
@@ -288,11 +287,11 @@ func scriptLines(t *testing.T) []string {
 
 // verb is a command of the program.
 type verb struct {
-	path     string // atoll ns create
+	path     string // For example "atoll ns create".
 	examples []string
 }
 
-// verbs walks the program's own help.
+// verbs lists the commands below path by walking the program's --help output.
 func verbs(t *testing.T, path string) []verb {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), programtest.Path(t), append(strings.Fields(path)[1:], "--help")...)
@@ -316,13 +315,13 @@ func verbs(t *testing.T, path string) []verb {
 			}
 		}
 	}
-	if len(below) > 0 && len(v.examples) == 0 { // it only holds others
+	if len(below) > 0 && len(v.examples) == 0 { // It only groups other commands.
 		return below
 	}
 	return append(below, v)
 }
 
-// pattern returns what a transcript's line may stand for: a word with a variable is any word.
+// pattern turns a transcript's line into a regexp, in which a word with a variable matches any word.
 func pattern(line string) *regexp.Regexp {
 	words := strings.Fields(line)
 	for i, w := range words {
@@ -333,8 +332,8 @@ func pattern(line string) *regexp.Regexp {
 	return regexp.MustCompile("^" + strings.Join(words, " ") + "$")
 }
 
-// TestEveryVerbIsInATranscript holds the transcripts to the program: each command is run by one that succeeds, and so is
-// each example of its help, letter by letter but for what differs from run to run.
+// TestEveryVerbIsInATranscript checks that the transcripts run every command successfully, and every example of its
+// help text, except for values that differ from run to run.
 func TestEveryVerbIsInATranscript(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -364,7 +363,7 @@ func TestEveryVerbIsInATranscript(t *testing.T) {
 	}
 }
 
-// TestEveryOperationIsInATranscript holds the transcripts to the description of the API that a server gives.
+// TestEveryOperationIsInATranscript checks that api.txtar calls every operation in the server's OpenAPI description.
 func TestEveryOperationIsInATranscript(t *testing.T) {
 	t.Parallel()
 	s := cluster.StartServer(t)

@@ -84,7 +84,7 @@ func exitCodeOf(err error) int {
 	return 0
 }
 
-// operatorCommand prepares an operator's command that a test starts itself.
+// operatorCommand prepares an atoll command against the node, without starting it.
 func operatorCommand(p *cluster.Process, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(p.T.Context(), programtest.Path(p.T), args...)
 	cmd.Env = cluster.Environ("ATOLL_ADMIN_ADDR="+p.HTTPAddr, "ATOLL_DATA_DIR="+p.TokenDir, "ATOLL_RESP_ADDR="+p.RESPAddr)
@@ -165,7 +165,8 @@ func TestApplyInAPipeline(t *testing.T) {
 	}
 }
 
-// A token that has expired keeps its secret: a file that gives the same one has no difference, and a ttl doesn't bring the secret back.
+// An expired token still owns its secret. Applying a file with that secret changes nothing, and a new ttl doesn't
+// revive it.
 func TestApplyWithAnExpiredSecret(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -196,7 +197,8 @@ func TestApplyWithAnExpiredSecret(t *testing.T) {
 	}
 }
 
-// A write to a broken connection raises SIGPIPE, and nohup ignores SIGHUP: neither ends a session. A closed stdout does, and revokes the token.
+// A session survives SIGPIPE, which a broken connection raises, and SIGHUP under nohup. A closed stdout ends the
+// session and revokes its token.
 func TestCLIInANamespaceSurvivesSignals(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -232,7 +234,7 @@ func TestCLIInANamespaceSurvivesSignals(t *testing.T) {
 		}
 		return nil
 	})
-	_ = cmd.Wait() // it couldn't print a reply
+	_ = cmd.Wait() // It fails because it couldn't print a reply.
 	if list, err := s.Admin().Tokens(t.Context(), "acme"); err != nil || len(list) != 1 {
 		t.Errorf("tokens %+v, %v", list, err)
 	}
@@ -272,7 +274,7 @@ func TestCLIInANamespace(t *testing.T) {
 	}
 
 	signals := []syscall.Signal{syscall.SIGTERM, syscall.SIGKILL}
-	if !signal.Ignored(syscall.SIGHUP) { // the command inherits that from a test under nohup
+	if !signal.Ignored(syscall.SIGHUP) { // Under nohup the command would inherit the ignored signal.
 		signals = append([]syscall.Signal{syscall.SIGHUP}, signals...)
 	}
 	for _, signal := range signals {
@@ -290,7 +292,7 @@ func TestCLIInANamespace(t *testing.T) {
 			s.Until("the token is revoked after "+signal.String(), tokensLeft(1))
 		}
 		in.Close()
-		_ = cmd.Wait() // it was signalled
+		_ = cmd.Wait() // It fails because of the signal.
 	}
 	// The token of a killed process expires, is never exported, and is removed by a later session.
 	if out := s.MustCLI("ns", "list", "-o", "yaml"); strings.Contains(out, "atoll cli") {

@@ -15,8 +15,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// TestThreeMetadataNodes kills each metadata node in turn under changes: every change that was answered
-// stays, and clients of the data node see nothing of it.
+// TestThreeMetadataNodes kills each metadata node in turn while namespaces are created. No acknowledged change is lost,
+// and clients of the data node notice nothing.
 func TestThreeMetadataNodes(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -80,7 +80,7 @@ func TestThreeMetadataNodes(t *testing.T) {
 	}
 }
 
-// TestHostilePeers sends to each port what belongs to another, and what is nobody's.
+// TestHostilePeers sends malformed input, and the other ports' protocols, to each port. The server must survive.
 func TestHostilePeers(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -111,8 +111,7 @@ func TestHostilePeers(t *testing.T) {
 	s.Stop()
 }
 
-// sendRaw writes to a port and reads until the peer closes or falls silent; what comes back doesn't
-// matter, and no answer either.
+// sendRaw writes a packet, and discards the response until the server closes the connection or 100 ms have passed.
 func sendRaw(t *testing.T, addr, packet string) {
 	t.Helper()
 	conn, err := net.DialTimeout("tcp", addr, cluster.ReadyWait)
@@ -124,7 +123,7 @@ func sendRaw(t *testing.T, addr, packet string) {
 		t.Fatal(err)
 	}
 	if _, err := conn.Write([]byte(packet)); err != nil {
-		return // the peer had enough
+		return // The server has closed the connection.
 	}
 	_, _ = io.Copy(io.Discard, conn)
 }

@@ -20,13 +20,13 @@ import (
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-// Each round breaks one file of a killed server's directory and starts it. More of them:
+// Each round corrupts one file in a killed server's directory, and starts the server. For more rounds:
 //
-//	go test ./integration -run TestDamagedDirectory -damage.rounds 200 -v -timeout 60m
+//	ATOLL_LONG=1 go test ./integration -run TestDamagedDirectory -damage.rounds 200 -v -timeout 60m
 var damageRounds = flag.Int("damage.rounds", 6, "broken files in TestDamagedDirectory")
 
-// TestDamagedDirectory: with any file broken, a server ends by saying so, or lists every namespace, takes every token
-// and answers each read with the value or with an error. What a start refuses, debug verify finds.
+// TestDamagedDirectory corrupts random files. The server must either refuse to start, in which case `debug verify`
+// finds the damage, or accept every token and answer each read with the right value or an error.
 func TestDamagedDirectory(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -40,7 +40,7 @@ func TestDamagedDirectory(t *testing.T) {
 		}
 	}
 	server.Stop()
-	server.Restart() // with rows in sstables, and some in the log alone
+	server.Restart() // Now most rows are in sstables, and the next writes only in the log.
 	for name, token := range tokens {
 		if _, err := server.Do(t.Context(), token, "SET", "k0", name+":0:"); err != nil {
 			t.Fatal(err)
@@ -86,7 +86,7 @@ func TestDamagedDirectory(t *testing.T) {
 	t.Logf("%d files broken, %d starts refused", *damageRounds, refused)
 }
 
-// serves waits until the process has ended, or answers.
+// serves waits until the process answers or exits, and reports whether it answered.
 func serves(p *cluster.Process, limit time.Duration) bool {
 	ctx, cancel := context.WithTimeout(p.T.Context(), limit)
 	defer cancel()
@@ -127,7 +127,7 @@ func readBack(p *cluster.Process, how string, tokens map[string]string) {
 	}
 }
 
-// restore puts a directory back to what it was.
+// restore resets a directory to the given files.
 func restore(t *testing.T, dir string, whole map[string]string) {
 	t.Helper()
 	for path := range files(t, dir) {

@@ -18,8 +18,8 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestLostDirectory: a node whose data directory is removed, or a part of it, refuses changes there, isn't healthy, names what is gone, reads on,
-// and stops when it is asked to.
+// TestLostDirectory removes a running node's data directory, or a part of it. The affected part refuses changes,
+// reports itself unhealthy and logs the missing path. Reads and a clean stop still work.
 func TestLostDirectory(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -31,7 +31,8 @@ func TestLostDirectory(t *testing.T) {
 				t.Fatal(err)
 			}
 			token := s.AdminToken()
-			s.Until("without "+part, func(context.Context) error { return os.RemoveAll(filepath.Join(s.Dir, part)) }) // it may write a file there just then
+			// This fails if the server creates a file at the same moment.
+			s.Until("without "+part, func(context.Context) error { return os.RemoveAll(filepath.Join(s.Dir, part)) })
 			for _, kind := range []string{"data", "meta"} {
 				health := func(context.Context) error {
 					_, _, err := s.CLI("health", kind, "--resp-addr", s.RESPAddr, "--http-addr", s.HTTPAddr)
@@ -65,8 +66,11 @@ func TestLostDirectory(t *testing.T) {
 	}
 }
 
-// TestIgnoredSignal: while a stop waits for a client that doesn't read, another signal ends the process, also one that a shell has it ignore.
-// It is not parallel: if another test forks while the script is open for writing, running the script fails with ETXTBSY.
+// TestIgnoredSignal checks that a second signal ends a stop that waits for a stuck client, even if the process
+// inherited that signal as ignored.
+//
+// It is not parallel: if another test forks while the script is open for writing, running the script fails with
+// ETXTBSY.
 func TestIgnoredSignal(t *testing.T) {
 	sizetest.LongOnly(t)
 	s := cluster.NewProcess(t, "server", "--drain-wait", "10m")
@@ -82,7 +86,7 @@ func TestIgnoredSignal(t *testing.T) {
 	defer conn.Close()
 	_, err = conn.Write([]byte("GET k\r\n"))
 	cluster.Must(t, err)
-	_, err = conn.Read(make([]byte, 1)) // and no more
+	_, err = conn.Read(make([]byte, 1)) // The rest of the reply is never read.
 	cluster.Must(t, err)
 	cluster.Must(t, s.Cmd.Process.Signal(syscall.SIGINT))
 	s.WaitLog("msg=stopping")
@@ -92,12 +96,13 @@ func TestIgnoredSignal(t *testing.T) {
 	case <-time.After(cluster.StopWait):
 		t.Fatal("a second signal has done nothing")
 	}
-	if code := s.Cmd.ProcessState.ExitCode(); code != 128+int(syscall.SIGINT) { // else the stop has come to its end
+	// Any other code means that the stop has completed.
+	if code := s.Cmd.ProcessState.ExitCode(); code != 128+int(syscall.SIGINT) {
 		t.Errorf("it ended with %d", code)
 	}
 }
 
-// TestFilesArePrivate: nobody else may read a file of a node, nor of its saves.
+// TestFilesArePrivate checks that only the owner can read the files of a node and of its saves.
 func TestFilesArePrivate(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -118,7 +123,7 @@ func TestFilesArePrivate(t *testing.T) {
 		}
 		info, err := d.Info()
 		if errors.Is(err, fs.ErrNotExist) {
-			return nil // it went meanwhile
+			return nil // The file was removed during the walk.
 		}
 		if err == nil && info.Mode().Perm()&0o077 != 0 {
 			t.Errorf("%s has mode %v", path, info.Mode())

@@ -13,8 +13,8 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// lostCluster returns a cluster that is gone, with the token of a namespace that it created and wrote to after its backup, and a moment
-// between that namespace's keys "first" and "second".
+// lostCluster backs up a cluster and kills it. It returns the token of a namespace that was created after the backup,
+// and a moment between the writes of that namespace's keys "first" and "second".
 func lostCluster(t *testing.T) (b *backedUp, late string, at time.Time) {
 	t.Helper()
 	b = startBackedUp(t)
@@ -28,7 +28,7 @@ func lostCluster(t *testing.T) (b *backedUp, late string, at time.Time) {
 	return b, late, at
 }
 
-// One command leads from a place to a running server.
+// `atoll server --from` starts a server directly from a backup destination.
 func TestServerFromBackups(t *testing.T) {
 	t.Parallel()
 	b, late, at := lostCluster(t)
@@ -50,7 +50,7 @@ func TestServerFromBackups(t *testing.T) {
 	}
 	moment := []string{"--from-at", at.Format(time.RFC3339Nano)}
 	refuses(p, t, "another moment", append(from, moment...)...)
-	p.Restart() // with its own data
+	p.Restart() // It now uses its own data, and ignores --from.
 	wantKeys(t, p, late, "first", "second", "third")
 	p.WaitLog("has no backup schedule")
 	p.Kill()
@@ -59,7 +59,8 @@ func TestServerFromBackups(t *testing.T) {
 	wantKeys(t, cluster.StartServer(t, append(from, "--from-at", "now", "--from-accept-loss")...), late, "first", "second")
 }
 
-// backup restore writes the directories of separate processes. Until the data node with the rows runs, no other one serves, or takes its place.
+// `atoll backup restore` writes the directories of a metadata node and of a data node. Until the restored data node
+// runs, no other data node serves or takes its id.
 func TestRestoreForSeparateProcesses(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

@@ -10,8 +10,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// TestGroupOfOneKeepsItsEpoch pauses the only data node until the metadata leader reports the group as stuck. No failover begins, and the node
-// then goes on in the same epoch.
+// TestGroupOfOneKeepsItsEpoch pauses the only data node until the metadata leader reports the group as stuck. No
+// failover begins, and the node then continues in the same epoch.
 func TestGroupOfOneKeepsItsEpoch(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

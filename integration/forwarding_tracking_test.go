@@ -14,7 +14,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// pushedClient speaks RESP3, and collects what is pushed to it.
+// pushedClient is a RESP3 client that collects push messages.
 type pushedClient struct {
 	*cluster.RawClient
 	t      *testing.T
@@ -84,7 +84,7 @@ func (c *pushedClient) run(lines ...string) (reply string) {
 	return reply
 }
 
-// heard returns what was pushed since the last call, sorted, once node p shows everything that the primary has written so far.
+// heard waits until node p has applied all of the primary's writes, and returns the pushes since the last call, sorted.
 func (c *pushedClient) heard(primary, p *cluster.Process, token string) string {
 	c.t.Helper()
 	n, err := primary.Do(c.t.Context(), token, "INCR", "fence")
@@ -152,7 +152,8 @@ func TestTrackingOfForwardedCommands(t *testing.T) {
 	}
 }
 
-// TestTrackingRedirectQuits: no invalidation is lost between the reply to QUIT and the end of the connection that it was to be sent to.
+// TestTrackingRedirectQuits checks that a tracking client is told about the broken redirect as soon as the target's
+// QUIT is answered. Otherwise an invalidation could be lost while that connection closes.
 func TestTrackingRedirectQuits(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

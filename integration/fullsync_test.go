@@ -26,7 +26,7 @@ var fullSyncKeys = flag.Int("fullsync.keys", 0, "keys in TestFullSync, over its 
 
 const tenants = 17
 
-// syncCase is one run of the case.
+// syncCase is a cluster for one case of TestFullSync. The follower is prepared, but not started.
 type syncCase struct {
 	t        *testing.T
 	meta     *cluster.Process
@@ -36,11 +36,11 @@ type syncCase struct {
 	rng      *rand.Rand // Only the test's goroutine uses it.
 
 	mu     sync.Mutex
-	tokens map[string]string // namespace to token
+	tokens map[string]string // By namespace.
 	sizes  map[string]int
 }
 
-// startSyncCase starts a metadata node and a primary, with the first n namespaces.
+// startSyncCase starts a metadata node and a primary.
 func startSyncCase(t *testing.T, primaryFlags ...string) *syncCase {
 	in := &syncCase{t: t, tokens: make(map[string]string), sizes: make(map[string]int)}
 	in.rng = rand.New(rand.NewPCG(seedtest.Seed(t), 0))
@@ -54,7 +54,7 @@ func startSyncCase(t *testing.T, primaryFlags ...string) *syncCase {
 	return in
 }
 
-// waitServing waits until the node answers the operator, and takes writes if it is the primary.
+// waitServing waits until the node accepts a write.
 func (in *syncCase) waitServing(p *cluster.Process) {
 	in.t.Helper()
 	p.Until("serving", func(ctx context.Context) error {
@@ -146,9 +146,8 @@ func (in *syncCase) load(name, token string, keys int) {
 
 func valueOf(name string, k int) string { return fmt.Sprintf("%s/%d/%064d", name, k, k) }
 
-// firstAnswers asks the follower, from before it runs, until it answers something else than LOADING, and holds
-// that answer and those behind it against what must be there. It runs one client for each namespace and
-// one for the operator.
+// firstAnswers polls the follower, beginning before it runs, and checks its first answers that aren't LOADING. It runs
+// one client for each namespace, and one with the admin token.
 func (in *syncCase) firstAnswers(ctx context.Context, seed uint64) error {
 	in.mu.Lock()
 	tokens, sizes := maps.Clone(in.tokens), maps.Clone(in.sizes)
@@ -200,7 +199,7 @@ func firstAnswer(c *cluster.RawClient, rng *rand.Rand, name, token string, size 
 	}
 	r, err := c.Do(auth...)
 	if err != nil || loading(r) {
-		return false, nil // the node went away, or isn't ready
+		return false, nil // The node is down or still loading.
 	}
 	if strings.HasPrefix(r[0], "-") {
 		return true, fmt.Errorf("%s: %q answered %q", name, auth[:1], r)
@@ -246,7 +245,7 @@ func (in *syncCase) untilAnswered(ctx context.Context, f func(c *cluster.RawClie
 	return fmt.Errorf("gave up: %w", ctx.Err())
 }
 
-// alive says that the connection still answers.
+// alive reports whether the connection still answers.
 func alive(c *cluster.RawClient) bool {
 	_, err := c.Do("PING")
 	return err == nil
@@ -313,7 +312,7 @@ func TestFullSync(t *testing.T) {
 		in.waitView(in.primary) // the primary refuses a follower that its view lacks
 		in.meta.Kill()
 		for range 6 {
-			time.Sleep(time.Duration(in.rng.IntN(400)) * time.Millisecond) // any step
+			time.Sleep(time.Duration(in.rng.IntN(400)) * time.Millisecond) // A random delay hits a random step of the sync.
 			in.follower.Kill()
 			in.follower.Start()
 		}
@@ -322,8 +321,8 @@ func TestFullSync(t *testing.T) {
 	})
 }
 
-// testCutSync puts a proxy before the primary's cluster port that breaks every connection after a number
-// of bytes, from a few to more than the whole sync.
+// testCutSync puts a proxy in front of the primary's cluster port. The proxy breaks each connection after a growing
+// number of bytes, from a few to more than the whole sync.
 func testCutSync(t *testing.T) {
 	t.Parallel()
 	l, err := net.Listen("tcp", "127.0.0.2:0") // macOS has only one loopback address by default.
@@ -342,8 +341,8 @@ func testCutSync(t *testing.T) {
 	}
 }
 
-// startCutter relays from an address to another; after n cuts a connection ends after about 500 bytes times two to the nth. Connections that end by
-// themselves, such as the metadata leader's probes, don't count. It returns how many it has cut.
+// startCutter starts that proxy. After n cuts, it breaks a connection after 500<<n bytes. The returned function counts
+// the cuts. Connections that end by themselves, such as the metadata leader's probes, don't count.
 func startCutter(t *testing.T, from, to string) (cuts func() int) {
 	l, err := net.Listen("tcp", from)
 	if err != nil {
@@ -393,7 +392,7 @@ func startCutter(t *testing.T, from, to string) (cuts func() int) {
 	}
 }
 
-// testChangesDuringSync creates, re-tokens and deletes namespaces while the sync runs.
+// testChangesDuringSync creates namespaces, replaces a token and deletes a namespace while the sync runs.
 func testChangesDuringSync(t *testing.T) {
 	t.Parallel()
 	in := startSyncCase(t, "--sync-rate", "1MiB")

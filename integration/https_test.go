@@ -13,7 +13,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestAdminAPIOverTLS is an operator whose admin API takes TLS alone, and whose certificate changes.
+// TestAdminAPIOverTLS runs an admin API that only accepts TLS, and replaces its certificate with SIGHUP.
 func TestAdminAPIOverTLS(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -63,7 +63,7 @@ func TestAdminAPIOverTLS(t *testing.T) {
 	s.Stop()
 }
 
-// Plain text beyond this machine takes a word of the operator's.
+// A plaintext listener on a non-loopback address requires --allow-plaintext.
 func TestPlaintextIsRefused(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

@@ -37,7 +37,7 @@ func wantMetric(p *cluster.Process, addr, pattern string) {
 	}
 }
 
-// A namespace that an abandoned import holds shows as importing, also after a restart, until ns end-import ends that.
+// A namespace with an abandoned import shows as importing, also after a restart, until `ns end-import` is run.
 func TestAbandonedImport(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

@@ -42,7 +42,7 @@ func relayCommands(t *testing.T, server string, pass func(redcon.Command) bool) 
 				_, _ = io.Copy(io.Discard, client)
 				return
 			}
-			_, _ = node.Write(cmd.Raw) // the client notices that no reply comes
+			_, _ = node.Write(cmd.Raw) // On an error, the client notices that no reply comes.
 		}
 	}
 	running.Go(func() {

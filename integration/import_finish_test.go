@@ -17,7 +17,7 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// ends waits for the import's end, and requires an exit code and texts in its output.
+// ends waits until the import exits, and checks its exit code and output. A text that begins with "!" must be absent.
 func (r *importRun) ends(code int, texts ...string) {
 	t := r.server.T
 	t.Helper()
@@ -63,7 +63,7 @@ func mustDo(t *testing.T, c *redis.Client, lines ...string) {
 	}
 }
 
-// awaitPosition waits until the import's position holds a text.
+// awaitPosition waits until the reply to IMPORT STATE contains text.
 func awaitPosition(t *testing.T, target *redis.Client, text string) {
 	t.Helper()
 	cluster.WaitFor(t, func() bool {
@@ -71,7 +71,8 @@ func awaitPosition(t *testing.T, target *redis.Client, text string) {
 	})
 }
 
-// TestImportExitCodes: only an import that has brought everything ends with 0 and says that nothing is missing.
+// TestImportExitCodes checks that an import says "Nothing is missing" only if it has copied everything, and that each
+// other outcome has its exit code.
 func TestImportExitCodes(t *testing.T) {
 	sizetest.LongOnly(t)
 	cluster.NeedProgram(t, "redis-server")
@@ -79,7 +80,7 @@ func TestImportExitCodes(t *testing.T) {
 	addr, _ := cluster.StartRedis(t, "redis-server", "--repl-diskless-sync-delay", "0")
 	source, server := redisAt(t, addr), cluster.StartServer(t)
 	target := server.Redis(server.CreateNamespace("acme"))
-	long := strings.Repeat("k", 1<<20+1) // no namespace takes such a name
+	long := strings.Repeat("k", 1<<20+1) // The name is longer than Atoll allows.
 	mustDo(t, source, "SET a 1", "SET "+long+" 1")
 	run := &importRun{server: server, args: []string{"import", "redis://" + addr + "/0", "--into", "acme"}}
 	defer run.kill()
@@ -117,7 +118,7 @@ func TestImportExitCodes(t *testing.T) {
 	run.ends(0, `Not selected: key in database 1: 1 ("a")`, "!Nothing is missing")
 }
 
-// TestImportLargeTransaction: a transaction with more arguments than a node takes in one command arrives.
+// TestImportLargeTransaction imports a transaction that has more arguments than a node accepts in one command.
 func TestImportLargeTransaction(t *testing.T) {
 	sizetest.LongOnly(t)
 	cluster.NeedProgram(t, "redis-server")
@@ -175,7 +176,7 @@ func TestImportWithSentinel(t *testing.T) {
 	run := &importRun{server: server, args: []string{"import", "redis://" + addr, "--into", "acme", "--replace", "--finish"}}
 	defer run.kill()
 	run.start()
-	run.ends(0, "Nothing is missing") // while the Sentinels publish
+	run.ends(0, "Nothing is missing") // The Sentinels' own messages must not keep the import from finishing.
 
 	for _, s := range sentinels {
 		mustDo(t, s, "SENTINEL SET mymaster down-after-milliseconds 3600000")

@@ -16,7 +16,8 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// withKvrocks starts a Kvrocks with the namespace acme, whose token is ta, and an Atoll.
+// withKvrocks starts an Atoll server, and a Kvrocks with the namespace acme, whose token is "ta". It makes the test
+// parallel.
 func withKvrocks(t *testing.T) (k *kvrockstest.Instance, server *cluster.Process, source string) {
 	t.Parallel()
 	k = kvrockstest.Start(t, kvrockstest.Options{Password: "admin"})
@@ -39,7 +40,8 @@ func answers(p *cluster.Process, token, line, want string) {
 	}
 }
 
-// TestKvrocksNamesAndTokens: what is in the way is listed before anything is made, with the option that gets round it.
+// TestKvrocksNamesAndTokens checks that the import lists all conflicting names and tokens before it creates anything,
+// each with the option that resolves it.
 func TestKvrocksNamesAndTokens(t *testing.T) {
 	sizetest.LongOnly(t)
 	k, server, source := withKvrocks(t)
@@ -81,7 +83,7 @@ func TestKvrocksNamesAndTokens(t *testing.T) {
 	answers(server, "ta", "SET more 1", "OK")
 }
 
-// TestKvrocksReport: everything that is converted or stays behind is counted, also by a run that resumes.
+// TestKvrocksReport checks that the report counts everything that is converted or left out, also after a resume.
 func TestKvrocksReport(t *testing.T) {
 	sizetest.LongOnly(t)
 	k, server, source := withKvrocks(t)
@@ -95,7 +97,7 @@ func TestKvrocksReport(t *testing.T) {
 	first := startImport(t, server, source, "--leave-out")
 	first.await("all namespaces are copied")
 	k.Lines("ta", "JSON.SET json0 $ [7]", "BF.ADD x-bloom b")
-	first.await("changed keys to read") // progress and lag
+	first.await("changed keys to read") // This is the line with progress and lag.
 	first.kill()
 	report := []string{
 		"Left out: Bloom filter: 1 ", "Left out: HyperLogLog: 1 ", "Left out: t-digest: 1 ", "Left out: time series: 1 ", `Left out: search index: 1 ("index")`,
@@ -111,7 +113,8 @@ func TestKvrocksReport(t *testing.T) {
 	answers(server, token, "FCALL seven 0", "7")
 }
 
-// TestKvrocksAllRefused: with --leave-out the import goes on even if the namespace refuses every value of a batch.
+// TestKvrocksAllRefused checks that an import with --leave-out continues if the namespace refuses every value of a
+// batch.
 func TestKvrocksAllRefused(t *testing.T) {
 	sizetest.LongOnly(t)
 	k, server, source := withKvrocks(t)
@@ -120,7 +123,8 @@ func TestKvrocksAllRefused(t *testing.T) {
 	startImport(t, server, source, "--leave-out", "--finish").expect(5, "Left out: key refused", "2 in all")
 }
 
-// TestKvrocksChangesBetweenRuns: while no import runs, a token is replaced and the default namespace is emptied. During the next run a namespace is deleted.
+// TestKvrocksChangesBetweenRuns replaces a token and empties the default namespace between two runs of the import, and
+// deletes a namespace during the second run.
 func TestKvrocksChangesBetweenRuns(t *testing.T) {
 	sizetest.LongOnly(t)
 	k, server, source := withKvrocks(t)
@@ -141,7 +145,7 @@ func TestKvrocksChangesBetweenRuns(t *testing.T) {
 	answers(server, "admin", "SETNX k new", "1")
 }
 
-// TestKvrocksWithoutPassword: the default namespace has no token to resume with.
+// TestKvrocksWithoutPassword resumes an import although the default namespace has no token.
 func TestKvrocksWithoutPassword(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -154,7 +158,8 @@ func TestKvrocksWithoutPassword(t *testing.T) {
 	answers(server, server.AdminToken(), "GET k", "007")
 }
 
-// TestKvrocksVerify: through both kinds of address, converted types are equal, and each kind of difference is found.
+// TestKvrocksVerify checks, with kvrocks:// and redis:// addresses, that --verify accepts converted types and finds
+// each kind of difference.
 func TestKvrocksVerify(t *testing.T) {
 	sizetest.LongOnly(t)
 	k, server, source := withKvrocks(t)
@@ -179,7 +184,7 @@ func TestKvrocksVerify(t *testing.T) {
 	}
 }
 
-// TestKvrocksCluster: --scan reads all nodes into one namespace.
+// TestKvrocksCluster checks that --scan imports all nodes of a Kvrocks cluster into one namespace.
 func TestKvrocksCluster(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -206,12 +211,12 @@ func TestKvrocksCluster(t *testing.T) {
 	answers(server, token, "MGET {a}7 {b}1499", "[007 007]")
 }
 
-// TestScanRedisCluster: the same for a Redis Cluster.
+// TestScanRedisCluster checks that --scan imports all nodes of a Redis Cluster into one namespace.
 func TestScanRedisCluster(t *testing.T) {
 	sizetest.LongOnly(t)
 	cluster.NeedProgram(t, "redis-server")
 	t.Parallel()
-	var nodes []*cluster.Process // for their addresses
+	var nodes []*cluster.Process // Only their addresses are used.
 	var bus string
 	for i := range 2 {
 		_, bus, _ = net.SplitHostPort(porttest.Addr(t))

@@ -104,7 +104,8 @@ func openPlain(t *testing.T, addr, token string) plainReader {
 		t.Fatal(err)
 	}
 	r := plainReader{t, c}
-	r.ask([]string{"AUTH", token}, []string{"SELECT", "3"}) // which changes nothing, in Kvrocks and in an imported namespace
+	// SELECT has no effect in Kvrocks, and must have none in an imported namespace.
+	r.ask([]string{"AUTH", token}, []string{"SELECT", "3"})
 	return r
 }
 
@@ -138,13 +139,13 @@ func (r plainReader) keys() []string {
 	}
 }
 
-// plainCommands read a value, by its TYPE.
+// plainCommands has the command that reads a value of each TYPE.
 var plainCommands = map[string]string{
 	"string": "GET KEY", "bitmap": "GET KEY", "ReJSON-RL": "JSON.GET KEY", "list": "LRANGE KEY 0 -1", "set": "SMEMBERS KEY", "hash": "HGETALL KEY",
 	"sortedint": "SIRANGEBYVALUE KEY -inf +inf LIMIT 0 1000", "zset": "ZRANGE KEY 0 -1 WITHSCORES", "stream": "XRANGE KEY - + COUNT 1000",
 }
 
-// values returns type, expiry and value of each key as text, with Kvrocks' own types as the docs say they arrive.
+// values returns the type, expiry and value of each key as text. It converts Kvrocks' own types as the docs describe.
 func (r plainReader) values(keys []string) (values []string) {
 	var commands [][]string
 	for _, key := range keys {

@@ -39,7 +39,8 @@ func awaitKvrocksReply(server *cluster.Process, addr, token, want string, comman
 	})
 }
 
-// TestKvrocksReplica: a replica may be the source. One that has lost its primary looks idle, and the import must not end with its stale data.
+// TestKvrocksReplica imports from a replica. A replica that has lost its primary looks idle, and the import must not
+// finish with its stale data.
 func TestKvrocksReplica(t *testing.T) {
 	sizetest.LongOnly(t)
 	primary, replica, server := kvrocksPair(t, "yes")

@@ -27,7 +27,7 @@ var (
 	importRate = flag.Int("import.rate", 2000, "writes a second meanwhile")
 )
 
-// importer runs `atoll import`, which may be killed and started again.
+// importRun runs `atoll import`, which may be killed and started again.
 type importRun struct {
 	server *cluster.Process
 	args   []string
@@ -47,10 +47,11 @@ func (r *importRun) start(more ...string) {
 
 func (r *importRun) kill() {
 	_ = r.cmd.Process.Kill()
-	_ = r.cmd.Wait() // the end that was ordered
+	_ = r.cmd.Wait() // The error only says that it was killed.
 }
 
-// TestImport moves a redis-server that is written to, while the importer, the node and the source's connections are cut at random: in the end both have the same.
+// TestImport imports a redis-server under write load, while it kills the importer, the node and the source's
+// connections at random. In the end both servers must have the same data.
 func TestImport(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -80,7 +81,7 @@ func TestImport(t *testing.T) {
 	defer done()
 	var writes sync.WaitGroup
 	writes.Go(func() {
-		const steps = 20 // a second
+		const steps = 20 // Per second.
 		tick := time.NewTicker(time.Second / steps)
 		defer tick.Stop()
 		for ctx.Err() == nil {
@@ -124,7 +125,7 @@ func TestImport(t *testing.T) {
 	}
 }
 
-// importWriter writes to a source, at random.
+// importWriter sends random writes to a source.
 type importWriter struct{ rng *rand.Rand }
 
 func (w *importWriter) write(t *testing.T, c *redis.Client, n int) {
@@ -170,7 +171,7 @@ func (w *importWriter) write(t *testing.T, c *redis.Client, n int) {
 func importDiff(t *testing.T, source, target *redis.Client) string {
 	t.Helper()
 	ctx := t.Context()
-	for _, c := range []*redis.Client{source, target} { // has what has run out go
+	for _, c := range []*redis.Client{source, target} { // KEYS removes expired keys.
 		if err := c.Keys(ctx, "*").Err(); err != nil {
 			t.Fatal(err)
 		}
@@ -193,7 +194,7 @@ func importDiff(t *testing.T, source, target *redis.Client) string {
 	have := keys(target)
 	for k := range keys(source) {
 		want, got := importValue(ctx, source, k), importValue(ctx, target, k)
-		if delete(have, k); want != got && want != importValue(ctx, source, k) { // it has run out in between
+		if delete(have, k); want != got && want != importValue(ctx, source, k) { // The key expired between the reads.
 			continue
 		}
 		if want != got {

@@ -16,7 +16,7 @@ import (
 	"github.com/atolldb/atoll/rpc/mtls"
 )
 
-// TestJoining is who gets into a cluster, and who doesn't: each ends with one line that says why.
+// TestJoining checks which nodes may join a cluster. A node that is refused exits with one line that says why.
 func TestJoining(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -60,10 +60,10 @@ func TestJoining(t *testing.T) {
 	replica.WaitReady()
 	join("data", good).WaitFailure("has been used")
 	replica.Stop()
-	replica.JoinToken = " " // it has served its purpose
+	replica.JoinToken = " " // A node with a certificate needs no token.
 	replica.Restart()
 	replica.Stop()
-	replica.JoinToken = good // and does no harm
+	replica.JoinToken = good // A used token does no harm.
 	replica.Restart()
 	for _, name := range []string{"node.key", "node.crt"} {
 		if info, err := os.Stat(filepath.Join(replica.Dir, "tls", name)); err != nil || info.Mode().Perm() != 0o600 {
@@ -81,7 +81,7 @@ func TestJoining(t *testing.T) {
 	replica.WaitFailure("was removed")
 	server.WaitLog("refused a call")
 
-	// Invited again by its name, it comes back with the key that it has.
+	// With an invitation for its id, the removed node rejoins with its old key.
 	if err := os.Remove(filepath.Join(replica.Dir, "tls", "node.crt")); err != nil {
 		t.Fatal(err)
 	}
@@ -92,7 +92,7 @@ func TestJoining(t *testing.T) {
 	}
 }
 
-// takenBack returns the token of an invitation that is gone.
+// takenBack returns the token of a deleted invitation.
 func takenBack(p *cluster.Process) string {
 	p.T.Helper()
 	token := p.Invite(adminapi.CreateInvite{})
@@ -106,7 +106,8 @@ func takenBack(p *cluster.Process) string {
 	return token
 }
 
-// TestNodeOfAnotherCluster has a certificate, of another cluster: nobody talks to it, and both sides say so.
+// TestNodeOfAnotherCluster points a node at a cluster that didn't issue its certificate. Both sides refuse the
+// connection and log why.
 func TestNodeOfAnotherCluster(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -114,12 +115,12 @@ func TestNodeOfAnotherCluster(t *testing.T) {
 	stranger := first.JoinData()
 	first.IDOf(stranger)
 	stranger.Stop()
-	first.Stop() // it would be asked first
+	first.Stop() // The node would try its old cluster first.
 	stranger.Args = []string{"--join", second.ClusterAddr}
 	stranger.Start()
 	stranger.WaitLog("the peer is not of this cluster")
 	wantLoading(stranger)
-	// It has turned the server down by itself; here is one that doesn't.
+	// The node has rejected the server's certificate. This client doesn't check, so the server has to reject it.
 	cert, err := tls.LoadX509KeyPair(filepath.Join(stranger.Dir, "tls", "node.crt"), filepath.Join(stranger.Dir, "tls", "node.key"))
 	if err != nil {
 		t.Fatal(err)
@@ -128,13 +129,13 @@ func TestNodeOfAnotherCluster(t *testing.T) {
 		config := &tls.Config{Certificates: []tls.Certificate{cert}, InsecureSkipVerify: true, NextProtos: []string{proto}}
 		conn, err := tls.Dial("tcp", second.ClusterAddr, config)
 		if err != nil {
-			t.Fatal(err) // of TLS 1.3 a client is done before the server has looked at its certificate
+			t.Fatal(err) // In TLS 1.3 the client's handshake ends before the server checks the client's certificate.
 		}
 		if n, err := conn.Read(make([]byte, 1)); err == nil {
 			t.Errorf("%s: %d bytes of an answer", proto, n)
 		}
 		if err := conn.Close(); err != nil {
-			t.Log(err) // the server was faster
+			t.Log(err) // The server closed the connection first.
 		}
 	}
 	second.WaitLog("refused a connection to the cluster port")
@@ -148,7 +149,7 @@ func TestNodeOfAnotherCluster(t *testing.T) {
 	}
 }
 
-// TestNewTokenInTheFile: a used join token that has stayed in the environment doesn't keep a node out that has a new one in a file.
+// TestNewTokenInTheFile checks that a new join token in a file wins over a used one in the environment.
 func TestNewTokenInTheFile(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -165,7 +166,7 @@ func TestNewTokenInTheFile(t *testing.T) {
 	second.WaitReady()
 }
 
-// TestInvitedServer grows a cluster by whole servers, by one invitation of two.
+// TestInvitedServer adds two servers to a cluster with one invitation that has two uses.
 func TestInvitedServer(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -190,8 +191,8 @@ func TestInvitedServer(t *testing.T) {
 	})
 }
 
-// TestRenewal: a certificate that is two thirds through its life is renewed at the start, by the metadata service or by
-// the metadata node itself; one that has ended takes a new invitation.
+// TestRenewal checks that a node renews its certificate at startup once two thirds of its lifetime have passed. A data
+// node whose certificate has expired needs a new invitation, while a metadata node renews its own.
 func TestRenewal(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -224,7 +225,7 @@ func TestRenewal(t *testing.T) {
 	}
 	const day = 24 * time.Hour
 	replica.Stop()
-	replica.JoinToken = " " // none
+	replica.JoinToken = " " // No token.
 	age(replica, 70*day)
 	replica.Restart()
 	replica.WaitLog("renewed this node's certificate")

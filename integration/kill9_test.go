@@ -23,20 +23,20 @@ import (
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-// A process is killed under load, again and again. As often as wanted:
+// For more rounds:
 //
-//	go test ./integration -run TestKill9 -kill9.rounds 200 -v -timeout 60m
+//	ATOLL_LONG=1 go test ./integration -run TestKill9 -kill9.rounds 200 -v -timeout 60m
 var kill9Rounds = flag.Int("kill9.rounds", 3, "kills in TestKill9")
 
 const (
 	kill9Clients = 8
-	kill9Keys    = 30 // of each client
+	kill9Keys    = 30 // Per client.
 	kill9Verify  = 5  // rounds between two checks of the directory
 )
 
-// TestKill9 kills the process at random times under the load of several clients in several namespaces, async and
-// local, starts it again, and holds everything against a model: what was acknowledged is there, and of each client at
-// most the command under way may be there too. Every few rounds debug verify checks the directory in between.
+// TestKill9 kills the server at random times while clients write to `async` and `local` namespaces. After each restart
+// it compares the data with a model: every acknowledged write is there, and so at most is each client's one command in
+// flight. Every few rounds `debug verify` checks the directory before the restart.
 func TestKill9(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -73,7 +73,7 @@ func TestKill9(t *testing.T) {
 	}
 }
 
-// kill9Tenants makes the clients: two for each namespace, the second in a database of its own that it flushes.
+// kill9Tenants creates two clients for each namespace, each with its own database.
 func kill9Tenants(t *testing.T, server *cluster.Process, rng *rand.Rand) (clients []*kill9Client) {
 	t.Helper()
 	for i := range kill9Clients / 2 {
@@ -111,7 +111,7 @@ func kill9Load(t *testing.T, server *cluster.Process, clients []*kill9Client, wa
 			}
 		})
 	}
-	select { // at a random time, which is the point
+	select { // The kill comes at a random time.
 	case <-time.After(wait):
 	case <-server.Exited:
 		t.Errorf("it ended by itself: %v\n%s", server.ExitErr, cluster.Tail(server.Log()))
@@ -124,12 +124,12 @@ func kill9Load(t *testing.T, server *cluster.Process, clients []*kill9Client, wa
 	return writes
 }
 
-// kill9Value is what the model knows of one key: a string, a hash or a sorted set, by what is set.
+// kill9Value is the model of one key. The field that is set says whether it is a string, a hash or a sorted set.
 type kill9Value struct {
 	text   string
 	fields map[string]string
 	scores map[string]float64
-	expire time.Time // zero: never
+	expire time.Time // Zero means never.
 }
 
 func (v kill9Value) clone() kill9Value {
@@ -145,17 +145,17 @@ func (v kill9Value) clone() kill9Value {
 	return c
 }
 
-// kill9Client owns one database of one namespace, so that its model needs nobody else's.
+// kill9Client owns one database of one namespace, so that no other client affects its model.
 type kill9Client struct {
 	name, token string
 	db          int
 	rng         *rand.Rand
 	keys        map[string]kill9Value
-	pending     map[string]kill9Value // what the command under way may have made of keys; nil if there is none
+	pending     map[string]kill9Value // The model if the command in flight was applied. It is nil if there is no such command.
 	next        int
 }
 
-// run writes until the connection breaks. An error of the server is one of the test.
+// run writes until the connection breaks. It returns an error only if the server refuses a command.
 func (c *kill9Client) run(ctx context.Context, server *cluster.Process) (acknowledged int, err error) {
 	conn := redis.NewClient(&redis.Options{
 		Addr: server.RESPAddr, Password: c.token, DB: c.db, MaxRetries: -1, DisableIdentity: true, PoolSize: 1, ReadTimeout: cluster.ReadyWait,
@@ -182,13 +182,13 @@ func (c *kill9Client) run(ctx context.Context, server *cluster.Process) (acknowl
 	}
 }
 
-// neverSent says that a connection could not be made.
+// neverSent reports whether err is a failure to connect.
 func neverSent(err error) bool {
 	var op *net.OpError
 	return errors.As(err, &op) && op.Op == "dial"
 }
 
-// kill9Script calls the commands that it is given, each behind its number of words.
+// kill9Script runs the commands in its arguments. Each command is preceded by its number of words.
 const kill9Script = `local i = 1
 while i <= #ARGV do
   local n = tonumber(ARGV[i])
@@ -196,7 +196,7 @@ while i <= #ARGV do
   i = i + n + 1
 end`
 
-// command chooses a command, or two that a script calls, and returns what comes of it.
+// command chooses a command, or a script that runs two, and returns it with the resulting model.
 func (c *kill9Client) command() (args []any, after map[string]kill9Value) {
 	if c.rng.IntN(5) > 0 {
 		return c.write(c.keys)
@@ -211,7 +211,7 @@ func (c *kill9Client) command() (args []any, after map[string]kill9Value) {
 	return append(append(args, len(second)), second...), after
 }
 
-// write chooses one command on a database that has keys, and returns what it makes of it.
+// write chooses one command, and returns it with the model that results from applying it to keys.
 func (c *kill9Client) write(keys map[string]kill9Value) (args []any, after map[string]kill9Value) {
 	c.next++
 	after = make(map[string]kill9Value, len(keys))
@@ -265,7 +265,7 @@ func (c *kill9Client) write(keys map[string]kill9Value) (args []any, after map[s
 	return args, after
 }
 
-// check holds the database against the model, and settles what became of the command under way.
+// check compares the database with the model, and finds out whether the command in flight was applied.
 func (c *kill9Client) check(t *testing.T, server *cluster.Process, when string) {
 	t.Helper()
 	conn := server.Redis(c.token, func(o *redis.Options) { o.DB, o.PoolSize = c.db, 1 })
@@ -329,7 +329,7 @@ func kill9Read(ctx context.Context, conn *redis.Client) (map[string]kill9Value, 
 	return all, nil
 }
 
-// kill9Diff returns the first difference between what is there and what has to be, empty if there is none.
+// kill9Diff describes the first difference between two databases. It returns "" if they are equal.
 func kill9Diff(got, want map[string]kill9Value) string {
 	for k, w := range want {
 		g, ok := got[k]

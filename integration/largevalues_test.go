@@ -17,7 +17,7 @@ import (
 
 var largeListMiB = flag.Int("large.list", 20, "MiB of the list that TestCloneLargeValues copies")
 
-// A node with little memory copies the large keys that it holds by ns clone --only.
+// A node with little memory can copy its large keys with `ns clone --only`.
 func TestCloneLargeValues(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

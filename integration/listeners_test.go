@@ -21,7 +21,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// selfSigned writes a certificate for 127.0.0.1, which signs itself, and its key.
+// selfSigned writes a self-signed certificate for 127.0.0.1, and its key.
 func selfSigned(t *testing.T, dir string) (cert, key string) {
 	t.Helper()
 	own, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -49,12 +49,12 @@ func selfSigned(t *testing.T, dir string) (cert, key string) {
 	return cert, key
 }
 
-// A node without a plain port: TLS with a certificate of either side, a unix socket, and health by TLS.
+// A node without a plaintext port serves clients and health checks over mutual TLS and a Unix socket.
 func TestTLSAndSocketAlone(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	cluster.NeedProgram(t, "redis-cli")
-	dir, err := os.MkdirTemp("", "atoll-edge-") // a socket's path must be short, which t.TempDir's need not be
+	dir, err := os.MkdirTemp("", "atoll-edge-") // The path of t.TempDir may be too long for a socket.
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func TestTLSAndSocketAlone(t *testing.T) {
 	if got := run("-p", port, "ping"); strings.Contains(got, "PONG") {
 		t.Errorf("in plain text: %q", got)
 	}
-	s.Kill() // which leaves the socket behind
+	s.Kill() // This leaves the socket file behind.
 	s.Start()
 	s.Until("back", func(context.Context) error {
 		if got := run("-s", socket, "get", "k"); got != "over TLS\n" {

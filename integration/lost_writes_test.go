@@ -15,7 +15,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// lostShown returns the keys that atoll lost show tells of, with their states.
+// lostShown returns the keys that `atoll lost show` lists, with their states.
 func lostShown(p *cluster.Process, node string) (list []string) {
 	p.T.Helper()
 	var keys []adminapi.LostKey
@@ -77,8 +77,9 @@ func checkLostValues(t *testing.T, meta, primary *cluster.Process, acme string) 
 	}
 }
 
-// TestLostWrites: a primary is killed whose last writes no replica has, another one takes its place, and clients go on. Once the old one is back, one
-// command lists exactly what was lost, and one writes back what nobody has changed since.
+// TestLostWrites kills a primary whose last writes no replica has, and promotes the replica. When the old primary is
+// back, `atoll lost show` lists exactly the lost writes, and `atoll lost restore` restores the keys that haven't
+// changed since.
 func TestLostWrites(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -110,7 +111,8 @@ func TestLostWrites(t *testing.T) {
 	run(a, shop, "SET order lost", "SET taken lost")
 	a.Kill()
 	b.Start()
-	meta.Until("led by the other node", func(ctx context.Context) error { // an attempt without an answer may have done it
+	// An earlier attempt may have succeeded without an answer.
+	meta.Until("led by the other node", func(ctx context.Context) error {
 		if g, _, err := meta.GroupOf(ctx); err != nil || g.Primary == "data-2" {
 			return err
 		}

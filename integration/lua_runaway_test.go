@@ -12,9 +12,9 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestRunawayScripts has one tenant's scripts run without end, or fill memory, on many connections. The tenant's own keys are free again after
-// script-time, and another tenant's commands and scripts are executed all the time.
-// It keeps a processor busy, so no other test runs beside it.
+// TestRunawayScripts runs one tenant's scripts that loop forever or fill memory, on many connections. That tenant's
+// keys are unlocked after script-time, and another tenant is served throughout. The test keeps a processor busy, so it
+// is not parallel.
 func TestRunawayScripts(t *testing.T) {
 	sizetest.LongOnly(t)
 	s := cluster.StartServer(t, "--script-time=2s", "--client-memory=64MiB")
@@ -27,7 +27,7 @@ func TestRunawayScripts(t *testing.T) {
 		c := s.Redis(loud, func(o *redis.Options) { o.ReadTimeout = -1 }) // a script may wait behind all the others
 		storm.Go(func() {
 			<-ctx.Done()
-			_ = c.Close() // which ends that wait
+			_ = c.Close() // This interrupts a waiting call.
 		})
 		begun.Add(1)
 		storm.Go(func() {

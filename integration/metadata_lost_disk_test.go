@@ -14,7 +14,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// A metadata node whose disk is lost takes its old place, at its old address, by an invitation for its id. Without one it ends.
+// A metadata node that has lost its disk rejoins at its old address with an invitation for its id. Without one it
+// exits.
 func TestLostMetadataDisk(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -25,7 +26,8 @@ func TestLostMetadataDisk(t *testing.T) {
 		p.Start()
 		p.WaitReady()
 	}
-	for _, dir := range []string{lost.Dir, filepath.Join(lost.Dir, "meta")} { // all of the disk, and the directory alone
+	// First the whole disk, then only the metadata directory.
+	for _, dir := range []string{lost.Dir, filepath.Join(lost.Dir, "meta")} {
 		lost.Kill()
 		if err := os.RemoveAll(dir); err != nil {
 			t.Fatal(err)
@@ -69,8 +71,8 @@ func removeVoter(p *cluster.Process, id string) {
 	})
 }
 
-// A metadata node that was removed joins anew with an empty metadata directory: it still has its certificate, and needs no token, whatever
-// became of the one that its configuration has.
+// A removed metadata node rejoins with an empty metadata directory. It still has its certificate, so it doesn't matter
+// that its configured join token is no longer valid.
 func TestRemovedMetadataNodeJoinsByItsCertificate(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -99,7 +101,7 @@ func TestRemovedMetadataNodeJoinsByItsCertificate(t *testing.T) {
 	removed.WaitReady()
 }
 
-// The invitation by which a metadata node has joined doesn't also give its place to an empty directory: the disk may only be missing.
+// A metadata node can't reuse its invitation to rejoin with an empty directory, because its disk may only be unmounted.
 func TestInvitationIsSingleUse(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

@@ -13,8 +13,8 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestRestore loses all three metadata nodes for good, and rebuilds the service on new machines from a backup: data nodes
-// that saw more than the backup holds follow it, no id comes twice, and what was lost since is told.
+// TestRestore loses all three metadata nodes, and rebuilds the service on new machines from a backup. Data nodes that
+// saw later revisions follow the new service, no id is used twice, and the restore reports what was lost.
 func TestRestore(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -133,8 +133,8 @@ func TestRestore(t *testing.T) {
 	}
 }
 
-// TestRestoreFromBeforeAForcedPromotion: the data nodes hold a history that the backup doesn't know. They are let in, even told to
-// discard data that isn't the cluster's, and one of them goes on from its data once the operator says which.
+// TestRestoreFromBeforeAForcedPromotion restores metadata that doesn't know the data nodes' history. The nodes may join
+// and keep their data, even with --discard-data. The group continues once the operator promotes one of them.
 func TestRestoreFromBeforeAForcedPromotion(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -197,7 +197,7 @@ func TestRestoreFromBeforeAForcedPromotion(t *testing.T) {
 	}
 }
 
-// number returns a number of INFO.
+// number returns a numeric field of INFO.
 func number(t *testing.T, p *cluster.Process, token, field string) uint64 {
 	t.Helper()
 	text, err := p.Do(t.Context(), token, "INFO")

@@ -12,8 +12,9 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestDeclaredTenants has the output of ns list -o yaml applied: where it was made it changes nothing, in a cluster that was restored from the metadata
-// neither, after the loss of a namespace it brings that back with its tokens, and elsewhere it makes the same tenants with new tokens, once.
+// TestDeclaredTenants applies the output of `ns list -o yaml`. It changes nothing in the same cluster, or in one
+// restored from its metadata. It recreates a deleted namespace with its tokens. In another cluster it creates the same
+// namespaces with new tokens, once.
 func TestDeclaredTenants(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -37,7 +38,7 @@ func TestDeclaredTenants(t *testing.T) {
 	}
 	unchanged(here)
 
-	// What was deleted comes back, except for a token that somebody had revoked.
+	// A deleted namespace comes back, except for a token that was revoked.
 	backup := filepath.Join(t.TempDir(), "backup")
 	here.MustCLI("meta", "backup", backup)
 	revoked := regexp.MustCompile(`(tok_\w+)\n    role: read-only`).FindStringSubmatch(list)[1]
@@ -83,7 +84,7 @@ func TestDeclaredTenants(t *testing.T) {
 	}
 }
 
-// mustRestore makes the data directory of a server that hasn't begun from a backup of another one's metadata, and starts it.
+// mustRestore creates a new server's data directory from a metadata backup, and starts the server.
 func mustRestore(p *cluster.Process, backup string, floor int) {
 	p.T.Helper()
 	args := []string{"meta", "restore", backup, "--data-dir", p.Dir, "--cluster-addr", p.ClusterAddr, "--http-addr", p.HTTPAddr, "--log-level", "error"}

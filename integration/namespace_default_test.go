@@ -12,7 +12,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// TestClosedDefaultNamespace: clients of the machine itself are in the default namespace without a token, until an operator closes it.
+// TestClosedDefaultNamespace checks that local clients may use the default namespace without a token, until an operator
+// sets --require-token.
 func TestClosedDefaultNamespace(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -26,7 +27,7 @@ func TestClosedDefaultNamespace(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	idle := once(replica, "").Subscribe(ctx, "news") // sends nothing, and is cut all the same
+	idle := once(replica, "").Subscribe(ctx, "news") // It sends nothing more, and must still be disconnected.
 	defer idle.Close()
 	if _, err := idle.Receive(ctx); err != nil {
 		t.Fatal(err)
@@ -36,7 +37,7 @@ func TestClosedDefaultNamespace(t *testing.T) {
 
 	s.MustCLI("cluster", "update", "--require-token", "on")
 	for i, node := range []*cluster.Process{s, replica} {
-		if err := open[i].Get(ctx, "k").Err(); err == nil { // the client may have seen that it was cut, and come again
+		if err := open[i].Get(ctx, "k").Err(); err == nil { // The client may have reconnected, so any error will do.
 			t.Errorf("a session of before is served by node %d", i)
 		}
 		if err := once(node, "").Get(ctx, "k").Err(); err == nil || err.Error() != "NOAUTH Authentication required." {
@@ -73,7 +74,7 @@ func TestClosedDefaultNamespace(t *testing.T) {
 	if _, err := replica.Do(ctx, "", "GET", "k"); err == nil || !strings.HasPrefix(err.Error(), "NOAUTH") {
 		t.Errorf("without a token: %v", err)
 	}
-	if _, err := replica.Do(ctx, s.AdminToken(), "SET", "k", "w"); err != nil { // passed on to the primary
+	if _, err := replica.Do(ctx, s.AdminToken(), "SET", "k", "w"); err != nil { // The replica forwards this to the primary.
 		t.Errorf("an admin: %v", err)
 	}
 	s.MustCLI("ns", "resume", "__namespace")

@@ -12,8 +12,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// A deleted namespace is nobody's in its grace, on every node, and its data is there again when it is undeleted; after
-// the grace it is purged, and a restart doesn't shorten that.
+// During the grace period no node serves a deleted namespace, and undeleting it brings its data back, also after a
+// restart. A purge removes it from every node.
 func TestUndeleteWithinGracePeriod(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -42,7 +42,7 @@ func TestUndeleteWithinGracePeriod(t *testing.T) {
 	}
 	s.Kill()
 	s.Restart()
-	s.IDOf(d) // commands warn of a node that has not reported since the restart
+	s.IDOf(d) // Otherwise commands warn that the node hasn't reported since the restart.
 	other, err := s.Admin().CreateNamespace(ctx, adminapi.CreateNamespace{Name: "acme", Token: &adminapi.CreateToken{}}, adminapi.WaitApplied(10*time.Second))
 	if err != nil {
 		t.Fatal(err)

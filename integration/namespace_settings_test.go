@@ -18,8 +18,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// TestSettings is an operator who bounds, stops and brings back a tenant with the commands alone, while it is connected
-// to a primary and to a replica.
+// TestSettings limits, suspends, renames, deletes and undeletes a namespace with the CLI, while its clients are
+// connected to a primary and to a replica.
 func TestSettings(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -74,7 +74,7 @@ func TestSettings(t *testing.T) {
 		if err := clients[i].Get(ctx, "k3").Err(); !ended(err) && !suspended(err) {
 			t.Errorf("a session of a suspended namespace: %v", err)
 		}
-		clients[i] = once(node, token) // the former one may not have seen its connection end yet
+		clients[i] = once(node, token) // The old client may not have noticed that its connection is closed.
 		if err := clients[i].Get(ctx, "k3").Err(); !suspended(err) {
 			t.Errorf("a login while it is suspended: %v", err)
 		}
@@ -123,13 +123,13 @@ func TestSettings(t *testing.T) {
 	}
 }
 
-// once is a client that tells of every error, and keeps its connection.
+// once returns a client that has a single connection and never retries.
 func once(p *cluster.Process, token string) *redis.Client {
 	p.T.Helper()
 	return p.Redis(token, func(o *redis.Options) { o.MaxRetries, o.PoolSize = -1, 1 })
 }
 
-// ended reports whether an error is that of a connection that was closed.
+// ended reports whether err means that the server closed the session.
 func ended(err error) bool {
 	var closed net.Error
 	return errors.Is(err, io.EOF) || errors.As(err, &closed) || err != nil && strings.HasPrefix(err.Error(), "NOAUTH the token or the namespace")

@@ -10,8 +10,8 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestPackedMembers: how many members one row may have is set for each type, and may be less or more after a restart. What is there is
-// right in either form, and takes the new one once it grows beyond that.
+// TestPackedMembers changes, between restarts, how many members a collection may have while it is packed into one row.
+// Existing collections stay readable in their form, and are unpacked when a write takes them over the limit.
 func TestPackedMembers(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

@@ -15,7 +15,7 @@ import (
 
 var restoreMemory = flag.String("restore.memory", "", "path of an atoll program, best one built with cgo, for TestRestoreStaysWithinMemory")
 
-// Restores of a million keys don't take a node beyond its memory.
+// Restoring a million keys doesn't take a node beyond its --memory.
 func TestRestoreStaysWithinMemory(t *testing.T) {
 	if *restoreMemory == "" {
 		t.Skip("it takes a minute: give -restore.memory")

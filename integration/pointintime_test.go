@@ -32,12 +32,12 @@ type sentCommand struct {
 	began, ended int64
 }
 
-// randomCommand writes to few keys, so that they are written often, and says the same whenever it is executed.
+// randomCommand returns a deterministic write. It uses few keys, so that each is written often.
 func randomCommand(rnd *rand.Rand) (db int, words []any) {
 	key := fmt.Sprintf("%s:%d", [...]string{"user", "order"}[rnd.IntN(2)], rnd.IntN(25))
 	value, n := strings.Repeat(fmt.Sprint(rnd.Uint32()), 1+rnd.IntN(100)), rnd.IntN(40)
 	db = rnd.IntN(2)
-	kind := func(of string) string { return of + "-" + key } // commands of other types would fail
+	kind := func(of string) string { return of + "-" + key } // Each type has its own keys, to avoid WRONGTYPE.
 	switch x := rnd.IntN(100); {
 	case x < 1:
 		return db, []any{"FLUSHDB"}
@@ -68,7 +68,7 @@ func randomCommand(rnd *rand.Rand) (db int, words []any) {
 	}
 }
 
-// state is all keys of a namespace's databases, with their time to live and their values.
+// stateOf returns all keys of a namespace's databases, with their expiry times and values.
 func stateOf(t *testing.T, c [2]*redis.Client) map[string]string {
 	t.Helper()
 	ctx, state := t.Context(), map[string]string{}
@@ -85,7 +85,7 @@ func stateOf(t *testing.T, c [2]*redis.Client) map[string]string {
 	return state
 }
 
-// readValue returns a value as text, without an order where the type has none, and without the ids that a stream has made by the clock.
+// readValue returns a value as text. It sorts unordered types, and omits stream ids, which depend on the clock.
 func readValue(t *testing.T, c *redis.Client, key string) string {
 	t.Helper()
 	ctx := t.Context()
@@ -128,8 +128,8 @@ func databases(p *cluster.Process, token string) (c [2]*redis.Client) {
 	return c
 }
 
-// TestRestoreAnyMoment restores a tenant to moments of its history, and compares that with another one that was sent the same commands up to then. Others
-// write meanwhile.
+// TestRestoreAnyMoment restores a namespace to random points in time. It compares each result with a namespace that
+// received the same commands up to that time.
 func TestRestoreAnyMoment(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -144,12 +144,12 @@ func TestRestoreAnyMoment(t *testing.T) {
 	var sent history
 	send := func(n int) {
 		for i := range n {
-			if i%10 == 0 { // a moment that lies between two commands: times are in milliseconds
+			if i%10 == 0 { // Times are in milliseconds, so this leaves a moment between two commands.
 				time.Sleep(3 * time.Millisecond)
 			}
 			db, words := randomCommand(rnd)
 			now := sentCommand{db: db, words: words, began: time.Now().UnixMilli()}
-			_ = acme[db].Do(t.Context(), words...).Err() // some fail, as they will again
+			_ = acme[db].Do(t.Context(), words...).Err() // A command that fails here also fails in the model.
 			now.ended = time.Now().UnixMilli()
 			sent = append(sent, now)
 			cluster.Must(t, other[db].Set(t.Context(), fmt.Sprint("k", rnd.IntN(100)), rnd.Uint64(), 0).Err())
@@ -171,7 +171,7 @@ func TestRestoreAnyMoment(t *testing.T) {
 		compareStates(t, at, stateOf(t, databases(s, "the-secret-of-"+name)), stateOf(t, model))
 	}
 
-	// In the place of what is there, and only some keys.
+	// Restore in place: first only some keys, then all.
 	at, upTo := sent.between(rnd)
 	now, when := stateOf(t, acme), time.UnixMilli(at).UTC().Format(time.RFC3339Nano)
 	model := databases(s, s.CreateNamespace("model"))
@@ -188,7 +188,7 @@ func TestRestoreAnyMoment(t *testing.T) {
 	compareStates(t, at, stateOf(t, acme), now)
 	s.MustCLI("ns", "restore", "acme", "--timeout", "60s", "--at", when)
 	compareStates(t, at, stateOf(t, acme), then)
-	_, _, err = s.CLI("ns", "unflush", "acme") // which says that the other data is kept
+	_, _, err = s.CLI("ns", "unflush", "acme") // It prints a note on stderr, so MustCLI won't do.
 	cluster.Must(t, err)
 	compareStates(t, at, stateOf(t, acme), now)
 	if got := stateOf(t, other); !maps.Equal(got, others) {
@@ -200,7 +200,7 @@ func TestRestoreAnyMoment(t *testing.T) {
 	}
 }
 
-// between picks a moment at which no command was under way, and returns how many had been sent by then.
+// between picks a moment at which no command was in flight, and returns how many commands had been sent by then.
 func (h history) between(rnd *rand.Rand) (at int64, sent int) {
 	for {
 		i := rnd.IntN(len(h) - 1)
@@ -224,7 +224,8 @@ func compareStates(t *testing.T, at int64, got, want map[string]string) {
 	t.Fatal("there are more than were")
 }
 
-// TestRestoreFromBackups goes back to a moment that only backups have: one namespace into the running cluster, and all into another one.
+// TestRestoreFromBackups restores a point in time that only the backups have: one namespace into the running cluster,
+// and all namespaces into a new cluster.
 func TestRestoreFromBackups(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -311,7 +312,7 @@ func TestRestoreOfSomeKeysReportsRefusals(t *testing.T) {
 	}
 }
 
-// atoll status and a metric say what there is to go back to.
+// `atoll status` and a metric show where the restore window begins.
 func TestStatusShowsRecovery(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -320,11 +321,13 @@ func TestStatusShowsRecovery(t *testing.T) {
 	s := cluster.StartServer(t, "--metrics-addr", metrics)
 	begins := untilOutput(s, `restore window on \S+ +begins (\S+ \S+ UTC)`, "status")[1]
 	wantMetric(s, metrics, `atoll_restore_window_start_timestamp_seconds 1\.\d+e\+09`)
-	s.Until("a restore takes the printed moment", func(context.Context) error { // which is up to a second ahead
+	// The printed moment may be up to a second in the future.
+	s.Until("a restore takes the printed moment", func(context.Context) error {
 		_, _, err := s.CLI("ns", "restore", "default", "--at", begins, "--into", "copy")
 		return err
 	})
-	if _, stderr, err := s.CLI("ns", "restore", "default", "--at", "1970-01-01T00:00:00Z", "--into", "old"); err == nil { // on the wire, 0 is now
+	// On the wire, 0 means now.
+	if _, stderr, err := s.CLI("ns", "restore", "default", "--at", "1970-01-01T00:00:00Z", "--into", "old"); err == nil {
 		t.Errorf("a restore to the start of Unix time succeeded: %s", stderr)
 	}
 	untilOutput(s, `backups +no backup schedule`, "status")

@@ -10,8 +10,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// A proxy of the environment is for the outside: nodes reach each other without it. Programs take an address other than the
-// loopback's to it, and 0.0.0.0 is one that stays on this machine.
+// Nodes connect to each other directly, even if the environment names a proxy. Go never uses a proxy for a loopback
+// address, so the test joins by 0.0.0.0, which also stays on this machine.
 func TestNodesBypassTheProxy(t *testing.T) {
 	sizetest.LongOnly(t)
 	proxy, err := net.Listen("tcp", "127.0.0.1:0")

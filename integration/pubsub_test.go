@@ -12,8 +12,8 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestPubSubAcrossNodes: who listens on one node of a group hears what is published on another, over the cluster's own
-// connections, with the metadata service away, and after a node's restart; another namespace hears nothing.
+// TestPubSubAcrossNodes checks that a subscriber receives what is published on another node of the group, also while
+// the metadata service is down and after a restart. Another namespace receives nothing.
 func TestPubSubAcrossNodes(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -46,7 +46,7 @@ func TestPubSubAcrossNodes(t *testing.T) {
 		defer cancel()
 		c := from.Redis(token)
 		for i, l := range listeners {
-			for n := 0; ; n++ { // a stream may have broken with the node that it was to
+			for n := 0; ; n++ { // Messages are lost while the stream to a restarted node is broken.
 				text := fmt.Sprint(what, " ", i, " ", n)
 				if err := c.Publish(ctx, "news", text).Err(); err != nil {
 					t.Fatalf("%s: %v", what, err)

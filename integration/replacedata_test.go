@@ -15,7 +15,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// replaceData runs node replace-data for a process that has ended, and returns where its data are kept.
+// replaceData runs `atoll node replace-data` for a stopped node, and returns the directory that its old data was moved
+// to.
 func replaceData(p *cluster.Process, args ...string) (kept, stderr string, err error) {
 	p.T.Helper()
 	stdout, stderr, err := p.CLI(append([]string{"node", "replace-data", "--data-dir", p.Dir, "--token", p.AdminToken()}, args...)...)
@@ -26,7 +27,8 @@ func replaceData(p *cluster.Process, args ...string) (kept, stderr string, err e
 	return kept, stderr, err
 }
 
-// TestReplaceData breaks the data of a primary, and then has the node take those of the replica that leads in its place, by one command.
+// TestReplaceData corrupts a stopped primary's log. After `atoll node replace-data` the node takes a full sync from the
+// new primary.
 func TestReplaceData(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -49,7 +51,8 @@ func TestReplaceData(t *testing.T) {
 		_, err := replica.Do(ctx, token, "GET", "k")
 		return err
 	})
-	meta.Until("with both in sync", func(ctx context.Context) error { // else nobody takes over at the stop
+	// Otherwise the replica can't take over when the primary stops.
+	meta.Until("with both in sync", func(ctx context.Context) error {
 		g, _, err := meta.GroupOf(ctx)
 		if len(g.InSync) != 2 {
 			err = errors.Join(err, fmt.Errorf("in sync are %v", g.InSync))
@@ -57,7 +60,8 @@ func TestReplaceData(t *testing.T) {
 		return err
 	})
 	primary.Stop()
-	meta.Until("led by the replica", func(ctx context.Context) error { // a stop waits only 5 s for that
+	// The stopping node doesn't wait indefinitely for the switchover.
+	meta.Until("led by the replica", func(ctx context.Context) error {
 		g, _, err := meta.GroupOf(ctx)
 		if g.Primary != "data-2" {
 			err = errors.Join(err, fmt.Errorf("the primary is %s", g.Primary))
@@ -69,7 +73,7 @@ func TestReplaceData(t *testing.T) {
 	primary.Start()
 	primary.WaitFailure("where another node has a copy, atoll node replace-data has this one take it")
 
-	kept, stderr, err := replaceData(primary) // another one has led since the stop
+	kept, stderr, err := replaceData(primary) // This needs no --accept-loss, because the replica is the primary now.
 	if err != nil || !strings.Contains(stderr, "which takes a full sync from data-2") {
 		t.Fatalf("%v, %s", err, stderr)
 	}
@@ -97,12 +101,14 @@ func TestReplaceData(t *testing.T) {
 		return err
 	})
 	_, stderr, err = replaceData(primary)
-	if err == nil || !strings.Contains(stderr, "the primary of group 1 doesn't answer") && !strings.Contains(stderr, "it has the only copy") { // which took over if it was in sync
+	// The message depends on whether this node was in sync and took over.
+	if err == nil || !strings.Contains(stderr, "the primary of group 1 doesn't answer") && !strings.Contains(stderr, "it has the only copy") {
 		t.Errorf("without another node: %v, %s", err, stderr)
 	}
 }
 
-// TestReplaceDataOfAServer: the metadata service ends with the process, and can't be asked. The node is started, and another leads after that.
+// TestReplaceDataOfAServer replaces the data of a node whose metadata service is in the same process, and so can't be
+// asked. The operator starts the node, and then promotes the replica.
 func TestReplaceDataOfAServer(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -128,7 +134,8 @@ func TestReplaceDataOfAServer(t *testing.T) {
 	server.Start()
 	server.Until("led by another", func(context.Context) error {
 		_, stderr, err := server.CLI("group", "promote", "second", "--accept-loss")
-		if err != nil && !strings.Contains(stderr, "is the primary already") { // it took over at the stop
+		// The replica may have taken over when the server stopped.
+		if err != nil && !strings.Contains(stderr, "is the primary already") {
 			return errors.New(stderr)
 		}
 		return nil

@@ -25,10 +25,11 @@ var awkwardTexts = []string{
 
 var awkwardScores = []string{"0", "1", "-1.5", "0.1", "0.1234567890123", "3e-300", "1e300", "9007199254740993", "inf", "-inf"}
 
-// dataGenerator makes writes that Redis, Kvrocks and Atoll all take. A key's name begins with its type, so that no write meets another type.
+// dataGenerator generates writes that Redis, Kvrocks and Atoll all accept. A key's name begins with its type, to avoid
+// WRONGTYPE.
 type dataGenerator struct {
 	rng     *rand.Rand
-	entries int // of all streams so far, which gives ascending ids
+	entries int // The number of stream entries so far, which gives ascending ids.
 	groups  int
 }
 

@@ -103,7 +103,7 @@ func (r *trip) createNamespace(n *tripTenant) {
 	cluster.Must(r.T, err)
 }
 
-// clients connects a tenant to a server.
+// clients returns a tenant's client of one server.
 type clients func(*tripTenant) *redis.Client
 
 func (r *trip) client(o *redis.Options) *redis.Client {
@@ -134,7 +134,7 @@ func (r *trip) writeAfter(to clients) {
 	}
 }
 
-// check holds the trip to the rule.
+// check requires that the result equals the source, except for an oversized key that the command has reported.
 func (r *trip) check(source, result clients) {
 	r.Helper()
 	if (r.err != nil) != r.oversized || r.oversized && strings.Contains(r.output, "Nothing is missing") {
@@ -164,7 +164,7 @@ func (r *trip) importCommand(source string, flags ...string) *importRun {
 	return &importRun{server: r.server, args: args}
 }
 
-// importRedis makes the namespaces, and returns the command that puts each database into one.
+// importRedis creates the namespaces, and returns the command that imports each database into its namespace.
 func (r *trip) importRedis(source string, flags ...string) *importRun {
 	var routes []string
 	for _, n := range r.tenants {
@@ -181,8 +181,8 @@ func (r *trip) finish(run *importRun, flags ...string) {
 	r.output = run.out.String()
 }
 
-// follow copies, writes to the source while the import follows it, kills the import, and finishes it with a second command. Only the output
-// of that command counts, since the first one's may be long gone.
+// follow starts an import, writes to the source while the import follows it, kills the import, and finishes it with a
+// second command. Only that command's output counts, because an operator may no longer have the first one's.
 func (r *trip) follow(run *importRun, source clients, write func()) {
 	await := func(key string) {
 		r.server.Until(key, func(ctx context.Context) error {

@@ -21,8 +21,8 @@ import (
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-// TestSave saves a cluster under way, and begins another one from that: with what was there, with ids that none had, and
-// beside the first.
+// TestSave saves a cluster under write load, and starts a new cluster from the save. The new cluster has the saved
+// data, never reuses an id, and can run alongside the old one.
 func TestSave(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -45,8 +45,8 @@ func TestSave(t *testing.T) {
 		_, err := d.Do(ctx, gone, "GET", "k")
 		return err
 	})
-	replica := cluster.Save(t, d) // has "gone" yet
-	d.Stop()                      // so that the tombstone stays
+	replica := cluster.Save(t, d) // This save still has the namespace "gone".
+	d.Stop()                      // The tombstone stays while a node is down.
 	s.MustCLI("ns", "delete", "gone", "--now", "--wait", "0s")
 
 	var written atomic.Int64
@@ -96,7 +96,7 @@ func TestSave(t *testing.T) {
 		if got, err := p.Redis(acme).Get(ctx, fmt.Sprintf("w%d", i)).Int64(); err != nil || got != i {
 			t.Fatalf("key %d of %d: %d, %v", i, n-1, got, err)
 		}
-		if i == 200 { // the rest is as these, and the count says that they are there
+		if i == 200 { // DBSIZE has shown that the rest is there.
 			break
 		}
 	}
@@ -143,7 +143,7 @@ func TestSave(t *testing.T) {
 	})
 	r.Stop()
 
-	// A restart with the same command goes on with what the directory has by now.
+	// A restart with the same --from keeps the directory's current data.
 	_, err = p.Do(ctx, acme, "SET", "later", "v")
 	cluster.Must(t, err)
 	p.Stop()
@@ -160,7 +160,7 @@ func TestSave(t *testing.T) {
 		t.Errorf("the save was changed:\n%s\nit was\n%s", got, sums)
 	}
 
-	// The cluster that was saved goes on, and is another one.
+	// The saved cluster keeps working, and has a different cluster id.
 	s.Restart()
 	if got, err := s.Do(ctx, acme, "GET", "after"); err != nil || got != "the save" {
 		t.Errorf("the first cluster has %v, %v", got, err)
@@ -194,7 +194,7 @@ func sumsOf(t *testing.T, dir string) string {
 	return b.String()
 }
 
-// refuses starts the process with other arguments, and requires that it ends by itself and says why.
+// refuses starts the process with other arguments, and requires that it exits with an error whose log contains why.
 func refuses(p *cluster.Process, t *testing.T, why string, args ...string) {
 	t.Helper()
 	old := p.Args
@@ -212,7 +212,7 @@ func refuses(p *cluster.Process, t *testing.T, why string, args ...string) {
 	}
 }
 
-// What is no save, or not as it was saved, makes nothing; a start that was cut short starts over, or is refused.
+// A missing or corrupted save is refused before anything is created. An interrupted start from a save starts over.
 func TestSaveIsChecked(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -245,7 +245,7 @@ func TestSaveIsChecked(t *testing.T) {
 		cluster.Must(t, err)
 		bad := append([]byte(nil), data...)
 		bad[len(bad)/3] ^= 4
-		cluster.Must(t, os.Remove(path)) // the table is the node's, too
+		cluster.Must(t, os.Remove(path)) // The sstable is a hard link to the node's own file.
 		cluster.Must(t, os.WriteFile(path, bad, 0o600))
 		refuses(p, t, filepath.Base(path), "--from", dir)
 		cluster.Must(t, os.Remove(path))
@@ -256,12 +256,12 @@ func TestSaveIsChecked(t *testing.T) {
 	s.Stop()
 	refuses(s, t, "holds a node already", "--from", dir)
 
-	// Killed at any moment, it starts over, or goes on with what is whole.
+	// If the server is killed at any moment, it starts over or continues with a complete restore.
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))
 	for range 8 {
 		p.Args = []string{"--from", dir}
 		p.Start()
-		time.Sleep(time.Duration(rng.IntN(150)) * time.Millisecond) // no order: any moment will do
+		time.Sleep(time.Duration(rng.IntN(150)) * time.Millisecond) // Any moment will do.
 		p.Kill()
 	}
 	p.Start()
@@ -270,7 +270,7 @@ func TestSaveIsChecked(t *testing.T) {
 		t.Errorf("after it was killed a few times: %v, %v", got, err)
 	}
 	p.Stop()
-	// Half of a restore is nobody's data.
+	// Without --from, a half-finished restore is refused.
 	cluster.Must(t, os.WriteFile(filepath.Join(p.Dir, "RESTORING"), nil, 0o600))
 	cluster.Must(t, os.RemoveAll(filepath.Join(p.Dir, "meta")))
 	refuses(p, t, "was cut short")

@@ -25,16 +25,16 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// canaries are secrets by what they are.
+// canaries maps a description to a secret that must not leak.
 type canaries map[string]string
 
-// sing returns a secret that nobody else has, and remembers it.
+// sing returns a new unique secret, and records it.
 func (c canaries) sing(what string) string {
 	c[what] = fmt.Sprintf("canary-%s-%d-wxyz", strings.ReplaceAll(what, " ", "-"), len(c))
 	return c[what]
 }
 
-// find returns which secrets a text holds, as they are or in a usual disguise.
+// find returns the secrets that text contains in plain, in hex or in base64.
 func (c canaries) find(text []byte) (found []string) {
 	for what, secret := range c {
 		for form, s := range map[string]string{
@@ -49,7 +49,7 @@ func (c canaries) find(text []byte) (found []string) {
 	return found
 }
 
-// look reports every secret that a text holds.
+// look fails the test for every secret that text contains.
 func (c canaries) look(t *testing.T, where string, text []byte) {
 	t.Helper()
 	for _, what := range c.find(text) {
@@ -57,7 +57,7 @@ func (c canaries) look(t *testing.T, where string, text []byte) {
 	}
 }
 
-// useSecrets has the server see secrets in every way that there is.
+// useSecrets sends secrets to the server through every interface, and returns a tenant's token.
 func useSecrets(t *testing.T, s *cluster.Process, secrets canaries) (tenant string) {
 	t.Helper()
 	ctx, api := context.Background(), s.Admin()
@@ -116,8 +116,8 @@ func useSecrets(t *testing.T, s *cluster.Process, secrets canaries) (tenant stri
 	return chosen
 }
 
-// TestNoSecretLeaks has secrets go every way into a server that logs at debug, and looks for them everywhere that it
-// writes to or answers with. Only the admin token's file holds its own.
+// TestNoSecretLeaks sends secrets to a server that logs at debug level, and searches all its files, logs and replies
+// for them. Only the admin token's file may contain a secret.
 func TestNoSecretLeaks(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -179,7 +179,7 @@ func TestNoSecretLeaks(t *testing.T) {
 	}
 }
 
-// startMonitor has an admin hear every command; the function that it returns ends that, and returns what was heard.
+// startMonitor runs MONITOR as an admin. The returned function returns its output so far.
 func startMonitor(t *testing.T, s *cluster.Process) func() string {
 	t.Helper()
 	conn, err := net.DialTimeout("tcp", s.RESPAddr, cluster.ReadyWait)
@@ -217,7 +217,7 @@ func startMonitor(t *testing.T, s *cluster.Process) func() string {
 	}
 }
 
-// apiGet returns an answer of the admin API as it stands.
+// apiGet returns the raw body of a response of the admin API.
 func apiGet(t *testing.T, s *cluster.Process, path string) []byte {
 	t.Helper()
 	r, err := http.NewRequestWithContext(context.Background(), http.MethodGet, "http://"+s.HTTPAddr+path, nil)
@@ -249,13 +249,13 @@ func lookAtFiles(t *testing.T, s *cluster.Process, secrets canaries) {
 			return err
 		}
 		data, err := os.ReadFile(name)
-		if os.IsNotExist(err) { // a file of the running store that is done with
+		if os.IsNotExist(err) { // The running store has removed the file.
 			return nil
 		}
 		short := strings.TrimPrefix(name, s.Dir+"/")
 		names = append(names, short)
 		if short == "admin-token" {
-			if found := secrets.find(data); !slices.Equal(found, []string{"admin token"}) { // this shows that what is there is found
+			if found := secrets.find(data); !slices.Equal(found, []string{"admin token"}) { // This shows that find works.
 				t.Errorf("the admin token's file holds %q", found)
 			}
 			return err

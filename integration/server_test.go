@@ -19,7 +19,7 @@ import (
 	"github.com/atolldb/atoll/internal/programtest"
 )
 
-// TestServerLifecycle starts, uses, stops and starts a server.
+// TestServerLifecycle starts, uses, stops and restarts a server.
 func TestServerLifecycle(t *testing.T) {
 	t.Parallel()
 	s := cluster.StartServer(t)
@@ -98,7 +98,7 @@ func TestKilledServer(t *testing.T) {
 	}
 }
 
-// TestRefusedStarts looks for one clear line, a non-zero exit, and nothing harmed.
+// TestRefusedStarts checks that an invalid start prints one clear line, exits with an error, and damages nothing.
 func TestRefusedStarts(t *testing.T) {
 	t.Parallel()
 	s := cluster.StartServer(t)
@@ -153,7 +153,7 @@ func TestRefusedStarts(t *testing.T) {
 	}
 }
 
-// TestSecondSignal holds a stop up with a client that reads nothing, and insists.
+// TestSecondSignal delays a stop with a client that has sent half a command, and then sends a second signal.
 func TestSecondSignal(t *testing.T) {
 	t.Parallel()
 	s := cluster.StartServer(t, "--drain-wait", "10m")
@@ -169,7 +169,7 @@ func TestSecondSignal(t *testing.T) {
 		t.Fatal(err)
 	}
 	cluster.WaitFor(t, func() bool { return strings.Contains(s.Log(), "msg=stopping") })
-	// Whether it is still draining or done: the second signal leaves no process.
+	// The process may have exited already.
 	_ = s.Cmd.Process.Signal(syscall.SIGTERM)
 	select {
 	case <-s.Exited:

@@ -20,7 +20,7 @@ func TestTranscripts(t *testing.T) {
 	transcripts(t, s, s)
 }
 
-// TestTranscriptsOnAReplica runs the same ones against a replica: any node takes any command, and answers alike.
+// TestTranscriptsOnAReplica runs the same transcripts against a replica, which must give the same replies.
 func TestTranscriptsOnAReplica(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

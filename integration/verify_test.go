@@ -37,7 +37,7 @@ func files(t *testing.T, dir string) map[string]string {
 
 const largeMark = "the one row that is to break"
 
-// harmRow flips a bit of the row that starts with largeMark, and returns its file.
+// harmRow flips a bit in the row that starts with largeMark, and returns its file.
 func harmRow(p *cluster.Process) string {
 	p.T.Helper()
 	harmed := ""
@@ -59,20 +59,20 @@ func harmRow(p *cluster.Process) string {
 	return harmed
 }
 
-// TestDebugVerify: the command refuses a directory in use, finds nothing in that of a killed process, changes
-// nothing, and names file and namespace of what is broken. The node says the same when it meets it.
+// TestDebugVerify checks that `atoll debug verify` refuses a directory in use, finds nothing after a kill, changes
+// nothing, and names the file and namespace of a corrupted row. The running node reports the same damage.
 func TestDebugVerify(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t)
 	token := server.CreateNamespace("acme")
-	large := make([]byte, 64<<10) // has a block of its own
+	large := make([]byte, 64<<10) // Large enough for its own sstable block.
 	rng := rand.New(rand.NewPCG(1, 2))
 	for i := range large {
 		large[i] = byte(rng.Uint32())
 	}
 	copy(large, largeMark)
-	for _, key := range []string{"large", "larger"} { // a row before it, for the block of the system's rows
+	for _, key := range []string{"large", "larger"} { // These rows separate the row to corrupt from the system's rows.
 		if _, err := server.Do(t.Context(), "", "SET", key, large[len(largeMark):]); err != nil {
 			t.Fatal(err)
 		}
@@ -147,7 +147,7 @@ func TestDebugVerify(t *testing.T) {
 	}
 }
 
-// TestVerifyReplica: what a killed replica leaves is clean too, after a full sync and on the log.
+// TestVerifyReplica checks that a killed replica's directory is clean, after a full sync and further log entries.
 func TestVerifyReplica(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

@@ -17,10 +17,10 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// python is Debian's, which sees Debian's packages.
+// python is Debian's interpreter, which finds Debian's packages.
 const python = "/usr/bin/python3"
 
-// client runs a client program that must succeed in silence on stderr, and returns its output.
+// client runs a client program and returns its output. The program must succeed and print nothing on stderr.
 func client(t *testing.T, stdin string, env []string, args ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), cluster.ClientWait)

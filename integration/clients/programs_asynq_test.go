@@ -16,7 +16,7 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-// useAsynq has two workers share tasks of every kind. All that asynq does to a queue is a script, also its statistics.
+// useAsynq runs tasks of every kind on two asynq workers. asynq does everything with scripts, including its statistics.
 func useAsynq(t *testing.T, o *redis.Options) {
 	opt := asynq.RedisClientOpt{Addr: o.Addr, Username: o.Username, Password: o.Password, DB: 1, ReadTimeout: o.ReadTimeout}
 	q := &queue{t: t, Client: asynq.NewClient(opt), Inspector: asynq.NewInspector(opt), told: make(chan string, 1000)}
@@ -51,7 +51,7 @@ type queue struct {
 	t *testing.T
 	*asynq.Client
 	*asynq.Inspector
-	told chan string // by the tasks
+	told chan string // Tasks report their progress here.
 }
 
 // handle does a task.
@@ -83,7 +83,7 @@ func (q *queue) handle(ctx context.Context, task *asynq.Task) error {
 	return nil
 }
 
-// join makes one task of a group's.
+// join aggregates a group's tasks into one.
 func join(group string, tasks []*asynq.Task) *asynq.Task {
 	var parts []string
 	for _, task := range tasks {
@@ -102,7 +102,7 @@ func (q *queue) add(kind, payload string, opts ...asynq.Option) string {
 	return info.ID
 }
 
-// want waits until tasks have told all that is wanted, in any order.
+// want waits until the tasks have reported all the given texts, in any order.
 func (q *queue) want(all ...string) {
 	q.t.Helper()
 	var got []string
@@ -121,7 +121,7 @@ func (q *queue) want(all ...string) {
 	}
 }
 
-// until waits for a state that comes after the task's own end.
+// until waits until a task has the given state, which is recorded only after its handler has returned.
 func (q *queue) until(id string, state asynq.TaskState) *asynq.TaskInfo {
 	q.t.Helper()
 	for deadline := time.Now().Add(cluster.ClientWait); ; time.Sleep(cluster.PollEvery) {
@@ -147,7 +147,7 @@ func (q *queue) bulk() {
 	if info := q.until(id, asynq.TaskStateCompleted); string(info.Result) != "42" {
 		q.t.Errorf("the result is %q", info.Result)
 	}
-	cluster.WaitFor(q.t, func() bool { // a task tells before its worker counts it
+	cluster.WaitFor(q.t, func() bool { // A task reports before its worker counts it as done.
 		active, err := q.ListActiveTasks("bulk")
 		return err == nil && len(active) == 0
 	})
@@ -157,7 +157,7 @@ func (q *queue) bulk() {
 	}
 }
 
-// failures has tasks fail: twice, for good, and because somebody cancels them.
+// failures runs tasks that fail twice, that fail permanently, and that are cancelled.
 func (q *queue) failures() {
 	q.add("third", "the third time")
 	q.want("the third time")
@@ -174,7 +174,7 @@ func (q *queue) failures() {
 
 	id = q.add("endless", "cancelled", asynq.MaxRetry(0))
 	q.want("begun")
-	// Cancelling is a message, which a worker may not listen for yet.
+	// A cancellation is a Pub/Sub message, and the worker may not have subscribed yet.
 	for cancelled := false; !cancelled; {
 		if err := q.CancelProcessing(id); err != nil {
 			q.t.Fatal(err)
@@ -191,7 +191,7 @@ func (q *queue) failures() {
 	q.until(id, asynq.TaskStateArchived)
 }
 
-// later has tasks wait: for their time, for others of their group, and while the queue stands.
+// later runs tasks that wait for their scheduled time, for their group, and for a paused queue.
 func (q *queue) later() {
 	q.add("plain", "scheduled", asynq.ProcessIn(time.Second))
 	for _, part := range []string{"a", "b", "c"} {
@@ -212,7 +212,7 @@ func (q *queue) later() {
 	q.want("paused")
 }
 
-// refusals asks for the same task twice.
+// refusals enqueues the same task twice.
 func (q *queue) refusals() {
 	task := asynq.NewTask("plain", []byte("once"))
 	for i, opt := range []asynq.Option{asynq.Unique(time.Hour), asynq.TaskID("one")} {

@@ -22,8 +22,8 @@ import (
 
 var programsAddr = flag.String("programs.addr", "", "the server that TestProgramsGo uses, such as an empty redis-server; empty starts Atoll")
 
-// TestProgramsGo has programs whose work rests on scripts use one cluster at once, each as the tenant of a namespace. Those that do
-// everything in scripts use a replica too: others may read there what is a moment old.
+// TestProgramsGo runs Go libraries that rely on scripts against one cluster at once, each in its own namespace. Those
+// that do everything in scripts also run against a replica, where plain reads could be stale.
 func TestProgramsGo(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -71,8 +71,8 @@ func connect(t *testing.T, o *redis.Options, db int) *redis.Client {
 	return c
 }
 
-// useRedsync has workers count under a lock that the majority of three databases gives them. Counting is a read and a write,
-// so two workers with the lock at once would lose counts.
+// useRedsync increments a counter under a Redlock over three databases. An increment is a read and a write, so counts
+// are lost if two workers hold the lock at once.
 func useRedsync(t *testing.T, o *redis.Options) {
 	ctx := t.Context()
 	var pools []locks.Pool
@@ -81,7 +81,7 @@ func useRedsync(t *testing.T, o *redis.Options) {
 	}
 	rs := redsync.New(pools...)
 	c := connect(t, o, 3)
-	expiry := redsync.WithExpiry(20 * cluster.ReadyWait) // a call may take a twentieth of it
+	expiry := redsync.WithExpiry(20 * cluster.ReadyWait) // Redsync's timeout for a call is a twentieth of this.
 	const workers, times = 5, 20
 	seed := seedtest.Seed(t)
 	var wg sync.WaitGroup
@@ -155,8 +155,8 @@ redis.call('HSET', KEYS[1], 'tokens', left, 'at', now)
 redis.call('PEXPIRE', KEYS[1], 3600000)
 return {taken and 1 or 0, redis.call('HINCRBY', KEYS[1], 'calls', 1), now, left}`
 
-// useTokenBucket has many clients take tokens from one bucket as fast as they can, while somebody makes the server forget the
-// script again and again. Then the bucket is computed anew, call by call: each call must have had the answer that it got.
+// useTokenBucket lets many clients take tokens from one bucket, while the script cache is flushed again and again. It
+// then replays the calls in a model, which must give the same answers.
 func useTokenBucket(t *testing.T, o *redis.Options) {
 	const clients, times, most, rate = 5, 100, 50, 10
 	ctx := t.Context()

@@ -13,8 +13,8 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-// programs is the folder of programs that use a server as their authors' libraries do. Each takes the server's address from
-// REDIS_URL, checks its own results, and prints "ok".
+// programs is the folder of programs that use real client libraries. Each reads the server's address from REDIS_URL,
+// checks its own results, and prints "ok".
 const programs = "testdata/programs"
 
 // tenant makes a namespace for a program, and returns the program's environment. The program uses this node, which may be a
@@ -27,7 +27,7 @@ func tenant(p *cluster.Process, namespace string) []string {
 	}
 }
 
-// runProgram requires that a program finds everything as it should be.
+// runProgram runs a program and requires that it prints "ok".
 func runProgram(t *testing.T, env []string, args ...string) {
 	t.Helper()
 	if out := client(t, "", env, args...); out != "ok\n" {
@@ -41,14 +41,14 @@ type worker struct {
 	cmd *exec.Cmd
 }
 
-// startWorker starts a worker, which ends with the test, or after clientWait should the test be killed. Its log is shown if
-// the test fails.
+// startWorker starts a worker that ends with the test, or after cluster.ClientWait if the test is killed. Its log is
+// printed if the test fails.
 func startWorker(t *testing.T, env []string, args ...string) *worker {
 	t.Helper()
 	return startWorkerFor(t, cluster.ClientWait, env, args...)
 }
 
-// startWorkerFor is startWorker with another bound of the worker's life.
+// startWorkerFor is like startWorker with another maximum lifetime.
 func startWorkerFor(t *testing.T, life time.Duration, env []string, args ...string) *worker {
 	t.Helper()
 	name := filepath.Join(t.TempDir(), "log")
@@ -77,7 +77,7 @@ func startWorkerFor(t *testing.T, life time.Duration, env []string, args ...stri
 	return w
 }
 
-// wait requires that the worker ends well by itself.
+// wait requires that the worker exits cleanly by itself.
 func (w *worker) wait() {
 	w.t.Helper()
 	if err := w.cmd.Wait(); err != nil {
@@ -85,7 +85,7 @@ func (w *worker) wait() {
 	}
 }
 
-// stop asks the worker to end, and requires that it ends well.
+// stop sends SIGTERM and requires a clean exit.
 func (w *worker) stop() {
 	w.t.Helper()
 	if err := w.cmd.Process.Signal(syscall.SIGTERM); err != nil {

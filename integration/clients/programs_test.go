@@ -17,8 +17,8 @@ func phpRuns(code string) []string {
 	return []string{"php", "-r", code}
 }
 
-// TestPrograms has programs in Python and PHP do real work with libraries that rest on scripts (EVAL), all at once, each the
-// tenant of a namespace of its own. Those that need no transaction and wait for no data may use a replica too.
+// TestPrograms runs Python and PHP libraries that rely on EVAL, all at once, each in its own namespace. Those that need
+// no transaction and wait for no data may also run against a replica.
 func TestPrograms(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

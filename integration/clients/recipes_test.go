@@ -18,8 +18,8 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestRecipes does what services in Go have a Redis for, as many at once, and without scripts: locks, rate limits, caches,
-// messages and streams, by the two clients that most of them use.
+// TestRecipes runs common Redis patterns concurrently and without scripts, with go-redis and rueidis: locks, rate
+// limits, caches, Pub/Sub and streams.
 func TestRecipes(t *testing.T) {
 	sizetest.LongOnly(t)
 	s := cluster.StartServer(t)
@@ -68,7 +68,7 @@ func each(t *testing.T, n int, f func(i int) error) {
 
 var errNotHeld = errors.New("the lock is another's")
 
-// lock waits for a lock, which ends by itself if its holder does, and returns what gives it back.
+// lock acquires a lock that expires after most, and returns the function that releases it.
 func lock(ctx context.Context, c *redis.Client, name string, most time.Duration) (unlock func() error, err error) {
 	holder := rand.Text()
 	for {
@@ -99,7 +99,7 @@ func lock(ctx context.Context, c *redis.Client, name string, most time.Duration)
 func useLock(t *testing.T, c *redis.Client) {
 	ctx, cancel := context.WithTimeout(t.Context(), cluster.ReadyWait)
 	defer cancel()
-	lost, err := lock(ctx, c, "lock", 50*time.Millisecond) // the others begin when this has run out
+	lost, err := lock(ctx, c, "lock", 50*time.Millisecond) // The other clients begin when this lock has expired.
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -150,7 +150,8 @@ func useRateLimit(t *testing.T, c *redis.Client) {
 	}
 }
 
-// useStream has a group of consumers share a stream's entries. One has gone with some of them, which another takes over.
+// useStream shares a stream's entries within a consumer group. One consumer has died with pending entries, which
+// another claims.
 func useStream(t *testing.T, c *redis.Client) {
 	ctx, cancel := context.WithTimeout(t.Context(), cluster.ReadyWait)
 	defer cancel()
@@ -174,7 +175,7 @@ func useStream(t *testing.T, c *redis.Client) {
 	if err != nil || len(gone) != 1 || len(gone[0].Messages) != left {
 		t.Fatalf("read %v, %v", gone, err)
 	}
-	var done sync.Map // order to who did it
+	var done sync.Map // Maps an order to the consumer that processed it.
 	var count atomic.Int64
 	work := func(consumer string, messages []redis.XMessage) error {
 		for _, m := range messages {
@@ -232,7 +233,7 @@ func useCache(t *testing.T, r rueidis.Client) {
 			if err == nil {
 				stored.Add(1)
 			}
-			if err == nil || rueidis.IsRedisNil(err) { // nil: somebody else was first
+			if err == nil || rueidis.IsRedisNil(err) { // Nil means that another client was first.
 				got, err = r.DoCache(ctx, r.B().Get().Key(key).Cache(), time.Minute).ToString()
 			}
 		}
@@ -257,7 +258,7 @@ func useCache(t *testing.T, r rueidis.Client) {
 	}
 }
 
-// useTransfer moves money between accounts in transactions that begin anew when somebody else was faster.
+// useTransfer moves money between accounts in transactions that are retried on a conflict.
 func useTransfer(t *testing.T, r rueidis.Client) {
 	ctx, cancel := context.WithTimeout(t.Context(), cluster.ReadyWait)
 	defer cancel()
@@ -313,7 +314,7 @@ func useTransfer(t *testing.T, r rueidis.Client) {
 	}
 }
 
-// useMessages has each client hear what the other publishes, in order.
+// useMessages checks that each client receives the other's messages in order.
 func useMessages(t *testing.T, c *redis.Client, r rueidis.Client) {
 	ctx, cancel := context.WithTimeout(t.Context(), cluster.ReadyWait)
 	defer cancel()

@@ -24,7 +24,8 @@ const (
 	nearCluster, farCluster = "203.0.113.1", "203.0.113.2"
 )
 
-// inOwnNetwork reports whether the test runs in a network namespace of its own. Else it has run the test again in a process that does.
+// inOwnNetwork reports whether the test runs in its own network namespace. If not, it has run the test again in a child
+// process that does.
 func inOwnNetwork(t *testing.T) bool {
 	t.Helper()
 	const inside = "ATOLL_TEST_OWN_NETWORK"
@@ -50,7 +51,7 @@ func inOwnNetwork(t *testing.T) bool {
 	return false
 }
 
-// farMachine is a second network namespace, which a virtual cable joins to the test's own.
+// farMachine is a second network namespace, connected to the test's own by a veth pair.
 type farMachine struct {
 	t   *testing.T
 	pid string // of a process in it

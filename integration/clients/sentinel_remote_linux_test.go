@@ -63,7 +63,7 @@ func TestSentinelFromAnotherMachine(t *testing.T) {
 	t.Run("cut off", func(t *testing.T) { followFromCutOff(t, far, g, at) })
 }
 
-// startSentinelOn starts Redis' Sentinel on the far machine. The primary that it looks after needn't exist.
+// startSentinelOn starts a Redis Sentinel on the far machine. The primary that it monitors doesn't have to exist.
 func startSentinelOn(t *testing.T, far *farMachine) string {
 	t.Helper()
 	addr, conf := addrAt(t, farClients), filepath.Join(t.TempDir(), "sentinel.conf")
@@ -97,7 +97,7 @@ func replayHandshake(t *testing.T, name string, lines []string, oracle string, a
 	}
 }
 
-// followFromCutOff cuts the primary off under clients that know no other Sentinel than it, or ask it first.
+// followFromCutOff partitions the primary from the cluster, while clients use it as their only or first Sentinel.
 func followFromCutOff(t *testing.T, far *farMachine, g *cluster.Group, at sentinels) {
 	old := g.Nodes[0]
 	if g.AwaitInSync() != 0 { // a stall has moved the primary

@@ -10,7 +10,8 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestSentinelWorkers has workers of Celery, Sidekiq and, with -sentinel.failovers, RQ go on with their jobs while the primary moves.
+// TestSentinelWorkers checks that Celery and Sidekiq workers keep processing jobs while the primary changes. With
+// -sentinel.failovers it also runs RQ.
 func TestSentinelWorkers(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

@@ -116,7 +116,7 @@ func (c *composed) until(what string, f func() error) {
 	}
 }
 
-// serving waits until so many data nodes serve, the one with the most behind not behind at all.
+// serving waits until the given number of data nodes serve, and none of them lags.
 func (c *composed) serving(nodes int) {
 	c.t.Helper()
 	c.until(fmt.Sprintf("%d nodes serve", nodes), func() error {
@@ -159,7 +159,7 @@ func (c *composed) container(service string) string {
 	return strings.TrimSpace(c.compose("ps", "-q", service))
 }
 
-// replace puts a data node with an empty disk in the place of one, which makes no other container anew.
+// replace gives a data node an empty disk, without recreating any other container.
 func (c *composed) replace(service string) {
 	c.t.Helper()
 	before := map[string]string{"meta-1": "", "data-1": "", "data-3": ""}
@@ -276,8 +276,8 @@ func TestComposeRestore(t *testing.T) {
 	}
 }
 
-// TestCompose is an operator with docker-compose: a cluster, tenants, a fourth data node that lists them all from its
-// first answer, and a container of each kind that dies under load. What was acknowledged is there in the end.
+// TestCompose runs the compose cluster. A fourth data node must list all namespaces from its first answer. A container
+// of each kind is killed under load, and no acknowledged write may be lost.
 func TestCompose(t *testing.T) {
 	c := startComposed(t)
 
@@ -337,8 +337,8 @@ func TestCompose(t *testing.T) {
 	}
 }
 
-// load writes one key after another by way of data-2, each until it is acknowledged, and returns what stops it and
-// tells how many were.
+// load writes new keys through data-2, and retries each until it is acknowledged. The returned function stops the
+// writes and returns their number.
 func (c *composed) load(ctx context.Context, token string) (stop func() int) {
 	client := c.client(2, token)
 	var stopped atomic.Bool

@@ -18,7 +18,7 @@ import (
 
 var testPackage = flag.Bool("package", false, "build the Debian package and look into it")
 
-// TestUnits has systemd check the units, and how much of the system a broken node could reach.
+// TestUnits lets systemd verify the units and rate their sandboxing.
 func TestUnits(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -51,7 +51,7 @@ func TestUnits(t *testing.T) {
 	}
 }
 
-// TestNotify is systemd: it hears when a node is up and when it stops.
+// TestNotify plays systemd, and expects the notifications READY and STOPPING.
 func TestNotify(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "notify")
 	conn, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: path, Net: "unixgram"})

@@ -14,7 +14,7 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// exported runs a real redis exporter against a node, and returns what it served, once.
+// exported runs a real redis_exporter against a node, and returns the metrics of one scrape.
 func exported(t *testing.T, p *cluster.Process, token string) map[string]float64 {
 	t.Helper()
 	addr := porttest.Addr(t)
@@ -55,8 +55,8 @@ func cutLast(s, sep string) (before, after string, found bool) {
 	return s[:i], s[i+len(sep):], true
 }
 
-// TestRedisExporter has the exporter that people run beside Redis look at Atoll as a tenant, who sees its own namespace,
-// and as an admin, who sees the node.
+// TestRedisExporter runs redis_exporter with a tenant's token, which shows that namespace, and with the admin token,
+// which shows the node.
 func TestRedisExporter(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -91,7 +91,7 @@ func TestRedisExporter(t *testing.T) {
 	if in := tenant["redis_net_input_bytes_total"]; in < 100 || in > 9_000 {
 		t.Errorf("a tenant's commands had %v bytes", in)
 	}
-	if n := tenant["redis_total_error_replies"]; n < 1 { // the exporter asks for what Atoll lacks, too
+	if n := tenant["redis_total_error_replies"]; n < 1 { // The exporter also sends commands that Atoll doesn't have.
 		t.Errorf("a tenant got %v error replies", n)
 	}
 	if used := tenant["redis_memory_used_bytes"]; used <= 0 || used > 9_000 {

@@ -12,8 +12,8 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// TestImage runs the image with nothing but a published port, as the one line of deploy/README.md does: who comes from outside needs a
-// token, which one command inside makes, and who shares the container's loopback needs none.
+// TestImage runs the image with only a published port, as deploy/README.md shows. A client from outside needs a token,
+// and a client on the container's loopback interface doesn't.
 func TestImage(t *testing.T) {
 	if !*testCompose {
 		t.Skip("containers are started with -compose")

@@ -78,7 +78,7 @@ func readPanels(t *testing.T) []string {
 	return list
 }
 
-// monitored is a cluster of two processes with metrics, which have done a little of everything.
+// monitored is a cluster of two processes with metrics, after a little traffic of every kind.
 type monitored struct {
 	server, replica *cluster.Process
 	addrs           []string // of metrics
@@ -131,7 +131,8 @@ func (m *monitored) kinds(t *testing.T) map[string]string {
 	return all
 }
 
-// TestDocumentedMetricsExist holds alerts, dashboard and METRICS.md to what processes serve.
+// TestDocumentedMetricsExist compares the metrics in the alerts, the dashboard and METRICS.md with those that nodes
+// serve.
 func TestDocumentedMetricsExist(t *testing.T) {
 	t.Parallel()
 	place := t.TempDir() // removed after the nodes have ended
@@ -142,7 +143,8 @@ func TestDocumentedMetricsExist(t *testing.T) {
 		told[line[1]] = line[2]
 	}
 	var served map[string]string
-	m.replica.Until("told of by every metric", func(context.Context) error { // those of followers, groups and backups come a little later
+	// The metrics of followers, groups and backups appear a little later.
+	m.replica.Until("told of by every metric", func(context.Context) error {
 		served = m.kinds(t)
 		for name := range told {
 			if served[name] == "" {
@@ -190,7 +192,7 @@ func TestDashboardCoversOperations(t *testing.T) {
 	}
 }
 
-// TestIncidents: whoever gets an alert finds its name in a heading of docs/incidents.md, and no heading names an alert that isn't there.
+// TestIncidents checks that every alert has a heading in docs/incidents.md, and that no heading names an unknown alert.
 func TestIncidents(t *testing.T) {
 	missing := map[string]bool{}
 	for _, a := range readAlerts(t) {
@@ -212,7 +214,7 @@ func TestIncidents(t *testing.T) {
 	}
 }
 
-// prometheus is a real one that scrapes a cluster.
+// prometheus is a real Prometheus that scrapes a cluster.
 type prometheus struct {
 	t    *testing.T
 	addr string
@@ -293,8 +295,8 @@ func (p *prometheus) rules(ctx context.Context) (map[string]string, error) {
 	return health, nil
 }
 
-// TestPrometheus has a real Prometheus scrape a cluster: its rules are sound, no alert is raised of a cluster that is
-// well, every panel of the dashboard shows something, and a replica that dies is noticed.
+// TestPrometheus lets a real Prometheus scrape a cluster. All rules evaluate, a healthy cluster raises no alert, every
+// dashboard panel has data, and a dead replica is noticed.
 func TestPrometheus(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -360,7 +362,7 @@ func TestPrometheus(t *testing.T) {
 	}
 }
 
-// TestAlerts has promtool raise alerts, and keep them down, by series that are written out in testdata.
+// TestAlerts runs promtool's unit tests in testdata, which say when each alert fires and when it doesn't.
 func TestAlerts(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -370,7 +372,7 @@ func TestAlerts(t *testing.T) {
 	}
 }
 
-// TestMetricsAreOptIn: without the key nothing listens, and the metrics' port serves nothing else.
+// TestMetricsAreOptIn checks that nothing listens without --metrics-addr, and that the port serves only metrics.
 func TestMetricsAreOptIn(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -396,8 +398,8 @@ func TestMetricsAreOptIn(t *testing.T) {
 	t.Logf("stopped after %v", time.Since(began).Round(time.Millisecond))
 }
 
-// TestMonitoringProfile holds the files of the monitoring profile together: Prometheus takes its configuration,
-// docker-compose the project, every file that is mounted is there, and every target is a process of it.
+// TestMonitoringProfile checks that the files of the compose monitoring profile fit together: the configurations are
+// valid, every mounted file exists, and every scrape target is a service of the project.
 func TestMonitoringProfile(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
