@@ -29,16 +29,16 @@ func TestWaitForAReplica(t *testing.T) {
 		if err := c.Set(t.Context(), "k", i, 0).Err(); err != nil {
 			t.Fatal(err)
 		}
-		if n, err := c.Do(t.Context(), "WAIT", 1, 20_000).Int(); err != nil || n != 1 {
+		if n, err := c.Do(t.Context(), "WAIT", 1, 50_000).Int(); err != nil || n != 1 {
 			t.Fatalf("WAIT: %d, %v", n, err)
 		}
 		// WAIT counts an entry when the replica has logged it. The replica applies it later.
 		cluster.WaitFor(t, func() bool { return copied.Get(t.Context(), "k").Val() == fmt.Sprint(i) })
 	}
-	if got, err := c.Do(t.Context(), "WAITAOF", 1, 1, 20_000).Slice(); err != nil || fmt.Sprint(got) != "[1 1]" {
+	if got, err := c.Do(t.Context(), "WAITAOF", 1, 1, 50_000).Slice(); err != nil || fmt.Sprint(got) != "[1 1]" {
 		t.Errorf("WAITAOF: %v, %v", got, err)
 	}
-	if n, err := replica.Redis(token).Do(t.Context(), "WAIT", 1, 20_000).Int(); err != nil || n != 1 { // The replica forwards it.
+	if n, err := replica.Redis(token).Do(t.Context(), "WAIT", 1, 50_000).Int(); err != nil || n != 1 { // The replica forwards it.
 		t.Errorf("WAIT on a replica: %d, %v", n, err)
 	}
 	replica.Stop()

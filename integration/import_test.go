@@ -59,8 +59,7 @@ func TestImport(t *testing.T) {
 	seed := seedtest.Seed(t)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	addr, _ := cluster.StartRedis(t, "redis-server", "--repl-backlog-size", "256mb", "--repl-diskless-sync-delay", "0")
-	source := redis.NewClient(&redis.Options{Addr: addr, DisableIdentity: true})
-	defer source.Close()
+	source := redisAt(t, addr)
 	w := importWriter{rng: rand.New(rand.NewPCG(seed, 1))}
 	const pipelineMax = 3000 // commands
 	for left := *importKeys; left > 0; left -= pipelineMax {

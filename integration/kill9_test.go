@@ -12,6 +12,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -68,9 +69,6 @@ func TestKill9(t *testing.T) {
 	}
 	t.Logf("%d kills, %d acknowledged writes, %d checks of the directory, a restart took %v on average, the longest %v",
 		*kill9Rounds, total, checks, (sum / time.Duration(*kill9Rounds)).Round(time.Millisecond), worst.Round(time.Millisecond))
-	if total == 0 {
-		t.Error("nothing was written")
-	}
 }
 
 // kill9Tenants creates two clients for each namespace, each with its own database.
@@ -82,7 +80,7 @@ func kill9Tenants(t *testing.T, server *cluster.Process, rng *rand.Rand) (client
 			d = "local"
 		}
 		out, err := server.Admin().CreateNamespace(t.Context(),
-			adminapi.CreateNamespace{Name: name, Durability: d, Token: &adminapi.CreateToken{}}, adminapi.WaitApplied(10*time.Second))
+			adminapi.CreateNamespace{Name: name, Durability: d, Token: &adminapi.CreateToken{}}, adminapi.WaitApplied(cluster.ReadyWait))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -101,27 +99,25 @@ func kill9Load(t *testing.T, server *cluster.Process, clients []*kill9Client, wa
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	counts := make([]int, len(clients))
+	var acknowledged atomic.Int64
 	var wg sync.WaitGroup
-	for i, c := range clients {
+	for _, c := range clients {
 		wg.Go(func() {
-			n, err := c.run(ctx, server)
-			if counts[i] = n; err != nil {
+			if err := c.run(ctx, server, &acknowledged); err != nil {
 				t.Errorf("%s: %v", c.name, err)
 			}
 		})
 	}
-	select { // The kill comes at a random time.
+	// The random delay begins with the first write, which may take long on a busy machine.
+	cluster.WaitFor(t, func() bool { return acknowledged.Load() > 0 })
+	select {
 	case <-time.After(wait):
 	case <-server.Exited:
 		t.Errorf("it ended by itself: %v\n%s", server.ExitErr, cluster.Tail(server.Log()))
 	}
 	server.Kill()
 	wg.Wait()
-	for _, n := range counts {
-		writes += n
-	}
-	return writes
+	return int(acknowledged.Load())
 }
 
 // kill9Value is the model of one key. The field that is set says whether it is a string, a hash or a sorted set.
@@ -156,7 +152,7 @@ type kill9Client struct {
 }
 
 // run writes until the connection breaks. It returns an error only if the server refuses a command.
-func (c *kill9Client) run(ctx context.Context, server *cluster.Process) (acknowledged int, err error) {
+func (c *kill9Client) run(ctx context.Context, server *cluster.Process, acknowledged *atomic.Int64) error {
 	conn := redis.NewClient(&redis.Options{
 		Addr: server.RESPAddr, Password: c.token, DB: c.db, MaxRetries: -1, DisableIdentity: true, PoolSize: 1, ReadTimeout: cluster.ReadyWait,
 	})
@@ -169,15 +165,15 @@ func (c *kill9Client) run(ctx context.Context, server *cluster.Process) (acknowl
 		switch {
 		case err == nil || errors.Is(err, redis.Nil):
 			c.keys, c.pending = after, nil
-			acknowledged++
+			acknowledged.Add(1)
 		case errors.As(err, &refused):
 			c.pending = nil
-			return acknowledged, fmt.Errorf("%v: %w", args, err)
+			return fmt.Errorf("%v: %w", args, err)
 		default: // the process was killed
 			if neverSent(err) {
 				c.pending = nil
 			}
-			return acknowledged, nil
+			return nil
 		}
 	}
 }

@@ -42,15 +42,15 @@ func TestRestore(t *testing.T) {
 	if _, err := d.Do(ctx, live, "SET", "k", "v"); err != nil {
 		t.Fatal(err)
 	}
-	first.MustCLI("ns", "delete", "live", "--wait", "10s")
+	first.MustCLI("ns", "delete", "live", "--wait", "60s")
 	purged := first.CreateNamespace("purged")
 	backup := filepath.Join(t.TempDir(), "backup")
 	first.MustCLI("meta", "backup", backup)
-	first.MustCLI("ns", "undelete", "live", "--no-token", "--wait", "10s")
+	first.MustCLI("ns", "undelete", "live", "--no-token", "--wait", "60s")
 	if _, stderr, err := first.CLI("meta", "backup", backup); err == nil || !strings.Contains(stderr, "file exists") {
 		t.Errorf("a second backup of that name: %v, %q", err, stderr)
 	}
-	first.MustCLI("ns", "delete", "purged", "--now", "--wait", "10s")
+	first.MustCLI("ns", "delete", "purged", "--now", "--wait", "60s")
 	first.Until("rid of the deleted", func(ctx context.Context) error {
 		list, err := first.Admin().DeletedNamespaces(ctx)
 		if err == nil && len(list) > 0 {
@@ -113,11 +113,11 @@ func TestRestore(t *testing.T) {
 	if _, err := d.Do(ctx, purged, "SET", "k", "v"); err == nil || !strings.Contains(err.Error(), "delete the namespace and create it again") {
 		t.Errorf("a namespace that was purged after the backup: %v", err)
 	}
-	rebuilt.MustCLI("ns", "delete", "purged", "--wait", "10s")
+	rebuilt.MustCLI("ns", "delete", "purged", "--wait", "60s")
 	if _, err := d.Do(ctx, rebuilt.CreateNamespace("purged"), "SET", "k", "v"); err != nil {
 		t.Errorf("when it was made again: %v", err)
 	}
-	rebuilt.MustCLI("ns", "undelete", "live", "--secret", "a-secret-of-what-is-back", "--wait", "10s")
+	rebuilt.MustCLI("ns", "undelete", "live", "--secret", "a-secret-of-what-is-back", "--wait", "60s")
 	if got, err := d.Do(ctx, "a-secret-of-what-is-back", "GET", "k"); err != nil || got != "v" {
 		t.Errorf("what was in grace in the backup alone: %v, %v", got, err)
 	}

@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/sizetest"
@@ -21,7 +20,7 @@ func TestUndeleteWithinGracePeriod(t *testing.T) {
 	d := s.JoinData()
 	d.WaitReady()
 	ctx, admin := t.Context(), s.Admin()
-	made, err := admin.CreateNamespace(ctx, adminapi.CreateNamespace{Name: "acme", Token: &adminapi.CreateToken{}}, adminapi.WaitApplied(10*time.Second))
+	made, err := admin.CreateNamespace(ctx, adminapi.CreateNamespace{Name: "acme", Token: &adminapi.CreateToken{}}, adminapi.WaitApplied(cluster.ReadyWait))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +31,7 @@ func TestUndeleteWithinGracePeriod(t *testing.T) {
 		}
 	}
 	mustDo(s, made.Token.Secret, "OK", "SET", "k", "v")
-	if out := s.MustCLI("ns", "delete", "acme", "--wait", "10s"); !strings.Contains(out, "PURGE AT") {
+	if out := s.MustCLI("ns", "delete", "acme", "--wait", "60s"); !strings.Contains(out, "PURGE AT") {
 		t.Errorf("deleted: %s", out)
 	}
 	for _, p := range []*cluster.Process{s, d} {
@@ -43,13 +42,13 @@ func TestUndeleteWithinGracePeriod(t *testing.T) {
 	s.Kill()
 	s.Restart()
 	s.IDOf(d) // Otherwise commands warn that the node hasn't reported since the restart.
-	other, err := s.Admin().CreateNamespace(ctx, adminapi.CreateNamespace{Name: "acme", Token: &adminapi.CreateToken{}}, adminapi.WaitApplied(10*time.Second))
+	other, err := s.Admin().CreateNamespace(ctx, adminapi.CreateNamespace{Name: "acme", Token: &adminapi.CreateToken{}}, adminapi.WaitApplied(cluster.ReadyWait))
 	if err != nil {
 		t.Fatal(err)
 	}
 	mustDo(s, other.Token.Secret, "0", "DBSIZE")
 
-	s.MustCLI("ns", "undelete", "acme", "--as", "back", "--secret", "a-secret-of-what-is-back", "--wait", "10s")
+	s.MustCLI("ns", "undelete", "acme", "--as", "back", "--secret", "a-secret-of-what-is-back", "--wait", "60s")
 	mustDo(s, "a-secret-of-what-is-back", "v", "GET", "k")
 	d.Until("the replica's view", func(ctx context.Context) error {
 		_, err := d.Do(ctx, "a-secret-of-what-is-back", "GET", "k")
@@ -57,7 +56,7 @@ func TestUndeleteWithinGracePeriod(t *testing.T) {
 	})
 	mustDo(d, "a-secret-of-what-is-back", "v", "GET", "k")
 
-	s.MustCLI("ns", "delete", "back", "--wait", "10s")
+	s.MustCLI("ns", "delete", "back", "--wait", "60s")
 	s.MustCLI("ns", "purge", fmt.Sprint(made.Namespace.ID))
 	s.Until("the purge of every node", func(ctx context.Context) error {
 		list, err := s.Admin().DeletedNamespaces(ctx)

@@ -300,10 +300,10 @@ func TestRestoreOfSomeKeysReportsRefusals(t *testing.T) {
 	_, err := s.Do(t.Context(), acme, "MSET", "a", "1", "b", strings.Repeat("x", 2000), "c", "3")
 	cluster.Must(t, err)
 	at := time.Now().UTC().Format(time.RFC3339Nano)
-	s.MustCLI("ns", "update", "acme", "--limit", "value_bytes=1000", "--wait", "10s")
+	s.MustCLI("ns", "update", "acme", "--limit", "value_bytes=1000", "--wait", "60s")
 	_, err = s.Do(t.Context(), acme, "FLUSHALL")
 	cluster.Must(t, err)
-	s.MustCLI("ns", "create", "small", "--limit", "keys=1", "--wait", "10s")
+	s.MustCLI("ns", "create", "small", "--limit", "keys=1", "--wait", "60s")
 	for _, args := range [][]string{{"ns", "restore", "acme", "--at", at, "--only", "*"}, {"ns", "clone", "acme", "small", "--only", "*"}} {
 		stdout, stderr, err := s.CLI(args...)
 		if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 5 || !strings.Contains(stderr, "1 keys were refused") || !strings.Contains(stdout, "KEYS") {

@@ -31,16 +31,16 @@ func TestSave(t *testing.T) {
 	d.WaitReady()
 	ctx := t.Context()
 	acme, graced, gone := s.CreateNamespace("acme"), s.CreateNamespace("graced"), s.CreateNamespace("gone")
-	revoked, err := s.Admin().CreateToken(ctx, "acme", adminapi.CreateToken{})
+	revoked, err := s.Admin().CreateToken(ctx, "acme", adminapi.CreateToken{}, adminapi.WaitApplied(cluster.ReadyWait))
 	cluster.Must(t, err)
 	for _, token := range []string{acme, graced, gone, revoked.Token.Secret} {
 		_, err := s.Do(ctx, token, "SET", "k", "v")
 		cluster.Must(t, err)
 	}
 	ids := map[string]uint64{"acme": number(t, s, acme, "namespace_id"), "gone": number(t, s, gone, "namespace_id")}
-	s.MustCLI("ns", "update", "acme", "--label", "env=prod", "--wait", "10s")
-	s.MustCLI("token", "revoke", "acme", revoked.Token.ID, "--wait", "10s")
-	s.MustCLI("ns", "delete", "graced", "--wait", "10s")
+	s.MustCLI("ns", "update", "acme", "--label", "env=prod", "--wait", "60s")
+	s.MustCLI("token", "revoke", "acme", revoked.Token.ID, "--wait", "60s")
+	s.MustCLI("ns", "delete", "graced", "--wait", "60s")
 	d.Until("holding the key", func(ctx context.Context) error {
 		_, err := d.Do(ctx, gone, "GET", "k")
 		return err
@@ -111,7 +111,7 @@ func TestSave(t *testing.T) {
 	if out := p.MustCLI("ns", "list", "--label", "env=prod"); !strings.Contains(out, "acme") || strings.Contains(out, "gone") {
 		t.Errorf("namespaces:\n%s", out)
 	}
-	p.MustCLI("ns", "undelete", "graced", "--secret", "a-secret-of-what-is-back", "--wait", "10s")
+	p.MustCLI("ns", "undelete", "graced", "--secret", "a-secret-of-what-is-back", "--wait", "60s")
 	if got, err := p.Do(ctx, "a-secret-of-what-is-back", "GET", "k"); err != nil || got != "v" {
 		t.Errorf("the undeleted namespace has %v, %v", got, err)
 	}

@@ -66,12 +66,12 @@ func useSecrets(t *testing.T, s *cluster.Process, secrets canaries) (tenant stri
 		t.Fatal(err)
 	}
 	chosen := secrets.sing("secret that the API's caller chose")
-	created, err := api.CreateNamespace(ctx, adminapi.CreateNamespace{Name: "acme", Token: &adminapi.CreateToken{Secret: chosen}}, adminapi.WaitApplied(10*time.Second))
+	created, err := api.CreateNamespace(ctx, adminapi.CreateNamespace{Name: "acme", Token: &adminapi.CreateToken{Secret: chosen}}, adminapi.WaitApplied(cluster.ReadyWait))
 	if err != nil {
 		t.Fatal(err)
 	}
 	key := secrets.sing("idempotency key")
-	made, err := api.CreateToken(ctx, "acme", adminapi.CreateToken{Label: "made"}, adminapi.WithIdempotencyKey(key), adminapi.WaitApplied(10*time.Second))
+	made, err := api.CreateToken(ctx, "acme", adminapi.CreateToken{Label: "made"}, adminapi.WithIdempotencyKey(key), adminapi.WaitApplied(cluster.ReadyWait))
 	if err != nil {
 		t.Fatal(err)
 	}

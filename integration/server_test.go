@@ -134,7 +134,8 @@ func TestRefusedStarts(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), cluster.StopWait)
 			defer cancel()
 			cmd := exec.CommandContext(ctx, programtest.Path(t), tt.args...)
-			cmd.Env = cluster.Environ()
+			// A start that is wrongly accepted must not take the default ports.
+			cmd.Env = cluster.Environ("ATOLL_RESP_ADDR=127.0.0.1:0", "ATOLL_HTTP_ADDR=127.0.0.1:0", "ATOLL_CLUSTER_ADDR=127.0.0.1:0")
 			out, err := cmd.CombinedOutput()
 			if _, ok := errors.AsType[*exec.ExitError](err); !ok || ctx.Err() != nil {
 				t.Fatalf("it ended with %v\n%s", err, out)

@@ -33,7 +33,7 @@ const serving = "loop"
 // jobs tell goroutines apart by a function on any of their stacks. The first one is that of the loop.
 var jobs = []timePart{
 	{serving, regexp.MustCompile(`resp\.\(\*worker\)`)},
-	{"beside it: hand-over", regexp.MustCompile(`\(\*Store\)\.handOverLoop`)},
+	{"beside it: flush", regexp.MustCompile(`\(\*Store\)\.flushLoop`)},
 	{"beside it: compaction", regexp.MustCompile(`\(\*DB\)\.compact\b`)},
 	{"beside it: the filter's scan", regexp.MustCompile(`\(\*Store\)\.filterLoop`)},
 	{"beside it: fsync of the log", regexp.MustCompile(`\(\*Store\)\.syncLoop`)},

@@ -42,7 +42,7 @@ func (p *Process) Admin() *adminapi.Client {
 func (p *Process) CreateNamespace(name string) string {
 	p.T.Helper()
 	out, err := p.Admin().CreateNamespace(context.Background(),
-		adminapi.CreateNamespace{Name: name, Token: &adminapi.CreateToken{}}, adminapi.WaitApplied(10*time.Second))
+		adminapi.CreateNamespace{Name: name, Token: &adminapi.CreateToken{}}, adminapi.WaitApplied(ReadyWait))
 	if err != nil {
 		p.T.Fatal(err)
 	}
