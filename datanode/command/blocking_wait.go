@@ -58,18 +58,7 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 		b.mu.Unlock()
 		switch {
 		case state == stateServed:
-			if w.entry.index > 0 {
-				s.recordWrite(w.entry)
-			}
-			if (w.unconfirmed || !e.awaitCommit(w.dependsOn, s.ns.durability)) && !e.servedReplySurvives(ctx, w) {
-				s.conn.drop = true
-				return 1
-			}
-			s.Out.RawReply(w.out.Bytes())
-			e.countTraffic(s, nil, w.out.Len(), 0)
-			if int64(w.spent) >= e.tunables.slowThreshold.Load() {
-				e.recordSlow(s, w.cmd, w.args, w.spent)
-			}
+			e.answerServed(ctx, s, w)
 			return 1
 		case state == stateEnded && w.refusal == errUnblocked && (s.isForwarded || e.limits.ForwardWrites):
 			s.retry.args, s.retry.pending = w.args, s.isForwarded
@@ -93,6 +82,23 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 			done = nil
 			w.end(noRefusal, true)
 		}
+	}
+}
+
+// answerServed writes the reply that another session's batch has made for the waiter, once that batch is committed. If
+// the commit is in doubt the connection ends, because another attempt could take a second element.
+func (e *Executor) answerServed(ctx context.Context, s *Session, w *waiter) {
+	if w.entry.index > 0 {
+		s.recordWrite(w.entry)
+	}
+	if (w.unconfirmed || !e.awaitCommit(w.dependsOn, s.ns.durability)) && !e.servedReplySurvives(ctx, w) {
+		s.conn.drop = true
+		return
+	}
+	s.Out.RawReply(w.out.Bytes())
+	e.countTraffic(s, nil, w.out.Len(), 0)
+	if int64(w.spent) >= e.tunables.slowThreshold.Load() {
+		e.recordSlow(s, w.cmd, w.args, w.spent)
 	}
 }
 
