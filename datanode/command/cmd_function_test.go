@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/command/compare"
 	"github.com/atolldb/atoll/datanode/datatype"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
@@ -189,6 +190,7 @@ func testFunctionLimits(t *testing.T) {
 
 // TestFunctionDumpsAreCompatibleWithRedis: what one server dumps the other restores, under each policy, and what it refuses changes nothing.
 func TestFunctionDumpsAreCompatibleWithRedis(t *testing.T) {
+	sizetest.LongOnly(t)
 	redis, atoll := compare.Redis(t)(), newMemoryServer(t, datatype.DefaultLimits)
 	do := func(c compare.Conn, words ...string) compare.Value {
 		t.Helper()

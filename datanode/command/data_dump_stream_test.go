@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // rawID is an id as a dump has it among what is pending, and before a node.
@@ -118,6 +119,7 @@ func TestRestoreStreamTooLarge(t *testing.T) {
 // TestRestoreStreamOfDeletedEntries: an entry that was deleted takes a few bytes of a dump, however long the names of its fields are, and no more time. These
 // would have 4 TB to be copied.
 func TestRestoreStreamOfDeletedEntries(t *testing.T) {
+	sizetest.LongOnly(t)
 	b := commandtest.New(t)
 	s := b.Session(t, commandtest.AWriteSecret)
 	const entries, name = 500_000, 8 << 20

@@ -63,6 +63,7 @@ func TestDamagedDumps(t *testing.T) {
 	b.Env.Data.Limits = datatype.LimitsOf(8, 200)
 	s := b.Session(t, commandtest.AWriteSecret)
 	lines := []string{"HSET timed a b 1 2 c d", "SET string " + strings.Repeat("abc", 30), "RPUSH list a b 1 -5000 " + strings.Repeat("long", 40), "SADD numbers 1 2 70000", "SADD set a b c d e f g h i j", "HSET hash a b 1 2", "ZADD zset 1 a 2.5 b inf c", "XADD stream 5-1 a b 1 2"}
+	tries := sizetest.Pick(t, 400, 2000)
 	random, restored, refused := rand.New(rand.NewPCG(1, 1)), 0, 0
 	for _, line := range lines {
 		words := strings.Fields(line)
@@ -76,7 +77,7 @@ func TestDamagedDumps(t *testing.T) {
 			b.Do(t, s, "XREADGROUP", "GROUP", "g", "d", "STREAMS", "stream", ">")
 		}
 		dump := bulkOf(b.Do(t, s, "DUMP", words[1]))
-		for range 2000 {
+		for range tries {
 			body := []byte(dump[:len(dump)-10])
 			for range 1 + random.IntN(3) {
 				body[random.IntN(len(body))] ^= 1 << random.IntN(8)
@@ -106,7 +107,7 @@ func TestDamagedDumps(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if restored < 100 || refused < 1000 {
+	if restored < tries/20 || refused < tries/2 {
 		t.Errorf("%d dumps were restored and %d refused", restored, refused)
 	}
 }
