@@ -55,7 +55,8 @@ func startCapped(t *testing.T) *cappedNode {
 	t.Parallel()
 	p := cluster.StartServer(t, "--memory", fmt.Sprint(*amplifyMemory, "MiB"), "--flush-grace", "0")
 	n := &cappedNode{Process: p, token: p.CreateNamespace("greedy")}
-	n.tenant = p.Redis(n.token, func(o *redis.Options) { o.MaxRetries = 3 }) // its idle connections may be cut with the others
+	// The server may close its idle connections together with the greedy ones.
+	n.tenant = p.Redis(n.token, func(o *redis.Options) { o.MaxRetries = 3 })
 	neighbour := p.Redis(p.CreateNamespace("neighbour"))
 	ctx, stop := context.WithCancel(context.Background())
 	var serving sync.WaitGroup
@@ -153,7 +154,7 @@ func (n *cappedNode) exchange(token string, request []byte) (errs string, err er
 	}
 }
 
-// refusesMemory reports whether errors say that there was no memory for a command.
+// refusesMemory reports whether errs says that a command was refused for lack of memory.
 func refusesMemory(errs string) bool {
 	return slices.ContainsFunc([]string{"LIMIT memory", "LIMIT reply", "LIMIT client-memory", "too large", "more memory"}, func(s string) bool { return strings.Contains(errs, s) })
 }
@@ -165,13 +166,14 @@ func (n *cappedNode) stored(t *testing.T) string {
 	return fmt.Sprint(stats)
 }
 
-// try sends a request from each of so many connections at once, after setup, and checks the node. It returns the errors that the first one got.
+// try runs setup, sends a request from the given number of connections at once, and checks the node. It returns the
+// first connection's errors.
 func (n *cappedNode) try(t *testing.T, name string, setup [][]string, request []byte, connections int) string {
 	t.Helper()
 	if !n.Running() {
 		t.Skip("the node has ended in an earlier test")
 	}
-	n.Until(name+": the keys are made", func(context.Context) error { // not while connections that were cut before still hold memory
+	n.Until(name+": the keys are made", func(context.Context) error { // This fails while closed connections still hold memory.
 		errs, err := n.exchange(n.token, encodeCommands(append([][]string{{"FLUSHALL"}}, setup...)...))
 		if errs != "" {
 			return errors.New(errs)
@@ -179,7 +181,7 @@ func (n *cappedNode) try(t *testing.T, name string, setup [][]string, request []
 		return err
 	})
 	before, began := n.stored(t), time.Now()
-	forgetMostMemory(n.Process)
+	resetPeakMemory(n.Process)
 	errs, failures := make([]string, connections), make([]error, connections)
 	var all sync.WaitGroup
 	for i := range connections {
@@ -189,7 +191,8 @@ func (n *cappedNode) try(t *testing.T, name string, setup [][]string, request []
 	if err := errors.Join(failures...); err != nil || !n.Running() {
 		t.Fatalf("%s from %d connections: %v; the node runs: %v", name, connections, err, n.Running())
 	}
-	n.Until(name+": the commands have ended", func(ctx context.Context) error { // those of connections that were cut go on
+	// The commands of closed connections keep running.
+	n.Until(name+": the commands have ended", func(ctx context.Context) error {
 		if connections == 1 {
 			return nil
 		}
@@ -214,7 +217,7 @@ func (n *cappedNode) try(t *testing.T, name string, setup [][]string, request []
 	return errs[0]
 }
 
-// released waits until the tenant holds nothing of its budget.
+// released waits until the tenant has released all of its memory budget.
 func (n *cappedNode) released(t *testing.T) {
 	cluster.Must(t, n.tenant.ScriptFlush(t.Context()).Err())
 	n.Until("the tenant's budget is free", func(ctx context.Context) error {

@@ -47,7 +47,8 @@ func p99(ctx context.Context, t *testing.T, c *redis.Client, keys int) time.Dura
 	return joined[len(joined)*99/100]
 }
 
-// TestBackupLatency measures, by hand, what a first backup costs clients: each goes to another place, so that all is sent.
+// TestBackupLatency measures how a full backup affects clients' latency. Each backup goes to a new destination, so that
+// all data is sent.
 func TestBackupLatency(t *testing.T) {
 	if *backupPairs == 0 {
 		t.Skip("it measures: give -backups.pairs 9 on an idle machine")

@@ -7,7 +7,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestBench compares a server with itself, one of them through a namespace's token.
+// TestBench lets `atoll bench` compare two namespaces of one server.
 func TestBench(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -24,7 +24,7 @@ func TestBench(t *testing.T) {
 			t.Errorf("an empty line: %+v", l)
 		}
 	}
-	for _, token := range []string{"", token} { // both were written, and not by each other
+	for _, token := range []string{"", token} { // Each side has written to its own namespace.
 		n, err := p.Do(t.Context(), token, "DBSIZE")
 		if err != nil || n.(int64) < 200+200 {
 			t.Errorf("%v keys: %v", n, err)

@@ -17,7 +17,7 @@ type collection struct {
 	// add appends the arguments that put member i there, to those of one command.
 	add    func(args []string, i int) []string
 	create []string
-	// ask are commands on one with n members that must cost the same whatever n is, or nearly.
+	// ask returns commands on a collection of n members whose cost should hardly depend on n.
 	ask func(n int) [][]string
 }
 
@@ -71,7 +71,7 @@ func testSpeedCollections(t *testing.T) {
 
 func microseconds(d time.Duration) float64 { return float64(d.Nanoseconds()) / 1000 }
 
-// time returns the median of what a command takes.
+// time returns a command's median duration.
 func (c *collection) time(t *testing.T, conn *cluster.RawClient, args []string) float64 {
 	t.Helper()
 	var took []float64

@@ -12,8 +12,8 @@ import (
 
 var speedDiskKeys = flag.Int("speed.disk-keys", 50_000_000, "the most keys of a server that has 1 GiB of memory")
 
-// testSpeedDisk fills a server in a container of 1 GiB with more and more keys, and tells what a command then reads from the disk and writes to it. The container's
-// bound holds for the kernel's cache of its files too.
+// testSpeedDisk fills a server in a 1 GiB container with more and more keys, and reports the disk reads and writes per
+// command. The container's limit includes the page cache.
 func testSpeedDisk(t *testing.T) {
 	name, p := cluster.BuildImage(t), cluster.NewProcess(t, "server")
 	cluster.MustDocker(t, "run", "-d", "--name", name, "--memory", "1g", "--memory-swap", "1g", "--network", "host", name+":test",

@@ -20,7 +20,7 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-// storm is what one namespace does while another is measured: each connection sends a pipeline, and reads its replies.
+// storm is the load of one namespace while another is measured. Each connection sends a pipeline and reads its replies.
 type storm struct {
 	name  string
 	conns int
@@ -82,7 +82,7 @@ func testSpeedFair(t *testing.T) {
 	}
 }
 
-// preferRedis has the kernel run a redis-server before all that isn't of a real-time policy.
+// preferRedis raises redis-server's scheduling priority above all processes without a real-time policy.
 func preferRedis(t *testing.T, addr string) {
 	t.Helper()
 	c, err := cluster.DialRaw(addr)
@@ -103,10 +103,11 @@ func preferRedis(t *testing.T, addr string) {
 // fairTarget is where a client sends its commands.
 type fairTarget struct{ addr, token string }
 
-// weather is the storm's commands a second, and the latencies of another connection's SETs beside it, in microseconds.
+// weather is a storm's commands per second, and the latencies of another connection's SETs in microseconds.
 type weather struct{ rate, p50, p99 float64 }
 
-// weather returns the medians of several rounds. Of redis-server's rounds only the first meets what a storm has left Atoll to do.
+// weather returns the medians of several rounds. Only redis-server's first round competes with Atoll's background work
+// after a storm.
 func (s *storm) weather(t *testing.T, i int, loud, quiet fairTarget) weather {
 	t.Helper()
 	var rates, p50s, p99s []float64
@@ -139,7 +140,7 @@ type fairClient struct {
 	out bytes.Buffer
 }
 
-// startFairClient starts one with a scheduling policy: the storm must not keep the one that measures from the processor.
+// startFairClient starts a fairClient with a scheduling policy, so that the storm can't starve the measuring client.
 func startFairClient(t *testing.T, policy string, to fairTarget, args ...string) *fairClient {
 	t.Helper()
 	priority := "0"
@@ -159,7 +160,7 @@ func startFairClient(t *testing.T, policy string, to fairTarget, args ...string)
 	return c
 }
 
-// end ends it, and reads what it has printed.
+// end stops the client and parses its output.
 func (c *fairClient) end(t *testing.T, format string, values ...any) {
 	t.Helper()
 	err := errors.Join(c.in.Close(), c.cmd.Wait())
@@ -180,7 +181,7 @@ var (
 	speedGauge = flag.Bool("speed.gauge", false, "be the one that measures beside a storm, until stdin ends")
 )
 
-// TestFairClient is the processes that testSpeedFair starts.
+// TestFairClient is the main function of the processes that testSpeedFair starts.
 func TestFairClient(t *testing.T) {
 	if *speedStorm < 0 && !*speedGauge {
 		t.Skip("it is a part of TestSpeed/fair")

@@ -22,7 +22,7 @@ type floorServer struct {
 	ended           atomic.Bool
 }
 
-// startFloor starts one in the test's process, which must do nothing else while it is measured.
+// startFloor starts a floorServer in the test's process, which must do nothing else while it is measured.
 func startFloor(t *testing.T) (addr string, stop func()) {
 	t.Helper()
 	l, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})

@@ -13,7 +13,8 @@ import (
 	"github.com/atolldb/atoll/integration/internal/cluster"
 )
 
-// testSpeedGroup measures what two replicas cost their primary, and who copies everything after a failover. All nodes share this machine's processors and disk.
+// testSpeedGroup measures what two replicas cost their primary, and which nodes need a full sync after a failover. All
+// nodes share this machine's processors and disk.
 func testSpeedGroup(t *testing.T) {
 	t.Run("replicas", testSpeedReplicas)
 	t.Run("durability", testSpeedDurability)

@@ -85,5 +85,6 @@ func processorTime(t *testing.T, pid int) time.Duration {
 	if _, err := fmt.Sscan(fields[11]+" "+fields[12], &user, &system); err != nil {
 		t.Fatal(err)
 	}
-	return time.Duration(user+system) * (time.Second / 100) // Linux tells programs hundredths, whatever it counts itself
+	// Linux reports these times in hundredths of a second, whatever its tick is.
+	return time.Duration(user+system) * (time.Second / 100)
 }

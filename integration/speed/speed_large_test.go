@@ -34,7 +34,7 @@ func testSpeedLarge(t *testing.T) {
 	if *speedBeside != "" {
 		paths = append(paths, *speedBeside)
 	}
-	const row = "%-8s%9v  %-22s%10v%18v%16v%8v%8v\n" // one comes after some seconds, and the last after many minutes
+	const row = "%-8s%9v  %-22s%10v%18v%16v%8v%8v\n" // Rows are printed at once, because the last one comes after many minutes.
 	fmt.Fprintf(t.Output(), row, "program", "members", "command", "took, ms", "most memory, MiB", "GETs: p50, ms", "p99", "most")
 	for _, n := range []int{*speedBenchKeys / 10, *speedBenchKeys} {
 		for i, path := range paths {
@@ -69,7 +69,7 @@ func measureLarge(t *testing.T, path string, n int, tell func(command string, to
 	defer conn.Close()
 	fillLarge(t, conn, n)
 	for _, args := range append([][]string{{"PING"}}, largeWrites(n)...) {
-		forgetMostMemory(p)
+		resetPeakMemory(p)
 		gets, stop := getsBeside(t, quiet)
 		time.Sleep(300 * time.Millisecond)
 		began := time.Now()
@@ -86,14 +86,15 @@ func measureLarge(t *testing.T, path string, n int, tell func(command string, to
 	}
 }
 
-// forgetMostMemory has VmHWM begin anew.
-func forgetMostMemory(p *cluster.Process) {
+// resetPeakMemory resets the process's VmHWM.
+func resetPeakMemory(p *cluster.Process) {
 	if err := os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", p.Cmd.Process.Pid), []byte("5"), 0); err != nil {
 		p.T.Log(err)
 	}
 }
 
-// getsBeside sends a GET each millisecond until stop is called, after which the slice has what each took since it was due.
+// getsBeside sends a GET every millisecond until stop is called. The slice then has each GET's latency, counted from
+// when it was due.
 func getsBeside(t *testing.T, conn *cluster.RawClient) (took *[]time.Duration, stop func()) {
 	t.Helper()
 	var stopping atomic.Bool

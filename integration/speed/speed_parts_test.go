@@ -1,9 +1,12 @@
 package speed
 
 import (
+	"bytes"
 	"fmt"
+	"os"
 	"os/exec"
 	"regexp"
+	"runtime"
 	"slices"
 	"strconv"
 	"strings"
@@ -12,41 +15,72 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
+	"github.com/atolldb/atoll/internal/programtest"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// timePart is a part of a write's way, by the functions that begin it. A sample belongs to the innermost function on its stack that has a part.
+// timePart is a named share of the server's time, identified by functions on the stack.
 type timePart struct {
 	name      string
-	functions *regexp.Regexp
+	functions []string // Function names as in a stack trace. A name that ends in a dot stands for all methods of a type.
 }
 
+func part(name string, functions ...string) timePart { return timePart{name, functions} }
+
+// has reports whether a function, given by its full name, belongs to the part.
+func (p timePart) has(function string) bool {
+	return slices.ContainsFunc(p.functions, func(f string) bool {
+		return strings.HasSuffix(function, f) || strings.HasSuffix(f, ".") && strings.Contains(function, f)
+	})
+}
+
+// timeParts returns the stages of a write. A profile sample belongs to the innermost function that is in a part.
 func timeParts() []timePart {
-	part := func(name, functions string) timePart {
-		return timePart{name, regexp.MustCompile(`(` + functions + `)$`)}
-	}
 	return []timePart{
-		part("socket", `resp\.transfer|resp\.\(\*batcher\)\.transfer|resp\.\(\*loop\)\.wait|net\.\(\*conn\)\.(Read|Write)|net\.\(\*rawConn\)\.(Read|Write)`),
-		part("parse", `resp\.\(\*Reader\)\.Next`),
-		part("gates", `\(\*Executor\)\.plan`),
-		part("locks", `\(\*Executor\)\.lockPlan|\(\*Namespace\)\.(lock|unlock)`),
-		part("read before write", `\(\*scratch\)\.expect|\(\*Tx\)\.(loadMeta|load|member|memberSize)`),
-		part("command", `\(\*Executor\)\.call`),
-		part("encode", `\(\*Tx\)\.encode|\(\*Store\)\.writeGroup`),
-		part("log", `replog\.\(\*Log\)\.\w+`),
-		part("write buffer", `\(\*Buffer\)\.Add`),
-		part("row cache and filter", `\(\*Store\)\.(observe|buildFilter)`),
-		part("flush", `\(\*Store\)\.flush(Loop|Sealed|UntilFrozen)`),
-		part("compaction", `\(\*DB\)\.compact|drainWriteQueue`),
-		part("collector", `runtime\.(gcBgMarkWorker|gcAssistAlloc|bgsweep|bgscavenge)`),
+		part("socket", "resp.transfer", "resp.(*aioBatcher).transfer", "resp.(*loop).wait",
+			"net.(*conn).Read", "net.(*conn).Write", "net.(*rawConn).Read", "net.(*rawConn).Write"),
+		part("parse", "resp.(*Reader).Next"),
+		part("gates", "(*Executor).plan"),
+		part("locks", "(*Executor).lockPlan", "(*Namespace).lock", "(*Namespace).unlock"),
+		part("read before write", "(*scratch).prefetch", "(*Tx).loadMeta", "(*Tx).load", "(*Tx).readMember", "(*Tx).memberSize"),
+		part("command", "(*Executor).callPart"),
+		part("encode", "(*Tx).encode", "(*Store).writeGroup"),
+		part("log", "replog.(*Log)."),
+		part("write buffer", "(*Buffer).Add"),
+		part("row cache and filter", "(*Store).observe", "(*Store).buildFilter"),
+		part("flush", "(*Store).flushLoop", "(*Store).flushSealed", "(*Store).flushUntilFrozen"),
+		part("compaction", "(*DB).compact", "drainWriteQueue"),
+		part("collector", "runtime.gcBgMarkWorker", "runtime.gcAssistAlloc", "runtime.bgsweep", "runtime.bgscavenge"),
 	}
 }
 
-// testSpeedParts divides the processor time of pipelined writes by a profile, and sets the least that any server with a log takes beside it.
+// TestProfiledFunctionsExist fails when a function that the measurements name has been renamed or removed. Its time would
+// otherwise silently count for another part.
+func TestProfiledFunctionsExist(t *testing.T) {
+	if runtime.GOOS != "linux" {
+		t.Skip("the event loop exists only on Linux")
+	}
+	program, err := os.ReadFile(programtest.Path(t))
+	cluster.Must(t, err)
+	for _, p := range slices.Concat(timeParts(), jobs) {
+		for _, f := range p.functions {
+			symbol := f
+			if !strings.HasSuffix(f, ".") {
+				symbol += "\x00" // The binary's table of function names ends each with a zero byte.
+			}
+			if !bytes.Contains(program, []byte(symbol)) {
+				t.Errorf("%s: the program has no function %s", p.name, f)
+			}
+		}
+	}
+}
+
+// testSpeedParts splits the processor time of pipelined writes by a profile, and compares it with that of floorServer.
 func testSpeedParts(t *testing.T) {
 	workloads := []string{"set", "incr", "hset", "sadd", "lpush", "mset"}
 	seconds := 5 * max(1, int(speedRun.Seconds()))
-	if out, err := exec.Command("go", "tool", "-n", "pprof").CombinedOutput(); err != nil { // builds it: else the first profile would begin after its load
+	// Build pprof now, or the first profile would begin after its load has ended.
+	if out, err := exec.Command("go", "tool", "-n", "pprof").CombinedOutput(); err != nil {
 		t.Fatalf("build pprof: %v\n%s", err, out)
 	}
 	parts := timeParts()
@@ -99,7 +133,7 @@ func profileShares(t *testing.T, url string, parts []timePart) []float64 {
 			if took == 0 {
 				took, _ = time.ParseDuration(word)
 			} else if part < 0 {
-				part = slices.IndexFunc(parts, func(p timePart) bool { return p.functions.MatchString(word) })
+				part = slices.IndexFunc(parts, func(p timePart) bool { return p.has(word) })
 			}
 		}
 		if part < 0 {

@@ -60,7 +60,7 @@ func testSpeedRestart(t *testing.T) {
 	fmt.Fprintf(w, "disk bytes a key: sstables, log\t%.0f, %.0f\t\n", float64(rows)/float64(keys), float64(log)/float64(keys))
 }
 
-// speedSyncRate is the bound under which a full sync is to leave the primary most of its writes.
+// speedSyncRate is the rate limit at which a full sync should leave the primary most of its write throughput.
 const speedSyncRate = "32MiB"
 
 // filledForCopy starts a server with many keys, and returns a function that measures its SETs a second.
@@ -71,8 +71,8 @@ func filledForCopy(t *testing.T, args ...string) (p *cluster.Process, rate func(
 	return p, func() float64 { return bench(p, append(load, "--fill=false", "--duration", "5s")...)[0].A.Rate }
 }
 
-// testSpeedPaced measures what a full sync with a bound takes from the primary's writes. With the default keys it lasts longer than the measurement.
-func testSpeedPaced(t *testing.T) {
+// testSpeedRateLimited measures how much a rate-limited full sync slows the primary's writes. With the default keys it lasts longer than the measurement.
+func testSpeedRateLimited(t *testing.T) {
 	p, rate := filledForCopy(t, "--sync-rate", speedSyncRate)
 	var ratios []float64
 	for range *speedRounds {
@@ -124,7 +124,7 @@ func testSpeedCopy(t *testing.T) {
 	fmt.Fprintf(w, "cp -r and sync -f of its sstables, s\t%s\tat least a third of that\n", spread(copied))
 }
 
-// diskBytes sums up the files below a directory whose names end so.
+// diskBytes returns the total size of the files below dir whose names end in suffix.
 func diskBytes(t *testing.T, dir, suffix string) (sum int64) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(name string, d fs.DirEntry, err error) error {

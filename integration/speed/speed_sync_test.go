@@ -22,10 +22,10 @@ var syncSteps = []string{"atoll runs", "joined the cluster", "a full sync is nee
 
 var logTime = regexp.MustCompile(`time=(\S+)`)
 
-// checkpointShared is longer than a primary gives one checkpoint to every follower that comes.
+// checkpointShared is longer than the time for which a primary reuses one checkpoint for new followers.
 const checkpointShared = 6 * time.Second
 
-// tenantLoad is the same keys in any store that divides them by a command: AUTH or SELECT.
+// tenantLoad is one set of keys for each tenant. A command selects the tenant: AUTH in Atoll, SELECT in Redis.
 type tenantLoad struct {
 	t     *testing.T
 	enter [][]string // a tenant each
@@ -144,7 +144,7 @@ func testSpeedSync(t *testing.T) {
 	fmt.Fprintf(w, "- checkpoints made\t%d\n", strings.Count(primary.Log(), "made a checkpoint"))
 }
 
-// syncAtoll runs one joining node, takes it away again, and returns its seconds.
+// syncAtoll joins a new node, removes it again, and returns the seconds that its sync took.
 func (l tenantLoad) syncAtoll(primary *cluster.Process, parts map[string][]float64) float64 {
 	l.t.Helper()
 	time.Sleep(checkpointShared) // not ordering: each follower's checkpoint is its own, and counts

@@ -32,12 +32,12 @@ const serving = "loop"
 
 // jobs tell goroutines apart by a function on any of their stacks. The first one is that of the loop.
 var jobs = []timePart{
-	{serving, regexp.MustCompile(`resp\.\(\*worker\)`)},
-	{"beside it: flush", regexp.MustCompile(`\(\*Store\)\.flushLoop`)},
-	{"beside it: compaction", regexp.MustCompile(`\(\*DB\)\.compact\b`)},
-	{"beside it: the filter's scan", regexp.MustCompile(`\(\*Store\)\.filterLoop`)},
-	{"beside it: fsync of the log", regexp.MustCompile(`\(\*Store\)\.syncLoop`)},
-	{"beside it: collector", regexp.MustCompile(`runtime\.(gcBgMarkWorker|bgsweep|bgscavenge)\b`)},
+	part(serving, "resp.(*worker)."),
+	part("beside it: flush", "(*Store).flushLoop"),
+	part("beside it: compaction", "(*DB).compact"),
+	part("beside it: the filter's scan", "(*Store).filterLoop"),
+	part("beside it: fsync of the log", "(*Store).syncLoop"),
+	part("beside it: collector", "runtime.gcBgMarkWorker", "runtime.bgsweep", "runtime.bgscavenge"),
 }
 
 // transition is a goroutine's change of state in a trace of the runtime.
@@ -60,7 +60,7 @@ func transitions(text string) (list []transition, jobOf map[string]string) {
 		own, _, _ := strings.Cut(event, "\nStack=") // what follows may be the stack of another goroutine, which has woken this one
 		list = append(list, transition{time.Duration(at), m[2], m[3], own})
 		for _, job := range jobs {
-			if jobOf[m[2]] == "" && job.functions.MatchString(own) {
+			if jobOf[m[2]] == "" && slices.ContainsFunc(strings.Fields(own), job.has) {
 				jobOf[m[2]] = job.name
 			}
 		}
@@ -88,7 +88,7 @@ func (x transition) doing(job string) string {
 	return ""
 }
 
-// gap is the time from one append to the log until the next one, which is what a client waits for its turn.
+// gap is the time between two appends to the log, which is how long a client may wait for the next loop iteration.
 type gap struct {
 	took  time.Duration
 	spent map[string]time.Duration

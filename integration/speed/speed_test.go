@@ -16,12 +16,12 @@ import (
 	"github.com/atolldb/atoll/internal/programtest"
 )
 
-// What Atoll's speed is held against redis-server on the same machine in the same run. On an otherwise idle
-// machine, in about an hour:
+// These flags measure Atoll against redis-server on the same machine in the same run. That takes about an hour, and
+// needs an idle machine:
 //
 //	go test ./integration/speed -run TestSpeed -speed -v -timeout 2h
 //
-// Nothing is asserted: the targets stand beside what was measured. Smaller counts show that it works.
+// Nothing is asserted: the targets are printed next to the results. Smaller counts are enough to check that it works.
 var (
 	speed            = flag.Bool("speed", false, "measure speed against redis-server")
 	speedRounds      = flag.Int("speed.rounds", 5, "rounds, of which medians are taken")
@@ -54,7 +54,7 @@ func TestSpeed(t *testing.T) {
 	t.Run("growth", testSpeedGrowth)
 	t.Run("restart", testSpeedRestart)
 	t.Run("copy", testSpeedCopy)
-	t.Run("paced", testSpeedPaced)
+	t.Run("paced", testSpeedRateLimited)
 	t.Run("full sync", testSpeedSync)
 	t.Run("namespaces", testSpeedNamespaces)
 	t.Run("fair", testSpeedFair)
@@ -71,14 +71,14 @@ func table(t *testing.T, head string) io.Writer {
 	return w
 }
 
-// median sorts values.
+// median returns the median of values, which it sorts.
 func median(values []float64) float64 {
 	slices.Sort(values)
 	n := len(values)
 	return (values[(n-1)/2] + values[n/2]) / 2
 }
 
-// spread writes a median with the least and the most.
+// spread formats the median, minimum and maximum of values.
 func spread(values []float64) string {
 	m := median(values)
 	return fmt.Sprintf("%.2f (%.2f-%.2f)", m, values[0], values[len(values)-1])
@@ -119,7 +119,7 @@ type benchLine struct {
 	P99Ratio struct{ Median float64 } `json:"p99_ratio"`
 }
 
-// bench runs `atoll bench`, which tells on stderr how it gets on.
+// bench runs `atoll bench` and parses its results. Its progress on stderr is ignored.
 func bench(p *cluster.Process, args ...string) (lines []benchLine) {
 	p.T.Helper()
 	out, stderr, err := p.CLI(append([]string{"bench", "--output", "json"}, args...)...)
