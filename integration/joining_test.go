@@ -44,7 +44,7 @@ func TestJoining(t *testing.T) {
 		"of another role":     {"meta", good, "not for a node with the role meta"},
 		"server by data's":    {"server", good, "not for a node with the role meta"},
 		"of another node":     {"data", server.Invite(adminapi.CreateInvite{NodeID: "somebody"}), `is for node "somebody"`},
-		"taken back, unknown": {"data", takenBack(server), "the join token is unknown"},
+		"taken back, unknown": {"data", deletedInvite(server), "the join token is unknown"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := join(tt.kind, tt.token)
@@ -92,8 +92,8 @@ func TestJoining(t *testing.T) {
 	}
 }
 
-// takenBack returns the token of a deleted invitation.
-func takenBack(p *cluster.Process) string {
+// deletedInvite returns the token of a deleted invitation.
+func deletedInvite(p *cluster.Process) string {
 	p.T.Helper()
 	token := p.Invite(adminapi.CreateInvite{})
 	parsed, err := mtls.ParseJoinToken(token)

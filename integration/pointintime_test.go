@@ -21,7 +21,7 @@ import (
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-var pastMoments = flag.Int("past.moments", 12, "how many moments TestRestoreAnyMoment goes back to")
+var restoreMoments = flag.Int("restore.moments", 12, "how many moments TestRestoreAnyMoment goes back to")
 
 // history is what clients have sent to a namespace, with the time before and after each command, in Unix milliseconds.
 type history []sentCommand
@@ -160,7 +160,7 @@ func TestRestoreAnyMoment(t *testing.T) {
 	cluster.Must(t, err)
 	send(600)
 	others := stateOf(t, other)
-	for i := range *pastMoments {
+	for i := range *restoreMoments {
 		at, upTo := sent.between(rnd)
 		name := fmt.Sprintf("copy-%d", i)
 		s.MustCLI("ns", "restore", "acme", "--timeout", "60s", "--at", time.UnixMilli(at).UTC().Format(time.RFC3339Nano), "--into", name, "--secret", "the-secret-of-"+name)

@@ -28,8 +28,8 @@ import (
 // canaries maps a description to a secret that must not leak.
 type canaries map[string]string
 
-// sing returns a new unique secret, and records it.
-func (c canaries) sing(what string) string {
+// add returns a new unique secret, and records it.
+func (c canaries) add(what string) string {
 	c[what] = fmt.Sprintf("canary-%s-%d-wxyz", strings.ReplaceAll(what, " ", "-"), len(c))
 	return c[what]
 }
@@ -49,8 +49,8 @@ func (c canaries) find(text []byte) (found []string) {
 	return found
 }
 
-// look fails the test for every secret that text contains.
-func (c canaries) look(t *testing.T, where string, text []byte) {
+// check fails the test for every secret that text contains.
+func (c canaries) check(t *testing.T, where string, text []byte) {
 	t.Helper()
 	for _, what := range c.find(text) {
 		t.Errorf("%s holds the %s", where, what)
@@ -65,29 +65,29 @@ func useSecrets(t *testing.T, s *cluster.Process, secrets canaries) (tenant stri
 	if _, err := s.Do(ctx, s.AdminToken(), "CONFIG", "SET", "slowlog-log-slower-than", "0"); err != nil {
 		t.Fatal(err)
 	}
-	chosen := secrets.sing("secret that the API's caller chose")
+	chosen := secrets.add("secret that the API's caller chose")
 	created, err := api.CreateNamespace(ctx, adminapi.CreateNamespace{Name: "acme", Token: &adminapi.CreateToken{Secret: chosen}}, adminapi.WaitApplied(cluster.ReadyWait))
 	if err != nil {
 		t.Fatal(err)
 	}
-	key := secrets.sing("idempotency key")
+	key := secrets.add("idempotency key")
 	made, err := api.CreateToken(ctx, "acme", adminapi.CreateToken{Label: "made"}, adminapi.WithIdempotencyKey(key), adminapi.WaitApplied(cluster.ReadyWait))
 	if err != nil {
 		t.Fatal(err)
 	}
 	secrets["secret that was made"] = made.Token.Secret
-	rotated, err := api.RotateToken(ctx, "acme", created.Token.ID, adminapi.RotateToken{Secret: secrets.sing("secret of a rotation"), OverlapMs: 3_600_000})
+	rotated, err := api.RotateToken(ctx, "acme", created.Token.ID, adminapi.RotateToken{Secret: secrets.add("secret of a rotation"), OverlapMs: 3_600_000})
 	if err != nil || rotated.Token.ID == "" {
 		t.Fatalf("rotate: %v", err)
 	}
-	s.MustCLI("ns", "create", "globex", "--secret", secrets.sing("secret of the command line"))
+	s.MustCLI("ns", "create", "globex", "--secret", secrets.add("secret of the command line"))
 	secrets["join token"] = s.Invite(adminapi.CreateInvite{})
 	joiner := cluster.NewProcess(t, "meta", "--join", s.ClusterAddr)
 	joiner.JoinToken = secrets["join token"]
 	joiner.Start()
 	joiner.WaitFailure("not for a node with the role meta")
-	secrets.look(t, "the log of a node that was refused", []byte(joiner.Log()))
-	wrong, err := adminapi.NewClient(s.HTTPAddr, secrets.sing("wrong bearer"))
+	secrets.check(t, "the log of a node that was refused", []byte(joiner.Log()))
+	wrong, err := adminapi.NewClient(s.HTTPAddr, secrets.add("wrong bearer"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,17 +96,17 @@ func useSecrets(t *testing.T, s *cluster.Process, secrets canaries) (tenant stri
 		t.Error("a wrong bearer was taken")
 	}
 	for _, refused := range [][]any{
-		{"AUTH", secrets.sing("wrong token")}, {"AUTH", "acme", secrets.sing("wrong token of a name")}, {"HELLO", "3", "AUTH", "default", secrets.sing("wrong token of HELLO")},
-		{"AUTH", "a", "b", secrets.sing("third word of AUTH")}, {"HELLO", "9", "AUTH", "default", secrets.sing("token of a wrong HELLO")},
-		{"CONFIG", "SET", "requirepass", secrets.sing("password of CONFIG SET")},
-		{"NAMESPACE", "ADD", "acme", secrets.sing("token of a namespace that exists")}, {"NAMESPACE", "ADD", secrets.sing("token without a name")},
+		{"AUTH", secrets.add("wrong token")}, {"AUTH", "acme", secrets.add("wrong token of a name")}, {"HELLO", "3", "AUTH", "default", secrets.add("wrong token of HELLO")},
+		{"AUTH", "a", "b", secrets.add("third word of AUTH")}, {"HELLO", "9", "AUTH", "default", secrets.add("token of a wrong HELLO")},
+		{"CONFIG", "SET", "requirepass", secrets.add("password of CONFIG SET")},
+		{"NAMESPACE", "ADD", "acme", secrets.add("token of a namespace that exists")}, {"NAMESPACE", "ADD", secrets.add("token without a name")},
 	} {
 		if _, err := s.Do(ctx, "", refused...); err == nil {
 			t.Errorf("%v was taken", refused[:2])
 		}
 	}
 	for _, taken := range [][]any{
-		{"NAMESPACE", "ADD", "initech", secrets.sing("token of NAMESPACE ADD")}, {"NAMESPACE", "SET", "initech", secrets.sing("token of NAMESPACE SET")},
+		{"NAMESPACE", "ADD", "initech", secrets.add("token of NAMESPACE ADD")}, {"NAMESPACE", "SET", "initech", secrets.add("token of NAMESPACE SET")},
 		{"HELLO", "3", "AUTH", "default", chosen}, {"AUTH", made.Token.Secret}, {"AUTH", "acme", chosen},
 	} {
 		if _, err := s.Do(ctx, s.AdminToken(), taken...); err != nil {
@@ -136,7 +136,7 @@ func TestNoSecretLeaks(t *testing.T) {
 			if err != nil {
 				t.Errorf("%v: %v", words, err)
 			}
-			secrets.look(t, who+fmt.Sprint(words...), fmt.Append(nil, got))
+			secrets.check(t, who+fmt.Sprint(words...), fmt.Append(nil, got))
 		}
 	}
 	if _, err := s.Do(ctx, s.AdminToken(), "NAMESPACE", "GET", "*"); err != nil {
@@ -146,23 +146,23 @@ func TestNoSecretLeaks(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	secrets.look(t, "/metrics", []byte(text))
+	secrets.check(t, "/metrics", []byte(text))
 	for _, path := range []string{"namespaces", "namespaces/acme", "namespaces/acme/tokens", "namespaces/initech/tokens", "nodes", "groups", "cluster", "audit"} {
-		secrets.look(t, "/v1/"+path, apiGet(t, s, "/v1/"+path))
+		secrets.check(t, "/v1/"+path, apiGet(t, s, "/v1/"+path))
 	}
 	bundle := filepath.Join(t.TempDir(), "bundle.tar.gz")
 	if out, stderr, err := s.CLI("debug", "bundle", bundle, "--resp-addr", s.RESPAddr, "--profile", "0s", "--pprof-addr", ports[1]); err != nil {
 		t.Fatalf("bundle: %v %s %s", err, out, stderr)
 	}
 	for name, data := range cluster.ReadBundle(t, bundle) {
-		secrets.look(t, "the bundle's "+name, []byte(data))
+		secrets.check(t, "the bundle's "+name, []byte(data))
 	}
 	heard := monitor()
 	if !strings.Contains(heard, "AUTH") && !strings.Contains(heard, "CLIENT") {
 		t.Errorf("MONITOR heard nothing:\n%s", cluster.Tail(heard))
 	}
-	secrets.look(t, "MONITOR", []byte(heard))
-	lookAtFiles(t, s, secrets)
+	secrets.check(t, "MONITOR", []byte(heard))
+	checkFiles(t, s, secrets)
 	if err := s.Cmd.Process.Signal(syscall.SIGQUIT); err != nil {
 		t.Fatal(err)
 	}
@@ -170,10 +170,10 @@ func TestNoSecretLeaks(t *testing.T) {
 	if !strings.Contains(s.Log(), "goroutine ") {
 		t.Error("SIGQUIT left no dump")
 	}
-	secrets.look(t, "the log with the dump of SIGQUIT", []byte(s.Log()))
-	lookAtFiles(t, s, secrets)
+	secrets.check(t, "the log with the dump of SIGQUIT", []byte(s.Log()))
+	checkFiles(t, s, secrets)
 	s.Restart()
-	secrets.look(t, "the log of another start", []byte(s.Log()))
+	secrets.check(t, "the log of another start", []byte(s.Log()))
 	if _, err := s.Do(ctx, tenant, "PING"); err != nil {
 		t.Errorf("the token doesn't work any more: %v", err)
 	}
@@ -237,8 +237,8 @@ func apiGet(t *testing.T, s *cluster.Process, path string) []byte {
 	return body
 }
 
-// lookAtFiles looks into every file of the data directory: Raft's log and store, views, rows, the replicated log.
-func lookAtFiles(t *testing.T, s *cluster.Process, secrets canaries) {
+// checkFiles looks into every file of the data directory: Raft's log and store, views, rows, the replicated log.
+func checkFiles(t *testing.T, s *cluster.Process, secrets canaries) {
 	t.Helper()
 	var names []string
 	err := filepath.WalkDir(s.Dir, func(name string, d fs.DirEntry, err error) error {
@@ -260,7 +260,7 @@ func lookAtFiles(t *testing.T, s *cluster.Process, secrets canaries) {
 			}
 			return err
 		}
-		secrets.look(t, short, data)
+		secrets.check(t, short, data)
 		return err
 	})
 	if err != nil {

@@ -37,8 +37,8 @@ func files(t *testing.T, dir string) map[string]string {
 
 const largeMark = "the one row that is to break"
 
-// harmRow flips a bit in the row that starts with largeMark, and returns its file.
-func harmRow(p *cluster.Process) string {
+// corruptRow flips a bit in the row that starts with largeMark, and returns its file.
+func corruptRow(p *cluster.Process) string {
 	p.T.Helper()
 	harmed := ""
 	err := filepath.WalkDir(filepath.Join(p.Dir, "data", "generations"), func(path string, d fs.DirEntry, err error) error {
@@ -108,7 +108,7 @@ func TestDebugVerify(t *testing.T) {
 
 	server.Restart()
 	server.Stop() // flushes, so that the rows are in sstables
-	harmed := harmRow(server)
+	harmed := corruptRow(server)
 	v = server.Verify()
 	if len(v.Findings) == 0 {
 		t.Fatal("nothing is found")
