@@ -4,9 +4,6 @@ import (
 	"context"
 	"encoding/binary"
 	"fmt"
-
-	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
-	"github.com/cockroachdb/pebble/v2"
 )
 
 // Stage takes the rows of a namespace from another store, such as a save: see aside. It is for one goroutine. What was added and not adopted the sweeper
@@ -43,8 +40,8 @@ func (g *Stage) Add(db int, row, value []byte) error {
 		return err
 	}
 	g.tx.key = append(append(g.tx.key[:0], ks.prefix...), row...)
-	g.tx.entry.records = appendRecord(g.tx.entry.records, byte(pebble.InternalKeyKindSet), g.tx.key, value)
-	if g.tx.entry.count++; len(g.tx.entry.records) < g.ns.store.spillStepBytes() {
+	g.tx.entry.set(g.tx.key, value)
+	if len(g.tx.entry.records) < g.ns.store.spillStepBytes() {
 		return nil
 	}
 	return g.Flush()
@@ -61,7 +58,8 @@ func (g *Stage) count(ks *keyspace, k rowKey, value []byte) error {
 			return fmt.Errorf("stage rows: %s: %w", quote(k.rest), err)
 		}
 		var c Counters
-		c.add(rowcache.Meta{Exists: true, Bytes: rowBytes(len(k.rest), value, &r), ExpireMS: r.ExpireMS, NextMS: r.NextMS}, 1)
+		m, _ := metaOf(len(k.rest), value, &r)
+		c.add(m, 1)
 		d.Keys, d.Bytes, d.Expires, d.Timed = d.Keys+c.Keys, d.Bytes+c.Bytes, d.Expires+c.Expires, d.Timed+c.Timed
 	case kindGarbage:
 		return fmt.Errorf("stage rows: %w", ErrDamage)
@@ -98,8 +96,7 @@ func (g *Stage) Flush() error {
 		for db, ks := range g.spaces {
 			if ks != nil {
 				a := detachment{db: db, since: now}
-				g.tx.entry.records = appendRecord(g.tx.entry.records, byte(pebble.InternalKeyKindSet), systemRow(sysDropped, g.ns.id, ks.number), a.encode(g.until))
-				g.tx.entry.count++
+				g.tx.entry.set(systemRow(sysDropped, g.ns.id, ks.number), a.encode(g.until))
 			}
 		}
 	}

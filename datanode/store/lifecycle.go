@@ -78,5 +78,16 @@ func (s *Store) close(flush bool) error {
 		defer cancel()
 		err = s.flushAll(ctx)
 	}
-	return errors.Join(err, s.db.Close(), s.log.Close(), s.dirs.close())
+	return errors.Join(err, s.closeFiles(), s.dirs.close())
+}
+
+// closeFiles closes Pebble and then the log. Either may be missing after a failed open.
+func (s *Store) closeFiles() (err error) {
+	if s.db != nil {
+		err = s.db.Close()
+	}
+	if s.log != nil {
+		err = errors.Join(err, s.log.Close())
+	}
+	return err
 }

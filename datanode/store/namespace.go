@@ -108,6 +108,10 @@ type Counters struct {
 	Keys, Bytes, Expires, Timed int64
 }
 
+func (c *Counters) merge(o Counters) {
+	c.Keys, c.Bytes, c.Expires, c.Timed = c.Keys+o.Keys, c.Bytes+o.Bytes, c.Expires+o.Expires, c.Timed+o.Timed
+}
+
 // Namespace returns the runtime of a namespace, making it at first use.
 func (s *Store) Namespace(id uint64) *Namespace {
 	if n, ok := s.namespaces.Load(id); ok {
@@ -168,11 +172,7 @@ func (n *Namespace) DBCounters(i int) Counters {
 func (n *Namespace) Counters() Counters {
 	var sum Counters
 	for i := range Databases {
-		c := n.DBCounters(i)
-		sum.Keys += c.Keys
-		sum.Bytes += c.Bytes
-		sum.Expires += c.Expires
-		sum.Timed += c.Timed
+		sum.merge(n.DBCounters(i))
 	}
 	sum.Bytes += n.FunctionBytes()
 	return sum

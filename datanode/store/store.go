@@ -195,13 +195,7 @@ func open(opts Options, openLog func(replog.Options) (*replog.Log, error), what 
 		err = s.dirs.open(opts.FS, opts.Dir)
 	}
 	if err != nil {
-		err = errors.Join(err, s.dirs.close())
-		if s.db != nil {
-			err = errors.Join(err, s.db.Close())
-		}
-		if s.log != nil {
-			err = errors.Join(err, s.log.Close())
-		}
+		err = errors.Join(err, s.dirs.close(), s.closeFiles())
 		return nil, fmt.Errorf("open store %s: %w", opts.Dir, err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
@@ -355,11 +349,7 @@ func (s *Store) Log() *replog.Log { return s.log }
 func (s *Store) Total() Counters {
 	var sum Counters
 	s.namespaces.Range(func(_, n any) bool {
-		c := n.(*Namespace).Counters()
-		sum.Keys += c.Keys
-		sum.Bytes += c.Bytes
-		sum.Expires += c.Expires
-		sum.Timed += c.Timed
+		sum.merge(n.(*Namespace).Counters())
 		return true
 	})
 	return sum

@@ -70,14 +70,24 @@ func (tx *Tx) encode() error {
 		b = appendRecord(b, byte(pebble.InternalKeyKindRangeDelete), r.from, r.to)
 	}
 	for _, p := range tx.entry.order {
-		if p.exists {
-			b = appendRecord(b, byte(pebble.InternalKeyKindSet), p.key, p.value)
-		} else {
-			b = appendDelete(b, p.key)
-		}
+		b = p.appendTo(b)
 	}
 	tx.entry.records, tx.entry.count = b, uint32(len(tx.ranges)+len(tx.entry.order))
 	return nil
+}
+
+// set adds a record that writes a row.
+func (e *txEntry) set(key, value []byte) {
+	e.records = appendRecord(e.records, byte(pebble.InternalKeyKindSet), key, value)
+	e.count++
+}
+
+// appendTo appends the record that writes or deletes the row.
+func (p *txRow) appendTo(b []byte) []byte {
+	if p.exists {
+		return appendRecord(b, byte(pebble.InternalKeyKindSet), p.key, p.value)
+	}
+	return appendDelete(b, p.key)
 }
 
 // recordLengths is the most that kind and lengths of a record take.

@@ -142,11 +142,7 @@ func (tx *Tx) spillRows(least int) {
 		tx.writeGarbageMarker(&tx.spill.versions[p.versionSlot-1])
 	}
 	for _, p := range tx.entry.order {
-		if p.exists {
-			s.entry.records = appendRecord(s.entry.records, byte(pebble.InternalKeyKindSet), p.key, p.value)
-		} else {
-			s.entry.records = appendDelete(s.entry.records, p.key)
-		}
+		s.entry.records = p.appendTo(s.entry.records)
 		if s.entry.count++; len(s.entry.records) >= s.store.spillStepBytes() {
 			s.commitSpillStep()
 		}
@@ -175,8 +171,7 @@ func (tx *Tx) writeGarbageMarker(m *newVersion) {
 	tx.store.spilling.Store(m.version, nil)
 	s := tx.spill.step
 	row := appendGarbageRow(nil, m.ks.prefix, m.version)
-	s.entry.records = appendRecord(s.entry.records, byte(pebble.InternalKeyKindSet), row, append(binary.AppendUvarint(nil, 0), m.key...))
-	s.entry.count++
+	s.entry.set(row, append(binary.AppendUvarint(nil, 0), m.key...))
 	s.delta(m.ks).Garbage++
 }
 

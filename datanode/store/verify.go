@@ -108,14 +108,7 @@ func (v *verifier) openAndWalk() (err error) {
 	s := newStore(v.opts)
 	s.lsm.offline = true
 	v.store = s
-	defer func() {
-		if s.db != nil {
-			err = errors.Join(err, s.db.Close())
-		}
-		if s.log != nil {
-			err = errors.Join(err, s.log.Close())
-		}
-	}()
+	defer func() { err = errors.Join(err, s.closeFiles()) }()
 	failed := s.openFiles(replog.Open, openOptions{replayAll: true}) // a killed primary shows its last entries once it leads again
 	if failed == nil {
 		failed = s.flushAll(v.ctx) // what follows reads Pebble alone
@@ -242,14 +235,7 @@ func Inspect(opts Options, f func(*Store) error) (err error) {
 	opts.FS = pebblecheck.NewOverlayFS(opts.FS)
 	s := newStore(opts)
 	s.lsm.offline = true
-	defer func() {
-		if s.db != nil {
-			err = errors.Join(err, s.db.Close())
-		}
-		if s.log != nil {
-			err = errors.Join(err, s.log.Close())
-		}
-	}()
+	defer func() { err = errors.Join(err, s.closeFiles()) }()
 	if err := s.openFiles(replog.Open, openOptions{}); err != nil {
 		return err
 	}
