@@ -1,7 +1,15 @@
-// Package store keeps keyspaces in Pebble and writes them through the replicated log.
+// Package store keeps the rows of all tenants in Pebble, and writes them through the replicated log.
 //
-// Start reading at tx.go: a run begins on a namespace, reads and writes rows, and commits. commit.go
-// gathers the runs of all connections into one log entry; apply.go puts an entry into the write buffer, the
-// row cache and the counters, on the primary, on replicas and at recovery alike. format_keys.go alone knows the
-// bytes of keys. DESIGN.md says why.
+// A write goes first to the log, then to a write buffer in memory, and later to Pebble as sstables. Start reading at
+// tx.go. DESIGN.md explains the invariants. The file names show the parts:
+//
+//   - tx*: transactions, with their reads, scans, write sets and memory limits.
+//   - commit*: the group commit, which turns concurrent transactions into one log entry.
+//   - apply*: applying an entry to the write buffer, the caches and the counters. The primary, replicas and recovery
+//     all use this code.
+//   - buffer_list.go, snapshot.go, flush*: the write buffers, the iterator that merges them with Pebble, and flushes.
+//   - namespace*, keyspace_*: tenants, their locks, and the mapping of their databases to key ranges.
+//   - sweep*, disk_*, log_*: background deletion, disk space, and the log's fsyncs and retention.
+//   - format_*: the stored encoding of keys and values.
+//   - verify*, range_checksums.go: the offline check of a store, and the comparison of replicas.
 package store
