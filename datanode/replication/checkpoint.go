@@ -307,7 +307,7 @@ func (p *pacer) wait(ctx context.Context, stop <-chan struct{}, n int) error {
 	if due == nil {
 		select {
 		case <-stop:
-			return errDeposed
+			return errDemoted
 		default:
 			return nil
 		}
@@ -316,7 +316,7 @@ func (p *pacer) wait(ctx context.Context, stop <-chan struct{}, n int) error {
 	case <-due:
 		return nil
 	case <-stop:
-		return errDeposed
+		return errDemoted
 	case <-ctx.Done():
 		return ctx.Err()
 	}

@@ -255,7 +255,7 @@ func (n *node) writeAs(key, value string, d, await store.Durability) (index uint
 	return index, err
 }
 
-// read waits longer than keepMost for the members, which may need a save or a full sync before they follow a new primary.
+// read waits longer than commitWaitMax for the members, which may need a save or a full sync before they follow a new primary.
 func (n *node) read(key string, d store.Durability) (value string, err error) {
 	err = outlast(store.ErrMaybe, func() error {
 		_, err := n.run(key, d, d, false, func(tx *store.Tx, db store.DB) {

@@ -37,7 +37,7 @@ func (r *begun) end(d store.Durability) error {
 
 // leadsSoon reports whether a node has noted that it is about to lead the record's epoch.
 func (n *node) leadsSoon() bool {
-	note, err := n.member.readReign()
+	note, err := n.member.readLeaderNote()
 	return err == nil && note.Epoch == n.c.record().Epoch
 }
 
@@ -119,7 +119,7 @@ func (f watchedFS) Rename(from, to string) error {
 
 // TestPromiseBeforeTheTurn: a node that promises the end of an epoch while it is about to lead that epoch doesn't lead it.
 func TestPromiseBeforeTheTurn(t *testing.T) {
-	for _, file := range []string{ballotFile, reignFile} {
+	for _, file := range []string{ballotFile, leaderFile} {
 		t.Run(file, func(t *testing.T) {
 			inParallel(t, func(t *testing.T) {
 				c, nodes := recorded(t, "a", "b")
@@ -143,7 +143,7 @@ func TestPromiseBeforeTheTurn(t *testing.T) {
 								t.Error(err)
 							}
 						})
-						if file == reignFile {
+						if file == leaderFile {
 							promising.Wait() // else the promise waits for the file
 						}
 					})

@@ -49,14 +49,14 @@ func (m *Member) Leave(ctx context.Context) error {
 	for {
 		changed := m.cfg.Views.Changed()
 		r, ok := group.RecordOf(m.placement().Group)
-		if !ok || r.Failover == group.Off || len(r.InSync) < 2 || m.reign.Load() == nil {
+		if !ok || r.Failover == group.Off || len(r.InSync) < 2 || m.leader.Load() == nil {
 			return nil
 		}
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-changed:
-		case <-time.After(reignTick): // the role follows the view a moment later
+		case <-time.After(leaderTick): // the role follows the view a moment later
 		}
 	}
 }

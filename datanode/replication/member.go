@@ -87,8 +87,8 @@ type Member struct {
 	purged   purgedView  // only Run's goroutine uses it
 	unpurged bool        // a deleted namespace waits for its purge entry; only Run's goroutine uses it
 	ballot   ballot
-	reign    atomic.Pointer[reign] // nil: this node doesn't lead, or its group has no record
-	turns    sync.Mutex            // held while a reign ends
+	leader   atomic.Pointer[leaderState] // nil: this node doesn't lead, or its group has no record
+	turns    sync.Mutex                  // held while a reign ends
 	leaving  leaving
 	source   *source
 	follow   *follower
@@ -199,7 +199,7 @@ func (m *Member) Open() error {
 		return err
 	}
 	if m.ballot.vote.Source.Node == m.cfg.NodeID { // it has led, and shows what it has shown then
-		s.KeptBy(deposed{s, m.cfg.TimeoutScale})
+		s.KeptBy(demotedWaiter{s, m.cfg.TimeoutScale})
 	}
 	return m.sweepGenerations()
 }
@@ -247,7 +247,7 @@ func (m *Member) Run(ctx context.Context) error {
 	for {
 		changed := m.cfg.Views.Changed()
 		var retry <-chan time.Time
-		if err := m.assume(ctx); err != nil {
+		if err := m.reconcileRole(ctx); err != nil {
 			if fatal(err) {
 				return err
 			}
@@ -320,8 +320,8 @@ func (p Placement) address(id string) string {
 	return ""
 }
 
-// assume takes one step towards the role that the view gives this node.
-func (m *Member) assume(ctx context.Context) error {
+// reconcileRole takes one step towards the role that the view gives this node.
+func (m *Member) reconcileRole(ctx context.Context) error {
 	p := m.placement()
 	v := m.cfg.Views.Current()
 	why := m.expelled(p, v)
@@ -334,7 +334,7 @@ func (m *Member) assume(ctx context.Context) error {
 		m.left = nil
 	}
 	if r, ok := m.recordOf(p, v); ok {
-		return m.obey(ctx, p, r, v)
+		return m.applyRecord(ctx, p, r, v)
 	}
 	switch {
 	case p.Group == nil || p.Group.GetPrimary() == "":
@@ -387,7 +387,7 @@ func (m *Member) shutdown() {
 	m.saver.close()
 	m.stopFollowing()
 	m.source.close()
-	if r := m.reign.Load(); r != nil {
+	if r := m.leader.Load(); r != nil {
 		r.end() // no member answers any more
 	}
 	m.closers.Wait()

@@ -141,7 +141,7 @@ func (m *Member) dropStaged(ctx context.Context) error {
 // stepDown ends acknowledging writes and serving followers. It says whether the node did that.
 func (m *Member) stepDown() bool {
 	m.unpurged = false // it is the next primary's
-	m.endReign()
+	m.stopLeading()
 	s := m.current.Load()
 	if s == nil || s.Role() == store.Replica {
 		return false

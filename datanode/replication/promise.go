@@ -64,7 +64,7 @@ func (m *Member) Promise(ctx context.Context, r *atollpb.PromiseRequest) (*atoll
 	m.cfg.Logger.Info("promised to take nothing more of an epoch", "epoch", r.GetEpoch(), "log_epoch", log.End().Epoch, "last_index", log.Last)
 	return &atollpb.PromiseResponse{
 		Member: self.Message(), Epoch: vote.Promised - 1, HistoryId: log.History, Epochs: group.StartMessages(log.Epochs), LastIndex: log.Last,
-		Opened: m.opened(r.GetEpoch()),
+		Opened: m.hasOpened(r.GetEpoch()),
 	}, nil
 }
 
@@ -83,15 +83,15 @@ func reach(ctx context.Context, s *store.Store, at *atollpb.Position) error {
 func (m *Member) abdicate(epoch uint64) {
 	m.turns.Lock() // else the store may be another reign's by the time that it stops
 	defer m.turns.Unlock()
-	r := m.reign.Load()
-	if r == nil || r.epoch > epoch || r.over() {
+	r := m.leader.Load()
+	if r == nil || r.epoch > epoch || r.hasEnded() {
 		return
 	}
 	late := time.AfterFunc(m.cfg.TimeoutScale.Of(drainMost), r.end) // who still waits then learns that nobody knows
 	r.store.Stop(store.Quiesced)                                    // which waits for them
 	late.Stop()
 	r.end()
-	r.store.KeptBy(deposed{r.store, m.cfg.TimeoutScale})
+	r.store.KeptBy(demotedWaiter{r.store, m.cfg.TimeoutScale})
 }
 
 // Attend tells the metadata leader how this node is, at once and whenever that changes. The stream ends with the process.

@@ -39,10 +39,10 @@ func (m *Member) noteRoster(roster []*atollpb.RosterEntry) {
 
 // leaseExpired reports whether this node leads by a lease that has ended. A new primary that has yet to get its first lease doesn't count.
 func (m *Member) leaseExpired() bool {
-	r := m.reign.Load()
+	r := m.leader.Load()
 	if r == nil {
 		return false
 	}
-	until := r.until.Load()
+	until := r.leaseEnd.Load()
 	return until != 0 && int64(r.clock()) >= until
 }

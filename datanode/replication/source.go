@@ -76,7 +76,7 @@ func newSource(m *Member) *source {
 	return &source{m: m, followers: make(map[*followerState]struct{}), checkpoints: make(map[string]*checkpoint), making: make(chan struct{}, 1), taken: make(map[string]uint64), tellers: make(map[string]*outage.Teller)}
 }
 
-var errDeposed = status.Error(codes.FailedPrecondition, "this node is no longer the primary")
+var errDemoted = status.Error(codes.FailedPrecondition, "this node is no longer the primary")
 
 // promote lets the source serve s.
 func (o *source) promote(s *store.Store) {
@@ -169,7 +169,7 @@ func (m *Member) Follow(stream followStream) error {
 	if pin != nil {
 		defer pin.Release()
 	}
-	if r := m.reign.Load(); r != nil && r.store == s {
+	if r := m.leader.Load(); r != nil && r.store == s {
 		d.Source, d.Asked = r.self.Message(), int64(r.clock())
 	}
 	m.source.tell(hello, d)
@@ -290,7 +290,7 @@ func (k *followerState) receive(m *Member, stream followStream) {
 			return
 		}
 		if a := msg.GetAck(); a != nil {
-			r := m.reign.Load()
+			r := m.leader.Load()
 			k.mu.Lock()
 			k.staged = r != nil && a.GetEpoch() == 0
 			k.ack.WrittenIndex, k.ack.SyncedIndex = a.GetWrittenIndex(), a.GetSyncedIndex()
@@ -354,7 +354,7 @@ func (m *Member) stream(ctx context.Context, f *feed) error {
 		case <-ctx.Done():
 			return ctx.Err()
 		case <-f.demoted:
-			return errDeposed
+			return errDemoted
 		case <-grown:
 		case <-committed:
 		case <-late:
@@ -377,7 +377,7 @@ func (m *Member) drain(ctx context.Context, f *feed, r *replog.Reader) error {
 	for {
 		select {
 		case <-f.demoted:
-			return errDeposed
+			return errDemoted
 		default:
 		}
 		eof := false
@@ -422,7 +422,7 @@ func (f *feed) sendLog(m *Member) error {
 	if len(f.buf) == 0 {
 		return nil
 	}
-	asked, awaited := m.ask()
+	asked, awaited := m.beginLeaseRequest()
 	st := f.store.Log().State()
 	f.told = st.Committed
 	for data := f.buf; len(data) > 0; {
@@ -475,7 +475,7 @@ func (f *feed) heartbeat(m *Member) error {
 }
 
 func (f *feed) beat(m *Member, h *atollpb.SourceHeartbeat) error {
-	h.Asked, _ = m.ask()
+	h.Asked, _ = m.beginLeaseRequest()
 	st := f.store.Log().State()
 	f.told = st.Committed
 	h.CommitIndex, h.LastIndex, h.Epoch = st.Committed, st.Last, f.store.Applied().Epoch

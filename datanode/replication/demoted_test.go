@@ -7,9 +7,9 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// TestDeposedShowsWhatIsKept: what a former primary has written and the group hasn't kept is not shown in namespaces whose writes outlive the primary. The
+// TestDemotedPrimaryShowsOnlyCommitted: what a former primary has written and the group hasn't kept is not shown in namespaces whose writes outlive the primary. The
 // next one may lack it.
-func TestDeposedShowsWhatIsKept(t *testing.T) {
+func TestDemotedPrimaryShowsOnlyCommitted(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c := newCluster(t)
 		a := c.add("a")
@@ -23,7 +23,7 @@ func TestDeposedShowsWhatIsKept(t *testing.T) {
 			t.Fatal(err)
 		}
 		a.put(1, 2)
-		s.KeptBy(deposed{store: s})
+		s.KeptBy(demotedWaiter{store: s})
 		last := s.Applied().Index
 		if err := s.Log().Sync(); err != nil {
 			t.Fatal(err)

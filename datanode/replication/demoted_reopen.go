@@ -33,7 +33,7 @@ func (f *follower) reopen(s *store.Store) error {
 	if err != nil {
 		return spaceOrLocal(err) // without room the next stream comes here again
 	}
-	now.KeptBy(deposed{now, m.cfg.TimeoutScale})
+	now.KeptBy(demotedWaiter{now, m.cfg.TimeoutScale})
 	f.reopened = now
 	m.current.Store(now)
 	m.blocked.CompareAndSwap(&why, nil)

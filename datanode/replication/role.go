@@ -15,45 +15,45 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// reignFile has what a primary's next process on the same boot has to know: group.Note. It is beside primary.json, which is of groups without a record.
+// leaderFile has what a primary's next process on the same boot has to know: group.Note. It is beside primary.json, which is of groups without a record.
 const (
-	reignFile   = "lead.json"
-	reignFormat = 1
+	leaderFile   = "lead.json"
+	leaderFormat = 1
 )
 
-type sealedReign struct {
+type sealedLeaderNote struct {
 	Format   int             `json:"format"`
 	Note     json.RawMessage `json:"note"`
 	Checksum string          `json:"checksum"` // CRC-32C of the note in hex
 }
 
-func (m *Member) writeReign(n group.Note) error {
+func (m *Member) writeLeaderNote(n group.Note) error {
 	raw, err := json.Marshal(n)
 	if err != nil {
 		return err
 	}
-	b, err := json.Marshal(sealedReign{reignFormat, raw, fmt.Sprintf("%08x", replog.Checksum(raw))})
+	b, err := json.Marshal(sealedLeaderNote{leaderFormat, raw, fmt.Sprintf("%08x", replog.Checksum(raw))})
 	if err != nil {
 		return err
 	}
-	if err := diskfile.Write(m.cfg.FS, m.disk.path(reignFile), b); err != nil { // no reason to end: it isn't acted upon, and tried again
+	if err := diskfile.Write(m.cfg.FS, m.disk.path(leaderFile), b); err != nil { // no reason to end: it isn't acted upon, and tried again
 		return fmt.Errorf("note whom the primary waits for: %w", err)
 	}
 	return nil
 }
 
-// readReign returns no note where there is none, or a broken one: then the primary waits for whom it knows, and opens as late as a new one.
-func (m *Member) readReign() (n group.Note, err error) {
-	b, err := readFile(m.cfg.FS, m.disk.path(reignFile))
+// readLeaderNote returns no note where there is none, or a broken one: then the primary waits for whom it knows, and opens as late as a new one.
+func (m *Member) readLeaderNote() (n group.Note, err error) {
+	b, err := readFile(m.cfg.FS, m.disk.path(leaderFile))
 	if err != nil {
 		return n, nil
 	}
-	var sealed sealedReign
+	var sealed sealedLeaderNote
 	if json.Unmarshal(b, &sealed) != nil {
 		return n, nil
 	}
-	if sealed.Format > reignFormat {
-		return n, fmt.Errorf("%w: %s has format %d, this program reads format %d", store.ErrFormat, reignFile, sealed.Format, reignFormat)
+	if sealed.Format > leaderFormat {
+		return n, fmt.Errorf("%w: %s has format %d, this program reads format %d", store.ErrFormat, leaderFile, sealed.Format, leaderFormat)
 	}
 	if fmt.Sprintf("%08x", replog.Checksum(sealed.Note)) != sealed.Checksum || json.Unmarshal(sealed.Note, &n) != nil {
 		return group.Note{}, nil
@@ -61,8 +61,8 @@ func (m *Member) readReign() (n group.Note, err error) {
 	return n, nil
 }
 
-// obey takes one step towards the role that the group's record gives this node.
-func (m *Member) obey(ctx context.Context, p Placement, r group.Record, v *tenant.View) error {
+// applyRecord takes one step towards the role that the group's record gives this node.
+func (m *Member) applyRecord(ctx context.Context, p Placement, r group.Record, v *tenant.View) error {
 	self, vote, _, _ := m.ballot.now()
 	if r.Primary != self {
 		m.stepDown()
@@ -75,19 +75,19 @@ func (m *Member) obey(ctx context.Context, p Placement, r group.Record, v *tenan
 		return nil
 	}
 	m.stopFollowing()
-	if now := m.reign.Load(); now != nil && now.epoch == r.Epoch {
+	if now := m.leader.Load(); now != nil && now.epoch == r.Epoch {
 		if !vote.Obeys(r.Epoch) { // it hands on what it has
 			m.say(atollpb.NodeState_NODE_STATE_SERVING, "another node is about to lead")
 			return nil
 		}
-		if err := now.learn(r); err != nil {
+		if err := now.updateRecord(r); err != nil {
 			return err
 		}
 		m.say(atollpb.NodeState_NODE_STATE_SERVING, "")
 		m.purge(now.store, v)
 		return nil
 	}
-	return m.begin(ctx, p.Group, r, v)
+	return m.becomePrimary(ctx, p.Group, r, v)
 }
 
 // serveAlone shows what the node has, as a replica without a primary.
@@ -100,9 +100,9 @@ func (m *Member) serveAlone(why string) {
 	m.say(atollpb.NodeState_NODE_STATE_SERVING, why)
 }
 
-// begin makes this node the primary of the record's epoch, or has it go on in it.
-func (m *Member) begin(ctx context.Context, g *atollpb.Group, r group.Record, v *tenant.View) error {
-	if s := m.current.Load(); s != nil && m.reign.Load() == nil && s.Role() == store.Primary && s.Applied().Epoch == r.Epoch {
+// becomePrimary makes this node the primary of the record's epoch, or has it go on in it.
+func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Record, v *tenant.View) error {
+	if s := m.current.Load(); s != nil && m.leader.Load() == nil && s.Role() == store.Primary && s.Applied().Epoch == r.Epoch {
 		s.Stop(store.Quiesced) // the group has just got its record: writes wait for a moment, and followers come again
 		m.source.demote()
 	} else {
@@ -116,7 +116,7 @@ func (m *Member) begin(ctx context.Context, g *atollpb.Group, r group.Record, v 
 		}
 		s = created
 	}
-	note, err := m.readReign()
+	note, err := m.readLeaderNote()
 	if err != nil {
 		return err
 	}
@@ -143,13 +143,13 @@ func (m *Member) begin(ctx context.Context, g *atollpb.Group, r group.Record, v 
 	if err := m.showRest(ctx, s); err != nil {
 		return err
 	}
-	if err := m.writeReign(p.Note()); err != nil { // before the vote, which forgets whom the node has followed
+	if err := m.writeLeaderNote(p.Note()); err != nil { // before the vote, which forgets whom the node has followed
 		return err
 	}
 	if err := m.ballot.follow(r.Epoch, self); err != nil {
 		return err
 	}
-	now := newReign(m, s, p)
+	now := newLeaderState(m, s, p)
 	ctx, now.stop = context.WithCancel(ctx)
 	s.KeptNextBy(now)
 	// A promise to end the epoch comes before this, and then the node doesn't lead, or finds the reign and ends it.
@@ -159,7 +159,7 @@ func (m *Member) begin(ctx context.Context, g *atollpb.Group, r group.Record, v 
 		} else if err := s.BeginEpoch(r.Epoch, r.History, v.Revision()); err != nil {
 			return err
 		}
-		m.reign.Store(now)
+		m.leader.Store(now)
 		return nil
 	}); err != nil {
 		now.stop()
@@ -169,13 +169,13 @@ func (m *Member) begin(ctx context.Context, g *atollpb.Group, r group.Record, v 
 		return err
 	}
 	m.cfg.Logger.Info("leads the group", "epoch", r.Epoch, "history", r.History, "index", s.Applied().Index, "new", first, "opens_in", max(0, p.Opens-m.ballot.clock()))
-	m.start(ctx, now)
+	m.announcePrimary(ctx, now)
 	m.purge(s, v)
 	return nil
 }
 
-// start has others see that this node leads.
-func (m *Member) start(ctx context.Context, r *reign) {
+// announcePrimary has others see that this node leads.
+func (m *Member) announcePrimary(ctx context.Context, r *leaderState) {
 	m.source.promote(r.store)
 	m.differences.forget()
 	m.blocked.Store(nil)
@@ -183,17 +183,17 @@ func (m *Member) start(ctx context.Context, r *reign) {
 	m.closers.Go(func() { r.run(ctx) })
 }
 
-// endReign ends the node's time as a primary, if it is one. Who waits for members gives up first: the store's role changes once nobody is in it.
-func (m *Member) endReign() {
+// stopLeading ends the node's time as a primary, if it is one. Who waits for members gives up first: the store's role changes once nobody is in it.
+func (m *Member) stopLeading() {
 	m.turns.Lock()
 	defer m.turns.Unlock()
-	r := m.reign.Swap(nil)
+	r := m.leader.Swap(nil)
 	if r == nil {
 		return
 	}
 	r.end()
 	r.store.Stop(store.Replica)
-	r.store.KeptBy(deposed{r.store, m.cfg.TimeoutScale})
+	r.store.KeptBy(demotedWaiter{r.store, m.cfg.TimeoutScale})
 	m.source.demote()
 	m.cfg.Logger.Info("stopped leading the group", "epoch", r.epoch)
 }

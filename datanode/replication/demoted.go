@@ -7,27 +7,27 @@ import (
 	"github.com/atolldb/atoll/rpc"
 )
 
-// deposed is the Keeper of a store that a former primary goes on showing, as a replica. The store has entries that the group may not have kept, and whoever
+// demotedWaiter is the Keeper of a store that a former primary goes on showing, as a replica. The store has entries that the group may not have kept, and whoever
 // leads now lacks them: what they changed isn't shown before the new primary has confirmed them, and never if a full sync takes the store's place.
-type deposed struct {
+type demotedWaiter struct {
 	store *store.Store
 	scale rpc.TimeoutScale
 }
 
 // Kept is store.Keeper.
-func (d deposed) Kept(index uint64, level store.Durability) bool {
+func (d demotedWaiter) Kept(index uint64, level store.Durability) bool {
 	return level&^store.Seen < store.Replicated || index <= d.store.Log().Committed()
 }
 
 // Takes is store.Keeper.
-func (deposed) Takes() (now, soon bool) { return false, false }
+func (demotedWaiter) Takes() (now, soon bool) { return false, false }
 
 // Appending is store.Keeper.
-func (deposed) Appending(uint64) {}
+func (demotedWaiter) Appending(uint64) {}
 
 // Keep is store.Keeper.
-func (d deposed) Keep(index uint64, level store.Durability) error {
-	for over := time.Now().Add(d.scale.Of(keepMost)); !d.Kept(index, level); time.Sleep(reignTick) {
+func (d demotedWaiter) Keep(index uint64, level store.Durability) error {
+	for over := time.Now().Add(d.scale.Of(commitWaitMax)); !d.Kept(index, level); time.Sleep(leaderTick) {
 		if time.Now().After(over) || d.store.Awaited() { // by the next reign perhaps, without which nothing is confirmed
 			return store.ErrMaybe
 		}

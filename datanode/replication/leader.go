@@ -14,19 +14,19 @@ import (
 )
 
 const (
-	// keepMost is how long a reply waits for the members before it says that nobody knows.
-	keepMost = 10 * time.Second
+	// commitWaitMax is how long a reply waits for the members before it says that nobody knows.
+	commitWaitMax = 10 * time.Second
 	// silentAfter is how long a member may acknowledge nothing before the primary asks to go on without it.
 	silentAfter = time.Second // and a replica passes nothing on to a primary that has said nothing for so long
-	// gatherMost is how long the members may take to come to a new primary before it refuses writes that need them.
-	gatherMost = 2 * time.Second
-	reignTick  = 50 * time.Millisecond
-	askTimeout = 2 * time.Second // of the metadata service
+	// connectWaitMax is how long the members may take to come to a new primary before it refuses writes that need them.
+	connectWaitMax  = 2 * time.Second
+	leaderTick      = 50 * time.Millisecond
+	metadataTimeout = 2 * time.Second // of the metadata service
 )
 
-// reign is this node's time as the primary of one epoch, in a group with a record. It asks rpc/group what may be answered, and tells it what happens. It is
+// leaderState is this node's time as the primary of one epoch, in a group with a record. It asks rpc/group what may be answered, and tells it what happens. It is
 // the store's Keeper.
-type reign struct {
+type leaderState struct {
 	m     *Member
 	store *store.Store
 	self  group.Member
@@ -35,51 +35,51 @@ type reign struct {
 	began time.Duration
 	stop  context.CancelFunc
 
-	mu       sync.Mutex
-	p        group.Primary
-	heard    map[group.Member]time.Duration // when each member has acknowledged last, or the reign began
-	durables []uint64                       // entries that members have yet to fsync, ascending
-	ended    bool
-	changed  chan struct{} // closed when members have more, or the reign ends; nil while nobody waits
+	mu             sync.Mutex
+	p              group.Primary
+	lastAck        map[group.Member]time.Duration // when each member has acknowledged last, or the reign began
+	pendingDurable []uint64                       // entries that members have yet to fsync, ascending
+	ended          bool
+	changed        chan struct{} // closed when members have more, or the reign ends; nil while nobody waits
 
 	// What Kept reads without the lock. Times are of clock.
-	opens, until    atomic.Int64
-	written, synced atomic.Uint64 // that all others have
-	few             atomic.Bool   // members in the set: a guaranteed write isn't acknowledged
-	takes           atomic.Bool
+	opensAt, leaseEnd atomic.Int64
+	written, synced   atomic.Uint64 // that all others have
+	tooFew            atomic.Bool   // members in the set: a guaranteed write isn't acknowledged
+	acceptsWrites     atomic.Bool
 }
 
-func newReign(m *Member, s *store.Store, p group.Primary) *reign {
-	r := &reign{m: m, store: s, self: p.Self, epoch: p.Epoch, stop: func() {}, clock: m.ballot.clock, began: m.ballot.clock(), p: p, heard: make(map[group.Member]time.Duration)}
+func newLeaderState(m *Member, s *store.Store, p group.Primary) *leaderState {
+	r := &leaderState{m: m, store: s, self: p.Self, epoch: p.Epoch, stop: func() {}, clock: m.ballot.clock, began: m.ballot.clock(), p: p, lastAck: make(map[group.Member]time.Duration)}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.weigh()
+	r.recompute()
 	return r
 }
 
-// weigh has everybody know what follows from what is known. The lock is held.
-func (r *reign) weigh() {
+// recompute has everybody know what follows from what is known. The lock is held.
+func (r *leaderState) recompute() {
 	log := r.store.Log().State()
 	r.p = r.p.Wrote(log.Last, log.SyncedIndex)
 	written, synced := r.p.Held()
-	i, _ := slices.BinarySearch(r.durables, synced+1)
-	r.durables = append(r.durables[:0], r.durables[i:]...)
+	i, _ := slices.BinarySearch(r.pendingDurable, synced+1)
+	r.pendingDurable = append(r.pendingDurable[:0], r.pendingDurable[i:]...)
 	first := uint64(0)
 	switch {
 	case synced < r.p.Began: // nobody knows which of the entries of before are `durable`
 		first = synced + 1
-	case len(r.durables) > 0:
-		first = r.durables[0]
+	case len(r.pendingDurable) > 0:
+		first = r.pendingDurable[0]
 	}
 	r.store.Log().Commit(min(log.Last, group.Commits(written, synced, first)))
 
 	written, synced = r.p.Others()
 	r.written.Store(written)
 	r.synced.Store(synced)
-	r.few.Store(len(r.p.Known.InSync) < r.p.Known.MinInSync)
-	r.takes.Store(r.p.Takes())
-	r.opens.Store(int64(r.p.Opens))
-	r.until.Store(int64(r.p.Until()))
+	r.tooFew.Store(len(r.p.Known.InSync) < r.p.Known.MinInSync)
+	r.acceptsWrites.Store(r.p.Takes())
+	r.opensAt.Store(int64(r.p.Opens))
+	r.leaseEnd.Store(int64(r.p.Until()))
 	if r.changed != nil {
 		close(r.changed)
 		r.changed = nil
@@ -87,28 +87,28 @@ func (r *reign) weigh() {
 }
 
 // Takes is store.Keeper. The others learn of a new primary from their own views, and have to connect first.
-func (r *reign) Takes() (now, soon bool) {
-	return r.takes.Load(), !r.few.Load() && r.clock() < max(r.began, time.Duration(r.opens.Load()))+r.m.cfg.TimeoutScale.Of(gatherMost)
+func (r *leaderState) Takes() (now, soon bool) {
+	return r.acceptsWrites.Load(), !r.tooFew.Load() && r.clock() < max(r.began, time.Duration(r.opensAt.Load()))+r.m.cfg.TimeoutScale.Of(connectWaitMax)
 }
 
 // Appending is store.Keeper.
-func (r *reign) Appending(index uint64) {
+func (r *leaderState) Appending(index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.durables = append(r.durables, index)
+	r.pendingDurable = append(r.pendingDurable, index)
 }
 
 // Kept is store.Keeper. A guaranteed write needs no lease: the next primary is among those who must have the entry, and has promised to take nothing more.
-func (r *reign) Kept(index uint64, d store.Durability) bool {
+func (r *leaderState) Kept(index uint64, d store.Durability) bool {
 	now, level, seen := int64(r.clock()), d&^store.Seen, d&store.Seen != 0
 	switch {
-	case now < r.opens.Load():
+	case now < r.opensAt.Load():
 		return false
 	case seen || level < store.Replicated:
-		if now >= r.until.Load() {
+		if now >= r.leaseEnd.Load() {
 			return false
 		}
-	case r.few.Load():
+	case r.tooFew.Load():
 		return false
 	}
 	switch {
@@ -121,11 +121,11 @@ func (r *reign) Kept(index uint64, d store.Durability) bool {
 }
 
 // Keep is store.Keeper.
-func (r *reign) Keep(index uint64, d store.Durability) error {
+func (r *leaderState) Keep(index uint64, d store.Durability) error {
 	if r.Kept(index, d) {
 		return nil
 	}
-	over := time.NewTimer(r.m.cfg.TimeoutScale.Of(keepMost))
+	over := time.NewTimer(r.m.cfg.TimeoutScale.Of(commitWaitMax))
 	defer over.Stop()
 	for {
 		r.mu.Lock()
@@ -149,35 +149,35 @@ func (r *reign) Keep(index uint64, d store.Durability) error {
 }
 
 // acknowledged notes what a follower has.
-func (r *reign) acknowledged(m group.Member, a *atollpb.SinkAck) {
+func (r *leaderState) acknowledged(m group.Member, a *atollpb.SinkAck) {
 	if a.GetEpoch() != r.epoch || m == (group.Member{}) {
 		return
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.heard[m] = r.clock()
+	r.lastAck[m] = r.clock()
 	r.p = r.p.Heard(m, a.GetWrittenIndex(), a.GetSyncedIndex(), time.Duration(a.GetAsked()))
-	r.weigh()
+	r.recompute()
 }
 
-// learn takes a newer record of the epoch.
-func (r *reign) learn(record group.Record) error {
+// updateRecord takes a newer record of the epoch.
+func (r *leaderState) updateRecord(record group.Record) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next := r.p.Learn(record)
 	if next.Known.Revision == r.p.Known.Revision {
 		return nil
 	}
-	if err := r.m.writeReign(next.Note()); err != nil {
+	if err := r.m.writeLeaderNote(next.Note()); err != nil {
 		return err
 	}
 	r.p = next
-	r.weigh()
+	r.recompute()
 	return nil
 }
 
 // end has whoever waits give up, unless the group has what they wait for.
-func (r *reign) end() {
+func (r *leaderState) end() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.stop(); r.ended {
@@ -190,28 +190,28 @@ func (r *reign) end() {
 	}
 }
 
-// over reports whether the reign has ended.
-func (r *reign) over() bool {
+// hasEnded reports whether the reign has ended.
+func (r *leaderState) hasEnded() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.ended
 }
 
 // run asks for the lease and for changes of the in-sync set, until the reign ends.
-func (r *reign) run(ctx context.Context) {
+func (r *leaderState) run(ctx context.Context) {
 	var calls sync.WaitGroup
 	defer calls.Wait()
 	asking, leasing := make(chan struct{}, 1), make(chan struct{}, 1)
-	tick := time.NewTicker(reignTick)
+	tick := time.NewTicker(leaderTick)
 	defer tick.Stop()
 	leased := time.Duration(math.MinInt64)
 	for {
-		if err := r.settle(); err != nil {
+		if err := r.checkMembers(); err != nil {
 			r.m.cfg.Logger.Error("note what the primary waits for", "err", err)
 		}
 		now := r.clock()
 		r.mu.Lock()
-		every := max(reignTick, r.p.Known.FailoverAfter/6)
+		every := max(leaderTick, r.p.Known.FailoverAfter/6)
 		known := r.p.Known.Revision
 		r.mu.Unlock()
 		if now >= leased+every || leased < 0 {
@@ -220,17 +220,17 @@ func (r *reign) run(ctx context.Context) {
 				leased = now
 				calls.Go(func() {
 					defer func() { <-leasing }()
-					r.lease(ctx, known)
+					r.renewLease(ctx, known)
 				})
 			default: // the last question is on its way
 			}
 		}
 		select {
 		case asking <- struct{}{}:
-			if change, ok := r.next(); ok {
+			if change, ok := r.nextChange(); ok {
 				calls.Go(func() {
 					defer func() { <-asking }()
-					r.ask(ctx, change)
+					r.requestChange(ctx, change)
 				})
 			} else {
 				<-asking
@@ -245,15 +245,15 @@ func (r *reign) run(ctx context.Context) {
 	}
 }
 
-// settle notes whom the primary no longer hears, and that it has opened.
-func (r *reign) settle() error {
+// checkMembers notes whom the primary no longer hears, and that it has opened.
+func (r *leaderState) checkMembers() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.clock()
 	miss := func(m group.Member) {
-		last, known := r.heard[m]
+		last, known := r.lastAck[m]
 		if !known {
-			r.heard[m] = now
+			r.lastAck[m] = now
 		} else if now-last > r.m.cfg.TimeoutScale.Of(silentAfter) {
 			r.p = r.p.Miss(m)
 		}
@@ -268,33 +268,33 @@ func (r *reign) settle() error {
 	}
 	next := r.p.Settle(now)
 	if next.Settled != r.p.Settled {
-		if err := r.m.writeReign(next.Note()); err != nil {
+		if err := r.m.writeLeaderNote(next.Note()); err != nil {
 			return err
 		}
 	}
 	r.p = next
-	r.weigh()
+	r.recompute()
 	return nil
 }
 
-// next returns the change of the in-sync set that the primary asks for, once its note of that is written.
-func (r *reign) next() (group.Change, bool) {
+// nextChange returns the change of the in-sync set that the primary asks for, once its note of that is written.
+func (r *leaderState) nextChange() (group.Change, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	next, change, ask := r.p.Next()
 	if !slices.Equal(next.Asked, r.p.Asked) {
-		if err := r.m.writeReign(next.Note()); err != nil {
+		if err := r.m.writeLeaderNote(next.Note()); err != nil {
 			r.m.cfg.Logger.Error("note what the primary waits for", "err", err)
 			return change, false
 		}
 	}
 	r.p = next
-	r.weigh()
+	r.recompute()
 	return change, ask && !r.ended
 }
 
-func (r *reign) lease(ctx context.Context, known uint64) {
-	ctx, cancel := context.WithTimeout(ctx, r.m.cfg.TimeoutScale.Of(askTimeout))
+func (r *leaderState) renewLease(ctx context.Context, known uint64) {
+	ctx, cancel := context.WithTimeout(ctx, r.m.cfg.TimeoutScale.Of(metadataTimeout))
 	defer cancel()
 	asked := r.clock()
 	confirmed, err := r.m.cfg.Lease(ctx, &atollpb.LeaseRequest{GroupId: r.m.cfg.GroupID, Primary: r.self.Message(), Epoch: r.epoch, RecordRevision: known})
@@ -304,11 +304,11 @@ func (r *reign) lease(ctx context.Context, known uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.p = r.p.Lease(asked)
-	r.weigh()
+	r.recompute()
 }
 
-func (r *reign) ask(ctx context.Context, c group.Change) {
-	ctx, cancel := context.WithTimeout(ctx, r.m.cfg.TimeoutScale.Of(askTimeout))
+func (r *leaderState) requestChange(ctx context.Context, c group.Change) {
+	ctx, cancel := context.WithTimeout(ctx, r.m.cfg.TimeoutScale.Of(metadataTimeout))
 	defer cancel()
 	kind := atollpb.GroupChangeKind_GROUP_CHANGE_KIND_ADD
 	if c.Kind == group.Remove {
@@ -327,7 +327,7 @@ func (r *reign) ask(ctx context.Context, c group.Change) {
 		v, err := r.m.cfg.Views.Wait(ctx, reply.GetRevision()) // else the same would be asked again
 		if err == nil && v != nil {
 			if record, ok := group.RecordOf(v.Group(r.m.cfg.GroupID)); ok {
-				if err := r.learn(record); err != nil {
+				if err := r.updateRecord(record); err != nil {
 					r.m.cfg.Logger.Error("note what the primary waits for", "err", err)
 				}
 			}
@@ -335,9 +335,9 @@ func (r *reign) ask(ctx context.Context, c group.Change) {
 	}
 }
 
-// ask begins a question for a lease, if this node leads, and says whether somebody waits for what a member fsyncs. The log's commit index is the newest then.
-func (m *Member) ask() (asked int64, awaited bool) {
-	r := m.reign.Load()
+// beginLeaseRequest begins a question for a lease, if this node leads, and says whether somebody waits for what a member fsyncs. The log's commit index is the newest then.
+func (m *Member) beginLeaseRequest() (asked int64, awaited bool) {
+	r := m.leader.Load()
 	if r == nil {
 		return 0, false
 	}
@@ -346,13 +346,13 @@ func (m *Member) ask() (asked int64, awaited bool) {
 	if r.ended {
 		return 0, false
 	}
-	r.weigh()
-	return int64(r.clock()), len(r.durables) > 0 || len(r.p.Asked) > 0
+	r.recompute()
+	return int64(r.clock()), len(r.pendingDurable) > 0 || len(r.p.Asked) > 0
 }
 
-// opened reports whether this node has led an epoch and begun to answer in it.
-func (m *Member) opened(epoch uint64) bool {
-	r := m.reign.Load()
+// hasOpened reports whether this node has led an epoch and begun to answer in it.
+func (m *Member) hasOpened(epoch uint64) bool {
+	r := m.leader.Load()
 	if r == nil || r.epoch != epoch {
 		return false
 	}

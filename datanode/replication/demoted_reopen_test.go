@@ -7,8 +7,8 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// TestDeposedTakesNoFullSync: a primary that another one replaces while it lives has shown an entry that nobody else has, and goes on with the rows that it has.
-func TestDeposedTakesNoFullSync(t *testing.T) {
+// TestDemotedPrimaryNeedsNoFullSync: a primary that another one replaces while it lives has shown an entry that nobody else has, and goes on with the rows that it has.
+func TestDemotedPrimaryNeedsNoFullSync(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, nodes := recorded(t, "a", "b", "x")
 		a, others := nodes[0], nodes[1:]
