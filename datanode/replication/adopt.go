@@ -67,7 +67,7 @@ func (f *follower) adopt(ctx context.Context, committed uint64) error {
 	if old != nil {
 		f.m.closers.Go(func() { f.m.retire(old, oldNumber) })
 	}
-	return f.vote()
+	return f.recordSource()
 }
 
 // retire closes a generation when its last run has ended, and gives its space back.

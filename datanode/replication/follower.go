@@ -254,7 +254,7 @@ func (f *follower) hello(ctx context.Context, s *store.Store) *atollpb.SinkHello
 		h.Written = &atollpb.Position{HistoryId: applied.History, Epoch: st.LastEpoch, Index: st.Last}
 		h.AppliedIndex = applied.Index
 		h.Epoch = max(h.Epoch, st.LastEpoch)
-		self, vote, _, _ := f.m.ballot.now()
+		self, vote, _, _ := f.m.votes.state()
 		h.Epoch = max(h.Epoch, vote.Promised)
 		h.Member, h.Epochs = self.Message(), group.StartMessages(s.Log().Summary().Epochs)
 		h.WrittenSum = sumOf(ctx, s, st.Last)
@@ -265,13 +265,13 @@ func (f *follower) hello(ctx context.Context, s *store.Store) *atollpb.SinkHello
 	return h
 }
 
-// vote notes whom the node follows, if the source is one that counts what the node acknowledges. What is staged isn't the node's log yet: until then the
+// recordSource notes whom the node follows, if the source is one that counts what the node acknowledges. What is staged isn't the node's log yet: until then the
 // node has nothing that it took from that source.
-func (f *follower) vote() error {
+func (f *follower) recordSource() error {
 	if f.source == (group.Member{}) || f.staged != nil {
 		return nil
 	}
-	if err := f.m.ballot.follow(f.epoch, f.source); err != nil {
+	if err := f.m.votes.follow(f.epoch, f.source); err != nil {
 		return fmt.Errorf("follow %s: %w", f.primary, err)
 	}
 	return nil
@@ -288,7 +288,7 @@ func (f *follower) cut(s *store.Store, d *atollpb.FollowDecision) error {
 	if d.GetSource() == nil {
 		return cut()
 	}
-	return f.m.ballot.take(d.GetEpoch(), cut)
+	return f.m.votes.take(d.GetEpoch(), cut)
 }
 
 // obey carries out the source's decision.
@@ -343,7 +343,7 @@ func (f *follower) obey(ctx context.Context, cancel context.CancelFunc, client a
 		f.m.say(atollpb.NodeState_NODE_STATE_SERVING, "")
 	}
 	f.epoch, f.source = d.GetEpoch(), group.MemberOf(d.GetSource())
-	if err := f.vote(); err != nil {
+	if err := f.recordSource(); err != nil {
 		return err
 	}
 	f.m.update(func(st *Status) { st.SourceUp, st.Heard = true, f.m.cfg.Now() })

@@ -119,7 +119,7 @@ func (f watchedFS) Rename(from, to string) error {
 
 // TestPromiseBeforeTheTurn: a node that promises the end of an epoch while it is about to lead that epoch doesn't lead it.
 func TestPromiseBeforeTheTurn(t *testing.T) {
-	for _, file := range []string{ballotFile, leaderFile} {
+	for _, file := range []string{voteFile, leaderFile} {
 		t.Run(file, func(t *testing.T) {
 			inParallel(t, func(t *testing.T) {
 				c, nodes := recorded(t, "a", "b")
@@ -157,7 +157,7 @@ func TestPromiseBeforeTheTurn(t *testing.T) {
 				c.mu.Unlock()
 				c.choose(a)
 				epoch := c.record().Epoch
-				eventually(t, "the promise", func() bool { _, v, _, _ := b.member.ballot.now(); return !v.Obeys(epoch) })
+				eventually(t, "the promise", func() bool { _, v, _, _ := b.member.votes.state(); return !v.Obeys(epoch) })
 				eventually(t, "b to give up", func() bool { // before it leads, or just after
 					role := b.member.Store().Role()
 					return role == store.Quiesced || role == store.Replica && b.member.Status().Note == "the group is about to choose a primary"

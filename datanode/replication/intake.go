@@ -187,12 +187,12 @@ func (in *intake) append(rec []byte) error {
 	if in.epoch == 0 {
 		return in.store.Append(rec)
 	}
-	return in.f.m.ballot.take(in.epoch, func() error { return in.store.Append(rec) })
+	return in.f.m.votes.take(in.epoch, func() error { return in.store.Append(rec) })
 }
 
 // confirm answers a question for a lease: the next acknowledgement has it.
 func (in *intake) confirm(asked int64) {
-	if asked > in.asked.Load() && in.f.m.ballot.lease(in.epoch) {
+	if asked > in.asked.Load() && in.f.m.votes.grantLease(in.epoch) {
 		in.asked.Store(asked)
 	}
 }

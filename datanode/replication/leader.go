@@ -50,7 +50,7 @@ type leaderState struct {
 }
 
 func newLeaderState(m *Member, s *store.Store, p group.Primary) *leaderState {
-	r := &leaderState{m: m, store: s, self: p.Self, epoch: p.Epoch, stop: func() {}, clock: m.ballot.clock, began: m.ballot.clock(), p: p, lastAck: make(map[group.Member]time.Duration)}
+	r := &leaderState{m: m, store: s, self: p.Self, epoch: p.Epoch, stop: func() {}, clock: m.votes.clock, began: m.votes.clock(), p: p, lastAck: make(map[group.Member]time.Duration)}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.recompute()

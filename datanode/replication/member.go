@@ -86,7 +86,7 @@ type Member struct {
 	noted    primaryNote // what primaryFile is known to hold; only Run's goroutine uses it
 	purged   purgedView  // only Run's goroutine uses it
 	unpurged bool        // a deleted namespace waits for its purge entry; only Run's goroutine uses it
-	ballot   ballot
+	votes    voteStore
 	leader   atomic.Pointer[leaderState] // nil: this node doesn't lead, or its group has no record
 	turns    sync.Mutex                  // held while a reign ends
 	leaving  leaving
@@ -120,7 +120,7 @@ type Status struct {
 func NewMember(c Config) *Member {
 	m := &Member{cfg: c, disk: disk{c.FS, c.Dir}, starting: "its place in the group is not known yet", unkept: "the group has yet to keep the last entries that the full sync has brought"}
 	began := time.Now()
-	m.ballot.fs, m.ballot.clock = m.disk, func() time.Duration { return time.Since(began) + 1 } // 0 is never
+	m.votes.disk, m.votes.clock = m.disk, func() time.Duration { return time.Since(began) + 1 } // 0 is never
 	m.status = Status{State: atollpb.NodeState_NODE_STATE_LOADING, Note: "starting"}
 	m.source, m.saver = newSource(m), newSaver(m)
 	return m
@@ -181,7 +181,7 @@ func (m *Member) Open() error {
 		if m.cfg.HadData {
 			return fmt.Errorf("%w: %s is missing, though this node has held data", store.ErrDamage, m.disk.path(currentFile))
 		}
-		return m.ballot.open(&m.cfg, false)
+		return m.votes.open(&m.cfg, false)
 	}
 	if !m.cfg.HadData { // the last process ended between the two
 		if err := m.cfg.NoteData(); err != nil {
@@ -195,10 +195,10 @@ func (m *Member) Open() error {
 	m.number = n
 	m.blocked.Store(&m.starting)
 	m.current.Store(s)
-	if err := errors.Join(m.forgetBoot(s), m.ballot.open(&m.cfg, s.Log().State().Torn)); err != nil {
+	if err := errors.Join(m.forgetBoot(s), m.votes.open(&m.cfg, s.Log().State().Torn)); err != nil {
 		return err
 	}
-	if m.ballot.vote.Source.Node == m.cfg.NodeID { // it has led, and shows what it has shown then
+	if m.votes.vote.Source.Node == m.cfg.NodeID { // it has led, and shows what it has shown then
 		s.KeptBy(demotedWaiter{s, m.cfg.TimeoutScale})
 	}
 	return m.sweepGenerations()

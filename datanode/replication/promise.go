@@ -49,7 +49,7 @@ func (m *Member) Promise(ctx context.Context, r *atollpb.PromiseRequest) (*atoll
 		}
 	}
 	m.abdicate(r.GetEpoch())
-	if err := m.ballot.end(r.GetEpoch()); err != nil {
+	if err := m.votes.end(r.GetEpoch()); err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
 	m.abdicate(r.GetEpoch())   // a reign that has begun meanwhile
@@ -59,7 +59,7 @@ func (m *Member) Promise(ctx context.Context, r *atollpb.PromiseRequest) (*atoll
 	if err := s.SyncLog(); err != nil { // the next primary counts on what this one has as if it were fsynced
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
-	self, vote, _, _ := m.ballot.now()
+	self, vote, _, _ := m.votes.state()
 	log := s.Log().Summary()
 	m.cfg.Logger.Info("promised to take nothing more of an epoch", "epoch", r.GetEpoch(), "log_epoch", log.End().Epoch, "last_index", log.Last)
 	return &atollpb.PromiseResponse{
@@ -102,7 +102,7 @@ func (m *Member) Attend(r *atollpb.AttendRequest, stream grpc.ServerStreamingSer
 	beat := time.NewTicker(attendBeat)
 	defer beat.Stop()
 	for {
-		self, vote, _, promised := m.ballot.now()
+		self, vote, _, promised := m.votes.state()
 		changed := m.leaving.changed()
 		a := &atollpb.AttendResponse{Member: self.Message(), Obeys: vote.Promised, Stopping: m.leaving.is(), Unfit: m.unfit()}
 		if s := m.current.Load(); s != nil {

@@ -63,7 +63,7 @@ func (m *Member) readLeaderNote() (n group.Note, err error) {
 
 // applyRecord takes one step towards the role that the group's record gives this node.
 func (m *Member) applyRecord(ctx context.Context, p Placement, r group.Record, v *tenant.View) error {
-	self, vote, _, _ := m.ballot.now()
+	self, vote, _, _ := m.votes.state()
 	if r.Primary != self {
 		m.stepDown()
 		if r.Primary.Node != self.Node {
@@ -121,13 +121,13 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 		return err
 	}
 	log := s.Log().Summary()
-	self, vote, given, _ := m.ballot.now()
+	self, vote, given, _ := m.votes.state()
 	first := s.Applied().Epoch != r.Epoch && log.End().Epoch != r.Epoch
 	p, ok := group.Begin(self, r, log, s.Log().State().SyncedIndex, vote, note, given)
 	if start := epochStart(g); ok && first && log.History == r.History && start != log.Last+1 {
 		m.cfg.Logger.Error("this node's log has another end than it had when the group chose it", "epoch", r.Epoch, "start_index", start, "last_index", log.Last)
 		ok = false
-		if err := m.ballot.end(r.Epoch); err != nil { // by which the group notices that it has to choose again
+		if err := m.votes.end(r.Epoch); err != nil { // by which the group notices that it has to choose again
 			return err
 		}
 	}
@@ -146,14 +146,14 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	if err := m.writeLeaderNote(p.Note()); err != nil { // before the vote, which forgets whom the node has followed
 		return err
 	}
-	if err := m.ballot.follow(r.Epoch, self); err != nil {
+	if err := m.votes.follow(r.Epoch, self); err != nil {
 		return err
 	}
 	now := newLeaderState(m, s, p)
 	ctx, now.stop = context.WithCancel(ctx)
 	s.KeptNextBy(now)
 	// A promise to end the epoch comes before this, and then the node doesn't lead, or finds the reign and ends it.
-	if err := m.ballot.take(r.Epoch, func() error {
+	if err := m.votes.take(r.Epoch, func() error {
 		if !first {
 			s.Resume()
 		} else if err := s.BeginEpoch(r.Epoch, r.History, v.Revision()); err != nil {
@@ -168,7 +168,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	if err := m.dropStaged(ctx); err != nil {
 		return err
 	}
-	m.cfg.Logger.Info("leads the group", "epoch", r.Epoch, "history", r.History, "index", s.Applied().Index, "new", first, "opens_in", max(0, p.Opens-m.ballot.clock()))
+	m.cfg.Logger.Info("leads the group", "epoch", r.Epoch, "history", r.History, "index", s.Applied().Index, "new", first, "opens_in", max(0, p.Opens-m.votes.clock()))
 	m.announcePrimary(ctx, now)
 	m.purge(s, v)
 	return nil
@@ -216,12 +216,12 @@ func (m *Member) Enlisted(v *tenant.View) bool {
 	if !ok {
 		return g.GetPrimary() != m.cfg.NodeID
 	}
-	self, _, _, _ := m.ballot.now()
+	self, _, _, _ := m.votes.state()
 	return slices.ContainsFunc(r.Nodes, func(n group.Node) bool { return n.Member == self })
 }
 
 // Boot is what the node says of its boot when it registers.
 func (m *Member) Boot() string {
-	self, _, _, _ := m.ballot.now()
+	self, _, _, _ := m.votes.state()
 	return self.Boot
 }

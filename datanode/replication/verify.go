@@ -74,7 +74,7 @@ func Verify(ctx context.Context, c VerifyConfig) (store.Verified, error) {
 // Owns says whether a name in a data node's directory is this package's.
 func Owns(name string) bool {
 	switch strings.TrimSuffix(name, ".tmp") {
-	case generationsDir, checkpointsDir, savesDir, autoDir, currentFile, primaryFile, ballotFile, leaderFile:
+	case generationsDir, checkpointsDir, savesDir, autoDir, currentFile, primaryFile, voteFile, leaderFile:
 		return true
 	}
 	return false

@@ -14,29 +14,29 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// ballot is what this node has promised to its group, and by which disk and boot it counts there.
+// voteStore is what this node has promised to its group, and by which disk and boot it counts there.
 //
 // An entry of an epoch is taken, and a question for a lease answered, under its lock. So once a promise to take nothing more of that epoch is told, along with
 // the log's end, the log has that end.
-type ballot struct {
-	fs    disk
+type voteStore struct {
+	disk  disk
 	clock func() time.Duration
 
 	mu      sync.RWMutex
 	self    group.Member
 	vote    group.Vote
-	given   group.Given
+	granted group.Given
 	losses  int
 	changed chan struct{} // closed with the next promise; nil while nobody waits
 }
 
-// ballotFile holds the last promise. The node counts as another member once its disk may have lost written bytes without another boot: so often in losses.
+// voteFile holds the last promise. The node counts as another member once its disk may have lost written bytes without another boot: so often in losses.
 const (
-	ballotFile   = "vote.json"
-	ballotFormat = 1
+	voteFile   = "vote.json"
+	voteFormat = 1
 )
 
-type ballotNote struct {
+type voteNote struct {
 	Format   int    `json:"format"`
 	Machine  string `json:"machine"` // its boot
 	Losses   int    `json:"losses"`
@@ -47,49 +47,49 @@ type ballotNote struct {
 	Boot     string `json:"boot"`
 }
 
-type sealedBallot struct {
-	ballotNote
+type sealedVote struct {
+	voteNote
 	Checksum string `json:"checksum"` // CRC-32C in hex of the fields before, as JSON
 }
 
-func (n ballotNote) seal() ([]byte, error) {
+func (n voteNote) seal() ([]byte, error) {
 	b, err := json.Marshal(n)
 	if err != nil {
 		return nil, err
 	}
-	return json.Marshal(sealedBallot{n, fmt.Sprintf("%08x", replog.Checksum(b))})
+	return json.Marshal(sealedVote{n, fmt.Sprintf("%08x", replog.Checksum(b))})
 }
 
-// parseBallot returns false for a file that is damaged: what was promised is unknown then.
-func parseBallot(b []byte) (n ballotNote, whole bool, err error) {
-	var sealed sealedBallot
+// parseVote returns false for a file that is damaged: what was promised is unknown then.
+func parseVote(b []byte) (n voteNote, whole bool, err error) {
+	var sealed sealedVote
 	if json.Unmarshal(b, &sealed) != nil {
 		return n, false, nil
 	}
-	if sealed.Format > ballotFormat {
-		return n, false, fmt.Errorf("%w: %s has format %d, this program reads format %d", store.ErrFormat, ballotFile, sealed.Format, ballotFormat)
+	if sealed.Format > voteFormat {
+		return n, false, fmt.Errorf("%w: %s has format %d, this program reads format %d", store.ErrFormat, voteFile, sealed.Format, voteFormat)
 	}
 	want, err := sealed.seal()
-	return sealed.ballotNote, err == nil && string(want) == string(b), err
+	return sealed.voteNote, err == nil && string(want) == string(b), err
 }
 
 // open reads the last promise. lost says that the disk may have lost written bytes since the machine's boot: then, and where the promise can't be read, the
 // node is another member, of which nobody waits for anything yet.
-func (b *ballot) open(c *Config, lost bool) error {
-	b.given = group.Began(b.clock())
+func (b *voteStore) open(c *Config, lost bool) error {
+	b.granted = group.Began(b.clock())
 	machine := c.BootID
 	if machine == "" { // nobody can tell whether it is the same
 		machine = rand.Text()
 	}
-	raw, err := readFile(b.fs.fs, b.fs.path(ballotFile))
-	var n ballotNote
+	raw, err := readFile(b.disk.fs, b.disk.path(voteFile))
+	var n voteNote
 	switch {
 	case isNotExist(err):
 	case err != nil:
-		return fmt.Errorf("read %s: %w", ballotFile, err)
+		return fmt.Errorf("read %s: %w", voteFile, err)
 	default:
 		whole := false
-		if n, whole, err = parseBallot(raw); err != nil {
+		if n, whole, err = parseVote(raw); err != nil {
 			return err
 		}
 		lost = lost || !whole
@@ -113,19 +113,19 @@ func (b *ballot) open(c *Config, lost bool) error {
 }
 
 // write makes a promise durable, and then the node's. The lock is held, or nobody else has the ballot yet.
-func (b *ballot) write(v group.Vote) error {
+func (b *voteStore) write(v group.Vote) error {
 	machine := b.self.Boot
 	if b.losses > 0 {
 		machine = machine[:len(machine)-len(fmt.Sprintf("+%d", b.losses))]
 	}
-	raw, err := ballotNote{
-		Format: ballotFormat, Machine: machine, Losses: b.losses, Promised: v.Promised, Followed: v.Followed,
+	raw, err := voteNote{
+		Format: voteFormat, Machine: machine, Losses: b.losses, Promised: v.Promised, Followed: v.Followed,
 		Node: v.Source.Node, Disk: v.Source.Incarnation, Boot: v.Source.Boot,
 	}.seal()
 	if err != nil {
 		return err
 	}
-	if err := diskfile.Write(b.fs.fs, b.fs.path(ballotFile), raw); errors.Is(err, diskfile.ErrNoSync) {
+	if err := diskfile.Write(b.disk.fs, b.disk.path(voteFile), raw); errors.Is(err, diskfile.ErrNoSync) {
 		return fmt.Errorf("note a promise: %w", err) // it isn't made
 	} else if err != nil {
 		return fmt.Errorf("%w: note a promise: %w", errLocal, err)
@@ -139,7 +139,7 @@ func (b *ballot) write(v group.Vote) error {
 }
 
 // end has the node take nothing more of an epoch.
-func (b *ballot) end(epoch uint64) error {
+func (b *voteStore) end(epoch uint64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if next := b.vote.End(epoch); next != b.vote {
@@ -152,7 +152,7 @@ func (b *ballot) end(epoch uint64) error {
 var errPromised = errors.New("this node has promised to take nothing more of the primary's epoch")
 
 // follow has the node follow the primary of an epoch.
-func (b *ballot) follow(epoch uint64, source group.Member) error {
+func (b *voteStore) follow(epoch uint64, source group.Member) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.vote.Obeys(epoch) {
@@ -165,7 +165,7 @@ func (b *ballot) follow(epoch uint64, source group.Member) error {
 }
 
 // take calls f unless the node has promised to take nothing more of the epoch, and makes no promise meanwhile.
-func (b *ballot) take(epoch uint64, f func() error) error {
+func (b *voteStore) take(epoch uint64, f func() error) error {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	if !b.vote.Obeys(epoch) {
@@ -174,23 +174,23 @@ func (b *ballot) take(epoch uint64, f func() error) error {
 	return f()
 }
 
-// lease confirms an epoch to its primary.
-func (b *ballot) lease(epoch uint64) bool {
+// grantLease confirms an epoch to its primary.
+func (b *voteStore) grantLease(epoch uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.vote.Obeys(epoch) {
 		return false
 	}
-	b.given = b.given.Give(epoch, b.clock())
+	b.granted = b.granted.Give(epoch, b.clock())
 	return true
 }
 
-// now returns what the node has promised, and a channel that is closed once that is more.
-func (b *ballot) now() (self group.Member, v group.Vote, g group.Given, changed <-chan struct{}) {
+// state returns what the node has promised, and a channel that is closed once that is more.
+func (b *voteStore) state() (self group.Member, v group.Vote, g group.Given, changed <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.changed == nil {
 		b.changed = make(chan struct{})
 	}
-	return b.self, b.vote, b.given, b.changed
+	return b.self, b.vote, b.granted, b.changed
 }
