@@ -15,7 +15,7 @@ func TestDemotedPrimaryNeedsNoFullSync(t *testing.T) {
 		if _, err := a.write("k", "kept", store.Replicated); err != nil {
 			t.Fatal(err)
 		}
-		c.promises(others...)
+		c.fence(others...)
 		if _, err := a.write("k", "lost", store.Async); err != nil {
 			t.Fatal(err)
 		}

@@ -288,7 +288,7 @@ func (f *follower) cut(s *store.Store, d *atollpb.FollowDecision) error {
 	if d.GetSource() == nil {
 		return cut()
 	}
-	return f.m.votes.take(d.GetEpoch(), cut)
+	return f.m.votes.unlessFenced(d.GetEpoch(), cut)
 }
 
 // obey carries out the source's decision.

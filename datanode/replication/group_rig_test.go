@@ -165,8 +165,8 @@ func (c *cluster) changeGroup(_ context.Context, r *atollpb.ChangeGroupRequest) 
 	return &atollpb.ChangeGroupResponse{Revision: c.record().Revision}, nil
 }
 
-// promises has nodes promise the end of the present epoch.
-func (c *cluster) promises(nodes ...*node) {
+// fence has nodes promise the end of the present epoch.
+func (c *cluster) fence(nodes ...*node) {
 	c.t.Helper()
 	for _, n := range nodes {
 		epoch := c.record().Epoch
@@ -205,7 +205,7 @@ func (c *cluster) choose(gone *node) *node {
 // failover replaces a primary that has been stopped by one of the others.
 func (c *cluster) failover(gone *node, others ...*node) *node {
 	c.t.Helper()
-	c.promises(others...)
+	c.fence(others...)
 	n := c.choose(gone)
 	eventually(c.t, "node "+n.id+" to lead", n.writable)
 	return n

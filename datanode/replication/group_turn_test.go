@@ -49,7 +49,7 @@ func TestReadsBeforeTheTurn(t *testing.T) {
 		a, b := nodes[0], nodes[1]
 		r := b.begin("k", store.Replicated)
 		c.down(a)
-		c.promises(b)
+		c.fence(b)
 		c.choose(a)
 		for !b.leadsSoon() { // b then blocks on a mutex until the read ends, which stops the fake clock
 			runtime.Gosched()
@@ -151,7 +151,7 @@ func TestPromiseBeforeTheTurn(t *testing.T) {
 				c.up(b)
 				eventually(t, "b to be in sync", func() bool { return c.inSync(a, b) && b.ready() })
 				c.down(a)
-				c.promises(b)
+				c.fence(b)
 				c.mu.Lock()
 				armed = true
 				c.mu.Unlock()

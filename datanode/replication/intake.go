@@ -156,7 +156,7 @@ func (in *intake) write(rec []byte) error {
 	if !replog.BodyWhole(body) {
 		return fmt.Errorf("%w: entry of %d bytes", errWire, len(body))
 	}
-	if err := in.append(rec); errors.Is(err, errPromised) {
+	if err := in.append(rec); errors.Is(err, errFenced) {
 		return err
 	} else if err != nil {
 		if errors.Is(err, store.ErrDiskFull) || errors.Is(err, store.ErrLost) {
@@ -187,7 +187,7 @@ func (in *intake) append(rec []byte) error {
 	if in.epoch == 0 {
 		return in.store.Append(rec)
 	}
-	return in.f.m.votes.take(in.epoch, func() error { return in.store.Append(rec) })
+	return in.f.m.votes.unlessFenced(in.epoch, func() error { return in.store.Append(rec) })
 }
 
 // confirm answers a question for a lease: the next acknowledgement has it.

@@ -127,7 +127,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	if start := epochStart(g); ok && first && log.History == r.History && start != log.Last+1 {
 		m.cfg.Logger.Error("this node's log has another end than it had when the group chose it", "epoch", r.Epoch, "start_index", start, "last_index", log.Last)
 		ok = false
-		if err := m.votes.end(r.Epoch); err != nil { // by which the group notices that it has to choose again
+		if err := m.votes.fence(r.Epoch); err != nil { // by which the group notices that it has to choose again
 			return err
 		}
 	}
@@ -153,7 +153,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	ctx, now.stop = context.WithCancel(ctx)
 	s.KeptNextBy(now)
 	// A promise to end the epoch comes before this, and then the node doesn't lead, or finds the reign and ends it.
-	if err := m.votes.take(r.Epoch, func() error {
+	if err := m.votes.unlessFenced(r.Epoch, func() error {
 		if !first {
 			s.Resume()
 		} else if err := s.BeginEpoch(r.Epoch, r.History, v.Revision()); err != nil {

@@ -138,8 +138,8 @@ func (b *voteStore) write(v group.Vote) error {
 	return nil
 }
 
-// end has the node take nothing more of an epoch.
-func (b *voteStore) end(epoch uint64) error {
+// fence has the node take nothing more of an epoch.
+func (b *voteStore) fence(epoch uint64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if next := b.vote.End(epoch); next != b.vote {
@@ -148,15 +148,15 @@ func (b *voteStore) end(epoch uint64) error {
 	return nil
 }
 
-// errPromised refuses the primary of an epoch that the node has promised to end.
-var errPromised = errors.New("this node has promised to take nothing more of the primary's epoch")
+// errFenced refuses the primary of an epoch that the node has promised to end.
+var errFenced = errors.New("this node has promised to take nothing more of the primary's epoch")
 
 // follow has the node follow the primary of an epoch.
 func (b *voteStore) follow(epoch uint64, source group.Member) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.vote.Obeys(epoch) {
-		return errPromised
+		return errFenced
 	}
 	if next := b.vote.Follow(epoch, source); next != b.vote {
 		return b.write(next)
@@ -164,12 +164,12 @@ func (b *voteStore) follow(epoch uint64, source group.Member) error {
 	return nil
 }
 
-// take calls f unless the node has promised to take nothing more of the epoch, and makes no promise meanwhile.
-func (b *voteStore) take(epoch uint64, f func() error) error {
+// unlessFenced calls f unless the node has promised to take nothing more of the epoch, and makes no promise meanwhile.
+func (b *voteStore) unlessFenced(epoch uint64, f func() error) error {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	if !b.vote.Obeys(epoch) {
-		return errPromised
+		return errFenced
 	}
 	return f()
 }

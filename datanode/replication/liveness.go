@@ -1,0 +1,55 @@
+package replication
+
+import (
+	"time"
+
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"google.golang.org/grpc"
+)
+
+// livenessEvery is the longest pause between two messages of the liveness stream.
+const livenessEvery = time.Second
+
+// Attend tells the metadata leader how this node is, at once and whenever that changes. The stream ends with the process.
+func (m *Member) Attend(r *atollpb.AttendRequest, stream grpc.ServerStreamingServer[atollpb.AttendResponse]) error {
+	if err := m.checkTarget(r.GetClusterId(), r.GetToNodeId(), r.GetGroupId()); err != nil {
+		return err
+	}
+	beat := time.NewTicker(livenessEvery)
+	defer beat.Stop()
+	for {
+		self, vote, _, promised := m.votes.state()
+		changed := m.leaving.changed()
+		a := &atollpb.AttendResponse{Member: self.Message(), Obeys: vote.Promised, Stopping: m.leaving.is(), Unfit: m.unfitToLead()}
+		if s := m.current.Load(); s != nil {
+			end := s.Log().Summary().End()
+			a.Written = &atollpb.Position{HistoryId: end.History, Epoch: end.Epoch, Index: end.Index}
+		}
+		if err := stream.Send(a); err != nil {
+			return err
+		}
+		select {
+		case <-stream.Context().Done():
+			return stream.Context().Err()
+		case <-promised:
+		case <-changed:
+		case <-beat.C:
+		}
+	}
+}
+
+// unfitToLead says why this node had better not lead, empty if it may.
+func (m *Member) unfitToLead() string {
+	s := m.current.Load()
+	switch {
+	case s == nil:
+		return "it has no data yet"
+	case s.Lost() != nil:
+		return "its data directory was removed or replaced"
+	case s.Damaged() != nil:
+		return "it holds damaged data"
+	case s.DiskFull():
+		return "its disk is full"
+	}
+	return ""
+}
