@@ -79,8 +79,8 @@ func waitForEntry(ctx context.Context, s *store.Store, at *atollpb.Position) err
 
 // stopAcknowledging ends acknowledging in an epoch, if this node leads it.
 func (m *Member) stopAcknowledging(epoch uint64) {
-	m.turns.Lock() // else the store may be another reign's by the time that it stops
-	defer m.turns.Unlock()
+	m.roleMu.Lock() // else the store may be another reign's by the time that it stops
+	defer m.roleMu.Unlock()
 	r := m.leader.Load()
 	if r == nil || r.epoch > epoch || r.hasEnded() {
 		return

@@ -19,8 +19,8 @@ func (m *Member) Attend(r *atollpb.AttendRequest, stream grpc.ServerStreamingSer
 	defer beat.Stop()
 	for {
 		self, vote, _, promised := m.votes.state()
-		changed := m.leaving.changed()
-		a := &atollpb.AttendResponse{Member: self.Message(), Obeys: vote.Promised, Stopping: m.leaving.is(), Unfit: m.unfitToLead()}
+		changed := m.stopping.changed()
+		a := &atollpb.AttendResponse{Member: self.Message(), Obeys: vote.Promised, Stopping: m.stopping.begun(), Unfit: m.unfitToLead()}
 		if s := m.current.Load(); s != nil {
 			end := s.Log().Summary().End()
 			a.Written = &atollpb.Position{HistoryId: end.History, Epoch: end.Epoch, Index: end.Index}

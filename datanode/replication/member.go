@@ -80,24 +80,24 @@ type Member struct {
 	number  uint64 // of the current generation; only Run's goroutine and the follower use it
 	blocked atomic.Pointer[string]
 	// starting is why a node serves nothing until its source, or the view, has said what it is.
-	starting string
-	unkept   string      // why it shows nothing though a full sync is complete
-	left     *string     // what leave has put into blocked; only Run's goroutine uses it
-	noted    primaryNote // what primaryFile is known to hold; only Run's goroutine uses it
-	purged   purgedView  // only Run's goroutine uses it
-	unpurged bool        // a deleted namespace waits for its purge entry; only Run's goroutine uses it
-	votes    voteStore
-	leader   atomic.Pointer[leaderState] // nil: this node doesn't lead, or its group has no record
-	turns    sync.Mutex                  // held while a reign ends
-	leaving  leaving
-	source   *source
-	follow   *follower
-	silent   atomic.Pointer[string]                 // the primary that has said nothing for a while, though a stream to it is open
-	roster   atomic.Pointer[[]*atollpb.RosterEntry] // of the last heartbeat that had one
-	closers  sync.WaitGroup                         // generations being closed behind
-	syncs    syncCounts
-	saver    *saver
-	kept     keptSaves
+	starting      string
+	unkept        string      // why it shows nothing though a full sync is complete
+	expelledBlock *string     // what leave has put into blocked; only Run's goroutine uses it
+	noted         primaryNote // what primaryFile is known to hold; only Run's goroutine uses it
+	purged        purgedView  // only Run's goroutine uses it
+	unpurged      bool        // a deleted namespace waits for its purge entry; only Run's goroutine uses it
+	votes         voteStore
+	leader        atomic.Pointer[leaderState] // nil: this node doesn't lead, or its group has no record
+	roleMu        sync.Mutex                  // held while a reign ends
+	stopping      stopNotice
+	source        *source
+	follow        *follower
+	silent        atomic.Pointer[string]                 // the primary that has said nothing for a while, though a stream to it is open
+	roster        atomic.Pointer[[]*atollpb.RosterEntry] // of the last heartbeat that had one
+	closers       sync.WaitGroup                         // generations being closed behind
+	syncs         syncCounts
+	saver         *saver
+	kept          keptSaves
 
 	differences differences
 
@@ -324,14 +324,14 @@ func (p Placement) address(id string) string {
 func (m *Member) reconcileRole(ctx context.Context) error {
 	p := m.placement()
 	v := m.cfg.Views.Current()
-	why := m.expelled(p, v)
+	why := m.expulsionReason(p, v)
 	switch {
 	case why != "":
-		m.leave(why)
+		m.stopServing(why)
 		return nil
-	case m.left != nil: // and is counted on again
-		m.blocked.CompareAndSwap(m.left, &m.starting)
-		m.left = nil
+	case m.expelledBlock != nil: // and is counted on again
+		m.blocked.CompareAndSwap(m.expelledBlock, &m.starting)
+		m.expelledBlock = nil
 	}
 	if r, ok := m.recordOf(p, v); ok {
 		return m.applyRecord(ctx, p, r, v)
@@ -355,10 +355,10 @@ func (m *Member) reconcileRole(ctx context.Context) error {
 	return nil
 }
 
-// expelled says why the cluster no longer counts on this node, empty if it does: it was removed, or its
+// expulsionReason says why the cluster no longer counts on this node, empty if it does: it was removed, or its
 // place was given to another disk. Changes of the namespaces don't wait for it any more, so it must not
 // serve (P3).
-func (m *Member) expelled(p Placement, v *tenant.View) string {
+func (m *Member) expulsionReason(p Placement, v *tenant.View) string {
 	if p.Revision == 0 || v == nil || v.Revision() < p.Revision {
 		return ""
 	}
@@ -371,15 +371,15 @@ func (m *Member) expelled(p Placement, v *tenant.View) string {
 	return ""
 }
 
-// leave ends serving and following.
-func (m *Member) leave(why string) {
+// stopServing ends serving and following.
+func (m *Member) stopServing(why string) {
 	if had := m.blocked.Swap(&why); had == nil || *had != why {
 		m.cfg.Logger.Error("serving nothing any more", "reason", why)
 	}
 	m.stopFollowing()
 	m.stepDown()
 	m.blocked.Store(&why) // the follower may have cleared it
-	m.left = &why
+	m.expelledBlock = &why
 	m.update(func(s *Status) { s.State, s.Note, s.Quiesced = atollpb.NodeState_NODE_STATE_LOADING, why, 0 })
 }
 

@@ -131,8 +131,8 @@ func putMembers(tx *store.Tx, db int, key string, v pastValue) {
 	tx.Put(tx.DB(db), []byte(key), r)
 }
 
-// turn begins an epoch whose clock is somewhat behind the last one's.
-func (w *pastWriter) turn() {
+// beginEpoch begins an epoch whose clock is somewhat behind the last one's.
+func (w *pastWriter) beginEpoch() {
 	w.s.Stop(store.Replica)
 	w.ms.Add(-w.rnd.Int64N(20_000))
 	w.epoch++
@@ -212,7 +212,7 @@ func TestPast(t *testing.T) {
 				ms.Add(30_000)
 			}
 			if i%400 == 399 {
-				w.turn()
+				w.beginEpoch()
 			}
 		}
 		for range cmp.Or(*pastMoments, sizetest.Pick(t, 4, 25)) {

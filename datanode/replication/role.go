@@ -185,8 +185,8 @@ func (m *Member) announcePrimary(ctx context.Context, r *leaderState) {
 
 // stopLeading ends the node's time as a primary, if it is one. Who waits for members gives up first: the store's role changes once nobody is in it.
 func (m *Member) stopLeading() {
-	m.turns.Lock()
-	defer m.turns.Unlock()
+	m.roleMu.Lock()
+	defer m.roleMu.Unlock()
 	r := m.leader.Swap(nil)
 	if r == nil {
 		return

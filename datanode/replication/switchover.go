@@ -8,44 +8,44 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// leaving says whether the process is about to end.
-type leaving struct {
-	mu  sync.Mutex
-	yes bool
-	c   chan struct{} // closed once it is; nil while nobody waits
+// stopNotice says whether the process is about to end.
+type stopNotice struct {
+	mu       sync.Mutex
+	stopping bool
+	done     chan struct{} // closed once it is; nil while nobody waits
 }
 
-func (l *leaving) is() bool {
+func (l *stopNotice) begun() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.yes
+	return l.stopping
 }
 
-func (l *leaving) changed() <-chan struct{} {
+func (l *stopNotice) changed() <-chan struct{} {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.yes {
+	if l.stopping {
 		return nil // it has been told
 	}
-	if l.c == nil {
-		l.c = make(chan struct{})
+	if l.done == nil {
+		l.done = make(chan struct{})
 	}
-	return l.c
+	return l.done
 }
 
-func (l *leaving) begin() {
+func (l *stopNotice) begin() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.yes = true; l.c != nil {
-		close(l.c)
-		l.c = nil
+	if l.stopping = true; l.done != nil {
+		close(l.done)
+		l.done = nil
 	}
 }
 
 // Leave has another node lead before this one stops: the metadata leader attends this process, and sees to it. It returns once that is so, at once where
 // this node doesn't lead or is alone, and with the context's error where nobody takes over.
 func (m *Member) Leave(ctx context.Context) error {
-	m.leaving.begin()
+	m.stopping.begin()
 	for {
 		changed := m.cfg.Views.Changed()
 		r, ok := group.RecordOf(m.placement().Group)

@@ -41,9 +41,9 @@ func (n *node) leadsSoon() bool {
 	return err == nil && note.Epoch == n.c.record().Epoch
 }
 
-// TestReadsBeforeTheTurn: a run that a replica has let in is a replica's to the end. It waits for nobody whom the node hears of only once it leads, which
+// TestReadAcrossEpochStart: a run that a replica has let in is a replica's to the end. It waits for nobody whom the node hears of only once it leads, which
 // in turn waits for the run.
-func TestReadsBeforeTheTurn(t *testing.T) {
+func TestReadAcrossEpochStart(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		c, nodes := recorded(t, "a", "b")
 		a, b := nodes[0], nodes[1]
@@ -117,8 +117,8 @@ func (f watchedFS) Rename(from, to string) error {
 	return err
 }
 
-// TestPromiseBeforeTheTurn: a node that promises the end of an epoch while it is about to lead that epoch doesn't lead it.
-func TestPromiseBeforeTheTurn(t *testing.T) {
+// TestFenceDuringEpochStart: a node that promises the end of an epoch while it is about to lead that epoch doesn't lead it.
+func TestFenceDuringEpochStart(t *testing.T) {
 	for _, file := range []string{voteFile, leaderFile} {
 		t.Run(file, func(t *testing.T) {
 			inParallel(t, func(t *testing.T) {
