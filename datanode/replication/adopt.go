@@ -58,7 +58,7 @@ func (f *follower) adopt(ctx context.Context, committed uint64) error {
 	old, oldNumber := f.m.current.Swap(s), f.m.number
 	f.m.number, f.staged, f.adopted = n, nil, s
 	f.m.blocked.Store(why)
-	f.m.differences.forget()
+	f.m.differences.reset()
 	f.m.update(func(st *Status) {
 		st.State, st.Note, st.Syncing = atollpb.NodeState_NODE_STATE_SERVING, "", false
 	})

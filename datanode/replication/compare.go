@@ -25,7 +25,7 @@ import (
 const (
 	compareBytes    = 1 << 20 // of a range, where the rate allows at least one a second
 	compareEveryMin = 50 * time.Millisecond
-	comparePatient  = time.Minute // for a follower that is behind
+	compareWaitMax  = time.Minute // for a follower that is behind
 	compareTries    = 50          // for a moment between two entries
 	comparedRow     = 128         // bytes; a digest is bounded by rows of this size too, since small ones cost more
 )
@@ -35,11 +35,11 @@ const DiffersMessage = "this replica's data differs from the primary's at the sa
 
 // comparison is one range that the primary has looked at.
 type comparison struct {
-	ask   *atollpb.Comparison
-	done  chan struct{} // closed once found is there; found is nil if the rows couldn't be read
-	found *atollpb.Compared
-	began time.Time
-	asked atomic.Bool // a follower was
+	request *atollpb.Comparison
+	done    chan struct{} // closed once found is there; found is nil if the rows couldn't be read
+	result  *atollpb.Compared
+	began   time.Time
+	sent    atomic.Bool // a follower was
 }
 
 // comparer is the primary's side of comparisons. Only its goroutine uses the fields.
@@ -80,7 +80,7 @@ func (c *comparer) step(ctx context.Context) {
 	s, last := o.store, o.comparing.Load()
 	idle := len(o.followers) == 0
 	for k := range o.followers {
-		idle = idle || last != nil && k.told.Load() != last && time.Since(last.began) < comparePatient
+		idle = idle || last != nil && k.compared.Load() != last && time.Since(last.began) < compareWaitMax
 	}
 	o.mu.Unlock()
 	if s == nil || idle || s.Damaged() != nil {
@@ -88,43 +88,43 @@ func (c *comparer) step(ctx context.Context) {
 	}
 	if s != c.store {
 		c.store, c.from = s, nil
-	} else if last != nil && !last.asked.Load() { // all were further already
-		c.from = last.ask.GetFrom()
+	} else if last != nil && !last.sent.Load() { // all were further already
+		c.from = last.request.GetFrom()
 	}
-	look, now := c.look(ctx, s)
-	if look == nil {
+	snapshot, now := c.snapshot(ctx, s)
+	if snapshot == nil {
 		return
 	}
-	defer look.Close()
+	defer snapshot.Close()
 	defer close(now.done)
-	d, err := look.Digest(ctx, now.ask.GetFrom(), now.ask.GetRows(), now.ask.GetBytes())
+	d, err := snapshot.Digest(ctx, now.request.GetFrom(), now.request.GetRows(), now.request.GetBytes())
 	if err != nil {
 		return // damage is logged where it is found
 	}
 	c.from = d.To
-	now.found = &atollpb.Compared{Id: now.ask.GetId(), Sum: d.Sum, Rows: d.Rows, To: d.To, Counters: countersOf(look.Counters)}
+	now.result = &atollpb.Compared{Id: now.request.GetId(), Sum: d.Sum, Rows: d.Rows, To: d.To, Counters: countersOf(snapshot.Counters)}
 }
 
-// look takes a snapshot while the log ends with the last applied entry, so that later entries are sent after the request. The request is published before
+// snapshot takes a snapshot while the log ends with the last applied entry, so that later entries are sent after the request. The request is published before
 // that is checked, and a follower may get one that is then withdrawn. Each attempt therefore has its own id.
-func (c *comparer) look(ctx context.Context, s *store.Store) (*store.Look, *comparison) {
+func (c *comparer) snapshot(ctx context.Context, s *store.Store) (*store.Look, *comparison) {
 	c.namespace = c.nextNamespace()
 	for range compareTries {
 		id := c.m.source.comparisons.Add(1)
 		var now *comparison
-		look, err := s.Look(c.namespace, func(index uint64) bool {
-			now = &comparison{done: make(chan struct{}), began: time.Now(), ask: &atollpb.Comparison{
+		snapshot, err := s.Look(c.namespace, func(index uint64) bool {
+			now = &comparison{done: make(chan struct{}), began: time.Now(), request: &atollpb.Comparison{
 				Index: index, From: c.from, Rows: max(1, c.size/comparedRow), Bytes: c.size, NamespaceId: c.namespace, Id: id,
 			}}
 			c.m.source.comparing.Store(now) // first: whoever reads a later entry from the log sees it
 			return s.Log().State().Last == index
 		})
-		if look != nil || err != nil {
+		if snapshot != nil || err != nil {
 			if err != nil {
 				close(now.done)
 				c.m.cfg.Logger.Warn("can't compare rows with the replicas", "err", err)
 			}
-			return look, now
+			return snapshot, now
 		}
 		c.m.source.comparing.Store(nil)
 		select {
@@ -154,35 +154,35 @@ func (c *comparer) nextNamespace() uint64 {
 
 func countersOf(c store.Counters) []int64 { return []int64{c.Keys, c.Bytes, c.Expires, c.Timed} }
 
-// askFollower sends the primary's question where the next entry would come, and what it has found later.
-func (f *feed) askFollower(m *Member) error {
+// sendComparison sends the primary's question where the next entry would come, and what it has found later.
+func (f *feed) sendComparison(m *Member) error {
 	c := m.source.comparing.Load()
-	if c == nil || f.follower.told.Load() == c {
+	if c == nil || f.follower.compared.Load() == c {
 		return nil
 	}
-	at := c.ask.GetIndex()
+	at := c.request.GetIndex()
 	switch {
-	case f.asked == c:
+	case f.comparison == c:
 	case at > f.next-1: // it comes to that
 		return nil
 	case at < f.next-1: // it was further already when it began to follow
-		f.follower.told.Store(c)
+		f.follower.compared.Store(c)
 		return nil
 	default:
 		if err := f.sendLog(m); err != nil {
 			return err
 		}
-		f.asked = c
-		c.asked.Store(true)
-		if err := f.beat(m, &atollpb.SourceHeartbeat{Compare: c.ask}); err != nil {
+		f.comparison = c
+		c.sent.Store(true)
+		if err := f.beat(m, &atollpb.SourceHeartbeat{Compare: c.request}); err != nil {
 			return err
 		}
 	}
 	select {
 	case <-c.done:
-		f.follower.told.Store(c)
-		if c.found != nil {
-			return f.beat(m, &atollpb.SourceHeartbeat{Compared: c.found})
+		f.follower.compared.Store(c)
+		if c.result != nil {
+			return f.beat(m, &atollpb.SourceHeartbeat{Compared: c.result})
 		}
 	default:
 	}
@@ -191,27 +191,27 @@ func (f *feed) askFollower(m *Member) error {
 
 // followerComparer is a stream's side of comparisons on a replica.
 type followerComparer struct {
-	in    *intake
-	looks chan followerLook
-	found chan rangeDigest // the primary's
+	in             *intake
+	snapshots      chan rangeSnapshot
+	primaryResults chan rangeDigest // the primary's
 
-	lastAsk *atollpb.Comparison // only the stream's receiver uses it
+	lastRequest *atollpb.Comparison // only the stream's receiver uses it
 }
 
 // rangeDigest is one side's result for a request. Results are paired by the request and not by its id, since earlier releases repeat a withdrawn request
 // at a later entry under the same id.
 type rangeDigest struct {
-	ask    *atollpb.Comparison
-	result *atollpb.Compared
+	request *atollpb.Comparison
+	result  *atollpb.Compared
 }
 
 func newFollowerComparer(in *intake) *followerComparer {
-	return &followerComparer{in: in, looks: make(chan followerLook, 1), found: make(chan rangeDigest, 1)}
+	return &followerComparer{in: in, snapshots: make(chan rangeSnapshot, 1), primaryResults: make(chan rangeDigest, 1)}
 }
 
-type followerLook struct {
-	ask  *atollpb.Comparison
-	look *store.Look
+type rangeSnapshot struct {
+	request  *atollpb.Comparison
+	snapshot *store.Look
 }
 
 // run digests what the applier has looked at, and compares it with what the primary has found.
@@ -219,100 +219,100 @@ func (c *followerComparer) run(ctx context.Context) {
 	var mine, theirs rangeDigest
 	var first []byte
 	for {
-		if mine.ask != nil && mine.ask == theirs.ask {
-			c.in.f.m.differences.judge(c.in.f.m, mine.ask, mine.result, theirs.result, first)
+		if mine.request != nil && mine.request == theirs.request {
+			c.in.f.m.differences.compare(c.in.f.m, mine.request, mine.result, theirs.result, first)
 			mine, theirs = rangeDigest{}, rangeDigest{}
 		}
 		select {
 		case <-ctx.Done():
 			select {
-			case l := <-c.looks:
-				l.look.Close()
+			case l := <-c.snapshots:
+				l.snapshot.Close()
 			default:
 			}
 			return
-		case l := <-c.looks:
-			d, err := l.look.Digest(ctx, l.ask.GetFrom(), l.ask.GetRows(), l.ask.GetBytes())
-			l.look.Close()
+		case l := <-c.snapshots:
+			d, err := l.snapshot.Digest(ctx, l.request.GetFrom(), l.request.GetRows(), l.request.GetBytes())
+			l.snapshot.Close()
 			mine = rangeDigest{}
 			if err == nil {
-				first, mine = d.First, rangeDigest{l.ask, &atollpb.Compared{Sum: d.Sum, Rows: d.Rows, To: d.To, Counters: countersOf(l.look.Counters)}}
+				first, mine = d.First, rangeDigest{l.request, &atollpb.Compared{Sum: d.Sum, Rows: d.Rows, To: d.To, Counters: countersOf(l.snapshot.Counters)}}
 			}
-		case theirs = <-c.found:
+		case theirs = <-c.primaryResults:
 		}
 	}
 }
 
-// lookNow is called by the applier between two entries.
-func (in *intake) lookNow() {
+// snapshotIfRequested is called by the applier between two entries.
+func (in *intake) snapshotIfRequested() {
 	in.mu.Lock()
-	ask := in.ask
+	request := in.comparison
 	in.mu.Unlock()
 	at := in.store.Applied().Index
-	if ask == nil || at < ask.GetIndex() {
+	if request == nil || at < request.GetIndex() {
 		return
 	}
 	defer func() {
 		in.mu.Lock()
 		defer in.mu.Unlock()
-		if in.ask == ask { // else the primary has asked its next question meanwhile
-			in.ask = nil
+		if in.comparison == request { // else the primary has asked its next question meanwhile
+			in.comparison = nil
 		}
 	}()
-	if in.store != in.f.m.current.Load() || at != ask.GetIndex() { // a full sync under way shows more than it has come to
+	if in.store != in.f.m.current.Load() || at != request.GetIndex() { // a full sync under way shows more than it has come to
 		return
 	}
-	look, err := in.store.Look(ask.GetNamespaceId(), func(uint64) bool { return true })
+	snapshot, err := in.store.Look(request.GetNamespaceId(), func(uint64) bool { return true })
 	if err != nil {
 		in.store.NoteDamage(err) // if it is
 	}
-	if look == nil {
+	if snapshot == nil {
 		return
 	}
 	select {
-	case in.comparer.looks <- followerLook{ask, look}:
+	case in.comparer.snapshots <- rangeSnapshot{request, snapshot}:
 	default: // the last one takes long
-		look.Close()
+		snapshot.Close()
 	}
 }
 
 // differences is what comparisons have found on a replica.
 type differences struct {
-	mu    sync.Mutex
-	round int // ranges that differed since the round began
-	last  int // in the round before
-	what  string
+	mu          sync.Mutex
+	round       int // ranges that differed since the round began
+	last        int // in the round before
+	description string
 
 	compared uint64 // ranges since the start
 }
 
-// judge compares two digests of one range, whose first row here is first.
-func (d *differences) judge(m *Member, ask *atollpb.Comparison, mine, theirs *atollpb.Compared, first []byte) {
+// compare compares two digests of one range, whose first row here is first.
+func (d *differences) compare(m *Member, request *atollpb.Comparison, mine, theirs *atollpb.Compared, first []byte) {
 	rows := mine.GetSum() == theirs.GetSum() && mine.GetRows() == theirs.GetRows() && bytes.Equal(mine.GetTo(), theirs.GetTo())
 	counters := slices.Equal(mine.GetCounters(), theirs.GetCounters())
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if len(ask.GetFrom()) == 0 {
+	if len(request.GetFrom()) == 0 {
 		d.last, d.round = d.round, 0
 	}
 	d.compared++
 	if rows && counters {
 		if d.round+d.last == 0 {
-			d.what = ""
+			d.description = ""
 		}
 		return
 	}
 	d.round++
 	ns, from := store.PlaceOf(first)
 	end, to := store.PlaceOf(theirs.GetTo())
-	args := []any{"index", ask.GetIndex()}
+	args := []any{"index", request.GetIndex()}
 	if !rows {
-		d.what = fmt.Sprintf("its rows differ from the primary's: namespace %d, %s", ns, from)
+		d.description = fmt.Sprintf("its rows differ from the primary's: namespace %d, %s", ns, from)
 		args = append(args, "namespace_id", ns, "from", from, "to_namespace_id", end, "to", to, "rows", mine.GetRows(), "primary_rows", theirs.GetRows())
 	}
 	if !counters {
-		d.what = fmt.Sprintf("its counters of namespace %d differ from the primary's", ask.GetNamespaceId())
-		args = append(args, "counters_of_namespace_id", ask.GetNamespaceId(), "counters", mine.GetCounters(), "primary_counters", theirs.GetCounters())
+		d.description = fmt.Sprintf("its counters of namespace %d differ from the primary's", request.GetNamespaceId())
+		args = append(args, "counters_of_namespace_id", request.GetNamespaceId(), "counters", mine.GetCounters(), "primary_counters", theirs.GetCounters())
 	}
 	m.cfg.Logger.Error(DiffersMessage, args...)
 }
@@ -321,7 +321,7 @@ func (d *differences) judge(m *Member, ask *atollpb.Comparison, mine, theirs *at
 func (m *Member) Differs() string {
 	m.differences.mu.Lock()
 	defer m.differences.mu.Unlock()
-	return m.differences.what
+	return m.differences.description
 }
 
 // counts returns how many ranges were compared since the start, and how many differ.
@@ -331,9 +331,9 @@ func (d *differences) counts() (compared uint64, differing int) {
 	return d.compared, d.round + d.last
 }
 
-// forget is called where the data is replaced, or is the primary's own from now on.
-func (d *differences) forget() {
+// reset is called where the data is replaced, or is the primary's own from now on.
+func (d *differences) reset() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.round, d.last, d.what = 0, 0, ""
+	d.round, d.last, d.description = 0, 0, ""
 }

@@ -14,8 +14,8 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// round compares all rows of a primary with its replica's, and returns how many ranges differ.
-func round(t *testing.T, a, b *node) (differing int) {
+// compareAll compares all rows of a primary with its replica's, and returns how many ranges differ.
+func compareAll(t *testing.T, a, b *node) (differing int) {
 	t.Helper()
 	c := &comparer{m: a.member, size: 10_000}
 	for ranges := 1; ; {
@@ -28,7 +28,7 @@ func round(t *testing.T, a, b *node) (differing int) {
 		})
 		eventually(t, "the range to be compared", func() bool {
 			now, _ := b.member.differences.counts()
-			return now > done || a.told() && !a.member.source.comparing.Load().asked.Load()
+			return now > done || a.allCompared() && !a.member.source.comparing.Load().sent.Load()
 		})
 		if now, _ := b.member.differences.counts(); now == done {
 			continue // the follower was further already
@@ -44,13 +44,13 @@ func round(t *testing.T, a, b *node) (differing int) {
 	}
 }
 
-// told says that every follower is done with the last range.
-func (n *node) told() bool {
+// allCompared says that every follower is done with the last range.
+func (n *node) allCompared() bool {
 	o := n.member.source
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	for k := range o.followers {
-		if k.told.Load() != o.comparing.Load() {
+		if k.compared.Load() != o.comparing.Load() {
 			return false
 		}
 	}
@@ -72,7 +72,7 @@ func TestComparison(t *testing.T) {
 		})
 		defer writer.Wait()
 		defer stop()
-		if n := round(t, a, b); n != 0 || b.member.Differs() != "" {
+		if n := compareAll(t, a, b); n != 0 || b.member.Differs() != "" {
 			t.Errorf("%d ranges differ: %s", n, b.member.Differs())
 		}
 	})
@@ -85,7 +85,7 @@ func TestDifferenceIsFound(t *testing.T) {
 		c, a, b := pair(t)
 		a.put(100, 300)
 		eventually(t, "the replica", func() bool { return b.equal(a) })
-		if n := round(t, a, b); n != 0 {
+		if n := compareAll(t, a, b); n != 0 {
 			t.Fatalf("%d ranges differ", n)
 		}
 		c.mu.Lock()
@@ -104,12 +104,12 @@ func TestDifferenceIsFound(t *testing.T) {
 		c.mu.Lock()
 		a.spoil = nil
 		c.mu.Unlock()
-		if n := round(t, a, b); n != 1 || !strings.Contains(b.member.Differs(), "namespace 1") {
+		if n := compareAll(t, a, b); n != 1 || !strings.Contains(b.member.Differs(), "namespace 1") {
 			t.Fatalf("%d ranges differ: %q", n, b.member.Differs())
 		}
 		a.put(150, 151)
-		round(t, a, b)
-		if n := round(t, a, b); n != 0 || b.member.Differs() != "" {
+		compareAll(t, a, b)
+		if n := compareAll(t, a, b); n != 0 || b.member.Differs() != "" {
 			t.Errorf("%d ranges differ: %q", n, b.member.Differs())
 		}
 		if s := b.member.Store(); s.Role() != store.Replica || s.Damaged() != nil {

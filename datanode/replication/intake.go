@@ -21,15 +21,15 @@ type intake struct {
 	stream sourceStream
 	store  *store.Store
 
-	mu      sync.Mutex
-	changed chan struct{}       // closed and replaced when the commit index or needs change
-	needs   []need              // ascending; entries that need a newer view than those before them
-	highest uint64              // revision of the last need
-	epoch   uint64              // of a source that counts what this node acknowledges; 0: it doesn't
-	asked   atomic.Int64        // the source's last question for a lease that was answered with yes
-	syncs   chan struct{}       // somebody waits for an fsync
-	told    uint64              // the source's commit index
-	ask     *atollpb.Comparison // nothing behind its entry is shown before the rows were looked at
+	mu         sync.Mutex
+	changed    chan struct{}       // closed and replaced when the commit index or needs change
+	needs      []need              // ascending; entries that need a newer view than those before them
+	highest    uint64              // revision of the last need
+	epoch      uint64              // of a source that counts what this node acknowledges; 0: it doesn't
+	asked      atomic.Int64        // the source's last question for a lease that was answered with yes
+	syncs      chan struct{}       // somebody waits for an fsync
+	told       uint64              // the source's commit index
+	comparison *atollpb.Comparison // nothing behind its entry is shown before the rows were looked at
 
 	comparer *followerComparer
 }
@@ -109,7 +109,7 @@ func (in *intake) take(cancel context.CancelFunc, acks chan<- struct{}) error {
 				in.f.m.update(func(s *Status) { s.CaughtUp = s.Heard })
 			}
 			in.f.m.noteRoster(k.Heartbeat.GetRoster())
-			in.heed(k.Heartbeat)
+			in.handleComparison(k.Heartbeat)
 			in.confirm(k.Heartbeat.GetAsked())
 			in.advance(k.Heartbeat.GetCommitIndex())
 			if in.store.Damaged() != nil && in.store == in.f.m.current.Load() {
@@ -212,17 +212,17 @@ func (in *intake) sync(ctx context.Context, acks chan<- struct{}) {
 	}
 }
 
-// heed takes what a heartbeat says of comparisons.
-func (in *intake) heed(h *atollpb.SourceHeartbeat) {
+// handleComparison takes what a heartbeat says of comparisons.
+func (in *intake) handleComparison(h *atollpb.SourceHeartbeat) {
 	if h.GetCompare() != nil {
 		in.mu.Lock()
-		in.ask = h.GetCompare()
+		in.comparison = h.GetCompare()
 		in.mu.Unlock()
-		in.comparer.lastAsk = h.GetCompare()
+		in.comparer.lastRequest = h.GetCompare()
 	}
-	if ask, result := in.comparer.lastAsk, h.GetCompared(); result != nil && result.GetId() == ask.GetId() {
+	if request, result := in.comparer.lastRequest, h.GetCompared(); result != nil && result.GetId() == request.GetId() {
 		select {
-		case in.comparer.found <- rangeDigest{ask, result}:
+		case in.comparer.primaryResults <- rangeDigest{request, result}:
 		default: // one that wasn't looked at in time
 		}
 	}
@@ -251,8 +251,8 @@ func (in *intake) limit() (index, wait uint64, changed <-chan struct{}) {
 		index = max(index, staged.header.GetToIndex())
 	}
 	index = min(index, st.Last)
-	if in.ask != nil {
-		index = min(index, in.ask.GetIndex())
+	if in.comparison != nil {
+		index = min(index, in.comparison.GetIndex())
 	}
 	have := uint64(0)
 	if v := in.f.m.cfg.Views.Current(); v != nil {
@@ -275,7 +275,7 @@ func (in *intake) apply(ctx context.Context, acks chan<- struct{}) error {
 	}
 	for {
 		viewChanged := in.f.m.cfg.Views.Changed()
-		in.lookNow()
+		in.snapshotIfRequested()
 		index, wait, changed := in.limit()
 		if index > in.store.Applied().Index {
 			if err := in.store.ApplyTo(ctx, r, index); errors.Is(err, store.ErrDiskFull) {

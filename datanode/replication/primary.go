@@ -213,7 +213,7 @@ func (m *Member) stayPrimary(ctx context.Context, s *store.Store, g *atollpb.Gro
 		return err
 	}
 	m.source.promote(s)
-	m.differences.forget()
+	m.differences.reset()
 	if p != nil {
 		s.Stop(store.Quiesced)
 		m.update(func(st *Status) {

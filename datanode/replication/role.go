@@ -177,7 +177,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 // announcePrimary has others see that this node leads.
 func (m *Member) announcePrimary(ctx context.Context, r *leaderState) {
 	m.source.promote(r.store)
-	m.differences.forget()
+	m.differences.reset()
 	m.blocked.Store(nil)
 	m.say(atollpb.NodeState_NODE_STATE_SERVING, "")
 	m.closers.Go(func() { r.run(ctx) })

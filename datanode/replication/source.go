@@ -56,12 +56,12 @@ type followerState struct {
 	// sentinelAddr is where clients reach the follower's Sentinel port; empty: it has none.
 	sentinelAddr string
 	// demoted is closed once the node is no longer the primary that the follower follows.
-	demoted <-chan struct{}
-	mu      sync.Mutex
-	ack     atollpb.SinkAck
-	heard   time.Time
-	staged  bool                       // ack is about a full sync that isn't installed yet
-	told    atomic.Pointer[comparison] // the last one that it is done with
+	demoted  <-chan struct{}
+	mu       sync.Mutex
+	ack      atollpb.SinkAck
+	heard    time.Time
+	staged   bool                       // ack is about a full sync that isn't installed yet
+	compared atomic.Pointer[comparison] // the last one that it is done with
 }
 
 // FollowerStatus describes one follower.
@@ -319,16 +319,16 @@ func (k *followerState) silence(now time.Time) time.Duration {
 
 // feed is one stream of entries.
 type feed struct {
-	stream   followStream
-	store    *store.Store
-	follower *followerState
-	pin      *replog.Pin
-	next     uint64
-	view     uint64 // revision of the view that was sent
-	demoted  <-chan struct{}
-	buf      []byte
-	asked    *comparison // the last one that the follower was asked for
-	told     uint64      // the commit index that the follower has heard
+	stream     followStream
+	store      *store.Store
+	follower   *followerState
+	pin        *replog.Pin
+	next       uint64
+	view       uint64 // revision of the view that was sent
+	demoted    <-chan struct{}
+	buf        []byte
+	comparison *comparison // the last one that the follower was asked for
+	told       uint64      // the commit index that the follower has heard
 }
 
 func (m *Member) stream(ctx context.Context, f *feed) error {
@@ -384,7 +384,7 @@ func (m *Member) drain(ctx context.Context, f *feed, r *replog.Reader) error {
 		for len(f.buf) < chunkMax {
 			body, err := r.Next()
 			if err == nil || errors.Is(err, io.EOF) {
-				if err := f.askFollower(m); err != nil { // after Next: see comparer.look
+				if err := f.sendComparison(m); err != nil { // after Next: see comparer.look
 					return err
 				}
 			}

@@ -43,7 +43,7 @@ func TestComparisonUnderLoad(t *testing.T) {
 		c := &comparer{m: a.member, size: 10_000}
 		for range cmp.Or(*comparisonsUnderLoad, sizetest.Pick(t, 40, 300)) {
 			c.step(t.Context())
-			eventually(t, "the replicas to be told", func() bool { return a.member.source.comparing.Load() == nil || a.told() })
+			eventually(t, "the replicas to be told", func() bool { return a.member.source.comparing.Load() == nil || a.allCompared() })
 			for _, n := range nodes[1:] {
 				if what := n.member.Differs(); what != "" {
 					compared, _ := n.member.differences.counts()
@@ -62,7 +62,7 @@ func TestRetriedComparisonHasAnotherID(t *testing.T) {
 		b.stop()
 		s.Stop(store.Replica)
 		appendUnapplied(t, s)
-		if look, _ := c.look(t.Context(), s); look != nil {
+		if look, _ := c.snapshot(t.Context(), s); look != nil {
 			look.Close()
 			t.Fatal("a snapshot was taken while the log had an entry that is not applied")
 		}
@@ -93,12 +93,12 @@ func TestWithdrawnComparison(t *testing.T) {
 		comparing.Go(func() { in.comparer.run(ctx) })
 		request := func() *atollpb.Comparison {
 			ask := &atollpb.Comparison{Id: 1, Index: a.member.Store().Applied().Index, From: []byte{1}, Rows: 1000, Bytes: 1 << 20, NamespaceId: 1}
-			in.heed(&atollpb.SourceHeartbeat{Compare: ask})
+			in.handleComparison(&atollpb.SourceHeartbeat{Compare: ask})
 			return ask
 		}
 		request()
-		in.lookNow()
-		eventually(t, "the first snapshot to be read", func() bool { return len(in.comparer.looks) == 0 })
+		in.snapshotIfRequested()
+		eventually(t, "the first snapshot to be read", func() bool { return len(in.comparer.snapshots) == 0 })
 
 		a.put(100, 101)
 		ask := request()
@@ -107,11 +107,11 @@ func TestWithdrawnComparison(t *testing.T) {
 		d, err := look.Digest(ctx, ask.GetFrom(), ask.GetRows(), ask.GetBytes())
 		look.Close()
 		must(t, err)
-		in.heed(&atollpb.SourceHeartbeat{Compared: &atollpb.Compared{Id: 1, Sum: d.Sum, Rows: d.Rows, To: d.To, Counters: countersOf(look.Counters)}})
-		eventually(t, "the primary's digest to be read", func() bool { return len(in.comparer.found) == 0 })
+		in.handleComparison(&atollpb.SourceHeartbeat{Compared: &atollpb.Compared{Id: 1, Sum: d.Sum, Rows: d.Rows, To: d.To, Counters: countersOf(look.Counters)}})
+		eventually(t, "the primary's digest to be read", func() bool { return len(in.comparer.primaryResults) == 0 })
 
 		eventually(t, "the entry", func() bool { return b.equal(a) })
-		in.lookNow()
+		in.snapshotIfRequested()
 		eventually(t, "the comparison", func() bool {
 			compared, _ := b.member.differences.counts()
 			return compared > 0
