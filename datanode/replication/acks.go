@@ -52,8 +52,8 @@ func (o *source) has(nodeID string, index uint64) (written, synced bool) {
 	return written, synced
 }
 
-// announce wakes those who wait for acknowledgements. The source's lock is held.
-func (o *source) announce() {
+// wakeAckWaiters wakes those who wait for acknowledgements. The source's lock is held.
+func (o *source) wakeAckWaiters() {
 	if o.acked != nil {
 		close(o.acked)
 		o.acked = nil
@@ -64,5 +64,5 @@ func (o *source) announce() {
 func (o *source) acknowledged() {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.announce()
+	o.wakeAckWaiters()
 }

@@ -13,7 +13,7 @@ import (
 // TestAcks: those of the group's replicas count, and whoever waits hears of an acknowledgement and of the role's end.
 func TestAcks(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, a, b := pair(t)
+		c, a, b := newLegacyPair(t)
 		replicas := func(ids ...string) {
 			c.change(func() {
 				c.group.Replicas = slices.Clone(ids)
@@ -58,7 +58,7 @@ func TestAcks(t *testing.T) {
 // TestAcksCountNodes: a replica that has reconnected has two streams until the primary gives up the old one. It is still one copy.
 func TestAcksCountNodes(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, a, b := pair(t)
+		c, a, b := newLegacyPair(t)
 		c.change(func() { c.group.Replicas = []string{"b"} }, a, b)
 		index := a.member.Store().Applied().Index
 		eventually(t, "the replica's acknowledgement", func() bool { return a.member.Acks(index).Written == 1 })
@@ -90,11 +90,11 @@ func (s *ackStream) Recv() (*atollpb.SinkMessage, error) {
 // TestAcksOfAFullSync: entries in a full sync that isn't installed yet don't count. The replica would drop them if it became the primary.
 func TestAcksOfAFullSync(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, nodes := recorded(t, "a", "b")
+		c, nodes := newGroup(t, "a", "b")
 		a := nodes[0]
 		c.down(nodes[1])
 		c.change(func() { c.group.Replicas, c.group.ModifiedRevision = []string{"b"}, c.revision })
-		c.tell()
+		c.publishView()
 		index, err := a.write("k", "v", store.Async)
 		must(t, err)
 		k := &followerState{nodeID: "b"}

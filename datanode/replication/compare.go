@@ -155,7 +155,7 @@ func (c *comparer) nextNamespace() uint64 {
 func countersOf(c store.Counters) []int64 { return []int64{c.Keys, c.Bytes, c.Expires, c.Timed} }
 
 // sendComparison sends the primary's question where the next entry would come, and what it has found later.
-func (f *feed) sendComparison(m *Member) error {
+func (f *sender) sendComparison(m *Member) error {
 	c := m.source.comparing.Load()
 	if c == nil || f.follower.compared.Load() == c {
 		return nil
@@ -174,7 +174,7 @@ func (f *feed) sendComparison(m *Member) error {
 		}
 		f.comparison = c
 		c.sent.Store(true)
-		if err := f.beat(m, &atollpb.SourceHeartbeat{Compare: c.request}); err != nil {
+		if err := f.sendHeartbeat(m, &atollpb.SourceHeartbeat{Compare: c.request}); err != nil {
 			return err
 		}
 	}
@@ -182,7 +182,7 @@ func (f *feed) sendComparison(m *Member) error {
 	case <-c.done:
 		f.follower.compared.Store(c)
 		if c.result != nil {
-			return f.beat(m, &atollpb.SourceHeartbeat{Compared: c.result})
+			return f.sendHeartbeat(m, &atollpb.SourceHeartbeat{Compared: c.result})
 		}
 	default:
 	}
@@ -191,7 +191,7 @@ func (f *feed) sendComparison(m *Member) error {
 
 // followerComparer is a stream's side of comparisons on a replica.
 type followerComparer struct {
-	in             *intake
+	in             *receiver
 	snapshots      chan rangeSnapshot
 	primaryResults chan rangeDigest // the primary's
 
@@ -205,7 +205,7 @@ type rangeDigest struct {
 	result  *atollpb.Compared
 }
 
-func newFollowerComparer(in *intake) *followerComparer {
+func newFollowerComparer(in *receiver) *followerComparer {
 	return &followerComparer{in: in, snapshots: make(chan rangeSnapshot, 1), primaryResults: make(chan rangeDigest, 1)}
 }
 
@@ -244,7 +244,7 @@ func (c *followerComparer) run(ctx context.Context) {
 }
 
 // snapshotIfRequested is called by the applier between two entries.
-func (in *intake) snapshotIfRequested() {
+func (in *receiver) snapshotIfRequested() {
 	in.mu.Lock()
 	request := in.comparison
 	in.mu.Unlock()

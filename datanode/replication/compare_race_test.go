@@ -20,7 +20,7 @@ var comparisonsUnderLoad = flag.Int("comparisons", 0, "how many ranges TestCompa
 // TestComparisonUnderLoad: equal copies are never reported to differ, although many snapshots of the primary meet a commit in flight and are taken again.
 func TestComparisonUnderLoad(t *testing.T) {
 	inParallel(t, func(t *testing.T) {
-		_, nodes := recorded(t, "a", "b", "x")
+		_, nodes := newGroup(t, "a", "b", "x")
 		a := nodes[0]
 		ctx, stop := context.WithCancel(t.Context())
 		var writers sync.WaitGroup
@@ -57,7 +57,7 @@ func TestComparisonUnderLoad(t *testing.T) {
 // TestRetriedComparisonHasAnotherID: a request that the primary withdraws may have reached a replica, which pairs digests by their id.
 func TestRetriedComparisonHasAnotherID(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		_, a, b := pair(t)
+		_, a, b := newLegacyPair(t)
 		s, c := a.member.Store(), &comparer{m: a.member, size: 10_000}
 		b.stop()
 		s.Stop(store.Replica)
@@ -83,8 +83,8 @@ func appendUnapplied(t *testing.T, s *store.Store) {
 // different entries.
 func TestWithdrawnComparison(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		_, a, b := pair(t)
-		in := &intake{f: &follower{m: b.member}, store: b.member.Store()}
+		_, a, b := newLegacyPair(t)
+		in := &receiver{f: &follower{m: b.member}, store: b.member.Store()}
 		in.comparer = newFollowerComparer(in)
 		ctx, stop := context.WithCancel(t.Context())
 		var comparing sync.WaitGroup

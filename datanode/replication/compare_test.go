@@ -60,7 +60,7 @@ func (n *node) allCompared() bool {
 // TestComparison: while clients write, a primary and its replica are found to be the same.
 func TestComparison(t *testing.T) {
 	inParallel(t, func(t *testing.T) {
-		_, a, b := pair(t)
+		_, a, b := newLegacyPair(t)
 		a.put(100, 600)
 		ctx, stop := context.WithCancel(t.Context())
 		var writer sync.WaitGroup
@@ -82,7 +82,7 @@ func TestComparison(t *testing.T) {
 // the two are the same again.
 func TestDifferenceIsFound(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, a, b := pair(t)
+		c, a, b := newLegacyPair(t)
 		a.put(100, 300)
 		eventually(t, "the replica", func() bool { return b.equal(a) })
 		if n := compareAll(t, a, b); n != 0 {

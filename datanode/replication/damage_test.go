@@ -16,7 +16,7 @@ import (
 // TestPromiseP10DamagedReplica: a replica that finds damage takes a full sync, and a damaged node gives none.
 func TestPromiseP10DamagedReplica(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		_, a, b := pair(t)
+		_, a, b := newLegacyPair(t)
 		harm := fmt.Errorf("%w: for the test", store.ErrDamage)
 		old := b.member.Store()
 		old.NoteDamage(harm)
@@ -33,7 +33,7 @@ func TestPromiseP10DamagedReplica(t *testing.T) {
 			a.put(200, 201)
 			eventually(t, "yet another generation", func() bool { return b.member.Store() != old })
 		}
-		if took := time.Since(began); took < 14*harmedMin {
+		if took := time.Since(began); took < 14*damageBackoffMin {
 			t.Errorf("three full syncs one behind the other took %v", took)
 		}
 
@@ -58,7 +58,7 @@ func TestPromiseP10DamagedReplica(t *testing.T) {
 // needs it takes a full sync.
 func TestDamagedPartOfTheLog(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		_, a, b := pair(t)
+		_, a, b := newLegacyPair(t)
 		b.stop()
 		a.put(100, 300)
 		a.stop()
@@ -73,7 +73,7 @@ func TestDamagedPartOfTheLog(t *testing.T) {
 		}
 		a.scribble(logs[0], -100, "broken")
 		b.start()
-		b.see()
+		b.installView()
 		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
 		a.put(301, 302)
 		number := b.member.generationOf(b.member.Store())

@@ -10,7 +10,7 @@ import (
 // TestDemotedPrimaryNeedsNoFullSync: a primary that another one replaces while it lives has shown an entry that nobody else has, and goes on with the rows that it has.
 func TestDemotedPrimaryNeedsNoFullSync(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, nodes := recorded(t, "a", "b", "x")
+		c, nodes := newGroup(t, "a", "b", "x")
 		a, others := nodes[0], nodes[1:]
 		if _, err := a.write("k", "kept", store.Replicated); err != nil {
 			t.Fatal(err)
@@ -25,7 +25,7 @@ func TestDemotedPrimaryNeedsNoFullSync(t *testing.T) {
 		if got, err := a.read("k", store.Async); got != "kept" || err != nil {
 			t.Errorf("the former primary reads %q: %v", got, err)
 		}
-		if n := a.member.syncs.ended.Load(); n != 0 {
+		if n := a.member.fullSyncs.ended.Load(); n != 0 {
 			t.Errorf("it has taken %d full syncs", n)
 		}
 	})

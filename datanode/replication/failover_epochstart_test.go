@@ -14,29 +14,29 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// begun is a run whose role may change meanwhile.
-type begun struct {
+// openRead is a run whose role may change meanwhile.
+type openRead struct {
 	in *store.Door
 	tx store.Tx
 }
 
-func (n *node) begin(key string, d store.Durability) *begun {
+func (n *node) begin(key string, d store.Durability) *openRead {
 	s := n.member.Store()
-	r := &begun{in: s.Enter()}
+	r := &openRead{in: s.Enter()}
 	s.Namespace(1).Promise(d, n.views.Current().Revision())
 	s.Namespace(1).Begin(&r.tx, store.Run{Hashes: []uint64{store.HashKey(0, []byte(key))}})
 	r.tx.Get(r.tx.DB(0), []byte(key))
 	return r
 }
 
-func (r *begun) end(d store.Durability) error {
+func (r *openRead) end(d store.Durability) error {
 	defer r.in.Leave()
 	defer r.tx.End()
 	return r.tx.Commit(d)
 }
 
-// leadsSoon reports whether a node has noted that it is about to lead the record's epoch.
-func (n *node) leadsSoon() bool {
+// aboutToLead reports whether a node has noted that it is about to lead the record's epoch.
+func (n *node) aboutToLead() bool {
 	note, err := n.member.readLeaderNote()
 	return err == nil && note.Epoch == n.c.record().Epoch
 }
@@ -45,13 +45,13 @@ func (n *node) leadsSoon() bool {
 // in turn waits for the run.
 func TestReadAcrossEpochStart(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, nodes := recorded(t, "a", "b")
+		c, nodes := newGroup(t, "a", "b")
 		a, b := nodes[0], nodes[1]
 		r := b.begin("k", store.Replicated)
 		c.down(a)
 		c.fence(b)
 		c.choose(a)
-		for !b.leadsSoon() { // b then blocks on a mutex until the read ends, which stops the fake clock
+		for !b.aboutToLead() { // b then blocks on a mutex until the read ends, which stops the fake clock
 			runtime.Gosched()
 		}
 		if err := r.end(store.Replicated); err != nil {
@@ -64,9 +64,9 @@ func TestReadAcrossEpochStart(t *testing.T) {
 // TestInheritedRows: a new primary shows rows that not all of the in-sync set have only once they have them, also in a namespace that it has shown before.
 func TestInheritedRows(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, nodes := recorded(t, "a", "b", "x")
+		c, nodes := newGroup(t, "a", "b", "x")
 		a, b, x := nodes[0], nodes[1], nodes[2]
-		if err := c.alter(func(r group.Record) (group.Record, error) { return r.Configure(3, r.FailoverAfter, c.revision) }); err != nil {
+		if err := c.changeRecord(func(r group.Record) (group.Record, error) { return r.Configure(3, r.FailoverAfter, c.revision) }); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := a.write("k", "kept", store.Replicated); err != nil {
@@ -122,7 +122,7 @@ func TestFenceDuringEpochStart(t *testing.T) {
 	for _, file := range []string{voteFile, leaderFile} {
 		t.Run(file, func(t *testing.T) {
 			inParallel(t, func(t *testing.T) {
-				c, nodes := recorded(t, "a", "b")
+				c, nodes := newGroup(t, "a", "b")
 				a, b := nodes[0], nodes[1]
 				c.down(b)
 				var once sync.Once
@@ -167,12 +167,12 @@ func TestFenceDuringEpochStart(t *testing.T) {
 	}
 }
 
-// TestRestartedPrimaryShowsWhatIsKept: what a primary had shown its own clients isn't committed because its next process shows it.
-func TestRestartedPrimaryShowsWhatIsKept(t *testing.T) {
+// TestRestartedPrimaryShowsOnlyCommitted: what a primary had shown its own clients isn't committed because its next process shows it.
+func TestRestartedPrimaryShowsOnlyCommitted(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, nodes := recorded(t, "a", "b", "x")
+		c, nodes := newGroup(t, "a", "b", "x")
 		a, b, x := nodes[0], nodes[1], nodes[2]
-		if err := c.alter(func(r group.Record) (group.Record, error) { return r.Configure(3, r.FailoverAfter, c.revision) }); err != nil {
+		if err := c.changeRecord(func(r group.Record) (group.Record, error) { return r.Configure(3, r.FailoverAfter, c.revision) }); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := a.write("k", "kept", store.Replicated); err != nil {

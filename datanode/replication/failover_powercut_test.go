@@ -34,7 +34,7 @@ const (
 )
 
 func cutGroup(t *testing.T, rng *rand.Rand, cuts int) {
-	c, nodes := recordedOn(t, func() vfs.FS { return vfs.NewCrashableMem() }, "a", "b", "c")
+	c, nodes := newGroupOn(t, func() vfs.FS { return vfs.NewCrashableMem() }, "a", "b", "c")
 	leads, boot := nodes[0], 0
 	var counts [countedKeys]counted
 	for cut := range cuts {

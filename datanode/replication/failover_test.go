@@ -9,19 +9,19 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// TestStateOfWhatIsUnkept: a node doesn't say that it serves while it answers LOADING.
-func TestStateOfWhatIsUnkept(t *testing.T) {
+// TestStatusWhileFullSyncIsUncommitted: a node doesn't say that it serves while it answers LOADING.
+func TestStatusWhileFullSyncIsUncommitted(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		_, nodes := recorded(t, "a", "b")
+		_, nodes := newGroup(t, "a", "b")
 		b := nodes[1].member
 		eventually(t, "the replica", nodes[1].ready)
 		var st Status
 		eventually(t, "a look between two heartbeats", func() bool {
-			b.blocked.Store(&b.unkept) // as adopt does where the group has yet to keep the last entries
+			b.blocked.Store(&b.uncommitted) // as adopt does where the group has yet to keep the last entries
 			st = b.Status()
-			return b.Blocked() == &b.unkept
+			return b.Blocked() == &b.uncommitted
 		})
-		if st.State != atollpb.NodeState_NODE_STATE_LOADING || st.Note != b.unkept {
+		if st.State != atollpb.NodeState_NODE_STATE_LOADING || st.Note != b.uncommitted {
 			t.Errorf("the state of a node that answers LOADING is %v, %q", st.State, st.Note)
 		}
 		eventually(t, "the replica to serve again", nodes[1].ready) // by the next heartbeat
@@ -31,7 +31,7 @@ func TestStateOfWhatIsUnkept(t *testing.T) {
 // TestGroupLosesNothing: what was acknowledged as replicated or durable is there after the primary has ended, each time that one does.
 func TestGroupLosesNothing(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, nodes := recorded(t, "a", "b", "c")
+		c, nodes := newGroup(t, "a", "b", "c")
 		want := map[string]string{}
 		leads := nodes[0]
 		for round := range 3 {

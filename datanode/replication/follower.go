@@ -33,17 +33,17 @@ type follower struct {
 	epoch  uint64       // of the source that is followed
 	source group.Member // the zero Member: it counts nothing that this node acknowledges
 
-	forked  *store.Store // shows what the primary hasn't, by its word
-	adopted *store.Store // what its last full sync has brought
+	forked    *store.Store // shows what the primary hasn't, by its word
+	installed *store.Store // what its last full sync has brought
 	// reopened is what reopen has opened.
-	reopened *store.Store
-	harmed   time.Duration // the last pause before that was replaced, since it was damaged
+	reopened      *store.Store
+	damageBackoff time.Duration // the last pause before that was replaced, since it was damaged
 }
 
 const (
 	// What a full sync has brought may be damaged as the primary's is: then all of it would be copied again and again.
-	harmedMin = 100 * time.Millisecond
-	harmedMax = 10 * time.Minute
+	damageBackoffMin = 100 * time.Millisecond
+	damageBackoffMax = 10 * time.Minute
 )
 
 func (m *Member) startFollowing(ctx context.Context, primary string) {
@@ -78,12 +78,12 @@ func (m *Member) followerDone() <-chan error {
 
 // run follows until ctx ends, over any number of streams.
 func (f *follower) run(ctx context.Context) error {
-	defer f.discard()
+	defer f.closeStaged()
 	var retries retries
 	var ended outage.Teller
 	for {
 		began, address := f.m.cfg.Now(), f.address()
-		err := f.once(ctx)
+		err := f.runStream(ctx)
 		f.m.update(func(s *Status) { s.SourceUp = false })
 		switch {
 		case ctx.Err() != nil:
@@ -97,7 +97,7 @@ func (f *follower) run(ctx context.Context) error {
 		if tell, times := ended.Failed(time.Now(), fmt.Sprint(err)); tell {
 			f.m.cfg.Logger.Warn("the stream from the primary ended; trying on", "primary", f.primary, "err", err, "times", times, "retry_in", pause)
 		}
-		f.alone(err)
+		f.serveWithoutPrimary(err)
 		if small, ok := errors.AsType[roomError](err); ok {
 			f.awaitRoom(ctx, pause, address, small.need)
 		} else {
@@ -131,21 +131,21 @@ func (f *follower) pause(ctx context.Context, d time.Duration, address string) {
 // address is the primary's, empty if it isn't known.
 func (f *follower) address() string { return f.m.placement().address(f.primary) }
 
-// alone is what a replica does that can't reach its primary: it serves what it has, as Redis does, unless
+// serveWithoutPrimary is what a replica does that can't reach its primary: it serves what it has, as Redis does, unless
 // that is known to be another history than the group's.
-func (f *follower) alone(err error) {
+func (f *follower) serveWithoutPrimary(err error) {
 	s := f.m.current.Load()
 	if s != nil && f.m.blocked.CompareAndSwap(&f.m.starting, nil) {
-		f.m.say(atollpb.NodeState_NODE_STATE_SERVING, "no stream from the primary "+f.primary+" since the start")
+		f.m.setState(atollpb.NodeState_NODE_STATE_SERVING, "no stream from the primary "+f.primary+" since the start")
 	}
 	if s == nil {
-		f.m.say(atollpb.NodeState_NODE_STATE_LOADING, fmt.Sprintf("no stream from the primary: %v", err))
+		f.m.setState(atollpb.NodeState_NODE_STATE_LOADING, fmt.Sprintf("no stream from the primary: %v", err))
 	}
 }
 
-// judge blocks a node that shows what the group's history doesn't contain, as far as the group's own
+// checkHistory blocks a node that shows what the group's history doesn't contain, as far as the group's own
 // record tells: a restart forgets what a source has said.
-func (f *follower) judge() {
+func (f *follower) checkHistory() {
 	s, g := f.m.current.Load(), f.m.placement().Group
 	if s == nil || g.GetHistoryId() == "" {
 		return
@@ -155,9 +155,9 @@ func (f *follower) judge() {
 	end, known := group.Fork(shown, group.Log{History: applied.History, Epochs: group.StartsOf(g.GetEpochs()), Last: applied.Index})
 	switch {
 	case applied.History != g.GetHistoryId() && applied.Epoch > g.GetEpoch():
-		why := newerData
+		why := reasonNewerData
 		f.m.blocked.Store(&why)
-		f.m.say(atollpb.NodeState_NODE_STATE_LOADING, why)
+		f.m.setState(atollpb.NodeState_NODE_STATE_LOADING, why)
 	case applied.History != g.GetHistoryId():
 		f.block(fmt.Sprintf("the group's history is %s now, not %s", g.GetHistoryId(), applied.History))
 	case known && applied.Index > end:
@@ -172,11 +172,11 @@ func (f *follower) block(why string) {
 	reason := "this node's data is of another history: " + why
 	if f.m.placement().Group.GetRecord() != nil {
 		f.m.blocked.CompareAndSwap(&f.m.starting, nil)
-		f.m.say(atollpb.NodeState_NODE_STATE_SERVING, reason)
+		f.m.setState(atollpb.NodeState_NODE_STATE_SERVING, reason)
 		return
 	}
 	f.m.blocked.Store(&reason)
-	f.m.say(atollpb.NodeState_NODE_STATE_SYNCING, reason)
+	f.m.setState(atollpb.NodeState_NODE_STATE_SYNCING, reason)
 }
 
 // errAgain asks for another stream at once: the last one did its work.
@@ -194,9 +194,9 @@ func (f *follower) client() (atollpb.ReplicationClient, error) {
 	return atollpb.NewReplicationClient(conn), nil
 }
 
-// once runs one stream: the staged store's if a snapshot is under way, else the current one's.
-func (f *follower) once(ctx context.Context) error {
-	f.judge()
+// runStream runs one stream: the staged store's if a snapshot is under way, else the current one's.
+func (f *follower) runStream(ctx context.Context) error {
+	f.checkHistory()
 	client, err := f.client()
 	if err != nil {
 		return err
@@ -210,11 +210,11 @@ func (f *follower) once(ctx context.Context) error {
 	}
 	if f.staged == nil && s != nil && s.Damaged() != nil {
 		f.m.cfg.Logger.Warn("a full sync replaces damaged data", "primary", f.primary, "reason", s.Damaged())
-		if s == f.adopted {
-			f.harmed = min(max(2*f.harmed, harmedMin), harmedMax)
+		if s == f.installed {
+			f.damageBackoff = min(max(2*f.damageBackoff, damageBackoffMin), damageBackoffMax)
 			f.m.cfg.Logger.Error("what the last full sync has brought is damaged: the primary's own data may be, which `atoll debug verify` on it tells",
-				"primary", f.primary, "next_sync_in", f.harmed)
-			if f.pause(ctx, f.harmed, f.address()); ctx.Err() != nil {
+				"primary", f.primary, "next_sync_in", f.damageBackoff)
+			if f.pause(ctx, f.damageBackoff, f.address()); ctx.Err() != nil {
 				return ctx.Err()
 			}
 		}
@@ -237,7 +237,7 @@ func (f *follower) once(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("follow: %w", err)
 	}
-	return f.obey(ctx, cancel, client, stream, s, msg.GetDecision())
+	return f.applyDecision(ctx, cancel, client, stream, s, msg.GetDecision())
 }
 
 func (f *follower) hello(ctx context.Context, s *store.Store) *atollpb.SinkHello {
@@ -291,8 +291,8 @@ func (f *follower) cut(s *store.Store, d *atollpb.FollowDecision) error {
 	return f.m.votes.unlessFenced(d.GetEpoch(), cut)
 }
 
-// obey carries out the source's decision.
-func (f *follower) obey(ctx context.Context, cancel context.CancelFunc, client atollpb.ReplicationClient, stream sourceStream, s *store.Store, d *atollpb.FollowDecision) error {
+// applyDecision carries out the source's decision.
+func (f *follower) applyDecision(ctx context.Context, cancel context.CancelFunc, client atollpb.ReplicationClient, stream sourceStream, s *store.Store, d *atollpb.FollowDecision) error {
 	switch d.GetAction() {
 	case atollpb.FollowAction_FOLLOW_ACTION_CUT:
 		if applied := s.Applied().Index; d.GetCutIndex() < applied {
@@ -313,7 +313,7 @@ func (f *follower) obey(ctx context.Context, cancel context.CancelFunc, client a
 			if err := f.keep(ctx, f.staged.store, d); err != nil {
 				return err
 			}
-			f.discard()
+			f.closeStaged()
 			if err := f.removeStaged(); err != nil {
 				return err
 			}
@@ -324,7 +324,7 @@ func (f *follower) obey(ctx context.Context, cancel context.CancelFunc, client a
 		}
 		f.m.cfg.Logger.Info("a full sync is needed", "primary", f.primary, "reason", d.GetReason(), "diverged", d.GetDiverged())
 		if f.m.current.Load() != nil {
-			f.m.say(atollpb.NodeState_NODE_STATE_SERVING, "a full sync is under way: "+d.GetReason())
+			f.m.setState(atollpb.NodeState_NODE_STATE_SERVING, "a full sync is under way: "+d.GetReason())
 		}
 		if s != nil && d.GetDiverged() {
 			f.forked = s
@@ -340,7 +340,7 @@ func (f *follower) obey(ctx context.Context, cancel context.CancelFunc, client a
 	}
 	if f.staged == nil {
 		f.m.blocked.Store(nil)
-		f.m.say(atollpb.NodeState_NODE_STATE_SERVING, "")
+		f.m.setState(atollpb.NodeState_NODE_STATE_SERVING, "")
 	}
 	f.epoch, f.source = d.GetEpoch(), group.MemberOf(d.GetSource())
 	if err := f.recordSource(); err != nil {

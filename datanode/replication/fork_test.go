@@ -21,8 +21,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// keepDisk copies the disk of a stopped node; the function that it returns rolls the disk back to that copy.
-func (n *node) keepDisk() (rollBack func()) {
+// backUpDisk copies the disk of a stopped node; the function that it returns rolls the disk back to that copy.
+func (n *node) backUpDisk() (rollBack func()) {
 	t := n.c.t
 	t.Helper()
 	before := vfs.NewMem()
@@ -36,13 +36,13 @@ func (n *node) keepDisk() (rollBack func()) {
 	}
 }
 
-// again stops a primary and starts it again, with what changes its disk between the two.
-func (n *node) again(between func()) {
+// restart stops a primary and starts it again, with what changes its disk between the two.
+func (n *node) restart(between func()) {
 	n.c.t.Helper()
 	n.stop()
 	between()
 	n.start()
-	n.see()
+	n.installView()
 	eventually(n.c.t, "the primary", n.writable)
 }
 
@@ -74,13 +74,13 @@ func TestForkInOneEpoch(t *testing.T) {
 	for _, more := range []int{0, 10, 50, 100} { // the replica has 50 entries that are lost
 		t.Run(fmt.Sprint(more, " new entries"), func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
-				_, a, b := pair(t)
+				_, a, b := newLegacyPair(t)
 				var rollBack func()
-				a.again(func() { rollBack = a.keepDisk() })
+				a.restart(func() { rollBack = a.backUpDisk() })
 				a.put(100, 150)
 				eventually(t, "the replica", func() bool { return b.equal(a) })
 				b.stop()
-				a.again(rollBack)
+				a.restart(rollBack)
 				a.put(200, 200+more)
 				b.start()
 				eventually(t, "the replica to have what the primary has", func() bool { return b.ready() && b.equal(a) })
@@ -101,9 +101,9 @@ func TestForkInOneEpoch(t *testing.T) {
 // TestForkTwice: a second fork may end at the very entry that the first one did, and is kept beside it.
 func TestForkTwice(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		_, a, b := pair(t)
+		_, a, b := newLegacyPair(t)
 		var rollBack func()
-		a.again(func() { rollBack = a.keepDisk() })
+		a.restart(func() { rollBack = a.backUpDisk() })
 		b.stop()
 		for i := range 3 {
 			a.put(100*i+100, 100*i+150)
@@ -113,7 +113,7 @@ func TestForkTwice(t *testing.T) {
 			if kept := b.member.keptNames(divergedPrefix); len(kept) != i {
 				t.Fatalf("after %d forks %v are kept", i, kept)
 			}
-			a.again(rollBack)
+			a.restart(rollBack)
 		}
 	})
 }
@@ -121,9 +121,9 @@ func TestForkTwice(t *testing.T) {
 // TestReplicaLostEntries: a replica whose disk has lost written pages goes on from what is left, and keeps nothing.
 func TestReplicaLostEntries(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		_, a, b := pair(t)
+		_, a, b := newLegacyPair(t)
 		b.stop()
-		rollBack := b.keepDisk()
+		rollBack := b.backUpDisk()
 		b.start()
 		a.put(100, 150)
 		eventually(t, "the replica", func() bool { return b.equal(a) })
@@ -145,7 +145,7 @@ func TestForkBelowTheLog(t *testing.T) {
 	for _, restarted := range []bool{false, true} {
 		t.Run(fmt.Sprint("restarted ", restarted), func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
-				_, a, b := pair(t)
+				_, a, b := newLegacyPair(t)
 				eventually(t, "the primary to know what the replica has", func() bool {
 					followers := a.member.Followers()
 					return len(followers) == 1 && followers[0].Written == a.member.Store().Log().State().Last
@@ -153,7 +153,7 @@ func TestForkBelowTheLog(t *testing.T) {
 				b.stop()
 				eventually(t, "the primary to note what the replica has taken", func() bool { return len(a.member.Followers()) == 0 })
 				if restarted {
-					a.again(func() {})
+					a.restart(func() {})
 				}
 				s := a.member.Store()
 				for i := 0; s.Log().State().First < 110; i++ {
@@ -208,7 +208,7 @@ func TestKeptMakesRoom(t *testing.T) {
 		}{{"replaced-1-7-00c0ffee", true}, {fmt.Sprintf("replaced-1-%d-00c0ffee", last), false}} {
 			must(t, k.fs.MkdirAll(k.m.disk.path(savesDir, c.save), 0o700))
 			f := &follower{m: k.m, staged: &staging{number: 2}}
-			err := (&taking{f: f}).begin(&atollpb.SnapshotHeader{
+			err := (&download{f: f}).begin(&atollpb.SnapshotHeader{
 				Format: snapshotFormat, SnapshotId: "s", ToIndex: 1, From: &atollpb.Position{HistoryId: "h", Epoch: 1, Index: 1},
 				Files: []*atollpb.SnapshotFile{{Name: "000001.sst", Size: 1000}},
 			})
@@ -223,14 +223,14 @@ func TestKeptMakesRoom(t *testing.T) {
 // two finds the save.
 func TestKeepIsTriedAgain(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		_, a, b := pair(t)
+		_, a, b := newLegacyPair(t)
 		var rollBack func()
-		a.again(func() { rollBack = a.keepDisk() })
+		a.restart(func() { rollBack = a.backUpDisk() })
 		a.put(100, 150)
 		eventually(t, "the replica", func() bool { return b.equal(a) })
 		must(t, b.member.saver.claim()) // as a save under way does
 		number := b.member.number
-		a.again(rollBack)
+		a.restart(rollBack)
 		eventually(t, "the fork to be seen", func() bool { return b.member.Blocked() != nil })
 		follows := a.follows.Load()
 		eventually(t, "the next attempts", func() bool { return a.follows.Load() > follows+2 })
@@ -248,7 +248,7 @@ func TestKeepIsTriedAgain(t *testing.T) {
 // TestForkedTail: entries that differ and that the follower never showed are kept, and cut.
 func TestForkedTail(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, a, b := pair(t)
+		c, a, b := newLegacyPair(t)
 		s := b.member.Store()
 		c.change(func() { c.disks = map[string]string{"b": "another"} }, b) // ends following
 		eventually(t, "the end of following", func() bool { return b.member.Blocked() != nil && !b.member.Status().SourceUp })
@@ -276,7 +276,7 @@ func TestSnapshotOfAnotherLog(t *testing.T) {
 		sum, err := s.Log().Sum(1)
 		must(t, err)
 		f := &follower{m: k.m, staged: &staging{number: 2, store: s, header: &atollpb.SnapshotHeader{ToIndex: 1, ToSum: new(*sum + 1)}}}
-		if err := f.adopt(t.Context(), math.MaxUint64); !errors.Is(err, errForked) {
+		if err := f.installStaged(t.Context(), math.MaxUint64); !errors.Is(err, errForked) {
 			t.Errorf("adopted: %v", err)
 		}
 		if _, err := k.fs.Stat(staged); !isNotExist(err) || f.staged != nil {
@@ -317,8 +317,8 @@ func TestForkWhileThePrimaryWrites(t *testing.T) {
 	})
 }
 
-// TestTakenUntilDemoted: what a follower has taken of a primary says nothing once that is one no more, also where its stream ends behind that.
-func TestTakenUntilDemoted(t *testing.T) {
+// TestAcksAreForgottenOnDemotion: what a follower has taken of a primary says nothing once that is one no more, also where its stream ends behind that.
+func TestAcksAreForgottenOnDemotion(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newKeeper(t, vfs.NewMem())
 		o := k.m.source
@@ -331,16 +331,16 @@ func TestTakenUntilDemoted(t *testing.T) {
 			o.add(s)
 			if !late {
 				o.remove(s)
-				if o.taken["b/b"] != 7 {
-					t.Errorf("taken: %v", o.taken)
+				if o.ackedByDisk["b/b"] != 7 {
+					t.Errorf("taken: %v", o.ackedByDisk)
 				}
 			}
 			o.demote()
 			if late {
 				o.remove(s)
 			}
-			if len(o.taken) != 0 {
-				t.Errorf("late %v: a primary of before knows %v", late, o.taken)
+			if len(o.ackedByDisk) != 0 {
+				t.Errorf("late %v: a primary of before knows %v", late, o.ackedByDisk)
 			}
 		}
 	})
@@ -377,7 +377,7 @@ func TestSameEntries(t *testing.T) {
 		{"below the log, taken from this process", 10, 30, 30, x, x, nil, nil, sync, 0, false, false},
 	} {
 		s := src
-		s.written, s.applied, s.taken = c.sourceWritten, c.sourceShown, 30
+		s.written, s.applied, s.acked = c.sourceWritten, c.sourceShown, 30
 		d := decide(s, &atollpb.SinkHello{
 			Epoch: c.epoch, AppliedIndex: c.applied, WrittenSum: c.written, AppliedSum: c.shown,
 			Written: &atollpb.Position{HistoryId: "h", Epoch: c.epoch, Index: c.index},
@@ -419,7 +419,7 @@ func TestFullSyncIsShownAfterAPowerCut(t *testing.T) {
 		eventually(t, "the primary", a.writable)
 		a.put(0, 100)
 		b.start()
-		b.see()
+		b.installView()
 		eventually(t, "the sync", func() bool { return b.ready() && b.equal(a) })
 		if !noted.Load() || lost.Load() {
 			t.Errorf("noted %v, and a power cut could take that: %v", noted.Load(), lost.Load())

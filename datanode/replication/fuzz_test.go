@@ -87,7 +87,7 @@ func FuzzSnapshotFrames(f *testing.F) {
 			t.Fatal(err)
 		}
 		fo := &follower{m: m, staged: &staging{number: 1}}
-		tk := &taking{f: fo, silence: time.NewTimer(time.Hour)}
+		tk := &download{f: fo, silence: time.NewTimer(time.Hour)}
 		defer tk.silence.Stop()
 		if have > 0 { // the rest of a snapshot that was begun
 			if err := tk.begin(header("s", &atollpb.SnapshotFile{Name: "000001.sst", Size: uint64(have)}).GetHeader()); err != nil {
@@ -96,7 +96,7 @@ func FuzzSnapshotFrames(f *testing.F) {
 			if err := errors.Join(tk.chunk(chunk(0, 0, strings.Repeat("x", int(have))).GetChunk()), tk.finishFiles()); err != nil {
 				t.Fatal(err)
 			}
-			tk = &taking{f: fo, silence: tk.silence, have: []uint64{uint64(have)}}
+			tk = &download{f: fo, silence: tk.silence, have: []uint64{uint64(have)}}
 		}
 		err = errors.Join(tk.run(&wire{b: input}), tk.finishFiles())
 		checkFiles(t, fo, err == nil)

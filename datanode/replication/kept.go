@@ -93,7 +93,7 @@ func (m *Member) keepStaged(ctx context.Context, number uint64) {
 		m.cfg.Logger.Error("can't open the full sync that was under way before this node became the primary", "err", err)
 		return
 	}
-	defer f.discard()
+	defer f.closeStaged()
 	ctx, cancel := context.WithTimeout(ctx, stagedMax)
 	defer cancel()
 	s := f.staged.store

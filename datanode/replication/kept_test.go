@@ -122,7 +122,7 @@ func failedOver(t *testing.T) (c *cluster, a, b *node) {
 		a.set(fmt.Sprint("k", i), "common")
 	}
 	b.start()
-	b.see()
+	b.installView()
 	eventually(t, "the sync", func() bool { return b.ready() && b.equal(a) })
 	b.stop()
 	for i := range 10 {
@@ -150,7 +150,7 @@ func TestLostWrites(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		_, a, b := failedOver(t)
 		a.start()
-		a.see()
+		a.installView()
 		eventually(t, "the old primary to follow", func() bool { return a.ready() && a.equal(b) })
 		if a.member.LostKeys() != 22 || len(a.member.keptNames(divergedPrefix)) != 0 {
 			t.Errorf("%d keys, kept %v", a.member.LostKeys(), a.member.keptNames(""))
@@ -217,7 +217,7 @@ func TestLostWritesOverwriteInOrder(t *testing.T) {
 		c, a, b := failedOver(t)
 		follows := func() {
 			a.start()
-			a.see()
+			a.installView()
 			eventually(t, "the old primary to follow", func() bool { return a.ready() && a.equal(b) })
 		}
 		follows()
@@ -260,7 +260,7 @@ func TestLostWritesOfAFullSync(t *testing.T) {
 		eventually(t, "the primary", a.writable)
 		a.set("lost", "1")
 		b.start()
-		b.see()
+		b.installView()
 		eventually(t, "a full sync without room for its end", taken.Load)
 		a.stop()
 		d.start()
@@ -293,7 +293,7 @@ func TestPromotedDuringAFullSync(t *testing.T) {
 		eventually(t, "the primary", a.writable)
 		a.set("k", "1")
 		b.start()
-		b.see()
+		b.installView()
 		eventually(t, "the sync", func() bool { return b.ready() && b.equal(a) })
 		b.stop()
 		late.Store(true)
@@ -301,7 +301,7 @@ func TestPromotedDuringAFullSync(t *testing.T) {
 		eventually(t, "another history", func() bool { return a.writable() && a.member.Store().Applied().History == "h2" })
 		a.set("k", "2")
 		b.start()
-		b.see()
+		b.installView()
 		eventually(t, "a full sync without room for its end", taken.Load)
 		a.stop()
 		c.force(b, "h3", b)

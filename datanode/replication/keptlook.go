@@ -80,7 +80,7 @@ func (m *Member) lookLater(now time.Time) {
 		return
 	}
 	l.at, l.end = now, end
-	m.closers.Go(func() { // the janitor is one of them, and calls this
+	m.background.Go(func() { // the janitor is one of them, and calls this
 		defer l.busy.Store(false)
 		ctx, cancel := context.WithTimeout(m.saver.ctx, lookMax)
 		defer cancel()

@@ -25,7 +25,7 @@ func TestRejoinCountsNoDivergedSave(t *testing.T) {
 		}
 		a.start()
 		close(started)
-		a.see()
+		a.installView()
 		eventually(t, "the old primary to follow", func() bool { return a.ready() && a.equal(b) })
 		if reads.Load() == 0 {
 			t.Fatal("no lost write was listed")

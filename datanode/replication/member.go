@@ -81,7 +81,7 @@ type Member struct {
 	blocked atomic.Pointer[string]
 	// starting is why a node serves nothing until its source, or the view, has said what it is.
 	starting      string
-	unkept        string      // why it shows nothing though a full sync is complete
+	uncommitted   string      // why it shows nothing though a full sync is complete
 	expelledBlock *string     // what leave has put into blocked; only Run's goroutine uses it
 	noted         primaryNote // what primaryFile is known to hold; only Run's goroutine uses it
 	purged        purgedView  // only Run's goroutine uses it
@@ -94,8 +94,8 @@ type Member struct {
 	follow        *follower
 	silent        atomic.Pointer[string]                 // the primary that has said nothing for a while, though a stream to it is open
 	roster        atomic.Pointer[[]*atollpb.RosterEntry] // of the last heartbeat that had one
-	closers       sync.WaitGroup                         // generations being closed behind
-	syncs         syncCounts
+	background    sync.WaitGroup                         // generations being closed behind
+	fullSyncs     syncCounts
 	saver         *saver
 	kept          keptSaves
 
@@ -118,7 +118,7 @@ type Status struct {
 
 // NewMember returns a member; Open and Run start it.
 func NewMember(c Config) *Member {
-	m := &Member{cfg: c, disk: disk{c.FS, c.Dir}, starting: "its place in the group is not known yet", unkept: "the group has yet to keep the last entries that the full sync has brought"}
+	m := &Member{cfg: c, disk: disk{c.FS, c.Dir}, starting: "its place in the group is not known yet", uncommitted: "the group has yet to keep the last entries that the full sync has brought"}
 	began := time.Now()
 	m.votes.disk, m.votes.clock = m.disk, func() time.Duration { return time.Since(began) + 1 } // 0 is never
 	m.status = Status{State: atollpb.NodeState_NODE_STATE_LOADING, Note: "starting"}
@@ -159,7 +159,7 @@ func (m *Member) update(f func(s *Status)) {
 	f(&m.status)
 }
 
-func (m *Member) say(state atollpb.NodeState, note string) {
+func (m *Member) setState(state atollpb.NodeState, note string) {
 	m.update(func(s *Status) { s.State, s.Note = state, note })
 }
 
@@ -239,9 +239,9 @@ func (m *Member) Run(ctx context.Context) error {
 	defer m.shutdown()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // before shutdown, which waits for what lives as long as ctx
-	m.closers.Go(func() { m.source.janitor(ctx) })
-	m.closers.Go(func() { newAutosaver(m).run(ctx) })
-	m.closers.Go(func() { (&comparer{m: m}).run(ctx, m.cfg.ComparePerSecond) })
+	m.background.Go(func() { m.source.janitor(ctx) })
+	m.background.Go(func() { newAutosaver(m).run(ctx) })
+	m.background.Go(func() { (&comparer{m: m}).run(ctx, m.cfg.ComparePerSecond) })
 	pause := retryMin
 	var failing outage.Teller
 	for {
@@ -338,10 +338,10 @@ func (m *Member) reconcileRole(ctx context.Context) error {
 	}
 	switch {
 	case p.Group == nil || p.Group.GetPrimary() == "":
-		m.say(atollpb.NodeState_NODE_STATE_LOADING, "the group has no primary yet")
+		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "the group has no primary yet")
 		return nil
 	case p.Group.GetPrimary() == m.cfg.NodeID && (v == nil || v.Revision() < p.Group.GetModifiedRevision()):
-		m.say(atollpb.NodeState_NODE_STATE_LOADING, "waiting for the view")
+		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "waiting for the view")
 		return nil
 	case p.Group.GetPrimary() == m.cfg.NodeID:
 		m.stopFollowing()
@@ -390,7 +390,7 @@ func (m *Member) shutdown() {
 	if r := m.leader.Load(); r != nil {
 		r.end() // no member answers any more
 	}
-	m.closers.Wait()
+	m.background.Wait()
 }
 
 // Close closes the generation. Run has returned before.

@@ -16,8 +16,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// records is the metadata service of a group with a record: it decides by rpc/group, as metadata/control does, when the test says so.
-type records struct {
+// fakeMetadata is the metadata service of a group with a record: it decides by rpc/group, as metadata/control does, when the test says so.
+type fakeMetadata struct {
 	began  time.Time
 	record group.Record
 	watch  group.Watch
@@ -25,15 +25,15 @@ type records struct {
 	up     map[*node]bool
 }
 
-// recorded starts nodes whose group has a record, with the first of them as the primary and the rest in sync.
-func recorded(t *testing.T, ids ...string) (c *cluster, nodes []*node) {
-	return recordedOn(t, func() vfs.FS { return nil }, ids...)
+// newGroup starts nodes whose group has a record, with the first of them as the primary and the rest in sync.
+func newGroup(t *testing.T, ids ...string) (c *cluster, nodes []*node) {
+	return newGroupOn(t, func() vfs.FS { return nil }, ids...)
 }
 
-// recordedOn is recorded with a disk for each node; nil is the default.
-func recordedOn(t *testing.T, disk func() vfs.FS, ids ...string) (c *cluster, nodes []*node) {
+// newGroupOn is recorded with a disk for each node; nil is the default.
+func newGroupOn(t *testing.T, disk func() vfs.FS, ids ...string) (c *cluster, nodes []*node) {
 	c = newCluster(t)
-	c.records = &records{began: time.Now(), up: make(map[*node]bool)}
+	c.records = &fakeMetadata{began: time.Now(), up: make(map[*node]bool)}
 	for _, id := range ids {
 		nodes = append(nodes, c.add(id))
 		if fs := disk(); fs != nil {
@@ -79,7 +79,7 @@ func (c *cluster) put(r group.Record) {
 	c.group = g
 }
 
-func (r *records) now() time.Duration { return time.Since(r.began) + 1 }
+func (r *fakeMetadata) now() time.Duration { return time.Since(r.began) + 1 }
 
 func (c *cluster) record() group.Record {
 	c.mu.Lock()
@@ -94,7 +94,7 @@ func (c *cluster) up(n *node) {
 	c.records.up[n] = true
 	c.mu.Unlock()
 	boot := n.member.Boot()
-	c.alter(func(r group.Record) (group.Record, error) {
+	c.changeRecord(func(r group.Record) (group.Record, error) {
 		return r.Register(group.Node{Member: group.Member{Node: n.id, Incarnation: n.id, Boot: boot}}, c.revision), nil
 	})
 }
@@ -108,8 +108,8 @@ func (c *cluster) down(n *node) {
 	n.stop()
 }
 
-// alter commits a change of the record, and tells all nodes.
-func (c *cluster) alter(f func(group.Record) (group.Record, error)) error {
+// changeRecord commits a change of the record, and tells all nodes.
+func (c *cluster) changeRecord(f func(group.Record) (group.Record, error)) error {
 	c.mu.Lock()
 	c.revision++
 	next, err := f(c.records.record)
@@ -119,11 +119,11 @@ func (c *cluster) alter(f func(group.Record) (group.Record, error)) error {
 		}
 	}
 	c.mu.Unlock()
-	c.tell()
+	c.publishView()
 	return err
 }
 
-func (c *cluster) tell() {
+func (c *cluster) publishView() {
 	c.records.tells.Lock()
 	defer c.records.tells.Unlock()
 	c.mu.Lock()
@@ -159,7 +159,7 @@ func (c *cluster) changeGroup(_ context.Context, r *atollpb.ChangeGroupRequest) 
 	if r.GetKind() == atollpb.GroupChangeKind_GROUP_CHANGE_KIND_REMOVE {
 		change.Kind = group.Remove
 	}
-	if err := c.alter(func(old group.Record) (group.Record, error) { return old.Apply(change, c.revision) }); err != nil {
+	if err := c.changeRecord(func(old group.Record) (group.Record, error) { return old.Apply(change, c.revision) }); err != nil {
 		return &atollpb.ChangeGroupResponse{Refused: err.Error()}, nil
 	}
 	return &atollpb.ChangeGroupResponse{Revision: c.record().Revision}, nil
@@ -196,7 +196,7 @@ func (c *cluster) choose(gone *node) *node {
 	if !ok {
 		c.t.Fatalf("nobody can lead: %+v, %+v", r.record, r.watch)
 	}
-	if err := c.alter(func(old group.Record) (group.Record, error) { return old.Apply(change, c.revision) }); err != nil {
+	if err := c.changeRecord(func(old group.Record) (group.Record, error) { return old.Apply(change, c.revision) }); err != nil {
 		c.t.Fatal(err)
 	}
 	return c.nodes[change.Member.Node]
@@ -231,8 +231,8 @@ func (n *node) run(key string, d, await store.Durability, write bool, f func(tx 
 	return tx.Index(), err
 }
 
-// outlast calls f for as long as f returns the passing error, up to a minute.
-func outlast(passing error, f func() error) error {
+// retryWhile calls f for as long as f returns the passing error, up to a minute.
+func retryWhile(passing error, f func() error) error {
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
 		if err := f(); !errors.Is(err, passing) || time.Now().After(deadline) {
 			return err
@@ -246,7 +246,7 @@ func (n *node) write(key, value string, d store.Durability) (uint64, error) {
 
 // writeAs holds a write while the primary has no lease or gathers its members. Nothing is written then.
 func (n *node) writeAs(key, value string, d, await store.Durability) (index uint64, err error) {
-	err = outlast(store.ErrUnheard, func() error {
+	err = retryWhile(store.ErrUnheard, func() error {
 		index, err = n.run(key, d, await, true, func(tx *store.Tx, db store.DB) {
 			tx.Put(db, []byte(key), store.Row{Type: store.TypeString, Data: []byte(value)})
 		})
@@ -257,7 +257,7 @@ func (n *node) writeAs(key, value string, d, await store.Durability) (index uint
 
 // read waits longer than commitWaitMax for the members, which may need a save or a full sync before they follow a new primary.
 func (n *node) read(key string, d store.Durability) (value string, err error) {
-	err = outlast(store.ErrMaybe, func() error {
+	err = retryWhile(store.ErrMaybe, func() error {
 		_, err := n.run(key, d, d, false, func(tx *store.Tx, db store.DB) {
 			r, _ := tx.Get(db, []byte(key))
 			value = string(r.Data)

@@ -12,17 +12,17 @@ import (
 
 // syncCounts counts the full syncs that this node took since its start.
 type syncCounts struct {
-	started, ended, broken atomic.Uint64
+	started, ended, failed atomic.Uint64
 }
 
-// reading is what the metrics are made of.
-type reading struct {
+// metricSample is what the metrics are made of.
+type metricSample struct {
 	status    Status
 	log       replog.State
 	applied   store.Applied
 	primary   bool
 	syncs     *syncCounts
-	kept      int64
+	diverged  int64
 	lost      uint64
 	compared  uint64
 	differing int
@@ -30,22 +30,22 @@ type reading struct {
 }
 
 // silence is since when the source is silent, in seconds; 0 on the primary.
-func (r *reading) silence() float64 {
+func (r *metricSample) silence() float64 {
 	if r.primary || r.status.Heard.IsZero() {
 		return 0
 	}
 	return r.now.Sub(r.status.Heard).Seconds()
 }
 
-// lagging is one follower, and the end of the log that it follows.
-type lagging struct {
+// followerSample is one follower, and the end of the log that it follows.
+type followerSample struct {
 	FollowerStatus
 	last uint64
 	now  time.Time
 }
 
 // behind is how many entries there are beyond index.
-func (l lagging) behind(index uint64) float64 { return float64(l.last - min(l.last, index)) }
+func (l followerSample) behind(index uint64) float64 { return float64(l.last - min(l.last, index)) }
 
 // DivergedSaves returns the number of saves that hold data which only this node had.
 func (m *Member) DivergedSaves() int64 { return m.kept.diverged.Load() }
@@ -62,51 +62,53 @@ func saveMetrics(member func() *Member) prometheus.Collector {
 
 // Metrics returns the collectors of the member that member returns at a scrape.
 func Metrics(member func() *Member) []prometheus.Collector {
-	type row = metric.Row[*reading]
-	of := metric.Of[*reading]
+	type row = metric.Row[*metricSample]
+	of := metric.Of[*metricSample]
 	rows := []row{
-		of("atoll_replication_primary", "1 on the primary of the group.", func(r *reading) float64 { return metric.Bool(r.primary) }),
-		of("atoll_replication_epoch", "Epoch of the last written entry.", func(r *reading) float64 { return float64(r.log.LastEpoch) }),
-		of("atoll_replication_written_index", "Index of the last entry in the log.", func(r *reading) float64 { return float64(r.log.Last) }),
-		of("atoll_replication_synced_index", "Index of the last entry that is fsynced.", func(r *reading) float64 { return float64(r.log.SyncedIndex) }),
-		of("atoll_replication_commit_index", "Index of the last entry that a replica may show, as this node knows.", func(r *reading) float64 { return float64(r.log.Committed) }),
-		of("atoll_replication_applied_index", "Index of the last entry that reads show.", func(r *reading) float64 { return float64(r.applied.Index) }),
-		of("atoll_replication_source_up", "1 on a replica that follows the primary.", func(r *reading) float64 { return metric.Bool(r.status.SourceUp) }),
-		of("atoll_replication_source_silence_seconds", "Time since a replica last heard the primary; 0 on the primary.", (*reading).silence),
-		of("atoll_replication_syncing", "1 while a full sync is taken.", func(r *reading) float64 { return metric.Bool(r.status.Syncing) }),
-		of("atoll_replication_full_syncs_started_total", "Full syncs that this node has begun to take.", func(r *reading) float64 { return float64(r.syncs.started.Load()) }),
-		of("atoll_replication_full_syncs_ended_total", "Full syncs that this node has taken to the end.", func(r *reading) float64 { return float64(r.syncs.ended.Load()) }),
-		of("atoll_replication_full_syncs_failed_total", "Transfers of a full sync that broke off; the next one goes on where it did.", func(r *reading) float64 { return float64(r.syncs.broken.Load()) }),
-		of("atoll_replication_diverged_saves", "Saves of data that only this node had when the primary's replaced it; they stay until an operator removes them.", func(r *reading) float64 { return float64(r.kept) }),
-		of("atoll_replication_lost_keys", "Keys of writes that the cluster has lost, which this node keeps and nobody has written back.", func(r *reading) float64 { return float64(r.lost) }),
-		of("atoll_replication_compared_ranges_total", "Ranges of rows that this replica has compared with the primary's.", func(r *reading) float64 { return float64(r.compared) }),
-		of("atoll_replication_differing_ranges", "Ranges of rows that differed from the primary's, in this round of comparisons or the last one.", func(r *reading) float64 { return float64(r.differing) }),
-		of("atoll_log_first_index", "Index of the oldest entry that is kept.", func(r *reading) float64 { return float64(r.log.First) }),
-		of("atoll_log_last_index", "Index of the newest entry.", func(r *reading) float64 { return float64(r.log.Last) }),
-		of("atoll_log_written_bytes", "Offset of the log's end, in bytes of its history.", func(r *reading) float64 { return float64(r.log.EndOffset) }),
-		of("atoll_log_unsynced_bytes", "Bytes of the log that the disk may not have yet.", func(r *reading) float64 { return float64(r.log.EndOffset - min(r.log.EndOffset, r.log.SyncedOffset)) }),
-		of("atoll_log_fsyncs_total", "Fsyncs of the log.", func(r *reading) float64 { return float64(r.log.Syncs) }),
-		of("atoll_log_fsync_seconds_total", "Time that fsyncs of the log took altogether.", func(r *reading) float64 { return r.log.SyncTime.Seconds() }),
+		of("atoll_replication_primary", "1 on the primary of the group.", func(r *metricSample) float64 { return metric.Bool(r.primary) }),
+		of("atoll_replication_epoch", "Epoch of the last written entry.", func(r *metricSample) float64 { return float64(r.log.LastEpoch) }),
+		of("atoll_replication_written_index", "Index of the last entry in the log.", func(r *metricSample) float64 { return float64(r.log.Last) }),
+		of("atoll_replication_synced_index", "Index of the last entry that is fsynced.", func(r *metricSample) float64 { return float64(r.log.SyncedIndex) }),
+		of("atoll_replication_commit_index", "Index of the last entry that a replica may show, as this node knows.", func(r *metricSample) float64 { return float64(r.log.Committed) }),
+		of("atoll_replication_applied_index", "Index of the last entry that reads show.", func(r *metricSample) float64 { return float64(r.applied.Index) }),
+		of("atoll_replication_source_up", "1 on a replica that follows the primary.", func(r *metricSample) float64 { return metric.Bool(r.status.SourceUp) }),
+		of("atoll_replication_source_silence_seconds", "Time since a replica last heard the primary; 0 on the primary.", (*metricSample).silence),
+		of("atoll_replication_syncing", "1 while a full sync is taken.", func(r *metricSample) float64 { return metric.Bool(r.status.Syncing) }),
+		of("atoll_replication_full_syncs_started_total", "Full syncs that this node has begun to take.", func(r *metricSample) float64 { return float64(r.syncs.started.Load()) }),
+		of("atoll_replication_full_syncs_ended_total", "Full syncs that this node has taken to the end.", func(r *metricSample) float64 { return float64(r.syncs.ended.Load()) }),
+		of("atoll_replication_full_syncs_failed_total", "Transfers of a full sync that broke off; the next one goes on where it did.", func(r *metricSample) float64 { return float64(r.syncs.failed.Load()) }),
+		of("atoll_replication_diverged_saves", "Saves of data that only this node had when the primary's replaced it; they stay until an operator removes them.", func(r *metricSample) float64 { return float64(r.diverged) }),
+		of("atoll_replication_lost_keys", "Keys of writes that the cluster has lost, which this node keeps and nobody has written back.", func(r *metricSample) float64 { return float64(r.lost) }),
+		of("atoll_replication_compared_ranges_total", "Ranges of rows that this replica has compared with the primary's.", func(r *metricSample) float64 { return float64(r.compared) }),
+		of("atoll_replication_differing_ranges", "Ranges of rows that differed from the primary's, in this round of comparisons or the last one.", func(r *metricSample) float64 { return float64(r.differing) }),
+		of("atoll_log_first_index", "Index of the oldest entry that is kept.", func(r *metricSample) float64 { return float64(r.log.First) }),
+		of("atoll_log_last_index", "Index of the newest entry.", func(r *metricSample) float64 { return float64(r.log.Last) }),
+		of("atoll_log_written_bytes", "Offset of the log's end, in bytes of its history.", func(r *metricSample) float64 { return float64(r.log.EndOffset) }),
+		of("atoll_log_unsynced_bytes", "Bytes of the log that the disk may not have yet.", func(r *metricSample) float64 {
+			return float64(r.log.EndOffset - min(r.log.EndOffset, r.log.SyncedOffset))
+		}),
+		of("atoll_log_fsyncs_total", "Fsyncs of the log.", func(r *metricSample) float64 { return float64(r.log.Syncs) }),
+		of("atoll_log_fsync_seconds_total", "Time that fsyncs of the log took altogether.", func(r *metricSample) float64 { return r.log.SyncTime.Seconds() }),
 	}
-	followers := []metric.Row[lagging]{
-		metric.Of("atoll_replication_sink_lag_entries", "Entries of this node's log that the replica doesn't show yet.", func(l lagging) float64 { return l.behind(l.Applied) }),
-		metric.Of("atoll_replication_sink_unwritten_entries", "Entries of this node's log that the replica has not written yet.", func(l lagging) float64 { return l.behind(l.Written) }),
-		metric.Of("atoll_replication_sink_silence_seconds", "Time since the replica was last heard; it answers at least four times a second.", func(l lagging) float64 { return l.now.Sub(l.Heard).Seconds() }),
+	followers := []metric.Row[followerSample]{
+		metric.Of("atoll_replication_sink_lag_entries", "Entries of this node's log that the replica doesn't show yet.", func(l followerSample) float64 { return l.behind(l.Applied) }),
+		metric.Of("atoll_replication_sink_unwritten_entries", "Entries of this node's log that the replica has not written yet.", func(l followerSample) float64 { return l.behind(l.Written) }),
+		metric.Of("atoll_replication_sink_silence_seconds", "Time since the replica was last heard; it answers at least four times a second.", func(l followerSample) float64 { return l.now.Sub(l.Heard).Seconds() }),
 	}
 	return []prometheus.Collector{
 		saveMetrics(member),
-		metric.New(nil, func(emit func(*reading, ...string)) {
+		metric.New(nil, func(emit func(*metricSample, ...string)) {
 			m := member()
 			s := m.Store()
 			if s == nil {
 				return
 			}
-			r := &reading{status: m.Status(), log: s.Log().State(), applied: s.Applied(), primary: s.Role() == store.Primary, syncs: &m.syncs, now: m.cfg.Now()}
-			r.kept, r.lost = m.DivergedSaves(), m.LostKeys()
+			r := &metricSample{status: m.Status(), log: s.Log().State(), applied: s.Applied(), primary: s.Role() == store.Primary, syncs: &m.fullSyncs, now: m.cfg.Now()}
+			r.diverged, r.lost = m.DivergedSaves(), m.LostKeys()
 			r.compared, r.differing = m.differences.counts()
 			emit(r)
 		}, rows...),
-		metric.New([]string{"node"}, func(emit func(lagging, ...string)) {
+		metric.New([]string{"node"}, func(emit func(followerSample, ...string)) {
 			m := member()
 			s := m.Store()
 			if s == nil {
@@ -120,7 +122,7 @@ func Metrics(member func() *Member) []prometheus.Collector {
 			}
 			last := s.Log().State().Last
 			for id, k := range newest {
-				emit(lagging{k, last, m.cfg.Now()}, id)
+				emit(followerSample{k, last, m.cfg.Now()}, id)
 			}
 		}, followers...),
 	}

@@ -39,14 +39,14 @@ func (n primaryNote) sum() string {
 
 func (n primaryNote) seal() ([]byte, error) { return json.Marshal(sealedNote{n, n.sum()}) }
 
-// newerData is why a node waits that can't tell whether it has the newest data.
-const newerData = "the metadata was restored from a backup that is older than this data: go on from the node that has most of it (atoll group promote 1 NODE --accept-loss)"
+// reasonNewerData is why a node waits that can't tell whether it has the newest data.
+const reasonNewerData = "the metadata was restored from a backup that is older than this data: go on from the node that has most of it (atoll group promote 1 NODE --accept-loss)"
 
 // lead makes this node the primary of the epoch that the group is in, or takes one step towards it.
 func (m *Member) lead(ctx context.Context, g *atollpb.Group, v *tenant.View) error {
 	if g.GetPrimaryIncarnation() != m.cfg.Incarnation {
 		m.stepDown() // another disk has this node's place
-		m.say(atollpb.NodeState_NODE_STATE_LOADING, "the group's primary is another incarnation of this node")
+		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "the group's primary is another incarnation of this node")
 		return nil
 	}
 	s := m.current.Load()
@@ -68,7 +68,7 @@ func (m *Member) lead(ctx context.Context, g *atollpb.Group, v *tenant.View) err
 			return err
 		}
 		if had.Epoch != applied.Epoch || had.Incarnation != m.cfg.Incarnation { // another node was the last primary
-			m.say(atollpb.NodeState_NODE_STATE_LOADING, newerData)
+			m.setState(atollpb.NodeState_NODE_STATE_LOADING, reasonNewerData)
 			return nil
 		}
 	}
@@ -76,10 +76,10 @@ func (m *Member) lead(ctx context.Context, g *atollpb.Group, v *tenant.View) err
 		s.Stop(store.Replica)
 	}
 	if n := v.Node(m.cfg.NodeID); n != nil && n.GetClusterAddr() != m.cfg.ClusterAddr { // the epoch is that process's, if there is one
-		m.say(atollpb.NodeState_NODE_STATE_LOADING, "this node is registered at "+n.GetClusterAddr()+", and joins again")
+		m.setState(atollpb.NodeState_NODE_STATE_LOADING, "this node is registered at "+n.GetClusterAddr()+", and joins again")
 		return nil
 	}
-	if err := m.showRest(ctx, s); err != nil {
+	if err := m.applyRemaining(ctx, s); err != nil {
 		return err
 	}
 	applied = s.Applied()
@@ -98,9 +98,9 @@ func (m *Member) lead(ctx context.Context, g *atollpb.Group, v *tenant.View) err
 	return m.stayPrimary(ctx, s, g, v)
 }
 
-// showRest shows what a new primary's log holds beyond the last entry shown: a stream that ends may leave such entries, and
+// applyRemaining shows what a new primary's log holds beyond the last entry shown: a stream that ends may leave such entries, and
 // so may an open. Where the group has no record they are committed by the rule for a primary's log; else readers wait for the members.
-func (m *Member) showRest(ctx context.Context, s *store.Store) error {
+func (m *Member) applyRemaining(ctx context.Context, s *store.Store) error {
 	if err := s.Log().Lead(); errors.Is(err, replog.ErrFull) {
 		return fmt.Errorf("note that this node leads: %w", err)
 	} else if err != nil {
@@ -198,7 +198,7 @@ func (m *Member) stayPrimary(ctx context.Context, s *store.Store, g *atollpb.Gro
 		if had != m.noteOf(g.GetEpoch(), v) || m.cfg.BootID == "" {
 			return m.askEpoch(ctx, s, g)
 		}
-		if err := m.showRest(ctx, s); err != nil {
+		if err := m.applyRemaining(ctx, s); err != nil {
 			return err
 		}
 		if err := m.dropStaged(ctx); err != nil { // the last process may not have come to it
@@ -239,7 +239,7 @@ func (m *Member) askEpoch(ctx context.Context, s *store.Store, g *atollpb.Group)
 	if err := s.Log().Sync(); err != nil {
 		return fmt.Errorf("%w: %w", errLocal, err)
 	}
-	m.say(atollpb.NodeState_NODE_STATE_LOADING, "asking for a new epoch")
+	m.setState(atollpb.NodeState_NODE_STATE_LOADING, "asking for a new epoch")
 	err := m.cfg.BeginEpoch(ctx, &atollpb.BeginEpochRequest{
 		ClusterId: m.cfg.ClusterID(), NodeId: m.cfg.NodeID, Incarnation: m.cfg.Incarnation,
 		HistoryId: g.GetHistoryId(), Epoch: g.GetEpoch(), LastIndex: st.Last, DataEpoch: st.LastEpoch, ClusterAddr: m.cfg.ClusterAddr,

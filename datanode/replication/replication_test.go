@@ -42,7 +42,7 @@ type cluster struct {
 	spaces   []*atollpb.Namespace
 	nodes    map[string]*node
 	metadata string            // the history of the metadata service, "m" if empty
-	records  *records          // of a group with a record; nil: it has none
+	records  *fakeMetadata     // of a group with a record; nil: it has none
 	disks    map[string]string // incarnations by node id, "" for a removed node; others have their id's
 }
 
@@ -84,7 +84,7 @@ func (c *cluster) change(f func(), to ...*node) {
 	f()
 	c.mu.Unlock()
 	for _, n := range to {
-		n.see()
+		n.installView()
 	}
 }
 
@@ -107,8 +107,8 @@ func (c *cluster) frame() *atollpb.ViewFrame {
 	return fr
 }
 
-// see installs the newest view on the node.
-func (n *node) see() {
+// installView installs the newest view on the node.
+func (n *node) installView() {
 	n.c.t.Helper()
 	var a tenant.Assembler
 	ch, err := a.Add(n.c.frame())
@@ -255,7 +255,7 @@ func (c *cluster) beginEpoch(_ context.Context, r *atollpb.BeginEpochRequest) er
 	c.setEpoch(r.GetLastIndex() + 1)
 	n := c.nodes[r.GetNodeId()]
 	c.mu.Unlock()
-	n.see()
+	n.installView()
 	return nil
 }
 
@@ -546,7 +546,7 @@ func TestPlannedPromotion(t *testing.T) {
 // know who was the primary since, and has to be asked.
 func TestRestartAfterARestore(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, a, _ := pair(t)
+		c, a, _ := newLegacyPair(t)
 		again := func() uint64 {
 			t.Helper()
 			a.stop()
@@ -554,7 +554,7 @@ func TestRestartAfterARestore(t *testing.T) {
 			if a.views, err = tenant.OpenViews(a.mem, a.dir); err != nil {
 				t.Fatal(err)
 			}
-			a.see() // before it takes up a role: it joins first
+			a.installView() // before it takes up a role: it joins first
 			if err := a.views.Close(); err != nil {
 				t.Fatal(err)
 			}
@@ -577,13 +577,13 @@ func TestRestartAfterARestore(t *testing.T) {
 // that one has all there is, and goes on; another doesn't.
 func TestPrimaryAfterARestore(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, a, b := pair(t)
+		c, a, b := newLegacyPair(t)
 		backup := c.group
 		a.stop()
 		a.boot = "another"
 		a.start()
 		eventually(t, "the primary on another boot", a.writable)
-		b.see()
+		b.installView()
 		a.put(100, 200)
 		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
 		epoch := a.member.Store().Applied().Epoch
@@ -596,7 +596,7 @@ func TestPrimaryAfterARestore(t *testing.T) {
 			}, a, b)
 		}
 		restore("b")
-		eventually(t, "the other node's refusal", func() bool { return b.member.Status().Note == newerData })
+		eventually(t, "the other node's refusal", func() bool { return b.member.Status().Note == reasonNewerData })
 		if b.writable() {
 			t.Error("a node takes writes that may not have all")
 		}
@@ -606,7 +606,7 @@ func TestPrimaryAfterARestore(t *testing.T) {
 		if got := a.member.Store().Applied().Epoch; got <= epoch {
 			t.Errorf("epoch %d after the restore, want one above %d", got, epoch)
 		}
-		b.see()
+		b.installView()
 		a.put(200, 300)
 		eventually(t, "the replica after the restore", func() bool { return b.ready() && b.equal(a) })
 	})
@@ -647,7 +647,7 @@ func TestRestartedPrimary(t *testing.T) {
 		if got := a.member.Store().Applied().Epoch; got <= epoch {
 			t.Errorf("epoch %d after a reboot, want one above %d", got, epoch)
 		}
-		b.see()
+		b.installView()
 		a.put(200, 300)
 		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
 	})

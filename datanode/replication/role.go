@@ -71,33 +71,33 @@ func (m *Member) applyRecord(ctx context.Context, p Placement, r group.Record, v
 			return nil
 		}
 		m.stopFollowing() // it led before its machine's last boot, or with another disk
-		m.serveAlone("the group is about to choose a primary")
+		m.serveAsReplica("the group is about to choose a primary")
 		return nil
 	}
 	m.stopFollowing()
 	if now := m.leader.Load(); now != nil && now.epoch == r.Epoch {
 		if !vote.Obeys(r.Epoch) { // it hands on what it has
-			m.say(atollpb.NodeState_NODE_STATE_SERVING, "another node is about to lead")
+			m.setState(atollpb.NodeState_NODE_STATE_SERVING, "another node is about to lead")
 			return nil
 		}
 		if err := now.updateRecord(r); err != nil {
 			return err
 		}
-		m.say(atollpb.NodeState_NODE_STATE_SERVING, "")
+		m.setState(atollpb.NodeState_NODE_STATE_SERVING, "")
 		m.purge(now.store, v)
 		return nil
 	}
 	return m.becomePrimary(ctx, p.Group, r, v)
 }
 
-// serveAlone shows what the node has, as a replica without a primary.
-func (m *Member) serveAlone(why string) {
+// serveAsReplica shows what the node has, as a replica without a primary.
+func (m *Member) serveAsReplica(why string) {
 	if m.current.Load() == nil {
-		m.say(atollpb.NodeState_NODE_STATE_LOADING, why)
+		m.setState(atollpb.NodeState_NODE_STATE_LOADING, why)
 		return
 	}
 	m.blocked.CompareAndSwap(&m.starting, nil)
-	m.say(atollpb.NodeState_NODE_STATE_SERVING, why)
+	m.setState(atollpb.NodeState_NODE_STATE_SERVING, why)
 }
 
 // becomePrimary makes this node the primary of the record's epoch, or has it go on in it.
@@ -132,7 +132,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 		}
 	}
 	if !ok {
-		m.serveAlone("the group is about to choose a primary")
+		m.serveAsReplica("the group is about to choose a primary")
 		return nil
 	}
 	if err := s.Log().Reign(); errors.Is(err, replog.ErrFull) {
@@ -140,7 +140,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	} else if err != nil {
 		return fmt.Errorf("%w: %w", errLocal, err)
 	}
-	if err := m.showRest(ctx, s); err != nil {
+	if err := m.applyRemaining(ctx, s); err != nil {
 		return err
 	}
 	if err := m.writeLeaderNote(p.Note()); err != nil { // before the vote, which forgets whom the node has followed
@@ -179,8 +179,8 @@ func (m *Member) announcePrimary(ctx context.Context, r *leaderState) {
 	m.source.promote(r.store)
 	m.differences.reset()
 	m.blocked.Store(nil)
-	m.say(atollpb.NodeState_NODE_STATE_SERVING, "")
-	m.closers.Go(func() { r.run(ctx) })
+	m.setState(atollpb.NodeState_NODE_STATE_SERVING, "")
+	m.background.Go(func() { r.run(ctx) })
 }
 
 // stopLeading ends the node's time as a primary, if it is one. Who waits for members gives up first: the store's role changes once nobody is in it.

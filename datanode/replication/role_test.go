@@ -17,8 +17,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// pair starts a primary with keys and a replica that has them.
-func pair(t *testing.T) (c *cluster, a, b *node) {
+// newLegacyPair starts a primary with keys and a replica that has them.
+func newLegacyPair(t *testing.T) (c *cluster, a, b *node) {
 	c = newCluster(t)
 	a, b = c.add("a"), c.add("b")
 	a.start()
@@ -41,9 +41,9 @@ func (c *cluster) force(to *node, history string, see ...*node) {
 }
 
 // A stream that is cut may leave entries in the log that are not shown yet.
-func TestForcedPromotionShowsTheRest(t *testing.T) {
+func TestForcedPromotionAppliesRemainingEntries(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, a, b := pair(t)
+		c, a, b := newLegacyPair(t)
 		s := b.member.Store()
 		end := s.Applied()
 		e := &replog.Entry{Kind: replog.KindData, Epoch: end.Epoch, Index: end.Index + 1, CommitIndex: end.Index, MinRevision: end.MinRevision, Payload: make([]byte, 12)}
@@ -59,7 +59,7 @@ func TestForcedPromotionShowsTheRest(t *testing.T) {
 		}
 		b.put(0, 10)
 		a.start() // of the old history: it takes a full sync, and shows nothing until then
-		a.see()
+		a.installView()
 		eventually(t, "the old primary", func() bool { return a.ready() && a.equal(b) })
 	})
 }
@@ -68,7 +68,7 @@ func TestForcedPromotionShowsTheRest(t *testing.T) {
 // Once it leads, it shows all.
 func TestRestartShowsWhatWasShown(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, a, b := pair(t)
+		c, a, b := newLegacyPair(t)
 		a.stop()
 		s := b.member.Store()
 		end := s.Applied()
@@ -101,7 +101,7 @@ func TestRestartShowsWhatWasShown(t *testing.T) {
 // itself, once the metadata service lets it; a replica of its waits for the operator.
 func TestOlderGroup(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, a, b := pair(t)
+		c, a, b := newLegacyPair(t)
 		older := c.group
 		c.force(b, "h2", a, b)
 		eventually(t, "the new primary", b.writable)
@@ -115,12 +115,12 @@ func TestOlderGroup(t *testing.T) {
 		}
 		c.change(restored("a"), a, b)
 		for _, n := range []*node{a, b} {
-			eventually(t, "node "+n.id+" to wait", func() bool { return n.member.Status().Note == newerData })
+			eventually(t, "node "+n.id+" to wait", func() bool { return n.member.Status().Note == reasonNewerData })
 		}
 		c.change(restored("b"), b)
 		eventually(t, "the last primary", b.writable)
 		b.put(10, 20)
-		a.see()
+		a.installView()
 		eventually(t, "the replica", func() bool { return a.ready() && a.equal(b) })
 	})
 }
@@ -129,7 +129,7 @@ func TestOlderGroup(t *testing.T) {
 // final, so it takes no write when it comes back, not for a moment.
 func TestQuiescedRestart(t *testing.T) {
 	inParallel(t, func(t *testing.T) {
-		c, a, _ := pair(t)
+		c, a, _ := newLegacyPair(t)
 		promotion := func(p *atollpb.Promotion) {
 			c.change(func() { c.group.Promotion = p }, a)
 		}
@@ -166,7 +166,7 @@ func TestQuiescedRestart(t *testing.T) {
 // TestPromiseP5OtherIncarnation: a node whose place another disk has taken stops acknowledging writes.
 func TestPromiseP5OtherIncarnation(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, a, _ := pair(t)
+		c, a, _ := newLegacyPair(t)
 		c.change(func() { c.group.PrimaryIncarnation = "another" }, a)
 		eventually(t, "the node to step down", func() bool { return a.member.Store().Role() == store.Replica })
 		eventually(t, "the node to refuse followers", func() bool { _, _, err := a.member.source.serving("c", "a"); return err != nil })
@@ -177,7 +177,7 @@ func TestPromiseP5OtherIncarnation(t *testing.T) {
 // can be promoted; but not what it knows to be of another history.
 func TestReplicaAlone(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, a, b := pair(t)
+		c, a, b := newLegacyPair(t)
 		a.stop()
 		b.stop()
 		b.start()
@@ -202,7 +202,7 @@ func TestReplicaAlone(t *testing.T) {
 // An entry of an epoch that ended before it is of another history too.
 func TestReplicaBeyondItsEpochAlone(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, a, b := pair(t)
+		c, a, b := newLegacyPair(t)
 		a.stop()
 		end := b.member.Store().Applied().Index
 		c.change(func() { c.setEpoch(end - 10) }, b) // a power cut took entries of the primary
@@ -215,7 +215,7 @@ func TestReplicaBeyondItsEpochAlone(t *testing.T) {
 
 func TestPromiseP7OnlyTombstonesArePurged(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, a, b := pair(t)
+		c, a, b := newLegacyPair(t)
 		deleted := uint64(0)
 		c.change(func() {
 			deleted = c.revision
@@ -235,7 +235,7 @@ func TestPromiseP7OnlyTombstonesArePurged(t *testing.T) {
 // A damaged snapshot that was staged ends with itself: the node takes another.
 func TestDamagedStagingIsTakenAgain(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, a, b := pair(t)
+		c, a, b := newLegacyPair(t)
 		want := b.member.number
 		b.stop()
 		stage := b.member.disk.generation(want + 1)
@@ -266,13 +266,13 @@ func TestDamagedStagingIsTakenAgain(t *testing.T) {
 	})
 }
 
-// TestUnpackerLongRecord: a long record costs its length, not its length for every chunk.
-func TestUnpackerLongRecord(t *testing.T) {
+// TestDecodeLongRecord: a long record costs its length, not its length for every chunk.
+func TestDecodeLongRecord(t *testing.T) {
 	e := &replog.Entry{Kind: replog.KindData, Epoch: 1, Index: 1, Payload: make([]byte, 16<<20)}
 	rec := append(replog.AppendHeader(nil, e), e.Payload...)
 	body := rec[replog.RecordHeader:]
 	wire := appendWire(appendWire(appendWire(nil, body[:100]), body), body[:200])
-	var u unpacker
+	var u recordDecoder
 	var sizes []int
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -328,7 +328,7 @@ func TestFencing(t *testing.T) {
 // TestGenerationSwapUnderLoad: runs go on while a full sync replaces the generation, and the old one goes.
 func TestGenerationSwapUnderLoad(t *testing.T) {
 	inParallel(t, func(t *testing.T) {
-		c, a, b := pair(t)
+		c, a, b := newLegacyPair(t)
 		stop := make(chan struct{})
 		var runs sync.WaitGroup
 		for range 4 {
@@ -388,7 +388,7 @@ func TestExpelled(t *testing.T) {
 	for _, disk := range []string{"", "another"} {
 		t.Run("disk "+disk, func(t *testing.T) {
 			bubbletest.Run(t, func(t *testing.T) {
-				c, a, b := pair(t)
+				c, a, b := newLegacyPair(t)
 				expel := func(n *node) {
 					t.Helper()
 					c.change(func() { c.disks = map[string]string{n.id: disk} }, n)
@@ -419,11 +419,11 @@ func TestExpelled(t *testing.T) {
 // full sync of less than it has shown, and is a replica again.
 func TestPrimaryLostEntries(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		_, a, b := pair(t)
+		_, a, b := newLegacyPair(t)
 		a.stop()
-		rollBack := a.keepDisk()
+		rollBack := a.backUpDisk()
 		a.start()
-		a.see()
+		a.installView()
 		eventually(t, "the primary", a.writable)
 		a.put(100, 150)
 		eventually(t, "the replica", func() bool { return b.equal(a) })
@@ -431,9 +431,9 @@ func TestPrimaryLostEntries(t *testing.T) {
 		rollBack()
 		a.boot = "another boot"
 		a.start()
-		a.see()
+		a.installView()
 		eventually(t, "the primary's new epoch", a.writable)
-		b.see()
+		b.installView()
 		eventually(t, "the replica to have what the primary has", func() bool { return b.ready() && b.equal(a) })
 		a.put(200, 210)
 		eventually(t, "the log", func() bool { return b.equal(a) })
@@ -444,7 +444,7 @@ func TestPrimaryLostEntries(t *testing.T) {
 // right behind an entry, and its stream goes on.
 func TestViewWithoutWrites(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, a, b := pair(t)
+		c, a, b := newLegacyPair(t)
 		before := a.follows.Load()
 		for i := range 5 {
 			a.put(i, i+1)

@@ -346,7 +346,7 @@ func TestSaveInEveryRole(t *testing.T) {
 // TestSaveOfAReplica: a replica saves while it applies.
 func TestSaveOfAReplica(t *testing.T) {
 	inParallel(t, func(t *testing.T) {
-		_, a, b := pair(t)
+		_, a, b := newLegacyPair(t)
 		b.member.cfg.SavesKept = 100
 		ctx, stop := context.WithCancel(t.Context())
 		var writer sync.WaitGroup

@@ -39,10 +39,10 @@ type source struct {
 	making      chan struct{} // holds an element while a checkpoint is made
 	closed      bool
 	acked       chan struct{} // closed at the next acknowledgement; nil while nobody waits for one
-	// taken is the last entry that a disk has acknowledged to this process, by node id and incarnation.
-	taken map[string]uint64
-	// tellers keep the log short where a disk follows again and again.
-	tellers map[string]*outage.Teller
+	// ackedByDisk is the last entry that a disk has acknowledged to this process, by node id and incarnation.
+	ackedByDisk map[string]uint64
+	// logLimiters keep the log short where a disk follows again and again.
+	logLimiters map[string]*outage.Teller
 	// comparing is the last range that was compared with the followers.
 	comparing   atomic.Pointer[comparison]
 	comparisons atomic.Uint64 // so many
@@ -73,7 +73,7 @@ type FollowerStatus struct {
 }
 
 func newSource(m *Member) *source {
-	return &source{m: m, followers: make(map[*followerState]struct{}), checkpoints: make(map[string]*checkpoint), making: make(chan struct{}, 1), taken: make(map[string]uint64), tellers: make(map[string]*outage.Teller)}
+	return &source{m: m, followers: make(map[*followerState]struct{}), checkpoints: make(map[string]*checkpoint), making: make(chan struct{}, 1), ackedByDisk: make(map[string]uint64), logLimiters: make(map[string]*outage.Teller)}
 }
 
 var errDemoted = status.Error(codes.FailedPrecondition, "this node is no longer the primary")
@@ -95,8 +95,8 @@ func (o *source) demote() {
 	if o.store != nil {
 		close(o.demoted)
 		o.store = nil
-		clear(o.taken) // what follows in this log may be another primary's
-		o.announce()
+		clear(o.ackedByDisk) // what follows in this log may be another primary's
+		o.wakeAckWaiters()
 	}
 }
 
@@ -172,7 +172,7 @@ func (m *Member) Follow(stream followStream) error {
 	if r := m.leader.Load(); r != nil && r.store == s {
 		d.Source, d.Asked = r.self.Message(), int64(r.clock())
 	}
-	m.source.tell(hello, d)
+	m.source.logFollower(hello, d)
 	if err := stream.Send(&atollpb.SourceMessage{Kind: &atollpb.SourceMessage_Decision{Decision: d}}); err != nil {
 		return err
 	}
@@ -195,16 +195,16 @@ func (m *Member) Follow(stream followStream) error {
 		defer cancel()
 		k.receive(m, stream)
 	}()
-	return m.stream(ctx, &feed{stream: stream, store: s, follower: k, pin: pin, next: next, demoted: demoted})
+	return m.stream(ctx, &sender{stream: stream, store: s, follower: k, pin: pin, next: next, demoted: demoted})
 }
 
-// tell logs that a follower has come.
-func (o *source) tell(h *atollpb.SinkHello, d *atollpb.FollowDecision) {
+// logFollower logs that a follower has come.
+func (o *source) logFollower(h *atollpb.SinkHello, d *atollpb.FollowDecision) {
 	o.mu.Lock()
-	t := o.tellers[diskOf(h)]
+	t := o.logLimiters[diskOf(h)]
 	if t == nil {
 		t = new(outage.Teller)
-		o.tellers[diskOf(h)] = t
+		o.logLimiters[diskOf(h)] = t
 	}
 	tell, times := t.Failed(time.Now(), d.GetAction().String())
 	o.mu.Unlock()
@@ -234,12 +234,12 @@ func sumOf(ctx context.Context, s *store.Store, index uint64) *uint32 {
 // decideFor answers a follower's position, and pins the log that it will need.
 func (m *Member) decideFor(ctx context.Context, s *store.Store, hello *atollpb.SinkHello) (*replog.Pin, *atollpb.FollowDecision, error) {
 	m.source.mu.Lock()
-	taken := m.source.taken[diskOf(hello)]
+	taken := m.source.ackedByDisk[diskOf(hello)]
 	m.source.mu.Unlock()
 	for {
 		// The log's end comes before the checksums: an entry that is appended meanwhile would else count as common, and have none.
 		st, applied := s.Log().State(), s.Applied()
-		state := sourceState{log: knownLog(s.Log().Summary(), m.placement().Group), epoch: applied.Epoch, first: st.First, taken: taken}
+		state := sourceState{log: knownLog(s.Log().Summary(), m.placement().Group), epoch: applied.Epoch, first: st.First, acked: taken}
 		state.written = sumOf(ctx, s, hello.GetWritten().GetIndex())
 		if state.applied = state.written; hello.GetAppliedIndex() != hello.GetWritten().GetIndex() {
 			state.applied = sumOf(ctx, s, hello.GetAppliedIndex())
@@ -265,7 +265,7 @@ func (o *source) add(k *followerState) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.followers[k] = struct{}{}
-	o.announce()
+	o.wakeAckWaiters()
 }
 
 func (o *source) remove(k *followerState) {
@@ -276,10 +276,10 @@ func (o *source) remove(k *followerState) {
 	case <-k.demoted: // which has cleared them
 	default:
 		k.mu.Lock()
-		o.taken[k.disk] = max(o.taken[k.disk], k.ack.GetWrittenIndex())
+		o.ackedByDisk[k.disk] = max(o.ackedByDisk[k.disk], k.ack.GetWrittenIndex())
 		k.mu.Unlock()
 	}
-	o.announce()
+	o.wakeAckWaiters()
 }
 
 // receive takes the follower's acknowledgements until the stream ends.
@@ -317,8 +317,8 @@ func (k *followerState) silence(now time.Time) time.Duration {
 	return now.Sub(k.heard)
 }
 
-// feed is one stream of entries.
-type feed struct {
+// sender is one stream of entries.
+type sender struct {
 	stream     followStream
 	store      *store.Store
 	follower   *followerState
@@ -328,10 +328,10 @@ type feed struct {
 	demoted    <-chan struct{}
 	buf        []byte
 	comparison *comparison // the last one that the follower was asked for
-	told       uint64      // the commit index that the follower has heard
+	sentCommit uint64      // the commit index that the follower has heard
 }
 
-func (m *Member) stream(ctx context.Context, f *feed) error {
+func (m *Member) stream(ctx context.Context, f *sender) error {
 	r, err := f.store.Log().NewReader(f.next)
 	if err != nil {
 		return status.Errorf(codes.FailedPrecondition, "read the log: %v", err)
@@ -344,7 +344,7 @@ func (m *Member) stream(ctx context.Context, f *feed) error {
 		}
 		grown := f.store.Log().Grown(f.next - 1)
 		var late <-chan time.Time // entries mostly bring the commit index along; the last ones don't
-		committed := f.store.Log().CommitGrown(f.told)
+		committed := f.store.Log().CommitGrown(f.sentCommit)
 		select {
 		case <-committed:
 			committed, late = nil, time.After(commitLate)
@@ -358,7 +358,7 @@ func (m *Member) stream(ctx context.Context, f *feed) error {
 		case <-grown:
 		case <-committed:
 		case <-late:
-			if err := f.beat(m, &atollpb.SourceHeartbeat{}); err != nil {
+			if err := f.sendHeartbeat(m, &atollpb.SourceHeartbeat{}); err != nil {
 				return err
 			}
 		case <-beat.C:
@@ -373,7 +373,7 @@ func (m *Member) stream(ctx context.Context, f *feed) error {
 }
 
 // drain sends what the log holds beyond next.
-func (m *Member) drain(ctx context.Context, f *feed, r *replog.Reader) error {
+func (m *Member) drain(ctx context.Context, f *sender, r *replog.Reader) error {
 	for {
 		select {
 		case <-f.demoted:
@@ -412,19 +412,19 @@ func (m *Member) drain(ctx context.Context, f *feed, r *replog.Reader) error {
 	}
 }
 
-func (f *feed) acked() uint64 {
+func (f *sender) acked() uint64 {
 	f.follower.mu.Lock()
 	defer f.follower.mu.Unlock()
 	return f.follower.ack.GetWrittenIndex()
 }
 
-func (f *feed) sendLog(m *Member) error {
+func (f *sender) sendLog(m *Member) error {
 	if len(f.buf) == 0 {
 		return nil
 	}
 	asked, awaited := m.beginLeaseRequest()
 	st := f.store.Log().State()
-	f.told = st.Committed
+	f.sentCommit = st.Committed
 	for data := f.buf; len(data) > 0; {
 		n := min(len(data), chunkMax)
 		chunk := &atollpb.LogChunk{Data: data[:n], CommitIndex: st.Committed, LastIndex: st.Last, Asked: asked, Sync: awaited}
@@ -442,7 +442,7 @@ func (f *feed) sendLog(m *Member) error {
 
 // sendView sends this node's view if an entry needs one newer than the follower's: a follower that has lost the
 // metadata service neither stalls nor shows data before its view.
-func (f *feed) sendView(m *Member, need uint64) error {
+func (f *sender) sendView(m *Member, need uint64) error {
 	have := max(f.view, f.follower.viewRevision())
 	if need <= have {
 		return nil
@@ -465,19 +465,19 @@ func (f *feed) sendView(m *Member, need uint64) error {
 }
 
 // heartbeat also brings a view that the follower still lacks: it may have lost the metadata service.
-func (f *feed) heartbeat(m *Member) error {
+func (f *sender) heartbeat(m *Member) error {
 	if v := m.cfg.Views.Current(); v != nil {
 		if err := f.sendView(m, v.Revision()); err != nil {
 			return err
 		}
 	}
-	return f.beat(m, &atollpb.SourceHeartbeat{Roster: m.Roster()})
+	return f.sendHeartbeat(m, &atollpb.SourceHeartbeat{Roster: m.Roster()})
 }
 
-func (f *feed) beat(m *Member, h *atollpb.SourceHeartbeat) error {
+func (f *sender) sendHeartbeat(m *Member, h *atollpb.SourceHeartbeat) error {
 	h.Asked, _ = m.beginLeaseRequest()
 	st := f.store.Log().State()
-	f.told = st.Committed
+	f.sentCommit = st.Committed
 	h.CommitIndex, h.LastIndex, h.Epoch = st.Committed, st.Last, f.store.Applied().Epoch
 	if v := m.cfg.Views.Current(); v != nil {
 		h.ViewRevision = v.Revision()

@@ -23,15 +23,15 @@ func appendWire(buf, body []byte) []byte {
 	return append(buf, body...)
 }
 
-// unpacker puts the records of a stream together. It keeps at most one unfinished record.
-type unpacker struct {
+// recordDecoder puts the records of a stream together. It keeps at most one unfinished record.
+type recordDecoder struct {
 	rest []byte
 	rec  []byte
 }
 
 // feed takes a chunk and calls take for every record that it completes. The record has the log's room
 // in front of its body, and is valid during the call.
-func (u *unpacker) feed(data []byte, take func(rec []byte) error) error {
+func (u *recordDecoder) feed(data []byte, take func(rec []byte) error) error {
 	joined := len(u.rest) > 0
 	if joined {
 		u.rest = append(u.rest, data...)

@@ -75,7 +75,7 @@ func byPebble() bool {
 // process ends; after a start on a good disk it has everything.
 func TestFullSyncOnABadDisk(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		c, a, _ := pair(t)
+		c, a, _ := newLegacyPair(t)
 		ends, step := 0, cmp.Or(*errorStep, sizetest.Pick(t, 24, 12))
 		for at, more := 0, true; more && !t.Failed(); at += step {
 			d := &badDisk{at: at}
@@ -101,7 +101,7 @@ func TestFullSyncOnABadDisk(t *testing.T) {
 			}
 			b.fs, b.ends = b.mem, nil
 			b.start()
-			b.see()
+			b.installView()
 			a.put(at, at+10)
 			eventually(t, fmt.Sprintf("the node after an error at %v", d), func() bool { return b.ready() && b.equal(a) })
 			b.stop()

@@ -53,10 +53,10 @@ func TestNoRoomForASnapshot(t *testing.T) {
 		eventually(t, "the primary", a.writable)
 		a.put(0, 100)
 		b.start()
-		eventually(t, "the snapshot to be refused", func() bool { return b.member.syncs.broken.Load() > 0 })
+		eventually(t, "the snapshot to be refused", func() bool { return b.member.fullSyncs.failed.Load() > 0 })
 		disk.full.Store(false)
 		eventually(t, "the full sync", func() bool { return b.ready() && b.equal(a) })
-		if n := b.member.syncs.broken.Load(); n != 1 {
+		if n := b.member.fullSyncs.failed.Load(); n != 1 {
 			t.Errorf("%d requests were in vain", n)
 		}
 	})

@@ -67,7 +67,7 @@ func TestCheckpointsOnAShortDisk(t *testing.T) {
 // young the old one is, and whoever was taking the old one.
 func TestCheckpointOfAnotherHistory(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		_, a, _ := pair(t)
+		_, a, _ := newLegacyPair(t)
 		s := a.member.Store()
 		open := func(id string) *checkpoint {
 			t.Helper()

@@ -22,20 +22,20 @@ func older(a, b store.Applied) bool {
 	return a.History == b.History && (a.Epoch < b.Epoch || a.Epoch == b.Epoch && a.Index < b.Index)
 }
 
-// adopt makes the staged store current once it shows everything that the checkpoint may hold, and the
+// installStaged makes the staged store current once it shows everything that the checkpoint may hold, and the
 // node has the view that the data needs: in one step, for readers and after a crash alike.
 // committed is how far the group is sure to keep the log: what lies behind is taken, so that the node is a member to count on, and not shown yet.
-func (f *follower) adopt(ctx context.Context, committed uint64) error {
+func (f *follower) installStaged(ctx context.Context, committed uint64) error {
 	if f.staged == nil || f.staged.store == nil || f.staged.store.Applied().Index < f.staged.header.GetToIndex() {
 		return nil
 	}
 	s, n := f.staged.store, f.staged.number
 	if differ(sumOf(ctx, s, f.staged.header.GetToIndex()), f.staged.header.ToSum) {
-		f.discard()
+		f.closeStaged()
 		return errors.Join(errForked, f.removeStaged())
 	}
 	if now := f.m.current.Load(); now != nil && now != f.forked && now.Damaged() == nil && older(s.Applied(), now.Applied()) {
-		f.discard()
+		f.closeStaged()
 		return errors.Join(errOlder, f.removeStaged())
 	}
 	if v := f.m.cfg.Views.Current(); v == nil || !ViewBeforeData(v.Revision(), s.Applied().MinRevision) {
@@ -52,20 +52,20 @@ func (f *follower) adopt(ctx context.Context, committed uint64) error {
 	}
 	why := (*string)(nil)
 	if committed < s.Applied().Index {
-		why = &f.m.unkept
+		why = &f.m.uncommitted
 		f.m.blocked.Store(why)
 	}
 	old, oldNumber := f.m.current.Swap(s), f.m.number
-	f.m.number, f.staged, f.adopted = n, nil, s
+	f.m.number, f.staged, f.installed = n, nil, s
 	f.m.blocked.Store(why)
 	f.m.differences.reset()
 	f.m.update(func(st *Status) {
 		st.State, st.Note, st.Syncing = atollpb.NodeState_NODE_STATE_SERVING, "", false
 	})
-	f.m.syncs.ended.Add(1)
+	f.m.fullSyncs.ended.Add(1)
 	f.m.cfg.Logger.Info("the full sync is done", "generation", n, "index", s.Applied().Index, "min_revision", s.Applied().MinRevision)
 	if old != nil {
-		f.m.closers.Go(func() { f.m.retire(old, oldNumber) })
+		f.m.background.Go(func() { f.m.retire(old, oldNumber) })
 	}
 	return f.recordSource()
 }

@@ -15,7 +15,7 @@ type sourceState struct {
 	first uint64 // oldest entry that the log holds
 	// The checksums of the source's entries of the follower's last written and last shown index; nil: not known.
 	written, applied *uint32
-	taken            uint64 // the last entry that the follower has taken from this process
+	acked            uint64 // the last entry that the follower has taken from this process
 }
 
 // same compares the checksums that two logs have for an entry.
@@ -63,7 +63,7 @@ func decide(s sourceState, h *atollpb.SinkHello) *atollpb.FollowDecision {
 	}
 	if next < s.first {
 		d.Reason = fmt.Sprintf("the log begins at %d, the follower needs %d", s.first, next)
-		d.Unproven = at.GetIndex() > s.taken && !same(s.written, h.WrittenSum)
+		d.Unproven = at.GetIndex() > s.acked && !same(s.written, h.WrittenSum)
 		return d
 	}
 	d.Action = atollpb.FollowAction_FOLLOW_ACTION_CONTINUE

@@ -57,8 +57,8 @@ func (f *follower) pebbleDir() string {
 	return store.PebbleDir(f.stagedDir(), f.m.cfg.FS.PathJoin)
 }
 
-// discard closes a staged store; its files stay, so that the sync goes on later.
-func (f *follower) discard() {
+// closeStaged closes a staged store; its files stay, so that the sync goes on later.
+func (f *follower) closeStaged() {
 	if f.staged != nil && f.staged.store != nil {
 		if err := f.staged.store.Close(); err != nil {
 			f.m.cfg.Logger.Error("close the staged store", "err", err)
@@ -184,7 +184,7 @@ func (f *follower) fetch(ctx context.Context, client atollpb.ReplicationClient) 
 		f.staged = &staging{number: f.m.number + 1}
 	}
 	if f.m.current.Load() == nil {
-		f.m.say(atollpb.NodeState_NODE_STATE_SYNCING, "taking a full sync from "+f.primary)
+		f.m.setState(atollpb.NodeState_NODE_STATE_SYNCING, "taking a full sync from "+f.primary)
 	}
 	f.m.update(func(s *Status) { s.Syncing = true })
 	r := &atollpb.SnapshotRequest{ClusterId: f.m.cfg.ClusterID(), NodeId: f.m.cfg.NodeID, ToNodeId: f.primary, WireVersion: rpc.WireVersion}
@@ -202,12 +202,12 @@ func (f *follower) fetch(ctx context.Context, client atollpb.ReplicationClient) 
 	if err != nil {
 		return fmt.Errorf("snapshot: %w", err)
 	}
-	t := &taking{f: f, have: r.GetHave(), silence: time.AfterFunc(fetchSilence, cancel)}
+	t := &download{f: f, have: r.GetHave(), silence: time.AfterFunc(fetchSilence, cancel)}
 	defer t.silence.Stop()
 	err = t.run(stream)
 	err = errors.Join(err, t.finishFiles())
 	if err != nil {
-		f.m.syncs.broken.Add(1)
+		f.m.fullSyncs.failed.Add(1)
 		return fmt.Errorf("snapshot: %w", err)
 	}
 	f.staged.complete = true
@@ -228,8 +228,8 @@ func (f *follower) haveBytes(file *atollpb.SnapshotFile) uint64 {
 	return min(uint64(info.Size()), file.GetSize())
 }
 
-// taking is one stream of files.
-type taking struct {
+// download is one stream of files.
+type download struct {
 	f        *follower
 	have     []uint64
 	views    tenant.Assembler
@@ -246,7 +246,7 @@ type taking struct {
 	syncErr error
 }
 
-func (t *taking) run(stream grpc.ServerStreamingClient[atollpb.SnapshotFrame]) error {
+func (t *download) run(stream grpc.ServerStreamingClient[atollpb.SnapshotFrame]) error {
 	for {
 		frame, err := stream.Recv()
 		if err != nil {
@@ -273,7 +273,7 @@ func (t *taking) run(stream grpc.ServerStreamingClient[atollpb.SnapshotFrame]) e
 }
 
 // begin takes the header. Another snapshot than the one that was being taken starts anew.
-func (t *taking) begin(h *atollpb.SnapshotHeader) error {
+func (t *download) begin(h *atollpb.SnapshotHeader) error {
 	f := t.f
 	total, err := checkHeader(h)
 	switch {
@@ -292,7 +292,7 @@ func (t *taking) begin(h *atollpb.SnapshotHeader) error {
 		if err := diskfile.SyncDir(f.m.cfg.FS, f.m.disk.path(generationsDir)); err != nil {
 			return fmt.Errorf("%w: %w", errLocal, err)
 		}
-		f.m.syncs.started.Add(1)
+		f.m.fullSyncs.started.Add(1)
 		f.staged.header, t.have = h, nil
 		if err := f.writeManifest(); err != nil {
 			return err
@@ -337,7 +337,7 @@ func checkHeader(h *atollpb.SnapshotHeader) (total uint64, err error) {
 	return total, nil
 }
 
-func (t *taking) chunk(c *atollpb.FileChunk) error {
+func (t *download) chunk(c *atollpb.FileChunk) error {
 	if t.f.staged.header == nil || t.crcs == nil || int(c.GetFile()) >= len(t.crcs) || int(c.GetFile()) < t.index {
 		return fmt.Errorf("%w: a chunk of file %d", errWire, c.GetFile())
 	}
@@ -365,7 +365,7 @@ func (t *taking) chunk(c *atollpb.FileChunk) error {
 }
 
 // checkWhole refuses to leave a file that has not all its bytes.
-func (t *taking) checkWhole() error {
+func (t *download) checkWhole() error {
 	if t.index < 0 {
 		return nil
 	}
@@ -376,7 +376,7 @@ func (t *taking) checkWhole() error {
 }
 
 // next closes the file being written, and opens the one after it, with what it has already.
-func (t *taking) next() error {
+func (t *download) next() error {
 	if err := t.checkWhole(); err != nil {
 		return err
 	}
@@ -411,7 +411,7 @@ func (t *taking) next() error {
 }
 
 // closeFile fsyncs the file behind, while the stream goes on.
-func (t *taking) closeFile() {
+func (t *download) closeFile() {
 	if t.file == nil {
 		return
 	}
@@ -427,7 +427,7 @@ func (t *taking) closeFile() {
 }
 
 // end checks every file against the source's checksum.
-func (t *taking) end(e *atollpb.SnapshotEnd) error {
+func (t *download) end(e *atollpb.SnapshotEnd) error {
 	if t.crcs == nil || len(e.GetFileCrcs()) != len(t.crcs) {
 		return fmt.Errorf("%w: an end for %d files", errWire, len(e.GetFileCrcs()))
 	}
@@ -449,7 +449,7 @@ func (t *taking) end(e *atollpb.SnapshotEnd) error {
 	return nil
 }
 
-func (t *taking) finishFiles() error {
+func (t *download) finishFiles() error {
 	t.closeFile()
 	t.syncs.Wait()
 	if t.syncErr != nil {

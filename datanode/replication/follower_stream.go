@@ -14,35 +14,35 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// intake is one stream's way into the store: a receiver writes entries to the log, an applier shows
+// receiver is one stream's way into the store: a receiver writes entries to the log, an applier shows
 // them once they are committed and the view has come.
-type intake struct {
+type receiver struct {
 	f      *follower
 	stream sourceStream
 	store  *store.Store
 
-	mu         sync.Mutex
-	changed    chan struct{}       // closed and replaced when the commit index or needs change
-	needs      []need              // ascending; entries that need a newer view than those before them
-	highest    uint64              // revision of the last need
-	epoch      uint64              // of a source that counts what this node acknowledges; 0: it doesn't
-	asked      atomic.Int64        // the source's last question for a lease that was answered with yes
-	syncs      chan struct{}       // somebody waits for an fsync
-	told       uint64              // the source's commit index
-	comparison *atollpb.Comparison // nothing behind its entry is shown before the rows were looked at
+	mu           sync.Mutex
+	changed      chan struct{}       // closed and replaced when the commit index or needs change
+	needs        []viewNeed          // ascending; entries that need a newer view than those before them
+	highest      uint64              // revision of the last need
+	epoch        uint64              // of a source that counts what this node acknowledges; 0: it doesn't
+	leaseGranted atomic.Int64        // the source's last question for a lease that was answered with yes
+	syncs        chan struct{}       // somebody waits for an fsync
+	sourceCommit uint64              // the source's commit index
+	comparison   *atollpb.Comparison // nothing behind its entry is shown before the rows were looked at
 
 	comparer *followerComparer
 }
 
-type need struct{ index, revision uint64 }
+type viewNeed struct{ index, revision uint64 }
 
 // receive runs the intake until the stream breaks.
 func (f *follower) receive(ctx context.Context, cancel context.CancelFunc, stream sourceStream, s *store.Store, d *atollpb.FollowDecision) error {
-	in := &intake{f: f, stream: stream, store: s, changed: make(chan struct{}), syncs: make(chan struct{}, 1)}
+	in := &receiver{f: f, stream: stream, store: s, changed: make(chan struct{}), syncs: make(chan struct{}, 1)}
 	if d.GetSource() != nil {
 		in.epoch = d.GetEpoch()
-		in.confirm(d.GetAsked())
-		poke(in.syncs) // the source waits for that before the node is in sync
+		in.grantLease(d.GetAsked())
+		notify(in.syncs) // the source waits for that before the node is in sync
 	}
 	in.comparer = newFollowerComparer(in)
 	if err := s.Log().Follow(); err != nil {
@@ -67,7 +67,7 @@ func (f *follower) receive(ctx context.Context, cancel context.CancelFunc, strea
 		stop()
 		comparing.Wait()
 	}()
-	errRecv := in.take(cancel, acks)
+	errRecv := in.receiveMessages(cancel, acks)
 	cancel()
 	wg.Wait()
 	for _, err := range [...]error{errApply, errRecv, errAck} {
@@ -78,9 +78,9 @@ func (f *follower) receive(ctx context.Context, cancel context.CancelFunc, strea
 	return errRecv
 }
 
-// take receives messages; it never waits for the applier, so that a view that an entry needs gets in.
-func (in *intake) take(cancel context.CancelFunc, acks chan<- struct{}) error {
-	var u unpacker
+// receiveMessages receives messages; it never waits for the applier, so that a view that an entry needs gets in.
+func (in *receiver) receiveMessages(cancel context.CancelFunc, acks chan<- struct{}) error {
+	var u recordDecoder
 	var views tenant.Assembler
 	scale := in.f.m.cfg.TimeoutScale
 	silence := time.AfterFunc(scale.Of(silenceMax), cancel)
@@ -99,10 +99,10 @@ func (in *intake) take(cancel context.CancelFunc, acks chan<- struct{}) error {
 		switch k := msg.GetKind().(type) {
 		case *atollpb.SourceMessage_Log:
 			err = u.feed(k.Log.GetData(), in.write)
-			in.advance(k.Log.GetCommitIndex())
-			in.confirm(k.Log.GetAsked())
+			in.advanceCommit(k.Log.GetCommitIndex())
+			in.grantLease(k.Log.GetAsked())
 			if k.Log.GetSync() {
-				poke(in.syncs)
+				notify(in.syncs)
 			}
 		case *atollpb.SourceMessage_Heartbeat:
 			if in.store == in.f.m.current.Load() && in.store.Log().State().Last >= k.Heartbeat.GetLastIndex() {
@@ -110,8 +110,8 @@ func (in *intake) take(cancel context.CancelFunc, acks chan<- struct{}) error {
 			}
 			in.f.m.noteRoster(k.Heartbeat.GetRoster())
 			in.handleComparison(k.Heartbeat)
-			in.confirm(k.Heartbeat.GetAsked())
-			in.advance(k.Heartbeat.GetCommitIndex())
+			in.grantLease(k.Heartbeat.GetAsked())
+			in.advanceCommit(k.Heartbeat.GetCommitIndex())
 			if in.store.Damaged() != nil && in.store == in.f.m.current.Load() {
 				return errAgain // the next stream is a full sync
 			}
@@ -123,11 +123,11 @@ func (in *intake) take(cancel context.CancelFunc, acks chan<- struct{}) error {
 		if err != nil {
 			return err
 		}
-		poke(acks)
+		notify(acks)
 	}
 }
 
-func poke(c chan<- struct{}) {
+func notify(c chan<- struct{}) {
 	select {
 	case c <- struct{}{}:
 	default:
@@ -151,7 +151,7 @@ func (m *Member) installView(a *tenant.Assembler, frame *atollpb.ViewFrame) erro
 }
 
 // write appends one record to the log.
-func (in *intake) write(rec []byte) error {
+func (in *receiver) write(rec []byte) error {
 	body := rec[replog.RecordHeader:]
 	if !replog.BodyWhole(body) {
 		return fmt.Errorf("%w: entry of %d bytes", errWire, len(body))
@@ -164,7 +164,7 @@ func (in *intake) write(rec []byte) error {
 			if errors.Is(err, store.ErrLost) {
 				note = err.Error()
 			}
-			in.f.m.say(atollpb.NodeState_NODE_STATE_READ_ONLY, note)
+			in.f.m.setState(atollpb.NodeState_NODE_STATE_READ_ONLY, note)
 			return err
 		}
 		if errors.Is(err, replog.ErrOrder) {
@@ -177,28 +177,28 @@ func (in *intake) write(rec []byte) error {
 	defer in.mu.Unlock()
 	if revision > in.highest {
 		in.highest = revision
-		in.needs = append(in.needs, need{replog.BodyIndex(body), revision})
+		in.needs = append(in.needs, viewNeed{replog.BodyIndex(body), revision})
 	}
 	return nil
 }
 
 // append adds a record to the log, unless the node has promised to take nothing more of the source's epoch.
-func (in *intake) append(rec []byte) error {
+func (in *receiver) append(rec []byte) error {
 	if in.epoch == 0 {
 		return in.store.Append(rec)
 	}
 	return in.f.m.votes.unlessFenced(in.epoch, func() error { return in.store.Append(rec) })
 }
 
-// confirm answers a question for a lease: the next acknowledgement has it.
-func (in *intake) confirm(asked int64) {
-	if asked > in.asked.Load() && in.f.m.votes.grantLease(in.epoch) {
-		in.asked.Store(asked)
+// grantLease answers a question for a lease: the next acknowledgement has it.
+func (in *receiver) grantLease(asked int64) {
+	if asked > in.leaseGranted.Load() && in.f.m.votes.grantLease(in.epoch) {
+		in.leaseGranted.Store(asked)
 	}
 }
 
 // sync fsyncs the log whenever somebody waits for that, and acknowledges it. What comes meanwhile shares the next fsync.
-func (in *intake) sync(ctx context.Context, acks chan<- struct{}) {
+func (in *receiver) sync(ctx context.Context, acks chan<- struct{}) {
 	for {
 		select {
 		case <-ctx.Done():
@@ -208,12 +208,12 @@ func (in *intake) sync(ctx context.Context, acks chan<- struct{}) {
 		if err := in.store.SyncLog(); err != nil {
 			return // the store has ended, or the process is about to
 		}
-		poke(acks)
+		notify(acks)
 	}
 }
 
 // handleComparison takes what a heartbeat says of comparisons.
-func (in *intake) handleComparison(h *atollpb.SourceHeartbeat) {
+func (in *receiver) handleComparison(h *atollpb.SourceHeartbeat) {
 	if h.GetCompare() != nil {
 		in.mu.Lock()
 		in.comparison = h.GetCompare()
@@ -228,13 +228,13 @@ func (in *intake) handleComparison(h *atollpb.SourceHeartbeat) {
 	}
 }
 
-func (in *intake) advance(commit uint64) {
+func (in *receiver) advanceCommit(commit uint64) {
 	in.store.Log().Commit(commit)
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.told = max(in.told, commit)
-	if in.f.m.blocked.Load() == &in.f.m.unkept && in.told >= in.store.Applied().Index {
-		in.f.m.blocked.CompareAndSwap(&in.f.m.unkept, nil)
+	in.sourceCommit = max(in.sourceCommit, commit)
+	if in.f.m.blocked.Load() == &in.f.m.uncommitted && in.sourceCommit >= in.store.Applied().Index {
+		in.f.m.blocked.CompareAndSwap(&in.f.m.uncommitted, nil)
 	}
 	close(in.changed)
 	in.changed = make(chan struct{})
@@ -242,7 +242,7 @@ func (in *intake) advance(commit uint64) {
 
 // limit returns how far entries may be shown: committed, written here, and with their view. wait is
 // the revision that holds the rest up, 0 if nothing does.
-func (in *intake) limit() (index, wait uint64, changed <-chan struct{}) {
+func (in *receiver) limit() (index, wait uint64, changed <-chan struct{}) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	st := in.store.Log().State()
@@ -268,7 +268,7 @@ func (in *intake) limit() (index, wait uint64, changed <-chan struct{}) {
 }
 
 // apply shows entries in order, each only when the node's view has reached its min_revision (P1).
-func (in *intake) apply(ctx context.Context, acks chan<- struct{}) error {
+func (in *receiver) apply(ctx context.Context, acks chan<- struct{}) error {
 	r, err := in.store.Log().NewReader(in.store.Applied().Index + 1)
 	if err != nil {
 		return fmt.Errorf("%w: %w", errLocal, err)
@@ -283,13 +283,13 @@ func (in *intake) apply(ctx context.Context, acks chan<- struct{}) error {
 			} else if err != nil {
 				return fmt.Errorf("%w: %w", errLocal, err)
 			}
-			poke(acks)
+			notify(acks)
 			continue
 		}
 		in.mu.Lock()
-		told := in.told
+		told := in.sourceCommit
 		in.mu.Unlock()
-		if err := in.f.adopt(ctx, told); err != nil {
+		if err := in.f.installStaged(ctx, told); err != nil {
 			return err
 		}
 		if wait == 0 {
@@ -305,13 +305,13 @@ func (in *intake) apply(ctx context.Context, acks chan<- struct{}) error {
 }
 
 // acknowledge tells the source how far this node is, whenever something has changed.
-func (in *intake) acknowledge(ctx context.Context, acks <-chan struct{}) error {
+func (in *receiver) acknowledge(ctx context.Context, acks <-chan struct{}) error {
 	beat := time.NewTicker(heartbeatEvery)
 	defer beat.Stop()
 	for {
 		changed := in.f.m.cfg.Views.Changed()
 		st := in.store.Log().State()
-		a := &atollpb.SinkAck{Asked: in.asked.Load(), WrittenIndex: st.Last, SyncedIndex: st.SyncedIndex, AppliedIndex: in.store.Applied().Index}
+		a := &atollpb.SinkAck{Asked: in.leaseGranted.Load(), WrittenIndex: st.Last, SyncedIndex: st.SyncedIndex, AppliedIndex: in.store.Applied().Index}
 		if in.store == in.f.m.current.Load() { // what is staged would be taken anew after a restart
 			a.Epoch = in.epoch
 		}
