@@ -40,27 +40,27 @@ func TestCurrentFormat(t *testing.T) {
 	}
 }
 
-// TestPrimaryNoteFormat: another format ends the process; a broken note is none, and a new epoch is asked for.
-func TestPrimaryNoteFormat(t *testing.T) {
-	_, err := parseNote([]byte(`{"format":2,"epoch":7}`))
+// TestLegacyNoteFormat: another format ends the process; a broken note is none, and a new epoch is asked for.
+func TestLegacyNoteFormat(t *testing.T) {
+	_, err := parseLegacyNote([]byte(`{"format":2,"epoch":7}`))
 	if !errors.Is(err, store.ErrFormat) || !fatal(err) || !strings.Contains(err.Error(), "format 2, this program reads format 1") {
 		t.Errorf("another format: %v", err)
 	}
-	if n, err := parseNote([]byte(`{"format":1,"epoch":`)); err != nil || n != (primaryNote{}) {
+	if n, err := parseLegacyNote([]byte(`{"format":1,"epoch":`)); err != nil || n != (legacyNote{}) {
 		t.Errorf("a broken note: %+v, %v", n, err)
 	}
-	note := primaryNote{Format: 1, Epoch: 1234567, BootID: "0f3c-77", Incarnation: "i9"}
+	note := legacyNote{Format: 1, Epoch: 1234567, BootID: "0f3c-77", Incarnation: "i9"}
 	good, err := note.seal()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if n, err := parseNote(good); err != nil || n != note {
+	if n, err := parseLegacyNote(good); err != nil || n != note {
 		t.Fatalf("%s is read as %+v, %v", good, n, err)
 	}
 	for i := range 8 * len(good) {
 		bad := bytes.Clone(good)
 		bad[i/8] ^= 1 << (i % 8)
-		if n, err := parseNote(bad); err != nil || n != (primaryNote{}) {
+		if n, err := parseLegacyNote(bad); err != nil || n != (legacyNote{}) {
 			t.Errorf("bit %d flipped: %s is read as %+v, %v", i, bad, n, err)
 		}
 	}

@@ -81,11 +81,11 @@ type Member struct {
 	blocked atomic.Pointer[string]
 	// starting is why a node serves nothing until its source, or the view, has said what it is.
 	starting      string
-	uncommitted   string      // why it shows nothing though a full sync is complete
-	expelledBlock *string     // what leave has put into blocked; only Run's goroutine uses it
-	noted         primaryNote // what primaryFile is known to hold; only Run's goroutine uses it
-	purged        purgedView  // only Run's goroutine uses it
-	unpurged      bool        // a deleted namespace waits for its purge entry; only Run's goroutine uses it
+	uncommitted   string     // why it shows nothing though a full sync is complete
+	expelledBlock *string    // what leave has put into blocked; only Run's goroutine uses it
+	legacyNoted   legacyNote // what legacyFile is known to hold; only Run's goroutine uses it
+	purged        purgedView // only Run's goroutine uses it
+	unpurged      bool       // a deleted namespace waits for its purge entry; only Run's goroutine uses it
 	votes         voteStore
 	leader        atomic.Pointer[leaderState] // nil: this node doesn't lead, or its group has no record
 	roleMu        sync.Mutex                  // held while a reign ends
@@ -195,7 +195,7 @@ func (m *Member) Open() error {
 	m.number = n
 	m.blocked.Store(&m.starting)
 	m.current.Store(s)
-	if err := errors.Join(m.forgetBoot(s), m.votes.open(&m.cfg, s.Log().State().Torn)); err != nil {
+	if err := errors.Join(m.legacyForgetBoot(s), m.votes.open(&m.cfg, s.Log().State().Torn)); err != nil {
 		return err
 	}
 	if m.votes.vote.Source.Node == m.cfg.NodeID { // it has led, and shows what it has shown then
@@ -345,7 +345,7 @@ func (m *Member) reconcileRole(ctx context.Context) error {
 		return nil
 	case p.Group.GetPrimary() == m.cfg.NodeID:
 		m.stopFollowing()
-		return m.lead(ctx, p.Group, v)
+		return m.legacyLead(ctx, p.Group, v)
 	}
 	if m.stepDown() {
 		m.cfg.Logger.Info("stopped being the primary", "primary", p.Group.GetPrimary(), "epoch", p.Group.GetEpoch())

@@ -2,7 +2,6 @@ package replication
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"slices"
@@ -14,52 +13,6 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
 )
-
-// leaderFile has what a primary's next process on the same boot has to know: group.Note. It is beside primary.json, which is of groups without a record.
-const (
-	leaderFile   = "lead.json"
-	leaderFormat = 1
-)
-
-type sealedLeaderNote struct {
-	Format   int             `json:"format"`
-	Note     json.RawMessage `json:"note"`
-	Checksum string          `json:"checksum"` // CRC-32C of the note in hex
-}
-
-func (m *Member) writeLeaderNote(n group.Note) error {
-	raw, err := json.Marshal(n)
-	if err != nil {
-		return err
-	}
-	b, err := json.Marshal(sealedLeaderNote{leaderFormat, raw, fmt.Sprintf("%08x", replog.Checksum(raw))})
-	if err != nil {
-		return err
-	}
-	if err := diskfile.Write(m.cfg.FS, m.disk.path(leaderFile), b); err != nil { // no reason to end: it isn't acted upon, and tried again
-		return fmt.Errorf("note whom the primary waits for: %w", err)
-	}
-	return nil
-}
-
-// readLeaderNote returns no note where there is none, or a broken one: then the primary waits for whom it knows, and opens as late as a new one.
-func (m *Member) readLeaderNote() (n group.Note, err error) {
-	b, err := readFile(m.cfg.FS, m.disk.path(leaderFile))
-	if err != nil {
-		return n, nil
-	}
-	var sealed sealedLeaderNote
-	if json.Unmarshal(b, &sealed) != nil {
-		return n, nil
-	}
-	if sealed.Format > leaderFormat {
-		return n, fmt.Errorf("%w: %s has format %d, this program reads format %d", store.ErrFormat, leaderFile, sealed.Format, leaderFormat)
-	}
-	if fmt.Sprintf("%08x", replog.Checksum(sealed.Note)) != sealed.Checksum || json.Unmarshal(sealed.Note, &n) != nil {
-		return group.Note{}, nil
-	}
-	return n, nil
-}
 
 // applyRecord takes one step towards the role that the group's record gives this node.
 func (m *Member) applyRecord(ctx context.Context, p Placement, r group.Record, v *tenant.View) error {
@@ -224,4 +177,91 @@ func (m *Member) Enlisted(v *tenant.View) bool {
 func (m *Member) Boot() string {
 	self, _, _, _ := m.votes.state()
 	return self.Boot
+}
+
+// applyRemaining shows what a new primary's log holds beyond the last entry shown: a stream that ends may leave such entries, and
+// so may an open. Where the group has no record they are committed by the rule for a primary's log; else readers wait for the members.
+func (m *Member) applyRemaining(ctx context.Context, s *store.Store) error {
+	if err := s.Log().Lead(); errors.Is(err, replog.ErrFull) {
+		return fmt.Errorf("note that this node leads: %w", err)
+	} else if err != nil {
+		return fmt.Errorf("%w: %w", errLocal, err)
+	}
+	last := s.Log().State().Last
+	if s.Applied().Index >= last {
+		return nil
+	}
+	r, err := s.Log().NewReader(s.Applied().Index + 1)
+	if err == nil {
+		err = s.ApplyTo(ctx, r, last)
+	}
+	if ctx.Err() != nil {
+		return ctx.Err()
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", errLocal, err)
+	}
+	return nil
+}
+
+// dropStaged removes snapshots that the node was taking as a replica.
+func (m *Member) dropStaged(ctx context.Context) error {
+	list, err := m.disk.list()
+	for _, n := range list {
+		if n > m.number {
+			m.keepStaged(ctx, n)
+			err = errors.Join(err, m.disk.remove(n))
+		}
+	}
+	if err != nil {
+		return fmt.Errorf("%w: %w", errLocal, err)
+	}
+	return nil
+}
+
+// stepDown ends acknowledging writes and serving followers. It says whether the node did that.
+func (m *Member) stepDown() bool {
+	m.unpurged = false // it is the next primary's
+	m.stopLeading()
+	s := m.current.Load()
+	if s == nil || s.Role() == store.Replica {
+		return false
+	}
+	s.Stop(store.Replica)
+	m.source.demote()
+	return true
+}
+
+// createFirst makes the store of a group's first primary.
+func (m *Member) createFirst(g *atollpb.Group) (*store.Store, error) {
+	start := epochStart(g)
+	if start == 0 {
+		return nil, fmt.Errorf("%w: the group's epoch %d has no start", errLocal, g.GetEpoch())
+	}
+	n := m.number + 1
+	if err := m.disk.remove(n); err != nil {
+		return nil, fmt.Errorf("%w: %w", errLocal, err)
+	}
+	s, err := store.Create(m.cfg.Options(m.disk.generation(n)), replog.Start{History: g.GetHistoryId(), Index: start - 1})
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", errLocal, err)
+	}
+	if err := diskfile.SyncDir(m.cfg.FS, m.disk.path(generationsDir)); err != nil {
+		return nil, fmt.Errorf("%w: %w", errLocal, err)
+	}
+	if err := m.makeCurrent(n); err != nil {
+		return nil, errors.Join(err, s.Close())
+	}
+	m.number = n
+	m.current.Store(s)
+	return s, nil
+}
+
+func epochStart(g *atollpb.Group) uint64 {
+	for _, e := range g.GetEpochs() {
+		if e.GetEpoch() == g.GetEpoch() {
+			return e.GetStartIndex()
+		}
+	}
+	return 0
 }

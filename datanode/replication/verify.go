@@ -28,14 +28,14 @@ func Verify(ctx context.Context, c VerifyConfig) (store.Verified, error) {
 	say := func(path, what string, all bool) {
 		c.Check.Say(replog.Finding{File: path, Offset: -1, What: what, All: all})
 	}
-	if b, err := readFile(c.FS, d.path(primaryFile)); err == nil {
-		if note, err := parseNote(b); err != nil {
-			say(d.path(primaryFile), err.Error(), false)
-		} else if note == (primaryNote{}) {
-			say(d.path(primaryFile), "it can't be read: this node will ask for a new epoch if it is the primary", false)
+	if b, err := readFile(c.FS, d.path(legacyFile)); err == nil {
+		if note, err := parseLegacyNote(b); err != nil {
+			say(d.path(legacyFile), err.Error(), false)
+		} else if note == (legacyNote{}) {
+			say(d.path(legacyFile), "it can't be read: this node will ask for a new epoch if it is the primary", false)
 		}
 	} else if !isNotExist(err) {
-		say(d.path(primaryFile), err.Error(), false)
+		say(d.path(legacyFile), err.Error(), false)
 	}
 	names, err := c.FS.List(d.path(generationsDir))
 	if err != nil && !isNotExist(err) {
@@ -74,7 +74,7 @@ func Verify(ctx context.Context, c VerifyConfig) (store.Verified, error) {
 // Owns says whether a name in a data node's directory is this package's.
 func Owns(name string) bool {
 	switch strings.TrimSuffix(name, ".tmp") {
-	case generationsDir, checkpointsDir, savesDir, autoDir, currentFile, primaryFile, voteFile, leaderFile:
+	case generationsDir, checkpointsDir, savesDir, autoDir, currentFile, legacyFile, voteFile, leaderFile:
 		return true
 	}
 	return false
