@@ -154,7 +154,7 @@ func DiscardSave(fs vfs.FS, dir string) error {
 
 // DiscardUnfinished removes the files of a save that an Advance has left unfinished in dir. It leaves any other directory alone.
 func DiscardUnfinished(fs vfs.FS, dir string) error {
-	if notThere(fs, fs.PathJoin(dir, advancingFile)) {
+	if missing(fs, fs.PathJoin(dir, advancingFile)) {
 		return nil
 	}
 	names, err := fs.List(dir)
@@ -162,7 +162,7 @@ func DiscardUnfinished(fs vfs.FS, dir string) error {
 		return err
 	}
 	for _, name := range names {
-		if store.Owns(name) || tenant.Owns(name) || strings.TrimSuffix(name, temporary) == saveFile {
+		if store.Owns(name) || tenant.Owns(name) || strings.TrimSuffix(name, tmpSuffix) == saveFile {
 			if err := fs.RemoveAll(fs.PathJoin(dir, name)); err != nil {
 				return err
 			}

@@ -240,7 +240,7 @@ func (m *Member) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // before shutdown, which waits for what lives as long as ctx
 	m.background.Go(func() { m.source.janitor(ctx) })
-	m.background.Go(func() { newAutosaver(m).run(ctx) })
+	m.background.Go(func() { newScheduler(m).run(ctx) })
 	m.background.Go(func() { (&comparer{m: m}).run(ctx, m.cfg.ComparePerSecond) })
 	pause := retryMin
 	var failing outage.Teller

@@ -122,7 +122,7 @@ type pastSave struct {
 
 // pastSaves lists the saves, newest first: those that were made by themselves, and each other one with the log of every generation.
 func (m *Member) pastSaves(current uint64) ([]pastSave, error) {
-	auto, err := m.disk.autoSaves()
+	auto, err := m.disk.scheduledSaves()
 	if err != nil {
 		return nil, err
 	}
@@ -188,7 +188,7 @@ func (p *Past) linkLog(c *pastSave) error {
 	if err := errors.Join(fs.RemoveAll(to), fs.MkdirAll(to, 0o700)); err != nil {
 		return err
 	}
-	dirs := []string{p.m.disk.path(autoDir, strconv.FormatUint(c.generation, 10), autoLogDir)}
+	dirs := []string{p.m.disk.path(scheduledDir, strconv.FormatUint(c.generation, 10), scheduledLogDir)}
 	if c.present {
 		dirs = slices.Insert(dirs, 0, fs.PathJoin(p.m.disk.generation(c.generation), "log"))
 	}
@@ -202,7 +202,7 @@ func (p *Past) linkLog(c *pastSave) error {
 				continue
 			}
 			link := fs.PathJoin(to, name)
-			if !notThere(fs, link) {
+			if !missing(fs, link) {
 				continue
 			}
 			if err := fs.Link(fs.PathJoin(dir, name), link); err != nil && !isNotExist(err) { // else retention was faster, and it is in the other one

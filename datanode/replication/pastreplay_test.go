@@ -116,7 +116,7 @@ func TestPastDuringRetention(t *testing.T) {
 		const live, linked = keeperDir + "/generations/1/log/", keeperDir + "/autosaves/1/log/"
 		var retire atomic.Pointer[string]
 		mem := vfs.NewMem()
-		k, a := autoKeeper(t, errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
+		k, a := newScheduledFixture(t, errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind != errorfs.OpList || op.Path+"/" != live {
 				return nil
 			}
@@ -126,7 +126,7 @@ func TestPastDuringRetention(t *testing.T) {
 			return nil
 		})))
 		k.fill(0, 10)
-		must(t, a.rest())
+		must(t, a.stepUntilIdle())
 		names, err := mem.List(linked)
 		must(t, err)
 		must(t, mem.Remove(linked+names[0]))

@@ -22,9 +22,9 @@ import (
 // name that ends in temporary, and renamed once it is whole and fsynced; one that goes is renamed back first.
 const (
 	savesDir   = "saves"
-	temporary  = ".tmp"
-	savingDir  = "saving" + temporary
-	removedDir = "removed" + temporary
+	tmpSuffix  = ".tmp"
+	savingDir  = "saving" + tmpSuffix
+	removedDir = "removed" + tmpSuffix
 
 	saveTime = "20060102T150405.000Z"
 	// saveMax bounds a save. What it may wait for is a flush, which a full disk holds up, and the copy of few entries.
@@ -35,8 +35,8 @@ var (
 	// ErrSaving is returned while a save is being made.
 	ErrSaving = errors.New("a save is being made already")
 	// errSaveSpace refuses a save on a disk that writes are refused for.
-	errSaveSpace = errors.New("the disk has less free than its reserve")
-	errNotHere   = errors.New("this node has nothing that it may serve")
+	errSaveSpace  = errors.New("the disk has less free than its reserve")
+	errNotServing = errors.New("this node has nothing that it may serve")
 )
 
 // SaveStatus is what is known of this node's saves.
@@ -135,7 +135,7 @@ func (m *Member) BeginSave() (<-chan error, error) {
 func (m *Member) savable() (*store.Store, error) {
 	s := m.current.Load()
 	if s == nil || m.blocked.Load() != nil {
-		return nil, errNotHere
+		return nil, errNotServing
 	}
 	if err := s.Lost(); err != nil {
 		return nil, err
@@ -214,14 +214,14 @@ func (m *Member) writeSave(ctx context.Context, s *store.Store, of moment) (name
 	}
 	for {
 		name = now.UTC().Format(saveTime) + "-" + strconv.FormatUint(at.Index, 10)
-		if path := fs.PathJoin(of.in, name); notThere(fs, path) {
+		if path := fs.PathJoin(of.in, name); missing(fs, path) {
 			return name, man, m.publishSave(temp, path, man)
 		}
 		now = now.Add(time.Millisecond) // another one was made in the same
 	}
 }
 
-func notThere(fs vfs.FS, path string) bool {
+func missing(fs vfs.FS, path string) bool {
 	_, err := fs.Stat(path)
 	return err != nil
 }
@@ -271,7 +271,7 @@ func (m *Member) freeze(s *store.Store) (moment, error) {
 		}
 		at.Release()
 		if m.cfg.Views.Current() == v { // else an entry has come between the two, with the view that it needs
-			return moment{}, fmt.Errorf("%w: the data needs view %d", errNotHere, at.At.MinRevision)
+			return moment{}, fmt.Errorf("%w: the data needs view %d", errNotServing, at.At.MinRevision)
 		}
 	}
 }

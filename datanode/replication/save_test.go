@@ -283,7 +283,7 @@ func TestPromiseP1Save(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newKeeper(t, vfs.NewMem())
 		must(t, k.putAt(0, 2))
-		if err := k.save(); !errors.Is(err, errNotHere) {
+		if err := k.save(); !errors.Is(err, errNotServing) {
 			t.Errorf("a save without its view: %v", err)
 		}
 		k.see()
@@ -426,7 +426,7 @@ func TestSaveIsRefused(t *testing.T) {
 		k.m.saver.status.Busy = false
 		why := "another history"
 		k.m.blocked.Store(&why)
-		if _, err := k.m.BeginSave(); !errors.Is(err, errNotHere) {
+		if _, err := k.m.BeginSave(); !errors.Is(err, errNotServing) {
 			t.Errorf("of data that isn't served: %v", err)
 		}
 		k.m.blocked.Store(nil)

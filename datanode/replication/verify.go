@@ -74,7 +74,7 @@ func Verify(ctx context.Context, c VerifyConfig) (store.Verified, error) {
 // Owns says whether a name in a data node's directory is this package's.
 func Owns(name string) bool {
 	switch strings.TrimSuffix(name, ".tmp") {
-	case generationsDir, checkpointsDir, savesDir, autoDir, currentFile, legacyFile, voteFile, leaderFile:
+	case generationsDir, checkpointsDir, savesDir, scheduledDir, currentFile, legacyFile, voteFile, leaderFile:
 		return true
 	}
 	return false

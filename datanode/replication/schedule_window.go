@@ -11,9 +11,9 @@ func (m *Member) RestoreWindow() time.Time {
 	return time.Time{}
 }
 
-// noteWindow updates RestoreWindow. Saves of earlier generations don't count: a full sync has left a gap after their logs.
-func (a *autosaver) noteWindow() {
-	list, err := a.m.disk.autoSaves()
+// updateWindow updates RestoreWindow. Saves of earlier generations don't count: a full sync has left a gap after their logs.
+func (a *scheduler) updateWindow() {
+	list, err := a.m.disk.scheduledSaves()
 	if err != nil { // step reports it
 		return
 	}

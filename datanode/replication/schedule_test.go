@@ -18,27 +18,27 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// autoKeeper is a keeper with an autosaver that the test steps.
-func autoKeeper(t *testing.T, fs vfs.FS) (*keeper, *autosaver) {
+// newScheduledFixture is a keeper with an autosaver that the test steps.
+func newScheduledFixture(t *testing.T, fs vfs.FS) (*keeper, *scheduler) {
 	k := newKeeper(t, fs)
 	k.m.cfg.AutoSavesEvery, k.m.cfg.AutoSavesKept = time.Hour, 2
-	return k, newAutosaver(k.m)
+	return k, newScheduler(k.m)
 }
 
-// rest steps until nothing is being made.
-func (a *autosaver) rest() error {
+// stepUntilIdle steps until nothing is being made.
+func (a *scheduler) stepUntilIdle() error {
 	err := a.step()
-	for a.making != nil {
-		done := a.making
+	for a.running != nil {
+		done := a.running
 		made := make(chan error, 1)
 		made <- <-done
-		a.making = made
+		a.running = made
 		err = errors.Join(err, a.step())
 	}
 	return err
 }
 
-func (k *keeper) autoSaves(fs vfs.FS) []AutoSaves {
+func (k *keeper) scheduledSaves(fs vfs.FS) []AutoSaves {
 	k.t.Helper()
 	list, err := ListAutoSaves(k.t.Context(), fs, keeperDir)
 	must(k.t, err)
@@ -49,18 +49,18 @@ func (k *keeper) autoSaves(fs vfs.FS) []AutoSaves {
 func (k *keeper) hour() { k.now.Add(time.Hour.Milliseconds()) }
 
 // A node makes saves by itself and keeps the log since the oldest. Saves that were asked for neither count among them nor go.
-func TestAutoSaves(t *testing.T) {
+func TestScheduledSaves(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		k, a := autoKeeper(t, vfs.NewMem())
+		k, a := newScheduledFixture(t, vfs.NewMem())
 		k.fill(0, 100)
 		asked := k.mustSave()
 		for n := 100; n < 500; n += 100 {
-			must(t, a.rest())
-			must(t, a.rest()) // it isn't time for another
+			must(t, a.stepUntilIdle())
+			must(t, a.stepUntilIdle()) // it isn't time for another
 			k.fill(n, n+100)
 			k.hour()
 		}
-		list := k.autoSaves(k.fs)
+		list := k.scheduledSaves(k.fs)
 		if len(list) != 1 || list[0].Generation != 1 || len(list[0].Saves) != 2 || len(list[0].Log) != 1 {
 			t.Fatalf("there is %+v", list)
 		}
@@ -74,37 +74,37 @@ func TestAutoSaves(t *testing.T) {
 		if k.keys(asked) != 100 || k.m.Saves().Index != 101 {
 			t.Errorf("the save that was asked for: %+v", k.m.Saves())
 		}
-		must(t, a.rest())
+		must(t, a.stepUntilIdle())
 		k.hour()
-		before := k.autoSaves(k.fs)
-		must(t, a.rest())
-		if after := k.autoSaves(k.fs); fmt.Sprint(after) != fmt.Sprint(before) {
+		before := k.scheduledSaves(k.fs)
+		must(t, a.stepUntilIdle())
+		if after := k.scheduledSaves(k.fs); fmt.Sprint(after) != fmt.Sprint(before) {
 			t.Errorf("without a write there is another save: %v, after %v", after, before)
 		}
 		k.m.cfg.AutoSavesEvery = 0
-		must(t, a.rest())
-		if list := k.autoSaves(k.fs); len(list) != 0 {
+		must(t, a.stepUntilIdle())
+		if list := k.scheduledSaves(k.fs); len(list) != 0 {
 			t.Errorf("switched off, there is %v", list)
 		}
 	})
 }
 
 // Whoever asks for a save gets one, though the node is making one by itself.
-func TestAutoSaveGivesWay(t *testing.T) {
+func TestScheduledSaveIsPreempted(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		k, a := autoKeeper(t, vfs.NewMem())
+		k, a := newScheduledFixture(t, vfs.NewMem())
 		k.fill(0, 100)
 		for range 20 {
 			must(t, a.step())
 			if k.keys(k.mustSave()) != 100 {
 				t.Fatal("the save isn't what was there")
 			}
-			k.now.Add(autoRetry.Milliseconds())
+			k.now.Add(scheduleRetry.Milliseconds())
 		}
-		must(t, a.rest())
-		k.now.Add(autoRetry.Milliseconds())
-		must(t, a.rest())
-		if list := k.autoSaves(k.fs); len(list) != 1 || len(list[0].Saves) != 1 {
+		must(t, a.stepUntilIdle())
+		k.now.Add(scheduleRetry.Milliseconds())
+		must(t, a.stepUntilIdle())
+		if list := k.scheduledSaves(k.fs); len(list) != 1 || len(list[0].Saves) != 1 {
 			t.Errorf("there is %v", list)
 		}
 	})
@@ -122,11 +122,11 @@ func (d roomyDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 }
 
 // On a disk that gets short the oldest go, as many as it takes, while writes go on.
-func TestAutoSavesOnAShortDisk(t *testing.T) {
+func TestScheduledSavesOnLowSpace(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		var free atomic.Value // a function, which the store's own loop calls too
 		free.Store(func() uint64 { return 1 << 40 })
-		k, a := autoKeeper(t, roomyDisk{vfs.NewMem(), func() uint64 { return free.Load().(func() uint64)() }, 0})
+		k, a := newScheduledFixture(t, roomyDisk{vfs.NewMem(), func() uint64 { return free.Load().(func() uint64)() }, 0})
 		k.m.cfg.Options = func(dir string) store.Options {
 			o := k.options(dir)
 			o.ReserveBytes = 1000
@@ -135,24 +135,24 @@ func TestAutoSavesOnAShortDisk(t *testing.T) {
 		k.m.cfg.AutoSavesKept = 4
 		for n := range 4 {
 			k.fill(n*100, n*100+100)
-			must(t, a.rest())
+			must(t, a.stepUntilIdle())
 			k.hour()
 		}
 		asked := k.mustSave()
 		free.Store(func() uint64 { // a save takes 1000 bytes
-			list, err := k.m.disk.autoSaves()
+			list, err := k.m.disk.scheduledSaves()
 			if err != nil || len(list) == 0 { // the store's loop may look while a save is removed
 				return 6500
 			}
 			return 6500 - 1000*uint64(len(list[0].Saves))
 		})
-		must(t, a.rest())
-		if list := k.autoSaves(k.fs); len(list) != 1 || len(list[0].Saves) != 1 || k.keys(list[0].Saves[0].Dir) != 400 || list[0].Log[0].First > list[0].Saves[0].Index+1 {
+		must(t, a.stepUntilIdle())
+		if list := k.scheduledSaves(k.fs); len(list) != 1 || len(list[0].Saves) != 1 || k.keys(list[0].Saves[0].Dir) != 400 || list[0].Log[0].First > list[0].Saves[0].Index+1 {
 			t.Errorf("there is %v", list)
 		}
 		free.Store(func() uint64 { return 2999 })
-		must(t, a.rest())
-		if list := k.autoSaves(k.fs); len(list) != 0 {
+		must(t, a.stepUntilIdle())
+		if list := k.scheduledSaves(k.fs); len(list) != 0 {
 			t.Errorf("there is still %v", list)
 		}
 		must(t, k.put(400))
@@ -161,8 +161,8 @@ func TestAutoSavesOnAShortDisk(t *testing.T) {
 		}
 		free.Store(func() uint64 { return 1 << 40 })
 		k.hour()
-		must(t, a.rest())
-		if list := k.autoSaves(k.fs); len(list) != 1 || k.keys(list[0].Saves[0].Dir) != 401 {
+		must(t, a.stepUntilIdle())
+		if list := k.scheduledSaves(k.fs); len(list) != 1 || k.keys(list[0].Saves[0].Dir) != 401 {
 			t.Errorf("with room again there is %v", list)
 		}
 	})
@@ -170,18 +170,18 @@ func TestAutoSavesOnAShortDisk(t *testing.T) {
 
 // The log goes on from the saves that are there while the next one waits, as it does after a shortage: also in a process that has just started, and where the
 // saves of an earlier generation went.
-func TestAutoSavesKeepTheirLog(t *testing.T) {
+func TestScheduledSavesKeepTheirLog(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		for _, started := range []bool{false, true} {
-			k, a := autoKeeper(t, vfs.NewMem())
+			k, a := newScheduledFixture(t, vfs.NewMem())
 			k.fill(0, 100)
-			must(t, a.rest())
-			must(t, k.fs.MkdirAll(k.m.disk.path(autoDir, "0", "20200101T000000.000Z-1"), 0o700))
+			must(t, a.stepUntilIdle())
+			must(t, k.fs.MkdirAll(k.m.disk.path(scheduledDir, "0", "20200101T000000.000Z-1"), 0o700))
 			must(t, a.prune(1))
 			if started {
-				a = newAutosaver(k.m)
+				a = newScheduler(k.m)
 			}
-			a.retry = k.m.cfg.Now().Add(autoShortWait)
+			a.retry = k.m.cfg.Now().Add(lowSpaceWait)
 			must(t, a.step())
 			for range 10 { // which begins other segments
 				k.s.Namespace(1).Begin(&k.tx, store.Run{Write: true, Exclusive: true})
@@ -191,7 +191,7 @@ func TestAutoSavesKeepTheirLog(t *testing.T) {
 				must(t, err)
 			}
 			must(t, a.step())
-			list, last := k.autoSaves(k.fs), k.s.Log().State().Last
+			list, last := k.scheduledSaves(k.fs), k.s.Log().State().Last
 			if len(list) != 1 || len(list[0].Saves) != 1 || len(list[0].Log) != 1 || list[0].Log[0].Last != last {
 				t.Errorf("after a start: %v, there is %+v, the last entry is %d", started, list, last)
 			}
@@ -200,21 +200,21 @@ func TestAutoSavesKeepTheirLog(t *testing.T) {
 }
 
 // However much is written, and however much is free, saves that nobody has asked for take no more than their part of the disk.
-func TestAutoSavesAreBounded(t *testing.T) {
+func TestScheduledSavesAreBounded(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		const total = 1 << 18
-		k, a := autoKeeper(t, roomyDisk{vfs.NewMem(), func() uint64 { return total / 2 }, total})
+		k, a := newScheduledFixture(t, roomyDisk{vfs.NewMem(), func() uint64 { return total / 2 }, total})
 		k.m.cfg.AutoSavesKept = 100
 		removed := false
 		for n := range 40 {
 			k.fill(0, 200) // the same keys again: the data stays as it is, and the log grows
-			must(t, a.rest())
+			must(t, a.stepUntilIdle())
 			k.hour()
-			must(t, a.rest())
-			list := k.autoSaves(k.fs)
-			taken, err := a.takes(list)
+			must(t, a.stepUntilIdle())
+			list := k.scheduledSaves(k.fs)
+			taken, err := a.bytesUsed(list)
 			must(t, err)
-			if taken > 4*total/autoTakesShare { // one save may take more
+			if taken > 4*total/sizeLimitShare { // one save may take more
 				t.Fatalf("%d bytes are taken after %d saves", taken, n+1)
 			}
 			removed = removed || len(list) > 0 && len(list[0].Saves) <= n
@@ -230,23 +230,23 @@ func TestChurnKeepsARestoreWindow(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		const total = 1 << 22
 		for _, kept := range []int{1, 4} {
-			k, a := autoKeeper(t, roomyDisk{vfs.NewMem(), func() uint64 { return total / 2 }, total})
+			k, a := newScheduledFixture(t, roomyDisk{vfs.NewMem(), func() uint64 { return total / 2 }, total})
 			k.m.cfg.AutoSavesEvery, k.m.cfg.AutoSavesKept = 6*time.Hour, kept
-			must(t, a.rest())
-			first := k.autoSaves(k.fs)[0].Saves[0]
+			must(t, a.stepUntilIdle())
+			first := k.scheduledSaves(k.fs)[0].Saves[0]
 			for round := range sizetest.Pick(t, 2, 6) {
 				k.churn()
-				k.now.Add(autoSizeEvery.Milliseconds())
+				k.now.Add(sizeCheckEvery.Milliseconds())
 				for range 3 {
-					must(t, a.rest())
+					must(t, a.stepUntilIdle())
 					p, err := k.m.Past(t.Context(), k.m.cfg.Now())
 					if err != nil {
-						t.Fatalf("%d kept, round %d: %v; there is %+v", kept, round, err, k.autoSaves(k.fs))
+						t.Fatalf("%d kept, round %d: %v; there is %+v", kept, round, err, k.scheduledSaves(k.fs))
 					}
 					must(t, p.Close())
 				}
 			}
-			oldest := k.autoSaves(k.fs)[0].Saves[0]
+			oldest := k.scheduledSaves(k.fs)[0].Saves[0]
 			if oldest == first {
 				t.Errorf("%d kept: the first save is still there", kept)
 			}
@@ -270,9 +270,9 @@ func (k *keeper) churn() {
 	}
 }
 
-// TestAutoSavePowerCuts cuts the power at each operation on the files: what is listed then is whole, and the log goes on from each save without a
+// TestScheduledSavePowerCuts cuts the power at each operation on the files: what is listed then is whole, and the log goes on from each save without a
 // gap.
-func TestAutoSavePowerCuts(t *testing.T) {
+func TestScheduledSavePowerCuts(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		seed := seedtest.Seed(t)
 		rng := rand.New(rand.NewPCG(seed, 1))
@@ -290,20 +290,20 @@ func TestAutoSavePowerCuts(t *testing.T) {
 				cuts = append(cuts, cut{mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(3) * 50, RNG: rng}), last})
 			}
 		}
-		k, a := autoKeeper(t, errorfs.Wrap(mem, f))
+		k, a := newScheduledFixture(t, errorfs.Wrap(mem, f))
 		k.m.cfg.AutoSavesKept = 1
-		must(t, a.rest())
+		must(t, a.stepUntilIdle())
 		for n := range 3 {
 			k.fill(n*300, n*300+300)
 			k.hour()
 			must(t, k.s.SyncLog())
 			must(t, a.step())
-			done := a.making
+			done := a.running
 			err := <-done
 			must(t, err)
 			ended := make(chan error, 1)
 			ended <- nil
-			a.making = ended
+			a.running = ended
 			f.armed.Store(n == 1)
 			must(t, a.step())
 			f.armed.Store(false)
@@ -313,7 +313,7 @@ func TestAutoSavePowerCuts(t *testing.T) {
 			t.Errorf("only %d cuts", len(cuts))
 		}
 		for i, c := range cuts {
-			list := k.autoSaves(c.fs)
+			list := k.scheduledSaves(c.fs)
 			if len(list) != 1 || len(list[0].Saves) == 0 {
 				t.Fatalf("seed %d, cut %d: there is %v", seed, i, list)
 			}
@@ -334,12 +334,12 @@ func TestAutoSavePowerCuts(t *testing.T) {
 }
 
 // The save that a backup is made from is whole, counts nowhere, and is gone after its release, or after the start of the next process.
-func TestSaveAside(t *testing.T) {
+func TestTemporarySave(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		k, a := autoKeeper(t, vfs.NewMem())
+		k, a := newScheduledFixture(t, vfs.NewMem())
 		k.fill(0, 100)
-		must(t, a.rest())
-		before := k.autoSaves(k.fs)
+		must(t, a.stepUntilIdle())
+		before := k.scheduledSaves(k.fs)
 		for i := range 2 {
 			aside, err := k.m.SaveAside(t.Context())
 			must(t, err)
@@ -349,14 +349,14 @@ func TestSaveAside(t *testing.T) {
 			if i == 0 {
 				must(t, aside.Release())
 			} else {
-				newAutosaver(k.m).sweep()
+				newScheduler(k.m).removeLeftovers()
 			}
-			if !notThere(k.fs, aside.Dir) {
+			if !missing(k.fs, aside.Dir) {
 				t.Errorf("%s stays", aside.Dir)
 			}
 			must(t, k.fs.RemoveAll("restored"))
 		}
-		if after := k.autoSaves(k.fs); fmt.Sprint(after) != fmt.Sprint(before) || !k.m.Saves().Last.IsZero() {
+		if after := k.scheduledSaves(k.fs); fmt.Sprint(after) != fmt.Sprint(before) || !k.m.Saves().Last.IsZero() {
 			t.Errorf("it counts as one of the others: %v, %v", after, k.m.Saves())
 		}
 	})

@@ -9,10 +9,10 @@ import (
 )
 
 const (
-	// autoTakesShare: automatic saves take at most this part of the disk besides what the node needs anyway. A busy node's log of a day may be larger than
+	// sizeLimitShare: automatic saves take at most this part of the disk besides what the node needs anyway. A busy node's log of a day may be larger than
 	// its data, and nobody has asked for these saves.
-	autoTakesShare = 10
-	autoSizeEvery  = 30 * time.Second
+	sizeLimitShare = 10
+	sizeCheckEvery = 30 * time.Second
 )
 
 // sizes are the files of a kind that saves share: each counts once.
@@ -25,23 +25,23 @@ func (s sizes) sum() (n int64) {
 	return n
 }
 
-// limitSize keeps the saves within their part of the disk, and reports whether it has removed one. It measures at most every autoSizeEvery while they fit.
+// limitSize keeps the saves within their part of the disk, and reports whether it has removed one. It measures at most every sizeCheckEvery while they fit.
 //
 // It never removes the last save, since nobody could restore until the next one. Instead it asks for an early save: when the saves pass half of their
 // limit, so that the window keeps that much of the log once the older ones go, and when a single save is over the limit.
-func (a *autosaver) limitSize(list []AutoSaves, now time.Time) (removed bool, err error) {
-	if now.Sub(a.sized).Abs() < autoSizeEvery {
+func (a *scheduler) limitSize(list []AutoSaves, now time.Time) (removed bool, err error) {
+	if now.Sub(a.sized).Abs() < sizeCheckEvery {
 		return false, nil
 	}
 	u, err := a.m.cfg.FS.GetDiskUsage(a.m.cfg.Dir)
 	if err != nil || u.TotalBytes == 0 { // a filesystem in memory can't tell
 		return false, nil
 	}
-	taken, err := a.takes(list)
+	taken, err := a.bytesUsed(list)
 	if err != nil {
 		return false, err
 	}
-	limit, saves := int64(u.TotalBytes/autoTakesShare), countSaves(list)
+	limit, saves := int64(u.TotalBytes/sizeLimitShare), countSaves(list)
 	if taken > limit && saves > 1 {
 		a.m.cfg.Logger.Info("removing the oldest automatic save: the saves exceed their part of the disk", "bytes", taken, "limit", limit)
 		a.belowHalf = true // the rest may pass the half anew
@@ -59,8 +59,8 @@ func countSaves(list []AutoSaves) (n int) {
 	return n
 }
 
-// takes returns how many bytes would be free without the saves: those of tables and segments that the node's store has no more.
-func (a *autosaver) takes(list []AutoSaves) (int64, error) {
+// bytesUsed returns how many bytes would be free without the saves: those of tables and segments that the node's store has no more.
+func (a *scheduler) bytesUsed(list []AutoSaves) (int64, error) {
 	total := int64(0)
 	current := a.m.current.Load()
 	for _, g := range list {
@@ -91,7 +91,7 @@ func (a *autosaver) takes(list []AutoSaves) (int64, error) {
 }
 
 // add notes the files of a directory. One that has just gone takes nothing.
-func (a *autosaver) add(to sizes, dir string) error {
+func (a *scheduler) add(to sizes, dir string) error {
 	names, err := a.m.cfg.FS.List(dir)
 	if err != nil && !isNotExist(err) {
 		return fmt.Errorf("size of automatic saves: %w", err)

@@ -25,16 +25,16 @@ import (
 // A new generation gets a save at once. All of it goes, the oldest first, as soon as the disk is short of room, before the log is kept
 // for fewer replicas and long before a write is refused.
 const (
-	autoDir    = "autosaves"
-	autoLogDir = "log"
+	scheduledDir    = "autosaves"
+	scheduledLogDir = "log"
 
-	autoTick      = time.Second
-	autoRetry     = 10 * time.Second
-	autoShortWait = 10 * time.Minute // before another attempt once the disk was short: it would be so again
+	scheduleTick  = time.Second
+	scheduleRetry = 10 * time.Second
+	lowSpaceWait  = 10 * time.Minute // before another attempt once the disk was short: it would be so again
 
 	// The disk is short for these saves below this many times its reserve, and below this part of it.
-	autoReserves  = 3
-	autoDiskShare = 20
+	lowSpaceReserves = 3
+	lowSpaceShare    = 20
 )
 
 // AutoSave is a save that a node has made by itself.
@@ -56,7 +56,7 @@ type AutoSaves struct {
 // running: what is listed may go, and the log grow.
 func ListAutoSaves(ctx context.Context, fs vfs.FS, dir string) ([]AutoSaves, error) {
 	d := disk{fs, dir}
-	list, err := d.autoSaves()
+	list, err := d.scheduledSaves()
 	if err != nil {
 		return nil, err
 	}
@@ -75,9 +75,9 @@ func ListAutoSaves(ctx context.Context, fs vfs.FS, dir string) ([]AutoSaves, err
 	return list, nil
 }
 
-// autoSaves lists them without the log.
-func (d disk) autoSaves() ([]AutoSaves, error) {
-	names, err := d.fs.List(d.path(autoDir))
+// scheduledSaves lists them without the log.
+func (d disk) scheduledSaves() ([]AutoSaves, error) {
+	names, err := d.fs.List(d.path(scheduledDir))
 	if isNotExist(err) {
 		return nil, nil
 	}
@@ -90,13 +90,13 @@ func (d disk) autoSaves() ([]AutoSaves, error) {
 		if err != nil {
 			continue
 		}
-		g := AutoSaves{Generation: n, LogDir: d.path(autoDir, name, autoLogDir)}
-		saves, err := d.savesIn(d.path(autoDir, name))
+		g := AutoSaves{Generation: n, LogDir: d.path(scheduledDir, name, scheduledLogDir)}
+		saves, err := d.savesIn(d.path(scheduledDir, name))
 		if err != nil {
 			return nil, err
 		}
 		for _, save := range saves {
-			s := AutoSave{Dir: d.path(autoDir, name, save)}
+			s := AutoSave{Dir: d.path(scheduledDir, name, save)}
 			if s.Made, s.Index, err = parseSaveName(save); err != nil {
 				return nil, err
 			}
@@ -108,11 +108,11 @@ func (d disk) autoSaves() ([]AutoSaves, error) {
 	return list, nil
 }
 
-// autosaver makes a member's automatic saves. It is for one goroutine.
-type autosaver struct {
+// scheduler makes a member's automatic saves. It is for one goroutine.
+type scheduler struct {
 	m       *Member
 	linked  *store.Store // whose log is being linked
-	making  <-chan error // nil: no save is being made
+	running <-chan error // nil: no save is being made
 	retry   time.Time    // no new save before
 	failing bool
 
@@ -121,12 +121,12 @@ type autosaver struct {
 	early     bool      // limitSize has asked for a save ahead of the schedule
 }
 
-func newAutosaver(m *Member) *autosaver { return &autosaver{m: m} }
+func newScheduler(m *Member) *scheduler { return &scheduler{m: m} }
 
-func (a *autosaver) run(ctx context.Context) {
-	tick := time.NewTicker(autoTick)
+func (a *scheduler) run(ctx context.Context) {
+	tick := time.NewTicker(scheduleTick)
 	defer tick.Stop()
-	a.sweep()
+	a.removeLeftovers()
 	for {
 		select {
 		case <-ctx.Done():
@@ -141,36 +141,36 @@ func (a *autosaver) run(ctx context.Context) {
 	}
 }
 
-// sweep removes what a process that was killed has left half made.
-func (a *autosaver) sweep() {
+// removeLeftovers removes what a process that was killed has left half made.
+func (a *scheduler) removeLeftovers() {
 	fs, d := a.m.cfg.FS, a.m.disk
-	_ = fs.RemoveAll(d.path(autoDir, asideDir))
-	names, _ := fs.List(d.path(autoDir)) // none, or it is said by step
+	_ = fs.RemoveAll(d.path(scheduledDir, temporaryDir))
+	names, _ := fs.List(d.path(scheduledDir)) // none, or it is said by step
 	for _, name := range append(names, "") {
 		for _, left := range [...]string{savingDir, removedDir} {
-			_ = fs.RemoveAll(d.path(autoDir, name, left))
+			_ = fs.RemoveAll(d.path(scheduledDir, name, left))
 		}
 	}
 }
 
 // step does what is due: it ends a save, makes room, or begins a save.
-func (a *autosaver) step() error {
-	defer a.noteWindow()
+func (a *scheduler) step() error {
+	defer a.updateWindow()
 	now := a.m.cfg.Now()
-	list, err := a.m.disk.autoSaves()
+	list, err := a.m.disk.scheduledSaves()
 	if err != nil {
 		return err
 	}
-	if a.making != nil {
+	if a.running != nil {
 		select {
-		case err := <-a.making:
-			a.making = nil
+		case err := <-a.running:
+			a.running = nil
 			if err != nil {
-				a.retry = now.Add(autoRetry)
+				a.retry = now.Add(scheduleRetry)
 			}
-			return errors.Join(ignoreAsked(err), a.prune(a.m.cfg.AutoSavesKept))
+			return errors.Join(ignorePreempted(err), a.prune(a.m.cfg.AutoSavesKept))
 		default:
-			if a.short() { // it may wait for room, and stand in the way of that
+			if a.lowOnSpace() { // it may wait for room, and stand in the way of that
 				a.m.saver.endAuto()
 			}
 			return a.link()
@@ -179,8 +179,8 @@ func (a *autosaver) step() error {
 	if a.m.cfg.AutoSavesEvery <= 0 {
 		return a.prune(0)
 	}
-	if a.short() {
-		a.retry = now.Add(autoShortWait)
+	if a.lowOnSpace() {
+		a.retry = now.Add(lowSpaceWait)
 		return a.makeRoom(list)
 	}
 	if removed, err := a.limitSize(list, now); err != nil || removed {
@@ -200,16 +200,16 @@ func (a *autosaver) step() error {
 	return a.link()
 }
 
-// ignoreAsked drops the errors of a save that gave way to one that was asked for, or to the end of the process.
-func ignoreAsked(err error) error {
-	if errors.Is(err, context.Canceled) || errors.Is(err, ErrSaving) || errors.Is(err, store.ErrClosed) || errors.Is(err, errNotHere) || errors.Is(err, store.ErrFrozen) {
+// ignorePreempted drops the errors of a save that gave way to one that was asked for, or to the end of the process.
+func ignorePreempted(err error) error {
+	if errors.Is(err, context.Canceled) || errors.Is(err, ErrSaving) || errors.Is(err, store.ErrClosed) || errors.Is(err, errNotServing) || errors.Is(err, store.ErrFrozen) {
 		return nil
 	}
 	return err
 }
 
 // due says whether it is time for a save of a generation whose last entry is index. Data that nobody has changed needs no other one.
-func (a *autosaver) due(list []AutoSaves, generation, index uint64, now time.Time) bool {
+func (a *scheduler) due(list []AutoSaves, generation, index uint64, now time.Time) bool {
 	for _, g := range list {
 		if g.Generation != generation || len(g.Saves) == 0 {
 			continue
@@ -221,13 +221,13 @@ func (a *autosaver) due(list []AutoSaves, generation, index uint64, now time.Tim
 }
 
 // begin begins a save, with the log linked before, so that no entry behind it is missed.
-func (a *autosaver) begin(s *store.Store, now time.Time) error {
+func (a *scheduler) begin(s *store.Store, now time.Time) error {
 	fs, d := a.m.cfg.FS, a.m.disk
-	dir := d.path(autoDir, strconv.FormatUint(a.m.generationOf(s), 10))
-	if err := fs.MkdirAll(fs.PathJoin(dir, autoLogDir), 0o700); err != nil {
+	dir := d.path(scheduledDir, strconv.FormatUint(a.m.generationOf(s), 10))
+	if err := fs.MkdirAll(fs.PathJoin(dir, scheduledLogDir), 0o700); err != nil {
 		return err
 	}
-	for _, made := range [...]string{dir, d.path(autoDir), d.dir} {
+	for _, made := range [...]string{dir, d.path(scheduledDir), d.dir} {
 		if err := diskfile.SyncDir(fs, made); err != nil {
 			return err
 		}
@@ -238,19 +238,19 @@ func (a *autosaver) begin(s *store.Store, now time.Time) error {
 	}
 	making, err := a.m.saver.beginAuto(s, dir)
 	if err != nil {
-		a.retry = now.Add(autoRetry)
-		return errors.Join(ignoreAsked(err), a.prune(a.m.cfg.AutoSavesKept))
+		a.retry = now.Add(scheduleRetry)
+		return errors.Join(ignorePreempted(err), a.prune(a.m.cfg.AutoSavesKept))
 	}
-	a.making, a.early = making, false
+	a.running, a.early = making, false
 	return nil
 }
 
 // link links what the log has begun since.
-func (a *autosaver) link() error {
+func (a *scheduler) link() error {
 	if a.linked == nil {
 		return nil
 	}
-	dir := a.m.disk.path(autoDir, strconv.FormatUint(a.m.generationOf(a.linked), 10), autoLogDir)
+	dir := a.m.disk.path(scheduledDir, strconv.FormatUint(a.m.generationOf(a.linked), 10), scheduledLogDir)
 	if err := a.linked.Log().Link(dir); !errors.Is(err, replog.ErrClosed) {
 		return err
 	}
@@ -264,20 +264,20 @@ func (m *Member) generationOf(s *store.Store) uint64 {
 	return n
 }
 
-// short says whether the disk has too little room for these saves. A filesystem in memory can't tell.
-func (a *autosaver) short() bool {
+// lowOnSpace says whether the disk has too little room for these saves. A filesystem in memory can't tell.
+func (a *scheduler) lowOnSpace() bool {
 	u, err := a.m.cfg.FS.GetDiskUsage(a.m.cfg.Dir)
-	return err == nil && u.AvailBytes < max(autoReserves*a.m.cfg.Options(a.m.cfg.Dir).ReserveBytes, u.TotalBytes/autoDiskShare)
+	return err == nil && u.AvailBytes < max(lowSpaceReserves*a.m.cfg.Options(a.m.cfg.Dir).ReserveBytes, u.TotalBytes/lowSpaceShare)
 }
 
 // makeRoom removes the oldest saves, and the log before the next, until the disk isn't short.
-func (a *autosaver) makeRoom(list []AutoSaves) error {
+func (a *scheduler) makeRoom(list []AutoSaves) error {
 	had := countSaves(list)
 	if len(list) == 0 {
 		return nil
 	}
 	left := had
-	for a.short() && left > 0 {
+	for a.lowOnSpace() && left > 0 {
 		left--
 		if err := a.prune(left); err != nil {
 			return err
@@ -291,14 +291,14 @@ func (a *autosaver) makeRoom(list []AutoSaves) error {
 }
 
 // prune removes all but the newest saves, and the log that none of them needs. A generation that has none left goes with its log.
-func (a *autosaver) prune(kept int) error {
-	list, err := a.m.disk.autoSaves()
+func (a *scheduler) prune(kept int) error {
+	list, err := a.m.disk.scheduledSaves()
 	if err != nil {
 		return err
 	}
 	have := countSaves(list)
 	for _, g := range list {
-		dir := a.m.disk.path(autoDir, strconv.FormatUint(g.Generation, 10))
+		dir := a.m.disk.path(scheduledDir, strconv.FormatUint(g.Generation, 10))
 		for len(g.Saves) > 0 && have > kept {
 			if err := a.m.disk.removeFrom(dir, a.m.cfg.FS.PathBase(g.Saves[0].Dir)); err != nil {
 				return err
@@ -307,7 +307,7 @@ func (a *autosaver) prune(kept int) error {
 			have--
 		}
 		if len(g.Saves) == 0 {
-			err = errors.Join(err, a.forget(g.Generation))
+			err = errors.Join(err, a.removeGeneration(g.Generation))
 			continue
 		}
 		oldest := slices.MinFunc(g.Saves, func(x, y AutoSave) int { return cmp.Compare(x.Index, y.Index) })
@@ -320,15 +320,15 @@ func (a *autosaver) prune(kept int) error {
 	return err
 }
 
-// forget removes a generation's directory, and has its log no longer linked. That of another generation goes on.
-func (a *autosaver) forget(generation uint64) error {
+// removeGeneration removes a generation's directory, and has its log no longer linked. That of another generation goes on.
+func (a *scheduler) removeGeneration(generation uint64) error {
 	if a.linked != nil && a.m.generationOf(a.linked) == generation {
 		if err := a.linked.Log().Link(""); err != nil && !errors.Is(err, replog.ErrClosed) {
 			return err
 		}
 		a.linked = nil
 	}
-	return a.m.disk.removeFrom(a.m.disk.path(autoDir), strconv.FormatUint(generation, 10))
+	return a.m.disk.removeFrom(a.m.disk.path(scheduledDir), strconv.FormatUint(generation, 10))
 }
 
 // autoRun is an automatic save under way.
@@ -370,7 +370,7 @@ func (v *saver) beginAuto(s *store.Store, dir string) (<-chan error, error) {
 	if now, err := v.m.savable(); err != nil {
 		return nil, err
 	} else if now != s {
-		return nil, errNotHere
+		return nil, errNotServing
 	}
 	of, err := v.m.freeze(s)
 	if err != nil {
@@ -389,7 +389,7 @@ func (v *saver) beginAuto(s *store.Store, dir string) (<-chan error, error) {
 		of.Release()
 		if err != nil {
 			err = errors.Join(err, v.m.cfg.FS.RemoveAll(v.m.cfg.FS.PathJoin(dir, savingDir)))
-		} else if v.m.cfg.FS.PathBase(dir) != asideDir { // a backup tells of itself
+		} else if v.m.cfg.FS.PathBase(dir) != temporaryDir { // a backup tells of itself
 			v.m.cfg.Logger.Info("made an automatic save", "dir", v.m.cfg.FS.PathJoin(dir, name), "index", man.To, "files", len(man.Files), "took", v.m.cfg.Now().Sub(began))
 		}
 		v.mu.Lock()
@@ -400,8 +400,8 @@ func (v *saver) beginAuto(s *store.Store, dir string) (<-chan error, error) {
 	return ended, nil
 }
 
-// asideDir has the saves that backups are made from, while they are.
-const asideDir = "aside"
+// temporaryDir has the saves that backups are made from, while they are.
+const temporaryDir = "aside"
 
 // Aside is a save that a backup is made from. Release removes it.
 type Aside struct {
@@ -419,9 +419,9 @@ func (a *Aside) Release() error { return a.fs.RemoveAll(a.fs.PathDir(a.Dir)) }
 // SaveAside makes a save of the present moment that counts nowhere, for one caller at a time. Errors are those of a save; ErrSaving and a context's
 // end may also mean that somebody has asked for another one.
 func (m *Member) SaveAside(ctx context.Context) (a *Aside, err error) {
-	s, fs, dir := m.current.Load(), m.cfg.FS, m.disk.path(autoDir, asideDir)
+	s, fs, dir := m.current.Load(), m.cfg.FS, m.disk.path(scheduledDir, temporaryDir)
 	if s == nil {
-		return nil, errNotHere
+		return nil, errNotServing
 	}
 	if m.ShortOfRoom() {
 		return nil, fmt.Errorf("%w: a save would keep files that are to be removed", store.ErrDiskFull)
@@ -459,4 +459,4 @@ func (m *Member) SaveAside(ctx context.Context) (a *Aside, err error) {
 }
 
 // ShortOfRoom says whether the disk has too little room for saves that nobody has asked this node for.
-func (m *Member) ShortOfRoom() bool { return (&autosaver{m: m}).short() }
+func (m *Member) ShortOfRoom() bool { return (&scheduler{m: m}).lowOnSpace() }
