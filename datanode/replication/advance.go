@@ -47,13 +47,13 @@ func (r Entries) follows(ctx context.Context, save *Saved) error {
 
 // FetchDir makes an empty directory for the save of a backup, which PastOf takes.
 func (m *Member) FetchDir() (string, error) {
-	dir := m.pastPath(pastFetchedDir)
-	return dir, errors.Join(m.cfg.FS.RemoveAll(m.pastPath()), m.cfg.FS.MkdirAll(dir, 0o700))
+	dir := m.restorePath(restoreFetchedDir)
+	return dir, errors.Join(m.cfg.FS.RemoveAll(m.restorePath()), m.cfg.FS.MkdirAll(dir, 0o700))
 }
 
 // PastOf is Past of a save that was fetched into FetchDir, and the entries that are stored beside it.
 func (m *Member) PastOf(ctx context.Context, read Entries, at time.Time) (*Past, error) {
-	save, err := OpenSave(m.cfg.FS, m.pastPath(pastFetchedDir))
+	save, err := OpenSave(m.cfg.FS, m.restorePath(restoreFetchedDir))
 	if err == nil {
 		err = read.follows(ctx, save)
 	}
@@ -194,10 +194,10 @@ func (r *Replayed) apply(ctx context.Context, o store.Options, read Entries, man
 	if err != nil {
 		return err
 	}
-	a := &advancer{rows: rows, shown: shown, last: man.To}
+	a := &applier{rows: rows, reader: shown, last: man.To}
 	err = read.replay(ctx, man, toMS, func(e *replog.Entry) error {
 		r.Last = time.UnixMilli(e.TimeMS)
-		return a.take(ctx, e)
+		return a.apply(ctx, e)
 	})
 	if r.Beyond = errors.Is(err, errBeyond); err != nil && !r.Beyond {
 		return fmt.Errorf("entry %d: %w", a.last+1, err)

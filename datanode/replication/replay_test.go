@@ -64,7 +64,7 @@ func TestReplayWithClocksThatDiffer(t *testing.T) {
 }
 
 // A log that ends before the moment is refused if the node has entries that it lacks.
-func TestPastRefusesAShortLog(t *testing.T) {
+func TestPointInTimeRefusesAShortLog(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newKeeper(t, vfs.NewMem())
 		k.fill(0, 10)
@@ -90,7 +90,7 @@ func TestPastRefusesAShortLog(t *testing.T) {
 }
 
 // The error for a moment before the window names a moment that can be restored.
-func TestPastNamesAMomentInTheWindow(t *testing.T) {
+func TestPointInTimeErrorNamesTheWindow(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newKeeper(t, vfs.NewMem())
 		made := time.Now().Add(time.Hour).Truncate(time.Second).Add(500 * time.Millisecond) // the store has the real clock
@@ -111,7 +111,7 @@ func TestPastNamesAMomentInTheWindow(t *testing.T) {
 }
 
 // A restore finds a segment that retention moves out of the store's log while the restore collects the segments.
-func TestPastDuringRetention(t *testing.T) {
+func TestPointInTimeDuringRetention(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		const live, linked = keeperDir + "/generations/1/log/", keeperDir + "/autosaves/1/log/"
 		var retire atomic.Pointer[string]

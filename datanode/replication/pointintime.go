@@ -19,23 +19,23 @@ import (
 // own, from links to the save's tables and to the log, and opened as a store that nobody else sees. A start removes what a crash has left of it.
 // Entries.replay decides which entry is the last one before a moment.
 const (
-	pastDir        = "past"    // in checkpoints/
-	pastLogDir     = "entries" // in that: links to the log's segments
-	pastRowsDir    = "rows"    // the store
-	pastFetchedDir = "fetched" // the save of a backup
-	pastBatch      = 1 << 20   // bytes of entries that are shown together
-	pastRowCache   = 1 << 20
-	pastSegment    = 64 << 20
-	pastSyncEvery  = time.Hour // a crash is the end of the directory
-	pastTellsEvery = 256       // entries
+	restoreDir        = "past"    // in checkpoints/
+	restoreLogDir     = "entries" // in that: links to the log's segments
+	restoreStoreDir   = "rows"    // the store
+	restoreFetchedDir = "fetched" // the save of a backup
+	applyBatchBytes   = 1 << 20   // bytes of entries that are shown together
+	restoreRowCache   = 1 << 20
+	restoreSegment    = 64 << 20
+	restoreSyncEvery  = time.Hour // a crash is the end of the directory
+	progressEvery     = 256       // entries
 
 	// The second store's write buffers are a part of the node's own in size, and so follow its memory. It shares the node's block cache.
-	pastBufferShare = 4
-	pastBufferMin   = 1 << 20
-	pastBufferMax   = 16 << 20
+	restoreBufferShare = 4
+	restoreBufferMin   = 1 << 20
+	restoreBufferMax   = 16 << 20
 
-	// pastRoom is how many times the bytes of what is restored are on the disk for a while: in the log, and in tables.
-	pastRoom = 2
+	// restoreSpaceFactor is how many times the bytes of what is restored are on the disk for a while: in the log, and in tables.
+	restoreSpaceFactor = 2
 )
 
 // ErrNoPast says that this node can't go back to a moment.
@@ -63,8 +63,8 @@ func logEndOf(s *store.Store) *logEnd {
 	return &logEnd{at.Epoch, at.Index}
 }
 
-func (m *Member) pastPath(elem ...string) string {
-	return m.disk.path(append([]string{checkpointsDir, pastDir}, elem...)...)
+func (m *Member) restorePath(elem ...string) string {
+	return m.disk.path(append([]string{checkpointsDir, restoreDir}, elem...)...)
 }
 
 // Past finds what the state at a moment can be made of; the zero time is now. Errors are ErrNoPast, which says how far back this node can go, and
@@ -81,7 +81,7 @@ func (m *Member) Past(ctx context.Context, at time.Time) (*Past, error) {
 	if at.After(m.cfg.Now()) {
 		return nil, fmt.Errorf("%w: it is in the future", ErrNoPast)
 	}
-	list, err := m.pastSaves(m.generationOf(s))
+	list, err := m.candidates(m.generationOf(s))
 	if err != nil {
 		return nil, err
 	}
@@ -91,7 +91,7 @@ func (m *Member) Past(ctx context.Context, at time.Time) (*Past, error) {
 		if c.made.After(at) {
 			continue
 		}
-		switch ok, err := p.from(ctx, c); {
+		switch ok, err := p.useCandidate(ctx, c); {
 		case errors.Is(err, ErrSaveDamage): // an older one may do
 			damaged = errors.Join(damaged, err)
 		case err != nil && !isNotExist(err): // else it was removed just now
@@ -104,7 +104,7 @@ func (m *Member) Past(ctx context.Context, at time.Time) (*Past, error) {
 		return nil, errors.Join(damaged, p.Close())
 	}
 	for _, c := range slices.Backward(list) {
-		if ok, err := p.from(ctx, &c); ok && err == nil {
+		if ok, err := p.useCandidate(ctx, &c); ok && err == nil {
 			begins := c.made.Add(time.Second - 1).Truncate(time.Second) // rounded up, so that the printed moment is in the window
 			return nil, errors.Join(fmt.Errorf("%w: the window is from %s to now", ErrNoPast, begins.UTC().Format(time.RFC3339)), p.Close())
 		}
@@ -112,16 +112,16 @@ func (m *Member) Past(ctx context.Context, at time.Time) (*Past, error) {
 	return nil, errors.Join(fmt.Errorf("%w: this node has no save yet that its log goes on from", ErrNoPast), p.Close())
 }
 
-// pastSave is a save with a log that may go on from it.
-type pastSave struct {
+// candidate is a save with a log that may go on from it.
+type candidate struct {
 	dir        string
 	made       time.Time
 	generation uint64
 	present    bool // the generation is the one that is being served: its log has all there is
 }
 
-// pastSaves lists the saves, newest first: those that were made by themselves, and each other one with the log of every generation.
-func (m *Member) pastSaves(current uint64) ([]pastSave, error) {
+// candidates lists the saves, newest first: those that were made by themselves, and each other one with the log of every generation.
+func (m *Member) candidates(current uint64) ([]candidate, error) {
 	auto, err := m.disk.scheduledSaves()
 	if err != nil {
 		return nil, err
@@ -133,34 +133,34 @@ func (m *Member) pastSaves(current uint64) ([]pastSave, error) {
 	if err != nil {
 		return nil, err
 	}
-	var list []pastSave
+	var list []candidate
 	for _, g := range auto {
 		for _, s := range g.Saves {
-			list = append(list, pastSave{s.Dir, s.Made, g.Generation, g.Generation == current})
+			list = append(list, candidate{s.Dir, s.Made, g.Generation, g.Generation == current})
 		}
 		for _, name := range names {
 			made, _, err := parseSaveName(name)
 			if err != nil {
 				return nil, err
 			}
-			list = append(list, pastSave{m.disk.path(savesDir, name), made, g.Generation, g.Generation == current})
+			list = append(list, candidate{m.disk.path(savesDir, name), made, g.Generation, g.Generation == current})
 		}
 	}
-	slices.SortStableFunc(list, func(a, b pastSave) int {
+	slices.SortStableFunc(list, func(a, b candidate) int {
 		return cmp.Or(b.made.Compare(a.made), cmp.Compare(b.generation, a.generation))
 	})
 	return list, nil
 }
 
-// from reports whether a save, and the log of its generation, lead up to the moment.
-func (p *Past) from(ctx context.Context, c *pastSave) (ok bool, err error) {
+// useCandidate reports whether a save, and the log of its generation, lead up to the moment.
+func (p *Past) useCandidate(ctx context.Context, c *candidate) (ok bool, err error) {
 	if p.save, err = OpenSave(p.m.cfg.FS, c.dir); err != nil {
 		return false, err
 	}
 	if err := p.linkLog(c); err != nil {
 		return false, err
 	}
-	log, err := replog.OpenFiles(p.m.cfg.FS, p.m.pastPath(pastLogDir))
+	log, err := replog.OpenFiles(p.m.cfg.FS, p.m.restorePath(restoreLogDir))
 	if err != nil {
 		return false, err
 	}
@@ -183,8 +183,8 @@ func (p *Past) from(ctx context.Context, c *pastSave) (ok bool, err error) {
 // linkLog links the segments of a generation's log, so that they stay. The newest ones may be only in the store's own
 // directory. That directory is read first: retention links a segment beside the saves before it removes the segment
 // there, so this order misses none.
-func (p *Past) linkLog(c *pastSave) error {
-	fs, to := p.m.cfg.FS, p.m.pastPath(pastLogDir)
+func (p *Past) linkLog(c *candidate) error {
+	fs, to := p.m.cfg.FS, p.m.restorePath(restoreLogDir)
 	if err := errors.Join(fs.RemoveAll(to), fs.MkdirAll(to, 0o700)); err != nil {
 		return err
 	}
@@ -233,7 +233,7 @@ func (p *Past) View() *tenant.View {
 
 // Open makes the rows of a namespace as they were, or of all: then namespace is 0. progress is told how many entries are done.
 func (p *Past) Open(ctx context.Context, namespace uint64, progress func(done uint64)) (*store.Store, error) {
-	fs, dir := p.m.cfg.FS, p.m.pastPath(pastRowsDir)
+	fs, dir := p.m.cfg.FS, p.m.restorePath(restoreStoreDir)
 	if err := errors.Join(fs.RemoveAll(dir), fs.MkdirAll(dir, 0o700)); err != nil {
 		return nil, err
 	}
@@ -249,8 +249,8 @@ func (p *Past) Open(ctx context.Context, namespace uint64, progress func(done ui
 		return nil, err
 	}
 	o := p.m.cfg.Options(dir)
-	o.WriteBufferBytes = min(max(o.WriteBufferBytes/pastBufferShare, pastBufferMin), pastBufferMax)
-	o.RowCacheBytes, o.SegmentBytes, o.RetainBytes, o.SyncEvery = pastRowCache, pastSegment, pastSegment, pastSyncEvery
+	o.WriteBufferBytes = min(max(o.WriteBufferBytes/restoreBufferShare, restoreBufferMin), restoreBufferMax)
+	o.RowCacheBytes, o.SegmentBytes, o.RetainBytes, o.SyncEvery = restoreRowCache, restoreSegment, restoreSegment, restoreSyncEvery
 	o.Expired, o.Swept, o.Listeners, o.Paused = nil, nil, nil, nil
 	o.Fatal = func(err error) { cancel(err) }
 	if p.rows, err = store.Open(o); err != nil {
@@ -339,15 +339,15 @@ func (p *Past) advance(ctx context.Context, namespace uint64, progress func(done
 		}
 		p.end = logEndOf(s)
 	}
-	a := &advancer{rows: p.rows, shown: shown, namespace: namespace, last: from}
+	a := &applier{rows: p.rows, reader: shown, namespace: namespace, last: from}
 	epoch := p.save.man.Epoch
 	p.reachedMS = p.save.man.MadeMs
 	err = p.read.replay(ctx, p.save.man, p.ms, func(e *replog.Entry) error {
-		if e.Index%pastTellsEvery == 0 {
+		if e.Index%progressEvery == 0 {
 			progress(e.Index - from)
 		}
 		epoch, p.reachedMS = e.Epoch, e.TimeMS
-		return a.take(ctx, e)
+		return a.apply(ctx, e)
 	})
 	if err == nil && (epoch < p.end.epoch || a.last < p.end.index) {
 		return fmt.Errorf("%w: the log ends before it, at %s, and later entries are missing or not stored yet", ErrNoPast, time.UnixMilli(p.reachedMS).UTC().Format(time.RFC3339))
@@ -358,17 +358,17 @@ func (p *Past) advance(ctx context.Context, namespace uint64, progress func(done
 	return p.rows.ApplyTo(ctx, shown, a.last)
 }
 
-// advancer gives a store the entries of another log, as a replica gets them.
-type advancer struct {
+// applier gives a store the entries of another log, as a replica gets them.
+type applier struct {
 	rows      *store.Store
-	shown     *replog.Reader // of the store's own log
+	reader    *replog.Reader // of the store's own log
 	namespace uint64         // whose entries they are; 0: all
 	last      uint64         // index of the last one
 	rec       []byte
 	size      int // of those that aren't shown yet
 }
 
-func (a *advancer) take(ctx context.Context, e *replog.Entry) (err error) {
+func (a *applier) apply(ctx context.Context, e *replog.Entry) (err error) {
 	if a.rec, err = store.AppendOnly(a.rec[:0], e, a.namespace); err != nil {
 		return err
 	}
@@ -376,17 +376,17 @@ func (a *advancer) take(ctx context.Context, e *replog.Entry) (err error) {
 		return err
 	}
 	a.last = e.Index
-	if a.size += len(a.rec); a.size < pastBatch {
+	if a.size += len(a.rec); a.size < applyBatchBytes {
 		return nil
 	}
 	a.size = 0
-	return a.rows.ApplyTo(ctx, a.shown, a.last)
+	return a.rows.ApplyTo(ctx, a.reader, a.last)
 }
 
 // Room returns an error where the disk has no room for a copy of so many bytes.
 func (p *Past) Room(bytes uint64) error {
 	u, err := p.m.cfg.FS.GetDiskUsage(p.m.cfg.Dir)
-	if need := p.m.cfg.Options(p.m.cfg.Dir).ReserveBytes + pastRoom*bytes; err == nil && u.AvailBytes < need {
+	if need := p.m.cfg.Options(p.m.cfg.Dir).ReserveBytes + restoreSpaceFactor*bytes; err == nil && u.AvailBytes < need {
 		return fmt.Errorf("%w: a copy of %d bytes wants %d free, and %d are", store.ErrDiskFull, bytes, need, u.AvailBytes)
 	}
 	return nil // a filesystem in memory can't tell
@@ -398,5 +398,5 @@ func (p *Past) Close() error {
 	if p.rows != nil {
 		err = p.rows.Close()
 	}
-	return errors.Join(err, p.m.cfg.FS.RemoveAll(p.m.pastPath()))
+	return errors.Join(err, p.m.cfg.FS.RemoveAll(p.m.restorePath()))
 }

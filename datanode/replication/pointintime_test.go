@@ -21,53 +21,53 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-var pastMoments = flag.Int("past.moments", 0, "how many moments TestPast goes back to")
+var restorePoints = flag.Int("past.moments", 0, "how many moments TestPast goes back to")
 
-// pastValue is what the model has of a key.
-type pastValue struct {
+// modelValue is what the model has of a key.
+type modelValue struct {
 	data    string
 	expires int64 // Unix milliseconds; 0: never
 	members int   // of a hash
 }
 
-// pastPlace is a key of a database of a namespace.
-type pastPlace struct {
+// modelKey is a key of a database of a namespace.
+type modelKey struct {
 	ns  uint64
 	db  int
 	key string
 }
 
-type pastState map[pastPlace]pastValue
+type modelState map[modelKey]modelValue
 
-// pastStep is one entry of the history.
-type pastStep struct {
+// modelStep is one entry of the history.
+type modelStep struct {
 	epoch int
 	ms    int64
-	do    func(pastState)
+	do    func(modelState)
 }
 
-// pastWriter makes a random history, and remembers it as steps of a model.
-type pastWriter struct {
+// historyWriter makes a random history, and remembers it as steps of a model.
+type historyWriter struct {
 	*keeper
 	rnd   *rand.Rand
 	ms    *atomic.Int64
 	then  *atomic.Int64 // the clock of rows of the past
 	epoch int
-	steps []pastStep
+	steps []modelStep
 }
 
-var pastNamespaces = []uint64{3, 7, 2300}
+var modelNamespaces = []uint64{3, 7, 2300}
 
-func (w *pastWriter) step() {
+func (w *historyWriter) step() {
 	w.ms.Add(w.rnd.Int64N(3000))
-	n, db, key := pastNamespaces[w.rnd.IntN(3)], w.rnd.IntN(3), fmt.Sprintf("k%d", w.rnd.IntN(40))
-	at, now := pastPlace{n, db, key}, w.ms.Load()
-	v := pastValue{data: strings.Repeat(fmt.Sprint(w.rnd.Uint32()), 1+w.rnd.IntN(200))}
+	n, db, key := modelNamespaces[w.rnd.IntN(3)], w.rnd.IntN(3), fmt.Sprintf("k%d", w.rnd.IntN(40))
+	at, now := modelKey{n, db, key}, w.ms.Load()
+	v := modelValue{data: strings.Repeat(fmt.Sprint(w.rnd.Uint32()), 1+w.rnd.IntN(200))}
 	if w.rnd.IntN(4) == 0 {
 		v.expires = now + 1 + w.rnd.Int64N(100_000)
 	}
 	other := (db + 1) % 3
-	run := func(f func(tx *store.Tx), does func(pastState)) {
+	run := func(f func(tx *store.Tx), does func(modelState)) {
 		w.t.Helper()
 		w.s.Namespace(n).Begin(&w.tx, store.Run{Write: true, Exclusive: true, Revision: 1})
 		defer w.tx.End()
@@ -76,41 +76,41 @@ func (w *pastWriter) step() {
 		if i := w.tx.Index(); i != 0 { // the sweeper may have begun the entry before
 			now = w.timeOf(i)
 		}
-		w.steps = append(w.steps, pastStep{w.epoch, now, does})
+		w.steps = append(w.steps, modelStep{w.epoch, now, does})
 	}
-	empty := func(s pastState, db int) {
-		maps.DeleteFunc(s, func(p pastPlace, _ pastValue) bool { return p.ns == n && (p.db == db || db < 0) })
+	empty := func(s modelState, db int) {
+		maps.DeleteFunc(s, func(p modelKey, _ modelValue) bool { return p.ns == n && (p.db == db || db < 0) })
 	}
 	switch x := w.rnd.IntN(200); {
 	case x < 1:
-		run(func(tx *store.Tx) { tx.FlushAll() }, func(s pastState) { empty(s, -1) })
+		run(func(tx *store.Tx) { tx.FlushAll() }, func(s modelState) { empty(s, -1) })
 	case x < 4:
-		run(func(tx *store.Tx) { tx.FlushDB(tx.DB(db)) }, func(s pastState) { empty(s, db) })
+		run(func(tx *store.Tx) { tx.FlushDB(tx.DB(db)) }, func(s modelState) { empty(s, db) })
 	case x < 8:
-		run(func(tx *store.Tx) { tx.SwapDB(tx.DB(db), tx.DB(other)) }, func(s pastState) {
+		run(func(tx *store.Tx) { tx.SwapDB(tx.DB(db), tx.DB(other)) }, func(s modelState) {
 			was := maps.Clone(s)
 			empty(s, db)
 			empty(s, other)
 			for p, v := range was {
 				if p.ns == n && (p.db == db || p.db == other) {
-					s[pastPlace{n, db + other - p.db, p.key}] = v
+					s[modelKey{n, db + other - p.db, p.key}] = v
 				}
 			}
 		})
 	case x < 50:
-		run(func(tx *store.Tx) { tx.Delete(tx.DB(db), []byte(key)) }, func(s pastState) { delete(s, at) })
+		run(func(tx *store.Tx) { tx.Delete(tx.DB(db), []byte(key)) }, func(s modelState) { delete(s, at) })
 	case x < 70:
 		v.members = 1 + w.rnd.IntN(300)
-		run(func(tx *store.Tx) { putMembers(tx, db, key, v) }, func(s pastState) { s[at] = v })
+		run(func(tx *store.Tx) { putMembers(tx, db, key, v) }, func(s modelState) { s[at] = v })
 	default:
 		run(func(tx *store.Tx) {
 			tx.Put(tx.DB(db), []byte(key), store.Row{Type: store.TypeString, Data: []byte(v.data), ExpireMS: v.expires})
-		}, func(s pastState) { s[at] = v })
+		}, func(s modelState) { s[at] = v })
 	}
 }
 
 // timeOf returns the time of an entry.
-func (w *pastWriter) timeOf(index uint64) int64 {
+func (w *historyWriter) timeOf(index uint64) int64 {
 	w.t.Helper()
 	r, err := w.s.Log().NewReader(index)
 	must(w.t, err)
@@ -121,7 +121,7 @@ func (w *pastWriter) timeOf(index uint64) int64 {
 	return e.TimeMS
 }
 
-func putMembers(tx *store.Tx, db int, key string, v pastValue) {
+func putMembers(tx *store.Tx, db int, key string, v modelValue) {
 	r := store.Row{Type: store.TypeHash, Spread: true, Version: tx.NewVersion(), Count: uint64(v.members), ExpireMS: v.expires}
 	for i := range v.members {
 		name := fmt.Appendf(nil, "%04d", i)
@@ -132,23 +132,23 @@ func putMembers(tx *store.Tx, db int, key string, v pastValue) {
 }
 
 // beginEpoch begins an epoch whose clock is somewhat behind the last one's.
-func (w *pastWriter) beginEpoch() {
+func (w *historyWriter) beginEpoch() {
 	w.s.Stop(store.Replica)
 	w.ms.Add(-w.rnd.Int64N(20_000))
 	w.epoch++
 	must(w.t, w.s.BeginEpoch(uint64(w.epoch), "h", 1))
-	w.steps = append(w.steps, pastStep{w.epoch, w.ms.Load(), func(pastState) {}})
+	w.steps = append(w.steps, modelStep{w.epoch, w.ms.Load(), func(modelState) {}})
 }
 
 // at is the model's state at a moment, and the latest time that a clock had shown by then: what had run out by that may have been removed.
-func (w *pastWriter) at(ms int64) (state pastState, latest int64) {
+func (w *historyWriter) at(ms int64) (state modelState, latest int64) {
 	began := 0 // the step that begins the last epoch which had begun
 	for i, s := range w.steps {
 		if (i == 0 || w.steps[i-1].epoch != s.epoch) && s.ms <= ms {
 			began = i
 		}
 	}
-	state = make(pastState)
+	state = make(modelState)
 	for i, s := range w.steps {
 		if i > began && s.ms > ms {
 			break
@@ -160,15 +160,15 @@ func (w *pastWriter) at(ms int64) (state pastState, latest int64) {
 }
 
 // read returns what a store has of a namespace.
-func readPast(t *testing.T, s *store.Store, n uint64) pastState {
+func readState(t *testing.T, s *store.Store, n uint64) modelState {
 	t.Helper()
-	state := make(pastState)
+	state := make(modelState)
 	var tx store.Tx
 	s.Namespace(n).Begin(&tx, store.Run{})
 	defer tx.End()
 	for db := range store.Databases {
 		for key, row := range tx.Keys(tx.DB(db), store.KeyBounds{}) {
-			v := pastValue{data: string(row.Data), expires: row.ExpireMS}
+			v := modelValue{data: string(row.Data), expires: row.ExpireMS}
 			if row.Spread {
 				for _, value := range tx.Subs(tx.DB(db), key, row.Version, store.SubMember, store.Bounds{}) {
 					if v.members++; v.data == "" {
@@ -178,28 +178,28 @@ func readPast(t *testing.T, s *store.Store, n uint64) pastState {
 					}
 				}
 			}
-			state[pastPlace{n, db, string(key)}] = v
+			state[modelKey{n, db, string(key)}] = v
 		}
 	}
 	return state
 }
 
 // The rows of any moment are those that a model had then, of one namespace or of all.
-func TestPast(t *testing.T) {
+func TestPointInTime(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		seed := seedtest.Seed(t)
 		var ms, then atomic.Int64 // the clock of the node, and of rows of the past
 		ms.Store(time.Date(2026, 12, 22, 9, 30, 0, 0, time.UTC).UnixMilli())
 		k := newKeeperBy(t, vfs.NewMem(), func(dir string) func() time.Time {
 			clock := &ms
-			if strings.Contains(dir, pastDir) {
+			if strings.Contains(dir, restoreDir) {
 				clock = &then
 			}
 			return func() time.Time { return time.UnixMilli(clock.Load()) }
 		})
 		k.m.cfg.SavesKept = 4
-		w := &pastWriter{keeper: k, rnd: rand.New(rand.NewPCG(seed, 1)), ms: &ms, then: &then, epoch: 1}
-		w.steps = append(w.steps, pastStep{1, ms.Load(), func(pastState) {}})
+		w := &historyWriter{keeper: k, rnd: rand.New(rand.NewPCG(seed, 1)), ms: &ms, then: &then, epoch: 1}
+		w.steps = append(w.steps, modelStep{1, ms.Load(), func(modelState) {}})
 		first := int64(0)
 		for i := range sizetest.Pick(t, 1200, 3000) {
 			w.step()
@@ -215,34 +215,34 @@ func TestPast(t *testing.T) {
 				w.beginEpoch()
 			}
 		}
-		for range cmp.Or(*pastMoments, sizetest.Pick(t, 4, 25)) {
+		for range cmp.Or(*restorePoints, sizetest.Pick(t, 4, 25)) {
 			at := first + w.rnd.Int64N(ms.Load()-first+1)
 			then.Store(at)
 			p, err := k.m.Past(t.Context(), time.UnixMilli(at))
 			must(t, err)
 			only := uint64(0)
 			if w.rnd.IntN(3) > 0 {
-				only = pastNamespaces[w.rnd.IntN(3)]
+				only = modelNamespaces[w.rnd.IntN(3)]
 			}
 			s, err := p.Open(t.Context(), only, func(uint64) {})
 			must(t, err)
 			if done, total := p.Replayed(); total != uint64(at-p.save.man.MadeMs) || done > total {
 				t.Errorf("%d of %d ms are replayed", done, total)
 			}
-			got := make(pastState)
+			got := make(modelState)
 			want, latest := w.at(at)
-			for _, n := range pastNamespaces {
+			for _, n := range modelNamespaces {
 				if only == 0 || only == n {
-					maps.Copy(got, readPast(t, s, n))
+					maps.Copy(got, readState(t, s, n))
 				} else {
-					maps.DeleteFunc(want, func(p pastPlace, _ pastValue) bool { return p.ns == n })
+					maps.DeleteFunc(want, func(p modelKey, _ modelValue) bool { return p.ns == n })
 				}
 			}
 			must(t, p.Close())
-			for _, state := range [...]pastState{got, want} {
-				maps.DeleteFunc(state, func(_ pastPlace, v pastValue) bool { return v.expires != 0 && v.expires <= latest })
+			for _, state := range [...]modelState{got, want} {
+				maps.DeleteFunc(state, func(_ modelKey, v modelValue) bool { return v.expires != 0 && v.expires <= latest })
 			}
-			comparePast(t, at, got, want)
+			compareStates(t, at, got, want)
 		}
 		w.checkAdvanced(first, ms.Load())
 		if _, err := k.m.Past(t.Context(), time.UnixMilli(first-600_000)); !errors.Is(err, ErrNoPast) || !strings.Contains(err.Error(), "the window is from") {
@@ -255,14 +255,14 @@ func TestPast(t *testing.T) {
 }
 
 // checkAdvanced brings a copy of the first save up to a moment, and reads it as whoever begins a cluster from it.
-func (w *pastWriter) checkAdvanced(first, last int64) {
+func (w *historyWriter) checkAdvanced(first, last int64) {
 	t := w.t
 	t.Helper()
 	names, err := w.m.disk.saves()
 	must(t, err)
 	at := first + w.rnd.Int64N(last-first+1)
 	w.then.Store(at)
-	const dir = "fetched/" + pastDir // whose clock is that of the past
+	const dir = "fetched/" + restoreDir // whose clock is that of the past
 	_, err = vfs.Clone(w.fs, w.fs, w.m.disk.path(savesDir, names[0]), dir)
 	must(t, err)
 	read := func(ctx context.Context, after uint64, take func(body []byte) error) error {
@@ -284,41 +284,41 @@ func (w *pastWriter) checkAdvanced(first, last int64) {
 	if saved.Floor() < uint64(w.epoch)-1 && at == last {
 		t.Errorf("the floor is %d", saved.Floor())
 	}
-	must(t, w.fs.MkdirAll("begun/"+pastDir, 0o700))
-	must(t, saved.Install(t.Context(), "begun/"+pastDir))
-	s, err := store.Open(w.options(disk{w.fs, "begun/" + pastDir}.generation(1)))
+	must(t, w.fs.MkdirAll("begun/"+restoreDir, 0o700))
+	must(t, saved.Install(t.Context(), "begun/"+restoreDir))
+	s, err := store.Open(w.options(disk{w.fs, "begun/" + restoreDir}.generation(1)))
 	must(t, err)
 	defer func() { must(t, s.Close()) }()
-	got := make(pastState)
-	for _, n := range pastNamespaces {
-		maps.Copy(got, readPast(t, s, n))
+	got := make(modelState)
+	for _, n := range modelNamespaces {
+		maps.Copy(got, readState(t, s, n))
 	}
 	want, latest := w.at(at)
-	for _, state := range [...]pastState{got, want} {
-		maps.DeleteFunc(state, func(_ pastPlace, v pastValue) bool { return v.expires != 0 && v.expires <= latest })
+	for _, state := range [...]modelState{got, want} {
+		maps.DeleteFunc(state, func(_ modelKey, v modelValue) bool { return v.expires != 0 && v.expires <= latest })
 	}
-	comparePast(t, at, got, want)
+	compareStates(t, at, got, want)
 }
 
 // compareFetched goes back to a moment by a save that was fetched from elsewhere.
-func (w *pastWriter) compareFetched(read Entries, at int64) {
+func (w *historyWriter) compareFetched(read Entries, at int64) {
 	t := w.t
 	t.Helper()
 	p, err := w.m.PastOf(t.Context(), read, time.UnixMilli(at))
 	must(t, err)
-	s, err := p.Open(t.Context(), pastNamespaces[0], func(uint64) {})
+	s, err := p.Open(t.Context(), modelNamespaces[0], func(uint64) {})
 	must(t, err)
-	got := readPast(t, s, pastNamespaces[0])
+	got := readState(t, s, modelNamespaces[0])
 	must(t, p.Close())
 	want, latest := w.at(at)
-	maps.DeleteFunc(want, func(p pastPlace, v pastValue) bool {
-		return p.ns != pastNamespaces[0] || v.expires != 0 && v.expires <= latest
+	maps.DeleteFunc(want, func(p modelKey, v modelValue) bool {
+		return p.ns != modelNamespaces[0] || v.expires != 0 && v.expires <= latest
 	})
-	maps.DeleteFunc(got, func(_ pastPlace, v pastValue) bool { return v.expires != 0 && v.expires <= latest })
-	comparePast(t, at, got, want)
+	maps.DeleteFunc(got, func(_ modelKey, v modelValue) bool { return v.expires != 0 && v.expires <= latest })
+	compareStates(t, at, got, want)
 }
 
-func comparePast(t *testing.T, at int64, got, want pastState) {
+func compareStates(t *testing.T, at int64, got, want modelState) {
 	t.Helper()
 	if maps.Equal(got, want) {
 		return
