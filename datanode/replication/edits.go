@@ -111,15 +111,15 @@ func eachEdit(ctx context.Context, s *store.Store, after, last uint64, yield fun
 	return nil
 }
 
-// editor asks the group's primary about its log.
-type editor struct {
+// primaryClient asks the group's primary about its log.
+type primaryClient struct {
 	m       *Member
 	client  atollpb.ReplicationClient
 	primary string
 }
 
-// editor returns one for the present primary, which may be this node.
-func (m *Member) editor() (*editor, error) {
+// dialPrimary returns one for the present primary, which may be this node.
+func (m *Member) dialPrimary() (*primaryClient, error) {
 	p := m.placement()
 	primary := p.Group.GetPrimary()
 	addr := p.address(primary)
@@ -130,11 +130,11 @@ func (m *Member) editor() (*editor, error) {
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
 	}
-	return &editor{m, atollpb.NewReplicationClient(conn), primary}, nil
+	return &primaryClient{m, atollpb.NewReplicationClient(conn), primary}, nil
 }
 
-// since begins to read what the primary has changed after an entry, and returns what it knows of that.
-func (e *editor) since(ctx context.Context, at lost.Place, probe bool) (grpc.ServerStreamingClient[atollpb.EditsResponse], atollpb.Known, error) {
+// editsSince begins to read what the primary has changed after an entry, and returns what it knows of that.
+func (e *primaryClient) editsSince(ctx context.Context, at lost.Place, probe bool) (grpc.ServerStreamingClient[atollpb.EditsResponse], atollpb.Known, error) {
 	stream, err := e.client.Edits(ctx, &atollpb.EditsRequest{
 		ClusterId: e.m.cfg.ClusterID(), NodeId: e.m.cfg.NodeID, ToNodeId: e.primary, WireVersion: rpc.WireVersion,
 		AfterIndex: at.Index, AfterSum: at.Sum, Probe: probe,
@@ -146,9 +146,9 @@ func (e *editor) since(ctx context.Context, at lost.Place, probe bool) (grpc.Ser
 	return stream, first.GetKnown(), err
 }
 
-// fork finds the last entry of a store's log that the primary's log has too. ok is false where that can't be told: the primary's log begins
+// findFork finds the last entry of a store's log that the primary's log has too. ok is false where that can't be told: the primary's log begins
 // later, or its program is of an earlier version.
-func (e *editor) fork(ctx context.Context, s *store.Store) (at lost.Place, ok bool, err error) {
+func (e *primaryClient) findFork(ctx context.Context, s *store.Store) (at lost.Place, ok bool, err error) {
 	ctx, cancel := context.WithCancel(ctx) // ends the streams
 	defer cancel()
 	st := s.Log().State()
@@ -160,7 +160,7 @@ func (e *editor) fork(ctx context.Context, s *store.Store) (at lost.Place, ok bo
 		}
 		places[index] = lost.Place{Index: index, Sum: *sum}
 		var k atollpb.Known
-		_, k, err = e.since(ctx, places[index], true)
+		_, k, err = e.editsSince(ctx, places[index], true)
 		return k
 	}
 	first := max(st.First, 1) - 1 // the log knows the checksum of the entry before its first

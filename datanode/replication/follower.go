@@ -298,7 +298,7 @@ func (f *follower) applyDecision(ctx context.Context, cancel context.CancelFunc,
 		if applied := s.Applied().Index; d.GetCutIndex() < applied {
 			return fmt.Errorf("%w: a cut after entry %d, this node shows %d", errWire, d.GetCutIndex(), applied)
 		}
-		if err := f.keep(ctx, s, d); err != nil {
+		if err := f.preserve(ctx, s, d); err != nil {
 			return err
 		}
 		f.m.cfg.Logger.Warn("cutting the log's tail", "after", d.GetCutIndex(), "reason", d.GetReason())
@@ -310,7 +310,7 @@ func (f *follower) applyDecision(ctx context.Context, cancel context.CancelFunc,
 	case atollpb.FollowAction_FOLLOW_ACTION_SNAPSHOT:
 		if f.staged != nil { // the decision is about that; the next stream tells about what is current
 			f.m.cfg.Logger.Warn("the full sync under way can't go on", "primary", f.primary, "reason", d.GetReason())
-			if err := f.keep(ctx, f.staged.store, d); err != nil {
+			if err := f.preserve(ctx, f.staged.store, d); err != nil {
 				return err
 			}
 			f.closeStaged()
@@ -331,7 +331,7 @@ func (f *follower) applyDecision(ctx context.Context, cancel context.CancelFunc,
 			f.block(d.GetReason())
 		}
 		f.m.blocked.CompareAndSwap(&f.m.starting, nil)
-		if err := f.keep(ctx, f.m.current.Load(), d); err != nil {
+		if err := f.preserve(ctx, f.m.current.Load(), d); err != nil {
 			return err
 		}
 		return f.fetch(ctx, client)

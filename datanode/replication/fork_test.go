@@ -174,7 +174,7 @@ func TestForkBelowTheLog(t *testing.T) {
 				if restarted && (len(kept) != 1 || len(b.savedKeys(kept[0])) != 100) || !restarted && len(kept) != 0 {
 					t.Errorf("kept %v", kept)
 				}
-				if now := b.member.cfg.Now().Add(replacedMaxAge + keptLookEvery); restarted {
+				if now := b.member.cfg.Now().Add(replacedMaxAge + tidyEvery); restarted {
 					b.stop() // tidyKept is for one goroutine, and the janitor calls it too
 					b.member.tidyKept(now, false)
 					if kept := b.member.keptNames(""); len(kept) != 0 {
@@ -197,8 +197,8 @@ func (d savesDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	return vfs.DiskUsage{AvailBytes: 1 << 40}, nil
 }
 
-// TestKeptMakesRoom: what was kept before one full sync doesn't stand in the way of the next. What is kept before that has the files that are in use.
-func TestKeptMakesRoom(t *testing.T) {
+// TestReplacedSaveMakesRoom: what was kept before one full sync doesn't stand in the way of the next. What is kept before that has the files that are in use.
+func TestReplacedSaveMakesRoom(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newKeeper(t, savesDisk{vfs.NewMem()})
 		last := k.s.Log().State().Last
@@ -219,9 +219,9 @@ func TestKeptMakesRoom(t *testing.T) {
 	})
 }
 
-// TestKeepIsTriedAgain: while what only the replica has can't be kept, the primary's data doesn't replace it; a process that ended between the
+// TestPreservingIsRetried: while what only the replica has can't be kept, the primary's data doesn't replace it; a process that ended between the
 // two finds the save.
-func TestKeepIsTriedAgain(t *testing.T) {
+func TestPreservingIsRetried(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		_, a, b := newLegacyPair(t)
 		var rollBack func()
@@ -239,7 +239,7 @@ func TestKeepIsTriedAgain(t *testing.T) {
 		}
 		b.member.saver.release()
 		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
-		if made, err := b.member.keepSave(t.Context(), b.member.Store(), b.member.keptNames(divergedPrefix)[0]); made || err != nil {
+		if made, err := b.member.saveOnce(t.Context(), b.member.Store(), b.member.keptNames(divergedPrefix)[0]); made || err != nil {
 			t.Errorf("made another save of what is kept: %v", err)
 		}
 	})

@@ -209,7 +209,7 @@ func (m *Member) dropStaged(ctx context.Context) error {
 	list, err := m.disk.list()
 	for _, n := range list {
 		if n > m.number {
-			m.keepStaged(ctx, n)
+			m.preserveStaged(ctx, n)
 			err = errors.Join(err, m.disk.remove(n))
 		}
 	}

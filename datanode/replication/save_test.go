@@ -380,7 +380,7 @@ func TestSaveOfAReplica(t *testing.T) {
 
 // So many saves stay as are to be kept; what a process that was killed left behind goes at the next start, which knows
 // when the newest was made.
-func TestSavesKept(t *testing.T) {
+func TestSaveRetention(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newKeeper(t, vfs.NewMem())
 		var made []string

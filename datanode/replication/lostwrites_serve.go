@@ -20,13 +20,13 @@ import (
 )
 
 const (
-	lostPageMax  = 1000            // keys of an answer
-	lostNameMax  = 1024            // bytes of a key that are shown
-	lostPageSize = 1 << 20         // bytes of keys in an answer, which metadata nodes take up to 4 MiB of
-	lostValueMax = 1 << 20         // bytes of a value that is read to show its beginning
-	backKeys     = 256             // of one request to the primary
-	backBytes    = 8 << 20         // or of so many bytes
-	backTime     = 3 * time.Second // after which an answer says how far it has come
+	pageKeysMax     = 1000            // keys of an answer
+	shownKeyMax     = 1024            // bytes of a key that are shown
+	pageBytesMax    = 1 << 20         // bytes of keys in an answer, which metadata nodes take up to 4 MiB of
+	previewValueMax = 1 << 20         // bytes of a value that is read to show its beginning
+	batchKeys       = 256             // of one request to the primary
+	batchBytes      = 8 << 20         // or of so many bytes
+	pageTimeMax     = 3 * time.Second // after which an answer says how far it has come
 )
 
 // Lost answers what an operator asks of this node's lists of lost writes.
@@ -42,11 +42,11 @@ func (m *Member) Lost(ctx context.Context, r *atollpb.LostRequest) (*atollpb.Los
 	defer l.mu.Unlock()
 	names := m.keptNames(lostPrefix)
 	slices.SortFunc(names, m.laterFirst)
-	w := &lostWalk{m: m, ctx: ctx, ask: r, out: &atollpb.LostResponse{}, until: m.cfg.Now().Add(backTime), newer: map[uint64]bool{}}
+	w := &listWalk{m: m, ctx: ctx, request: r, out: &atollpb.LostResponse{}, until: m.cfg.Now().Add(pageTimeMax), newer: map[uint64]bool{}}
 	var err error
 	switch r.GetOp() {
 	case atollpb.LostOp_LOST_OP_REMOVE:
-		err = m.removeLost(names, r)
+		err = m.removeLists(names, r)
 	case atollpb.LostOp_LOST_OP_LIST, atollpb.LostOp_LOST_OP_RESTORE, atollpb.LostOp_LOST_OP_COPY:
 		if r.GetValues() {
 			m.cfg.Logger.Info("showing the values of lost writes to an operator", "token_id", r.GetTokenId(), "namespace_id", r.GetNamespaceId())
@@ -74,7 +74,7 @@ func (m *Member) laterFirst(a, b string) int {
 	return int(of(b) - of(a))
 }
 
-func (m *Member) removeLost(names []string, r *atollpb.LostRequest) error {
+func (m *Member) removeLists(names []string, r *atollpb.LostRequest) error {
 	for _, name := range names {
 		about, err := lost.Read(m.cfg.FS, m.disk.path(savesDir, name))
 		if err == nil && about.Save != "" {
@@ -99,15 +99,15 @@ func (m *Member) dropSave(name string) error {
 	return nil
 }
 
-// lostWalk goes over the lists, from where the last answer has ended.
-type lostWalk struct {
-	m     *Member
-	ctx   context.Context
-	ask   *atollpb.LostRequest
-	out   *atollpb.LostResponse
-	size  int // of out's keys
-	until time.Time
-	newer map[uint64]bool // hashes of the keys in the lists that were lost later than the current one
+// listWalk goes over the lists, from where the last answer has ended.
+type listWalk struct {
+	m       *Member
+	ctx     context.Context
+	request *atollpb.LostRequest
+	out     *atollpb.LostResponse
+	size    int // of out's keys
+	until   time.Time
+	newer   map[uint64]bool // hashes of the keys in the lists that were lost later than the current one
 
 	list  *lost.List
 	batch []int // keys of the list that go to the primary next
@@ -115,27 +115,27 @@ type lostWalk struct {
 }
 
 // walk describes every list, and goes over the keys from the place that the caller has come to, as far as an answer goes.
-func (w *lostWalk) walk(names []string) error {
+func (w *listWalk) walk(names []string) error {
 	first, place := 0, 0
-	if w.ask.GetAfter() != "" {
-		name, at, _ := strings.Cut(w.ask.GetAfter(), "/")
+	if w.request.GetAfter() != "" {
+		name, at, _ := strings.Cut(w.request.GetAfter(), "/")
 		n, err := strconv.Atoi(at)
 		if err != nil || n < 0 {
-			return fmt.Errorf("after: %q is no place in the lists", w.ask.GetAfter())
+			return fmt.Errorf("after: %q is no place in the lists", w.request.GetAfter())
 		}
 		if i := slices.Index(names, name); i >= 0 { // else that list was removed, and what comes is told again
 			first, place = i, n
 		}
 	}
 	for i, name := range names {
-		err := w.one(name, place, i < first)
+		err := w.walkList(name, place, i < first)
 		if err != nil {
 			return fmt.Errorf("list %s: %w", name, err)
 		}
 		if i >= first {
 			place = 0
 		}
-		if i < len(names)-1 && w.ask.GetOp() != atollpb.LostOp_LOST_OP_LIST {
+		if i < len(names)-1 && w.request.GetOp() != atollpb.LostOp_LOST_OP_LIST {
 			for k := range w.list.Len() {
 				w.newer[w.list.Hash(k)] = true
 			}
@@ -144,9 +144,9 @@ func (w *lostWalk) walk(names []string) error {
 	return nil
 }
 
-// one goes over one list, unless an answer before has done that.
-func (w *lostWalk) one(name string, from int, done bool) (err error) {
-	if w.list, err = w.m.openLooked(w.ctx, name); err != nil {
+// walkList goes over one list, unless an answer before has done that.
+func (w *listWalk) walkList(name string, from int, done bool) (err error) {
+	if w.list, err = w.m.openRefreshed(w.ctx, name); err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, w.list.Close()) }()
@@ -159,7 +159,7 @@ func (w *lostWalk) one(name string, from int, done bool) (err error) {
 			return errors.Join(err, w.list.Save())
 		}
 	}
-	if w.ask.GetOp() != atollpb.LostOp_LOST_OP_LIST && !done {
+	if w.request.GetOp() != atollpb.LostOp_LOST_OP_LIST && !done {
 		err = errors.Join(w.send(), w.list.Save())
 		delete(w.m.kept.lists.counts, name)
 	}
@@ -167,17 +167,17 @@ func (w *lostWalk) one(name string, from int, done bool) (err error) {
 	return err
 }
 
-func (w *lostWalk) key(i int) error {
+func (w *listWalk) key(i int) error {
 	k, err := w.list.Key(i, false)
-	if ns := w.ask.GetNamespaceId(); err != nil || ns != 0 && ns != k.Namespace {
+	if ns := w.request.GetNamespaceId(); err != nil || ns != 0 && ns != k.Namespace {
 		return err
 	}
 	w.out.LookedAt++
-	if w.ask.GetOp() != atollpb.LostOp_LOST_OP_LIST {
+	if w.request.GetOp() != atollpb.LostOp_LOST_OP_LIST {
 		return w.restore(i, k)
 	}
-	shown := w.show(i, k, "")
-	if w.ask.GetValues() && k.What == lost.Written {
+	shown := w.report(i, k, "")
+	if w.request.GetValues() && k.What == lost.Written {
 		shown.Value, err = w.preview(i, k)
 		w.size += len(shown.GetValue())
 	}
@@ -185,11 +185,11 @@ func (w *lostWalk) key(i int) error {
 }
 
 // preview returns the beginning of a key's lost value as text, or in parentheses why it isn't shown.
-func (w *lostWalk) preview(i int, k lost.Key) (string, error) {
+func (w *listWalk) preview(i int, k lost.Key) (string, error) {
 	switch {
 	case k.Bytes == 0:
 		return "(only in the save)", nil
-	case k.Bytes > lostValueMax:
+	case k.Bytes > previewValueMax:
 		return "(too large to show)", nil
 	}
 	k, err := w.list.Key(i, true)
@@ -200,24 +200,24 @@ func (w *lostWalk) preview(i int, k lost.Key) (string, error) {
 }
 
 // copying reports whether the values go into another namespace. That doesn't restore them, so their states in the list stay as they are.
-func (w *lostWalk) copying() bool { return w.ask.GetOp() == atollpb.LostOp_LOST_OP_COPY }
+func (w *listWalk) copying() bool { return w.request.GetOp() == atollpb.LostOp_LOST_OP_COPY }
 
 // destination returns the namespace that a key is written to.
-func (w *lostWalk) destination(k lost.Key) uint64 {
+func (w *listWalk) destination(k lost.Key) uint64 {
 	if w.copying() {
-		return w.ask.GetIntoNamespaceId()
+		return w.request.GetIntoNamespaceId()
 	}
 	return k.Namespace
 }
 
 // full says that the answer ends here.
-func (w *lostWalk) full() bool {
-	most := min(cmp.Or(int(w.ask.GetLimit()), lostPageMax), lostPageMax)
-	return len(w.out.GetKeys()) >= most || w.size >= lostPageSize || w.m.cfg.Now().After(w.until)
+func (w *listWalk) full() bool {
+	most := min(cmp.Or(int(w.request.GetLimit()), pageKeysMax), pageKeysMax)
+	return len(w.out.GetKeys()) >= most || w.size >= pageBytesMax || w.m.cfg.Now().After(w.until)
 }
 
-// show adds a key to the answer.
-func (w *lostWalk) show(i int, k lost.Key, refused string) *atollpb.LostKey {
+// report adds a key to the answer.
+func (w *listWalk) report(i int, k lost.Key, refused string) *atollpb.LostKey {
 	out := &atollpb.LostKey{
 		NamespaceId: k.Namespace, Db: uint32(k.DB), Key: shownKey(k.Name), What: k.What.String(), Type: typeName(k), Bytes: k.Bytes,
 		TimeMs: k.TimeMS, State: w.list.State(i).String(), Refused: refused,
@@ -228,29 +228,29 @@ func (w *lostWalk) show(i int, k lost.Key, refused string) *atollpb.LostKey {
 }
 
 // restore has a key written back, in a batch with others.
-func (w *lostWalk) restore(i int, k lost.Key) error {
+func (w *listWalk) restore(i int, k lost.Key) error {
 	switch {
 	case w.list.State(i) == lost.Back && !w.copying():
 		return nil
 	case w.newer[w.list.Hash(i)]: // only a key's last lost write is restored or copied
-		w.show(i, k, "")
+		w.report(i, k, "")
 		return nil
 	case k.What == lost.Emptied:
-		w.show(i, k, "the database was emptied, or swapped with another one: nobody but you can say whether that is still right")
+		w.report(i, k, "the database was emptied, or swapped with another one: nobody but you can say whether that is still right")
 		return nil
 	case k.DB == store.FunctionsDB, k.What == lost.Written && k.Bytes == 0:
-		w.show(i, k, "its value is not in the list, but in the save "+w.list.About.Save)
+		w.report(i, k, "its value is not in the list, but in the save "+w.list.About.Save)
 		return nil
 	}
 	w.batch = append(w.batch, i)
-	if w.bytes += k.Bytes; len(w.batch) < backKeys && w.bytes < backBytes {
+	if w.bytes += k.Bytes; len(w.batch) < batchKeys && w.bytes < batchBytes {
 		return nil
 	}
 	return w.send()
 }
 
 // send has the primary write the batch.
-func (w *lostWalk) send() error {
+func (w *listWalk) send() error {
 	batch := w.batch
 	w.batch, w.bytes = nil, 0
 	if len(batch) == 0 {
@@ -266,10 +266,10 @@ func (w *lostWalk) send() error {
 		}
 		r.Keys = append(r.Keys, &atollpb.LostValue{
 			NamespaceId: w.destination(k), Db: uint32(k.DB), Key: k.Name, Removed: k.What == lost.Removed, Dump: k.Value, ExpireMs: k.ExpireMS,
-			Overwrite: w.ask.GetOverwrite(), Changed: w.copying() || w.list.State(i) != lost.Unchanged, IfAbsent: w.copying(),
+			Overwrite: w.request.GetOverwrite(), Changed: w.copying() || w.list.State(i) != lost.Unchanged, IfAbsent: w.copying(),
 		})
 	}
-	e, err := w.m.editor()
+	e, err := w.m.dialPrimary()
 	if err != nil {
 		return err
 	}
@@ -281,11 +281,11 @@ func (w *lostWalk) send() error {
 	if len(got.GetResults()) != len(batch) {
 		return fmt.Errorf("write back on %s: it answered for %d keys of %d", e.primary, len(got.GetResults()), len(batch))
 	}
-	return w.took(batch, got)
+	return w.recordResults(batch, got)
 }
 
-// took notes what the primary has done.
-func (w *lostWalk) took(batch []int, got *atollpb.PutBackResponse) error {
+// recordResults notes what the primary has done.
+func (w *listWalk) recordResults(batch []int, got *atollpb.PutBackResponse) error {
 	for at, result := range got.GetResults() {
 		i, refused := batch[at], got.GetRefusals()[uint32(at)]
 		switch result {
@@ -310,13 +310,13 @@ func (w *lostWalk) took(batch []int, got *atollpb.PutBackResponse) error {
 		if err != nil {
 			return err
 		}
-		w.show(i, k, refused)
+		w.report(i, k, refused)
 	}
 	return nil
 }
 
 // count notes of whom a key was that is back.
-func (w *lostWalk) count(i int) error {
+func (w *listWalk) count(i int) error {
 	w.out.Restored++
 	k, err := w.list.Key(i, false)
 	if err != nil {
@@ -359,7 +359,7 @@ func typeName(k lost.Key) string {
 
 // shownKey is a key as text. One that isn't printable is quoted as in Go.
 func shownKey(key []byte) string {
-	cut := key[:min(len(key), lostNameMax)]
+	cut := key[:min(len(key), shownKeyMax)]
 	shown := strconv.Quote(string(cut))
 	if utf8.Valid(cut) && len(shown) == len(cut)+2 {
 		shown = string(cut)

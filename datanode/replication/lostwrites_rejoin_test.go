@@ -18,7 +18,7 @@ func TestRejoinCountsNoDivergedSave(t *testing.T) {
 		read := a.lost.Read
 		a.lost.Read = func(s *store.Store, e store.Edit, most int) (store.Type, []byte, int64, error) {
 			<-started
-			a.member.countKept() // as the janitor does at any time
+			a.member.countAll() // as the janitor does at any time
 			during.Add(a.member.kept.diverged.Load())
 			reads.Add(1)
 			return read(s, e, most)

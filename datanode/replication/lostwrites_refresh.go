@@ -15,12 +15,12 @@ import (
 	"google.golang.org/grpc"
 )
 
-// lookEvery is how often a node asks which keys of its lists the cluster has changed, if nobody asks for the lists. The primary's log tells that only
+// refreshEvery is how often a node asks which keys of its lists the cluster has changed, if nobody asks for the lists. The primary's log tells that only
 // as long as it reaches back, so it is asked before its retention comes to what wasn't looked at yet.
 const (
-	lookEvery   = 10 * time.Minute
-	lookMax     = 5 * time.Minute
-	lookRetains = 4 // parts of the retention
+	refreshEvery          = 10 * time.Minute
+	refreshMax            = 5 * time.Minute
+	refreshesPerRetention = 4 // parts of the retention
 )
 
 // lostLists are the lists of lost writes that a node has.
@@ -36,8 +36,8 @@ type lostLists struct {
 // LostKeys returns how many keys of lost writes this node keeps that weren't written back.
 func (m *Member) LostKeys() uint64 { return uint64(m.kept.lists.keys.Load()) }
 
-// countLost counts again if somebody has removed a list, or one was made.
-func (m *Member) countLost() {
+// countLists counts again if somebody has removed a list, or one was made.
+func (m *Member) countLists() {
 	l := &m.kept.lists
 	if !l.mu.TryLock() { // who holds it counts
 		return
@@ -68,26 +68,26 @@ func (m *Member) recount() {
 	l.keys.Store(sum)
 }
 
-// lookLater has the lists looked at when it is time for that.
-func (m *Member) lookLater(now time.Time) {
+// refreshIfDue has the lists looked at when it is time for that.
+func (m *Member) refreshIfDue(now time.Time) {
 	l, s := &m.kept.lists, m.current.Load()
 	if s == nil || l.keys.Load() == 0 {
 		return
 	}
 	o, end := m.cfg.Options(m.cfg.Dir), s.Log().State().EndOffset
-	soon := end < l.end || end-l.end > uint64(o.RetainBytes)/lookRetains // less: a full sync has brought another log
-	if !soon && now.Sub(l.at) < min(lookEvery, o.RetainAge/lookRetains) || !l.busy.CompareAndSwap(false, true) {
+	soon := end < l.end || end-l.end > uint64(o.RetainBytes)/refreshesPerRetention // less: a full sync has brought another log
+	if !soon && now.Sub(l.at) < min(refreshEvery, o.RetainAge/refreshesPerRetention) || !l.busy.CompareAndSwap(false, true) {
 		return
 	}
 	l.at, l.end = now, end
 	m.background.Go(func() { // the janitor is one of them, and calls this
 		defer l.busy.Store(false)
-		ctx, cancel := context.WithTimeout(m.saver.ctx, lookMax)
+		ctx, cancel := context.WithTimeout(m.saver.ctx, refreshMax)
 		defer cancel()
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		for _, name := range m.keptNames(lostPrefix) {
-			list, err := m.openLooked(ctx, name)
+			list, err := m.openRefreshed(ctx, name)
 			if err == nil {
 				err = list.Close()
 			}
@@ -98,14 +98,14 @@ func (m *Member) lookLater(now time.Time) {
 	})
 }
 
-// openLooked opens a list, and has it know of all that the cluster has changed so far. The lock is held.
-func (m *Member) openLooked(ctx context.Context, name string) (*lost.List, error) {
+// openRefreshed opens a list, and has it know of all that the cluster has changed so far. The lock is held.
+func (m *Member) openRefreshed(ctx context.Context, name string) (*lost.List, error) {
 	list, err := lost.Open(m.cfg.FS, m.disk.path(savesDir, name))
 	if err != nil {
 		return nil, err
 	}
 	if list.Count(lost.Unchanged) > 0 {
-		if err = m.look(ctx, list); err == nil {
+		if err = m.refresh(ctx, list); err == nil {
 			err = list.Save()
 		}
 	}
@@ -115,9 +115,9 @@ func (m *Member) openLooked(ctx context.Context, name string) (*lost.List, error
 	return list, nil
 }
 
-// look marks the keys that were changed since the list was looked at last.
-func (m *Member) look(ctx context.Context, list *lost.List) error {
-	e, err := m.editor()
+// refresh marks the keys that were changed since the list was looked at last.
+func (m *Member) refresh(ctx context.Context, list *lost.List) error {
+	e, err := m.dialPrimary()
 	if err != nil {
 		return err
 	}
@@ -125,20 +125,20 @@ func (m *Member) look(ctx context.Context, list *lost.List) error {
 	defer cancel()
 	// Another failover may have lost what was looked at last; then all that came after the first fork is looked at again.
 	for _, from := range [...]lost.Place{list.Seen, list.About.Fork} {
-		stream, known, err := e.since(ctx, from, false)
+		stream, known, err := e.editsSince(ctx, from, false)
 		switch {
 		case err != nil:
 			return fmt.Errorf("ask the primary for changes after entry %d: %w", from.Index, err)
 		case known == atollpb.Known_KNOWN_SAME:
-			return m.mark(list, stream)
+			return m.markChanged(list, stream)
 		}
 	}
 	list.Mark(lost.Unknown, func(uint64) bool { return true })
 	return nil
 }
 
-// mark takes what the primary tells.
-func (m *Member) mark(list *lost.List, stream grpc.ServerStreamingClient[atollpb.EditsResponse]) error {
+// markChanged takes what the primary tells.
+func (m *Member) markChanged(list *lost.List, stream grpc.ServerStreamingClient[atollpb.EditsResponse]) error {
 	ours := list.Hashes()
 	changed := make(map[uint64]bool)
 	var databases []*atollpb.EditedDatabase

@@ -42,46 +42,46 @@ type LostValues struct {
 	Write func(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (result atollpb.PutBackResult, refused string)
 }
 
-// tag stands for a key while a list is made. Two keys must not have the same one, so the hash is not enough.
-type tag struct {
+// keyID stands for a key while a list is made. Two keys must not have the same one, so the hash is not enough.
+type keyID struct {
 	hash uint64
 	sum  uint32
 }
 
-func tagOf(e store.Edit) tag { return tag{e.Hash(), replog.Checksum(e.Key)} }
+func keyIDOf(e store.Edit) keyID { return keyID{e.Hash(), replog.Checksum(e.Key)} }
 
 // tail is what a node's log has behind the fork.
 type tail struct {
-	fork lost.Place
-	last uint64         // of the log
-	at   map[tag]uint64 // the last entry that has changed each key
-	most bool           // the list can't have all keys
+	fork       lost.Place
+	last       uint64           // of the log
+	lastChange map[keyID]uint64 // the last entry that has changed each key
+	incomplete bool             // the list can't have all keys
 }
 
 // tailOf reads a store's log from the fork on.
 func tailOf(ctx context.Context, s *store.Store, fork lost.Place) (tail, error) {
-	t := tail{fork: fork, last: s.Log().State().Last, at: make(map[tag]uint64)}
+	t := tail{fork: fork, last: s.Log().State().Last, lastChange: make(map[keyID]uint64)}
 	shown := s.Applied().Index
 	err := eachEdit(ctx, s, t.fork.Index, t.last, func(e *replog.Entry, _ uint32, edit store.Edit) bool {
 		if edit.Namespace == 0 {
 			return true
 		}
 		if edit.Whole && e.Index > shown {
-			t.most = true // the databases' places are those of what is shown
+			t.incomplete = true // the databases' places are those of what is shown
 		}
-		k := tagOf(edit)
-		if _, had := t.at[k]; !had && len(t.at) >= listedMax {
-			t.most = true
+		k := keyIDOf(edit)
+		if _, had := t.lastChange[k]; !had && len(t.lastChange) >= listedMax {
+			t.incomplete = true
 			return true
 		}
-		t.at[k] = e.Index
+		t.lastChange[k] = e.Index
 		return true
 	})
 	return t, err
 }
 
-// list makes a list of what a save has of the tail, and says whether it has all of that.
-func (m *Member) list(ctx context.Context, s *store.Store, t tail, saved, name, reason string) (about lost.About, whole bool, err error) {
+// buildList makes a list of what a save has of the tail, and says whether it has all of that.
+func (m *Member) buildList(ctx context.Context, s *store.Store, t tail, saved, name, reason string) (about lost.About, whole bool, err error) {
 	if err := m.saver.claim(); err != nil {
 		return about, false, err
 	}
@@ -95,16 +95,16 @@ func (m *Member) list(ctx context.Context, s *store.Store, t tail, saved, name, 
 	o.RowCacheBytes = 1 << 20
 	var broken error
 	o.Fatal = func(err error) { broken = errors.Join(broken, err) } // it is no trouble of the store that is served
-	whole = !t.most
+	whole = !t.incomplete
 	err = store.Inspect(o, func(from *store.Store) error {
 		var failed error
 		err := eachEdit(ctx, s, t.fork.Index, t.last, func(e *replog.Entry, _ uint32, edit store.Edit) bool {
-			if edit.Namespace == 0 || t.at[tagOf(edit)] != e.Index {
+			if edit.Namespace == 0 || t.lastChange[keyIDOf(edit)] != e.Index {
 				return true // the mark behind each entry, or a later entry has changed the key again
 			}
-			delete(t.at, tagOf(edit))
+			delete(t.lastChange, keyIDOf(edit))
 			var all bool
-			all, failed = m.listKey(w, from, e, edit)
+			all, failed = m.addKey(w, from, e, edit)
 			whole = whole && all
 			return failed == nil
 		})
@@ -126,8 +126,8 @@ func (m *Member) list(ctx context.Context, s *store.Store, t tail, saved, name, 
 	return about, whole, diskfile.SyncDir(m.cfg.FS, m.disk.path(savesDir))
 }
 
-// listKey adds a key as the node had it at last.
-func (m *Member) listKey(w *lost.Writer, from *store.Store, e *replog.Entry, edit store.Edit) (all bool, err error) {
+// addKey adds a key as the node had it at last.
+func (m *Member) addKey(w *lost.Writer, from *store.Store, e *replog.Entry, edit store.Edit) (all bool, err error) {
 	k := lost.Key{Namespace: edit.Namespace, DB: edit.DB, Name: edit.Key, What: lost.Written, Index: e.Index, TimeMS: e.TimeMS}
 	if edit.Whole {
 		k.What = lost.Emptied
@@ -149,23 +149,23 @@ func (m *Member) listKey(w *lost.Writer, from *store.Store, e *replog.Entry, edi
 	return k.What == lost.Removed || len(value) > 0, w.Add(&k, edit.Hash())
 }
 
-// keepList has what only this node has in a list. It returns false where a save of all has to do, which is made then.
-func (m *Member) keepList(ctx context.Context, s *store.Store, suffix, reason string) (listed bool, err error) {
+// preserveAsList has what only this node has in a list. It returns false where a save of all has to do, which is made then.
+func (m *Member) preserveAsList(ctx context.Context, s *store.Store, suffix, reason string) (listed bool, err error) {
 	saved, name := divergedPrefix+suffix, lostPrefix+suffix
 	m.setListing(&saved)
 	defer m.setListing(nil)
 	about, err := lost.Read(m.cfg.FS, m.disk.path(savesDir, name))
 	if err == nil { // the last process ended before the data was replaced
-		return true, m.dropListed(about, saved)
+		return true, m.dropSourceSave(about, saved)
 	}
 	if m.cfg.Lost == nil {
 		return false, nil
 	}
-	e, err := m.editor()
+	e, err := m.dialPrimary()
 	if err != nil {
 		return false, err
 	}
-	fork, ok, err := e.fork(ctx, s)
+	fork, ok, err := e.findFork(ctx, s)
 	if err != nil || !ok {
 		return false, err
 	}
@@ -173,20 +173,20 @@ func (m *Member) keepList(ctx context.Context, s *store.Store, suffix, reason st
 	if err != nil {
 		return false, err
 	}
-	if len(t.at) == 0 {
+	if len(t.lastChange) == 0 {
 		m.cfg.Logger.Info("nothing is lost: the entries that the primary hasn't have changed no key", "after", t.fork.Index, "last_index", t.last)
 		return true, nil
 	}
-	return true, m.keepTail(ctx, s, t, suffix, reason)
+	return true, m.preserveTail(ctx, s, t, suffix, reason)
 }
 
-// keepTail has a list of what the tail has changed, or, where that can't be made, a save of all.
-func (m *Member) keepTail(ctx context.Context, s *store.Store, t tail, suffix, reason string) error {
+// preserveTail has a list of what the tail has changed, or, where that can't be made, a save of all.
+func (m *Member) preserveTail(ctx context.Context, s *store.Store, t tail, suffix, reason string) error {
 	saved, name := divergedPrefix+suffix, lostPrefix+suffix
-	if _, err := m.keepSave(ctx, s, saved); err != nil {
+	if _, err := m.saveOnce(ctx, s, saved); err != nil {
 		return err
 	}
-	about, whole, err := m.list(ctx, s, t, saved, name, reason)
+	about, whole, err := m.buildList(ctx, s, t, saved, name, reason)
 	switch {
 	case err == nil:
 	case ctx.Err() != nil, noSpace(err), errors.Is(err, ErrSaving):
@@ -196,12 +196,12 @@ func (m *Member) keepTail(ctx context.Context, s *store.Store, t tail, suffix, r
 		return nil
 	}
 	m.cfg.Logger.Warn("this node alone had writes that the cluster has lost, and keeps them: atoll lost list", "keys", about.Keys,
-		"namespaces", m.namesOf(about), "entries", t.last-t.fork.Index, "dir", m.disk.path(savesDir, name), "all_listed", whole, "reason", reason)
-	return m.dropListed(about, saved)
+		"namespaces", m.formatCounts(about), "entries", t.last-t.fork.Index, "dir", m.disk.path(savesDir, name), "all_listed", whole, "reason", reason)
+	return m.dropSourceSave(about, saved)
 }
 
-// dropListed removes the save that a list was made from, unless it has more.
-func (m *Member) dropListed(about lost.About, saved string) error {
+// dropSourceSave removes the save that a list was made from, unless it has more.
+func (m *Member) dropSourceSave(about lost.About, saved string) error {
 	if _, err := m.cfg.FS.Stat(m.disk.path(savesDir, saved)); about.Save != "" || isNotExist(err) {
 		return nil
 	}
@@ -212,8 +212,8 @@ func (m *Member) dropListed(about lost.About, saved string) error {
 	return m.disk.removeSave(saved)
 }
 
-// namesOf says how many keys of a list are of which namespace: "acme=200 shop=54".
-func (m *Member) namesOf(about lost.About) string {
+// formatCounts says how many keys of a list are of which namespace: "acme=200 shop=54".
+func (m *Member) formatCounts(about lost.About) string {
 	const most = 8
 	var b strings.Builder
 	v := m.cfg.Views.Current()

@@ -21,7 +21,7 @@ func (m *Member) PutBack(ctx context.Context, r *atollpb.PutBackRequest) (*atoll
 		return nil, status.Error(codes.Unimplemented, "this node writes nothing back")
 	}
 	out := &atollpb.PutBackResponse{Known: Known(ctx, s, r.GetAfterIndex(), r.GetAfterSum()), Refusals: make(map[uint32]string)}
-	seen := newSeen(s, r)
+	seen := newChangeTracker(s, r)
 	seen.gone = out.GetKnown() != atollpb.Known_KNOWN_SAME
 	for i, v := range r.GetKeys() {
 		if ctx.Err() != nil {
@@ -36,16 +36,16 @@ func (m *Member) PutBack(ctx context.Context, r *atollpb.PutBackRequest) (*atoll
 	return out, nil
 }
 
-// seen knows which of a few keys the log has changed behind an entry.
-type seen struct {
+// changeTracker knows which of a few keys the log has changed behind an entry.
+type changeTracker struct {
 	store *store.Store
 	gone  bool // the log doesn't tell: then any may have been changed
 	upTo  uint64
 	keys  map[uint64]bool // changed, by the hashes of keys and of their databases
 }
 
-func newSeen(s *store.Store, r *atollpb.PutBackRequest) *seen {
-	n := &seen{store: s, upTo: r.GetAfterIndex(), keys: make(map[uint64]bool)}
+func newChangeTracker(s *store.Store, r *atollpb.PutBackRequest) *changeTracker {
+	n := &changeTracker{store: s, upTo: r.GetAfterIndex(), keys: make(map[uint64]bool)}
 	for _, v := range r.GetKeys() {
 		key, db := editsOf(v)
 		n.keys[key.Hash()], n.keys[db.Hash()] = false, false
@@ -62,7 +62,7 @@ func editsOf(v *atollpb.LostValue) (key, db store.Edit) {
 }
 
 // changed reads what the log has got since the last call.
-func (n *seen) changed(ctx context.Context, v *atollpb.LostValue) (bool, error) {
+func (n *changeTracker) changed(ctx context.Context, v *atollpb.LostValue) (bool, error) {
 	if n.gone {
 		return true, nil
 	}

@@ -21,8 +21,8 @@ const (
 	faultLost   = 40 // behind it
 )
 
-// forkedKeeper has written keys that the cluster doesn't have.
-func forkedKeeper(t *testing.T, fs vfs.FS) (*keeper, tail) {
+// newForkedFixture has written keys that the cluster doesn't have.
+func newForkedFixture(t *testing.T, fs vfs.FS) (*keeper, tail) {
 	t.Helper()
 	k := newKeeper(t, fs)
 	k.m.cfg.Lost = (&node{}).plainValues()
@@ -36,8 +36,8 @@ func forkedKeeper(t *testing.T, fs vfs.FS) (*keeper, tail) {
 	return k, found
 }
 
-// keptOn says what is kept on a disk: all keys that were lost are in a list, or in a save.
-func (k *keeper) keptOn(fs vfs.FS) (listed, saved bool) {
+// preservedOn says what is kept on a disk: all keys that were lost are in a list, or in a save.
+func (k *keeper) preservedOn(fs vfs.FS) (listed, saved bool) {
 	k.t.Helper()
 	d := disk{fs, keeperDir}
 	_, _, err := d.openSaves()
@@ -91,9 +91,9 @@ func TestLostListPowerCuts(t *testing.T) {
 			percent := rng.IntN(3) * 50
 			cuts, bare = append(cuts, mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: percent, RNG: rng})), append(bare, percent == 0)
 		}
-		k, found := forkedKeeper(t, errorfs.Wrap(mem, f))
+		k, found := newForkedFixture(t, errorfs.Wrap(mem, f))
 		f.armed.Store(true)
-		must(t, k.m.keepTail(t.Context(), k.s, found, "1-90-0", "for the test"))
+		must(t, k.m.preserveTail(t.Context(), k.s, found, "1-90-0", "for the test"))
 		f.armed.Store(false)
 		cuts, bare = append(cuts, mem.CrashClone(vfs.CrashCloneCfg{})), append(bare, true)
 		if len(cuts) < 50 {
@@ -101,7 +101,7 @@ func TestLostListPowerCuts(t *testing.T) {
 		}
 		had := false
 		for i, fs := range cuts {
-			listed, saved := k.keptOn(fs)
+			listed, saved := k.preservedOn(fs)
 			if had && !listed && !saved {
 				t.Errorf("seed %d, cut %d of %d: nothing is kept any more", seed, i, len(cuts))
 			}
@@ -133,14 +133,14 @@ func TestLostListOnABadDisk(t *testing.T) {
 			for at := int64(0); hit && !t.Failed(); at += sizetest.Pick[int64](t, 3, 1) {
 				f := &saveFault{errno: errno, at: at}
 				mem := vfs.NewMem()
-				k, found := forkedKeeper(t, errorfs.Wrap(mem, ownFault{f}))
+				k, found := newForkedFixture(t, errorfs.Wrap(mem, ownFault{f}))
 				f.armed.Store(true)
-				err := k.m.keepTail(t.Context(), k.s, found, "1-90-0", "for the test")
+				err := k.m.preserveTail(t.Context(), k.s, found, "1-90-0", "for the test")
 				f.armed.Store(false)
 				if hit = f.hit.Load() != nil; !hit && at < 15 {
 					t.Errorf("only %d operations", at)
 				}
-				if listed, saved := k.keptOn(mem); err == nil && !listed && !saved {
+				if listed, saved := k.preservedOn(mem); err == nil && !listed && !saved {
 					t.Errorf("%v at operation %d: nothing is kept, and that is no error", errno, at)
 				}
 				if k.fatal.Load() != nil {
@@ -151,8 +151,8 @@ func TestLostListOnABadDisk(t *testing.T) {
 				}
 				found, err = tailOf(t.Context(), k.s, found.fork)
 				must(t, err)
-				must(t, k.m.keepTail(t.Context(), k.s, found, "1-90-0", "for the test"))
-				if listed, saved := k.keptOn(mem); !listed || saved {
+				must(t, k.m.preserveTail(t.Context(), k.s, found, "1-90-0", "for the test"))
+				if listed, saved := k.preservedOn(mem); !listed || saved {
 					t.Errorf("%v at operation %d, and again: a list %v, a save %v", errno, at, listed, saved)
 				}
 			}

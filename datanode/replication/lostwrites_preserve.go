@@ -25,8 +25,8 @@ const (
 	divergedPrefix = "diverged-"
 	replacedPrefix = "replaced-"
 	replacedMaxAge = 72 * time.Hour
-	keptLookEvery  = 10 * time.Second
-	keepMax        = time.Minute // for the view that the last entries need; then it is tried again
+	tidyEvery      = 10 * time.Second
+	preserveMax    = time.Minute // for the view that the last entries need; then it is tried again
 )
 
 // keptSaves is what the metrics and the janitor know of such saves.
@@ -38,9 +38,9 @@ type keptSaves struct {
 	lists    lostLists
 }
 
-// keep keeps what a store has, if the source's decision costs it entries that the cluster may not have. That may be the store of a full sync which isn't current
+// preserve keeps what a store has, if the source's decision costs it entries that the cluster may not have. That may be the store of a full sync which isn't current
 // yet: where the former primary is lost, nobody else may have its last entries.
-func (f *follower) keep(ctx context.Context, s *store.Store, d *atollpb.FollowDecision) error {
+func (f *follower) preserve(ctx context.Context, s *store.Store, d *atollpb.FollowDecision) error {
 	cut := d.GetAction() == atollpb.FollowAction_FOLLOW_ACTION_CUT
 	if s == nil || !cut && !d.GetDiverged() && !d.GetUnproven() {
 		return nil
@@ -53,17 +53,17 @@ func (f *follower) keep(ctx context.Context, s *store.Store, d *atollpb.FollowDe
 	if d.GetUnproven() {
 		prefix = replacedPrefix
 	}
-	last, suffix := s.Log().State().Last, keptOf(s, "")
+	last, suffix := s.Log().State().Last, namePrefix(s, "")
 	if sum := sumOf(ctx, s, last); sum != nil { // an earlier fork may have ended at the same numbers
 		suffix += fmt.Sprintf("%08x", *sum)
 	}
-	if listed, err := f.m.keepList(ctx, s, suffix, d.GetReason()); err != nil {
+	if listed, err := f.m.preserveAsList(ctx, s, suffix, d.GetReason()); err != nil {
 		return fmt.Errorf("keep what only this node has before the primary's data replaces it: %w", err)
 	} else if listed {
 		return nil
 	}
 	name := prefix + suffix
-	switch made, err := f.m.keepSave(ctx, s, name); {
+	switch made, err := f.m.saveOnce(ctx, s, name); {
 	case err != nil && d.GetUnproven() && noSpace(err):
 		f.m.cfg.Logger.Warn("there is no room to keep this node's data before a full sync replaces it", "err", err)
 	case err != nil:
@@ -81,9 +81,9 @@ func (f *follower) keep(ctx context.Context, s *store.Store, d *atollpb.FollowDe
 // stagedMax is how long a new primary may take to keep what a full sync has brought.
 const stagedMax = 5 * time.Second
 
-// keepStaged keeps a full sync that a new primary drops, where its log has entries that this node's own lacks. An operator may have promoted a node whose former
+// preserveStaged keeps a full sync that a new primary drops, where its log has entries that this node's own lacks. An operator may have promoted a node whose former
 // primary is lost, and then nobody else has them. A failure doesn't hold up the group.
-func (m *Member) keepStaged(ctx context.Context, number uint64) {
+func (m *Member) preserveStaged(ctx context.Context, number uint64) {
 	f, now := &follower{m: m, staged: &staging{number: number}}, m.current.Load()
 	if f.readManifest() != nil || !f.staged.complete { // it can't be opened
 		return
@@ -101,8 +101,8 @@ func (m *Member) keepStaged(ctx context.Context, number uint64) {
 	if last <= now.Log().State().Last && !differ(sumOf(ctx, s, last), sumOf(ctx, now, last)) {
 		return
 	}
-	name := keptOf(s, divergedPrefix) + "staged"
-	if _, err := m.keepSave(ctx, s, name); err != nil {
+	name := namePrefix(s, divergedPrefix) + "staged"
+	if _, err := m.saveOnce(ctx, s, name); err != nil {
 		m.cfg.Logger.Error("can't keep the entries of a full sync that this node's own log lacks", "last_index", last, "err", err)
 		return
 	}
@@ -110,14 +110,14 @@ func (m *Member) keepStaged(ctx context.Context, number uint64) {
 		"dir", m.disk.path(savesDir, name), "last_index", last)
 }
 
-// keptOf is how the name of such a save begins that is made of what a store has now.
-func keptOf(s *store.Store, prefix string) string {
+// namePrefix is how the name of such a save begins that is made of what a store has now.
+func namePrefix(s *store.Store, prefix string) string {
 	st := s.Log().State()
 	return fmt.Sprintf("%s%d-%d-", prefix, st.LastEpoch, st.Last)
 }
 
-// keepSave makes a save of that name, unless there is one: then an earlier process ended before the sync began.
-func (m *Member) keepSave(ctx context.Context, s *store.Store, name string) (made bool, err error) {
+// saveOnce makes a save of that name, unless there is one: then an earlier process ended before the sync began.
+func (m *Member) saveOnce(ctx context.Context, s *store.Store, name string) (made bool, err error) {
 	if _, err := m.cfg.FS.Stat(m.disk.path(savesDir, name)); err == nil {
 		return false, nil
 	}
@@ -128,7 +128,7 @@ func (m *Member) keepSave(ctx context.Context, s *store.Store, name string) (mad
 	if _, err := m.dropReplaced(nil); err != nil { // one is enough
 		return false, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, keepMax)
+	ctx, cancel := context.WithTimeout(ctx, preserveMax)
 	defer cancel()
 	of, err := m.freeze(s)
 	if err != nil {
@@ -142,7 +142,7 @@ func (m *Member) keepSave(ctx context.Context, s *store.Store, name string) (mad
 	if _, _, err := m.writeSave(ctx, s, of); err != nil {
 		return false, errors.Join(err, m.cfg.FS.RemoveAll(m.disk.path(savesDir, savingDir)))
 	}
-	m.countKept()
+	m.countAll()
 	return true, nil
 }
 
@@ -186,7 +186,7 @@ func (m *Member) keptNames(prefix string) (list []string) {
 	return list
 }
 
-func (m *Member) countKept() {
+func (m *Member) countAll() {
 	m.kept.counting.Lock()
 	defer m.kept.counting.Unlock()
 	names := m.keptNames(divergedPrefix)
@@ -194,7 +194,7 @@ func (m *Member) countKept() {
 		names = slices.DeleteFunc(names, func(name string) bool { return name == *temporary })
 	}
 	m.kept.diverged.Store(int64(len(names)))
-	m.countLost()
+	m.countLists()
 }
 
 // setListing names the save that a list is being made from, or none.
@@ -202,13 +202,13 @@ func (m *Member) setListing(name *string) {
 	m.kept.counting.Lock()
 	m.kept.listing = name
 	m.kept.counting.Unlock()
-	m.countKept()
+	m.countAll()
 }
 
 // dropReplaced removes the saves that are kept for a while only, unless they are of what a store has now, and says whether there were any.
 func (m *Member) dropReplaced(now *store.Store) (dropped bool, err error) {
 	for _, name := range m.keptNames(replacedPrefix) {
-		if now != nil && strings.HasPrefix(name, keptOf(now, replacedPrefix)) {
+		if now != nil && strings.HasPrefix(name, namePrefix(now, replacedPrefix)) {
 			continue
 		}
 		if err := m.disk.removeSave(name); err != nil {
@@ -243,12 +243,12 @@ func (m *Member) roomFor(need uint64) (free uint64, enough bool) {
 
 // tidyKept looks what an operator has removed, and removes what was kept long enough, or stands in the way on a disk that is short of room.
 func (m *Member) tidyKept(now time.Time, short bool) {
-	if now.Sub(m.kept.looked) < keptLookEvery {
+	if now.Sub(m.kept.looked) < tidyEvery {
 		return
 	}
 	m.kept.looked = now
-	m.countKept()
-	m.lookLater(now)
+	m.countAll()
+	m.refreshIfDue(now)
 	for _, name := range m.keptNames(replacedPrefix) {
 		info, err := m.cfg.FS.Stat(m.disk.path(savesDir, name))
 		if err != nil || !short && now.Sub(info.ModTime()) < replacedMaxAge || m.saver.claim() != nil {
