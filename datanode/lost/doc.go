@@ -8,5 +8,9 @@
 //	index      where each one begins, and its hash
 //	state      which of them the cluster has changed since, or has again, and up to which entry of its log that is known
 //
-// The first three never change. Start reading at Writer, then List.
+// The first three never change. Writer and List implement this format.
+//
+// A Manager does the rest, in this order: preserve.go decides what to keep before the primary's data replaces the
+// node's, build.go makes a list, refresh.go marks the keys that the cluster has changed since, and serve.go answers the
+// operator. edits.go and writeback.go hold the primary's side.
 package lost

@@ -49,7 +49,7 @@ type List struct {
 
 // Read returns what a list is about.
 func Read(fs vfs.FS, dir string) (a About, err error) {
-	b, err := readFile(fs, fs.PathJoin(dir, listFile))
+	b, err := diskfile.Read(fs, fs.PathJoin(dir, listFile))
 	if err != nil {
 		return a, err
 	}
@@ -207,7 +207,7 @@ func (l *List) damaged(at int64) error {
 
 // sealedFile reads a file that ends with the CRC-32C of what is before.
 func sealedFile(fs vfs.FS, path string) ([]byte, error) {
-	b, err := readFile(fs, path)
+	b, err := diskfile.Read(fs, path)
 	if err != nil {
 		return nil, err
 	}
@@ -216,13 +216,4 @@ func sealedFile(fs vfs.FS, path string) ([]byte, error) {
 		return nil, fmt.Errorf("%w: %s", ErrDamage, path)
 	}
 	return b[:end], nil
-}
-
-func readFile(fs vfs.FS, path string) ([]byte, error) {
-	f, err := fs.Open(path)
-	if err != nil {
-		return nil, err
-	}
-	b, err := io.ReadAll(f)
-	return b, errors.Join(err, f.Close())
 }

@@ -76,7 +76,7 @@ func TestDamagedPartOfTheLog(t *testing.T) {
 		b.installView()
 		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
 		a.put(301, 302)
-		number := b.member.generationOf(b.member.Store())
+		number := b.member.disk.NumberOf(b.member.Store())
 		if err := a.member.Store().Damaged(); err != nil || number == 1 {
 			t.Errorf("damage of the primary: %v; the replica's generation: %d", err, number)
 		}

@@ -29,7 +29,7 @@ func (f *follower) reopen(s *store.Store) error {
 	if err := s.CloseUnflushed(); err != nil {
 		return fmt.Errorf("%w: %w", errLocal, err)
 	}
-	now, err := store.Open(m.cfg.Options(m.disk.generation(m.number)))
+	now, err := store.Open(m.cfg.Options(m.disk.Generation(m.number)))
 	if err != nil {
 		return spaceOrLocal(err) // without room the next stream comes here again
 	}

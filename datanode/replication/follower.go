@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -182,12 +183,13 @@ func (f *follower) block(why string) {
 // errAgain asks for another stream at once: the last one did its work.
 var errAgain = errors.New("the stream has done its work")
 
-func (f *follower) client() (atollpb.ReplicationClient, error) {
-	addr := f.address()
+// dial returns a client of a primary.
+func (m *Member) dial(primary string) (atollpb.ReplicationClient, error) {
+	addr := m.placement().address(primary)
 	if addr == "" {
-		return nil, fmt.Errorf("the address of the primary %s is not known", f.primary)
+		return nil, fmt.Errorf("the address of the primary %s is not known", primary)
 	}
-	conn, err := f.m.cfg.Conn(addr)
+	conn, err := m.cfg.Conn(addr)
 	if err != nil {
 		return nil, fmt.Errorf("dial %s: %w", addr, err)
 	}
@@ -197,7 +199,7 @@ func (f *follower) client() (atollpb.ReplicationClient, error) {
 // runStream runs one stream: the staged store's if a snapshot is under way, else the current one's.
 func (f *follower) runStream(ctx context.Context) error {
 	f.checkHistory()
-	client, err := f.client()
+	client, err := f.m.dial(f.primary)
 	if err != nil {
 		return err
 	}
@@ -257,9 +259,9 @@ func (f *follower) hello(ctx context.Context, s *store.Store) *atollpb.SinkHello
 		self, vote, _, _ := f.m.votes.state()
 		h.Epoch = max(h.Epoch, vote.Promised)
 		h.Member, h.Epochs = self.Message(), group.StartMessages(s.Log().Summary().Epochs)
-		h.WrittenSum = sumOf(ctx, s, st.Last)
+		h.WrittenSum = lost.EntryChecksum(ctx, s, st.Last)
 		if h.AppliedSum = h.WrittenSum; applied.Index != st.Last {
-			h.AppliedSum = sumOf(ctx, s, applied.Index)
+			h.AppliedSum = lost.EntryChecksum(ctx, s, applied.Index)
 		}
 	}
 	return h
@@ -298,7 +300,7 @@ func (f *follower) applyDecision(ctx context.Context, cancel context.CancelFunc,
 		if applied := s.Applied().Index; d.GetCutIndex() < applied {
 			return fmt.Errorf("%w: a cut after entry %d, this node shows %d", errWire, d.GetCutIndex(), applied)
 		}
-		if err := f.preserve(ctx, s, d); err != nil {
+		if err := f.m.lost.Preserve(ctx, s, d); err != nil {
 			return err
 		}
 		f.m.cfg.Logger.Warn("cutting the log's tail", "after", d.GetCutIndex(), "reason", d.GetReason())
@@ -310,7 +312,7 @@ func (f *follower) applyDecision(ctx context.Context, cancel context.CancelFunc,
 	case atollpb.FollowAction_FOLLOW_ACTION_SNAPSHOT:
 		if f.staged != nil { // the decision is about that; the next stream tells about what is current
 			f.m.cfg.Logger.Warn("the full sync under way can't go on", "primary", f.primary, "reason", d.GetReason())
-			if err := f.preserve(ctx, f.staged.store, d); err != nil {
+			if err := f.m.lost.Preserve(ctx, f.staged.store, d); err != nil {
 				return err
 			}
 			f.closeStaged()
@@ -331,7 +333,7 @@ func (f *follower) applyDecision(ctx context.Context, cancel context.CancelFunc,
 			f.block(d.GetReason())
 		}
 		f.m.blocked.CompareAndSwap(&f.m.starting, nil)
-		if err := f.preserve(ctx, f.m.current.Load(), d); err != nil {
+		if err := f.m.lost.Preserve(ctx, f.m.current.Load(), d); err != nil {
 			return err
 		}
 		return f.fetch(ctx, client)

@@ -3,14 +3,20 @@ package replication
 import (
 	"errors"
 	"fmt"
+	"log/slog"
 	"math"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/generation"
+	"github.com/atolldb/atoll/datanode/internal/save"
+	"github.com/atolldb/atoll/datanode/internal/save/savetest"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
@@ -50,13 +56,13 @@ func (n *node) restart(between func()) {
 func (n *node) savedKeys(name string) (keys []string) {
 	t := n.c.t
 	t.Helper()
-	s, err := OpenSave(n.mem, n.member.disk.path(savesDir, name))
+	s, err := save.Open(n.mem, n.member.saves.Path(name))
 	must(t, err)
 	must(t, s.Verify(t.Context(), func(dir string) store.Options { return storetest.Options(t, n.mem, dir) }, func(r store.Row) error { return nil }))
 	to := "/restored-" + name
 	must(t, n.mem.MkdirAll(to, 0o700))
 	must(t, s.Install(t.Context(), to))
-	opened, err := store.Open(storetest.Options(t, n.mem, disk{n.mem, to}.generation(1)))
+	opened, err := store.Open(storetest.Options(t, n.mem, generation.Dir{FS: n.mem, Root: to}.Generation(1)))
 	must(t, err)
 	defer func() { must(t, opened.Close()) }()
 	var tx store.Tx
@@ -86,8 +92,8 @@ func TestForkInOneEpoch(t *testing.T) {
 				eventually(t, "the replica to have what the primary has", func() bool { return b.ready() && b.equal(a) })
 				a.put(400, 410)
 				eventually(t, "the log", func() bool { return b.equal(a) })
-				kept := b.member.keptNames(divergedPrefix)
-				if len(kept) != 1 || b.member.kept.diverged.Load() != 1 {
+				kept := b.member.saves.Names(divergedPrefix)
+				if len(kept) != 1 || b.member.DivergedSaves() != 1 {
 					t.Fatalf("kept %v", kept)
 				}
 				if keys := b.savedKeys(kept[0]); len(keys) != 150 || !slices.Contains(keys, "k149") {
@@ -110,7 +116,7 @@ func TestForkTwice(t *testing.T) {
 			b.start()
 			eventually(t, "the replica to have what the primary has", func() bool { return b.ready() && b.equal(a) })
 			b.stop()
-			if kept := b.member.keptNames(divergedPrefix); len(kept) != i {
+			if kept := b.member.saves.Names(divergedPrefix); len(kept) != i {
 				t.Fatalf("after %d forks %v are kept", i, kept)
 			}
 			a.restart(rollBack)
@@ -133,8 +139,8 @@ func TestReplicaLostEntries(t *testing.T) {
 		a.put(150, 160)
 		b.start()
 		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
-		if b.member.number != number || len(b.member.keptNames("")) != 0 {
-			t.Errorf("generation %d after %d, kept %v", b.member.number, number, b.member.keptNames(""))
+		if b.member.number != number || len(b.member.saves.Names("")) != 0 {
+			t.Errorf("generation %d after %d, kept %v", b.member.number, number, b.member.saves.Names(""))
 		}
 	})
 }
@@ -170,14 +176,14 @@ func TestForkBelowTheLog(t *testing.T) {
 				}
 				b.start()
 				eventually(t, "the full sync", func() bool { return b.ready() && b.equal(a) })
-				kept := b.member.keptNames("")
+				kept := b.member.saves.Names("")
 				if restarted && (len(kept) != 1 || len(b.savedKeys(kept[0])) != 100) || !restarted && len(kept) != 0 {
 					t.Errorf("kept %v", kept)
 				}
-				if now := b.member.cfg.Now().Add(replacedMaxAge + tidyEvery); restarted {
-					b.stop() // tidyKept is for one goroutine, and the janitor calls it too
-					b.member.tidyKept(now, false)
-					if kept := b.member.keptNames(""); len(kept) != 0 {
+				if now := b.member.cfg.Now().Add(73 * time.Hour); restarted {
+					b.stop() // Tidy is for one goroutine, and the janitor calls it too
+					b.member.lost.Tidy(now, false)
+					if kept := b.member.saves.Names(""); len(kept) != 0 {
 						t.Errorf("kept %v for ever", kept)
 					}
 				}
@@ -186,11 +192,29 @@ func TestForkBelowTheLog(t *testing.T) {
 	}
 }
 
+// fixture is a member that serves a store and doesn't run.
+type fixture struct {
+	*savetest.Node
+	m *Member
+}
+
+func newFixture(t *testing.T, fs vfs.FS) *fixture {
+	n := savetest.New(t, fs, nil)
+	m := NewMember(Config{
+		FS: fs, Dir: savetest.Root, GroupID: testGroup, NodeID: "a", Incarnation: "a", Views: n.Views, Options: n.Options,
+		ClusterID: func() string { return "c" }, Now: n.Now, Logger: slog.New(slog.DiscardHandler),
+	})
+	m.current.Store(n.Store)
+	return &fixture{n, m}
+}
+
+const replacedPrefix = "replaced-"
+
 // savesDisk is full while a save is there that was kept before a full sync.
 type savesDisk struct{ vfs.FS }
 
 func (d savesDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
-	names, _ := d.List(d.PathJoin(keeperDir, savesDir))
+	names, _ := d.List(d.PathJoin(savetest.Root, save.RequestedDir))
 	if slices.ContainsFunc(names, func(n string) bool { return strings.HasPrefix(n, replacedPrefix) }) {
 		return vfs.DiskUsage{AvailBytes: 999}, nil
 	}
@@ -200,20 +224,20 @@ func (d savesDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 // TestReplacedSaveMakesRoom: what was kept before one full sync doesn't stand in the way of the next. What is kept before that has the files that are in use.
 func TestReplacedSaveMakesRoom(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		k := newKeeper(t, savesDisk{vfs.NewMem()})
-		last := k.s.Log().State().Last
+		k := newFixture(t, savesDisk{vfs.NewMem()})
+		last := k.Store.Log().State().Last
 		for _, c := range []struct {
 			save string
 			goes bool
 		}{{"replaced-1-7-00c0ffee", true}, {fmt.Sprintf("replaced-1-%d-00c0ffee", last), false}} {
-			must(t, k.fs.MkdirAll(k.m.disk.path(savesDir, c.save), 0o700))
+			must(t, k.FS.MkdirAll(k.m.saves.Path(c.save), 0o700))
 			f := &follower{m: k.m, staged: &staging{number: 2}}
 			err := (&download{f: f}).begin(&atollpb.SnapshotHeader{
 				Format: snapshotFormat, SnapshotId: "s", ToIndex: 1, From: &atollpb.Position{HistoryId: "h", Epoch: 1, Index: 1},
 				Files: []*atollpb.SnapshotFile{{Name: "000001.sst", Size: 1000}},
 			})
-			if _, small := errors.AsType[roomError](err); small == c.goes || err != nil && !small || (len(k.m.keptNames(replacedPrefix)) == 0) != c.goes {
-				t.Errorf("%s: %v; kept %v", c.save, err, k.m.keptNames(replacedPrefix))
+			if _, small := errors.AsType[roomError](err); small == c.goes || err != nil && !small || (len(k.m.saves.Names(replacedPrefix)) == 0) != c.goes {
+				t.Errorf("%s: %v; kept %v", c.save, err, k.m.saves.Names(replacedPrefix))
 			}
 		}
 	})
@@ -228,20 +252,17 @@ func TestPreservingIsRetried(t *testing.T) {
 		a.restart(func() { rollBack = a.backUpDisk() })
 		a.put(100, 150)
 		eventually(t, "the replica", func() bool { return b.equal(a) })
-		must(t, b.member.saver.claim()) // as a save under way does
+		must(t, b.member.saves.Claim()) // as a save under way does
 		number := b.member.number
 		a.restart(rollBack)
 		eventually(t, "the fork to be seen", func() bool { return b.member.Blocked() != nil })
 		follows := a.follows.Load()
 		eventually(t, "the next attempts", func() bool { return a.follows.Load() > follows+2 })
-		if list, err := b.member.disk.list(); err != nil || !slices.Equal(list, []uint64{number}) {
+		if list, err := b.member.disk.List(); err != nil || !slices.Equal(list, []uint64{number}) {
 			t.Fatalf("a full sync has begun: %v, %v", list, err)
 		}
-		b.member.saver.release()
+		b.member.saves.Release()
 		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
-		if made, err := b.member.saveOnce(t.Context(), b.member.Store(), b.member.keptNames(divergedPrefix)[0]); made || err != nil {
-			t.Errorf("made another save of what is kept: %v", err)
-		}
 	})
 }
 
@@ -259,7 +280,7 @@ func TestForkedTail(t *testing.T) {
 		number := b.member.number
 		c.change(func() { c.disks = nil }, b)
 		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
-		if kept := b.member.keptNames(divergedPrefix); b.member.number != number || len(kept) != 1 {
+		if kept := b.member.saves.Names(divergedPrefix); b.member.number != number || len(kept) != 1 {
 			t.Errorf("generation %d after %d, kept %v", b.member.number, number, kept)
 		}
 	})
@@ -268,9 +289,9 @@ func TestForkedTail(t *testing.T) {
 // TestSnapshotOfAnotherLog: a primary that loses written pages while a replica takes its files gives it entries of another log.
 func TestSnapshotOfAnotherLog(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		k := newKeeper(t, vfs.NewMem())
-		staged := k.m.disk.generation(2)
-		s, err := store.Create(k.options(staged), replog.Start{History: "h"})
+		k := newFixture(t, vfs.NewMem())
+		staged := k.m.disk.Generation(2)
+		s, err := store.Create(k.Options(staged), replog.Start{History: "h"})
 		must(t, err)
 		must(t, s.BeginEpoch(1, "h", 1))
 		sum, err := s.Log().Sum(1)
@@ -279,7 +300,7 @@ func TestSnapshotOfAnotherLog(t *testing.T) {
 		if err := f.installStaged(t.Context(), math.MaxUint64); !errors.Is(err, errForked) {
 			t.Errorf("adopted: %v", err)
 		}
-		if _, err := k.fs.Stat(staged); !isNotExist(err) || f.staged != nil {
+		if _, err := k.FS.Stat(staged); !errors.Is(err, os.ErrNotExist) || f.staged != nil {
 			t.Errorf("the files stay: %v", err)
 		}
 	})
@@ -289,21 +310,21 @@ func TestSnapshotOfAnotherLog(t *testing.T) {
 func TestForkWhileThePrimaryWrites(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		var reading atomic.Bool // of the log: it ends where a write has come
-		var k *keeper
+		var k *fixture
 		fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 			if op.Kind == errorfs.OpFileReadAt && strings.HasSuffix(op.Path, ".log") && reading.CompareAndSwap(true, false) {
-				return k.put(2)
+				return k.Put(2)
 			}
 			return nil
 		}))
-		k = newKeeper(t, fs)
+		k = newFixture(t, fs)
 		k.m.cfg.Peers = func() Placement { return Placement{} }
-		must(t, k.put(1))
-		last := k.s.Log().State().Last
-		sum, err := k.s.Log().Sum(last)
+		must(t, k.Put(1))
+		last := k.Store.Log().State().Last
+		sum, err := k.Store.Log().Sum(last)
 		must(t, err)
 		reading.Store(true)
-		pin, d, err := k.m.decideFor(t.Context(), k.s, &atollpb.SinkHello{
+		pin, d, err := k.m.decideFor(t.Context(), k.Store, &atollpb.SinkHello{
 			Epoch: 1, AppliedIndex: last, AppliedSum: sum, WrittenSum: new(*sum + 1),
 			Written: &atollpb.Position{HistoryId: "h", Epoch: 1, Index: last + 1},
 		})
@@ -320,10 +341,10 @@ func TestForkWhileThePrimaryWrites(t *testing.T) {
 // TestAcksAreForgottenOnDemotion: what a follower has taken of a primary says nothing once that is one no more, also where its stream ends behind that.
 func TestAcksAreForgottenOnDemotion(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		k := newKeeper(t, vfs.NewMem())
+		k := newFixture(t, vfs.NewMem())
 		o := k.m.source
 		for _, late := range []bool{false, true} {
-			o.promote(k.s)
+			o.promote(k.Store)
 			_, demoted, err := o.serving("c", "a")
 			must(t, err)
 			s := &followerState{disk: "b/b", demoted: demoted}
@@ -396,12 +417,12 @@ func TestFullSyncIsShownAfterAPowerCut(t *testing.T) {
 		a, b := c.add("a"), c.add("b")
 		var once sync.Once
 		a.fs = errorfs.Wrap(a.mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
-			if op.Kind == errorfs.OpCreate && strings.Contains(op.Path, checkpointsDir) {
+			if op.Kind == errorfs.OpCreate && strings.Contains(op.Path, generation.CheckpointsDir) {
 				once.Do(func() { a.put(100, 101) })
 			}
 			return nil
 		}))
-		var noted, unsynced, lost atomic.Bool
+		var noted, unsynced, atRisk atomic.Bool
 		b.fs = errorfs.Wrap(b.mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
 			switch name := filepath.Base(op.Path); {
 			case name == "synced" && op.Kind == errorfs.OpFileWriteAt:
@@ -409,8 +430,8 @@ func TestFullSyncIsShownAfterAPowerCut(t *testing.T) {
 				unsynced.Store(true)
 			case name == "synced" && op.Kind == errorfs.OpFileSyncData:
 				unsynced.Store(false)
-			case name == currentFile+".tmp" && op.Kind == errorfs.OpCreate:
-				lost.Store(unsynced.Load())
+			case name == generation.CurrentFile+".tmp" && op.Kind == errorfs.OpCreate:
+				atRisk.Store(unsynced.Load())
 			}
 			return nil
 		}))
@@ -421,8 +442,8 @@ func TestFullSyncIsShownAfterAPowerCut(t *testing.T) {
 		b.start()
 		b.installView()
 		eventually(t, "the sync", func() bool { return b.ready() && b.equal(a) })
-		if !noted.Load() || lost.Load() {
-			t.Errorf("noted %v, and a power cut could take that: %v", noted.Load(), lost.Load())
+		if !noted.Load() || atRisk.Load() {
+			t.Errorf("noted %v, and a power cut could take that: %v", noted.Load(), atRisk.Load())
 		}
 	})
 }

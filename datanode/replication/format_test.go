@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -14,31 +15,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 )
-
-// TestCurrentFormat: no flipped bit and no cut makes CURRENT name another generation, and another format is
-// refused by number.
-func TestCurrentFormat(t *testing.T) {
-	good := appendCurrent(nil, 1234567)
-	if n, err := parseCurrent(good); err != nil || n != 1234567 {
-		t.Fatalf("%q is read as %d, %v", good, n, err)
-	}
-	for i := range 8 * len(good) {
-		bad := bytes.Clone(good)
-		bad[i/8] ^= 1 << (i % 8)
-		if n, err := parseCurrent(bad); !errors.Is(err, store.ErrDamage) && !errors.Is(err, store.ErrFormat) {
-			t.Errorf("bit %d flipped: %q is read as %d, %v", i, bad, n, err)
-		}
-	}
-	for i := range good {
-		if n, err := parseCurrent(good[:i]); !errors.Is(err, store.ErrDamage) && !errors.Is(err, store.ErrFormat) {
-			t.Errorf("%q is read as %d, %v", good[:i], n, err)
-		}
-	}
-	_, err := parseCurrent([]byte("atoll-current 2 7 and what a later format says"))
-	if !errors.Is(err, store.ErrFormat) || !strings.Contains(err.Error(), "format 2, this program reads format 1") {
-		t.Errorf("another format: %v", err)
-	}
-}
 
 // TestLegacyNoteFormat: another format ends the process; a broken note is none, and a new epoch is asked for.
 func TestLegacyNoteFormat(t *testing.T) {
@@ -80,7 +56,7 @@ func TestSnapshotManifest(t *testing.T) {
 			t.Fatal(err)
 		}
 		path := n.member.cfg.FS.PathJoin(f.stagedDir(), manifestFile)
-		good, err := readFile(n.member.cfg.FS, path)
+		good, err := diskfile.Read(n.member.cfg.FS, path)
 		if err != nil {
 			t.Fatal(err)
 		}

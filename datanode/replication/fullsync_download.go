@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
+	"github.com/atolldb/atoll/datanode/internal/generation"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -51,7 +52,7 @@ func (m *manifest) sum() string {
 	return fmt.Sprintf("%08x", replog.Checksum(fmt.Appendf(nil, "%t %s", m.Complete, m.Header)))
 }
 
-func (f *follower) stagedDir() string { return f.m.disk.generation(f.staged.number) }
+func (f *follower) stagedDir() string { return f.m.disk.Generation(f.staged.number) }
 
 func (f *follower) pebbleDir() string {
 	return store.PebbleDir(f.stagedDir(), f.m.cfg.FS.PathJoin)
@@ -73,7 +74,7 @@ func (f *follower) closeStaged() {
 func (f *follower) removeStaged() error {
 	n := f.staged.number
 	f.staged = nil
-	if err := f.m.disk.remove(n); err != nil {
+	if err := f.m.disk.Remove(n); err != nil {
 		return fmt.Errorf("%w: %w", errLocal, err)
 	}
 	return nil
@@ -84,7 +85,7 @@ func (f *follower) resumeStaging() error {
 	if f.staged != nil {
 		return f.openStaged()
 	}
-	list, err := f.m.disk.list()
+	list, err := f.m.disk.List()
 	if err != nil {
 		return fmt.Errorf("%w: %w", errLocal, err)
 	}
@@ -111,7 +112,7 @@ func (f *follower) openStaged() error {
 		return nil
 	}
 	s, err := store.OpenSnapshot(f.m.cfg.Options(f.stagedDir()), f.staged.header.GetToIndex(), f.staged.header.ToSum)
-	if err != nil && noSpace(err) {
+	if err != nil && diskfile.IsNoSpace(err) {
 		return fmt.Errorf("open the snapshot: %w", err) // its files are good, and wait for room
 	}
 	if err != nil {
@@ -128,7 +129,7 @@ func (f *follower) openStaged() error {
 }
 
 func (f *follower) readManifest() error {
-	b, err := readFile(f.m.cfg.FS, f.m.cfg.FS.PathJoin(f.stagedDir(), manifestFile))
+	b, err := diskfile.Read(f.m.cfg.FS, f.m.cfg.FS.PathJoin(f.stagedDir(), manifestFile))
 	if err != nil {
 		return err
 	}
@@ -283,13 +284,13 @@ func (t *download) begin(h *atollpb.SnapshotHeader) error {
 		return fmt.Errorf("%w: a second header", errWire)
 	}
 	if !sameSnapshot(f.staged.header, h) {
-		if err := f.m.disk.remove(f.staged.number); err != nil {
+		if err := f.m.disk.Remove(f.staged.number); err != nil {
 			return fmt.Errorf("%w: %w", errLocal, err)
 		}
 		if err := f.m.cfg.FS.MkdirAll(f.pebbleDir(), 0o700); err != nil {
 			return spaceOrLocal(err)
 		}
-		if err := diskfile.SyncDir(f.m.cfg.FS, f.m.disk.path(generationsDir)); err != nil {
+		if err := diskfile.SyncDir(f.m.cfg.FS, f.m.disk.Path(generation.StoresDir)); err != nil {
 			return fmt.Errorf("%w: %w", errLocal, err)
 		}
 		f.m.fullSyncs.started.Add(1)
@@ -302,7 +303,7 @@ func (t *download) begin(h *atollpb.SnapshotHeader) error {
 		t.resumed += n
 	}
 	need := total - min(total, t.resumed) + f.m.cfg.Options(f.stagedDir()).ReserveBytes
-	if free, enough := f.m.roomFor(need); !enough {
+	if free, enough := f.m.lost.MakeRoom(need); !enough {
 		return roomError{free: free, need: need}
 	}
 	t.crcs = make([]uint32, len(h.GetFiles()))

@@ -4,12 +4,11 @@ import (
 	"cmp"
 	"flag"
 	"fmt"
-	"runtime"
-	"strings"
 	"sync"
 	"syscall"
 	"testing"
 
+	"github.com/atolldb/atoll/datanode/internal/save/savetest"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
@@ -38,7 +37,7 @@ func (d *badDisk) String() string {
 
 // MaybeError is errorfs.Injector.
 func (d *badDisk) MaybeError(op errorfs.Op) error {
-	if byPebble() {
+	if savetest.CalledByPebble() {
 		return nil
 	}
 	d.mu.Lock()
@@ -54,21 +53,6 @@ func (d *badDisk) failed() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.hit != ""
-}
-
-// byPebble says whether a DB is what calls.
-func byPebble() bool {
-	pcs := make([]uintptr, 64)
-	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs)])
-	for {
-		f, more := frames.Next()
-		if strings.HasPrefix(f.Function, "github.com/cockroachdb/pebble/v2.") {
-			return true
-		}
-		if !more {
-			return false
-		}
-	}
 }
 
 // TestFullSyncOnABadDisk fails one file operation of a node that takes a full sync and follows. It goes on, or its

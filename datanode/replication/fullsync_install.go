@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
@@ -30,7 +31,7 @@ func (f *follower) installStaged(ctx context.Context, committed uint64) error {
 		return nil
 	}
 	s, n := f.staged.store, f.staged.number
-	if differ(sumOf(ctx, s, f.staged.header.GetToIndex()), f.staged.header.ToSum) {
+	if differ(lost.EntryChecksum(ctx, s, f.staged.header.GetToIndex()), f.staged.header.ToSum) {
 		f.closeStaged()
 		return errors.Join(errForked, f.removeStaged())
 	}
@@ -73,7 +74,7 @@ func (f *follower) installStaged(ctx context.Context, committed uint64) error {
 // retire closes a generation when its last run has ended, and gives its space back.
 func (m *Member) retire(old *store.Store, number uint64) {
 	err := old.Close()
-	if err = errors.Join(err, m.disk.remove(number)); err != nil {
+	if err = errors.Join(err, m.disk.Remove(number)); err != nil {
 		m.cfg.Logger.Error("remove the old generation", "generation", number, "err", err)
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/generation"
+	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc"
@@ -67,7 +69,7 @@ func (o *source) janitor(ctx context.Context) {
 		now := o.m.cfg.Now()
 		s := o.m.current.Load()
 		short := s != nil && s.DiskFull()
-		o.m.tidyKept(now, short)
+		o.m.lost.Tidy(now, short)
 		var list []*checkpoint
 		o.mu.Lock()
 		for id, c := range o.checkpoints {
@@ -156,7 +158,7 @@ func (o *source) release(c *checkpoint) {
 
 func (m *Member) makeCheckpoint(ctx context.Context, s *store.Store) (*checkpoint, error) {
 	id := rand.Text()
-	dir := m.disk.path(checkpointsDir, id)
+	dir := m.disk.Path(generation.CheckpointsDir, id)
 	began := m.cfg.Now()
 	cp, err := s.Checkpoint(ctx, dir)
 	if err != nil {
@@ -167,7 +169,7 @@ func (m *Member) makeCheckpoint(ctx context.Context, s *store.Store) (*checkpoin
 		SnapshotId: id, ToIndex: cp.To, Epoch: s.Applied().Epoch, MinRevision: s.Applied().MinRevision, Format: snapshotFormat,
 		From: &atollpb.Position{HistoryId: cp.From.History, Epoch: cp.From.Epoch, Index: cp.From.Index},
 	}
-	c.header.ToSum = sumOf(ctx, s, cp.To)
+	c.header.ToSum = lost.EntryChecksum(ctx, s, cp.To)
 	names, err := m.cfg.FS.List(dir)
 	total := uint64(0)
 	slices.Sort(names)

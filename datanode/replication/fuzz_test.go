@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/generation"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -83,7 +84,7 @@ func FuzzSnapshotFrames(f *testing.F) {
 			FS: fs, Dir: "dir", Views: views, Options: func(dir string) store.Options { return store.Options{Dir: dir} },
 			Logger: slog.New(slog.DiscardHandler), Now: time.Now,
 		})
-		if err := fs.MkdirAll(m.disk.path(generationsDir), 0o700); err != nil {
+		if err := fs.MkdirAll(m.disk.Path(generation.StoresDir), 0o700); err != nil {
 			t.Fatal(err)
 		}
 		fo := &follower{m: m, staged: &staging{number: 1}}

@@ -31,7 +31,7 @@ func (m *Member) writeLeaderNote(n group.Note) error {
 	if err != nil {
 		return err
 	}
-	if err := diskfile.Write(m.cfg.FS, m.disk.path(leaderFile), b); err != nil { // no reason to end: it isn't acted upon, and tried again
+	if err := diskfile.Write(m.cfg.FS, m.disk.Path(leaderFile), b); err != nil { // no reason to end: it isn't acted upon, and tried again
 		return fmt.Errorf("note whom the primary waits for: %w", err)
 	}
 	return nil
@@ -39,7 +39,7 @@ func (m *Member) writeLeaderNote(n group.Note) error {
 
 // readLeaderNote returns no note where there is none, or a broken one: then the primary waits for whom it knows, and opens as late as a new one.
 func (m *Member) readLeaderNote() (n group.Note, err error) {
-	b, err := readFile(m.cfg.FS, m.disk.path(leaderFile))
+	b, err := diskfile.Read(m.cfg.FS, m.disk.Path(leaderFile))
 	if err != nil {
 		return n, nil
 	}

@@ -4,7 +4,9 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"os"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
 	"github.com/atolldb/atoll/datanode/replog"
@@ -172,7 +174,7 @@ func (m *Member) legacyNoteOf(epoch uint64, v *tenant.View) legacyNote {
 // readLegacyNote returns no note where there is none, or a broken one: then a new epoch is asked for, which is
 // always right.
 func (m *Member) readLegacyNote() (legacyNote, error) {
-	b, err := readFile(m.cfg.FS, m.disk.path(legacyFile))
+	b, err := diskfile.Read(m.cfg.FS, m.disk.Path(legacyFile))
 	if err != nil {
 		return legacyNote{}, nil
 	}
@@ -215,10 +217,10 @@ func (m *Member) legacyForgetBoot(s *store.Store) error {
 	if err != nil {
 		return err
 	}
-	if err := diskfile.Write(m.cfg.FS, m.disk.path(legacyFile), b); err == nil {
+	if err := diskfile.Write(m.cfg.FS, m.disk.Path(legacyFile), b); err == nil {
 		return nil
 	}
-	if err := m.cfg.FS.Remove(m.disk.path(legacyFile)); err != nil && !isNotExist(err) { // which a full disk takes
+	if err := m.cfg.FS.Remove(m.disk.Path(legacyFile)); err != nil && !errors.Is(err, os.ErrNotExist) { // which a full disk takes
 		return fmt.Errorf("forget the boot: %w", err)
 	}
 	return nil
@@ -241,7 +243,7 @@ func (m *Member) writeLegacyNote(epoch uint64, v *tenant.View) error {
 	if err != nil {
 		return err
 	}
-	if err := diskfile.Write(m.cfg.FS, m.disk.path(legacyFile), b); err != nil {
+	if err := diskfile.Write(m.cfg.FS, m.disk.Path(legacyFile), b); err != nil {
 		return fmt.Errorf("%w: %w", errLocal, err)
 	}
 	m.legacyNoted = n

@@ -3,6 +3,7 @@ package replication
 import (
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -18,8 +19,10 @@ func TestRejoinCountsNoDivergedSave(t *testing.T) {
 		read := a.lost.Read
 		a.lost.Read = func(s *store.Store, e store.Edit, most int) (store.Type, []byte, int64, error) {
 			<-started
-			a.member.countAll() // as the janitor does at any time
-			during.Add(a.member.kept.diverged.Load())
+			if reads.Load() == 0 {
+				time.Sleep(11 * time.Second) // so that the janitor counts the saves meanwhile
+			}
+			during.Add(a.member.DivergedSaves())
 			reads.Add(1)
 			return read(s, e, most)
 		}
@@ -30,7 +33,7 @@ func TestRejoinCountsNoDivergedSave(t *testing.T) {
 		if reads.Load() == 0 {
 			t.Fatal("no lost write was listed")
 		}
-		if after := a.member.kept.diverged.Load(); during.Load() != 0 || after != 0 {
+		if after := a.member.DivergedSaves(); during.Load() != 0 || after != 0 {
 			t.Errorf("diverged saves: counted %d times while the list was made, %d afterwards", during.Load(), after)
 		}
 	})

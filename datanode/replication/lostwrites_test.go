@@ -11,6 +11,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/atolldb/atoll/datanode/internal/generation"
+	"github.com/atolldb/atoll/datanode/internal/save/savetest"
+	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -25,44 +28,6 @@ func (s *service) Edits(r *atollpb.EditsRequest, st grpc.ServerStreamingServer[a
 
 func (s *service) PutBack(ctx context.Context, r *atollpb.PutBackRequest) (*atollpb.PutBackResponse, error) {
 	return s.member.PutBack(ctx, r)
-}
-
-// plainValues are strings as their rows have them. Package datanode has the real ones.
-func (n *node) plainValues() *LostValues {
-	return &LostValues{
-		Read: func(s *store.Store, e store.Edit, _ int) (store.Type, []byte, int64, error) {
-			var tx store.Tx
-			s.Namespace(e.Namespace).Begin(&tx, store.Run{})
-			defer tx.End()
-			r, ok := tx.Get(tx.DB(e.DB), e.Key)
-			if !ok {
-				return store.TypeNone, nil, 0, nil
-			}
-			return r.Type, bytes.Clone(r.Data), r.ExpireMS, nil
-		},
-		Write: func(_ context.Context, v *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, string) {
-			s := n.member.Store()
-			var tx store.Tx
-			s.Namespace(v.GetNamespaceId()).Begin(&tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(int(v.GetDb()), v.GetKey())}})
-			defer tx.End()
-			db := tx.DB(int(v.GetDb()))
-			if r, ok := tx.Get(db, v.GetKey()); ok == !v.GetRemoved() && bytes.Equal(r.Data, v.GetDump()) {
-				return atollpb.PutBackResult_PUT_BACK_RESULT_SAME, ""
-			}
-			if was, err := changed(); !v.GetOverwrite() && (was || v.GetChanged() || err != nil) {
-				return atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED, ""
-			}
-			if v.GetRemoved() {
-				tx.Delete(db, v.GetKey())
-			} else {
-				tx.Put(db, v.GetKey(), store.Row{Type: store.TypeString, Data: v.GetDump()})
-			}
-			if err := tx.Commit(store.Async); err != nil {
-				return atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED, err.Error()
-			}
-			return atollpb.PutBackResult_PUT_BACK_RESULT_DONE, ""
-		},
-	}
 }
 
 // set writes a value on a primary, or removes the key where that is empty.
@@ -152,8 +117,8 @@ func TestLostWrites(t *testing.T) {
 		a.start()
 		a.installView()
 		eventually(t, "the old primary to follow", func() bool { return a.ready() && a.equal(b) })
-		if a.member.LostKeys() != 22 || len(a.member.keptNames(divergedPrefix)) != 0 {
-			t.Errorf("%d keys, kept %v", a.member.LostKeys(), a.member.keptNames(""))
+		if a.member.LostKeys() != 22 || len(a.member.saves.Names(divergedPrefix)) != 0 {
+			t.Errorf("%d keys, kept %v", a.member.LostKeys(), a.member.saves.Names(""))
 		}
 		lists, keys, _ := a.lostOf(atollpb.LostOp_LOST_OP_LIST, nil)
 		want := []string{"k10 removed unchanged", "k11 removed changed"}
@@ -196,7 +161,7 @@ func TestLostWrites(t *testing.T) {
 		if _, keys, restored = a.lostOf(atollpb.LostOp_LOST_OP_RESTORE, nil); !slices.Equal(keys, left) || restored != 0 || b.member.Store().Applied() != end {
 			t.Errorf("again %d, and not %v", restored, keys)
 		}
-		must(t, a.member.cfg.FS.Remove(a.member.disk.path(savesDir, a.member.keptNames(lostPrefix)[0], "state")))
+		must(t, a.member.cfg.FS.Remove(filepath.Join(a.member.saves.Path(a.member.saves.Names(lostPrefix)[0]), "state")))
 		left = append(left[:3:3], append([]string{"new0 written changed"}, left[3:]...)...)
 		if _, keys, restored = a.lostOf(atollpb.LostOp_LOST_OP_RESTORE, nil); !slices.Equal(keys, left) || restored != 16 || b.member.Store().Applied() != end {
 			t.Errorf("after a kill %d, and not %v", restored, keys)
@@ -205,8 +170,8 @@ func TestLostWrites(t *testing.T) {
 		if len(keys) != 0 || restored != 6 || b.get("k3") != "lost" || b.get("k11") != "" || b.get("new0") != "lost" || a.member.LostKeys() != 0 {
 			t.Errorf("insisting: %d, and not %v; %d left", restored, keys, a.member.LostKeys())
 		}
-		if a.lostOf(atollpb.LostOp_LOST_OP_REMOVE, nil); len(a.member.keptNames("")) != 0 {
-			t.Errorf("kept %v", a.member.keptNames(""))
+		if a.lostOf(atollpb.LostOp_LOST_OP_REMOVE, nil); len(a.member.saves.Names("")) != 0 {
+			t.Errorf("kept %v", a.member.saves.Names(""))
 		}
 	})
 }
@@ -249,7 +214,7 @@ func TestLostWritesOfAFullSync(t *testing.T) {
 		a, b, d := c.add("a"), c.add("b"), c.add("d")
 		var taken, room atomic.Bool
 		b.fs = errorfs.Wrap(b.mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
-			if op.Kind != errorfs.OpCreate || filepath.Base(op.Path) != currentFile+".tmp" || room.Load() {
+			if op.Kind != errorfs.OpCreate || filepath.Base(op.Path) != generation.CurrentFile+".tmp" || room.Load() {
 				return nil
 			}
 			taken.Store(true)
@@ -266,7 +231,7 @@ func TestLostWritesOfAFullSync(t *testing.T) {
 		d.start()
 		c.force(d, "h2", b, d)
 		eventually(t, "the new primary", d.writable)
-		eventually(t, "the save", func() bool { return len(b.member.keptNames(divergedPrefix)) == 1 })
+		eventually(t, "the save", func() bool { return len(b.member.saves.Names(divergedPrefix)) == 1 })
 		room.Store(true)
 		eventually(t, "the next sync", func() bool { return b.ready() && b.equal(d) })
 		if got := b.get("lost"); got != "" {
@@ -282,7 +247,7 @@ func TestPromotedDuringAFullSync(t *testing.T) {
 		a, b := c.add("a"), c.add("b")
 		var late, taken atomic.Bool
 		b.fs = errorfs.Wrap(b.mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
-			if op.Kind != errorfs.OpCreate || filepath.Base(op.Path) != currentFile+".tmp" || !late.Load() {
+			if op.Kind != errorfs.OpCreate || filepath.Base(op.Path) != generation.CurrentFile+".tmp" || !late.Load() {
 				return nil
 			}
 			taken.Store(true)
@@ -306,9 +271,44 @@ func TestPromotedDuringAFullSync(t *testing.T) {
 		a.stop()
 		c.force(b, "h3", b)
 		eventually(t, "the new primary", b.writable)
-		kept := b.member.keptNames(divergedPrefix)
+		kept := b.member.saves.Names(divergedPrefix)
 		if got := b.get("k"); got != "1" || !slices.ContainsFunc(kept, func(name string) bool { return strings.HasSuffix(name, "staged") }) {
 			t.Errorf("k is %q, and kept are %v", got, kept)
 		}
 	})
 }
+
+// plainValues are strings as their rows have them. Package datanode has the real ones.
+func (n *node) plainValues() *lost.Values {
+	return &lost.Values{
+		Read: savetest.ReadString,
+		Write: func(_ context.Context, v *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, string) {
+			s := n.member.Store()
+			var tx store.Tx
+			s.Namespace(v.GetNamespaceId()).Begin(&tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(int(v.GetDb()), v.GetKey())}})
+			defer tx.End()
+			db := tx.DB(int(v.GetDb()))
+			if r, ok := tx.Get(db, v.GetKey()); ok == !v.GetRemoved() && bytes.Equal(r.Data, v.GetDump()) {
+				return atollpb.PutBackResult_PUT_BACK_RESULT_SAME, ""
+			}
+			if was, err := changed(); !v.GetOverwrite() && (was || v.GetChanged() || err != nil) {
+				return atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED, ""
+			}
+			if v.GetRemoved() {
+				tx.Delete(db, v.GetKey())
+			} else {
+				tx.Put(db, v.GetKey(), store.Row{Type: store.TypeString, Data: v.GetDump()})
+			}
+			if err := tx.Commit(store.Async); err != nil {
+				return atollpb.PutBackResult_PUT_BACK_RESULT_REFUSED, err.Error()
+			}
+			return atollpb.PutBackResult_PUT_BACK_RESULT_DONE, ""
+		},
+	}
+}
+
+// The names of preserved data on disk begin with these.
+const (
+	divergedPrefix = "diverged-"
+	lostPrefix     = "lost-"
+)

@@ -7,9 +7,12 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/diskfile"
+	"github.com/atolldb/atoll/datanode/internal/generation"
+	"github.com/atolldb/atoll/datanode/internal/save"
+	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc"
@@ -56,7 +59,7 @@ type Config struct {
 	// AutoSavesEvery is how often the node makes a save by itself, 0: never; AutoSavesKept is how many of these stay.
 	AutoSavesEvery time.Duration
 	AutoSavesKept  int
-	Lost           *LostValues // nil: what only this node has is kept as saves alone
+	Lost           *lost.Values // nil: what only this node has is kept as saves alone
 	// TimeoutScale multiplies the timeouts after which the member gives up on a slow peer.
 	TimeoutScale rpc.TimeoutScale
 	Now          func() time.Time
@@ -74,7 +77,7 @@ type Placement struct {
 // Member is this node's part in its group.
 type Member struct {
 	cfg  Config
-	disk disk
+	disk generation.Dir
 
 	current atomic.Pointer[store.Store]
 	number  uint64 // of the current generation; only Run's goroutine and the follower use it
@@ -96,8 +99,8 @@ type Member struct {
 	roster        atomic.Pointer[[]*atollpb.RosterEntry] // of the last heartbeat that had one
 	background    sync.WaitGroup                         // generations being closed behind
 	fullSyncs     syncCounts
-	saver         *saver
-	kept          keptSaves
+	saves         *save.Manager
+	lost          *lost.Manager
 
 	differences differences
 
@@ -118,11 +121,20 @@ type Status struct {
 
 // NewMember returns a member; Open and Run start it.
 func NewMember(c Config) *Member {
-	m := &Member{cfg: c, disk: disk{c.FS, c.Dir}, starting: "its place in the group is not known yet", uncommitted: "the group has yet to keep the last entries that the full sync has brought"}
+	m := &Member{cfg: c, disk: generation.Dir{FS: c.FS, Root: c.Dir}, starting: "its place in the group is not known yet", uncommitted: "the group has yet to keep the last entries that the full sync has brought"}
 	began := time.Now()
 	m.votes.disk, m.votes.clock = m.disk, func() time.Duration { return time.Since(began) + 1 } // 0 is never
 	m.status = Status{State: atollpb.NodeState_NODE_STATE_LOADING, Note: "starting"}
-	m.source, m.saver = newSource(m), newSaver(m)
+	m.source = newSource(m)
+	m.saves = save.NewManager(save.Config{
+		FS: c.FS, Dir: c.Dir, NodeID: c.NodeID, ClusterID: c.ClusterID, Views: c.Views, Options: c.Options,
+		Store: m.Store, Blocked: func() bool { return m.Blocked() != nil }, Retain: c.SavesKept,
+		ScheduleEvery: c.AutoSavesEvery, ScheduleRetain: c.AutoSavesKept, Now: c.Now, Logger: c.Logger,
+	})
+	m.lost = lost.NewManager(lost.Config{
+		FS: c.FS, Dir: c.Dir, NodeID: c.NodeID, ClusterID: c.ClusterID, Views: c.Views, Options: c.Options,
+		Store: m.Store, Primary: m.dialPrimary, Saves: m.saves, Values: c.Lost, Now: c.Now, Logger: c.Logger,
+	})
 	return m
 }
 
@@ -165,21 +177,19 @@ func (m *Member) setState(state atollpb.NodeState, note string) {
 
 // Open opens the generation that the node was serving, if it has one.
 func (m *Member) Open() error {
-	if err := m.disk.prepare(); err != nil {
+	if err := m.disk.Prepare(); err != nil {
 		return fmt.Errorf("prepare %s: %w", m.cfg.Dir, err)
 	}
-	last, index, err := m.disk.openSaves()
-	if err != nil {
+	if err := m.saves.Recover(); err != nil {
 		return fmt.Errorf("look at the saves: %w", err)
 	}
-	m.saver.status.Last, m.saver.status.Index = last, index
-	n, err := m.disk.current()
+	n, err := m.disk.Current()
 	if err != nil {
 		return err
 	}
 	if n == 0 {
 		if m.cfg.HadData {
-			return fmt.Errorf("%w: %s is missing, though this node has held data", store.ErrDamage, m.disk.path(currentFile))
+			return fmt.Errorf("%w: %s is missing, though this node has held data", store.ErrDamage, m.disk.Path(generation.CurrentFile))
 		}
 		return m.votes.open(&m.cfg, false)
 	}
@@ -188,7 +198,7 @@ func (m *Member) Open() error {
 			return err
 		}
 	}
-	s, err := store.Open(m.cfg.Options(m.disk.generation(n)))
+	s, err := store.Open(m.cfg.Options(m.disk.Generation(n)))
 	if err != nil {
 		return err
 	}
@@ -206,10 +216,10 @@ func (m *Member) Open() error {
 
 // sweepGenerations removes what is neither current nor a sync that can go on.
 func (m *Member) sweepGenerations() error {
-	list, err := m.disk.list()
+	list, err := m.disk.List()
 	for _, n := range list {
 		if n < m.number {
-			err = errors.Join(err, m.disk.remove(n))
+			err = errors.Join(err, m.disk.Remove(n))
 		}
 	}
 	return err
@@ -218,7 +228,7 @@ func (m *Member) sweepGenerations() error {
 // makeCurrent points CURRENT at a generation, and then notes that the node has data: in this order, so
 // that a process killed between the two finds its store.
 func (m *Member) makeCurrent(n uint64) error {
-	if err := m.disk.makeCurrent(n); err != nil {
+	if err := m.disk.SetCurrent(n); err != nil {
 		return spaceOrLocal(err)
 	}
 	if err := m.cfg.NoteData(); err != nil {
@@ -240,7 +250,7 @@ func (m *Member) Run(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // before shutdown, which waits for what lives as long as ctx
 	m.background.Go(func() { m.source.janitor(ctx) })
-	m.background.Go(func() { newScheduler(m).run(ctx) })
+	m.background.Go(func() { m.saves.RunSchedule(ctx) })
 	m.background.Go(func() { (&comparer{m: m}).run(ctx, m.cfg.ComparePerSecond) })
 	pause := retryMin
 	var failing outage.Teller
@@ -287,14 +297,10 @@ var errLocal = errors.New("this node's data directory can't be used")
 // spaceOrLocal marks an error of the node's own files, unless the disk is only full: a sync goes on when
 // there is room again, and the node serves what it has meanwhile.
 func spaceOrLocal(err error) error {
-	if noSpace(err) {
+	if diskfile.IsNoSpace(err) {
 		return err
 	}
 	return fmt.Errorf("%w: %w", errLocal, err)
-}
-
-func noSpace(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
 // placement returns the newest that the node knows of its group: the view's, unless the metadata service
@@ -384,7 +390,8 @@ func (m *Member) stopServing(why string) {
 }
 
 func (m *Member) shutdown() {
-	m.saver.close()
+	m.saves.Close()
+	m.lost.Close()
 	m.stopFollowing()
 	m.source.close()
 	if r := m.leader.Load(); r != nil {
@@ -395,7 +402,7 @@ func (m *Member) shutdown() {
 
 // Close closes the generation. Run has returned before.
 func (m *Member) Close() error {
-	m.saver.close() // Run may never have been called
+	m.saves.Close() // Run may never have been called
 	if s := m.current.Load(); s != nil {
 		return s.Close()
 	}

@@ -47,9 +47,6 @@ type followerSample struct {
 // behind is how many entries there are beyond index.
 func (l followerSample) behind(index uint64) float64 { return float64(l.last - min(l.last, index)) }
 
-// DivergedSaves returns the number of saves that hold data which only this node had.
-func (m *Member) DivergedSaves() int64 { return m.kept.diverged.Load() }
-
 // saveMetrics tells of the node's saves. Where there is none, there is no age.
 func saveMetrics(member func() *Member) prometheus.Collector {
 	of := metric.Of[time.Duration]

@@ -17,6 +17,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/generation"
+	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
@@ -66,7 +68,7 @@ type node struct {
 	ends    func(error)  // what ends the process comes here; nil: it fails the test
 	log     *slog.Logger // nil: the test's, if it is verbose
 	follows atomic.Int64 // streams of followers
-	lost    *LostValues
+	lost    *lost.Values
 }
 
 // testGroup is not the first group: a member takes part in the one that it was made for.
@@ -167,14 +169,14 @@ func (n *node) start() {
 			if memory, ok := fs.(*vfs.MemFS); ok {
 				look = memory
 			}
-			if _, err := look.Stat(filepath.Join(n.dir, currentFile)); err != nil {
+			if _, err := look.Stat(filepath.Join(n.dir, generation.CurrentFile)); err != nil {
 				t.Errorf("data is noted before there is any: %v", err)
 			}
 			n.hadData = true
 			return nil
 		},
 		BeginEpoch: n.c.beginEpoch, Lease: n.c.lease, ChangeGroup: n.c.changeGroup,
-		Conn: n.conn, SnapshotIdle: time.Minute, Lost: n.lost, Now: time.Now, Logger: log,
+		Conn: n.conn, SnapshotIdle: time.Minute, SavesKept: 100, Lost: n.lost, Now: time.Now, Logger: log,
 	})
 	opened := n.member.Open()
 	if opened != nil && n.ends == nil {
@@ -704,5 +706,12 @@ func inParallel(t *testing.T, f func(*testing.T)) {
 func breathe(i int) {
 	if runtime.Gosched(); i%32 == 31 {
 		time.Sleep(time.Millisecond)
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
+	"github.com/atolldb/atoll/datanode/internal/generation"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -206,11 +207,11 @@ func (m *Member) applyRemaining(ctx context.Context, s *store.Store) error {
 
 // dropStaged removes snapshots that the node was taking as a replica.
 func (m *Member) dropStaged(ctx context.Context) error {
-	list, err := m.disk.list()
+	list, err := m.disk.List()
 	for _, n := range list {
 		if n > m.number {
 			m.preserveStaged(ctx, n)
-			err = errors.Join(err, m.disk.remove(n))
+			err = errors.Join(err, m.disk.Remove(n))
 		}
 	}
 	if err != nil {
@@ -239,14 +240,14 @@ func (m *Member) createFirst(g *atollpb.Group) (*store.Store, error) {
 		return nil, fmt.Errorf("%w: the group's epoch %d has no start", errLocal, g.GetEpoch())
 	}
 	n := m.number + 1
-	if err := m.disk.remove(n); err != nil {
+	if err := m.disk.Remove(n); err != nil {
 		return nil, fmt.Errorf("%w: %w", errLocal, err)
 	}
-	s, err := store.Create(m.cfg.Options(m.disk.generation(n)), replog.Start{History: g.GetHistoryId(), Index: start - 1})
+	s, err := store.Create(m.cfg.Options(m.disk.Generation(n)), replog.Start{History: g.GetHistoryId(), Index: start - 1})
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errLocal, err)
 	}
-	if err := diskfile.SyncDir(m.cfg.FS, m.disk.path(generationsDir)); err != nil {
+	if err := diskfile.SyncDir(m.cfg.FS, m.disk.Path(generation.StoresDir)); err != nil {
 		return nil, fmt.Errorf("%w: %w", errLocal, err)
 	}
 	if err := m.makeCurrent(n); err != nil {

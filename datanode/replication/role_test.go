@@ -238,7 +238,7 @@ func TestDamagedStagingIsTakenAgain(t *testing.T) {
 		c, a, b := newLegacyPair(t)
 		want := b.member.number
 		b.stop()
-		stage := b.member.disk.generation(want + 1)
+		stage := b.member.disk.Generation(want + 1)
 		fs := b.member.cfg.FS
 		for _, dir := range []string{stage, fs.PathJoin(stage, "log"), fs.PathJoin(stage, "pebble")} {
 			if err := fs.MkdirAll(dir, 0o700); err != nil {
@@ -366,7 +366,7 @@ func TestGenerationSwapUnderLoad(t *testing.T) {
 		runs.Wait()
 		number := b.member.number
 		eventually(t, "the old generations to go", func() bool {
-			list, err := b.member.disk.list()
+			list, err := b.member.disk.List()
 			return err == nil && len(list) == 1 && list[0] == number
 		})
 		eventually(t, "every checkpoint to be released, and old ones to go", func() bool {

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc"
@@ -130,6 +131,15 @@ func (o *source) serving(clusterID, nodeID string) (*store.Store, <-chan struct{
 	return o.store, o.demoted, nil
 }
 
+// Serving returns the store of a primary for a call of another node.
+func (m *Member) Serving(clusterID, toNodeID string, wireVersion uint32) (*store.Store, error) {
+	if err := rpc.CheckWire(wireVersion); err != nil {
+		return nil, status.Error(codes.FailedPrecondition, err.Error())
+	}
+	s, _, err := m.source.serving(clusterID, toNodeID)
+	return s, err
+}
+
 // Followers describes the followers.
 func (m *Member) Followers() []FollowerStatus {
 	m.source.mu.Lock()
@@ -221,16 +231,6 @@ func (o *source) logFollower(h *atollpb.SinkHello, d *atollpb.FollowDecision) {
 
 func diskOf(h *atollpb.SinkHello) string { return h.GetNodeId() + "/" + h.GetIncarnation() }
 
-// sumOf returns the checksum that the log has for an entry, nil if it doesn't know that. What can't be read is dropped, or damages the store, as
-// where a follower needs it.
-func sumOf(ctx context.Context, s *store.Store, index uint64) *uint32 {
-	sum, err := s.Log().Sum(index)
-	if err != nil {
-		s.LogUnreadable(ctx, index, err)
-	}
-	return sum
-}
-
 // decideFor answers a follower's position, and pins the log that it will need.
 func (m *Member) decideFor(ctx context.Context, s *store.Store, hello *atollpb.SinkHello) (*replog.Pin, *atollpb.FollowDecision, error) {
 	m.source.mu.Lock()
@@ -240,9 +240,9 @@ func (m *Member) decideFor(ctx context.Context, s *store.Store, hello *atollpb.S
 		// The log's end comes before the checksums: an entry that is appended meanwhile would else count as common, and have none.
 		st, applied := s.Log().State(), s.Applied()
 		state := sourceState{log: knownLog(s.Log().Summary(), m.placement().Group), epoch: applied.Epoch, first: st.First, acked: taken}
-		state.written = sumOf(ctx, s, hello.GetWritten().GetIndex())
+		state.written = lost.EntryChecksum(ctx, s, hello.GetWritten().GetIndex())
 		if state.applied = state.written; hello.GetAppliedIndex() != hello.GetWritten().GetIndex() {
-			state.applied = sumOf(ctx, s, hello.GetAppliedIndex())
+			state.applied = lost.EntryChecksum(ctx, s, hello.GetAppliedIndex())
 		}
 		d := decide(state, hello)
 		from := hello.GetWritten().GetIndex()

@@ -2,10 +2,15 @@ package replication
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"os"
 	"strconv"
 	"strings"
 
+	"github.com/atolldb/atoll/datanode/diskfile"
+	"github.com/atolldb/atoll/datanode/internal/generation"
+	"github.com/atolldb/atoll/datanode/internal/save"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -24,43 +29,43 @@ type VerifyConfig struct {
 // store that is current. Later generations are syncs under way, whose damage ends with them. An error is one of
 // the check itself.
 func Verify(ctx context.Context, c VerifyConfig) (store.Verified, error) {
-	d := disk{c.FS, c.Dir}
+	d := generation.Dir{FS: c.FS, Root: c.Dir}
 	say := func(path, what string, all bool) {
 		c.Check.Say(replog.Finding{File: path, Offset: -1, What: what, All: all})
 	}
-	if b, err := readFile(c.FS, d.path(legacyFile)); err == nil {
+	if b, err := diskfile.Read(c.FS, d.Path(legacyFile)); err == nil {
 		if note, err := parseLegacyNote(b); err != nil {
-			say(d.path(legacyFile), err.Error(), false)
+			say(d.Path(legacyFile), err.Error(), false)
 		} else if note == (legacyNote{}) {
-			say(d.path(legacyFile), "it can't be read: this node will ask for a new epoch if it is the primary", false)
+			say(d.Path(legacyFile), "it can't be read: this node will ask for a new epoch if it is the primary", false)
 		}
-	} else if !isNotExist(err) {
-		say(d.path(legacyFile), err.Error(), false)
+	} else if !errors.Is(err, os.ErrNotExist) {
+		say(d.Path(legacyFile), err.Error(), false)
 	}
-	names, err := c.FS.List(d.path(generationsDir))
-	if err != nil && !isNotExist(err) {
+	names, err := c.FS.List(d.Path(generation.StoresDir))
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return store.Verified{}, fmt.Errorf("list generations: %w", err)
 	}
 	for _, name := range names {
 		if _, err := strconv.ParseUint(name, 10, 64); err != nil {
-			say(d.path(generationsDir, name), "it belongs to nothing", false)
+			say(d.Path(generation.StoresDir, name), "it belongs to nothing", false)
 		}
 	}
-	n, err := d.current()
+	n, err := d.Current()
 	switch {
 	case err != nil:
-		say(d.path(currentFile), err.Error(), true)
+		say(d.Path(generation.CurrentFile), err.Error(), true)
 		return store.Verified{}, nil
 	case n == 0 && c.HadData:
-		say(d.path(currentFile), "it is missing, though this node has held data", true)
+		say(d.Path(generation.CurrentFile), "it is missing, though this node has held data", true)
 		return store.Verified{}, nil
 	case n == 0:
 		return store.Verified{}, nil
 	}
-	dir := d.generation(n)
+	dir := d.Generation(n)
 	inside, err := c.FS.List(dir)
 	if err != nil {
-		say(dir, fmt.Sprintf("%s names it, and it can't be read: %v", currentFile, err), true)
+		say(dir, fmt.Sprintf("%s names it, and it can't be read: %v", generation.CurrentFile, err), true)
 		return store.Verified{}, nil
 	}
 	for _, name := range inside {
@@ -74,11 +79,11 @@ func Verify(ctx context.Context, c VerifyConfig) (store.Verified, error) {
 // Owns says whether a name in a data node's directory is this package's.
 func Owns(name string) bool {
 	switch strings.TrimSuffix(name, ".tmp") {
-	case generationsDir, checkpointsDir, savesDir, scheduledDir, currentFile, legacyFile, voteFile, leaderFile:
+	case generation.StoresDir, generation.CheckpointsDir, generation.CurrentFile, legacyFile, voteFile, leaderFile:
 		return true
 	}
-	return false
+	return save.Owns(strings.TrimSuffix(name, ".tmp"))
 }
 
 // IsSaves says whether a name in a data node's directory is that of its saves.
-func IsSaves(name string) bool { return name == savesDir }
+func IsSaves(name string) bool { return name == save.RequestedDir }

@@ -5,10 +5,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"sync"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
+	"github.com/atolldb/atoll/datanode/internal/generation"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/group"
@@ -19,7 +21,7 @@ import (
 // An entry of an epoch is taken, and a question for a lease answered, under its lock. So once a promise to take nothing more of that epoch is told, along with
 // the log's end, the log has that end.
 type voteStore struct {
-	disk  disk
+	disk  generation.Dir
 	clock func() time.Duration
 
 	mu      sync.RWMutex
@@ -81,10 +83,10 @@ func (b *voteStore) open(c *Config, lost bool) error {
 	if machine == "" { // nobody can tell whether it is the same
 		machine = rand.Text()
 	}
-	raw, err := readFile(b.disk.fs, b.disk.path(voteFile))
+	raw, err := diskfile.Read(b.disk.FS, b.disk.Path(voteFile))
 	var n voteNote
 	switch {
-	case isNotExist(err):
+	case errors.Is(err, os.ErrNotExist):
 	case err != nil:
 		return fmt.Errorf("read %s: %w", voteFile, err)
 	default:
@@ -125,7 +127,7 @@ func (b *voteStore) write(v group.Vote) error {
 	if err != nil {
 		return err
 	}
-	if err := diskfile.Write(b.disk.fs, b.disk.path(voteFile), raw); errors.Is(err, diskfile.ErrNoSync) {
+	if err := diskfile.Write(b.disk.FS, b.disk.Path(voteFile), raw); errors.Is(err, diskfile.ErrNoSync) {
 		return fmt.Errorf("note a promise: %w", err) // it isn't made
 	} else if err != nil {
 		return fmt.Errorf("%w: note a promise: %w", errLocal, err)

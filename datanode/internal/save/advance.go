@@ -1,10 +1,11 @@
-package replication
+package save
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strings"
 	"time"
@@ -16,12 +17,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Entries hands over the entries of a log behind an index, as replog.Files does.
-type Entries func(ctx context.Context, after uint64, take func(body []byte) error) error
+// LogReader hands over the entries of a log behind an index, as replog.Files does.
+type LogReader func(ctx context.Context, after uint64, take func(body []byte) error) error
 
 // follows returns ErrForked if the log has another entry at the index where a save ends. The epochs are compared, and the checksums where
 // the save has one: a data directory that was put back uses epochs and indexes a second time.
-func (r Entries) follows(ctx context.Context, save *Saved) error {
+func (r LogReader) follows(ctx context.Context, save *Saved) error {
 	man := save.man
 	epoch, sum := man.Epoch, uint32(0)
 	err := r(ctx, man.To-1, func(body []byte) error {
@@ -39,32 +40,32 @@ func (r Entries) follows(ctx context.Context, save *Saved) error {
 		return err
 	}
 	own, err := log.Sum(ctx, man.To)
-	if err == nil && (epoch != man.Epoch || differ(own, &sum)) {
+	if err == nil && (epoch != man.Epoch || own != nil && *own != sum) {
 		return fmt.Errorf("%w, which ends with entry %d: take another backup", ErrForked, man.To)
 	}
 	return err
 }
 
-// FetchDir makes an empty directory for the save of a backup, which PastOf takes.
-func (m *Member) FetchDir() (string, error) {
+// FetchDir makes an empty directory for the save of a backup, which FetchedAt takes.
+func (m *Manager) FetchDir() (string, error) {
 	dir := m.restorePath(restoreFetchedDir)
 	return dir, errors.Join(m.cfg.FS.RemoveAll(m.restorePath()), m.cfg.FS.MkdirAll(dir, 0o700))
 }
 
-// PastOf is Past of a save that was fetched into FetchDir, and the entries that are stored beside it.
-func (m *Member) PastOf(ctx context.Context, read Entries, at time.Time) (*Past, error) {
-	save, err := OpenSave(m.cfg.FS, m.restorePath(restoreFetchedDir))
+// FetchedAt is like At, for a save that was fetched into FetchDir, and the entries that are stored beside it.
+func (m *Manager) FetchedAt(ctx context.Context, read LogReader, at time.Time) (*PointInTime, error) {
+	save, err := Open(m.cfg.FS, m.restorePath(restoreFetchedDir))
 	if err == nil {
 		err = read.follows(ctx, save)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return &Past{m: m, ms: at.UnixMilli(), save: save, read: read}, nil
+	return &PointInTime{m: m, ms: at.UnixMilli(), save: save, read: read}, nil
 }
 
 // advancingFile is a save's manifest while Advance changes the other files. The directory is no save then.
-const advancingFile = saveFile + ".advancing"
+const advancingFile = manifestFile + ".advancing"
 
 // Replayed is the state of a save after Advance has applied entries to it.
 type Replayed struct {
@@ -78,26 +79,26 @@ type Replayed struct {
 }
 
 // ErrForked says that the stored log has another entry where a save ends: a failover has lost the save's last entries, or a data directory was put back.
-var ErrForked = fmt.Errorf("%w: the log doesn't go on from the save", ErrNoPast)
+var ErrForked = fmt.Errorf("%w: the log doesn't go on from the save", ErrNotRestorable)
 
 // Advance turns the save in dir into one of a later moment, by applying the entries up to toMS, in Unix milliseconds. finish is told how far that
 // got, and returns the view and the time that the save is to have. After ErrForked the save is unchanged. After another error or a crash the
 // directory is no save, and DiscardUnfinished empties it.
-func Advance(ctx context.Context, fs vfs.FS, dir string, o store.Options, read Entries, toMS int64, finish func(Replayed) (*tenant.View, time.Time, error)) error {
-	saved, err := OpenSave(fs, dir)
+func Advance(ctx context.Context, fs vfs.FS, dir string, o store.Options, read LogReader, toMS int64, finish func(Replayed) (*tenant.View, time.Time, error)) error {
+	saved, err := Open(fs, dir)
 	if err != nil {
 		return err
 	}
 	man := saved.man
 	r := Replayed{View: saved.view, Made: time.UnixMilli(man.MadeMs)}
 	if toMS < man.MadeMs {
-		return fmt.Errorf("%w: the save was made after it, at %s", ErrNoPast, r.Made.UTC().Format(time.RFC3339))
+		return fmt.Errorf("%w: the save was made after it, at %s", ErrNotRestorable, r.Made.UTC().Format(time.RFC3339))
 	}
-	if err := renameManifest(fs, dir, saveFile, advancingFile); err != nil { // before the first read, which may fail or be interrupted
+	if err := renameManifest(fs, dir, manifestFile, advancingFile); err != nil { // before the first read, which may fail or be interrupted
 		return err
 	}
 	if err := read.follows(ctx, saved); errors.Is(err, ErrForked) {
-		return cmp.Or(renameManifest(fs, dir, advancingFile, saveFile), err)
+		return cmp.Or(renameManifest(fs, dir, advancingFile, manifestFile), err)
 	} else if err != nil {
 		return err
 	}
@@ -123,7 +124,7 @@ func Advance(ctx context.Context, fs vfs.FS, dir string, o store.Options, read E
 	if err != nil {
 		return err
 	}
-	if err := diskfile.Write(fs, fs.PathJoin(dir, saveFile), b); err != nil {
+	if err := diskfile.Write(fs, fs.PathJoin(dir, manifestFile), b); err != nil {
 		return err
 	}
 	return errors.Join(fs.Remove(fs.PathJoin(dir, advancingFile)), diskfile.SyncDir(fs, dir))
@@ -133,20 +134,9 @@ func renameManifest(fs vfs.FS, dir, from, to string) error {
 	return errors.Join(fs.Rename(fs.PathJoin(dir, from), fs.PathJoin(dir, to)), diskfile.SyncDir(fs, dir))
 }
 
-// AdvanceSave is Advance to a moment, which keeps the save's view. It returns the time of the last entry.
-//
-// Deprecated: use Advance, which can bring the view up to the moment too.
-func AdvanceSave(ctx context.Context, fs vfs.FS, dir string, o store.Options, read Entries, at time.Time) (last time.Time, err error) {
-	err = Advance(ctx, fs, dir, o, read, at.UnixMilli(), func(r Replayed) (*tenant.View, time.Time, error) {
-		last = r.Last
-		return r.View, at, nil
-	})
-	return last, err
-}
-
-// DiscardSave removes the files of the save in dir. If it is interrupted, DiscardUnfinished removes the rest.
-func DiscardSave(fs vfs.FS, dir string) error {
-	if err := renameManifest(fs, dir, saveFile, advancingFile); err != nil {
+// Discard removes the files of the save in dir. If it is interrupted, DiscardUnfinished removes the rest.
+func Discard(fs vfs.FS, dir string) error {
+	if err := renameManifest(fs, dir, manifestFile, advancingFile); err != nil {
 		return err
 	}
 	return DiscardUnfinished(fs, dir)
@@ -162,7 +152,7 @@ func DiscardUnfinished(fs vfs.FS, dir string) error {
 		return err
 	}
 	for _, name := range names {
-		if store.Owns(name) || tenant.Owns(name) || strings.TrimSuffix(name, tmpSuffix) == saveFile {
+		if store.Owns(name) || tenant.Owns(name) || strings.TrimSuffix(name, tmpSuffix) == manifestFile {
 			if err := fs.RemoveAll(fs.PathJoin(dir, name)); err != nil {
 				return err
 			}
@@ -175,7 +165,7 @@ func DiscardUnfinished(fs vfs.FS, dir string) error {
 }
 
 // apply opens a save's store, applies the entries up to a moment, and closes it.
-func (r *Replayed) apply(ctx context.Context, o store.Options, read Entries, man *saveManifest, toMS int64) (err error) {
+func (r *Replayed) apply(ctx context.Context, o store.Options, read LogReader, man *manifest, toMS int64) (err error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	o.Fatal = func(err error) { cancel(err) }
@@ -185,7 +175,7 @@ func (r *Replayed) apply(ctx context.Context, o store.Options, read Entries, man
 	}
 	defer func() { err = errors.Join(err, context.Cause(ctx), rows.Close()) }()
 	if at := rows.Applied(); at.Index != man.To {
-		return fmt.Errorf("%w: it goes up to entry %d, and went up to %d", ErrSaveDamage, at.Index, man.To)
+		return fmt.Errorf("%w: it goes up to entry %d, and went up to %d", ErrDamage, at.Index, man.To)
 	}
 	if err := rows.Log().Follow(); err != nil {
 		return err
@@ -227,7 +217,7 @@ func removeUnsaved(fs vfs.FS, dir string) error {
 			}
 		}
 	}
-	if err := fs.Remove(fs.PathJoin(store.PebbleDir(dir, fs.PathJoin), "LOCK")); !isNotExist(err) {
+	if err := fs.Remove(fs.PathJoin(store.PebbleDir(dir, fs.PathJoin), "LOCK")); !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	return nil

@@ -1,4 +1,4 @@
-package replication
+package save
 
 import (
 	"context"
@@ -35,7 +35,7 @@ func ignoreBeyond(err error) error {
 //     later than the moment doesn't end the search, because its clock may have been ahead.
 //
 // Where one clock showed the moment twice, the first time counts.
-func (r Entries) replay(ctx context.Context, save *saveManifest, ms int64, take func(e *replog.Entry) error) error {
+func (r LogReader) replay(ctx context.Context, save *manifest, ms int64, take func(e *replog.Entry) error) error {
 	var e replog.Entry
 	after, afterMS := save.To, save.MadeMs
 	for epochStart := uint64(0); ; {
@@ -62,7 +62,7 @@ func (r Entries) replay(ctx context.Context, save *saveManifest, ms int64, take 
 }
 
 // epochBegunBetween returns the index of the next entry after an index that begins an epoch between two times, or 0. See replay for where it stops.
-func (r Entries) epochBegunBetween(ctx context.Context, after uint64, fromMS, toMS int64) (index uint64, err error) {
+func (r LogReader) epochBegunBetween(ctx context.Context, after uint64, fromMS, toMS int64) (index uint64, err error) {
 	var e replog.Entry
 	beganLater := false // the epoch being read began after toMS
 	err = r(ctx, after, func(body []byte) error {

@@ -1,4 +1,4 @@
-package replication
+package lost
 
 import (
 	"context"
@@ -7,7 +7,6 @@ import (
 	"io"
 	"sort"
 
-	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc"
@@ -20,13 +19,23 @@ import (
 // editsChunk is how many keys one message of Edits has at most.
 const editsChunk = 8192
 
-// Known says what this store's log has in the place of another log's entry. Two logs of a group have a common beginning, and differ in all that
+// EntryChecksum returns the checksum of an entry in a store's log, or nil if the log doesn't have it. An unreadable
+// entry is reported to the store, which drops that part of the log or marks itself damaged.
+func EntryChecksum(ctx context.Context, s *store.Store, index uint64) *uint32 {
+	sum, err := s.Log().Sum(index)
+	if err != nil {
+		s.LogUnreadable(ctx, index, err)
+	}
+	return sum
+}
+
+// MatchEntry says what this store's log has in the place of another log's entry. Two logs of a group have a common beginning, and differ in all that
 // follows it; so an entry that is the same means that all before it are.
-func Known(ctx context.Context, s *store.Store, index uint64, sum uint32) atollpb.Known {
+func MatchEntry(ctx context.Context, s *store.Store, index uint64, sum uint32) atollpb.Known {
 	if index > s.Log().State().Last {
 		return atollpb.Known_KNOWN_OTHER
 	}
-	switch own := sumOf(ctx, s, index); {
+	switch own := EntryChecksum(ctx, s, index); {
 	case own == nil:
 		return atollpb.Known_KNOWN_GONE
 	case *own != sum:
@@ -35,29 +44,17 @@ func Known(ctx context.Context, s *store.Store, index uint64, sum uint32) atollp
 	return atollpb.Known_KNOWN_SAME
 }
 
-// Serving returns the store of a primary for a call of another node.
-func (m *Member) Serving(clusterID, toNodeID string, wireVersion uint32) (*store.Store, error) {
-	if err := rpc.CheckWire(wireVersion); err != nil {
-		return nil, status.Error(codes.FailedPrecondition, err.Error())
-	}
-	s, _, err := m.source.serving(clusterID, toNodeID)
-	return s, err
-}
-
-// Edits tells which keys this primary's log has changed after an entry, for who has a list of lost writes.
-func (m *Member) Edits(r *atollpb.EditsRequest, stream grpc.ServerStreamingServer[atollpb.EditsResponse]) error {
-	s, err := m.Serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
-	if err != nil {
-		return err
-	}
-	known := Known(stream.Context(), s, r.GetAfterIndex(), r.GetAfterSum())
+// ServeEdits runs on the primary, whose store is s. It tells a node that has a list of lost writes which keys have
+// changed after an entry.
+func ServeEdits(s *store.Store, r *atollpb.EditsRequest, stream grpc.ServerStreamingServer[atollpb.EditsResponse]) error {
+	known := MatchEntry(stream.Context(), s, r.GetAfterIndex(), r.GetAfterSum())
 	if err := stream.Send(&atollpb.EditsResponse{Known: known}); err != nil || known != atollpb.Known_KNOWN_SAME || r.GetProbe() {
 		return err
 	}
 	part := &atollpb.EditsResponse{ToIndex: r.GetAfterIndex(), ToSum: r.GetAfterSum()}
 	last := s.Log().State().Last // it may never end otherwise
 	var sent error
-	err = eachEdit(stream.Context(), s, r.GetAfterIndex(), last, func(e *replog.Entry, sum uint32, edit store.Edit) bool {
+	err := eachEdit(stream.Context(), s, r.GetAfterIndex(), last, func(e *replog.Entry, sum uint32, edit store.Edit) bool {
 		part.ToIndex, part.ToSum = e.Index, sum
 		switch {
 		case edit.Whole:
@@ -113,28 +110,19 @@ func eachEdit(ctx context.Context, s *store.Store, after, last uint64, yield fun
 
 // primaryClient asks the group's primary about its log.
 type primaryClient struct {
-	m       *Member
+	m       *Manager
 	client  atollpb.ReplicationClient
 	primary string
 }
 
-// dialPrimary returns one for the present primary, which may be this node.
-func (m *Member) dialPrimary() (*primaryClient, error) {
-	p := m.placement()
-	primary := p.Group.GetPrimary()
-	addr := p.address(primary)
-	if addr == "" {
-		return nil, errors.New("the address of the group's primary is not known")
-	}
-	conn, err := m.cfg.Conn(addr)
-	if err != nil {
-		return nil, fmt.Errorf("dial %s: %w", addr, err)
-	}
-	return &primaryClient{m, atollpb.NewReplicationClient(conn), primary}, nil
+// dialPrimary returns a client of the current primary, which may be this node.
+func (m *Manager) dialPrimary() (*primaryClient, error) {
+	primary, client, err := m.cfg.Primary()
+	return &primaryClient{m, client, primary}, err
 }
 
 // editsSince begins to read what the primary has changed after an entry, and returns what it knows of that.
-func (e *primaryClient) editsSince(ctx context.Context, at lost.Place, probe bool) (grpc.ServerStreamingClient[atollpb.EditsResponse], atollpb.Known, error) {
+func (e *primaryClient) editsSince(ctx context.Context, at Place, probe bool) (grpc.ServerStreamingClient[atollpb.EditsResponse], atollpb.Known, error) {
 	stream, err := e.client.Edits(ctx, &atollpb.EditsRequest{
 		ClusterId: e.m.cfg.ClusterID(), NodeId: e.m.cfg.NodeID, ToNodeId: e.primary, WireVersion: rpc.WireVersion,
 		AfterIndex: at.Index, AfterSum: at.Sum, Probe: probe,
@@ -148,17 +136,17 @@ func (e *primaryClient) editsSince(ctx context.Context, at lost.Place, probe boo
 
 // findFork finds the last entry of a store's log that the primary's log has too. ok is false where that can't be told: the primary's log begins
 // later, or its program is of an earlier version.
-func (e *primaryClient) findFork(ctx context.Context, s *store.Store) (at lost.Place, ok bool, err error) {
+func (e *primaryClient) findFork(ctx context.Context, s *store.Store) (at Place, ok bool, err error) {
 	ctx, cancel := context.WithCancel(ctx) // ends the streams
 	defer cancel()
 	st := s.Log().State()
-	places := make(map[uint64]lost.Place)
+	places := make(map[uint64]Place)
 	known := func(index uint64) atollpb.Known {
-		sum := sumOf(ctx, s, index)
+		sum := EntryChecksum(ctx, s, index)
 		if err != nil || sum == nil {
 			return atollpb.Known_KNOWN_GONE
 		}
-		places[index] = lost.Place{Index: index, Sum: *sum}
+		places[index] = Place{Index: index, Sum: *sum}
 		var k atollpb.Known
 		_, k, err = e.editsSince(ctx, places[index], true)
 		return k

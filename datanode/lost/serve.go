@@ -1,17 +1,17 @@
-package replication
+package lost
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
 	"time"
 	"unicode/utf8"
 
-	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -29,18 +29,18 @@ const (
 	pageTimeMax     = 3 * time.Second // after which an answer says how far it has come
 )
 
-// Lost answers what an operator asks of this node's lists of lost writes.
-func (m *Member) Lost(ctx context.Context, r *atollpb.LostRequest) (*atollpb.LostResponse, error) {
+// Serve answers what an operator asks of this node's lists of lost writes.
+func (m *Manager) Serve(ctx context.Context, r *atollpb.LostRequest) (*atollpb.LostResponse, error) {
 	if err := rpc.CheckWire(r.GetWireVersion()); err != nil {
 		return nil, status.Error(codes.FailedPrecondition, err.Error())
 	}
 	if r.GetClusterId() != m.cfg.ClusterID() || r.GetToNodeId() != m.cfg.NodeID {
 		return nil, status.Errorf(codes.FailedPrecondition, "this is node %s of cluster %s", m.cfg.NodeID, m.cfg.ClusterID())
 	}
-	l := &m.kept.lists
+	l := &m.lists
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	names := m.keptNames(lostPrefix)
+	names := m.cfg.Saves.Names(lostPrefix)
 	slices.SortFunc(names, m.laterFirst)
 	w := &listWalk{m: m, ctx: ctx, request: r, out: &atollpb.LostResponse{}, until: m.cfg.Now().Add(pageTimeMax), newer: map[uint64]bool{}}
 	var err error
@@ -63,9 +63,9 @@ func (m *Member) Lost(ctx context.Context, r *atollpb.LostRequest) (*atollpb.Los
 }
 
 // laterFirst orders lists: what was lost last is what a key had last, so it is written back first.
-func (m *Member) laterFirst(a, b string) int {
+func (m *Manager) laterFirst(a, b string) int {
 	of := func(name string) int64 {
-		about, err := lost.Read(m.cfg.FS, m.disk.path(savesDir, name))
+		about, err := Read(m.cfg.FS, m.cfg.Saves.Path(name))
 		if err != nil {
 			return 0
 		}
@@ -74,9 +74,9 @@ func (m *Member) laterFirst(a, b string) int {
 	return int(of(b) - of(a))
 }
 
-func (m *Member) removeLists(names []string, r *atollpb.LostRequest) error {
+func (m *Manager) removeLists(names []string, r *atollpb.LostRequest) error {
 	for _, name := range names {
-		about, err := lost.Read(m.cfg.FS, m.disk.path(savesDir, name))
+		about, err := Read(m.cfg.FS, m.cfg.Saves.Path(name))
 		if err == nil && about.Save != "" {
 			err = m.dropSave(about.Save)
 		}
@@ -88,12 +88,12 @@ func (m *Member) removeLists(names []string, r *atollpb.LostRequest) error {
 	return nil
 }
 
-func (m *Member) dropSave(name string) error {
-	if err := m.saver.claim(); err != nil {
+func (m *Manager) dropSave(name string) error {
+	if err := m.cfg.Saves.Claim(); err != nil {
 		return err
 	}
-	defer m.saver.release()
-	if err := m.disk.removeSave(name); !isNotExist(err) {
+	defer m.cfg.Saves.Release()
+	if err := m.cfg.Saves.Remove(name); !errors.Is(err, os.ErrNotExist) {
 		return err
 	}
 	return nil
@@ -101,7 +101,7 @@ func (m *Member) dropSave(name string) error {
 
 // listWalk goes over the lists, from where the last answer has ended.
 type listWalk struct {
-	m       *Member
+	m       *Manager
 	ctx     context.Context
 	request *atollpb.LostRequest
 	out     *atollpb.LostResponse
@@ -109,7 +109,7 @@ type listWalk struct {
 	until   time.Time
 	newer   map[uint64]bool // hashes of the keys in the lists that were lost later than the current one
 
-	list  *lost.List
+	list  *List
 	batch []int // keys of the list that go to the primary next
 	bytes uint64
 }
@@ -161,7 +161,7 @@ func (w *listWalk) walkList(name string, from int, done bool) (err error) {
 	}
 	if w.request.GetOp() != atollpb.LostOp_LOST_OP_LIST && !done {
 		err = errors.Join(w.send(), w.list.Save())
-		delete(w.m.kept.lists.counts, name)
+		delete(w.m.lists.counts, name)
 	}
 	w.out.Lists = append(w.out.Lists, w.m.describe(name, w.list))
 	return err
@@ -177,7 +177,7 @@ func (w *listWalk) key(i int) error {
 		return w.restore(i, k)
 	}
 	shown := w.report(i, k, "")
-	if w.request.GetValues() && k.What == lost.Written {
+	if w.request.GetValues() && k.What == Written {
 		shown.Value, err = w.preview(i, k)
 		w.size += len(shown.GetValue())
 	}
@@ -185,7 +185,7 @@ func (w *listWalk) key(i int) error {
 }
 
 // preview returns the beginning of a key's lost value as text, or in parentheses why it isn't shown.
-func (w *listWalk) preview(i int, k lost.Key) (string, error) {
+func (w *listWalk) preview(i int, k Key) (string, error) {
 	switch {
 	case k.Bytes == 0:
 		return "(only in the save)", nil
@@ -196,14 +196,14 @@ func (w *listWalk) preview(i int, k lost.Key) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return w.m.cfg.Lost.Preview(k.Value)
+	return w.m.cfg.Values.Preview(k.Value)
 }
 
 // copying reports whether the values go into another namespace. That doesn't restore them, so their states in the list stay as they are.
 func (w *listWalk) copying() bool { return w.request.GetOp() == atollpb.LostOp_LOST_OP_COPY }
 
 // destination returns the namespace that a key is written to.
-func (w *listWalk) destination(k lost.Key) uint64 {
+func (w *listWalk) destination(k Key) uint64 {
 	if w.copying() {
 		return w.request.GetIntoNamespaceId()
 	}
@@ -217,7 +217,7 @@ func (w *listWalk) full() bool {
 }
 
 // report adds a key to the answer.
-func (w *listWalk) report(i int, k lost.Key, refused string) *atollpb.LostKey {
+func (w *listWalk) report(i int, k Key, refused string) *atollpb.LostKey {
 	out := &atollpb.LostKey{
 		NamespaceId: k.Namespace, Db: uint32(k.DB), Key: shownKey(k.Name), What: k.What.String(), Type: typeName(k), Bytes: k.Bytes,
 		TimeMs: k.TimeMS, State: w.list.State(i).String(), Refused: refused,
@@ -228,17 +228,17 @@ func (w *listWalk) report(i int, k lost.Key, refused string) *atollpb.LostKey {
 }
 
 // restore has a key written back, in a batch with others.
-func (w *listWalk) restore(i int, k lost.Key) error {
+func (w *listWalk) restore(i int, k Key) error {
 	switch {
-	case w.list.State(i) == lost.Back && !w.copying():
+	case w.list.State(i) == Back && !w.copying():
 		return nil
 	case w.newer[w.list.Hash(i)]: // only a key's last lost write is restored or copied
 		w.report(i, k, "")
 		return nil
-	case k.What == lost.Emptied:
+	case k.What == Emptied:
 		w.report(i, k, "the database was emptied, or swapped with another one: nobody but you can say whether that is still right")
 		return nil
-	case k.DB == store.FunctionsDB, k.What == lost.Written && k.Bytes == 0:
+	case k.DB == store.FunctionsDB, k.What == Written && k.Bytes == 0:
 		w.report(i, k, "its value is not in the list, but in the save "+w.list.About.Save)
 		return nil
 	}
@@ -265,8 +265,8 @@ func (w *listWalk) send() error {
 			return err
 		}
 		r.Keys = append(r.Keys, &atollpb.LostValue{
-			NamespaceId: w.destination(k), Db: uint32(k.DB), Key: k.Name, Removed: k.What == lost.Removed, Dump: k.Value, ExpireMs: k.ExpireMS,
-			Overwrite: w.request.GetOverwrite(), Changed: w.copying() || w.list.State(i) != lost.Unchanged, IfAbsent: w.copying(),
+			NamespaceId: w.destination(k), Db: uint32(k.DB), Key: k.Name, Removed: k.What == Removed, Dump: k.Value, ExpireMs: k.ExpireMS,
+			Overwrite: w.request.GetOverwrite(), Changed: w.copying() || w.list.State(i) != Unchanged, IfAbsent: w.copying(),
 		})
 	}
 	e, err := w.m.dialPrimary()
@@ -291,7 +291,7 @@ func (w *listWalk) recordResults(batch []int, got *atollpb.PutBackResponse) erro
 		switch result {
 		case atollpb.PutBackResult_PUT_BACK_RESULT_DONE, atollpb.PutBackResult_PUT_BACK_RESULT_SAME:
 			if !w.copying() {
-				w.list.Set(i, lost.Back)
+				w.list.Set(i, Back)
 			}
 			if err := w.count(i); err != nil {
 				return err
@@ -300,10 +300,10 @@ func (w *listWalk) recordResults(batch []int, got *atollpb.PutBackResponse) erro
 		case atollpb.PutBackResult_PUT_BACK_RESULT_CHANGED:
 			if w.copying() {
 				refused = "the destination has another value for this key"
-			} else if w.list.State(i) == lost.Unchanged && got.GetKnown() == atollpb.Known_KNOWN_SAME {
-				w.list.Set(i, lost.Changed)
-			} else if w.list.State(i) == lost.Unchanged {
-				w.list.Set(i, lost.Unknown)
+			} else if w.list.State(i) == Unchanged && got.GetKnown() == atollpb.Known_KNOWN_SAME {
+				w.list.Set(i, Changed)
+			} else if w.list.State(i) == Unchanged {
+				w.list.Set(i, Unknown)
 			}
 		}
 		k, err := w.list.Key(i, false)
@@ -331,25 +331,25 @@ func (w *listWalk) count(i int) error {
 	return nil
 }
 
-func (m *Member) describe(name string, l *lost.List) *atollpb.LostList {
+func (m *Manager) describe(name string, l *List) *atollpb.LostList {
 	out := &atollpb.LostList{
-		Name: name, MadeMs: l.About.MadeMs, Reason: l.About.Reason, Keys: l.About.Keys, Bytes: l.About.Bytes, Unchanged: uint64(l.Count(lost.Unchanged)),
-		Changed: uint64(l.Count(lost.Changed)), Unknown: uint64(l.Count(lost.Unknown)), Restored: uint64(l.Count(lost.Back)),
+		Name: name, MadeMs: l.About.MadeMs, Reason: l.About.Reason, Keys: l.About.Keys, Bytes: l.About.Bytes, Unchanged: uint64(l.Count(Unchanged)),
+		Changed: uint64(l.Count(Changed)), Unknown: uint64(l.Count(Unknown)), Restored: uint64(l.Count(Back)),
 	}
 	for _, n := range l.About.Namespaces {
 		out.Namespaces = append(out.Namespaces, &atollpb.LostCount{NamespaceId: n.ID, Keys: n.Keys})
 	}
 	if l.About.Save != "" {
-		out.Save = m.disk.path(savesDir, l.About.Save)
+		out.Save = m.cfg.Saves.Path(l.About.Save)
 	}
 	return out
 }
 
-func typeName(k lost.Key) string {
+func typeName(k Key) string {
 	switch {
 	case k.DB == store.FunctionsDB:
 		return "functions"
-	case k.What != lost.Written:
+	case k.What != Written:
 		return ""
 	}
 	return [store.TypesEnd]string{

@@ -1,4 +1,4 @@
-package replication
+package save
 
 import (
 	"context"
@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/save/savetest"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/bubbletest"
@@ -20,28 +21,28 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// advanceToEnd brings a save up to the end of a keeper's log, with that keeper's present view.
-func (k *keeper) advanceToEnd(dir string, of *keeper) error {
-	must(k.t, of.s.SyncLog())
+// advanceToEnd brings a save up to the end of a fixture's log, with that fixture's present view.
+func (k *fixture) advanceToEnd(dir string, of *fixture) error {
+	must(k.T, of.Store.SyncLog())
 	read := func(ctx context.Context, after uint64, take func(body []byte) error) error {
-		files, err := replog.OpenFiles(of.fs, of.fs.PathJoin(of.m.disk.generation(1), "log"))
+		files, err := replog.OpenFiles(of.FS, of.FS.PathJoin(of.m.disk.Generation(1), "log"))
 		if err != nil {
 			return err
 		}
 		return files.Read(ctx, after, take)
 	}
-	return Advance(k.t.Context(), k.fs, dir, k.options(dir), read, math.MaxInt64, func(r Replayed) (*tenant.View, time.Time, error) {
-		return of.views.Current(), r.Last, nil
+	return Advance(k.T.Context(), k.FS, dir, k.Options(dir), read, math.MaxInt64, func(r Replayed) (*tenant.View, time.Time, error) {
+		return of.Views.Current(), r.Last, nil
 	})
 }
 
 // usableOrDiscarded requires that an interrupted Advance has left a whole save, or a directory that the next fetch empties.
-func (k *keeper) usableOrDiscarded(fs vfs.FS, dir string) {
-	k.t.Helper()
+func (k *fixture) usableOrDiscarded(fs vfs.FS, dir string) {
+	k.T.Helper()
 	_, unusable := k.checkSave(fs, dir)
-	must(k.t, DiscardUnfinished(fs, dir))
+	must(k.T, DiscardUnfinished(fs, dir))
 	if names, err := fs.List(dir); unusable != nil && (err != nil || len(names) > 0) {
-		k.t.Fatalf("it is no save (%v), and %v stay: %v", unusable, names, err)
+		k.T.Fatalf("it is no save (%v), and %v stay: %v", unusable, names, err)
 	}
 }
 
@@ -51,28 +52,28 @@ func TestAdvancePowerCuts(t *testing.T) {
 		mem := vfs.NewCrashableMem()
 		var mu sync.Mutex
 		var cuts []*vfs.MemFS
-		f := &saveFault{at: -1, each: func(op errorfs.Op) {
+		f := &savetest.Fault{At: -1, Each: func(op errorfs.Op) {
 			mu.Lock()
 			defer mu.Unlock()
 			if op.Kind.ReadOrWrite() == errorfs.OpIsWrite {
 				cuts = append(cuts, mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(3) * 50, RNG: rng}))
 			}
 		}}
-		k := newKeeper(t, errorfs.Wrap(mem, f))
-		k.fill(0, 20)
+		k := newFixture(t, errorfs.Wrap(mem, f))
+		k.Fill(0, 20)
 		dir := k.mustSave()
-		k.see()
-		k.fill(20, 40)
-		f.armed.Store(true)
+		k.NextView()
+		k.Fill(20, 40)
+		f.Armed.Store(true)
 		must(t, k.advanceToEnd(dir, k))
-		f.armed.Store(false)
+		f.Armed.Store(false)
 		if n := k.keys(dir); n != 40 || len(cuts) < 20 {
 			t.Errorf("%d keys after %d cuts", n, len(cuts))
 		}
 		for _, fs := range cuts {
 			k.usableOrDiscarded(fs, dir)
 		}
-		if saved, err := k.checkSave(mem.CrashClone(vfs.CrashCloneCfg{}), dir); err != nil || saved.man.To != k.s.Applied().Index {
+		if saved, err := k.checkSave(mem.CrashClone(vfs.CrashCloneCfg{}), dir); err != nil || saved.man.To != k.Store.Applied().Index {
 			t.Errorf("after it has returned: %v", err)
 		}
 	})
@@ -81,24 +82,24 @@ func TestAdvancePowerCuts(t *testing.T) {
 // The disk is full for each file that Advance itself writes. The store's own files have their tests.
 func TestAdvanceOnAFullDisk(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		for _, name := range []string{advancingFile, "view.base", saveFile} {
+		for _, name := range []string{advancingFile, "view.base", manifestFile} {
 			var armed atomic.Bool
-			k := newKeeper(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
+			k := newFixture(t, errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 				renames := name == advancingFile && op.Kind == errorfs.OpRename
 				if armed.Load() && (renames || op.Kind == errorfs.OpFileWrite && strings.Contains(op.Path, name)) {
 					return syscall.ENOSPC
 				}
 				return nil
 			})))
-			k.fill(0, 20)
+			k.Fill(0, 20)
 			dir := k.mustSave()
-			k.fill(20, 40)
+			k.Fill(20, 40)
 			armed.Store(true)
 			if err := k.advanceToEnd(dir, k); !errors.Is(err, syscall.ENOSPC) {
 				t.Errorf("%s: %v", name, err)
 			}
 			armed.Store(false)
-			k.usableOrDiscarded(k.fs, dir)
+			k.usableOrDiscarded(k.FS, dir)
 		}
 	})
 }
@@ -106,26 +107,26 @@ func TestAdvanceOnAFullDisk(t *testing.T) {
 // A save that failed to get its log must not pass for the result, and must not be in the way of another attempt.
 func TestAdvanceWithoutTheStorage(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		k := newKeeper(t, vfs.NewMem())
-		k.fill(0, 20)
+		k := newFixture(t, vfs.NewMem())
+		k.Fill(0, 20)
 		dir := k.mustSave()
 		read := func(context.Context, uint64, func([]byte) error) error { return syscall.ETIMEDOUT }
-		if err := Advance(t.Context(), k.fs, dir, k.options(dir), read, math.MaxInt64, nil); !errors.Is(err, syscall.ETIMEDOUT) {
+		if err := Advance(t.Context(), k.FS, dir, k.Options(dir), read, math.MaxInt64, nil); !errors.Is(err, syscall.ETIMEDOUT) {
 			t.Fatal(err)
 		}
-		if _, err := OpenSave(k.fs, dir); !errors.Is(err, ErrNoSave) {
-			t.Errorf("the directory opens with %v, want ErrNoSave", err)
+		if _, err := Open(k.FS, dir); !errors.Is(err, ErrNotASave) {
+			t.Errorf("the directory opens with %v, want ErrNotASave", err)
 		}
-		k.usableOrDiscarded(k.fs, dir)
+		k.usableOrDiscarded(k.FS, dir)
 	})
 }
 
 // Two lives of one data directory have the same epoch and indexes, and other entries.
 func TestAdvanceRefusesAnotherLog(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		k, other := newKeeper(t, vfs.NewMem()), newKeeper(t, vfs.NewMem())
-		k.fill(0, 20)
-		other.fill(100, 140)
+		k, other := newFixture(t, vfs.NewMem()), newFixture(t, vfs.NewMem())
+		k.Fill(0, 20)
+		other.Fill(100, 140)
 		dir := k.mustSave()
 		if err := k.advanceToEnd(dir, other); !errors.Is(err, ErrForked) {
 			t.Fatalf("with the other log: %v", err)

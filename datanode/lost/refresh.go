@@ -1,4 +1,4 @@
-package replication
+package lost
 
 import (
 	"context"
@@ -6,11 +6,8 @@ import (
 	"fmt"
 	"io"
 	"slices"
-	"sync"
-	"sync/atomic"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"google.golang.org/grpc"
 )
@@ -23,22 +20,12 @@ const (
 	refreshesPerRetention = 4 // parts of the retention
 )
 
-// lostLists are the lists of lost writes that a node has.
-type lostLists struct {
-	mu     sync.Mutex // held by whoever reads or changes them
-	counts map[string]int64
-	keys   atomic.Int64 // that the cluster hasn't got again
-	busy   atomic.Bool  // a look is under way
-	at     time.Time    // of the last one; the janitor alone uses it, and end
-	end    uint64       // of this node's log then, in bytes
-}
-
-// LostKeys returns how many keys of lost writes this node keeps that weren't written back.
-func (m *Member) LostKeys() uint64 { return uint64(m.kept.lists.keys.Load()) }
+// Keys returns how many keys of lost writes this node keeps that weren't written back.
+func (m *Manager) Keys() uint64 { return uint64(m.lists.keys.Load()) }
 
 // countLists counts again if somebody has removed a list, or one was made.
-func (m *Member) countLists() {
-	l := &m.kept.lists
+func (m *Manager) countLists() {
+	l := &m.lists
 	if !l.mu.TryLock() { // who holds it counts
 		return
 	}
@@ -47,18 +34,18 @@ func (m *Member) countLists() {
 }
 
 // recount opens the lists that aren't counted yet. The lock is held.
-func (m *Member) recount() {
-	l := &m.kept.lists
+func (m *Manager) recount() {
+	l := &m.lists
 	counts, sum := make(map[string]int64), int64(0)
-	for _, name := range m.keptNames(lostPrefix) {
+	for _, name := range m.cfg.Saves.Names(lostPrefix) {
 		n, counted := l.counts[name]
 		if !counted {
-			list, err := lost.Open(m.cfg.FS, m.disk.path(savesDir, name))
+			list, err := Open(m.cfg.FS, m.cfg.Saves.Path(name))
 			if err != nil {
-				m.cfg.Logger.Error("a list of lost writes can't be read", "dir", m.disk.path(savesDir, name), "err", err)
+				m.cfg.Logger.Error("a list of lost writes can't be read", "dir", m.cfg.Saves.Path(name), "err", err)
 				continue
 			}
-			n = int64(list.Len() - list.Count(lost.Back))
+			n = int64(list.Len() - list.Count(Back))
 			_ = list.Close() // which was only read
 		}
 		counts[name] = n
@@ -69,24 +56,25 @@ func (m *Member) recount() {
 }
 
 // refreshIfDue has the lists looked at when it is time for that.
-func (m *Member) refreshIfDue(now time.Time) {
-	l, s := &m.kept.lists, m.current.Load()
+func (m *Manager) refreshIfDue(now time.Time) {
+	l, s := &m.lists, m.cfg.Store()
 	if s == nil || l.keys.Load() == 0 {
 		return
 	}
 	o, end := m.cfg.Options(m.cfg.Dir), s.Log().State().EndOffset
-	soon := end < l.end || end-l.end > uint64(o.RetainBytes)/refreshesPerRetention // less: a full sync has brought another log
-	if !soon && now.Sub(l.at) < min(refreshEvery, o.RetainAge/refreshesPerRetention) || !l.busy.CompareAndSwap(false, true) {
+	soon := end < l.logEnd || end-l.logEnd > uint64(o.RetainBytes)/refreshesPerRetention // less: a full sync has brought another log
+	m.refresher.Lock()
+	defer m.refresher.Unlock()
+	if !soon && now.Sub(l.refreshed) < min(refreshEvery, o.RetainAge/refreshesPerRetention) || m.refresher.Ready() != nil {
 		return
 	}
-	l.at, l.end = now, end
-	m.background.Go(func() { // the janitor is one of them, and calls this
-		defer l.busy.Store(false)
-		ctx, cancel := context.WithTimeout(m.saver.ctx, refreshMax)
+	l.refreshed, l.logEnd = now, end
+	m.refresher.Start(func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, refreshMax)
 		defer cancel()
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		for _, name := range m.keptNames(lostPrefix) {
+		for _, name := range m.cfg.Saves.Names(lostPrefix) {
 			list, err := m.openRefreshed(ctx, name)
 			if err == nil {
 				err = list.Close()
@@ -95,16 +83,17 @@ func (m *Member) refreshIfDue(now time.Time) {
 				m.cfg.Logger.Warn("can't find out yet which lost writes the cluster has changed since", "list", name, "err", err)
 			}
 		}
-	})
+		return nil
+	}, func(error) {})
 }
 
 // openRefreshed opens a list, and has it know of all that the cluster has changed so far. The lock is held.
-func (m *Member) openRefreshed(ctx context.Context, name string) (*lost.List, error) {
-	list, err := lost.Open(m.cfg.FS, m.disk.path(savesDir, name))
+func (m *Manager) openRefreshed(ctx context.Context, name string) (*List, error) {
+	list, err := Open(m.cfg.FS, m.cfg.Saves.Path(name))
 	if err != nil {
 		return nil, err
 	}
-	if list.Count(lost.Unchanged) > 0 {
+	if list.Count(Unchanged) > 0 {
 		if err = m.refresh(ctx, list); err == nil {
 			err = list.Save()
 		}
@@ -116,7 +105,7 @@ func (m *Member) openRefreshed(ctx context.Context, name string) (*lost.List, er
 }
 
 // refresh marks the keys that were changed since the list was looked at last.
-func (m *Member) refresh(ctx context.Context, list *lost.List) error {
+func (m *Manager) refresh(ctx context.Context, list *List) error {
 	e, err := m.dialPrimary()
 	if err != nil {
 		return err
@@ -124,7 +113,7 @@ func (m *Member) refresh(ctx context.Context, list *lost.List) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	// Another failover may have lost what was looked at last; then all that came after the first fork is looked at again.
-	for _, from := range [...]lost.Place{list.Seen, list.About.Fork} {
+	for _, from := range [...]Place{list.Seen, list.About.Fork} {
 		stream, known, err := e.editsSince(ctx, from, false)
 		switch {
 		case err != nil:
@@ -133,12 +122,12 @@ func (m *Member) refresh(ctx context.Context, list *lost.List) error {
 			return m.markChanged(list, stream)
 		}
 	}
-	list.Mark(lost.Unknown, func(uint64) bool { return true })
+	list.Mark(Unknown, func(uint64) bool { return true })
 	return nil
 }
 
 // markChanged takes what the primary tells.
-func (m *Member) markChanged(list *lost.List, stream grpc.ServerStreamingClient[atollpb.EditsResponse]) error {
+func (m *Manager) markChanged(list *List, stream grpc.ServerStreamingClient[atollpb.EditsResponse]) error {
 	ours := list.Hashes()
 	changed := make(map[uint64]bool)
 	var databases []*atollpb.EditedDatabase
@@ -157,9 +146,9 @@ func (m *Member) markChanged(list *lost.List, stream grpc.ServerStreamingClient[
 			}
 		}
 		databases = append(databases, r.GetDatabases()...)
-		seen = lost.Place{Index: r.GetToIndex(), Sum: r.GetToSum()}
+		seen = Place{Index: r.GetToIndex(), Sum: r.GetToSum()}
 	}
-	list.Mark(lost.Changed, func(h uint64) bool { return changed[h] })
+	list.Mark(Changed, func(h uint64) bool { return changed[h] })
 	if len(databases) > 0 {
 		if err := markDatabases(list, databases); err != nil {
 			return err
@@ -170,9 +159,9 @@ func (m *Member) markChanged(list *lost.List, stream grpc.ServerStreamingClient[
 }
 
 // markDatabases marks all keys of databases that were emptied, or swapped.
-func markDatabases(list *lost.List, databases []*atollpb.EditedDatabase) error {
+func markDatabases(list *List, databases []*atollpb.EditedDatabase) error {
 	for i := range list.Len() {
-		if list.State(i) != lost.Unchanged {
+		if list.State(i) != Unchanged {
 			continue
 		}
 		k, err := list.Key(i, false)
@@ -182,7 +171,7 @@ func markDatabases(list *lost.List, databases []*atollpb.EditedDatabase) error {
 		if slices.ContainsFunc(databases, func(d *atollpb.EditedDatabase) bool {
 			return d.GetNamespaceId() == k.Namespace && int(d.GetDb()) == k.DB
 		}) {
-			list.Set(i, lost.Changed)
+			list.Set(i, Changed)
 		}
 	}
 	return nil

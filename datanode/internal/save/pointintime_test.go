@@ -1,4 +1,4 @@
-package replication
+package save
 
 import (
 	"cmp"
@@ -13,8 +13,11 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/generation"
+	"github.com/atolldb/atoll/datanode/internal/save/savetest"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/atolldb/atoll/rpc/seedtest"
@@ -48,7 +51,7 @@ type modelStep struct {
 
 // historyWriter makes a random history, and remembers it as steps of a model.
 type historyWriter struct {
-	*keeper
+	*fixture
 	rnd   *rand.Rand
 	ms    *atomic.Int64
 	then  *atomic.Int64 // the clock of rows of the past
@@ -68,11 +71,11 @@ func (w *historyWriter) step() {
 	}
 	other := (db + 1) % 3
 	run := func(f func(tx *store.Tx), does func(modelState)) {
-		w.t.Helper()
-		w.s.Namespace(n).Begin(&w.tx, store.Run{Write: true, Exclusive: true, Revision: 1})
+		w.T.Helper()
+		w.Store.Namespace(n).Begin(&w.tx, store.Run{Write: true, Exclusive: true, Revision: 1})
 		defer w.tx.End()
 		f(&w.tx)
-		must(w.t, w.tx.Commit(store.Async))
+		must(w.T, w.tx.Commit(store.Async))
 		if i := w.tx.Index(); i != 0 { // the sweeper may have begun the entry before
 			now = w.timeOf(i)
 		}
@@ -111,13 +114,13 @@ func (w *historyWriter) step() {
 
 // timeOf returns the time of an entry.
 func (w *historyWriter) timeOf(index uint64) int64 {
-	w.t.Helper()
-	r, err := w.s.Log().NewReader(index)
-	must(w.t, err)
+	w.T.Helper()
+	r, err := w.Store.Log().NewReader(index)
+	must(w.T, err)
 	body, err := r.Next()
-	must(w.t, err)
+	must(w.T, err)
 	var e replog.Entry
-	must(w.t, e.Decode(body))
+	must(w.T, e.Decode(body))
 	return e.TimeMS
 }
 
@@ -133,10 +136,10 @@ func putMembers(tx *store.Tx, db int, key string, v modelValue) {
 
 // beginEpoch begins an epoch whose clock is somewhat behind the last one's.
 func (w *historyWriter) beginEpoch() {
-	w.s.Stop(store.Replica)
+	w.Store.Stop(store.Replica)
 	w.ms.Add(-w.rnd.Int64N(20_000))
 	w.epoch++
-	must(w.t, w.s.BeginEpoch(uint64(w.epoch), "h", 1))
+	must(w.T, w.Store.BeginEpoch(uint64(w.epoch), "h", 1))
 	w.steps = append(w.steps, modelStep{w.epoch, w.ms.Load(), func(modelState) {}})
 }
 
@@ -190,15 +193,15 @@ func TestPointInTime(t *testing.T) {
 		seed := seedtest.Seed(t)
 		var ms, then atomic.Int64 // the clock of the node, and of rows of the past
 		ms.Store(time.Date(2026, 12, 22, 9, 30, 0, 0, time.UTC).UnixMilli())
-		k := newKeeperBy(t, vfs.NewMem(), func(dir string) func() time.Time {
+		k := withManager(savetest.New(t, vfs.NewMem(), func(dir string) func() time.Time {
 			clock := &ms
 			if strings.Contains(dir, restoreDir) {
 				clock = &then
 			}
 			return func() time.Time { return time.UnixMilli(clock.Load()) }
-		})
-		k.m.cfg.SavesKept = 4
-		w := &historyWriter{keeper: k, rnd: rand.New(rand.NewPCG(seed, 1)), ms: &ms, then: &then, epoch: 1}
+		}))
+		k.m.cfg.Retain = 4
+		w := &historyWriter{fixture: k, rnd: rand.New(rand.NewPCG(seed, 1)), ms: &ms, then: &then, epoch: 1}
 		w.steps = append(w.steps, modelStep{1, ms.Load(), func(modelState) {}})
 		first := int64(0)
 		for i := range sizetest.Pick(t, 1200, 3000) {
@@ -218,7 +221,7 @@ func TestPointInTime(t *testing.T) {
 		for range cmp.Or(*restorePoints, sizetest.Pick(t, 4, 25)) {
 			at := first + w.rnd.Int64N(ms.Load()-first+1)
 			then.Store(at)
-			p, err := k.m.Past(t.Context(), time.UnixMilli(at))
+			p, err := k.m.At(t.Context(), time.UnixMilli(at))
 			must(t, err)
 			only := uint64(0)
 			if w.rnd.IntN(3) > 0 {
@@ -245,10 +248,10 @@ func TestPointInTime(t *testing.T) {
 			compareStates(t, at, got, want)
 		}
 		w.checkAdvanced(first, ms.Load())
-		if _, err := k.m.Past(t.Context(), time.UnixMilli(first-600_000)); !errors.Is(err, ErrNoPast) || !strings.Contains(err.Error(), "the window is from") {
+		if _, err := k.m.At(t.Context(), time.UnixMilli(first-600_000)); !errors.Is(err, ErrNotRestorable) || !strings.Contains(err.Error(), "the window is from") {
 			t.Errorf("before the first save: %v", err)
 		}
-		if _, err := k.m.Past(t.Context(), time.UnixMilli(ms.Load()+1)); !errors.Is(err, ErrNoPast) {
+		if _, err := k.m.At(t.Context(), time.UnixMilli(ms.Load()+1)); !errors.Is(err, ErrNotRestorable) {
 			t.Errorf("in the future: %v", err)
 		}
 	})
@@ -256,17 +259,17 @@ func TestPointInTime(t *testing.T) {
 
 // checkAdvanced brings a copy of the first save up to a moment, and reads it as whoever begins a cluster from it.
 func (w *historyWriter) checkAdvanced(first, last int64) {
-	t := w.t
+	t := w.T
 	t.Helper()
 	names, err := w.m.disk.saves()
 	must(t, err)
 	at := first + w.rnd.Int64N(last-first+1)
 	w.then.Store(at)
 	const dir = "fetched/" + restoreDir // whose clock is that of the past
-	_, err = vfs.Clone(w.fs, w.fs, w.m.disk.path(savesDir, names[0]), dir)
+	_, err = vfs.Clone(w.FS, w.FS, w.m.disk.Path(RequestedDir, names[0]), dir)
 	must(t, err)
 	read := func(ctx context.Context, after uint64, take func(body []byte) error) error {
-		files, err := replog.OpenFiles(w.fs, w.fs.PathJoin(w.m.disk.generation(1), "log"))
+		files, err := replog.OpenFiles(w.FS, w.FS.PathJoin(w.m.disk.Generation(1), "log"))
 		if err != nil {
 			return err
 		}
@@ -274,19 +277,21 @@ func (w *historyWriter) checkAdvanced(first, last int64) {
 	}
 	fetched, err := w.m.FetchDir()
 	must(t, err)
-	_, err = vfs.Clone(w.fs, w.fs, dir, fetched)
+	_, err = vfs.Clone(w.FS, w.FS, dir, fetched)
 	must(t, err)
 	w.compareFetched(read, at)
-	_, err = AdvanceSave(t.Context(), w.fs, dir, w.options(dir), read, time.UnixMilli(at))
+	err = Advance(t.Context(), w.FS, dir, w.Options(dir), read, at, func(r Replayed) (*tenant.View, time.Time, error) {
+		return r.View, time.UnixMilli(at), nil
+	})
 	must(t, err)
-	saved, err := w.checkSave(w.fs, dir)
+	saved, err := w.checkSave(w.FS, dir)
 	must(t, err)
 	if saved.Floor() < uint64(w.epoch)-1 && at == last {
 		t.Errorf("the floor is %d", saved.Floor())
 	}
-	must(t, w.fs.MkdirAll("begun/"+restoreDir, 0o700))
+	must(t, w.FS.MkdirAll("begun/"+restoreDir, 0o700))
 	must(t, saved.Install(t.Context(), "begun/"+restoreDir))
-	s, err := store.Open(w.options(disk{w.fs, "begun/" + restoreDir}.generation(1)))
+	s, err := store.Open(w.Options(generation.Dir{FS: w.FS, Root: "begun/" + restoreDir}.Generation(1)))
 	must(t, err)
 	defer func() { must(t, s.Close()) }()
 	got := make(modelState)
@@ -301,10 +306,10 @@ func (w *historyWriter) checkAdvanced(first, last int64) {
 }
 
 // compareFetched goes back to a moment by a save that was fetched from elsewhere.
-func (w *historyWriter) compareFetched(read Entries, at int64) {
-	t := w.t
+func (w *historyWriter) compareFetched(read LogReader, at int64) {
+	t := w.T
 	t.Helper()
-	p, err := w.m.PastOf(t.Context(), read, time.UnixMilli(at))
+	p, err := w.m.FetchedAt(t.Context(), read, time.UnixMilli(at))
 	must(t, err)
 	s, err := p.Open(t.Context(), modelNamespaces[0], func(uint64) {})
 	must(t, err)

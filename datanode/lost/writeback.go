@@ -1,4 +1,4 @@
-package replication
+package lost
 
 import (
 	"context"
@@ -11,23 +11,19 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// PutBack writes lost writes of another node back on this primary, or of this node itself.
-func (m *Member) PutBack(ctx context.Context, r *atollpb.PutBackRequest) (*atollpb.PutBackResponse, error) {
-	s, err := m.Serving(r.GetClusterId(), r.GetToNodeId(), r.GetWireVersion())
-	if err != nil {
-		return nil, err
-	}
-	if m.cfg.Lost == nil {
+// WriteBack runs on the primary, whose store is s. It writes back the lost writes that a node sends.
+func (m *Manager) WriteBack(ctx context.Context, s *store.Store, r *atollpb.PutBackRequest) (*atollpb.PutBackResponse, error) {
+	if m.cfg.Values == nil {
 		return nil, status.Error(codes.Unimplemented, "this node writes nothing back")
 	}
-	out := &atollpb.PutBackResponse{Known: Known(ctx, s, r.GetAfterIndex(), r.GetAfterSum()), Refusals: make(map[uint32]string)}
+	out := &atollpb.PutBackResponse{Known: MatchEntry(ctx, s, r.GetAfterIndex(), r.GetAfterSum()), Refusals: make(map[uint32]string)}
 	seen := newChangeTracker(s, r)
 	seen.gone = out.GetKnown() != atollpb.Known_KNOWN_SAME
 	for i, v := range r.GetKeys() {
 		if ctx.Err() != nil {
 			return nil, status.FromContextError(ctx.Err()).Err()
 		}
-		result, refused := m.cfg.Lost.Write(ctx, v, func() (bool, error) { return seen.changed(ctx, v) })
+		result, refused := m.cfg.Values.Write(ctx, v, func() (bool, error) { return seen.changed(ctx, v) })
 		out.Results = append(out.Results, result)
 		if refused != "" {
 			out.Refusals[uint32(i)] = refused

@@ -1,4 +1,4 @@
-package replication
+package save
 
 import (
 	"context"
@@ -8,14 +8,16 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/save/savetest"
 	"github.com/atolldb/atoll/datanode/replog"
+	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
 // timedLog returns a log whose entries have these times in seconds, one list for each epoch. Its first entry has index 1.
-func timedLog(epochs ...[]int64) Entries {
+func timedLog(epochs ...[]int64) LogReader {
 	return func(_ context.Context, after uint64, take func([]byte) error) error {
 		var e replog.Entry
 		for epoch, times := range epochs {
@@ -39,7 +41,7 @@ func timedLog(epochs ...[]int64) Entries {
 func TestReplayWithClocksThatDiffer(t *testing.T) {
 	for _, c := range []struct {
 		name   string
-		log    Entries
+		log    LogReader
 		at     int64
 		last   uint64
 		beyond bool
@@ -53,7 +55,7 @@ func TestReplayWithClocksThatDiffer(t *testing.T) {
 		{"one clock was set back", timedLog([]int64{9000, 9010, 9030, 9015}), 9020, 2, true},
 	} {
 		last := uint64(1)
-		err := c.log.replay(t.Context(), &saveManifest{To: 1, MadeMs: 9000_000}, c.at*1000, func(e *replog.Entry) error {
+		err := c.log.replay(t.Context(), &manifest{To: 1, MadeMs: 9000_000}, c.at*1000, func(e *replog.Entry) error {
 			last = e.Index
 			return nil
 		})
@@ -66,15 +68,15 @@ func TestReplayWithClocksThatDiffer(t *testing.T) {
 // A log that ends before the moment is refused if the node has entries that it lacks.
 func TestPointInTimeRefusesAShortLog(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		k := newKeeper(t, vfs.NewMem())
-		k.fill(0, 10)
+		k := newFixture(t, vfs.NewMem())
+		k.Fill(0, 10)
 		k.mustSave()
-		k.fill(10, 20)
-		k.now.Store(time.Now().Add(time.Hour).UnixMilli()) // the store has the real clock
-		p, err := k.m.Past(t.Context(), time.UnixMilli(k.now.Load()))
+		k.Fill(10, 20)
+		k.AheadMS.Store(time.Now().Add(time.Hour).UnixMilli()) // the store has the real clock
+		p, err := k.m.At(t.Context(), time.UnixMilli(k.AheadMS.Load()))
 		must(t, err)
 		defer func() { must(t, p.Close()) }()
-		whole, last := p.read, k.s.Applied().Index
+		whole, last := p.read, k.Store.Applied().Index
 		p.read = func(ctx context.Context, after uint64, take func([]byte) error) error {
 			return whole(ctx, after, func(body []byte) error {
 				if replog.BodyIndex(body) == last { // as if the last record were damaged
@@ -83,7 +85,7 @@ func TestPointInTimeRefusesAShortLog(t *testing.T) {
 				return take(body)
 			})
 		}
-		if _, err := p.Open(t.Context(), 0, func(uint64) {}); !errors.Is(err, ErrNoPast) {
+		if _, err := p.Open(t.Context(), 0, func(uint64) {}); !errors.Is(err, ErrNotRestorable) {
 			t.Errorf("without the last entry: %v", err)
 		}
 	})
@@ -92,19 +94,19 @@ func TestPointInTimeRefusesAShortLog(t *testing.T) {
 // The error for a moment before the window names a moment that can be restored.
 func TestPointInTimeErrorNamesTheWindow(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		k := newKeeper(t, vfs.NewMem())
+		k := newFixture(t, vfs.NewMem())
 		made := time.Now().Add(time.Hour).Truncate(time.Second).Add(500 * time.Millisecond) // the store has the real clock
 		k.m.cfg.Now = func() time.Time { return made }
-		k.fill(0, 10)
+		k.Fill(0, 10)
 		k.mustSave()
 		k.m.cfg.Now = func() time.Time { return made.Add(time.Minute) }
-		_, err := k.m.Past(t.Context(), made.Add(-time.Minute))
-		if !errors.Is(err, ErrNoPast) {
+		_, err := k.m.At(t.Context(), made.Add(-time.Minute))
+		if !errors.Is(err, ErrNotRestorable) {
 			t.Fatalf("before the save: %v", err)
 		}
 		named, err := time.Parse(time.RFC3339, regexp.MustCompile(`\S+Z`).FindString(err.Error()))
 		must(t, err)
-		p, err := k.m.Past(t.Context(), named)
+		p, err := k.m.At(t.Context(), named)
 		must(t, err)
 		must(t, p.Close())
 	})
@@ -113,7 +115,7 @@ func TestPointInTimeErrorNamesTheWindow(t *testing.T) {
 // A restore finds a segment that retention moves out of the store's log while the restore collects the segments.
 func TestPointInTimeDuringRetention(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
-		const live, linked = keeperDir + "/generations/1/log/", keeperDir + "/autosaves/1/log/"
+		const live, linked = savetest.Root + "/generations/1/log/", savetest.Root + "/autosaves/1/log/"
 		var retire atomic.Pointer[string]
 		mem := vfs.NewMem()
 		k, a := newScheduledFixture(t, errorfs.Wrap(mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
@@ -125,13 +127,33 @@ func TestPointInTimeDuringRetention(t *testing.T) {
 			}
 			return nil
 		})))
-		k.fill(0, 10)
+		k.Fill(0, 10)
 		must(t, a.stepUntilIdle())
 		names, err := mem.List(linked)
 		must(t, err)
 		must(t, mem.Remove(linked+names[0]))
 		retire.Store(&names[0])
-		p, err := k.m.Past(t.Context(), k.m.cfg.Now())
+		p, err := k.m.At(t.Context(), k.m.cfg.Now())
+		must(t, err)
+		must(t, p.Close())
+	})
+}
+
+// A save can be restored if it ends exactly where the oldest retained log segment begins.
+func TestPointInTimeAtSegmentBoundary(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		k, a := newScheduledFixture(t, vfs.NewMem())
+		k.Store.Namespace(1).Begin(&k.tx, store.TxOptions{Write: true, Exclusive: true})
+		k.tx.Put(k.tx.DB(0), []byte("large"), store.Row{Type: store.TypeString, Data: make([]byte, 5<<20)}) // fills the segment
+		must(t, k.tx.Commit(store.Local))
+		k.tx.End()
+		must(t, a.stepUntilIdle())
+		k.Fill(0, 1)
+		must(t, errors.Join(a.link(), a.prune(1)))
+		if list := k.scheduledSaves(k.FS); list[0].Log[0].First != list[0].Saves[0].Index+1 {
+			t.Fatalf("the save doesn't end at the boundary: %+v", list)
+		}
+		p, err := k.m.At(t.Context(), k.m.cfg.Now())
 		must(t, err)
 		must(t, p.Close())
 	})

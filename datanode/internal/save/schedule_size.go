@@ -1,10 +1,13 @@
-package replication
+package save
 
 import (
+	"errors"
 	"fmt"
+	"os"
 	"strconv"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/generation"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -29,7 +32,7 @@ func (s sizes) sum() (n int64) {
 //
 // It never removes the last save, since nobody could restore until the next one. Instead it asks for an early save: when the saves pass half of their
 // limit, so that the window keeps that much of the log once the older ones go, and when a single save is over the limit.
-func (a *scheduler) limitSize(list []AutoSaves, now time.Time) (removed bool, err error) {
+func (a *scheduler) limitSize(list []ScheduledSet, now time.Time) (removed bool, err error) {
 	if now.Sub(a.sized).Abs() < sizeCheckEvery {
 		return false, nil
 	}
@@ -52,7 +55,7 @@ func (a *scheduler) limitSize(list []AutoSaves, now time.Time) (removed bool, er
 	return false, nil
 }
 
-func countSaves(list []AutoSaves) (n int) {
+func countSaves(list []ScheduledSet) (n int) {
 	for _, g := range list {
 		n += len(g.Saves)
 	}
@@ -60,9 +63,9 @@ func countSaves(list []AutoSaves) (n int) {
 }
 
 // bytesUsed returns how many bytes would be free without the saves: those of tables and segments that the node's store has no more.
-func (a *scheduler) bytesUsed(list []AutoSaves) (int64, error) {
+func (a *scheduler) bytesUsed(list []ScheduledSet) (int64, error) {
 	total := int64(0)
-	current := a.m.current.Load()
+	current := a.m.cfg.Store()
 	for _, g := range list {
 		tables, segments := sizes{}, sizes{}
 		for _, s := range g.Saves {
@@ -73,8 +76,8 @@ func (a *scheduler) bytesUsed(list []AutoSaves) (int64, error) {
 		if err := a.add(segments, g.LogDir); err != nil {
 			return 0, err
 		}
-		if current != nil && a.m.generationOf(current) == g.Generation {
-			live := a.m.disk.path(generationsDir, strconv.FormatUint(g.Generation, 10))
+		if current != nil && a.m.disk.NumberOf(current) == g.Generation {
+			live := a.m.disk.Path(generation.StoresDir, strconv.FormatUint(g.Generation, 10))
 			for dir, files := range map[string]sizes{store.PebbleDir(live, a.m.cfg.FS.PathJoin): tables, a.m.cfg.FS.PathJoin(live, "log"): segments} {
 				names, err := a.m.cfg.FS.List(dir)
 				if err != nil {
@@ -93,12 +96,12 @@ func (a *scheduler) bytesUsed(list []AutoSaves) (int64, error) {
 // add notes the files of a directory. One that has just gone takes nothing.
 func (a *scheduler) add(to sizes, dir string) error {
 	names, err := a.m.cfg.FS.List(dir)
-	if err != nil && !isNotExist(err) {
+	if err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("size of automatic saves: %w", err)
 	}
 	for _, name := range names {
 		info, err := a.m.cfg.FS.Stat(a.m.cfg.FS.PathJoin(dir, name))
-		if isNotExist(err) {
+		if errors.Is(err, os.ErrNotExist) {
 			continue
 		}
 		if err != nil {

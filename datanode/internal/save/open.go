@@ -1,4 +1,4 @@
-package replication
+package save
 
 import (
 	"bytes"
@@ -8,10 +8,12 @@ import (
 	"fmt"
 	"hash/crc32"
 	"io"
+	"os"
 	"slices"
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
+	"github.com/atolldb/atoll/datanode/internal/generation"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -22,22 +24,22 @@ import (
 
 // A save has pebble/ and log/, which are a store, view.base of package tenant, and save.json, which lists them.
 const (
-	saveFile   = "save.json"
-	saveFormat = 2 // as the log's segments: it holds some
+	manifestFile = "save.json"
+	saveFormat   = 2 // as the log's segments: it holds some
 )
 
 var (
-	// ErrNoSave says that a directory is no save, or one of another format.
-	ErrNoSave = errors.New("not a save that can be used")
-	// ErrSaveDamage says that a save is not what was saved.
-	ErrSaveDamage = errors.New("the save is damaged")
+	// ErrNotASave says that a directory is no save, or one of another format.
+	ErrNotASave = errors.New("not a save that can be used")
+	// ErrDamage says that a save is not what was saved.
+	ErrDamage = errors.New("the save is damaged")
 )
 
 // saveDirs are the directories that a save's files are in.
 func saveDirs() []string { return []string{"", "log", "pebble"} }
 
-// saveManifest says what a save holds.
-type saveManifest struct {
+// manifest says what a save holds.
+type manifest struct {
 	Format      int         `json:"format"`
 	NodeID      string      `json:"node_id"`
 	ClusterID   string      `json:"cluster_id"`
@@ -63,27 +65,27 @@ type savedFile struct {
 func (f savedFile) path(fs vfs.FS, dir string) string { return fs.PathJoin(dir, f.Dir, f.Name) }
 
 // seal sets the checksum, and returns the file's content.
-func (m *saveManifest) seal() ([]byte, error) {
+func (m *manifest) seal() ([]byte, error) {
 	if err := atomicfile.Seal(m, &m.Checksum); err != nil {
 		return nil, err
 	}
 	return json.Marshal(m)
 }
 
-func parseSave(b []byte) (*saveManifest, error) {
-	m := new(saveManifest)
+func parseManifest(b []byte) (*manifest, error) {
+	m := new(manifest)
 	if err := json.Unmarshal(b, m); err != nil {
-		return nil, fmt.Errorf("%w: %w", ErrSaveDamage, err)
+		return nil, fmt.Errorf("%w: %w", ErrDamage, err)
 	}
 	if m.Format != saveFormat { // before the checksum, which another format may make otherwise
-		return nil, fmt.Errorf("%w: it has format %d, and this program reads format %d: use the version that made it", ErrNoSave, m.Format, saveFormat)
+		return nil, fmt.Errorf("%w: it has format %d, and this program reads format %d: use the version that made it", ErrNotASave, m.Format, saveFormat)
 	}
 	if want, err := m.seal(); err != nil || !bytes.Equal(b, want) {
-		return nil, fmt.Errorf("%w: the checksum doesn't match", ErrSaveDamage)
+		return nil, fmt.Errorf("%w: the checksum doesn't match", ErrDamage)
 	}
 	for _, f := range m.Files {
 		if f.Name == "" || f.Name == "." || f.Name == ".." || strings.ContainsAny(f.Name, `/\`) || !knownDir(f.Dir) {
-			return nil, fmt.Errorf("%w: it lists the file %q", ErrSaveDamage, f.Dir+"/"+f.Name)
+			return nil, fmt.Errorf("%w: it lists the file %q", ErrDamage, f.Dir+"/"+f.Name)
 		}
 	}
 	return m, nil
@@ -99,7 +101,7 @@ func fileSum(fs vfs.FS, path string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	sum := crc32.New(castagnoli)
+	sum := crc32.New(crc32.MakeTable(crc32.Castagnoli))
 	_, err = io.Copy(sum, f)
 	return fmt.Sprintf("%08x", sum.Sum32()), errors.Join(err, f.Close())
 }
@@ -108,25 +110,25 @@ func fileSum(fs vfs.FS, path string) (string, error) {
 type Saved struct {
 	fs   vfs.FS
 	dir  string
-	man  *saveManifest
+	man  *manifest
 	view *tenant.View
 
 	unknown *[]uint64 // set by Verify; a pointer keeps Saved comparable
 }
 
-// OpenSave reads a save, but for its tables and entries, which Verify does. Errors are ErrNoSave and
-// ErrSaveDamage, which name the file, and the filesystem's.
-func OpenSave(fs vfs.FS, dir string) (*Saved, error) {
-	path := fs.PathJoin(dir, saveFile)
-	b, err := readFile(fs, path)
-	if isNotExist(err) {
-		return nil, fmt.Errorf("%w: there is no %s: give a directory that BGSAVE or backup fetch has made, unchanged, or a place that has backups", ErrNoSave, path)
+// Open reads a save, but for its tables and entries, which Verify does. Errors are ErrNotASave and
+// ErrDamage, which name the file, and the filesystem's.
+func Open(fs vfs.FS, dir string) (*Saved, error) {
+	path := fs.PathJoin(dir, manifestFile)
+	b, err := diskfile.Read(fs, path)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil, fmt.Errorf("%w: there is no %s: give a directory that BGSAVE or backup fetch has made, unchanged, or a place that has backups", ErrNotASave, path)
 	}
 	if err != nil {
 		return nil, err
 	}
 	s := &Saved{fs: fs, dir: dir}
-	if s.man, err = parseSave(b); err != nil {
+	if s.man, err = parseManifest(b); err != nil {
 		return nil, fmt.Errorf("%s: %w", path, err)
 	}
 	for _, f := range s.man.Files {
@@ -135,10 +137,10 @@ func OpenSave(fs vfs.FS, dir string) (*Saved, error) {
 		}
 	}
 	if s.view, err = tenant.ReadView(fs, dir); err != nil {
-		return nil, fmt.Errorf("%s: %w: %w", dir, ErrSaveDamage, err)
+		return nil, fmt.Errorf("%s: %w: %w", dir, ErrDamage, err)
 	}
 	if s.view == nil || s.view.Revision() != s.man.View || s.view.Revision() < s.man.MinRevision {
-		return nil, fmt.Errorf("%s: %w: its view isn't the one that was saved", dir, ErrSaveDamage)
+		return nil, fmt.Errorf("%s: %w: its view isn't the one that was saved", dir, ErrDamage)
 	}
 	return s, nil
 }
@@ -146,14 +148,14 @@ func OpenSave(fs vfs.FS, dir string) (*Saved, error) {
 func (s *Saved) check(f savedFile) error {
 	path := f.path(s.fs, s.dir)
 	info, err := s.fs.Stat(path)
-	if isNotExist(err) {
-		return fmt.Errorf("%w: the file is missing", ErrSaveDamage)
+	if errors.Is(err, os.ErrNotExist) {
+		return fmt.Errorf("%w: the file is missing", ErrDamage)
 	}
 	if err != nil {
 		return err
 	}
 	if info.Size() != f.Size {
-		return fmt.Errorf("%w: the file has %d bytes, and had %d", ErrSaveDamage, info.Size(), f.Size)
+		return fmt.Errorf("%w: the file has %d bytes, and had %d", ErrDamage, info.Size(), f.Size)
 	}
 	if isTable(f.Name) {
 		return nil
@@ -161,7 +163,7 @@ func (s *Saved) check(f savedFile) error {
 	if sum, err := fileSum(s.fs, path); err != nil {
 		return err
 	} else if sum != f.CRC {
-		return fmt.Errorf("%w: the file's checksum doesn't match", ErrSaveDamage)
+		return fmt.Errorf("%w: the file's checksum doesn't match", ErrDamage)
 	}
 	return nil
 }
@@ -192,10 +194,10 @@ func (s *Saved) Verify(ctx context.Context, options func(dir string) store.Optio
 		if i := slices.IndexFunc(found, s.names); i >= 0 { // says more than what follows from it
 			f = found[i]
 		}
-		return fmt.Errorf("%s: %w: %s (and %d more findings)", f.File, ErrSaveDamage, f.What, len(found)-1)
+		return fmt.Errorf("%s: %w: %s (and %d more findings)", f.File, ErrDamage, f.What, len(found)-1)
 	}
 	if at := got.Applied; at.Index != s.man.To || at.History != s.man.History || at.Epoch != s.man.Epoch {
-		return fmt.Errorf("%s: %w: it goes up to entry %d of epoch %d, and went up to %d of %d", s.dir, ErrSaveDamage, at.Index, at.Epoch, s.man.To, s.man.Epoch)
+		return fmt.Errorf("%s: %w: it goes up to entry %d of epoch %d, and went up to %d of %d", s.dir, ErrDamage, at.Index, at.Epoch, s.man.To, s.man.Epoch)
 	}
 	s.unknown = new(slices.DeleteFunc(got.Namespaces, func(id uint64) bool { return s.view.Namespace(id) != nil }))
 	return nil
@@ -232,13 +234,13 @@ func linkOrCopy(fs vfs.FS, from, to string) error {
 // Install makes the save's rows those of a node whose directory is dir, which exists and is empty. Tables never change,
 // so they are linked where that can be; the rest is copied.
 func (s *Saved) Install(ctx context.Context, dir string) error {
-	d := disk{s.fs, dir}
+	d := generation.Dir{FS: s.fs, Root: dir}
 	const first = 1
-	if _, err := s.fs.Stat(d.path(generationsDir)); !isNotExist(err) {
+	if _, err := s.fs.Stat(d.Path(generation.StoresDir)); !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("install the save: %s holds a store already, %w", dir, oserror.ErrExist)
 	}
 	for _, sub := range saveDirs() {
-		if err := s.fs.MkdirAll(s.fs.PathJoin(d.generation(first), sub), 0o700); err != nil {
+		if err := s.fs.MkdirAll(s.fs.PathJoin(d.Generation(first), sub), 0o700); err != nil {
 			return fmt.Errorf("install the save: %w", err)
 		}
 	}
@@ -246,7 +248,7 @@ func (s *Saved) Install(ctx context.Context, dir string) error {
 		if f.Dir == "" {
 			continue
 		}
-		from, to := f.path(s.fs, s.dir), f.path(s.fs, d.generation(first))
+		from, to := f.path(s.fs, s.dir), f.path(s.fs, d.Generation(first))
 		copied := vfs.Copy // which fsyncs
 		if isTable(f.Name) {
 			copied = linkOrCopy
@@ -256,11 +258,11 @@ func (s *Saved) Install(ctx context.Context, dir string) error {
 		}
 	}
 	for _, made := range [...]string{
-		d.path(generationsDir, "1", "log"), d.path(generationsDir, "1", "pebble"), d.generation(first), d.path(generationsDir), dir,
+		d.Path(generation.StoresDir, "1", "log"), d.Path(generation.StoresDir, "1", "pebble"), d.Generation(first), d.Path(generation.StoresDir), dir,
 	} {
 		if err := diskfile.SyncDir(s.fs, made); err != nil {
 			return fmt.Errorf("install the save: %w", err)
 		}
 	}
-	return d.makeCurrent(first)
+	return d.SetCurrent(first)
 }

@@ -1,4 +1,4 @@
-package replication
+package save
 
 import (
 	"cmp"
@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/save/savetest"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/internal/sizetest"
@@ -18,11 +19,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// newScheduledFixture is a keeper with an autosaver that the test steps.
-func newScheduledFixture(t *testing.T, fs vfs.FS) (*keeper, *scheduler) {
-	k := newKeeper(t, fs)
-	k.m.cfg.AutoSavesEvery, k.m.cfg.AutoSavesKept = time.Hour, 2
-	return k, newScheduler(k.m)
+// newScheduledFixture is a fixture with an autosaver that the test steps.
+func newScheduledFixture(t *testing.T, fs vfs.FS) (*fixture, *scheduler) {
+	k := newFixture(t, fs)
+	k.m.cfg.ScheduleEvery, k.m.cfg.ScheduleRetain = time.Hour, 2
+	return k, (&scheduler{m: k.m})
 }
 
 // stepUntilIdle steps until nothing is being made.
@@ -38,52 +39,52 @@ func (a *scheduler) stepUntilIdle() error {
 	return err
 }
 
-func (k *keeper) scheduledSaves(fs vfs.FS) []AutoSaves {
-	k.t.Helper()
-	list, err := ListAutoSaves(k.t.Context(), fs, keeperDir)
-	must(k.t, err)
+func (k *fixture) scheduledSaves(fs vfs.FS) []ScheduledSet {
+	k.T.Helper()
+	list, err := ListScheduled(k.T.Context(), fs, savetest.Root)
+	must(k.T, err)
 	return list
 }
 
 // hour lets an hour go by.
-func (k *keeper) hour() { k.now.Add(time.Hour.Milliseconds()) }
+func (k *fixture) hour() { k.AheadMS.Add(time.Hour.Milliseconds()) }
 
 // A node makes saves by itself and keeps the log since the oldest. Saves that were asked for neither count among them nor go.
 func TestScheduledSaves(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k, a := newScheduledFixture(t, vfs.NewMem())
-		k.fill(0, 100)
+		k.Fill(0, 100)
 		asked := k.mustSave()
 		for n := 100; n < 500; n += 100 {
 			must(t, a.stepUntilIdle())
 			must(t, a.stepUntilIdle()) // it isn't time for another
-			k.fill(n, n+100)
+			k.Fill(n, n+100)
 			k.hour()
 		}
-		list := k.scheduledSaves(k.fs)
+		list := k.scheduledSaves(k.FS)
 		if len(list) != 1 || list[0].Generation != 1 || len(list[0].Saves) != 2 || len(list[0].Log) != 1 {
 			t.Fatalf("there is %+v", list)
 		}
-		last := k.s.Log().State().Last
+		last := k.Store.Log().State().Last
 		if log := list[0].Log[0]; log.First > list[0].Saves[0].Index+1 || log.Last != last || log.ToMS == 0 {
 			t.Errorf("the log is %+v, the last entry %d", log, last)
 		}
 		if a, b := k.keys(list[0].Saves[0].Dir), k.keys(list[0].Saves[1].Dir); a != 300 || b != 400 {
 			t.Errorf("the saves have %d and %d keys", a, b)
 		}
-		if k.keys(asked) != 100 || k.m.Saves().Index != 101 {
-			t.Errorf("the save that was asked for: %+v", k.m.Saves())
+		if k.keys(asked) != 100 || k.m.Status().Index != 101 {
+			t.Errorf("the save that was asked for: %+v", k.m.Status())
 		}
 		must(t, a.stepUntilIdle())
 		k.hour()
-		before := k.scheduledSaves(k.fs)
+		before := k.scheduledSaves(k.FS)
 		must(t, a.stepUntilIdle())
-		if after := k.scheduledSaves(k.fs); fmt.Sprint(after) != fmt.Sprint(before) {
+		if after := k.scheduledSaves(k.FS); fmt.Sprint(after) != fmt.Sprint(before) {
 			t.Errorf("without a write there is another save: %v, after %v", after, before)
 		}
-		k.m.cfg.AutoSavesEvery = 0
+		k.m.cfg.ScheduleEvery = 0
 		must(t, a.stepUntilIdle())
-		if list := k.scheduledSaves(k.fs); len(list) != 0 {
+		if list := k.scheduledSaves(k.FS); len(list) != 0 {
 			t.Errorf("switched off, there is %v", list)
 		}
 	})
@@ -93,18 +94,18 @@ func TestScheduledSaves(t *testing.T) {
 func TestScheduledSaveIsPreempted(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k, a := newScheduledFixture(t, vfs.NewMem())
-		k.fill(0, 100)
+		k.Fill(0, 100)
 		for range 20 {
 			must(t, a.step())
 			if k.keys(k.mustSave()) != 100 {
 				t.Fatal("the save isn't what was there")
 			}
-			k.now.Add(scheduleRetry.Milliseconds())
+			k.AheadMS.Add(scheduleRetry.Milliseconds())
 		}
 		must(t, a.stepUntilIdle())
-		k.now.Add(scheduleRetry.Milliseconds())
+		k.AheadMS.Add(scheduleRetry.Milliseconds())
 		must(t, a.stepUntilIdle())
-		if list := k.scheduledSaves(k.fs); len(list) != 1 || len(list[0].Saves) != 1 {
+		if list := k.scheduledSaves(k.FS); len(list) != 1 || len(list[0].Saves) != 1 {
 			t.Errorf("there is %v", list)
 		}
 	})
@@ -128,13 +129,13 @@ func TestScheduledSavesOnLowSpace(t *testing.T) {
 		free.Store(func() uint64 { return 1 << 40 })
 		k, a := newScheduledFixture(t, roomyDisk{vfs.NewMem(), func() uint64 { return free.Load().(func() uint64)() }, 0})
 		k.m.cfg.Options = func(dir string) store.Options {
-			o := k.options(dir)
+			o := k.Options(dir)
 			o.ReserveBytes = 1000
 			return o
 		}
-		k.m.cfg.AutoSavesKept = 4
+		k.m.cfg.ScheduleRetain = 4
 		for n := range 4 {
-			k.fill(n*100, n*100+100)
+			k.Fill(n*100, n*100+100)
 			must(t, a.stepUntilIdle())
 			k.hour()
 		}
@@ -147,22 +148,22 @@ func TestScheduledSavesOnLowSpace(t *testing.T) {
 			return 6500 - 1000*uint64(len(list[0].Saves))
 		})
 		must(t, a.stepUntilIdle())
-		if list := k.scheduledSaves(k.fs); len(list) != 1 || len(list[0].Saves) != 1 || k.keys(list[0].Saves[0].Dir) != 400 || list[0].Log[0].First > list[0].Saves[0].Index+1 {
+		if list := k.scheduledSaves(k.FS); len(list) != 1 || len(list[0].Saves) != 1 || k.keys(list[0].Saves[0].Dir) != 400 || list[0].Log[0].First > list[0].Saves[0].Index+1 {
 			t.Errorf("there is %v", list)
 		}
 		free.Store(func() uint64 { return 2999 })
 		must(t, a.stepUntilIdle())
-		if list := k.scheduledSaves(k.fs); len(list) != 0 {
+		if list := k.scheduledSaves(k.FS); len(list) != 0 {
 			t.Errorf("there is still %v", list)
 		}
-		must(t, k.put(400))
+		must(t, k.Put(400))
 		if k.keys(asked) != 400 {
 			t.Error("the save that was asked for is another")
 		}
 		free.Store(func() uint64 { return 1 << 40 })
 		k.hour()
 		must(t, a.stepUntilIdle())
-		if list := k.scheduledSaves(k.fs); len(list) != 1 || k.keys(list[0].Saves[0].Dir) != 401 {
+		if list := k.scheduledSaves(k.FS); len(list) != 1 || k.keys(list[0].Saves[0].Dir) != 401 {
 			t.Errorf("with room again there is %v", list)
 		}
 	})
@@ -174,24 +175,24 @@ func TestScheduledSavesKeepTheirLog(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		for _, started := range []bool{false, true} {
 			k, a := newScheduledFixture(t, vfs.NewMem())
-			k.fill(0, 100)
+			k.Fill(0, 100)
 			must(t, a.stepUntilIdle())
-			must(t, k.fs.MkdirAll(k.m.disk.path(scheduledDir, "0", "20200101T000000.000Z-1"), 0o700))
+			must(t, k.FS.MkdirAll(k.m.disk.Path(scheduledDir, "0", "20200101T000000.000Z-1"), 0o700))
 			must(t, a.prune(1))
 			if started {
-				a = newScheduler(k.m)
+				a = (&scheduler{m: k.m})
 			}
 			a.retry = k.m.cfg.Now().Add(lowSpaceWait)
 			must(t, a.step())
 			for range 10 { // which begins other segments
-				k.s.Namespace(1).Begin(&k.tx, store.Run{Write: true, Exclusive: true})
-				k.tx.Put(k.tx.DB(0), saveKey(0), store.Row{Type: store.TypeString, Data: make([]byte, 1<<20)})
+				k.Store.Namespace(1).Begin(&k.tx, store.Run{Write: true, Exclusive: true})
+				k.tx.Put(k.tx.DB(0), savetest.Key(0), store.Row{Type: store.TypeString, Data: make([]byte, 1<<20)})
 				err := k.tx.Commit(store.Async)
 				k.tx.End()
 				must(t, err)
 			}
 			must(t, a.step())
-			list, last := k.scheduledSaves(k.fs), k.s.Log().State().Last
+			list, last := k.scheduledSaves(k.FS), k.Store.Log().State().Last
 			if len(list) != 1 || len(list[0].Saves) != 1 || len(list[0].Log) != 1 || list[0].Log[0].Last != last {
 				t.Errorf("after a start: %v, there is %+v, the last entry is %d", started, list, last)
 			}
@@ -204,14 +205,14 @@ func TestScheduledSavesAreBounded(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		const total = 1 << 18
 		k, a := newScheduledFixture(t, roomyDisk{vfs.NewMem(), func() uint64 { return total / 2 }, total})
-		k.m.cfg.AutoSavesKept = 100
+		k.m.cfg.ScheduleRetain = 100
 		removed := false
 		for n := range 40 {
-			k.fill(0, 200) // the same keys again: the data stays as it is, and the log grows
+			k.Fill(0, 200) // the same keys again: the data stays as it is, and the log grows
 			must(t, a.stepUntilIdle())
 			k.hour()
 			must(t, a.stepUntilIdle())
-			list := k.scheduledSaves(k.fs)
+			list := k.scheduledSaves(k.FS)
 			taken, err := a.bytesUsed(list)
 			must(t, err)
 			if taken > 4*total/sizeLimitShare { // one save may take more
@@ -231,22 +232,22 @@ func TestChurnKeepsARestoreWindow(t *testing.T) {
 		const total = 1 << 22
 		for _, kept := range []int{1, 4} {
 			k, a := newScheduledFixture(t, roomyDisk{vfs.NewMem(), func() uint64 { return total / 2 }, total})
-			k.m.cfg.AutoSavesEvery, k.m.cfg.AutoSavesKept = 6*time.Hour, kept
+			k.m.cfg.ScheduleEvery, k.m.cfg.ScheduleRetain = 6*time.Hour, kept
 			must(t, a.stepUntilIdle())
-			first := k.scheduledSaves(k.fs)[0].Saves[0]
+			first := k.scheduledSaves(k.FS)[0].Saves[0]
 			for round := range sizetest.Pick(t, 2, 6) {
 				k.churn()
-				k.now.Add(sizeCheckEvery.Milliseconds())
+				k.AheadMS.Add(sizeCheckEvery.Milliseconds())
 				for range 3 {
 					must(t, a.stepUntilIdle())
-					p, err := k.m.Past(t.Context(), k.m.cfg.Now())
+					p, err := k.m.At(t.Context(), k.m.cfg.Now())
 					if err != nil {
-						t.Fatalf("%d kept, round %d: %v; there is %+v", kept, round, err, k.scheduledSaves(k.fs))
+						t.Fatalf("%d kept, round %d: %v; there is %+v", kept, round, err, k.scheduledSaves(k.FS))
 					}
 					must(t, p.Close())
 				}
 			}
-			oldest := k.scheduledSaves(k.fs)[0].Saves[0]
+			oldest := k.scheduledSaves(k.FS)[0].Saves[0]
 			if oldest == first {
 				t.Errorf("%d kept: the first save is still there", kept)
 			}
@@ -258,14 +259,14 @@ func TestChurnKeepsARestoreWindow(t *testing.T) {
 }
 
 // churn overwrites one key until the store has dropped log segments that only the automatic saves retain.
-func (k *keeper) churn() {
-	k.t.Helper()
-	for last := k.s.Log().State().Last; k.s.Log().State().First <= last+2; {
-		k.s.Namespace(1).Begin(&k.tx, store.Run{Write: true, Exclusive: true, Patient: true})
-		k.tx.Put(k.tx.DB(0), saveKey(0), store.Row{Type: store.TypeString, Data: make([]byte, 1<<19)})
+func (k *fixture) churn() {
+	k.T.Helper()
+	for last := k.Store.Log().State().Last; k.Store.Log().State().First <= last+2; {
+		k.Store.Namespace(1).Begin(&k.tx, store.Run{Write: true, Exclusive: true, Patient: true})
+		k.tx.Put(k.tx.DB(0), savetest.Key(0), store.Row{Type: store.TypeString, Data: make([]byte, 1<<19)})
 		err := k.tx.Commit(store.Local)
 		k.tx.End()
-		must(k.t, err)
+		must(k.T, err)
 		time.Sleep(100 * time.Millisecond) // the store drops segments in the background
 	}
 }
@@ -282,21 +283,21 @@ func TestScheduledSavePowerCuts(t *testing.T) {
 			last uint64 // that was fsynced before
 		}
 		var cuts []cut
-		var k *keeper
-		f := &saveFault{at: -1}
-		f.each = func(errorfs.Op) {
+		var k *fixture
+		f := &savetest.Fault{At: -1}
+		f.Each = func(errorfs.Op) {
 			if len(cuts) < 300 {
-				last := k.s.Log().State().SyncedIndex
+				last := k.Store.Log().State().SyncedIndex
 				cuts = append(cuts, cut{mem.CrashClone(vfs.CrashCloneCfg{UnsyncedDataPercent: rng.IntN(3) * 50, RNG: rng}), last})
 			}
 		}
 		k, a := newScheduledFixture(t, errorfs.Wrap(mem, f))
-		k.m.cfg.AutoSavesKept = 1
+		k.m.cfg.ScheduleRetain = 1
 		must(t, a.stepUntilIdle())
 		for n := range 3 {
-			k.fill(n*300, n*300+300)
+			k.Fill(n*300, n*300+300)
 			k.hour()
-			must(t, k.s.SyncLog())
+			must(t, k.Store.SyncLog())
 			must(t, a.step())
 			done := a.running
 			err := <-done
@@ -304,11 +305,11 @@ func TestScheduledSavePowerCuts(t *testing.T) {
 			ended := make(chan error, 1)
 			ended <- nil
 			a.running = ended
-			f.armed.Store(n == 1)
+			f.Armed.Store(n == 1)
 			must(t, a.step())
-			f.armed.Store(false)
+			f.Armed.Store(false)
 		}
-		cuts = append(cuts, cut{mem.CrashClone(vfs.CrashCloneCfg{}), k.s.Log().State().SyncedIndex})
+		cuts = append(cuts, cut{mem.CrashClone(vfs.CrashCloneCfg{}), k.Store.Log().State().SyncedIndex})
 		if len(cuts) < 5 {
 			t.Errorf("only %d cuts", len(cuts))
 		}
@@ -337,27 +338,27 @@ func TestScheduledSavePowerCuts(t *testing.T) {
 func TestTemporarySave(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k, a := newScheduledFixture(t, vfs.NewMem())
-		k.fill(0, 100)
+		k.Fill(0, 100)
 		must(t, a.stepUntilIdle())
-		before := k.scheduledSaves(k.fs)
+		before := k.scheduledSaves(k.FS)
 		for i := range 2 {
-			aside, err := k.m.SaveAside(t.Context())
+			aside, err := k.m.MakeTemporary(t.Context())
 			must(t, err)
-			if aside.Generation != 1 || aside.Index != k.s.Applied().Index || aside.History != "h" || k.keys(aside.Dir) != 100 {
+			if aside.Generation != 1 || aside.Index != k.Store.Applied().Index || aside.History != "h" || k.keys(aside.Dir) != 100 {
 				t.Errorf("it is %+v", aside)
 			}
 			if i == 0 {
 				must(t, aside.Release())
 			} else {
-				newScheduler(k.m).removeLeftovers()
+				(&scheduler{m: k.m}).removeLeftovers()
 			}
-			if !missing(k.fs, aside.Dir) {
+			if !missing(k.FS, aside.Dir) {
 				t.Errorf("%s stays", aside.Dir)
 			}
-			must(t, k.fs.RemoveAll("restored"))
+			must(t, k.FS.RemoveAll("restored"))
 		}
-		if after := k.scheduledSaves(k.fs); fmt.Sprint(after) != fmt.Sprint(before) || !k.m.Saves().Last.IsZero() {
-			t.Errorf("it counts as one of the others: %v, %v", after, k.m.Saves())
+		if after := k.scheduledSaves(k.FS); fmt.Sprint(after) != fmt.Sprint(before) || !k.m.Status().Last.IsZero() {
+			t.Errorf("it counts as one of the others: %v, %v", after, k.m.Status())
 		}
 	})
 }

@@ -1,14 +1,16 @@
-package replication
+package save
 
 import (
 	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"slices"
 	"strconv"
 	"time"
 
+	"github.com/atolldb/atoll/datanode/internal/generation"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
@@ -17,7 +19,7 @@ import (
 
 // The rows of an earlier moment are those of the newest save before it, with the log from there on up to the moment. They are made in a directory of their
 // own, from links to the save's tables and to the log, and opened as a store that nobody else sees. A start removes what a crash has left of it.
-// Entries.replay decides which entry is the last one before a moment.
+// LogReader.replay decides which entry is the last one before a moment.
 const (
 	restoreDir        = "past"    // in checkpoints/
 	restoreLogDir     = "entries" // in that: links to the log's segments
@@ -38,15 +40,15 @@ const (
 	restoreSpaceFactor = 2
 )
 
-// ErrNoPast says that this node can't go back to a moment.
-var ErrNoPast = errors.New("this moment can't be had back")
+// ErrNotRestorable says that this node can't go back to a moment.
+var ErrNotRestorable = errors.New("this moment can't be had back")
 
-// Past is an earlier moment that this node can go back to. Close ends it. There is one at a time.
-type Past struct {
-	m    *Member
+// PointInTime is an earlier moment that this node can go back to. Close ends it. There is one at a time.
+type PointInTime struct {
+	m    *Manager
 	save *Saved       // nil: the present
 	ms   int64        // the moment in Unix milliseconds
-	read Entries      // the log that continues the save
+	read LogReader    // the log that continues the save
 	end  *logEnd      // of the node's log; nil: Open takes it
 	rows *store.Store // once it is open
 
@@ -63,25 +65,25 @@ func logEndOf(s *store.Store) *logEnd {
 	return &logEnd{at.Epoch, at.Index}
 }
 
-func (m *Member) restorePath(elem ...string) string {
-	return m.disk.path(append([]string{checkpointsDir, restoreDir}, elem...)...)
+func (m *Manager) restorePath(elem ...string) string {
+	return m.disk.Path(append([]string{generation.CheckpointsDir, restoreDir}, elem...)...)
 }
 
-// Past finds what the state at a moment can be made of; the zero time is now. Errors are ErrNoPast, which says how far back this node can go, and
-// ErrSaveDamage.
-func (m *Member) Past(ctx context.Context, at time.Time) (*Past, error) {
+// At finds what the state at a moment can be made of; the zero time is now. Errors are ErrNotRestorable, which says how far back this node can go, and
+// ErrDamage.
+func (m *Manager) At(ctx context.Context, at time.Time) (*PointInTime, error) {
 	s, err := m.savable()
 	if err != nil {
 		return nil, err
 	}
-	p := &Past{m: m, ms: at.UnixMilli(), end: logEndOf(s)}
+	p := &PointInTime{m: m, ms: at.UnixMilli(), end: logEndOf(s)}
 	if at.IsZero() {
 		return p, nil
 	}
 	if at.After(m.cfg.Now()) {
-		return nil, fmt.Errorf("%w: it is in the future", ErrNoPast)
+		return nil, fmt.Errorf("%w: it is in the future", ErrNotRestorable)
 	}
-	list, err := m.candidates(m.generationOf(s))
+	list, err := m.candidates(m.disk.NumberOf(s))
 	if err != nil {
 		return nil, err
 	}
@@ -92,9 +94,9 @@ func (m *Member) Past(ctx context.Context, at time.Time) (*Past, error) {
 			continue
 		}
 		switch ok, err := p.useCandidate(ctx, c); {
-		case errors.Is(err, ErrSaveDamage): // an older one may do
+		case errors.Is(err, ErrDamage): // an older one may do
 			damaged = errors.Join(damaged, err)
-		case err != nil && !isNotExist(err): // else it was removed just now
+		case err != nil && !errors.Is(err, os.ErrNotExist): // else it was removed just now
 			return nil, errors.Join(err, p.Close())
 		case ok:
 			return p, nil
@@ -106,10 +108,10 @@ func (m *Member) Past(ctx context.Context, at time.Time) (*Past, error) {
 	for _, c := range slices.Backward(list) {
 		if ok, err := p.useCandidate(ctx, &c); ok && err == nil {
 			begins := c.made.Add(time.Second - 1).Truncate(time.Second) // rounded up, so that the printed moment is in the window
-			return nil, errors.Join(fmt.Errorf("%w: the window is from %s to now", ErrNoPast, begins.UTC().Format(time.RFC3339)), p.Close())
+			return nil, errors.Join(fmt.Errorf("%w: the window is from %s to now", ErrNotRestorable, begins.UTC().Format(time.RFC3339)), p.Close())
 		}
 	}
-	return nil, errors.Join(fmt.Errorf("%w: this node has no save yet that its log goes on from", ErrNoPast), p.Close())
+	return nil, errors.Join(fmt.Errorf("%w: this node has no save yet that its log goes on from", ErrNotRestorable), p.Close())
 }
 
 // candidate is a save with a log that may go on from it.
@@ -121,13 +123,13 @@ type candidate struct {
 }
 
 // candidates lists the saves, newest first: those that were made by themselves, and each other one with the log of every generation.
-func (m *Member) candidates(current uint64) ([]candidate, error) {
+func (m *Manager) candidates(current uint64) ([]candidate, error) {
 	auto, err := m.disk.scheduledSaves()
 	if err != nil {
 		return nil, err
 	}
-	if !slices.ContainsFunc(auto, func(a AutoSaves) bool { return a.Generation == current }) {
-		auto = append(auto, AutoSaves{Generation: current})
+	if !slices.ContainsFunc(auto, func(a ScheduledSet) bool { return a.Generation == current }) {
+		auto = append(auto, ScheduledSet{Generation: current})
 	}
 	names, err := m.disk.saves()
 	if err != nil {
@@ -143,7 +145,7 @@ func (m *Member) candidates(current uint64) ([]candidate, error) {
 			if err != nil {
 				return nil, err
 			}
-			list = append(list, candidate{m.disk.path(savesDir, name), made, g.Generation, g.Generation == current})
+			list = append(list, candidate{m.disk.Path(RequestedDir, name), made, g.Generation, g.Generation == current})
 		}
 	}
 	slices.SortStableFunc(list, func(a, b candidate) int {
@@ -153,8 +155,8 @@ func (m *Member) candidates(current uint64) ([]candidate, error) {
 }
 
 // useCandidate reports whether a save, and the log of its generation, lead up to the moment.
-func (p *Past) useCandidate(ctx context.Context, c *candidate) (ok bool, err error) {
-	if p.save, err = OpenSave(p.m.cfg.FS, c.dir); err != nil {
+func (p *PointInTime) useCandidate(ctx context.Context, c *candidate) (ok bool, err error) {
+	if p.save, err = Open(p.m.cfg.FS, c.dir); err != nil {
 		return false, err
 	}
 	if err := p.linkLog(c); err != nil {
@@ -183,18 +185,18 @@ func (p *Past) useCandidate(ctx context.Context, c *candidate) (ok bool, err err
 // linkLog links the segments of a generation's log, so that they stay. The newest ones may be only in the store's own
 // directory. That directory is read first: retention links a segment beside the saves before it removes the segment
 // there, so this order misses none.
-func (p *Past) linkLog(c *candidate) error {
+func (p *PointInTime) linkLog(c *candidate) error {
 	fs, to := p.m.cfg.FS, p.m.restorePath(restoreLogDir)
 	if err := errors.Join(fs.RemoveAll(to), fs.MkdirAll(to, 0o700)); err != nil {
 		return err
 	}
-	dirs := []string{p.m.disk.path(scheduledDir, strconv.FormatUint(c.generation, 10), scheduledLogDir)}
+	dirs := []string{p.m.disk.Path(scheduledDir, strconv.FormatUint(c.generation, 10), scheduledLogDir)}
 	if c.present {
-		dirs = slices.Insert(dirs, 0, fs.PathJoin(p.m.disk.generation(c.generation), "log"))
+		dirs = slices.Insert(dirs, 0, fs.PathJoin(p.m.disk.Generation(c.generation), "log"))
 	}
 	for _, dir := range dirs {
 		names, err := fs.List(dir)
-		if err != nil && !isNotExist(err) {
+		if err != nil && !errors.Is(err, os.ErrNotExist) {
 			return err
 		}
 		for _, name := range names {
@@ -205,7 +207,7 @@ func (p *Past) linkLog(c *candidate) error {
 			if !missing(fs, link) {
 				continue
 			}
-			if err := fs.Link(fs.PathJoin(dir, name), link); err != nil && !isNotExist(err) { // else retention was faster, and it is in the other one
+			if err := fs.Link(fs.PathJoin(dir, name), link); err != nil && !errors.Is(err, os.ErrNotExist) { // else retention was faster, and it is in the other one
 				return err
 			}
 		}
@@ -224,7 +226,7 @@ func epochOf(turns []replog.Turn, index uint64) uint64 {
 }
 
 // View returns the view of the save, or the present one.
-func (p *Past) View() *tenant.View {
+func (p *PointInTime) View() *tenant.View {
 	if p.save == nil {
 		return p.m.cfg.Views.Current()
 	}
@@ -232,7 +234,7 @@ func (p *Past) View() *tenant.View {
 }
 
 // Open makes the rows of a namespace as they were, or of all: then namespace is 0. progress is told how many entries are done.
-func (p *Past) Open(ctx context.Context, namespace uint64, progress func(done uint64)) (*store.Store, error) {
+func (p *PointInTime) Open(ctx context.Context, namespace uint64, progress func(done uint64)) (*store.Store, error) {
 	fs, dir := p.m.cfg.FS, p.m.restorePath(restoreStoreDir)
 	if err := errors.Join(fs.RemoveAll(dir), fs.MkdirAll(dir, 0o700)); err != nil {
 		return nil, err
@@ -266,21 +268,21 @@ func (p *Past) Open(ctx context.Context, namespace uint64, progress func(done ui
 }
 
 // Replayed returns how many of the milliseconds from the save to the moment Open has replayed. It is for the progress function of Open to call.
-func (p *Past) Replayed() (done, total uint64) {
+func (p *PointInTime) Replayed() (done, total uint64) {
 	from := p.save.man.MadeMs
 	return uint64(max(p.reachedMS-from, 0)), uint64(max(p.ms-from, 0))
 }
 
 // copyPresent makes a store's files of the rows that this node has now.
-func (m *Member) copyPresent(ctx context.Context, dir string) error {
+func (m *Manager) copyPresent(ctx context.Context, dir string) error {
 	s, err := m.savable()
 	if err != nil {
 		return err
 	}
-	m.saver.endAuto() // which would hold the moment for itself
+	m.preempt() // which would hold the moment for itself
 	at, err := s.Freeze()
 	if errors.Is(err, store.ErrFrozen) {
-		return ErrSaving
+		return ErrBusy
 	}
 	if err != nil {
 		return err
@@ -320,10 +322,10 @@ func (s *Saved) linkInto(ctx context.Context, dir string) error {
 }
 
 // advance applies the entries from the save up to the moment.
-func (p *Past) advance(ctx context.Context, namespace uint64, progress func(done uint64)) error {
+func (p *PointInTime) advance(ctx context.Context, namespace uint64, progress func(done uint64)) error {
 	from := p.save.man.To
 	if at := p.rows.Applied(); at.Index != from || at.Epoch != p.save.man.Epoch {
-		return fmt.Errorf("%s: %w: it goes up to entry %d, and went up to %d", p.save.dir, ErrSaveDamage, at.Index, from)
+		return fmt.Errorf("%s: %w: it goes up to entry %d, and went up to %d", p.save.dir, ErrDamage, at.Index, from)
 	}
 	if err := p.rows.Log().Follow(); err != nil {
 		return err
@@ -350,7 +352,7 @@ func (p *Past) advance(ctx context.Context, namespace uint64, progress func(done
 		return a.apply(ctx, e)
 	})
 	if err == nil && (epoch < p.end.epoch || a.last < p.end.index) {
-		return fmt.Errorf("%w: the log ends before it, at %s, and later entries are missing or not stored yet", ErrNoPast, time.UnixMilli(p.reachedMS).UTC().Format(time.RFC3339))
+		return fmt.Errorf("%w: the log ends before it, at %s, and later entries are missing or not stored yet", ErrNotRestorable, time.UnixMilli(p.reachedMS).UTC().Format(time.RFC3339))
 	}
 	if err := ignoreBeyond(err); err != nil {
 		return fmt.Errorf("entry %d: %w", a.last+1, err)
@@ -384,7 +386,7 @@ func (a *applier) apply(ctx context.Context, e *replog.Entry) (err error) {
 }
 
 // Room returns an error where the disk has no room for a copy of so many bytes.
-func (p *Past) Room(bytes uint64) error {
+func (p *PointInTime) Room(bytes uint64) error {
 	u, err := p.m.cfg.FS.GetDiskUsage(p.m.cfg.Dir)
 	if need := p.m.cfg.Options(p.m.cfg.Dir).ReserveBytes + restoreSpaceFactor*bytes; err == nil && u.AvailBytes < need {
 		return fmt.Errorf("%w: a copy of %d bytes wants %d free, and %d are", store.ErrDiskFull, bytes, need, u.AvailBytes)
@@ -393,7 +395,7 @@ func (p *Past) Room(bytes uint64) error {
 }
 
 // Close removes the rows.
-func (p *Past) Close() error {
+func (p *PointInTime) Close() error {
 	var err error
 	if p.rows != nil {
 		err = p.rows.Close()

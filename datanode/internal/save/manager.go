@@ -1,0 +1,259 @@
+// Package save makes and reads saves. A save is a copy of a store at one log entry, together with the view that its data
+// needs. It consists mostly of hard links, and a new cluster can start from it.
+//
+// A Manager makes a node's saves, one at a time. There are three kinds:
+//
+//   - Requested saves (SAVE and BGSAVE) are in saves/.
+//   - Scheduled saves are in autosaves/, with hard links to the log since the oldest of them.
+//   - A temporary save exists while a backup is uploaded from it.
+//
+// A requested save preempts the other two kinds. A save and the log after it give the data of any later point in time:
+// PointInTime opens that as a second store, and Advance rewrites a fetched save. Open reads a save without a node.
+package save
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"sync/atomic"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/internal/generation"
+	"github.com/atolldb/atoll/datanode/internal/job"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+var (
+	// ErrBusy is returned while another save is being made.
+	ErrBusy = errors.New("a save is being made already")
+	// errSaveSpace refuses a save on a disk that is too full for writes.
+	errSaveSpace = errors.New("the disk has less free than its reserve")
+	// errNotServing refuses a save of data that the node must not serve.
+	errNotServing = errors.New("this node has nothing that it may serve")
+)
+
+// Config configures a Manager. Only the schedule is optional.
+type Config struct {
+	FS        vfs.FS
+	Dir       string // The data node's directory.
+	NodeID    string
+	ClusterID func() string
+	Views     *tenant.Views
+	Options   func(dir string) store.Options
+	// Store returns the store of the current generation, or nil if there is none.
+	Store func() *store.Store
+	// Blocked reports whether the node must not serve that store.
+	Blocked func() bool
+	// Retain is the number of requested saves to keep.
+	Retain int
+	// ScheduleEvery is the interval between scheduled saves; 0 turns them off. ScheduleRetain is the number to keep.
+	ScheduleEvery  time.Duration
+	ScheduleRetain int
+	Now            func() time.Time
+	Logger         *slog.Logger
+}
+
+// Status describes a node's requested saves.
+type Status struct {
+	Busy   bool
+	Began  time.Time     // When the running save began, if Busy.
+	Last   time.Time     // When the newest save was made; zero if there is none.
+	Index  uint64        // The last entry in the newest save.
+	Failed bool          // Whether this process's last attempt failed.
+	Took   time.Duration // How long that attempt took; negative if there was none.
+}
+
+// Manager makes a node's saves, one at a time.
+type Manager struct {
+	cfg  Config
+	disk disk
+
+	jobs   job.Runner // Its mutex also guards the next two fields.
+	status Status
+	// preemptible is closed when the running scheduled or temporary save ends. It is nil if none is running.
+	preemptible chan struct{}
+
+	windowMS atomic.Int64 // RestoreWindow in Unix milliseconds; 0 if there is none.
+}
+
+// NewManager returns a Manager. Call Recover before making saves, and Close at the end.
+func NewManager(c Config) *Manager {
+	return &Manager{cfg: c, disk: disk{generation.Dir{FS: c.FS, Root: c.Dir}}, status: Status{Took: -1}}
+}
+
+// Recover removes the unfinished saves of an earlier process, and finds the newest requested save.
+func (m *Manager) Recover() (err error) {
+	m.status.Last, m.status.Index, err = m.disk.openSaves()
+	return err
+}
+
+// Close cancels a running save and waits for it.
+func (m *Manager) Close() { m.jobs.Close() }
+
+// Status returns the state of the requested saves.
+func (m *Manager) Status() Status {
+	m.jobs.Lock()
+	defer m.jobs.Unlock()
+	return m.status
+}
+
+// Claim gives the caller exclusive use of the directory of the saves until Release. It returns ErrBusy during a
+// requested save or another claim.
+func (m *Manager) Claim() error {
+	m.preemptAndLock()
+	defer m.jobs.Unlock()
+	if m.status.Busy {
+		return ErrBusy
+	}
+	m.status.Busy, m.status.Began = true, m.cfg.Now()
+	return nil
+}
+
+// Release ends a claim.
+func (m *Manager) Release() {
+	m.jobs.Lock()
+	defer m.jobs.Unlock()
+	m.status.Busy = false
+}
+
+// preemptAndLock cancels a running scheduled or temporary save, waits for it, and returns with the mutex held.
+func (m *Manager) preemptAndLock() {
+	m.jobs.Lock()
+	for m.preemptible != nil {
+		ended := m.preemptible
+		m.jobs.Cancel(nil)
+		m.jobs.Unlock()
+		<-ended
+		m.jobs.Lock()
+	}
+}
+
+// preempt cancels a running scheduled or temporary save, and waits for it.
+func (m *Manager) preempt() {
+	m.preemptAndLock()
+	m.jobs.Unlock()
+}
+
+// ready returns nil if a save can start. The mutex is held.
+func (m *Manager) ready() error {
+	switch err := m.jobs.Ready(); {
+	case errors.Is(err, job.ErrClosed):
+		return store.ErrClosed
+	case err != nil || m.status.Busy:
+		return ErrBusy
+	}
+	return nil
+}
+
+// Begin starts a requested save of the current state in the background, and returns a channel that receives its result.
+// It returns ErrBusy, or the reason why the node can't be saved, such as damage or a full disk.
+func (m *Manager) Begin() (<-chan error, error) {
+	m.preemptAndLock()
+	defer m.jobs.Unlock()
+	if err := m.ready(); err != nil {
+		return nil, err
+	}
+	s, err := m.savable()
+	var of moment
+	if err == nil {
+		of, err = m.freeze(s)
+	}
+	if err != nil {
+		m.status.Failed = true
+		m.cfg.Logger.Error("a save was asked for, and can't be made", "err", err)
+		return nil, err
+	}
+	m.status.Busy, m.status.Began = true, m.cfg.Now()
+	result := make(chan error, 1)
+	var man *manifest
+	m.jobs.Start(func(ctx context.Context) (err error) {
+		man, err = m.writeRequested(ctx, s, of)
+		return err
+	}, func(err error) {
+		m.status.Busy, m.status.Failed, m.status.Took = false, err != nil, m.cfg.Now().Sub(m.status.Began)
+		if err == nil {
+			m.status.Last, m.status.Index = time.UnixMilli(man.MadeMs), man.To
+		}
+		result <- err
+	})
+	return result, nil
+}
+
+// writeRequested writes a requested save, and then removes the oldest ones.
+func (m *Manager) writeRequested(ctx context.Context, s *store.Store, of moment) (*manifest, error) {
+	defer of.Release()
+	began := m.cfg.Now()
+	ctx, cancel := context.WithTimeout(ctx, saveMax)
+	defer cancel()
+	name, man, err := m.writeSave(ctx, s, of)
+	if err != nil {
+		m.cfg.Logger.Error("the save failed", "err", err)
+		return nil, err
+	}
+	m.cfg.Logger.Info("made a save", "dir", m.Path(name), "index", man.To, "replayed", man.To-man.From,
+		"view", man.View, "files", len(man.Files), "took", m.cfg.Now().Sub(began))
+	if err := m.disk.pruneSaves(m.cfg.Retain, name); err != nil {
+		m.cfg.Logger.Error("remove an old save", "err", err)
+	}
+	return man, nil
+}
+
+// beginPreemptible starts a scheduled or temporary save of s in dir, in the background. It doesn't affect Status.
+func (m *Manager) beginPreemptible(s *store.Store, dir string) (<-chan error, error) {
+	m.jobs.Lock()
+	defer m.jobs.Unlock()
+	if err := m.ready(); err != nil {
+		return nil, err
+	}
+	if current, err := m.savable(); err != nil {
+		return nil, err
+	} else if current != s {
+		return nil, errNotServing
+	}
+	of, err := m.freeze(s)
+	if err != nil {
+		return nil, err
+	}
+	of.in = dir
+	m.preemptible = make(chan struct{})
+	result := make(chan error, 1)
+	m.jobs.Start(func(ctx context.Context) error {
+		defer of.Release()
+		ctx, cancel := context.WithTimeout(ctx, saveMax)
+		defer cancel()
+		began := m.cfg.Now()
+		name, man, err := m.writeSave(ctx, s, of)
+		if err == nil && m.cfg.FS.PathBase(dir) != temporaryDir { // A backup logs its own result.
+			m.cfg.Logger.Info("made an automatic save", "dir", m.cfg.FS.PathJoin(dir, name), "index", man.To,
+				"files", len(man.Files), "took", m.cfg.Now().Sub(began))
+		}
+		return err
+	}, func(err error) {
+		close(m.preemptible)
+		m.preemptible = nil
+		result <- err
+	})
+	return result, nil
+}
+
+// savable returns the store that a save is made of. Damage would be copied as it is.
+func (m *Manager) savable() (*store.Store, error) {
+	s := m.cfg.Store()
+	if s == nil || m.cfg.Blocked() {
+		return nil, errNotServing
+	}
+	if err := s.Lost(); err != nil {
+		return nil, err
+	}
+	if err := s.Damaged(); err != nil {
+		return nil, fmt.Errorf("%w: %w", store.ErrReadOnly, err)
+	}
+	reserve := m.cfg.Options(m.cfg.Dir).ReserveBytes
+	if u, err := m.cfg.FS.GetDiskUsage(m.cfg.Dir); s.DiskFull() || err == nil && u.AvailBytes < reserve {
+		return nil, fmt.Errorf("%w: %w", store.ErrDiskFull, errSaveSpace)
+	}
+	return s, nil
+}

@@ -1,0 +1,80 @@
+package lost
+
+import (
+	"context"
+	"log/slog"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/atolldb/atoll/datanode/internal/job"
+	"github.com/atolldb/atoll/datanode/internal/save"
+	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/rpc/atollpb"
+	"github.com/cockroachdb/pebble/v2/vfs"
+)
+
+// Config configures a Manager. Only Values is optional.
+type Config struct {
+	FS        vfs.FS
+	Dir       string // The data node's directory.
+	NodeID    string
+	ClusterID func() string
+	Views     *tenant.Views
+	Options   func(dir string) store.Options
+	// Store returns the store of the current generation, or nil if there is none.
+	Store func() *store.Store
+	// Primary returns the node id of the group's primary and a client of it.
+	Primary func() (nodeID string, client atollpb.ReplicationClient, err error)
+	// Saves owns the directory in which the lists and saves are stored.
+	Saves *save.Manager
+	// Values is nil if lost writes are only preserved as saves.
+	Values *Values
+	Now    func() time.Time
+	Logger *slog.Logger
+}
+
+// Values reads and writes values for the lists of lost writes.
+type Values struct {
+	// Read returns a key's type, its value in the form of DUMP, and when it runs out, in Unix milliseconds. The type is 0 where there is none, and the
+	// value empty where it has more than most bytes.
+	Read func(s *store.Store, e store.Edit, most int) (t store.Type, value []byte, expireMS int64, err error)
+	// Preview returns the beginning of a value in the form of DUMP as one line of text.
+	Preview func(dump []byte) (string, error)
+	// Write writes a value on the primary, as a client of the namespace does, unless changed says that somebody has written the key since. It is asked
+	// when nobody can any more.
+	Write func(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (result atollpb.PutBackResult, refused string)
+}
+
+// Manager preserves a node's lost writes before the primary's data replaces them, and serves them to an operator.
+type Manager struct {
+	cfg       Config
+	lists     lists
+	refresher job.Runner
+	tidied    time.Time // When Tidy last did its work. Only Tidy uses it.
+
+	counting sync.Mutex // Keeps an older count from replacing a newer one, and guards listing.
+	diverged atomic.Int64
+	listing  *string // The name of the save from which a list is being built. It doesn't count as diverged.
+}
+
+// lists is the state of a node's lists of lost writes.
+type lists struct {
+	mu     sync.Mutex       // Held while a list is read or changed. It also guards counts.
+	counts map[string]int64 // The number of keys that were not written back, by list name.
+	keys   atomic.Int64     // The sum of counts.
+
+	// The time of the last refresh, and the end offset of this node's log at that time. Only Tidy uses them.
+	refreshed time.Time
+	logEnd    uint64
+}
+
+// NewManager returns a Manager. The caller calls Tidy periodically, and Close at the end.
+func NewManager(c Config) *Manager { return &Manager{cfg: c} }
+
+// Close cancels a running refresh of the lists and waits for it.
+func (m *Manager) Close() { m.refresher.Close() }
+
+// DivergedSaves returns the number of saves that hold data which only this node had.
+func (m *Manager) DivergedSaves() int64 { return m.diverged.Load() }
