@@ -15,25 +15,27 @@ import (
 	"github.com/atolldb/atoll/internal/retry"
 )
 
-// A place belongs to the cluster whose id is in ownerObject. The object also proves that the right volume is mounted, so only Claim writes it.
+// A place (a backup location) belongs to the cluster whose ID is in ownerObject. That object also proves that the right
+// volume is mounted, so only Claim writes it.
 //
-// Many S3-compatible servers ignore If-None-Match, and many network filesystems have no hard links. So Claim needs only that a listing shows earlier
-// writes: it announces itself below claimsDir, lists that folder, and writes ownerObject only if it sees no announcement of another cluster and still no
-// owner. Of two clusters, the one that lists later sees the other's announcement or, once that is withdrawn, its ownerObject. If both see each other, both
-// withdraw and retry after a random pause.
+// Many S3-compatible servers ignore If-None-Match, and many network filesystems have no hard links. So Claim only
+// relies on a listing showing earlier writes. It writes an announcement below claimsDir, lists that directory, and
+// writes ownerObject only if it sees no other cluster's announcement and there is still no owner. Of two competing
+// clusters, the one that lists later sees the other's announcement, or its ownerObject once the announcement is
+// withdrawn. If each sees the other, both withdraw and retry after a random delay.
 const (
 	ownerObject = "cluster"
 	claimsDir   = "claims/" // CLUSTER-RANDOM
 
 	claimAttempts = 10
 	claimWait     = time.Minute      // bounds one attempt
-	claimExpiry   = 10 * time.Minute // of the announcement of a process that was killed
+	claimExpiry   = 10 * time.Minute // After this, the announcement of a killed process is ignored.
 )
 
 var claimName = regexp.MustCompile(`^claims/([^/]+)-[a-z2-7]{26}$`)
 
 var (
-	// ErrOwned is returned where a storage has another cluster's backups: the two logs would be taken for one.
+	// ErrOwned is returned for a place that has another cluster's backups. Sharing it would mix up the two logs.
 	ErrOwned = errors.New("this place has the backups of another cluster: give another one, or another prefix")
 	// ErrUnclaimed is returned where a place lacks the object that names its cluster, as an empty mount point does.
 	ErrUnclaimed = errors.New(`this place lacks the file "cluster" that was written when backups were scheduled: mount what belongs there; ` +
@@ -42,7 +44,7 @@ var (
 	errContended = errors.New("another cluster is claiming this place: give another one, or try again in ten minutes")
 )
 
-// owner returns the id of the cluster that has claimed the place; empty: none has.
+// owner returns the ID of the cluster that has claimed the place, or "".
 func (r *Repo) owner(ctx context.Context) (string, error) {
 	var id []byte
 	err := r.get(ctx, ownerObject, func(in io.Reader) (err error) {
@@ -58,7 +60,7 @@ func (r *Repo) owner(ctx context.Context) (string, error) {
 	return string(id), err
 }
 
-// ownedBy returns ErrUnclaimed or ErrOwned unless a cluster has claimed the place.
+// ownedBy returns ErrUnclaimed or ErrOwned unless the given cluster has claimed the place.
 func (r *Repo) ownedBy(ctx context.Context, cluster string) error {
 	switch owner, err := r.owner(ctx); {
 	case err != nil:
@@ -124,7 +126,8 @@ func (r *Repo) Probe(ctx context.Context) error {
 	return checked
 }
 
-// Claim makes the place a cluster's, unless it is another one's. Of several clusters that call it at once, at most one succeeds.
+// Claim claims the place for a cluster, unless another cluster owns it. If several clusters call it concurrently, at
+// most one succeeds.
 func (r *Repo) Claim(ctx context.Context, clusterID string) error {
 	for i := 1; ; i++ {
 		if err := r.ownedBy(ctx, clusterID); !errors.Is(err, ErrUnclaimed) {
@@ -171,7 +174,7 @@ func (r *Repo) checkLeftovers(ctx context.Context, cluster string) error {
 	return err
 }
 
-// announce calls f while an announcement of a cluster is stored, and tells it whether another cluster has one too.
+// announce stores the cluster's announcement for the duration of f, and tells f whether another cluster has one too.
 func (r *Repo) announce(ctx context.Context, cluster string, f func(contended bool) error) (err error) {
 	name := claimsDir + cluster + "-" + strings.ToLower(rand.Text())
 	if err := r.putText(ctx, name, cluster); err != nil {

@@ -178,7 +178,7 @@ func (d *directory) cleanUploads(ctx context.Context, before time.Time, _ func(s
 	return errors.Join(err, failed)
 }
 
-// contextReader ends with its context.
+// contextReader fails once its context has ended.
 type contextReader struct {
 	ctx context.Context
 	r   io.Reader

@@ -1,6 +1,7 @@
-// Package backup copies a node's saves and its log to another place, a directory or S3-compatible storage, and reads them back from there.
+// Package backup copies a node's saves and its log to a directory or an S3-compatible bucket, and reads them back.
 //
-// Objects are named by their content, so a table that an earlier backup has stored is not sent again: that makes a backup
-// incremental, and yet each is whole by itself. Entries of the log follow in parts, so that a backup and the parts behind it give any
-// second since. Start reading at repo.go; run.go makes backups, entries.go has the log, keep.go says what goes, and DESIGN.md has the formats.
+// Objects are named by their content, so an sstable that an earlier backup has stored is not uploaded again. Backups
+// are therefore incremental, although each one is complete by itself. The log is stored in parts, and a backup plus the
+// later parts can restore any point in time since. Start reading at repo.go. create.go makes backups, logparts.go
+// stores the log, retention.go deletes old backups, and DESIGN.md has the formats.
 package backup

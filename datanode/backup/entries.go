@@ -16,32 +16,36 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 )
 
-// The group's log is stored in parts, each of whole entries. Any node can go on where another has stopped, since an entry is the same in every log that
-// has it: a part's name tells the epoch and the checksum of its last entry. After a failover that lost entries the next part begins where the logs
-// part. A part that begins further on leaves a gap, which Spans shows.
+// The group's log is stored in parts, each of which holds whole entries. Any node can continue where another has
+// stopped, because an entry is identical in every log that has it, and a part's name includes the epoch and checksum of
+// its last entry. After a failover that lost entries, the next part starts where the logs diverge. A part that starts
+// later leaves a gap, which Spans shows.
 //
-// Two nodes may store at the same time, and one may lag or have entries that a failover has lost. So the order of storing says nothing. The log that counts is
-// the one that has got furthest, by epoch and then by index. It is followed backwards: a part's name also tells the epoch of the entry before its first, and
-// any part that ends in that epoch has the same entries up to there, since an epoch has one primary.
+// Two nodes may store parts concurrently, and one of them may lag or have entries that a failover has lost. So the
+// order of uploads is meaningless. The authoritative log is the one with the highest epoch, and then the highest index.
+// It is followed backwards: a part's name also includes the epoch of the entry before its first. Any part that ends in
+// that epoch has the same entries up to that point, because an epoch has a single primary.
 //
-// Entries are stored once their node shows them and has fsynced them. A primary shows what its replicas may lack: these entries are overridden if a failover
-// loses them. To wait for the replicas would leave out all that is written while one is away.
+// Entries are stored once their node has applied and fsynced them. A primary applies entries that its replicas may
+// lack, and those are superseded if a failover loses them. Waiting for the replicas instead would leave out everything
+// that is written while one of them is down.
 //
-// A part is a header, then entries: length of the body u32, its CRC-32C u32, body; in little endian. The header is partMagic, the version u32, the
-// indexes of the first and the last entry u64 each, and the CRC-32C of these u32.
+// A part is a header followed by entries, in little endian. The header is partMagic, the version (u32), the first and
+// the last index (u64 each), and the CRC-32C of these (u32). An entry is the body's length (u32), its CRC-32C (u32),
+// and the body.
 const (
 	partMagic   = "ATOLPART"
 	partVersion = 1
 	partHeader  = 8 + 4 + 8 + 8 + 4
 	partBytes   = 16 << 20 // a part ends with the entry that exceeds it
 
-	clocksApart = time.Hour // that the clocks of two primaries may differ by
+	clocksApart = time.Hour // The largest assumed difference between the clocks of two primaries.
 )
 
-// part is a stored part of the log, by its name.
+// part is a stored part of the log, as described by its object name.
 type part struct {
 	first, last uint64 // indexes
-	before      uint64 // epoch of the entry before the first; where the part goes on from no other, that of the first
+	before      uint64 // The epoch of the entry before first, or of first itself if the part continues no other part.
 	epoch       uint64 // of the last entry
 	sum         uint64 // CRC-32C of the last entry's body
 	from, to    int64  // Unix milliseconds of the first entry and the last
@@ -60,7 +64,7 @@ func parsePart(name string) (p part, ok bool) {
 	return p, err == nil && n == 7 && p.name() == plain && p.first <= p.last && p.first > 0
 }
 
-// parts lists them by how far their logs have got.
+// parts lists the stored parts, ordered by the epoch and index of their last entry.
 func (r *Repo) parts(ctx context.Context) (list []part, err error) {
 	err = r.try(ctx, func(ctx context.Context, moved func()) error {
 		list = nil
@@ -81,7 +85,8 @@ func (r *Repo) parts(ctx context.Context) (list []part, err error) {
 	return list, nil
 }
 
-// line returns the parts that count, ascending and cut where a later one overrides them.
+// authoritativeParts returns the parts that make up the authoritative log, in ascending order. A part is shortened
+// where a later one supersedes its entries.
 func line(parts []part) []part {
 	ends := map[[2]uint64]bool{}
 	for _, p := range parts {
@@ -94,12 +99,14 @@ func line(parts []part) []part {
 			if p.epoch > next.before || p.first >= next.first {
 				continue
 			}
-			// A part that ends exactly before the next one is preferred: a longer one may be from before a data directory was put back.
+			// Prefer a part that ends exactly before the next one. A longer part may date from before a data directory
+			// was replaced with an older copy.
 			if p.last >= next.first && ends[[2]uint64{next.before, next.first - 1}] {
 				continue
 			}
 			p.last = min(p.last, next.first-1)
-			if p.epoch < next.before && p.last == next.first-1 { // the next part follows another entry of this index: leave a gap
+			// The next part follows a different entry with this index, so leave a gap.
+			if p.epoch < next.before && p.last == next.first-1 {
 				p.last--
 			}
 		}
@@ -111,7 +118,7 @@ func line(parts []part) []part {
 	return list
 }
 
-// Spans returns what is stored of the log, a span for each part without a gap. Archived parts count as gaps.
+// Spans returns the contiguous ranges of the stored log. Archived parts count as gaps.
 func (r *Repo) Spans(ctx context.Context) ([]replog.Span, error) {
 	parts, err := r.parts(ctx)
 	if err != nil {
@@ -131,8 +138,9 @@ func (r *Repo) Spans(ctx context.Context) ([]replog.Span, error) {
 	return list, nil
 }
 
-// Read hands the bodies of the entries behind an index to take, in order, which may keep none. It returns nil at the end of what is stored,
-// replog.ErrGone if the next entry isn't though a later one is, take's error, *Damaged, ErrKey, and the storage's.
+// Read calls take with the body of each stored entry after the given index, in order. take must not retain the body.
+// Read returns nil at the end of the stored log, and replog.ErrGone at a gap. Other errors are *Damaged, ErrKey, and
+// those of take and the storage.
 func (r *Repo) Read(ctx context.Context, after uint64, take func(body []byte) error) error {
 	parts, err := r.parts(ctx)
 	if err != nil {
@@ -146,10 +154,10 @@ func (r *Repo) Read(ctx context.Context, after uint64, take func(body []byte) er
 		if p.first > next {
 			return fmt.Errorf("%w: entry %d is missing, the next one that is stored is %d", replog.ErrGone, next, p.first)
 		}
-		var stop error // of take
+		var stop error // The error of take.
 		err := r.get(ctx, p.object, func(in io.Reader) error {
 			err := readPart(in, p.object, func(body []byte) error {
-				if i := replog.BodyIndex(body); i < next || i > p.last { // taken before the transfer was cut, or overridden
+				if i := replog.BodyIndex(body); i < next || i > p.last { // Already delivered before a retry, or superseded.
 					return nil
 				}
 				next++
@@ -168,7 +176,7 @@ func (r *Repo) Read(ctx context.Context, after uint64, take func(body []byte) er
 	return nil
 }
 
-// readPart checks a part and hands on its entries.
+// readPart verifies a part and calls take for each entry.
 func readPart(r io.Reader, object string, take func(body []byte) error) error {
 	in := bufio.NewReaderSize(r, 64<<10)
 	le := binary.LittleEndian
@@ -215,18 +223,18 @@ func readPart(r io.Reader, object string, take func(body []byte) error) error {
 	return nil
 }
 
-// Shipper stores a log's entries. It is for one goroutine.
+// Shipper uploads a log's entries. It is not safe for concurrent use.
 type Shipper struct {
 	repo  *Repo
 	log   *replog.Log
 	shown func() uint64
 	pin   *replog.Pin
-	next  part // first and before of the next one; before 0: it goes on from no other
+	next  part // The fields first and before of the next part. before is 0 if it continues no other part.
 	began bool
 }
 
-// Ship returns a shipper of a log's entries up to the last one that the node shows, which Close ends. Until then retention spares what isn't stored yet,
-// within its bounds.
+// Ship returns a Shipper that uploads the entries of l up to the index that applied returns. Until Close, it pins the
+// entries that are not uploaded yet, within the limits of a replog.Pin.
 func (r *Repo) Ship(l *replog.Log, shown func() uint64) *Shipper {
 	return &Shipper{repo: r, log: l, shown: shown}
 }
@@ -236,19 +244,19 @@ func (s *Shipper) Waiting() bool { return !s.began }
 
 // limit is the last entry that may be stored.
 func (s *Shipper) limit() uint64 {
-	shown := s.shown() // first: the log has it
+	shown := s.shown() // Read this first, so that the log has that entry.
 	return min(s.log.State().SyncedIndex, shown)
 }
 
-// Close lets go of the log.
+// Close releases the pin on the log.
 func (s *Shipper) Close() {
 	if s.pin != nil {
 		s.pin.Release()
 	}
 }
 
-// Step stores what the node has shown since. gap says that entries are missing before, or that this is the beginning: any moment is to be had again from the
-// next backup on.
+// Step uploads the entries that were applied since the last call. gap reports that they don't continue the stored log,
+// so point-in-time restores are only possible again from the next backup on.
 func (s *Shipper) Step(ctx context.Context) (gap bool, err error) {
 	if !s.began {
 		waits := false
@@ -258,7 +266,7 @@ func (s *Shipper) Step(ctx context.Context) (gap bool, err error) {
 		s.began = true
 	}
 	for limit := s.limit(); s.next.first <= limit; { // read once, or steady writes would never let the step end
-		if err := s.store(ctx, limit); errors.Is(err, replog.ErrGone) { // retention, or a cut of what an operator has given up
+		if err := s.store(ctx, limit); errors.Is(err, replog.ErrGone) { // Retention or a truncation has removed the entries.
 			s.began = false
 			return gap, err
 		} else if err != nil {
@@ -268,7 +276,8 @@ func (s *Shipper) Step(ctx context.Context) (gap bool, err error) {
 	return gap, nil
 }
 
-// begin finds where the stored log and this one part. It waits while this node lacks what is stored.
+// begin finds where the stored log and the local log diverge. It reports waits if the stored log is ahead of the local
+// one.
 func (s *Shipper) begin(ctx context.Context) (gap, waits bool, err error) {
 	parts, err := s.repo.parts(ctx)
 	if err != nil {
@@ -314,7 +323,7 @@ func (s *Shipper) begin(ctx context.Context) (gap, waits bool, err error) {
 	return !found || forked, false, nil
 }
 
-// store stores one part of what there is up to an index.
+// store uploads one part, with entries up to at most limit.
 func (s *Shipper) store(ctx context.Context, limit uint64) error {
 	r, err := s.log.NewReader(s.next.first)
 	if err != nil {
@@ -354,7 +363,7 @@ func (s *Shipper) store(ctx context.Context, limit uint64) error {
 	return nil
 }
 
-// tidyEntries removes the parts and the stored metadata that the oldest backup already has.
+// tidyEntries deletes the log parts and the stored metadata that precede the oldest backup.
 func (r *Repo) tidyEntries(ctx context.Context, oldest Backup) error {
 	if err := r.tidyMetadata(ctx, oldest); err != nil {
 		return err
@@ -363,7 +372,7 @@ func (r *Repo) tidyEntries(ctx context.Context, oldest Backup) error {
 	if err != nil || len(parts) == 0 {
 		return err
 	}
-	for _, p := range parts[:len(parts)-1] { // the last one says where to go on
+	for _, p := range parts[:len(parts)-1] { // The last part tells a Shipper where to continue.
 		if p.last <= oldest.Index && time.UnixMilli(p.to).Add(clocksApart).Before(oldest.Made) {
 			err = errors.Join(err, r.delete(ctx, p.object))
 		}

@@ -9,20 +9,20 @@ import (
 	"time"
 )
 
-// Keep says which backups stay. One that any of the rules wants stays, and the newest always.
+// Keep is a retention policy. A backup is retained if any rule selects it. The newest backup is always retained.
 type Keep struct {
-	Last   int // the newest
-	Daily  int // the last one of each of so many days that have one, in UTC
-	Weekly int // the last one of each of so many weeks that have one, which begin on Monday
+	Last   int // The number of most recent backups.
+	Daily  int // The number of days (UTC) whose last backup is retained. Days without a backup don't count.
+	Weekly int // The same for weeks, which start on Monday.
 }
 
-// grace is how long an object stays that no manifest names: a backup that is being made may be about to.
+// grace is how long an object that no manifest refers to is retained, because a backup in progress may need it.
 const grace = 48 * time.Hour
 
-// sweepEvery is how often objects are looked through for those: all manifests are read for that.
+// sweepEvery is the interval between searches for unreferenced objects. A search reads all manifests.
 const sweepEvery = 24 * time.Hour
 
-// kept returns which of a list, oldest first, stay.
+// retained returns the names of the backups that the policy retains. list must be sorted oldest first.
 func (k Keep) kept(list []Backup) map[string]bool {
 	stay := map[string]bool{}
 	days, weeks := map[string]bool{}, map[string]bool{}
@@ -40,8 +40,8 @@ func (k Keep) kept(list []Backup) map[string]bool {
 	return stay
 }
 
-// Tidy removes the cluster's backups that the rules don't keep, and once a day the objects that no backup needs. It returns the names of the removed
-// backups. It removes only what ownership proves to be the cluster's.
+// Tidy deletes the cluster's backups that the policy doesn't retain, and once a day the objects that no backup needs.
+// It returns the names of the deleted backups. It only deletes what provably belongs to the cluster: see ownership.
 func (r *Repo) Tidy(ctx context.Context, k Keep) (gone []string, err error) {
 	list, err := r.List(ctx)
 	if err != nil || len(list) == 0 {
@@ -60,12 +60,13 @@ func (r *Repo) Tidy(ctx context.Context, k Keep) (gone []string, err error) {
 			left, disks[diskOf(b.Name)] = append(left, b), true
 			continue
 		}
-		if err := r.delete(ctx, b.object); err != nil { // before its objects: a listed backup is whole
+		if err := r.delete(ctx, b.object); err != nil { // Delete the manifest first, so that every listed backup is complete.
 			return gone, err
 		}
 		gone = append(gone, b.Name)
 	}
-	// With a disk's last manifest goes the proof that its objects of earlier releases are the cluster's.
+	// A disk's last manifest is the only proof that its objects from earlier releases belong to the cluster, so sweep
+	// now.
 	retired := slices.ContainsFunc(gone, func(name string) bool { return !disks[diskOf(name)] })
 	if !retired && !r.swept.IsZero() && r.Now().Sub(r.swept) < sweepEvery {
 		return gone, nil
@@ -73,7 +74,7 @@ func (r *Repo) Tidy(ctx context.Context, k Keep) (gone []string, err error) {
 	if err := r.sweep(ctx, left, own); err != nil {
 		return gone, err
 	}
-	// A backup with another key and an unknown disk stays for ever, and the log must not stay with it.
+	// A backup with another key and an unknown disk is never deleted, and must not keep the log from being pruned.
 	oldest := slices.IndexFunc(left, func(b Backup) bool { return own.backups[b.object] || b.KeyID == "" || b.KeyID == r.Key.ID() })
 	if err := r.tidyEntries(ctx, left[max(oldest, 0)]); err != nil {
 		return gone, err
@@ -105,7 +106,7 @@ func (r *Repo) sweep(ctx context.Context, backups []Backup, own ownership) error
 			return err
 		}
 		for _, o := range objects {
-			name := strings.TrimPrefix(o.Name, damagedDir) // a mark goes with its table
+			name := strings.TrimPrefix(o.Name, damagedDir) // A damage marker is deleted together with its table.
 			if _, key := cutSuffix(name); used[name] || otherKeys[key] || !own.object(name) || !o.Put.Before(before) {
 				continue
 			}

@@ -13,10 +13,11 @@ import (
 	"filippo.io/age"
 )
 
-// ErrKey is returned where objects are encrypted and the key is missing or another one.
+// ErrKey is returned for encrypted objects if the key is missing or wrong.
 var ErrKey = errors.New("the backup's key is missing, or another one")
 
-// Key encrypts objects in the format of age (https://age-encryption.org/v1), so that its tool reads them too. nil: objects are as they are.
+// Key encrypts objects in the age format (https://age-encryption.org/v1), so the age tool can decrypt them too. A nil
+// Key leaves objects unencrypted.
 type Key struct {
 	identity *age.X25519Identity
 	id       string
@@ -47,7 +48,7 @@ func ParseKey(text string) (*Key, error) {
 			continue
 		}
 		id, err := age.ParseX25519Identity(line)
-		if err != nil { // whose text has a part of the key
+		if err != nil { // The error's text may include a part of the key.
 			return nil, errors.New("the backup key isn't one of age's: it begins with AGE-SECRET-KEY-1, and atoll backup key makes one")
 		}
 		r, err := age.EncryptReader(bytes.NewReader(nil), id.Recipient())
@@ -61,8 +62,8 @@ func ParseKey(text string) (*Key, error) {
 	return nil, nil
 }
 
-// ID tells one key from another, and nothing else. It is in the names of what was encrypted, so that another key never counts on that. Empty: no
-// key.
+// ID returns a fingerprint of the key that reveals nothing secret, or "" for a nil Key. The names of encrypted objects
+// include it, so that a backup never reuses an object that has another key.
 func (k *Key) ID() string {
 	if k == nil {
 		return ""
@@ -80,7 +81,7 @@ func (k *Key) blind(sum string) string {
 	return hex.EncodeToString(mac.Sum(nil))
 }
 
-// suffix is what the names of sealed objects end in.
+// suffix returns the suffix of the names of objects that are encrypted with k.
 func (k *Key) suffix() string {
 	if k == nil {
 		return ""
@@ -97,7 +98,7 @@ func cutSuffix(name string) (plain, id string) {
 	return name, ""
 }
 
-// size returns how many bytes an object of n takes.
+// size returns the stored size of an object with n bytes of content.
 func (k *Key) size(n int64) int64 {
 	if k == nil {
 		return n
@@ -113,7 +114,7 @@ func (k *Key) seal(r io.Reader) (io.Reader, error) {
 	return age.EncryptReader(r, k.identity.Recipient())
 }
 
-// open returns what was sealed under a name.
+// open returns a reader that decrypts the named object, if it is encrypted.
 func (k *Key) open(name string, r io.Reader) (io.Reader, error) {
 	switch _, id := cutSuffix(name); {
 	case id == "":

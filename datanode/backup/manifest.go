@@ -17,13 +17,13 @@ import (
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 
-// What is in a storage. A manifest is written last: what none names is no backup.
+// The layout of a storage. A manifest is written last, and a backup exists only once it has one.
 const (
 	manifestsDir = "backups/" // TIME-INDEX-NODE.json
-	tablesDir    = "tables/"  // CLUSTER/DIGEST-COPY-NUMBER.sst, for any number of backups; names.go
+	tablesDir    = "tables/"  // CLUSTER/DIGEST-COPY-NUMBER.sst, shared between backups. See ownership.go.
 	savesDir     = "saves/"   // CLUSTER/DIGEST-COPY-FILE: a save's other files
-	damagedDir   = "damaged/" // a mark for each table that is to be sent again, by its object's name
-	entriesDir   = "log/"     // entries.go
+	damagedDir   = "damaged/" // A marker for each table that must be uploaded again, under the table's object name.
+	entriesDir   = "log/"     // See logparts.go.
 
 	manifestFormat = 1
 	manifestMax    = 1 << 30
@@ -37,13 +37,13 @@ type Store struct {
 	Generation  uint64 `json:"generation"`
 }
 
-// At is the moment of a save.
+// At is the time and log position of a save.
 type At struct {
 	MadeMs    int64  `json:"made_ms"` // Unix milliseconds
 	ClusterID string `json:"cluster_id"`
 	History   string `json:"history_id"`
 	Epoch     uint64 `json:"epoch"`
-	Index     uint64 `json:"index"` // of the last entry in it: the log goes on behind
+	Index     uint64 `json:"index"` // The last entry that the save includes.
 }
 
 // Manifest lists what a backup consists of.
@@ -57,7 +57,7 @@ type Manifest struct {
 	Checksum string `json:"checksum"` // CRC-32C in hex of the record with an empty checksum
 }
 
-// File is one of a save's.
+// File is one file of a save.
 type File struct {
 	Name   string `json:"name"`             // its path in the save, with slashes
 	Object string `json:"object,omitempty"` // none for an empty file
@@ -65,7 +65,7 @@ type File struct {
 	SHA256 string `json:"sha256,omitempty"` // in hex, of the content before it is encrypted
 }
 
-// Backup is one by its name, which says when it was made, and the last entry in it.
+// Backup describes a backup as far as its name does: when it was made, and its last log entry.
 type Backup struct {
 	Name   string
 	Made   time.Time
@@ -81,7 +81,7 @@ func nameOf(s Store, at At) string {
 	return time.UnixMilli(at.MadeMs).UTC().Format(nameTime) + "-" + strconv.FormatUint(at.Index, 10) + "-" + diskName(s.Incarnation)
 }
 
-// List returns the backups that there are, oldest first. It opens none.
+// List returns the backups, oldest first. It doesn't read their manifests.
 func (r *Repo) List(ctx context.Context) (list []Backup, err error) {
 	if err := r.checkOwner(ctx); err != nil {
 		return nil, err
@@ -155,7 +155,7 @@ func parseManifest(data []byte) (*Manifest, error) {
 	if err := json.Unmarshal(data, m); err != nil {
 		return nil, &Damaged{What: "is no manifest: " + err.Error()}
 	}
-	if m.Format != manifestFormat { // before the checksum, which another format may make otherwise
+	if m.Format != manifestFormat { // Checked first, because another format may compute the checksum differently.
 		return nil, fmt.Errorf("the backup has format %d, and this program reads format %d: use the version that made it", m.Format, manifestFormat)
 	}
 	if want, err := m.seal(); err != nil || !bytes.Equal(want, data) {

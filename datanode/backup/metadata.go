@@ -17,12 +17,14 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 )
 
-// The history of the metadata is stored beside the log, in series. A series is written by one process. Its first object holds a whole view,
-// and the others the changes after it, so it can be read without any other series or backup. A node that takes over begins its own series,
-// and two nodes may write at once. This package doesn't look into the content.
+// The history of the metadata is stored beside the log, in series. One process writes a series. Its first object holds
+// a full view and the others hold later changes, so a series can be read without any other series or backup. A node
+// that takes over starts its own series, and two nodes may write concurrently. This package doesn't interpret the
+// content.
 //
-// Each name also says up to when the series is complete, and where the log ended at that time. When the metadata hasn't changed, a mark is
-// stored, of which only the name counts, and the previous mark is removed. That is how an idle cluster differs from one whose node stopped storing.
+// Each object's name also records the time up to which the series is complete, and where the log ended at that time. If
+// the metadata hasn't changed, a marker object without content replaces the previous marker. That distinguishes an idle
+// cluster from one whose node has stopped uploading.
 const (
 	metadataDir = "metadata/" // START-ID-COUNT-UNTIL-LOGTIME-INDEX-EPOCH.view or .mark, in hex
 	metadataMax = 2 << 30     // bytes of one object
@@ -32,7 +34,7 @@ const (
 	seriesObjects = 1000
 )
 
-// LogEnd says that an entry was the last one of the group's log at a time. The zero value says nothing.
+// LogEnd records the last entry of the group's log at a time. The zero value means unknown.
 type LogEnd struct {
 	Index, Epoch uint64
 	AtMS         int64 // Unix milliseconds
@@ -182,7 +184,7 @@ func (w *SeriesWriter) Append(ctx context.Context, changes []byte, untilMS int64
 		return err
 	}
 	if w.last = m; previous.mark {
-		_ = w.repo.delete(ctx, previous.object) // a mark that stays is harmless, and goes with its series
+		_ = w.repo.delete(ctx, previous.object) // A leftover marker is harmless, and is deleted with its series.
 	}
 	return nil
 }

@@ -40,11 +40,11 @@ func diskName(incarnation string) string {
 // diskOf returns the diskName in a backup's name.
 func diskOf(backup string) string { return backup[strings.LastIndexByte(backup, '-')+1:] }
 
-// madeBy is what a manifest says about where it was made.
+// manifestOrigin is the cluster and the disk that a manifest comes from.
 type madeBy struct{ cluster, incarnation string }
 
-// ownership is the evidence for what a cluster may delete. The claim alone is none: the place may hold foreign files, another cluster's place, or backups
-// of a second cluster from a release whose claim wasn't atomic.
+// ownership is the evidence of which objects a cluster may delete. The claim alone isn't enough: the place may hold
+// foreign files, another cluster's place, or a second cluster's backups from a release whose claim wasn't atomic.
 type ownership struct {
 	cluster      string
 	incarnations map[string]bool // of the cluster's disks, in lower case

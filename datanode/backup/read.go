@@ -17,7 +17,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 
-// fetchedFile marks a directory that Fetch has not finished. Its files are looked at again, and those that are whole stay.
+// fetchedFile marks a directory that Fetch hasn't finished. A later Fetch verifies its files and keeps the intact ones.
 const fetchedFile = "FETCHING"
 
 // Fetch writes a backup's save into a directory, which exists and is empty, or was left by a Fetch of the same backup that was cut short. Each
@@ -38,7 +38,7 @@ func (r *Repo) Fetch(ctx context.Context, b Backup, dir string, p *Progress) (*M
 		return nil, err
 	}
 	p.begin(m)
-	var last *File // names the others, and makes a save of them
+	var last *File // saveFile makes the directory a valid save, so it is written last.
 	for i := range m.Files {
 		if m.Files[i].Name == saveFile {
 			last = &m.Files[i]
@@ -63,7 +63,7 @@ func (r *Repo) Fetch(ctx context.Context, b Backup, dir string, p *Progress) (*M
 // saveFile is the file of a save that is written last.
 const saveFile = "save.json"
 
-// fetch writes one file, unless it is there.
+// fetch downloads one file, unless an intact copy exists.
 func (r *Repo) fetch(ctx context.Context, f *File, dir string, p *Progress) error {
 	path := filepath.Join(dir, filepath.FromSlash(f.Name))
 	defer p.FilesDone.Add(1)
@@ -97,7 +97,7 @@ func createSynced(path string) (io.WriteCloser, error) {
 
 func (f syncedFile) Close() error { return errors.Join(f.Sync(), f.File.Close()) }
 
-// check reads an object back, into what open returns, and compares it with its manifest.
+// check downloads an object into the writer that open returns, and verifies its size and checksum.
 func (r *Repo) check(ctx context.Context, f *File, open func() (io.WriteCloser, error)) error {
 	if f.Size == 0 {
 		out, err := open()
@@ -140,7 +140,8 @@ func (nowhere) Close() error { return nil }
 
 func discard() (io.WriteCloser, error) { return nowhere{io.Discard}, nil }
 
-// Verify reads all objects of a backup back, and the log up to the next backup, and returns those that are damaged. It marks the tables among them, which the next backup then sends again.
+// Verify downloads all objects of a backup, and the log up to the next backup, and returns the damaged ones. It marks
+// damaged tables, so that the next backup uploads them again.
 func (r *Repo) Verify(ctx context.Context, b Backup, p *Progress) (damaged []*Damaged, err error) {
 	if err := r.checkOwner(ctx); err != nil {
 		return nil, err
@@ -194,7 +195,8 @@ func (r *Repo) verifyAfter(ctx context.Context, m *Manifest) ([]*Damaged, error)
 	return damaged, err
 }
 
-// mark leaves a mark for each damaged table. The table itself stays: most of its rows may be readable, and nowhere else.
+// mark stores a marker for each damaged table. The table itself is retained, because most of its rows may still be
+// readable and may exist nowhere else.
 func (r *Repo) mark(ctx context.Context, damaged []*Damaged) error {
 	for _, d := range damaged {
 		if !strings.HasPrefix(d.Object, tablesDir) { // every backup reads its other objects back

@@ -17,14 +17,15 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Repo is a storage with all that makes and reads backups there.
+// Repo is a backup repository: a Storage, and the settings and state for making and reading backups in it.
 type Repo struct {
 	Storage Storage
 	// Cluster is the id of the cluster that uses the place. If it is set, listing and writing fail unless the cluster has claimed the place.
 	Cluster string
 	Key     *Key  // nil: nothing is encrypted
 	Rate    int64 // bytes per second that are sent or read back; 0: no bound
-	// Pause is that before the second attempt at an object; it doubles. Stall ends an attempt that has moved nothing for so long.
+	// Pause is the first backoff between attempts at an object. Stall aborts an attempt that makes no progress for that
+	// long.
 	Pause, Stall time.Duration
 	Now          func() time.Time
 	// Incarnations are those of the cluster's data nodes. They prove to Tidy that a backup with an earlier key is the cluster's.
@@ -42,12 +43,12 @@ type Repo struct {
 
 const (
 	attempts = 5
-	// Pause and Stall are what a Repo has outside of tests.
+	// Pause and Stall are the production values of the Repo fields of the same names.
 	Pause = time.Second
 	Stall = time.Minute
 )
 
-// Damaged says that an object isn't what was stored.
+// Damaged reports that an object is missing or differs from what was stored.
 type Damaged struct {
 	Object string
 	What   string
@@ -62,7 +63,8 @@ func isDamaged(err error) bool {
 	return ok
 }
 
-// try does something with the storage until it succeeds, or seems not to. f calls moved whenever it gets on.
+// withRetry calls f until it succeeds, fails permanently, or has used all attempts. f must call progressed whenever it
+// transfers data, or the attempt is aborted as stalled.
 func (r *Repo) try(ctx context.Context, f func(ctx context.Context, moved func()) error) error {
 	backoff := retry.Backoff{Min: r.Pause, Max: r.Pause << attempts}
 	for i := 1; ; i++ {
@@ -73,21 +75,21 @@ func (r *Repo) try(ctx context.Context, f func(ctx context.Context, moved func()
 	}
 }
 
-// settled is an error that somebody has to mend: another attempt won't.
+// permanentError is an error that an operator has to fix, so retrying is pointless.
 type settled struct{ error }
 
 func (s settled) Unwrap() error { return s.error }
 
-// lasts says whether another attempt would end in the same error.
+// isPermanent reports whether a retry would fail in the same way.
 func lasts(err error) bool {
 	_, stays := errors.AsType[settled](err)
 	return isDamaged(err) || stays || errors.Is(err, ErrNotFound) || errors.Is(err, ErrKey)
 }
 
-// errStalled is why an attempt ended that has moved nothing.
+// errStalled is the cause of an attempt that was aborted for lack of progress.
 var errStalled = errors.New("the storage has taken or given nothing for a while")
 
-// movedKey is the context key of an attempt's moved function, for a Storage that buffers what it reads.
+// progressKey is the context key of an attempt's progress callback, for a Storage that buffers what it reads.
 type movedKey struct{}
 
 func (r *Repo) once(ctx context.Context, f func(ctx context.Context, moved func()) error) error {
@@ -139,9 +141,11 @@ func sumOf(ctx context.Context, open func() (io.ReadCloser, error)) (string, err
 	return sum, errors.Join(err, in.Close())
 }
 
-// write stores what open returns, which has a size, under a name with the key's suffix. It returns the content's checksum.
+// write encrypts and stores the size bytes that open returns, and returns their checksum. name must include the key's
+// suffix.
 func (r *Repo) write(ctx context.Context, name string, size int64, open func() (io.ReadCloser, error)) (sum string, err error) {
-	// A volume can be unmounted at any time. The check before keeps objects out of the empty mount point, and the one after keeps them from counting.
+	// A volume can be unmounted at any time. The check before the write keeps objects out of the empty mount point, and
+	// the check after it keeps such an object from counting as stored.
 	if err := r.checkOwner(ctx); err != nil {
 		return "", err
 	}
@@ -172,12 +176,12 @@ func (r *Repo) write(ctx context.Context, name string, size int64, open func() (
 	return sum, r.checkOwner(ctx)
 }
 
-// content is what put opens for bytes in memory.
+// content returns an open function, as put takes it, for bytes in memory.
 func content(data []byte) func() (io.ReadCloser, error) {
 	return func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(data)), nil }
 }
 
-// fileContent is what put opens for a file.
+// fileContent returns an open function, as put takes it, for a file.
 func fileContent(path string) func() (io.ReadCloser, error) {
 	return func() (io.ReadCloser, error) { return os.Open(path) }
 }
@@ -197,7 +201,8 @@ func (r *Repo) objects(ctx context.Context, prefix string) (all map[string]Objec
 	return all, nil
 }
 
-// get hands an object's content to take, which may be called again, from the start. An error of take alone is no damage.
+// get calls take with the object's decrypted content. On a retry, take is called again from the start. An error that
+// only take reports doesn't count as damage.
 func (r *Repo) get(ctx context.Context, name string, take func(io.Reader) error) error {
 	return r.try(ctx, func(ctx context.Context, moved func()) (err error) {
 		in, err := r.Storage.Get(ctx, name)
@@ -223,7 +228,7 @@ func (r *Repo) get(ctx context.Context, name string, take func(io.Reader) error)
 	})
 }
 
-// failing remembers the error of a reader, which its user may wrap or drop.
+// errorRecorder records a reader's error, which the consumer may wrap or drop.
 type failing struct {
 	r   io.Reader
 	err error
@@ -249,7 +254,7 @@ func (r *Repo) throttle(n int) time.Duration {
 	return r.limiter.ReserveN(time.Now(), n).Delay()
 }
 
-// pacedReader reads no faster than the repo's rate, and remembers an error that isn't the end.
+// throttledReader limits reads to the Repo's rate, reports progress, and records any error other than io.EOF.
 type pacedReader struct {
 	ctx   context.Context
 	r     io.Reader

@@ -12,8 +12,9 @@ import (
 	"slices"
 )
 
-// Run copies a save to the storage, and returns its backup. It may be repeated after a failure at any point: stored objects aren't sent again, and the backup
-// is listed only once all of it is stored and was read back. The error is *Damaged if an object keeps coming back different from what was sent.
+// Run copies a save to the storage and returns the new backup. It can be repeated after a failure at any point: stored
+// objects aren't uploaded again, and the backup is only listed once all of it has been stored and read back. The error
+// is *Damaged if an object repeatedly reads back differently from what was uploaded.
 func (r *Repo) Run(ctx context.Context, dir string, of Store, at At, p *Progress) (*Manifest, Backup, error) {
 	m := &Manifest{Format: manifestFormat, Store: of, At: at}
 	b := Backup{Name: nameOf(of, at), Index: at.Index, KeyID: r.Key.ID()}
@@ -65,11 +66,11 @@ func listSave(dir string, m *Manifest) (map[string]fs.FileInfo, error) {
 	})
 }
 
-// inventory is what the storage has of a cluster's files, by object name.
+// inventory lists a cluster's stored files, by object name.
 type inventory struct {
 	cluster string
 	stored  map[string]Object // including the marks of damaged tables
-	known   map[string]bool   // named by an earlier backup, which has read it back
+	known   map[string]bool   // Objects that an earlier backup refers to, and so has already verified.
 }
 
 // stored lists a cluster's objects.
@@ -110,7 +111,7 @@ func (r *Repo) inventory(ctx context.Context, next *Manifest) (had inventory, er
 	return had, nil
 }
 
-// fileSum is the checksum of a file as it was at info.
+// fileSum is a cached checksum, valid while the file still matches info.
 type fileSum struct {
 	info fs.FileInfo
 	sum  string
@@ -178,11 +179,12 @@ func (r *Repo) intact(ctx context.Context, f *File, had inventory) (bool, error)
 	return err == nil, err
 }
 
-// sendsMax is how often an object is sent that comes back damaged.
+// sendsMax is the number of uploads of an object that keeps reading back damaged.
 const sendsMax = 2
 
-// send stores an object that is missing or damaged, and reads it back. Restoring the content that its name stands for is the only way in which an object is
-// ever replaced. A table that stays damaged is marked and not removed: earlier backups may name it, and the fault may be on the way back.
+// send uploads an object that is missing or damaged, and reads it back. This is the only way in which an object is ever
+// replaced, and it restores the content that the name stands for. A table that stays damaged is marked but not deleted:
+// earlier backups may refer to it, and the fault may be in the download.
 func (r *Repo) send(ctx context.Context, f *File, path string, p *Progress) (err error) {
 	open := p.meter().reading(fileContent(path))
 	for range sendsMax {

@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	s3Region   = "us-east-1" // what servers that know no regions take
+	s3Region   = "us-east-1" // Servers without regions accept this one.
 	s3PartSize = 16 << 20    // held in memory while it is sent
 )
 
@@ -36,7 +36,7 @@ func openS3(p place.Place, c Credentials) (Storage, error) {
 	client, err := minio.New(p.Host, &minio.Options{
 		// Nothing else is tried: a search for credentials would ask the network's metadata addresses.
 		Creds:  credentials.NewStaticV4(c.AccessKey, c.SecretKey, ""),
-		Secure: p.TLS, Region: regionOf(p), Transport: http.RoundTripper(transport), MaxRetries: 1, // repo.go tries again
+		Secure: p.TLS, Region: regionOf(p), Transport: http.RoundTripper(transport), MaxRetries: 1, // Repo does the retries.
 	})
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", place.ErrInvalid, err)

@@ -9,19 +9,20 @@ import (
 	"github.com/atolldb/atoll/rpc/place"
 )
 
-// Storage is where backups are. Names are slash-separated paths of lower-case letters, digits, dots, dashes and underscores.
+// Storage is an object store for backups. Names are slash-separated paths of lower-case letters, digits, dots, dashes
+// and underscores.
 type Storage interface {
-	// Put stores an object of a size, durably: all of it, or nothing. It replaces one of that name.
+	// Put atomically and durably stores an object of the given size, and replaces any object of that name.
 	Put(ctx context.Context, name string, r io.Reader, size int64) error
 	// Get returns an object's content, or ErrNotFound.
 	Get(ctx context.Context, name string) (io.ReadCloser, error)
-	// List hands over all objects whose names begin with a prefix that ends in a slash, ascending by name.
+	// List calls each for all objects whose names start with prefix, in ascending order. prefix must end in a slash.
 	List(ctx context.Context, prefix string, each func(Object)) error
 	// Delete removes an object, if there is one.
 	Delete(ctx context.Context, name string) error
 }
 
-// Object is one that is stored.
+// Object describes a stored object.
 type Object struct {
 	Name  string
 	Size  int64

@@ -1,5 +1,5 @@
-// Package diskfile replaces files of the data plane, and fsyncs their directories. It works on Pebble's filesystem, so that
-// tests can cut its power; rpc/atomicfile does the same for processes without one.
+// Package diskfile atomically replaces the data node's files and fsyncs their directories. It uses Pebble's vfs, so
+// that tests can simulate power failures. rpc/atomicfile does the same on the operating system's files.
 package diskfile
 
 import (
@@ -10,21 +10,22 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// ErrNoSync marks errors that are none of an fsync: a later attempt may succeed. After any other error nobody knows what the
-// disk holds.
+// ErrNoSync matches errors that did not come from an fsync, so the operation can be retried. After any other error the
+// content of the disk is unknown.
 var ErrNoSync = errors.New("nothing was fsynced")
 
-// before is an error that came before an fsync.
+// before wraps an error that occurred before any fsync.
 type before struct{ error }
 
 func (e before) Unwrap() error        { return e.error }
 func (e before) Is(target error) bool { return target == ErrNoSync }
 
-// Before marks an error as none of an fsync.
+// Before wraps err so that it matches ErrNoSync.
 func Before(err error) error { return before{err} }
 
-// Replace writes a file so that a crash at any step leaves the old or the new content: temporary file, fsync, rename, fsync
-// of the directory. It returns the new file, open behind what write has written. What a crash leaves ends in ".tmp".
+// Replace writes a file so that a crash at any step leaves either the old or the new content: temporary file, fsync,
+// rename, fsync of the directory. It returns the new file, open and positioned at its end. A crash may leave a file
+// whose name ends in ".tmp".
 func Replace(fs vfs.FS, path string, write func(io.Writer) error) (vfs.File, error) {
 	f, err := fs.Create(path+".tmp", vfs.WriteCategoryUnspecified)
 	if err != nil {

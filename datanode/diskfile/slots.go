@@ -10,13 +10,13 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// ErrVersion refuses slots that another version of the program has written.
+// ErrVersion is returned for a slot with an unknown format version.
 var ErrVersion = errors.New("another version")
 
-// Slots is the form of a small file of a few numbers that is written often, and in place. The file has two slots, each in a
-// sector of its own. Whoever writes them in turn finds one whole after a power cut, which may tear the other.
+// Slots describes a small file that holds a few numbers and is often overwritten in place. The file has two slots in
+// separate disk sectors. If the writer alternates between them, a power failure can tear only one.
 //
-// A slot is: magic (8) | version (4) | numbers (8 each) | CRC-32C of all that (4), in little endian.
+// A slot is: magic (8) | version (4) | numbers (8 each) | CRC-32C of the preceding bytes (4), in little endian.
 type Slots struct {
 	Name    string // of the file
 	Magic   string // 8 bytes
@@ -44,7 +44,7 @@ func (s Slots) Encode(numbers ...uint64) []byte {
 	return binary.LittleEndian.AppendUint32(b, checksum(b))
 }
 
-// Decode returns the numbers of a slot, nil for one that was never written, or isn't whole. The error is ErrVersion.
+// Decode returns the numbers in a slot, or nil if the slot was never written or is torn. The only error is ErrVersion.
 func (s Slots) Decode(b []byte) ([]uint64, error) {
 	le := binary.LittleEndian
 	if len(b) < s.Bytes() || string(b[:len(s.Magic)]) != s.Magic {
@@ -88,7 +88,7 @@ func (s Slots) Create(fs vfs.FS, dir string, numbers ...uint64) error {
 	return Write(fs, fs.PathJoin(dir, s.Name), s.Both(nil, numbers...))
 }
 
-// Both appends both slots, with the same numbers, to what comes before them in the file.
+// Both returns the content of a file that starts with before and has the same numbers in both slots.
 func (s Slots) Both(before []byte, numbers ...uint64) []byte {
 	b := make([]byte, s.At+2*SlotSector)
 	copy(b, before)
@@ -97,7 +97,7 @@ func (s Slots) Both(before []byte, numbers ...uint64) []byte {
 	return b
 }
 
-// Overwrite writes a slot, durably. After ErrNoSync nobody knows what the slot holds.
+// Overwrite writes and fsyncs one slot. After ErrNoSync the content of that slot is unknown.
 func (s Slots) Overwrite(f vfs.File, slot int, numbers ...uint64) error {
 	if _, err := f.WriteAt(s.Encode(numbers...), int64(s.At+slot*SlotSector)); err != nil {
 		return before{fmt.Errorf("write %s: %w", s.Name, err)}

@@ -18,25 +18,25 @@ import (
 )
 
 const (
-	renewEvery = time.Hour              // how often the certificate is looked at
-	renewFirst = 250 * time.Millisecond // after a renewal that failed, and twice as long after each other
-	renewRetry = time.Minute            // at most
-	viewWait   = 2 * time.Second        // for the view to know a node that has just joined
+	renewEvery = time.Hour              // The interval between checks of the certificate.
+	renewFirst = 250 * time.Millisecond // The first backoff after a failed renewal.
+	renewRetry = time.Minute            // The longest backoff.
+	viewWait   = 2 * time.Second        // How long to wait for a node that has just joined to appear in the view.
 )
 
-// Renewer looks after the process's certificate: it reads the certificate again when its file has changed, and has it renewed when
-// two thirds of its life are over, or the cluster's authority is being replaced.
+// Renewer keeps the process's certificate current. It reloads the certificate when its file changes. It requests a new
+// one after two thirds of its lifetime, or when the cluster's certificate authority is being replaced.
 type Renewer struct {
 	Certificate *mtls.Identity
 	Identity    *Identity
 	Client      *Client
 	Views       *tenant.Views
-	// Follows says that a metadata node in the same process sees to the change of an authority.
+	// Follows is set if a metadata node in the same process handles the replacement of the certificate authority.
 	Follows bool
 	Log     *slog.Logger
 }
 
-// Run looks after the certificate until ctx ends.
+// Run checks and renews the certificate until ctx ends.
 func (r *Renewer) Run(ctx context.Context) {
 	var failing outage.Teller
 	backoff := retry.Backoff{Min: renewFirst, Max: renewRetry}
@@ -56,7 +56,7 @@ func (r *Renewer) Run(ctx context.Context) {
 	}
 }
 
-// authorities returns those that the view says are trusted, the one that signs last; nil: it doesn't say.
+// authorities returns the trusted certificate authorities in the view, or nil. The last one signs new certificates.
 func (r *Renewer) authorities() [][]byte {
 	if v := r.Views.Current(); v != nil {
 		return v.Cluster().GetAuthorities()
@@ -64,8 +64,7 @@ func (r *Renewer) authorities() [][]byte {
 	return nil
 }
 
-// awaitAuthorities waits until the view names other authorities, or the time is over; false says that the context has
-// ended.
+// awaitAuthorities waits until the view's authorities differ from seen, or for at most d. It returns false if ctx ends.
 func (r *Renewer) awaitAuthorities(ctx context.Context, seen [][]byte, d time.Duration) bool {
 	timer := time.NewTimer(d)
 	defer timer.Stop()
@@ -84,8 +83,8 @@ func (r *Renewer) awaitAuthorities(ctx context.Context, seen [][]byte, d time.Du
 	}
 }
 
-// replaces returns the authority that takes the place of the one that this node's certificate is of; nil: there is none.
-// What the view doesn't know is newer than the view.
+// nextAuthority returns the authority that replaces the issuer of this node's certificate, or nil. An issuer that isn't
+// in the view is newer than the view, and needs no replacement.
 func (r *Renewer) replaces() []byte {
 	list, ca := r.authorities(), r.Certificate.Authority()
 	i := slices.IndexFunc(list, func(a []byte) bool { return bytes.Equal(a, ca) })
@@ -95,7 +94,7 @@ func (r *Renewer) replaces() []byte {
 	return list[len(list)-1]
 }
 
-// errBehind says that another metadata node has to be asked, or the same one later.
+// errBehind means that the metadata node's state is stale, and the renewal must be retried.
 var errBehind = errors.New("the metadata node doesn't know yet that the certificate authority is being replaced")
 
 func (r *Renewer) renewOnce(ctx context.Context) error {
@@ -133,8 +132,8 @@ func (r *Renewer) renewOnce(ctx context.Context) error {
 	return nil
 }
 
-// Enrolled returns nil for a peer that the view knows, with its key, as mtls.Access asks. A node that was registered before nodes had keys
-// is known by its id.
+// Enrolled implements the check of mtls.Access: it returns nil if the view has the peer's node ID and key. A node that
+// registered before nodes had keys is accepted by its ID alone.
 func Enrolled(ctx context.Context, views *tenant.Views, p mtls.Peer) error {
 	ctx, cancel := context.WithTimeout(ctx, viewWait)
 	defer cancel()

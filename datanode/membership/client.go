@@ -16,7 +16,8 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Client calls the metadata service: the node that answered last, then the others in turn. It is safe for concurrent use.
+// Client calls the metadata service. It tries the node that answered last, and then the others. It is safe for
+// concurrent use.
 type Client struct {
 	conns *Conns
 	views *tenant.Views
@@ -33,7 +34,8 @@ func NewClient(conns *Conns, views *tenant.Views, seeds []string) *Client {
 
 var errNoMetadata = errors.New("no metadata node answered")
 
-// callTimeout bounds one attempt on one metadata node. Where the caller has less time, half of that is left for the others.
+// callTimeout bounds one attempt on one metadata node. An attempt also uses at most half of the caller's remaining
+// time, so that another node can be tried.
 const callTimeout = 5 * time.Second
 
 func withAttempt(ctx context.Context, wait time.Duration) (context.Context, context.CancelFunc) {
@@ -43,7 +45,8 @@ func withAttempt(ctx context.Context, wait time.Duration) (context.Context, cont
 	return context.WithTimeout(ctx, wait)
 }
 
-// pass has the next call begin at another address than one that hasn't answered: its machine may stand still, and take each call's time.
+// skipAddress makes later calls start at next, because addr didn't answer. Otherwise a frozen machine would use up the
+// time of every call.
 func (c *Client) pass(addr, next string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -73,7 +76,7 @@ func (c *Client) addresses() []string {
 	})
 }
 
-// Refused reports whether an error says that the service has decided, and that nothing happened.
+// Refused reports whether err is a definite refusal by the service, which means that the call had no effect.
 func Refused(err error) bool {
 	switch status.Code(err) {
 	case codes.FailedPrecondition, codes.InvalidArgument, codes.PermissionDenied:
@@ -82,15 +85,15 @@ func Refused(err error) bool {
 	return false
 }
 
-// unchanged says that nothing happened, though a metadata node was reached.
+// hadNoEffect reports whether err shows that the call changed nothing, although it reached a peer.
 func unchanged(err error) bool {
 	return Refused(err) || noService(err) || status.Code(err) == codes.Unauthenticated
 }
 
-// noService says that the peer is no metadata node.
+// noService reports whether err shows that the peer isn't a metadata node.
 func noService(err error) bool { return status.Code(err) == codes.Unimplemented }
 
-// elsewhere says that another metadata node may do what this one could not.
+// tryNextNode reports whether the call may succeed on another metadata node.
 func elsewhere(err error) bool {
 	switch status.Code(err) {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
@@ -105,17 +108,18 @@ func (c *Client) Call(ctx context.Context, f func(context.Context, atollpb.Metad
 	return err
 }
 
-// Try is Call, and says after an error whether f may have had an effect: a node was reached, and didn't refuse.
+// Try is like Call, but after an error it also reports whether the call may have taken effect, because it reached a
+// node that didn't refuse it.
 func (c *Client) Try(ctx context.Context, f func(context.Context, atollpb.MetadataClient) error) (maybe bool, err error) {
 	return c.TryFor(ctx, callTimeout, f)
 }
 
-// TryFor is Try for what may take longer than five seconds.
+// TryFor is like Try, with the given timeout for each attempt.
 func (c *Client) TryFor(ctx context.Context, each time.Duration, f func(context.Context, atollpb.MetadataClient) error) (maybe bool, err error) {
 	return c.tryConn(ctx, each, func(ctx context.Context, p probe) error { return f(ctx, atollpb.NewMetadataClient(p)) })
 }
 
-// tryConn is TryFor for any service of metadata nodes.
+// tryConn is like TryFor, for any gRPC service of the metadata nodes.
 func (c *Client) tryConn(ctx context.Context, each time.Duration, f func(context.Context, probe) error) (maybe bool, err error) {
 	errs := errNoMetadata
 	list := c.addresses()
@@ -150,7 +154,7 @@ func (c *Client) tryConn(ctx context.Context, each time.Duration, f func(context
 	return maybe, errs
 }
 
-// probe is a connection that notes whether a call got as far as the peer.
+// probe is a connection that records whether a call reached the peer.
 type probe struct {
 	grpc.ClientConnInterface
 	reached *bool

@@ -13,7 +13,8 @@ import (
 	"google.golang.org/grpc/keepalive"
 )
 
-// Dial opens a connection of the caller's own to a cluster address. It connects lazily, and again by itself.
+// Dial opens an unshared connection to a cluster address, which the caller must close. It connects lazily and
+// reconnects automatically.
 func (c *Conns) Dial(address string) (*grpc.ClientConn, error) {
 	return rpc.Dial(address, append([]grpc.DialOption{
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(rpc.MessageBytesMax)),
@@ -35,7 +36,7 @@ type Conns struct {
 	closed bool
 }
 
-// NewConns makes connections with the certificate of an identity; without one they are plain text.
+// NewConns returns a pool whose connections use the identity's certificate, or no TLS if id is nil.
 func NewConns(id *mtls.Identity) *Conns {
 	if id == nil {
 		return &Conns{options: []grpc.DialOption{grpc.WithTransportCredentials(insecure.NewCredentials())}}

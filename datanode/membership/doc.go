@@ -1,5 +1,6 @@
-// Package membership is a data node's place in its cluster, as far as the whole process has one: who the node is, how it joins and stays
-// registered, its certificate, its connections to other nodes, the client of the metadata service, and the reports that go there.
+// Package membership connects a data node process to its cluster. It has the node's identity, joining and
+// re-registering, certificate renewal, the connections to other nodes, the client of the metadata service, and the
+// periodic reports to that service.
 //
-// It knows no store, no group's role and no client's session. The node hands in what is to be told of those.
+// It doesn't depend on the store, replication or client sessions. The node supplies what is reported about them.
 package membership

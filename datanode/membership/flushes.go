@@ -10,21 +10,22 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// FlushWindow is the first window of a FlushReporter. Each window is twice as long as the one before while namespaces go on being
-// emptied, up to an hour.
+// FlushWindow is the first aggregation window of a FlushReporter. While flushes continue, each window is twice as long
+// as the previous one, up to an hour.
 const FlushWindow = time.Minute
 
 const flushWindowMax = time.Hour
 
-// Flushes is who has emptied namespaces.
+// Flushes counts the FLUSHDB and FLUSHALL commands that clients have run.
 type Flushes interface {
-	// Flushed holds an element once there is something to take.
+	// Flushed becomes readable when TakeFlushes has something to return.
 	Flushed() <-chan struct{}
 	TakeFlushes() []*atollpb.Flushes
 }
 
-// FlushReporter tells the metadata service who has emptied namespaces, for the audit. A tenant may empty its own all day, so all of a window
-// are told together when the window is over. What was counted since is lost with the process; the node's log has it.
+// FlushReporter reports FLUSHDB and FLUSHALL commands to the metadata service's audit log. A tenant may flush its
+// namespace constantly, so all flushes in a window are reported together at its end. Unreported counts are lost if the
+// process exits, but the node's log still has them.
 type FlushReporter struct {
 	Flushes  Flushes
 	Identity *Identity
@@ -33,7 +34,7 @@ type FlushReporter struct {
 	Window   time.Duration
 }
 
-// Run tells of flushes until ctx ends.
+// Run reports flushes until ctx ends.
 func (f *FlushReporter) Run(ctx context.Context) {
 	window := retry.Backoff{Min: f.Window, Max: max(f.Window, flushWindowMax)}
 	for {
@@ -49,7 +50,8 @@ func (f *FlushReporter) Run(ctx context.Context) {
 		if !window.Wait(ctx) {
 			return
 		}
-		if v := f.Views.Current(); v == nil || v.Format() < 2 { // the metadata service couldn't note it: it is told with the next one
+		// The service can't record flushes yet. They stay for a later window.
+		if v := f.Views.Current(); v == nil || v.Format() < 2 {
 			continue
 		}
 		if !f.tell(ctx, f.Flushes.TakeFlushes()) {
@@ -58,8 +60,8 @@ func (f *FlushReporter) Run(ctx context.Context) {
 	}
 }
 
-// tell tells of flushes until the service has answered; false says that the context has ended. All attempts have one id, so that each flush
-// is counted once.
+// report retries until the service accepts or refuses the report, and returns false if ctx ends first. All attempts use
+// the same request ID, so that each flush is counted once.
 func (f *FlushReporter) tell(ctx context.Context, list []*atollpb.Flushes) bool {
 	r := &atollpb.NamespacesRequest{
 		ClusterId: f.Identity.ClusterID(), NodeId: f.Identity.NodeID(), Op: atollpb.NamespacesOp_NAMESPACES_OP_FLUSHED,

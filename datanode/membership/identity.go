@@ -20,7 +20,7 @@ import (
 type record struct {
 	Format      int             `json:"format"`
 	NodeID      string          `json:"node_id"`
-	Incarnation string          `json:"incarnation"` // new for each wiped or first-started disk
+	Incarnation string          `json:"incarnation"` // Changes whenever the data directory starts out empty.
 	ClusterID   string          `json:"cluster_id,omitempty"`
 	HasData     bool            `json:"has_data,omitempty"`
 	Joined      json.RawMessage `json:"joined,omitempty"` // the last JoinResponse
@@ -38,7 +38,8 @@ var (
 	errCluster  = errors.New("the data directory belongs to another cluster")
 )
 
-// Identity is what a node knows of itself before it has spoken with anybody. It is safe for concurrent use.
+// Identity is what a node stores about itself: its ID, its disk's incarnation, and its cluster. It is safe for
+// concurrent use.
 type Identity struct {
 	dir string
 
@@ -48,7 +49,7 @@ type Identity struct {
 	joined  atomic.Pointer[atollpb.JoinResponse]
 }
 
-// OpenIdentity reads the identity in a data directory, or makes that of a first start.
+// OpenIdentity reads the identity in a data directory, or creates it at the first start.
 func OpenIdentity(dir, nodeID string) (*Identity, error) {
 	path := filepath.Join(dir, IdentityFile)
 	var r record
@@ -74,14 +75,14 @@ func OpenIdentity(dir, nodeID string) (*Identity, error) {
 	return i, nil
 }
 
-// CreateIdentity writes the identity of a node that holds data of a cluster already, and has yet to join it.
+// CreateIdentity writes the identity of a node that already has a cluster's data but hasn't joined the cluster yet.
 func CreateIdentity(dir, nodeID, incarnation, clusterID string) error {
 	r := record{Format: identityFormat, NodeID: nodeID, Incarnation: incarnation, ClusterID: clusterID, HasData: true}
 	return r.save(dir)
 }
 
-// ReadIdentity returns whose identity a data directory holds, and whether the node has noted that it has data. It changes nothing. The
-// error is os.ErrNotExist where there is none.
+// ReadIdentity returns the node ID in a data directory, and whether the node has recorded that it has data. It modifies
+// nothing. The error is os.ErrNotExist if there is no identity.
 func ReadIdentity(dir string) (nodeID string, hasData bool, err error) {
 	b, err := os.ReadFile(filepath.Join(dir, IdentityFile))
 	if err != nil {
@@ -91,19 +92,19 @@ func ReadIdentity(dir string) (nodeID string, hasData bool, err error) {
 	return r.NodeID, r.HasData, err
 }
 
-// NewIncarnation returns a name for a disk that was wiped, or is started for the first time.
+// NewIncarnation returns a random ID for a new or wiped data directory.
 func NewIncarnation() string { return strings.ToLower(rand.Text()[:16]) }
 
 // NodeID returns the node's id.
 func (i *Identity) NodeID() string { return i.record.NodeID }
 
-// Incarnation returns what tells this disk from others that lived under the node's id.
+// Incarnation returns the ID that distinguishes this data directory from earlier ones with the same node ID.
 func (i *Identity) Incarnation() string { return i.record.Incarnation }
 
 // ClusterID is empty before the node has joined.
 func (i *Identity) ClusterID() string { return *i.cluster.Load() }
 
-// Joined returns what the metadata service told when the node joined last, and an empty answer before that. It must not be changed.
+// Joined returns the response to the node's last successful join, or an empty response. The caller must not modify it.
 func (i *Identity) Joined() *atollpb.JoinResponse { return i.joined.Load() }
 
 // HasData reports whether the disk holds a store.
@@ -113,7 +114,8 @@ func (i *Identity) HasData() bool {
 	return i.record.HasData
 }
 
-// NoteData remembers that this disk holds a store: one that is missing later is damage, not a first start.
+// NoteData durably records that the data directory has a store. If the store is missing later, that is treated as
+// damage and not as a first start.
 func (i *Identity) NoteData() error {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -124,7 +126,7 @@ func (i *Identity) NoteData() error {
 	return i.record.save(i.dir)
 }
 
-// NoteJoined remembers what the metadata service told, so that the node can start without it.
+// NoteJoined durably records the response to a join, so that the node can start while the metadata service is down.
 func (i *Identity) NoteJoined(r *atollpb.JoinResponse) error {
 	raw, err := protojson.Marshal(r)
 	if err != nil {
@@ -143,11 +145,11 @@ func (i *Identity) NoteJoined(r *atollpb.JoinResponse) error {
 	return nil
 }
 
-// publish shows the record to those who don't take the lock.
+// publish updates the copies of the record that are read without the mutex.
 func (i *Identity) publish() {
 	cluster, joined := i.record.ClusterID, new(atollpb.JoinResponse)
 	if len(i.record.Joined) > 0 && protojson.Unmarshal(i.record.Joined, joined) != nil {
-		joined = new(atollpb.JoinResponse) // the metadata service tells it again
+		joined = new(atollpb.JoinResponse) // The next join replaces it.
 	}
 	i.cluster.Store(&cluster)
 	i.joined.Store(joined)
@@ -158,7 +160,7 @@ func parseRecord(b []byte) (record, error) {
 	if err := json.Unmarshal(b, &r); err != nil {
 		return record{}, fmt.Errorf("%w: %w", errIdentity, err)
 	}
-	if r.Format != identityFormat { // before the checksum, which another format may make otherwise
+	if r.Format != identityFormat { // Checked first, because another format may compute the checksum differently.
 		return record{}, fmt.Errorf("%w: format %d, this program reads format %d", errFormat, r.Format, identityFormat)
 	}
 	if !atomicfile.Sealed(&r, &r.Checksum) {

@@ -16,28 +16,29 @@ import (
 
 const (
 	joinRetryMax = time.Second
-	joinPatience = 2 * time.Second // of a node that could serve without the metadata service
-	// inUsePatience is how long a node waits for another process to be forgotten that lived under its id. One that is heard of
-	// for longer is alive: the node must not stay to take its place when that one halts for a moment.
+	joinPatience = 2 * time.Second // How long a node that can serve without the metadata service tries to join at startup.
+	// idInUseTimeout is how long a node waits for the registration of another process with its ID to expire. If it
+	// lasts longer, that process is alive. This node must then give up, or it would take the other's place at its first
+	// brief pause.
 	inUsePatience = 10 * time.Second
 )
 
-// Registration has the cluster know the node, with its disk and its addresses.
+// Registration registers the node, its incarnation and its addresses with the metadata service.
 type Registration struct {
 	Identity    *Identity
 	Client      *Client
 	Views       *tenant.Views
-	ClusterAddr string // that Request names
-	// Request returns what the node says of itself now, and of its data.
+	ClusterAddr string // The address that Request contains.
+	// Request returns a join request that describes the node's current state and data.
 	Request func() *atollpb.JoinRequest
-	// Enlisted reports whether a view has the node as it is now, with its boot.
+	// Enlisted reports whether the view has the node's current registration, including its boot ID.
 	Enlisted func(*tenant.View) bool
-	// KeepJoining tries again where the cluster refuses the node, instead of ending.
+	// KeepJoining makes Arrive retry after a refusal instead of returning it.
 	KeepJoining bool
 	Log         *slog.Logger
 }
 
-// Join asks the cluster once to take the node. It remembers nothing.
+// Join makes one attempt to join. It doesn't store the response.
 func (r *Registration) Join(ctx context.Context) (reply *atollpb.JoinResponse, err error) {
 	request := r.Request()
 	err = r.Client.Call(ctx, func(ctx context.Context, m atollpb.MetadataClient) (err error) {
@@ -47,11 +48,12 @@ func (r *Registration) Join(ctx context.Context) (reply *atollpb.JoinResponse, e
 	return reply, err
 }
 
-// Arrive joins the cluster, however often that takes, and notes the answer in the identity. An impatient node gets nil when nobody answers
-// for a while, and every node when ctx ends; one whose id is in use waits for that to end. An error is the cluster's refusal.
+// Arrive retries Join until it succeeds, and stores the response in the identity. It returns nil, nil if ctx ends, or
+// if impatient is set and no attempt succeeds within joinTimeout. While another process uses the node's ID, it waits
+// for up to idInUseTimeout. It returns an error if the cluster refuses the node.
 func (r *Registration) Arrive(ctx context.Context, impatient bool) (*atollpb.JoinResponse, error) {
 	began, warned, reason := time.Now(), false, ""
-	var inUse time.Time // since when its id is
+	var inUse time.Time // Since when another process has been using this node's ID.
 	backoff := retry.Backoff{Min: 20 * time.Millisecond, Max: joinRetryMax}
 	for {
 		reply, err := r.Join(ctx)
@@ -93,9 +95,10 @@ func (r *Registration) Arrive(ctx context.Context, impatient bool) (*atollpb.Joi
 	}
 }
 
-// Stay joins again, until ctx ends, where the cluster has come to know the node at another address than the one it registers: the metadata
-// was restored from before the node moved, or another process runs on a copy of its data directory, and then one of the two has to end. It does also where
-// the cluster doesn't know the node's boot, which it has no room for until all nodes run a program that tells it.
+// Stay watches the view until ctx ends, and joins again if the node's registration is out of date. The view can have a
+// different address because the metadata was restored from before the node moved, or because another process runs on a
+// copy of this data directory, in which case one of the two must exit. The view can also lack the node's boot ID, which
+// the cluster only records once all nodes run a release that reports it.
 func (r *Registration) Stay(ctx context.Context) error {
 	for ctx.Err() == nil {
 		changed := r.Views.Changed()
@@ -117,16 +120,17 @@ func (r *Registration) Stay(ctx context.Context) error {
 	return nil
 }
 
-// discardFlag is what a refusal names that this node's rows are the reason of.
+// discardFlag appears in a refusal that is caused by the node's data.
 const discardFlag = "--discard-data"
 
-// Discardable reports whether a refusal means that the cluster would take the node without its rows. Any other refusal must not cost them.
+// Discardable reports whether a refusal means that the cluster would accept the node without its data. The data must
+// not be discarded for any other refusal.
 func Discardable(err error) bool {
 	return status.Code(err) == codes.FailedPrecondition &&
 		(strings.Contains(err.Error(), discardFlag) || strings.Contains(err.Error(), "belongs to another cluster"))
 }
 
-// refusal is the message of a join that can't succeed.
+// refusal converts the error of a refused join into a message for the operator.
 func refusal(err error) error {
 	text := status.Convert(err).Message()
 	if Discardable(err) && !strings.Contains(text, discardFlag) {

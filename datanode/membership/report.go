@@ -11,23 +11,23 @@ import (
 )
 
 const (
-	reportEvery = time.Second           // at least
-	reportCheck = 20 * time.Millisecond // how soon a change that isn't the view's is told
+	reportEvery = time.Second           // The longest interval between reports.
+	reportCheck = 20 * time.Millisecond // The interval at which the node is polled for urgent changes.
 )
 
-// Subject is what a Reporter tells of. One goroutine calls it.
+// Subject supplies the content of a Reporter's reports. It is called from one goroutine.
 type Subject interface {
-	// Report returns what can be had at every check, whatever the number of namespaces.
+	// Report returns the fields that are cheap to compute, regardless of the number of namespaces.
 	Report() *atollpb.NodeReport
-	// Awaited reports whether writers wait until this node has applied what there is, since it is to become the primary.
+	// Awaited reports whether writes are paused until this node catches up, because it is about to become the primary.
 	Awaited() bool
-	// AddTotals adds what costs a walk over the namespaces.
+	// AddTotals adds the fields that require iterating over all namespaces.
 	AddTotals(r *atollpb.NodeReport)
-	// AddUses adds what was used since the last call. Where again is set, what the last call added may not have got there.
+	// AddUses adds the namespaces' usage since the last call. again means that the previous report may have been lost.
 	AddUses(r *atollpb.NodeReport, again bool)
 }
 
-// Reporter tells the metadata leader what this node has applied, and how it is.
+// Reporter sends the node's log position and health to the metadata leader.
 type Reporter struct {
 	Subject   Subject
 	ClusterID func() string
@@ -36,19 +36,20 @@ type Reporter struct {
 	Log       *slog.Logger
 }
 
-// Run reports until ctx ends: at once when the view changes, soon when something else does that a controller waits for, and every second
-// anyway.
+// Run sends reports until ctx ends: at once when the view changes, within reportCheck when something changes that a
+// controller may be waiting for, and otherwise every second.
 func (r *Reporter) Run(ctx context.Context) {
 	tick := time.NewTicker(reportCheck)
 	defer tick.Stop()
 	var told *atollpb.NodeReport
 	var at, summed time.Time
-	failing, begin := false, true // what a leader knows is from before the start
+	failing, begin := false, true // begin tells the leader that its usage figures are from an earlier process.
 	for ctx.Err() == nil {
 		changed := r.Views.Changed()
 		report := r.Subject.Report()
 		if r.urgent(told, report) || time.Since(at) >= reportEvery {
-			if told == nil || time.Since(summed) >= reportEvery { // a change of the view must not cost a walk over the namespaces
+			// Frequent view changes must not each iterate over all namespaces.
+			if told == nil || time.Since(summed) >= reportEvery {
 				r.Subject.AddTotals(report)
 				summed = time.Now()
 			} else {
@@ -60,7 +61,7 @@ func (r *Reporter) Run(ctx context.Context) {
 				_, err := m.Report(ctx, &atollpb.ReportRequest{ClusterId: r.ClusterID(), Report: report})
 				return err
 			})
-			at, told = time.Now(), report // after an error it is told again in a second
+			at, told = time.Now(), report // After an error, the next periodic report is the retry.
 			begin = begin && err != nil
 			if err != nil && ctx.Err() == nil && !failing {
 				r.Log.Warn("can't report to the metadata service", "err", err)
@@ -75,7 +76,7 @@ func (r *Reporter) Run(ctx context.Context) {
 	}
 }
 
-// urgent reports whether somebody may be waiting for the difference between two reports.
+// urgent reports whether a controller may be waiting for the difference between two reports.
 func (r *Reporter) urgent(told, now *atollpb.NodeReport) bool {
 	return told == nil || told.GetViewRevision() != now.GetViewRevision() || told.GetState() != now.GetState() ||
 		told.GetQuiescedRevision() != now.GetQuiescedRevision() || told.GetWritten().GetEpoch() != now.GetWritten().GetEpoch() ||

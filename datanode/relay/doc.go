@@ -1,6 +1,7 @@
-// Package relay passes on what clients publish: a message that a client of one node publishes, or the event of a key, reaches
-// the subscribers on every node of the group.
+// Package relay forwards Pub/Sub messages and keyspace notifications to the other nodes of the group, so that they
+// reach subscribers on every node.
 //
-// It is best effort, as in Redis: a message that a node can't take soon is dropped, and counted. The order of what one client publishes
-// stays, and an event is delivered on another node once that node shows the write that the event tells of.
+// Delivery is best effort, as in Redis: a message that can't be sent soon is dropped and counted. The messages of one
+// client stay in order. A keyspace notification is held back on the receiving node until that node has applied the
+// write that caused it.
 package relay

@@ -8,9 +8,9 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// lateMessages are the messages of one stream that come too early: an event of a key tells of a write, and whoever gets the
-// event should see that write, which this node may not have applied yet. What the namespace is sent behind such an event waits
-// too, so that the order stays; the messages of other namespaces don't wait. After ageMax a message is delivered all the same.
+// delayQueue holds back the messages of one stream that arrive before the write that they announce. A subscriber that
+// gets a keyspace notification should be able to read that write. Later messages of the same namespace queue up behind
+// it to preserve their order, and other namespaces are not delayed. After ageMax a message is delivered regardless.
 type lateMessages struct {
 	relay *Relay
 
@@ -18,7 +18,7 @@ type lateMessages struct {
 	changed sync.Cond
 	waiting []lateMessage
 	bytes   int
-	of      map[uint64]int // by namespace, how many wait
+	of      map[uint64]int // The number of queued messages of each namespace.
 	ended   bool
 }
 
@@ -33,8 +33,8 @@ func newLateMessages(r *Relay) *lateMessages {
 	return l
 }
 
-// deliver delivers a message to the clients of this node, now or later, or drops it where too much waits: all namespaces
-// share the stream that the message came by.
+// deliver passes a message to this node's subscribers now, or queues it. If the queue is full it drops the message
+// instead of blocking, because all namespaces share the stream.
 func (l *lateMessages) deliver(p *atollpb.PublishedMessage) {
 	m := &Message{Namespace: p.GetNamespaceId(), Channel: p.GetChannel(), Payload: p.GetPayload(), Shard: p.GetShard(), Index: p.GetAfterIndex()}
 	if l.passes(m) {
@@ -42,10 +42,10 @@ func (l *lateMessages) deliver(p *atollpb.PublishedMessage) {
 	}
 }
 
-// shows reports whether clients of this node can see what a message tells of.
+// applied reports whether this node has applied the write that m announces, if any.
 func (l *lateMessages) shows(m *Message) bool { return m.Index == 0 || l.relay.cfg.Shows(m.Index) }
 
-// passes reports whether a message need not wait, or has it do so.
+// admit returns true if m can be delivered at once. Otherwise it queues or drops m.
 func (l *lateMessages) passes(m *Message) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -64,7 +64,8 @@ func (l *lateMessages) passes(m *Message) bool {
 	return false
 }
 
-// run delivers what waits, in its order, until end was called and nothing waits any more. Once ctx has ended, no message is waited for.
+// run delivers the queued messages in order, until end has been called and the queue is empty. Once ctx has ended, it
+// no longer waits for writes to be applied.
 func (l *lateMessages) run(ctx context.Context) {
 	for {
 		l.mu.Lock()
@@ -80,7 +81,7 @@ func (l *lateMessages) run(ctx context.Context) {
 
 		if !l.shows(m.Message) {
 			ctx, cancel := context.WithDeadline(ctx, m.at.Add(ageMax))
-			_ = l.relay.cfg.WaitApplied(ctx, m.Index) // late is better than never
+			_ = l.relay.cfg.WaitApplied(ctx, m.Index) // On a timeout the message is delivered anyway.
 			cancel()
 		}
 		l.relay.cfg.Deliver(m.Message)
@@ -98,7 +99,7 @@ func (l *lateMessages) run(ctx context.Context) {
 	}
 }
 
-// end says that no message follows.
+// end signals that the stream has ended.
 func (l *lateMessages) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -5,7 +5,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// Metrics returns the collectors of the relay that relay returns at a scrape.
+// Metrics returns the relay's collectors. They call relay at each scrape.
 func Metrics(relay func() *Relay) []prometheus.Collector {
 	of := metric.Of[*Relay]
 	return []prometheus.Collector{metric.New(nil, func(emit func(*Relay, ...string)) { emit(relay()) },

@@ -12,12 +12,12 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// peer is another node of the group.
+// peer is the send queue and stream to another node of the group.
 type peer struct {
 	relay       *Relay
 	id, address string
 	stop        context.CancelFunc
-	ready       chan struct{} // holds an element while something waits
+	ready       chan struct{} // Signalled while the queue is not empty.
 
 	mu      sync.Mutex
 	waiting []published
@@ -30,7 +30,7 @@ type published struct {
 	at   time.Time
 }
 
-// add has a message wait, and reports false if too much does.
+// add queues a message, or returns false if the queue is full.
 func (p *peer) add(m published) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -50,7 +50,7 @@ func (p *peer) ring() {
 	}
 }
 
-// prune drops what is too old.
+// prune drops the queued messages that are older than ageMax.
 func (p *peer) prune(now time.Time) {
 	p.mu.Lock()
 	old := 0
@@ -65,7 +65,7 @@ func (p *peer) prune(now time.Time) {
 	}
 }
 
-// forget takes the first n out of what waits. The lock is held.
+// removeFirst removes the first n messages from the queue. p.mu must be held.
 func (p *peer) forget(n int) {
 	clear(p.waiting[:n])
 	if p.waiting = p.waiting[n:]; len(p.waiting) == 0 {
@@ -73,7 +73,7 @@ func (p *peer) forget(n int) {
 	}
 }
 
-// take returns a batch of what waits, without what is too old.
+// take removes and returns the next batch, after it has dropped the expired messages.
 func (p *peer) take(now time.Time) (batch []*atollpb.PublishedMessage) {
 	p.prune(now)
 	p.mu.Lock()
@@ -93,14 +93,14 @@ func (p *peer) take(now time.Time) (batch []*atollpb.PublishedMessage) {
 	return batch
 }
 
-// run opens a stream whenever something waits and there is none.
+// run opens a stream whenever messages are queued and no stream is open.
 func (p *peer) run(ctx context.Context) {
 	defer p.stop()
 	backoff := retry.Backoff{Min: pauseMax / 16, Max: pauseMax}
 	for {
 		select {
 		case <-p.ready:
-			p.ring() // for the stream
+			p.ring() // Restore the signal for stream.
 		case <-ctx.Done():
 			return
 		}
@@ -136,7 +136,7 @@ func (p *peer) stream(ctx context.Context) (sent int, err error) {
 	var reader sync.WaitGroup
 	reader.Go(func() { ended <- stream.RecvMsg(new(atollpb.PublishResponse)) })
 	defer func() {
-		cancel() // it ends with the stream
+		cancel() // This unblocks the reader.
 		reader.Wait()
 	}()
 	for {
@@ -159,7 +159,7 @@ func (p *peer) stream(ctx context.Context) (sent int, err error) {
 			p.relay.sent.Add(uint64(len(batch)))
 			continue
 		}
-		if errors.Is(err, io.EOF) { // the stream's end says why
+		if errors.Is(err, io.EOF) { // RecvMsg has the actual error.
 			err = <-ended
 		}
 		p.relay.drop(p.id, len(batch), err)

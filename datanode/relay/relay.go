@@ -20,31 +20,31 @@ import (
 )
 
 const (
-	// bytesMax is what may wait for one other node, in bytes; a larger message may alone.
+	// bytesMax bounds the queue for one node. A larger message is accepted if the queue is empty.
 	bytesMax = 16 << 20
-	// ageMax is how old what waits may get: nobody wants the messages of an hour ago when a node is back.
+	// ageMax bounds how long a message is queued, so that a node that comes back doesn't receive stale messages.
 	ageMax = 5 * time.Second
-	// batchBytes and batchMax end a batch.
+	// batchBytes and batchMax bound the size and the number of messages of a batch.
 	batchBytes = 1 << 20
 	batchMax   = 4096
 	pauseMax   = time.Second
 	lineEvery  = time.Minute
 )
 
-// Message is what a client has published, or an event of a key.
+// Message is a published message or a keyspace notification.
 type Message struct {
 	Namespace uint64
 	Channel   []byte
 	Payload   []byte
 	Shard     bool // by SPUBLISH
-	// Index is that of the entry whose effect the message tells of: who gets the message should see that effect; 0: it tells of none.
+	// Index is the log entry whose write the message announces, or 0. A subscriber should be able to read that write.
 	Index uint64
 }
 
-// size is what a message counts for where it waits, in bytes.
+// size returns the bytes that a message counts for in a queue.
 func (m *Message) size() int { return len(m.Channel) + len(m.Payload) + 64 }
 
-// Config is what a Relay is made of; every field must be set.
+// Config holds a Relay's dependencies. Every field must be set.
 type Config struct {
 	GroupID   uint32
 	NodeID    string
@@ -52,30 +52,30 @@ type Config struct {
 	Views     *tenant.Views
 	// Conn returns a shared connection to a cluster address; the callee keeps it open.
 	Conn func(address string) (grpc.ClientConnInterface, error)
-	// Deliver hands a message of another node to the clients of this one.
+	// Deliver passes a message from another node to this node's subscribers.
 	Deliver func(m *Message)
-	// Shows reports whether this node has applied the entry of an index, or has nothing that could be looked at. WaitApplied
-	// returns once it has.
+	// Shows reports whether this node has applied the entry with that index, or has no data that clients could read.
+	// WaitApplied blocks until it has applied the entry.
 	Shows       func(index uint64) bool
 	WaitApplied func(ctx context.Context, index uint64) error
 	Log         *slog.Logger
 }
 
-// Relay passes what clients of this node publish on to the other nodes of the group: to each on a stream of its own, in
-// order, and as well as it can. It passes on everything, since whether anybody listens there is known there alone; what it
-// has from another node it passes on to none, so nothing goes in circles.
+// Relay forwards the messages that are published on this node to every other node of the group, in order and on one
+// stream per node. It forwards all messages, because only the receiver knows its subscribers. Messages from other nodes
+// are never forwarded again, so there are no loops.
 type Relay struct {
 	cfg   Config
 	peers atomic.Pointer[[]*peer] // nil: there are none
 
 	sent, received, dropped atomic.Uint64 // messages
-	nextLine                atomic.Int64  // when a line may be logged again, in Unix nanoseconds
+	nextLine                atomic.Int64  // The earliest time of the next warning about drops, in Unix nanoseconds.
 }
 
 // New returns a Relay; Run starts it.
 func New(c Config) *Relay { return &Relay{cfg: c} }
 
-// Publish passes a message on to the other nodes of the group. It keeps nothing of the message, and waits for nobody.
+// Publish queues a copy of m for the other nodes of the group. It never blocks.
 func (r *Relay) Publish(m *Message) {
 	peers := r.peers.Load()
 	if peers == nil {
@@ -92,7 +92,7 @@ func (r *Relay) Publish(m *Message) {
 	}
 }
 
-// drop counts messages that don't get to a node.
+// drop counts messages that were not sent to a node, and logs a rate-limited warning.
 func (r *Relay) drop(peer string, n int, err error) {
 	r.dropped.Add(uint64(n))
 	now, next := time.Now(), r.nextLine.Load()
@@ -116,7 +116,7 @@ func (r *Relay) Run(ctx context.Context) error {
 	}
 }
 
-// follow makes the peers those of a view.
+// updatePeers starts and stops peers to match the group's members in v.
 func (r *Relay) follow(ctx context.Context, v *tenant.View, all *sync.WaitGroup) {
 	var was, now []*peer
 	if list := r.peers.Load(); list != nil {
@@ -150,7 +150,7 @@ func (r *Relay) follow(ctx context.Context, v *tenant.View, all *sync.WaitGroup)
 	}
 }
 
-// membersOf returns the ids of the group's nodes; none of no view.
+// membersOf returns the IDs of the group's nodes, or nil if v is nil.
 func (r *Relay) membersOf(v *tenant.View) []string {
 	if v == nil {
 		return nil
@@ -159,7 +159,8 @@ func (r *Relay) membersOf(v *tenant.View) []string {
 	return append(slices.Clone(g.GetReplicas()), g.GetPrimary())
 }
 
-// Receive serves atollpb.ReplicationServer's Publish: it delivers what another node passes on to the clients of this one.
+// Receive implements Publish of atollpb.ReplicationServer. It delivers another node's messages to this node's
+// subscribers.
 func (r *Relay) Receive(stream grpc.ClientStreamingServer[atollpb.PublishRequest, atollpb.PublishResponse]) error {
 	late := newLateMessages(r)
 	var deliverer sync.WaitGroup

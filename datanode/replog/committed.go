@@ -11,68 +11,73 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// The commit index of a member is the last entry that its group is sure to keep. Each generation's log has it, and whoever needs it asks there: the
-// source for what it streams, heartbeats and reports, the applier, the store at open, and a new primary.
+// The commit index is the index of the last entry that the group is certain to keep. The log owns it. The replication
+// source, the applier, the store at open and a new primary all read it from here.
 //
-// A replica shows entries up to the commit index and no further, so that it never takes back what somebody has read. The simple way at open would be to
-// show the whole log. But its end may be entries that a primary has sent and the group hasn't kept. So a replica notes on its disk how far it shows
-// entries, before it shows them, and its next process shows as many. What a crash leaves:
+// A replica applies entries only up to the commit index, so that it never has to undo a write that a client has read.
+// The simple approach at open would be to apply the whole log, but its tail may hold entries that a primary sent and
+// the group never committed. So a replica writes the index to disk before it applies entries up to it, and after a
+// restart it applies up to that index. The cases are:
 //
-//   - The process is killed: the kernel has the note, which covers all that was shown, and perhaps a few entries more. These are committed too.
-//   - The power is cut: the disk may lack the last notes, which are fsynced once a second. Each entry also has in it what was committed when it was made,
-//     so that only the last few entries wait for the primary's word. Where the disk lacks entries that the note covers, the log's end counts.
-//     Before the store's own fsyncs the notes are fsynced too. Else the store's files could hold a part of an entry's rows, and the entry not be shown.
-//   - A lower number is fsynced before anything else is appended: after a cut, after a power cut that has taken entries, and where a former primary
-//     follows. Else other entries with these indexes would count as committed.
+//   - The process is killed. The page cache has the stored index, which covers everything that was applied, and perhaps
+//     a few more entries, which are committed too.
+//   - Power fails. The stored index may be stale, because it is fsynced once a second. Each entry also carries the
+//     commit index at the time it was written, so only the last few entries have to wait for the primary. If the stored
+//     index is beyond the end of the log, the end of the log counts. The index is also fsynced before each of the
+//     store's own fsyncs. Otherwise the store's files could hold some rows of an entry that is then not applied.
+//   - The index is lowered: after a truncation, after a power failure that lost entries, or when a former primary
+//     becomes a replica. The lower index is fsynced before the next append. Otherwise different entries with the same
+//     indexes would count as committed.
 //
-// A primary's log is noted as a whole, and that is fsynced before the first entry of its epoch. A log without a note counts as a whole too: the first
-// release writes no such notes. It makes their file anew when it opens a store, so what it has shown meanwhile is shown again.
+// A primary that commits alone stores wholeLog, and fsyncs it before the first entry of its epoch. A log without a
+// stored index also counts as wholeLog, because the first release doesn't write one. That release recreates the file
+// when it opens a store, so everything that it has applied is applied again after an upgrade.
 //
-// The numbers are the log's salt, that of the note, and the commit index. They are in a page of their own, so that a note waits for no fsync of the
-// others in the file.
+// The three numbers of a slot are the log's salt, a sequence number, and the commit index. The slots have a page of
+// their own, so that writing them doesn't wait for an fsync of the sync watermark in the same file.
 var commitSlots = diskfile.Slots{Name: noteSlots.Name, Magic: "ATOLCOMM", Numbers: 3, At: 4096}
 
-// whole is the commit index of a log that is all to be shown, whatever its end.
+// wholeLog is a commit index that means that every entry is committed, wherever the log ends.
 const whole = math.MaxUint64
 
-// committed is what a log knows of its commit index.
+// committed is a log's commit index, in memory and on disk.
 type committed struct {
-	known atomic.Uint64 // what a replica was told, which may be beyond its log's end; whole on a primary
-	told  uint64        // what the entries of an opened log know to be committed
+	known atomic.Uint64 // The commit index, or wholeLog. On a replica it may be beyond the end of the log.
+	told  uint64        // The highest commit index that Open found in an entry.
 
-	mu     sync.Mutex    // guards what follows; taken after noteMu
-	noted  note          // by number; the last one has the highest
-	synced uint64        // the number of the last note that is fsynced
-	file   vfs.File      // nil until the notes of this process begin
-	grown  chan struct{} // closed when the commit index grows; nil while nobody waits
+	mu     sync.Mutex    // Guards the remaining fields. Taken after watermarkMu.
+	noted  note          // The last slot written: its sequence number, and the commit index as its offset.
+	synced uint64        // The sequence number of the last slot that was fsynced.
+	file   vfs.File      // It is nil until this process has created the watermark file.
+	grown  chan struct{} // Closed when the commit index advances. It is nil while there is no waiter.
 }
 
-// last returns the number of the last note. An fsync that begins later covers that note.
+// last returns the sequence number of the last slot written. Any fsync that starts later covers that slot.
 func (c *committed) last() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.noted.seq
 }
 
-// covered says that an fsync has covered the note of that number.
+// covered records that an fsync has covered the slot with that sequence number.
 func (c *committed) covered(seq uint64) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.synced = max(c.synced, seq)
 }
 
-// CommittedOf returns the commit index of a log that ends at last, for callers that know this end already. It costs one load.
+// CommittedOf returns the commit index, given the index of the last entry. It takes no lock.
 func (l *Log) CommittedOf(last uint64) uint64 {
 	if c := l.committed.known.Load(); c != whole {
 		return c
 	}
-	return last // the primary alone is in its in-sync set: what it has written is committed
+	return last // The primary is the only in-sync member, so everything that it wrote is committed.
 }
 
-// Committed returns the commit index. On a replica that lacks entries it is beyond the log's end.
+// Committed returns the commit index. On a replica that is behind, it is beyond the end of the log.
 func (l *Log) Committed() uint64 { return l.State().Committed }
 
-// Commit raises the commit index to what a replica was told.
+// Commit advances the commit index. A lower index is ignored.
 func (l *Log) Commit(index uint64) {
 	for {
 		known := l.committed.known.Load()
@@ -94,20 +99,22 @@ func (l *Log) Commit(index uint64) {
 	}
 }
 
-// Opened ends a replay, which shows what the last process had shown. A primary has shown its own clients more than its group was sure to keep. So from here on
-// the commit index is what the entries themselves know, until somebody tells a higher one.
+// Opened is called after the replay at open, which applies everything that the previous process had applied. A primary
+// may have applied more than its group had committed. So the commit index falls back to the highest one recorded in an
+// entry, until Commit advances it.
 func (l *Log) Opened() {
 	if l.committed.known.Load() != whole {
 		l.committed.known.Store(l.committed.told)
 	}
 }
 
-// Reign makes the log that of a primary whose group has an in-sync set. The commit index is what Commit says, also after that: what this log alone has isn't
-// committed, and the next process of a primary that was replaced meanwhile doesn't show it. All that the log holds by now counts as shown. Errors are Lead's.
+// Reign prepares the log for a primary whose group has an in-sync set. From then on only Commit advances the commit
+// index: an entry that only this log has is not committed, and is not applied after a restart if the primary was
+// replaced meanwhile. All existing entries count as applied. The errors are those of Lead.
 func (l *Log) Reign() error {
 	last := l.State().Last
 	if known := l.committed.known.Load(); known != whole {
-		l.committed.known.Store(min(known, last)) // another log may have had more
+		l.committed.known.Store(min(known, last)) // The previous primary's log may have been longer.
 		l.counted.Store(true)
 		return nil
 	}
@@ -119,8 +126,9 @@ func (l *Log) Reign() error {
 	return nil
 }
 
-// Lead makes the log a primary's. All that it holds by then counts as committed, since whoever has written it was alone in the in-sync set.
-// After ErrFull nothing has changed; any other error is that of an fsync, after which the process must end.
+// Lead prepares the log for a primary that commits alone. All existing entries count as committed, because their writer
+// was the only in-sync member. After ErrFull nothing has changed. Any other error is a failed fsync, and the process
+// must exit.
 func (l *Log) Lead() error {
 	if l.committed.known.Load() == whole || l.counted.Load() {
 		return nil
@@ -132,8 +140,9 @@ func (l *Log) Lead() error {
 	return nil
 }
 
-// Follow makes the log a replica's, whose commit index Commit raises. It comes before the first entry of each stream: what was heard in another
-// epoch is not about entries that the log didn't have by then. An error is that of an fsync, after which the process must end.
+// Follow prepares the log for a replica, whose commit index is advanced by Commit. It must be called before the first
+// entry of each stream, because a commit index from an earlier epoch doesn't apply to entries that arrive later. An
+// error is a failed fsync, and the process must exit.
 func (l *Log) Follow() error {
 	l.counted.Store(false)
 	last := l.State().Last
@@ -144,7 +153,7 @@ func (l *Log) Follow() error {
 	return nil
 }
 
-// lower notes that nothing beyond index is committed.
+// lower durably lowers the stored commit index to index.
 func (l *Log) lower(index uint64) error {
 	l.committed.mu.Lock()
 	noted := l.committed.noted.offset
@@ -155,10 +164,10 @@ func (l *Log) lower(index uint64) error {
 	if err := l.noteCommitted(index); !errors.Is(err, diskfile.ErrNoSync) {
 		return err
 	}
-	return nil // a disk that takes no note has to be lived with: the next process shows more than it had to
+	return nil // The write failed, as on a full disk. This is tolerated: after a restart the replica applies more than it had to.
 }
 
-// fullIfUnnoted makes ErrFull of an error that is none of an fsync.
+// fullIfUnwritten wraps an error in ErrFull unless it is a failed fsync.
 func fullIfUnnoted(err error) error {
 	if errors.Is(err, diskfile.ErrNoSync) {
 		return fmt.Errorf("%w: %w", ErrFull, err)
@@ -166,14 +175,14 @@ func fullIfUnnoted(err error) error {
 	return err
 }
 
-// NoteShown notes on a replica's disk that entries up to index are committed and will be shown. After ErrFull they must not be: the store's files could
-// come to hold a part of the last one's rows, and the next process wouldn't show the rest. Any other error is that of an fsync, after which the process
-// must end.
+// NoteShown records on a replica's disk that the entries up to index are committed and are about to be applied. After
+// ErrFull they must not be applied: the store's files could receive some rows of an entry, and after a restart the rest
+// would be missing. Any other error is a failed fsync, and the process must exit.
 func (l *Log) NoteShown(index uint64) error {
 	l.committed.mu.Lock()
 	noted := l.committed.noted.offset
 	l.committed.mu.Unlock()
-	if index <= noted { // always on a primary
+	if index <= noted { // This always holds on a primary that commits alone.
 		return nil
 	}
 	return fullIfUnnoted(l.noteCommitted(index))
@@ -181,13 +190,13 @@ func (l *Log) NoteShown(index uint64) error {
 
 var errNoNotes = errors.New("the file of the notes can't be made")
 
-// noteCommitted writes a note. What lowers the commit index, or makes it the end of whatever is written, is fsynced.
+// storeCommitIndex writes the commit index to disk. It fsyncs only if the index is lowered or set to wholeLog.
 func (l *Log) noteCommitted(index uint64) error {
 	c := &l.committed
 	c.mu.Lock()
 	begun := c.file != nil
 	c.mu.Unlock()
-	if !begun { // which writes and fsyncs the last note too
+	if !begun { // NoteSynced creates the file, with the last stored index in it.
 		if err := l.NoteSynced(); err != nil {
 			return err
 		}
@@ -200,7 +209,7 @@ func (l *Log) noteCommitted(index uint64) error {
 	next := note{c.noted.seq + 1, index}
 	at := commitSlots.At + int(next.seq%2)*diskfile.SlotSector
 	if _, err := c.file.WriteAt(commitSlots.Encode(uint64(l.salt), next.seq, next.offset), int64(at)); err != nil {
-		return diskfile.Before(err) // the other slot has the last one
+		return diskfile.Before(err) // The other slot still has the previous index.
 	}
 	lasting := index < c.noted.offset || index == whole
 	c.noted = next
@@ -214,7 +223,8 @@ func (l *Log) noteCommitted(index uint64) error {
 	return nil
 }
 
-// SyncShown fsyncs the last note of NoteShown, which doesn't wait for that. After an error the process must end. It must have returned before Close.
+// SyncShown fsyncs the index that NoteShown last wrote. It must not run concurrently with Close. After an error the
+// process must exit.
 func (l *Log) SyncShown() error {
 	c := &l.committed
 	c.mu.Lock()
@@ -237,8 +247,8 @@ func (l *Log) syncNote(file vfs.File) error {
 	return nil
 }
 
-// CommitGrown returns a channel that is closed once the commit index is beyond what somebody was told. Where every entry is committed at once, that is never
-// later than the entry, and the channel is nil.
+// CommitGrown returns a channel that is closed once the commit index exceeds told. It returns nil unless Reign was
+// called, because a primary that commits alone commits each entry as it is appended.
 func (l *Log) CommitGrown(told uint64) <-chan struct{} {
 	if !l.counted.Load() {
 		return nil

@@ -6,8 +6,8 @@ import (
 	"slices"
 )
 
-// Cut drops every entry after index, durably, in one rename. Nothing may append meanwhile; readers that
-// are past the place end with ErrGone. After any error but ErrGone and ErrClosed the process must end.
+// Cut durably truncates the log after index, with a single rename. There must be no concurrent Append. Readers beyond
+// index fail with ErrGone. After any error other than ErrGone and ErrClosed the process must exit.
 func (l *Log) Cut(index uint64) error {
 	if err := l.Sync(); err != nil {
 		return err
@@ -15,7 +15,7 @@ func (l *Log) Cut(index uint64) error {
 	if err := l.cut(index); err != nil {
 		return err
 	}
-	return l.NoteSynced() // else what was cut would come back should the new segment be lost
+	return l.NoteSynced() // Without the watermark, losing the new segment would bring the truncated entries back.
 }
 
 func (l *Log) cut(index uint64) error {
@@ -38,7 +38,7 @@ func (l *Log) cut(index uint64) error {
 	defer l.mu.Unlock()
 	i := slices.Index(l.segs, at.seg)
 	for _, s := range l.segs[i+1:] {
-		err = errors.Join(err, s.close(), l.opts.FS.Remove(s.path)) // what stays is overridden at open
+		err = errors.Join(err, s.close(), l.opts.FS.Remove(s.path)) // Open ignores files that remain.
 	}
 	at.seg.end, at.seg.last, at.seg.epoch = at.baseOffset, index, at.prevEpoch
 	at.seg.marks = slices.DeleteFunc(at.seg.marks, func(m mark) bool { return m.index > index })
@@ -51,14 +51,13 @@ func (l *Log) cut(index uint64) error {
 	return err
 }
 
-// cutPlace is the header of the segment that continues the log after a cut, and the one it cuts.
+// truncationPoint is the segment in which a truncation falls, and the header of the new segment that continues the log.
 type cutPlace struct {
 	segmentHeader
 	seg *segment
 }
 
-// cutPoint reads from the start of the segment that holds the entry after index, to learn the epoch,
-// the history and the offset there.
+// cutPoint scans the segment that holds the entry after index, to find the epoch, the history ID and the offset there.
 func (l *Log) cutPoint(index uint64) (cutPlace, error) {
 	l.mu.Lock()
 	var at cutPlace
@@ -97,8 +96,7 @@ func (l *Log) cutPoint(index uint64) (cutPlace, error) {
 	return at, nil
 }
 
-// setHistory names the history that segments started from now on belong to. Appending an epoch's first
-// entry does the same.
+// setHistory sets the history ID for the headers of new segments.
 func (l *Log) setHistory(id string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -28,7 +28,7 @@ type Delta struct {
 	Bytes     int64
 	Expires   int64
 	Garbage   int64
-	Timed     int64 // hashes with fields that run out; only KindData changes it
+	Timed     int64 // The number of hashes with expiring fields. Only KindData changes it.
 }
 
 // Entry is one record of the log. Payload is the representation of one Pebble batch, or empty.
@@ -36,10 +36,10 @@ type Entry struct {
 	Kind        Kind
 	Epoch       uint64
 	Index       uint64
-	MinRevision uint64 // the view that a node must have before it exposes this entry's data
+	MinRevision uint64 // A node must have this revision of the view before it exposes the entry's data.
 	CommitIndex uint64 // the group's commit index when the entry was made
-	TimeMS      int64  // Unix milliseconds on the primary; for people, no decision rests on it
-	Versions    uint64 // the highest version handed out so far
+	TimeMS      int64  // Unix milliseconds on the primary. Replication doesn't depend on it.
+	Versions    uint64 // The highest collection version allocated so far.
 	Subject     uint64
 	Note        []byte
 	Deltas      []Delta
@@ -53,10 +53,10 @@ const (
 	bodyFixed = 1 + 7*8
 	// MaxBody bounds one entry's body, in bytes.
 	MaxBody = 1 << 30
-	// RecordHeader is the room that AppendHeader leaves in front of a body.
+	// RecordHeader is the number of bytes that AppendHeader reserves in front of a body.
 	RecordHeader = 20
 
-	// kindTimed stands for KindData where deltas have Timed, which is in few entries.
+	// kindTimed is the stored kind of a KindData entry whose deltas include Timed. Few entries do.
 	kindTimed = 0x81
 )
 
@@ -65,8 +65,8 @@ var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 // Checksum is the CRC-32C that log records and the log stream use.
 func Checksum(b []byte) uint32 { return crc32.Checksum(b, castagnoli) }
 
-// AppendHeader appends to buf the room of a record's header, and everything of the entry that stands
-// in front of its payload. The caller appends the payload and hands the whole to Log.Append.
+// AppendHeader appends space for a record header, and then every field of the entry except the payload. The caller
+// appends the payload and passes the result to Log.Append.
 func AppendHeader(buf []byte, e *Entry) []byte {
 	var room [RecordHeader]byte
 	buf = append(buf, room[:]...)
@@ -163,7 +163,7 @@ func bodyEpoch(body []byte) uint64       { return binary.LittleEndian.Uint64(bod
 func bodyIndex(body []byte) uint64       { return binary.LittleEndian.Uint64(body[9:]) }
 func bodyCommitIndex(body []byte) uint64 { return binary.LittleEndian.Uint64(body[25:]) }
 
-// decoder reads varints and remembers that one was broken.
+// decoder reads varints, and records whether any was malformed.
 type decoder struct {
 	b   []byte
 	bad bool
@@ -198,5 +198,5 @@ func BodyIndex(body []byte) uint64 { return bodyIndex(body) }
 // BodyEpoch reads the epoch of a body without decoding the rest.
 func BodyEpoch(body []byte) uint64 { return bodyEpoch(body) }
 
-// BodyWhole says that a body is long enough for its fixed fields.
+// BodyWhole reports whether a body is long enough for its fixed fields, and within MaxBody.
 func BodyWhole(body []byte) bool { return len(body) >= bodyFixed && len(body) <= MaxBody }

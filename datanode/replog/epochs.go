@@ -7,17 +7,18 @@ import (
 	"github.com/atolldb/atoll/rpc/group"
 )
 
-// epochsMax bounds what a log says of its epochs; the newest stay.
+// epochsMax is the number of most recent epochs that a log remembers.
 const epochsMax = 128
 
-// Summary returns where the log ends, and the epochs of its entries: by that two members find where their logs part.
+// Summary returns the log's last index and the start of each epoch. Two members compare summaries to find where their
+// logs diverge.
 func (l *Log) Summary() group.Log {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return group.Log{History: l.history, Epochs: l.epochs[:len(l.epochs):len(l.epochs)], Last: l.state.Last}
 }
 
-// turnLocked notes the epoch of an entry that is appended, or was found at open. The mutex is held.
+// recordEpochLocked records the start of an epoch if the entry is the first of one. l.mu must be held.
 func (l *Log) turnLocked(epoch, index uint64) {
 	if n := len(l.epochs); n > 0 && l.epochs[n-1].Epoch == epoch {
 		return
@@ -26,10 +27,11 @@ func (l *Log) turnLocked(epoch, index uint64) {
 	if len(kept) == epochsMax {
 		kept = kept[1:]
 	}
-	l.epochs = append(kept[:len(kept):len(kept)], group.EpochStart{Epoch: epoch, Index: index}) // who has the old list keeps it
+	// This copies the slice, because callers of Summary share it.
+	l.epochs = append(kept[:len(kept):len(kept)], group.EpochStart{Epoch: epoch, Index: index})
 }
 
-// unturnLocked forgets the epochs that begin after an index. The mutex is held.
+// dropEpochsAfterLocked forgets the epochs that start after index. l.mu must be held.
 func (l *Log) unturnLocked(index uint64) {
 	n := len(l.epochs)
 	for n > 0 && l.epochs[n-1].Index > index {
@@ -38,11 +40,12 @@ func (l *Log) unturnLocked(index uint64) {
 	l.epochs = l.epochs[:n:n]
 }
 
-// findEpochs reads the epochs of an opened log. Most segments are of one epoch, which their headers tell; the others are read.
+// findEpochs rebuilds the list of epochs at open. It only reads segments whose headers show that the epoch changes in
+// them.
 func (l *Log) findEpochs() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if first := l.segs[0]; first.prevEpoch != 0 { // what is known of the entries before the first
+	if first := l.segs[0]; first.prevEpoch != 0 { // The epoch of the entry before the log's first.
 		l.turnLocked(first.prevEpoch, max(first.firstIndex, 2)-1)
 	}
 	for _, s := range l.segs {
@@ -52,7 +55,7 @@ func (l *Log) findEpochs() {
 		l.mu.Unlock()
 		err := l.readEpochs(s)
 		l.mu.Lock()
-		if err != nil { // a reader will find the damage; from here on the epochs are known again
+		if err != nil { // A reader will report the damage. Only the epochs after it are known.
 			l.epochs = nil
 			l.turnLocked(s.epoch, s.last)
 		}

@@ -13,11 +13,11 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Files are segments of one log in a directory that no log has open: links that Link has made, or copies of them. They are only read. The
-// last one may grow meanwhile.
+// Files gives read access to segment files that no Log has open: the hard links that Link made, or copies of them. The
+// last segment may still be growing.
 type Files struct {
 	fs   vfs.FS
-	segs []segmentFile // ascending, without those that a later one overrides
+	segs []segmentFile // Ascending, without the segments that a later one supersedes.
 }
 
 type segmentFile struct {
@@ -25,15 +25,16 @@ type segmentFile struct {
 	path string
 }
 
-// Span is a part of a log without a gap.
+// Span is a contiguous range of entries.
 type Span struct {
-	History     string // of the entry before the first
-	First, Last uint64 // indexes
-	FromMS      int64  // Unix milliseconds of the first entry, on the primary that made it
-	ToMS        int64  // of the last one
+	History     string // The history ID of the entry before First.
+	First, Last uint64 // Entry indexes, inclusive.
+	FromMS      int64  // The time of the first entry, in Unix milliseconds on its primary.
+	ToMS        int64  // The time of the last entry.
 }
 
-// OpenFiles reads the headers of the segments in a directory. One that is cut short in its header has no entries, and is passed over.
+// OpenFiles reads the headers of the segments in dir. It skips segments with an incomplete header, which have no
+// entries.
 func OpenFiles(f vfs.FS, dir string) (*Files, error) {
 	names, err := f.List(dir)
 	if err != nil {
@@ -77,11 +78,12 @@ func readHeader(f vfs.FS, path string) (segmentHeader, error) {
 	return decodeSegmentHeader(b[:n])
 }
 
-// Spans returns what is there, oldest first. It reads the start of each segment, and all of the last two, and of one that a gap comes after.
+// Spans returns the contiguous ranges of entries, oldest first. It reads the first entry of most segments. It reads a
+// segment completely if it is one of the last two, or is followed by a gap.
 func (l *Files) Spans(ctx context.Context) ([]Span, error) {
 	var list []Span
 	var e Entry
-	joined := false // the next segment goes on where the last one ends
+	joined := false // Whether this segment continues the previous one.
 	for i, s := range l.segs {
 		if !joined {
 			list = append(list, Span{History: s.history, First: s.firstIndex, Last: s.firstIndex - 1})
@@ -98,7 +100,8 @@ func (l *Files) Spans(ctx context.Context) ([]Span, error) {
 			if span.Last < span.First {
 				span.FromMS = e.TimeMS
 			}
-			if span.Last, span.ToMS = e.Index, e.TimeMS; whole && i+2 < len(l.segs) { // the last one may have no entry yet
+			// The last segment may be empty, so the one before it is read completely.
+			if span.Last, span.ToMS = e.Index, e.TimeMS; whole && i+2 < len(l.segs) {
 				return errEnough
 			}
 			return nil
@@ -115,10 +118,10 @@ func (l *Files) Spans(ctx context.Context) ([]Span, error) {
 	return slices.DeleteFunc(list, func(s Span) bool { return s.Last < s.First }), nil
 }
 
-// errEnough ends a read.
+// errStopReading is returned by a callback to end a read early.
 var errEnough = errors.New("enough was read")
 
-// end is the index of the last entry that counts in a segment: the next one overrides what is behind it.
+// end returns the highest valid index of segment i. The next segment supersedes any later entries.
 func (l *Files) end(i int) uint64 {
 	if i+1 < len(l.segs) {
 		return l.segs[i+1].firstIndex - 1
@@ -126,7 +129,7 @@ func (l *Files) end(i int) uint64 {
 	return ^uint64(0)
 }
 
-// whole says whether a segment goes up to the next one, by its size.
+// reachesNext reports whether the file of segment i is large enough to reach the start of the next segment.
 func (l *Files) whole(i int) (bool, error) {
 	if i+1 == len(l.segs) {
 		return false, nil
@@ -139,9 +142,8 @@ func (l *Files) whole(i int) (bool, error) {
 	return next >= l.segs[i].baseOffset && uint64(info.Size()) >= next-l.segs[i].baseOffset+headerSize, nil
 }
 
-// Read hands the bodies of the entries behind an index to take, in order, which may keep none. It returns nil at the end of what is there,
-// ErrGone if the next entry isn't there though a later one is, and take's error. A body is checked before it is handed on; *Damage names one that
-// isn't what was written.
+// Read calls take with the body of each entry after the given index, in order. take must not retain the body. Read
+// returns nil at the end of the files, ErrGone at a gap, *Damage if an entry fails its checksum, or the error of take.
 func (l *Files) Read(ctx context.Context, after uint64, take func(body []byte) error) error {
 	next := after + 1
 	for i, s := range l.segs {
@@ -172,7 +174,7 @@ func (l *Files) Read(ctx context.Context, after uint64, take func(body []byte) e
 	return nil
 }
 
-// read hands on the entries of a segment up to an index, or to the first one that isn't whole.
+// read calls take for the segment's entries up to index last. It stops without an error at the first invalid record.
 func (s *segmentFile) read(ctx context.Context, f vfs.FS, last uint64, take func(body []byte) error) (err error) {
 	file, err := f.Open(s.path, vfs.SequentialReadsOption)
 	if err != nil {
@@ -212,7 +214,7 @@ func (s *segmentFile) read(ctx context.Context, f vfs.FS, last uint64, take func
 	return nil
 }
 
-// ended is the error of a read that has come to an end, which is none.
+// ignoreEOF returns nil for the end of a file, and wraps any other read error.
 func ended(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return nil

@@ -11,16 +11,17 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// links is a directory that has hard links of a log's segments, so that they outlive retention there. A segment that grows does so in both
-// places.
+// links maintains hard links to the log's segments in another directory, where they outlive retention. A link shares
+// the file, so it also sees later appends.
 type links struct {
 	mu   sync.Mutex
-	dir  string          // empty: there is none
+	dir  string          // Empty if linking is off.
 	made map[uint64]bool // numbers of the segments that this process has linked
 }
 
-// Link links the log's segments into a directory, which exists, and from then on links each before retention removes it. It is to be called
-// again for those that were begun since. An empty directory ends that; what was linked stays.
+// Link hard-links the log's segments into dir, which must exist. From then on, retention links each segment before it
+// removes it. Call Link again to link the segments that were started since. An empty dir turns linking off, and leaves
+// the existing links.
 func (l *Log) Link(dir string) error {
 	l.links.mu.Lock()
 	defer l.links.mu.Unlock()
@@ -36,15 +37,15 @@ func (l *Log) Link(dir string) error {
 	return l.links.link(l.opts.FS, segs)
 }
 
-// add links one segment that is to be removed.
+// add links a segment that is about to be removed.
 func (k *links) add(fs vfs.FS, s *segment) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.link(fs, []*segment{s})
 }
 
-// link links what this process hasn't linked yet. A link of an earlier process is made anew: after a power cut or a torn tail its number may
-// have been given to another file. The mutex is held.
+// link links the segments that this process hasn't linked yet. It replaces the links of earlier processes, because a
+// power failure or a torn tail can make a segment number refer to a different file. k.mu must be held.
 func (k *links) link(f vfs.FS, segs []*segment) error {
 	if k.dir == "" {
 		return nil
@@ -55,7 +56,7 @@ func (k *links) link(f vfs.FS, segs []*segment) error {
 			continue
 		}
 		if _, err := f.Stat(s.path); errors.Is(err, fs.ErrNotExist) {
-			continue // retention or a cut has come first
+			continue // Retention or a truncation has removed it.
 		}
 		to := f.PathJoin(k.dir, segmentName(s.seq))
 		if err := f.Remove(to); err != nil && !errors.Is(err, fs.ErrNotExist) {

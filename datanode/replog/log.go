@@ -21,15 +21,15 @@ import (
 type Options struct {
 	FS           vfs.FS
 	Dir          string
-	SegmentBytes int64         // a segment is closed above it
-	RetainBytes  int64         // segments beyond it are dropped, oldest first, once nothing needs them
-	RetainAge    time.Duration // segments older than it, too
+	SegmentBytes int64         // A new segment is started once the current one has this size.
+	RetainBytes  int64         // Segments beyond this total size are removed, oldest first, once nothing needs them.
+	RetainAge    time.Duration // Segments older than this are removed in the same way.
 	Now          func() time.Time
 	Logger       *slog.Logger
 }
 
-// Start is where an empty log begins: entries follow Index, whose epoch was Epoch and whose body had the checksum Sum, nil if
-// that isn't known.
+// Start is the position of an empty log. Its first entry follows the entry with this Index and Epoch. Sum is the
+// checksum of that entry's body, or nil if it is unknown.
 type Start struct {
 	History string
 	Epoch   uint64
@@ -40,9 +40,9 @@ type Start struct {
 var (
 	// ErrOrder is returned for an entry that doesn't follow the last one.
 	ErrOrder = errors.New("entry does not follow the end of the log")
-	// ErrFull is returned when the disk took less than a whole entry; nothing was appended.
+	// ErrFull is returned when an entry could not be written completely. Nothing was appended.
 	ErrFull = errors.New("log could not be written")
-	// ErrGone is returned for an entry that the log doesn't reach back to.
+	// ErrGone is returned for an entry that retention or a truncation has removed.
 	ErrGone = errors.New("log does not reach back that far")
 	// ErrClosed is returned after Close.
 	ErrClosed = errors.New("log is closed")
@@ -52,56 +52,57 @@ var (
 type Log struct {
 	opts Options
 
-	retireMu sync.Mutex // held by Retire, which may take long, by Cut and by Close; before writeMu
+	retireMu sync.Mutex // Held by Retire, which may be slow, and by Cut and Close. Taken before writeMu.
 	writeMu  sync.Mutex // held by Append and Cut
 	syncMu   sync.Mutex // held during fsyncs, so that they queue instead of racing
-	current  *segment   // being written; nil until the first append of this process
-	trash    []*segment // dropped by Retire, oldest first; their files are still to be removed
+	current  *segment   // The segment being written. It is nil until this process appends.
+	trash    []*segment // Segments that Retire has dropped but whose files still exist, oldest first.
 
-	noteMu   sync.Mutex // guards what follows
-	notes    vfs.File   // nil until the first note of this process
+	noteMu   sync.Mutex // Guards the next three fields.
+	notes    vfs.File   // The watermark file. It is nil until this process writes a watermark.
 	noteSlot int
 	noted    note
 
 	links links
 
 	committed committed
-	counted   atomic.Bool // members are asked before an entry of this primary is committed
+	counted   atomic.Bool // Set on a primary that needs acknowledgements from members to commit an entry.
 
-	free   atomic.Uint64 // bytes on the disk
-	scarce atomic.Bool   // nothing is kept but for pins
+	free   atomic.Uint64 // Free bytes on the disk.
+	scarce atomic.Bool   // The disk is nearly full, so only pins retain segments.
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // Guards the remaining fields.
 	segs    []*segment
 	state   State
 	history string
-	epochs  []group.EpochStart // of the entries, ascending; replaced, never written
+	epochs  []group.EpochStart // Ascending. The slice is replaced, never modified.
 	salt    salt
-	grown   chan struct{} // closed at the next append; nil while nobody waits
+	grown   chan struct{} // Closed by the next append. It is nil while there is no waiter.
 	pins    map[*Pin]struct{}
-	cuts    []uint64 // the index of every Cut, for readers that it overtook
+	cuts    []uint64 // The index of every Cut, so that readers can tell that their position was truncated.
 	closed  bool
-	failed  error // what the disk holds is unknown; everything fails from then on
+	failed  error // Set once the content of the disk is unknown. Every later write fails with it.
 }
 
-// State is the position of a log's ends.
+// State describes the start and the end of a log.
 type State struct {
-	First        uint64 // index of the oldest entry that is held; Last+1 if none
+	First        uint64 // The index of the oldest entry, or Last+1 if the log is empty.
 	Last         uint64
 	LastEpoch    uint64
 	SyncedIndex  uint64
-	Committed    uint64 // the commit index; beyond Last on a replica that lacks entries
+	Committed    uint64 // The commit index. It exceeds Last on a replica that is behind.
 	EndOffset    uint64
 	SyncedOffset uint64
-	Syncs        uint64        // how often this process has fsynced the log
-	SyncTime     time.Duration // that it took altogether
+	Syncs        uint64        // The number of fsyncs by this process.
+	SyncTime     time.Duration // Their total duration.
 	History      string
-	// Torn says that the end was cut off at open, and nothing was appended since: a process was killed while it wrote, or the disk has lost
-	// what the kernel had. Somebody may have read entries there whose numbers are given again.
+	// Torn reports that Open discarded a torn tail and that nothing was appended since. Either a process was killed
+	// during a write, or the disk lost data from the page cache. A follower may have read entries whose indexes will
+	// now be reused.
 	Torn bool
 }
 
-// State returns the present ends of the log.
+// State returns the current state of the log.
 func (l *Log) State() State {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -114,10 +115,9 @@ func (l *Log) State() State {
 	return s
 }
 
-// Append writes one record: RecordHeader bytes of room, then a body made by AppendHeader and its
-// payload. The entry is in the kernel when Append returns nil. After ErrFull, ErrOrder, ErrCorrupt and
-// ErrClosed nothing was appended; any other error leaves the end of the log unknown, and the process
-// must end.
+// Append writes one record, which is the output of AppendHeader followed by the payload. When it returns nil, the entry
+// is in the page cache. After ErrFull, ErrOrder, ErrCorrupt or ErrClosed, nothing was appended. Any other error leaves
+// the end of the log unknown, and the process must exit.
 func (l *Log) Append(rec []byte) error {
 	if len(rec) < RecordHeader+bodyFixed || len(rec)-RecordHeader > MaxBody {
 		return fmt.Errorf("%w: record of %d bytes, the bounds are %d and %d", ErrCorrupt, len(rec), RecordHeader+bodyFixed, RecordHeader+MaxBody)
@@ -155,17 +155,17 @@ func (l *Log) Append(rec []byte) error {
 		l.setHistory(history)
 	}
 	l.publish(seg, index, epoch, len(rec))
-	if l.full(seg) { // the next segment's header has it, and an entry may be large: nobody reads it back for that
+	if l.full(seg) { // The next segment's header needs the checksum. Computing it now avoids reading a large entry back.
 		sum := Checksum(body)
 		seg.lastSum = &sum
 	}
 	return nil
 }
 
-// full says that the next entry begins a new segment.
+// full reports whether the next entry must start a new segment.
 func (l *Log) full(seg *segment) bool { return seg.end-seg.baseOffset >= uint64(l.opts.SegmentBytes) }
 
-// usableLocked says why the log takes nothing any more. The mutex is held.
+// usableLocked returns the reason why the log accepts no more writes, or nil. l.mu must be held.
 func (l *Log) usableLocked() error {
 	if l.closed {
 		return ErrClosed
@@ -184,8 +184,8 @@ func (l *Log) fail(err error) error {
 	return err
 }
 
-// unwrite makes sure that a record of which n bytes were written can't be found whole after a crash. A part
-// of a header needs nothing, and may lie before a block that a full disk doesn't give.
+// undoWrite invalidates a record of which n bytes were written, so that recovery can't accept it. A partial header is
+// already invalid, and overwriting it could need a block that a full disk can't allocate.
 func (l *Log) unwrite(seg *segment, n int, cause error) error {
 	if n < RecordHeader && noSpace(cause) {
 		return fmt.Errorf("%w: %w", ErrFull, cause)
@@ -216,8 +216,8 @@ func (l *Log) publish(seg *segment, index, epoch uint64, size int) {
 	}
 }
 
-// roll starts a new segment. The old one stays in the list of what Sync must cover: a crash before that
-// may leave valid records behind a torn one, which open cuts off together.
+// roll starts a new segment. The previous one stays dirty until the next Sync. A crash before that may leave valid
+// records after a torn one, and Open discards them together.
 func (l *Log) roll(st State) (*segment, error) {
 	l.mu.Lock()
 	h := segmentHeader{
@@ -230,7 +230,7 @@ func (l *Log) roll(st State) (*segment, error) {
 	l.mu.Unlock()
 	if l.current != nil {
 		h.prevSum = l.current.lastSum
-	} else if sum, err := l.Sum(st.Last); err == nil { // else a reader finds the damage
+	} else if sum, err := l.Sum(st.Last); err == nil { // A later reader reports any damage.
 		h.prevSum = sum
 	}
 	path := l.opts.FS.PathJoin(l.opts.Dir, segmentName(h.seq))
@@ -252,8 +252,8 @@ func (l *Log) roll(st State) (*segment, error) {
 	return seg, nil
 }
 
-// Sync fsyncs everything that was appended before the call. An error means that what the disk holds
-// is unknown: the process must end.
+// Sync fsyncs everything that was appended before the call. After an error the content of the disk is unknown, and the
+// process must exit.
 func (l *Log) Sync() error { return l.SyncTo(^uint64(0)) }
 
 // SyncTo returns once entries up to index, or all that were appended, are fsynced.
@@ -363,7 +363,7 @@ func segmentName(seq uint64) string { return fmt.Sprintf("%016x.log", seq) }
 // IsSegment reports whether a file in a log's directory is one of its segments, by the name.
 func IsSegment(name string) bool { return name == segmentName(segmentSeq(name)) }
 
-// segmentSeq returns the number in a segment's name, zero if it is none.
+// segmentSeq returns the sequence number in a segment's file name, or 0 for any other name.
 func segmentSeq(name string) uint64 {
 	n, _ := strconv.ParseUint(strings.TrimSuffix(name, ".log"), 16, 64)
 	return n

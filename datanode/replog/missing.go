@@ -18,7 +18,7 @@ func (l *Log) Missing() error {
 		if _, err := l.opts.FS.Stat(s.path); !errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
-		if newest() == s { // else a cut has replaced it
+		if newest() == s { // Otherwise a truncation has replaced it.
 			return fmt.Errorf("%s was removed", s.path)
 		}
 	}

@@ -9,20 +9,25 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// What the store has fsynced rests on entries that were fsynced before. If such entries break at the end of the
-// log, no later record knows that they were fsynced, and cutting them as a torn tail would leave a store that
-// shows a part of what follows. So the store has the log note how far it is fsynced before its own fsyncs.
+// The sync watermark is a durable record of how far the log has been fsynced.
 //
-// The numbers in the file are the log's salt, the number of the newest fsynced segment, and the offset. Behind them are those of committed.go.
+// Each record also carries the synced offset, but nothing in the log vouches for its last records. The store's own
+// files may depend on those records. If they were damaged and Open discarded them as a torn tail, the store would hold
+// rows of entries that the log no longer has. So the store has the log write the watermark before each of its own
+// fsyncs.
+//
+// The three numbers of a slot are the log's salt, the number of the newest fsynced segment, and the offset. The same
+// file also holds the commit index: see commitindex.go.
 var noteSlots = diskfile.Slots{Name: "synced", Magic: "ATOLSYNC", Numbers: 3}
 
-// note says that the log was fsynced up to an offset when the newest segment whose header is fsynced was seq. A later
-// one may be lost in a power cut, and its number is then given again.
+// watermark records that the log was fsynced up to offset, and that seq was the newest segment with an fsynced header.
+// A later segment may be lost in a power failure, and its number is then reused.
 type note struct {
 	seq, offset uint64
 }
 
-// higher returns the later note. Its offset may be the lower one: a cut gives offsets again, to a newer segment.
+// higher returns the newer of two watermarks. The newer one may have the lower offset, because a truncation reuses
+// offsets in a new segment.
 func (n note) higher(other note) note {
 	if other.seq > n.seq || other.seq == n.seq && other.offset > n.offset {
 		return other
@@ -30,7 +35,8 @@ func (n note) higher(other note) note {
 	return n
 }
 
-// readNote returns the higher note of the file, none if there is no file, and sets that of the commit index.
+// readWatermark returns the sync watermark, or the zero value if there is no file. It also loads the stored commit
+// index.
 func (r *recovery) readNote() (n note, err error) {
 	info, err := r.opts.FS.Stat(r.opts.FS.PathJoin(r.opts.Dir, noteSlots.Name))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -47,7 +53,7 @@ func (r *recovery) readNote() (n note, err error) {
 	return r.newestNote(noteSlots)
 }
 
-// newestNote returns the higher note of two slots.
+// newestSlot returns the newer of the two slots.
 func (r *recovery) newestNote(of diskfile.Slots) (n note, err error) {
 	slots, err := of.Read(r.opts.FS, r.opts.Dir)
 	if errors.Is(err, diskfile.ErrVersion) {
@@ -69,9 +75,9 @@ func (r *recovery) newestNote(of diskfile.Slots) (n note, err error) {
 	return n, nil
 }
 
-// believe raises what is known to be fsynced by the note, and refuses a log without a segment that the note knows of:
-// it may be from a cut, and what it overrides would come back. A segment that is newer than the note and begins
-// below it comes from a cut: what the note is about was cut, and its offsets were given again.
+// applyWatermark raises the known synced offset to the watermark. It fails if the watermark's segment is missing: that
+// segment may have come from a truncation, and the truncated entries would reappear. If a newer segment starts below
+// the watermark, the log was truncated after the watermark was written, and its offset is ignored.
 func (r *recovery) believe(n note) error {
 	newest, cut := uint64(0), false
 	for _, s := range append(r.segs, r.dropped...) {
@@ -92,8 +98,8 @@ func (r *recovery) believe(n note) error {
 	return nil
 }
 
-// NoteSynced makes durable how far the log is fsynced, so that damage below is never taken for a torn tail, and how far a
-// replica shows it. Where it can't write, it does nothing. An error is that of an fsync, after which the process must end.
+// NoteSynced durably records the sync watermark, so that damage below it is never mistaken for a torn tail. It also
+// fsyncs the stored commit index. A failed write is ignored. An error is a failed fsync, and the process must exit.
 func (l *Log) NoteSynced() error {
 	l.noteMu.Lock()
 	defer l.noteMu.Unlock()
@@ -119,7 +125,7 @@ func (l *Log) NoteSynced() error {
 		err = l.writeNote(n)
 	}
 	if errors.Is(err, diskfile.ErrNoSync) {
-		return l.SyncShown() // a full disk, or too many open files, have to be lived with; the next call tries again
+		return l.SyncShown() // A full disk or too many open files is tolerated. The next call retries.
 	}
 	if err != nil {
 		return l.fail(fmt.Errorf("note how far the log is fsynced: %w", err))
@@ -128,21 +134,21 @@ func (l *Log) NoteSynced() error {
 	return nil
 }
 
-// writeNote overwrites the older slot.
+// writeWatermark overwrites the older slot.
 func (l *Log) writeNote(n note) error {
 	l.noteSlot = 1 - l.noteSlot
 	shown := l.committed.last()
 	err := noteSlots.Overwrite(l.notes, l.noteSlot, uint64(l.salt), n.seq, n.offset)
 	if errors.Is(err, diskfile.ErrNoSync) {
-		l.noteSlot = 1 - l.noteSlot // what it holds is unknown: the next note goes there too
+		l.noteSlot = 1 - l.noteSlot // The slot's content is unknown, so the next write must use it again.
 	}
 	if err == nil {
-		l.committed.covered(shown) // which is in the same file
+		l.committed.covered(shown) // The commit index is in the same file, so it was fsynced too.
 	}
 	return err
 }
 
-// beginNotes replaces the file of an earlier process by one with a note in both slots.
+// createWatermarkFile replaces the file of the previous process with one that has the watermark in both slots.
 func (l *Log) beginNotes(n note) (err error) {
 	fs, path, c := l.opts.FS, l.opts.FS.PathJoin(l.opts.Dir, noteSlots.Name), &l.committed
 	c.mu.Lock()

@@ -7,8 +7,8 @@ import (
 	"io"
 )
 
-// Reader reads entries in order. It sees entries as they are appended. It is for one goroutine, and
-// needs no closing: it holds no file of its own.
+// Reader reads entries in order, including those appended after it was created. It is not safe for concurrent use. It
+// has no file of its own, so it needs no Close.
 type Reader struct {
 	log  *Log
 	next uint64 // index of the entry that Next returns
@@ -16,7 +16,7 @@ type Reader struct {
 	seg  *segment
 	buf  []byte // bytes [from, from+len(buf)) of the record stream of seg
 	from uint64
-	cuts int // how many cuts it knows of
+	cuts int // The number of truncations that the reader has checked.
 }
 
 const readAhead = 256 << 10
@@ -35,8 +35,8 @@ func (l *Log) NewReader(index uint64) (*Reader, error) {
 	return &Reader{log: l, next: index, cuts: len(l.cuts)}, nil
 }
 
-// Next returns the body of the next entry, valid until the following call, or io.EOF at the present
-// end of the log. ErrGone means that retention or a cut overtook the reader; ErrDamaged that the bytes are broken.
+// Next returns the body of the next entry, which is valid until the next call. It returns io.EOF at the current end of
+// the log, ErrGone if retention or a truncation has removed the reader's position, and ErrDamaged for a corrupt record.
 func (r *Reader) Next() ([]byte, error) {
 	end, err := r.locate()
 	if err != nil {
@@ -69,7 +69,7 @@ func (r *Reader) damage(what string) error {
 	return &Damage{r.seg.path, r.seg.fileOffset(r.off), fmt.Sprintf("entry %d: %s", r.next, what)}
 }
 
-// locate makes seg and off those of the next entry, and returns the end of the segment's records.
+// locate positions r.seg and r.off at the next entry, and returns the end offset of that segment.
 func (r *Reader) locate() (end uint64, err error) {
 	l := r.log
 	l.mu.Lock()
@@ -120,7 +120,8 @@ func (r *Reader) locate() (end uint64, err error) {
 	return end, nil
 }
 
-// skip steps over one record by its length alone, and marks it in a segment of an earlier process.
+// skip advances past one record without verifying its checksum. It also extends the segment's sparse index, which
+// starts out empty for the segments of earlier processes.
 func (r *Reader) skip(end uint64) error {
 	head, err := r.bytes(RecordHeader, end)
 	if err != nil {
@@ -162,8 +163,8 @@ func (r *Reader) bytes(n, end uint64) ([]byte, error) {
 	return r.buf[at : at+n], nil
 }
 
-// overtakenLocked returns ErrGone if retention dropped the next entry, or a cut the last one. The log's
-// mutex is held.
+// overtakenLocked returns ErrGone if retention has removed the next entry, or a truncation has removed the previous
+// one. The log's mutex must be held.
 func (r *Reader) overtakenLocked() error {
 	l := r.log
 	for _, index := range l.cuts[r.cuts:] {
@@ -178,7 +179,7 @@ func (r *Reader) overtakenLocked() error {
 	return nil
 }
 
-// readError tells a file that retention has closed from one that is broken.
+// readError classifies a short read: the segment was closed, or its file is damaged.
 func (r *Reader) readError(err error) error {
 	l := r.log
 	l.mu.Lock()

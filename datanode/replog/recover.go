@@ -100,8 +100,8 @@ func OpenOrCreate(opts Options, start Start) (*Log, error) {
 	return Open(opts)
 }
 
-// Open opens an existing log: it finds the end, cuts a torn tail, and fsyncs what an earlier process
-// left to the kernel. ErrDamaged means that bytes which were known to be fsynced are broken.
+// Open opens an existing log. It finds the end, discards a torn tail, and fsyncs whatever the previous process left in
+// the page cache. ErrDamaged means that data which was known to be fsynced is corrupt or missing.
 func Open(opts Options) (*Log, error) {
 	names, err := listSegments(opts)
 	if err != nil {
@@ -140,12 +140,12 @@ type recovery struct {
 	opts    Options
 	log     *Log
 	segs    []*segment
-	dropped []*segment        // their files are removed at the end
-	broken  map[*segment]bool // its header can't be read
-	synced  uint64            // the highest offset that anything valid knows to be fsynced
+	dropped []*segment        // Segments whose files finish removes.
+	broken  map[*segment]bool // Segments with an unreadable header.
+	synced  uint64            // The highest synced offset in any valid record, header or watermark.
 	shown   uint64            // the highest commit index in an entry that was read
-	torn    *segment          // where the valid log ends early
-	stop    uint64            // offset of its first bad byte
+	torn    *segment          // The segment with the first invalid record, if any.
+	stop    uint64            // The offset of that record.
 }
 
 func (r *recovery) load(names []string) error {
@@ -181,8 +181,8 @@ func (r *recovery) load(names []string) error {
 	return nil
 }
 
-// supersede drops the segments that a later one overrides as a whole: after a cut whose process ended
-// before it had removed them, and empty ones.
+// supersede drops the segments that a later one replaces completely. These are empty segments, and the leftovers of a
+// truncation that was interrupted before it removed them.
 func (r *recovery) supersede() {
 	var kept []*segment
 	for _, s := range r.segs {
@@ -193,13 +193,13 @@ func (r *recovery) supersede() {
 		kept = append(kept, s)
 	}
 	for _, s := range kept {
-		r.synced = max(r.synced, s.synced) // what a dropped one knows is about offsets that were given again
+		r.synced = max(r.synced, s.synced) // Dropped segments don't count, because their offsets were reused.
 	}
 	r.segs = kept
 }
 
-// scan walks the segments. Those that lie wholly below what a later header knows to be fsynced are
-// not read: a reader checks them when it comes to them.
+// scan finds the end of the log. It doesn't read segments that are known to be completely fsynced: readers verify their
+// records later.
 func (r *recovery) scan() error {
 	for i, s := range r.segs {
 		var next *segment
@@ -240,7 +240,7 @@ func (r *recovery) scan() error {
 	return nil
 }
 
-// place is where in its file the log is torn; a broken header is at the start.
+// place returns the file offset at which the log is torn, which is 0 for a broken header.
 func (r *recovery) place() int64 {
 	if r.broken[r.torn] {
 		return 0
@@ -248,7 +248,7 @@ func (r *recovery) place() int64 {
 	return r.torn.fileOffset(r.stop)
 }
 
-// trust takes the next header's word for where s ends.
+// takeEndFromNext sets the end of s from the next segment's header, without reading the records of s.
 func (r *recovery) trust(s, next *segment) error {
 	info, err := s.file.Stat()
 	if err != nil {
@@ -301,7 +301,7 @@ func (r *recovery) walk(s, next *segment) error {
 	}
 }
 
-// searchLater looks in a segment behind the bad place for records that know more to be fsynced.
+// searchLater searches a segment after the first invalid record for records that carry a higher synced offset.
 func (r *recovery) searchLater(s *segment) error {
 	b, err := readAll(s.file)
 	if err != nil {
@@ -327,7 +327,7 @@ func (r *recovery) search(b []byte) {
 	}
 }
 
-// finish drops what lies behind a torn place, and fsyncs the rest.
+// finish discards everything after the first invalid record, and fsyncs the rest.
 func (r *recovery) finish() error {
 	keep := len(r.segs)
 	if r.torn != nil {
@@ -374,8 +374,8 @@ func (r *recovery) finish() error {
 	return nil
 }
 
-// writeAgain writes what no fsync is known to have covered. If one has failed in the process before, the kernel takes those pages for clean,
-// and the next fsync would succeed without them.
+// writeAgain rewrites the bytes that no fsync is known to have covered. If an fsync failed in the previous process, the
+// kernel considers those pages clean, and the next fsync would succeed without writing them.
 func (r *recovery) writeAgain(s *segment) error {
 	from, to := int64(0), s.fileOffset(s.end) // with the header
 	if r.synced > s.baseOffset {
@@ -393,7 +393,7 @@ func (r *recovery) writeAgain(s *segment) error {
 	return nil
 }
 
-// unlessFull passes over a disk without room, on which some filesystems can't overwrite: a node has to start there.
+// unlessFull ignores a full disk. Some filesystems can't overwrite data then, and a node must still be able to start.
 func unlessFull(err error) error {
 	if noSpace(err) {
 		return nil

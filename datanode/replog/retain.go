@@ -8,9 +8,9 @@ import (
 	"github.com/atolldb/atoll/datanode/diskfile"
 )
 
-// Pins hold up to pinFactor times the retention, or a freeShare-th of what is free on the disk if that is more: a full sync of much data
-// takes long, and needs what is written meanwhile. Beyond that a pin holds nothing, so that a follower that is stuck can't fill the disk. Its
-// reader then gets ErrGone, and the follower takes a snapshot.
+// A pin retains up to pinFactor times RetainBytes, or 1/freeShare of the free disk space if that is more. A full sync
+// of a large store is slow, and needs the entries that are written meanwhile. Beyond that limit pins are ignored, so
+// that a stuck follower can't fill the disk. Its reader then gets ErrGone, and it needs a new snapshot.
 const (
 	pinFactor = 4
 	freeShare = 4
@@ -35,7 +35,7 @@ func (l *Log) Pin(index uint64) (*Pin, error) {
 	return p, nil
 }
 
-// Move lets go of the entries up to index.
+// Move releases the entries up to index.
 func (p *Pin) Move(index uint64) {
 	p.log.mu.Lock()
 	defer p.log.mu.Unlock()
@@ -49,7 +49,7 @@ func (p *Pin) Release() {
 	delete(p.log.pins, p)
 }
 
-// SetFree tells how many bytes are free on the disk, and whether they are so scarce that only pins keep segments.
+// SetFree sets the number of free bytes on the disk. If scarce is set, only pins retain segments.
 func (l *Log) SetFree(bytes uint64, scarce bool) {
 	l.free.Store(bytes)
 	l.scarce.Store(scarce)
@@ -62,16 +62,19 @@ func (l *Log) firstLocked() uint64 {
 	return l.state.Last + 1
 }
 
-// Retire drops whole segments beyond the retention, or all of them where the disk is short of room, whose entries are all at or below floor, the
-// highest index that the store holds durably, and that no pin holds. The oldest goes first, durably, so
-// that a crash leaves no gap, and never the last one whose header is fsynced. A failed fsync is final, as
-// Sync's is: a second one would succeed, and the next removal could reach the disk before this one.
+// Retire removes the segments that exceed the retention limits, or as many as possible if disk space is scarce. A
+// segment is only removed if it isn't pinned and all its entries are at or below floor, the highest index that the
+// store holds durably. The newest segment with an fsynced header always stays.
+//
+// Segments are removed oldest first, with an fsync of the directory after each, so that a crash leaves no gap. A failed
+// fsync is fatal, as in Sync: a retry would succeed, and the next removal could reach the disk before this one.
 func (l *Log) Retire(floor uint64) error {
 	_, err := l.drop(func() bool { return l.droppableLocked(0, floor) })
 	return err
 }
 
-// drop drops the oldest segment while goes says so, and returns how many were. The mutex is held while it is asked.
+// drop removes the oldest segment for as long as removable returns true, and returns the number removed. It calls
+// removable with l.mu held.
 func (l *Log) drop(goes func() bool) (n int, err error) {
 	l.retireMu.Lock()
 	defer l.retireMu.Unlock()
@@ -107,12 +110,13 @@ func (l *Log) drop(goes func() bool) (n int, err error) {
 	return n, nil
 }
 
-// Forget drops every segment up to the one that holds the entry index, which can't be read, whoever needs them: what follows can be. It
-// reports whether it could: their entries must be at or below floor, as for Retire.
+// Forget removes all segments up to and including the one that holds the unreadable entry index, even if they are
+// pinned, so that the rest of the log is readable. It reports whether it removed any. As in Retire, their entries must
+// be at or below floor.
 func (l *Log) Forget(index, floor uint64) (bool, error) {
 	l.mu.Lock()
 	floor = min(floor, l.state.SyncedIndex)
-	first := uint64(0) // of the segment in question
+	first := uint64(0) // The first index of the segment that holds the entry.
 	for i, s := range l.segs[:len(l.segs)-1] {
 		if s.firstIndex <= index && index <= s.last && s.last <= floor && !l.segs[i+1].fresh {
 			first = s.firstIndex
@@ -144,7 +148,7 @@ func (l *Log) DroppableBytes(floor uint64) uint64 {
 	return l.segs[n].baseOffset - l.segs[0].baseOffset
 }
 
-// droppableLocked says whether a segment may go once those before it have. The mutex is held.
+// droppableLocked reports whether segment i may be removed once the earlier ones are. l.mu must be held.
 func (l *Log) droppableLocked(i int, floor uint64) bool {
 	if len(l.segs) < i+2 || l.segs[i+1].fresh {
 		return false

@@ -11,19 +11,22 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// A segment is one file: a header of headerSize bytes, then records. A record is
+// A segment is one file: a header of headerSize bytes, followed by records. A record is, in little endian:
 //
-//	magic u32 | length of body u32 | CRC-32C of all that follows u32 | synced offset u64 | body
+//   - magic, u32
+//   - length of the body, u32
+//   - CRC-32C of the remaining fields, u32
+//   - synced offset, u64
+//   - body
 //
-// in little endian. Magic and the start of the CRC come from the log's salt, a random number in every
-// header: a tenant's value that looks like a record is not taken for one when a broken place is searched
-// for what follows it. An offset counts bytes of records over the whole life of the log, headers left
-// out, so that offsets of two segments compare. A segment never grows after the process that made it
-// has ended: the next one starts a new segment. A later segment overrides an earlier one from its
-// first index on; that is how a tail is cut, in one rename.
+// The magic number and the CRC's initial value come from the log's salt, a random number that every header repeats. So
+// when recovery searches for records after a corrupt one, it can't mistake a tenant's value for a record. An offset
+// counts record bytes, without segment headers, over the whole life of the log, so offsets are comparable across
+// segments. Each process starts a new segment and never appends to an older one. A later segment supersedes earlier
+// ones from its first index on, which lets one rename truncate the log.
 const (
 	segmentMagic   = "ATOLLLOG"
-	segmentVersion = 3 // with the version of the store's position row: entries hold rows
+	segmentVersion = 3 // It changes with the version of the store's position row, because entries hold rows.
 	segmentOldest  = 2
 	headerSize     = 128
 	historyMax     = 40
@@ -36,15 +39,15 @@ type segmentHeader struct {
 	baseOffset uint64
 	synced     uint64 // offset known to be fsynced when the segment was made
 	prevEpoch  uint64 // epoch of the entry before the first
-	salt       salt   // the log's
+	salt       salt   // The same in all segments of a log.
 	history    string
-	prevSum    *uint32 // Checksum of the body before the first; nil: not known
+	prevSum    *uint32 // The Checksum of the entry before the first, or nil if it is unknown.
 }
 
-// salt makes the records of one log unlike those of any other, and unlike what a tenant can write.
+// salt makes a log's record framing differ from that of other logs, and unpredictable for tenants.
 type salt uint64
 
-func (s salt) magic() uint32            { return uint32(s) | 1 } // not zero, as a hole in a file is
+func (s salt) magic() uint32            { return uint32(s) | 1 } // Never zero, which a hole in a file would match.
 func (s salt) checksum(b []byte) uint32 { return crc32.Update(uint32(s>>32), castagnoli, b) }
 
 var (
@@ -52,7 +55,7 @@ var (
 	ErrFormat = errors.New("log has an unknown format")
 	// ErrDamaged is returned when fsynced bytes of the log are broken or missing.
 	ErrDamaged = errors.New("log is damaged")
-	// errHeader means that a segment's header is not whole.
+	// errHeader means that a segment's header is incomplete or corrupt.
 	errHeader = errors.New("segment header is broken")
 )
 
@@ -65,7 +68,7 @@ func (h *segmentHeader) encode() []byte {
 		le.PutUint64(b[12+8*i:], v)
 	}
 	b[60] = byte(copy(b[61:61+historyMax], h.history))
-	if h.prevSum != nil { // earlier versions don't look there
+	if h.prevSum != nil { // Earlier releases ignore these bytes.
 		b[sumAt] = 1
 		le.PutUint32(b[sumAt+1:], *h.prevSum)
 	}
@@ -105,7 +108,7 @@ func sealRecord(rec []byte, s salt, synced uint64) {
 	le.PutUint32(rec[8:], s.checksum(rec[12:]))
 }
 
-// recordAt checks the record at the start of b and returns its length and what it knew to be synced.
+// recordAt verifies the record at the start of b, and returns its length and the synced offset that it carries.
 func recordAt(b []byte, s salt) (length int, synced uint64, ok bool) {
 	le := binary.LittleEndian
 	if len(b) < RecordHeader+bodyFixed || le.Uint32(b) != s.magic() {
@@ -122,8 +125,7 @@ func recordAt(b []byte, s salt) (length int, synced uint64, ok bool) {
 	return length, le.Uint64(b[12:]), true
 }
 
-// segment is one file of the log that has been opened for reading. The log's mutex guards what
-// changes: the end, the last index and the marks of the segment being written.
+// segment is an open segment file. The log's mutex guards the fields that change as it is written: end, last and marks.
 type segment struct {
 	segmentHeader
 	using sync.RWMutex // held shared while the file is read or fsynced, exclusively to close it
@@ -138,17 +140,17 @@ type segment struct {
 	fresh bool   // its directory entry has not been fsynced
 	bornM int64  // Unix milliseconds of the last write, for retention by age
 
-	uncached uint64 // offset up to which the kernel was told to forget the file
+	uncached uint64 // The offset up to which the file was evicted from the page cache.
 
 	lastSum *uint32 // Checksum of the last body, once this process has filled the segment; writeMu guards it
 }
 
-// mark says where a record starts: one every markEvery bytes.
+// mark is an entry of a segment's sparse index. There is one about every markEvery bytes.
 type mark struct{ index, offset uint64 }
 
 const markEvery = 64 << 10
 
-// errShut is returned for a segment that retention or a cut has closed.
+// errSegmentClosed is returned for a segment that retention or a truncation has closed.
 var errShut = errors.New("log segment is closed")
 
 func (s *segment) readAt(b []byte, offset uint64) (int, error) {
@@ -160,11 +162,11 @@ func (s *segment) readAt(b []byte, offset uint64) (int, error) {
 	return s.file.ReadAt(b, s.fileOffset(offset))
 }
 
-// writeStep is what one call writes. For a longer one the kernel looks for that much memory in one piece, and may
-// take several milliseconds to find there is none: 4 MiB at once took up to 4 ms, in four steps 0.6 ms.
+// writeStep is the maximum size of one write call. For a larger write, the kernel searches for that much contiguous
+// memory, which can take milliseconds: 4 MiB took up to 4 ms in one call, and 0.6 ms in four.
 const writeStep = 1 << 20
 
-// write appends a record, and returns how much of it the file has taken.
+// write appends a record, and returns the number of bytes written.
 func (s *segment) write(rec []byte) (n int, err error) {
 	for n < len(rec) && err == nil {
 		var took int
@@ -174,7 +176,7 @@ func (s *segment) write(rec []byte) (n int, err error) {
 	return n, err
 }
 
-// sync fsyncs the segment, unless it has been dropped: what it held is then needed no more.
+// sync fsyncs the segment, unless it has been dropped and its content is no longer needed.
 func (s *segment) sync() error {
 	s.using.RLock()
 	defer s.using.RUnlock()

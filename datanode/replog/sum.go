@@ -2,9 +2,10 @@ package replog
 
 import "errors"
 
-// Sum returns the checksum of an entry's body, which is the same in every log that holds the entry: the salt is left out. Epoch and index
-// don't tell whether two logs hold the same entry, since a primary whose disk has lost written pages gives their numbers again. Nil is
-// returned for an entry that this log doesn't know: one beyond its end, or more than one before its first. Other errors are a reader's.
+// Sum returns the checksum of an entry's body. It doesn't include the salt, so it is the same in every log that holds
+// the entry. Epoch and index alone don't identify an entry, because a primary whose disk lost writes reuses them. Sum
+// returns nil for an index beyond the end of the log, or more than one before its start. Its errors are those of
+// Reader.Next.
 func (l *Log) Sum(index uint64) (*uint32, error) {
 	l.mu.Lock()
 	for _, s := range l.segs {
@@ -30,7 +31,7 @@ func (l *Log) Sum(index uint64) (*uint32, error) {
 	return &sum, nil
 }
 
-// unlessGone passes over retention, or a cut, that came between.
+// unlessGone ignores the errors that a concurrent retention or truncation causes.
 func unlessGone(err error) error {
 	if errors.Is(err, ErrGone) || errors.Is(err, ErrOrder) {
 		return nil

@@ -5,14 +5,15 @@ import (
 	"errors"
 )
 
-// Turn is where an epoch begins in a log.
+// EpochStart is the position and time at which an epoch starts in a log.
 type Turn struct {
 	Epoch  uint64
-	Index  uint64 // of its first entry that is there
-	TimeMS int64  // of that entry, in Unix milliseconds; 0: the epoch began before what is there
+	Index  uint64 // The index of the epoch's first available entry.
+	TimeMS int64  // The time of that entry in Unix milliseconds, or 0 if the epoch started before the available entries.
 }
 
-// Turns returns the epochs of the entries, ascending, beginning with that of the entry before the first one. Segments of one epoch aren't read: headers tell it.
+// Turns returns the start of each epoch in ascending order, beginning with the epoch of the entry before the first. It
+// only reads segments whose headers show that the epoch changes in them.
 func (l *Files) Turns(ctx context.Context) ([]Turn, error) {
 	var list []Turn
 	var e Entry

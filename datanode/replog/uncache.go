@@ -6,21 +6,23 @@ import (
 	"github.com/atolldb/atoll/datanode/diskfile"
 )
 
-// cachedBytes at the end of the log stay in the kernel's cache whoever needs them: a replica that connects anew begins there as a rule.
+// cachedBytes is the size of the log's tail that always stays in the page cache. A replica that reconnects usually
+// resumes there.
 const cachedBytes = 4 << 20
 
 const (
-	// uncacheStep bytes are forgotten by one system call.
+	// uncacheStep is the number of bytes evicted by one system call.
 	uncacheStep = 256 << 10
-	// uncacheMax bytes are forgotten by one Uncache, and the rest by the next ones: its caller has the log's next fsync to make.
+	// uncacheMax limits the bytes evicted by one call of Uncache, because its caller also does the log's next fsync.
 	uncacheMax = 32 << 20
 )
 
-// Uncache has the kernel forget its copy of the entries that are fsynced, at or below floor, and behind every pin. Whoever still asks for them reads the disk.
+// Uncache evicts entries from the page cache once they are fsynced, at or below floor, and not pinned. Later reads of
+// them go to the disk.
 //
-// Most of a log is never read. Left in the cache it pushes out tables, and each append takes memory that hasn't been used for long, which is slow on a virtual
-// machine that gives free memory back to its host. This way the same few megabytes go round. yield is called after each step. more says that there may be
-// a rest for another call.
+// Most of a log is never read. In the cache it would displace sstables, and each append would need memory that has been
+// idle for long, which is slow on a virtual machine that returns free memory to its host. With eviction the same few
+// megabytes are reused. Uncache calls yield after each step, and reports whether another call may find more to evict.
 func (l *Log) Uncache(floor uint64, yield func()) (more bool) {
 	done := uint64(0)
 	for _, p := range l.uncachable(floor) {
@@ -33,13 +35,13 @@ func (l *Log) Uncache(floor uint64, yield func()) (more bool) {
 	return done == uncacheMax
 }
 
-// segmentPart is a segment between two offsets of the log.
+// segmentPart is a range of log offsets within one segment.
 type segmentPart struct {
 	seg      *segment
 	from, to uint64
 }
 
-// uncachable returns what Uncache is for, except what it has returned before.
+// uncachable returns the ranges that can be evicted, and marks them so that it doesn't return them again.
 func (l *Log) uncachable(floor uint64) (parts []segmentPart) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

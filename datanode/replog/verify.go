@@ -9,7 +9,7 @@ import (
 	"strings"
 )
 
-// Damage is damage of the log with its place. It wraps ErrDamaged.
+// Damage describes where the log is corrupt. It wraps ErrDamaged.
 type Damage struct {
 	File   string
 	Offset int64 // in the file, in bytes; -1: not known
@@ -26,16 +26,16 @@ func (d *Damage) Error() string {
 // Unwrap lets errors.Is find ErrDamaged.
 func (d *Damage) Unwrap() error { return ErrDamaged }
 
-// Finding is one thing that a check of files has found wrong.
+// Finding is one problem that the verification of files has found.
 type Finding struct {
 	File       string
 	Offset     int64 // in the file, in bytes; -1: not known
 	What       string
-	Namespaces []uint64 // ids whose rows it hits
-	All        bool     // it hits every namespace
+	Namespaces []uint64 // The IDs of the affected namespaces.
+	All        bool     // Every namespace is affected.
 }
 
-// FindingOf is the finding that an error stands for, with the place that it names, or file.
+// FindingOf converts an error to a Finding. It uses file unless the error names its own location.
 func FindingOf(file string, err error) Finding {
 	if d, ok := errors.AsType[*Damage](err); ok {
 		return Finding{File: d.File, Offset: d.Offset, What: d.What}
@@ -43,9 +43,8 @@ func FindingOf(file string, err error) Finding {
 	return Finding{File: file, Offset: -1, What: err.Error()}
 }
 
-// Verify reads every record of an opened log, beside what Open has looked at, and hands what is wrong to say:
-// checksums, the order of indexes and epochs, and entries that don't decode. It returns the number of
-// entries.
+// Verify reads every record, including those that Open skipped. It checks checksums, the order of indexes and epochs,
+// and that each entry decodes, and passes each problem to say. It returns the number of entries.
 func (l *Log) Verify(ctx context.Context, say func(Finding)) (entries uint64, err error) {
 	l.mu.Lock()
 	segs := append([]*segment(nil), l.segs...)
@@ -100,7 +99,7 @@ func (l *Log) verifySegment(ctx context.Context, s *segment) (entries uint64, er
 	return entries, nil
 }
 
-// strangers finds files of the directory that are no part of a log.
+// reportUnknownFiles reports the files in the directory that don't belong to a log.
 func (l *Log) strangers(say func(Finding)) error {
 	names, err := l.opts.FS.List(l.opts.Dir)
 	if err != nil {

@@ -1,9 +1,10 @@
-// Package restore gives a namespace what one had at an earlier moment, as a job of the group's primary.
+// Package restore restores a namespace to a point in time, as a background job on the group's primary.
 //
-// Replication makes the rows of that moment, as a store beside the one that is served. From there they are copied into keyspaces that no database of the
-// target has yet, and the last entry gives them to its databases: clients see what was there before, or all that was restored. What ends the
-// job in between, a crash, a failover or a full disk, leaves rows that nobody sees, and the sweeper removes them. Where only some keys are asked for, they are
-// written one by one, as a client would do it.
+// Package replication rebuilds the data of that time in a temporary store. The job copies the rows from there into
+// staged keyspaces that no database of the target namespace uses, and one final log entry switches the databases over
+// to them. So clients see either the old data or all of the restored data. If a crash, a failover or a full disk
+// interrupts the job, the staged rows stay invisible and the sweeper removes them. A restore of selected keys instead
+// writes them one by one, as a client would.
 //
 // Start reading at jobs.go.
 package restore

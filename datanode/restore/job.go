@@ -14,27 +14,27 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-const noteEvery = 4 << 20 // bytes of rows
+const noteEvery = 4 << 20 // The bytes of rows that are copied between updates of the status.
 
 // restoreJob is one restore.
 type restoreJob struct {
 	jobs  *Jobs
-	store *store.Store // of the primary
+	store *store.Store // The primary's live store.
 	view  *tenant.View
 	ask   *atollpb.RestoreRequest
-	at    time.Time // zero: now
+	at    time.Time // The time to restore to. The zero value means now.
 
 	past   *replication.Past
-	source uint64 // id of the namespace whose rows they are
+	source uint64 // The ID of the namespace to copy from.
 	target *tenant.Namespace
 }
 
-// find looks for the moment and for the namespaces. An error is one of gRPC.
+// find validates the request, and locates the point in time and the two namespaces. It returns gRPC status errors.
 func (o *restoreJob) find(ctx context.Context) error {
-	if now := o.jobs.cfg.Now(); o.at.After(now) { // here, since the newest backup is older than any such moment
+	if now := o.jobs.cfg.Now(); o.at.After(now) { // Checked here, because a backup would appear to cover any future time.
 		return refusal(fmt.Errorf("%w: it is in the future: the primary's clock shows %s", replication.ErrNoPast, now.UTC().Format(time.RFC3339)))
 	}
-	if o.ask.GetTargetId() != 0 { // else it is to be made, once there can be a restore
+	if o.ask.GetTargetId() != 0 { // Otherwise the target is created after this check has succeeded.
 		if o.target = o.view.Namespace(o.ask.GetTargetId()); o.target == nil || !o.target.Active() {
 			return status.Error(codes.NotFound, "the namespace that is to get the data is deleted")
 		}
@@ -49,7 +49,7 @@ func (o *restoreJob) find(ctx context.Context) error {
 	if errors.Is(err, replication.ErrNoPast) {
 		if stored, failed := o.jobs.cfg.Stored(ctx, o.at); failed != nil {
 			return refusal(errors.Join(err, failed))
-		} else if stored { // and fetched later: it may take long
+		} else if stored { // The download may be slow, so run does it.
 			return nil
 		}
 	}
@@ -62,7 +62,7 @@ func (o *restoreJob) find(ctx context.Context) error {
 	return nil
 }
 
-// use has the job take the rows from there, if the namespace was there at the moment.
+// use makes pointInTime the job's source, if the namespace existed at that time.
 func (o *restoreJob) use(past *replication.Past) (err error) {
 	if o.source, err = o.named(past.View()); err == nil {
 		o.past = past
@@ -70,7 +70,7 @@ func (o *restoreJob) use(past *replication.Past) (err error) {
 	return err
 }
 
-// fetch gets the moment from a backup.
+// fetch downloads the point in time from a backup.
 func (o *restoreJob) fetch(ctx context.Context) error {
 	o.step("fetch the backup")
 	past, err := o.jobs.cfg.Download(ctx, o.at, func(done, total uint64) {
@@ -85,8 +85,9 @@ func (o *restoreJob) fetch(ctx context.Context) error {
 	return nil
 }
 
-// named returns the id of the namespace that is meant: the one that has the name today, if it was there at the moment, else the one that had it then. Names are
-// given again, so that one is another tenant, whose data doesn't go in the place of today's.
+// sourceID returns the ID of the namespace to restore from. That is the namespace that has the name today, if it
+// existed at the requested time, and otherwise the one that had the name then. Names can be reused, so the latter is a
+// different tenant, whose data must not replace that of today's namespace.
 func (o *restoreJob) named(then *tenant.View) (uint64, error) {
 	name := o.ask.GetSource()
 	if n := o.view.NamespaceByName(name); n != nil && (o.at.IsZero() || n.CreatedMS <= o.at.UnixMilli()) {
@@ -102,7 +103,7 @@ func (o *restoreJob) named(then *tenant.View) (uint64, error) {
 	return n.ID, nil
 }
 
-// run does the work, and ends the past.
+// run performs the restore, and closes the temporary store.
 func (o *restoreJob) run(ctx context.Context) (err error) {
 	if o.past == nil {
 		if err := o.fetch(ctx); err != nil {
@@ -125,9 +126,9 @@ func (o *restoreJob) run(ctx context.Context) (err error) {
 	return o.take(ctx, rows)
 }
 
-// take gives the target what was asked for of the rows of the moment.
+// restoreFrom copies the requested data from the temporary store to the target.
 func (o *restoreJob) take(ctx context.Context, rows *store.Store) (err error) {
-	defer func() { // transactions end by these panics, and no executor is here to recover them
+	defer func() { // Transactions fail by panicking, and there is no executor here to recover.
 		switch r := recover().(type) {
 		case nil:
 		case store.Damage:
@@ -163,7 +164,8 @@ func (o *restoreJob) step(name string) {
 	o.jobs.note(func(r *atollpb.RestoreResponse) { r.Step, r.Done, r.Most = name, 0, 0 })
 }
 
-// fits refuses what the target's limits have no room for. The target keeps its own functions, and only a copy gets those of the source.
+// checkLimits fails if the restored data would exceed the target's hard limits. The target keeps its own functions, and
+// only a copy gets those of the source.
 func (o *restoreJob) fits(rows *store.Store) error {
 	from := rows.Namespace(o.source)
 	had := from.Counters()
@@ -182,7 +184,7 @@ func (o *restoreJob) fits(rows *store.Store) error {
 	return nil
 }
 
-// copyRows copies the rows of the moment to where nobody sees them yet.
+// copyRows copies the source's rows into staged keyspaces, which clients can't see yet.
 func (o *restoreJob) copyRows(ctx context.Context, rows *store.Store) (*store.Stage, error) {
 	stage := o.store.Stage(o.target.ID, rows.Applied().Versions, o.view.Revision())
 	copied, told := uint64(0), uint64(0)
@@ -202,7 +204,7 @@ func (o *restoreJob) copyRows(ctx context.Context, rows *store.Store) (*store.St
 	return stage, nil
 }
 
-// adopt has the databases of the target change places with what was copied, in one entry.
+// adopt switches the target's databases to the staged keyspaces, in one log entry.
 func (o *restoreJob) adopt(stage *store.Stage, rows *store.Store) error {
 	in := o.store.Enter()
 	if in == nil {
@@ -212,7 +214,7 @@ func (o *restoreJob) adopt(stage *store.Stage, rows *store.Store) error {
 	var tx store.Tx
 	o.store.Namespace(o.target.ID).Begin(&tx, store.Run{Write: true, Exclusive: true, Revision: o.view.Revision(), Patient: true})
 	defer tx.End()
-	defer tx.ListenForAll()() // who keeps copies of keys
+	defer tx.ListenForAll()() // Invalidates the caches of clients that use tracking.
 	if o.ask.GetCopy() {
 		o.copyFunctions(&tx, rows)
 	}
@@ -222,7 +224,8 @@ func (o *restoreJob) adopt(stage *store.Stage, rows *store.Store) error {
 	return tx.Commit(durabilityOf(o.target))
 }
 
-// durabilityOf is that of the last entry: who is told that the data is there has it after a failover too, where the namespace promises that of its writes.
+// durabilityOf returns the durability for the final entry. A completed restore survives a failover if the namespace's
+// ordinary writes do.
 func durabilityOf(n *tenant.Namespace) store.Durability {
 	switch n.Durability {
 	case atollpb.Durability_DURABILITY_REPLICATED:
@@ -233,8 +236,8 @@ func durabilityOf(n *tenant.Namespace) store.Durability {
 	return store.Local
 }
 
-// copyFunctions gives a copy the functions of the moment. In the place of a namespace that is there, those of today stay: they belong to the programs that
-// call them.
+// copyFunctions copies the source's function libraries, for a restore into a new namespace. A restore in place keeps
+// today's functions, because they belong to the applications that call them.
 func (o *restoreJob) copyFunctions(to *store.Tx, rows *store.Store) {
 	var tx store.Tx
 	rows.Namespace(o.source).Begin(&tx, store.Run{})

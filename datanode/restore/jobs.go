@@ -18,10 +18,11 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Config is what the jobs of a node stand on; every field but Fetch must be set.
+// Config holds the dependencies of Jobs. Every field except Fetch must be set.
 type Config struct {
 	Past func(ctx context.Context, at time.Time) (*replication.Past, error)
-	// Stored reports whether a backup has a moment that Past can't have back, and Download fetches that. Its progress is in bytes.
+	// Stored reports whether a backup covers a time that Past can't provide locally. Download fetches that backup, and
+	// reports its progress in bytes.
 	Stored   func(ctx context.Context, at time.Time) (bool, error)
 	Download func(ctx context.Context, at time.Time, progress func(done, total uint64)) (*replication.Past, error)
 	// Fetch is used where Download is nil.
@@ -29,7 +30,7 @@ type Config struct {
 	// Deprecated: it can't report the total. Set Download.
 	Fetch func(ctx context.Context, at time.Time, progress func(bytes uint64)) (*replication.Past, error)
 	Views *tenant.Views
-	// Write writes a key over what is there, as a client of its namespace.
+	// Write overwrites one key, as a client of the namespace would.
 	Write func(ctx context.Context, v *atollpb.LostValue) (atollpb.PutBackResult, string)
 	// Copy does the same for a large key, row by row, and returns why the write was refused.
 	Copy   func(ctx context.Context, namespace uint64, from datatype.Space, key []byte) (refused string)
@@ -37,10 +38,10 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// formatNeeded is the cluster's format version from which on every node keeps staged rows apart.
+// formatNeeded is the first cluster format version in which every node supports staged keyspaces.
 const formatNeeded = 2
 
-// Jobs are a node's restores, one at a time.
+// Jobs runs a node's restores, one at a time.
 type Jobs struct {
 	cfg    Config
 	runner job.Runner               // Its mutex also guards last.
@@ -57,12 +58,13 @@ func New(c Config) *Jobs {
 	return &Jobs{cfg: c, last: new(atollpb.RestoreResponse)}
 }
 
-// Close ends the job under way, and waits for that.
+// Close cancels the running job and waits for it.
 func (j *Jobs) Close() { j.runner.Close() }
 
 var errStopped = errors.New("it was stopped, as an operator asked for")
 
-// Call answers what an operator asks. s is the store that this node serves as the primary. Errors are those of gRPC.
+// Call handles an operator's request to check, start, show or stop a restore. s is the store that this node serves as
+// the primary. It returns gRPC status errors.
 func (j *Jobs) Call(ctx context.Context, s *store.Store, r *atollpb.RestoreRequest) (*atollpb.RestoreResponse, error) {
 	switch r.GetOp() {
 	case atollpb.RestoreOp_RESTORE_OP_SHOW:
@@ -84,7 +86,7 @@ func (j *Jobs) Call(ctx context.Context, s *store.Store, r *atollpb.RestoreReque
 	return j.last, nil
 }
 
-// begin begins a job, once it is known that there can be one.
+// begin validates a request, and starts the job unless the request is only a check.
 func (j *Jobs) begin(ctx context.Context, s *store.Store, r *atollpb.RestoreRequest) (*atollpb.RestoreResponse, error) {
 	view, err := j.cfg.Views.Wait(ctx, r.GetRevision())
 	if err != nil {
@@ -123,7 +125,7 @@ func (j *Jobs) begin(ctx context.Context, s *store.Store, r *atollpb.RestoreRequ
 	return j.last, nil
 }
 
-// note changes what is told of the job.
+// updateStatus replaces the job's status with a copy that f has modified.
 func (j *Jobs) note(f func(r *atollpb.RestoreResponse)) {
 	j.runner.Lock()
 	defer j.runner.Unlock()
@@ -161,7 +163,7 @@ func (j *Jobs) end(err error) {
 	})
 }
 
-// refusal makes an error of gRPC of why there can be no restore.
+// refusal converts the reason why a restore can't start to a gRPC status error.
 func refusal(err error) error {
 	code := codes.Unavailable
 	switch {
@@ -175,7 +177,7 @@ func refusal(err error) error {
 	return status.Error(code, err.Error())
 }
 
-// limitError says that a limit of the target is in the way.
+// limitError reports that the restored data exceeds a limit of the target.
 func limitError(what string, has, most uint64) error {
 	return fmt.Errorf("there were %d %s, and the namespace's limit is %d: raise it first", has, what, most)
 }

@@ -15,14 +15,15 @@ import (
 )
 
 const (
-	// dumpMax is the largest value that is written as a dump, which is compared with today's first. Larger ones are copied row by row.
+	// dumpMax is the size up to which a value is written as a DUMP payload, which is first compared with the current
+	// value. Larger values are copied row by row.
 	dumpMax = 1 << 20
-	// namesMax keys are looked for at a time.
+	// namesMax is the number of keys that one transaction scans.
 	namesMax = 1000
 )
 
-// writeKeys writes the keys that match the pattern over those of today. Keys that weren't there then stay. Its progress counts the keys that it
-// scans: those that begin with the pattern's literal prefix.
+// writeKeys overwrites the target's keys that match the pattern with their restored values. It doesn't delete keys that
+// were created later. Progress counts the scanned keys, which are those that start with the pattern's literal prefix.
 func (o *restoreJob) writeKeys(ctx context.Context, rows *store.Store) error {
 	n, pattern := rows.Namespace(o.source), []byte(o.ask.GetOnly())
 	prefix, _ := datatype.GlobPrefix(pattern)
@@ -77,7 +78,7 @@ func keyPages(n *store.Namespace, prefix []byte) iter.Seq2[int, [][]byte] {
 	}
 }
 
-// keysFrom returns the next keys of a database, and where to go on; nil: that was all.
+// keysFrom returns the next page of a database's keys, and the key to continue from, or nil at the end.
 func keysFrom(n *store.Namespace, db int, bounds store.KeyBounds) (list [][]byte, next []byte) {
 	var tx store.Tx
 	n.Begin(&tx, store.Run{})
@@ -91,8 +92,8 @@ func keysFrom(n *store.Namespace, db int, bounds store.KeyBounds) (list [][]byte
 	return list, nil
 }
 
-// writeKey writes a key unless it has expired meanwhile, or counts it as refused where a limit is in its way. Any other refusal, as by a switchover or a
-// full disk, is an error: the keys that follow would fare no better.
+// writeKey restores one key, unless it has expired. A refusal that only concerns this key is counted. Any other
+// refusal, such as a switchover or a full disk, is an error, because it would hit the remaining keys too.
 func (o *restoreJob) writeKey(ctx context.Context, n *store.Namespace, db int, key []byte) error {
 	var tx store.Tx
 	n.Begin(&tx, store.Run{})
@@ -116,7 +117,7 @@ func (o *restoreJob) writeKey(ctx context.Context, n *store.Namespace, db int, k
 	return nil
 }
 
-// put writes a key over today's, or says why not.
+// put overwrites the target's key, and returns the reason if the write was refused.
 func (o *restoreJob) put(ctx context.Context, from datatype.Space, key []byte, row *store.Row) (refused string) {
 	switch size := max(int64(row.Bytes), datatype.StringLen(row)); {
 	case size > store.MaxAheadBytes:
@@ -142,7 +143,8 @@ const (
 	keptChanging = "clients kept writing the key"
 )
 
-// concernsOneKey reports whether a refusal leaves other keys a chance: it is by a limit of the namespace, by the bound of one write, or by contention.
+// concernsOneKey reports whether other keys may still succeed after a refusal: it was caused by a namespace limit, by
+// the size limit of a write, or by contention.
 func concernsOneKey(refused string) bool {
 	return strings.HasPrefix(refused, "LIMIT ") || strings.Contains(refused, tooLarge) || refused == keptChanging
 }

@@ -11,13 +11,13 @@ import (
 )
 
 var (
-	// ErrGap refuses a delta for a view that the node doesn't have.
+	// ErrGap is returned for a delta that starts after the current view's revision.
 	ErrGap = errors.New("the change does not follow the view")
-	// ErrOtherCluster refuses the view of another cluster.
+	// ErrOtherCluster is returned for a view of another cluster.
 	ErrOtherCluster = errors.New("the view belongs to another cluster")
-	// ErrIncomplete refuses a full view that lacks the record about the cluster.
+	// ErrIncomplete is returned for a full view without the cluster record.
 	ErrIncomplete = errors.New("the view is incomplete")
-	// ErrFrames refuses frames that don't make one change.
+	// ErrFrames is returned for a sequence of frames that isn't a valid change.
 	ErrFrames = errors.New("the frames do not make one change")
 )
 
@@ -28,10 +28,10 @@ const (
 	changeItemsMax = 32 << 20
 )
 
-// Change takes a view to a later revision: a delta, or a whole view. It is immutable once complete.
+// Change advances a view to a later revision. It is either a delta or a full view, and is immutable once assembled.
 type Change struct {
 	Full     bool
-	From     uint64 // a delta applies to a view at or above it, and below Revision
+	From     uint64 // A delta applies to views whose revision is in [From, Revision).
 	Revision uint64
 
 	cluster           *atollpb.ClusterInfo // nil: unchanged
@@ -50,11 +50,11 @@ func (c *Change) items() int {
 		len(c.nodes) + len(c.removedNodes) + len(c.groups)
 }
 
-// Assembler puts the frames of one stream together. The zero value is ready.
+// Assembler reassembles the frames of one stream into changes. The zero value is ready to use.
 type Assembler struct{ change *Change }
 
-// Add takes the next frame, and returns the change that it completes, or nil. Heartbeats are passed
-// over. After an error the assembler starts anew.
+// Add consumes the next frame, and returns the change if the frame completes it. It ignores heartbeats. An error
+// discards the partial change.
 func (a *Assembler) Add(f *atollpb.ViewFrame) (*Change, error) {
 	if f.GetHeartbeat() {
 		return nil, nil
@@ -101,7 +101,7 @@ func (c *Change) add(f *atollpb.ViewFrame) {
 	c.groups = append(c.groups, f.GetGroups()...)
 }
 
-// Full returns the change that makes this view out of any.
+// Full returns a change that replaces any view with v.
 func (v *View) Full() *Change {
 	c := &Change{Full: true, Revision: v.revision, cluster: v.cluster}
 	c.namespaces = make([]*Namespace, 0, v.byID.len)
@@ -121,8 +121,7 @@ func (v *View) Full() *Change {
 	return c
 }
 
-// Frames yields the change in bounded frames, the last with last set. Frames are not used again by the
-// sequence.
+// Frames yields the change as frames of bounded size, with Last set on the final one. The caller may retain the frames.
 func (c *Change) Frames() iter.Seq[*atollpb.ViewFrame] {
 	return func(yield func(*atollpb.ViewFrame) bool) {
 		cut := &viewframe.Cutter{
@@ -156,15 +155,15 @@ func (c *Change) Frames() iter.Seq[*atollpb.ViewFrame] {
 		for _, t := range c.tokens {
 			cut.Token(t.proto())
 		}
-		_ = cut.End() // errEnough at most
+		_ = cut.End() // The only possible error is errStopped.
 	}
 }
 
-// errEnough ends a sequence of frames that nobody takes any more.
+// errStopped aborts the encoding when the consumer of Frames stops iterating.
 var errEnough = errors.New("no more frames are taken")
 
-// apply returns the view that c makes of v, which may be nil. A change that brings nothing newer
-// returns v itself. Errors are ErrGap, ErrOtherCluster and ErrIncomplete.
+// apply returns the result of applying c to v, which may be nil. It returns v itself if c is not newer. The errors are
+// ErrGap, ErrOtherCluster and ErrIncomplete.
 func (v *View) apply(c *Change) (*View, error) {
 	if v != nil && c.Revision <= v.revision {
 		return v, nil
@@ -217,8 +216,8 @@ func (v *View) with(c *Change) *View {
 	return &out
 }
 
-// changeNamespaces applies the namespaces of c to a view that nobody else sees yet. A removal makes
-// room before an addition, so that a name that was deleted and made again in one change is there.
+// changeNamespaces applies the namespaces of c to a view that isn't published yet. Removals come before additions, so
+// that a name can be deleted and created again in one change.
 func (v *View) changeNamespaces(c *Change) {
 	var gone, unnamed, named, deleted, undeleted []*Namespace
 	for _, id := range c.removedNamespaces {
@@ -266,7 +265,7 @@ func (v *View) changeTokens(c *Change) {
 	v.byOwner = v.byOwner.update(c.tokens, stale, compareOwner)
 }
 
-// View returns the view that a full change makes, nil for any other.
+// View returns the view that a full change describes, or nil for a delta.
 func (c *Change) View() *View {
 	if !c.Full {
 		return nil

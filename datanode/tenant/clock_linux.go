@@ -6,8 +6,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// uptime is the time since the machine's boot. Go's own monotonic clock stands still while a machine is suspended, and a revocation may have
-// come in just that time.
+// uptime returns the time since boot. Unlike Go's monotonic clock, it advances while the machine is suspended, which
+// matters because a token may be revoked during that time.
 func uptime() time.Duration {
 	var t unix.Timespec
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t); err != nil {

@@ -16,7 +16,7 @@ import (
 )
 
 var (
-	// ErrDamage says that a stored view has a part that is neither whole nor a torn end.
+	// ErrDamage means that the stored view is corrupt, other than by a torn last record.
 	ErrDamage = errors.New("the stored view is damaged")
 	// ErrFormat says that a stored view was written by a version that this one doesn't know.
 	ErrFormat = errors.New("the stored view has an unknown format")
@@ -81,8 +81,8 @@ func appendRecord(b []byte, frames func(func(*atollpb.ViewFrame) bool)) ([]byte,
 	return b, nil
 }
 
-// record returns the body of the record at the start of b and what follows it; ok is false when it is
-// not whole.
+// record returns the body of the record at the start of b, and the bytes after it. ok is false if the record is
+// incomplete or corrupt.
 func record(b []byte) (body, rest []byte, ok bool) {
 	if len(b) < recordBytes || crc32.Checksum(b[:8], castagnoli) != binary.LittleEndian.Uint32(b[8:]) {
 		return nil, nil, false
@@ -98,7 +98,7 @@ func record(b []byte) (body, rest []byte, ok bool) {
 	return body, b[recordBytes+n:], true
 }
 
-// frames hands every frame of a body to add.
+// frames calls add for each frame in a record's body.
 func frames(body []byte, add func(*atollpb.ViewFrame) error) error {
 	for len(body) > 0 {
 		n, k := binary.Uvarint(body)
@@ -117,7 +117,7 @@ func frames(body []byte, add func(*atollpb.ViewFrame) error) error {
 	return nil
 }
 
-// load reads the stored view; nil when there is none. dirty says that the log has something in it.
+// load reads the stored view, or returns nil if there is none. dirty reports that the log is not empty.
 func load(fsys vfs.FS, dir string) (v *View, dirty bool, err error) {
 	base, err := readFile(fsys, fsys.PathJoin(dir, baseName))
 	if err != nil || base == nil {
@@ -165,7 +165,7 @@ func decodeBase(b []byte) (*View, error) {
 	return v, nil
 }
 
-// replay applies the log's changes to v. Those that the base holds already are passed over.
+// replay applies the log's changes to v, and skips those that the base already includes.
 func replay(v *View, b []byte) (*View, error) {
 	if err := checkHeader(b, logMagic, logName); err != nil {
 		return nil, err
@@ -176,7 +176,7 @@ func replay(v *View, b []byte) (*View, error) {
 			if wholeRecordIn(b[at+1:]) {
 				return nil, fmt.Errorf("%w: %s at offset %d", ErrDamage, logName, at)
 			}
-			return v, nil // the torn end of the last write, which was never reported
+			return v, nil // The last write was torn, so its revision was never reported.
 		}
 		var a Assembler
 		err := frames(body, func(f *atollpb.ViewFrame) error {
@@ -195,8 +195,8 @@ func replay(v *View, b []byte) (*View, error) {
 	return v, nil
 }
 
-// wholeRecordIn reports whether a record starts anywhere in b: each is fsynced before the next is
-// written, so the one before it was whole once.
+// wholeRecordIn reports whether a valid record starts anywhere in b. Each record is fsynced before the next is written,
+// so a valid later record proves that the invalid one is damage and not a torn write.
 func wholeRecordIn(b []byte) bool {
 	for i := range b {
 		if body, _, ok := record(b[i:]); ok && len(body) > 0 {
@@ -262,7 +262,7 @@ func newLog(fsys vfs.FS, dir string) (vfs.File, error) {
 	})
 }
 
-// WriteView stores a view in dir, durably, for ReadView there.
+// WriteView durably stores a view in dir, where ReadView can read it.
 func WriteView(fsys vfs.FS, dir string, v *View) error {
 	_, err := writeBase(fsys, dir, v)
 	return err
@@ -274,7 +274,7 @@ func ReadView(fsys vfs.FS, dir string) (*View, error) {
 	return v, err
 }
 
-// Owns says whether a name in a data node's directory is this package's.
+// Owns reports whether this package creates a file of that name in a data node's directory.
 func Owns(name string) bool {
 	name = strings.TrimSuffix(name, ".tmp")
 	return name == baseName || name == logName || name == spareName

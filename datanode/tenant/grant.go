@@ -2,45 +2,45 @@ package tenant
 
 import "github.com/atolldb/atoll/rpc/atollpb"
 
-// Grant is what a session may do: one namespace, as one role, by one token. A Grant is only as good as
-// the view it came from; View.Renew says what is left of it in a newer one. The zero Grant is nobody's.
+// Grant is a session's authorization: a namespace, a role, and the token that conferred it. It is only valid for the
+// view that it came from, and View.Renew checks it against a newer one. The zero Grant allows nothing.
 type Grant struct {
 	NamespaceID uint64
 	// TokenID is the token's public id; empty for the open default namespace.
 	TokenID string
 	Role    atollpb.Role
-	// ExpiresMS is when the token ends, in Unix milliseconds; 0 is never.
+	// ExpiresMS is the token's expiry in Unix milliseconds, or 0 if it never expires.
 	ExpiresMS int64
-	// hash tells a token whose secret was replaced under the same id.
+	// hash detects that the token's secret was replaced under the same ID.
 	hash [hashBytes]byte
 }
 
 // hashBytes is the length of a token's hash, an HMAC-SHA-256.
 const hashBytes = 32
 
-// Valid reports whether g was granted at all. It says nothing about a view.
+// Valid reports whether g is not the zero Grant. It doesn't check g against a view.
 func (g *Grant) Valid() bool { return g.NamespaceID != 0 }
 
-// Open reports whether g is that of an unauthenticated session of the default namespace.
+// Open reports whether g belongs to an unauthenticated session in the default namespace.
 func (g *Grant) Open() bool { return g.NamespaceID != 0 && g.TokenID == "" }
 
-// Expired reports whether the token has ended at nowMS, in Unix milliseconds.
+// Expired reports whether the token has expired at nowMS, in Unix milliseconds.
 func (g *Grant) Expired(nowMS int64) bool { return g.ExpiresMS != 0 && nowMS >= g.ExpiresMS }
 
-// Admin reports whether the role is that of the cluster's operators.
+// Admin reports whether g has the admin role.
 func (g *Grant) Admin() bool { return g.Role == atollpb.Role_ROLE_ADMIN }
 
-// AtLeast reports whether the role may everything that another's may.
+// AtLeast reports whether g's role allows everything that the other's role allows.
 func (g *Grant) AtLeast(other *Grant) bool {
 	return (g.Admin() || !other.Admin()) && (g.MayWrite() || !other.MayWrite())
 }
 
-// MayWrite reports whether the role changes data.
+// MayWrite reports whether the role may write data.
 func (g *Grant) MayWrite() bool {
 	return g.Role == atollpb.Role_ROLE_READ_WRITE || g.Role == atollpb.Role_ROLE_ADMIN
 }
 
-// DataRole reports whether the role is one of RESP clients: those of the admin API alone get no session.
+// DataRole reports whether the role may open a RESP session. The viewer and operator roles are only for the admin API.
 func (g *Grant) DataRole() bool {
 	return g.Role != atollpb.Role_ROLE_VIEWER && g.Role != atollpb.Role_ROLE_OPERATOR
 }

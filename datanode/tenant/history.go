@@ -35,8 +35,8 @@ func (s Step) items() (n int) {
 	return n
 }
 
-// history is the recent past of a node's view, for the backups. Every node keeps one while there is a schedule, so the node that takes over
-// the backups can store what happened since the previous one stopped.
+// history holds the recent changes of the view, for backups. Every node records it while a backup schedule exists, so
+// that a node that takes over the backups can store the changes that the previous node missed.
 type history struct {
 	base        *View // nil: nothing is recorded
 	baseMS      int64
@@ -48,7 +48,7 @@ type history struct {
 // record notes that changes have led to v.
 func (h *history) record(v *View, changes []*Change, nowMS int64) {
 	if h.base == nil || !keepsHistory(v) {
-		*h = history{confirmedMS: h.confirmedMS} // confirm begins it
+		*h = history{confirmedMS: h.confirmedMS} // Recording starts with the next confirm.
 		return
 	}
 	step := Step{SinceMS: nowMS, AtMS: nowMS, Changes: changes}
@@ -91,9 +91,9 @@ func (s *Views) confirm() {
 	s.history.confirm(s.Current(), time.Now().UnixMilli())
 }
 
-// History is a sequence of steps that leaves out no change up to UntilMS.
+// History is a sequence of steps that includes every change up to UntilMS.
 type History struct {
-	Whole    bool // the first step is a whole view; else the steps continue from the revision that was asked for
+	Whole    bool // The first step is a full view. Otherwise the steps continue from the requested revision.
 	Steps    []Step
 	Revision uint64 // after the last step
 	UntilMS  int64

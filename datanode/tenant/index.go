@@ -9,21 +9,20 @@ import (
 // chunkItems is the most items of one chunk: 4 KiB of pointers.
 const chunkItems = 512
 
-// index is a persistent ordered set of pointers: sorted chunks behind one slice. It holds eight bytes
-// an item, where a persistent radix tree holds hundreds, and a change leaves the earlier index as it
-// was. The zero value is empty.
+// index is a persistent (copy-on-write) ordered set of pointers, stored as a slice of sorted chunks. It needs eight
+// bytes per item, where a persistent radix tree needs hundreds. The zero value is empty.
 type index[T any] struct {
-	chunks [][]*T // none is empty; none is changed once an index holds it
+	chunks [][]*T // Chunks are never empty, and never modified once they are part of an index.
 	len    int
 }
 
-// same reports whether the two are one index, which no update has changed.
+// same reports whether x and y share their storage, which means that no update lies between them.
 func (x index[T]) same(y index[T]) bool {
 	return x.len == y.len && (x.len == 0 || &x.chunks[0] == &y.chunks[0])
 }
 
-// find returns the item for which probe is 0. probe compares an item with what is sought: negative
-// when the item sorts before it.
+// find returns the item for which probe returns 0, or nil. probe compares an item with the search key, and is negative
+// if the item sorts first.
 func (x index[T]) find(probe func(*T) int) *T {
 	c, i, ok := x.seek(probe)
 	if !ok {
@@ -32,8 +31,8 @@ func (x index[T]) find(probe func(*T) int) *T {
 	return x.chunks[c][i]
 }
 
-// seek returns the place of the first item that does not sort before what is sought, and whether it is
-// that. The chunk may be len(chunks).
+// seek returns the position of the first item at or after the search key, and whether that item matches. chunk is
+// len(x.chunks) if there is no such item.
 func (x index[T]) seek(probe func(*T) int) (chunk, item int, found bool) {
 	chunk = sort.Search(len(x.chunks), func(i int) bool {
 		c := x.chunks[i]
@@ -47,7 +46,7 @@ func (x index[T]) seek(probe func(*T) int) (chunk, item int, found bool) {
 	return chunk, item, probe(c[item]) == 0
 }
 
-// from yields the items that do not sort before what is sought, in order.
+// from yields the items at or after the search key, in order.
 func (x index[T]) from(probe func(*T) int) iter.Seq[*T] {
 	return func(yield func(*T) bool) {
 		chunk, item, _ := x.seek(probe)
@@ -75,9 +74,8 @@ func (x index[T]) all() iter.Seq[*T] {
 	}
 }
 
-// update returns an index that lacks removed and holds changed in place of equal items. It copies the
-// list of chunks and the chunks that it changes, whatever the index holds beside them. Of equal items in
-// changed the last counts.
+// update returns a new index without the removed items, and with the changed items inserted or replaced. It only copies
+// the list of chunks and the affected chunks. If changed has equal items, the last one wins.
 func (x index[T]) update(changed, removed []*T, compare func(a, b *T) int) index[T] {
 	if len(changed)+len(removed) == 0 {
 		return x
@@ -88,7 +86,7 @@ func (x index[T]) update(changed, removed []*T, compare func(a, b *T) int) index
 	}
 	out := index[T]{chunks: make([][]*T, 0, len(x.chunks)+1)}
 	for i, c := range x.chunks {
-		p, d := len(put), len(drop) // what sorts behind the last chunk belongs to it too
+		p, d := len(put), len(drop) // The last chunk also takes the items that sort after it.
 		if i < len(x.chunks)-1 {
 			p, d = upTo(put, c[len(c)-1], compare), upTo(drop, c[len(c)-1], compare)
 		}
@@ -101,7 +99,7 @@ func (x index[T]) update(changed, removed []*T, compare func(a, b *T) int) index
 	return out
 }
 
-// sorted returns the items in order, of equal ones the last.
+// sorted returns a sorted copy of items that keeps only the last of equal items.
 func sorted[T any](items []*T, compare func(a, b *T) int) []*T {
 	list := slices.Clone(items)
 	slices.SortStableFunc(list, compare)
@@ -116,7 +114,7 @@ func sorted[T any](items []*T, compare func(a, b *T) int) []*T {
 	return list[:n]
 }
 
-// upTo returns how many of the sorted items don't sort behind last.
+// upTo returns the number of sorted items that are less than or equal to last.
 func upTo[T any](items []*T, last *T, compare func(a, b *T) int) int {
 	if len(items) == 0 || compare(items[0], last) > 0 {
 		return 0
@@ -124,7 +122,8 @@ func upTo[T any](items []*T, last *T, compare func(a, b *T) int) int {
 	return sort.Search(len(items), func(i int) bool { return compare(items[i], last) > 0 })
 }
 
-// mergeChunk returns a chunk that holds put, and of c what is in neither put nor drop. All are sorted.
+// mergeChunk returns a new chunk with the items of put, and the items of c that are in neither put nor drop. All three
+// must be sorted.
 func mergeChunk[T any](c, put, drop []*T, compare func(a, b *T) int) []*T {
 	out := make([]*T, 0, len(c)+len(put))
 	for _, v := range c {
@@ -144,14 +143,14 @@ func mergeChunk[T any](c, put, drop []*T, compare func(a, b *T) int) []*T {
 	return append(out, put...)
 }
 
-// append adds a chunk behind the others, in parts if it is too long.
+// append adds a chunk at the end, and splits it if it is too long.
 func (x *index[T]) append(c []*T) {
 	x.len += len(c)
 	last := len(x.chunks) - 1
 	switch {
 	case len(c) == 0:
 		return
-	case last >= 0 && len(x.chunks[last])+len(c) <= chunkItems/2: // what removals have left small
+	case last >= 0 && len(x.chunks[last])+len(c) <= chunkItems/2: // Merge chunks that removals have made small.
 		x.chunks[last] = slices.Concat(x.chunks[last], c)
 		return
 	case len(c) <= chunkItems:

@@ -2,21 +2,21 @@ package tenant
 
 import "github.com/atolldb/atoll/rpc/atollpb"
 
-// Limit bounds one thing that a namespace uses. 0 is no bound.
+// Limit is a quota on one resource of a namespace. 0 means unlimited.
 type Limit struct {
-	Soft uint64 // beyond it an event is noted
-	Hard uint64 // beyond it what would use more is refused
+	Soft uint64 // Exceeding it records an event.
+	Hard uint64 // Requests that would exceed it are refused.
 }
 
-// Limits of a namespace. Those of connections and rates hold on each node by itself. They are immutable.
+// Limits are a namespace's quotas. Connection and rate limits apply to each node separately. Limits are immutable.
 type Limits struct {
 	Keys        Limit
-	Bytes       Limit // of keys and values
+	Bytes       Limit // The total size of keys and values.
 	Connections Limit
-	Commands    Limit // a second
-	InBytes     Limit // of requests, a second
-	OutBytes    Limit // of replies, a second
-	ValueBytes  Limit // of the largest argument of a write
+	Commands    Limit // Per second.
+	InBytes     Limit // Request bytes per second.
+	OutBytes    Limit // Reply bytes per second.
+	ValueBytes  Limit // The size of the largest argument of a write.
 }
 
 // ConnectionsMax is the hard limit of the namespace's connections; 0 is none.
@@ -27,7 +27,7 @@ func (n *Namespace) ConnectionsMax() uint64 {
 	return n.Limits.Connections.Hard
 }
 
-// fromLimits returns nil for limits that bound nothing.
+// fromLimits converts limits from their wire form. It returns nil if none is set.
 func fromLimits(m *atollpb.Limits) *Limits {
 	l := Limits{
 		Keys: fromLimit(m.GetKeys()), Bytes: fromLimit(m.GetBytes()), Connections: fromLimit(m.GetConnections()),

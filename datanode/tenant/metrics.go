@@ -7,13 +7,13 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// reading is what the metrics are made of.
+// reading is the data for one scrape of the metrics.
 type reading struct {
 	view    *View // nil before the first one
 	silence time.Duration
 }
 
-// Metrics returns the collectors of the views that views returns at a scrape.
+// Metrics returns the collectors for a node's view. They call views at each scrape.
 func Metrics(views func() *Views) []prometheus.Collector {
 	of := metric.Of[reading]
 	return []prometheus.Collector{metric.New(nil, func(emit func(reading, ...string)) {

@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/rpc/keyevent"
 )
 
-// Namespace is a tenant, as the view keeps it. It is immutable.
+// Namespace is a tenant's record in a view. It is immutable.
 type Namespace struct {
 	ID               uint64
 	Name             string
@@ -21,30 +21,31 @@ type Namespace struct {
 	DeletedRevision  uint64   // 0 unless deleted
 	PurgedBy         []string // node id '/' incarnation
 	Limits           *Limits  // nil: none
-	Suspended        bool     // no session gets in, and none stays
+	Suspended        bool     // New sessions are refused, and existing ones are closed.
 	ReadOnly         bool     // writes are refused
 	Notify           keyevent.Classes
 	IgnoreSelect     bool // SELECT answers OK and changes nothing
 
-	kept *kept // nil: nothing
+	kept *kept // Nil for most namespaces.
 }
 
-// kept is what few namespaces have and a data node only passes on.
+// namespaceExtras holds the rarely set fields that a data node doesn't use, but must store and forward.
 type kept struct {
 	labels    []*atollpb.Label
 	purgeAtMS int64
 }
 
-// Active reports whether the namespace may be used, unless it is suspended.
+// Active reports whether the namespace is in the active state. An active namespace may still be suspended.
 func (n *Namespace) Active() bool { return n.State == atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE }
 
-// Open reports whether sessions may be in the namespace.
+// Open reports whether the namespace accepts sessions.
 func (n *Namespace) Open() bool { return n.Active() && !n.Suspended }
 
-// InGrace reports whether the namespace was deleted, but may come back: its name is free, its rows stay.
+// InGrace reports whether the namespace is deleted but can still be undeleted. Its name is free, and its rows are
+// retained.
 func (n *Namespace) InGrace() bool { return n.State == atollpb.NamespaceState_NAMESPACE_STATE_IN_GRACE }
 
-// named reports whether the name is the namespace's.
+// named reports whether the namespace still owns its name.
 func (n *Namespace) named() bool { return !n.Deleted() && !n.InGrace() }
 
 // Deleted reports whether the namespace is a tombstone.
@@ -75,13 +76,13 @@ func compareToken(a, b *Token) int { return strings.Compare(a.ID, b.ID) }
 // compareHash orders tokens by the hash of their secret.
 func compareHash(a, b *Token) int { return bytes.Compare(a.hash[:], b.hash[:]) }
 
-// compareOwner orders tokens by namespace, then as they were made.
+// compareOwner orders tokens by namespace, and then by creation time.
 func compareOwner(a, b *Token) int {
 	return cmp.Or(cmp.Compare(a.NamespaceID, b.NamespaceID), cmp.Compare(a.CreatedMS, b.CreatedMS),
 		strings.Compare(a.ID, b.ID))
 }
 
-// fromNamespace copies a record out of a message, so that nothing of the message stays in memory.
+// fromNamespace copies a record out of a protobuf message, so that the message can be garbage collected.
 func fromNamespace(m *atollpb.Namespace) *Namespace {
 	n := &Namespace{
 		ID: m.GetId(), Name: m.GetName(), State: m.GetState(), Durability: m.GetDurability(),

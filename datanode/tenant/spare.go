@@ -6,18 +6,19 @@ import (
 	"syscall"
 )
 
-// spareName is a file that only holds room on the disk. Where a view finds none it gets that: the process would have to end, and could not
-// start again, for a change of one token.
+// The reserve file only occupies disk space. It is deleted when a view can't be written because the disk is full.
+// Without it, a change of a single token would stop the process on a full disk, and the process could not start again.
 const (
 	spareName  = "view.spare"
-	spareMore  = 256 << 10 // for the change itself
-	spareLeast = 4 << 10   // isn't worth another attempt
+	spareMore  = 256 << 10 // Space for the change itself.
+	spareLeast = 4 << 10   // A smaller write isn't worth retrying.
 )
 
-// spareBytes is what a new base may take: as much as the present one and the log, which stay until it is whole, and the change.
+// reserveBytes returns the space that a new base may need. That is the size of the current base and log, which stay
+// until the new base is complete, plus the change.
 func (s *Views) spareBytes() int64 { return 2*max(s.baseBytes, logBytesMin) + spareMore }
 
-// HoldRoom keeps room on the disk for later views, from now on.
+// HoldRoom reserves disk space for future views, and keeps the reserve filled from then on.
 func (s *Views) HoldRoom() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -26,8 +27,9 @@ func (s *Views) HoldRoom() {
 	}
 }
 
-// holdRoom has the spare hold as much as it should, or as the disk has room for: the next call tries on. What the file has is nobody's, so it
-// isn't fsynced, and an error of it is only less room. Its bytes are random, or a filesystem could keep them in fewer.
+// fillReserve grows the reserve file to its target size, or as far as the disk allows. The next call tries again. The
+// content is meaningless, so it isn't fsynced and errors are ignored. It is random so that a filesystem can't compress
+// it.
 func (s *Views) holdRoom() {
 	if s.spare >= s.spareBytes() {
 		return
@@ -44,18 +46,18 @@ func (s *Views) holdRoom() {
 	s.spare = st.Size()
 	random := rand.NewChaCha8([32]byte{})
 	for b := make([]byte, 768<<10); s.spare < s.spareBytes(); {
-		_, _ = random.Read(b) // which never fails
+		_, _ = random.Read(b) // This never fails.
 		n, err := f.WriteAt(b, s.spare)
 		if s.spare += int64(n); err == nil {
 			continue
 		}
-		if b = b[:len(b)/2]; len(b) < spareLeast { // ext4 may take nothing of what it has no room for as a whole
+		if b = b[:len(b)/2]; len(b) < spareLeast { // ext4 may reject the whole write if only a part fits.
 			return
 		}
 	}
 }
 
-// giveRoom gives the spare's room up after an error that tells of none, and reports whether that may help.
+// releaseReserve deletes the reserve file if err means that the disk is full, and reports whether a retry may succeed.
 func (s *Views) giveRoom(err error) bool {
 	if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
 		return false

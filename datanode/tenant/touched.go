@@ -1,8 +1,8 @@
 package tenant
 
-// Touched returns the ids of the namespaces whose record, or a token of which, has changed from view since to the
-// current one, sorted by nothing, some perhaps twice. ok is false when that isn't remembered: then every namespace may
-// have.
+// Touched returns the current view, and the IDs of the namespaces whose record or tokens have changed after the view
+// since. The IDs are unsorted and may repeat. ok is false if the changes are no longer in memory, in which case any
+// namespace may have changed.
 func (s *Views) Touched(since *View) (now *View, ids []uint64, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -28,7 +28,7 @@ func (s *Views) Touched(since *View) (now *View, ids []uint64, ok bool) {
 			}
 			ids = append(ids, t.NamespaceID)
 		}
-		for _, id := range c.removedTokens { // one that has come since then is among these ids already
+		for _, id := range c.removedTokens { // A token that was added after since is already covered by its addition.
 			if old := since.Token(id); old != nil {
 				ids = append(ids, old.NamespaceID)
 			}

@@ -12,20 +12,21 @@ import (
 )
 
 var (
-	// ErrWrongPass says that a name and a secret don't go together. It never says which of them is wrong.
+	// ErrWrongPass means that authentication failed. It deliberately doesn't say whether the name or the secret was
+	// wrong.
 	ErrWrongPass = errors.New("invalid name, token or both")
-	// ErrSuspended says that the token is right, and its namespace suspended.
+	// ErrSuspended means that the token is valid but its namespace is suspended.
 	ErrSuspended = errors.New("the namespace is suspended")
 )
 
-// View is the metadata at one revision. It is immutable: every method may be called at any time, and
-// what they return must not be changed.
+// View is the metadata at one revision. It is immutable and safe for concurrent use. Callers must not modify the
+// records that it returns.
 type View struct {
 	revision uint64
 	cluster  *atollpb.ClusterInfo
-	byID     index[Namespace] // tombstones among them
-	byName   index[Namespace] // those that have their name
-	deleted  index[Namespace] // the tombstones alone, by id
+	byID     index[Namespace] // Includes tombstones.
+	byName   index[Namespace] // Excludes tombstones and namespaces in their grace period.
+	deleted  index[Namespace] // Only tombstones, by ID.
 	tokens   index[Token]
 	byHash   index[Token]
 	byOwner  index[Token]
@@ -33,14 +34,15 @@ type View struct {
 	groups   map[uint32]*atollpb.Group
 }
 
-// Revision is that of the last change that the view contains.
+// Revision returns the revision of the last change in the view.
 func (v *View) Revision() uint64 { return v.revision }
 
-// Cluster is the record about the whole cluster.
+// Cluster returns the cluster-wide settings.
 func (v *View) Cluster() *atollpb.ClusterInfo { return v.cluster }
 
-// Format is the cluster's format version, from 1 on: what every node reads, and so may be written for the others. It grows, but for a
-// time after the metadata was restored from an older backup: what is written stays readable.
+// Format returns the cluster's format version, which is at least 1. Every node can read that version, so any node may
+// write it. It only increases, except for a while after the metadata is restored from an older backup. Data that was
+// already written stays readable then.
 func (v *View) Format() uint64 { return max(v.cluster.GetFormatVersion(), 1) }
 
 // Node returns the node of that id, or nil.
@@ -60,7 +62,7 @@ func (v *View) Nodes() iter.Seq[*atollpb.Node] {
 // Group returns the group of that id, or nil.
 func (v *View) Group(id uint32) *atollpb.Group { return v.groups[id] }
 
-// firstGroup is the id of the group that every cluster begins with. A record that names no group means this one.
+// firstGroup is the ID of the group that every cluster starts with. A record without a group ID refers to it.
 const firstGroup = 1
 
 // GroupOf returns the group that the namespace of that id is in, or nil before there is one. The record of a namespace can't name a group
@@ -70,13 +72,13 @@ func (v *View) GroupOf(_ uint64) *atollpb.Group { return v.groups[firstGroup] }
 // GroupID returns the id of a group's record. A node that has not joined yet has no record, and will be in the first group.
 func GroupID(g *atollpb.Group) uint32 { return max(g.GetId(), firstGroup) }
 
-// Namespace returns the namespace of that id, a tombstone too, or nil: the id is then unknown, which
-// is not deleted.
+// Namespace returns the namespace or tombstone with that ID, or nil. Nil means that the ID is unknown to this view, and
+// must not be taken to mean that the namespace was deleted.
 func (v *View) Namespace(id uint64) *Namespace {
 	return v.byID.find(func(n *Namespace) int { return compareUint(n.ID, id) })
 }
 
-// NamespaceByName returns the living namespace of that name, or nil.
+// NamespaceByName returns the namespace that currently has that name, or nil.
 func (v *View) NamespaceByName(name string) *Namespace {
 	return v.byName.find(func(n *Namespace) int { return strings.Compare(n.Name, name) })
 }
@@ -84,13 +86,13 @@ func (v *View) NamespaceByName(name string) *Namespace {
 // Default returns the default namespace, or nil.
 func (v *View) Default() *Namespace { return v.Namespace(v.cluster.GetDefaultNamespaceId()) }
 
-// Namespaces yields the living namespaces in the order of their names.
+// Namespaces yields the namespaces that are neither deleted nor in their grace period, ordered by name.
 func (v *View) Namespaces() iter.Seq[*Namespace] { return v.byName.all() }
 
 // AllNamespaces yields every namespace, tombstones too, in the order of their ids.
 func (v *View) AllNamespaces() iter.Seq[*Namespace] { return v.byID.all() }
 
-// NamespacesAfter yields the namespaces with ids above one, but for tombstones, in the order of their ids.
+// NamespacesAfter yields the namespaces with a greater ID, ordered by ID. It skips tombstones.
 func (v *View) NamespacesAfter(id uint64) iter.Seq[*Namespace] {
 	return func(yield func(*Namespace) bool) {
 		for n := range v.byID.from(func(n *Namespace) int { return compareUint(n.ID, id+1) }) {
@@ -104,10 +106,11 @@ func (v *View) NamespacesAfter(id uint64) iter.Seq[*Namespace] {
 // Tombstones yields the deleted namespaces in the order of their ids.
 func (v *View) Tombstones() iter.Seq[*Namespace] { return v.deleted.all() }
 
-// SameTombstones reports whether another view has the same deleted namespaces, without a look at them. It may say no where they are.
+// SameTombstones reports in constant time whether other has the same tombstones. It may return false although they are
+// equal.
 func (v *View) SameTombstones(other *View) bool { return other != nil && v.deleted.same(other.deleted) }
 
-// Len returns the number of living namespaces.
+// Len returns the number of namespaces that Namespaces yields.
 func (v *View) Len() int { return v.byName.len }
 
 // Token returns the token of that id, or nil.
@@ -115,7 +118,7 @@ func (v *View) Token(id string) *Token {
 	return v.tokens.find(func(t *Token) int { return strings.Compare(t.ID, id) })
 }
 
-// Tokens yields a namespace's tokens as they were made.
+// Tokens yields a namespace's tokens in the order of their creation.
 func (v *View) Tokens(namespaceID uint64) iter.Seq[*Token] {
 	return func(yield func(*Token) bool) {
 		for t := range v.byOwner.from(func(t *Token) int {
@@ -131,16 +134,17 @@ func (v *View) Tokens(namespaceID uint64) iter.Seq[*Token] {
 	}
 }
 
-// HashSecret returns the look-up index of a secret: its HMAC-SHA-256 under the cluster's token key.
+// HashSecret returns the hash by which a token is looked up: the HMAC-SHA-256 of its secret under the cluster's token
+// key.
 func (v *View) HashSecret(secret []byte) []byte {
 	mac := hmac.New(sha256.New, v.cluster.GetTokenKey())
 	mac.Write(secret)
 	return mac.Sum(nil)
 }
 
-// Authenticate grants what the token of that secret grants at nowMS, Unix milliseconds. A name that is
-// empty or "default" stands for the token's own namespace; another one must be that namespace's. Every
-// refusal is ErrWrongPass, but ErrSuspended for who has a right token of a suspended namespace, other than an admin's.
+// Authenticate returns the grant of the token with that secret at nowMS, in Unix milliseconds. name must be empty,
+// "default", or the name of the token's namespace. The error is ErrSuspended for a valid non-admin token of a suspended
+// namespace, and ErrWrongPass for every other failure.
 func (v *View) Authenticate(name string, secret []byte, nowMS int64) (Grant, error) {
 	var want [hashBytes]byte
 	copy(want[:], v.HashSecret(secret))
@@ -162,12 +166,12 @@ func (v *View) Authenticate(name string, secret []byte, nowMS int64) (Grant, err
 	return g, nil
 }
 
-// admits reports whether an active namespace takes sessions of a grant. A suspended one takes admins', whose tokens live in the default
-// namespace: they have to be able to end it.
+// admits reports whether an active namespace accepts sessions with the grant. A suspended namespace accepts admins:
+// their tokens belong to the default namespace, and they must be able to lift its suspension.
 func admits(ns *Namespace, g Grant) bool { return !ns.Suspended || g.Admin() }
 
-// OpenGrant is what a peer gets without a token where the default namespace is open: reading and
-// writing there. ok is false where the cluster requires a token, and without a default namespace.
+// OpenGrant returns the grant of a client without a token, which is read-write access to the default namespace. ok is
+// false if the cluster requires a token, or the default namespace is missing or suspended.
 func (v *View) OpenGrant() (g Grant, ok bool) {
 	ns := v.Default()
 	if ns == nil || !ns.Open() || v.cluster.GetRequireToken() {
@@ -176,8 +180,8 @@ func (v *View) OpenGrant() (g Grant, ok bool) {
 	return Grant{NamespaceID: ns.ID, Role: atollpb.Role_ROLE_READ_WRITE}, true
 }
 
-// TokenGrant is what the token of that id grants to a command that another node passed on. ok is false
-// when this view doesn't hold the token, or it has expired.
+// TokenGrant returns the grant of the token with that ID, for a command that another node has forwarded. ok is false if
+// the token is unknown, has expired, or can't open a session in its namespace.
 func (v *View) TokenGrant(id string, nowMS int64) (g Grant, ok bool) {
 	t := v.Token(id)
 	if t == nil {
@@ -191,8 +195,9 @@ func (v *View) TokenGrant(id string, nowMS int64) (g Grant, ok bool) {
 	return g, !g.Expired(nowMS) && g.DataRole()
 }
 
-// Renew says what an earlier grant is worth in this view at nowMS. ok is false when its token or its
-// namespace is gone or suspended, its secret was replaced, or it has expired: the session must end.
+// Renew checks an earlier grant against this view at nowMS, and returns the updated grant. ok is false if the token was
+// revoked, has expired or has a new secret, or if its namespace is deleted or suspended. The session must then be
+// closed.
 func (v *View) Renew(g Grant, nowMS int64) (renewed Grant, ok bool) {
 	if g.Open() {
 		n, open := v.OpenGrant()

@@ -13,7 +13,7 @@ import (
 )
 
 const (
-	// logBytesMin is how large the log may be whatever the base's size.
+	// logBytesMin is the size that view.log may reach before it is compacted, however small view.base is.
 	logBytesMin = 1 << 20
 	// ringChanges and ringItems bound the recent changes that Since can answer from.
 	ringChanges = 1024
@@ -27,19 +27,19 @@ type Views struct {
 	dir string
 
 	state atomic.Pointer[viewState]
-	heard atomic.Int64 // by clock, from a metadata node; at first when they were opened
+	heard atomic.Int64 // The clock's reading at the last message from a metadata node, or at open.
 	clock func() time.Duration
 
-	mu        sync.Mutex // what follows
+	mu        sync.Mutex // Guards the remaining fields.
 	log       vfs.File   // nil until the first view
 	logBytes  int64
 	baseBytes int64
-	holds     bool      // HoldRoom was called
-	spare     int64     // bytes that spareName is known to have
-	ring      []*Change // deltas, each from the revision of the one before; ends at the current view
+	holds     bool      // Whether HoldRoom was called.
+	spare     int64     // The known size of the reserve file, in bytes.
+	ring      []*Change // Recent consecutive deltas, ending at the current view.
 	ringItems int
 	history   history
-	broken    error // of a write: what is on disk is unknown, the process must end
+	broken    error // The error of a failed write. The files' content is then unknown, and the process must exit.
 	buf       []byte
 }
 
@@ -61,7 +61,7 @@ func OpenViews(fsys vfs.FS, dir string) (*Views, error) {
 	if v == nil {
 		return s, nil
 	}
-	err = s.begin(v, dirty) // from a clean log: nothing is appended after a torn end
+	err = s.begin(v, dirty) // Start a new log, so that nothing is appended after a torn record.
 	if err != nil && s.giveRoom(err) {
 		err = s.begin(v, dirty)
 	}
@@ -84,17 +84,18 @@ func (s *Views) Close() error {
 	return err
 }
 
-// Hear notes that a metadata node was heard of just now.
+// Hear records that a message from a metadata node has just arrived.
 func (s *Views) Hear() { s.heard.Store(int64(s.clock())) }
 
-// Silence is how long ago a metadata node was last heard of, or the views were opened. It counts the time in which the machine was suspended.
+// Silence returns the time since the last message from a metadata node, or since OpenViews. It includes time during
+// which the machine was suspended.
 func (s *Views) Silence() time.Duration { return max(0, s.clock()-time.Duration(s.heard.Load())) }
 
 // Current returns the view, nil before there is one. It is one atomic load.
 func (s *Views) Current() *View { return s.state.Load().view }
 
-// Changed returns a channel that is closed when another view than the present one is installed. Take
-// the channel first, then the view.
+// Changed returns a channel that is closed when the next view is installed. To miss no change, call Changed before
+// Current.
 func (s *Views) Changed() <-chan struct{} { return s.state.Load().changed }
 
 // Wait returns the current view once its revision is at least revision.
@@ -112,9 +113,9 @@ func (s *Views) Wait(ctx context.Context, revision uint64) (*View, error) {
 	}
 }
 
-// Install applies changes in order, writes and fsyncs the result, and makes it current. Those that
-// bring nothing newer are passed over. Errors of apply leave everything as it was; after one of the
-// disk, but for a lack of room that HoldRoom has made up for, Views is broken, and the process should end.
+// Install applies changes in order, writes and fsyncs the result, and makes it the current view. It skips changes that
+// are not newer than the view. If a change doesn't apply, nothing is modified. After a disk error, other than a full
+// disk that the reserve from HoldRoom could absorb, Views is broken and the process should exit.
 func (s *Views) Install(changes ...*Change) (*View, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -139,7 +140,7 @@ func (s *Views) Install(changes ...*Change) (*View, error) {
 	}
 	err := s.persist(v, full, fresh)
 	if err != nil && s.giveRoom(err) {
-		err = s.persist(v, true, fresh) // anew, whatever the first attempt has left
+		err = s.persist(v, true, fresh) // Write a new base, because the first attempt may have left a partial record.
 	}
 	if err != nil {
 		s.broken = fmt.Errorf("install view %d: %w", v.revision, err)
@@ -155,7 +156,7 @@ func (s *Views) Install(changes ...*Change) (*View, error) {
 	return v, nil
 }
 
-// persist makes v durable: the changes appended to the log, or a new base.
+// persist makes v durable, by appending the changes to the log or by writing a new base.
 func (s *Views) persist(v *View, full bool, changes []*Change) error {
 	if !full && s.logBytes < max(s.baseBytes, logBytesMin) {
 		return s.append(changes)
@@ -163,7 +164,7 @@ func (s *Views) persist(v *View, full bool, changes []*Change) error {
 	return s.begin(v, true)
 }
 
-// begin begins an empty log, behind a new base if the present one isn't v.
+// startLog starts an empty log. If base is set, it first writes v as the new base.
 func (s *Views) begin(v *View, base bool) (err error) {
 	if base {
 		if s.baseBytes, err = writeBase(s.fs, s.dir, v); err != nil {
@@ -238,8 +239,8 @@ func (s *Views) remember(old *View, changes []*Change) {
 	s.ring = s.ring[drop:]
 }
 
-// Since returns changes that take a view at revision to the current one, oldest first: the deltas when
-// they are remembered, else the whole view. It returns none when the current view is not newer.
+// Since returns the changes from revision to the current view, oldest first. These are deltas if they are still in
+// memory, and otherwise one full view. It returns nil if the current view is not newer.
 func (s *Views) Since(revision uint64) []*Change {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -259,7 +260,7 @@ func (s *Views) Since(revision uint64) []*Change {
 	return []*Change{v.Full()}
 }
 
-// Broken returns the error of the disk after which no view can be installed, or nil.
+// Broken returns the disk error that prevents further installs, or nil.
 func (s *Views) Broken() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()

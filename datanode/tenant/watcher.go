@@ -20,10 +20,11 @@ const (
 	// watchBackoffMin and watchBackoffMax bound the pause before the next metadata node is tried.
 	watchBackoffMin = 50 * time.Millisecond
 	watchBackoffMax = 2 * time.Second
-	// watchSilenceMax is how long a stream may say nothing: heartbeats come every second. The machine behind it may be that of a silent primary, whom the
-	// group is about to replace, by this node perhaps.
+	// watchSilenceMax is how long a stream may be silent before the next metadata node is tried. Heartbeats come every
+	// second. It is short because the metadata node may share its machine with a failed primary, which this node may
+	// have to replace.
 	watchSilenceMax = 2500 * time.Millisecond
-	// watchBuffer is how many frames may have arrived before the next install.
+	// watchBuffer is the number of frames that can queue up during an install.
 	watchBuffer = 256
 )
 
@@ -32,7 +33,7 @@ type Watcher struct {
 	Views       *Views
 	NodeID      string
 	Incarnation string
-	// ClusterID is what the node has joined; empty before it has a view.
+	// ClusterID is the cluster that the node has joined. It is only used until there is a view.
 	ClusterID string
 	// Seeds are cluster addresses of metadata nodes, tried beside those that the view names.
 	Seeds []string
@@ -41,8 +42,9 @@ type Watcher struct {
 	Log  *slog.Logger
 }
 
-// Run follows one metadata node after another until ctx ends, which is no error: one that has lost the others would go on
-// serving its old state for ever. It returns an error when a view can't be stored.
+// Run follows one metadata node at a time until ctx ends, and then returns nil. Whenever a stream ends, it moves on to
+// the next node, because a node that is cut off from the others would serve its stale state forever. It returns an
+// error if a view can't be stored.
 func (w *Watcher) Run(ctx context.Context) error {
 	backoff := retry.Backoff{Min: watchBackoffMin, Max: watchBackoffMax}
 	var ended outage.Teller
@@ -76,7 +78,7 @@ func (w *Watcher) Run(ctx context.Context) error {
 	return nil
 }
 
-// addresses are those of the view, then the seeds, without doubles.
+// addresses returns the metadata addresses in the view, followed by the seeds, without duplicates.
 func (w *Watcher) addresses() []string {
 	var list []string
 	if v := w.Views.Current(); v != nil {
@@ -112,7 +114,7 @@ func (w *Watcher) follow(ctx context.Context, address string) (progress bool, er
 		failed <- receive(ctx, stream, frames)
 		close(frames)
 	}()
-	defer func() { // the receiver ends before the connection does
+	defer func() { // Wait for the receiving goroutine before the connection is closed.
 		cancel()
 		for range frames {
 		}
@@ -130,7 +132,7 @@ func (w *Watcher) request() *atollpb.WatchRequest {
 	return r
 }
 
-// receive passes frames on. It is the only one that reads the stream.
+// receive sends the stream's frames to the channel. It is the stream's only reader.
 func receive(ctx context.Context, stream grpc.ServerStreamingClient[atollpb.ViewFrame], frames chan<- *atollpb.ViewFrame) error {
 	for {
 		f, err := stream.Recv()
