@@ -10,7 +10,7 @@ import (
 // MaxBitOffset is the highest offset of a bit in a string.
 const MaxBitOffset = MaxStringBytes*8 - 1
 
-// Bit returns a bit of a string, counted from the highest of its first byte; 0 behind its end.
+// Bit returns the bit at offset, where offset 0 is the most significant bit of the first byte. Bits past the end are 0.
 func Bit(value []byte, offset int64) byte {
 	at := offset >> 3
 	if at >= int64(len(value)) {
@@ -24,8 +24,8 @@ func putBit(value []byte, offset int64, bit byte) {
 	value[offset>>3] = value[offset>>3]&^(1<<shift) | bit<<shift
 }
 
-// SetBit sets a bit of the string at key, which grows with zero bytes up to there and keeps its expiry, and returns what
-// the bit was.
+// SetBit sets a bit of the string at key and returns its old value. The string is zero-padded as needed, and keeps its
+// expiry.
 func (s Space) SetBit(key []byte, offset int64, bit byte) (old byte, err error) {
 	value, err := s.EditString(key, offset>>3, 1)
 	if err != nil {
@@ -50,7 +50,7 @@ type StringEdit struct {
 	Data []byte
 }
 
-// EditString returns a copy of n bytes of the string at key from a place on; they are zero behind its end.
+// EditString returns a copy of n bytes of the string at key, starting at offset from. Bytes past the end are zero.
 func (s Space) EditString(key []byte, from, n int64) (StringEdit, error) {
 	row, _, err := s.StringRow(key)
 	if err == nil {
@@ -69,13 +69,13 @@ func (s Space) EditString(key []byte, from, n int64) (StringEdit, error) {
 	return StringEdit{Space: s, key: key, row: row, from: from, Data: b}, nil
 }
 
-// Grown reports whether it is longer than it was.
+// Grown reports whether Save will make the string longer.
 func (e *StringEdit) Grown() bool { return e.from+int64(len(e.Data)) > StringLen(&e.row) }
 
 // Save writes the part back. The string keeps its expiry.
 func (e *StringEdit) Save() { e.overwrite(e.key, e.row, e.from, e.Data) }
 
-// GrowString makes the string at key as long as length if it is shorter, with zero bytes, and reports whether it was.
+// GrowString zero-pads the string at key to length, and reports whether it was shorter.
 func (s Space) GrowString(key []byte, length int64) (grown bool, err error) {
 	row, _, err := s.StringRow(key)
 	if err != nil || length <= StringLen(&row) {
@@ -88,8 +88,8 @@ func (s Space) GrowString(key []byte, length int64) (grown bool, err error) {
 	return true, nil
 }
 
-// CountBits returns how many bits of the string at key, whose row the caller has read, from start to end, both included and
-// within the string, are set.
+// CountBits counts the set bits of the string at key from bit start to bit end, inclusive. Both must be within the
+// string. row is its key row.
 func (s Space) CountBits(key []byte, row *store.Row, start, end int64) (n int64) {
 	at := start >> 3 * 8 // the first bit of the part
 	for part := range s.Parts(key, row, start>>3, end>>3+1) {
@@ -120,8 +120,8 @@ func countBits(value []byte, start, end int64) int64 {
 	return n
 }
 
-// FindBit returns the first offset from start to end, both included and within the string at key, whose row the caller has read, at
-// which the bit is; -1 if there is none.
+// FindBit returns the first offset from start to end, inclusive, that holds bit, or -1. Both must be within the string
+// at key. row is its key row.
 func (s Space) FindBit(key []byte, row *store.Row, bit byte, start, end int64) int64 {
 	at := start >> 3 * 8
 	for part := range s.Parts(key, row, start>>3, end>>3+1) {
@@ -151,7 +151,7 @@ func findBit(value []byte, bit byte, start, end int64) int64 {
 	return -1
 }
 
-// BitField is a number of some bits in a string, the highest first.
+// BitField is an integer field in a string, stored most significant bit first.
 type BitField struct {
 	Signed bool
 	Width  int // bits: 1 to 64, or 63 unsigned
@@ -161,7 +161,7 @@ type BitField struct {
 // End is the length of a string that ends with the field.
 func (f BitField) End() int64 { return (f.Offset+int64(f.Width)-1)>>3 + 1 }
 
-// Get returns the number, whose bits behind the string's end are 0. An unsigned one fits.
+// Get returns the field's value. Bits past the end of the string are 0. An unsigned field always fits an int64.
 func (f BitField) Get(value []byte) int64 {
 	var n uint64
 	for i := range int64(f.Width) {
@@ -174,14 +174,14 @@ func (f BitField) Get(value []byte) int64 {
 	return int64(n)
 }
 
-// Put sets the number, whose higher bits are left out, in a string that is long enough.
+// Put stores the low bits of n in the field. The string must be long enough.
 func (f BitField) Put(value []byte, n int64) {
 	for i := range int64(f.Width) {
 		putBit(value, f.Offset+i, byte(uint64(n)>>(int64(f.Width)-1-i)&1))
 	}
 }
 
-// Overflow says what becomes of a number that doesn't fit.
+// Overflow selects how a value that doesn't fit its field is handled.
 type Overflow uint8
 
 // The ways of BITFIELD's OVERFLOW.
@@ -191,8 +191,8 @@ const (
 	OverflowFail
 )
 
-// Add returns the sum of the number and delta as the field can hold it; ok is false where it can't, and that fails. The
-// number itself may lie outside of the field, as BITFIELD SET's does: a negative one for an unsigned field is too large.
+// Add returns n+delta, wrapped or saturated to fit the field. ok is false on an overflow with OverflowFail. n itself
+// may be out of range, as in BITFIELD SET. A negative n counts as too large for an unsigned field.
 func (f BitField) Add(n, delta int64, how Overflow) (sum int64, ok bool) {
 	low, high := int64(0), int64(uint64(1)<<(f.Width-1)-1)
 	over, under := false, false

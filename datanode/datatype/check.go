@@ -6,7 +6,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// CheckRow decodes the data of a row that isn't spread, and what a stream knows of itself.
+// CheckRow verifies that the data of a packed key row, or a stream's metadata, decodes.
 func CheckRow(r store.Row) error {
 	switch r.Type {
 	case store.TypeString:
@@ -39,7 +39,7 @@ func CheckRow(r store.Row) error {
 	return fmt.Errorf("%w: type %d", errCorrupt, r.Type)
 }
 
-// checkTimes decodes a packed hash with fields that run out, and holds the row's own times against theirs.
+// checkTimes decodes a packed hash with expiring fields, and compares their expiries with the bounds in the key row.
 func checkTimes(r store.Row) error {
 	next, last, err := packedTimes(r.Data)
 	if err == nil && (next != r.NextMS || last != r.LastMS) {

@@ -1,4 +1,4 @@
-// Package datatype holds the types that commands work on: strings, hashes and sorted sets on the rows of a
-// store transaction, keys with their expiry, and the parsing and printing of numbers, patterns and ranges
-// that all of them share. It knows nothing of the Redis protocol.
+// Package datatype implements the Redis data types on the rows of a store transaction: strings, hashes, lists, sets,
+// sorted sets and streams, and keys with their expiry. It also parses and formats the numbers, patterns and ranges that
+// they share. It doesn't depend on the Redis protocol. See DESIGN.md.
 package datatype

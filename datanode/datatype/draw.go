@@ -5,24 +5,24 @@ import (
 	"encoding/binary"
 )
 
-// draws are members of a large set that were found at random, for the next SPOPs. One that has left the set meanwhile is passed
-// over when its turn comes, so whoever changes the set needn't know of them.
+// popSample caches randomly chosen members of a large set for the next SPOP commands. A member that has left the set is
+// skipped when it comes up, so other writers needn't invalidate the cache.
 type draws struct {
-	version uint64 // of the set
-	asked   int    // how many members it was asked for
+	version uint64 // The version of the set that the members belong to.
+	asked   int    // The number of Draw calls for that set.
 	names   [][]byte
 }
 
-// A seek costs more than all else that SPOP does. So, of a set that many members are taken from, several are found by each, and
-// the members of many places are mixed: those that lie side by side always do, and shouldn't always leave together.
+// A seek costs more than the rest of SPOP. So when many members are popped from one set, each seek fetches several.
+// Members from many positions are shuffled together, so that neighbouring rows aren't always popped together.
 const (
-	drawSingly = 16 // members are found one by one before
+	drawSingly = 16 // The number of pops that use one seek each before sampling starts.
 	drawPlaces = 16
-	drawEach   = 4 // at each place
+	drawEach   = 4 // The members fetched by each of the drawPlaces seeks.
 	drawMin    = 16 * drawPlaces * drawEach
 )
 
-// Draw returns some member of a spread set that has any, as RandomMember does, for one who removes it.
+// Draw is RandomMember for a caller that will remove the member. The set must be spread and not empty.
 func (s *Set) Draw(random func(int64) int64) []byte {
 	d := &s.Buf.draws
 	if d.version != s.row.Version {
@@ -44,7 +44,7 @@ func (s *Set) Draw(random func(int64) int64) []byte {
 	return s.RandomMember(random)
 }
 
-// drawAhead finds members of many places, as far as there is room for them.
+// refillSample fetches members from several random positions, up to keepBytes in total.
 func (s *Set) drawAhead(random func(int64) int64) {
 	d, size := &s.Buf.draws, 0
 places:
@@ -52,7 +52,7 @@ places:
 		from := binary.BigEndian.AppendUint32(nil, uint32(random(1<<32)))
 		for member := range s.passing(from, random(randomSteps), drawEach) {
 			if size += len(member); size > keepBytes {
-				break places // they are few, and large: a seek for each costs little beside them
+				break places // The members are large, so one seek for each costs comparatively little.
 			}
 			d.names = append(d.names, bytes.Clone(member))
 		}

@@ -10,13 +10,14 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// A dump is a value in the form of Redis' RDB files (rdb.c, cluster.c): a byte for the form, the value, two bytes of version
-// and a CRC64 of all before it, both in little endian. DUMP writes what Redis 7.0 reads. RESTORE reads the forms of Redis 2.4
-// to 8.12 and of Valkey up to 10, but not those of types that we don't have. A hash with fields that run out is written as Redis 7.4 does.
+// A dump is a DUMP payload (rdb.c, cluster.c): the RDB type byte, the value, two bytes of version, and a CRC64 of the
+// preceding bytes, both in little endian. DUMP writes what Redis 7.0 can read, except that a hash with expiring fields
+// is written as Redis 7.4 does. RESTORE reads the encodings of Redis 2.4 to 8.12 and of Valkey up to 10, for the types
+// that Atoll has.
 const (
 	dumpFooter       = 10
-	dumpVersion      = 10 // that is written: Redis 7.0
-	dumpVersionTimed = 12 // of a hash with fields that run out: Redis 7.4
+	dumpVersion      = 10 // The RDB version of Redis 7.0.
+	dumpVersionTimed = 12 // The RDB version of Redis 7.4, for a hash with expiring fields.
 
 )
 
@@ -35,25 +36,25 @@ func appendFooter(dst []byte, start int) []byte {
 	return AppendDumpSum(dst, dst[start:])
 }
 
-// Dump is a value in one of these forms, which nobody has read yet.
+// Dump is an RDB-encoded value whose content hasn't been validated yet.
 type Dump struct {
 	form rdb.Type
 	kind store.Type
 	body []byte
 
-	memory *dumpMemory // nil: buffers count for no run
-	// split lifts the bounds of one run, for a value that is written by many.
+	memory *dumpMemory // Nil if buffers aren't charged to a transaction.
+	// split lifts the size limits of one transaction, for a value that Split writes in many.
 	split bool
 }
 
-// dumpMemory counts the buffers of one pass over a dump against the memory of a run. LZF can expand 88 times, so each buffer is counted
-// at its real size, before it is allocated.
+// dumpMemory charges the buffers of one pass over a dump to a transaction's memory. LZF can expand 88 times, so each
+// buffer is charged at its real size before it is allocated.
 type dumpMemory struct {
 	tx    *store.Tx
 	bytes int
 }
 
-// grow counts n more bytes. It panics with a store.Refusal if the run may not hold them.
+// grow charges n more bytes. It panics with a store.Refusal if the transaction may not use them.
 func (m *dumpMemory) grow(n int) {
 	if m != nil {
 		m.bytes += n
@@ -61,7 +62,7 @@ func (m *dumpMemory) grow(n int) {
 	}
 }
 
-// CountIn makes the buffers that reading the dump allocates count against the memory of a run.
+// CountIn charges the buffers that are allocated to read the dump to the memory of tx.
 func (d *Dump) CountIn(tx *store.Tx) { d.memory = &dumpMemory{tx: tx} }
 
 // reader begins a pass over the dump. The buffers of the previous pass are garbage by now.
@@ -76,7 +77,8 @@ func (d *Dump) reader() dumpReader {
 var errDumpTooLarge = fmt.Errorf("%w: one command restores a value of at most %d bytes, or %d with the key's name counted for each element",
 	store.ErrTooLarge, store.MaxRunBytes, store.MaxAheadBytes)
 
-// openFooter returns what stands before a dump's footer, and who has written it, or ErrDumpFooter if the footer is wrong.
+// openFooter verifies a dump's footer, and returns the bytes before it and the flavour that wrote them. The error is
+// ErrDumpFooter.
 func openFooter(b []byte) ([]byte, rdb.Flavour, error) {
 	end := len(b) - dumpFooter
 	if end < 0 || binary.LittleEndian.Uint64(b[end+2:]) != rdb.Sum(0, b[:end+2]) {
@@ -89,7 +91,7 @@ func openFooter(b []byte) ([]byte, rdb.Flavour, error) {
 	return b[:end], flavour, nil
 }
 
-// OpenDump checks a dump's footer (ErrDumpFooter), and that its form is one that is read (ErrDump).
+// OpenDump returns ErrDumpFooter if a dump's footer is wrong, and ErrDump if its type is unsupported.
 func OpenDump(b []byte) (Dump, error) {
 	b, flavour, err := openFooter(b)
 	if err != nil {
@@ -112,8 +114,8 @@ var storeTypes = [...]store.Type{
 	rdb.ZSet: store.TypeZSet, rdb.Hash: store.TypeHash, rdb.Stream: store.TypeStream,
 }
 
-// OpenValue is for a value without a footer, as files have it (rdb.Record): a form, and the bytes behind it. ErrDump says that the form isn't read.
-// The bytes are kept, not copied, and what is wrong with them is found by Space.Restore.
+// OpenValue is OpenDump for a value from an RDB file (rdb.Record), which has a type byte and a body but no footer. It
+// returns ErrDump for an unsupported type. The body isn't copied, and Space.Restore validates it.
 func OpenValue(form byte, body []byte, f rdb.Flavour) (Dump, error) {
 	t := rdb.TypeOf(form, f)
 	dataType := t.Layout().DataType
@@ -123,17 +125,18 @@ func OpenValue(form byte, body []byte, f rdb.Flavour) (Dump, error) {
 	return Dump{form: t, kind: storeTypes[dataType], body: body}, nil
 }
 
-// dumpItem is a part of a value: a string, an element, a member with its score, or a field with its value. It is good for one call.
+// dumpItem is a string value, a list element, a member with its score, or a field with its value. It is only valid
+// during the callback.
 type dumpItem struct {
 	name, value []byte
 	score       float64
-	ms          int64 // when a field or a member runs out, in Unix milliseconds; 0: never
+	ms          int64 // The expiry of a field or member in Unix milliseconds, or 0.
 }
 
-// over reports whether it has run out.
+// expired reports whether the item has expired at now.
 func (i *dumpItem) over(now int64) bool { return i.ms != 0 && i.ms <= now }
 
-// size is what the rows of an item take beside the key's name.
+// size returns the bytes of an item's rows, not counting the key's name.
 func (d *Dump) size(i *dumpItem) int {
 	n := len(i.name) + len(i.value)
 	if d.kind == store.TypeZSet {
@@ -142,14 +145,15 @@ func (d *Dump) size(i *dumpItem) int {
 	return n
 }
 
-// dumpSize is what a dump holds: its items with what they take, but for those that have run out.
+// dumpSize is the number and total size of a dump's live items, and the number of expired ones.
 type dumpSize struct {
 	items, bytes, over int
 	largest            int // bytes of the largest item
 	longest            int // bytes of the longest element, field or value
 }
 
-// measure reads all of a dump. It is ErrDump where anything is wrong, and store.ErrTooLarge where one run could not write it.
+// measure validates the whole dump and returns its size. The error is ErrDump if it is malformed, and store.ErrTooLarge
+// if one transaction could not write it.
 func (d *Dump) measure(key []byte, now int64) (size dumpSize, err error) {
 	if d.kind == store.TypeStream {
 		size.bytes, err = d.stream(len(key), nil)
@@ -176,7 +180,7 @@ func (d *Dump) measure(key []byte, now int64) (size dumpSize, err error) {
 			rows += 2
 			written += 2 * (len(i.name) + timeBytes)
 		}
-		written += rows * len(key) // which each row has
+		written += rows * len(key) // Every row repeats the key.
 		switch {
 		case len(i.name) > MaxStringBytes || len(i.value) > MaxStringBytes:
 			return ErrDump
@@ -203,7 +207,7 @@ func (d *Dump) measure(key []byte, now int64) (size dumpSize, err error) {
 	return size, err
 }
 
-// repeats reports whether a name comes twice. Names are looked at only where their hashes do.
+// hasDuplicates reports whether a name occurs twice. It only compares names whose hashes collide.
 func (d *Dump) repeats(seed maphash.Seed, hashes []uint64) bool {
 	slices.Sort(hashes)
 	twice := map[uint64]bool{}
@@ -229,7 +233,7 @@ func (d *Dump) repeats(seed maphash.Seed, hashes []uint64) bool {
 	}) != nil
 }
 
-// Bytes is what the value of a dump takes, 0 if it is damaged.
+// Bytes returns the stored size of the dump's value, or 0 if the dump is malformed.
 func (d *Dump) Bytes() int64 {
 	size, err := d.measure(nil, 0)
 	if err != nil {
@@ -238,15 +242,17 @@ func (d *Dump) Bytes() int64 {
 	return int64(size.bytes)
 }
 
-// Restore puts a dump's value at key, in the place of whatever is there, and tells of it. All of it is read before anything is written.
-// Errors are ErrDump, ErrMemberTimes, ErrLongName, ErrTooLongHere and store.ErrTooLarge. expireMS is its expiry in Unix milliseconds (0: none); if that has passed, the key is deleted.
+// Restore replaces the value at key with the dump's, and records the keyspace events. It validates the whole dump
+// before it writes anything. expireMS is the expiry in Unix milliseconds, or 0. If it has passed, the key is deleted.
+// The errors are ErrDump, ErrMemberTimes, ErrLongName, ErrTooLongHere and store.ErrTooLarge.
 func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
 	d.CountIn(s.Tx)
 	size, err := d.measure(key, s.Tx.Now())
 	if err == nil && d.kind == store.TypeString {
 		err = s.mayGrow(&store.Row{}, int64(size.bytes))
 	}
-	if err == nil && s.Longest != 0 && int64(size.longest) > s.Longest { // which a client could not have sent as an argument
+	// A client could not have sent that element as an argument.
+	if err == nil && s.Longest != 0 && int64(size.longest) > s.Longest {
 		err = ErrTooLongHere
 	}
 	if err != nil {
@@ -256,7 +262,8 @@ func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
 		s.RemoveKey(key)
 		return nil
 	}
-	// Rows are counted as they are written, and are committed ahead in steps. Only one item is in memory twice: unpacked, and as a row.
+	// Rows are charged as they are written, and are spilled in steps. Only one item is in memory twice: decompressed,
+	// and as a row.
 	if d.kind != store.TypeString || !s.spreads(key, int64(size.bytes), s.Limits.string().Whole) {
 		d.memory.grow(size.largest)
 	}
@@ -277,7 +284,7 @@ func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
 	return nil
 }
 
-// restore writes what hasn't run out of a dump at a key that isn't there.
+// restore writes the unexpired items of a dump to a key that doesn't exist.
 func (s Space) restore(key []byte, d *Dump, size dumpSize, expireMS int64) (err error) {
 	c := collection{Space: s, key: key, row: store.Row{Type: d.kind, ExpireMS: expireMS}, packed: emptyPacked[:]}
 	spread := !c.fits(size.items, packedHeader+size.bytes)
@@ -314,7 +321,8 @@ func (s Space) restore(key []byte, d *Dump, size dumpSize, expireMS int64) (err 
 	return err
 }
 
-// What spreads is written without a look at what is there, since no name comes twice.
+// The functions below write a spread collection without looking up existing rows, because measure has ruled out
+// duplicates.
 
 func (d *Dump) restoreSet(s *Set, spread bool) error {
 	if spread {

@@ -8,14 +8,15 @@ import (
 )
 
 const (
-	// filePart is about how much of a value is handed on at once.
+	// filePart is the approximate size of the parts that FileValue passes on.
 	filePart = 256 << 10
-	// fileWhole is up to where a value is made as a whole.
+	// fileWhole is the size below which FileValue encodes a value in one piece.
 	fileWhole = 1 << 20
 )
 
-// FileValue hands on the value at key in the form and the bytes that files have, which are DUMP's, in parts, until out returns false. However large a value is,
-// it takes some of these parts of memory. What the transaction holds of others' room it gives back before out, which may wait for a peer.
+// FileValue encodes the value at key as in an RDB file, which is DUMP's encoding without the footer. It passes the
+// bytes to out in parts, until out returns false. It only needs memory for a few parts, however large the value is.
+// Because out may block on a peer, the transaction releases its shared resources before each call.
 func (s Space) FileValue(key []byte, out func(form byte, part []byte) bool) {
 	row, ok := s.Row(key)
 	if !ok {
@@ -63,7 +64,8 @@ func (s Space) FileValue(key []byte, out func(form byte, part []byte) bool) {
 	}
 }
 
-// nodes writes how many nodes a value has, and them. Where it is handed on in parts, the number is found out first: by writing them for nobody.
+// nodes writes the number of a value's nodes, and then the nodes. If the output is streamed in parts, the number can't
+// be patched in later, so a dry run counts the nodes first.
 func (w *dumpWriter) nodes(write func() uint32) {
 	at := len(w.b)
 	w.b = append(w.b, 0x80, 0, 0, 0, 0)
@@ -79,6 +81,6 @@ func (w *dumpWriter) nodes(write func() uint32) {
 		write()
 		return
 	}
-	n := write() // which may move what is there
+	n := write() // This may reallocate w.b.
 	binary.BigEndian.PutUint32(w.b[at+1:], n)
 }

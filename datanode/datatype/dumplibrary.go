@@ -6,8 +6,8 @@ import (
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 
-// The functions of a namespace are dumped as Redis 7 does (rdb.c, functions.c): for each library a byte and its code as a string, and the footer
-// of a value's dump behind the last one. Names and flags are in the code.
+// A namespace's functions are dumped as in Redis 7 (rdb.c, functions.c): an opcode and the code as a string for each
+// library, and then the footer of a DUMP payload. Names and flags are part of the code.
 
 // AppendLibraryDump appends a library to a dump of functions.
 func AppendLibraryDump(dst, code []byte) []byte {
@@ -21,15 +21,15 @@ func EndLibraryDump(dst []byte, start int) []byte {
 	return AppendDumpSum(dst, dst[start:])
 }
 
-// OpenLibraryDump returns the codes of all libraries in a dump of functions. Errors are ErrDumpFooter, ErrDumpNoFunction where something
-// else is in it, ErrDumpEarly and ErrDump.
+// OpenLibraryDump returns the code of each library in a FUNCTION DUMP payload. The errors are ErrDumpFooter,
+// ErrDumpNoFunction, ErrDumpEarly and ErrDump.
 func OpenLibraryDump(b []byte) (codes [][]byte, err error) {
 	body, _, err := openFooter(b)
 	r := &dumpReader{Decoder: decoder(body)}
 	for err == nil && len(r.Rest) > 0 {
 		switch r.Uint(1) {
 		case rdb.OpFunction:
-			var buf []byte // each has its own: all are returned
+			var buf []byte // Not reused, because the code is returned.
 			codes = append(codes, r.text(&buf))
 			err = r.Err
 		case rdb.OpFunctionEarly:

@@ -2,11 +2,12 @@ package datatype
 
 import "strconv"
 
-// packedUnknown is the number of parts where they are too many for two bytes.
+// packedUnknown is the entry count of a listpack or ziplist that has too many entries for two bytes.
 const packedUnknown = 1<<16 - 1
 
-// openListpack is for the form of Redis 7: length (4), number of parts (2), parts, 0xff. A part is a byte of kind and
-// length, the rest of the length, the text or number, and the size of all that, written so that it can be read from its end.
+// openListpack starts reading a listpack, the packed format of Redis 7: total size (4), number of entries (2), entries,
+// 0xff. An entry is an encoding byte, the rest of its length, the text or integer, and a back length by which it can be
+// read backwards.
 func (p *dumpParts) openListpack() {
 	p.sized()
 	p.left = p.r.Uint(2)
@@ -46,7 +47,7 @@ func (p *dumpParts) listpackPart(buf *[]byte) []byte {
 	return text
 }
 
-// integerPart reads a part of a listpack that must be a number.
+// integerPart reads a listpack entry that must be an integer.
 func (p *dumpParts) integerPart() int64 {
 	n, ok := ParseInt(p.listpackPart(&p.first))
 	if !ok {
@@ -55,8 +56,8 @@ func (p *dumpParts) integerPart() int64 {
 	return n
 }
 
-// appendBack writes the size of a listpack's part: seven bits in each byte, the last ones in the last byte, all but the first byte
-// with the highest bit set.
+// appendBack appends the back length of a listpack entry: seven bits per byte, most significant first, with the high
+// bit set in all bytes but the first.
 func appendBack(dst []byte, size int) []byte {
 	n := 1
 	for s := size >> 7; s > 0; s >>= 7 {
@@ -72,7 +73,7 @@ func appendBack(dst []byte, size int) []byte {
 	return dst
 }
 
-// appendPart appends a part of a listpack, as a number where the text is one.
+// appendPart appends a listpack entry, in an integer encoding if the text is an integer.
 func appendPart(dst, text []byte) []byte {
 	start := len(dst)
 	if v, ok := ParseInt(text); ok {
@@ -113,8 +114,9 @@ func appendPartInt(dst []byte, v int64) []byte {
 	return dst
 }
 
-// openZiplist is for the form before Redis 7: length (4), where the last part is (4), number of parts (2), parts, 0xff. A part is
-// the size of the one before, a byte of kind and length, the rest of the length, and the text or number.
+// openZiplist starts reading a ziplist, the packed format before Redis 7: total size (4), offset of the last entry (4),
+// number of entries (2), entries, 0xff. An entry is the size of the previous entry, an encoding byte, the rest of its
+// length, and the text or integer.
 func (p *dumpParts) openZiplist() {
 	p.sized()
 	p.r.Take(4)

@@ -53,7 +53,7 @@ func (r *dumpReader) decode(s rdb.EncodedString, buf *[]byte) []byte {
 	return *buf
 }
 
-// textScore is not a number where the text isn't one.
+// textScore parses a score, and returns NaN if the text is not a number.
 func textScore(b []byte) float64 {
 	if f, _, ok := parseFloat(b); ok {
 		return f
@@ -139,20 +139,20 @@ func (d *Dump) eachPacked(layout rdb.Layout, blob []byte, fn func(*dumpItem) err
 	return parts.r.Err
 }
 
-// dumpParts are strings in one of the packed forms.
+// packedReader iterates over the entries of a listpack, ziplist, zipmap or intset.
 type dumpParts struct {
 	r       rdb.Decoder
 	next    func(buf *[]byte) []byte
-	end     byte // what the last part is followed by; 0: nothing
-	counted bool // there are as many parts as left says
+	end     byte // The terminator after the last entry, or 0 if the format has none.
+	counted bool // Whether left is the exact number of remaining entries.
 	left    uint64
-	width   int    // of an intset's numbers
-	before  uint64 // of a ziplist: the size of the part before
-	// what a part that doesn't lie there as it is is put into
+	width   int    // The size of an intset's integers.
+	before  uint64 // The size of a ziplist's previous entry.
+	// Buffers for the text of entries that are stored as integers.
 	first, second, third []byte
 }
 
-// more reports whether there is another part, and looks that nothing follows the last one.
+// more reports whether there is another entry. At the end, it fails the decoder if there are trailing bytes.
 func (p *dumpParts) more() bool {
 	switch {
 	case p.r.Err != nil:
@@ -166,7 +166,7 @@ func (p *dumpParts) more() bool {
 	return false
 }
 
-// counts takes one part off the number that was announced.
+// countEntry consumes one of the announced entries.
 func (p *dumpParts) counts() {
 	if p.counted {
 		if p.left == 0 {
@@ -189,7 +189,7 @@ func (p *dumpParts) openIntset() {
 	}
 }
 
-// integer reads a signed number of so many bytes, the lowest first, as text.
+// integer reads a signed little-endian integer of the given size, and returns it as decimal text.
 func (p *dumpParts) integer(buf *[]byte, bytes int) []byte {
 	*buf = strconv.AppendInt((*buf)[:0], p.r.Int(bytes), 10)
 	return *buf
@@ -197,7 +197,7 @@ func (p *dumpParts) integer(buf *[]byte, bytes int) []byte {
 
 // openZipmap is for hashes of Redis before 2.6.
 func (p *dumpParts) openZipmap() {
-	p.r.Take(1) // the number of fields, or that it isn't known
+	p.r.Take(1) // The number of fields, which may be unknown.
 	p.end = 0xff
 	size := func() uint64 {
 		switch n := p.r.Uint(1); n {
@@ -223,7 +223,7 @@ func (p *dumpParts) openZipmap() {
 	}
 }
 
-// sized checks the length that a packed form begins with.
+// checkSize verifies the total size at the start of a listpack or ziplist.
 func (p *dumpParts) sized() {
 	if uint64(len(p.r.Rest)) < 4 || uint64(binary.LittleEndian.Uint32(p.r.Rest)) != uint64(len(p.r.Rest)) {
 		p.r.Fail()

@@ -9,28 +9,29 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// A dump of a stream has its entries in nodes (t_stream.c), then what it knows of itself, and its groups. A node is the id from which its entries
-// count, and a listpack: how many entries there are, and were deleted; the fields of the first one, and 0; and of each entry flags, its id, its
-// fields, unless they are those of the first, with their values, and how many parts that was.
+// A stream's dump has its entries in nodes (t_stream.c), followed by its metadata and its groups. A node is a master
+// ID, to which its entries' IDs are relative, and a listpack. The listpack starts with the numbers of live and deleted
+// entries, the fields of the first entry, and 0. Each entry then has flags, its ID, its fields unless they equal the
+// first entry's, its values, and the number of listpack entries that it took.
 const (
 	entryDeleted    = 1
 	entrySameFields = 2
 
-	pendingBytes = streamIDSize + timeBytes + 1 // of a pending entry in a dump, at least
+	pendingBytes = streamIDSize + timeBytes + 1 // The minimum size of a pending entry in a dump.
 
-	// What rows take beside names, about.
+	// Approximate sizes of rows, not counting names.
 	groupRowBytes     = 40
 	consumerRowsBytes = memberPrefix + 1 + memberPrefix + 1 + 8 + 16
 	pendingRowsBytes  = pendingName + ownedName + 10
 )
 
-// streamDump reads the dump of a stream from its start to its end. What it finds it writes to a stream, if it has one: without, it only
-// looks, and copies nothing. Ids and names come in their order, as Redis writes them, so none comes twice.
+// streamDump reads a stream's dump from start to end. It writes the content to the stream to, or only validates it if
+// to is nil. IDs and names must be in ascending order, as Redis writes them, which also rules out duplicates.
 type streamDump struct {
 	r    dumpReader
 	form rdb.Type
 	to   *Stream
-	key  int // bytes of its name
+	key  int // The length of the stream's key.
 	// onEntry and onGroup, unless nil, are called for each entry and each group. An error of onEntry ends the reading.
 	onEntry func(id StreamID, row []byte) error
 	onGroup func(name []byte, last StreamID)
@@ -38,19 +39,19 @@ type streamDump struct {
 	info   StreamInfo
 	groups []byte // the rest of the dump, from its groups on
 
-	bytes   int // of all rows, without the key's name
-	run     int // of all rows, with the key's name in each
+	bytes   int // The size of all rows, not counting the key.
+	run     int // The same, with the key counted in each row.
 	entries uint64
-	last    StreamID      // of the last entry
-	row     []byte        // its
-	pending []dumpPending // in the group
-	// what texts are put into that don't lie there as they are, and the last names of a group and a consumer
+	last    StreamID      // The ID of the last entry read.
+	row     []byte        // The row of that entry.
+	pending []dumpPending // The pending entries of the current group.
+	// Buffers for decoded strings, and the previous names of a group and a consumer.
 	text, node            []byte
 	groupName, memberName []byte
 }
 
-// stream reads all of a stream's dump, and returns what its rows take. It is ErrDump where anything is wrong, and store.ErrTooLarge where one
-// run could not write it.
+// stream reads a stream's whole dump, and returns the size of its rows. The error is ErrDump if it is malformed, and
+// store.ErrTooLarge if one transaction could not write it.
 func (d *Dump) stream(key int, to *Stream) (bytes int, err error) {
 	s := streamDump{r: d.reader(), form: d.form, key: key, to: to}
 	if to != nil {
@@ -74,7 +75,7 @@ func (s *streamDump) read() error {
 	return s.r.Err
 }
 
-// counts adds rows to what a run would have to write.
+// addRows accounts for rows that restoring the stream would write.
 func (s *streamDump) counts(rows, bytes int) {
 	s.bytes += bytes
 	s.run += bytes + rows*s.key
@@ -83,7 +84,7 @@ func (s *streamDump) counts(rows, bytes int) {
 	}
 }
 
-// readNode reads entries.
+// readNode reads one node and its entries.
 func (s *streamDump) readNode() {
 	id := s.r.text(&s.text)
 	if len(id) != streamIDSize {
@@ -117,7 +118,7 @@ func (s *streamDump) readNode() {
 	}
 }
 
-// readEntry reads one, and reports whether it is there: those that were deleted are passed over.
+// readEntry reads one entry, and returns false if it is marked as deleted.
 func (s *streamDump) readEntry(p *dumpParts, from StreamID, shared dumpParts, fields int64) bool {
 	flags := p.integerPart()
 	id := StreamID{from.MS + uint64(p.integerPart()), from.Seq + uint64(p.integerPart())}
@@ -127,7 +128,8 @@ func (s *streamDump) readEntry(p *dumpParts, from StreamID, shared dumpParts, fi
 		parts += 1 + fields
 	}
 	deleted := flags&entryDeleted != 0
-	keep := (s.to != nil || s.onEntry != nil) && !deleted // one that isn't there may have a long name, which takes it no bytes
+	// Deleted entries aren't copied: each could repeat a long shared field name at no cost in the dump.
+	keep := (s.to != nil || s.onEntry != nil) && !deleted
 	size := 0
 	s.row = binary.AppendUvarint(s.row[:0], 2*uint64(fields))
 	for i := int64(0); i < fields && p.r.Err == nil; i++ {
@@ -157,7 +159,7 @@ func (s *streamDump) readEntry(p *dumpParts, from StreamID, shared dumpParts, fi
 	return true
 }
 
-// chunk returns the size of a string in the entry's row, and adds it if that is to be kept.
+// chunk returns the size of a string in the entry's row, and appends it to the row if keep is set.
 func (s *streamDump) chunk(text []byte, keep bool) int {
 	if keep {
 		s.row = appendChunk(s.row, text)
@@ -184,7 +186,7 @@ func (s *streamDump) readInfo() {
 // dumpPendingBytes is the size of a dumpPending in memory.
 const dumpPendingBytes = 40
 
-// dumpPending is an entry that is pending in a group. Whose it is comes with the consumers.
+// dumpPending is a pending entry of a group. Its owner is only known once the consumers are read.
 type dumpPending struct {
 	id        StreamID
 	ms, count uint64
@@ -240,7 +242,7 @@ func (s *streamDump) readPending() {
 		s.r.Fail()
 		n = 0
 	}
-	if s.counts(2*int(n), int(n)*pendingRowsBytes); s.r.Err != nil { // before there is memory for them
+	if s.counts(2*int(n), int(n)*pendingRowsBytes); s.r.Err != nil { // Checked before the allocation.
 		n = 0
 	}
 	if more := int(n) - cap(s.pending); more > 0 {
@@ -257,7 +259,7 @@ func (s *streamDump) readPending() {
 	}
 }
 
-// readConsumer reads one with what is pending of it, and returns how much that is. Redis before 7.2 doesn't know when it last got something.
+// readConsumer reads a consumer and its pending entries, and returns their number.
 func (s *streamDump) readConsumer(g *Group, first bool) int {
 	name, seen, active := s.r.StreamConsumer(s.form)
 	s.memberName = s.nameAfter(name, s.memberName, first)
@@ -271,12 +273,12 @@ func (s *streamDump) readConsumer(g *Group, first bool) int {
 	s.readOwned(g, c, n)
 	if g != nil {
 		c.save()
-		delete(g.consumers, c.number) // of which there may be many
+		delete(g.consumers, c.number) // Don't accumulate consumers in memory.
 	}
 	return int(n)
 }
 
-// readOwned reads what is pending of one consumer.
+// readOwned reads the IDs of n pending entries, and assigns them to a consumer.
 func (s *streamDump) readOwned(g *Group, c *Consumer, n uint64) {
 	for range n {
 		id := StreamID(s.r.RawStreamID())
@@ -293,10 +295,11 @@ func (s *streamDump) readOwned(g *Group, c *Consumer, n uint64) {
 	}
 }
 
-// releasedName is the consumer that gets what XNACK has taken from others. Here everything that is pending has one, and XAUTOCLAIM finds it with any.
+// releasedName is the consumer that receives the entries which XNACK has released. In Atoll every pending entry needs
+// an owner, and XAUTOCLAIM finds it under any.
 const releasedName = "released"
 
-// readReleased reads what is pending of nobody, and returns how much that is.
+// readReleased reads the pending entries that have no consumer, and returns their number.
 func (s *streamDump) readReleased(g *Group) int {
 	n := s.r.Count()
 	if n == 0 || s.r.Err != nil {

@@ -6,7 +6,7 @@ import (
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 
-// What a node of a stream has at most, as Redis is configured without a word.
+// The limits of a stream node, as in Redis' default configuration.
 const (
 	dumpStreamBytes   = 4 << 10
 	dumpStreamEntries = 100
@@ -17,8 +17,8 @@ const (
 // streamNode is the node that is being written, in the writer's listpack.
 type streamNode struct {
 	from    StreamID
-	fields  Fields // of the first entry
-	row     []byte // that they lie in
+	fields  Fields // The fields of the node's first entry.
+	row     []byte // The buffer that backs fields.
 	entries byte
 }
 
@@ -68,7 +68,7 @@ func (w *dumpWriter) entry(n *streamNode, id StreamID, f Fields) {
 	if n.entries == 0 {
 		n.from, n.row = id, append(n.row[:0], f.p...)
 		n.fields = Fields{f.left, n.row}
-		w.number(0) // how many there will be
+		w.number(0) // The number of entries, which node fills in.
 		w.number(0)
 		w.number(uint64(f.left / 2))
 		for names := f; names.left > 0; names.Next() {
@@ -114,9 +114,9 @@ func (f Fields) sameNames(g Fields) bool {
 	return true
 }
 
-// node writes the node, and reports whether there may be more.
+// node writes the finished node, and reports whether to continue.
 func (w *dumpWriter) node(n *streamNode) bool {
-	w.pack[listpackHeader] = n.entries // which is less than 128: one byte
+	w.pack[listpackHeader] = n.entries // The count is below 128, so it takes one byte.
 	n.entries = 0
 	w.b = n.from.appendName(append(w.b, streamIDSize))
 	return w.packed()

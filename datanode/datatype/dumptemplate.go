@@ -2,7 +2,8 @@ package datatype
 
 import "github.com/atolldb/atoll/datanode/rdb"
 
-// eachOfTemplate is for hashes whose fields are named first: in a listpack, or as strings. Their values lie in a listpack behind a number, or are strings.
+// eachOfTemplate calls fn for the fields of a hash in a template encoding. All field names come first, in a listpack or
+// as strings. The values follow as strings, or in a listpack that starts with the template's ID.
 func (d *Dump) eachOfTemplate(r *dumpReader, fn func(*dumpItem) error) error {
 	names, fields := d.templateNames(r)
 	var buf, value []byte
@@ -35,7 +36,7 @@ func (d *Dump) eachOfTemplate(r *dumpReader, fn func(*dumpItem) error) error {
 	return r.Err
 }
 
-// templateNames returns what gives the names one after the other, or nil where they are damaged, and how many there are.
+// templateNames returns the number of field names and a function that returns the next one, or nil if it is malformed.
 func (d *Dump) templateNames(r *dumpReader) (next func() []byte, n uint64) {
 	var blob, name []byte
 	switch r.Length() {

@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// Up to where Redis 7.0 keeps a collection in one piece, as it is configured without a word.
+// The limits up to which Redis 7.0, in its default configuration, uses a packed encoding.
 const (
 	dumpHashMax     = 512
 	dumpZSetMax     = 128
@@ -19,8 +19,8 @@ const (
 	dumpCompressMin = 20
 )
 
-// Dump appends a dump of the value at key, and reports whether there is one. more is asked with the length so far, and ends
-// the writing when it answers false.
+// Dump appends the DUMP payload of the value at key, and reports whether the key exists. It calls more with the current
+// length as it goes, and stops early if more returns false.
 func (s Space) Dump(dst, key []byte, more func(n int) bool) ([]byte, bool) {
 	row, ok := s.Row(key)
 	if !ok {
@@ -33,7 +33,7 @@ func (s Space) Dump(dst, key []byte, more func(n int) bool) ([]byte, bool) {
 	return appendFooter(w.b, start), true
 }
 
-// value writes the form and the value at a key, which is there.
+// value writes the type byte and the value of an existing key.
 func (w *dumpWriter) value(s Space, key []byte, kind store.Type) {
 	switch kind {
 	case store.TypeString:
@@ -61,15 +61,16 @@ func (w *dumpWriter) value(s Space, key []byte, kind store.Type) {
 // dumpWriter writes one value.
 type dumpWriter struct {
 	b    []byte
-	pack []byte // the listpack that is being made
-	n    int    // its parts
+	pack []byte // The listpack being built.
+	n    int    // Its number of entries.
 	more func(n int) bool
 
-	parts   bool // more takes away what is there, and begins anew
+	parts   bool // Set if more drains b, as FileValue's callback does.
 	scratch []byte
 }
 
-// appendDumpString writes a string: a number of up to four bytes as one, what gets shorter compressed, in scratch.
+// appendDumpString appends an RDB string. It uses an integer encoding for integers of up to 32 bits, and LZF if that is
+// shorter, with scratch as the compression buffer.
 func appendDumpString(dst, text []byte, scratch *[]byte) []byte {
 	if v, ok := ParseInt(text); ok && len(text) <= 11 {
 		switch {
@@ -145,7 +146,7 @@ func (w *dumpWriter) hash(h *Hash) {
 	h.Each(func(field, value []byte) bool { return w.text(field) && w.text(value) })
 }
 
-// timedHash writes each time as what it is after the first one, and 1 more.
+// timedHash writes a hash with expiring fields. Each expiry is stored as 1 plus its offset from the earliest one.
 func (w *dumpWriter) timedHash(h *Hash) {
 	first := max(h.row.NextMS, h.Tx.Now()+1)
 	w.b = binary.LittleEndian.AppendUint64(append(w.b, rdb.TypeHashTTL), uint64(first))

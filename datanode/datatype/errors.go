@@ -2,7 +2,7 @@ package datatype
 
 import "errors"
 
-// What a command can find wrong with a value or an argument. The command package maps each to one RESP text.
+// Errors in a value or an argument. The command package maps each of them to a RESP error.
 var (
 	// ErrWrongType: the key holds a value of another type.
 	ErrWrongType = errors.New("key holds another type")
@@ -34,7 +34,7 @@ var (
 	ErrDump = errors.New("bad dump")
 	// ErrDumpFooter: a dump's version is unknown, or its checksum wrong.
 	ErrDumpFooter = errors.New("bad footer of a dump")
-	// ErrMemberTimes: a set in a dump has members that run out.
+	// ErrMemberTimes: a set in a dump has expiring members.
 	ErrMemberTimes = errors.New("members of the set expire, which only fields of hashes do here")
 	// ErrDumpNoFunction: a dump of functions has something else in it.
 	ErrDumpNoFunction = errors.New("dump has something that is no function")

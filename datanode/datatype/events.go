@@ -2,12 +2,14 @@ package datatype
 
 import "github.com/atolldb/atoll/datanode/store"
 
-// Events are what the commands of a run do to keys, in Redis' words and order. The zero value is ready.
+// Events collects the keyspace notifications of a batch of commands, with Redis' names and in Redis' order. The zero
+// value is ready to use.
 type Events struct {
 	wants func(name string) bool
 	list  []event
-	names []byte // of keys
-	// replaced is a key that was deleted to be written anew, where Redis overwrites it.
+	names []byte // The events' keys, concatenated.
+	// replaced is a key that was deleted only to be written again, where Redis overwrites it and so sends no "new"
+	// event.
 	replaced []byte
 	replaces bool
 }
@@ -15,25 +17,25 @@ type Events struct {
 type event struct {
 	name string
 	db   int
-	end  int // of the key, in names
+	end  int // The end of the event's key in names.
 }
 
-// Redis' words for the end of a key whose time has run out, and of fields of a hash.
+// The event names for an expired key and for expired hash fields.
 const (
 	EventExpired       = "expired"
 	EventFieldsExpired = "hexpired"
 )
 
-// eventFrame is what an event takes beside its key, in bytes.
+// eventFrame is the memory of an event in bytes, not counting its key.
 const eventFrame = 32
 
-// Begin has events noted from now on whose name somebody wants to hear.
+// Begin starts collecting the events whose name wants accepts.
 func (e *Events) Begin(wants func(name string) bool) {
-	e.End() // of a run that begins anew within itself
+	e.End() // A batch may restart without calling End.
 	e.wants = wants
 }
 
-// End forgets all events, and lets go of what many have taken.
+// End discards the events, and frees the buffers if they have grown large.
 func (e *Events) End() {
 	if cap(e.list) > keepBytes/eventFrame || cap(e.names) > keepBytes {
 		*e = Events{}
@@ -41,16 +43,16 @@ func (e *Events) End() {
 	e.list, e.names, e.replaces = e.list[:0], e.names[:0], false
 }
 
-// Size returns what the events take that were noted, in bytes, about.
+// Size returns the approximate size of the collected events in bytes.
 func (e *Events) Size() int { return len(e.list)*eventFrame + len(e.names) }
 
-// Len returns how many were noted.
+// Len returns the number of collected events.
 func (e *Events) Len() int { return len(e.list) }
 
-// Held returns what they take in memory, about.
+// Held returns the approximate capacity of the buffers in bytes.
 func (e *Events) Held() int { return cap(e.list)*eventFrame + cap(e.names) + cap(e.replaced) }
 
-// At returns an event. The key is good until End.
+// At returns an event. The key is valid until End.
 func (e *Events) At(i int) (db int, key []byte, name string) {
 	from := 0
 	if i > 0 {
@@ -67,7 +69,7 @@ func (e *Events) add(tx *store.Tx, name string, db store.DB, key []byte) {
 	}
 }
 
-// Tell notes what was done to a key, for those who listen for that.
+// Tell records a keyspace event for key, if events are being collected.
 func (s Space) Tell(name string, key []byte) {
 	s.TellIn(s.DB, name, key)
 }
@@ -80,8 +82,8 @@ func (s Space) TellIn(db store.DB, name string, key []byte) {
 	}
 }
 
-// writes notes what it means that a key is about to be written: one that has run out ends, and one that isn't there, or is
-// made anew, is new.
+// notifyWrite records the events that precede a write of key: "expired" if the old value has expired, and "new" if the
+// key doesn't exist or anew is set.
 func (s Space) writes(db store.DB, key []byte, anew bool) {
 	e := s.Events
 	if e == nil {
@@ -94,7 +96,8 @@ func (s Space) writes(db store.DB, key []byte, anew bool) {
 	e.replaces = false
 }
 
-// ends notes the end of a key that is about to be deleted or replaced, if it has run out, and reports whether it is there still.
+// notifyExpired records the expiry events of an expired key that is about to be deleted or replaced. It reports whether
+// the key is live.
 func (s Space) ends(db store.DB, key []byte) (live bool) {
 	state := s.Tx.State(db, key)
 	switch state {
@@ -113,7 +116,7 @@ func (s Space) put(key []byte, row store.Row) {
 	s.Tx.Put(s.DB, key, row)
 }
 
-// DeleteKey deletes a key, and reports whether it was there. To tell of that is its caller's.
+// DeleteKey deletes a key and reports whether it existed. The caller records any "del" event.
 func (s Space) DeleteKey(key []byte) bool {
 	if s.Events != nil {
 		s.ends(s.DB, key)
@@ -121,7 +124,7 @@ func (s Space) DeleteKey(key []byte) bool {
 	return s.Tx.Delete(s.DB, key)
 }
 
-// RemoveKey is DeleteKey for a key that ends by that, and tells of it.
+// RemoveKey is DeleteKey followed by a "del" event.
 func (s Space) RemoveKey(key []byte) bool {
 	there := s.DeleteKey(key)
 	if there {
@@ -130,7 +133,7 @@ func (s Space) RemoveKey(key []byte) bool {
 	return there
 }
 
-// ReplaceKey is DeleteKey for a key where the same command writes another value: it isn't new to those who listen.
+// ReplaceKey is DeleteKey for a key that the same command writes again. That write then causes no "new" event.
 func (s Space) ReplaceKey(key []byte) bool {
 	there := s.DeleteKey(key)
 	if e := s.Events; e != nil {
@@ -139,7 +142,8 @@ func (s Space) ReplaceKey(key []byte) bool {
 	return there
 }
 
-// SaveAs is Save of a change that those who listen know by a name. A collection that it leaves empty is deleted.
+// SaveAs is Save followed by a keyspace event with the given name. If the collection is now empty, a "del" event
+// follows.
 func (c *collection) SaveAs(name string) {
 	c.saved(name, c.Save())
 }

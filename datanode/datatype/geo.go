@@ -11,7 +11,7 @@ const (
 	geoSteps     = 26 // bits of each coordinate
 	geoLonMax    = 180.0
 	geoLatMax    = 85.05112878
-	geoLatMaxStd = 90.0                   // of the geohashes that others read
+	geoLatMaxStd = 90.0                   // The latitude range of standard geohashes.
 	earthRadius  = 6372797.560856         // meters
 	mercatorMax  = 20037726.37            // meters
 	degree       = float64(math.Pi) / 180 // in radians
@@ -29,7 +29,7 @@ func (p GeoPoint) Valid() bool {
 // Score is what is stored for a valid position.
 func (p GeoPoint) Score() float64 { return float64(p.cell(geoLatMax, geoSteps).bits) }
 
-// GeoPosition returns the middle of what a score stands for.
+// GeoPosition returns the center of the cell that a score encodes.
 func GeoPosition(score float64) GeoPoint {
 	low, high := geoCell{geoBits(score), geoSteps}.corners()
 	return GeoPoint{
@@ -38,7 +38,8 @@ func GeoPosition(score float64) GeoPoint {
 	}
 }
 
-// geoBits is C's conversion of a double on the machines that Redis runs on, for scores that were never positions too.
+// geoBits converts a score to an integer as C does on the machines that Redis runs on, also for scores that aren't
+// positions.
 func geoBits(score float64) uint64 {
 	switch {
 	case score >= 1<<64:
@@ -51,7 +52,7 @@ func geoBits(score float64) uint64 {
 	return 1 << 63
 }
 
-// Geohash is the position as the eleven letters that other systems know; they stand for 50 bits, and the last is always 0.
+// Geohash returns the standard 11-character geohash. It encodes 50 bits, so the last character is always 0.
 func (p GeoPoint) Geohash() [11]byte {
 	const alphabet = "0123456789bcdefghjkmnpqrstuvwxyz"
 	bits := p.cell(geoLatMaxStd, geoSteps).bits
@@ -88,7 +89,7 @@ func (c geoCell) move(east, north int) geoCell {
 	lat, lon := gatherBits(c.bits), gatherBits(c.bits>>1)
 	wrap := func(n uint32, by int) uint32 {
 		if by == 0 {
-			return n // which at the very edge is one column or row too far
+			return n // At the very edge, n is one column or row out of range, and must stay so.
 		}
 		return (n + uint32(by)) & (1<<c.steps - 1)
 	}
@@ -130,7 +131,8 @@ func haversine(a, b GeoPoint, sin, cos, asin func(float64) float64) float64 {
 	return 2 * earthRadius * asin(math.Sqrt(float64(u*u)+float64(cos(latA)*cos(latB)*v*v)))
 }
 
-// farther reports whether two positions are more than so many meters apart. Most often the quick functions can tell.
+// farther reports whether two positions are more than the given distance apart. It only uses the slow, exactly rounded
+// functions for close calls.
 func farther(a, b GeoPoint, meters float64) bool {
 	d := haversine(a, b, math.Sin, math.Cos, math.Asin)
 	if doubt := 1e-3 + 1e-9*meters; d > meters+doubt {
@@ -141,7 +143,7 @@ func farther(a, b GeoPoint, meters float64) bool {
 	return GeoDistance(a, b) > meters
 }
 
-// GeoArea is what a search looks at: a circle, or a box that follows the lines of latitude.
+// GeoArea is a search area: a circle, or a box aligned with the lines of latitude.
 type GeoArea struct {
 	Center        GeoPoint
 	Box           bool
@@ -163,7 +165,7 @@ func (g *GeoArea) Distance(p GeoPoint) (meters float64, ok bool) {
 	return GeoDistance(g.Center, p), true
 }
 
-// Ranges returns the ranges of scores to look at, in Redis' order, which is that of results that aren't sorted.
+// Ranges returns the score ranges to scan. They are in Redis' order, which determines the order of unsorted results.
 func (g *GeoArea) Ranges() []ScoreRange {
 	low, high := g.bounds()
 	radius := g.Radius
@@ -209,7 +211,7 @@ func (g *GeoArea) bounds() (low, high GeoPoint) {
 	return GeoPoint{g.Center.Lon - lon, g.Center.Lat - lat}, GeoPoint{g.Center.Lon + lon, g.Center.Lat + lat}
 }
 
-// geoEstimate returns the finest grid of which nine cells most often hold a circle.
+// geoEstimate returns the finest grid in which nine cells usually cover a circle with that radius.
 func geoEstimate(meters, lat float64) uint {
 	if meters == 0 {
 		return geoSteps

@@ -2,9 +2,9 @@ package datatype
 
 import "math"
 
-// Distances are stored as scores with STOREDIST, so their last bit shows. C's library rounds sin, cos and asin to the nearest
-// number in all but few cases; Go's doesn't. These do, by sums of two numbers (Dekker, "A floating-point technique for extending
-// the available precision", 1971), for arguments up to some multiples of pi.
+// STOREDIST stores distances as scores, so clients can see their last bit. C's library rounds sin, cos and asin
+// correctly in almost all cases, and Go's doesn't. These functions do, using double-double arithmetic (Dekker, "A
+// floating-point technique for extending the available precision", 1971), for arguments up to a few multiples of pi.
 
 // double2 is hi + lo, where lo is less than half of hi's last bit.
 type double2 struct{ hi, lo float64 }
@@ -41,7 +41,7 @@ func series(z double2, n float64) double2 {
 	return sum
 }
 
-// sinCos returns both, of the rest of x beyond the nearest multiple of pi/2, and turns them to x.
+// sinCos returns the sine and cosine of x. It reduces x modulo pi/2, and then rotates the result back.
 func sinCos(x float64) (sin, cos double2) {
 	const half, more, most = 1.5707963267948966, 6.123233995736766e-17, -1.4973849048591833e-33 // pi/2
 	k := math.Round(x / half)
@@ -67,7 +67,7 @@ func exactCos(x float64) float64 {
 	return cos.hi
 }
 
-// exactAsin makes one step of Newton's from Go's.
+// exactAsin refines math.Asin by one Newton step.
 func exactAsin(y float64) float64 {
 	x := math.Asin(y)
 	if x == 0 || x != x {

@@ -1,10 +1,9 @@
 package datatype
 
-// Glob reports whether s matches pattern, with Redis' rules: '*', '?', '[a-z]', '[^x]', and '\' before a
-// character that stands for itself. It remembers only the last '*' (an earlier one never needs to be tried
-// again once a later one was reached), so the work is bounded by len(pattern)*len(s) for any pattern. As in
-// Redis, the empty string matches a lone '*', but no other pattern that isn't empty. It takes the bytes of the
-// pattern that it looks at from steps, and gives up where there are none left: then whole is false.
+// Glob reports whether s matches pattern by Redis' rules: '*', '?', '[a-z]', '[^x]', and '\' to escape a character. It
+// only backtracks to the last '*', so the work is at most len(pattern)*len(s) for any pattern. As in Redis, the empty
+// string only matches the empty pattern and a lone '*'. Glob subtracts each pattern byte that it examines from steps.
+// If they run out, it gives up and whole is false.
 func Glob(pattern, s []byte, steps *int) (match, whole bool) {
 	if len(s) == 0 {
 		return len(pattern) == 0 || string(pattern) == "*", true

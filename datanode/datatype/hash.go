@@ -6,15 +6,15 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// Hash is one hash during a command: open, read and change, Save. Fields that have run out (hashtime.go) aren't there for
-// any method, also while their rows are.
+// Hash is a hash that one command has opened. Read and modify it, and then call Save. Every method treats expired
+// fields (see hash_expiry.go) as absent, even while their rows still exist.
 type Hash struct {
 	collection
-	// timed says that fields may run out: the packed form has times, or there are rows of them.
+	// timed is set if fields may have expiries, in the packed form or in expiry rows.
 	timed bool
-	over  bool // some rows may be of fields that have run out
-	moved bool // rows of times have changed
-	ended int  // fields that had run out, and go when this is saved
+	over  bool // Some rows may belong to expired fields.
+	moved bool // Expiry rows were added or removed.
+	ended int  // The number of expired fields that Save will remove.
 }
 
 // Hash opens the hash at key, an empty one when nothing is there.
@@ -35,10 +35,11 @@ func (h *Hash) Len() int64 {
 	return n
 }
 
-// Empty reports whether a hash that is as it was opened has no fields. It counts none: the key isn't there once all have run out.
+// Empty reports whether an unmodified hash has no fields. It needn't count expired fields, because the key doesn't
+// exist once all have expired.
 func (h *Hash) Empty() bool { return h.collection.Len() == 0 }
 
-// Get returns a field's value, good until the hash is changed.
+// Get returns a field's value, valid until the hash is changed.
 func (h *Hash) Get(field []byte) ([]byte, bool) {
 	if h.row.Spread {
 		value, ok := h.getSub(store.SubMember, h.rowName(field))
@@ -57,7 +58,7 @@ func (h *Hash) Get(field []byte) ([]byte, bool) {
 	return nil, false
 }
 
-// Set gives a field a value, with which it doesn't run out, and reports whether the field is new.
+// Set sets a field's value, clears its expiry, and reports whether the field is new.
 func (h *Hash) Set(field, value []byte) bool {
 	if !h.timed {
 		return h.put(field, value)
@@ -74,7 +75,7 @@ func (h *Hash) SetKeepTTL(field, value []byte) {
 	h.replace(there, field, value)
 }
 
-// put is Set of a field that keeps its time.
+// put is like Set, but keeps the field's expiry.
 func (h *Hash) put(field, value []byte) bool {
 	if h.row.Spread {
 		return h.setSub(field, value)
@@ -130,7 +131,7 @@ func (h *Hash) Delete(field []byte) bool {
 	return true
 }
 
-// cut is Delete in a spread hash, of a field that runs out at a time; 0: never.
+// cut is Delete for a spread hash. ms is the field's expiry, or 0.
 func (h *Hash) cut(field []byte, ms int64) bool {
 	if ms != 0 {
 		h.cutTime(field, ms)
@@ -155,7 +156,7 @@ func (h *Hash) Increment(field []byte, delta int64) (int64, error) {
 	return sum, nil
 }
 
-// IncrementFloat adds increment to the number in a field and returns the text of the sum, good until the
+// IncrementFloat adds increment to the number in a field and returns the text of the sum, valid until the
 // next change. The field keeps its time.
 func (h *Hash) IncrementFloat(field, increment []byte) ([]byte, error) {
 	value, ok := h.Get(field)
@@ -171,7 +172,7 @@ func (h *Hash) IncrementFloat(field, increment []byte) ([]byte, error) {
 	return sum, nil
 }
 
-// replace is put of a field that is there, else Set.
+// replace sets a field. It keeps the expiry of an existing field, and clears that of an expired one.
 func (h *Hash) replace(there bool, field, value []byte) {
 	if there {
 		h.put(field, value)
@@ -180,8 +181,8 @@ func (h *Hash) replace(there bool, field, value []byte) {
 	}
 }
 
-// Each calls fn for every field until it returns false: packed ones in the order they were made, spread ones
-// in that of their places. The slices are good for one call; fn must not change the hash.
+// Each calls fn for every field until it returns false. A packed hash is in insertion order, and a spread one in the
+// order of the fields' hashes. The slices are only valid during the call, and fn must not modify the hash.
 func (h *Hash) Each(fn func(field, value []byte) bool) {
 	if h.row.Spread {
 		h.EachBehind(nil, fn)
@@ -196,7 +197,8 @@ func (h *Hash) Each(fn func(field, value []byte) bool) {
 	h.check(w.err)
 }
 
-// EachBehind is Each of a spread hash for the fields that follow one, also if that has gone; nil: for all.
+// EachBehind is Each for the fields of a spread hash that follow last, which needn't exist any more. A nil last means
+// all fields.
 func (h *Hash) EachBehind(last []byte, fn func(field, value []byte) bool) {
 	if h.over {
 		h.eachTimed(last, func(field, value []byte, _ int64) bool { return fn(field, value) })

@@ -9,17 +9,18 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// A field of a hash may run out at a time of its own. A packed hash has the times between its fields; a spread one has two rows
-// for each: one finds the time of a field, the other the fields of a time. The key row knows when the next field runs out,
-// and when the last one does if all do: before the first, nothing but a change of a field looks at times, and after the last the key isn't there.
+// A hash field can have its own expiry. A packed hash stores expiries between its fields. A spread hash has two extra
+// rows for each expiring field: one maps the field to its expiry, and the other indexes the field by its expiry. The
+// key row holds the earliest expiry, and the latest one if all fields expire. Before the earliest, only writes need to
+// look at expiries. After the latest, the key doesn't exist.
 //
-// What has run out stays in the rows until the hash is written or, spread, until the sweeper comes by (DropFields). Until then it is
-// passed over: a packed hash is opened without it, a spread one looks.
+// Expired fields stay in the rows until the hash is written or, for a spread hash, until the sweeper calls DropFields.
+// Until then they are hidden: a packed hash is opened without them, and a spread hash checks each field.
 
-// FieldTimeMax is the latest time at which a field may run out, in Unix milliseconds; Redis keeps two bits of its 48.
+// FieldTimeMax is the latest expiry of a field, in Unix milliseconds. Redis reserves two of its 48 bits.
 const FieldTimeMax = 1<<46 - 1
 
-// openTimed is what opening takes of a hash with fields that run out.
+// openTimed finishes opening a hash that has expiring fields.
 func (h *Hash) openTimed() {
 	h.timed = true
 	now := h.Tx.Now()
@@ -27,7 +28,7 @@ func (h *Hash) openTimed() {
 	case h.row.NextMS > now:
 	case h.row.Spread:
 		h.over = true
-	default: // in memory of its own, since a value that is read is good until the run ends
+	default: // Repack into new memory, because values that were read must stay valid until the transaction ends.
 		p, err := repack(h.packed, true, true, now)
 		h.check(err)
 		h.ended = countPacked(h.packed) - countPacked(p)
@@ -56,7 +57,7 @@ func (h *Hash) Save() (gone bool) {
 	return h.collection.Save()
 }
 
-// settle brings what the key row knows of times up to date.
+// updateExpiryBounds updates the earliest and the latest expiry in the key row.
 func (h *Hash) settle() {
 	r := &h.row
 	if !r.Spread {
@@ -84,7 +85,7 @@ func (h *Hash) settle() {
 	}
 }
 
-// Time returns when a field runs out, in Unix milliseconds (0: never), and whether it is there.
+// Time returns a field's expiry in Unix milliseconds, or 0 if it has none, and whether the field exists.
 func (h *Hash) Time(field []byte) (ms int64, ok bool) {
 	if h.row.Spread {
 		if _, ok = h.memberSize(field); !ok || !h.timed {
@@ -105,10 +106,10 @@ func (h *Hash) Time(field []byte) (ms int64, ok bool) {
 	return 0, false
 }
 
-// Timing is what became of the time of a field. The numbers are those that HEXPIRE answers with.
+// Timing is the result of ExpireField. The values are HEXPIRE's replies.
 type Timing int64
 
-// What ExpireField has done.
+// The results of ExpireField.
 const (
 	NoField   Timing = -2 // there is none
 	TimeKept  Timing = 0  // the conditions didn't hold
@@ -116,7 +117,8 @@ const (
 	FieldGone Timing = 2 // the time has passed
 )
 
-// ExpireField sets when a field runs out, in Unix milliseconds, if the conditions hold. A time that has passed deletes the field.
+// ExpireField sets a field's expiry, in Unix milliseconds, if the conditions hold. A time in the past deletes the
+// field.
 func (h *Hash) ExpireField(field []byte, at int64, when Condition) Timing {
 	old, ok := h.Time(field)
 	switch {
@@ -133,10 +135,10 @@ func (h *Hash) ExpireField(field []byte, at int64, when Condition) Timing {
 	return TimeSet
 }
 
-// PersistField has a field stay.
+// PersistField removes a field's expiry.
 func (h *Hash) PersistField(field []byte) { h.setTime(field, 0) }
 
-// setTime gives a field that is there another time, 0 for none.
+// setTime sets the expiry of an existing field. 0 removes it.
 func (h *Hash) setTime(field []byte, ms int64) {
 	if !h.row.Spread {
 		h.setPackedTime(field, ms)
@@ -172,31 +174,31 @@ func (h *Hash) setPackedTime(field []byte, ms int64) {
 	h.check(w.err)
 }
 
-// timeOf is the name of the row that has a field's time.
+// timeOf returns the name of the row that maps a field to its expiry.
 func (h *Hash) timeOf(field []byte) []byte {
 	h.Buf.time = append(append(h.Buf.time[:0], store.TimeOf), h.rowName(field)...)
 	return h.Buf.time
 }
 
-// timeAt is the name of the row that has a field at its time.
+// timeAt returns the name of a field's row in the index by expiry.
 func (h *Hash) timeAt(ms int64, field []byte) []byte {
 	h.Buf.time = append(appendTimeAt(h.Buf.time[:0], ms), h.rowName(field)...)
 	return h.Buf.time
 }
 
-// appendTimeAt appends where the rows of the fields at a time begin.
+// appendTimeAt appends the prefix of the index rows for one expiry.
 func appendTimeAt(b []byte, ms int64) []byte {
 	return binary.BigEndian.AppendUint64(append(b, store.TimeAt), uint64(ms))
 }
 
-// fieldAt takes the name of such a row apart.
+// fieldAt parses the name of an index row.
 func (h *Hash) fieldAt(name []byte) (ms int64, field []byte) {
 	return h.readTime(name[1:]), h.member(name[1+timeBytes:])
 }
 
 const timeBytes = 8 // of a time in a row
 
-// time looks up when a field of a spread hash runs out; 0 is never.
+// time returns the expiry of a field of a spread hash, or 0.
 func (h *Hash) time(field []byte) int64 {
 	if h.row.Timed == 0 {
 		return 0
@@ -215,7 +217,7 @@ func (h *Hash) readTime(v []byte) int64 {
 	return int64(binary.BigEndian.Uint64(v))
 }
 
-// addTime writes the rows of a time that a field of a spread hash doesn't have yet.
+// addTime writes the two expiry rows of a field of a spread hash. The field must not have an expiry yet.
 func (h *Hash) addTime(field []byte, ms int64) {
 	var v [timeBytes]byte
 	binary.BigEndian.PutUint64(v[:], uint64(ms))
@@ -238,13 +240,13 @@ func (h *Hash) cutTime(field []byte, ms int64) {
 	}
 }
 
-// isOver reports whether a field of a spread hash has run out.
+// isExpired reports whether a field of a spread hash has expired.
 func (h *Hash) isOver(field []byte) bool {
 	ms := h.time(field)
 	return ms != 0 && ms <= h.Tx.Now()
 }
 
-// edgeTime is the first time of a spread hash, or the last; there is one, else the rows are damaged.
+// expiryBound returns the earliest or the latest expiry in a spread hash, which must have an expiring field.
 func (h *Hash) edgeTime(last bool) int64 {
 	for name := range h.fieldsAt(store.Bounds{Reverse: last}) {
 		return h.readTime(name[1:])
@@ -253,23 +255,23 @@ func (h *Hash) edgeTime(last bool) int64 {
 	return 0
 }
 
-// fieldsAt yields the rows of fields at their times, none of which is before NextMS.
+// fieldsAt yields the rows of the index by expiry. It starts at NextMS, since no row is earlier.
 func (h *Hash) fieldsAt(b store.Bounds) iter.Seq2[[]byte, []byte] {
 	b.From = appendTimeAt(nil, h.row.NextMS)
 	return h.Tx.Subs(h.DB, h.key, h.row.Version, store.SubTime, b)
 }
 
-// times counts them.
+// times returns the rank index over the rows that fieldsAt yields.
 func (h *Hash) times() *store.Ranks {
 	return h.Tx.Ranks(h.DB, h.key, h.row.Version, store.SubTime, appendTimeAt(nil, h.row.NextMS), int64(h.row.Timed))
 }
 
-// afterNow is where the rows of fields begin that haven't run out.
+// afterNow returns the start of the index rows of unexpired fields.
 func (h *Hash) afterNow() []byte {
 	return appendTimeAt(nil, h.Tx.Now()+1)
 }
 
-// EachTimed is Each with the time of every field, in Unix milliseconds; 0: it doesn't run out.
+// EachTimed is like Each, and also passes each field's expiry in Unix milliseconds, or 0.
 func (h *Hash) EachTimed(fn func(field, value []byte, ms int64) bool) {
 	if h.row.Spread {
 		h.eachTimed(nil, fn)
@@ -284,7 +286,7 @@ func (h *Hash) EachTimed(fn func(field, value []byte, ms int64) bool) {
 	h.check(w.err)
 }
 
-// eachTimed walks over the fields of a spread hash and, in the same order beside them, over their times.
+// eachTimed merges the field rows of a spread hash with its expiry rows, which are in the same order.
 func (h *Hash) eachTimed(last []byte, fn func(field, value []byte, ms int64) bool) {
 	from := h.behind(last)
 	next, stop := iter.Pull2(h.Tx.Subs(h.DB, h.key, h.row.Version, store.SubTime,
@@ -307,7 +309,7 @@ func (h *Hash) eachTimed(last []byte, fn func(field, value []byte, ms int64) boo
 	}
 }
 
-// NextField returns when the next field of the hash at key runs out, in Unix milliseconds; 0: none does, or there is no hash.
+// NextField returns the next future expiry of a field of the hash at key, in Unix milliseconds, or 0 if there is none.
 func (s Space) NextField(key []byte) int64 {
 	row, ok := s.Tx.Get(s.DB, key)
 	if !ok || row.NextMS == 0 || row.NextMS > s.Tx.Now() {
@@ -326,7 +328,7 @@ func (s Space) NextField(key []byte) int64 {
 	return 0
 }
 
-// CountFields returns how many fields the row of a hash has, with those that have run out.
+// CountFields returns the number of fields in a hash's key row, including expired ones.
 func CountFields(r store.Row) int {
 	if r.Spread {
 		return int(r.Count)
@@ -334,23 +336,24 @@ func CountFields(r store.Row) int {
 	return countPacked(r.Data)
 }
 
-// countPacked is packedCount of what is checked elsewhere.
+// countPacked is packedCount for data that is validated elsewhere.
 func countPacked(p []byte) int {
 	n, _ := packedCount(p)
 	return n
 }
 
-// What a run of the sweeper removes of one hash, and how much the run may hold when it takes more than one field.
+// The most fields that one transaction of the sweeper removes from a hash, and the size at which it stops adding more.
 const (
 	dropFields = 1024
 	dropBytes  = 1 << 20
 )
 
-// DropFields removes fields that have run out of the hash at key, as many as are good for one run, and reports whether that was all.
+// DropFields removes as many expired fields from the hash at key as suit one transaction, and reports whether it
+// removed all.
 func DropFields(tx *store.Tx, db store.DB, key []byte) bool {
 	h, err := Space{Tx: tx, DB: db, Buf: new(Buffers)}.Hash(key)
 	if err != nil || !h.over {
-		h.changed = err == nil && h.timed // packed, it was opened without them
+		h.changed = err == nil && h.timed // A packed hash was opened without its expired fields.
 		h.Save()
 		return true
 	}
@@ -368,7 +371,7 @@ func DropFields(tx *store.Tx, db store.DB, key []byte) bool {
 		ms, field := h.fieldAt(name)
 		h.cut(field, ms)
 	}
-	h.row.NextMS, h.moved = next, all // where some are left, that is the first of them
+	h.row.NextMS, h.moved = next, all // If expired fields remain, next is the earliest of them.
 	h.Save()
 	return all
 }

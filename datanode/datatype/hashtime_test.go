@@ -41,12 +41,12 @@ type timedField struct {
 // timedModel is a hash as it is to be at a time.
 type timedModel map[string]timedField
 
-// pass removes what has run out.
+// pass removes what has expired.
 func (m timedModel) pass(now int64) {
 	maps.DeleteFunc(m, func(_ string, f timedField) bool { return f.ms != 0 && f.ms <= now })
 }
 
-// A hash with fields that run out behaves as a map whose entries do, at any limits: before the sweeper comes by, and after.
+// A hash with expiring fields behaves as a map whose entries do, at any limits: before the sweeper comes by, and after.
 func TestTimedHashModel(t *testing.T) {
 	b, clock := newTimedBench(t, datatype.LimitsOf(3, 60))
 	key := []byte("hash")
@@ -89,7 +89,7 @@ func TestTimedHashModel(t *testing.T) {
 	})
 }
 
-// sweep removes all that has run out.
+// sweep removes all that has expired.
 func (b *bench) sweep(t interface{ Context() context.Context }) {
 	for b.store.Sweep(t.Context(), new(store.Tx)) > 0 {
 	}
@@ -219,7 +219,7 @@ func follow(t *testing.T, primary, replica *store.Store) {
 	}
 }
 
-// A replica shows no field that has run out, also when it hears nothing of its removal; it removes none itself, and once it has
+// A replica shows no field that has expired, also when it hears nothing of its removal; it removes none itself, and once it has
 // followed, and after a restart, it has what the primary has.
 func TestTimedHashesOnAReplica(t *testing.T) {
 	b, clock := newTimedBench(t, datatype.LimitsOf(8, 200))
@@ -278,7 +278,7 @@ func TestTimedHashesOnAReplica(t *testing.T) {
 	}
 }
 
-// What the sweeper does for a hash is in proportion to what has run out of it, not to what it holds.
+// What the sweeper does for a hash is in proportion to what has expired of it, not to what it holds.
 func TestSweepTakesWhatHasRunOut(t *testing.T) {
 	b, clock := newTimedBench(t, datatype.DefaultLimits)
 	b.write(t, func(s datatype.Space) {
@@ -316,7 +316,7 @@ func (b *bench) blocks() int64 {
 	return m.Hits + m.Misses
 }
 
-// What changes a hash, or scans it, doesn't count the fields that have run out, whether or not somebody listens.
+// What changes a hash, or scans it, doesn't count the fields that have expired, whether or not somebody listens.
 func TestChangesWalkOverNothing(t *testing.T) {
 	b, clock := newTimedBench(t, datatype.DefaultLimits)
 	key := []byte("large")
@@ -445,7 +445,7 @@ func TestTimedLenModel(t *testing.T) {
 	}
 }
 
-// BenchmarkTimedLen asks for the length of a large hash whose fields have run out, but for one. What the first question costs, and what it
+// BenchmarkTimedLen asks for the length of a large hash whose fields have expired, but for one. What the first question costs, and what it
 // takes the sweeper to remove them, is beside it.
 func BenchmarkTimedLen(b *testing.B) {
 	const fields = 1_000_000

@@ -16,7 +16,7 @@ const (
 	hllHeader     = 16
 	hllRegisters  = 1 << hllIndexBits
 	hllIndexBits  = 14
-	hllHashBits   = 64 - hllIndexBits // what a register counts the zeros of
+	hllHashBits   = 64 - hllIndexBits // The bits of the hash whose zeros a register counts.
 	hllWidth      = 6                 // bits of a dense register
 	hllValueMax   = 1<<hllWidth - 1
 	hllMagic      = "HYLL"
@@ -27,23 +27,24 @@ const (
 
 	// HLLDenseBytes is the length of a dense HyperLogLog, and so of the longest that is made.
 	HLLDenseBytes = hllHeader + hllRegisters*hllWidth/8
-	// HLLSparseBytes is how long a sparse one may get; it is hll-sparse-max-bytes, as Redis has it without configuration.
+	// HLLSparseBytes is the maximum size of the sparse encoding, the default of Redis' hll-sparse-max-bytes.
 	HLLSparseBytes = 3000
 )
 
 // HLL is a HyperLogLog. What is changed must have been opened by EditHLL.
 type HLL struct{ b []byte }
 
-// HLLRegisters are the registers one by one: what several HyperLogLogs are merged into.
+// HLLRegisters holds one register per byte. It is the target for merging HyperLogLogs.
 type HLLRegisters [hllRegisters]byte
 
-// HLL returns the HyperLogLog at key, good until the key is written. ErrNotHLL says that it is another string.
+// HLL returns the HyperLogLog at key, valid until the key is written. ErrNotHLL says that it is another string.
 func (s Space) HLL(key []byte) (h HLL, ok bool, err error) {
 	value, _, ok, err := s.hllBytes(key)
 	return HLL{value}, ok, err
 }
 
-// hllBytes returns the string at key and its row, if that is a HyperLogLog: of a long string that isn't it reads the beginning.
+// hllBytes returns the string at key and its row, if it is a HyperLogLog. For a long string it checks the header before
+// it reads the rest.
 func (s Space) hllBytes(key []byte) (value []byte, row store.Row, ok bool, err error) {
 	row, ok, err = s.StringRow(key)
 	if !ok || err != nil {
@@ -70,7 +71,7 @@ type HLLEdit struct {
 	HLL
 	key    []byte
 	expire int64
-	Made   bool // there was none
+	Made   bool // The key didn't exist.
 }
 
 // EditHLL returns a copy of the HyperLogLog at key, an empty one when nothing is there.
@@ -100,7 +101,7 @@ func appendEmptyHLL(dst []byte) []byte {
 	return appendRun(dst, 0, hllRegisters)
 }
 
-// HLLGrowth is how many bytes a row may get longer at most when something is added to it.
+// HLLGrowth returns the most bytes by which adding elements can grow a HyperLogLog's row.
 func HLLGrowth(row store.Row) int64 { return int64(max(0, HLLDenseBytes-len(row.Data))) }
 
 // isHLL reports whether a string of that length is one, by its header.
@@ -112,16 +113,16 @@ func isHLL(head []byte, length int64) bool {
 // Dense reports whether it is in the dense form.
 func (h *HLL) Dense() bool { return h.b[hllEncodingAt] == hllDense }
 
-// Cached returns the count that was noted last, if nothing has changed since.
+// Cached returns the cached cardinality, and whether it is still valid.
 func (h *HLL) Cached() (uint64, bool) {
 	n := binary.LittleEndian.Uint64(h.b[hllCountAt:])
 	return n, n>>63 == 0
 }
 
-// SetCached notes a count.
+// SetCached caches the cardinality.
 func (h *HLL) SetCached(n uint64) { binary.LittleEndian.PutUint64(h.b[hllCountAt:], n) }
 
-// Invalidate says that the noted count no longer holds.
+// Invalidate marks the cached cardinality as stale.
 func (h *HLL) Invalidate() { h.b[hllHeader-1] |= 1 << 7 }
 
 // Add puts in an element, and reports whether that changed a register.
@@ -206,8 +207,8 @@ func (h *HLL) Merge(into *HLLRegisters) error {
 	return nil
 }
 
-// Raise raises h to registers, one after the other, as PFMERGE does. In a sparse form that hasn't been looked at, what can't be done
-// is left out.
+// Raise raises each register of h to at least that of to, as PFMERGE does. Registers that can't be set because the
+// sparse encoding is corrupt are skipped.
 func (h *HLL) Raise(to *HLLRegisters) {
 	for i, v := range to {
 		if v != 0 {

@@ -9,8 +9,8 @@ import (
 // hllSeed is the seed with which Redis hashes elements.
 const hllSeed = 0xadc83b19
 
-// hllPlace returns an element's register and the value that it asks for: one more than the zeros of its hash behind the
-// register's bits.
+// hllPlace returns an element's register and the value for it, which is one more than the number of trailing zeros in
+// the rest of its hash.
 func hllPlace(element []byte) (register int, value byte) {
 	h := murmur64A(element, hllSeed)
 	register = int(h & (hllRegisters - 1))
@@ -46,7 +46,7 @@ func hllEstimate(histogram *[hllValueMax + 1]int) uint64 {
 	}
 	z += float64(m * hllSigma(float64(histogram[0])/m))
 	n := math.Round(float64(alpha*m*m) / z)
-	if !(n < 1<<63) { // registers as no elements make them: C's conversion on the machines that Redis runs on
+	if !(n < 1<<63) { // Only crafted registers get here. The result is that of C's conversion on the machines that Redis runs on.
 		return 1 << 63
 	}
 	return uint64(n)

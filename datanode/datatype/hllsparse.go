@@ -1,7 +1,7 @@
 package datatype
 
 const (
-	hllShortZeros  = 64 // the longest run that one byte tells of
+	hllShortZeros  = 64 // The longest run of zeros that one byte encodes.
 	hllSparseValue = 32 // the largest register of the sparse form
 	hllSparseRun   = 4  // the longest run of one value but zero
 )
@@ -29,7 +29,7 @@ func (h *HLL) runAt(at int) hllRun {
 	return hllRun{0, length + 1, 2}
 }
 
-// appendRun writes a run, if it is one.
+// appendRun appends a run, unless it is empty.
 func appendRun(dst []byte, value byte, length int) []byte {
 	switch {
 	case length <= 0:
@@ -86,7 +86,7 @@ func (h *HLL) promote(register int, value byte) (bool, error) {
 	return h.setDense(register, value), nil
 }
 
-// join makes one run of neighbours with the same value but zero, among the next five from an offset on, as Redis does.
+// join merges adjacent runs of the same non-zero value among the five runs from offset at, as Redis does.
 func (h *HLL) join(at int) {
 	for left := 5; at < len(h.b) && left > 0; left-- {
 		r := h.runAt(at)

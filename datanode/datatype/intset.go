@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// intsetWidth is how many bytes each member of a set takes as a number, 0 if one of them is none.
+// intsetWidth returns the bytes per member of an intset for s, or 0 if a member is not an integer.
 func intsetWidth(s *Set) (width int) {
 	width = 2
 	s.Each(func(member []byte) bool {

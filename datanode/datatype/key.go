@@ -20,7 +20,7 @@ const (
 	IfLess                          // LT: the new one is sooner
 )
 
-// holds reports whether a time may take the place of another, which is 0 if there is none.
+// holds reports whether the expiry at may replace old, which is 0 if there is none.
 func (when Condition) holds(at, old int64) bool {
 	has := old != 0
 	return !(when&IfAbsent != 0 && has ||
@@ -29,8 +29,8 @@ func (when Condition) holds(at, old int64) bool {
 		when&IfLess != 0 && has && at >= old)
 }
 
-// Expire sets when the key ends, in Unix milliseconds, if the conditions hold, and reports whether it did. A
-// time that has passed deletes the key.
+// Expire sets the key's expiry, in Unix milliseconds, if the conditions hold, and reports whether it did. A time in the
+// past deletes the key.
 func (s Space) Expire(key []byte, at int64, when Condition) bool {
 	row, ok := s.Tx.Get(s.DB, key)
 	if !ok {
@@ -116,8 +116,8 @@ func (s Space) copySubs(src Space, from []byte, row *store.Row, db store.DB, to 
 	}
 }
 
-// RestoreFrom is Restore of a key of another store, where row is its key row. The sub rows are committed ahead in steps, so it needs little memory
-// for a value of any size up to store.MaxAheadBytes. Errors are ErrTooLongHere and ErrSource.
+// RestoreFrom is like Restore for a key in another store, whose key row is row. It spills the sub rows in steps, so it
+// needs little memory for a value of any size up to store.MaxAheadBytes. The errors are ErrTooLongHere and ErrSource.
 func (s Space) RestoreFrom(src Space, key []byte, row store.Row) error {
 	if row.Type == store.TypeString {
 		if err := s.mayGrow(&store.Row{}, StringLen(&row)); err != nil {

@@ -3,11 +3,12 @@ package datatype
 const (
 	// lcsCellsMax bounds the time of LCS: the product of the lengths, as far as proto-max-bulk-len lets Redis' table grow.
 	lcsCellsMax = MaxStringBytes / 4
-	// lcsTableMax bounds the table, in cells of 4 bytes: who asks for the length alone needs none.
+	// lcsTableMax bounds the table, in cells of 4 bytes. LCSLen needs no table.
 	lcsTableMax = 16 << 20
 )
 
-// LCS is the longest common subsequence of two strings: for each pair of their prefixes, but for empty ones, how long it is.
+// LCS is the dynamic-programming table of two strings: the length of the longest common subsequence for each pair of
+// non-empty prefixes.
 type LCS struct {
 	a, b  []byte
 	table []uint32
@@ -36,7 +37,7 @@ func LCSLen(a, b []byte) int {
 	return int(row[len(b)-1])
 }
 
-// lcsRow fills the row of one more byte, which may lie where the one above does.
+// lcsRow computes the table row for byte c from the row above. The two rows may be the same slice.
 func lcsRow(c byte, b []byte, above, row []uint32) {
 	left, corner := uint32(0), uint32(0)
 	for j, up := range above {
@@ -77,7 +78,7 @@ func (l *LCS) at(i, j int) uint32 {
 // Len is the subsequence's length.
 func (l *LCS) Len() int { return int(l.at(len(l.a), len(l.b))) }
 
-// Match is a run of the subsequence that is whole in both strings, from its last run on.
+// Match is a part of the subsequence that is contiguous in both strings: its offset in each, and its length.
 type Match struct{ A, B, Length int }
 
 // Walk returns the subsequence and its runs, the last one first.

@@ -8,7 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// FunctionFlags are what a function has said of itself when it was registered. The numbers are stored.
+// FunctionFlags are the flags that a function was registered with. The values are stored on disk.
 type FunctionFlags uint8
 
 // The flags, in the order in which Redis lists them.
@@ -55,20 +55,22 @@ type Function struct {
 // Library is a namespace's library of functions. What it registers is stored beside its code, so that no node has to run the code to know it.
 type Library struct {
 	Name      string
-	Sum       [sha1.Size]byte // of the code: who has compiled a library knows by it whether that still holds
+	Sum       [sha1.Size]byte // The SHA-1 of the code, by which a cached compilation is validated.
 	Functions []Function
 }
 
-// Libraries are the libraries of a namespace: strings in the database of functions. A string is libraryForm, the length of what follows up
-// to the code (varint), the code's sum, the functions, and the code as it was loaded, with its first line. Each function has its flags (1), its
-// name and its description, each behind its length (varint); that of the description is 1 more, and 0 where there is none.
+// Libraries gives access to a namespace's function libraries, which are strings in a database of their own. Each string
+// is libraryForm, the length of the header (varint), the header, and the code as it was loaded, including its first
+// line. The header is the code's SHA-1 and the functions. Each function has its flags (1 byte), and its name and
+// description, each preceded by a varint length. The description's length is stored plus 1, and 0 means that there is
+// none.
 type Libraries struct{ space Space }
 
 const (
 	libraryForm = 1
 )
 
-// Libraries returns the namespace's libraries. Only an exclusive run may change them.
+// Libraries returns the namespace's libraries. Only an exclusive transaction may modify them.
 func (s Space) Libraries() Libraries {
 	return Libraries{Space{Tx: s.Tx, DB: s.Tx.Functions(), Limits: s.Limits, Buf: s.Buf}}
 }
@@ -106,7 +108,7 @@ func (l Libraries) read(name []byte, row store.Row) Library {
 	return lib
 }
 
-// libraryHead returns where the functions begin and the code does; 0 while there is too little to know.
+// libraryHead returns the offsets of a library's header and of its code, or zeros if b is too short to tell.
 func libraryHead(b []byte) (start, end int) {
 	if len(b) < 2 {
 		return 0, 0
@@ -121,7 +123,8 @@ func libraryHead(b []byte) (start, end int) {
 	return 1 + w, 1 + w + int(n)
 }
 
-// libraryText takes a text off b. Its length is written as that much more, and 0 is none then.
+// libraryText consumes a length-prefixed text from b. more is subtracted from the stored length, and a stored 0 means
+// an empty text.
 func libraryText(b *[]byte, more uint64) string {
 	n, w := binary.Uvarint(*b)
 	if w <= 0 || n > uint64(len(*b)) {

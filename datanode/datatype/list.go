@@ -6,9 +6,11 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// List is one list during a command: open, read and change, Save; Trim and Take are an only change. Spread over sub rows, an element's name is its
-// index, 8 bytes in big endian. Neighbours have neighbouring indexes, and the key row knows the first: both ends
-// move, and every place is found, without a look at what lies between.
+// List is a list that one command has opened. Read and modify it, and then call Save. Trim and Take must be the only
+// change before Save.
+//
+// In a spread list, each element's row is named by its index, 8 bytes in big endian. Indexes are consecutive and the
+// key row holds the first, so both ends and any position are reached without a scan.
 type List struct{ collection }
 
 const indexSize = 8
@@ -19,7 +21,7 @@ func (s Space) List(key []byte) (l List, err error) {
 	return l, err
 }
 
-// FreshList begins a list that is to take the place of whatever is at key.
+// FreshList starts a new list that replaces the value at key when it is saved.
 func (s Space) FreshList(key []byte) List { return List{s.fresh(key, store.TypeList)} }
 
 // appendIndex appends the name of the element at a position.
@@ -32,8 +34,8 @@ func (l *List) name(i int64) []byte {
 	return l.Buf.name
 }
 
-// Range turns a range from start to stop, both included, negative ones counting from the end, into the position
-// of its first element and their number.
+// Range converts an inclusive range of Redis indexes, where negative ones count from the end, to a start position and a
+// count.
 func (l *List) Range(start, stop int64) (from, n int64) {
 	size := l.Len()
 	if start < 0 {
@@ -89,8 +91,9 @@ func (l *List) seek(i int64) items {
 	return w
 }
 
-// Each calls fn for the n elements from a position on, from the last of them in reverse, until it returns false.
-// They must be there. The slice is good for one call. If the run writes, a spread list is read by one walk, which doesn't see what fn writes meanwhile.
+// Each calls fn for the n elements from position from, backwards if reverse is set, until fn returns false. The
+// elements must exist. The value is only valid during the call. In a write transaction, a spread list is read by one
+// iterator, which doesn't see what fn writes.
 func (l *List) Each(from, n int64, reverse bool, fn func(i int64, value []byte) bool) {
 	switch {
 	case n <= 0:
@@ -126,7 +129,7 @@ func (l *List) eachPaged(from, n int64, fn func(i int64, value []byte) bool) {
 	}
 	paged := func() { l.Tx.Elements(l.DB, l.key, l.row.Version, l.row.Head+uint64(i), end-i, next) }
 	paged()
-	// A list that is pushed to between reads has no first page, but it may have those behind.
+	// If the list is pushed to between reads, its first page isn't cached, but later ones may be.
 	if second := int64(store.PageElements - l.row.Head%store.PageElements); more && i < second && second+store.PageElements <= end {
 		l.eachSub(i, second-i, false, func(_ int64, value []byte) bool { return next(value) })
 		if more {
@@ -160,7 +163,7 @@ func (l *List) eachSub(from, n int64, reverse bool, fn func(i int64, value []byt
 	}
 }
 
-// eachBack walks a part of the packed form backwards, which takes a walk forwards before it.
+// eachBack iterates backwards over a range of a packed list. It first indexes the elements in a forward pass.
 func (l *List) eachBack(from, n int64, fn func(i int64, value []byte) bool) {
 	index := l.Buf.index[:0]
 	w := walkItems(l.packed)
@@ -178,7 +181,7 @@ func (l *List) eachBack(from, n int64, fn func(i int64, value []byte) bool) {
 	}
 }
 
-// edit copies the packed form to where it may be changed; all of it is looked at first.
+// edit validates the packed form, and copies it to a buffer where it may be modified.
 func (l *List) edit() {
 	if !l.ours {
 		w := walkItems(l.packed)
@@ -189,7 +192,7 @@ func (l *List) edit() {
 	l.collection.edit()
 }
 
-// stays reports whether the list stays packed with more elements, and more bytes.
+// staysPacked reports whether the list still fits one row after it grows by that many elements and bytes.
 func (l *List) stays(elements, bytes int) bool {
 	return !l.row.Spread && l.fits(int(l.Len())+elements, len(l.packed)+bytes)
 }
@@ -237,7 +240,7 @@ func (l *List) spread() {
 	l.check(w.err)
 }
 
-// Pop removes the first element, or the last, and returns it, good until the next change.
+// Pop removes the first element, or the last, and returns it, valid until the next change.
 func (l *List) Pop(front bool) ([]byte, bool) {
 	size := l.Len()
 	if size == 0 {
@@ -254,7 +257,7 @@ func (l *List) Pop(front bool) ([]byte, bool) {
 		return value, true
 	}
 	w := l.seek(i)
-	if l.ours { // and the cut moves what is behind it
+	if l.ours { // Removing the element overwrites it in the buffer, so copy it first.
 		l.Buf.from = append(l.Buf.from[:0], w.data...)
 		w.data = l.Buf.from
 	}
@@ -272,8 +275,8 @@ func (l *List) shrink(front bool, n int64) {
 	l.changed = true
 }
 
-// Take removes n elements, which must be there, from the front or the end, and calls fn with one after the other before. If that returns
-// false, nothing is removed.
+// Take calls fn for n elements at the front or the back, which must exist, and then removes them. If fn returns false,
+// nothing is removed.
 func (l *List) Take(front bool, n int64, fn func(value []byte) bool) {
 	from, taken := int64(0), true
 	if !front {

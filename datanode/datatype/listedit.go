@@ -6,12 +6,12 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// rewriteShare is how many times as many elements must go as stay for those that stay to be written anew: it costs
-// more than to remove as many.
+// rewriteShare decides between deleting and rewriting: a collection is rewritten if more than this many elements are
+// removed for each that stays. Writing a row costs more than deleting one.
 const rewriteShare = 4
 
-// Trim keeps the n elements from a position on, which must be there. What goes from a spread list goes row by row or,
-// where little stays, by a new version, which leaves the old rows to the sweeper.
+// Trim keeps only the n elements from position from, which must exist. A spread list has the other rows deleted one by
+// one. If few elements stay, it is instead rewritten under a new version, and the sweeper removes the old rows.
 func (l *List) Trim(from, n int64) {
 	size := l.Len()
 	switch gone := size - n; {
@@ -33,10 +33,12 @@ func (l *List) Trim(from, n int64) {
 	}
 }
 
-// writeAnew has fn choose, in their order, the elements that a spread list has from now on. They are written under a new version, in steps
-// that are in nobody's way, and the old rows go behind it.
+// rewrite replaces a spread list with the elements that fn passes to keep, in order. They are written under a new
+// version and spilled in steps, which doesn't block other writers. The sweeper removes the old rows.
 func (l *List) writeAnew(fn func(old *List, keep func(i int64, value []byte) bool)) {
-	old, next := *l, *l // what fn is given lies on the heap, and l stays where its caller has it: every LPOP has one
+	// The callback makes these copies escape to the heap. l itself must stay on the caller's stack, because every LPOP
+	// has a List.
+	old, next := *l, *l
 	next.startSpread()
 	next.row.Head = store.ListHead
 	fn(&old, func(_ int64, value []byte) bool {
@@ -46,7 +48,7 @@ func (l *List) writeAnew(fn func(old *List, keep func(i int64, value []byte) boo
 	*l = next
 }
 
-// clear drops all elements in constant time: the rows of a spread list go behind it.
+// clear removes all elements in constant time. The sweeper removes the rows of a spread list.
 func (l *List) clear() {
 	l.changed = true
 	if l.row.Spread {
@@ -63,8 +65,8 @@ func (l *List) drop(front bool, n int64) {
 	}
 }
 
-// Insert puts value before the first element that equals pivot, or behind it, and reports whether there is one. In a
-// spread list the elements on the side with fewer bytes move by one, or all are written anew.
+// Insert inserts value before or after the first element that equals pivot, and reports whether it found the pivot. In
+// a spread list, the elements on the side with fewer bytes shift by one position, or the whole list is rewritten.
 func (l *List) Insert(pivot, value []byte, behind bool) bool {
 	at, before := int64(-1), uint64(0) // bytes of the elements in front of the new one
 	l.Each(0, l.Len(), false, func(i int64, v []byte) bool {
@@ -118,8 +120,8 @@ func (l *List) Insert(pivot, value []byte, behind bool) bool {
 	return true
 }
 
-// mover writes one element after the other from a position on, upwards or downwards. What they count for has not
-// changed when all are in place.
+// mover returns a callback that writes elements to consecutive positions, starting at to and advancing by step. It
+// doesn't update the byte count, which a complete shift leaves unchanged.
 func (l *List) mover(to, step int64) func(int64, []byte) bool {
 	return func(_ int64, value []byte) bool {
 		l.Tx.PutSub(l.DB, l.key, l.row.Version, store.SubMember, l.name(to), value)
@@ -157,8 +159,9 @@ func (l *List) match(value []byte, reverse bool, limit int64) matches {
 	return m
 }
 
-// Remove removes up to limit elements (0: all) that equal value, the first ones or in reverse the last, and returns
-// how many. In a spread list what lies on the side with fewer bytes moves together, or what stays is written anew.
+// Remove removes up to limit elements that equal value (all if limit is 0), from the front or in reverse from the back,
+// and returns their number. In a spread list, the elements on the side with fewer bytes shift to close the gaps, or the
+// list is rewritten.
 func (l *List) Remove(value []byte, reverse bool, limit int64) int64 {
 	if limit == 0 {
 		limit = math.MaxInt64
@@ -175,7 +178,7 @@ func (l *List) Remove(value []byte, reverse bool, limit int64) int64 {
 		l.clear()
 		return m.n
 	}
-	up, down := m.through-gone, l.row.Bytes-m.before-gone // the bytes that move when the elements do so
+	up, down := m.through-gone, l.row.Bytes-m.before-gone // The bytes to move if the front shifts up, or the back shifts down.
 	front := up < down
 	from, n, to, step := m.first, size-m.first, m.first, int64(1)
 	if front {
@@ -195,7 +198,7 @@ func (l *List) Remove(value []byte, reverse bool, limit int64) int64 {
 		}
 		return true
 	})
-	left := size - m.n // from where no element is any more
+	left := size - m.n // The first of the positions that are now vacant.
 	if front {
 		left = 0
 	}

@@ -9,12 +9,12 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// placeSize is how long the place of a member is: the upper bytes of its name's hash. The name of its row begins with it, and
-// ends with the member's. So the rows of sets, sorted sets and hashes lie in no order that means anything, and whoever seeks a random place
-// finds a random member.
+// hashPrefixSize is the length of the hash prefix of a member's row. The row's name is the high bytes of the member's
+// hash, followed by the member. So the rows of sets, sorted sets and hashes are in pseudo-random order, and a seek to a
+// random prefix finds a random member.
 const placeSize = 4
 
-// rowName is the name of a member's row, or a field's, good until the next call.
+// rowName returns the name of a member's or field's row. It is valid until the next call.
 func (c *collection) rowName(member []byte) []byte {
 	c.Buf.member = appendRowName(c.Buf.member[:0], member)
 	return c.Buf.member
@@ -38,7 +38,7 @@ func ExpectMembers(tx *store.Tx, db store.DB, key []byte, args [][]byte, positio
 	}
 }
 
-// member is the end of a row's name.
+// member returns the member that a row's name ends with.
 func (c *collection) member(rowName []byte) []byte {
 	if len(rowName) < placeSize {
 		c.check(errCorrupt)
@@ -46,10 +46,10 @@ func (c *collection) member(rowName []byte) []byte {
 	return rowName[placeSize:]
 }
 
-// memberSize returns what a member's row counts for, if it is there.
+// memberSize returns the accounted size of a member's row, and whether it exists.
 func (c *collection) memberSize(member []byte) (uint64, bool) { return c.sizeSub(c.rowName(member)) }
 
-// behind is where the rows begin that follow a member's; nil: all do.
+// rowsAfter returns the lower bound of the rows that follow a member's row, or nil for a nil member.
 func (c *collection) behind(member []byte) []byte {
 	if member == nil {
 		return nil
@@ -62,11 +62,13 @@ func (c *collection) members(from []byte) iter.Seq2[[]byte, []byte] {
 	return c.Tx.Subs(c.DB, c.key, c.row.Version, store.SubMember, store.Bounds{From: from})
 }
 
-// randomSteps is how many members a random pick may pass. Without, how likely each is would be the distance to the one before it, which
-// varies as much as it is long; the sum of so many varies by a third.
+// randomSteps bounds the number of members that a random pick skips after its seek. Without skipping, a member's
+// probability would be proportional to the gap before its hash, which varies as much as its mean. The sum of 8 gaps
+// varies by a third.
 const randomSteps = 8
 
-// RandomMember returns a copy of some member's or field's name in a spread collection that has any, by one seek.
+// RandomMember returns a copy of a random member or field name, using one seek. The collection must be spread and not
+// empty.
 func (c *collection) RandomMember(random func(int64) int64) []byte {
 	from := binary.BigEndian.AppendUint32(nil, uint32(random(1<<32)))
 	for member := range c.passing(from, random(min(randomSteps, int64(c.row.Count))), 1) {
@@ -76,7 +78,7 @@ func (c *collection) RandomMember(random func(int64) int64) []byte {
 	return nil
 }
 
-// passing yields so many members behind steps others, from a name on; the first follows the last.
+// sampleFrom seeks to from, skips steps members, and yields the next members. It wraps around at the end.
 func (c *collection) passing(from []byte, steps int64, members int) iter.Seq[[]byte] {
 	return func(yield func(member []byte) bool) {
 		for range 2 {

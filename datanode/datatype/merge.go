@@ -9,23 +9,24 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// Members are those of a set or a sorted set for Merge.
+// Members is a set or sorted set as an input of Merge.
 type Members struct{ of *collection }
 
-// Members returns the set's, each of which has the score 1.
+// Members returns the set as an input of Merge. Each member has the score 1.
 func (s *Set) Members() Members { return Members{&s.collection} }
 
-// Members returns the sorted set's.
+// Members returns the sorted set as an input of Merge.
 func (z *ZSet) Members() Members { return Members{&z.collection} }
 
 const (
-	// mergeBytes of names are what Merge holds of all its sources, unless they are very many.
+	// mergeBytes is the total size of Merge's buffers for member names, unless there are very many sources.
 	mergeBytes    = 512 << 10
-	mergeBytesMin = 2 << 10 // of each
+	mergeBytesMin = 2 << 10 // The minimum for each source.
 )
 
-// Merge calls fn for every member of every source until it returns false. They come in the order of their places, and a member that several
-// sources have comes once for each, for the first source first. So whoever joins large sets needs no memory for what came before.
+// Merge calls fn for every member of every source until it returns false. Members come in the order of their row names.
+// A member that is in several sources comes once for each, consecutively and in the order of the sources. So a union of
+// large sets needs no memory for earlier members.
 func Merge(sources []Members, fn func(source int, member []byte, score float64) bool) {
 	room := max(mergeBytes/max(len(sources), 1), mergeBytesMin)
 	var q mergeQueue
@@ -48,22 +49,23 @@ func Merge(sources []Members, fn func(source int, member []byte, score float64) 
 	}
 }
 
-// placed is a member behind its place, as its row is named.
+// mergeItem is a member's row name, including the hash prefix, and its score.
 type placed struct {
 	name  []byte
 	score float64
 }
 
-// mergeCursor walks over one source. It reads some members at a time: a walk that goes on for long keeps memory from being used again.
+// mergeCursor iterates over one source. It reads members in batches, because a long-lived iterator keeps the store from
+// reusing memory.
 type mergeCursor struct {
 	of     *collection
 	source int
 	room   int // for names, in bytes
 	names  []byte
 	read   []placed
-	at     int    // in read, behind the present one
-	rest   []byte // where the rows begin that are not read yet
-	whole  bool   // none are
+	at     int    // The index in read after the current member.
+	rest   []byte // The lower bound of the unread rows.
+	whole  bool   // All rows have been read.
 }
 
 func (c *mergeCursor) next() bool {
@@ -119,7 +121,7 @@ func (c *mergeCursor) readRows() {
 			score, err = decodeScore(value)
 			c.of.check(err)
 		}
-		c.of.member(name) // which has a place
+		c.of.member(name) // This checks that the name has a hash prefix.
 		c.add(name, score)
 	}
 	if !c.whole {

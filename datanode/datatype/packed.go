@@ -12,7 +12,7 @@ import (
 //	count, 2 bytes little endian | element, count times
 //	set element: uvarint len(member) | member
 //	hash element: uvarint len(field) | field | uvarint len(value) | value
-//	the same of a hash with fields that run out, as its row says: time (packedtime.go) | hash element
+//	the same of a hash with expiring fields, as its row says: time (packedtime.go) | hash element
 //	list element: uvarint len(element) | element
 //	zset element: 8 bytes of score (appendScore) | uvarint len(member) | member, in the order of (score, member)
 //
@@ -24,28 +24,28 @@ const (
 	packedCountMax = 1<<16 - 1
 )
 
-// Limits say how long a collection of each type stays one packed row, and a string one row.
+// Limits are the sizes up to which a collection stays packed in its key row, and a string stays in one row.
 type Limits struct {
 	Hash, List, Set, ZSet Limit
 	String                StringLimit // zero: DefaultLimits'
 }
 
-// StringLimit is that of strings.
+// StringLimit decides when a string is split into pieces.
 type StringLimit struct {
-	Bytes int   // a longer string that is changed in place gets rows of pieces
-	Whole int   // and one that is written whole when it is longer than this
-	Piece uint8 // they have 1<<Piece bytes
+	Bytes int   // A longer string is split when it is modified in place.
+	Whole int   // A longer string is split when it is written as a whole.
+	Piece uint8 // A piece has 1<<Piece bytes.
 }
 
 const defaultString, defaultPiece = 16 << 10, 12
 
-// Limit is that of one type.
+// Limit bounds the packed form of one type.
 type Limit struct {
 	Members int // the largest number of fields or members, at most 65535
 	Bytes   int // the largest packed form, in bytes
 }
 
-// LimitsOf are the same for all types.
+// LimitsOf returns limits that are the same for all types.
 func LimitsOf(members, bytes int) Limits {
 	l := Limit{members, bytes}
 	return Limits{Hash: l, List: l, Set: l, ZSet: l, String: StringLimit{bytes, 4 * bytes, 4}}
@@ -175,7 +175,7 @@ type pairs struct {
 	field, data []byte
 	start       int   // of the present element
 	timed       bool  // each element has a time
-	ms          int64 // it; 0: the field doesn't run out
+	ms          int64 // The current field's expiry, or 0.
 	err         error
 }
 

@@ -37,8 +37,8 @@ func setItem(p []byte, from, to int, value []byte) []byte {
 	return p
 }
 
-// cutItems removes the elements that equal value from the whole packed list in p: without the first skip of them,
-// and at most limit.
+// cutItems removes elements that equal value from the packed list in p. It skips the first skip matches, and removes at
+// most limit.
 func cutItems(p, value []byte, skip, limit int64) []byte {
 	w := walkItems(p)
 	end, left := packedHeader, 0
@@ -49,7 +49,7 @@ func cutItems(p, value []byte, skip, limit int64) []byte {
 				continue
 			}
 		}
-		end += copy(p[end:], p[w.start:w.at]) // behind where the walk is
+		end += copy(p[end:], p[w.start:w.at]) // This only overwrites bytes that were already read.
 		left++
 	}
 	setPackedCount(p, left)

@@ -2,8 +2,8 @@ package datatype
 
 import "encoding/binary"
 
-// The time of a field in a packed hash is when it runs out, in Unix milliseconds (minimal uvarint), and 0 if it doesn't. Every
-// element has one as long as any is not 0.
+// In a packed hash, a field's expiry is a minimal uvarint of Unix milliseconds, or 0 for none. If any field has an
+// expiry, every field has this number.
 
 func readTime(p []byte, at int) (ms int64, next int, err error) {
 	v, width := binary.Uvarint(p[min(at, len(p)):])
@@ -22,7 +22,7 @@ func timeSize(ms int64) int {
 	return size
 }
 
-// setTime changes the time of the element that a walk over p stands at. The walk is over.
+// setTime changes the expiry of the iterator's current element in p. It invalidates the iterator.
 func (w *pairs) setTime(p []byte, ms int64) []byte {
 	room := timeSize(ms)
 	p = splice(p, w.start, w.start+timeSize(w.ms), room)
@@ -30,7 +30,8 @@ func (w *pairs) setTime(p []byte, ms int64) []byte {
 	return p
 }
 
-// repack writes a packed hash anew, with times or without, and leaves out what has run out by now.
+// repack copies a packed hash without the fields that have expired at now. from and to say whether the input and the
+// output include expiries.
 func repack(p []byte, from, to bool, now int64) ([]byte, error) {
 	n := 0
 	fresh := make([]byte, packedHeader, len(p)+len(p)/4)
@@ -48,7 +49,7 @@ func repack(p []byte, from, to bool, now int64) ([]byte, error) {
 	return fresh, w.err
 }
 
-// packedTimes returns when the next field of a packed hash runs out, and, if all do, when the last one does.
+// packedTimes returns the earliest expiry in a packed hash, and the latest one if all fields expire.
 func packedTimes(p []byte) (next, last int64, err error) {
 	w := walkPairs(p, true)
 	all := true

@@ -2,27 +2,28 @@ package datatype
 
 import "bytes"
 
-// What a command may look at of its pattern's bytes. An ordinary pattern takes a few for each byte of a name; one that was made
-// to takes its length, and a command that goes on for minutes is in the way of other tenants too.
+// The budget of pattern bytes that a command may examine. An ordinary pattern needs a few steps for each byte of a
+// name. A crafted one needs its whole length for each byte, and a command that runs for minutes would hurt other
+// tenants.
 const (
-	patternStepsByte = 64 // for each byte of a name, and of 16 more
-	// PatternSteps is what it may look at beyond that for all names together, some 50 ms.
+	patternStepsByte = 64 // For each byte of a name, which counts as 16 bytes longer.
+	// PatternSteps is the additional budget for all names together, about 50 ms.
 	PatternSteps = 16 << 20
 )
 
-// Pattern is a glob pattern that many names are held against.
+// Pattern is a glob pattern that is matched against many names, within a budget of steps.
 type Pattern struct {
 	pattern []byte
 	// Prefix is what every match starts with.
 	Prefix []byte
 	whole  bool // everything with the prefix matches
-	// Spare is how many steps are left beyond those that each name has.
+	// Spare is what remains of PatternSteps.
 	Spare int
-	// Tired says that matching took too long: what Match says since means nothing.
+	// Tired is set once the budget is exhausted. The results of Match are meaningless from then on.
 	Tired bool
 }
 
-// NewPattern looks at a pattern once.
+// NewPattern prepares a pattern for matching.
 func NewPattern(pattern []byte) Pattern {
 	prefix, only := GlobPrefix(pattern)
 	return Pattern{pattern: pattern, Prefix: prefix, whole: only, Spare: PatternSteps}

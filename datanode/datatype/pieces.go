@@ -7,14 +7,15 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// A long string is spread over rows of pieces, so that to read or change a part of it costs that part. A piece's row is named
-// by its number, 8 bytes in big endian. It may be shorter than the piece, or missing: the rest is zero bytes, so a bitmap takes
-// what has been set. The key row knows the length and how large pieces are.
+// A long string is split into pieces with a row each, so that reading or changing a range only costs that range. A
+// piece's row is named by its number, 8 bytes in big endian. A row may be short or missing, which stands for zero
+// bytes, so a sparse bitmap only takes space for what was set. The key row holds the string's length and the piece
+// size.
 
 // zeros are what Parts yields where nothing is written.
 var zeros [4 << 10]byte
 
-// fewPieces are read one by one: to begin a walk costs more.
+// fewPieces is the number of pieces up to which point lookups are cheaper than opening an iterator.
 const fewPieces = 8
 
 // StringLen is the length of the string that a row is of.
@@ -25,8 +26,9 @@ func StringLen(row *store.Row) int64 {
 	return int64(len(row.Data))
 }
 
-// Padding is how many bytes zeros take at most that make a string as long as length, where so many fields are written: all in one row, and
-// of a long string those in the fields' pieces.
+// Padding returns an upper bound on the stored zero bytes that growing a string to length adds, when that many bit
+// fields are written. A string in one row stores all of the padding, and a split string only that in the fields'
+// pieces.
 func Padding(key []byte, row *store.Row, length, fields int64) int64 {
 	more := max(0, length-StringLen(row))
 	if length <= defaultString || len(key) > 1<<defaultPiece/4 {
@@ -35,8 +37,8 @@ func Padding(key []byte, row *store.Row, length, fields int64) int64 {
 	return min(length, fields<<defaultPiece)
 }
 
-// Parts yields the bytes of the string at key, whose row the caller has read, from one place to before another, in their order; none
-// behind its end. Each slice is good for one step.
+// Parts yields the bytes [from, to) of the string at key in order, up to its end. row is its key row. Each slice is
+// only valid for one iteration.
 func (s Space) Parts(key []byte, row *store.Row, from, to int64) iter.Seq[[]byte] {
 	return func(yield func(part []byte) bool) {
 		to = min(to, StringLen(row))
@@ -71,8 +73,8 @@ func (s Space) Parts(key []byte, row *store.Row, from, to int64) iter.Seq[[]byte
 	}
 }
 
-// yieldPiece yields what lies from one place on before a piece that starts at another, and of the piece. It returns where that ends, or
-// less than 0 if no more is wanted.
+// yieldPiece yields the zeros between from and a piece that starts at offset at, and then the piece's bytes in [from,
+// to). It returns the offset reached, or a negative number if the consumer has stopped.
 func yieldPiece(piece []byte, at, from, to int64, yield func([]byte) bool) int64 {
 	if from = yieldZeros(from, min(at, to), yield); from < 0 || from >= to || from-at >= int64(len(piece)) {
 		return from
@@ -110,8 +112,8 @@ func (s Space) pieceName(i int64) []byte {
 	return s.Buf.name
 }
 
-// spreads reports whether a string goes into pieces that is longer than a limit. Each piece's row has the key's name, which must not be
-// what takes the room.
+// spreads reports whether a string of that length is split into pieces. Each piece's row repeats the key, so a string
+// with a long key stays whole.
 func (s Space) spreads(key []byte, length int64, limit int) bool {
 	return length > int64(limit) && len(key) <= max(keyMin, 1<<s.Limits.string().Piece/4)
 }
@@ -147,8 +149,8 @@ func (s Space) setPieces(key, value []byte, expireMS int64, lent bool) {
 	s.put(key, p.row)
 }
 
-// overwrite writes data over the string at key from a place on, with zero bytes up to there when it is shorter, and returns its new length.
-// It keeps its expiry.
+// overwrite writes data into the string at key at offset from, and returns the new length. It zero-pads the string as
+// needed, and keeps its expiry.
 func (s Space) overwrite(key []byte, row store.Row, from int64, data []byte) int64 {
 	end := max(StringLen(&row), from+int64(len(data)))
 	if !row.Spread && !s.spreads(key, end, s.Limits.string().Bytes) {
@@ -170,7 +172,7 @@ func (s Space) overwrite(key []byte, row store.Row, from int64, data []byte) int
 	return end
 }
 
-// write changes the pieces that data lies in. Where they are missing zeros change nothing.
+// write updates the pieces that data overlaps. It doesn't create a piece that would only hold zeros.
 func (p *pieces) write(from int64, data []byte) {
 	for size := int64(1) << p.row.Piece; len(data) > 0; {
 		i, at := from>>p.row.Piece, int(from&(size-1))

@@ -9,10 +9,10 @@ import (
 // randomSeeksMax bounds the work of RandomKey.
 const randomSeeksMax = 1024
 
-// RandomKey returns some key of the database, by a walk down the tree of the keys' bytes: at each branch one
-// of the next bytes that keys have, each equally likely. So a key with few neighbours is more likely than one
-// of many, as it is in a hash table's sparse buckets; every key can come up as long as keys differ within
-// their first few hundred bytes. random returns a number below its argument.
+// RandomKey returns a random key of the database. It descends the trie of the keys' bytes, and picks uniformly among
+// the next bytes at each branch. So a key with few neighbours is more likely than one with many, as in a hash table's
+// sparse buckets. Every key can be returned as long as keys differ within their first few hundred bytes. random returns
+// a number below its argument.
 func (s Space) RandomKey(random func(int64) int64) ([]byte, bool) {
 	prefix := []byte{}
 	for seeks := 0; ; {
@@ -39,7 +39,8 @@ func (s Space) RandomKey(random func(int64) int64) ([]byte, bool) {
 	}
 }
 
-// firstKey returns a copy of the first key from on that starts with prefix, and whether it is the last such.
+// firstKey returns a copy of the first key at or after from that starts with prefix, and whether no further key has
+// that prefix.
 func (s Space) firstKey(from, prefix []byte) (key []byte, alone bool) {
 	for k := range s.Tx.Keys(s.DB, store.KeyBounds{From: from, Prefix: prefix, Loose: true}) {
 		if key != nil {

@@ -4,7 +4,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// Set is one set during a command: open, read and change, Save.
+// Set is a set that one command has opened. Read and modify it, and then call Save.
 type Set struct{ collection }
 
 // Set opens the set at key, an empty one when nothing is there.
@@ -13,7 +13,7 @@ func (s Space) Set(key []byte) (set Set, err error) {
 	return set, err
 }
 
-// FreshSet begins a set that is to take the place of whatever is at key.
+// FreshSet starts a new set that replaces the value at key when it is saved.
 func (s Space) FreshSet(key []byte) Set { return Set{s.fresh(key, store.TypeSet)} }
 
 // Has reports whether a member is there.
@@ -46,7 +46,7 @@ func (s *Set) Add(member []byte) bool {
 	return true
 }
 
-// Append puts a member in that isn't there.
+// Append adds a member that must not be in the set yet.
 func (s *Set) Append(member []byte) {
 	n := 0
 	if !s.row.Spread {
@@ -97,8 +97,8 @@ func (s *Set) Delete(member []byte) bool {
 	return ok
 }
 
-// Each calls fn for every member until it returns false: packed ones in the order in which they came, spread ones in
-// that of their places. The slice is good for one call; fn must not change the set.
+// Each calls fn for every member until it returns false. A packed set is in insertion order, and a spread one in the
+// order of the members' hashes. The slice is only valid during the call, and fn must not modify the set.
 func (s *Set) Each(fn func(member []byte) bool) {
 	if s.row.Spread {
 		s.EachBehind(nil, fn)
@@ -113,7 +113,8 @@ func (s *Set) Each(fn func(member []byte) bool) {
 	s.check(w.err)
 }
 
-// EachBehind is Each of a spread set for the members that follow one, also if that has gone; nil: for all.
+// EachBehind is Each for the members of a spread set that follow last, which needn't exist any more. A nil last means
+// all members.
 func (s *Set) EachBehind(last []byte, fn func(member []byte) bool) {
 	for name := range s.members(s.behind(last)) {
 		if !fn(s.member(name)) {

@@ -9,25 +9,26 @@ import (
 // MaxStringBytes bounds a string, as proto-max-bulk-len does in Redis.
 const MaxStringBytes = 512 << 20
 
-// NameMax bounds the names that are added: of keys, members, fields, groups and consumers. Pebble keeps the first and the last key of each table in memory
-// and in its manifest, and a key has a row's names: of names that are as long as a table, it would keep all.
+// NameMax bounds the length of new keys, members, fields, groups and consumers. These names become part of Pebble keys,
+// and Pebble keeps the first and last key of every sstable in memory and in its manifest. With names as long as an
+// sstable, it would keep all of them.
 const NameMax = 1 << 20
 
-// Space is one database as one command sees it: the place where all types start.
+// Space is one database as one command sees it. Every data type is opened through it.
 type Space struct {
 	Tx     *store.Tx
 	DB     store.DB
-	Limits *Limits // nil: nothing that is changed stays packed
+	Limits *Limits // If it is nil, every modified collection is spread.
 	Buf    *Buffers
 	// Longest is what a string may grow to, in bytes; 0: MaxStringBytes.
 	Longest int64
 	// Looks counts the keys that are looked up; nil counts none.
 	Looks *Looks
-	// Events notes what is done to keys; nil: nobody listens.
+	// Events collects keyspace notifications. It is nil if there are no subscribers.
 	Events *Events
 }
 
-// Looks are how many keys were looked up to be read, and were there or not.
+// Lookups counts the keys that reads have found and not found.
 type Looks struct{ Hits, Misses uint64 }
 
 // Row returns the row of a key.
@@ -37,7 +38,7 @@ func (s Space) Row(key []byte) (row store.Row, ok bool) {
 	return row, ok
 }
 
-// looked counts a key that was looked up.
+// countLookup counts a hit or a miss, and records the keymiss event.
 func (s *Space) looked(key []byte, here bool) {
 	switch {
 	case s.Looks == nil:
@@ -49,17 +50,17 @@ func (s *Space) looked(key []byte, here bool) {
 	}
 }
 
-// Buffers are memory that one command after the other uses again. The zero value is ready. What a type
-// returns may point into them until the next call on the same Space that changes something.
+// Buffers is scratch memory that consecutive commands reuse. The zero value is ready to use. Values that this package
+// returns may point into it until the next modification through the same Space.
 type Buffers struct {
-	dump   []byte  // a value as files have it
+	dump   []byte  // A value in RDB encoding.
 	edit   []byte  // a packed form that is being changed, or a new string
 	part   []byte  // of a string that is being changed
 	name   []byte  // a sub row's name
-	member []byte  // that of a member's row
+	member []byte  // The name of a member's row.
 	from   []byte  // where a range of sub rows starts
 	to     []byte  // where it ends
-	time   []byte  // a name among the rows of a hash's times
+	time   []byte  // The name of an expiry row of a hash.
 	index  []int32 // where the elements of a packed list or sorted set start, or sizes of elements
 	draws  draws
 }
@@ -67,7 +68,7 @@ type Buffers struct {
 // keepBytes is the most that a buffer keeps from one command to the next.
 const keepBytes = 64 << 10
 
-// Trim lets go of what a large value has made large.
+// Trim frees the buffers that have grown beyond keepBytes.
 func (b *Buffers) Trim() {
 	for _, p := range [...]*[]byte{&b.edit, &b.part, &b.name, &b.member, &b.from, &b.to, &b.time} {
 		if cap(*p) > keepBytes {
@@ -89,7 +90,8 @@ func (s Space) get(key []byte, t store.Type) (row store.Row, ok bool, err error)
 	return row, ok, nil
 }
 
-// collection is what all but strings have in common: a key row that is packed or spread.
+// collection is the state that all types except strings share. A collection is either packed, with all elements in its
+// key row, or spread, with sub rows for each element.
 type collection struct {
 	Space
 	key     []byte
@@ -102,7 +104,8 @@ type collection struct {
 // emptyPacked is the packed form of a collection that isn't there yet.
 var emptyPacked = [packedHeader]byte{}
 
-// open makes a zero collection the one at key. It fills the caller's, since a collection is too large to be returned by every command.
+// open loads the collection at key into c, which must be zero. It fills in c because the struct is too large to be
+// returned by value on every command.
 func (c *collection) open(s *Space, key []byte, t store.Type) error {
 	ok := s.Tx.Read(s.DB, key, &c.row)
 	s.looked(key, ok)
@@ -119,13 +122,13 @@ func (c *collection) open(s *Space, key []byte, t store.Type) error {
 	return nil
 }
 
-// fresh is a collection that is to take the place of whatever is at key: nobody looks at that. Until it is saved, or given up, the
-// old one can be read.
+// fresh returns a new collection that will replace the value at key, without reading that value. The old value stays
+// readable until the new one is saved.
 func (s Space) fresh(key []byte, t store.Type) collection {
 	return collection{Space: s, key: key, row: store.Row{Type: t}, packed: emptyPacked[:]}
 }
 
-// GiveUp ends a fresh collection that isn't saved: what was written of it is nobody's.
+// GiveUp discards a fresh collection that won't be saved, so that the sweeper removes its rows.
 func (c *collection) GiveUp() {
 	if c.row.Spread {
 		c.Tx.DropVersion(c.row.Version)
@@ -169,7 +172,7 @@ func (c *collection) edit() {
 	}
 }
 
-// edited takes the packed form back after a change that may have moved it.
+// edited stores the packed form after a change that may have reallocated it.
 func (c *collection) edited(p []byte) { c.packed, c.Buf.edit = p, p }
 
 // Save writes the key row if something has changed, and deletes the key when nothing is left; it reports whether it did that.
@@ -192,7 +195,7 @@ func (c *collection) getSub(s store.Sub, name []byte) ([]byte, bool) {
 	return c.Tx.GetSub(c.DB, c.key, c.row.Version, s, name)
 }
 
-// sizeSub returns what a row of the kind SubMember counts for, if it is there.
+// sizeSub returns the accounted size of a SubMember row, and whether it exists.
 func (c *collection) sizeSub(name []byte) (uint64, bool) {
 	n, ok := c.Tx.SizeMember(c.DB, c.key, c.row.Version, name)
 	if !ok {
@@ -216,20 +219,22 @@ func (c *collection) deleteSub(s store.Sub, name []byte, size uint64) {
 	c.changed = true
 }
 
-// rowWeight is what a row counts for beside its name and value where changes are compared.
+// rowWeight is the fixed cost of a row, in bytes, when the costs of changes are compared.
 const rowWeight = 64
 
 const (
-	// changeFew of rows are changed where they are, in the run's own entry.
+	// changeFew is the size up to which a change is always made in place, in the transaction's own log entry.
 	changeFew = 1 << 20
-	// changeMany never are: the run would hold all of them, and everybody wait for its entry.
+	// changeMany is the size above which it never is: the transaction would hold all those rows, and other writers
+	// would wait for its log entry.
 	changeMany = 32 << 20
-	// changeShare of a collection is changed in place up to changeMany: to write all of it anew would take much longer.
+	// Between the two, up to 1/changeShare of a collection is changed in place, because a rewrite would take much
+	// longer.
 	changeShare = 8
 )
 
-// anew reports whether so many rows, of so many bytes, are better changed by writing all of the collection under a new version, which goes in
-// steps that are in nobody's way.
+// shouldRewrite reports whether a change of that many rows and bytes is better made by rewriting the collection under a
+// new version. A rewrite is spilled in steps, and doesn't block other writers.
 func (c *collection) anew(rows, bytes uint64) bool {
 	change := rows*rowWeight + bytes
 	return change > changeMany || change > changeFew && (c.row.Count*rowWeight+c.row.Bytes)/changeShare < change

@@ -6,8 +6,9 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// Stream is one stream during a command: open, read and change, Save. It is never packed: each entry is a row that is
-// named after its id, so that XADD writes that and a short key row, and reads no other. An empty stream stays a key.
+// Stream is a stream that one command has opened. Read and modify it, and then call Save. It is never packed. Each
+// entry is a row named by its ID, so XADD writes that row and a short key row, and reads no others. An empty stream
+// remains a key.
 type Stream struct {
 	collection
 	StreamInfo
@@ -15,15 +16,15 @@ type Stream struct {
 	loud      bool // entries have changed, which WATCH sees
 }
 
-// StreamInfo is what a stream knows of itself, in its key row's data: seven uvarints for ids (two each) and counts,
-// in the order of the fields.
+// StreamInfo is a stream's metadata. It is stored in the key row as nine uvarints in the order of the fields, two for
+// each ID.
 type StreamInfo struct {
-	Last       StreamID // the highest id that was ever given
+	Last       StreamID // The highest ID ever assigned.
 	First      StreamID // of the first entry; 0-0 when there is none
 	MaxDeleted StreamID // the highest id that XDEL has deleted
 	Added      uint64   // entries ever added
 	Groups     uint64   // consumer groups
-	nextGroup  uint64   // the number of the next one: none comes twice
+	nextGroup  uint64   // The number of the next group. Numbers are never reused.
 }
 
 func (i *StreamInfo) fields() [9]*uint64 {
@@ -72,7 +73,7 @@ func (s Space) Stream(key []byte) (st Stream, err error) {
 	return st, nil
 }
 
-// There reports whether the key is.
+// There reports whether the stream's key exists.
 func (s *Stream) There() bool { return s.row.Spread }
 
 // Create makes the stream, if it isn't there, without entries.
@@ -192,7 +193,7 @@ func (s *Stream) fieldsOf(value []byte) Fields {
 	return f
 }
 
-// holds reports whether an id is among those from the first entry to the last: else there is no row to look for.
+// holds reports whether id is between the first entry and the last ID. Otherwise no lookup is needed.
 func (s *Stream) holds(id StreamID) bool {
 	return s.row.Count > 0 && !id.Less(s.First) && !s.Last.Less(id)
 }
@@ -210,7 +211,7 @@ func (s *Stream) entry(id StreamID) ([]byte, bool) {
 	return s.getSub(store.SubEntry, s.entryName(id))
 }
 
-// Get returns the fields of an entry, good until the stream is changed.
+// Get returns the fields of an entry, valid until the stream is changed.
 func (s *Stream) Get(id StreamID) (Fields, bool) {
 	value, ok := s.entry(id)
 	if !ok {
@@ -273,7 +274,7 @@ func (s *Stream) Delete(id StreamID) bool {
 	return true
 }
 
-// SetID changes what the stream knows of ids. A nil added or a zero deleted changes nothing.
+// SetID updates the stream's metadata, as XSETID does. A nil added or a zero deleted leaves that field unchanged.
 func (s *Stream) SetID(last StreamID, added *uint64, deleted StreamID) {
 	s.Last = last
 	if added != nil {

@@ -36,7 +36,7 @@ type Group struct {
 	s    *Stream
 	name []byte
 	GroupInfo
-	size      uint64 // of its row, 0 when that is to be made
+	size      uint64 // The size of the group's row, or 0 if it doesn't exist yet.
 	changed   bool
 	consumers map[uint64]*Consumer // that were looked up, by number
 }
@@ -49,7 +49,7 @@ type GroupInfo struct {
 	Pending   uint64
 	Consumers uint64
 	next      uint64   // the number of the next consumer
-	bytes     uint64   // of all rows but its own
+	bytes     uint64   // The size of the group's other rows.
 	top       StreamID // no higher entry has been pending
 }
 
@@ -57,10 +57,10 @@ func (g *GroupInfo) fields() [10]*uint64 {
 	return [...]*uint64{&g.number, &g.Last.MS, &g.Last.Seq, &g.read, &g.Pending, &g.Consumers, &g.next, &g.bytes, &g.top.MS, &g.top.Seq}
 }
 
-// Read is how many of all entries that were ever added are up to Last, or ReadUnknown.
+// Read returns the group's entries-read counter, or ReadUnknown.
 func (g *GroupInfo) Read() int64 { return int64(g.read) - 1 }
 
-// SetLast moves a group to where it has read up to an entry, which is read entries from the first.
+// SetLast sets the group's last delivered ID and its entries-read counter.
 func (g *Group) SetLast(last StreamID, read int64) {
 	g.Last, g.read, g.changed = last, uint64(read+1), true
 }
@@ -95,7 +95,7 @@ func (s *Stream) groupOf(name, value []byte) *Group {
 	return &Group{s: s, name: name, GroupInfo: info, size: 1 + store.SubSize(name, value)}
 }
 
-// CreateGroup makes a group, of which there is none of that name, in a stream, which is there.
+// CreateGroup creates a group. The stream must exist, and must not have a group of that name.
 func (s *Stream) CreateGroup(name []byte, last StreamID, read int64) *Group {
 	g := &Group{s: s, name: name, GroupInfo: GroupInfo{number: s.nextGroup}}
 	s.nextGroup++
@@ -105,7 +105,7 @@ func (s *Stream) CreateGroup(name []byte, last StreamID, read int64) *Group {
 	return g
 }
 
-// Name is the group's.
+// Name returns the group's name.
 func (g *Group) Name() []byte { return g.name }
 
 // Save writes the group's row, and those of consumers that have changed.
@@ -130,7 +130,8 @@ func (s *Stream) putGroup(name, value []byte, old uint64) {
 	s.changed = true
 }
 
-// groupRows is up to how many consumers or pending entries are removed one by one. A range costs every later read of the run.
+// groupRows is the number of consumers or pending entries up to which rows are deleted one by one. A range deletion
+// slows down every later read of the transaction.
 const groupRows = 32
 
 // Destroy removes a group in constant time.
@@ -151,8 +152,8 @@ func (s *Stream) Destroy(g *Group) {
 	s.changed = true
 }
 
-// removeConsumers removes the rows of all consumers of a group that goes. It finds them by their numbers: a walk would look at all
-// that the run has written.
+// removeConsumers deletes the rows of all consumers of a group that is being destroyed. It looks them up by number,
+// because an iterator would have to merge everything that the transaction has written.
 func (g *Group) removeConsumers() {
 	s := g.s
 	for n := range g.next {
@@ -253,7 +254,7 @@ func (g *Group) Consumer(name []byte) (*Consumer, bool) {
 	return g.consumerOf(name, value), true
 }
 
-// consumerOf returns what a row says, or the consumer that the command knows already.
+// consumerOf decodes a consumer's row, or returns the Consumer that this command has already loaded.
 func (g *Group) consumerOf(name, value []byte) *Consumer {
 	info, err := readConsumer(value)
 	g.s.check(err)
@@ -288,7 +289,7 @@ func (g *Group) owner(number uint64) *Consumer {
 	return g.consumerOf(name, value)
 }
 
-// CreateConsumer makes a consumer, of which there is none of that name.
+// CreateConsumer creates a consumer. The group must not have one of that name.
 func (g *Group) CreateConsumer(name []byte) *Consumer {
 	c := g.addConsumer(name)
 	g.s.Tell("xgroup-createconsumer", g.s.key)
@@ -316,8 +317,9 @@ func (c *Consumer) save() {
 	c.size, c.changed = store.SubSize(name, c.g.s.Buf.edit), false
 }
 
-// DeleteConsumer removes a consumer and what is pending of it: one row for each entry, and the rest as a range if it is much.
-// If that is more than one run may write, nothing has changed, and the error is store.ErrTooLarge.
+// DeleteConsumer removes a consumer and its pending entries. It deletes one row for each entry, and the consumer's
+// index of them as a range if it is large. If that is too much for one transaction, it changes nothing and returns
+// store.ErrTooLarge.
 func (g *Group) DeleteConsumer(c *Consumer) error {
 	if err := g.s.room(c.Pending, 1); err != nil {
 		return err
@@ -357,7 +359,7 @@ func (g *Group) DeleteConsumer(c *Consumer) error {
 	return nil
 }
 
-// EachConsumer calls fn for each consumer in the order of the names, until it returns false. It is good for one call.
+// EachConsumer calls fn for each consumer in the order of the names, until it returns false. It is only valid during the call.
 func (g *Group) EachConsumer(fn func(c *Consumer) bool) {
 	if g.Consumers == 0 {
 		return

@@ -69,8 +69,8 @@ func streamIDOf(name []byte) StreamID {
 	return StreamID{binary.BigEndian.Uint64(name), binary.BigEndian.Uint64(name[8:])}
 }
 
-// ParseStreamID reads an id, with - and + for the first and the last; without a number within the milliseconds it
-// has missing.
+// ParseStreamID parses an ID, or - and + for the lowest and the highest. missing is the sequence number of an ID that
+// has none.
 func ParseStreamID(b []byte, missing uint64) (StreamID, bool) {
 	switch string(cString(b)) {
 	case "-":
@@ -81,7 +81,7 @@ func ParseStreamID(b []byte, missing uint64) (StreamID, bool) {
 	return ParseExactStreamID(b, missing)
 }
 
-// ParseExactStreamID reads an id, for which - and + don't stand.
+// ParseExactStreamID is like ParseStreamID, but doesn't accept - and +.
 func ParseExactStreamID(b []byte, missing uint64) (StreamID, bool) {
 	if len(b) > streamIDTextMax {
 		return StreamID{}, false
@@ -98,8 +98,7 @@ func ParseExactStreamID(b []byte, missing uint64) (StreamID, bool) {
 	return id, ok
 }
 
-// ParseNewStreamID reads an id for a new entry: one whose number within the milliseconds is *, and to be given, has
-// auto.
+// ParseNewStreamID parses the ID argument of XADD. auto reports that the sequence number is *, and must be generated.
 func ParseNewStreamID(b []byte) (id StreamID, auto, ok bool) {
 	if len(b) <= streamIDTextMax {
 		if ms, seq, _ := bytes.Cut(cString(b), []byte{'-'}); string(seq) == "*" {
@@ -119,7 +118,7 @@ func cString(b []byte) []byte {
 	return b
 }
 
-// parseIDNumber reads a number of an id as Redis does: what is no plain integer, by the rules of strtoull.
+// parseIDNumber parses one half of an ID as Redis does, with the rules of strtoull for anything but a plain integer.
 func parseIDNumber(b []byte) (uint64, bool) {
 	if n, ok := ParseInt(b); ok {
 		return uint64(n), n >= 0

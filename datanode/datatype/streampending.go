@@ -33,7 +33,7 @@ func (g *Group) ownedName(consumer uint64, id StreamID) []byte {
 	return id.appendName(binary.BigEndian.AppendUint64(g.rowName(ownedTag), consumer))
 }
 
-// Get returns what is pending of an entry.
+// Get returns the group's pending entry with that ID.
 func (g *Group) Get(id StreamID) (Pending, bool) {
 	if g.GroupInfo.Pending == 0 || g.top.Less(id) {
 		return Pending{}, false
@@ -53,7 +53,7 @@ func (g *Group) Owner(p Pending) *Consumer { return g.owner(p.consumer) }
 // Owns reports whether a pending entry is the consumer's.
 func (c *Consumer) Owns(p Pending) bool { return c.number == p.consumer }
 
-// Deliver makes an entry pending of a consumer. old is what is pending of it, nil if nothing is.
+// Deliver records that an entry is pending for a consumer. old is the entry's existing pending record, or nil.
 func (g *Group) Deliver(id StreamID, c *Consumer, old *Pending, deliveredMS, count uint64) {
 	p := Pending{consumer: c.number, DeliveredMS: deliveredMS, Count: count}
 	var size uint64
@@ -87,14 +87,14 @@ func (g *Group) disown(id StreamID, p Pending) {
 	c.changed = true
 }
 
-// Acknowledge takes away what is pending of an entry.
+// Acknowledge removes an entry from the group's pending entries.
 func (g *Group) Acknowledge(id StreamID, p Pending) {
 	g.remove(g.pendingName(id), p.size)
 	g.disown(id, p)
 	g.GroupInfo.Pending--
 }
 
-// EachPending calls fn for what is pending from one entry to another, both included, until it returns false.
+// EachPending calls fn for the pending entries in the inclusive range [from, to], until it returns false.
 func (g *Group) EachPending(from, to StreamID, reverse bool, fn func(id StreamID, p Pending) bool) {
 	if g.GroupInfo.Pending == 0 || to.Less(from) {
 		return
@@ -114,7 +114,7 @@ func (g *Group) EachPending(from, to StreamID, reverse bool, fn func(id StreamID
 	}
 }
 
-// Each calls fn for the entries from one on that are pending of the consumer, until it returns false.
+// Each calls fn for the consumer's pending entries from the ID from on, until it returns false.
 func (c *Consumer) Each(from StreamID, fn func(id StreamID) bool) {
 	if c.Pending == 0 {
 		return
@@ -135,10 +135,10 @@ func (c *Consumer) Each(from StreamID, fn func(id StreamID) bool) {
 // PendingBytes is about what a pending entry adds to a namespace's bytes: its row, and its consumer's.
 const PendingBytes = pendingName + ownedName + 10
 
-// pendingRow is about what one row of a group takes of a run's memory and of its entry, beside the stream's name.
+// pendingRow is the approximate cost of one group row in a transaction's memory and log entry, not counting the key.
 const pendingRow = 256
 
-// room returns store.ErrTooLarge if that many rows for each of n entries are more than a run may write.
+// room returns store.ErrTooLarge if one transaction can't write that many rows for each of n entries.
 func (s *Stream) room(n, rows uint64) error {
 	if size := rows * uint64(pendingRow+2*len(s.key)); n > store.MaxRunBytes/size {
 		return fmt.Errorf("%w: rows of %d pending entries", store.ErrTooLarge, n)
@@ -146,10 +146,10 @@ func (s *Stream) room(n, rows uint64) error {
 	return nil
 }
 
-// Room returns store.ErrTooLarge if so many entries of the stream can't be made pending, or be claimed, by one run.
+// Room returns store.ErrTooLarge if one transaction can't deliver or claim n entries.
 func (s *Stream) Room(n uint64) error { return s.room(n, 3) }
 
-// Advance has the group have delivered an entry, if it hadn't, and counts it as Redis does.
+// Advance moves the group's last delivered ID forward to id, and updates its entries-read counter as Redis does.
 func (g *Group) Advance(id StreamID) {
 	if !g.Last.Less(id) {
 		return
@@ -163,7 +163,7 @@ func (g *Group) Advance(id StreamID) {
 	g.Last, g.changed = id, true
 }
 
-// gaps reports whether XDEL may have deleted entries behind the first.
+// hasDeletions reports whether XDEL may have deleted entries after the first.
 func (s *Stream) gaps() bool { return !s.MaxDeleted.Zero() && !s.MaxDeleted.Less(s.First) }
 
 // deletedFrom reports whether an entry behind an id, or of it, may have been deleted by XDEL.
@@ -171,7 +171,7 @@ func (s *Stream) deletedFrom(id StreamID) bool {
 	return s.row.Count > 0 && s.gaps() && !s.MaxDeleted.Less(id)
 }
 
-// distance returns how many of all entries that were ever added are up to an id, ReadUnknown where that can't be told.
+// distance returns the number of entries ever added up to and including id, or ReadUnknown.
 func (s *Stream) distance(id StreamID) int64 {
 	count, added := s.row.Count, s.Added
 	at := id.Compare(s.Last)

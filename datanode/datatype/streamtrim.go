@@ -7,20 +7,20 @@ type Trim struct {
 	ByLength bool
 	Length   uint64   // ByLength: how many stay
 	Before   StreamID // else: entries with lower ids go
-	// Approx lets up to TrimStep-1 entries more stay than need to, and Limit (0: none) all that are beyond it: it takes
-	// them in steps of TrimStep, or all that there are.
+	// Approx trims in multiples of TrimStep, unless all entries go, so up to TrimStep-1 extra entries may stay. Limit
+	// bounds the number of entries removed, and 0 means no limit.
 	Approx bool
 	Limit  uint64
 }
 
-// TrimStep is how many entries an approximate trimming takes at a time: as many as a node of Redis' has.
+// TrimStep is the granularity of approximate trimming. It equals the default number of entries in a Redis stream node.
 const TrimStep = 100
 
 // trimRows is up to how many entries are removed one by one. A range costs every later read of the stream a little,
 // until a compaction has taken it away.
 const trimRows = 256
 
-// cut is where a trimming ends.
+// cut describes the entries that a trim removes.
 type cut struct {
 	n     uint64   // entries that go
 	bytes uint64   // of their rows
@@ -28,8 +28,8 @@ type cut struct {
 	names []byte   // of the rows, if they are few
 }
 
-// Trim removes entries and returns how many. What goes is walked over, or what stays if that is less; nothing is if
-// many entries go, and none stays.
+// Trim removes entries from the front and returns their number. It scans the entries that go, or those that stay if
+// they are fewer. It scans nothing if it empties a large stream.
 func (s *Stream) Trim(t Trim) uint64 {
 	count := s.row.Count
 	if count == 0 {
@@ -70,7 +70,7 @@ func (s *Stream) Trim(t Trim) uint64 {
 	return s.cut(c)
 }
 
-// findFront finds the end of the first n entries, as far as t lets them go.
+// findFront scans the first n entries, or fewer if t keeps the rest.
 func (s *Stream) findFront(n uint64, t Trim) cut {
 	var c cut
 	names := s.Buf.edit[:0]
@@ -94,7 +94,7 @@ func (s *Stream) findFront(n uint64, t Trim) cut {
 	return c
 }
 
-// findBack finds the end of the first n entries from behind the others.
+// findBack computes the cut for the first n entries by scanning the remaining ones backwards.
 func (s *Stream) findBack(n, stay uint64) cut {
 	c := cut{n: n, bytes: s.row.Bytes - s.row.Groups}
 	s.eachRow(StreamID{}, MaxStreamID, true, func(id StreamID, value []byte) bool {

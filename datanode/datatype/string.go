@@ -7,7 +7,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// String returns the string at key. It is good until the key is written.
+// String returns the string at key. It is valid until the key is written.
 func (s Space) String(key []byte) (value []byte, ok bool, err error) {
 	row, ok, err := s.get(key, store.TypeString)
 	if row.Spread {
@@ -40,7 +40,8 @@ func (s Space) SetString(key, value []byte, expireMS int64) {
 	s.setString(key, value, expireMS, false)
 }
 
-// LendString is SetString for a value that stays as it is until the run ends: a long one isn't copied.
+// LendString is like SetString, but doesn't copy a long value. The caller must not modify it until the transaction
+// ends.
 func (s Space) LendString(key, value []byte, expireMS int64) {
 	s.setString(key, value, expireMS, true)
 }
@@ -77,7 +78,7 @@ func (s Space) Append(key, suffix []byte) (int64, error) {
 	return s.overwrite(key, row, size, suffix), nil
 }
 
-// mayGrow refuses to make a string longer than it may be.
+// mayGrow returns an error if the string may not grow to the length to.
 func (s Space) mayGrow(row *store.Row, to int64) error {
 	switch {
 	case to > MaxStringBytes:
@@ -107,8 +108,8 @@ func (s Space) SetRange(key []byte, offset int64, value []byte) (int64, error) {
 	return s.overwrite(key, row, offset, value), nil
 }
 
-// Range turns a range from start to end, both included, negative ones counting from the end, of n bytes into one that has its
-// first and ends before to.
+// Range converts an inclusive range of Redis offsets, where negative ones count from the end, to the half-open range
+// [from, to) in a string of n bytes.
 func Range(n, start, end int64) (from, to int64) {
 	if start < 0 && end < 0 && start > end {
 		return 0, 0
@@ -161,7 +162,7 @@ func add(text []byte, there bool, delta int64) (int64, error) {
 }
 
 // IncrementFloat adds increment to the number at key in Redis' long arithmetic and returns the text of the
-// sum, good until the next change.
+// sum, valid until the next change.
 func (s Space) IncrementFloat(key, increment []byte) ([]byte, error) {
 	row, ok, err := s.get(key, store.TypeString)
 	if err != nil {

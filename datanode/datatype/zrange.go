@@ -8,8 +8,8 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// Span is a run of neighbours in a sorted set. It holds until the set, or another span of the same Space, is
-// made or changed.
+// Span is a contiguous range of a sorted set's members. It is valid until the set is modified, or another Span is made
+// through the same Space.
 type Span struct {
 	from, to int          // packed: positions in Buf.index, the second one exclusive
 	bounds   store.Bounds // spread
@@ -71,7 +71,7 @@ func (z *ZSet) ByScore(r ScoreRange) Span {
 		b.From = binary.BigEndian.AppendUint64(b.From, after(r.Min, r.MinOpen))
 		b.To = binary.BigEndian.AppendUint64(b.To, after(r.Max, !r.MaxOpen))
 		z.Buf.from, z.Buf.to = b.From, b.To
-		if math.IsInf(r.Min, -1) && !r.MinOpen { // an open end is one where nothing has to be counted
+		if math.IsInf(r.Min, -1) && !r.MinOpen { // A nil bound needs no rank lookup.
 			b.From = nil
 		}
 		if math.IsInf(r.Max, 1) && !r.MaxOpen {
@@ -96,7 +96,8 @@ func (z *ZSet) ByScore(r ScoreRange) Span {
 	return Span{from: from, to: to}
 }
 
-// after is the encoded score, or the one behind it. The largest score is infinity, so it can't wrap.
+// after returns the encoded score, or its successor if behind is set. The largest score is infinity, so this can't
+// overflow.
 func after(score float64, behind bool) uint64 {
 	u := sortable(score)
 	if behind {
@@ -199,10 +200,10 @@ func (z *ZSet) ByRank(start, stop int64, reverse bool) Span {
 	return Span{bounds: b}
 }
 
-// shallow is how far from an end of a spread set a walk is the shortest way.
+// shallow is the distance from an end of a spread set within which scanning is faster than the rank index.
 const shallow = 128
 
-// ranks counts the members of a spread set.
+// ranks returns the rank index of a spread set.
 func (z *ZSet) ranks() *store.Ranks {
 	return z.Tx.Ranks(z.DB, z.key, z.row.Version, store.SubScore, nil, z.Len())
 }
@@ -245,7 +246,7 @@ func (z *ZSet) Count(s Span) int64 {
 }
 
 // Walk calls fn for the members of a span, from its end in reverse, without the first skip ones and at most
-// limit of them (negative: all), until it returns false. The slices are good for one call, and fn must not
+// limit of them (negative: all), until it returns false. The slices are only valid during the call, and fn must not
 // change the set.
 func (z *ZSet) Walk(s Span, reverse bool, skip, limit int64, fn func(member []byte, score float64) bool) {
 	if s.none || limit == 0 || skip < 0 {
@@ -289,8 +290,8 @@ func (z *ZSet) Walk(s Span, reverse bool, skip, limit int64, fn func(member []by
 	}
 }
 
-// Pop removes so many members from the start, or from the end in reverse, and calls fn with each before. If that returns false,
-// nothing is removed.
+// Pop calls fn for count members from the start, or from the end in reverse, and then removes them. If fn returns
+// false, nothing is removed.
 func (z *ZSet) Pop(reverse bool, count int64, fn func(member []byte, score float64) bool) {
 	all, taken := z.All(), true
 	z.Buf.to = z.Buf.to[:0]
@@ -351,7 +352,7 @@ func (z *ZSet) DeleteSpan(s Span, reverse bool, limit int64) int64 {
 	return int64(n)
 }
 
-// rewriteFrom is how many members have to go before those that stay are counted.
+// rewriteFrom is the number of removed members above which a rewrite is considered.
 const rewriteFrom = 1000
 
 // many returns how many members DeleteSpan will remove of a spread set, or 0 if they are few.
@@ -377,8 +378,8 @@ func (z *ZSet) many(s Span, limit int64) int64 {
 	return n
 }
 
-// rewrite removes the first n members of a span, or the last in reverse, by a new version that has the others: the old rows go
-// behind it, and this run holds nothing of them.
+// rewrite removes the first n members of a span, or the last n in reverse, by copying all other members to a new
+// version. The sweeper removes the old rows, so this transaction holds no deletions for them.
 func (z *ZSet) rewrite(s Span, reverse bool, n int64) {
 	before := int64(0) // members
 	if s.bounds.From != nil {
@@ -397,7 +398,7 @@ func (z *ZSet) rewrite(s Span, reverse bool, n int64) {
 	old.Walk(Span{all: true}, false, before+n, -1, keep)
 }
 
-// clear drops all members in constant time: Save deletes the key, and the rows go behind it.
+// clear removes all members in constant time. Save deletes the key, and the sweeper removes the rows.
 func (z *ZSet) clear() {
 	z.row.Count = 0
 	z.changed = true

@@ -4,8 +4,8 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// ZSet is one sorted set during a command: open, read and change, Save. Spread over sub rows, each member
-// has two: member -> score, and score|member -> nothing, which keeps the order.
+// ZSet is a sorted set that one command has opened. Read and modify it, and then call Save. In a spread set each member
+// has two rows: one maps the member to its score, and an empty one named score|member keeps the order.
 type ZSet struct{ collection }
 
 // ZSet opens the sorted set at key, an empty one when nothing is there.
@@ -14,7 +14,7 @@ func (s Space) ZSet(key []byte) (z ZSet, err error) {
 	return z, err
 }
 
-// FreshZSet begins a sorted set that is to take the place of whatever is at key.
+// FreshZSet starts a new sorted set that replaces the value at key when it is saved.
 func (s Space) FreshZSet(key []byte) ZSet { return ZSet{s.fresh(key, store.TypeZSet)} }
 
 // Score returns a member's score.
@@ -166,8 +166,9 @@ func (z *ZSet) Rank(member []byte, reverse bool) (int64, bool) {
 	return rank, true
 }
 
-// EachBehind calls fn for the members that follow one, also if that has gone, until it returns false; nil: for all. Only
-// for spread sets: their order is that of places, which doesn't change when scores do, so a scan can go on from it.
+// EachBehind calls fn for the members of a spread set that follow last, until it returns false. last needn't exist any
+// more, and nil means all members. The order is that of the members' hashes, which doesn't depend on scores, so a scan
+// can resume from any member.
 func (z *ZSet) EachBehind(last []byte, fn func(member []byte, score float64) bool) {
 	for name, v := range z.members(z.behind(last)) {
 		score, err := decodeScore(v)

@@ -53,7 +53,7 @@ func (r *Reader) count(mark byte) int64 {
 	return 0
 }
 
-// line reads a line, and returns it without its end. It is good until something else is read.
+// line reads a line, and returns it without its end. It is valid until something else is read.
 func (r *Reader) line() []byte {
 	line, err := r.in.ReadSlice('\n')
 	r.read += int64(len(line))

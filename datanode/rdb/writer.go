@@ -9,7 +9,7 @@ import (
 // The versions of files that are written.
 const (
 	Version      = 10 // Redis 7.0
-	VersionTimed = 12 // Redis 7.4: a hash may have fields that run out
+	VersionTimed = 12 // Redis 7.4: a hash may have expiring fields
 )
 
 // Writer writes a file. An error of its output stays: Close returns it, and Err before that.
@@ -62,7 +62,7 @@ func (w *Writer) Database(db int, keys, expires uint64) {
 	w.b = AppendLength(AppendLength(append(w.b, opResize), keys), expires)
 }
 
-// Key begins a key, whose value follows by Value. expireMS is when it runs out, in Unix milliseconds; 0: never.
+// Key begins a key, whose value follows by Value. expireMS is when it expires, in Unix milliseconds; 0: never.
 func (w *Writer) Key(name []byte, expireMS int64, form byte) {
 	if expireMS != 0 {
 		w.b = binary.LittleEndian.AppendUint64(append(w.b, opExpireMS), uint64(expireMS))
