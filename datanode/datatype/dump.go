@@ -134,7 +134,7 @@ type dumpItem struct {
 }
 
 // expired reports whether the item has expired at now.
-func (i *dumpItem) over(now int64) bool { return i.ms != 0 && i.ms <= now }
+func (i *dumpItem) expired(now int64) bool { return i.ms != 0 && i.ms <= now }
 
 // size returns the bytes of an item's rows, not counting the key's name.
 func (d *Dump) size(i *dumpItem) int {
@@ -147,9 +147,9 @@ func (d *Dump) size(i *dumpItem) int {
 
 // dumpSize is the number and total size of a dump's live items, and the number of expired ones.
 type dumpSize struct {
-	items, bytes, over int
-	largest            int // bytes of the largest item
-	longest            int // bytes of the longest element, field or value
+	items, bytes, expired int
+	largest               int // bytes of the largest item
+	longest               int // bytes of the longest element, field or value
 }
 
 // measure validates the whole dump and returns its size. The error is ErrDump if it is malformed, and store.ErrTooLarge
@@ -163,8 +163,8 @@ func (d *Dump) measure(key []byte, now int64) (size dumpSize, err error) {
 	seed := maphash.MakeSeed()
 	written := 0
 	err = d.each(func(i *dumpItem) error {
-		if i.over(now) {
-			size.over++
+		if i.expired(now) {
+			size.expired++
 		} else {
 			size.items++
 			size.bytes += d.size(i)
@@ -184,7 +184,7 @@ func (d *Dump) measure(key []byte, now int64) (size dumpSize, err error) {
 		switch {
 		case len(i.name) > MaxStringBytes || len(i.value) > MaxStringBytes:
 			return ErrDump
-		case i.ms != 0 && !i.over(now) && d.kind == store.TypeSet:
+		case i.ms != 0 && !i.expired(now) && d.kind == store.TypeSet:
 			return ErrMemberTimes
 		case len(i.name) > NameMax && d.kind != store.TypeString && d.kind != store.TypeList:
 			return ErrLongName
@@ -201,7 +201,7 @@ func (d *Dump) measure(key []byte, now int64) (size dumpSize, err error) {
 		}
 		return nil
 	})
-	if err == nil && (size.items+size.over == 0 || d.repeats(seed, hashes)) { // Redis has no empty collections
+	if err == nil && (size.items+size.expired == 0 || d.repeats(seed, hashes)) { // Redis has no empty collections
 		err = ErrDump
 	}
 	return size, err
@@ -268,14 +268,14 @@ func (s Space) Restore(key []byte, d Dump, expireMS int64) error {
 		d.memory.grow(size.largest)
 	}
 	s.DeleteKey(key)
-	gone := size.over > 0 && size.items == 0
+	gone := size.expired > 0 && size.items == 0
 	if gone {
-		s.writes(s.DB, key, true)
+		s.notifyWrite(s.DB, key, true)
 	} else if err = s.restore(key, &d, size, expireMS); err != nil {
 		return err
 	}
 	s.Tell("restore", key)
-	if size.over > 0 && d.kind == store.TypeHash { // Redis 7.4 restores these fields too, and then removes them
+	if size.expired > 0 && d.kind == store.TypeHash { // Redis 7.4 restores these fields too, and then removes them
 		s.Tell(EventFieldsExpired, key)
 	}
 	if gone {
@@ -330,7 +330,7 @@ func (d *Dump) restoreSet(s *Set, spread bool) error {
 	}
 	return d.each(func(i *dumpItem) error {
 		switch {
-		case i.over(s.Tx.Now()):
+		case i.expired(s.Tx.Now()):
 		case spread:
 			s.Append(i.name)
 		default:
@@ -346,7 +346,7 @@ func (d *Dump) restoreHash(h *Hash, spread bool) error {
 	}
 	return d.each(func(i *dumpItem) error {
 		switch {
-		case i.over(h.Tx.Now()):
+		case i.expired(h.Tx.Now()):
 			return nil
 		case spread:
 			h.putSub(store.SubMember, h.rowName(i.name), i.value, 0)

@@ -11,10 +11,10 @@ import (
 type Hash struct {
 	collection
 	// timed is set if fields may have expiries, in the packed form or in expiry rows.
-	timed bool
-	over  bool // Some rows may belong to expired fields.
-	moved bool // Expiry rows were added or removed.
-	ended int  // The number of expired fields that Save will remove.
+	timed           bool
+	hasExpired      bool // Some rows may belong to expired fields.
+	expiriesChanged bool // Expiry rows were added or removed.
+	expired         int  // The number of expired fields that Save will remove.
 }
 
 // Hash opens the hash at key, an empty one when nothing is there.
@@ -29,7 +29,7 @@ func (s Space) Hash(key []byte) (h Hash, err error) {
 // Len is the number of fields.
 func (h *Hash) Len() int64 {
 	n := h.collection.Len()
-	if h.over {
+	if h.hasExpired {
 		n -= h.times().Below(h.afterNow())
 	}
 	return n
@@ -43,7 +43,7 @@ func (h *Hash) Empty() bool { return h.collection.Len() == 0 }
 func (h *Hash) Get(field []byte) ([]byte, bool) {
 	if h.row.Spread {
 		value, ok := h.getSub(store.SubMember, h.rowName(field))
-		if ok && h.over && h.isOver(field) {
+		if ok && h.hasExpired && h.isExpired(field) {
 			return nil, false
 		}
 		return value, ok
@@ -141,7 +141,7 @@ func (h *Hash) cut(field []byte, ms int64) bool {
 		h.row.Count--
 		h.deleteSub(store.SubMember, h.rowName(field), size)
 	}
-	return ok && (!h.over || ms == 0 || ms > h.Tx.Now())
+	return ok && (!h.hasExpired || ms == 0 || ms > h.Tx.Now())
 }
 
 // Increment adds delta to the integer in a field, 0 when it isn't there. The field keeps its time.
@@ -200,7 +200,7 @@ func (h *Hash) Each(fn func(field, value []byte) bool) {
 // EachBehind is Each for the fields of a spread hash that follow last, which needn't exist any more. A nil last means
 // all fields.
 func (h *Hash) EachBehind(last []byte, fn func(field, value []byte) bool) {
-	if h.over {
+	if h.hasExpired {
 		h.eachTimed(last, func(field, value []byte, _ int64) bool { return fn(field, value) })
 		return
 	}

@@ -27,11 +27,11 @@ func (h *Hash) openTimed() {
 	switch {
 	case h.row.NextMS > now:
 	case h.row.Spread:
-		h.over = true
+		h.hasExpired = true
 	default: // Repack into new memory, because values that were read must stay valid until the transaction ends.
 		p, err := repack(h.packed, true, true, now)
 		h.check(err)
-		h.ended = countPacked(h.packed) - countPacked(p)
+		h.expired = countPacked(h.packed) - countPacked(p)
 		h.packed = p
 	}
 }
@@ -39,15 +39,15 @@ func (h *Hash) openTimed() {
 // Save writes the hash if something has changed, and deletes it when nothing is left; it reports whether it did that.
 func (h *Hash) Save() (gone bool) {
 	if h.changed && h.timed {
-		h.settle()
+		h.updateExpiryBounds()
 		if last := h.row.LastMS; last != 0 && last <= h.Tx.Now() {
-			h.ended += int(h.row.Count)
+			h.expired += int(h.row.Count)
 			gone = true
 		}
-		if h.ended > 0 {
-			h.Tx.FieldsEnded(h.ended)
+		if h.expired > 0 {
+			h.Tx.FieldsEnded(h.expired)
 			h.Tell(EventFieldsExpired, h.key)
-			h.ended = 0
+			h.expired = 0
 		}
 	}
 	if gone {
@@ -58,7 +58,7 @@ func (h *Hash) Save() (gone bool) {
 }
 
 // updateExpiryBounds updates the earliest and the latest expiry in the key row.
-func (h *Hash) settle() {
+func (h *Hash) updateExpiryBounds() {
 	r := &h.row
 	if !r.Spread {
 		var err error
@@ -74,14 +74,14 @@ func (h *Hash) settle() {
 		r.NextMS, r.LastMS = 0, 0
 		return
 	}
-	if h.moved {
-		r.NextMS = h.edgeTime(false)
+	if h.expiriesChanged {
+		r.NextMS = h.expiryBound(false)
 	}
 	switch {
 	case r.Timed < r.Count:
 		r.LastMS = 0
-	case h.moved || r.LastMS == 0:
-		r.LastMS = h.edgeTime(true)
+	case h.expiriesChanged || r.LastMS == 0:
+		r.LastMS = h.expiryBound(true)
 	}
 }
 
@@ -225,7 +225,7 @@ func (h *Hash) addTime(field []byte, ms int64) {
 	h.putSub(store.SubTime, h.timeAt(ms, field), nil, 0)
 	h.row.Timed++
 	h.row.NextMS = min(cmp.Or(h.row.NextMS, ms), ms)
-	h.timed, h.moved, h.changed = true, true, true
+	h.timed, h.expiriesChanged, h.changed = true, true, true
 }
 
 func (h *Hash) cutTime(field []byte, ms int64) {
@@ -234,20 +234,20 @@ func (h *Hash) cutTime(field []byte, ms int64) {
 	name = h.timeAt(ms, field)
 	h.deleteSub(store.SubTime, name, uint64(len(name)))
 	h.row.Timed--
-	h.moved = true
+	h.expiriesChanged = true
 	if ms <= h.Tx.Now() {
-		h.ended++
+		h.expired++
 	}
 }
 
 // isExpired reports whether a field of a spread hash has expired.
-func (h *Hash) isOver(field []byte) bool {
+func (h *Hash) isExpired(field []byte) bool {
 	ms := h.time(field)
 	return ms != 0 && ms <= h.Tx.Now()
 }
 
 // expiryBound returns the earliest or the latest expiry in a spread hash, which must have an expiring field.
-func (h *Hash) edgeTime(last bool) int64 {
+func (h *Hash) expiryBound(last bool) int64 {
 	for name := range h.fieldsAt(store.Bounds{Reverse: last}) {
 		return h.readTime(name[1:])
 	}
@@ -352,7 +352,7 @@ const (
 // removed all.
 func DropFields(tx *store.Tx, db store.DB, key []byte) bool {
 	h, err := Space{Tx: tx, DB: db, Buf: new(Buffers)}.Hash(key)
-	if err != nil || !h.over {
+	if err != nil || !h.hasExpired {
 		h.changed = err == nil && h.timed // A packed hash was opened without its expired fields.
 		h.Save()
 		return true
@@ -371,7 +371,7 @@ func DropFields(tx *store.Tx, db store.DB, key []byte) bool {
 		ms, field := h.fieldAt(name)
 		h.cut(field, ms)
 	}
-	h.row.NextMS, h.moved = next, all // If expired fields remain, next is the earliest of them.
+	h.row.NextMS, h.expiriesChanged = next, all // If expired fields remain, next is the earliest of them.
 	h.Save()
 	return all
 }

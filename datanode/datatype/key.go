@@ -98,7 +98,7 @@ func (s Space) Copy(from []byte, db store.DB, to []byte) bool {
 
 func (s Space) copyRow(from []byte, row store.Row, db store.DB, to []byte) {
 	s.copySubs(s, from, &row, db, to)
-	s.writes(db, to, true)
+	s.notifyWrite(db, to, true)
 	s.Tx.Put(db, to, row)
 }
 

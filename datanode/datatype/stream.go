@@ -101,7 +101,7 @@ func (s *Stream) Save() {
 	f := s.fields()
 	s.Buf.edit = appendNumbers(s.Buf.edit[:0], f[:]...)
 	s.row.Data = s.Buf.edit
-	s.writes(s.DB, s.key, false)
+	s.notifyWrite(s.DB, s.key, false)
 	if s.loud {
 		s.Tx.Put(s.DB, s.key, s.row)
 	} else {

@@ -48,7 +48,7 @@ func (s Space) LendString(key, value []byte, expireMS int64) {
 
 func (s Space) setString(key, value []byte, expireMS int64, lent bool) {
 	if expireMS != 0 && expireMS <= s.Tx.Now() {
-		s.writes(s.DB, key, false)
+		s.notifyWrite(s.DB, key, false)
 		s.Tx.Delete(s.DB, key)
 		s.Tx.Touch(s.DB, key)
 		return
