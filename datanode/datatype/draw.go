@@ -7,7 +7,7 @@ import (
 
 // popSample caches randomly chosen members of a large set for the next SPOP commands. A member that has left the set is
 // skipped when it comes up, so other writers needn't invalidate the cache.
-type draws struct {
+type popSample struct {
 	version uint64 // The version of the set that the members belong to.
 	asked   int    // The number of Draw calls for that set.
 	names   [][]byte
@@ -24,15 +24,15 @@ const (
 
 // Draw is RandomMember for a caller that will remove the member. The set must be spread and not empty.
 func (s *Set) Draw(random func(int64) int64) []byte {
-	d := &s.Buf.draws
+	d := &s.Buf.popSample
 	if d.version != s.row.Version {
-		*d = draws{version: s.row.Version}
+		*d = popSample{version: s.row.Version}
 	}
 	if d.asked++; d.asked <= drawSingly || s.row.Count < drawMin {
 		return s.RandomMember(random)
 	}
 	if len(d.names) == 0 && !s.Tx.DragsAfter(2*drawPlaces) {
-		s.drawAhead(random)
+		s.refillSample(random)
 	}
 	for n := len(d.names) - 1; n >= 0; n-- {
 		name := d.names[n]
@@ -45,12 +45,12 @@ func (s *Set) Draw(random func(int64) int64) []byte {
 }
 
 // refillSample fetches members from several random positions, up to keepBytes in total.
-func (s *Set) drawAhead(random func(int64) int64) {
-	d, size := &s.Buf.draws, 0
+func (s *Set) refillSample(random func(int64) int64) {
+	d, size := &s.Buf.popSample, 0
 places:
 	for range drawPlaces {
 		from := binary.BigEndian.AppendUint32(nil, uint32(random(1<<32)))
-		for member := range s.passing(from, random(randomSteps), drawEach) {
+		for member := range s.sampleFrom(from, random(randomSteps), drawEach) {
 			if size += len(member); size > keepBytes {
 				break places // The members are large, so one seek for each costs comparatively little.
 			}

@@ -201,14 +201,14 @@ func (d *Dump) measure(key []byte, now int64) (size dumpSize, err error) {
 		}
 		return nil
 	})
-	if err == nil && (size.items+size.expired == 0 || d.repeats(seed, hashes)) { // Redis has no empty collections
+	if err == nil && (size.items+size.expired == 0 || d.hasDuplicates(seed, hashes)) { // Redis has no empty collections
 		err = ErrDump
 	}
 	return size, err
 }
 
 // hasDuplicates reports whether a name occurs twice. It only compares names whose hashes collide.
-func (d *Dump) repeats(seed maphash.Seed, hashes []uint64) bool {
+func (d *Dump) hasDuplicates(seed maphash.Seed, hashes []uint64) bool {
 	slices.Sort(hashes)
 	twice := map[uint64]bool{}
 	for i := 1; i < len(hashes); i++ {

@@ -8,15 +8,15 @@ const packedUnknown = 1<<16 - 1
 // openListpack starts reading a listpack, the packed format of Redis 7: total size (4), number of entries (2), entries,
 // 0xff. An entry is an encoding byte, the rest of its length, the text or integer, and a back length by which it can be
 // read backwards.
-func (p *dumpParts) openListpack() {
-	p.sized()
+func (p *packedReader) openListpack() {
+	p.checkSize()
 	p.left = p.r.Uint(2)
 	p.counted, p.end = p.left != packedUnknown, 0xff
 	p.next = p.listpackPart
 }
 
-func (p *dumpParts) listpackPart(buf *[]byte) []byte {
-	p.counts()
+func (p *packedReader) listpackPart(buf *[]byte) []byte {
+	p.countEntry()
 	all := p.r.Rest
 	var text []byte
 	switch kind := p.r.Uint(1); {
@@ -48,7 +48,7 @@ func (p *dumpParts) listpackPart(buf *[]byte) []byte {
 }
 
 // integerPart reads a listpack entry that must be an integer.
-func (p *dumpParts) integerPart() int64 {
+func (p *packedReader) integerPart() int64 {
 	n, ok := ParseInt(p.listpackPart(&p.first))
 	if !ok {
 		p.r.Fail()
@@ -117,16 +117,16 @@ func appendPartInt(dst []byte, v int64) []byte {
 // openZiplist starts reading a ziplist, the packed format before Redis 7: total size (4), offset of the last entry (4),
 // number of entries (2), entries, 0xff. An entry is the size of the previous entry, an encoding byte, the rest of its
 // length, and the text or integer.
-func (p *dumpParts) openZiplist() {
-	p.sized()
+func (p *packedReader) openZiplist() {
+	p.checkSize()
 	p.r.Take(4)
 	p.left = p.r.Uint(2)
 	p.counted, p.end = p.left != packedUnknown, 0xff
 	p.next = p.ziplistPart
 }
 
-func (p *dumpParts) ziplistPart(buf *[]byte) []byte {
-	p.counts()
+func (p *packedReader) ziplistPart(buf *[]byte) []byte {
+	p.countEntry()
 	all := p.r.Rest
 	before := p.r.Uint(1)
 	if before == 254 {

@@ -102,7 +102,7 @@ func elementExpiry(format rdb.TTLFormat, e *rdb.Element) (ms int64, ok bool) {
 
 // eachPacked calls fn for the items in a listpack, a ziplist, a zipmap or an intset.
 func (d *Dump) eachPacked(layout rdb.Layout, blob []byte, fn func(*dumpItem) error) error {
-	parts := dumpParts{r: decoder(blob)}
+	parts := packedReader{r: decoder(blob)}
 	switch layout.Packing {
 	case rdb.Listpack:
 		parts.openListpack()
@@ -140,7 +140,7 @@ func (d *Dump) eachPacked(layout rdb.Layout, blob []byte, fn func(*dumpItem) err
 }
 
 // packedReader iterates over the entries of a listpack, ziplist, zipmap or intset.
-type dumpParts struct {
+type packedReader struct {
 	r       rdb.Decoder
 	next    func(buf *[]byte) []byte
 	end     byte // The terminator after the last entry, or 0 if the format has none.
@@ -153,7 +153,7 @@ type dumpParts struct {
 }
 
 // more reports whether there is another entry. At the end, it fails the decoder if there are trailing bytes.
-func (p *dumpParts) more() bool {
+func (p *packedReader) more() bool {
 	switch {
 	case p.r.Err != nil:
 		return false
@@ -167,7 +167,7 @@ func (p *dumpParts) more() bool {
 }
 
 // countEntry consumes one of the announced entries.
-func (p *dumpParts) counts() {
+func (p *packedReader) countEntry() {
 	if p.counted {
 		if p.left == 0 {
 			p.r.Fail()
@@ -177,26 +177,26 @@ func (p *dumpParts) counts() {
 	}
 }
 
-func (p *dumpParts) openIntset() {
+func (p *packedReader) openIntset() {
 	p.width = int(p.r.Uint(4))
 	p.left, p.counted = p.r.Uint(4), true
 	if p.width != 2 && p.width != 4 && p.width != 8 || p.left*uint64(p.width) != uint64(len(p.r.Rest)) {
 		p.r.Fail()
 	}
 	p.next = func(buf *[]byte) []byte {
-		p.counts()
+		p.countEntry()
 		return p.integer(buf, p.width)
 	}
 }
 
 // integer reads a signed little-endian integer of the given size, and returns it as decimal text.
-func (p *dumpParts) integer(buf *[]byte, bytes int) []byte {
+func (p *packedReader) integer(buf *[]byte, bytes int) []byte {
 	*buf = strconv.AppendInt((*buf)[:0], p.r.Int(bytes), 10)
 	return *buf
 }
 
 // openZipmap is for hashes of Redis before 2.6.
-func (p *dumpParts) openZipmap() {
+func (p *packedReader) openZipmap() {
 	p.r.Take(1) // The number of fields, which may be unknown.
 	p.end = 0xff
 	size := func() uint64 {
@@ -224,7 +224,7 @@ func (p *dumpParts) openZipmap() {
 }
 
 // checkSize verifies the total size at the start of a listpack or ziplist.
-func (p *dumpParts) sized() {
+func (p *packedReader) checkSize() {
 	if uint64(len(p.r.Rest)) < 4 || uint64(binary.LittleEndian.Uint32(p.r.Rest)) != uint64(len(p.r.Rest)) {
 		p.r.Fail()
 	}

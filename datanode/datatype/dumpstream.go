@@ -39,12 +39,12 @@ type streamDump struct {
 	info   StreamInfo
 	groups []byte // the rest of the dump, from its groups on
 
-	bytes   int // The size of all rows, not counting the key.
-	run     int // The same, with the key counted in each row.
-	entries uint64
-	last    StreamID      // The ID of the last entry read.
-	row     []byte        // The row of that entry.
-	pending []dumpPending // The pending entries of the current group.
+	bytes      int // The size of all rows, not counting the key.
+	spillBytes int // The same, with the key counted in each row.
+	entries    uint64
+	last       StreamID      // The ID of the last entry read.
+	row        []byte        // The row of that entry.
+	pending    []dumpPending // The pending entries of the current group.
 	// Buffers for decoded strings, and the previous names of a group and a consumer.
 	text, node            []byte
 	groupName, memberName []byte
@@ -76,10 +76,10 @@ func (s *streamDump) read() error {
 }
 
 // addRows accounts for rows that restoring the stream would write.
-func (s *streamDump) counts(rows, bytes int) {
+func (s *streamDump) addRows(rows, bytes int) {
 	s.bytes += bytes
-	s.run += bytes + rows*s.key
-	if (s.bytes > store.MaxRunBytes || s.run > store.MaxAheadBytes) && !s.r.unbounded {
+	s.spillBytes += bytes + rows*s.key
+	if (s.bytes > store.MaxRunBytes || s.spillBytes > store.MaxAheadBytes) && !s.r.unbounded {
 		s.r.Stop(errDumpTooLarge)
 	}
 }
@@ -96,7 +96,7 @@ func (s *streamDump) readNode() {
 	if s.r.Err != nil {
 		return
 	}
-	p := dumpParts{r: decoder(blob)}
+	p := packedReader{r: decoder(blob)}
 	p.openListpack()
 	live, deleted, fields := p.integerPart(), p.integerPart(), p.integerPart()
 	shared := p // where the fields of the first entry begin
@@ -119,7 +119,7 @@ func (s *streamDump) readNode() {
 }
 
 // readEntry reads one entry, and returns false if it is marked as deleted.
-func (s *streamDump) readEntry(p *dumpParts, from StreamID, shared dumpParts, fields int64) bool {
+func (s *streamDump) readEntry(p *packedReader, from StreamID, shared packedReader, fields int64) bool {
 	flags := p.integerPart()
 	id := StreamID{from.MS + uint64(p.integerPart()), from.Seq + uint64(p.integerPart())}
 	names, parts := &shared, int64(3)
@@ -149,7 +149,7 @@ func (s *streamDump) readEntry(p *dumpParts, from StreamID, shared dumpParts, fi
 	if s.entries++; s.entries == 1 {
 		s.info.First = id
 	}
-	s.counts(1, streamIDSize+size)
+	s.addRows(1, streamIDSize+size)
 	if s.to != nil {
 		s.to.add(id, s.row)
 	}
@@ -198,7 +198,7 @@ func (s *streamDump) readGroup(first bool) {
 	last := StreamID(id)
 	s.groupName = s.nameAfter(name, s.groupName, first)
 	s.readPending()
-	s.counts(1, len(s.groupName)+groupRowBytes)
+	s.addRows(1, len(s.groupName)+groupRowBytes)
 	if s.onGroup != nil {
 		s.onGroup(s.groupName, last)
 	}
@@ -242,7 +242,7 @@ func (s *streamDump) readPending() {
 		s.r.Fail()
 		n = 0
 	}
-	if s.counts(2*int(n), int(n)*pendingRowsBytes); s.r.Err != nil { // Checked before the allocation.
+	if s.addRows(2*int(n), int(n)*pendingRowsBytes); s.r.Err != nil { // Checked before the allocation.
 		n = 0
 	}
 	if more := int(n) - cap(s.pending); more > 0 {
@@ -264,7 +264,7 @@ func (s *streamDump) readConsumer(g *Group, first bool) int {
 	name, seen, active := s.r.StreamConsumer(s.form)
 	s.memberName = s.nameAfter(name, s.memberName, first)
 	n := s.r.Count()
-	s.counts(2, 2*len(s.memberName)+consumerRowsBytes)
+	s.addRows(2, 2*len(s.memberName)+consumerRowsBytes)
 	var c *Consumer
 	if g != nil {
 		c = g.addConsumer(s.memberName)
@@ -305,7 +305,7 @@ func (s *streamDump) readReleased(g *Group) int {
 	if n == 0 || s.r.Err != nil {
 		return 0
 	}
-	s.counts(2, 2*len(releasedName)+consumerRowsBytes)
+	s.addRows(2, 2*len(releasedName)+consumerRowsBytes)
 	var c *Consumer
 	if g != nil {
 		var there bool

@@ -7,7 +7,7 @@ import "github.com/atolldb/atoll/datanode/rdb"
 func (d *Dump) eachOfTemplate(r *dumpReader, fn func(*dumpItem) error) error {
 	names, fields := d.templateNames(r)
 	var buf, value []byte
-	values := dumpParts{}
+	values := packedReader{}
 	if d.form == rdb.TypeTemplatePack && r.Err == nil {
 		values.r = decoder(r.text(&buf))
 		values.openListpack()
@@ -41,7 +41,7 @@ func (d *Dump) templateNames(r *dumpReader) (next func() []byte, n uint64) {
 	var blob, name []byte
 	switch r.Length() {
 	case rdb.TemplateNamesPacked:
-		p := dumpParts{r: decoder(r.text(&blob))}
+		p := packedReader{r: decoder(r.text(&blob))}
 		p.openListpack()
 		if !p.counted {
 			r.Fail()

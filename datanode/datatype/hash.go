@@ -204,7 +204,7 @@ func (h *Hash) EachBehind(last []byte, fn func(field, value []byte) bool) {
 		h.eachTimed(last, func(field, value []byte, _ int64) bool { return fn(field, value) })
 		return
 	}
-	for name, value := range h.members(h.behind(last)) {
+	for name, value := range h.members(h.rowsAfter(last)) {
 		if !fn(h.member(name), value) {
 			return
 		}

@@ -160,7 +160,7 @@ func (h *Hash) setPackedTime(field []byte, ms int64) {
 		p, err := repack(h.packed, false, true, 0)
 		h.check(err)
 		h.edited(p)
-		h.timed, h.ours = true, true
+		h.timed, h.editable = true, true
 	}
 	w := walkPairs(h.packed, true)
 	for w.next() {
@@ -288,7 +288,7 @@ func (h *Hash) EachTimed(fn func(field, value []byte, ms int64) bool) {
 
 // eachTimed merges the field rows of a spread hash with its expiry rows, which are in the same order.
 func (h *Hash) eachTimed(last []byte, fn func(field, value []byte, ms int64) bool) {
-	from := h.behind(last)
+	from := h.rowsAfter(last)
 	next, stop := iter.Pull2(h.Tx.Subs(h.DB, h.key, h.row.Version, store.SubTime,
 		store.Bounds{From: append([]byte{store.TimeOf}, from...), To: []byte{store.TimeAt}}))
 	defer stop()

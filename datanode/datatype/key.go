@@ -68,7 +68,7 @@ func (s Space) Persist(key []byte) bool {
 // Exists reports whether the key is there.
 func (s Space) Exists(key []byte) bool {
 	here := s.Tx.State(s.DB, key) == store.Live
-	s.looked(key, here)
+	s.countLookup(key, here)
 	return here
 }
 

@@ -183,7 +183,7 @@ func (l *List) eachBack(from, n int64, fn func(i int64, value []byte) bool) {
 
 // edit validates the packed form, and copies it to a buffer where it may be modified.
 func (l *List) edit() {
-	if !l.ours {
+	if !l.editable {
 		w := walkItems(l.packed)
 		for w.next() {
 		}
@@ -193,13 +193,13 @@ func (l *List) edit() {
 }
 
 // staysPacked reports whether the list still fits one row after it grows by that many elements and bytes.
-func (l *List) stays(elements, bytes int) bool {
+func (l *List) staysPacked(elements, bytes int) bool {
 	return !l.row.Spread && l.fits(int(l.Len())+elements, len(l.packed)+bytes)
 }
 
 // Push puts values one after the other before the first element, or behind the last.
 func (l *List) Push(front bool, values ...[]byte) {
-	if l.stays(len(values), itemsSize(values)) {
+	if l.staysPacked(len(values), itemsSize(values)) {
 		l.edit()
 		at := len(l.packed)
 		if front {
@@ -257,7 +257,7 @@ func (l *List) Pop(front bool) ([]byte, bool) {
 		return value, true
 	}
 	w := l.seek(i)
-	if l.ours { // Removing the element overwrites it in the buffer, so copy it first.
+	if l.editable { // Removing the element overwrites it in the buffer, so copy it first.
 		l.Buf.from = append(l.Buf.from[:0], w.data...)
 		w.data = l.Buf.from
 	}
@@ -282,7 +282,7 @@ func (l *List) Take(front bool, n int64, fn func(value []byte) bool) {
 	if !front {
 		from = l.Len() - n
 	}
-	whole := !l.row.Spread || n == l.Len() || l.anew(uint64(n), uint64(n)*(l.row.Bytes/l.row.Count))
+	whole := !l.row.Spread || n == l.Len() || l.shouldRewrite(uint64(n), uint64(n)*(l.row.Bytes/l.row.Count))
 	sizes := l.Buf.index[:0]
 	l.Each(from, n, !front, func(_ int64, value []byte) bool {
 		if taken = fn(value); !whole {
@@ -317,7 +317,7 @@ func (l *List) Set(index int64, value []byte) bool {
 	}
 	if !l.row.Spread {
 		w := l.seek(i)
-		if l.stays(0, chunkSize(len(value))-(w.at-w.start)) {
+		if l.staysPacked(0, chunkSize(len(value))-(w.at-w.start)) {
 			l.edit()
 			l.edited(setItem(l.packed, w.start, w.at, value))
 			return true

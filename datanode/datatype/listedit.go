@@ -25,8 +25,8 @@ func (l *List) Trim(from, n int64) {
 		l.edit()
 		l.edited(cutPacked(l.packed, end, len(l.packed), int(size-from-n)))
 		l.edited(cutPacked(l.packed, packedHeader, start, int(from)))
-	case n*rewriteShare < gone || l.anew(uint64(gone), uint64(gone)*(l.row.Bytes/l.row.Count)):
-		l.writeAnew(func(old *List, keep func(i int64, value []byte) bool) { old.Each(from, n, false, keep) })
+	case n*rewriteShare < gone || l.shouldRewrite(uint64(gone), uint64(gone)*(l.row.Bytes/l.row.Count)):
+		l.rewrite(func(old *List, keep func(i int64, value []byte) bool) { old.Each(from, n, false, keep) })
 	default:
 		l.drop(false, size-from-n)
 		l.drop(true, from)
@@ -35,7 +35,7 @@ func (l *List) Trim(from, n int64) {
 
 // rewrite replaces a spread list with the elements that fn passes to keep, in order. They are written under a new
 // version and spilled in steps, which doesn't block other writers. The sweeper removes the old rows.
-func (l *List) writeAnew(fn func(old *List, keep func(i int64, value []byte) bool)) {
+func (l *List) rewrite(fn func(old *List, keep func(i int64, value []byte) bool)) {
 	// The callback makes these copies escape to the heap. l itself must stay on the caller's stack, because every LPOP
 	// has a List.
 	old, next := *l, *l
@@ -55,7 +55,7 @@ func (l *List) clear() {
 		l.row.Count = 0
 		return
 	}
-	l.packed, l.ours = emptyPacked[:], false
+	l.packed, l.editable = emptyPacked[:], false
 }
 
 // drop removes n elements of a spread list, but not all, from the front or the end.
@@ -84,7 +84,7 @@ func (l *List) Insert(pivot, value []byte, behind bool) bool {
 	if at < 0 {
 		return false
 	}
-	if l.stays(1, chunkSize(len(value))) {
+	if l.staysPacked(1, chunkSize(len(value))) {
 		start := len(l.packed)
 		if at < l.Len() {
 			start = l.seek(at).start
@@ -100,8 +100,8 @@ func (l *List) Insert(pivot, value []byte, behind bool) bool {
 	if front {
 		move, bytes = at, before
 	}
-	if l.anew(uint64(move), bytes) {
-		l.writeAnew(func(old *List, keep func(int64, []byte) bool) {
+	if l.shouldRewrite(uint64(move), bytes) {
+		l.rewrite(func(old *List, keep func(int64, []byte) bool) {
 			old.Each(0, at, false, keep)
 			keep(at, value)
 			old.Each(at, size-at, false, keep)
@@ -185,8 +185,8 @@ func (l *List) Remove(value []byte, reverse bool, limit int64) int64 {
 		from, n, to, step = 0, m.last+1, m.last, -1
 	}
 	stays := func(i int64, v []byte) bool { return i < m.first || i > m.last || string(v) != string(value) }
-	if l.anew(uint64(n), min(up, down)) {
-		l.writeAnew(func(old *List, keep func(int64, []byte) bool) {
+	if l.shouldRewrite(uint64(n), min(up, down)) {
+		l.rewrite(func(old *List, keep func(int64, []byte) bool) {
 			old.Each(0, size, false, func(i int64, v []byte) bool { return !stays(i, v) || keep(i, v) })
 		})
 		return m.n

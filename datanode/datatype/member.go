@@ -12,7 +12,7 @@ import (
 // hashPrefixSize is the length of the hash prefix of a member's row. The row's name is the high bytes of the member's
 // hash, followed by the member. So the rows of sets, sorted sets and hashes are in pseudo-random order, and a seek to a
 // random prefix finds a random member.
-const placeSize = 4
+const hashPrefixSize = 4
 
 // rowName returns the name of a member's or field's row. It is valid until the next call.
 func (c *collection) rowName(member []byte) []byte {
@@ -30,7 +30,7 @@ func ExpectMembers(tx *store.Tx, db store.DB, key []byte, args [][]byte, positio
 	if !spread {
 		return
 	}
-	var name [placeSize + store.ExpectedNameMax]byte
+	var name [hashPrefixSize + store.ExpectedNameMax]byte
 	for _, at := range positions {
 		if len(args[at]) <= store.ExpectedNameMax {
 			tx.ExpectMember(db, key, version, appendRowName(name[:0], args[at]))
@@ -40,17 +40,17 @@ func ExpectMembers(tx *store.Tx, db store.DB, key []byte, args [][]byte, positio
 
 // member returns the member that a row's name ends with.
 func (c *collection) member(rowName []byte) []byte {
-	if len(rowName) < placeSize {
+	if len(rowName) < hashPrefixSize {
 		c.check(errCorrupt)
 	}
-	return rowName[placeSize:]
+	return rowName[hashPrefixSize:]
 }
 
 // memberSize returns the accounted size of a member's row, and whether it exists.
 func (c *collection) memberSize(member []byte) (uint64, bool) { return c.sizeSub(c.rowName(member)) }
 
 // rowsAfter returns the lower bound of the rows that follow a member's row, or nil for a nil member.
-func (c *collection) behind(member []byte) []byte {
+func (c *collection) rowsAfter(member []byte) []byte {
 	if member == nil {
 		return nil
 	}
@@ -71,7 +71,7 @@ const randomSteps = 8
 // empty.
 func (c *collection) RandomMember(random func(int64) int64) []byte {
 	from := binary.BigEndian.AppendUint32(nil, uint32(random(1<<32)))
-	for member := range c.passing(from, random(min(randomSteps, int64(c.row.Count))), 1) {
+	for member := range c.sampleFrom(from, random(min(randomSteps, int64(c.row.Count))), 1) {
 		return append([]byte{}, member...)
 	}
 	c.check(errCorrupt)
@@ -79,7 +79,7 @@ func (c *collection) RandomMember(random func(int64) int64) []byte {
 }
 
 // sampleFrom seeks to from, skips steps members, and yields the next members. It wraps around at the end.
-func (c *collection) passing(from []byte, steps int64, members int) iter.Seq[[]byte] {
+func (c *collection) sampleFrom(from []byte, steps int64, members int) iter.Seq[[]byte] {
 	return func(yield func(member []byte) bool) {
 		for range 2 {
 			for name := range c.members(from) {

@@ -38,7 +38,7 @@ func Merge(sources []Members, fn func(source int, member []byte, score float64) 
 	heap.Init(&q)
 	for len(q) > 0 {
 		c := q[0]
-		if at := &c.read[c.at-1]; !fn(c.source, at.name[placeSize:], at.score) {
+		if at := &c.read[c.at-1]; !fn(c.source, at.name[hashPrefixSize:], at.score) {
 			return
 		}
 		if c.next() {
@@ -50,7 +50,7 @@ func Merge(sources []Members, fn func(source int, member []byte, score float64) 
 }
 
 // mergeItem is a member's row name, including the hash prefix, and its score.
-type placed struct {
+type mergeItem struct {
 	name  []byte
 	score float64
 }
@@ -62,7 +62,7 @@ type mergeCursor struct {
 	source int
 	room   int // for names, in bytes
 	names  []byte
-	read   []placed
+	read   []mergeItem
 	at     int    // The index in read after the current member.
 	rest   []byte // The lower bound of the unread rows.
 	whole  bool   // All rows have been read.
@@ -98,12 +98,12 @@ func (c *mergeCursor) add(name []byte, score float64) {
 	}
 	if len(c.read) == cap(c.read) {
 		more := max(len(c.read), 4)
-		c.of.Tx.Use(more * int(unsafe.Sizeof(placed{})))
+		c.of.Tx.Use(more * int(unsafe.Sizeof(mergeItem{})))
 		c.read = slices.Grow(c.read, more)
 	}
 	n := len(c.names)
 	c.names = append(c.names, name...)
-	c.read = append(c.read, placed{c.names[n:len(c.names):len(c.names)], score})
+	c.read = append(c.read, mergeItem{c.names[n:len(c.names):len(c.names)], score})
 }
 
 func (c *mergeCursor) readRows() {
@@ -144,7 +144,7 @@ func (c *mergeCursor) readPacked() {
 		}
 		c.of.check(w.err)
 	}
-	slices.SortFunc(c.read, func(a, b placed) int { return bytes.Compare(a.name, b.name) })
+	slices.SortFunc(c.read, func(a, b mergeItem) int { return bytes.Compare(a.name, b.name) })
 }
 
 // mergeQueue is a heap of cursors by their present member.

@@ -116,7 +116,7 @@ func (s *Set) Each(fn func(member []byte) bool) {
 // EachBehind is Each for the members of a spread set that follow last, which needn't exist any more. A nil last means
 // all members.
 func (s *Set) EachBehind(last []byte, fn func(member []byte) bool) {
-	for name := range s.members(s.behind(last)) {
+	for name := range s.members(s.rowsAfter(last)) {
 		if !fn(s.member(name)) {
 			return
 		}

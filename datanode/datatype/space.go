@@ -23,23 +23,23 @@ type Space struct {
 	// Longest is what a string may grow to, in bytes; 0: MaxStringBytes.
 	Longest int64
 	// Looks counts the keys that are looked up; nil counts none.
-	Looks *Looks
+	Looks *Lookups
 	// Events collects keyspace notifications. It is nil if there are no subscribers.
 	Events *Events
 }
 
 // Lookups counts the keys that reads have found and not found.
-type Looks struct{ Hits, Misses uint64 }
+type Lookups struct{ Hits, Misses uint64 }
 
 // Row returns the row of a key.
 func (s Space) Row(key []byte) (row store.Row, ok bool) {
 	ok = s.Tx.Read(s.DB, key, &row)
-	s.looked(key, ok)
+	s.countLookup(key, ok)
 	return row, ok
 }
 
 // countLookup counts a hit or a miss, and records the keymiss event.
-func (s *Space) looked(key []byte, here bool) {
+func (s *Space) countLookup(key []byte, here bool) {
 	switch {
 	case s.Looks == nil:
 	case here:
@@ -53,16 +53,16 @@ func (s *Space) looked(key []byte, here bool) {
 // Buffers is scratch memory that consecutive commands reuse. The zero value is ready to use. Values that this package
 // returns may point into it until the next modification through the same Space.
 type Buffers struct {
-	dump   []byte  // A value in RDB encoding.
-	edit   []byte  // a packed form that is being changed, or a new string
-	part   []byte  // of a string that is being changed
-	name   []byte  // a sub row's name
-	member []byte  // The name of a member's row.
-	from   []byte  // where a range of sub rows starts
-	to     []byte  // where it ends
-	time   []byte  // The name of an expiry row of a hash.
-	index  []int32 // where the elements of a packed list or sorted set start, or sizes of elements
-	draws  draws
+	dump      []byte  // A value in RDB encoding.
+	edit      []byte  // a packed form that is being changed, or a new string
+	part      []byte  // of a string that is being changed
+	name      []byte  // a sub row's name
+	member    []byte  // The name of a member's row.
+	from      []byte  // where a range of sub rows starts
+	to        []byte  // where it ends
+	time      []byte  // The name of an expiry row of a hash.
+	index     []int32 // where the elements of a packed list or sorted set start, or sizes of elements
+	popSample popSample
 }
 
 // keepBytes is the most that a buffer keeps from one command to the next.
@@ -83,7 +83,7 @@ func (b *Buffers) Trim() {
 // get returns the row of a key that must have that type if it is there.
 func (s Space) get(key []byte, t store.Type) (row store.Row, ok bool, err error) {
 	ok = s.Tx.Read(s.DB, key, &row)
-	s.looked(key, ok)
+	s.countLookup(key, ok)
 	if ok && row.Type != t {
 		return store.Row{}, false, ErrWrongType
 	}
@@ -94,11 +94,11 @@ func (s Space) get(key []byte, t store.Type) (row store.Row, ok bool, err error)
 // key row, or spread, with sub rows for each element.
 type collection struct {
 	Space
-	key     []byte
-	row     store.Row
-	packed  []byte // the whole packed form, when not spread
-	ours    bool   // packed lies in Buf.edit and may be changed
-	changed bool   // the key row has to be written
+	key      []byte
+	row      store.Row
+	packed   []byte // the whole packed form, when not spread
+	editable bool   // packed lies in Buf.edit and may be changed
+	changed  bool   // the key row has to be written
 }
 
 // emptyPacked is the packed form of a collection that isn't there yet.
@@ -108,7 +108,7 @@ var emptyPacked = [packedHeader]byte{}
 // returned by value on every command.
 func (c *collection) open(s *Space, key []byte, t store.Type) error {
 	ok := s.Tx.Read(s.DB, key, &c.row)
-	s.looked(key, ok)
+	s.countLookup(key, ok)
 	switch {
 	case !ok:
 		c.row.Type, c.packed = t, emptyPacked[:]
@@ -166,9 +166,9 @@ func check(err error) {
 // edit copies the packed form to where it may be changed.
 func (c *collection) edit() {
 	c.changed = true
-	if !c.ours {
+	if !c.editable {
 		c.Buf.edit = append(c.Buf.edit[:0], c.packed...)
-		c.packed, c.ours = c.Buf.edit, true
+		c.packed, c.editable = c.Buf.edit, true
 	}
 }
 
@@ -235,7 +235,7 @@ const (
 
 // shouldRewrite reports whether a change of that many rows and bytes is better made by rewriting the collection under a
 // new version. A rewrite is spilled in steps, and doesn't block other writers.
-func (c *collection) anew(rows, bytes uint64) bool {
+func (c *collection) shouldRewrite(rows, bytes uint64) bool {
 	change := rows*rowWeight + bytes
 	return change > changeMany || change > changeFew && (c.row.Count*rowWeight+c.row.Bytes)/changeShare < change
 }

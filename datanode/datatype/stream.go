@@ -12,8 +12,8 @@ import (
 type Stream struct {
 	collection
 	StreamInfo
-	lostFirst bool // First was deleted: Save looks for the next one
-	loud      bool // entries have changed, which WATCH sees
+	firstDeleted   bool // First was deleted: Save looks for the next one
+	entriesChanged bool // entries have changed, which WATCH sees
 }
 
 // StreamInfo is a stream's metadata. It is stored in the key row as nine uvarints in the order of the fields, two for
@@ -80,14 +80,14 @@ func (s *Stream) There() bool { return s.row.Spread }
 func (s *Stream) Create() {
 	if !s.row.Spread {
 		s.startSpread()
-		s.row.Groups, s.loud = 0, true
+		s.row.Groups, s.entriesChanged = 0, true
 	}
 }
 
 // Save writes the key row if something has changed.
 func (s *Stream) Save() {
-	if s.lostFirst {
-		s.lostFirst = false
+	if s.firstDeleted {
+		s.firstDeleted = false
 		from := s.First
 		s.First = StreamID{}
 		s.eachRow(from, s.Last, false, func(id StreamID, _ []byte) bool {
@@ -102,12 +102,12 @@ func (s *Stream) Save() {
 	s.Buf.edit = appendNumbers(s.Buf.edit[:0], f[:]...)
 	s.row.Data = s.Buf.edit
 	s.notifyWrite(s.DB, s.key, false)
-	if s.loud {
+	if s.entriesChanged {
 		s.Tx.Put(s.DB, s.key, s.row)
 	} else {
 		s.Tx.PutQuiet(s.DB, s.key, s.row)
 	}
-	s.changed, s.loud = false, false
+	s.changed, s.entriesChanged = false, false
 }
 
 // NextID returns the id of an entry that is added at a time, and false when all are used up.
@@ -142,7 +142,7 @@ func (s *Stream) add(id StreamID, row []byte) {
 	}
 	s.Last = id
 	s.Added++
-	s.changed, s.loud = true, true
+	s.changed, s.entriesChanged = true, true
 }
 
 func (s *Stream) entryName(id StreamID) []byte {
@@ -266,11 +266,11 @@ func (s *Stream) Delete(id StreamID) bool {
 	}
 	s.deleteSub(store.SubEntry, s.entryName(id), streamIDSize+uint64(len(value)))
 	s.row.Count--
-	s.loud = true
+	s.entriesChanged = true
 	if s.MaxDeleted.Less(id) {
 		s.MaxDeleted = id
 	}
-	s.lostFirst = s.lostFirst || id == s.First
+	s.firstDeleted = s.firstDeleted || id == s.First
 	return true
 }
 

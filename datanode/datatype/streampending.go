@@ -164,11 +164,11 @@ func (g *Group) Advance(id StreamID) {
 }
 
 // hasDeletions reports whether XDEL may have deleted entries after the first.
-func (s *Stream) gaps() bool { return !s.MaxDeleted.Zero() && !s.MaxDeleted.Less(s.First) }
+func (s *Stream) hasDeletions() bool { return !s.MaxDeleted.Zero() && !s.MaxDeleted.Less(s.First) }
 
 // deletedFrom reports whether an entry behind an id, or of it, may have been deleted by XDEL.
 func (s *Stream) deletedFrom(id StreamID) bool {
-	return s.row.Count > 0 && s.gaps() && !s.MaxDeleted.Less(id)
+	return s.row.Count > 0 && s.hasDeletions() && !s.MaxDeleted.Less(id)
 }
 
 // distance returns the number of entries ever added up to and including id, or ReadUnknown.
@@ -183,7 +183,7 @@ func (s *Stream) distance(id StreamID) int64 {
 	case at > 0:
 		return ReadUnknown
 	}
-	if !s.gaps() {
+	if !s.hasDeletions() {
 		switch id.Compare(s.First) {
 		case -1:
 			return int64(added - count)

@@ -321,7 +321,7 @@ func (z *ZSet) DeleteSpan(s Span, reverse bool, limit int64) int64 {
 			z.clear()
 			return n
 		}
-		if gone := z.many(s, limit); gone > 0 && (z.Len()-gone)*rewriteShare < gone || z.anew(2*uint64(gone), uint64(gone)*(z.row.Bytes/z.row.Count)) {
+		if gone := z.many(s, limit); gone > 0 && (z.Len()-gone)*rewriteShare < gone || z.shouldRewrite(2*uint64(gone), uint64(gone)*(z.row.Bytes/z.row.Count)) {
 			z.rewrite(s, reverse, gone)
 			return gone
 		}

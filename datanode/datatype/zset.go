@@ -98,7 +98,7 @@ func (z *ZSet) setSub(member []byte, score float64) bool {
 func (z *ZSet) putMember(member []byte, score float64, replaces bool) {
 	var size uint64
 	if replaces {
-		size = placeSize + store.SubSize(member, nil) + scoreSize
+		size = hashPrefixSize + store.SubSize(member, nil) + scoreSize
 	}
 	name := z.scoreName(score, member)
 	z.putSub(store.SubMember, z.rowName(member), name[:scoreSize], size)
@@ -141,7 +141,7 @@ func (z *ZSet) Delete(member []byte) bool {
 func (z *ZSet) deleteMember(member []byte, score float64) {
 	name := z.scoreName(score, member)
 	z.row.Count--
-	z.deleteSub(store.SubMember, z.rowName(member), placeSize+store.SubSize(member, name[:scoreSize]))
+	z.deleteSub(store.SubMember, z.rowName(member), hashPrefixSize+store.SubSize(member, name[:scoreSize]))
 	z.deleteSub(store.SubScore, name, store.SubSize(name, nil))
 }
 
@@ -170,7 +170,7 @@ func (z *ZSet) Rank(member []byte, reverse bool) (int64, bool) {
 // more, and nil means all members. The order is that of the members' hashes, which doesn't depend on scores, so a scan
 // can resume from any member.
 func (z *ZSet) EachBehind(last []byte, fn func(member []byte, score float64) bool) {
-	for name, v := range z.members(z.behind(last)) {
+	for name, v := range z.members(z.rowsAfter(last)) {
 		score, err := decodeScore(v)
 		z.check(err)
 		if !fn(z.member(name), score) {
