@@ -47,7 +47,7 @@ func (l *Log) cut(index uint64) error {
 	l.state.Last, l.state.LastEpoch, l.state.SyncedIndex = index, at.prevEpoch, index
 	l.state.EndOffset, l.state.SyncedOffset = at.baseOffset, at.baseOffset
 	l.cuts = append(l.cuts, index)
-	l.unturnLocked(index)
+	l.dropEpochsAfterLocked(index)
 	return err
 }
 
@@ -82,11 +82,11 @@ func (l *Log) cutPoint(index uint64) (cutPlace, error) {
 		if err != nil {
 			return at, err
 		}
-		history, turn, err := epochHistory(body)
+		history, startsEpoch, err := epochHistory(body)
 		if err != nil {
 			return at, err
 		}
-		if turn {
+		if startsEpoch {
 			at.history = history
 		}
 		sum := Checksum(body)

@@ -19,7 +19,7 @@ func (l *Log) Summary() group.Log {
 }
 
 // recordEpochLocked records the start of an epoch if the entry is the first of one. l.mu must be held.
-func (l *Log) turnLocked(epoch, index uint64) {
+func (l *Log) recordEpochLocked(epoch, index uint64) {
 	if n := len(l.epochs); n > 0 && l.epochs[n-1].Epoch == epoch {
 		return
 	}
@@ -32,7 +32,7 @@ func (l *Log) turnLocked(epoch, index uint64) {
 }
 
 // dropEpochsAfterLocked forgets the epochs that start after index. l.mu must be held.
-func (l *Log) unturnLocked(index uint64) {
+func (l *Log) dropEpochsAfterLocked(index uint64) {
 	n := len(l.epochs)
 	for n > 0 && l.epochs[n-1].Index > index {
 		n--
@@ -46,7 +46,7 @@ func (l *Log) findEpochs() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if first := l.segs[0]; first.prevEpoch != 0 { // The epoch of the entry before the log's first.
-		l.turnLocked(first.prevEpoch, max(first.firstIndex, 2)-1)
+		l.recordEpochLocked(first.prevEpoch, max(first.firstIndex, 2)-1)
 	}
 	for _, s := range l.segs {
 		if s.epoch == s.prevEpoch || s.last < s.firstIndex {
@@ -57,7 +57,7 @@ func (l *Log) findEpochs() {
 		l.mu.Lock()
 		if err != nil { // A reader will report the damage. Only the epochs after it are known.
 			l.epochs = nil
-			l.turnLocked(s.epoch, s.last)
+			l.recordEpochLocked(s.epoch, s.last)
 		}
 	}
 }
@@ -68,7 +68,7 @@ func (l *Log) readEpochs(s *segment) error {
 		var body []byte
 		if body, err = r.Next(); err == nil {
 			l.mu.Lock()
-			l.turnLocked(bodyEpoch(body), bodyIndex(body))
+			l.recordEpochLocked(bodyEpoch(body), bodyIndex(body))
 			l.mu.Unlock()
 		}
 	}

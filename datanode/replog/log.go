@@ -123,7 +123,7 @@ func (l *Log) Append(rec []byte) error {
 		return fmt.Errorf("%w: record of %d bytes, the bounds are %d and %d", ErrCorrupt, len(rec), RecordHeader+bodyFixed, RecordHeader+MaxBody)
 	}
 	body := rec[RecordHeader:]
-	history, turn, err := epochHistory(body)
+	history, startsEpoch, err := epochHistory(body)
 	if err != nil {
 		return err
 	}
@@ -151,7 +151,7 @@ func (l *Log) Append(rec []byte) error {
 	if n, err := seg.write(rec); err != nil {
 		return l.unwrite(seg, n, err)
 	}
-	if turn {
+	if startsEpoch {
 		l.setHistory(history)
 	}
 	l.publish(seg, index, epoch, len(rec))
@@ -209,7 +209,7 @@ func (l *Log) publish(seg *segment, index, epoch uint64, size int) {
 	seg.last, seg.epoch, seg.dirty = index, epoch, true
 	seg.bornM = l.opts.Now().UnixMilli()
 	l.state.Last, l.state.LastEpoch, l.state.EndOffset, l.state.Torn = index, epoch, seg.end, false
-	l.turnLocked(epoch, index)
+	l.recordEpochLocked(epoch, index)
 	if l.grown != nil {
 		close(l.grown)
 		l.grown = nil

@@ -47,10 +47,10 @@ func (m *model) truncate(n int) {
 // next makes the record of the entry that follows.
 func (m *model) next(rng *rand.Rand) (rec []byte, epoch uint64, history string) {
 	epoch = m.epoch()
-	turn := ""
+	startsEpoch := ""
 	if rng.IntN(20) == 0 {
 		epoch++
-		turn = fmt.Sprintf("history-%d", epoch)
+		startsEpoch = fmt.Sprintf("history-%d", epoch)
 	}
 	payload := make([]byte, rng.IntN(700))
 	if rng.IntN(50) == 0 {
@@ -60,10 +60,10 @@ func (m *model) next(rng *rand.Rand) (rec []byte, epoch uint64, history string) 
 		payload[i] = byte(rng.Uint32())
 	}
 	history = m.lastHistory()
-	if turn != "" {
-		history = turn
+	if startsEpoch != "" {
+		history = startsEpoch
 	}
-	return record(uint64(len(m.bodies)+1), epoch, turn, payload), epoch, history
+	return record(uint64(len(m.bodies)+1), epoch, startsEpoch, payload), epoch, history
 }
 
 func (m *model) add(rec []byte, epoch uint64, history string) {

@@ -287,11 +287,11 @@ func (r *recovery) walk(s, next *segment) error {
 			return nil
 		}
 		body := b[pos+RecordHeader : pos+n]
-		history, turn, err := epochHistory(body)
+		history, startsEpoch, err := epochHistory(body)
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
-		if turn {
+		if startsEpoch {
 			r.log.history = history
 		}
 		r.synced, r.shown = max(r.synced, synced), max(r.shown, bodyCommitIndex(body))

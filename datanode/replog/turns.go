@@ -6,7 +6,7 @@ import (
 )
 
 // EpochStart is the position and time at which an epoch starts in a log.
-type Turn struct {
+type EpochStart struct {
 	Epoch  uint64
 	Index  uint64 // The index of the epoch's first available entry.
 	TimeMS int64  // The time of that entry in Unix milliseconds, or 0 if the epoch started before the available entries.
@@ -14,12 +14,12 @@ type Turn struct {
 
 // Turns returns the start of each epoch in ascending order, beginning with the epoch of the entry before the first. It
 // only reads segments whose headers show that the epoch changes in them.
-func (l *Files) Turns(ctx context.Context) ([]Turn, error) {
-	var list []Turn
+func (l *Files) Turns(ctx context.Context) ([]EpochStart, error) {
+	var list []EpochStart
 	var e Entry
 	for i, s := range l.segs {
 		if i == 0 || s.prevEpoch != list[len(list)-1].Epoch { // after a gap only the header tells
-			list = append(list, Turn{Epoch: s.prevEpoch, Index: s.firstIndex - 1})
+			list = append(list, EpochStart{Epoch: s.prevEpoch, Index: s.firstIndex - 1})
 		}
 		if i+1 < len(l.segs) && l.segs[i+1].prevEpoch == list[len(list)-1].Epoch {
 			continue
@@ -31,7 +31,7 @@ func (l *Files) Turns(ctx context.Context) ([]Turn, error) {
 			if err := e.Decode(body); err != nil {
 				return err
 			}
-			list = append(list, Turn{Epoch: e.Epoch, Index: e.Index, TimeMS: e.TimeMS})
+			list = append(list, EpochStart{Epoch: e.Epoch, Index: e.Index, TimeMS: e.TimeMS})
 			if i+1 < len(l.segs) && l.segs[i+1].prevEpoch == e.Epoch {
 				return errEnough
 			}
