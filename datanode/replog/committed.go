@@ -35,18 +35,18 @@ import (
 //
 // The three numbers of a slot are the log's salt, a sequence number, and the commit index. The slots have a page of
 // their own, so that writing them doesn't wait for an fsync of the sync watermark in the same file.
-var commitSlots = diskfile.Slots{Name: noteSlots.Name, Magic: "ATOLCOMM", Numbers: 3, At: 4096}
+var commitSlots = diskfile.Slots{Name: watermarkSlots.Name, Magic: "ATOLCOMM", Numbers: 3, At: 4096}
 
 // wholeLog is a commit index that means that every entry is committed, wherever the log ends.
-const whole = math.MaxUint64
+const wholeLog = math.MaxUint64
 
 // committed is a log's commit index, in memory and on disk.
 type committed struct {
-	known atomic.Uint64 // The commit index, or wholeLog. On a replica it may be beyond the end of the log.
-	told  uint64        // The highest commit index that Open found in an entry.
+	known       atomic.Uint64 // The commit index, or wholeLog. On a replica it may be beyond the end of the log.
+	fromEntries uint64        // The highest commit index that Open found in an entry.
 
 	mu     sync.Mutex    // Guards the remaining fields. Taken after watermarkMu.
-	noted  note          // The last slot written: its sequence number, and the commit index as its offset.
+	stored watermark     // The last slot written: its sequence number, and the commit index as its offset.
 	synced uint64        // The sequence number of the last slot that was fsynced.
 	file   vfs.File      // It is nil until this process has created the watermark file.
 	grown  chan struct{} // Closed when the commit index advances. It is nil while there is no waiter.
@@ -56,7 +56,7 @@ type committed struct {
 func (c *committed) last() uint64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.noted.seq
+	return c.stored.seq
 }
 
 // covered records that an fsync has covered the slot with that sequence number.
@@ -68,7 +68,7 @@ func (c *committed) covered(seq uint64) {
 
 // CommittedOf returns the commit index, given the index of the last entry. It takes no lock.
 func (l *Log) CommittedOf(last uint64) uint64 {
-	if c := l.committed.known.Load(); c != whole {
+	if c := l.committed.known.Load(); c != wholeLog {
 		return c
 	}
 	return last // The primary is the only in-sync member, so everything that it wrote is committed.
@@ -88,7 +88,7 @@ func (l *Log) Commit(index uint64) {
 			break
 		}
 	}
-	if !l.counted.Load() {
+	if !l.needsAcks.Load() {
 		return
 	}
 	l.committed.mu.Lock()
@@ -103,8 +103,8 @@ func (l *Log) Commit(index uint64) {
 // may have applied more than its group had committed. So the commit index falls back to the highest one recorded in an
 // entry, until Commit advances it.
 func (l *Log) Opened() {
-	if l.committed.known.Load() != whole {
-		l.committed.known.Store(l.committed.told)
+	if l.committed.known.Load() != wholeLog {
+		l.committed.known.Store(l.committed.fromEntries)
 	}
 }
 
@@ -113,16 +113,16 @@ func (l *Log) Opened() {
 // replaced meanwhile. All existing entries count as applied. The errors are those of Lead.
 func (l *Log) Reign() error {
 	last := l.State().Last
-	if known := l.committed.known.Load(); known != whole {
+	if known := l.committed.known.Load(); known != wholeLog {
 		l.committed.known.Store(min(known, last)) // The previous primary's log may have been longer.
-		l.counted.Store(true)
+		l.needsAcks.Store(true)
 		return nil
 	}
-	if err := fullIfUnnoted(l.noteCommitted(last)); err != nil {
+	if err := fullIfUnwritten(l.storeCommitIndex(last)); err != nil {
 		return err
 	}
 	l.committed.known.Store(last)
-	l.counted.Store(true)
+	l.needsAcks.Store(true)
 	return nil
 }
 
@@ -130,13 +130,13 @@ func (l *Log) Reign() error {
 // was the only in-sync member. After ErrFull nothing has changed. Any other error is a failed fsync, and the process
 // must exit.
 func (l *Log) Lead() error {
-	if l.committed.known.Load() == whole || l.counted.Load() {
+	if l.committed.known.Load() == wholeLog || l.needsAcks.Load() {
 		return nil
 	}
-	if err := fullIfUnnoted(l.noteCommitted(whole)); err != nil {
+	if err := fullIfUnwritten(l.storeCommitIndex(wholeLog)); err != nil {
 		return err
 	}
-	l.committed.known.Store(whole)
+	l.committed.known.Store(wholeLog)
 	return nil
 }
 
@@ -144,7 +144,7 @@ func (l *Log) Lead() error {
 // entry of each stream, because a commit index from an earlier epoch doesn't apply to entries that arrive later. An
 // error is a failed fsync, and the process must exit.
 func (l *Log) Follow() error {
-	l.counted.Store(false)
+	l.needsAcks.Store(false)
 	last := l.State().Last
 	if err := l.lower(last); err != nil {
 		return err
@@ -156,19 +156,19 @@ func (l *Log) Follow() error {
 // lower durably lowers the stored commit index to index.
 func (l *Log) lower(index uint64) error {
 	l.committed.mu.Lock()
-	noted := l.committed.noted.offset
+	noted := l.committed.stored.offset
 	l.committed.mu.Unlock()
 	if noted <= index {
 		return nil
 	}
-	if err := l.noteCommitted(index); !errors.Is(err, diskfile.ErrNoSync) {
+	if err := l.storeCommitIndex(index); !errors.Is(err, diskfile.ErrNoSync) {
 		return err
 	}
 	return nil // The write failed, as on a full disk. This is tolerated: after a restart the replica applies more than it had to.
 }
 
 // fullIfUnwritten wraps an error in ErrFull unless it is a failed fsync.
-func fullIfUnnoted(err error) error {
+func fullIfUnwritten(err error) error {
 	if errors.Is(err, diskfile.ErrNoSync) {
 		return fmt.Errorf("%w: %w", ErrFull, err)
 	}
@@ -180,18 +180,18 @@ func fullIfUnnoted(err error) error {
 // would be missing. Any other error is a failed fsync, and the process must exit.
 func (l *Log) NoteShown(index uint64) error {
 	l.committed.mu.Lock()
-	noted := l.committed.noted.offset
+	noted := l.committed.stored.offset
 	l.committed.mu.Unlock()
 	if index <= noted { // This always holds on a primary that commits alone.
 		return nil
 	}
-	return fullIfUnnoted(l.noteCommitted(index))
+	return fullIfUnwritten(l.storeCommitIndex(index))
 }
 
-var errNoNotes = errors.New("the file of the notes can't be made")
+var errNoWatermarkFile = errors.New("the file of the notes can't be made")
 
 // storeCommitIndex writes the commit index to disk. It fsyncs only if the index is lowered or set to wholeLog.
-func (l *Log) noteCommitted(index uint64) error {
+func (l *Log) storeCommitIndex(index uint64) error {
 	c := &l.committed
 	c.mu.Lock()
 	begun := c.file != nil
@@ -204,19 +204,19 @@ func (l *Log) noteCommitted(index uint64) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.file == nil {
-		return diskfile.Before(errNoNotes)
+		return diskfile.Before(errNoWatermarkFile)
 	}
-	next := note{c.noted.seq + 1, index}
+	next := watermark{c.stored.seq + 1, index}
 	at := commitSlots.At + int(next.seq%2)*diskfile.SlotSector
 	if _, err := c.file.WriteAt(commitSlots.Encode(uint64(l.salt), next.seq, next.offset), int64(at)); err != nil {
 		return diskfile.Before(err) // The other slot still has the previous index.
 	}
-	lasting := index < c.noted.offset || index == whole
-	c.noted = next
+	lasting := index < c.stored.offset || index == wholeLog
+	c.stored = next
 	if !lasting {
 		return nil
 	}
-	if err := l.syncNote(c.file); err != nil {
+	if err := l.syncCommitIndex(c.file); err != nil {
 		return err
 	}
 	c.synced = next.seq
@@ -228,19 +228,19 @@ func (l *Log) noteCommitted(index uint64) error {
 func (l *Log) SyncShown() error {
 	c := &l.committed
 	c.mu.Lock()
-	file, seq, synced := c.file, c.noted.seq, c.synced
+	file, seq, synced := c.file, c.stored.seq, c.synced
 	c.mu.Unlock()
 	if seq == synced || file == nil {
 		return nil
 	}
-	if err := l.syncNote(file); err != nil {
+	if err := l.syncCommitIndex(file); err != nil {
 		return err
 	}
 	c.covered(seq)
 	return nil
 }
 
-func (l *Log) syncNote(file vfs.File) error {
+func (l *Log) syncCommitIndex(file vfs.File) error {
 	if err := file.SyncData(); err != nil {
 		return l.fail(fmt.Errorf("note the commit index: %w", err))
 	}
@@ -250,7 +250,7 @@ func (l *Log) syncNote(file vfs.File) error {
 // CommitGrown returns a channel that is closed once the commit index exceeds told. It returns nil unless Reign was
 // called, because a primary that commits alone commits each entry as it is appended.
 func (l *Log) CommitGrown(told uint64) <-chan struct{} {
-	if !l.counted.Load() {
+	if !l.needsAcks.Load() {
 		return nil
 	}
 	c := &l.committed

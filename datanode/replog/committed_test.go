@@ -76,7 +76,7 @@ func TestCommitIndexOfTheFirstRelease(t *testing.T) {
 	appendN(t, l, 5, 10)
 	must(t, l.NoteShown(2))
 	must(t, l.Close())
-	l, err := reopenWith(t, fs, noteSlots.Name, func(b []byte) []byte { return b[:commitSlots.At/4] })
+	l, err := reopenWith(t, fs, watermarkSlots.Name, func(b []byte) []byte { return b[:commitSlots.At/4] })
 	must(t, err)
 	if got := l.Committed(); got != 5 {
 		t.Errorf("the commit index is %d, want that of the whole log", got)

@@ -52,15 +52,15 @@ func (l *Log) cut(index uint64) error {
 }
 
 // truncationPoint is the segment in which a truncation falls, and the header of the new segment that continues the log.
-type cutPlace struct {
+type truncationPoint struct {
 	segmentHeader
 	seg *segment
 }
 
 // cutPoint scans the segment that holds the entry after index, to find the epoch, the history ID and the offset there.
-func (l *Log) cutPoint(index uint64) (cutPlace, error) {
+func (l *Log) cutPoint(index uint64) (truncationPoint, error) {
 	l.mu.Lock()
-	var at cutPlace
+	var at truncationPoint
 	for _, s := range l.segs {
 		if s.firstIndex <= index+1 {
 			at.seg = s

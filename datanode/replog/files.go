@@ -89,7 +89,7 @@ func (l *Files) Spans(ctx context.Context) ([]Span, error) {
 			list = append(list, Span{History: s.history, First: s.firstIndex, Last: s.firstIndex - 1})
 		}
 		span := &list[len(list)-1]
-		whole, err := l.whole(i)
+		whole, err := l.reachesNext(i)
 		if err != nil {
 			return nil, err
 		}
@@ -102,11 +102,11 @@ func (l *Files) Spans(ctx context.Context) ([]Span, error) {
 			}
 			// The last segment may be empty, so the one before it is read completely.
 			if span.Last, span.ToMS = e.Index, e.TimeMS; whole && i+2 < len(l.segs) {
-				return errEnough
+				return errStopReading
 			}
 			return nil
 		})
-		if err != nil && !errors.Is(err, errEnough) {
+		if err != nil && !errors.Is(err, errStopReading) {
 			return nil, err
 		}
 		if joined = whole; whole {
@@ -119,7 +119,7 @@ func (l *Files) Spans(ctx context.Context) ([]Span, error) {
 }
 
 // errStopReading is returned by a callback to end a read early.
-var errEnough = errors.New("enough was read")
+var errStopReading = errors.New("enough was read")
 
 // end returns the highest valid index of segment i. The next segment supersedes any later entries.
 func (l *Files) end(i int) uint64 {
@@ -130,7 +130,7 @@ func (l *Files) end(i int) uint64 {
 }
 
 // reachesNext reports whether the file of segment i is large enough to reach the start of the next segment.
-func (l *Files) whole(i int) (bool, error) {
+func (l *Files) reachesNext(i int) (bool, error) {
 	if i+1 == len(l.segs) {
 		return false, nil
 	}
@@ -153,7 +153,7 @@ func (l *Files) Read(ctx context.Context, after uint64, take func(body []byte) e
 		if s.firstIndex > next {
 			return fmt.Errorf("%w: entry %d is missing, the next one that is there is %d", ErrGone, next, s.firstIndex)
 		}
-		whole, err := l.whole(i)
+		whole, err := l.reachesNext(i)
 		if err != nil {
 			return err
 		}
@@ -194,7 +194,7 @@ func (s *segmentFile) read(ctx context.Context, f vfs.FS, last uint64, take func
 		}
 		rec = slices.Grow(rec[:0], RecordHeader)[:RecordHeader]
 		if _, err := io.ReadFull(in, rec); err != nil {
-			return ended(err)
+			return ignoreEOF(err)
 		}
 		size := int64(binary.LittleEndian.Uint32(rec[4:])) + RecordHeader
 		if left -= size; left < 0 || size > RecordHeader+MaxBody {
@@ -202,7 +202,7 @@ func (s *segmentFile) read(ctx context.Context, f vfs.FS, last uint64, take func
 		}
 		rec = slices.Grow(rec, int(size)-RecordHeader)[:size]
 		if _, err := io.ReadFull(in, rec[RecordHeader:]); err != nil {
-			return ended(err)
+			return ignoreEOF(err)
 		}
 		if _, _, ok := recordAt(rec, s.salt); !ok || bodyIndex(rec[RecordHeader:]) != next {
 			return nil
@@ -215,7 +215,7 @@ func (s *segmentFile) read(ctx context.Context, f vfs.FS, last uint64, take func
 }
 
 // ignoreEOF returns nil for the end of a file, and wraps any other read error.
-func ended(err error) error {
+func ignoreEOF(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return nil
 	}

@@ -14,9 +14,9 @@ func (l *Files) Sum(ctx context.Context, index uint64) (sum *uint32, err error) 
 	}
 	err = l.Read(ctx, index-1, func(body []byte) error {
 		sum = new(Checksum(body))
-		return errEnough
+		return errStopReading
 	})
-	if errors.Is(err, errEnough) {
+	if errors.Is(err, errStopReading) {
 		return sum, nil
 	}
 	return nil, unlessGone(err)

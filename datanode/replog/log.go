@@ -58,15 +58,15 @@ type Log struct {
 	current  *segment   // The segment being written. It is nil until this process appends.
 	trash    []*segment // Segments that Retire has dropped but whose files still exist, oldest first.
 
-	noteMu   sync.Mutex // Guards the next three fields.
-	notes    vfs.File   // The watermark file. It is nil until this process writes a watermark.
-	noteSlot int
-	noted    note
+	watermarkMu   sync.Mutex // Guards the next three fields.
+	watermarkFile vfs.File   // The watermark file. It is nil until this process writes a watermark.
+	watermarkSlot int
+	watermark     watermark
 
 	links links
 
 	committed committed
-	counted   atomic.Bool // Set on a primary that needs acknowledgements from members to commit an entry.
+	needsAcks atomic.Bool // Set on a primary that needs acknowledgements from members to commit an entry.
 
 	free   atomic.Uint64 // Free bytes on the disk.
 	scarce atomic.Bool   // The disk is nearly full, so only pins retain segments.
@@ -149,7 +149,7 @@ func (l *Log) Append(rec []byte) error {
 	}
 	sealRecord(rec, l.salt, st.SyncedOffset)
 	if n, err := seg.write(rec); err != nil {
-		return l.unwrite(seg, n, err)
+		return l.undoWrite(seg, n, err)
 	}
 	if startsEpoch {
 		l.setHistory(history)
@@ -186,7 +186,7 @@ func (l *Log) fail(err error) error {
 
 // undoWrite invalidates a record of which n bytes were written, so that recovery can't accept it. A partial header is
 // already invalid, and overwriting it could need a block that a full disk can't allocate.
-func (l *Log) unwrite(seg *segment, n int, cause error) error {
+func (l *Log) undoWrite(seg *segment, n int, cause error) error {
 	if n < RecordHeader && noSpace(cause) {
 		return fmt.Errorf("%w: %w", ErrFull, cause)
 	}
@@ -207,7 +207,7 @@ func (l *Log) publish(seg *segment, index, epoch uint64, size int) {
 	seg.addMark(index, seg.end)
 	seg.end += uint64(size)
 	seg.last, seg.epoch, seg.dirty = index, epoch, true
-	seg.bornM = l.opts.Now().UnixMilli()
+	seg.writtenMS = l.opts.Now().UnixMilli()
 	l.state.Last, l.state.LastEpoch, l.state.EndOffset, l.state.Torn = index, epoch, seg.end, false
 	l.recordEpochLocked(epoch, index)
 	if l.grown != nil {
@@ -243,7 +243,7 @@ func (l *Log) roll(st State) (*segment, error) {
 	}
 	seg := &segment{
 		segmentHeader: h, file: f, path: path, end: h.baseOffset, last: h.firstIndex - 1,
-		epoch: h.prevEpoch, marks: []mark{}, dirty: true, fresh: true, bornM: l.opts.Now().UnixMilli(),
+		epoch: h.prevEpoch, marks: []mark{}, dirty: true, fresh: true, writtenMS: l.opts.Now().UnixMilli(),
 	}
 	l.mu.Lock()
 	l.segs = append(l.segs, seg)
@@ -332,8 +332,8 @@ func (l *Log) Wait(ctx context.Context, index uint64) error {
 // Close fsyncs and closes the log. Readers end with ErrClosed.
 func (l *Log) Close() error {
 	err := l.Sync()
-	l.noteMu.Lock()
-	defer l.noteMu.Unlock()
+	l.watermarkMu.Lock()
+	defer l.watermarkMu.Unlock()
 	l.committed.mu.Lock()
 	defer l.committed.mu.Unlock()
 	l.retireMu.Lock()
@@ -352,8 +352,8 @@ func (l *Log) Close() error {
 	for _, s := range append(l.trash, l.segs...) {
 		err = errors.Join(err, s.close())
 	}
-	if l.committed.file = nil; l.notes != nil {
-		err = errors.Join(err, l.notes.Close())
+	if l.committed.file = nil; l.watermarkFile != nil {
+		err = errors.Join(err, l.watermarkFile.Close())
 	}
 	return err
 }

@@ -18,17 +18,17 @@ import (
 //
 // The three numbers of a slot are the log's salt, the number of the newest fsynced segment, and the offset. The same
 // file also holds the commit index: see commitindex.go.
-var noteSlots = diskfile.Slots{Name: "synced", Magic: "ATOLSYNC", Numbers: 3}
+var watermarkSlots = diskfile.Slots{Name: "synced", Magic: "ATOLSYNC", Numbers: 3}
 
 // watermark records that the log was fsynced up to offset, and that seq was the newest segment with an fsynced header.
 // A later segment may be lost in a power failure, and its number is then reused.
-type note struct {
+type watermark struct {
 	seq, offset uint64
 }
 
 // higher returns the newer of two watermarks. The newer one may have the lower offset, because a truncation reuses
 // offsets in a new segment.
-func (n note) higher(other note) note {
+func (n watermark) higher(other watermark) watermark {
 	if other.seq > n.seq || other.seq == n.seq && other.offset > n.offset {
 		return other
 	}
@@ -37,40 +37,40 @@ func (n note) higher(other note) note {
 
 // readWatermark returns the sync watermark, or the zero value if there is no file. It also loads the stored commit
 // index.
-func (r *recovery) readNote() (n note, err error) {
-	info, err := r.opts.FS.Stat(r.opts.FS.PathJoin(r.opts.Dir, noteSlots.Name))
+func (r *recovery) readWatermark() (n watermark, err error) {
+	info, err := r.opts.FS.Stat(r.opts.FS.PathJoin(r.opts.Dir, watermarkSlots.Name))
 	if errors.Is(err, fs.ErrNotExist) {
-		return note{}, nil
+		return watermark{}, nil
 	}
 	if err != nil {
-		return note{}, err
+		return watermark{}, err
 	}
 	if info.Size() > int64(commitSlots.At) {
-		if r.log.committed.noted, err = r.newestNote(commitSlots); err != nil {
-			return note{}, err
+		if r.log.committed.stored, err = r.newestSlot(commitSlots); err != nil {
+			return watermark{}, err
 		}
 	}
-	return r.newestNote(noteSlots)
+	return r.newestSlot(watermarkSlots)
 }
 
 // newestSlot returns the newer of the two slots.
-func (r *recovery) newestNote(of diskfile.Slots) (n note, err error) {
+func (r *recovery) newestSlot(of diskfile.Slots) (n watermark, err error) {
 	slots, err := of.Read(r.opts.FS, r.opts.Dir)
 	if errors.Is(err, diskfile.ErrVersion) {
 		err = fmt.Errorf("%w: %w", ErrFormat, err)
 	}
 	if err != nil {
-		return note{}, err
+		return watermark{}, err
 	}
 	whole := 0
 	for _, s := range slots {
 		if s != nil && salt(s[0]) == r.log.salt {
 			whole++
-			n = n.higher(note{s[1], s[2]})
+			n = n.higher(watermark{s[1], s[2]})
 		}
 	}
 	if whole == 0 {
-		return note{}, &Damage{r.opts.FS.PathJoin(r.opts.Dir, of.Name), int64(of.At), "no note is whole"}
+		return watermark{}, &Damage{r.opts.FS.PathJoin(r.opts.Dir, of.Name), int64(of.At), "no note is whole"}
 	}
 	return n, nil
 }
@@ -78,7 +78,7 @@ func (r *recovery) newestNote(of diskfile.Slots) (n note, err error) {
 // applyWatermark raises the known synced offset to the watermark. It fails if the watermark's segment is missing: that
 // segment may have come from a truncation, and the truncated entries would reappear. If a newer segment starts below
 // the watermark, the log was truncated after the watermark was written, and its offset is ignored.
-func (r *recovery) believe(n note) error {
+func (r *recovery) applyWatermark(n watermark) error {
 	newest, cut := uint64(0), false
 	for _, s := range append(r.segs, r.dropped...) {
 		switch {
@@ -101,10 +101,10 @@ func (r *recovery) believe(n note) error {
 // NoteSynced durably records the sync watermark, so that damage below it is never mistaken for a torn tail. It also
 // fsyncs the stored commit index. A failed write is ignored. An error is a failed fsync, and the process must exit.
 func (l *Log) NoteSynced() error {
-	l.noteMu.Lock()
-	defer l.noteMu.Unlock()
+	l.watermarkMu.Lock()
+	defer l.watermarkMu.Unlock()
 	l.mu.Lock()
-	n := note{offset: l.state.SyncedOffset}
+	n := watermark{offset: l.state.SyncedOffset}
 	for _, s := range l.segs {
 		if !s.fresh {
 			n.seq = s.seq
@@ -115,14 +115,14 @@ func (l *Log) NoteSynced() error {
 	if closed {
 		return nil
 	}
-	if n == l.noted {
+	if n == l.watermark {
 		return l.SyncShown()
 	}
 	var err error
-	if l.notes == nil {
-		err = l.beginNotes(n)
+	if l.watermarkFile == nil {
+		err = l.createWatermarkFile(n)
 	} else {
-		err = l.writeNote(n)
+		err = l.writeWatermark(n)
 	}
 	if errors.Is(err, diskfile.ErrNoSync) {
 		return l.SyncShown() // A full disk or too many open files is tolerated. The next call retries.
@@ -130,17 +130,17 @@ func (l *Log) NoteSynced() error {
 	if err != nil {
 		return l.fail(fmt.Errorf("note how far the log is fsynced: %w", err))
 	}
-	l.noted = n
+	l.watermark = n
 	return nil
 }
 
 // writeWatermark overwrites the older slot.
-func (l *Log) writeNote(n note) error {
-	l.noteSlot = 1 - l.noteSlot
+func (l *Log) writeWatermark(n watermark) error {
+	l.watermarkSlot = 1 - l.watermarkSlot
 	shown := l.committed.last()
-	err := noteSlots.Overwrite(l.notes, l.noteSlot, uint64(l.salt), n.seq, n.offset)
+	err := watermarkSlots.Overwrite(l.watermarkFile, l.watermarkSlot, uint64(l.salt), n.seq, n.offset)
 	if errors.Is(err, diskfile.ErrNoSync) {
-		l.noteSlot = 1 - l.noteSlot // The slot's content is unknown, so the next write must use it again.
+		l.watermarkSlot = 1 - l.watermarkSlot // The slot's content is unknown, so the next write must use it again.
 	}
 	if err == nil {
 		l.committed.covered(shown) // The commit index is in the same file, so it was fsynced too.
@@ -149,17 +149,17 @@ func (l *Log) writeNote(n note) error {
 }
 
 // createWatermarkFile replaces the file of the previous process with one that has the watermark in both slots.
-func (l *Log) beginNotes(n note) (err error) {
-	fs, path, c := l.opts.FS, l.opts.FS.PathJoin(l.opts.Dir, noteSlots.Name), &l.committed
+func (l *Log) createWatermarkFile(n watermark) (err error) {
+	fs, path, c := l.opts.FS, l.opts.FS.PathJoin(l.opts.Dir, watermarkSlots.Name), &l.committed
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	b := commitSlots.Both(noteSlots.Both(nil, uint64(l.salt), n.seq, n.offset), uint64(l.salt), c.noted.seq, c.noted.offset)
+	b := commitSlots.Both(watermarkSlots.Both(nil, uint64(l.salt), n.seq, n.offset), uint64(l.salt), c.stored.seq, c.stored.offset)
 	if err := diskfile.Write(fs, path, b); err != nil {
 		return err
 	}
-	if l.notes, err = fs.OpenReadWrite(path, vfs.WriteCategoryUnspecified); err != nil {
+	if l.watermarkFile, err = fs.OpenReadWrite(path, vfs.WriteCategoryUnspecified); err != nil {
 		return diskfile.Before(err)
 	}
-	c.file, c.synced = l.notes, c.noted.seq
+	c.file, c.synced = l.watermarkFile, c.stored.seq
 	return nil
 }

@@ -46,7 +46,7 @@ func (f *oddFS) OpenDir(name string) (vfs.File, error) {
 }
 
 func (f *oddFS) wrap(name string, file vfs.File, err error) (vfs.File, error) {
-	if err == nil && strings.Contains(name, noteSlots.Name) {
+	if err == nil && strings.Contains(name, watermarkSlots.Name) {
 		file = oddFile{file, f}
 	}
 	return file, err
@@ -89,7 +89,7 @@ func TestNoDirectory(t *testing.T) {
 	f, l := oddLog(t)
 	f.noDir = true
 	must(t, l.NoteSynced())
-	if l.noted.offset != 0 {
+	if l.watermark.offset != 0 {
 		t.Error("noted without an fsync of the directory")
 	}
 	if err := l.Retire(30); !errors.Is(err, syscall.EMFILE) {
@@ -99,7 +99,7 @@ func TestNoDirectory(t *testing.T) {
 	must(t, l.Sync())
 	must(t, l.Append(record(41, 1, "", nil)))
 	must(t, l.NoteSynced())
-	if l.noted.offset != l.State().SyncedOffset {
+	if l.watermark.offset != l.State().SyncedOffset {
 		t.Error("not noted")
 	}
 	if !l.Droppable(0) {

@@ -34,14 +34,14 @@ func TestNoteTellsDamage(t *testing.T) {
 		{"a flip in the last noted entry", segmentName(1), func(b []byte) []byte { return flip(len(b) - 300)(b) }, ErrDamaged, 0},
 		{"a cut in it", segmentName(1), func(b []byte) []byte { return b[:len(b)-300] }, ErrDamaged, 0},
 		{"a flip behind it", segmentName(1), func(b []byte) []byte { return flip(len(b) - 2)(b) }, nil, 3},
-		{"a torn slot", noteSlots.Name, flip(20), nil, 4},
-		{"the other slot", noteSlots.Name, flip(diskfile.SlotSector + 20), nil, 4},
-		{"both", noteSlots.Name, func(b []byte) []byte { return flip(20)(flip(diskfile.SlotSector + 20)(b)) }, ErrDamaged, 0},
-		{"both of the commit index", noteSlots.Name, func(b []byte) []byte {
+		{"a torn slot", watermarkSlots.Name, flip(20), nil, 4},
+		{"the other slot", watermarkSlots.Name, flip(diskfile.SlotSector + 20), nil, 4},
+		{"both", watermarkSlots.Name, func(b []byte) []byte { return flip(20)(flip(diskfile.SlotSector + 20)(b)) }, ErrDamaged, 0},
+		{"both of the commit index", watermarkSlots.Name, func(b []byte) []byte {
 			return flip(commitSlots.At + 20)(flip(commitSlots.At + diskfile.SlotSector + 20)(b))
 		}, ErrDamaged, 0},
-		{"one of them", noteSlots.Name, flip(commitSlots.At + 20), nil, 4},
-		{"another version", noteSlots.Name, func(b []byte) []byte { b[8] = 2; return b }, ErrFormat, 0},
+		{"one of them", watermarkSlots.Name, flip(commitSlots.At + 20), nil, 4},
+		{"another version", watermarkSlots.Name, func(b []byte) []byte { b[8] = 2; return b }, ErrFormat, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			fs := vfs.NewMem()
@@ -113,7 +113,7 @@ func (f fullFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 
 func (f fullFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, o ...vfs.OpenOption) (vfs.File, error) {
 	file, err := f.FS.OpenReadWrite(name, c, o...)
-	if err == nil && strings.HasSuffix(name, noteSlots.Name) {
+	if err == nil && strings.HasSuffix(name, watermarkSlots.Name) {
 		file = fullFile{file, f.full}
 	}
 	return file, err
@@ -145,12 +145,12 @@ func TestNoteOnFullDisk(t *testing.T) {
 		must(t, l.Sync())
 		full = true
 		must(t, l.NoteSynced())
-		if l.noted.offset == l.State().SyncedOffset {
+		if l.watermark.offset == l.State().SyncedOffset {
 			t.Error("noted without room")
 		}
 		full = false
 		must(t, l.NoteSynced())
-		if l.noted.offset != l.State().SyncedOffset {
+		if l.watermark.offset != l.State().SyncedOffset {
 			t.Error("not noted with room")
 		}
 	}

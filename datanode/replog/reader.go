@@ -190,7 +190,7 @@ func (r *Reader) readError(err error) error {
 	if err := r.overtakenLocked(); err != nil {
 		return err
 	}
-	if errors.Is(err, errShut) {
+	if errors.Is(err, errSegmentClosed) {
 		return fmt.Errorf("%w: entry %d", ErrGone, r.next)
 	}
 	if err == nil || errors.Is(err, io.EOF) {

@@ -48,8 +48,8 @@ func Create(opts Options, start Start) (*Log, error) {
 
 func newLog(opts Options) *Log {
 	l := &Log{opts: opts, pins: make(map[*Pin]struct{})}
-	l.committed.noted.offset = whole
-	l.committed.known.Store(whole)
+	l.committed.stored.offset = wholeLog
+	l.committed.known.Store(wholeLog)
 	return l
 }
 
@@ -65,7 +65,7 @@ func writeSegment(opts Options, h segmentHeader) (*segment, error) {
 	}
 	return &segment{
 		segmentHeader: h, file: f, path: path, end: h.baseOffset, last: h.firstIndex - 1,
-		epoch: h.prevEpoch, marks: []mark{}, bornM: opts.Now().UnixMilli(),
+		epoch: h.prevEpoch, marks: []mark{}, writtenMS: opts.Now().UnixMilli(),
 	}, nil
 }
 
@@ -112,13 +112,13 @@ func Open(opts Options) (*Log, error) {
 	}
 	r := recovery{opts: opts, log: newLog(opts)}
 	err = r.load(names)
-	var n note
+	var n watermark
 	if err == nil {
-		n, err = r.readNote()
+		n, err = r.readWatermark()
 	}
 	if err == nil {
 		r.supersede()
-		err = r.believe(n)
+		err = r.applyWatermark(n)
 	}
 	if err == nil {
 		err = r.scan()
@@ -137,15 +137,15 @@ func Open(opts Options) (*Log, error) {
 
 // recovery is the state of one Open.
 type recovery struct {
-	opts    Options
-	log     *Log
-	segs    []*segment
-	dropped []*segment        // Segments whose files finish removes.
-	broken  map[*segment]bool // Segments with an unreadable header.
-	synced  uint64            // The highest synced offset in any valid record, header or watermark.
-	shown   uint64            // the highest commit index in an entry that was read
-	torn    *segment          // The segment with the first invalid record, if any.
-	stop    uint64            // The offset of that record.
+	opts        Options
+	log         *Log
+	segs        []*segment
+	dropped     []*segment        // Segments whose files finish removes.
+	broken      map[*segment]bool // Segments with an unreadable header.
+	synced      uint64            // The highest synced offset in any valid record, header or watermark.
+	commitIndex uint64            // the highest commit index in an entry that was read
+	torn        *segment          // The segment with the first invalid record, if any.
+	stop        uint64            // The offset of that record.
 }
 
 func (r *recovery) load(names []string) error {
@@ -156,10 +156,10 @@ func (r *recovery) load(names []string) error {
 		if err != nil {
 			return err
 		}
-		s := &segment{file: f, path: path, bornM: r.opts.Now().UnixMilli()}
+		s := &segment{file: f, path: path, writtenMS: r.opts.Now().UnixMilli()}
 		r.segs = append(r.segs, s)
 		if info, err := f.Stat(); err == nil {
-			s.bornM = info.ModTime().UnixMilli()
+			s.writtenMS = info.ModTime().UnixMilli()
 		}
 		b := make([]byte, headerSize)
 		n, err := f.ReadAt(b, 0)
@@ -222,7 +222,7 @@ func (r *recovery) scan() error {
 		case i > 0 && (s.firstIndex > r.segs[i-1].last+1 || s.baseOffset > r.segs[i-1].end):
 			return &Damage{s.path, 0, fmt.Sprintf("entries %d to %d are missing before it", r.segs[i-1].last+1, s.firstIndex-1)}
 		case next != nil && next.baseOffset <= r.synced:
-			if err := r.trust(s, next); err != nil {
+			if err := r.takeEndFromNext(s, next); err != nil {
 				return err
 			}
 		default:
@@ -249,7 +249,7 @@ func (r *recovery) place() int64 {
 }
 
 // takeEndFromNext sets the end of s from the next segment's header, without reading the records of s.
-func (r *recovery) trust(s, next *segment) error {
+func (r *recovery) takeEndFromNext(s, next *segment) error {
 	info, err := s.file.Stat()
 	if err != nil {
 		return err
@@ -294,7 +294,7 @@ func (r *recovery) walk(s, next *segment) error {
 		if startsEpoch {
 			r.log.history = history
 		}
-		r.synced, r.shown = max(r.synced, synced), max(r.shown, bodyCommitIndex(body))
+		r.synced, r.commitIndex = max(r.synced, synced), max(r.commitIndex, bodyCommitIndex(body))
 		s.addMark(s.last+1, s.end)
 		s.last, s.epoch, s.end = bodyIndex(body), bodyEpoch(body), s.end+uint64(n)
 		pos += n
@@ -366,9 +366,9 @@ func (r *recovery) finish() error {
 		Last: last.last, LastEpoch: last.epoch, SyncedIndex: last.last,
 		EndOffset: last.end, SyncedOffset: last.end, Torn: r.torn != nil,
 	}
-	l.committed.told = min(r.shown, last.last)
-	if noted := l.committed.noted.offset; noted != whole {
-		l.committed.known.Store(min(max(noted, r.shown), last.last))
+	l.committed.fromEntries = min(r.commitIndex, last.last)
+	if noted := l.committed.stored.offset; noted != wholeLog {
+		l.committed.known.Store(min(max(noted, r.commitIndex), last.last))
 	}
 	l.findEpochs()
 	return nil

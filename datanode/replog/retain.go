@@ -75,7 +75,7 @@ func (l *Log) Retire(floor uint64) error {
 
 // drop removes the oldest segment for as long as removable returns true, and returns the number removed. It calls
 // removable with l.mu held.
-func (l *Log) drop(goes func() bool) (n int, err error) {
+func (l *Log) drop(removable func() bool) (n int, err error) {
 	l.retireMu.Lock()
 	defer l.retireMu.Unlock()
 	l.mu.Lock()
@@ -83,7 +83,7 @@ func (l *Log) drop(goes func() bool) (n int, err error) {
 		l.mu.Unlock()
 		return 0, err
 	}
-	for ; goes(); n++ {
+	for ; removable(); n++ {
 		l.trash, l.segs = append(l.trash, l.segs[0]), l.segs[1:]
 	}
 	l.mu.Unlock()
@@ -162,5 +162,5 @@ func (l *Log) droppableLocked(i int, floor uint64) bool {
 		}
 	}
 	oldest := l.opts.Now().Add(-l.opts.RetainAge).UnixMilli()
-	return s.last <= floor && (size > l.opts.RetainBytes || s.bornM < oldest || l.scarce.Load())
+	return s.last <= floor && (size > l.opts.RetainBytes || s.writtenMS < oldest || l.scarce.Load())
 }

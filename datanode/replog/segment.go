@@ -128,17 +128,17 @@ func recordAt(b []byte, s salt) (length int, synced uint64, ok bool) {
 // segment is an open segment file. The log's mutex guards the fields that change as it is written: end, last and marks.
 type segment struct {
 	segmentHeader
-	using sync.RWMutex // held shared while the file is read or fsynced, exclusively to close it
-	shut  bool
-	file  vfs.File
-	path  string
-	end   uint64 // offset after the last valid record
-	last  uint64 // index of the last record; firstIndex-1 if there is none
-	epoch uint64 // of the last record, or prevEpoch
-	marks []mark // sparse index; nil until it is needed for a segment of an earlier process
-	dirty bool   // holds bytes that no fsync has covered
-	fresh bool   // its directory entry has not been fsynced
-	bornM int64  // Unix milliseconds of the last write, for retention by age
+	using     sync.RWMutex // held shared while the file is read or fsynced, exclusively to close it
+	closed    bool
+	file      vfs.File
+	path      string
+	end       uint64 // offset after the last valid record
+	last      uint64 // index of the last record; firstIndex-1 if there is none
+	epoch     uint64 // of the last record, or prevEpoch
+	marks     []mark // sparse index; nil until it is needed for a segment of an earlier process
+	dirty     bool   // holds bytes that no fsync has covered
+	fresh     bool   // its directory entry has not been fsynced
+	writtenMS int64  // Unix milliseconds of the last write, for retention by age
 
 	uncached uint64 // The offset up to which the file was evicted from the page cache.
 
@@ -151,13 +151,13 @@ type mark struct{ index, offset uint64 }
 const markEvery = 64 << 10
 
 // errSegmentClosed is returned for a segment that retention or a truncation has closed.
-var errShut = errors.New("log segment is closed")
+var errSegmentClosed = errors.New("log segment is closed")
 
 func (s *segment) readAt(b []byte, offset uint64) (int, error) {
 	s.using.RLock()
 	defer s.using.RUnlock()
-	if s.shut {
-		return 0, errShut
+	if s.closed {
+		return 0, errSegmentClosed
 	}
 	return s.file.ReadAt(b, s.fileOffset(offset))
 }
@@ -180,7 +180,7 @@ func (s *segment) write(rec []byte) (n int, err error) {
 func (s *segment) sync() error {
 	s.using.RLock()
 	defer s.using.RUnlock()
-	if s.shut {
+	if s.closed {
 		return nil
 	}
 	return s.file.SyncData()
@@ -189,10 +189,10 @@ func (s *segment) sync() error {
 func (s *segment) close() error {
 	s.using.Lock()
 	defer s.using.Unlock()
-	if s.shut {
+	if s.closed {
 		return nil
 	}
-	s.shut = true
+	s.closed = true
 	return s.file.Close()
 }
 

@@ -33,11 +33,11 @@ func (l *Files) Turns(ctx context.Context) ([]EpochStart, error) {
 			}
 			list = append(list, EpochStart{Epoch: e.Epoch, Index: e.Index, TimeMS: e.TimeMS})
 			if i+1 < len(l.segs) && l.segs[i+1].prevEpoch == e.Epoch {
-				return errEnough
+				return errStopReading
 			}
 			return nil
 		})
-		if err != nil && !errors.Is(err, errEnough) {
+		if err != nil && !errors.Is(err, errStopReading) {
 			return nil, err
 		}
 	}

@@ -68,7 +68,7 @@ func (l *Log) uncachable(floor uint64) (parts []segmentPart) {
 func (s *segment) uncache(to uint64) {
 	s.using.RLock()
 	defer s.using.RUnlock()
-	if !s.shut {
+	if !s.closed {
 		diskfile.Uncache(s.file, s.fileOffset(to))
 	}
 }

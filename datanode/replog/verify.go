@@ -63,7 +63,7 @@ func (l *Log) Verify(ctx context.Context, say func(Finding)) (entries uint64, er
 			return entries, err
 		}
 	}
-	return entries, l.strangers(say)
+	return entries, l.reportUnknownFiles(say)
 }
 
 func (l *Log) verifySegment(ctx context.Context, s *segment) (entries uint64, err error) {
@@ -100,7 +100,7 @@ func (l *Log) verifySegment(ctx context.Context, s *segment) (entries uint64, er
 }
 
 // reportUnknownFiles reports the files in the directory that don't belong to a log.
-func (l *Log) strangers(say func(Finding)) error {
+func (l *Log) reportUnknownFiles(say func(Finding)) error {
 	names, err := l.opts.FS.List(l.opts.Dir)
 	if err != nil {
 		return fmt.Errorf("list log: %w", err)
@@ -108,7 +108,7 @@ func (l *Log) strangers(say func(Finding)) error {
 	for _, n := range names {
 		base, _, _ := strings.Cut(n, ".")
 		_, err := strconv.ParseUint(base, 16, 64)
-		if n == noteSlots.Name || n == noteSlots.Name+".tmp" {
+		if n == watermarkSlots.Name || n == watermarkSlots.Name+".tmp" {
 			continue
 		}
 		if err != nil || len(base) != 16 || n != base+".log" && n != base+".log.tmp" {
