@@ -128,7 +128,7 @@ func (c *Change) Frames() iter.Seq[*atollpb.ViewFrame] {
 			Full: c.Full, FromRevision: c.From, Revision: c.Revision, BytesMax: frameBytes, RecordBytes: 4, // tag and length
 			Send: func(f *atollpb.ViewFrame) error {
 				if !yield(f) {
-					return errEnough
+					return errStopped
 				}
 				return nil
 			},
@@ -160,7 +160,7 @@ func (c *Change) Frames() iter.Seq[*atollpb.ViewFrame] {
 }
 
 // errStopped aborts the encoding when the consumer of Frames stops iterating.
-var errEnough = errors.New("no more frames are taken")
+var errStopped = errors.New("no more frames are taken")
 
 // apply returns the result of applying c to v, which may be nil. It returns v itself if c is not newer. The errors are
 // ErrGap, ErrOtherCluster and ErrIncomplete.

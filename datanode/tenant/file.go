@@ -277,5 +277,5 @@ func ReadView(fsys vfs.FS, dir string) (*View, error) {
 // Owns reports whether this package creates a file of that name in a data node's directory.
 func Owns(name string) bool {
 	name = strings.TrimSuffix(name, ".tmp")
-	return name == baseName || name == logName || name == spareName
+	return name == baseName || name == logName || name == reserveName
 }

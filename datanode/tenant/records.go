@@ -26,11 +26,11 @@ type Namespace struct {
 	Notify           keyevent.Classes
 	IgnoreSelect     bool // SELECT answers OK and changes nothing
 
-	kept *kept // Nil for most namespaces.
+	extras *namespaceExtras // Nil for most namespaces.
 }
 
 // namespaceExtras holds the rarely set fields that a data node doesn't use, but must store and forward.
-type kept struct {
+type namespaceExtras struct {
 	labels    []*atollpb.Label
 	purgeAtMS int64
 }
@@ -92,7 +92,7 @@ func fromNamespace(m *atollpb.Namespace) *Namespace {
 	}
 	n.Notify, _ = keyevent.Parse(m.GetNotifyEvents()) // the state machine has checked it
 	if len(m.GetLabels()) > 0 || m.GetPurgeAtMs() != 0 {
-		n.kept = &kept{labels: m.GetLabels(), purgeAtMS: m.GetPurgeAtMs()}
+		n.extras = &namespaceExtras{labels: m.GetLabels(), purgeAtMS: m.GetPurgeAtMs()}
 	}
 	return n
 }
@@ -105,8 +105,8 @@ func (n *Namespace) proto() *atollpb.Namespace {
 		DeletedRevision: n.DeletedRevision, PurgedBy: n.PurgedBy,
 		Limits: n.Limits.proto(), Suspended: n.Suspended, ReadOnly: n.ReadOnly, NotifyEvents: n.Notify.String(), IgnoreSelect: n.IgnoreSelect,
 	}
-	if n.kept != nil {
-		m.Labels, m.PurgeAtMs = n.kept.labels, n.kept.purgeAtMS
+	if n.extras != nil {
+		m.Labels, m.PurgeAtMs = n.extras.labels, n.extras.purgeAtMS
 	}
 	return m
 }

@@ -42,7 +42,7 @@ func TestSettingsSurvive(t *testing.T) {
 	if got := v.Token("t5").proto(); !proto.Equal(got, token) {
 		t.Errorf("got  %v\nwant %v", got, token)
 	}
-	if plain := fromNamespace(&atollpb.Namespace{Limits: &atollpb.Limits{Keys: &atollpb.Limit{}}}); plain.Limits != nil || plain.kept != nil {
+	if plain := fromNamespace(&atollpb.Namespace{Limits: &atollpb.Limits{Keys: &atollpb.Limit{}}}); plain.Limits != nil || plain.extras != nil {
 		t.Errorf("limits that bound nothing take memory: %+v", plain)
 	}
 }

@@ -83,12 +83,12 @@ func TestViewsOnAFullDisk(t *testing.T) {
 			t.Fatalf("another view than was installed: %s", got)
 		}
 	}
-	if left := disk.room - disk.used(); left != 0 || s.spare < logBytesMin {
-		t.Errorf("the spare holds %d bytes and leaves %d to others, who would take them", s.spare, left)
+	if left := disk.room - disk.used(); left != 0 || s.reserved < logBytesMin {
+		t.Errorf("the spare holds %d bytes and leaves %d to others, who would take them", s.reserved, left)
 	}
 	disk.room = 1 << 30
 	install(t, s, nth(t, last+1))
-	if s.spare < s.spareBytes() {
-		t.Errorf("the spare holds %d bytes where there is room again, want %d", s.spare, s.spareBytes())
+	if s.reserved < s.reserveBytes() {
+		t.Errorf("the spare holds %d bytes where there is room again, want %d", s.reserved, s.reserveBytes())
 	}
 }

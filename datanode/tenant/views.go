@@ -34,8 +34,8 @@ type Views struct {
 	log       vfs.File   // nil until the first view
 	logBytes  int64
 	baseBytes int64
-	holds     bool      // Whether HoldRoom was called.
-	spare     int64     // The known size of the reserve file, in bytes.
+	reserves  bool      // Whether HoldRoom was called.
+	reserved  int64     // The known size of the reserve file, in bytes.
 	ring      []*Change // Recent consecutive deltas, ending at the current view.
 	ringItems int
 	history   history
@@ -61,9 +61,9 @@ func OpenViews(fsys vfs.FS, dir string) (*Views, error) {
 	if v == nil {
 		return s, nil
 	}
-	err = s.begin(v, dirty) // Start a new log, so that nothing is appended after a torn record.
-	if err != nil && s.giveRoom(err) {
-		err = s.begin(v, dirty)
+	err = s.startLog(v, dirty) // Start a new log, so that nothing is appended after a torn record.
+	if err != nil && s.releaseReserve(err) {
+		err = s.startLog(v, dirty)
 	}
 	if err != nil {
 		return nil, err
@@ -139,7 +139,7 @@ func (s *Views) Install(changes ...*Change) (*View, error) {
 		return v, nil
 	}
 	err := s.persist(v, full, fresh)
-	if err != nil && s.giveRoom(err) {
+	if err != nil && s.releaseReserve(err) {
 		err = s.persist(v, true, fresh) // Write a new base, because the first attempt may have left a partial record.
 	}
 	if err != nil {
@@ -150,8 +150,8 @@ func (s *Views) Install(changes ...*Change) (*View, error) {
 	s.history.record(v, fresh, time.Now().UnixMilli())
 	s.state.Store(&viewState{view: v, changed: make(chan struct{})})
 	close(old.changed)
-	if s.holds {
-		s.holdRoom()
+	if s.reserves {
+		s.fillReserve()
 	}
 	return v, nil
 }
@@ -161,11 +161,11 @@ func (s *Views) persist(v *View, full bool, changes []*Change) error {
 	if !full && s.logBytes < max(s.baseBytes, logBytesMin) {
 		return s.append(changes)
 	}
-	return s.begin(v, true)
+	return s.startLog(v, true)
 }
 
 // startLog starts an empty log. If base is set, it first writes v as the new base.
-func (s *Views) begin(v *View, base bool) (err error) {
+func (s *Views) startLog(v *View, base bool) (err error) {
 	if base {
 		if s.baseBytes, err = writeBase(s.fs, s.dir, v); err != nil {
 			return err
