@@ -18,10 +18,10 @@ import (
 )
 
 const (
-	renewEvery = time.Hour              // The interval between checks of the certificate.
-	renewFirst = 250 * time.Millisecond // The first backoff after a failed renewal.
-	renewRetry = time.Minute            // The longest backoff.
-	viewWait   = 2 * time.Second        // How long to wait for a node that has just joined to appear in the view.
+	renewEvery      = time.Hour              // The interval between checks of the certificate.
+	renewBackoffMin = 250 * time.Millisecond // The first backoff after a failed renewal.
+	renewBackoffMax = time.Minute            // The longest backoff.
+	viewWait        = 2 * time.Second        // How long to wait for a node that has just joined to appear in the view.
 )
 
 // Renewer keeps the process's certificate current. It reloads the certificate when its file changes. It requests a new
@@ -39,7 +39,7 @@ type Renewer struct {
 // Run checks and renews the certificate until ctx ends.
 func (r *Renewer) Run(ctx context.Context) {
 	var failing outage.Teller
-	backoff := retry.Backoff{Min: renewFirst, Max: renewRetry}
+	backoff := retry.Backoff{Min: renewBackoffMin, Max: renewBackoffMax}
 	for {
 		pause, seen := renewEvery, r.authorities()
 		if err := r.renewOnce(ctx); err != nil && ctx.Err() == nil {
@@ -85,7 +85,7 @@ func (r *Renewer) awaitAuthorities(ctx context.Context, seen [][]byte, d time.Du
 
 // nextAuthority returns the authority that replaces the issuer of this node's certificate, or nil. An issuer that isn't
 // in the view is newer than the view, and needs no replacement.
-func (r *Renewer) replaces() []byte {
+func (r *Renewer) nextAuthority() []byte {
 	list, ca := r.authorities(), r.Certificate.Authority()
 	i := slices.IndexFunc(list, func(a []byte) bool { return bytes.Equal(a, ca) })
 	if i < 0 || i == len(list)-1 || r.Follows {
@@ -109,7 +109,7 @@ func (r *Renewer) renewOnce(ctx context.Context) error {
 	if err := id.Trust(r.authorities()); err != nil {
 		return err
 	}
-	next := r.replaces()
+	next := r.nextAuthority()
 	if !id.Due() && next == nil {
 		return nil
 	}

@@ -134,11 +134,11 @@ func TestAuthoritiesOfTheView(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := r.replaces(); !bytes.Equal(got, next) {
+		if got := r.nextAuthority(); !bytes.Equal(got, next) {
 			t.Errorf("of %d authorities it is to renew by one of %d bytes", len(list), len(got))
 		}
 	}
-	if r.replaces() != nil {
+	if r.nextAuthority() != nil {
 		t.Error("it is to renew without a view")
 	}
 	installs(authorities[0])

@@ -47,7 +47,7 @@ func withAttempt(ctx context.Context, wait time.Duration) (context.Context, cont
 
 // skipAddress makes later calls start at next, because addr didn't answer. Otherwise a frozen machine would use up the
 // time of every call.
-func (c *Client) pass(addr, next string) {
+func (c *Client) skipAddress(addr, next string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.last == addr || c.last == "" {
@@ -86,7 +86,7 @@ func Refused(err error) bool {
 }
 
 // hadNoEffect reports whether err shows that the call changed nothing, although it reached a peer.
-func unchanged(err error) bool {
+func hadNoEffect(err error) bool {
 	return Refused(err) || noService(err) || status.Code(err) == codes.Unauthenticated
 }
 
@@ -94,7 +94,7 @@ func unchanged(err error) bool {
 func noService(err error) bool { return status.Code(err) == codes.Unimplemented }
 
 // tryNextNode reports whether the call may succeed on another metadata node.
-func elsewhere(err error) bool {
+func tryNextNode(err error) bool {
 	switch status.Code(err) {
 	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled:
 		return true
@@ -138,15 +138,15 @@ func (c *Client) tryConn(ctx context.Context, each time.Duration, f func(context
 			c.mu.Unlock()
 			return false, nil
 		}
-		maybe = maybe || (*p.reached && !unchanged(err))
+		maybe = maybe || (*p.reached && !hadNoEffect(err))
 		if noService(err) {
 			err = fmt.Errorf("this is no metadata node: %w", err)
 		}
 		errs = fmt.Errorf("%w: %s: %w", errNoMetadata, addr, err)
-		if !elsewhere(err) {
+		if !tryNextNode(err) {
 			return maybe, err
 		}
-		c.pass(addr, list[(i+1)%len(list)])
+		c.skipAddress(addr, list[(i+1)%len(list)])
 		if ctx.Err() != nil {
 			break
 		}

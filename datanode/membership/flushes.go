@@ -54,7 +54,7 @@ func (f *FlushReporter) Run(ctx context.Context) {
 		if v := f.Views.Current(); v == nil || v.Format() < 2 {
 			continue
 		}
-		if !f.tell(ctx, f.Flushes.TakeFlushes()) {
+		if !f.report(ctx, f.Flushes.TakeFlushes()) {
 			return
 		}
 	}
@@ -62,7 +62,7 @@ func (f *FlushReporter) Run(ctx context.Context) {
 
 // report retries until the service accepts or refuses the report, and returns false if ctx ends first. All attempts use
 // the same request ID, so that each flush is counted once.
-func (f *FlushReporter) tell(ctx context.Context, list []*atollpb.Flushes) bool {
+func (f *FlushReporter) report(ctx context.Context, list []*atollpb.Flushes) bool {
 	r := &atollpb.NamespacesRequest{
 		ClusterId: f.Identity.ClusterID(), NodeId: f.Identity.NodeID(), Op: atollpb.NamespacesOp_NAMESPACES_OP_FLUSHED,
 		RequestId: rand.Text(), Flushes: list,

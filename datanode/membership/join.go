@@ -16,11 +16,11 @@ import (
 
 const (
 	joinRetryMax = time.Second
-	joinPatience = 2 * time.Second // How long a node that can serve without the metadata service tries to join at startup.
+	joinTimeout  = 2 * time.Second // How long a node that can serve without the metadata service tries to join at startup.
 	// idInUseTimeout is how long a node waits for the registration of another process with its ID to expire. If it
 	// lasts longer, that process is alive. This node must then give up, or it would take the other's place at its first
 	// brief pause.
-	inUsePatience = 10 * time.Second
+	idInUseTimeout = 10 * time.Second
 )
 
 // Registration registers the node, its incarnation and its addresses with the metadata service.
@@ -63,7 +63,7 @@ func (r *Registration) Arrive(ctx context.Context, impatient bool) (*atollpb.Joi
 		} else if inUse.IsZero() {
 			inUse = time.Now()
 		}
-		no := Refused(err) || taken && time.Since(inUse) > inUsePatience
+		no := Refused(err) || taken && time.Since(inUse) > idInUseTimeout
 		switch {
 		case err == nil:
 			if err := r.Identity.NoteJoined(reply); err != nil {
@@ -82,7 +82,7 @@ func (r *Registration) Arrive(ctx context.Context, impatient bool) (*atollpb.Joi
 				r.Log.Error("the data node is refused, and serves nothing; the metadata node goes on", "err", why)
 			}
 			backoff.Min = joinRetryMax
-		case impatient && !taken && time.Since(began) > joinPatience:
+		case impatient && !taken && time.Since(began) > joinTimeout:
 			return nil, nil
 		}
 		if backoff.Peek() == joinRetryMax && !warned {
