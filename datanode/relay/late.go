@@ -11,62 +11,62 @@ import (
 // delayQueue holds back the messages of one stream that arrive before the write that they announce. A subscriber that
 // gets a keyspace notification should be able to read that write. Later messages of the same namespace queue up behind
 // it to preserve their order, and other namespaces are not delayed. After ageMax a message is delivered regardless.
-type lateMessages struct {
+type delayQueue struct {
 	relay *Relay
 
-	mu      sync.Mutex
-	changed sync.Cond
-	waiting []lateMessage
-	bytes   int
-	of      map[uint64]int // The number of queued messages of each namespace.
-	ended   bool
+	mu           sync.Mutex
+	changed      sync.Cond
+	waiting      []delayedMessage
+	bytes        int
+	perNamespace map[uint64]int // The number of queued messages of each namespace.
+	ended        bool
 }
 
-type lateMessage struct {
+type delayedMessage struct {
 	*Message
 	at time.Time
 }
 
-func newLateMessages(r *Relay) *lateMessages {
-	l := &lateMessages{relay: r, of: make(map[uint64]int)}
+func newDelayQueue(r *Relay) *delayQueue {
+	l := &delayQueue{relay: r, perNamespace: make(map[uint64]int)}
 	l.changed.L = &l.mu
 	return l
 }
 
 // deliver passes a message to this node's subscribers now, or queues it. If the queue is full it drops the message
 // instead of blocking, because all namespaces share the stream.
-func (l *lateMessages) deliver(p *atollpb.PublishedMessage) {
+func (l *delayQueue) deliver(p *atollpb.PublishedMessage) {
 	m := &Message{Namespace: p.GetNamespaceId(), Channel: p.GetChannel(), Payload: p.GetPayload(), Shard: p.GetShard(), Index: p.GetAfterIndex()}
-	if l.passes(m) {
+	if l.admit(m) {
 		l.relay.cfg.Deliver(m)
 	}
 }
 
 // applied reports whether this node has applied the write that m announces, if any.
-func (l *lateMessages) shows(m *Message) bool { return m.Index == 0 || l.relay.cfg.Shows(m.Index) }
+func (l *delayQueue) applied(m *Message) bool { return m.Index == 0 || l.relay.cfg.Shows(m.Index) }
 
 // admit returns true if m can be delivered at once. Otherwise it queues or drops m.
-func (l *lateMessages) passes(m *Message) bool {
+func (l *delayQueue) admit(m *Message) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.of[m.Namespace] == 0 && l.shows(m) {
+	if l.perNamespace[m.Namespace] == 0 && l.applied(m) {
 		return true
 	}
 	if l.bytes > bytesMax {
 		l.relay.dropped.Add(1)
 		return false
 	}
-	late := lateMessage{m, time.Now()}
+	late := delayedMessage{m, time.Now()}
 	l.waiting = append(l.waiting, late)
 	l.bytes += late.size()
-	l.of[m.Namespace]++
+	l.perNamespace[m.Namespace]++
 	l.changed.Broadcast()
 	return false
 }
 
 // run delivers the queued messages in order, until end has been called and the queue is empty. Once ctx has ended, it
 // no longer waits for writes to be applied.
-func (l *lateMessages) run(ctx context.Context) {
+func (l *delayQueue) run(ctx context.Context) {
 	for {
 		l.mu.Lock()
 		for len(l.waiting) == 0 && !l.ended {
@@ -79,7 +79,7 @@ func (l *lateMessages) run(ctx context.Context) {
 		m := l.waiting[0]
 		l.mu.Unlock()
 
-		if !l.shows(m.Message) {
+		if !l.applied(m.Message) {
 			ctx, cancel := context.WithDeadline(ctx, m.at.Add(ageMax))
 			_ = l.relay.cfg.WaitApplied(ctx, m.Index) // On a timeout the message is delivered anyway.
 			cancel()
@@ -87,20 +87,20 @@ func (l *lateMessages) run(ctx context.Context) {
 		l.relay.cfg.Deliver(m.Message)
 
 		l.mu.Lock()
-		l.waiting[0] = lateMessage{}
+		l.waiting[0] = delayedMessage{}
 		if l.waiting = l.waiting[1:]; len(l.waiting) == 0 {
 			l.waiting = nil
 		}
 		l.bytes -= m.size()
-		if l.of[m.Namespace]--; l.of[m.Namespace] == 0 {
-			delete(l.of, m.Namespace)
+		if l.perNamespace[m.Namespace]--; l.perNamespace[m.Namespace] == 0 {
+			delete(l.perNamespace, m.Namespace)
 		}
 		l.mu.Unlock()
 	}
 }
 
 // end signals that the stream has ended.
-func (l *lateMessages) end() {
+func (l *delayQueue) end() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.ended = true

@@ -39,11 +39,11 @@ func (p *peer) add(m published) bool {
 	}
 	p.waiting = append(p.waiting, m)
 	p.bytes += m.size
-	p.ring()
+	p.signal()
 	return true
 }
 
-func (p *peer) ring() {
+func (p *peer) signal() {
 	select {
 	case p.ready <- struct{}{}:
 	default:
@@ -58,7 +58,7 @@ func (p *peer) prune(now time.Time) {
 		p.bytes -= p.waiting[old].size
 		old++
 	}
-	p.forget(old)
+	p.removeFirst(old)
 	p.mu.Unlock()
 	if old > 0 {
 		p.relay.drop(p.id, old, errors.New("they were too old"))
@@ -66,7 +66,7 @@ func (p *peer) prune(now time.Time) {
 }
 
 // removeFirst removes the first n messages from the queue. p.mu must be held.
-func (p *peer) forget(n int) {
+func (p *peer) removeFirst(n int) {
 	clear(p.waiting[:n])
 	if p.waiting = p.waiting[n:]; len(p.waiting) == 0 {
 		p.waiting = nil
@@ -87,8 +87,8 @@ func (p *peer) take(now time.Time) (batch []*atollpb.PublishedMessage) {
 		size += r.size
 	}
 	p.bytes -= size
-	if p.forget(len(batch)); len(p.waiting) > 0 {
-		p.ring()
+	if p.removeFirst(len(batch)); len(p.waiting) > 0 {
+		p.signal()
 	}
 	return batch
 }
@@ -96,11 +96,11 @@ func (p *peer) take(now time.Time) (batch []*atollpb.PublishedMessage) {
 // run opens a stream whenever messages are queued and no stream is open.
 func (p *peer) run(ctx context.Context) {
 	defer p.stop()
-	backoff := retry.Backoff{Min: pauseMax / 16, Max: pauseMax}
+	backoff := retry.Backoff{Min: backoffMax / 16, Max: backoffMax}
 	for {
 		select {
 		case <-p.ready:
-			p.ring() // Restore the signal for stream.
+			p.signal() // Restore the signal for stream.
 		case <-ctx.Done():
 			return
 		}

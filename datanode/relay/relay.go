@@ -27,8 +27,8 @@ const (
 	// batchBytes and batchMax bound the size and the number of messages of a batch.
 	batchBytes = 1 << 20
 	batchMax   = 4096
-	pauseMax   = time.Second
-	lineEvery  = time.Minute
+	backoffMax = time.Second
+	warnEvery  = time.Minute
 )
 
 // Message is a published message or a keyspace notification.
@@ -69,7 +69,7 @@ type Relay struct {
 	peers atomic.Pointer[[]*peer] // nil: there are none
 
 	sent, received, dropped atomic.Uint64 // messages
-	nextLine                atomic.Int64  // The earliest time of the next warning about drops, in Unix nanoseconds.
+	nextWarning             atomic.Int64  // The earliest time of the next warning about drops, in Unix nanoseconds.
 }
 
 // New returns a Relay; Run starts it.
@@ -95,8 +95,8 @@ func (r *Relay) Publish(m *Message) {
 // drop counts messages that were not sent to a node, and logs a rate-limited warning.
 func (r *Relay) drop(peer string, n int, err error) {
 	r.dropped.Add(uint64(n))
-	now, next := time.Now(), r.nextLine.Load()
-	if now.UnixNano() >= next && r.nextLine.CompareAndSwap(next, now.Add(lineEvery).UnixNano()) {
+	now, next := time.Now(), r.nextWarning.Load()
+	if now.UnixNano() >= next && r.nextWarning.CompareAndSwap(next, now.Add(warnEvery).UnixNano()) {
 		r.cfg.Log.Warn("published messages don't get to another node of the group", "node_id", peer, "dropped", r.dropped.Load(), "err", err)
 	}
 }
@@ -107,7 +107,7 @@ func (r *Relay) Run(ctx context.Context) error {
 	defer all.Wait()
 	for {
 		changed := r.cfg.Views.Changed()
-		r.follow(ctx, r.cfg.Views.Current(), &all)
+		r.updatePeers(ctx, r.cfg.Views.Current(), &all)
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -117,7 +117,7 @@ func (r *Relay) Run(ctx context.Context) error {
 }
 
 // updatePeers starts and stops peers to match the group's members in v.
-func (r *Relay) follow(ctx context.Context, v *tenant.View, all *sync.WaitGroup) {
+func (r *Relay) updatePeers(ctx context.Context, v *tenant.View, all *sync.WaitGroup) {
 	var was, now []*peer
 	if list := r.peers.Load(); list != nil {
 		was = *list
@@ -162,7 +162,7 @@ func (r *Relay) membersOf(v *tenant.View) []string {
 // Receive implements Publish of atollpb.ReplicationServer. It delivers another node's messages to this node's
 // subscribers.
 func (r *Relay) Receive(stream grpc.ClientStreamingServer[atollpb.PublishRequest, atollpb.PublishResponse]) error {
-	late := newLateMessages(r)
+	late := newDelayQueue(r)
 	var deliverer sync.WaitGroup
 	deliverer.Go(func() { late.run(stream.Context()) })
 	defer deliverer.Wait()
