@@ -100,7 +100,7 @@ func TestCrashes(t *testing.T) {
 	view := (&tenant.Change{Full: true}).View()
 	o := &restoreJob{
 		jobs:  New(Config{}),
-		store: s, view: view, ask: new(atollpb.RestoreRequest), source: source, target: &tenant.Namespace{ID: target},
+		store: s, view: view, request: new(atollpb.RestoreRequest), source: source, target: &tenant.Namespace{ID: target},
 	}
 	c.set(true)
 	stage, err := o.copyRows(t.Context(), from)

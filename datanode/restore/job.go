@@ -14,19 +14,19 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-const noteEvery = 4 << 20 // The bytes of rows that are copied between updates of the status.
+const progressEvery = 4 << 20 // The bytes of rows that are copied between updates of the status.
 
 // restoreJob is one restore.
 type restoreJob struct {
-	jobs  *Jobs
-	store *store.Store // The primary's live store.
-	view  *tenant.View
-	ask   *atollpb.RestoreRequest
-	at    time.Time // The time to restore to. The zero value means now.
+	jobs    *Jobs
+	store   *store.Store // The primary's live store.
+	view    *tenant.View
+	request *atollpb.RestoreRequest
+	at      time.Time // The time to restore to. The zero value means now.
 
-	past   *replication.Past
-	source uint64 // The ID of the namespace to copy from.
-	target *tenant.Namespace
+	pointInTime *replication.Past
+	source      uint64 // The ID of the namespace to copy from.
+	target      *tenant.Namespace
 }
 
 // find validates the request, and locates the point in time and the two namespaces. It returns gRPC status errors.
@@ -34,18 +34,18 @@ func (o *restoreJob) find(ctx context.Context) error {
 	if now := o.jobs.cfg.Now(); o.at.After(now) { // Checked here, because a backup would appear to cover any future time.
 		return refusal(fmt.Errorf("%w: it is in the future: the primary's clock shows %s", replication.ErrNoPast, now.UTC().Format(time.RFC3339)))
 	}
-	if o.ask.GetTargetId() != 0 { // Otherwise the target is created after this check has succeeded.
-		if o.target = o.view.Namespace(o.ask.GetTargetId()); o.target == nil || !o.target.Active() {
+	if o.request.GetTargetId() != 0 { // Otherwise the target is created after this check has succeeded.
+		if o.target = o.view.Namespace(o.request.GetTargetId()); o.target == nil || !o.target.Active() {
 			return status.Error(codes.NotFound, "the namespace that is to get the data is deleted")
 		}
 		if o.store.Namespace(o.target.ID).Held() { // the commit would be refused, but only after all rows are copied
 			return status.Errorf(codes.FailedPrecondition, "namespace %s is importing: finish the import, or give it up with atoll ns end-import %[1]s", o.target.Name)
 		}
-		if c := o.store.Namespace(o.target.ID).Counters(); o.ask.GetCopy() && c.Keys > 0 {
+		if c := o.store.Namespace(o.target.ID).Counters(); o.request.GetCopy() && c.Keys > 0 {
 			return status.Errorf(codes.AlreadyExists, "namespace %s is there already, and has %d keys: give a new name, or that of an empty one", o.target.Name, c.Keys)
 		}
 	}
-	past, err := o.jobs.cfg.Past(ctx, o.at)
+	pointInTime, err := o.jobs.cfg.Past(ctx, o.at)
 	if errors.Is(err, replication.ErrNoPast) {
 		if stored, failed := o.jobs.cfg.Stored(ctx, o.at); failed != nil {
 			return refusal(errors.Join(err, failed))
@@ -56,16 +56,16 @@ func (o *restoreJob) find(ctx context.Context) error {
 	if err != nil {
 		return refusal(err)
 	}
-	if err := o.use(past); err != nil {
-		return errors.Join(err, past.Close())
+	if err := o.use(pointInTime); err != nil {
+		return errors.Join(err, pointInTime.Close())
 	}
 	return nil
 }
 
 // use makes pointInTime the job's source, if the namespace existed at that time.
-func (o *restoreJob) use(past *replication.Past) (err error) {
-	if o.source, err = o.named(past.View()); err == nil {
-		o.past = past
+func (o *restoreJob) use(pointInTime *replication.Past) (err error) {
+	if o.source, err = o.sourceID(pointInTime.View()); err == nil {
+		o.pointInTime = pointInTime
 	}
 	return err
 }
@@ -73,14 +73,14 @@ func (o *restoreJob) use(past *replication.Past) (err error) {
 // fetch downloads the point in time from a backup.
 func (o *restoreJob) fetch(ctx context.Context) error {
 	o.step("fetch the backup")
-	past, err := o.jobs.cfg.Download(ctx, o.at, func(done, total uint64) {
-		o.jobs.note(func(r *atollpb.RestoreResponse) { r.Done, r.Most = done, total })
+	pointInTime, err := o.jobs.cfg.Download(ctx, o.at, func(done, total uint64) {
+		o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Done, r.Most = done, total })
 	})
 	if err != nil {
 		return fmt.Errorf("fetch the backup: %w", err)
 	}
-	if err := o.use(past); err != nil {
-		return errors.Join(errors.New(status.Convert(err).Message()), past.Close())
+	if err := o.use(pointInTime); err != nil {
+		return errors.Join(errors.New(status.Convert(err).Message()), pointInTime.Close())
 	}
 	return nil
 }
@@ -88,8 +88,8 @@ func (o *restoreJob) fetch(ctx context.Context) error {
 // sourceID returns the ID of the namespace to restore from. That is the namespace that has the name today, if it
 // existed at the requested time, and otherwise the one that had the name then. Names can be reused, so the latter is a
 // different tenant, whose data must not replace that of today's namespace.
-func (o *restoreJob) named(then *tenant.View) (uint64, error) {
-	name := o.ask.GetSource()
+func (o *restoreJob) sourceID(then *tenant.View) (uint64, error) {
+	name := o.request.GetSource()
 	if n := o.view.NamespaceByName(name); n != nil && (o.at.IsZero() || n.CreatedMS <= o.at.UnixMilli()) {
 		return n.ID, nil
 	}
@@ -105,29 +105,29 @@ func (o *restoreJob) named(then *tenant.View) (uint64, error) {
 
 // run performs the restore, and closes the temporary store.
 func (o *restoreJob) run(ctx context.Context) (err error) {
-	if o.past == nil {
+	if o.pointInTime == nil {
 		if err := o.fetch(ctx); err != nil {
 			return err
 		}
 	}
 	defer func() {
-		err = errors.Join(err, o.past.Close())
+		err = errors.Join(err, o.pointInTime.Close())
 		if cause := context.Cause(ctx); err != nil && cause != nil && !errors.Is(err, cause) {
 			err = errors.Join(cause, err)
 		}
 	}()
 	o.step("bring the save up to the moment")
-	rows, err := o.past.Open(ctx, o.source, func(uint64) {
-		o.jobs.note(func(r *atollpb.RestoreResponse) { r.Done, r.Most = o.past.Replayed() })
+	rows, err := o.pointInTime.Open(ctx, o.source, func(uint64) {
+		o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Done, r.Most = o.pointInTime.Replayed() })
 	})
 	if err != nil {
 		return err
 	}
-	return o.take(ctx, rows)
+	return o.restoreFrom(ctx, rows)
 }
 
 // restoreFrom copies the requested data from the temporary store to the target.
-func (o *restoreJob) take(ctx context.Context, rows *store.Store) (err error) {
+func (o *restoreJob) restoreFrom(ctx context.Context, rows *store.Store) (err error) {
 	defer func() { // Transactions fail by panicking, and there is no executor here to recover.
 		switch r := recover().(type) {
 		case nil:
@@ -139,19 +139,19 @@ func (o *restoreJob) take(ctx context.Context, rows *store.Store) (err error) {
 			panic(r)
 		}
 	}()
-	if o.ask.GetOnly() != "" {
+	if o.request.GetOnly() != "" {
 		o.step("write the keys")
 		return o.writeKeys(ctx, rows)
 	}
 	had := rows.Namespace(o.source).Counters()
-	if err := o.fits(rows); err != nil {
+	if err := o.checkLimits(rows); err != nil {
 		return err
 	}
-	if err := o.past.Room(uint64(had.Bytes)); err != nil {
+	if err := o.pointInTime.Room(uint64(had.Bytes)); err != nil {
 		return err
 	}
 	o.step("copy the rows")
-	o.jobs.note(func(r *atollpb.RestoreResponse) { r.Keys, r.Most = uint64(had.Keys), uint64(had.Bytes) })
+	o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Keys, r.Most = uint64(had.Keys), uint64(had.Bytes) })
 	stage, err := o.copyRows(ctx, rows)
 	if err != nil {
 		return err
@@ -161,16 +161,16 @@ func (o *restoreJob) take(ctx context.Context, rows *store.Store) (err error) {
 }
 
 func (o *restoreJob) step(name string) {
-	o.jobs.note(func(r *atollpb.RestoreResponse) { r.Step, r.Done, r.Most = name, 0, 0 })
+	o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Step, r.Done, r.Most = name, 0, 0 })
 }
 
 // checkLimits fails if the restored data would exceed the target's hard limits. The target keeps its own functions, and
 // only a copy gets those of the source.
-func (o *restoreJob) fits(rows *store.Store) error {
+func (o *restoreJob) checkLimits(rows *store.Store) error {
 	from := rows.Namespace(o.source)
 	had := from.Counters()
 	had.Bytes += o.store.Namespace(o.target.ID).FunctionBytes()
-	if !o.ask.GetCopy() {
+	if !o.request.GetCopy() {
 		had.Bytes -= from.FunctionBytes()
 	}
 	if l := o.target.Limits; l != nil {
@@ -189,9 +189,9 @@ func (o *restoreJob) copyRows(ctx context.Context, rows *store.Store) (*store.St
 	stage := o.store.Stage(o.target.ID, rows.Applied().Versions, o.view.Revision())
 	copied, told := uint64(0), uint64(0)
 	_, err := rows.EachRow(ctx, o.source, func(db int, row, value []byte) error {
-		if copied += uint64(len(row) + len(value)); copied-told >= noteEvery {
+		if copied += uint64(len(row) + len(value)); copied-told >= progressEvery {
 			told = copied
-			o.jobs.note(func(r *atollpb.RestoreResponse) { r.Done = copied })
+			o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Done = copied })
 		}
 		return stage.Add(db, row, value)
 	})
@@ -215,7 +215,7 @@ func (o *restoreJob) adopt(stage *store.Stage, rows *store.Store) error {
 	o.store.Namespace(o.target.ID).Begin(&tx, store.Run{Write: true, Exclusive: true, Revision: o.view.Revision(), Patient: true})
 	defer tx.End()
 	defer tx.ListenForAll()() // Invalidates the caches of clients that use tracking.
-	if o.ask.GetCopy() {
+	if o.request.GetCopy() {
 		o.copyFunctions(&tx, rows)
 	}
 	if err := tx.AdoptStage(stage); err != nil {

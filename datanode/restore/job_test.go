@@ -40,8 +40,8 @@ func TestNameGivenAgain(t *testing.T) {
 		{200, &tenant.Namespace{ID: 10, Name: "copy"}, source, codes.OK},
 		{200, nil, source, codes.OK}, // it is to be made
 	} {
-		o := &restoreJob{view: now, ask: &atollpb.RestoreRequest{Source: "shop"}, at: time.UnixMilli(c.at), target: c.into}
-		if id, err := o.named(then); id != c.id || status.Code(err) != c.code {
+		o := &restoreJob{view: now, request: &atollpb.RestoreRequest{Source: "shop"}, at: time.UnixMilli(c.at), target: c.into}
+		if id, err := o.sourceID(then); id != c.id || status.Code(err) != c.code {
 			t.Errorf("at %d into %v it is namespace %d: %v", c.at, c.into, id, err)
 		}
 	}

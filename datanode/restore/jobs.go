@@ -103,7 +103,7 @@ func (j *Jobs) begin(ctx context.Context, s *store.Store, r *atollpb.RestoreRequ
 	case err != nil:
 		return nil, status.Errorf(codes.Aborted, "another restore is under way, of %s: there is one at a time", j.last.GetSource())
 	}
-	o := &restoreJob{jobs: j, store: s, view: view, ask: r}
+	o := &restoreJob{jobs: j, store: s, view: view, request: r}
 	if r.GetAtMs() != 0 {
 		o.at = time.UnixMilli(r.GetAtMs())
 	}
@@ -111,8 +111,8 @@ func (j *Jobs) begin(ctx context.Context, s *store.Store, r *atollpb.RestoreRequ
 		return nil, err
 	}
 	if r.GetOp() == atollpb.RestoreOp_RESTORE_OP_CHECK {
-		if o.past != nil {
-			err = o.past.Close()
+		if o.pointInTime != nil {
+			err = o.pointInTime.Close()
 		}
 		return new(atollpb.RestoreResponse), err
 	}
@@ -126,13 +126,13 @@ func (j *Jobs) begin(ctx context.Context, s *store.Store, r *atollpb.RestoreRequ
 }
 
 // updateStatus replaces the job's status with a copy that f has modified.
-func (j *Jobs) note(f func(r *atollpb.RestoreResponse)) {
+func (j *Jobs) updateStatus(f func(r *atollpb.RestoreResponse)) {
 	j.runner.Lock()
 	defer j.runner.Unlock()
-	j.noteLocked(f)
+	j.updateStatusLocked(f)
 }
 
-func (j *Jobs) noteLocked(f func(r *atollpb.RestoreResponse)) {
+func (j *Jobs) updateStatusLocked(f func(r *atollpb.RestoreResponse)) {
 	was := j.last
 	j.last = &atollpb.RestoreResponse{
 		Id: was.GetId(), State: was.GetState(), Source: was.GetSource(), TargetId: was.GetTargetId(), AtMs: was.GetAtMs(), Only: was.GetOnly(), Step: was.GetStep(),
@@ -143,7 +143,7 @@ func (j *Jobs) noteLocked(f func(r *atollpb.RestoreResponse)) {
 
 // end records the result of the job. The runner calls it with the mutex held.
 func (j *Jobs) end(err error) {
-	j.noteLocked(func(r *atollpb.RestoreResponse) {
+	j.updateStatusLocked(func(r *atollpb.RestoreResponse) {
 		r.EndedMs = j.cfg.Now().UnixMilli()
 		took := time.Duration(r.EndedMs-r.GetBeganMs()) * time.Millisecond
 		if r.State = atollpb.RestoreState_RESTORE_STATE_DONE; err == nil {

@@ -25,13 +25,13 @@ const (
 // writeKeys overwrites the target's keys that match the pattern with their restored values. It doesn't delete keys that
 // were created later. Progress counts the scanned keys, which are those that start with the pattern's literal prefix.
 func (o *restoreJob) writeKeys(ctx context.Context, rows *store.Store) error {
-	n, pattern := rows.Namespace(o.source), []byte(o.ask.GetOnly())
+	n, pattern := rows.Namespace(o.source), []byte(o.request.GetOnly())
 	prefix, _ := datatype.GlobPrefix(pattern)
 	total, err := countKeys(ctx, n, prefix)
 	if err != nil {
 		return err
 	}
-	o.jobs.note(func(r *atollpb.RestoreResponse) { r.Most = total })
+	o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Most = total })
 	for db, keys := range keyPages(n, prefix) {
 		for _, key := range keys {
 			if err := ctx.Err(); err != nil {
@@ -45,7 +45,7 @@ func (o *restoreJob) writeKeys(ctx context.Context, rows *store.Store) error {
 				return err
 			}
 		}
-		o.jobs.note(func(r *atollpb.RestoreResponse) { r.Done += uint64(len(keys)) })
+		o.jobs.updateStatus(func(r *atollpb.RestoreResponse) { r.Done += uint64(len(keys)) })
 	}
 	return nil
 }
@@ -107,7 +107,7 @@ func (o *restoreJob) writeKey(ctx context.Context, n *store.Namespace, db int, k
 	if refused != "" && !concernsOneKey(refused) {
 		return fmt.Errorf("write %q: %s", key, refused)
 	}
-	o.jobs.note(func(r *atollpb.RestoreResponse) {
+	o.jobs.updateStatus(func(r *atollpb.RestoreResponse) {
 		if refused == "" {
 			r.Keys++
 		} else if r.Refused++; r.GetWhy() == "" {

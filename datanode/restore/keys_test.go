@@ -29,7 +29,7 @@ func keysJob(refused string) *restoreJob {
 		return atollpb.PutBackResult_PUT_BACK_RESULT_DONE, ""
 	}})
 	jobs.last.Only = "*"
-	return &restoreJob{jobs: jobs, ask: &atollpb.RestoreRequest{Only: "*"}, source: source, target: &tenant.Namespace{ID: target}}
+	return &restoreJob{jobs: jobs, request: &atollpb.RestoreRequest{Only: "*"}, source: source, target: &tenant.Namespace{ID: target}}
 }
 
 // A key that a limit refuses is counted. Where the node takes no writes any more, the restore has failed.
@@ -42,7 +42,7 @@ func TestRefusedKeys(t *testing.T) {
 			state, keys = atollpb.RestoreState_RESTORE_STATE_DONE, 99
 		}
 		o := keysJob(refused)
-		o.jobs.end(o.take(t.Context(), from))
+		o.jobs.end(o.restoreFrom(t.Context(), from))
 		if r := o.jobs.last; r.GetState() != state || r.GetKeys() != keys || !strings.Contains(r.GetWhy(), refused) {
 			t.Errorf("after %s: %v", refused, r)
 		}
@@ -55,8 +55,8 @@ func TestKeysProgress(t *testing.T) {
 	write(t, from, source, 0, 2500)
 	for pattern, want := range map[string]struct{ scanned, matched uint64 }{"*7": {2500, 250}, "k24*7": {111, 11}} {
 		o := keysJob("LIMIT keys")
-		o.ask.Only = pattern
-		if err := o.take(t.Context(), from); err != nil {
+		o.request.Only = pattern
+		if err := o.restoreFrom(t.Context(), from); err != nil {
 			t.Fatal(err)
 		}
 		if r := o.jobs.last; r.GetDone() != want.scanned || r.GetMost() != want.scanned || r.GetKeys()+r.GetRefused() != want.matched {
@@ -92,7 +92,7 @@ func TestUnreadableSave(t *testing.T) {
 		t.Fatal(err)
 	}
 	broken.Store(true)
-	if err := keysJob("LIMIT keys").take(t.Context(), from); !errors.Is(err, store.ErrUnreadable) {
+	if err := keysJob("LIMIT keys").restoreFrom(t.Context(), from); !errors.Is(err, store.ErrUnreadable) {
 		t.Errorf("it is told as %v", err)
 	}
 	broken.Store(false)

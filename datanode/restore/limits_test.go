@@ -32,7 +32,7 @@ func TestRestoreAsksTheLimits(t *testing.T) {
 	write(t, from, source, 0, 100)
 	write(t, to, target, 0, 300)
 	keys := uint64(from.Usage(source).Bytes)
-	past, present := writeLibrary(t, from, source, 1000), writeLibrary(t, to, target, 5000)
+	pointInTime, present := writeLibrary(t, from, source, 1000), writeLibrary(t, to, target, 5000)
 	for _, tt := range []struct {
 		copies      bool
 		keys, bytes uint64
@@ -41,12 +41,12 @@ func TestRestoreAsksTheLimits(t *testing.T) {
 		{false, 100, keys + present, ""},
 		{false, 99, 0, "100 keys"},
 		{false, 0, keys + present - 1, " bytes"},
-		{true, 100, keys + present + past, ""},
-		{true, 0, keys + present + past - 1, " bytes"},
+		{true, 100, keys + present + pointInTime, ""},
+		{true, 0, keys + present + pointInTime - 1, " bytes"},
 	} {
 		limits := &tenant.Limits{Keys: tenant.Limit{Hard: tt.keys}, Bytes: tenant.Limit{Hard: tt.bytes}}
-		o := &restoreJob{store: to, ask: &atollpb.RestoreRequest{Copy: tt.copies}, source: source, target: &tenant.Namespace{ID: target, Limits: limits}}
-		if err := o.fits(from); (err == nil) != (tt.refused == "") || err != nil && !strings.Contains(err.Error(), tt.refused) {
+		o := &restoreJob{store: to, request: &atollpb.RestoreRequest{Copy: tt.copies}, source: source, target: &tenant.Namespace{ID: target, Limits: limits}}
+		if err := o.checkLimits(from); (err == nil) != (tt.refused == "") || err != nil && !strings.Contains(err.Error(), tt.refused) {
 			t.Errorf("%+v: %v", tt, err)
 		}
 	}
