@@ -437,7 +437,7 @@ func TestEntries(t *testing.T) {
 		if must(t, err); len(spans) != 2 || spans[1].First != b.State().First || spans[1].Last != 900 {
 			t.Errorf("there is %+v", spans)
 		}
-		must(t, r.tidyEntries(t.Context(), Backup{Index: 900, Made: time.UnixMilli(900_000).Add(2 * clocksApart)}))
+		must(t, r.tidyEntries(t.Context(), Backup{Index: 900, Made: time.UnixMilli(900_000).Add(2 * clockSkewMax)}))
 		if spans, err = r.Spans(t.Context()); err != nil || len(spans) != 1 || spans[0].Last != 900 {
 			t.Errorf("tidied, there is %+v, %v", spans, err)
 		}

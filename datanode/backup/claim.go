@@ -199,7 +199,7 @@ func (r *Repo) announce(ctx context.Context, cluster string, f func(contended bo
 
 // putText stores a small object that isn't encrypted.
 func (r *Repo) putText(ctx context.Context, name, text string) error {
-	return r.try(ctx, func(ctx context.Context, _ func()) error {
+	return r.withRetry(ctx, func(ctx context.Context, _ func()) error {
 		return r.Storage.Put(ctx, name, strings.NewReader(text), int64(len(text)))
 	})
 }

@@ -65,11 +65,11 @@ func (d *directory) mode() (fs.FileMode, error) {
 	info, err := os.Stat(d.root)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return 0, settled{fmt.Errorf("directory for backups: %w: make it, or mount what belongs there", err)}
+		return 0, permanentError{fmt.Errorf("directory for backups: %w: make it, or mount what belongs there", err)}
 	case err != nil:
 		return 0, fmt.Errorf("directory for backups: %w", err)
 	case !info.IsDir():
-		return 0, settled{fmt.Errorf("directory for backups: %s is not a directory", d.root)}
+		return 0, permanentError{fmt.Errorf("directory for backups: %s is not a directory", d.root)}
 	case info.Mode()&0o002 == 0:
 		return info.Mode()&0o070 | 0o700, nil
 	}
@@ -87,9 +87,9 @@ func setMode(path string, mode fs.FileMode) {
 func (d *directory) explain(err error) error {
 	switch {
 	case errors.Is(err, syscall.EROFS):
-		return settled{fmt.Errorf("%w: mount it for writing; under systemd, add ReadWritePaths=%s to the unit", err, d.root)}
+		return permanentError{fmt.Errorf("%w: mount it for writing; under systemd, add ReadWritePaths=%s to the unit", err, d.root)}
 	case errors.Is(err, fs.ErrPermission):
-		return settled{fmt.Errorf("%w: this process has user id %d and group id %d; for several users, give %s a common group and mode 2770", err, os.Getuid(), os.Getgid(), d.root)}
+		return permanentError{fmt.Errorf("%w: this process has user id %d and group id %d; for several users, give %s a common group and mode 2770", err, os.Getuid(), os.Getgid(), d.root)}
 	}
 	return err
 }

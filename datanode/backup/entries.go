@@ -39,7 +39,7 @@ const (
 	partHeader  = 8 + 4 + 8 + 8 + 4
 	partBytes   = 16 << 20 // a part ends with the entry that exceeds it
 
-	clocksApart = time.Hour // The largest assumed difference between the clocks of two primaries.
+	clockSkewMax = time.Hour // The largest assumed difference between the clocks of two primaries.
 )
 
 // part is a stored part of the log, as described by its object name.
@@ -66,10 +66,10 @@ func parsePart(name string) (p part, ok bool) {
 
 // parts lists the stored parts, ordered by the epoch and index of their last entry.
 func (r *Repo) parts(ctx context.Context) (list []part, err error) {
-	err = r.try(ctx, func(ctx context.Context, moved func()) error {
+	err = r.withRetry(ctx, func(ctx context.Context, progressed func()) error {
 		list = nil
 		return r.Storage.List(ctx, entriesDir, func(o Object) {
-			moved()
+			progressed()
 			if p, ok := parsePart(o.Name); ok {
 				p.archived = o.Archived()
 				list = append(list, p)
@@ -87,7 +87,7 @@ func (r *Repo) parts(ctx context.Context) (list []part, err error) {
 
 // authoritativeParts returns the parts that make up the authoritative log, in ascending order. A part is shortened
 // where a later one supersedes its entries.
-func line(parts []part) []part {
+func authoritativeParts(parts []part) []part {
 	ends := map[[2]uint64]bool{}
 	for _, p := range parts {
 		ends[[2]uint64{p.epoch, p.last}] = true
@@ -125,7 +125,7 @@ func (r *Repo) Spans(ctx context.Context) ([]replog.Span, error) {
 		return nil, err
 	}
 	var list []replog.Span
-	for _, p := range line(parts) {
+	for _, p := range authoritativeParts(parts) {
 		if p.archived {
 			continue
 		}
@@ -147,7 +147,7 @@ func (r *Repo) Read(ctx context.Context, after uint64, take func(body []byte) er
 		return err
 	}
 	next := after + 1
-	for _, p := range line(parts) {
+	for _, p := range authoritativeParts(parts) {
 		if p.last < next {
 			continue
 		}
@@ -225,18 +225,18 @@ func readPart(r io.Reader, object string, take func(body []byte) error) error {
 
 // Shipper uploads a log's entries. It is not safe for concurrent use.
 type Shipper struct {
-	repo  *Repo
-	log   *replog.Log
-	shown func() uint64
-	pin   *replog.Pin
-	next  part // The fields first and before of the next part. before is 0 if it continues no other part.
-	began bool
+	repo    *Repo
+	log     *replog.Log
+	applied func() uint64
+	pin     *replog.Pin
+	next    part // The fields first and before of the next part. before is 0 if it continues no other part.
+	began   bool
 }
 
 // Ship returns a Shipper that uploads the entries of l up to the index that applied returns. Until Close, it pins the
 // entries that are not uploaded yet, within the limits of a replog.Pin.
-func (r *Repo) Ship(l *replog.Log, shown func() uint64) *Shipper {
-	return &Shipper{repo: r, log: l, shown: shown}
+func (r *Repo) Ship(l *replog.Log, applied func() uint64) *Shipper {
+	return &Shipper{repo: r, log: l, applied: applied}
 }
 
 // Waiting reports whether the last Step stored nothing because the stored log is ahead of this node's.
@@ -244,8 +244,8 @@ func (s *Shipper) Waiting() bool { return !s.began }
 
 // limit is the last entry that may be stored.
 func (s *Shipper) limit() uint64 {
-	shown := s.shown() // Read this first, so that the log has that entry.
-	return min(s.log.State().SyncedIndex, shown)
+	applied := s.applied() // Read this first, so that the log has that entry.
+	return min(s.log.State().SyncedIndex, applied)
 }
 
 // Close releases the pin on the log.
@@ -373,7 +373,7 @@ func (r *Repo) tidyEntries(ctx context.Context, oldest Backup) error {
 		return err
 	}
 	for _, p := range parts[:len(parts)-1] { // The last part tells a Shipper where to continue.
-		if p.last <= oldest.Index && time.UnixMilli(p.to).Add(clocksApart).Before(oldest.Made) {
+		if p.last <= oldest.Index && time.UnixMilli(p.to).Add(clockSkewMax).Before(oldest.Made) {
 			err = errors.Join(err, r.delete(ctx, p.object))
 		}
 	}

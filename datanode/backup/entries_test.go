@@ -12,11 +12,11 @@ import (
 
 // A step ends though there are new entries whenever it looks.
 func TestStepUnderSteadyWrites(t *testing.T) {
-	l, shown := newLog(t, replog.Start{History: "h"}), uint64(0)
+	l, applied := newLog(t, replog.Start{History: "h"}), uint64(0)
 	add(t, l, 1, 20)
-	s := newRepo(t, t.TempDir(), "").Ship(l, func() uint64 { shown++; return shown })
+	s := newRepo(t, t.TempDir(), "").Ship(l, func() uint64 { applied++; return applied })
 	defer s.Close()
-	if step(t, s, true); shown >= 20 {
+	if step(t, s, true); applied >= 20 {
 		t.Error("the step went on until the writes ended")
 	}
 }
@@ -132,7 +132,7 @@ func TestLogOfADirectoryThatWasPutBack(t *testing.T) {
 	same, write := life('c', 3)
 	write(40)
 	limit := uint64(20)
-	same.shown = func() uint64 { return limit }
+	same.applied = func() uint64 { return limit }
 	step(t, same, true) // the backups may be of the first life, so another one is needed
 	limit = 40
 	step(t, same, false)

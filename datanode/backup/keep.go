@@ -23,7 +23,7 @@ const grace = 48 * time.Hour
 const sweepEvery = 24 * time.Hour
 
 // retained returns the names of the backups that the policy retains. list must be sorted oldest first.
-func (k Keep) kept(list []Backup) map[string]bool {
+func (k Keep) retained(list []Backup) map[string]bool {
 	stay := map[string]bool{}
 	days, weeks := map[string]bool{}, map[string]bool{}
 	for i := len(list) - 1; i >= 0; i-- {
@@ -51,7 +51,7 @@ func (r *Repo) Tidy(ctx context.Context, k Keep) (gone []string, err error) {
 	if err != nil {
 		return nil, err
 	}
-	stay := k.kept(slices.DeleteFunc(slices.Clone(list), func(b Backup) bool { return !own.backups[b.object] }))
+	stay := k.retained(slices.DeleteFunc(slices.Clone(list), func(b Backup) bool { return !own.backups[b.object] }))
 	stay[r.last] = true // it isn't the newest by its name if a clock was set back
 	var left []Backup
 	disks := map[string]bool{} // that still have a backup
@@ -119,9 +119,9 @@ func (r *Repo) sweep(ctx context.Context, backups []Backup, own ownership) error
 	if !ok {
 		return nil
 	}
-	return r.try(ctx, func(ctx context.Context, moved func()) error {
+	return r.withRetry(ctx, func(ctx context.Context, progressed func()) error {
 		return cleaner.cleanUploads(ctx, before, func(name string) bool {
-			moved()
+			progressed()
 			_, isPart := parsePart(name)
 			_, isMetadata := parseMetadata(name)
 			return isPart || isMetadata || own.object(name)
@@ -130,7 +130,7 @@ func (r *Repo) sweep(ctx context.Context, backups []Backup, own ownership) error
 }
 
 func (r *Repo) delete(ctx context.Context, name string) error {
-	err := r.try(ctx, func(ctx context.Context, _ func()) error { return r.Storage.Delete(ctx, name) })
+	err := r.withRetry(ctx, func(ctx context.Context, _ func()) error { return r.Storage.Delete(ctx, name) })
 	if err != nil {
 		return fmt.Errorf("remove %s: %w", strings.TrimPrefix(name, "/"), err)
 	}

@@ -91,10 +91,10 @@ func (r *Repo) List(ctx context.Context) (list []Backup, err error) {
 
 // list is List for a place that may be unclaimed.
 func (r *Repo) list(ctx context.Context) (list []Backup, err error) {
-	err = r.try(ctx, func(ctx context.Context, moved func()) error {
+	err = r.withRetry(ctx, func(ctx context.Context, progressed func()) error {
 		list = nil
 		return r.Storage.List(ctx, manifestsDir, func(o Object) {
-			moved()
+			progressed()
 			base, id := cutSuffix(strings.TrimPrefix(o.Name, manifestsDir)) // a name in a subfolder doesn't match
 			name, ok := strings.CutSuffix(base, ".json")
 			parts := backupName.FindStringSubmatch(name)

@@ -104,10 +104,10 @@ func (s *Series) add(m metadataName) {
 // Metadata lists the series that reach up to a time or beyond, by their start. A place that only earlier releases have written to has none.
 func (r *Repo) Metadata(ctx context.Context, fromMS int64) (list []Series, err error) {
 	var names []metadataName
-	err = r.try(ctx, func(ctx context.Context, moved func()) error {
+	err = r.withRetry(ctx, func(ctx context.Context, progressed func()) error {
 		names = nil
 		return r.Storage.List(ctx, metadataDir, func(o Object) {
-			moved()
+			progressed()
 			if m, ok := parseMetadata(o.Name); ok {
 				names = append(names, m)
 			}
@@ -198,7 +198,7 @@ func (r *Repo) tidyMetadata(ctx context.Context, oldest Backup) error {
 	list, err := r.Metadata(ctx, 0)
 	for _, s := range list {
 		// A series that may still be written to stays: its next object would lack its start.
-		if end := time.UnixMilli(s.lastMS()); end.Add(clocksApart).Before(oldest.Made) && r.Now().Sub(end) > seriesAge {
+		if end := time.UnixMilli(s.lastMS()); end.Add(clockSkewMax).Before(oldest.Made) && r.Now().Sub(end) > seriesAge {
 			for _, m := range s.names {
 				err = errors.Join(err, r.delete(ctx, m.object))
 			}
@@ -224,7 +224,7 @@ func (r *Repo) verifyLog(ctx context.Context, m *Manifest, untilMS int64) (damag
 	if err != nil {
 		return nil, err
 	}
-	for _, p := range line(parts) {
+	for _, p := range authoritativeParts(parts) {
 		if p.last <= m.Index || p.from > untilMS {
 			continue
 		}

@@ -41,7 +41,7 @@ func diskName(incarnation string) string {
 func diskOf(backup string) string { return backup[strings.LastIndexByte(backup, '-')+1:] }
 
 // manifestOrigin is the cluster and the disk that a manifest comes from.
-type madeBy struct{ cluster, incarnation string }
+type manifestOrigin struct{ cluster, incarnation string }
 
 // ownership is the evidence of which objects a cluster may delete. The claim alone isn't enough: the place may hold
 // foreign files, another cluster's place, or a second cluster's backups from a release whose claim wasn't atomic.
@@ -56,7 +56,7 @@ type ownership struct {
 // a readable one has the same disk.
 func (r *Repo) ownership(ctx context.Context, list []Backup) (ownership, error) {
 	own := ownership{r.Cluster, map[string]bool{}, map[string]bool{}, map[string]bool{}}
-	origins, newest := map[string]madeBy{}, ""
+	origins, newest := map[string]manifestOrigin{}, ""
 	for _, b := range list {
 		o, ok := r.origins[b.object]
 		if !ok {
@@ -67,7 +67,7 @@ func (r *Repo) ownership(ctx context.Context, list []Backup) (ownership, error) 
 			if err != nil {
 				return own, err
 			}
-			o = madeBy{m.ClusterID, m.Incarnation}
+			o = manifestOrigin{m.ClusterID, m.Incarnation}
 		}
 		origins[b.object], newest = o, o.cluster
 	}

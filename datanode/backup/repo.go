@@ -35,9 +35,9 @@ type Repo struct {
 	limiter     *rate.Limiter // Enforces Rate across all transfers. See throttle.
 
 	// The rest belongs to Run and Tidy, which one goroutine calls.
-	sums    map[string]fileSum // of the files of the last save, by their names in it
-	last    string             // name of the backup that Run made last
-	origins map[string]madeBy  // of the manifests that Tidy has read, by object name
+	sums    map[string]fileSum        // of the files of the last save, by their names in it
+	last    string                    // name of the backup that Run made last
+	origins map[string]manifestOrigin // of the manifests that Tidy has read, by object name
 	swept   time.Time
 }
 
@@ -65,24 +65,24 @@ func isDamaged(err error) bool {
 
 // withRetry calls f until it succeeds, fails permanently, or has used all attempts. f must call progressed whenever it
 // transfers data, or the attempt is aborted as stalled.
-func (r *Repo) try(ctx context.Context, f func(ctx context.Context, moved func()) error) error {
+func (r *Repo) withRetry(ctx context.Context, f func(ctx context.Context, progressed func()) error) error {
 	backoff := retry.Backoff{Min: r.Pause, Max: r.Pause << attempts}
 	for i := 1; ; i++ {
-		err := r.once(ctx, f)
-		if err == nil || i == attempts || ctx.Err() != nil || lasts(err) || !backoff.Wait(ctx) {
+		err := r.attempt(ctx, f)
+		if err == nil || i == attempts || ctx.Err() != nil || isPermanent(err) || !backoff.Wait(ctx) {
 			return err
 		}
 	}
 }
 
 // permanentError is an error that an operator has to fix, so retrying is pointless.
-type settled struct{ error }
+type permanentError struct{ error }
 
-func (s settled) Unwrap() error { return s.error }
+func (s permanentError) Unwrap() error { return s.error }
 
 // isPermanent reports whether a retry would fail in the same way.
-func lasts(err error) bool {
-	_, stays := errors.AsType[settled](err)
+func isPermanent(err error) bool {
+	_, stays := errors.AsType[permanentError](err)
 	return isDamaged(err) || stays || errors.Is(err, ErrNotFound) || errors.Is(err, ErrKey)
 }
 
@@ -90,15 +90,15 @@ func lasts(err error) bool {
 var errStalled = errors.New("the storage has taken or given nothing for a while")
 
 // progressKey is the context key of an attempt's progress callback, for a Storage that buffers what it reads.
-type movedKey struct{}
+type progressKey struct{}
 
-func (r *Repo) once(ctx context.Context, f func(ctx context.Context, moved func()) error) error {
+func (r *Repo) attempt(ctx context.Context, f func(ctx context.Context, progressed func()) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	timer := time.AfterFunc(r.Stall, func() { cancel(errStalled) })
 	defer timer.Stop()
-	moved := func() { timer.Reset(r.Stall) }
-	err := f(context.WithValue(ctx, movedKey{}, moved), moved)
+	progressed := func() { timer.Reset(r.Stall) }
+	err := f(context.WithValue(ctx, progressKey{}, progressed), progressed)
 	if err != nil && errors.Is(context.Cause(ctx), errStalled) {
 		return fmt.Errorf("%w: %w", errStalled, err)
 	}
@@ -149,22 +149,22 @@ func (r *Repo) write(ctx context.Context, name string, size int64, open func() (
 	if err := r.checkOwner(ctx); err != nil {
 		return "", err
 	}
-	err = r.try(ctx, func(ctx context.Context, moved func()) (err error) {
+	err = r.withRetry(ctx, func(ctx context.Context, progressed func()) (err error) {
 		in, err := open()
 		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, in.Close()) }()
 		h := sha256.New()
-		paced := &pacedReader{ctx: ctx, r: io.TeeReader(in, h), moved: moved, repo: r}
-		sealed, err := r.Key.seal(paced)
+		throttled := &throttledReader{ctx: ctx, r: io.TeeReader(in, h), progressed: progressed, repo: r}
+		sealed, err := r.Key.seal(throttled)
 		if err != nil {
 			return err
 		}
 		if err := r.Storage.Put(ctx, name, sealed, r.Key.size(size)); err != nil {
 			return fmt.Errorf("store %s: %w", name, err)
 		}
-		if n := paced.n.Load(); n != size {
+		if n := throttled.n.Load(); n != size {
 			return fmt.Errorf("store %s: %d bytes were read of %d", name, n, size)
 		}
 		sum = hex.EncodeToString(h.Sum(nil))
@@ -188,10 +188,10 @@ func fileContent(path string) func() (io.ReadCloser, error) {
 
 // objects returns the objects below a prefix, by name.
 func (r *Repo) objects(ctx context.Context, prefix string) (all map[string]Object, err error) {
-	err = r.try(ctx, func(ctx context.Context, moved func()) error {
+	err = r.withRetry(ctx, func(ctx context.Context, progressed func()) error {
 		all = map[string]Object{}
 		return r.Storage.List(ctx, prefix, func(o Object) {
-			moved()
+			progressed()
 			all[o.Name] = o
 		})
 	})
@@ -204,15 +204,15 @@ func (r *Repo) objects(ctx context.Context, prefix string) (all map[string]Objec
 // get calls take with the object's decrypted content. On a retry, take is called again from the start. An error that
 // only take reports doesn't count as damage.
 func (r *Repo) get(ctx context.Context, name string, take func(io.Reader) error) error {
-	return r.try(ctx, func(ctx context.Context, moved func()) (err error) {
+	return r.withRetry(ctx, func(ctx context.Context, progressed func()) (err error) {
 		in, err := r.Storage.Get(ctx, name)
 		if err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, in.Close()) }()
-		src := &pacedReader{ctx: ctx, r: in, moved: moved, repo: r}
+		src := &throttledReader{ctx: ctx, r: in, progressed: progressed, repo: r}
 		plain, err := r.Key.open(name, src)
-		content := &failing{r: plain}
+		content := &errorRecorder{r: plain}
 		if err == nil {
 			err = take(content)
 		} else if !errors.Is(err, ErrKey) {
@@ -229,12 +229,12 @@ func (r *Repo) get(ctx context.Context, name string, take func(io.Reader) error)
 }
 
 // errorRecorder records a reader's error, which the consumer may wrap or drop.
-type failing struct {
+type errorRecorder struct {
 	r   io.Reader
 	err error
 }
 
-func (f *failing) Read(b []byte) (int, error) {
+func (f *errorRecorder) Read(b []byte) (int, error) {
 	n, err := f.r.Read(b)
 	if err != nil && !errors.Is(err, io.EOF) {
 		f.err = err
@@ -242,32 +242,32 @@ func (f *failing) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// throttle counts n transferred bytes, at most paceStep, and returns how long to wait before the next ones.
+// throttle counts n transferred bytes, at most throttleStep, and returns how long to wait before the next ones.
 func (r *Repo) throttle(n int) time.Duration {
 	if r.Rate <= 0 {
 		return 0
 	}
 	r.limiterOnce.Do(func() {
-		r.limiter = rate.NewLimiter(rate.Limit(r.Rate), paceStep)
-		r.limiter.AllowN(time.Now(), paceStep) // start without a burst
+		r.limiter = rate.NewLimiter(rate.Limit(r.Rate), throttleStep)
+		r.limiter.AllowN(time.Now(), throttleStep) // start without a burst
 	})
 	return r.limiter.ReserveN(time.Now(), n).Delay()
 }
 
 // throttledReader limits reads to the Repo's rate, reports progress, and records any error other than io.EOF.
-type pacedReader struct {
-	ctx   context.Context
-	r     io.Reader
-	moved func()
-	repo  *Repo
-	n     atomic.Int64
-	err   error
+type throttledReader struct {
+	ctx        context.Context
+	r          io.Reader
+	progressed func()
+	repo       *Repo
+	n          atomic.Int64
+	err        error
 }
 
-const paceStep = 256 << 10
+const throttleStep = 256 << 10
 
-func (p *pacedReader) Read(b []byte) (int, error) {
-	n, err := p.r.Read(b[:min(len(b), paceStep)])
+func (p *throttledReader) Read(b []byte) (int, error) {
+	n, err := p.r.Read(b[:min(len(b), throttleStep)])
 	if err != nil && !errors.Is(err, io.EOF) {
 		p.err = err
 	}
@@ -275,7 +275,7 @@ func (p *pacedReader) Read(b []byte) (int, error) {
 		return n, err
 	}
 	p.n.Add(int64(n))
-	p.moved()
+	p.progressed()
 	for d := p.repo.throttle(n); d > 0; {
 		step := min(d, time.Second)
 		d -= step
@@ -283,7 +283,7 @@ func (p *pacedReader) Read(b []byte) (int, error) {
 			p.err = p.ctx.Err()
 			return n, p.err
 		}
-		p.moved()
+		p.progressed()
 	}
 	return n, err
 }

@@ -64,8 +64,8 @@ func (b *bucket) Put(ctx context.Context, name string, r io.Reader, size int64) 
 type uploadProgress struct{ ctx context.Context }
 
 func (u uploadProgress) Read(b []byte) (int, error) {
-	if moved, ok := u.ctx.Value(movedKey{}).(func()); ok {
-		moved()
+	if progressed, ok := u.ctx.Value(progressKey{}).(func()); ok {
+		progressed()
 	}
 	return len(b), nil
 }
@@ -77,7 +77,7 @@ func (b *bucket) Get(ctx context.Context, name string) (io.ReadCloser, error) {
 	case minio.NoSuchKey:
 		return nil, fmt.Errorf("%w: %s", ErrNotFound, name)
 	case "InvalidObjectState":
-		return nil, settled{fmt.Errorf("%s: %w", name, errArchived)}
+		return nil, permanentError{fmt.Errorf("%s: %w", name, errArchived)}
 	}
 	return body, b.explain(err)
 }
@@ -128,11 +128,11 @@ func (b *bucket) explain(err error) error {
 	}
 	switch minio.ToErrorResponse(err).Code {
 	case minio.AccessDenied, "InvalidAccessKeyId", "SignatureDoesNotMatch":
-		return settled{fmt.Errorf("bucket %s: %w: look at backup-access-key and backup-secret-key in the configuration of this node", b.name, err)}
+		return permanentError{fmt.Errorf("bucket %s: %w: look at backup-access-key and backup-secret-key in the configuration of this node", b.name, err)}
 	case "AuthorizationHeaderMalformed", "PermanentRedirect":
-		return settled{fmt.Errorf("bucket %s: %w: add the bucket's region to the place, as in ?region=eu-central-1", b.name, err)}
+		return permanentError{fmt.Errorf("bucket %s: %w: add the bucket's region to the place, as in ?region=eu-central-1", b.name, err)}
 	case minio.NoSuchBucket:
-		return settled{fmt.Errorf("bucket %s: %w: make it first", b.name, err)}
+		return permanentError{fmt.Errorf("bucket %s: %w: make it first", b.name, err)}
 	}
 	return fmt.Errorf("bucket %s: %w", b.name, err)
 }
