@@ -12,6 +12,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/minio/minio-go/v7"
 )
 
@@ -39,6 +40,7 @@ func lockedBucket(t *testing.T) *Repo {
 
 // A bucket with object locks takes a claim, small objects and multipart uploads, and old backups are pruned.
 func TestObjectLocks(t *testing.T) {
+	sizetest.LongOnly(t)
 	r, save := lockedBucket(t), fakeSave(t, 1)
 	must(t, r.Claim(t.Context(), "c"))
 	run(t, r, 1, save)

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
@@ -39,6 +40,7 @@ func (l slowLink) RoundTrip(req *http.Request) (*http.Response, error) {
 
 // A part takes over four minutes of the test's clock, and is no stall.
 func TestSlowLink(t *testing.T) {
+	sizetest.LongOnly(t)
 	bubbletest.Run(t, func(t *testing.T) {
 		backend := s3mem.New()
 		must(t, backend.CreateBucket("backups"))

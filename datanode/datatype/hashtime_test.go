@@ -318,6 +318,7 @@ func (b *bench) blocks() int64 {
 
 // What changes a hash, or scans it, doesn't count the fields that have expired, whether or not somebody listens.
 func TestChangesWalkOverNothing(t *testing.T) {
+	sizetest.LongOnly(t)
 	b, clock := newTimedBench(t, datatype.DefaultLimits)
 	key := []byte("large")
 	b.write(t, func(s datatype.Space) {

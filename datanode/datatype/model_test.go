@@ -16,6 +16,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype/datatypetest"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/store/storetest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"pgregory.net/rapid"
 )
 
@@ -182,6 +183,7 @@ func changeSet(t *rapid.T, set *datatype.Set, model map[string]bool) {
 
 // TestRandomMember: the members of a spread set come up about as often as each other, whatever they look like.
 func TestRandomMember(t *testing.T) {
+	sizetest.LongOnly(t)
 	for _, format := range []string{"member:%d", "%03d", "%x", "\x00%c", "%[1]d-%[1]x-Z"} {
 		b := &bench{store: storetest.Open(t), limits: datatype.LimitsOf(3, 40)}
 		b.write(t, func(s datatype.Space) {
@@ -475,6 +477,7 @@ func TestRenameAndCopySpread(t *testing.T) {
 
 // Every key can come up, and one among few neighbours doesn't hide the others.
 func TestRandomKey(t *testing.T) {
+	sizetest.LongOnly(t)
 	b := &bench{store: storetest.Open(t), limits: datatype.DefaultLimits}
 	b.write(t, func(s datatype.Space) {
 		if key, ok := s.RandomKey(nil); ok {

@@ -3,6 +3,8 @@ package importer
 import (
 	"strings"
 	"testing"
+
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // slotOfA is the slot of the key a.
@@ -48,6 +50,7 @@ func TestClusterGoesOn(t *testing.T) {
 
 // TestClusterResharded: positions hold no longer once a slot has moved, even if each shard begins with the same slot as before.
 func TestClusterResharded(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	low, high := startCluster(t)
 	m := newMove(t, low.addr)
@@ -61,6 +64,7 @@ func TestClusterResharded(t *testing.T) {
 
 // TestClusterMovedBack: only the shards' streams tell of a key that has moved there and back.
 func TestClusterMovedBack(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	low, high := startCluster(t)
 	m := newMove(t, low.addr)
@@ -75,6 +79,7 @@ func TestClusterMovedBack(t *testing.T) {
 
 // TestClusterOpenSlot: the import doesn't finish while a slot moves, although the node that was given knows nothing of it.
 func TestClusterOpenSlot(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	low, high := startCluster(t)
 	high.do("CLUSTER SETSLOT " + slotOfA + " MIGRATING " + low.do("CLUSTER MYID"))

@@ -14,6 +14,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/rdb"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // largeList returns a list of so many KiB, each element with its index.
@@ -121,6 +122,7 @@ func (n *node) refusing(t *testing.T, refuse func(words []string) string) *Targe
 
 // TestPieceRefused: the key is refused by name, and no part stays of a key that is left out.
 func TestPieceRefused(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	for _, leaveOut := range []bool{false, true} {
 		n := &node{tb: t, bench: commandtest.New(t)}

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
@@ -141,6 +142,7 @@ func TestNodeGivenUp(t *testing.T) {
 
 // TestCutWithinTLSRecord: the copy begins again, since that is no damaged file. A copy that is cut every time ends the import.
 func TestCutWithinTLSRecord(t *testing.T) {
+	sizetest.LongOnly(t)
 	t.Parallel()
 	options, trust := certify(t, "127.0.0.1")
 	s := startSource(t, "--tls-port", append(options[0], "--rdbcompression", "no")...)

@@ -22,6 +22,7 @@ import (
 	"github.com/atolldb/atoll/datanode/importer/kvrocks/kvrockstest"
 	"github.com/atolldb/atoll/datanode/importer/scan"
 	"github.com/atolldb/atoll/datanode/rdb"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
@@ -199,6 +200,7 @@ func TestKeysChangeWhileRead(t *testing.T) {
 
 // TestLargeBitmap: GET and DUMP refuse a bitmap above max-bitmap-to-string-mb.
 func TestLargeBitmap(t *testing.T) {
+	sizetest.LongOnly(t)
 	small := map[string]string{"max-bitmap-to-string-mb": "1"}
 	k, to := kvrockstest.Start(t, kvrockstest.Options{Config: small}), newRestorer(t)
 	rng := rand.New(rand.NewPCG(seedtest.Seed(t), 0))

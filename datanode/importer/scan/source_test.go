@@ -17,6 +17,7 @@ import (
 	"github.com/atolldb/atoll/datanode/importer"
 	"github.com/atolldb/atoll/datanode/importer/importertest"
 	"github.com/atolldb/atoll/datanode/importer/scan"
+	"github.com/atolldb/atoll/internal/sizetest"
 )
 
 // writes are what clients of the source do; %[1]d is a key's number and %[2]d anything.
@@ -32,6 +33,7 @@ const keysOfTest = 60
 
 // TestScanWhileWritten copies from a redis-server that lets nobody replicate, while clients write there, with its events and without them.
 func TestScanWhileWritten(t *testing.T) {
+	sizetest.LongOnly(t)
 	for name, tt := range map[string]struct {
 		events string
 		cut    bool // the subscriber's connection is lost

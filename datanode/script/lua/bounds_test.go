@@ -105,6 +105,7 @@ func TestStop(t *testing.T) {
 
 // TestGarbage runs programs that allocate many times their cap, and hold little of it.
 func TestGarbage(t *testing.T) {
+	sizetest.LongOnly(t)
 	for _, program := range []string{
 		"for i=1,1e6 do local t={i} end return 1",
 		"local s for i=1,1e5 do s=('x'..i)..'some more text that makes it longer' end return 1",

@@ -92,7 +92,7 @@ func TestLibrariesKilled(t *testing.T) {
 			}
 			limits, want := Limits{Steps: 1e6, Bytes: 32 << 20}, ErrSteps
 			if test.by == memory {
-				limits, want = Limits{Steps: 1e9, Bytes: sizetest.Pick(t, 4<<20, limits.Bytes)}, ErrMemory
+				limits, want = Limits{Steps: 1e9, Bytes: sizetest.Pick(t, 1<<20, limits.Bytes)}, ErrMemory
 			}
 			var before, after runtime.MemStats
 			runtime.ReadMemStats(&before)
