@@ -9,7 +9,6 @@ import (
 	"strings"
 	"sync"
 	"sync/atomic"
-	"syscall"
 	"time"
 
 	"github.com/atolldb/atoll/datanode/diskfile"
@@ -187,7 +186,7 @@ func (l *Log) fail(err error) error {
 // undoWrite invalidates a record of which n bytes were written, so that recovery can't accept it. A partial header is
 // already invalid, and overwriting it could need a block that a full disk can't allocate.
 func (l *Log) undoWrite(seg *segment, n int, cause error) error {
-	if n < RecordHeader && noSpace(cause) {
+	if n < RecordHeader && diskfile.IsNoSpace(cause) {
 		return fmt.Errorf("%w: %w", ErrFull, cause)
 	}
 	var zero [RecordHeader]byte
@@ -195,10 +194,6 @@ func (l *Log) undoWrite(seg *segment, n int, cause error) error {
 		return l.fail(fmt.Errorf("write log: %w; take it back: %w", cause, err))
 	}
 	return fmt.Errorf("%w: %w", ErrFull, cause)
-}
-
-func noSpace(err error) bool {
-	return errors.Is(err, syscall.ENOSPC) || errors.Is(err, syscall.EDQUOT)
 }
 
 func (l *Log) publish(seg *segment, index, epoch uint64, size int) {

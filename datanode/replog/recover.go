@@ -395,7 +395,7 @@ func (r *recovery) writeAgain(s *segment) error {
 
 // unlessFull ignores a full disk. Some filesystems can't overwrite data then, and a node must still be able to start.
 func unlessFull(err error) error {
-	if noSpace(err) {
+	if diskfile.IsNoSpace(err) {
 		return nil
 	}
 	return err

@@ -1,9 +1,9 @@
 package tenant
 
 import (
-	"errors"
 	"math/rand/v2"
-	"syscall"
+
+	"github.com/atolldb/atoll/datanode/diskfile"
 )
 
 // The reserve file only occupies disk space. It is deleted when a view can't be written because the disk is full.
@@ -59,7 +59,7 @@ func (s *Views) fillReserve() {
 
 // releaseReserve deletes the reserve file if err means that the disk is full, and reports whether a retry may succeed.
 func (s *Views) releaseReserve(err error) bool {
-	if !errors.Is(err, syscall.ENOSPC) && !errors.Is(err, syscall.EDQUOT) {
+	if !diskfile.IsNoSpace(err) {
 		return false
 	}
 	s.reserved = 0

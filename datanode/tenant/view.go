@@ -2,6 +2,7 @@ package tenant
 
 import (
 	"bytes"
+	"cmp"
 	"crypto/hmac"
 	"crypto/sha256"
 	"errors"
@@ -75,7 +76,7 @@ func GroupID(g *atollpb.Group) uint32 { return max(g.GetId(), firstGroup) }
 // Namespace returns the namespace or tombstone with that ID, or nil. Nil means that the ID is unknown to this view, and
 // must not be taken to mean that the namespace was deleted.
 func (v *View) Namespace(id uint64) *Namespace {
-	return v.byID.find(func(n *Namespace) int { return compareUint(n.ID, id) })
+	return v.byID.find(func(n *Namespace) int { return cmp.Compare(n.ID, id) })
 }
 
 // NamespaceByName returns the namespace that currently has that name, or nil.
@@ -95,7 +96,7 @@ func (v *View) AllNamespaces() iter.Seq[*Namespace] { return v.byID.all() }
 // NamespacesAfter yields the namespaces with a greater ID, ordered by ID. It skips tombstones.
 func (v *View) NamespacesAfter(id uint64) iter.Seq[*Namespace] {
 	return func(yield func(*Namespace) bool) {
-		for n := range v.byID.from(func(n *Namespace) int { return compareUint(n.ID, id+1) }) {
+		for n := range v.byID.from(func(n *Namespace) int { return cmp.Compare(n.ID, id+1) }) {
 			if !n.Deleted() && !yield(n) {
 				return
 			}
@@ -216,14 +217,4 @@ func (v *View) grant(t *Token) Grant {
 		g.Role = atollpb.Role_ROLE_READ_ONLY // admin tokens exist in the default namespace only
 	}
 	return g
-}
-
-func compareUint(a, b uint64) int {
-	switch {
-	case a < b:
-		return -1
-	case a > b:
-		return 1
-	}
-	return 0
 }
