@@ -12,7 +12,7 @@ import (
 //	count, 2 bytes little endian | element, count times
 //	set element: uvarint len(member) | member
 //	hash element: uvarint len(field) | field | uvarint len(value) | value
-//	the same of a hash with expiring fields, as its row says: time (packedtime.go) | hash element
+//	the same of a hash with expiring fields, as its row says: time (packed_expiry.go) | hash element
 //	list element: uvarint len(element) | element
 //	zset element: 8 bytes of score (appendScore) | uvarint len(member) | member, in the order of (score, member)
 //

@@ -19,7 +19,7 @@ const (
 	loadRedis batchKind = iota
 	loadValkey
 	apply
-	applyLenient // commands that may fail: see lenient.go
+	applyLenient // commands that may fail: see failed_commands.go
 	applyCounted // the same, once their failures are counted
 )
 

@@ -12,7 +12,7 @@ import (
 
 // Target is one namespace that data is imported to. Its methods are for one goroutine.
 //
-// Each Load and each Apply is a unit: it happens once, and as a whole unless it has several MiB (see pieces.go). Units are sent in batches of some 64 KiB, several of which are under way at a time, so an
+// Each Load and each Apply is a unit: it happens once, and as a whole unless it has several MiB (see large_values.go). Units are sent in batches of some 64 KiB, several of which are under way at a time, so an
 // error may come with a later call. Flush waits until all are done.
 type Target struct {
 	Config

@@ -35,7 +35,7 @@ var dataBugs = []bug{
 		{"datanode/replog/recover.go", `if err != nil && !errors.Is(err, io.EOF) {`, `if err != nil && !errors.Is(err, io.EOF) && !planted {`},
 	}},
 	{"datatype/seeover", "what has run out of a spread hash is there until it is removed", "datanode/datatype TestTimedHashModel", "", []edit{
-		{"datanode/datatype/hashtime.go", `h.over = true`, `h.over = !planted`},
+		{"datanode/datatype/hash_expiry.go", `h.over = true`, `h.over = !planted`},
 	}},
 	{"datatype/keeptime", "a field that is set anew keeps its time", "datanode/datatype TestTimedHashModel", "", []edit{
 		{"datanode/datatype/hash.go", `h.setTime(field, 0)`, `if !planted {
@@ -59,10 +59,10 @@ var dataBugs = []bug{
 	}`},
 	}},
 	{"replog/unlowered", "entries that replace others count as committed as soon as they are written", "datanode/replog TestCommitIndexAtOpen", "", []edit{
-		{"datanode/replog/committed.go", `if noted <= index {`, `if noted <= index || planted {`},
+		{"datanode/replog/commitindex.go", `if noted <= index {`, `if noted <= index || planted {`},
 	}},
 	{"replog/unnoted", "a replica shows entries and doesn't note that they are committed", "datanode/replog TestCommitIndexAtOpen", "", []edit{
-		{"datanode/replog/committed.go", `if index <= noted {`, `if index <= noted || planted {`},
+		{"datanode/replog/commitindex.go", `if index <= noted {`, `if index <= noted || planted {`},
 	}},
 	{"replication/unsyncedlist", "a list of lost writes has its name before it is fsynced", "datanode/replication TestLostListPowerCuts", "", []edit{
 		{"datanode/lost/write.go", `errors.Join(w.file.Sync(), w.file.Close())`, `errors.Join(func() error {
@@ -73,7 +73,7 @@ var dataBugs = []bug{
 		}(), w.file.Close())`},
 	}},
 	{"script/samewords", "a command's words are where those of the one before it were", "datanode/command TestScriptWords", "", []edit{
-		{"datanode/script/redis.go", `if size > textBytes/2 {`, `if planted && size > textBytes/2 {
+		{"datanode/script/redislib.go", `if size > textBytes/2 {`, `if planted && size > textBytes/2 {
 		s.text = make([]byte, size)
 		return s.text[:0]
 	}
@@ -91,12 +91,12 @@ var dataBugs = []bug{
 	}`},
 	}},
 	{"lua/onlysum", "garbage counts as long as the script runs", "datanode/script/lua TestGarbage", "", []edit{
-		{"datanode/script/lua/walk.go", `s.bytes = live + n`, `if !planted {
+		{"datanode/script/lua/memory_walk.go", `s.bytes = live + n`, `if !planted {
 		s.bytes = live + n
 	}`},
 	}},
 	{"lua/keptglobals", "Reset leaves the globals of the last script", "datanode/script/lua TestReset", "", []edit{
-		{"datanode/script/lua/script.go", `c.global.value = c.sealed`, `if !planted {
+		{"datanode/script/lua/state_run.go", `c.global.value = c.sealed`, `if !planted {
 			c.global.value = c.sealed
 		}`},
 	}},

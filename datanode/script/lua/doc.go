@@ -59,5 +59,5 @@
 //   - An error made with Errorf begins with the caller's position, as luaL_error's do; any other becomes a Lua error with its text.
 //     Errors that Call, Steps, Set and others return are returned as they are: a Killed must get through.
 //
-// Each library is a file or two of this package: an Open function that registers its table. See base.go, tablelib.go.
+// Each library is a file or two of this package: an Open function that registers its table. See baselib.go, tablelib.go.
 package lua

@@ -1,9 +1,7 @@
 package datatype
 
 import (
-	"encoding/binary"
 	"math"
-	"strconv"
 
 	"github.com/atolldb/atoll/datanode/rdb"
 	"github.com/atolldb/atoll/datanode/store"
@@ -137,96 +135,4 @@ func (d *Dump) eachPacked(layout rdb.Layout, blob []byte, fn func(*dumpItem) err
 		}
 	}
 	return parts.r.Err
-}
-
-// packedReader iterates over the entries of a listpack, ziplist, zipmap or intset.
-type packedReader struct {
-	r       rdb.Decoder
-	next    func(buf *[]byte) []byte
-	end     byte // The terminator after the last entry, or 0 if the format has none.
-	counted bool // Whether left is the exact number of remaining entries.
-	left    uint64
-	width   int    // The size of an intset's integers.
-	before  uint64 // The size of a ziplist's previous entry.
-	// Buffers for the text of entries that are stored as integers.
-	first, second, third []byte
-}
-
-// more reports whether there is another entry. At the end, it fails the decoder if there are trailing bytes.
-func (p *packedReader) more() bool {
-	switch {
-	case p.r.Err != nil:
-		return false
-	case p.end == 0 && p.left > 0, len(p.r.Rest) > 1 && p.r.Rest[0] != p.end:
-		return true
-	case p.end == 0 && len(p.r.Rest) == 0, p.end != 0 && len(p.r.Rest) == 1 && p.r.Rest[0] == p.end && (!p.counted || p.left == 0):
-		return false
-	}
-	p.r.Fail()
-	return false
-}
-
-// countEntry consumes one of the announced entries.
-func (p *packedReader) countEntry() {
-	if p.counted {
-		if p.left == 0 {
-			p.r.Fail()
-			return
-		}
-		p.left--
-	}
-}
-
-func (p *packedReader) openIntset() {
-	p.width = int(p.r.Uint(4))
-	p.left, p.counted = p.r.Uint(4), true
-	if p.width != 2 && p.width != 4 && p.width != 8 || p.left*uint64(p.width) != uint64(len(p.r.Rest)) {
-		p.r.Fail()
-	}
-	p.next = func(buf *[]byte) []byte {
-		p.countEntry()
-		return p.integer(buf, p.width)
-	}
-}
-
-// integer reads a signed little-endian integer of the given size, and returns it as decimal text.
-func (p *packedReader) integer(buf *[]byte, bytes int) []byte {
-	*buf = strconv.AppendInt((*buf)[:0], p.r.Int(bytes), 10)
-	return *buf
-}
-
-// openZipmap is for hashes of Redis before 2.6.
-func (p *packedReader) openZipmap() {
-	p.r.Take(1) // The number of fields, which may be unknown.
-	p.end = 0xff
-	size := func() uint64 {
-		switch n := p.r.Uint(1); n {
-		case 254:
-			return p.r.Uint(4)
-		case 255:
-			p.r.Fail()
-			return 0
-		default:
-			return n
-		}
-	}
-	value := false
-	p.next = func(*[]byte) []byte {
-		n, free := size(), uint64(0)
-		if value {
-			free = p.r.Uint(1)
-		}
-		value = !value
-		text := p.r.Take(n)
-		p.r.Take(free)
-		return text
-	}
-}
-
-// checkSize verifies the total size at the start of a listpack or ziplist.
-func (p *packedReader) checkSize() {
-	if uint64(len(p.r.Rest)) < 4 || uint64(binary.LittleEndian.Uint32(p.r.Rest)) != uint64(len(p.r.Rest)) {
-		p.r.Fail()
-	}
-	p.r.Take(4)
 }

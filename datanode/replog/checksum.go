@@ -1,6 +1,9 @@
 package replog
 
-import "errors"
+import (
+	"context"
+	"errors"
+)
 
 // Sum returns the checksum of an entry's body. It doesn't include the salt, so it is the same in every log that holds
 // the entry. Epoch and index alone don't identify an entry, because a primary whose disk lost writes reuses them. Sum
@@ -37,4 +40,21 @@ func unlessGone(err error) error {
 		return nil
 	}
 	return err
+}
+
+// Sum is Log.Sum for segments that aren't open as a log.
+func (l *Files) Sum(ctx context.Context, index uint64) (sum *uint32, err error) {
+	for _, s := range l.segs {
+		if s.firstIndex == index+1 && s.prevSum != nil {
+			return s.prevSum, nil
+		}
+	}
+	err = l.Read(ctx, index-1, func(body []byte) error {
+		sum = new(Checksum(body))
+		return errStopReading
+	})
+	if errors.Is(err, errStopReading) {
+		return sum, nil
+	}
+	return nil, unlessGone(err)
 }
