@@ -54,7 +54,7 @@ type Execution struct {
 type Engine struct {
 	heapMax int           // bytes that the Lua values of one script may take
 	held    atomic.Int64  // bytes that all running scripts have reserved for theirs
-	places  chan struct{} // of long scripts
+	slots   chan struct{} // of long scripts
 	turns   Turns         // of executions that name none
 	yield   func()
 	states  sync.Pool // of *state
@@ -68,7 +68,7 @@ const (
 
 // NewEngine returns an engine in which the Lua values of one script may take a quarter of so many bytes, and 1 MiB. Scripts call yield, which lets others have the processor.
 func NewEngine(bytes int, yield func()) *Engine {
-	return &Engine{heapMax: heapMin + bytes/heapPart, yield: yield, places: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)-1)), since: time.Now()}
+	return &Engine{heapMax: heapMin + bytes/heapPart, yield: yield, slots: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)-1)), since: time.Now()}
 }
 
 // Run executes a script, and writes its reply, which may be an error that it has raised. An error that Run returns has ended the script from
@@ -140,7 +140,7 @@ type state struct {
 	memory   budget.Meter // of all but out, which has its own
 	reserved int          // bytes of memory that are for Lua values
 	turns    *Turns
-	turn     turn
+	turn     slot
 
 	worlds  worlds
 	loading *loading // of a library whose code runs
