@@ -3,10 +3,10 @@ package planted
 // dataBugs are the bugs planted in the other packages of the data plane.
 var dataBugs = []bug{
 	{"replog/nosync", "Sync leaves the segments alone", "datanode/replog TestModel", "", []edit{
-		{"datanode/replog/segment.go", `if s.shut {
+		{"datanode/replog/segment.go", `if s.closed {
 		return nil
 	}
-	return s.file.SyncData()`, `if s.shut || planted {
+	return s.file.SyncData()`, `if s.closed || planted {
 		return nil
 	}
 	return s.file.SyncData()`},
@@ -18,7 +18,7 @@ var dataBugs = []bug{
 		{"datanode/replog/log.go", `if l.failed == nil {`, `if l.failed == nil && !planted {`},
 	}},
 	{"replog/nounwrite", "a write that failed is not taken back", "datanode/replog TestModel", "", []edit{
-		{"datanode/replog/log.go", `if n < RecordHeader && noSpace(cause) {`, `if n < RecordHeader && noSpace(cause) || planted {`},
+		{"datanode/replog/log.go", `if n < RecordHeader && diskfile.IsNoSpace(cause) {`, `if n < RecordHeader && diskfile.IsNoSpace(cause) || planted {`},
 	}},
 	{"replog/anychecksum", "a record is taken whatever its checksum", "datanode/replog TestFlippedBits", "", []edit{
 		{"datanode/replog/segment.go", `s.checksum(b[12:length]) {`, `s.checksum(b[12:length]) && !planted {`},
@@ -35,7 +35,7 @@ var dataBugs = []bug{
 		{"datanode/replog/recover.go", `if err != nil && !errors.Is(err, io.EOF) {`, `if err != nil && !errors.Is(err, io.EOF) && !planted {`},
 	}},
 	{"datatype/seeover", "what has run out of a spread hash is there until it is removed", "datanode/datatype TestTimedHashModel", "", []edit{
-		{"datanode/datatype/hash_expiry.go", `h.over = true`, `h.over = !planted`},
+		{"datanode/datatype/hash_expiry.go", `h.hasExpired = true`, `h.hasExpired = !planted`},
 	}},
 	{"datatype/keeptime", "a field that is set anew keeps its time", "datanode/datatype TestTimedHashModel", "", []edit{
 		{"datanode/datatype/hash.go", `h.setTime(field, 0)`, `if !planted {
