@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// cacheBytes is what the evictable scripts of one cache may take, and cacheScripts how many there may be. The least recently used go first;
-	// clients send them again.
+	// cacheBytes and cacheScripts bound the size and number of the evictable scripts in one cache. The least recently
+	// used are evicted first, and clients send them again.
 	cacheBytes   = 16 << 20
 	cacheScripts = 10_000
-	// recentMax is how many scripts without code a cache remembers.
+	// recentMax is the number of evicted scripts whose metadata a cache remembers.
 	recentMax = 16
 )
 
@@ -27,11 +27,13 @@ var (
 	errClosed  = family.Error("ERR the namespace is gone")
 )
 
-// Cache has the compiled scripts, or the compiled libraries, of one namespace on this node. The zero value is empty, and charges no budget.
+// Cache holds the compiled scripts, or the compiled libraries, of one namespace on this node. The zero value is empty,
+// and charges no budget.
 //
-// A script that Load has added stays until Flush. All others are evicted when there are too many, or when the budget needs their room.
+// A script that Load has added stays until Flush. All others are evicted when there are too many, or when the budget
+// needs their memory.
 type Cache struct {
-	// All, if not nil, is what all caches of the node take together.
+	// All, if not nil, tracks the total bytes of all caches of the node.
 	All *atomic.Int64
 	// Memory is charged for compiling, and retains what is cached.
 	Memory *budget.Account
@@ -46,8 +48,8 @@ type Cache struct {
 	evictable int       // of those in used
 	index     int       // bytes of SetIndexBytes
 	closed    bool
-	// recent are the last scripts that were evicted or found no room. Planning a call looks its script up several times, and would otherwise
-	// compile it each time, and forget how it has to be run.
+	// recent holds the last scripts that were evicted or didn't fit. Planning a call looks its script up several times.
+	// Without this list it would compile the script each time, and lose what was learned about how to run it.
 	recent []*Script
 }
 
@@ -69,7 +71,7 @@ func (c *Cache) Has(sha SHA) bool {
 	return c.by[sha] != nil
 }
 
-// Take returns the script of a text. It compiles a new one, and caches it if there is room.
+// Take returns the script for a source text. It compiles an unknown script, and caches it if the budget allows.
 func (c *Cache) Take(source []byte) (*Script, error) {
 	if s := c.known(Sum(source)); s != nil {
 		return s, nil
@@ -89,7 +91,7 @@ func (c *Cache) take(s *Script, code *Code, err error) (*Script, error) {
 	if err != nil {
 		return nil, err
 	}
-	s, _ = c.keep(s, code, false) // without room, Code compiles it for each call
+	s, _ = c.keep(s, code, false) // If it doesn't fit, Code compiles it again for each call.
 	return s, nil
 }
 
@@ -151,7 +153,7 @@ func (c *Cache) Code(s *Script, source func() []byte) (*Code, error) {
 	return code, nil
 }
 
-// keep caches a script, unless another client has sent it meanwhile, and returns the one to use.
+// keep caches a script and returns it, or returns the copy that another client has cached meanwhile.
 func (c *Cache) keep(s *Script, code *Code, pin bool) (*Script, error) {
 	for {
 		kept, err := c.add(s, code, pin)
@@ -161,7 +163,7 @@ func (c *Cache) keep(s *Script, code *Code, pin bool) (*Script, error) {
 	}
 }
 
-// reclaims reports whether err is a refusal of the budget for which Reclaim has made room.
+// reclaims reports whether err is a refusal by the budget, and Reclaim has freed memory for a retry.
 func (c *Cache) reclaims(bytes int, err error) bool {
 	refused, ok := errors.AsType[*budget.Error](err)
 	return ok && c.Reclaim != nil && c.Reclaim(bytes, refused)
@@ -243,7 +245,7 @@ func (c *Cache) evict() {
 	c.remember(s)
 }
 
-// Halve evicts the least recently used scripts, until the evictable ones take half as much.
+// Halve evicts the least recently used scripts until the evictable bytes are halved.
 func (c *Cache) Halve() {
 	c.mu.Lock()
 	defer c.mu.Unlock()

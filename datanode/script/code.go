@@ -18,17 +18,18 @@ var (
 	errLibraryLong = family.Error("ERR Error compiling function: a library may have 4194304 bytes")
 )
 
-// Code is the large part of a Script: its text and its compiled form. Any number of states run it at once.
+// Code is the large part of a Script: its source and its compiled form. Any number of interpreters can run it
+// concurrently.
 //
-// A cache takes the Code away from a Script that it evicts. Planned commands may refer to the Script for any length of time, and would otherwise keep
-// memory alive that nobody is charged for.
+// A cache detaches the Code from a Script that it evicts. Planned commands may refer to the Script indefinitely, and
+// would otherwise keep memory alive that no account is charged for.
 type Code struct {
 	source string
 	proto  *lua.Proto
-	bytes  int // of both, and of the cache's entry
+	bytes  int // The size of the source, the compiled form and the cache entry.
 
 	mu   sync.Mutex
-	runs int // that use it now; counted only for large code
+	runs int // The number of running calls. It is only counted for large code.
 }
 
 // entryBytes is what a cached script takes beside its text and its compiled form.
@@ -59,7 +60,7 @@ func compileScript(source []byte, a *budget.Account) (*Script, *Code, error) {
 	return s, code, err
 }
 
-// compileLibrary is compileScript for a library whose first line is right.
+// compileLibrary is compileScript for a library whose first line has been validated.
 func compileLibrary(source []byte, a *budget.Account) (*Script, *Code, error) {
 	if len(source) > SourceMax {
 		return nil, nil, errLibraryLong
@@ -86,7 +87,8 @@ func compileText(source []byte, body int, name, prefix string, a *budget.Account
 	return &Code{source: text, proto: proto, bytes: entryBytes + len(text) + proto.Size()}, nil
 }
 
-// use charges large code while anybody runs it, once for all runs: its cache may evict it meanwhile. Call done with the same account afterwards.
+// use charges large code for as long as any call runs it, once for all calls, because its cache may evict it meanwhile.
+// Call done with the same account afterwards.
 func (c *Code) use(a *budget.Account) error {
 	if c.bytes <= budget.Free {
 		return nil

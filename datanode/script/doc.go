@@ -1,4 +1,4 @@
-// Package script runs Lua scripts as Redis does. It knows how a script talks to a server: the table redis, how types become others on
-// the way in and out, what an error says, and how a script's text is kept. Package lua below it is the language alone. The server itself
-// is a Host, by which package command lets a script call commands with its client's rights.
+// Package script runs Lua scripts and functions as Redis does. It provides the "redis" table, the conversion between
+// Lua values and RESP, the error messages, and the script cache. Package lua implements the language itself. The server
+// is behind the Host interface, through which package command runs a script's commands with its client's permissions.
 package script

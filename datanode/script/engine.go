@@ -15,47 +15,50 @@ import (
 	"github.com/atolldb/atoll/datanode/script/lua"
 )
 
-// Host is what a script reaches of its server, with its client's rights.
+// Host is the server as a script sees it, with the permissions of the script's client.
 type Host interface {
 	// Call executes a command and leaves its reply in out. An error ends the script: no pcall catches it, and Run returns it.
 	Call(args [][]byte, out *family.Reply) error
-	// Allows reports whether the client may call a command, and whether there is such a one.
+	// Allows reports whether the client may call a command, and whether the command exists.
 	Allows(args [][]byte) (allowed, known bool)
-	// Log takes a line of redis.log.
+	// Log writes a message of redis.log.
 	Log(level int, text string)
-	// Goes is asked each millisecond or so, with how long the script has run. An error ends the script, as one of Call does.
+	// Goes is called about once a millisecond with the script's running time. An error ends the script, like an error
+	// of Call.
 	Goes(on time.Duration) error
 }
 
 // Execution is one call of a script.
 type Execution struct {
 	Script     *Script
-	Library    *Script // that has the function which Script is; else nil
+	Library    *Script // The function's library if Script is a function, or nil.
 	Keys, Args [][]byte
 	Host       Host
 	Out        *family.Reply // gets the reply, unless Run returns an error
-	Steps      int           // that it may take; 0: as many as it likes
+	Steps      int           // The step limit, or 0 for none.
 	// Code is what Cache.Code has returned for Library, or else for Script. It may be nil for a script of Compile.
 	Code   *Code
-	Memory *budget.Account // of the namespace; nil: nothing is charged
-	Turns  *Turns          // of the namespace; nil: one that all such executions share
+	Memory *budget.Account // The namespace's account. If it is nil, nothing is charged.
+	Turns  *Turns          // The namespace's queue. Executions without one share a queue.
 }
 
 // Engine runs the scripts of a node.
 //
-// A script may be anybody's, and may never end. So unless it ends within the few steps that a shared run allows, it runs on the goroutine of its own
-// connection. Every script is stopped every some 10 µs to look at three things:
+// Scripts are untrusted and may never end. So a script runs on its own connection's goroutine, unless it finishes
+// within the few steps that a cross-connection batch allows. About every 10 µs the interpreter pauses to check three
+// things:
 //
-//   - Time: one that takes longer than slice is long. Long scripts share places, one fewer than there are processors, and hand theirs on
-//     after each slice. So however many of them there are, one processor is for everybody else. The kernel may run two of Go's
-//     processors on one of its own, so a long script also lets clients go first several times in a slice. Places are shared by namespace (Turns).
-//   - Memory: all that it makes the server hold is charged to its namespace (memory.go).
-//   - Its host, which knows why it should end.
+//   - Time. A script that runs for more than one time slice is "long". Long scripts compete for slots, of which there
+//     is one fewer than processors, and give up their slot after each slice. So however many there are, one processor
+//     stays free for other work. The kernel may run two of Go's processors on one CPU, so a long script also yields to
+//     clients several times per slice. Slots are shared fairly between namespaces: see Turns.
+//   - Memory. Everything that the script makes the server hold is charged to its namespace: see memory.go.
+//   - The Host, which may want the script to end.
 type Engine struct {
-	heapMax int           // bytes that the Lua values of one script may take
-	held    atomic.Int64  // bytes that all running scripts have reserved for theirs
-	slots   chan struct{} // of long scripts
-	turns   Turns         // of executions that name none
+	heapMax int           // The limit on one script's Lua values, in bytes.
+	held    atomic.Int64  // The bytes reserved for the Lua values of all running scripts.
+	slots   chan struct{} // A semaphore for long scripts.
+	turns   Turns         // The queue for executions that don't have one.
 	yield   func()
 	states  sync.Pool // of *state
 	since   time.Time
@@ -66,13 +69,14 @@ const (
 	yieldEvery = slice / 5
 )
 
-// NewEngine returns an engine in which the Lua values of one script may take a quarter of so many bytes, and 1 MiB. Scripts call yield, which lets others have the processor.
+// NewEngine returns an engine that limits the Lua values of one script to 1 MiB plus a quarter of bytes. Scripts call
+// yield to let other goroutines run.
 func NewEngine(bytes int, yield func()) *Engine {
 	return &Engine{heapMax: heapMin + bytes/heapPart, yield: yield, slots: make(chan struct{}, max(1, runtime.GOMAXPROCS(0)-1)), since: time.Now()}
 }
 
-// Run executes a script, and writes its reply, which may be an error that it has raised. An error that Run returns has ended the script from
-// outside: nothing is written to Out then, and what the script did must not stay.
+// Run executes a script and writes its reply, which may be an error that the script raised. If Run returns an error,
+// the script was ended from outside. Nothing is written to Out then, and the caller must discard the script's writes.
 func (e *Engine) Run(x *Execution) error {
 	code := x.Code
 	if code == nil {
@@ -125,31 +129,32 @@ func (s *state) execute(x *Execution, code *Code) error {
 
 var nameKeys, nameArgs = lua.Constant("KEYS"), lua.Constant("ARGV")
 
-// state is an interpreter, and what one script has to work with. The functions of the table redis belong to it.
+// state is a pooled interpreter together with the context of the script that it is running. The functions of the
+// "redis" table are bound to it.
 type state struct {
 	engine *Engine
 	lua    *lua.State
 	host   Host
-	out    *family.Reply // of the commands that it calls
+	out    *family.Reply // The reply buffer for the commands that the script calls.
 	args   [][]byte
 	text   []byte // unused rest of the buffer for short args
 	size   int    // bytes that are charged for args
-	resp   int    // the protocol that it wants of commands' replies
-	ended  error  // by the host
+	resp   int    // The RESP version that the script has chosen for command replies.
+	ended  error  // The reason why the host ended the script.
 
-	memory   budget.Meter // of all but out, which has its own
+	memory   budget.Meter // Charged for everything but out, which has its own meter.
 	reserved int          // bytes of memory that are for Lua values
 	turns    *Turns
 	turn     slot
 
 	worlds  worlds
-	loading *loading // of a library whose code runs
+	loading *loading // Set while a library's top-level code runs.
 
-	began, paused time.Duration // when the script began, and last had its time looked at
-	yielded       time.Duration // when the long script last let others have the processor
+	began, paused time.Duration // When the script and its current time slice began.
+	yielded       time.Duration // When the long script last yielded the processor.
 	long          bool          // it has run for more than a slice
 	limits        lua.Limits
-	sound         bool // it has come to an end: after a panic nobody uses it again
+	sound         bool // The script ended without a panic, so the state can be reused.
 }
 
 // state returns one from the pool.
@@ -174,14 +179,14 @@ func (s *state) begin(x *Execution) {
 	s.host, s.resp, s.ended, s.sound = x.Host, 2, nil, false
 	s.began = time.Since(s.engine.since)
 	s.paused, s.long = s.began, false
-	s.lua.Seed(rand.Int32()) // Redis' generator goes on from script to script
+	s.lua.Seed(rand.Int32()) // Redis doesn't reset its generator between scripts.
 }
 
 const (
-	keptReply = 64 << 10 // bytes of a state's buffers that stay with it
+	keptReply = 64 << 10 // The bytes of buffers that a pooled state retains.
 )
 
-// release puts a state back for the next script, of whatever namespace: nothing is left of this one's.
+// release clears a state and returns it to the pool, from which any namespace may take it.
 func (e *Engine) release(s *state) {
 	s.turn.end()
 	s.chargeTo(nil)
@@ -197,7 +202,7 @@ func (e *Engine) release(s *state) {
 	e.states.Put(s)
 }
 
-// pause is called every some 10 µs.
+// pause is called by the interpreter about every 10 µs.
 func (s *state) pause() error {
 	now := time.Since(s.engine.since)
 	if now-s.paused < slice {
@@ -223,7 +228,7 @@ func (s *state) pause() error {
 	return nil
 }
 
-// ends turns what has ended a script into the error for its client.
+// clientError converts the reason why a script ended to the error for its client.
 func (s *state) ends(err error) error {
 	switch {
 	case s.ended != nil:

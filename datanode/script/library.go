@@ -11,12 +11,12 @@ import (
 	"github.com/atolldb/atoll/datanode/script/lua"
 )
 
-// Functions.
-//
-// In Redis a library's code runs once, when it is loaded, and its functions live on in the only interpreter. Here many interpreters run functions
-// at once, on every node, and serve other tenants in between. So each call runs the library's code first, which makes the functions anew, and then
-// the one that was called. Code that does no more than register functions, which is nearly all that Redis lets it do, takes some microseconds. What
-// the functions write into local variables of the library is gone after the call: kept in one interpreter of many, it would be there by chance.
+// In Redis a library's code runs once, when it is loaded, and its functions live on in the only interpreter. In Atoll
+// many interpreters run functions concurrently, on every node, and serve other tenants in between. So each call first
+// runs the library's code, which recreates the functions, and then runs the called function. Code that only registers
+// functions, which is nearly all that Redis allows there, takes a few microseconds. Changes to a library's local
+// variables are lost after the call. If they were kept in one of many interpreters, a later call would see them only by
+// chance.
 
 var (
 	errMetadata    = family.Error("ERR Invalid library metadata")
@@ -143,7 +143,7 @@ func registering(reason string) error {
 	return family.Error("ERR Error registering functions: " + reason)
 }
 
-// load runs a library's code among the few globals that it may use.
+// load runs a library's top-level code with the few globals that it may use.
 func (s *state) load(code *Code) error {
 	s.lua.Globals = s.worlds.loading
 	_, err := s.lua.Run(code.proto, s.limits)
@@ -153,7 +153,7 @@ func (s *state) load(code *Code) error {
 // callFunction runs a library's code, and then the function that was called.
 func (s *state) callFunction(x *Execution, library *Code) ([]lua.Value, error) {
 	keys, args := s.lua.Globals.Get(nameKeys), s.lua.Globals.Get(nameArgs)
-	s.lua.Anchor(keys) // the library's code can't reach them, and a walk during it must count them
+	s.lua.Anchor(keys) // The library's code can't reach them, but a memory walk during it must count them.
 	defer s.lua.Unanchor()
 	s.lua.Anchor(args)
 	defer s.lua.Unanchor()

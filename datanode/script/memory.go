@@ -25,8 +25,8 @@ import (
 
 const (
 	heapFree   = 128 << 10 // bytes of Lua values, the libraries' tables included
-	heapMin    = 1 << 20   // what a script may take beside its part of the engine's bytes
-	heapPart   = 4         // a script may take one of so many parts
+	heapMin    = 1 << 20   // The bytes that a script may use in addition to its share.
+	heapPart   = 4         // A script may use 1/heapPart of the engine's bytes.
 	stateBytes = 64 << 10  // what an interpreter takes beside Lua values, about
 	listEntry  = 64        // what an element of KEYS or ARGV takes beside its text, at most
 )

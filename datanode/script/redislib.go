@@ -57,13 +57,13 @@ func (s *state) openRedis() error {
 		s.lua.SetGlobal(lua.Constant("redis"), t.Value()), s.lua.SetGlobal(lua.Constant("server"), t.Value()))
 }
 
-// fail raises an error as Redis' own functions do: a table, whose text has a code.
+// fail raises an error as Redis' own functions do: as a table whose text starts with an error code.
 func fail(c *lua.Call, text string) error { return c.Raise(errorTable(c.State, text)) }
 
-// errorTable is what an error reply is to a script.
+// errorTable returns the Lua representation of an error reply.
 func errorTable(s *lua.State, text string) lua.Value {
 	t := s.NewTable(0, 1)
-	_ = t.Set(nameErr, s.String(text)) // without memory, the next check tells
+	_ = t.Set(nameErr, s.String(text)) // If memory is exhausted, the interpreter's next check reports it.
 	return t.Value()
 }
 
@@ -76,7 +76,7 @@ func withCode(text string) string {
 	return "ERR " + rest
 }
 
-// caught says what pcall returns for an error: of an error reply its text alone, as Redis' own pcall does.
+// caught returns pcall's results for an error value. For an error reply that is only its text, as with Redis' pcall.
 func caught(v lua.Value) []lua.Value {
 	if t := v.AsTable(); t != nil {
 		reason := t.Get(nameErr)
@@ -88,7 +88,7 @@ func caught(v lua.Value) []lua.Value {
 	return []lua.Value{v}
 }
 
-// single makes the table of a reply out of the only argument.
+// single implements redis.error_reply and redis.status_reply, which wrap their only argument in a table.
 func single(c *lua.Call, field func(text string) (name, value string)) error {
 	text, ok := c.Arg(1).AsString()
 	if c.Len() != 1 || !ok {
@@ -162,7 +162,7 @@ func (s *state) setResp(c *lua.Call) error {
 
 const replAll = 3
 
-// setRepl takes what scripts say of replication, which here has all that they write or nothing.
+// setRepl validates the argument of redis.set_repl and ignores it. Atoll always replicates all of a script's writes.
 func setRepl(c *lua.Call) error {
 	if c.Len() != 1 {
 		return fail(c, "ERR redis.set_repl() requires two arguments.")
@@ -187,7 +187,8 @@ func (s *state) aclCheck(c *lua.Call) error {
 	return c.Return(lua.Bool(allowed))
 }
 
-// read takes the words of a command from the arguments, or returns what is wrong with them. An error ends the script.
+// read converts the Lua arguments to a command in s.args, or returns the reason why they are invalid. An error ends the
+// script.
 func (s *state) read(c *lua.Call) (reason string, err error) {
 	if c.Len() == 0 {
 		return "ERR Please specify at least one argument for this redis lib call", nil
@@ -263,7 +264,7 @@ func appendNumber(dst []byte, f float64) []byte {
 	return family.AppendDouble(dst, f)
 }
 
-// callSteps is what a command counts for, beside its words.
+// callSteps is the fixed cost of a command in steps.
 const callSteps = 200
 
 // call is redis.call, and redis.pcall, which returns an error reply instead of raising it.

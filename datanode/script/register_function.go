@@ -8,19 +8,20 @@ import (
 	"github.com/atolldb/atoll/datanode/script/lua"
 )
 
-// worlds are the globals of a state for what is no plain script.
+// environments are a state's tables of globals: for scripts, for functions, and for loading a library.
 type worlds struct {
 	scripts *lua.Table
-	// functions find what scripts do, but for KEYS and ARGV, which are their arguments, and parts of the table redis.
+	// functions has the globals of scripts, except for KEYS and ARGV, which a function gets as arguments, and for parts
+	// of the "redis" table.
 	functions *lua.Table
-	// loading is for a library's code outside its functions: it can register them, log, and ask for the version.
+	// loading is for a library's top-level code, which can only register functions, log, and read the version.
 	loading *lua.Table
 }
 
 // scriptsOnly are the functions of the table redis that functions don't have.
 var scriptsOnly = []string{"replicate_commands", "breakpoint", "debug"}
 
-// openWorlds makes the other globals, before the state is sealed.
+// openEnvironments creates the globals for functions and for loading. It must be called before the state is sealed.
 func (s *state) openWorlds() error {
 	w := &s.worlds
 	w.scripts = s.lua.Globals
@@ -49,7 +50,7 @@ func copyTable(to, from *lua.Table) error {
 	return nil
 }
 
-// sealWorlds makes the other globals as strict as those of scripts, once the state is sealed.
+// sealEnvironments makes the other globals as strict as those of scripts. It must be called after the state is sealed.
 func (s *state) sealWorlds() error {
 	strict := s.worlds.scripts.Metatable()
 	register := s.worlds.loading.GetName("redis").AsTable()
@@ -62,7 +63,7 @@ func (s *state) sealWorlds() error {
 
 // loading is what a library's code has registered so far.
 type loading struct {
-	only      string // function to be called; empty: the library is being loaded, and all are noted
+	only      string // The function to call. It is empty during FUNCTION LOAD, which records all functions.
 	found     lua.Value
 	functions []datatype.Function
 	names     map[string]bool
@@ -76,7 +77,7 @@ const (
 	FunctionNamesMax = 1 << 20
 )
 
-// ErrFunctions is the reply to who has more.
+// ErrFunctions is the reply when a namespace would exceed those limits.
 var ErrFunctions = family.Error("ERR a namespace may have 10000 functions, with 1 MiB of names and descriptions together")
 
 // register is redis.register_function.
@@ -104,7 +105,7 @@ func (s *state) register(c *lua.Call) error {
 		return fail(c, "ERR "+wrong)
 	}
 	l := s.loading
-	if l.only != "" { // its library has been through all that follows
+	if l.only != "" { // The checks below have passed when the library was loaded.
 		if f.Name == l.only {
 			l.found = callback
 		}
@@ -113,7 +114,7 @@ func (s *state) register(c *lua.Call) error {
 	l.bytes += len(f.Name) + len(f.Description)
 	switch {
 	case !isName(f.Name):
-		return fail(c, string(errLibraryName)) // as Redis says of both
+		return fail(c, string(errLibraryName)) // Redis uses the same message for both.
 	case l.names[f.Name]:
 		return fail(c, "ERR Function already exists in the library")
 	case len(l.functions) == FunctionsMax || l.bytes > FunctionNamesMax:
@@ -127,7 +128,7 @@ func (s *state) register(c *lua.Call) error {
 	return c.Return()
 }
 
-// named reads the arguments that stand in a table, or says what is wrong with them.
+// namedArguments reads the table form of redis.register_function's arguments, or returns what is wrong with it.
 func named(f *datatype.Function, t *lua.Table) (callback lua.Value, wrong string) {
 	hasName := false
 	for key, v := range all(t) {

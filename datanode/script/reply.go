@@ -11,7 +11,7 @@ import (
 	"github.com/atolldb/atoll/internal/respclient"
 )
 
-// The fields by which tables stand for other types than arrays.
+// The table fields that select a RESP type other than an array.
 var (
 	nameErr      = lua.Constant("err")
 	nameOK       = lua.Constant("ok")
@@ -75,7 +75,8 @@ func (p *parser) keep(err error) {
 	}
 }
 
-// goes reports whether the script may read on. The reply's steps are paid for, but its values may have exhausted the script's memory.
+// ok reports whether parsing may continue. The reply's steps are already charged, but its values may have exhausted the
+// script's memory.
 func (p *parser) goes() bool {
 	p.keep(p.lua.Steps(0))
 	return p.err == nil
@@ -114,10 +115,10 @@ func (p *parser) pairs(n int, mapped bool) lua.Value {
 	return t.Value()
 }
 
-// depthMax is how deep tables may lie in each other that a script returns.
+// depthMax bounds the nesting of the tables that a script returns.
 const depthMax = 4000
 
-// replyMax is how many values a reply may have: a table may have itself as a part many times.
+// replyMax bounds the number of values in a reply, because a table can refer to the same table many times.
 const replyMax = 100_000_000
 
 var errReplySize = family.Error("ERR the script returns too many values; nothing was written")
@@ -126,8 +127,8 @@ var errReplySize = family.Error("ERR the script returns too many values; nothing
 type writer struct {
 	lua  *lua.State
 	out  *family.Reply
-	resp int // that the script has chosen
-	left int // values
+	resp int // The RESP version that the script has chosen.
+	left int // The number of values that may still be written.
 	err  error
 }
 
@@ -231,7 +232,7 @@ func (w *writer) table(t *lua.Table, depth int) {
 	}
 }
 
-// lineBreaks would end a value of RESP before its end.
+// lineBreaks removes the characters that would end a RESP line early.
 var lineBreaks = strings.NewReplacer("\r", " ", "\n", " ")
 
 // cut returns a text up to its first zero byte, which is all that Redis reads of statuses and errors.
@@ -274,7 +275,7 @@ func all(t *lua.Table) func(yield func(key, v lua.Value) bool) {
 	}
 }
 
-// raised answers with an error that nothing in the script has caught. name is what it was called by.
+// raised writes the reply for an error that the script didn't catch. name is the script's SHA or function name.
 func (s *state) raised(err error, name string, out *family.Reply) error {
 	var raised *lua.Error
 	if !errors.As(err, &raised) {
@@ -307,7 +308,7 @@ func (s *state) reason(raised *lua.Error) (string, error) {
 	return code + text, nil
 }
 
-// shown is what tostring makes of a value without metatables.
+// plainToString converts a value as tostring does, ignoring metatables.
 func shown(v lua.Value) string {
 	if text, ok := lua.ToString(v); ok {
 		return text

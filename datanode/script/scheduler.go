@@ -8,25 +8,26 @@ import (
 
 // Turns is the queue in which the long scripts of one namespace wait for a processor. The zero value is ready to use.
 //
-// The engine hands out its places in order of arrival, so a namespace with many connections would get most of them. A script therefore takes a
-// place of its namespace first. A namespace has as many places as the engine, and never has more scripts than that in the engine's queue.
+// The engine grants its slots in order of arrival, so a namespace with many connections would get most of them. A
+// script therefore first takes a slot of its namespace. A namespace has as many slots as the engine, so it never has
+// more scripts than that in the engine's queue.
 type Turns struct {
 	once  sync.Once
 	slots chan struct{}
 }
 
-// slotHoldMax is how long a script can keep a place. A script reaches it when one of its commands blocks: that command may be waiting for another
-// script, which is waiting for the place.
+// slotHoldMax bounds how long a script can hold a slot. A script only reaches it when one of its commands blocks. That
+// command may be waiting for another script, which in turn is waiting for the slot.
 const slotHoldMax = 5 * slice
 
-// slot is a script's hold on a place of the engine and one of its namespace.
+// slot is a script's hold on one slot of the engine and one of its namespace.
 type slot struct {
 	engine *Engine
-	held   atomic.Pointer[Turns] // nil while the script has no place
-	expiry *time.Timer           // ends the turn after slotHoldMax
+	held   atomic.Pointer[Turns] // It is nil while the script holds no slot.
+	expiry *time.Timer           // Releases the slot after slotHoldMax.
 }
 
-// take waits for a place.
+// take waits for a slot.
 func (t *slot) take(namespace *Turns) {
 	namespace.once.Do(func() { namespace.slots = make(chan struct{}, cap(t.engine.slots)) })
 	namespace.slots <- struct{}{}
@@ -39,7 +40,7 @@ func (t *slot) take(namespace *Turns) {
 	}
 }
 
-// end gives the place, if there is one, to the next script.
+// end releases the slot, if the script holds one.
 func (t *slot) end() {
 	if t.held.Load() != nil {
 		t.expiry.Stop()

@@ -18,7 +18,7 @@ type SHA [sha1.Size]byte
 // Sum returns the SHA of a text.
 func Sum(source []byte) SHA { return sha1.Sum(source) } //nolint:gosec // as above
 
-// ParseSHA reads what a client names a script by; ok is false for what can't be one.
+// ParseSHA parses a script's SHA in hex.
 func ParseSHA(text []byte) (sha SHA, ok bool) {
 	if len(text) != 2*len(sha) {
 		return sha, false
@@ -27,16 +27,16 @@ func ParseSHA(text []byte) (sha SHA, ok bool) {
 	return sha, err == nil
 }
 
-// String is what clients read.
+// String returns the SHA in hex.
 func (s SHA) String() string { return hex.EncodeToString(s[:]) }
 
-// Flags are what a script says of itself in its first line.
+// Flags are the flags in a script's shebang line.
 type Flags uint8
 
-// The flags that change what a script may do. Others are known, and mean nothing here.
+// The flags that affect what a script may do. Redis' other flags are accepted and ignored.
 const (
 	NoWrites Flags = 1 << iota
-	Declared       // it has such a line: without NoWrites, it may write
+	Declared       // The script has a shebang line. It may write unless NoWrites is set.
 )
 
 // flagNames are all that the first line of a script, or a function, may name.
@@ -50,17 +50,17 @@ func ParseFlag(name string) (f Flags, ok bool) {
 	return f, ok
 }
 
-// Script is what is known of a script, a function or a library. Any number of states run it at once.
+// Script is the metadata of a script, a function or a library. Any number of interpreters can run it concurrently.
 type Script struct {
 	SHA SHA
 	// Source is the text of a script that Compile has returned. Text returns that of a cached script as well.
 	Source string
 	Flags  Flags
-	// Function is the name of the function that the script is, in a Library; else the text is the script.
+	// Function is the name of a function in a library, or empty for a plain script.
 	Function string
-	// Undeclared says that it has touched keys that were not declared, and Publishes that it has published.
+	// Undeclared records that the script has accessed undeclared keys, and Publishes that it has published a message.
 	Undeclared, Publishes atomic.Bool
-	alone                 atomic.Int32 // for so many calls
+	alone                 atomic.Int32 // The remaining calls that run outside a cross-connection batch.
 
 	library bool
 	code    atomic.Pointer[Code] // nil while its cache doesn't have it
@@ -75,13 +75,13 @@ func (s *Script) Text() (text string, ok bool) {
 	return "", false
 }
 
-// aloneCalls is for how many calls a script runs alone after it was a burden to others.
+// aloneCalls is the number of calls for which a script runs by itself after it has held up other clients.
 const aloneCalls = 100
 
-// SetAlone has the next calls run alone.
+// SetAlone makes the script's next aloneCalls calls run by themselves.
 func (s *Script) SetAlone() { s.alone.Store(aloneCalls) }
 
-// Alone reports whether the script had better run alone, and counts the call.
+// Alone reports whether this call should run by itself, and counts the call.
 func (s *Script) Alone() bool {
 	return s.alone.Load() > 0 && s.alone.Add(-1) >= 0
 }
@@ -163,7 +163,7 @@ func SplitWords(line string) (words []string, err error) {
 	}
 }
 
-// quoted takes a part in quotes from the begin of a line, which only a space may follow.
+// quoted consumes the quoted word at the start of line. Only white space may follow the closing quote.
 func quoted(word *strings.Builder, line string) (rest string, err error) {
 	quote := line[0]
 	for i := 1; i < len(line); i++ {
