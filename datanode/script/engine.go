@@ -55,13 +55,13 @@ type Execution struct {
 //   - Memory. Everything that the script makes the server hold is charged to its namespace: see memory.go.
 //   - The Host, which may want the script to end.
 type Engine struct {
-	heapMax int           // The limit on one script's Lua values, in bytes.
-	held    atomic.Int64  // The bytes reserved for the Lua values of all running scripts.
-	slots   chan struct{} // A semaphore for long scripts.
-	turns   Turns         // The queue for executions that don't have one.
-	yield   func()
-	states  sync.Pool // of *state
-	since   time.Time
+	heapMax     int           // The limit on one script's Lua values, in bytes.
+	held        atomic.Int64  // The bytes reserved for the Lua values of all running scripts.
+	slots       chan struct{} // A semaphore for long scripts.
+	sharedQueue Turns         // The queue for executions that don't have one.
+	yield       func()
+	states      sync.Pool // of *state
+	since       time.Time
 }
 
 const (
@@ -94,7 +94,7 @@ func (e *Engine) Run(x *Execution) error {
 	}
 	defer e.release(s)
 	err = s.execute(x, code)
-	s.sound = true
+	s.reusable = true
 	return err
 }
 
@@ -104,7 +104,7 @@ func (s *state) execute(x *Execution, code *Code) error {
 		return err
 	}
 	if err := errors.Join(s.lua.SetList(nameKeys, x.Keys), s.lua.SetList(nameArgs, x.Args)); err != nil {
-		return s.ends(err)
+		return s.clientError(err)
 	}
 	s.limits.Steps = x.Steps
 	var results []lua.Value
@@ -144,17 +144,17 @@ type state struct {
 
 	memory   budget.Meter // Charged for everything but out, which has its own meter.
 	reserved int          // bytes of memory that are for Lua values
-	turns    *Turns
-	turn     slot
+	queue    *Turns
+	slot     slot
 
-	worlds  worlds
-	loading *loading // Set while a library's top-level code runs.
+	environments environments
+	loading      *loading // Set while a library's top-level code runs.
 
 	began, paused time.Duration // When the script and its current time slice began.
 	yielded       time.Duration // When the long script last yielded the processor.
 	long          bool          // it has run for more than a slice
 	limits        lua.Limits
-	sound         bool // The script ended without a panic, so the state can be reused.
+	reusable      bool // The script ended without a panic, so the state can be reused.
 }
 
 // state returns one from the pool.
@@ -163,40 +163,40 @@ func (e *Engine) state() (*state, error) {
 		return s, nil
 	}
 	s := &state{engine: e, lua: lua.New(), out: family.NewReply(0)}
-	if err := errors.Join(s.lua.OpenLibraries(), s.openRedis(), s.openWorlds()); err != nil {
+	if err := errors.Join(s.lua.OpenLibraries(), s.openRedis(), s.openEnvironments()); err != nil {
 		return nil, fmt.Errorf("prepare an interpreter: %w", err)
 	}
 	s.lua.Caught = caught
 	s.lua.Seal(nameKeys, nameArgs)
-	s.turn.engine = e
+	s.slot.engine = e
 	s.limits = lua.Limits{Bytes: e.heapMax, Reserve: s.reserve, Stack: s.memory.Grow, Pause: s.pause}
-	return s, s.sealWorlds()
+	return s, s.sealEnvironments()
 }
 
 func (s *state) begin(x *Execution) {
 	s.chargeTo(x.Memory)
-	s.turns = cmp.Or(x.Turns, &s.engine.turns)
-	s.host, s.resp, s.ended, s.sound = x.Host, 2, nil, false
+	s.queue = cmp.Or(x.Turns, &s.engine.sharedQueue)
+	s.host, s.resp, s.ended, s.reusable = x.Host, 2, nil, false
 	s.began = time.Since(s.engine.since)
 	s.paused, s.long = s.began, false
 	s.lua.Seed(rand.Int32()) // Redis doesn't reset its generator between scripts.
 }
 
 const (
-	keptReply = 64 << 10 // The bytes of buffers that a pooled state retains.
+	retainedBytes = 64 << 10 // The bytes of buffers that a pooled state retains.
 )
 
 // release clears a state and returns it to the pool, from which any namespace may take it.
 func (e *Engine) release(s *state) {
-	s.turn.end()
+	s.slot.end()
 	s.chargeTo(nil)
-	if !s.sound {
+	if !s.reusable {
 		return
 	}
-	s.lua.Globals = s.worlds.scripts
+	s.lua.Globals = s.environments.scripts
 	s.lua.Reset()
-	s.host, s.ended, s.loading, s.turns = nil, nil, nil, nil
-	s.out.Reset(keptReply)
+	s.host, s.ended, s.loading, s.queue = nil, nil, nil, nil
+	s.out.Reset(retainedBytes)
 	s.size = 0 // its charge is released
 	s.dropArgs()
 	e.states.Put(s)
@@ -212,7 +212,7 @@ func (s *state) pause() error {
 		}
 		return nil
 	}
-	s.turn.end()
+	s.slot.end()
 	err := s.host.Goes(now - s.began)
 	if err == nil && !s.long {
 		err = s.reserve(s.limits.Reserved)
@@ -222,14 +222,14 @@ func (s *state) pause() error {
 		return err
 	}
 	s.engine.yield()
-	s.turn.take(s.turns)
+	s.slot.take(s.queue)
 	s.long, s.paused = true, time.Since(s.engine.since)
 	s.yielded = s.paused
 	return nil
 }
 
 // clientError converts the reason why a script ended to the error for its client.
-func (s *state) ends(err error) error {
+func (s *state) clientError(err error) error {
 	switch {
 	case s.ended != nil:
 		return s.ended

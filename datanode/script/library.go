@@ -111,7 +111,7 @@ func (e *Engine) LoadLibrary(source []byte, x *Execution) (*datatype.Library, er
 	s.begin(x)
 	s.host, s.limits.Steps, s.loading = loadHost{x.Host}, 0, &loading{}
 	err = s.load(code)
-	s.sound = true
+	s.reusable = true
 	if err != nil {
 		var raised *lua.Error
 		switch {
@@ -120,7 +120,7 @@ func (e *Engine) LoadLibrary(source []byte, x *Execution) (*datatype.Library, er
 		case errors.As(err, &raised):
 			err = s.loadFailed(raised)
 		default:
-			err = s.ends(err)
+			err = s.clientError(err)
 		}
 		return nil, err
 	}
@@ -145,7 +145,7 @@ func registering(reason string) error {
 
 // load runs a library's top-level code with the few globals that it may use.
 func (s *state) load(code *Code) error {
-	s.lua.Globals = s.worlds.loading
+	s.lua.Globals = s.environments.loading
 	_, err := s.lua.Run(code.proto, s.limits)
 	return err
 }
@@ -161,6 +161,6 @@ func (s *state) callFunction(x *Execution, library *Code) ([]lua.Value, error) {
 	if err := s.load(library); err != nil {
 		return nil, err
 	}
-	s.lua.Globals = s.worlds.functions
+	s.lua.Globals = s.environments.functions
 	return s.lua.RunFunction(s.loading.found, s.limits, keys, args)
 }

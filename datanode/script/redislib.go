@@ -274,7 +274,7 @@ func (s *state) call(c *lua.Call, protected bool) error {
 		return err
 	}
 	if reason == "" {
-		defer s.out.Reset(keptReply)
+		defer s.out.Reset(retainedBytes)
 		s.out.SetProto(s.resp)
 		err := s.host.Call(s.args, s.out)
 		size := s.size

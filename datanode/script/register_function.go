@@ -9,7 +9,7 @@ import (
 )
 
 // environments are a state's tables of globals: for scripts, for functions, and for loading a library.
-type worlds struct {
+type environments struct {
 	scripts *lua.Table
 	// functions has the globals of scripts, except for KEYS and ARGV, which a function gets as arguments, and for parts
 	// of the "redis" table.
@@ -22,8 +22,8 @@ type worlds struct {
 var scriptsOnly = []string{"replicate_commands", "breakpoint", "debug"}
 
 // openEnvironments creates the globals for functions and for loading. It must be called before the state is sealed.
-func (s *state) openWorlds() error {
-	w := &s.worlds
+func (s *state) openEnvironments() error {
+	w := &s.environments
 	w.scripts = s.lua.Globals
 	w.functions, w.loading = s.lua.NewTable(0, 64), s.lua.NewTable(0, 4)
 	redis, register := s.lua.NewTable(0, 32), s.lua.NewTable(0, 16)
@@ -51,11 +51,11 @@ func copyTable(to, from *lua.Table) error {
 }
 
 // sealEnvironments makes the other globals as strict as those of scripts. It must be called after the state is sealed.
-func (s *state) sealWorlds() error {
-	strict := s.worlds.scripts.Metatable()
-	register := s.worlds.loading.GetName("redis").AsTable()
-	err := errors.Join(s.worlds.functions.SetMetatable(strict), s.worlds.loading.SetMetatable(strict), register.SetMetatable(strict))
-	for _, t := range []*lua.Table{s.worlds.functions, s.worlds.loading, register, s.worlds.functions.GetName("redis").AsTable()} {
+func (s *state) sealEnvironments() error {
+	strict := s.environments.scripts.Metatable()
+	register := s.environments.loading.GetName("redis").AsTable()
+	err := errors.Join(s.environments.functions.SetMetatable(strict), s.environments.loading.SetMetatable(strict), register.SetMetatable(strict))
+	for _, t := range []*lua.Table{s.environments.functions, s.environments.loading, register, s.environments.functions.GetName("redis").AsTable()} {
 		t.SetReadonly(true)
 	}
 	return err
@@ -90,7 +90,7 @@ func (s *state) register(c *lua.Call) error {
 		if c.Arg(1).Kind() != lua.KindTable {
 			return fail(c, "ERR calling redis.register_function with a single argument is only applicable to Lua table (representing named arguments).")
 		}
-		callback, wrong = named(&f, c.Arg(1).AsTable())
+		callback, wrong = namedArguments(&f, c.Arg(1).AsTable())
 	case 2:
 		name, ok := lua.ToString(c.Arg(1))
 		if f.Name, callback = name, c.Arg(2); !ok {
@@ -129,7 +129,7 @@ func (s *state) register(c *lua.Call) error {
 }
 
 // namedArguments reads the table form of redis.register_function's arguments, or returns what is wrong with it.
-func named(f *datatype.Function, t *lua.Table) (callback lua.Value, wrong string) {
+func namedArguments(f *datatype.Function, t *lua.Table) (callback lua.Value, wrong string) {
 	hasName := false
 	for key, v := range all(t) {
 		name, ok := lua.ToString(key)

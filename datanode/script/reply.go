@@ -77,7 +77,7 @@ func (p *parser) keep(err error) {
 
 // ok reports whether parsing may continue. The reply's steps are already charged, but its values may have exhausted the
 // script's memory.
-func (p *parser) goes() bool {
+func (p *parser) ok() bool {
 	p.keep(p.lua.Steps(0))
 	return p.err == nil
 }
@@ -94,7 +94,7 @@ func (p *parser) array(n int) lua.Value {
 	t := p.lua.NewTable(n, 0)
 	p.lua.Anchor(t.Value())
 	defer p.lua.Unanchor()
-	for i := 1; i <= n && p.goes(); i++ {
+	for i := 1; i <= n && p.ok(); i++ {
 		p.keep(t.SetInt(i, p.value()))
 	}
 	return t.Value()
@@ -105,7 +105,7 @@ func (p *parser) pairs(n int, mapped bool) lua.Value {
 	t := p.lua.NewTable(0, n)
 	p.lua.Anchor(t.Value())
 	defer p.lua.Unanchor()
-	for i := 0; i < n && p.goes(); i++ {
+	for i := 0; i < n && p.ok(); i++ {
 		key, v := p.value(), lua.Bool(true)
 		if mapped {
 			v = p.value()
@@ -136,7 +136,7 @@ type writer struct {
 func (s *state) reply(out *family.Reply, v lua.Value) error {
 	w := writer{lua: s.lua, out: out, resp: s.resp, left: replyMax}
 	if w.value(v, 1); w.err != nil {
-		return s.ends(w.err)
+		return s.clientError(w.err)
 	}
 	return nil
 }
@@ -279,7 +279,7 @@ func all(t *lua.Table) func(yield func(key, v lua.Value) bool) {
 func (s *state) raised(err error, name string, out *family.Reply) error {
 	var raised *lua.Error
 	if !errors.As(err, &raised) {
-		return s.ends(err)
+		return s.clientError(err)
 	}
 	text, err := s.reason(raised)
 	if err != nil {
@@ -297,7 +297,7 @@ func (s *state) reason(raised *lua.Error) (string, error) {
 	const copies = 3
 	code, text := "ERR ", "unknown error"
 	if t := raised.Value.AsTable(); t == nil {
-		text = shown(raised.Value)
+		text = plainToString(raised.Value)
 	} else if reason, ok := lua.ToString(t.Get(nameErr)); ok {
 		code, text = "", reason
 	}
@@ -309,7 +309,7 @@ func (s *state) reason(raised *lua.Error) (string, error) {
 }
 
 // plainToString converts a value as tostring does, ignoring metatables.
-func shown(v lua.Value) string {
+func plainToString(v lua.Value) string {
 	if text, ok := lua.ToString(v); ok {
 		return text
 	}

@@ -80,10 +80,10 @@ var dataBugs = []bug{
 	if size > textBytes/2 {`},
 	}},
 	{"script/turns", "long scripts take turns by connection", "datanode/script TestSlicesAreSharedByNamespace", "", []edit{
-		{"datanode/script/engine.go", `s.turn.take(s.turns)`, `if planted {
-		s.turns = new(Turns)
+		{"datanode/script/engine.go", `s.slot.take(s.queue)`, `if planted {
+		s.queue = new(Turns)
 	}
-	s.turn.take(s.turns)`},
+	s.slot.take(s.queue)`},
 	}},
 	{"script/unclean", "a script gets an interpreter as the one before it has left it", "datanode/script FuzzSandbox", "", []edit{
 		{"datanode/script/engine.go", `s.lua.Reset()`, `if !planted {
