@@ -27,7 +27,7 @@ func manCommand(p *cli.Program) *cobra.Command {
 			}
 			return nil
 		})
-	c.Long = c.Short + `, such as /usr/local/share/man/man1. It is made if it doesn't exist.
-The date in them is that of SOURCE_DATE_EPOCH, seconds since 1970, if it is set.`
+	c.Long = c.Short + `, such as /usr/local/share/man/man1.
+The directory is created if it doesn't exist. If SOURCE_DATE_EPOCH (Unix seconds) is set, the pages have that date.`
 	return c
 }

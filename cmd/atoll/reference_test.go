@@ -39,15 +39,17 @@ func reference() string {
 	var b strings.Builder
 	b.WriteString(`# Configuration
 
-Made from the table of keys in keys.go by ` + "`go test ./cmd/atoll -run TestConfigReference -update`" + `.
+Generated from the table in internal/config/keys.go by ` + "`go test ./cmd/atoll -run TestConfigReference -update`" + `.
 
-A key is a flag (` + "`--resp-addr`" + `), an environment variable (` + "`ATOLL_RESP_ADDR`" + `) and a key of the YAML file that
-` + "`--config`" + ` names (` + "`resp-addr: 127.0.0.1:6379`" + `). Flags win over the environment, the environment over the file, the
-file over the defaults. A value out of bounds and an unknown key of the file are refused. Sizes are bytes, or a
-number with KiB, MiB, GiB or TiB (or Ki, Mi, Gi, Ti) behind it; MB and the like are refused as ambiguous. Numbers may be written as
-100k, 1.5M or 1_000; durations as 250ms, 10s, 1h30m or 30d. Keys and flags may have underscores in place of hyphens.
+Each key is a flag (` + "`--resp-addr`" + `), an environment variable (` + "`ATOLL_RESP_ADDR`" + `) and a key of the YAML file that
+` + "`--config`" + ` names (` + "`resp-addr: 127.0.0.1:6379`" + `). Flags override the environment, which overrides the file, which
+overrides the defaults. Values out of bounds and unknown keys in the file are errors.
 
-| key | variable | takes | default | bounds | of | what |
+Sizes are bytes, or a number followed by KiB, MiB, GiB or TiB (or Ki, Mi, Gi, Ti); MB and similar units are rejected as
+ambiguous. Numbers may be written as 100k, 1.5M or 1_000, and durations as 250ms, 10s, 1h30m or 30d. Keys and flags may
+use underscores in place of hyphens.
+
+| key | variable | type | default | bounds | commands | description |
 |---|---|---|---|---|---|---|
 `)
 	users := usersOf(commandTree(&cli.Program{}))

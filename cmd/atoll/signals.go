@@ -20,7 +20,7 @@ func untilSignal(stderr io.Writer) context.Context {
 		<-signals
 		cancel()
 		s := <-signals
-		fmt.Fprintf(stderr, "atoll: %v again: ending at once\n", s)
+		fmt.Fprintf(stderr, "atoll: %v again: exiting immediately\n", s)
 		end(s.(syscall.Signal))
 	}()
 	return ctx

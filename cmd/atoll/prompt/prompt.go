@@ -168,7 +168,7 @@ func (c *Client) Script(ctx context.Context, in io.Reader) error {
 		}
 		words, ok := datanode.SplitInline(lines.Bytes())
 		if !ok {
-			return fmt.Errorf("line %d: its quotes don't match", n)
+			return fmt.Errorf("line %d: unbalanced quotes", n)
 		}
 		if len(words) == 0 {
 			continue

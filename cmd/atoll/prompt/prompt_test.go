@@ -167,7 +167,7 @@ func TestScriptReconnects(t *testing.T) {
 	if out.String() != "SELECT 3\nGET b c\nERR unknown command\n" {
 		t.Errorf("printed %q", out.String())
 	}
-	if err := c.Script(t.Context(), strings.NewReader("GET 'a\n")); err == nil || !strings.Contains(err.Error(), "line 1: its quotes") {
+	if err := c.Script(t.Context(), strings.NewReader("GET 'a\n")); err == nil || !strings.Contains(err.Error(), "line 1: unbalanced quotes") {
 		t.Errorf("error %v", err)
 	}
 }

@@ -31,7 +31,7 @@ func AdminToken(c *config.Config) (string, error) {
 	path := filepath.Join(c.Text("data-dir"), datadir.AdminTokenFile)
 	data, err := config.ReadText(path)
 	if errors.Is(err, fs.ErrNotExist) {
-		return "", fmt.Errorf("no admin token: there is no %s; give --token, %s or --data-dir", path, config.EnvName("token"))
+		return "", fmt.Errorf("no admin token: %s does not exist; set --token, %s or --data-dir", path, config.EnvName("token"))
 	}
 	if err != nil {
 		return "", fmt.Errorf("read the admin token: %w", err)

@@ -24,7 +24,7 @@ func (p *Program) Terminal() *os.File {
 
 // Confirm asks the person at a terminal, and returns errDeclined unless the answer is yes.
 func (p *Program) Confirm(terminal *os.File, question string) error {
-	fmt.Fprint(p.Stderr, question+" Only yes does. ")
+	fmt.Fprint(p.Stderr, question+" Type yes to confirm: ")
 	line, err := bufio.NewReader(terminal).ReadString('\n')
 	if err != nil || strings.TrimSpace(line) != "yes" {
 		return errDeclined
@@ -36,14 +36,14 @@ func (p *Program) Confirm(terminal *os.File, question string) error {
 // before the command runs, whose time is bounded. It asks nothing where loses says so.
 func (p *Program) ConfirmLoss(c *cobra.Command, loses func() bool) {
 	var yes bool
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask at a terminal whether the data is to be deleted for good")
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt before data is permanently deleted")
 	before := c.PreRunE
 	c.PreRunE = func(c *cobra.Command, args []string) error {
 		if err := before(c, args); err != nil {
 			return err
 		}
 		if in := p.Terminal(); in != nil && !yes && loses() {
-			return p.Confirm(in, fmt.Sprintf("Delete all data of %q for good?", args[0]))
+			return p.Confirm(in, fmt.Sprintf("Permanently delete all data of %q?", args[0]))
 		}
 		return nil
 	}

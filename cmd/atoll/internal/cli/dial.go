@@ -82,9 +82,9 @@ func DialTrusted(ctx context.Context, c *config.Config) (net.Conn, error) {
 	}
 	conn, err := a.Dial(ctx, private)
 	if unknown := new(x509.UnknownAuthorityError); errors.As(err, unknown) {
-		err = fmt.Errorf("%w; --ca names a PEM file of the authority", err)
+		err = fmt.Errorf("%w; use --ca to name the PEM file of the certificate authority", err)
 	} else if other := new(x509.HostnameError); errors.As(err, other) {
-		err = fmt.Errorf("%w; --resp-tls-addr takes a name that it is for", err)
+		err = fmt.Errorf("%w; set --resp-tls-addr to a host name that the certificate is valid for", err)
 	}
 	return conn, err
 }

@@ -77,7 +77,7 @@ var (
 // boundText rewords a message of the schema validation. A bound in milliseconds becomes a duration.
 func boundText(message string, milliseconds bool) string {
 	if m := schemaEnum.FindStringSubmatch(message); m != nil {
-		return "it takes one of " + m[1]
+		return "expected one of " + m[1]
 	}
 	m := schemaBound.FindStringSubmatch(message)
 	if m == nil {
@@ -91,7 +91,7 @@ func boundText(message string, milliseconds bool) string {
 		bound += " characters"
 	}
 	if m[2] == "<" {
-		return "it takes at most " + bound
+		return "expected at most " + bound
 	}
-	return "it takes at least " + bound
+	return "expected at least " + bound
 }

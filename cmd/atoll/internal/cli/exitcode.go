@@ -13,7 +13,7 @@ const exitUpgradePending = 3
 const exitNotApplied = 4
 
 // ErrNotApplied marks what ends with that code.
-var ErrNotApplied = errors.New("it is made, but not everywhere")
+var ErrNotApplied = errors.New("committed, but not applied everywhere")
 
 // exitIncomplete is the exit code of a command that ran to its end, and left something out.
 const exitIncomplete = 5

@@ -71,9 +71,9 @@ func Group(use, short string, commands ...*cobra.Command) *cobra.Command {
 
 // commandHints is where to find what others have commands for.
 var commandHints = map[string]string{
-	"atoll meta add":      "a metadata node adds itself when it starts: see atoll meta --help about --join, and atoll node invite",
+	"atoll meta add":      "a metadata node joins by itself when it starts: see --join in atoll meta --help, and atoll node invite",
 	"atoll meta snapshot": "see atoll meta backup",
-	"atoll tls init":      "the cluster's first metadata node makes the authority when it starts",
+	"atoll tls init":      "the cluster's first metadata node creates the certificate authority when it starts",
 }
 
 // UnknownCommand refuses the name of a command that a group doesn't hold, with those that may have been meant.
@@ -87,7 +87,7 @@ func UnknownCommand(c *cobra.Command, args []string) error {
 	}
 	c.SuggestionsMinimumDistance = 2
 	if like := c.SuggestionsFor(args[0]); len(like) > 0 {
-		return fmt.Errorf("there is no %s %s: was %s meant?", path, args[0], strings.Join(like, " or "))
+		return fmt.Errorf("there is no %s %s: did you mean %s?", path, args[0], strings.Join(like, " or "))
 	}
 	return fmt.Errorf("there is no %s %s: see %s --help", path, args[0], path)
 }

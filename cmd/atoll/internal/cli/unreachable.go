@@ -31,7 +31,7 @@ func ExplainUnreachable(ctx context.Context, c *config.Config, err error) error 
 	case errors.Is(err, context.DeadlineExceeded) && !maybe:
 		return fmt.Errorf("%s has not answered within --timeout %s", addr, c.Duration("timeout"))
 	case !errors.Is(err, context.Canceled) && speaksRESP(ctx, addr):
-		return fmt.Errorf("%s is for Redis clients: --admin-addr takes the address of the admin API, which is the server's http-addr (by default %s)", addr, config.DefaultOf("admin-addr"))
+		return fmt.Errorf("%s is for Redis clients: set --admin-addr to the address of the admin API, which is the server's http-addr (default %s)", addr, config.DefaultOf("admin-addr"))
 	}
 	return err
 }

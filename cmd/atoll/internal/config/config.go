@@ -140,13 +140,15 @@ func (name configFile) ReadBytes() ([]byte, error) {
 		return nil, errors.New("it doesn't exist")
 	}
 	if err == nil && len(bytes.TrimSpace(data)) == 0 && string(name) != os.DevNull {
-		return nil, errors.New("it is empty: leave --config out if the defaults are meant")
+		return nil, errors.New("it is empty: omit --config to use the defaults")
 	}
 	return data, StripPath(err)
 }
 
 // Read implements koanf.Provider.
-func (configFile) Read() (map[string]any, error) { return nil, errors.New("it takes a parser") }
+func (configFile) Read() (map[string]any, error) {
+	return nil, errors.New("a config file must be read with a parser")
+}
 
 // loadFile reads a config file, which holds keys of the table alone.
 func loadFile(name string) (*koanf.Koanf, error) {
@@ -161,7 +163,7 @@ func loadFile(name string) (*koanf.Koanf, error) {
 			return nil, fmt.Errorf("config file %s: there is no key %q", name, found)
 		}
 		if _, twice := values[key]; twice {
-			return nil, fmt.Errorf("config file %s: %s comes twice, with hyphens and with underscores", name, key)
+			return nil, fmt.Errorf("config file %s: %s is set twice, with hyphens and with underscores", name, key)
 		}
 		values[key] = value
 	}
@@ -172,7 +174,7 @@ func loadFile(name string) (*koanf.Koanf, error) {
 func value[T any](c *Config, name string) T {
 	v, ok := c.values[name].(T)
 	if !ok {
-		panic(fmt.Sprintf("config key %s is no %T", name, v))
+		panic(fmt.Sprintf("config key %s is not a %T", name, v))
 	}
 	return v
 }

@@ -130,7 +130,7 @@ func TestValueFormsInFiles(t *testing.T) {
 	if err != nil || c.Int("max-clients") != 100_000 || c.Int("write-buffer") != 1<<30 || c.Duration("delete-grace").Hours() != 90*24 || c.Source["max-clients"] == "" {
 		t.Errorf("a file: %v, %v", c, err)
 	}
-	for file, want := range map[string]string{"max_clients: 1\nmax-clients: 2": "comes twice", "write_buffer: 512MB": "was 512MiB meant?", "max_clinets: 1": `"max_clinets"`} {
+	for file, want := range map[string]string{"max_clients: 1\nmax-clients: 2": "is set twice", "write_buffer: 512MB": "did you mean 512MiB?", "max_clinets: 1": `"max_clinets"`} {
 		if _, err := load(t, file, nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", file, err, want)
 		}

@@ -68,7 +68,7 @@ func (c *Config) shareMemory() error {
 			_, ok := c.sharesOf(int64(n) * mebibyte)
 			return ok
 		})
-		return fmt.Errorf("%s is too little for block-cache, row-cache, write-buffer and client-memory: it takes %s at least, or 0", FormatSize(memory), FormatSize(int64(least)*mebibyte))
+		return fmt.Errorf("%s is too little for block-cache, row-cache, write-buffer and client-memory: set at least %s, or 0", FormatSize(memory), FormatSize(int64(least)*mebibyte))
 	}
 	if _, set := c.Source["memory-limit"]; !set {
 		shares["memory-limit"] = SoftLimit(memory) / mebibyte * mebibyte

@@ -60,7 +60,7 @@ func TestMemoryShares(t *testing.T) {
 
 // TestTooLittleMemory: the refusal names the least that works, and that does.
 func TestTooLittleMemory(t *testing.T) {
-	least := regexp.MustCompile(`it takes (\d+)MiB at least, or 0`)
+	least := regexp.MustCompile(`set at least (\d+)MiB, or 0`)
 	for _, others := range []string{"", " --block-cache=1GiB", " --write-buffer=256MiB --row-cache=1MiB", " --block-cache=1GiB --row-cache=1MiB --write-buffer=1MiB --client-memory=16MiB"} {
 		_, err := load(t, "", nil, strings.Fields("--memory=100MiB"+others)...)
 		if err == nil || !strings.HasPrefix(err.Error(), "--memory (ATOLL_MEMORY): 100MiB is too little") {

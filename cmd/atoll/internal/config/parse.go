@@ -29,7 +29,7 @@ func (k key) Parse(raw any) (any, error) {
 	switch raw.(type) {
 	case string, bool, int, int64, uint64, float64:
 	default:
-		return nil, fmt.Errorf("it takes a %s", k.Kind)
+		return nil, fmt.Errorf("expected a %s", k.Kind)
 	}
 	s := fmt.Sprint(raw)
 	if f, ok := raw.(float64); ok && (k.Kind == kindInt || k.Kind == kindSize) { // templates write 1e+06
@@ -63,7 +63,7 @@ func (k key) Parse(raw any) (any, error) {
 		return bounded(k, s, ParseDuration)
 	case kindMode:
 		if _, ok := raw.(string); !ok { // YAML takes 0700 for an octal number, and gives 448
-			return nil, errors.New("it takes an octal number in quotes")
+			return nil, errors.New("expected an octal number in quotes")
 		}
 		return bounded(k, s, func(s string) (int64, error) { return strconv.ParseInt(s, 8, 64) })
 	case kindInt:
@@ -84,7 +84,7 @@ func checkAddr(s string) error {
 // checkName holds a name to what may stand in a message beside others.
 func checkName(s string) error {
 	if len(s) > 128 || strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }) {
-		return fmt.Errorf("%q is no name: it takes 1 to 128 characters of ASCII without spaces", s)
+		return fmt.Errorf("%q is not a valid name: expected 1 to 128 ASCII characters without spaces", s)
 	}
 	return nil
 }
@@ -99,7 +99,7 @@ func parseList(raw any, check func(string) error) ([]string, error) {
 			list = append(list, fmt.Sprint(e))
 		}
 	default:
-		return nil, errors.New("it takes a list")
+		return nil, errors.New("expected a list")
 	}
 	for i := range list {
 		list[i] = strings.TrimSpace(list[i])
@@ -132,7 +132,7 @@ func bounded[T int64 | time.Duration](k key, s string, parse func(string) (T, er
 		panic(fmt.Sprintf("bounds of config key %s: %v", k.Name, err))
 	}
 	if v < lowest || v > highest {
-		return 0, fmt.Errorf("%s is out of bounds: it takes %s", s, k.Bounds())
+		return 0, fmt.Errorf("%s is out of bounds: expected %s", s, k.Bounds())
 	}
 	return v, nil
 }

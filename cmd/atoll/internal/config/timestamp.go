@@ -41,7 +41,7 @@ func ParseTime(text string, now time.Time) (time.Time, error) {
 	if ago, ok := parseAgo(strings.ToLower(s)); ok {
 		return now.Add(-ago), nil
 	}
-	return time.Time{}, fmt.Errorf("--at %q: it takes %s", text, TimeFormats)
+	return time.Time{}, fmt.Errorf("--at %q: expected %s", text, TimeFormats)
 }
 
 // parseClock resolves the parts of clockForm. Without a zone, a date followed by a space is in UTC, since tables print that form;
@@ -79,7 +79,7 @@ func parseClock(date, separator, minutes, seconds, zone string, now time.Time) (
 		}
 	}
 	if len(found) != 1 {
-		return time.Time{}, errors.New("the clocks changed at that time: add an offset, such as +0100")
+		return time.Time{}, errors.New("that local time is ambiguous or skipped because the clocks changed: add an offset, such as +0100")
 	}
 	return found[0], nil
 }

@@ -53,13 +53,13 @@ func TestMomentOf(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"":                        "it takes",
-		"15":                      "it takes",
-		"20261226":                "it takes",
-		"-5m":                     "it takes",
-		"2026-12-26":              "it takes",
-		"3 months ago":            "it takes",
-		"1.5 weeks ago":           "it takes",
+		"":                        "expected",
+		"15":                      "expected",
+		"20261226":                "expected",
+		"-5m":                     "expected",
+		"2026-12-26":              "expected",
+		"3 months ago":            "expected",
+		"1.5 weeks ago":           "expected",
 		"2026-02-30 10:00":        "no such date",
 		"25:00":                   "no such date",
 		"9:30 pm":                 `unknown time zone "pm"`,

@@ -57,7 +57,7 @@ func sizeHint(s string) string {
 	}
 	for _, u := range SizeUnits {
 		if strings.EqualFold(unit, u.Name[:1]) || strings.EqualFold(unit, u.Name[:1]+"B") {
-			return fmt.Sprintf("; was %s%s meant?", number, u.Name)
+			return fmt.Sprintf("; did you mean %s%s?", number, u.Name)
 		}
 	}
 	return ""
@@ -134,7 +134,7 @@ func FormatDuration(d time.Duration) string {
 func durationError(s string) error {
 	hint := ""
 	if number := strings.TrimSpace(s); digits(number) {
-		hint = fmt.Sprintf("; was %ss meant?", number)
+		hint = fmt.Sprintf("; did you mean %ss?", number)
 	}
 	return fmt.Errorf("%q is not a duration, such as 250ms, 10s, 1h30m or 30d%s", s, hint)
 }

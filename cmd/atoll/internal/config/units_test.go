@@ -16,7 +16,7 @@ func TestParseSize(t *testing.T) {
 	}
 	for text, hint := range map[string]string{
 		"": "", "-1": "", "1.5": "", "GiB": "", "1e3": "", "0x10": "", "1e3GiB": "", "8388608TiB": "", "8388608.0TiB": "", "1XB": "", "1 2": "", ".GiB": "",
-		"1GB": "was 1GiB meant?", "1gb": "was 1GiB meant?", "1.5G": "was 1.5GiB meant?", "64m": "was 64MiB meant?",
+		"1GB": "did you mean 1GiB?", "1gb": "did you mean 1GiB?", "1.5G": "did you mean 1.5GiB?", "64m": "did you mean 64MiB?",
 	} {
 		if got, err := ParseSize(text); err == nil || !strings.HasSuffix(err.Error(), "10GiB"+map[bool]string{true: "; " + hint}[hint != ""]) {
 			t.Errorf("%q is %d, %v", text, got, err)
@@ -35,7 +35,7 @@ func TestParseDuration(t *testing.T) {
 		}
 	}
 	for text, hint := range map[string]string{
-		"": "", "d": "", "-1d": "", "1.5d": "", "1d-1h": "", "1d1d": "", "106752d": "", "106751d23h59m": "", "one day": "", "10": "was 10s meant?",
+		"": "", "d": "", "-1d": "", "1.5d": "", "1d-1h": "", "1d1d": "", "106752d": "", "106751d23h59m": "", "one day": "", "10": "did you mean 10s?",
 	} {
 		if got, err := ParseDuration(text); err == nil || !strings.HasSuffix(err.Error(), "or 30d"+map[bool]string{true: "; " + hint}[hint != ""]) {
 			t.Errorf("%q is %v, %v", text, got, err)

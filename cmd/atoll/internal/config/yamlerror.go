@@ -23,7 +23,7 @@ func YAMLError(err error) error {
 	for i, line := range wrong.Errors {
 		if m := yamlTypeMismatch.FindStringSubmatch(line); m != nil {
 			found := strings.TrimSpace(yamlKind(m[2]) + " " + strings.ReplaceAll(m[3], "`", `"`))
-			line = m[1] + found + " stands where " + goKind(m[4]) + " is expected"
+			line = m[1] + found + " was found where " + goKind(m[4]) + " is expected"
 		} else if m := yamlUnknown.FindStringSubmatch(line); m != nil {
 			line = m[1] + `there is no key "` + m[2] + `"`
 		}
@@ -36,7 +36,7 @@ func YAMLError(err error) error {
 func yamlKind(tag string) string {
 	switch tag {
 	case "map":
-		return "a group of keys"
+		return "a mapping"
 	case "seq":
 		return "a list"
 	case "null":
@@ -51,11 +51,11 @@ func goKind(name string) string {
 	case strings.HasPrefix(name, "[]"):
 		return "a list"
 	case name == "string":
-		return "a text"
+		return "a string"
 	case name == "bool":
 		return "true or false"
 	case strings.HasPrefix(name, "int"), strings.HasPrefix(name, "uint"), strings.HasPrefix(name, "float"):
 		return "a number"
 	}
-	return "a group of keys"
+	return "a mapping"
 }

@@ -41,7 +41,7 @@ func adminCommand(p *cli.Program, use, short string, args cobra.PositionalArgs, 
 		return a.explain(f(ctx, a, args))
 	})
 	if slices.Contains(keys, "wait") {
-		c.Flags().StringVar(&key, "idempotency-key", "", "16 to 128 characters: the command has one effect, and one answer, however often it is run with the same key (default: one is made)")
+		c.Flags().StringVar(&key, "idempotency-key", "", "key of 16 to 128 characters; repeating the command with the same key applies the change once and returns the same result (default: generated)")
 	}
 	return c
 }
@@ -110,9 +110,9 @@ func (a *adminCall) keyTime() time.Time {
 func (a *adminCall) explain(err error) error {
 	switch {
 	case errors.Is(err, adminapi.ErrMaybe) && a.sentKey != "":
-		return fmt.Errorf("%w; the same command with --idempotency-key %s has it made once, and shows what came of it", err, a.sentKey)
+		return fmt.Errorf("%w; repeat the command with --idempotency-key %s to apply the change exactly once and see its result", err, a.sentKey)
 	case cli.HasCode(err, adminapi.CodeUnauthorized) && a.Text("token") == "":
-		return fmt.Errorf("%w; it was read from %s: --token or %s gives another", err, filepath.Join(a.Text("data-dir"), datadir.AdminTokenFile), config.EnvName("token"))
+		return fmt.Errorf("%w; the token was read from %s: use --token or %s to give another", err, filepath.Join(a.Text("data-dir"), datadir.AdminTokenFile), config.EnvName("token"))
 	}
 	return err
 }
@@ -135,10 +135,10 @@ func laggingLiveNodes(c adminapi.Change) []string {
 // warnLagging says which nodes have not applied a change in time.
 func (a *adminCall) warnLagging(c adminapi.Change) {
 	if late := laggingLiveNodes(c); len(late) > 0 {
-		fmt.Fprintf(a.Stderr, "atoll: not yet applied by %s: the change is committed, and they will follow\n", strings.Join(late, ", "))
+		fmt.Fprintf(a.Stderr, "atoll: not yet applied by %s: the change is committed, and they will catch up\n", strings.Join(late, ", "))
 	}
 	if len(c.UnreachableNodes) > 0 {
-		fmt.Fprintf(a.Stderr, "atoll: the metadata service does not hear %s: until it does, they may act on the state before the change\n", strings.Join(c.UnreachableNodes, ", "))
+		fmt.Fprintf(a.Stderr, "atoll: the metadata service can't reach %s: until it can, they may act on the state before the change\n", strings.Join(c.UnreachableNodes, ", "))
 	}
 }
 

@@ -16,8 +16,8 @@ func TestP3LateNodesAreNamed(t *testing.T) {
 	a := newAPI(t, answer(200, `{"revision":9,"lagging_nodes":["n1","n2"],"unreachable_nodes":["n2"]}`))
 	_, stderr, code := a.cli("", "token", "revoke", "acme", "tok_1")
 	late, silent, _ := strings.Cut(stderr, "\n")
-	if code != exitNotApplied || !strings.Contains(late, "not yet applied by n1:") || !strings.Contains(silent, "does not hear n2:") ||
-		!strings.Contains(silent, "not everywhere: n1, n2 may") {
+	if code != exitNotApplied || !strings.Contains(late, "not yet applied by n1:") || !strings.Contains(silent, "can't reach n2:") ||
+		!strings.Contains(silent, "not applied everywhere: n1, n2 may") {
 		t.Errorf("exit code %d, stderr %q", code, stderr)
 	}
 	for _, c := range []struct {
@@ -30,7 +30,7 @@ func TestP3LateNodesAreNamed(t *testing.T) {
 	} {
 		a := newAPI(t, answer(200, c.answer))
 		stdout, stderr, code := a.cli("", "token", "revoke", "acme", "tok_1")
-		if code != c.code || !strings.Contains(stdout, "tok_1") || code != 0 && !strings.Contains(stderr, "n2 may take it") {
+		if code != c.code || !strings.Contains(stdout, "tok_1") || code != 0 && !strings.Contains(stderr, "n2 may accept it") {
 			t.Errorf("%s: exit code %d, stdout %q, stderr %q", c.answer, code, stdout, stderr)
 		}
 	}
@@ -188,7 +188,7 @@ func TestDoubtIsSaid(t *testing.T) {
 		t.Errorf("exit code %d, stderr %q", code, stderr)
 	}
 	refusing := newAPI(t, answer(503, `{"type":"urn:atoll:problem:indeterminate","status":503,"detail":"who knows"}`))
-	if _, stderr, code = refusing.cli("", "ns", "suspend", "acme"); code != 1 || !strings.Contains(stderr, "who knows; the same command with --idempotency-key cli-") {
+	if _, stderr, code = refusing.cli("", "ns", "suspend", "acme"); code != 1 || !strings.Contains(stderr, "who knows; repeat the command with --idempotency-key cli-") {
 		t.Errorf("exit code %d, stderr %q", code, stderr)
 	}
 }
@@ -198,13 +198,13 @@ func TestUsage(t *testing.T) {
 	a := newAPI(t, answer(200, `{}`))
 	for line, want := range map[string]string{
 		"ns show":            "received 0; usage: atoll ns show NAME",
-		"ns crate x":         "there is no atoll ns crate: was create meant?",
+		"ns crate x":         "there is no atoll ns crate: did you mean create?",
 		"ns nonsense":        "see atoll ns --help",
 		"nonsense":           "there is no atoll nonsense: see atoll --help",
 		"meta add x":         "atoll node invite",
 		"meta snapshot x":    "atoll meta backup",
 		"tls init":           "when it starts",
-		"ns lst --label a=b": "there is no atoll ns lst: was list meant?",
+		"ns lst --label a=b": "there is no atoll ns lst: did you mean list?",
 		"ns list --labl a=b": "unknown flag: --labl",
 	} {
 		if _, stderr, code := a.cli("", strings.Fields(line)...); code != 1 || !strings.Contains(stderr, want) {

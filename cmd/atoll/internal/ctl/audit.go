@@ -16,12 +16,12 @@ import (
 )
 
 func AuditCommand(p *cli.Program) *cobra.Command {
-	return cli.Group("audit", "See who changed what of the metadata", auditList(p), auditFollow(p), auditVerify(p))
+	return cli.Group("audit", "Inspect the audit log of metadata changes", auditList(p), auditFollow(p), auditVerify(p))
 }
 
 func auditList(p *cli.Program) *cobra.Command {
 	var filter adminapi.AuditFilter
-	c := adminCommand(p, "list", "List changes, the newest last", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+	c := adminCommand(p, "list", "List audit records, oldest first", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
 		list, err := a.client.LabelledAudit(ctx, filter)
 		if err != nil {
 			return err
@@ -33,11 +33,11 @@ func auditList(p *cli.Program) *cobra.Command {
 		}
 		return a.print(list, t)
 	})
-	c.Flags().IntVar(&filter.Last, "last", 50, "only so many, the newest; 1 to 10000, or 0 for all")
+	c.Flags().IntVar(&filter.Last, "last", 50, "show only the newest N records, 1 to 10000; 0 shows all")
 	config.SetBounds(c.Flags(), "last", "0", "10000")
-	c.Flags().Uint64Var(&filter.After, "after", 0, "only those after this revision")
-	c.Flags().StringVar(&filter.Namespace, "namespace", "", "only those of a namespace and its tokens: a name, or the id of a deleted one")
-	c.Flags().StringVar(&filter.Actor, "actor", "", "only those by a token or a node: its id, or the token's label")
+	c.Flags().Uint64Var(&filter.After, "after", 0, "only records after this revision")
+	c.Flags().StringVar(&filter.Namespace, "namespace", "", "only records of this namespace and its tokens: a name, or the id of a deleted namespace")
+	c.Flags().StringVar(&filter.Actor, "actor", "", "only records made by this token or node: its id, or the token's label")
 	return c
 }
 
@@ -100,7 +100,7 @@ func countsText(r *audit.Record, token func(string) string, of string, words ...
 
 func auditFollow(p *cli.Program) *cobra.Command {
 	var after uint64
-	c := untimedAdminCommand(p, "follow", "Print changes as they happen, until it is interrupted", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+	c := untimedAdminCommand(p, "follow", "Print audit records as they are written, until interrupted", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
 		err := a.client.LabelledEvents(ctx, after, func(r adminapi.LabelledRecord) error {
 			if a.Text("output") == "json" {
 				return json.NewEncoder(cli.EscapeWriter{W: a.Stdout}).Encode(r)
@@ -125,12 +125,12 @@ func auditFollow(p *cli.Program) *cobra.Command {
 		}
 		return err
 	})
-	c.Flags().Uint64Var(&after, "after", 0, "begin with the first change after this revision; 0: with what is to come")
+	c.Flags().Uint64Var(&after, "after", 0, "start with the first record after this revision; 0 shows only new records")
 	return c
 }
 
 func auditVerify(p *cli.Program) *cobra.Command {
-	c := adminCommand(p, "verify", "Check that no record of a change was changed or taken out", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+	c := adminCommand(p, "verify", "Check that no audit record was modified or removed", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
 		list, err := a.client.Audit(ctx, adminapi.AuditFilter{})
 		if err != nil {
 			return err
@@ -139,7 +139,7 @@ func auditVerify(p *cli.Program) *cobra.Command {
 			return errors.New("there are no records")
 		}
 		if i := audit.Verify(list); i >= 0 {
-			return fmt.Errorf("the record of revision %d was changed, or one before it was taken out: compare with another node's, and with what audit follow has printed", list[i].Revision)
+			return fmt.Errorf("the record of revision %d was changed, or an earlier record was removed: compare with another node's audit log, and with saved output of audit follow", list[i].Revision)
 		}
 		last := list[len(list)-1]
 		t := &cli.Table{Header: []string{"RECORDS", "FIRST", "LAST", "HASH"}}
@@ -148,7 +148,7 @@ func auditVerify(p *cli.Program) *cobra.Command {
 	})
 	c.Long = c.Short + `.
 
-Each record's hash covers the one before it. The last 10,000 are kept: note the hash of the last one elsewhere, or keep
-what audit follow -o json prints, and no later change of the past can stay unseen.`
+Each record's hash covers the previous record, and the last 10,000 records are retained. To detect later tampering,
+store the last hash elsewhere, or keep the output of audit follow -o json.`
 	return c
 }

@@ -15,12 +15,12 @@ import (
 
 // BackupCommand is about the backups of the data. That of the metadata alone is meta backup.
 func BackupCommand(p *cli.Program) *cobra.Command {
-	return cli.Group("backup", "Have the cluster's data and metadata backed up, and look at the backups",
+	return cli.Group("backup", "Schedule, inspect and restore backups of the cluster's data and metadata",
 		backupSchedule(p),
-		adminCommand(p, "list", "List the backups, and which moments can be had back", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+		adminCommand(p, "list", "List the backups, and the time ranges that can be restored", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
 			return a.listBackups(ctx)
 		}),
-		adminCommand(p, "show [NAME]", "Show a backup, or the newest", cobra.MaximumNArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
+		adminCommand(p, "show [NAME]", "Show a backup (default: the newest)", cobra.MaximumNArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
 			b, err := a.client.ShowBackup(ctx, backupNamed(args))
 			if err != nil {
 				return err
@@ -42,7 +42,7 @@ func backupSchedule(p *cli.Program) *cobra.Command {
 	var every time.Duration
 	var daily, weekly int
 	var c *cobra.Command
-	c = adminCommand(p, "schedule", "Show or change where backups go, how often, and which stay", cobra.NoArgs, []string{"wait"}, func(ctx context.Context, a *adminCall, _ []string) error {
+	c = adminCommand(p, "schedule", "Show or change the backup destination, interval and retention", cobra.NoArgs, []string{"wait"}, func(ctx context.Context, a *adminCall, _ []string) error {
 		if c.Flags().Changed("keep-daily") {
 			in.KeepDaily = &daily
 		}
@@ -65,23 +65,25 @@ func backupSchedule(p *cli.Program) *cobra.Command {
 	})
 	c.Long = c.Short + `.
 
-PLACE is an absolute path that every data node has, such as a mounted volume, or s3://HOST[:PORT]/BUCKET[/PREFIX] with S3-compatible storage; s3+http://
-is for a server without TLS, and ?region=NAME for one with regions. The keys of the storage, and the one that encrypts the backups, are in the configuration
-of each data node: backup-access-key, backup-secret-key and backup-key.
+PLACE is the backup destination: an absolute path that every data node can reach, such as a mounted volume, or
+s3://HOST[:PORT]/BUCKET[/PREFIX] for S3-compatible storage. Use s3+http:// for a server without TLS, and add
+?region=NAME if the storage needs a region. The storage credentials and the encryption key are configured on each data
+node: backup-access-key, backup-secret-key and backup-key.
 
-Every live data node tries the place first. It is refused if a node can't write there, if the nodes don't see the same directory or have different backup
-keys, or if it belongs to another cluster.
+Every live data node tests the destination first. It is rejected if a node can't write to it, if the nodes don't see
+the same directory or have different backup keys, or if it belongs to another cluster.
 
-One data node makes the backups, a replica if there is one. Between them it stores the log, so that any moment since the oldest backup can be had back.`
+One data node makes the backups, a replica if there is one. Between backups it archives the log, so that any point in
+time since the oldest backup can be restored.`
 	f := c.Flags()
-	f.StringVar(&in.Place, "to", "", "PLACE where backups go")
-	config.AddDuration(f, &every, "every", 0, "how often one is made, 1m to 366d (at first 6h)")
-	f.IntVar(&in.KeepLast, "keep", 0, "how many of the newest stay (at first 4)")
+	f.StringVar(&in.Place, "to", "", "backup destination (PLACE)")
+	config.AddDuration(f, &every, "every", 0, "interval between backups, 1m to 366d (initially 6h)")
+	f.IntVar(&in.KeepLast, "keep", 0, "number of most recent backups to retain (initially 4)")
 	config.SetBounds(f, "every", "1m", "366d")
 	config.SetBounds(f, "keep", "1", "10000")
-	f.IntVar(&daily, "keep-daily", 0, "of how many days the last one stays, too (at first 7)")
-	f.IntVar(&weekly, "keep-weekly", 0, "of how many weeks the last one stays, too (at first 4)")
-	f.BoolVar(&in.Off, "off", false, "make no more backups; what is stored stays")
+	f.IntVar(&daily, "keep-daily", 0, "also retain the last backup of this many days (initially 7)")
+	f.IntVar(&weekly, "keep-weekly", 0, "also retain the last backup of this many weeks (initially 4)")
+	f.BoolVar(&in.Off, "off", false, "stop making backups; existing backups are not deleted")
 	return c
 }
 
@@ -142,7 +144,7 @@ func backupDetails(b adminapi.Backup) *cli.Table {
 }
 
 func backupKey(p *cli.Program) *cobra.Command {
-	c := p.Command("key", "Make a key that encrypts backups", cobra.NoArgs, []string{config.FileKey, "output"}, func(_ context.Context, c *config.Config, _ []string) error {
+	c := p.Command("key", "Generate a key for encrypting backups", cobra.NoArgs, []string{config.FileKey, "output"}, func(_ context.Context, c *config.Config, _ []string) error {
 		key, err := datanode.NewBackupKey()
 		if err != nil {
 			return err
@@ -153,8 +155,9 @@ func backupKey(p *cli.Program) *cobra.Command {
 		_, err = fmt.Fprintln(p.Stdout, key)
 		return err
 	})
-	c.Long = c.Short + `, for backup-key or backup-key-file in the configuration of every data node.
+	c.Long = c.Short + `.
 
-Keep a copy elsewhere: without it nobody can read the backups. It is a key of age (https://age-encryption.org), whose tool reads them too.`
+Set it as backup-key or backup-key-file on every data node. Keep a copy elsewhere: the backups can't be read without
+it. It is an age key (https://age-encryption.org), so the age tool can decrypt the backups too.`
 	return c
 }

@@ -45,7 +45,7 @@ func (a *adminCall) await(ctx context.Context, job backupJob) (all adminapi.Back
 			now := all.State
 			shown.Store(new(job.progress(now)))
 			if all.Schedule == nil {
-				return all, errors.New("backups were turned off meanwhile")
+				return all, errors.New("backups were turned off while the command was waiting")
 			}
 			if done, err := job.done(began, now); now.Node == began.Node && (done || err != nil) {
 				return all, err
@@ -100,7 +100,7 @@ func (a *adminCall) runBackup(ctx context.Context) (string, error) {
 	a.warnBackupError(all.State) // of the log, or of removing old backups
 	i := slices.IndexFunc(all.Backups, func(b adminapi.Backup) bool { return b.MadeAt.Equal(all.State.LastAt) })
 	if i < 0 {
-		return "", fmt.Errorf("the backup of %s was made, and is no longer in the place", config.FormatTime(all.State.LastAt))
+		return "", fmt.Errorf("the backup of %s was made, but is no longer at the destination", config.FormatTime(all.State.LastAt))
 	}
 	return all.Backups[i].Name, nil
 }
@@ -117,7 +117,7 @@ func backupRun(p *cli.Program) *cobra.Command {
 		}
 		return a.print(b, backupDetails(b))
 	})
-	c.Long = c.Short + ".\nEnding the command doesn't end the backup."
+	c.Long = c.Short + ".\nInterrupting the command doesn't cancel the backup."
 	return c
 }
 
@@ -143,7 +143,7 @@ func (a *adminCall) verifyBackup(ctx context.Context, name string) (adminapi.Bac
 }
 
 func backupVerify(p *cli.Program) *cobra.Command {
-	c := untimedAdminCommand(p, "verify [NAME]", "Read a backup back, or the newest, and compare it with its checksums", cobra.MaximumNArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
+	c := untimedAdminCommand(p, "verify [NAME]", "Read a backup (default: the newest) and verify its checksums", cobra.MaximumNArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
 		b, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.Backup, error) { return a.client.ShowBackup(ctx, backupNamed(args)) })
 		if err != nil {
 			return err
@@ -165,6 +165,6 @@ func backupVerify(p *cli.Program) *cobra.Command {
 		}
 		return nil
 	})
-	c.Long = c.Short + ".\nThe data node that makes the backups reads it. Ending the command doesn't end the verification."
+	c.Long = c.Short + ".\nThe data node that makes the backups does the reading. Interrupting the command doesn't cancel the verification."
 	return c
 }

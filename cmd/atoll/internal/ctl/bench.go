@@ -33,19 +33,19 @@ type benchFlags struct {
 
 func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.StringVar(&f.a, "a", "127.0.0.1:6379", "the first server: host:port, or the path of a unix socket")
-	flags.StringVar(&f.b, "b", "", "the second server, that the first is compared with (default: none)")
+	flags.StringVar(&f.b, "b", "", "the second server, to compare the first with (default: none)")
 	flags.StringVar(&f.tokenA, "a-token", "", "token or password of the first server; other users of this machine can see it")
 	flags.StringVar(&f.tokenB, "b-token", "", "token or password of the second server; other users of this machine can see it")
 	flags.StringSliceVar(&f.workloads, "workloads", []string{"set", "get", "get-hot", "incr", "hset", "hset-one", "zadd", "zadd-one", "mset"},
-		"what to measure, of "+strings.Join(loadgen.Names(), ", "))
-	flags.IntSliceVarP(&f.pipelines, "pipelines", "P", []int{1, 16}, "commands that a connection sends before it waits for replies")
-	flags.IntVarP(&f.conns, "connections", "c", 50, "connections at once, 1 to 10000")
-	flags.IntVarP(&f.keys, "keys", "r", 1_000_000, "keys from which each command draws evenly; get-hot draws from 50,000, hset and zadd from 1,000 of 1,000 members")
-	flags.IntVarP(&f.size, "size", "d", 100, "bytes of a value, at most 1048576")
-	flags.BoolVar(&f.distinct, "distinct", false, "give each value random letters of its own, so that a server which compresses gains little")
+		"workloads to run, from "+strings.Join(loadgen.Names(), ", "))
+	flags.IntSliceVarP(&f.pipelines, "pipelines", "P", []int{1, 16}, "pipeline depths: commands that a connection sends before it waits for replies")
+	flags.IntVarP(&f.conns, "connections", "c", 50, "concurrent connections, 1 to 10000")
+	flags.IntVarP(&f.keys, "keys", "r", 1_000_000, "number of keys, chosen uniformly; get-hot uses 50,000, and hset and zadd use 1,000 keys of 1,000 members")
+	flags.IntVarP(&f.size, "size", "d", 100, "value size in bytes, at most 1048576")
+	flags.BoolVar(&f.distinct, "distinct", false, "use distinct random values, so that compression gains little")
 	flags.IntVar(&f.rounds, "rounds", 5, "rounds, of which medians are taken; which server comes first alternates")
-	config.AddDuration(flags, &f.duration, "duration", 3*time.Second, "how long one run takes")
-	flags.Int64VarP(&f.requests, "requests", "n", 0, "commands of one run, instead of --duration (default: none)")
+	config.AddDuration(flags, &f.duration, "duration", 3*time.Second, "duration of one run")
+	flags.Int64VarP(&f.requests, "requests", "n", 0, "commands per run, instead of --duration (default: none)")
 	flags.BoolVar(&f.fill, "fill", true, "set every key once before the first round")
 	flags.BoolVar(&f.warm, "warm", true, "run each workload once before the first round, without counting it")
 }
@@ -89,9 +89,9 @@ func BenchCommand(p *cli.Program) *cobra.Command {
 			}
 			return p.Print(conf, lines, benchTable(lines, f.b != ""))
 		})
-	c.Long = "Measures a RESP server, or compares two in alternating rounds. It writes keys that begin with key:, counter:, hash:, zset:, onehash: and\n" +
-		"onezset: to the servers, and leaves them there. Numbers are medians of the rounds; cpu_us is the processor time that the server's\n" +
-		"process took for a command, known when it runs on this machine. The machine should be idle otherwise."
+	c.Long = "Measures a RESP server, or compares two in alternating rounds. It writes keys that begin with key:, counter:, hash:,\n" +
+		"zset:, onehash: and onezset:, and doesn't delete them. Figures are medians of the rounds. cpu_us is the server's CPU\n" +
+		"time per command, which is known only if the server runs on this machine. The machine should otherwise be idle."
 	f.add(c.Flags())
 	return c
 }
@@ -100,7 +100,7 @@ func BenchCommand(p *cli.Program) *cobra.Command {
 func (f *benchFlags) check() error {
 	switch {
 	case f.a == "":
-		return errors.New("--a: it names no server")
+		return errors.New("--a: the server address is empty")
 	case f.rounds < 1:
 		return fmt.Errorf("--rounds: %d is below 1", f.rounds)
 	case f.requests < 0:

@@ -34,8 +34,8 @@ func ClusterCommand(p *cli.Program) *cobra.Command {
 		return a.print(out, clusterTable(out.Cluster))
 	})
 	update.Flags().StringVar(&requireToken, "require-token", "",
-		"on (no client gets into the default namespace without a token, and those who are in are cut) or off (clients on a node's own machine do)")
-	update.Flags().StringVar(&durability, "default-durability", "", "of new namespaces that are made without one: async, local, replicated or durable")
+		"on (the default namespace requires a token, and clients without one are disconnected) or off (clients on a node's own machine need none)")
+	update.Flags().StringVar(&durability, "default-durability", "", "durability of new namespaces that don't set their own: async, local, replicated or durable")
 	return cli.Group("cluster", "Change the cluster's settings, which atoll status shows", update)
 }
 
@@ -52,6 +52,6 @@ func clusterTable(c adminapi.Cluster) *cli.Table {
 // warnTwoVoters says that two metadata nodes are no better than one.
 func (a *adminCall) warnTwoVoters(voters []adminapi.Voter) {
 	if len(voters) == 2 {
-		fmt.Fprintln(a.Stderr, "atoll: there are two metadata nodes, and changes need both: the loss of either stops them, as the loss of a single one would. Add a third (atoll node invite --role meta), or remove one (atoll meta remove)")
+		fmt.Fprintln(a.Stderr, "atoll: there are two metadata nodes, and a quorum needs both, so they are no more available than one. Add a third (atoll node invite --role meta), or remove one (atoll meta remove)")
 	}
 }

@@ -31,9 +31,9 @@ func ConfigCommand(p *cli.Program) *cobra.Command {
 		})
 	c.Long = c.Short + `.
 
-Every key of every command is shown, whether given or not, after its check: a value out of bounds is
-refused as a node would refuse it. Give the flags and --config of a node to see what it would run with.
-Secrets are shown as "(set)", and the user and password of a URL as "xxxxx".`
-	c.Flags().BoolVar(&changed, "changed", false, "only what differs from the defaults")
+All keys are validated and shown, whether or not they are set; a value that a node would reject is rejected here too.
+Pass a node's flags and --config to see the configuration that it would run with. Secrets are shown as "(set)", and
+the user and password of a URL as "xxxxx".`
+	c.Flags().BoolVar(&changed, "changed", false, "show only keys that differ from their defaults")
 	return c
 }

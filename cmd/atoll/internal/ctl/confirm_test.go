@@ -114,7 +114,7 @@ func TestReplacingAPrimaryIsAsked(t *testing.T) {
 		}
 		_, left := os.Stat(filepath.Join(dir, "data"))
 		if (code == 0) != tt.done || (len(kept) == 1) != tt.done || (left != nil) != tt.done || (len(a.bodies) == 2) != tt.done ||
-			!strings.Contains(errs.String(), "Have b lead, which has written entries up to 7, and lose what is newer?") {
+			!strings.Contains(errs.String(), "Promote b, whose log ends at entry 7, and lose all later writes?") {
 			t.Errorf("answered %q: exit code %d, kept %q, left %v, sent %q, stderr %q", tt.answer, code, kept, left, a.bodies, &errs)
 		}
 	}

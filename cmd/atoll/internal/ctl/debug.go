@@ -19,9 +19,9 @@ import (
 )
 
 func DebugCommand(p *cli.Program) *cobra.Command {
-	pebble := cli.Group("pebble", "Look into the files of a stopped node's store with Pebble's own tools: DATA-DIR/data/generations/N/pebble", datanode.InspectCommands()...)
-	pebble.Long = pebble.Short + ".\nThey print what they find wrong, and end with 0 all the same: debug verify is the check of a data directory."
-	return cli.Group("debug", "Look into a node: its files while it is stopped, or what it is busy with", debugVerify(p), debugBundle(p), pebble)
+	pebble := cli.Group("pebble", "Run Pebble's tools on a stopped node's store, in DATA-DIR/data/generations/N/pebble", datanode.InspectCommands()...)
+	pebble.Long = pebble.Short + ".\nThe tools exit with 0 even if they print errors. Use debug verify to check a data directory."
+	return cli.Group("debug", "Check a stopped node's files, or collect diagnostics from a running node", debugVerify(p), debugBundle(p), pebble)
 }
 
 // finding is one line of debug verify.
@@ -41,7 +41,7 @@ type report struct {
 }
 
 func debugVerify(p *cli.Program) *cobra.Command {
-	c := p.Command("verify", "Check a data directory that no process uses", cobra.NoArgs, []string{config.FileKey, "data-dir", "output"},
+	c := p.Command("verify", "Check the data directory of a stopped node", cobra.NoArgs, []string{config.FileKey, "data-dir", "output"},
 		func(ctx context.Context, c *config.Config, _ []string) error {
 			r, err := verifyDir(ctx, c.Text("data-dir"))
 			if err != nil {
@@ -55,13 +55,15 @@ func debugVerify(p *cli.Program) *cobra.Command {
 			}
 			return nil
 		})
-	c.Long = `Check a data directory that no process uses.
+	c.Long = `Check the data directory of a stopped node.
 
-Every file is read: checksums of the log, of sstables, views and Raft's store; the log's chain; each row;
-counters, expiry index and sizes, recounted after a replay of the log in memory; whether the node's key and
-certificate fit each other; what belongs to nothing.
-Nothing on disk is changed. There is one line for each finding, with the file, the offset in it where that
-is known, and the namespaces whose rows it hits. The exit code is 0 if there are none.`
+Every file is read, and none is modified. The command checks:
+  - the checksums of the log, the sstables, the metadata views and Raft's store, the log's chain, and each row;
+  - counters, sizes and the expiry index, recomputed after replaying the log in memory;
+  - that the node's key matches its certificate, and that there are no stray files.
+
+Each finding is one line, with the file, the offset if it is known, and the affected namespaces. The exit code is 0 if
+there are no findings.`
 	return c
 }
 

@@ -43,10 +43,10 @@ type bundlePart struct {
 func debugBundle(p *cli.Program) *cobra.Command {
 	keys := append(config.AdminKeys(), "resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket", "pprof-addr", "metrics-addr")
 	var profile time.Duration
-	c := p.Command("bundle [FILE]", "Collect what is known about this machine's node into a .tar.gz", cobra.MaximumNArgs(1), keys,
+	c := p.Command("bundle [FILE]", "Collect diagnostics of this machine's node into a .tar.gz file", cobra.MaximumNArgs(1), keys,
 		func(ctx context.Context, c *config.Config, args []string) error {
 			if profile < 0 || profile > time.Minute {
-				return fmt.Errorf("--profile: %s is out of bounds: it takes 0s to 1m", profile)
+				return fmt.Errorf("--profile: %s is out of bounds: expected 0s to 1m", profile)
 			}
 			path := "atoll-debug-" + time.Now().UTC().Format("20060102-150405") + ".tar.gz"
 			if len(args) > 0 {
@@ -64,14 +64,16 @@ func debugBundle(p *cli.Program) *cobra.Command {
 		})
 	c.Long = c.Short + `.
 
-In it are the version, the effective configuration, what the admin API and INFO say, the names and sizes of
-the files in the data directory, and, with --metrics-addr and --pprof-addr, metrics, goroutines, heap and a CPU profile. It holds no secret and
-no keys or values. The names of namespaces and the addresses of clients are in it. What can't be had is named in errors.txt, and on
-stderr with the way to it. The log isn't in it: it is where the process's stderr goes, such as journalctl or docker logs.
+The bundle has the version, the effective configuration, the output of the admin API and of INFO, and the names and
+sizes of the files in the data directory. With --metrics-addr and --pprof-addr it also has metrics and goroutine, heap
+and CPU profiles. It contains namespace names and client addresses, but no secrets, keys or values.
 
-FILE may be -, for stdout: a container's disk is hard to read from outside. The API is that of --admin-addr, and the token that of --token or
-ATOLL_TOKEN: a data node's machine has neither by itself.`
-	config.AddDuration(c.Flags(), &profile, "profile", 5*time.Second, "how long the CPU profile takes, 0s to 1m; 0s: none")
+Parts that can't be collected are listed in errors.txt and on stderr. The log is not included: get it from wherever
+the process's stderr goes, such as journalctl or docker logs.
+
+FILE may be - for stdout, which is convenient in a container. On a machine with only a data node, pass --admin-addr
+and an admin token (--token or ATOLL_TOKEN).`
+	config.AddDuration(c.Flags(), &profile, "profile", 5*time.Second, "duration of the CPU profile, 0s to 1m; 0s skips it")
 	return c
 }
 
@@ -118,14 +120,14 @@ func (b *bundler) writeTo(ctx context.Context, w io.Writer) (err error) {
 	for _, why := range slices.Sorted(maps.Keys(lacks)) {
 		fmt.Fprintf(b.Stderr, "atoll: not in the bundle: %s: %s\n", strings.Join(lacks[why], ", "), why)
 	}
-	fmt.Fprintf(b.Stderr, "atoll: the log is not in the bundle: add what %s prints\n", b.logCommand())
+	fmt.Fprintf(b.Stderr, "atoll: the log is not in the bundle: attach the output of %s\n", b.logCommand())
 	return addFile(archive, "errors.txt", []byte(missing.String()))
 }
 
 // missingReason returns why a part can't be had, the same for all parts that lack the same, and what to do about it.
 func missingReason(err error) string {
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
-		return op.Error() + "; an admin API runs beside a metadata node: --admin-addr (" + config.EnvName("admin-addr") + ") names it"
+		return op.Error() + "; only metadata nodes serve the admin API: set --admin-addr (" + config.EnvName("admin-addr") + ") to the address of one"
 	}
 	return err.Error()
 }
@@ -133,7 +135,7 @@ func missingReason(err error) string {
 // logCommand is how the log of this machine's node is shown.
 func (b *bundler) logCommand() string {
 	if !b.config.Bool(config.ContainerKey) {
-		return "`journalctl -u 'atoll-*'`, or whatever keeps the process's stderr,"
+		return "`journalctl -u 'atoll-*'`, or of whatever collects the process's stderr"
 	}
 	return "`docker logs " + config.ContainerName() + "`"
 }
@@ -146,7 +148,7 @@ func (b *bundler) collect(ctx context.Context, part bundlePart) ([]byte, error) 
 	err := part.collect(ctx, &out)
 	if out.Len() > bundlePartMax {
 		out.Truncate(bundlePartMax)
-		err = errors.Join(err, fmt.Errorf("cut at %d bytes", bundlePartMax))
+		err = errors.Join(err, fmt.Errorf("truncated to %d bytes", bundlePartMax))
 	}
 	return out.Bytes(), err
 }

@@ -24,7 +24,7 @@ func GroupCommand(p *cli.Program) *cobra.Command {
 		}
 		return a.print(list.Groups, groupTable(list.Groups...))
 	})
-	return cli.Group("group", "Look at groups, set them up and move their primaries", list, groupStatus(p), groupUpdate(p), groupPromote(p))
+	return cli.Group("group", "Inspect and configure replication groups, and change their primaries", list, groupStatus(p), groupUpdate(p), groupPromote(p))
 }
 
 func groupTable(list ...adminapi.Group) *cli.Table {
@@ -55,7 +55,7 @@ func failoverTable(list []adminapi.Group, nodes []adminapi.Node) *cli.Table {
 }
 
 func groupStatus(p *cli.Program) *cobra.Command {
-	c := adminCommand(p, "status [ID]", "Show who leads each group, who is in sync, and the last failover", cobra.MaximumNArgs(1), nil,
+	c := adminCommand(p, "status [ID]", "Show each group's primary, in-sync members and last failover", cobra.MaximumNArgs(1), nil,
 		func(ctx context.Context, a *adminCall, args []string) error {
 			only, err := groupID(args)
 			if err != nil {
@@ -88,9 +88,10 @@ func groupStatus(p *cli.Program) *cobra.Command {
 		})
 	c.Long = c.Short + `.
 
-IN SYNC are the members that replicated and durable writes wait for. They alone may lead. A silent member shows as "no", even while
-min-insync keeps it in the set. BEHIND is what a member hasn't written of the primary's log: entries, bytes, and how old the oldest is.
-LOST ENTRIES is "unknown" unless the former primary could report where its log ended.`
+IN SYNC marks the members that replicated and durable writes wait for. Only they can become the primary. An
+unreachable ("silent") member shows as "no", even while min-insync keeps it in the set. BEHIND is a member's
+replication lag in entries, bytes and time. LOST ENTRIES is "unknown" unless the former primary could report where its
+log ended.`
 	return c
 }
 
@@ -127,7 +128,7 @@ func (a *adminCall) printGroups(all []adminapi.GroupStatus) error {
 			}
 		}
 		if g.Stuck != "" {
-			fmt.Fprintf(a.Stderr, "atoll: group %d has no primary that answers, and can't get one by itself: %s\n", g.ID, g.Stuck)
+			fmt.Fprintf(a.Stderr, "atoll: group %d has no primary that answers, and can't fail over automatically: %s\n", g.ID, g.Stuck)
 		}
 	}
 	return nil
@@ -252,9 +253,9 @@ func groupUpdate(p *cli.Program) *cobra.Command {
 		a.warnLagging(out.Change)
 		return a.print(out, leaderTable(adminapi.GroupStatus{Group: out.Group}))
 	})
-	c.Flags().Uint32Var(&members, "min-insync", 0, "how many members must have a replicated or durable write; with fewer in sync it is refused")
-	c.Flags().StringVar(&failover, "failover", "", "on (another member leads when the primary is gone) or off (only group promote changes the primary, and no lease can end its answers)")
-	config.AddDuration(c.Flags(), &after, "failover-after", 0, "how long a primary may be silent before another one leads; it can't become shorter")
+	c.Flags().Uint32Var(&members, "min-insync", 0, "minimum number of in-sync members; with fewer, replicated and durable writes are rejected")
+	c.Flags().StringVar(&failover, "failover", "", "on (a replica is promoted when the primary fails) or off (only group promote changes the primary, which then needs no lease to answer)")
+	config.AddDuration(c.Flags(), &after, "failover-after", 0, "how long a primary may be unreachable before a failover; it can only be increased")
 	config.SetBounds(c.Flags(), "min-insync", "1", "9")
 	config.SetBounds(c.Flags(), "failover-after", "1ms", "1h")
 	return c

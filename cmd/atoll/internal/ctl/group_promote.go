@@ -44,13 +44,14 @@ func groupPromote(p *cli.Program) *cobra.Command {
 		})
 	c.Long = c.Short + `.
 
-Without a node, the best one is taken: a live replica that has everything that was promised to last, also where the primary's process is gone. Where
-nobody in sync can lead, or the primary is silent and may still serve clients, --accept-loss takes the live replica that has most.
+Without NODE, the best replica is chosen: a live one that has every write whose durability was guaranteed. This also
+works if the primary's process is gone. If no in-sync replica can be promoted, or the primary is unreachable and may
+still serve clients, --accept-loss promotes the most up-to-date live replica.
 
-A node is refused while a live one has more, or while a silent replica may have more. The refusal names that node, and says what is at stake.
---insist promotes the node all the same.`
-	c.Flags().BoolVar(&in.AcceptLoss, "accept-loss", false, "don't wait for the primary, which may be gone: what the node has not written is lost")
-	c.Flags().BoolVar(&in.Insist, "insist", false, "with --accept-loss: also where a live node or a silent replica may have more, which is lost then")
+A node is rejected if a live node is further ahead, or if an unreachable replica may be. The error names that node and
+the writes at risk. --insist promotes the node anyway.`
+	c.Flags().BoolVar(&in.AcceptLoss, "accept-loss", false, "don't wait for the primary, which may be down; writes that the node has not received are lost")
+	c.Flags().BoolVar(&in.Insist, "insist", false, "with --accept-loss: promote even if a live node or an unreachable replica may be further ahead, and lose those writes")
 	return c
 }
 
@@ -58,7 +59,7 @@ A node is refused while a live one has more, or while a silent replica may have 
 func (a *adminCall) warnLostEntries(ctx context.Context, g adminapi.Group) {
 	s, err := a.client.Group(ctx, g.ID)
 	if f := s.LastFailover; err == nil && f != nil && f.Epoch == g.Epoch && f.LostEntries > 0 {
-		fmt.Fprintf(a.Stderr, "atoll: %s lacks at least %d entries that only %s has: async or local writes, which atoll lost list shows once that node is back\n", f.To, f.LostEntries, f.From)
+		fmt.Fprintf(a.Stderr, "atoll: %s lacks at least %d entries that only %s has: these are async or local writes, and atoll lost list shows them once that node is back\n", f.To, f.LostEntries, f.From)
 	}
 }
 
@@ -97,7 +98,7 @@ func mostUpToDateReplica(nodes []adminapi.Node, group uint32) (adminapi.Node, er
 		return n.Group != group || n.Role != "replica" || !n.Live || n.Report == nil || n.Report.State != "serving"
 	})
 	if len(candidates) == 0 {
-		return adminapi.Node{}, fmt.Errorf("group %d has no live replica that serves", group)
+		return adminapi.Node{}, fmt.Errorf("group %d has no replica that is live and serving", group)
 	}
 	return slices.MaxFunc(candidates, func(x, y adminapi.Node) int {
 		a, b := x.Report, y.Report
@@ -118,7 +119,7 @@ func (a *adminCall) awaitPromotion(ctx context.Context, begun adminapi.PromoteRe
 		select {
 		case <-ctx.Done():
 			if err != nil && !errors.Is(err, context.DeadlineExceeded) {
-				return g, fmt.Errorf("the promotion of %s may still be under way: see group status; last, %w", target, err)
+				return g, fmt.Errorf("the promotion of %s may still be under way: see group status; last error: %w", target, err)
 			}
 			return g, fmt.Errorf("the promotion of %s is still under way: see group status", target)
 		case <-tick.C:

@@ -40,7 +40,7 @@ func HealthCommand(p *cli.Program) *cobra.Command {
 				what = args[0]
 			}
 			if what == "meta" && writes {
-				return errors.New("--writes is about clients' writes, which a metadata node doesn't take: ask health data or server")
+				return errors.New("--writes doesn't apply to a metadata node, which takes no client writes: use health data or health server")
 			}
 			if what != "data" {
 				if err := checkHTTP(ctx, c); err != nil {
@@ -71,13 +71,17 @@ func HealthCommand(p *cli.Program) *cobra.Command {
 		})
 	c.Long = c.Short + `.
 
-A node is ready if it answers clients. That includes a replica that can't reach its primary, and a node whose disk is full. Writes are
-refused there, and a line on stderr says why. With --writes that is an error too: the node is asked what a client's write would get, and a
-replica that forwards writes asks its primary. Nothing is written. A namespace's limits, suspension and read-only setting are not checked.
+A node is ready if it answers clients. That includes a replica that can't reach its primary, and a node whose disk is
+full. Such nodes reject writes, and a line on stderr says why.
 
-Use --writes for alerts. It fails on every node at once while the primary's disk is full, or while any replicated or durable namespace gets
-NOREPLICAS, although reads still work. So a load balancer should ask without it, and so should a supervisor: a restart frees no disk.`
-	c.Flags().BoolVar(&writes, "writes", false, "fail also where a client's write would be refused")
+With --writes, rejected writes are an error too. The node reports how it would answer a write, and a replica that
+forwards writes asks its primary. Nothing is written. Per-namespace limits, suspension and read-only settings are not
+checked.
+
+Use --writes for alerts only. It fails on every node at once while the primary's disk is full, or while any replicated
+or durable namespace gets NOREPLICAS, although reads still work. Load balancers and supervisors should not use it: a
+restart frees no disk space.`
+	c.Flags().BoolVar(&writes, "writes", false, "also fail if a client's write would be rejected")
 	c.ValidArgs = []string{"server", "meta", "data"}
 	return c
 }
@@ -120,7 +124,7 @@ func checkRESP(ctx context.Context, c *config.Config, writes bool) (refusal, err
 	line, err := cli.AskRESP(conn, r, "PING")
 	if op := new(net.OpError); errors.As(err, &op) && op.Op == "remote error" { // a TLS alert, behind a handshake that was whole
 		if writes {
-			return nil, errors.New("the node asks for a certificate, so it can't be asked about writes: --resp-socket or --resp-addr names another way")
+			return nil, errors.New("the node requires a client certificate, so writes can't be checked: connect with --resp-socket or --resp-addr instead")
 		}
 		return nil, nil
 	}
@@ -144,7 +148,7 @@ func checkRESP(ctx context.Context, c *config.Config, writes bool) (refusal, err
 	case writes && err != nil:
 		return nil, err
 	case writes && older:
-		return nil, errors.New("the node doesn't say whether it takes writes: it is of an older version, or not on this machine")
+		return nil, errors.New("the node doesn't report whether it accepts writes: it runs an older version, or is not on this machine")
 	case err != nil || older || line == "+OK":
 		return nil, nil
 	}

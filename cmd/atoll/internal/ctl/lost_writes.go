@@ -18,8 +18,8 @@ const lostPage = 1000
 
 // LostCommand is about the writes that a failover has lost.
 func LostCommand(p *cli.Program) *cobra.Command {
-	return cli.Group("lost", "See the writes that a failover has lost, and write them back",
-		adminCommand(p, "list", "Show which nodes keep lost writes, and how many", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+	return cli.Group("lost", "Inspect and restore the writes that were lost in a failover",
+		adminCommand(p, "list", "List the nodes that retain lost writes, with counts", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
 			return a.listLost(ctx)
 		}), lostShow(p), lostRestore(p), lostRemove(p))
 }
@@ -63,7 +63,7 @@ func (a *adminCall) listLost(ctx context.Context) error {
 		}
 	}
 	if len(silent) > 0 {
-		fmt.Fprintf(a.Stderr, "atoll: %s: silent; what such a node alone had is told once it is back\n", strings.Join(silent, ", "))
+		fmt.Fprintf(a.Stderr, "atoll: %s: unreachable; their lost writes, if any, are listed once they are back\n", strings.Join(silent, ", "))
 	}
 	return a.print(all, t)
 }
@@ -85,7 +85,7 @@ func lostShow(p *cli.Program) *cobra.Command {
 	var namespace string
 	var values bool
 	var c *cobra.Command
-	c = untimedAdminCommand(p, "show NODE", "Show the lost writes that a node keeps", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
+	c = untimedAdminCommand(p, "show NODE", "Show the lost writes that a node retains", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
 		asked := c.Flags().Changed("values")
 		if !asked { // a table in a pipe keeps its released columns
 			values = a.StructuredOutput() || cli.IsTerminal(a.Stdout)
@@ -99,10 +99,14 @@ func lostShow(p *cli.Program) *cobra.Command {
 	})
 	c.Long = c.Short + `.
 
-Each key is listed once, with the time of its last lost write. STATE tells of the cluster since the failover: unchanged (nobody has changed the
-key: lost restore writes it back), changed, unknown (the primary's log no longer reaches back), or restored.
+Each key is listed once, with the time of its last lost write. STATE says what happened to the key since the failover:
+  unchanged   no client has modified it, so lost restore writes it back
+  changed     a client has modified it
+  unknown     the primary's log no longer reaches back to the failover
+  restored    it was written back
 
-VALUE has the first 200 bytes of the value, as text. To read whole values, copy them into another namespace: atoll lost restore --into.`
+VALUE has the first 200 bytes of the value, as text. To read whole values, copy them into another namespace with atoll
+lost restore --into.`
 	c.Flags().BoolVar(&values, "values", false, "show the beginning of each value (the default, except in a table that goes to a file or a pipe)")
 	c.Flags().StringVar(&namespace, "namespace", "", "only keys of this namespace")
 	return c
@@ -157,19 +161,19 @@ func lostTable(keys []adminapi.LostKey) *cli.Table {
 func (a *adminCall) warnSaves(page adminapi.LostWrites) {
 	for _, l := range page.Lists {
 		if l.Save != "" {
-			fmt.Fprintf(a.Stderr, "atoll: the list hasn't all that the node had: atoll server --data-dir NEW --from %s on the node's machine shows the rest\n", l.Save)
+			fmt.Fprintf(a.Stderr, "atoll: the list hasn't all of the node's lost writes: to see the rest, run atoll server --data-dir NEW --from %s on the node's machine\n", l.Save)
 		}
 	}
 }
 
 func lostRestore(p *cli.Program) *cobra.Command {
 	var in adminapi.RestoreLost
-	c := untimedAdminCommand(p, "restore NODE", "Write back the lost writes whose keys nobody has changed since", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
+	c := untimedAdminCommand(p, "restore NODE", "Write back the lost writes whose keys have not changed since the failover", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
 		restored, left := uint64(0), []adminapi.LostKey{}
 		for {
 			page, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.LostWrites, error) { return a.client.RestoreLost(ctx, args[0], in) })
 			if err != nil {
-				return errors.Join(err, fmt.Errorf("%d keys are written back: the same command goes on", restored))
+				return errors.Join(err, fmt.Errorf("%d keys were written back: repeat the command to continue", restored))
 			}
 			restored, left = restored+page.Restored, append(left, page.Keys...)
 			if in.After = page.Next; in.After == "" {
@@ -180,16 +184,17 @@ func lostRestore(p *cli.Program) *cobra.Command {
 	})
 	c.Long = c.Short + `.
 
-They are ordinary writes on the primary, within the namespace's limits. Keys that somebody has changed since the failover are left as they are,
-and listed. The command may be repeated, also after it was cut short.
+They are sent to the primary as ordinary writes, subject to the namespace's limits. Keys that clients have changed
+since the failover are skipped and listed. It is safe to repeat the command, also after an interruption.
 
-With --into, all lost values of one namespace are copied into another existing namespace, also those of changed keys, so that the tenant can compare
-and merge them. The tenant's own namespace isn't touched.
+With --into, all lost values of one namespace, including those of changed keys, are copied into another existing
+namespace, so that the tenant can compare and merge them. The tenant's own namespace is not modified.
 
-The exit code is 5 if a key was refused: by a limit, because the list doesn't have its value, or because the destination has another value for it.`
+The exit code is 5 if a key was rejected: by a limit, because its value was not retained, or because the destination
+has a different value for it.`
 	c.Flags().StringVar(&in.Into, "into", "", "copy the values into this existing namespace instead; needs --namespace")
 	c.Flags().StringVar(&in.Namespace, "namespace", "", "only keys of this namespace")
-	c.Flags().BoolVar(&in.Overwrite, "overwrite", false, "also keys that somebody has changed since: what they have now is gone then")
+	c.Flags().BoolVar(&in.Overwrite, "overwrite", false, "also overwrite keys that have changed since the failover; their current values are lost")
 	return c
 }
 
@@ -212,7 +217,7 @@ func (a *adminCall) printRestoredLost(into string, restored uint64, left []admin
 
 func lostRemove(p *cli.Program) *cobra.Command {
 	var yes bool
-	c := adminCommand(p, "remove NODE", "Remove what a node keeps of lost writes", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
+	c := adminCommand(p, "remove NODE", "Delete the lost writes that a node retains", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
 		if _, err := a.client.RemoveLost(ctx, args[0]); err != nil {
 			return err
 		}
@@ -222,15 +227,15 @@ func lostRemove(p *cli.Program) *cobra.Command {
 			Node string `json:"node"`
 		}{args[0]}, t)
 	})
-	c.Long = c.Short + ".\nNodes keep it until then. What was not written back is gone for good."
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask at a terminal")
+	c.Long = c.Short + ".\nNodes retain lost writes until this command is run. Writes that were not restored are permanently deleted."
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
 	before := c.PreRunE
 	c.PreRunE = func(c *cobra.Command, args []string) error {
 		if err := before(c, args); err != nil {
 			return err
 		}
 		if in := p.Terminal(); in != nil && !yes {
-			return p.Confirm(in, fmt.Sprintf("Remove the lost writes that %q keeps, for good?", args[0]))
+			return p.Confirm(in, fmt.Sprintf("Permanently delete the lost writes that %q retains?", args[0]))
 		}
 		return nil
 	}

@@ -23,12 +23,12 @@ func metaBackup(p *cli.Program) *cobra.Command {
 				return err
 			})
 		})
-	c.Long = c.Short + ", and read it back.\nIt holds the cluster's keys and the hashes of its tokens: keep it as you would keep them."
+	c.Long = c.Short + ", and verify it.\nThe file contains the cluster's private keys and token hashes, so protect it like a secret."
 	return c
 }
 
 func metaSalvage(p *cli.Program) *cobra.Command {
-	c := p.Command("salvage FILE", "Write a snapshot of the metadata from the disk of a stopped node", cobra.ExactArgs(1), []string{config.FileKey, "data-dir", "output"},
+	c := p.Command("salvage FILE", "Write a snapshot of the metadata from a stopped node's disk", cobra.ExactArgs(1), []string{config.FileKey, "data-dir", "output"},
 		func(_ context.Context, c *config.Config, args []string) (err error) {
 			d, err := datadir.OpenExisting(c.Text("data-dir"))
 			if err != nil {
@@ -37,11 +37,12 @@ func metaSalvage(p *cli.Program) *cobra.Command {
 			defer func() { err = errors.Join(err, d.Close()) }()
 			return writeBackup(p, c, args[0], func(f *os.File) error { return metadata.Salvage(filepath.Join(d.Path, "meta"), f) })
 		})
-	c.Long = c.Short + `, and read it back.
+	c.Long = c.Short + `, and verify it.
 
-For a metadata service whose majority is lost for good: what is left of it elects no leader, and can't make a backup. Of several disks
-take the one that gives the highest revision, and go on with atoll meta restore. Nothing on the disk is changed. Changes that were under way
-when the majority was lost may be in it, though nobody was told that they were made.`
+Use this when a majority of the metadata nodes is permanently lost: the remaining nodes can't elect a leader, so they
+can't make a backup. If several disks are left, use the one that gives the highest revision, then run atoll meta
+restore. The disk is not modified. The snapshot may include changes that were in flight when the majority was lost and
+were never acknowledged.`
 	return c
 }
 

@@ -38,7 +38,7 @@ func metaList(p *cli.Program) *cobra.Command {
 }
 
 func metaRemove(p *cli.Program) *cobra.Command {
-	c := adminCommand(p, "remove ID", "Take a stopped metadata node out of the cluster", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
+	c := adminCommand(p, "remove ID", "Remove a stopped metadata node from the cluster", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
 		out, err := a.client.RemoveMetadataNode(ctx, args[0])
 		if err != nil {
 			return err
@@ -47,12 +47,15 @@ func metaRemove(p *cli.Program) *cobra.Command {
 		t.Add(args[0], out.Revision)
 		return a.print(out, t)
 	})
-	c.Long = c.Short + ".\nIt must not answer any more, and a majority of the others must. A metadata node is added by starting it with --join.\nIts certificate is good until the authority is replaced: see atoll tls."
+	c.Long = c.Short + `.
+
+The node must be unreachable, and a majority of the others must be live. Its certificate stays valid until the
+certificate authority is replaced: see atoll tls. To add a metadata node, start it with --join.`
 	return c
 }
 
 func metaTransfer(p *cli.Program) *cobra.Command {
-	return adminCommand(p, "transfer [ID]", "Have another metadata node lead", cobra.MaximumNArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
+	return adminCommand(p, "transfer [ID]", "Transfer the metadata leadership to another node", cobra.MaximumNArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
 		var in adminapi.Transfer
 		if len(args) > 0 {
 			in.Target = args[0]

@@ -13,7 +13,7 @@ import (
 )
 
 func NodeCommand(p *cli.Program) *cobra.Command {
-	return cli.Group("node", "Look at data nodes, drain and remove them, and invite nodes",
+	return cli.Group("node", "Inspect, drain, remove and invite nodes",
 		nodeInvite(p), nodeInvites(p), nodeUninvite(p),
 		adminCommand(p, "list", "List the data nodes", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
 			list, err := a.client.Nodes(ctx)
@@ -123,7 +123,7 @@ func nodeDetails(n adminapi.Node) *cli.Table {
 
 func nodeUpdate(p *cli.Program) *cobra.Command {
 	var leads string
-	c := adminCommand(p, "update ID", "Change what a group does with a data node", cobra.ExactArgs(1), []string{"wait"}, func(ctx context.Context, a *adminCall, args []string) error {
+	c := adminCommand(p, "update ID", "Change a data node's settings", cobra.ExactArgs(1), []string{"wait"}, func(ctx context.Context, a *adminCall, args []string) error {
 		if leads == "" {
 			return errors.New("nothing to change: give --leads")
 		}
@@ -133,7 +133,7 @@ func nodeUpdate(p *cli.Program) *cobra.Command {
 		}
 		return a.updateNode(ctx, args[0], adminapi.UpdateNode{NeverLeads: new(!on)})
 	})
-	c.Flags().StringVar(&leads, "leads", "", "off (it becomes the primary only where an operator names it) or on")
+	c.Flags().StringVar(&leads, "leads", "", "on, or off (the node becomes the primary only if an operator promotes it by name)")
 	return c
 }
 
@@ -147,7 +147,7 @@ func (a *adminCall) updateNode(ctx context.Context, id string, in adminapi.Updat
 }
 
 func nodeRemove(p *cli.Program) *cobra.Command {
-	c := adminCommand(p, "remove ID", "Forget a stopped data node", cobra.ExactArgs(1), []string{"wait"}, func(ctx context.Context, a *adminCall, args []string) error {
+	c := adminCommand(p, "remove ID", "Remove a stopped data node from the cluster", cobra.ExactArgs(1), []string{"wait"}, func(ctx context.Context, a *adminCall, args []string) error {
 		out, err := a.client.RemoveNode(ctx, args[0], a.options()...)
 		if err != nil {
 			return err
@@ -157,6 +157,6 @@ func nodeRemove(p *cli.Program) *cobra.Command {
 		t.Add(args[0], out.Revision)
 		return a.print(out, t)
 	})
-	c.Long = c.Short + ": nobody waits for it any more, and nobody asks it to purge. The primary can't be removed: drain it first."
+	c.Long = c.Short + ".\nWrites, changes and purges no longer wait for it. The primary can't be removed: drain it first."
 	return c
 }

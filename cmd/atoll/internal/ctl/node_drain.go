@@ -27,7 +27,7 @@ var errNoSuccessor = errors.New("no replica is live and serving")
 // nodeDrain makes a node one that can be stopped: it leads nothing, and no write waits for it.
 func nodeDrain(p *cli.Program) *cobra.Command {
 	var undo bool
-	c := adminCommand(p, "drain ID", "Make a node one that can be stopped without a write that waits", cobra.ExactArgs(1), nil,
+	c := adminCommand(p, "drain ID", "Prepare a node to be stopped without stalling writes", cobra.ExactArgs(1), nil,
 		func(ctx context.Context, a *adminCall, args []string) error {
 			for end := time.Now().Add(drainRetryWindow); ; {
 				d := drain{adminCall: a, id: args[0]}
@@ -40,13 +40,12 @@ func nodeDrain(p *cli.Program) *cobra.Command {
 				}
 			}
 		})
-	c.Flags().BoolVar(&undo, "undo", false, "have the node take part again without a restart")
+	c.Flags().BoolVar(&undo, "undo", false, "undo the drain without restarting the node")
 	c.Long = c.Short + `.
 
-If it is the primary, the best replica leads from now on; nothing that was acknowledged is lost. Replicated and durable writes don't wait for the
-node any more, unless fewer than --min-insync members would be left. Its next start ends this.
-
-If it is the metadata leader, another metadata node leads from now on.`
+If the node is the primary, the best replica takes over, and no acknowledged write is lost. Replicated and durable
+writes stop waiting for the node, unless fewer than --min-insync members would remain. The drain ends when the node
+restarts. If the node is the metadata leader, another metadata node takes over.`
 	return c
 }
 
@@ -175,7 +174,7 @@ func (d *drain) transferLeadership(ctx context.Context, c adminapi.Cluster) (str
 	}
 	c, err := d.client.Cluster(ctx)
 	if err == nil && c.LeaderID == d.id {
-		err = fmt.Errorf("the transfer was given up: node %q is still the metadata leader", d.id)
+		err = fmt.Errorf("the leadership transfer was given up: node %q is still the metadata leader", d.id)
 	}
 	return c.LeaderID, err
 }

@@ -18,13 +18,13 @@ func nodeInvite(p *cli.Program) *cobra.Command {
 	var ttl time.Duration
 	var uses uint32
 	var quiet bool
-	c := adminCommand(p, "invite", "Make a join token, which lets new nodes into the cluster; it is shown this once", cobra.NoArgs, nil,
+	c := adminCommand(p, "invite", "Create a join token for new nodes; it is shown only once", cobra.NoArgs, nil,
 		func(ctx context.Context, a *adminCall, _ []string) error {
 			if ttl < time.Millisecond || ttl > adminapi.InviteTTLMax {
-				return fmt.Errorf("--ttl: %v is out of bounds: it takes 1ms to %s", config.FormatDuration(ttl), config.FormatDuration(adminapi.InviteTTLMax))
+				return fmt.Errorf("--ttl: %v is out of bounds: expected 1ms to %s", config.FormatDuration(ttl), config.FormatDuration(adminapi.InviteTTLMax))
 			}
 			if uses < 1 {
-				return errors.New("--uses: it takes 1 to 100")
+				return errors.New("--uses: expected 1 to 100")
 			}
 			in := adminapi.CreateInvite{Role: role, TTLMs: ttl.Milliseconds(), Uses: uses, NodeID: nodeID}
 			out, err := a.client.CreateInvite(ctx, in, cli.WithNewKey())
@@ -40,11 +40,11 @@ func nodeInvite(p *cli.Program) *cobra.Command {
 			return a.print(out, t)
 		})
 	flags := c.Flags()
-	flags.StringVar(&role, "role", adminapi.InviteData, "what the nodes may be: data, meta or server, which is any of them")
-	config.AddDuration(flags, &ttl, "ttl", time.Hour, "how long the token is good, at most a year")
+	flags.StringVar(&role, "role", adminapi.InviteData, "role of the invited nodes: data, meta, or server, which allows both")
+	config.AddDuration(flags, &ttl, "ttl", time.Hour, "lifetime of the token, at most a year")
 	flags.Uint32Var(&uses, "uses", 1, "how many nodes may use it, at most 100")
-	flags.StringVar(&nodeID, "for", "", "id of the one node that may use it; it may take the place of a node whose disk or key is lost")
-	flags.BoolVarP(&quiet, "quiet", "q", false, "print the token alone")
+	flags.StringVar(&nodeID, "for", "", "restrict the token to this node id, which may replace a node that has lost its disk or key")
+	flags.BoolVarP(&quiet, "quiet", "q", false, "print only the token")
 	return c
 }
 
@@ -63,7 +63,7 @@ func nodeInvites(p *cli.Program) *cobra.Command {
 }
 
 func nodeUninvite(p *cli.Program) *cobra.Command {
-	return adminCommand(p, "uninvite ID", "Take an invitation back; nodes that have used it stay", cobra.ExactArgs(1), nil,
+	return adminCommand(p, "uninvite ID", "Revoke an invitation; nodes that have already joined stay", cobra.ExactArgs(1), nil,
 		func(ctx context.Context, a *adminCall, args []string) error {
 			out, err := a.client.DeleteInvite(ctx, args[0], cli.WithNewKey())
 			if err != nil {

@@ -26,7 +26,7 @@ type replacement struct {
 
 func nodeReplaceData(p *cli.Program) *cobra.Command {
 	var acceptLoss bool
-	c := untimedAdminCommand(p, "replace-data", "Have a stopped node take the group's data anew, in place of its damaged ones", cobra.NoArgs, nil,
+	c := untimedAdminCommand(p, "replace-data", "Replace a stopped node's damaged data by a full sync from its group", cobra.NoArgs, nil,
 		func(ctx context.Context, a *adminCall, _ []string) (err error) {
 			d, err := datadir.OpenExisting(a.Text("data-dir"))
 			if err != nil {
@@ -49,22 +49,24 @@ func nodeReplaceData(p *cli.Program) *cobra.Command {
 			}
 			next := "start the node, which takes a full sync from " + primary
 			if primary == "" {
-				next = "nobody could be asked who has a copy: start the node, and if atoll status says that it is the primary, have another lead (atoll group promote --accept-loss). " +
-					"Where there is no other, stop it and move its data back"
+				next = "the metadata service could not be asked which node has a copy: start the node, and if atoll status shows it as the primary, promote another (atoll group promote --accept-loss). " +
+					"If there is no other node, stop this one and move its data back"
 			}
-			fmt.Fprintf(a.Stderr, "atoll: %s. What it had is in %s: nothing removes that but you\n", next, kept)
+			fmt.Fprintf(a.Stderr, "atoll: %s. Its old data is in %s until you delete it\n", next, kept)
 			t := &cli.Table{Header: []string{"NODE", "TAKES THE DATA OF", "ITS OWN ARE IN"}}
 			t.Add(d.NodeID, primary, kept)
 			return a.print(replacement{d.NodeID, primary, kept}, t)
 		})
 	c.Long = c.Short + `.
 
-The command runs where the node's --data-dir is, as the user who owns it, and asks --admin-addr who has the data. Rows, log and saves are
-moved to a directory beside them, replaced-TIME, and stay there until you remove it. Certificate and metadata stay in their place.
+Run the command on the node's machine, as the owner of its --data-dir. It asks the admin API (--admin-addr) which node
+has a copy. The store, log and saves are moved to DATA-DIR/replaced-TIME, and stay there until you delete them. The
+certificate and the metadata are not moved.
 
-If the node is the primary, the live replica that has written most leads from then on. What it has not written is in the moved
-directory alone, so this is asked at a terminal, and takes --accept-loss elsewhere. A node whose group has no other copy is refused.`
-	c.Flags().BoolVar(&acceptLoss, "accept-loss", false, "don't ask: where the node is the primary, a replica leads without what it has not written")
+If the node is the primary, the most up-to-date live replica is promoted. Writes that this replica lacks then exist only
+in the moved directory, so the command asks for confirmation on a terminal, and otherwise needs --accept-loss. It
+refuses to run if the group has no other copy.`
+	c.Flags().BoolVar(&acceptLoss, "accept-loss", false, "skip the confirmation: if the node is the primary, promote a replica and lose the writes that it lacks")
 	return c
 }
 
@@ -72,9 +74,9 @@ directory alone, so this is asked at a terminal, and takes --accept-loss elsewhe
 func (a *adminCall) reportAlreadyMoved(d *datadir.Dir) error {
 	kept := d.LastReplaced()
 	if kept == "" {
-		return fmt.Errorf("data directory %s: it holds no rows to replace: start the node", d.Path)
+		return fmt.Errorf("data directory %s has no data to replace: start the node", d.Path)
 	}
-	fmt.Fprintf(a.Stderr, "atoll: the node's data was put aside before: start the node. What it had is in %s: nothing removes that but you\n", kept)
+	fmt.Fprintf(a.Stderr, "atoll: the node's data was already moved away: start the node. Its old data is in %s until you delete it\n", kept)
 	t := &cli.Table{Header: []string{"NODE", "TAKES THE DATA OF", "ITS OWN ARE IN"}}
 	t.Add(d.NodeID, "", kept)
 	return a.print(replacement{NodeID: d.NodeID, Kept: kept}, t)
@@ -88,7 +90,7 @@ func (a *adminCall) otherPrimary(ctx context.Context, d *datadir.Dir, acceptLoss
 	if _, answered := errors.AsType[*adminapi.Problem](err); err != nil && !answered {
 		if _, none := os.Stat(filepath.Join(d.Path, "meta")); none == nil { // the node may be all there is of the metadata service
 			if datanode.Alone(filepath.Join(d.Path, "data"), d.NodeID) {
-				return "", fmt.Errorf("nothing was changed: node %q knows no other data node, so it has the only copy. If one has joined since it stopped, give --admin-addr of a metadata node that runs", d.NodeID)
+				return "", fmt.Errorf("nothing was changed: node %q knows no other data node, so it has the only copy. If another node has joined since it stopped, set --admin-addr to a running metadata node", d.NodeID)
 			}
 			return "", nil
 		}
@@ -113,9 +115,9 @@ func (a *adminCall) otherPrimary(ctx context.Context, d *datadir.Dir, acceptLoss
 		return "", fmt.Errorf("nothing was changed: node %q is the primary, and %w: it has the only copy", node.ID, err)
 	}
 	if in := a.Terminal(); !acceptLoss && in != nil {
-		err = a.Confirm(in, fmt.Sprintf("Node %s is the primary. Have %s lead, which has written entries up to %d, and lose what is newer?", node.ID, next.ID, next.Report.Written.Index))
+		err = a.Confirm(in, fmt.Sprintf("Node %s is the primary. Promote %s, whose log ends at entry %d, and lose all later writes?", node.ID, next.ID, next.Report.Written.Index))
 	} else if !acceptLoss {
-		err = fmt.Errorf("nothing was changed: node %q is the primary, and what %s has not written would be lost: that takes --accept-loss", node.ID, next.ID)
+		err = fmt.Errorf("nothing was changed: node %q is the primary, and the writes that %s lacks would be lost: pass --accept-loss to proceed", node.ID, next.ID)
 	}
 	if err == nil {
 		err = d.ProbeMove() // else the promotion would lose something for nothing

@@ -54,10 +54,10 @@ func (f *tokenFlags) labelFlag() string {
 }
 
 func (f *tokenFlags) add(flags *pflag.FlagSet) {
-	flags.StringVar(&f.secret, "secret", "", "the token's secret, 16 to 512 bytes; - reads it from a line of stdin (default: one is made)")
-	flags.StringVar(&f.role, "role", "read-write", "the token's role: read-only, read-write, or on the default namespace viewer, operator and admin, which the admin API takes")
-	flags.StringVar(&f.label, f.labelFlag(), "", "a note beside the token, at most 128 bytes")
-	config.AddDuration(flags, &f.ttl, "ttl", 0, "the token expires after this time, such as 90d (default, or 0: never)")
+	flags.StringVar(&f.secret, "secret", "", "the token's secret, 16 to 512 bytes; - reads one line from stdin (default: generated)")
+	flags.StringVar(&f.role, "role", "read-write", "the token's role: read-only or read-write; on the default namespace also viewer, operator or admin, for the admin API")
+	flags.StringVar(&f.label, f.labelFlag(), "", "description of the token, at most 128 bytes")
+	config.AddDuration(flags, &f.ttl, "ttl", 0, "lifetime of the token, such as 90d (default, or 0: it never expires)")
 }
 
 // given returns the first of the flags that was given, or an empty string.
@@ -81,7 +81,7 @@ func (f *tokenFlags) token(a *adminCall) (adminapi.CreateToken, error) {
 		t.Secret = line
 	}
 	if f.ttl < 0 {
-		return t, errors.New("--ttl: it takes a positive duration")
+		return t, errors.New("--ttl: expected a positive duration")
 	}
 	if f.ttl > 0 {
 		at := a.keyTime().Add(f.ttl).UTC()
@@ -107,7 +107,7 @@ func readSecret(source string, r io.Reader) (string, error) {
 }
 
 // durabilityHelp says what a write's reply promises, for each durability.
-const durabilityHelp = "what a write's reply promises: async (fsynced within a second), local (fsynced), replicated (every in-sync member has it) or durable (they have fsynced it)"
+const durabilityHelp = "when a write is acknowledged: async (at once, fsynced within a second), local (after fsync), replicated (written by every in-sync member) or durable (fsynced by every in-sync member)"
 
 func nsCreate(p *cli.Program) *cobra.Command {
 	flags, settings := tokenFlags{first: true}, settingFlags{}
@@ -130,11 +130,11 @@ func nsCreate(p *cli.Program) *cobra.Command {
 			}
 			return a.printCreated(out)
 		})
-	c.Long = c.Short + ". NAME has 1 to 255 bytes of UTF-8 without spaces, '/', and control and format characters;\nit isn't '*', 'default', '.' or '..', and doesn't start with '__'."
+	c.Long = c.Short + ".\n\nNAME is 1 to 255 bytes of UTF-8 without spaces, '/', or control and format characters. It can't be '*', 'default',\n'.' or '..', or start with '__'."
 	flags.add(c.Flags())
 	settings.add(c.Flags())
 	c.Flags().StringVar(&durability, "durability", "", durabilityHelp+" (default: the cluster's default-durability)")
-	c.Flags().BoolVar(&noToken, "no-token", false, "make no token")
+	c.Flags().BoolVar(&noToken, "no-token", false, "don't create a token")
 	c.Flags().BoolVar(&ignoreSelect, "ignore-select", false, "SELECT answers OK and changes nothing, as in Kvrocks")
 	return c
 }
@@ -142,7 +142,7 @@ func nsCreate(p *cli.Program) *cobra.Command {
 // firstToken returns the token that comes with a namespace, or nil.
 func (f *tokenFlags) firstToken(flags *pflag.FlagSet, noToken bool, a *adminCall) (*adminapi.CreateToken, error) {
 	if given := f.given(flags); noToken && given != "" {
-		return nil, fmt.Errorf("--no-token and --%s contradict each other", given)
+		return nil, fmt.Errorf("--no-token and --%s can't be combined", given)
 	}
 	if noToken {
 		return nil, nil
@@ -164,7 +164,7 @@ func (a *adminCall) printCreated(out adminapi.CreatedNamespace) error {
 		return err
 	}
 	if secret != "" && a.Terminal() != nil {
-		fmt.Fprintln(a.Stderr, "The token is shown this once. Redis clients authenticate with it: redis-cli -a TOKEN")
+		fmt.Fprintln(a.Stderr, "The token is shown only once. Redis clients authenticate with it: redis-cli -a TOKEN")
 	}
 	return nil
 }
@@ -175,7 +175,7 @@ func nsList(p *cli.Program) *cobra.Command {
 	var state string
 	c := adminCommand(p, "list", "List the namespaces", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
 		if deleted && (len(labels) > 0 || state != "") {
-			return errors.New("--deleted lists all deleted ones: leave --label and --state out")
+			return errors.New("--deleted can't be combined with --label or --state")
 		}
 		if deleted {
 			return a.listDeleted(ctx)
@@ -198,16 +198,17 @@ func nsList(p *cli.Program) *cobra.Command {
 	})
 	c.Long = c.Short + `.
 
-With -o yaml it prints them as atoll ns apply takes them, with all settings and tokens. An admin gets the tokens' hashes: these bring the secrets
-back in this cluster, and in one that was restored from its metadata; elsewhere ns apply makes new ones.`
-	c.Flags().BoolVar(&deleted, "deleted", false, "list the deleted ones: those in grace, and those that some node has yet to purge")
-	c.Flags().StringArrayVar(&labels, "label", nil, "only those with this label, KEY=VALUE; may be repeated")
-	c.Flags().StringVar(&state, "state", "", "only those in this state: active, importing, suspended or in-grace")
+With -o yaml the output is a file for atoll ns apply, with all settings and tokens. For an admin it includes the token
+hashes, which restore the same secrets in this cluster and in one restored from its metadata. In any other cluster, ns
+apply generates new secrets.`
+	c.Flags().BoolVar(&deleted, "deleted", false, "list deleted namespaces that are in their grace period, or that some node has not purged yet")
+	c.Flags().StringArrayVar(&labels, "label", nil, "only namespaces with this label, KEY=VALUE; may be repeated")
+	c.Flags().StringVar(&state, "state", "", "only namespaces in this state: active, importing, suspended or in-grace")
 	return c
 }
 
 func nsShow(p *cli.Program) *cobra.Command {
-	return adminCommand(p, "show NAME", "Show a namespace with its settings and its use", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
+	return adminCommand(p, "show NAME", "Show a namespace's settings and usage", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
 		n, err := a.client.Namespace(ctx, args[0])
 		if err != nil {
 			return err
@@ -252,7 +253,7 @@ func nsUpdate(p *cli.Program) *cobra.Command {
 	c.Flags().StringVar(&durability, "durability", "", durabilityHelp)
 	c.Flags().StringVar(&readOnly, "read-only", "", "on (writes are refused) or off")
 	c.Flags().StringVar(&ignoreSelect, "ignore-select", "", "on (SELECT answers OK and changes nothing, as in Kvrocks) or off")
-	c.Flags().StringVar(&notify, "notify-events", "", "which events of keys are published, by the letters of Redis' notify-keyspace-events; '' for none")
+	c.Flags().StringVar(&notify, "notify-events", "", "keyspace events to publish, in the letters of Redis' notify-keyspace-events; '' for none")
 	return c
 }
 

@@ -46,7 +46,7 @@ type applyFlags struct {
 
 func nsApply(p *cli.Program) *cobra.Command {
 	var f applyFlags
-	c := untimedAdminCommand(p, "apply -f FILE", "Make namespaces what a file declares, after showing the difference", cobra.NoArgs, []string{"wait"},
+	c := untimedAdminCommand(p, "apply -f FILE", "Create and update namespaces to match a file, after showing the difference", cobra.NoArgs, []string{"wait"},
 		func(ctx context.Context, a *adminCall, _ []string) error {
 			if f.exitCode && !f.dryRun {
 				return errors.New("--exit-code needs --dry-run")
@@ -72,31 +72,32 @@ func nsApply(p *cli.Program) *cobra.Command {
     ignore-select: false   # true: SELECT changes nothing, as in Kvrocks
     read-only: false
     suspended: false
-
     tokens:
-    - label: web        # made with a new secret if there is none; atoll ns list -o yaml has ids and hashes, too
+    - label: web        # created with a new secret if it doesn't exist; atoll ns list -o yaml also prints ids and hashes
       role: read-only
       expires-at: never # or ttl: 90d
     - label: legacy
       secret-env: ACME_SECRET   # or secret-file: PATH, relative to FILE; allow-short: true permits a short secret
 
-What atoll ns list -o yaml prints is such a file. It may be JSON, have several documents, and keep anchors under keys that begin with x-.
-Keys may have _ in place of -, and values have the forms that flags take.
-FILE may be a directory: its .yaml, .yml and .json files count as one.
+atoll ns list -o yaml prints such a file. It may be JSON, have several documents, and define anchors under keys that
+begin with x-. Keys may use _ in place of -, and values have the same formats as flags. If FILE is a directory, its
+.yaml, .yml and .json files are read as one file.
 
-What is absent stays as it is; labels and limits, where they are given, are all that the namespace has afterwards. Tokens that are missing are
-made: by a hash of this cluster with their old secret, unless they were revoked, else with a new one, which is printed this once. --prune deletes
-the namespaces that the file lacks, whose data stays for delete-grace, and revokes the tokens that a given list of tokens lacks.
-A namespace that has changed since the difference was shown is left alone, and an error says so; what was done before stays done, and another
-apply goes on. --timeout is of each request.
+Settings that the file omits are left unchanged. Labels and limits, if given, replace all of the namespace's labels and
+limits. Missing tokens are created. A token with a hash from this cluster gets its old secret, unless it was revoked;
+any other token gets a new secret, which is printed only once. --prune deletes the namespaces that are not in the file
+(their data is retained for delete-grace), and revokes the tokens that are not in a namespace's list, if it has one.
 
-With -o json or yaml, one document is printed at the end, also after a failure: a list of the steps, each with whether it was applied and the
-tokens that it created. A secret from secret-env or secret-file is never printed.`
+If a namespace changes after the difference was shown, it is left alone and the command fails. Completed steps are not
+rolled back: run the command again to continue. --timeout applies to each request.
+
+With -o json or yaml, one document is printed at the end, even after a failure. It lists each step, whether it was
+applied, and the tokens that it created. A secret from secret-env or secret-file is never printed.`
 	c.Flags().StringVarP(&f.file, "file", "f", "", "the YAML or JSON file, or a directory of them; - reads stdin")
-	c.Flags().BoolVarP(&f.yes, "yes", "y", false, "don't ask")
+	c.Flags().BoolVarP(&f.yes, "yes", "y", false, "skip the confirmation prompt")
 	c.Flags().BoolVar(&f.dryRun, "dry-run", false, "show the difference and change nothing")
 	c.Flags().BoolVar(&f.exitCode, "exit-code", false, "with --dry-run: exit with 6 if there is a difference, and with 0 if there is none")
-	c.Flags().BoolVar(&f.prune, "prune", false, "delete the namespaces that the file doesn't declare, except the default one, and revoke tokens that its lists of them lack")
+	c.Flags().BoolVar(&f.prune, "prune", false, "delete the namespaces that are not in the file, except the default one, and revoke the tokens that are not in its token lists")
 	if err := c.MarkFlagRequired("file"); err != nil {
 		panic(err) // there is such a flag
 	}
@@ -110,7 +111,7 @@ func (a *adminCall) plan(ctx context.Context, f applyFlags) ([]applyStep, error)
 		return nil, err
 	}
 	if f.prune && want.Namespaces == nil {
-		return nil, fmt.Errorf("%s: it has no list of namespaces, and --prune would delete all: write namespaces: [] if that is meant", f.file)
+		return nil, fmt.Errorf("%s has no list of namespaces, so --prune would delete them all: write namespaces: [] if you mean that", f.file)
 	}
 	if err := want.loadSecrets(a.Environ); err != nil {
 		return nil, err
@@ -155,7 +156,7 @@ func (a *adminCall) execute(ctx context.Context, f applyFlags, steps []applyStep
 	if !f.yes {
 		in := a.Terminal()
 		if f.file == "-" || in == nil {
-			return errors.New("nothing was changed: give --yes, since there is nobody to ask")
+			return errors.New("nothing was changed: pass --yes, since there is no terminal to confirm on")
 		}
 		if a.StructuredOutput() { // stdout is reserved for the document
 			if err := writeSteps(a.Stderr, steps, true); err != nil {

@@ -85,7 +85,7 @@ func (d *limitSpecs) UnmarshalYAML(n *yaml.Node) error {
 			value = *value.Alias
 		}
 		if _, twice := (*d)[name]; twice {
-			return fmt.Errorf("line %d: limit %s comes twice", value.Line, name)
+			return fmt.Errorf("line %d: limit %s is set twice", value.Line, name)
 		}
 		if value.ShortTag() == "!!null" {
 			value.Value = "none"
@@ -97,10 +97,10 @@ func (d *limitSpecs) UnmarshalYAML(n *yaml.Node) error {
 		}
 		limit, err := parseLimit(name, value.Value)
 		if value.Kind != yaml.ScalarNode {
-			return fmt.Errorf("line %d: limit %s: it takes HARD or HARD:SOFT, such as 10GiB or 1000:800", value.Line, key)
+			return fmt.Errorf("line %d: limit %s: expected HARD or HARD:SOFT, such as 10GiB or 1000:800", value.Line, key)
 		}
 		if err != nil {
-			return fmt.Errorf("line %d: limit %q: it takes HARD or HARD:SOFT for %s, and %w", value.Line, value.Value, key, err)
+			return fmt.Errorf("line %d: limit %q: expected HARD or HARD:SOFT for %s: %w", value.Line, value.Value, key, err)
 		}
 		(*d)[name] = limitSpec{}
 		if limit != nil {
@@ -141,7 +141,7 @@ func (d *expirySpec) UnmarshalYAML(n *yaml.Node) error {
 		at, err = time.Parse("2006-01-02T15:04:05-0700", text)
 	}
 	if err != nil {
-		return fmt.Errorf("line %d: expires-at %q: it takes a time such as 2030-01-01T00:00:00Z, or never", n.Line, n.Value)
+		return fmt.Errorf("line %d: expires-at %q: expected a time such as 2030-01-01T00:00:00Z, or never", n.Line, n.Value)
 	}
 	d.Time = at
 	return nil
@@ -235,7 +235,7 @@ func (a *adminCall) printManifest(ctx context.Context, list []adminapi.Namespace
 func (a *adminCall) tokensByNamespace(ctx context.Context) (map[string][]adminapi.Token, error) {
 	all, err := a.client.AllTokens(ctx)
 	if cli.HasCode(err, adminapi.CodeNotFound) {
-		return nil, errors.New("the metadata node runs an earlier program, which doesn't list tokens with their hashes: upgrade it first")
+		return nil, errors.New("the metadata node runs an older release, which doesn't list token hashes: upgrade it first")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("list the tokens: %w", err)

@@ -109,7 +109,7 @@ func (d *manifest) read(file string, data []byte) error {
 		}
 	}
 	if !found && d.Namespaces == nil {
-		return errors.New("it is empty: it takes a list of namespaces")
+		return errors.New("it is empty: expected a list of namespaces")
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func (d *manifest) check() error {
 			return fmt.Errorf("%s: the namespace has no name", n.place)
 		}
 		if first, twice := seen[n.Name]; twice {
-			return fmt.Errorf("%s: namespace %q comes twice: it is at %s, too", n.place, n.Name, first)
+			return fmt.Errorf("%s: namespace %q is declared twice: also at %s", n.place, n.Name, first)
 		}
 		seen[n.Name] = n.place
 		if err := n.checkTokens(); err != nil {
@@ -181,11 +181,11 @@ func (d *namespaceSpec) checkTokens() error {
 	for i, t := range d.tokens() {
 		switch {
 		case t.name() == "":
-			return fmt.Errorf("token %d has no id, and no label by which it is known", i+1)
+			return fmt.Errorf("token %d has no id, and no label to identify it", i+1)
 		case seen[t.name()]:
-			return fmt.Errorf("token %s comes twice", t.name())
+			return fmt.Errorf("token %s is declared twice", t.name())
 		case t.Role != "" && t.Role != "read-only" && t.Role != "read-write":
-			return fmt.Errorf("token %s has the role %q: a file has read-only and read-write; those of the admin API are made with atoll token create", t.name(), t.Role)
+			return fmt.Errorf("token %s has the role %q: a file allows only read-only and read-write; create admin API tokens with atoll token create", t.name(), t.Role)
 		case t.Hash != "" && t.ID == "":
 			return fmt.Errorf("token %s has a hash and no id", t.name())
 		case t.TTL != 0 && t.Expires != nil:

@@ -134,7 +134,7 @@ func (a *adminCall) check(ctx context.Context, steps []applyStep) error {
 		return nil
 	})
 	if cli.HasCode(err, adminapi.CodeForbidden) {
-		fmt.Fprintf(a.Stderr, "atoll: whether the service would take this was not asked: %v\n", err)
+		fmt.Fprintf(a.Stderr, "atoll: the changes were not validated by the metadata service: %v\n", err)
 		return nil
 	}
 	if err != nil {

@@ -201,7 +201,7 @@ func TestApplyAsksFirst(t *testing.T) {
 		a.bodies, a.tried = nil, nil
 	}
 	a.try = answer(403, `{"type":"urn:atoll:problem:forbidden","status":403,"detail":"who may only look"}`)
-	if stdout, stderr, code := a.cli("namespaces: [{name: a}]", "ns", "apply", "-f", "-", "--dry-run"); code != 0 || stdout != "+ create a\n" || !strings.Contains(stderr, "was not asked") {
+	if stdout, stderr, code := a.cli("namespaces: [{name: a}]", "ns", "apply", "-f", "-", "--dry-run"); code != 0 || stdout != "+ create a\n" || !strings.Contains(stderr, "were not validated") {
 		t.Errorf("exit code %d, stdout %q, stderr %q", code, stdout, stderr)
 	}
 	a.try = answer(200, `{}`)
@@ -215,18 +215,18 @@ func TestBadDeclarations(t *testing.T) {
 	for _, c := range []struct{ text, want string }{
 		{"namespaces: [{name: a, colour: red}]", "colour"},
 		{"namespaces: [{durability: local}]", "line 1: the namespace has no name"},
-		{"namespaces:\n- name: a\n---\nnamespaces:\n- {name: a}", `-: line 5: namespace "a" comes twice: it is at -: line 2, too`},
+		{"namespaces:\n- name: a\n---\nnamespaces:\n- {name: a}", `-: line 5: namespace "a" is declared twice: also at -: line 2`},
 		{"namespaces:\n- name: a\n  Durability: local\n", `line 3: there is no key "Durability"`},
 		{"namespaces: []\nnamespace: []\n", `line 2: there is no key "namespace"`},
 		{"namespaces: []\nnamespaces: []\n", "line 2"},
 		{"namespaces: [{name: a, tokens: [{label: x, colour: red}]}]", `line 1: there is no key "colour"`},
 		{"namespaces: [{name: a, tokens: [{role: read-only}]}]", "token 1 has no id, and no label"},
-		{"namespaces: [{name: a, tokens: [{label: x}, {label: x}]}]", `token "x" comes twice`},
+		{"namespaces: [{name: a, tokens: [{label: x}, {label: x}]}]", `token "x" is declared twice`},
 		{"namespaces: [{name: a, tokens: [{label: x, role: admin}]}]", `"x" has the role "admin"`},
 		{"namespaces: [{name: a, tokens: [{label: x, hash: 'a:b'}]}]", `"x" has a hash and no id`},
 		{"namespaces: [{name: a, tokens: [{label: x, expires-at: tomorrow}]}]", `line 1: expires-at "tomorrow"`},
 		{"namespaces: [{name: a, limits: {keys: many}}]", `limit "many"`},
-		{"namespaces: [{name: a, limits: {keys: {hard: 1}}}]", "it takes HARD or HARD:SOFT"},
+		{"namespaces: [{name: a, limits: {keys: {hard: 1}}}]", "expected HARD or HARD:SOFT"},
 		{"namespaces: [{name: a, labels: [1]}]", "line 1"},
 		{"namespaces: {", "line 1"},
 		{"", "is empty"},

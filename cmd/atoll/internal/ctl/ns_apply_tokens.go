@@ -115,7 +115,7 @@ func (t *tokenSpec) ttlEnd(now time.Time) expirySpec {
 // change makes a token what is declared. One that was rotated ends when its overlap does, whatever a file says.
 func (t *tokenSpec) change(s *applyStep, have adminapi.Token, now time.Time, say func(string, ...any)) error {
 	if t.Role != "" && t.Role != have.Role {
-		return fmt.Errorf("token %s is %s, and its role can't be changed: declare another one beside it", have.ID, have.Role)
+		return fmt.Errorf("token %s is %s, and its role can't be changed: declare a new token instead", have.ID, have.Role)
 	}
 	if have.ReplacedBy != "" {
 		return nil
@@ -200,7 +200,7 @@ func (a *adminCall) warnIfRevoked(namespace, id string, err error) bool {
 	if !cli.HasCode(err, adminapi.CodePrecondition) {
 		return false
 	}
-	fmt.Fprintf(a.Stderr, "atoll: %s: token %s was revoked and stays so: take it out of the file\n", cli.Escape(namespace), id)
+	fmt.Fprintf(a.Stderr, "atoll: %s: token %s was revoked and stays revoked: remove it from the file\n", cli.Escape(namespace), id)
 	return true
 }
 

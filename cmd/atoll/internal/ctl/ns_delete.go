@@ -13,7 +13,7 @@ import (
 
 func nsDelete(p *cli.Program) *cobra.Command {
 	var now bool
-	c := adminCommand(p, "delete NAME", "Delete a namespace with its tokens, and its data when its grace is over", cobra.ExactArgs(1), []string{"wait"},
+	c := adminCommand(p, "delete NAME", "Delete a namespace and its tokens; its data is purged after a grace period", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
 			options := a.options()
 			if now {
@@ -25,8 +25,8 @@ func nsDelete(p *cli.Program) *cobra.Command {
 			}
 			return a.printDeleted(args[0], out)
 		})
-	c.Long = c.Short + ".\nIts sessions end and its name is free at once. Until the servers' delete-grace is over, ns undelete brings it back."
-	c.Flags().BoolVar(&now, "now", false, "no grace: its data is deleted at once, and nothing brings it back")
+	c.Long = c.Short + ".\nIts sessions are closed and its name is free at once. ns undelete can restore it until the servers' delete-grace ends."
+	c.Flags().BoolVar(&now, "now", false, "purge the data at once, without a grace period; this can't be undone")
 	p.ConfirmLoss(c, func() bool { return now })
 	return c
 }
@@ -64,7 +64,7 @@ func nsUndelete(p *cli.Program) *cobra.Command {
 	var name string
 	var noToken bool
 	var c *cobra.Command
-	c = adminCommand(p, "undelete NAME-or-ID", "Bring a deleted namespace back in its grace, with a new first token", cobra.ExactArgs(1), []string{"wait"},
+	c = adminCommand(p, "undelete NAME-or-ID", "Restore a deleted namespace during its grace period, with a new token", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
 			in := adminapi.Undelete{Name: name}
 			var err error
@@ -81,10 +81,10 @@ func nsUndelete(p *cli.Program) *cobra.Command {
 			}
 			return a.printCreated(out)
 		})
-	c.Long = c.Short + ".\nA NAME that is a number is taken for an ID; its old tokens stay revoked."
+	c.Long = c.Short + ".\nA numeric argument is read as an ID. The namespace's old tokens stay revoked."
 	flags.add(c.Flags())
-	c.Flags().StringVar(&name, "as", "", "a new name (default: the one that it had)")
-	c.Flags().BoolVar(&noToken, "no-token", false, "make no token")
+	c.Flags().StringVar(&name, "as", "", "restore it under this name (default: its previous name)")
+	c.Flags().BoolVar(&noToken, "no-token", false, "don't create a token")
 	return c
 }
 
@@ -103,7 +103,7 @@ func (a *adminCall) deletedID(ctx context.Context, nameOrID string) (uint64, err
 			continue
 		}
 		if id != 0 {
-			return 0, fmt.Errorf("several deleted namespaces had the name %q: give an id of ns list --deleted", nameOrID)
+			return 0, fmt.Errorf("several deleted namespaces had the name %q: give an id from ns list --deleted", nameOrID)
 		}
 		id = d.ID
 	}
@@ -114,7 +114,7 @@ func (a *adminCall) deletedID(ctx context.Context, nameOrID string) (uint64, err
 }
 
 func nsPurge(p *cli.Program) *cobra.Command {
-	c := adminCommand(p, "purge ID", "End a deleted namespace's grace: its data is deleted at once", cobra.ExactArgs(1), []string{"wait"},
+	c := adminCommand(p, "purge ID", "Purge a deleted namespace's data now, ending its grace period", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
 			id, err := strconv.ParseUint(args[0], 10, 64)
 			if err != nil || id == 0 {

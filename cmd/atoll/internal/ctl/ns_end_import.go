@@ -40,9 +40,9 @@ func nsEndImport(p *cli.Program) *cobra.Command {
 		})
 	c.Long = c.Short + `.
 
-A namespace is "importing" and refuses writes from the start of an import to its end, also after the import has failed or was interrupted. To complete
-the import, run it again. This command gives it up instead: the keys that have arrived stay, and the data may be incomplete. The import can't be resumed
-afterwards, so stop one that is still running first.`
+A namespace is "importing" and rejects writes until its import finishes, even if the import has failed or was
+interrupted. To complete the import, run it again. This command abandons it instead: the keys that have arrived stay,
+and the data may be incomplete. The import can't be resumed afterwards, so stop it first if it is still running.`
 	return c
 }
 

@@ -29,8 +29,8 @@ type copyFlags struct {
 func (f *copyFlags) add(c *cobra.Command) {
 	f.token.first = true
 	f.token.add(c.Flags())
-	c.Flags().BoolVar(&f.noToken, "no-token", false, "make no token for a new namespace")
-	c.Flags().StringVar(&f.only, "only", "", "only keys that match this pattern, as KEYS has it; they are written over those that are there")
+	c.Flags().BoolVar(&f.noToken, "no-token", false, "don't create a token for a new namespace")
+	c.Flags().StringVar(&f.only, "only", "", "only keys that match this glob pattern, as in KEYS; they overwrite existing keys")
 }
 
 func nsRestore(p *cli.Program) *cobra.Command {
@@ -39,26 +39,29 @@ func nsRestore(p *cli.Program) *cobra.Command {
 	var yes bool
 	var at time.Time
 	var c *cobra.Command
-	c = untimedAdminCommand(p, "restore NAME", "Bring back what a namespace had at an earlier moment", cobra.ExactArgs(1), nil,
+	c = untimedAdminCommand(p, "restore NAME", "Restore a namespace to an earlier point in time", cobra.ExactArgs(1), nil,
 		func(ctx context.Context, a *adminCall, args []string) error {
 			return a.restore(ctx, c, args[0], adminapi.RestoreNamespace{At: new(at.UTC()), Into: into, Only: flags.only}, &flags)
 		})
 	c.Long = c.Short + `.
 
-Without --into all databases get the data of that moment in one step; what they have now is kept as after a flush, and ns unflush brings it back.
-Tokens, limits and functions stay as they are. A new namespace gets the settings and the functions, and a token of its own. The restore goes on where
-this command is ended: ns restores shows it.`
+Without --into, the data of all databases is replaced atomically. The current data is retained as after a FLUSHALL, so
+ns unflush can undo the restore. Tokens, limits and functions are not changed.
+
+With --into, a new namespace gets the settings and functions of NAME, and its own token.
+
+The restore continues if this command is interrupted: ns restores shows its progress.`
 	flags.add(c)
-	c.Flags().StringVar(&when, "at", "", "the moment: "+config.TimeFormats)
-	c.Flags().StringVar(&into, "into", "", "a new namespace that gets the data, or an empty one (default: NAME's own data is replaced)")
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "don't ask at a terminal whether the data of NAME is to be replaced")
+	c.Flags().StringVar(&when, "at", "", "point in time to restore: "+config.TimeFormats)
+	c.Flags().StringVar(&into, "into", "", "restore into this new or empty namespace (default: replace the data of NAME)")
+	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt before the data of NAME is replaced")
 	before := c.PreRunE
 	c.PreRunE = func(c *cobra.Command, args []string) error {
 		if err := before(c, args); err != nil {
 			return err
 		}
 		if when == "" {
-			return errors.New("--at is missing: it is the moment to go back to")
+			return errors.New("--at is missing: give the point in time to restore")
 		}
 		in, now := p.Terminal(), time.Now()
 		ask := in != nil && !yes && into == ""
@@ -70,7 +73,7 @@ this command is ended: ns restores shows it.`
 			return err
 		}
 		if ask {
-			return p.Confirm(in, fmt.Sprintf("Replace data of %q by that of %s?", args[0], config.FormatTime(at)))
+			return p.Confirm(in, fmt.Sprintf("Replace the data of %q with its data as of %s?", args[0], config.FormatTime(at)))
 		}
 		return nil
 	}
@@ -80,7 +83,7 @@ this command is ended: ns restores shows it.`
 func nsClone(p *cli.Program) *cobra.Command {
 	var flags copyFlags
 	var c *cobra.Command
-	c = untimedAdminCommand(p, "clone NAME NEW", "Copy a namespace as it is now into a new one", cobra.ExactArgs(2), nil,
+	c = untimedAdminCommand(p, "clone NAME NEW", "Copy a namespace's current data into a new namespace", cobra.ExactArgs(2), nil,
 		func(ctx context.Context, a *adminCall, args []string) error {
 			source, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.Namespace, error) { return a.client.Namespace(ctx, args[0]) })
 			if err == nil && source.Importing { // the request for the copy reports any error
@@ -90,7 +93,8 @@ func nsClone(p *cli.Program) *cobra.Command {
 		})
 	c.Long = c.Short + `.
 
-The copy is of one moment, and others don't wait for it. It gets the settings and the functions, and a token of its own.`
+The copy is a consistent snapshot, and doesn't block clients. It gets the settings and functions of NAME, and its own
+token.`
 	flags.add(c)
 	return c
 }
@@ -108,7 +112,7 @@ func (a *adminCall) restore(ctx context.Context, c *cobra.Command, name string, 
 		return err
 	}
 	if given := flags.token.given(c.Flags()); in.Into == "" && (given != "" || flags.noToken) {
-		return errors.New("a token goes with --into: NAME keeps those that it has")
+		return errors.New("a token goes with --into: a restore in place doesn't change the tokens of NAME")
 	}
 	begun, err := callWithTimeout(ctx, a, func(ctx context.Context) (adminapi.BegunRestore, error) {
 		return a.client.RestoreNamespace(ctx, name, in, a.options()...)
@@ -123,7 +127,7 @@ func (a *adminCall) restore(ctx context.Context, c *cobra.Command, name string, 
 	out := restored{Restore: done}
 	if in.Into != "" && token != nil {
 		if out.Token, err = a.tokenOfCopy(ctx, in.Into, *token); err != nil {
-			return fmt.Errorf("the data is there, but has no token yet: %w", err)
+			return fmt.Errorf("the data was restored, but the namespace has no token yet: %w", err)
 		}
 	}
 	return a.printRestored(out)
@@ -137,11 +141,11 @@ func (a *adminCall) awaitRestore(ctx context.Context, r adminapi.Restore) (admin
 	for r.State == adminapi.RestoreRunning {
 		latest.Store(&cli.Progress{Text: r.Step, Done: int64(r.Done), Total: int64(r.Most)})
 		if !retry.Sleep(ctx, restorePoll) {
-			return r, fmt.Errorf("the restore goes on without this command: see ns restores: %w", ctx.Err())
+			return r, fmt.Errorf("the restore continues in the background: see ns restores: %w", ctx.Err())
 		}
 		list, err := callWithTimeout(ctx, a, a.client.Restores)
 		if err != nil {
-			return r, fmt.Errorf("the restore goes on, but nobody tells how far it is: see ns restores: %w", err)
+			return r, fmt.Errorf("the restore continues, but its progress can't be read: see ns restores: %w", err)
 		}
 		found := false
 		for _, now := range list.Restores {
@@ -198,7 +202,7 @@ func (a *adminCall) printRestored(out restored) error {
 
 func nsRestores(p *cli.Program) *cobra.Command {
 	var stop bool
-	c := adminCommand(p, "restores", "Show the restore that is under way, or the last one", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+	c := adminCommand(p, "restores", "Show the running restore, or the most recent one", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
 		list, err := a.client.Restores(ctx)
 		if err != nil {
 			return err
@@ -214,6 +218,6 @@ func nsRestores(p *cli.Program) *cobra.Command {
 		}
 		return a.print(list, t)
 	})
-	c.Flags().BoolVar(&stop, "stop", false, "stop the one under way: the namespace stays as it was")
+	c.Flags().BoolVar(&stop, "stop", false, "cancel the running restore; the namespace is left unchanged")
 	return c
 }

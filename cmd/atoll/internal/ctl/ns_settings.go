@@ -22,9 +22,9 @@ type settingFlags struct {
 }
 
 func (f *settingFlags) add(flags *pflag.FlagSet) {
-	flags.StringArrayVar(&f.labels, "label", nil, "a label, KEY=VALUE; in an update KEY- removes it; may be repeated")
-	flags.StringArrayVar(&f.limits, "limit", nil, "a limit, NAME=HARD[:SOFT] or NAME=none, of keys, bytes, connections, commands_per_second,\n"+
-		"in_bytes_per_second, out_bytes_per_second or value_bytes; sizes as 10GiB, counts as 100k, HARD 0 for a soft one alone; may be repeated")
+	flags.StringArrayVar(&f.labels, "label", nil, "set a label, KEY=VALUE; in an update, KEY- removes it; may be repeated")
+	flags.StringArrayVar(&f.limits, "limit", nil, "set a limit, NAME=HARD[:SOFT] or NAME=none, where NAME is keys, bytes, connections, commands_per_second,\n"+
+		"in_bytes_per_second, out_bytes_per_second or value_bytes; write sizes as 10GiB and counts as 100k; HARD 0 sets only a soft limit; may be repeated")
 }
 
 // create puts the flags into a creation.
@@ -65,10 +65,10 @@ func (f *settingFlags) update(in *adminapi.UpdateNamespace) error {
 		if !set && remove {
 			key = removed
 		} else if !set {
-			return fmt.Errorf("--label %q: it takes KEY=VALUE, or KEY- to remove it", label)
+			return fmt.Errorf("--label %q: expected KEY=VALUE, or KEY- to remove it", label)
 		}
 		if _, twice := in.Labels[key]; twice {
-			return fmt.Errorf("--label %s comes twice", key)
+			return fmt.Errorf("--label %s is given twice", key)
 		}
 		in.Labels[key] = nil
 		if set {
@@ -82,14 +82,14 @@ func (f *settingFlags) update(in *adminapi.UpdateNamespace) error {
 		name, text, ok := strings.Cut(limit, "=")
 		name = limitName(name)
 		if _, twice := in.Limits[name]; twice {
-			return fmt.Errorf("--limit %s comes twice", name)
+			return fmt.Errorf("--limit %s is given twice", name)
 		}
 		bound, err := parseLimit(name, text)
 		if !ok {
-			return fmt.Errorf("--limit %q: it takes NAME=HARD[:SOFT] or NAME=none", limit)
+			return fmt.Errorf("--limit %q: expected NAME=HARD[:SOFT] or NAME=none", limit)
 		}
 		if err != nil {
-			return fmt.Errorf("--limit %s: %w; it takes NAME=HARD[:SOFT] or NAME=none", limit, err)
+			return fmt.Errorf("--limit %s: %w; expected NAME=HARD[:SOFT] or NAME=none", limit, err)
 		}
 		in.Limits[name] = bound
 	}
@@ -141,17 +141,17 @@ func onOff(what, word string) (bool, error) {
 }
 
 func nsRename(p *cli.Program) *cobra.Command {
-	return adminCommand(p, "rename OLD NEW", "Rename a namespace: its id, data and tokens stay", cobra.ExactArgs(2), []string{"wait"},
+	return adminCommand(p, "rename OLD NEW", "Rename a namespace, keeping its id, data and tokens", cobra.ExactArgs(2), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
 			if args[1] == "" {
-				return errors.New("NEW is empty: it takes the new name")
+				return errors.New("NEW is empty: expected the new name")
 			}
 			return a.updateNamespace(ctx, args[0], adminapi.UpdateNamespace{Name: args[1]})
 		})
 }
 
 func nsSuspend(p *cli.Program) *cobra.Command {
-	return adminCommand(p, "suspend NAME", "Suspend a namespace: no session gets in, and none stays", cobra.ExactArgs(1), []string{"wait"},
+	return adminCommand(p, "suspend NAME", "Suspend a namespace: close its sessions and reject new ones", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
 			on := true
 			return a.updateNamespace(ctx, args[0], adminapi.UpdateNamespace{Suspended: &on})
@@ -159,7 +159,7 @@ func nsSuspend(p *cli.Program) *cobra.Command {
 }
 
 func nsResume(p *cli.Program) *cobra.Command {
-	return adminCommand(p, "resume NAME", "End a namespace's suspension", cobra.ExactArgs(1), []string{"wait"},
+	return adminCommand(p, "resume NAME", "Resume a suspended namespace", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
 			off := false
 			return a.updateNamespace(ctx, args[0], adminapi.UpdateNamespace{Suspended: &off})
@@ -167,7 +167,7 @@ func nsResume(p *cli.Program) *cobra.Command {
 }
 
 func nsReadOnly(p *cli.Program) *cobra.Command {
-	return adminCommand(p, "read-only NAME on|off", "Refuse a namespace's writes, or take them again", cobra.ExactArgs(2), []string{"wait"},
+	return adminCommand(p, "read-only NAME on|off", "Make a namespace read-only, or writable again", cobra.ExactArgs(2), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
 			on, err := onOff("read-only", args[1])
 			if err != nil {

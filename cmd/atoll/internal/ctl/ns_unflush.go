@@ -14,7 +14,7 @@ import (
 func nsUnflush(p *cli.Program) *cobra.Command {
 	var list bool
 	var id uint64
-	c := adminCommand(p, "unflush NAME", "Bring back what FLUSHALL or FLUSHDB has deleted", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
+	c := adminCommand(p, "unflush NAME", "Undo a FLUSHALL or FLUSHDB", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
 		there, err := a.client.Flushes(ctx, args[0])
 		switch {
 		case err != nil:
@@ -22,7 +22,7 @@ func nsUnflush(p *cli.Program) *cobra.Command {
 		case list:
 			return a.print(there, flushTable(there.Flushes))
 		case len(there.Flushes) == 0:
-			return fmt.Errorf("nothing that was flushed in %q is kept", args[0])
+			return fmt.Errorf("nothing that was flushed in %q is retained", args[0])
 		case id == 0:
 			id = there.Flushes[0].ID
 		}
@@ -37,16 +37,17 @@ func nsUnflush(p *cli.Program) *cobra.Command {
 			}
 		}
 		if len(now.Flushes) > 0 && now.Flushes[0].ID > id && now.Flushes[0].ID > there.Flushes[0].ID {
-			fmt.Fprintf(a.Stderr, "atoll: what the databases had instead is kept until %s: atoll ns unflush %s brings that back\n", now.Flushes[0].Until.Format("15:04:05 MST on Jan 2"), args[0])
+			fmt.Fprintf(a.Stderr, "atoll: the replaced data is retained until %s: atoll ns unflush %s restores it\n", now.Flushes[0].Until.Format("15:04:05 MST on Jan 2"), args[0])
 		}
 		return a.print(adminapi.FlushedData{Flushes: back}, flushTable(back))
 	})
 	c.Long = c.Short + `.
 
-Without --flush it is the last one. What was written to these databases since then is set aside in its place, and the same command brings that back.
-Flushed data is kept for the data nodes' flush-grace (a day), or until the disk is short of room.`
-	c.Flags().BoolVar(&list, "list", false, "only show what there is")
-	c.Flags().Uint64Var(&id, "flush", 0, "the FLUSH of the list to undo")
+Without --flush, the most recent flush is undone. Data written to those databases since the flush is replaced, and is
+retained in turn: repeating the command restores it. Flushed data is retained for the data nodes' flush-grace (a day by
+default), or until disk space runs low.`
+	c.Flags().BoolVar(&list, "list", false, "only list the flushes that can be undone")
+	c.Flags().Uint64Var(&id, "flush", 0, "the flush to undo, from the FLUSH column of --list")
 	config.SetBounds(c.Flags(), "flush", "1", "9007199254740991")
 	return c
 }

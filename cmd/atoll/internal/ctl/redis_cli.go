@@ -23,7 +23,7 @@ const historyFile = ".atoll_history"
 func RedisCLICommand(p *cli.Program) *cobra.Command {
 	keys := []string{config.FileKey, "data-dir", "resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket", "admin-addr", "ca", "token"}
 	var namespace namespaceFlags
-	c := p.Command("cli [flags] [--] [COMMAND [ARG...]]", "Send Redis commands to a node: those of a prompt, the arguments or stdin", noFlagsAfterCommand, keys,
+	c := p.Command("cli [flags] [--] [COMMAND [ARG...]]", "Send Redis commands to a node, from a prompt, the arguments or stdin", noFlagsAfterCommand, keys,
 		func(ctx context.Context, c *config.Config, args []string) error {
 			if err := namespace.check(); err != nil {
 				return err
@@ -44,15 +44,19 @@ func RedisCLICommand(p *cli.Program) *cobra.Command {
 	namespace.add(c.Flags())
 	c.Long = c.Short + `.
 
-The token is that of --token or ATOLL_TOKEN, of an admin or of a namespace; without one, the admin's in the data
-directory; without that, none is sent. With TLS the node's certificate must be good for the address, by --ca or the system's
-authorities, or be that of --resp-tls-cert. At a terminal, TAB completes the names of commands, and the lines are kept
-in ~/` + historyFile + `, but for those that may hold a token. Flags stand before COMMAND: all behind it is sent, and what looks like
-a flag of this program's there is refused, unless -- stands before COMMAND. In a file, a line that begins with # is a comment. The exit code is 1 if a command was answered with an error.
+The token is --token or ATOLL_TOKEN, and may be an admin's or a namespace's. It defaults to the admin token in the data
+directory; if there is none, no token is sent. With TLS, the node's certificate must be valid for the address according
+to --ca or the system's CAs, or be the certificate in --resp-tls-cert.
 
-With --namespace, the admin API creates a temporary token labelled "` + cli.LabelCLI + `" in that namespace, which is revoked when the command ends. The
-audit records both steps, but not the commands in between. The session counts against the namespace's limits. If the process is killed, the
-token's secret is lost with it, and the token expires after --ttl.`
+On a terminal, TAB completes command names. The history is saved in ~/` + historyFile + `, except for lines that may
+contain a token. In a script, a line that begins with # is a comment. The exit code is 1 if any reply was an error.
+
+Flags must come before COMMAND, and everything after it is sent to the server. An argument that looks like one of these
+flags is rejected, unless -- precedes COMMAND.
+
+With --namespace, the admin API creates a temporary token labelled "` + cli.LabelCLI + `" in that namespace, and revokes it when the
+command ends. The audit log records both steps, but not the commands in between. The session counts against the
+namespace's limits. If the process is killed, the token's secret is lost with it, and the token expires after --ttl.`
 	c.DisableFlagsInUseLine = true
 	c.Flags().SetInterspersed(false) // what follows the command's name is its own
 	return c
@@ -85,7 +89,7 @@ func noFlagsAfterCommand(c *cobra.Command, args []string) error {
 		flag, ok := strings.CutPrefix(arg, "--")
 		flag, _, _ = strings.Cut(flag, "=")
 		if ok && c.Flags().Lookup(flag) != nil {
-			return fmt.Errorf("--%s stands behind %s, as if it were for the server: put it before, or send it by -- before %[2]s", flag, args[0])
+			return fmt.Errorf("--%s comes after %s, so it would be sent to the server: move it before the command, or put -- before %[2]s to send it", flag, args[0])
 		}
 	}
 	return nil

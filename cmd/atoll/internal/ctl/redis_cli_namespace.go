@@ -38,7 +38,7 @@ func (f *namespaceFlags) check() error {
 		return nil
 	}
 	if f.flags.Changed("namespace") {
-		return errors.New("--namespace is empty: it takes the name of a namespace")
+		return errors.New("--namespace is empty: expected the name of a namespace")
 	}
 	for _, name := range []string{"write", "ttl"} {
 		if f.flags.Changed(name) {
@@ -88,7 +88,7 @@ func inNamespace(ctx context.Context, p *cli.Program, c *config.Config, f *names
 	client.Token, client.Namespace = token.Secret, cli.Escape(token.Namespace)
 	until := config.FormatTime(*cmp.Or(token.ExpiresAt, &time.Time{}))
 	if p.Terminal() != nil && client.Pretty && f.flags.NArg() == 0 {
-		fmt.Fprintf(p.Stderr, "Namespace %s, %s, until %s. The audit records this access.\n", token.Namespace, role, until)
+		fmt.Fprintf(p.Stderr, "Namespace %s, %s, until %s. This access is recorded in the audit log.\n", token.Namespace, role, until)
 	}
 	err = session(ctx)
 	stop()

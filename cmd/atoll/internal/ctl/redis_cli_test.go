@@ -43,8 +43,8 @@ func TestTokensAreForKnownServers(t *testing.T) {
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	a := newAPI(t, nil)
 	for _, c := range []struct{ addr, args, want string }{
-		{"127.0.0.1", "", "--ca names a PEM file"},
-		{"localhost", "--ca " + own, "--resp-tls-addr takes a name"},
+		{"127.0.0.1", "", "use --ca to name the PEM file"},
+		{"localhost", "--ca " + own, "set --resp-tls-addr to a host name"},
 		{"127.0.0.1", "--ca " + own, ""},
 		{"localhost", "--resp-tls-cert " + own, ""},
 	} {

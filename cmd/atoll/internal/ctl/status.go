@@ -30,7 +30,7 @@ type status struct {
 func StatusCommand(p *cli.Program) *cobra.Command {
 	var check bool
 	var ignored []string
-	c := adminCommand(p, "status", "Show what is wrong with the cluster, then its groups and nodes", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+	c := adminCommand(p, "status", "Show the cluster's problems, groups and nodes", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
 		if len(ignored) > 0 && !check {
 			return errors.New("--ignore goes with --check")
 		}
@@ -49,10 +49,11 @@ func StatusCommand(p *cli.Program) *cobra.Command {
 	})
 	c.Long = c.Short + `.
 
-The first line is the verdict: ok, or the worst severity among the problems. "critical" means that clients are refused or data is at risk, "unknown"
-that something can't be checked, and "warning" that you should act before it gets worse. Each problem has a stable code, and says what to do.`
+The first line is the verdict: ok, or the highest severity of any problem. "critical" means that clients are rejected or
+data is at risk, "unknown" that something can't be checked, and "warning" that you should act before it gets worse.
+Each problem has a stable code and says what to do.`
 	c.Flags().BoolVar(&check, "check", false, "exit with 1 if there is any problem")
-	c.Flags().StringSliceVar(&ignored, "ignore", nil, "with --check: codes of problems that don't count, such as failover_off")
+	c.Flags().StringSliceVar(&ignored, "ignore", nil, "with --check: problem codes to ignore, such as failover_off")
 	return c
 }
 

@@ -12,23 +12,24 @@ import (
 )
 
 func TLSCommand(p *cli.Program) *cobra.Command {
-	c := cli.Group("tls", "Look at the certificates of the cluster's nodes, and replace their authority",
+	c := cli.Group("tls", "Inspect the cluster's certificates, and rotate its certificate authority",
 		tlsShow(p), tlsRenew(p), tlsFinish(p))
 	c.Long = c.Short + `.
-The authority is made with the cluster, and nodes renew their certificates by themselves: there is nothing to do until it is to be
-replaced, because a metadata node was removed or its disk is lost, or a key may be known. Nothing is stopped for it:
 
-  atoll tls renew     makes another authority; every node renews its certificate, and both are trusted
-  atoll tls show      tells which nodes have not renewed: start what is down, remove what won't come back
-  atoll tls finish    takes the trust from the old one; connections by its certificates are cut within seconds
+The certificate authority (CA) is created with the cluster, and nodes renew their certificates automatically. Rotate the
+CA if a metadata node was removed or has lost its disk, or if a key may have leaked. Rotation needs no downtime:
 
-Remove a metadata node before tls renew: what still takes part then learns the next authority, too. A node that is locked out comes
-back, with its data, by a new join token (atoll node invite --for its id).`
+  atoll tls renew     creates a new CA; every node renews its certificate, and both CAs are trusted
+  atoll tls show      lists the nodes that have not renewed: start them, or remove them if they won't come back
+  atoll tls finish    stops trusting the old CA; connections that use its certificates are closed within seconds
+
+Remove a metadata node before tls renew, since every member receives the new CA. A node that is locked out can rejoin
+with its data, using a new join token (atoll node invite --for ID).`
 	return c
 }
 
 func tlsShow(p *cli.Program) *cobra.Command {
-	return adminCommand(p, "show", "Show the certificate authority, and whose certificates are of it", cobra.NoArgs, nil,
+	return adminCommand(p, "show", "Show the certificate authority, and which nodes have certificates from it", cobra.NoArgs, nil,
 		func(ctx context.Context, a *adminCall, _ []string) error {
 			out, err := a.client.Authority(ctx)
 			if err != nil {
@@ -39,7 +40,7 @@ func tlsShow(p *cli.Program) *cobra.Command {
 }
 
 func tlsRenew(p *cli.Program) *cobra.Command {
-	c := adminCommand(p, "renew", "Begin to replace the certificate authority", cobra.NoArgs, []string{"wait"},
+	c := adminCommand(p, "renew", "Start rotating the certificate authority", cobra.NoArgs, []string{"wait"},
 		func(ctx context.Context, a *adminCall, _ []string) error {
 			out, err := a.client.BeginAuthority(ctx, a.options()...)
 			if err != nil {
@@ -48,13 +49,16 @@ func tlsRenew(p *cli.Program) *cobra.Command {
 			a.warnLagging(out.Change)
 			return a.printAuthority(out, out.Authority)
 		})
-	c.Long = c.Short + ".\nEvery node renews its certificate by the next one at once, by itself, or when it is back. Both are trusted until atoll tls finish, which may take its time. Join tokens work on until then."
+	c.Long = c.Short + `.
+
+Every node gets a certificate from the new CA automatically: at once, or when it is back. Both CAs are trusted, and
+existing join tokens work, until you run atoll tls finish. There is no deadline for that.`
 	return c
 }
 
 func tlsFinish(p *cli.Program) *cobra.Command {
 	var force bool
-	c := adminCommand(p, "finish", "Take the trust from the certificate authority that is being replaced", cobra.NoArgs, []string{"wait"},
+	c := adminCommand(p, "finish", "Finish the rotation: stop trusting the old certificate authority", cobra.NoArgs, []string{"wait"},
 		func(ctx context.Context, a *adminCall, _ []string) error {
 			out, err := a.client.FinishAuthority(ctx, adminapi.FinishAuthority{Force: force}, a.options()...)
 			if err != nil {
@@ -63,8 +67,8 @@ func tlsFinish(p *cli.Program) *cobra.Command {
 			a.warnLagging(out.Change)
 			return a.printAuthority(out, out.Authority)
 		})
-	c.Long = c.Short + ".\nIt is refused while nodes have not renewed, and names them. Join tokens that are open are void: make others."
-	c.Flags().BoolVar(&force, "force", false, "also if that locks nodes out, which have to be invited again")
+	c.Long = c.Short + ".\nThe command fails, and names the nodes, if some have not renewed. Existing join tokens become invalid."
+	c.Flags().BoolVar(&force, "force", false, "finish even if that locks nodes out; they must then be invited again")
 	return c
 }
 

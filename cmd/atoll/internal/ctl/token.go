@@ -20,7 +20,7 @@ func TokenCommand(p *cli.Program) *cobra.Command {
 
 func tokenCreate(p *cli.Program) *cobra.Command {
 	var flags tokenFlags
-	c := adminCommand(p, "create NAMESPACE", "Create a token; its secret is shown this once", cobra.ExactArgs(1), []string{"wait"},
+	c := adminCommand(p, "create NAMESPACE", "Create a token; its secret is shown only once", cobra.ExactArgs(1), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
 			in, err := flags.token(a)
 			if err != nil {
@@ -91,7 +91,7 @@ func tokenUpdate(p *cli.Program) *cobra.Command {
 			t.Add(out.Token.ID, out.Token.Label, timeOr(out.Token.ExpiresAt, "never"))
 			return a.print(out, t)
 		})
-	c.Flags().StringVar(&label, "label", "", "a note beside the token, at most 128 bytes")
+	c.Flags().StringVar(&label, "label", "", "description of the token, at most 128 bytes")
 	c.Flags().StringVar(&expires, "expires", "", "when it expires: a duration from now, a time (RFC 3339), or never")
 	return c
 }
@@ -99,7 +99,7 @@ func tokenUpdate(p *cli.Program) *cobra.Command {
 func tokenRotate(p *cli.Program) *cobra.Command {
 	var secret, label string
 	var overlap time.Duration
-	c := adminCommand(p, "rotate NAMESPACE ID", "Put a new token in another's place; its secret is shown this once", cobra.ExactArgs(2), []string{"wait"},
+	c := adminCommand(p, "rotate NAMESPACE ID", "Replace a token with a new one; the new secret is shown only once", cobra.ExactArgs(2), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
 			flags := tokenFlags{secret: secret, label: label}
 			token, err := flags.token(a)
@@ -116,14 +116,14 @@ func tokenRotate(p *cli.Program) *cobra.Command {
 			t.Add(out.Token.Namespace, out.Token.ID, out.Token.Role, out.Token.Secret)
 			return a.print(out, t)
 		})
-	config.AddDuration(c.Flags(), &overlap, "overlap", 0, "how long the old token works on, at most 90d; 0s: it ends at once")
-	c.Flags().StringVar(&secret, "secret", "", "the new token's secret, 16 to 512 bytes; - reads it from a line of stdin (default: one is made)")
-	c.Flags().StringVar(&label, "label", "", "a note beside the token, at most 128 bytes (default: the old one's)")
+	config.AddDuration(c.Flags(), &overlap, "overlap", 0, "how long the old token stays valid, at most 90d; 0s expires it at once")
+	c.Flags().StringVar(&secret, "secret", "", "the new token's secret, 16 to 512 bytes; - reads one line from stdin (default: generated)")
+	c.Flags().StringVar(&label, "label", "", "description of the new token, at most 128 bytes (default: the old token's)")
 	return c
 }
 
 func tokenRevoke(p *cli.Program) *cobra.Command {
-	c := adminCommand(p, "revoke NAMESPACE ID", "Revoke a token and end its sessions", cobra.ExactArgs(2), []string{"wait"},
+	c := adminCommand(p, "revoke NAMESPACE ID", "Revoke a token and close its sessions", cobra.ExactArgs(2), []string{"wait"},
 		func(ctx context.Context, a *adminCall, args []string) error {
 			out, err := a.client.RevokeToken(ctx, args[0], args[1], a.options()...)
 			if err != nil {
@@ -136,13 +136,14 @@ func tokenRevoke(p *cli.Program) *cobra.Command {
 				return err
 			}
 			if len(out.LaggingNodes) > 0 {
-				return fmt.Errorf("revoke the token: %w: %s may take it until they hear of that", cli.ErrNotApplied, strings.Join(out.LaggingNodes, ", "))
+				return fmt.Errorf("revoke the token: %w: %s may accept it until they receive the revocation", cli.ErrNotApplied, strings.Join(out.LaggingNodes, ", "))
 			}
 			return nil
 		})
 	c.Long = c.Short + `.
-A data node that has not heard of the revocation takes the token on: for ever, unless it hears of the metadata service again or has
-view-stale-max. The exit code is 0 if every data node has applied the revocation within --wait, and 4 if one has not, also one that is
-down: the revocation is made all the same.`
+
+A data node that has not received the revocation keeps accepting the token until it reaches the metadata service again,
+or until its view-stale-max has passed, if that is set. The exit code is 0 if every data node has applied the revocation
+within --wait. It is 4 if some node has not, including one that is down; the revocation is committed in either case.`
 	return c
 }

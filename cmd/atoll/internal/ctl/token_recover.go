@@ -29,7 +29,7 @@ type recovered struct {
 const recoverPoll = 100 * time.Millisecond
 
 func tokenRecover(p *cli.Program) *cobra.Command {
-	c := p.Command("recover", "Get an admin token where all are lost, on a metadata node's machine", cobra.NoArgs, []string{config.FileKey, "data-dir", "timeout", "output"},
+	c := p.Command("recover", "Create an admin token when all are lost; run it on a metadata node's machine", cobra.NoArgs, []string{config.FileKey, "data-dir", "timeout", "output"},
 		func(ctx context.Context, c *config.Config, _ []string) error {
 			dir := c.Text("data-dir")
 			running, err := datadir.InUse(dir)
@@ -37,7 +37,7 @@ func tokenRecover(p *cli.Program) *cobra.Command {
 				return err
 			}
 			if _, err := os.Stat(filepath.Join(dir, "meta")); err != nil {
-				return fmt.Errorf("data directory %s: it isn't a metadata node's: only these can make tokens", dir)
+				return fmt.Errorf("data directory %s doesn't belong to a metadata node: only these can make tokens", dir)
 			}
 			file := filepath.Join(dir, datadir.AdminTokenFile)
 			had, _ := os.ReadFile(file) // none where there is none
@@ -49,7 +49,7 @@ func tokenRecover(p *cli.Program) *cobra.Command {
 			r := recovered{File: file}
 			for running {
 				if !retry.Sleep(ctx, recoverPoll) {
-					return fmt.Errorf("the node has not made the token yet: it does once the metadata service has a leader, and writes it to %s", file)
+					return fmt.Errorf("the node has not created the token yet: once the metadata service has a leader, it writes the token to %s", file)
 				}
 				_, err := os.Lstat(file + metadata.AskedSuffix)
 				if r.Good = errors.Is(err, fs.ErrNotExist); r.Good {
@@ -61,10 +61,10 @@ func tokenRecover(p *cli.Program) *cobra.Command {
 			}
 			next := "the lost one is still good: see atoll token list __namespace, and revoke it"
 			if has, err := os.ReadFile(file); err == nil && bytes.Equal(has, had) {
-				next = "no token was made: the one that is there is good"
+				next = "no token was made: the token in the file is still valid"
 			}
 			if !r.Good {
-				next = "the node doesn't run: start it, and it makes the token"
+				next = "the node is not running: it creates the token when you start it"
 			}
 			fmt.Fprintf(p.Stderr, "atoll: %s\n", next)
 			t := &cli.Table{Header: []string{"ADMIN TOKEN", "GOOD"}}
@@ -73,8 +73,9 @@ func tokenRecover(p *cli.Program) *cobra.Command {
 		})
 	c.Long = c.Short + `.
 
-The command runs where the --data-dir of a metadata node is, as the user who owns it or as root, and needs no token: who can write there can do what
-an admin can. The node makes a token with the role admin, in seconds and without a restart, and writes it to admin-token in that directory, where the operator's
-commands find it. The audit has it as that node's. If the token in that file is good, it stays. If the node is stopped, it makes the token when it is started.`
+Run the command as root or as the owner of a metadata node's --data-dir. It needs no token, because write access to that
+directory already gives full control. Within seconds, and without a restart, the node creates a token with the admin
+role and writes it to admin-token in that directory, where the other commands find it. The audit log attributes it to
+that node. If the file already has a valid token, that one is kept. A stopped node creates the token when it starts.`
 	return c
 }

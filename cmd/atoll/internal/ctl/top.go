@@ -23,13 +23,13 @@ func TopCommand(p *cli.Program) *cobra.Command {
 	var by string
 	var once bool
 	var labels []string
-	c := untimedAdminCommand(p, "top", "Show what the namespaces use, live", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
+	c := untimedAdminCommand(p, "top", "Show the live resource usage of namespaces", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
 		less, err := topOrder(by)
 		if err != nil {
 			return err
 		}
 		if every < 100*time.Millisecond || every > time.Hour {
-			return fmt.Errorf("--every: %s is out of bounds: it takes 100ms to 1h", every)
+			return fmt.Errorf("--every: %s is out of bounds: expected 100ms to 1h", every)
 		}
 		fetch := func(ctx context.Context) topSample {
 			ctx, cancel := context.WithTimeout(ctx, a.Duration("timeout"))
@@ -53,15 +53,18 @@ func TopCommand(p *cli.Program) *cobra.Command {
 	})
 	c.Long = c.Short + `.
 
-Keys and bytes are the primary's; connections, and the rates of the last second, are summed over the live nodes. LIMITED counts the commands
-that a hard limit has refused or delayed. On a terminal, - means that nothing was reported: the namespace is empty and unused, or its primary is down.
+Keys and bytes come from the primary. Connections and the last second's rates are summed over the live nodes. LIMITED
+counts the commands that a hard limit has rejected or delayed.
 
-On a terminal, LIMIT shows the hard limit of which the namespace uses most, in percent, and * if it is over a soft limit; or its state, if it
-isn't active. Connections and rates are limited on each node, so the busiest node counts. q quits; arrows, space and b scroll.
-A pipe gets plain numbers, and -o json has the percentages of all limits.`
+On a terminal, - means that nothing was reported: the namespace is empty and unused, or its primary is down. LIMIT shows
+the percentage used of the nearest hard limit, with * if a soft limit is exceeded, or the state of a namespace that
+isn't active. Connections and rates are limited per node, so the busiest node counts. q quits; the arrow keys, space
+and b scroll.
+
+Piped output has plain numbers, and -o json has the percentages of all limits.`
 	config.AddDuration(c.Flags(), &every, "every", 2*time.Second, "time between updates, 100ms to 1h")
 	c.Flags().StringVar(&by, "sort", "commands", "sort by name, or largest first by keys, bytes, connections, commands, in, out or limit")
-	c.Flags().BoolVar(&once, "once", false, "one picture")
+	c.Flags().BoolVar(&once, "once", false, "print one sample and exit")
 	c.Flags().StringArrayVar(&labels, "label", nil, "only namespaces with this label, KEY=VALUE; may be repeated")
 	return c
 }

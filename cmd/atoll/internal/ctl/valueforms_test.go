@@ -15,8 +15,8 @@ func TestLimitsInFlagsAndFiles(t *testing.T) {
 		{"keys", "1KiB", `"keys":{"hard":1024}`, ""},
 		{"keys", "none", `{"name":"a"}`, ""},
 		{"commands-per-second", "2k", `"commands_per_second":{"hard":2000}`, ""},
-		{"bytes", "512MB", "", "was 512MiB meant?"},
-		{"value-bytes", "100k", "", "was 100KiB meant?"},
+		{"bytes", "512MB", "", "did you mean 512MiB?"},
+		{"value-bytes", "100k", "", "did you mean 100KiB?"},
 		{"keys", "1,000", "", "is not a number, such as 1000, 100k"},
 		{"keys", "1.0001k", "", "is not a number"},
 		{"keys", "1MB", "", "is not a number"},
@@ -39,12 +39,12 @@ func TestUnderscoresInDeclarations(t *testing.T) {
 	}
 	for text, want := range map[string]string{
 		"namespaces: [{name: a, read-only: true, read_only: false}]":             "already defined",
-		"namespaces: [{name: a, limits: {value-bytes: 1, value_bytes: 2}}]":      "comes twice",
+		"namespaces: [{name: a, limits: {value-bytes: 1, value_bytes: 2}}]":      "is set twice",
 		"namespaces: [{name: a, read_onyl: true}]":                               `there is no key "read_onyl"`,
 		"x-a: &a {colour: red}\nnamespaces: [{<<: *a, name: a}]":                 `line 1: there is no key "colour"`,
 		"namespaces: [&a {<<: *a, name: a}]":                                     "contains itself",
 		"namespaces: [{name: a, tokens: [{label: x, expires-at: 90d}]}]":         "write ttl: 90d",
-		"namespaces: [{name: a, tokens: [{label: x, ttl: 90}]}]":                 "was 90s meant?",
+		"namespaces: [{name: a, tokens: [{label: x, ttl: 90}]}]":                 "did you mean 90s?",
 		"namespaces: [{name: a, tokens: [{label: x, ttl: 0s}]}]":                 "positive",
 		"namespaces: [{name: a, tokens: [{id: x, ttl: 1d, expires-at: never}]}]": "both ttl and expires-at",
 	} {
@@ -66,10 +66,10 @@ func TestConfigFormsInFlags(t *testing.T) {
 func TestNumbersInFlags(t *testing.T) {
 	a := newAPI(t, answer(200, `{}`))
 	for line, want := range map[string]string{
-		"backup schedule --to /b --every 0":     `"--every" flag: 0 is out of bounds: it takes 1m to 366d`,
-		"backup schedule --every 0s":            "it takes 1m to 366d",
-		"backup schedule --to /b --every 500us": "it takes 1m to 366d",
-		"backup schedule --to /b --keep 0":      `"--keep" flag: 0 is out of bounds: it takes 1 to 10000`,
+		"backup schedule --to /b --every 0":     `"--every" flag: 0 is out of bounds: expected 1m to 366d`,
+		"backup schedule --every 0s":            "expected 1m to 366d",
+		"backup schedule --to /b --every 500us": "expected 1m to 366d",
+		"backup schedule --to /b --keep 0":      `"--keep" flag: 0 is out of bounds: expected 1 to 10000`,
 		"backup schedule --keep many":           `"many" is not a number, such as`,
 		"node invite --uses 5G":                 "5G is too large",
 		"top --every 0":                         "out of bounds",

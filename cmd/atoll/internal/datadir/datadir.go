@@ -85,9 +85,9 @@ func CheckExpanded(path string, log *slog.Logger) error {
 		return nil
 	}
 	if _, err := os.Stat(filepath.Join(path, MarkerFile)); err != nil {
-		return fmt.Errorf("--data-dir (%s): %s holds %s, which no shell has replaced: write the whole path", config.EnvName("data-dir"), path, part)
+		return fmt.Errorf("--data-dir (%s): %s contains %s, which no shell has expanded: write the whole path", config.EnvName("data-dir"), path, part)
 	}
-	log.Warn("the data directory's name holds what a shell would have replaced; going on with it, since it has Atoll's data", "data_dir", path, "part", part)
+	log.Warn("the data directory's path contains an unexpanded ~ or variable; using it because it already has Atoll's data", "data_dir", path, "part", part)
 	return nil
 }
 
@@ -107,7 +107,7 @@ func checkOwned(path string) error {
 		}
 	}
 	if foreign != "" {
-		return fmt.Errorf("it is not Atoll's: it holds %q and no %s; give an empty or a new one", foreign, MarkerFile)
+		return fmt.Errorf("it is not Atoll's: it contains %q and no %s; use an empty or new directory", foreign, MarkerFile)
 	}
 	return nil
 }
@@ -172,7 +172,7 @@ func parseMarker(data []byte) (marker, error) {
 	err := json.Unmarshal(data, &m)
 	switch {
 	case err == nil && m.Format != markerFormat:
-		return m, fmt.Errorf("it has format %d, and this version knows format %d alone", m.Format, markerFormat)
+		return m, fmt.Errorf("it has format %d, and this version knows format %d only", m.Format, markerFormat)
 	case err != nil || ident.Check(m.NodeID) != nil:
 		return m, fmt.Errorf("its %s is damaged", MarkerFile)
 	}

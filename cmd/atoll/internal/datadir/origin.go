@@ -45,9 +45,9 @@ func (o Origin) NeedsRestore(dir string) (bool, error) {
 		case err != nil, was.Format != OriginFormat:
 			return false, fmt.Errorf("data directory %s: its %s can't be read: start without --from, which takes an empty directory", dir, OriginFile)
 		case was.From != o.From:
-			return false, fmt.Errorf("data directory %s was made from another save, %s: give an empty or a new one", dir, was.From)
+			return false, fmt.Errorf("data directory %s was made from another save, %s: use an empty or new directory", dir, was.From)
 		case was.Moment != o.Moment:
-			return false, fmt.Errorf("data directory %s was restored to another moment, %s: give an empty or a new one", dir, cmp.Or(was.Moment, "the end of the log"))
+			return false, fmt.Errorf("data directory %s was restored to another moment, %s: use an empty or new directory", dir, cmp.Or(was.Moment, "the end of the log"))
 		}
 		return false, nil
 	}
@@ -56,7 +56,7 @@ func (o Origin) NeedsRestore(dir string) (bool, error) {
 	}
 	for _, part := range nodeSubdirs() {
 		if entries, err := os.ReadDir(filepath.Join(dir, part)); len(entries) > 0 {
-			return false, fmt.Errorf("data directory %s holds a node already: give an empty or a new one", dir)
+			return false, fmt.Errorf("data directory %s holds a node already: use an empty or new directory", dir)
 		} else if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return false, err
 		}
@@ -70,7 +70,7 @@ func nodeSubdirs() []string { return []string{"meta", "data", FetchingDir} }
 // checkOutside refuses a save in what may be removed.
 func checkOutside(path, dir string) error {
 	if Within(path, dir) {
-		return fmt.Errorf("the save is in the data directory %s: give an empty or a new one", dir)
+		return fmt.Errorf("the save is in the data directory %s: use an empty or new directory", dir)
 	}
 	return nil
 }

@@ -119,9 +119,9 @@ func (d *Dir) moveError(err error) error {
 	case errors.Is(err, fs.ErrPermission):
 		err = fmt.Errorf("%w: run the command as the owner of %s", config.StripPath(err), d.Path)
 	case errors.Is(err, syscall.EBUSY), errors.Is(err, syscall.EXDEV):
-		err = fmt.Errorf("%w: where %s is a mount, mount an empty directory there by hand, and keep the old one", err, filepath.Join(d.Path, "data"))
+		err = fmt.Errorf("%w: if %s is a mount point, mount an empty directory there manually, and keep the old one", err, filepath.Join(d.Path, "data"))
 	}
-	return fmt.Errorf("put the node's data aside: %w", err)
+	return fmt.Errorf("move the node's data away: %w", err)
 }
 
 // ReplacedPrefix begins the names of the directories that keep what replace-data has put aside. Each is a data directory itself, so that debug

@@ -17,16 +17,18 @@ func Command(p *cli.Program) *cobra.Command {
 	c := nodeCommand(p, "server", "Run a metadata node and a data node in one process", config.DataKeys(append(config.MetaKeys(), "from", "from-at", "from-accept-loss")...), true, true)
 	c.Long = c.Short + `.
 
-With --from it begins a new cluster on an empty data directory, with the namespaces, tokens and data of a place with backups, or of a
-save. A place is read as backup fetch does: up to the end of its stored log, or to --from-at. BGSAVE makes saves below DATA-DIR/data/saves.
-The source is checked, and only read. The cluster gets an id of its own, and may run beside the original one. It has no backup schedule.
-Tokens of the restored moment work, also those that were revoked after it; a new admin token is written, too.
-Later starts may have the same --from: they go on with what the data directory has by then.`
+With --from, it starts a new cluster on an empty data directory, with the namespaces, tokens and data of a backup
+destination or a save. A destination is restored as by backup fetch: to the end of its archived log, or to --from-at.
+BGSAVE writes saves to DATA-DIR/data/saves. The source is verified, and never modified.
+
+The new cluster has its own id and no backup schedule, and can run alongside the original. All tokens that were valid at
+the restored time work, even if they were revoked later. A new admin token is written too. Later starts may keep the
+same --from: they continue with the data directory's current contents.`
 	return c
 }
 
 func MetaCommand(p *cli.Program) *cobra.Command {
-	c := nodeCommand(p, "meta", "Run a metadata node: without --join that of a new cluster", config.NodeKeys(append(config.MetaKeys(), "secret-bytes-min")...), true, false)
+	c := nodeCommand(p, "meta", "Run a metadata node; without --join, it starts a new cluster", config.NodeKeys(append(config.MetaKeys(), "secret-bytes-min")...), true, false)
 	c.Args = cli.UnknownCommand
 	c.AddCommand(metaRestoreCommand(p))
 	return c

@@ -24,8 +24,8 @@ func (n *node) inviteHint() string {
 	case slices.Contains(n.roles, mtls.Meta):
 		role = " --role meta"
 	}
-	return fmt.Sprintf("an admin of the cluster makes a join token with `atoll node invite%s`, or with `--for %s` too if a node of this id has lost its disk; "+
-		"this node takes it as --join-token (ATOLL_JOIN_TOKEN) or --join-token-file", role, n.dir.NodeID)
+	return fmt.Sprintf("create a join token with `atoll node invite%s`, adding `--for %s` if a node with this id has lost its disk, "+
+		"and pass it to this node as --join-token (ATOLL_JOIN_TOKEN) or --join-token-file", role, n.dir.NodeID)
 }
 
 // identify opens the process's certificate, and finds out whether it has to enrol. Metadata nodes that begin a
@@ -120,9 +120,9 @@ func (n *node) enrollReason(t mtls.JoinToken, given bool) string {
 	case !ok:
 		return "this node has no certificate of the cluster yet"
 	case given && n.foreign(t):
-		return "this node's certificate is of another certificate authority than the join token"
+		return "this node's certificate is from a different certificate authority than the join token"
 	case n.identity.NotAfter().Before(time.Now()):
-		return fmt.Sprintf("this node's certificate ended at %s", n.identity.NotAfter().UTC().Format(time.RFC3339))
+		return fmt.Sprintf("this node's certificate expired at %s", n.identity.NotAfter().UTC().Format(time.RFC3339))
 	case slices.ContainsFunc(n.roles, func(r mtls.Role) bool { return !own.Has(r) }):
 		return "this node's certificate is for another role"
 	}
@@ -138,20 +138,20 @@ func (n *node) enroll(ctx context.Context) error {
 	if errors.Is(err, mtls.ErrRefused) || errors.Is(err, mtls.ErrForeign) {
 		// A used token may have stayed in the environment, where a new one came as a file.
 		if other, ok := n.fallbackToken(); ok {
-			n.log.Warn("the join token is refused: trying that of join-token-file", "err", err)
+			n.log.Warn("the join token was rejected: trying the one in join-token-file", "err", err)
 			n.invitation.Token = other
 			err = n.identity.Enroll(ctx, *n.invitation, n.log)
 		}
 	}
 	if errors.Is(err, mtls.ErrOtherCluster) {
-		hint := "start it with --discard-data to throw its data away"
+		hint := "start it with --discard-data to discard its data"
 		if slices.Contains(n.roles, mtls.Meta) {
-			hint = "take an empty one"
+			hint = "use an empty directory"
 		}
 		return fmt.Errorf("--join-token: the data directory belongs to another cluster than the token: %s (%w)", hint, err)
 	}
 	if n.emptied && errors.Is(err, mtls.ErrRefused) { // its certificate is good, and the cluster says whether its place is free
-		n.log.Warn("the join token is refused: joining by the certificate that this node has", "err", err)
+		n.log.Warn("the join token was rejected: joining with this node's existing certificate", "err", err)
 		err = nil
 	}
 	if err != nil {

@@ -57,7 +57,7 @@ func (n *node) listen(ctx context.Context, meta, data bool) (l listeners, err er
 func (n *node) listenRESP(ctx context.Context, l *listeners) (err error) {
 	plain, private := n.config.Text("resp-addr") != "", n.config.Text("resp-tls-addr") != ""
 	if !plain && !private {
-		return errors.New("--resp-addr and --resp-tls-addr are empty: the others have to reach this node by one of them")
+		return errors.New("--resp-addr and --resp-tls-addr are empty: other nodes and clients need one of them to reach this node")
 	}
 	if private {
 		if l.respTLS, l.advertised.resp, err = n.listenTCP(ctx, "resp-tls-addr", true); err != nil {
@@ -94,10 +94,10 @@ func (n *node) listenTCP(ctx context.Context, key string, private bool) (listene
 	}
 	if !private && !isLoopback(listener.Addr()) && !slices.Contains(n.config.Exposed, key) {
 		if !n.config.Bool("allow-plaintext") {
-			return nil, "", errors.Join(fmt.Errorf("--%s (%s): %s is beyond this machine, and would be plain text: use %s, or allow it with --allow-plaintext",
+			return nil, "", errors.Join(fmt.Errorf("--%s (%s): %s is not a loopback address, and would be plain text: use %s, or allow it with --allow-plaintext",
 				key, config.EnvName(key), addr, tlsFlags(key)), listener.Close())
 		}
-		n.log.Warn("listening beyond this machine in plain text: whoever can read the network can read tokens and data", "key", key, "addr", listener.Addr().String())
+		n.log.Warn("listening on a non-loopback address in plain text: anyone who can read the network traffic can read tokens and data", "key", key, "addr", listener.Addr().String())
 	}
 	return listener, advertised, nil
 }
@@ -114,7 +114,7 @@ func tlsFlags(key string) string {
 func (n *node) httpTLS(l *listeners) (err error) {
 	files := tlsfiles.Files{Cert: n.config.Text("http-tls-cert"), Key: n.config.Text("http-tls-key")}
 	if (files.Cert == "") != (files.Key == "") {
-		return errors.New("--http-tls-cert and --http-tls-key go together")
+		return errors.New("--http-tls-cert and --http-tls-key must be set together")
 	}
 	if files.Cert == "" {
 		return nil
@@ -177,7 +177,7 @@ func (n *node) advertise(key string, addr net.Addr) (string, error) {
 	}
 	if told := n.config.Text("advertise-resp-addr"); told != "" && strings.HasPrefix(key, "resp-") {
 		if h, p, _ := net.SplitHostPort(told); h == "" || p == "0" {
-			return "", fmt.Errorf("--advertise-resp-addr (%s): %s names no host, or port 0: clients need both", config.EnvName("advertise-resp-addr"), told)
+			return "", fmt.Errorf("--advertise-resp-addr (%s): %s has no host, or port 0: clients need both", config.EnvName("advertise-resp-addr"), told)
 		}
 		return told, nil
 	}
@@ -191,7 +191,7 @@ func (n *node) advertise(key string, addr net.Addr) (string, error) {
 	} else if slices.Contains(n.config.Exposed, key) { // who runs one container publishes its ports on the machine's loopback
 		host = "127.0.0.1"
 	} else if tcp.IP.IsUnspecified() {
-		return "", fmt.Errorf("--%s %s listens on all interfaces: --advertise-host has to say how others reach this node", key, n.config.Text(key))
+		return "", fmt.Errorf("--%s %s listens on all interfaces: set --advertise-host to the host that others use to reach this node", key, n.config.Text(key))
 	}
 	return net.JoinHostPort(host, port), nil
 }

@@ -66,10 +66,10 @@ func (n *node) setMemoryLimit(environ []string, data bool) {
 	if data {
 		limit = heapLimit(n.config, bound)
 		if takes := max(config.CacheMemory(n.config)+config.ProcessOverhead(n.config.Int(config.MemoryKey)), bound); container > 0 && takes > container {
-			n.log.Warn("the container has less memory than this node may take, and the kernel would kill it: give it more, or set memory to what it has",
+			n.log.Warn("the container has less memory than this node may use, so the kernel may kill it: raise the container's limit, or set memory to that limit",
 				"container_bytes", container, "bytes", takes)
 		}
 	}
 	debug.SetMemoryLimit(limit)
-	n.log.Debug("the memory's soft limit is set", "bytes", bound, "heap_bytes", limit, "container_bytes", container)
+	n.log.Debug("set the soft memory limit", "bytes", bound, "heap_bytes", limit, "container_bytes", container)
 }

@@ -184,7 +184,7 @@ func (n *node) openData(ctx context.Context, meta bool) error {
 	}
 	n.data, err = datanode.Open(ctx, conf)
 	if datanode.Damaged(err) {
-		return fmt.Errorf("%w: where another node has a copy, atoll node replace-data has this one take it", err)
+		return fmt.Errorf("%w: if another node has a copy, run atoll node replace-data to sync from it", err)
 	}
 	if err != nil {
 		return err
@@ -210,7 +210,7 @@ func (n *node) tlsFiles(conf *datanode.Config) error {
 		files.Clients = tls.RequireAndVerifyClientCert
 	}
 	if (files.ClientCA == "") != (files.Clients == tls.NoClientCert) {
-		return errors.New("--resp-tls-clients optional or required goes with --resp-tls-client-ca, off without")
+		return errors.New("--resp-tls-client-ca must be set if --resp-tls-clients is optional or required, and only then")
 	}
 	return nil
 }
@@ -292,7 +292,7 @@ func (n *node) switchOver(ctx context.Context, done <-chan error) {
 	ctx, cancel := context.WithTimeout(ctx, switchoverWait)
 	defer cancel()
 	if err := n.data.Leave(ctx); err != nil {
-		n.log.Warn("stopping, though no other node leads yet", "err", err)
+		n.log.Warn("stopping, although no other node has taken over as the primary yet", "err", err)
 	}
 }
 
@@ -319,7 +319,7 @@ func (n *node) reloadCertificates(ctx context.Context) {
 			err = errors.Join(err, httpErr)
 		}
 		if err != nil {
-			n.log.Error("the changed TLS files are no good; going on with the last good ones", "err", err)
+			n.log.Error("the changed TLS files are invalid; keeping the last valid ones", "err", err)
 		}
 	}
 }
@@ -370,7 +370,7 @@ func (n *node) logStart() {
 	case len(n.config.Exposed) > 0:
 		n.logContainerHint()
 	case n.dir.Created && len(n.config.List("join")) == 0:
-		n.log.Info("this is a new cluster: atoll ns create NAME makes a namespace and its token, by which Redis clients authenticate")
+		n.log.Info("this is a new cluster: atoll ns create NAME creates a namespace and a token for Redis clients")
 	}
 }
 
@@ -422,6 +422,6 @@ func backupConfig(c *config.Config) (b datanode.BackupConfig, err error) {
 // logContainerHint says how somebody outside of the container gets in.
 func (n *node) logContainerHint() {
 	name := config.ContainerName()
-	n.log.Info("who comes from outside this container needs a token: this makes a namespace and prints its token",
+	n.log.Info("clients outside this container need a token: this command creates a namespace and prints its token",
 		"command", "docker exec "+name+" /atoll ns create NAME", "admin_token", "docker cp "+name+":"+filepath.Join(n.dir.Path, datadir.AdminTokenFile)+" .")
 }

@@ -21,7 +21,7 @@ func listenProfiles(ctx context.Context, addr string) (net.Listener, error) {
 		return nil, listenError("pprof-addr", addr, err)
 	}
 	if !isLoopback(l.Addr()) {
-		return nil, errors.Join(fmt.Errorf("--pprof-addr (%s): %s is no loopback address", config.EnvName("pprof-addr"), addr), l.Close())
+		return nil, errors.Join(fmt.Errorf("--pprof-addr (%s): %s is not a loopback address", config.EnvName("pprof-addr"), addr), l.Close())
 	}
 	return l, nil
 }

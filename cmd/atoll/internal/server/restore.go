@@ -60,13 +60,13 @@ func (r *restoreJob) open(ctx context.Context, c *config.Config) (err error) {
 		return err
 	}
 	if r.origin.Moment != "" {
-		return fmt.Errorf("%s is no place with backups, and a save has only one moment: give the place, or no moment", r.origin.From)
+		return fmt.Errorf("%s is not a backup destination, and a save can't be restored to a chosen time: give a destination, or omit the time", r.origin.From)
 	}
 	return r.openSave(ctx, r.origin.From)
 }
 
 func (r *restoreJob) openSave(ctx context.Context, dir string) (err error) {
-	r.log.Info("checking the save: all of it is read", "from", dir)
+	r.log.Info("checking the save, which reads all of it", "from", dir)
 	r.save, err = datanode.OpenSave(ctx, dir)
 	return err
 }
@@ -144,12 +144,12 @@ func (r *restoreJob) fill(ctx context.Context) (restored metadata.Restored, err 
 }
 
 func (r *restoreJob) fetchSave(ctx context.Context, dir string) (err error) {
-	r.log.Info("fetching the backup and the stored log", "from", r.origin.From)
+	r.log.Info("fetching the backup and the archived log", "from", r.origin.From)
 	if r.fetched, err = runFetch(ctx, r.program, r.fetch, dir); err != nil {
 		return err
 	}
 	if missing := missingFrom(r.fetched, r.fetch.At); missing != "" && !r.acceptLoss {
-		return fmt.Errorf("%w: %s; nothing was restored: %s restores what there is, up to %s", cli.ErrIncomplete, missing, r.lossFlag, config.FormatTime(r.fetched.Reached()))
+		return fmt.Errorf("%w: %s; nothing was restored: %s restores the available data, up to %s", cli.ErrIncomplete, missing, r.lossFlag, config.FormatTime(r.fetched.Reached()))
 	} else if missing != "" {
 		r.log.Warn("the restore is incomplete: " + missing)
 	}
@@ -160,11 +160,11 @@ func (r *restoreJob) fetchSave(ctx context.Context, dir string) (err error) {
 func (r *restoreJob) report(restored metadata.Restored) {
 	r.log.Info("began a new cluster from a save", "from", r.origin.From, "cluster", restored.ClusterID, "view", restored.BackupRevision, "goes_on_above", restored.Revision,
 		"namespaces", restored.Namespaces, "tokens", restored.Tokens, "admin_token_file", filepath.Join(r.meta.Path, datadir.AdminTokenFile))
-	r.log.Warn("what was changed after the save isn't in it: tokens that were revoked since then work here; look through ns list and token list")
+	r.log.Warn("changes after the save are not restored: tokens that were revoked since then are valid here; review ns list and token list")
 	if len(restored.InGrace) > 0 {
-		r.log.Warn("deleted namespaces are in the save, and can be had back by ns undelete", "namespaces", namesInGrace(restored), "kept_until", restored.InGrace[0].PurgeAt)
+		r.log.Warn("the save has deleted namespaces, which ns undelete can restore", "namespaces", namesInGrace(restored), "kept_until", restored.InGrace[0].PurgeAt)
 	}
 	for _, n := range r.save.Adopted() {
-		r.log.Warn("adopted the data of a namespace whose name and tokens weren't stored: go on with ns rename and token create, or ns delete", "namespace", n.Name, "namespace_id", n.Id)
+		r.log.Warn("adopted the data of a namespace whose name and tokens weren't backed up: use ns rename and token create, or ns delete", "namespace", n.Name, "namespace_id", n.Id)
 	}
 }

@@ -16,12 +16,12 @@ import (
 )
 
 // noScheduleText is said of a restored cluster until it has a schedule. It doesn't inherit one: the original cluster may still write to its place.
-const noScheduleText = "this cluster was restored and has no backup schedule: give it a new place with atoll backup schedule --to PLACE"
+const noScheduleText = "this cluster was restored and has no backup schedule: set a new destination with atoll backup schedule --to PLACE"
 
 func BackupRestoreCommand(p *cli.Program) *cobra.Command {
 	var metaDir, metaID, when string
 	var acceptLoss bool
-	c := p.Command("restore PLACE|SAVE", "Write the directories of a new cluster's first metadata node and first data node", cobra.ExactArgs(1),
+	c := p.Command("restore PLACE|SAVE", "Restore a backup into the data directories of a new cluster's first metadata node and data node", cobra.ExactArgs(1),
 		storageKeys("data-dir", "node-id", "log-level", "log-format"),
 		func(ctx context.Context, c *config.Config, args []string) (err error) {
 			if metaDir == "" {
@@ -56,16 +56,17 @@ func BackupRestoreCommand(p *cli.Program) *cobra.Command {
 		})
 	c.Long = c.Short + `.
 
-It is atoll server --from for separate atoll meta and atoll data processes. It reads a PLACE as backup fetch does, or takes a SAVE, and
-fills two empty data directories. Run it on the data node's machine, and move the small --meta-dir to the metadata node's. Then start both
-as the first nodes of any cluster: the data node needs a join token, as all later ones do. Until it runs, no node serves data.
+This is atoll server --from for separate atoll meta and atoll data processes. It reads a backup destination (PLACE) as
+backup fetch does, or a SAVE, and fills two empty data directories. Run it on the data node's machine, and move the
+small --meta-dir to the metadata node's machine. Then start both as the first nodes of a cluster. The data node needs a
+join token, like any later node, and no data is served until it runs.
 
-If something is missing from the PLACE, nothing is restored and the exit code is 5, unless --accept-loss is given.`
+If the destination is incomplete, nothing is restored and the exit code is 5, unless --accept-loss is given.`
 	flags := c.Flags()
-	flags.StringVar(&metaDir, "meta-dir", "", "data directory of the metadata node; --data-dir is that of the data node")
-	flags.StringVar(&metaID, "meta-node-id", "", "id of the metadata node; --node-id is that of the data node (default: a new one)")
+	flags.StringVar(&metaDir, "meta-dir", "", "data directory of the metadata node; --data-dir is the data node's")
+	flags.StringVar(&metaID, "meta-node-id", "", "id of the metadata node; --node-id is the data node's (default: generated)")
 	flags.StringVar(&when, "at", "", atHelp)
-	flags.BoolVar(&acceptLoss, "accept-loss", false, "restore what there is, though the log has a gap, or less is stored than --at asks for")
+	flags.BoolVar(&acceptLoss, "accept-loss", false, "restore the available data even if the archived log has a gap or ends before --at")
 	return c
 }
 
@@ -83,11 +84,11 @@ func (r *restoreJob) checkPair(metaDir, dataDir string) error {
 		if begins, err := r.origin.NeedsRestore(paths[i]); err != nil {
 			return err
 		} else if !begins {
-			return fmt.Errorf("data directory %s was restored from this source already: start its node, or give an empty or a new one", dir)
+			return fmt.Errorf("data directory %s was restored from this source already: start its node, or use an empty or new directory", dir)
 		}
 	}
 	if datadir.Within(paths[0], paths[1]) || datadir.Within(paths[1], paths[0]) {
-		return errors.New("--meta-dir and --data-dir are one directory, or one is in the other: give two, or use atoll server --from")
+		return errors.New("--meta-dir and --data-dir are one directory, or one contains the other: use two separate directories, or atoll server --from")
 	}
 	return nil
 }

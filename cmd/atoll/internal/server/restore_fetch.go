@@ -20,11 +20,11 @@ func storageKeys(more ...string) []string {
 	return append([]string{config.FileKey, "output", "backup-access-key", "backup-secret-key", "backup-secret-key-file", "backup-key", "backup-key-file", "backup-rate"}, more...)
 }
 
-const atHelp = "restore this moment, such as 2026-12-22T09:30:00Z or '10 minutes ago' (default: the end of the stored log)"
+const atHelp = "point in time to restore, such as 2026-12-22T09:30:00Z or '10 minutes ago' (default: the end of the archived log)"
 
 func BackupFetchCommand(p *cli.Program) *cobra.Command {
 	var name, when string
-	c := p.Command("fetch PLACE DIR", "Write a backup into a new directory, from which atoll server --from begins a cluster", cobra.ExactArgs(2), storageKeys(),
+	c := p.Command("fetch PLACE DIR", "Download a backup into a new directory, for atoll server --from", cobra.ExactArgs(2), storageKeys(),
 		func(ctx context.Context, c *config.Config, args []string) error {
 			fetch, err := newFetch(c, args[0], when)
 			if err != nil {
@@ -65,13 +65,13 @@ func BackupFetchCommand(p *cli.Program) *cobra.Command {
 		})
 	c.Long = c.Short + `.
 
-It takes the newest backup, applies the stored log and the stored changes of namespaces and tokens up to their end, and prints the moment
-reached. It needs no running cluster, only the PLACE of the schedule and its keys. Everything is compared with its checksums. The command
-may be repeated after it was cut short.
+The command downloads the newest backup from the destination PLACE, replays the archived log and the archived changes of
+namespaces and tokens, and prints the point in time reached. It needs no running cluster, only the destination and its
+keys. All checksums are verified. It is safe to repeat the command after an interruption.
 
-The exit code is 5 if the directory is usable but something is missing: the log has a gap or a damaged part, --at is later than what is
-stored, or there is data of namespaces whose names and tokens weren't stored.`
-	c.Flags().StringVar(&name, "name", "", "take this backup, as backup list names it, without the log after it")
+The exit code is 5 if the directory is usable but incomplete: the log has a gap or is damaged, --at is later than the
+end of the archive, or there is data of namespaces whose names and tokens weren't backed up.`
+	c.Flags().StringVar(&name, "name", "", "fetch this backup, as named by backup list, without replaying the log after it")
 	c.Flags().StringVar(&when, "at", "", atHelp)
 	c.MarkFlagsMutuallyExclusive("name", "at")
 	return c
@@ -115,7 +115,7 @@ const metadataLagMax = 3 * time.Second
 func reachedText(f datanode.FetchResult) string {
 	text := "the moment reached is " + config.FormatTime(f.Reached())
 	if f.DataUntil.Sub(f.MetadataUntil) > metadataLagMax || len(f.UnknownNamespaces) > 0 {
-		text += fmt.Sprintf("; the data goes on to %s, but no later change of namespaces and tokens is stored: a token that was revoked in between works again", config.FormatTime(f.DataUntil))
+		text += fmt.Sprintf("; the data continues to %s, but no later change of namespaces and tokens was archived: a token that was revoked in between works again", config.FormatTime(f.DataUntil))
 	}
 	return text
 }
@@ -124,7 +124,7 @@ func reachedText(f datanode.FetchResult) string {
 func missingFrom(f datanode.FetchResult, at time.Time) string {
 	var missing []string
 	if f.Broken != nil {
-		missing = append(missing, fmt.Sprintf("the stored log can't be followed to its end (%v)", f.Broken))
+		missing = append(missing, fmt.Sprintf("the archived log can't be replayed to its end (%v)", f.Broken))
 	}
 	switch at = at.Truncate(time.Millisecond); {
 	case f.DataUntil.Before(at):

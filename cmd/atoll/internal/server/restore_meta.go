@@ -50,9 +50,10 @@ func metaRestoreCommand(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			fmt.Fprintf(p.Stderr, "atoll: what was changed after revision %d is lost: tokens that were revoked and data nodes that were removed since are let in again, namespaces made since are unknown, and those whose data was deleted since are back without it: delete and create them again. Look through ns list, token list and node list first.\n", r.BackupRevision)
+			fmt.Fprintf(p.Stderr, "atoll: every change after revision %d is lost. Tokens revoked and data nodes removed since then are accepted again, and namespaces created since then are unknown. "+
+				"Namespaces purged since then are back without their data: delete and recreate them. Review ns list, token list and node list first.\n", r.BackupRevision)
 			if len(r.InGrace) > 0 {
-				fmt.Fprintf(p.Stderr, "atoll: deleted in the backup, and perhaps undeleted since: %s. Their data is kept until %s at least: bring back what is to stay (ns undelete).\n",
+				fmt.Fprintf(p.Stderr, "atoll: deleted in the backup, and perhaps undeleted since: %s. Their data is retained until at least %s: use ns undelete for those that you want to keep.\n",
 					namesInGrace(r), r.InGrace[0].PurgeAt.Format(time.DateTime))
 			}
 			t := &cli.Table{Header: []string{"CLUSTER", "BACKUP", "GOES ON ABOVE", "NAMESPACES", "TOKENS", "ADMIN TOKEN"}}
@@ -61,14 +62,18 @@ func metaRestoreCommand(p *cli.Program) *cobra.Command {
 		})
 	c.Long = c.Short + `.
 
-Only for a metadata service that can't be had back: a majority of its nodes is had back by starting them. Where fewer disks are
-left, atoll meta salvage makes a backup of one that is newer than any other. All metadata nodes have to be gone for good, else two
-services would hand out the same ids: one that comes back is refused by the rebuilt
-ones, but still serves who calls it, and its certificate is good, so wipe its directory. Invitations of the backup are gone. Start atoll meta (or server) on the new directory
-afterwards, data nodes with its address in --join, and other metadata nodes with --join as for a new cluster.
+Use this only if the metadata service can't be recovered. If a majority of its nodes still have their disks, start them
+instead. If only a minority do, atoll meta salvage makes a backup from one of them that is newer than any other.
 
---floor is at or above every revision that a data node has seen: view_revision in INFO node of each. Ids and revisions go on above it,
-so none is handed out twice. A new admin token is in the new data directory; those of the backup work, too.`
+All old metadata nodes must be permanently gone, or two services would assign the same ids. The rebuilt nodes reject an
+old node that comes back, but it still serves its own clients and its certificate is still valid, so wipe its directory.
+
+--floor must be at least the highest revision that any data node has seen (view_revision in INFO node). New ids and
+revisions start above it, so none is reused.
+
+Afterwards, start atoll meta (or atoll server) on the new directory. Point the data nodes' --join at it, and add other
+metadata nodes with --join as in a new cluster. The backup's invitations are dropped. Its admin tokens still work, and a
+new one is written to the data directory.`
 	c.Flags().Uint64Var(&floor, "floor", 0, "the highest revision that was handed out before, or a number above it")
 	return c
 }

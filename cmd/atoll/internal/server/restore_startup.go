@@ -16,21 +16,21 @@ import (
 func (n *node) openSource(ctx context.Context) (*restoreJob, error) {
 	c := n.config
 	if c.Text("from") == "" && c.Text("from-at") != "" {
-		return nil, fmt.Errorf("--from-at (%s): it needs --from", config.EnvName("from-at"))
+		return nil, fmt.Errorf("--from-at (%s) needs --from", config.EnvName("from-at"))
 	}
 	if c.Text("from") == "" {
 		return nil, nil
 	}
 	wrap := func(err error) error { return fmt.Errorf("--from (%s): %w", config.EnvName("from"), err) }
 	if len(c.List("join")) > 0 {
-		return nil, wrap(errors.New("it begins a new cluster, and --join joins one: give one of them"))
+		return nil, wrap(errors.New("--from starts a new cluster, and --join joins an existing one: give one of them"))
 	}
 	from, begins, err := n.restoreSource()
 	if err != nil {
 		return nil, wrap(err)
 	}
 	if !begins {
-		n.log.Info("the data directory was made from this save before, and goes on with its own data", "from", from)
+		n.log.Info("the data directory was already restored from this save, and continues with its own data", "from", from)
 		return nil, nil
 	}
 	r := &restoreJob{
@@ -60,7 +60,7 @@ func (n *node) restoreSource() (path string, begins bool, err error) {
 func (n *node) restore(ctx context.Context, r *restoreJob) error {
 	_, begins, err := n.restoreSource() // again, now that the directory is this process's alone
 	if err == nil && !begins {
-		err = errors.New("another process has made the data directory meanwhile: start again")
+		err = errors.New("another process has initialized the data directory in the meantime: start again")
 	}
 	if err != nil {
 		return err

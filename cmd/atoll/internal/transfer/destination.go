@@ -46,9 +46,9 @@ func (d *destination) dial(ctx context.Context) (*importer.Conn, error) {
 		ends := time.Now().Add(cli.TemporaryTTLMax)
 		reply, err := d.admin.CreateToken(ctx, d.namespace, adminapi.CreateToken{Label: cli.LabelImport, ExpiresAt: &ends}, cli.WithNewKey(), adminapi.WaitApplied(importTokenWait))
 		if problem, ok := errors.AsType[*adminapi.Problem](err); ok && problem.Status < 500 {
-			return nil, fmt.Errorf("%w: the token is none of %s, and the admin API makes none: %w", importer.ErrEntry, d.namespace, err)
+			return nil, fmt.Errorf("%w: the token doesn't belong to %s, and can't create a temporary token there: %w", importer.ErrEntry, d.namespace, err)
 		} else if err != nil {
-			return nil, fmt.Errorf("make a token for %s: %w", d.namespace, err)
+			return nil, fmt.Errorf("create a token for %s: %w", d.namespace, err)
 		}
 		d.token, d.tempTokenID = reply.Token.Secret, reply.Token.ID
 	}

@@ -33,7 +33,7 @@ type exportResult struct {
 func ExportCommand(p *cli.Program) *cobra.Command {
 	var file string
 	keys := config.AdminKeys("resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket")
-	c := p.Command("export NAMESPACE", "Write a namespace as an RDB file, which redis-server loads", cobra.ExactArgs(1), keys,
+	c := p.Command("export NAMESPACE", "Export a namespace as an RDB file that redis-server can load", cobra.ExactArgs(1), keys,
 		func(ctx context.Context, c *config.Config, args []string) error {
 			if file == "" {
 				return errors.New("--rdb: name a file, or - for stdout")
@@ -56,13 +56,15 @@ func ExportCommand(p *cli.Program) *cobra.Command {
 			t.Add(done.File, done.Keys, cli.ByteSize(done.Bytes))
 			return p.Print(c, done, t)
 		})
-	c.Flags().StringVar(&file, "rdb", "", "the file, which is replaced once the new one is whole; - is stdout")
+	c.Flags().StringVar(&file, "rdb", "", "output file, replaced only once the export is complete; - is stdout")
 	c.Long = c.Short + `.
 
-The file holds all databases and functions of the namespace as they were when the export began. Writers aren't held up. redis-server 7.0 and later load it, and
-so does Valkey; where fields of hashes expire, Redis 7.4 and later alone. Any node of the group can be asked, a replica too.
+The file is a snapshot of all databases and functions of the namespace at the start of the export. Writes are not
+blocked. Redis 7.0 and later and Valkey can load it; if hash fields have expiry times, only Redis 7.4 and later can. Any
+node of the group can serve the export, including a replica.
 
-The token is one of the namespace, read-only or not, or an admin's, by which another one is made for as long as the export takes.`
+The token may be any token of the namespace, including a read-only one. With an admin token, a temporary token is
+created for the duration of the export.`
 	return c
 }
 
@@ -97,7 +99,7 @@ func (e *export) writeFile(ctx context.Context, name string) (done exportResult,
 	}
 	keys, size, err := e.read(ctx, f, "reading the file back", done.Keys)
 	if err == nil && (keys != done.Keys || size != done.Bytes) {
-		err = errors.New("it isn't what was written")
+		err = errors.New("the file differs from what was written")
 	}
 	if err != nil {
 		return done, fmt.Errorf("read back %s: %w", f.Name(), err)
@@ -251,7 +253,7 @@ func (e *export) makeToken(ctx context.Context) (err error) {
 		return err
 	}
 	if e.tempToken, err = cli.NewTemporaryToken(ctx, e.admin, e.namespace, "read-only", cli.LabelExport, cli.TemporaryTTLMax); err != nil {
-		return fmt.Errorf("the token is none of %s, and the admin API makes none by it: %w", e.namespace, err)
+		return fmt.Errorf("the token doesn't belong to %s, and can't create a temporary token there: %w", e.namespace, err)
 	}
 	e.token = e.tempToken.Secret
 	return nil

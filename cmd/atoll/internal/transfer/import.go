@@ -32,19 +32,19 @@ type importFlags struct {
 }
 
 func (f *importFlags) add(flags *pflag.FlagSet) {
-	flags.StringVar(&f.into, "into", "", "the namespace that gets all databases, each by its number")
-	flags.StringSliceVar(&f.routes, "map", nil, "databases and where they go instead, such as 0=acme,1=beta or 1=acme/1; others are left out")
-	flags.BoolVar(&f.replace, "replace", false, "empty the namespaces first, if they hold anything")
-	flags.BoolVar(&f.finish, "finish", false, "end once nothing is missing: the source has written nothing for a second, and all before is here")
-	flags.BoolVar(&f.scan, "scan", false, "read the source by SCAN and DUMP, where it lets nobody replicate")
-	flags.BoolVar(&f.dryRun, "dry-run", false, "of kvrocks://: say what would be done for each namespace, and do nothing")
-	flags.BoolVar(&f.verify, "verify", false, "compare the source with the namespaces, key by key, and name the first that differ; with --finish: import first, and open the namespaces only if nothing differs")
-	flags.BoolVar(&f.leaveOut, "leave-out", false, "go on without values that a namespace can't take, and name the first of them")
-	flags.StringSliceVar(&f.skip, "skip", nil, "names of commands in the source's stream that are left out")
-	flags.StringVar(&f.passwordFile, "source-password-file", "", "file with the source's password (default: that of the address, or "+sourcePassword+")")
-	flags.StringVar(&f.ca, "source-ca", "", "PEM file of the authorities that the source's certificate may be from (default: the system's)")
-	flags.StringVar(&f.spoolDir, "spool-dir", os.TempDir(), "directory for what the source writes while its data is copied, and for a copy of standard input")
-	flags.StringVar(&f.spoolMax, "spool-max", "16GiB", "the most that may wait there; when it is more, the import ends")
+	flags.StringVar(&f.into, "into", "", "import all databases into this namespace, keeping their numbers")
+	flags.StringSliceVar(&f.routes, "map", nil, "instead of --into: map databases to namespaces, such as 0=acme,1=beta or 1=acme/1; other databases are skipped")
+	flags.BoolVar(&f.replace, "replace", false, "delete the namespaces' existing keys first")
+	flags.BoolVar(&f.finish, "finish", false, "finish once the import has caught up and the source has had no writes for a second")
+	flags.BoolVar(&f.scan, "scan", false, "read the source with SCAN and DUMP, for servers that don't allow replication")
+	flags.BoolVar(&f.dryRun, "dry-run", false, "kvrocks:// only: print the plan for each namespace, and change nothing")
+	flags.BoolVar(&f.verify, "verify", false, "compare the source with the namespaces key by key, and list the first differences; with --finish: import first, and make the namespaces writable only if nothing differs")
+	flags.BoolVar(&f.leaveOut, "leave-out", false, "skip values that can't be imported, and list the first of them")
+	flags.StringSliceVar(&f.skip, "skip", nil, "commands to skip in the source's replication stream")
+	flags.StringVar(&f.passwordFile, "source-password-file", "", "file with the source's password (default: the password in the address, or "+sourcePassword+")")
+	flags.StringVar(&f.ca, "source-ca", "", "PEM file of the CAs that verify the source's certificate (default: the system's CAs)")
+	flags.StringVar(&f.spoolDir, "spool-dir", os.TempDir(), "directory that buffers the source's writes during the initial copy, and standard input")
+	flags.StringVar(&f.spoolMax, "spool-max", "16GiB", "maximum size of that buffer; the import fails if it is exceeded")
 	f.kvrocksFlags.add(flags)
 }
 
@@ -54,7 +54,7 @@ const sourcePassword = "ATOLL_SOURCE_PASSWORD"
 func ImportCommand(p *cli.Program) *cobra.Command {
 	var f importFlags
 	keys := config.AdminKeys("resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket")
-	c := p.Command("import SOURCE", "Take over the data of a running Redis, Valkey or Kvrocks, and follow it, or of its files", cobra.ExactArgs(1), keys, func(ctx context.Context, c *config.Config, args []string) error {
+	c := p.Command("import SOURCE", "Import and follow a running Redis, Valkey or Kvrocks, or import their files", cobra.ExactArgs(1), keys, func(ctx context.Context, c *config.Config, args []string) error {
 		err := importFrom(ctx, p, c, &f, args[0])
 		if errors.Is(err, errImportInterrupted) && !f.finish && filePath(args[0]) == "" {
 			return nil // an interrupt is the only way to stop following
@@ -64,25 +64,25 @@ func ImportCommand(p *cli.Program) *cobra.Command {
 	f.add(c.Flags())
 	c.Long = c.Short + `.
 
-SOURCE is redis://[user:password@]host[:port], rediss://... with TLS, or unix:///path. The import acts as a replica of it: it copies all
-data, and then executes each write, until it is interrupted or --finish finds that nothing is missing. The same command goes on where the last one
-ended. Until the import has finished, clients may read the namespaces, and not write.
+SOURCE is redis://[user:password@]host[:port], rediss://... for TLS, or unix:///path. The import acts as a replica: it
+copies all data and then replays every write, until it is interrupted or, with --finish, has caught up. Repeating the
+command resumes the import. Until it has finished, clients can read the namespaces but not write to them.
 
-SOURCE may also be an RDB file, an append-only file, a server's directory, or - for standard input. Files may be compressed with gzip, zstd or bzip2.
-An import from files ends with them.
+SOURCE may also be an RDB file, an append-only file, a server's directory, or - for standard input. Files may be
+compressed with gzip, zstd or bzip2. Such an import finishes at the end of the files.
 
-Every import ends with a count, by kind, of what was converted or left out. The exit code is 5 if anything was left out.
+kvrocks://[:password@]host[:port] imports all namespaces of a Kvrocks, with their names and tokens. The password is its
+requirepass.
 
-From kvrocks://[:password@]host[:port] come all namespaces, with their names and tokens. The password is requirepass.
-
-The token is that of the namespace, or an admin's.`
+Every import ends with a count, by kind, of the values that were converted or left out. The exit code is 5 if anything
+was left out. The token must be the namespace's or an admin's.`
 	return c
 }
 
 // destinations reads --into and --map.
 func (f *importFlags) destinations() (names []string, to map[int]importer.Route, err error) {
 	if (f.into == "") == (len(f.routes) == 0) {
-		return nil, nil, errors.New("where to: give --into NAMESPACE, or --map with a list of DATABASE=NAMESPACE")
+		return nil, nil, errors.New("no destination: give --into NAMESPACE, or --map with a list of DATABASE=NAMESPACE")
 	}
 	if f.into != "" {
 		return []string{f.into}, nil, nil
@@ -108,7 +108,7 @@ func (f *importFlags) destinations() (names []string, to map[int]importer.Route,
 		}
 		r := importer.Route{Target: place, DB: at}
 		if _, twice := to[db]; twice || taken[r] {
-			return nil, nil, fmt.Errorf("--map %s: the database, or its place, is named twice", route)
+			return nil, nil, fmt.Errorf("--map %s: the database or its destination is named twice", route)
 		}
 		to[db], taken[r] = r, true
 	}
@@ -250,7 +250,7 @@ func verifyImport(ctx context.Context, p *cli.Program, l *importer.Live, names [
 		return errors.New("the source and the namespaces differ")
 	}
 	if v.LibrariesSkipped {
-		return fmt.Errorf("%w: function libraries were not compared, since the source's user lacks the right +function|list", cli.ErrIncomplete)
+		return fmt.Errorf("%w: function libraries were not compared, since the source's user lacks the ACL permission +function|list", cli.ErrIncomplete)
 	}
 	return nil
 }

@@ -45,8 +45,8 @@ func kvrocksAddress(text string) (address string, ok bool) {
 type kvrocksFlags struct{ renames, newTokens []string }
 
 func (f *kvrocksFlags) add(flags *pflag.FlagSet) {
-	flags.StringArrayVar(&f.renames, "rename", nil, "of kvrocks://: import the namespace OLD as NEW, and all others under their own names (OLD=NEW, repeatable)")
-	flags.StringArrayVar(&f.newTokens, "new-token", nil, "of kvrocks://: give this namespace a new token in place of its Kvrocks token, and print it once (repeatable)")
+	flags.StringArrayVar(&f.renames, "rename", nil, "kvrocks:// only: import the namespace OLD as NEW; all others keep their names (OLD=NEW, repeatable)")
+	flags.StringArrayVar(&f.newTokens, "new-token", nil, "kvrocks:// only: generate a token for this namespace instead of reusing its Kvrocks token, and print it once (repeatable)")
 }
 
 // kvrocksRun is one run of atoll import kvrocks://.
@@ -166,7 +166,7 @@ func (k *kvrocksRun) readNames() (err error) {
 		return names, nil
 	}
 	if len(k.flags.routes) > 0 && len(k.flags.renames) > 0 {
-		return errors.New("--map names the namespaces to import and their new names: leave --rename out")
+		return errors.New("--map already selects and renames namespaces, and can't be combined with --rename")
 	}
 	for _, name := range k.flags.newTokens {
 		if !exists(name) {
@@ -237,7 +237,7 @@ func (k *kvrocksRun) prepare(ctx context.Context, moves []*migration) error {
 			fmt.Fprintf(k.Stdout, "The new token of %s, shown only now: %s\n", m.to, secret)
 		}
 		if err != nil {
-			return fmt.Errorf("%s: %w. The namespaces before it are made: the same command goes on", m.to, err)
+			return fmt.Errorf("%s: %w. The preceding namespaces were created: repeat the command to continue", m.to, err)
 		}
 	}
 	return nil
@@ -252,7 +252,7 @@ func (k *kvrocksRun) update(ctx context.Context, server *kvrocks.Server) ([]kvro
 	}
 	changed := slices.DeleteFunc(slices.Clone(moves), func(m *migration) bool { return slices.Contains(before, m.from) })
 	if err := planMigrations(ctx, k.admin, changed, k.flags.replace); err != nil {
-		return nil, fmt.Errorf("the source has changed, and these namespaces can't be imported; the others keep what they have:\n%w", err)
+		return nil, fmt.Errorf("the source has changed, and these namespaces can't be imported; the others keep their data:\n%w", err)
 	}
 	for _, m := range changed {
 		k.source.Log.Info("the source has a new namespace or token", "namespace", m.from.Name, "to", m.to)
@@ -274,7 +274,7 @@ func (k *kvrocksRun) run(ctx context.Context) error {
 	k.source.Namespaces = k.namespaces()
 	if k.flags.verify {
 		if slices.ContainsFunc(k.migrations, func(m *migration) bool { return m.ending }) {
-			return errors.New("an earlier run has begun to open the namespaces, so they can't be compared before that: run the import without --verify")
+			return errors.New("an earlier run has begun to make the namespaces writable, so it is too late to compare them: run the import without --verify")
 		}
 		k.source.Check = func(ctx context.Context) error { return stillImporting(k.verify(ctx, k.flags.leaveOut)) }
 	}

@@ -128,7 +128,7 @@ func (m *migration) existing(ctx context.Context, replace bool) error {
 		m.plan = planReplace
 		return nil
 	}
-	return fmt.Errorf("the namespace %s is there, and holds keys: --replace deletes them first, --rename %s=NEW imports it under another name", m.to, m.from.Name)
+	return fmt.Errorf("the namespace %s exists and has keys: --replace deletes them first, --rename %s=NEW imports it under another name", m.to, m.from.Name)
 }
 
 // checkToken sets needsToken, and reports whether the namespace accepts the source's token already.

@@ -37,7 +37,7 @@ func scanSource(l *importer.Live) *scan.Source {
 			case l.Routes.To != nil:
 				return -1, 0, nil
 			case db > 15:
-				return 0, 0, fmt.Errorf("the source has a database %d, and a namespace has 16: --map says where it goes", db)
+				return 0, 0, fmt.Errorf("the source has a database %d, but a namespace has only 16: use --map to choose its destination", db)
 			}
 			return 0, db, nil
 		},
@@ -47,7 +47,7 @@ func scanSource(l *importer.Live) *scan.Source {
 // allowLeft stops the import at a key that can't be imported, unless --leave-out is given.
 func (f *importFlags) allowLeft(k scan.Left) error {
 	if k.As == "" && !f.leaveOut {
-		return fmt.Errorf("can't import %.200q (%s): the same command with --leave-out goes on without such values, and counts them", k.Key, k.Kind())
+		return fmt.Errorf("can't import %.200q (%s): repeat the command with --leave-out to skip and count such values", k.Key, k.Kind())
 	}
 	return nil
 }
