@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// examples returns what the help and the manual page of a command show, by its path, lines of a shell. A transcript in
+// examples returns the shell examples for the help and manual pages, by command path. A script in
 // integration/testdata/script runs each of them.
 func examples() map[string]string {
 	return map[string]string{

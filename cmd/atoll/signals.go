@@ -10,13 +10,14 @@ import (
 	"time"
 )
 
-// untilSignal returns a context that ends with the first SIGINT or SIGTERM. The second one ends the process at once, whatever still runs:
-// every acknowledged write is in the log. The default handling alone wouldn't do, since a shell has its background processes ignore SIGINT.
+// untilSignal returns a context that is cancelled by the first SIGINT or SIGTERM. A second signal kills the process at
+// once, which is safe because every acknowledged write is in the log. Restoring the default handler would not be
+// enough, since a shell makes its background processes ignore SIGINT.
 func untilSignal(stderr io.Writer) context.Context {
 	ctx, cancel := context.WithCancel(context.Background())
 	signals := make(chan os.Signal, 2)
 	signal.Notify(signals, syscall.SIGINT, syscall.SIGTERM)
-	go func() { // as long as the process
+	go func() { // This goroutine lives as long as the process.
 		<-signals
 		cancel()
 		s := <-signals
@@ -26,11 +27,12 @@ func untilSignal(stderr io.Writer) context.Context {
 	return ctx
 }
 
-// end has the process end by a signal, as its parent expects, or with the exit code that stands for that if the parent has it ignored.
+// end kills the process with the signal s, as its parent expects. If the signal is ignored, it exits with 128+s
+// instead.
 func end(s syscall.Signal) {
 	signal.Reset(s)
 	if syscall.Kill(os.Getpid(), s) == nil {
-		time.Sleep(100 * time.Millisecond) // it comes before that is over, or never
+		time.Sleep(100 * time.Millisecond) // Unless it is ignored, the signal arrives within this time.
 	}
 	os.Exit(128 + int(s))
 }

@@ -8,10 +8,10 @@ import (
 	"github.com/atolldb/atoll/datanode"
 )
 
-// completer offers the names of commands and, behind a container, of its subcommands.
+// completer completes the names of commands, and of the subcommands of container commands such as CLIENT.
 type completer struct {
 	commands []datanode.Command
-	// What is being cycled through: the line that TAB was pressed on first, and its candidates.
+	// The state of TAB cycling: the line on which TAB was first pressed, and its candidates.
 	stem  string
 	found []string
 	next  int
@@ -38,7 +38,7 @@ func (c *completer) complete(line string, pos int, key rune) (string, int, bool)
 	return c.shown, len(c.shown), true
 }
 
-// candidates returns the lines that one could become, in the case of what was typed.
+// candidates returns the possible completions of line, in the letter case that the user typed.
 func (c *completer) candidates(line string) []string {
 	words := strings.Split(line, " ")
 	prefix := ""
@@ -79,7 +79,7 @@ func (c *completer) find(name string) *datanode.Command {
 	return &c.commands[i]
 }
 
-// help says what is known about a command, or about all of them.
+// help returns the help for a command, or the general help if words is empty.
 func (c *completer) help(words []string) string {
 	if len(words) == 0 {
 		return "Type a command, \"help COMMAND\" for what it does, TAB to complete its name, \"quit\" to leave.\n"

@@ -14,14 +14,15 @@ import (
 // historyMax bounds the lines that are kept, in memory and in the file.
 const historyMax = 1000
 
-// history is the lines that were typed, the newest last, and the file that keeps them. Lines with secrets are not kept.
+// history is the prompt's line history, oldest first, backed by a file. Lines that may contain secrets are not
+// recorded.
 type history struct {
-	path  string // empty: in memory alone
+	path  string // Empty if the history is not saved.
 	lines []string
-	err   error // the first of the file
+	err   error // The error from reading the file, which save returns.
 }
 
-// openHistory reads a file of earlier lines. A missing one is an empty one.
+// openHistory loads a history file. A missing file gives an empty history.
 func openHistory(path string) *history {
 	h := &history{path: path}
 	if path == "" {
@@ -66,7 +67,7 @@ func (h *history) Len() int { return len(h.lines) }
 // At implements term.History: 0 is the newest.
 func (h *history) At(i int) string { return h.lines[len(h.lines)-1-i] }
 
-// save writes the lines to the file, which is its owner's alone.
+// save writes the history to its file, which only the owner can read.
 func (h *history) save() error {
 	if h.path == "" || h.err != nil {
 		return h.err

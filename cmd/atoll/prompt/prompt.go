@@ -20,23 +20,23 @@ import (
 	"github.com/atolldb/atoll/internal/respclient"
 )
 
-// ErrReplies says that the server answered some commands with errors, which were printed.
+// ErrReplies means that some commands got error replies, which have been printed.
 var ErrReplies = errors.New("the server answered with an error")
 
-// Client is one connection to a server, made when it is first needed and again after it broke.
+// Client is a connection to a server. It connects on first use, and reconnects after the connection breaks.
 type Client struct {
-	Name string // of the server, before the prompt
-	// Namespace, if any, is that of Token. The prompt shows it until AUTH or RESET replaces the token.
+	Name string // The server's name, shown in the prompt.
+	// Namespace is the name of Token's namespace, if known. The prompt shows it until AUTH or RESET replaces the token.
 	Namespace string
-	// Dial connects.
+	// Dial opens a connection to the server.
 	Dial func(context.Context) (net.Conn, error)
 	// Token, if any, is sent to authenticate each connection.
 	Token  string
-	Pretty bool // replies as for a person
+	Pretty bool // Format replies as redis-cli does on a terminal.
 	Out    io.Writer
 
 	conn   net.Conn
-	stop   func() bool // what ends the connection with its context
+	stop   func() bool // Unregisters the function that closes conn when its context ends.
 	in     *bufio.Reader
 	db     int
 	failed int // commands answered with an error
@@ -50,13 +50,13 @@ func (c *Client) Close() error {
 	c.stop()
 	err := c.conn.Close()
 	c.conn = nil
-	if errors.Is(err, net.ErrClosed) { // by its context
+	if errors.Is(err, net.ErrClosed) { // The end of its context has closed it already.
 		return nil
 	}
 	return err
 }
 
-// connect makes the connection if there is none, authenticated and with its database.
+// connect dials, authenticates and selects the database, unless the client is already connected.
 func (c *Client) connect(ctx context.Context) error {
 	if c.conn != nil {
 		return nil
@@ -66,7 +66,7 @@ func (c *Client) connect(ctx context.Context) error {
 		return fmt.Errorf("connect to %s: %w", c.Name, err)
 	}
 	c.conn, c.in = conn, bufio.NewReaderSize(conn, respclient.LineBytesMax)
-	// Whoever interrupts a command doesn't wait for its reply.
+	// Closing the connection interrupts the wait for a reply.
 	c.stop = context.AfterFunc(ctx, func() { _ = conn.Close() })
 	var greeting [][]string
 	if c.Token != "" {
@@ -100,7 +100,7 @@ func (c *Client) call(words []string) (reply, error) {
 	return readReply(c.in)
 }
 
-// streams are the commands behind which the server goes on sending.
+// streams are the commands after which the server keeps sending messages.
 var streams = []string{"monitor", "subscribe", "psubscribe", "ssubscribe"}
 
 // Do sends one command and prints its reply. MONITOR, SUBSCRIBE and the like print until the context or the connection ends.
@@ -131,7 +131,7 @@ func (c *Client) Do(ctx context.Context, words []string) error {
 	}
 }
 
-// note keeps what a command changes of the connection, for the next one.
+// note counts error replies, and records the token and database that a reconnection must restore.
 func (c *Client) note(words []string, v *reply) {
 	switch {
 	case v.failed():
@@ -163,7 +163,8 @@ func (c *Client) Script(ctx context.Context, in io.Reader) error {
 	lines := bufio.NewScanner(in)
 	lines.Buffer(nil, bulkBytesMax)
 	for n := 1; lines.Scan(); n++ {
-		if bytes.HasPrefix(bytes.TrimSpace(lines.Bytes()), []byte("#")) { // a comment, whatever quotes it has
+		// Skip a comment before parsing, since its quotes may be unbalanced.
+		if bytes.HasPrefix(bytes.TrimSpace(lines.Bytes()), []byte("#")) {
 			continue
 		}
 		words, ok := datanode.SplitInline(lines.Bytes())
@@ -191,12 +192,13 @@ func (c *Client) Err() error {
 	return fmt.Errorf("%w: %d of the commands", ErrReplies, c.failed)
 }
 
-// Interact reads commands from a terminal until its end. historyPath names the file that keeps the lines; empty: none.
+// Interact reads and runs commands from a terminal until EOF or quit. historyPath names the history file, and may be
+// empty.
 func (c *Client) Interact(ctx context.Context, terminal io.ReadWriter, raw func() (restore func(), err error), historyPath string) error {
 	h, comp := openHistory(historyPath), &completer{commands: datanode.Commands()}
 	t := term.NewTerminal(terminal, "")
 	t.History, t.AutoCompleteCallback = h, comp.complete
-	if c.Namespace != "" { // so that a refusal, such as that of a suspended namespace, shows before anything is typed
+	if c.Namespace != "" { // Connect now, so that an error such as a suspended namespace appears before the first prompt.
 		if err := c.connect(ctx); err != nil {
 			return err
 		}
@@ -217,8 +219,8 @@ func (c *Client) Interact(ctx context.Context, terminal io.ReadWriter, raw func(
 	return h.save()
 }
 
-// readTyped reads one line with the terminal in raw mode, and leaves it in the mode that it had: a command that
-// runs long can be interrupted.
+// readTyped reads one line in raw mode, and then restores the terminal's mode, so that Ctrl-C can interrupt a slow
+// command.
 func readTyped(t *term.Terminal, raw func() (func(), error)) (string, error) {
 	restore, err := raw()
 	if err != nil {
@@ -226,13 +228,13 @@ func readTyped(t *term.Terminal, raw func() (func(), error)) (string, error) {
 	}
 	defer restore()
 	line, err := t.ReadLine()
-	if errors.Is(err, term.ErrPasteIndicator) { // a pasted line is a line
+	if errors.Is(err, term.ErrPasteIndicator) { // Treat a pasted line like a typed one.
 		err = nil
 	}
 	return line, err
 }
 
-// label is the prompt.
+// label returns the prompt text.
 func (c *Client) label() string {
 	name := c.Name
 	if c.Namespace != "" {
@@ -247,7 +249,7 @@ func (c *Client) label() string {
 	return name + "> "
 }
 
-// typed runs one line of a person; leave says that it asked to.
+// typed runs one interactive line. leave reports whether the user asked to quit.
 func (c *Client) typed(ctx context.Context, comp *completer, line string) (leave bool) {
 	words, ok := datanode.SplitInline([]byte(line))
 	switch {

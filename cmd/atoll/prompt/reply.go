@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/internal/respclient"
 )
 
-// The bounds of a reply: what the server sends is not trusted with this process's memory or stack.
+// Limits of a reply, so that a server can't exhaust this process's memory or stack.
 const (
 	bulkBytesMax = 512 << 20
 	depthMax     = 64
@@ -18,8 +18,8 @@ const (
 // reply is one value of RESP2 or RESP3.
 type reply struct {
 	kind  byte    // its first byte on the wire; '_' is every form of null
-	text  string  // of a scalar
-	items []reply // of an aggregate; a map's keys and values in turn
+	text  string  // the value of a scalar
+	items []reply // the elements of an aggregate; a map's keys and values alternate
 }
 
 // readReply reads one whole reply.
@@ -36,7 +36,7 @@ func readReply(r *bufio.Reader) (reply, error) {
 // failed reports whether the server answered an error.
 func (v *reply) failed() bool { return v.kind == '-' || v.kind == '!' }
 
-// raw writes the reply as redis-cli does where no person reads it: strings as they are, items in lines.
+// raw formats the reply as redis-cli does for a pipe: strings unquoted, and one element per line.
 func (v *reply) raw(b *strings.Builder) {
 	if v.items == nil {
 		b.WriteString(v.text + "\n")
@@ -47,7 +47,7 @@ func (v *reply) raw(b *strings.Builder) {
 	}
 }
 
-// pretty writes the reply as redis-cli does at a terminal. Lines behind the first are indented.
+// pretty formats the reply as redis-cli does on a terminal. Lines after the first are indented.
 func (v *reply) pretty(b *strings.Builder, indent string) {
 	switch v.kind {
 	case '_':

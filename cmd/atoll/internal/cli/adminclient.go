@@ -14,16 +14,16 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// NewAdminClient returns a client of the admin API that the configuration names.
+// NewAdminClient returns a client for the admin API at admin-addr.
 func NewAdminClient(c *config.Config, token string) (*adminapi.Client, error) {
-	private, err := clientTLS(c)
+	tlsConfig, err := clientTLS(c)
 	if err != nil {
 		return nil, err
 	}
-	return adminapi.NewClient(c.Text("admin-addr"), token, adminapi.WithTLS(private))
+	return adminapi.NewClient(c.Text("admin-addr"), token, adminapi.WithTLS(tlsConfig))
 }
 
-// AdminToken finds the admin's token: --token, ATOLL_TOKEN or the file, or that of the data directory.
+// AdminToken returns the value of the token key, or else the contents of the data directory's admin-token file.
 func AdminToken(c *config.Config) (string, error) {
 	if t := c.Text("token"); t != "" {
 		return t, nil
@@ -39,13 +39,13 @@ func AdminToken(c *config.Config) (string, error) {
 	return strings.TrimSpace(string(data)), nil
 }
 
-// WithNewKey makes a change have one effect when the connection sends it again.
+// WithNewKey gives a request a new idempotency key, so that it is applied once even if the HTTP client resends it.
 func WithNewKey() adminapi.Option { return adminapi.WithIdempotencyKey(NewIdempotencyKey()) }
 
-// NewIdempotencyKey returns a key that tells when it was made.
+// NewIdempotencyKey returns a random idempotency key that includes its creation time.
 func NewIdempotencyKey() string { return fmt.Sprintf("cli-%d-%s", time.Now().Unix(), rand.Text()) }
 
-// HasCode reports whether err is a refusal of the admin API with this code.
+// HasCode reports whether err is an admin API error with the given code.
 func HasCode(err error, code string) bool {
 	p, ok := errors.AsType[*adminapi.Problem](err)
 	return ok && p.Code() == code

@@ -11,10 +11,10 @@ import (
 	"golang.org/x/term"
 )
 
-// errDeclined is the answer of a person who was asked, and didn't say yes.
+// errDeclined means that the user didn't answer yes to a confirmation prompt.
 var errDeclined = errors.New("nothing was changed")
 
-// Terminal returns the terminal where somebody can be asked, or nil.
+// Terminal returns stdin if it is a terminal, and nil otherwise.
 func (p *Program) Terminal() *os.File {
 	if in, ok := p.Stdin.(*os.File); ok && term.IsTerminal(int(in.Fd())) {
 		return in
@@ -22,7 +22,7 @@ func (p *Program) Terminal() *os.File {
 	return nil
 }
 
-// Confirm asks the person at a terminal, and returns errDeclined unless the answer is yes.
+// Confirm asks a question on the terminal, and returns errDeclined unless the answer is "yes".
 func (p *Program) Confirm(terminal *os.File, question string) error {
 	fmt.Fprint(p.Stderr, question+" Type yes to confirm: ")
 	line, err := bufio.NewReader(terminal).ReadString('\n')
@@ -32,8 +32,9 @@ func (p *Program) Confirm(terminal *os.File, question string) error {
 	return nil
 }
 
-// ConfirmLoss has a command that deletes data for good ask first, if there is somebody to ask: a script is taken at its word. It asks
-// before the command runs, whose time is bounded. It asks nothing where loses says so.
+// ConfirmLoss adds --yes and a confirmation prompt to a command that permanently deletes data. It prompts only if stdin
+// is a terminal and loses returns true. The prompt comes before the command runs, so it doesn't count against
+// --timeout.
 func (p *Program) ConfirmLoss(c *cobra.Command, loses func() bool) {
 	var yes bool
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt before data is permanently deleted")

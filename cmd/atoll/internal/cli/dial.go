@@ -16,14 +16,14 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 )
 
-// RESPAddress is where a data node takes clients.
+// RESPAddress is an address at which a data node accepts Redis clients.
 type RESPAddress struct {
 	network, Addr string
-	useTLS        bool // with TLS
+	useTLS        bool
 }
 
-// RESPAddressOf returns the address that the configuration has: one that a flag names before one of the environment or the file, that before a
-// default, and then what asks least of a client, which is the socket, the plain port, and that with TLS.
+// RESPAddressOf chooses among the configured RESP addresses. An address from a flag wins over one from the environment
+// or the file, which wins over a default. Among equals it prefers the unix socket, then the plain port, then TLS.
 func RESPAddressOf(c *config.Config) RESPAddress {
 	var best RESPAddress
 	rank := -1
@@ -47,40 +47,41 @@ func RESPAddressOf(c *config.Config) RESPAddress {
 	return best
 }
 
-func (a RESPAddress) Dial(ctx context.Context, private *tls.Config) (net.Conn, error) {
+// Dial connects to the address. The TLS configuration is used only if the address needs TLS.
+func (a RESPAddress) Dial(ctx context.Context, tlsConfig *tls.Config) (net.Conn, error) {
 	if a.useTLS {
-		return (&tls.Dialer{Config: private}).DialContext(ctx, a.network, a.Addr)
+		return (&tls.Dialer{Config: tlsConfig}).DialContext(ctx, a.network, a.Addr)
 	}
 	return new(net.Dialer).DialContext(ctx, a.network, a.Addr)
 }
 
-// DialTrusted connects to a data node that gets a token: with TLS its certificate must be good for the address, or be the one that this
-// machine's node has.
+// DialTrusted connects to a data node to which the caller will send a token. With TLS, the node's certificate must be
+// valid for the address, or be the certificate in resp-tls-cert.
 func DialTrusted(ctx context.Context, c *config.Config) (net.Conn, error) {
 	a := RESPAddressOf(c)
 	if !a.useTLS {
 		return a.Dial(ctx, nil)
 	}
-	private, err := clientTLS(c)
+	tlsConfig, err := clientTLS(c)
 	if err != nil {
 		return nil, err
 	}
 	host, _, _ := net.SplitHostPort(a.Addr)
 	own := ownCertificate(c.Text("resp-tls-cert"))
-	private.InsecureSkipVerify = true // VerifyConnection does it
-	private.VerifyConnection = func(s tls.ConnectionState) error {
+	tlsConfig.InsecureSkipVerify = true // VerifyConnection verifies the certificate instead.
+	tlsConfig.VerifyConnection = func(s tls.ConnectionState) error {
 		chain := s.PeerCertificates
 		if own != nil && bytes.Equal(chain[0].Raw, own) {
 			return nil
 		}
-		o := x509.VerifyOptions{Roots: private.RootCAs, DNSName: host, Intermediates: x509.NewCertPool()}
+		o := x509.VerifyOptions{Roots: tlsConfig.RootCAs, DNSName: host, Intermediates: x509.NewCertPool()}
 		for _, cert := range chain[1:] {
 			o.Intermediates.AddCert(cert)
 		}
 		_, err := chain[0].Verify(o)
 		return err
 	}
-	conn, err := a.Dial(ctx, private)
+	conn, err := a.Dial(ctx, tlsConfig)
 	if unknown := new(x509.UnknownAuthorityError); errors.As(err, unknown) {
 		err = fmt.Errorf("%w; use --ca to name the PEM file of the certificate authority", err)
 	} else if other := new(x509.HostnameError); errors.As(err, other) {
@@ -89,7 +90,7 @@ func DialTrusted(ctx context.Context, c *config.Config) (net.Conn, error) {
 	return conn, err
 }
 
-// ownCertificate returns the certificate that a PEM file begins with, nil if it can't be read: then it is only not known.
+// ownCertificate returns the first certificate of a PEM file, or nil if the file can't be read.
 func ownCertificate(path string) []byte {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -101,33 +102,33 @@ func ownCertificate(path string) []byte {
 	return nil
 }
 
-// clientTLS trusts the authorities of --ca, or the system's.
+// clientTLS returns a TLS configuration that trusts the CAs in --ca, or the system's CAs.
 func clientTLS(c *config.Config) (*tls.Config, error) {
 	file := c.Text("ca")
 	if file == "" {
 		return &tls.Config{MinVersion: tls.VersionTLS12}, nil
 	}
-	private, err := TrustCAFile(file)
+	tlsConfig, err := TrustCAFile(file)
 	if err != nil {
 		return nil, fmt.Errorf("--ca (%s): %w", config.EnvName("ca"), err)
 	}
-	return private, nil
+	return tlsConfig, nil
 }
 
-// TrustCAFile trusts the authorities of a PEM file.
+// TrustCAFile returns a TLS configuration that trusts the CAs in a PEM file.
 func TrustCAFile(file string) (*tls.Config, error) {
 	data, err := config.ReadText(file)
 	if err != nil {
 		return nil, err
 	}
-	private := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: x509.NewCertPool()}
-	if !private.RootCAs.AppendCertsFromPEM(data) {
+	tlsConfig := &tls.Config{MinVersion: tls.VersionTLS12, RootCAs: x509.NewCertPool()}
+	if !tlsConfig.RootCAs.AppendCertsFromPEM(data) {
 		return nil, fmt.Errorf("%s holds no certificate", file)
 	}
-	return private, nil
+	return tlsConfig, nil
 }
 
-// DialableAddr turns an address that listens everywhere into one that can be dialled.
+// DialableAddr replaces the unspecified host of a listen address, such as ":6379", by the loopback address.
 func DialableAddr(addr string) string {
 	host, port, err := net.SplitHostPort(addr)
 	if ip := net.ParseIP(host); err == nil && (host == "" || ip != nil && ip.IsUnspecified()) {

@@ -14,8 +14,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// errorText returns the one line that reports a command's error. The admin API names the fields of its JSON requests, which the user
-// of a command has never seen: they are replaced by the command's flags.
+// errorText formats a command's error as one line. Admin API errors name JSON request fields, which the user has never
+// seen, so these are replaced by the corresponding flags.
 func errorText(err error, flags *pflag.FlagSet) string {
 	text := err.Error()
 	if p, ok := errors.AsType[*adminapi.Problem](err); ok && len(p.Errors) > 0 {
@@ -41,19 +41,20 @@ func problemText(p *adminapi.Problem, flags *pflag.FlagSet) string {
 			parts = append(parts, name+": "+boundText(message, strings.HasSuffix(field, "_ms")))
 		case strings.ContainsAny(field, "_-") && !strings.Contains(e.Location, "limits.") && !strings.Contains(e.Location, "labels."):
 			return strings.ReplaceAll(p.Detail, field, name)
-		default: // a sentence in plain words
+		default: // The detail is a plain sentence that names no field.
 			return p.Detail
 		}
 	}
 	return strings.Join(parts, "; ")
 }
 
-// flagsOfFields lists the flags that may set a request field of another name.
+// flagsOfFields maps request fields to the flags that set them, where the names differ.
 var flagsOfFields = map[string][]string{
 	"place": {"to"}, "keep-last": {"keep"}, "expires-at": {"ttl", "expires"}, "name": {"as"}, "node-id": {"for"}, "request-id": {"idempotency-key"},
 }
 
-// fieldName returns the flag that sets a location such as body.every_ms, or else the field as a file spells it.
+// fieldName returns the flag that sets an error location such as body.every_ms. If there is no such flag, it returns
+// the field's name as a YAML file spells it.
 func fieldName(location string, flags *pflag.FlagSet) string {
 	_, field, _ := strings.Cut(location, ".")
 	if field == "" {

@@ -10,9 +10,8 @@ import (
 	"unicode/utf8"
 )
 
-// Escape returns a text that others may have chosen, such as a label, as one that a terminal shows letter by letter: what isn't printable,
-// like a line's end, an escape, or a character that turns the direction of what follows, stands as \uXXXX. Whatever is printed goes
-// through it, or through visible.
+// Escape makes untrusted text, such as a label, safe to print on a terminal. Unprintable characters, including
+// newlines, escape codes and bidirectional overrides, become \uXXXX. All output goes through Escape or an EscapeWriter.
 func Escape(s string) string {
 	if !strings.ContainsFunc(s, needsEscape) {
 		return s
@@ -25,7 +24,7 @@ func Escape(s string) string {
 			fmt.Fprintf(&b, `\x%02x`, s[0])
 		case !needsEscape(r):
 			b.WriteString(s[:n])
-		case r > 0xffff: // as JSON has it
+		case r > 0xffff: // Use a surrogate pair, as JSON does.
 			high, low := utf16.EncodeRune(r)
 			fmt.Fprintf(&b, `\u%04x\u%04x`, high, low)
 		default:
@@ -36,10 +35,11 @@ func Escape(s string) string {
 	return b.String()
 }
 
-// needsEscape also tells of bytes that aren't UTF-8.
+// needsEscape reports whether r is unprintable or stands for invalid UTF-8.
 func needsEscape(r rune) bool { return !unicode.IsPrint(r) || r == utf8.RuneError }
 
-// EscapeWriter is shown for whole lines and for JSON, whose value stays the same. Each Write has whole characters.
+// EscapeWriter applies Escape to everything except newlines and tabs. JSON written through it keeps its value. A Write
+// must not end in the middle of a character.
 type EscapeWriter struct{ W io.Writer }
 
 func (v EscapeWriter) Write(p []byte) (int, error) {
@@ -64,5 +64,5 @@ func (v EscapeWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// isLayout tells what a line or a page is made with.
+// isLayout reports whether c is a control character that EscapeWriter lets through.
 func isLayout(c byte) bool { return c == '\n' || c == '\t' }

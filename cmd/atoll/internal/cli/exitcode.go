@@ -6,26 +6,22 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// exitUpgradePending is the exit code of a command that waits for nodes to be upgraded; all other errors end with 1.
-const exitUpgradePending = 3
+// The special exit codes. Any other error exits with 1, and 2 is left to Go's panics.
+const (
+	exitUpgradePending = 3 // The command needs all nodes to be upgraded first.
+	exitNotApplied     = 4
+	exitIncomplete     = 5
+	exitDiffers        = 6
+)
 
-// exitNotApplied is the exit code of a revocation that is made, and that some data nodes don't know of.
-const exitNotApplied = 4
-
-// ErrNotApplied marks what ends with that code.
-var ErrNotApplied = errors.New("committed, but not applied everywhere")
-
-// exitIncomplete is the exit code of a command that ran to its end, and left something out.
-const exitIncomplete = 5
-
-// ErrIncomplete marks the errors that end with that code.
-var ErrIncomplete = errors.New("the result is incomplete")
-
-// exitDiffers is the exit code of a dry run that found a difference, with --exit-code. It isn't 2, which is the exit code of a Go panic.
-const exitDiffers = 6
-
-// ErrDiffers marks the errors that end with that code.
-var ErrDiffers = errors.New("the cluster differs from the file")
+var (
+	// ErrNotApplied means that a revocation is committed, but some data nodes have not applied it.
+	ErrNotApplied = errors.New("committed, but not applied everywhere")
+	// ErrIncomplete means that the command finished, but left something out.
+	ErrIncomplete = errors.New("the result is incomplete")
+	// ErrDiffers means that a dry run with --exit-code found a difference.
+	ErrDiffers = errors.New("the cluster differs from the file")
+)
 
 // exitCode maps the result of a command to the process's exit code.
 func exitCode(err error) int {

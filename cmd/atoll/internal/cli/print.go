@@ -13,7 +13,7 @@ func (p *Program) printJSON(v any) error {
 	return e.Encode(v)
 }
 
-// Print writes a value: the API's record with -o json or yaml, else a table.
+// Print writes v if the output format is JSON or YAML, and the table t otherwise.
 func (p *Program) Print(c *config.Config, v any, t *Table) error {
 	switch c.Text("output") {
 	case "json":

@@ -15,13 +15,13 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 )
 
-// Execute executes one command line and returns the process's exit code. What goes wrong is one line on
-// stderr.
+// Execute runs one command line against the command tree, and returns the process's exit code. An error is printed as
+// one line on stderr.
 func Execute(ctx context.Context, tree func(*Program) *cobra.Command, args, environ []string, stdin io.Reader, stdout, stderr io.Writer) int {
 	p := &Program{Environ: environ, Stdin: stdin, Stdout: stdout, Stderr: EscapeWriter{stderr}}
 	if f, ok := stderr.(*os.File); ok && IsTerminal(f) {
-		p.Screen = &screen{file: f}
-		p.Stderr = EscapeWriter{p.Screen}
+		p.screen = &screen{file: f}
+		p.Stderr = EscapeWriter{p.screen}
 	}
 	root := tree(p)
 	root.SetArgs(args)
@@ -32,12 +32,12 @@ func Execute(ctx context.Context, tree func(*Program) *cobra.Command, args, envi
 	return exitCode(err)
 }
 
-// Program is what the commands share.
+// Program is the process environment that all commands share.
 type Program struct {
 	Environ        []string
 	Stdin          io.Reader
 	Stdout, Stderr io.Writer
-	Screen         *screen // nil unless stderr is a terminal
+	screen         *screen // nil unless stderr is a terminal
 }
 
 // NewRoot returns the atoll command with the given subcommands.
@@ -49,7 +49,7 @@ func NewRoot(p *Program, commands ...*cobra.Command) *cobra.Command {
 		RunE:          func(c *cobra.Command, _ []string) error { return c.Help() },
 		SilenceUsage:  true,
 		SilenceErrors: true,
-		// An error stays one line.
+		// Cobra's suggestions would make an error longer than one line.
 		DisableSuggestions: true,
 	}
 	root.Version = CurrentBuild().String()
@@ -62,21 +62,22 @@ func NewRoot(p *Program, commands ...*cobra.Command) *cobra.Command {
 	return root
 }
 
-// Group returns a command that only holds others: without one of theirs it shows its help.
+// Group returns a command that only has subcommands. Run by itself, it prints its help.
 func Group(use, short string, commands ...*cobra.Command) *cobra.Command {
 	c := &cobra.Command{Use: use, Short: short, Args: UnknownCommand, RunE: func(c *cobra.Command, _ []string) error { return c.Help() }}
 	c.AddCommand(commands...)
 	return c
 }
 
-// commandHints is where to find what others have commands for.
+// commandHints has advice for commands that users of other systems expect, but Atoll doesn't have.
 var commandHints = map[string]string{
 	"atoll meta add":      "a metadata node joins by itself when it starts: see --join in atoll meta --help, and atoll node invite",
 	"atoll meta snapshot": "see atoll meta backup",
 	"atoll tls init":      "the cluster's first metadata node creates the certificate authority when it starts",
 }
 
-// UnknownCommand refuses the name of a command that a group doesn't hold, with those that may have been meant.
+// UnknownCommand is the argument check of a command group. It rejects an unknown subcommand, and suggests similar
+// names.
 func UnknownCommand(c *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return nil
@@ -92,7 +93,7 @@ func UnknownCommand(c *cobra.Command, args []string) error {
 	return fmt.Errorf("there is no %s %s: see %s --help", path, args[0], path)
 }
 
-// flagError puts the name of a command that doesn't exist before a flag that its group doesn't know.
+// flagError reports a mistyped subcommand in preference to the unknown flag that results from it.
 func flagError(c *cobra.Command, err error) error {
 	if !c.HasSubCommands() {
 		return err
@@ -100,7 +101,7 @@ func flagError(c *cobra.Command, err error) error {
 	return cmp.Or(UnknownCommand(c, c.Flags().Args()), err)
 }
 
-// withUsage has a command's refusal of its arguments say which it takes.
+// withUsage appends the command's usage line to the errors of an argument check.
 func withUsage(args cobra.PositionalArgs) cobra.PositionalArgs {
 	return func(c *cobra.Command, given []string) error {
 		if err := args(c, given); err != nil {
@@ -110,7 +111,7 @@ func withUsage(args cobra.PositionalArgs) cobra.PositionalArgs {
 	}
 }
 
-// Command returns a command that takes the keys as flags, and runs f with its configuration.
+// Command returns a command that has the given configuration keys as flags, and runs f with the loaded configuration.
 func (p *Program) Command(use, short string, args cobra.PositionalArgs, keys []string, f func(context.Context, *config.Config, []string) error) *cobra.Command {
 	c := &cobra.Command{
 		Use: use, Short: short, Args: withUsage(args),
@@ -128,11 +129,11 @@ func (p *Program) Command(use, short string, args cobra.PositionalArgs, keys []s
 	return c
 }
 
-// completeChoices tells a shell the words that a key takes.
+// completeChoices registers shell completion for the keys that have a fixed set of values.
 func completeChoices(c *cobra.Command, names []string) {
 	for _, name := range names {
 		if k, _ := config.FindKey(name); len(k.Choices) > 0 {
-			// It only fails for a flag that there isn't.
+			// Registration fails only if the flag doesn't exist.
 			_ = c.RegisterFlagCompletionFunc(name, cobra.FixedCompletions(k.Choices, cobra.ShellCompDirectiveNoFileComp))
 		}
 	}

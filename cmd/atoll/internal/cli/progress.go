@@ -11,7 +11,8 @@ import (
 	"golang.org/x/term"
 )
 
-// Progress is the state of a long command. done and total are in any one unit; a total of 0 is unknown.
+// Progress is the state of a long-running command. Done and Total have the same, arbitrary unit. A Total of 0 means
+// unknown.
 type Progress struct {
 	Text        string
 	Done, Total int64
@@ -22,23 +23,23 @@ const (
 	progressLog    = 5 * time.Second
 )
 
-// ShowProgress keeps one line on a terminal up to date, with percent and time left, until stop removes it. Where stderr is no terminal it
-// prints nothing. read is called from another goroutine.
+// ShowProgress displays a progress line with the percentage and the time left, until stop is called. It prints nothing
+// unless stderr is a terminal. read is called from another goroutine.
 func (p *Program) ShowProgress(ctx context.Context, read func() Progress) (stop func()) {
-	if p.Screen == nil {
+	if p.screen == nil {
 		return func() {}
 	}
 	var e estimate
-	halt := Every(ctx, progressRedraw, func() { p.Screen.draw(e.line(read(), time.Now())) })
+	halt := Every(ctx, progressRedraw, func() { p.screen.draw(e.line(read(), time.Now())) })
 	return func() {
 		halt()
-		p.Screen.draw("")
+		p.screen.draw("")
 	}
 }
 
 // LogProgress is ShowProgress for commands whose logs should show progress too: without a terminal it prints the text as a line every few seconds.
 func (p *Program) LogProgress(ctx context.Context, read func() Progress) (stop func()) {
-	if p.Screen != nil {
+	if p.screen != nil {
 		return p.ShowProgress(ctx, read)
 	}
 	return Every(ctx, progressLog, func() {
@@ -101,7 +102,7 @@ type screen struct {
 	drawn bool
 }
 
-// IsTerminal reports whether a person reads what is written to w.
+// IsTerminal reports whether w is a terminal.
 func IsTerminal(w io.Writer) bool {
 	f, ok := w.(*os.File)
 	return ok && term.IsTerminal(int(f.Fd()))
@@ -133,3 +134,6 @@ func (s *screen) erase() {
 		s.drawn = false
 	}
 }
+
+// Interactive reports whether stderr is a terminal.
+func (p *Program) Interactive() bool { return p.screen != nil }

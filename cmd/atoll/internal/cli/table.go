@@ -14,11 +14,11 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 )
 
-// Table is what a command prints as aligned columns.
+// Table is command output in aligned columns.
 type Table struct {
 	Header   []string
-	Rows     [][]string        // as a pipe gets them
-	terminal map[[2]int]string // by row and column: the cells that a terminal gets in another form
+	Rows     [][]string        // The cells in their piped form.
+	terminal map[[2]int]string // The cells whose terminal form differs, by row and column.
 }
 
 // Cell is a table cell in its two forms. Scripts parse piped output, so that form must stay stable; a terminal gets units and time zones.
@@ -71,7 +71,7 @@ func CellOf(v any) Cell {
 	return Cell{Piped: text, Terminal: text}
 }
 
-// JoinCells concatenates values into one cell, such as joined(ByteSize(used), " of ", ByteSize(limit)).
+// JoinCells concatenates values into one cell, such as JoinCells(ByteSize(used), " of ", ByteSize(limit)).
 func JoinCells(values ...any) Cell {
 	var all Cell
 	for _, v := range values {
@@ -82,6 +82,7 @@ func JoinCells(values ...any) Cell {
 	return all
 }
 
+// Add appends a row. Values are formatted by CellOf and escaped, and an empty cell is printed as "-".
 func (t *Table) Add(values ...any) {
 	row := make([]string, len(values))
 	for i, v := range values {

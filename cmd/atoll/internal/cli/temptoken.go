@@ -34,6 +34,7 @@ type TemporaryToken struct {
 	admin *adminapi.Client
 }
 
+// NewTemporaryToken creates a token in a namespace, and waits for the data nodes to apply it.
 func NewTemporaryToken(ctx context.Context, admin *adminapi.Client, namespace, role, label string, life time.Duration) (*TemporaryToken, error) {
 	request := adminapi.CreateToken{Role: role, Label: label, ExpiresAt: new(time.Now().Add(life))}
 	reply, err := admin.CreateToken(ctx, namespace, request, WithNewKey(), adminapi.WaitApplied(TemporaryWait))
@@ -59,7 +60,7 @@ func (t *TemporaryToken) Revoke(ctx context.Context) error {
 	return nil
 }
 
-// Expired reports whether a token has ended.
+// Expired reports whether a token has expired at the given time.
 func Expired(t adminapi.Token, now time.Time) bool {
 	return t.ExpiresAt != nil && !t.ExpiresAt.After(now)
 }

@@ -14,10 +14,11 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// probeWait bounds how long an address is asked what it is, after a call of it has gone wrong.
+// probeWait is the timeout for probing an address after a call to it has failed.
 const probeWait = time.Second
 
-// ExplainUnreachable says in an operator's words why no admin API has answered, if that is why a call has gone wrong.
+// ExplainUnreachable replaces a network error by advice for the operator: nothing listens at admin-addr, the call timed
+// out, or the address is a Redis port. Other errors are returned unchanged.
 func ExplainUnreachable(ctx context.Context, c *config.Config, err error) error {
 	if _, answered := errors.AsType[*adminapi.Problem](err); err == nil || answered {
 		return err
@@ -26,7 +27,7 @@ func ExplainUnreachable(ctx context.Context, c *config.Config, err error) error 
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), probeWait)
 	defer cancel()
 	switch {
-	case errors.Is(err, syscall.ECONNREFUSED) && !maybe: // else a change was sent before, and the connection broke
+	case errors.Is(err, syscall.ECONNREFUSED) && !maybe: // With ErrMaybe, the change was sent before the connection broke.
 		return fmt.Errorf("nothing answers at %s: start a server there with atoll server, or name another one's admin API with --admin-addr", addr)
 	case errors.Is(err, context.DeadlineExceeded) && !maybe:
 		return fmt.Errorf("%s has not answered within --timeout %s", addr, c.Duration("timeout"))
@@ -36,7 +37,7 @@ func ExplainUnreachable(ctx context.Context, c *config.Config, err error) error 
 	return err
 }
 
-// ConnectionRefused returns the error of an address where nothing listens, else nil.
+// ConnectionRefused dials addr, and returns an error if nothing listens there.
 func ConnectionRefused(ctx context.Context, addr string) error {
 	ctx, cancel := context.WithTimeout(ctx, probeWait)
 	defer cancel()

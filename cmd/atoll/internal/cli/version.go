@@ -13,7 +13,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 )
 
-// Version is what nodes report to each other and to operators.
+// Version is the release number that nodes report to each other and to operators.
 const Version = "0.2.0"
 
 // BuildInfo is what the version command prints as JSON.
@@ -25,6 +25,7 @@ type BuildInfo struct {
 	Arch    string `json:"arch"`
 }
 
+// CurrentBuild describes the running binary.
 func CurrentBuild() BuildInfo {
 	b := BuildInfo{Version: Version, Go: runtime.Version(), OS: runtime.GOOS, Arch: runtime.GOARCH}
 	if info, ok := debug.ReadBuildInfo(); ok {
@@ -54,6 +55,7 @@ func (b BuildInfo) String() string {
 	return fmt.Sprintf("atoll %s %s/%s", strings.Join(strings.Fields(b.Version+" "+b.Commit+" "+b.Go), " "), b.OS, b.Arch)
 }
 
+// VersionCommand returns atoll version.
 func (p *Program) VersionCommand() *cobra.Command {
 	return p.Command("version", "Show the version of this program", cobra.NoArgs, []string{"output"}, func(_ context.Context, c *config.Config, _ []string) error {
 		if c.StructuredOutput() {

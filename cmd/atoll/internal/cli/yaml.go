@@ -10,7 +10,8 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// printYAML writes a value as a document that has the fields of the API's JSON in their order. Documents may follow each other.
+// printYAML writes v as a YAML document with the same fields, in the same order, as its JSON encoding. Each document
+// begins with "---", so several can follow each other.
 func (p *Program) printYAML(v any) error {
 	var data bytes.Buffer
 	e := json.NewEncoder(&data)
@@ -30,7 +31,7 @@ func (p *Program) printYAML(v any) error {
 	return WriteYAML(p.Stdout, node)
 }
 
-// yamlOf turns the next value of JSON into one of YAML.
+// yamlOf converts the decoder's next JSON value to a YAML node.
 func yamlOf(d *json.Decoder) (*yaml.Node, error) {
 	token, err := d.Token()
 	if err != nil {
@@ -42,7 +43,7 @@ func yamlOf(d *json.Decoder) (*yaml.Node, error) {
 		if t == '{' {
 			n = &yaml.Node{Kind: yaml.MappingNode, Tag: "!!map"}
 		}
-		for d.More() { // a key is a value, too
+		for d.More() { // The keys of an object are decoded as values too.
 			value, err := yamlOf(d)
 			if err != nil {
 				return nil, err
@@ -65,7 +66,8 @@ func yamlOf(d *json.Decoder) (*yaml.Node, error) {
 	return &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!null", Value: "null"}, nil
 }
 
-// WriteYAML writes a document. What a terminal wouldn't show letter by letter stands escaped, as in tables, and is read back as it was.
+// WriteYAML writes a YAML document. Unprintable characters are escaped as in tables, in a way that a YAML parser
+// reverses.
 func WriteYAML(w io.Writer, n *yaml.Node) error {
 	quoteUnprintable(n)
 	var text bytes.Buffer
@@ -93,7 +95,7 @@ func WriteYAML(w io.Writer, n *yaml.Node) error {
 	return err
 }
 
-// quoteUnprintable puts texts with hidden characters into double quotes, in which these may be escaped.
+// quoteUnprintable double-quotes the strings with unprintable characters, since only that style allows escapes.
 func quoteUnprintable(n *yaml.Node) {
 	if n.Kind == yaml.ScalarNode && strings.ContainsFunc(n.Value, needsEscape) {
 		n.Style = yaml.DoubleQuotedStyle

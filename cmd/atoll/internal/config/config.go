@@ -31,13 +31,14 @@ func EnvName(name string) string {
 
 // Config is a complete, checked configuration.
 type Config struct {
-	values      map[string]any    // by key: string, []string, bool, int64, time.Duration
-	Source      map[string]string // by key: what gave the value, in the operator's words; absent: the default
-	UnknownVars []string          // variables that look like keys and are none
-	Exposed     []string          // keys of addresses that ExposeInContainer has opened
+	values      map[string]any    // By key. The types are string, []string, bool, int64 and time.Duration.
+	Source      map[string]string // By key: the flag, variable or file that set the value. Absent for a default.
+	UnknownVars []string          // ATOLL_ variables that match no key.
+	Exposed     []string          // Address keys that ExposeInContainer has set to all interfaces.
 }
 
-// Load merges flags over environment over file over defaults, and checks every value.
+// Load builds the configuration and validates every value. Flags override the environment, which overrides the file,
+// which overrides the defaults.
 func Load(flags *pflag.FlagSet, environ []string) (*Config, error) {
 	defaults, set := map[string]any{}, map[string]any{}
 	for _, k := range table {
@@ -50,7 +51,7 @@ func Load(flags *pflag.FlagSet, environ []string) (*Config, error) {
 		Prefix:      envPrefix,
 		EnvironFunc: func() []string { return environ },
 		TransformFunc: func(name, value string) (string, any) {
-			i := slices.IndexFunc(table, func(k key) bool { return EnvName(k.Name) == name })
+			i := slices.IndexFunc(table, func(k Key) bool { return EnvName(k.Name) == name })
 			if i < 0 {
 				return "", nil
 			}
@@ -58,7 +59,7 @@ func Load(flags *pflag.FlagSet, environ []string) (*Config, error) {
 		},
 	})
 
-	// The file's name comes from the layers above it.
+	// The environment and the flags are loaded first, because they name the file.
 	top := koanf.New(".")
 	err := errors.Join(top.Load(fromEnv, nil), top.Load(confmap.Provider(set, "."), nil))
 	if err != nil {
@@ -104,7 +105,7 @@ func Load(flags *pflag.FlagSet, environ []string) (*Config, error) {
 	return c, nil
 }
 
-// valueError says where the value that is wrong comes from.
+// valueError prefixes a validation error with the flag, variable or file that set the key.
 func (c *Config) valueError(key string, err error) error {
 	if from := c.Source[key]; from != "" && from != "--"+key && from != EnvName(key) {
 		return fmt.Errorf("config file %s: %s: %w", from, key, err)
@@ -112,16 +113,18 @@ func (c *Config) valueError(key string, err error) error {
 	return fmt.Errorf("--%s (%s): %w", key, EnvName(key), err)
 }
 
-// foreignVariables have Atoll's prefix and are no configuration keys: those of atoll import, the tests, deploy/compose/docker-compose.yml, and what Docker and
-// Kubernetes make for a container or service of that name.
+// foreignVariables matches ATOLL_ variables that are not configuration keys, but are not typos either. They belong to
+// atoll import, the tests or deploy/compose/docker-compose.yml, or Docker and Kubernetes set them for a service named
+// atoll.
 var foreignVariables = regexp.MustCompile(`^ATOLL_(SOURCE_PASSWORD|REQUIRE|KVROCKS|S3|IMAGE|JOIN_DIR|BACKUP_DIR|HTTP_PORT|RESP_(PORT|ADVERTISE)_\d+|(\w+_)?(SERVICE_HOST|SERVICE_PORT(_\w+)?|PORT_\d+_(TCP|UDP)(_\w+)?))=|^ATOLL_\w*PORT=(tcp|udp)://`)
 
-// unknownVariables returns the variables with Atoll's prefix that are no key's and nobody else's. They are no error, but may be mistyped.
+// unknownVariables returns the ATOLL_ variables that are neither keys nor foreignVariables. They may be typos, so
+// commands warn about them.
 func unknownVariables(environ []string) []string {
 	var unknown []string
 	for _, e := range environ {
 		name, _, _ := strings.Cut(e, "=")
-		known := slices.ContainsFunc(table, func(k key) bool { return EnvName(k.Name) == name })
+		known := slices.ContainsFunc(table, func(k Key) bool { return EnvName(k.Name) == name })
 		if strings.HasPrefix(name, envPrefix) && !known && !foreignVariables.MatchString(e) {
 			unknown = append(unknown, name)
 		}
@@ -129,8 +132,8 @@ func unknownVariables(environ []string) []string {
 	return unknown
 }
 
-// configFile is the file to koanf. An empty one is refused: it is what a copy that failed leaves, and a node that took it for a
-// configuration would begin a cluster of its own.
+// configFile is a koanf.Provider for a file. It rejects an empty file, which a failed copy may leave: a node that
+// started with only defaults would create a new cluster.
 type configFile string
 
 // ReadBytes implements koanf.Provider.
@@ -150,7 +153,7 @@ func (configFile) Read() (map[string]any, error) {
 	return nil, errors.New("a config file must be read with a parser")
 }
 
-// loadFile reads a config file, which holds keys of the table alone.
+// loadFile reads a config file, and rejects keys that are not in the table.
 func loadFile(name string) (*koanf.Koanf, error) {
 	k := koanf.New(".")
 	if err := k.Load(configFile(name), yaml.Parser()); err != nil {
@@ -179,17 +182,22 @@ func value[T any](c *Config, name string) T {
 	return v
 }
 
+// Text returns the value of a key of a string kind. Like the other accessors, it panics if the key has another type.
 func (c *Config) Text(name string) string { return value[string](c, name) }
 
+// List returns the value of a list key.
 func (c *Config) List(name string) []string { return value[[]string](c, name) }
 
+// Bool returns the value of a boolean key.
 func (c *Config) Bool(name string) bool { return value[bool](c, name) }
 
+// Int returns the value of a number, size or file mode key.
 func (c *Config) Int(name string) int64 { return value[int64](c, name) }
 
+// Duration returns the value of a duration key.
 func (c *Config) Duration(name string) time.Duration { return value[time.Duration](c, name) }
 
-// StructuredOutput reports whether the operator wants the API's records, and not a table.
+// StructuredOutput reports whether the output format is JSON or YAML instead of a table.
 func (c *Config) StructuredOutput() bool { return c.Text("output") != "table" }
 
 // AdminHost returns host and port of the admin API.

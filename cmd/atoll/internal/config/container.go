@@ -6,12 +6,12 @@ import (
 	"path/filepath"
 )
 
-// ContainerKey says that the process runs in a container: the images set it.
+// ContainerKey is the key that turns on container mode. Atoll's images set it.
 const ContainerKey = "container"
 
-// ExposeInContainer makes a process in a container reachable by the ports that are published. The container's loopback is nobody else's, so
-// what listens there by default would reset every connection. An address that was given stays, and so does all where the plain text that
-// this means was refused. Who has no token gets in from the container itself alone.
+// ExposeInContainer makes the default RESP and HTTP addresses listen on all interfaces in container mode, because
+// published ports can't reach a container's loopback interface. It leaves explicitly set addresses alone, and does
+// nothing if allow-plaintext was explicitly set to false. Clients outside the container still need a token.
 func (c *Config) ExposeInContainer(networks string) {
 	if !c.Bool(ContainerKey) || c.Source["allow-plaintext"] != "" && !c.Bool("allow-plaintext") || usesHostNetwork(networks) {
 		return
@@ -21,23 +21,24 @@ func (c *Config) ExposeInContainer(networks string) {
 			continue
 		}
 		k, _ := FindKey(open.name)
-		_, port, _ := net.SplitHostPort(k.Default) // a constant
+		_, port, _ := net.SplitHostPort(k.Default) // The default is always valid.
 		c.values[k.Name], c.Source[k.Name] = ":"+port, c.Source[ContainerKey]
 		c.Exposed = append(c.Exposed, k.Name)
 	}
 }
 
-// NetworkDevicesDir is where Linux tells of the network's devices.
+// NetworkDevicesDir is the directory in which Linux lists network devices.
 const NetworkDevicesDir = "/sys/class/net"
 
-// usesHostNetwork reports whether the machine's own network is the container's (docker run --network host): it has a device of hardware.
-// The loopback is the machine's then, and nothing else may be opened unasked.
+// usesHostNetwork reports whether the container shares the host's network (docker run --network host), judging by
+// whether it has a hardware device. The loopback interface is then the host's, and no other interface may be opened
+// implicitly.
 func usesHostNetwork(dir string) bool {
 	hardware, err := filepath.Glob(filepath.Join(dir, "*", "device"))
 	return err == nil && len(hardware) > 0
 }
 
-// ContainerName is by default the id of the container, by which docker knows it.
+// ContainerName returns the host name, which Docker sets to the container's id by default.
 func ContainerName() string {
 	name, err := os.Hostname()
 	if err != nil {

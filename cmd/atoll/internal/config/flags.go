@@ -10,10 +10,11 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// Hyphenate is the usual spelling of a flag or key. Underscores are accepted in place of hyphens.
+// Hyphenate returns the canonical spelling of a flag or key, with hyphens in place of underscores.
 func Hyphenate(name string) string { return strings.ReplaceAll(name, "_", "-") }
 
-// AcceptValueForms lets a command and its subcommands take underscores in flag names, and what ParseCount accepts in integer flags.
+// AcceptValueForms makes a command and its subcommands accept underscores in flag names, and the formats of ParseCount
+// in integer flags.
 func AcceptValueForms(root *cobra.Command) {
 	root.SetGlobalNormalizationFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
 		return pflag.NormalizedName(Hyphenate(name))
@@ -49,13 +50,13 @@ func (f countFlag) Set(s string) error {
 // boundedFlag is an integer or duration flag that refuses values outside its bounds.
 type boundedFlag struct {
 	pflag.Value
-	bounds key
+	bounds Key
 }
 
 // SetBounds bounds an integer or duration flag. Every flag whose zero value means "not given" needs this, or a typed zero is ignored.
 func SetBounds(flags *pflag.FlagSet, name, least, most string) {
 	f := flags.Lookup(name)
-	bounds := key{Name: name, Kind: kindDuration, Min: least, max: most}
+	bounds := Key{Name: name, Kind: kindDuration, Min: least, max: most}
 	if f.Value.Type() != string(kindDuration) {
 		bounds.Kind, f.Value = kindInt, countFlag{f.Value}
 	}
@@ -69,7 +70,7 @@ func (f boundedFlag) Set(s string) error {
 	return f.Value.Set(s)
 }
 
-// flagValue is a flag whose text is checked with the rest of the configuration.
+// flagValue is the flag of a configuration key. It only stores the text, which Load validates.
 type flagValue struct {
 	text string
 	kind kind
@@ -81,7 +82,7 @@ func (v *flagValue) Set(s string) error { v.text = s; return nil }
 
 func (v *flagValue) Type() string { return string(v.kind) }
 
-// AddFlags adds the rows of the given keys to a command's flags.
+// AddFlags adds a flag for each of the named configuration keys.
 func AddFlags(flags *pflag.FlagSet, names []string) {
 	for _, name := range names {
 		k, ok := FindKey(name)
@@ -99,8 +100,8 @@ func AddFlags(flags *pflag.FlagSet, names []string) {
 	}
 }
 
-// usage returns the help with the words or bounds of the key.
-func (k key) usage() string {
+// usage returns the key's help text, followed by its choices or bounds.
+func (k Key) usage() string {
 	switch {
 	case len(k.Choices) > 0:
 		return k.Help + " (" + strings.Join(k.Choices, ", ") + ")"
@@ -110,4 +111,5 @@ func (k key) usage() string {
 	return k.Help
 }
 
-func (k key) Bounds() string { return k.Min + " to " + k.max }
+// Bounds formats the key's minimum and maximum.
+func (k Key) Bounds() string { return k.Min + " to " + k.max }

@@ -1,44 +1,42 @@
 package config
 
-import (
-	"slices"
-)
+import "slices"
 
-// kind is how a key's value is written.
+// kind is the type of a key's value.
 type kind string
 
 const (
 	kindText     kind = "text"
-	kindEnum     kind = "word" // one of the row's words
+	kindEnum     kind = "word" // one of the key's Choices
 	kindAddr     kind = "host:port"
 	kindID       kind = "id"
 	kindAddrs    kind = "host:port list" // comma-separated, or a YAML list
-	kindNames    kind = "name list"      // likewise; names of one word
+	kindNames    kind = "name list"      // like kindAddrs, with names that have no spaces
 	kindBool     kind = "bool"
 	kindInt      kind = "number"
-	kindSize     kind = "size"     // bytes, with KiB, MiB or GiB behind it
+	kindSize     kind = "size"     // bytes, with an optional unit such as MiB
 	kindDuration kind = "duration" // 250ms, 10s, 1h30m, 30d
 	kindMode     kind = "octal"    // permissions of a file
 )
 
-// key is one row of the configuration table. From it come the flag --name, the variable ATOLL_NAME, the
-// YAML key name, their parsing and bounds, --help and CONFIG.md.
-type key struct {
+// Key is one row of the configuration table. It defines the flag --name, the variable ATOLL_NAME and the YAML key, how
+// their values are validated, and their entries in --help and CONFIG.md.
+type Key struct {
 	Name     string
 	Kind     kind
 	Default  string
-	Min, max string // of numbers, sizes and durations; empty: unbounded
+	Min, max string // Bounds of a number, size or duration. Empty means unbounded.
 	Choices  []string
-	optional bool // an address may be empty, for none
-	secret   bool // never shown
+	optional bool // The address may be empty, which disables the listener.
+	secret   bool // The value is never printed.
 	Help     string
 }
 
-// FileKey names the file; it is a flag and a variable, but no key of the file itself.
+// FileKey is the key that names the config file. It can't be set in the file itself.
 const FileKey = "config"
 
 // table has one row for each configuration key.
-var table = []key{
+var table = []Key{
 	{Name: FileKey, Kind: kindText, Help: "YAML configuration file; flags and environment variables override it"},
 	{Name: "data-dir", Kind: kindText, Default: "./atoll-data", Help: "directory for all of this node's data; created if it doesn't exist"},
 	{Name: "node-id", Kind: kindID, Help: "id of this node in the cluster; generated at the first start if not set, and stored in the data directory"},
@@ -129,19 +127,19 @@ var table = []key{
 }
 
 // Keys returns a copy of the configuration table.
-func Keys() []key { return slices.Clone(table) }
+func Keys() []Key { return slices.Clone(table) }
 
-// NodeKeys The keys of the commands that run a node, and of those that call one.
+// NodeKeys returns the keys that every server process takes, followed by more.
 func NodeKeys(more ...string) []string {
 	return append([]string{FileKey, "data-dir", "node-id", "cluster-addr", "advertise-host", "join", "join-token", "join-token-file", "timeout-scale", "pprof-addr", "metrics-addr", "allow-plaintext", ContainerKey, "log-level", "log-format"}, more...)
 }
 
-// MetaKeys are those of a process with a metadata node.
+// MetaKeys returns the additional keys of a process with a metadata node.
 func MetaKeys() []string {
 	return []string{"http-addr", "http-tls-cert", "http-tls-key", "delete-grace"}
 }
 
-// DataKeys are those of a process with a data node.
+// DataKeys returns NodeKeys and the keys of a data node, followed by more.
 func DataKeys(more ...string) []string {
 	return NodeKeys(append([]string{
 		"metrics-namespaces", "resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-tls-key", "resp-tls-client-ca", "resp-tls-clients", "resp-socket", "resp-socket-mode", "advertise-resp-addr",
@@ -153,18 +151,21 @@ func DataKeys(more ...string) []string {
 	}, more...)...)
 }
 
+// AdminKeys returns the keys of a command that calls the admin API, followed by more.
 func AdminKeys(more ...string) []string {
 	return append([]string{FileKey, "data-dir", "admin-addr", "ca", "token", "output", "timeout"}, more...)
 }
 
-func FindKey(name string) (key, bool) {
-	i := slices.IndexFunc(table, func(k key) bool { return k.Name == name })
+// FindKey returns the row of the named key.
+func FindKey(name string) (Key, bool) {
+	i := slices.IndexFunc(table, func(k Key) bool { return k.Name == name })
 	if i < 0 {
-		return key{}, false
+		return Key{}, false
 	}
 	return table[i], true
 }
 
+// DefaultOf returns the default of the named key.
 func DefaultOf(name string) string {
 	k, _ := FindKey(name)
 	return k.Default

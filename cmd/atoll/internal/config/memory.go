@@ -11,20 +11,21 @@ const (
 	MemoryKey = "memory"
 	mebibyte  = 1 << 20
 
-	// Memory that a data node's keys don't bound: the runtime's own, the view, goroutines, Pebble's metadata. The less there is to serve from, the
-	// less of it there is.
+	// Bounds of the memory that no configuration key covers: the Go runtime, the metadata view, goroutines and Pebble's
+	// metadata. A smaller process needs less of it.
 	overheadMax = 256 * mebibyte
 	overheadMin = 64 * mebibyte
 )
 
-// memoryShare is a key that has a share of memory where it isn't set.
+// memoryShare is the share of the memory budget that a key gets if it isn't set.
 type memoryShare struct {
 	key     string
-	times   int64 // how often the process takes the key's size
-	percent int64 // of what remains beside the process's own needs
+	times   int64 // The process uses this multiple of the key's value.
+	percent int64 // Percentage of the budget that is left after the overhead.
 }
 
-// memoryShares favour the caches, whose memory is always full, over the buffers of clients, which seldom are.
+// memoryShares returns the shares. They favour the caches, which are always full, over client buffers, which seldom
+// are.
 func memoryShares() []memoryShare {
 	return []memoryShare{
 		{"block-cache", 1, 25},
@@ -34,11 +35,12 @@ func memoryShares() []memoryShare {
 	}
 }
 
-// SoftLimit is what the garbage collector keeps to in a process that may have so much memory: a soft limit is exceeded for moments, and the
-// kernel counts pages of files too.
+// SoftLimit returns the garbage collector's limit for a memory budget. It leaves headroom because a soft limit is
+// briefly exceeded at times, and because the kernel also counts the page cache.
 func SoftLimit(memory int64) int64 { return memory / 10 * 9 }
 
-// ProcessOverhead is what a process with so much memory needs for itself; 0: memory isn't set.
+// ProcessOverhead returns the memory that no key covers in a process with the given budget. A budget of 0 means that
+// none is set.
 func ProcessOverhead(memory int64) int64 {
 	if memory == 0 {
 		return overheadMax
@@ -46,8 +48,8 @@ func ProcessOverhead(memory int64) int64 {
 	return min(max(memory/5, overheadMin), overheadMax)
 }
 
-// CommandMemory is what the commands under way may hold together beside clients' buffers, 0 if memory isn't set: what the caches leave, since these
-// are always full. Clients' buffers seldom are, so a command may use their room.
+// CommandMemory returns the memory that running commands may use together, or 0 if there is no memory budget. It is all
+// that the caches and the overhead leave. That includes the share of client buffers, since those are seldom full.
 func CommandMemory(c *Config) int64 {
 	memory := c.Int(MemoryKey)
 	if memory == 0 {
@@ -56,7 +58,8 @@ func CommandMemory(c *Config) int64 {
 	return max(memory-CacheMemory(c)-ProcessOverhead(memory), c.Int("client-memory"))
 }
 
-// shareMemory gives the keys that nobody has set their shares of memory. Without memory they keep their defaults.
+// shareMemory derives the memory keys that aren't set from the memory budget. Without a budget they keep their
+// defaults.
 func (c *Config) shareMemory() error {
 	memory := c.Int(MemoryKey)
 	if memory == 0 {
@@ -79,7 +82,8 @@ func (c *Config) shareMemory() error {
 	return nil
 }
 
-// sharesOf divides memory among the keys that aren't set, in whole MiB, and reports whether each gets the least that it takes.
+// sharesOf divides a memory budget among the keys that aren't set, in whole MiB. ok is false if a key would get less
+// than its minimum.
 func (c *Config) sharesOf(memory int64) (shares map[string]int64, ok bool) {
 	left, percent := SoftLimit(memory)-ProcessOverhead(memory), int64(0)
 	for _, s := range memoryShares() {
@@ -117,12 +121,12 @@ func sizeBounds(name string) (least, most int64) {
 	return least, most
 }
 
-// ConfiguredMemory is what a data node may take by its keys.
+// ConfiguredMemory returns the most memory that a data node may use according to its configuration.
 func ConfiguredMemory(c *Config) int64 {
 	return CacheMemory(c) + c.Int("client-memory") + datanode.CommandBytes + overheadMax
 }
 
-// CacheMemory is what a data node always takes once it has served for a while.
+// CacheMemory returns the size of the caches and write buffers, which a warmed-up data node always uses.
 func CacheMemory(c *Config) int64 {
 	return c.Int("block-cache") + c.Int("row-cache") + datanode.WriteBuffers*c.Int("write-buffer")
 }

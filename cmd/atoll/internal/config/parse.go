@@ -14,8 +14,9 @@ import (
 	"github.com/atolldb/atoll/rpc/ident"
 )
 
-// Parse checks one value and gives it its type. The file may hold numbers, booleans and lists.
-func (k key) Parse(raw any) (any, error) {
+// Parse validates a raw value and converts it to the key's type. A value from the file may be a number, a boolean or a
+// list.
+func (k Key) Parse(raw any) (any, error) {
 	switch k.Kind {
 	case kindAddrs:
 		return parseList(raw, checkAddr)
@@ -32,7 +33,7 @@ func (k key) Parse(raw any) (any, error) {
 		return nil, fmt.Errorf("expected a %s", k.Kind)
 	}
 	s := fmt.Sprint(raw)
-	if f, ok := raw.(float64); ok && (k.Kind == kindInt || k.Kind == kindSize) { // templates write 1e+06
+	if f, ok := raw.(float64); ok && (k.Kind == kindInt || k.Kind == kindSize) { // Templates write large numbers as 1e+06.
 		s = strconv.FormatFloat(f, 'f', -1, 64)
 	}
 	switch k.Kind {
@@ -62,7 +63,7 @@ func (k key) Parse(raw any) (any, error) {
 	case kindDuration:
 		return bounded(k, s, ParseDuration)
 	case kindMode:
-		if _, ok := raw.(string); !ok { // YAML takes 0700 for an octal number, and gives 448
+		if _, ok := raw.(string); !ok { // YAML has parsed an unquoted 0700 as the number 448.
 			return nil, errors.New("expected an octal number in quotes")
 		}
 		return bounded(k, s, func(s string) (int64, error) { return strconv.ParseInt(s, 8, 64) })
@@ -81,7 +82,7 @@ func checkAddr(s string) error {
 	return nil
 }
 
-// checkName holds a name to what may stand in a message beside others.
+// checkName accepts only names that can appear in a space-separated message.
 func checkName(s string) error {
 	if len(s) > 128 || strings.ContainsFunc(s, func(r rune) bool { return r <= ' ' || r > '~' }) {
 		return fmt.Errorf("%q is not a valid name: expected 1 to 128 ASCII characters without spaces", s)
@@ -113,7 +114,7 @@ func parseList(raw any, check func(string) error) ([]string, error) {
 	return list, nil
 }
 
-func bounded[T int64 | time.Duration](k key, s string, parse func(string) (T, error)) (T, error) {
+func bounded[T int64 | time.Duration](k Key, s string, parse func(string) (T, error)) (T, error) {
 	v, err := parse(s)
 	if err != nil && k.Kind != kindMode {
 		return 0, err

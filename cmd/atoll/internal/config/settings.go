@@ -8,7 +8,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// Setting is one key as config shows it.
+// Setting is one row of the output of atoll config.
 type Setting struct {
 	Key   string `json:"key"`
 	Value string `json:"value"`
@@ -23,8 +23,8 @@ func (c *Config) Settings(changed bool) []Setting {
 		if s.From == "" {
 			s.From = "default"
 		}
-		byDef, err := k.Parse(k.Default)
-		if changed && err == nil && k.format(byDef) == k.format(c.values[k.Name]) {
+		defaultValue, err := k.Parse(k.Default)
+		if changed && err == nil && k.format(defaultValue) == k.format(c.values[k.Name]) {
 			continue
 		}
 		list = append(list, s)
@@ -32,20 +32,20 @@ func (c *Config) Settings(changed bool) []Setting {
 	return list
 }
 
-// displayValue returns the value as it would be given, or that there is one, without secrets.
-func (c *Config) displayValue(k key) string {
+// displayValue formats a key's value for printing, with secrets masked.
+func (c *Config) displayValue(k Key) string {
 	s := k.format(c.values[k.Name])
 	switch {
 	case k.secret && s != "":
 		return "(set)"
-	case k.Name == "admin-addr" || strings.Contains(s, "://"): // a URL may hold a password, also where none belongs
+	case k.Name == "admin-addr" || strings.Contains(s, "://"): // Any URL may contain a password.
 		return adminapi.ShownAddr(s)
 	}
 	return s
 }
 
-// format returns a parsed value in the form that parse takes.
-func (k key) format(v any) string {
+// format returns a parsed value as text that Parse accepts.
+func (k Key) format(v any) string {
 	switch v := v.(type) {
 	case []string:
 		return strings.Join(v, ",")

@@ -10,13 +10,13 @@ import (
 	"golang.org/x/text/transform"
 )
 
-// DecodeText takes the byte-order mark away that an editor has put before a text, and turns UTF-16 with one into UTF-8. What has
-// none passes as it is.
+// DecodeText strips a byte-order mark, and converts UTF-16 text that has one to UTF-8. Input without the mark is
+// unchanged.
 func DecodeText(r io.Reader) io.Reader {
 	return transform.NewReader(r, unicode.BOMOverride(transform.Nop))
 }
 
-// ReadText reads a file that a person may have saved.
+// ReadText reads a file that may have been saved by a text editor, and applies DecodeText.
 func ReadText(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -26,7 +26,7 @@ func ReadText(path string) ([]byte, error) {
 	return io.ReadAll(DecodeText(f))
 }
 
-// StripPath strips the system call and path of a file error: the message names the directory already.
+// StripPath removes the operation and the path from a file error, for callers whose message already names the path.
 func StripPath(err error) error {
 	if e, ok := errors.AsType[*fs.PathError](err); ok {
 		return e.Err

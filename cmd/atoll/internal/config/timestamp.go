@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// TimeFormats lists what --at takes, for help texts and errors.
+// TimeFormats describes the formats of --at, for help texts and errors.
 const TimeFormats = `"2026-12-22 09:30:00" (UTC, as tables print it), 09:30 or 2026-12-22T09:30 (local time), ` +
 	`any of these with a zone (Z, +0100, Europe/Paris, local), Unix seconds, or how long ago (15m, 1d, "10 minutes ago")`
 
@@ -69,7 +69,7 @@ func parseClock(date, separator, minutes, seconds, zone string, now time.Time) (
 	if err != nil {
 		return time.Time{}, errors.New("there is no such date or time of day")
 	}
-	// When daylight saving time begins or ends, a clock reading stands for no moment or for two.
+	// When daylight saving time begins or ends, a wall-clock time occurs never or twice.
 	var found []time.Time
 	for _, near := range []time.Time{wall.AddDate(0, 0, -1), wall.AddDate(0, 0, 1)} {
 		_, offset := near.In(location).Zone()
@@ -132,7 +132,7 @@ func parseAgo(s string) (time.Duration, bool) {
 	return ago, err == nil && ago >= 0
 }
 
-// FormatTime prints a moment in UTC, in a form that ParseTime reads, and in local time too where that differs.
+// FormatTime formats a time in UTC, followed by the local time if that differs. ParseTime accepts the result.
 func FormatTime(t time.Time) string {
 	text := t.UTC().Format(zonedTime)
 	if _, offset := t.Local().Zone(); offset != 0 {

@@ -49,7 +49,7 @@ func ParseSize(s string) (int64, error) {
 	return bad()
 }
 
-// sizeHint names the form that a size with a unit of its own was probably meant in.
+// sizeHint suggests the binary unit for a size with an ambiguous unit, such as 1GiB for 1GB.
 func sizeHint(s string) string {
 	number, unit := splitUnit(s)
 	if len(unit) == 0 || len(unit) > 2 || !digits(strings.ReplaceAll(number, ".", "")) {
@@ -86,7 +86,7 @@ func ParseCount(s string) (int64, error) {
 	return 0, fmt.Errorf("%q is not a number, such as 1000, 100k or 1.5M", s)
 }
 
-// splitUnit returns a number's text, without the underscores that group its digits, and the unit behind it.
+// splitUnit splits s into a number, without digit-grouping underscores, and the unit that follows it.
 func splitUnit(s string) (number, unit string) {
 	s = strings.TrimSpace(s)
 	end := strings.LastIndexAny(s, "0123456789.") + 1
@@ -95,7 +95,7 @@ func splitUnit(s string) (number, unit string) {
 
 func digits(s string) bool { return s != "" && strings.Trim(s, "0123456789") == "" }
 
-// ParseDuration reads Go's form of a duration, with days before the rest: 250ms, 1h30m, 30d, 1d12h.
+// ParseDuration parses a Go duration with an optional leading number of days: 250ms, 1h30m, 30d, 1d12h.
 func ParseDuration(s string) (time.Duration, error) {
 	text := strings.Join(strings.Fields(s), "")
 	rest, total := text, time.Duration(0)
@@ -139,17 +139,17 @@ func durationError(s string) error {
 	return fmt.Errorf("%q is not a duration, such as 250ms, 10s, 1h30m or 30d%s", s, hint)
 }
 
-// durationFlag is a flag that takes what ParseDuration does.
+// durationFlag is a flag that is parsed by ParseDuration.
 type durationFlag struct{ to *time.Duration }
 
 // AddDuration adds a flag of a duration, with its default.
-func AddDuration(flags *pflag.FlagSet, to *time.Duration, name string, byDef time.Duration, help string) {
-	*to = byDef
+func AddDuration(flags *pflag.FlagSet, to *time.Duration, name string, defaultValue time.Duration, help string) {
+	*to = defaultValue
 	flags.Var(durationFlag{to}, name, help)
 }
 
 func (f durationFlag) String() string {
-	if f.to == nil || *f.to == 0 { // without "default 0s" in the help
+	if f.to == nil || *f.to == 0 { // This keeps "default 0s" out of the help.
 		return ""
 	}
 	return f.to.String()

@@ -13,7 +13,7 @@ var (
 	yamlUnknown      = regexp.MustCompile(`^(line [0-9]+: )?field (.*) not found in type .*$`)
 )
 
-// YAMLError returns what YAML's decoder says, in the words of who wrote the file instead of Go's.
+// YAMLError rewrites a YAML decoding error in terms of the file instead of Go types.
 func YAMLError(err error) error {
 	wrong, ok := errors.AsType[*yaml.TypeError](err)
 	if !ok {
@@ -32,7 +32,7 @@ func YAMLError(err error) error {
 	return errors.New(strings.Join(lines, "; "))
 }
 
-// yamlKind names a value by its YAML tag.
+// yamlKind describes a value with the given YAML tag.
 func yamlKind(tag string) string {
 	switch tag {
 	case "map":
@@ -45,7 +45,7 @@ func yamlKind(tag string) string {
 	return "the value"
 }
 
-// goKind names what a Go type takes.
+// goKind describes the YAML value that the named Go type expects.
 func goKind(name string) string {
 	switch {
 	case strings.HasPrefix(name, "[]"):

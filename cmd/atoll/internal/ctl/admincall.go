@@ -23,22 +23,22 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// waitSlack is how much longer than its wait a change may take.
+// waitSlack is the time that a change may take in addition to --wait.
 const waitSlack = 5 * time.Second
 
-// adminCommand returns a command that calls the admin API.
+// adminCommand returns a command that calls the admin API, and is limited to --timeout as a whole.
 func adminCommand(p *cli.Program, use, short string, args cobra.PositionalArgs, keys []string,
 	f func(context.Context, *adminCall, []string) error) *cobra.Command {
 	key := ""
 	c := untimedAdminCommand(p, use, short, args, keys, func(ctx context.Context, a *adminCall, args []string) error {
 		limit := a.Duration("timeout")
-		if slices.Contains(keys, "wait") && a.Duration("wait") > 0 { // the answer comes after the wait
+		if slices.Contains(keys, "wait") && a.Duration("wait") > 0 { // The server replies only after the wait.
 			limit = max(limit, a.Duration("wait")+waitSlack)
 		}
 		ctx, cancel := context.WithTimeout(ctx, limit)
 		defer cancel()
 		a.nextKey = cmp.Or(key, cli.NewIdempotencyKey())
-		return a.explain(f(ctx, a, args))
+		return a.addAdvice(f(ctx, a, args))
 	})
 	if slices.Contains(keys, "wait") {
 		c.Flags().StringVar(&key, "idempotency-key", "", "key of 16 to 128 characters; repeating the command with the same key applies the change once and returns the same result (default: generated)")
@@ -46,16 +46,16 @@ func adminCommand(p *cli.Program, use, short string, args cobra.PositionalArgs, 
 	return c
 }
 
-// untimedAdminCommand is adminCommand for calls that may last: they end with the context alone.
+// untimedAdminCommand is adminCommand without the overall timeout, for commands that poll, stream or prompt.
 func untimedAdminCommand(p *cli.Program, use, short string, args cobra.PositionalArgs, keys []string,
 	f func(context.Context, *adminCall, []string) error) *cobra.Command {
 	c := p.Command(use, short, args, config.AdminKeys(keys...), func(ctx context.Context, c *config.Config, args []string) error {
-		// First, since a mistyped name may be why the rest goes wrong.
+		// Warn first, since a mistyped variable may be the cause of a later error.
 		for _, name := range c.UnknownVars {
 			fmt.Fprintf(p.Stderr, "atoll: %s: there is no such variable, see CONFIG.md\n", name)
 		}
 		token, err := cli.AdminToken(c)
-		if err != nil { // there is no token either where no server has ever run
+		if err != nil { // The token file is also missing if no server has ever run, which is the more useful error.
 			return cmp.Or(cli.ExplainUnreachable(ctx, c, cli.ConnectionRefused(ctx, c.AdminHost())), err)
 		}
 		client, err := cli.NewAdminClient(c, token)
@@ -69,7 +69,7 @@ func untimedAdminCommand(p *cli.Program, use, short string, args cobra.Positiona
 	return c
 }
 
-// checkUTF8 refuses arguments that JSON can't carry: its encoder would send something else in silence.
+// checkUTF8 rejects arguments and flags that are not valid UTF-8, since the JSON encoder would silently alter them.
 func checkUTF8(flags *pflag.FlagSet, args []string) (err error) {
 	for i, arg := range args {
 		if !utf8.ValidString(arg) {
@@ -84,20 +84,21 @@ func checkUTF8(flags *pflag.FlagSet, args []string) (err error) {
 	return err
 }
 
-// adminCall is one run of an operator's command.
+// adminCall is the state of one run of a command that calls the admin API.
 type adminCall struct {
 	*config.Config
 	*cli.Program
 	client  *adminapi.Client
-	nextKey string // that the next change is sent with; empty: one is made
-	sentKey string // that the last one was sent with
+	nextKey string // Idempotency key for the next change. If it is empty, one is generated.
+	sentKey string // Idempotency key of the last change.
 
-	printing sync.Mutex // held where several changes are under way
+	printing sync.Mutex // Serializes the output of concurrent requests.
 }
 
 func (a *adminCall) print(v any, t *cli.Table) error { return a.Program.Print(a.Config, v, t) }
 
-// keyTime is when durations of a change begin: at the time of its key, so that it is the same request when it is sent again.
+// keyTime returns the creation time of the idempotency key, or the current time if the key has none. Relative times
+// such as --ttl count from it, so that a retry with the same key sends an identical request.
 func (a *adminCall) keyTime() time.Time {
 	var seconds int64
 	if _, err := fmt.Sscanf(a.nextKey, "cli-%d-", &seconds); err != nil {
@@ -106,8 +107,8 @@ func (a *adminCall) keyTime() time.Time {
 	return time.Unix(seconds, 0)
 }
 
-// explain says what to do about an error that a person may not know to mend.
-func (a *adminCall) explain(err error) error {
+// addAdvice adds advice to the errors whose remedy is not obvious.
+func (a *adminCall) addAdvice(err error) error {
 	switch {
 	case errors.Is(err, adminapi.ErrMaybe) && a.sentKey != "":
 		return fmt.Errorf("%w; repeat the command with --idempotency-key %s to apply the change exactly once and see its result", err, a.sentKey)
@@ -117,7 +118,7 @@ func (a *adminCall) explain(err error) error {
 	return err
 }
 
-// options returns what every change is sent with that data nodes apply: a key, and the wait.
+// options returns the request options of a change that data nodes apply: an idempotency key, and --wait.
 func (a *adminCall) options() []adminapi.Option {
 	a.sentKey, a.nextKey = cmp.Or(a.nextKey, cli.NewIdempotencyKey()), ""
 	options := []adminapi.Option{adminapi.WithIdempotencyKey(a.sentKey)}
@@ -127,12 +128,12 @@ func (a *adminCall) options() []adminapi.Option {
 	return options
 }
 
-// laggingLiveNodes are live, and have not applied a change in time.
+// laggingLiveNodes returns the reachable nodes that have not applied a change within the wait.
 func laggingLiveNodes(c adminapi.Change) []string {
 	return slices.DeleteFunc(slices.Clone(c.LaggingNodes), func(id string) bool { return slices.Contains(c.UnreachableNodes, id) })
 }
 
-// warnLagging says which nodes have not applied a change in time.
+// warnLagging warns about the nodes that have not applied a change within the wait.
 func (a *adminCall) warnLagging(c adminapi.Change) {
 	if late := laggingLiveNodes(c); len(late) > 0 {
 		fmt.Fprintf(a.Stderr, "atoll: not yet applied by %s: the change is committed, and they will catch up\n", strings.Join(late, ", "))
@@ -142,14 +143,15 @@ func (a *adminCall) warnLagging(c adminapi.Change) {
 	}
 }
 
-// callWithTimeout makes one of many calls within the time that a command's call may take.
+// callWithTimeout applies --timeout to a single call of a command that makes many.
 func callWithTimeout[T any](ctx context.Context, a *adminCall, call func(context.Context) (T, error)) (T, error) {
 	ctx, cancel := context.WithTimeout(ctx, a.Duration("timeout"))
 	defer cancel()
 	return call(ctx)
 }
 
-// withTimeout limits the time of one call: a person reads the difference as long as they like, and steps may be many.
+// withTimeout returns the context for one request of ns apply. The command as a whole has no timeout, since it may wait
+// at a prompt and may have many steps.
 func (a *adminCall) withTimeout(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, max(a.Duration("timeout"), a.Duration("wait")+waitSlack))
 }

@@ -168,7 +168,7 @@ func TestDottedArguments(t *testing.T) {
 }
 
 // An error that leaves open what has happened says how to find out; one from before the request left doesn't.
-func TestDoubtIsSaid(t *testing.T) {
+func TestUnknownOutcomeNamesIdempotencyKey(t *testing.T) {
 	var keys []string
 	a := newAPI(t, func(w http.ResponseWriter, r *http.Request) {
 		keys = append(keys, r.Header.Get("Idempotency-Key"))

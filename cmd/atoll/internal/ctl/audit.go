@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/rpc/audit"
 )
 
+// AuditCommand returns atoll audit.
 func AuditCommand(p *cli.Program) *cobra.Command {
 	return cli.Group("audit", "Inspect the audit log of metadata changes", auditList(p), auditFollow(p), auditVerify(p))
 }
@@ -41,7 +42,7 @@ func auditList(p *cli.Program) *cobra.Command {
 	return c
 }
 
-// changesText is a record's changes in a line. What is longer than a line is in the JSON.
+// changesText summarizes a record's changes in one line. The JSON output has all of them.
 func changesText(r *audit.Record) string {
 	const most = 4
 	var parts []string
@@ -58,7 +59,8 @@ func changesText(r *audit.Record) string {
 	return strings.Join(parts, "; ")
 }
 
-// countedText describes a record that counts events, whose fields say little one by one. It names a token by calling token with its id.
+// countedText describes a record that holds event counts, whose fields make little sense one by one. ok is false for
+// any other record. token formats a token id.
 func countedText(r *audit.Record, token func(id string) string) (text string, ok bool) {
 	switch r.Action {
 	case "record-refusals":
@@ -71,7 +73,8 @@ func countedText(r *audit.Record, token func(id string) string) (text string, ok
 	return "", false
 }
 
-// countsText is what was counted, by its id; each of the words has the field that it stands before.
+// countsText formats each count of a record as "N x <of><id>", followed by its fields. Each element of words is a label
+// and a field name, such as "from source".
 func countsText(r *audit.Record, token func(string) string, of string, words ...string) string {
 	var reasons []string
 	fields := map[string]map[string]string{}
@@ -121,7 +124,7 @@ func auditFollow(p *cli.Program) *cobra.Command {
 			return err
 		})
 		if ctx.Err() != nil {
-			return nil // as asked
+			return nil // An interrupt is the normal way to stop.
 		}
 		return err
 	})

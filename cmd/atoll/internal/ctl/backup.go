@@ -13,7 +13,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// BackupCommand is about the backups of the data. That of the metadata alone is meta backup.
+// BackupCommand returns atoll backup, which covers data and metadata. atoll meta backup covers only the metadata.
 func BackupCommand(p *cli.Program) *cobra.Command {
 	return cli.Group("backup", "Schedule, inspect and restore backups of the cluster's data and metadata",
 		backupSchedule(p),

@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	backupPoll        = 500 * time.Millisecond // how often a waiting command asks for the state
-	backupOutageMax   = 30 * time.Second       // how long it goes on without an answer
-	backupRequestsMax = 5                      // how often it makes a request that data nodes keep losing
+	backupPoll        = 500 * time.Millisecond // interval between polls of a job's state
+	backupOutageMax   = 30 * time.Second       // how long polls may fail before the command gives up
+	backupRequestsMax = 5                      // how many times a lost request is sent
 )
 
 // backupJob is work that a data node does in the background. The node keeps the request in memory only, so a restart or a failover loses it.
@@ -31,7 +31,8 @@ type backupJob struct {
 	progress func(now adminapi.BackupState) cli.Progress
 }
 
-// await asks for a job, and polls until the node that was asked has done it. It asks again if the request was lost.
+// await starts a job, and polls until the node that accepted it has finished. It starts the job again if the request
+// was lost.
 func (a *adminCall) await(ctx context.Context, job backupJob) (all adminapi.Backups, err error) {
 	began, err := callWithTimeout(ctx, a, job.start)
 	if err != nil {
@@ -59,7 +60,7 @@ func (a *adminCall) await(ctx context.Context, job backupJob) (all adminapi.Back
 				}
 			}
 		} else if p, ok := errors.AsType[*adminapi.Problem](err); ok && p.Code() == adminapi.CodePrecondition || time.Since(heard) > backupOutageMax {
-			return all, err // after other errors, another node may be taking over
+			return all, err // Other errors are retried, since another node may be taking over.
 		}
 		if !retry.Sleep(ctx, backupPoll) {
 			return all, ctx.Err()
@@ -97,7 +98,7 @@ func (a *adminCall) runBackup(ctx context.Context) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	a.warnBackupError(all.State) // of the log, or of removing old backups
+	a.warnBackupError(all.State) // Archiving the log or deleting old backups may have failed.
 	i := slices.IndexFunc(all.Backups, func(b adminapi.Backup) bool { return b.MadeAt.Equal(all.State.LastAt) })
 	if i < 0 {
 		return "", fmt.Errorf("the backup of %s was made, but is no longer at the destination", config.FormatTime(all.State.LastAt))

@@ -16,7 +16,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/loadgen"
 )
 
-// benchFlags say what to put on which servers.
+// benchFlags are the flags of atoll bench.
 type benchFlags struct {
 	a, b           string
 	tokenA, tokenB string
@@ -50,8 +50,8 @@ func (f *benchFlags) add(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.warm, "warm", true, "run each workload once before the first round, without counting it")
 }
 
-// benchLine is what was measured of one workload at one pipeline: medians, and ratios of the first server to the
-// second in the same round.
+// benchLine is the result for one workload and pipeline depth: the medians of each server, and the per-round ratios of
+// the first server to the second.
 type benchLine struct {
 	Workload string       `json:"workload"`
 	Pipeline int          `json:"pipeline"`
@@ -65,8 +65,8 @@ type benchServer struct {
 	Rate  float64 `json:"commands_per_second"`
 	P50   float64 `json:"p50_us"`
 	P99   float64 `json:"p99_us"`
-	Worst float64 `json:"worst_us"`         // of all rounds
-	CPU   float64 `json:"cpu_us,omitempty"` // of the server's process for one command; 0: not known
+	Worst float64 `json:"worst_us"`         // maximum latency in all rounds
+	CPU   float64 `json:"cpu_us,omitempty"` // server CPU time per command; 0 if unknown
 
 	rates, p50s, p99s, cpus []float64
 }
@@ -79,6 +79,7 @@ type benchSpread struct {
 	all []float64
 }
 
+// BenchCommand returns atoll bench.
 func BenchCommand(p *cli.Program) *cobra.Command {
 	var f benchFlags
 	c := p.Command("bench", "Measure a RESP server, or compare two in alternating rounds", cobra.NoArgs, []string{"output"},
@@ -96,7 +97,7 @@ func BenchCommand(p *cli.Program) *cobra.Command {
 	return c
 }
 
-// check refuses what no run can do, before the first one writes.
+// check validates the flags before anything is written to a server.
 func (f *benchFlags) check() error {
 	switch {
 	case f.a == "":
@@ -123,7 +124,7 @@ func (f *benchFlags) check() error {
 	return nil
 }
 
-// runBench runs everything; what goes on is told on stderr.
+// runBench measures every workload at every pipeline depth, and prints progress on stderr.
 func runBench(ctx context.Context, p *cli.Program, f *benchFlags) ([]*benchLine, error) {
 	if err := f.check(); err != nil {
 		return nil, err
@@ -255,7 +256,6 @@ func (s *benchSpread) String() string {
 	return fmt.Sprintf("%.2f (%.2f-%.2f)", s.Median, s.Least, s.Most)
 }
 
-// median returns the median.
 func median(values []float64) float64 {
 	v := slices.Sorted(slices.Values(values))
 	return (v[(len(v)-1)/2] + v[len(v)/2]) / 2

@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
+// ClusterCommand returns atoll cluster.
 func ClusterCommand(p *cli.Program) *cobra.Command {
 	var requireToken, durability string
 	update := adminCommand(p, "update", "Change the cluster's settings", cobra.NoArgs, []string{"wait"}, func(ctx context.Context, a *adminCall, _ []string) error {
@@ -49,7 +50,7 @@ func clusterTable(c adminapi.Cluster) *cli.Table {
 	return t
 }
 
-// warnTwoVoters says that two metadata nodes are no better than one.
+// warnTwoVoters warns that two metadata nodes are no more available than one.
 func (a *adminCall) warnTwoVoters(voters []adminapi.Voter) {
 	if len(voters) == 2 {
 		fmt.Fprintln(a.Stderr, "atoll: there are two metadata nodes, and a quorum needs both, so they are no more available than one. Add a third (atoll node invite --role meta), or remove one (atoll meta remove)")

@@ -14,17 +14,18 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// completeWait bounds how long a TAB may take.
+// completeWait is the timeout of the admin API calls for one shell completion.
 const completeWait = 2 * time.Second
 
-// lister asks the admin API for what an argument may be, with a description behind a tab. args are those before it.
+// lister returns the completions for one argument, each with a description after a tab. args are the preceding
+// arguments.
 type lister func(ctx context.Context, c *adminapi.Client, args []string) ([]cobra.Completion, error)
 
-// argumentNames says what the arguments of the operator's commands name, by the command's path.
+// argumentNames returns the lister of each positional argument, by command path.
 func argumentNames() map[string][]lister {
 	return map[string][]lister{
 		"ns show": {namespaceNames}, "ns update": {namespaceNames}, "ns rename": {namespaceNames}, "ns suspend": {namespaceNames},
-		"ns resume": {namespaceNames}, "ns read-only": {namespaceNames, words("on", "off")}, "ns delete": {namespaceNames},
+		"ns resume": {namespaceNames}, "ns read-only": {namespaceNames, fixedCompletions("on", "off")}, "ns delete": {namespaceNames},
 		"token create": {namespaceNames}, "token list": {namespaceNames},
 		"token update": {namespaceNames, tokenIDs}, "token rotate": {namespaceNames, tokenIDs}, "token revoke": {namespaceNames, tokenIDs},
 		"node show": {nodeIDs}, "node update": {nodeIDs}, "node drain": {nodeIDs}, "node remove": {nodeIDs},
@@ -33,7 +34,7 @@ func argumentNames() map[string][]lister {
 	}
 }
 
-// flagWords are the words that flags of single commands take; those of the configuration are in its table.
+// flagWords returns the values of command-specific flags. Those of configuration keys are in the configuration table.
 func flagWords() map[string][]cobra.Completion {
 	durabilities := []cobra.Completion{
 		"async\tfsynced within a second", "local\tfsynced before the reply", "replicated\twritten by every in-sync member before the reply",
@@ -49,7 +50,8 @@ func flagWords() map[string][]cobra.Completion {
 	}
 }
 
-// AddCompletions has TAB complete what the cluster has. Where it can't be asked there is nothing to complete.
+// AddCompletions registers the shell completion of arguments and flags. Arguments are completed from the admin API, and
+// have no completions if it can't be reached.
 func AddCompletions(p *cli.Program, root *cobra.Command) {
 	for path, listers := range argumentNames() {
 		mustFind(root, strings.Fields(path)).ValidArgsFunction = func(c *cobra.Command, args []string, typed string) ([]cobra.Completion, cobra.ShellCompDirective) {
@@ -72,7 +74,7 @@ func AddCompletions(p *cli.Program, root *cobra.Command) {
 	for path, values := range flagWords() {
 		command, flag, _ := strings.Cut(path, " --")
 		if err := mustFind(root, strings.Fields(command)).RegisterFlagCompletionFunc(flag, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp)); err != nil {
-			panic(err) // there is no such flag
+			panic(err) // flagWords names a flag that doesn't exist.
 		}
 	}
 }
@@ -104,11 +106,11 @@ func listCompletions(p *cli.Program, c *cobra.Command, args []string, list liste
 	return list(ctx, client, args)
 }
 
-func words(list ...cobra.Completion) lister {
+func fixedCompletions(list ...cobra.Completion) lister {
 	return func(context.Context, *adminapi.Client, []string) ([]cobra.Completion, error) { return list, nil }
 }
 
-// completionsOf joins each name of a list with what is said of it.
+// completionsOf converts a list to completions with descriptions, and passes err through.
 func completionsOf[T any](list []T, err error, describe func(T) (name, what string)) ([]cobra.Completion, error) {
 	var found []cobra.Completion
 	for _, e := range list {
@@ -141,7 +143,7 @@ func groupIDs(ctx context.Context, c *adminapi.Client, _ []string) ([]cobra.Comp
 	})
 }
 
-// replicaIDs returns the replicas of a group, or of all where group is empty.
+// replicaIDs returns the replicas of a group, or of all groups if group is empty.
 func replicaIDs(ctx context.Context, c *adminapi.Client, group string) ([]cobra.Completion, error) {
 	list, err := c.Nodes(ctx)
 	replicas := slices.DeleteFunc(list.Nodes, func(n adminapi.Node) bool {
@@ -150,12 +152,12 @@ func replicaIDs(ctx context.Context, c *adminapi.Client, group string) ([]cobra.
 	return completionsOf(replicas, err, func(n adminapi.Node) (string, string) { return n.ID, n.RESPAddr })
 }
 
-// replicasOf completes the second of two words, which follows a group.
+// replicasOf completes NODE in "group promote GROUP NODE".
 func replicasOf(ctx context.Context, c *adminapi.Client, args []string) ([]cobra.Completion, error) {
 	return replicaIDs(ctx, c, args[0])
 }
 
-// groupsOrReplicas completes the first word of a promotion: the node alone will do.
+// groupsOrReplicas completes the first argument of group promote, which is a group or a node.
 func groupsOrReplicas(ctx context.Context, c *adminapi.Client, args []string) ([]cobra.Completion, error) {
 	replicas, err := replicaIDs(ctx, c, "")
 	if err != nil {

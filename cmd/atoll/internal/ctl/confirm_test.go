@@ -57,7 +57,7 @@ func TestLossIsConfirmed(t *testing.T) {
 }
 
 // Without a node, the service chooses; and nobody is asked.
-func TestPromotionOfTheBest(t *testing.T) {
+func TestPromotionTarget(t *testing.T) {
 	const list = `{"nodes":[{"id":"a","group":1,"role":"primary","live":true},{"id":"b","group":1,"role":"replica","live":true}]}`
 	for _, tt := range []struct{ line, sent, stderr string }{
 		{"group promote", "{}", ""},

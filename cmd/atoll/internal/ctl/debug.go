@@ -18,6 +18,7 @@ import (
 	"github.com/atolldb/atoll/rpc/mtls"
 )
 
+// DebugCommand returns atoll debug.
 func DebugCommand(p *cli.Program) *cobra.Command {
 	pebble := cli.Group("pebble", "Run Pebble's tools on a stopped node's store, in DATA-DIR/data/generations/N/pebble", datanode.InspectCommands()...)
 	pebble.Long = pebble.Short + ".\nThe tools exit with 0 even if they print errors. Use debug verify to check a data directory."
@@ -29,11 +30,11 @@ type finding struct {
 	File       string   `json:"file"`
 	Offset     *int64   `json:"offset,omitempty"` // bytes
 	What       string   `json:"what"`
-	Namespaces []string `json:"namespaces,omitempty"` // whose rows it hits; "*" is all
+	Namespaces []string `json:"namespaces,omitempty"` // The affected namespaces. "*" means all.
 }
 
-// report is what debug verify prints as JSON.
-type report struct {
+// verifyReport is what debug verify prints as JSON.
+type verifyReport struct {
 	NodeID   string             `json:"node_id"`
 	Findings []finding          `json:"findings"`
 	Data     *datanode.Verified `json:"data,omitempty"`
@@ -67,7 +68,7 @@ there are no findings.`
 	return c
 }
 
-func printReport(p *cli.Program, c *config.Config, r report) error {
+func printReport(p *cli.Program, c *config.Config, r verifyReport) error {
 	if c.StructuredOutput() {
 		return p.Print(c, r, nil)
 	}
@@ -94,8 +95,8 @@ func printReport(p *cli.Program, c *config.Config, r report) error {
 	return nil
 }
 
-// verifyDir checks the parts of a data directory that there are.
-func verifyDir(ctx context.Context, path string) (r report, err error) {
+// verifyDir checks every entry of a data directory.
+func verifyDir(ctx context.Context, path string) (r verifyReport, err error) {
 	r.Findings = []finding{}
 	d, err := datadir.OpenExisting(path)
 	if err != nil {
@@ -125,21 +126,21 @@ func verifyDir(ctx context.Context, path string) (r report, err error) {
 		case datadir.MarkerFile, datadir.LockFile, datadir.AdminTokenFile, datadir.AdminTokenFile + metadata.AskedSuffix, datadir.OriginFile, "lost+found":
 		default:
 			if strings.HasPrefix(e.Name(), datadir.ReplacedPrefix) {
-				continue // a data directory of its own
+				continue // This is a separate data directory, left by replace-data.
 			}
 			r.add(part, -1, "it belongs to nothing", nil)
 		}
 		if ctx.Err() != nil {
 			return r, ctx.Err()
 		}
-		if err != nil { // on a broken disk the other parts are worth as much
+		if err != nil { // Continue: on a damaged disk, the findings in the other parts still matter.
 			r.add(part, -1, "it can't be checked: "+config.StripPath(err).Error(), []string{"*"})
 		}
 	}
 	return r, nil
 }
 
-func (r *report) add(file string, offset int64, what string, namespaces []string) {
+func (r *verifyReport) add(file string, offset int64, what string, namespaces []string) {
 	f := finding{File: file, What: what, Namespaces: namespaces}
 	if offset >= 0 {
 		f.Offset = &offset

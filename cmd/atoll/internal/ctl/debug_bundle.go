@@ -28,8 +28,8 @@ import (
 )
 
 const (
-	bundlePartMax  = 64 << 20         // bytes of one part
-	bundlePartWait = 10 * time.Second // beyond what a profile takes
+	bundlePartMax  = 64 << 20         // maximum bytes of one part
+	bundlePartWait = 10 * time.Second // timeout of one part, in addition to the profile's duration
 )
 
 // bundlePart is one file of a bundle.
@@ -38,8 +38,9 @@ type bundlePart struct {
 	collect func(context.Context, io.Writer) error
 }
 
-// debugBundle collects what somebody far away needs to see what is wrong with a node. It holds no secret and no
-// tenant's data. What can't be had is named in the bundle: the node may be what is broken.
+// debugBundle returns the command that collects diagnostics for remote support. A bundle has no secrets and no tenant
+// data. Since the node may be broken, parts that can't be collected are listed in the bundle instead of failing the
+// command.
 func debugBundle(p *cli.Program) *cobra.Command {
 	keys := append(config.AdminKeys(), "resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket", "pprof-addr", "metrics-addr")
 	var profile time.Duration
@@ -102,7 +103,7 @@ func (b *bundler) writeTo(ctx context.Context, w io.Writer) (err error) {
 	archive := tar.NewWriter(zip)
 	defer func() { err = errors.Join(err, archive.Close(), zip.Close()) }()
 	var missing strings.Builder
-	lacks := map[string][]string{} // by the reason: the parts
+	lacks := map[string][]string{} // names of the missing parts, by reason
 	for _, part := range b.parts() {
 		fmt.Fprintf(b.Stderr, "atoll: collecting %s\n", part.name)
 		data, err := b.collect(ctx, part)
@@ -124,7 +125,8 @@ func (b *bundler) writeTo(ctx context.Context, w io.Writer) (err error) {
 	return addFile(archive, "errors.txt", []byte(missing.String()))
 }
 
-// missingReason returns why a part can't be had, the same for all parts that lack the same, and what to do about it.
+// missingReason explains why a part is missing, with advice. Parts that fail for the same cause get the same text, so
+// that they can be grouped.
 func missingReason(err error) string {
 	if op, ok := errors.AsType[*net.OpError](err); ok && op.Op == "dial" {
 		return op.Error() + "; only metadata nodes serve the admin API: set --admin-addr (" + config.EnvName("admin-addr") + ") to the address of one"
@@ -132,7 +134,7 @@ func missingReason(err error) string {
 	return err.Error()
 }
 
-// logCommand is how the log of this machine's node is shown.
+// logCommand returns the command that prints the log of this machine's node.
 func (b *bundler) logCommand() string {
 	if !b.config.Bool(config.ContainerKey) {
 		return "`journalctl -u 'atoll-*'`, or of whatever collects the process's stderr"
@@ -140,7 +142,7 @@ func (b *bundler) logCommand() string {
 	return "`docker logs " + config.ContainerName() + "`"
 }
 
-// collect returns what a part wrote, also before an error.
+// collect returns a part's output, which may be partial if there is an error.
 func (b *bundler) collect(ctx context.Context, part bundlePart) ([]byte, error) {
 	ctx, cancel := context.WithTimeout(ctx, b.profile+bundlePartWait)
 	defer cancel()
@@ -209,7 +211,7 @@ func (b *bundler) version(_ context.Context, w io.Writer) error {
 	return err
 }
 
-// files lists the data directory: names, sizes and times alone.
+// files lists the names, sizes and times of the files in the data directory.
 func (b *bundler) files(ctx context.Context, w io.Writer) error {
 	return filepath.WalkDir(b.config.Text("data-dir"), func(path string, e fs.DirEntry, err error) error {
 		if err == nil {
@@ -233,7 +235,7 @@ func (b *bundler) files(ctx context.Context, w io.Writer) error {
 	})
 }
 
-// info is what the data node says to an admin.
+// info writes the data node's INFO and CLIENT LIST, using the admin token.
 func (b *bundler) info(ctx context.Context, w io.Writer) error {
 	token, err := cli.AdminToken(b.config)
 	if err != nil {
@@ -269,7 +271,7 @@ func httpGet(ctx context.Context, w io.Writer, url string) error {
 	if err != nil {
 		return err
 	}
-	// The addresses are this node's own: a proxy of the environment is for others.
+	// The addresses are local, so ignore any HTTP proxy in the environment.
 	client := http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
 	resp, err := client.Do(req)
 	if err != nil {

@@ -16,6 +16,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
+// GroupCommand returns atoll group.
 func GroupCommand(p *cli.Program) *cobra.Command {
 	list := adminCommand(p, "list", "List the groups", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
 		list, err := a.client.Groups(ctx)
@@ -39,7 +40,7 @@ func groupTable(list ...adminapi.Group) *cli.Table {
 	return t
 }
 
-// failoverTable says of each group who leads, how many members of the in-sync set are live, and whether failover is automatic.
+// failoverTable shows each group's primary, its number of live in-sync members, and whether failover is automatic.
 func failoverTable(list []adminapi.Group, nodes []adminapi.Node) *cli.Table {
 	t := &cli.Table{Header: []string{"GROUP", "PRIMARY", "REPLICAS", "IN SYNC", "FAILOVER"}}
 	for _, g := range list {
@@ -161,7 +162,7 @@ func memberTable(list []adminapi.GroupMember) *cli.Table {
 	return t
 }
 
-// inSyncText doesn't count a member that is only still listed in the in-sync set.
+// inSyncText returns "no" for a member that is still listed in the in-sync set, but is unreachable or has restarted.
 func inSyncText(m adminapi.GroupMember) string {
 	if m.InSync && m.State != "silent" && !m.Restarted {
 		return "yes"
@@ -169,7 +170,7 @@ func inSyncText(m adminapi.GroupMember) string {
 	return "no"
 }
 
-// behindText writes how far a member is behind as far as that is known.
+// behindText formats a member's replication lag, as far as it is known.
 func behindText(m adminapi.GroupMember) cli.Cell {
 	if m.BehindEntries == nil || m.Role == "primary" {
 		return cli.Cell{}

@@ -15,7 +15,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// promotionPoll is how often group promote looks whether the promotion has ended.
+// promotionPoll is the interval at which a command polls for the end of a promotion.
 const promotionPoll = 50 * time.Millisecond
 
 func groupPromote(p *cli.Program) *cobra.Command {
@@ -55,7 +55,8 @@ the writes at risk. --insist promotes the node anyway.`
 	return c
 }
 
-// warnLostEntries says what a promotion without the former primary has left behind. A failure to learn it doesn't matter: group status has it too.
+// warnLostEntries warns about the entries that a promotion has left on the former primary. It ignores errors, since
+// group status shows the same information.
 func (a *adminCall) warnLostEntries(ctx context.Context, g adminapi.Group) {
 	s, err := a.client.Group(ctx, g.ID)
 	if f := s.LastFailover; err == nil && f != nil && f.Epoch == g.Epoch && f.LostEntries > 0 {
@@ -63,7 +64,7 @@ func (a *adminCall) warnLostEntries(ctx context.Context, g adminapi.Group) {
 	}
 }
 
-// promotionTarget returns the node that the arguments mean, empty for the best one, and its group.
+// promotionTarget resolves the arguments of group promote. An empty target lets the metadata service choose.
 func (a *adminCall) promotionTarget(ctx context.Context, args []string) (group uint32, target string, err error) {
 	if len(args) == 2 {
 		group, err = groupID(args)
@@ -92,7 +93,8 @@ func (a *adminCall) promotionTarget(ctx context.Context, args []string) (group u
 	return group, "", nil
 }
 
-// mostUpToDateReplica returns the live replica of a group that has most. What it has written counts, also where that isn't applied: a new primary shows all of it.
+// mostUpToDateReplica returns the group's live, serving replica with the longest log. Entries that are written but not
+// yet applied count, since a new primary applies all of them.
 func mostUpToDateReplica(nodes []adminapi.Node, group uint32) (adminapi.Node, error) {
 	candidates := slices.DeleteFunc(slices.Clone(nodes), func(n adminapi.Node) bool {
 		return n.Group != group || n.Role != "replica" || !n.Live || n.Report == nil || n.Report.State != "serving"
@@ -106,8 +108,8 @@ func mostUpToDateReplica(nodes []adminapi.Node, group uint32) (adminapi.Node, er
 	}), nil
 }
 
-// awaitPromotion follows a promotion that has begun to its end. The metadata service may be away or busy
-// for a while: that says nothing about the promotion.
+// awaitPromotion polls until a promotion has ended. Transient errors are ignored, since the promotion continues while
+// the metadata service is unavailable or busy.
 func (a *adminCall) awaitPromotion(ctx context.Context, begun adminapi.PromoteReply) (adminapi.Group, error) {
 	tick := time.NewTicker(promotionPoll)
 	defer tick.Stop()
@@ -145,7 +147,7 @@ func (a *adminCall) awaitPromotion(ctx context.Context, begun adminapi.PromoteRe
 	return g, nil
 }
 
-// isTransient reports whether a refusal says only that the metadata service is away or busy.
+// isTransient reports whether an error means only that the metadata service is unavailable or busy.
 func isTransient(p *adminapi.Problem) bool {
 	return p.Status >= http.StatusInternalServerError || p.Status == http.StatusTooManyRequests
 }

@@ -18,16 +18,17 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// writesWait is how long health waits to hear whether writes are taken, where only readiness decides: a supervisor's own limit may be short.
+// writesWait is the timeout of the write check without --writes. It is short because the result is only a warning then,
+// and a supervisor's own timeout may be short.
 const writesWait = 300 * time.Millisecond
 
-// health is what the command prints as JSON.
-type health struct {
+// healthResult is what the command prints as JSON.
+type healthResult struct {
 	adminapi.Health
-	WritesRefused string `json:"writes_refused,omitempty"` // why
+	WritesRefused string `json:"writes_refused,omitempty"` // the reason, if writes are rejected
 }
 
-// HealthCommand asks the listeners of this machine's node, so that a supervisor can.
+// HealthCommand returns atoll health, which probes the local node's listeners for a supervisor or a load balancer.
 func HealthCommand(p *cli.Program) *cobra.Command {
 	keys := []string{config.FileKey, "resp-addr", "resp-tls-addr", "resp-socket", "http-addr", "http-tls-cert", "timeout", "output"}
 	var writes bool
@@ -47,7 +48,7 @@ func HealthCommand(p *cli.Program) *cobra.Command {
 					return err
 				}
 			}
-			h := health{Health: adminapi.Health{Status: "ok"}}
+			h := healthResult{Health: adminapi.Health{Status: "ok"}}
 			if what != "meta" {
 				refusal, err := checkRESP(ctx, c, writes)
 				if err == nil && refusal != nil && writes {
@@ -86,7 +87,7 @@ restart frees no disk space.`
 	return c
 }
 
-// checkHTTP asks this machine's node whether it is ready. As with Redis clients, its certificate need not be for this address.
+// checkHTTP asks the local node's admin API whether it is ready. As in checkRESP, the certificate is not verified.
 func checkHTTP(ctx context.Context, c *config.Config) error {
 	addr := cli.DialableAddr(c.Text("http-addr"))
 	if c.Text("http-tls-cert") != "" {
@@ -100,9 +101,11 @@ func checkHTTP(ctx context.Context, c *config.Config) error {
 	return client.Ready(ctx)
 }
 
-// checkRESP sends a PING. NOAUTH is an answer too, and so is the word that a certificate was asked for; LOADING
-// says that the node isn't ready. refusal is what a write would be answered, nil where it would be taken. Unless writes decide, an answer
-// to that isn't waited for long, and nil too if the node can't say.
+// checkRESP sends a PING, and then asks whether the node accepts writes. NOAUTH and a TLS alert that demands a client
+// certificate both show that the node is ready; LOADING shows that it is not.
+//
+// refusal is the error that a write would get, or nil. Unless writes is set, the write check has a short timeout, and
+// refusal is also nil if the node can't tell.
 func checkRESP(ctx context.Context, c *config.Config, writes bool) (refusal, err error) {
 	to := cli.RESPAddressOf(c)
 	defer func() {
@@ -110,7 +113,7 @@ func checkRESP(ctx context.Context, c *config.Config, writes bool) (refusal, err
 			err = fmt.Errorf("ping %s: %w", to.Addr, err)
 		}
 	}()
-	conn, err := to.Dial(ctx, &tls.Config{InsecureSkipVerify: true}) // the node itself is what is asked after, and gets no token
+	conn, err := to.Dial(ctx, &tls.Config{InsecureSkipVerify: true}) // No token is sent, so the certificate need not be verified.
 	if err != nil {
 		return nil, err
 	}
@@ -122,7 +125,8 @@ func checkRESP(ctx context.Context, c *config.Config, writes bool) (refusal, err
 	}
 	r := bufio.NewReader(conn)
 	line, err := cli.AskRESP(conn, r, "PING")
-	if op := new(net.OpError); errors.As(err, &op) && op.Op == "remote error" { // a TLS alert, behind a handshake that was whole
+	// The server sent a TLS alert after the handshake.
+	if op := new(net.OpError); errors.As(err, &op) && op.Op == "remote error" {
 		if writes {
 			return nil, errors.New("the node requires a client certificate, so writes can't be checked: connect with --resp-socket or --resp-addr instead")
 		}

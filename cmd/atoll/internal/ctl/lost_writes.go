@@ -13,10 +13,10 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// lostPage is how many lost keys one call asks for.
+// lostPage is the number of lost keys that one request fetches.
 const lostPage = 1000
 
-// LostCommand is about the writes that a failover has lost.
+// LostCommand returns atoll lost, which inspects and restores the writes lost in a failover.
 func LostCommand(p *cli.Program) *cobra.Command {
 	return cli.Group("lost", "Inspect and restore the writes that were lost in a failover",
 		adminCommand(p, "list", "List the nodes that retain lost writes, with counts", cobra.NoArgs, nil, func(ctx context.Context, a *adminCall, _ []string) error {
@@ -24,7 +24,7 @@ func LostCommand(p *cli.Program) *cobra.Command {
 		}), lostShow(p), lostRestore(p), lostRemove(p))
 }
 
-// warnLostWrites names the nodes that keep lost writes.
+// warnLostWrites warns about the nodes that retain lost writes.
 func (a *adminCall) warnLostWrites(ctx context.Context) error {
 	nodes, err := a.client.Nodes(ctx)
 	for _, n := range nodes.Nodes {
@@ -68,7 +68,7 @@ func (a *adminCall) listLost(ctx context.Context) error {
 	return a.print(all, t)
 }
 
-// namespacesOf is how many keys of a list are of which namespace.
+// namespacesOf formats the number of lost keys of each namespace.
 func namespacesOf(l adminapi.LostList) []string {
 	const most = 5
 	var list []string
@@ -87,7 +87,7 @@ func lostShow(p *cli.Program) *cobra.Command {
 	var c *cobra.Command
 	c = untimedAdminCommand(p, "show NODE", "Show the lost writes that a node retains", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
 		asked := c.Flags().Changed("values")
-		if !asked { // a table in a pipe keeps its released columns
+		if !asked { // A piped table must keep the columns of earlier releases.
 			values = a.StructuredOutput() || cli.IsTerminal(a.Stdout)
 		}
 		err := a.showLost(ctx, args[0], namespace, values)
@@ -157,7 +157,7 @@ func lostTable(keys []adminapi.LostKey) *cli.Table {
 	return t
 }
 
-// warnSaves names the saves that have more than the lists.
+// warnSaves points to the saves that hold lost writes which are missing from the lists.
 func (a *adminCall) warnSaves(page adminapi.LostWrites) {
 	for _, l := range page.Lists {
 		if l.Save != "" {

@@ -46,7 +46,8 @@ were never acknowledged.`
 	return c
 }
 
-// writeBackup writes a new file, reads it back and prints its revision. After an error there is none.
+// writeBackup creates a metadata snapshot file, verifies it and prints its revision. It removes the file after an
+// error.
 func writeBackup(p *cli.Program, c *config.Config, name string, write func(f *os.File) error) (err error) {
 	f, err := os.OpenFile(name, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {

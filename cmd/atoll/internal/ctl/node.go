@@ -12,6 +12,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
+// NodeCommand returns atoll node.
 func NodeCommand(p *cli.Program) *cobra.Command {
 	return cli.Group("node", "Inspect, drain, remove and invite nodes",
 		nodeInvite(p), nodeInvites(p), nodeUninvite(p),
@@ -35,7 +36,7 @@ func NodeCommand(p *cli.Program) *cobra.Command {
 		nodeUpdate(p), nodeDrain(p), nodeRemove(p), nodeReplaceData(p))
 }
 
-// nodeTable lists nodes. With members it also shows what they are to their groups.
+// nodeTable lists nodes. If members is not nil, it adds each node's in-sync state and lag.
 func nodeTable(list []adminapi.Node, members map[string]adminapi.GroupMember) *cli.Table {
 	t := &cli.Table{Header: []string{"ID", "ROLE", "STATE", "RESP", "CLUSTER", "VIEW", "APPLIED", "KEYS"}}
 	if members != nil {
@@ -61,7 +62,7 @@ func nodeTable(list []adminapi.Node, members map[string]adminapi.GroupMember) *c
 	return t
 }
 
-// membersOf returns what the nodes are to their groups, as far as these can be asked.
+// membersOf returns each node's status in its group, by node id. Groups that can't be queried are skipped.
 func (a *adminCall) membersOf(ctx context.Context, list []adminapi.Node) map[string]adminapi.GroupMember {
 	members, asked := map[string]adminapi.GroupMember{}, map[uint32]bool{}
 	for _, n := range list {
@@ -85,7 +86,7 @@ func reportOf(n adminapi.Node) adminapi.NodeReport {
 	return *n.Report
 }
 
-// nodeState returns what a node says of itself, or that it says nothing any more.
+// nodeState returns the state that a node last reported, or "silent" if it has stopped reporting.
 func nodeState(n adminapi.Node) string {
 	if !n.Live {
 		return "silent"

@@ -15,16 +15,17 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// An upgrade drains nodes through metadata nodes of every release, so this file uses only the routes that all of them have until it knows that the
-// group has an in-sync set.
+// During an upgrade, the metadata nodes may run any release. This file therefore uses only the routes that all releases
+// have, until it knows that the group has an in-sync set.
 
-// drainRetryWindow is how long a drain waits for the cluster to get over the restart of another node: for a metadata leader, for the nodes' first
-// reports to it, and for a replica to be in sync again.
+// drainRetryWindow is how long a drain retries while the cluster recovers from another node's restart: a metadata
+// leader must be elected, the nodes must report to it, and a replica must catch up.
 const drainRetryWindow = 10 * time.Second
 
 var errNoSuccessor = errors.New("no replica is live and serving")
 
-// nodeDrain makes a node one that can be stopped: it leads nothing, and no write waits for it.
+// nodeDrain returns the command that prepares a node for a stop: it gives up its leader roles, and writes stop waiting
+// for it.
 func nodeDrain(p *cli.Program) *cobra.Command {
 	var undo bool
 	c := adminCommand(p, "drain ID", "Prepare a node to be stopped without stalling writes", cobra.ExactArgs(1), nil,
@@ -53,7 +54,7 @@ restarts. If the node is the metadata leader, another metadata node takes over.`
 type drain struct {
 	*adminCall
 	id    string
-	group adminapi.Group // of a data node
+	group adminapi.Group // Set only for a data node.
 }
 
 func (d *drain) mayRetry(err error) bool {
@@ -74,16 +75,16 @@ func (d *drain) run(ctx context.Context, undo bool) error {
 	}
 	at := slices.IndexFunc(groups.Groups, func(g adminapi.Group) bool { return g.Primary == d.id || slices.Contains(g.Replicas, d.id) })
 	if at < 0 {
-		return d.metadataNode(ctx, cluster, undo)
+		return d.drainMetadataNode(ctx, cluster, undo)
 	}
 	d.group = groups.Groups[at]
 	switch {
 	case undo && d.hasInSyncSet():
 		return d.updateNode(ctx, d.id, adminapi.UpdateNode{Draining: new(false)})
-	case undo: // drain has left no mark on the node
+	case undo: // Without an in-sync set, a drain leaves no state to undo.
 		return d.print(d.group, groupTable(d.group))
 	}
-	if err := d.dataNode(ctx); err != nil {
+	if err := d.drainDataNode(ctx); err != nil {
 		return err
 	}
 	if _, err := d.transferLeadership(ctx, cluster); err != nil { // `atoll server` is a metadata node too
@@ -97,8 +98,9 @@ func (d *drain) hasInSyncSet() bool {
 	return d.group.Failover != "" && d.group.Failover != adminapi.FailoverUnavailable
 }
 
-// dataNode moves the primary away from the node, and takes the node out of the in-sync set. It says what the node's stop will hold up.
-func (d *drain) dataNode(ctx context.Context) error {
+// drainDataNode switches the primary to another node, and removes this node from the in-sync set. It warns if stopping the
+// node will block writes.
+func (d *drain) drainDataNode(ctx context.Context) error {
 	if d.group.Primary == d.id {
 		begun, err := d.beginSwitchover(ctx)
 		if err != nil {
@@ -119,7 +121,8 @@ func (d *drain) dataNode(ctx context.Context) error {
 	return err
 }
 
-// beginSwitchover leaves the choice of the successor to the metadata service, except where that may run the first release, which needs a name.
+// beginSwitchover starts a switchover. The metadata service chooses the new primary, unless it may run the first
+// release, which needs an explicit target.
 func (d *drain) beginSwitchover(ctx context.Context) (adminapi.PromoteReply, error) {
 	var in adminapi.Promote
 	if !d.hasInSyncSet() {
@@ -138,8 +141,8 @@ func (d *drain) beginSwitchover(ctx context.Context) (adminapi.PromoteReply, err
 	return d.client.Promote(ctx, d.group.ID, in, cli.WithNewKey())
 }
 
-// metadataNode drains a node that holds no data, and prints the metadata leader.
-func (d *drain) metadataNode(ctx context.Context, c adminapi.Cluster, undo bool) (err error) {
+// drainMetadataNode drains a node that holds no data, and prints the metadata leader.
+func (d *drain) drainMetadataNode(ctx context.Context, c adminapi.Cluster, undo bool) (err error) {
 	known, others := false, 0
 	for _, v := range c.Voters {
 		if v.ID == d.id {
@@ -164,7 +167,8 @@ func (d *drain) metadataNode(ctx context.Context, c adminapi.Cluster, undo bool)
 	return d.print(map[string]string{"leader_id": c.LeaderID}, t)
 }
 
-// transferLeadership has another metadata node lead, if the node is the leader and there is another. It returns the leader.
+// transferLeadership moves the metadata leadership away from the node, if it is the leader and has a peer. It returns
+// the resulting leader.
 func (d *drain) transferLeadership(ctx context.Context, c adminapi.Cluster) (string, error) {
 	if c.LeaderID != d.id || len(c.Voters) < 2 {
 		return c.LeaderID, nil

@@ -17,11 +17,11 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// replacement is what replace-data prints as JSON.
-type replacement struct {
-	NodeID  string `json:"node_id"`
-	Primary string `json:"primary,omitempty"` // whose data the node takes; empty: the metadata service couldn't be asked
-	Kept    string `json:"kept"`              // directory with what the node had
+// replaceResult is what replace-data prints as JSON.
+type replaceResult struct {
+	NodeID     string `json:"node_id"`
+	Primary    string `json:"primary,omitempty"` // The source of the full sync. Empty if the metadata service was unreachable.
+	OldDataDir string `json:"kept"`              // The directory with the node's old data.
 }
 
 func nodeReplaceData(p *cli.Program) *cobra.Command {
@@ -41,7 +41,7 @@ func nodeReplaceData(p *cli.Program) *cobra.Command {
 			}
 			primary, err := a.otherPrimary(ctx, d, acceptLoss)
 			if err != nil {
-				return a.explain(err)
+				return a.addAdvice(err)
 			}
 			kept, err := d.MoveDataAway(time.Now())
 			if err != nil {
@@ -55,7 +55,7 @@ func nodeReplaceData(p *cli.Program) *cobra.Command {
 			fmt.Fprintf(a.Stderr, "atoll: %s. Its old data is in %s until you delete it\n", next, kept)
 			t := &cli.Table{Header: []string{"NODE", "TAKES THE DATA OF", "ITS OWN ARE IN"}}
 			t.Add(d.NodeID, primary, kept)
-			return a.print(replacement{d.NodeID, primary, kept}, t)
+			return a.print(replaceResult{d.NodeID, primary, kept}, t)
 		})
 	c.Long = c.Short + `.
 
@@ -70,7 +70,8 @@ refuses to run if the group has no other copy.`
 	return c
 }
 
-// reportAlreadyMoved answers for a node that holds no rows: an earlier call may have put them aside, and ended before it could say so.
+// reportAlreadyMoved handles a node that has no data. An earlier run may have moved the data away and been killed
+// before it printed the result.
 func (a *adminCall) reportAlreadyMoved(d *datadir.Dir) error {
 	kept := d.LastReplaced()
 	if kept == "" {
@@ -79,16 +80,17 @@ func (a *adminCall) reportAlreadyMoved(d *datadir.Dir) error {
 	fmt.Fprintf(a.Stderr, "atoll: the node's data was already moved away: start the node. Its old data is in %s until you delete it\n", kept)
 	t := &cli.Table{Header: []string{"NODE", "TAKES THE DATA OF", "ITS OWN ARE IN"}}
 	t.Add(d.NodeID, "", kept)
-	return a.print(replacement{NodeID: d.NodeID, Kept: kept}, t)
+	return a.print(replaceResult{NodeID: d.NodeID, OldDataDir: kept}, t)
 }
 
-// otherPrimary returns whose data the node can take. If the node is the primary itself, the nearest replica is made one.
+// otherPrimary returns the primary that the node can sync from. If the node is itself the primary, the most up-to-date
+// replica is promoted first.
 func (a *adminCall) otherPrimary(ctx context.Context, d *datadir.Dir, acceptLoss bool) (string, error) {
 	asking, cancel := context.WithTimeout(ctx, a.Duration("timeout"))
 	defer cancel()
 	list, err := a.client.Nodes(asking)
 	if _, answered := errors.AsType[*adminapi.Problem](err); err != nil && !answered {
-		if _, none := os.Stat(filepath.Join(d.Path, "meta")); none == nil { // the node may be all there is of the metadata service
+		if _, none := os.Stat(filepath.Join(d.Path, "meta")); none == nil { // The stopped node may be the only metadata node.
 			if datanode.Alone(filepath.Join(d.Path, "data"), d.NodeID) {
 				return "", fmt.Errorf("nothing was changed: node %q knows no other data node, so it has the only copy. If another node has joined since it stopped, set --admin-addr to a running metadata node", d.NodeID)
 			}
@@ -120,7 +122,7 @@ func (a *adminCall) otherPrimary(ctx context.Context, d *datadir.Dir, acceptLoss
 		err = fmt.Errorf("nothing was changed: node %q is the primary, and the writes that %s lacks would be lost: pass --accept-loss to proceed", node.ID, next.ID)
 	}
 	if err == nil {
-		err = d.ProbeMove() // else the promotion would lose something for nothing
+		err = d.ProbeMove() // Don't lose writes in a promotion if the data can't be moved afterwards.
 	}
 	if err != nil {
 		return "", err

@@ -137,8 +137,8 @@ func TestReplaceDataOnAFullDisk(t *testing.T) {
 	keptOnce(t, dir)
 }
 
-// TestReplaceDataCutShort: whatever a call has done when it is killed, the rows are there, and the next call ends it.
-func TestReplaceDataCutShort(t *testing.T) {
+// TestReplaceDataResumesAfterCrash: whatever a call has done when it is killed, the rows are there, and the next call ends it.
+func TestReplaceDataResumesAfterCrash(t *testing.T) {
 	const kept = datadir.ReplacedPrefix + "20261222T065954Z/"
 	for name, files := range map[string]map[string]string{
 		"before the first step":    {"data/rows": "x"},
@@ -160,8 +160,8 @@ func TestReplaceDataCutShort(t *testing.T) {
 	}
 }
 
-// TestStartAfterATry: a node that is started after replace-data was killed finds its rows.
-func TestStartAfterATry(t *testing.T) {
+// TestStartAfterInterruptedProbe: a node that is started after replace-data was killed finds its rows.
+func TestStartAfterInterruptedProbe(t *testing.T) {
 	dir := t.TempDir()
 	stoppedReplica(t, dir, map[string]string{datadir.ProbeDir + "/rows": "x"})
 	d, err := datadir.Open(dir, "")

@@ -18,6 +18,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
+// NamespaceCommand returns atoll ns.
 func NamespaceCommand(p *cli.Program) *cobra.Command {
 	return cli.Group("ns", "Manage namespaces", nsCreate(p), nsList(p), nsShow(p), nsUpdate(p), nsApply(p), nsRename(p), nsSuspend(p),
 		nsResume(p), nsReadOnly(p), nsDelete(p), nsUndelete(p), nsPurge(p), nsUnflush(p), nsRestore(p), nsClone(p), nsRestores(p), nsEndImport(p))
@@ -43,7 +44,7 @@ func stateText(n adminapi.Namespace) string {
 type tokenFlags struct {
 	secret, role, label string
 	ttl                 time.Duration
-	first               bool // the token comes with a namespace, whose labels are --label
+	first               bool // The token is created with a namespace, which uses --label for its own labels.
 }
 
 func (f *tokenFlags) labelFlag() string {
@@ -70,7 +71,7 @@ func (f *tokenFlags) given(flags *pflag.FlagSet) string {
 	return ""
 }
 
-// token returns what the flags ask for.
+// token builds the token request from the flags.
 func (f *tokenFlags) token(a *adminCall) (adminapi.CreateToken, error) {
 	t := adminapi.CreateToken{Secret: f.secret, Role: f.role, Label: f.label}
 	if t.Secret == "-" {
@@ -90,7 +91,7 @@ func (f *tokenFlags) token(a *adminCall) (adminapi.CreateToken, error) {
 	return t, nil
 }
 
-// readSecret reads the line of a secret, which the arguments of a process would show to other users.
+// readSecret reads a one-line secret. Secrets are passed this way because other users can see a process's arguments.
 func readSecret(source string, r io.Reader) (string, error) {
 	line, err := bufio.NewReader(io.LimitReader(config.DecodeText(r), 2*adminapi.SecretBytesMax)).ReadString('\n')
 	if err != nil && err != io.EOF {
@@ -100,13 +101,13 @@ func readSecret(source string, r io.Reader) (string, error) {
 	switch {
 	case line == "":
 		return "", fmt.Errorf("%s has no line", source)
-	case !utf8.ValidString(line), strings.Contains(line, "\x00"): // as UTF-16 without a byte-order mark has
+	case !utf8.ValidString(line), strings.Contains(line, "\x00"): // NUL bytes suggest UTF-16 without a byte-order mark.
 		return "", fmt.Errorf("%s is not a line of UTF-8", source)
 	}
 	return line, nil
 }
 
-// durabilityHelp says what a write's reply promises, for each durability.
+// durabilityHelp is the help text of --durability.
 const durabilityHelp = "when a write is acknowledged: async (at once, fsynced within a second), local (after fsync), replicated (written by every in-sync member) or durable (fsynced by every in-sync member)"
 
 func nsCreate(p *cli.Program) *cobra.Command {
@@ -139,7 +140,7 @@ func nsCreate(p *cli.Program) *cobra.Command {
 	return c
 }
 
-// firstToken returns the token that comes with a namespace, or nil.
+// firstToken returns the request for a new namespace's token, or nil with --no-token.
 func (f *tokenFlags) firstToken(flags *pflag.FlagSet, noToken bool, a *adminCall) (*adminapi.CreateToken, error) {
 	if given := f.given(flags); noToken && given != "" {
 		return nil, fmt.Errorf("--no-token and --%s can't be combined", given)
@@ -151,7 +152,7 @@ func (f *tokenFlags) firstToken(flags *pflag.FlagSet, noToken bool, a *adminCall
 	return &token, err
 }
 
-// printCreated prints a namespace that was made, or brought back, with its first token.
+// printCreated prints a created or undeleted namespace with its first token.
 func (a *adminCall) printCreated(out adminapi.CreatedNamespace) error {
 	a.warnLagging(out.Change)
 	t := &cli.Table{Header: []string{"NAME", "ID", "DURABILITY", "TOKEN"}}
@@ -257,7 +258,7 @@ func nsUpdate(p *cli.Program) *cobra.Command {
 	return c
 }
 
-// updateNamespace makes a change of a namespace, and prints what it is now.
+// updateNamespace sends an update, and prints the resulting namespace.
 func (a *adminCall) updateNamespace(ctx context.Context, name string, in adminapi.UpdateNamespace) error {
 	out, err := a.client.UpdateNamespace(ctx, name, in, a.options()...)
 	if err != nil {

@@ -18,25 +18,25 @@ import (
 	"github.com/atolldb/atoll/rpc/keyevent"
 )
 
-// applyStep is what makes one namespace what was declared.
+// applyStep holds the changes that make one namespace match the manifest.
 type applyStep struct {
 	Action  string   `json:"action"` // create, update or delete
 	Name    string   `json:"name"`
 	Changes []string `json:"changes,omitempty"`
 
 	create   *adminapi.CreateNamespace
-	update   *adminapi.UpdateNamespace // after a creation: what that can't set
+	update   *adminapi.UpdateNamespace // With create, the settings that a creation can't set.
 	tokens   []tokenStep
-	revision uint64 // of what is changed or deleted, as it was looked at
+	revision uint64 // The namespace's revision when the plan was made, sent as If-Match.
 
-	terminal map[string]string // the changes that a terminal gets in another form
+	terminal map[string]string // The terminal form of the lines in Changes, where it differs.
 	result   *stepResult
 }
 
-// stepResult is what applying a step has done.
+// stepResult is the outcome of an applyStep.
 type stepResult struct {
 	Applied bool                    `json:"applied"`          // all of its changes were made
-	Tokens  []adminapi.CreatedToken `json:"tokens,omitempty"` // that were created, with their secrets if those are new
+	Tokens  []adminapi.CreatedToken `json:"tokens,omitempty"` // the created tokens, with their secrets if those were generated
 }
 
 type applyFlags struct {
@@ -56,7 +56,7 @@ func nsApply(p *cli.Program) *cobra.Command {
 				return err
 			}
 			err = a.execute(ctx, f, steps)
-			if a.StructuredOutput() { // also after an error: the secrets of the tokens that were created are shown nowhere else
+			if a.StructuredOutput() { // Print even after an error, since the new tokens' secrets are shown nowhere else.
 				err = errors.Join(err, a.print(stepRecords(steps), nil))
 			}
 			return err
@@ -99,7 +99,7 @@ applied, and the tokens that it created. A secret from secret-env or secret-file
 	c.Flags().BoolVar(&f.exitCode, "exit-code", false, "with --dry-run: exit with 6 if there is a difference, and with 0 if there is none")
 	c.Flags().BoolVar(&f.prune, "prune", false, "delete the namespaces that are not in the file, except the default one, and revoke the tokens that are not in its token lists")
 	if err := c.MarkFlagRequired("file"); err != nil {
-		panic(err) // there is such a flag
+		panic(err) // The flag is defined above.
 	}
 	return c
 }
@@ -120,14 +120,14 @@ func (a *adminCall) plan(ctx context.Context, f applyFlags) ([]applyStep, error)
 	if err != nil {
 		return nil, err
 	}
-	here, err := a.loadClusterTokens(ctx, want, have, f.prune)
+	existing, err := a.loadClusterTokens(ctx, want, have, f.prune)
 	if err != nil {
 		return nil, err
 	}
-	if err := a.checkSecrets(ctx, want, here); err != nil {
+	if err := a.checkSecrets(ctx, want, existing); err != nil {
 		return nil, err
 	}
-	steps, err := diffNamespaces(want, have, here)
+	steps, err := diffNamespaces(want, have, existing)
 	if err != nil {
 		return nil, err
 	}
@@ -144,7 +144,7 @@ func (a *adminCall) execute(ctx context.Context, f applyFlags, steps []applyStep
 			return err
 		}
 	}
-	if err := a.check(ctx, steps); err != nil || len(steps) == 0 {
+	if err := a.dryRun(ctx, steps); err != nil || len(steps) == 0 {
 		return err
 	}
 	if f.exitCode {
@@ -170,8 +170,8 @@ func (a *adminCall) execute(ctx context.Context, f applyFlags, steps []applyStep
 	return a.apply(ctx, steps)
 }
 
-// diffNamespaces returns what has to be done, in the order of the file, deletions last.
-func diffNamespaces(want manifest, have []adminapi.Namespace, here clusterTokens) ([]applyStep, error) {
+// diffNamespaces returns the steps that make the cluster match the manifest, in file order, with deletions last.
+func diffNamespaces(want manifest, have []adminapi.Namespace, existing clusterTokens) ([]applyStep, error) {
 	byName := map[string]adminapi.Namespace{}
 	for _, n := range have {
 		byName[n.Name] = n
@@ -184,22 +184,23 @@ func diffNamespaces(want manifest, have []adminapi.Namespace, here clusterTokens
 		if ok {
 			s = d.change(n)
 		}
-		if err := d.tokenSteps(&s, here); err != nil {
-			return nil, fmt.Errorf("%s: namespace %q: %w", d.place, d.Name, err)
+		if err := d.tokenSteps(&s, existing); err != nil {
+			return nil, fmt.Errorf("%s: namespace %q: %w", d.location, d.Name, err)
 		}
 		if !ok || len(s.Changes) > 0 {
 			steps = append(steps, s)
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
-		if here.prune && !strings.HasPrefix(name, "__") {
+		if existing.prune && !strings.HasPrefix(name, "__") {
 			steps = append(steps, applyStep{Action: "delete", Name: name, revision: byName[name].ModifiedRevision})
 		}
 	}
 	return steps, nil
 }
 
-// noteDeletedNamespaces adds to creations where the data of a deleted namespace of that name still is: whoever reverts a change in git may want it back.
+// noteDeletedNamespaces adds a note to each creation whose name belongs to a deleted namespace in its grace period. A
+// user who reverts a commit probably wants the old data back.
 func (a *adminCall) noteDeletedNamespaces(ctx context.Context, steps []applyStep) error {
 	if !slices.ContainsFunc(steps, func(s applyStep) bool { return s.create != nil }) {
 		return nil
@@ -225,7 +226,7 @@ func (a *adminCall) noteDeletedNamespaces(ctx context.Context, steps []applyStep
 	return nil
 }
 
-// creation makes a namespace.
+// creation returns the step that creates the namespace.
 func (d namespaceSpec) creation() applyStep {
 	in := &adminapi.CreateNamespace{Name: d.Name, Durability: d.Durability}
 	blank := adminapi.Namespace{Name: d.Name, Durability: "default"}
@@ -249,7 +250,7 @@ func (d namespaceSpec) creation() applyStep {
 	return step
 }
 
-// change makes a namespace what is declared.
+// change returns the step that updates an existing namespace to match the spec.
 func (d namespaceSpec) change(n adminapi.Namespace) applyStep {
 	s := applyStep{Action: "update", Name: d.Name, update: &adminapi.UpdateNamespace{}, revision: n.ModifiedRevision}
 	say := func(format string, args ...any) { s.Changes = append(s.Changes, fmt.Sprintf(format, args...)) }
@@ -298,7 +299,7 @@ func (d namespaceSpec) change(n adminapi.Namespace) applyStep {
 	return s
 }
 
-// sameEvents reports whether two spellings are of the same classes of events; what is none differs from all.
+// sameEvents reports whether two notify-events strings select the same events. An invalid string equals nothing.
 func sameEvents(a, b string) bool {
 	x, errX := keyevent.Parse(a)
 	y, errY := keyevent.Parse(b)
@@ -319,7 +320,7 @@ func (d namespaceSpec) changeLimits(n adminapi.Namespace, s *applyStep) {
 		limit := adminapi.SetLimit((*d.Limits)[name])
 		is := adminapi.Limit{Soft: limit.Soft, Hard: limit.Hard}
 		was, ok := n.Limits[name]
-		if is == (adminapi.Limit{}) { // both bounds 0: none
+		if is == (adminapi.Limit{}) { // Two zero bounds mean no limit.
 			continue
 		}
 		if !ok || was != is {

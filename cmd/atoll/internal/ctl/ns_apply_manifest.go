@@ -18,13 +18,13 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// manifest is what ns apply takes, and ns list -o yaml prints.
+// manifest is the file format that ns apply reads and ns list -o yaml prints.
 type manifest struct {
 	Namespaces []namespaceSpec `yaml:"namespaces"`
 }
 
-// namespaceSpec is a namespace as it should be. What is absent stays as it is; labels and limits, if given, are all of them. ns list gives everything,
-// so that its output brings back what was.
+// namespaceSpec is the desired state of a namespace. A nil field is left unchanged. Labels and limits, if present,
+// replace all existing ones. ns list prints every field, so that applying its output restores the listed state.
 type namespaceSpec struct {
 	Name         string             `yaml:"name"`
 	Durability   string             `yaml:"durability,omitempty"`
@@ -36,8 +36,8 @@ type namespaceSpec struct {
 	Suspended    *bool              `yaml:"suspended,omitempty"`
 	Tokens       *[]tokenSpec       `yaml:"tokens,omitempty"`
 
-	place string // in a file, for errors
-	dir   string // of that file, for relative paths
+	location string // file name and line, for error messages
+	dir      string // directory of the file, for relative paths
 }
 
 func (d *namespaceSpec) tokens() []tokenSpec {
@@ -47,8 +47,8 @@ func (d *namespaceSpec) tokens() []tokenSpec {
 	return *d.Tokens
 }
 
-// tokenSpec is a token as it should be: the one of its id, or without one the one of its label. A hash brings its secret back in a cluster of
-// the same token key; in another one the token gets a new secret.
+// tokenSpec is the desired state of a token. It is matched by id, or by label if it has no id. Its hash restores the
+// old secret in a cluster with the same token key. In any other cluster the token gets a new secret.
 type tokenSpec struct {
 	ID      string      `yaml:"id,omitempty"`
 	Role    string      `yaml:"role,omitempty"`
@@ -120,7 +120,7 @@ func (d limitSpec) MarshalYAML() (any, error) {
 	if err := yaml.Unmarshal([]byte(text), n); err != nil || len(n.Content) != 1 {
 		return text, err
 	}
-	return n.Content[0], nil // a number without quotes
+	return n.Content[0], nil // A plain number is written without quotes.
 }
 
 // expirySpec is when a token expires; the zero time is never.
@@ -135,7 +135,7 @@ func (d *expirySpec) UnmarshalYAML(n *yaml.Node) error {
 	if _, err := config.ParseDuration(n.Value); err == nil {
 		return fmt.Errorf("line %d: expires-at takes a time such as 2030-01-01T00:00:00Z, or never: for a lifetime write ttl: %s", n.Line, n.Value)
 	}
-	text := strings.Replace(n.Value, " ", "T", 1) // YAML has it with a space, too
+	text := strings.Replace(n.Value, " ", "T", 1) // YAML also allows a space between date and time.
 	at, err := time.Parse(time.RFC3339, text)
 	if err != nil {
 		at, err = time.Parse("2006-01-02T15:04:05-0700", text)
@@ -150,7 +150,7 @@ func (d *expirySpec) UnmarshalYAML(n *yaml.Node) error {
 // MarshalYAML writes what UnmarshalYAML reads.
 func (d expirySpec) MarshalYAML() (any, error) { return d.String(), nil }
 
-// String returns the time as files have it.
+// String formats the time as in a manifest.
 func (d expirySpec) String() string {
 	if d.IsZero() {
 		return "never"
@@ -184,13 +184,13 @@ func expiryOf(t adminapi.Token) expirySpec {
 	return expirySpec{*t.ExpiresAt}
 }
 
-// isTenantToken reports whether a token is for Redis clients. Those of the admin API are a cluster's own, and no file has them.
-// Nor does it have the temporary tokens of running commands.
+// isTenantToken reports whether a token belongs in a manifest. Admin API tokens and the temporary tokens of running
+// commands don't.
 func isTenantToken(t adminapi.Token) bool {
 	return (t.Role == "read-only" || t.Role == "read-write") && !cli.IsTemporary(t)
 }
 
-// specOf returns everything that a namespace has.
+// specOf returns the complete spec of an existing namespace.
 func specOf(n adminapi.Namespace, tokens []adminapi.Token, now time.Time) namespaceSpec {
 	suspended, labels, limits, list := n.State == adminapi.StateSuspended, n.Labels, limitSpecs{}, []tokenSpec{}
 	if labels == nil {
@@ -210,7 +210,7 @@ func specOf(n adminapi.Namespace, tokens []adminapi.Token, now time.Time) namesp
 	}
 }
 
-// writeManifest writes namespaces as ns apply takes them.
+// writeManifest writes a manifest as YAML.
 func writeManifest(w io.Writer, d manifest) error {
 	n := &yaml.Node{}
 	if err := n.Encode(d); err != nil {
@@ -219,7 +219,7 @@ func writeManifest(w io.Writer, d manifest) error {
 	return cli.WriteYAML(w, n)
 }
 
-// printManifest prints namespaces with their tokens as ns apply takes them.
+// printManifest prints namespaces and their tokens as a manifest.
 func (a *adminCall) printManifest(ctx context.Context, list []adminapi.Namespace) error {
 	tokens, err := a.tokensByNamespace(ctx)
 	if err != nil {

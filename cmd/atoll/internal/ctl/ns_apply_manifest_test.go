@@ -74,7 +74,7 @@ func listedYAML(t *testing.T, tokens []adminapi.Token, list ...adminapi.Namespac
 	return out.String()
 }
 
-func declaredIn(t *testing.T, text string) manifest {
+func mustReadManifest(t *testing.T, text string) manifest {
 	t.Helper()
 	d, err := readManifest("-", strings.NewReader(text))
 	if err != nil {
@@ -91,22 +91,22 @@ func TestEverySettingIsDeclared(t *testing.T) {
 	fill(reflect.ValueOf(&token).Elem())
 	token.Role, token.ReplacedBy = "read-only", ""
 	text := listedYAML(t, []adminapi.Token{token}, n)
-	d := declaredIn(t, text)
-	here := clusterTokens{byNamespace: map[string][]adminapi.Token{n.Name: {token}}, now: time.Now(), prune: true}
-	if steps, err := diffNamespaces(d, []adminapi.Namespace{n}, here); err != nil || len(steps) != 0 {
+	d := mustReadManifest(t, text)
+	existing := clusterTokens{byNamespace: map[string][]adminapi.Token{n.Name: {token}}, now: time.Now(), prune: true}
+	if steps, err := diffNamespaces(d, []adminapi.Namespace{n}, existing); err != nil || len(steps) != 0 {
 		t.Errorf("applied where it was listed: %+v, %v", steps, err)
 	}
 
 	blank := adminapi.Namespace{Name: n.Name, State: adminapi.StateActive, Durability: "async"}
-	here.byNamespace[n.Name] = []adminapi.Token{{ID: token.ID, Role: token.Role}}
-	steps, err := diffNamespaces(d, []adminapi.Namespace{blank}, here)
+	existing.byNamespace[n.Name] = []adminapi.Token{{ID: token.ID, Role: token.Role}}
+	steps, err := diffNamespaces(d, []adminapi.Namespace{blank}, existing)
 	if err != nil || len(steps) != 1 || steps[0].update == nil || len(steps[0].tokens) != 1 || steps[0].tokens[0].update == nil {
 		t.Fatalf("%+v, %v", steps, err)
 	}
 	complete(t, *steps[0].update, "Name") // which says whom it is about
 	complete(t, *steps[0].tokens[0].update)
-	here.byNamespace = nil
-	if steps, err = diffNamespaces(d, nil, here); err != nil || len(steps) != 1 || steps[0].create == nil || len(steps[0].tokens) != 1 {
+	existing.byNamespace = nil
+	if steps, err = diffNamespaces(d, nil, existing); err != nil || len(steps) != 1 || steps[0].create == nil || len(steps[0].tokens) != 1 {
 		t.Fatalf("%+v, %v", steps, err)
 	}
 	complete(t, *steps[0].create, "Token") // which come by themselves
@@ -128,7 +128,7 @@ func complete(t *testing.T, request any, but ...string) {
 }
 
 // Whatever labels hold, they are read as they were, and a terminal gets nothing that it obeys.
-func TestOddTextsAreListed(t *testing.T) {
+func TestManifestRoundTripsOddLabels(t *testing.T) {
 	values := []string{
 		"", " ", "yes", "1e3", "0x1f", "1:30", "~", "null", "- a", "a: b", "#c", "it's", `"`, "\\", "2026-12-22", "é", "\u202eabc", "\u2028", "\u0085", "\ufeff", "😀", "\U000e0041", "%TAG", "@x", "`", "!!str x",
 	}
@@ -152,7 +152,7 @@ func TestOddTextsAreListed(t *testing.T) {
 	if i := strings.IndexFunc(text, func(r rune) bool { return r != '\n' && cli.Escape(string(r)) != string(r) }); i >= 0 {
 		t.Errorf("%q is printed as it is", text[i:i+8])
 	}
-	steps, err := diffNamespaces(declaredIn(t, text), []adminapi.Namespace{n}, clusterTokens{})
+	steps, err := diffNamespaces(mustReadManifest(t, text), []adminapi.Namespace{n}, clusterTokens{})
 	if err != nil || len(steps) != 0 {
 		t.Errorf("%+v, %v", steps, err)
 	}
@@ -161,7 +161,7 @@ func TestOddTextsAreListed(t *testing.T) {
 // The same file as people, editors and other programs write it.
 func TestFormsOfDeclarations(t *testing.T) {
 	const plainForm = "namespaces:\n- name: acme\n  labels: {env: prod}\n  limits: {keys: 1000, bytes: 10GiB:8GiB}\n  read-only: true\n- name: shop\n  labels: {env: prod}\n"
-	want := fmt.Sprintf("%+v", withoutPlaces(declaredIn(t, plainForm)))
+	want := fmt.Sprintf("%+v", manifestText(mustReadManifest(t, plainForm)))
 	utf16, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(plainForm)
 	if err != nil {
 		t.Fatal(err)
@@ -177,7 +177,7 @@ func TestFormsOfDeclarations(t *testing.T) {
 		"JSON":            "{\"namespaces\": [\n\t{\"name\": \"acme\", \"labels\": {\"env\": \"prod\"},\n\t \"limits\": {\"keys\": 1000, \"bytes\": \"10GiB:8GiB\"}, \"read-only\": true},\n\t{\"name\":\"shop\",\"labels\":{\"env\":\"prod\"}}]}",
 	} {
 		d, err := readManifest("-", strings.NewReader(text))
-		if got := fmt.Sprintf("%+v", withoutPlaces(d)); err != nil || got != want {
+		if got := fmt.Sprintf("%+v", manifestText(d)); err != nil || got != want {
 			t.Errorf("%s: %v\n%s\nwant\n%s", name, err, got, want)
 		}
 	}
@@ -186,12 +186,12 @@ func TestFormsOfDeclarations(t *testing.T) {
 		`{"namespaces": [{"name": "a", "labels": {"x": "\\ud83d \ud83d\ude00 \u00e9"}}]}`: `\ud83d 😀 é`, // as Python writes JSON
 		`namespaces: [{name: a, labels: {x: "\U0001F600"}}]`:                              "😀",
 	} {
-		if d := declaredIn(t, text); (*d.Namespaces[0].Labels)["x"] != want {
+		if d := mustReadManifest(t, text); (*d.Namespaces[0].Labels)["x"] != want {
 			t.Errorf("%s: %q", text, (*d.Namespaces[0].Labels)["x"])
 		}
 	}
 	for _, at := range []string{"2030-01-01T00:00:00Z", "2030-01-01 00:00:00Z", "'2030-01-01T01:00:00+01:00'"} {
-		d := declaredIn(t, "namespaces: [{name: a, tokens: [{label: x, expires-at: "+at+"}]}]")
+		d := mustReadManifest(t, "namespaces: [{name: a, tokens: [{label: x, expires-at: "+at+"}]}]")
 		if got := (*d.Namespaces[0].Tokens)[0].Expires.String(); got != "2030-01-01T00:00:00Z" {
 			t.Errorf("%s is read as %s", at, got)
 		}
@@ -213,7 +213,7 @@ func TestFormsOfDeclarations(t *testing.T) {
 	}
 }
 
-func withoutPlaces(d manifest) string {
+func manifestText(d manifest) string {
 	var out bytes.Buffer
 	if err := writeManifest(&out, d); err != nil {
 		return err.Error()
@@ -234,9 +234,9 @@ func FuzzManifest(f *testing.F) {
 		if err != nil {
 			return
 		}
-		first := withoutPlaces(d)
+		first := manifestText(d)
 		again, err := readManifest("-", strings.NewReader(first))
-		if second := withoutPlaces(again); err != nil || first != second {
+		if second := manifestText(again); err != nil || first != second {
 			t.Errorf("%v\n%s\nwas read again as\n%s", err, first, second)
 		}
 	})

@@ -18,7 +18,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 )
 
-// readManifest reads what a file declares, stdin if its name is -, or all YAML and JSON files of a directory.
+// readManifest reads a manifest from a file, from stdin if name is "-", or from all YAML and JSON files of a directory.
 func readManifest(name string, stdin io.Reader) (manifest, error) {
 	var all manifest
 	files := []string{name}
@@ -41,10 +41,10 @@ func readManifest(name string, stdin io.Reader) (manifest, error) {
 			return all, fmt.Errorf("%s: %w", file, err)
 		}
 	}
-	return all, all.check()
+	return all, all.validate()
 }
 
-// manifestFiles returns the files of a directory that declare namespaces, in the order of their names.
+// manifestFiles returns the YAML and JSON files of a directory, sorted by name.
 func manifestFiles(dir string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -62,15 +62,15 @@ func manifestFiles(dir string) ([]string, error) {
 	return files, nil
 }
 
-// document is a declaration with what people keep beside it, such as anchors.
+// document is a manifest with any additional top-level keys, such as those that hold anchors.
 type document struct {
 	manifest `yaml:",inline"`
 	Rest     map[string]any `yaml:",inline"`
 }
 
-// read adds what a text declares, in any number of documents.
+// read appends the namespaces of all YAML documents in data.
 func (d *manifest) read(file string, data []byte) error {
-	data = bytes.ReplaceAll(data, []byte("\n\ufeff"), []byte("\n")) // of files that were put together
+	data = bytes.ReplaceAll(data, []byte("\n\ufeff"), []byte("\n")) // Concatenated files have byte-order marks in the middle.
 	if json.Valid(data) {
 		data = joinSurrogates(data)
 	}
@@ -79,7 +79,7 @@ func (d *manifest) read(file string, data []byte) error {
 	found := false
 	for {
 		var doc document
-		var node yaml.Node // which tells the lines, and passes over unknown keys
+		var node yaml.Node // The document is decoded a second time as a node tree, which has line numbers.
 		err := values.Decode(&doc)
 		if errors.Is(err, io.EOF) {
 			break
@@ -99,9 +99,9 @@ func (d *manifest) read(file string, data []byte) error {
 		found = true
 		lines := elementsOf(root, "namespaces")
 		for i := range doc.Namespaces {
-			doc.Namespaces[i].place, doc.Namespaces[i].dir = file, filepath.Dir(file)
+			doc.Namespaces[i].location, doc.Namespaces[i].dir = file, filepath.Dir(file)
 			if len(lines) == len(doc.Namespaces) {
-				doc.Namespaces[i].place = fmt.Sprintf("%s: line %d", file, lines[i].Line)
+				doc.Namespaces[i].location = fmt.Sprintf("%s: line %d", file, lines[i].Line)
 			}
 		}
 		if doc.Namespaces != nil {
@@ -114,7 +114,7 @@ func (d *manifest) read(file string, data []byte) error {
 	return nil
 }
 
-// joinSurrogates writes characters out that JSON has as two escapes, which YAML doesn't take.
+// joinSurrogates replaces JSON's escaped surrogate pairs, which the YAML parser rejects, by the characters themselves.
 func joinSurrogates(data []byte) []byte {
 	var out []byte
 	for i := 0; i < len(data); {
@@ -133,7 +133,7 @@ func joinSurrogates(data []byte) []byte {
 	return out
 }
 
-// contentOf returns the keys and values of a document that has some.
+// contentOf returns the alternating keys and values of a document, or nil if it is not a mapping.
 func contentOf(doc *yaml.Node) []*yaml.Node {
 	if len(doc.Content) != 1 || doc.Content[0].Kind != yaml.MappingNode {
 		return nil
@@ -154,23 +154,23 @@ func elementsOf(pairs []*yaml.Node, key string) []*yaml.Node {
 	return nil
 }
 
-// check refuses namespaces without a name, and what comes twice.
-func (d *manifest) check() error {
+// validate rejects unnamed and duplicate namespaces, and invalid tokens.
+func (d *manifest) validate() error {
 	seen := map[string]string{}
 	for i := range d.Namespaces {
 		n := &d.Namespaces[i]
-		if n.Name == "default" { // as everywhere a namespace is named
+		if n.Name == "default" { // Every command accepts this alias.
 			n.Name = "__namespace"
 		}
 		if n.Name == "" {
-			return fmt.Errorf("%s: the namespace has no name", n.place)
+			return fmt.Errorf("%s: the namespace has no name", n.location)
 		}
 		if first, twice := seen[n.Name]; twice {
-			return fmt.Errorf("%s: namespace %q is declared twice: also at %s", n.place, n.Name, first)
+			return fmt.Errorf("%s: namespace %q is declared twice: also at %s", n.location, n.Name, first)
 		}
-		seen[n.Name] = n.place
+		seen[n.Name] = n.location
 		if err := n.checkTokens(); err != nil {
-			return fmt.Errorf("%s: namespace %q: %w", n.place, n.Name, err)
+			return fmt.Errorf("%s: namespace %q: %w", n.location, n.Name, err)
 		}
 	}
 	return nil
@@ -198,7 +198,7 @@ func (d *namespaceSpec) checkTokens() error {
 	return nil
 }
 
-// name is how messages name a token: by its id, or its label.
+// name identifies a token in messages: by its id, or else by its label.
 func (t *tokenSpec) name() string {
 	if t.ID != "" || t.Label == nil || *t.Label == "" {
 		return t.ID

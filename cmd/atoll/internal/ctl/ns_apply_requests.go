@@ -11,14 +11,16 @@ import (
 	"github.com/atolldb/atoll/rpc/keyevent"
 )
 
-// parallelRequests is how many requests ns apply has under way. The metadata service writes changes that arrive together with one fsync, and
-// data nodes take them as one: one after the other they cost several times the processor time, and wait for a disk each.
+// parallelRequests is the number of concurrent requests of ns apply. The metadata service commits concurrent changes
+// with one fsync, and data nodes apply them as one update. Sequential requests would cost several times the CPU, and an
+// fsync each.
 const parallelRequests = 32
 
-// forEachParallel does something for each element of a list, parallelRequests at a time. After an error no other one begins. It returns how many were done,
-// and the error of the first in their order, which is the same however they overtake each other.
+// forEachParallel calls do for each element of list, parallelRequests at a time, and starts no more calls after an
+// error. It returns the number of successful calls and the error of the first failed element in list order, so the
+// error doesn't depend on scheduling.
 func forEachParallel[T any](list []T, do func(T) error) (int, error) {
-	var mu sync.Mutex // of what follows
+	var mu sync.Mutex // Guards the variables below.
 	next, done, failed := 0, 0, len(list)
 	var failure error
 	take := func() int {
@@ -60,10 +62,11 @@ func (a *adminCall) listNamespaces(ctx context.Context) ([]adminapi.Namespace, e
 // applyRequest is one request of a step.
 type applyRequest struct {
 	send      func(context.Context, *adminapi.Client, ...adminapi.Option) (adminapi.Change, error)
-	canDryRun bool // the service can be asked what it would do
+	canDryRun bool // The request can be validated with a dry run.
 }
 
-// requests are the requests that a step takes, one after the other: tokens last, when the namespace is what it should be.
+// requests returns a step's requests in the order in which they must be sent. Tokens come last, after the namespace has
+// its settings.
 func (a *adminCall) requests(s applyStep) []applyRequest {
 	var match []adminapi.Option
 	if s.revision > 0 {
@@ -96,8 +99,8 @@ func (a *adminCall) requests(s applyStep) []applyRequest {
 	return list
 }
 
-// send sends one request. An answer that leaves open whether it had its effect is asked for again, under the same key: a new token's secret would
-// be lost with it.
+// send sends one request. If the outcome is unknown, it retries with the same idempotency key, since a new token's
+// secret would otherwise be lost.
 func (a *adminCall) send(ctx context.Context, c applyRequest, options ...adminapi.Option) (adminapi.Change, error) {
 	for tries := 3; ; tries-- {
 		within, cancel := a.withTimeout(ctx)
@@ -109,9 +112,9 @@ func (a *adminCall) send(ctx context.Context, c applyRequest, options ...adminap
 	}
 }
 
-// check has the service say whether it would take each step, before any is made. What follows the creation of a namespace it can't
-// be asked yet, and who may only look can't ask.
-func (a *adminCall) check(ctx context.Context, steps []applyStep) error {
+// dryRun validates every step with a dry run before anything is changed. It can't validate requests to a namespace that
+// doesn't exist yet, and only warns if the token has no permission for dry runs.
+func (a *adminCall) dryRun(ctx context.Context, steps []applyStep) error {
 	_, err := forEachParallel(steps, func(s applyStep) error {
 		if s.create != nil && s.update != nil && s.update.NotifyEvents != nil {
 			if _, err := keyevent.Parse(*s.update.NotifyEvents); err != nil {
@@ -145,8 +148,8 @@ func (a *adminCall) check(ctx context.Context, steps []applyStep) error {
 
 func (s applyStep) failed(err error) error { return fmt.Errorf("%s %s: %w", s.Action, s.Name, err) }
 
-// apply makes the changes, deletions after all others. The very last one alone waits for the data nodes: whoever has applied it has applied
-// those before.
+// apply executes the steps, with deletions after all others. Only the last request waits for the data nodes, since a
+// node that has applied it has also applied all earlier ones.
 func (a *adminCall) apply(ctx context.Context, steps []applyStep) error {
 	last := len(steps) - 1
 	kept := 0

@@ -20,16 +20,16 @@ var variableName = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_]*$`)
 
 // loadSecrets reads the secrets that tokens take from files and variables. No error contains a secret.
 func (d *manifest) loadSecrets(environ []string) error {
-	users := map[string]string{} // by secret
+	users := map[string]string{} // the token that uses each secret
 	for _, n := range d.Namespaces {
 		for i := range n.tokens() {
 			t := &n.tokens()[i]
 			if err := t.loadSecret(n.dir, environ); err != nil {
-				return fmt.Errorf("%s: namespace %q: token %s: %w", n.place, n.Name, t.name(), err)
+				return fmt.Errorf("%s: namespace %q: token %s: %w", n.location, n.Name, t.name(), err)
 			}
 			user := fmt.Sprintf("token %s of namespace %q", t.name(), n.Name)
 			if first, twice := users[t.secret]; twice && t.secret != "" {
-				return fmt.Errorf("%s: %s has the same secret as %s", n.place, user, first)
+				return fmt.Errorf("%s: %s has the same secret as %s", n.location, user, first)
 			}
 			users[t.secret] = user
 		}
@@ -57,7 +57,8 @@ func (t *tokenSpec) loadSecret(dir string, environ []string) error {
 			return errors.New("secret-env takes the name of a variable, without $")
 		}
 		i := slices.IndexFunc(environ, func(e string) bool { return strings.HasPrefix(e, t.SecretEnv+"=") })
-		if i < 0 && t.SecretEnv != strings.ToUpper(t.SecretEnv) { // it may be the secret itself
+		// Don't print the name, which may be a secret pasted by mistake.
+		if i < 0 && t.SecretEnv != strings.ToUpper(t.SecretEnv) {
 			return errors.New("secret-env: the variable is not set")
 		}
 		if i < 0 {
@@ -88,26 +89,27 @@ func secretRefusal(t *adminapi.CreateToken, err error) error {
 
 // checkSecrets refuses a token that exists, but not with the secret that the file gives it. Secrets can't be read back, so it
 // creates a token with that secret in a dry run. If the request has an id, the refusal names the token that has the secret, expired or not.
-func (a *adminCall) checkSecrets(ctx context.Context, want manifest, here clusterTokens) error {
+func (a *adminCall) checkSecrets(ctx context.Context, want manifest, existing clusterTokens) error {
 	_, err := forEachParallel(want.Namespaces, func(n namespaceSpec) error {
 		for _, t := range n.tokens() {
-			i := slices.IndexFunc(here.byNamespace[n.Name], func(have adminapi.Token) bool { return isTenantToken(have) && t.matches(have, here.now) })
+			i := slices.IndexFunc(existing.byNamespace[n.Name], func(have adminapi.Token) bool { return isTenantToken(have) && t.matches(have, existing.now) })
 			if t.secret == "" || i < 0 {
 				continue
 			}
-			id := here.byNamespace[n.Name][i].ID
+			id := existing.byNamespace[n.Name][i].ID
 			ctx, cancel := a.withTimeout(ctx)
 			_, err := a.client.CreateToken(ctx, n.Name, adminapi.CreateToken{ID: newTokenID(), Secret: t.secret, AllowShort: t.AllowShort}, adminapi.DryRun())
 			cancel()
 			switch {
 			case cli.HasCode(err, adminapi.CodeTokenExists) && strings.Contains(err.Error(), id):
-			case err == nil, cli.HasCode(err, adminapi.CodeTokenExists), cli.HasCode(err, adminapi.CodePrecondition): // it is free, another token's, or revoked
+			// The secret is unused, belongs to another token, or was revoked.
+			case err == nil, cli.HasCode(err, adminapi.CodeTokenExists), cli.HasCode(err, adminapi.CodePrecondition):
 				return fmt.Errorf("%s: token %s exists with another secret: correct the file's secret, or change the token's with atoll token rotate %s %s --secret -",
-					n.place, t.name(), n.Name, id)
+					n.location, t.name(), n.Name, id)
 			case cli.HasCode(err, adminapi.CodeForbidden):
 				fmt.Fprintf(a.Stderr, "atoll: %s: the secret of token %s was not compared: %v\n", n.Name, t.name(), err)
 			default:
-				return fmt.Errorf("%s: compare the secret of token %s: %w", n.place, t.name(), err)
+				return fmt.Errorf("%s: compare the secret of token %s: %w", n.location, t.name(), err)
 			}
 		}
 		return nil

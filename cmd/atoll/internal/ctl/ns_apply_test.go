@@ -97,7 +97,7 @@ func named(line string) string {
 }
 
 // Whatever overtakes what, the error is that of the first element that has one, and nothing begins after it.
-func TestFirstThatFails(t *testing.T) {
+func TestForEachParallelReturnsFirstError(t *testing.T) {
 	list := make([]int, 3*parallelRequests)
 	for i := range list {
 		list[i] = i
@@ -151,7 +151,7 @@ func TestApplyPrunesByAList(t *testing.T) {
 }
 
 // The time limit is of each step, and not of all together.
-func TestApplyTakesItsTime(t *testing.T) {
+func TestApplyTimeoutIsPerRequest(t *testing.T) {
 	delay := sizetest.Pick(t, 20*time.Millisecond, waitSlack/2+100*time.Millisecond)
 	a := newAPI(t, func(w http.ResponseWriter, r *http.Request) {
 		select {
@@ -185,7 +185,7 @@ func TestApplyStops(t *testing.T) {
 }
 
 // What the service would refuse is refused before anything is changed, and in a dry run.
-func TestApplyAsksFirst(t *testing.T) {
+func TestApplyValidatesBeforeChanging(t *testing.T) {
 	a := newAPI(t, answer(200, `{"namespaces":[]}`))
 	a.try = func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(a.tried[len(a.tried)-1], `"same"`) {

@@ -13,59 +13,59 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// tokenStep is what has to be done with one token of a namespace: one of the three.
+// tokenStep creates, updates or revokes one token.
 type tokenStep struct {
 	create *adminapi.CreateToken
 	update *adminapi.UpdateToken
-	id     string // of what is changed, or revoked if that is all
+	id     string // The token to update, or to revoke if update is nil.
 }
 
-// clusterTokens is what a declaration's tokens are compared with.
+// clusterTokens is the cluster's token state, which a manifest's tokens are compared with.
 type clusterTokens struct {
-	byNamespace map[string][]adminapi.Token // by namespace
-	key         string                      // of the cluster's hashes
+	byNamespace map[string][]adminapi.Token
+	key         string // Identifies the key of the cluster's token hashes.
 	prune       bool
 	now         time.Time
-	// revoked are the ids of declared tokens that somebody has revoked.
+	// revoked has the ids of the manifest's tokens that have been revoked.
 	revoked map[string]bool
 }
 
-// tokenSteps adds to a step what makes a namespace's tokens those that are declared.
-func (d namespaceSpec) tokenSteps(s *applyStep, here clusterTokens) error {
+// tokenSteps adds to s the token steps that make the namespace's tokens match the spec.
+func (d namespaceSpec) tokenSteps(s *applyStep, existing clusterTokens) error {
 	if d.Tokens == nil {
 		return nil
 	}
 	say := func(format string, args ...any) { s.Changes = append(s.Changes, fmt.Sprintf(format, args...)) }
-	have := slices.DeleteFunc(slices.Clone(here.byNamespace[d.Name]), func(t adminapi.Token) bool { return !isTenantToken(t) })
+	have := slices.DeleteFunc(slices.Clone(existing.byNamespace[d.Name]), func(t adminapi.Token) bool { return !isTenantToken(t) })
 	kept := map[string]bool{}
 	for _, want := range *d.Tokens {
-		i := slices.IndexFunc(have, func(t adminapi.Token) bool { return want.matches(t, here.now) })
+		i := slices.IndexFunc(have, func(t adminapi.Token) bool { return want.matches(t, existing.now) })
 		if i >= 0 {
 			kept[have[i].ID] = true
-			if err := want.change(s, have[i], here.now, say); err != nil {
+			if err := want.change(s, have[i], existing.now, say); err != nil {
 				return err
 			}
 			continue
 		}
-		if here.revoked[want.ID] || want.Expires != nil && !want.Expires.IsZero() && !want.Expires.After(here.now) {
+		if existing.revoked[want.ID] || want.Expires != nil && !want.Expires.IsZero() && !want.Expires.After(existing.now) {
 			continue
 		}
-		create := want.creation(here.now)
+		create := want.creation(existing.now)
 		how := "comes back with its secret"
 		if create.Secret != "" {
 			how = "is new, with the secret from " + cmp.Or(want.SecretFile, "$"+want.SecretEnv)
 		} else if create.Hash == "" {
 			how = "is new, and printed once"
-		} else if !here.acceptsHash(create.Hash) {
+		} else if !existing.acceptsHash(create.Hash) {
 			create.Hash, how = "", "gets a new secret, since its hash is of another cluster"
 		}
 		say("token %s (%s) %s", want.name(), cmp.Or(want.Role, "read-write"), how)
 		s.tokens = append(s.tokens, tokenStep{create: create})
 	}
-	if !here.prune {
+	if !existing.prune {
 		return nil
 	}
-	for more := true; more; { // what a declared token was rotated to stays, too
+	for more := true; more; { // Also keep the successors of declared tokens that were rotated.
 		more = false
 		for _, t := range have {
 			if kept[t.ID] && t.ReplacedBy != "" && !kept[t.ReplacedBy] {
@@ -74,7 +74,7 @@ func (d namespaceSpec) tokenSteps(s *applyStep, here clusterTokens) error {
 		}
 	}
 	for _, t := range have {
-		if !kept[t.ID] && !cli.Expired(t, here.now) {
+		if !kept[t.ID] && !cli.Expired(t, existing.now) {
 			say("token %s (%s, %q) is revoked", t.ID, t.Role, t.Label)
 			s.tokens = append(s.tokens, tokenStep{id: t.ID})
 		}
@@ -82,8 +82,8 @@ func (d namespaceSpec) tokenSteps(s *applyStep, here clusterTokens) error {
 	return nil
 }
 
-// matches reports whether a declaration means a token: that of its id, or without one the latest of its label. A token with
-// a ttl is created again once it has expired.
+// matches reports whether the spec refers to an existing token: by id, or else by label if the token has not been
+// rotated. An expired token doesn't match a spec with a ttl, so it is created again.
 func (t *tokenSpec) matches(have adminapi.Token, now time.Time) bool {
 	if t.ID != "" {
 		return have.ID == t.ID
@@ -112,7 +112,8 @@ func (t *tokenSpec) ttlEnd(now time.Time) expirySpec {
 	return expirySpec{now.Add(time.Duration(t.TTL)).Truncate(time.Second)}
 }
 
-// change makes a token what is declared. One that was rotated ends when its overlap does, whatever a file says.
+// change adds the update that makes a token match the spec. A rotated token is left alone: it expires when its overlap
+// ends, whatever the file says.
 func (t *tokenSpec) change(s *applyStep, have adminapi.Token, now time.Time, say func(string, ...any)) error {
 	if t.Role != "" && t.Role != have.Role {
 		return fmt.Errorf("token %s is %s, and its role can't be changed: declare a new token instead", have.ID, have.Role)
@@ -139,27 +140,28 @@ func (t *tokenSpec) change(s *applyStep, have adminapi.Token, now time.Time, say
 	return nil
 }
 
-// loadClusterTokens asks for what the declared tokens are compared with, if there are any.
+// loadClusterTokens fetches the cluster's tokens, if the manifest has tokens to compare or prune.
 func (a *adminCall) loadClusterTokens(ctx context.Context, want manifest, have []adminapi.Namespace, prune bool) (clusterTokens, error) {
-	here := clusterTokens{prune: prune, now: time.Now(), revoked: map[string]bool{}}
+	existing := clusterTokens{prune: prune, now: time.Now(), revoked: map[string]bool{}}
 	if !slices.ContainsFunc(want.Namespaces, func(d namespaceSpec) bool { return d.Tokens != nil && len(*d.Tokens) > 0 || prune && d.Tokens != nil }) {
-		return here, nil
+		return existing, nil
 	}
 	ctx, cancel := a.withTimeout(ctx)
 	defer cancel()
 	cluster, err := a.client.Cluster(ctx)
 	if err != nil {
-		return here, err
+		return existing, err
 	}
-	here.key = cluster.TokenKey
-	if here.byNamespace, err = a.tokensByNamespace(ctx); err != nil {
-		return here, err
+	existing.key = cluster.TokenKey
+	if existing.byNamespace, err = a.tokensByNamespace(ctx); err != nil {
+		return existing, err
 	}
-	return here, a.findRevoked(ctx, want, have, &here)
+	return existing, a.findRevoked(ctx, want, have, &existing)
 }
 
-// findRevoked asks which of the tokens that are missing would not come back, and names them: a file doesn't undo a revocation.
-func (a *adminCall) findRevoked(ctx context.Context, want manifest, have []adminapi.Namespace, here *clusterTokens) error {
+// findRevoked uses dry runs to find the manifest's missing tokens that were revoked, and warns about them. A manifest
+// never undoes a revocation.
+func (a *adminCall) findRevoked(ctx context.Context, want manifest, have []adminapi.Namespace, existing *clusterTokens) error {
 	names := map[string]bool{}
 	for _, n := range have {
 		names[n.Name] = true
@@ -171,7 +173,7 @@ func (a *adminCall) findRevoked(ctx context.Context, want manifest, have []admin
 			continue
 		}
 		for _, t := range *d.Tokens {
-			if here.acceptsHash(t.Hash) && !slices.ContainsFunc(here.byNamespace[d.Name], func(h adminapi.Token) bool { return h.ID == t.ID }) {
+			if existing.acceptsHash(t.Hash) && !slices.ContainsFunc(existing.byNamespace[d.Name], func(h adminapi.Token) bool { return h.ID == t.ID }) {
 				list = append(list, missing{d.Name, t.ID, t.Hash})
 			}
 		}
@@ -182,20 +184,20 @@ func (a *adminCall) findRevoked(ctx context.Context, want manifest, have []admin
 		if a.warnIfRevoked(m.namespace, m.id, err) {
 			mu.Lock()
 			defer mu.Unlock()
-			here.revoked[m.id] = true
+			existing.revoked[m.id] = true
 		}
-		return nil // any other refusal is told when the steps are checked
+		return nil // Other errors are reported when the steps are checked.
 	})
 	return err
 }
 
-// acceptsHash reports whether a hash brings a token back here.
+// acceptsHash reports whether a token hash was made with this cluster's key.
 func (h *clusterTokens) acceptsHash(hash string) bool {
 	key, _, ok := strings.Cut(hash, ":")
 	return ok && key == h.key
 }
 
-// warnIfRevoked reports whether a token was refused because somebody has revoked it, and says so.
+// warnIfRevoked reports whether err means that the token was revoked, and prints a warning if so.
 func (a *adminCall) warnIfRevoked(namespace, id string, err error) bool {
 	if !cli.HasCode(err, adminapi.CodePrecondition) {
 		return false
@@ -216,7 +218,7 @@ func (a *adminCall) changeToken(ctx context.Context, s applyStep, t tokenStep, o
 	}
 	out, err := a.client.CreateToken(ctx, namespace, *t.create, options...)
 	if t.create.Hash != "" && a.warnIfRevoked(namespace, t.create.ID, err) {
-		return adminapi.Change{}, nil // its namespace was deleted since
+		return adminapi.Change{}, nil // The token was revoked when its namespace was deleted.
 	}
 	if err != nil && t.create.Secret != "" {
 		err = secretRefusal(t.create, err)

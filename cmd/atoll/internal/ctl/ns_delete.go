@@ -31,7 +31,7 @@ func nsDelete(p *cli.Program) *cobra.Command {
 	return c
 }
 
-// printDeleted prints what a deletion or a purge has made of a namespace.
+// printDeleted prints the result of ns delete or ns purge.
 func (a *adminCall) printDeleted(name string, out adminapi.DeletedNamespaceReply) error {
 	a.warnLagging(out.Change)
 	t := &cli.Table{Header: []string{"DELETED", "REVISION", "PURGE AT"}}
@@ -39,7 +39,7 @@ func (a *adminCall) printDeleted(name string, out adminapi.DeletedNamespaceReply
 	return a.print(out, t)
 }
 
-// purgeTime says when a deleted namespace's data is deleted; nil is one that every node has purged.
+// purgeTime returns when a deleted namespace's data is purged. d is nil if every node has already purged it.
 func purgeTime(d *adminapi.DeletedNamespace) any {
 	if d == nil || d.PurgeAt == nil {
 		return "now"
@@ -88,7 +88,7 @@ func nsUndelete(p *cli.Program) *cobra.Command {
 	return c
 }
 
-// deletedID returns the id of the one namespace in grace of a name, or the id that was given.
+// deletedID resolves the name of a namespace in its grace period to its id. A numeric argument is returned as it is.
 func (a *adminCall) deletedID(ctx context.Context, nameOrID string) (uint64, error) {
 	if id, err := strconv.ParseUint(nameOrID, 10, 64); err == nil && id > 0 {
 		return id, nil

@@ -16,10 +16,10 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// restorePoll is how often a command that waits for a restore asks how far that is.
+// restorePoll is the interval at which a command polls the progress of a restore.
 const restorePoll = 250 * time.Millisecond
 
-// copyFlags are the flags of what may make a namespace from the data of another.
+// copyFlags are the flags that ns restore and ns clone share.
 type copyFlags struct {
 	token   tokenFlags
 	noToken bool
@@ -69,7 +69,8 @@ The restore continues if this command is interrupted: ns restores shows its prog
 			now = now.Truncate(time.Second)
 		}
 		var err error
-		if at, err = config.ParseTime(when, now); err != nil { // once, so that the request has the moment that the prompt shows
+		// Parse only once, so that the request has the time that the prompt showed.
+		if at, err = config.ParseTime(when, now); err != nil {
 			return err
 		}
 		if ask {
@@ -99,8 +100,8 @@ token.`
 	return c
 }
 
-// restored is what a command says of a restore that is done.
-type restored struct {
+// restoreResult is the JSON output of a finished restore.
+type restoreResult struct {
 	adminapi.Restore
 	Token *adminapi.CreatedToken `json:"token,omitempty"`
 }
@@ -124,7 +125,7 @@ func (a *adminCall) restore(ctx context.Context, c *cobra.Command, name string, 
 	if err != nil {
 		return err
 	}
-	out := restored{Restore: done}
+	out := restoreResult{Restore: done}
 	if in.Into != "" && token != nil {
 		if out.Token, err = a.tokenOfCopy(ctx, in.Into, *token); err != nil {
 			return fmt.Errorf("the data was restored, but the namespace has no token yet: %w", err)
@@ -133,7 +134,7 @@ func (a *adminCall) restore(ctx context.Context, c *cobra.Command, name string, 
 	return a.printRestored(out)
 }
 
-// awaitRestore waits for the end of a restore, and tells a terminal how far it is.
+// awaitRestore polls until a restore ends, and shows its progress on a terminal.
 func (a *adminCall) awaitRestore(ctx context.Context, r adminapi.Restore) (adminapi.Restore, error) {
 	var latest atomic.Pointer[cli.Progress]
 	latest.Store(new(cli.Progress))
@@ -163,7 +164,7 @@ func (a *adminCall) awaitRestore(ctx context.Context, r adminapi.Restore) (admin
 	return r, nil
 }
 
-// progressOf says how far a restore is, in tenths of a step.
+// progressOf formats a restore's current step and its progress, rounded down to 10%.
 func progressOf(r adminapi.Restore) string {
 	if r.Most == 0 {
 		return r.Step
@@ -171,7 +172,7 @@ func progressOf(r adminapi.Restore) string {
 	return fmt.Sprintf("%s: %d%%", r.Step, min(r.Done*10/r.Most, 10)*10)
 }
 
-// tokenOfCopy makes a token, unless the namespace was there before and has one.
+// tokenOfCopy creates a token for the destination namespace, unless it already has one.
 func (a *adminCall) tokenOfCopy(ctx context.Context, name string, token adminapi.CreateToken) (*adminapi.CreatedToken, error) {
 	has, err := callWithTimeout(ctx, a, func(ctx context.Context) ([]adminapi.Token, error) { return a.client.Tokens(ctx, name) })
 	if err != nil || len(has) > 0 {
@@ -183,7 +184,7 @@ func (a *adminCall) tokenOfCopy(ctx context.Context, name string, token adminapi
 	return &made.Token, err
 }
 
-func (a *adminCall) printRestored(out restored) error {
+func (a *adminCall) printRestored(out restoreResult) error {
 	t := &cli.Table{Header: []string{"NAMESPACE", "DATA OF", "KEYS", "TOKEN"}}
 	secret := ""
 	if out.Token != nil {

@@ -27,7 +27,7 @@ func (f *settingFlags) add(flags *pflag.FlagSet) {
 		"in_bytes_per_second, out_bytes_per_second or value_bytes; write sizes as 10GiB and counts as 100k; HARD 0 sets only a soft limit; may be repeated")
 }
 
-// create puts the flags into a creation.
+// create copies the labels and limits into a creation request.
 func (f *settingFlags) create(in *adminapi.CreateNamespace) error {
 	var update adminapi.UpdateNamespace
 	if err := f.update(&update); err != nil {
@@ -54,7 +54,7 @@ func (f *settingFlags) create(in *adminapi.CreateNamespace) error {
 	return nil
 }
 
-// update puts the flags into a change.
+// update copies the labels and limits into an update request.
 func (f *settingFlags) update(in *adminapi.UpdateNamespace) error {
 	for _, label := range f.labels {
 		if in.Labels == nil {
@@ -177,7 +177,7 @@ func nsReadOnly(p *cli.Program) *cobra.Command {
 		})
 }
 
-// describeNamespace returns everything about one namespace, a line each.
+// describeNamespace returns a table with one row for each setting and usage figure of a namespace.
 func describeNamespace(n adminapi.Namespace) *cli.Table {
 	t := &cli.Table{Header: []string{"FIELD", "VALUE"}}
 	t.Add("name", n.Name)
@@ -221,7 +221,7 @@ func describeNamespace(n adminapi.Namespace) *cli.Table {
 	return t
 }
 
-// amount is a number in the unit of the named limit.
+// amount formats n in the unit of the named limit.
 func amount(limit string, n uint64) cli.Cell {
 	if isSizeLimit(limit) {
 		return cli.CellOf(cli.ByteSize(n))
@@ -241,7 +241,7 @@ func describeLimit(name string, l adminapi.Limit) cli.Cell {
 	return cli.JoinCells(amount(name, l.Hard), " (soft ", amount(name, l.Soft), ")")
 }
 
-// usedOf returns what is used of each limit that has a use.
+// usedOf returns the reported usage by limit name.
 func usedOf(u *adminapi.NamespaceUsage) map[string]uint64 {
 	if u == nil {
 		return nil

@@ -22,9 +22,9 @@ import (
 // chosen is a text that turns what follows it, breaks its line, moves the cursor, and hides.
 const chosen = "a\u202eb\u2028c\x1b[2Jd\x7f\u0085\U000e0041e"
 
-// TestNothingHidesInOutput prints records full of such a text by every command that lists or shows some, as tables, as JSON, and in the
+// TestOutputIsEscaped prints records full of such a text by every command that lists or shows some, as tables, as JSON, and in the
 // message of a refusal.
-func TestNothingHidesInOutput(t *testing.T) {
+func TestOutputIsEscaped(t *testing.T) {
 	quoted, err := json.Marshal(chosen)
 	if err != nil {
 		t.Fatal(err)

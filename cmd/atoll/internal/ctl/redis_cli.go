@@ -16,10 +16,10 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/prompt"
 )
 
-// historyFile keeps the lines of cli, in the home directory.
+// historyFile is the name of the prompt's history file in the home directory.
 const historyFile = ".atoll_history"
 
-// RedisCLICommand is a RESP client: at a terminal, for one command, or for those of stdin.
+// RedisCLICommand returns atoll cli, a Redis client that runs interactively, for one command, or for a script on stdin.
 func RedisCLICommand(p *cli.Program) *cobra.Command {
 	keys := []string{config.FileKey, "data-dir", "resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket", "admin-addr", "ca", "token"}
 	var namespace namespaceFlags
@@ -58,7 +58,7 @@ With --namespace, the admin API creates a temporary token labelled "` + cli.Labe
 command ends. The audit log records both steps, but not the commands in between. The session counts against the
 namespace's limits. If the process is killed, the token's secret is lost with it, and the token expires after --ttl.`
 	c.DisableFlagsInUseLine = true
-	c.Flags().SetInterspersed(false) // what follows the command's name is its own
+	c.Flags().SetInterspersed(false) // Everything after the Redis command's name belongs to that command.
 	return c
 }
 
@@ -79,8 +79,8 @@ func cliSession(ctx context.Context, p *cli.Program, client *prompt.Client, args
 	return client.Interact(ctx, terminalIO{in, out}, func() (func(), error) { return rawMode(in) }, historyPath())
 }
 
-// noFlagsAfterCommand refuses flags of cli behind the command's name. Sent to the server they would be arguments, and the command would
-// run elsewhere than its writer thinks.
+// noFlagsAfterCommand rejects flags of atoll cli that follow the Redis command. They would be sent as arguments, and
+// the command could run on a different server or namespace than the user intended.
 func noFlagsAfterCommand(c *cobra.Command, args []string) error {
 	if c.ArgsLenAtDash() == 0 || len(args) == 0 {
 		return nil
@@ -95,7 +95,7 @@ func noFlagsAfterCommand(c *cobra.Command, args []string) error {
 	return nil
 }
 
-// terminalIO is the two halves of a terminal.
+// terminalIO joins a terminal's input and output into an io.ReadWriter.
 type terminalIO struct {
 	in  *os.File
 	out *os.File
@@ -105,7 +105,7 @@ func (t terminalIO) Read(b []byte) (int, error) { return t.in.Read(b) }
 
 func (t terminalIO) Write(b []byte) (int, error) { return t.out.Write(b) }
 
-// rawMode gives every key press to this program, until restore.
+// rawMode puts a terminal into raw mode until restore is called.
 func rawMode(f *os.File) (restore func(), err error) {
 	state, err := term.MakeRaw(int(f.Fd()))
 	if err != nil {
@@ -114,7 +114,7 @@ func rawMode(f *os.File) (restore func(), err error) {
 	return func() { _ = term.Restore(int(f.Fd()), state) }, nil // there is nothing left to do if it fails
 }
 
-// historyPath is empty where there is no home.
+// historyPath returns the path of the history file, or "" if there is no home directory.
 func historyPath() string {
 	home, err := os.UserHomeDir()
 	if err != nil {

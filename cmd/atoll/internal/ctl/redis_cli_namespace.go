@@ -16,7 +16,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/prompt"
 )
 
-// namespaceFlags are the flags with which cli enters a namespace by an admin's token.
+// namespaceFlags are the flags that let atoll cli enter a namespace with an admin token.
 type namespaceFlags struct {
 	flags *pflag.FlagSet
 	name  string
@@ -32,7 +32,8 @@ func (f *namespaceFlags) add(flags *pflag.FlagSet) {
 	config.SetBounds(flags, "ttl", "1m", config.FormatDuration(cli.TemporaryTTLMax))
 }
 
-// check refuses what would run commands in the default namespace by mistake, such as an unset shell variable.
+// check rejects flags that would run commands in the default namespace by mistake, such as --namespace with an unset
+// shell variable.
 func (f *namespaceFlags) check() error {
 	if f.name != "" {
 		return nil

@@ -14,7 +14,7 @@ import (
 )
 
 // A token goes to no server whose certificate isn't good for the address, or this node's own.
-func TestTokensAreForKnownServers(t *testing.T) {
+func TestTokenIsSentOnlyToVerifiedServers(t *testing.T) {
 	web := httptest.NewTLSServer(http.NotFoundHandler()) // for its certificate, of 127.0.0.1 and example.com
 	defer web.Close()
 	own := filepath.Join(t.TempDir(), "own.pem")

@@ -17,8 +17,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// status is what the status command prints as JSON.
-type status struct {
+// statusResult is what the status command prints as JSON.
+type statusResult struct {
 	adminapi.Diagnosis
 	Cluster adminapi.Cluster `json:"cluster"`
 	Groups  []adminapi.Group `json:"groups"`
@@ -27,6 +27,7 @@ type status struct {
 	Importing []adminapi.Namespace `json:"importing,omitempty"`
 }
 
+// StatusCommand returns atoll status.
 func StatusCommand(p *cli.Program) *cobra.Command {
 	var check bool
 	var ignored []string
@@ -57,7 +58,7 @@ Each problem has a stable code and says what to do.`
 	return c
 }
 
-func (a *adminCall) readStatus(ctx context.Context) (s status, err error) {
+func (a *adminCall) readStatus(ctx context.Context) (s statusResult, err error) {
 	if s.Cluster, err = a.client.Cluster(ctx); err != nil {
 		return s, err
 	}
@@ -128,7 +129,7 @@ func (a *adminCall) printDiagnosis(d adminapi.Diagnosis) {
 	}
 }
 
-func (a *adminCall) printStatus(s status) error {
+func (a *adminCall) printStatus(s statusResult) error {
 	if a.StructuredOutput() {
 		return a.print(s, nil)
 	}
@@ -184,7 +185,7 @@ func diskTable(nodes []adminapi.Node) *cli.Table {
 	return t
 }
 
-// recoveryTable shows what there is to go back to: the restore window of each primary, and whether backups are made.
+// recoveryTable shows each primary's point-in-time restore window, and whether backups are scheduled.
 func recoveryTable(scheduled bool, nodes []adminapi.Node) *cli.Table {
 	t := &cli.Table{Header: []string{"RECOVERY", "STATE"}}
 	for _, n := range nodes {

@@ -11,6 +11,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
+// TLSCommand returns atoll tls.
 func TLSCommand(p *cli.Program) *cobra.Command {
 	c := cli.Group("tls", "Inspect the cluster's certificates, and rotate its certificate authority",
 		tlsShow(p), tlsRenew(p), tlsFinish(p))
@@ -72,7 +73,7 @@ func tlsFinish(p *cli.Program) *cobra.Command {
 	return c
 }
 
-// printAuthority prints an answer about an authority.
+// printAuthority prints answer as JSON or YAML, or else the CA and the nodes' certificates as tables.
 func (a *adminCall) printAuthority(answer any, of adminapi.Authority) error {
 	if a.StructuredOutput() {
 		return a.print(answer, nil)
@@ -101,7 +102,7 @@ func (a *adminCall) printAuthority(answer any, of adminapi.Authority) error {
 	return nil
 }
 
-// printRotationHints says on stderr what is left to do.
+// printRotationHints prints the next steps of a CA rotation on stderr.
 func (a *adminCall) printRotationHints(of adminapi.Authority, removed []string) {
 	late := strings.Join(of.Unrenewed, ", ")
 	switch {

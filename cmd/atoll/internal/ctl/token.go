@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
+// TokenCommand returns atoll token.
 func TokenCommand(p *cli.Program) *cobra.Command {
 	return cli.Group("token", "Manage the tokens of a namespace", tokenCreate(p), tokenList(p), tokenUpdate(p), tokenRotate(p), tokenRevoke(p), tokenRecover(p))
 }
@@ -59,7 +60,7 @@ func tokenTable(list []adminapi.Token) *cli.Table {
 	return t
 }
 
-// timeOr returns a time, or a word where there is none.
+// timeOr returns *t, or word if t is nil.
 func timeOr(t *time.Time, word string) any {
 	if t == nil {
 		return word

@@ -19,13 +19,13 @@ import (
 	"github.com/atolldb/atoll/metadata"
 )
 
-// recovered is what token recover prints as JSON.
-type recovered struct {
+// recoverResult is what token recover prints as JSON.
+type recoverResult struct {
 	File string `json:"admin_token_file"`
-	Good bool   `json:"good"` // a good one is in the file; false: the node makes it once it runs
+	Good bool   `json:"good"` // Whether the file has a valid token. If not, the node creates one when it starts.
 }
 
-// recoverPoll is how often token recover looks whether the node has made the token.
+// recoverPoll is the interval at which token recover checks whether the node has created the token.
 const recoverPoll = 100 * time.Millisecond
 
 func tokenRecover(p *cli.Program) *cobra.Command {
@@ -40,13 +40,13 @@ func tokenRecover(p *cli.Program) *cobra.Command {
 				return fmt.Errorf("data directory %s doesn't belong to a metadata node: only these can make tokens", dir)
 			}
 			file := filepath.Join(dir, datadir.AdminTokenFile)
-			had, _ := os.ReadFile(file) // none where there is none
+			had, _ := os.ReadFile(file) // The file may not exist.
 			if err := metadata.AskAdminToken(file); err != nil {
 				return err
 			}
 			ctx, cancel := context.WithTimeout(ctx, c.Duration("timeout"))
 			defer cancel()
-			r := recovered{File: file}
+			r := recoverResult{File: file}
 			for running {
 				if !retry.Sleep(ctx, recoverPoll) {
 					return fmt.Errorf("the node has not created the token yet: once the metadata service has a leader, it writes the token to %s", file)

@@ -17,7 +17,7 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// TopCommand shows what the namespaces use, again and again.
+// TopCommand returns atoll top, which periodically shows the usage of namespaces.
 func TopCommand(p *cli.Program) *cobra.Command {
 	var every time.Duration
 	var by string
@@ -117,7 +117,7 @@ func (a *adminCall) printTop(s topSample) error {
 	return a.print(s.list, t)
 }
 
-// listUsage returns the namespaces with their use, the zero one where no node has told of any.
+// listUsage lists the namespaces with their usage, which is zero if no node has reported any.
 func (a *adminCall) listUsage(ctx context.Context, labels []string) ([]adminapi.Namespace, error) {
 	options := []adminapi.Option{adminapi.WithUsage()}
 	for _, l := range labels {

@@ -37,7 +37,7 @@ type topSample struct {
 type topScreen struct {
 	out    *os.File
 	server string
-	sample topSample // the last list that arrived, with the error of a later request
+	sample topSample // the last successful sample, with the error of any later request
 	first  int       // index of the top row
 }
 

@@ -12,7 +12,7 @@ import (
 )
 
 // Whoever reaches no admin API is told what is there instead.
-func TestUnreached(t *testing.T) {
+func TestUnreachableAdminAPI(t *testing.T) {
 	a := newAPI(t, answer(200, `{}`))
 	a.url = porttest.Addr(t)
 	for _, line := range []string{"ns create acme", "status"} {
@@ -55,7 +55,7 @@ func TestUnreached(t *testing.T) {
 }
 
 // A server that ends with the answer to a change may have made it, though nothing answers there any more.
-func TestUnreachedBehindAChange(t *testing.T) {
+func TestServerDiesDuringChange(t *testing.T) {
 	var server *httptest.Server
 	server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodGet {

@@ -34,7 +34,7 @@ func TestLimitsInFlagsAndFiles(t *testing.T) {
 func TestUnderscoresInDeclarations(t *testing.T) {
 	const hyphens = "namespaces: [{name: a, read-only: true, notify-events: Ex, labels: {a_b: c}, tokens: [{label: x, expires-at: never}]}]"
 	const underscores = "x_all: &all {read_only: true}\nnamespaces: [{<<: [*all], name: a, notify_events: Ex, labels: {a_b: c}, tokens: [{label: x, expires_at: never}]}]"
-	if got, want := withoutPlaces(declaredIn(t, underscores)), withoutPlaces(declaredIn(t, hyphens)); got != want || !strings.Contains(got, "a_b") {
+	if got, want := manifestText(mustReadManifest(t, underscores)), manifestText(mustReadManifest(t, hyphens)); got != want || !strings.Contains(got, "a_b") {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 	for text, want := range map[string]string{
@@ -96,7 +96,7 @@ func TestGRPCTextOfOlderNodes(t *testing.T) {
 func TestGeneratedFiles(t *testing.T) {
 	const generated = "namespaces: [{name: a, limits: {keys: 1e+06, bytes: 2048.0}, tokens: [{label: x, expires-at: '2030-01-01T01:00:00+0100'}]}]"
 	const typed = "namespaces: [{name: a, limits: {keys: 1M, bytes: 2Ki}, tokens: [{label: x, expires-at: '2030-01-01T00:00:00Z'}]}]"
-	if got, want := withoutPlaces(declaredIn(t, generated)), withoutPlaces(declaredIn(t, typed)); got != want {
+	if got, want := manifestText(mustReadManifest(t, generated)), manifestText(mustReadManifest(t, typed)); got != want {
 		t.Errorf("got\n%s\nwant\n%s", got, want)
 	}
 	if _, err := readManifest("-", strings.NewReader("namespaces: [{name: a, limits: {keys: 1.000}}]")); err == nil {

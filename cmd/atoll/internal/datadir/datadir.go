@@ -27,22 +27,22 @@ const (
 	AdminTokenFile = "admin-token"
 )
 
-// marker is what makes a directory Atoll's.
+// marker is the content of the file that identifies a directory as an Atoll data directory.
 type marker struct {
 	Format int    `json:"format"`
 	NodeID string `json:"node_id"`
 }
 
-// Dir is a data directory that this process alone uses, until Close.
+// Dir is a data directory that this process has locked until Close.
 type Dir struct {
 	Path    string
 	NodeID  string
-	Created bool // by this process
+	Created bool // This process has initialized the directory.
 	lock    *os.File
 }
 
-// Open takes a data directory into possession, and makes it if it is new. It refuses one that
-// holds somebody else's files, one of another format or node, and one that a running process uses.
+// Open locks a data directory, and initializes it if it is new. It fails if the directory contains foreign files, has
+// another format or node id, or is locked by a running process.
 func Open(path, nodeID string) (_ *Dir, err error) {
 	defer func() {
 		if err != nil {
@@ -52,7 +52,7 @@ func Open(path, nodeID string) (_ *Dir, err error) {
 	if err := os.MkdirAll(path, 0o700); err != nil {
 		return nil, err
 	}
-	// Nothing is put into a directory of somebody else, not even the lock.
+	// Check first, so that not even the lock file is created in a foreign directory.
 	if err := checkOwned(path); err != nil {
 		return nil, err
 	}
@@ -66,10 +66,11 @@ func Open(path, nodeID string) (_ *Dir, err error) {
 	return d, nil
 }
 
-// shellVariable is what a shell would have replaced in a path.
+// shellVariable matches $NAME and ${NAME}.
 var shellVariable = regexp.MustCompile(`\$(\{[A-Za-z_][A-Za-z0-9_]*\}|[A-Za-z_][A-Za-z0-9_]*)`)
 
-// unexpanded returns the part of a path that a shell would have replaced: files and services know no ~ and no variables.
+// unexpanded returns the leading ~ or the first shell variable of a path, or "". Config files and service managers
+// don't expand them.
 func unexpanded(path string) string {
 	if home, _, _ := strings.Cut(path, "/"); strings.HasPrefix(home, "~") {
 		return home
@@ -77,8 +78,8 @@ func unexpanded(path string) string {
 	return shellVariable.FindString(path)
 }
 
-// CheckExpanded refuses to make a data directory that would be named for a ~ or a variable. One that holds Atoll's data already goes
-// on, with a warning.
+// CheckExpanded rejects a data directory whose path has an unexpanded ~ or variable. If that directory already has
+// Atoll's data, it only logs a warning.
 func CheckExpanded(path string, log *slog.Logger) error {
 	part := unexpanded(path)
 	if part == "" {
@@ -101,7 +102,7 @@ func checkOwned(path string) error {
 		switch name := e.Name(); name {
 		case MarkerFile:
 			return nil
-		case LockFile, MarkerFile + ".tmp", "lost+found": // the last is that of a fresh file system
+		case LockFile, MarkerFile + ".tmp", "lost+found": // A new file system has lost+found.
 		default:
 			foreign = name
 		}
@@ -129,10 +130,10 @@ func lock(path string) (*os.File, error) {
 	return f, nil
 }
 
-// errInUse says that a running process has the directory.
+// errInUse means that a running process has locked the directory.
 var errInUse = errors.New("another process uses it")
 
-// flock takes the lock, or says who has it.
+// flock locks the file without blocking. If it is already locked, the error names the holder's process id.
 func flock(f *os.File) error {
 	err := syscall.Flock(int(f.Fd()), syscall.LOCK_EX|syscall.LOCK_NB)
 	if errors.Is(err, syscall.EWOULDBLOCK) {
@@ -142,7 +143,7 @@ func flock(f *os.File) error {
 	return err
 }
 
-// identify reads the marker, or writes that of a new directory.
+// identify reads the node id from the marker file, or writes the marker file of a new directory.
 func (d *Dir) identify(nodeID string) error {
 	path := filepath.Join(d.Path, MarkerFile)
 	data, err := os.ReadFile(path)
@@ -187,7 +188,7 @@ func (d *Dir) writeMarker(m marker) error {
 	return atomicfile.Write(filepath.Join(d.Path, MarkerFile), append(data, '\n'))
 }
 
-// Sub makes a directory below, and returns its path.
+// Sub creates a subdirectory if necessary, and returns its path.
 func (d *Dir) Sub(name string) (string, error) {
 	path := filepath.Join(d.Path, name)
 	if err := os.MkdirAll(path, 0o700); err != nil {
@@ -196,7 +197,7 @@ func (d *Dir) Sub(name string) (string, error) {
 	return path, nil
 }
 
-// Close gives the directory free.
+// Close releases the lock.
 func (d *Dir) Close() error {
 	if d.lock == nil {
 		return nil
@@ -204,8 +205,8 @@ func (d *Dir) Close() error {
 	return d.lock.Close()
 }
 
-// OpenExisting takes a data directory that must exist into possession without a change of it, and refuses one that
-// a running process uses. A copy may lack the lock's file: nobody runs on it then.
+// OpenExisting locks an existing data directory without modifying it, and fails if a running process has locked it. A
+// copied directory may have no lock file, in which case no process uses it.
 func OpenExisting(path string) (_ *Dir, err error) {
 	defer func() {
 		if err != nil {
@@ -237,7 +238,7 @@ func OpenExisting(path string) (_ *Dir, err error) {
 	return d, nil
 }
 
-// InUse reports whether a process runs on a data directory of Atoll's.
+// InUse reports whether a running process has locked a data directory.
 func InUse(dir string) (bool, error) {
 	d, err := OpenExisting(dir)
 	if errors.Is(err, errInUse) {

@@ -16,27 +16,27 @@ import (
 
 // The files of a restore in a data directory.
 const (
-	// RestoringFile is written first and removed last: what a directory holds beside it means nothing.
+	// RestoringFile is written first and removed last. While it exists, the rest of the directory is incomplete.
 	RestoringFile = "RESTORING"
-	FetchingDir   = "fetching" // the save that is fetched from a place
+	FetchingDir   = "fetching" // temporary directory for the save that is downloaded from a backup destination
 	OriginFile    = "from.json"
 	OriginFormat  = 1
 )
 
-// Origin is what OriginFile says.
+// Origin is the content of OriginFile. It records the source that a data directory was restored from.
 type Origin struct {
 	Format    int       `json:"format"`
-	From      string    `json:"from"`             // absolute path of the save, or the place
-	Moment    string    `json:"moment,omitempty"` // as it was given
+	From      string    `json:"from"`             // absolute path of the save, or the backup destination
+	Moment    string    `json:"moment,omitempty"` // the point in time, as the user wrote it
 	ClusterID string    `json:"cluster_id"`
 	At        time.Time `json:"at"`
 }
 
-// NeedsRestore reports whether a data directory is to be made from a source, or was made from it before. A directory that holds anything else
-// is refused: nobody who asks for a save is to be served other data.
+// NeedsRestore returns true if dir must be restored from this origin, and false if it already was. It fails if dir
+// holds any other data, which must not be served in place of the requested source.
 func (o Origin) NeedsRestore(dir string) (bool, error) {
 	if _, err := os.Lstat(filepath.Join(dir, RestoringFile)); err == nil {
-		return true, checkOutside(o.From, dir) // cut short: it starts over
+		return true, checkOutside(o.From, dir) // An interrupted restore starts over.
 	}
 	data, err := os.ReadFile(filepath.Join(dir, OriginFile))
 	if err == nil {
@@ -67,7 +67,7 @@ func (o Origin) NeedsRestore(dir string) (bool, error) {
 // nodeSubdirs are the directories that a restore makes.
 func nodeSubdirs() []string { return []string{"meta", "data", FetchingDir} }
 
-// checkOutside refuses a save in what may be removed.
+// checkOutside rejects a save inside the data directory, since the restore may delete the directory's contents.
 func checkOutside(path, dir string) error {
 	if Within(path, dir) {
 		return fmt.Errorf("the save is in the data directory %s: use an empty or new directory", dir)
@@ -75,13 +75,13 @@ func checkOutside(path, dir string) error {
 	return nil
 }
 
-// Within reports whether a path is a directory's, or below it.
+// Within reports whether path is dir or lies below it.
 func Within(path, dir string) bool {
 	rel, err := filepath.Rel(dir, path)
 	return err == nil && rel != ".." && !strings.HasPrefix(rel, ".."+string(filepath.Separator))
 }
 
-// CheckComplete refuses a directory that a restore has left half made.
+// CheckComplete fails if the directory was left by an interrupted restore.
 func (d *Dir) CheckComplete() error {
 	if _, err := os.Lstat(filepath.Join(d.Path, RestoringFile)); err == nil {
 		return fmt.Errorf("data directory %s: a start with --from was cut short: repeat that start or the backup restore, or empty the directory", d.Path)
@@ -89,7 +89,7 @@ func (d *Dir) CheckComplete() error {
 	return nil
 }
 
-// Clear removes the parts of a node, and the file that says they were restored.
+// Clear removes the subdirectories that a restore creates, and OriginFile.
 func (d *Dir) Clear() error {
 	var err error
 	for _, part := range append(nodeSubdirs(), OriginFile) {

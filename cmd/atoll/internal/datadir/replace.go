@@ -15,32 +15,34 @@ import (
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 
-// MoveDataAway moves the rows into a data directory of their own inside of this one, and returns its path. The rows are moved by one rename, so they are at
-// one place or the other whenever the process ends, and a call after that goes on. A full disk suffices: all that is made is a directory and a link.
+// MoveDataAway moves the data subdirectory into a new, nested data directory, and returns the path of that. The move is
+// a single rename, so it is crash-safe, and the call can be repeated after a crash. It works on a full disk, since it
+// creates only a directory and a hard link.
 func (d *Dir) MoveDataAway(now time.Time) (string, error) {
-	kept := filepath.Join(d.Path, ReplacedPrefix+now.UTC().Format("20060102T150405Z"))
+	moved := filepath.Join(d.Path, ReplacedPrefix+now.UTC().Format("20060102T150405Z"))
 	err := d.removeEmptyReplaced()
 	if err == nil {
-		err = os.Mkdir(kept, 0o700)
+		err = os.Mkdir(moved, 0o700)
 	}
 	if err == nil {
-		if err = d.markCopy(kept); err == nil {
-			err = os.Rename(filepath.Join(d.Path, "data"), filepath.Join(kept, "data"))
+		if err = d.markCopy(moved); err == nil {
+			err = os.Rename(filepath.Join(d.Path, "data"), filepath.Join(moved, "data"))
 		}
 		if err != nil {
-			_ = errors.Join(os.Remove(filepath.Join(kept, MarkerFile)), os.Remove(kept)) // never more than what was made here
+			// Remove only what this call has created.
+			_ = errors.Join(os.Remove(filepath.Join(moved, MarkerFile)), os.Remove(moved))
 		}
 	}
 	if err == nil {
-		err = errors.Join(atomicfile.SyncDir(kept), atomicfile.SyncDir(d.Path))
+		err = errors.Join(atomicfile.SyncDir(moved), atomicfile.SyncDir(d.Path))
 	}
 	if err != nil {
 		return "", d.moveError(err)
 	}
-	return kept, nil
+	return moved, nil
 }
 
-// markCopy marks a directory as this node's data directory. A link takes no space, which a new file does.
+// markCopy gives dir this node's marker file. It tries a hard link first, which needs no disk space.
 func (d *Dir) markCopy(dir string) error {
 	if os.Link(filepath.Join(d.Path, MarkerFile), filepath.Join(dir, MarkerFile)) == nil {
 		return nil
@@ -52,15 +54,15 @@ func (d *Dir) markCopy(dir string) error {
 	return atomicfile.Write(filepath.Join(dir, MarkerFile), append(mark, '\n'))
 }
 
-// replaced returns the directories of what was put aside, the newest first.
+// replaced returns the directories that MoveDataAway has created, newest first.
 func (d *Dir) replaced() []string {
-	list, _ := filepath.Glob(filepath.Join(d.Path, ReplacedPrefix+"*")) // the pattern is good
+	list, _ := filepath.Glob(filepath.Join(d.Path, ReplacedPrefix+"*")) // The pattern is valid.
 	slices.Sort(list)
 	slices.Reverse(list)
 	return list
 }
 
-// LastReplaced returns the newest directory with rows that were put aside, empty if there is none.
+// LastReplaced returns the newest directory that holds data moved by MoveDataAway, or "" if there is none.
 func (d *Dir) LastReplaced() string {
 	for _, dir := range d.replaced() {
 		if _, err := os.Stat(filepath.Join(dir, "data")); err == nil {
@@ -70,11 +72,12 @@ func (d *Dir) LastReplaced() string {
 	return ""
 }
 
-// removeEmptyReplaced removes the directories that a call has left which ended before it had moved the rows, or whose rows were moved back.
+// removeEmptyReplaced removes the replaced-* directories that hold no data, because an earlier call was interrupted or
+// the operator has moved the data back.
 func (d *Dir) removeEmptyReplaced() error {
 	for _, dir := range d.replaced() {
 		list, err := os.ReadDir(dir)
-		if err != nil { // a file that somebody has put there, or a directory of another user's: nothing that this call needs
+		if err != nil { // Skip a plain file, or another user's directory.
 			continue
 		}
 		if slices.ContainsFunc(list, func(e fs.DirEntry) bool { return e.Name() != MarkerFile && e.Name() != MarkerFile+".tmp" }) {
@@ -90,7 +93,8 @@ func (d *Dir) removeEmptyReplaced() error {
 	return nil
 }
 
-// ProbeMove moves the rows away and back, and so finds out whether they can be put aside. If the process ends in between, UndoProbe goes on.
+// ProbeMove renames the data subdirectory and renames it back, to check that MoveDataAway can work. If the process dies
+// in between, UndoProbe repairs the directory.
 func (d *Dir) ProbeMove() error {
 	if err := os.Rename(filepath.Join(d.Path, "data"), filepath.Join(d.Path, ProbeDir)); err != nil {
 		return d.moveError(err)
@@ -98,7 +102,8 @@ func (d *Dir) ProbeMove() error {
 	return d.UndoProbe()
 }
 
-// UndoProbe ends a ProbeMove that was cut short. Every process that is to find the rows calls it first.
+// UndoProbe moves the data back after an interrupted ProbeMove. Every process must call it before it uses the data
+// subdirectory.
 func (d *Dir) UndoProbe() error {
 	err := os.Rename(filepath.Join(d.Path, ProbeDir), filepath.Join(d.Path, "data"))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -113,7 +118,7 @@ func (d *Dir) UndoProbe() error {
 	return nil
 }
 
-// moveError says why the rows stay where they are.
+// moveError adds advice to an error from moving the data.
 func (d *Dir) moveError(err error) error {
 	switch {
 	case errors.Is(err, fs.ErrPermission):
@@ -124,9 +129,9 @@ func (d *Dir) moveError(err error) error {
 	return fmt.Errorf("move the node's data away: %w", err)
 }
 
-// ReplacedPrefix begins the names of the directories that keep what replace-data has put aside. Each is a data directory itself, so that debug
-// verify can look into it.
+// ReplacedPrefix is the name prefix of the directories that hold the data moved by replace-data. Each is a valid data
+// directory, so debug verify can check it.
 const ReplacedPrefix = "replaced-"
 
-// ProbeDir is where ProbeMove has the rows for a moment.
+// ProbeDir is the temporary name of the data subdirectory during ProbeMove.
 const ProbeDir = "data.trying"

@@ -9,10 +9,10 @@ import (
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
-// certificates are those that a process shows at its ports, by the port's word, and the cluster's authority.
+// certificates are a process's certificates by metric label: one for each TLS port, and the cluster's CA.
 type certificates map[string]*x509.Certificate
 
-// certificates returns those in use at this moment: they are renewed while the process runs.
+// certificates returns the certificates in use now. They are renewed while the process runs.
 func (n *node) certificates() certificates {
 	all := certificates{}
 	all["cluster"], all["authority"] = n.identity.Certificates()
@@ -23,7 +23,7 @@ func (n *node) certificates() certificates {
 	return all
 }
 
-// leafOf returns the certificate of files, nil if there are none.
+// leafOf returns the current leaf certificate of c, or nil if c is nil.
 func leafOf(c *tlsfiles.Certificates) *x509.Certificate {
 	if c == nil {
 		return nil
@@ -31,7 +31,8 @@ func leafOf(c *tlsfiles.Certificates) *x509.Certificate {
 	return c.Current().Certificates[0].Leaf
 }
 
-// certificateMetrics tell when certificates begin and end, so that an alert knows which part of their life is left.
+// certificateMetrics exports the validity period of each certificate, so that an alert can compute the fraction of its
+// lifetime that is left.
 func certificateMetrics(read func() certificates) prometheus.Collector {
 	return metric.New([]string{"certificate"}, func(emit func(*x509.Certificate, ...string)) {
 		for of, c := range read() {

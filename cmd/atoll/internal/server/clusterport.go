@@ -17,7 +17,7 @@ import (
 	"github.com/atolldb/atoll/rpc/mtls"
 )
 
-// setUpClusterPort puts TLS on the cluster port, and decides there who may call what.
+// setUpClusterPort sets up mutual TLS on the cluster port, and the gRPC server with its access control.
 func (n *node) setUpClusterPort(data bool) {
 	n.rejections = &rejectionLog{log: n.log}
 	n.mux = rpc.SplitBy(n.lis.cluster, n.identity.Accept(n.rejections.connection))
@@ -36,11 +36,11 @@ func (n *node) setUpClusterPort(data bool) {
 	n.grpc = grpc.NewServer(append(options, access.Options()...)...)
 }
 
-// rejectionLog logs who was turned away at the cluster port, at most one line a second: strangers must not fill the log. A
-// metadata node has them in the audit, too.
+// rejectionLog logs the connections and calls that the cluster port rejects. It logs at most one line a second, so that
+// unauthenticated peers can't flood the log. A metadata node also records them in the audit log.
 type rejectionLog struct {
 	log  *slog.Logger
-	meta atomic.Pointer[metadata.Node] // nil: there is none, or not yet
+	meta atomic.Pointer[metadata.Node] // nil without a metadata node, or until it is open
 
 	mu      sync.Mutex
 	last    time.Time
@@ -50,7 +50,8 @@ type rejectionLog struct {
 // rejectionLogInterval is the least time between two lines.
 const rejectionLogInterval = time.Second
 
-// connection hears of handshakes. What only isn't TLS is of no interest.
+// connection records a failed TLS handshake. Only a foreign certificate gets a warning; other failures are logged at
+// debug level.
 func (r *rejectionLog) connection(remote net.Addr, err error) {
 	if m := r.meta.Load(); m != nil {
 		m.RefusedConnection(remote, err)
@@ -81,8 +82,8 @@ func (r *rejectionLog) warn(message string, args ...any) {
 	r.last, r.dropped = now, 0
 }
 
-// serverOptions returns the cluster port's options. Only a data node is sent clients' values: what a metadata
-// node is sent fits into gRPC's default of 4 MiB, so its memory is not at the mercy of who reaches the port.
+// serverOptions returns the gRPC options of the cluster port. Only a data node receives client values. A metadata node
+// keeps gRPC's default limit of 4 MiB per message, which bounds the memory that a peer can make it allocate.
 func serverOptions(data bool) []grpc.ServerOption {
 	options := []grpc.ServerOption{
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second, Timeout: 10 * time.Second}),

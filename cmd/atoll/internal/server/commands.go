@@ -13,6 +13,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 )
 
+// Command returns atoll server, which runs a metadata node and a data node in one process.
 func Command(p *cli.Program) *cobra.Command {
 	c := nodeCommand(p, "server", "Run a metadata node and a data node in one process", config.DataKeys(append(config.MetaKeys(), "from", "from-at", "from-accept-loss")...), true, true)
 	c.Long = c.Short + `.
@@ -27,6 +28,7 @@ same --from: they continue with the data directory's current contents.`
 	return c
 }
 
+// MetaCommand returns atoll meta, which runs a metadata node, with its subcommand restore.
 func MetaCommand(p *cli.Program) *cobra.Command {
 	c := nodeCommand(p, "meta", "Run a metadata node; without --join, it starts a new cluster", config.NodeKeys(append(config.MetaKeys(), "secret-bytes-min")...), true, false)
 	c.Args = cli.UnknownCommand
@@ -34,6 +36,7 @@ func MetaCommand(p *cli.Program) *cobra.Command {
 	return c
 }
 
+// DataCommand returns atoll data, which runs a data node.
 func DataCommand(p *cli.Program) *cobra.Command {
 	return nodeCommand(p, "data", "Run a data node of the cluster given by --join", config.DataKeys(), false, true)
 }
@@ -47,7 +50,8 @@ func nodeCommand(p *cli.Program, use, short string, keys []string, meta, data bo
 		for _, name := range c.UnknownVars {
 			n.log.Warn("there is no such variable: see CONFIG.md", "name", name)
 		}
-		// Files that hold tenants' data are their owner's alone, also those that Pebble makes, and wherever they are copied to.
+		// Files with tenant data, including Pebble's, must be accessible only to their owner, even when copied
+		// elsewhere.
 		syscall.Umask(0o077)
 		n.setMemoryLimit(p.Environ, data)
 		err := n.open(ctx, meta, data)
@@ -64,7 +68,7 @@ func nodeCommand(p *cli.Program, use, short string, keys []string, meta, data bo
 func newLog(c *config.Config, w io.Writer) *slog.Logger {
 	var level slog.Level
 	if err := level.UnmarshalText([]byte(c.Text("log-level"))); err != nil {
-		panic(err) // the table lets slog's words through alone
+		panic(err) // The configuration table allows only slog's level names.
 	}
 	options := &slog.HandlerOptions{Level: level}
 	if c.Text("log-format") == "json" {

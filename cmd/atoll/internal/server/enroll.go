@@ -15,7 +15,7 @@ import (
 	"github.com/atolldb/atoll/rpc/mtls"
 )
 
-// inviteHint ends the errors of a node that has to be invited.
+// inviteHint returns the advice that is appended to the errors of a node that needs a join token.
 func (n *node) inviteHint() string {
 	role := ""
 	switch {
@@ -28,8 +28,8 @@ func (n *node) inviteHint() string {
 		"and pass it to this node as --join-token (ATOLL_JOIN_TOKEN) or --join-token-file", role, n.dir.NodeID)
 }
 
-// identify opens the process's certificate, and finds out whether it has to enrol. Metadata nodes that begin a
-// cluster, or know its authority, sign their own.
+// identify loads the process's certificate, and sets n.invitation if the process must enroll. A metadata node that
+// starts a cluster, or that has the cluster's CA, signs its own certificate.
 func (n *node) identify(meta, data bool) error {
 	dir, err := n.dir.Sub("tls")
 	if err != nil {
@@ -52,22 +52,23 @@ func (n *node) identify(meta, data bool) error {
 		return err
 	}
 	stale := given && n.identity.Replaced(token.CA)
-	given = given && !stale // it has served its purpose
-	lack := n.enrollReason(token, given)
-	emptied := given && meta && !metadata.Begun(filepath.Join(n.dir.Path, "meta")) // it may take its old place if it is invited anew
+	given = given && !stale // Ignore a token from before the CA was rotated.
+	reason := n.enrollReason(token, given)
+	// A metadata node that lost its directory can rejoin with a new invitation.
+	emptied := given && meta && !metadata.Begun(filepath.Join(n.dir.Path, "meta"))
 	if authority, err := n.identity.KeptAuthority(); err != nil || meta && authority != nil && !emptied && !(given && n.foreign(token)) {
 		return err
 	}
-	if lack == "" && emptied {
-		n.emptied, lack = true, "this node's metadata directory is empty"
+	if reason == "" && emptied {
+		n.emptied, reason = true, "this node's metadata directory is empty"
 	}
 	switch {
-	case lack == "":
+	case reason == "":
 		return nil
 	case stale:
-		return fmt.Errorf("--join-token: %s, and the cluster's certificate authority was replaced after the token was made: %s", lack, n.inviteHint())
+		return fmt.Errorf("--join-token: %s, and the cluster's certificate authority was replaced after the token was made: %s", reason, n.inviteHint())
 	case !given:
-		return fmt.Errorf("--join: %s: %s", lack, n.inviteHint())
+		return fmt.Errorf("--join: %s: %s", reason, n.inviteHint())
 	}
 	n.invitation = &mtls.Invitation{Token: token, Addrs: n.config.List("join"), NodeID: n.dir.NodeID, Roles: n.roles}
 	if own, ok := n.identity.Own(); ok && (meta || !n.config.Bool("discard-data")) {
@@ -76,7 +77,7 @@ func (n *node) identify(meta, data bool) error {
 	return nil
 }
 
-// joinToken returns the token of the configuration, if there is one.
+// joinToken returns the token from join-token or join-token-file, if there is one.
 func (n *node) joinToken() (t mtls.JoinToken, given bool, err error) {
 	text, from := strings.TrimSpace(n.config.Text("join-token")), "join-token"
 	if file := n.config.Text("join-token-file"); text == "" && file != "" {
@@ -85,7 +86,7 @@ func (n *node) joinToken() (t mtls.JoinToken, given bool, err error) {
 		if _, joined := n.identity.Own(); err != nil && !joined {
 			return t, false, fmt.Errorf("--%s (%s): %w", from, config.EnvName(from), err)
 		}
-		text = strings.TrimSpace(string(data)) // the file may be gone once it has served its purpose
+		text = strings.TrimSpace(string(data)) // The file may have been deleted after the node joined.
 	}
 	if text == "" {
 		return t, false, nil
@@ -96,7 +97,7 @@ func (n *node) joinToken() (t mtls.JoinToken, given bool, err error) {
 	return t, true, nil
 }
 
-// fallbackToken returns the token of the file where join-token gave another one.
+// fallbackToken returns the token in join-token-file, if join-token is set too and has a different one.
 func (n *node) fallbackToken() (t mtls.JoinToken, ok bool) {
 	data, err := config.ReadText(n.config.Text("join-token-file"))
 	if err != nil || n.config.Text("join-token") == "" {
@@ -106,14 +107,14 @@ func (n *node) fallbackToken() (t mtls.JoinToken, ok bool) {
 	return t, err == nil && t != n.invitation.Token
 }
 
-// foreign reports whether a token is of another authority than the process's certificate: another cluster's, or one that
-// has taken its place while the process was away, which the enrolment tells.
+// foreign reports whether a join token names a different CA than the process's certificate. Either the token is for
+// another cluster, or the CA was rotated while the process was down. Enrollment finds out which.
 func (n *node) foreign(t mtls.JoinToken) bool {
 	authority := n.identity.Authority()
 	return authority != nil && sha256.Sum256(authority) != t.CA
 }
 
-// enrollReason says why the process has to enrol; empty: it hasn't.
+// enrollReason returns why the process must enroll, or "" if it need not.
 func (n *node) enrollReason(t mtls.JoinToken, given bool) string {
 	own, ok := n.identity.Own()
 	switch {
@@ -129,14 +130,14 @@ func (n *node) enrollReason(t mtls.JoinToken, given bool) string {
 	return ""
 }
 
-// enroll gets the certificate, if there is a need; it may be called again.
+// enroll obtains a certificate with the invitation, if there is one. It does nothing once it has succeeded.
 func (n *node) enroll(ctx context.Context) error {
 	if n.invitation == nil {
 		return nil
 	}
 	err := n.identity.Enroll(ctx, *n.invitation, n.log)
 	if errors.Is(err, mtls.ErrRefused) || errors.Is(err, mtls.ErrForeign) {
-		// A used token may have stayed in the environment, where a new one came as a file.
+		// The environment may still have a used token, while the file has a new one.
 		if other, ok := n.fallbackToken(); ok {
 			n.log.Warn("the join token was rejected: trying the one in join-token-file", "err", err)
 			n.invitation.Token = other
@@ -150,7 +151,8 @@ func (n *node) enroll(ctx context.Context) error {
 		}
 		return fmt.Errorf("--join-token: the data directory belongs to another cluster than the token: %s (%w)", hint, err)
 	}
-	if n.emptied && errors.Is(err, mtls.ErrRefused) { // its certificate is good, and the cluster says whether its place is free
+	// The certificate is still valid, and the cluster decides whether the node may rejoin.
+	if n.emptied && errors.Is(err, mtls.ErrRefused) {
 		n.log.Warn("the join token was rejected: joining with this node's existing certificate", "err", err)
 		err = nil
 	}

@@ -14,13 +14,13 @@ import (
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
-// listeners are a process's ports and its socket, and how others reach them.
+// listeners are a process's listening sockets, and the addresses that it advertises for them.
 type listeners struct {
 	resp, respTLS, respSocket, sentinel, http, cluster, profiles, metrics net.Listener
 	advertised                                                            struct{ resp, http, cluster string }
 }
 
-// listen takes the ports of the parts that run.
+// listen opens the listeners of the roles that the process has.
 func (n *node) listen(ctx context.Context, meta, data bool) (l listeners, err error) {
 	defer func() {
 		if err != nil {
@@ -52,14 +52,14 @@ func (n *node) listen(ctx context.Context, meta, data bool) (l listeners, err er
 	return l, err
 }
 
-// listenRESP takes what Redis clients connect to. Other nodes and clients are told of the plain port, or of
-// that with TLS where there is no other.
+// listenRESP opens the listeners for Redis clients. The plain port is advertised, or the TLS port if there is no plain
+// one.
 func (n *node) listenRESP(ctx context.Context, l *listeners) (err error) {
-	plain, private := n.config.Text("resp-addr") != "", n.config.Text("resp-tls-addr") != ""
-	if !plain && !private {
+	plain, useTLS := n.config.Text("resp-addr") != "", n.config.Text("resp-tls-addr") != ""
+	if !plain && !useTLS {
 		return errors.New("--resp-addr and --resp-tls-addr are empty: other nodes and clients need one of them to reach this node")
 	}
-	if private {
+	if useTLS {
 		if l.respTLS, l.advertised.resp, err = n.listenTCP(ctx, "resp-tls-addr", true); err != nil {
 			return err
 		}
@@ -82,8 +82,8 @@ func (n *node) listenRESP(ctx context.Context, l *listeners) (err error) {
 	return nil
 }
 
-// listenTCP listens on the address of a key, and returns how others reach it.
-func (n *node) listenTCP(ctx context.Context, key string, private bool) (listener net.Listener, advertised string, err error) {
+// listenTCP listens on the address in a configuration key, and also returns the address to advertise.
+func (n *node) listenTCP(ctx context.Context, key string, useTLS bool) (listener net.Listener, advertised string, err error) {
 	addr := n.config.Text(key)
 	var lc net.ListenConfig
 	if listener, err = lc.Listen(ctx, "tcp", addr); err != nil {
@@ -92,7 +92,7 @@ func (n *node) listenTCP(ctx context.Context, key string, private bool) (listene
 	if advertised, err = n.advertise(key, listener.Addr()); err != nil {
 		return nil, "", errors.Join(err, listener.Close())
 	}
-	if !private && !isLoopback(listener.Addr()) && !slices.Contains(n.config.Exposed, key) {
+	if !useTLS && !isLoopback(listener.Addr()) && !slices.Contains(n.config.Exposed, key) {
 		if !n.config.Bool("allow-plaintext") {
 			return nil, "", errors.Join(fmt.Errorf("--%s (%s): %s is not a loopback address, and would be plain text: use %s, or allow it with --allow-plaintext",
 				key, config.EnvName(key), addr, tlsFlags(key)), listener.Close())
@@ -102,7 +102,7 @@ func (n *node) listenTCP(ctx context.Context, key string, private bool) (listene
 	return listener, advertised, nil
 }
 
-// tlsFlags names what takes the place of a key's plain text.
+// tlsFlags returns the flags that enable TLS in place of the given plain-text address key.
 func tlsFlags(key string) string {
 	if key == "http-addr" {
 		return "--http-tls-cert and --http-tls-key"
@@ -110,7 +110,7 @@ func tlsFlags(key string) string {
 	return "--resp-tls-addr"
 }
 
-// httpTLS makes the admin API's listener one that takes TLS, if there is a certificate.
+// httpTLS wraps the admin API's listener in TLS, if a certificate is configured.
 func (n *node) httpTLS(l *listeners) (err error) {
 	files := tlsfiles.Files{Cert: n.config.Text("http-tls-cert"), Key: n.config.Text("http-tls-key")}
 	if (files.Cert == "") != (files.Key == "") {
@@ -145,8 +145,8 @@ func (e *addrInUseError) Error() string {
 		strings.Join(e.addrs, ", "), verb, others, strings.Join(e.keys, ", --"))
 }
 
-// findOtherAddrsInUse completes the error of the first address that is taken by those of the others: whoever runs a second server wants to
-// know all at once.
+// findOtherAddrsInUse adds every other configured address that is in use to the error, so that a user who starts a
+// second server learns of all conflicts at once.
 func (n *node) findOtherAddrsInUse(ctx context.Context, first *addrInUseError, meta, data bool) {
 	keys := []string{"cluster-addr", "pprof-addr", "metrics-addr"}
 	if meta {
@@ -169,7 +169,8 @@ func (n *node) findOtherAddrsInUse(ctx context.Context, first *addrInUseError, m
 	}
 }
 
-// advertise returns how others reach a listener: the listener's own address, unless it is none.
+// advertise returns the address that clients and other nodes use to reach a listener. It fails if the listener is on
+// all interfaces and no host is configured.
 func (n *node) advertise(key string, addr net.Addr) (string, error) {
 	tcp, ok := addr.(*net.TCPAddr)
 	if !ok {
@@ -185,10 +186,10 @@ func (n *node) advertise(key string, addr net.Addr) (string, error) {
 	if h := n.config.Text("advertise-host"); h != "" {
 		return net.JoinHostPort(h, port), nil
 	}
-	// A name that was configured says more than the address that it resolved to.
+	// Prefer a configured host name to the IP address that it resolved to.
 	if h, _, err := net.SplitHostPort(n.config.Text(key)); err == nil && h != "" && net.ParseIP(h) == nil {
 		host = h
-	} else if slices.Contains(n.config.Exposed, key) { // who runs one container publishes its ports on the machine's loopback
+	} else if slices.Contains(n.config.Exposed, key) { // A single container's ports are usually published on the host's loopback.
 		host = "127.0.0.1"
 	} else if tcp.IP.IsUnspecified() {
 		return "", fmt.Errorf("--%s %s listens on all interfaces: set --advertise-host to the host that others use to reach this node", key, n.config.Text(key))
@@ -201,11 +202,11 @@ func isLoopback(addr net.Addr) bool {
 	return ok && tcp.IP.IsLoopback()
 }
 
-// close closes what no part has taken over; closing twice is harmless.
+// close closes all listeners. Closing one that its server has already closed is harmless.
 func (l listeners) close() {
 	for _, listener := range []net.Listener{l.resp, l.respTLS, l.respSocket, l.sentinel, l.http, l.cluster, l.profiles, l.metrics} {
 		if listener != nil {
-			_ = listener.Close() // closed already by its owner
+			_ = listener.Close()
 		}
 	}
 }

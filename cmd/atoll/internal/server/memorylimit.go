@@ -12,8 +12,9 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 )
 
-// memoryLimit returns the bound of the process, in bytes; 0: the runtime's own. container is the limit of the cgroups that the process is in, 0 if
-// there is none: beyond it the kernel kills, and Go's runtime doesn't know it.
+// memoryLimit returns the process's soft memory limit in bytes, or 0 to leave the runtime's setting alone. container is
+// the cgroup's memory limit, or 0 if there is none. The kernel enforces that limit, but the Go runtime doesn't know
+// about it.
 func memoryLimit(c *config.Config, environ []string, data bool, container int64) int64 {
 	for _, e := range environ {
 		if strings.HasPrefix(e, "GOMEMLIMIT=") {
@@ -47,7 +48,8 @@ func (n *node) containerMemory() int64 {
 	return 0
 }
 
-// heapLimit returns what of a bound the Go runtime may use: it counts nothing that Pebble takes from C.
+// heapLimit returns the part of a memory limit that the Go runtime may use. The runtime doesn't count what Pebble
+// allocates through cgo.
 func heapLimit(c *config.Config, bound int64) int64 {
 	if !pebbleInC {
 		return bound
@@ -55,7 +57,8 @@ func heapLimit(c *config.Config, bound int64) int64 {
 	return max(bound-c.Int("block-cache"), bound/4)
 }
 
-// setMemoryLimit has the garbage collector work harder where the process would grow beyond its bound.
+// setMemoryLimit sets the garbage collector's soft limit, and warns if the container is too small for the
+// configuration.
 func (n *node) setMemoryLimit(environ []string, data bool) {
 	container := n.containerMemory()
 	bound := memoryLimit(n.config, environ, data, container)

@@ -2,5 +2,5 @@
 
 package server
 
-// pebbleInC says that Pebble has its block cache from C's allocator.
+// pebbleInC reports whether Pebble allocates its block cache with C's malloc.
 const pebbleInC = false

@@ -21,13 +21,14 @@ import (
 	"github.com/atolldb/atoll/rpc/metric"
 )
 
-// scrapesMax bounds the scrapes at once; another one is answered 503.
+// scrapesMax limits concurrent scrapes. Any more get a 503.
 const scrapesMax = 4
 
-// scrapeDrain is how long a stop waits for scrapes.
+// scrapeDrain is how long shutdown waits for running scrapes.
 const scrapeDrain = 2 * time.Second
 
-// newRegistry registers the metrics of a process: of its certificates, and of its metadata node and its data node, each nil where there is none.
+// newRegistry returns a registry with the metrics of the process, its certificates and its nodes. meta and data may be
+// nil.
 func newRegistry(certs func() certificates, meta *metadata.Node, data *datanode.Node, namespaces int) (*prometheus.Registry, error) {
 	list := []prometheus.Collector{
 		collectors.NewGoCollector(),
@@ -50,7 +51,7 @@ func newRegistry(certs func() certificates, meta *metadata.Node, data *datanode.
 	return r, errors.Join(errs...)
 }
 
-// listenMetrics takes the address of the metrics, if there is one.
+// listenMetrics listens on metrics-addr. It returns nil if that is not set.
 func (n *node) listenMetrics(ctx context.Context) (net.Listener, error) {
 	addr := n.config.Text("metrics-addr")
 	if addr == "" {
@@ -90,11 +91,12 @@ func (n *node) serveMetrics(ctx context.Context) error {
 	stopped := make(chan struct{})
 	stop := context.AfterFunc(ctx, func() {
 		defer close(stopped)
-		// A scrape reads what is closed next; who is slow to take the answer doesn't.
+		// Wait for running scrapes, since they read from nodes that are about to be closed. A client that is still
+		// reading its response after the timeout is disconnected.
 		wait, done := context.WithTimeout(context.WithoutCancel(ctx), scrapeDrain)
 		defer done()
 		if s.Shutdown(wait) != nil {
-			_ = s.Close() // the connections' errors are the scrapers'
+			_ = s.Close() // Errors from closing client connections don't matter.
 		}
 	})
 	if err := s.Serve(n.lis.metrics); !errors.Is(err, http.ErrServerClosed) {

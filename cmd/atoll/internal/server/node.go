@@ -44,17 +44,17 @@ type node struct {
 	grpc    *grpc.Server
 	meta    *metadata.Node
 	data    *datanode.Node
-	stop    context.CancelFunc // of run
+	stop    context.CancelFunc // Makes run return.
 
 	identity   *mtls.Identity
 	roles      []mtls.Role
-	invitation *mtls.Invitation       // to enrol by; nil: there is no need
-	emptied    bool                   // a metadata node that is invited anew, since its directory is lost
-	rejections *rejectionLog          // of secure
+	invitation *mtls.Invitation // nil unless the node must enroll
+	emptied    bool             // This metadata node has lost its directory, and rejoins with a new invitation.
+	rejections *rejectionLog
 	httpCerts  *tlsfiles.Certificates // nil: the admin API is plain text
 }
 
-// open takes the directory and the ports, in this order, and builds what serves them.
+// open locks the data directory, then opens the listeners, and then the metadata and data nodes.
 func (n *node) open(ctx context.Context, meta, data bool) (err error) {
 	c := n.config
 	var source *restoreJob
@@ -98,7 +98,7 @@ func (n *node) open(ctx context.Context, meta, data bool) (err error) {
 		return err
 	}
 	if data {
-		if c.Bool("discard-data") { // which asks the cluster
+		if c.Bool("discard-data") { // Discarding data needs a call to the cluster, so enroll first.
 			if err := n.enroll(ctx); err != nil {
 				return err
 			}
@@ -144,7 +144,7 @@ func (n *node) openData(ctx context.Context, meta bool) error {
 		return err
 	}
 	join := c.List("join")
-	if meta { // its own metadata node first
+	if meta { // Try the process's own metadata node first.
 		join = append([]string{cli.DialableAddr(n.lis.cluster.Addr().String())}, join...)
 	}
 	conf := datanode.Config{
@@ -193,7 +193,7 @@ func (n *node) openData(ctx context.Context, meta bool) error {
 	return nil
 }
 
-// tlsFiles puts the TLS keys into a data node's configuration.
+// tlsFiles copies the resp-tls-* settings into a data node's configuration.
 func (n *node) tlsFiles(conf *datanode.Config) error {
 	if n.lis.respTLS == nil {
 		return nil
@@ -215,7 +215,7 @@ func (n *node) tlsFiles(conf *datanode.Config) error {
 	return nil
 }
 
-// fatal ends the process where going on could lose or corrupt data: nothing is closed or flushed.
+// fatal exits without closing or flushing anything. It is called when continuing could lose or corrupt data.
 func (n *node) fatal(err error) {
 	n.log.Error("the process ends: the state of the disk is unknown", "err", err)
 	os.Exit(1)
@@ -258,7 +258,8 @@ func (n *node) run(ctx context.Context) error {
 	var warning sync.WaitGroup
 	defer warning.Wait()
 	if n.meta != nil {
-		if n.emptied { // it has a certificate, and would be refused before the cluster knows of the invitation
+		// The node already has a certificate, so it would join at once, and be rejected before the invitation is used.
+		if n.emptied {
 			<-invited
 		}
 		metaDone = n.start(cancel, "run the metadata node", func() error { return n.meta.Run(metaCtx) })
@@ -267,7 +268,8 @@ func (n *node) run(ctx context.Context) error {
 	if n.data != nil {
 		dataDone = n.start(cancel, "run the data node", func() error { return n.data.Run(dataCtx) })
 	}
-	// Ready is that the ports are open. Whether the node serves depends on others, and `atoll health` tells.
+	// For systemd, ready means that the ports are open. Whether the node can serve depends on other nodes, and is
+	// reported by atoll health.
 	notify(n.log, daemon.SdNotifyReady)
 	<-ctx.Done()
 	notify(n.log, daemon.SdNotifyStopping)
@@ -281,10 +283,11 @@ func (n *node) run(ctx context.Context) error {
 	return errors.Join(err, <-served)
 }
 
-// switchoverWait is how long a stop waits for another node to lead in this one's place.
+// switchoverWait is how long a primary's shutdown waits for a replica to take over.
 const switchoverWait = 5 * time.Second
 
-// switchOver has another data node lead before this one stops, unless it has ended by itself. Clients notice no more than a pause.
+// switchOver makes another data node the primary before this one stops, so that clients see only a pause. It does
+// nothing if the data node has already exited.
 func (n *node) switchOver(ctx context.Context, done <-chan error) {
 	if n.data == nil || len(done) > 0 {
 		return
@@ -296,7 +299,8 @@ func (n *node) switchOver(ctx context.Context, done <-chan error) {
 	}
 }
 
-// reloadCertificates reads certificates again: when their files change, and at once on SIGHUP, which would end the process otherwise.
+// reloadCertificates reloads the certificates when their files change, and on SIGHUP, which would otherwise kill the
+// process.
 func (n *node) reloadCertificates(ctx context.Context) {
 	hup := make(chan os.Signal, 1)
 	signal.Notify(hup, syscall.SIGHUP)
@@ -324,7 +328,8 @@ func (n *node) reloadCertificates(ctx context.Context) {
 	}
 }
 
-// start runs one part. Its end, however it comes, cancels the others; the channel then has its error.
+// start runs f in a goroutine. When f returns, for any reason, it calls cancel and sends the error on the returned
+// channel.
 func (n *node) start(cancel context.CancelFunc, what string, f func() error) <-chan error {
 	done := make(chan error, 1)
 	go func() {
@@ -342,7 +347,7 @@ func (n *node) start(cancel context.CancelFunc, what string, f func() error) <-c
 	return done
 }
 
-// closed returns the channel of a part that doesn't exist.
+// closed returns a closed channel, which stands in for the result of a component that isn't running.
 func closed() <-chan error {
 	c := make(chan error)
 	close(c)
@@ -374,8 +379,7 @@ func (n *node) logStart() {
 	}
 }
 
-// close gives everything back that open took, in the opposite order. It may be called after an open that
-// failed halfway.
+// close releases everything that open acquired, in reverse order. It may be called after open has failed halfway.
 func (n *node) close() error {
 	var errs []error
 	if n.data != nil {
@@ -397,7 +401,8 @@ func (n *node) close() error {
 	return errors.Join(errs...)
 }
 
-// backupConfig are what this node's configuration has of keys for backups, itself or in files.
+// backupConfig returns the backup credentials, encryption key and rate limit. Secrets are read from their files unless
+// they are set directly.
 func backupConfig(c *config.Config) (b datanode.BackupConfig, err error) {
 	b = datanode.BackupConfig{AccessKey: c.Text("backup-access-key"), RateBytes: c.Int("backup-rate")}
 	for _, k := range [...]struct {
@@ -412,14 +417,14 @@ func backupConfig(c *config.Config) (b datanode.BackupConfig, err error) {
 		if err != nil {
 			return b, fmt.Errorf("--%s-file (%s): %w", k.name, config.EnvName(k.name+"-file"), err)
 		}
-		if *k.to = strings.TrimSpace(string(data)); *k.to == "" { // or backups would be made without one
+		if *k.to = strings.TrimSpace(string(data)); *k.to == "" { // An empty key file must not silently disable encryption.
 			return b, fmt.Errorf("--%s-file (%s): %s is empty", k.name, config.EnvName(k.name+"-file"), file)
 		}
 	}
 	return b, nil
 }
 
-// logContainerHint says how somebody outside of the container gets in.
+// logContainerHint logs how to get a token for clients outside the container.
 func (n *node) logContainerHint() {
 	name := config.ContainerName()
 	n.log.Info("clients outside this container need a token: this command creates a namespace and prints its token",

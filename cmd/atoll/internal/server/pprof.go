@@ -12,8 +12,8 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 )
 
-// listenProfiles takes the address of the runtime's profiles. They tell whoever asks what the process does, and cost it
-// time, so only this machine may.
+// listenProfiles listens on pprof-addr. It must be a loopback address, since profiles are unauthenticated, reveal what
+// the process does, and cost CPU time.
 func listenProfiles(ctx context.Context, addr string) (net.Listener, error) {
 	var lc net.ListenConfig
 	l, err := lc.Listen(ctx, "tcp", addr)
@@ -26,7 +26,7 @@ func listenProfiles(ctx context.Context, addr string) (net.Listener, error) {
 	return l, nil
 }
 
-// serveProfiles serves them until the context ends.
+// serveProfiles serves the pprof endpoints until the context ends.
 func serveProfiles(ctx context.Context, l net.Listener) error {
 	mux := http.NewServeMux()
 	mux.HandleFunc("/debug/pprof/", pprof.Index)

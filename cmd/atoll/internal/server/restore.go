@@ -21,39 +21,40 @@ import (
 	"github.com/atolldb/atoll/rpc/place"
 )
 
-// restoreJob makes the directories of a new cluster's first metadata node and first data node, from a save or from a place with backups.
-// Both come from one reading of the source, so the metadata is always that of the data.
+// restoreJob builds the data directories of a new cluster's first metadata node and first data node, from a save or a
+// backup destination. Both come from a single read of the source, so the metadata always matches the data.
 type restoreJob struct {
 	program    *cli.Program
 	log        *slog.Logger
 	origin     datadir.Origin
-	acceptLoss bool   // go on though a fetch is incomplete
+	acceptLoss bool   // Continue even if the fetch is incomplete.
 	lossFlag   string // the flag that sets acceptLoss
 
 	fetch   *datanode.Fetch // nil: the source is a save
 	save    *datanode.Save
 	fetched datanode.FetchResult
 
-	meta, data            *datadir.Dir // the same for a server
-	clusterAddr, httpAddr string       // of the metadata node; a start with others corrects them
+	meta, data            *datadir.Dir // Both are the same directory for atoll server.
+	clusterAddr, httpAddr string       // The metadata node's addresses. A later start with other addresses updates them.
 }
 
 // sourcePath returns the URL of a bucket as it is, and makes the path of a directory absolute.
 func sourcePath(text string) (string, error) {
 	if strings.Contains(text, "://") {
-		_, err := place.Parse(text) // before the text is logged or stored: it may hold a secret
+		_, err := place.Parse(text) // Validate the URL before it is logged or stored, since it may contain a secret.
 		return text, err
 	}
 	return filepath.Abs(text)
 }
 
-// isPlace tells a place with backups from a save.
+// isPlace reports whether path is a backup destination rather than a save.
 func isPlace(path string) bool {
 	info, err := os.Stat(filepath.Join(path, "backups"))
 	return !filepath.IsAbs(path) || err == nil && info.IsDir()
 }
 
-// open checks the source as far as that needs no directory: all of a save, and the moment and the keys for a place.
+// open checks the source as far as is possible without a data directory. It verifies a save completely. For a backup
+// destination, it checks only the point in time and the keys.
 func (r *restoreJob) open(ctx context.Context, c *config.Config) (err error) {
 	if isPlace(r.origin.From) {
 		r.fetch, err = newFetch(c, r.origin.From, r.origin.Moment)
@@ -81,7 +82,8 @@ func (r *restoreJob) eachDir(f func(d *datadir.Dir) error) error {
 	return nil
 }
 
-// run fills the directories completely or, after an error, not at all. A crash in between leaves RESTORING, with which no node starts.
+// run restores the directories completely, or leaves them empty after an error. A crash leaves the RESTORING file,
+// which keeps a node from starting.
 func (r *restoreJob) run(ctx context.Context) (restored metadata.Restored, err error) {
 	unmark := func(d *datadir.Dir) error {
 		return errors.Join(os.Remove(filepath.Join(d.Path, datadir.RestoringFile)), atomicfile.SyncDir(d.Path))
@@ -97,7 +99,7 @@ func (r *restoreJob) run(ctx context.Context) (restored metadata.Restored, err e
 	}
 	if restored, err = r.fill(ctx); err != nil {
 		if emptied := r.eachDir((*datadir.Dir).Clear); emptied != nil {
-			return restored, errors.Join(err, emptied) // and the mark stays: what is left is half a node
+			return restored, errors.Join(err, emptied) // RESTORING stays, since the directory is incomplete.
 		}
 		return restored, errors.Join(err, r.eachDir(unmark))
 	}
@@ -118,7 +120,8 @@ func (r *restoreJob) run(ctx context.Context) (restored metadata.Restored, err e
 }
 
 func (r *restoreJob) fill(ctx context.Context) (restored metadata.Restored, err error) {
-	fetching := filepath.Join(r.data.Path, datadir.FetchingDir) // on the data node's disk, so that its tables can be linked
+	// Download to the data node's disk, so that the sstables can be hard-linked.
+	fetching := filepath.Join(r.data.Path, datadir.FetchingDir)
 	if r.fetch != nil {
 		if err := r.fetchSave(ctx, fetching); err != nil {
 			return restored, err

@@ -15,9 +15,11 @@ import (
 	"github.com/atolldb/atoll/rpc/ident"
 )
 
-// noScheduleText is said of a restored cluster until it has a schedule. It doesn't inherit one: the original cluster may still write to its place.
+// noScheduleText is the warning of a restored cluster without a backup schedule. The schedule is not restored, because
+// the original cluster may still write to that destination.
 const noScheduleText = "this cluster was restored and has no backup schedule: set a new destination with atoll backup schedule --to PLACE"
 
+// BackupRestoreCommand returns atoll backup restore.
 func BackupRestoreCommand(p *cli.Program) *cobra.Command {
 	var metaDir, metaID, when string
 	var acceptLoss bool
@@ -30,7 +32,7 @@ func BackupRestoreCommand(p *cli.Program) *cobra.Command {
 			if err := ident.Check(metaID); metaID != "" && err != nil {
 				return fmt.Errorf("--meta-node-id: %w", err)
 			}
-			syscall.Umask(0o077) // as a node has it
+			syscall.Umask(0o077) // Use the same umask as a running node.
 			r := &restoreJob{
 				program: p, log: newLog(c, p.Stderr), origin: datadir.Origin{Moment: when}, acceptLoss: acceptLoss, lossFlag: "--accept-loss",
 				clusterAddr: c.Text("cluster-addr"), httpAddr: c.Text("http-addr"),
@@ -70,7 +72,7 @@ If the destination is incomplete, nothing is restored and the exit code is 5, un
 	return c
 }
 
-// checkPair refuses directories that aren't two separate, unused ones.
+// checkPair checks that the two directories are separate, and that both still need to be restored.
 func (r *restoreJob) checkPair(metaDir, dataDir string) error {
 	var paths [2]string
 	for i, dir := range [...]string{metaDir, dataDir} {
@@ -81,9 +83,9 @@ func (r *restoreJob) checkPair(metaDir, dataDir string) error {
 		if err != nil {
 			return err
 		}
-		if begins, err := r.origin.NeedsRestore(paths[i]); err != nil {
+		if needsRestore, err := r.origin.NeedsRestore(paths[i]); err != nil {
 			return err
-		} else if !begins {
+		} else if !needsRestore {
 			return fmt.Errorf("data directory %s was restored from this source already: start its node, or use an empty or new directory", dir)
 		}
 	}

@@ -15,13 +15,14 @@ import (
 	"github.com/atolldb/atoll/datanode"
 )
 
-// storageKeys are the configuration keys with which a place is read.
+// storageKeys returns the configuration keys needed to read a backup destination, followed by more.
 func storageKeys(more ...string) []string {
 	return append([]string{config.FileKey, "output", "backup-access-key", "backup-secret-key", "backup-secret-key-file", "backup-key", "backup-key-file", "backup-rate"}, more...)
 }
 
 const atHelp = "point in time to restore, such as 2026-12-22T09:30:00Z or '10 minutes ago' (default: the end of the archived log)"
 
+// BackupFetchCommand returns atoll backup fetch.
 func BackupFetchCommand(p *cli.Program) *cobra.Command {
 	var name, when string
 	c := p.Command("fetch PLACE DIR", "Download a backup into a new directory, for atoll server --from", cobra.ExactArgs(2), storageKeys(),
@@ -54,8 +55,8 @@ func BackupFetchCommand(p *cli.Program) *cobra.Command {
 			if err := p.Print(c, out, t); err != nil {
 				return err
 			}
-			// A script that got the backup or the moment it named needn't be told.
-			if named := name != "" || f.Reached().Equal(fetch.At.Truncate(time.Millisecond)); !c.StructuredOutput() && (!named || p.Screen != nil) {
+			// Omit the message for a script that got exactly the backup or the time that it asked for.
+			if named := name != "" || f.Reached().Equal(fetch.At.Truncate(time.Millisecond)); !c.StructuredOutput() && (!named || p.Interactive()) {
 				fmt.Fprintf(p.Stderr, "atoll: %s\n", reachedText(f))
 			}
 			if missing := missingFrom(f, fetch.At); missing != "" {
@@ -77,7 +78,7 @@ end of the archive, or there is data of namespaces whose names and tokens weren'
 	return c
 }
 
-// newFetch prepares a fetch from a place, up to the moment that the value of --at names.
+// newFetch prepares a fetch from a backup destination, up to the time in when, which is the value of --at.
 func newFetch(c *config.Config, place, when string) (f *datanode.Fetch, err error) {
 	f = new(datanode.Fetch)
 	if f.Place, err = sourcePath(place); err != nil {
@@ -108,10 +109,11 @@ func runFetch(ctx context.Context, p *cli.Program, f *datanode.Fetch, dir string
 	return f.Run(ctx, dir)
 }
 
-// metadataLagMax is how far the stored metadata ends before the stored log in normal operation: nodes hear from the metadata service each second.
+// metadataLagMax is how far the archived metadata may lag the archived log in normal operation. Nodes hear from the
+// metadata service every second.
 const metadataLagMax = 3 * time.Second
 
-// reachedText says which moment a fetch has reached.
+// reachedText describes the point in time that a fetch has reached.
 func reachedText(f datanode.FetchResult) string {
 	text := "the moment reached is " + config.FormatTime(f.Reached())
 	if f.DataUntil.Sub(f.MetadataUntil) > metadataLagMax || len(f.UnknownNamespaces) > 0 {
@@ -120,7 +122,8 @@ func reachedText(f datanode.FetchResult) string {
 	return text
 }
 
-// missingFrom says what a fetch lacks of what was asked for; empty: nothing. at is zero for the end of the stored log.
+// missingFrom describes what is missing from a fetch, or returns "" if it is complete. A zero at means the end of the
+// archived log.
 func missingFrom(f datanode.FetchResult, at time.Time) string {
 	var missing []string
 	if f.Broken != nil {

@@ -78,7 +78,7 @@ new one is written to the data directory.`
 	return c
 }
 
-// namesInGrace lists the deleted namespaces that a restore has kept, for one line.
+// namesInGrace formats the deleted namespaces that a restore has retained, on one line.
 func namesInGrace(r metadata.Restored) string {
 	const most = 100
 	var names []string

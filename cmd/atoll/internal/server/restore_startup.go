@@ -11,8 +11,8 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/datadir"
 )
 
-// openSource checks the source that this process is to begin from, before anything is made; nil: there is none, or the data
-// directory was made from it already.
+// openSource checks the source in --from before anything is created. It returns nil if --from is not set, or if the
+// data directory was already restored from that source.
 func (n *node) openSource(ctx context.Context) (*restoreJob, error) {
 	c := n.config
 	if c.Text("from") == "" && c.Text("from-at") != "" {
@@ -25,11 +25,11 @@ func (n *node) openSource(ctx context.Context) (*restoreJob, error) {
 	if len(c.List("join")) > 0 {
 		return nil, wrap(errors.New("--from starts a new cluster, and --join joins an existing one: give one of them"))
 	}
-	from, begins, err := n.restoreSource()
+	from, needsRestore, err := n.restoreSource()
 	if err != nil {
 		return nil, wrap(err)
 	}
-	if !begins {
+	if !needsRestore {
 		n.log.Info("the data directory was already restored from this save, and continues with its own data", "from", from)
 		return nil, nil
 	}
@@ -43,8 +43,8 @@ func (n *node) openSource(ctx context.Context) (*restoreJob, error) {
 	return r, nil
 }
 
-// restoreSource returns the source's path, and whether the data directory is to be made from it.
-func (n *node) restoreSource() (path string, begins bool, err error) {
+// restoreSource returns the path of --from, and whether the data directory still needs to be restored from it.
+func (n *node) restoreSource() (path string, needsRestore bool, err error) {
 	if path, err = sourcePath(n.config.Text("from")); err != nil {
 		return "", false, err
 	}
@@ -52,14 +52,14 @@ func (n *node) restoreSource() (path string, begins bool, err error) {
 	if err != nil {
 		return "", false, err
 	}
-	begins, err = datadir.Origin{From: path, Moment: n.config.Text("from-at")}.NeedsRestore(dir)
-	return path, begins, err
+	needsRestore, err = datadir.Origin{From: path, Moment: n.config.Text("from-at")}.NeedsRestore(dir)
+	return path, needsRestore, err
 }
 
-// restore makes this process's metadata node and data node from a source.
+// restore runs a restore into this process's data directory.
 func (n *node) restore(ctx context.Context, r *restoreJob) error {
-	_, begins, err := n.restoreSource() // again, now that the directory is this process's alone
-	if err == nil && !begins {
+	_, needsRestore, err := n.restoreSource() // Check again, now that the directory is locked.
+	if err == nil && !needsRestore {
 		err = errors.New("another process has initialized the data directory in the meantime: start again")
 	}
 	if err != nil {

@@ -57,14 +57,14 @@ func TestFrom(t *testing.T) {
 				}
 			}
 			n := fromNode(t, dir, tt.from)
-			path, begins, err := n.restoreSource()
+			path, needsRestore, err := n.restoreSource()
 			switch {
 			case tt.refuse != "":
 				if err == nil || !strings.Contains(err.Error(), tt.refuse) {
 					t.Errorf("it says %v, want %q", err, tt.refuse)
 				}
-			case err != nil || begins != tt.begins || path != tt.from:
-				t.Errorf("%q begins %v, %v", path, begins, err)
+			case err != nil || needsRestore != tt.begins || path != tt.from:
+				t.Errorf("%q begins %v, %v", path, needsRestore, err)
 			}
 			d := &datadir.Dir{Path: dir}
 			if err := d.CheckComplete(); (err != nil) != strings.HasPrefix(tt.name, "cut short") {
@@ -100,8 +100,8 @@ func TestFailedRepeatOfARestore(t *testing.T) {
 	if _, err := r.run(t.Context()); err == nil {
 		t.Fatal("it restored from a place that doesn't exist")
 	}
-	if begins, err := r.origin.NeedsRestore(dir); err != nil || !begins {
-		t.Errorf("the next start would serve an empty cluster: begins %v, %v", begins, err)
+	if needsRestore, err := r.origin.NeedsRestore(dir); err != nil || !needsRestore {
+		t.Errorf("the next start would serve an empty cluster: begins %v, %v", needsRestore, err)
 	}
 }
 

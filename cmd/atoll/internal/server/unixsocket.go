@@ -10,8 +10,8 @@ import (
 	"syscall"
 )
 
-// listenSocket listens on a unix socket. One that a dead process has left is replaced; one that somebody
-// listens on, and a file of another kind, are refused. The listener removes the socket when it is closed.
+// listenSocket listens on a unix socket. It replaces a socket left by a dead process, and fails if the socket is in use
+// or the path is another kind of file. Closing the listener removes the socket.
 func listenSocket(ctx context.Context, path string, mode fs.FileMode) (net.Listener, error) {
 	info, err := os.Lstat(path)
 	switch {
@@ -25,7 +25,7 @@ func listenSocket(ctx context.Context, path string, mode fs.FileMode) (net.Liste
 			return nil, err
 		}
 	}
-	// Until its mode is set, nobody else may connect.
+	// Only the owner may connect until the mode is set.
 	before := syscall.Umask(0o177)
 	var lc net.ListenConfig
 	l, err := lc.Listen(ctx, "unix", path)
@@ -39,7 +39,7 @@ func listenSocket(ctx context.Context, path string, mode fs.FileMode) (net.Liste
 	return l, nil
 }
 
-// removeStale removes a socket that nobody listens on.
+// removeStale removes a socket file, unless a process is listening on it.
 func removeStale(ctx context.Context, path string) error {
 	var d net.Dialer
 	c, err := d.DialContext(ctx, "unix", path)
@@ -47,7 +47,7 @@ func removeStale(ctx context.Context, path string) error {
 	case err == nil:
 		_ = c.Close()
 		return fmt.Errorf("%s is taken by another process", path)
-	case !errors.Is(err, syscall.ECONNREFUSED): // e.g. a full backlog: somebody is there
+	case !errors.Is(err, syscall.ECONNREFUSED): // Other errors, such as a full backlog, suggest that there is a listener.
 		return fmt.Errorf("%s may be taken by another process: %w", path, err)
 	}
 	return os.Remove(path)

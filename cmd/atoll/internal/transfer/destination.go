@@ -20,11 +20,12 @@ type destination struct {
 	namespace   string
 	token       string
 	admin       *adminapi.Client
-	mu          sync.Mutex // the shards of a source connect at the same time
-	tempTokenID string     // the id of a token that is there for the import alone
+	mu          sync.Mutex // The shards of a source connect concurrently.
+	tempTokenID string     // The id of the temporary token, if dial has created one.
 }
 
-// dial connects to a node as a client of the namespace. An admin's token is good for the admin's own namespace alone, so that makes another one.
+// dial connects to a data node and authenticates in the namespace. An admin token is valid only in the default
+// namespace, so dial uses it to create a temporary token.
 func (d *destination) dial(ctx context.Context) (*importer.Conn, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -58,7 +59,7 @@ func (d *destination) close(ctx context.Context) {
 	if d.tempTokenID != "" {
 		ctx, done := context.WithTimeout(context.WithoutCancel(ctx), importTokenWait)
 		defer done()
-		_, _ = d.admin.RevokeToken(ctx, d.namespace, d.tempTokenID) // it ends by itself
+		_, _ = d.admin.RevokeToken(ctx, d.namespace, d.tempTokenID) // If this fails, the token expires.
 	}
 }
 

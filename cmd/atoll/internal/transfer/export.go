@@ -30,6 +30,7 @@ type exportResult struct {
 	Bytes int64  `json:"bytes"`
 }
 
+// ExportCommand returns atoll export.
 func ExportCommand(p *cli.Program) *cobra.Command {
 	var file string
 	keys := config.AdminKeys("resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket")
@@ -68,7 +69,7 @@ created for the duration of the export.`
 	return c
 }
 
-// export is a namespace on its way into a file.
+// export is the state of one run of atoll export.
 type export struct {
 	*cli.Program
 	*config.Config
@@ -77,7 +78,7 @@ type export struct {
 	tempToken        *cli.TemporaryToken
 }
 
-// writeFile writes the export beside name, reads it back, and gives it that name.
+// writeFile exports to a temporary file next to name, verifies that file, and renames it to name.
 func (e *export) writeFile(ctx context.Context, name string) (done exportResult, err error) {
 	f, err := os.CreateTemp(filepath.Dir(name), filepath.Base(name)+".*.tmp")
 	if err != nil {
@@ -148,7 +149,8 @@ func (e *export) writeTo(ctx context.Context, out io.Writer) (done exportResult,
 	return done, nil
 }
 
-// exportValueMax is the most of a value that is looked at: it is written whatever its size.
+// exportValueMax is the size of the largest value that the RDB reader loads while it checks the stream. Larger values
+// are skipped by the reader, but are still exported.
 const exportValueMax = 64 << 20
 
 // countKeys returns how many keys the namespace has in all databases, for the progress display; 0 if the node refuses to say.
@@ -197,7 +199,7 @@ func (e *export) read(ctx context.Context, in io.Reader, step string, total int)
 	}
 }
 
-// eofMarkWriter writes all but the mark, which stands behind the file and is read with its end.
+// eofMarkWriter passes an RDB stream through, but holds back the EOF mark that follows it in a diskless sync.
 type eofMarkWriter struct {
 	out  io.Writer
 	mark []byte
@@ -212,7 +214,7 @@ func (w *eofMarkWriter) Write(b []byte) (int, error) {
 	return len(b), err
 }
 
-// end reads what is still to come of the mark.
+// end reads the rest of the EOF mark.
 func (w *eofMarkWriter) end(in io.Reader) error {
 	for !bytes.Equal(w.held, w.mark) {
 		var next [1]byte
@@ -226,7 +228,8 @@ func (w *eofMarkWriter) end(in io.Reader) error {
 	return nil
 }
 
-// dial connects to a node as a client of the namespace. An admin's token is good for the admin's own namespace alone, so that makes another one.
+// dial connects to a data node and authenticates in the namespace. An admin token is valid only in the default
+// namespace, so dial uses it to create a temporary token.
 func (e *export) dial(ctx context.Context) (net.Conn, *bufio.Reader, error) {
 	for {
 		conn, err := cli.DialTrusted(ctx, e.Config)
@@ -259,17 +262,17 @@ func (e *export) makeToken(ctx context.Context) (err error) {
 	return nil
 }
 
-// revoke takes back the token that was made.
+// revoke revokes the temporary token, if there is one.
 func (e *export) revoke(ctx context.Context) {
 	if e.tempToken != nil {
-		_ = e.tempToken.Revoke(ctx) // it expires by itself
+		_ = e.tempToken.Revoke(ctx) // If this fails, the token expires.
 	}
 	if e.admin != nil {
 		e.admin.Close()
 	}
 }
 
-// expectOK sends a command that is answered with OK, or an error.
+// expectOK sends a command, and returns an error unless the reply is OK.
 func expectOK(conn net.Conn, in *bufio.Reader, words ...string) error {
 	line, err := cli.AskRESP(conn, in, words...)
 	if err == nil && line != "+OK" {

@@ -23,7 +23,7 @@ import (
 	"github.com/atolldb/atoll/datanode/importer"
 )
 
-// importFlags say what to import, and where to.
+// importFlags are the flags of atoll import.
 type importFlags struct {
 	into, ca, passwordFile, spoolDir, spoolMax      string
 	routes, skip                                    []string
@@ -48,9 +48,11 @@ func (f *importFlags) add(flags *pflag.FlagSet) {
 	f.kvrocksFlags.add(flags)
 }
 
-// sourcePassword is the variable with the source's password, which nobody else sees there.
+// sourcePassword is the environment variable with the source's password. Unlike an argument, it is hidden from other
+// users.
 const sourcePassword = "ATOLL_SOURCE_PASSWORD"
 
+// ImportCommand returns atoll import.
 func ImportCommand(p *cli.Program) *cobra.Command {
 	var f importFlags
 	keys := config.AdminKeys("resp-addr", "resp-tls-addr", "resp-tls-cert", "resp-socket")
@@ -219,7 +221,7 @@ func importFrom(ctx context.Context, p *cli.Program, c *config.Config, f *import
 	return reportImport(ctx, p, err, l.Targets())
 }
 
-// differencesShown is how many keys that differ are named.
+// differencesShown is the number of differing keys that --verify lists.
 const differencesShown = 20
 
 func verifyImport(ctx context.Context, p *cli.Program, l *importer.Live, names []string) error {
@@ -258,7 +260,7 @@ func verifyImport(ctx context.Context, p *cli.Program, l *importer.Live, names [
 // importValueMax is the most bytes that one value may have in a dump. This process holds it in memory while it sends the pieces.
 const importValueMax = min(16<<30, math.MaxInt/2)
 
-// leftOut names the first values that are left out.
+// leftOut implements --leave-out: it decides whether a rejected value is skipped, and logs the first ones.
 type leftOut struct {
 	log *slog.Logger
 	all bool

@@ -13,7 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/importer"
 )
 
-// filePath returns the path that a source is, empty if it is a server's address.
+// filePath returns the source argument if it is a file or a directory, and "" if it is a server address.
 func filePath(text string) string {
 	if strings.Contains(text, "://") {
 		return ""

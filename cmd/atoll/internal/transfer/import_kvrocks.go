@@ -27,7 +27,7 @@ const kvrocksPort = "6666"
 // kvrocksImport is the name of the import in each namespace.
 const kvrocksImport = "kvrocks"
 
-// kvrocksAddress reads kvrocks:// and, with TLS, kvrockss://, as addresses of Redis.
+// kvrocksAddress converts a kvrocks:// or kvrockss:// (TLS) URL to a redis:// or rediss:// URL.
 func kvrocksAddress(text string) (address string, ok bool) {
 	for _, scheme := range []string{"kvrocks", "kvrockss"} {
 		if rest, ok := strings.CutPrefix(text, scheme+"://"); ok {
@@ -59,9 +59,9 @@ type kvrocksRun struct {
 	source *kvrocks.Source
 	left   leftOut
 
-	// By the source's name of a namespace.
+	// These maps are keyed by the namespace's name at the source.
 	only, renamed map[string]string     // from --map, and from --rename
-	known         map[string]*migration // all that this run has looked at
+	known         map[string]*migration // every namespace that this run has seen
 
 	migrations []*migration // the namespaces that are imported now
 	total      int64        // an estimate of the values that this run copies; 0 if there is none
@@ -125,7 +125,7 @@ func (k *kvrocksRun) close(ctx context.Context) {
 	k.admin.Close()
 }
 
-// connect looks at the source. This first connection is not retried.
+// connect reads the source's configuration and namespaces. This first connection is not retried.
 func (k *kvrocksRun) connect(ctx context.Context, source importer.Address, log *slog.Logger) error {
 	conn, err := source.Dial(ctx)
 	if err != nil {
@@ -155,7 +155,7 @@ func (k *kvrocksRun) readNames() (err error) {
 	pairs := func(flag string, list []string) (map[string]string, error) {
 		names := map[string]string{}
 		for _, pair := range list {
-			i := strings.LastIndexByte(pair, '=') // Kvrocks allows it in a name, and Atoll doesn't
+			i := strings.LastIndexByte(pair, '=') // Kvrocks allows "=" in a name, and Atoll doesn't.
 			if i < 0 || i == len(pair)-1 || names[pair[:i]] != "" {
 				return nil, fmt.Errorf("%s %s: want OLD=NEW, each namespace of the source once", flag, pair)
 			}
@@ -181,7 +181,7 @@ func (k *kvrocksRun) readNames() (err error) {
 
 // choose returns the namespaces to import.
 func (k *kvrocksRun) choose(ctx context.Context, server *kvrocks.Server) (moves []*migration, err error) {
-	sources := map[string]string{} // by the name here
+	sources := map[string]string{} // source names by destination name
 	for _, n := range server.Namespaces {
 		to := cmp.Or(k.only[n.Name], k.renamed[n.Name])
 		if len(k.only) > 0 && to == "" {
@@ -217,7 +217,8 @@ func (k *kvrocksRun) newMigration(n kvrocks.Namespace, to string) *migration {
 	return m
 }
 
-// wantsDefault reports whether the default namespace has keys at the source, or an unfinished import here from when it had.
+// wantsDefault reports whether to import the default namespace: it has keys at the source, or has an unfinished import
+// here.
 func (k *kvrocksRun) wantsDefault(ctx context.Context, m *migration) (bool, error) {
 	if some, err := k.source.HasKeys(ctx, m.from); some || err != nil {
 		return some, err
@@ -229,7 +230,8 @@ func (k *kvrocksRun) wantsDefault(ctx context.Context, m *migration) (bool, erro
 	return n.Importing, err
 }
 
-// prepare creates namespaces and tokens. What was made before an error stays, and the same command goes on with it.
+// prepare creates the namespaces and tokens. Nothing is rolled back after an error, and repeating the command continues
+// from there.
 func (k *kvrocksRun) prepare(ctx context.Context, moves []*migration) error {
 	for _, m := range moves {
 		secret, err := m.prepare(ctx)
@@ -243,7 +245,7 @@ func (k *kvrocksRun) prepare(ctx context.Context, moves []*migration) error {
 	return nil
 }
 
-// update follows a change of the source's namespaces or tokens.
+// update handles a change of the source's namespaces or tokens during the import.
 func (k *kvrocksRun) update(ctx context.Context, server *kvrocks.Server) ([]kvrocks.Namespace, error) {
 	before := k.namespaces()
 	moves, err := k.choose(ctx, server)
@@ -317,7 +319,8 @@ func (k *kvrocksRun) noteUnselected(ctx context.Context, t *importer.Target) {
 	}
 }
 
-// printOrphans names the copies of namespaces that the source has deleted, during this run or before it.
+// printOrphans lists the unfinished imports whose namespaces are not part of this run, usually because the source has
+// deleted them.
 func (k *kvrocksRun) printOrphans(ctx context.Context) {
 	list, err := k.admin.Namespaces(ctx)
 	if err != nil {

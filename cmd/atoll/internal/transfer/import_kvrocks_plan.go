@@ -14,13 +14,14 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// The labels of tokens that the import makes. By them it recognizes its namespaces after the source's token has changed.
+// The labels of the tokens that the import creates. They let it recognize its namespaces after the source's token has
+// changed.
 const (
 	labelKvrocks  = "from Kvrocks"
 	labelNewToken = "in place of Kvrocks' token"
 )
 
-// migration is one namespace of the source, and where it goes.
+// migration is the import of one Kvrocks namespace into one Atoll namespace.
 type migration struct {
 	from     kvrocks.Namespace
 	to       string
@@ -31,11 +32,11 @@ type migration struct {
 	plan       string
 	needsToken bool // the existing namespace lacks the token
 	refusal    error
-	hasKeys    bool // it has keys, and no import of a Kvrocks is under way
-	ending     bool // an earlier run had everything, and only had to open the namespaces
+	hasKeys    bool // The destination has keys that are not from an unfinished Kvrocks import.
+	ending     bool // An earlier run had copied everything, and was making the namespaces writable.
 }
 
-// The plans of a move.
+// The actions that a migration may plan. They are printed in the TO DO column.
 const (
 	planCreate   = "create"
 	planToken    = "add the token"
@@ -46,7 +47,7 @@ const (
 	planLate     = "nothing, it is newer than the import"
 )
 
-// planMigrations finds out what has to be done for each namespace, and returns everything that is in the way.
+// planMigrations chooses the action for each namespace, and returns all obstacles as one error.
 func planMigrations(ctx context.Context, admin *adminapi.Client, moves []*migration, replace bool) error {
 	list, err := admin.Namespaces(ctx)
 	if err != nil {
@@ -75,7 +76,7 @@ func planMigrations(ctx context.Context, admin *adminapi.Client, moves []*migrat
 	return errors.Join(refusals...)
 }
 
-// advice names the option that gets round a refused creation.
+// advice names the flag that avoids a rejected namespace creation.
 func (m *migration) advice(ctx context.Context) string {
 	if _, err := m.admin.CreateNamespace(ctx, adminapi.CreateNamespace{Name: m.to}, adminapi.DryRun()); err != nil {
 		return fmt.Sprintf("--rename %q imports it under another name", m.from.Name+"=NEW")
@@ -100,7 +101,8 @@ func (m *migration) tokens(ctx context.Context) ([]adminapi.Token, error) {
 	return list, err
 }
 
-// existing plans for a namespace that exists: an earlier run's, an empty one, or one with data of its own.
+// existing plans the import into an existing namespace, which may be from an earlier run, be empty, or have its own
+// data.
 func (m *migration) existing(ctx context.Context, replace bool) error {
 	tokens, err := m.tokens(ctx)
 	if err != nil {
@@ -116,7 +118,8 @@ func (m *migration) existing(ctx context.Context, replace bool) error {
 	if accepted || len(tokens) > 0 || m.to == kvrocks.Default {
 		err = m.inspect(ctx)
 	} else {
-		// Entering would mean making a token in somebody else's namespace. Its usage may lack the keys of the last second; then the node refuses the import.
+		// Don't create a token in an unrelated namespace just to count its keys. The reported usage may miss keys
+		// written in the last second, but then the data node rejects the import.
 		var n adminapi.Namespace
 		n, err = m.admin.Namespace(ctx, m.to)
 		m.hasKeys = err == nil && n.Usage != nil && n.Usage.Keys != nil && *n.Usage.Keys > 0
@@ -155,7 +158,7 @@ func (m *migration) checkToken(ctx context.Context, made []adminapi.Token) (acce
 	return false, nil
 }
 
-// inspect asks a node whether the namespace has an unfinished import of a Kvrocks, or else keys.
+// inspect asks a data node whether the namespace has an unfinished Kvrocks import, and if not, whether it has keys.
 func (m *migration) inspect(ctx context.Context) error {
 	c, err := m.dial(ctx)
 	if err != nil {
@@ -182,7 +185,7 @@ func (m *migration) inspect(ctx context.Context) error {
 	return err
 }
 
-// secretBytesUsual is the least length of a chosen secret, unless Atoll is told otherwise.
+// secretBytesUsual is the default of secret-bytes-min.
 const secretBytesUsual = 16
 
 func printMigrations(p *cli.Program, c *config.Config, moves []*migration) error {
@@ -248,7 +251,7 @@ func (m *migration) prepare(ctx context.Context) (generated string, err error) {
 func (m *migration) revokeReplaced(ctx context.Context) error {
 	tokens, err := m.tokens(ctx)
 	for i := 0; i < len(tokens)-1 && err == nil; i++ {
-		if tokens[i].ReplacedBy == "" { // a token that the user has rotated ends by itself
+		if tokens[i].ReplacedBy == "" { // A token that the user has rotated expires by itself.
 			_, err = m.admin.RevokeToken(ctx, m.to, tokens[i].ID, cli.WithNewKey(), adminapi.WaitApplied(importTokenWait))
 		}
 	}

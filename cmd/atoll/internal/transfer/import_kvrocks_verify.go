@@ -52,7 +52,7 @@ func (k *kvrocksRun) verify(ctx context.Context, ignoreLeft bool) error {
 	return errors.Join(append(faults, printComparison(k.Program, &sum, names))...)
 }
 
-// compare compares the keys of one namespace. Its error also tells of a namespace or a token that is missing.
+// compare compares the keys of one namespace. It also fails if the namespace or its token is missing.
 func (k *kvrocksRun) compare(ctx context.Context, m *migration, c *scan.Comparison) error {
 	tokens, err := m.tokens(ctx)
 	if problem, ok := errors.AsType[*adminapi.Problem](err); ok && problem.Status == http.StatusNotFound {

@@ -68,12 +68,12 @@ func noteLine(n importer.Note) string {
 	return line + " (" + strings.Join(names, ", ") + ")"
 }
 
-// stillImporting adds to the error of the comparison before an import's end what the user can do next.
+// stillImporting adds advice to an error of the comparison that runs before an import finishes.
 func stillImporting(err error) error {
 	if err == nil {
 		return nil
 	}
-	if errors.Is(err, cli.ErrIncomplete) { // its exit code would say that the import has finished
+	if errors.Is(err, cli.ErrIncomplete) { // Drop ErrIncomplete, whose exit code would suggest that the import has finished.
 		err = errors.New(err.Error())
 	}
 	return fmt.Errorf("%w. The namespaces stay read-only. To accept them as they are, run the import without --verify; to copy again, "+
