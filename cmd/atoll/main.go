@@ -1,5 +1,9 @@
-// Command atoll is a multi-tenant, disk-first database that speaks the Redis protocol: the server, and
-// the commands of its operators.
+// Command atoll is a multi-tenant, disk-first database that speaks the Redis protocol. This one binary is both the
+// server and the operator's tool.
+//
+// Package main only assembles the command tree. The commands are in internal/server (running and restoring nodes),
+// internal/ctl (the operator's commands) and internal/transfer (import and export). They are built on internal/cli,
+// internal/config and internal/datadir.
 package main
 
 import (
@@ -27,12 +31,12 @@ func commandTree(p *cli.Program) *cobra.Command {
 	backup.AddCommand(server.BackupFetchCommand(p), server.BackupRestoreCommand(p))
 	root := cli.NewRoot(p,
 		server.Command(p), meta, server.DataCommand(p),
-		ctl.NamespaceCommand(p), ctl.TokenCommand(p), ctl.NodeCommand(p), ctl.GroupCommand(p),
-		ctl.LostCommand(p), backup, ctl.ClusterCommand(p), ctl.TLSCommand(p), ctl.AuditCommand(p),
-		ctl.TopCommand(p), ctl.StatusCommand(p), ctl.HealthCommand(p), ctl.DebugCommand(p),
-		ctl.BenchCommand(p), ctl.RedisCLICommand(p), ctl.ConfigCommand(p),
-		transfer.ImportCommand(p), transfer.ExportCommand(p),
-		manCommand(p), p.VersionCommand(),
+		ctl.NamespaceCommand(p), ctl.TokenCommand(p), ctl.AuditCommand(p),
+		ctl.ClusterCommand(p), ctl.GroupCommand(p), ctl.NodeCommand(p), ctl.TLSCommand(p),
+		backup, ctl.LostCommand(p), transfer.ImportCommand(p), transfer.ExportCommand(p),
+		ctl.StatusCommand(p), ctl.HealthCommand(p), ctl.TopCommand(p), ctl.DebugCommand(p),
+		ctl.RedisCLICommand(p), ctl.BenchCommand(p),
+		ctl.ConfigCommand(p), manCommand(p), p.VersionCommand(),
 	)
 	ctl.AddCompletions(p, root)
 	addExamples(root, examples())

@@ -23,6 +23,14 @@ func NewAdminClient(c *config.Config, token string) (*adminapi.Client, error) {
 	return adminapi.NewClient(c.Text("admin-addr"), token, adminapi.WithTLS(tlsConfig))
 }
 
+// ConnectAdmin returns an admin API client that uses AdminToken, and that token.
+func ConnectAdmin(c *config.Config) (client *adminapi.Client, token string, err error) {
+	if token, err = AdminToken(c); err == nil {
+		client, err = NewAdminClient(c, token)
+	}
+	return client, token, err
+}
+
 // AdminToken returns the value of the token key, or else the contents of the data directory's admin-token file.
 func AdminToken(c *config.Config) (string, error) {
 	if t := c.Text("token"); t != "" {

@@ -34,8 +34,8 @@ func (p *Program) Confirm(terminal *os.File, question string) error {
 
 // ConfirmLoss adds --yes and a confirmation prompt to a command that permanently deletes data. It prompts only if stdin
 // is a terminal and loses returns true. The prompt comes before the command runs, so it doesn't count against
-// --timeout.
-func (p *Program) ConfirmLoss(c *cobra.Command, loses func() bool) {
+// --timeout. question is a format for the command's first argument.
+func (p *Program) ConfirmLoss(c *cobra.Command, question string, loses func() bool) {
 	var yes bool
 	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt before data is permanently deleted")
 	before := c.PreRunE
@@ -44,7 +44,7 @@ func (p *Program) ConfirmLoss(c *cobra.Command, loses func() bool) {
 			return err
 		}
 		if in := p.Terminal(); in != nil && !yes && loses() {
-			return p.Confirm(in, fmt.Sprintf("Permanently delete all data of %q?", args[0]))
+			return p.Confirm(in, fmt.Sprintf(question, args[0]))
 		}
 		return nil
 	}

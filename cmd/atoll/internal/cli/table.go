@@ -82,6 +82,13 @@ func JoinCells(values ...any) Cell {
 	return all
 }
 
+// Row returns a table with a single row.
+func Row(header []string, values ...any) *Table {
+	t := &Table{Header: header}
+	t.Add(values...)
+	return t
+}
+
 // Add appends a row. Values are formatted by CellOf and escaped, and an empty cell is printed as "-".
 func (t *Table) Add(values ...any) {
 	row := make([]string, len(values))

@@ -92,11 +92,7 @@ func listCompletions(p *cli.Program, c *cobra.Command, args []string, list liste
 	if err != nil {
 		return nil, err
 	}
-	token, err := cli.AdminToken(conf)
-	if err != nil {
-		return nil, err
-	}
-	client, err := cli.NewAdminClient(conf, token)
+	client, _, err := cli.ConnectAdmin(conf)
 	if err != nil {
 		return nil, err
 	}

@@ -250,11 +250,7 @@ func (b *bundler) info(ctx context.Context, w io.Writer) error {
 }
 
 func (b *bundler) api(ctx context.Context, w io.Writer, ask func(context.Context, *adminapi.Client) (any, error)) error {
-	token, err := cli.AdminToken(b.config)
-	if err != nil {
-		return err
-	}
-	client, err := cli.NewAdminClient(b.config, token)
+	client, _, err := cli.ConnectAdmin(b.config)
 	if err != nil {
 		return err
 	}

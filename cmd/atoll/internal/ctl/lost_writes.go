@@ -216,7 +216,6 @@ func (a *adminCall) printRestoredLost(into string, restored uint64, left []admin
 }
 
 func lostRemove(p *cli.Program) *cobra.Command {
-	var yes bool
 	c := adminCommand(p, "remove NODE", "Delete the lost writes that a node retains", cobra.ExactArgs(1), nil, func(ctx context.Context, a *adminCall, args []string) error {
 		if _, err := a.client.RemoveLost(ctx, args[0]); err != nil {
 			return err
@@ -228,16 +227,6 @@ func lostRemove(p *cli.Program) *cobra.Command {
 		}{args[0]}, t)
 	})
 	c.Long = c.Short + ".\nNodes retain lost writes until this command is run. Writes that were not restored are permanently deleted."
-	c.Flags().BoolVarP(&yes, "yes", "y", false, "skip the confirmation prompt")
-	before := c.PreRunE
-	c.PreRunE = func(c *cobra.Command, args []string) error {
-		if err := before(c, args); err != nil {
-			return err
-		}
-		if in := p.Terminal(); in != nil && !yes {
-			return p.Confirm(in, fmt.Sprintf("Permanently delete the lost writes that %q retains?", args[0]))
-		}
-		return nil
-	}
+	p.ConfirmLoss(c, "Permanently delete the lost writes that %q retains?", func() bool { return true })
 	return c
 }

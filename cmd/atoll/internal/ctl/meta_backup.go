@@ -71,7 +71,6 @@ func writeBackup(p *cli.Program, c *config.Config, name string, write func(f *os
 	if err != nil {
 		return fmt.Errorf("backup %s: %w", name, err)
 	}
-	t := &cli.Table{Header: []string{"FILE", "REVISION"}}
-	t.Add(name, revision)
+	t := cli.Row([]string{"FILE", "REVISION"}, name, revision)
 	return p.Print(c, map[string]any{"file": name, "revision": revision}, t)
 }

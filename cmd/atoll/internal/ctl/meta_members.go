@@ -43,8 +43,7 @@ func metaRemove(p *cli.Program) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		t := &cli.Table{Header: []string{"REMOVED", "REVISION"}}
-		t.Add(args[0], out.Revision)
+		t := cli.Row([]string{"REMOVED", "REVISION"}, args[0], out.Revision)
 		return a.print(out, t)
 	})
 	c.Long = c.Short + `.
@@ -67,8 +66,7 @@ func metaTransfer(p *cli.Program) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		t := &cli.Table{Header: []string{"LEADER"}}
-		t.Add(c.LeaderID)
+		t := cli.Row([]string{"LEADER"}, c.LeaderID)
 		return a.print(map[string]string{"leader_id": c.LeaderID}, t)
 	})
 }

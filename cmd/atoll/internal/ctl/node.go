@@ -154,8 +154,7 @@ func nodeRemove(p *cli.Program) *cobra.Command {
 			return err
 		}
 		a.warnLagging(out)
-		t := &cli.Table{Header: []string{"REMOVED", "REVISION"}}
-		t.Add(args[0], out.Revision)
+		t := cli.Row([]string{"REMOVED", "REVISION"}, args[0], out.Revision)
 		return a.print(out, t)
 	})
 	c.Long = c.Short + ".\nWrites, changes and purges no longer wait for it. The primary can't be removed: drain it first."

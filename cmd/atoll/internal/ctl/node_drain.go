@@ -162,8 +162,7 @@ func (d *drain) drainMetadataNode(ctx context.Context, c adminapi.Cluster, undo 
 			fmt.Fprintf(d.Stderr, "atoll: the metadata service has no majority while %s is down: no change and no failover happens until it is back\n", d.id)
 		}
 	}
-	t := &cli.Table{Header: []string{"LEADER"}}
-	t.Add(c.LeaderID)
+	t := cli.Row([]string{"LEADER"}, c.LeaderID)
 	return d.print(map[string]string{"leader_id": c.LeaderID}, t)
 }
 

@@ -69,8 +69,7 @@ func nodeUninvite(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			t := &cli.Table{Header: []string{"DELETED", "REVISION"}}
-			t.Add(args[0], out.Revision)
+			t := cli.Row([]string{"DELETED", "REVISION"}, args[0], out.Revision)
 			return a.print(out, t)
 		})
 }

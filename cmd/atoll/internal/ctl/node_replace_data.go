@@ -53,8 +53,7 @@ func nodeReplaceData(p *cli.Program) *cobra.Command {
 					"If there is no other node, stop this one and move its data back"
 			}
 			fmt.Fprintf(a.Stderr, "atoll: %s. Its old data is in %s until you delete it\n", next, kept)
-			t := &cli.Table{Header: []string{"NODE", "TAKES THE DATA OF", "ITS OWN ARE IN"}}
-			t.Add(d.NodeID, primary, kept)
+			t := cli.Row([]string{"NODE", "TAKES THE DATA OF", "ITS OWN ARE IN"}, d.NodeID, primary, kept)
 			return a.print(replaceResult{d.NodeID, primary, kept}, t)
 		})
 	c.Long = c.Short + `.
@@ -78,8 +77,7 @@ func (a *adminCall) reportAlreadyMoved(d *datadir.Dir) error {
 		return fmt.Errorf("data directory %s has no data to replace: start the node", d.Path)
 	}
 	fmt.Fprintf(a.Stderr, "atoll: the node's data was already moved away: start the node. Its old data is in %s until you delete it\n", kept)
-	t := &cli.Table{Header: []string{"NODE", "TAKES THE DATA OF", "ITS OWN ARE IN"}}
-	t.Add(d.NodeID, "", kept)
+	t := cli.Row([]string{"NODE", "TAKES THE DATA OF", "ITS OWN ARE IN"}, d.NodeID, "", kept)
 	return a.print(replaceResult{NodeID: d.NodeID, OldDataDir: kept}, t)
 }
 

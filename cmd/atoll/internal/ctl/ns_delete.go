@@ -11,6 +11,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
+const purgeQuestion = "Permanently delete all data of %q?"
+
 func nsDelete(p *cli.Program) *cobra.Command {
 	var now bool
 	c := adminCommand(p, "delete NAME", "Delete a namespace and its tokens; its data is purged after a grace period", cobra.ExactArgs(1), []string{"wait"},
@@ -27,15 +29,14 @@ func nsDelete(p *cli.Program) *cobra.Command {
 		})
 	c.Long = c.Short + ".\nIts sessions are closed and its name is free at once. ns undelete can restore it until the servers' delete-grace ends."
 	c.Flags().BoolVar(&now, "now", false, "purge the data at once, without a grace period; this can't be undone")
-	p.ConfirmLoss(c, func() bool { return now })
+	p.ConfirmLoss(c, purgeQuestion, func() bool { return now })
 	return c
 }
 
 // printDeleted prints the result of ns delete or ns purge.
 func (a *adminCall) printDeleted(name string, out adminapi.DeletedNamespaceReply) error {
 	a.warnLagging(out.Change)
-	t := &cli.Table{Header: []string{"DELETED", "REVISION", "PURGE AT"}}
-	t.Add(name, out.Revision, purgeTime(out.Namespace))
+	t := cli.Row([]string{"DELETED", "REVISION", "PURGE AT"}, name, out.Revision, purgeTime(out.Namespace))
 	return a.print(out, t)
 }
 
@@ -130,6 +131,6 @@ func nsPurge(p *cli.Program) *cobra.Command {
 			}
 			return a.printDeleted(name, out)
 		})
-	p.ConfirmLoss(c, func() bool { return true })
+	p.ConfirmLoss(c, purgeQuestion, func() bool { return true })
 	return c
 }

@@ -34,8 +34,7 @@ func nsEndImport(p *cli.Program) *cobra.Command {
 				a.awaitImportEnd(ctx, args[0])
 				fmt.Fprintf(a.Stderr, "atoll: %s takes writes again. Its import did not finish, so its data may be incomplete\n", args[0])
 			}
-			t := &cli.Table{Header: []string{"NAMESPACE", "ENDED IMPORTS"}}
-			t.Add(args[0], ended)
+			t := cli.Row([]string{"NAMESPACE", "ENDED IMPORTS"}, args[0], ended)
 			return a.print(endedImports{args[0], ended}, t)
 		})
 	c.Long = c.Short + `.

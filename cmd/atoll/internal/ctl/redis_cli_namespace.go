@@ -61,11 +61,7 @@ func untilHangup(ctx context.Context) (context.Context, context.CancelFunc) {
 
 // inNamespace runs a session with a temporary token of the namespace, and revokes the token when the session ends or a signal arrives.
 func inNamespace(ctx context.Context, p *cli.Program, c *config.Config, f *namespaceFlags, client *prompt.Client, session func(context.Context) error) error {
-	secret, err := cli.AdminToken(c)
-	if err != nil {
-		return err
-	}
-	admin, err := cli.NewAdminClient(c, secret)
+	admin, _, err := cli.ConnectAdmin(c)
 	if err != nil {
 		return err
 	}

@@ -32,12 +32,14 @@ func tokenCreate(p *cli.Program) *cobra.Command {
 				return err
 			}
 			a.warnLagging(out.Change)
-			t := &cli.Table{Header: []string{"NAMESPACE", "ID", "ROLE", "TOKEN"}}
-			t.Add(out.Token.Namespace, out.Token.ID, out.Token.Role, out.Token.Secret)
-			return a.print(out, t)
+			return a.print(out, secretTable(out.Token))
 		})
 	flags.add(c.Flags())
 	return c
+}
+
+func secretTable(t adminapi.CreatedToken) *cli.Table {
+	return cli.Row([]string{"NAMESPACE", "ID", "ROLE", "TOKEN"}, t.Namespace, t.ID, t.Role, t.Secret)
 }
 
 func tokenList(p *cli.Program) *cobra.Command {
@@ -113,9 +115,7 @@ func tokenRotate(p *cli.Program) *cobra.Command {
 				return err
 			}
 			a.warnLagging(out.Change)
-			t := &cli.Table{Header: []string{"NAMESPACE", "ID", "ROLE", "TOKEN"}}
-			t.Add(out.Token.Namespace, out.Token.ID, out.Token.Role, out.Token.Secret)
-			return a.print(out, t)
+			return a.print(out, secretTable(out.Token))
 		})
 	config.AddDuration(c.Flags(), &overlap, "overlap", 0, "how long the old token stays valid, at most 90d; 0s expires it at once")
 	c.Flags().StringVar(&secret, "secret", "", "the new token's secret, 16 to 512 bytes; - reads one line from stdin (default: generated)")
@@ -131,8 +131,7 @@ func tokenRevoke(p *cli.Program) *cobra.Command {
 				return err
 			}
 			a.warnLagging(out)
-			t := &cli.Table{Header: []string{"REVOKED", "REVISION"}}
-			t.Add(args[1], out.Revision)
+			t := cli.Row([]string{"REVOKED", "REVISION"}, args[1], out.Revision)
 			if err := a.print(out, t); err != nil {
 				return err
 			}

@@ -67,8 +67,7 @@ func tokenRecover(p *cli.Program) *cobra.Command {
 				next = "the node is not running: it creates the token when you start it"
 			}
 			fmt.Fprintf(p.Stderr, "atoll: %s\n", next)
-			t := &cli.Table{Header: []string{"ADMIN TOKEN", "GOOD"}}
-			t.Add(file, r.Good)
+			t := cli.Row([]string{"ADMIN TOKEN", "GOOD"}, file, r.Good)
 			return p.Print(c, r, t)
 		})
 	c.Long = c.Short + `.

@@ -53,8 +53,7 @@ func ExportCommand(p *cli.Program) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			t := &cli.Table{Header: []string{"FILE", "KEYS", "BYTES"}}
-			t.Add(done.File, done.Keys, cli.ByteSize(done.Bytes))
+			t := cli.Row([]string{"FILE", "KEYS", "BYTES"}, done.File, done.Keys, cli.ByteSize(done.Bytes))
 			return p.Print(c, done, t)
 		})
 	c.Flags().StringVar(&file, "rdb", "", "output file, replaced only once the export is complete; - is stdout")

@@ -171,11 +171,7 @@ func importFrom(ctx context.Context, p *cli.Program, c *config.Config, f *import
 	if err != nil {
 		return fmt.Errorf("--spool-max: %w", err)
 	}
-	token, err := cli.AdminToken(c)
-	if err != nil {
-		return err
-	}
-	admin, err := cli.NewAdminClient(c, token)
+	admin, token, err := cli.ConnectAdmin(c)
 	if err != nil {
 		return err
 	}

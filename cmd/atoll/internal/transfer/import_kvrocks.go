@@ -79,10 +79,7 @@ func importKvrocks(ctx context.Context, p *cli.Program, c *config.Config, f *imp
 	if err != nil {
 		return err
 	}
-	if k.token, err = cli.AdminToken(c); err != nil {
-		return err
-	}
-	if k.admin, err = cli.NewAdminClient(c, k.token); err != nil {
+	if k.admin, k.token, err = cli.ConnectAdmin(c); err != nil {
 		return err
 	}
 	defer k.close(ctx)
