@@ -17,7 +17,7 @@ import (
 
 var update = flag.Bool("update", false, "write CONFIG.md anew")
 
-// TestConfigReference holds CONFIG.md to the table of keys.
+// TestConfigReference checks that CONFIG.md matches the configuration table.
 func TestConfigReference(t *testing.T) {
 	want := reference()
 	if *update {

@@ -172,7 +172,7 @@ func TestScriptReconnects(t *testing.T) {
 	}
 }
 
-// A wrong token is told, and nothing else is sent.
+// A wrong token is reported, and no command is sent.
 func TestWrongToken(t *testing.T) {
 	var s server
 	c := &Client{Name: "test", Token: "wrong", Out: io.Discard, Dial: s.dial(func(string) string { return "-WRONGPASS no\r\n" })}
@@ -207,7 +207,7 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
-// keys is a terminal whose keys were pressed before; what is drawn on it is dropped.
+// keys is a fake terminal with scripted input. Its output is discarded.
 type keys struct{ io.Reader }
 
 func (keys) Write(b []byte) (int, error) { return len(b), nil }

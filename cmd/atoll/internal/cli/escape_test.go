@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestVisibleJSONKeepsItsValue: what is escaped is read back as it was.
+// Escaped JSON must decode to the original value.
 func TestVisibleJSONKeepsItsValue(t *testing.T) {
 	var out bytes.Buffer
 	const chosen = "a\u202eb\u2028c\x1b[2Jd\x7f\u0085\U000e0041e"

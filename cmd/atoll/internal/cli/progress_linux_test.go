@@ -24,7 +24,7 @@ func TestEstimate(t *testing.T) {
 		want        string
 	}{
 		{0, 0, 0, "text"},
-		{60, 100, 1000, "10%  text"}, // neither the wait nor what an earlier run did counts for the rate
+		{60, 100, 1000, "10%  text"}, // Neither the initial wait nor an earlier run's work counts for the rate.
 		{70, 200, 1000, "20%, 1m20s left  text"},
 		{80, 2000, 1000, "100%, 0s left  text"},
 		{90, 0, 10, "0%  text"}, // another phase

@@ -6,8 +6,8 @@ import (
 	"testing"
 )
 
-// TestContainerDefaults: in a container of its own network, what wasn't given listens for those outside; anywhere else, and where the
-// operator has said something about it, nothing changes.
+// In a container with its own network, default addresses listen on all interfaces. Nothing changes outside a container,
+// on the host network, or for an address that the operator has set.
 func TestContainerDefaults(t *testing.T) {
 	own, machines := t.TempDir(), t.TempDir()
 	for _, path := range []string{filepath.Join(own, "eth0"), filepath.Join(own, "lo"), filepath.Join(machines, "eth0", "device")} {

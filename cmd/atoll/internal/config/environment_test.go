@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// TestForeignVariables: nobody is warned of the variables that the compose file takes, nor of those that Kubernetes makes.
+// The variables of the compose file, and those that Kubernetes sets, must not cause warnings.
 func TestForeignVariables(t *testing.T) {
 	file, err := os.ReadFile("../../../../deploy/compose/docker-compose.yml")
 	if err != nil {

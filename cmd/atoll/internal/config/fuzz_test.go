@@ -10,7 +10,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// FuzzConfig reads any file, variable and flag: an error, or a configuration whose every value is of its row.
+// FuzzConfig loads any file, variable and flag. The result must be an error, or a configuration in which every value
+// has its key's type.
 func FuzzConfig(f *testing.F) {
 	for _, s := range []string{
 		"resp-addr: 127.0.0.1:1\njoin: [a:1, b:2]\nmax-clients: 7\ndiscard-data: true\nwrite-buffer: 32MiB\n", "resp-socket-mode: '0770'\n", "a: &a [*a]\n", "{}", "- 1\n",
@@ -31,7 +32,8 @@ func FuzzConfig(f *testing.F) {
 			return
 		}
 		environ := []string{variable}
-		if !strings.HasPrefix(arg, "--config") && !strings.HasPrefix(variable, "ATOLL_CONFIG=") { // not the files of this machine
+		// Don't let the fuzzer read arbitrary files.
+		if !strings.HasPrefix(arg, "--config") && !strings.HasPrefix(variable, "ATOLL_CONFIG=") {
 			path := filepath.Join(t.TempDir(), "atoll.yaml")
 			if err := os.WriteFile(path, []byte(file), 0o600); err != nil {
 				t.Fatal(err)

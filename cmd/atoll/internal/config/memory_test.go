@@ -8,13 +8,13 @@ import (
 	"testing"
 )
 
-// TestMemoryShares: the shares and what the process needs beside them fit into memory at every size, and what is set stays.
+// For every memory budget, the derived sizes and the overhead must fit, and explicitly set sizes must be kept.
 func TestMemoryShares(t *testing.T) {
 	for _, tt := range []struct {
 		args string
 		want string // block-cache, row-cache, write-buffer, client-memory, memory-limit
 	}{
-		{"", "256MiB 512MiB 64MiB 1GiB 0"}, // as ever
+		{"", "256MiB 512MiB 64MiB 1GiB 0"}, // the defaults
 		{"--memory=256MiB", "41MiB 58MiB 8MiB 41MiB 230MiB"},
 		{"--memory=512MiB", "89MiB 125MiB 17MiB 89MiB 460MiB"},
 		{"--memory=2GiB", "396MiB 555MiB 79MiB 396MiB 1843MiB"},
@@ -58,7 +58,7 @@ func TestMemoryShares(t *testing.T) {
 	}
 }
 
-// TestTooLittleMemory: the refusal names the least that works, and that does.
+// The error for a budget that is too small must name the exact minimum.
 func TestTooLittleMemory(t *testing.T) {
 	least := regexp.MustCompile(`set at least (\d+)MiB, or 0`)
 	for _, others := range []string{"", " --block-cache=1GiB", " --write-buffer=256MiB --row-cache=1MiB", " --block-cache=1GiB --row-cache=1MiB --write-buffer=1MiB --client-memory=16MiB"} {

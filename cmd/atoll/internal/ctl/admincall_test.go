@@ -11,7 +11,7 @@ import (
 // exitNotApplied is the documented exit code of a revocation that some data node has not applied.
 const exitNotApplied = 4
 
-// The operator of a revocation has to hear which nodes don't know of it.
+// A revocation must name the nodes that have not applied it.
 func TestP3LateNodesAreNamed(t *testing.T) {
 	a := newAPI(t, answer(200, `{"revision":9,"lagging_nodes":["n1","n2"],"unreachable_nodes":["n2"]}`))
 	_, stderr, code := a.cli("", "token", "revoke", "acme", "tok_1")
@@ -26,7 +26,8 @@ func TestP3LateNodesAreNamed(t *testing.T) {
 	}{
 		{`{"revision":9}`, 0},
 		{`{"revision":9,"lagging_nodes":["n2"]}`, exitNotApplied},
-		{`{"revision":9,"lagging_nodes":["n2"],"unreachable_nodes":["n2"]}`, exitNotApplied}, // one that is down may come back where it hears nothing
+		// A node that is down may come back without contact to the metadata service.
+		{`{"revision":9,"lagging_nodes":["n2"],"unreachable_nodes":["n2"]}`, exitNotApplied},
 	} {
 		a := newAPI(t, answer(200, c.answer))
 		stdout, stderr, code := a.cli("", "token", "revoke", "acme", "tok_1")
@@ -75,7 +76,7 @@ func TestSecretFromStdin(t *testing.T) {
 	}
 }
 
-// A promotion that has begun is followed also while the metadata service is away.
+// The command keeps polling a promotion while the metadata service is unavailable.
 func TestPromotionIsFollowed(t *testing.T) {
 	const group = `{"id":1,"primary":"n1","replicas":["n2"],"in_sync":["n1"],"promotion":{"target":"n2"}}`
 	answers := []http.HandlerFunc{
@@ -111,7 +112,7 @@ func TestPromotionIsFollowed(t *testing.T) {
 	}
 }
 
-// The key of a change is the program's own: what the operator says doesn't make it too long.
+// The idempotency key must not include arguments, which could make it too long.
 func TestKeyHoldsNoArguments(t *testing.T) {
 	var key string
 	a := newAPI(t, func(w http.ResponseWriter, r *http.Request) {
@@ -124,15 +125,15 @@ func TestKeyHoldsNoArguments(t *testing.T) {
 	}
 }
 
-// The answer to a change comes after the wait, so the wait counts beyond the time-out.
+// The server replies to a change only after --wait, so the wait must extend --timeout.
 func TestWaitBeyondTimeout(t *testing.T) {
 	a := newAPI(t, func(w http.ResponseWriter, r *http.Request) {
 		late := 50 * time.Millisecond
-		if r.Method == http.MethodGet { // a client that stands still for a while must not find the answer there
+		if r.Method == http.MethodGet { // Reply so late that even a stalled client times out first.
 			late = waitSlack - time.Second
 		}
 		select {
-		case <-r.Context().Done(): // the client did not stay
+		case <-r.Context().Done(): // The client has disconnected.
 		case <-time.After(late):
 			answer(200, `{"revision":9}`)(w, r)
 		}
@@ -167,12 +168,12 @@ func TestDottedArguments(t *testing.T) {
 	}
 }
 
-// An error that leaves open what has happened says how to find out; one from before the request left doesn't.
+// If a change's outcome is unknown, the error says how to retry it safely. If the request was never sent, it doesn't.
 func TestUnknownOutcomeNamesIdempotencyKey(t *testing.T) {
 	var keys []string
 	a := newAPI(t, func(w http.ResponseWriter, r *http.Request) {
 		keys = append(keys, r.Header.Get("Idempotency-Key"))
-		panic(http.ErrAbortHandler) // which breaks the connection
+		panic(http.ErrAbortHandler) // This breaks the connection.
 	})
 	_, stderr, code := a.cli("", "ns", "create", "acme")
 	if code != 1 || len(keys) != 1 || !strings.Contains(stderr, "may or may not have been made") || !strings.Contains(stderr, "--idempotency-key "+keys[0]) {
@@ -193,7 +194,7 @@ func TestUnknownOutcomeNamesIdempotencyKey(t *testing.T) {
 	}
 }
 
-// Who mistypes a command is told which there are.
+// A mistyped command gets a suggestion or a usage line.
 func TestUsage(t *testing.T) {
 	a := newAPI(t, answer(200, `{}`))
 	for line, want := range map[string]string{

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// What waits for an upgrade is told apart from other errors, and status names whom it waits for.
+// An operation that needs an upgrade has its own exit code, and status lists the nodes that must be upgraded.
 func TestUpgradePending(t *testing.T) {
 	a := newAPI(t, func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {

@@ -17,7 +17,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/ptytest"
 )
 
-// typed is a terminal at which somebody has typed a line.
+// typed returns a terminal that has one line of pending input.
 func typed(t *testing.T, line string) *os.File {
 	t.Helper()
 	keyboard, terminal := ptytest.Open(t)
@@ -27,7 +27,7 @@ func typed(t *testing.T, line string) *os.File {
 	return terminal
 }
 
-// What nothing brings back is asked about, where there is somebody to ask.
+// Permanent deletions need a confirmation if stdin is a terminal.
 func TestLossIsConfirmed(t *testing.T) {
 	for _, tt := range []struct {
 		line, answer string // without an answer there is no terminal
@@ -56,7 +56,7 @@ func TestLossIsConfirmed(t *testing.T) {
 	}
 }
 
-// Without a node, the service chooses; and nobody is asked.
+// Without a node argument, the metadata service chooses the target. There is no confirmation prompt.
 func TestPromotionTarget(t *testing.T) {
 	const list = `{"nodes":[{"id":"a","group":1,"role":"primary","live":true},{"id":"b","group":1,"role":"replica","live":true}]}`
 	for _, tt := range []struct{ line, sent, stderr string }{
@@ -86,7 +86,7 @@ func TestPromotionTarget(t *testing.T) {
 	}
 }
 
-// What only a primary has is lost by another's promotion for now, so whoever replaces its data is asked; and the data stay in any case.
+// Replacing a primary's data needs a confirmation, since the promotion may lose writes. The old data is never deleted.
 func TestReplacingAPrimaryIsAsked(t *testing.T) {
 	const list = `{"nodes":[{"id":"a","group":1,"role":"primary"},{"id":"b","group":1,"role":"replica","live":true,"report":{"state":"serving","written":{"index":7},"applied_index":5}}]}`
 	for _, tt := range []struct {

@@ -24,13 +24,13 @@ func answerJSON(v any) http.HandlerFunc {
 	return answer(200, string(data))
 }
 
-// api is an admin API that answers what a test says.
+// api is a fake admin API that records requests, and answers them with a test's handler.
 type api struct {
 	t      *testing.T
 	url    string
 	mu     sync.Mutex // held by a handler that runs
-	bodies []string   // of the requests, with method and path before them
-	tried  []string   // of those with dry_run, which change nothing
+	bodies []string   // each request as "METHOD PATH BODY"
+	tried  []string   // the dry-run requests, in the same form
 	try    http.HandlerFunc
 }
 
@@ -58,7 +58,7 @@ func newAPI(t *testing.T, h http.HandlerFunc) *api {
 	return a
 }
 
-// answer is a handler with one answer.
+// answer returns a handler with a fixed response.
 func answer(status int, body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(status)
@@ -72,7 +72,7 @@ func (a *api) cli(stdin string, args ...string) (stdout, stderr string, code int
 	var out, errs bytes.Buffer
 	environ := []string{"ATOLL_ADMIN_ADDR=" + a.url, "ATOLL_TOKEN=admin-token"}
 	code = run(a.t.Context(), args, environ, strings.NewReader(stdin), &out, &errs)
-	a.mu.Lock() // the last handler has ended
+	a.mu.Lock() // Wait for the last handler to return.
 	defer a.mu.Unlock()
 	return out.String(), errs.String(), code
 }

@@ -17,7 +17,8 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// TestDataThatCannotBeMoved: where the rows are a mount of their own, no promotion loses what only the primary has, and nothing is left behind.
+// If the data directory is a mount point and can't be moved, the command must fail before it promotes a replica, and
+// leave no files behind.
 func TestDataThatCannotBeMoved(t *testing.T) {
 	if !mayMount(t) {
 		return
@@ -51,8 +52,8 @@ func TestDataThatCannotBeMoved(t *testing.T) {
 	}
 }
 
-// mayMount reports whether the test may mount something. Else it has run the test again in a process that may, since a mount takes a namespace of the
-// process's own.
+// mayMount reports whether this process may mount file systems. If not, it reruns the test in a child process with its
+// own user and mount namespaces, and returns false.
 func mayMount(t *testing.T) bool {
 	t.Helper()
 	const inside = "ATOLL_TEST_MOUNT"
@@ -76,7 +77,8 @@ func mayMount(t *testing.T) bool {
 	return false
 }
 
-// stoppedReplica makes the data directory of a stopped replica, with files of the test's besides, and returns what runs replace-data there.
+// stoppedReplica creates a stopped replica's data directory with the given files, and returns a function that runs
+// replace-data on it.
 func stoppedReplica(t *testing.T, dir string, files map[string]string) (replace func() (code int, stderr string)) {
 	t.Helper()
 	files[datadir.MarkerFile] = `{"format":1,"node_id":"a"}`
@@ -94,7 +96,7 @@ func stoppedReplica(t *testing.T, dir string, files map[string]string) (replace 
 	}
 }
 
-// keptOnce fails unless the rows are in one directory of what was put aside, and nowhere else.
+// keptOnce checks that the data is in exactly one replaced-* directory, and nowhere else.
 func keptOnce(t *testing.T, dir string) {
 	t.Helper()
 	kept, err := filepath.Glob(filepath.Join(dir, datadir.ReplacedPrefix+"*", "data", "rows"))
@@ -113,7 +115,7 @@ func keptOnce(t *testing.T, dir string) {
 	}
 }
 
-// TestReplaceDataOnAFullDisk: a node whose disk is full can put its data aside, since that writes none.
+// replace-data must work on a full disk.
 func TestReplaceDataOnAFullDisk(t *testing.T) {
 	if !mayMount(t) {
 		return
@@ -137,7 +139,7 @@ func TestReplaceDataOnAFullDisk(t *testing.T) {
 	keptOnce(t, dir)
 }
 
-// TestReplaceDataResumesAfterCrash: whatever a call has done when it is killed, the rows are there, and the next call ends it.
+// Wherever replace-data is killed, the data survives, and the next run finishes the job.
 func TestReplaceDataResumesAfterCrash(t *testing.T) {
 	const kept = datadir.ReplacedPrefix + "20261222T065954Z/"
 	for name, files := range map[string]map[string]string{
@@ -160,7 +162,7 @@ func TestReplaceDataResumesAfterCrash(t *testing.T) {
 	}
 }
 
-// TestStartAfterInterruptedProbe: a node that is started after replace-data was killed finds its rows.
+// A node that starts after replace-data was killed must find its data.
 func TestStartAfterInterruptedProbe(t *testing.T) {
 	dir := t.TempDir()
 	stoppedReplica(t, dir, map[string]string{datadir.ProbeDir + "/rows": "x"})
@@ -181,7 +183,7 @@ func TestStartAfterInterruptedProbe(t *testing.T) {
 	}
 }
 
-// TestReplaceDataBesideAFile: a file that is called like what was put aside is nobody's hindrance, and stays.
+// A plain file named replaced-* is ignored and left in place.
 func TestReplaceDataBesideAFile(t *testing.T) {
 	dir := t.TempDir()
 	const name = datadir.ReplacedPrefix + "data.tar.gz"

@@ -83,8 +83,8 @@ func mustReadManifest(t *testing.T, text string) manifest {
 	return d
 }
 
-// TestEverySettingIsDeclared finds a setting that ns list -o yaml or ns apply lacks: whatever the API can change of a namespace or a token is in a
-// list, and an apply of it elsewhere asks for all of it.
+// Every setting of a namespace or token that the API can change must be printed by ns list -o yaml, and be requested by
+// ns apply.
 func TestEverySettingIsDeclared(t *testing.T) {
 	n := fullNamespace()
 	var token adminapi.Token
@@ -103,20 +103,20 @@ func TestEverySettingIsDeclared(t *testing.T) {
 	if err != nil || len(steps) != 1 || steps[0].update == nil || len(steps[0].tokens) != 1 || steps[0].tokens[0].update == nil {
 		t.Fatalf("%+v, %v", steps, err)
 	}
-	complete(t, *steps[0].update, "Name") // which says whom it is about
+	complete(t, *steps[0].update, "Name") // Name would rename the namespace.
 	complete(t, *steps[0].tokens[0].update)
 	existing.byNamespace = nil
 	if steps, err = diffNamespaces(d, nil, existing); err != nil || len(steps) != 1 || steps[0].create == nil || len(steps[0].tokens) != 1 {
 		t.Fatalf("%+v, %v", steps, err)
 	}
-	complete(t, *steps[0].create, "Token") // which come by themselves
+	complete(t, *steps[0].create, "Token") // Tokens are created by separate requests.
 	complete(t, *steps[0].tokens[0].create, "Secret", "AllowShort", "Hash")
 	if !strings.Contains(text, "hash: x\n") {
 		t.Errorf("the hash is not in\n%s", text)
 	}
 }
 
-// complete requires each field of a request.
+// complete checks that every exported field of a request is set, except those named in but.
 func complete(t *testing.T, request any, but ...string) {
 	t.Helper()
 	v := reflect.ValueOf(request)
@@ -127,7 +127,7 @@ func complete(t *testing.T, request any, but ...string) {
 	}
 }
 
-// Whatever labels hold, they are read as they were, and a terminal gets nothing that it obeys.
+// Any label value must survive a round trip through a manifest, which must contain no raw control characters.
 func TestManifestRoundTripsOddLabels(t *testing.T) {
 	values := []string{
 		"", " ", "yes", "1e3", "0x1f", "1:30", "~", "null", "- a", "a: b", "#c", "it's", `"`, "\\", "2026-12-22", "é", "\u202eabc", "\u2028", "\u0085", "\ufeff", "😀", "\U000e0041", "%TAG", "@x", "`", "!!str x",
@@ -158,7 +158,7 @@ func TestManifestRoundTripsOddLabels(t *testing.T) {
 	}
 }
 
-// The same file as people, editors and other programs write it.
+// A manifest means the same in all the forms that people, editors and programs write.
 func TestFormsOfDeclarations(t *testing.T) {
 	const plainForm = "namespaces:\n- name: acme\n  labels: {env: prod}\n  limits: {keys: 1000, bytes: 10GiB:8GiB}\n  read-only: true\n- name: shop\n  labels: {env: prod}\n"
 	want := fmt.Sprintf("%+v", manifestText(mustReadManifest(t, plainForm)))
@@ -221,7 +221,7 @@ func manifestText(d manifest) string {
 	return out.String()
 }
 
-// FuzzManifest reads any text: an error, or namespaces that are the same when they are written and read again.
+// FuzzManifest reads any text. The result must be an error, or a manifest that survives a round trip.
 func FuzzManifest(f *testing.F) {
 	for _, s := range []string{
 		"namespaces:\n- name: acme\n  limits: {keys: 1000:59, bytes: 10GiB}\n  labels: {a: b}\n  tokens: [{label: web, expires-at: never}]\n",

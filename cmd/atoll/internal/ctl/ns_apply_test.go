@@ -27,7 +27,8 @@ const declaredNamespaces = `namespaces:
 - name: same
 `
 
-// The difference is shown, in the order of the file, and done with the revision that was looked at: namespaces at once, deletions after them.
+// ns apply prints the difference in file order, and sends each change with the revision that it planned against.
+// Deletions come last.
 func TestApply(t *testing.T) {
 	const have = `{"namespaces":[
 		{"id":2,"name":"__namespace","state":"active","durability":"async","modified_revision":2},
@@ -96,7 +97,8 @@ func named(line string) string {
 	return strings.TrimPrefix(strings.Fields(line)[1], "/v1/namespaces/")
 }
 
-// Whatever overtakes what, the error is that of the first element that has one, and nothing begins after it.
+// The error is that of the first failed element in list order, whatever the scheduling, and no call starts after an
+// error.
 func TestForEachParallelReturnsFirstError(t *testing.T) {
 	list := make([]int, 3*parallelRequests)
 	for i := range list {
@@ -150,7 +152,7 @@ func TestApplyPrunesByAList(t *testing.T) {
 	}
 }
 
-// The time limit is of each step, and not of all together.
+// --timeout applies to each request, not to the whole command.
 func TestApplyTimeoutIsPerRequest(t *testing.T) {
 	delay := sizetest.Pick(t, 20*time.Millisecond, waitSlack/2+100*time.Millisecond)
 	a := newAPI(t, func(w http.ResponseWriter, r *http.Request) {
@@ -169,7 +171,7 @@ func TestApplyTimeoutIsPerRequest(t *testing.T) {
 	}
 }
 
-// What fails is named with how far it came.
+// The error names the failed step, and how many steps were applied.
 func TestApplyStops(t *testing.T) {
 	a := newAPI(t, func(w http.ResponseWriter, r *http.Request) {
 		switch {
@@ -184,7 +186,7 @@ func TestApplyStops(t *testing.T) {
 	}
 }
 
-// What the service would refuse is refused before anything is changed, and in a dry run.
+// An invalid step is rejected before anything is changed, also with --dry-run.
 func TestApplyValidatesBeforeChanging(t *testing.T) {
 	a := newAPI(t, answer(200, `{"namespaces":[]}`))
 	a.try = func(w http.ResponseWriter, r *http.Request) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// What the flags of settings say is what the API gets.
+// The flags of namespace and token settings must produce the expected requests.
 func TestSettingFlags(t *testing.T) {
 	var last string
 	a := newAPI(t, func(w http.ResponseWriter, r *http.Request) {

@@ -19,11 +19,10 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// chosen is a text that turns what follows it, breaks its line, moves the cursor, and hides.
+// chosen is hostile text with a bidirectional override, a line separator, an escape sequence and invisible characters.
 const chosen = "a\u202eb\u2028c\x1b[2Jd\x7f\u0085\U000e0041e"
 
-// TestOutputIsEscaped prints records full of such a text by every command that lists or shows some, as tables, as JSON, and in the
-// message of a refusal.
+// Every command that prints records must escape hostile text: in tables, in JSON and in error messages.
 func TestOutputIsEscaped(t *testing.T) {
 	quoted, err := json.Marshal(chosen)
 	if err != nil {
@@ -122,7 +121,7 @@ func gunzip(t *testing.T, r io.Reader) string {
 	return string(data)
 }
 
-// What has two tables is one record, whose readers take nothing behind it.
+// A command that prints two tables must still print a single JSON or YAML document.
 func TestBackupsAsRecords(t *testing.T) {
 	a := newAPI(t, answer(200, `{"revision":9,"schedule":{"place":"/b"},"state":{},"backups":[],"log":[{"first":1,"last":2}]}`))
 	for _, form := range []string{"json", "yaml"} {

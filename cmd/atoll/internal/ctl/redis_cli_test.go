@@ -13,9 +13,9 @@ import (
 	"testing"
 )
 
-// A token goes to no server whose certificate isn't good for the address, or this node's own.
+// A token is sent only to a server whose certificate is valid for the address, or is the local node's own.
 func TestTokenIsSentOnlyToVerifiedServers(t *testing.T) {
-	web := httptest.NewTLSServer(http.NotFoundHandler()) // for its certificate, of 127.0.0.1 and example.com
+	web := httptest.NewTLSServer(http.NotFoundHandler()) // Only its certificate is used, which is for 127.0.0.1 and example.com.
 	defer web.Close()
 	own := filepath.Join(t.TempDir(), "own.pem")
 	if err := os.WriteFile(own, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: web.Certificate().Raw}), 0o600); err != nil {
@@ -34,7 +34,7 @@ func TestTokenIsSentOnlyToVerifiedServers(t *testing.T) {
 				return
 			}
 			b := make([]byte, 100)
-			n, _ := c.Read(b) // none where the handshake fails
+			n, _ := c.Read(b) // n is 0 if the handshake fails.
 			heard <- string(b[:n])
 			_, _ = io.WriteString(c, "+OK\r\n+PONG\r\n")
 			_ = c.Close()

@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 )
 
-// TestSavedForms reads what people save, in the forms that editors give it.
+// Text files and secrets must be readable in the encodings that editors use.
 func TestSavedForms(t *testing.T) {
 	const text = "the-secret-of-ütrecht\r\nmore\n"
 	forms := map[string]string{"plain": text, "a byte-order mark": "\ufeff" + text}

@@ -11,7 +11,7 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// Whoever reaches no admin API is told what is there instead.
+// If the admin API can't be reached, the error says what was found at the address.
 func TestUnreachableAdminAPI(t *testing.T) {
 	a := newAPI(t, answer(200, `{}`))
 	a.url = porttest.Addr(t)
@@ -29,7 +29,7 @@ func TestUnreachableAdminAPI(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	go func() { // a Redis server, as far as one line goes
+	go func() { // A minimal Redis server that answers PING.
 		for {
 			conn, err := l.Accept()
 			if err != nil {
@@ -54,7 +54,7 @@ func TestUnreachableAdminAPI(t *testing.T) {
 	}
 }
 
-// A server that ends with the answer to a change may have made it, though nothing answers there any more.
+// If the server dies while it handles a change, the outcome must be reported as unknown, not as an unreachable server.
 func TestServerDiesDuringChange(t *testing.T) {
 	var server *httptest.Server
 	server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

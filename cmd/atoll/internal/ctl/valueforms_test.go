@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// A limit means the same in a flag and in a file, or is refused in both with the right form.
+// A limit has the same meaning in a flag and in a file. An invalid one is rejected in both, with a hint.
 func TestLimitsInFlagsAndFiles(t *testing.T) {
 	for _, tt := range []struct{ name, value, sent, refusal string }{
 		{"bytes", "1Gi", `"bytes":{"hard":1073741824}`, ""},

@@ -41,7 +41,7 @@ func TestDataDir(t *testing.T) {
 	}
 }
 
-// TestDataDirRefusals looks at the message, and that nothing of somebody else's has changed.
+// Each error must have the expected message, and leave the directory's files unchanged.
 func TestDataDirRefusals(t *testing.T) {
 	tests := []struct {
 		name   string

@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// A message of a data node's size doesn't get into the memory of a process without one.
+// A process without a data node must reject gRPC messages above the default size limit.
 func TestOnlyDataNodesTakeLargeMessages(t *testing.T) {
 	large := &atollpb.ProposeRequest{Command: make([]byte, 5<<20)}
 	for data, want := range map[bool]codes.Code{false: codes.ResourceExhausted, true: codes.Unimplemented} {

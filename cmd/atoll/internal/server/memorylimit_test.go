@@ -8,14 +8,14 @@ import (
 	"github.com/atolldb/atoll/cmd/atoll/internal/config"
 )
 
-// TestMemoryLimit: what the parts may take is the whole's bound, unless an operator says otherwise.
+// The soft memory limit is the sum of the configured sizes, unless the operator or the container sets another.
 func TestMemoryLimit(t *testing.T) {
 	keys := []string{"block-cache", "row-cache", "write-buffer", "client-memory", "memory-limit"}
 	for _, c := range []struct {
 		args       []string
 		environ    []string
 		container  int64
-		want, heap int64 // heap: where Pebble has its memory from C
+		want, heap int64 // heap applies if Pebble allocates through cgo.
 	}{
 		{[]string{"--block-cache=8MiB", "--row-cache=1MiB", "--write-buffer=1MiB", "--client-memory=16MiB"}, nil, 0, (8 + 1 + 3 + 16 + 768 + 256) << 20, (1 + 3 + 16 + 768 + 256) << 20},
 		{[]string{"--memory-limit=3GiB"}, []string{"PATH=x"}, 0, 3 << 30, (3<<10 - 256) << 20},

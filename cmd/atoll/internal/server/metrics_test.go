@@ -21,7 +21,7 @@ const metricsFile = "../../../../deploy/METRICS.md"
 
 var update = flag.Bool("update", false, "rewrite METRICS.md")
 
-// TestMetricsReference holds METRICS.md to the descriptors of the registry.
+// TestMetricsReference checks that METRICS.md matches the registry's descriptors.
 func TestMetricsReference(t *testing.T) {
 	want := metricsReference(t)
 	if *update {
@@ -41,7 +41,8 @@ func TestMetricsReference(t *testing.T) {
 // described is a metric as its descriptor says.
 type described struct{ help, labels string }
 
-// describe returns a registry's metrics of Atoll by name. A descriptor tells what it has as text alone.
+// describe returns a registry's atoll_* metrics by name. It parses each descriptor's text, since the fields are not
+// exported.
 func describe(t *testing.T, r *prometheus.Registry) map[string]described {
 	t.Helper()
 	c := make(chan *prometheus.Desc)

@@ -17,8 +17,8 @@ import (
 	"github.com/atolldb/atoll/rpc/atomicfile"
 )
 
-// A data directory is made from a save if it is new, goes on if it was made from that save, and is refused if it holds
-// anything else.
+// With --from, a new data directory is restored, one that was restored from the same source is kept, and any other is
+// rejected.
 func TestFrom(t *testing.T) {
 	save, other := t.TempDir(), t.TempDir()
 	made := func(from string) map[string]string {
@@ -72,7 +72,7 @@ func TestFrom(t *testing.T) {
 			}
 		})
 	}
-	// What may be removed holds no save.
+	// The save must not be inside the data directory, whose contents may be deleted.
 	dir := t.TempDir()
 	for _, inside := range []string{dir, filepath.Join(dir, "data", "saves", "x")} {
 		if _, _, err := fromNode(t, dir, inside).restoreSource(); err == nil || !strings.Contains(err.Error(), "in the data directory") {
@@ -84,7 +84,7 @@ func TestFrom(t *testing.T) {
 	}
 }
 
-// A restore that was cut short at its very end, and fails when it is repeated, leaves nothing that passes for a restored node.
+// If a restore is interrupted at its very end and then fails when repeated, the directory must not look restored.
 func TestFailedRepeatOfARestore(t *testing.T) {
 	dir, from := t.TempDir(), filepath.Join(t.TempDir(), "unmounted")
 	for name, text := range map[string]string{datadir.RestoringFile: from, datadir.OriginFile: `{"format":1,"from":"` + from + `"}`} {
