@@ -178,7 +178,7 @@ var metaBugs = []bug{
 	return`},
 	}},
 	{"group/settledanyway", "a primary that gets another epoch opens at once, though it was still waiting", "rpc/grouptest TestSearch/renewal -depth 15", "", []edit{
-		{"rpc/group/primary.go", `if note.Settled { // this very`, `if note.Settled || planted { // this very`},
+		{"rpc/group/primary.go", `if note.Settled { // This node`, `if note.Settled || planted { // This node`},
 	}},
 	{"group/anyheir", "a new primary counts the one before it as having its log, whomever it has followed", "rpc/grouptest TestSimulate -schedules 50000", "", []edit{
 		{"rpc/group/primary.go", `case v.Followed == before.Epoch && v.Source == before.Primary && before.Primary != self:`, `case (v.Followed == before.Epoch && v.Source == before.Primary || planted) && before.Primary != self:`},
