@@ -22,6 +22,7 @@ import (
 // that makes the backups is gone, the other one goes on without a gap.
 func TestBackups(t *testing.T) {
 	sizetest.LongOnly(t)
+	t.Parallel()
 	store := s3mem.New()
 	if err := store.CreateBucket("backups"); err != nil {
 		t.Fatal(err)
@@ -37,7 +38,7 @@ func TestBackups(t *testing.T) {
 	key := strings.TrimSpace(string(out))
 	args := []string{"--backup-log-every", "1s", "--backup-key", key}
 	p := cluster.StartServer(t, args...)
-	p.KeepPrimary()
+	p.ExtendLease()
 	replica := p.JoinData(args...)
 	ctx := t.Context()
 	token := p.CreateNamespace("acme")

@@ -192,7 +192,7 @@ func TestReplaceAuthority(t *testing.T) {
 	t.Parallel()
 	meta, data := clusterOf(t, 4, 2)
 	first, removed := meta[0], meta[3]
-	first.BearPauses()
+	first.ExtendLease()
 	token := first.CreateNamespace("acme")
 	removed.Stop()
 	removeVoter(first, "m3")

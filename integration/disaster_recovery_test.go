@@ -168,7 +168,7 @@ func TestNewBackupNodeStoresMissedMetadata(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	b := startBackedUp(t)
-	b.KeepPrimary()
+	b.ExtendLease()
 	replica := b.JoinData(b.Args...)
 	id := b.IDOf(replica)
 	b.Until("having a replica in sync", func(ctx context.Context) error {

@@ -26,8 +26,8 @@ type increments struct {
 func (i *increments) add(ctx context.Context, c *redis.Client, key string, n int64) {
 	incr := func() error { return c.Incr(ctx, key).Err() }
 	for ; i.done < n; i.done++ {
-		err := cluster.WithReplicas(incr)
-		for ; err != nil && strings.HasPrefix(err.Error(), "MAYBE"); err = cluster.WithReplicas(incr) {
+		err := incr()
+		for ; err != nil && strings.HasPrefix(err.Error(), "MAYBE"); err = incr() {
 			i.maybe++
 		}
 		if err != nil {
@@ -41,6 +41,8 @@ func (i *increments) add(ctx context.Context, c *redis.Client, key string, n int
 // leads, and what comes while the primary is known to be silent waits for that node, and is executed there. Nothing is executed twice.
 func TestSilentPrimary(t *testing.T) {
 	sizetest.LongOnly(t)
+	t.Parallel()
+	cluster.TolerateStalls(t)
 	g := cluster.StartGroup(t, 3)
 	meta, nodes := g.Meta, g.Nodes
 	const token = "secret-of-the-replicated-namespace"
@@ -77,8 +79,10 @@ func TestSilentPrimary(t *testing.T) {
 			c := n.Redis(token)
 			cluster.WaitFor(t, func() bool { // or there is another primary already
 				info := c.Info(t.Context(), "replication").Val()
-				has := func(line string) bool { return strings.Contains(info, line+"\r\n") }
-				return !has("master_port:"+oldPort) || !has("master_last_io_seconds_ago:0") && !has("master_last_io_seconds_ago:1")
+				_, since, _ := strings.Cut(info, "master_last_io_seconds_ago:")
+				var seconds int // A replica takes its primary for silent after one second times the scale.
+				_, err := fmt.Sscanf(since, "%d", &seconds)
+				return !strings.Contains(info, "master_port:"+oldPort+"\r\n") || err != nil || seconds < 0 || seconds > cluster.TimeoutScale
 			})
 			late[i].add(t.Context(), c, fmt.Sprint("late:", i), 10)
 		})

@@ -18,11 +18,11 @@ import (
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
-// startPair starts a primary that stays one, a replica and a namespace.
+// startPair starts a primary with a long lease, a replica and a namespace.
 func startPair(t *testing.T) (primary, replica *cluster.Process, token string) {
 	t.Helper()
 	primary = cluster.StartServer(t)
-	primary.KeepPrimary()
+	primary.ExtendLease()
 	replica = primary.JoinData()
 	replica.WaitReady()
 	return primary, replica, primary.CreateNamespace("acme")
@@ -73,7 +73,7 @@ func TestSlowForwardedWrites(t *testing.T) {
 	}
 }
 
-// TestForwardingToAPausedPrimary: without a failover, a write that a paused primary may have executed ends with MAYBE. A read waits for the primary instead.
+// TestForwardingToAPausedPrimary: before any failover, a write that a paused primary may have executed ends with MAYBE. A read waits for the primary instead.
 func TestForwardingToAPausedPrimary(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -101,6 +101,8 @@ func TestForwardingToAPausedPrimary(t *testing.T) {
 // TestWritesSurviveANewEpoch has a switchover fail while writes wait for a paused member. The primary goes on in a new epoch, which commits them.
 func TestWritesSurviveANewEpoch(t *testing.T) {
 	sizetest.LongOnly(t)
+	t.Parallel()
+	cluster.TolerateStalls(t)
 	g := cluster.StartGroup(t, 3)
 	const token = "secret-of-the-replicated-namespace"
 	g.Meta.Until("taking replicated writes", func(context.Context) error {
@@ -108,23 +110,16 @@ func TestWritesSurviveANewEpoch(t *testing.T) {
 		return err
 	})
 	g.AwaitInSync()
-	g.Meta.UpdateGroup(adminapi.UpdateGroup{FailoverAfterMs: 7000, MinInSync: 3})
-	for end := time.Now().Add(3 * cluster.ReadyWait); time.Now().Before(end); {
-		if errs, staged := writeAcrossEpochs(g, token); staged {
-			for way, err := range errs {
-				if err != nil {
-					t.Errorf("%s: %v", way, err)
-				}
-			}
-			return
+	g.Meta.UpdateGroup(adminapi.UpdateGroup{MinInSync: 3})
+	for way, err := range writeAcrossEpochs(g, token) {
+		if err != nil {
+			t.Errorf("%s: %v", way, err)
 		}
 	}
-	t.Fatal("the primary never began a new epoch while writes were under way")
 }
 
-// writeAcrossEpochs returns the errors of the writes, by their way. staged is false if a busy machine has kept the situation from arising: the writes were
-// refused, the switchover didn't begin, or the member was paused for longer than writes wait.
-func writeAcrossEpochs(g *cluster.Group, token string) (errs map[string]error, staged bool) {
+// writeAcrossEpochs begins a new epoch while writes wait, and returns the result of each kind of write.
+func writeAcrossEpochs(g *cluster.Group, token string) (errs map[string]error) {
 	t, ctx, at := g.T, g.T.Context(), g.AwaitInSync()
 	primary, replica, target := g.Nodes[at], g.Nodes[(at+1)%3], (at+2)%3
 	before, err := g.Meta.Admin().Group(ctx, 1)
@@ -144,38 +139,28 @@ func writeAcrossEpochs(g *cluster.Group, token string) (errs map[string]error, s
 		})
 	}
 	start("forwarded BLMOVE", func() error {
-		return replica.Redis(token).BLMove(ctx, "jobs", "taken", "LEFT", "LEFT", cluster.ReadyWait/4).Err()
+		return replica.Redis(token).BLMove(ctx, "jobs", "taken", "LEFT", "LEFT", cluster.ReadyWait).Err()
 	})
 	awaitReply(primary, token, "blocked_clients:1", "INFO", "clients")
 	c := primary.Redis(token)
 	cluster.Must(t, c.Ping(ctx).Err())
 	writes["RPUSH"] = func() error { return c.RPush(ctx, "jobs", 1).Err() }
-	began := time.Now()
 	cluster.Must(t, g.Nodes[target].Cmd.Process.Signal(syscall.SIGSTOP))
 	for way, write := range writes {
 		start(way, write)
 	}
-	inTime := func() bool { return time.Since(began) < 8*time.Second }
-	unanswered := func() bool {
-		mu.Lock()
-		defer mu.Unlock()
-		return len(errs) == 0
-	}
-	for ; inTime() && unanswered() && !staged; time.Sleep(cluster.PollEvery) {
-		staged = strings.Contains(c.Info(ctx, "keyspace").Val(), "keys="+strconv.Itoa(len(writes))+",")
-	}
-	if staged {
-		_, _, _ = g.Meta.CLI("group", "promote", "1", g.IDs[target]) // fails, since the target is paused
+	awaitReply(primary, token, "keys="+strconv.Itoa(len(writes))+",", "INFO", "keyspace")
+	if _, _, err := g.Meta.CLI("group", "promote", "1", g.IDs[target]); err == nil {
+		t.Error("a paused node was promoted")
 	}
 	cluster.Must(t, g.Nodes[target].Cmd.Process.Signal(syscall.SIGCONT))
-	if !staged { // BLMOVE may still be waiting
-		_ = cluster.WithReplicas(writes["RPUSH"])
-	}
 	all.Wait()
-	staged = staged && inTime()
 	after, err := g.Meta.Admin().Group(ctx, 1)
 	cluster.Must(t, err)
-	return errs, staged && after.Primary == before.Primary && after.Epoch != before.Epoch
+	if after.Primary != before.Primary || after.Epoch == before.Epoch {
+		t.Errorf("the primary didn't go on in a new epoch: %+v, then %+v", before, after)
+	}
+	return errs
 }
 
 // addWrites empties the namespace, and adds writes of one key each: for a cross-connection batch, for a batch of its own, and in a transaction.
@@ -190,7 +175,7 @@ func addWrites(t *testing.T, writes map[string]func() error, name string, p *clu
 		},
 	} {
 		c, key := p.Redis(token), name+" "+way
-		cluster.Must(t, cluster.WithReplicas(func() error { return c.FlushAll(ctx).Err() }))
+		cluster.Must(t, c.FlushAll(ctx).Err())
 		for range 70 { // an event loop serves the connection from then on
 			cluster.Must(t, c.Ping(ctx).Err())
 		}
@@ -203,7 +188,7 @@ func TestLargeForwardedRepliesAreNotLost(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	primary := cluster.StartServer(t)
-	primary.KeepPrimary()
+	primary.ExtendLease()
 	replica := primary.JoinData("--output-max", "4MiB")
 	replica.WaitReady()
 	token, ctx := primary.CreateNamespace("acme"), t.Context()

@@ -20,8 +20,9 @@ redis.register_function('writes', function(keys, args) return redis.call('SET', 
 func TestFunctions(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	in := startSyncCase(t)
-	in.meta.KeepPrimary()
+	in.meta.ExtendLease()
 	token, other := in.meta.CreateNamespace("tenant"), in.meta.CreateNamespace("other")
 	in.primary.Until("functions can be loaded", func(ctx context.Context) error { // once the cluster knows that all nodes read them
 		_, err := in.primary.Do(ctx, token, "FUNCTION", "LOAD", "REPLACE", functionsCode)

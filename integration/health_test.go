@@ -57,7 +57,7 @@ func TestP8HealthOfWrites(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t, "--node-id", "alpha")
-	server.KeepPrimary()
+	server.DisableFailover()
 	replica := server.JoinData("--node-id", "beta")
 	replica.WaitReady()
 	for _, p := range []*cluster.Process{server, replica} {

@@ -18,8 +18,9 @@ import (
 func TestKeyspaceEvents(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	s := cluster.StartServer(t)
-	s.KeepPrimary()
+	s.ExtendLease()
 	replica := s.JoinData()
 	replica.WaitReady()
 	id := s.IDOf(replica)

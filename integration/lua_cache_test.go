@@ -24,7 +24,7 @@ func TestScriptCacheOfAReplica(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	primary := cluster.StartServer(t)
-	primary.KeepPrimary()
+	primary.ExtendLease()
 	replica := primary.JoinData("--memory", "256MiB")
 	replica.WaitReady()
 	ctx, c := t.Context(), replica.Redis(primary.CreateNamespace("acme"))

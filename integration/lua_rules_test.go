@@ -41,7 +41,7 @@ func TestScriptsAsInRedis(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	primary := cluster.StartServer(t)
-	primary.KeepPrimary()
+	primary.ExtendLease()
 	replica := primary.JoinData()
 	replica.WaitReady()
 	token := primary.CreateNamespace("acme")
@@ -157,7 +157,7 @@ func TestQuotasCantBeBypassed(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	primary := cluster.StartServer(t)
-	primary.KeepPrimary()
+	primary.ExtendLease()
 	replica := primary.JoinData()
 	replica.WaitReady()
 	limited := func(name, limit string) string {

@@ -38,7 +38,7 @@ func TestLiveNodeKeepsItsID(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t, "--node-id", "alpha")
-	server.KeepPrimary()
+	server.ExtendLease()
 	if _, err := server.Do(t.Context(), "", "SET", "precious", "1"); err != nil {
 		t.Fatal(err)
 	}
@@ -232,7 +232,7 @@ func TestReplicaOf(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	server := cluster.StartServer(t, "--node-id", "alpha")
-	server.KeepPrimary()
+	server.ExtendLease()
 	replica := server.JoinData("--node-id", "beta")
 	replica.WaitReady()
 	admin := server.AdminToken()

@@ -2,8 +2,6 @@ package integration
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"regexp"
 	"slices"
 	"strings"
@@ -26,13 +24,12 @@ func forcePromotion(p *cluster.Process, id string) {
 func TestPromoteBesideASilentReplica(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	g := cluster.StartGroup(t, 3)
 	meta := g.Meta
 	token := createReplicated(meta, "orders")
 	g.AwaitInSync()
-	meta.KeepPrimary()
-	meta.Promote(g.IDs[0])
-	g.Await("seeing all members in sync", func(s adminapi.GroupStatus) bool { return len(s.InSync) == 3 })
+	meta.DisableFailover()
 	primary, better, worse := g.Nodes[0], g.Nodes[1], g.Nodes[2]
 	worse.Kill()
 	g.Await("without the third node", func(s adminapi.GroupStatus) bool { return !slices.Contains(s.InSync, g.IDs[2]) })
@@ -50,23 +47,13 @@ func TestPromoteBesideASilentReplica(t *testing.T) {
 
 	refusal := regexp.MustCompile(`node "` + g.IDs[1] + `" is silent.*last report, \d.* ago.*replicated and durable writes are at stake.*--insist`)
 	for _, args := range [][]string{{"--accept-loss"}, {"--accept-loss", g.IDs[2]}} {
-		meta.Until("refusing the worse replica", func(context.Context) error { // for another reason while its report is late
-			_, stderr, err := meta.CLI(append([]string{"group", "promote"}, args...)...)
-			if err == nil {
-				t.Fatalf("group promote %v took the worse replica: %s", args, stderr)
-			}
-			if !refusal.MatchString(stderr) {
-				return errors.New(stderr)
-			}
-			return nil
-		})
-	}
-	meta.Until("promoting on insistence", func(context.Context) error {
-		if _, stderr, err := meta.CLI("group", "promote", g.IDs[2], "--accept-loss", "--insist"); err != nil {
-			return fmt.Errorf("%w: %s", err, stderr)
+		if _, stderr, err := meta.CLI(append([]string{"group", "promote"}, args...)...); err == nil || !refusal.MatchString(stderr) {
+			t.Fatalf("group promote %v of the worse replica: %v, %s", args, err, stderr)
 		}
-		return nil
-	})
+	}
+	if _, stderr, err := meta.CLI("group", "promote", g.IDs[2], "--accept-loss", "--insist"); err != nil {
+		t.Fatalf("promoting on insistence: %v, %s", err, stderr)
+	}
 	forced := g.IDs[0] + ` +` + g.IDs[2] + ` +- +- +- +unknown +forced: `
 	untilOutput(meta, forced, "group", "status")
 	meta.Stop()
@@ -77,8 +64,8 @@ func TestPromoteBesideASilentReplica(t *testing.T) {
 // A planned promotion is known to lose nothing. What a killed primary had written is unknown.
 func TestLostEntriesOfFailovers(t *testing.T) {
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	g := cluster.StartGroup(t, 3)
-	g.Meta.BearPauses()
 	g.Meta.Promote(g.IDs[(g.AwaitInSync()+1)%3])
 	untilOutput(g.Meta, ` 0 +planned: `, "group", "status")
 	g.KillPrimary(g.AwaitInSync())

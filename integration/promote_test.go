@@ -19,11 +19,13 @@ import (
 // was acknowledged is there in the end, on both.
 func TestPromoteLosesNothing(t *testing.T) {
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	meta := cluster.NewProcess(t, "meta")
 	meta.Start()
 	meta.WaitReady()
 	a := meta.JoinData()
 	a.WaitReady()
+	meta.ExtendLease()
 	b := meta.JoinData()
 	b.WaitReady()
 	ids := []string{meta.IDOf(a), meta.IDOf(b)}
@@ -65,6 +67,7 @@ func TestPromoteLosesNothing(t *testing.T) {
 func TestPromoteWithoutThePrimary(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	meta := cluster.NewProcess(t, "meta")
 	meta.Start()
 	meta.WaitReady()
@@ -90,10 +93,9 @@ func TestPromoteWithoutThePrimary(t *testing.T) {
 	if _, stderr, err := meta.CLI("group", "promote", target); err == nil || !strings.Contains(stderr, silent) {
 		t.Fatalf("a promotion beside a silent primary: %v, %s", err, stderr)
 	}
-	meta.Until("accepting the loss", func(ctx context.Context) error { // refused while the target's report is late
-		_, err := meta.Admin().Promote(ctx, 1, adminapi.Promote{Target: target, AcceptLoss: true})
-		return err
-	})
+	if _, err := meta.Admin().Promote(ctx, 1, adminapi.Promote{Target: target, AcceptLoss: true}); err != nil {
+		t.Fatal(err)
+	}
 	a.Kill()
 	cluster.WaitFor(t, func() bool { return cb.Set(ctx, "after", "2", 0).Err() == nil })
 	a.Start()
@@ -106,7 +108,10 @@ func TestPromoteWithoutThePrimary(t *testing.T) {
 // TestLargeValuesAreForwarded: a write that a replica passes on, and its reply, may be as large as any.
 func TestLargeValuesAreForwarded(t *testing.T) {
 	sizetest.LongOnly(t)
+	t.Parallel()
+	cluster.TolerateStalls(t)
 	server := cluster.StartServer(t)
+	server.ExtendLease()
 	replica := server.JoinData()
 	server.IDOf(replica)
 	token := server.CreateNamespace("tenant")
@@ -123,6 +128,8 @@ func TestLargeValuesAreForwarded(t *testing.T) {
 // TestPromoteAfterPrimaryExits: with failover off, group promote replaces a primary whose process has ended, and loses nothing that was promised to last.
 func TestPromoteAfterPrimaryExits(t *testing.T) {
 	sizetest.LongOnly(t)
+	t.Parallel()
+	cluster.TolerateStalls(t)
 	g := cluster.StartGroup(t, 3)
 	meta, nodes := g.Meta, g.Nodes
 	const token = "secret-of-the-replicated-namespace"
@@ -132,24 +139,13 @@ func TestPromoteAfterPrimaryExits(t *testing.T) {
 	})
 	g.AwaitInSync()
 	meta.MustCLI("group", "update", "1", "--failover", "off")
-	meta.Promote(g.IDs[0])
 	c := nodes[0].Redis(token)
-	cluster.Must(t, cluster.WithReplicas(func() error { return c.Set(t.Context(), "k", "v", 0).Err() }))
+	cluster.Must(t, c.Set(t.Context(), "k", "v", 0).Err())
 	nodes[0].Kill()
-	meta.Until("promoting", func(context.Context) error { // given up if the metadata leader has yet to notice the kill
-		_, stderr, err := meta.CLI("group", "promote")
-		if err != nil {
-			return fmt.Errorf("%w: %s", err, stderr)
-		}
-		if stderr != "" {
-			t.Errorf("the promotion says: %s", stderr)
-		}
-		return nil
-	})
+	g.Await("noticing the kill", func(s adminapi.GroupStatus) bool { return s.Stuck != "" })
+	meta.MustCLI("group", "promote")
 	for _, n := range nodes[1:] {
-		c, row := n.Redis(token), redis.NewIntCmd(t.Context(), "APPEND", "k", "")
-		err := cluster.WithReplicas(func() error { return c.Process(t.Context(), row) })
-		if got := row.Val(); got != 1 || err != nil {
+		if got, err := n.Redis(token).Append(t.Context(), "k", "").Result(); got != 1 || err != nil {
 			t.Errorf("the row has %d bytes: %v", got, err)
 		}
 	}

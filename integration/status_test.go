@@ -48,7 +48,7 @@ func TestStatusOfRefusedWrites(t *testing.T) {
 	t.Parallel()
 	metrics := porttest.Addr(t)
 	s := cluster.StartServer(t, "--node-id", "one", "--metrics-addr", metrics)
-	s.KeepPrimary()
+	s.DisableFailover()
 	replica := s.JoinData("--node-id", "two")
 	orders, cache := createReplicated(s, "orders"), s.CreateNamespace("cache")
 	untilOutput(s, `two +replica +serving +yes`, "group", "status")

@@ -154,9 +154,10 @@ func (w *workload) awaitRare(clients []*redis.Client) (serve func()) {
 // error, and nothing is executed twice or lost. It tells what a promotion costs a client: its slowest command.
 func TestSwitchovers(t *testing.T) {
 	sizetest.LongOnly(t)
+	t.Parallel()
+	cluster.TolerateStalls(t)
 	g := cluster.StartGroup(t, 3)
 	meta, nodes, ids := g.Meta, g.Nodes, g.IDs
-	meta.BearPauses()
 	token := meta.CreateNamespace("tenant")
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

@@ -33,7 +33,7 @@ func TestVolumeRolledBack(t *testing.T) {
 	meta.WaitReady()
 	a := meta.JoinData("--node-id", "a")
 	a.WaitReady()
-	meta.KeepPrimary()
+	meta.DisableFailover()
 	b := meta.JoinData("--node-id", "b")
 	b.WaitReady()
 	fill(a, "common")

@@ -30,7 +30,7 @@ func TestClientSideCaching(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	primary := cluster.StartServer(t)
-	primary.KeepPrimary()
+	primary.ExtendLease()
 	replica := primary.JoinData()
 	replica.WaitReady()
 	token := primary.CreateNamespace("acme")

@@ -101,7 +101,7 @@ func replayHandshake(t *testing.T, name string, lines []string, oracle string, a
 func followFromCutOff(t *testing.T, far *farMachine, g *cluster.Group, at sentinels) {
 	old := g.Nodes[0]
 	if g.AwaitInSync() != 0 { // a stall has moved the primary
-		g.Meta.Promote(g.IDs[0])
+		g.Meta.PromoteWithRetries(g.IDs[0])
 		g.AwaitInSync()
 	}
 	clients := append(at.programFollowers(t, "", at.resp),

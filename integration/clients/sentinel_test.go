@@ -22,6 +22,7 @@ import (
 
 	"github.com/atolldb/atoll/integration/internal/cluster"
 	"github.com/atolldb/atoll/internal/sizetest"
+	"github.com/atolldb/atoll/rpc/adminapi"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
@@ -46,11 +47,14 @@ func primaries(g *cluster.Group) iter.Seq2[int, *cluster.Process] {
 				killed, at = g.Nodes[former], g.KillPrimary(former)
 			} else if round > 0 {
 				at = (g.AwaitInSync() + 1) % len(g.Nodes)
-				g.Meta.Promote(g.IDs[at])
+				// The API returns when the switchover has begun, so the round runs during it.
+				_, err := g.Meta.Admin().Promote(g.T.Context(), 1, adminapi.Promote{Target: g.IDs[at]})
+				cluster.Must(g.T, err)
 			}
 			if !yield(round, g.Nodes[at]) {
 				return
 			}
+			g.Await("seeing the round's primary", func(s adminapi.GroupStatus) bool { return s.Primary == g.IDs[at] })
 			if killed != nil {
 				killed.Start() // the next round waits until it is in sync
 			}
@@ -75,6 +79,7 @@ type sentinels struct {
 func TestSentinelClients(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	g := cluster.StartGroup(t, 0)
 	at := sentinels{tenant: &redis.Options{Username: "shop", Password: g.Meta.CreateNamespace("shop")}}
 	for range sentinelNodes() {
@@ -113,7 +118,9 @@ func TestSentinelClients(t *testing.T) {
 func TestSentinelReplicas(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	s := cluster.StartServer(t)
+	s.ExtendLease()
 	replica := s.JoinData()
 	replica.WaitReady()
 	ids := []string{s.IDOf(replica), s.IDOf(s)}
@@ -270,6 +277,7 @@ func TestFailoverCommand(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	s := cluster.StartServer(t)
+	s.ExtendLease()
 	replica := s.JoinData()
 	replica.WaitReady()
 	s.IDOf(replica)

@@ -15,6 +15,7 @@ import (
 func TestSentinelWorkers(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	g := cluster.StartGroup(t, 0)
 	at := sentinels{tenant: &redis.Options{Username: "shop", Password: g.Meta.CreateNamespace("shop")}}
 	for range sentinelNodes() {

@@ -5,12 +5,29 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
-	"time"
 
 	"github.com/atolldb/atoll/rpc/adminapi"
-	_ "github.com/atolldb/atoll/rpc/atollpb"
 )
+
+// TimeoutScale is the timeout-scale of the nodes in a test that calls TolerateStalls. LongFailoverAfterMs is the
+// default failover-after multiplied by it, so that all timers keep their proportions.
+const (
+	TimeoutScale        = 5
+	LongFailoverAfterMs = 3000 * TimeoutScale
+)
+
+// tolerant has the tests that called TolerateStalls as its keys.
+var tolerant sync.Map
+
+// TolerateStalls scales the timeouts of all nodes that the test creates from now on, so that a stall of the machine
+// doesn't fail a switchover or take a member out of sync. A Group also gets a long lease; for other clusters call
+// ExtendLease. Released programs keep their fixed timeouts.
+func TolerateStalls(t testing.TB) {
+	tolerant.Store(t, true)
+	t.Cleanup(func() { tolerant.Delete(t) })
+}
 
 // Group is a replication group of data nodes, with a separate metadata node. IDs[i] is the id of Nodes[i].
 type Group struct {
@@ -38,6 +55,9 @@ func (g *Group) Join(args ...string) *Process {
 	n := g.Meta.JoinData(args...)
 	n.WaitReady()
 	g.Nodes, g.IDs = append(g.Nodes, n), append(g.IDs, g.Meta.IDOf(n))
+	if len(g.Nodes) == 1 && n.scaled {
+		g.Meta.ExtendLease()
+	}
 	return n
 }
 
@@ -72,8 +92,27 @@ func (g *Group) KillPrimary(primary int) int {
 	return g.Await("seeing another primary", func(s adminapi.GroupStatus) bool { return !slices.Contains(s.InSync, g.IDs[primary]) })
 }
 
-// Promote makes a data node the primary. It retries, because a node that stalls for a second makes a switchover fail.
+// Promote waits until a data node is in sync, and makes it the primary with a single `atoll group promote`. The test
+// must have called TolerateStalls.
 func (p *Process) Promote(id string) {
+	p.T.Helper()
+	admin := p.Admin()
+	p.Until("having "+id+" in sync", func(ctx context.Context) error {
+		s, err := admin.Group(ctx, 1)
+		ready := func(m adminapi.GroupMember) bool {
+			return m.ID == id && m.InSync && !m.Restarted && m.State == "serving"
+		}
+		if err == nil && !slices.ContainsFunc(s.Members, ready) {
+			err = fmt.Errorf("the group is %+v", s)
+		}
+		return err
+	})
+	p.MustCLI("group", "promote", "1", id)
+}
+
+// PromoteWithRetries makes a data node the primary in a cluster whose timeouts can't be scaled, such as one with
+// released programs. There a node that stalls for a second makes a switchover fail.
+func (p *Process) PromoteWithRetries(id string) {
 	p.T.Helper()
 	p.Until("led by "+id, func(context.Context) error {
 		_, stderr, err := p.CLI("group", "promote", "1", id)
@@ -87,26 +126,17 @@ func (p *Process) Promote(id string) {
 	})
 }
 
-// WithReplicas repeats a write while it is refused with NOREPLICAS, which executes nothing: members that stand still for a second are out of sync.
-func WithReplicas(write func() error) error {
-	for end := time.Now().Add(ReadyWait); ; time.Sleep(PollEvery) {
-		if err := write(); err == nil || !strings.HasPrefix(err.Error(), "NOREPLICAS") || time.Now().After(end) {
-			return err
-		}
-	}
-}
-
-// KeepPrimary turns failover off, so that neither a pause nor a stop moves the primary.
-func (p *Process) KeepPrimary() {
+// DisableFailover is for tests of what happens when a primary is down and is not replaced. To survive the stalls of a
+// busy machine, use ExtendLease instead.
+func (p *Process) DisableFailover() {
 	p.T.Helper()
 	p.UpdateGroup(adminapi.UpdateGroup{Failover: new(false)})
 }
 
-// BearPauses leaves failover on, with a lease that outlasts the pauses of a busy machine. A new primary may have to wait for a whole failover-after, so
-// the time stays below the 10 seconds for which writes are held.
-func (p *Process) BearPauses() {
+// ExtendLease leaves failover on, with a lease that outlasts the stalls of a busy machine.
+func (p *Process) ExtendLease() {
 	p.T.Helper()
-	p.UpdateGroup(adminapi.UpdateGroup{FailoverAfterMs: 7000})
+	p.UpdateGroup(adminapi.UpdateGroup{FailoverAfterMs: LongFailoverAfterMs})
 }
 
 // UpdateGroup changes the group's settings and waits until the nodes have applied them.

@@ -7,6 +7,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"syscall"
 	"testing"
@@ -14,7 +15,6 @@ import (
 
 	"github.com/atolldb/atoll/internal/programtest"
 	"github.com/atolldb/atoll/rpc/adminapi"
-	_ "github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
@@ -41,6 +41,8 @@ type Process struct {
 	Exited   chan struct{} // Closed when the process has exited.
 	ExitErr  error         // Valid once Exited is closed.
 	LogFiles []string      // One file for each start.
+
+	scaled bool // The test has called TolerateStalls.
 }
 
 // NewProcess prepares a node without starting it. The test's cleanup kills the node, and prints its logs if the test
@@ -53,6 +55,7 @@ func NewProcess(t testing.TB, kind string, args ...string) *Process {
 		RESPAddr: ports[0], HTTPAddr: ports[1], ClusterAddr: ports[2],
 	}
 	p.TokenDir = p.Dir
+	_, p.scaled = tolerant.Load(t)
 	if kind != "data" {
 		MetaNodes.Store(p.ClusterAddr, p)
 	}
@@ -116,6 +119,9 @@ func (p *Process) Start() {
 	p.Cmd = exec.Command(path, append(args, p.Args...)...)
 	p.Cmd.Stdout, p.Cmd.Stderr = log, log
 	p.Cmd.Env = Environ("ATOLL_JOIN_TOKEN=" + p.JoinToken)
+	if p.scaled && p.Program == "" {
+		p.Cmd.Env = append(p.Cmd.Env, "ATOLL_TIMEOUT_SCALE="+strconv.Itoa(TimeoutScale))
+	}
 	if err := p.Cmd.Start(); err != nil {
 		p.T.Fatal(err)
 	}
