@@ -108,9 +108,9 @@ func newestMeta(f metaReader) (newest boltMeta, stale bool, err error) {
 
 // content is what a walk over the pages of a store has found.
 type content struct {
-	begun bool        // Raft's buckets are there
-	stale bool        // newestMeta's
-	reach indexRanges // the entries of the log
+	begun  bool        // Raft's buckets are there
+	stale  bool        // newestMeta's
+	ranges indexRanges // the entries of the log
 }
 
 // checkPages checks every page that bbolt can reach, and that the store's buckets are there: either none, since a
@@ -145,7 +145,7 @@ func checkPages(path string) (c content, err error) {
 	if err != nil && !errors.As(err, &failed) {
 		err = fmt.Errorf("%w: pages of %s are broken: %w", ErrDamage, path, err)
 	}
-	c.begun, c.reach = len(buckets) > 0, w.reach
+	c.begun, c.ranges = len(buckets) > 0, w.reach
 	return c, err
 }
 
@@ -328,7 +328,7 @@ func readBolt(path string, take func(*raft.Log, error) bool) (c content, err err
 			return c, err
 		}
 	}
-	for index := range c.reach.entries() {
+	for index := range c.ranges.entries() {
 		l := new(raft.Log)
 		err := (checkedLog{store}).GetLog(index, l)
 		if err != nil {

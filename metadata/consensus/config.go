@@ -60,7 +60,7 @@ type Config struct {
 	StallMax time.Duration
 	// Timing overrides the choice by the number of voters.
 	Timing *Timing
-	// TimeoutScale multiplies the election timeouts and the leader's lease, unless Timing is set.
+	// TimeoutScale multiplies Raft's heartbeat, election and leader lease timeouts, unless Timing is set.
 	TimeoutScale rpc.TimeoutScale
 	// SnapshotThreshold is the number of log entries between snapshots; 0 is 16,384.
 	SnapshotThreshold uint64
@@ -78,9 +78,9 @@ type Timing struct {
 	Commit    time.Duration // an idle leader's appends
 }
 
-// fastTiming suits one voter and a test; clusterTiming a network; grownTiming one voter that has become
-// a cluster, until its next start: the lease can't be changed on a running node, and heartbeats come
-// every tenth of the first.
+// fastTiming is for a single voter, and clusterTiming for several. grownTiming is for a node that started as the only
+// voter and has been joined by others, until its next start: Raft can't change the leader lease while it runs, and
+// sends heartbeats at a tenth of the heartbeat timeout.
 func fastTiming() Timing {
 	return Timing{250 * time.Millisecond, 250 * time.Millisecond, 250 * time.Millisecond, 10 * time.Millisecond}
 }
@@ -104,7 +104,7 @@ const (
 	retryWait          = 50 * time.Millisecond
 	closeWait          = 5 * time.Second // for a stopped node's Raft, which may hang on its disk
 	reconcileWait      = time.Second
-	reserveRefillEvery = time.Second // between two attempts to get the spare's room back
+	reserveRefillEvery = time.Second // Interval between attempts to refill the disk reserve.
 	snapshotsKept      = 2
 	closeSnapshotMin   = 2048 // entries since the last snapshot that make Close take one
 )

@@ -12,10 +12,12 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// Confirm returns nil if a majority still follows this node, the leader of a term, after the call has begun: a primary's lease rests on that.
+// Confirm returns nil if a majority of the voters confirms, after the call began, that this node is still the leader of
+// term. A primary's lease depends on this check.
 //
-// Raft's own VerifyLeader isn't enough. It also counts answers to heartbeats that were sent before it was asked, and such an answer may have waited for
-// as long as this process was stopped. Meanwhile the others may have another leader, by whom another primary answers.
+// Raft's VerifyLeader is not enough, because it also counts replies to heartbeats that were sent before the call. Such
+// a reply may have been queued while this process was paused, and by then another leader may have appointed another
+// primary.
 func (n *Node) Confirm(ctx context.Context, term uint64) error {
 	ctx, cancel := context.WithCancel(ctx)
 	var wg sync.WaitGroup
@@ -55,7 +57,8 @@ func (n *Node) askFollows(ctx context.Context, addr string, term uint64) bool {
 	return err == nil && r.Follows
 }
 
-// HandleFollows answers Consensus.Follows. A node that has voted for a later leader is in that one's term.
+// HandleFollows implements the Consensus.Follows RPC. Comparing terms is enough: a node that has voted for a later
+// leader has moved to a later term.
 func (n *Node) HandleFollows(_ context.Context, r *atollpb.FollowsRequest) (*atollpb.FollowsResponse, error) {
 	if r.ClusterId != n.ClusterID() {
 		return nil, status.Error(codes.InvalidArgument, ErrForeign.Error())

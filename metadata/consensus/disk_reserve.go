@@ -12,35 +12,35 @@ import (
 )
 
 const (
-	spareBytes = 2 << 20
-	sparePiece = 128 << 10 // is given up at once: what is free others may take
-	spareTerms = 256 << 10 // of it, for Raft's term and votes alone
+	reserveBytes    = 2 << 20
+	reservePiece    = 128 << 10 // Released at a time. It is small, because other processes may take the freed space.
+	reserveForTerms = 256 << 10 // The part of the reserve that is kept for Raft's term and votes.
 )
 
-// diskReserve is a file that only holds room on the disk. Where others have filled it, a leader could neither begin its
-// term nor store that a node leads a group, and nobody could read the metadata.
+// diskReserve is a file whose only purpose is to reserve disk space. Without it, a full disk would keep a leader from
+// starting its term or recording a failover, and the metadata could not even be read.
 type diskReserve struct {
 	path string
-	held int64       // bytes of the file
-	full atomic.Bool // it holds less than it should
+	held int64       // Size of the file in bytes.
+	full atomic.Bool // The disk is too full for the whole reserve.
 }
 
-// release gives a piece of the room up, down to so many bytes, and reports whether it did.
+// release shrinks the file by one piece, but not below leave bytes. It reports whether it freed any space.
 func (s *diskReserve) release(leave int64) bool {
 	s.full.Store(true)
-	s.held = 0 // of a file that somebody has removed
+	s.held = 0 // In case the file was removed.
 	if info, err := os.Stat(s.path); err == nil {
 		s.held = info.Size()
 	}
 	if s.held <= leave {
 		return false
 	}
-	s.held = max(s.held-sparePiece, leave)
+	s.held = max(s.held-reservePiece, leave)
 	return os.Truncate(s.path, s.held) == nil
 }
 
-// refill has the file hold as much as it should, or as the disk has room for. What it holds is nobody's, so it isn't fsynced, and an
-// error of it is only less room. Its bytes are random, or a filesystem could keep them in fewer.
+// refill grows the file to its full size, or as far as the disk allows. The content doesn't matter, so it is not
+// fsynced, and an error only means a smaller reserve. The bytes are random so that the filesystem can't compress them.
 func (s *diskReserve) refill() {
 	f, err := os.OpenFile(s.path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -54,8 +54,8 @@ func (s *diskReserve) refill() {
 	}
 	s.held = info.Size()
 	random := rand.NewChaCha8([32]byte{})
-	b := make([]byte, sparePiece)
-	for s.held < spareBytes && err == nil {
+	b := make([]byte, reservePiece)
+	for s.held < reserveBytes && err == nil {
 		_, _ = random.Read(b) // it never fails
 		var n int
 		n, err = f.WriteAt(b, s.held)
@@ -64,8 +64,8 @@ func (s *diskReserve) refill() {
 	s.full.Store(isDiskFull(err))
 }
 
-// refillReserve keeps the spare whole until Close. A leader without room hands the leadership over, once each time: the others may be
-// as full.
+// runDiskReserve refills the disk reserve until Close. A leader whose disk is full transfers its leadership, but only
+// once each time that the disk fills up, because the other nodes' disks may be full too.
 func (n *Node) runDiskReserve() {
 	handed := false
 	tick := time.NewTicker(reserveRefillEvery)
@@ -90,25 +90,25 @@ func (n *Node) runDiskReserve() {
 	}
 }
 
-// refillReserve reports whether the spare is whole.
+// refillReserve refills the disk reserve. It returns false if the disk is too full for that.
 func (d *disk) refillReserve() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.room.held < spareBytes && d.broken == nil {
-		d.room.refill()
+	if d.reserve.held < reserveBytes && d.broken == nil {
+		d.reserve.refill()
 	}
-	return !d.room.full.Load()
+	return !d.reserve.full.Load()
 }
 
-// releaseReserve gives a piece of the spare to another file of the node.
+// releaseReserve frees a piece of the disk reserve for another file of this node, and reports whether it could.
 func (d *disk) releaseReserve() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.room.release(spareTerms)
+	return d.reserve.release(reserveForTerms)
 }
 
-// mayWait says of a command that the cluster goes on without it. On a full disk such ones are refused, so that what is left serves a
-// failover, a revoked token or a deleted namespace.
+// mayWait reports whether the cluster can keep working without the command. On a full disk such commands are refused,
+// so that the reserve remains for failovers, revocations and deletions.
 func mayWait(c raftfsm.Command) bool {
 	switch c.(type) {
 	case *raftfsm.CreateNamespace, *raftfsm.UpdateNamespace, *raftfsm.UndeleteNamespace,

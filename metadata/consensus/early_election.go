@@ -12,8 +12,8 @@ import (
 
 const (
 	earlyElectionTick    = 50 * time.Millisecond
-	earlyElectionStagger = 100 * time.Millisecond // between the followers, so that they don't vote for themselves at the same time
-	leaderProbeTimeout   = 200 * time.Millisecond // for the leader's port
+	earlyElectionStagger = 100 * time.Millisecond // Staggers the followers' elections, to avoid a split vote.
+	leaderProbeTimeout   = 200 * time.Millisecond // Bounds the attempt to connect to the leader's port.
 )
 
 // runEarlyElection makes this follower start an election sooner when the leader's process is gone. Raft's heartbeat
@@ -38,7 +38,7 @@ func (n *Node) runEarlyElection() {
 			if usual = n.raft.ReloadableConfig(); n.earlyElectionDue(usual.HeartbeatTimeout) {
 				next := usual
 				next.HeartbeatTimeout, next.ElectionTimeout = n.lease, n.lease
-				early = n.raft.ReloadConfig(next) == nil // which has a follower look at the time at once
+				early = n.raft.ReloadConfig(next) == nil // Lowering the timeout makes a follower check it at once.
 			}
 		case n.raft.State() == raft.Leader, n.raft.State() == raft.Follower && time.Since(n.raft.LastContact()) < n.lease:
 			early = n.raft.ReloadConfig(usual) != nil

@@ -10,10 +10,11 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// logFileCheckEvery is how often a node looks whether its files are where they were.
+// logFileCheckEvery is how often a node checks that its Raft log file has not been removed or replaced.
 const logFileCheckEvery = time.Second
 
-// logFile is the file of Raft's log as it was opened. bbolt holds it open, so that the filesystem gives its number to no other.
+// logFile identifies the file that was opened as the Raft log. bbolt keeps it open, so its inode number can't be
+// reused.
 type logFile struct {
 	path string
 	info os.FileInfo
@@ -24,7 +25,8 @@ func openLogFile(path string) (*logFile, error) {
 	return &logFile{path, info}, err
 }
 
-// lost returns ErrLost if the file was removed or replaced: what is written to it ends with the process.
+// lost returns ErrLost if the file was removed or replaced. Anything written to it would then vanish when the process
+// exits.
 func (p *logFile) lost() error {
 	if p == nil {
 		return nil
@@ -36,10 +38,11 @@ func (p *logFile) lost() error {
 	case err == nil && !os.SameFile(p.info, now):
 		return fmt.Errorf("%w: %s was replaced by another file", ErrLost, p.path)
 	}
-	return nil // what can't be looked at shows at an append
+	return nil // Any other error of Stat will surface at the next append.
 }
 
-// watchLogFile says when the node's files go and come back. Without them it can't stay leader: nothing could be changed.
+// watchLogFile logs when the Raft log file disappears or comes back. A leader without its file can't commit anything,
+// so it transfers its leadership.
 func (n *Node) watchLogFile() {
 	tick := time.NewTicker(logFileCheckEvery)
 	defer tick.Stop()
@@ -50,7 +53,7 @@ func (n *Node) watchLogFile() {
 			return
 		case <-tick.C:
 		}
-		err := n.store.place.lost()
+		err := n.store.logFile.lost()
 		switch {
 		case err != nil && !gone:
 			n.log.Error("the metadata node's files are gone; it takes no changes. What it still answers can be saved as long as it runs", "err", err)

@@ -26,10 +26,10 @@ import (
 // followed. Nothing behind that one was ever committed. Raft remembers the end of its log, and would refuse all that
 // follows on the snapshot, so the log is dropped and the node has to start anew (diverged).
 
-// indexRanges is which entries a log has: stretches without a gap, in order.
+// indexRanges lists the indexes that a log contains, as contiguous ranges in ascending order.
 type indexRanges []indexRange
 
-// indexRange is the first and the last entry of one.
+// indexRange is a contiguous range of log indexes. Both ends are inclusive.
 type indexRange struct{ first, last uint64 }
 
 // add adds the next entry, whose index is above all others.

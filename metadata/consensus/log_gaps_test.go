@@ -34,7 +34,7 @@ func reachOf(t *testing.T, dir string) indexRanges {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return c.reach
+	return c.ranges
 }
 
 // A hole below the newest snapshot is what c6888c0 keeps once the leader has sent it one. The start closes it. Above, the

@@ -103,7 +103,7 @@ func (n *Node) proposeOnce(ctx context.Context, c raftfsm.Command, data []byte) 
 		return raftfsm.Outcome{}, err
 	}
 	if n.raft.State() == raft.Leader {
-		if n.store.room.full.Load() && mayWait(c) {
+		if n.store.reserve.full.Load() && mayWait(c) {
 			return raftfsm.Outcome{}, ErrNoRoom
 		}
 		return n.proposeHere(ctx, data)
@@ -133,7 +133,7 @@ func (n *Node) proposeOnce(ctx context.Context, c raftfsm.Command, data []byte) 
 
 // proposeHere hands a command to Raft on this node, if it leads.
 func (n *Node) proposeHere(ctx context.Context, data []byte) (raftfsm.Outcome, error) {
-	if err := n.store.place.lost(); err != nil {
+	if err := n.store.logFile.lost(); err != nil {
 		return raftfsm.Outcome{}, err
 	}
 	wait := enqueueWait
@@ -195,7 +195,7 @@ func (n *Node) HandlePropose(ctx context.Context, r *atollpb.ProposeRequest) (*a
 	if n.raft.State() != raft.Leader || n.stopped() != nil {
 		return nil, status.Error(codes.FailedPrecondition, errNotHere.Error())
 	}
-	if n.store.room.full.Load() && mayWait(p.Command) {
+	if n.store.reserve.full.Load() && mayWait(p.Command) {
 		return nil, status.Error(codes.FailedPrecondition, ErrNoRoom.Error())
 	}
 	if refusal := checkGrace(p); refusal != nil {

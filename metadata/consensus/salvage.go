@@ -36,7 +36,7 @@ func Salvage(dir string) (*raftfsm.State, error) {
 		return err == nil
 	})
 	if err == nil {
-		err = has.reach.follows(newest.index)
+		err = has.ranges.follows(newest.index)
 	}
 	if err = errors.Join(err, broken); err != nil {
 		return nil, errors.Join(err, newest.broken)

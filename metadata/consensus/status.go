@@ -69,10 +69,10 @@ func (n *Node) Status() Status {
 		Role: strings.ToLower(n.raft.State().String()), Term: n.raft.CurrentTerm(),
 		LeaderID: string(id), LeaderAddr: string(addr),
 		LastLogIndex: n.raft.LastIndex(), CommitIndex: n.raft.CommitIndex(),
-		AppliedIndex: state.Applied(), Revision: state.Revision(), DiskFull: n.store.room.full.Load(), Err: n.stopped(),
+		AppliedIndex: state.Applied(), Revision: state.Revision(), DiskFull: n.store.reserve.full.Load(), Err: n.stopped(),
 	}
 	if s.Err == nil {
-		s.Err = n.store.place.lost()
+		s.Err = n.store.logFile.lost()
 	}
 	if at := n.raft.LastContact(); s.Role != RoleLeader && !at.IsZero() {
 		s.LastContact = time.Since(at)
@@ -117,7 +117,7 @@ func (n *Node) Leader() (id, addr string, ok bool) {
 // the leader's heartbeats.
 func (n *Node) Follows() bool {
 	_, _, ok := n.Leader()
-	return ok && !n.store.refused.Load() && n.store.place.lost() == nil
+	return ok && !n.store.refused.Load() && n.store.logFile.lost() == nil
 }
 
 // leaderClient returns the leader's Consensus service; an error when there is none or it is this node.

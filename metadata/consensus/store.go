@@ -21,7 +21,7 @@ import (
 
 const (
 	boltFile     = "raft.db"
-	spareFile    = "raft.spare"
+	reserveFile  = "raft.spare"
 	termKey      = "CurrentTerm" // Raft's
 	snapshotsDir = "snapshots"   // in which Raft makes another one of that name
 )
@@ -37,8 +37,8 @@ func openStore(dir string) (*disk, indexRanges, error) {
 			return nil, nil, err
 		}
 	}
-	room := &diskReserve{path: filepath.Join(dir, spareFile)}
-	d := &disk{path: filepath.Join(dir, boltFile), room: room, doubt: true, stallMax: time.Hour, fatal: func(error) {}}
+	room := &diskReserve{path: filepath.Join(dir, reserveFile)}
+	d := &disk{path: filepath.Join(dir, boltFile), reserve: room, doubt: true, stallMax: time.Hour, fatal: func(error) {}}
 	err := d.write(0, func() (err error) {
 		d.boltStore, err = raftboltdb.New(raftboltdb.Options{
 			Path: d.path,
@@ -50,12 +50,12 @@ func openStore(dir string) (*disk, indexRanges, error) {
 		return err
 	})
 	if err == nil {
-		d.place, err = openLogFile(d.path)
+		d.logFile, err = openLogFile(d.path)
 	}
 	if err != nil {
 		return nil, nil, fmt.Errorf("open raft log: %w", err)
 	}
-	return d, has.reach, nil
+	return d, has.ranges, nil
 }
 
 // boltStore is what disk takes of a *raftboltdb.BoltStore.
@@ -65,7 +65,7 @@ type boltStore interface {
 	Close() error
 }
 
-// disk is Raft's store on a disk that may be full, hang or break. No room refuses a write, and the room of the spare serves those
+// disk is Raft's store on a disk that may be full, hang or break. No room refuses a write, and the disk reserve serves those
 // that the service needs to go on. After another error nothing more is written, and the node ends: its heartbeats don't need the
 // disk, so it would stay the leader of a cluster that can change nothing.
 //
@@ -75,12 +75,12 @@ type boltStore interface {
 type disk struct {
 	boltStore
 	path     string
-	room     *diskReserve
+	reserve  *diskReserve
 	stallMax time.Duration
 	fatal    func(error)
 	serves   atomic.Bool // Raft runs
 	refused  atomic.Bool // the last append found no room
-	place    *logFile    // of the file; nil: nobody looks
+	logFile  *logFile    // of the file; nil: nobody looks
 
 	mu     sync.Mutex // one write at a time
 	doubt  bool       // the newest meta page may not be on the disk
@@ -92,17 +92,17 @@ func (d *disk) StoreLog(log *raft.Log) error { return d.StoreLogs([]*raft.Log{lo
 
 // StoreLogs implements raft.LogStore.
 func (d *disk) StoreLogs(logs []*raft.Log) error {
-	if err := d.place.lost(); err != nil {
+	if err := d.logFile.lost(); err != nil {
 		return err
 	}
-	err := d.write(spareTerms, func() error { return d.boltStore.StoreLogs(logs) })
+	err := d.write(reserveForTerms, func() error { return d.boltStore.StoreLogs(logs) })
 	d.refused.Store(isDiskFull(err))
 	return err
 }
 
 // DeleteRange implements raft.LogStore.
 func (d *disk) DeleteRange(first, last uint64) error {
-	return d.write(spareTerms, func() error { return d.boltStore.DeleteRange(first, last) })
+	return d.write(reserveForTerms, func() error { return d.boltStore.DeleteRange(first, last) })
 }
 
 // Set stores a value of Raft's. Raft ends the process, in the middle of everything, if it can't store its term: here only
@@ -116,9 +116,9 @@ func (d *disk) Set(key, value []byte) error {
 	return err
 }
 
-// write makes one change. Where there is no room it takes that of the spare, down to so many bytes.
+// write makes one change. Where there is no room it takes that of the disk reserve, down to so many bytes.
 func (d *disk) write(leave int64, change func() error) error {
-	watchdog := time.AfterFunc(d.stallMax, func() { // also while it waits for another write, such as the spare's
+	watchdog := time.AfterFunc(d.stallMax, func() { // also while it waits for another write, such as the disk reserve's
 		d.fatal(fmt.Errorf("a write to the raft log takes longer than %v: the disk hangs", d.stallMax))
 	})
 	defer watchdog.Stop()
@@ -128,7 +128,7 @@ func (d *disk) write(leave int64, change func() error) error {
 		return d.broken
 	}
 	err := d.attempt(change)
-	for isDiskFull(err) && d.room.release(leave) {
+	for isDiskFull(err) && d.reserve.release(leave) {
 		err = d.attempt(change)
 	}
 	if err != nil && !isDiskFull(err) { // a full disk refuses changes; it breaks no promise

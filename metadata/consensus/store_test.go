@@ -38,7 +38,7 @@ func diskOf(t *testing.T, s *badStore, stallMax time.Duration) (d *disk, fatal c
 	fatal = make(chan error, 2)
 	dir := t.TempDir()
 	return &disk{
-		boltStore: s, path: filepath.Join(dir, boltFile), room: &diskReserve{path: filepath.Join(dir, spareFile)}, stallMax: stallMax,
+		boltStore: s, path: filepath.Join(dir, boltFile), reserve: &diskReserve{path: filepath.Join(dir, reserveFile)}, stallMax: stallMax,
 		fatal: func(err error) { fatal <- err },
 	}, fatal
 }
@@ -51,7 +51,7 @@ func (r *running) written() {
 		r.t.Fatal(err)
 	}
 	if !r.store.refillReserve() {
-		r.t.Fatal("no room for the spare")
+		r.t.Fatal("no room for the disk reserve")
 	}
 }
 
@@ -67,7 +67,7 @@ func TestDiskTrouble(t *testing.T) {
 	<-stalled
 
 	d, fatal = diskOf(t, &badStore{}, time.Millisecond)
-	d.mu.Lock() // as the spare does while it is written
+	d.mu.Lock() // as the disk reserve does while it is written
 	go func() { stalled <- d.StoreLog(&raft.Log{}) }()
 	select {
 	case err := <-fatal:
@@ -117,32 +117,32 @@ func TestNoRoom(t *testing.T) {
 	} {
 		s := &badStore{err: full}
 		d, fatal := diskOf(t, s, time.Hour)
-		if err := d.StoreLog(&raft.Log{}); !errors.Is(err, full) || len(fatal) != 0 || !d.refused.Load() || !d.room.full.Load() {
-			t.Errorf("%v: %v, refused: %v, full: %v", full, err, d.refused.Load(), d.room.full.Load())
+		if err := d.StoreLog(&raft.Log{}); !errors.Is(err, full) || len(fatal) != 0 || !d.refused.Load() || !d.reserve.full.Load() {
+			t.Errorf("%v: %v, refused: %v, full: %v", full, err, d.refused.Load(), d.reserve.full.Load())
 		}
 		s.err = nil
 		if err := d.StoreLog(&raft.Log{}); err != nil || d.refused.Load() {
 			t.Errorf("with room again: %v, refused: %v", err, d.refused.Load())
 		}
 		if !d.refillReserve() {
-			t.Error("the spare isn't whole where there is room")
+			t.Error("the disk reserve isn't whole where there is room")
 		}
 	}
 }
 
-// Whoever makes room may take the spare for something to delete.
+// Whoever makes room may take the disk reserve for something to delete.
 func TestSpareThatIsRemoved(t *testing.T) {
 	t.Parallel()
 	s := &badStore{}
 	d, _ := diskOf(t, s, time.Hour)
 	if !d.refillReserve() {
-		t.Fatal("the spare isn't whole where there is room")
+		t.Fatal("the disk reserve isn't whole where there is room")
 	}
-	if err := os.Remove(d.room.path); err != nil {
+	if err := os.Remove(d.reserve.path); err != nil {
 		t.Fatal(err)
 	}
 	s.err = syscall.ENOSPC
-	if err := d.StoreLog(&raft.Log{}); !errors.Is(err, syscall.ENOSPC) || d.room.full.Load() != true {
+	if err := d.StoreLog(&raft.Log{}); !errors.Is(err, syscall.ENOSPC) || d.reserve.full.Load() != true {
 		t.Error(err)
 	}
 	if !d.refillReserve() {

@@ -39,7 +39,7 @@ func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verifie
 	}
 	for _, e := range entries {
 		switch strings.TrimSuffix(e.Name(), ".tmp") {
-		case identityFile, boltFile, snapshotsDir, spareFile:
+		case identityFile, boltFile, snapshotsDir, reserveFile:
 		default:
 			v.find(e.Name(), errors.New("it belongs to nothing"))
 		}
@@ -162,7 +162,7 @@ func (v *verifier) bolt() error {
 	if err != nil {
 		return err
 	}
-	return has.reach.follows(v.newest)
+	return has.ranges.follows(v.newest)
 }
 
 // brokenMax is how many broken entries are enough to be told.
