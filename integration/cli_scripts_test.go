@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"syscall"
@@ -30,7 +31,10 @@ import (
 )
 
 // quickScripts are the transcripts that the quick tier runs.
-var quickScripts = []string{"api", "token"}
+var quickScripts = []string{"audit", "backup", "token"}
+
+// clusterScripts are the transcripts that start further nodes, and so need timeouts that outlast a busy machine's stalls.
+var clusterScripts = []string{"api", "cluster", "meta", "tls"}
 
 // TestScripts runs the transcripts of the operator's commands. There is one for each command family, and each has its
 // own server. The manual pages use their lines as examples.
@@ -51,10 +55,20 @@ func TestScripts(t *testing.T) {
 				sizetest.LongOnly(t)
 			}
 			t.Parallel()
+			scaled := slices.Contains(clusterScripts, name)
+			if scaled {
+				cluster.TolerateStalls(t)
+			}
 			s := cluster.StartServer(t, "--node-id", "first")
 			testscript.Run(t, testscript.Params{
 				Files: []string{file}, RequireUniqueNames: true,
-				Setup: func(e *testscript.Env) error { return setScript(t, s, e) },
+				Setup: func(e *testscript.Env) error {
+					setScript(t, s, e)
+					if scaled {
+						e.Setenv("ATOLL_TIMEOUT_SCALE", strconv.Itoa(cluster.TimeoutScale))
+					}
+					return nil
+				},
 				Cmds: map[string]func(*testscript.TestScript, bool, []string){
 					"api": apiCommand, "until": untilCommand, "await": awaitCommand, "capture": captureCommand, "glob": globCommand,
 				},
@@ -73,7 +87,7 @@ func scriptFiles(t *testing.T) []string {
 }
 
 // setScript points the script's environment at the server, and reserves addresses for further nodes.
-func setScript(t *testing.T, s *cluster.Process, e *testscript.Env) error {
+func setScript(t *testing.T, s *cluster.Process, e *testscript.Env) {
 	e.Vars = slices.DeleteFunc(e.Vars, func(v string) bool { return strings.HasPrefix(v, "ATOLL_") })
 	e.Setenv("PATH", filepath.Dir(programtest.Path(t))+string(os.PathListSeparator)+e.Getenv("PATH"))
 	e.Setenv("GORACE", cluster.NoExitSleep)
@@ -85,7 +99,6 @@ func setScript(t *testing.T, s *cluster.Process, e *testscript.Env) error {
 	for i, addr := range porttest.Addrs(t, 6) {
 		e.Setenv(fmt.Sprintf("ADDR%d", i+1), addr)
 	}
-	return nil
 }
 
 func apiCommand(ts *testscript.TestScript, neg bool, args []string) {
