@@ -45,23 +45,23 @@ func TestErrorsShowNoInternals(t *testing.T) {
 	}
 	check(map[string]string{
 		"backup schedule --every 1s":                  "1m to 366d",
-		"backup schedule --keep-daily -1":             "--keep-daily: it takes at least 0",
+		"backup schedule --keep-daily -1":             "--keep-daily: expected at least 0",
 		"backup schedule --to nowhere":                "--to: ",
-		"token rotate acme tok_x --overlap 3000h":     "--overlap: it takes at most 90d",
+		"token rotate acme tok_x --overlap 3000h":     "--overlap: expected at most 90d",
 		"token create acme --ttl 1ns":                 "--ttl is not in the future",
 		"token create acme --idempotency-key short":   "--idempotency-key is 5 bytes long",
 		"group update 1 --failover-after 2h":          "1h",
 		"group update 1 --min-insync 3":               "--min-insync takes",
-		"node invite --role king":                     "--role: it takes one of data, meta, server",
-		"node invite --uses 101":                      "--uses: it takes at most 100",
-		"audit list --last 10001":                     "it takes 0 to 10000",
-		"audit list --last -1":                        "it takes 0 to 10000",
-		"ns list --state asleep":                      "--state: it takes one of active",
+		"node invite --role king":                     "--role: expected one of data, meta, server",
+		"node invite --uses 101":                      "--uses: expected at most 100",
+		"audit list --last 10001":                     "expected 0 to 10000",
+		"audit list --last -1":                        "expected 0 to 10000",
+		"ns list --state asleep":                      "--state: expected one of active",
 		"ns list --label env":                         "--label: it takes key=value",
 		"ns update acme --notify-events Q":            "--notify-events: ",
 		"ns restore acme --at 1m --into acme --yes":   "--into",
 		"cluster update --default-durability paper":   `--default-durability "paper" is unknown`,
-		"ns clone acme " + strings.Repeat("long", 99): "it takes at most 255 characters",
+		"ns clone acme " + strings.Repeat("long", 99): "expected at most 255 characters",
 	})
 	data.Kill()
 	check(map[string]string{"lost show data-1": "", "ns unflush acme --list": "", "ns clone acme copy": "", "backup show": ""})

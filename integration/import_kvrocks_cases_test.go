@@ -58,7 +58,7 @@ func TestKvrocksNamesAndTokens(t *testing.T) {
 		}
 		return err
 	})
-	startImport(t, server, source).expect(1, "acme is there, and holds keys", `--rename "default=NEW"`, `--rename "__x=NEW"`, `--new-token "spaced"`, `--new-token "long"`, `--new-token "binary"`)
+	startImport(t, server, source).expect(1, "acme exists and has keys", `--rename "default=NEW"`, `--rename "__x=NEW"`, `--new-token "spaced"`, `--new-token "long"`, `--new-token "binary"`)
 	startImport(t, server, source, "--rename", "nobody=x").expect(1, "no such namespace")
 	startImport(t, server, source, "--rename", "default=long").expect(1, "would both become long")
 	args := []string{source, "--rename=acme=acme2", "--rename=default=one", "--rename=a b,c=d=two", "--rename=__x=three", "--new-token=spaced", "--new-token=long", "--new-token=binary"}

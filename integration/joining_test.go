@@ -237,7 +237,7 @@ func TestRenewal(t *testing.T) {
 	age(replica, 100*day)
 	server.Restart()
 	replica.Start()
-	replica.WaitFailure("this node's certificate ended at")
+	replica.WaitFailure("this node's certificate expired at")
 	replica.JoinToken = server.Invite(adminapi.CreateInvite{NodeID: id})
 	replica.Restart()
 	server.IDOf(replica)

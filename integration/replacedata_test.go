@@ -71,7 +71,7 @@ func TestReplaceData(t *testing.T) {
 	logs, err := filepath.Glob(filepath.Join(primary.Dir, "data", "generations", "*", "log", "*.log"))
 	cluster.Must(t, errors.Join(err, os.WriteFile(logs[0], []byte("damage"), 0o600)))
 	primary.Start()
-	primary.WaitFailure("where another node has a copy, atoll node replace-data has this one take it")
+	primary.WaitFailure("if another node has a copy, run atoll node replace-data to sync from it")
 
 	kept, stderr, err := replaceData(primary) // This needs no --accept-loss, because the replica is the primary now.
 	if err != nil || !strings.Contains(stderr, "which takes a full sync from data-2") {
