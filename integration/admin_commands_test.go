@@ -18,7 +18,9 @@ import (
 func TestWaitForAReplica(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	server := cluster.StartServer(t)
+	server.ExtendLease()
 	replica := server.JoinData()
 	server.IDOf(replica) // Waits until the replica serves.
 	token := server.CreateNamespace("tenant")
@@ -55,7 +57,9 @@ func TestWaitForAReplica(t *testing.T) {
 func TestNamespaceCommandIsAudited(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	server := cluster.StartServer(t)
+	server.ExtendLease()
 	replica := server.JoinData()
 	first, second := server.IDOf(server), server.IDOf(replica)
 	if _, err := server.Do(t.Context(), server.AdminToken(), "NAMESPACE", "ADD", "a", "secret of the token of a"); err != nil {

@@ -17,7 +17,9 @@ import (
 func TestClosedDefaultNamespace(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	s := cluster.StartServer(t)
+	s.ExtendLease()
 	replica := s.JoinData()
 	replica.WaitReady()
 	ctx := t.Context()

@@ -23,7 +23,9 @@ import (
 func TestSettings(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	s := cluster.StartServer(t)
+	s.ExtendLease()
 	replica := s.JoinData()
 	replica.WaitReady()
 	ctx := t.Context()

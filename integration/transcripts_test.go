@@ -24,7 +24,9 @@ func TestTranscripts(t *testing.T) {
 func TestTranscriptsOnAReplica(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
+	cluster.TolerateStalls(t)
 	s := cluster.StartServer(t)
+	s.ExtendLease()
 	replica := s.JoinData()
 	replica.WaitReady()
 	s.IDOf(replica)

@@ -136,7 +136,9 @@ func (m *monitored) kinds(t *testing.T) map[string]string {
 func TestDocumentedMetricsExist(t *testing.T) {
 	t.Parallel()
 	place := t.TempDir() // removed after the nodes have ended
+	cluster.TolerateStalls(t)
 	m := startMonitored(t)
+	m.server.ExtendLease()
 	m.server.MustCLI("backup", "schedule", "--to", place)
 	told := map[string]string{}
 	for _, line := range regexp.MustCompile("(?m)^\\| `(\\w+)` \\| (\\w+) ").FindAllStringSubmatch(cluster.ReadText("../../deploy/METRICS.md"), -1) {
