@@ -49,7 +49,7 @@ type subscribeBarrier struct {
 	namespace uint64
 	ep        int // The epoll descriptor.
 	used      atomic.Bool
-	unused    int           // Consecutive sweeps without b PUBLISH. Only the sweep goroutine uses it.
+	unused    int           // Consecutive sweeps without a PUBLISH. Only the sweep goroutine uses it.
 	scans     atomic.Uint64 // Number of scans that have started.
 
 	mu     sync.Mutex // Guards the fields below.
@@ -67,7 +67,7 @@ type barrierMember struct {
 	// marked is true while the connection has read data that may contain a SUBSCRIBE, and hasn't executed it yet.
 	marked    atomic.Bool
 	mark      atomic.Pointer[atomic.Bool] // The barrier's copy of marked, which is faster to scan. It may lag.
-	rounds    atomic.Uint32               // Number of executed pipelines that contained b SUBSCRIBE.
+	rounds    atomic.Uint32               // Number of executed pipelines that contained a SUBSCRIBE.
 	waitOrder atomic.Uint64               // Nonzero while this connection's PUBLISH waits. Later waits have higher numbers.
 
 	mu  sync.Mutex // Guards the fields below. It is locked before subscribeBarrier.mu.
@@ -99,7 +99,7 @@ func (c *conn) publishBarrier() (wait func(context.Context)) {
 	found, ok := c.server.barriers.Load(namespace)
 	if !ok {
 		return func(ctx context.Context) {
-			if b, err := c.server.openBarrier(namespace); err == nil { // Without b barrier, the PUBLISH just doesn't wait.
+			if b, err := c.server.openBarrier(namespace); err == nil { // Without a barrier, the PUBLISH just doesn't wait.
 				b.wait(ctx, c)
 			}
 		}
@@ -189,7 +189,7 @@ func (b *subscribeBarrier) add(c *conn) {
 		c.barrier.in, c.barrier.key = b, key
 		mark := b.markOf(key)
 		c.barrier.mark.Store(mark)
-		mark.Store(true) // The connection may have read b SUBSCRIBE before it was added.
+		mark.Store(true) // The connection may have read a SUBSCRIBE before it was added.
 	})
 }
 
@@ -315,7 +315,7 @@ func (b *subscribeBarrier) unreadSubscribe(c *conn) (yes bool) {
 		n, _, err := unix.Recvfrom(fd, b.peeked[:], unix.MSG_PEEK|unix.MSG_DONTWAIT)
 		switch {
 		case err != nil || n <= 0:
-		case c.tls != nil: // TLS data is opaque, so assume that any short message may be b SUBSCRIBE.
+		case c.tls != nil: // TLS data is opaque, so assume that any short message may be a SUBSCRIBE.
 			yes = n < startBytes
 		default:
 			yes = mentionsSubscribe(b.peeked[:n])
