@@ -213,7 +213,7 @@ func (n *Node) Run(ctx context.Context) error {
 	start("relay", n.relay.Run)
 	start("measure disk use", unfailing(n.measureDisk))
 	start("cancel calls to former primaries", unfailing(n.forwardClient.Run))
-	start("tell of kept writes", unfailing(n.executor.TellKept))
+	start("publish the events of committed writes", unfailing(n.executor.TellKept))
 	start("data node", func(ctx context.Context) error { return n.serve(ctx, start) })
 	all.Wait()
 	if err := context.Cause(ctx); err != nil && !errors.Is(err, context.Canceled) {
@@ -236,7 +236,7 @@ func (n *Node) serve(ctx context.Context, start func(string, func(context.Contex
 		start("watch", n.watch)
 	}
 	report := unfailing(n.reporter().Run)
-	start("tell of flushes", unfailing(n.flushReporter().Run))
+	start("report flushes", unfailing(n.flushReporter().Run))
 	start("make backups", unfailing(n.backups.Run))
 	if reply != nil {
 		n.awaitView(ctx, reply.GetRevision())
@@ -247,7 +247,7 @@ func (n *Node) serve(ctx context.Context, start func(string, func(context.Contex
 		if v := n.views.Current(); v != nil {
 			revision = v.Revision()
 		}
-		n.cfg.Log.Warn("not joined yet; going on with the stored view", "revision", revision)
+		n.cfg.Log.Warn("not joined yet; continuing with the stored view", "revision", revision)
 		// Join before reporting, because another process may be running with this node's id.
 		start("join and report", func(ctx context.Context) error {
 			if _, err := registration.Arrive(ctx, false); err != nil {
@@ -280,7 +280,7 @@ func (n *Node) awaitView(ctx context.Context, revision uint64) {
 	wait, stop := context.WithTimeout(ctx, startupViewWait)
 	defer stop()
 	if _, err := n.views.Wait(wait, revision); err != nil && ctx.Err() == nil {
-		n.cfg.Log.Warn("no view of the join's revision yet; going on with the stored one", "revision", revision)
+		n.cfg.Log.Warn("the view has not reached the revision of the join yet; continuing with the stored view", "revision", revision)
 	}
 }
 

@@ -33,7 +33,7 @@ func (n *Node) HandOver(ctx context.Context, call command.Switchover) (refused s
 	case reply.GetRefused() != "":
 		return reply.GetRefused(), nil
 	case !call.Abort && reply.GetPrimary() == oldPrimary:
-		return fmt.Sprintf("node %s still leads", oldPrimary), nil
+		return fmt.Sprintf("node %s is still the primary", oldPrimary), nil
 	}
 	if _, err := n.views.Wait(ctx, reply.GetRevision()); err != nil {
 		return "", fmt.Errorf("wait for view %d: %w", reply.GetRevision(), err)

@@ -41,7 +41,7 @@ type Verified struct {
 func Verify(ctx context.Context, dir, nodeID string, say func(Finding)) (Verified, error) {
 	v := &verifier{dir: dir, say: say}
 	if _, err := os.Stat(filepath.Join(dir, discardFile)); err == nil {
-		v.report(discardFile, "a discarding was cut short: the next start removes everything here", true)
+		v.report(discardFile, "--discard-data was interrupted: the next start removes everything here except the saves", true)
 		return v.sum, nil
 	}
 	if err := v.checkStrayFiles(); err != nil {

@@ -390,9 +390,9 @@ func (c *conn) stuck(now time.Time) string {
 	long := func(since int64) bool { return since != 0 && now.Sub(time.UnixMilli(since)) > d }
 	switch {
 	case long(c.out.writingSince.Load()) && c.vanished(d):
-		return "its peer does not answer any more"
+		return "the client's host no longer responds"
 	case long(c.out.fullSince.Load()) && (c.busy.Load() || c.unread()): // Client and server are each waiting for the other to read.
-		return "it sends more commands than there is room for replies, and reads none"
+		return "the client keeps sending commands at its output limit, and reads no replies"
 	}
 	return ""
 }

@@ -16,7 +16,7 @@ import (
 const placeRetry = 5 * time.Second
 
 // errLogAhead means that the primary can't append to the stored log, which has entries beyond the primary's last one.
-var errLogAhead = errors.New("the stored log is ahead of the primary's, as after a data directory was put back: schedule the backups to another place or prefix")
+var errLogAhead = errors.New("the stored log is ahead of the primary's, which happens when a data directory is replaced by an older copy: schedule the backups to another place or prefix")
 
 // shipLog periodically uploads new log entries and metadata changes while this node is assigned to make backups.
 func (b *Scheduler) shipLog(ctx context.Context) {

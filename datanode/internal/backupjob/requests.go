@@ -17,7 +17,7 @@ import (
 const viewWait = 5 * time.Second
 
 // errNoSchedule refuses requests that need a backup place before one is configured.
-var errNoSchedule = status.Error(codes.FailedPrecondition, "nobody has said where backups go: atoll backup schedule")
+var errNoSchedule = status.Error(codes.FailedPrecondition, "no backup place is configured: use atoll backup schedule")
 
 // Handle answers a request from the metadata leader. Its errors are gRPC statuses.
 func (b *Scheduler) Handle(ctx context.Context, r *atollpb.BackupsRequest) (*atollpb.BackupsResponse, error) {
@@ -65,7 +65,7 @@ func (b *Scheduler) answer(ctx context.Context, r *atollpb.BackupsRequest, out *
 	wait, stop := context.WithTimeout(ctx, viewWait)
 	defer stop()
 	if _, err := b.node.Views.Wait(wait, r.Revision); err != nil {
-		return status.Errorf(codes.Unavailable, "this node hasn't heard of the last changes of the metadata yet: %v", err)
+		return status.Errorf(codes.Unavailable, "this node has not received the latest metadata yet: %v", err)
 	}
 	schedule := b.schedule()
 	if schedule == nil {

@@ -46,7 +46,7 @@ func (b *Scheduler) startVerification(repo *backup.Repo, place string, of backup
 	case errors.Is(err, job.ErrClosed):
 		return status.Error(codes.Unavailable, "the node is shutting down")
 	case err != nil && v.running != of.Name:
-		return status.Errorf(codes.FailedPrecondition, "backup %s is being read back: wait for that", v.running)
+		return status.Errorf(codes.FailedPrecondition, "backup %s is being verified: wait until that is done", v.running)
 	case err != nil:
 		return nil
 	}
