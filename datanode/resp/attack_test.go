@@ -141,7 +141,7 @@ const (
 // Peers that never read what they ask for are cut when their replies take too much, and nobody else is.
 func TestSlowReaders(t *testing.T) {
 	const value = 4 << 20
-	n, limit := sized(1000, sizetest.Pick(t, 20, 60)), sized(256<<20, 16<<20)
+	n, limit := sized(1000, sizetest.Pick(t, 12, 60)), sized(256<<20, 16<<20)
 	r := start(t, false, Limits{MemoryBytes: limit, WriteTimeout: time.Minute})
 	c := r.as(t, commandtest.AWriteSecret)
 	c.say(fmt.Sprintf("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", value, strings.Repeat("v", value)), 1)
@@ -202,7 +202,7 @@ func TestLargestValue(t *testing.T) {
 
 // A command of many arguments costs several times its bytes, and is cut by them.
 func TestCommandsOfManyArguments(t *testing.T) {
-	n, limit := sized(100, sizetest.Pick(t, 4, 20)), sized(256<<20, 16<<20)
+	n, limit := sized(100, sizetest.Pick(t, 3, 20)), sized(256<<20, 16<<20)
 	r := start(t, false, Limits{MemoryBytes: limit})
 	payload := []byte(strings.Repeat("$1\r\na\r\n", 100_000))
 	r.watched(t, uint64(limit+n*room+2*slack), func() {
@@ -283,7 +283,7 @@ func TestCommandsSentByteByByte(t *testing.T) {
 
 // An idle connection costs at most 32 KiB, also after it had large buffers: heap and stacks of both of its ends.
 func TestIdleConnections(t *testing.T) {
-	n := sized(10_000, sizetest.Pick(t, 150, 1000))
+	n := sized(10_000, sizetest.Pick(t, 100, 1000))
 	var files syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &files); err != nil {
 		t.Fatal(err)

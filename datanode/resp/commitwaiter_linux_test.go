@@ -28,7 +28,7 @@ func TestCommitWaiterTimesOutOnce(t *testing.T) {
 	b.Node.Data.KeptBy(silent{asked})
 	j := b.Executor.NewJoint()
 	if !j.Begin() {
-		t.Fatal("no lease")
+		t.Fatal("no handle")
 	}
 	s, l := new(commitWaiter), new(loop)
 	for _, secret := range []string{commandtest.AWriteSecret, commandtest.BWriteSecret} {

@@ -14,6 +14,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command"
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
@@ -46,19 +47,19 @@ func until(t testing.TB, what string, f func() bool) {
 func TestEvictionWhileWaitingForLock(t *testing.T) {
 	const bound, size = 8 << 20, 3 << 20
 	r := start(t, false, Limits{MemoryBytes: bound})
-	lease, err := r.Node.Acquire(0)
+	handle, err := r.Node.Acquire(0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var tx store.Tx
-	lease.Store().Namespace(commandtest.AID).Begin(&tx, store.Run{Exclusive: true})
+	handle.Store().Namespace(commandtest.AID).Begin(&tx, store.Run{Exclusive: true})
 	end := sync.OnceFunc(func() {
 		tx.End()
-		lease.Release()
+		handle.Release()
 	})
 	defer end()
 	before := live()
-	for range 30 {
+	for range sizetest.Pick(t, 8, 30) {
 		c := r.as(t, commandtest.AWriteSecret)
 		s := r.conn(c)
 		_, _ = fmt.Fprintf(c, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", size, strings.Repeat("v", size)) // may be cut meanwhile
@@ -240,19 +241,19 @@ func TestEvictionErrorNeverReplacesPendingReply(t *testing.T) {
 		for range pings {
 			c.say("PING\r\n", 1)
 		}
-		lease, err := r.Node.Acquire(0)
+		handle, err := r.Node.Acquire(0)
 		if err != nil {
 			t.Fatal(err)
 		}
 		var tx store.Tx
-		lease.Store().Namespace(commandtest.AID).Begin(&tx, store.Run{Exclusive: true})
+		handle.Store().Namespace(commandtest.AID).Begin(&tx, store.Run{Exclusive: true})
 		until(t, "end of the last command", func() bool { return !served.busy.Load() }) // which comes after its reply
 		_, _ = io.WriteString(c, "SET k v\r\n")
 		until(t, "command", served.busy.Load)
 		m := &r.server.memory
 		m.mu.Lock() // which has it wait between its command and the reply
 		tx.End()
-		lease.Release()
+		handle.Release()
 		for began := time.Now(); served.busy.Load() && time.Since(began) < 50*time.Millisecond; {
 			time.Sleep(time.Millisecond)
 		}
@@ -271,7 +272,7 @@ func TestEvictedConnectionsFreeMemory(t *testing.T) {
 	set := fmt.Sprintf("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", size, strings.Repeat("v", size))
 	request := "MULTI\r\n" + strings.Repeat(set, 5) + fmt.Sprintf("*2\r\n$4\r\nECHO\r\n$%d\r\n%s", 100*size, strings.Repeat("v", 6*size))
 	before := live()
-	for range 10 {
+	for range sizetest.Pick(t, 6, 10) {
 		c := r.as(t, commandtest.AWriteSecret)
 		if got := c.say(request, 7); !strings.HasSuffix(got, "-"+errMemory+"\r\n") {
 			t.Fatalf("got %q", got)

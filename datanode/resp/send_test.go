@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command/commandtest"
+	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
@@ -25,7 +26,7 @@ func (c *client) sendFirst(text string, times int) {
 
 // TestPipelineThatIsReadAtItsEnd: clients send whole pipelines before they read the first reply.
 func TestPipelineThatIsReadAtItsEnd(t *testing.T) {
-	const times, each = 250, 8
+	times, each := sizetest.Pick(t, 140, 250), 8
 	long := strings.Repeat("x", 15_000)
 	text := strings.Repeat("*2\r\n$4\r\nECHO\r\n$15000\r\n"+long+"\r\n", each)
 	check := func(t *testing.T, c *client) {
@@ -90,7 +91,7 @@ func TestMessagesBetweenWaitingReplies(t *testing.T) {
 
 // TestSlowPeerIsKept: one that is there gets its reply, however long it takes.
 func TestSlowPeerIsKept(t *testing.T) {
-	const size = 16 << 20
+	size := sizetest.Pick(t, 8<<20, 16<<20)
 	r := start(t, true, Limits{})
 	c := r.dial(t)
 	c.say(fmt.Sprintf("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", size, strings.Repeat("v", size)), 1)
@@ -100,7 +101,7 @@ func TestSlowPeerIsKept(t *testing.T) {
 	if why := served.stuck(time.Now().Add(time.Hour)); why != "" {
 		t.Errorf("it would be cut: %s", why)
 	}
-	n, err := io.CopyN(io.Discard, c.r, size+int64(len("$16777216\r\n\r\n+PONG\r\n")))
+	n, err := io.CopyN(io.Discard, c.r, int64(size+len(fmt.Sprintf("$%d\r\n\r\n+PONG\r\n", size))))
 	if err != nil {
 		t.Errorf("%d bytes, then %v", n, err)
 	}
@@ -142,7 +143,7 @@ func TestUnsentRepliesShareMemory(t *testing.T) {
 
 // TestHalfClosedClientGetsReplies: as one does that is fed by a pipe.
 func TestHalfClosedClientGetsReplies(t *testing.T) {
-	const times, size = 1500, 15_000
+	times, size := sizetest.Pick(t, 700, 1500), 15_000
 	r := start(t, true, Limits{})
 	c := r.dial(t)
 	c.sendFirst("ECHO "+strings.Repeat("x", size)+"\r\n", times)

@@ -168,7 +168,7 @@ func TestPublishWaitsForNoSlowReader(t *testing.T) {
 	publisher.say("PUBLISH c m\r\n", 1)
 	found, _ := r.server.barriers.Load(uint64(commandtest.AID))
 	in, by := found.(*subscribeBarrier), r.conn(publisher)
-	value := strings.Repeat("v", 16<<20)
+	value := strings.Repeat("v", sizetest.Pick(t, 8<<20, 16<<20))
 	c.say(fmt.Sprintf("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s\r\n", len(value), value), 1)
 	served := r.conn(c)
 	_, _ = io.WriteString(c, "GET k\r\n")
