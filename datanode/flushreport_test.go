@@ -19,7 +19,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// flushRecorder notes flushes, and loses its answer to the first call.
+// flushRecorder is a fake metadata service that records flushes. It fails the first call as if the answer was lost.
 type flushRecorder struct {
 	atollpb.UnimplementedMetadataServer
 	calls chan *atollpb.NamespacesRequest
@@ -58,7 +58,8 @@ func (w watchedFlushes) settle() {
 	<-w.idle
 }
 
-// The metadata service is told of flushes once the cluster's format version has room for them, and of each under one id.
+// Flushes are reported to the metadata service once the cluster's format version supports that. A retry keeps its
+// request id.
 func TestFlushesAreReported(t *testing.T) {
 	m := &flushRecorder{calls: make(chan *atollpb.NamespacesRequest, 16)}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")

@@ -8,7 +8,8 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 )
 
-// TestLagEstimator: entries are told as bytes and time, exactly while there are few, and within twice the time later on.
+// The estimates of bytes and time are exact while there are few samples, and the time is within a factor of two later
+// on.
 func TestLagEstimator(t *testing.T) {
 	var e lagEstimator
 	begin := time.Now()

@@ -24,7 +24,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// metadata is a metadata service of one answer.
+// metadata is a fake metadata service that always returns the same error.
 type metadata struct {
 	atollpb.UnimplementedMetadataServer
 	err   error
@@ -161,7 +161,7 @@ func TestAcquire(t *testing.T) {
 	}
 }
 
-// TestFactsWhileRolesChange: INFO asks with a store handle held, while a change of role waits for that lease.
+// INFO calls Facts with a store handle held. That must not deadlock with a role change that waits for the handle.
 func TestFactsWhileRolesChange(t *testing.T) {
 	n := open(t, config(t, t.TempDir()))
 	n.lead(t)
@@ -233,7 +233,7 @@ func used(t *testing.T) string {
 	return dir
 }
 
-// TestDiscardData: only a refusal that names the rows costs them, and only when the operator says so.
+// Data is discarded only if the cluster refuses the node because of that data, and only with --discard-data.
 func TestDiscardData(t *testing.T) {
 	const history = `node "n1" holds data of another history ("h"): start it with --discard-data to throw that data away`
 	for _, c := range []struct {
@@ -273,7 +273,7 @@ func TestDiscardData(t *testing.T) {
 	}
 }
 
-// TestInterruptedDiscard: a crash in the middle of a discarding is made good by the next start.
+// The next start finishes a discard that a crash interrupted.
 func TestInterruptedDiscard(t *testing.T) {
 	dir := used(t)
 	if err := os.WriteFile(filepath.Join(dir, discardFile), nil, 0o600); err != nil {
@@ -312,7 +312,7 @@ func TestRefusalNamesTheFlag(t *testing.T) {
 	}
 }
 
-// TestReportOfTombstones: a purge is told until the view shows that it was heard.
+// A purge is reported until the view records it.
 func TestReportOfTombstones(t *testing.T) {
 	n := open(t, config(t, t.TempDir()))
 	n.lead(t)

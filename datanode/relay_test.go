@@ -19,7 +19,7 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// testNode is a node that leads by itself, and knows others as its replicas.
+// testNode is a node whose own view makes it the primary, with the other nodes as its replicas.
 type testNode struct {
 	*Node
 	t    *testing.T
@@ -47,7 +47,7 @@ func (i *testNode) serveCluster() {
 	i.t.Cleanup(func() { i.stop() })
 }
 
-// startGroup returns nodes that serve clients and are one group; nobody is there that they had it from.
+// startGroup returns nodes that serve clients and form one group, without a metadata service.
 func startGroup(t *testing.T, ids ...string) []*testNode {
 	t.Helper()
 	var list []*testNode
@@ -207,7 +207,7 @@ func texts(v compare.Value) string {
 	return strings.Join(list, " ")
 }
 
-// TestMessagesReachEveryNode: from whichever node, in the order of each publisher, in its namespace only, and once.
+// A message that is published on any node reaches every node once, in its publisher's order, and only in its namespace.
 func TestMessagesReachEveryNode(t *testing.T) {
 	nodes := startGroup(t, "n1", "n2", "n3")
 	const each = 200
@@ -265,8 +265,8 @@ func TestMessagesReachEveryNode(t *testing.T) {
 	}
 }
 
-// TestEventsWaitForTheirWrites: who is told of a write by a node that hasn't applied it yet is told when it has, and of what came
-// behind it after that. Other namespaces don't wait, and nobody waits for ever.
+// A node delays the notification of a write until it has applied that write, and later messages of the namespace queue
+// behind it. Other namespaces don't wait, and the delay is bounded.
 func TestEventsWaitForTheirWrites(t *testing.T) {
 	nodes := startGroup(t, "n1", "n2")
 	one, two := nodes[1].client(""), nodes[1].client("secret-of-two")

@@ -19,7 +19,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// leader takes reports, except the first with any use in it, which it loses.
+// leader is a fake metadata leader. It loses the first report that contains any usage.
 type leader struct {
 	atollpb.UnimplementedMetadataServer
 	reports chan *atollpb.NodeReport
@@ -45,7 +45,7 @@ func (l *leader) Report(_ context.Context, r *atollpb.ReportRequest) (*atollpb.R
 	return &atollpb.ReportResponse{Revision: 4}, nil
 }
 
-// What tokens and namespaces use reaches the leader, also if a report is lost.
+// The usage of tokens and namespaces reaches the leader even if a report is lost.
 func TestReportIncludesUsage(t *testing.T) {
 	l := &leader{reports: make(chan *atollpb.NodeReport, 1), lost: make(chan struct{})}
 	ln, err := net.Listen("tcp", "127.0.0.1:0")

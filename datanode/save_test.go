@@ -42,7 +42,7 @@ func saved(t *testing.T) string {
 	return list[len(list)-1]
 }
 
-// A save's directory becomes that of a node, which passes the check of directories, and the save stays what it was.
+// A save is restored to a node's directory that passes Verify, and the save itself is unchanged.
 func TestRestore(t *testing.T) {
 	from := saved(t)
 	s, err := OpenSave(t.Context(), from)
@@ -104,7 +104,7 @@ func TestOpenSaveChecksRows(t *testing.T) {
 	}
 }
 
-// Saves outlive the rows that are thrown away.
+// Saves survive --discard-data.
 func TestDiscardKeepsSaves(t *testing.T) {
 	from := saved(t)
 	dir := filepath.Dir(filepath.Dir(from))

@@ -16,7 +16,7 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// script is a listener that gives what it is told: a connection or an error.
+// script is a fake listener. Accept returns the connections and errors that the test supplies.
 type script struct {
 	next   chan any
 	closed chan struct{}
@@ -81,7 +81,8 @@ func TestAcceptBacksOff(t *testing.T) {
 	})
 }
 
-// A listener that fails for good ends the server; one that waits out an error lets it end at once.
+// A permanent accept error stops the server. During the backoff after a temporary one, the server can still stop at
+// once.
 func TestAcceptEnds(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		b := commandtest.New(t)
@@ -112,7 +113,7 @@ func TestRejectedConnectionsAreCounted(t *testing.T) {
 	}
 }
 
-// A guesser of tokens is cut by the time to authenticate though it is never idle, and doesn't hold up the end.
+// A client that guesses tokens hits the authentication timeout although it is never idle, and doesn't delay shutdown.
 func TestTokenGuesserHitsAuthTimeout(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		l := newScript()
@@ -155,10 +156,10 @@ func TestTokenGuesserHitsAuthTimeout(t *testing.T) {
 	})
 }
 
-// Whoever takes every place without a token can't keep out those that have one.
+// Unauthenticated connections that fill max-clients can't lock out clients that have a token.
 func TestUnauthenticatedConnectionsAreDisplaced(t *testing.T) {
 	r := start(t, false, Limits{MaxClients: 5})
-	tenant := r.as(t, commandtest.AdminSecret) // who sees the node's counters
+	tenant := r.as(t, commandtest.AdminSecret) // An admin, to read the node's counters.
 	var silent []*client
 	for range 4 {
 		c := r.dial(t)
@@ -172,7 +173,7 @@ func TestUnauthenticatedConnectionsAreDisplaced(t *testing.T) {
 	if got := silent[1].say("AUTH "+commandtest.BWriteSecret+"\r\n", 1); got != "+OK\r\n" {
 		t.Errorf("got %q", got)
 	}
-	for range 10 { // strangers oust each other
+	for range 10 { // Anonymous connections displace each other.
 		r.dial(t).say("PING\r\n", 1)
 	}
 	for _, c := range []*client{tenant, silent[1]} {
@@ -180,13 +181,13 @@ func TestUnauthenticatedConnectionsAreDisplaced(t *testing.T) {
 			t.Errorf("a connection that has authenticated got %q", got)
 		}
 	}
-	for range 2 { // the last places of strangers
+	for range 2 { // Displace the last anonymous connections.
 		r.as(t, commandtest.AWriteSecret)
 	}
 	if got := r.dial(t).ends(); got != "-ERR max number of clients reached\r\n" {
 		t.Errorf("there is no stranger left, but a new one got %q", got)
 	}
-	// 1 ousted by the tenant, 10 by strangers, 2 by the last tenants, 1 refused
+	// 1 displaced by the tenant, 10 by anonymous connections, 2 by the last tenants, and 1 refused.
 	if got := tenant.bulk("INFO stats\r\n"); !strings.Contains(got, "rejected_connections:14\r\n") {
 		t.Errorf("got %q", got)
 	}
@@ -196,7 +197,7 @@ func TestUnauthenticatedConnectionsAreDisplaced(t *testing.T) {
 	}
 }
 
-// Those that come and go while there is room leave nothing behind.
+// Connections that close below max-clients are removed from the list of anonymous connections.
 func TestClosedConnectionsLeaveAnonymousList(t *testing.T) {
 	r := start(t, false, Limits{})
 	for range 3 {

@@ -25,7 +25,8 @@ func socketPair(t *testing.T) (ours, peers int) {
 	return pair[0], pair[1]
 }
 
-// TestBatcher: transfers of one batch have the results of read and write, each its own, also where the kernel takes only some of them, and without a batcher.
+// Each transfer of a batch gets the result that read or write would give. That also holds if the kernel accepts only
+// some of them, and without a batcher.
 func TestBatcher(t *testing.T) {
 	open, err := openBatcher(slog.Default())
 	if errors.Is(err, errNoAIO) {
@@ -99,7 +100,8 @@ func testBatcher(t *testing.T, b *aioBatcher) {
 	}
 }
 
-// TestIterationEndsWithinIOBatch: of connections that were read together, those beyond a turn's commands wait for the next turn, although no event tells of them again.
+// If connections that were read together exceed an iteration's command limit, the rest are served in the next
+// iteration, although they cause no further epoll event.
 func TestIterationEndsWithinIOBatch(t *testing.T) {
 	r := start(t, true, Limits{Threads: 1})
 	const conns, commands = 8, iterationCommands / 3

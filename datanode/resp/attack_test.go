@@ -20,10 +20,10 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// attack has the tests of this file run in the sizes of real attacks: gigabytes, thousands of connections, minutes.
+// attack runs the tests of this file at the size of real attacks: gigabytes, thousands of connections, and minutes.
 var attack = flag.Bool("attack", false, "attack in full size")
 
-// sized returns what an attack has in full size, or in an ordinary run.
+// sized returns full with the -attack flag, and otherwise ordinary.
 func sized[T any](full, ordinary T) T {
 	if *attack {
 		return full
@@ -31,11 +31,10 @@ func sized[T any](full, ordinary T) T {
 	return ordinary
 }
 
-// live returns the bytes in use, of the heap as a collection found it, and of stacks. What nothing refers to any
-// more doesn't count: how much of that there is, GOGC and GOMEMLIMIT say.
+// live returns the bytes of live heap and of stacks. It excludes garbage, whose amount depends on GOGC and GOMEMLIMIT.
 func live() uint64 {
 	runtime.GC()
-	runtime.GC() // the first leaves what pools hold
+	runtime.GC() // The first collection doesn't empty the sync.Pools.
 	s := []metrics.Sample{{Name: "/gc/heap/live:bytes"}, {Name: "/memory/classes/heap/stacks:bytes"}}
 	metrics.Read(s)
 	return s[0].Value.Uint64() + s[1].Value.Uint64()
@@ -48,10 +47,9 @@ func mapped() uint64 {
 	return s[0].Value.Uint64() - s[1].Value.Uint64()
 }
 
-// watched runs an attack while a good client goes on being served. When f returns, what the attack holds has come to
-// rest, and must be within bound more than before. Meanwhile the process may take four times that from the system,
-// with a memory limit of twice: garbage, and what runs hold of the values that they read and write, come on top. It
-// logs the good client's worst reply.
+// watched runs the attack f while a well-behaved client must keep being served, and logs that client's worst latency.
+// After f, live memory may have grown by at most bound. During f, the process may grow by four times bound, with a Go
+// memory limit of twice bound. That allows for garbage and for the values that commands are reading and writing.
 func (r *rig) watched(t *testing.T, bound uint64, f func()) {
 	t.Helper()
 	good := r.as(t, commandtest.BWriteSecret)
@@ -104,7 +102,7 @@ func (r *rig) watched(t *testing.T, bound uint64, f func()) {
 	}
 }
 
-// each runs f for n connections that belong to a, at the same time.
+// each runs f concurrently for n connections of namespace a.
 func (r *rig) each(t *testing.T, n int, f func(*client)) {
 	t.Helper()
 	clients := make([]*client, n)
@@ -119,7 +117,7 @@ func (r *rig) each(t *testing.T, n int, f func(*client)) {
 	wg.Wait()
 }
 
-// settle waits until the account doesn't change any more, and is within limit.
+// settle waits until the memory account is stable and within limit.
 func (r *rig) settle(t *testing.T, limit int) {
 	t.Helper()
 	last, same := -1, 0
@@ -131,14 +129,14 @@ func (r *rig) settle(t *testing.T, limit int) {
 	})
 }
 
-// room is what one connection may hold beside its buffers on the account; slack what a collector and a copy of the
-// largest buffer may.
+// room is the memory that a connection may use besides its accounted buffers. slack allows for the garbage collector
+// and one copy of the largest buffer.
 const (
 	room  = 64 << 10
 	slack = 16 << 20
 )
 
-// Peers that never read what they ask for are cut when their replies take too much, and nobody else is.
+// Clients that never read their replies are evicted when the replies use too much memory. Other clients are not.
 func TestSlowReaders(t *testing.T) {
 	const value = 4 << 20
 	n, limit := sized(1000, sizetest.Pick(t, 12, 60)), sized(256<<20, 16<<20)
@@ -149,12 +147,12 @@ func TestSlowReaders(t *testing.T) {
 		r.each(t, n, func(c *client) {
 			_, _ = io.WriteString(c, strings.Repeat("GET k\r\n", 500))
 		})
-		// Each holds a value when it has filled what the kernel takes.
+		// Once its socket is full, each remaining connection holds one value.
 		r.holding(t, func(total, _ int) bool { return total <= limit && r.Registry.Len() <= 2+limit/value })
 	})
 }
 
-// Values that are announced and sent but for the end: their buffers are real.
+// Values that are sent except for their last part count toward the memory limit.
 func TestUnfinishedValues(t *testing.T) {
 	value, n, limit := sized(512<<20, 8<<20), sized(12, sizetest.Pick(t, 8, 20)), sized(1<<30, 24<<20)
 	r := start(t, false, Limits{MemoryBytes: limit})
@@ -164,17 +162,17 @@ func TestUnfinishedValues(t *testing.T) {
 			_, _ = fmt.Fprintf(c, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n", value)
 			for range value/len(payload) - 1 {
 				if _, err := c.Write(payload); err != nil {
-					return // cut
+					return // Evicted.
 				}
 			}
 		})
 		r.settle(t, limit)
 	})
-	most := limit/value + 2 // others are cut; for a while the rest of their commands is read away
+	most := limit/value + 2 // The others are evicted, but first the rest of their input is discarded.
 	until(t, fmt.Sprintf("end of all connections but %d", most), func() bool { return r.Registry.Len() <= 2+most })
 }
 
-// The largest value goes through, one byte more is refused in Redis' words.
+// A value of the maximum size is accepted, and a larger one is refused with Redis' error.
 func TestLargestValue(t *testing.T) {
 	value := sized(512<<20, sizetest.Pick(t, 2<<20, 8<<20))
 	r := start(t, false, Limits{Reader: ReaderLimits{BulkBytes: value}})
@@ -200,7 +198,7 @@ func TestLargestValue(t *testing.T) {
 	}
 }
 
-// A command of many arguments costs several times its bytes, and is cut by them.
+// A command of many arguments needs several times its size in memory, and is evicted on that basis.
 func TestCommandsOfManyArguments(t *testing.T) {
 	n, limit := sized(100, sizetest.Pick(t, 3, 20)), sized(256<<20, 16<<20)
 	r := start(t, false, Limits{MemoryBytes: limit})
@@ -210,7 +208,7 @@ func TestCommandsOfManyArguments(t *testing.T) {
 			_, _ = io.WriteString(c, "*1048576\r\n")
 			for range 10 {
 				if _, err := c.Write(payload); err != nil {
-					return // cut
+					return // Evicted.
 				}
 			}
 		})
@@ -218,19 +216,19 @@ func TestCommandsOfManyArguments(t *testing.T) {
 	})
 }
 
-// A command larger than a query may be ends its connection.
+// A command that exceeds QueryBytes closes its connection.
 func TestTooLargeCommands(t *testing.T) {
 	r := start(t, false, Limits{Reader: ReaderLimits{QueryBytes: 4 << 20}})
 	for range sizetest.Pick(t, 1, 3) {
 		c := r.as(t, commandtest.AWriteSecret)
 		_, _ = io.WriteString(c, "*1000\r\n"+strings.Repeat("$100000\r\n"+strings.Repeat("v", 100_000)+"\r\n", 50))
-		if got := c.ends(); got != "-ERR Protocol error: too big query\r\n" && got != "" { // a reset may take the words away
+		if got := c.ends(); got != "-ERR Protocol error: too big query\r\n" && got != "" { // A TCP reset may destroy the reply.
 			t.Errorf("got %q", got)
 		}
 	}
 }
 
-// Pipelines without an end, some read and some not, are executed in parts.
+// Endless pipelines are executed in parts, whether or not the client reads the replies.
 func TestEndlessPipelines(t *testing.T) {
 	n := sized(200, sizetest.Pick(t, 6, 20))
 	r := start(t, false, Limits{MemoryBytes: 16 << 20, WriteTimeout: time.Second})
@@ -281,7 +279,7 @@ func TestCommandsSentByteByByte(t *testing.T) {
 	})
 }
 
-// An idle connection costs at most 32 KiB, also after it had large buffers: heap and stacks of both of its ends.
+// An idle connection costs at most 32 KiB of heap and stack for both its ends, even after it had large buffers.
 func TestIdleConnections(t *testing.T) {
 	n := sized(10_000, sizetest.Pick(t, 100, 1000))
 	var files syscall.Rlimit
@@ -325,7 +323,7 @@ func TestIdleConnections(t *testing.T) {
 	runtime.KeepAlive(conns)
 }
 
-// The buffer of a large command is gone with it, though its connection stays and says nothing more.
+// The buffer of a large command is freed even if the connection then stays idle.
 func TestLargeArgumentsAreFreed(t *testing.T) {
 	const size = 8 << 20
 	r := start(t, false, Limits{})

@@ -10,7 +10,7 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// silent is the word of a group that doesn't answer.
+// silent is a fake group whose replicas never acknowledge an entry.
 type silent struct{ asked *atomic.Int64 }
 
 func (silent) Kept(uint64, store.Durability) bool { return false }
@@ -21,7 +21,7 @@ func (s silent) Keep(uint64, store.Durability) error {
 	return store.ErrMaybe
 }
 
-// TestCommitWaiterTimesOutOnce: where the group doesn't answer, replies that came together wait for that together, not one after another.
+// If the replicas don't answer, replies that were queued together time out together, not one after another.
 func TestCommitWaiterTimesOutOnce(t *testing.T) {
 	b := commandtest.New(t)
 	asked := new(atomic.Int64)
@@ -47,5 +47,5 @@ func TestCommitWaiterTimesOutOnce(t *testing.T) {
 	if n := asked.Load(); n != 1 {
 		t.Errorf("the group was waited for %d times", n)
 	}
-	b.Node.Data.Stop(store.Replica) // which waits for all leases
+	b.Node.Data.Stop(store.Replica) // Stop waits for all store handles.
 }

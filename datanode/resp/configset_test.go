@@ -8,7 +8,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/commandtest"
 )
 
-// TestConfigSetOfServerLimits: what an admin sets holds for the connections that there are, and for those that come.
+// Limits that an admin sets with CONFIG SET apply to both existing and new connections.
 func TestConfigSetOfServerLimits(t *testing.T) {
 	r := start(t, false, Limits{MaxClients: 1, ClientsMost: 3, MemoryBytes: 64 << 20})
 	admin := r.as(t, commandtest.AdminSecret)
@@ -38,7 +38,8 @@ func TestConfigSetOfServerLimits(t *testing.T) {
 	set("maxmemory-clients 16mb", "+OK")
 	r.as(t, commandtest.BWriteSecret).part(100<<10, 100<<10-10) // the bound is looked at when something grows
 	tenant.ends()
-	for deadline := time.Now().Add(time.Minute); len(r.server.list()) > 2; time.Sleep(time.Millisecond) { // nor may what it held be another's fault
+	// Its memory must not cause another eviction.
+	for deadline := time.Now().Add(time.Minute); len(r.server.list()) > 2; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("the connection that was cut is still there")
 		}

@@ -43,7 +43,7 @@ func until(t testing.TB, what string, f func() bool) {
 	}
 }
 
-// What a connection holds that was cut while it waits for a lock counts until it has ended.
+// The memory of a connection that is evicted while it waits for a lock counts until the connection closes.
 func TestEvictionWhileWaitingForLock(t *testing.T) {
 	const bound, size = 8 << 20, 3 << 20
 	r := start(t, false, Limits{MemoryBytes: bound})
@@ -99,7 +99,7 @@ func TestEvictionWhileWaitingForLock(t *testing.T) {
 	}
 }
 
-// holder is a connection of the server that is on the account with what the test says, and does nothing.
+// holder returns an inactive connection that has size bytes in the memory account.
 func (r *rig) holder(t *testing.T, secret string, size int) *conn {
 	t.Helper()
 	ours, theirs := net.Pipe()
@@ -129,7 +129,7 @@ func (r *rig) holder(t *testing.T, secret string, size int) *conn {
 	return c
 }
 
-// What the anonymous have lost isn't theirs any more when the largest namespace is looked for.
+// The memory of evicted anonymous connections no longer counts when reclaim looks for the largest namespace.
 func TestReclaimEvictsAnonymousFirst(t *testing.T) {
 	const bound = 8 << 20
 	r := start(t, false, Limits{MemoryBytes: bound})
@@ -148,7 +148,7 @@ func TestReclaimEvictsAnonymousFirst(t *testing.T) {
 	}
 }
 
-// One reclaim makes room for many growths: each looks at every connection.
+// One reclaim frees enough for many later allocations, because each reclaim scans all connections.
 func TestReclaimLeavesMargin(t *testing.T) {
 	const bound, n = 8 << 20, 128
 	r := start(t, false, Limits{MemoryBytes: bound})
@@ -178,7 +178,7 @@ func TestReclaimLeavesMargin(t *testing.T) {
 	}
 }
 
-// lines counts what is logged, and keeps what was suppressed before each.
+// lines is a log handler that counts the lines, and records how many were suppressed before each.
 type lines struct {
 	mu         sync.Mutex
 	suppressed []int64
@@ -199,7 +199,7 @@ func (l *lines) Handle(_ context.Context, record slog.Record) error {
 	return nil
 }
 
-// Those without a token can't fill the disk with log lines.
+// Clients without a token can't fill the disk with log lines.
 func TestLogLinesAreRateLimited(t *testing.T) {
 	for what, provoke := range map[string]func(*testing.T, *rig, *script){
 		"cross-protocol": func(t *testing.T, _ *rig, l *script) {
@@ -232,7 +232,7 @@ func TestLogLinesAreRateLimited(t *testing.T) {
 	}
 }
 
-// Who is cut isn't told that nothing was executed while the reply of a command that was is still to be sent.
+// An evicted client isn't told that nothing was executed while the reply to an executed command is still unsent.
 func TestEvictionErrorNeverReplacesPendingReply(t *testing.T) {
 	for who, pings := range map[string]int{"goroutine": 0, "loop": 2 * parkAfter} {
 		r := start(t, false, Limits{})
@@ -251,7 +251,7 @@ func TestEvictionErrorNeverReplacesPendingReply(t *testing.T) {
 		_, _ = io.WriteString(c, "SET k v\r\n")
 		until(t, "command", served.busy.Load)
 		m := &r.server.memory
-		m.mu.Lock() // which has it wait between its command and the reply
+		m.mu.Lock() // This blocks the connection between its command and the reply.
 		tx.End()
 		handle.Release()
 		for began := time.Now(); served.busy.Load() && time.Since(began) < 50*time.Millisecond; {
@@ -265,7 +265,7 @@ func TestEvictionErrorNeverReplacesPendingReply(t *testing.T) {
 	}
 }
 
-// A connection that was cut may go on sending for a minute, and isn't on the account then. It holds nothing meanwhile.
+// An evicted client may keep sending for a minute. Its connection is no longer accounted, so it must hold no memory.
 func TestEvictedConnectionsFreeMemory(t *testing.T) {
 	const bound, size = 8 << 20, 1 << 20
 	r := start(t, false, Limits{MemoryBytes: bound})
@@ -286,7 +286,7 @@ func TestEvictedConnectionsFreeMemory(t *testing.T) {
 	}
 }
 
-// A reply that is refused was never allocated, and takes no room from others while its connection ends.
+// A refused reply was never allocated, so it doesn't count against other connections while its own is closing.
 func TestRefusedReplyHoldsNothing(t *testing.T) {
 	const bound = 8 << 20
 	r := start(t, false, Limits{MemoryBytes: bound})

@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestFairShare: a turn serves connections of each namespace up to what it may cost, those that have waited first, and
-// forgets none.
+// An iteration serves each namespace up to its cost limit, takes the longest-waiting connections first, and skips none
+// forever.
 func TestFairShare(t *testing.T) {
 	l := &loop{tenants: make(map[uint64]*loopTenant)}
 	conns := func(namespace uint64, n, cost int) []*conn {
@@ -44,7 +44,8 @@ func TestFairShare(t *testing.T) {
 	}
 }
 
-// TestOneWorkerPerNamespace: a second worker serves other namespaces alone, and what it has left is served once the first one's turn is over.
+// A second worker serves only other namespaces. The connections that it skips are served after the first worker's
+// iteration.
 func TestOneWorkerPerNamespace(t *testing.T) {
 	busy, other := &loopTenant{namespace: 1}, &loopTenant{namespace: 2}
 	l := &loop{tenants: map[uint64]*loopTenant{1: busy, 2: other}}

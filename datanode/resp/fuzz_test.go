@@ -35,7 +35,7 @@ func FuzzSession(f *testing.F) {
 			}
 			for _, c := range cmds {
 				name := strings.ToLower(string(c.Args[0]))
-				// These do in earnest what they are asked for: fill memory, or wait after a wrong token.
+				// These commands really would fill the memory, or sleep after a wrong token.
 				if slices.Contains([]string{"setrange", "auth", "hello"}, name) && len(input) > 0 && slices.ContainsFunc(c.Args[1:], func(a []byte) bool { return len(a) > 5 }) {
 					return
 				}

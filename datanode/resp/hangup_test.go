@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// A client that sends all of a command before it reads gets the error for the bound that it has passed, not a broken pipe.
+// A client that sends a whole oversized command before it reads gets the error reply, not a broken pipe.
 func TestErrorOfOversizedCommandIsRead(t *testing.T) {
 	parts := sizetest.Pick(t, 192, 512) // of 64 KiB: more than the sockets' buffers hold
 	part := "$65536\r\n" + strings.Repeat("v", 64<<10) + "\r\n"

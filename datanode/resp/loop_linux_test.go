@@ -22,8 +22,8 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// TestLoops has many clients send pipelines, in pieces, of what a loop executes and of what needs a goroutine: each gets
-// its own replies in order, whoever executes what, and whether they wait for an fsync or not.
+// TestLoops has many clients send fragmented pipelines, with commands for the loop and commands that need a goroutine.
+// Each client gets its own replies in order, with and without waiting for an fsync.
 func TestLoops(t *testing.T) {
 	t.Run("async", func(t *testing.T) { testLoops(t, start(t, true, Limits{})) })
 	t.Run("local", func(t *testing.T) { testLoops(t, startDurable(t)) })
@@ -73,7 +73,7 @@ func testLoops(t *testing.T, r *rig) {
 	wg.Wait()
 }
 
-// TestLoopsReserveProcessor: where there is one only, a loop that waits would have all else wait for 10 ms and more.
+// With GOMAXPROCS=1, a waiting loop would block all other goroutines for 10 ms or more, so the server raises it.
 func TestLoopsReserveProcessor(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	r := start(t, true, Limits{Threads: 2})
@@ -84,7 +84,7 @@ func TestLoopsReserveProcessor(t *testing.T) {
 	}
 }
 
-// TestLongPipelineInALoop: what has arrived at once is more than a read and a batch take, and makes one event.
+// A pipeline that exceeds one read and one batch is fully served, although it causes only one epoll event.
 func TestLongPipelineInALoop(t *testing.T) {
 	r := start(t, true, Limits{})
 	c := r.dial(t)
@@ -103,8 +103,8 @@ func TestLongPipelineInALoop(t *testing.T) {
 	r.parked(t, 1)
 }
 
-// TestArrivalBehindALongBatch: what arrives while a connection is served whose buffer holds more than a batch makes one event. It must
-// outlast the turns that only go on with the buffer.
+// Input that arrives while a connection's buffer holds more than one batch causes one epoll event. That event must not
+// be lost in the iterations that only parse the buffer.
 func TestArrivalBehindALongBatch(t *testing.T) {
 	r := start(t, true, Limits{})
 	c := r.dial(t)
@@ -137,7 +137,7 @@ func TestArrivalBehindALongBatch(t *testing.T) {
 	}
 }
 
-// TestHalfClosedInALoop: what was sent before the end is answered.
+// Commands that were sent before the client closed its sending side are answered.
 func TestHalfClosedInALoop(t *testing.T) {
 	r := start(t, true, Limits{})
 	c := r.dial(t)
@@ -152,7 +152,7 @@ func TestHalfClosedInALoop(t *testing.T) {
 	}
 }
 
-// parked waits until n connections are.
+// parked waits until n connections are parked.
 func (r *rig) parked(t *testing.T, n int) {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); ; time.Sleep(time.Millisecond) {
@@ -177,7 +177,8 @@ func (r *rig) parkedNow() (n int) {
 	return n
 }
 
-// parkAgain has the clients send batches until n connections are parked. A batch parks no connection whose sender still runs.
+// parkAgain has the clients send pipelines until n connections are parked. A connection isn't parked while its sender
+// runs.
 func (r *rig) parkAgain(t *testing.T, n int, clients ...*client) {
 	t.Helper()
 	until(t, "return to the loop", func() bool {
@@ -188,16 +189,16 @@ func (r *rig) parkAgain(t *testing.T, n int, clients ...*client) {
 	})
 }
 
-// TestSlowReaderOfALoop: a peer that doesn't read its replies holds nobody up, gets all of them, and is parked again.
+// A client that doesn't read delays no other client, eventually gets all its replies, and is parked again.
 func TestSlowReaderOfALoop(t *testing.T) {
 	r := start(t, true, Limits{})
-	const n, size = 1200, 20_000 // a size that the table of rows takes: reading from Pebble may look like waiting for the disk
+	const n, size = 1200, 20_000 // This size fits the row cache. A read from Pebble could count as a cold batch.
 	slow, other := r.dial(t), r.dial(t)
 	slow.say("SET k "+strings.Repeat("v", size)+"\r\n", 1)
 	other.say("PING\r\n", 1)
 	r.parked(t, 2)
 	_, _ = io.WriteString(slow, strings.Repeat("GET k\r\n", n))
-	r.parked(t, 1) // it waits for the peer, on a goroutine
+	r.parked(t, 1) // The slow client now has its own goroutine.
 	began := time.Now()
 	for range 100 {
 		other.say("STRLEN k\r\n", 1)
@@ -211,7 +212,7 @@ func TestSlowReaderOfALoop(t *testing.T) {
 	r.parkAgain(t, 2, slow)
 }
 
-// TestStalledIteration: while a turn of the loop waits, others go on: those that came with it, and those that come later.
+// While an iteration is stalled, the other connections are served: those of the same iteration, and later ones.
 func TestStalledIteration(t *testing.T) {
 	stalled, release := make(chan struct{}, 8), make(chan struct{})
 	stall := family.Spec{Name: "stall", Arity: 1, Flags: family.FlagReadOnly | family.FlagShort, Scope: family.ScopeTenant}
@@ -232,14 +233,14 @@ func TestStalledIteration(t *testing.T) {
 		clients[i].say("AUTH "+secret+"\r\nPING\r\n", 2)
 	}
 	r.parked(t, n)
-	for range 5 { // in the same turn, or not
+	for range 5 { // In the same iteration, or not.
 		var wg sync.WaitGroup
 		for _, c := range clients[1:] {
 			wg.Go(func() { c.say("INCR n\r\n", 1) })
 		}
 		_, _ = io.WriteString(clients[0], "STALL\r\n")
 		<-stalled
-		wg.Wait() // a client waits 20 s at most
+		wg.Wait()
 		for _, c := range clients[1:] {
 			c.say("INCR n\r\n", 1)
 		}
@@ -248,7 +249,7 @@ func TestStalledIteration(t *testing.T) {
 			t.Errorf("got %q", got)
 		}
 	}
-	// A stop waits for the one that is stuck.
+	// Shutdown waits for the stalled command.
 	_, _ = io.WriteString(clients[0], "STALL\r\n")
 	<-stalled
 	time.AfterFunc(50*time.Millisecond, func() { release <- struct{}{} })
@@ -271,8 +272,8 @@ func (r *rig) held(t *testing.T) []*conn {
 	return list
 }
 
-// TestStuckHelper: where the helper is stuck, too, another one helps with the same turn: what waits in one namespace's
-// reads and in its writes holds up no other's.
+// If the helper stalls too, a third worker helps with the same iteration. One namespace that stalls both its read and
+// its write batch delays no other namespace.
 func TestStuckHelper(t *testing.T) {
 	stalled, release := make(chan struct{}, 8), make(chan struct{})
 	run := func(c *family.Ctx) {
@@ -316,7 +317,7 @@ func TestStuckHelper(t *testing.T) {
 	}
 }
 
-// TestBrokenCommandInALoop: its connection is told, and ends at once.
+// A command that panics gets an error reply, and its connection is closed at once.
 func TestBrokenCommandInALoop(t *testing.T) {
 	bad := family.Spec{Name: "bad", Arity: 1, Flags: family.FlagWrite | family.FlagShort, Scope: family.ScopeTenant, Run: func(*family.Ctx) { panic("broken") }}
 	r := startWith(t, append(slices.Clone(command.All()), bad))
@@ -329,7 +330,7 @@ func TestBrokenCommandInALoop(t *testing.T) {
 	}
 }
 
-// TestStopBehindARead: what was read before the server stops is executed and answered.
+// Commands that were read before the server stops are executed and answered.
 func TestStopBehindARead(t *testing.T) {
 	r := start(t, true, Limits{})
 	c := r.dial(t)
@@ -349,7 +350,7 @@ func TestStopBehindARead(t *testing.T) {
 	}
 }
 
-// TestDurableWritesInALoop: a reply comes after the fsync, reads wait for none, and many connections share one.
+// A durable write is answered after the fsync, reads wait for no fsync, and many connections share one.
 func TestDurableWritesInALoop(t *testing.T) {
 	r := startDurable(t)
 	c := r.dial(t)
@@ -388,7 +389,7 @@ func TestDurableWritesInALoop(t *testing.T) {
 	}
 }
 
-// TestDurableWriteBesideAStuckRead: what another namespace waits for keeps no reply back that an fsync is all that's missing for.
+// A stalled read of another namespace doesn't delay a reply that only waits for an fsync.
 func TestDurableWriteBesideAStuckRead(t *testing.T) {
 	stalled, release := make(chan struct{}, 1), make(chan struct{})
 	run := func(c *family.Ctx) { stalled <- struct{}{}; <-release; c.Out.OK() }
@@ -442,7 +443,7 @@ func makeDurable(t *testing.T, r *rig) {
 	r.Install(t, view)
 }
 
-// startWith serves a node with commands of the test's own to outsiders.
+// startWith serves a node with the given command table to clients that must authenticate.
 func startWith(t *testing.T, specs []family.Spec) *rig {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -454,8 +455,8 @@ func startWith(t *testing.T, specs []family.Spec) *rig {
 	return r
 }
 
-// TestLoopsUnderChurn: connections come and go in every way that there is, while they are parked, claimed or on
-// goroutines. In the end no session, no byte on the account, and no file descriptor is left.
+// Connections open and close in every possible way while they are parked, claimed or on goroutines. Afterwards no
+// session, accounted memory or file descriptor is left.
 func TestLoopsUnderChurn(t *testing.T) {
 	before := descriptors(t)
 	r := start(t, true, Limits{MemoryBytes: 8 << 20, MaxClients: 60})
@@ -532,7 +533,8 @@ func descriptors(t *testing.T) int {
 	return len(list)
 }
 
-// TestProcessorsAreFollowed: Go follows the container's limit again after the loops have had one more than it allows, and keeps as many as they need.
+// After GOMAXPROCS was raised for the loops, it follows the container's limit again, but never drops below what the
+// loops need.
 func TestProcessorsAreFollowed(t *testing.T) {
 	t.Setenv("GOMAXPROCS", "")
 	defer runtime.SetDefaultGOMAXPROCS()
@@ -558,7 +560,7 @@ func TestProcessorsAreFollowed(t *testing.T) {
 	}
 }
 
-// TestDescriptorAvailableWhileParking: whoever asks something of a connection, or ends it, finds its descriptor also while it changes hands.
+// Other goroutines always find a connection's descriptor, even while it moves between a loop and a goroutine.
 func TestDescriptorAvailableWhileParking(t *testing.T) {
 	r := start(t, true, Limits{})
 	c := r.dial(t)

@@ -13,7 +13,7 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// holding waits until the account says what want accepts, and returns it.
+// holding waits until want accepts the totals of the memory account, and returns them.
 func (r *rig) holding(t testing.TB, want func(total, anonymous int) bool) (total, anonymous int) {
 	t.Helper()
 	for began := time.Now(); ; time.Sleep(time.Millisecond) {
@@ -38,7 +38,7 @@ func (r *rig) as(t testing.TB, secret string) *client {
 	return c
 }
 
-// part sends a SET whose value is announced with size bytes, and the first sent of them.
+// part starts a SET with a value of size bytes, and sends only the first sent bytes of that value.
 func (c *client) part(size, sent int) {
 	c.t.Helper()
 	if _, err := fmt.Fprintf(c, "*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$%d\r\n%s", size, strings.Repeat("v", sent)); err != nil {
@@ -49,7 +49,7 @@ func (c *client) part(size, sent int) {
 func TestEvictsLargestOfLargestNamespace(t *testing.T) {
 	r := start(t, false, Limits{MemoryBytes: 8 << 20})
 	var many []*client
-	for i := range 12 { // b holds 5.4 MiB in all, none of it much; the one is what makes room enough
+	for i := range 12 { // Namespace b holds 5.4 MiB in small connections.
 		c := r.as(t, commandtest.BWriteSecret)
 		size := 350 << 10
 		if i == 7 {
@@ -60,7 +60,7 @@ func TestEvictsLargestOfLargestNamespace(t *testing.T) {
 	}
 	r.holding(t, func(total, _ int) bool { return total > (11*350+1450)<<10 })
 	one := r.as(t, commandtest.AWriteSecret)
-	one.part(2900<<10, 2900<<10-10) // the largest of all, and of a that holds less than b
+	one.part(2900<<10, 2900<<10-10) // The largest connection, but in namespace a, which holds less than b.
 	for i, c := range many {
 		if i == 7 {
 			c.ends()
@@ -98,7 +98,7 @@ func TestAnonymousMemoryShare(t *testing.T) {
 	r.holding(t, func(_, anonymous int) bool { return anonymous <= 1<<20 })
 }
 
-// A reply that grows within one command is on the account too.
+// A reply is accounted while it grows within one command.
 func TestEvictionWhileReplyGrows(t *testing.T) {
 	r := start(t, false, Limits{MemoryBytes: 4 << 20})
 	c := r.as(t, commandtest.AWriteSecret)
@@ -120,7 +120,7 @@ func TestEvictionWhileReplyGrows(t *testing.T) {
 		t.Errorf("got %.100q", got)
 	}
 	runtime.ReadMemStats(&after)
-	// The reply would have 300 MiB. What was held when it was cut tells whether that came in time.
+	// The whole reply would take 300 MiB. The bytes allocated show whether the eviction came in time.
 	if n := after.TotalAlloc - before.TotalAlloc; n > 64<<20 {
 		t.Errorf("%d bytes were allocated for a reply that is cut at 4 MiB", n)
 	}
@@ -129,7 +129,7 @@ func TestEvictionWhileReplyGrows(t *testing.T) {
 	}
 }
 
-// What comes behind a large argument needs no second buffer of that size.
+// Arguments after a large argument don't cause a second buffer of that size.
 func TestOptionsBehindALargeValue(t *testing.T) {
 	const size = 5 << 20
 	r := start(t, false, Limits{MemoryBytes: 8 << 20})
@@ -139,7 +139,8 @@ func TestOptionsBehindALargeValue(t *testing.T) {
 	}
 }
 
-// Who is cut while a command arrives reads an error once all of it is sent, and another one that is cut for it reads one, too.
+// A client that is evicted in the middle of a command reads an error after sending it. So does a client that is evicted
+// to make room for another.
 func TestEvictedClientGetsError(t *testing.T) {
 	r := start(t, false, Limits{MemoryBytes: 4 << 20})
 	const want = "-" + errMemory + "\r\n"
@@ -160,7 +161,7 @@ func TestEvictedClientGetsError(t *testing.T) {
 	}
 }
 
-// Only an admin may spare a connection: a tenant that could would have others' cut instead.
+// CLIENT NO-EVICT is for admins only. A tenant could use it to get other tenants' connections evicted.
 func TestNoEvictIsForAdmins(t *testing.T) {
 	for secret, spared := range map[string]bool{commandtest.AdminSecret: true, commandtest.AWriteSecret: false} {
 		r := start(t, false, Limits{MemoryBytes: 2 << 20})
@@ -207,8 +208,8 @@ func TestIdleConnectionsShrinkBuffers(t *testing.T) {
 	})
 }
 
-// Who is cut for its own reply, and reads none of those before, ends nevertheless: what it holds isn't on the account any more, and as long as
-// it is there others have less.
+// A client that is evicted for its own reply is closed even if it never reads its earlier replies, because their memory
+// is no longer accounted.
 func TestEvictedClientIsNotWaitedFor(t *testing.T) {
 	r := start(t, false, Limits{MemoryBytes: 16 << 20})
 	c := r.as(t, commandtest.AWriteSecret)

@@ -34,7 +34,7 @@ func loopback(t *testing.T, up bool) {
 	}
 }
 
-// TestVanishedPeer: a peer whose host is silent is told from one that reads slowly, and cut.
+// A client whose host has stopped responding is closed. One that merely doesn't read is not.
 func TestVanishedPeer(t *testing.T) {
 	sizetest.LongOnly(t)   // It waits for several of the kernel's zero-window probes.
 	runtime.LockOSThread() // for good: the thread ends with the test, and its namespace with the last socket

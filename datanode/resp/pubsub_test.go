@@ -24,8 +24,8 @@ import (
 
 var pubsubMany = flag.Int("pubsub.subscribers", 0, "connections that TestManySubscribers has listen to one channel")
 
-// TestConversations holds what connections of one server hear of each other against redis-server. To write its answers
-// into the file: go test ./datanode/resp -run TestConversations/redis -rewrite
+// TestConversations compares the messages that connections receive from each other with those of redis-server. To
+// record Redis' answers: go test ./datanode/resp -run TestConversations/redis -rewrite
 func TestConversations(t *testing.T) {
 	for _, name := range []string{"pubsub", "events", "tracking"} {
 		file := "testdata/conversation/" + name
@@ -61,7 +61,7 @@ func (r *rig) listen(t testing.TB, secret, channel string) *client {
 	return c
 }
 
-// TestSubscribersAreRevoked: one that only listens ends with its token at once, and others' go on.
+// Revoking a token closes its subscribers at once, and no others.
 func TestSubscribersAreRevoked(t *testing.T) {
 	r := start(t, false, Limits{})
 	r.next(t, &atollpb.ViewFrame{Tokens: []*atollpb.Token{commandtest.Token("t1", commandtest.AID, "secret1", atollpb.Role_ROLE_READ_ONLY)}})
@@ -82,7 +82,7 @@ func TestSubscribersAreRevoked(t *testing.T) {
 	}
 }
 
-// TestSubscribersMayIdle: as long as they like, where others may not.
+// Subscribers are exempt from the idle timeout.
 func TestSubscribersMayIdle(t *testing.T) {
 	r := start(t, true, Limits{})
 	c := r.listen(t, commandtest.AReadSecret, "c")
@@ -97,7 +97,7 @@ func TestSubscribersMayIdle(t *testing.T) {
 	c.say("", 7)
 }
 
-// TestSubscriberThatDoesNotRead: it is cut, and the publisher and the others are served all along.
+// A subscriber that doesn't read is closed, while the publisher and the other subscribers are served throughout.
 func TestSubscriberThatDoesNotRead(t *testing.T) {
 	r := start(t, true, Limits{})
 	slow, quick, publisher := r.listen(t, commandtest.AReadSecret, "c"), r.listen(t, commandtest.AReadSecret, "c"), r.as(t, commandtest.AWriteSecret)
@@ -115,8 +115,8 @@ func TestSubscriberThatDoesNotRead(t *testing.T) {
 	until(t, "nothing to wait", func() bool { return r.Registry.Pushed() == 0 })
 }
 
-// TestQueuedMessagesCountAsClientMemory: of client-memory, so that the connection for which most waits is cut, though each may have
-// as much.
+// Queued messages count toward client-memory, so the subscriber with the longest queue is evicted even if each is
+// within its own limit.
 func TestQueuedMessagesCountAsClientMemory(t *testing.T) {
 	r := start(t, true, Limits{MemoryBytes: 32 << 20})
 	publisher, other := r.as(t, commandtest.AWriteSecret), r.listen(t, commandtest.BWriteSecret, "c")
@@ -144,7 +144,7 @@ func TestQueuedMessagesCountAsClientMemory(t *testing.T) {
 	}
 }
 
-// TestManySubscribers: all of them get every message, in its order, and confirmations come before, from whichever protocol.
+// Every subscriber gets its confirmation and then every message in order, with RESP2 and RESP3.
 func TestManySubscribers(t *testing.T) {
 	r := start(t, true, Limits{})
 	var ready, all sync.WaitGroup
@@ -192,8 +192,8 @@ func TestManySubscribers(t *testing.T) {
 	all.Wait()
 }
 
-// TestSubscribeAndUnsubscribeDuringPublish: while others publish, nothing of a channel comes before the confirmation of the begin or after that
-// of the end, and replies and messages stay whole.
+// While others publish, no message comes before the confirmation of SUBSCRIBE or after that of UNSUBSCRIBE, and replies
+// and messages never interleave.
 func TestSubscribeAndUnsubscribeDuringPublish(t *testing.T) {
 	r := start(t, true, Limits{})
 	ctx, stop := context.WithCancel(t.Context())
@@ -226,7 +226,7 @@ func TestSubscribeAndUnsubscribeDuringPublish(t *testing.T) {
 	}
 }
 
-// hears reads until so many replies have come, and reports whether the connection listens then.
+// hears reads until it has seen the given number of replies, and reports whether the connection is then subscribed.
 func hears(t *testing.T, r *bufio.Reader, value string, replies int, listens bool, messages *int) bool {
 	t.Helper()
 	for replies > 0 {
@@ -249,7 +249,7 @@ func hears(t *testing.T, r *bufio.Reader, value string, replies int, listens boo
 	return listens
 }
 
-// TestPausedPublisherListens: PUBLISH is held up as a write is, and what others publish arrives all along.
+// CLIENT PAUSE holds a PUBLISH like a write, and the paused client still receives messages.
 func TestPausedPublisherListens(t *testing.T) {
 	r := start(t, true, Limits{})
 	s, other := r.as(t, commandtest.AWriteSecret), r.as(t, commandtest.AWriteSecret)
@@ -269,7 +269,7 @@ func TestPausedPublisherListens(t *testing.T) {
 	}
 }
 
-// TestStopWithSubscribers: the end of the server is theirs.
+// Stopping the server closes the subscribers.
 func TestStopWithSubscribers(t *testing.T) {
 	r := start(t, true, Limits{DrainTimeout: 10 * time.Second})
 	c := r.listen(t, commandtest.AReadSecret, "c")
@@ -277,7 +277,7 @@ func TestStopWithSubscribers(t *testing.T) {
 	c.ends()
 }
 
-// TestGoRedisSubscribes: its own goroutines read, ping and subscribe anew.
+// Pub/sub works with go-redis, whose own goroutines read, ping and resubscribe.
 func TestGoRedisSubscribes(t *testing.T) {
 	r := start(t, false, Limits{})
 	for _, proto := range []int{2, 3} {
@@ -329,7 +329,7 @@ func TestGoRedisSubscribes(t *testing.T) {
 	}
 }
 
-// BenchmarkPublish publishes to so many connections that take what they are sent.
+// BenchmarkPublish publishes to various numbers of subscribers that read all messages.
 func BenchmarkPublish(b *testing.B) {
 	for _, many := range []int{0, 1, 100, 10_000} {
 		b.Run(strconv.Itoa(many), func(b *testing.B) {

@@ -16,7 +16,7 @@ func (r *rig) waits(c *client) func() bool {
 	return r.conn(c).session.Waiting
 }
 
-// TestMonitorOverTCP: what others do arrives beside the replies, from connections of loops too, until the end.
+// A monitor receives other connections' commands between its own replies, including those of parked connections.
 func TestMonitorOverTCP(t *testing.T) {
 	r := start(t, true, Limits{})
 	m, other := r.dial(t), r.dial(t)
@@ -40,7 +40,7 @@ func TestMonitorOverTCP(t *testing.T) {
 	other.say("GET k\r\n", 2)
 }
 
-// TestMonitorThatDoesNotRead: it is cut, and the others are served all along.
+// A monitor that doesn't read is closed, while the other clients are served throughout.
 func TestMonitorThatDoesNotRead(t *testing.T) {
 	r := start(t, true, Limits{})
 	m, other := r.dial(t), r.dial(t)
@@ -55,7 +55,7 @@ func TestMonitorThatDoesNotRead(t *testing.T) {
 	})
 }
 
-// TestMonitorThatChangesItsNamespace: behind AUTH's reply there is nothing of the one before.
+// After the reply to AUTH, a monitor receives nothing from its previous namespace.
 func TestMonitorThatChangesItsNamespace(t *testing.T) {
 	r := start(t, false, Limits{})
 	writer := r.as(t, commandtest.AWriteSecret)
@@ -93,7 +93,7 @@ func TestMonitorThatChangesItsNamespace(t *testing.T) {
 	}
 }
 
-// TestStopWithMonitors: the end of the server is theirs.
+// Stopping the server closes the monitors.
 func TestStopWithMonitors(t *testing.T) {
 	r := start(t, true, Limits{DrainTimeout: 10 * time.Second})
 	m := r.dial(t)
@@ -102,7 +102,7 @@ func TestStopWithMonitors(t *testing.T) {
 	m.ends()
 }
 
-// TestPausedOverTCP: the commands of a loop's connections wait too, and hold no loop up.
+// CLIENT PAUSE also holds the commands of parked connections, without blocking their loop.
 func TestPausedOverTCP(t *testing.T) {
 	r := start(t, true, Limits{})
 	a, b, c := r.dial(t), r.dial(t), r.as(t, commandtest.AWriteSecret)
@@ -131,7 +131,7 @@ func TestPausedOverTCP(t *testing.T) {
 	}
 }
 
-// TestWaitEndsWithItsPeer: nobody reads from a connection whose command waits without end.
+// A command that blocks forever ends when its client disconnects, although nothing reads from the connection.
 func TestWaitEndsWithItsPeer(t *testing.T) {
 	r := start(t, true, Limits{})
 	c := r.dial(t)
@@ -142,7 +142,7 @@ func TestWaitEndsWithItsPeer(t *testing.T) {
 	until(t, "the session to end", func() bool { return r.Registry.Len() == 0 })
 }
 
-// TestStopWithWaiting: a command that waits ends with the node, and is answered.
+// Stopping the server ends a blocked command, which still gets a reply.
 func TestStopWithWaiting(t *testing.T) {
 	r := start(t, true, Limits{DrainTimeout: 10 * time.Second})
 	c := r.dial(t)
@@ -155,7 +155,7 @@ func TestStopWithWaiting(t *testing.T) {
 	}
 }
 
-// TestStopWithPaused: what was read before the node's end is answered, paused or not.
+// Commands that were read before the server stops are answered, even if they were paused.
 func TestStopWithPaused(t *testing.T) {
 	r := start(t, true, Limits{DrainTimeout: 10 * time.Second})
 	c, other := r.dial(t), r.dial(t)

@@ -28,8 +28,8 @@ func (r *rig) next(t testing.TB, f *atollpb.ViewFrame) {
 	r.Install(t, f)
 }
 
-// A revoked token's connections end at once, idle or busy, parked or not, and none of their commands that was sent after
-// the revocation had been told is executed.
+// Revoking a token closes its connections at once, whether idle, busy or parked. No command that is sent after the
+// revocation is executed.
 func TestRevocationClosesConnections(t *testing.T) {
 	r := start(t, true, Limits{})
 	trials, now := cmp.Or(*revokeTrials, sizetest.Pick(t, 15, 50)), time.Now()
@@ -105,7 +105,7 @@ func TestRevocationClosesConnections(t *testing.T) {
 	}
 }
 
-// A token that expires takes its idle connections with it.
+// A token's expiry closes its idle connections.
 func TestExpiryClosesIdleConnections(t *testing.T) {
 	r := start(t, true, Limits{})
 	token := commandtest.Token("t-short", commandtest.AID, "short", atollpb.Role_ROLE_READ_WRITE)

@@ -63,7 +63,7 @@ func TestPipelineThatIsReadAtItsEnd(t *testing.T) {
 	})
 }
 
-// TestMessagesBetweenWaitingReplies: who is sent a message by its own command reads it before the reply, also where both wait.
+// A client whose command sends it a message reads the message before the reply, even if both were queued.
 func TestMessagesBetweenWaitingReplies(t *testing.T) {
 	r := start(t, true, Limits{})
 	c := r.dial(t)
@@ -89,7 +89,7 @@ func TestMessagesBetweenWaitingReplies(t *testing.T) {
 	}
 }
 
-// TestSlowPeerIsKept: one that is there gets its reply, however long it takes.
+// A client whose host responds gets its reply, however long it takes to read it.
 func TestSlowPeerIsKept(t *testing.T) {
 	size := sizetest.Pick(t, 8<<20, 16<<20)
 	r := start(t, true, Limits{})
@@ -107,7 +107,7 @@ func TestSlowPeerIsKept(t *testing.T) {
 	}
 }
 
-// TestUnsentRepliesShareMemory: where replies that wait have filled the room for them, those wait who hold more than their part.
+// Once unsent replies fill their part of the memory, only connections above their fair share are throttled.
 func TestUnsentRepliesShareMemory(t *testing.T) {
 	const mib = 1 << 20
 	r := start(t, false, Limits{MemoryBytes: 8 * mib}) // 6 MiB of it for replies that wait
@@ -141,7 +141,7 @@ func TestUnsentRepliesShareMemory(t *testing.T) {
 	}
 }
 
-// TestHalfClosedClientGetsReplies: as one does that is fed by a pipe.
+// A client that closes its sending side, as with piped input, still gets all replies.
 func TestHalfClosedClientGetsReplies(t *testing.T) {
 	times, size := sizetest.Pick(t, 700, 1500), 15_000
 	r := start(t, true, Limits{})

@@ -272,8 +272,8 @@ func TestDrainAnswersWhatIsRunning(t *testing.T) {
 	<-stopped
 }
 
-// What the peer sent behind a command that is answered during the drain must not cost it the reply: closing with
-// unread bytes would throw away what the peer hasn't taken yet.
+// Input that follows a command during shutdown must not cost the client that command's reply. Closing a socket with
+// unread input would discard the unsent output.
 func TestDrainLosesNoReply(t *testing.T) {
 	const size = 8 << 20
 	r := start(t, true, Limits{DrainTimeout: time.Minute})
@@ -334,7 +334,7 @@ func BenchmarkServer(b *testing.B) {
 	}
 }
 
-// hold answers a change of the namespaces once leave is closed.
+// hold returns a handler of namespace changes that blocks until leave is closed.
 func hold(entered, leave chan struct{}) func(command.NamespaceCall) (command.NamespaceResult, error) {
 	return func(command.NamespaceCall) (command.NamespaceResult, error) {
 		close(entered)

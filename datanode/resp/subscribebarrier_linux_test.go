@@ -13,8 +13,8 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// TestSubscribeBeforePublish: what was sent to subscribe holds for what is published after that, whichever connections both come by, and
-// whoever serves them.
+// A SUBSCRIBE that was sent before a PUBLISH receives that message, whether the connections are new, parked or on
+// goroutines.
 func TestSubscribeBeforePublish(t *testing.T) {
 	kinds := map[string]string{"SUBSCRIBE": "PUBLISH", "PSUBSCRIBE": "PUBLISH", "SSUBSCRIBE": "SPUBLISH"}
 	r := start(t, true, Limits{})
@@ -63,10 +63,11 @@ func TestSubscribeBeforePublish(t *testing.T) {
 	}
 }
 
-// settled reports whether all connections are known to the arrivals of the namespace that they are in. A connection is counted a moment before that.
+// settled reports whether every connection has joined the barrier of its namespace. The registry counts a connection
+// slightly earlier.
 func (r *rig) settled() bool {
 	if _, watched := r.server.barriers.Load(r.server.openNamespace()); !watched {
-		return true // whoever makes the arrivals finds all connections
+		return true // A barrier that is created later finds all connections.
 	}
 	for _, c := range r.server.list() {
 		c.barrier.mu.Lock()
@@ -79,7 +80,8 @@ func (r *rig) settled() bool {
 	return true
 }
 
-// TestPublishIgnoresUnrelatedConnections: neither for another namespace, nor for one who can't subscribe yet, nor for two that wait for each other.
+// A PUBLISH doesn't wait for other namespaces or unauthenticated connections, and two publishers don't wait for each
+// other.
 func TestPublishIgnoresUnrelatedConnections(t *testing.T) {
 	r := start(t, false, Limits{})
 	a, b, own := r.as(t, commandtest.AWriteSecret), r.as(t, commandtest.BWriteSecret), r.as(t, commandtest.AWriteSecret)
@@ -134,7 +136,7 @@ func TestSubscribeCommandNames(t *testing.T) {
 	}
 }
 
-// TestBarrierAfterNamespaceChange: a connection that was in another namespace meanwhile is waited for again.
+// A connection that returns from another namespace is waited for again.
 func TestBarrierAfterNamespaceChange(t *testing.T) {
 	r := start(t, false, Limits{})
 	publisher, c := r.as(t, commandtest.AWriteSecret), r.as(t, commandtest.AWriteSecret)
@@ -161,7 +163,7 @@ func TestBarrierAfterNamespaceChange(t *testing.T) {
 	}
 }
 
-// TestPublishWaitsForNoSlowReader: neither for one that has more replies waiting than commands run ahead of, nor for one that ends.
+// A PUBLISH doesn't wait for a connection that is blocked by its unsent replies, or that is closing.
 func TestPublishWaitsForNoSlowReader(t *testing.T) {
 	r := start(t, false, Limits{})
 	publisher, c := r.as(t, commandtest.AWriteSecret), r.as(t, commandtest.AWriteSecret)

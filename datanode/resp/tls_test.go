@@ -266,8 +266,8 @@ func readFile(t *testing.T, name string) string {
 	return string(b)
 }
 
-// A handshake that never ends, one that is too long, and none at all: the accept loop goes on meanwhile, and the
-// peer is cut. Nobody is spared for being local.
+// A handshake that is too long or never starts closes its connection, even a local one, and doesn't block the accept
+// loop.
 func TestUnfinishedHandshakes(t *testing.T) {
 	sizetest.LongOnly(t) // It waits for a timeout that is long enough for a handshake on a busy machine.
 	a := newAuthority(t)

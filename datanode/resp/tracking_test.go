@@ -14,8 +14,9 @@ import (
 	"github.com/atolldb/atoll/rpc/seedtest"
 )
 
-// TestTracking has many clients cache what they read, while all of them write and delete, empty databases, and set what runs out. None sees a
-// newer value of a key of which it has an older copy, and once nobody writes any more each copy is what the server has.
+// TestTracking has many clients cache what they read, while all of them write, delete, flush databases and set
+// expiries. No client sees a newer value of a key while it caches an older one, and once the writes stop, every cached
+// value is current.
 func TestTracking(t *testing.T) {
 	r := start(t, true, Limits{Threads: 2})
 	modes := [][]string{nil, {"NOLOOP"}, {"BCAST"}, {"BCAST", "PREFIX", "k1", "PREFIX", "k2"}}
@@ -39,7 +40,7 @@ func TestTracking(t *testing.T) {
 		all.Go(func() {
 			rng, most := rand.New(rand.NewPCG(seed, uint64(i))), 100
 			if i >= len(cachers)/2 {
-				most = 89 // what the event loop executes: these clients stay there
+				most = 89 // Only commands that a loop executes, so these clients stay parked.
 			}
 			for range steps {
 				if _, err := c.Do(cacherSteps(rng, &last, most)...); err != nil {

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// TestYieldServesALoop has no worker at the loop but those that Yield starts.
+// The loop in this test has no workers except those that Yield starts.
 func TestYieldServesALoop(t *testing.T) {
 	r := start(t, true, Limits{})
 	l, err := newLoop(r.server)
@@ -15,10 +15,11 @@ func TestYieldServesALoop(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.server.startLoops.Do(func() { r.server.loops.Store(&[]*loop{l}) })
-	// The alarm of a slow turn would start a worker that polls. So all visits use one worker, whose alarm does nothing.
-	visitor := newWorker(l)
-	visitor.alarm = time.AfterFunc(0, func() {})
-	l.spare(visitor)
+	// The alarm of a slow iteration would start a polling worker. So every stand-in reuses one worker, whose alarm does
+	// nothing.
+	standIn := newWorker(l)
+	standIn.alarm = time.AfterFunc(0, func() {})
+	l.spare(standIn)
 	yield := func() {
 		r.server.Yield()
 		l.workers.Wait()
@@ -62,7 +63,7 @@ func TestYieldServesALoop(t *testing.T) {
 	}
 }
 
-// TestLongReadsYield: connections that have much to read serve a loop that has no processor meanwhile.
+// Connections with much to read yield to a loop that has no processor.
 func TestLongReadsYield(t *testing.T) {
 	for name, text := range map[string]string{
 		"many bytes":                strings.Repeat("*0\r\n", yieldBytes/4), // no command, so the connection keeps its goroutine
@@ -96,7 +97,7 @@ func TestLongReadsYield(t *testing.T) {
 	}
 }
 
-// TestYieldKeepsWakeupWorking: who takes the bell's event away from the worker that waits lets it be rung again.
+// If a stand-in consumes the event of wakeFD, the blocked poller can still be woken afterwards.
 func TestYieldKeepsWakeupWorking(t *testing.T) {
 	r := start(t, true, Limits{})
 	r.dial(t).say("PING\r\n", 1)
@@ -124,8 +125,7 @@ func TestYieldKeepsWakeupWorking(t *testing.T) {
 	}
 }
 
-// TestStuckStandInIsReplaced: what a visitor has left for its next turn goes to the worker that polls once the visitor is stuck, and
-// Yield may start another.
+// When a stand-in stalls, the connections that it has requeued go to the polling worker, and Yield may start another.
 func TestStuckStandInIsReplaced(t *testing.T) {
 	r := start(t, true, Limits{})
 	c := r.dial(t)
@@ -150,12 +150,12 @@ func TestStuckStandInIsReplaced(t *testing.T) {
 		}
 	}
 	stuck.replace()
-	if got := c.say("", 1); got != "+PONG\r\n" { // it waits 20 s at most
+	if got := c.say("", 1); got != "+PONG\r\n" {
 		t.Errorf("got %q", got)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.standIn == stuck {
-		t.Error("the stuck visitor keeps others away")
+		t.Error("the stuck standIn keeps others away")
 	}
 }

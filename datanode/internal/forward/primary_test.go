@@ -94,7 +94,7 @@ func (c *Client) setPrimary(t *testing.T, revision uint64, primary, address stri
 	}
 }
 
-// TestCallsEndWithTheirPrimary: what waits for a primary that never answers ends once another node has taken its place, and nobody knows then what has come of it.
+// A call to a primary that never answers ends once another node is the primary. Its outcome is then unknown.
 func TestCallsEndWithTheirPrimary(t *testing.T) {
 	primary := &frozen{asked: make(chan struct{})}
 	c, address := newClient(t), serve(t, primary)
