@@ -59,7 +59,7 @@ func TestTracking(t *testing.T) {
 		}
 		heard += c.Invalidated
 	}
-	if t.Logf("%d copies were invalidated, %d were left", heard, kept); heard < steps || kept < 20 {
+	if t.Logf("%d copies were invalidated, %d were left", heard, kept); heard < 1000 || kept < 20 {
 		t.Error("too few to say anything")
 	}
 }
