@@ -6,8 +6,8 @@ import (
 	"fmt"
 
 	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/datanode/internal/save"
 	"github.com/atolldb/atoll/datanode/relay"
-	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/datanode/store"
 )
 
@@ -69,7 +69,7 @@ func (n *Node) Settled(index uint64, d store.Durability) error {
 func (n *Node) Save(ctx context.Context, wait bool) error {
 	done, err := n.member.BeginSave()
 	switch {
-	case errors.Is(err, replication.ErrSaving):
+	case errors.Is(err, save.ErrBusy):
 		return command.ErrSaving
 	case err != nil || !wait:
 		return err

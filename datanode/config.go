@@ -21,7 +21,7 @@ import (
 const WriteBuffers = store.WriteBuffers
 
 // CommandBytes is roughly the memory that one large command may use if Config.RunsBytes is 0.
-const CommandBytes = store.MaxRunBytes
+const CommandBytes = store.MaxTxBytes
 
 // Config configures a data node.
 type Config struct {

@@ -4,15 +4,15 @@ import (
 	"context"
 
 	"github.com/atolldb/atoll/datanode/datatype"
-	"github.com/atolldb/atoll/datanode/replication"
+	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
 // lostValues returns the callbacks with which package replication reads, previews and restores the values of writes
 // that a failover has lost.
-func (n *Node) lostValues() *replication.LostValues {
-	return &replication.LostValues{
+func (n *Node) lostValues() *lost.Values {
+	return &lost.Values{
 		Read:    readLost,
 		Preview: previewLost,
 		Write: func(ctx context.Context, v *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, string) {
@@ -36,7 +36,7 @@ func previewLost(dump []byte) (string, error) {
 // payload is nil if it would exceed most bytes, and for function libraries, which can only be recovered from the save.
 func readLost(s *store.Store, e store.Edit, most int) (t store.Type, value []byte, expireMS int64, err error) {
 	var tx store.Tx
-	s.Namespace(e.Namespace).Begin(&tx, store.Run{})
+	s.Namespace(e.Namespace).Begin(&tx, store.TxOptions{})
 	defer tx.End()
 	if e.DB == store.FunctionsDB {
 		if row, ok := tx.Get(tx.Functions(), e.Key); ok {

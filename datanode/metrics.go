@@ -58,40 +58,40 @@ func (n *Node) restoreMetrics() prometheus.Collector {
 }
 
 func (n *Node) storeMetrics() prometheus.Collector {
-	of := metric.Of[store.Reading]
-	return metric.New(nil, func(emit func(store.Reading, ...string)) {
+	of := metric.Of[store.Stats]
+	return metric.New(nil, func(emit func(store.Stats, ...string)) {
 		if s := n.member.Store(); s != nil {
 			if r, ok := s.Read(); ok {
 				emit(r)
 			}
 		}
 	},
-		of("atoll_store_keys", "Keys of all namespaces.", func(r store.Reading) float64 { return float64(r.Total.Keys) }),
-		of("atoll_store_expiring_keys", "Keys with an expiry.", func(r store.Reading) float64 { return float64(r.Total.Expires) }),
-		of("atoll_store_bytes", "Bytes of keys and values of all namespaces, before compression.", func(r store.Reading) float64 { return float64(r.Total.Bytes) }),
-		of("atoll_store_aside_bytes", "Bytes of keys and values that no client sees: flushed databases that can be brought back, and restores under way.", func(r store.Reading) float64 { return float64(r.AsideBytes) }),
-		of("atoll_store_damaged", "1 once damaged data was found: the node takes no writes.", func(r store.Reading) float64 { return metric.Bool(r.Damaged) }),
-		of("atoll_store_lost", "1 while the data directory isn't the one that was opened, since it was removed or replaced: the node takes no writes.", func(r store.Reading) float64 { return metric.Bool(r.Lost) }),
-		of("atoll_store_disk_full", "1 while writes are refused for want of disk space, but for those that free some.", func(r store.Reading) float64 { return metric.Bool(r.DiskFull) }),
-		of("atoll_rowcache_hits_total", "Reads of rows that the row cache answered.", func(r store.Reading) float64 { return float64(r.RowHits) }),
-		of("atoll_rowcache_misses_total", "Reads of rows that it didn't.", func(r store.Reading) float64 { return float64(r.RowMisses) }),
-		of("atoll_rowcache_bytes", "Memory of the row cache.", func(r store.Reading) float64 { return float64(r.RowBytes) }),
-		of("atoll_writebuffer_bytes", "Memory of the newest rows, which Pebble doesn't have yet.", func(r store.Reading) float64 { return float64(r.WriteBufferBytes) }),
-		of("atoll_writebuffers", "Write buffers: one that fills, and those on their way into Pebble.", func(r store.Reading) float64 { return float64(r.WriteBuffers) }),
-		of("atoll_pebble_block_cache_bytes", "Memory of the block cache in use.", func(r store.Reading) float64 { return float64(r.BlockCache.Size) }),
-		of("atoll_pebble_block_cache_hits_total", "Reads of blocks that the block cache answered.", func(r store.Reading) float64 { return float64(r.BlockCache.Hits) }),
-		of("atoll_pebble_block_cache_misses_total", "Reads of blocks that went to the file.", func(r store.Reading) float64 { return float64(r.BlockCache.Misses) }),
-		of("atoll_pebble_compactions_total", "Compactions that have ended.", func(r store.Reading) float64 { return float64(r.Compact.Count) }),
-		of("atoll_pebble_compactions_failed_total", "Compactions that met an error.", func(r store.Reading) float64 { return float64(r.Compact.FailedCount) }),
-		of("atoll_pebble_compactions", "Compactions under way.", func(r store.Reading) float64 { return float64(r.Compact.NumInProgress) }),
-		of("atoll_pebble_compaction_seconds_total", "Time that compactions took altogether.", func(r store.Reading) float64 { return r.Compact.Duration.Seconds() }),
-		of("atoll_pebble_compaction_debt_bytes", "Bytes that have yet to be compacted, as Pebble estimates.", func(r store.Reading) float64 { return float64(r.Compact.EstimatedDebt) }),
-		of("atoll_pebble_flushes_total", "Write buffers that have become tables.", func(r store.Reading) float64 { return float64(r.Ingest.Count) }),
-		of("atoll_pebble_l0_sublevels", "Sublevels of level 0; writes are held up at many.", func(r store.Reading) float64 { return float64(r.Levels[0].Sublevels) }),
-		of("atoll_pebble_l0_tables", "Tables of level 0.", func(r store.Reading) float64 { return float64(r.Levels[0].TablesCount) }),
-		of("atoll_pebble_read_amplification", "Places that a read may have to look at.", func(r store.Reading) float64 { return float64(r.ReadAmp()) }),
-		of("atoll_pebble_memtables", "Memtables; they stay empty, since write buffers take their place.", func(r store.Reading) float64 { return float64(r.MemTable.Count) }),
-		of("atoll_pebble_memtable_bytes", "Memory of the memtables, which stay empty.", func(r store.Reading) float64 { return float64(r.MemTable.Size) }),
-		of("atoll_pebble_disk_bytes", "Bytes of the store's files, without the log.", func(r store.Reading) float64 { return float64(r.DiskSpaceUsage()) }),
+		of("atoll_store_keys", "Keys of all namespaces.", func(r store.Stats) float64 { return float64(r.Total.Keys) }),
+		of("atoll_store_expiring_keys", "Keys with an expiry.", func(r store.Stats) float64 { return float64(r.Total.Expires) }),
+		of("atoll_store_bytes", "Bytes of keys and values of all namespaces, before compression.", func(r store.Stats) float64 { return float64(r.Total.Bytes) }),
+		of("atoll_store_aside_bytes", "Bytes of keys and values that no client sees: flushed databases that can be brought back, and restores under way.", func(r store.Stats) float64 { return float64(r.AsideBytes) }),
+		of("atoll_store_damaged", "1 once damaged data was found: the node takes no writes.", func(r store.Stats) float64 { return metric.Bool(r.Damaged) }),
+		of("atoll_store_lost", "1 while the data directory isn't the one that was opened, since it was removed or replaced: the node takes no writes.", func(r store.Stats) float64 { return metric.Bool(r.Lost) }),
+		of("atoll_store_disk_full", "1 while writes are refused for want of disk space, but for those that free some.", func(r store.Stats) float64 { return metric.Bool(r.DiskFull) }),
+		of("atoll_rowcache_hits_total", "Reads of rows that the row cache answered.", func(r store.Stats) float64 { return float64(r.RowHits) }),
+		of("atoll_rowcache_misses_total", "Reads of rows that it didn't.", func(r store.Stats) float64 { return float64(r.RowMisses) }),
+		of("atoll_rowcache_bytes", "Memory of the row cache.", func(r store.Stats) float64 { return float64(r.RowBytes) }),
+		of("atoll_writebuffer_bytes", "Memory of the newest rows, which Pebble doesn't have yet.", func(r store.Stats) float64 { return float64(r.WriteBufferBytes) }),
+		of("atoll_writebuffers", "Write buffers: one that fills, and those on their way into Pebble.", func(r store.Stats) float64 { return float64(r.WriteBuffers) }),
+		of("atoll_pebble_block_cache_bytes", "Memory of the block cache in use.", func(r store.Stats) float64 { return float64(r.BlockCache.Size) }),
+		of("atoll_pebble_block_cache_hits_total", "Reads of blocks that the block cache answered.", func(r store.Stats) float64 { return float64(r.BlockCache.Hits) }),
+		of("atoll_pebble_block_cache_misses_total", "Reads of blocks that went to the file.", func(r store.Stats) float64 { return float64(r.BlockCache.Misses) }),
+		of("atoll_pebble_compactions_total", "Compactions that have ended.", func(r store.Stats) float64 { return float64(r.Compact.Count) }),
+		of("atoll_pebble_compactions_failed_total", "Compactions that met an error.", func(r store.Stats) float64 { return float64(r.Compact.FailedCount) }),
+		of("atoll_pebble_compactions", "Compactions under way.", func(r store.Stats) float64 { return float64(r.Compact.NumInProgress) }),
+		of("atoll_pebble_compaction_seconds_total", "Time that compactions took altogether.", func(r store.Stats) float64 { return r.Compact.Duration.Seconds() }),
+		of("atoll_pebble_compaction_debt_bytes", "Bytes that have yet to be compacted, as Pebble estimates.", func(r store.Stats) float64 { return float64(r.Compact.EstimatedDebt) }),
+		of("atoll_pebble_flushes_total", "Write buffers that have become tables.", func(r store.Stats) float64 { return float64(r.Ingest.Count) }),
+		of("atoll_pebble_l0_sublevels", "Sublevels of level 0; writes are held up at many.", func(r store.Stats) float64 { return float64(r.Levels[0].Sublevels) }),
+		of("atoll_pebble_l0_tables", "Tables of level 0.", func(r store.Stats) float64 { return float64(r.Levels[0].TablesCount) }),
+		of("atoll_pebble_read_amplification", "Places that a read may have to look at.", func(r store.Stats) float64 { return float64(r.ReadAmp()) }),
+		of("atoll_pebble_memtables", "Memtables; they stay empty, since write buffers take their place.", func(r store.Stats) float64 { return float64(r.MemTable.Count) }),
+		of("atoll_pebble_memtable_bytes", "Memory of the memtables, which stay empty.", func(r store.Stats) float64 { return float64(r.MemTable.Size) }),
+		of("atoll_pebble_disk_bytes", "Bytes of the store's files, without the log.", func(r store.Stats) float64 { return float64(r.DiskSpaceUsage()) }),
 	)
 }

@@ -15,8 +15,8 @@ import (
 	"github.com/atolldb/atoll/rpc/tlsfiles"
 )
 
-// reservedFiles is the number of file descriptors that are reserved for the store, the log and connections to other nodes.
-// Most of them are for sstables.
+// reservedFiles is the number of file descriptors that are reserved for the store, the log and connections to other
+// nodes. Most of them are for sstables.
 const reservedFiles = 4096 + 512
 
 // buildServer builds the command executor, the pub/sub relay and the RESP server.

@@ -11,8 +11,8 @@ import (
 
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/offline"
+	"github.com/atolldb/atoll/datanode/internal/save"
 	"github.com/atolldb/atoll/datanode/membership"
-	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
@@ -20,13 +20,13 @@ import (
 // Save is a data node's save that OpenSave has verified. To start a new cluster from it, initialize the metadata from
 // View with revisions above Floor, and create the first data node with Restore.
 type Save struct {
-	saved       *replication.Saved
+	saved       *save.Saved
 	incarnation string
 }
 
 // OpenSave verifies every file, block, log entry and row of a save, without changing it. An error names the bad file.
 func OpenSave(ctx context.Context, dir string) (*Save, error) {
-	saved, err := replication.OpenSave(vfs.Default, dir)
+	saved, err := save.Open(vfs.Default, dir)
 	if err != nil {
 		return nil, err
 	}

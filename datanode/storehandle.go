@@ -10,14 +10,14 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// storeHandle implements command.StoreHandle. It pairs an entered generation of the store with a view that is new enough for
-// its data. All callers that acquire the same pair share one handle, so Acquire normally doesn't allocate.
+// storeHandle implements command.StoreHandle. It pairs an entered generation of the store with a view that is new
+// enough for its data. All callers that acquire the same pair share one handle, so Acquire normally doesn't allocate.
 type storeHandle struct {
 	views   *tenant.Views
 	view    *tenant.View
 	group   *atollpb.Group
 	store   *store.Store
-	in      *store.Door
+	in      *store.ReaderEpoch
 	primary bool
 }
 
@@ -54,7 +54,7 @@ func (n *Node) Acquire(_ uint64) (command.StoreHandle, error) {
 	}
 }
 
-func (n *Node) handleFor(s *store.Store, in *store.Door, v *tenant.View) *storeHandle {
+func (n *Node) handleFor(s *store.Store, in *store.ReaderEpoch, v *tenant.View) *storeHandle {
 	h := n.lastHandle.Load()
 	if h == nil || h.store != s || h.in != in || h.view != v {
 		g := v.Group(n.member.GroupID())

@@ -34,7 +34,7 @@ func directoryWithRows(t *testing.T) string {
 		s := n.member.Store()
 		for ns := uint64(2); ns <= 3; ns++ {
 			var tx store.Tx
-			s.Namespace(ns).Begin(&tx, store.Run{Exclusive: true})
+			s.Namespace(ns).Begin(&tx, store.TxOptions{Exclusive: true})
 			tx.Put(tx.DB(0), []byte("k"), store.Row{Type: store.TypeString, Data: []byte("the value of this key")})
 			tx.Put(tx.DB(0), []byte("h"), store.Row{Type: store.TypeHash, Data: []byte{1, 0, 1, 'f', 1, 'v'}})
 			err := tx.Commit(store.Async)

@@ -52,7 +52,7 @@ func TestEvictionWhileWaitingForLock(t *testing.T) {
 		t.Fatal(err)
 	}
 	var tx store.Tx
-	handle.Store().Namespace(commandtest.AID).Begin(&tx, store.Run{Exclusive: true})
+	handle.Store().Namespace(commandtest.AID).Begin(&tx, store.TxOptions{Exclusive: true})
 	end := sync.OnceFunc(func() {
 		tx.End()
 		handle.Release()
@@ -246,7 +246,7 @@ func TestEvictionErrorNeverReplacesPendingReply(t *testing.T) {
 			t.Fatal(err)
 		}
 		var tx store.Tx
-		handle.Store().Namespace(commandtest.AID).Begin(&tx, store.Run{Exclusive: true})
+		handle.Store().Namespace(commandtest.AID).Begin(&tx, store.TxOptions{Exclusive: true})
 		until(t, "end of the last command", func() bool { return !served.busy.Load() }) // which comes after its reply
 		_, _ = io.WriteString(c, "SET k v\r\n")
 		until(t, "command", served.busy.Load)

@@ -12,7 +12,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/backup"
 	"github.com/atolldb/atoll/datanode/internal/offline"
-	"github.com/atolldb/atoll/datanode/replication"
+	"github.com/atolldb/atoll/datanode/internal/save"
 	"github.com/atolldb/atoll/datanode/replog"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/cockroachdb/pebble/v2/vfs"
@@ -84,7 +84,7 @@ func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error
 	if err != nil {
 		return got, fmt.Errorf("%s: %w", f.Place, err)
 	}
-	if err := replication.DiscardUnfinished(vfs.Default, dir); err != nil {
+	if err := save.DiscardUnfinished(vfs.Default, dir); err != nil {
 		return got, err
 	}
 	if f.Name != "" && f.At.IsZero() {
@@ -94,10 +94,10 @@ func (f *Fetch) Run(ctx context.Context, dir string) (got FetchResult, err error
 	// have forked from the newest backups. Try older backups until the log continues one of them.
 	for b := newest; ; {
 		got, err = f.advance(ctx, repo, b, dir)
-		if !errors.Is(err, replication.ErrForked) || !f.forkedInTime(ctx, repo, b) {
+		if !errors.Is(err, save.ErrForked) || !f.forkedInTime(ctx, repo, b) {
 			return got, err
 		}
-		if err := replication.DiscardSave(vfs.Default, dir); err != nil {
+		if err := save.Discard(vfs.Default, dir); err != nil {
 			return got, err
 		}
 		var ok bool
@@ -181,7 +181,7 @@ func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, b backup.Backup,
 	}
 	options, release := offline.Options()
 	defer release()
-	err = replication.Advance(ctx, vfs.Default, dir, options(dir), read, toMS, func(r replication.Replayed) (*tenant.View, time.Time, error) {
+	err = save.Advance(ctx, vfs.Default, dir, options(dir), read, toMS, func(r save.Replayed) (*tenant.View, time.Time, error) {
 		series, err := repo.Metadata(ctx, got.Made.UnixMilli())
 		if err != nil {
 			return nil, time.Time{}, err
@@ -199,7 +199,7 @@ func (f *Fetch) advance(ctx context.Context, repo *backup.Repo, b backup.Backup,
 		view, err := withoutPurged(search.view, r.Purged)
 		return view, got.Reached(), err
 	})
-	if errors.Is(err, replication.ErrForked) && len(spans) > 0 && spans[len(spans)-1].ToMS < got.Made.UnixMilli() {
+	if errors.Is(err, save.ErrForked) && len(spans) > 0 && spans[len(spans)-1].ToMS < got.Made.UnixMilli() {
 		return got, nil // The backup is newer than the whole stored log.
 	}
 	return got, err
@@ -228,7 +228,7 @@ func entriesUpTo(spans []replog.Span, from backup.Backup, toMS int64) int64 {
 
 // dataUntil returns the time, at most toMS, up to which a replay contains every write. The cluster may have been idle
 // after the last entry. The stored metadata says for how long, because it records where the log ended at each upload.
-func dataUntil(r replication.Replayed, series []backup.Series, toMS int64) int64 {
+func dataUntil(r save.Replayed, series []backup.Series, toMS int64) int64 {
 	if r.Beyond {
 		return toMS
 	}
@@ -246,7 +246,7 @@ func dataUntil(r replication.Replayed, series []backup.Series, toMS int64) int64
 // missingTail returns an error if the stored metadata shows that the cluster kept writing long after endMS, where the
 // stored log ends. Then the log's last objects were deleted, or their upload kept failing. A short lead is normal,
 // because each upload stores the metadata before the log.
-func missingTail(r replication.Replayed, series []backup.Series, endMS, toMS int64) error {
+func missingTail(r save.Replayed, series []backup.Series, endMS, toMS int64) error {
 	const leadMax = 10 * time.Minute
 	if endMS >= toMS {
 		return nil

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
-	"github.com/atolldb/atoll/datanode/replication"
+	"github.com/atolldb/atoll/datanode/internal/save"
 )
 
 // backupBefore returns the newest backup that was made no later than at. repo is nil if there is none.
@@ -46,7 +46,7 @@ func (b *Scheduler) HasBackupBefore(ctx context.Context, at time.Time) (bool, er
 
 // FetchPointInTime downloads that backup into the data directory, and prepares to replay the stored log up to at. It
 // calls progress once a second with the bytes downloaded.
-func (b *Scheduler) FetchPointInTime(ctx context.Context, at time.Time, progress func(done, total uint64)) (*replication.Past, error) {
+func (b *Scheduler) FetchPointInTime(ctx context.Context, at time.Time, progress func(done, total uint64)) (*save.PointInTime, error) {
 	repo, found, err := b.backupBefore(ctx, at)
 	if err != nil {
 		return nil, err
@@ -76,7 +76,7 @@ func (b *Scheduler) FetchPointInTime(ctx context.Context, at time.Time, progress
 	close(done)
 	reporting.Wait()
 	if err == nil {
-		var past *replication.Past
+		var past *save.PointInTime
 		if past, err = b.node.Member.PastOf(ctx, repo.Read, at); err == nil {
 			return past, nil
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/backup"
+	"github.com/atolldb/atoll/datanode/internal/save"
 	"github.com/atolldb/atoll/datanode/membership"
 	"github.com/atolldb/atoll/datanode/replication"
 	"github.com/atolldb/atoll/datanode/store"
@@ -214,7 +215,7 @@ func (b *Scheduler) makeBackups(ctx context.Context) {
 
 // preempted reports whether the save for a backup had to yield to another save, and should be retried soon.
 func preempted(err error) bool {
-	return errors.Is(err, replication.ErrSaving) || errors.Is(err, context.Canceled) || errors.Is(err, store.ErrFrozen)
+	return errors.Is(err, save.ErrBusy) || errors.Is(err, context.Canceled) || errors.Is(err, store.ErrFrozen)
 }
 
 // newest checks the place and returns its newest backup, or the zero Backup if there is none. It also records that
@@ -289,18 +290,18 @@ func (b *Scheduler) backupIfDue(ctx context.Context, s *atollpb.BackupSchedule, 
 // backup makes a temporary save and uploads it.
 func (b *Scheduler) backup(ctx context.Context, repo *backup.Repo, p *backup.Progress) (made backup.Backup, err error) {
 	began := time.Now()
-	save, err := b.node.Member.SaveAside(ctx)
+	temp, err := b.node.Member.SaveAside(ctx)
 	if err != nil {
 		return made, err
 	}
-	defer func() { err = errors.Join(err, save.Release()) }()
+	defer func() { err = errors.Join(err, temp.Release()) }()
 	ctx, cancel := context.WithCancelCause(ctx)
 	var watch sync.WaitGroup
 	defer watch.Wait()
 	defer cancel(nil)
 	watch.Go(func() { b.watchDiskSpace(ctx, cancel) })
-	m, made, err := repo.Run(ctx, save.Dir, backup.Store{NodeID: b.node.ID, Incarnation: b.node.Identity.Incarnation(), Generation: save.Generation}, backup.At{
-		MadeMs: save.Made.UnixMilli(), ClusterID: save.ClusterID, History: save.History, Epoch: save.Epoch, Index: save.Index,
+	m, made, err := repo.Run(ctx, temp.Dir, backup.Store{NodeID: b.node.ID, Incarnation: b.node.Identity.Incarnation(), Generation: temp.Generation}, backup.At{
+		MadeMs: temp.Made.UnixMilli(), ClusterID: temp.ClusterID, History: temp.History, Epoch: temp.Epoch, Index: temp.Index,
 	}, p)
 	if errors.Is(context.Cause(ctx), store.ErrDiskFull) {
 		return made, fmt.Errorf("%w: the backup was canceled to free the space of its temporary save", store.ErrDiskFull)
@@ -308,7 +309,7 @@ func (b *Scheduler) backup(ctx context.Context, repo *backup.Repo, p *backup.Pro
 	if err != nil {
 		return made, err
 	}
-	made.Made = save.Made
+	made.Made = temp.Made
 	b.node.Log.Info("made a backup", "name", made.Name, "index", made.Index, "files", len(m.Files), "bytes", m.Bytes, "new_bytes", m.NewBytes, "took", time.Since(began))
 	return made, nil
 }
