@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/command"
+	"github.com/atolldb/atoll/internal/retry"
 )
 
 const (
@@ -19,7 +20,7 @@ const (
 
 // accept starts a goroutine for each connection until the listener is closed.
 func (s *Server) accept(ctx context.Context, l Listener) error {
-	backoff := time.Duration(0)
+	backoff := retry.Backoff{Min: acceptBackoffMin, Max: acceptBackoffMax}
 	for {
 		nc, err := l.Accept()
 		if err != nil {
@@ -29,15 +30,11 @@ func (s *Server) accept(ctx context.Context, l Listener) error {
 			if errors.Is(err, net.ErrClosed) {
 				return fmt.Errorf("accept: %w", err)
 			}
-			backoff = min(max(2*backoff, acceptBackoffMin), acceptBackoffMax)
-			s.Log.Warn("accept failed", "addr", l.Addr().String(), "err", err, "retry_in", backoff)
-			select {
-			case <-time.After(backoff):
-			case <-ctx.Done():
-			}
+			s.Log.Warn("accept failed", "addr", l.Addr().String(), "err", err, "retry_in", backoff.Peek())
+			backoff.Wait(ctx)
 			continue
 		}
-		backoff = 0
+		backoff.Reset()
 		s.start(l, nc)
 	}
 }
