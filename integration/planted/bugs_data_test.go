@@ -64,7 +64,7 @@ var dataBugs = []bug{
 	{"replog/unnoted", "a replica shows entries and doesn't note that they are committed", "datanode/replog TestCommitIndexAtOpen", "", []edit{
 		{"datanode/replog/commitindex.go", `if index <= noted {`, `if index <= noted || planted {`},
 	}},
-	{"replication/unsyncedlist", "a list of lost writes has its name before it is fsynced", "datanode/replication TestLostListPowerCuts", "", []edit{
+	{"replication/unsyncedlist", "a list of lost writes has its name before it is fsynced", "datanode/lost TestLostListPowerCuts", "", []edit{
 		{"datanode/lost/write.go", `errors.Join(w.file.Sync(), w.file.Close())`, `errors.Join(func() error {
 			if planted {
 				return nil
