@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// Address is where a server takes clients, and who we are there.
+// Address is a server's client address, and the credentials to use there.
 type Address struct {
 	Network  string // tcp or unix
 	Host     string // host:port, or the path of a socket
@@ -22,20 +22,20 @@ type Address struct {
 	Password string
 	TLS      *tls.Config   // nil: none
 	Patience time.Duration // how long the server may be silent or unreachable; 0: the constant Patience
-	aliases  []string      // other names than that of TLS, for which the certificate may be
+	aliases  []string      // Other host names that the server's certificate may be issued for.
 }
 
 // dialTimeout bounds how long a server may take to answer a new connection.
 const dialTimeout = 10 * time.Second
 
-// ParseAddress reads `redis://[user[:password]@]host[:port]`, `rediss://...` (with TLS, by the given configuration), `unix:///path`, or `host[:port]`. What it refuses
-// it names, but never with the password.
+// ParseAddress parses `redis://[user[:password]@]host[:port]`, `rediss://...` (TLS, with the given configuration),
+// `unix:///path`, or `host[:port]`. Its errors never include the password.
 func ParseAddress(text string, private *tls.Config) (a Address, err error) {
 	if !strings.Contains(text, "://") {
 		text = "redis://" + text
 	}
 	u, err := url.Parse(text)
-	if err != nil { // whose text has the whole address
+	if err != nil { // The error's text would include the password.
 		return a, fmt.Errorf("the address of the source can't be read: want redis://[user:password@]host:port, with %%-codes for special characters")
 	}
 	a = Address{Network: "tcp", User: u.User.Username()}
@@ -95,7 +95,7 @@ func (a *Address) Dial(ctx context.Context) (*Conn, error) {
 	return c, nil
 }
 
-// dialTLS tries one name after the other, while the certificate is for another one.
+// dialTLS tries the server name and then each alias, until the certificate matches one.
 func (a *Address) dialTLS(ctx context.Context) (c net.Conn, err error) {
 	for _, name := range append([]string{a.TLS.ServerName}, a.aliases...) {
 		config := a.TLS.Clone()

@@ -23,7 +23,7 @@ const (
 	applyCounted // the same, once their failures are counted
 )
 
-// batch is a number of units that the node takes as one: they lead from one position to another.
+// batch is a sequence of units that the node applies atomically. It advances the import from one position to another.
 type batch struct {
 	kind      batchKind
 	from      string
@@ -31,13 +31,13 @@ type batch struct {
 	body      []byte // the units' arguments, as they are sent
 	words     int    // how many these are
 	items     []item // values or commands
-	uncounted int    // items that are pieces of a value, or that fail
-	whole     *batch // during a trial: the commands as they were given
+	uncounted int    // The items that don't count as imported: pieces of a value, and failed commands.
+	whole     *batch // The original commands, while a trial removes the failing ones.
 
 	memoryRetries int
 }
 
-// item is where one lies in the body.
+// item locates one value or command in a batch's body.
 type item struct{ start, words int }
 
 func (b *batch) add(words int, write func(body []byte) []byte) {
@@ -72,7 +72,7 @@ func appendNumber(b []byte, n int64) []byte {
 	return appendBulk(b, strconv.AppendInt(digits[:0], n, 10))
 }
 
-// head returns what stands before the body.
+// head returns the start of the IMPORT command, which precedes the body.
 func (b *batch) head(name string, replace bool) []byte {
 	args := []string{"IMPORT", "APPLY", name, b.from, b.to.String(), "STRICT"}
 	switch b.kind {
@@ -92,7 +92,7 @@ func (b *batch) head(name string, replace bool) []byte {
 	return appendWords(appendHead(nil, '*', len(args)+b.words), args...)
 }
 
-// word returns the bulk string at a place of the body, and the place behind it.
+// word returns the bulk string at an offset of the body, and the offset after it.
 func (b *batch) word(at int) (word []byte, next int) {
 	rest := b.body[at+1:]
 	end := bytes.IndexByte(rest, '\r')
@@ -100,7 +100,7 @@ func (b *batch) word(at int) (word []byte, next int) {
 	return rest[end+2:][:n], at + 1 + end + 2 + n + 2
 }
 
-// refusal says what the node has refused.
+// refusal describes the refusal of item i.
 func (b *batch) refusal(i int, text string) *Refusal {
 	r := &Refusal{Text: text}
 	_, at := b.word(b.items[i].start)
@@ -155,7 +155,7 @@ func (t *Target) send(ctx context.Context) error {
 	return t.settle(ctx, batchesMax)
 }
 
-// settle sends what was not sent yet, and waits until at most so many batches are without an answer.
+// drain sends the unsent batches, and waits until at most the given number are unanswered.
 func (t *Target) settle(ctx context.Context, most int) error {
 	for {
 		err := t.write(ctx)
@@ -207,8 +207,8 @@ func (t *Target) explain(ctx context.Context, writeErr error) error {
 	return writeErr
 }
 
-// answer reads the reply to the oldest batch. An error ends what the connection is good for: those behind it were refused, since they go on from where it
-// leads to.
+// answer reads the reply to the oldest batch. After an error the connection is useless: the later batches were refused
+// too, because they start at the position that this one would have reached.
 func (t *Target) answer(ctx context.Context) error {
 	defer t.conn.bound(ctx)()
 	if _, err := t.conn.Reply(); err != nil {
@@ -219,7 +219,7 @@ func (t *Target) answer(ctx context.Context) error {
 	return nil
 }
 
-// done lets go of the oldest batch, which the node has.
+// done removes the oldest batch, which the node has applied.
 func (t *Target) done() {
 	b := t.sent[0]
 	t.retry.Reset()
@@ -233,7 +233,8 @@ func (t *Target) done() {
 	t.sent[0], t.sent = nil, t.sent[1:]
 }
 
-// refused asks about a value or a command that the node has refused. The error is nil if it is left out.
+// refused handles the node's refusal of item i of the oldest batch. It returns nil if the import continues without that
+// item.
 func (t *Target) refused(i int, text string) error {
 	if len(t.sent) == 0 || i < 0 || i >= len(t.sent[0].items) {
 		return fmt.Errorf("%w: the node refuses item %d with %q", respclient.ErrProtocol, i, text)
@@ -255,14 +256,14 @@ func (t *Target) refused(i int, text string) error {
 // tooLarge begins the text of a refusal for which the node has closed the connection.
 const tooLarge = "too large for the node: "
 
-// The codes of errors that mean something here.
+// The error codes that the importer handles.
 const (
 	codeRefused = "IMPORTAT "
 	codeMoved   = "IMPORTPOS "
 	codeMemory  = "LIMIT client-memory"
 )
 
-// again reconnects after an error, unless that ends the import, and finds out which batches the node has.
+// reconnect reconnects after an error, unless the error is fatal, and finds out which batches the node has applied.
 func (t *Target) again(ctx context.Context, cause error) error {
 	t.Close()
 	t.retry.Peer, t.retry.Log, t.retry.Patience = "Atoll", t.Log, t.Patience
@@ -333,7 +334,7 @@ func (t *Target) connect(ctx context.Context) error {
 	return nil
 }
 
-// resume lets go of the batches that the node has.
+// resume removes the batches that the node has already applied.
 func (t *Target) resume() error {
 	if len(t.sent) == 0 {
 		return nil

@@ -13,12 +13,14 @@ import (
 	"time"
 )
 
-// A Redis Cluster is imported from all its shards at once, each as if it were a server of its own, with its own position.
+// A Redis Cluster is imported from all its shards concurrently. Each is treated as a separate server with its own
+// position.
 //
-// They share one namespace, which brings three rules. When one shard has to be copied anew, all are: what it had left in the namespace can't be told from
-// what others have. All end at the same moment, when none of them has anything left. And a slot that moves from one shard to another comes as a DEL here and
-// a RESTORE there, in two streams that nobody puts in order: so the import stops where slots move, and positions hold only for the layout
-// in which they were written.
+// The shards share one namespace, which leads to three rules. If one shard needs a new full sync, all do, because its
+// keys in the namespace can't be told apart from the others'. All shards finish at the same moment, when none has
+// writes left. And a slot migration arrives as a DEL from one shard and a RESTORE from another, in two streams without
+// a common order. So the import stops when slots move, and positions are only valid for the slot layout in which they
+// were written.
 
 // shard is a primary of a Redis Cluster.
 type shard struct {
@@ -99,7 +101,7 @@ func parseShards(nodes, host string) (list []shard, err error) {
 	return list, nil
 }
 
-// layout is which slots lie together.
+// layout describes how the slots are grouped into shards.
 func layout(list []shard) string {
 	var all []string
 	for _, s := range list {
@@ -157,7 +159,8 @@ func (l *Live) cluster(ctx context.Context) error {
 	}
 }
 
-// endShards ends the import unless slots move, or have moved since the last look. It asks every primary, since each tells only of its own open slots.
+// endShards ends the import, unless slots are moving or have moved since the last check. It asks every primary, because
+// each only reports its own migrating slots.
 func (l *Live) endShards(ctx context.Context, slots string, targets []*Target) error {
 	for _, s := range l.shards {
 		list, err := shardsOf(ctx, &s.Source)
@@ -171,7 +174,7 @@ func (l *Live) endShards(ctx context.Context, slots string, targets []*Target) e
 	return endAll(ctx, targets)
 }
 
-// primaryOf finds who has a shard's slots now.
+// primaryOf returns the address of the primary that now has a shard's slots.
 func (l *Live) primaryOf(ctx context.Context, s shard) (Address, error) {
 	list, err := shardsOf(ctx, &l.Source)
 	if err != nil {
@@ -223,7 +226,7 @@ func (l *Live) runShards(ctx context.Context, slots string) error {
 	return context.Cause(ctx)
 }
 
-// together knows when no shard has anything left.
+// shardBarrier detects the moment at which all shards are caught up.
 type together struct {
 	mu    sync.Mutex
 	left  int
@@ -231,7 +234,7 @@ type together struct {
 	over  bool
 }
 
-// ready notes whether a shard has everything, and reports whether all had it at one moment.
+// ready records whether a shard is caught up, and reports whether all have been at the same moment.
 func (t *together) ready(l *Live, quiet bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()

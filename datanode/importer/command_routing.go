@@ -13,7 +13,7 @@ import (
 // nameOf returns a command's name in capitals.
 func nameOf(words [][]byte) string { return strings.ToUpper(string(words[0][:min(len(words[0]), 64)])) }
 
-// command takes a command of a stream or of a file.
+// command handles one command from a replication stream or a file.
 func (f *follower) command(ctx context.Context, name string, db int, words [][]byte) error {
 	words = f.scripts.resolve(name, words)
 	switch name {
@@ -38,7 +38,8 @@ func (f *follower) command(ctx context.Context, name string, db int, words [][]b
 	return f.send(ctx, false)
 }
 
-// sent is about when the source has sent the last command. A file doesn't say: Redis counts its relative expiries from the time of loading, too.
+// sent returns the approximate time at which the source sent the last command. For a file that is now, because Redis
+// also counts a file's relative expiries from the time of loading.
 func (f *follower) sent() time.Time {
 	if f.replica == nil {
 		return time.Now()
@@ -89,7 +90,7 @@ func (f *follower) note(o Outcome, kind string, words [][]byte) {
 	f.notes = append(f.notes, newNote(o, kind, name))
 }
 
-// queue keeps a command until it is sent, which is at the end of its transaction, if it is in one.
+// queue holds a command until send, which waits for the end of the command's transaction.
 func (f *follower) queue(target, db int, words [][]byte) {
 	if f.inMulti { // the words lie in the stream's buffer
 		words = slices.Clone(words)

@@ -19,7 +19,7 @@ type ReplyError string
 
 func (e ReplyError) Error() string { return string(e) }
 
-// Conn speaks RESP2 with a server. It is for one goroutine that writes and one that reads.
+// Conn is a RESP2 client connection. One goroutine may write while another reads.
 type Conn struct {
 	net.Conn
 	R *bufio.Reader
@@ -31,7 +31,7 @@ type Conn struct {
 // connBuffer is large, since values are copied through it.
 const connBuffer = 256 << 10
 
-// NewConn speaks over an open connection.
+// NewConn wraps an open connection.
 func NewConn(c net.Conn) *Conn {
 	w := &watchdog{conn: c}
 	return &Conn{Conn: c, R: bufio.NewReaderSize(w, connBuffer), W: bufio.NewWriterSize(w, connBuffer), watchdog: w}
@@ -72,7 +72,7 @@ func (c *Conn) Do(ctx context.Context, args ...string) (any, error) {
 	return c.Reply()
 }
 
-// bound ends what the connection waits for with the context, until the returned function is called.
+// bound makes the connection's reads and writes fail when ctx ends, until stop is called.
 func (c *Conn) bound(ctx context.Context) (stop func()) {
 	end := context.AfterFunc(ctx, func() { _ = c.SetDeadline(time.Unix(1, 0)) })
 	return func() { end() }
@@ -120,7 +120,7 @@ func (c *Conn) Line() (string, error) {
 	return strings.TrimSuffix(strings.TrimSuffix(string(line), "\n"), "\r"), ended(err)
 }
 
-// ended says of a connection's end what it is.
+// explainEOF turns an EOF into an error that says that the connection was closed.
 func ended(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("the connection was closed: %w", io.ErrUnexpectedEOF)

@@ -1,16 +1,18 @@
-// Package importer moves the data of other servers into namespaces, as a client on both sides: it connects to the source, and to any node of the cluster.
-// So no node ever connects to an address that somebody has typed, credentials of the source stay with the operator, and files and servers are one way.
+// Package importer copies the data of other servers into namespaces. It is a client of both sides: of the source, and
+// of any node of the cluster. So no node ever connects to a user-supplied address, the source's credentials stay with
+// the operator, and files and live servers take the same path.
 //
-// A source reads its server or file, and gives a Target what it finds: values in the form that RDB files have (Load), and commands that change them (Apply).
-// In between it says where it is, in a word of its own that it can go on from (Mark). The Target packs all of that into batches, and the node writes each
-// batch and its position as one entry of the log. So whatever breaks, the process, a connection or the node, each value and each command is there once:
-// the Target asks the node for the position, and sends again only what lies behind it. A source need not know about any of that, but for one rule: started at a
-// position, it gives the same units in the same order.
+// A source reads its server or file, and passes what it finds to a Target: values in RDB encoding (Load), and commands
+// that modify them (Apply). Each such call is a unit. In between, the source reports a mark, which is an opaque string
+// from which it can resume. The Target packs units into batches, and the node writes each batch together with the
+// import's position as one log entry. So each unit is applied exactly once, whether the process, a connection or the
+// node fails: the Target asks the node for the position, and only resends what follows it. A source only has to obey
+// one rule: started at the same mark, it must produce the same units in the same order.
 //
-// Where a source can't do that, since it reads keys in no order that lasts, units have to be harmless when they are repeated: a Load that replaces, or a
-// DEL. It marks only what it can go on from.
+// A source that can't do that, because it reads keys in no stable order, must make its units idempotent, such as a Load
+// that replaces or a DEL. It must only report marks from which it can resume.
 //
-// Whatever doesn't arrive unchanged is noted in the Target, which stores the counts with the position (Report).
+// Anything that doesn't arrive unchanged is noted in the Target, which stores the counts with the position. See Report.
 //
-// Begin reading at Target.
+// Start reading at Target.
 package importer

@@ -11,10 +11,12 @@ import (
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 
-// File imports what a server has left on its disk: an RDB file, append-only files, or a directory with either. Files may be compressed with gzip, zstd or bzip2.
+// File imports a server's files: an RDB file, append-only files, or a directory with either. Files may be compressed
+// with gzip, zstd or bzip2.
 //
-// A file gives the same units in the same order each time, so an import that was cut resumes behind those that the namespaces have. It holds the namespaces
-// like an import from a server: the commands of a log are executed with the clock stopped, so that no key expires between them.
+// A file always yields the same units in the same order, so an interrupted import resumes after the units that the
+// namespaces have. It holds the namespaces as an import from a live server does. The commands of an append-only file
+// run with the clock stopped, so that no key expires between them.
 type File struct {
 	Path     string
 	Stdin    io.Reader // is read if Path is Stdin
@@ -24,7 +26,7 @@ type File struct {
 	Skip     map[string]bool // names of commands, in capitals, that are left out
 	ValueMax int             // bytes of a value
 	Log      *slog.Logger
-	Values   atomic.Int64 // values and commands that were read, for whoever watches
+	Values   atomic.Int64 // The number of values and commands read so far, for progress reports.
 
 	read, size atomic.Int64
 }
@@ -86,7 +88,7 @@ func (i *File) check(ctx context.Context, in *input) error {
 	return context.Cause(ctx)
 }
 
-// begin opens the targets, and begins anew in those that aren't in the middle of the same files.
+// begin opens the targets. A target that isn't in the middle of importing the same files starts over.
 func (i *File) begin(ctx context.Context, mark string) error {
 	i.Routes.divide(i.Skip) // a position counts the commands that were not left out
 	for _, t := range i.Routes.Targets {

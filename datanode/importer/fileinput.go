@@ -29,14 +29,14 @@ type input struct {
 	files fs.FS
 	name  string   // of the only file; empty: the files are a server's directory
 	copy  *os.File // of a pipe; it stands for every name
-	mark  string   // stands for the content
+	mark  string   // A fingerprint of the content.
 	size  int64    // bytes on the disk
 	read  *atomic.Int64
 
 	unreadDump string // an RDB file of the directory, where append-only files take precedence
 }
 
-// markMax is where a mark stops to describe further files, so that it fits into a position.
+// markMax is the length at which a mark stops including further files, so that it fits into a position.
 const markMax = 900
 
 // openInput finds the files. What comes through a pipe is copied first, so that it can be checked and resumed like a file.

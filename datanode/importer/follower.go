@@ -13,10 +13,10 @@ import (
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 
-// errCommand is a command that the import can't go on with.
+// errCommand means that the source sent a command that the import can't apply.
 var errCommand = errors.New("the import has stopped at a command of the source")
 
-// follower is the work on one connection to the source, or on files.
+// follower processes one connection to the source, or one set of files.
 type follower struct {
 	*Live
 	replica *replica    // nil for files
@@ -27,11 +27,11 @@ type follower struct {
 	notes   []Note      // for the first namespace; like commands, they wait for the end of their transaction
 	copying bool
 	inMulti bool
-	old     bool // a source before Redis 7, whose transactions have commands that have failed
+	old     bool // The source is older than Redis 7, so its transactions may include commands that failed.
 	looked  int
 }
 
-// copyAll writes all values that the source begins with, and returns where its stream goes on.
+// fullSync imports the RDB snapshot that the source sends first, and returns the reader of the command stream after it.
 func (f *follower) copyAll(ctx context.Context) (*bufio.Reader, error) {
 	switch {
 	case !f.Shard:
@@ -78,12 +78,12 @@ func (f *follower) copyAll(ctx context.Context) (*bufio.Reader, error) {
 	return rest, nil
 }
 
-// begin empties the namespaces, and takes them for the import.
+// begin empties the namespaces and holds them for the import.
 func (l *Live) begin(ctx context.Context, mode Mode) error {
 	l.emptied = true
 	mark := "copy " + rand.Text()
 	for _, t := range l.Routes.Targets {
-		if err := t.Open(ctx); err != nil { // another one's beginning may have ended this one's
+		if err := t.Open(ctx); err != nil { // Another target's Begin may have ended this target's import.
 			return err
 		}
 		if err := t.Begin(ctx, mode, mark); err != nil {
@@ -163,7 +163,8 @@ func (f *follower) skipped(rec *rdb.Record) error {
 	return nil
 }
 
-// reached notes in all namespaces how far the stream is. With flush they have all of it.
+// reached records the stream's current offset in all targets. With flush, it also waits until the node has applied
+// everything.
 func (f *follower) reached(ctx context.Context, flush bool) error {
 	for _, t := range f.Routes.Targets {
 		if t.behind(f.stream.at) {
@@ -185,19 +186,20 @@ func (f *follower) reached(ctx context.Context, flush bool) error {
 	return nil
 }
 
-// markAt returns a namespace's mark for a place of the stream.
+// markAt returns the target's mark for a position in the stream.
 func (t *Target) markAt(at spot) string {
 	at.share = t.share
 	return at.String()
 }
 
-// behind reports whether a namespace hasn't what leads to a place of the stream.
+// behind reports whether the target has not yet reached a position in the stream.
 func (t *Target) behind(at spot) bool {
 	has, ok := parseSpot(t.given.mark)
 	return !ok || has.offset < at.offset
 }
 
-// noteEvery is how often the namespaces learn of the place, at the least: whoever lies too far behind can't go on from there.
+// noteEvery is the longest interval at which the targets record the stream's offset. An offset that is too old may no
+// longer be in the source's backlog.
 const noteEvery = time.Second
 
 // execute executes the source's stream.

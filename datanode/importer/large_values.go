@@ -29,7 +29,7 @@ func encodedSize(commands []Command) (n int) {
 	return n
 }
 
-// piece gives the i-th piece of a unit, unless the node has it already.
+// piece adds the i-th piece of a unit to a batch, unless the node already has it.
 func (t *Target) piece(ctx context.Context, i int, kind batchKind, add func(*batch)) error {
 	if i < t.given.pieces {
 		return nil
@@ -44,7 +44,7 @@ func (t *Target) piece(ctx context.Context, i int, kind batchKind, add func(*bat
 	return t.full(ctx)
 }
 
-// applyInPieces gives all commands of a transaction but the last, which completes the unit.
+// applyInPieces sends all commands of a transaction except the last, which completes the unit.
 func (t *Target) applyInPieces(ctx context.Context, kind batchKind, commands []Command) (rest []Command, err error) {
 	if t.given.pieces > 0 && t.given.of != len(commands) {
 		return nil, fmt.Errorf("%w: an earlier run stopped within a transaction of %d commands, which has %d now. Give the same --skip as before, or begin anew with --replace",
@@ -70,7 +70,8 @@ func (v *Value) large() (d datatype.Dump, ok bool) {
 	return d, err == nil && d.Large()
 }
 
-// loadInPieces gives a large value. If the node refuses a piece, that is a refusal of the key, and no part of a key that is left out stays.
+// loadInPieces sends a large value. If the node refuses a piece, the whole key counts as refused, and the pieces of a
+// key that is left out are deleted.
 func (t *Target) loadInPieces(ctx context.Context, kind batchKind, v *Value, d datatype.Dump) error {
 	if err := t.Flush(ctx); err != nil { // from here on, every refusal is this value's
 		return err

@@ -11,13 +11,15 @@ import (
 	"strings"
 )
 
-// Live imports from a running server, as if it were its replica: all values, and then each write.
+// Live imports from a running server by acting as its replica: first all values, and then each write.
 //
-// The source decides what we get: the whole data, or what it has kept of its stream since the place that we ask for. While the data comes and is written here, the
-// source goes on, and its writes wait in a spool on our disk. Each batch that a namespace takes has the place in the stream with it. So what ends can begin again:
-// a namespace that is behind leaves out nothing, and one that is ahead of the others takes nothing twice.
+// The source decides between a full sync and a partial one from the offset that the importer asks for. While the
+// snapshot is being imported, the source's new writes wait in a spool on the local disk. Each batch carries its offset
+// in the replication stream, so an interrupted import can resume: a namespace that is behind misses nothing, and one
+// that is ahead of the others applies nothing twice.
 //
-// A copy that was cut can't be continued, since the source makes it anew each time, in another order. It is begun again in an emptied namespace.
+// An interrupted full sync can't be resumed, because the source makes a new snapshot with its keys in a different
+// order. It starts over in an emptied namespace.
 type Live struct {
 	Source Address
 	Routes Routes
@@ -29,14 +31,14 @@ type Live struct {
 	SpoolMax int64 // bytes
 	ValueMax int   // bytes of a value
 	Log      *slog.Logger
-	// Finish has the import end once nothing is missing.
+	// Finish makes the import end once it has caught up and the source has stopped writing.
 	Finish bool
 
 	source    facts
 	progress  progress
 	scripts   scripts
 	retry     Retry
-	cutCopies int  // begun since the last one that was complete
+	cutCopies int  // The number of full syncs started since the last complete one.
 	emptied   bool // this run has emptied the namespaces
 	// Of a cluster's shard:
 	locate func(context.Context) (Address, error) // finds its primary
@@ -49,7 +51,8 @@ type Live struct {
 // Routes say where the source's databases go.
 type Routes struct {
 	Targets []*Target
-	// To has for a source's database a place in Targets, and the database there. Without it all go to Targets[0], each to that of its number.
+	// To maps a source database to an index in Targets and a database there. If it is nil, every database goes to the
+	// same number in Targets[0].
 	To map[int]Route
 }
 
@@ -64,15 +67,16 @@ func (r *Routes) of(db int) (Route, error) {
 	case ok:
 		return to, nil
 	case r.To != nil:
-		return Route{Target: -1}, nil // nobody wants it
+		return Route{Target: -1}, nil // The database is not imported.
 	case db >= databases:
 		return to, fmt.Errorf("%w: the source has %d, and a namespace has %d: --map says where it goes", errDatabase, db, databases)
 	}
 	return Route{DB: db}, nil
 }
 
-// divide notes in each target a digest of the databases that it gets, and of whatever else decides what it is given. Marks carry the digest, and an
-// import goes on only from a mark with its own: under other terms the same position stands for other data.
+// divide stores in each target a digest of the databases that it gets, and of any other settings that determine its
+// input. Marks include the digest, and an import only resumes from a mark with the same one, because with other
+// settings the same position stands for different data.
 func (r *Routes) divide(terms any) {
 	for i, t := range r.Targets {
 		own := make(map[int]int)
@@ -93,7 +97,7 @@ func (r *Routes) close() {
 	}
 }
 
-// errDatabase is for a database of the source that has no place.
+// errDatabase means that a source database has no counterpart in the namespace.
 var errDatabase = errors.New("a database can't be brought")
 
 var errStream = errors.New("the source sends what is no command")
@@ -170,7 +174,8 @@ func (l *Live) follow(ctx context.Context) error {
 	}
 }
 
-// replaces reports whether to give up an earlier run's position: the stream has a command behind it that stops every run, and Replace is set.
+// shouldStartOver reports whether to abandon an earlier run's position. That is the case if Replace is set and the
+// stream has a command after that position that would stop every run.
 func (l *Live) replaces(err error) bool {
 	r, refused := errors.AsType[*Refusal](err)
 	if refused && strings.HasPrefix(r.Text, "LIMIT") { // a new copy would meet the limit too, and with a higher one the import goes on
@@ -201,7 +206,8 @@ func (l *Live) answers(ctx context.Context) bool {
 	return err == nil || busy(err)
 }
 
-// start returns from where on the source is to send: the lowest place of all namespaces, or the zero value if one of them has none.
+// start returns the offset to request from the source: the lowest of all targets, or the zero value if any target has
+// none.
 func (l *Live) start() (from spot) {
 	for _, t := range l.Routes.Targets {
 		mark, _ := t.Mark()

@@ -7,19 +7,21 @@ import (
 	"strings"
 )
 
-// place is how far an import is. The node stores it with each batch as the import's position, in up to three lines:
+// position is the progress of an import. The node stores it with each batch, as up to three lines:
 //
-//	#NOTES,PIECES,OF,FENCE OUTCOME,COUNT,KIND,NAME,... ...   absent in positions of earlier releases; texts are escaped as in a URL's query
-//	MARK
-//	UNITS                                                    only if there are any
+//   - "#NOTES,PIECES,OF,FENCE OUTCOME,COUNT,KIND,NAME,... ...", with texts escaped as in a URL's query. Earlier
+//     releases don't write this line.
+//   - The mark.
+//   - The number of units, unless it is 0.
 //
-// The report comes first so that a release that doesn't know it finds no mark of its own and starts over, instead of misreading the number of units.
+// The report comes first so that a release that doesn't know it finds no valid mark and starts over, instead of
+// misreading the number of units.
 type place struct {
 	fence  string // of the importer that wrote the position: see Target.Open
 	mark   string
-	units  int // given since the mark
-	notes  int // made by the source since the mark
-	pieces int // given of the next unit, which is split
+	units  int // The number of units since the mark.
+	notes  int // The number of notes that the source has made since the mark.
+	pieces int // The number of pieces sent of the next unit, which is split.
 	of     int // commands of that unit, if it is a transaction
 	report Report
 }

@@ -11,8 +11,9 @@ import (
 // quiet is how long the source must have written nothing for an import to be complete.
 const quiet = time.Second
 
-// lull finds out whether the source has stopped writing. The source's offset alone doesn't tell, since pings, published messages (Sentinels send some every
-// two seconds) and databases that aren't imported advance it too. So the offset is sampled, and the stream between two samples must hold no write.
+// quiescence detects that the source has stopped writing. The source's offset alone doesn't show that, because it also
+// advances with pings, published messages (Sentinels send some every two seconds), and writes to databases that aren't
+// imported. So the offset is sampled, and the stream between two samples must contain no write.
 type lull struct{ first, last sample }
 
 // sample is the end of the source's stream at some time. The zero value is no sample.
@@ -32,7 +33,7 @@ func (u *lull) add(s sample, written int64) {
 	}
 }
 
-// watch ends the import once it has everything, if that is wanted.
+// watch ends the import once it has caught up, if Finish is set.
 func (l *Live) watch(ctx context.Context, s *spool) (stop func()) {
 	if !l.Finish {
 		return func() {}
@@ -47,13 +48,14 @@ func (l *Live) watch(ctx context.Context, s *spool) (stop func()) {
 	return func() {
 		cancel()
 		runs.Wait()
-		if l.all != nil { // without a connection nobody knows what the shard writes
+		if l.all != nil { // Without a connection, the shard's writes are unknown.
 			l.all.ready(l, false)
 		}
 	}
 }
 
-// awaitLull returns true once the source has written nothing for a while and all before that is here, and false when the context ends.
+// awaitQuiescence returns true once the source has written nothing for a while and everything earlier is imported. It
+// returns false if ctx ends.
 func (l *Live) awaitLull(ctx context.Context) bool {
 	tick := time.NewTicker(quiet / 10)
 	defer tick.Stop()

@@ -12,15 +12,16 @@ import (
 	"time"
 )
 
-// spot is a place in a source's stream to its replicas. SELECT isn't repeated, so it has the database that is selected there.
+// streamPosition is a position in a source's replication stream. It includes the selected database, because the stream
+// doesn't repeat SELECT.
 type spot struct {
-	id     string // of the replication
-	offset int64  // of the last byte that is done
+	id     string // The replication ID.
+	offset int64  // The offset of the last byte that was processed.
 	db     int
-	share  string // of the namespace whose mark it is
+	share  string // The digest from Routes.divide of the target that the mark belongs to.
 }
 
-// spotWord begins a spot as a mark.
+// psyncMarkPrefix is the first word of a mark that holds a streamPosition.
 const spotWord = "psync"
 
 func (s spot) String() string {
@@ -33,31 +34,32 @@ func parseSpot(mark string) (s spot, ok bool) {
 	return s, n == 5 && err == nil && word == spotWord
 }
 
-// replica is a connection on which a source takes us for one.
+// replica is a connection on which the importer acts as the source's replica.
 type replica struct {
 	conn  *Conn
 	spool *spool
 	at    spot
-	full  bool   // a whole copy comes first
-	mark  string // that ends the copy; empty: it has a length
+	full  bool   // The source starts with a full sync.
+	mark  string // The delimiter after the snapshot, or empty if its size is known.
 	size  int64
-	acked atomic.Int64 // what we say that we have
+	acked atomic.Int64 // The offset to acknowledge.
 	acks  chan struct{}
 	done  chan struct{}
 	runs  sync.WaitGroup
 }
 
-// errRefused says that the source gives its data to no replica of ours, whatever we do.
+// errRefused means that the source permanently refuses to replicate to the importer.
 var errRefused = errors.New("the source takes no replica")
 
 func noReplica(reply string) error {
 	return fmt.Errorf("%w: %s. The user needs the rights +psync +replconf +ping; clouds that forbid them are read by --scan", errRefused, reply)
 }
 
-// errCut is no error of what was read: so much of it is right.
+// errCut means that the connection ended. The data that was read up to then is valid.
 var errCut = errors.New("the source has closed the connection")
 
-// follow asks the source for all that comes behind a place, or for everything, if the place is the zero value or the source doesn't have it any more.
+// follow requests the source's replication stream after from. The source does a full sync if from is the zero value or
+// is no longer in its backlog.
 func follow(ctx context.Context, a *Address, from spot, s *spool) (*replica, error) {
 	c, err := a.Dial(ctx)
 	if err != nil {
@@ -72,14 +74,14 @@ func follow(ctx context.Context, a *Address, from spot, s *spool) (*replica, err
 	return r, nil
 }
 
-// shake introduces us. Each reply is awaited, since sources refuse a PSYNC in a pipeline. No port is announced: a Sentinel that looks for a new primary finds
-// none at ours.
+// handshake performs the replica's handshake. It waits for each reply, because sources refuse a pipelined PSYNC. It
+// announces no port, so that a Sentinel never picks the importer as a new primary.
 func (r *replica) shake(ctx context.Context) error {
 	defer r.conn.bound(ctx)()
 	for _, line := range []string{"PING", "REPLCONF capa eof capa psync2", "REPLCONF version 9.0.0"} {
 		_, err := r.conn.Do(ctx, strings.Fields(line)...)
 		reply, answered := errors.AsType[ReplyError](err)
-		if err != nil && !answered { // Redis knows no version there
+		if err != nil && !answered { // An error reply is fine: Redis doesn't know REPLCONF version.
 			return err
 		}
 		if line != "PING" && strings.HasPrefix(string(reply), "NOPERM") { // the source would take none of our ACKs
@@ -118,7 +120,7 @@ func (r *replica) shake(ctx context.Context) error {
 	return fmt.Errorf("%w: it answers PSYNC with %.100q", errRefused, line)
 }
 
-// line skips the empty ones by which a source that saves its data says that it is there.
+// line reads a line, and skips the empty keepalive lines that a source sends while it saves its snapshot.
 func (r *replica) line() (string, error) {
 	for {
 		line, err := r.conn.Line()
@@ -130,7 +132,7 @@ func (r *replica) line() (string, error) {
 
 const markBytes = 40
 
-// copyComes reads how the copy of all data ends.
+// readSnapshotHeader reads the size of the snapshot, or the delimiter that ends it.
 func (r *replica) copyComes() (err error) {
 	line, err := r.line()
 	if err != nil {
@@ -146,7 +148,8 @@ func (r *replica) copyComes() (err error) {
 	return nil
 }
 
-// run copies what comes into the spool, and tells the source each second how far we are: without a word for a minute it would cut us off.
+// run copies the incoming bytes into the spool, and acknowledges the offset every second. The source disconnects a
+// replica that is silent for a minute.
 func (r *replica) run() {
 	r.runs.Go(func() {
 		_, err := io.Copy(r.spool, r.conn.R)
@@ -172,7 +175,7 @@ func (r *replica) run() {
 	})
 }
 
-// ack has the source learn at once how far we are.
+// ack sends an acknowledgement at once.
 func (r *replica) ack() {
 	select {
 	case r.acks <- struct{}{}:

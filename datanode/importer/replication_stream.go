@@ -19,7 +19,7 @@ type stream struct {
 	ends  []int
 }
 
-// The most that a source's command may have, whatever it says of itself.
+// The limits on the number and size of a command's arguments in the stream.
 const (
 	streamWordsMax = 1 << 24
 	streamWordMax  = 1 << 30
@@ -60,7 +60,7 @@ func (s *stream) head(kind byte, most int) (int, error) {
 			return 0, err
 		}
 		line = bytes.TrimRight(line, "\r\n")
-		if len(line) == 0 && kind == '*' { // a sign of life
+		if len(line) == 0 && kind == '*' { // A keepalive.
 			continue
 		}
 		if len(line) > 0 && line[0] == kind {
@@ -72,7 +72,7 @@ func (s *stream) head(kind byte, most int) (int, error) {
 	}
 }
 
-// word reads one in steps: its length may lie.
+// word reads an argument. It allocates in steps, because the announced size can't be trusted.
 func (s *stream) word(size int) error {
 	const step = 1 << 20
 	for left := size; left > 0; {
@@ -91,7 +91,7 @@ func (s *stream) word(size int) error {
 	return err
 }
 
-// named reports whether a word is a name, in whatever case.
+// named reports whether word equals name, ignoring case.
 func named(word []byte, name string) bool {
 	return len(word) == len(name) && strings.EqualFold(string(word), name)
 }

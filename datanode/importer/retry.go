@@ -62,7 +62,7 @@ func busy(err error) bool {
 	return ok && reply.temporary() && !strings.HasPrefix(string(reply), "NOMASTERLINK") && !strings.HasPrefix(string(reply), "MASTERDOWN")
 }
 
-// Retry paces the attempts to reach one server, and ends them.
+// Retry spaces the attempts to reach one server at a fixed interval, and decides when to give up.
 type Retry struct {
 	Peer     string // for messages, such as "the source"
 	Log      *slog.Logger

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// spool holds what a source has sent, until it is read. A source cuts off a replica that reads too slowly, so what doesn't fit into memory goes to files, which are
-// removed once they are read.
+// spool buffers what a source has sent until it is read. A source disconnects a replica that reads too slowly, so
+// whatever doesn't fit in memory goes to temporary files, which are removed once they are read.
 type spool struct {
 	dir string
 	max int64 // bytes, in memory and in files
@@ -30,7 +30,7 @@ type spoolFile struct {
 	wrote, read int64
 }
 
-// arrival is when so many bytes had come.
+// arrival records the time at which a number of bytes had been received.
 type arrival struct {
 	came int64
 	at   time.Time
@@ -42,7 +42,7 @@ const (
 	arrivalGap  = 250 * time.Millisecond
 )
 
-// errSpool is for a disk that doesn't take what has come. A new copy would end there, too.
+// errSpool means that the spool's disk refused a write. A new full sync would fail in the same way.
 var errSpool = errors.New("keep what the source has sent")
 
 // errSpoolFull is for a source that is faster than the import for too long.
@@ -137,7 +137,7 @@ func (s *spool) Read(b []byte) (n int, err error) {
 	}
 }
 
-// end has the reader get an error behind all that was written.
+// end makes Read return err once everything that was written has been read.
 func (s *spool) end(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -147,7 +147,7 @@ func (s *spool) end(err error) {
 	s.changed.Broadcast()
 }
 
-// drop ends the spool, and lets go of what nobody has read.
+// drop ends the spool and discards the unread data.
 func (s *spool) drop(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -161,7 +161,8 @@ func (s *spool) drop(err error) {
 	s.changed.Broadcast()
 }
 
-// since returns when the byte at a place had come, about, and how many have come. It forgets the times before that.
+// since returns the approximate arrival time of the byte at an offset, and the total bytes received. It forgets earlier
+// arrival times.
 func (s *spool) since(place int64) (at time.Time, came int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// Status is how far an import from a live server is.
+// Status is the progress of an import from a live server.
 type Status struct {
 	Phase    string // waiting, copying, following, comparing
 	Compared int64  // keys
@@ -55,14 +55,14 @@ func (p *progress) end() {
 	p.replica, p.spool = nil, nil
 }
 
-// follows notes that the copy, of so many bytes, is written.
+// follows records that the full sync, of that many bytes, is complete.
 func (p *progress) follows(bytes int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.following, p.bytes = true, bytes
 }
 
-// count notes what the namespaces have.
+// count records the totals that the targets have imported.
 func (p *progress) count(targets []*Target) {
 	var sum Counts
 	for _, t := range targets {
@@ -103,7 +103,7 @@ func (l *Live) Status() Status {
 	return s
 }
 
-// sumOf is how far all shards are: as far as the last one.
+// sumOf combines the status of all shards. The phase is that of the slowest.
 func sumOf(shards []*Live) (sum Status) {
 	phases := []string{"waiting", "copying", "following"}
 	least := len(phases) - 1
@@ -125,12 +125,12 @@ func sumOf(shards []*Live) (sum Status) {
 // errCluster says that a source is one node of several.
 var errCluster = errors.New("the source is a node of a Redis Cluster")
 
-// facts are what a source says of itself.
+// sourceInfo is what the source reports about itself.
 type facts struct {
 	old bool // Redis before 7, or unknown
 }
 
-// ask has the source say what it is. One that doesn't answer INFO is taken for an old one.
+// ask reads the source's INFO. A source that refuses INFO is treated as older than Redis 7.
 func (l *Live) ask(ctx context.Context) error {
 	c, err := l.Source.Dial(ctx)
 	if err != nil {

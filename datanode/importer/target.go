@@ -10,18 +10,19 @@ import (
 	"time"
 )
 
-// Target is one namespace that data is imported to. Its methods are for one goroutine.
+// Target is one namespace that data is imported into. It is not safe for concurrent use.
 //
-// Each Load and each Apply is a unit: it happens once, and as a whole unless it has several MiB (see large_values.go). Units are sent in batches of some 64 KiB, several of which are under way at a time, so an
-// error may come with a later call. Flush waits until all are done.
+// Each Load and each Apply is a unit. A unit is applied exactly once, and atomically unless it has several MiB (see
+// large_values.go). Units are sent in batches of about 64 KiB, several of which are in flight at a time, so an error
+// may be returned by a later call. Flush waits for all of them.
 type Target struct {
 	Config
 	conn      *Conn
-	share     string // stands for the part of the source that it gets: see Routes.divide
+	share     string // A digest of the part of the source that the target gets. See Routes.divide.
 	begun     bool   // the node knows the import
 	stored    string // its position there
-	given     place  // up to where batches were made
-	skip      int    // units that the node has already, of those behind the mark
+	given     place  // The position after the last unit that was added to a batch.
+	skip      int    // The number of units after the mark that the node already has.
 	skipNotes int    // likewise, the notes that its position counts already
 	open      *batch
 	sent      []*batch // without an answer, oldest first
@@ -33,7 +34,7 @@ type Target struct {
 	Done Counts
 }
 
-// Config says what a Target is.
+// Config configures a Target.
 type Config struct {
 	// Dial connects to any node, logged in by a token of the namespace that may write.
 	Dial func(context.Context) (*Conn, error)
@@ -53,7 +54,7 @@ type Config struct {
 // Counts are what was imported.
 type Counts struct{ Keys, Commands, Bytes int64 }
 
-// Value is a key with what an RDB file has of it.
+// Value is a key and its value in RDB encoding.
 type Value struct {
 	DB       int // 0 to 15
 	Key      []byte
@@ -63,13 +64,13 @@ type Value struct {
 	Body     []byte
 }
 
-// Command is one of the source's stream, whose times are absolute.
+// Command is a command from the source. Its expiries must be absolute.
 type Command struct {
 	DB   int
 	Args [][]byte
 }
 
-// Refusal is why a node doesn't take a unit. Nothing of it was written.
+// Refusal is the reason why the node rejected a unit. Nothing of the unit was written.
 type Refusal struct {
 	Key     string // of a value
 	Command string // the name of a command, and its first argument
@@ -83,10 +84,10 @@ func (r *Refusal) Error() string {
 	return fmt.Sprintf("the key %q was refused: %s", r.Key, r.Text)
 }
 
-// ErrElsewhere says that the import's position has changed under us.
+// ErrElsewhere means that the position on the node is not the expected one.
 var ErrElsewhere = errors.New("a failover has lost the import's last writes, which the same command brings again, or somebody else has gone on with the import or ended it")
 
-// ErrEntry says that the namespace can't be entered, now or later. Dial returns it.
+// ErrEntry means that the namespace permanently refuses the login. Dial returns it.
 var ErrEntry = errors.New("the namespace can't be entered")
 
 // Open connects, learns how far the import is, and fences off earlier importers. The first connection must succeed; later ones are retried by all
@@ -97,7 +98,8 @@ var ErrEntry = errors.New("the namespace can't be entered")
 // refuses what earlier importers have sent, also after a restart or a failover.
 func (t *Target) Open(ctx context.Context) error {
 	err := t.takeOver(ctx)
-	for late := 0; late < LateMax && errors.Is(err, ErrElsewhere); late++ { // a late batch came before the fence
+	// An earlier importer's batch arrived before the fence.
+	for late := 0; late < LateMax && errors.Is(err, ErrElsewhere); late++ {
 		err = t.takeOver(ctx)
 	}
 	return err
@@ -127,7 +129,7 @@ func (t *Target) takeOver(ctx context.Context) error {
 	return nil
 }
 
-// Close ends the connection, and forgets what the node hasn't yet.
+// Close closes the connection. Units that the node hasn't confirmed may be lost.
 func (t *Target) Close() {
 	if t.conn != nil {
 		_ = t.conn.Close()
@@ -135,18 +137,19 @@ func (t *Target) Close() {
 	}
 }
 
-// Mark returns the last mark of an import that was begun before. The source goes on from there: what the node has already is left out of what it gives.
+// Mark returns the last mark of an import that was begun earlier. The source resumes there, and the Target skips the
+// units that the node already has.
 func (t *Target) Mark() (mark string, begun bool) { return t.given.mark, t.begun }
 
-// Mode says what else there may be in the namespace.
+// Mode says who else may write to the namespace during an import.
 type Mode int
 
 // The modes.
 const (
-	// Among leaves the namespace to its clients, too: for files.
+	// Among lets the namespace's clients keep writing.
 	Among Mode = iota
-	// Hold has the import alone change the namespace, until End: for live servers. The namespace must be empty, unless Replace is set, which empties it. What an
-	// earlier attempt has left there goes.
+	// Hold makes the import the namespace's only writer until End. The namespace must be empty, unless Replace is set,
+	// which empties it. Whatever an earlier attempt has left is deleted.
 	Hold
 	// Beside joins another import that holds the namespace.
 	Beside
@@ -164,7 +167,7 @@ func (t *Target) Begin(ctx context.Context, mode Mode, mark string) error {
 	return err
 }
 
-// LateMax is how often the batches of a connection that has ended can still change a position.
+// LateMax is the number of times that the batches of a closed connection can still change the position.
 const LateMax = batchesMax + 1
 
 func (t *Target) begin(ctx context.Context, mode Mode, mark string) error {
@@ -190,7 +193,8 @@ func (t *Target) begin(ctx context.Context, mode Mode, mark string) error {
 	return nil
 }
 
-// End forgets the position, and opens a held namespace to its clients. It returns ErrElsewhere if the node hasn't all that was given.
+// End deletes the position, and opens a held namespace to its clients. It returns ErrElsewhere if the node lacks any
+// unit.
 func (t *Target) End(ctx context.Context) error { return endAll(ctx, []*Target{t}) }
 
 // endAll ends several imports. It confirms all positions first, since an import that has ended can't go on with the others.
@@ -224,7 +228,8 @@ func (t *Target) confirm(ctx context.Context) error {
 	return t.Flush(ctx)
 }
 
-// ask sends a command until it is answered. Where nobody knows whether it was executed, done looks at the import's state.
+// ask sends a command until it is answered. If it is unknown whether the command ran, done decides that from the
+// import's state.
 func (t *Target) ask(ctx context.Context, args []string, done func() bool) (any, error) {
 	for {
 		v, err := t.conn.Do(ctx, args...)
@@ -244,7 +249,7 @@ func (t *Target) ask(ctx context.Context, args []string, done func() bool) (any,
 	}
 }
 
-// Reached notes that what was given so far leads to a mark, which the source can go on from.
+// Reached records that the units so far lead to a mark from which the source can resume.
 func (t *Target) Reached(ctx context.Context, mark string) error {
 	if mark == t.given.mark && t.given.units == 0 && t.given.notes == 0 { // where it was begun
 		return nil
@@ -266,7 +271,7 @@ func (t *Target) moveTo(mark string) {
 	}
 }
 
-// Load gives a value. It copies what it needs.
+// Load imports a value. It doesn't retain v.
 func (t *Target) Load(ctx context.Context, v *Value) error {
 	if t.has() {
 		return nil
@@ -286,8 +291,8 @@ func (t *Target) Load(ctx context.Context, v *Value) error {
 	return t.gave(ctx, b)
 }
 
-// Apply gives commands, which are one unit. lenient is for those that the source may have answered with an error, and sent nevertheless:
-// one that fails is counted as left out, and the import goes on.
+// Apply imports commands as one unit. Set lenient if the source may have sent commands that failed there. A command
+// that fails is then counted as left out, and the import continues.
 func (t *Target) Apply(ctx context.Context, lenient bool, commands ...Command) error {
 	return t.ApplyTo(ctx, "", lenient, commands...)
 }
@@ -322,7 +327,7 @@ func (t *Target) ApplyTo(ctx context.Context, mark string, lenient bool, command
 	return t.gave(ctx, b)
 }
 
-// has reports whether the node has the next unit already.
+// skipUnit reports whether the node already has the next unit, and counts it if so.
 func (t *Target) has() bool {
 	if t.skip == 0 {
 		return false
@@ -378,7 +383,7 @@ func (t *Target) Flush(ctx context.Context) error {
 	return t.settle(ctx, 0)
 }
 
-// last is the position that the last batch leads to.
+// last returns the position after the last batch.
 func (t *Target) last() string {
 	if n := len(t.sent); n > 0 {
 		return t.sent[n-1].to.String()

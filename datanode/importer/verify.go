@@ -19,8 +19,8 @@ type Difference struct {
 	DB        int // of the source
 	Key       string
 	Library   bool   // Key is the name of a function library
-	Namespace int    // its place among the targets
-	What      string // with %s for the namespace's name
+	Namespace int    // The index of the namespace in Routes.Targets.
+	What      string // A description, with %s for the namespace's name.
 }
 
 // Verified is what Verify has compared.
@@ -32,8 +32,8 @@ type Verified struct {
 
 const (
 	verifyKeys     = 500     // compared at a time
-	verifyAgain    = 3       // times that a difference is looked at again: writes are on their way
-	verifySuspects = 100_000 // keys that are collected for that, so that one pause serves them all
+	verifyAgain    = 3       // The number of rechecks of a difference, since writes may be in flight.
+	verifySuspects = 100_000 // The most keys that are collected for one recheck, so that they share its delay.
 	// verifySlack is how much two expiries may differ if the source only tells the time that is left.
 	verifySlack = 5 * time.Second
 )

@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// content stands for a key's value. Dumps can't be compared, since their encodings differ between versions.
+// content is a fingerprint of a key's value. DUMP payloads can't be compared, because their encodings differ between
+// versions.
 type content struct {
 	kind       string
 	value      uint64 // digest of the string or the elements
@@ -55,7 +56,8 @@ func (in *inspector) ask(take func(reply any), args ...string) {
 
 // run sends the queued requests, and those that their replies lead to.
 func (in *inspector) run(ctx context.Context) error {
-	const pipelineBytes = 64 << 10 // so few that sending never waits for a server that waits for us to read
+	// Small enough that a write never blocks on a server that is waiting for its replies to be read.
+	const pipelineBytes = 64 << 10
 	defer in.conn.bound(ctx)()
 	for len(in.queue) > 0 {
 		var text []byte
@@ -128,7 +130,7 @@ const (
 	firstPage = 32 // elements
 )
 
-// nextPage returns how many elements to ask for, after a page of so many was this reply.
+// nextPage returns the number of elements to request, given the reply to a request for count.
 func nextPage(count int, reply any) int {
 	return min(max(count*pageBytes/(replyBytes(reply)+1), 1), 8*count, 4096)
 }

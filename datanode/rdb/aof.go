@@ -13,15 +13,18 @@ import (
 	"strings"
 )
 
-// Log reads what a server with `appendonly yes` has on its disk: a manifest that names a base, which is an RDB file or commands, and the files of the
-// commands since; or, of servers before Redis 7, one file of commands, which may begin with an RDB file. Files come in the order in which they were written.
+// Log reads the files of a server with `appendonly yes`, in the order in which they were written. From Redis 7 on, a
+// manifest names a base file (RDB or commands) and the files of later commands. Before Redis 7, there is one file of
+// commands, which may start with an RDB preamble.
 //
-// Its records are those of Reader, and Command for each command, with the database that it is for: SELECT isn't handed on. MULTI and EXEC are, since a
-// server executes what stands between them at once: if the log ends before EXEC, nothing of it has happened.
+// It returns the records of Reader, and a Command record for each command. SELECT isn't returned, and sets the DB of
+// the following records instead. MULTI and EXEC are returned, because a transaction without its EXEC at the end of the
+// log never happened.
 type Log struct {
-	// Flavour is whose forms the values of the last record have.
+	// Flavour is the flavour of the last record's value.
 	Flavour Flavour
-	// Torn says where the last file ends within a command, once Next has returned io.EOF; empty: it is whole. All before that was handed on.
+	// Torn is set once Next has returned io.EOF, if the last file ends in the middle of a command. It describes where.
+	// All earlier commands were returned.
 	Torn string
 	// Manifest says that a manifest names the files, as from Redis 7 on.
 	Manifest bool
@@ -192,7 +195,7 @@ func (l *Log) Close() error {
 // errTorn says that a file ends within a command.
 var errTorn = fmt.Errorf("%w: it ends within a command", ErrFormat)
 
-// logged returns the next record of a file of commands, which may begin with an RDB file.
+// nextAOFRecord returns the next record of an append-only file, which may start with an RDB preamble.
 func (r *Reader) logged() (rec Record, err error) {
 	if !r.begun {
 		head, err := r.in.Peek(len("VALKEY"))
@@ -225,7 +228,7 @@ func (r *Reader) logged() (rec Record, err error) {
 		if r.whole = r.read; atEnd(r.in) {
 			return Record{}, io.EOF
 		}
-		if b, _ := r.in.Peek(1); len(b) == 1 && b[0] == '#' { // when what follows was written
+		if b, _ := r.in.Peek(1); len(b) == 1 && b[0] == '#' { // A timestamp annotation.
 			r.line()
 			continue
 		}

@@ -11,7 +11,7 @@ import (
 // argCost is what an argument takes beside its text.
 const argCost = 32
 
-// command reads a command as clients send it: a line with the number of its words, and each behind a line with its length.
+// command reads a command in RESP: an array of bulk strings.
 func (r *Reader) command(rec *Record) bool {
 	n := r.count('*')
 	r.raw, r.args = r.raw[:0], r.args[:0]
@@ -38,7 +38,7 @@ func (r *Reader) command(rec *Record) bool {
 	return true
 }
 
-// count reads a line with a mark and a number.
+// count reads a RESP header line of the given type, and returns its number.
 func (r *Reader) count(mark byte) int64 {
 	line := r.line()
 	if r.dec.Err != nil {

@@ -1,9 +1,11 @@
-// Package rdb reads and writes the files in which Redis and Valkey keep a whole server, and which their primaries send to a new replica: a line of version,
-// then records, each a key with its value or something about the server.
+// Package rdb reads and writes RDB files, the snapshot format that Redis and Valkey save to disk and send to new
+// replicas. A file is a version header followed by records, each of which is a key with its value or information about
+// the server.
 //
-// A value is left as it is: Reader finds its end, and hands on its form and its bytes, which are those of DUMP without the last ten. Package datatype
-// knows what they mean. So a file of 100 GB is read in the memory of its largest value, and what nobody asks for is never taken apart.
+// Reader doesn't decode values. It finds the end of each value, and returns its type byte (the "form") and its bytes,
+// which are a DUMP payload without the ten-byte footer. Package datatype interprets them. So a file of 100 GB is read
+// with the memory of its largest value. Decoder is the grammar of values, which both packages use.
 //
-// Start reading at Reader. Log reads append-only files by it: OpenLog(os.DirFS(dir), max), then Next until io.EOF, each a Record, whose Kind is Command
-// for what stands behind the RDB file that such a log may begin with. Writer writes what redis-server 7.0 loads.
+// Start reading at Reader. Log builds on it to read append-only files, and returns their commands as records of the
+// kind Command. Writer writes files that redis-server 7.0 can load.
 package rdb

@@ -7,8 +7,8 @@ import (
 	"slices"
 )
 
-// Redis 8.10 writes the names of a hash's fields once where many hashes have the same, as a template, and values that refer to it. Reader hands these on
-// as DUMP has them: with the names.
+// templates are the shared lists of field names that Redis 8.10 writes once for hashes with the same fields. Reader
+// expands a value that refers to a template into the form that DUMP has, which includes the names.
 type templates struct {
 	byID  map[uint64]template
 	bytes int
@@ -16,13 +16,13 @@ type templates struct {
 
 type template struct {
 	fields uint64
-	names  []byte // strings
+	names  []byte // The names as RDB strings.
 }
 
 // templateCost is about what a template takes beside its names.
 const templateCost = 100
 
-// The kinds of a template's names in a value.
+// The encodings of a template's field names inside a value.
 const (
 	TemplateNamesPacked = 0
 	TemplateNamesList   = 1
@@ -43,7 +43,8 @@ func (r *Reader) template() {
 	r.shared.byID[id] = t
 }
 
-// resolveTemplate reads a value that refers to a template, and returns the form that it has with the names.
+// resolveTemplate reads a value that refers to a template, inserts the template's names, and returns the resulting type
+// byte.
 func (r *Reader) resolveTemplate(form byte) byte {
 	var id uint64
 	if form == typeTemplatePackRef {
@@ -89,7 +90,7 @@ func (r *Reader) packedNumber(b []byte) uint64 {
 	return 0
 }
 
-// inlineTemplate reads a value that has its names with it.
+// inlineTemplate reads a value that includes its template.
 func (r *Reader) inlineTemplate(t Type) {
 	var fields uint64
 	switch kind := r.dec.Length(); kind {
@@ -97,7 +98,7 @@ func (r *Reader) inlineTemplate(t Type) {
 		if b := r.string(&r.content); len(b) > 6 {
 			fields = uint64(binary.LittleEndian.Uint16(b[4:]))
 		}
-		if fields == math.MaxUint16 || r.drops { // or more
+		if fields == math.MaxUint16 || r.drops { // MaxUint16 means that the count is unknown.
 			r.fail("the key %.100q has too many fields for its form", r.name)
 		}
 	case TemplateNamesList:
@@ -107,7 +108,7 @@ func (r *Reader) inlineTemplate(t Type) {
 		r.fail("a template's names are of kind %d", kind)
 	}
 	if t == TypeTemplatePack {
-		fields = 1 // listpack
+		fields = 1 // All values are in one listpack.
 	}
 	r.dec.skipStrings(fields)
 }

@@ -5,18 +5,19 @@ import (
 	"sync"
 )
 
-// LZF is the compression of strings in Redis' dumps (liblzf by Marc Lehmann): runs of literals, and copies of up to 264 bytes from
-// at most 8,192 bytes before. What is written is what Redis writes, byte for byte: who compares dumps sees the same value.
+// LZF is the compression of strings in RDB (liblzf by Marc Lehmann). It has runs of literals, and back references of up
+// to 264 bytes from at most 8,192 bytes back. The output is byte for byte that of Redis, so that DUMP payloads can be
+// compared.
 const (
 	lzfLiterals = 32
 	lzfDistance = 1 << 13
 	lzfCopy     = 264
-	LZFGrowth   = lzfCopy / 3 // the most bytes that one makes
+	LZFGrowth   = lzfCopy / 3 // The most output bytes per input byte.
 	lzfHashBits = 16
 )
 
-// lzfTable knows where three bytes were seen last. It goes from one text to the next without being cleared: places of earlier texts are
-// below base.
+// lzfTable maps the hash of three bytes to the position where they last occurred. It is reused without being cleared:
+// positions in earlier inputs are below base.
 type lzfTable struct {
 	places [1 << lzfHashBits]uint32
 	base   uint32
@@ -24,7 +25,7 @@ type lzfTable struct {
 
 var lzfTables = sync.Pool{New: func() any { return new(lzfTable) }}
 
-// see returns where the three bytes at i were seen before, or another place, or -1, and notes i.
+// see records position i, and returns the previous position with the same hash, or -1.
 func (t *lzfTable) see(src []byte, i int) int {
 	v := uint32(src[i])<<16 | uint32(src[i+1])<<8 | uint32(src[i+2])
 	slot := &t.places[(v>>(24-lzfHashBits)-v*5)&(1<<lzfHashBits-1)]
@@ -33,7 +34,7 @@ func (t *lzfTable) see(src []byte, i int) int {
 	return max(at, -1)
 }
 
-// leave ends the work on a text of n bytes.
+// release returns the table to the pool after an input of n bytes.
 func (t *lzfTable) leave(n int) {
 	if int64(t.base)+int64(n)+2*stringMax > math.MaxUint32 {
 		*t = lzfTable{}
@@ -43,10 +44,10 @@ func (t *lzfTable) leave(n int) {
 	lzfTables.Put(t)
 }
 
-// lzfWriter writes runs of literals, each behind a byte with its length, and copies.
+// lzfWriter writes runs of literals, each preceded by a length byte.
 type lzfWriter struct {
 	b   []byte
-	run int // where the byte is of the run in progress
+	run int // The offset of the current run's length byte.
 }
 
 func (w *lzfWriter) begin() {
@@ -71,8 +72,8 @@ func (w *lzfWriter) end() {
 	}
 }
 
-// lzfSame returns for how many bytes src is the same at two places, the first three of which are. Like liblzf it looks at 19 where there are
-// so many, and else stops two bytes before the end.
+// lzfSame returns the length of the match between two positions whose first three bytes are equal. Like liblzf, it
+// compares at least 19 bytes if there are that many, and otherwise stops two bytes before the end.
 func lzfSame(src []byte, at, i int) int {
 	const looked = 19
 	n, most := 3, min(len(src)-i-2, lzfCopy)
@@ -85,7 +86,7 @@ func lzfSame(src []byte, at, i int) int {
 	return n
 }
 
-// AppendLZF appends src in at most limit bytes, if it can be. It gives up where liblzf does, so that dumps have Redis' bytes.
+// AppendLZF appends the compression of src if that takes at most limit bytes. It gives up exactly where liblzf does.
 func AppendLZF(dst, src []byte, limit int) ([]byte, bool) {
 	t := lzfTables.Get().(*lzfTable)
 	defer t.leave(len(src))
@@ -129,7 +130,7 @@ func AppendLZF(dst, src []byte, limit int) ([]byte, bool) {
 	return w.b, true
 }
 
-// AppendUnLZF appends what src stands for, which must be n bytes.
+// AppendUnLZF appends the decompression of src, which must have exactly n bytes.
 func AppendUnLZF(dst, src []byte, n int) ([]byte, bool) {
 	start := len(dst)
 	for len(src) > 0 {

@@ -12,15 +12,16 @@ import (
 )
 
 var (
-	// ErrFormat says that the bytes are no RDB file, or one that is damaged or cut off.
+	// ErrFormat means that the input is not an RDB file, or is damaged or truncated.
 	ErrFormat = errors.New("not a whole RDB file")
 	// ErrVersion says that the file is of a version that isn't known.
 	ErrVersion = errors.New("this version of RDB files isn't known")
-	// ErrTooLarge says that something is larger than the bound that isn't a key's value: that would be left out.
+	// ErrTooLarge means that something other than a key's value exceeds the size limit. An oversized value is skipped
+	// instead.
 	ErrTooLarge = errors.New("a part of the file is too large")
 )
 
-// The opcodes, which stand where the form of a value may.
+// The opcodes, which share their byte with the value types.
 const (
 	opNoEvict       = 241 // Redis 8.12
 	opTemplate      = 242 // Redis 8.10
@@ -44,7 +45,7 @@ const (
 // Kind says what a record is about.
 type Kind uint8
 
-// The kinds.
+// The kinds of records.
 const (
 	Key      Kind = iota + 1
 	Function      // Value is the code of a library
@@ -67,7 +68,7 @@ type Record struct {
 	Changed  string // where Kind is Key or Function: what Atoll keeps in another form, if anything
 }
 
-// Flavour says whose forms those are that Redis and Valkey number alike.
+// Flavour distinguishes Redis from Valkey, which use some type bytes and opcodes differently.
 type Flavour uint8
 
 // The flavours.
@@ -84,10 +85,10 @@ type Reader struct {
 
 	in            *bufio.Reader
 	max           int    // bytes of a value
-	keepMax       int    // likewise, where less is wanted of keys' values
+	keepMax       int    // A limit on the values that are kept. It may be lower than max.
 	raw           []byte // of the value that is read
-	keeps         bool   // what is read belongs to raw
-	drops         bool   // it is for nobody
+	keeps         bool   // The bytes being read are appended to raw.
+	drops         bool   // The current value is too large, and is being skipped.
 	name          []byte
 	text          []byte // what take returns
 	content       []byte
@@ -99,12 +100,12 @@ type Reader struct {
 	read          int64
 	begun         bool
 	logs          bool    // the RDB file is over, if there was one, and commands follow
-	whole         int64   // where the last one began
+	whole         int64   // The offset of the last command.
 	valid         bool    // the file has had an RDB header or a whole command
 	dec           Decoder // Reads through take. Its Err is the error of the Reader.
 }
 
-// NewReader returns a reader that leaves out values above so many bytes.
+// NewReader returns a reader that skips values of more than valueMax bytes.
 func NewReader(in io.Reader, valueMax int) *Reader {
 	r := &Reader{in: bufio.NewReaderSize(in, 256<<10), max: valueMax, keepMax: valueMax}
 	r.dec.file = r
@@ -142,7 +143,7 @@ func (r *Reader) Next() (rec Record, err error) {
 	return Record{}, r.dec.Err
 }
 
-// only fails where an opcode or a form is one of the other flavour.
+// only fails unless the file has the flavour that the opcode belongs to.
 func (r *Reader) only(f Flavour, op byte) {
 	if r.Flavour != f {
 		r.fail("an opcode %d, which isn't known", op)
@@ -155,7 +156,7 @@ func (r *Reader) fail(format string, args ...any) {
 	}
 }
 
-// open reads the line of version.
+// open reads the file's header.
 func (r *Reader) open() {
 	b := r.take(9)
 	if r.dec.Err != nil {
@@ -186,7 +187,8 @@ const (
 	valkeyVersionMax = 82 // Valkey 10
 )
 
-// DumpFlavour says by the version in a dump's footer, which has no name, whose forms it has, and whether they are known.
+// DumpFlavour returns the flavour that the version in a DUMP payload's footer implies, and whether the version is
+// supported.
 func DumpFlavour(version int) (f Flavour, known bool) {
 	if version >= valkeyVersionMin {
 		return Valkey, version <= valkeyVersionMax
@@ -194,7 +196,8 @@ func DumpFlavour(version int) (f Flavour, known bool) {
 	return Redis, version <= versionMax
 }
 
-// record reads up to the end of the next record, or of what says something of the ones behind. It reports whether there is a record.
+// record reads one opcode or key, and reports whether that completes a record. Some opcodes only set attributes of the
+// following key.
 func (r *Reader) record(rec *Record) bool {
 	switch op := byte(r.dec.Uint(1)); op {
 	case opExpireMS:
@@ -286,12 +289,13 @@ func (r *Reader) end() {
 	}
 }
 
-// take returns the next n bytes, which are good until something else is read.
+// take returns the next n bytes, which are valid until the next read.
 func (r *Reader) take(n uint64) []byte {
 	if r.dec.Err != nil {
 		return nil
 	}
-	if r.keeps && (n > uint64(r.keepMax) || uint64(len(r.raw))+n > uint64(r.keepMax)) { // a sum alone may begin again at 0
+	// n is checked alone because the sum may overflow.
+	if r.keeps && (n > uint64(r.keepMax) || uint64(len(r.raw))+n > uint64(r.keepMax)) {
 		r.drops = true
 	}
 	switch {
@@ -315,10 +319,10 @@ func (r *Reader) take(n uint64) []byte {
 	return r.text
 }
 
-// takeStep is how much memory is given for bytes that have only been announced.
+// takeStep is the most memory that is allocated for bytes that have been announced but not yet read.
 const takeStep = 1 << 20
 
-// dropped is up to where bytes that nobody asked for are returned: numbers are among them, which say how much follows.
+// dropped is the size up to which take still returns the bytes of a skipped value, because they may be lengths.
 const dropped = 16
 
 // drop passes over n bytes.
@@ -331,7 +335,7 @@ func (r *Reader) drop(n uint64) {
 	}
 }
 
-// append reads n bytes to the end of a slice, in steps: a length may lie.
+// append reads n bytes onto the end of a slice. It allocates in steps, because n can't be trusted.
 func (r *Reader) append(to *[]byte, n uint64) {
 	for n > 0 && r.dec.Err == nil {
 		step := int(min(n, takeStep))
@@ -352,7 +356,7 @@ func (r *Reader) append(to *[]byte, n uint64) {
 	}
 }
 
-// ended notes why the input gives no more.
+// ended records the error that ended the input.
 func (r *Reader) ended(err error) {
 	if errors.Is(err, io.EOF) {
 		err = io.ErrUnexpectedEOF
@@ -380,7 +384,7 @@ func (r *Reader) string(buf *[]byte) []byte {
 	return *buf
 }
 
-// slotImport says that the server was taking over slots, whose keys may not all be there.
+// slotImport reads the record of an unfinished slot import, whose keys may be incomplete.
 func (r *Reader) slotImport(rec *Record) {
 	r.string(&r.content)
 	var slots []string

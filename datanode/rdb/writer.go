@@ -12,7 +12,7 @@ const (
 	VersionTimed = 12 // Redis 7.4: a hash may have expiring fields
 )
 
-// Writer writes a file. An error of its output stays: Close returns it, and Err before that.
+// Writer writes an RDB file. It keeps the first error of its output, which Err and Close return.
 type Writer struct {
 	out io.Writer
 	b   []byte
@@ -42,7 +42,7 @@ func (w *Writer) flush(least int) {
 
 func (w *Writer) text(s []byte) { w.b = append(AppendLength(w.b, uint64(len(s))), s...) }
 
-// Aux writes something about who has written the file.
+// Aux writes an auxiliary field, which describes the server.
 func (w *Writer) Aux(name, value string) {
 	w.b = append(w.b, opAux)
 	w.text([]byte(name))
@@ -56,7 +56,7 @@ func (w *Writer) Function(code []byte) {
 	w.flush(writeStep)
 }
 
-// Database begins a database, with how many keys it has, and how many of them run out: the reader makes room for them.
+// Database starts a database. The loader uses the numbers of keys and of expiring keys to size its tables.
 func (w *Writer) Database(db int, keys, expires uint64) {
 	w.b = AppendLength(append(w.b, opDatabase), uint64(db))
 	w.b = AppendLength(AppendLength(append(w.b, opResize), keys), expires)
