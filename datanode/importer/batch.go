@@ -27,7 +27,7 @@ const (
 type batch struct {
 	kind      batchKind
 	from      string
-	to        place
+	to        position
 	body      []byte // the units' arguments, as they are sent
 	words     int    // how many these are
 	items     []item // values or commands
@@ -152,11 +152,11 @@ func (b *batch) leaveOut(i int) {
 func (t *Target) send(ctx context.Context) error {
 	t.sent = append(t.sent, t.open)
 	t.open = nil
-	return t.settle(ctx, batchesMax)
+	return t.drain(ctx, batchesMax)
 }
 
 // drain sends the unsent batches, and waits until at most the given number are unanswered.
-func (t *Target) settle(ctx context.Context, most int) error {
+func (t *Target) drain(ctx context.Context, most int) error {
 	for {
 		err := t.write(ctx)
 		if err == nil && len(t.sent) <= most {
@@ -170,7 +170,7 @@ func (t *Target) settle(ctx context.Context, most int) error {
 		if err == nil {
 			continue
 		}
-		if err := t.again(ctx, err); err != nil {
+		if err := t.reconnect(ctx, err); err != nil {
 			return err
 		}
 	}
@@ -264,7 +264,7 @@ const (
 )
 
 // reconnect reconnects after an error, unless the error is fatal, and finds out which batches the node has applied.
-func (t *Target) again(ctx context.Context, cause error) error {
+func (t *Target) reconnect(ctx context.Context, cause error) error {
 	t.Close()
 	t.retry.Peer, t.retry.Log, t.retry.Patience = "Atoll", t.Log, t.Patience
 	reply, _ := errors.AsType[ReplyError](cause)

@@ -41,7 +41,7 @@ func (s shard) address(a Address) Address {
 }
 
 var (
-	errAnew     = errors.New("the source has to be copied anew")
+	errFullSync = errors.New("the source has to be copied anew")
 	errSlots    = errors.New("slots move between the shards of the source: wait until that has ended, and begin anew with --replace")
 	errNoShards = errors.New("the cluster's nodes name no primary that has slots")
 )
@@ -142,7 +142,7 @@ func (l *Live) cluster(ctx context.Context) error {
 		if err == nil {
 			return l.endShards(ctx, layout(list), targets)
 		}
-		if !errors.Is(err, errAnew) {
+		if !errors.Is(err, errFullSync) {
 			return err
 		}
 		l.Log.Info("the copy of all shards begins")
@@ -196,7 +196,7 @@ func (l *Live) runShards(ctx context.Context, slots string) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	var runs, watches sync.WaitGroup
-	all := &together{left: len(l.shards)}
+	all := &shardBarrier{left: len(l.shards)}
 	for _, s := range l.shards {
 		s.all = all
 		runs.Go(func() {
@@ -227,7 +227,7 @@ func (l *Live) runShards(ctx context.Context, slots string) error {
 }
 
 // shardBarrier detects the moment at which all shards are caught up.
-type together struct {
+type shardBarrier struct {
 	mu    sync.Mutex
 	left  int
 	quiet map[*Live]bool
@@ -235,7 +235,7 @@ type together struct {
 }
 
 // ready records whether a shard is caught up, and reports whether all have been at the same moment.
-func (t *together) ready(l *Live, quiet bool) bool {
+func (t *shardBarrier) ready(l *Live, quiet bool) bool {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if t.quiet == nil {

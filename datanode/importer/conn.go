@@ -88,7 +88,7 @@ func (c *Conn) Reply() (any, error) {
 	if e, ok := v.(ReplyError); ok {
 		return nil, e
 	}
-	return v, ended(err)
+	return v, explainEOF(err)
 }
 
 func replyValue(kind byte, text []byte, items []any) (any, error) {
@@ -117,11 +117,11 @@ func replyValue(kind byte, text []byte, items []any) (any, error) {
 // Line reads a line and returns it without its LF or CRLF.
 func (c *Conn) Line() (string, error) {
 	line, err := respclient.ReadLine(c.R)
-	return strings.TrimSuffix(strings.TrimSuffix(string(line), "\n"), "\r"), ended(err)
+	return strings.TrimSuffix(strings.TrimSuffix(string(line), "\n"), "\r"), explainEOF(err)
 }
 
 // explainEOF turns an EOF into an error that says that the connection was closed.
-func ended(err error) error {
+func explainEOF(err error) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("the connection was closed: %w", io.ErrUnexpectedEOF)
 	}

@@ -32,14 +32,14 @@ type follower struct {
 }
 
 // fullSync imports the RDB snapshot that the source sends first, and returns the reader of the command stream after it.
-func (f *follower) copyAll(ctx context.Context) (*bufio.Reader, error) {
+func (f *follower) fullSync(ctx context.Context) (*bufio.Reader, error) {
 	switch {
 	case !f.Shard:
 		if err := f.begin(ctx, Hold); err != nil {
 			return nil, err
 		}
 	case !f.fresh:
-		return nil, errAnew
+		return nil, errFullSync
 	}
 	f.fresh = false
 	f.Log.Info("the source sends all its data", "source", f.Source.Host, "bytes", f.replica.size)
@@ -187,14 +187,14 @@ func (f *follower) reached(ctx context.Context, flush bool) error {
 }
 
 // markAt returns the target's mark for a position in the stream.
-func (t *Target) markAt(at spot) string {
+func (t *Target) markAt(at streamPosition) string {
 	at.share = t.share
 	return at.String()
 }
 
 // behind reports whether the target has not yet reached a position in the stream.
-func (t *Target) behind(at spot) bool {
-	has, ok := parseSpot(t.given.mark)
+func (t *Target) behind(at streamPosition) bool {
+	has, ok := parseStreamPosition(t.given.mark)
 	return !ok || has.offset < at.offset
 }
 

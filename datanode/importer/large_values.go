@@ -41,7 +41,7 @@ func (t *Target) piece(ctx context.Context, i int, kind batchKind, add func(*bat
 	add(b)
 	t.given.pieces++
 	b.to = t.given
-	return t.full(ctx)
+	return t.sendIfFull(ctx)
 }
 
 // applyInPieces sends all commands of a transaction except the last, which completes the unit.
@@ -85,11 +85,11 @@ func (t *Target) loadInPieces(ctx context.Context, kind batchKind, v *Value, d d
 			return r
 		}
 		t.open, t.sent = nil, nil
-		if parsePlace(t.stored).pieces > 0 {
+		if parsePosition(t.stored).pieces > 0 {
 			last = []Command{{v.DB, [][]byte{[]byte("DEL"), v.Key}}}
 		}
 		t.noteRefusal(r)
-		err = t.again(ctx, nil)
+		err = t.reconnect(ctx, nil)
 	} else if err == nil {
 		t.Done.Keys++
 	}
@@ -104,7 +104,7 @@ func (t *Target) loadInPieces(ctx context.Context, kind batchKind, v *Value, d d
 		b.addCommand(&last[i])
 		b.uncounted++
 	}
-	return t.gave(ctx, b)
+	return t.endUnit(ctx, b)
 }
 
 // split sends the pieces of a value, and waits until the node has them.

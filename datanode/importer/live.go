@@ -34,15 +34,15 @@ type Live struct {
 	// Finish makes the import end once it has caught up and the source has stopped writing.
 	Finish bool
 
-	source    facts
-	progress  progress
-	scripts   scripts
-	retry     Retry
-	cutCopies int  // The number of full syncs started since the last complete one.
-	emptied   bool // this run has emptied the namespaces
+	source      sourceInfo
+	progress    progress
+	scripts     scripts
+	retry       Retry
+	failedSyncs int  // The number of full syncs started since the last complete one.
+	emptied     bool // this run has emptied the namespaces
 	// Of a cluster's shard:
 	locate func(context.Context) (Address, error) // finds its primary
-	all    *together
+	all    *shardBarrier
 	fresh  bool // the namespace was just emptied for it
 	// Of a cluster:
 	shards []*Live
@@ -141,7 +141,7 @@ func (l *Live) single(ctx context.Context) error {
 	l.Routes.divide(nil)
 	defer l.Routes.close()
 	err := l.follow(ctx)
-	if errors.Is(err, errAnew) {
+	if errors.Is(err, errFullSync) {
 		if err = l.begin(ctx, Hold); err == nil {
 			err = l.follow(ctx)
 		}
@@ -164,9 +164,9 @@ func (l *Live) follow(ctx context.Context) error {
 		if errors.Is(err, errFinished) {
 			return nil
 		}
-		if l.replaces(err) {
+		if l.shouldStartOver(err) {
 			l.Log.Warn("the earlier import can't go on, everything is copied again", "err", err)
-			return errAnew
+			return errFullSync
 		}
 		if err := l.wait(ctx, err); err != nil {
 			return err
@@ -176,7 +176,7 @@ func (l *Live) follow(ctx context.Context) error {
 
 // shouldStartOver reports whether to abandon an earlier run's position. That is the case if Replace is set and the
 // stream has a command after that position that would stop every run.
-func (l *Live) replaces(err error) bool {
+func (l *Live) shouldStartOver(err error) bool {
 	r, refused := errors.AsType[*Refusal](err)
 	if refused && strings.HasPrefix(r.Text, "LIMIT") { // a new copy would meet the limit too, and with a higher one the import goes on
 		return false
@@ -184,13 +184,13 @@ func (l *Live) replaces(err error) bool {
 	return !l.emptied && l.Routes.Targets[0].Replace && (refused || errors.Is(err, errCommand))
 }
 
-// cutCopiesMax is how many copies in a row may be cut before the import gives up.
-const cutCopiesMax = 5
+// failedSyncsMax is how many copies in a row may be cut before the import gives up.
+const failedSyncsMax = 5
 
 // wait pauses after a session that has failed, or returns the error that ends the import.
 func (l *Live) wait(ctx context.Context, err error) error {
-	if l.cutCopies >= cutCopiesMax && ctx.Err() == nil && !Permanent(err) {
-		return fmt.Errorf("%w: the source has cut its copy %d times, see its log and its client-output-buffer-limit for replicas: %w", ErrGaveUp, l.cutCopies, err)
+	if l.failedSyncs >= failedSyncsMax && ctx.Err() == nil && !Permanent(err) {
+		return fmt.Errorf("%w: the source has cut its copy %d times, see its log and its client-output-buffer-limit for replicas: %w", ErrGaveUp, l.failedSyncs, err)
 	}
 	if errors.Is(err, ErrSilent) && l.answers(ctx) { // only this connection is dead, or the source is idle and rarely pings its replicas
 		err = errors.New("the connection was idle for too long")
@@ -208,16 +208,16 @@ func (l *Live) answers(ctx context.Context) bool {
 
 // start returns the offset to request from the source: the lowest of all targets, or the zero value if any target has
 // none.
-func (l *Live) start() (from spot) {
+func (l *Live) start() (from streamPosition) {
 	for _, t := range l.Routes.Targets {
 		mark, _ := t.Mark()
-		at, ok := parseSpot(mark)
+		at, ok := parseStreamPosition(mark)
 		if !ok {
-			return spot{}
+			return streamPosition{}
 		}
 		if at.share != t.share {
 			l.Log.Warn("the source's slots or --map have changed since the earlier import, everything is copied again")
-			return spot{}
+			return streamPosition{}
 		}
 		if from.id == "" || at.offset < from.offset {
 			from = at
@@ -256,11 +256,11 @@ func (l *Live) session(ctx context.Context) (err error) {
 		if from.id != "" {
 			l.Log.Warn("the source has no longer what it has written since the last connection, everything is copied again: a larger repl-backlog-size there avoids that")
 		}
-		l.cutCopies++
-		if in.in, err = f.copyAll(ctx); err != nil {
+		l.failedSyncs++
+		if in.in, err = f.fullSync(ctx); err != nil {
 			return err
 		}
-		l.cutCopies = 0
+		l.failedSyncs = 0
 	} else {
 		in.in = bufio.NewReaderSize(s, connBuffer)
 		l.Log.Info("the import goes on", "source", l.Source.Host, "offset", r.at.offset)

@@ -70,7 +70,7 @@ func TestAnswersNothing(t *testing.T) {
 		}
 	}()
 	s := newSpool(t.TempDir(), 1<<20)
-	if r, err := follow(t.Context(), &Address{Network: "tcp", Host: l.Addr().String()}, spot{}, s); err == nil {
+	if r, err := follow(t.Context(), &Address{Network: "tcp", Host: l.Addr().String()}, streamPosition{}, s); err == nil {
 		r.close()
 		t.Error("it is taken for an answer")
 	}

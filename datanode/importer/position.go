@@ -16,7 +16,7 @@ import (
 //
 // The report comes first so that a release that doesn't know it finds no valid mark and starts over, instead of
 // misreading the number of units.
-type place struct {
+type position struct {
 	fence  string // of the importer that wrote the position: see Target.Open
 	mark   string
 	units  int // The number of units since the mark.
@@ -30,7 +30,7 @@ type place struct {
 const positionMax = 1024
 
 // String returns the position. If the report doesn't fit, names are dropped first, and then the last kinds are merged. The totals stay exact.
-func (p place) String() string {
+func (p position) String() string {
 	text := p.mark
 	if p.units > 0 {
 		text += "\n" + strconv.Itoa(p.units)
@@ -52,7 +52,7 @@ func (p place) String() string {
 }
 
 // reportLine encodes so many kinds with so many names each, and the other kinds as one.
-func (p place) reportLine(names, kinds int) string {
+func (p position) reportLine(names, kinds int) string {
 	report := p.report[:kinds]
 	for _, n := range p.report[kinds:] {
 		report = report.with(Note{Outcome: n.Outcome, Kind: otherKinds, Count: n.Count})
@@ -68,7 +68,7 @@ func (p place) reportLine(names, kinds int) string {
 	return b.String() + "\n"
 }
 
-func parsePlace(position string) (p place) {
+func parsePosition(position string) (p position) {
 	if line, rest, ok := strings.Cut(position, "\n"); ok && strings.HasPrefix(line, "#") {
 		words := strings.Split(line[1:], " ")
 		position = rest
@@ -97,4 +97,4 @@ func parseNote(word string) Note {
 }
 
 // MarkOf returns the source's mark in a position that IMPORT STATE shows.
-func MarkOf(position string) string { return parsePlace(position).mark }
+func MarkOf(position string) string { return parsePosition(position).mark }

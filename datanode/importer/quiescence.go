@@ -14,7 +14,7 @@ const quiet = time.Second
 // quiescence detects that the source has stopped writing. The source's offset alone doesn't show that, because it also
 // advances with pings, published messages (Sentinels send some every two seconds), and writes to databases that aren't
 // imported. So the offset is sampled, and the stream between two samples must contain no write.
-type lull struct{ first, last sample }
+type quiescence struct{ first, last sample }
 
 // sample is the end of the source's stream at some time. The zero value is no sample.
 type sample struct {
@@ -23,11 +23,11 @@ type sample struct {
 }
 
 // complete reports whether the samples span the quiet time, the stream is applied up to the last one, and its last write precedes the first one.
-func (u *lull) complete(applied, written int64) bool {
+func (u *quiescence) complete(applied, written int64) bool {
 	return u.last.at.Sub(u.first.at) >= quiet && applied >= u.last.offset && written <= u.first.offset
 }
 
-func (u *lull) add(s sample, written int64) {
+func (u *quiescence) add(s sample, written int64) {
 	if u.last = s; u.first.at.IsZero() || written > u.first.offset {
 		u.first = s
 	}
@@ -41,7 +41,7 @@ func (l *Live) watch(ctx context.Context, s *spool) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var runs sync.WaitGroup
 	runs.Go(func() {
-		if l.awaitLull(ctx) {
+		if l.awaitQuiescence(ctx) {
 			s.end(errFinished)
 		}
 	})
@@ -56,7 +56,7 @@ func (l *Live) watch(ctx context.Context, s *spool) (stop func()) {
 
 // awaitQuiescence returns true once the source has written nothing for a while and everything earlier is imported. It
 // returns false if ctx ends.
-func (l *Live) awaitLull(ctx context.Context) bool {
+func (l *Live) awaitQuiescence(ctx context.Context) bool {
 	tick := time.NewTicker(quiet / 10)
 	defer tick.Stop()
 	var c *Conn
@@ -65,7 +65,7 @@ func (l *Live) awaitLull(ctx context.Context) bool {
 			_ = c.Close()
 		}
 	}()
-	for u := (lull{}); ; {
+	for u := (quiescence{}); ; {
 		select {
 		case <-ctx.Done():
 			return false
@@ -83,7 +83,7 @@ func (l *Live) awaitLull(ctx context.Context) bool {
 		if offset, err := l.offset(ctx, &c); err == nil {
 			u.add(sample{offset, time.Now()}, written)
 		} else { // the import's own connection says what is wrong
-			u = lull{}
+			u = quiescence{}
 		}
 	}
 }

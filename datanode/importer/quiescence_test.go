@@ -38,7 +38,7 @@ func TestFinishCountsOnlyWrites(t *testing.T) {
 // TestLull: a write between the samples, or a stream that isn't applied up to the last one, is no lull.
 func TestLull(t *testing.T) {
 	begin := time.Now()
-	var u lull
+	var u quiescence
 	for i, step := range []struct {
 		offset, applied, written int64
 		complete                 bool

@@ -14,7 +14,7 @@ import (
 
 // streamPosition is a position in a source's replication stream. It includes the selected database, because the stream
 // doesn't repeat SELECT.
-type spot struct {
+type streamPosition struct {
 	id     string // The replication ID.
 	offset int64  // The offset of the last byte that was processed.
 	db     int
@@ -22,23 +22,23 @@ type spot struct {
 }
 
 // psyncMarkPrefix is the first word of a mark that holds a streamPosition.
-const spotWord = "psync"
+const psyncMarkPrefix = "psync"
 
-func (s spot) String() string {
-	return fmt.Sprintf("%s %s %d %d %s", spotWord, s.id, s.offset, s.db, s.share)
+func (s streamPosition) String() string {
+	return fmt.Sprintf("%s %s %d %d %s", psyncMarkPrefix, s.id, s.offset, s.db, s.share)
 }
 
-func parseSpot(mark string) (s spot, ok bool) {
+func parseStreamPosition(mark string) (s streamPosition, ok bool) {
 	var word string
 	n, err := fmt.Sscanf(mark, "%s %s %d %d %s", &word, &s.id, &s.offset, &s.db, &s.share)
-	return s, n == 5 && err == nil && word == spotWord
+	return s, n == 5 && err == nil && word == psyncMarkPrefix
 }
 
 // replica is a connection on which the importer acts as the source's replica.
 type replica struct {
 	conn  *Conn
 	spool *spool
-	at    spot
+	at    streamPosition
 	full  bool   // The source starts with a full sync.
 	mark  string // The delimiter after the snapshot, or empty if its size is known.
 	size  int64
@@ -60,13 +60,13 @@ var errCut = errors.New("the source has closed the connection")
 
 // follow requests the source's replication stream after from. The source does a full sync if from is the zero value or
 // is no longer in its backlog.
-func follow(ctx context.Context, a *Address, from spot, s *spool) (*replica, error) {
+func follow(ctx context.Context, a *Address, from streamPosition, s *spool) (*replica, error) {
 	c, err := a.Dial(ctx)
 	if err != nil {
 		return nil, err
 	}
 	r := &replica{conn: c, spool: s, at: from, acks: make(chan struct{}, 1), done: make(chan struct{})}
-	if err := r.shake(ctx); err != nil {
+	if err := r.handshake(ctx); err != nil {
 		_ = c.Close()
 		return nil, err
 	}
@@ -76,7 +76,7 @@ func follow(ctx context.Context, a *Address, from spot, s *spool) (*replica, err
 
 // handshake performs the replica's handshake. It waits for each reply, because sources refuse a pipelined PSYNC. It
 // announces no port, so that a Sentinel never picks the importer as a new primary.
-func (r *replica) shake(ctx context.Context) error {
+func (r *replica) handshake(ctx context.Context) error {
 	defer r.conn.bound(ctx)()
 	for _, line := range []string{"PING", "REPLCONF capa eof capa psync2", "REPLCONF version 9.0.0"} {
 		_, err := r.conn.Do(ctx, strings.Fields(line)...)
@@ -102,11 +102,11 @@ func (r *replica) shake(ctx context.Context) error {
 	words := strings.Fields(line)
 	switch {
 	case len(words) == 3 && words[0] == "+FULLRESYNC":
-		r.full, r.at = true, spot{id: words[1]}
+		r.full, r.at = true, streamPosition{id: words[1]}
 		if r.at.offset, err = strconv.ParseInt(words[2], 10, 64); err != nil || r.at.offset < 0 {
 			return fmt.Errorf("%w: it answers PSYNC with %.100q", errRefused, line)
 		}
-		return r.copyComes()
+		return r.readSnapshotHeader()
 	case strings.HasPrefix(line, "+CONTINUE") && r.at.id != "":
 		if len(words) > 1 {
 			r.at.id = words[1]
@@ -133,7 +133,7 @@ func (r *replica) line() (string, error) {
 const markBytes = 40
 
 // readSnapshotHeader reads the size of the snapshot, or the delimiter that ends it.
-func (r *replica) copyComes() (err error) {
+func (r *replica) readSnapshotHeader() (err error) {
 	line, err := r.line()
 	if err != nil {
 		return err

@@ -12,7 +12,7 @@ import (
 // stream reads the commands that a source sends to its replicas, and counts their bytes.
 type stream struct {
 	in *bufio.Reader
-	at spot
+	at streamPosition
 	// words is the last command, good until the next one is read.
 	words [][]byte
 	text  []byte

@@ -75,17 +75,17 @@ func TestReportSurvivesResume(t *testing.T) {
 
 // TestPositions: those of 8e4d95e are read, and a report that is too long for a position keeps its totals.
 func TestPositions(t *testing.T) {
-	for text, want := range map[string]place{"psync abc 7 0 f": {mark: "psync abc 7 0 f"}, "file 1 2 f\n35": {mark: "file 1 2 f", units: 35}} {
-		if got := parsePlace(text); !reflect.DeepEqual(got, want) || got.String() != text {
+	for text, want := range map[string]position{"psync abc 7 0 f": {mark: "psync abc 7 0 f"}, "file 1 2 f\n35": {mark: "file 1 2 f", units: 35}} {
+		if got := parsePosition(text); !reflect.DeepEqual(got, want) || got.String() != text {
 			t.Errorf("%q is read as %+v", text, got)
 		}
 	}
-	p := place{mark: strings.Repeat("m", 950), units: 5, notes: 7}
+	p := position{mark: strings.Repeat("m", 950), units: 5, notes: 7}
 	for i := range 300 {
 		p.report = p.report.with(newNote(Outcome(i%3), fmt.Sprint("kind, \n", i), strings.Repeat("\xff", 500)))
 	}
 	text := p.String()
-	got := parsePlace(text)
+	got := parsePosition(text)
 	if len(text) > positionMax || got.mark != p.mark || got.units != 5 || got.notes != 7 || got.report.Count(LeftOut) != 100 || got.report.Count(Unselected) != 100 {
 		t.Errorf("%d bytes are read as %+v", len(text), got)
 	}

@@ -104,7 +104,7 @@ func TestSourceGivenUp(t *testing.T) {
 		defer cancel()
 		l, ended := m.live(), make(chan error, 1)
 		go func() { ended <- l.Run(ctx) }()
-		await(t, "the copy", func() bool { return len(ended) > 0 || strings.Contains(m.ask("IMPORT STATE"), spotWord) })
+		await(t, "the copy", func() bool { return len(ended) > 0 || strings.Contains(m.ask("IMPORT STATE"), psyncMarkPrefix) })
 		broken.Store(true)
 		s.do("SET b 2")
 		if err := <-ended; !errors.Is(err, ErrGaveUp) {

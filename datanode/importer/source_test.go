@@ -97,7 +97,7 @@ func (m *move) ask(lines ...string) (reply string) {
 // interrupt runs the import until so many shards are copied.
 func (m *move) interrupt(shards int) {
 	m.t.Helper()
-	m.interruptWhen(func() bool { return strings.Count(m.ask("IMPORT STATE"), spotWord) == shards })
+	m.interruptWhen(func() bool { return strings.Count(m.ask("IMPORT STATE"), psyncMarkPrefix) == shards })
 }
 
 // interruptWhen runs the import until a condition holds.

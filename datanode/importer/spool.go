@@ -14,15 +14,15 @@ type spool struct {
 	dir string
 	max int64 // bytes, in memory and in files
 
-	mu      sync.Mutex
-	changed *sync.Cond
-	memory  [][]byte // older than what the files have
-	held    int64    // bytes in memory
-	files   []*spoolFile
-	came    int64 // bytes in all
-	gone    int64
-	err     error // of the writer, behind all that it has written
-	marks   []arrival
+	mu       sync.Mutex
+	changed  *sync.Cond
+	memory   [][]byte // older than what the files have
+	held     int64    // bytes in memory
+	files    []*spoolFile
+	received int64 // bytes in all
+	consumed int64
+	err      error // of the writer, behind all that it has written
+	marks    []arrival
 }
 
 type spoolFile struct {
@@ -32,8 +32,8 @@ type spoolFile struct {
 
 // arrival records the time at which a number of bytes had been received.
 type arrival struct {
-	came int64
-	at   time.Time
+	received int64
+	at       time.Time
 }
 
 const (
@@ -62,7 +62,7 @@ func (s *spool) Write(b []byte) (int, error) {
 	if s.err != nil {
 		return 0, s.err
 	}
-	if s.came-s.gone+int64(len(b)) > s.max {
+	if s.received-s.consumed+int64(len(b)) > s.max {
 		s.err = fmt.Errorf("%w: %d bytes", errSpoolFull, s.max)
 		s.changed.Broadcast()
 		return 0, s.err
@@ -75,11 +75,11 @@ func (s *spool) Write(b []byte) (int, error) {
 		s.changed.Broadcast()
 		return 0, s.err
 	}
-	s.came += int64(len(b))
+	s.received += int64(len(b))
 	if n := len(s.marks); n == 0 || now.Sub(s.marks[n-1].at) > arrivalGap {
-		s.marks = append(s.marks, arrival{s.came, now})
+		s.marks = append(s.marks, arrival{s.received, now})
 	} else {
-		s.marks[n-1].came = s.came
+		s.marks[n-1].received = s.received
 	}
 	s.changed.Broadcast()
 	return len(b), nil
@@ -132,7 +132,7 @@ func (s *spool) Read(b []byte) (n int, err error) {
 			s.changed.Wait()
 			continue
 		}
-		s.gone += int64(n)
+		s.consumed += int64(n)
 		return n, nil
 	}
 }
@@ -166,11 +166,11 @@ func (s *spool) drop(err error) {
 func (s *spool) since(place int64) (at time.Time, came int64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for len(s.marks) > 1 && s.marks[0].came <= place {
+	for len(s.marks) > 1 && s.marks[0].received <= place {
 		s.marks = s.marks[1:]
 	}
-	if len(s.marks) == 0 || place >= s.came {
-		return time.Now(), s.came
+	if len(s.marks) == 0 || place >= s.received {
+		return time.Now(), s.received
 	}
-	return s.marks[0].at, s.came
+	return s.marks[0].at, s.received
 }

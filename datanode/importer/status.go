@@ -126,7 +126,7 @@ func sumOf(shards []*Live) (sum Status) {
 var errCluster = errors.New("the source is a node of a Redis Cluster")
 
 // sourceInfo is what the source reports about itself.
-type facts struct {
+type sourceInfo struct {
 	old bool // Redis before 7, or unknown
 }
 

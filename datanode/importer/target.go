@@ -18,12 +18,12 @@ import (
 type Target struct {
 	Config
 	conn      *Conn
-	share     string // A digest of the part of the source that the target gets. See Routes.divide.
-	begun     bool   // the node knows the import
-	stored    string // its position there
-	given     place  // The position after the last unit that was added to a batch.
-	skip      int    // The number of units after the mark that the node already has.
-	skipNotes int    // likewise, the notes that its position counts already
+	share     string   // A digest of the part of the source that the target gets. See Routes.divide.
+	begun     bool     // the node knows the import
+	stored    string   // its position there
+	given     position // The position after the last unit that was added to a batch.
+	skip      int      // The number of units after the mark that the node already has.
+	skipNotes int      // likewise, the notes that its position counts already
 	open      *batch
 	sent      []*batch // without an answer, oldest first
 	written   int      // of sent, on this connection
@@ -112,10 +112,10 @@ func (t *Target) takeOver(ctx context.Context) error {
 	t.Close()
 	t.retry.Reset()
 	t.open, t.sent = nil, nil
-	if err := t.again(ctx, nil); err != nil {
+	if err := t.reconnect(ctx, nil); err != nil {
 		return err
 	}
-	at := parsePlace(t.stored)
+	at := parsePosition(t.stored)
 	at.fence = rand.Text()[:fenceLength]
 	if t.begun {
 		fenced := at.String()
@@ -171,9 +171,9 @@ func (t *Target) Begin(ctx context.Context, mode Mode, mark string) error {
 const LateMax = batchesMax + 1
 
 func (t *Target) begin(ctx context.Context, mode Mode, mark string) error {
-	to := place{fence: t.given.fence, mark: mark}
+	to := position{fence: t.given.fence, mark: mark}
 	if mode != Hold { // the data stays, and so does the report about it
-		to.report = parsePlace(t.stored).report
+		to.report = parsePosition(t.stored).report
 	}
 	position := to.String()
 	args := []string{"IMPORT", "BEGIN", t.Name, t.stored, position}
@@ -240,7 +240,7 @@ func (t *Target) ask(ctx context.Context, args []string, done func() bool) (any,
 			t.retry.Reset()
 			return v, nil
 		}
-		if err := t.again(ctx, err); err != nil {
+		if err := t.reconnect(ctx, err); err != nil {
 			return nil, err
 		}
 		if done() {
@@ -259,7 +259,7 @@ func (t *Target) Reached(ctx context.Context, mark string) error {
 	}
 	if t.moveTo(mark); t.open != nil {
 		t.open.to = t.given
-		return t.full(ctx)
+		return t.sendIfFull(ctx)
 	}
 	return nil
 }
@@ -273,7 +273,7 @@ func (t *Target) moveTo(mark string) {
 
 // Load imports a value. It doesn't retain v.
 func (t *Target) Load(ctx context.Context, v *Value) error {
-	if t.has() {
+	if t.skipUnit() {
 		return nil
 	}
 	kind := loadRedis
@@ -288,7 +288,7 @@ func (t *Target) Load(ctx context.Context, v *Value) error {
 		return err
 	}
 	b.addValue(v)
-	return t.gave(ctx, b)
+	return t.endUnit(ctx, b)
 }
 
 // Apply imports commands as one unit. Set lenient if the source may have sent commands that failed there. A command
@@ -299,7 +299,7 @@ func (t *Target) Apply(ctx context.Context, lenient bool, commands ...Command) e
 
 // ApplyTo is Apply for commands that lead to a mark, unless that is empty.
 func (t *Target) ApplyTo(ctx context.Context, mark string, lenient bool, commands ...Command) error {
-	if t.has() {
+	if t.skipUnit() {
 		return nil
 	}
 	kind := apply
@@ -324,11 +324,11 @@ func (t *Target) ApplyTo(ctx context.Context, mark string, lenient bool, command
 		t.moveTo(mark)
 		t.given.units = -1
 	}
-	return t.gave(ctx, b)
+	return t.endUnit(ctx, b)
 }
 
 // skipUnit reports whether the node already has the next unit, and counts it if so.
-func (t *Target) has() bool {
+func (t *Target) skipUnit() bool {
 	if t.skip == 0 {
 		return false
 	}
@@ -350,11 +350,11 @@ func (t *Target) batch(ctx context.Context, kind batchKind) (*batch, error) {
 	return t.open, nil
 }
 
-func (t *Target) gave(ctx context.Context, b *batch) error {
+func (t *Target) endUnit(ctx context.Context, b *batch) error {
 	t.given.units++
 	t.given.pieces, t.given.of = 0, 0
 	b.to = t.given
-	return t.full(ctx)
+	return t.sendIfFull(ctx)
 }
 
 const (
@@ -362,7 +362,7 @@ const (
 	batchesMax = 8        // under way at a time
 )
 
-func (t *Target) full(ctx context.Context) error {
+func (t *Target) sendIfFull(ctx context.Context) error {
 	if len(t.open.body) < batchBytes {
 		return nil
 	}
@@ -380,7 +380,7 @@ func (t *Target) Flush(ctx context.Context) error {
 			return err
 		}
 	}
-	return t.settle(ctx, 0)
+	return t.drain(ctx, 0)
 }
 
 // last returns the position after the last batch.
