@@ -164,7 +164,7 @@ func (l *Log) Next() (Record, error) {
 			l.in, l.r = f, NewReader(f, l.max)
 			l.r.keepMax = l.KeepMax
 		}
-		rec, err := l.r.logged()
+		rec, err := l.r.nextAOFRecord()
 		l.Flavour = l.r.Flavour
 		switch {
 		case err == nil:
@@ -172,7 +172,7 @@ func (l *Log) Next() (Record, error) {
 		case !l.r.valid && !l.Manifest && (errors.Is(err, io.EOF) || errors.Is(err, errTorn)):
 			return Record{}, fmt.Errorf("%s: %w: it has %d bytes, and neither an RDB header nor a whole command", l.name, ErrFormat, l.r.read)
 		case errors.Is(err, errTorn) && len(l.names) == 0:
-			l.Torn = fmt.Sprintf("%s ends within the command that begins at byte %d", l.name, l.r.whole)
+			l.Torn = fmt.Sprintf("%s ends within the command that begins at byte %d", l.name, l.r.commandStart)
 		case !errors.Is(err, io.EOF):
 			return Record{}, fmt.Errorf("%s: %w", l.name, err)
 		}
@@ -196,7 +196,7 @@ func (l *Log) Close() error {
 var errTorn = fmt.Errorf("%w: it ends within a command", ErrFormat)
 
 // nextAOFRecord returns the next record of an append-only file, which may start with an RDB preamble.
-func (r *Reader) logged() (rec Record, err error) {
+func (r *Reader) nextAOFRecord() (rec Record, err error) {
 	if !r.begun {
 		head, err := r.in.Peek(len("VALKEY"))
 		if len(head) == 0 && errors.Is(err, io.EOF) {
@@ -208,13 +208,13 @@ func (r *Reader) logged() (rec Record, err error) {
 		case len(head) == 0:
 			return rec, err
 		case s[0] == '*' || s[0] == '#' || s[0] == 0: // a power cut can leave zeros
-			r.begun, r.logs = true, true
+			r.begun, r.inCommands = true, true
 		default:
 			head, _ = r.in.Peek(512)
 			return rec, fmt.Errorf("%w, and no append-only file: %s", ErrFormat, describe(head))
 		}
 	}
-	if !r.logs {
+	if !r.inCommands {
 		rec, err := r.Next()
 		if !errors.Is(err, io.EOF) {
 			return rec, err
@@ -222,10 +222,10 @@ func (r *Reader) logged() (rec Record, err error) {
 		if tail, _ := r.in.Peek(eofMarkBytes + 1); len(tail) == eofMarkBytes && len(bytes.Trim(tail, "0123456789abcdef")) == 0 {
 			return Record{}, io.EOF
 		}
-		r.dec.Err, r.logs, r.db = nil, true, 0
+		r.dec.Err, r.inCommands, r.db = nil, true, 0
 	}
 	for r.dec.Err == nil {
-		if r.whole = r.read; atEnd(r.in) {
+		if r.commandStart = r.read; atEnd(r.in) {
 			return Record{}, io.EOF
 		}
 		if b, _ := r.in.Peek(1); len(b) == 1 && b[0] == '#' { // A timestamp annotation.

@@ -35,7 +35,7 @@ func (t *lzfTable) see(src []byte, i int) int {
 }
 
 // release returns the table to the pool after an input of n bytes.
-func (t *lzfTable) leave(n int) {
+func (t *lzfTable) release(n int) {
 	if int64(t.base)+int64(n)+2*stringMax > math.MaxUint32 {
 		*t = lzfTable{}
 	} else {
@@ -89,7 +89,7 @@ func lzfSame(src []byte, at, i int) int {
 // AppendLZF appends the compression of src if that takes at most limit bytes. It gives up exactly where liblzf does.
 func AppendLZF(dst, src []byte, limit int) ([]byte, bool) {
 	t := lzfTables.Get().(*lzfTable)
-	defer t.leave(len(src))
+	defer t.release(len(src))
 	start := len(dst)
 	w := lzfWriter{b: dst}
 	w.begin()

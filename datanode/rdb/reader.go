@@ -99,8 +99,8 @@ type Reader struct {
 	db            int
 	read          int64
 	begun         bool
-	logs          bool    // the RDB file is over, if there was one, and commands follow
-	whole         int64   // The offset of the last command.
+	inCommands    bool    // the RDB file is over, if there was one, and commands follow
+	commandStart  int64   // The offset of the last command.
 	valid         bool    // the file has had an RDB header or a whole command
 	dec           Decoder // Reads through take. Its Err is the error of the Reader.
 }
