@@ -45,7 +45,7 @@ func (d *directory) Put(ctx context.Context, name string, r io.Reader, size int6
 	setMode(temp, mode&^0o111)
 	n, err := io.Copy(f, contextReader{ctx, r})
 	if err == nil && n != size {
-		err = fmt.Errorf("write %s: %d bytes came, and %d were announced", name, n, size)
+		err = fmt.Errorf("write %s: got %d bytes, want %d", name, n, size)
 	}
 	if err == nil {
 		err = f.Sync()

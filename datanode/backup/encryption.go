@@ -14,7 +14,7 @@ import (
 )
 
 // ErrKey is returned for encrypted objects if the key is missing or wrong.
-var ErrKey = errors.New("the backup's key is missing, or another one")
+var ErrKey = errors.New("the backup's key is missing or wrong")
 
 // Key encrypts objects in the age format (https://age-encryption.org/v1), so the age tool can decrypt them too. A nil
 // Key leaves objects unencrypted.

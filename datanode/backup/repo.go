@@ -87,7 +87,7 @@ func isPermanent(err error) bool {
 }
 
 // errStalled is the cause of an attempt that was aborted for lack of progress.
-var errStalled = errors.New("the storage has taken or given nothing for a while")
+var errStalled = errors.New("the transfer has stalled")
 
 // progressKey is the context key of an attempt's progress callback, for a Storage that buffers what it reads.
 type progressKey struct{}

@@ -57,7 +57,7 @@ func ParseAddress(text string, private *tls.Config) (a Address, err error) {
 		port = "6379"
 	}
 	if n, err := strconv.Atoi(port); err != nil || n < 1 || n > 65535 {
-		return a, fmt.Errorf("the source's port %s is none: want 1 to 65535", port)
+		return a, fmt.Errorf("the source's port %s is invalid: want 1 to 65535", port)
 	}
 	a.Host = net.JoinHostPort(u.Hostname(), port)
 	if u.Scheme == "rediss" {

@@ -98,9 +98,9 @@ func (r *Routes) close() {
 }
 
 // errDatabase means that a source database has no counterpart in the namespace.
-var errDatabase = errors.New("a database can't be brought")
+var errDatabase = errors.New("a database can't be imported")
 
-var errStream = errors.New("the source sends what is no command")
+var errStream = errors.New("the source sent an invalid command")
 
 // errFinished ends an import that has everything.
 var errFinished = errors.New("the import has everything")

@@ -45,7 +45,7 @@ func (r *Renewer) Run(ctx context.Context) {
 		if err := r.renewOnce(ctx); err != nil && ctx.Err() == nil {
 			pause = backoff.Next()
 			if tell, times := failing.Failed(time.Now(), err.Error()); tell {
-				r.Log.Warn("can't renew this node's certificate: it tries again", "until", r.Certificate.NotAfter().UTC(), "err", err, "times", times)
+				r.Log.Warn("can't renew this node's certificate; retrying", "until", r.Certificate.NotAfter().UTC(), "err", err, "times", times)
 			}
 		} else {
 			backoff.Reset()

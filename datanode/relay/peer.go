@@ -61,7 +61,7 @@ func (p *peer) prune(now time.Time) {
 	p.removeFirst(old)
 	p.mu.Unlock()
 	if old > 0 {
-		p.relay.drop(p.id, old, errors.New("they were too old"))
+		p.relay.drop(p.id, old, errors.New("the messages were queued for too long"))
 	}
 }
 

@@ -97,7 +97,7 @@ func (r *Relay) drop(peer string, n int, err error) {
 	r.dropped.Add(uint64(n))
 	now, next := time.Now(), r.nextWarning.Load()
 	if now.UnixNano() >= next && r.nextWarning.CompareAndSwap(next, now.Add(warnEvery).UnixNano()) {
-		r.cfg.Log.Warn("published messages don't get to another node of the group", "node_id", peer, "dropped", r.dropped.Load(), "err", err)
+		r.cfg.Log.Warn("dropped published messages for another node of the group", "node_id", peer, "dropped", r.dropped.Load(), "err", err)
 	}
 }
 
@@ -184,7 +184,7 @@ func (r *Relay) Receive(stream grpc.ClientStreamingServer[atollpb.PublishRequest
 		case req.GetToNodeId() != r.cfg.NodeID:
 			return status.Errorf(codes.FailedPrecondition, "to_node_id: this is node %s", r.cfg.NodeID)
 		case !slices.Contains(r.membersOf(r.cfg.Views.Current()), req.GetNodeId()):
-			return status.Errorf(codes.PermissionDenied, "node_id: node %s is not of this node's group", req.GetNodeId())
+			return status.Errorf(codes.PermissionDenied, "node_id: node %s is not a member of this node's group", req.GetNodeId())
 		}
 		for _, m := range req.GetMessages() {
 			late.deliver(m)

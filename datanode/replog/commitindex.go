@@ -188,7 +188,7 @@ func (l *Log) NoteShown(index uint64) error {
 	return fullIfUnwritten(l.storeCommitIndex(index))
 }
 
-var errNoWatermarkFile = errors.New("the file of the notes can't be made")
+var errNoWatermarkFile = errors.New("the watermark file can't be created")
 
 // storeCommitIndex writes the commit index to disk. It fsyncs only if the index is lowered or set to wholeLog.
 func (l *Log) storeCommitIndex(index uint64) error {

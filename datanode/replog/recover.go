@@ -22,7 +22,7 @@ func Create(opts Options, start Start) (*Log, error) {
 		return nil, err
 	}
 	if len(names) > 0 {
-		return nil, fmt.Errorf("create log: %s holds one already", opts.Dir)
+		return nil, fmt.Errorf("create log: %s already holds a log", opts.Dir)
 	}
 	if len(start.History) > historyMax {
 		return nil, fmt.Errorf("create log: history id of %d bytes, the bound is %d", len(start.History), historyMax)
@@ -336,7 +336,7 @@ func (r *recovery) finish() error {
 			keep--
 		}
 		if keep == 0 {
-			return fmt.Errorf("%w: no segment has a whole header", ErrDamaged)
+			return fmt.Errorf("%w: no segment has a valid header", ErrDamaged)
 		}
 		r.opts.Logger.Warn("cut the torn tail of the log", "file", r.torn.path, "offset", r.stop,
 			"synced_offset", r.synced, "last_index", r.segs[keep-1].last)

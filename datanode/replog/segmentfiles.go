@@ -119,7 +119,7 @@ func (l *Files) Spans(ctx context.Context) ([]Span, error) {
 }
 
 // errStopReading is returned by a callback to end a read early.
-var errStopReading = errors.New("enough was read")
+var errStopReading = errors.New("stop reading")
 
 // end returns the highest valid index of segment i. The next segment supersedes any later entries.
 func (l *Files) end(i int) uint64 {
@@ -136,7 +136,7 @@ func (l *Files) reachesNext(i int) (bool, error) {
 	}
 	info, err := l.fs.Stat(l.segs[i].path)
 	if err != nil {
-		return false, fmt.Errorf("look at a log segment: %w", err)
+		return false, fmt.Errorf("stat log segment: %w", err)
 	}
 	next := l.segs[i+1].baseOffset
 	return next >= l.segs[i].baseOffset && uint64(info.Size()) >= next-l.segs[i].baseOffset+headerSize, nil
@@ -151,7 +151,7 @@ func (l *Files) Read(ctx context.Context, after uint64, take func(body []byte) e
 			continue
 		}
 		if s.firstIndex > next {
-			return fmt.Errorf("%w: entry %d is missing, the next one that is there is %d", ErrGone, next, s.firstIndex)
+			return fmt.Errorf("%w: entry %d is missing, the next available entry is %d", ErrGone, next, s.firstIndex)
 		}
 		whole, err := l.reachesNext(i)
 		if err != nil {

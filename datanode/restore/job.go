@@ -36,7 +36,7 @@ func (o *restoreJob) find(ctx context.Context) error {
 	}
 	if o.request.GetTargetId() != 0 { // Otherwise the target is created after this check has succeeded.
 		if o.target = o.view.Namespace(o.request.GetTargetId()); o.target == nil || !o.target.Active() {
-			return status.Error(codes.NotFound, "the namespace that is to get the data is deleted")
+			return status.Error(codes.NotFound, "the target namespace is deleted")
 		}
 		if o.store.Namespace(o.target.ID).Held() { // the commit would be refused, but only after all rows are copied
 			return status.Errorf(codes.FailedPrecondition, "namespace %s is importing: finish the import, or give it up with atoll ns end-import %[1]s", o.target.Name)

@@ -61,7 +61,7 @@ func New(c Config) *Jobs {
 // Close cancels the running job and waits for it.
 func (j *Jobs) Close() { j.runner.Close() }
 
-var errStopped = errors.New("it was stopped, as an operator asked for")
+var errStopped = errors.New("an operator stopped the restore")
 
 // Call handles an operator's request to check, start, show or stop a restore. s is the store that this node serves as
 // the primary. It returns gRPC status errors.
@@ -153,7 +153,7 @@ func (j *Jobs) end(err error) {
 		r.State, r.Why = atollpb.RestoreState_RESTORE_STATE_FAILED, err.Error()
 		switch {
 		case errors.Is(err, store.ErrMaybe):
-			r.Why = "look whether the data is there, since nobody knows: " + r.GetWhy()
+			r.Why = "the outcome is unknown, so check whether the data was restored: " + r.GetWhy()
 		case r.GetOnly() == "":
 			r.Why = "the namespace is as it was: " + r.GetWhy()
 		default:

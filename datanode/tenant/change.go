@@ -18,7 +18,7 @@ var (
 	// ErrIncomplete is returned for a full view without the cluster record.
 	ErrIncomplete = errors.New("the view is incomplete")
 	// ErrFrames is returned for a sequence of frames that isn't a valid change.
-	ErrFrames = errors.New("the frames do not make one change")
+	ErrFrames = errors.New("the frames are not a valid change")
 )
 
 const (

@@ -158,7 +158,7 @@ func (w *Watcher) install(frames <-chan *atollpb.ViewFrame, failed <-chan error)
 		select {
 		case f, ok = <-frames:
 		case <-silence.C:
-			return progress, fmt.Errorf("watch: nothing was heard for %v", watchSilenceMax)
+			return progress, fmt.Errorf("watch: no message for %v", watchSilenceMax)
 		}
 		var ready []*Change
 		for more := true; more && ok; {
