@@ -6,7 +6,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/atolldb/atoll/datanode/replication"
+	"github.com/atolldb/atoll/datanode/internal/save"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -24,7 +24,7 @@ type restoreJob struct {
 	request *atollpb.RestoreRequest
 	at      time.Time // The time to restore to. The zero value means now.
 
-	pointInTime *replication.Past
+	pointInTime *save.PointInTime
 	source      uint64 // The ID of the namespace to copy from.
 	target      *tenant.Namespace
 }
@@ -32,7 +32,7 @@ type restoreJob struct {
 // find validates the request, and locates the point in time and the two namespaces. It returns gRPC status errors.
 func (o *restoreJob) find(ctx context.Context) error {
 	if now := o.jobs.cfg.Now(); o.at.After(now) { // Checked here, because a backup would appear to cover any future time.
-		return refusal(fmt.Errorf("%w: it is in the future: the primary's clock shows %s", replication.ErrNoPast, now.UTC().Format(time.RFC3339)))
+		return refusal(fmt.Errorf("%w: it is in the future: the primary's clock shows %s", save.ErrNotRestorable, now.UTC().Format(time.RFC3339)))
 	}
 	if o.request.GetTargetId() != 0 { // Otherwise the target is created after this check has succeeded.
 		if o.target = o.view.Namespace(o.request.GetTargetId()); o.target == nil || !o.target.Active() {
@@ -46,7 +46,7 @@ func (o *restoreJob) find(ctx context.Context) error {
 		}
 	}
 	pointInTime, err := o.jobs.cfg.Past(ctx, o.at)
-	if errors.Is(err, replication.ErrNoPast) {
+	if errors.Is(err, save.ErrNotRestorable) {
 		if stored, failed := o.jobs.cfg.Stored(ctx, o.at); failed != nil {
 			return refusal(errors.Join(err, failed))
 		} else if stored { // The download may be slow, so run does it.
@@ -63,7 +63,7 @@ func (o *restoreJob) find(ctx context.Context) error {
 }
 
 // use makes pointInTime the job's source, if the namespace existed at that time.
-func (o *restoreJob) use(pointInTime *replication.Past) (err error) {
+func (o *restoreJob) use(pointInTime *save.PointInTime) (err error) {
 	if o.source, err = o.sourceID(pointInTime.View()); err == nil {
 		o.pointInTime = pointInTime
 	}

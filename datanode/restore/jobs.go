@@ -10,7 +10,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/datatype"
 	"github.com/atolldb/atoll/datanode/internal/job"
-	"github.com/atolldb/atoll/datanode/replication"
+	"github.com/atolldb/atoll/datanode/internal/save"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -20,15 +20,15 @@ import (
 
 // Config holds the dependencies of Jobs. Every field except Fetch must be set.
 type Config struct {
-	Past func(ctx context.Context, at time.Time) (*replication.Past, error)
+	Past func(ctx context.Context, at time.Time) (*save.PointInTime, error)
 	// Stored reports whether a backup covers a time that Past can't provide locally. Download fetches that backup, and
 	// reports its progress in bytes.
 	Stored   func(ctx context.Context, at time.Time) (bool, error)
-	Download func(ctx context.Context, at time.Time, progress func(done, total uint64)) (*replication.Past, error)
+	Download func(ctx context.Context, at time.Time, progress func(done, total uint64)) (*save.PointInTime, error)
 	// Fetch is used where Download is nil.
 	//
 	// Deprecated: it can't report the total. Set Download.
-	Fetch func(ctx context.Context, at time.Time, progress func(bytes uint64)) (*replication.Past, error)
+	Fetch func(ctx context.Context, at time.Time, progress func(bytes uint64)) (*save.PointInTime, error)
 	Views *tenant.Views
 	// Write overwrites one key, as a client of the namespace would.
 	Write func(ctx context.Context, v *atollpb.LostValue) (atollpb.PutBackResult, string)
@@ -51,7 +51,7 @@ type Jobs struct {
 // New returns the jobs of a node. Close ends them.
 func New(c Config) *Jobs {
 	if c.Download == nil {
-		c.Download = func(ctx context.Context, at time.Time, progress func(done, total uint64)) (*replication.Past, error) {
+		c.Download = func(ctx context.Context, at time.Time, progress func(done, total uint64)) (*save.PointInTime, error) {
 			return c.Fetch(ctx, at, func(bytes uint64) { progress(bytes, 0) })
 		}
 	}
@@ -167,9 +167,9 @@ func (j *Jobs) end(err error) {
 func refusal(err error) error {
 	code := codes.Unavailable
 	switch {
-	case errors.Is(err, replication.ErrNoPast):
+	case errors.Is(err, save.ErrNotRestorable):
 		code = codes.OutOfRange
-	case errors.Is(err, replication.ErrSaveDamage):
+	case errors.Is(err, save.ErrDamage):
 		code = codes.DataLoss
 	case errors.Is(err, store.ErrDiskFull):
 		code = codes.ResourceExhausted
