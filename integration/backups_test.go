@@ -18,8 +18,8 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestBackups has a cluster of two data nodes make encrypted backups on an S3 server of the test's own, and begins another cluster from one. When the node
-// that makes the backups is gone, the other one goes on without a gap.
+// TestBackups makes encrypted backups of a two-node cluster on an in-process S3 server, and starts a new cluster from
+// one. When the node that makes the backups dies, the other node continues without a gap in the log.
 func TestBackups(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

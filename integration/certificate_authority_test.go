@@ -60,14 +60,14 @@ func clusterOf(t *testing.T, metas, datas int) (meta, data []*cluster.Process) {
 	return meta, data
 }
 
-// traffic writes and reads through every data node until it is ended, and fails the test at the first error.
+// traffic writes and reads through every data node until it is stopped, and fails the test at the first error.
 type traffic struct {
 	t     *testing.T
 	stop  context.CancelFunc
 	wg    sync.WaitGroup
 	done  atomic.Uint64 // commands that were answered
 	ended atomic.Bool
-	slow  atomic.Int64 // the longest that two of them took, in nanoseconds
+	slow  atomic.Int64 // The longest time for a write and a read, in nanoseconds.
 }
 
 func startTraffic(t *testing.T, token string, nodes []*cluster.Process) *traffic {
@@ -96,7 +96,7 @@ func startTraffic(t *testing.T, token string, nodes []*cluster.Process) *traffic
 	return tr
 }
 
-// goesOn requires that commands are answered.
+// goesOn waits until more commands have been answered.
 func (tr *traffic) goesOn(what string) {
 	tr.t.Helper()
 	want := tr.done.Load() + 200
@@ -121,7 +121,7 @@ func (tr *traffic) end() {
 	tr.t.Logf("%d commands, two of them took %v at most", tr.done.Load(), time.Duration(tr.slow.Load()))
 }
 
-// renewed waits until every node has shown a certificate of the next authority.
+// renewed waits until every node has a certificate of the next authority.
 func renewed(p *cluster.Process) {
 	p.T.Helper()
 	p.Until("told that every node has renewed", func(ctx context.Context) error {
@@ -133,7 +133,7 @@ func renewed(p *cluster.Process) {
 	})
 }
 
-// keyPair is a node's certificate as it is in its directory.
+// keyPair loads a node's certificate from its directory.
 func keyPair(p *cluster.Process) tls.Certificate {
 	p.T.Helper()
 	cert, err := tls.LoadX509KeyPair(filepath.Join(p.Dir, "tls", "node.crt"), filepath.Join(p.Dir, "tls", "node.key"))
@@ -143,8 +143,8 @@ func keyPair(p *cluster.Process) tls.Certificate {
 	return cert
 }
 
-// knock connects to a cluster port with a certificate, and returns the connection once the server has spoken, or why
-// it doesn't.
+// knock connects to a cluster port with a certificate. It returns the connection once the server has sent something, or
+// the error.
 func knock(addr string, cert tls.Certificate, proto string) (*tls.Conn, error) {
 	conn, err := tls.Dial("tcp", addr, &tls.Config{Certificates: []tls.Certificate{cert}, InsecureSkipVerify: true, NextProtos: []string{proto}})
 	if err != nil {
@@ -185,8 +185,9 @@ func callsAs(p *cluster.Process, d *cluster.Process, id string) func() error {
 	}
 }
 
-// TestReplaceAuthority replaces the authority of a cluster under load: no command fails, and what shows a certificate of
-// the old one is out afterwards, on new connections and on those that were open. One of them was a metadata node.
+// TestReplaceAuthority replaces a cluster's certificate authority under load, and no command may fail. Afterwards
+// certificates of the old authority are refused, including that of a former metadata node, on new and on open
+// connections.
 func TestReplaceAuthority(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -213,7 +214,7 @@ func TestReplaceAuthority(t *testing.T) {
 	}
 	renewed(first)
 	load.goesOn("while both are trusted")
-	// A token from before, and nodes that are killed and come back in the middle of it.
+	// An older join token still works, and nodes may restart during the replacement.
 	late := cluster.NewProcess(t, "data", "--join", first.ClusterAddr, "--node-id", "late")
 	late.TokenDir, late.HTTPAddr, late.JoinToken = first.Dir, first.HTTPAddr, invited
 	late.Start()
@@ -260,7 +261,7 @@ func TestReplaceAuthority(t *testing.T) {
 	load.end()
 	for _, p := range append(meta[:3], data...) {
 		p.Stop()
-		p.JoinToken = " " // none
+		p.JoinToken = " " // No token.
 	}
 	for _, p := range meta[:3] {
 		p.Start()
@@ -273,8 +274,9 @@ func TestReplaceAuthority(t *testing.T) {
 	}
 }
 
-// TestRejoinAfterForcedAuthorityChange: a voter and a data node that were away over a forced change say so, and come back with what they hold by
-// a token; the one from before does no harm then, though it stays in the configuration.
+// TestRejoinAfterForcedAuthorityChange keeps a voter and a data node down during a forced change of the authority. They
+// report why they can't connect, and rejoin with their data when given a new token. The old token in their
+// configuration does no harm.
 func TestRejoinAfterForcedAuthorityChange(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -331,7 +333,7 @@ func TestRejoinAfterForcedAuthorityChange(t *testing.T) {
 		p.JoinToken = old[i]
 		p.Restart()
 	}
-	first.Stop() // the others are enough
+	first.Stop() // The other voters are a majority.
 	meta[1].Until("leading with the one that came back", func(ctx context.Context) error {
 		_, err := meta[1].Admin().CreateNamespace(ctx, adminapi.CreateNamespace{Name: "globex"}, adminapi.WithIdempotencyKey("a-creation-of-globex"))
 		return err

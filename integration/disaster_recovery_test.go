@@ -24,7 +24,7 @@ type backedUp struct {
 	*cluster.Process
 	t     *testing.T
 	place string
-	keys  []string // flags with which the place is read
+	keys  []string // The flags that are needed to read the backups.
 	acme  string   // token of a namespace that the backup has, with the key "before"
 }
 
@@ -87,7 +87,7 @@ func (b *backedUp) fetch(args ...string) fetched {
 	return fetchBackup(b.t, b.place, append(args, b.keys...)...)
 }
 
-// fetchAt repeats a fetch of a moment until the cluster has stored enough for it.
+// fetchAt repeats a fetch of a point in time until the cluster has stored its log that far.
 func (b *backedUp) fetchAt(at time.Time) (f fetched) {
 	b.t.Helper()
 	b.Until("storing the moment", func(context.Context) error {
@@ -115,7 +115,7 @@ func wantRefused(t *testing.T, p *cluster.Process, what, token string) {
 	}
 }
 
-// A restore to a moment has the namespaces and tokens of that moment: neither those of the backup, nor later ones.
+// A point-in-time restore has the namespaces and tokens of that time, not those of the backup or later ones.
 func TestFetchHasTheMetadataOfTheMoment(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -130,7 +130,7 @@ func TestFetchHasTheMetadataOfTheMoment(t *testing.T) {
 	b.MustCLI("ns", "delete", "late", "--now", "--wait", "30s")
 	last := b.CreateNamespace("last")
 	b.set(last, "third")
-	b.MustCLI("token", "revoke", "acme", idle.ID, "--wait", "30s") // no entry follows
+	b.MustCLI("token", "revoke", "acme", idle.ID, "--wait", "30s") // No log entry follows this change.
 	end := cluster.MomentBetween()
 	b.fetchAt(end)
 	b.Kill()
@@ -163,7 +163,7 @@ func TestFetchHasTheMetadataOfTheMoment(t *testing.T) {
 	}
 }
 
-// The node that takes over the backups stores what happened while none did.
+// A node that takes over the backups also stores the metadata changes from the time when no node made backups.
 func TestNewBackupNodeStoresMissedMetadata(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -197,7 +197,7 @@ func TestNewBackupNodeStoresMissedMetadata(t *testing.T) {
 	wantRefused(t, then, "a token that was revoked between two nodes", token.Secret)
 }
 
-// A fetch that doesn't reach what was asked for says so, and its exit code isn't 0.
+// A fetch that can't reach the requested time says so, and exits with an error.
 func TestFetchReportsWhatIsMissing(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -250,7 +250,8 @@ func TestFetchReportsWhatIsMissing(t *testing.T) {
 	wantRefused(t, cluster.StartServer(t, "--from", logAlone.Directory), "the token of a namespace that the log has purged", gone)
 }
 
-// copyDirectory stops the server and copies its data directory. Each call of live puts the copy back, starts the server, and sets keys of acme.
+// copyDirectory stops the server and copies its data directory. Each call of live rolls back to the copy, starts the
+// server, and sets keys in acme.
 func (b *backedUp) copyDirectory() (live func(keys ...string)) {
 	b.Stop()
 	copied := filepath.Join(b.t.TempDir(), "copy")
@@ -264,15 +265,16 @@ func (b *backedUp) copyDirectory() (live func(keys ...string)) {
 	}
 }
 
-// A data directory that was put back gives the same numbers to other entries. The stored log of its first life isn't applied to a backup of
-// its second one.
+// After a rollback of the data directory, log indexes are reused for other entries. The stored log of the first history
+// must not be applied to a backup of the second.
 func TestLogOfAnotherHistory(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
 	b := startBackedUp(t)
 	b.backUp()
 	live := b.copyDirectory()
-	// Each life begins an epoch, whose number is a revision. Changes of the metadata make sure that the first life's is the higher one.
+	// Each history begins an epoch, whose number is a metadata revision. These changes give the first history the
+	// higher epoch.
 	b.Restart()
 	for range 10 {
 		b.createToken()
@@ -294,8 +296,8 @@ func TestLogOfAnotherHistory(t *testing.T) {
 	wantKeys(t, cluster.StartServer(t, "--from", f.Directory), b.acme, "b1", "before")
 }
 
-// The cluster is lost after its data directory was put back, and before its next backup. The stored log continues an earlier backup than the
-// newest, and both lives have given the same id to different namespaces.
+// The cluster is lost after a rollback of its data directory, and before its next backup. The stored log continues an
+// older backup than the newest, and the two histories have given the same id to different namespaces.
 func TestNewestBackupOfAnotherHistory(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

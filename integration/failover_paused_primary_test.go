@@ -37,8 +37,9 @@ func (i *increments) add(ctx context.Context, c *redis.Client, key string, n int
 	}
 }
 
-// TestSilentPrimary stops the primary's process without ending it, while clients of the replicas write. What is under way then answers MAYBE once another node
-// leads, and what comes while the primary is known to be silent waits for that node, and is executed there. Nothing is executed twice.
+// TestSilentPrimary pauses the primary's process while clients write through the replicas. Writes in flight fail with
+// MAYBE once another node is the primary. Writes that arrive while the primary is known to be silent wait for the new
+// primary, and succeed. Nothing is executed twice.
 func TestSilentPrimary(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

@@ -43,7 +43,7 @@ func awaitReply(p *cluster.Process, token, text string, args ...any) {
 // beyondSilence is longer than a replica waits for a primary that shows no sign of life.
 const beyondSilence = 7 * time.Second
 
-// TestSlowForwardedWrites: a replica waits for as long as its primary works.
+// TestSlowForwardedWrites checks that a replica waits for a forwarded write for as long as the primary is alive.
 func TestSlowForwardedWrites(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -73,7 +73,8 @@ func TestSlowForwardedWrites(t *testing.T) {
 	}
 }
 
-// TestForwardingToAPausedPrimary: before any failover, a write that a paused primary may have executed ends with MAYBE. A read waits for the primary instead.
+// TestForwardingToAPausedPrimary checks that, before any failover, a write that a paused primary may have executed
+// fails with MAYBE, while a read waits for the primary.
 func TestForwardingToAPausedPrimary(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -98,7 +99,8 @@ func TestForwardingToAPausedPrimary(t *testing.T) {
 	}
 }
 
-// TestWritesSurviveANewEpoch has a switchover fail while writes wait for a paused member. The primary goes on in a new epoch, which commits them.
+// TestWritesSurviveANewEpoch lets a switchover fail while writes wait for a paused member. The primary continues in a
+// new epoch, which commits them.
 func TestWritesSurviveANewEpoch(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -176,14 +178,15 @@ func addWrites(t *testing.T, writes map[string]func() error, name string, p *clu
 	} {
 		c, key := p.Redis(token), name+" "+way
 		cluster.Must(t, c.FlushAll(ctx).Err())
-		for range 70 { // an event loop serves the connection from then on
+		for range 70 { // After this many commands an event loop serves the connection.
 			cluster.Must(t, c.Ping(ctx).Err())
 		}
 		writes[key] = func() error { return write(c, key) }
 	}
 }
 
-// TestLargeForwardedRepliesAreNotLost: a write whose reply the replica has no room for is refused, and a pipeline of large replies needs room for only one.
+// TestLargeForwardedRepliesAreNotLost checks that a write is refused if the replica has no room for its reply, and that
+// a pipeline of large replies needs room for only one.
 func TestLargeForwardedRepliesAreNotLost(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -214,7 +217,8 @@ func TestLargeForwardedRepliesAreNotLost(t *testing.T) {
 	}
 }
 
-// TestLatencyExcludesBlocking: the histogram behind AtollSlowCommands doesn't count the time for which a command waits for other clients or for replicas.
+// TestLatencyExcludesBlocking checks that the histogram behind AtollSlowCommands doesn't count the time for which a
+// command waits for other clients or for replicas.
 func TestLatencyExcludesBlocking(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -247,7 +251,8 @@ func TestLatencyExcludesBlocking(t *testing.T) {
 	}
 }
 
-// TestForwardedCommandsNameTheirClient: MONITOR and SLOWLOG on the primary show who has sent a command, and nothing that the client hasn't sent.
+// TestForwardedCommandsNameTheirClient checks that MONITOR and SLOWLOG on the primary show a forwarded command's
+// original client, and no command that the client hasn't sent.
 func TestForwardedCommandsNameTheirClient(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

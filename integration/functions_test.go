@@ -15,8 +15,8 @@ const functionsCode = `#!lua name=lib
 redis.register_function{function_name = 'reads', callback = function(keys) return redis.call('GET', keys[1]) end, flags = {'no-writes'}}
 redis.register_function('writes', function(keys, args) return redis.call('SET', keys[1], args[1]) end)`
 
-// TestFunctions: after a restart, a full sync and a promotion a node has all functions from its first answer that isn't LOADING, each namespace
-// its own.
+// TestFunctions checks that after a restart, a full sync and a promotion, a node has each namespace's functions from
+// its first answer that isn't LOADING.
 func TestFunctions(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -24,7 +24,8 @@ func TestFunctions(t *testing.T) {
 	in := startSyncCase(t)
 	in.meta.ExtendLease()
 	token, other := in.meta.CreateNamespace("tenant"), in.meta.CreateNamespace("other")
-	in.primary.Until("functions can be loaded", func(ctx context.Context) error { // once the cluster knows that all nodes read them
+	// This is refused until the cluster knows that all nodes support functions.
+	in.primary.Until("functions can be loaded", func(ctx context.Context) error {
 		_, err := in.primary.Do(ctx, token, "FUNCTION", "LOAD", "REPLACE", functionsCode)
 		return err
 	})
@@ -61,7 +62,7 @@ func TestFunctions(t *testing.T) {
 	answers("after a full sync", in.follower, "v1")
 
 	target := in.meta.IDOf(in.follower)
-	if r := in.must(in.follower, token, "FCALL", "writes", "1", "k", "v2"); r[0] != "OK" { // which the replica passes on
+	if r := in.must(in.follower, token, "FCALL", "writes", "1", "k", "v2"); r[0] != "OK" { // The replica forwards it.
 		t.Errorf("FCALL on a replica answered %q", r)
 	}
 	in.meta.Promote(target)

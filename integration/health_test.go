@@ -11,14 +11,14 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// healthOf runs health against this node, as a supervisor without a token does.
+// healthOf runs `atoll health` against a node without a token, as a supervisor would.
 func healthOf(p *cluster.Process, args ...string) (stdout, stderr string, err error) {
 	p.T.Helper()
 	return p.CLI(append([]string{"health", p.Kind, "--resp-addr", p.RESPAddr, "--http-addr", p.HTTPAddr}, args...)...)
 }
 
-// refusesWrites waits until the node refuses writes for a reason, and compares what health says of it: well without --writes, with the
-// reason on stderr, and not well with it.
+// refusesWrites waits until the node refuses writes for the given reason. `atoll health` must then succeed with the
+// reason on stderr, and `atoll health --writes` must fail.
 func refusesWrites(p *cluster.Process, reason string) {
 	p.T.Helper()
 	p.Until("refusing writes: "+reason, func(ctx context.Context) error {
@@ -51,8 +51,8 @@ func fmtError(err error) string {
 	return err.Error()
 }
 
-// TestP8HealthOfWrites: health --writes says no where a client's write is refused, and why; without it the exit code tells of
-// readiness alone.
+// TestP8HealthOfWrites checks that `atoll health --writes` fails, with the reason, whenever a client's write would be
+// refused. Without --writes the exit code only reports readiness.
 func TestP8HealthOfWrites(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -61,7 +61,8 @@ func TestP8HealthOfWrites(t *testing.T) {
 	replica := server.JoinData("--node-id", "beta")
 	replica.WaitReady()
 	for _, p := range []*cluster.Process{server, replica} {
-		p.Until("healthy for writes", func(context.Context) error { // health doesn't wait for a silent primary, as a write does
+		// Unlike a write, the health check doesn't wait for a silent primary.
+		p.Until("healthy for writes", func(context.Context) error {
 			if out, errs, err := healthOf(p, "--writes"); err != nil || out != "ok\n" || errs != "" {
 				return fmt.Errorf("%v, %q, %q", err, out, errs)
 			}

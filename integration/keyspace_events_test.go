@@ -13,8 +13,9 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// TestKeyspaceEvents: a tenant's application turns notifications on by itself, on whichever node it is connected to. From then
-// on subscribers on every node are told of every write and expiry once, and find it done; after a promotion and a restart too.
+// TestKeyspaceEvents turns notifications on with a tenant's token, through a replica. Subscribers on every node then
+// get exactly one event for each write and expiry, after it is visible. This also holds after a promotion and a
+// restart.
 func TestKeyspaceEvents(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -32,7 +33,7 @@ func TestKeyspaceEvents(t *testing.T) {
 	nodes := []*cluster.Process{s, replica}
 	for _, n := range nodes {
 		c := once(n, token)
-		n.Until("showing the setting", func(ctx context.Context) error { // CONFIG SET waits only a second for the other nodes
+		n.Until("showing the setting", func(ctx context.Context) error { // CONFIG SET waits only briefly for the other nodes.
 			got, err := c.ConfigGet(ctx, "notify-keyspace-events").Result()
 			if err == nil && got["notify-keyspace-events"] != "g$xE" {
 				err = fmt.Errorf("the setting is %v", got)
@@ -51,13 +52,13 @@ func TestKeyspaceEvents(t *testing.T) {
 	tellAll(t, "after a restart", nodes, token)
 }
 
-// subscriber listens to events, and looks at what it is told of.
+// subscriber receives events, and has a second connection to read the keys that they name.
 type subscriber struct {
 	*redis.PubSub
 	reads *redis.Client
 }
 
-// next returns the next event with its key, but for those of the key that nobody counts.
+// next returns the next event with its key. It skips the events of the warm-up key.
 func (s subscriber) next(ctx context.Context, t *testing.T) string {
 	t.Helper()
 	for {
@@ -71,7 +72,7 @@ func (s subscriber) next(ctx context.Context, t *testing.T) string {
 	}
 }
 
-// tellAll has each node write, and subscribers on each be told.
+// tellAll writes through each node, and checks the events on every node.
 func tellAll(t *testing.T, when string, nodes []*cluster.Process, token string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), cluster.ReadyWait)
@@ -85,7 +86,7 @@ func tellAll(t *testing.T, when string, nodes []*cluster.Process, token string) 
 		}
 		all = append(all, subscriber{p, once(n, token)})
 	}
-	// The connections between nodes may have broken with one of them: a first write and its event have to get through.
+	// A restart may have broken the streams between nodes, so write until a first event gets through.
 	warm := once(nodes[0], token)
 	for i, l := range all {
 		for heard := false; !heard; {

@@ -19,7 +19,7 @@ func wantErrorCode(t *testing.T, what string, err error, code string) {
 	}
 }
 
-// What SCRIPT LOAD and SCRIPT FLUSH do on a replica decides about its EVALSHA, although the primary runs the script.
+// A replica's own script cache decides whether EVALSHA finds a script, although the primary runs it.
 func TestScriptCacheOfAReplica(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

@@ -24,7 +24,8 @@ type commandSender interface {
 	Do(ctx context.Context, args ...any) *redis.Cmd
 }
 
-// answersWith sends a command, and compares how its reply or error begins when it is printed. Nil prints as "redis: nil".
+// answersWith sends a command, and requires that its printed reply or error begins with want. Nil prints as "redis:
+// nil".
 func answersWith(t *testing.T, c commandSender, want string, args ...any) {
 	t.Helper()
 	got, err := c.Do(t.Context(), args...).Result()
@@ -36,7 +37,8 @@ func answersWith(t *testing.T, c commandSender, want string, args ...any) {
 	}
 }
 
-// TestScriptsAsInRedis has what scripts may call, and what the server tells about them, on a primary and through a replica.
+// TestScriptsAsInRedis checks what scripts may call, and how the server reports them, on a primary and through a
+// replica.
 func TestScriptsAsInRedis(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -77,7 +79,7 @@ func TestScriptsAsInRedis(t *testing.T) {
 	})
 }
 
-// TestScriptExpectationsHoldForRedis holds the expectations about MONITOR and SLOWLOG to redis-server.
+// TestScriptExpectationsHoldForRedis checks the expectations about MONITOR and SLOWLOG against redis-server.
 func TestScriptExpectationsHoldForRedis(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -185,7 +187,8 @@ func TestQuotasCantBeBypassed(t *testing.T) {
 		answersWith(t, c, "1", "DEL", "d")
 		primary.MustCLI("ns", "unflush", "hoarder", "--flush", fmt.Sprint(list.Flushes[0].ID))
 	})
-	const script = "for i=1,10000 do redis.call('INCR',KEYS[1]) end return 1" // a minute of debt
+	// This exhausts the rate limit for at least a minute.
+	const script = "for i=1,10000 do redis.call('INCR',KEYS[1]) end return 1"
 	for name, p := range map[string]*cluster.Process{"primary": primary, "replica": replica} {
 		t.Run("script on the "+name, func(t *testing.T) {
 			c := p.Redis(limited("alone-"+name, "commands_per_second=10"))

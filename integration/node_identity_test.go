@@ -16,7 +16,7 @@ import (
 	"github.com/atolldb/atoll/rpc/porttest"
 )
 
-// holds fails the test unless the default namespace's key precious has a value.
+// holds requires that the key "precious" in the default namespace has the value want.
 func holds(p *cluster.Process, want string) {
 	p.T.Helper()
 	got, err := p.Do(p.T.Context(), "", "GET", "precious")
@@ -32,8 +32,7 @@ func wantLoading(p *cluster.Process) {
 	}
 }
 
-// TestLiveNodeKeepsItsID: another disk under the id of a living node, the primary or a replica, changes
-// nothing.
+// TestLiveNodeKeepsItsID checks that a process with another disk can't take the id of a live primary or replica.
 func TestLiveNodeKeepsItsID(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -61,7 +60,7 @@ func TestLiveNodeKeepsItsID(t *testing.T) {
 	}
 }
 
-// outlives waits until a process on a copy of a living node's data has ended.
+// outlives waits until a process that runs on a copy of a live node's data has exited.
 func outlives(p *cluster.Process, double *cluster.Process) {
 	p.T.Helper()
 	select {
@@ -118,7 +117,7 @@ func TestCopyOfADataDirectory(t *testing.T) {
 		t.Errorf("the copy took a write: %v", got)
 	}
 	set(node, "4")
-	meta.Restart() // a leader that has heard of nobody yet
+	meta.Restart() // The new leader has no reports yet.
 	outlives(node, double)
 	set(node, "5")
 
@@ -143,8 +142,8 @@ func TestCopyOfADataDirectory(t *testing.T) {
 	set(double, "8")
 }
 
-// TestLostDataDirectory: a server whose data is not mounted begins nothing anew by itself, so that the data
-// can come back. Its metadata node goes on meanwhile.
+// TestLostDataDirectory checks that a server whose data is not mounted doesn't start over with an empty directory, so
+// that the data can come back. Its metadata node keeps running.
 func TestLostDataDirectory(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -185,8 +184,8 @@ func TestLostDataDirectory(t *testing.T) {
 	holds(server, "2")
 }
 
-// TestDiskOfAnotherCluster: a node that belongs to one cluster is refused by another, with its rows untouched,
-// until it is told to throw them away.
+// TestDiskOfAnotherCluster checks that a node of one cluster is refused by another, and keeps its rows until it is told
+// to discard them.
 func TestDiskOfAnotherCluster(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -197,7 +196,7 @@ func TestDiskOfAnotherCluster(t *testing.T) {
 	node := first.JoinData("--node-id", "wanderer")
 	first.IDOf(node)
 	node.Stop()
-	first.Stop() // it would be asked first
+	first.Stop() // The node would try its old cluster first.
 	args := node.Args
 	node.Args = []string{"--node-id", "wanderer", "--join", second.ClusterAddr}
 	node.JoinToken = second.Invite(adminapi.CreateInvite{})
@@ -212,7 +211,7 @@ func TestDiskOfAnotherCluster(t *testing.T) {
 	}
 	node.Args, node.JoinToken = args, ""
 	first.Restart()
-	node.Restart() // at home it is as it was
+	node.Restart() // In its own cluster the node is unchanged.
 	first.IDOf(node)
 	node.Stop()
 	first.Stop()
@@ -227,7 +226,8 @@ func TestDiskOfAnotherCluster(t *testing.T) {
 	})
 }
 
-// TestReplicaOf: the command confirms what the metadata service says, and refuses the rest with the reason.
+// TestReplicaOf checks that REPLICAOF succeeds if it names the current primary, and is otherwise refused with the
+// reason.
 func TestReplicaOf(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

@@ -61,7 +61,7 @@ func TestPromoteBesideASilentReplica(t *testing.T) {
 	untilOutput(meta, forced, "group", "status")
 }
 
-// A planned promotion is known to lose nothing. What a killed primary had written is unknown.
+// `atoll group status` shows that a switchover lost nothing, and that the loss after a killed primary is unknown.
 func TestLostEntriesOfFailovers(t *testing.T) {
 	t.Parallel()
 	cluster.TolerateStalls(t)

@@ -62,8 +62,8 @@ func TestPromoteLosesNothing(t *testing.T) {
 	}
 }
 
-// TestPromoteWithoutThePrimary: with failover off, it is refused while the primary is silent, unless the operator
-// accepts the loss; then the old primary comes back as a replica of the new history.
+// TestPromoteWithoutThePrimary runs with failover off. A promotion is refused while the primary is silent, unless the
+// operator accepts the loss. The old primary then comes back as a replica.
 func TestPromoteWithoutThePrimary(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -105,7 +105,7 @@ func TestPromoteWithoutThePrimary(t *testing.T) {
 	cluster.WaitFor(t, func() bool { return cb.Get(ctx, "through").Val() == "3" })
 }
 
-// TestLargeValuesAreForwarded: a write that a replica passes on, and its reply, may be as large as any.
+// TestLargeValuesAreForwarded sends a large write through a replica, and reads a large reply back.
 func TestLargeValuesAreForwarded(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -125,7 +125,8 @@ func TestLargeValuesAreForwarded(t *testing.T) {
 	}
 }
 
-// TestPromoteAfterPrimaryExits: with failover off, group promote replaces a primary whose process has ended, and loses nothing that was promised to last.
+// TestPromoteAfterPrimaryExits runs with failover off. `atoll group promote` replaces a primary whose process has
+// exited, and loses no replicated write.
 func TestPromoteAfterPrimaryExits(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

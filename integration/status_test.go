@@ -161,7 +161,7 @@ func TestStatusOfBackups(t *testing.T) {
 	run()
 	untilHealthy(s)
 
-	// The manifest of an older backup that is kept can't be read, so nobody knows which objects are unused.
+	// If the manifest of a retained backup can't be read, it is unknown which objects are unused.
 	manifests, err := filepath.Glob(filepath.Join(place, "backups", "*"))
 	if err != nil || len(manifests) == 0 {
 		t.Fatalf("manifests: %v, %v", manifests, err)

@@ -19,17 +19,17 @@ import (
 
 var switchovers = flag.Int("switchovers", 6, "planned promotions in TestSwitchovers")
 
-// workload is what clients do to one namespace while its group changes the primary. None of them tries again after an error.
+// workload is the clients' traffic in one namespace during switchovers. No client retries after an error.
 type workload struct {
 	t       *testing.T
 	ctx     context.Context
-	slowest []atomic.Int64 // of each counter's commands since the last promotion, in nanoseconds
+	slowest []atomic.Int64 // The slowest command of each counter since the last switchover, in nanoseconds.
 	mu      sync.Mutex
 	errors  []error
 	popped  map[string]int
 	pushed  atomic.Int64
-	sums    []atomic.Int64 // transactions that each node's client was told of
-	nils    atomic.Int64   // and those that a changed key has ended
+	sums    []atomic.Int64 // The transactions that were acknowledged to each node's client.
+	nils    atomic.Int64   // The transactions that WATCH aborted.
 	stopped atomic.Bool    // every push has been answered, and none follows
 }
 
@@ -45,7 +45,7 @@ func (w *workload) failed(what string, err error) bool {
 	return true
 }
 
-// count increments a key of its own, and holds each reply against the number of replies: a lost write or a repeated one would show.
+// count increments its own key and checks each reply, which would reveal a lost or a repeated write.
 func (w *workload) count(i int, c *redis.Client) {
 	for n := int64(1); w.ctx.Err() == nil; n++ {
 		began := time.Now()
@@ -88,7 +88,7 @@ func (w *workload) transact(i int, c *redis.Client) {
 	}
 }
 
-// confirm asks whether a replica has each of its writes, which a planned promotion never loses. The client has one connection.
+// confirm runs WAIT after each write, which a switchover must not break. The client must have a single connection.
 func (w *workload) confirm(i int, conn *redis.Client) {
 	for w.ctx.Err() == nil {
 		if w.failed("SET", conn.Set(w.ctx, fmt.Sprint("confirmed:", i), "x", 0).Err()) || w.failed("WAIT", conn.Wait(w.ctx, 1, 0).Err()) {
@@ -177,7 +177,7 @@ func TestSwitchovers(t *testing.T) {
 	var costs []time.Duration
 	for round := range *switchovers {
 		serve := w.awaitRare(clients)
-		time.Sleep(100 * time.Millisecond) // of ordinary work
+		time.Sleep(100 * time.Millisecond) // Let the clients work undisturbed for a moment.
 		for i := range w.slowest {
 			w.slowest[i].Store(0)
 		}
@@ -222,7 +222,7 @@ func TestSwitchovers(t *testing.T) {
 		*switchovers, at(0.5), at(0.9), at(0.99), at(1), told, w.nils.Load(), w.pushed.Load())
 }
 
-// told reports whether a client has seen an error.
+// told reports whether any client has seen an error.
 func (w *workload) told() bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()

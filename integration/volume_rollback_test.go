@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/internal/sizetest"
 )
 
-// fill writes 50 keys whose names begin so to the default namespace.
+// fill writes 50 keys with the given prefix to the default namespace.
 func fill(p *cluster.Process, prefix string) {
 	p.T.Helper()
 	c := p.Redis("")
@@ -23,8 +23,8 @@ func fill(p *cluster.Process, prefix string) {
 	}
 }
 
-// TestVolumeRolledBack: the primary's volume is rolled back in place, on a machine that goes on: boot, device and inode are the same. The
-// primary gives numbers of entries again that its replica has, up to the very same index.
+// TestVolumeRolledBack rolls the primary's volume back in place, so that boot id, device and inode stay the same. The
+// primary then reuses log indexes that its replica already has, up to the very same last index.
 func TestVolumeRolledBack(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

@@ -24,8 +24,9 @@ type cachingClient struct {
 	hits func() int
 }
 
-// TestClientSideCaching has the caches of go-redis and rueidis, on a primary and on a replica, serve reads while others write, expire and empty
-// everything. Once nobody writes any more, what each of them shows is what the primary has: a copy that has missed its invalidation would stay.
+// TestClientSideCaching reads through the client-side caches of go-redis and rueidis, on a primary and on a replica,
+// while another client writes, expires and flushes keys. After the writes, every cache must agree with the primary: a
+// missed invalidation would leave a stale value.
 func TestClientSideCaching(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -52,7 +53,8 @@ func TestClientSideCaching(t *testing.T) {
 				select {
 				case <-written:
 					return
-				case <-time.After(time.Millisecond): // a copy takes no time, and the writer has to get its turn
+				// A cache hit never blocks, so the reader must leave the processor to the writer.
+				case <-time.After(time.Millisecond):
 				}
 				if _, err := c.get(ctx, strconv.Itoa(rng.IntN(keys))); err != nil {
 					t.Errorf("%s: %v", c.name, err)

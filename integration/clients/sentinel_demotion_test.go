@@ -84,7 +84,8 @@ func awaitInstances(p *cluster.Process, addr, subcommand string, want ...string)
 	})
 }
 
-// TestDemotionClosesClients: a former primary that refuses writes closes its clients' connections, and one that forwards them doesn't.
+// TestDemotionClosesClients checks that a former primary closes its clients' connections if it refuses writes, but not
+// if it forwards them.
 func TestDemotionClosesClients(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -147,7 +148,8 @@ func TestSentinelOffersServingReplicas(t *testing.T) {
 	}
 }
 
-// TestPrimaryKeepsClientsWithoutMetadata: while the metadata service is down, the replicas confirm the primary's lease.
+// TestPrimaryKeepsClientsWithoutMetadata checks that the replicas renew the primary's lease while the metadata service
+// is down.
 func TestPrimaryKeepsClientsWithoutMetadata(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()

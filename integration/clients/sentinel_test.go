@@ -36,7 +36,8 @@ func sentinelNodes() int {
 	return 2
 }
 
-// primaries yields the primary of each round, and has the next node lead in between. A node that is killed stays away for its round.
+// primaries yields the primary of each round, and changes the primary between rounds. A killed node stays down for its
+// round.
 func primaries(g *cluster.Group) iter.Seq2[int, *cluster.Process] {
 	return func(yield func(int, *cluster.Process) bool) {
 		at := 0
@@ -62,7 +63,8 @@ func primaries(g *cluster.Group) iter.Seq2[int, *cluster.Process] {
 	}
 }
 
-// follower is a client in its Sentinel mode, which has one connection string for its life. set writes a key through the primary, within readyWait.
+// follower is a client in Sentinel mode, whose connection string never changes. set writes a key through the primary,
+// within cluster.ReadyWait.
 type follower struct {
 	name string
 	set  func(key string) error
@@ -74,8 +76,8 @@ type sentinels struct {
 	tenant    *redis.Options
 }
 
-// TestSentinelClients has clients in their Sentinel modes find the primary, and follow it while it moves, without a restart. Replicas refuse writes here, so
-// that a client which stays where it was gets nowhere.
+// TestSentinelClients checks that clients in Sentinel mode find the primary, and follow it without a restart. Replicas
+// refuse writes here, so a client that doesn't follow fails.
 func TestSentinelClients(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -87,7 +89,7 @@ func TestSentinelClients(t *testing.T) {
 		n := g.Join("--replica-writes", "refuse", "--sentinel-addr", own, "--sentinel-names", "mymaster,jobs")
 		at.resp, at.own = append(at.resp, n.RESPAddr), append(at.own, own)
 	}
-	g.Meta.MustCLI("cluster", "update", "--require-token", "on") // else who comes from this machine has one
+	g.Meta.MustCLI("cluster", "update", "--require-token", "on") // Otherwise local clients need no token.
 	clients := []follower{
 		goRedisFollower(t, "go-redis", at.resp, at.tenant), goRedisFollower(t, "go-redis at sentinel-addr", at.own, at.tenant),
 		rueidisFollower(t, "rueidis", at.own, at.tenant, ""), rueidisFollower(t, "rueidis with a token", at.resp, at.tenant, at.tenant.Password),
@@ -102,7 +104,8 @@ func TestSentinelClients(t *testing.T) {
 			if err := f.set(key); err != nil {
 				t.Errorf("%s, round %d: %v", f.name, round, err)
 			}
-			primary.Until("the one that has "+key, func(ctx context.Context) error { // a write just before it leads comes with the log
+			// A write to the former primary arrives with the log.
+			primary.Until("the one that has "+key, func(ctx context.Context) error {
 				n, err := c.Exists(ctx, key).Result()
 				if n != 1 {
 					err = errors.Join(err, errors.New("it has no such key"))
@@ -114,7 +117,7 @@ func TestSentinelClients(t *testing.T) {
 	}
 }
 
-// TestSentinelReplicas has clients read from a replica that SENTINEL names, and from the other one when that leads.
+// TestSentinelReplicas checks that clients read from the replica that SENTINEL names, and switch when the roles change.
 func TestSentinelReplicas(t *testing.T) {
 	sizetest.LongOnly(t)
 	t.Parallel()
@@ -179,7 +182,7 @@ func (at *sentinels) programFollowers(t *testing.T, where string, addrs []string
 	return clients
 }
 
-// environ tells a program where to ask, and who it is.
+// environ returns a program's environment, with the Sentinels' addresses and its credentials.
 func (at *sentinels) environ(addrs []string) []string {
 	return []string{
 		"SENTINELS=" + strings.Join(addrs, ","), "REDIS_USER=" + at.tenant.Username, "REDIS_TOKEN=" + at.tenant.Password,
@@ -187,7 +190,7 @@ func (at *sentinels) environ(addrs []string) []string {
 	}
 }
 
-// persist calls f until it succeeds: clients tell the application of the moment in which nobody leads.
+// persist calls f until it succeeds, because clients report errors while there is no primary.
 func persist(ctx context.Context, f func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, cluster.ReadyWait)
 	defer cancel()
@@ -296,16 +299,17 @@ func TestFailoverCommand(t *testing.T) {
 	}{
 		{s, []any{"FAILOVER"}, replica}, {s, []any{"FAILOVER", "TO", host, port}, s}, {s, []any{"FAILOVER", "TIMEOUT", 5000}, replica},
 	} {
-		persistErr := persist(t.Context(), func(ctx context.Context) error { // a node takes a moment to have everything again
+		// This is refused until the other node is in sync again.
+		persistErr := persist(t.Context(), func(ctx context.Context) error {
 			_, err := step.at.Do(ctx, s.AdminToken(), step.args...)
 			return err
 		})
 		if persistErr != nil {
 			t.Fatalf("%v: %v", step.args, persistErr)
 		}
-		cluster.WaitFor(t, func() bool { return leads(step.next) }) // its view may come a moment after the other's
+		cluster.WaitFor(t, func() bool { return leads(step.next) }) // The new primary may learn of the change a moment later.
 	}
-	if _, err := replica.Do(t.Context(), s.AdminToken(), "FAILOVER", "ABORT"); err == nil || !strings.Contains(err.Error(), "under way") {
+	if _, err := replica.Do(t.Context(), s.AdminToken(), "FAILOVER", "ABORT"); err == nil || !strings.Contains(err.Error(), "no switchover is in progress") {
 		t.Errorf("FAILOVER ABORT: %v", err)
 	}
 }
