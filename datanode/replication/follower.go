@@ -8,6 +8,7 @@ import (
 
 	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/group"
@@ -37,8 +38,9 @@ type follower struct {
 	forked    *store.Store // shows what the primary hasn't, by its word
 	installed *store.Store // what its last full sync has brought
 	// reopened is what reopen has opened.
-	reopened      *store.Store
-	damageBackoff time.Duration // the last pause before that was replaced, since it was damaged
+	reopened *store.Store
+	// damageBackoff delays a full sync that replaces the damaged result of the previous one.
+	damageBackoff retry.Backoff
 }
 
 const (
@@ -54,6 +56,7 @@ func (m *Member) startFollowing(ctx context.Context, primary string) {
 	m.stopFollowing()
 	ctx, cancel := context.WithCancel(ctx)
 	f := &follower{m: m, primary: primary, cancel: cancel, done: make(chan error, 1)}
+	f.damageBackoff = retry.Backoff{Min: damageBackoffMin, Max: damageBackoffMax}
 	m.follow = f
 	go func() { f.done <- f.run(ctx) }() // stopFollowing, or Run, waits for it
 }
@@ -80,7 +83,7 @@ func (m *Member) followerDone() <-chan error {
 // run follows until ctx ends, over any number of streams.
 func (f *follower) run(ctx context.Context) error {
 	defer f.closeStaged()
-	var retries retries
+	var backoff streamBackoff
 	var ended outage.Teller
 	for {
 		began, address := f.m.cfg.Now(), f.address()
@@ -94,7 +97,7 @@ func (f *follower) run(ctx context.Context) error {
 		case errors.Is(err, errAgain):
 			continue
 		}
-		pause := retries.after(err, f.m.cfg.Now().Sub(began), f.m.cfg.SnapshotIdle)
+		pause := backoff.after(err, f.m.cfg.Now().Sub(began), f.m.cfg.SnapshotIdle)
 		if tell, times := ended.Failed(time.Now(), fmt.Sprint(err)); tell {
 			f.m.cfg.Logger.Warn("the stream from the primary ended; trying on", "primary", f.primary, "err", err, "times", times, "retry_in", pause)
 		}
@@ -213,10 +216,10 @@ func (f *follower) runStream(ctx context.Context) error {
 	if f.staged == nil && s != nil && s.Damaged() != nil {
 		f.m.cfg.Logger.Warn("a full sync replaces damaged data", "primary", f.primary, "reason", s.Damaged())
 		if s == f.installed {
-			f.damageBackoff = min(max(2*f.damageBackoff, damageBackoffMin), damageBackoffMax)
+			pause := f.damageBackoff.Next()
 			f.m.cfg.Logger.Error("what the last full sync has brought is damaged: the primary's own data may be, which `atoll debug verify` on it tells",
-				"primary", f.primary, "next_sync_in", f.damageBackoff)
-			if f.pause(ctx, f.damageBackoff, f.address()); ctx.Err() != nil {
+				"primary", f.primary, "next_sync_in", pause)
+			if f.pause(ctx, pause, f.address()); ctx.Err() != nil {
 				return ctx.Err()
 			}
 		}

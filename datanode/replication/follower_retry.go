@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
+	"github.com/atolldb/atoll/internal/retry"
 )
 
 const (
@@ -25,25 +26,24 @@ func (e roomError) Error() string {
 	return fmt.Sprintf("the disk has %d bytes free, the snapshot needs %d with the reserve", e.free, e.need)
 }
 
-// retries is the last pause of a follower between two streams: the next one is twice as long, until a stream has lasted.
-type retries time.Duration
+// streamBackoff yields a follower's pauses between two streams. Its bounds depend on why the last stream ended.
+type streamBackoff struct{ retry.Backoff }
 
-// after returns the pause after a stream that has lasted so long and ended with err. idle is how long a checkpoint waits for its follower.
-func (r *retries) after(err error, lasted, idle time.Duration) time.Duration {
-	least, longest := followBackoffMin, followBackoffMax
+// after returns the pause after a stream that ended with err. A stream that lasted longer than the longest pause resets
+// the backoff. idle is how long the primary keeps an unused checkpoint.
+func (b *streamBackoff) after(err error, lasted, idle time.Duration) time.Duration {
+	b.Min, b.Max = followBackoffMin, followBackoffMax
 	_, small := errors.AsType[roomError](err)
 	switch {
-	case small: // each request would keep the checkpoint, which fills the primary's disk
-		least, longest = 2*idle, roomBackoffMax*idle
+	case small: // Each request would keep the checkpoint alive, which fills the primary's disk.
+		b.Min, b.Max = 2*idle, roomBackoffMax*idle
 	case errors.Is(err, store.ErrDiskFull), errors.Is(err, store.ErrLost):
-		longest = fullBackoffMax
+		b.Max = fullBackoffMax
 	}
-	pause := min(max(2*time.Duration(*r), least), longest)
-	if lasted > longest {
-		pause = least
+	if lasted > b.Max {
+		b.Reset()
 	}
-	*r = retries(pause)
-	return pause
+	return b.Next()
 }
 
 // awaitRoom is pause, but for room that comes meanwhile. It doesn't wait for that alone: the next snapshot may be smaller.

@@ -10,10 +10,10 @@ import (
 	"github.com/atolldb/atoll/rpc/bubbletest"
 )
 
-// TestRetries: streams that end for want of room on this node's disk get rare, however long it took until there was an entry.
-func TestRetries(t *testing.T) {
+// TestStreamBackoff: streams that end for want of room on this node's disk get rare, however long it took until there was an entry.
+func TestStreamBackoff(t *testing.T) {
 	const idle = 2 * time.Minute
-	var r retries
+	var r streamBackoff
 	full, broken := fmt.Errorf("take: %w", store.ErrDiskFull), errors.New("broken")
 	last := time.Duration(0)
 	for range 20 {
@@ -34,7 +34,7 @@ func TestRetries(t *testing.T) {
 func TestNoRoomForASnapshot(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		const idle = 2 * time.Minute
-		var r retries
+		var r streamBackoff
 		for last := idle; last < roomBackoffMax*idle; {
 			pause := r.after(fmt.Errorf("snapshot: %w", errors.Join(roomError{1, 2}, nil)), time.Second, idle)
 			if pause <= last {

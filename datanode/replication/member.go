@@ -15,6 +15,7 @@ import (
 	"github.com/atolldb/atoll/datanode/lost"
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/datanode/tenant"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/outage"
@@ -252,31 +253,31 @@ func (m *Member) Run(ctx context.Context) error {
 	m.background.Go(func() { m.source.janitor(ctx) })
 	m.background.Go(func() { m.saves.RunSchedule(ctx) })
 	m.background.Go(func() { (&comparer{m: m}).run(ctx, m.cfg.ComparePerSecond) })
-	pause := retryMin
+	backoff := retry.Backoff{Min: retryMin, Max: retryMax}
 	var failing outage.Teller
 	for {
 		changed := m.cfg.Views.Changed()
-		var retry <-chan time.Time
+		var again <-chan time.Time
 		if err := m.reconcileRole(ctx); err != nil {
 			if fatal(err) {
 				return err
 			}
+			pause := backoff.Next()
 			if tell, times := failing.Failed(time.Now(), err.Error()); tell {
 				m.cfg.Logger.Warn("can't take up the role yet", "err", err, "times", times, "retry_in", pause)
 			}
-			retry = time.After(pause)
-			pause = min(2*pause, retryMax)
+			again = time.After(pause)
 		} else {
-			pause = retryMin
+			backoff.Reset()
 			if m.unpurged {
-				retry = time.After(retryMax)
+				again = time.After(retryMax)
 			}
 		}
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-changed:
-		case <-retry:
+		case <-again:
 		case err := <-m.followerDone():
 			m.follow = nil
 			if fatal(err) {
