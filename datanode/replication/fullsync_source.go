@@ -1,6 +1,7 @@
 package replication
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -18,6 +19,7 @@ import (
 	"github.com/atolldb/atoll/rpc"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/cockroachdb/pebble/v2/vfs"
+	"golang.org/x/time/rate"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
@@ -205,12 +207,12 @@ func (m *Member) Snapshot(r *atollpb.SnapshotRequest, stream snapshotStream) err
 	if err := s.Damaged(); err != nil { // it would be copied as it is
 		return status.Errorf(codes.FailedPrecondition, "this node's data is damaged: %v", err)
 	}
-	ctx, cancel := context.WithCancel(stream.Context())
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(stream.Context())
+	defer cancel(nil)
 	go func() { // ends with this call at the latest
-		defer cancel()
 		select {
 		case <-demoted:
+			cancel(errDemoted)
 		case <-ctx.Done():
 		}
 	}()
@@ -234,13 +236,13 @@ func (m *Member) Snapshot(r *atollpb.SnapshotRequest, stream snapshotStream) err
 		have = nil
 	}
 	end := &atollpb.SnapshotEnd{}
-	pace := pacer{perSecond: m.cfg.BytesPerSecond, now: m.cfg.Now, began: m.cfg.Now()}
+	u := &upload{fs: m.cfg.FS, stream: stream, checkpoint: c, limiter: newLimiter(m.cfg.BytesPerSecond)}
 	for i, f := range c.header.GetFiles() {
 		from := uint64(0)
 		if i < len(have) {
 			from = min(have[i], f.GetSize())
 		}
-		crc, err := m.sendFile(stream, &pace, demoted, c, uint32(i), from)
+		crc, err := u.sendFile(ctx, uint32(i), from)
 		if err != nil {
 			return err
 		}
@@ -249,9 +251,30 @@ func (m *Member) Snapshot(r *atollpb.SnapshotRequest, stream snapshotStream) err
 	return stream.Send(&atollpb.SnapshotFrame{Kind: &atollpb.SnapshotFrame_End{End: end}})
 }
 
+// upload sends the files of a checkpoint to one follower.
+type upload struct {
+	fs         vfs.FS
+	stream     snapshotStream
+	checkpoint *checkpoint
+	limiter    *rate.Limiter
+	quiet      int // Bytes that were read and skipped since the last frame.
+}
+
+// newLimiter returns a limiter of bytes per second; 0 means no limit. It starts empty. Its burst lets a stream make up
+// for a stall of up to a second.
+func newLimiter(perSecond int64) *rate.Limiter {
+	if perSecond <= 0 {
+		return rate.NewLimiter(rate.Inf, 0)
+	}
+	l := rate.NewLimiter(rate.Limit(perSecond), int(max(perSecond, chunkMax)))
+	l.AllowN(time.Now(), l.Burst())
+	return l
+}
+
 // sendFile reads the whole of a file, for its checksum, and sends it from an offset on.
-func (m *Member) sendFile(stream snapshotStream, pace *pacer, demoted <-chan struct{}, c *checkpoint, i uint32, from uint64) (crc uint32, err error) {
-	file, err := m.cfg.FS.Open(m.cfg.FS.PathJoin(c.dir, c.header.GetFiles()[i].GetName()), vfs.SequentialReadsOption)
+func (u *upload) sendFile(ctx context.Context, i uint32, from uint64) (crc uint32, err error) {
+	c, stream := u.checkpoint, u.stream
+	file, err := u.fs.Open(u.fs.PathJoin(c.dir, c.header.GetFiles()[i].GetName()), vfs.SequentialReadsOption)
 	if err != nil {
 		return 0, status.Errorf(codes.Aborted, "open checkpoint file: %v", err)
 	}
@@ -272,54 +295,18 @@ func (m *Member) sendFile(stream snapshotStream, pace *pacer, demoted <-chan str
 			if err := stream.Send(&atollpb.SnapshotFrame{Kind: &atollpb.SnapshotFrame_Chunk{Chunk: chunk}}); err != nil {
 				return 0, err
 			}
-			if err := pace.wait(stream.Context(), demoted, n); err != nil {
-				return 0, err
+			if err := u.limiter.WaitN(ctx, n); err != nil {
+				return 0, cmp.Or(context.Cause(ctx), err)
 			}
-			pace.quiet = 0
-		} else if pace.quiet += n; pace.quiet > quietMax {
+			u.quiet = 0
+		} else if u.quiet += n; u.quiet > quietMax {
 			if err := stream.Send(&atollpb.SnapshotFrame{}); err != nil { // it only shows that this node is at work
 				return 0, err
 			}
-			pace.quiet = 0
+			u.quiet = 0
 		}
 		offset += uint64(n)
 	}
 }
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
-
-// pacer keeps a stream under a rate.
-type pacer struct {
-	perSecond int64
-	now       func() time.Time
-	began     time.Time
-	sent      int64
-	quiet     int // bytes read since the last frame
-}
-
-func (p *pacer) wait(ctx context.Context, stop <-chan struct{}, n int) error {
-	p.sent += int64(n)
-	var due <-chan time.Time
-	if p.perSecond > 0 {
-		at := p.began.Add(time.Duration(float64(p.sent) / float64(p.perSecond) * float64(time.Second)))
-		if d := at.Sub(p.now()); d > 0 {
-			due = time.After(d)
-		}
-	}
-	if due == nil {
-		select {
-		case <-stop:
-			return errDemoted
-		default:
-			return nil
-		}
-	}
-	select {
-	case <-due:
-		return nil
-	case <-stop:
-		return errDemoted
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/atolldb/atoll/datanode/store"
 	"github.com/atolldb/atoll/rpc/atollpb"
@@ -137,6 +138,32 @@ func TestPurgeOnAFullDisk(t *testing.T) {
 		eventually(t, "the purges", func() bool { return len(a.member.Store().Purged()) == 3 })
 		if lines.role.Load() > 0 || lines.purge.Load() > 1 {
 			t.Errorf("%d lines of the role, %d of purges", lines.role.Load(), lines.purge.Load())
+		}
+	})
+}
+
+// A full sync takes as long as its bytes need at the configured rate.
+func TestFullSyncRate(t *testing.T) {
+	bubbletest.Run(t, func(t *testing.T) {
+		c := newCluster(t)
+		a, b := c.add("a"), c.add("b")
+		a.syncRate = 5000
+		var sent, lastFrame atomic.Int64
+		a.cut = func(m *atollpb.SnapshotFrame) error {
+			sent.Add(int64(len(m.GetChunk().GetData())))
+			lastFrame.Store(time.Now().UnixNano())
+			return nil
+		}
+		a.start()
+		c.first(a)
+		eventually(t, "the primary", a.writable)
+		a.put(0, 100)
+		began := time.Now()
+		b.start()
+		eventually(t, "the full sync", b.ready)
+		want := time.Duration(sent.Load()) * time.Second / time.Duration(a.syncRate)
+		if took := time.Unix(0, lastFrame.Load()).Sub(began); (took - want).Abs() > time.Millisecond {
+			t.Errorf("%d bytes took %v, want %v", sent.Load(), took, want)
 		}
 	})
 }

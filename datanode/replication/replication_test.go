@@ -50,25 +50,26 @@ type cluster struct {
 
 // node is one member, which can be stopped and started again on the same directory.
 type node struct {
-	c       *cluster
-	id      string
-	dir     string
-	views   *tenant.Views
-	member  *Member
-	server  *grpc.Server
-	lis     *bufconn.Listener
-	conns   map[string]*grpc.ClientConn
-	hadData bool
-	stop    func()
-	cut     func(m *atollpb.SnapshotFrame) error // fault in a snapshot's stream
-	spoil   func(data []byte)                    // changes the log's stream
-	boot    string
-	mem     *vfs.MemFS   // holds the node's files
-	fs      vfs.FS       // what the member uses: mem, unless the test has wrapped it to inject faults
-	ends    func(error)  // what ends the process comes here; nil: it fails the test
-	log     *slog.Logger // nil: the test's, if it is verbose
-	follows atomic.Int64 // streams of followers
-	lost    *lost.Values
+	c        *cluster
+	id       string
+	dir      string
+	views    *tenant.Views
+	member   *Member
+	server   *grpc.Server
+	lis      *bufconn.Listener
+	conns    map[string]*grpc.ClientConn
+	hadData  bool
+	stop     func()
+	cut      func(m *atollpb.SnapshotFrame) error // fault in a snapshot's stream
+	spoil    func(data []byte)                    // changes the log's stream
+	boot     string
+	mem      *vfs.MemFS   // holds the node's files
+	fs       vfs.FS       // what the member uses: mem, unless the test has wrapped it to inject faults
+	ends     func(error)  // what ends the process comes here; nil: it fails the test
+	log      *slog.Logger // nil: the test's, if it is verbose
+	follows  atomic.Int64 // streams of followers
+	lost     *lost.Values
+	syncRate int64 // Config.BytesPerSecond
 }
 
 // testGroup is not the first group: a member takes part in the one that it was made for.
@@ -176,7 +177,7 @@ func (n *node) start() {
 			return nil
 		},
 		BeginEpoch: n.c.beginEpoch, Lease: n.c.lease, ChangeGroup: n.c.changeGroup,
-		Conn: n.conn, SnapshotIdle: time.Minute, SavesKept: 100, Lost: n.lost, Now: time.Now, Logger: log,
+		Conn: n.conn, SnapshotIdle: time.Minute, SavesKept: 100, BytesPerSecond: n.syncRate, Lost: n.lost, Now: time.Now, Logger: log,
 	})
 	opened := n.member.Open()
 	if opened != nil && n.ends == nil {
