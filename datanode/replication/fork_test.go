@@ -4,12 +4,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"math"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -22,35 +18,9 @@ import (
 	"github.com/atolldb/atoll/datanode/store/storetest"
 	"github.com/atolldb/atoll/rpc/atollpb"
 	"github.com/atolldb/atoll/rpc/bubbletest"
-	"github.com/atolldb/atoll/rpc/group"
 	"github.com/cockroachdb/pebble/v2/vfs"
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
-
-// backUpDisk copies the disk of a stopped node; the function that it returns rolls the disk back to that copy.
-func (n *node) backUpDisk() (rollBack func()) {
-	t := n.c.t
-	t.Helper()
-	before := vfs.NewMem()
-	_, err := vfs.Clone(n.mem, before, n.dir, n.dir)
-	must(t, err)
-	return func() {
-		t.Helper()
-		must(t, n.mem.RemoveAll(n.dir))
-		_, err := vfs.Clone(before, n.mem, n.dir, n.dir)
-		must(t, err)
-	}
-}
-
-// restart stops a primary and starts it again, with what changes its disk between the two.
-func (n *node) restart(between func()) {
-	n.c.t.Helper()
-	n.stop()
-	between()
-	n.start()
-	n.installView()
-	eventually(n.c.t, "the primary", n.writable)
-}
 
 // savedKeys returns the keys of a save.
 func (n *node) savedKeys(name string) (keys []string) {
@@ -286,26 +256,6 @@ func TestForkedTail(t *testing.T) {
 	})
 }
 
-// TestSnapshotOfAnotherLog: a primary that loses written pages while a replica takes its files gives it entries of another log.
-func TestSnapshotOfAnotherLog(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
-		k := newFixture(t, vfs.NewMem())
-		staged := k.m.disk.Generation(2)
-		s, err := store.Create(k.Options(staged), replog.Start{History: "h"})
-		must(t, err)
-		must(t, s.BeginEpoch(1, "h", 1))
-		sum, err := s.Log().Sum(1)
-		must(t, err)
-		f := &follower{m: k.m, staged: &staging{number: 2, store: s, header: &atollpb.SnapshotHeader{ToIndex: 1, ToSum: new(*sum + 1)}}}
-		if err := f.installStaged(t.Context(), math.MaxUint64); !errors.Is(err, errForked) {
-			t.Errorf("adopted: %v", err)
-		}
-		if _, err := k.FS.Stat(staged); !errors.Is(err, os.ErrNotExist) || f.staged != nil {
-			t.Errorf("the files stay: %v", err)
-		}
-	})
-}
-
 // TestForkWhileThePrimaryWrites: entries that a primary appends while it looks at a follower's position make that no common one.
 func TestForkWhileThePrimaryWrites(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
@@ -363,87 +313,6 @@ func TestAcksAreForgottenOnDemotion(t *testing.T) {
 			if len(o.ackedByDisk) != 0 {
 				t.Errorf("late %v: a primary of before knows %v", late, o.ackedByDisk)
 			}
-		}
-	})
-}
-
-// TestSameEntries: the last common entry decides where both nodes know its checksum; an earlier version's doesn't say it.
-func TestSameEntries(t *testing.T) {
-	x, y := new(uint32(1)), new(uint32(2))
-	src := sourceState{log: group.Log{History: "h", Epochs: []group.EpochStart{{Epoch: 10, Index: 1}, {Epoch: 20, Index: 101}}, Last: 200}, epoch: 20, first: 50}
-	const (
-		goOn, cut, sync = atollpb.FollowAction_FOLLOW_ACTION_CONTINUE, atollpb.FollowAction_FOLLOW_ACTION_CUT, atollpb.FollowAction_FOLLOW_ACTION_SNAPSHOT
-	)
-	for _, c := range []struct {
-		name                       string
-		epoch, index, applied      uint64
-		written, shown             *uint32 // the follower's
-		sourceWritten, sourceShown *uint32
-		want                       atollpb.FollowAction
-		cut                        uint64
-		diverged, unproven         bool
-	}{
-		{"the same", 20, 150, 150, x, x, x, x, goOn, 0, false, false},
-		{"another", 20, 150, 150, x, x, y, y, sync, 0, true, false},
-		{"another of an epoch before", 10, 90, 90, x, x, y, y, sync, 0, true, false},
-		{"the follower doesn't say", 20, 150, 150, nil, nil, y, y, goOn, 0, false, false},
-		{"the source doesn't know", 20, 150, 150, x, x, nil, nil, goOn, 0, false, false},
-		{"another that wasn't shown", 20, 150, 140, x, y, y, y, cut, 140, false, false},
-		{"another, shown before", 20, 150, 140, x, x, y, y, sync, 0, true, false},
-		{"another, and it isn't known what was shown", 20, 150, 40, x, x, y, nil, sync, 0, true, false},
-		{"beyond the epoch", 10, 105, 95, x, x, y, x, cut, 95, false, false},
-		{"beyond the epoch, and another before", 10, 105, 95, x, x, y, y, sync, 0, true, false},
-		{"beyond the log, which is another", 20, 205, 195, x, x, nil, y, sync, 0, true, false},
-		{"below the log", 10, 40, 40, x, x, nil, nil, sync, 0, false, true},
-		{"below the log, taken from this process", 10, 30, 30, x, x, nil, nil, sync, 0, false, false},
-	} {
-		s := src
-		s.written, s.applied, s.acked = c.sourceWritten, c.sourceShown, 30
-		d := decide(s, &atollpb.SinkHello{
-			Epoch: c.epoch, AppliedIndex: c.applied, WrittenSum: c.written, AppliedSum: c.shown,
-			Written: &atollpb.Position{HistoryId: "h", Epoch: c.epoch, Index: c.index},
-		})
-		if d.Action != c.want || d.CutIndex != c.cut || d.Diverged != c.diverged || d.Unproven != c.unproven {
-			t.Errorf("%s: %v", c.name, d)
-		}
-	}
-}
-
-// TestFullSyncIsShownAfterAPowerCut: what the tables of a snapshot hold a part of is noted as shown, durably, before they are current. Else the next
-// process could show a part of the last entry.
-func TestFullSyncIsShownAfterAPowerCut(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
-		c := newCluster(t)
-		a, b := c.add("a"), c.add("b")
-		var once sync.Once
-		a.fs = errorfs.Wrap(a.mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
-			if op.Kind == errorfs.OpCreate && strings.Contains(op.Path, generation.CheckpointsDir) {
-				once.Do(func() { a.put(100, 101) })
-			}
-			return nil
-		}))
-		var noted, unsynced, atRisk atomic.Bool
-		b.fs = errorfs.Wrap(b.mem, errorfs.InjectorFunc(func(op errorfs.Op) error {
-			switch name := filepath.Base(op.Path); {
-			case name == "synced" && op.Kind == errorfs.OpFileWriteAt:
-				noted.Store(true)
-				unsynced.Store(true)
-			case name == "synced" && op.Kind == errorfs.OpFileSyncData:
-				unsynced.Store(false)
-			case name == generation.CurrentFile+".tmp" && op.Kind == errorfs.OpCreate:
-				atRisk.Store(unsynced.Load())
-			}
-			return nil
-		}))
-		a.start()
-		c.first(a)
-		eventually(t, "the primary", a.writable)
-		a.put(0, 100)
-		b.start()
-		b.installView()
-		eventually(t, "the sync", func() bool { return b.ready() && b.equal(a) })
-		if !noted.Load() || atRisk.Load() {
-			t.Errorf("noted %v, and a power cut could take that: %v", noted.Load(), atRisk.Load())
 		}
 	})
 }

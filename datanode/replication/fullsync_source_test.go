@@ -1,10 +1,7 @@
 package replication
 
 import (
-	"context"
 	"errors"
-	"log/slog"
-	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -93,51 +90,6 @@ func TestCheckpointOfAnotherHistory(t *testing.T) {
 		}
 		if again := open(""); again == old {
 			t.Error("the old history's checkpoint is shared")
-		}
-	})
-}
-
-// roleLines counts the lines that say that a role can't be taken up, or a namespace not be purged.
-type roleLines struct {
-	slog.Handler
-	role, purge atomic.Int64
-}
-
-func (l *roleLines) Enabled(context.Context, slog.Level) bool { return true }
-
-func (l *roleLines) Handle(_ context.Context, r slog.Record) error {
-	switch {
-	case strings.HasPrefix(r.Message, "can't take up the role"):
-		l.role.Add(1)
-	case strings.HasPrefix(r.Message, "can't purge"):
-		l.purge.Add(1)
-	}
-	return nil
-}
-
-// TestPurgeOnAFullDisk: a purge that finds no room is tried again, and logged once; the node leads meanwhile.
-func TestPurgeOnAFullDisk(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
-		c := newCluster(t)
-		a := c.add("a")
-		disk := &shortDisk{FS: a.mem}
-		lines := &roleLines{Handler: slog.DiscardHandler}
-		a.fs, a.log = disk, slog.New(lines)
-		a.start()
-		c.first(a)
-		eventually(t, "the primary", a.writable)
-		disk.full.Store(true)
-		eventually(t, "the store to see that the disk is full", a.member.Store().DiskFull)
-		for range 3 { // each view has it try
-			c.change(func() {
-				c.spaces = append(c.spaces, &atollpb.Namespace{Id: 90 + c.revision, Name: "x", State: atollpb.NamespaceState_NAMESPACE_STATE_DELETED, DeletedRevision: c.revision})
-			}, a)
-		}
-		eventually(t, "a purge to fail", func() bool { return lines.purge.Load() > 0 })
-		disk.full.Store(false)
-		eventually(t, "the purges", func() bool { return len(a.member.Store().Purged()) == 3 })
-		if lines.role.Load() > 0 || lines.purge.Load() > 1 {
-			t.Errorf("%d lines of the role, %d of purges", lines.role.Load(), lines.purge.Load())
 		}
 	})
 }

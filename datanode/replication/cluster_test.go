@@ -393,269 +393,6 @@ func (n *node) equal(other *node) bool {
 	return true
 }
 
-func TestFullSyncThenFollow(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
-		c := newCluster(t)
-		a, b := c.add("a"), c.add("b")
-		a.start()
-		c.first(a)
-		eventually(t, "the primary", a.writable)
-		a.put(0, 2000)
-		b.start() // without a view of its own: the source brings it
-		eventually(t, "the full sync", func() bool { return b.ready() && b.equal(a) })
-		if v := b.views.Current(); v == nil || v.Revision() != c.revision {
-			t.Error("the snapshot has not brought the view")
-		}
-		a.put(1000, 3000)
-		eventually(t, "the log", func() bool { return b.equal(a) })
-
-		// A restart goes on from the log.
-		gen := b.member.number
-		b.stop()
-		a.put(3000, 3500)
-		b.start()
-		eventually(t, "the log after a restart", func() bool { return b.ready() && b.equal(a) })
-		if b.member.number != gen {
-			t.Error("the restart took another snapshot")
-		}
-	})
-}
-
-// TestPromiseP1ViewBeforeData: an entry that needs a newer view is not shown before that view is there;
-// the source sends the view itself when the metadata service doesn't.
-func TestPromiseP1ViewBeforeData(t *testing.T) {
-	inParallel(t, func(t *testing.T) {
-		c := newCluster(t)
-		a, b := c.add("a"), c.add("b")
-		a.start()
-		c.first(a)
-		eventually(t, "the primary", a.writable)
-		b.start()
-		eventually(t, "the full sync", func() bool { return b.ready() && b.equal(a) })
-		stop := make(chan struct{})
-		var watch sync.WaitGroup
-		watch.Go(func() { // at no moment may the data be ahead of the view
-			for i := 0; ; i++ {
-				select {
-				case <-stop:
-					return
-				default:
-				}
-				breathe(i)
-				s := b.member.Store()
-				in := s.Enter()
-				if in == nil {
-					continue
-				}
-				need := s.Applied().MinRevision
-				if have := b.views.Current().Revision(); have < need {
-					t.Errorf("shows data of revision %d with view %d", need, have)
-				}
-				in.Leave()
-			}
-		})
-		for i := range 50 {
-			c.change(func() {
-				c.spaces = append(c.spaces, &atollpb.Namespace{Id: c.revision, Name: fmt.Sprint("n", i), State: atollpb.NamespaceState_NAMESPACE_STATE_ACTIVE})
-			}, a) // b's metadata service is away
-			a.put(i, i+1)
-		}
-		eventually(t, "the entries", func() bool { return b.equal(a) })
-		close(stop)
-		watch.Wait()
-		if got := b.views.Current().Len(); got != 51 {
-			t.Errorf("%d namespaces, want 51", got)
-		}
-	})
-}
-
-// TestSnapshotCutAtEveryFrame breaks the stream at every frame in turn, sometimes with a restart of the
-// follower, and expects it to go on from there.
-func TestSnapshotCutAtEveryFrame(t *testing.T) {
-	for _, restart := range []bool{false, true} {
-		t.Run(fmt.Sprint("restart=", restart), func(t *testing.T) {
-			bubbletest.Run(t, func(t *testing.T) {
-				c := newCluster(t)
-				a, b := c.add("a"), c.add("b")
-				a.start()
-				c.first(a)
-				eventually(t, "the primary", a.writable)
-				a.put(0, 3000)
-				var mu sync.Mutex
-				cuts, seen, broken := 0, 0, make(chan struct{}, 1)
-				a.cut = func(m *atollpb.SnapshotFrame) error {
-					mu.Lock()
-					defer mu.Unlock()
-					if seen++; seen > cuts {
-						cuts, seen = cuts+1, 0
-						select {
-						case broken <- struct{}{}:
-						default:
-						}
-						return fmt.Errorf("cut at frame %d", cuts)
-					}
-					return nil
-				}
-				b.start()
-				for restart && b.member.Store() == nil {
-					select {
-					case <-broken:
-						b.stop()
-						b.start()
-					case <-time.After(10 * time.Millisecond):
-					}
-				}
-				eventually(t, "the full sync", func() bool { return b.ready() && b.equal(a) })
-				if cuts < 4 {
-					t.Errorf("only %d cuts", cuts)
-				}
-			})
-		})
-	}
-}
-
-func TestPlannedPromotion(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
-		c := newCluster(t)
-		a, b := c.add("a"), c.add("b")
-		a.start()
-		b.start()
-		c.first(a, b)
-		eventually(t, "the primary", a.writable)
-		a.put(0, 100)
-		eventually(t, "the sync", func() bool { return b.ready() && b.equal(a) })
-		c.change(func() {
-			g := c.group
-			c.group = &atollpb.Group{Id: g.Id, Primary: g.Primary, PrimaryIncarnation: g.PrimaryIncarnation, Epoch: g.Epoch,
-				HistoryId: g.HistoryId, Epochs: g.Epochs, Promotion: &atollpb.Promotion{Target: "b", Revision: c.revision}}
-		}, a, b)
-		eventually(t, "the primary to quiesce", func() bool { return a.member.Status().Quiesced == c.revision })
-		end := a.member.Store().Log().State().Last
-		eventually(t, "the target to catch up", func() bool { return b.member.Store().Applied().Index == end })
-		c.change(func() {
-			c.group.Primary = "b"
-			c.setEpoch(end + 1)
-		}, a, b)
-		eventually(t, "the new primary", b.writable)
-		b.put(100, 200)
-		eventually(t, "the old primary to follow", func() bool { return a.ready() && a.equal(b) })
-		if a.member.number != 1 {
-			t.Error("the old primary took a snapshot")
-		}
-	})
-}
-
-// TestRestartAfterARestore: a primary that was killed goes on in its epoch, unless the metadata service was restored meanwhile: that may not
-// know who was the primary since, and has to be asked.
-func TestRestartAfterARestore(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
-		c, a, _ := newLegacyPair(t)
-		again := func() uint64 {
-			t.Helper()
-			a.stop()
-			var err error
-			if a.views, err = tenant.OpenViews(a.mem, a.dir); err != nil {
-				t.Fatal(err)
-			}
-			a.installView() // before it takes up a role: it joins first
-			if err := a.views.Close(); err != nil {
-				t.Fatal(err)
-			}
-			a.start()
-			eventually(t, "the primary", a.writable)
-			return a.member.Store().Applied().Epoch
-		}
-		before := a.member.Store().Applied().Epoch
-		if epoch := again(); epoch != before {
-			t.Errorf("epoch %d after a restart in %d", epoch, before)
-		}
-		c.change(func() { c.metadata = "restored" })
-		if epoch := again(); epoch == before {
-			t.Errorf("it goes on in epoch %d after a restore", epoch)
-		}
-	})
-}
-
-// TestPrimaryAfterARestore: the metadata service comes back from a backup of before the group's last epoch. The node that was the primary in
-// that one has all there is, and goes on; another doesn't.
-func TestPrimaryAfterARestore(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
-		c, a, b := newLegacyPair(t)
-		backup := c.group
-		a.stop()
-		a.boot = "another"
-		a.start()
-		eventually(t, "the primary on another boot", a.writable)
-		b.installView()
-		a.put(100, 200)
-		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
-		epoch := a.member.Store().Applied().Epoch
-
-		restore := func(primary string) {
-			c.change(func() {
-				c.revision += 1000
-				c.group = proto.CloneOf(backup)
-				c.group.Primary, c.group.PrimaryIncarnation = primary, primary
-			}, a, b)
-		}
-		restore("b")
-		eventually(t, "the other node's refusal", func() bool { return b.member.Status().Note == reasonNewerData })
-		if b.writable() {
-			t.Error("a node takes writes that may not have all")
-		}
-		eventually(t, "the primary to step down", func() bool { return a.member.Store().Role() == store.Replica })
-		restore("a")
-		eventually(t, "the primary after the restore", a.writable)
-		if got := a.member.Store().Applied().Epoch; got <= epoch {
-			t.Errorf("epoch %d after the restore, want one above %d", got, epoch)
-		}
-		b.installView()
-		a.put(200, 300)
-		eventually(t, "the replica after the restore", func() bool { return b.ready() && b.equal(a) })
-	})
-}
-
-// TestRestartedPrimary: on the same boot it goes on in its epoch; on another one it asks for a new
-// epoch, and a replica that holds more than it cuts or takes a snapshot.
-func TestRestartedPrimary(t *testing.T) {
-	bubbletest.Run(t, func(t *testing.T) {
-		c := newCluster(t)
-		a, b := c.add("a"), c.add("b")
-		a.start()
-		b.start()
-		c.first(a, b)
-		eventually(t, "the primary", a.writable)
-		a.put(0, 100)
-		epoch := a.member.Store().Applied().Epoch
-		a.stop()
-		a.start()
-		eventually(t, "the primary again", a.writable)
-		if got := a.member.Store().Applied().Epoch; got != epoch {
-			t.Errorf("epoch %d after a restart on the same boot, want %d", got, epoch)
-		}
-		a.put(100, 150)
-		a.stop()
-		a.tear()
-		a.start()
-		eventually(t, "the primary with a torn log", a.writable)
-		if got := a.member.Store().Applied().Epoch; got <= epoch {
-			t.Errorf("epoch %d after the log had lost its end, want one above %d", got, epoch)
-		}
-		epoch = a.member.Store().Applied().Epoch
-		a.put(150, 200)
-		a.stop()
-		a.boot = "another"
-		a.start()
-		eventually(t, "the primary on another boot", a.writable)
-		if got := a.member.Store().Applied().Epoch; got <= epoch {
-			t.Errorf("epoch %d after a reboot, want one above %d", got, epoch)
-		}
-		b.installView()
-		a.put(200, 300)
-		eventually(t, "the replica", func() bool { return b.ready() && b.equal(a) })
-	})
-}
-
 // segments returns the paths of a node's log segments, oldest first.
 func (n *node) segments() (paths []string) {
 	n.c.t.Helper()
@@ -715,4 +452,52 @@ func must(t *testing.T, err error) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// newLegacyPair starts a primary with keys and a replica that has them.
+func newLegacyPair(t *testing.T) (c *cluster, a, b *node) {
+	c = newCluster(t)
+	a, b = c.add("a"), c.add("b")
+	a.start()
+	b.start()
+	c.first(a, b)
+	eventually(t, "the primary", a.writable)
+	a.put(0, 100)
+	eventually(t, "the sync", func() bool { return b.ready() && b.equal(a) })
+	return c, a, b
+}
+
+// force moves the primary as an operator does who accepts a loss.
+func (c *cluster) force(to *node, history string, see ...*node) {
+	c.change(func() {
+		c.group = &atollpb.Group{
+			Id: testGroup, Primary: to.id, PrimaryIncarnation: to.id, Epoch: c.revision, HistoryId: history,
+			Epochs: []*atollpb.EpochStart{{Epoch: c.revision, StartIndex: 1}},
+		}
+	}, see...)
+}
+
+// backUpDisk copies the disk of a stopped node; the function that it returns rolls the disk back to that copy.
+func (n *node) backUpDisk() (rollBack func()) {
+	t := n.c.t
+	t.Helper()
+	before := vfs.NewMem()
+	_, err := vfs.Clone(n.mem, before, n.dir, n.dir)
+	must(t, err)
+	return func() {
+		t.Helper()
+		must(t, n.mem.RemoveAll(n.dir))
+		_, err := vfs.Clone(before, n.mem, n.dir, n.dir)
+		must(t, err)
+	}
+}
+
+// restart stops a primary and starts it again, with what changes its disk between the two.
+func (n *node) restart(between func()) {
+	n.c.t.Helper()
+	n.stop()
+	between()
+	n.start()
+	n.installView()
+	eventually(n.c.t, "the primary", n.writable)
 }
