@@ -26,8 +26,8 @@ import (
 const (
 	lostPrefix = "lost-"
 
-	listedMax = 2 << 20 // keys: what has to be remembered of each while the list is made takes some 50 bytes
-	valueMax  = 512 << 20
+	listKeysMax = 2 << 20 // keys: what has to be remembered of each while the list is made takes some 50 bytes
+	valueMax    = 512 << 20
 )
 
 // keyID stands for a key while a list is made. Two keys must not have the same one, so the hash is not enough.
@@ -40,14 +40,14 @@ func keyIDOf(e store.Edit) keyID { return keyID{e.Hash(), replog.Checksum(e.Key)
 
 // tail is what a node's log has behind the fork.
 type tail struct {
-	fork       Place
+	fork       Position
 	last       uint64           // of the log
 	lastChange map[keyID]uint64 // the last entry that has changed each key
-	incomplete bool             // the list can't have all keys
+	truncated  bool             // the list can't have all keys
 }
 
 // tailOf reads a store's log from the fork on.
-func tailOf(ctx context.Context, s *store.Store, fork Place) (tail, error) {
+func tailOf(ctx context.Context, s *store.Store, fork Position) (tail, error) {
 	t := tail{fork: fork, last: s.Log().State().Last, lastChange: make(map[keyID]uint64)}
 	shown := s.Applied().Index
 	err := eachEdit(ctx, s, t.fork.Index, t.last, func(e *replog.Entry, _ uint32, edit store.Edit) bool {
@@ -55,11 +55,11 @@ func tailOf(ctx context.Context, s *store.Store, fork Place) (tail, error) {
 			return true
 		}
 		if edit.Whole && e.Index > shown {
-			t.incomplete = true // the databases' places are those of what is shown
+			t.truncated = true // the databases' places are those of what is shown
 		}
 		k := keyIDOf(edit)
-		if _, had := t.lastChange[k]; !had && len(t.lastChange) >= listedMax {
-			t.incomplete = true
+		if _, had := t.lastChange[k]; !had && len(t.lastChange) >= listKeysMax {
+			t.truncated = true
 			return true
 		}
 		t.lastChange[k] = e.Index
@@ -69,7 +69,7 @@ func tailOf(ctx context.Context, s *store.Store, fork Place) (tail, error) {
 }
 
 // buildList makes a list of what a save has of the tail, and says whether it has all of that.
-func (m *Manager) buildList(ctx context.Context, s *store.Store, t tail, saved, name, reason string) (about About, whole bool, err error) {
+func (m *Manager) buildList(ctx context.Context, s *store.Store, t tail, saved, name, reason string) (about Summary, whole bool, err error) {
 	if err := m.cfg.Saves.Claim(); err != nil {
 		return about, false, err
 	}
@@ -83,7 +83,7 @@ func (m *Manager) buildList(ctx context.Context, s *store.Store, t tail, saved, 
 	o.RowCacheBytes = 1 << 20
 	var broken error
 	o.Fatal = func(err error) { broken = errors.Join(broken, err) } // it is no trouble of the store that is served
-	whole = !t.incomplete
+	whole = !t.truncated
 	err = store.Inspect(o, func(from *store.Store) error {
 		var failed error
 		err := eachEdit(ctx, s, t.fork.Index, t.last, func(e *replog.Entry, _ uint32, edit store.Edit) bool {
@@ -101,7 +101,7 @@ func (m *Manager) buildList(ctx context.Context, s *store.Store, t tail, saved, 
 	if err = errors.Join(err, broken); err != nil {
 		return about, false, errors.Join(err, w.Abort())
 	}
-	about = About{NodeID: m.cfg.NodeID, MadeMs: m.cfg.Now().UnixMilli(), Reason: reason, Fork: t.fork, LastIndex: t.last}
+	about = Summary{NodeID: m.cfg.NodeID, MadeMs: m.cfg.Now().UnixMilli(), Reason: reason, Fork: t.fork, LastIndex: t.last}
 	if !whole {
 		about.Save = saved
 	}
@@ -189,7 +189,7 @@ func (m *Manager) preserveTail(ctx context.Context, s *store.Store, t tail, suff
 }
 
 // dropSourceSave removes the save that a list was made from, unless it has more.
-func (m *Manager) dropSourceSave(about About, saved string) error {
+func (m *Manager) dropSourceSave(about Summary, saved string) error {
 	if _, err := m.cfg.FS.Stat(m.cfg.Saves.Path(saved)); about.Save != "" || errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
@@ -201,7 +201,7 @@ func (m *Manager) dropSourceSave(about About, saved string) error {
 }
 
 // formatCounts says how many keys of a list are of which namespace: "acme=200 shop=54".
-func (m *Manager) formatCounts(about About) string {
+func (m *Manager) formatCounts(about Summary) string {
 	const most = 8
 	var b strings.Builder
 	v := m.cfg.Views.Current()

@@ -122,7 +122,7 @@ func (m *Manager) dialPrimary() (*primaryClient, error) {
 }
 
 // editsSince begins to read what the primary has changed after an entry, and returns what it knows of that.
-func (e *primaryClient) editsSince(ctx context.Context, at Place, probe bool) (grpc.ServerStreamingClient[atollpb.EditsResponse], atollpb.Known, error) {
+func (e *primaryClient) editsSince(ctx context.Context, at Position, probe bool) (grpc.ServerStreamingClient[atollpb.EditsResponse], atollpb.Known, error) {
 	stream, err := e.client.Edits(ctx, &atollpb.EditsRequest{
 		ClusterId: e.m.cfg.ClusterID(), NodeId: e.m.cfg.NodeID, ToNodeId: e.primary, WireVersion: rpc.WireVersion,
 		AfterIndex: at.Index, AfterSum: at.Sum, Probe: probe,
@@ -136,17 +136,17 @@ func (e *primaryClient) editsSince(ctx context.Context, at Place, probe bool) (g
 
 // findFork finds the last entry of a store's log that the primary's log has too. ok is false where that can't be told: the primary's log begins
 // later, or its program is of an earlier version.
-func (e *primaryClient) findFork(ctx context.Context, s *store.Store) (at Place, ok bool, err error) {
+func (e *primaryClient) findFork(ctx context.Context, s *store.Store) (at Position, ok bool, err error) {
 	ctx, cancel := context.WithCancel(ctx) // ends the streams
 	defer cancel()
 	st := s.Log().State()
-	places := make(map[uint64]Place)
+	places := make(map[uint64]Position)
 	known := func(index uint64) atollpb.Known {
 		sum := EntryChecksum(ctx, s, index)
 		if err != nil || sum == nil {
 			return atollpb.Known_KNOWN_GONE
 		}
-		places[index] = Place{Index: index, Sum: *sum}
+		places[index] = Position{Index: index, Sum: *sum}
 		var k atollpb.Known
 		_, k, err = e.editsSince(ctx, places[index], true)
 		return k

@@ -69,7 +69,7 @@ func newForkedFixture(t *testing.T, fs vfs.FS) (*fixture, tail) {
 	sum, err := k.Store.Log().Sum(fork)
 	must(t, err)
 	k.Fill(faultCommon, faultCommon+faultLost)
-	found, err := tailOf(t.Context(), k.Store, Place{Index: fork, Sum: *sum})
+	found, err := tailOf(t.Context(), k.Store, Position{Index: fork, Sum: *sum})
 	must(t, err)
 	return k, found
 }

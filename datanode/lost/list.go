@@ -23,12 +23,12 @@ const (
 	Unchanged State = 0 // it can be written back
 	Changed   State = 1
 	Unknown   State = 2 // the cluster's log no longer tells
-	Back      State = 3 // the cluster has what the list has
+	Restored  State = 3 // the cluster has what the list has
 )
 
 // String is the state's name in the API.
 func (s State) String() string {
-	return [...]string{"unchanged", "changed", "unknown", "restored"}[min(s, Back)]
+	return [...]string{"unchanged", "changed", "unknown", "restored"}[min(s, Restored)]
 }
 
 // ErrDamage says that a list isn't what was written.
@@ -36,9 +36,9 @@ var ErrDamage = errors.New("the list of lost writes is damaged")
 
 // List is a list that was made. It is for one goroutine.
 type List struct {
-	About About
+	About Summary
 	// Seen is the last entry of the cluster's log that the states know of.
-	Seen Place
+	Seen Position
 
 	fs     vfs.FS
 	dir    string
@@ -48,7 +48,7 @@ type List struct {
 }
 
 // Read returns what a list is about.
-func Read(fs vfs.FS, dir string) (a About, err error) {
+func Read(fs vfs.FS, dir string) (a Summary, err error) {
 	b, err := diskfile.Read(fs, fs.PathJoin(dir, listFile))
 	if err != nil {
 		return a, err
@@ -69,7 +69,7 @@ func Open(fs vfs.FS, dir string) (*List, error) {
 	if l.About, err = Read(fs, dir); err != nil {
 		return nil, err
 	}
-	if l.index, err = sealedFile(fs, fs.PathJoin(dir, indexFile)); err != nil {
+	if l.index, err = readChecked(fs, fs.PathJoin(dir, indexFile)); err != nil {
 		return nil, err
 	}
 	if uint64(len(l.index)) != l.About.Keys*indexEntry {
@@ -85,22 +85,22 @@ func Open(fs vfs.FS, dir string) (*List, error) {
 // readState begins anew where there is no state, or a broken one: what it told can be found out again.
 func (l *List) readState() error {
 	l.Seen, l.states = l.About.Fork, make([]byte, l.Len())
-	b, err := sealedFile(l.fs, l.fs.PathJoin(l.dir, stateFile))
+	b, err := readChecked(l.fs, l.fs.PathJoin(l.dir, stateFile))
 	if oserror.IsNotExist(err) || errors.Is(err, ErrDamage) {
 		return nil
 	}
-	if err == nil && len(b) == placeBytes+len(l.states) {
-		l.Seen = Place{binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint32(b[8:])}
-		copy(l.states, b[placeBytes:])
+	if err == nil && len(b) == positionBytes+len(l.states) {
+		l.Seen = Position{binary.LittleEndian.Uint64(b), binary.LittleEndian.Uint32(b[8:])}
+		copy(l.states, b[positionBytes:])
 	}
 	return err
 }
 
-const placeBytes = 8 + 4
+const positionBytes = 8 + 4
 
 // Save stores the states, so that a crash leaves the old or the new ones.
 func (l *List) Save() error {
-	b := binary.LittleEndian.AppendUint64(make([]byte, 0, placeBytes+len(l.states)+4), l.Seen.Index)
+	b := binary.LittleEndian.AppendUint64(make([]byte, 0, positionBytes+len(l.states)+4), l.Seen.Index)
 	b = append(binary.LittleEndian.AppendUint32(b, l.Seen.Sum), l.states...)
 	b = binary.LittleEndian.AppendUint32(b, crc32.Checksum(b, castagnoli))
 	return diskfile.Write(l.fs, l.fs.PathJoin(l.dir, stateFile), b)
@@ -171,7 +171,7 @@ func (l *List) Key(i int, value bool) (k Key, err error) {
 		return k, l.damaged(at)
 	}
 	f := func(i int) uint64 { return binary.LittleEndian.Uint64(b[3+8*i:]) }
-	k = Key{What: What(b[0]), Type: b[1], DB: int(b[2]), Namespace: f(0), Index: f(1), TimeMS: int64(f(2)), ExpireMS: int64(f(3)), Bytes: size, Name: b[headFixed:]}
+	k = Key{What: Change(b[0]), Type: b[1], DB: int(b[2]), Namespace: f(0), Index: f(1), TimeMS: int64(f(2)), ExpireMS: int64(f(3)), Bytes: size, Name: b[headFixed:]}
 	if !value {
 		return k, nil
 	}
@@ -205,8 +205,8 @@ func (l *List) damaged(at int64) error {
 	return fmt.Errorf("%w: %s, at byte %d", ErrDamage, l.fs.PathJoin(l.dir, keysFile), at)
 }
 
-// sealedFile reads a file that ends with the CRC-32C of what is before.
-func sealedFile(fs vfs.FS, path string) ([]byte, error) {
+// readChecked reads a file that ends with the CRC-32C of what is before.
+func readChecked(fs vfs.FS, path string) ([]byte, error) {
 	b, err := diskfile.Read(fs, path)
 	if err != nil {
 		return nil, err

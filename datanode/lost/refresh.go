@@ -45,7 +45,7 @@ func (m *Manager) recount() {
 				m.cfg.Logger.Error("a list of lost writes can't be read", "dir", m.cfg.Saves.Path(name), "err", err)
 				continue
 			}
-			n = int64(list.Len() - list.Count(Back))
+			n = int64(list.Len() - list.Count(Restored))
 			_ = list.Close() // which was only read
 		}
 		counts[name] = n
@@ -113,7 +113,7 @@ func (m *Manager) refresh(ctx context.Context, list *List) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	// Another failover may have lost what was looked at last; then all that came after the first fork is looked at again.
-	for _, from := range [...]Place{list.Seen, list.About.Fork} {
+	for _, from := range [...]Position{list.Seen, list.About.Fork} {
 		stream, known, err := e.editsSince(ctx, from, false)
 		switch {
 		case err != nil:
@@ -146,7 +146,7 @@ func (m *Manager) markChanged(list *List, stream grpc.ServerStreamingClient[atol
 			}
 		}
 		databases = append(databases, r.GetDatabases()...)
-		seen = Place{Index: r.GetToIndex(), Sum: r.GetToSum()}
+		seen = Position{Index: r.GetToIndex(), Sum: r.GetToSum()}
 	}
 	list.Mark(Changed, func(h uint64) bool { return changed[h] })
 	if len(databases) > 0 {

@@ -41,8 +41,8 @@ func (m *Manager) Serve(ctx context.Context, r *atollpb.LostRequest) (*atollpb.L
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	names := m.cfg.Saves.Names(lostPrefix)
-	slices.SortFunc(names, m.laterFirst)
-	w := &listWalk{m: m, ctx: ctx, request: r, out: &atollpb.LostResponse{}, until: m.cfg.Now().Add(pageTimeMax), newer: map[uint64]bool{}}
+	slices.SortFunc(names, m.newestFirst)
+	w := &listWalk{m: m, ctx: ctx, request: r, out: &atollpb.LostResponse{}, deadline: m.cfg.Now().Add(pageTimeMax), newer: map[uint64]bool{}}
 	var err error
 	switch r.GetOp() {
 	case atollpb.LostOp_LOST_OP_REMOVE:
@@ -62,8 +62,8 @@ func (m *Manager) Serve(ctx context.Context, r *atollpb.LostRequest) (*atollpb.L
 	return w.out, nil
 }
 
-// laterFirst orders lists: what was lost last is what a key had last, so it is written back first.
-func (m *Manager) laterFirst(a, b string) int {
+// newestFirst orders lists: what was lost last is what a key had last, so it is written back first.
+func (m *Manager) newestFirst(a, b string) int {
 	of := func(name string) int64 {
 		about, err := Read(m.cfg.FS, m.cfg.Saves.Path(name))
 		if err != nil {
@@ -101,13 +101,13 @@ func (m *Manager) dropSave(name string) error {
 
 // listWalk goes over the lists, from where the last answer has ended.
 type listWalk struct {
-	m       *Manager
-	ctx     context.Context
-	request *atollpb.LostRequest
-	out     *atollpb.LostResponse
-	size    int // of out's keys
-	until   time.Time
-	newer   map[uint64]bool // hashes of the keys in the lists that were lost later than the current one
+	m        *Manager
+	ctx      context.Context
+	request  *atollpb.LostRequest
+	out      *atollpb.LostResponse
+	size     int // of out's keys
+	deadline time.Time
+	newer    map[uint64]bool // hashes of the keys in the lists that were lost later than the current one
 
 	list  *List
 	batch []int // keys of the list that go to the primary next
@@ -160,7 +160,7 @@ func (w *listWalk) walkList(name string, from int, done bool) (err error) {
 		}
 	}
 	if w.request.GetOp() != atollpb.LostOp_LOST_OP_LIST && !done {
-		err = errors.Join(w.send(), w.list.Save())
+		err = errors.Join(w.writeBatch(), w.list.Save())
 		delete(w.m.lists.counts, name)
 	}
 	w.out.Lists = append(w.out.Lists, w.m.describe(name, w.list))
@@ -213,7 +213,7 @@ func (w *listWalk) destination(k Key) uint64 {
 // full says that the answer ends here.
 func (w *listWalk) full() bool {
 	most := min(cmp.Or(int(w.request.GetLimit()), pageKeysMax), pageKeysMax)
-	return len(w.out.GetKeys()) >= most || w.size >= pageBytesMax || w.m.cfg.Now().After(w.until)
+	return len(w.out.GetKeys()) >= most || w.size >= pageBytesMax || w.m.cfg.Now().After(w.deadline)
 }
 
 // report adds a key to the answer.
@@ -230,7 +230,7 @@ func (w *listWalk) report(i int, k Key, refused string) *atollpb.LostKey {
 // restore has a key written back, in a batch with others.
 func (w *listWalk) restore(i int, k Key) error {
 	switch {
-	case w.list.State(i) == Back && !w.copying():
+	case w.list.State(i) == Restored && !w.copying():
 		return nil
 	case w.newer[w.list.Hash(i)]: // only a key's last lost write is restored or copied
 		w.report(i, k, "")
@@ -246,11 +246,11 @@ func (w *listWalk) restore(i int, k Key) error {
 	if w.bytes += k.Bytes; len(w.batch) < batchKeys && w.bytes < batchBytes {
 		return nil
 	}
-	return w.send()
+	return w.writeBatch()
 }
 
-// send has the primary write the batch.
-func (w *listWalk) send() error {
+// writeBatch has the primary write the batch.
+func (w *listWalk) writeBatch() error {
 	batch := w.batch
 	w.batch, w.bytes = nil, 0
 	if len(batch) == 0 {
@@ -291,7 +291,7 @@ func (w *listWalk) recordResults(batch []int, got *atollpb.PutBackResponse) erro
 		switch result {
 		case atollpb.PutBackResult_PUT_BACK_RESULT_DONE, atollpb.PutBackResult_PUT_BACK_RESULT_SAME:
 			if !w.copying() {
-				w.list.Set(i, Back)
+				w.list.Set(i, Restored)
 			}
 			if err := w.count(i); err != nil {
 				return err
@@ -334,7 +334,7 @@ func (w *listWalk) count(i int) error {
 func (m *Manager) describe(name string, l *List) *atollpb.LostList {
 	out := &atollpb.LostList{
 		Name: name, MadeMs: l.About.MadeMs, Reason: l.About.Reason, Keys: l.About.Keys, Bytes: l.About.Bytes, Unchanged: uint64(l.Count(Unchanged)),
-		Changed: uint64(l.Count(Changed)), Unknown: uint64(l.Count(Unknown)), Restored: uint64(l.Count(Back)),
+		Changed: uint64(l.Count(Changed)), Unknown: uint64(l.Count(Unknown)), Restored: uint64(l.Count(Restored)),
 	}
 	for _, n := range l.About.Namespaces {
 		out.Namespaces = append(out.Namespaces, &atollpb.LostCount{NamespaceId: n.ID, Keys: n.Keys})

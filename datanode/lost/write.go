@@ -27,18 +27,18 @@ const (
 	indexEntry   = 8 + 8 // offset and hash, little endian
 )
 
-// What became of a key on the node that alone had the write.
-type What uint8
+// Change is what happened to a key on the only node that had the write.
+type Change uint8
 
 // The numbers are part of the format.
 const (
-	Written What = 1
-	Removed What = 2
-	Emptied What = 3 // the whole database, or it has changed places with another one
+	Written Change = 1
+	Removed Change = 2
+	Emptied Change = 3 // the whole database, or it has changed places with another one
 )
 
 // String is the name in the API.
-func (w What) String() string {
+func (w Change) String() string {
 	return [...]string{"", "written", "removed", "emptied"}[min(w, Emptied)]
 }
 
@@ -47,7 +47,7 @@ type Key struct {
 	Namespace uint64
 	DB        int
 	Name      []byte
-	What      What
+	What      Change
 	Type      uint8  // of the value, as the store counts them
 	Index     uint64 // of the last entry that has changed it
 	TimeMS    int64  // of that entry, in Unix milliseconds
@@ -56,19 +56,19 @@ type Key struct {
 	Value     []byte // in the form of DUMP
 }
 
-// Place is an entry of the cluster's log, with the CRC-32C of its body.
-type Place struct {
+// Position is an entry of the cluster's log, with the CRC-32C of its body.
+type Position struct {
 	Index uint64 `json:"index"`
 	Sum   uint32 `json:"sum"`
 }
 
-// About says what a list is about.
-type About struct {
+// Summary describes a list.
+type Summary struct {
 	Format     int         `json:"format"`
 	NodeID     string      `json:"node_id"`
 	MadeMs     int64       `json:"made_ms"` // Unix milliseconds
 	Reason     string      `json:"reason"`
-	Fork       Place       `json:"fork"`       // the last entry that the cluster has too
+	Fork       Position    `json:"fork"`       // the last entry that the cluster has too
 	LastIndex  uint64      `json:"last_index"` // of the node's log
 	Keys       uint64      `json:"keys"`
 	Bytes      uint64      `json:"bytes"` // of the file of the keys
@@ -141,7 +141,7 @@ func (k *Key) appendHead(b []byte) []byte {
 func (w *Writer) Len() int { return len(w.index) / indexEntry }
 
 // Close makes the list whole, and fsyncs it. The caller fsyncs the directory that it is in.
-func (w *Writer) Close(about About) (About, error) {
+func (w *Writer) Close(about Summary) (Summary, error) {
 	if err := w.out.Flush(); err != nil {
 		return about, errors.Join(fmt.Errorf("list lost writes: %w", err), w.file.Close())
 	}

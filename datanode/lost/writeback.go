@@ -18,7 +18,7 @@ func (m *Manager) WriteBack(ctx context.Context, s *store.Store, r *atollpb.PutB
 	}
 	out := &atollpb.PutBackResponse{Known: MatchEntry(ctx, s, r.GetAfterIndex(), r.GetAfterSum()), Refusals: make(map[uint32]string)}
 	seen := newChangeTracker(s, r)
-	seen.gone = out.GetKnown() != atollpb.Known_KNOWN_SAME
+	seen.unknown = out.GetKnown() != atollpb.Known_KNOWN_SAME
 	for i, v := range r.GetKeys() {
 		if ctx.Err() != nil {
 			return nil, status.FromContextError(ctx.Err()).Err()
@@ -34,10 +34,10 @@ func (m *Manager) WriteBack(ctx context.Context, s *store.Store, r *atollpb.PutB
 
 // changeTracker knows which of a few keys the log has changed behind an entry.
 type changeTracker struct {
-	store *store.Store
-	gone  bool // the log doesn't tell: then any may have been changed
-	upTo  uint64
-	keys  map[uint64]bool // changed, by the hashes of keys and of their databases
+	store   *store.Store
+	unknown bool // the log doesn't tell: then any may have been changed
+	upTo    uint64
+	keys    map[uint64]bool // changed, by the hashes of keys and of their databases
 }
 
 func newChangeTracker(s *store.Store, r *atollpb.PutBackRequest) *changeTracker {
@@ -59,7 +59,7 @@ func editsOf(v *atollpb.LostValue) (key, db store.Edit) {
 
 // changed reads what the log has got since the last call.
 func (n *changeTracker) changed(ctx context.Context, v *atollpb.LostValue) (bool, error) {
-	if n.gone {
+	if n.unknown {
 		return true, nil
 	}
 	err := eachEdit(ctx, n.store, n.upTo, n.store.Log().State().Last, func(e *replog.Entry, _ uint32, edit store.Edit) bool {

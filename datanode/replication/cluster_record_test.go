@@ -222,7 +222,7 @@ func (n *node) run(key string, d, await store.Durability, write bool, f func(tx 
 	ns := s.Namespace(1)
 	ns.Promise(d, n.views.Current().Revision())
 	var tx store.Tx
-	if !ns.Begin(&tx, store.Run{Write: write, Hashes: []uint64{store.HashKey(0, []byte(key))}, Revision: n.views.Current().Revision()}) {
+	if !ns.Begin(&tx, store.TxOptions{Write: write, Hashes: []uint64{store.HashKey(0, []byte(key))}, Revision: n.views.Current().Revision()}) {
 		return 0, errors.New("the key is locked")
 	}
 	defer tx.End()
@@ -246,7 +246,7 @@ func (n *node) write(key, value string, d store.Durability) (uint64, error) {
 
 // writeAs holds a write while the primary has no lease or gathers its members. Nothing is written then.
 func (n *node) writeAs(key, value string, d, await store.Durability) (index uint64, err error) {
-	err = retryWhile(store.ErrUnheard, func() error {
+	err = retryWhile(store.ErrPrimaryUnconfirmed, func() error {
 		index, err = n.run(key, d, await, true, func(tx *store.Tx, db store.DB) {
 			tx.Put(db, []byte(key), store.Row{Type: store.TypeString, Data: []byte(value)})
 		})

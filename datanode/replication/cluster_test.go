@@ -349,7 +349,7 @@ func (n *node) putAt(revision uint64, from, to int) {
 	var tx store.Tx
 	for i := from; i < to; i++ {
 		key := fmt.Appendf(nil, "k%d", i)
-		s.Namespace(1).Begin(&tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(0, key)}, Revision: revision})
+		s.Namespace(1).Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, key)}, Revision: revision})
 		tx.Put(tx.DB(0), key, store.Row{Type: store.TypeString, Data: fmt.Appendf(nil, "%0100d", i)})
 		err := tx.Commit(store.Async)
 		tx.End()
@@ -375,9 +375,9 @@ func (n *node) equal(other *node) bool {
 		n.c.t.Fatalf("counters %+v and %+v at the same entry", a.Namespace(1).Counters(), b.Namespace(1).Counters())
 	}
 	var ta, tb store.Tx
-	a.Namespace(1).Begin(&ta, store.Run{})
+	a.Namespace(1).Begin(&ta, store.TxOptions{})
 	defer ta.End()
-	b.Namespace(1).Begin(&tb, store.Run{})
+	b.Namespace(1).Begin(&tb, store.TxOptions{})
 	defer tb.End()
 	rows := 0
 	for k, r := range ta.Keys(ta.DB(0), store.KeyBounds{}) {

@@ -107,7 +107,7 @@ func (c *comparer) step(ctx context.Context) {
 
 // snapshot takes a snapshot while the log ends with the last applied entry, so that later entries are sent after the request. The request is published before
 // that is checked, and a follower may get one that is then withdrawn. Each attempt therefore has its own id.
-func (c *comparer) snapshot(ctx context.Context, s *store.Store) (*store.Look, *comparison) {
+func (c *comparer) snapshot(ctx context.Context, s *store.Store) (*store.ChecksumSnapshot, *comparison) {
 	c.namespace = c.nextNamespace()
 	for range compareTries {
 		id := c.m.source.comparisons.Add(1)
@@ -211,7 +211,7 @@ func newFollowerComparer(in *receiver) *followerComparer {
 
 type rangeSnapshot struct {
 	request  *atollpb.Comparison
-	snapshot *store.Look
+	snapshot *store.ChecksumSnapshot
 }
 
 // run digests what the applier has looked at, and compares it with what the primary has found.
@@ -303,8 +303,8 @@ func (d *differences) compare(m *Member, request *atollpb.Comparison, mine, thei
 		return
 	}
 	d.round++
-	ns, from := store.PlaceOf(first)
-	end, to := store.PlaceOf(theirs.GetTo())
+	ns, from := store.DescribeRow(first)
+	end, to := store.DescribeRow(theirs.GetTo())
 	args := []any{"index", request.GetIndex()}
 	if !rows {
 		d.description = fmt.Sprintf("its rows differ from the primary's: namespace %d, %s", ns, from)

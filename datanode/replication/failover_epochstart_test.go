@@ -16,7 +16,7 @@ import (
 
 // openRead is a run whose role may change meanwhile.
 type openRead struct {
-	in *store.Door
+	in *store.ReaderEpoch
 	tx store.Tx
 }
 
@@ -24,7 +24,7 @@ func (n *node) begin(key string, d store.Durability) *openRead {
 	s := n.member.Store()
 	r := &openRead{in: s.Enter()}
 	s.Namespace(1).Promise(d, n.views.Current().Revision())
-	s.Namespace(1).Begin(&r.tx, store.Run{Hashes: []uint64{store.HashKey(0, []byte(key))}})
+	s.Namespace(1).Begin(&r.tx, store.TxOptions{Hashes: []uint64{store.HashKey(0, []byte(key))}})
 	r.tx.Get(r.tx.DB(0), []byte(key))
 	return r
 }

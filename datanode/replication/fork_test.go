@@ -36,7 +36,7 @@ func (n *node) savedKeys(name string) (keys []string) {
 	must(t, err)
 	defer func() { must(t, opened.Close()) }()
 	var tx store.Tx
-	opened.Namespace(1).Begin(&tx, store.Run{})
+	opened.Namespace(1).Begin(&tx, store.TxOptions{})
 	defer tx.End()
 	for k := range tx.Keys(tx.DB(0), store.KeyBounds{}) {
 		keys = append(keys, string(k))

@@ -151,7 +151,7 @@ func TestGenerationSwapUnderLoad(t *testing.T) {
 						continue
 					}
 					var tx store.Tx
-					s.Namespace(1).Begin(&tx, store.Run{})
+					s.Namespace(1).Begin(&tx, store.TxOptions{})
 					if _, ok := tx.Get(tx.DB(0), []byte("k1")); !ok {
 						t.Error("a key of both generations is missing")
 					}

@@ -25,7 +25,7 @@ const (
 )
 
 // leaderState is this node's time as the primary of one epoch, in a group with a record. It asks rpc/group what may be answered, and tells it what happens. It is
-// the store's Keeper.
+// the store's CommitWaiter.
 type leaderState struct {
 	m     *Member
 	store *store.Store
@@ -86,19 +86,19 @@ func (r *leaderState) recompute() {
 	}
 }
 
-// Takes is store.Keeper. The others learn of a new primary from their own views, and have to connect first.
+// Takes is store.CommitWaiter. The others learn of a new primary from their own views, and have to connect first.
 func (r *leaderState) Takes() (now, soon bool) {
 	return r.acceptsWrites.Load(), !r.tooFew.Load() && r.clock() < max(r.began, time.Duration(r.opensAt.Load()))+r.m.cfg.TimeoutScale.Of(connectWaitMax)
 }
 
-// Appending is store.Keeper.
+// Appending is store.CommitWaiter.
 func (r *leaderState) Appending(index uint64) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.pendingDurable = append(r.pendingDurable, index)
 }
 
-// Kept is store.Keeper. A guaranteed write needs no lease: the next primary is among those who must have the entry, and has promised to take nothing more.
+// Kept is store.CommitWaiter. A guaranteed write needs no lease: the next primary is among those who must have the entry, and has promised to take nothing more.
 func (r *leaderState) Kept(index uint64, d store.Durability) bool {
 	now, level, seen := int64(r.clock()), d&^store.Seen, d&store.Seen != 0
 	switch {
@@ -120,7 +120,7 @@ func (r *leaderState) Kept(index uint64, d store.Durability) bool {
 	return index <= r.written.Load()
 }
 
-// Keep is store.Keeper.
+// Keep is store.CommitWaiter.
 func (r *leaderState) Keep(index uint64, d store.Durability) error {
 	if r.Kept(index, d) {
 		return nil

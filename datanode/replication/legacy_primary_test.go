@@ -222,7 +222,7 @@ func TestQuiescedRestart(t *testing.T) {
 			s := a.member.Store()
 			tryPut := func() bool {
 				var tx store.Tx
-				s.Namespace(1).Begin(&tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(0, []byte("x"))}})
+				s.Namespace(1).Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, []byte("x"))}})
 				defer tx.End()
 				tx.Put(tx.DB(0), []byte("x"), store.Row{Type: store.TypeString, Data: []byte("x")})
 				return tx.Commit(store.Async) == nil

@@ -35,7 +35,7 @@ func (s *service) PutBack(ctx context.Context, r *atollpb.PutBackRequest) (*atol
 func (n *node) set(key, value string) {
 	n.c.t.Helper()
 	var tx store.Tx
-	n.member.Store().Namespace(1).Begin(&tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(0, []byte(key))}, Revision: n.views.Current().Revision()})
+	n.member.Store().Namespace(1).Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, []byte(key))}, Revision: n.views.Current().Revision()})
 	defer tx.End()
 	if value == "" {
 		tx.Delete(tx.DB(0), []byte(key))
@@ -47,7 +47,7 @@ func (n *node) set(key, value string) {
 
 func (n *node) get(key string) string {
 	var tx store.Tx
-	n.member.Store().Namespace(1).Begin(&tx, store.Run{})
+	n.member.Store().Namespace(1).Begin(&tx, store.TxOptions{})
 	defer tx.End()
 	r, _ := tx.Get(tx.DB(0), []byte(key))
 	return string(r.Data)
@@ -286,7 +286,7 @@ func (n *node) plainValues() *lost.Values {
 		Write: func(_ context.Context, v *atollpb.LostValue, changed func() (bool, error)) (atollpb.PutBackResult, string) {
 			s := n.member.Store()
 			var tx store.Tx
-			s.Namespace(v.GetNamespaceId()).Begin(&tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(int(v.GetDb()), v.GetKey())}})
+			s.Namespace(v.GetNamespaceId()).Begin(&tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(int(v.GetDb()), v.GetKey())}})
 			defer tx.End()
 			db := tx.DB(int(v.GetDb()))
 			if r, ok := tx.Get(db, v.GetKey()); ok == !v.GetRemoved() && bytes.Equal(r.Data, v.GetDump()) {

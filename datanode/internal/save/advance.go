@@ -20,16 +20,16 @@ import (
 // LogReader hands over the entries of a log behind an index, as replog.Files does.
 type LogReader func(ctx context.Context, after uint64, take func(body []byte) error) error
 
-// follows returns ErrForked if the log has another entry at the index where a save ends. The epochs are compared, and the checksums where
+// checkContinues returns ErrForked if the log has another entry at the index where a save ends. The epochs are compared, and the checksums where
 // the save has one: a data directory that was put back uses epochs and indexes a second time.
-func (r LogReader) follows(ctx context.Context, save *Saved) error {
+func (r LogReader) checkContinues(ctx context.Context, save *Saved) error {
 	man := save.man
 	epoch, sum := man.Epoch, uint32(0)
 	err := r(ctx, man.To-1, func(body []byte) error {
 		epoch, sum = replog.BodyEpoch(body), replog.Checksum(body)
-		return errBeyond
+		return errAfterTarget
 	})
-	if !errors.Is(err, errBeyond) {
+	if !errors.Is(err, errAfterTarget) {
 		if errors.Is(err, replog.ErrGone) { // the log may begin after the save
 			return nil
 		}
@@ -56,12 +56,12 @@ func (m *Manager) FetchDir() (string, error) {
 func (m *Manager) FetchedAt(ctx context.Context, read LogReader, at time.Time) (*PointInTime, error) {
 	save, err := Open(m.cfg.FS, m.restorePath(restoreFetchedDir))
 	if err == nil {
-		err = read.follows(ctx, save)
+		err = read.checkContinues(ctx, save)
 	}
 	if err != nil {
 		return nil, err
 	}
-	return &PointInTime{m: m, ms: at.UnixMilli(), save: save, read: read}, nil
+	return &PointInTime{m: m, targetMS: at.UnixMilli(), save: save, read: read}, nil
 }
 
 // advancingFile is a save's manifest while Advance changes the other files. The directory is no save then.
@@ -97,7 +97,7 @@ func Advance(ctx context.Context, fs vfs.FS, dir string, o store.Options, read L
 	if err := renameManifest(fs, dir, manifestFile, advancingFile); err != nil { // before the first read, which may fail or be interrupted
 		return err
 	}
-	if err := read.follows(ctx, saved); errors.Is(err, ErrForked) {
+	if err := read.checkContinues(ctx, saved); errors.Is(err, ErrForked) {
 		return cmp.Or(renameManifest(fs, dir, advancingFile, manifestFile), err)
 	} else if err != nil {
 		return err
@@ -184,12 +184,12 @@ func (r *Replayed) apply(ctx context.Context, o store.Options, read LogReader, m
 	if err != nil {
 		return err
 	}
-	a := &applier{rows: rows, reader: shown, last: man.To}
+	a := &applier{store: rows, reader: shown, last: man.To}
 	err = read.replay(ctx, man, toMS, func(e *replog.Entry) error {
 		r.Last = time.UnixMilli(e.TimeMS)
 		return a.apply(ctx, e)
 	})
-	if r.Beyond = errors.Is(err, errBeyond); err != nil && !r.Beyond {
+	if r.Beyond = errors.Is(err, errAfterTarget); err != nil && !r.Beyond {
 		return fmt.Errorf("entry %d: %w", a.last+1, err)
 	}
 	if err := rows.ApplyTo(ctx, shown, a.last); err != nil {
@@ -211,7 +211,7 @@ func removeUnsaved(fs vfs.FS, dir string) error {
 		return err
 	}
 	for _, name := range names {
-		if store.Owns(name) && !knownDir(name) {
+		if store.Owns(name) && !isSaveDir(name) {
 			if err := fs.Remove(fs.PathJoin(dir, name)); err != nil {
 				return err
 			}

@@ -22,17 +22,17 @@ import (
 )
 
 // advanceToEnd brings a save up to the end of a fixture's log, with that fixture's present view.
-func (k *fixture) advanceToEnd(dir string, of *fixture) error {
-	must(k.T, of.Store.SyncLog())
+func (k *fixture) advanceToEnd(dir string, frozen *fixture) error {
+	must(k.T, frozen.Store.SyncLog())
 	read := func(ctx context.Context, after uint64, take func(body []byte) error) error {
-		files, err := replog.OpenFiles(of.FS, of.FS.PathJoin(of.m.disk.Generation(1), "log"))
+		files, err := replog.OpenFiles(frozen.FS, frozen.FS.PathJoin(frozen.m.disk.Generation(1), "log"))
 		if err != nil {
 			return err
 		}
 		return files.Read(ctx, after, take)
 	}
 	return Advance(k.T.Context(), k.FS, dir, k.Options(dir), read, math.MaxInt64, func(r Replayed) (*tenant.View, time.Time, error) {
-		return of.Views.Current(), r.Last, nil
+		return frozen.Views.Current(), r.Last, nil
 	})
 }
 

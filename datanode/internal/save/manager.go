@@ -156,10 +156,10 @@ func (m *Manager) Begin() (<-chan error, error) {
 	if err := m.ready(); err != nil {
 		return nil, err
 	}
-	s, err := m.savable()
-	var of moment
+	s, err := m.storeToSave()
+	var frozen frozenState
 	if err == nil {
-		of, err = m.freeze(s)
+		frozen, err = m.freeze(s)
 	}
 	if err != nil {
 		m.status.Failed = true
@@ -170,7 +170,7 @@ func (m *Manager) Begin() (<-chan error, error) {
 	result := make(chan error, 1)
 	var man *manifest
 	m.jobs.Start(func(ctx context.Context) (err error) {
-		man, err = m.writeRequested(ctx, s, of)
+		man, err = m.writeRequested(ctx, s, frozen)
 		return err
 	}, func(err error) {
 		m.status.Busy, m.status.Failed, m.status.Took = false, err != nil, m.cfg.Now().Sub(m.status.Began)
@@ -183,12 +183,12 @@ func (m *Manager) Begin() (<-chan error, error) {
 }
 
 // writeRequested writes a requested save, and then removes the oldest ones.
-func (m *Manager) writeRequested(ctx context.Context, s *store.Store, of moment) (*manifest, error) {
-	defer of.Release()
+func (m *Manager) writeRequested(ctx context.Context, s *store.Store, frozen frozenState) (*manifest, error) {
+	defer frozen.Release()
 	began := m.cfg.Now()
 	ctx, cancel := context.WithTimeout(ctx, saveMax)
 	defer cancel()
-	name, man, err := m.writeSave(ctx, s, of)
+	name, man, err := m.writeSave(ctx, s, frozen)
 	if err != nil {
 		m.cfg.Logger.Error("the save failed", "err", err)
 		return nil, err
@@ -208,24 +208,24 @@ func (m *Manager) beginPreemptible(s *store.Store, dir string) (<-chan error, er
 	if err := m.ready(); err != nil {
 		return nil, err
 	}
-	if current, err := m.savable(); err != nil {
+	if current, err := m.storeToSave(); err != nil {
 		return nil, err
 	} else if current != s {
 		return nil, errNotServing
 	}
-	of, err := m.freeze(s)
+	frozen, err := m.freeze(s)
 	if err != nil {
 		return nil, err
 	}
-	of.in = dir
+	frozen.parentDir = dir
 	m.preemptible = make(chan struct{})
 	result := make(chan error, 1)
 	m.jobs.Start(func(ctx context.Context) error {
-		defer of.Release()
+		defer frozen.Release()
 		ctx, cancel := context.WithTimeout(ctx, saveMax)
 		defer cancel()
 		began := m.cfg.Now()
-		name, man, err := m.writeSave(ctx, s, of)
+		name, man, err := m.writeSave(ctx, s, frozen)
 		if err == nil && m.cfg.FS.PathBase(dir) != temporaryDir { // A backup logs its own result.
 			m.cfg.Logger.Info("made an automatic save", "dir", m.cfg.FS.PathJoin(dir, name), "index", man.To,
 				"files", len(man.Files), "took", m.cfg.Now().Sub(began))
@@ -239,8 +239,8 @@ func (m *Manager) beginPreemptible(s *store.Store, dir string) (<-chan error, er
 	return result, nil
 }
 
-// savable returns the store that a save is made of. Damage would be copied as it is.
-func (m *Manager) savable() (*store.Store, error) {
+// storeToSave returns the store that a save is made of. Damage would be copied as it is.
+func (m *Manager) storeToSave() (*store.Store, error) {
 	s := m.cfg.Store()
 	if s == nil || m.cfg.Blocked() {
 		return nil, errNotServing

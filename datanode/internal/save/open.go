@@ -84,19 +84,19 @@ func parseManifest(b []byte) (*manifest, error) {
 		return nil, fmt.Errorf("%w: the checksum doesn't match", ErrDamage)
 	}
 	for _, f := range m.Files {
-		if f.Name == "" || f.Name == "." || f.Name == ".." || strings.ContainsAny(f.Name, `/\`) || !knownDir(f.Dir) {
+		if f.Name == "" || f.Name == "." || f.Name == ".." || strings.ContainsAny(f.Name, `/\`) || !isSaveDir(f.Dir) {
 			return nil, fmt.Errorf("%w: it lists the file %q", ErrDamage, f.Dir+"/"+f.Name)
 		}
 	}
 	return m, nil
 }
 
-func knownDir(name string) bool {
+func isSaveDir(name string) bool {
 	return slices.Contains(saveDirs(), name)
 }
 
-// fileSum returns the CRC-32C of a file in hex.
-func fileSum(fs vfs.FS, path string) (string, error) {
+// fileChecksum returns the CRC-32C of a file in hex.
+func fileChecksum(fs vfs.FS, path string) (string, error) {
 	f, err := fs.Open(path, vfs.SequentialReadsOption)
 	if err != nil {
 		return "", err
@@ -160,7 +160,7 @@ func (s *Saved) check(f savedFile) error {
 	if isTable(f.Name) {
 		return nil
 	}
-	if sum, err := fileSum(s.fs, path); err != nil {
+	if sum, err := fileChecksum(s.fs, path); err != nil {
 		return err
 	} else if sum != f.CRC {
 		return fmt.Errorf("%w: the file's checksum doesn't match", ErrDamage)
@@ -191,7 +191,7 @@ func (s *Saved) Verify(ctx context.Context, options func(dir string) store.Optio
 	}
 	if len(found) > 0 {
 		f := found[0]
-		if i := slices.IndexFunc(found, s.names); i >= 0 { // says more than what follows from it
+		if i := slices.IndexFunc(found, s.concernsFile); i >= 0 { // says more than what follows from it
 			f = found[i]
 		}
 		return fmt.Errorf("%s: %w: %s (and %d more findings)", f.File, ErrDamage, f.What, len(found)-1)
@@ -211,8 +211,8 @@ func (s *Saved) Unknown() []uint64 {
 	return *s.unknown
 }
 
-// names says whether a finding is of one of the save's files.
-func (s *Saved) names(found replog.Finding) bool {
+// concernsFile says whether a finding is of one of the save's files.
+func (s *Saved) concernsFile(found replog.Finding) bool {
 	return slices.ContainsFunc(s.man.Files, func(f savedFile) bool { return f.path(s.fs, s.dir) == found.File })
 }
 

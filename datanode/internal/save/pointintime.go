@@ -45,12 +45,12 @@ var ErrNotRestorable = errors.New("this moment can't be had back")
 
 // PointInTime is an earlier moment that this node can go back to. Close ends it. There is one at a time.
 type PointInTime struct {
-	m    *Manager
-	save *Saved       // nil: the present
-	ms   int64        // the moment in Unix milliseconds
-	read LogReader    // the log that continues the save
-	end  *logEnd      // of the node's log; nil: Open takes it
-	rows *store.Store // once it is open
+	m        *Manager
+	save     *Saved       // nil: the present
+	targetMS int64        // the moment in Unix milliseconds
+	read     LogReader    // the log that continues the save
+	end      *logEnd      // of the node's log; nil: Open takes it
+	store    *store.Store // once it is open
 
 	reachedMS int64 // time of the last entry that Open has replayed
 }
@@ -72,11 +72,11 @@ func (m *Manager) restorePath(elem ...string) string {
 // At finds what the state at a moment can be made of; the zero time is now. Errors are ErrNotRestorable, which says how far back this node can go, and
 // ErrDamage.
 func (m *Manager) At(ctx context.Context, at time.Time) (*PointInTime, error) {
-	s, err := m.savable()
+	s, err := m.storeToSave()
 	if err != nil {
 		return nil, err
 	}
-	p := &PointInTime{m: m, ms: at.UnixMilli(), end: logEndOf(s)}
+	p := &PointInTime{m: m, targetMS: at.UnixMilli(), end: logEndOf(s)}
 	if at.IsZero() {
 		return p, nil
 	}
@@ -119,7 +119,7 @@ type candidate struct {
 	dir        string
 	made       time.Time
 	generation uint64
-	present    bool // the generation is the one that is being served: its log has all there is
+	current    bool // the generation is the one that is being served: its log has all there is
 }
 
 // candidates lists the saves, newest first: those that were made by themselves, and each other one with the log of every generation.
@@ -174,12 +174,12 @@ func (p *PointInTime) useCandidate(ctx context.Context, c *candidate) (ok bool, 
 		return false, nil
 	}
 	p.read = log.Read
-	if c.present {
+	if c.current {
 		return true, nil
 	}
 	// The node had another log since. Where this one ends before the moment, nobody knows what is missing.
-	err = p.read.replay(ctx, p.save.man, p.ms, func(*replog.Entry) error { return nil })
-	return errors.Is(err, errBeyond), ignoreBeyond(err)
+	err = p.read.replay(ctx, p.save.man, p.targetMS, func(*replog.Entry) error { return nil })
+	return errors.Is(err, errAfterTarget), ignoreAfterTarget(err)
 }
 
 // linkLog links the segments of a generation's log, so that they stay. The newest ones may be only in the store's own
@@ -191,7 +191,7 @@ func (p *PointInTime) linkLog(c *candidate) error {
 		return err
 	}
 	dirs := []string{p.m.disk.Path(scheduledDir, strconv.FormatUint(c.generation, 10), scheduledLogDir)}
-	if c.present {
+	if c.current {
 		dirs = slices.Insert(dirs, 0, fs.PathJoin(p.m.disk.Generation(c.generation), "log"))
 	}
 	for _, dir := range dirs {
@@ -245,7 +245,7 @@ func (p *PointInTime) Open(ctx context.Context, namespace uint64, progress func(
 	if p.save != nil {
 		err = p.save.linkInto(ctx, dir)
 	} else {
-		err = p.m.copyPresent(ctx, dir)
+		err = p.m.copyCurrent(ctx, dir)
 	}
 	if err != nil {
 		return nil, err
@@ -255,27 +255,27 @@ func (p *PointInTime) Open(ctx context.Context, namespace uint64, progress func(
 	o.RowCacheBytes, o.SegmentBytes, o.RetainBytes, o.SyncEvery = restoreRowCache, restoreSegment, restoreSegment, restoreSyncEvery
 	o.Expired, o.Swept, o.Listeners, o.Paused = nil, nil, nil, nil
 	o.Fatal = func(err error) { cancel(err) }
-	if p.rows, err = store.Open(o); err != nil {
+	if p.store, err = store.Open(o); err != nil {
 		return nil, fmt.Errorf("open the rows of an earlier moment: %w", err)
 	}
 	if p.save == nil {
-		return p.rows, nil
+		return p.store, nil
 	}
 	if err := p.advance(ctx, namespace, progress); err != nil {
 		return nil, fmt.Errorf("bring a save up to the moment: %w", errors.Join(err, context.Cause(ctx)))
 	}
-	return p.rows, nil
+	return p.store, nil
 }
 
 // Replayed returns how many of the milliseconds from the save to the moment Open has replayed. It is for the progress function of Open to call.
 func (p *PointInTime) Replayed() (done, total uint64) {
 	from := p.save.man.MadeMs
-	return uint64(max(p.reachedMS-from, 0)), uint64(max(p.ms-from, 0))
+	return uint64(max(p.reachedMS-from, 0)), uint64(max(p.targetMS-from, 0))
 }
 
-// copyPresent makes a store's files of the rows that this node has now.
-func (m *Manager) copyPresent(ctx context.Context, dir string) error {
-	s, err := m.savable()
+// copyCurrent makes a store's files of the rows that this node has now.
+func (m *Manager) copyCurrent(ctx context.Context, dir string) error {
+	s, err := m.storeToSave()
 	if err != nil {
 		return err
 	}
@@ -324,27 +324,27 @@ func (s *Saved) linkInto(ctx context.Context, dir string) error {
 // advance applies the entries from the save up to the moment.
 func (p *PointInTime) advance(ctx context.Context, namespace uint64, progress func(done uint64)) error {
 	from := p.save.man.To
-	if at := p.rows.Applied(); at.Index != from || at.Epoch != p.save.man.Epoch {
+	if at := p.store.Applied(); at.Index != from || at.Epoch != p.save.man.Epoch {
 		return fmt.Errorf("%s: %w: it goes up to entry %d, and went up to %d", p.save.dir, ErrDamage, at.Index, from)
 	}
-	if err := p.rows.Log().Follow(); err != nil {
+	if err := p.store.Log().Follow(); err != nil {
 		return err
 	}
-	shown, err := p.rows.Log().NewReader(from + 1)
+	shown, err := p.store.Log().NewReader(from + 1)
 	if err != nil {
 		return err
 	}
 	if p.end == nil {
-		s, err := p.m.savable()
+		s, err := p.m.storeToSave()
 		if err != nil {
 			return err
 		}
 		p.end = logEndOf(s)
 	}
-	a := &applier{rows: p.rows, reader: shown, namespace: namespace, last: from}
+	a := &applier{store: p.store, reader: shown, namespace: namespace, last: from}
 	epoch := p.save.man.Epoch
 	p.reachedMS = p.save.man.MadeMs
-	err = p.read.replay(ctx, p.save.man, p.ms, func(e *replog.Entry) error {
+	err = p.read.replay(ctx, p.save.man, p.targetMS, func(e *replog.Entry) error {
 		if e.Index%progressEvery == 0 {
 			progress(e.Index - from)
 		}
@@ -354,15 +354,15 @@ func (p *PointInTime) advance(ctx context.Context, namespace uint64, progress fu
 	if err == nil && (epoch < p.end.epoch || a.last < p.end.index) {
 		return fmt.Errorf("%w: the log ends before it, at %s, and later entries are missing or not stored yet", ErrNotRestorable, time.UnixMilli(p.reachedMS).UTC().Format(time.RFC3339))
 	}
-	if err := ignoreBeyond(err); err != nil {
+	if err := ignoreAfterTarget(err); err != nil {
 		return fmt.Errorf("entry %d: %w", a.last+1, err)
 	}
-	return p.rows.ApplyTo(ctx, shown, a.last)
+	return p.store.ApplyTo(ctx, shown, a.last)
 }
 
 // applier gives a store the entries of another log, as a replica gets them.
 type applier struct {
-	rows      *store.Store
+	store     *store.Store
 	reader    *replog.Reader // of the store's own log
 	namespace uint64         // whose entries they are; 0: all
 	last      uint64         // index of the last one
@@ -371,10 +371,10 @@ type applier struct {
 }
 
 func (a *applier) apply(ctx context.Context, e *replog.Entry) (err error) {
-	if a.rec, err = store.AppendOnly(a.rec[:0], e, a.namespace); err != nil {
+	if a.rec, err = store.AppendNamespaceEntry(a.rec[:0], e, a.namespace); err != nil {
 		return err
 	}
-	if err := a.rows.Append(a.rec); err != nil {
+	if err := a.store.Append(a.rec); err != nil {
 		return err
 	}
 	a.last = e.Index
@@ -382,7 +382,7 @@ func (a *applier) apply(ctx context.Context, e *replog.Entry) (err error) {
 		return nil
 	}
 	a.size = 0
-	return a.rows.ApplyTo(ctx, a.reader, a.last)
+	return a.store.ApplyTo(ctx, a.reader, a.last)
 }
 
 // Room returns an error where the disk has no room for a copy of so many bytes.
@@ -397,8 +397,8 @@ func (p *PointInTime) Room(bytes uint64) error {
 // Close removes the rows.
 func (p *PointInTime) Close() error {
 	var err error
-	if p.rows != nil {
-		err = p.rows.Close()
+	if p.store != nil {
+		err = p.store.Close()
 	}
 	return errors.Join(err, p.m.cfg.FS.RemoveAll(p.m.restorePath()))
 }

@@ -72,7 +72,7 @@ func (w *historyWriter) step() {
 	other := (db + 1) % 3
 	run := func(f func(tx *store.Tx), does func(modelState)) {
 		w.T.Helper()
-		w.Store.Namespace(n).Begin(&w.tx, store.Run{Write: true, Exclusive: true, Revision: 1})
+		w.Store.Namespace(n).Begin(&w.tx, store.TxOptions{Write: true, Exclusive: true, Revision: 1})
 		defer w.tx.End()
 		f(&w.tx)
 		must(w.T, w.tx.Commit(store.Async))
@@ -167,7 +167,7 @@ func readState(t *testing.T, s *store.Store, n uint64) modelState {
 	t.Helper()
 	state := make(modelState)
 	var tx store.Tx
-	s.Namespace(n).Begin(&tx, store.Run{})
+	s.Namespace(n).Begin(&tx, store.TxOptions{})
 	defer tx.End()
 	for db := range store.Databases {
 		for key, row := range tx.Keys(tx.DB(db), store.KeyBounds{}) {

@@ -11,18 +11,18 @@ import (
 // clockSkewMax is how far the clocks of two healthy primaries may differ.
 const clockSkewMax = time.Minute
 
-// errBeyond ends a read of the log at an entry that is later than the moment.
-var errBeyond = errors.New("the entry is later")
+// errAfterTarget ends a read of the log at an entry that is later than the moment.
+var errAfterTarget = errors.New("the entry is later")
 
-func ignoreBeyond(err error) error {
-	if errors.Is(err, errBeyond) {
+func ignoreAfterTarget(err error) error {
+	if errors.Is(err, errAfterTarget) {
 		return nil
 	}
 	return err
 }
 
 // replay calls take for the entries that follow a save, up to a moment in Unix milliseconds. Every point-in-time restore uses it, from the node's own
-// log and from a stored one. It returns errBeyond if the log continues past the moment. It returns nil if the log ends first: the caller must then
+// log and from a stored one. It returns errAfterTarget if the log continues past the moment. It returns nil if the log ends first: the caller must then
 // know from elsewhere that no entry is missing, or report the time of the last entry in place of the moment.
 //
 // The simple rule is to stop at the first entry that is later than the moment. But entries carry the time of their primary's clock, and time can
@@ -44,19 +44,19 @@ func (r LogReader) replay(ctx context.Context, save *manifest, ms int64, take fu
 				return err
 			}
 			if e.Index > epochStart && e.TimeMS > ms {
-				return errBeyond
+				return errAfterTarget
 			}
 			after, afterMS = e.Index, e.TimeMS
 			return take(&e)
 		})
-		if !errors.Is(err, errBeyond) {
+		if !errors.Is(err, errAfterTarget) {
 			return err
 		}
 		if epochStart, err = r.epochBegunBetween(ctx, after, afterMS-clockSkewMax.Milliseconds(), ms); err != nil {
 			return err
 		}
 		if epochStart == 0 {
-			return errBeyond
+			return errAfterTarget
 		}
 	}
 }
@@ -72,17 +72,17 @@ func (r LogReader) epochBegunBetween(ctx context.Context, after uint64, fromMS, 
 		if e.Kind == replog.KindEpoch {
 			if fromMS <= e.TimeMS && e.TimeMS <= toMS {
 				index = e.Index
-				return errBeyond
+				return errAfterTarget
 			}
 			beganLater = e.TimeMS > toMS
 		}
 		if !beganLater && e.TimeMS-clockSkewMax.Milliseconds() > toMS {
-			return errBeyond
+			return errAfterTarget
 		}
 		return nil
 	})
 	if errors.Is(err, replog.ErrGone) { // a gap after the moment doesn't affect it
 		return 0, nil
 	}
-	return index, ignoreBeyond(err)
+	return index, ignoreAfterTarget(err)
 }

@@ -59,7 +59,7 @@ func TestReplayWithClocksThatDiffer(t *testing.T) {
 			last = e.Index
 			return nil
 		})
-		if last != c.last || errors.Is(err, errBeyond) != c.beyond || ignoreBeyond(err) != nil {
+		if last != c.last || errors.Is(err, errAfterTarget) != c.beyond || ignoreAfterTarget(err) != nil {
 			t.Errorf("%s: replayed up to entry %d, want %d: %v", c.name, last, c.last, err)
 		}
 	}

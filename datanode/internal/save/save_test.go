@@ -109,7 +109,7 @@ func (k *fixture) keys(dir string) int {
 	must(k.T, s.BeginEpoch(saved.Floor()+1, "another", saved.Floor()+1)) // as its new primary does
 	n := int(s.Namespace(1).Counters().Keys)
 	var tx store.Tx
-	s.Namespace(1).Begin(&tx, store.Run{})
+	s.Namespace(1).Begin(&tx, store.TxOptions{})
 	defer tx.End()
 	for i := range n {
 		if row, ok := tx.Get(tx.DB(0), savetest.Key(i)); !ok || string(row.Data) != fmt.Sprintf("%0200d", i) {
@@ -223,8 +223,8 @@ func TestPromiseP1Save(t *testing.T) {
 	})
 }
 
-// TestSaveIsOfItsMoment: a save has what was acknowledged before it was asked for, and nothing that came after, however much that is.
-func TestSaveIsOfItsMoment(t *testing.T) {
+// TestSaveExcludesLaterWrites: a save has what was acknowledged before it was asked for, and nothing that came after, however much that is.
+func TestSaveExcludesLaterWrites(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newFixture(t, vfs.NewMem())
 		k.Fill(0, 3000)
@@ -244,7 +244,7 @@ func TestSaveIsOfItsMoment(t *testing.T) {
 }
 
 // Two saves of one moment have two names.
-func TestSavesOfOneMoment(t *testing.T) {
+func TestSavesInOneMillisecond(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		k := newFixture(t, vfs.NewMem())
 		k.Fill(0, 100)

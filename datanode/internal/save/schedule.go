@@ -112,15 +112,15 @@ func (d disk) scheduledSaves() ([]ScheduledSet, error) {
 
 // scheduler makes a member's automatic saves. It is for one goroutine.
 type scheduler struct {
-	m       *Manager
-	linked  *store.Store // whose log is being linked
-	running <-chan error // nil: no save is being made
-	retry   time.Time    // no new save before
-	failing bool
+	m         *Manager
+	linked    *store.Store // whose log is being linked
+	running   <-chan error // nil: no save is being made
+	notBefore time.Time    // no new save before
+	failing   bool
 
-	sized     time.Time // when limitSize last measured the saves
-	belowHalf bool      // they took at most half of their limit then
-	early     bool      // limitSize has asked for a save ahead of the schedule
+	sizeChecked time.Time // when limitSize last measured the saves
+	belowHalf   bool      // they took at most half of their limit then
+	early       bool      // limitSize has asked for a save ahead of the schedule
 }
 
 // RunSchedule makes and prunes the scheduled saves until ctx ends.
@@ -168,7 +168,7 @@ func (a *scheduler) step() error {
 		case err := <-a.running:
 			a.running = nil
 			if err != nil {
-				a.retry = now.Add(scheduleRetry)
+				a.notBefore = now.Add(scheduleRetry)
 			}
 			return errors.Join(ignorePreempted(err), a.prune(a.m.cfg.ScheduleRetain))
 		default:
@@ -182,8 +182,8 @@ func (a *scheduler) step() error {
 		return a.prune(0)
 	}
 	if a.m.LowOnSpace() {
-		a.retry = now.Add(lowSpaceWait)
-		return a.makeRoom(list)
+		a.notBefore = now.Add(lowSpaceWait)
+		return a.freeSpace(list)
 	}
 	if removed, err := a.limitSize(list, now); err != nil || removed {
 		return err
@@ -193,7 +193,7 @@ func (a *scheduler) step() error {
 		return a.link()
 	}
 	generation := a.m.disk.NumberOf(s)
-	if !now.Before(a.retry) && (a.early || a.due(list, generation, s.Applied().Index, now)) {
+	if !now.Before(a.notBefore) && (a.early || a.due(list, generation, s.Applied().Index, now)) {
 		return a.begin(s, now)
 	}
 	if slices.ContainsFunc(list, func(g ScheduledSet) bool { return g.Generation == generation && len(g.Saves) > 0 }) {
@@ -240,7 +240,7 @@ func (a *scheduler) begin(s *store.Store, now time.Time) error {
 	}
 	making, err := a.m.beginPreemptible(s, dir)
 	if err != nil {
-		a.retry = now.Add(scheduleRetry)
+		a.notBefore = now.Add(scheduleRetry)
 		return errors.Join(ignorePreempted(err), a.prune(a.m.cfg.ScheduleRetain))
 	}
 	a.running, a.early = making, false
@@ -260,8 +260,8 @@ func (a *scheduler) link() error {
 	return nil
 }
 
-// makeRoom removes the oldest saves, and the log before the next, until the disk isn't short.
-func (a *scheduler) makeRoom(list []ScheduledSet) error {
+// freeSpace removes the oldest saves, and the log before the next, until the disk isn't short.
+func (a *scheduler) freeSpace(list []ScheduledSet) error {
 	had := countSaves(list)
 	if len(list) == 0 {
 		return nil

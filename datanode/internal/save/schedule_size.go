@@ -33,7 +33,7 @@ func (s sizes) sum() (n int64) {
 // It never removes the last save, since nobody could restore until the next one. Instead it asks for an early save: when the saves pass half of their
 // limit, so that the window keeps that much of the log once the older ones go, and when a single save is over the limit.
 func (a *scheduler) limitSize(list []ScheduledSet, now time.Time) (removed bool, err error) {
-	if now.Sub(a.sized).Abs() < sizeCheckEvery {
+	if now.Sub(a.sizeChecked).Abs() < sizeCheckEvery {
 		return false, nil
 	}
 	u, err := a.m.cfg.FS.GetDiskUsage(a.m.cfg.Dir)
@@ -51,7 +51,7 @@ func (a *scheduler) limitSize(list []ScheduledSet, now time.Time) (removed bool,
 		return true, a.prune(saves - 1)
 	}
 	a.early = a.early || taken > limit || taken > limit/2 && a.belowHalf
-	a.sized, a.belowHalf = now, taken <= limit/2
+	a.sizeChecked, a.belowHalf = now, taken <= limit/2
 	return false, nil
 }
 

@@ -111,14 +111,14 @@ func TestScheduledSaveIsPreempted(t *testing.T) {
 	})
 }
 
-// roomyDisk has as much free as a test says.
-type roomyDisk struct {
+// fakeUsageDisk has as much free as a test says.
+type fakeUsageDisk struct {
 	vfs.FS
 	free  func() uint64
 	total uint64 // 0: 100,000
 }
 
-func (d roomyDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
+func (d fakeUsageDisk) GetDiskUsage(string) (vfs.DiskUsage, error) {
 	return vfs.DiskUsage{AvailBytes: d.free(), TotalBytes: cmp.Or(d.total, 100_000)}, nil
 }
 
@@ -127,7 +127,7 @@ func TestScheduledSavesOnLowSpace(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		var free atomic.Value // a function, which the store's own loop calls too
 		free.Store(func() uint64 { return 1 << 40 })
-		k, a := newScheduledFixture(t, roomyDisk{vfs.NewMem(), func() uint64 { return free.Load().(func() uint64)() }, 0})
+		k, a := newScheduledFixture(t, fakeUsageDisk{vfs.NewMem(), func() uint64 { return free.Load().(func() uint64)() }, 0})
 		k.m.cfg.Options = func(dir string) store.Options {
 			o := k.Options(dir)
 			o.ReserveBytes = 1000
@@ -182,10 +182,10 @@ func TestScheduledSavesKeepTheirLog(t *testing.T) {
 			if started {
 				a = (&scheduler{m: k.m})
 			}
-			a.retry = k.m.cfg.Now().Add(lowSpaceWait)
+			a.notBefore = k.m.cfg.Now().Add(lowSpaceWait)
 			must(t, a.step())
 			for range 10 { // which begins other segments
-				k.Store.Namespace(1).Begin(&k.tx, store.Run{Write: true, Exclusive: true})
+				k.Store.Namespace(1).Begin(&k.tx, store.TxOptions{Write: true, Exclusive: true})
 				k.tx.Put(k.tx.DB(0), savetest.Key(0), store.Row{Type: store.TypeString, Data: make([]byte, 1<<20)})
 				err := k.tx.Commit(store.Async)
 				k.tx.End()
@@ -204,7 +204,7 @@ func TestScheduledSavesKeepTheirLog(t *testing.T) {
 func TestScheduledSavesAreBounded(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		const total = 1 << 18
-		k, a := newScheduledFixture(t, roomyDisk{vfs.NewMem(), func() uint64 { return total / 2 }, total})
+		k, a := newScheduledFixture(t, fakeUsageDisk{vfs.NewMem(), func() uint64 { return total / 2 }, total})
 		k.m.cfg.ScheduleRetain = 100
 		removed := false
 		for n := range 40 {
@@ -227,11 +227,11 @@ func TestScheduledSavesAreBounded(t *testing.T) {
 }
 
 // Writes that make the saves exceed their part of the disk shrink the restore window, but never empty it.
-func TestChurnKeepsARestoreWindow(t *testing.T) {
+func TestOverwritesKeepARestoreWindow(t *testing.T) {
 	bubbletest.Run(t, func(t *testing.T) {
 		const total = 1 << 22
 		for _, kept := range []int{1, 4} {
-			k, a := newScheduledFixture(t, roomyDisk{vfs.NewMem(), func() uint64 { return total / 2 }, total})
+			k, a := newScheduledFixture(t, fakeUsageDisk{vfs.NewMem(), func() uint64 { return total / 2 }, total})
 			k.m.cfg.ScheduleEvery, k.m.cfg.ScheduleRetain = 6*time.Hour, kept
 			must(t, a.stepUntilIdle())
 			first := k.scheduledSaves(k.FS)[0].Saves[0]
@@ -262,7 +262,7 @@ func TestChurnKeepsARestoreWindow(t *testing.T) {
 func (k *fixture) churn() {
 	k.T.Helper()
 	for last := k.Store.Log().State().Last; k.Store.Log().State().First <= last+2; {
-		k.Store.Namespace(1).Begin(&k.tx, store.Run{Write: true, Exclusive: true, Patient: true})
+		k.Store.Namespace(1).Begin(&k.tx, store.TxOptions{Write: true, Exclusive: true, Patient: true})
 		k.tx.Put(k.tx.DB(0), savetest.Key(0), store.Row{Type: store.TypeString, Data: make([]byte, 1<<19)})
 		err := k.tx.Commit(store.Local)
 		k.tx.End()

@@ -19,8 +19,8 @@ import (
 )
 
 // writeSave makes a save, and returns its name. Nothing of it is seen before all of it is fsynced.
-func (m *Manager) writeSave(ctx context.Context, s *store.Store, of moment) (name string, man *manifest, err error) {
-	fs, temp := m.cfg.FS, m.cfg.FS.PathJoin(of.in, savingDir)
+func (m *Manager) writeSave(ctx context.Context, s *store.Store, frozen frozenState) (name string, man *manifest, err error) {
+	fs, temp := m.cfg.FS, m.cfg.FS.PathJoin(frozen.parentDir, savingDir)
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, fs.RemoveAll(temp))
@@ -32,16 +32,16 @@ func (m *Manager) writeSave(ctx context.Context, s *store.Store, of moment) (nam
 	if err := fs.MkdirAll(temp, 0o700); err != nil {
 		return "", nil, err
 	}
-	cp, err := of.Checkpoint(ctx, store.PebbleDir(temp, fs.PathJoin))
+	cp, err := frozen.Checkpoint(ctx, store.PebbleDir(temp, fs.PathJoin))
 	if err != nil {
 		return "", nil, err
 	}
 	defer cp.Pin.Release()
-	at := of.to
+	at := frozen.last
 	if err := s.CopyLog(ctx, temp, cp.From, at.Index); err != nil {
 		return "", nil, err
 	}
-	if err := tenant.WriteView(fs, temp, of.view); err != nil {
+	if err := tenant.WriteView(fs, temp, frozen.view); err != nil {
 		return "", nil, fmt.Errorf("write the view: %w", err)
 	}
 	if err := s.Damaged(); err != nil { // found by what has read it
@@ -50,17 +50,17 @@ func (m *Manager) writeSave(ctx context.Context, s *store.Store, of moment) (nam
 	now := m.cfg.Now()
 	man = &manifest{
 		Format: saveFormat, NodeID: m.cfg.NodeID, ClusterID: m.cfg.ClusterID(), MadeMs: now.UnixMilli(),
-		History: at.History, Epoch: at.Epoch, From: cp.From.Index, To: at.Index, MinRevision: at.MinRevision, View: of.view.Revision(),
+		History: at.History, Epoch: at.Epoch, From: cp.From.Index, To: at.Index, MinRevision: at.MinRevision, View: frozen.view.Revision(),
 	}
 	if man.Files, err = listSave(fs, temp); err != nil {
 		return "", nil, err
 	}
-	if of.name != "" {
-		return of.name, man, m.publishSave(temp, fs.PathJoin(of.in, of.name), man)
+	if frozen.name != "" {
+		return frozen.name, man, m.publishSave(temp, fs.PathJoin(frozen.parentDir, frozen.name), man)
 	}
 	for {
 		name = now.UTC().Format(saveTime) + "-" + strconv.FormatUint(at.Index, 10)
-		if path := fs.PathJoin(of.in, name); missing(fs, path) {
+		if path := fs.PathJoin(frozen.parentDir, name); missing(fs, path) {
 			return name, man, m.publishSave(temp, path, man)
 		}
 		now = now.Add(time.Millisecond) // another one was made in the same
@@ -94,30 +94,30 @@ func (m *Manager) publishSave(temp, path string, man *manifest) error {
 	return diskfile.SyncDir(fs, fs.PathDir(path))
 }
 
-// moment is what a save is made of.
-type moment struct {
-	*store.Moment
-	view *tenant.View
-	to   store.Applied // the last entry of it; one that is kept has all of the log, shown or not
-	in   string        // the directory of the save's own
-	name string        // empty: the save is named after its time
+// frozenState is what a save is made of.
+type frozenState struct {
+	*store.FreezePoint
+	view      *tenant.View
+	last      store.Applied // the last entry of it; one that is kept has all of the log, shown or not
+	parentDir string        // the directory of the save's own
+	name      string        // empty: the save is named after its time
 }
 
 // freeze holds the present moment, with a view that is at least what its entries need (P1). The view is taken first, so that the
 // purge of a namespace whose tombstone it no longer has is among the entries: this node had applied that before the tombstone went.
-func (m *Manager) freeze(s *store.Store) (moment, error) {
+func (m *Manager) freeze(s *store.Store) (frozenState, error) {
 	for {
 		v := m.cfg.Views.Current()
 		at, err := s.Freeze()
 		if err != nil {
-			return moment{}, err
+			return frozenState{}, err
 		}
 		if v != nil && v.Revision() >= at.At.MinRevision {
-			return moment{at, v, at.At, m.disk.Path(RequestedDir), ""}, nil
+			return frozenState{at, v, at.At, m.disk.Path(RequestedDir), ""}, nil
 		}
 		at.Release()
 		if m.cfg.Views.Current() == v { // else an entry has come between the two, with the view that it needs
-			return moment{}, fmt.Errorf("%w: the data needs view %d", errNotServing, at.At.MinRevision)
+			return frozenState{}, fmt.Errorf("%w: the data needs view %d", errNotServing, at.At.MinRevision)
 		}
 	}
 }
@@ -139,7 +139,7 @@ func listSave(fs vfs.FS, dir string) ([]savedFile, error) {
 			f := savedFile{Dir: sub, Name: name}
 			info, err := fs.Stat(f.path(fs, dir))
 			if err == nil && !isTable(name) {
-				f.CRC, err = fileSum(fs, f.path(fs, dir))
+				f.CRC, err = fileChecksum(fs, f.path(fs, dir))
 			}
 			if err != nil {
 				return nil, fmt.Errorf("list the save: %w", err)
@@ -156,21 +156,21 @@ func isTable(name string) bool { return strings.HasSuffix(name, ".sst") }
 // SaveWholeLog makes a save with the given name that includes the log entries which s has not applied. The caller holds
 // a claim, and nothing appends to s or applies entries meanwhile.
 func (m *Manager) SaveWholeLog(ctx context.Context, s *store.Store, name string) error {
-	of, err := m.freeze(s)
+	frozen, err := m.freeze(s)
 	if err != nil {
 		return err
 	}
-	defer of.Release()
-	of.name = name
-	if of.view, of.to, err = m.viewOfAll(ctx, s, of.At); err != nil {
+	defer frozen.Release()
+	frozen.name = name
+	if frozen.view, frozen.last, err = m.wholeLogView(ctx, s, frozen.At); err != nil {
 		return err
 	}
-	_, _, err = m.writeSave(ctx, s, of)
+	_, _, err = m.writeSave(ctx, s, frozen)
 	return err
 }
 
-// viewOfAll returns the end of the log, which goes on behind the last entry shown, and a view that this needs. Nobody appends or applies meanwhile.
-func (m *Manager) viewOfAll(ctx context.Context, s *store.Store, at store.Applied) (*tenant.View, store.Applied, error) {
+// wholeLogView returns the end of the log, which goes on behind the last entry shown, and a view that this needs. Nobody appends or applies meanwhile.
+func (m *Manager) wholeLogView(ctx context.Context, s *store.Store, at store.Applied) (*tenant.View, store.Applied, error) {
 	r, err := s.Log().NewReader(at.Index + 1)
 	if err != nil {
 		return nil, at, err

@@ -90,7 +90,7 @@ func (k *Node) Current() *store.Store { return k.Store }
 // ReadString returns a string's raw value. It stands in for the DUMP encoding in a list of lost writes.
 func ReadString(s *store.Store, e store.Edit, _ int) (store.Type, []byte, int64, error) {
 	var tx store.Tx
-	s.Namespace(e.Namespace).Begin(&tx, store.Run{})
+	s.Namespace(e.Namespace).Begin(&tx, store.TxOptions{})
 	defer tx.End()
 	r, ok := tx.Get(tx.DB(e.DB), e.Key)
 	if !ok {
@@ -119,7 +119,7 @@ func (k *Node) Put(i int) error { return k.PutAt(i, k.Views.Current().Revision()
 // PutAt is Put with an entry that needs the given view.
 func (k *Node) PutAt(i int, revision uint64) error {
 	key := Key(i)
-	k.Store.Namespace(1).Begin(&k.tx, store.Run{Write: true, Hashes: []uint64{store.HashKey(0, key)}, Revision: revision})
+	k.Store.Namespace(1).Begin(&k.tx, store.TxOptions{Write: true, Hashes: []uint64{store.HashKey(0, key)}, Revision: revision})
 	defer k.tx.End()
 	k.tx.Put(k.tx.DB(0), key, store.Row{Type: store.TypeString, Data: fmt.Appendf(nil, "%0200d", i)})
 	return k.tx.Commit(store.Async)
