@@ -28,7 +28,7 @@ func (demotedWaiter) Appending(uint64) {}
 // Keep is store.CommitWaiter.
 func (d demotedWaiter) Keep(index uint64, level store.Durability) error {
 	for over := time.Now().Add(d.scale.Of(commitWaitMax)); !d.Kept(index, level); time.Sleep(leaderTick) {
-		if time.Now().After(over) || d.store.Awaited() { // by the next reign perhaps, without which nothing is confirmed
+		if time.Now().After(over) || d.store.Awaited() { // by the next leader state perhaps, without which nothing is confirmed
 			return store.ErrMaybe
 		}
 	}

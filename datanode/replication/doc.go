@@ -1,8 +1,15 @@
-// Package replication keeps the nodes of a group equal: it holds a node's generation, makes the node
-// a primary or a replica as the view says, streams the log and snapshots as a source, and takes them
-// as a follower.
+// Package replication implements primary-backup replication between the data nodes of a group. A Member makes its node
+// the primary or a replica, as the metadata service's view says.
 //
-// Start reading at member.go, which decides what the node is. source.go and checkpoint.go are the
-// primary's side, follower.go and fetch.go a replica's; decide.go holds the one rule for "continue, cut or
-// snapshot". DESIGN.md says why.
+// Start reading at member.go and role.go, which decide the node's role. The other files fall into these parts:
+//
+//   - The primary: leader.go tracks acknowledgements and the lease, source.go streams the log, and follow_decision.go
+//     decides whether a replica can continue, must truncate its log, or needs a full sync.
+//   - A replica: follower.go connects to the primary, and follower_stream.go appends and applies its entries.
+//   - Full sync: fullsync_source.go sends a checkpoint, and the other fullsync files download and install it.
+//   - Failover: vote.go, fence.go, liveness.go, switchover.go and the demoted files.
+//   - legacy_primary.go leads a group that has no record, as in clusters of format version 1.
+//
+// Saves are in datanode/internal/save, lost writes in datanode/lost, and the directory layout in
+// datanode/internal/generation. DESIGN.md gives the invariants.
 package replication

@@ -17,7 +17,7 @@ func TestStatusWhileFullSyncIsUncommitted(t *testing.T) {
 		eventually(t, "the replica", nodes[1].ready)
 		var st Status
 		eventually(t, "a look between two heartbeats", func() bool {
-			b.blocked.Store(&b.uncommitted) // as adopt does where the group has yet to keep the last entries
+			b.blocked.Store(&b.uncommitted) // as installStaged does where the group has yet to keep the last entries
 			st = b.Status()
 			return b.Blocked() == &b.uncommitted
 		})

@@ -50,7 +50,7 @@ func (m *Member) Promise(ctx context.Context, r *atollpb.PromiseRequest) (*atoll
 	if err := m.votes.fence(r.GetEpoch()); err != nil {
 		return nil, status.Error(codes.Unavailable, err.Error())
 	}
-	m.stopAcknowledging(r.GetEpoch()) // a reign that has begun meanwhile
+	m.stopAcknowledging(r.GetEpoch()) // a leader state that has begun meanwhile
 	if m.current.Load() != s {        // a full sync has ended meanwhile, with another log
 		return &atollpb.PromiseResponse{Refused: "this node has just taken a full sync"}, nil
 	}
@@ -79,7 +79,7 @@ func waitForEntry(ctx context.Context, s *store.Store, at *atollpb.Position) err
 
 // stopAcknowledging ends acknowledging in an epoch, if this node leads it.
 func (m *Member) stopAcknowledging(epoch uint64) {
-	m.roleMu.Lock() // else the store may be another reign's by the time that it stops
+	m.roleMu.Lock() // else the store may be another leader state's by the time that it stops
 	defer m.roleMu.Unlock()
 	r := m.leader.Load()
 	if r == nil || r.epoch > epoch || r.hasEnded() {

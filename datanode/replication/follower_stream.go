@@ -36,7 +36,7 @@ type receiver struct {
 
 type viewNeed struct{ index, revision uint64 }
 
-// receive runs the intake until the stream breaks.
+// receive runs the receiver until the stream breaks.
 func (f *follower) receive(ctx context.Context, cancel context.CancelFunc, stream sourceStream, s *store.Store, d *atollpb.FollowDecision) error {
 	in := &receiver{f: f, stream: stream, store: s, changed: make(chan struct{}), syncs: make(chan struct{}, 1)}
 	if d.GetSource() != nil {

@@ -37,10 +37,10 @@ type leaderState struct {
 
 	mu             sync.Mutex
 	p              group.Primary
-	lastAck        map[group.Member]time.Duration // when each member has acknowledged last, or the reign began
+	lastAck        map[group.Member]time.Duration // when each member has acknowledged last, or the leader state began
 	pendingDurable []uint64                       // entries that members have yet to fsync, ascending
 	ended          bool
-	changed        chan struct{} // closed when members have more, or the reign ends; nil while nobody waits
+	changed        chan struct{} // closed when members have more, or the leader state ends; nil while nobody waits
 
 	// What Kept reads without the lock. Times are of clock.
 	opensAt, leaseEnd atomic.Int64
@@ -190,14 +190,14 @@ func (r *leaderState) end() {
 	}
 }
 
-// hasEnded reports whether the reign has ended.
+// hasEnded reports whether the leader state has ended.
 func (r *leaderState) hasEnded() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.ended
 }
 
-// run asks for the lease and for changes of the in-sync set, until the reign ends.
+// run asks for the lease and for changes of the in-sync set, until the leader state ends.
 func (r *leaderState) run(ctx context.Context) {
 	var calls sync.WaitGroup
 	defer calls.Wait()

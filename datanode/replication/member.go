@@ -92,7 +92,7 @@ type Member struct {
 	unpurged      bool       // a deleted namespace waits for its purge entry; only Run's goroutine uses it
 	votes         voteStore
 	leader        atomic.Pointer[leaderState] // nil: this node doesn't lead, or its group has no record
-	roleMu        sync.Mutex                  // held while a reign ends
+	roleMu        sync.Mutex                  // held while a leader state ends
 	stopping      stopNotice
 	source        *source
 	follow        *follower

@@ -106,7 +106,7 @@ func (m *Member) becomePrimary(ctx context.Context, g *atollpb.Group, r group.Re
 	now := newLeaderState(m, s, p)
 	ctx, now.stop = context.WithCancel(ctx)
 	s.KeptNextBy(now)
-	// A promise to end the epoch comes before this, and then the node doesn't lead, or finds the reign and ends it.
+	// A promise to end the epoch comes before this, and then the node doesn't lead, or finds the leader state and ends it.
 	if err := m.votes.unlessFenced(r.Epoch, func() error {
 		if !first {
 			s.Resume()

@@ -114,7 +114,7 @@ func (b *voteStore) open(c *Config, lost bool) error {
 	return b.write(b.vote)
 }
 
-// write makes a promise durable, and then the node's. The lock is held, or nobody else has the ballot yet.
+// write makes a promise durable, and then the node's. The lock is held, or nobody else has the voteStore yet.
 func (b *voteStore) write(v group.Vote) error {
 	machine := b.self.Boot
 	if b.losses > 0 {
