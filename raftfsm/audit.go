@@ -109,7 +109,7 @@ func actionOf(c Command) string {
 
 // compare calls changed for each field that differs between two messages of one type, either of which may be nil, in the
 // order of their numbers; those of a message inside have its name before theirs. Fields of bytes hold secrets
-// and their hashes, and are never shown. What follows from the change itself isn't either, and what aside tells only if all is asked for.
+// and their hashes, and are never shown. What follows from the change itself isn't either, and a redundant field only if all is asked for.
 func compare(prefix string, before, after protoreflect.Message, all bool, changed func(field, before, after string)) {
 	either := after
 	if either == nil {
@@ -121,7 +121,7 @@ func compare(prefix string, before, after protoreflect.Message, all bool, change
 	fields := either.Descriptor().Fields()
 	for i := range fields.Len() {
 		f := fields.Get(i)
-		if f.Kind() == protoreflect.BytesKind || f.Name() == "modified_revision" || f.Name() == "modified_ms" || !all && aside(f) {
+		if f.Kind() == protoreflect.BytesKind || f.Name() == "modified_revision" || f.Name() == "modified_ms" || !all && isRedundantField(f) {
 			continue
 		}
 		name := prefix + string(f.Name())
@@ -136,9 +136,9 @@ func compare(prefix string, before, after protoreflect.Message, all bool, change
 	}
 }
 
-// aside reports whether a field of a group's record repeats in other words what stands beside the record, or is a name that says nothing to people: of a disk,
+// isRedundantField reports whether a field of a group's record repeats in other words what stands beside the record, or is a name that says nothing to people: of a disk,
 // or of a boot. One of these may be all that a change has changed.
-func aside(f protoreflect.FieldDescriptor) bool {
+func isRedundantField(f protoreflect.FieldDescriptor) bool {
 	switch f.Parent().Name() {
 	case "GroupRecord":
 		return f.Name() == "revision" || f.Name() == "primary" || f.Name() == "before" || f.Name() == "in_sync" || f.Name() == "min_insync_set"
