@@ -178,7 +178,7 @@ func (s *workload) ask(method, path string, header map[string]string, in, out an
 	}
 }
 
-// settings reads and changes registers until the storm is over.
+// settings reads and changes registers until the workload is stopped.
 func (s *workload) settings(client int) {
 	for !s.stopped() {
 		name := fmt.Sprintf("register%d", s.network.roll(3))
@@ -243,7 +243,7 @@ type request struct {
 	made      string // once it has succeeded
 }
 
-// keyed makes namespaces and tokens, and rotates tokens, until the storm is over. Each request is repeated until it
+// keyed makes namespaces and tokens, and rotates tokens, until the workload is stopped. Each request is repeated until it
 // has succeeded, by two at once at times, and again at any later time.
 func (s *workload) keyed(client int) {
 	const namespace = "keyed"
@@ -356,7 +356,7 @@ func (s *workload) lookFor(client int, r *request) {
 	s.history.add(client, op, call, s.now())
 }
 
-// changeLeader changes the leader: it hands over, or is killed and comes back from its disk.
+// changeLeader changes the leader: it transfers its leadership, or is killed and comes back from its disk.
 func (s *workload) changeLeader(kill bool) {
 	leader := -1
 	s.nodes[0].until("a leader", func() bool {

@@ -43,7 +43,7 @@ func diskOf(t *testing.T, s *badStore, stallMax time.Duration) (d *disk, fatal c
 	}, fatal
 }
 
-// written returns once the node is ready and has written its identity and its spare, which it otherwise does in the background.
+// written returns once the node is ready and has written its identity and its disk reserve, which it otherwise does in the background.
 func (r *running) written() {
 	r.t.Helper()
 	r.ready()
