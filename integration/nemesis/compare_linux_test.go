@@ -12,6 +12,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/replication"
+	"github.com/atolldb/atoll/internal/retry"
 )
 
 const (
@@ -56,7 +57,7 @@ func (c *cluster) awaitComparisons() {
 			}
 		}
 		if pending != nil {
-			sleep(ctx, 5*pollEvery) // a scrape is expensive
+			retry.Sleep(ctx, 5*pollEvery) // a scrape is expensive
 		}
 		return pending
 	})

@@ -10,6 +10,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -50,16 +51,16 @@ var faults = []fault{
 	{"stop the data node for moments", false, func(f *trouble) {
 		for range 20 {
 			f.nodeOn(f.data).signal(syscall.SIGSTOP)
-			sleep(f.ctx, time.Duration(f.rng.IntN(400))*time.Millisecond)
+			retry.Sleep(f.ctx, time.Duration(f.rng.IntN(400))*time.Millisecond)
 			f.nodeOn(f.data).signal(syscall.SIGCONT)
-			sleep(f.ctx, time.Duration(f.rng.IntN(100))*time.Millisecond)
+			retry.Sleep(f.ctx, time.Duration(f.rng.IntN(100))*time.Millisecond)
 		}
 	}},
 	{"stop the metadata node", false, func(f *trouble) { f.pause(f.nodeOn(f.meta)) }},
 	{"stop the metadata leader and the data node", false, func(f *trouble) { f.pause(f.leader(), f.nodeOn(f.data)) }},
 	{lostTail, false, func(f *trouble) {
 		f.each(func(other int) { f.cut(f.victim, other) })
-		sleep(f.ctx, time.Duration(200+f.rng.IntN(1000))*time.Millisecond)
+		retry.Sleep(f.ctx, time.Duration(200+f.rng.IntN(1000))*time.Millisecond)
 		f.long = max(f.long, failoverTime)
 		f.pause(f.nodeOn(f.meta), f.nodeOn(f.data))
 		f.back() // only now, or the kernel would retransmit the last writes before the failover
@@ -155,7 +156,7 @@ var faults = []fault{
 		for _, p := range slices.Concat(f.data, f.meta) {
 			p.stop()
 			p.start()
-			sleep(f.ctx, time.Second)
+			retry.Sleep(f.ctx, time.Second)
 		}
 	}},
 	{"move the primary", false, func(f *trouble) {
@@ -179,7 +180,7 @@ var faults = []fault{
 }
 
 // wait lets the fault last.
-func (f *trouble) wait() { sleep(f.ctx, f.long) }
+func (f *trouble) wait() { retry.Sleep(f.ctx, f.long) }
 
 // pause stops processes for as long as the fault lasts.
 func (f *trouble) pause(processes ...*process) {

@@ -11,6 +11,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/internal/retry"
 )
 
 // tenant is a namespace with a durability, and what was done in it.
@@ -70,16 +72,9 @@ func (w *worker) run(ctx context.Context, pause time.Duration) {
 	for ctx.Err() == nil {
 		if !w.attempt() {
 			w.node = w.rng.IntN(len(w.nodes))
-			sleep(ctx, pause+time.Duration(w.rng.IntN(50))*time.Millisecond)
+			retry.Sleep(ctx, pause+time.Duration(w.rng.IntN(50))*time.Millisecond)
 		}
-		sleep(ctx, time.Duration(w.rng.Int64N(int64(2*pause))))
-	}
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	select {
-	case <-ctx.Done():
-	case <-time.After(d):
+		retry.Sleep(ctx, time.Duration(w.rng.Int64N(int64(2*pause))))
 	}
 }
 

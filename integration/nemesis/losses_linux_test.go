@@ -15,6 +15,7 @@ import (
 	"github.com/redis/go-redis/v9"
 
 	"github.com/atolldb/atoll/datanode/lost"
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -244,6 +245,6 @@ func (c *cluster) alwaysServes(ctx context.Context, t *testing.T, machine int, t
 			t.Errorf("machine %d answers a read with %q, %v", machine, got, err)
 			return
 		}
-		sleep(ctx, 10*time.Millisecond)
+		retry.Sleep(ctx, 10*time.Millisecond)
 	}
 }

@@ -13,6 +13,7 @@ import (
 
 	"github.com/anishathalye/porcupine"
 
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/adminapi"
 	auditlog "github.com/atolldb/atoll/rpc/audit"
 )
@@ -175,7 +176,7 @@ func (c *cluster) trouble(number int, rng *rand.Rand) (lostDisk bool) {
 		}
 		c.t.Logf("round %d: %s, on machine %d, for %v, in %v", number, f.name, at.victim, at.long.Round(time.Millisecond), delay)
 		under.Go(func() {
-			sleep(ctx, delay)
+			retry.Sleep(ctx, delay)
 			f.begin(at)
 		})
 	}
@@ -210,7 +211,7 @@ func (c *cluster) watchPrimary(ctx context.Context, working *sync.WaitGroup) fun
 	working.Go(func() {
 		for ctx.Err() == nil {
 			_ = poll(ctx) // The next poll makes up for one that fails.
-			sleep(ctx, 200*time.Millisecond)
+			retry.Sleep(ctx, 200*time.Millisecond)
 		}
 	})
 	return func() []span {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
 
@@ -38,7 +39,7 @@ func (c *cluster) changeSecrets(ctx context.Context, round int) (made []*secret)
 			s.revoked = true
 		}
 		made = append(made, s)
-		sleep(ctx, time.Second)
+		retry.Sleep(ctx, time.Second)
 	}
 	return made
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/redis/go-redis/v9"
 
+	"github.com/atolldb/atoll/internal/retry"
 	"github.com/atolldb/atoll/internal/sizetest"
 	"github.com/atolldb/atoll/rpc/adminapi"
 )
@@ -37,7 +38,7 @@ func TestTimes(t *testing.T) {
 		timeTrials(t, name, func(c *cluster, token string) (time.Duration, int) {
 			defer c.heal()
 			f := &trouble{cluster: c, ctx: t.Context(), victim: c.settledPrimary().on.number}
-			sleep(f.ctx, calm)
+			retry.Sleep(f.ctx, calm)
 			return f.outage(token, begin), 0
 		})
 	}
@@ -116,7 +117,7 @@ func (f *trouble) outage(token string, begin func(*trouble)) time.Duration {
 			f.t.Errorf("no write for %v: %v", wait, err)
 			return wait
 		}
-		sleep(f.ctx, 5*time.Millisecond)
+		retry.Sleep(f.ctx, 5*time.Millisecond)
 	}
 }
 
@@ -124,7 +125,7 @@ func (f *trouble) outage(token string, begin func(*trouble)) time.Duration {
 func (c *cluster) handover(token string) (longest time.Duration, failures int) {
 	c.t.Helper()
 	primary := c.settledPrimary()
-	sleep(c.t.Context(), calm)
+	retry.Sleep(c.t.Context(), calm)
 	target := c.data[primary.on.number%size].id()
 	ctx, cancel := context.WithCancel(c.t.Context())
 	defer cancel()

@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/redis/go-redis/v9"
+
+	"github.com/atolldb/atoll/internal/retry"
 )
 
 const (
@@ -65,9 +67,9 @@ func (l *ledgerClient) run(ctx context.Context, pause time.Duration) {
 	defer l.node.Close()
 	for ctx.Err() == nil {
 		if _, err := l.attempt(actions[l.rng.IntN(len(actions))]); err != nil {
-			sleep(ctx, pause+time.Duration(l.rng.IntN(50))*time.Millisecond)
+			retry.Sleep(ctx, pause+time.Duration(l.rng.IntN(50))*time.Millisecond)
 		}
-		sleep(ctx, time.Duration(l.rng.Int64N(int64(2*pause))))
+		retry.Sleep(ctx, time.Duration(l.rng.Int64N(int64(2*pause))))
 	}
 }
 
