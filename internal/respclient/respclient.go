@@ -36,39 +36,46 @@ type Token struct {
 
 func isBulk(kind byte) bool { return kind == '$' || kind == '=' || kind == '!' }
 
-// parseLine parses the line that starts a value, including its CRLF.
-func parseLine(line []byte) (t Token, ok bool) {
+// isSimple reports whether a value of this kind consists of one line.
+func isSimple(kind byte) bool {
+	switch kind {
+	case '+', '-', ':', ',', '#', '(', '_':
+		return true
+	}
+	return false
+}
+
+// parseLine checks the line that starts a value, including its CRLF, and returns the value's Token.N. It doesn't return
+// a Token because copying one would double the time that Length takes.
+func parseLine(line []byte) (n int, ok bool) {
 	end := len(line) - 2
 	if end < 1 || line[end] != '\r' {
-		return t, false
+		return 0, false
 	}
-	t.Kind = line[0]
-	text := line[1:end]
-	switch t.Kind {
-	case '+', '-', ':', ',', '#', '(', '_':
-		t.Text = text
-		return t, true
-	case '$', '=', '!', '*', '~', '>', '%', '|':
-	default:
-		return t, false
+	if isSimple(line[0]) {
+		return 0, true
 	}
-	if string(text) == "-1" {
-		t.N = -1
-		return t, true
-	}
-	for _, c := range text {
-		if c < '0' || c > '9' || t.N >= lengthMax/10 {
-			return t, false
+	digits := line[1:end]
+	for _, c := range digits {
+		if c < '0' || c > '9' || n >= lengthMax/10 {
+			n = -1
+			break
 		}
-		t.N = t.N*10 + int(c-'0')
+		n = n*10 + int(c-'0')
 	}
-	switch t.Kind {
+	switch line[0] {
+	case '$', '=', '!', '*', '~', '>':
 	case '%':
-		t.N *= 2
+		n *= 2
 	case '|':
-		t.N = 2*t.N + 1
+		n = 2*n + 1
+	default:
+		return 0, false
 	}
-	return t, len(text) > 0
+	if n < 0 {
+		return -1, string(digits) == "-1"
+	}
+	return n, len(digits) > 0
 }
 
 // Next returns the first token of b and the number of bytes that it takes: 0 if b ends before the token does, and -1 if
@@ -78,41 +85,53 @@ func Next(b []byte) (t Token, size int) {
 	if size == 0 {
 		return t, 0
 	}
-	t, ok := parseLine(b[:size])
-	if !ok {
+	n, ok := parseLine(b[:size])
+	t.Kind, t.N = b[0], n
+	switch {
+	case !ok:
 		return t, -1
+	case isSimple(t.Kind):
+		t.Text = b[1 : size-2]
+	case n >= 0 && isBulk(t.Kind):
+		if n+2 > len(b)-size {
+			return t, 0
+		}
+		t.Text = b[size : size+n]
+		size += n + 2
 	}
-	if t.N < 0 || !isBulk(t.Kind) {
-		return t, size
-	}
-	if t.N+2 > len(b)-size {
-		return t, 0
-	}
-	t.Text = b[size : size+t.N]
-	return t, size + t.N + 2
+	return t, size
 }
 
 // Length returns the number of bytes of the first whole reply in b. It returns 0 if b ends before the reply does, and -1
 // if b is not RESP or announces more than nMax bytes or nested values.
 func Length(b []byte, nMax int) int {
-	at := 0
+	rest := b
 	for pending := 1; pending > 0; pending-- {
-		t, size := Next(b[at:])
-		if t.N > nMax {
+		size := bytes.IndexByte(rest, '\n') + 1
+		if size == 0 {
+			return 0
+		}
+		if size > 2 && isSimple(rest[0]) && rest[size-2] == '\r' { // Saves a call for the commonest replies.
+			rest = rest[size:]
+			continue
+		}
+		n, ok := parseLine(rest[:size])
+		switch {
+		case !ok || n > nMax:
 			return -1
-		}
-		if size <= 0 {
-			return size
-		}
-		at += size
-		if t.N > 0 && !isBulk(t.Kind) {
-			if t.N > len(b)-pending { // Every value takes at least one byte.
+		case n < 0:
+		case isBulk(rest[0]):
+			if size += n + 2; size > len(rest) {
 				return 0
 			}
-			pending += t.N
+		case n > len(b)-pending: // Every value takes at least one byte.
+			return 0
+		default:
+			pending += n
 		}
+		rest = rest[size:]
 	}
-	return at
+	return len(b) - len(rest)
 }
 
 // Limits bound a reply, so that a server can't exhaust the client's memory or stack.
@@ -134,7 +153,8 @@ func Read[T any](r *bufio.Reader, limits Limits, build func(kind byte, text []by
 	if err != nil {
 		return none, err
 	}
-	t, ok := parseLine(line)
+	n, ok := parseLine(line)
+	t := Token{Kind: line[0], N: n}
 	switch {
 	case !ok:
 		return none, fmt.Errorf("%w: %.100q", ErrProtocol, line)
@@ -142,8 +162,8 @@ func Read[T any](r *bufio.Reader, limits Limits, build func(kind byte, text []by
 		return none, fmt.Errorf("%w: aggregates are nested too deeply", ErrProtocol)
 	case t.N < 0:
 		return build('_', nil, nil)
-	case t.Text != nil:
-		return build(t.Kind, t.Text, nil)
+	case isSimple(t.Kind):
+		return build(t.Kind, line[1:len(line)-2], nil)
 	case isBulk(t.Kind) && t.N <= limits.BulkBytes:
 		text, err := readBulk(r, t.N)
 		if err != nil {
