@@ -105,6 +105,15 @@ func (d *Decoder) Length() uint64 {
 	return n
 }
 
+// lenientLength is like Length, but in a payload it takes the marker of a string encoding for a small number.
+func (d *Decoder) lenientLength() uint64 {
+	if d.file != nil {
+		return d.Length()
+	}
+	n, _ := d.lengthOrEncoding()
+	return n
+}
+
 // AppendLength appends a number in RDB's variable-length encoding.
 func AppendLength(dst []byte, n uint64) []byte {
 	switch {
@@ -220,10 +229,10 @@ func (d *Decoder) Elements(t Type, visit func(Element) error) {
 	}
 	for ; n > 0 && d.Err == nil; n-- {
 		if l.TTL == TTLBefore {
-			e.TTL = d.Length()
+			e.TTL = d.lenientLength()
 		}
 		if t == TypeQuicklist2 {
-			container := d.Length()
+			container := d.lenientLength()
 			if e.Packed = container == NodePacked; !e.Packed && container != NodePlain && visit != nil {
 				d.Fail()
 			}
