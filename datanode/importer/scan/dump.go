@@ -8,9 +8,6 @@ import (
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 
-// valkeyFrom is the version from which on dumps are Valkey's own.
-const valkeyFrom = 80
-
 // footer is the version and the checksum at a dump's end.
 const footer = 2 + 8
 
@@ -25,6 +22,6 @@ func openDump(key string, b []byte) (importer.Value, error) {
 	if sum := binary.LittleEndian.Uint64(b[end+2:]); sum != 0 && sum != rdb.Sum(0, b[:end+2]) {
 		return importer.Value{}, errDump
 	}
-	version := binary.LittleEndian.Uint16(b[end:])
-	return importer.Value{Key: []byte(key), Valkey: version >= valkeyFrom, Form: b[0], Body: b[1:end]}, nil
+	flavour, _ := rdb.DumpFlavour(int(binary.LittleEndian.Uint16(b[end:])))
+	return importer.Value{Key: []byte(key), Valkey: flavour == rdb.Valkey, Form: b[0], Body: b[1:end]}, nil
 }

@@ -58,7 +58,7 @@ func (r *Reader) timedHash(ctx context.Context, key string) (v importer.Value, e
 		}
 	}
 	if !timed {
-		return r.encode(formHash, items)
+		return r.encode(rdb.TypeHash, items)
 	}
-	return importer.Value{Form: formHashTimed, Body: body}, nil
+	return importer.Value{Form: rdb.TypeHashTTL, Body: body}, nil
 }

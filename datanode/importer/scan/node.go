@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/atolldb/atoll/datanode/importer"
+	"github.com/atolldb/atoll/datanode/rdb"
 )
 
 // node is one server of a source: the only one, or a primary of a cluster.
@@ -144,7 +145,7 @@ type watcher struct {
 }
 
 func (w *watcher) Load(ctx context.Context, v *importer.Value) error {
-	if slices.Contains([]byte{15, 19, 21, 26, 27}, v.Form) {
+	if rdb.Type(v.Form).Layout().DataType == rdb.Stream {
 		w.streams[place{w.db, string(v.Key)}] = struct{}{}
 	}
 	return w.Target.Load(ctx, v)

@@ -14,18 +14,6 @@ import (
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 
-// The forms of values in RDB files that are made here.
-const (
-	formString = 0
-	formList   = 1
-	formSet    = 2
-	formHash   = 4
-	formZSet   = 5
-	formStream = 21
-
-	formHashTimed = 24
-)
-
 // plainType is a type whose whole value one command returns.
 type plainType struct {
 	command string
@@ -35,13 +23,13 @@ type plainType struct {
 }
 
 var plainTypes = map[string]plainType{
-	"string":    {"GET", nil, formString, ""},
-	"bitmap":    {"GET", nil, formString, ""},
-	"ReJSON-RL": {"JSON.GET", nil, formString, "string"},
-	"list":      {"LRANGE", []string{"0", "-1"}, formList, ""},
-	"set":       {"SMEMBERS", nil, formSet, ""},
-	"hash":      {"HGETALL", nil, formHash, ""},
-	"zset":      {"ZRANGE", []string{"0", "-1", "WITHSCORES"}, formZSet, ""},
+	"string":    {"GET", nil, rdb.TypeString, ""},
+	"bitmap":    {"GET", nil, rdb.TypeString, ""},
+	"ReJSON-RL": {"JSON.GET", nil, rdb.TypeString, "string"},
+	"list":      {"LRANGE", []string{"0", "-1"}, rdb.TypeList, ""},
+	"set":       {"SMEMBERS", nil, rdb.TypeSet, ""},
+	"hash":      {"HGETALL", nil, rdb.TypeHash, ""},
+	"zset":      {"ZRANGE", []string{"0", "-1", "WITHSCORES"}, rdb.TypeZSet, ""},
 }
 
 // errChanged says that a key was deleted, or got another type, while it was read.
@@ -187,7 +175,7 @@ func (r *Reader) readOther(ctx context.Context, k typed) error {
 	case "bitmap":
 		var b []byte
 		b, err = r.largeBitmap(ctx, k.key)
-		v = importer.Value{Form: formString, Body: append(rdb.AppendLength(nil, uint64(len(b))), b...)}
+		v = importer.Value{Form: rdb.TypeString, Body: append(rdb.AppendLength(nil, uint64(len(b))), b...)}
 	}
 	if errors.Is(err, errUnreadable) {
 		if err := r.gone(ctx, k.key); err != nil { // the target may have an earlier value of another type
@@ -245,7 +233,7 @@ func (r *Reader) sortedInts(ctx context.Context, key string) (importer.Value, er
 			return importer.Value{}, errChanged
 		}
 		if len(page) < pageSize {
-			return r.encode(formSet, items)
+			return r.encode(rdb.TypeSet, items)
 		}
 	}
 }
@@ -253,24 +241,24 @@ func (r *Reader) sortedInts(ctx context.Context, key string) (importer.Value, er
 // encode writes the reply of a plainType as an RDB file has the value. No string is written as a number.
 func (r *Reader) encode(form byte, items []string) (importer.Value, error) {
 	v, width := importer.Value{Form: form}, 1
-	if form == formHash || form == formZSet {
+	if form == rdb.TypeHash || form == rdb.TypeZSet {
 		width = 2
 	}
 	if len(items)%width != 0 {
 		return v, errors.New("the source answers an odd number of items")
 	}
-	if form != formString {
+	if form != rdb.TypeString {
 		v.Body = rdb.AppendLength(nil, uint64(len(items)/width))
 	}
 	elements := slices.Chunk(items, width)
-	if r.canonical && form != formList {
+	if r.canonical && form != rdb.TypeList {
 		elements = slices.Values(slices.SortedFunc(elements, func(a, b []string) int { return strings.Compare(a[0], b[0]) }))
 	}
 	for e := range elements {
 		switch v.Body = appendText(v.Body, e[0]); form {
-		case formHash:
+		case rdb.TypeHash:
 			v.Body = appendText(v.Body, e[1])
-		case formZSet:
+		case rdb.TypeZSet:
 			score, err := strconv.ParseFloat(e[1], 64)
 			if err != nil {
 				return v, err

@@ -64,7 +64,7 @@ func (r *Reader) stream(ctx context.Context, key string) (v importer.Value, err 
 	if end.compare(last) > 0 { // it has grown since
 		last = end
 	}
-	v.Form, v.Body = formStream, nodes
+	v.Form, v.Body = rdb.TypeStream72, nodes
 	deleted, added := streamID{}, count
 	if info["max-deleted-entry-id"] != nil {
 		if deleted, err = parseID(info["max-deleted-entry-id"]); err != nil {
