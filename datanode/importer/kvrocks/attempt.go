@@ -12,7 +12,7 @@ import (
 	"github.com/atolldb/atoll/datanode/importer/scan"
 )
 
-// attempt is the import for as long as one log tells what changes.
+// attempt is one run of the import. It ends, and a new one starts, when the source's log can no longer be followed.
 type attempt struct {
 	*Source
 	feed        *feed
@@ -31,8 +31,8 @@ func (s *Source) attempt() *attempt {
 	return a
 }
 
-// run resumes where the targets are, unless anew is set.
-func (a *attempt) run(ctx context.Context, anew bool) error {
+// run resumes from the positions stored in the targets, or starts over if fromScratch is set.
+func (a *attempt) run(ctx context.Context, fromScratch bool) error {
 	defer func() {
 		a.feed.link.Close()
 		for _, t := range a.tenants {
@@ -50,7 +50,7 @@ func (a *attempt) run(ctx context.Context, anew bool) error {
 		return a.end(ctx)
 	}
 	began := a.Now()
-	if err := a.begin(ctx, anew); errors.Is(err, importer.ErrElsewhere) {
+	if err := a.begin(ctx, fromScratch); errors.Is(err, importer.ErrElsewhere) {
 		return lateError{err}
 	} else if err != nil {
 		return err
@@ -70,7 +70,7 @@ func (a *attempt) run(ctx context.Context, anew bool) error {
 	return a.end(ctx)
 }
 
-// add makes the tenant of a namespace, and has the feed collect its changes from now on.
+// add creates the tenant for a namespace, and makes the feed collect its changes from now on.
 func (a *attempt) add(n Namespace) *tenant {
 	t := &tenant{name: n.Name, attempt: a, link: a.link(n.Name), target: a.Target(n), count: scanCount}
 	t.target.Replace, t.counted = a.Replace, t.target.Done.Keys
@@ -81,15 +81,15 @@ func (a *attempt) add(n Namespace) *tenant {
 	return t
 }
 
-// begin begins or resumes the import of each namespace. The log's position is noted before the first key is read.
-func (a *attempt) begin(ctx context.Context, anew bool) error {
+// begin starts or resumes the import of each namespace. It records the log's position before the first key is read.
+func (a *attempt) begin(ctx context.Context, fromScratch bool) error {
 	f := a.feed
 	if err := f.begin(ctx); err != nil {
 		return err
 	}
 	first := f.seen
 	resumes := func(t *tenant) bool {
-		return !anew && t.Version == placeVersion && (!f.follows || t.Process.same(f.at))
+		return !fromScratch && t.Version == positionVersion && (!f.follows || t.Process.same(f.at))
 	}
 	for _, t := range a.tenants {
 		if resumes(t) {
@@ -104,7 +104,7 @@ func (a *attempt) begin(ctx context.Context, anew bool) error {
 	})
 }
 
-// copy copies the namespaces that aren't copied yet, while the feed goes on.
+// copy copies the remaining namespaces while the feed keeps collecting changes.
 func (a *attempt) copy(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -131,7 +131,8 @@ func (a *attempt) copy(ctx context.Context) error {
 	return err
 }
 
-// follow reads what changes. With Finish it returns once the source has stopped writing and the targets have everything.
+// follow copies changed keys. With Finish, it returns once the source has stopped writing and the targets have caught
+// up.
 func (a *attempt) follow(ctx context.Context, began time.Time) error {
 	a.current.Store(&began)
 	switch {
@@ -151,8 +152,8 @@ func (a *attempt) follow(ctx context.Context, began time.Time) error {
 		}
 		if a.current.Store(&now); changed {
 			since = a.Now()
-		} else if a.Finish && now.Sub(since) >= quiet {
-			if done, err := a.settle(ctx); done || err != nil {
+		} else if a.Finish && now.Sub(since) >= idleTime {
+			if done, err := a.finalize(ctx); done || err != nil {
 				return err
 			}
 			since = a.Now()
@@ -173,8 +174,9 @@ func (a *attempt) changed(ctx context.Context) (bool, error) {
 	return keys || namespaces, err
 }
 
-// settle completes and checks the targets of a source that seems to have stopped. It is done if the source hasn't changed meanwhile.
-func (a *attempt) settle(ctx context.Context) (done bool, err error) {
+// finalize completes and verifies the targets once the source seems idle. It reports done if the source hasn't changed
+// meanwhile.
+func (a *attempt) finalize(ctx context.Context) (done bool, err error) {
 	if !a.feed.follows {
 		if err := each(ctx, a.tenants, (*tenant).second); err != nil {
 			return false, err
@@ -243,7 +245,7 @@ func named(list []Namespace, name string) bool {
 	return slices.ContainsFunc(list, func(n Namespace) bool { return n.Name == name })
 }
 
-// end opens the namespaces. All of them store that decision before the first one takes writes.
+// end opens the namespaces to clients. The decision is stored in all of them before the first one accepts writes.
 func (a *attempt) end(ctx context.Context) error {
 	held := slices.DeleteFunc(slices.Clone(a.tenants), func(t *tenant) bool {
 		_, begun := t.target.Mark()

@@ -14,11 +14,12 @@ import (
 	"github.com/atolldb/atoll/datanode/importer/scan"
 )
 
-// errAnew says that the log no longer tells what has changed.
-var errAnew = errors.New("everything has to be copied again")
+// errLogLost means that the source's log no longer covers all changes since the copy began.
+var errLogLost = errors.New("everything has to be copied again")
 
-// pollMost is the most batches that one POLLUPDATES may ask for. Few large polls are best, since each reads a log file from its start.
-const pollMost = 1000
+// pollBatchesMax is the most batches that one POLLUPDATES may request. Few large polls are best, since each reads a log
+// file from its start.
+const pollBatchesMax = 1000
 
 // feed follows the source's log, and collects the changed keys of each namespace.
 type feed struct {
@@ -34,7 +35,7 @@ type feed struct {
 	changes map[string]*changes
 }
 
-// changes are those of one namespace that have not been read again yet.
+// changes holds the keys of one namespace that have changed and must be copied again.
 type changes struct {
 	keys map[string]struct{}
 	all  bool // a range of keys was deleted
@@ -70,8 +71,8 @@ func (f *feed) waiting() (n int64) {
 	return n
 }
 
-// note adds a change to those of the namespaces that are followed.
-func (f *feed) note(c change) {
+// record adds a change to the namespaces that it affects.
+func (f *feed) record(c change) {
 	if c.to == nil {
 		if known := f.changes[c.namespace]; known != nil {
 			known.keys[c.key] = struct{}{}
@@ -85,7 +86,7 @@ func (f *feed) note(c change) {
 	}
 }
 
-// begin notes which process the log belongs to, and where the log ends now.
+// begin records which process the log belongs to, and where the log currently ends.
 func (f *feed) begin(ctx context.Context) error {
 	return f.link.Do(ctx, func(c *importer.Conn) error {
 		info, err := scan.ReadInfo(ctx, c)
@@ -103,15 +104,16 @@ func (f *feed) begin(ctx context.Context) error {
 	})
 }
 
-// loading turns the refusal of a replica that replaces all its data into errAnew.
+// loading turns the LOADING error of a replica in a full sync into errLogLost.
 func loading(err error) error {
 	if e, ok := errors.AsType[importer.ReplyError](err); ok && strings.HasPrefix(string(e), "LOADING") {
-		return fmt.Errorf("the source is in a full sync: %w", errAnew)
+		return fmt.Errorf("the source is in a full sync: %w", errLogLost)
 	}
 	return err
 }
 
-// poll collects what had changed when it was called, so it returns even if writers are faster than it. It reports whether there are changes to read.
+// poll collects the changes up to the log's end at the time of the call, so it returns even if writers outpace it. It
+// reports whether there are changes to copy.
 func (f *feed) poll(ctx context.Context) (changed bool, err error) {
 	if !f.follows {
 		err := f.link.Do(ctx, func(c *importer.Conn) error {
@@ -148,10 +150,10 @@ type updates struct {
 
 // ask polls once, and checks afterwards that the same process has answered: a replica keeps its connections when it takes over another primary's data.
 func (f *feed) ask(ctx context.Context, c *importer.Conn) (u updates, err error) {
-	v, err := c.Do(ctx, "POLLUPDATES", strconv.FormatUint(f.seen, 10), "MAX", strconv.Itoa(pollMost), "STRICT", "FORMAT", "RAW")
+	v, err := c.Do(ctx, "POLLUPDATES", strconv.FormatUint(f.seen, 10), "MAX", strconv.Itoa(pollBatchesMax), "STRICT", "FORMAT", "RAW")
 	if e, ok := errors.AsType[importer.ReplyError](err); ok && importer.Permanent(e) {
 		// Look has shown that the command is allowed, so this is one of RocksDB's many ways to say that the log doesn't reach back that far.
-		return u, fmt.Errorf("POLLUPDATES: %s: %w", string(e), errAnew)
+		return u, fmt.Errorf("POLLUPDATES: %s: %w", string(e), errLogLost)
 	}
 	if err != nil {
 		return u, fmt.Errorf("POLLUPDATES: %w", err)
@@ -161,7 +163,7 @@ func (f *feed) ask(ctx context.Context, c *importer.Conn) (u updates, err error)
 		return u, err
 	}
 	if !f.at.same(processOf(info, f.now())) {
-		return u, fmt.Errorf("the source has been restarted, or has another role: %w", errAnew)
+		return u, fmt.Errorf("the source has been restarted, or has another role: %w", errLogLost)
 	}
 	if err := info.Stale(); err != nil {
 		return u, err
@@ -191,7 +193,7 @@ func (f *feed) collect(u updates) error {
 	defer f.mu.Unlock()
 	for _, one := range u.batches {
 		digits, _ := one.([]byte)
-		if err := f.decoder.batch(digits, f.note); err != nil {
+		if err := f.decoder.batch(digits, f.record); err != nil {
 			return err
 		}
 	}

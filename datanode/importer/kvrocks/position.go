@@ -8,11 +8,11 @@ import (
 	"github.com/atolldb/atoll/datanode/importer"
 )
 
-// place is how far a namespace is. It is stored as the mark of the namespace's import.
-type place struct {
+// position is the progress of a namespace's import. It is stored as the import's mark in the target.
+type position struct {
 	Version int     `json:"version,omitempty"`
 	Process process `json:"process"`
-	// Seen is the sequence number up to which the target has the changes of the keys up to At.
+	// Seen is the sequence number up to which the target has all changes of the keys up to At.
 	Seen uint64 `json:"seen"`
 	At   []byte `json:"at,omitempty"`
 	// Last is the last key that SCAN has returned. Keys up to it may be in the target.
@@ -22,22 +22,24 @@ type place struct {
 	Ending bool `json:"ending,omitempty"`
 }
 
-// placeVersion marks a copy that can be resumed. A copy without it was read by DUMP and plain SCAN, so it may have changed numbers and lack keys.
-const placeVersion = 1
+// positionVersion marks a copy that can be resumed. An older copy was read with DUMP and plain SCAN, which may have
+// altered numbers and missed keys.
+const positionVersion = 1
 
-// Ending reports whether an import at a position has everything, and only has to open its namespaces. Some may be open already.
-func Ending(position string) bool {
-	var p place
-	return json.Unmarshal([]byte(importer.MarkOf(position)), &p) == nil && p.Ending
+// Ending reports whether the import at this position has copied everything and only has to open its namespaces. Some
+// may be open already.
+func Ending(stored string) bool {
+	var p position
+	return json.Unmarshal([]byte(importer.MarkOf(stored)), &p) == nil && p.Ending
 }
 
-// markKey is how many bytes of a key's name a mark holds.
-const markKey = 128
+// markKeyBytes is the length to which key names are truncated in a mark.
+const markKeyBytes = 128
 
-func (p place) mark() string {
-	p.At = p.At[:min(len(p.At), markKey)] // all keys up to a prefix are copied too
-	if len(p.Last) > markKey {
-		p.Last = behind(p.Last[:markKey])
+func (p position) mark() string {
+	p.At = p.At[:min(len(p.At), markKeyBytes)] // all keys up to a prefix are copied too
+	if len(p.Last) > markKeyBytes {
+		p.Last = prefixEnd(p.Last[:markKeyBytes])
 	}
 	b, err := json.Marshal(p)
 	if err != nil {
@@ -46,14 +48,14 @@ func (p place) mark() string {
 	return string(b)
 }
 
-// behind returns a name that sorts after all names with a prefix.
-func behind(prefix []byte) []byte {
+// prefixEnd returns a name that sorts after all names with the prefix.
+func prefixEnd(prefix []byte) []byte {
 	b := slices.Clone(prefix)
 	for len(b) > 0 && b[len(b)-1] == 0xff {
 		b = b[:len(b)-1]
 	}
 	if len(b) == 0 {
-		return bytes.Repeat([]byte{0xff}, markKey+1)
+		return bytes.Repeat([]byte{0xff}, markKeyBytes+1)
 	}
 	b[len(b)-1]++
 	return b

@@ -16,14 +16,15 @@ import (
 // Default is the namespace of clients that have requirepass, or need no password.
 const Default = "__namespace"
 
-// Namespace is one of the source's, with the token by which its clients log in. The default one's token is requirepass, and may be empty.
+// Namespace is a namespace of the source, with the token that its clients log in with. The default namespace's token is
+// requirepass, and may be empty.
 type Namespace struct{ Name, Token string }
 
-// Server is what a Kvrocks says of itself.
+// Server describes a Kvrocks server.
 type Server struct {
 	Version    string
 	Namespaces []Namespace // the default one last
-	// Follows says that it has POLLUPDATES, which tells what changes.
+	// Follows reports whether the server has POLLUPDATES, so that its changes can be followed.
 	Follows bool
 	// OwnNamespaces says that it is a replica without repl-namespace-enabled. It has all keys, but its namespaces and tokens may not be its primary's.
 	OwnNamespaces bool
@@ -69,7 +70,7 @@ func Look(ctx context.Context, c *importer.Conn) (*Server, error) {
 	return s, nil
 }
 
-// asAdmin adds advice to an error that the admin would not have got.
+// asAdmin adds advice to an error that was caused by not being logged in as the admin.
 func asAdmin(err error) error {
 	if strings.Contains(err.Error(), "NOAUTH") || strings.Contains(err.Error(), "admin") {
 		return fmt.Errorf("%w: give the admin's password, which is requirepass", err)
@@ -100,7 +101,7 @@ type process struct {
 	Start time.Time `json:"start"`
 }
 
-// startSlack is how far two answers about the time of one start may lie apart: they are whole seconds of two clocks.
+// startSlack is the tolerance when comparing start times, which are derived from whole seconds of two clocks.
 const startSlack = 10 * time.Second
 
 func processOf(info map[string]string, now time.Time) process {

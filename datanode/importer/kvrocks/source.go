@@ -36,7 +36,7 @@ type Source struct {
 	// Left, if set, is called from several goroutines for keys that are left out or converted. Its error ends the import. They are also counted in the
 	// targets' reports.
 	Left func(namespace string, l scan.Left) error
-	// Told is called once the targets have a copy of everything, and again after each new copy.
+	// Told is called when the initial copy is complete, and again after each restarted copy.
 	Told func()
 	Log  *slog.Logger
 	Now  func() time.Time
@@ -48,33 +48,34 @@ type Source struct {
 }
 
 const (
-	together    = 8                      // how many namespaces are copied at once
-	pollCopying = time.Second            // how often the log is read during the copy
-	pollEvery   = 200 * time.Millisecond // and afterwards
-	quiet       = time.Second            // how long a source must have written nothing to count as stopped
-	// anewMax is how many copies in a row may lose the log before they are complete.
-	anewMax = 3
+	copyConcurrency = 8                      // how many namespaces are copied at once
+	pollCopying     = time.Second            // how often the log is read during the copy
+	pollEvery       = 200 * time.Millisecond // and afterwards
+	idleTime        = time.Second            // how long a source must have written nothing to count as stopped
+	// restartsMax is how many copies in a row may lose the log before the import gives up.
+	restartsMax = 3
 )
 
-// lateError says that a position has changed between reading it and beginning there: an earlier importer's own beginning has arrived late.
+// lateError means that a target's position changed after it was read, because a delayed request of an earlier importer
+// arrived.
 type lateError struct{ error }
 
 // Run returns once the namespaces are open to their clients.
 func (s *Source) Run(ctx context.Context) error {
-	for anew, late, lost := false, 0, 0; ; {
+	for fromScratch, late, lost := false, 0, 0; ; {
 		a := s.attempt()
-		err := a.run(ctx, anew)
+		err := a.run(ctx, fromScratch)
 		if _, is := errors.AsType[lateError](err); is && late < importer.LateMax*len(s.Namespaces) {
 			late++
 			continue
 		}
-		if anew = errors.Is(err, errAnew); !anew || ctx.Err() != nil {
+		if fromScratch = errors.Is(err, errLogLost); !fromScratch || ctx.Err() != nil {
 			return err
 		}
 		if lost++; a.current.Load() != nil {
 			lost = 0
 		}
-		if lost > anewMax {
+		if lost > restartsMax {
 			return fmt.Errorf("%w, for the %dth time: the source must keep its log for as long as a copy takes (rocksdb.wal_ttl_seconds, rocksdb.wal_size_limit_mb)", err, lost)
 		}
 		s.Log.Warn("copying all again", "err", err)
@@ -83,7 +84,7 @@ func (s *Source) Run(ctx context.Context) error {
 
 // HasKeys reports whether a namespace has any keys.
 func (s *Source) HasKeys(ctx context.Context, n Namespace) (bool, error) {
-	c, err := s.enter(ctx, n.Name)
+	c, err := s.dialNamespace(ctx, n.Name)
 	if err != nil {
 		return false, err
 	}
@@ -94,8 +95,9 @@ func (s *Source) HasKeys(ctx context.Context, n Namespace) (bool, error) {
 // errDeleted says that the source no longer has a namespace.
 var errDeleted = errors.New("the namespace has been deleted at the source")
 
-// enter connects to a namespace. It asks for the token each time, since the one that was listed may have been replaced, or given to another namespace.
-func (s *Source) enter(ctx context.Context, namespace string) (*importer.Conn, error) {
+// dialNamespace connects to a namespace. It fetches the token each time, since the listed one may have been replaced,
+// or given to another namespace.
+func (s *Source) dialNamespace(ctx context.Context, namespace string) (*importer.Conn, error) {
 	c, err := s.Dial(ctx, s.Admin)
 	if err != nil || namespace == Default {
 		return c, err
@@ -129,7 +131,7 @@ func login(ctx context.Context, c *importer.Conn, namespace string) (refusal err
 }
 
 func (s *Source) link(namespace string) scan.Link {
-	return scan.Link{Log: s.Log, Dial: func(ctx context.Context) (*importer.Conn, error) { return s.enter(ctx, namespace) }}
+	return scan.Link{Log: s.Log, Dial: func(ctx context.Context) (*importer.Conn, error) { return s.dialNamespace(ctx, namespace) }}
 }
 
 // Compare compares a namespace with its target, and changes nothing. Several goroutines may call it.
@@ -139,12 +141,12 @@ func (s *Source) Compare(ctx context.Context, n Namespace, c *scan.Comparison) e
 	return link.Do(ctx, func(source *importer.Conn) error { return c.Add(ctx, source, 0, target, 0) })
 }
 
-// Status is how far an import is.
+// Status is the progress of an import.
 type Status struct {
 	Copied, Namespaces int64 // the namespaces that are copied, and all
 	Waiting            int64 // changed keys that have to be read again
 	Following          bool  // everything has been copied once
-	// Lag is, while the import follows a log, how long ago the source had the state that the targets have. It is 0 without a log.
+	// Lag is how far the targets are behind the source while the import follows a log. It is 0 without a log.
 	Lag time.Duration
 }
 
@@ -163,14 +165,14 @@ func (s *Source) Status() Status {
 	return status
 }
 
-// each calls fn for all tenants, several at a time. The first error ends the others. A namespace that the source has deleted is no error: attempt.sync
-// drops it.
+// each calls fn for all tenants, several at a time. The first error cancels the other calls. A namespace that the
+// source has deleted is not an error: attempt.sync drops it.
 func each(ctx context.Context, tenants []*tenant, fn func(*tenant, context.Context) error) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	next := make(chan *tenant)
 	var work sync.WaitGroup
-	for range min(together, len(tenants)) {
+	for range min(copyConcurrency, len(tenants)) {
 		work.Go(func() {
 			for t := range next {
 				if err := fn(t, ctx); errors.Is(err, errDeleted) {

@@ -22,7 +22,7 @@ type tenant struct {
 	tally   scan.Tally
 	deleted bool // at the source
 
-	place
+	position
 	cursor  scan.Cursor
 	marked  time.Time // when the target last got a mark
 	counted int64     // the part of target.Done.Keys that Source.Values includes
@@ -42,7 +42,7 @@ func (t *tenant) open(ctx context.Context) error {
 	if err := t.target.Open(ctx); err != nil {
 		return err
 	}
-	if mark, begun := t.target.Mark(); begun && json.Unmarshal([]byte(mark), &t.place) != nil {
+	if mark, begun := t.target.Mark(); begun && json.Unmarshal([]byte(mark), &t.position) != nil {
 		return fmt.Errorf("it has another import, at %.100q", mark)
 	}
 	return nil
@@ -50,11 +50,11 @@ func (t *tenant) open(ctx context.Context) error {
 
 // start empties the target, and begins a copy that the log continues after the sequence number seen.
 func (t *tenant) start(ctx context.Context, seen uint64) error {
-	t.place = place{Version: placeVersion, Process: t.attempt.feed.at, Seen: seen}
+	t.position = position{Version: positionVersion, Process: t.attempt.feed.at, Seen: seen}
 	return t.begin(ctx, importer.Hold)
 }
 
-// resume goes on at the stored place. What the target got beyond that place may now come in another order, and is safe to repeat.
+// resume continues from the stored position. Keys that the target received beyond it may now come in another order, and are safe to repeat.
 func (t *tenant) resume(ctx context.Context) error {
 	if t.Whole {
 		t.attempt.copied.Add(1)
@@ -106,7 +106,7 @@ func (t *tenant) left(l scan.Left) error {
 	return nil
 }
 
-// copy reads all keys after the place, and between pages those that have changed. When it returns, the target has them.
+// copy reads all keys after the position, and between pages those that have changed. When it returns, the target has them.
 func (t *tenant) copy(ctx context.Context) error {
 	for !t.Whole {
 		err := t.do(ctx, func() error {

@@ -38,7 +38,7 @@ type digest struct {
 	expireMS           int64
 }
 
-// side is the Target of a Reader, and turns values into digests.
+// side is one side of a comparison. As the Target of its Reader, it turns values into digests.
 type side struct {
 	Reader
 	seed    maphash.Seed

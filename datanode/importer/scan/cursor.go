@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/importer"
 )
 
-// Page takes apart what SCAN has answered: the next cursor, and names.
+// Page parses a reply to SCAN into the next cursor and the keys.
 func Page(v any) (next string, keys []string, err error) {
 	parts, _ := v.([]any)
 	if len(parts) != 2 {

@@ -8,12 +8,12 @@ import (
 	"github.com/atolldb/atoll/datanode/rdb"
 )
 
-// footer is the version and the checksum at a dump's end.
+// footer is the size of the version and checksum at the end of a DUMP payload.
 const footer = 2 + 8
 
 var errDump = errors.New("the source's DUMP is damaged")
 
-// openDump takes apart what DUMP has answered.
+// openDump checks and parses a DUMP payload.
 func openDump(key string, b []byte) (importer.Value, error) {
 	end := len(b) - footer
 	if end < 1 {

@@ -10,11 +10,12 @@ import (
 )
 
 const (
-	lookEvery = 200 * time.Millisecond
-	quiet     = time.Second // how long a source must have written nothing to count as stopped
+	pollEvery = 200 * time.Millisecond
+	idleTime  = time.Second // how long a source must have written nothing to count as stopped
 )
 
-// follow reads what changes. With Finish it returns once the source has stopped writing and the targets have everything.
+// follow copies changed keys. With Finish, it returns once the source has stopped writing and the targets have caught
+// up.
 func (s *Source) follow(ctx context.Context) error {
 	if err := s.flush(ctx); err != nil {
 		return err
@@ -43,13 +44,13 @@ func (s *Source) follow(ctx context.Context) error {
 		if writes != last {
 			since, last = s.Now(), writes
 		}
-		if s.Finish && s.Now().Sub(since) >= quiet {
-			if done, err := s.settle(ctx, writes); err != nil || done {
+		if s.Finish && s.Now().Sub(since) >= idleTime {
+			if done, err := s.finalize(ctx, writes); err != nil || done {
 				return err
 			}
 			since = s.Now()
 		}
-		if err := Wait(ctx, lookEvery); err != nil {
+		if err := Wait(ctx, pollEvery); err != nil {
 			return err
 		}
 	}
@@ -68,10 +69,10 @@ func (s *Source) writes(ctx context.Context) (string, error) {
 	return strings.Join(all, "\n"), nil
 }
 
-// settle makes the last pass over a source that seems to have stopped. It is done if the write counters are still those of before.
-func (s *Source) settle(ctx context.Context, before string) (done bool, err error) {
+// finalize makes the last pass over a source that seems idle. It reports done if the write counters still equal before.
+func (s *Source) finalize(ctx context.Context, before string) (done bool, err error) {
 	for _, n := range s.nodes {
-		if done, err := n.settle(ctx); err != nil || !done {
+		if done, err := n.finalize(ctx); err != nil || !done {
 			return false, err
 		}
 	}
@@ -85,7 +86,8 @@ func (s *Source) settle(ctx context.Context, before string) (done bool, err erro
 	return true, s.flush(ctx)
 }
 
-// complete adds what is not a key, and runs the targets' checks. A failed check leaves an import that starts over, and not one that only has to end.
+// complete copies the data other than keys, and runs the targets' checks. After a failed check, the next import starts
+// over.
 func (s *Source) complete(ctx context.Context) error {
 	if s.hosts != nil {
 		primaries, err := s.Primaries(ctx)
@@ -125,7 +127,7 @@ func (s *Source) flush(ctx context.Context) error {
 	return nil
 }
 
-// end opens the targets. All of them know that before the first one takes writes.
+// end opens the targets to clients. The decision is stored in all of them before the first one accepts writes.
 func (s *Source) end(ctx context.Context) error {
 	for _, t := range s.Targets {
 		if mark, begun := t.Mark(); begun && mark != markEnding {

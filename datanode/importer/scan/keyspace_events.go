@@ -12,13 +12,13 @@ import (
 	"github.com/atolldb/atoll/datanode/importer"
 )
 
-// place is a key of the source.
-type place struct {
+// dbKey identifies a key of the source.
+type dbKey struct {
 	db  int
 	key string
 }
 
-// events hears which keys change, if the source is set to publish that.
+// events collects changed keys from the source's keyspace notifications.
 type events struct {
 	dial    func(context.Context) (*importer.Conn, error)
 	pattern string
@@ -26,16 +26,18 @@ type events struct {
 
 	mu      sync.Mutex
 	conn    *importer.Conn // that is subscribed
-	changed map[place]struct{}
+	changed map[dbKey]struct{}
 	missed  bool          // some were perhaps published while nobody listened
 	failed  error         // why it has stopped subscribing
 	pong    chan struct{} // closed when all that was published before a question was heard
 }
 
-// eventClasses are those that tell of every change of a value, but for what groups of a stream do.
+// eventClasses are the notification classes that together report every change of a value, except those of consumer
+// groups.
 const eventClasses = "g$lshzet"
 
-// patternOf returns what to subscribe to, by the source's notify-keyspace-events; empty if that doesn't tell everything.
+// patternOf returns the pattern to subscribe to for a notify-keyspace-events setting, or "" if the setting would miss
+// changes.
 func patternOf(setting string) string {
 	for _, class := range eventClasses {
 		if !strings.ContainsRune(setting, class) && !strings.Contains(setting, "A") {
@@ -51,7 +53,7 @@ func patternOf(setting string) string {
 	return ""
 }
 
-// subscribe returns once nothing is missed any more.
+// subscribe returns once the subscription is active.
 func (e *events) subscribe(ctx context.Context) error {
 	c, err := e.dial(ctx)
 	if err != nil {
@@ -68,7 +70,7 @@ func (e *events) subscribe(ctx context.Context) error {
 	return nil
 }
 
-// listen notes what is published until the context ends, and subscribes again where the connection is lost.
+// listen records notifications until the context ends, and resubscribes when the connection is lost.
 func (e *events) listen(ctx context.Context) {
 	defer context.AfterFunc(ctx, e.close)()
 	defer e.close()
@@ -124,7 +126,7 @@ func (e *events) hear() error {
 }
 
 // placeOf finds the key in a message of __keyevent@0__:set or of __keyspace@0__:key. Whose time has run out there runs out here, too.
-func placeOf(channel, text string) (p place, ok bool) {
+func placeOf(channel, text string) (p dbKey, ok bool) {
 	head, rest, ok := strings.Cut(channel, "__:")
 	_, number, named := strings.Cut(head, "@")
 	db, err := strconv.Atoi(number)
@@ -132,7 +134,7 @@ func placeOf(channel, text string) (p place, ok bool) {
 	if strings.HasPrefix(head, "__keyspace") {
 		event, text = text, rest
 	}
-	return place{db, text}, ok && named && err == nil && event != "expired"
+	return dbKey{db, text}, ok && named && err == nil && event != "expired"
 }
 
 // heard waits until all is noted that was published before.
@@ -164,11 +166,11 @@ func (e *events) heard(ctx context.Context) error {
 const heardWithin = 10 * time.Second
 
 // take returns what has changed, and whether more has that nobody heard of.
-func (e *events) take() (changed map[place]struct{}, missed bool, err error) {
+func (e *events) take() (changed map[dbKey]struct{}, missed bool, err error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	changed, missed = e.changed, e.missed
-	e.changed, e.missed = map[place]struct{}{}, false
+	e.changed, e.missed = map[dbKey]struct{}{}, false
 	return changed, missed, e.failed
 }
 

@@ -20,13 +20,13 @@ type node struct {
 	selected int // the database of the link's connection
 	readers  map[int]*Reader
 	heard    *events            // nil if the server publishes no events
-	streams  map[place]struct{} // their groups may change without an event
+	streams  map[dbKey]struct{} // their groups may change without an event
 	flushes  string             // Info.flushes before the last full pass
 	lost     bool               // events were lost since then
 }
 
 func (s *Source) node(dial func(context.Context) (*importer.Conn, error)) *node {
-	n := &node{Source: s, dial: dial, readers: map[int]*Reader{}, streams: map[place]struct{}{}}
+	n := &node{Source: s, dial: dial, readers: map[int]*Reader{}, streams: map[dbKey]struct{}{}}
 	n.link = Link{Patience: s.Patience, Log: s.Log, Dial: func(ctx context.Context) (*importer.Conn, error) {
 		n.selected = 0
 		return dial(ctx)
@@ -71,7 +71,7 @@ func (n *node) subscribe(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	e := &events{dial: n.dial, pattern: patternOf(setting), log: n.Log, changed: map[place]struct{}{}}
+	e := &events{dial: n.dial, pattern: patternOf(setting), log: n.Log, changed: map[dbKey]struct{}{}}
 	if e.pattern == "" {
 		n.Log.Warn("the source publishes no events of its keys, so all is read twice: on Redis, notify-keyspace-events EA avoids that")
 		return nil
@@ -141,12 +141,12 @@ func (n *node) reader(db int) (*Reader, error) {
 type watcher struct {
 	Target
 	db      int
-	streams map[place]struct{}
+	streams map[dbKey]struct{}
 }
 
 func (w *watcher) Load(ctx context.Context, v *importer.Value) error {
 	if rdb.Type(v.Form).Layout().DataType == rdb.Stream {
-		w.streams[place{w.db, string(v.Key)}] = struct{}{}
+		w.streams[dbKey{w.db, string(v.Key)}] = struct{}{}
 	}
 	return w.Target.Load(ctx, v)
 }
@@ -227,7 +227,7 @@ func (n *node) changes(ctx context.Context) (int, error) {
 	return len(changed), n.keys(ctx, changed)
 }
 
-func (n *node) keys(ctx context.Context, places map[place]struct{}) error {
+func (n *node) keys(ctx context.Context, places map[dbKey]struct{}) error {
 	byDB := map[int][]string{}
 	for p := range places {
 		byDB[p.db] = append(byDB[p.db], p.key)
@@ -242,9 +242,9 @@ func (n *node) keys(ctx context.Context, places map[place]struct{}) error {
 	return nil
 }
 
-// settle reads what no event has reported: the streams if all events arrived, and otherwise everything. It is done if no further event has come.
+// finalize reads what no event has reported: the streams if all events arrived, and otherwise everything. It is done if no further event has come.
 // A replica is always read again, since a full sync replaces its keys without an event.
-func (n *node) settle(ctx context.Context) (done bool, err error) {
+func (n *node) finalize(ctx context.Context) (done bool, err error) {
 	info, err := n.info(ctx)
 	if err != nil {
 		return false, err
