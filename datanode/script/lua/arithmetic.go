@@ -2,7 +2,7 @@ package lua
 
 import "math"
 
-// compute is arithmetic on numbers, as the loop does it too.
+// compute performs arithmetic on two numbers, exactly as the interpreter loop does.
 func compute(op operation, x, y float64) float64 {
 	switch op {
 	case opAdd:
@@ -31,10 +31,11 @@ func negativeNaN(result, x, y float64) float64 {
 	return math.Copysign(result, -1)
 }
 
-// modulo has the sign of y. The conversion keeps the compiler from joining product and difference, which would round once less.
+// modulo returns a remainder with the sign of y. The conversion prevents a fused multiply-add, which would round
+// differently.
 func modulo(x, y float64) float64 { return x - float64(math.Floor(x/y)*y) }
 
-// quickModulo is modulo for what nearly always comes, small enough to be inlined.
+// quickModulo is the fast path of modulo, small enough to be inlined.
 func quickModulo(x, y float64) (r float64, ok bool) {
 	q := x / y
 	whole := int64(q) // the smallest one for what has none

@@ -56,7 +56,7 @@ func baseAssert(c *Call) error {
 	return c.Errorf("%s", message)
 }
 
-// returnArguments returns those from i on.
+// returnArguments returns the arguments from index i on.
 func (c *Call) returnArguments(i int) error {
 	if i > c.count {
 		return c.Return()
@@ -216,7 +216,7 @@ func baseLoad(c *Call) error {
 	return c.load(source.text(), name)
 }
 
-// loadFailed returns nil and the message of an error, if it is one for scripts.
+// loadFailed returns nil and the error message to the script, if the error is one that scripts can catch.
 func (c *Call) loadFailed(err error) error {
 	v, ok := c.caught(err)
 	if !ok {
@@ -225,7 +225,7 @@ func (c *Call) loadFailed(err error) error {
 	return c.Return(Nil, v)
 }
 
-// stepsPerToken is what the compiler takes for a token, roughly.
+// stepsPerToken is the approximate cost of compiling one token.
 const stepsPerToken = 20
 
 func (c *Call) load(source, name string) error {
@@ -235,7 +235,7 @@ func (c *Call) load(source, name string) error {
 	if err := c.Alloc(len(name)); err != nil {
 		return err
 	}
-	held := 0 // no script can reach the function yet, so a walk wouldn't count it
+	held := 0 // The function isn't reachable yet, so a heap walk wouldn't count it.
 	p, err := compile(source, cloneText(name), c.natives, func(tokens, bytes int) error {
 		if err := c.Hold(bytes); err != nil {
 			return err
@@ -243,7 +243,7 @@ func (c *Call) load(source, name string) error {
 		held += bytes
 		return c.Steps(tokens * stepsPerToken)
 	})
-	_ = c.Hold(-held) // giving back never fails
+	_ = c.Hold(-held) // Releasing memory never fails.
 	if err != nil {
 		return c.loadFailed(err)
 	}
@@ -285,7 +285,8 @@ func baseToString(c *Call) error {
 	return c.Return(v)
 }
 
-// ToText is tostring(): what __tostring gives, which may be no string, or a text for any value.
+// ToText implements tostring. It returns the result of __tostring, which need not be a string, or else the value's
+// default text.
 func (s *State) ToText(v Value) (Value, error) {
 	if fn := s.metamethod(v, eventTostring); fn.bits != tagNil {
 		return s.running.call1(fn, v)
@@ -310,7 +311,7 @@ func (s *State) ToText(v Value) (Value, error) {
 
 var textNil, textTrue, textFalse = Constant("nil"), Constant("true"), Constant("false")
 
-// id tells objects of a state apart.
+// id returns a number that identifies an object within its state.
 func (v Value) id() uint32 {
 	switch v.bits {
 	case tagTable:
@@ -392,7 +393,7 @@ func basePcall(c *Call) error {
 	return nil
 }
 
-// failed returns false and the value of an error, if it is one for scripts.
+// failed returns false and the error value to the script, if the error is one that scripts can catch.
 func (c *Call) failed(l level, err error) error {
 	v, ok := c.caught(err)
 	if !ok {

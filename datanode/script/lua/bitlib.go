@@ -2,7 +2,7 @@ package lua
 
 import "math/bits"
 
-// openBit makes the table "bit", which is Lua BitOp: all its numbers have 32 bits.
+// openBit registers the "bit" library (Lua BitOp), which works on 32-bit integers.
 func openBit(s *State) error {
 	fold := func(f func(a, b uint32) uint32) Function {
 		return func(c *Call) error {
@@ -67,7 +67,7 @@ func bitToHex(c *Call) error {
 	if n < 0 {
 		n, digits = -n, "0123456789ABCDEF"
 	}
-	if n < 0 || n > 8 { // the smallest number has no opposite
+	if n < 0 || n > 8 { // Negating the smallest integer overflows.
 		n = 8
 	}
 	var text [8]byte

@@ -17,7 +17,7 @@ const scratchMax = 64 << 10 // bytes that a state keeps for its next Buffer
 // Buffer returns an empty buffer.
 func (s *State) Buffer() Buffer {
 	b := Buffer{state: s, bytes: s.scratch[:0]}
-	s.scratch = nil // a second buffer meanwhile has its own bytes
+	s.scratch = nil // A second buffer that is created meanwhile must allocate its own.
 	return b
 }
 
@@ -83,10 +83,11 @@ func (b *Buffer) Value(v Value) bool {
 	return true
 }
 
-// Bytes returns what is there, to read or to append to within the room that Grow has made; Take hands it back.
+// Bytes returns the contents. The caller may append within the capacity reserved by Grow, and then pass the result to
+// Take.
 func (b *Buffer) Bytes() []byte { return b.bytes }
 
-// Take replaces what is there by what an append to Bytes returned.
+// Take replaces the contents with the result of appending to Bytes.
 func (b *Buffer) Take(bytes []byte) { b.bytes = bytes }
 
 // Len returns the number of bytes.
@@ -95,7 +96,7 @@ func (b *Buffer) Len() int { return len(b.bytes) }
 // Reset empties the buffer.
 func (b *Buffer) Reset() { b.bytes = b.bytes[:0] }
 
-// Err returns the error for which the buffer takes nothing more.
+// Err returns the error that stopped the buffer from accepting more data.
 func (b *Buffer) Err() error { return b.err }
 
 // String returns the string.
@@ -109,9 +110,9 @@ func (b *Buffer) String() (Value, error) {
 	return copyString(viewBytes(b.bytes)), nil
 }
 
-// Free gives the buffer's memory back.
+// Free releases the buffer's memory.
 func (b *Buffer) Free() {
-	_ = b.state.Hold(-b.held) // giving back never fails
+	_ = b.state.Hold(-b.held) // Releasing memory never fails.
 	b.held = 0
 	if cap(b.bytes) <= scratchMax && b.state.scratch == nil {
 		b.state.scratch = b.bytes

@@ -21,7 +21,7 @@ type Call struct {
 // Len returns the number of arguments.
 func (c *Call) Len() int { return c.count }
 
-// Arg returns an argument, or Nil where there is none. The first is 1.
+// Arg returns an argument, or Nil if it is missing. Arguments are numbered from 1.
 func (c *Call) Arg(i int) Value {
 	if uint(i-1) < uint(c.count) {
 		return c.thread.stack[c.base+i-1]
@@ -29,10 +29,10 @@ func (c *Call) Arg(i int) Value {
 	return Nil
 }
 
-// Err returns the error of the first argument that was read as something that it isn't.
+// Err returns the error for the first argument that had the wrong type.
 func (c *Call) Err() error { return c.err }
 
-// Any returns an argument that must be there, and may be nil.
+// Any returns a required argument of any type, including nil.
 func (c *Call) Any(i int) Value {
 	if i > c.count {
 		c.fail(c.ArgError(i, "value expected"))
@@ -40,7 +40,7 @@ func (c *Call) Any(i int) Value {
 	return c.Arg(i)
 }
 
-// Number returns an argument that is a number or reads like one.
+// Number returns an argument that is a number or a string that converts to one.
 func (c *Call) Number(i int) float64 {
 	v := c.Arg(i)
 	if v.isNumber() {
@@ -64,7 +64,7 @@ func (c *Call) IntOr(i, other int) int {
 	return c.Int(i)
 }
 
-// Int32 is Int with the 32 bits that C's int has: for what luaL_checkint reads there.
+// Int32 is like Int, but truncates to 32 bits as luaL_checkint does.
 func (c *Call) Int32(i int) int { return int(int32(c.Int(i))) }
 
 // Int32Or is Int32, or other where the argument is nil or missing.
@@ -96,7 +96,7 @@ func (c *Call) StrOr(i int, other string) string {
 	return c.Str(i)
 }
 
-// Table returns an argument that is a table. Without one it returns an empty table, and Err tells.
+// Table returns an argument that is a table. For any other type it returns an empty table and sets Err.
 func (c *Call) Table(i int) *Table {
 	if t := c.Arg(i).AsTable(); t != nil {
 		return t
@@ -173,7 +173,7 @@ func (c *Call) Call1(f Value, args ...Value) (Value, error) {
 	return results[0], nil
 }
 
-// ToInt cuts off the fraction as C does on x86: what an int64 can't hold becomes the smallest one.
+// ToInt truncates as C does on x86: a value outside the range of int64 becomes math.MinInt64.
 func ToInt(f float64) int {
 	if f >= math.MinInt64 && f < math.MaxInt64 {
 		return int(f)

@@ -1,6 +1,6 @@
 package lua
 
-// characterKind is a set of what C's functions such as isalpha tell of a character, in the locale "C".
+// characterKind is a set of character classes, as reported by isalpha and similar functions in the "C" locale.
 type characterKind uint16
 
 const (
@@ -15,7 +15,7 @@ const (
 	kindZero
 )
 
-// characters has the kinds of each character.
+// characters maps each byte to its classes.
 var characters = func() (kinds [256]characterKind) {
 	within := func(kind characterKind, from, to byte) {
 		for c := int(from); c <= int(to); c++ {
@@ -39,13 +39,13 @@ var characters = func() (kinds [256]characterKind) {
 	return kinds
 }()
 
-// classes has the kinds that a letter behind "%" stands for. An upper-case letter stands for all others.
+// classes maps the letter after "%" to its classes. An upper-case letter means the complement.
 var classes = [32]characterKind{
 	'a' & 31: kindAlpha, 'c' & 31: kindControl, 'd' & 31: kindDigit, 'l' & 31: kindLower, 'p' & 31: kindPunctuation,
 	's' & 31: kindSpace, 'u' & 31: kindUpper, 'w' & 31: kindAlpha | kindDigit, 'x' & 31: kindHex, 'z' & 31: kindZero,
 }
 
-// classOf returns what a character behind "%" stands for. It stands for itself where kinds is 0.
+// classOf returns the classes that the character after "%" selects. If kinds is 0, the character is a literal.
 func classOf(letter byte) (kinds characterKind, others bool) {
 	if characters[letter]&kindAlpha == 0 {
 		return 0, false

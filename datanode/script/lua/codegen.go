@@ -41,7 +41,7 @@ func (b *builder) emit(op operation, a, x, c int) int {
 // fixLine gives the last instruction another line: that of the call's beginning, for one.
 func (b *builder) fixLine(line int) { b.lines[len(b.lines)-1] = int32(line) }
 
-// emitNil sets n registers to nil, with the instruction before it if that does the same for their neighbours.
+// emitNil sets n registers to nil. It extends the previous instruction instead if that sets adjacent registers to nil.
 func (b *builder) emitNil(from, n int) {
 	to := from + n - 1
 	if pc := len(b.code); pc > b.label && pc > 0 && b.code[pc-1].op() == opNil {
@@ -87,13 +87,13 @@ func (b *builder) after(pc int) int {
 	return -1
 }
 
-// mark says that the next instruction is a target, and returns its position.
+// mark records that the next instruction is a jump target, and returns its position.
 func (b *builder) mark() int {
 	b.label = len(b.code)
 	return b.label
 }
 
-// control returns the test that decides about a jump, or the jump itself.
+// control returns the test instruction that controls a jump, or the jump itself if it is unconditional.
 func (b *builder) control(pc int) *instruction {
 	if pc > 0 && b.code[pc-1].op().isTest() {
 		return &b.code[pc-1]
@@ -101,7 +101,8 @@ func (b *builder) control(pc int) *instruction {
 	return &b.code[pc]
 }
 
-// land gives a list its targets. Jumps that leave a value put it into register reg and go to valued, all others to plain.
+// land sets the targets of a jump list. Jumps that produce a value store it in register reg and go to valued; all
+// others go to plain.
 func (b *builder) land(list jumps, valued, reg, plain int) {
 	for pc := list.first; pc >= 0; {
 		next := b.after(pc)
@@ -114,7 +115,7 @@ func (b *builder) land(list jumps, valued, reg, plain int) {
 	}
 }
 
-// giveValue has the test before a jump put its value into a register, or into none; it reports whether the test has a value.
+// giveValue sets the destination register of the test before a jump. It reports whether that test produces a value.
 func (b *builder) giveValue(pc, reg int) bool {
 	test := b.control(pc)
 	if test.op() != opTestSet {
@@ -157,7 +158,7 @@ func (b *builder) landHere(list jumps) {
 	b.join(&b.here, list)
 }
 
-// reserve takes n registers.
+// reserve allocates n registers.
 func (b *builder) reserve(n int) {
 	b.free += n
 	if b.free > b.registers {
@@ -174,7 +175,8 @@ func (b *builder) release(operand int) {
 	}
 }
 
-// constant returns the position of a constant that isn't a string. A function has one zero, as in C Lua: -0 is 0 where that came first.
+// constant returns the index of a constant that isn't a string. As in C Lua, 0 and -0 share an entry, and the first one
+// wins.
 func (b *builder) constant(v Value) int {
 	key := v
 	if v.isNumber() && v.float() == 0 {

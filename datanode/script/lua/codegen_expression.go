@@ -93,7 +93,7 @@ func (b *builder) isName(operand int) (int, bool) {
 	return operand - constantB, b.constants[operand-constantB].bits == tagString
 }
 
-// inC turns an operand into what an instruction has in C.
+// inC converts an operand to the encoding of an instruction's C field.
 func inC(operand int) int {
 	if operand >= constantB {
 		return operand - constantB + constantC
@@ -277,7 +277,7 @@ func boolInt(b bool) int {
 	return 0
 }
 
-// goIfTrue goes on with the next instruction when e is true, and collects the jumps that are taken when it isn't.
+// goIfTrue falls through if e is true, and collects the jumps that are taken otherwise.
 func (b *builder) goIfTrue(e *expression) {
 	b.load(e)
 	exit := noJumps
@@ -415,7 +415,7 @@ func (b *builder) arithmetic(op operation, left, right *expression) {
 	left.kind, left.info = isMovable, b.emit(op, 0, x, inC(y))
 }
 
-// compare makes left a comparison of both.
+// compare replaces left with the comparison of both expressions.
 func (b *builder) compare(op operation, want bool, left, right *expression) {
 	x, y := b.toOperand(left), b.toOperand(right)
 	b.releaseExpression(right)

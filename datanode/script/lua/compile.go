@@ -2,7 +2,7 @@ package lua
 
 import "fmt"
 
-// Bounds of a function's source, which are C Lua's.
+// The limits on a function's source are the same as in C Lua.
 const (
 	localsMax   = 200
 	capturesMax = 60
@@ -21,7 +21,7 @@ func CompileCharged(source, name string, charge func(bytes int) error) (*Proto, 
 	return compile(source, name, 0, func(_, bytes int) error { return charge(bytes) })
 }
 
-// What the compiler takes for each of these, in bytes, with the spare capacity of slices and the entries of its maps.
+// The compiler's memory cost per item in bytes, including spare slice capacity and map entries.
 const (
 	instructionCost = 24
 	constantCost    = 96
@@ -85,7 +85,7 @@ func (c *compiler) enter() {
 
 func (c *compiler) leave() { c.depth-- }
 
-// limit fails where a function has too many of something.
+// limit raises a syntax error if a function exceeds a limit.
 func (c *compiler) limit(b *builder, n, most int, what string) {
 	if n <= most {
 		return
@@ -115,7 +115,7 @@ func (c *compiler) expect(t token) {
 	c.next()
 }
 
-// match expects what closes something that was opened on a line.
+// match consumes the closing token of a construct that was opened on the given line.
 func (c *compiler) match(closing, opening token, line int) {
 	if c.accept(closing) {
 		return
@@ -176,7 +176,7 @@ func (c *compiler) leaveBlock() {
 	c.landHere(bl.breaks)
 }
 
-// variable finds out what a name means here.
+// variable resolves a name in the current scope.
 func (c *compiler) variable(name string) expression {
 	if c.visible[name] > 0 {
 		if k, i := c.find(c.builder, name, true); k != isGlobal {
@@ -204,7 +204,7 @@ func (c *compiler) find(b *builder, name string, own bool) (kind, int) {
 			return isLocal, i
 		}
 	}
-	// Enclosing functions stand still meanwhile, so what a name has once meant there it means still.
+	// Enclosing functions don't advance while this one is compiled, so a name that was resolved once stays valid.
 	for i := range b.captures {
 		if b.captures[i].name == name {
 			return isCaptured, i
@@ -220,7 +220,7 @@ func (c *compiler) find(b *builder, name string, own bool) (kind, int) {
 	return isCaptured, len(b.captures) - 1
 }
 
-// body reads a function from its parameters on.
+// body parses a function's parameters and body.
 func (c *compiler) body(method bool, line int) expression {
 	c.open(line)
 	if method {
@@ -265,5 +265,5 @@ func (c *compiler) parameters() {
 	c.reserve(len(c.actives))
 }
 
-// String names a compiled function for people who debug.
+// String describes a compiled function for debugging.
 func (p *Proto) String() string { return fmt.Sprintf("%s:%d", chunkName(p.source, nameSize), p.line) }

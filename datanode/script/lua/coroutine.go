@@ -2,7 +2,7 @@ package lua
 
 import "errors"
 
-// status is what a coroutine does.
+// status is the state of a coroutine.
 type status uint8
 
 const (
@@ -14,7 +14,7 @@ const (
 
 var statusTexts = [...]Value{Constant("suspended"), Constant("running"), Constant("normal"), Constant("dead")}
 
-// errYield takes the way of an error out of the loop, and leaves the frames for the next resume.
+// errYield unwinds the interpreter loop like an error, but keeps the frames for the next resume.
 var errYield = errors.New("attempt to yield from outside a coroutine")
 
 var errOverflow = errors.New("C stack overflow") //nolint:staticcheck // C Lua's own words
@@ -32,7 +32,7 @@ func (c *Call) newCoroutine() *thread {
 	if f.bits != tagClosure {
 		c.fail(c.ArgError(1, "Lua function expected"))
 	}
-	_ = c.Alloc(threadBytes + (firstStack+window)*valueBytes) // the next check tells
+	_ = c.Alloc(threadBytes + (firstStack+window)*valueBytes) // The next check reports a failure.
 	co := newThread(c.State)
 	co.stack[0] = f
 	co.top = 1
@@ -124,7 +124,7 @@ func (c *Call) resume(co *thread, from int) ([]Value, error) {
 		return nil, errOverflow
 	}
 	s.natives++
-	_ = s.Nest(s.natives * levelsPerNative) // the next check tells
+	_ = s.Nest(s.natives * levelsPerNative) // The next check reports a failure.
 	co.natives, co.resumer, co.status = s.natives, c.thread, statusRunning
 	c.thread.status = statusNormal
 	s.running = co
@@ -146,7 +146,7 @@ func (c *Call) resume(co *thread, from int) ([]Value, error) {
 	return nil, err
 }
 
-// proceed begins a coroutine, or ends its call of yield with the given results.
+// proceed starts a coroutine, or makes its pending yield return the given results.
 func (t *thread) proceed(args []Value) error {
 	slot, f := 0, t.frame
 	if f != &t.root {

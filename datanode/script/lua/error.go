@@ -22,9 +22,9 @@ func (e *Error) Error() string {
 	return fmt.Sprintf("(error object is a %s value)", e.Value.Kind())
 }
 
-const errorSteps = 200 // what it takes to make a text of an error, and to catch it
+const errorSteps = 200 // The cost of formatting and catching an error.
 
-// caught returns the value that pcall gives for an error, and false for one that it must pass on.
+// caught returns the value that pcall returns for an error, or false if pcall must not catch it.
 func (s *State) caught(err error) (Value, bool) {
 	s.steps -= errorSteps
 	var killed *Killed
@@ -71,7 +71,7 @@ func chunkName(name string, size int) string {
 func (t *thread) where(level int) string {
 	f := t.frame
 	for ; level > 0 && f.prev != nil; f = f.prev {
-		level -= 1 + f.tails // calls that gave their place away count, and have no position
+		level -= 1 + f.tails // Tail calls count as levels, but have no position.
 	}
 	if level < 0 {
 		return ""
@@ -86,7 +86,7 @@ func (f *frame) position() string {
 	return fmt.Sprintf("%s:%d: ", chunkName(f.closure.proto.source, nameSize), f.line())
 }
 
-// line is that of the instruction which runs.
+// line returns the source line of the current instruction.
 func (f *frame) line() int { return int(f.closure.proto.lines[max(f.pc-1, 0)]) }
 
 // fault returns a run-time error with the position of the function that runs.
@@ -105,7 +105,7 @@ func (s *State) message(position, format string, args ...any) Value {
 	return s.String(position + fmt.Sprintf(format, args...))
 }
 
-// located gives an error of a table the position of the instruction that met it.
+// located adds the position of the current instruction to an error from a table operation.
 func (t *thread) located(err error) error {
 	if err == nil {
 		return nil

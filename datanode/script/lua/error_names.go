@@ -3,7 +3,7 @@ package lua
 // This file finds the names of values for error messages, as C Lua does: it follows the code up to the instruction that failed, and
 // looks for the last one that wrote the register in question.
 
-// instruction returns the one that runs.
+// instruction returns the current instruction.
 func (t *thread) instruction() instruction {
 	f := t.frame
 	if f.closure == nil {
@@ -57,7 +57,7 @@ func (p *Proto) lastWriter(reg, pc int) int {
 			}
 		case opJump, opForLoop, opForPrepare:
 			if to := i.c(); at < to && to <= pc {
-				at = to - 1 // what is jumped over has no say
+				at = to - 1 // Skipped instructions don't count.
 			}
 		}
 	}
@@ -102,7 +102,7 @@ func (p *Proto) constantName(c int) string {
 	return "?"
 }
 
-// calledAs returns what the caller of a frame calls its function.
+// calledAs returns the name by which a frame's function was called.
 func (t *thread) calledAs(f *frame) (kind, name string) {
 	caller := f.prev
 	if f.tails > 0 || caller == nil || caller.closure == nil {
@@ -117,7 +117,7 @@ func (t *thread) calledAs(f *frame) (kind, name string) {
 	return "", ""
 }
 
-// operandFault says that an operation isn't for such a value, which is in a register, or nowhere when reg is negative.
+// operandFault returns the type error for an operand in register reg, or in no register if reg is negative.
 func (t *thread) operandFault(what string, v Value, reg int) error {
 	if f := t.frame; f.closure != nil && reg >= 0 {
 		t.state.steps -= f.pc >> 2 // a script that makes errors in a loop pays for the search
@@ -153,7 +153,8 @@ func (t *thread) arithmeticFault(x, y Value) error {
 	return t.operandFault("perform arithmetic on", x, reg)
 }
 
-// concatFault is about the value at a stack index, or the one after it where the first is fine.
+// concatFault returns the type error for the value at a stack index, or for the next value if that one can be
+// concatenated.
 func (t *thread) concatFault(at int) error {
 	if v := t.stack[at]; v.bits == tagString || v.isNumber() {
 		at++

@@ -6,7 +6,7 @@ import "math"
 // the 15th. Here results are exact but for the last rounding, which C's nearly always are too. For that, numbers are pairs whose sum has
 // twice the digits.
 
-// pair is a number as a sum. The low part is less than what the high part can tell.
+// pair is a double-double: the sum of a high part and a low part that is below the high part's precision.
 type pair struct{ high, low float64 }
 
 // ln2 is the logarithm of 2.
@@ -41,7 +41,7 @@ var roots = [16]pair{
 func (a pair) exp() (pair, int) {
 	n := math.Round(a.high * (16 / math.Ln2))
 	a = a.plus(ln2.times(pair{-n / 16, 0}))
-	// What is left has a short series, of which only the first members need all digits.
+	// The remainder has a short Taylor series, and only its first terms need full precision.
 	square := a.times(a)
 	x, rest := a.high, 1.0/3628800
 	for _, c := range [...]float64{1.0 / 362880, 1.0 / 40320, 1.0 / 5040, 1.0 / 720, 1.0 / 120, 1.0 / 24, 1.0 / 6} {
@@ -52,14 +52,14 @@ func (a pair) exp() (pair, int) {
 	return root.plus(root.times(p)), int(n) >> 4
 }
 
-// logarithm returns that of a positive number.
+// logarithm returns the natural logarithm of a positive number.
 func logarithm(x float64) pair {
 	fraction, exponent := math.Frexp(x)
 	if fraction < math.Sqrt2/2 {
 		fraction *= 2
 		exponent--
 	}
-	// One step of Newton's: if l is nearly the logarithm, l + x/e^l - 1 is it for twice as many digits.
+	// One Newton step: if l approximates the logarithm, l + x/e^l - 1 has twice as many correct digits.
 	l := pair{math.Log(fraction), 0}
 	inverse, k := pair{-l.high, 0}.exp()
 	scale := math.Ldexp(1, k)
@@ -82,7 +82,7 @@ func naturalLogarithm(x float64) float64 {
 	return logarithm(x).high
 }
 
-// decimalLogarithm computes what C's does, which isn't the nearest number.
+// decimalLogarithm reproduces C's log10, which is not correctly rounded.
 func decimalLogarithm(x float64) float64 {
 	if x != x {
 		return x
@@ -129,7 +129,7 @@ func power(x, y float64) float64 {
 	return result
 }
 
-// wholePower is quicker for small exponents.
+// wholePower is the fast path for small integer exponents.
 func wholePower(x float64, n int) float64 {
 	for result, base := (pair{1, 0}), (pair{x, 0}); ; base = base.times(base) {
 		if n&1 != 0 {
@@ -143,7 +143,7 @@ func wholePower(x float64, n int) float64 {
 
 func isOdd(y float64) bool { return math.Abs(math.Mod(y, 2)) == 1 }
 
-// specialPower is for zeros, infinities, and what has no result.
+// specialPower handles zeros, infinities and undefined results.
 func specialPower(x, y float64) float64 {
 	if x != x && y != 0 && math.Abs(y) <= math.MaxFloat64 {
 		if math.Signbit(x) && isOdd(y) { // C takes the sign off, and turns it around

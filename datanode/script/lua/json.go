@@ -26,7 +26,7 @@ var jsonDefaults = jsonConfig{
 	sparseRatio: 2, sparseSafe: 10, encodeDepth: 1000, decodeDepth: 1000, precision: jsonPrecision, keepBuffer: 1, decodeInvalid: 1,
 }
 
-// jsonNull stands for null in tables, which can't have nil.
+// jsonNull represents null in tables, which can't hold nil.
 var jsonNull = NewUserdata("(nil)", nil)
 
 // JSONNull returns cjson.null.
@@ -117,7 +117,7 @@ func (s *State) newJSON(j *jsonConfig) (*Table, error) {
 	return t, err
 }
 
-// taking returns a function that refuses more arguments than it takes.
+// taking wraps a function so that it rejects extra arguments.
 func taking(most int, f Function) Function {
 	return func(c *Call) error {
 		if c.count > most {
@@ -127,7 +127,7 @@ func taking(most int, f Function) Function {
 	}
 }
 
-// settable reports whether an argument of a function that sets something is there.
+// settable reports whether the argument of a setter was given.
 func (c *Call) settable(i int) bool { return c.err == nil && !c.Arg(i).IsNil() }
 
 func (c *Call) integerSetting(i int, setting *int32, least, most int) Value {
@@ -143,7 +143,7 @@ func (c *Call) integerSetting(i int, setting *int32, least, most int) Value {
 	return number(float64(*setting))
 }
 
-// optionSetting is a setting that true and false set too.
+// optionSetting is a setting that also accepts true and false.
 func (c *Call) optionSetting(i int, setting *int32, names ...string) Value {
 	if c.settable(i) {
 		switch v := c.Arg(i); v.bits {

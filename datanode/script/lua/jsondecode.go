@@ -25,7 +25,7 @@ const (
 	jsonEnd
 )
 
-// jsonTokenNames are those that lua-cjson's errors have.
+// jsonTokenNames are the token names in lua-cjson's error messages.
 var jsonTokenNames = [...]string{
 	"T_ERROR", "T_OBJ_BEGIN", "T_OBJ_END", "T_ARR_BEGIN", "T_ARR_END", "T_STRING", "T_NUMBER", "T_BOOLEAN", "T_BOOLEAN", "T_NULL",
 	"T_COLON", "T_COMMA", "T_END",
@@ -63,7 +63,7 @@ func jsonDecode(c *Call, config *jsonConfig) error {
 	if err != nil {
 		return err
 	}
-	c.thread.stack[c.base-1] = v // so that what it holds is counted when the living values are
+	c.thread.stack[c.base-1] = v // This makes the value reachable for heap walks.
 	if v.bits == tagTable {
 		if err := d.fill(v.table(), 1, 1); err != nil {
 			return err
@@ -227,7 +227,7 @@ func (d *jsonDecoder) single(token jsonToken) {
 	d.at++
 }
 
-// fail makes an error of the token, at the place where the decoder is.
+// fail turns the token into an error at the decoder's current position.
 func (d *jsonDecoder) fail(why string) { d.token, d.piece, d.start = jsonError, why, d.at }
 
 func (d *jsonDecoder) readWord() {
@@ -249,7 +249,7 @@ func (d *jsonDecoder) readWord() {
 	d.fail("invalid token")
 }
 
-// unusual reports whether what follows is a number that C reads and JSON doesn't have.
+// unusual reports whether the input continues with a number that strtod accepts but JSON doesn't.
 func (d *jsonDecoder) unusual() bool {
 	rest := strings.TrimPrefix(d.text[d.at:], "-")
 	switch {

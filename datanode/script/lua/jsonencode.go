@@ -14,7 +14,7 @@ type jsonEncoder struct {
 
 const stackSlots = 8000 // that a function in C may use; nested values are refused where they would take more
 
-// jsonEscapes has what a string can't have as it is.
+// jsonEscapes maps the bytes that need escaping to their escape sequences.
 var jsonEscapes = func() (escapes [256]string) {
 	const hex = "0123456789abcdef"
 	for c := range 32 {

@@ -39,7 +39,7 @@ func binaryMath(f func(x, y float64) float64) Function {
 
 func remainder(x, y float64) float64 { return negativeNaN(math.Mod(x, y), x, y) }
 
-// signed gives a function's NaN the sign that it has in C.
+// signed gives a NaN result the sign that it has in C.
 func signed(f func(float64) float64) func(float64) float64 {
 	return func(x float64) float64 { return negativeNaN(f(x), x, x) }
 }
@@ -110,7 +110,8 @@ func mathRandomSeed(c *Call) error {
 	return c.Return()
 }
 
-// openOS has the one function of os that tells nothing of the machine: the seconds since the state was made.
+// openOS registers os.clock, the only os function that reveals nothing about the machine. It returns the seconds since
+// the state was created.
 func openOS(s *State) error {
 	start := time.Now()
 	_, err := s.library("os", map[string]Function{

@@ -86,7 +86,7 @@ func (s *State) living() int {
 	return w.bytes
 }
 
-// add counts a value, and has its parts visited. What was seen in this walk, or belongs to no state, counts nothing.
+// add counts a value and queues its children. Values already seen in this walk, and shared values, are not counted.
 func (w *walker) add(v Value) {
 	var mark *uint32
 	switch v.bits {
