@@ -61,11 +61,12 @@ func (s *stream) Accept() (net.Conn, error) {
 // track remembers a connection until it is closed: Close has to close what Raft leaves open.
 func (s *stream) track(conn net.Conn) (net.Conn, error) {
 	s.mu.Lock()
-	defer s.mu.Unlock()
 	if s.closed {
+		s.mu.Unlock() // The connection's Close takes mu.
 		_ = conn.Close()
 		return nil, net.ErrClosed
 	}
+	defer s.mu.Unlock()
 	var key net.Conn
 	switch c := conn.(type) {
 	case *acceptedConn:
