@@ -25,6 +25,7 @@ var rules = []struct {
 	{"comments", checkComments},
 	{"pages", checkPages},
 	{"links", checkLinks},
+	{"test names", checkTestNames},
 	{"module", checkModule},
 }
 
@@ -134,6 +135,9 @@ func TestRulesCanFail(t *testing.T) {
 		{"links", "docs/a.md", "# One\n[x](#one-1)", "no heading #one-1 in docs/a.md"},
 		{"links", "docs/a.md", "# One\n```sh\n# two\n```\n[x](#two)", "no heading #two"},
 		{"links", "docs/a.md", "[x](https://example.com/a.md#b) `[y](b.md)`\n```\n[z](b.md)\n```\n", ""},
+
+		{"test names", "docs/a.md", "`TestGone` checks it.", "there is no TestGone"},
+		{"test names", "docs/a.md", "Tests check it.", ""},
 
 		{"module", "go.mod", "module a\n\nreplace b => ../b\n", "keeps go install from working"},
 		{"module", "go.mod", "module a\n\nrequire b v1.0.0\n", ""},

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"go/ast"
 	"io/fs"
 	"maps"
 	"path"
@@ -23,9 +24,31 @@ func checkPages(t *tree) (bad []string) {
 	return bad
 }
 
+var testName = regexp.MustCompile(`\bTest[A-Z]\w*`)
+
+// checkTestNames requires that every test that a page names exists. A page may also name the prefix of several tests.
+func checkTestNames(t *tree) (bad []string) {
+	var tests []string
+	for _, s := range t.sources {
+		for _, d := range s.file.Decls {
+			if f, ok := d.(*ast.FuncDecl); ok && s.test {
+				tests = append(tests, f.Name.Name)
+			}
+		}
+	}
+	for _, page := range slices.Sorted(maps.Keys(t.pages)) {
+		for _, name := range testName.FindAllString(string(t.pages[page]), -1) {
+			if !slices.ContainsFunc(tests, func(test string) bool { return strings.HasPrefix(test, name) }) {
+				bad = append(bad, fmt.Sprintf("%s: there is no %s", page, name))
+			}
+		}
+	}
+	return bad
+}
+
 var moduleLine = regexp.MustCompile(`(?m)^(replace|exclude)\b.*`)
 
-// checkModule keeps "go install" of the README possible: it refuses a module whose go.mod replaces or excludes others.
+// checkModule keeps "go install" possible: it refuses a module whose go.mod replaces or excludes others.
 func checkModule(t *tree) (bad []string) {
 	text, err := fs.ReadFile(t.root, "go.mod")
 	if errors.Is(err, fs.ErrNotExist) {

@@ -29,8 +29,8 @@ type layer struct {
 	may    []string
 }
 
-// layers is section 3 of the design as data: imports run downward only. A chain "a -> b -> c" lets a
-// import b and c. A package of this module that no row names is a violation by itself.
+// layers lists what each package may import, from the bottom up. Every package may also import the top-level
+// internal folder. A package of this module that no row names is a violation by itself.
 var layers = []layer{
 	{"internal/...", nil},
 	{"rpc/...", []string{"rpc/..."}},
@@ -47,39 +47,59 @@ var layers = []layer{
 	{"datanode/internal/budget", nil},
 	{"datanode/replog", []string{"datanode/diskfile", "rpc/group"}},
 	{"datanode/rdb", nil},
+	{"datanode/internal/job", nil},
 	{"datanode/internal/diskuse", nil},
 	{"datanode/store/fence", nil},
 	{"datanode/store/prefetch", nil},
 	{"datanode/store/writebuffer", []string{"datanode/store/prefetch"}},
-	{"datanode/store", []string{"datanode/internal/budget", "datanode/store/fence", "datanode/store/prefetch", "datanode/store/writebuffer", "datanode/replog", "datanode/diskfile"}},
+	{"datanode/store/internal/arena", nil},
+	{"datanode/store/internal/rowcache", []string{"datanode/store/internal/arena", "datanode/store/prefetch"}},
+	{"datanode/store/internal/pebblecheck", []string{"datanode/replog", "datanode/diskfile"}},
+	{"datanode/store", []string{"datanode/internal/budget", "datanode/store/...", "datanode/replog", "datanode/diskfile"}},
+	{"datanode/internal/offline", []string{"datanode/store"}},
+	{"datanode/internal/generation", []string{"datanode/store", "datanode/replog", "datanode/diskfile"}},
 	{"datanode/datatype", []string{"datanode/rdb", "datanode/store", "datanode/replog"}},
 	{"datanode/script/lua/...", []string{"datanode/script/lua/..."}}, // knows nothing of Atoll
 	{"datanode/script", []string{"datanode/internal/budget", "datanode/script/lua", "datanode/command/family", "datanode/datatype"}},
 	{"datanode/tenant", []string{"rpc/...", "datanode/diskfile"}},
 	{"datanode/membership", []string{"rpc/...", "datanode/tenant"}},
 	{"datanode/relay", []string{"rpc/...", "datanode/tenant"}},
-	{"datanode/lost", []string{"rpc/atomicfile", "datanode/diskfile"}},
+	{"datanode/internal/save", []string{
+		"rpc/atomicfile", "datanode/internal/generation", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",
+	}},
+	{"datanode/lost", []string{"rpc/...", "datanode/internal/save", "datanode/internal/job", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile"}},
 	{"datanode/importer", []string{"datanode/rdb", "datanode/datatype"}}, // a client on both sides
 	{"datanode/importer/scan", []string{"datanode/importer", "datanode/rdb"}},
 	{"datanode/importer/kvrocks", []string{"datanode/importer", "datanode/importer/scan"}},
-	{"datanode/replication", []string{"rpc/...", "datanode/lost", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile"}},
+	{"datanode/replication", []string{
+		"rpc/...", "datanode/lost", "datanode/internal/save", "datanode/internal/generation", "datanode/tenant", "datanode/store", "datanode/replog", "datanode/diskfile",
+	}},
 	{"datanode/backup", []string{"rpc/atomicfile", "rpc/place", "datanode/replog"}},
 	{"datanode/command/family", []string{"datanode/internal/budget", "datanode/datatype", "datanode/store"}}, // no way to sessions, leases or other tenants
-	{"datanode/command", []string{"datanode/internal/budget", "rpc/...", "datanode/rdb", "datanode/command/family", "datanode/script", "datanode/tenant", "datanode/datatype", "datanode/store", "datanode/replog"}},
+	{"datanode/command/internal/reference", []string{"datanode/command/family"}},
+	{"datanode/command", []string{
+		"rpc/...", "datanode/internal/budget", "datanode/rdb", "datanode/command/family", "datanode/command/internal/reference", "datanode/script",
+		"datanode/tenant", "datanode/datatype", "datanode/store", "datanode/replog",
+	}},
+	{"datanode/internal/forward", []string{"rpc/...", "datanode/command", "datanode/tenant"}},
 	{"datanode/resp", []string{
 		"rpc/...", "datanode/command/...", "datanode/tenant", "datanode/datatype", "datanode/store", "datanode/replog",
 	}},
-	{"datanode/restore", []string{"rpc/...", "datanode/replication", "datanode/datatype", "datanode/store", "datanode/tenant"}},
+	{"datanode/restore", []string{"rpc/...", "datanode/internal/save", "datanode/internal/job", "datanode/datatype", "datanode/store", "datanode/tenant"}},
+	{"datanode/internal/backupjob", []string{
+		"rpc/...", "datanode/backup", "datanode/internal/job", "datanode/internal/offline", "datanode/internal/save", "datanode/membership",
+		"datanode/replication", "datanode/tenant", "datanode/store", "datanode/replog",
+	}},
 	{"datanode", []string{"rpc/...", "datanode/..."}},
 
 	{"cmd/...", []string{"cmd/...", "metadata", "datanode", "datanode/importer/...", "datanode/rdb", "rpc/..."}},
 	{"integration/...", []string{"integration/...", "raftfsm", "rpc/...", "metadata/...", "datanode/..."}},
 }
 
-// isSupport reports whether a package is there for tests alone: it is named for what it tests, as
-// net/http/httptest is, or compares replies with those of a real Redis.
+// isSupport reports whether a package exists only for tests: it is named like net/http/httptest, compares replies with
+// those of a real Redis, or is the harness of the process tests.
 func isSupport(folder string) bool {
-	return strings.HasSuffix(folder, "test") || folder == "datanode/command/compare"
+	return strings.HasSuffix(folder, "test") || folder == "datanode/command/compare" || folder == "integration/internal/cluster"
 }
 
 // topFolders are the folders that the root of the repository may have, beside dot-folders.

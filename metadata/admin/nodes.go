@@ -104,7 +104,7 @@ func (a *api) checkSilent(ctx context.Context, id string) error {
 		return nil
 	}
 	if d := describeNode(state, n, reports); d.Live && d.Role != "primary" {
-		return newProblem(adminapi.CodePrecondition, "node %q is live: stop it first, and remove it once it has been silent for %v", id, control.LiveMax)
+		return newProblem(adminapi.CodePrecondition, "node %q is live: stop it first, and remove it once atoll node list no longer shows it as live", id)
 	}
 	return nil
 }
