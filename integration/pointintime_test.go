@@ -164,20 +164,14 @@ func TestRestoreAnyMoment(t *testing.T) {
 		at, upTo := sent.between(rnd)
 		name := fmt.Sprintf("copy-%d", i)
 		s.MustCLI("ns", "restore", "acme", "--timeout", "60s", "--at", time.UnixMilli(at).UTC().Format(time.RFC3339Nano), "--into", name, "--secret", "the-secret-of-"+name)
-		model := databases(s, s.CreateNamespace(fmt.Sprintf("model-%d", i)))
-		for _, c := range sent[:upTo] {
-			_ = model[c.db].Do(t.Context(), c.words...).Err()
-		}
+		model := sent[:upTo].replay(s, fmt.Sprintf("model-%d", i))
 		compareStates(t, at, stateOf(t, databases(s, "the-secret-of-"+name)), stateOf(t, model))
 	}
 
 	// Restore in place: first only some keys, then all.
 	at, upTo := sent.between(rnd)
 	now, when := stateOf(t, acme), time.UnixMilli(at).UTC().Format(time.RFC3339Nano)
-	model := databases(s, s.CreateNamespace("model"))
-	for _, c := range sent[:upTo] {
-		_ = model[c.db].Do(t.Context(), c.words...).Err()
-	}
+	model := sent[:upTo].replay(s, "model")
 	then := stateOf(t, model)
 	s.MustCLI("ns", "restore", "acme", "--timeout", "60s", "--at", when, "--only", "*user:*")
 	for place, value := range then {
@@ -198,6 +192,22 @@ func TestRestoreAnyMoment(t *testing.T) {
 	if v := s.Verify(); len(v.Findings) > 0 {
 		t.Errorf("the rows are damaged: %+v", v)
 	}
+}
+
+// replay sends the commands to a new namespace, and returns clients of its databases.
+func (h history) replay(p *cluster.Process, namespace string) [2]*redis.Client {
+	p.T.Helper()
+	ctx, token := p.T.Context(), p.CreateNamespace(namespace)
+	pipe := p.Redis(token).Pipeline()
+	for _, c := range h {
+		pipe.Do(ctx, "SELECT", c.db)
+		pipe.Do(ctx, c.words...)
+	}
+	_, err := pipe.Exec(ctx)
+	if _, refused := errors.AsType[redis.Error](err); err != nil && !refused { // Some commands failed the first time too.
+		p.T.Fatal(err)
+	}
+	return databases(p, token)
 }
 
 // between picks a moment at which no command was in flight, and returns how many commands had been sent by then.
