@@ -200,7 +200,8 @@ func TestLargestValue(t *testing.T) {
 
 // A command of many arguments needs several times its size in memory, and is evicted on that basis.
 func TestCommandsOfManyArguments(t *testing.T) {
-	n, limit := sized(100, sizetest.Pick(t, 3, 20)), sized(256<<20, 16<<20)
+	sizetest.LongOnly(t)
+	n, limit := sized(100, 20), sized(256<<20, 16<<20)
 	r := start(t, false, Limits{MemoryBytes: limit})
 	payload := []byte(strings.Repeat("$1\r\na\r\n", 100_000))
 	r.watched(t, uint64(limit+n*room+2*slack), func() {

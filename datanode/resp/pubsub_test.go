@@ -99,6 +99,7 @@ func TestSubscribersMayIdle(t *testing.T) {
 
 // A subscriber that doesn't read is closed, while the publisher and the other subscribers are served throughout.
 func TestSubscriberThatDoesNotRead(t *testing.T) {
+	sizetest.LongOnly(t)
 	r := start(t, true, Limits{})
 	slow, quick, publisher := r.listen(t, commandtest.AReadSecret, "c"), r.listen(t, commandtest.AReadSecret, "c"), r.as(t, commandtest.AWriteSecret)
 	if err := slow.Conn.(*net.TCPConn).SetReadBuffer(4096); err != nil {
