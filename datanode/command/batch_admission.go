@@ -11,7 +11,8 @@ import (
 func (e *Executor) acquireHandle(s *Session, cmds []redcon.Command, nowMS int64) (handle StoreHandle, answered int) {
 	namespace := s.auth.grant.NamespaceID
 	handle, err := e.node.Acquire(namespace)
-	if s.isForwarded && (err != nil || !handle.Primary()) { // The client's replica will find the new primary.
+	// The replica that forwarded the session will look for the new primary.
+	if s.isForwarded && (err != nil || !handle.Primary()) {
 		if err == nil {
 			handle.Release()
 		}
@@ -38,7 +39,7 @@ func (e *Executor) acquireHandle(s *Session, cmds []redcon.Command, nowMS int64)
 		return nil, len(cmds)
 	}
 	if s.auth.grant.NamespaceID != namespace {
-		// The session has just entered the open default namespace, and needs a handle for that one.
+		// A session without a token has just entered the open default namespace, and needs a handle for that namespace.
 		handle.Release()
 		return nil, 0
 	}

@@ -9,9 +9,10 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// errSplit means that the parts of a batch must be executed again one by one, so that a failure stays with the session
-// that caused it. The causes are a panic, an oversized reply, and a full disk that refuses only some of the commands.
-var errSplit = errors.New("the run has to be split")
+// errSplit means that each part of a batch must be executed again as a batch of its own, so that a failure affects only
+// the session that caused it. The causes are a panic, an oversized reply, and a full disk that refuses only some of the
+// commands.
+var errSplit = errors.New("the batch must be split")
 
 // restartBatch executes a failed batch again, or schedules that, if nothing was committed and another attempt can
 // succeed. If it returns false, the caller must answer with the error. onlyFrees is true if no command adds data.
@@ -36,8 +37,9 @@ func (e *Executor) restartBatch(
 	return true
 }
 
-// restartWithoutScript goes on after a script has given up, whose run has left nothing behind: it executes what stands before the script, if
-// anything does. The script is planned anew, to run alone.
+// restartWithoutScript continues after a script has abandoned its batch, of which nothing was committed. It executes
+// the commands before the script again, if there are any. The script is left to be planned again, as a batch of its
+// own.
 func (e *Executor) restartWithoutScript(sc *scratch, parts []batchPart, handle StoreHandle, data bool) {
 	part := &parts[0]
 	before := part.done - 1
@@ -75,12 +77,13 @@ func (e *Executor) failBatch(sc *scratch, parts []batchPart, err error) {
 	}
 }
 
-// replaceReplies puts the error in place of the replies of a share's data commands: none of them happened,
-// or, for ErrMaybe, nobody knows. Refusals and plain commands keep theirs.
+// replaceReplies replaces the buffered replies of a part's data commands with the error, because none of these commands
+// took effect, or, for store.ErrMaybe, because their outcome is unknown. Refused commands and commands that don't use
+// the store keep their replies.
 func (e *Executor) replaceReplies(sc *scratch, part *batchPart, err error) {
 	out, from := part.session.Out, part.replyStart
 	sc.spare = sc.spare[:0]
-	for i := range part.plan[:part.done] { // the replies of data commands may be large, and aren't copied
+	for i := range part.plan[:part.done] { // Save only the replies that stay. Those of data commands may be large.
 		p := &part.plan[i]
 		if p.kind != kindData {
 			sc.spare = append(sc.spare, out.Bytes()[from:p.end]...)
@@ -107,7 +110,8 @@ func (e *Executor) replaceReplies(sc *scratch, part *batchPart, err error) {
 	}
 }
 
-// failure returns the reply of a data command whose run has failed with text. A read never answers MAYBE.
+// failure returns the error reply for a data command whose batch has failed with text. MAYBE says that a write may or
+// may not have happened, so a read gets a different error.
 func (p *planned) failure(text string) string {
 	if text == string(errMaybe) && p.flags&family.FlagWrite == 0 {
 		return string(errReadUnconfirmed)
@@ -126,8 +130,8 @@ func (e *Executor) recoverCommand(sc *scratch, parts []batchPart, err *error) {
 	default:
 		part := &parts[0]
 		*err = e.panicToError(part.session, sc.ctx.handle, r)
-		if part.done < len(part.plan) { // Otherwise a waiter's command panicked, after the last one of a MULTI.
-			part.plan[part.done].kind = kindData // So that its reply is replaced too.
+		if part.done < len(part.plan) { // Otherwise a blocked client's command panicked, after the MULTI had ended.
+			part.plan[part.done].kind = kindData // This makes replaceReplies replace its reply too.
 			part.plan[part.done].end = part.session.Out.Len()
 			part.done++
 		}
@@ -146,14 +150,15 @@ func (e *Executor) recoverCommit(parts []batchPart, err *error) {
 	}
 }
 
-// panicToError turns a panic of a command into an error. What the store refuses and damage, of which the store is told, are told apart;
-// anything else is a broken invariant: it is logged with its stack, and the connection ends. A command without a lease has read nothing.
+// panicToError converts a command's panic into an error. The store panics deliberately with a Refusal, or with Damage
+// if it reads corrupt data, which is then recorded in the store. Any other panic is a broken invariant: it is logged
+// with its stack, and the connection is closed. handle is nil for a command that has no access to the store.
 func (e *Executor) panicToError(s *Session, handle StoreHandle, r any) error {
 	if refused, ok := r.(store.Refusal); ok {
 		return refused.Err
 	}
 	if d, ok := r.(store.Damage); ok {
-		e.log.Error("what a command reads is damaged", "namespace_id", s.auth.grant.NamespaceID, "err", d.Err)
+		e.log.Error("command read damaged data", "namespace_id", s.auth.grant.NamespaceID, "err", d.Err)
 		if handle != nil {
 			handle.Store().NoteDamage(d.Err)
 		}

@@ -7,18 +7,19 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// planned is one command of a run: what to call, or the gate's refusal.
+// planned is one command of a batch after its prechecks. It holds either the command to call or the error to reply
+// with.
 type planned struct {
 	cmd           *command
-	flags         family.Flags // the command's, and what this call has besides
+	flags         family.Flags // The spec's flags, plus those that depend on this call's arguments.
 	refusal       string
 	kind          kind
-	limitsChecked bool           // its session's rules have let it through
-	failed        bool           // it was executed, and answered with an error
-	retried       bool           // it has waited, and was counted when it came
-	monitored     bool           // it has shown itself to monitors, or a script has
-	end           int            // of its reply
-	script        *script.Script // of a FlagScript command; nil: there is none, for which refusal may have a reason
+	limitsChecked bool           // The command has passed the namespace's limits.
+	failed        bool           // The command was executed and replied with an error.
+	retried       bool           // The command was blocked before, and was counted on its first attempt.
+	monitored     bool           // The command has already been sent to MONITOR clients.
+	end           int            // Offset in the reply buffer at which the command's reply ends.
+	script        *script.Script // The script of a FlagScript command. If it is nil, refusal may say why.
 }
 
 // kind says how a planned command runs.
@@ -26,22 +27,23 @@ type kind uint8
 
 const (
 	kindRefused        kind = iota
-	kindPlain               // touches no rows
-	kindData                // in the run's transaction
-	kindStandalone          // FlagSession or family.FlagNetwork: a run of its own, no transaction
-	kindForward             // a write on a replica
-	kindPrimarySession      // belongs to a session at the primary, this node is a replica
-	kindAnswered            // in a transaction, the primary has executed it
-	kindQueue               // is kept for EXEC
+	kindPlain               // Runs in the batch, but doesn't use the store.
+	kindData                // Runs in the batch's store transaction.
+	kindStandalone          // A FlagSession or FlagNetwork command, which runs by itself without a transaction.
+	kindForward             // A write that this replica forwards to the primary.
+	kindPrimarySession      // Runs in the session that this replica keeps on the primary for the client.
+	kindAnswered            // A command of a MULTI that the primary has already executed and answered.
+	kindQueue               // Is queued for EXEC.
 )
 
-// planned sends the candidate through the gates, and says how its command is to run. In a transaction that executes, all run in its run.
+// planned runs the prechecks on the candidate and decides how its command is executed. During EXEC, even standalone
+// commands run in the transaction's batch.
 func (c *candidate) planned(st *store.Store) planned {
 	p := planned{refusal: c.ex.runPrechecks(c), cmd: c.cmd}
 	if p.refusal != "" {
-		return p // a kindRefused
+		return p // The zero kind is kindRefused.
 	}
-	p.flags = c.flags(st) // the arguments are as many as they should be
+	p.flags = c.flags(st) // This reads the arguments, so it must follow the arity check.
 	multi := &c.session.multi
 	switch {
 	case c.inPrimarySession:
@@ -62,18 +64,19 @@ func (c *candidate) planned(st *store.Store) planned {
 	return p
 }
 
-// plan passes the first commands through the gates, until one that can't join the run or a limit, and appends what is
-// to be done with them to dst, most at most.
+// plan prechecks the leading commands of cmds and appends them to dst. It stops before a command that can't join the
+// batch, after limit commands, or when the batch has reached its size limit.
 func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHandle, cmds []redcon.Command, limit int) []planned {
-	bytes, primary, unfit := 0, handle.Primary(), storeWriteRefusal(handle.Store())
+	bytes, primary, writeRefusal := 0, handle.Primary(), storeWriteRefusal(handle.Store())
 	for i := range cmds {
-		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: handle.Store(), primary: primary, writeRefusal: unfit}
+		*c = candidate{ex: e, session: s, args: cmds[i].Args, store: handle.Store(), primary: primary, writeRefusal: writeRefusal}
 		p := c.planned(handle.Store())
 		alone := p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData && (p.flags&family.FlagExclusive != 0 || p.script != nil && s.script.needsOwnBatch)
 		if s.isExec(&p) && (s.multi.writes || e.pauses.active.Load() && c.queuedMayWrite()) {
-			p.flags |= family.FlagWrite // a pause of writes holds it up
+			p.flags |= family.FlagWrite // CLIENT PAUSE WRITE must delay this EXEC.
 		}
-		// What WATCH watches changes with what its run has written; and what was answered is sent before one waits.
+		// Two kinds of command must be the first of their batch. WATCH must start after the earlier writes are
+		// committed, and a command that may wait must let the earlier replies be sent first.
 		first := p.mayWait(cmds[i].Args) || p.flags&family.FlagWatch != 0
 		if i > 0 && (alone || first || (p.kind == kindForward) != (dst[0].kind == kindForward)) {
 			break
@@ -84,12 +87,12 @@ func (e *Executor) plan(dst []planned, c *candidate, s *Session, handle StoreHan
 			break
 		}
 	}
-	*c = candidate{} // lets go of the arguments, and so of the connection's buffer
+	*c = candidate{} // Drop the arguments, which would keep the connection's buffer alive.
 	return dst
 }
 
-// planSession is plan for the commands of one session. If it panics, which ends the connection, it releases the lease: a change of role
-// would wait for that for ever.
+// planSession plans the commands of one session. If planning panics, which ends the connection, planSession releases
+// the store handle. Otherwise the next change of the node's role would wait for the handle forever.
 func (e *Executor) planSession(sc *scratch, s *Session, handle StoreHandle, cmds []redcon.Command) []planned {
 	done := false
 	defer func() {
@@ -102,17 +105,18 @@ func (e *Executor) planSession(sc *scratch, s *Session, handle StoreHandle, cmds
 	return sc.parts[0].plan
 }
 
-// mayWait reports whether a planned command may wait for others, or sends its reply by itself.
+// mayWait reports whether a planned command may block, or streams its reply to the connection itself.
 func (p *planned) mayWait(args [][]byte) bool {
 	return (p.kind == kindStandalone || p.kind == kindPrimarySession || p.kind == kindData) && (p.cmd.Blocks(args) || p.cmd.Flags&family.FlagStreams != 0)
 }
 
-// isExec reports whether a planned command is EXEC, with commands of the session's.
+// isExec reports whether a planned command is the EXEC of the session's open MULTI.
 func (s *Session) isExec(p *planned) bool {
 	return s.multi.open && (p.kind == kindStandalone || p.kind == kindPrimarySession) && p.cmd.Name == "exec"
 }
 
-// dbAfter returns the database that the share's commands after p work on. Only a transaction changes it on the way.
+// dbAfter returns the database that the part's commands after p use, given that p uses db. The database can change
+// within a batch only by a SELECT inside MULTI.
 func (part *batchPart) dbAfter(p *planned, db int, args [][]byte) int {
 	if part.isMulti && p.kind == kindPlain && p.cmd.Name == "select" {
 		if n, refusal := part.session.selected(args[1]); refusal == "" {
@@ -122,12 +126,12 @@ func (part *batchPart) dbAfter(p *planned, db int, args [][]byte) int {
 	return db
 }
 
-// usesStore reports whether the command is called under the locks of rows.
+// usesStore reports whether the command needs key locks and a store transaction.
 func (c *command) usesStore() bool {
 	return c.Flags&(family.FlagWrite|family.FlagReadOnly|family.FlagWatch|family.FlagScript) != 0
 }
 
-// lockPlan names the locks that the run needs.
+// lockPlan returns the options of the batch's store transaction, including the hashes of all keys to lock.
 func (e *Executor) lockPlan(sc *scratch, parts []batchPart, handle StoreHandle) store.Run {
 	sc.hashes = sc.hashes[:0]
 	r := store.Run{Revision: handle.View().Revision(), Frees: true, Gathered: sc.awaitIndex != nil, Waits: sc.onWait, Memory: parts[0].session.Memory()}

@@ -8,15 +8,17 @@ import (
 )
 
 const (
-	// prefetchKeysMin is how many keys a run has at least if naming them ahead is to pay.
+	// prefetchKeysMin is the number of keys that a batch needs for prefetching to be worth its cost.
 	prefetchKeysMin = 4
-	// prefetchKeysMax keys end a part of a run that is named at once; a share isn't divided. A run may have thousands, and the first ones would have left
-	// the processor's nearest caches before their commands are called.
+	// prefetchKeysMax is the number of keys after which one round of prefetching ends, at the next boundary between
+	// parts. A batch may have thousands of keys. If all were prefetched at once, the first rows would leave the CPU's
+	// nearest caches before their commands run.
 	prefetchKeysMax = 128
 )
 
-// prefetch tells the run's transaction which rows the first shares will ask for, and returns the number of these shares. The keys come first, since their rows say
-// where members are. A wrong guess, as after a SELECT in a transaction, costs only time.
+// prefetch asks the transaction to load the rows of the leading parts into the CPU's caches, and returns the number of
+// parts covered. Key rows come first, because they say where a collection's members are stored. A wrong guess, as after
+// a SELECT inside MULTI, only costs time.
 func (sc *scratch) prefetch(parts []batchPart) (n int) {
 	if sc.ctx.Tx == nil || len(sc.hashes) < prefetchKeysMin {
 		return len(parts)
@@ -26,7 +28,7 @@ func (sc *scratch) prefetch(parts []batchPart) (n int) {
 	}
 	parts = parts[:n]
 	tx, members := &sc.tx, false
-	var last []byte // commands on one key often follow each other
+	var last []byte // Consecutive commands often use the same key.
 	for db, c := range dataCalls(tx, parts) {
 		members = members || c.cmd.Members.First > 0
 		sc.positions = c.cmd.Keys.Positions(c.args, sc.positions[:0])
@@ -49,13 +51,13 @@ func (sc *scratch) prefetch(parts []batchPart) (n int) {
 	return n
 }
 
-// dataCall is a planned command on rows.
+// dataCall is a data command with its arguments.
 type dataCall struct {
 	cmd  *command
 	args [][]byte
 }
 
-// dataCalls yields a run's commands on rows, each with its session's database.
+// dataCalls yields the data commands of the parts, each with the database that its session has selected.
 func dataCalls(tx *store.Tx, parts []batchPart) iter.Seq2[store.DB, dataCall] {
 	return func(yield func(store.DB, dataCall) bool) {
 		for i := range parts {

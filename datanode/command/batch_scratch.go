@@ -6,45 +6,50 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// scratch is what is reused from run to run, so that a command allocates nothing.
+// scratch holds the working state of a batch. It is reused from batch to batch, so that a command allocates nothing.
 type scratch struct {
-	tx         store.Tx
-	ctx        Ctx
-	candidate  candidate
-	parts      [1]batchPart // of a run of one session
-	hashes     []uint64
-	positions  []int
-	spare      []byte  // replies that are being replaced
-	diskReads  int     // reads that waited for the disk, since a Batcher looked
-	dependsOn  uint64  // the entry that the replies of the last run on data rest on, or 0
-	hadNoWrite bool    // since unsettled was set, a run has changed nothing: its replies are those of a read
-	awaitIndex *uint64 // if not nil, gets the entry that the replies rest on; else the run itself waits until that is settled
-	onWait     func()  // the Waits of its runs
-	ready      []dbKey // that somebody waits for, and the run has written
-	begun      int     // of ready
-	// servedBytes are in the replies of served.
+	tx        store.Tx
+	ctx       Ctx
+	candidate candidate
+	parts     [1]batchPart // The only part of a single-session batch.
+	hashes    []uint64
+	positions []int
+	spare     []byte // Temporary buffer of replaceReplies.
+	diskReads int    // Number of reads that waited for the disk since the Batcher reset the count.
+	dependsOn uint64 // Index of the log entry that the last data batch's replies depend on, or 0.
+	// hadNoWrite is true if a cross-connection batch has written nothing since the Batcher reset the field. The replies
+	// of such a batch must be confirmed like those of a read.
+	hadNoWrite bool
+	// awaitIndex is set for cross-connection batches, and receives the index of the log entry that the replies depend
+	// on. If it is nil, the batch itself waits until that entry is durable.
+	awaitIndex *uint64
+	onWait     func()  // If not nil, the store calls this before the transaction has to wait.
+	ready      []dbKey // Keys that the batch has written and that clients are blocked on.
+	begun      int     // Number of keys in ready whose waiters are being or have been served.
+	// servedBytes is the total size of the replies to the waiters in served.
 	servedBytes int
-	served      []*waiter // by the run, if it is committed
+	served      []*waiter // Blocked clients that get their replies if the batch commits.
 	events      datatype.Events
 	changes     changes
-	listener    store.Listener // adds to changes
-	nowNS       int64          // when the run began, in Unix nanoseconds
+	listener    store.Listener // Appends the store's change notifications to changes.
+	nowNS       int64          // Start of the batch in Unix nanoseconds. It is only set if a session has limits.
 	reserved    quotaReservation
-	script      *scriptCall // of a script that was called, for the next one
+	script      *scriptCall // State of the last script call, reused by the next call.
 }
 
-// batchPart is what one session has in a run: commands that passed the gates, or didn't.
+// batchPart is one session's commands in a batch, including the commands that a precheck has refused.
 type batchPart struct {
 	session    *Session
 	cmds       []redcon.Command
-	plan       []planned // of the first commands
-	keys       int       // that these name; lockPlan counts them
-	replyStart int       // where its replies begin
-	done       int       // how many of the planned commands were called
-	callsMax   int       // of them are to be; 0: all
-	// isMulti says that the commands are a transaction's: all of them happen or none, and they have one reply.
+	plan       []planned // The plan for a prefix of cmds.
+	keys       int       // Number of keys in the planned commands, counted by lockPlan.
+	replyStart int       // Offset in the session's reply buffer at which the part's replies begin.
+	done       int       // Number of planned commands that have been called.
+	callsMax   int       // Maximum number of commands to call, or 0 for all.
+	// isMulti is true if the commands are a MULTI/EXEC transaction. They then take effect together or not at all, and
+	// their replies form one array.
 	isMulti bool
-	// rest is what a common run leaves to the caller.
+	// rest holds the commands that a cross-connection batch has left unexecuted, for the Batcher's caller to execute.
 	rest []redcon.Command
 }
 

@@ -7,9 +7,9 @@ import (
 	"github.com/tidwall/redcon"
 )
 
-// runWithoutBatch executes the first planned commands if they don't run in a batch on this node: they go to the
-// primary, need no transaction, or have to wait for the session's own write. In that case it releases the handle and
-// returns the number of commands answered. Otherwise it does nothing, and handled is false.
+// runWithoutBatch handles the first planned commands if they can't run in a batch on this node now: they go to the
+// primary, need no transaction, or must wait until this node has applied the session's last write. In those cases it
+// releases the handle and returns the number of commands answered. Otherwise it does nothing, and handled is false.
 func (e *Executor) runWithoutBatch(
 	ctx context.Context, s *Session, handle StoreHandle, cmds []redcon.Command, plan []planned, data bool,
 ) (n int, handled bool) {
@@ -36,7 +36,7 @@ func (e *Executor) runWithoutBatch(
 	return 0, false
 }
 
-// executeStandalone calls a command that works on the session or waits for another process.
+// executeStandalone executes a command that works on the session or waits for another process, and releases the handle.
 func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle StoreHandle, cmds []redcon.Command, plan []planned) {
 	part, p := batchPart{session: s, cmds: cmds, plan: plan, replyStart: s.Out.Len(), done: 1}, &plan[0]
 	began, sc := e.elapsed(), &s.scratch
@@ -69,7 +69,7 @@ func (e *Executor) executeStandalone(ctx context.Context, s *Session, handle Sto
 	e.recordPart(&part, e.elapsed()-began)
 }
 
-// invokeRecovering is invoke for a command without a transaction, whose panic is its reply.
+// invokeRecovering invokes a command that has no transaction, and turns a panic into an error reply.
 func (e *Executor) invokeRecovering(sc *scratch, c *Ctx, p *planned, args [][]byte) {
 	start := c.Out.Len()
 	defer func() {

@@ -17,95 +17,107 @@ import (
 
 // Cross-connection batches.
 //
-// The simple way to serve many clients is a goroutine for each connection, which reads a command, executes it as a run of its own, and
-// writes the reply. A GET or a SET then costs more around it than in it: the wake-up of the goroutine, the locks, the transaction, the
-// entry of the log, the commit. A client that sends a pipeline pays for these once for all its commands. But most clients send one
-// command and wait for its reply, and there are many of them.
+// The simple way to serve many clients is a goroutine for each connection, which reads a command, executes it as a
+// batch of its own, and writes the reply. The overhead then costs more than the GET or SET itself: the goroutine's
+// wake-up, the locks, the transaction, the log entry and the commit. A client that sends a pipeline pays this overhead
+// once for all its commands. But most clients send one command and wait for its reply.
 //
-// So the server makes the pipelines itself. An event loop of package resp takes all that has arrived on its connections in one turn, and
-// a Batcher makes as few runs of it as it can: one for the reads of each namespace, which share their locks, and one for its writes.
-// Nothing is held back to wait for company. While one turn is executed the next commands arrive, so the runs grow with the load.
+// So the server builds the pipelines itself. In each iteration, an event loop of package resp reads all commands that
+// have arrived on its connections, and a Batcher combines them into as few batches as it can: for each namespace, one
+// batch for the reads, which take shared locks, and one for the writes. No command is delayed to fill a batch. The next
+// commands arrive while an iteration executes, so batches grow with the load.
 //
-// A client must not notice that it shares a run. Therefore:
+// A client must not notice that it shares a batch. Therefore:
 //
-//   - Only commands that take hardly longer than their arguments are long (FlagShort) join. Whatever may wait, for another client,
-//     another process, a pause or a full socket, goes back to a goroutine of its own. Rows that aren't in memory are found out too late
-//     for that: a run that has waited for the disk often is Cold, and resp gives its connections goroutines, which wait at the same time.
-//   - A mistake stays with its session. If a command panics, or the disk is too full for a part of the run, nothing of the run is
-//     committed, and each session's share is executed alone (errSplit).
-//   - A revoked token stays revoked. The batch works on one lease, which was taken before the commands were read. If a newer view has
-//     come since, the commands may have been sent after somebody was told of a revocation in it, so Add refuses them.
-//   - A reply is sent when its own run is done, and not when the batch is. What must be durable first is handed on as a PendingCommit, so that
-//     the loop goes on, and what it writes meanwhile shares the next fsync.
-//   - One slow run delays no other namespace. Short runs come first, and while one is stuck another worker of the loop executes those
-//     that nobody has begun.
+//   - Only commands whose cost is roughly proportional to the size of their arguments (FlagShort) are added. A command
+//     that may wait for another client, another process, a pause or a full socket is executed on its connection's own
+//     goroutine. Disk reads can't be predicted, so a batch that often waited for the disk is reported as Cold. Package
+//     resp then moves its connections to goroutines, whose reads overlap.
+//   - A failure affects only the session that caused it. If a command panics, or the disk is too full for some of the
+//     commands, nothing is committed, and each session's part is executed separately (errSplit).
+//   - A revoked token stays revoked. An iteration uses one store handle, which was acquired before the commands were
+//     read. If a newer view has arrived since, a revocation in that view may have been acknowledged before the commands
+//     were sent, so Add refuses them.
+//   - A reply is sent when its own batch is done, not at the end of the iteration. If the replies must wait until a
+//     write is durable, the caller gets a PendingCommit. The loop continues meanwhile, and its next writes share the
+//     next fsync.
+//   - A slow batch delays no other namespace. Small batches run first, and while a batch is stuck, another worker of
+//     the loop executes the batches that have not started.
 //
-// Namespaces never share a run: locks, limits and events are a namespace's own.
+// Namespaces never share a batch, because each has its own locks, limits and events.
 
-// Batcher executes what has arrived on many connections as few runs. Its owner calls Begin, Add for each connection, Order, Execute and
-// End, and then begins again. Other goroutines may call Execute too, while the owner does.
+// Batcher combines the commands that have arrived on many connections into few batches. In each iteration of an event
+// loop, its owner calls Begin, Add for each connection, Order, Execute and End. Other goroutines may call Execute
+// concurrently with the owner's call of Execute.
 type Batcher struct {
 	ex        *Executor
 	handle    StoreHandle
-	shared    *sharedHandle // the same one, once replies have to wait; mu guards it
+	shared    *sharedHandle // Wraps handle once a PendingCommit needs it too. Guarded by mu.
 	mu        sync.Mutex
 	nowMS     int64
 	candidate candidate
-	groups    []batchGroup // that make runs; the rest of the slice is kept for reuse
-	added     int          // sessions
+	groups    []batchGroup // The groups of this iteration. Elements beyond the length are retained for reuse.
+	added     int          // Number of sessions added in this iteration.
 	next      atomic.Int32
 }
 
-// batcherState is a session's part in cross-connection batches.
+// batcherState is the per-session state for cross-connection batches.
 type batcherState struct {
-	planning bool   // A Batcher is planning the session's commands, so other connections wait for that.
+	planning bool   // A Batcher is planning the session's commands, so slow planning would delay other connections.
 	writes   []bool // For each command of the last cross-connection batch, whether it may have written.
 }
 
-// batchGroup is the shares of a batch that one run can take.
+// batchGroup holds the parts of one iteration that can share a batch: either the reading or the writing parts of one
+// namespace.
 type batchGroup struct {
 	BatchResult
 	ns    *store.Namespace
 	write bool
 	parts []batchPart
-	// commands are there altogether.
+	// commands is the total number of commands in the parts.
 	commands   int
-	awaitIndex uint64 // the entry that its replies rest on, or 0
+	awaitIndex uint64 // Index of the log entry that the group's replies depend on, or 0.
 	level      store.Durability
 }
 
-// BatchResult is a run whose replies are there.
+// BatchResult describes an executed batch, whose replies are in the sessions' buffers. The slices have one element for
+// each session.
 type BatchResult struct {
-	Numbers []int              // of its sessions, in the order of Add, from 0
-	Rests   [][]redcon.Command // of each, the commands that were not executed, since its replies have to be sent first
-	Replies []int              // of each, how many commands were
-	// Cold says that so many of its commands have waited for the disk that they had better done so at the same time.
+	Numbers []int              // The sessions' numbers, counted from 0 in the order of the successful calls of Add.
+	Rests   [][]redcon.Command // The commands that were not executed, for example because the earlier replies must be sent first.
+	Replies []int              // The number of commands that were executed.
+	// Cold is true if so many commands waited for the disk that they would run faster on separate goroutines, where
+	// their reads overlap.
 	Cold bool
-	// Unsettled, if not nil, has to be settled before its replies are sent.
+	// Unsettled is not nil if the replies must wait for a commit. They may be sent once its Settled method has returned
+	// nil.
 	Unsettled *PendingCommit
 }
 
-// PendingCommit is what a run's replies rest on, and isn't as durable yet as they say.
+// PendingCommit stands for a log entry that a batch's replies depend on, and that is not yet as durable as the
+// namespace requires.
 type PendingCommit struct {
 	handle *sharedHandle
 	index  uint64
 	level  store.Durability
-	// needsLease says that some of the replies, though of writes, rest on nothing but what this node has: it must still be the one to answer.
+	// needsLease is true if a batch of write commands changed nothing. Its replies then reflect only this node's data,
+	// so the node must still hold the primary's lease when they are sent.
 	needsLease bool
-	// committed says that the replies may be sent. Else pending is their entry if the next epoch may commit it, and nil if none will.
+	// committed is true if the wait has succeeded, so that the replies may be sent. Otherwise pending is their log
+	// entry if the next epoch may still commit it, and nil if no epoch will.
 	committed bool
 	pending   *pendingEntry
 	ex        *Executor
 }
 
-// Levels is how many durabilities there are, each of which is one thing to wait for.
+// Levels is the number of durability levels. Replies of different levels wait independently of each other.
 const Levels = int(store.Durabilities)
 
-// Level is the number of the one that the replies wait for.
+// Level returns the durability level that the replies wait for, from 0 to Levels-1.
 func (u *PendingCommit) Level() int { return int(u.level &^ store.Seen) }
 
-// sharedHandle is released by the last of its holders. To acquire another one could mean to wait for a change of role, which waits for
-// the first.
+// sharedHandle is a reference-counted store handle. A holder can't acquire a second handle instead: that call could
+// wait for a change of the node's role, which in turn waits for the first handle.
 type sharedHandle struct {
 	StoreHandle
 	holders atomic.Int32
@@ -117,8 +129,9 @@ func (l *sharedHandle) Release() {
 	}
 }
 
-// Unsure puts an error in the place of the last n replies of a session, since what they rest on may be lost. It reports false where the connection has to end
-// instead: nobody knows any more what the disk holds, or others have sent something between the replies.
+// Unsure replaces the session's n buffered replies with errors, because the log entry that they depend on may be lost.
+// err is the result of Settled. Unsure returns false if the connection must be closed instead: the state of the disk is
+// unknown, out-of-band messages may lie between the replies, or the connection is already closing.
 func (s *Session) Unsure(n int, err error) bool {
 	if !errors.Is(err, store.ErrMaybe) || s.Pushes() != nil || s.conn.closing {
 		return false
@@ -135,7 +148,8 @@ func (s *Session) Unsure(n int, err error) bool {
 	return true
 }
 
-// Settled is the store's, and must be called once.
+// Settled waits until the entry is as durable as the replies require, and releases the store handle. The caller must
+// call either Settled or GiveUp, exactly once.
 func (u *PendingCommit) Settled() error {
 	defer u.handle.Release()
 	err := u.handle.Store().Settled(u.index, u.level)
@@ -146,21 +160,22 @@ func (u *PendingCommit) Settled() error {
 	return err
 }
 
-// GiveUp is called instead of Settled where the replies aren't sent.
+// GiveUp releases the store handle without waiting. Call it instead of Settled if the replies won't be sent.
 func (u *PendingCommit) GiveUp() {
 	u.end(store.ErrMaybe)
 	u.handle.Release()
 }
 
-// end notes how the wait has ended. The lease is held.
+// end records the result of the wait. The store handle must still be held.
 func (u *PendingCommit) end(err error) {
 	if u.committed = err == nil; endedByEpochChange(u.handle, err) {
 		u.pending = &pendingEntry{u.handle.Store(), positionIn(u.handle.Store(), u.index), u.level}
 	}
 }
 
-// SurviveEpochChange reports whether replies whose Settled has failed may be sent after all, because this node leads the next epoch too (primary_change_unconfirmed.go). It waits for
-// that epoch, so the caller must not hold up the release of any lease.
+// SurviveEpochChange reports whether replies may be sent although Settled has failed for them. That is the case if this
+// node is also the primary of the next epoch, and commits their entries then (primary_change_unconfirmed.go). The call
+// waits for that epoch, so the caller must not hold a store handle or delay the release of one.
 func SurviveEpochChange(all []*PendingCommit) bool {
 	var deadline time.Time
 	for _, u := range all {
@@ -180,28 +195,32 @@ func SurviveEpochChange(all []*PendingCommit) bool {
 	return true
 }
 
-// BatchScratch is what one goroutine in Execute reuses.
+// BatchScratch is the working memory that one goroutine reuses across its calls of Batcher.Execute.
 type BatchScratch struct{ scratch }
 
 const (
-	// sharedBatchCommandsMax ends a common run. What it holds waits for all of it.
+	// sharedBatchCommandsMax limits the commands in a cross-connection batch, because each of them waits for the whole
+	// batch.
 	sharedBatchCommandsMax = 512
-	// sharedBatchBytesMax of commands end it too: the rows of a larger run would leave the processor's caches before its commit.
+	// sharedBatchBytesMax limits the total size of those commands. The rows of a larger batch would leave the CPU's
+	// caches before the commit.
 	sharedBatchBytesMax = 128 << 10
-	// coldRatio: a run of which one command in so many has waited for the disk is cold.
+	// A batch is reported as Cold if it has waited for the disk more than once per coldRatio commands.
 	coldRatio = 8
-	// A Batcher keeps room for so many groups, shares of one, and commands of one.
+	// Between iterations, a Batcher retains memory for at most this many groups, parts per group, and commands per
+	// part.
 	retainGroups   = 16
 	retainParts    = 128
 	retainCommands = 32
-	// scratchRetainBytes is the most that a BatchScratch keeps, in bytes.
+	// scratchRetainBytes is the most transaction memory that a BatchScratch retains for reuse.
 	scratchRetainBytes = 4 << 20
 )
 
-// NewJoint returns a Batcher of the executor's.
+// NewJoint returns a new Batcher, which executes cross-connection batches on e.
 func (e *Executor) NewJoint() *Batcher { return &Batcher{ex: e} }
 
-// Begin starts a batch. It reports false while the node serves nothing; then Execute of the Executor says so.
+// Begin starts an iteration and acquires its store handle. It returns false while the node can't serve commands. The
+// caller must then use Executor.Execute, which replies with the reason.
 func (j *Batcher) Begin() bool {
 	handle, err := j.ex.node.Acquire(0)
 	if err != nil {
@@ -213,17 +232,18 @@ func (j *Batcher) Begin() bool {
 	return true
 }
 
-// Add takes a session's commands into the batch, if all of them are short, and need nothing but rows at hand: no wait
-// for a disk, for another process or for another client. Otherwise nothing has happened.
+// Add adds a session's commands to the iteration, if all of them are short and none has to wait for another process or
+// another client. Otherwise it returns false, and none of the commands is executed.
 func (j *Batcher) Add(s *Session, cmds []redcon.Command) bool {
-	// What was read after a newer view had come, which may have been told, is not executed by an older one.
+	// If a newer view has arrived, the commands may have been sent after a change in that view was acknowledged. They
+	// must not run under the older view.
 	if j.handle.Newest() != j.handle.View() || s.output.mode != replyOn || s.writes.awaited.index != 0 || s.script.needsOwnBatch ||
 		s.conn.closed.Load() || !j.ex.renewGrant(s, j.handle.View(), j.nowMS) ||
 		!s.auth.grant.Valid() || s.ns.state.long.count.Load() > 0 || j.ex.pauses.active.Load() && j.ex.pauses.sessionPaused(s, j.nowMS) {
 		return false
 	}
 	n := len(j.groups)
-	part := j.nextPart(n) // decided upon once the commands are known
+	part := j.nextPart(n) // Plan into a new group for now. The right group depends on the plan.
 	s.batcher.planning = true
 	part.plan = j.ex.plan(slices.Grow(part.plan[:0], len(cmds)), &j.candidate, s, j.handle, cmds, len(cmds))
 	s.batcher.planning = false
@@ -262,14 +282,15 @@ func (j *Batcher) Add(s *Session, cmds []redcon.Command) bool {
 	return true
 }
 
-// trimPlan lets go of a long plan.
+// trimPlan frees the memory of a plan that is too large to retain.
 func (part *batchPart) trimPlan() {
 	if cap(part.plan) > retainCommands {
 		part.plan = nil
 	}
 }
 
-// nextPart returns the next free share of group i, which may be the first one that isn't in use.
+// nextPart returns the first unused part of group i, without adding it to the group. i may be len(j.groups), which
+// stands for the first unused group.
 func (j *Batcher) nextPart(i int) *batchPart {
 	if i == cap(j.groups) {
 		j.groups = append(j.groups, batchGroup{})[:i]
@@ -282,7 +303,8 @@ func (j *Batcher) nextPart(i int) *batchPart {
 	return &g.parts[:n+1][n]
 }
 
-// canShareBatch says whether a session's planned commands may share a run, and whether it is a writing one.
+// canShareBatch reports whether a session's commands may join a cross-connection batch, and whether any of them writes.
+// all is the number of commands, all of which the plan must cover.
 func canShareBatch(plan []planned, all int) (write, ok bool) {
 	if len(plan) < all {
 		return false, false
@@ -300,16 +322,16 @@ func canShareBatch(plan []planned, all int) (write, ok bool) {
 	return write, true
 }
 
-// Order puts the batch's short runs before its long ones. It comes before any Execute.
+// Order sorts the iteration's batches so that those with fewer commands run first. Call it before Execute.
 func (j *Batcher) Order() {
 	if len(j.groups) > 1 {
 		slices.SortStableFunc(j.groups, func(a, b batchGroup) int { return a.commands - b.commands })
 	}
 }
 
-// Execute executes the batch's runs, but for those that another goroutine in Execute has begun. After each it calls
-// done with the run and the numbers of its sessions, in the order of Add from 0: their replies are there. Before a run waits,
-// as store.Run says, it calls waits, unless that is nil.
+// Execute executes the iteration's batches, except those that another goroutine has started. After each batch it calls
+// done, at which point the replies are in the sessions' buffers. If waits is not nil, it is called before a batch has
+// to wait in the store (see store.TxOptions).
 func (j *Batcher) Execute(sc *BatchScratch, waits func(), done func(r BatchResult)) {
 	for {
 		i := int(j.next.Add(1)) - 1
@@ -328,8 +350,9 @@ func (j *Batcher) Execute(sc *BatchScratch, waits func(), done func(r BatchResul
 	}
 }
 
-// rangeEnd returns up to which share a group is executed before replies are sent. Reads end behind a session whose last replies were large: those it gets now are
-// likely to be, and are sent while the processor still has them in its cache.
+// rangeEnd returns the end of the range of parts, starting at from, that is executed before replies are sent. A range
+// of reads ends after a session whose last replies were large. Its next replies are likely to be large too, and should
+// be sent while they are still in the CPU's cache.
 func (g *batchGroup) rangeEnd(from int) int {
 	for k := from; k < len(g.parts) && !g.write; k++ {
 		if g.parts[k].session.Out.Large() {
@@ -339,7 +362,7 @@ func (g *batchGroup) rangeEnd(from int) int {
 	return len(g.parts)
 }
 
-// executeRange executes the shares of a group from one on to before another.
+// executeRange executes g.parts[from:to].
 func (j *Batcher) executeRange(sc *BatchScratch, g *batchGroup, from, to int, waits func()) BatchResult {
 	sc.diskReads, sc.awaitIndex, sc.hadNoWrite, sc.onWait = 0, &g.awaitIndex, false, waits
 	j.ex.executeSharedRecovering(&sc.scratch, g.parts[from:to], j.handle)
@@ -350,12 +373,12 @@ func (j *Batcher) executeRange(sc *BatchScratch, g *batchGroup, from, to int, wa
 		commands += g.Replies[k]
 		g.Rests = append(g.Rests, part.rest)
 		g.Replies[k] -= len(part.rest)
-		part.session.activity.commands.Add(-uint64(len(part.rest))) // they are counted again
+		part.session.activity.commands.Add(-uint64(len(part.rest))) // They are counted again when they run.
 	}
 	r := BatchResult{Numbers: g.Numbers[from:to], Rests: g.Rests[from:to], Replies: g.Replies[from:to], Cold: sc.diskReads*coldRatio > commands}
-	st, looked := j.handle.Store(), g.write && sc.hadNoWrite
-	if !st.IsSettled(g.awaitIndex, g.level) || looked && !st.IsSettled(0, store.Async) {
-		r.Unsettled = &PendingCommit{handle: j.retainHandle(), index: g.awaitIndex, level: g.level, needsLease: looked, ex: j.ex}
+	st, needsLease := j.handle.Store(), g.write && sc.hadNoWrite
+	if !st.IsSettled(g.awaitIndex, g.level) || needsLease && !st.IsSettled(0, store.Async) {
+		r.Unsettled = &PendingCommit{handle: j.retainHandle(), index: g.awaitIndex, level: g.level, needsLease: needsLease, ex: j.ex}
 	}
 	if sc.tx.Held() > scratchRetainBytes {
 		sc.scratch = scratch{}
@@ -364,7 +387,7 @@ func (j *Batcher) executeRange(sc *BatchScratch, g *batchGroup, from, to int, wa
 	return r
 }
 
-// retainHandle returns the batch's lease for one more holder.
+// retainHandle returns a new reference to the iteration's store handle.
 func (j *Batcher) retainHandle() *sharedHandle {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -376,7 +399,7 @@ func (j *Batcher) retainHandle() *sharedHandle {
 	return j.shared
 }
 
-// End ends the batch. No goroutine may be in Execute any more.
+// End ends the iteration and releases its store handle. All calls of Execute must have returned.
 func (j *Batcher) End() {
 	if j.shared != nil {
 		j.shared.Release()
@@ -401,12 +424,13 @@ func (j *Batcher) End() {
 	j.groups, j.added = j.groups[:0], 0
 }
 
-// executeSharedRecovering is joint, but for what panics outside of a command: nobody knows how far the run came, so its connections
-// end without replies. A worker serves many, and the process all.
+// executeSharedRecovering calls executeShared and recovers from a panic outside of any command, so that the process and
+// the worker's other connections survive. It is unknown how far the batch got, so its connections are dropped without
+// replies.
 func (e *Executor) executeSharedRecovering(sc *scratch, parts []batchPart, handle StoreHandle) {
 	defer func() {
 		if r := recover(); r != nil {
-			e.log.Error("run panicked", "panic", fmt.Sprint(r), "stack", string(debug.Stack()))
+			e.log.Error("batch panicked", "panic", fmt.Sprint(r), "stack", string(debug.Stack()))
 			for i := range parts {
 				parts[i].session.conn.drop = true
 			}
@@ -417,7 +441,8 @@ func (e *Executor) executeSharedRecovering(sc *scratch, parts []batchPart, handl
 	e.executeShared(sc, parts, handle)
 }
 
-// executeShared executes all commands of a group.
+// executeShared executes the parts in as many batches as the size limits require. Commands that can't continue here are
+// left in their part's rest.
 func (e *Executor) executeShared(sc *scratch, parts []batchPart, handle StoreHandle) {
 	for len(parts) > 0 {
 		n, commands, bytes := 0, 0, 0
@@ -433,7 +458,7 @@ func (e *Executor) executeShared(sc *scratch, parts []batchPart, handle StoreHan
 		for len(parts) > 0 && n > 0 && parts[0].done == len(parts[0].plan) {
 			parts, n = parts[1:], n-1
 		}
-		for i := range parts[:n] { // a large run has ended early
+		for i := range parts[:n] { // The batch ended before these parts were done.
 			part := &parts[i]
 			part.cmds, part.plan = part.cmds[part.done:], part.plan[part.done:]
 			s := part.session
@@ -445,7 +470,7 @@ func (e *Executor) executeShared(sc *scratch, parts []batchPart, handle StoreHan
 				part.cmds, part.plan = nil, nil
 			}
 		}
-		for len(parts) > 0 && len(parts[0].plan) == 0 { // else a run of nothing would wait for the same lock
+		for len(parts) > 0 && len(parts[0].plan) == 0 { // Skip empty parts: a batch of them would wait for the same lock again.
 			parts = parts[1:]
 		}
 	}

@@ -15,47 +15,54 @@ import (
 
 const errUnblockedBy = Error("UNBLOCKED client unblocked via CLIENT UNBLOCK")
 
-// Waiting clients.
+// Blocked clients.
 //
-// BLPOP on an empty list waits until somebody pushes. The simple way is to wake the waiting clients then, and have each try its command
-// again. That isn't enough. Between the push and the second try anybody may take the element, so that a client which came first waits for
-// ever. All clients wake up for one element. And others see an element that Redis would never have shown them.
+// BLPOP on an empty list waits until another client pushes. The simple way is to wake the blocked clients at that
+// point, and let each retry its command. That isn't enough. Any other client can take the element between the push and
+// the retry, so the client that came first may starve. All blocked clients wake up for a single element. And other
+// clients can see an element that Redis would never have shown them.
 //
-// So whoever writes a key serves its waiters. A command that finds nothing enlists its session as a waiter, under the locks of its keys,
-// under which it has looked: no push can come between. A run that writes such a key calls the waiters' commands right behind its own, in
-// the order in which the clients came, in the same transaction. Nobody sees the element in between, and the push and the pop are one
-// entry of the log: a replica, or a node that comes back after a crash, has both or neither.
+// So the batch that writes a key serves the key's waiters. A blocking command that finds nothing enqueues its session
+// as a waiter while it still holds the locks of its keys, so it can't miss a push. A batch that writes such a key calls
+// the waiters' commands right after the writing command, in the order of their arrival and in the same transaction. No
+// client sees the element in between. The push and the pop are one log entry, so a replica, or a node that restarts
+// after a crash, has both or neither.
 //
-// A waiter goes from waiting to claimed (a run has chosen it; no other run may), to answered (its reply is written), to served (the run
-// is committed, and the client gets its reply). What must hold on this way:
+// A waiter's state goes from waiting to claimed (one batch has reserved it), to answered (its reply is buffered), to
+// served (the batch is committed, and the client gets the reply). What must hold:
 //
-//   - A run that fails has served nobody. Its waiters go back to waiting, and each tries by itself, since nobody may write the key again
-//     soon. The waiters of a run that is executed again at once stay for that: it can't serve one that is trying.
-//     Where a run may or may not have happened, its waiters' connections end: another try could take a second element.
-//   - A waiter that was served gets that reply and no other, also if the run that enlisted it has failed since (servedMeanwhile).
-//   - What a waiter writes beside its keys is locked too: BLMOVE's destination. A run looks for such waiters when it plans its locks
-//     (cover). A waiter that has come since then can't be served by the run. It tries by itself, and keeps its place: no other client
-//     that takes elements is served before it.
-//   - A client stops waiting only if nobody serves it. A timeout, CLIENT UNBLOCK or the end of the connection leaves a claimed waiter
-//     alone; if its run fails, it ends then.
-//   - The arguments lie in the buffer of the waiting connection, so its goroutine stays in the wait until no run uses them (stopWaiting).
-//   - A waiter whose command has panicked is served by nobody else again (solo). Else every push to its key would fail.
+//   - A failed batch has served no waiter. Its waiters go back to waiting, and each retries its own command, because
+//     the key may not be written again soon. If the batch is restarted at once, they don't retry, because a batch can't
+//     serve a retrying waiter. If the batch's outcome is unknown, the waiters' connections are closed, because a retry
+//     could take a second element.
+//   - A served waiter gets that reply and no other, even if the batch that enqueued it has failed since
+//     (servedMeanwhile).
+//   - The other keys that a waiter writes, such as BLMOVE's destination, are locked too. A batch looks for such waiters
+//     when it plans its locks (lockDestinations), and can't serve one that arrives later. That waiter retries its own
+//     command and keeps its place: no other client that takes elements is served before it.
+//   - A client stops waiting only while no batch is serving it. A timeout, CLIENT UNBLOCK or a closed connection
+//     doesn't interrupt a claimed waiter. If the batch then fails, a timeout or a closed connection takes effect.
+//   - A waiter's arguments point into its connection's buffer, so the connection's goroutine waits until no batch uses
+//     them (stopWaiting).
+//   - A waiter whose command has panicked is never again served by another session's batch. Otherwise every push to its
+//     key would fail.
 //
-// blocking_wait.go has the waiting client's own side.
+// blocking_wait.go has the code that runs on the blocked client's own goroutine.
 
-// blockedClients are the waiters of a namespace.
+// blockedClients holds the waiters of one namespace.
 type blockedClients struct {
-	total atomic.Int32 // how many there are: 0 is all that most runs look at
-	timed atomic.Int32 // of these, have a timeout
+	total atomic.Int32 // Number of waiters. Most batches only check that it is zero.
+	timed atomic.Int32 // Number of waiters that have a timeout.
 	mu    sync.Mutex
 	last  uint64
 	keys  map[dbKey]*waitQueue
-	ends  int // of the keys, those of whose end somebody wants to know
-	// kinds are how many wait for a type, whatever the key.
+	ends  int // Number of keys with a waiter that must be woken if the key is deleted.
+	// kinds counts the waiters of all keys by the data type that they wait for.
 	kinds [store.TypesEnd]int
 }
 
-// countKeys returns how many keys somebody waits for, and of how many also the end.
+// countKeys returns the number of keys that clients are blocked on, and how many of these keys have a waiter that must
+// be woken if the key is deleted.
 func (b *blockedClients) countKeys() (keys, gone int) {
 	if b.total.Load() == 0 {
 		return 0, 0
@@ -65,15 +72,15 @@ func (b *blockedClients) countKeys() (keys, gone int) {
 	return len(b.keys), b.ends
 }
 
-// waitQueue are the waiters for one key, in the order in which they came, and how many of them are of a kind.
+// waitQueue holds the waiters of one key in the order of their arrival, and counts them by what they wait for.
 type waitQueue struct {
-	list.List     // of *waiter
-	movers    int // that write another key
+	list.List     // The elements are *waiter.
+	movers    int // Number of waiters that write another key, as BLMOVE does.
 	gone      int
 	kinds     [store.TypesEnd]int
 }
 
-// count counts a waiter that comes or goes.
+// count updates the queue's counters when a waiter is added (n is 1) or removed (n is -1).
 func (q *waitQueue) count(w *waiter, n int) {
 	q.kinds[w.on.Type] += n
 	if len(w.destinations) > 0 {
@@ -89,50 +96,52 @@ type dbKey struct {
 	key string
 }
 
-// waiter is a session that waits for keys. What isn't said to be guarded by the lock doesn't change.
+// waiter is a session that is blocked on keys. The fields up to signal never change. The fields from batch on are
+// guarded by in.mu, except for out and panicked, which belong to the batch that has claimed the waiter.
 type waiter struct {
 	in           *blockedClients
 	order        uint64
 	session      *Session
 	cmd          *command
 	bytes        int
-	args         [][]byte // in the buffer of the connection, which doesn't read on
+	args         [][]byte // They point into the connection's buffer, which isn't reused during the wait.
 	on           family.On
 	keys         []dbKey
-	destinations []dbKey // that serving it writes beside those
+	destinations []dbKey // Other keys that the command writes, such as BLMOVE's destination.
 	queueEntries map[dbKey]*list.Element
-	deadline     time.Time // zero: none
-	// signal has it look at its state.
+	deadline     time.Time // Zero means no timeout.
+	// signal wakes the waiter's goroutine, which then checks state and retry.
 	signal chan struct{}
-	// spent is what its attempts took, for the slow log; of whoever makes one.
+	// spent is the total execution time of the command's attempts, for the slow log. Only the goroutine that makes an
+	// attempt writes it.
 	spent time.Duration
 
-	batch           *scratch    // that has claimed it last
-	skipped         bool        // by another run since it was answered, which had something for it too
-	out             *Reply      // of whoever has claimed it
-	entry           logPosition // in which it was served
-	unconfirmed     bool        // nobody knows whether that entry stays
-	dependsOn       uint64      // the entry that its reply rests on
+	batch           *scratch    // The batch that claimed the waiter last.
+	skipped         bool        // Another batch could have served the waiter, but found it already answered.
+	out             *Reply      // The reply that the claiming batch has written.
+	entry           logPosition // The log entry of the batch that served the waiter.
+	unconfirmed     bool        // It is unknown whether that entry will be committed.
+	dependsOn       uint64      // Index of the log entry that the reply depends on.
 	state           waiterState
-	cancelRequested bool  // while it is claimed: it would rather give up
-	retry           bool  // try again by yourself: somebody has passed it, and those behind it
-	panicked        bool  // nobody else does: that has panicked
-	refusal         Error // of CLIENT UNBLOCK and the like
+	cancelRequested bool  // The waiter was cancelled while claimed, and ends if it isn't served.
+	retry           bool  // The waiter must retry its own command, because a batch couldn't serve it.
+	panicked        bool  // The command has panicked, so no other session's batch may call it.
+	refusal         Error // The error to reply with, for example after CLIENT UNBLOCK ERROR.
 }
 
 type waiterState uint8
 
 const (
 	stateWaiting  waiterState = iota
-	stateClaimed              // a run serves it, which has not been committed
-	stateAnswered             // and has its reply
-	stateTrying               // it tries by itself
+	stateClaimed              // An uncommitted batch has reserved the waiter.
+	stateAnswered             // That batch has written the waiter's reply, but is still uncommitted.
+	stateTrying               // The waiter's own session is retrying the command.
 	stateServed
-	stateEnded // nobody serves it any more
+	stateEnded // The wait has ended without the waiter being served.
 )
 
-// Block has the session wait, for a command that has found nothing and has written neither rows nor a reply. In a
-// transaction nobody waits.
+// Block blocks the session on the keys in on. The calling command must have written neither rows nor a reply. Inside
+// MULTI, Block replies at once that nothing was found.
 func (c *Ctx) Block(on family.On) {
 	s := c.Session
 	switch {
@@ -146,7 +155,7 @@ func (c *Ctx) Block(on family.On) {
 		s.block.waiting = true
 		s.block.waiter.Load().resumeWaiting()
 	default:
-		c.Tx.Use(len(on.Keys) * waiterOverhead) // while it waits, this counts for the session's buffers
+		c.Tx.Use(len(on.Keys) * waiterOverhead) // During the wait, this memory counts as the session's buffers.
 		w := &waiter{
 			in: &s.ns.state.blocked, session: s, cmd: find(c.ex.table.byName, c.Args[0]), args: c.Args, on: on,
 			signal: make(chan struct{}, 1),
@@ -179,7 +188,7 @@ func (c *Ctx) Block(on family.On) {
 	}
 }
 
-// enqueue puts a waiter at the end of its keys' queues. The locks of the keys are held.
+// enqueue appends a waiter to the queues of its keys. The caller holds the locks of these keys.
 func (b *blockedClients) enqueue(w *waiter) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -206,8 +215,9 @@ func (b *blockedClients) enqueue(w *waiter) {
 	}
 }
 
-// dequeue takes a waiter from the queues. Whoever has passed those behind it, since it was to try by itself, has left them to
-// it: the next ones try. The lock is held.
+// dequeue removes a waiter from its queues and gives it its final state. If the waiter was retrying or due to retry,
+// batches have relied on that retry to serve the waiters behind it, so the next waiters are told to retry. The caller
+// holds b.mu.
 func (b *blockedClients) dequeue(w *waiter, state waiterState) {
 	pass := w.state == stateTrying || w.retry
 	w.state = state
@@ -232,14 +242,16 @@ func (b *blockedClients) dequeue(w *waiter, state waiterState) {
 	w.wake()
 }
 
-// requestRetry has a waiter try by itself. The lock is held.
+// requestRetry tells a waiter to retry its own command. The caller holds w.in.mu.
 func (w *waiter) requestRetry() {
 	if w.retry = true; w.state == stateWaiting {
 		w.wake()
 	}
 }
 
-// end ends a waiter's waiting, unless it was or is being served. Should it not be in the end, own has it end then.
+// end ends the wait with refusal as its error, and returns true, if the waiter is in stateWaiting. own is true if the
+// waiter's own goroutine is calling. In that case a retrying waiter ends too, and a claimed waiter ends later if its
+// batch doesn't serve it.
 func (w *waiter) end(refusal Error, own bool) bool {
 	b := w.in
 	b.mu.Lock()
@@ -259,14 +271,15 @@ func (w *waiter) end(refusal Error, own bool) bool {
 	return false
 }
 
-// resumeWaiting has others serve a waiter that has tried by itself. The locks of its keys are held.
+// resumeWaiting lets other batches serve a waiter again after its own retry has found nothing. The caller holds the
+// locks of the waiter's keys.
 func (w *waiter) resumeWaiting() {
 	w.in.mu.Lock()
 	defer w.in.mu.Unlock()
 	w.state = stateWaiting
 }
 
-// wake has the waiter look at its state.
+// wake signals the waiter's goroutine without blocking.
 func (w *waiter) wake() {
 	select {
 	case w.signal <- struct{}{}:
@@ -274,9 +287,9 @@ func (w *waiter) wake() {
 	}
 }
 
-// claim returns the next waiter for a key that nobody else serves, for a run of the session by alone; nil if there is none.
-// after is the one that the run has claimed before, nil for the first. Nobody passes one that tries by itself: its own run
-// serves those behind it.
+// claim reserves the next unclaimed waiter of key k for the batch run, or returns nil. by is the session that wrote the
+// key, whose own waiter is skipped. after is the waiter that the batch claimed last, or nil to start at the front.
+// claim never goes past a retrying waiter that takes elements, because that retry serves the waiters behind it.
 func (b *blockedClients) claim(run *scratch, by *Session, k dbKey, after *waiter) *waiter {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -293,7 +306,7 @@ func (b *blockedClients) claim(run *scratch, by *Session, k dbKey, after *waiter
 		case w.session == by:
 		case w.state == stateTrying && w.cmd.Flags&family.FlagWrite != 0:
 			return nil
-		case w.state == stateClaimed: // by a run on another key, which may have nothing for it
+		case w.state == stateClaimed: // The batch that claimed it wrote another key, and may have nothing for it.
 			w.retry = true
 		case w.state == stateAnswered && w.batch != run:
 			w.skipped = true
@@ -305,7 +318,7 @@ func (b *blockedClients) claim(run *scratch, by *Session, k dbKey, after *waiter
 	return nil
 }
 
-// unclaim gives a waiter back that was not served. retry has it try by itself.
+// unclaim releases a claimed waiter that was not served. If retry is true, the waiter then retries its own command.
 func (b *blockedClients) unclaim(w *waiter, retry bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -318,7 +331,7 @@ func (b *blockedClients) unclaim(w *waiter, retry bool) {
 	}
 }
 
-// noteWrite notes which of the keys that a call may have written somebody waits for.
+// noteWrite marks as ready the keys that a command may have written and that clients are blocked on.
 func (b *blockedClients) noteWrite(sc *scratch, c *Ctx, cmd *command) {
 	if c.Flags&family.FlagExclusive != 0 {
 		b.markAllReady(sc)
@@ -326,7 +339,7 @@ func (b *blockedClients) noteWrite(sc *scratch, c *Ctx, cmd *command) {
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	if c.waiter != nil { // whose own keys are just being served
+	if c.waiter != nil { // The command is a waiter's. Its source keys are already being served.
 		for _, k := range c.waiter.destinations {
 			b.markReady(sc, k)
 		}
@@ -344,7 +357,8 @@ func (b *blockedClients) noteWrite(sc *scratch, c *Ctx, cmd *command) {
 	}
 }
 
-// noteExpired has those try who wait for something in a key that the sweeper has deleted.
+// noteExpired is called when the sweeper has deleted expired keys. It tells the waiters that must react to the deletion
+// of these keys to retry.
 func (b *blockedClients) noteExpired(swept *store.Swept) {
 	if b.total.Load() == 0 {
 		return
@@ -364,12 +378,12 @@ func (b *blockedClients) noteExpired(swept *store.Swept) {
 	}
 }
 
-// markReady notes a key that somebody waits for, if it is there to be served from. As in Redis, a transaction serves its keys in the
-// order in which they were first of a type that anybody waits for, on whatever key; what they are in the end decides who is served. The
-// lock is held.
+// markReady adds a key to sc.ready if it has waiters and may be able to serve one. As in Redis, a transaction's keys
+// are served in the order in which they first had a type that any client waits for, on any key. A key's final type
+// decides which waiters are served. The caller holds b.mu.
 func (b *blockedClients) markReady(sc *scratch, k dbKey) {
 	q := b.keys[k]
-	if q == nil || slices.Contains(sc.ready[sc.begun:], k) { // one that was served from may be written again
+	if q == nil || slices.Contains(sc.ready[sc.begun:], k) { // A key that was already served may be added again.
 		return
 	}
 	if row, here := sc.tx.Get(sc.tx.DB(k.db), []byte(k.key)); q.gone > 0 || here && b.kinds[row.Type] > 0 {
@@ -377,13 +391,14 @@ func (b *blockedClients) markReady(sc *scratch, k dbKey) {
 	}
 }
 
-// fits reports whether the key is there, and one of the waiters for it could take from it.
+// fits reports whether the key exists and has a type that one of its waiters waits for.
 func (q *waitQueue) fits(sc *scratch, k dbKey) bool {
 	row, here := sc.tx.Get(sc.tx.DB(k.db), []byte(k.key))
 	return here && q.kinds[row.Type] > 0
 }
 
-// markAllReady notes all keys that somebody waits for, those first whose waiters came first.
+// markAllReady calls markReady for all keys that have waiters, and orders the keys by the arrival of their first
+// waiters.
 func (b *blockedClients) markAllReady(sc *scratch) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -394,7 +409,8 @@ func (b *blockedClients) markAllReady(sc *scratch) {
 	slices.SortStableFunc(sc.ready[before:], func(x, y dbKey) int { return cmp.Compare(b.first(x), b.first(y)) })
 }
 
-// first returns the order of the first waiter for a key, 0 where the last one has left meanwhile. The lock is held.
+// first returns the arrival number of a key's first waiter, or 0 if the key no longer has waiters. The caller holds
+// b.mu.
 func (b *blockedClients) first(k dbKey) uint64 {
 	if q := b.keys[k]; q != nil {
 		return q.Front().Value.(*waiter).order
@@ -402,7 +418,8 @@ func (b *blockedClients) first(k dbKey) uint64 {
 	return 0
 }
 
-// lockDestinations adds to the run's locks those of what serving the waiters for its keys writes, and the waiters for that.
+// lockDestinations adds to the batch's locks the keys that serving its keys' waiters would write, such as BLMOVE's
+// destination. It repeats this for the waiters of those destinations.
 func (b *blockedClients) lockDestinations(sc *scratch, parts []batchPart) {
 	var keys []dbKey
 	for i := range parts {
@@ -442,15 +459,16 @@ func (b *blockedClients) lockDestinations(sc *scratch, parts []batchPart) {
 }
 
 const (
-	// coverMax is how many waiters a run plans locks for; others that need some try by themselves.
+	// coverMax is the maximum number of waiters whose destinations one batch locks. Any further waiter that needs such
+	// a lock retries its own command.
 	coverMax = 64
-	// waiterOverhead is what a key takes that is waited for beside its bytes, about.
+	// waiterOverhead is the approximate memory that a waiter uses per key, in bytes, in addition to the key itself.
 	waiterOverhead = 256
-	// waiterLarge is from where on a waiter has its memory counted, in bytes.
+	// waiterLarge is the size in bytes above which a waiter's memory is counted as its client's buffers.
 	waiterLarge = 64 << 10
 )
 
-// serveWaiters serves the waiters for what the run has written so far.
+// serveWaiters serves the clients that are blocked on the keys that the batch has written so far.
 func (e *Executor) serveWaiters(sc *scratch, s *Session) {
 	b := &s.ns.state.blocked
 	for sc.begun < len(sc.ready) {
@@ -467,7 +485,7 @@ func (e *Executor) serveWaiters(sc *scratch, s *Session) {
 					next = b.claim(sc, s, k, w)
 				}
 				b.unclaim(w, true)
-				w = next // nobody passes one that takes
+				w = next // This is nil if w takes elements, so that no later waiter overtakes it.
 				continue
 			}
 			served := fits && e.tryWaiter(sc, s.ns.rules, b, w, k)
@@ -484,7 +502,7 @@ func (e *Executor) serveWaiters(sc *scratch, s *Session) {
 	sc.ready, sc.begun = sc.ready[:0], 0
 }
 
-// more reports whether there may be something left for those that wait for a key.
+// more reports whether the key may be able to serve another of its waiters.
 func (b *blockedClients) more(sc *scratch, k dbKey) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -492,7 +510,8 @@ func (b *blockedClients) more(sc *scratch, k dbKey) bool {
 	return q != nil && (q.gone > 0 || q.fits(sc, k))
 }
 
-// covered reports whether the run has locked what serving the waiter writes.
+// covered reports whether the transaction may call the waiter's command: it has locked all of the command's
+// destinations, and the command has never panicked.
 func (w *waiter) covered(tx *store.Tx) bool {
 	if w.panicked {
 		return false
@@ -505,18 +524,18 @@ func (w *waiter) covered(tx *store.Tx) bool {
 	return true
 }
 
-// tryWaiter calls a claimed waiter's command on one of its keys, and reports whether that has answered it.
+// tryWaiter calls a claimed waiter's command on key k, and reports whether the command has replied.
 func (e *Executor) tryWaiter(sc *scratch, r *rules, b *blockedClients, w *waiter, k dbKey) bool {
 	s := w.session
 	w.releaseReply()
 	w.out = s.Out.Like()
 	w.out.ChargeTo(s.Memory())
-	sc.served = append(sc.served, w) // before it is called: a panic must not leave it claimed
+	sc.served = append(sc.served, w) // Add it before the call, so that a panic doesn't leave it claimed.
 	c := sc.ctx
 	c.Client = &c
 	c.bindSession(s)
 	c.Out, c.waiter, c.Waited, c.Served, c.ServedKey = w.out, w, true, true, k.key
-	w.panicked = true // should it panic: that isn't to happen to those who write
+	w.panicked = true // This stays set if the call panics, which protects later writers of the key.
 	refusal := noRefusal
 	if r != nil {
 		refusal = r.checkQuota(sc, s.ns.state, k.db, w.cmd, w.args)
@@ -528,7 +547,7 @@ func (e *Executor) tryWaiter(sc *scratch, r *rules, b *blockedClients, w *waiter
 		s.ns.state.counters.limited.Add(1)
 		w.out.Error(string(refusal))
 	}
-	if w.out.Overflowed() { // the run is repeated without the waiter, which then tries by itself, with its connection's buffers
+	if w.out.Overflowed() { // Restart the batch without this waiter, which then retries with its own connection's buffers.
 		w.releaseReply()
 		panic(store.Refusal{Err: errRestartBatch})
 	}
@@ -544,7 +563,8 @@ func (e *Executor) tryWaiter(sc *scratch, r *rules, b *blockedClients, w *waiter
 	return true
 }
 
-// finishWaiters tells the waiters that the run has served so, or, if it has failed, that nothing happened.
+// finishWaiters passes the batch's result to the waiters that it has answered. They are served if the batch was or may
+// have been committed, and otherwise go back to waiting.
 func (sc *scratch) finishWaiters(err error) {
 	sc.ready, sc.begun, sc.servedBytes = sc.ready[:0], 0, 0
 	for _, w := range sc.served {

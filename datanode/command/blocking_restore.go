@@ -7,8 +7,9 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// Listeners is for store.Options. It returns the listeners for changes that no session makes, such as a replica's entries and the swap at the
-// end of a restore, and what to call after the last change, under its locks. Both are nil if nobody tracks keys or is blocked.
+// Listeners is a callback for store.Options. It returns the listeners for changes that no session makes, such as the
+// entries that a replica applies and the swap at the end of a restore. The store calls done after the last change,
+// while it still holds the locks. Both results are nil if no client tracks keys or is blocked.
 func (e *Executor) Listeners() (of func(namespace uint64) store.Listener, done func()) {
 	tracking, tracked := e.trackingListeners()
 	if e.blocked.Load() == 0 {
@@ -35,8 +36,9 @@ func (e *Executor) Listeners() (of func(namespace uint64) store.Listener, done f
 	}
 }
 
-// retryAll makes blocked clients try their commands again, after their namespace's data was swapped outside of any command. To keep their order,
-// it wakes those of each key up to the first that writes, whose run serves the rest.
+// retryAll makes blocked clients retry their commands after their namespace's data was replaced outside of any command.
+// To preserve their order, it wakes each key's waiters only up to the first writing command, whose batch serves the
+// rest.
 func (b *blockedClients) retryAll() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -45,8 +47,8 @@ func (b *blockedClients) retryAll() {
 	}
 }
 
-// retryFirst makes the waiters of a key try again, up to the first that writes: its run serves those behind it, which a reader's run doesn't.
-// The lock is held.
+// retryFirst makes a key's waiters retry, up to and including the first whose command writes. That command's batch
+// serves the waiters behind it, which a read-only batch would not do. The caller holds blockedClients.mu.
 func (q *waitQueue) retryFirst() {
 	for el := q.Front(); el != nil; el = el.Next() {
 		w := el.Value.(*waiter)

@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// The waiter's own side of blocking.go: its goroutine waits, and ends the waiting.
+// This file has the code that runs on a blocked client's own goroutine. blocking.go explains the protocol.
 
 // blockState is the state of a session whose command waits.
 type blockState struct {
@@ -21,15 +21,15 @@ type blockState struct {
 	onWait    func() func()           // See OnWait.
 }
 
-// awaitServed has the session wait until it is served, and writes its reply; it returns 0 if its command is to be tried again.
-// No lease is held.
+// awaitServed blocks until the session's waiter is served or ends, and writes the reply. It returns 1, or 0 if the
+// command must be tried again. The caller must not hold a store handle.
 func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 	w := s.block.waiter.Load()
 	b := w.in
 	wake := make(chan struct{})
 	s.conn.wake.Store(&wake)
 	defer s.conn.wake.Store(nil)
-	s.push.release() // they don't wait with it
+	s.push.release() // Out-of-band messages must still be delivered while the client is blocked.
 	if s.block.onWait != nil {
 		defer s.block.onWait()()
 	}
@@ -46,7 +46,7 @@ func (e *Executor) awaitServed(ctx context.Context, s *Session) int {
 	if by := s.block.unblocked.Load(); by != nil {
 		w.end(*by, false)
 	}
-	if w.bytes > waiterLarge && s.output.flush() != nil { // which has the memory counted
+	if w.bytes > waiterLarge && s.output.flush() != nil { // A flush makes package resp count the waiter's memory.
 		w.end(noRefusal, true)
 	}
 	for {
@@ -102,8 +102,9 @@ func (e *Executor) answerServed(ctx context.Context, s *Session, w *waiter) {
 	}
 }
 
-// workTime returns how long a command has worked for its reply, of which it took the time since the last one. One that waits is answered
-// later, perhaps by others, or never: until then it is in no slow log.
+// workTime returns a command's total execution time for the slow log, given that its latest attempt took took. If the
+// command is still blocked, workTime saves the time and returns -1, because a command enters the slow log only once it
+// is answered.
 func (b *blockState) workTime(took time.Duration) time.Duration {
 	w := b.waiter.Load()
 	switch {
@@ -116,22 +117,22 @@ func (b *blockState) workTime(took time.Duration) time.Duration {
 	return took + w.spent
 }
 
-// answerUnserved answers for a waiter that nobody has served.
+// answerUnserved replies to a blocked command whose wait has ended without it being served.
 func (e *Executor) answerUnserved(ctx context.Context, s *Session, w *waiter) {
 	switch {
 	case w.refusal != "":
 		s.Out.Error(string(w.refusal))
 	case s.isForwarded && (s.conn.hurried.Load() || ctx.Err() != nil):
-		s.retry.args, s.retry.pending = w.args, true // its own node tries the next primary
+		s.retry.args, s.retry.pending = w.args, true // The client's replica retries on the next primary.
 	case s.conn.hurried.Load() || ctx.Err() != nil:
-		s.conn.drop = true // the connection ends, and its client has to ask another time
+		s.conn.drop = true // The client has to reconnect and send the command again.
 	default:
 		s.Out.NullArray()
 	}
 }
 
-// stopWaiting forgets the session's waiter, if it has one, after its command was answered or given up. A run that serves it
-// reads what it was called with, and is waited for.
+// stopWaiting removes the session's waiter, if any, after its command was answered or abandoned. If a batch is serving
+// the waiter, stopWaiting waits for that batch, which still reads the command's arguments.
 func (e *Executor) stopWaiting(s *Session) {
 	w := s.block.waiter.Load()
 	if w == nil {
@@ -143,8 +144,10 @@ func (e *Executor) stopWaiting(s *Session) {
 	e.blocked.Add(-1)
 }
 
-// servedMeanwhile is asked after a run that has answered so many commands, and hasn't left the session waiting. A run may enlist a waiter and then fail or be
-// held, and until the waiter is withdrawn others may serve it. The element is gone from its key then, so it takes the place of the error or of the next try.
+// servedMeanwhile reports whether another session's batch has served this session's waiter although this session's own
+// batch did not leave it blocked. answered is the number of commands that the own batch has answered. A batch can
+// enqueue a waiter and then fail or be scheduled for a retry, and other batches can serve the waiter until it is
+// withdrawn. The element has then left its key, so the served reply must replace the error or the retry.
 func (s *Session) servedMeanwhile(answered int) bool {
 	w := s.block.waiter.Load()
 	if w == nil || answered == 0 && !s.retry.pending || !w.withdraw() {
@@ -156,7 +159,8 @@ func (s *Session) servedMeanwhile(answered int) bool {
 	return true
 }
 
-// withdraw ends the waiting, and reports whether the waiter was served before that.
+// withdraw ends the wait, and reports whether the waiter was served first. It waits for a batch that has claimed the
+// waiter.
 func (w *waiter) withdraw() (served bool) {
 	for w.end(noRefusal, true); w.busy(); {
 		<-w.signal
@@ -166,7 +170,7 @@ func (w *waiter) withdraw() (served bool) {
 	return w.state == stateServed
 }
 
-// releaseReply gives back the memory that was charged for the reply which another session's run has written.
+// releaseReply releases the memory charged for the reply that another session's batch has written.
 func (w *waiter) releaseReply() {
 	if w.out != nil {
 		w.out.ChargeTo(nil)
@@ -179,8 +183,8 @@ func (w *waiter) busy() bool {
 	return w.state == stateClaimed || w.state == stateAnswered
 }
 
-// ReleaseWaiters ends the waiting of all sessions where this node serves no writes any more: what they wait for comes to
-// another one.
+// ReleaseWaiters unblocks all blocked clients if this node is no longer the primary, because the writes that they wait
+// for now go to another node.
 func (e *Executor) ReleaseWaiters() {
 	if e.blocked.Load() == 0 {
 		return
@@ -199,10 +203,11 @@ func (e *Executor) ReleaseWaiters() {
 	}
 }
 
-// OnWait has begin called whenever a command of the session begins to wait for others, and what it returns when that is over.
+// OnWait registers begin, which is called whenever a command of the session blocks on keys. The function that begin
+// returns is called when the wait ends.
 func (s *Session) OnWait(begin func() (end func())) { s.block.onWait = begin }
 
-// held returns the size of what a session that waits holds for that, in bytes.
+// held returns the memory that the waiter uses, in bytes. w may be nil.
 func (w *waiter) held() int {
 	if w == nil {
 		return 0
@@ -210,8 +215,8 @@ func (w *waiter) held() int {
 	return w.bytes
 }
 
-// awaitCommit returns once what others have served the session with is as durable as d says. Where the node serves nothing any more, it is: the store has
-// been closed.
+// awaitCommit waits until the log entry at index has durability d, and reports whether it has. ErrLoading counts as
+// success, because it means that the store has been closed, which made its entries durable.
 func (e *Executor) awaitCommit(index uint64, d store.Durability) bool {
 	err := e.node.Settled(index, d)
 	return err == nil || errors.Is(err, ErrLoading)

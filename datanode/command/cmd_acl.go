@@ -13,8 +13,9 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// ACL shows the tokens of the own namespace as Redis shows users: a user is a token's id, and "default" the open
-// sessions of the default namespace. Changes are the metadata service's.
+// aclSpec returns the ACL command, which presents the tokens of the session's namespace as Redis users. A user name is
+// a token's id, and "default" stands for the sessions without a token in the open default namespace. Only the metadata
+// service can change tokens.
 
 func aclSpec() family.Spec {
 	const plain = family.FlagNoScript | family.FlagLoading | family.FlagStale | family.FlagSession
@@ -45,7 +46,7 @@ func aclSpec() family.Spec {
 // defaultUser is the user of sessions without a token, as in Redis.
 const defaultUser = "default"
 
-// userOf is the user that a grant is shown as.
+// userOf returns the Redis user name under which a grant is shown.
 func userOf(g *tenant.Grant) string {
 	if g.TokenID == "" {
 		return defaultUser
@@ -55,15 +56,15 @@ func userOf(g *tenant.Grant) string {
 
 func aclWhoAmI(c *Ctx) { c.Out.BulkString(userOf(&c.Session.auth.grant)) }
 
-// user is a token, or the open default namespace, in Redis' terms.
+// user describes a token, or the open default namespace, as a Redis ACL user.
 type user struct {
 	name string
 	role atollpb.Role
 	on   bool
-	open bool // without a secret
+	open bool // The user needs no password.
 }
 
-// users are those of the own namespace that the session may know of: admins' tokens are for admins.
+// users returns the users of the session's namespace that the session may see. Only admins see admin tokens.
 func (c *Ctx) users() (list []user) {
 	own, v, now := &c.Session.auth.grant, c.handle.View(), c.Env.NowMS()
 	if g, ok := v.OpenGrant(); ok && g.NamespaceID == own.NamespaceID {
@@ -71,7 +72,7 @@ func (c *Ctx) users() (list []user) {
 	}
 	for t := range v.Tokens(own.NamespaceID) {
 		g := tenant.Grant{Role: t.Role}
-		if g.Admin() && !own.Admin() || !g.DataRole() { // those of the admin API alone are nobody here
+		if g.Admin() && !own.Admin() || !g.DataRole() { // Tokens that are only for the admin API aren't users.
 			continue
 		}
 		list = append(list, user{t.ID, t.Role, t.ExpiresMS == 0 || now < t.ExpiresMS, false})
@@ -89,7 +90,7 @@ func (c *Ctx) user(name []byte) (user, bool) {
 	return user{}, false
 }
 
-// commands are the rules that come nearest to the role.
+// commands returns the Redis ACL rules that are closest to the user's role.
 func (u *user) commands() string {
 	switch u.role {
 	case atollpb.Role_ROLE_ADMIN:
@@ -129,7 +130,7 @@ func aclUsers(c *Ctx) {
 	}
 }
 
-// aclGetUser shows no hash: secrets stay with the metadata service.
+// aclGetUser implements ACL GETUSER. It deliberately shows no password hashes.
 func aclGetUser(c *Ctx) {
 	u, ok := c.user(c.Args[2])
 	if !ok {
@@ -184,7 +185,7 @@ func aclCat(c *Ctx) {
 	}
 }
 
-// aclDryRun passes a command through the gates that look at the role.
+// aclDryRun implements ACL DRYRUN by running only the prechecks for the command's name, arity, scope and role.
 func aclDryRun(c *Ctx) {
 	u, ok := c.user(c.Args[2])
 	if !ok {
@@ -231,11 +232,11 @@ func aclGenPass(c *Ctx) {
 	}
 	digits := (bits + 3) / 4
 	secret := make([]byte, (digits+1)/2)
-	_, _ = rand.Read(secret) // never fails
+	_, _ = rand.Read(secret) // rand.Read never fails.
 	c.Out.BulkString(hex.EncodeToString(secret)[:digits])
 }
 
-// aclLog is empty: a refusal is answered and counted, not kept.
+// aclLog implements ACL LOG. The log is always empty, because denied commands are counted but not recorded.
 func aclLog(c *Ctx) {
 	switch {
 	case len(c.Args) > 3:

@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/tenant"
 )
 
-// clientNameMax bounds what CLIENT SETNAME and SETINFO keep, in bytes; Redis has no bound.
+// clientNameMax is the maximum length of a value of CLIENT SETNAME or SETINFO, in bytes. Redis has no limit.
 const clientNameMax = 4096
 
 func clientSpecs() []family.Spec {
@@ -21,7 +21,7 @@ func clientSpecs() []family.Spec {
 		s.Flags |= family.FlagPaid
 		return s
 	}
-	admins := func(s family.Spec) family.Spec { // as Redis shows them, and hides them from MONITOR
+	admins := func(s family.Spec) family.Spec { // Redis flags these as admin commands, which hides them from MONITOR.
 		s.Flags |= family.FlagAdmin
 		return s
 	}
@@ -53,7 +53,8 @@ func clientSpecs() []family.Spec {
 	}}
 }
 
-// checkClientName returns the refusal of a name, or of what else the client says of itself, as what.
+// checkClientName validates a client's name, library name or library version, and returns the error reply or "". what
+// names the value in the error.
 func checkClientName(what string, b []byte) Error {
 	if len(b) > clientNameMax {
 		return Error("ERR " + what + " cannot be longer than " + strconv.Itoa(clientNameMax) + " bytes.")
@@ -110,7 +111,8 @@ func clientSetInfo(c *Ctx) {
 	c.Out.OK()
 }
 
-// appendClientLine appends the session as CLIENT LIST shows it. What Atoll has no like of, such as sizes of some buffers, is 0.
+// appendClientLine appends the session's line of CLIENT LIST. Fields that have no equivalent in Atoll, such as some
+// buffer sizes, are 0.
 func (s *Session) appendClientLine(b []byte, nowMS int64) []byte {
 	last, waits := "NULL", s.activity.unsentBytes.Load()
 	if p := s.Pushes(); p != nil {
@@ -121,17 +123,17 @@ func (s *Session) appendClientLine(b []byte, nowMS int64) []byte {
 	}
 	s.info.mu.Lock()
 	defer s.info.mu.Unlock()
-	part := &s.info
+	info := &s.info
 	text := func(name, value string) { b = append(append(b, name...), value...) }
 	number := func(name string, value int64) { b = strconv.AppendInt(append(b, name...), value, 10) }
 	number("id=", s.ID)
 	text(" addr=", s.Peer.Remote)
 	text(" laddr=", s.Peer.Local)
-	text(" fd=0 name=", part.name)
+	text(" fd=0 name=", info.name)
 	number(" age=", s.activity.age(nowMS))
 	number(" idle=", max(0, nowMS-s.activity.lastActiveMS.Load())/1000)
 	text(" flags=", s.flags())
-	number(" db=", int64(part.db))
+	number(" db=", int64(info.db))
 	number(" sub=", s.pubsub.counts[toChannel].Load())
 	number(" psub=", s.pubsub.counts[toPattern].Load())
 	number(" ssub=", s.pubsub.counts[toShard].Load())
@@ -139,23 +141,23 @@ func (s *Session) appendClientLine(b []byte, nowMS int64) []byte {
 	number(" watch=", int64(s.activity.watchedKeys.Load()))
 	number(" qbuf=0 qbuf-free=0 argv-mem=0 multi-mem=0 rbs=0 rbp=0 obl=0 oll=0 omem=", waits)
 	text(" tot-mem=0 events=r cmd=", last)
-	text(" user=", userOf(&part.grant))
+	text(" user=", userOf(&info.grant))
 	number(" redir=", s.tracking.mode().to())
-	number(" resp=", int64(part.proto))
-	text(" lib-name=", part.libName)
-	text(" lib-ver=", part.libVer)
-	text(" namespace=", part.namespace)
+	number(" resp=", int64(info.proto))
+	text(" lib-name=", info.libName)
+	text(" lib-ver=", info.libVer)
+	text(" namespace=", info.namespace)
 	number(" tot-cmds=", int64(s.activity.commands.Load()))
 	return append(b, '\n')
 }
 
 func clientInfo(c *Ctx) {
-	// The running command is the last one.
+	// As in Redis, the cmd field shows the running command.
 	c.Session.activity.lastCommand.Store(find(c.ex.table.byName["client"].subs, c.Args[1]))
 	c.Out.Verbatim("txt", string(c.Session.appendClientLine(nil, c.Env.NowMS())))
 }
 
-// visibleSessions yields the sessions that this one may know of, with their grants.
+// visibleSessions yields the sessions that the caller may see, with their grants.
 func (c *Ctx) visibleSessions(yield func(*Session, tenant.Grant) bool) {
 	var list []*Session
 	if c.Session.auth.grant.Admin() {
@@ -170,8 +172,9 @@ func (c *Ctx) visibleSessions(yield func(*Session, tenant.Grant) bool) {
 	}
 }
 
-// canSee reports whether this session may know of another one, which may be nil: of those of its namespace, but not of those of admins,
-// which are in the default namespace; an admin of every one.
+// canSee returns the grant of session s, which may be nil, and reports whether the caller may see s. An admin sees all
+// sessions. Any other caller sees the sessions of its own namespace except those of admins, which are in the default
+// namespace.
 func (c *Ctx) canSee(s *Session) (g tenant.Grant, ok bool) {
 	if s == nil {
 		return g, false
@@ -181,7 +184,7 @@ func (c *Ctx) canSee(s *Session) (g tenant.Grant, ok bool) {
 	return g, own.Admin() || g.NamespaceID == own.NamespaceID && !g.Admin()
 }
 
-// mayKill reports whether this session may end what one with grant g does: not if that may more.
+// mayKill reports whether the caller may kill or unblock a session with grant g. It may not if g has more permissions.
 func (c *Ctx) mayKill(g *tenant.Grant) bool {
 	own := &c.Session.auth.grant
 	return g.TokenID == own.TokenID || own.AtLeast(g)
@@ -228,7 +231,7 @@ func clientList(c *Ctx) {
 	listed := make(map[int64]bool)
 	for _, id := range ids {
 		s := c.ex.sessions.find(id)
-		if _, ok := c.canSee(s); ok && !listed[id] { // each once: a million ids must not make a reply of hundreds of megabytes
+		if _, ok := c.canSee(s); ok && !listed[id] { // List each id once, so that repeated ids can't inflate the reply.
 			listed[id] = true
 			add(s)
 		}
@@ -245,7 +248,8 @@ func clientList(c *Ctx) {
 	c.Out.Verbatim("txt", string(b))
 }
 
-// clientType reads the type of connections that CLIENT LIST and KILL are asked for. Other nodes' are not among them.
+// clientType parses the TYPE filter of CLIENT LIST and CLIENT KILL. The types for replication links are accepted, but
+// match no session.
 func clientType(b []byte) (kind string, known bool) {
 	switch kind = strings.ToLower(printable(b, 16)); kind {
 	case "normal", "master", "replica", "slave", kindPubSub:
@@ -256,7 +260,7 @@ func clientType(b []byte) (kind string, known bool) {
 
 const kindPubSub = "pubsub"
 
-// kind is the session's type in CLIENT LIST.
+// kind returns the session's type, as the TYPE filter of CLIENT LIST and CLIENT KILL names it.
 func (s *Session) kind() string {
 	if s.Subscribed() {
 		return kindPubSub
@@ -264,7 +268,7 @@ func (s *Session) kind() string {
 	return "normal"
 }
 
-// flags are the session's in CLIENT LIST.
+// flags returns the flags field of the session's line in CLIENT LIST.
 func (s *Session) flags() (flags string) {
 	if s.push.monitoring.Load() {
 		flags = "O"
@@ -288,7 +292,7 @@ func (s *Session) flags() (flags string) {
 	return flags
 }
 
-// onOff reads the argument of the on/off subcommands, or writes the refusal.
+// onOff parses a subcommand's ON or OFF argument. For any other word it replies with a syntax error, and ok is false.
 func onOff(c *Ctx) (on, ok bool) {
 	if is(c.Args[2], "on") {
 		return true, true
@@ -354,7 +358,7 @@ func clientUnblock(c *Ctx) {
 	}
 	s := c.ex.sessions.find(id)
 	if g, ok := c.canSee(s); !ok || !c.mayKill(&g) {
-		c.Out.Int(0) // as if it weren't there
+		c.Out.Int(0) // Reply as if the session didn't exist.
 		return
 	}
 	w, acks := s.block.waiter.Load(), s.block.acks.Load()

@@ -7,13 +7,14 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// killFilter is what CLIENT KILL was asked for; the zero value fits everything.
+// killFilter holds the filters of CLIENT KILL. The zero value matches every session.
 type killFilter struct {
 	id     int64
 	maxAge int64
-	kind   string // of Session.kind; empty: any
+	kind   string // A result of Session.kind, or "" for any type.
 	skipMe bool
-	// Nil is any, which an empty one is not: it may be a script's variable that is unset.
+	// A nil filter matches every session. An empty string must not, because it may come from an unset variable in a
+	// shell script.
 	addr, laddr, user *string
 }
 
@@ -33,10 +34,10 @@ func clientKill(c *Ctx) {
 	killed, now := int64(0), c.Env.NowMS()
 	kill := func(s *Session, g tenant.Grant) bool {
 		switch {
-		case s == c.Session && f.skipMe, !f.matches(s, &g, now), !c.mayKill(&g): // as if it weren't there
+		case s == c.Session && f.skipMe, !f.matches(s, &g, now), !c.mayKill(&g): // Skip the session silently.
 		case s == c.Session:
 			killed++
-			s.conn.closing = true // after the reply
+			s.conn.closing = true // The connection closes after the reply is sent.
 		default:
 			killed++
 			s.Close()
@@ -60,7 +61,7 @@ func clientKill(c *Ctx) {
 	}
 }
 
-// knowsUser reports whether a user, which is a token's id, is one that this session may know of.
+// knowsUser reports whether a user name, which is a token's id or "default", exists and is visible to the caller.
 func (c *Ctx) knowsUser(name string) bool {
 	if name == "default" {
 		return true

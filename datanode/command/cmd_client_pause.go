@@ -12,56 +12,57 @@ import (
 	"github.com/atolldb/atoll/datanode/script"
 )
 
-// pause is a CLIENT PAUSE that is under way.
+// pause is an active CLIENT PAUSE.
 type pause struct {
-	untilMS int64 // Unix milliseconds
-	all     bool  // else only what may write
+	untilMS int64 // End of the pause in Unix milliseconds.
+	all     bool  // All commands are paused. If false, only commands that may write are.
 }
 
-// pauses are the paused namespaces of a node; operators' is for all of them. Whoever is paused waits under no lock and
-// on no lease.
+// pauses holds a node's active pauses by namespace. An admin's pause is stored under adminScope and applies to all
+// namespaces. A paused session holds no lock and no store handle while it waits.
 type pauses struct {
-	active  atomic.Bool // false: nobody is paused, the usual case
+	active  atomic.Bool // False if there is no pause, which is the usual case.
 	mu      sync.Mutex
 	byScope map[uint64]pause
-	nextMS  int64         // no pause is over before
-	changed chan struct{} // closed at the next change
+	nextMS  int64         // No pause expires before this time, in Unix milliseconds.
+	changed chan struct{} // Closed when a pause is next set or cleared.
 }
 
-// set pauses a part. A longer pause, or one of more, that is under way stays, as in Redis.
-func (p *pauses) set(part uint64, n pause, nowMS int64) {
+// set pauses scope, which is a namespace's id or adminScope. As in Redis, an active pause is never shortened, nor
+// reduced from ALL to WRITE.
+func (p *pauses) set(scope uint64, n pause, nowMS int64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.removeExpired(nowMS)
-	old := p.byScope[part]
+	old := p.byScope[scope]
 	n.untilMS, n.all = max(n.untilMS, old.untilMS), n.all || old.all
 	if p.byScope == nil {
 		p.byScope = make(map[uint64]pause)
 	}
-	p.byScope[part] = n
+	p.byScope[scope] = n
 	p.nextMS = min(p.nextMS, n.untilMS)
 	p.active.Store(true)
 	p.wakeWaiters()
 }
 
-func (p *pauses) clear(part uint64) {
+func (p *pauses) clear(scope uint64) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	delete(p.byScope, part)
+	delete(p.byScope, scope)
 	p.active.Store(len(p.byScope) > 0)
 	p.wakeWaiters()
 }
 
-// removeExpired forgets the pauses that are over, whosever they are: their own connections may never come back. The lock is
-// held.
+// removeExpired deletes the expired pauses of all namespaces, because a namespace's own clients may never send another
+// command. The caller holds p.mu.
 func (p *pauses) removeExpired(nowMS int64) {
 	if nowMS < p.nextMS {
 		return
 	}
 	p.nextMS = math.MaxInt64
-	for part, old := range p.byScope {
+	for scope, old := range p.byScope {
 		if old.untilMS <= nowMS {
-			delete(p.byScope, part)
+			delete(p.byScope, scope)
 		} else {
 			p.nextMS = min(p.nextMS, old.untilMS)
 		}
@@ -69,7 +70,7 @@ func (p *pauses) removeExpired(nowMS int64) {
 	p.active.Store(len(p.byScope) > 0)
 }
 
-// wakeWaiters has those that wait look again. The lock is held.
+// wakeWaiters makes the paused sessions check their pauses again. The caller holds p.mu.
 func (p *pauses) wakeWaiters() {
 	if p.changed != nil {
 		close(p.changed)
@@ -77,21 +78,21 @@ func (p *pauses) wakeWaiters() {
 	}
 }
 
-// remaining returns how long a session is still paused, and whether it is for all commands; and what is closed when that
-// may have changed. A tenant's pause is none for admins.
+// remaining returns how long a session stays paused, whether the pause covers all commands, and a channel that is
+// closed when either may have changed. A tenant's pause doesn't apply to admins.
 func (p *pauses) remaining(s *Session, nowMS int64) (left time.Duration, all bool, changed <-chan struct{}) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	parts := [...]pause{p.byScope[adminScope], {}}
+	applicable := [...]pause{p.byScope[adminScope], {}}
 	if !s.auth.grant.Admin() && s.auth.grant.NamespaceID != adminScope {
-		parts[1] = p.byScope[s.auth.grant.NamespaceID]
+		applicable[1] = p.byScope[s.auth.grant.NamespaceID]
 	}
 	var untilMS int64
-	for _, part := range parts {
-		if part.untilMS > nowMS {
-			all = all || part.all
-			if untilMS == 0 || part.untilMS < untilMS {
-				untilMS = part.untilMS // and then it looks at the other one again
+	for _, active := range applicable {
+		if active.untilMS > nowMS {
+			all = all || active.all
+			if untilMS == 0 || active.untilMS < untilMS {
+				untilMS = active.untilMS // When the earlier pause ends, the session checks the other one again.
 			}
 		}
 	}
@@ -105,15 +106,16 @@ func (p *pauses) remaining(s *Session, nowMS int64) (left time.Duration, all boo
 	return time.Duration(min(untilMS-nowMS, int64(math.MaxInt64/time.Millisecond))) * time.Millisecond, all, p.changed
 }
 
-// sessionPaused reports whether a session is paused, perhaps for writes alone.
+// sessionPaused reports whether any pause applies to the session, including a pause of writes only.
 func (p *pauses) sessionPaused(s *Session, nowMS int64) bool {
 	left, _, _ := p.remaining(s, nowMS)
 	return left > 0
 }
 
-// checkPause returns how many of the planned commands a CLIENT PAUSE lets through, and how to wait if that is none.
+// checkPause returns how many of the leading planned commands may run despite CLIENT PAUSE. If none may, it also
+// returns a function that waits until the pause ends or changes.
 func (e *Executor) checkPause(s *Session, plan []planned) (n int, wait func(context.Context)) {
-	if s.conn.hurried.Load() && !s.conn.closed.Load() { // the node is shutting down: what was read is answered
+	if s.conn.hurried.Load() && !s.conn.closed.Load() { // The node is shutting down, and must answer what it has read.
 		return len(plan), nil
 	}
 	left, all, changed := e.pauses.remaining(s, e.env.NowMS())
@@ -133,7 +135,7 @@ func (e *Executor) checkPause(s *Session, plan []planned) (n int, wait func(cont
 	}
 }
 
-// countAsWaiting counts the session as one that waits, until end is called.
+// countAsWaiting counts the session as a blocked client until end is called.
 func (e *Executor) countAsWaiting(s *Session) (end func()) {
 	st := s.ns.state
 	count := func(held bool, n int64) {
@@ -147,20 +149,20 @@ func (e *Executor) countAsWaiting(s *Session) (end func()) {
 	return func() { count(false, -1) }
 }
 
-// Paused reports whether a namespace's clients may not write: then its keys stay as they are, also those whose time has run out.
+// Paused reports whether CLIENT PAUSE stops a namespace's writes. Its keys must not change during the pause, so even
+// expired keys must not be deleted.
 func (e *Executor) Paused(namespace uint64) bool {
 	return e.pauses.active.Load() && e.pauses.namespacePaused(namespace, e.env.NowMS())
 }
 
-// namespacePaused reports whether a namespace is paused.
 func (p *pauses) namespacePaused(namespace uint64, nowMS int64) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.byScope[adminScope].untilMS > nowMS || p.byScope[namespace].untilMS > nowMS
 }
 
-// pausable reports whether a pause holds a command up. CLIENT's subcommands about pauses are what ends one, and whoever
-// is to send them must be able to authenticate; and a refusal has nothing to wait for.
+// pausable reports whether a pause delays the command. all is true for CLIENT PAUSE ALL. CLIENT PAUSE, CLIENT UNPAUSE,
+// AUTH and HELLO are exempt, so that a client can log in and end a pause. A refused command is answered at once.
 func (p *planned) pausable(all bool) bool {
 	if p.kind == kindRefused {
 		return false
@@ -172,8 +174,8 @@ func (p *planned) pausable(all bool) bool {
 	return all || p.kind == kindForward || writesOrPublishes(p.flags)
 }
 
-// queuedMayWrite reports whether the session's transaction has a command without FlagWrite that may write all the same: PFCOUNT, or a script
-// that doesn't say no-writes. A script that isn't known yet counts too.
+// queuedMayWrite reports whether the session's MULTI has queued a command that may write although it lacks FlagWrite.
+// These are PFCOUNT, scripts without the no-writes flag, and scripts that aren't loaded yet.
 func (c *candidate) queuedMayWrite() bool {
 	s := c.session
 	if s.multi.flags&(family.FlagNotes|family.FlagScript) == 0 || !s.auth.grant.MayWrite() {
@@ -194,12 +196,13 @@ func (c *candidate) queuedMayWrite() bool {
 	return false
 }
 
-// writesOrPublishes reports whether a pause of writes holds up a command with these flags.
+// writesOrPublishes reports whether CLIENT PAUSE WRITE delays a command with these flags.
 func writesOrPublishes(f family.Flags) bool {
 	return f&family.FlagWrite != 0 || f&publishes == publishes
 }
 
-// clientPause pauses the namespace's connections; an admin's pauses all namespaces' on this node.
+// clientPause implements CLIENT PAUSE for the caller's namespace. If the caller is an admin, it pauses all namespaces
+// on this node.
 func clientPause(c *Ctx) {
 	all := true
 	switch {
@@ -231,7 +234,8 @@ func clientUnpause(c *Ctx) {
 	c.Out.OK()
 }
 
-// parseTimeout reads a number of milliseconds, or writes Redis' refusal.
+// parseTimeout parses a timeout in milliseconds. If it is invalid, parseTimeout replies with Redis' error, and ok is
+// false.
 func parseTimeout(c *Ctx, b []byte) (ms int64, ok bool) {
 	ms, ok = datatype.ParseInt(b)
 	switch {

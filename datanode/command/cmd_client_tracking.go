@@ -7,9 +7,10 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
-// The commands that switch client-side caching on and off, in Redis' order of refusals.
+// This file has the commands that control client-side caching. They check for errors in the same order as Redis.
 
-// trackingPrefixesMax is how many prefixes a connection may have; Redis has no bound. Each is held against all others.
+// trackingPrefixesMax is the maximum number of BCAST prefixes per connection. Redis has no limit. The limit bounds the
+// overlap check, which compares each prefix with all others.
 const trackingPrefixesMax = 1024
 
 const (
@@ -28,7 +29,7 @@ const (
 )
 
 func clientTracking(c *Ctx) {
-	if c.Session.ns.state == nil { // on a port of Sentinel's, where there are no keys
+	if c.Session.ns.state == nil { // The connection is to the Sentinel port, which has no keys to track.
 		c.Out.OK()
 		return
 	}
@@ -53,12 +54,12 @@ func clientTracking(c *Ctx) {
 		return
 	}
 	c.pushesFor()
-	c.ex.switchTrackedStore(c.handle) // before anything that it tracks is of another generation
+	c.ex.switchTrackedStore(c.handle) // This must come first, or the switch of stores would invalidate the new keys.
 	s.track(mode)
 	c.Out.OK()
 }
 
-// mode reads the options of CLIENT TRACKING.
+// trackingMode parses the options of CLIENT TRACKING.
 func (c *Ctx) trackingMode() (mode *trackingMode, refusal Error) {
 	mode = new(trackingMode)
 	for i := 3; i < len(c.Args); i++ {
@@ -95,7 +96,8 @@ func (c *Ctx) trackingMode() (mode *trackingMode, refusal Error) {
 	return mode, ""
 }
 
-// refuse says why a session that tracks as before can't track so too, or completes the mode by the prefixes that the session has.
+// refuse returns an error if the mode is invalid or conflicts with before, the session's current mode, which may be
+// nil. Otherwise it merges the prefixes of before into m and returns "".
 func (m *trackingMode) refuse(before *trackingMode) Error {
 	switch {
 	case !m.bcast && len(m.prefixes) > 0:
@@ -127,7 +129,7 @@ func (m *trackingMode) refuse(before *trackingMode) Error {
 		}
 	}
 	if len(m.prefixes) == 0 {
-		m.prefixes = []string{""} // of every key
+		m.prefixes = []string{""} // The empty prefix matches every key.
 	}
 	m.prefixes = append(m.prefixes, had...)
 	slices.Sort(m.prefixes)
@@ -135,7 +137,7 @@ func (m *trackingMode) refuse(before *trackingMode) Error {
 	return ""
 }
 
-// overlap reports whether one of them begins with the other.
+// overlap reports whether either string is a prefix of the other.
 func overlap(a, b string) bool {
 	n := min(len(a), len(b))
 	return a[:n] == b[:n]
@@ -173,7 +175,7 @@ func clientTrackingInfo(c *Ctx) {
 	}
 }
 
-// trackingFlags are those of CLIENT LIST.
+// trackingFlags returns the session's CLIENT LIST flags for client-side caching.
 func (s *Session) trackingFlags() (flags string) {
 	t, mode := s.tracking.tracker.Load(), s.tracking.mode()
 	if t == nil || mode == nil {
@@ -191,7 +193,8 @@ func (s *Session) trackingFlags() (flags string) {
 
 func clientGetRedir(c *Ctx) { c.Out.Int(c.Session.tracking.mode().to()) }
 
-// to is the id of the session that is told instead, 0 for none, and -1 for who doesn't track.
+// to returns the id of the client to which invalidations are redirected, 0 if they aren't redirected, and -1 if
+// tracking is off.
 func (m *trackingMode) to() int64 {
 	if m == nil {
 		return -1
@@ -199,7 +202,8 @@ func (m *trackingMode) to() int64 {
 	return m.redirect
 }
 
-// clientCaching says whether what the next command reads is remembered, where that is asked for each.
+// clientCaching implements CLIENT CACHING, which in OPTIN or OPTOUT mode decides whether the next command's keys are
+// tracked.
 func clientCaching(c *Ctx) {
 	mode := c.Session.tracking.mode()
 	switch {

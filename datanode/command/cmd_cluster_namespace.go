@@ -13,7 +13,7 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// The texts of NAMESPACE are Apache Kvrocks', for people who come from it.
+// The error texts of NAMESPACE follow Apache Kvrocks, for users who migrate from it.
 const (
 	errNamespaceExists   = Error("ERR the namespace already exists")
 	errTokenExists       = Error("ERR the token already exists")
@@ -25,7 +25,7 @@ const (
 	errMetadataMaybe     = Error("MAYBE the metadata service did not answer: the change may or may not have been made")
 )
 
-// Bounds of what NAMESPACE takes, in bytes.
+// Maximum lengths of the arguments of NAMESPACE, in bytes.
 const (
 	namespaceNameMax = 255
 	secretMax        = 512
@@ -66,7 +66,8 @@ func clusterSpecs() []family.Spec {
 	}
 }
 
-// clusterCommand tells the subcommands that Redis knows, and refuses with its cluster support off, from others.
+// clusterCommand answers like a Redis server with cluster support disabled, which has one error for known subcommands
+// and another for unknown subcommands.
 func clusterCommand(c *Ctx) {
 	switch strings.ToLower(printable(c.Args[1], nameBytesMax)) {
 	case "addslots", "addslotsrange", "bumpepoch", "count-failure-reports", "countkeysinslot", "delslots", "delslotsrange", "failover",
@@ -90,8 +91,9 @@ func namespaceDel(c *Ctx) {
 	c.changeNamespace(NamespaceDel, c.Arg(2), nil, errDefaultDel)
 }
 
-// changeNamespace has the metadata leader make the change. What the view can refuse for certain about
-// the arguments is refused here; whether a name or a token is taken, only the leader knows.
+// changeNamespace asks the metadata leader to create, change or delete a namespace. It rejects invalid arguments
+// locally, but only the leader knows whether a name or a token is taken. forbidden is the reply if the name is that of
+// the default namespace.
 func (c *Ctx) changeNamespace(op NamespaceOp, name string, secret []byte, forbidden Error) {
 	v := c.Session.auth.view
 	call := NamespaceCall{Op: op, Name: name, TokenID: c.Session.auth.grant.TokenID, Client: c.Session.Peer.Remote}
@@ -102,10 +104,10 @@ func (c *Ctx) changeNamespace(op NamespaceOp, name string, secret []byte, forbid
 	case name == "" || len(name) > namespaceNameMax:
 		c.Out.Error("ERR the name of a namespace has 1 to 255 bytes")
 		return
-	case !utf8.ValidString(name): // a message between processes can't hold it
+	case !utf8.ValidString(name): // A protobuf string must be valid UTF-8.
 		c.Out.Error("ERR name is not valid UTF-8")
 		return
-	case op == NamespaceAdd && (name == "*" || name == "default"): // NAMESPACE GET and AUTH mean something else by them
+	case op == NamespaceAdd && (name == "*" || name == "default"): // These names are special in NAMESPACE GET and AUTH.
 		c.Out.Error("ERR the name of a namespace cannot be '" + name + "'")
 		return
 	case op != NamespaceDel && (len(secret) < c.ex.limits.SecretBytesMin || len(secret) > secretMax):
@@ -136,7 +138,8 @@ func (c *Ctx) changeNamespace(op NamespaceOp, name string, secret []byte, forbid
 	}
 }
 
-// callNamespaces has the metadata leader decide; failure is why it has not, or may have.
+// callNamespaces sends the request to the metadata leader. If there is no result, failure is the error reply, which
+// says whether the change may have been made.
 func (c *Ctx) callNamespaces(call NamespaceCall) (r NamespaceResult, failure Error) {
 	ctx, cancel := context.WithTimeout(c.ctx, c.ex.limits.NamespaceTimeout)
 	defer cancel()
@@ -158,7 +161,8 @@ func (c *Ctx) callNamespaces(call NamespaceCall) (r NamespaceResult, failure Err
 	return r, failure
 }
 
-// namespaceGet answers from this node's view. Secrets are hashed: it shows the public ids of tokens.
+// namespaceGet implements NAMESPACE GET from this node's view. It shows the tokens' public ids, because only hashes of
+// their secrets are stored.
 func namespaceGet(c *Ctx) {
 	v := c.handle.View()
 	if name := c.Arg(2); name != "*" {
@@ -192,8 +196,8 @@ func namespaceCurrent(c *Ctx) {
 	c.Out.BulkString(c.handle.View().Namespace(c.Session.auth.grant.NamespaceID).Name)
 }
 
-// replicaOf checks an order against the view: a registered node is in its group from the moment that it
-// joined, so the one order that can be followed is the one that is in force already.
+// replicaOf implements REPLICAOF without changing anything. The metadata service assigns a node to its group when the
+// node joins, so the command succeeds only if it names this replica's current primary.
 func replicaOf(c *Ctx) {
 	host, port := c.Arg(1), c.Arg(2)
 	if strings.EqualFold(host, "no") && strings.EqualFold(port, "one") {

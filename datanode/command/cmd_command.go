@@ -26,7 +26,7 @@ func commandSubs() []family.Spec {
 	}
 }
 
-// top yields the commands that aren't subcommands, as the table has them.
+// top yields the top-level commands in the order of the table.
 func (t *Table) top(yield func(*command) bool) {
 	for _, c := range t.list {
 		if t.byName[c.full] == c && !yield(c) {
@@ -45,7 +45,7 @@ func (t *Table) lookup(name string) *command {
 	return c.subs[inner]
 }
 
-// commandAll is COMMAND without a subcommand. One that is unknown comes here too.
+// commandAll implements COMMAND without a subcommand. It is also called for an unknown subcommand.
 func commandAll(c *Ctx) {
 	if len(c.Args) > 1 {
 		c.Out.Error(unknownSubcommand(c.Args[1], "COMMAND"))
@@ -129,7 +129,7 @@ func commandDocs(c *Ctx) {
 	}
 }
 
-// help answers HELP for the container that it is called of.
+// help implements the HELP subcommand of any command that has subcommands.
 func help(c *Ctx) {
 	container := find(c.ex.table.byName, c.Args[0])
 	c.Out.Array(1 + 2*len(container.Subs))
@@ -141,7 +141,8 @@ func help(c *Ctx) {
 	}
 }
 
-// keysOfCall returns the call that COMMAND GETKEYS and the like are asked about, and its keys; ok is false where it has refused.
+// keysOfCall returns the command line that COMMAND GETKEYS or GETKEYSANDFLAGS asks about, and its keys. If ok is false,
+// it has replied with an error.
 func (c *Ctx) keysOfCall() (args [][]byte, keys []reference.Key, ok bool) {
 	args = c.Args[2:]
 	cmd := find(c.ex.table.byName, args[0])
@@ -155,7 +156,7 @@ func (c *Ctx) keysOfCall() (args [][]byte, keys []reference.Key, ok bool) {
 		c.Out.Error("ERR The command has no key arguments")
 	case !cmd.ArityOK(len(args)):
 		c.Out.Error("ERR Invalid number of arguments specified for command")
-	case len(cmd.Keys.Positions(args, nil)) == 0 && cmd.Flags&family.FlagScript == 0: // a script needs no keys
+	case len(cmd.Keys.Positions(args, nil)) == 0 && cmd.Flags&family.FlagScript == 0: // A script may have no keys.
 		c.Out.Error("ERR Invalid arguments specified for command")
 	default:
 		return args, reference.KeysOf(&cmd.Spec, args), true
@@ -163,7 +164,7 @@ func (c *Ctx) keysOfCall() (args [][]byte, keys []reference.Key, ok bool) {
 	return nil, nil, false
 }
 
-// commandGetKeys answers with the keys of a call, and, if asked, what it does with each.
+// commandGetKeys returns the handler of COMMAND GETKEYS or, if flags is true, of COMMAND GETKEYSANDFLAGS.
 func commandGetKeys(flags bool) func(*Ctx) {
 	return func(c *Ctx) {
 		args, keys, ok := c.keysOfCall()

@@ -16,58 +16,60 @@ import (
 
 // tunables are the settings of a node that CONFIG SET changes while it runs.
 type tunables struct {
-	mu         sync.Mutex   // one change at a time
-	slowMicros atomic.Int64 // from which a command is in the slow log; negative: none is
-	slowLen    atomic.Int64 // entries that a namespace's slow log keeps
-	latencyMS  atomic.Int64 // from which a command is a latency event; 0: none is
-	busyMS     atomic.Int64 // after which who waits for a script is told that it is busy
+	mu         sync.Mutex   // Serializes CONFIG SET.
+	slowMicros atomic.Int64 // Threshold of the slow log. A negative value disables the log.
+	slowLen    atomic.Int64 // Maximum number of entries in a namespace's slow log.
+	latencyMS  atomic.Int64 // Threshold for latency events. Zero disables them.
+	busyMS     atomic.Int64 // Running time after which a script's waiting clients get a BUSY error.
 	edge       ConnLimits
-	tracked    *atomic.Int64 // keys that clients track at most; 0: as many as fit
-	// slowThreshold is the shortest of these times, which is all that commands that take less cost. With timingOff nobody
-	// asks, and no clock is read for each.
-	slowThreshold atomic.Int64 // nanoseconds
+	tracked    *atomic.Int64 // Maximum number of tracked keys. With zero, only memory limits them.
+	// slowThreshold is the smaller of the slow log's and the latency monitor's thresholds, so that a faster command
+	// needs only one comparison. It is timingOff if both are disabled, and then the clock isn't read for each command.
+	slowThreshold atomic.Int64 // In nanoseconds.
 }
 
-// ConnLimits are the limits of connections, which the edge asks for whenever it holds one against them.
+// ConnLimits holds the limits on client connections. CONFIG SET can change them, so package resp loads a limit each
+// time that it checks one.
 type ConnLimits struct {
 	MaxClients  atomic.Int64
-	MemoryBytes atomic.Int64 // of all clients' buffers
-	IdleNanos   atomic.Int64 // 0: no limit
-	memoryMax   int64        // that MemoryBytes had at the start
-	clientsMax  int64        // that the process has files for; 0: as many as may be
+	MemoryBytes atomic.Int64 // Limit on the total size of all clients' buffers.
+	IdleNanos   atomic.Int64 // Idle timeout. Zero disables it.
+	memoryMax   int64        // Initial value of MemoryBytes, which CONFIG SET can't exceed.
+	clientsMax  int64        // Most clients that the limit on open files allows, or 0 for no bound.
 }
 
-// Begin sets what holds until CONFIG SET, before any connection. The process may not open more than clientsMax
-// connections; 0 is no bound. The bound of the process's memory counts on MemoryBytes growing no more.
-func (e *ConnLimits) Begin(maxClients, memoryBytes int, idle time.Duration, clientsMost int) {
+// Begin sets the initial limits, and must be called before the first connection. CONFIG SET can't raise MaxClients
+// above clientsMax, unless that is 0. Nor can it raise MemoryBytes above memoryBytes, because the process's memory
+// limit is based on that value.
+func (e *ConnLimits) Begin(maxClients, memoryBytes int, idle time.Duration, clientsMax int) {
 	e.MaxClients.Store(int64(maxClients))
 	e.MemoryBytes.Store(int64(memoryBytes))
 	e.IdleNanos.Store(int64(idle))
-	e.memoryMax, e.clientsMax = int64(memoryBytes), int64(clientsMost)
+	e.memoryMax, e.clientsMax = int64(memoryBytes), int64(clientsMax)
 }
 
-// Edge returns the limits of connections.
+// Edge returns the connection limits that the network layer, package resp, enforces.
 func (e *Executor) Edge() *ConnLimits { return &e.tunables.edge }
 
 const (
-	timingOff       = math.MaxInt64
-	slowMicrosFirst = 10_000
-	slowLenFirst    = 128
-	busyMSFirst     = 5000
-	// memoryLeast is client-memory's least, in bytes.
-	memoryLeast = 16 << 20
+	timingOff         = math.MaxInt64
+	slowMicrosDefault = 10_000
+	slowLenDefault    = 128
+	busyMSDefault     = 5000
+	// clientMemoryMin is the minimum of the client-memory setting, in bytes.
+	clientMemoryMin = 16 << 20
 )
 
-// begin sets what holds until CONFIG SET.
+// begin sets the defaults.
 func (t *tunables) begin() {
-	t.slowMicros.Store(slowMicrosFirst)
-	t.slowLen.Store(slowLenFirst)
-	t.busyMS.Store(busyMSFirst)
-	t.edge.Begin(10_000, 1<<30, 0, 0) // where there is no edge
+	t.slowMicros.Store(slowMicrosDefault)
+	t.slowLen.Store(slowLenDefault)
+	t.busyMS.Store(busyMSDefault)
+	t.edge.Begin(10_000, 1<<30, 0, 0) // Defaults for an executor without a network server.
 	t.updateSlowThreshold()
 }
 
-// updateSlowThreshold computes watched.
+// updateSlowThreshold recomputes slowThreshold from the settings.
 func (t *tunables) updateSlowThreshold() {
 	least := int64(timingOff)
 	if us := t.slowMicros.Load(); us >= 0 && t.slowLen.Load() > 0 {
@@ -79,7 +81,7 @@ func (t *tunables) updateSlowThreshold() {
 	t.slowThreshold.Store(least)
 }
 
-// nanoseconds is n units; more than fit are as many as fit.
+// nanoseconds converts n units to nanoseconds. On overflow it returns the largest value below timingOff.
 func nanoseconds(n int64, unit time.Duration) int64 {
 	if n > (timingOff-1)/int64(unit) {
 		return timingOff - 1
@@ -87,19 +89,19 @@ func nanoseconds(n int64, unit time.Duration) int64 {
 	return n * int64(unit)
 }
 
-// tunable is one of them, by Redis' name.
+// tunable describes a setting that CONFIG SET can change, under the name that Redis uses.
 type tunable struct {
 	name     string
-	min, max int64 // in units
-	unit     int64 // of value
+	min, max int64 // Bounds of the argument of CONFIG SET.
+	unit     int64 // The argument is multiplied by unit before it is stored in value.
 	value    *atomic.Int64
-	// read, unless nil, is how a value is read that isn't a plain integer.
+	// read parses the argument. If read is nil, the argument is a plain integer.
 	read func([]byte) (v int64, refusal string)
-	// refuse, unless nil, refuses a value within the bounds.
+	// refuse is an optional further check of a value that is within the bounds.
 	refuse func(v int64) (refusal string)
 }
 
-// list has every tunable, sorted by name.
+// list returns all tunables of the node.
 func (t *tunables) list() []tunable {
 	const unbounded = math.MaxInt64
 	e := &t.edge
@@ -108,7 +110,7 @@ func (t *tunables) list() []tunable {
 		{name: "latency-monitor-threshold", max: unbounded, unit: 1, value: &t.latencyMS},
 		{name: "lua-time-limit", max: unbounded, unit: 1, value: &t.busyMS},
 		{name: "maxclients", min: 1, max: math.MaxUint32, unit: 1, value: &e.MaxClients, refuse: e.tooManyClients},
-		{name: "maxmemory-clients", min: min(memoryLeast, e.memoryMax), max: e.memoryMax, unit: 1, value: &e.MemoryBytes, read: parseMemory},
+		{name: "maxmemory-clients", min: min(clientMemoryMin, e.memoryMax), max: e.memoryMax, unit: 1, value: &e.MemoryBytes, read: parseMemory},
 		{name: "slowlog-log-slower-than", min: -1, max: unbounded, unit: 1, value: &t.slowMicros},
 		{name: "slowlog-max-len", max: unbounded, unit: 1, value: &t.slowLen},
 		{name: "tracking-table-max-keys", max: unbounded, unit: 1, value: t.tracked},
@@ -116,10 +118,10 @@ func (t *tunables) list() []tunable {
 	}
 }
 
-// String is what CONFIG GET shows.
+// String returns the value as CONFIG GET shows it.
 func (k *tunable) String() string { return strconv.FormatInt(k.value.Load()/k.unit, 10) }
 
-// tooManyClients refuses more clients than the process may open files for.
+// tooManyClients returns an error text if the limit on open files doesn't allow n clients, and otherwise "".
 func (e *ConnLimits) tooManyClients(n int64) string {
 	if e.clientsMax == 0 || n <= e.clientsMax {
 		return ""
@@ -127,7 +129,7 @@ func (e *ConnLimits) tooManyClients(n int64) string {
 	return "The operating system is not able to handle the specified number of clients, try with " + strconv.FormatInt(e.clientsMax, 10)
 }
 
-// parse reads a value, or tells in Redis' words what is wrong with it.
+// parse parses and validates an argument of CONFIG SET. It returns the value to store, or Redis' error text.
 func (k *tunable) parse(b []byte) (v int64, refusal string) {
 	read := k.read
 	if read == nil {
@@ -153,8 +155,8 @@ func parseInteger(b []byte) (v int64, refusal string) {
 	return v, ""
 }
 
-// parseMemory reads a size with a unit, as in Redis: k is 1,000 bytes, and kb 1,024. There is no maxmemory that a
-// percentage could be of.
+// parseMemory parses a size with a unit as Redis does: k is 1,000 bytes, and kb is 1,024. It refuses a percentage,
+// which in Redis refers to maxmemory, because Atoll has no such setting.
 func parseMemory(b []byte) (v int64, refusal string) {
 	const bad = "argument must be a memory or percent value"
 	digits, by := strings.ToLower(string(b)), int64(1)
@@ -177,8 +179,9 @@ func parseMemory(b []byte) (v int64, refusal string) {
 	return int64(n) * by, ""
 }
 
-// configSet sets the tunables, all or none. Everything else is complete when a node starts, but for what a tenant sets of
-// the own namespace, which is the cluster's.
+// configSet implements CONFIG SET, and applies either all of the given settings or none. Only admins may change the
+// node's tunables. A tenant may set notify-keyspace-events, which is stored with its namespace for the whole cluster.
+// All other settings are fixed when the node starts.
 func configSet(c *Ctx) {
 	for i := 2; i < len(c.Args); i += 2 {
 		if !is(c.Args[i], settingNotify) && !c.Session.auth.grant.Admin() {
@@ -226,7 +229,8 @@ func configSet(c *Ctx) {
 	c.Out.OK()
 }
 
-// choose finds the tunables that are named, with one more, or answers with the error. As in Redis, it comes before any value is read.
+// choose returns the tunables that the command names, from among the node's tunables and more. If a name is unknown,
+// immutable or repeated, it replies with an error. As in Redis, all names are checked before any value is parsed.
 func (t *tunables) choose(c *Ctx, more tunable) (chosen []tunable, ok bool) {
 	known, list := settings(c), append(t.list(), more)
 	for i := 2; i < len(c.Args); i += 2 {
@@ -255,7 +259,7 @@ func (t *tunables) choose(c *Ctx, more tunable) (chosen []tunable, ok bool) {
 	return chosen, true
 }
 
-// failSetting answers what is wrong with the parameter in Args[i].
+// failSetting replies with the CONFIG SET error for the parameter in Args[i].
 func (c *Ctx) failSetting(i int, why string) {
 	c.Out.Error("ERR CONFIG SET failed (possibly related to argument '" + printable(c.Args[i], 128) + "') - " + why)
 }
@@ -269,7 +273,7 @@ func knownSetting(known [][2]string, name []byte) bool {
 	return false
 }
 
-// configRewrite answers as a Redis does that was started by flags alone.
+// configRewrite answers CONFIG REWRITE like a Redis server that was started without a config file.
 func configRewrite(c *Ctx) {
 	c.Out.Error("ERR The server is running without a config file")
 }

@@ -12,10 +12,10 @@ import (
 	"github.com/atolldb/atoll/datanode/tenant"
 )
 
-// databases is how many numbered databases a namespace has.
+// databases is the number of databases that SELECT can choose from in each namespace.
 const databases = store.Databases
 
-// redisVersion is the Redis version whose commands and texts clients may count on.
+// redisVersion is the Redis version that Atoll reports, and whose commands and error texts it is compatible with.
 const redisVersion = script.Version
 
 func connectionSpecs() []family.Spec {
@@ -38,7 +38,8 @@ func connectionSpecs() []family.Spec {
 	}
 }
 
-// auth takes a token, with "default" or the name of its namespace before it.
+// auth implements AUTH. The password is a token. The optional user name is "default" or the name of the token's
+// namespace.
 func auth(c *Ctx) {
 	if len(c.Args) > 3 {
 		c.Fail(family.ErrSyntax)
@@ -53,15 +54,17 @@ func auth(c *Ctx) {
 	}
 }
 
-// authenticate gives the session the token's grant, or writes the refusal.
+// authenticate gives the session the grant of the token secret. If that fails, it replies with an error and returns
+// false.
 func (c *Ctx) authenticate(name string, secret []byte) bool {
-	c.Session.auth.failed.Store(true) // until the end is reached
+	c.Session.auth.failed.Store(true) // Cleared at the end, on success.
 	v := c.handle.View()
 	if c.ex.viewIsStale() {
 		c.Fail(errViewStale)
 		return false
 	}
-	if c.Session.auth.penalty > 0 || c.Session.conn.closing { // a transaction's next guess must not come before the last one's wait
+	// Further guesses inside one MULTI must not bypass the delay after a wrong password.
+	if c.Session.auth.penalty > 0 || c.Session.conn.closing {
 		c.Fail(errWrongPass)
 		return false
 	}
@@ -94,8 +97,9 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 	}
 	c.ex.applyGrant(c.Session, v, g)
 	c.Session.ns.countConnection()
-	// Those whom a newer view ends were looked for when it came, perhaps before this session was there to be found. No
-	// second lease is taken for it: it would wait for a change of role that waits for the first.
+	// When a newer view arrives, the node closes the sessions whose tokens it revokes. That scan may have missed this
+	// session, so check the newest view here. Acquiring a second store handle for that could deadlock with a change of
+	// the node's role, which waits for the first handle.
 	if newest := c.handle.Newest(); newest != v && !c.ex.renewGrant(c.Session, newest, c.Env.NowMS()) {
 		c.Fail(errRevoked)
 		c.Session.conn.closing = true
@@ -105,9 +109,9 @@ func (c *Ctx) authenticate(name string, secret []byte) bool {
 	return true
 }
 
-// helloOptions is what HELLO was asked for.
+// helloOptions holds the parsed arguments of HELLO.
 type helloOptions struct {
-	proto      int // 0: unchanged
+	proto      int // The RESP version, or 0 to leave it unchanged.
 	auth       bool
 	name       string
 	secret     []byte
@@ -125,7 +129,8 @@ func hello(c *Ctx) {
 		return
 	}
 	sentinel := c.Session.Peer.Sentinel
-	if !c.Session.auth.grant.Valid() && (c.ex.limits.SentinelToken || !sentinel && o.proto == 0) { // Sentinel clients choose their protocol without a token
+	// Sentinel clients send HELLO without a token.
+	if !c.Session.auth.grant.Valid() && (c.ex.limits.SentinelToken || !sentinel && o.proto == 0) {
 		c.Out.Error("NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> " +
 			"AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time")
 		return
@@ -162,7 +167,7 @@ func hello(c *Ctx) {
 	c.Out.Array(0)
 }
 
-// parseHello looks at every option before one of them changes the session.
+// parseHello parses and validates all options of HELLO, so that an invalid option leaves the session unchanged.
 func parseHello(args [][]byte) (o helloOptions, refusal Error) {
 	if len(args) > 1 {
 		n, ok := datatype.ParseInt(args[1])
@@ -198,7 +203,7 @@ func (s *Session) setProto(v int) {
 	s.info.mu.Lock()
 	s.info.proto = v
 	s.info.mu.Unlock()
-	if p := s.Pushes(); p != nil { // others may make them, and look at shared then
+	if p := s.Pushes(); p != nil { // Another goroutine may create the queue later, and then reads s.info.proto.
 		p.proto.Store(int32(v))
 	}
 }
@@ -210,7 +215,8 @@ func (s *Session) selectDB(i int) {
 	s.info.db = i
 }
 
-// checkDatabases refuses what would put keys into a database that nobody can select, since the namespace ignores SELECT.
+// checkDatabases is a precheck for namespaces that ignore SELECT. It refuses commands that would move keys into another
+// database, where no client could reach them.
 func checkDatabases(c *candidate) string {
 	if !c.session.ns.ignoreSelect {
 		return ""
@@ -226,7 +232,7 @@ func checkDatabases(c *candidate) string {
 	return ""
 }
 
-// selected returns the database that SELECT with an argument leads to.
+// selected returns the database that SELECT with the argument arg would switch to, or the error reply.
 func (s *Session) selected(arg []byte) (db int, refusal Error) {
 	if s.ns.ignoreSelect {
 		return 0, ""
@@ -244,7 +250,7 @@ func selectDB(c *Ctx) {
 	c.Out.OK()
 }
 
-// ping answers an error where Redis does: when writes are refused because the disk is in trouble.
+// ping implements PING. Like Redis after a disk error, it replies with an error if the store is damaged.
 func ping(c *Ctx) {
 	if len(c.Args) <= 2 && c.Session.inSubscribedMode() {
 		c.Out.Array(2)
@@ -268,22 +274,23 @@ func ping(c *Ctx) {
 
 func echo(c *Ctx) { c.Out.Bulk(c.Args[1]) }
 
-// quit ends the subscriptions before the peer can see the end of the connection: who publishes after that doesn't count them.
+// quit implements QUIT. It unsubscribes before the client can see the connection close, so that a later PUBLISH doesn't
+// count this client as a receiver.
 func quit(c *Ctx) {
 	c.Session.unsubscribeAll()
 	c.Out.OK()
 	c.Session.conn.closing = true
 }
 
-// reset makes the session what it was when it connected.
+// reset implements RESET, which returns the session to the state of a new connection.
 func reset(c *Ctx) {
 	s := c.Session
 	c.ex.stopMonitoring(s)
 	s.deauthenticate(c.Env.Clock())
 	if p := s.Pushes(); p != nil {
-		p.drop() // messages of what it has left
+		p.drop() // Discard the messages queued for the former subscriptions.
 	}
-	if s.output.mode == replyOff { // as in Redis, SKIP skips this reply and ends with it
+	if s.output.mode == replyOff { // As in Redis, CLIENT REPLY SKIP still suppresses the reply to RESET.
 		s.output.mode = replyOn
 	}
 	s.script.debug, s.replconf = false, replconfOptions{}
@@ -296,12 +303,12 @@ func reset(c *Ctx) {
 	c.Out.Simple("RESET")
 }
 
-// is reports whether b is the lower-case word, in whatever case.
+// is reports whether b equals word, ignoring case.
 func is(b []byte, word string) bool {
 	return len(b) == len(word) && strings.EqualFold(string(b), word)
 }
 
-// bit is 1 for true.
+// bit returns 1 for true and 0 for false.
 func bit(b bool) int64 {
 	if b {
 		return 1

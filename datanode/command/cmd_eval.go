@@ -16,7 +16,7 @@ const (
 	errDebugger    = Error("ERR there is no debugger for scripts here: run them with redis-cli --eval, and return what you want to see")
 )
 
-// errScriptMayWrite refuses to call a script as a reading one whose first line has no no-writes.
+// errScriptMayWrite is the reply to EVAL_RO or EVALSHA_RO for a script whose shebang line lacks the no-writes flag.
 const errScriptMayWrite = "ERR Can not execute a script with write flag using *_ro command."
 
 func scriptSpecs() []family.Spec {
@@ -43,13 +43,14 @@ func scriptSpecs() []family.Spec {
 	}
 }
 
-// scriptSpec is the spec of a command that runs a script.
+// scriptSpec returns the spec of a command that runs a script or a function.
 func scriptSpec(name, since, summary, keys string, more family.Flags, run func(*Ctx)) family.Spec {
 	return family.Spec{Name: name, Arity: -3, Flags: family.FlagScript | family.FlagNoScript | family.FlagStale | more, Scope: family.ScopeTenant,
 		Group: "scripting", Keys: family.At(keys), Since: since, Summary: summary, Run: onSession(run)}
 }
 
-// prepare finds the script of a call that passed the gates, and says how the call runs. Compiling comes before any lock.
+// prepare looks up or compiles the script of a call that has passed its prechecks, and adds the flags that the script
+// needs to p. It runs during planning, so that no lock is held while a script is compiled.
 func (c *candidate) prepare(p *planned) {
 	s, err := c.findScript()
 	if err != nil {
@@ -61,7 +62,8 @@ func (c *candidate) prepare(p *planned) {
 	if c.cmd.Flags&family.FlagReadOnly != 0 && s.Flags&(script.Declared|script.NoWrites) == script.Declared {
 		p.refusal = errScriptMayWrite
 	}
-	if !c.primary && c.namesScript() && c.scriptWrites() { // it was loaded after the gates, which would have forwarded the call
+	// The script was loaded after the prechecks, which would have forwarded this call.
+	if !c.primary && c.namesScript() && c.scriptWrites() {
 		p.refusal = string(script.ErrUnknown)
 	}
 	p.flags |= c.session.retry.scriptFlags
@@ -76,12 +78,13 @@ func (c *candidate) prepare(p *planned) {
 	}
 }
 
-// scriptCanShareBatch reports whether a call of a script may share a run with other connections.
+// scriptCanShareBatch reports whether the command calls a script that may join a cross-connection batch.
 func (p *planned) scriptCanShareBatch() bool {
 	return p.script != nil && !p.script.Alone() && p.flags&publishes != publishes
 }
 
-// findScript returns the script that a call names or brings. Its error is the reply.
+// findScript returns the script or function that the call names, or compiles the script that the call contains. An
+// error is the command's reply.
 func (c *candidate) findScript() (*script.Script, error) {
 	known := &c.session.ns.state.scripts
 	switch c.cmd.Name {
@@ -96,25 +99,27 @@ func (c *candidate) findScript() (*script.Script, error) {
 		return nil, script.ErrUnknown
 	}
 	if c.session.batcher.planning && len(c.args[1]) > compiledAtOnce && !known.Has(script.Sum(c.args[1])) {
-		return nil, script.ErrUnknown // it is planned again, where it can take its time
+		return nil, script.ErrUnknown // The call is planned again on its own goroutine, where compiling delays no other client.
 	}
 	return known.Take(c.args[1])
 }
 
-// compiledAtOnce is how long a script may be, in bytes, to be compiled where other connections wait for that.
+// compiledAtOnce is the size in bytes of the largest script that is compiled while a cross-connection batch is planned.
+// Other connections wait during that time.
 const compiledAtOnce = 1 << 10
 
-// scriptWrites reports whether a script may write, for all that it says of itself: then a replica passes it on.
+// scriptWrites reports whether the called script may write, judging by its declared flags. If so, a replica forwards
+// the call to the primary.
 func (c *candidate) scriptWrites() bool {
 	if c.cmd.Flags&family.FlagReadOnly != 0 || !c.session.auth.grant.MayWrite() || c.session.script.debug {
 		return false
 	}
 	s, _ := c.findScript()
 	if s == nil && strings.HasPrefix(c.cmd.Name, "fcall") && c.functions() == nil {
-		return false // the call will learn it, and be planned anew
+		return false // The functions aren't cached yet. The call loads them, and is planned again if needed.
 	}
 	if s == nil && c.namesScript() && !c.primary && !(c.session.multi.open && c.ex.limits.ForwardWrites) {
-		return false // the replica answers NOSCRIPT; a transaction may still load the script, and has to be forwarded
+		return false // The replica answers NOSCRIPT. A MULTI is forwarded instead, because it may load the script first.
 	}
 	return s == nil || s.Flags&script.NoWrites == 0
 }
@@ -122,7 +127,7 @@ func (c *candidate) scriptWrites() bool {
 // namesScript reports whether the call is EVALSHA or EVALSHA_RO.
 func (c *candidate) namesScript() bool { return strings.HasPrefix(c.cmd.Name, "evalsha") }
 
-// eval runs a script.
+// eval implements EVAL, EVALSHA and their read-only variants.
 func eval(c *Ctx) {
 	n, ok := datatype.ParseInt(c.Args[2])
 	rest := c.Args[3:]
@@ -138,7 +143,7 @@ func eval(c *Ctx) {
 	case c.planned.refusal != "":
 		c.Out.Error(c.planned.refusal)
 	default:
-		var source func() []byte // EVALSHA has none, if its script was evicted or flushed after the call was planned
+		var source func() []byte // EVALSHA has no source to recompile if its script was evicted or flushed after planning.
 		if !strings.HasPrefix(c.Spec.Name, "evalsha") {
 			source = func() []byte { return c.Args[1] }
 		}
@@ -151,7 +156,7 @@ func eval(c *Ctx) {
 	}
 }
 
-// execution completes x with what the session's namespace shares among its scripts.
+// execution fills in the resources that x shares with the other scripts of the session's namespace.
 func (c *Ctx) execution(x script.Execution) *script.Execution {
 	x.Memory, x.Turns = c.Session.Memory(), &c.Session.ns.state.scriptTurns
 	return &x
@@ -174,7 +179,7 @@ func scriptExists(c *Ctx) {
 	}
 }
 
-// isFlushMode reports whether SCRIPT FLUSH takes these options.
+// isFlushMode reports whether the options are valid for SCRIPT FLUSH: none, ASYNC or SYNC.
 func isFlushMode(options [][]byte) bool {
 	return len(options) == 0 || len(options) == 1 && (is(options[0], "async") || is(options[0], "sync"))
 }
@@ -188,7 +193,8 @@ func scriptFlush(c *Ctx) {
 	c.Out.OK()
 }
 
-// scriptDebug answers as if there were a debugger: redis-cli doesn't look at this reply. The script that comes next is refused.
+// scriptDebug implements SCRIPT DEBUG. There is no debugger, but redis-cli ignores this command's reply. So it replies
+// OK, and the next script gets the error instead.
 func scriptDebug(c *Ctx) {
 	switch {
 	case is(c.Args[2], "yes"), is(c.Args[2], "sync"), is(c.Args[2], "no"):
@@ -199,8 +205,8 @@ func scriptDebug(c *Ctx) {
 	}
 }
 
-// refuseDebugger answers EVAL as Redis does where a debugging session can't begin: by two replies, the session's end and the reason.
-// Whoever has sent SCRIPT DEBUG expects both.
+// refuseDebugger answers EVAL as Redis does when a debugging session can't start. A client that has sent SCRIPT DEBUG
+// expects two replies: the end of the debugging session, and the error.
 func (c *Ctx) refuseDebugger() {
 	c.Session.script.debug = false
 	if c.Spec.Name == "eval" && !c.Session.multi.running {

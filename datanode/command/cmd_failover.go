@@ -19,9 +19,10 @@ func failoverSpecs() []family.Spec {
 	}}
 }
 
-// failover refuses what Redis refuses, in its words, and answers once the other node leads, where Redis answers before.
+// failover implements FAILOVER, with the same errors as Redis. Redis replies at once, whereas this command replies when
+// the new primary has taken over.
 func failover(c *Ctx) {
-	if c.Session.multi.running { // its locks would hold the change up
+	if c.Session.multi.running { // The transaction's locks would block the switchover.
 		c.Fail(errNoMulti)
 		return
 	}
@@ -35,7 +36,8 @@ func failover(c *Ctx) {
 	}
 	call.Timeout = cmp.Or(call.Timeout, c.ex.limits.TimeoutScale.Of(failoverTime))
 	call.TokenID, call.Client = c.Session.auth.grant.TokenID, c.Session.Peer.Remote
-	ctx, done := c.Session.conn.withTimeout(c.ctx, 2*(call.Timeout+c.ex.limits.ForwardTimeout)) // also where the first metadata node stands still
+	// The timeout is doubled in case the first metadata node that is asked hangs.
+	ctx, done := c.Session.conn.withTimeout(c.ctx, 2*(call.Timeout+c.ex.limits.ForwardTimeout))
 	defer done()
 	refused, err := c.ex.node.HandOver(ctx, call)
 	if err != nil {
@@ -53,10 +55,10 @@ func failover(c *Ctx) {
 	}
 }
 
-// failoverTime is how long the successor may take where nobody says.
+// failoverTime is the default for FAILOVER's TIMEOUT option, which limits how long the new primary may take.
 const failoverTime = 10 * time.Second
 
-// parseFailover reads the arguments as Redis does. address is what stands behind TO.
+// parseFailover parses the arguments of FAILOVER as Redis does. address is the host and port of the TO option, or "".
 func parseFailover(args [][]byte) (call Switchover, address string, refusal Error) {
 	force := false
 	for len(args) > 0 {
@@ -96,7 +98,8 @@ func parseFailover(args [][]byte) (call Switchover, address string, refusal Erro
 	return call, address, ""
 }
 
-// switchoverTarget finds the node that is to lead, by the address that clients use.
+// switchoverTarget sets call.To to the replica whose client address is address. If address is empty, it only checks
+// that this node is a primary with replicas.
 func (c *Ctx) switchoverTarget(call *Switchover, address string) Error {
 	handle, err := c.ex.node.Acquire(c.Session.auth.grant.NamespaceID)
 	if err != nil {

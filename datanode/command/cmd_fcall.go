@@ -13,7 +13,7 @@ const (
 	errFunctionWrites  = Error("ERR Can not execute a script with write flag using *_ro command.")
 )
 
-// functions returns what is known of the namespace's functions without a look at rows, or nil.
+// functions returns the namespace's cached functions without reading the store, or nil if they aren't cached.
 func (c *candidate) functions() *functionSet {
 	if c.store == nil {
 		return nil
@@ -22,7 +22,8 @@ func (c *candidate) functions() *functionSet {
 	return set
 }
 
-// findFunction returns the function that a call names, as far as it is known: its locks are planned by that. fcall looks again under them.
+// findFunction returns the function that the call names, or nil if it isn't cached. The result is only used to plan the
+// locks: fcall looks the function up again once it holds them.
 func (c *candidate) findFunction() *script.Script {
 	if set := c.functions(); set != nil {
 		if f := set.find(c.args[1]); f != nil {
@@ -32,7 +33,7 @@ func (c *candidate) findFunction() *script.Script {
 	return nil
 }
 
-// fcall calls a function.
+// fcall implements FCALL and FCALL_RO.
 func fcall(c *Ctx) {
 	f := c.functionsOf(c.Tx).find(c.Args[1])
 	n, ok := datatype.ParseInt(c.Args[2])
@@ -74,7 +75,9 @@ func (c *Ctx) compiledLibrary(lib *datatype.Library) (*script.Script, *script.Co
 	return library, code, err
 }
 
-// replan gives the run up where it was planned for a function that writes nothing, or for none, and this one writes.
+// replan handles a function that may write although its batch was planned as a read, because the function was unknown
+// or read-only at that time. It restarts the batch, unless this is the primary and the batch has locked the whole
+// namespace.
 func (c *Ctx) replan(f *function) {
 	if f.Flags&script.NoWrites != 0 || c.Flags&family.FlagWrite != 0 || !c.Session.auth.grant.MayWrite() {
 		return
@@ -82,5 +85,5 @@ func (c *Ctx) replan(f *function) {
 	if !c.handle.Primary() || !c.Tx.Alone() {
 		panic(store.Refusal{Err: errRestartBatch})
 	}
-	c.Flags |= family.FlagWrite // the transaction itself has loaded the function
+	c.Flags |= family.FlagWrite // An earlier command of the same MULTI has loaded the function.
 }

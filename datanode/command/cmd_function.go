@@ -16,7 +16,7 @@ const (
 	errFunctionFormat = Error("ERR functions can be loaded once every node of the cluster runs this version of Atoll: atoll status names those that don't")
 )
 
-// functionFormat is the format version from which on all nodes know functions.
+// functionFormat is the first cluster format version in which all nodes support functions.
 const functionFormat = 2
 
 func functionSpecs() []family.Spec {
@@ -44,14 +44,14 @@ func functionSpecs() []family.Spec {
 }
 
 func functionDelete(c *Ctx) {
-	set, known := c.Tx.Derived().(*functionSet) // not built here: a library that can't be read can still be deleted
+	set, known := c.Tx.Derived().(*functionSet) // Don't build the set here, so that an unreadable library can still be deleted.
 	if !c.librariesOf(c.Tx).Delete(c.Arg(2)) {
 		c.Fail(errLibraryUnknown)
 		return
 	}
 	if known {
 		set = set.without(c.Arg(2))
-		_ = c.Session.ns.state.libraries.SetIndexBytes(set.size()) // deleting needs no room
+		_ = c.Session.ns.state.libraries.SetIndexBytes(set.size()) // A smaller size can't exceed the budget.
 		c.Tx.Derive(set)
 	}
 	c.Out.OK()
@@ -72,18 +72,18 @@ func functionFlush(c *Ctx) {
 	}
 }
 
-// failSub answers that a subcommand has too many arguments, where its arity can't tell.
+// failSub replies that a subcommand has too many arguments, for the cases that its arity doesn't catch.
 func (c *Ctx) failSub() {
 	c.Out.Error("ERR unknown subcommand or wrong number of arguments for '" + printable(c.Args[1], 128) + "'. Try " + strings.ToUpper(string(c.Args[0])) + " HELP.")
 }
 
-// loadedLibrary is a library that was loaded, and is to be stored.
+// loadedLibrary is a library that has been loaded but not stored yet, with its source code.
 type loadedLibrary struct {
 	*datatype.Library
 	code []byte
 }
 
-// functionLoad adds a library. All is looked at before anything is written.
+// functionLoad implements FUNCTION LOAD. It makes all checks before it writes anything.
 func functionLoad(c *Ctx) {
 	replace, code := false, c.Args[len(c.Args)-1]
 	for _, option := range c.Args[2 : len(c.Args)-1] {
@@ -105,7 +105,8 @@ func functionLoad(c *Ctx) {
 	c.Out.BulkString(lib.Name)
 }
 
-// loadLibrary runs the code of a library to learn which functions it has, unless its name is taken.
+// loadLibrary runs a library's code to find out which functions it registers. It fails without running the code if
+// taken returns true for the library's name.
 func (c *Ctx) loadLibrary(code []byte, taken func(name string) bool) (loadedLibrary, error) {
 	if c.handle.View().Format() < functionFormat {
 		return loadedLibrary{}, errFunctionFormat
@@ -128,8 +129,9 @@ func (c *Ctx) loadLibrary(code []byte, taken func(name string) bool) (loadedLibr
 	return loadedLibrary{lib, code}, err
 }
 
-// putFunctions makes kept and the added libraries all that the namespace has. kept is a new set: an empty one, or the present one without the
-// libraries that the added ones replace. It writes nothing if a function would be there twice, or there would be too many.
+// putFunctions replaces the namespace's libraries with those of kept and added. It modifies kept, which must be a new
+// set: either empty, or a copy of the current set without the libraries that added replaces. It writes nothing if a
+// function name would be duplicated or a limit exceeded.
 func (c *Ctx) putFunctions(kept *functionSet, added []loadedLibrary) error {
 	old, flush := c.functionsOf(c.Tx), kept.libraries == nil
 	for _, lib := range added {
@@ -153,7 +155,7 @@ func (c *Ctx) putFunctions(kept *functionSet, added []loadedLibrary) error {
 		}
 	}
 	for _, lib := range added {
-		c.Tx.Hold(len(lib.code)) // Put makes the stored form in a buffer of its own
+		c.Tx.Hold(len(lib.code)) // Count the memory for the encoded copy that Put makes.
 		all.Put(lib.Library, lib.code)
 	}
 	c.Tx.Derive(kept)

@@ -9,19 +9,19 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// functionDump packs all libraries.
+// functionDump implements FUNCTION DUMP, which serializes all libraries in Redis' format.
 func functionDump(c *Ctx) {
 	var dump []byte
 	all := c.librariesOf(c.Tx)
 	for lib := range c.functionsOf(c.Tx).libraries.values() {
 		code, _ := all.Code(lib.Name)
-		c.Tx.Hold(2 * (len(dump) + len(code))) // a dump that grows is copied
+		c.Tx.Hold(2 * (len(dump) + len(code))) // Twice the size, because append may copy the dump.
 		dump = datatype.AppendLibraryDump(dump, code)
 	}
 	c.Out.Bulk(datatype.EndLibraryDump(dump, 0))
 }
 
-// functionRestore adds the libraries of a dump: all of them, or none.
+// functionRestore implements FUNCTION RESTORE. It adds either all libraries of the dump or none.
 func functionRestore(c *Ctx) {
 	flush, replace := false, false
 	if len(c.Args) > 4 {
@@ -38,7 +38,7 @@ func functionRestore(c *Ctx) {
 	added, err := c.loadDump(c.Args[2])
 	kept := newFunctionSet()
 	if err == nil && !flush {
-		kept = c.functionsOf(c.Tx).without("") // a copy: no library has that name
+		kept = c.functionsOf(c.Tx).without("") // No library has an empty name, so this only makes a copy.
 		for _, lib := range added {
 			if !replace && kept.libraries.get(lib.Name) != nil {
 				c.Out.Error("ERR Library " + lib.Name + " already exists")
@@ -57,13 +57,13 @@ func functionRestore(c *Ctx) {
 	c.Out.OK()
 }
 
-// loadDump loads all libraries of a dump, in which none may be twice.
+// loadDump loads all libraries of a dump. It fails if two of them have the same name.
 func (c *Ctx) loadDump(dump []byte) (list []loadedLibrary, err error) {
 	if err := c.admitDump(dump); err != nil {
 		return nil, err
 	}
 	codes, err := datatype.OpenLibraryDump(dump)
-	switch { // in Redis' words
+	switch { // Use Redis' error texts.
 	case errors.Is(err, datatype.ErrDump):
 		return nil, Error("ERR Failed loading library payload")
 	case errors.Is(err, datatype.ErrDumpNoFunction):
@@ -74,7 +74,7 @@ func (c *Ctx) loadDump(dump []byte) (list []loadedLibrary, err error) {
 		return nil, err
 	}
 	if r := c.Session.ns.rules; r != nil {
-		r.checkValueSize(c.Session.ns.state, codes) // notes a library beyond the soft limit
+		r.checkValueSize(c.Session.ns.state, codes) // Called only to record a library that exceeds the soft limit.
 	}
 	names, all := make(map[string]bool), newFunctionSet()
 	for _, code := range codes {
@@ -82,7 +82,8 @@ func (c *Ctx) loadDump(dump []byte) (list []loadedLibrary, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if all.tally(lib.Library, 1); all.tooLarge() { // now, since each library can make a megabyte of descriptions
+		// Check after each library, because each can register a megabyte of descriptions.
+		if all.tally(lib.Library, 1); all.tooLarge() {
 			return nil, script.ErrFunctions
 		}
 		names[lib.Name] = true
@@ -91,10 +92,11 @@ func (c *Ctx) loadDump(dump []byte) (list []loadedLibrary, err error) {
 	return list, nil
 }
 
-// admitDump checks a dump against the namespace's limits and charges its libraries to the run, before any is decompressed.
+// admitDump checks a dump against the namespace's limits, and charges the memory for its libraries to the transaction,
+// before any of them is decompressed.
 func (c *Ctx) admitDump(dump []byte) error {
 	count, total, largest := datatype.MeasureLibraryDump(dump)
-	if count > script.FunctionsMax { // each library has a function
+	if count > script.FunctionsMax { // Each library has at least one function.
 		return script.ErrFunctions
 	}
 	if limit := c.Session.ns.rules.valueMax(); limit > 0 && int64(largest) > limit {
@@ -105,7 +107,8 @@ func (c *Ctx) admitDump(dump []byte) error {
 	return nil
 }
 
-// restoreFunctionsUnsent is what a dump has compressed.
+// restoreFunctionsUnsent returns how many bytes FUNCTION RESTORE stores beyond the size of its argument, which is
+// compressed. The quota check adds them to the command's size.
 func restoreFunctionsUnsent(_ *store.Tx, _ int, args [][]byte) (keys, bytes int64) {
 	_, total, _ := datatype.MeasureLibraryDump(args[2])
 	return 0, int64(max(0, total-len(args[2])))

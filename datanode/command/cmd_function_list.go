@@ -10,7 +10,7 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// functionList lists the libraries.
+// functionList implements FUNCTION LIST.
 func functionList(c *Ctx) {
 	var pattern []byte
 	code := false
@@ -23,7 +23,7 @@ func functionList(c *Ctx) {
 				c.Fail(errFunctionList)
 				return
 			}
-			c.Tx.Use(6 * len(c.Args[i])) // two copies, in which an invalid byte may become three
+			c.Tx.Use(6 * len(c.Args[i])) // Two copies are made, and ToLower may turn each invalid byte into three.
 			pattern = append([]byte{}, bytes.ToLower(c.Args[i])...)
 		default:
 			c.Out.Error("ERR Unknown argument " + printable(c.Args[i], 128))
@@ -77,8 +77,8 @@ func (c *Ctx) listLibrary(lib *datatype.Library, withCode bool) {
 	}
 }
 
-// functions returns the namespace's functions. A call that runs alone waits for no script: it gets nil while one has the namespace to itself, and
-// nobody has looked at the functions since they changed.
+// functions returns the namespace's functions. A standalone command must not wait for a script, so it gets nil if the
+// functions aren't cached and a script has locked the whole namespace.
 func (c *Ctx) functions() *functionSet {
 	if c.Tx != nil {
 		return c.functionsOf(c.Tx)
@@ -95,7 +95,8 @@ func (c *Ctx) functions() *functionSet {
 	return c.functionsOf(&tx)
 }
 
-// functionStats tells of the function that has run longest, and of how many there are.
+// functionStats implements FUNCTION STATS. Several functions can run at once, so it reports the one that has run
+// longest.
 func functionStats(c *Ctx) {
 	out, set := c.Out, c.functions()
 	if set == nil {

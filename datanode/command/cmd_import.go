@@ -15,19 +15,22 @@ import (
 
 // Imports.
 //
-// An importer reads another server, and gives a namespace what it finds: values as they stand in RDB files, and commands of that server's stream to its
-// replicas. It could do that with RESTORE and the commands themselves. But then it would not know after a lost connection, a crash or a failover which
-// of them have been executed, and an INCR that is sent again counts twice. So each LOAD and APPLY says from which position of the source to which it leads,
-// and is executed only where the namespace is at the first. What it writes and the new position are one entry of the log. An importer that doesn't know
-// asks for the position (STATE), and goes on behind it. A new importer first changes the position by an APPLY of no commands, so that batches of its
-// predecessor that are still on their way are refused.
+// An importer reads another Redis server, the source, and sends its data to a namespace: values in RDB encoding, and
+// the commands of the source's replication stream. It could use RESTORE and the commands themselves. But after a lost
+// connection, a crash or a failover it wouldn't know which of them had been executed, and a repeated INCR would count
+// twice. So each IMPORT LOAD and IMPORT APPLY names the positions in the source before and after it, and is executed
+// only if the namespace is at the first position. Its writes and the new position are one log entry. An importer that
+// is unsure reads the position with IMPORT STATE and continues from there. A new importer first changes the position
+// with an empty APPLY, so that its predecessor's requests that are still in flight are refused.
 //
-// An import that follows a live server holds the namespace (HOLD), as if it were a replica. Otherwise two things would go wrong:
+// An import that follows a live server locks the namespace (the HOLD option), which then behaves like a Redis replica.
+// Otherwise two things would go wrong:
 //
-//   - The source says by a DEL that a key's time has run out. Removed here by our own clock, the key would be missing when the source's next command is to
-//     give it more time, which was sent before. So nothing runs out while the namespace is held. Clients don't see keys whose time is over.
-//   - A worker that takes a job from a list here would take one that the source's workers do as well. So clients may read, and their writes are refused
-//     until the import has ended. A client that waits for a key is served then.
+//   - The source sends a DEL when a key expires. If this node expired keys by its own clock, a key could be gone when a
+//     delayed command arrives that extends its TTL. So no key is deleted by expiry while the namespace is locked,
+//     although clients don't see expired keys.
+//   - A worker could pop a job from a list here that a worker of the source pops too. So clients may read, but their
+//     writes are refused until the import ends. Blocked clients are served at that point.
 
 const (
 	errImportName   = Error("ERR the name of an import has 1 to 128 bytes, its position at most 1024")
@@ -40,10 +43,11 @@ const (
 	errHeld         = Error("NSREADONLY the namespace is being imported, nothing was written: it takes writes once that has ended; after an import that has failed, run atoll ns end-import NAME")
 )
 
-// importsMax is how many imports a namespace may have, which every node keeps in memory: one for each shard of the largest clusters.
+// importsMax is the maximum number of imports in a namespace, all of which every node keeps in memory. It allows one
+// import for each shard of the largest Redis clusters.
 const importsMax = 1024
 
-// importFormat is the format version from which on all nodes know the rows of imports.
+// importFormat is the first cluster format version in which all nodes understand the rows that record imports.
 const importFormat = 2
 
 func importSpecs() []family.Spec {
@@ -63,10 +67,11 @@ func importSpecs() []family.Spec {
 	}
 }
 
-// importPrefix begins the full names of the subcommands.
+// importPrefix is the prefix of the full names of IMPORT's subcommands.
 const importPrefix = "import|"
 
-// importing reports whether an import still holds the namespace after this call. Blocked clients are served when the last such import ends.
+// importing reports whether an import still locks the namespace after the current command. Blocked clients are not
+// served until the last such import ends.
 func (c *Ctx) importing() bool {
 	if !c.NS.Held() {
 		return false
@@ -77,7 +82,8 @@ func (c *Ctx) importing() bool {
 	return slices.ContainsFunc(c.NS.Imports(), func(i store.Import) bool { return i.Held && i.Name != c.Arg(2) })
 }
 
-// importState writes nothing, and still is a write: so the primary answers, which has every position.
+// importState implements IMPORT STATE. It writes nothing, but is flagged as a write so that it runs on the primary,
+// which has the latest positions.
 func importState(c *Ctx) {
 	list := c.NS.Imports()
 	c.Out.Array(len(list))
@@ -89,7 +95,8 @@ func importState(c *Ctx) {
 	}
 }
 
-// importOf returns an import of the namespace's, with an empty position if there is none of that name.
+// importOf returns the namespace's import with the given name. If there is none, known is false and the position is
+// empty.
 func (c *Ctx) importOf(name string) (i store.Import, known bool) {
 	for _, i := range c.NS.Imports() {
 		if i.Name == name {
@@ -99,8 +106,10 @@ func (c *Ctx) importOf(name string) (i store.Import, known bool) {
 	return store.Import{Name: name}, false
 }
 
-// importBegin has `name from to [HOLD|BESIDE] [REPLACE]`: from is the position of an earlier attempt, empty if there was none. HOLD empties the namespace, which
-// it does without REPLACE only if there is nothing, or an earlier attempt's. BESIDE joins others that hold it, from further shards of one source.
+// importBegin implements IMPORT BEGIN name from to [HOLD|BESIDE] [REPLACE]. from is the position of an earlier attempt,
+// or empty if there was none. HOLD locks the namespace and deletes its keys. Without REPLACE it does so only if the
+// namespace is empty or has the data of an earlier attempt. BESIDE joins the imports that have already locked the
+// namespace, for further shards of the same source.
 func importBegin(c *Ctx) {
 	name, from, to := c.Arg(2), c.Arg(3), c.Args[4]
 	hold, beside, replace := false, false, false
@@ -135,7 +144,7 @@ func importBegin(c *Ctx) {
 		c.Fail(errImportMany)
 		return
 	}
-	c.Tx.Imports(c.NS.Held()) // what clients had can be brought back, and the rest of an earlier attempt only takes room
+	c.Tx.Imports(c.NS.Held()) // A flush of clients' data stays reversible. The data of an earlier attempt would only waste space.
 	if hold {
 		if n := c.NS.Counters().Keys; n > 0 && !replace && !old.Held {
 			c.Out.Error(fmt.Sprintf("BUSYKEY the namespace has %d keys, nothing was written: REPLACE deletes them", n))
@@ -157,7 +166,8 @@ func importBegin(c *Ctx) {
 	c.Out.OK()
 }
 
-// importEnd has `name [position]`. An importer gives the position, since a failover may have lost its last batches. Whoever gives an import up needs none.
+// importEnd implements IMPORT END name [position]. An importer passes its final position, because a failover may have
+// lost its last writes. An operator who abandons an import omits it.
 func importEnd(c *Ctx) {
 	if len(c.Args) > 4 {
 		c.Fail(family.ErrSyntax)
@@ -173,7 +183,8 @@ func importEnd(c *Ctx) {
 	c.Out.OK()
 }
 
-// beginImportStep begins a step of an import, whose first arguments are `name from to`, and reports whether it may go on.
+// beginImportStep checks the arguments `name from to` of IMPORT LOAD or APPLY, and writes the new position into the
+// transaction. If it returns false, it has replied with an error.
 func (c *Ctx) beginImportStep() bool {
 	i, known := c.importOf(c.Arg(2))
 	if !known || string(i.Position) != c.Arg(3) {
@@ -190,12 +201,14 @@ func (c *Ctx) beginImportStep() bool {
 	return true
 }
 
-// stopImport ends the run, of which nothing happens, at one of its values or commands. The importer learns which it was, counted from 0.
+// stopImport aborts the batch by a panic, so that nothing is committed. The error reply tells the importer the index,
+// from 0, of the value or command that failed.
 func stopImport(at int, text string) {
 	panic(store.Refusal{Err: Error(fmt.Sprintf("IMPORTAT %d %s", at, text))})
 }
 
-// nameTooLarge is deferred by a step of an import. Where the store refuses the value or command at *at for its size, the importer learns which it was.
+// nameTooLarge is deferred by IMPORT LOAD and APPLY. If the store panics because the transaction is too large, it adds
+// *at, the index of the current value or command, to the error reply.
 func nameTooLarge(at *int) {
 	r := recover()
 	if refused, ok := r.(store.Refusal); ok && errors.Is(refused.Err, store.ErrTooLarge) {
@@ -206,7 +219,8 @@ func nameTooLarge(at *int) {
 	}
 }
 
-// importDB returns the database of a value or a command, into which clients must get, too.
+// importDB parses the database number of the value or command at index at. It aborts the import step if the number is
+// invalid, or if clients couldn't select that database.
 func (c *Ctx) importDB(at int, arg []byte) int {
 	db, refusal := family.ParseDB(arg)
 	if refusal != "" {
@@ -218,8 +232,9 @@ func (c *Ctx) importDB(at int, arg []byte) int {
 	return db
 }
 
-// importLoad has `name from to (REDIS|VALKEY) (NEW|REPLACE)`, and for each value its database, key, expiry in Unix milliseconds (0: none), and what an RDB file
-// has of it: a byte for the form, and the value.
+// importLoad implements IMPORT LOAD name from to (REDIS|VALKEY) (NEW|REPLACE). Four arguments follow for each value:
+// the database, the key, the expiry time in Unix milliseconds (0 for none), and the RDB type byte followed by the RDB
+// encoding of the value.
 func importLoad(c *Ctx) {
 	const each = 4
 	items := c.Args[7:]
@@ -252,8 +267,10 @@ func importLoad(c *Ctx) {
 	c.Out.Int(int64(n))
 }
 
-// importApply has `name from to (STRICT|LENIENT)`, and for each command its database, the number of its words, and these. Commands with errors stop the
-// import; LENIENT is for those that the source has answered with an error, too, and sent nevertheless, as Redis before 7 does in a transaction.
+// importApply implements IMPORT APPLY name from to (STRICT|LENIENT). For each command there follow its database, the
+// number of its arguments, and the arguments. A command that fails aborts the whole step, unless LENIENT is given and
+// the command was executed. LENIENT is for commands that failed on the source too and were replicated anyway, as Redis
+// before version 7 does inside a transaction.
 func importApply(c *Ctx) {
 	lenient := is(c.Args[5], "lenient")
 	if !lenient && !is(c.Args[5], "strict") {
@@ -267,7 +284,7 @@ func importApply(c *Ctx) {
 	a.ctx.Client, a.ctx.slowThreshold = &a.ctx, timingOff
 	s := c.Session
 	db, running, scripted := s.DB, s.multi.running, s.script.running
-	s.multi.running, s.script.running = true, true // as in a transaction, nobody waits
+	s.multi.running, s.script.running = true, true // As inside MULTI, no command may block.
 	defer func() {
 		s.multi.running, s.script.running = running, scripted
 		s.selectDB(db)
@@ -294,13 +311,13 @@ func importApply(c *Ctx) {
 	c.Out.Int(int64(n))
 }
 
-// applier executes the commands of a source's stream, in the run of an import.
+// applier executes commands of the source's replication stream inside the transaction of IMPORT APPLY.
 type applier struct {
 	ctx      Ctx
-	executed bool // the command was, and not refused before
+	executed bool // The last command was executed, rather than refused by a check.
 }
 
-// apply returns the error that a command was answered with.
+// apply executes one command and discards its reply. It returns the command's error, or "".
 func (a *applier) apply(args [][]byte) (refusal string) {
 	c := &a.ctx
 	cand := &c.scratch.candidate
@@ -326,7 +343,8 @@ func (a *applier) apply(args [][]byte) (refusal string) {
 			return p.refusal
 		}
 	}
-	if cmd.Flags&family.FlagScript != 0 && c.Tx.Still() { // Redis before 5 sends scripts, which may say EXPIRE with a number of seconds
+	// Redis before version 5 replicates scripts, which may set relative TTLs and so need the real time.
+	if cmd.Flags&family.FlagScript != 0 && c.Tx.Still() {
 		c.Tx.Imports(false)
 		defer c.Tx.Imports(true)
 	}

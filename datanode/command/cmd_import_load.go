@@ -9,11 +9,12 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// textMax is how long a compressed string may be that loadText unpacks.
+// textMax is the largest uncompressed size, in bytes, of a string that loadText decompresses.
 const textMax = 1 << 20
 
-// loadText returns a string as an RDB file has it: plain, as a number, or compressed. Most values are strings, and reading them here, once, takes half of the time
-// that a dump of any type takes. What isn't one of these, or is damaged, is left to package datatype.
+// loadText decodes an RDB string, which is plain, an integer or LZF-compressed. It is a fast path: most values are
+// strings, and decoding them here takes half the time of the general decoder. For any other encoding, and for damaged
+// input, ok is false, and the caller falls back to package datatype.
 func loadText(b []byte, buf *[]byte) (text []byte, ok bool) {
 	if len(b) == 0 {
 		return nil, false
@@ -46,7 +47,7 @@ func loadText(b []byte, buf *[]byte) (text []byte, ok bool) {
 	return *buf, true
 }
 
-// loadLength reads a length, unless something else stands there.
+// loadLength decodes an RDB length of up to 32 bits. ok is false if b starts with any other encoding.
 func loadLength(b []byte) (n uint64, rest []byte, ok bool) {
 	switch {
 	case len(b) > 0 && b[0] < 0x40:
@@ -59,17 +60,17 @@ func loadLength(b []byte) (n uint64, rest []byte, ok bool) {
 	return 0, nil, false
 }
 
-// loader writes the values of one batch.
+// loader writes the values of one IMPORT LOAD.
 type loader struct {
 	datatype.Space
 	ctx  *Ctx
 	form rdb.Flavour
-	// fresh refuses keys that exist.
+	// fresh is true for the NEW option, with which an existing key is an error.
 	fresh bool
 	text  []byte
 }
 
-// load writes a value: a byte for its form, and what an RDB file has of it.
+// load writes one key. value is the RDB type byte followed by the RDB encoding of the value.
 func (l *loader) load(key, value []byte, expireMS int64) error {
 	c := l.ctx
 	if len(key) > datatype.NameMax {

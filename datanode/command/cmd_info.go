@@ -13,7 +13,7 @@ import (
 	"github.com/atolldb/atoll/datanode/tenant"
 )
 
-// infoWriter writes one section after another. A tenant sees of each what concerns its namespace.
+// infoWriter builds the reply to INFO. For a tenant, each section shows only the figures of the tenant's namespace.
 type infoWriter struct {
 	*Ctx
 	strings.Builder
@@ -23,10 +23,10 @@ type infoWriter struct {
 
 // infoSection is one section of INFO.
 type infoSection struct {
-	name    string // in lower case
+	name    string // In lower case.
 	title   string
-	always  bool // without arguments too
-	admins  bool // for admins only
+	always  bool // The section is part of a plain INFO without arguments.
+	admins  bool // Only admins see the section.
 	section func(*infoWriter)
 }
 
@@ -129,7 +129,8 @@ func infoClients(w *infoWriter) {
 	w.line("total_blocking_keys_on_nokey", forGroups)
 }
 
-// sum is of the session's namespace, or, for an admin, of all. It costs no look at the connections: INFO may be asked by all of them.
+// sum returns of's result for the session's namespace or, for an admin, the sum over all namespaces. It must not
+// iterate over connections, because every connection may be sending INFO.
 func (w *infoWriter) sum(of func(*namespaceState) int) (n int) {
 	if !w.admin {
 		return of(w.Session.ns.state)
@@ -141,7 +142,8 @@ func (w *infoWriter) sum(of func(*namespaceState) int) (n int) {
 	return n
 }
 
-// waitedFor returns how many keys somebody waits for, and for how many also to learn that they are gone.
+// waitedFor returns the number of keys that clients are blocked on, and how many of these keys have a client that must
+// be unblocked if the key is deleted.
 func (w *infoWriter) waitedFor() (keys, gone int) {
 	if !w.admin {
 		return w.Session.ns.state.blocked.countKeys()
@@ -154,7 +156,7 @@ func (w *infoWriter) waitedFor() (keys, gone int) {
 	return keys, gone
 }
 
-// counters are those of the session's namespace.
+// counters returns the store's key and byte counts for the session's namespace.
 func (w *infoWriter) counters() store.Counters {
 	return w.Session.namespaceIn(w.handle.Store()).Counters()
 }
@@ -163,7 +165,7 @@ func infoPersistence(w *infoWriter) {
 	w.line("loading", 0)
 	w.line("async_loading", 0)
 	saves, status, took, busy := w.ex.node.Saves(), "ok", int64(-1), int64(-1)
-	unsaved := uint64(0) // a tenant can't make a save, and others' writes are none of its business
+	unsaved := uint64(0) // Tenants see 0: they can't start a save, and must not learn about others' writes.
 	if written := w.facts.Written.Index; w.admin && written > saves.Index {
 		unsaved = written - saves.Index
 	}
@@ -209,7 +211,7 @@ func infoStats(w *infoWriter) {
 	w.line("rejected_connections", sum.rejected)
 	w.line("expired_keys", sum.expired)
 	w.line("expired_subkeys", sum.fields)
-	w.line("expired_stale_perc", "0.00") // the sweeper knows what has run out, where Redis draws samples
+	w.line("expired_stale_perc", "0.00") // Redis estimates this by sampling keys. Atoll's expiry index needs no sampling.
 	w.line("evicted_keys", 0)
 	w.line("evicted_clients", sum.evicted)
 	w.line("keyspace_hits", sum.hits)
@@ -223,7 +225,8 @@ func infoStats(w *infoWriter) {
 	w.line("tracking_total_prefixes", w.sum(func(st *namespaceState) int { return int(st.tracking.prefixCount.Load()) }))
 }
 
-// topics returns how many channels, patterns and shard channels somebody listens to; an admin is told the node's.
+// topics returns the numbers of channels, patterns and shard channels that have subscribers in the session's namespace
+// or, for an admin, on the whole node.
 func (w *infoWriter) topics() (channels, patterns, shards int) {
 	count := func(h *hub) {
 		channels, patterns, shards = channels+h.count(toChannel), patterns+h.count(toPattern), shards+h.count(toShard)
@@ -325,7 +328,8 @@ func infoNamespace(w *infoWriter) {
 	}
 }
 
-// infoCluster has Redis' one field; what Atoll's cluster is, an admin reads below it.
+// infoCluster writes the only field that Redis has without Redis Cluster. For admins it adds fields about the Atoll
+// cluster.
 func infoCluster(w *infoWriter) {
 	w.line("cluster_enabled", 0)
 	if !w.admin {
@@ -342,9 +346,10 @@ func infoCluster(w *infoWriter) {
 	w.line("data_nodes", nodes)
 }
 
-// infoKeyspace has avg_ttl as 0, which Redis says before it has looked at any key, and on a replica. Redis samples keys at random on its way through a
-// hash table. Here the index of times lies in their order, and its first rows are those that run out next: their average would mislead. To draw keys at
-// random takes up to a thousand seeks each, at every scrape. A sum that is kept up to date would be one more counter in each entry of the log.
+// infoKeyspace writes the Keyspace section. avg_ttl is always 0, as it is in Redis on a replica or before any key was
+// sampled. Redis estimates it from random keys, and Atoll has no cheap equivalent. The expiry index is sorted by time,
+// so the average of its first rows would be too low. Picking a random key takes up to a thousand seeks, which every
+// monitoring scrape would pay. An exact sum would add a counter to every log entry.
 func infoKeyspace(w *infoWriter) {
 	ns := w.Session.namespaceIn(w.handle.Store())
 	for i := range databases {

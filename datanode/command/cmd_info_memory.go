@@ -12,7 +12,8 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
-// infoMemory tells an admin of the process, and a tenant of its rows.
+// infoMemory writes the Memory section. An admin sees the memory of the process, and a tenant sees the size of its
+// stored data.
 func infoMemory(w *infoWriter) {
 	used := w.counters().Bytes
 	resident, peak := used, used
@@ -44,8 +45,9 @@ func infoMemory(w *infoWriter) {
 	w.line("mem_allocator", "go")
 }
 
-// infoScripts tells of what was compiled of scripts and functions, which is all that interpreters keep between two calls: so what Redis has as memory
-// of theirs and as memory of the texts is the same here. The numbers are the namespace's, for an admin too.
+// infoScripts writes the memory of compiled scripts and functions. Interpreters retain nothing else between calls, so
+// Redis' fields for interpreter memory and for script texts have the same value here. The counts of scripts, functions
+// and libraries are those of the session's namespace, even for an admin.
 func infoScripts(w *infoWriter) {
 	scripts, _ := w.Session.ns.state.scripts.Size()
 	sent := w.sum(func(st *namespaceState) int { _, bytes := st.scripts.Size(); return bytes })
@@ -67,9 +69,9 @@ func infoScripts(w *infoWriter) {
 	w.line("used_memory_scripts_human", humanBytes(int64(sent+libraries)))
 }
 
-// residentMemory returns how much of the process is in memory, and how much that was at most; both are what is used where the
-// system doesn't tell.
-func residentMemory(used int64) (now, limit int64) {
+// residentMemory returns the current and the peak resident size of the process, in bytes. If the operating system
+// doesn't report them, both are used.
+func residentMemory(used int64) (now, peak int64) {
 	now = used
 	if b, err := os.ReadFile("/proc/self/statm"); err == nil {
 		if words := bytes.Fields(b); len(words) > 1 {
@@ -78,21 +80,21 @@ func residentMemory(used int64) (now, limit int64) {
 			}
 		}
 	}
-	limit = max(now, used)
+	peak = max(now, used)
 	var u syscall.Rusage
 	if runtime.GOOS == "linux" && syscall.Getrusage(syscall.RUSAGE_SELF, &u) == nil {
-		limit = max(limit, u.Maxrss<<10)
+		peak = max(peak, u.Maxrss<<10)
 	}
-	return now, limit
+	return now, peak
 }
 
-// systemMemory is the machine's, 0 where it doesn't tell.
+// systemMemory returns the machine's total memory in bytes, or 0 if it is unknown.
 func systemMemory() int64 {
 	b, err := os.ReadFile("/proc/meminfo")
 	if err != nil {
 		return 0
 	}
-	words := bytes.Fields(b) // MemTotal: n kB
+	words := bytes.Fields(b) // The first line is "MemTotal: n kB".
 	if len(words) < 2 || string(words[0]) != "MemTotal:" {
 		return 0
 	}
@@ -100,7 +102,7 @@ func systemMemory() int64 {
 	return n << 10
 }
 
-// memoryUsed is what the Go runtime has mapped and not given back.
+// memoryUsed returns the bytes that the Go runtime has mapped and not released to the operating system.
 func memoryUsed() uint64 {
 	s := []metrics.Sample{{Name: "/memory/classes/total:bytes"}, {Name: "/memory/classes/heap/released:bytes"}}
 	metrics.Read(s)
@@ -110,7 +112,7 @@ func memoryUsed() uint64 {
 	return s[0].Value.Uint64() - s[1].Value.Uint64()
 }
 
-// humanBytes writes a size as Redis does: 1.50K, 2.00M.
+// humanBytes formats a size as Redis does, for example 1.50K or 2.00M.
 func humanBytes(n int64) string {
 	if n < 1024 {
 		return strconv.FormatInt(n, 10) + "B"

@@ -12,44 +12,45 @@ import (
 )
 
 const (
-	latencySamples       = 160 // of one event, as in Redis
+	latencySamples       = 160 // Samples retained per event, as in Redis.
 	latencyNamespacesMax = 4096
 )
 
-// latencySample is the slowest of one second.
+// latencySample is the highest latency, in milliseconds, seen during the Unix second at.
 type latencySample struct{ at, ms int64 }
 
-// latencyEvent is what one kind of event has seen, oldest first.
+// latencyEvent holds the samples of one kind of event, oldest first.
 type latencyEvent struct {
 	samples []latencySample
-	max     int64 // ms, since the last reset
+	max     int64 // Highest latency since the last reset, in milliseconds.
 }
 
-// latencies are the latency events of a node's namespaces, and, as operators', of the whole node.
+// latencies holds the latency events of each namespace. The entry for adminScope has the events of the whole node.
 type latencies struct {
 	mu      sync.Mutex
 	byScope map[uint64]map[string]*latencyEvent
 }
 
-func (l *latencies) add(part uint64, event string, now time.Time, ms int64) {
+func (l *latencies) add(scope uint64, event string, now time.Time, ms int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.byScope == nil {
 		l.byScope = map[uint64]map[string]*latencyEvent{adminScope: {}}
 	}
-	if l.byScope[part] == nil {
+	if l.byScope[scope] == nil {
 		if len(l.byScope) >= latencyNamespacesMax {
 			l.forgetOldest()
 		}
-		l.byScope[part] = make(map[string]*latencyEvent, 1)
+		l.byScope[scope] = make(map[string]*latencyEvent, 1)
 	}
-	l.byScope[part][event] = l.byScope[part][event].with(now.Unix(), ms)
-	if part != adminScope {
+	l.byScope[scope][event] = l.byScope[scope][event].with(now.Unix(), ms)
+	if scope != adminScope {
 		l.byScope[adminScope][event] = l.byScope[adminScope][event].with(now.Unix(), ms)
 	}
 }
 
-// with adds a sample. Those of one second are one, as in Redis.
+// with adds a sample and returns the event, which it allocates if e is nil. As in Redis, the samples of one second are
+// merged into their maximum.
 func (e *latencyEvent) with(at, ms int64) *latencyEvent {
 	if e == nil {
 		e = new(latencyEvent)
@@ -66,7 +67,7 @@ func (e *latencyEvent) with(at, ms int64) *latencyEvent {
 	return e
 }
 
-// forgetOldest forgets the namespace that has had no event for longest.
+// forgetOldest deletes the events of the namespace whose last sample is the oldest.
 func (l *latencies) forgetOldest() {
 	newest := func(events map[string]*latencyEvent) (at int64) {
 		for _, e := range events {
@@ -76,9 +77,9 @@ func (l *latencies) forgetOldest() {
 	}
 	var oldest uint64
 	least := int64(-1)
-	for part, events := range l.byScope {
-		if at := newest(events); part != adminScope && (least < 0 || at < least) {
-			oldest, least = part, at
+	for scope, events := range l.byScope {
+		if at := newest(events); scope != adminScope && (least < 0 || at < least) {
+			oldest, least = scope, at
 		}
 	}
 	delete(l.byScope, oldest)
@@ -90,20 +91,20 @@ type namedEvent struct {
 	latencyEvent
 }
 
-// list returns the events of a part, by name.
-func (l *latencies) list(part uint64) []namedEvent {
+// list returns copies of a scope's events, sorted by name.
+func (l *latencies) list(scope uint64) []namedEvent {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	list := make([]namedEvent, 0, 2)
-	for name, e := range l.byScope[part] {
+	for name, e := range l.byScope[scope] {
 		list = append(list, namedEvent{name, latencyEvent{slices.Clone(e.samples), e.max}})
 	}
 	slices.SortFunc(list, func(a, b namedEvent) int { return cmp.Compare(a.name, b.name) })
 	return list
 }
 
-func (l *latencies) get(part uint64, event []byte) (latencyEvent, bool) {
-	for _, e := range l.list(part) {
+func (l *latencies) get(scope uint64, event []byte) (latencyEvent, bool) {
+	for _, e := range l.list(scope) {
 		if e.name == string(event) {
 			return e.latencyEvent, true
 		}
@@ -111,11 +112,11 @@ func (l *latencies) get(part uint64, event []byte) (latencyEvent, bool) {
 	return latencyEvent{}, false
 }
 
-// reset forgets the named events of a part, or all, and returns how many there were.
-func (l *latencies) reset(part uint64, names [][]byte) (n int64) {
+// reset deletes the named events of a scope, or all of its events if names is empty, and returns the number deleted.
+func (l *latencies) reset(scope uint64, names [][]byte) (n int64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	events := l.byScope[part]
+	events := l.byScope[scope]
 	if len(names) == 0 {
 		n = int64(len(events))
 		clear(events)
@@ -126,8 +127,8 @@ func (l *latencies) reset(part uint64, names [][]byte) (n int64) {
 			n++
 		}
 	}
-	if part != adminScope && len(events) == 0 {
-		delete(l.byScope, part)
+	if scope != adminScope && len(events) == 0 {
+		delete(l.byScope, scope)
 	}
 	return n
 }
@@ -175,11 +176,11 @@ func latencyLatest(c *Ctx) {
 
 func latencyReset(c *Ctx) { c.Out.Int(c.ex.latency.reset(c.Session.scopeID(), c.Args[2:])) }
 
-// graphRows is the height of a graph: a column has one of four marks in one of these rows.
+// graphRows is the height of the output of LATENCY GRAPH, in lines.
 const graphRows = 4
 
-// latencyGraph draws the samples as columns, with their age in minutes, hours or days left to the reader's clock:
-// the newest is on the right.
+// latencyGraph implements LATENCY GRAPH. It draws the samples as columns, with the newest on the right. Unlike Redis,
+// it doesn't label them with their age.
 func latencyGraph(c *Ctx) {
 	e, ok := c.ex.latency.get(c.Session.scopeID(), c.Args[2])
 	if !ok {

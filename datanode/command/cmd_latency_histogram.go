@@ -7,24 +7,25 @@ import (
 )
 
 const (
-	// histogramBuckets of LATENCY HISTOGRAM are Redis': bucket i is of times below histogramUnit << i, and the last one
-	// of all that are longer, too.
+	// LATENCY HISTOGRAM uses the same buckets as Redis. Bucket i counts the durations below histogramUnit << i that fit
+	// no earlier bucket. The last bucket also counts all longer durations.
 	histogramBuckets = 21
 	histogramUnit    = 1032 * time.Nanosecond
 )
 
-// histogram counts a command's calls by their time.
+// histogram counts a command's calls by their duration.
 type histogram [histogramBuckets]atomic.Uint64
 
-// bucketOf returns the bucket of a time.
+// bucketOf returns the index of the bucket that counts a duration.
 func bucketOf(took time.Duration) int {
 	return min(bits.Len64(uint64(max(0, took)/histogramUnit)), histogramBuckets-1)
 }
 
-// bucketMicros is what Redis calls a bucket: its longest time, in microseconds. Its histograms end at 2^30 ns.
+// bucketMicros returns the label of bucket i, which is its upper bound in microseconds. Redis' histograms end at 2^30
+// ns.
 func bucketMicros(i int) int64 { return (min(int64(histogramUnit)<<i, 1<<30) - 1) / 1000 }
 
-// calls is the number of all calls.
+// calls returns the total number of calls.
 func (h *histogram) calls() (n uint64) {
 	for i := range h {
 		n += h[i].Load()
@@ -32,7 +33,8 @@ func (h *histogram) calls() (n uint64) {
 	return n
 }
 
-// within returns the time, in microseconds, that a share of the calls took at most: as exactly as the buckets tell.
+// within returns a quantile of the durations in microseconds, rounded up to a bucket's upper bound. share is between 0
+// and 1.
 func (h *histogram) within(share float64) float64 {
 	want, sum := share*float64(h.calls()), uint64(0)
 	for i := range h {
@@ -40,10 +42,11 @@ func (h *histogram) within(share float64) float64 {
 			return float64(min(int64(histogramUnit)<<i, 1<<30)-1) / 1000
 		}
 	}
-	return float64(1<<30) / 1000 // calls were reset meanwhile
+	return float64(1<<30) / 1000 // The counters were reset during the loop.
 }
 
-// latencyHistogram answers with the commands that are named, and their subcommands, or with all.
+// latencyHistogram implements LATENCY HISTOGRAM for the named commands and their subcommands, or for all commands if
+// none is named.
 func latencyHistogram(c *Ctx) {
 	list := c.ex.table.list
 	if len(c.Args) > 2 {
@@ -76,7 +79,7 @@ func latencyHistogram(c *Ctx) {
 	}
 }
 
-// writeHistogram writes, for each bucket that isn't empty, how many calls took no longer.
+// writeHistogram writes the cumulative number of calls for each bucket that isn't empty.
 func writeHistogram(out *Reply, h *histogram) {
 	var sums [histogramBuckets]int64
 	total, shown := int64(0), 0

@@ -9,7 +9,7 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
-// keyOverhead is about what a key costs on disk beside its bytes: its place in a table, its filters, its checksum.
+// keyOverhead is the approximate disk space per key, in bytes, for its sstable entry, filter bits and checksum.
 const keyOverhead = 32
 
 func memorySpec() family.Spec {
@@ -25,7 +25,8 @@ func memorySpec() family.Spec {
 		}}
 }
 
-// memoryUsage is an estimate that looks at one row: of a spread collection that has the sum. SAMPLES changes nothing.
+// memoryUsage implements MEMORY USAGE by reading only the key's row. If a collection's members are stored in separate
+// rows, that row has their total size. The SAMPLES option is therefore ignored.
 func memoryUsage(c *family.Ctx) {
 	for i := 3; i < len(c.Args); i += 2 {
 		if !is(c.Args[i], "samples") || i+1 == len(c.Args) {
@@ -54,7 +55,8 @@ func memoryDoctor(c *Ctx) {
 		"INFO memory and INFO namespace have the figures.\n")
 }
 
-// memoryStats has the fields of Redis' that mean something here. A tenant's are about its namespace.
+// memoryStats implements MEMORY STATS with those of Redis' fields that apply to Atoll. A tenant sees the figures of its
+// namespace.
 func memoryStats(c *Ctx) {
 	ns := c.Session.namespaceIn(c.handle.Store())
 	sum := ns.Counters()
@@ -79,7 +81,8 @@ func memoryStats(c *Ctx) {
 	}
 }
 
-// memoryPurge collects garbage first, which stops nobody for long but costs a processor: it is for admins.
+// memoryPurge implements MEMORY PURGE. It forces a garbage collection, which pauses the process only briefly but uses
+// much CPU time, so only admins may call it.
 func memoryPurge(c *Ctx) {
 	debug.FreeOSMemory()
 	c.Out.OK()

@@ -11,33 +11,34 @@ import (
 	"github.com/atolldb/atoll/datanode/tenant"
 )
 
-// monitorsMax is how many connections may monitor one namespace: each costs all of its commands.
+// monitorsMax is the maximum number of MONITOR clients per namespace. Each of them slows down all of the namespace's
+// commands.
 const monitorsMax = 16
 
-// monitorShown is how much of a command monitors are shown. Redis shows all of it.
+// monitorShown limits the number and length of the arguments that MONITOR shows. Redis has no limit.
 var monitorShown = shownArgs{count: 256, bytes: 4096}
 
-// monitorLineMax is how long a monitor's line gets before the rest of the arguments is left out, in bytes: one command
-// must not be more than what may wait for a monitor.
+// monitorLineMax is the length of a MONITOR line, in bytes, after which the remaining arguments are omitted. It keeps a
+// single command from filling a monitor's queue.
 const monitorLineMax = monitorBytesMax / 16
 
-// monitorBytesMax is what may wait for a session to show it one command more, in bytes.
+// monitorBytesMax is the maximum size of a monitor's queue of unsent lines. A monitor that exceeds it is disconnected.
 const monitorBytesMax = 1 << 20
 
-// monitors are the sessions that MONITOR.
+// monitors is the set of sessions that have sent MONITOR.
 type monitors struct {
-	active   atomic.Bool // false: there are none, which is all that a run looks at
+	active   atomic.Bool // False if the set is empty. Most commands check only this field.
 	mu       sync.RWMutex
 	sessions map[*Session]struct{}
 }
 
-// add makes s a monitor, unless its namespace has too many.
+// add makes s a monitor. It returns false if the namespace already has monitorsMax monitors.
 func (m *monitors) add(s *Session) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	n, part := 0, s.scopeID()
+	n, scope := 0, s.scopeID()
 	for other := range m.sessions {
-		if g := other.sharedGrant(); other != s && g.NamespaceID == s.auth.grant.NamespaceID && g.Admin() == (part == adminScope) {
+		if g := other.sharedGrant(); other != s && g.NamespaceID == s.auth.grant.NamespaceID && g.Admin() == (scope == adminScope) {
 			n++
 		}
 	}
@@ -62,7 +63,8 @@ func (m *monitors) remove(s *Session) {
 	m.active.Store(len(m.sessions) > 0)
 }
 
-// monitor makes the session one that is shown what others of its namespace do; an admin's, what all do.
+// monitor implements MONITOR. The session then receives the commands of its namespace or, if it is an admin's, of all
+// namespaces.
 func monitor(c *Ctx) {
 	s := c.Session
 	if s.multi.running {
@@ -78,7 +80,7 @@ func monitor(c *Ctx) {
 	c.Out.OK()
 }
 
-// stopMonitoring is RESET's.
+// stopMonitoring ends MONITOR mode for RESET, and discards the lines that are still queued.
 func (e *Executor) stopMonitoring(s *Session) {
 	if s.push.monitoring.Load() {
 		s.push.monitoring.Store(false)
@@ -87,7 +89,7 @@ func (e *Executor) stopMonitoring(s *Session) {
 	}
 }
 
-// checkMonitor refuses a monitor the commands on rows, as Redis does.
+// checkMonitor is a precheck that refuses data commands from a session in MONITOR mode, as Redis does.
 func checkMonitor(c *candidate) string {
 	if c.cmd.Flags&(family.FlagWrite|family.FlagReadOnly) != 0 && c.session.push.monitoring.Load() {
 		return "ERR Replica can't interact with the keyspace"
@@ -95,15 +97,15 @@ func checkMonitor(c *candidate) string {
 	return ""
 }
 
-// monitored is a command as it was executed, cut to what monitors are shown.
+// monitored is an executed command, truncated to what MONITOR shows.
 type monitored struct {
 	at       time.Time
 	db       int
-	scripted bool   // a script has called it
-	args     []byte // quoted, each behind a space
+	scripted bool   // A script has called the command.
+	args     []byte // The quoted arguments, each preceded by a space.
 }
 
-// monitored returns a command that the session executes now. As in Redis, operators' commands are not shown.
+// monitored formats a command that the session is executing. As in Redis, admin commands are not shown.
 func (e *Executor) monitored(s *Session, cmd *command, args [][]byte) (m monitored, shown bool) {
 	if cmd.Flags&family.FlagAdmin != 0 {
 		return m, false
@@ -121,7 +123,7 @@ func (e *Executor) monitored(s *Session, cmd *command, args [][]byte) (m monitor
 	return m, true
 }
 
-// feedMonitors shows monitors a command that a session has executed.
+// feedMonitors sends a command that the session has executed to the MONITOR clients that may see it.
 func (e *Executor) feedMonitors(s *Session, cmd *command, args [][]byte) {
 	if !e.sessions.monitors.watching(s) {
 		return
@@ -131,7 +133,7 @@ func (e *Executor) feedMonitors(s *Session, cmd *command, args [][]byte) {
 	}
 }
 
-// watching reports whether any monitor is shown the session's commands.
+// watching reports whether any monitor may see the session's commands.
 func (m *monitors) watching(s *Session) bool {
 	if !m.active.Load() {
 		return false
@@ -146,13 +148,15 @@ func (m *monitors) watching(s *Session) bool {
 	return false
 }
 
-// visibleTo reports whether a monitor with grant g is shown the session's commands. A tenant sees the sessions that CLIENT LIST shows it.
+// visibleTo reports whether a monitor with grant g may see the session's commands. A tenant sees the same sessions as
+// in CLIENT LIST.
 func (s *Session) visibleTo(g *tenant.Grant) bool {
 	return g.Admin() || g.Valid() && g.NamespaceID == s.auth.grant.NamespaceID && !s.auth.grant.Admin()
 }
 
-// scriptTrace holds back the lines of a script and its commands, so that monitors don't see a try that is given up and repeated. It holds at most
-// two long lines' worth: a script that passes this is shown as it goes, and once more if it begins anew.
+// scriptTrace buffers the MONITOR lines of a script and its commands, so that monitors don't see an attempt that is
+// abandoned and repeated. The buffer is flushed when it exceeds monitorLineMax. A script with more output is therefore
+// shown while it runs, and shown again if it is restarted.
 type scriptTrace struct {
 	lines []monitored
 	bytes int
@@ -175,9 +179,10 @@ func (t *scriptTrace) flush(c *Ctx) {
 	*t = scriptTrace{}
 }
 
-// sendToMonitors sends a session's command to the monitors that may see it. The run's locks may be held: it does not log.
+// sendToMonitors sends a session's command to the monitors that may see it. It must not write to the log, because the
+// caller may hold a batch's locks.
 func (e *Executor) sendToMonitors(s *Session, cmd *monitored) {
-	var line, named *message // for the namespace's own, and for admins
+	var line, named *message // The line for tenants, and the line with the namespace's name for admins.
 	defer func() {
 		for _, text := range []*message{line, named} {
 			if text != nil {
@@ -206,14 +211,15 @@ func (e *Executor) sendToMonitors(s *Session, cmd *monitored) {
 	}
 }
 
-// monitorLine is a command as MONITOR shows it to one with grant g. To admins the namespace stands before the address.
+// monitorLine formats a command for a monitor with grant g. For admins, the namespace's name precedes the client's
+// address.
 func monitorLine(s *Session, g *tenant.Grant, cmd *monitored) []byte {
 	addr := s.Peer.Remote
 	switch {
 	case cmd.scripted:
 		addr = "lua"
 	case addr == "":
-		addr = "replica:0" // that has passed it on
+		addr = "replica:0" // A replica has forwarded the command.
 	case s.Peer.Socket:
 		addr = "unix:" + addr
 	}

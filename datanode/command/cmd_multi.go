@@ -23,34 +23,36 @@ const (
 	execAborted       = "EXECABORT Transaction discarded because of: "
 )
 
-// errChanged says that a key has changed that a transaction's session watches.
+// errChanged means that EXEC must not run because a watched key has changed.
 var errChanged = errors.New("a watched key has changed")
 
-// transaction is what a session watches, and the commands that it has sent since MULTI. EXEC executes them as one run:
-// under the locks of all their keys and of those that are watched, as one part of one entry of the log. What the rules
-// of the namespace or the store refuse of it, they refuse all of.
+// transaction holds a session's watched keys and the commands that it has queued since MULTI. EXEC executes the
+// commands as one batch, which locks their keys and the watched keys and writes one log entry. If the namespace's
+// limits or the store refuse one of the commands, the whole transaction is refused.
 type transaction struct {
-	open    bool // MULTI was called
-	aborted bool // a command was refused since: EXEC will be
-	running bool // EXEC is executing
+	open    bool // MULTI has been called.
+	aborted bool // A command was refused since MULTI, so EXEC will fail.
+	running bool // EXEC is executing the commands.
 	cmds    []redcon.Command
-	flags   family.Flags // of all of them
-	writes  bool         // rows, or messages: a pause of writes holds EXEC up
-	bytes   int          // of cmds
-	// publishes says that one of them does.
+	flags   family.Flags // Union of the queued commands' flags.
+	writes  bool         // A queued command writes or publishes, so CLIENT PAUSE WRITE delays EXEC.
+	bytes   int          // Memory used by cmds.
+	// publishes is true if a queued command publishes a message.
 	publishes bool
 	watched   store.Watched
-	// published is what the commands of a running one have published: it is sent once they are committed.
+	// published holds the messages that the running commands have published. They are delivered after the commit.
 	published []queuedMessage
-	// primaryReplies are the primary's replies to the commands that it has executed, nil for others; this node executes the rest.
+	// primaryReplies is set on a replica that has forwarded the transaction. It has the primary's reply to each command
+	// that the primary executed, and nil for each command that this node must execute.
 	primaryReplies [][]byte
-	saves          bool // BGSAVE was among them: the save begins after the commit, and has all of it
-	// subscriptionChanges and before are to take back what it has changed of the session, if it fails.
+	saves          bool // The transaction has a BGSAVE. The save starts after the commit, so that it includes all of the writes.
+	// subscriptionChanges and before are used to undo the transaction's changes to the session if it fails.
 	subscriptionChanges []subscriptionChange
 	before              connSettings
 }
 
-// connSettings are what a connection has chosen for itself, but for its token and its subscriptions.
+// connSettings holds the settings that a client can change for its connection, apart from its token and its
+// subscriptions.
 type connSettings struct {
 	db, proto int
 	replies   replyMode
@@ -70,10 +72,10 @@ func (s *Session) restoreSettings(to connSettings) {
 	s.track(to.tracking)
 }
 
-// queuedArgOverhead is what a queued argument takes beside its bytes.
+// queuedArgOverhead is the memory that a queued argument uses in addition to its contents, in bytes.
 const queuedArgOverhead = int(unsafe.Sizeof([]byte{}))
 
-// held returns the size of it all, in bytes.
+// held returns the memory that the queued commands and the watched keys use, in bytes.
 func (t *transaction) held() int { return t.bytes + t.watched.Bytes() }
 
 func transactionSpecs() []family.Spec {
@@ -117,7 +119,8 @@ func discard(c *Ctx) {
 	c.Out.OK()
 }
 
-// watch runs under the locks of the keys, so that it sees each write of them as a whole, before or after.
+// watch implements WATCH. It runs under the locks of its keys, so every write to them is either entirely before it or
+// entirely after it.
 func watch(c *Ctx) {
 	if c.Session.multi.open {
 		c.Fail(errWatchInMulti)
@@ -132,7 +135,7 @@ func watch(c *Ctx) {
 }
 
 func unwatch(c *Ctx) {
-	if !c.Session.multi.running { // EXEC does it at its end: one that is held needs the watches for its next try
+	if !c.Session.multi.running { // EXEC unwatches when it ends. Until then it needs the watches, in case it is retried.
 		c.Session.unwatch()
 	}
 	c.Out.OK()
@@ -144,7 +147,7 @@ func (s *Session) unwatch() {
 	s.activity.watchedKeys.Store(0)
 }
 
-// discardMulti forgets the session's transaction, and what it watches.
+// discardMulti discards the session's queued commands and watched keys.
 func (s *Session) discardMulti() {
 	s.unwatch()
 	if s.multi.open {
@@ -153,7 +156,8 @@ func (s *Session) discardMulti() {
 	}
 }
 
-// checkTransaction is the gate of what a session has begun: EXEC needs the primary if one of its commands does.
+// checkTransaction is the precheck for commands after MULTI. It refuses commands that aren't allowed in a transaction.
+// On a replica, it sends EXEC to the primary if a queued command must run there.
 func checkTransaction(c *candidate) string {
 	t := &c.session.multi
 	switch {
@@ -169,7 +173,8 @@ func checkTransaction(c *candidate) string {
 	return ""
 }
 
-// refuse answers with the gate's refusal. Between MULTI and EXEC it ends what EXEC could execute; of EXEC itself, all.
+// refuse replies with a planned command's refusal. After MULTI, a refusal makes the later EXEC fail. If EXEC itself is
+// refused, the transaction is discarded.
 func (s *Session) refuse(p *planned) {
 	exec := p.cmd != nil && p.cmd.Name == "exec"
 	switch {
@@ -183,8 +188,9 @@ func (s *Session) refuse(p *planned) {
 	s.Out.Error(p.refusal)
 }
 
-// answerWhileLoading refuses a command on a node that is loading. As in Redis, MULTI and DISCARD are accepted: if the node began to serve after it had
-// refused a MULTI, it would execute the rest of a pipelined transaction command by command.
+// answerWhileLoading refuses a command on a node that is loading. As in Redis, MULTI and DISCARD are accepted. If MULTI
+// were refused and the node then began to serve, it would execute the rest of a pipelined transaction as separate
+// commands.
 func (e *Executor) answerWhileLoading(s *Session, args [][]byte, why error) {
 	p := planned{refusal: ErrorText(why)}
 	if s.multi.open {
@@ -202,10 +208,10 @@ func (e *Executor) answerWhileLoading(s *Session, args [][]byte, why error) {
 	s.Out.OK()
 }
 
-// queue keeps a command for EXEC, in memory of its own.
+// queue saves a command for EXEC. It copies the arguments, because the connection's buffer is reused.
 func (s *Session) queue(cmd *command, c *redcon.Command) {
 	t := &s.multi
-	if !t.aborted { // else it is never executed
+	if !t.aborted { // An aborted transaction is never executed, so it needs no copy.
 		size := 0
 		for _, a := range c.Args {
 			size += len(a)
@@ -231,7 +237,7 @@ func (s *Session) queue(cmd *command, c *redcon.Command) {
 	s.Out.Simple("QUEUED")
 }
 
-// exec executes what was queued since MULTI.
+// exec implements EXEC.
 func exec(c *Ctx) {
 	s := c.Session
 	if !s.multi.open {
@@ -239,7 +245,7 @@ func exec(c *Ctx) {
 		return
 	}
 	defer func() {
-		if s.retry.pending { // it is tried again
+		if s.retry.pending { // EXEC will be retried, so the queued commands must stay.
 			s.multi.running = false
 			return
 		}
@@ -249,7 +255,7 @@ func exec(c *Ctx) {
 		c.Fail(errExecAbort)
 		return
 	}
-	if s.primary.watches > 0 { // at another node, which was the primary then
+	if s.primary.watches > 0 { // The keys were watched on a former primary, so changes to them may have been missed.
 		c.Out.NullArray()
 		return
 	}
@@ -260,14 +266,16 @@ func exec(c *Ctx) {
 	}
 }
 
-// saveScheduled begins the save of a transaction's BGSAVE, which has been answered.
+// saveScheduled starts the save for a BGSAVE inside MULTI. The reply is already written, so an error can only be
+// logged.
 func (e *Executor) saveScheduled() {
 	if err := e.node.Save(context.Background(), false); err != nil {
-		e.log.Warn("the save that a transaction asked for has not begun", "err", err)
+		e.log.Warn("BGSAVE inside MULTI did not start", "err", err)
 	}
 }
 
-// executeMulti executes a session's transaction as one run. If a script in it gives up, nothing has happened, and all is planned anew.
+// executeMulti executes a session's queued commands as one batch. If a script among them abandons the batch, or a long
+// script holds the locks, nothing is committed, and all commands are planned and executed again.
 func (e *Executor) executeMulti(s *Session, handle StoreHandle) {
 	for !e.tryMulti(s, handle) {
 		if s.script.lockFreed != nil {
@@ -281,16 +289,17 @@ func (e *Executor) tryMulti(s *Session, handle StoreHandle) (done bool) {
 	t, c := &s.multi, &s.scratch.candidate
 	s.script.needsOwnBatch = false
 	part := [1]batchPart{{session: s, cmds: t.cmds, isMulti: true, plan: make([]planned, len(t.cmds))}}
-	data, unfit := t.watched.Len() > 0, storeWriteRefusal(handle.Store())
+	data, writeRefusal := t.watched.Len() > 0, storeWriteRefusal(handle.Store())
 	for i := range t.cmds {
-		*c = candidate{ex: e, session: s, args: t.cmds[i].Args, store: handle.Store(), primary: handle.Primary(), writeRefusal: unfit}
+		*c = candidate{ex: e, session: s, args: t.cmds[i].Args, store: handle.Store(), primary: handle.Primary(), writeRefusal: writeRefusal}
 		if t.primaryReplies != nil && t.primaryReplies[i] != nil {
 			part[0].plan[i] = planned{cmd: e.lookupCommand(s, c.args), kind: kindAnswered, limitsChecked: true}
 			continue
 		}
 		part[0].plan[i] = c.planned(handle.Store())
-		if p := &part[0].plan[i]; p.kind == kindPlain && p.cmd.full == "script|load" { // for those behind it
-			_, _ = e.cacheScript(s.ns.state, t.cmds[i].Args[2]) // its own call tells of an error
+		// Load the script now, so that a later EVALSHA can be planned.
+		if p := &part[0].plan[i]; p.kind == kindPlain && p.cmd.full == "script|load" {
+			_, _ = e.cacheScript(s.ns.state, t.cmds[i].Args[2]) // The command reports any error when it runs.
 		}
 		data = data || part[0].plan[i].kind == kindData
 	}
@@ -299,7 +308,8 @@ func (e *Executor) tryMulti(s *Session, handle StoreHandle) (done bool) {
 	return !s.script.needsOwnBatch
 }
 
-// undo takes back what a run has done to its session beside the rows: its replies, and, of a transaction, its choices.
+// undo reverts a batch's effects on the part's session: its replies, its unpublished messages and, for a MULTI, its
+// changes to the connection's settings and subscriptions.
 func (part *batchPart) undo() {
 	s := part.session
 	if part.isMulti {
@@ -312,7 +322,7 @@ func (part *batchPart) undo() {
 	s.Out.Forget()
 }
 
-// failMulti answers for a transaction that has not happened, or may have.
+// failMulti writes the reply to an EXEC that has failed with err, or whose outcome is unknown.
 func (part *batchPart) failMulti(err error) {
 	part.undo()
 	out := part.session.Out
@@ -326,7 +336,7 @@ func (part *batchPart) failMulti(err error) {
 	}
 }
 
-// appendWatchLocks appends what a transaction locks beside its commands' keys.
+// appendWatchLocks appends the hashes of the session's watched keys, which EXEC must lock too.
 func (part *batchPart) appendWatchLocks(dst []uint64) []uint64 {
 	return part.session.multi.watched.Hashes(dst)
 }

@@ -9,8 +9,8 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
-// Channels and patterns are the namespace's own. A message goes to those who have subscribed on this node, and, as well as
-// it can, to those on the other nodes of the group. Nothing of it is in the log.
+// Each namespace has its own channels and patterns. A message is delivered to the subscribers on this node and, on a
+// best-effort basis, to those on the group's other nodes. Messages are not written to the log.
 
 const (
 	errShardInMulti           = Error("ERR SSUBSCRIBE isn't allowed for a DENY BLOCKING client")
@@ -21,7 +21,8 @@ const (
 	errManyPatterns           = Error("LIMIT patterns: those of a namespace may have 1048576 bytes on a node, nothing was subscribed to")
 )
 
-// publishes are the flags of what sends messages. As in Redis, a pause of writes holds it up.
+// publishes is the combination of flags that identifies PUBLISH and SPUBLISH. As in Redis, CLIENT PAUSE WRITE delays
+// these commands.
 const publishes = family.FlagPubSub | family.FlagLoading | family.FlagStale | family.FlagFast | family.FlagSession | family.FlagShared
 
 func pubsubSpecs() []family.Spec {
@@ -74,7 +75,8 @@ func subscribing(kind int) func(*Ctx) {
 	}
 }
 
-// refuseSubscriptions says why there may not be so many more subscriptions, or counts them in the hub.
+// refuseSubscriptions returns an error if subscribing to names would exceed a limit. Otherwise it adds them to the
+// hub's count of subscriptions and returns "".
 func (c *Ctx) refuseSubscriptions(h *hub, kind int, names [][]byte) Error {
 	bytes := 0
 	for _, name := range names {
@@ -110,8 +112,8 @@ func (c *Ctx) refuseSubscriptions(h *hub, kind int, names [][]byte) Error {
 	return ""
 }
 
-// confirm tells that the session has subscribed (end 0) or unsubscribed (1). What CLIENT REPLY keeps from the peer are
-// replies: as in Redis, not this.
+// confirm sends the confirmation of a subscribe (end is 0) or an unsubscribe (end is 1). As in Redis, CLIENT REPLY OFF
+// and SKIP don't suppress it, so in those modes it is sent as an out-of-band message.
 func (c *Ctx) confirm(p *Pushes, kind, end int, name []byte) {
 	n := c.Session.pubsub.count()
 	if kind == toShard {
@@ -141,7 +143,7 @@ func writeConfirmation(r *Reply, word, name []byte, n int64) {
 	r.Int(n)
 }
 
-// pushOwn adds what the session itself has caused to its pushes.
+// pushOwn queues an out-of-band message for the calling session itself.
 func (c *Ctx) pushOwn(p *Pushes, resp []byte) {
 	m := newMessage(p.of.Load(), resp)
 	defer m.release()
@@ -166,7 +168,7 @@ func unsubscribing(kind int) func(*Ctx) {
 	}
 }
 
-// unsubscribe ends subscriptions, and confirms each behind what had been published before.
+// unsubscribe ends subscriptions. Each confirmation follows the messages that were published before it.
 func (c *Ctx) unsubscribe(kind int, names [][]byte) {
 	s, p := c.Session, c.Session.Pushes()
 	for _, name := range names {
@@ -178,8 +180,9 @@ func (c *Ctx) unsubscribe(kind int, names [][]byte) {
 	}
 }
 
-// takePushes writes what has come for the session to the replies. Where CLIENT REPLY drops these it is sent after them, and so it is
-// of a transaction, whose replies are one; but who has left all channels by then would take it for another reply.
+// takePushes moves the session's queued out-of-band messages into its reply buffer. They stay queued, and follow the
+// replies, if CLIENT REPLY suppresses replies or if EXEC is writing its reply array. But if the transaction has ended
+// the last subscription they are dropped, because the client would mistake them for replies.
 func (c *Ctx) takePushes() {
 	switch p := c.Session.Pushes(); {
 	case p == nil || c.Session.output.mode != replyOn:
@@ -190,21 +193,21 @@ func (c *Ctx) takePushes() {
 	}
 }
 
-// subscriptionChange is a subscription that a transaction has begun or ended.
+// subscriptionChange records a subscribe or unsubscribe inside MULTI, so that it can be undone.
 type subscriptionChange struct {
 	kind  int
 	name  string
 	begun bool
 }
 
-// noteSubscription notes a change of the session's subscriptions, if a transaction makes it.
+// noteSubscription records a change to the session's subscriptions if EXEC is running.
 func (t *transaction) noteSubscription(kind int, name []byte, begun bool) {
 	if t.running {
 		t.subscriptionChanges = append(t.subscriptionChanges, subscriptionChange{kind, string(name), begun})
 	}
 }
 
-// restoreSubscriptions takes back what a transaction has changed of the session's subscriptions: it has not happened.
+// restoreSubscriptions undoes the subscription changes of a transaction that has failed.
 func (s *Session) restoreSubscriptions() {
 	for _, l := range slices.Backward(s.multi.subscriptionChanges) {
 		if l.begun {
@@ -219,15 +222,17 @@ func (s *Session) restoreSubscriptions() {
 	}
 }
 
-// dropMessages drops what waits for a session that listens no more. One that tracks keys needs what else is there, and knows it from a reply.
+// dropMessages discards the queued messages of a session that has no subscriptions left. A RESP3 session that tracks
+// keys keeps its queue, because it needs the invalidations in it and can tell messages from replies.
 func (s *Session) dropMessages() {
 	if s.tracking.mode() == nil || s.Out.Proto() < 3 {
 		s.Pushes().drop()
 	}
 }
 
-// publish answers how many have got the message on this node. As in Redis, one who sends it to itself gets it before that;
-// but of a transaction it is sent behind the commit, and so behind EXEC's reply.
+// publish implements PUBLISH and SPUBLISH, and replies with the number of receivers on this node. As in Redis, a client
+// that is subscribed to the channel gets its own message before the reply. Inside MULTI or a script, the message is
+// sent after the commit, and so after the reply.
 func publish(c *Ctx) {
 	if len(c.Args[1]) > channelBytesMax {
 		c.Fail(errChannelLong)
@@ -235,11 +240,11 @@ func publish(c *Ctx) {
 	}
 	m := &Message{Namespace: c.Session.auth.grant.NamespaceID, Channel: c.Args[1], Payload: c.Args[2], Shard: c.Spec.Name == "spublish"}
 	if t := &c.Session.multi; t.running {
-		if c.Session.script.running { // a transaction's arguments are in its queue; a script's would be kept only for this
+		if c.Session.script.running { // MULTI's arguments outlive the commit, but a script's arguments must be copied.
 			c.Tx.Keep(m.size())
 			m = m.clone()
 		}
-		if t.primaryReplies == nil { // else the primary sends it
+		if t.primaryReplies == nil { // If the transaction was forwarded, the primary publishes the message.
 			t.published = append(t.published, queuedMessage{m, c.eventsSoFar()})
 		}
 		c.Out.Int(int64(c.Session.ns.state.hub.receivers(m)))
@@ -252,14 +257,16 @@ func publish(c *Ctx) {
 	c.Out.Int(int64(n))
 }
 
-// OnPublish has settle called before the session publishes something for the first time in a batch. It returns how to wait until what
-// other connections of the namespace had subscribed to before holds, nil if it does.
+// OnPublish registers settle, which is called before the first command of each pipeline that publishes. settle returns
+// a function that waits until the SUBSCRIBE commands that the namespace's other connections have already sent are
+// executed, or nil if there is nothing to wait for.
 func (s *Session) OnPublish(settle func() (wait func(context.Context))) { s.pubsub.onPublish = settle }
 
-// OnEnter has enter called whenever the session has entered a namespace.
+// OnEnter registers enter, which is called whenever the session has entered a namespace.
 func (s *Session) OnEnter(enter func(namespace uint64)) { s.auth.onEnter = enter }
 
-// subscribeBarrier returns how to wait before a planned command publishes, nil if there is no need to.
+// subscribeBarrier returns a function that waits for other connections' earlier SUBSCRIBE commands, if the planned
+// command publishes and must wait for them. Otherwise it returns nil.
 func (s *Session) subscribeBarrier(p *planned) (wait func(context.Context)) {
 	if s.pubsub.synced || s.pubsub.onPublish == nil || p.flags&publishes != publishes && !(s.multi.publishes && s.isExec(p)) {
 		return nil
@@ -275,7 +282,7 @@ func listChannels(kind int) func(*Ctx) {
 			return
 		}
 		names := c.Session.ns.state.hub.names(kind)
-		if len(c.Args) == 3 { // without the hub's lock, which messages wait for
+		if len(c.Args) == 3 { // Match outside the hub's lock, so that a slow pattern delays no PUBLISH.
 			m := datatype.NewPattern(c.Args[2])
 			names = slices.DeleteFunc(names, func(name string) bool { return !m.Match([]byte(name)) })
 			if m.Tired {
@@ -307,21 +314,22 @@ func countSubscribers(kind int) func(*Ctx) {
 
 func countPatterns(c *Ctx) { c.Out.Int(int64(c.Session.ns.state.hub.count(toPattern))) }
 
-// names returns those of the topics of a kind.
+// names returns the subscribed channels, patterns or shard channels, depending on kind.
 func (h *hub) names(kind int) []string {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	return slices.Collect(maps.Keys(h.topics[kind]))
 }
 
-// count returns how many topics of a kind there are.
+// count returns the number of subscribed channels, patterns or shard channels, depending on kind.
 func (h *hub) count(kind int) int {
 	h.mu.RLock()
 	defer h.mu.RUnlock()
 	return len(h.topics[kind])
 }
 
-// checkSubscribed keeps a RESP2 connection, which can't tell a message from a reply, to what has none while it listens.
+// checkSubscribed is a precheck that restricts a subscribed RESP2 connection to the few commands that Redis allows it,
+// because such a client can't tell messages from replies.
 func checkSubscribed(c *candidate) string {
 	if c.cmd.Flags&family.FlagSubscribed != 0 || !c.session.Subscribed() || c.session.Out.Proto() != 2 {
 		return ""
@@ -329,11 +337,11 @@ func checkSubscribed(c *candidate) string {
 	return "ERR Can't execute '" + c.cmd.full + "': only (P|S)SUBSCRIBE / (P|S)UNSUBSCRIBE / PING / QUIT / RESET are allowed in this context"
 }
 
-// inSubscribedMode reports whether PING answers as to one that listens for messages.
+// inSubscribedMode reports whether the session is a subscribed RESP2 client, for which PING replies with an array.
 func (s *Session) inSubscribedMode() bool { return s.Out.Proto() == 2 && s.Subscribed() }
 
-// leaveHub ends the subscriptions of a session that changes its namespace. RESP3, the only protocol in which that may
-// happen, has its client told of each.
+// leaveHub ends the subscriptions of a session that switches to another namespace, and sends a confirmation for each.
+// Only a RESP3 client can switch while it is subscribed.
 func (e *Executor) leaveHub(s *Session) {
 	if s.pubsub.subs == nil {
 		return

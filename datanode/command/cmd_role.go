@@ -12,8 +12,8 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// ROLE and INFO replication say of the group what Redis says of a primary and its replicas, with indexes of the log for offsets. Clients find the
-// primary by them, and Sentinel's look at ROLE before they trust an address.
+// ROLE and INFO replication describe the group as Redis describes a primary and its replicas, with log indexes as
+// offsets. Clients use them to find the primary, and Sentinel clients check ROLE before they trust an address.
 
 func roleSpecs() []family.Spec {
 	return []family.Spec{{
@@ -23,8 +23,9 @@ func roleSpecs() []family.Spec {
 	}}
 }
 
-// isPrimary reports whether clients may take the node for the primary. One that the view has made so may still lack the end of its log, one that is being
-// replaced answers reads as a replica does, and one whose lease has expired may have a successor.
+// isPrimary reports whether the node should present itself to clients as the primary. Being named in the view isn't
+// enough. A new primary may still be fetching the end of the log, a primary that is being replaced only serves reads,
+// and a primary whose lease has expired may already have a successor.
 func (c *Ctx) isPrimary() bool {
 	st := c.handle.Store()
 	if !c.handle.Primary() || st.Role() != store.Primary {
@@ -51,7 +52,7 @@ func role(c *Ctx) {
 	f := c.replicationFacts()
 	if !c.isPrimary() {
 		host, port := primaryAddress(c.handle)
-		offset := int64(-1) // as in Redis without a connection
+		offset := int64(-1) // Redis reports -1 while a replica is disconnected.
 		if f.link() == linkUp {
 			offset = int64(f.AppliedIndex)
 		}
@@ -77,11 +78,12 @@ func role(c *Ctx) {
 	}
 }
 
-// replicationFacts are the node's, with the replicas in the order of their addresses. The log moves with everybody's writes, so its indexes are
-// 0 for all but admins.
+// replicationFacts returns the node's facts, with the replicas sorted by address. Log indexes would reveal other
+// tenants' write activity, so they are 0 unless the caller is an admin.
 func (c *Ctx) replicationFacts() Facts {
 	f := c.ex.node.Facts()
-	f.Followers = slices.DeleteFunc(f.Followers, func(s FollowerFacts) bool { return s.RESPAddr == "" }) // the view doesn't know it
+	// These replicas aren't in the view.
+	f.Followers = slices.DeleteFunc(f.Followers, func(s FollowerFacts) bool { return s.RESPAddr == "" })
 	slices.SortFunc(f.Followers, func(a, b FollowerFacts) int { return cmp.Compare(a.RESPAddr, b.RESPAddr) })
 	if !c.Session.auth.grant.Admin() {
 		f.AppliedIndex, f.Written.Index = 0, 0
@@ -94,7 +96,7 @@ func (c *Ctx) replicationFacts() Facts {
 
 const linkUp = "connected"
 
-// link is the state of a replica's connection to its primary, in Redis' words.
+// link returns the state of a replica's connection to its primary, as Redis' ROLE names it.
 func (f *Facts) link() string {
 	switch {
 	case f.Syncing:
@@ -105,7 +107,8 @@ func (f *Facts) link() string {
 	return "connect"
 }
 
-// primaryAddress is where clients reach the group's primary; empty when the view has none but this node.
+// primaryAddress returns the client address of the group's primary. It is empty if the view names this node, or no
+// node, as the primary.
 func primaryAddress(l StoreHandle) (host string, port int64) {
 	if l.Primary() {
 		return "", 0
@@ -115,7 +118,7 @@ func primaryAddress(l StoreHandle) (host string, port int64) {
 	return host, port
 }
 
-// splitAddress returns the parts of host:port, empty where there is no address.
+// splitAddress splits host:port. Both results are empty if the address is empty or invalid.
 func splitAddress(address string) (host, port string) {
 	host, port, _ = net.SplitHostPort(address)
 	return host, port
@@ -148,12 +151,12 @@ func infoReplication(w *infoWriter) {
 		first, length = log.First, log.Last+1-log.First
 	}
 	w.line("repl_backlog_active", 1)
-	w.line("repl_backlog_size", length) // the log has no fixed one
+	w.line("repl_backlog_size", length) // The log has no fixed capacity, so report its length.
 	w.line("repl_backlog_first_byte_offset", first)
 	w.line("repl_backlog_histlen", length)
 }
 
-// infoReplica writes what a replica says beside.
+// infoReplica writes the fields of INFO replication that are specific to a replica.
 func infoReplica(w *infoWriter, f *Facts) {
 	host, port := primaryAddress(w.handle)
 	status, silence := "up", f.LagSeconds

@@ -30,13 +30,14 @@ func processSpecs() []family.Spec {
 	}
 }
 
-// bgSave begins a save. SCHEDULE is for a Redis that rewrites its AOF meanwhile: here nothing ever stands in the way.
+// bgSave implements BGSAVE. It ignores SCHEDULE, which in Redis postpones the save until an AOF rewrite has ended,
+// because Atoll has no such rewrite.
 func bgSave(c *Ctx) {
 	if len(c.Args) > 2 || len(c.Args) == 2 && !is(c.Args[1], "schedule") {
 		c.Fail(family.ErrSyntax)
 		return
 	}
-	if c.Session.multi.running { // under a lease, which a save can't wait for
+	if c.Session.multi.running { // EXEC holds a store handle, and a save can't be started while the caller holds one.
 		if c.ex.node.Saves().Busy {
 			c.Fail(ErrSaving)
 			return
@@ -60,7 +61,8 @@ func save(c *Ctx) {
 	c.Out.OK()
 }
 
-// failSave answers an admin why there is no save: what isn't for all has no text of its own.
+// failSave replies with the reason for a failed save. ErrorText hides the details of internal errors from tenants, but
+// here the caller is an admin, and gets them.
 func (c *Ctx) failSave(err error) {
 	if text := ErrorText(err); text != string(family.ErrInternal) {
 		c.Out.Error(text)
@@ -69,13 +71,14 @@ func (c *Ctx) failSave(err error) {
 	c.Out.Error("ERR the save failed: " + oneLine(err.Error()))
 }
 
-// oneLine makes a text that may be an error reply.
+// oneLine replaces line breaks, which a RESP error reply must not contain.
 func oneLine(s string) string { return strings.NewReplacer("\r", " ", "\n", "; ").Replace(s) }
 
-// lastSave is as in Redis: a node counts as saved when it starts.
+// lastSave implements LASTSAVE.
 func lastSave(c *Ctx) { c.Out.Int(c.ex.lastSave(c.ex.node.Saves())) }
 
-// lastSave is in Unix seconds.
+// lastSave returns the time of the newest save in Unix seconds. As in Redis, it is the node's start time if there is no
+// save.
 func (e *Executor) lastSave(s Saves) int64 {
 	if s.Last.IsZero() {
 		return e.started.Unix()
@@ -83,8 +86,9 @@ func (e *Executor) lastSave(s Saves) int64 {
 	return s.Last.Unix()
 }
 
-// shutdown stops the process. SAVE and NOSAVE make no difference, since every write is in the log; NOW and FORCE
-// neither: how long connections may take to end is drain-wait's. As in Redis, there is no reply.
+// shutdown implements SHUTDOWN. SAVE and NOSAVE are ignored, because every write is already in the log. NOW and FORCE
+// are ignored too: the drain-wait setting decides how long connections may take to finish. As in Redis, there is no
+// reply on success.
 func shutdown(c *Ctx) {
 	var save, noSave, abort bool
 	for _, a := range c.Args[1:] {
@@ -115,10 +119,10 @@ func shutdown(c *Ctx) {
 	}
 }
 
-// sleepMax bounds DEBUG SLEEP.
+// sleepMax is the longest duration that DEBUG SLEEP accepts.
 const sleepMax = time.Hour
 
-// debugSleep keeps nobody waiting but its own connection: where Redis sleeps, all of it does.
+// debugSleep implements DEBUG SLEEP. It blocks only the calling connection, whereas Redis blocks the whole server.
 func debugSleep(c *Ctx) {
 	seconds, err := strconv.ParseFloat(string(c.Args[2]), 64)
 	if err != nil || math.IsNaN(seconds) || seconds < 0 || seconds > sleepMax.Seconds() {

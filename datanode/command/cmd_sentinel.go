@@ -14,17 +14,19 @@ import (
 	"github.com/atolldb/atoll/rpc/atollpb"
 )
 
-// Redis' Sentinel is a process beside the servers that knows which of them is the primary, and moves it. Many clients ask one before they connect. Here
-// every node answers as a Sentinel would, from its view, and the group is the primary's whatever name a client has for it. Nobody configures anything by
-// these commands: who leads is the metadata service's business.
+// Redis Sentinel is a separate process that knows which server is the primary and performs failovers. Many clients ask
+// a Sentinel before they connect. In Atoll, every node answers these queries from its view, and treats any master name
+// as the name of its group. The commands configure nothing, because the metadata service chooses the primary.
 //
-// Most clients have a password of its own for the Sentinel, and none by default. So who asks needs no token, unless Limits.SentinelToken is set, and is
-// told the addresses that clients use anyway. Everything else in the replies is made up, or the same for all.
+// Most clients have a separate password for Sentinel, which is empty by default. So the commands need no token unless
+// Limits.SentinelToken is set. They reveal only the addresses that clients use anyway. All other fields of the replies
+// are placeholders, or are the same for all tenants.
 
-// errNoMaster is Sentinel's for a name that it doesn't know. Here it says that the group has no primary that this node can vouch for.
+// errNoMaster is Sentinel's error for an unknown master name. Here it means that this node knows of no primary that is
+// certainly current.
 const errNoMaster = Error("ERR No such master with that name")
 
-// downAfter is after how long a silent node is called down, in seconds.
+// downAfter is the number of seconds of silence after which a node is reported as down.
 const downAfter = 3
 
 func sentinelSpecs() []family.Spec {
@@ -50,10 +52,11 @@ func sentinelSpecs() []family.Spec {
 	}}
 }
 
-// needsToken reports whether a command is one of these where they aren't for everybody.
+// needsToken reports whether the command is a SENTINEL command on a node that requires a token for them.
 func (c *candidate) needsToken() bool { return c.cmd.Group == "sentinel" && c.ex.limits.SentinelToken }
 
-// masterNames are those by which a client finds the primary that looks for its name in a list, as redis-py does.
+// masterNames returns the names under which the primary is listed. Some clients, such as redis-py, search that list for
+// their configured name.
 func (c *Ctx) masterNames() []string {
 	return c.ex.masterNames(c.handle.View(), c.Session.auth.grant.NamespaceID)
 }
@@ -66,7 +69,8 @@ func (e *Executor) masterNames(v *tenant.View, namespace uint64) []string {
 	return names
 }
 
-// sentinelAddress answers nil where no primary is known, as Sentinel does for a name that it doesn't know. Clients then ask their next Sentinel.
+// sentinelAddress implements SENTINEL GET-MASTER-ADDR-BY-NAME. If no primary is known it replies nil, as Sentinel does
+// for an unknown name, and clients then ask their next Sentinel.
 func sentinelAddress(c *Ctx) {
 	c.noteMasterName(c.Args[2])
 	primary := c.instances().primary
@@ -79,7 +83,8 @@ func sentinelAddress(c *Ctx) {
 	c.Out.BulkString(primary.port)
 }
 
-// sentinelMasters is refused to StackExchange.Redis where it looks for a server: it takes whoever has an answer for a Sentinel, which has no data.
+// sentinelMasters implements SENTINEL MASTERS. On the data port it refuses StackExchange.Redis, which sends the command
+// as a probe and treats any server that answers as a Sentinel without data.
 func sentinelMasters(c *Ctx) {
 	if !c.Session.Peer.Sentinel && c.Session.isStackExchange() {
 		c.Out.Error(unknownCommand(c.Args))
@@ -98,7 +103,8 @@ func sentinelMasters(c *Ctx) {
 	}
 }
 
-// isStackExchange goes by what that client says of itself: newer versions their library's name, and older ones a connection's.
+// isStackExchange reports whether the client is StackExchange.Redis. Its newer versions set the library name, and older
+// versions only the connection name.
 func (s *Session) isStackExchange() bool {
 	s.info.mu.Lock()
 	defer s.info.mu.Unlock()
@@ -129,18 +135,20 @@ func sentinelReplicas(c *Ctx) {
 	}
 }
 
-// sentinelOthers names the other nodes by the kind of port that this one was asked on. A node without a Sentinel port answers on its port for data.
+// sentinelOthers implements SENTINEL SENTINELS. It lists the other nodes' Sentinel ports if the request arrived on a
+// Sentinel port, and otherwise their data ports. A node without a Sentinel port is listed with its data port.
 func sentinelOthers(c *Ctx) {
 	g := c.namedGroup()
 	if g == nil {
 		return
 	}
 	others := g.others()
-	if c.Session.isStackExchange() { // which would find databases there
+	if c.Session.isStackExchange() { // This client would expect Sentinels there, and find data servers.
 		others = nil
 	}
 	if c.Session.Peer.Sentinel && len(g.roster) > 0 {
-		others = slices.DeleteFunc(others, func(i *instance) bool { return i.entry == nil }) // it is down, and its port unknown
+		// A node that isn't in the roster is down, and its port is unknown.
+		others = slices.DeleteFunc(others, func(i *instance) bool { return i.entry == nil })
 		for _, i := range others {
 			if address := i.entry.GetSentinelAddr(); address != "" {
 				i.host, i.port = splitAddress(address)
@@ -149,12 +157,13 @@ func sentinelOthers(c *Ctx) {
 	}
 	c.Out.Array(len(others))
 	for _, i := range others {
-		i.silent = 0 // whether it follows isn't asked of a Sentinel
+		i.silent = 0 // A node can answer as a Sentinel even if it isn't replicating.
 		i.describe("sentinel", i.run).and("last-hello-message", 0, "voted-leader", "?", "voted-leader-epoch", 0).write(c.Out)
 	}
 }
 
-// sentinelQuorum goes by the metadata nodes, of which a majority moves the primary.
+// sentinelQuorum implements SENTINEL CKQUORUM. It reports the metadata nodes as the Sentinels, because a majority of
+// them decides a failover.
 func sentinelQuorum(c *Ctx) {
 	if c.ex.node.Facts().ViewAge > quorumSilence {
 		c.Out.Error("NOQUORUM 0 usable Sentinels. Not enough available Sentinels to reach the specified quorum for this master. " +
@@ -167,10 +176,12 @@ func sentinelQuorum(c *Ctx) {
 	c.Out.Simple(fmt.Sprintf("OK %d usable Sentinels. Quorum and failover authorization can be reached", len(c.handle.View().Cluster().GetMetadataNodes())))
 }
 
-// quorumSilence is longer than the metadata service is ever silent.
+// quorumSilence is the age of the view after which the metadata service counts as unreachable. A working service sends
+// updates more often.
 const quorumSilence = 10 * time.Second
 
-// namedGroup returns the group for a subcommand that names it, or nil and writes the refusal.
+// namedGroup returns the group's nodes for a subcommand that takes a master name. If no primary is known, it replies
+// with an error and returns nil.
 func (c *Ctx) namedGroup() *instances {
 	c.noteMasterName(c.Args[2])
 	g := c.instances()
@@ -181,32 +192,33 @@ func (c *Ctx) namedGroup() *instances {
 	return g
 }
 
-// instances are the group's nodes that clients can reach.
+// instances holds the nodes of the group that have an address for clients.
 type instances struct {
-	primary  *instance // nil: there is none, or it may have been replaced
-	self     string    // id of this node
+	primary  *instance // Nil if there is no primary, or if it may have been replaced.
+	self     string    // This node's id.
 	replicas []*instance
 	roster   []*atollpb.RosterEntry
 }
 
-// instance is a node as a Sentinel sees it.
+// instance describes one node in the terms of Redis Sentinel.
 type instance struct {
 	id, host, port string
 	run            string
-	silent         int64                // seconds since it was last heard; -1: it isn't connected, or doesn't serve
-	entry          *atollpb.RosterEntry // nil: it isn't in the roster
+	silent         int64                // Seconds since the node was last heard from, or -1 if it is disconnected or not serving.
+	entry          *atollpb.RosterEntry // Nil if the node isn't in the primary's roster of connected nodes.
 }
 
 func (c *Ctx) instances() *instances { return c.ex.observeGroup(c.handle.View()) }
 
-// instancesIn looks at a group. The primary knows which nodes serve, and tells its replicas.
+// instancesIn returns the state of a group's nodes as this node knows it. It uses the roster, a list of the serving
+// nodes that the primary maintains and sends to its replicas.
 func (e *Executor) instancesIn(v *tenant.View, group *atollpb.Group) *instances {
 	f := e.node.Facts()
 	g := &instances{self: f.NodeID, roster: f.Roster}
 	leads := group.GetPrimary() == f.NodeID
 	linked := leads || f.SourceUp && f.LagSeconds < downAfter
 	current := f.hasRosterOf(group.GetPrimary())
-	// A node that hears neither of a primary nor of the metadata service wouldn't learn of a failover.
+	// A node that is cut off from both its group and the metadata service wouldn't learn of a failover.
 	isolated := f.ViewAge > quorumSilence && (!linked || leads && !current)
 	leaseless := linked && f.leaseExpired(group.GetPrimary()) || leads && e.sentinel.announcer.role.cutOff.Load()
 	if !isolated && !leaseless {
@@ -221,7 +233,7 @@ func (e *Executor) instancesIn(v *tenant.View, group *atollpb.Group) *instances 
 			continue
 		}
 		serving := i.entry.GetServing()
-		if !current { // the primary is new, or of an earlier release
+		if !current { // There is no roster from this primary, which is new or runs an older release.
 			serving = id == f.NodeID || slices.Contains(group.GetInSync(), id)
 		}
 		if !linked || !serving {
@@ -236,19 +248,19 @@ func (f *Facts) hasRosterOf(primary string) bool {
 	return len(f.Roster) > 0 && f.Roster[0].GetNodeId() == primary
 }
 
-// leaseExpired reports whether the last word of a primary, which may be this node, is that its lease has expired.
+// leaseExpired reports whether the latest roster from primary, which may be this node, says that its lease has expired.
 func (f *Facts) leaseExpired(primary string) bool {
 	return f.hasRosterOf(primary) && !f.Roster[0].GetServing()
 }
 
-// instance returns nil for a node without an address for clients.
+// instance returns the description of a node, or nil if the node has no address for clients.
 func (g *instances) instance(n *atollpb.Node) *instance {
 	host, port := splitAddress(n.GetRespAddr())
 	if host == "" {
 		return nil
 	}
 	i := &instance{id: n.GetId(), host: host, port: port, run: runID(n.GetId())}
-	for _, entry := range g.roster { // a node that has just reconnected may be there twice
+	for _, entry := range g.roster { // A node that has just reconnected may be listed twice. Prefer the serving entry.
 		if entry.GetNodeId() == i.id && !i.entry.GetServing() {
 			i.entry = entry
 		}
@@ -256,7 +268,7 @@ func (g *instances) instance(n *atollpb.Node) *instance {
 	return i
 }
 
-// runID has the form of Redis' ids, which some clients expect, and tells nothing else.
+// runID returns a hash of the node's id in the form of a Redis run id, 40 hex digits, which some clients expect.
 func runID(node string) string {
 	sum := sha256.Sum256([]byte(node))
 	return hex.EncodeToString(sum[:20])
@@ -266,7 +278,7 @@ func (i *instance) address() string { return net.JoinHostPort(i.host, i.port) }
 
 func (i *instance) down() bool { return i.silent < 0 || i.silent >= downAfter }
 
-// others are all but this node.
+// others returns all nodes except this one.
 func (g *instances) others() []*instance {
 	return slices.DeleteFunc(append([]*instance{g.primary}, g.replicas...), func(i *instance) bool { return i.id == g.self })
 }
@@ -279,10 +291,10 @@ func (g *instances) writeMaster(out *Reply, name string) {
 	).write(out)
 }
 
-// instanceFields is the fields of an instance and their values by turns.
+// instanceFields is a list of alternating field names and values.
 type instanceFields []string
 
-// describe returns the fields that Sentinel has of every instance, in its order.
+// describe returns the fields that Sentinel reports for every kind of instance, in Sentinel's order.
 func (i *instance) describe(kind, name string) instanceFields {
 	flags := kind
 	if i.down() {

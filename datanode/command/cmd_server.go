@@ -47,7 +47,7 @@ func serverSpecs() []family.Spec {
 	}
 }
 
-// refuse returns a command that answers with one error.
+// refuse returns a command handler that always replies with the error text.
 func refuse(text string) func(*Ctx) {
 	return func(c *Ctx) { c.Out.Error("ERR " + text) }
 }
@@ -59,7 +59,8 @@ func serverTime(c *Ctx) {
 	c.Out.BulkInt(int64(now.Nanosecond() / 1000))
 }
 
-// settings are what CONFIG GET answers, sorted. They say how Atoll behaves in Redis' terms.
+// settings returns the names and values that CONFIG GET shows, sorted by name. They describe Atoll's behavior in terms
+// of Redis' settings.
 func settings(c *Ctx) [][2]string {
 	readOnly := "yes"
 	if c.ex.limits.ForwardWrites {
@@ -90,12 +91,12 @@ func settings(c *Ctx) [][2]string {
 	return list
 }
 
-// packedSettings are how many members a collection has at most that is one row, and how long one can be, by Redis' names, new
-// and old.
+// packedSettings returns the limits up to which a collection is stored in a single row: the number of members and the
+// length of a member. They are shown under Redis' names for listpacks and under the older names for ziplists.
 func packedSettings(l *datatype.Limits) [][2]string {
 	text := func(l datatype.Limit) (members, size string) { return strconv.Itoa(l.Members), strconv.Itoa(l.Bytes) }
 	hash, hashSize := text(l.Hash)
-	list, _ := text(l.List) // of a list Redis has either, as one number
+	list, _ := text(l.List) // Redis has a single setting for lists, which is either a count or a size.
 	set, setSize := text(l.Set)
 	zset, zsetSize := text(l.ZSet)
 	return [][2]string{
@@ -117,7 +118,7 @@ func packedSettings(l *datatype.Limits) [][2]string {
 
 func configGet(c *Ctx) {
 	all := settings(c)
-	shown := make([]string, len(all)) // the name under which a setting is, if it is asked for
+	shown := make([]string, len(all)) // For each matched setting, the name to show it under.
 	spare := datatype.PatternSteps
 	for _, pattern := range c.Args[2:] {
 		m := datatype.NewPattern(bytes.ToLower(pattern))
@@ -128,7 +129,7 @@ func configGet(c *Ctx) {
 			}
 			shown[i] = s[0]
 			if !bytes.ContainsAny(pattern, "[*?") {
-				shown[i] = string(pattern) // as it was asked for
+				shown[i] = string(pattern) // Keep the client's spelling of an exact name.
 			}
 		}
 		if m.Tired {

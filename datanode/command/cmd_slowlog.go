@@ -11,19 +11,19 @@ import (
 	"github.com/atolldb/atoll/datanode/datatype"
 )
 
-// A slow log's size is bounded three times: by slowlog-max-len for each namespace, and for all by these.
+// slowlog-max-len limits each namespace's slow log. These constants limit all slow logs of a node together.
 const (
 	slowNamespacesMax = 4096
 	slowBytesMax      = 64 << 20
-	slowEntryBytes    = 256 // of an entry beside its texts
+	slowEntryBytes    = 256 // Memory of an entry in addition to its strings.
 )
 
-// slowShown is how much of a command is in the slow log, as in Redis.
+// slowShown limits the number and length of the arguments in a slow log entry, as in Redis.
 var slowShown = shownArgs{count: 32, bytes: 128}
 
 // slowEntry is one slow command.
 type slowEntry struct {
-	id, nodeID int64 // in the namespace's log, and in the node's
+	id, nodeID int64 // The id that the tenant sees, and the node-wide id that admins see.
 	namespace  uint64
 	at         time.Time
 	took       time.Duration
@@ -39,8 +39,8 @@ type slowRing struct {
 	bytes   int
 }
 
-// slowLogs are the slow logs of a node's namespaces. Those of operators, which tenants don't see, are in one of
-// their own.
+// slowLogs holds the slow log of each namespace. Admins' commands, which tenants must not see, are in a separate log
+// under adminScope.
 type slowLogs struct {
 	mu     sync.Mutex
 	rings  map[uint64]*slowRing
@@ -48,7 +48,8 @@ type slowLogs struct {
 	bytes  int
 }
 
-// scopeID is whose log a session's commands are in: its namespace's, or operators'.
+// scopeID returns the key of the session's slow log, latency events and pauses. It is adminScope for an admin, and
+// otherwise the id of the session's namespace.
 func (s *Session) scopeID() uint64 {
 	if s.auth.grant.Admin() {
 		return adminScope
@@ -56,11 +57,12 @@ func (s *Session) scopeID() uint64 {
 	return s.auth.grant.NamespaceID
 }
 
-// adminScope is no namespace's id.
+// adminScope is the scope of admins. No namespace has this id.
 const adminScope = 0
 
-// add notes an entry, and drops what is beyond the bounds.
-func (l *slowLogs) add(part uint64, e slowEntry, keep int64) {
+// add appends an entry to a scope's log, and then drops old entries until that log has at most keep entries and all
+// logs fit in slowBytesMax.
+func (l *slowLogs) add(scope uint64, e slowEntry, keep int64) {
 	e.bytes = slowEntryBytes + len(e.addr) + len(e.name)
 	for _, a := range e.args {
 		e.bytes += len(a) + 16
@@ -70,13 +72,13 @@ func (l *slowLogs) add(part uint64, e slowEntry, keep int64) {
 	if l.rings == nil {
 		l.rings = make(map[uint64]*slowRing)
 	}
-	r := l.rings[part]
+	r := l.rings[scope]
 	if r == nil {
 		if len(l.rings) >= slowNamespacesMax {
 			l.forgetOldest()
 		}
 		r = new(slowRing)
-		l.rings[part] = r
+		l.rings[scope] = r
 	}
 	e.id, e.nodeID = r.nextID, l.nextID
 	r.nextID++
@@ -87,14 +89,14 @@ func (l *slowLogs) add(part uint64, e slowEntry, keep int64) {
 	for int64(len(r.entries)) > keep {
 		l.drop(r)
 	}
-	for l.bytes > slowBytesMax { // of who holds most: nobody's log can push out another's
-		limit := r
+	for l.bytes > slowBytesMax { // Drop from the largest log, so that one tenant can't push out another's entries.
+		largest := r
 		for _, other := range l.rings {
-			if other.bytes > limit.bytes {
-				limit = other
+			if other.bytes > largest.bytes {
+				largest = other
 			}
 		}
-		l.drop(limit)
+		l.drop(largest)
 	}
 }
 
@@ -106,28 +108,29 @@ func (l *slowLogs) drop(r *slowRing) {
 	r.entries = r.entries[1:]
 }
 
-// forgetOldest forgets the log that has had no entry for longest.
+// forgetOldest deletes the log whose newest entry is the oldest.
 func (l *slowLogs) forgetOldest() {
 	var oldest uint64
 	last := int64(-1)
-	for part, r := range l.rings {
+	for scope, r := range l.rings {
 		newest := int64(0)
 		if n := len(r.entries); n > 0 {
 			newest = r.entries[n-1].nodeID
 		}
 		if last < 0 || newest < last {
-			oldest, last = part, newest
+			oldest, last = scope, newest
 		}
 	}
 	l.bytes -= l.rings[oldest].bytes
 	delete(l.rings, oldest)
 }
 
-// list returns the newest entries of one log, or of all, newest first: count of them, or with -1 all.
-func (l *slowLogs) list(part uint64, count int64) (list []slowEntry) {
+// list returns the newest count entries of a scope's log, newest first, or all entries if count is -1. For adminScope
+// it merges all logs.
+func (l *slowLogs) list(scope uint64, count int64) (list []slowEntry) {
 	l.mu.Lock()
 	for of, r := range l.rings {
-		if part == adminScope || of == part {
+		if scope == adminScope || of == scope {
 			n := int64(len(r.entries))
 			if count >= 0 {
 				n = min(n, count)
@@ -135,7 +138,7 @@ func (l *slowLogs) list(part uint64, count int64) (list []slowEntry) {
 			list = append(list, r.entries[int64(len(r.entries))-n:]...)
 		}
 	}
-	l.mu.Unlock() // those that have a slow command to note, and may hold a run's locks, don't wait for the sorting
+	l.mu.Unlock() // Sort without the lock, because callers of add may hold a batch's locks.
 	slices.SortFunc(list, func(a, b slowEntry) int { return cmp.Compare(b.nodeID, a.nodeID) })
 	if count >= 0 {
 		list = list[:min(int64(len(list)), count)]
@@ -143,12 +146,12 @@ func (l *slowLogs) list(part uint64, count int64) (list []slowEntry) {
 	return list
 }
 
-// count returns how many entries list has.
-func (l *slowLogs) count(part uint64) (n int) {
+// count returns the number of entries in a scope's log, or in all logs for adminScope.
+func (l *slowLogs) count(scope uint64) (n int) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if part != adminScope {
-		if r := l.rings[part]; r != nil {
+	if scope != adminScope {
+		if r := l.rings[scope]; r != nil {
 			n = len(r.entries)
 		}
 		return n
@@ -159,22 +162,22 @@ func (l *slowLogs) count(part uint64) (n int) {
 	return n
 }
 
-// reset empties one log, or all. Ids go on.
-func (l *slowLogs) reset(part uint64) {
+// reset empties a scope's log, or all logs for adminScope. Entry ids are not reset.
+func (l *slowLogs) reset(scope uint64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for of, r := range l.rings {
-		if part == adminScope || of == part {
+		if scope == adminScope || of == scope {
 			l.bytes -= r.bytes
 			r.entries, r.bytes = nil, 0
 		}
 	}
 }
 
-// recordSlow notes a command that took as long as somebody watches for. Its time is its own, without that of waiting for
-// locks or for the commit.
+// recordSlow adds a command to the slow log and to the latency events, if took reaches their thresholds. took is the
+// command's own execution time, without the waits for locks and for the commit.
 func (e *Executor) recordSlow(s *Session, cmd *command, args [][]byte, took time.Duration) {
-	if !s.auth.grant.Valid() { // a stranger's: nobody's log
+	if !s.auth.grant.Valid() { // An unauthenticated session has no slow log.
 		return
 	}
 	now := e.env.Clock()
@@ -209,8 +212,8 @@ func slowlogSpec() family.Spec {
 		}}
 }
 
-// slowlogGet answers Redis' six fields; an admin reads all namespaces' entries, with the namespace before
-// the client's name: client libraries refuse a seventh field.
+// slowlogGet implements SLOWLOG GET with Redis' six fields per entry. An admin gets the entries of all namespaces. The
+// namespace is then prefixed to the client's name, because client libraries reject a seventh field.
 func slowlogGet(c *Ctx) {
 	count := int64(10)
 	if len(c.Args) > 3 {
@@ -246,7 +249,7 @@ func slowlogGet(c *Ctx) {
 	}
 }
 
-// namespaceName is empty for a namespace that is gone.
+// namespaceName returns the name of a namespace, or "" if it has been deleted.
 func (c *Ctx) namespaceName(id uint64) string {
 	if ns := c.handle.View().Namespace(id); ns != nil {
 		return ns.Name

@@ -16,18 +16,20 @@ import (
 	"github.com/atolldb/atoll/datanode/store"
 )
 
-// SYNC and PSYNC are how a Redis primary begins to feed a replica: with all that it has, as an RDB file. Here the file is the whole answer. It holds the
-// session's namespace as it was at one moment, and nothing follows it, so `redis-cli --rdb` and every tool that begins like a replica takes a tenant's data
-// away. REPLCONF, by which replicas say what they understand, is answered as far as that matters.
+// In Redis, SYNC and PSYNC start replication: the primary sends all its data as an RDB file, followed by a stream of
+// commands. Atoll sends only the file, which is a snapshot of the session's namespace. That lets a tenant export its
+// data with `redis-cli --rdb`, or with any tool that connects like a replica. REPLCONF, by which a replica announces
+// its capabilities, is supported as far as these tools need it.
 
 const (
-	// exportsMax is how many namespaces a node exports at once: each holds memory and disk that its store would have given back.
+	// exportsMax is the number of namespaces that a node exports at once. Each export's snapshot pins memory and disk
+	// space that the store would otherwise free.
 	exportsMax = 4
-	// exportAhead is how much may wait for the peer, and exportWait for how long it may stay that much.
+	// An export pauses while more than exportAhead bytes are unsent, and fails if that lasts longer than exportWait.
 	exportAhead        = 1 << 20
 	exportWait         = 30 * time.Second
 	exportPollInterval = 2 * time.Millisecond
-	// exportID is how long the names of a stream and of its end are.
+	// exportID is the length of the replication id and of the end-of-file marker, in bytes.
 	exportID = 40
 )
 
@@ -37,8 +39,8 @@ const (
 )
 
 var (
-	errExportSlow = errors.New("the peer takes too little")
-	errExportOver = errors.New("the connection, or what the node serves, has ended")
+	errExportSlow = errors.New("the client reads too slowly")
+	errExportOver = errors.New("the connection or the store was closed")
 )
 
 func exportSpecs() []family.Spec {
@@ -54,30 +56,30 @@ func exportSpecs() []family.Spec {
 	}
 }
 
-// replconfOptions is what a session has said by REPLCONF.
+// replconfOptions holds the options that a session has set with REPLCONF.
 type replconfOptions struct {
-	marks     bool // it finds the end of a file by a mark, of which the length isn't known
-	functions bool // it wants these alone
+	marks     bool // The client accepts a file that ends with a marker instead of starting with its length.
+	functions bool // The client wants only the functions, and no keys.
 }
 
-// replconf takes pairs of words, as replicas of Redis and redis-cli send them.
+// replconf implements REPLCONF for the option-value pairs that Redis replicas and redis-cli send.
 func replconf(c *Ctx) {
 	if len(c.Args)%2 == 0 {
 		c.Fail(family.ErrSyntax)
 		return
 	}
-	wish := c.Session.replconf
+	options := c.Session.replconf
 	for i := 1; i < len(c.Args); i += 2 {
 		name, value := c.Args[i], c.Args[i+1]
 		switch {
 		case is(name, "capa"):
-			wish.marks = wish.marks || is(value, "eof")
+			options.marks = options.marks || is(value, "eof")
 		case is(name, "rdb-filter-only"):
-			if wish.functions = is(value, "functions"); !wish.functions && len(value) > 0 {
+			if options.functions = is(value, "functions"); !options.functions && len(value) > 0 {
 				c.Out.Error("ERR Unsupported rdb-filter-only option: " + printable(value, 128))
 				return
 			}
-		case is(name, "ack"): // which nobody answers
+		case is(name, "ack"): // REPLCONF ACK has no reply.
 			return
 		case is(name, "listening-port"), is(name, "ip-address"), is(name, "rdb-only"):
 		default:
@@ -85,11 +87,11 @@ func replconf(c *Ctx) {
 			return
 		}
 	}
-	c.Session.replconf = wish
+	c.Session.replconf = options
 	c.Out.OK()
 }
 
-// exports are the namespaces that are being exported.
+// exports is the set of namespaces that are being exported.
 type exports struct {
 	mu sync.Mutex
 	of map[uint64]bool
@@ -114,7 +116,8 @@ func (x *exports) begin(namespace uint64) (end func(), refusal Error) {
 	}, noRefusal
 }
 
-// export answers SYNC, or PSYNC, which asks to go on where a stream of before has ended: there is none.
+// export implements SYNC and, if partial is true, PSYNC. PSYNC asks to continue an earlier stream, but there never is
+// one, so it always gets a full export.
 func (c *Ctx) export(partial bool) {
 	s := c.Session
 	if s.Silenced() {
@@ -133,14 +136,15 @@ func (c *Ctx) export(partial bool) {
 		return
 	}
 	defer tx.End()
-	if err := c.ex.node.Settled(tx.Shown()); err != nil { // nobody hears of what could still be lost
+	if err := c.ex.node.Settled(tx.Shown()); err != nil { // Don't export writes that could still be lost.
 		c.Fail(err)
 		return
 	}
 	begun := c.Env.Clock()
 	out := &exportOutput{c: c, tx: tx}
 	defer func() {
-		if out.bytes > 0 && (out.err != nil || !out.done) { // also in a panic: an error would be taken for a part of the file
+		// Close the connection, even after a panic. The client would read an error reply as part of the file.
+		if out.bytes > 0 && (out.err != nil || !out.done) {
 			s.conn.drop = true
 			c.ex.log.Warn("an export has ended early", "session", s.ID, "remote_addr", s.Peer.Remote, "namespace_id", namespace, "bytes", out.bytes, "err", out.err)
 		}
@@ -152,7 +156,7 @@ func (c *Ctx) export(partial bool) {
 	}
 }
 
-// beginSnapshot begins a transaction on the namespace as it is now.
+// beginSnapshot begins a read-only transaction on a snapshot of the namespace, which holds no locks.
 func (c *Ctx) beginSnapshot(tx *store.Tx, namespace uint64) error {
 	handle, err := c.ex.node.Acquire(namespace)
 	if err != nil {
@@ -162,17 +166,18 @@ func (c *Ctx) beginSnapshot(tx *store.Tx, namespace uint64) error {
 	return handle.Store().Namespace(namespace).Still(tx)
 }
 
-// exporter writes a namespace as a file.
+// exporter writes a snapshot of a namespace as an RDB file.
 type exporter struct {
 	tx        *store.Tx
 	space     datatype.Space
-	functions bool // alone
+	functions bool // Export only the functions, and no keys.
 	now       time.Time
 	keys      int
 }
 
-// send sends what stands before the file, and the file, whose end the peer finds by a mark, or by its length. To know that, the file is made twice: what the
-// transaction sees doesn't change.
+// send writes the protocol header and the RDB file. If marks is true, a random marker ends the file. Otherwise the
+// header must contain the file's length, so the file is generated twice from the same snapshot, first only to count its
+// bytes.
 func (e *exporter) send(out *exportOutput, marks, partial bool) {
 	if partial {
 		_, _ = fmt.Fprintf(out, "+FULLRESYNC %s %d\r\n", exportName(), 0)
@@ -192,7 +197,7 @@ func (e *exporter) send(out *exportOutput, marks, partial bool) {
 
 func exportName() string { return (rand.Text() + rand.Text())[:exportID] }
 
-// write writes the file. An error of out stays with it.
+// write generates the RDB file. It ignores write errors, because out records them.
 func (e *exporter) write(out io.Writer) {
 	version := rdb.Version
 	for db := range store.Databases {
@@ -238,7 +243,8 @@ func (e *exporter) database(w *rdb.Writer, db int) {
 	}
 }
 
-// exportOutput sends what is written to the session's peer, no faster than it takes it, and than the namespace's limits let it.
+// exportOutput is an io.Writer that sends to the session's client. It blocks as needed to stay within the client's
+// reading speed and the namespace's output rate limit.
 type exportOutput struct {
 	c     *Ctx
 	tx    *store.Tx
@@ -278,7 +284,7 @@ func (o *exportOutput) write(b []byte) error {
 	return nil
 }
 
-// wait returns once the peer has taken most of what was sent.
+// wait blocks until at most exportAhead bytes are unsent and the namespace's output rate limit allows more.
 func (o *exportOutput) wait() error {
 	s, since := o.c.Session, o.c.Env.Clock()
 	for {
@@ -305,7 +311,7 @@ func (o *exportOutput) ended() error {
 	return context.Cause(o.c.ctx)
 }
 
-// exportSize counts what a file has.
+// exportSize is an io.Writer that only counts bytes. It fails once the export has been cancelled.
 type exportSize struct {
 	of    *exportOutput
 	bytes int

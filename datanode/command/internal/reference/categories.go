@@ -7,7 +7,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 )
 
-// flagNames are Redis' words for the flags that it has too.
+// flagNames maps the flags that Redis also has to Redis' names for them.
 var flagNames = [...]struct {
 	flag family.Flags
 	name string
@@ -17,7 +17,7 @@ var flagNames = [...]struct {
 	{family.FlagFast, "fast"}, {family.FlagNoAuth, "no_auth"}, {family.FlagNoMulti, "no_multi"},
 }
 
-// flagsOf are the flags that Redis would show.
+// flagsOf returns the flags that Redis' COMMAND INFO would show for the command.
 func flagsOf(cmd Command) []string {
 	var names []string
 	for _, f := range flagNames {
@@ -42,21 +42,22 @@ func flagsOf(cmd Command) []string {
 	return names
 }
 
-// readsKeys reports whether a command reads what Redis, too, has among the keys, which functions aren't.
+// readsKeys reports whether a command is a read of the keyspace in Redis' sense. FUNCTION subcommands read the store in
+// Atoll, but Redis doesn't count functions as keys.
 func readsKeys(cmd Command) bool {
 	return cmd.Flags&family.FlagReadOnly != 0 && !strings.HasPrefix(cmd.FullName, "function|")
 }
 
-// Categories are those of ACL CAT, in Redis' order.
+// Categories returns the categories that ACL CAT lists, in Redis' order.
 func Categories() []string {
 	return strings.Fields("keyspace read write set sortedset list hash string bitmap hyperloglog geo stream pubsub admin fast slow " +
 		"blocking dangerous connection transaction scripting")
 }
 
-// ownCategories are the categories of a command that don't follow from its flags.
+// ownCategories returns the command's ACL categories that don't follow from its flags, separated by spaces.
 func ownCategories(cmd Command) string {
 	if cmd.Run == nil {
-		return "" // a container
+		return "" // The command only groups subcommands.
 	}
 	switch cmd.FullName {
 	case "sort", "sort_ro":
@@ -88,7 +89,7 @@ func ownCategories(cmd Command) string {
 	return cmd.Group
 }
 
-// CategoriesOf are the ACL categories of a command, as Redis has them.
+// CategoriesOf returns the ACL categories that Redis assigns to the command.
 func CategoriesOf(cmd Command) []string {
 	own := strings.Fields(ownCategories(cmd))
 	has := func(f family.Flags) bool { return cmd.Flags&f != 0 }
@@ -113,7 +114,8 @@ func CategoriesOf(cmd Command) []string {
 	})
 }
 
-// tipsOf is what proxies and clients of clusters go by: whether a reply repeats, and how those of several nodes become one.
+// tipsOf returns Redis' command tips. Proxies and cluster clients use them to learn whether a reply is deterministic,
+// which nodes to send the command to, and how to merge the replies.
 func tipsOf(cmd Command) []string {
 	const random, unordered = "nondeterministic_output", "nondeterministic_output_order"
 	const everyNode, everyShard, byKey = "request_policy:all_nodes", "request_policy:all_shards", "request_policy:multi_shard"

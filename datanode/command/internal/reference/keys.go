@@ -6,7 +6,7 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 )
 
-// writeKeySpec writes a key specification as COMMAND INFO has it.
+// writeKeySpec writes a key specification in the format of COMMAND INFO.
 func writeKeySpec(out *family.Reply, u *family.KeyUse) {
 	out.Map(3)
 	out.BulkString("flags")
@@ -63,7 +63,7 @@ func KeysOf(c *family.Spec, args [][]byte) (keys []Key) {
 			keys, found[at] = append(keys, Key{at, flags}), true
 		}
 	}
-	for _, at := range c.Keys.Positions(args, nil) { // those that no place tells
+	for _, at := range c.Keys.Positions(args, nil) { // Add the keys that no key specification locates.
 		if !found[at] {
 			keys = append(keys, Key{at, c.Keys.Uses[len(c.Keys.Uses)-1].Flags})
 		}

@@ -45,7 +45,7 @@ func WriteInfo(out *family.Reply, cmd Command) {
 	}
 }
 
-// WriteDocs writes the map that COMMAND DOCS has for a command.
+// WriteDocs writes a command's map in the reply to COMMAND DOCS.
 func WriteDocs(out *family.Reply, cmd Command) {
 	arguments := parseArguments(cmd.Args)
 	out.Map(3 + countTrue(len(arguments) > 0, len(cmd.Subs) > 0))

@@ -8,18 +8,19 @@ import (
 	"github.com/atolldb/atoll/datanode/command/family"
 )
 
-// syntaxes has a line for each command that takes arguments: its name, and what follows that. A word in capitals is sent as it
-// is, another one stands for a value. [x] may be left out, [x ...] be there any number of times, and of (x|y) one is there.
+// syntaxes has one line for each command that takes arguments, with the command's name followed by its syntax. A word
+// in capitals is a literal keyword, and any other word stands for a value. [x] is optional, [x ...] may occur any
+// number of times, and (x|y) is a required choice.
 //
 //go:embed syntax.txt
 var syntaxes string
 
-// WithArgs gives the specs what syntax.txt says of them.
+// WithArgs sets the Args field of the specs and their subcommands from syntax.txt, and returns specs.
 func WithArgs(specs []family.Spec) []family.Spec {
 	args := make(map[string]string)
 	for line := range strings.Lines(syntaxes) {
 		name, rest, _ := strings.Cut(strings.TrimSpace(line), " ")
-		args[name] += rest + "\n" // of a container, a line for each subcommand
+		args[name] += rest + "\n" // A command with subcommands has one line for each.
 	}
 	for i := range specs {
 		s := &specs[i]
@@ -39,10 +40,10 @@ func WithArgs(specs []family.Spec) []family.Spec {
 	return specs
 }
 
-// argument is one of COMMAND DOCS, which clients make hints of.
+// argument describes one argument in the reply to COMMAND DOCS. Clients use these descriptions to show syntax hints.
 type argument struct {
-	name, kind  string // the kind is Redis' type
-	token       string // the word that it is sent as, or stands behind
+	name, kind  string // kind is Redis' argument type, such as "key" or "oneof".
+	token       string // The keyword that is the whole argument, or that precedes its value.
 	optional    bool
 	multiple    bool
 	repeatToken bool // The token is repeated with every value.
@@ -55,7 +56,8 @@ const (
 	kindBlock = "block"
 )
 
-// syntaxReader reads a line of syntax.txt behind the name. It panics where that makes no sense: the line is a constant of the program.
+// syntaxReader parses the part of a line of syntax.txt that follows the command's name. It panics on malformed input,
+// because the file is compiled into the program.
 type syntaxReader struct{ text string }
 
 func parseArguments(text string) []argument {
@@ -63,7 +65,7 @@ func parseArguments(text string) []argument {
 	return r.sequence()
 }
 
-// sequence reads arguments up to the end of what they are in.
+// sequence parses arguments up to the end of the enclosing group or alternative.
 func (r *syntaxReader) sequence() (list []argument) {
 	for {
 		r.text = strings.TrimLeft(r.text, " ")
@@ -73,7 +75,7 @@ func (r *syntaxReader) sequence() (list []argument) {
 		case strings.ContainsAny(r.text[:1], "[("):
 			a := r.group()
 			n := a.repeated(list)
-			a.optional = a.optional && n == 0 // it must be there once
+			a.optional = a.optional && n == 0 // In "x [x ...]", x is required once.
 			list = append(list[:len(list)-n], a)
 		default:
 			n := strings.IndexAny(r.text, " |])")
@@ -86,7 +88,8 @@ func (r *syntaxReader) sequence() (list []argument) {
 	}
 }
 
-// repeated returns how many of the last in a list the argument repeats: combine they are one.
+// repeated returns how many arguments at the end of list are repeated by a, as in "key value [key value ...]", or 0.
+// The caller merges them with a.
 func (a *argument) repeated(list []argument) int {
 	once := *a
 	once.optional, once.multiple, once.repeatToken = false, false, false
@@ -100,13 +103,13 @@ func (a *argument) repeated(list []argument) int {
 	return len(parts)
 }
 
-// group reads what is in brackets.
+// group parses a group in square brackets or parentheses.
 func (r *syntaxReader) group() argument {
 	optional, many := r.text[0] == '[', false
 	var ways []argument
 	for end := byte('|'); end == '|'; {
 		r.text = r.text[1:]
-		ways = append(ways, executeShared(r.sequence()))
+		ways = append(ways, combine(r.sequence()))
 		if rest, dots := strings.CutPrefix(r.text, "..."); dots {
 			many, r.text = true, rest
 		}
@@ -122,13 +125,14 @@ func (r *syntaxReader) group() argument {
 	return a
 }
 
-// executeShared makes one argument of several. A word before a single one is its token.
-func executeShared(list []argument) argument {
+// combine turns a sequence of arguments into one argument. A leading keyword becomes the token of the rest, if
+// possible.
+func combine(list []argument) argument {
 	if len(list) == 1 {
 		return list[0]
 	}
 	if first := list[0]; first.kind == kindToken {
-		if rest := executeShared(list[1:]); rest.token == "" && !rest.optional {
+		if rest := combine(list[1:]); rest.token == "" && !rest.optional {
 			rest.token = first.token
 			return rest
 		}
@@ -158,7 +162,7 @@ func parseWord(text string) argument {
 	return argument{name: text, kind: kind}
 }
 
-// writeArguments writes them as COMMAND DOCS does.
+// writeArguments writes a list of arguments in the format of COMMAND DOCS.
 func writeArguments(out *family.Reply, list []argument) {
 	out.Array(len(list))
 	for i := range list {
