@@ -9,30 +9,36 @@ import (
 	"github.com/atolldb/atoll/datanode/store/fence"
 )
 
-// Ranks counts the score rows of a sorted set, or the times of a hash's fields, without walking over most of them. Whatever is walked over leaves fences, from which the
-// next walk begins; what a walk costs is bounded by what it would without any, and then by the few hundred rows between two fences,
-// and those that were added there since. It holds until the transaction writes.
+// Ranks answers rank and count queries over the score rows of a sorted set, or the expiry rows of a hash's fields,
+// without scanning most of them.
+//
+// Each scan leaves fences in a shared fence.Index. A fence is a position in the row order whose rank is known, and
+// later scans start at the nearest fence. A first query costs no more than a plain scan. Later queries scan only the
+// few hundred rows between two fences, plus the rows that were inserted there since.
+//
+// A Ranks is valid until the transaction's next write.
 type Ranks struct {
 	tx      *Tx
 	db      DB
 	key     []byte
 	version uint64
 	sub     Sub
-	first   []byte // no row lies before it
+	first   []byte // A lower bound for the names of all rows.
 	rows    int64
 	prefix  []byte
-	index   *fence.Index // of what is committed
+	index   *fence.Index // Counts only committed rows. The transaction's own changes are in own.
 	own     []rankDelta
 }
 
-// rankDelta is how many rows more than are committed the transaction sees up to a name, and with it.
+// rankDelta is the net number of rows that the transaction has inserted up to and including a name.
 type rankDelta struct {
 	name []byte
 	more int64
 }
 
-// Ranks opens the rows of a sorted set's scores (SubScore), or of a hash's fields at their times (SubTime); rows is how many there are, as the
-// transaction sees them. Its caller knows that none lies before from.
+// Ranks returns a Ranks for a sorted set's scores (SubScore) or a hash's field expiry times (SubTime). rows is the
+// number of such rows, including the transaction's own changes. The caller guarantees that no row's name is less than
+// from.
 func (tx *Tx) Ranks(db DB, key []byte, version uint64, s Sub, from []byte, rows int64) *Ranks {
 	r := &Ranks{tx: tx, db: db, key: key, version: version, sub: s, first: from, rows: rows}
 	r.prefix = appendSubPrefix(nil, db.ks.prefix, s.kind(), key, version)
@@ -55,7 +61,7 @@ func (tx *Tx) Ranks(db DB, key []byte, version uint64, s Sub, from []byte, rows 
 	return r
 }
 
-// names yields the names in bounds.
+// names yields the rows within the bounds, starting no earlier than r.first.
 func (r *Ranks) names(b Bounds) iter.Seq2[[]byte, []byte] {
 	if bytes.Compare(b.From, r.first) < 0 {
 		b.From = r.first
@@ -63,7 +69,7 @@ func (r *Ranks) names(b Bounds) iter.Seq2[[]byte, []byte] {
 	return r.tx.Subs(r.db, r.key, r.version, r.sub, b)
 }
 
-// ownBelow is how many rows more than are committed lie before a name.
+// ownBelow returns the net number of rows that the transaction has inserted before a name.
 func (r *Ranks) ownBelow(name string) int64 {
 	i := sort.Search(len(r.own), func(i int) bool { return string(r.own[i].name) >= name })
 	if i == 0 {
@@ -72,10 +78,11 @@ func (r *Ranks) ownBelow(name string) int64 {
 	return r.own[i-1].more
 }
 
-// fenceRange is the rows between two fences, nil where there is none, with the ranks that the transaction sees.
+// fenceRange is the range between two adjacent fences. from or to is nil at either end of the collection. The ranks
+// include the transaction's own changes.
 type fenceRange struct {
 	from, to   []byte
-	below, end int64 // rows before from, and before to
+	below, end int64 // The number of rows before from, and before to.
 }
 
 func (r *Ranks) fenceRange(b fence.Block) fenceRange {
@@ -89,17 +96,21 @@ func (r *Ranks) fenceRange(b fence.Block) fenceRange {
 	return s
 }
 
-// fenceCandidate is a name that a walk could leave a fence at, so many rows after its start.
+// fenceCandidate is a name at which a scan could add a fence, with the number of rows between the start of the scan and
+// that name.
 type fenceCandidate struct {
 	name string
 	rows int64
 }
 
-// nameMax is the longest name of a fence. Most are much shorter than a member: enough to tell two neighbours apart.
+// nameMax is the maximum length of a fence's name, in bytes. Most fence names are much shorter than a member, because a
+// fence needs only the prefix that separates two adjacent rows.
 const nameMax = 256
 
-// walk counts rows up to the one behind so many others, whose name it returns, or up to the end of the bounds.
-func (r *Ranks) walk(b Bounds, most int64) (name []byte, rows int64, trail []fenceCandidate) {
+// walk passes over skip rows within the bounds, and returns the name of the next row. If the bounds end first, or skip
+// is -1, name is nil. rows is the number of rows that were passed, and candidates lists the possible fences along the
+// way.
+func (r *Ranks) walk(b Bounds, skip int64) (name []byte, rows int64, candidates []fenceCandidate) {
 	step := r.index.Step()
 	next := step
 	var last []byte
@@ -111,20 +122,20 @@ func (r *Ranks) walk(b Bounds, most int64) (name []byte, rows int64, trail []fen
 				low, high = at, last
 			}
 			if n := separatorLen(low, high); n <= nameMax {
-				trail = append(trail, fenceCandidate{string(high[:n]), rows})
+				candidates = append(candidates, fenceCandidate{string(high[:n]), rows})
 			}
 		}
-		if rows == most {
-			return bytes.Clone(at), rows, trail
+		if rows == skip {
+			return bytes.Clone(at), rows, candidates
 		}
 		if rows++; rows == next {
 			last = append(last[:0], at...)
 		}
 	}
-	return nil, rows, trail
+	return nil, rows, candidates
 }
 
-// separatorLen returns how much of high it takes to lie behind low, which is less.
+// separatorLen returns the length of the shortest prefix of high that sorts after low. low must be less than high.
 func separatorLen(low, high []byte) int {
 	n := 0
 	for n < len(low) && low[n] == high[n] {
@@ -133,12 +144,13 @@ func separatorLen(low, high []byte) int {
 	return n + 1
 }
 
-// addFences puts up fences where a walk has passed that began, in its direction, with so many rows below.
-func (r *Ranks) addFences(trail []fenceCandidate, below int64, reverse bool) {
-	if len(trail) == 0 {
+// addFences adds the fences that a scan has found to the index. below is the number of rows that sort before the scan's
+// starting point.
+func (r *Ranks) addFences(candidates []fenceCandidate, below int64, reverse bool) {
+	if len(candidates) == 0 {
 		return
 	}
-	for _, p := range trail {
+	for _, p := range candidates {
 		at := below + p.rows
 		if reverse {
 			at = below - p.rows
@@ -150,15 +162,16 @@ func (r *Ranks) addFences(trail []fenceCandidate, below int64, reverse bool) {
 	}
 }
 
-// Below returns how many rows lie before a name.
+// Below returns the number of rows that sort before name.
 func (r *Ranks) Below(name []byte) int64 {
 	s := r.fenceRange(r.index.Find(name))
-	_, rows, trail := r.walk(Bounds{From: s.from, To: name}, -1)
-	r.addFences(trail, s.below, false)
+	_, rows, candidates := r.walk(Bounds{From: s.from, To: name}, -1)
+	r.addFences(candidates, s.below, false)
 	return s.below + rows
 }
 
-// At returns the name of the row with that many before it, nil if there is none. It walks from the nearer fence.
+// At returns the name of the row with the given zero-based rank, or nil if there is none. It scans from the nearer
+// fence.
 func (r *Ranks) At(rank int64) []byte {
 	if rank < 0 || rank >= r.rows {
 		return nil
@@ -172,17 +185,21 @@ func (r *Ranks) At(rank int64) []byte {
 	if skip < 0 {
 		b, skip = Bounds{To: b.From, Reverse: true}, below-1-rank
 	}
-	name, _, trail := r.walk(b, skip)
-	r.addFences(trail, below, b.Reverse)
+	name, _, candidates := r.walk(b, skip)
+	r.addFences(candidates, below, b.Reverse)
 	return name
 }
 
-// worthFencing says whether to walk from a stretch's fence on, so that the walk leaves others, where one of so many rows would do.
+// worthFencing chooses between two ways to answer a query that starts inside s. A direct scan of the given number of
+// rows adds no fences, because its starting rank is unknown. A scan from the fence at the start of s may be longer, but
+// adds fences. worthFencing returns true, for the second way, if s is short or if direct scans have cost enough
+// already.
 func (r *Ranks) worthFencing(s fenceRange, rows int64) bool {
 	return s.end-s.below <= max(rows, 2*r.index.Step()) || r.index.Due()
 }
 
-// Count returns how many rows are in bounds. It walks over no others, unless that has become worth it.
+// Count returns the number of rows within the bounds. It scans rows outside of the bounds only if the fences that this
+// adds are worth the cost.
 func (r *Ranks) Count(b Bounds) int64 {
 	end := r.rows
 	if b.From == nil {
@@ -203,12 +220,13 @@ func (r *Ranks) Count(b Bounds) int64 {
 		}
 		end = r.Below(b.To)
 	}
-	_, rows, trail := r.walk(Bounds{From: b.From, To: s.to}, -1)
-	r.addFences(trail, s.end-rows, false)
+	_, rows, candidates := r.walk(Bounds{From: b.From, To: s.to}, -1)
+	r.addFences(candidates, s.end-rows, false)
 	return end - (s.end - rows)
 }
 
-// Skip returns bounds without their first rows, or in reverse without their last; ok is false if they have no more than that.
+// Skip returns b narrowed to exclude the given number of rows at its start, or at its end if b.Reverse is set. ok is
+// false if no rows remain.
 func (r *Ranks) Skip(b Bounds, rows int64) (rest Bounds, ok bool) {
 	start, below := b.From, int64(0)
 	if b.Reverse {

@@ -8,31 +8,32 @@ import (
 	"github.com/atolldb/atoll/datanode/store/fence"
 )
 
-// rankCache holds the fences of the sorted sets that were asked for ranks, by the prefix of their score rows, and of the hashes whose fields were counted
-// that have run out, by that of their times. It hears of every such row that is
-// applied. The sets that were not asked for the longest time go first; to be asked again costs them a walk.
+// rankCache is an LRU cache of the fence indexes that Ranks uses. It is keyed by the common prefix of a sorted set's
+// score rows, or of a hash's field expiry rows. The applier reports every change to such a row, which keeps the counts
+// exact. After an index is evicted, the next query rebuilds it with a scan.
 type rankCache struct {
-	limit    int // bytes; one set alone may take more
+	limit    int // The memory limit in bytes. A single index may exceed it.
 	nonEmpty atomic.Bool
 
 	mu    sync.Mutex
 	bytes int
-	sets  map[string]*list.Element // of *rankedSet
-	used  list.List                // the last one asked first
+	sets  map[string]*list.Element // The elements' values are of type *rankedSet.
+	used  list.List                // The most recently used set comes first.
 }
 
 type rankedSet struct {
 	prefix string
 	index  *fence.Index
-	bytes  int // as they were last counted
+	bytes  int // The set's memory as of the last updateSize.
 }
 
 const (
-	rankedRows  = 1024 // smaller sets are walked over
-	rankedBytes = 256  // of memory, beside prefix and fences, about
+	rankedRows  = 1024 // Sets with fewer rows aren't cached, but scanned each time.
+	rankedBytes = 256  // The approximate memory of a cache entry, without its prefix and fences.
 )
 
-// open returns the fences of a set that has so many committed rows.
+// open returns the fence index for a prefix, and creates it if needed. rows is the number of committed rows with that
+// prefix.
 func (t *rankCache) open(prefix []byte, rows int64) *fence.Index {
 	if rows < rankedRows {
 		return fence.New(rows)
@@ -50,14 +51,15 @@ func (t *rankCache) open(prefix []byte, rows int64) *fence.Index {
 	}
 	t.used.MoveToFront(e)
 	s := e.Value.(*rankedSet)
-	if s.index == nil || s.index.Rows() != rows { // a primary of an older version may log a row that comes back as no change
+	// The count can be wrong if the primary runs an older release, which may log a write of a row that already exists.
+	if s.index == nil || s.index.Rows() != rows {
 		s.index = fence.New(rows)
 		t.updateSize(s)
 	}
 	return s.index
 }
 
-// fencesAdded is called after fences were added.
+// fencesAdded updates the memory accounting after an index has grown, and evicts other indexes if necessary.
 func (t *rankCache) fencesAdded(prefix []byte) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -77,7 +79,9 @@ func (t *rankCache) updateSize(s *rankedSet) {
 	}
 }
 
-// rowChanged takes a row of a score or a time that was applied. Each one that is counted comes or goes: flip has left out what is no change.
+// rowChanged updates the cached index, if there is one, after a score row or field expiry row was applied. came is true
+// for an insertion and false for a deletion. Each call changes the count by one, because Tx.toggleCounted never logs a
+// write that changes nothing.
 func (t *rankCache) rowChanged(s Sub, key []byte, came bool) {
 	if !t.nonEmpty.Load() {
 		return

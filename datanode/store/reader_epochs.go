@@ -5,17 +5,18 @@ import (
 	"sync/atomic"
 )
 
-// epochGate lets runs in by one of two doors. Who has to wait for those that are in shuts their door and opens the other, so that
-// nobody else waits for the longest of them.
+// epochGate is a read-write lock that can also wait for its current readers without blocking new ones. Readers, which
+// are transactions, join one of two alternating epochs. awaitReaders sends new readers to the other epoch and waits for
+// the old epoch to drain. With a single RWMutex, every new reader would have to wait for the slowest old one.
 type epochGate struct {
-	current atomic.Uint32 // the door for who comes next, modulo 2
+	current atomic.Uint32 // Modulo 2, the index of the epoch that new readers join.
 	epochs  [2]ReaderEpoch
 }
 
-// ReaderEpoch is where a run came in.
+// ReaderEpoch is the read lock that Store.Enter returns. The caller releases it with Leave.
 type ReaderEpoch struct{ mu sync.RWMutex }
 
-// Leave ends what Enter began.
+// Leave releases the read lock that Store.Enter took.
 func (d *ReaderEpoch) Leave() { d.mu.RUnlock() }
 
 func (g *epochGate) enter() *ReaderEpoch {
@@ -23,32 +24,33 @@ func (g *epochGate) enter() *ReaderEpoch {
 		open := g.current.Load()
 		d := &g.epochs[open%2]
 		if !d.mu.TryRLock() {
-			if g.current.Load() != open { // it is being shut: the wait would be for the longest of those inside
+			// awaitReaders is draining this epoch. Join the other one instead of waiting for the slowest reader.
+			if g.current.Load() != open {
 				continue
 			}
-			d.mu.RLock() // until who has closed both has done
+			d.mu.RLock() // Lock has closed both epochs, so wait for Unlock.
 		}
-		if g.current.Load() == open { // else who has opened the other door may not have seen this run
+		if g.current.Load() == open { // If the epoch has changed, awaitReaders may have missed this reader, so try again.
 			return d
 		}
 		d.mu.RUnlock()
 	}
 }
 
-// awaitReaders returns once all who were in have left. One may call it at a time.
+// awaitReaders returns once all readers that entered before the call have left. Calls must not overlap.
 func (g *epochGate) awaitReaders() {
 	before := &g.epochs[g.current.Add(1)%2^1]
 	before.mu.Lock()
-	before.mu.Unlock() //nolint:staticcheck // it is empty now, and that was the point
+	before.mu.Unlock() //nolint:staticcheck // The lock is taken only to wait for the readers.
 }
 
-// Lock returns once all have left, and keeps everybody out until Unlock.
+// Lock waits until all readers have left, and blocks new readers until Unlock.
 func (g *epochGate) Lock() {
 	g.epochs[0].mu.Lock()
 	g.epochs[1].mu.Lock()
 }
 
-// Unlock opens the gate again.
+// Unlock lets readers enter again.
 func (g *epochGate) Unlock() {
 	g.epochs[1].mu.Unlock()
 	g.epochs[0].mu.Unlock()

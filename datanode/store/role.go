@@ -7,30 +7,30 @@ import (
 	"github.com/atolldb/atoll/datanode/replog"
 )
 
-// Role is what a node may do with its store.
+// Role is a store's role in replication. It decides which kind of writes the store accepts.
 type Role uint8
 
-// The roles. Only a primary's Commit succeeds; only a replica's Append does.
+// The roles. Commit can write only on a primary, and Append only on a replica.
 const (
 	Replica Role = iota
 	Primary
-	Quiesced // a primary that has stopped acknowledging writes for a planned promotion
+	Quiesced // A primary that has stopped accepting writes for a planned switchover.
 )
 
-// BeginEpoch makes the store a primary's: the first entry of the epoch goes into the log, and Commit
-// is open. The log's end must be the position that the epoch was given for.
+// BeginEpoch makes the store the primary of a new epoch. It appends and fsyncs the epoch's first log entry, after which
+// transactions can commit. The log must still end at the position for which this node was granted the epoch.
 func (s *Store) BeginEpoch(epoch uint64, history string, revision uint64) error {
 	s.replica.mu.Lock()
 	defer s.replica.mu.Unlock()
 	s.life.stopping.Add(1)
 	defer s.life.stopping.Add(-1)
-	s.life.gate.Lock() // no run that began on a replica goes on
+	s.life.gate.Lock() // Wait for all transactions that began while the store was a replica.
 	defer s.life.gate.Unlock()
 	c := &s.committer
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.role == Primary {
-		return errors.New("begin epoch: the store is a primary's already")
+		return errors.New("begin epoch: the store is already a primary")
 	}
 	if s.life.closed || s.health.failed.Load() {
 		return ErrClosed
@@ -68,8 +68,8 @@ func (s *Store) BeginEpoch(epoch uint64, history string, revision uint64) error 
 	return nil
 }
 
-// Resume makes the store a primary's again in the epoch of its log's end: after a planned promotion
-// was given up, or after a restart of the process on the same boot.
+// Resume makes the store the primary again, in the epoch of its last log entry. It is used after a planned switchover
+// was abandoned, or after the process restarted without a reboot of the machine.
 func (s *Store) Resume() {
 	s.replica.mu.Lock()
 	defer s.replica.mu.Unlock()
@@ -86,8 +86,8 @@ func (s *Store) Resume() {
 	c.setRole(Primary)
 }
 
-// Stop ends acknowledging writes: for good as a replica, or until Resume as Quiesced. When it returns,
-// no write is under way, and the log's end is final.
+// Stop makes the store stop accepting writes. The new role is Replica for a demotion, or Quiesced for a pause that
+// Resume can end. When Stop returns, no commit is in progress, so the end of the log is final.
 func (s *Store) Stop(to Role) {
 	s.life.stopping.Add(1)
 	defer s.life.stopping.Add(-1)
@@ -102,18 +102,18 @@ func (s *Store) Stop(to Role) {
 	}
 }
 
-// Awaited reports whether everybody waits for the runs that are under way: the store's role changes, or it closes. A run that can be given up
-// should be.
+// Awaited reports whether a role change or Close is waiting for the running transactions, which blocks all new ones. A
+// long transaction should then abort if it can.
 func (s *Store) Awaited() bool { return s.life.stopping.Load() > 0 || s.life.closing.Load() }
 
-// Role returns what the store's node may do.
+// Role returns the store's current role.
 func (s *Store) Role() Role {
 	s.committer.mu.Lock()
 	defer s.committer.mu.Unlock()
 	return s.committer.role
 }
 
-// Duty returns what the store's node may do, and what is closed once that is something else.
+// Duty returns the store's current role, and a channel that is closed when the role changes.
 func (s *Store) Duty() (Role, <-chan struct{}) {
 	c := &s.committer
 	c.mu.Lock()

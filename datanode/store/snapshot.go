@@ -9,36 +9,38 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// precedes says that a walk meets a before b.
+// precedes reports whether key a comes before key b in the direction of a scan.
 func precedes(a, b []byte, reverse bool) bool {
 	c := bytes.Compare(a, b)
 	return c < 0 && !reverse || c > 0 && reverse
 }
 
-// cursor walks over rows in order.
+// cursor iterates over rows in key order.
 type cursor interface {
-	Row() *writebuffer.Row // valid until Next; nil at the end
+	Row() *writebuffer.Row // Row returns the current row, valid until Next, or nil at the end.
 	Next()
 }
 
-// snapshot is the rows of all layers as they were at one moment.
+// snapshot is a merging iterator over a point-in-time view of the store. It merges several layers, in which newer rows
+// shadow older ones: layer 0 is the transaction's write set, then come the write buffers from newest to oldest, and
+// Pebble is last.
 type snapshot struct {
 	buffers         writeBuffers
 	views           []writebuffer.View
-	viewCursors     []writebuffer.Cursor // of each
+	viewCursors     []writebuffer.Cursor // One cursor for each view.
 	pebble          pebbleCursor
-	cursors         []cursor           // newest first; the last one is Pebble's
-	heads           []*writebuffer.Row // where they are; nil at the end
+	cursors         []cursor           // One cursor for each layer.
+	heads           []*writebuffer.Row // The current row of each cursor, or nil at its end.
 	reverse         bool
-	hasRangeDeletes bool   // one of the views has removed a range
-	layer           int    // the one that the last row came from
-	until           []byte // where another layer's rows begin; nil: they have none
-	spillCount      int    // the transaction's when it was opened
+	hasRangeDeletes bool   // Whether any view has a range deletion.
+	layer           int    // The layer that has the current row.
+	until           []byte // The next key in any other layer, or nil if they are all exhausted.
+	spillCount      int    // The transaction's txSpill.count when the snapshot was opened.
 }
 
 var snapshotPool = sync.Pool{New: func() any { return new(snapshot) }}
 
-// openSnapshot looks at the store as it is now.
+// openSnapshot opens a snapshot of the store's current state.
 func (s *Store) openSnapshot() (*snapshot, error) {
 	v := snapshotPool.Get().(*snapshot)
 	for {
@@ -52,7 +54,8 @@ func (s *Store) openSnapshot() (*snapshot, error) {
 			l.unpin()
 			return nil, err
 		}
-		if s.buffers.list.Load() == l { // else Pebble may show what came after the views
+		// If the list of buffers has changed, Pebble may have rows that are newer than the views, so try again.
+		if s.buffers.list.Load() == l {
 			v.buffers, v.pebble.it = *l, it
 			break
 		}
@@ -65,14 +68,14 @@ func (s *Store) openSnapshot() (*snapshot, error) {
 	return v, nil
 }
 
-// initCursors gives each view a walk.
+// initCursors allocates one cursor for each view.
 func (v *snapshot) initCursors() {
 	v.viewCursors = slices.Grow(v.viewCursors[:0], len(v.views))[:len(v.views)]
 }
 
 func (v *snapshot) close() {
-	_ = v.pebble.it.Close()       // a read error has surfaced at the read
-	clear(v.views[:cap(v.views)]) // a second look may have had fewer
+	_ = v.pebble.it.Close()       // Any error was already reported by the read that caused it.
+	clear(v.views[:cap(v.views)]) // A retry in openSnapshot may have left views beyond the length.
 	for i := range v.viewCursors {
 		v.viewCursors[i].Forget()
 	}
@@ -83,7 +86,7 @@ func (v *snapshot) close() {
 	snapshotPool.Put(v)
 }
 
-// seek goes to the first of the rows in [lower, upper), and of own above them.
+// seek starts a scan of [lower, upper) and moves to its first row. own is the cursor over the transaction's write set.
 func (v *snapshot) seek(own cursor, lower, upper []byte, reverse bool) {
 	v.reverse, v.hasRangeDeletes = reverse, slices.ContainsFunc(v.views, writebuffer.View.Removes)
 	v.cursors = append(v.cursors[:0], own)
@@ -100,24 +103,25 @@ func (v *snapshot) seek(own cursor, lower, upper []byte, reverse bool) {
 	v.pickLayer()
 }
 
-// row returns the row that the sight is on, deleted ones too; nil is the end.
+// row returns the current row, which may be a tombstone, or nil at the end.
 func (v *snapshot) row() *writebuffer.Row { return v.heads[v.layer] }
 
-// next goes to the next row. Most come from the layer of the one before.
+// next moves to the next row. That row is usually in the same layer, so the layers are compared again only when the
+// scan reaches v.until.
 func (v *snapshot) next() {
 	if r := v.advance(v.layer); r == nil || v.until != nil && !precedes(r.Key, v.until, v.reverse) {
 		v.pickLayer()
 	}
 }
 
-// advance moves a layer's cursor on.
+// advance moves one layer's cursor to its next row, and returns that row.
 func (v *snapshot) advance(layer int) *writebuffer.Row {
 	v.cursors[layer].Next()
 	v.heads[layer] = v.cursors[layer].Row()
 	return v.heads[layer]
 }
 
-// pickLayer looks for the layer that has the next row, and passes older versions of it.
+// pickLayer selects the layer that has the next row, and skips the shadowed versions of that row in older layers.
 func (v *snapshot) pickLayer() {
 	v.layer, v.until = 0, nil
 	var r *writebuffer.Row
@@ -137,7 +141,7 @@ func (v *snapshot) pickLayer() {
 	}
 }
 
-// rangeDeleted says that a range of a layer above has removed the row.
+// rangeDeleted reports whether a range deletion in a write buffer that is newer than the given layer covers key.
 func (v *snapshot) rangeDeleted(key []byte, layer int) bool {
 	for i := range v.views[:max(0, min(layer-1, len(v.views)))] {
 		if v.views[i].Removed(key) {
@@ -147,17 +151,19 @@ func (v *snapshot) rangeDeleted(key []byte, layer int) bool {
 	return false
 }
 
-// writeCursor walks over what a run has written. Most walks want the first row alone, so the others are put in order behind it.
+// writeCursor iterates over the rows that a transaction has written. Most scans need only the first row, so the cursor
+// keeps that row in front and sorts the others at the first call of Next.
 type writeCursor struct {
-	all, rows    []txRow // all of them, and those that are still to come
-	highWater    int     // in all since it was cleared
-	lower, upper []byte  // what it shows of them
+	all, rows    []txRow // All rows, and the rows that remain to be returned.
+	highWater    int     // The greatest length of all since it was last cleared.
+	lower, upper []byte  // Only rows in [lower, upper) are returned.
 	reverse      bool
 	sorted       bool
 	row          writebuffer.Row
 }
 
-// setBounds has the cursor show the rows in [lower, upper), which lie behind those that it has shown.
+// setBounds restricts the cursor to [lower, upper). The cursor can't move back, so the range must come after the rows
+// that it has already passed.
 func (c *writeCursor) setBounds(lower, upper []byte) {
 	c.lower, c.upper = lower, upper
 	shown := func(key []byte) bool {
@@ -178,7 +184,7 @@ func (c *writeCursor) setBounds(lower, upper []byte) {
 	c.rows = rest
 }
 
-// add appends a row that isn't in order yet, but for the first one.
+// add appends p to the unsorted rows, and keeps the row that comes first in scan order at index 0.
 func (c *writeCursor) add(rows []txRow, p *txRow) []txRow {
 	rows = append(rows, *p)
 	if first := &rows[0]; precedes(p.key, first.key, c.reverse) {
@@ -212,16 +218,16 @@ func (c *writeCursor) Next() {
 	}
 }
 
-// pebbleCursor is a cursor of Pebble's rows.
+// pebbleCursor adapts a Pebble iterator to the cursor interface.
 type pebbleCursor struct {
 	it           *pebble.Iterator
 	reverse      bool
 	ok           bool
-	err          error // why it has ended, if not with its last row
+	err          error // The error that ended the scan early, or nil.
 	row          writebuffer.Row
-	skipped      int  // removed rows that Pebble has passed over to get to the first one, about
-	countSkipped bool // to get to each
-	steps        int  // of Pebble until now, if it counts
+	skipped      int  // The approximate number of tombstones that Pebble skipped to reach the first row.
+	countSkipped bool // If set, skipped also counts the tombstones before each later row.
+	steps        int  // The last result of stepCount.
 }
 
 func (c *pebbleCursor) seek(lower, upper []byte, reverse bool) {
@@ -247,7 +253,7 @@ func (c *pebbleCursor) read() {
 		c.ok, c.err = false, err
 		return
 	}
-	c.row.Key, c.row.Value, c.row.Here = c.it.Key(), v, true // a literal would be built and then copied, for each row
+	c.row.Key, c.row.Value, c.row.Here = c.it.Key(), v, true // Assigning a struct literal would cost an extra copy for each row.
 }
 
 func (c *pebbleCursor) Row() *writebuffer.Row {
@@ -271,7 +277,8 @@ func (c *pebbleCursor) Next() {
 	c.read()
 }
 
-// stepCount is how many rows and removals Pebble has looked at in this walk.
+// stepCount returns the number of internal keys, including tombstones, that Pebble has stepped over since the last
+// seek.
 func (c *pebbleCursor) stepCount() int {
 	s := c.it.Stats()
 	return s.ForwardStepCount[pebble.InternalIterCall] + s.ReverseStepCount[pebble.InternalIterCall]

@@ -2,22 +2,23 @@ package store
 
 import "github.com/cockroachdb/pebble/v2"
 
-// Stats is what a store tells when its metrics are asked for.
+// Stats holds a store's metrics at one point in time.
 type Stats struct {
 	*pebble.Metrics
 	Total            Counters
-	AsideBytes       int64  // of databases that were flushed, and are kept for a while
-	RowHits          uint64 // reads that the row cache answered
+	AsideBytes       int64  // Bytes of data that FLUSHDB has removed, but that are kept for a grace period.
+	RowHits          uint64 // Reads that the row cache answered.
 	RowMisses        uint64
-	RowBytes         int64 // that the row cache's slabs hold
-	WriteBuffers     int   // those on their way into Pebble among them
+	RowBytes         int64 // Memory of the row cache's slots and values.
+	WriteBuffers     int   // Number of write buffers, including those that are being flushed.
 	WriteBufferBytes int
 	DiskFull         bool
 	Damaged          bool
 	Lost             bool
 }
 
-// Read returns a reading; ok is false once the store is closed. It walks over the namespaces, and holds up no run.
+// Read returns the store's current Stats, or false if the store is closed. It iterates over all namespaces, but blocks
+// no transaction.
 func (s *Store) Read() (r Stats, ok bool) {
 	if !s.life.addUser() {
 		return r, false

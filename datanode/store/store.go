@@ -21,64 +21,76 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Options configure a store; every field must be set.
+// Options configures a store. Every field must be set, unless its comment says what nil or zero means.
 type Options struct {
 	FS  vfs.FS
-	Dir string // holds pebble/, log/ and manifest.synced
-	// BlockCache is shared by the generations of a node.
+	Dir string // The directory that holds pebble/, log/ and manifest.synced.
+	// BlockCache is Pebble's block cache. All stores that a node opens share it.
 	BlockCache *pebble.Cache
-	// RowCacheBytes is for hot rows: a quarter to about a half of it for what overwrites must know of rows, a sixteenth for the filter,
-	// which takes twice that while it is made anew, and a 32nd for what ranks in sorted sets, and walks over what was removed, go by.
+	// RowCacheBytes is the memory for the store's own caches. Between a quarter and about half of it holds row
+	// metadata, which lets overwrites avoid a read. A sixteenth is for the key filter, which takes twice that while it
+	// is rebuilt. A 32nd is for the rank and tombstone caches. The rest holds the values of hot rows.
 	RowCacheBytes int
-	// WriteBufferBytes of rows are collected before they go to Pebble. So many more may be on their way.
+	// WriteBufferBytes is the size at which a write buffer is sealed and flushed to Pebble. A second buffer of this
+	// size may be in memory while it is flushed.
 	WriteBufferBytes int
-	// RunsBytes of rows, results and the like may be held by all runs together, three quarters of it by one; 0: runs have the bounds of what
-	// they write.
+	// RunsBytes limits the memory that all transactions together may hold for rows and results. One transaction may use
+	// three quarters of it. If it is 0, only the size of a transaction's writes is limited.
 	RunsBytes    int
-	SegmentBytes int64 // of the log
-	RetainBytes  int64 // of the log
+	SegmentBytes int64 // The size of a log segment file.
+	RetainBytes  int64 // The limit on the size of old log segments that are retained.
 	RetainAge    time.Duration
-	ReserveBytes uint64 // only what frees space is written when the disk has less than this free, and nothing below a quarter of it
+	// ReserveBytes is the free disk space below which only transactions that free space may commit. Below a quarter of
+	// it, all writes are rejected.
+	ReserveBytes uint64
 	SyncEvery    time.Duration
 	Now          func() time.Time
 	Logger       *slog.Logger
-	Fatal        func(error) // ends the process; called when what the disk holds is unknown
-	// Yield lets others have the processor; long work calls it every few hundred microseconds. Nil is runtime.Gosched.
+	// Fatal must end the process. It is called when the state on disk is unknown, as after a failed fsync.
+	Fatal func(error)
+	// Yield gives up the CPU to other goroutines. Long-running work calls it every few hundred microseconds. If it is
+	// nil, runtime.Gosched is used.
 	Yield func()
-	// Expired, unless nil, is told how many keys of a namespace, and fields of its hashes, a run has removed or replaced since their time
-	// had run out.
+	// Expired, if not nil, is called after a commit with the number of expired keys and hash fields that the
+	// transaction has removed or replaced.
 	Expired func(namespace uint64, keys, fields int)
-	// Swept, unless nil, is told of the keys that the sweeper has deleted for that, under their locks.
+	// Swept, if not nil, is called with the expired keys that the background sweeper has deleted, while their locks are
+	// still held.
 	Swept func(Swept)
-	// Listeners, unless nil, returns who listens to the keys of a namespace that an entry changes on a replica, and what to call when all were
-	// told, under their locks; nil: nobody listens.
+	// Listeners, if not nil, is called before a replica applies a log entry. The function of returns the Listener for a
+	// namespace's changed keys, and is nil if no client is listening. done is called after the last notification, while
+	// the keys are still locked.
 	Listeners func() (of func(namespace uint64) Listener, done func())
-	// Paused, unless nil, reports whether what has run out of a namespace stays for now. Nobody sees it.
+	// Paused, if not nil, reports whether the sweeper should leave a namespace's expired keys in place for now. Reads
+	// treat these keys as missing in any case.
 	Paused func(namespace uint64) bool
-	// FlushGrace, unless nil, returns for how long what FLUSHDB takes away can be adopted again; 0: not at all.
+	// FlushGrace, if not nil, returns how long the data that FLUSHDB removes is kept so that it can be recovered. Zero
+	// means that it isn't kept.
 	FlushGrace func() time.Duration
-	// FlushesByTime, unless nil, reports whether new flushes are numbered by their time: see newFlushID.
+	// FlushesByTime, if not nil, reports whether the ID of a new FLUSHDB or FLUSHALL is derived from the current time.
+	// See newFlushID.
 	FlushesByTime func() bool
-	// DropFields removes fields of a hash that have run out, as many as are good for one run, and reports whether that was all.
-	// Only a store that nobody writes such hashes to may be without.
+	// DropFields removes a batch of expired fields, small enough for one transaction, from a hash, and reports whether
+	// no expired fields remain. It may be nil only if the store never holds hashes with expiring fields.
 	DropFields func(tx *Tx, db DB, key []byte) bool
-	// CountFields, unless nil, returns how many fields the row of a hash has.
+	// CountFields, if not nil, returns the number of fields of a hash, given its key row.
 	CountFields func(Row) int
 }
 
-// Store is one generation: a Pebble store, its replicated log, and what is derived from the rows.
+// Store holds a node's data: a Pebble database, its replicated log, and the in-memory state that is derived from the
+// rows. A node that installs a snapshot replaces its Store, and each Store is called a generation.
 type Store struct {
 	opts Options
 	db   *pebble.DB
 	log  *replog.Log
 	lsm  pebbleState
 
-	namespaces sync.Map // id -> *Namespace
+	namespaces sync.Map // Maps a namespace ID to its *Namespace.
 	importing  sync.Map // Ids of the namespaces that an import has locked.
 
 	// The write path, in the order in which a write passes through it.
-	versions      atomic.Uint64 // The highest version that was handed out.
-	spilling      sync.Map      // Versions whose rows a running transaction has spilled.
+	versions      atomic.Uint64 // The highest collection version that was allocated.
+	spilling      sync.Map      // The versions whose rows a running transaction has committed early. The sweeper must skip them.
 	committer     committer
 	replica       replicaState
 	applier       applyState
@@ -108,16 +120,17 @@ type Store struct {
 }
 
 const (
-	pebbleDir  = pebblecheck.PebbleDir
-	logDir     = "log"
-	closeFlush = 30 * time.Second // a close that can't flush leaves the rest to the log's replay
+	pebbleDir = pebblecheck.PebbleDir
+	logDir    = "log"
+	// How long Close waits for the last flush. Unflushed rows are replayed from the log at the next open.
+	closeFlush = 30 * time.Second
 )
 
-// WriteBuffers is how many times the write buffer's size a store may hold in memory: one that fills, one on its way into
-// Pebble, and one that a long read holds, or the garbage collector has yet to take.
+// WriteBuffers is the number of write buffers that a store may have in memory: the active buffer, a buffer that is
+// being flushed, and one that is pinned by a long read or not yet garbage collected.
 const WriteBuffers = sealedMax + 2
 
-// Create makes an empty store at start and opens it as a replica's.
+// Create creates an empty store whose log begins at start, and opens it in the Replica role.
 func Create(opts Options, start replog.Start) (*Store, error) {
 	for _, d := range [...]string{pebbleDir, logDir} {
 		if err := opts.FS.MkdirAll(opts.FS.PathJoin(opts.Dir, d), 0o755); err != nil {
@@ -141,13 +154,14 @@ func (o *Options) log() replog.Options {
 	}
 }
 
-// Open opens a store as a replica's: it replays the log over what Pebble holds, so that when it returns everything is shown
-// that was shown before: the whole log of a primary, and a replica's up to the commit index that it has noted.
+// Open opens an existing store in the Replica role. It replays the log on top of Pebble's data, so that every write
+// that was visible before is visible again. A former primary replays its whole log, and a replica replays up to its
+// recorded commit index.
 func Open(opts Options) (*Store, error) { return open(opts, replog.Open, openOptions{}) }
 
-// OpenSnapshot opens the files of a checkpoint as a store. If they have no log yet, an empty one is made
-// that starts at the position that Pebble holds; the entries up to the checkpoint's end are to follow. That one's index is to, and the
-// checksum of its body sum, nil if it isn't known.
+// OpenSnapshot opens the files of a checkpoint as a store. If they include no log yet, it creates an empty log that
+// starts at Pebble's flushed position, and the caller must then append the entries up to the end of the checkpoint. to
+// is the index of the checkpoint's last entry, and sum is the checksum of that entry's body, or nil if it is unknown.
 func OpenSnapshot(opts Options, to uint64, sum *uint32) (*Store, error) {
 	if err := opts.FS.MkdirAll(opts.FS.PathJoin(opts.Dir, logDir), 0o755); err != nil {
 		return nil, fmt.Errorf("open snapshot: %w", err)
@@ -158,7 +172,7 @@ func OpenSnapshot(opts Options, to uint64, sum *uint32) (*Store, error) {
 	return open(opts, nil, openOptions{to: to, sum: sum})
 }
 
-// newStore makes the parts of a store that need no files.
+// newStore initializes the parts of a store that need no files.
 func newStore(opts Options) *Store {
 	if opts.Yield == nil {
 		opts.Yield = runtime.Gosched
@@ -179,12 +193,12 @@ func newStore(opts Options) *Store {
 	return s
 }
 
-// openOptions is what is known of the files that are opened.
+// openOptions says how to open a store's files.
 type openOptions struct {
-	create    bool    // Pebble's are to be made
-	replayAll bool    // all of the log is replayed, also what isn't known to be committed
-	to        uint64  // the last entry of the checkpoint that they are from
-	sum       *uint32 // the checksum of its body; nil: not known
+	create    bool    // Create a new Pebble database.
+	replayAll bool    // Replay the whole log, including entries that aren't known to be committed.
+	to        uint64  // When opening a checkpoint, the index of its last entry.
+	sum       *uint32 // The checksum of that entry's body, or nil if it is unknown.
 }
 
 func open(opts Options, openLog func(replog.Options) (*replog.Log, error), what openOptions) (*Store, error) {
@@ -209,8 +223,11 @@ func open(opts Options, openLog func(replog.Options) (*replog.Log, error), what 
 	return s, nil
 }
 
-// openFiles opens the log, then Pebble: opening a log fsyncs it, and Pebble makes durable what a killed
-// process had only written. A snapshot's log begins where its Pebble says.
+// openFiles opens the log and Pebble, and replays the log. The log is opened, and thereby fsynced, first: opening
+// Pebble makes files durable that a killed process had only written, and Pebble must never be ahead of the log.
+//
+// openLog is nil for a checkpoint. Its log is opened second, because it starts at the position that is stored in
+// Pebble.
 func (s *Store) openFiles(openLog func(replog.Options) (*replog.Log, error), what openOptions) (err error) {
 	fs := s.newLogFirstFS()
 	if openLog != nil {
@@ -243,13 +260,15 @@ func (s *Store) openFiles(openLog func(replog.Options) (*replog.Log, error), wha
 	if err := s.replay(what.replayAll); err != nil || s.applied.Load().Index == 0 {
 		return err
 	}
-	if _, err := s.db.AsyncFlush(); err != nil { // upon which Pebble looks again at how many compactions it may run
+	// The flush makes Pebble check again how many compactions it may run. None were allowed during the open.
+	if _, err := s.db.AsyncFlush(); err != nil {
 		return fmt.Errorf("flush: %w", err)
 	}
 	return nil
 }
 
-// loadSystemRows reads the position and what else the node keeps about its keyspaces.
+// loadSystemRows loads the node's own rows from Pebble: the flushed position, the counters and the state of keyspaces
+// and namespaces.
 func (s *Store) loadSystemRows() error {
 	it, err := s.db.NewIter(&pebble.IterOptions{LowerBound: []byte{0}, UpperBound: []byte{1}})
 	if err != nil {
@@ -291,15 +310,16 @@ func (s *Store) loadSystemRow(key, value []byte) error {
 	return nil
 }
 
-// replay applies what the log holds beyond the position, up to its commit index or whole. Files of the first release may hold some of it already; effects
-// are physical, so applying them again changes nothing.
+// replay applies the log entries after the flushed position, up to the commit index, or to the end of the log if whole
+// is set. In a store that the first release wrote, Pebble may already have some of these entries. Applying them again
+// is harmless, because entries contain rows and not commands.
 func (s *Store) replay(whole bool) error {
 	from := s.applied.Load().Index
 	st := s.log.State()
 	if st.Last < from {
 		return fmt.Errorf("%w: the store holds entry %d, its log ends at %d", ErrDamage, from, st.Last)
 	}
-	s.log.Commit(from) // whose note a power cut may have taken
+	s.log.Commit(from) // Flushed entries are committed, but a power failure may have lost the record of that.
 	to := min(st.Committed, st.Last)
 	if whole {
 		to = st.Last
@@ -322,10 +342,11 @@ func (s *Store) replay(whole bool) error {
 	return nil
 }
 
-// Applied returns the last entry whose effects the store shows.
+// Applied returns the position of the last log entry that is applied and visible to reads.
 func (s *Store) Applied() Applied { return *s.applied.Load() }
 
-// WaitApplied returns once the store shows the entry of that index.
+// WaitApplied blocks until the log entry with the given index is applied. It returns the context's error or ErrClosed
+// if the wait ends early.
 func (s *Store) WaitApplied(ctx context.Context, index uint64) error {
 	for {
 		advanced := s.appliedSignal.subscribe()
@@ -355,11 +376,12 @@ func (s *Store) Total() Counters {
 	return sum
 }
 
-// Metrics returns Pebble's own.
+// Metrics returns Pebble's metrics.
 func (s *Store) Metrics() *pebble.Metrics { return s.db.Metrics() }
 
 // Dir returns the store's directory.
 func (s *Store) Dir() string { return s.opts.Dir }
 
-// DiskFull says whether writes are refused for want of space, but for those that free some.
+// DiskFull reports whether the store rejects writes for lack of disk space. Writes that free space may still be
+// accepted.
 func (s *Store) DiskFull() bool { return s.disk.full.Load() }

@@ -11,12 +11,14 @@ import (
 )
 
 const (
-	sweepEvery        = 100 * time.Millisecond
-	sweepKeys         = 256       // expired keys deleted in one run
-	sweepSubRows      = 8192      // sub rows of a dead collection deleted one by one; larger ones by a range
-	sweepSubBytes     = 256 << 10 // of their values, which a walk reads
-	sweepRetryDelay   = 10 * time.Second
-	sweepNotifyBudget = 50 * time.Millisecond // about as long one keyspace's run may take to tell of them: others wait
+	sweepEvery      = 100 * time.Millisecond
+	sweepKeys       = 256       // The most expired keys that one transaction deletes.
+	sweepSubRows    = 8192      // The most sub rows of a collection that are deleted individually. More take a range deletion.
+	sweepSubBytes   = 256 << 10 // The same limit for the total size of the sub rows' values, which the scan has to read.
+	sweepRetryDelay = 10 * time.Second
+	// sweepNotifyBudget is the target duration of one call of Options.Swept. The other keyspaces aren't swept during
+	// that call.
+	sweepNotifyBudget = 50 * time.Millisecond
 )
 
 // sweeper schedules the deletion of expired keys and of unreferenced rows.
@@ -28,8 +30,8 @@ type sweeper struct {
 
 func (w *sweeper) trigger() { w.wake.notify() }
 
-// sweepLoop deletes what has run out and what nothing refers to any more, on the primary; replicas get
-// the effect.
+// sweepLoop periodically deletes expired keys and unreferenced rows. It works only on the primary. Replicas receive the
+// deletions through the log.
 func (s *Store) sweepLoop(ctx context.Context) {
 	tick := time.NewTicker(sweepEvery)
 	defer tick.Stop()
@@ -47,8 +49,9 @@ func (s *Store) sweepLoop(ctx context.Context) {
 	}
 }
 
-// Sweep makes one pass over what is due in all namespaces: expired keys, dead collections, emptied
-// databases. It returns how many rows or ranges it deleted.
+// Sweep makes one pass over all namespaces that have work due. It deletes expired keys, the sub rows of unreferenced
+// collections, and the keyspaces that FLUSHDB has dropped. It returns the number of keys, collections and keyspaces
+// that it deleted.
 func (s *Store) Sweep(ctx context.Context, tx *Tx) int {
 	s.sweeper.mu.Lock()
 	defer s.sweeper.mu.Unlock()
@@ -56,7 +59,7 @@ func (s *Store) Sweep(ctx context.Context, tx *Tx) int {
 	if s.sweeper.due.Load() > now {
 		return 0
 	}
-	s.sweeper.due.Store(math.MaxInt64) // lowered again by what is found, and by writes meanwhile
+	s.sweeper.due.Store(math.MaxInt64) // This pass and concurrent writes lower the due time again.
 	total := 0
 	s.namespaces.Range(func(_, v any) bool {
 		n := v.(*Namespace)
@@ -78,15 +81,15 @@ func (s *Store) Sweep(ctx context.Context, tx *Tx) int {
 	return total
 }
 
-// sweepDue sweeps a keyspace if it is due, and sets its alarm for the next time. It returns an error
-// if nothing can be written at present.
+// sweepDue sweeps a keyspace if it is due, and schedules its next sweep. It returns an error only if the store accepts
+// no writes at present.
 func (s *Store) sweepDue(tx *Tx, ks *keyspace, now int64) (done int, err error) {
 	next := ks.due.Load()
 	if next > now {
-		ks.scheduleSweep(next) // the outer alarms were cleared
+		ks.scheduleSweep(next) // Sweep has reset the due times of the namespace and the store, so set them again.
 		return 0, nil
 	}
-	if !ks.ns.gateFree() { // all others' rows would wait too
+	if !ks.ns.gateFree() { // Waiting for an exclusive transaction would delay the sweep of all other namespaces.
 		ks.scheduleSweep(now)
 		return 0, nil
 	}
@@ -120,7 +123,8 @@ func (n *Namespace) keyspaces() []*keyspace {
 	return list
 }
 
-// sweepKeyspace returns also when the keyspace is due again.
+// sweepKeyspace does one batch of a keyspace's due work. It returns the number of items deleted, and the time at which
+// the keyspace is due again, in Unix milliseconds.
 func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next int64, err error) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -150,12 +154,12 @@ func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next i
 		if ks.garbage.Load() > 0 {
 			next = now
 		}
-		if done == 0 { // all of it is being written
+		if done == 0 { // All garbage markers belong to versions that running transactions are still writing.
 			next = now + sweepEvery.Milliseconds()
 		}
 	}
 	if ks.expires.Load() > 0 || ks.timed.Load() > 0 {
-		if ks.ns.Held() { // its end will ring
+		if ks.ns.Held() { // An import has locked the namespace. The end of the import schedules a new sweep.
 			return done, next, nil
 		}
 		if s.opts.Paused != nil && s.opts.Paused(ks.ns.id) {
@@ -167,27 +171,30 @@ func (s *Store) sweepKeyspace(tx *Tx, ks *keyspace, now int64) (done int, next i
 	return done, next, nil
 }
 
-// Swept are keys whose time had run out, or that of fields of theirs, and which the sweeper has deleted.
+// Swept describes the expired keys, and the hashes with expired fields, that the sweeper has cleaned up in one
+// transaction.
 type Swept struct {
 	Namespace uint64
 	Database  int
 	Keys      []SweptKey
-	Index     uint64 // of the entry
-	Store     *Store // that this has happened in
+	Index     uint64 // The index of the log entry with the deletions.
+	Store     *Store // The store in which the keys were deleted.
 }
 
-// SweptKey is a key that the sweeper was at.
+// SweptKey is a key that the sweeper has deleted, or has removed hash fields from.
 type SweptKey struct {
 	Key    []byte
-	Fields bool // of a hash have run out, and not the key
-	Gone   bool // the key is deleted
+	Fields bool // Fields of the hash have expired, rather than the key itself.
+	Gone   bool // The key no longer exists.
 }
 
-// errScript says that a script has the locks: others' rows are swept first.
-var errScript = errors.New("a script runs there")
+// errScript means that a script holds locks that the sweeper needs. The sweeper moves on to other keyspaces and retries
+// later.
+var errScript = errors.New("a script holds the locks")
 
-// sweepTx runs f and commits, as a run that a change of role waits for: what f has read still holds. done, unless nil, is
-// called once that is committed, under the run's locks.
+// sweepTx runs f in a write transaction and commits it. Role changes wait for the transaction, so the rows that f has
+// read are still current at the commit. done, if not nil, is called after a successful commit, while the locks are
+// still held.
 func (s *Store) sweepTx(tx *Tx, ks *keyspace, hashes []uint64, f, done func()) error {
 	in := s.Enter()
 	if in == nil {
@@ -198,7 +205,9 @@ func (s *Store) sweepTx(tx *Tx, ks *keyspace, hashes []uint64, f, done func()) e
 		return errScript
 	}
 	defer tx.End()
-	tx.isImport = true // what it removes nobody sees, or sweepKeyspace has looked whether the namespace is held
+	// Bypass an import's lock. The deleted rows are either unreferenced, or sweepKeyspace has checked that no import is
+	// running.
+	tx.isImport = true
 	f()
 	err := tx.deleteRangesInSteps()
 	if err == nil {
@@ -218,19 +227,20 @@ func (s *Store) sweepDropped(tx *Tx, ks *keyspace) error {
 	}, nil)
 }
 
-// sweepGarbage deletes the sub rows of collections that were deleted or replaced, and of what a run has left unfinished.
+// sweepGarbage processes a batch of garbage markers. Each marker names a version whose sub rows must be deleted,
+// because its collection was deleted or replaced, or because the transaction that was writing it failed.
 func (s *Store) sweepGarbage(tx *Tx, ks *keyspace) (int, error) {
 	type dead struct{ row, key []byte }
 	var list []dead
 	lower := append(append([]byte(nil), ks.prefix...), kindGarbage)
 	n := len(lower)
 	from := ks.garbageCursor.take()
-	rest := []byte(rowsEnd) // where what stays begins
+	rest := []byte(rowsEnd) // The name of the first marker that this pass leaves in place. The next pass starts there.
 	defer func() { ks.garbageCursor.lower(from) }()
 	for k, v := range s.scanRows(append(lower[:n:n], from...), prefixEnd(lower)) {
 		_, w := binary.Uvarint(v)
 		if w <= 0 || len(k) != n+8 {
-			panicOnReadError("garbage row", ErrDamage)
+			panicOnReadError("garbage marker", ErrDamage)
 		}
 		if len(list) == sweepKeys {
 			rest = append([]byte(nil), k[n:]...)
@@ -241,7 +251,9 @@ func (s *Store) sweepGarbage(tx *Tx, ks *keyspace) (int, error) {
 	done := 0
 	for _, d := range list {
 		version := binary.BigEndian.Uint64(d.row[len(d.row)-8:])
-		if _, spilling := s.spilling.Load(version); spilling { // a run commits it ahead; if it has ended, the row is gone or stays
+		// A running transaction is still writing this version. If that transaction has just ended, sweepCollection
+		// checks whether the marker still exists.
+		if _, spilling := s.spilling.Load(version); spilling {
 			if name := d.row[n:]; bytes.Compare(name, rest) < 0 {
 				rest = name
 			}
@@ -258,7 +270,7 @@ func (s *Store) sweepGarbage(tx *Tx, ks *keyspace) (int, error) {
 
 func (s *Store) sweepCollection(tx *Tx, ks *keyspace, row, key []byte) {
 	if ks.dropped.Load() || ks.detached.Load() != nil {
-		return // emptied meanwhile: its counters are settled
+		return // FLUSHDB has emptied the database in the meantime, and has already accounted for the keyspace's counters.
 	}
 	if _, exists := tx.fetch(&tx.others, row); !exists {
 		return
@@ -283,18 +295,18 @@ func (s *Store) sweepCollection(tx *Tx, ks *keyspace, row, key []byte) {
 	tx.delta(ks).Garbage--
 }
 
-// sweepExpired deletes keys whose time has come, and fields of hashes, and returns when the next one's does. It reads the
-// index without locks, and each row again under its stripe.
+// sweepExpired deletes a batch of expired keys and hash fields, and returns when the next expiry is due. It reads the
+// expiry index without locks, and then checks each key again under its lock.
 func (s *Store) sweepExpired(tx *Tx, ks *keyspace, now int64) (done int, next int64, err error) {
 	from := ks.expiryCursor.take()
-	defer func() { ks.expiryCursor.lower(from) }() // also after a failure
+	defer func() { ks.expiryCursor.lower(from) }() // The cursor must be restored after a failure too.
 	list, next, rest := s.dueRows(ks, from, now)
 	db, ok := ks.database()
 	if len(list) == 0 {
 		from = rest
 		return 0, next, nil
 	}
-	if !ok { // between the two steps of a swap, or emptied
+	if !ok { // No database maps to the keyspace: a SWAPDB is half applied, or FLUSHDB has emptied the database.
 		return 0, now, nil
 	}
 	hashes := make([]uint64, len(list))
@@ -304,21 +316,21 @@ func (s *Store) sweepExpired(tx *Tx, ks *keyspace, now int64) (done int, next in
 	swept := Swept{Namespace: ks.ns.id, Database: db.i, Store: s}
 	err = s.sweepTx(tx, ks, hashes, func() {
 		if tx.DB(db.i).ks != ks {
-			next, rest = now, from // emptied meanwhile, or swapped
+			next, rest = now, from // FLUSHDB or SWAPDB has remapped the database in the meantime.
 			return
 		}
-		stays := func(r *dueRow) { // to be found again
+		stays := func(r *dueRow) { // stays makes the next pass start early enough to find r again.
 			if name := r.name(); bytes.Compare(name, rest) < 0 {
 				rest = name
 			}
 		}
 		for _, r := range list {
-			if r.ms > tx.now { // the clock was set back
+			if r.ms > tx.now { // The clock was set back.
 				next = min(next, r.ms)
 				stays(&r)
 				continue
 			}
-			p := tx.peek(db, r.key) // the values of so many strings may be more than the node has memory for
+			p := tx.peek(db, r.key) // Use peek, because the values of a whole batch of strings might not fit into memory.
 			if !p.exists || earliest(p.old.ExpireMS, p.old.NextMS) != r.ms {
 				continue
 			}
@@ -330,7 +342,7 @@ func (s *Store) sweepExpired(tx *Tx, ks *keyspace, now int64) (done int, next in
 				stays(&r)
 			}
 			p = tx.peek(db, r.key)
-			p.quiet = true // who watches it knows
+			p.quiet = true // WATCH detects an expiry by itself, so this write must not count as a change.
 			swept.Keys = append(swept.Keys, SweptKey{r.key, fields, !p.exists})
 		}
 	}, func() { s.notifySwept(tx, ks, &swept) })
@@ -340,7 +352,8 @@ func (s *Store) sweepExpired(tx *Tx, ks *keyspace, now int64) (done int, next in
 	return len(swept.Keys), next, err
 }
 
-// notifySwept tells of the keys that a run has deleted, and has the next one take fewer if that took long.
+// notifySwept passes the deleted keys to Options.Swept. If the call is slow, it shrinks the keyspace's next batch, and
+// otherwise it lets the batch size grow back.
 func (s *Store) notifySwept(tx *Tx, ks *keyspace, swept *Swept) {
 	if s.opts.Swept == nil || len(swept.Keys) == 0 {
 		return
@@ -355,7 +368,7 @@ func (s *Store) notifySwept(tx *Tx, ks *keyspace, swept *Swept) {
 	}
 }
 
-// database finds the database that the keyspace belongs to now.
+// database returns the database that is currently mapped to the keyspace, or false if there is none.
 func (ks *keyspace) database() (DB, bool) {
 	for i := range Databases {
 		if ks.ns.database(i) == ks {
@@ -365,7 +378,8 @@ func (ks *keyspace) database() (DB, bool) {
 	return DB{}, false
 }
 
-// scanRows yields Pebble's rows in [lower, upper); the slices are valid for one step.
+// scanRows yields the store's rows in [lower, upper), without taking locks. The slices are valid only until the next
+// row.
 func (s *Store) scanRows(lower, upper []byte) func(yield func(k, v []byte) bool) {
 	return func(yield func(k, v []byte) bool) {
 		tx := &Tx{store: s}

@@ -6,17 +6,20 @@ import (
 	"sync"
 )
 
-// sweepCursor is a name that no row of one kind lies before, without the prefix; the zero value knows of none. The
-// sweeper begins there: else each of its runs would pass again over all rows that were removed, which Pebble keeps until it compacts.
+// sweepCursor is a lower bound for the remaining rows of a keyspace's expiry index, or for its garbage markers. It is a
+// row key without the prefix, and the zero value means the very start. The sweeper starts scanning at the cursor.
+// Otherwise every pass would step over the tombstones of all earlier passes, which Pebble keeps until it compacts them.
 type sweepCursor struct {
 	mu   sync.Mutex
 	name string
 }
 
-// rowsEnd lies behind all names: they begin with a time or a version, which are never so high.
+// rowsEnd sorts after every row name, because names begin with a big-endian time or version whose first byte never
+// reaches 0xff.
 const rowsEnd = "\xff"
 
-// lower is told of a row after it is there to be seen.
+// lower moves the cursor back to name if name sorts before it. For a new row, it must be called after the row has
+// become visible to scans.
 func (e *sweepCursor) lower(name []byte) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -25,7 +28,8 @@ func (e *sweepCursor) lower(name []byte) {
 	}
 }
 
-// take returns where to begin. Until lower is told how far that went, it hears only of the rows that come meanwhile.
+// take returns the name at which a pass must start, and moves the cursor to the end. Rows that are written during the
+// pass lower the cursor again. After the pass, the caller must call lower with the name at which it stopped.
 func (e *sweepCursor) take() []byte {
 	e.mu.Lock()
 	defer e.mu.Unlock()
@@ -34,7 +38,7 @@ func (e *sweepCursor) take() []byte {
 	return []byte(name)
 }
 
-// dueRow is a key whose time has come, or that of fields of it.
+// dueRow is an entry of the expiry index that is due: the key, or a field of the hash at key, expired at the time ms.
 type dueRow struct {
 	ms  int64
 	key []byte
@@ -44,8 +48,8 @@ func (r *dueRow) name() []byte {
 	return append(binary.BigEndian.AppendUint64(nil, uint64(r.ms)), r.key...)
 }
 
-// dueRows reads the first rows of the expiry index from a name on, without locks. The next one, which isn't due yet or exceeds what a run takes, is at
-// next, in Unix milliseconds, and has the name rest.
+// dueRows reads one batch of due entries from the expiry index, starting at the name from, without taking locks. next
+// and rest are the time, in Unix milliseconds, and the name of the first entry that it doesn't return.
 func (s *Store) dueRows(ks *keyspace, from []byte, now int64) (list []dueRow, next int64, rest []byte) {
 	most := sweepKeys
 	if ks.sweepBatch > 0 {

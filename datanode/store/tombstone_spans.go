@@ -9,39 +9,42 @@ import (
 	"sync/atomic"
 )
 
-// tombstoneCache remembers where walks over the rows of a collection have passed over many removed ones, so that the next ones don't:
-// what is taken from an end of a sorted set, or at random from a set, leaves removed rows behind until Pebble has compacted
-// them. It hears of every row that is applied, and forgets everything when it's full: it's found again by one walk.
+// tombstoneCache remembers spans of a collection's sub rows that hold only tombstones, so that later scans can seek
+// past them. Popping from one end of a sorted set, or at random from a set, leaves many tombstones until Pebble
+// compacts them.
+//
+// The applier reports every written row, which splits the span that contains it. When the cache is full, it is cleared
+// completely, because a single scan finds a span again.
 type tombstoneCache struct {
-	limit    int64 // bytes, about
+	limit    int64 // The approximate memory limit in bytes.
 	nonEmpty atomic.Bool
 
 	mu    sync.Mutex
-	sets  map[string]*tombstoneSpans // by the prefix of the rows' keys
+	sets  map[string]*tombstoneSpans // Keyed by the common prefix of a collection's sub rows.
 	bytes int64
 }
 
-// tombstoneSpans is the gaps between the rows of one prefix.
+// tombstoneSpans holds the tombstone spans of the rows with one prefix.
 type tombstoneSpans struct {
 	mu      sync.Mutex
-	spans   []tombstoneSpan // in order; none touches another
-	counted int64           // bytes, as the table last counted them
+	spans   []tombstoneSpan // Sorted. No two spans overlap or touch.
+	counted int64           // The bytes that tombstoneCache.bytes includes for these spans.
 }
 
-// tombstoneSpan says that no row lies from one key on to before another.
+// tombstoneSpan is a key range [from, to) that contains no live row.
 type tombstoneSpan struct {
 	from, to   string
-	tombstones int // removed rows, about
+	tombstones int // The approximate number of tombstones in the range.
 }
 
 const (
-	spanTombstonesMin = 100 // removed rows in a row are a gap worth remembering
-	spansMax          = 256 // of one prefix; what passes over the fewest goes first
-	spanKeyMax        = 512 // bytes of a key that is remembered
-	spanOverhead      = 64  // of memory, beside its keys, about
+	spanTombstonesMin = 100 // A scan records a span when it skips more consecutive tombstones than this.
+	spansMax          = 256 // The most spans for one prefix. The span with the fewest tombstones is evicted first.
+	spanKeyMax        = 512 // The maximum length of a span's bounds, in bytes.
+	spanOverhead      = 64  // The approximate memory of a span without its bounds, in bytes.
 )
 
-// get returns what is known of a prefix; nil: nothing.
+// get returns the spans of a prefix, or nil if none are cached.
 func (t *tombstoneCache) get(prefix []byte) *tombstoneSpans {
 	if !t.nonEmpty.Load() {
 		return nil
@@ -51,7 +54,8 @@ func (t *tombstoneCache) get(prefix []byte) *tombstoneSpans {
 	return t.sets[string(prefix)]
 }
 
-// put sets what is known of a prefix, and counts its memory.
+// put stores the spans of a prefix and accounts for their memory. It first clears the cache if the cache is over its
+// limit.
 func (t *tombstoneCache) put(prefix string, s *tombstoneSpans) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -70,7 +74,7 @@ func (t *tombstoneCache) put(prefix string, s *tombstoneSpans) {
 	t.bytes += s.counted
 }
 
-// size is the memory that the gaps take, about.
+// size returns the approximate memory of the spans, in bytes.
 func (s *tombstoneSpans) size() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -81,7 +85,7 @@ func (s *tombstoneSpans) size() int64 {
 	return size
 }
 
-// rowAdded takes a row that was applied.
+// rowAdded splits the cached span, if any, that contains a row which was just applied.
 func (t *tombstoneCache) rowAdded(key []byte) {
 	if !t.nonEmpty.Load() {
 		return
@@ -91,7 +95,7 @@ func (t *tombstoneCache) rowAdded(key []byte) {
 	}
 }
 
-// next returns the first gap in [from, to), or the last one in reverse.
+// next returns the first span that overlaps [from, to), or the last such span if reverse is set. s may be nil.
 func (s *tombstoneSpans) next(from, to []byte, reverse bool) (g tombstoneSpan, ok bool) {
 	if s == nil {
 		return g, false
@@ -108,7 +112,7 @@ func (s *tombstoneSpans) next(from, to []byte, reverse bool) (g tombstoneSpan, o
 	return s.spans[i], true
 }
 
-// add joins a gap with those that it touches.
+// add inserts a span, and merges it with the spans that it overlaps or touches.
 func (s *tombstoneSpans) add(g tombstoneSpan) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -122,7 +126,8 @@ func (s *tombstoneSpans) add(g tombstoneSpan) {
 	s.evict(i)
 }
 
-// evict forgets the gap that passes over the fewest rows, but for a new one, if there are too many.
+// evict removes the span with the fewest tombstones if there are too many spans. It never removes the span at index
+// newest.
 func (s *tombstoneSpans) evict(newest int) {
 	if len(s.spans) <= spansMax {
 		return
@@ -136,7 +141,7 @@ func (s *tombstoneSpans) evict(newest int) {
 	s.spans = slices.Delete(s.spans, least, least+1)
 }
 
-// splitAt has a row lie between two gaps that has come into one.
+// splitAt splits the span, if any, that contains the key of a new row, so that neither half covers the row.
 func (s *tombstoneSpans) splitAt(key []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -145,7 +150,8 @@ func (s *tombstoneSpans) splitAt(key []byte) {
 		return
 	}
 	old := s.spans[i]
-	if old.tombstones /= 2; old.tombstones < spanTombstonesMin/2 || len(key) >= spanKeyMax { // it isn't worth to keep two of them
+	// The halves would be too small, or their bounds too long, to be worth keeping.
+	if old.tombstones /= 2; old.tombstones < spanTombstonesMin/2 || len(key) >= spanKeyMax {
 		s.spans = slices.Delete(s.spans, i, i+1)
 		return
 	}
@@ -165,7 +171,8 @@ func (s *tombstoneSpans) clone() *tombstoneSpans {
 	return &tombstoneSpans{spans: slices.Clone(s.spans)}
 }
 
-// txTombstoneSpans is what a writing run knows of a prefix. It becomes everybody's with the run's rows.
+// txTombstoneSpans is a write transaction's private copy of the spans of one prefix. The copy reflects uncommitted
+// writes, so it replaces the shared spans only when the transaction commits.
 type txTombstoneSpans struct {
 	prefix string
 	set    *tombstoneSpans
@@ -173,7 +180,8 @@ type txTombstoneSpans struct {
 
 func (tx *Tx) writes() bool { return tx.opts.Write || tx.opts.Exclusive }
 
-// tombstoneSpans returns what is known of a prefix, as the transaction sees it; nil: nothing.
+// tombstoneSpans returns the spans of a prefix as the transaction sees them, or nil if there are none. A write
+// transaction gets a private copy.
 func (tx *Tx) tombstoneSpans(prefix []byte) *tombstoneSpans {
 	for i := range tx.reader.spans {
 		if tx.reader.spans[i].prefix == string(prefix) {
@@ -194,7 +202,8 @@ func (tx *Tx) tombstoneSpans(prefix []byte) *tombstoneSpans {
 	return s
 }
 
-// addTombstoneSpan remembers a gap that a walk has passed over.
+// addTombstoneSpan records that a scan found no live row in [from, to), and skipped the given number of tombstones
+// there.
 func (tx *Tx) addTombstoneSpan(prefix, from, to []byte, passed int) {
 	if max(len(from), len(to)) > spanKeyMax {
 		return
@@ -212,7 +221,7 @@ func (tx *Tx) addTombstoneSpan(prefix, from, to []byte, passed int) {
 	}
 }
 
-// splitTombstoneSpans takes a row that the transaction has written.
+// splitTombstoneSpans updates the transaction's private spans for a row that it has written.
 func (r *txReader) splitTombstoneSpans(key []byte) {
 	for i := range r.spans {
 		if bytes.HasPrefix(key, []byte(r.spans[i].prefix)) {
@@ -221,21 +230,23 @@ func (r *txReader) splitTombstoneSpans(key []byte) {
 	}
 }
 
-// publishTombstoneSpans tells everybody, now that the run's rows are theirs, too.
+// publishTombstoneSpans stores the transaction's private spans in the shared cache. It must be called only after the
+// transaction's writes are applied.
 func (tx *Tx) publishTombstoneSpans() {
 	for i := range tx.reader.spans {
 		tx.store.tombstones.put(tx.reader.spans[i].prefix, tx.reader.spans[i].set)
 	}
 }
 
-// scanSubRows yields the rows of a prefix in [lower, upper), as merged does, but passes over no gap that is known, and remembers
-// those that it meets.
+// scanSubRows yields the sub rows with a prefix in [lower, upper), like Tx.scan. It seeks past the known tombstone
+// spans, and records the new spans that it finds.
 func (tx *Tx) scanSubRows(prefix, lower, upper []byte, reverse bool) iter.Seq2[[]byte, []byte] {
 	return func(yield func(k, v []byte) bool) {
 		known, own := tx.tombstoneSpans(prefix), tx.openWriteCursor(&tx.others, lower, upper, reverse)
 		tx.reader.writesScanned += len(tx.others.rows)
 		passed, jumps, first := tx.reader.skipped, 0, true
-		// met is called with each row, and with nil at the end.
+		// met is called with each row, and with nil at the end. It records a span if reaching the row took many
+		// tombstones, or if known spans can be merged or extended.
 		met := func(row []byte) {
 			if n := tx.reader.skipped - passed; n > spanTombstonesMin || jumps > 1 || jumps > 0 && n > 0 {
 				low, high := lower, upper
@@ -246,8 +257,11 @@ func (tx *Tx) scanSubRows(prefix, lower, upper []byte, reverse bool) iter.Seq2[[
 				}
 				if first {
 					tx.addTombstoneSpan(prefix, low, high, n)
-				} else if len(tx.others.rows) <= spanTombstonesMin { // which each walk looks at
-					for range tx.scanSubRows(prefix, low, high, !reverse) { // the way back begins with the gap, and ends with the row before
+				} else if len(tx.others.rows) <= spanTombstonesMin {
+					// The extra scan examines the whole write set, so do it only if the write set is small.
+					// The previous row's key wasn't saved, so scan backwards to it. That scan begins with the span, and
+					// records it.
+					for range tx.scanSubRows(prefix, low, high, !reverse) {
 						break
 					}
 				}

@@ -9,28 +9,30 @@ import (
 	"sync/atomic"
 )
 
-// keyTombstones remembers where walks over keys have passed over many removed ones, as tombstoneCache does for the rows of a collection: Pebble keeps them
-// until it compacts, and each SCAN and RANDOMKEY would pass over all of them again.
+// keyTombstoneCache remembers spans of key rows that hold only tombstones, as tombstoneCache does for sub rows. Pebble
+// keeps tombstones until it compacts them, so every SCAN and RANDOMKEY would otherwise step over all of them again.
 //
-// Nobody holds the keys of a database while it is walked over, so a gap is learned in two steps. It is shown to those that write first, who
-// remove it with a row of theirs that comes into it. Then it is walked over once more: what had come before, that walk meets.
+// A scan over keys doesn't lock them, so a key may be inserted into a span at any time. A span is therefore learned in
+// two phases. First it is proposed: it enters the list, and from then on a write into it removes it. Then it is scanned
+// again, which finds any key that was written before the proposal. If the span is still empty and still listed, it is
+// confirmed.
 type keyTombstoneCache struct {
-	list         atomic.Pointer[[]keySpan] // in order; none overlaps another. It is never changed
-	mu           sync.Mutex                // held to replace it
-	lastProposal uint64                    // number that was given
+	list         atomic.Pointer[[]keySpan] // The spans, sorted and not overlapping. The slice is replaced, never modified.
+	mu           sync.Mutex                // Serializes replacements of list.
+	lastProposal uint64                    // The last proposal number that was assigned.
 }
 
 type keySpan struct {
 	tombstoneSpan
-	proposal uint64 // of its show; 0: it is sure. Nobody may pass over it before
+	proposal uint64 // The number of the span's proposal, or 0 once it is confirmed. Scans may skip only confirmed spans.
 }
 
 const (
-	keySpansMax     = 1024 // of all databases
-	spansPerScanMax = 8    // gaps of one walk
+	keySpansMax     = 1024 // The most spans for all databases together.
+	spansPerScanMax = 8    // The most new spans that one scan proposes.
 )
 
-// at returns the first gap that ends behind a key.
+// at returns the index of the first span that ends after key.
 func (l keySpanList) at(key []byte) int {
 	return sort.Search(len(l), func(i int) bool { return l[i].to > string(key) })
 }
@@ -44,7 +46,7 @@ func (g *keyTombstoneCache) load() keySpanList {
 	return nil
 }
 
-// update replaces the list by what f makes of a copy.
+// update calls f with a copy of the list, and publishes the result as the new list.
 func (g *keyTombstoneCache) update(f func(l keySpanList) keySpanList) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -52,7 +54,8 @@ func (g *keyTombstoneCache) update(f func(l keySpanList) keySpanList) {
 	g.list.Store(&l)
 }
 
-// rowAdded takes the row of a key that was applied, and may be new.
+// rowAdded must be called for each applied key row that may be new. It splits a confirmed span that contains the key.
+// It removes the span instead if the span is only proposed, or if the halves aren't worth keeping.
 func (g *keyTombstoneCache) rowAdded(key []byte) {
 	l := g.load()
 	if i := l.at(key); i == len(l) || l[i].from > string(key) {
@@ -77,7 +80,7 @@ func (g *keyTombstoneCache) rowAdded(key []byte) {
 	})
 }
 
-// evict forgets the gap that passes over the fewest rows if there are too many.
+// evict removes the spans with the fewest tombstones until at most keySpansMax remain.
 func (l keySpanList) evict() keySpanList {
 	for len(l) > keySpansMax {
 		least := 0
@@ -91,7 +94,8 @@ func (l keySpanList) evict() keySpanList {
 	return l
 }
 
-// propose has those that write look at a gap that is still to be walked over once more, and returns its number.
+// propose inserts an unconfirmed span in place of the spans that it overlaps, and returns the proposal's number. From
+// then on, a write into the span cancels the proposal.
 func (g *keyTombstoneCache) propose(found tombstoneSpan) (number uint64) {
 	g.update(func(l keySpanList) keySpanList {
 		i := l.at([]byte(found.from))
@@ -106,14 +110,15 @@ func (g *keyTombstoneCache) propose(found tombstoneSpan) (number uint64) {
 	return number
 }
 
-// confirm says whether a gap that was shown is one, and joins it with those that it touches.
-func (g *keyTombstoneCache) confirm(number uint64, is bool) {
+// confirm ends a proposal. If the second scan found the span empty, the span is confirmed and merged with adjacent
+// confirmed spans. Otherwise it is removed.
+func (g *keyTombstoneCache) confirm(number uint64, empty bool) {
 	g.update(func(l keySpanList) keySpanList {
 		i := slices.IndexFunc(l, func(k keySpan) bool { return k.proposal == number })
-		if i < 0 { // a row has come, or another walk has found more
+		if i < 0 { // A write has canceled the proposal, or another scan's proposal has replaced it.
 			return l
 		}
-		if !is {
+		if !empty {
 			return slices.Delete(l, i, i+1)
 		}
 		l[i].proposal = 0
@@ -129,7 +134,7 @@ func (g *keyTombstoneCache) confirm(number uint64, is bool) {
 	})
 }
 
-// next returns the first gap in [from, to) that may be passed over.
+// next returns the first confirmed span that overlaps [from, to).
 func (l keySpanList) next(from, to []byte) (tombstoneSpan, bool) {
 	for i := l.at(from); i < len(l) && l[i].from < string(to); i++ {
 		if l[i].proposal == 0 {
@@ -139,7 +144,7 @@ func (l keySpanList) next(from, to []byte) (tombstoneSpan, bool) {
 	return tombstoneSpan{}, false
 }
 
-// verifyTombstoneSpan walks over a gap once more, by what the store is now.
+// verifyTombstoneSpan proposes a span, scans it again on a new snapshot, and confirms it if it is still empty.
 func (s *Store) verifyTombstoneSpan(found tombstoneSpan) {
 	if max(len(found.from), len(found.to)) > spanKeyMax {
 		return
@@ -147,10 +152,11 @@ func (s *Store) verifyTombstoneSpan(found tombstoneSpan) {
 	number, empty := s.keyTombstones.propose(found), false
 	defer func() {
 		s.keyTombstones.confirm(number, empty)
+		// A read error is ignored here. It is reported when a command needs the damaged rows.
 		if r := recover(); r != nil {
 			if _, ok := r.(Damage); !ok {
 				panic(r)
-			} // whoever needs what can't be read will say so
+			}
 		}
 	}()
 	tx := &Tx{store: s}
@@ -161,7 +167,8 @@ func (s *Store) verifyTombstoneSpan(found tombstoneSpan) {
 	empty = true
 }
 
-// scanKeyRows yields the rows of keys in [lower, upper) as merged does, but passes over no gap that is known, and learns those that it meets.
+// scanKeyRows yields the key rows in [lower, upper), like Tx.scan. It seeks past the confirmed tombstone spans, and
+// proposes the new spans that it finds.
 func (tx *Tx) scanKeyRows(own *writeCursor, lower, upper []byte) iter.Seq2[[]byte, []byte] {
 	return func(yield func(k, v []byte) bool) {
 		var found []tombstoneSpan
@@ -170,13 +177,14 @@ func (tx *Tx) scanKeyRows(own *writeCursor, lower, upper []byte) iter.Seq2[[]byt
 				tx.store.verifyTombstoneSpan(g)
 			}
 		}()
-		from, passed := bytes.Clone(lower), tx.reader.skipped
-		// met is called with where removed rows end.
+		from, skippedBefore := bytes.Clone(lower), tx.reader.skipped
+		// met is called with each live key and with the end of each scanned range. It records a span if many tombstones
+		// came before that point.
 		met := func(at []byte) {
-			if n := tx.reader.skipped - passed; n > spanTombstonesMin && len(found) < spansPerScanMax {
+			if n := tx.reader.skipped - skippedBefore; n > spanTombstonesMin && len(found) < spansPerScanMax {
 				found = append(found, tombstoneSpan{string(from), string(at), n})
 			}
-			passed = tx.reader.skipped
+			skippedBefore = tx.reader.skipped
 		}
 		known := tx.store.keyTombstones.load()
 		for bytes.Compare(from, upper) < 0 {
@@ -204,7 +212,7 @@ func (tx *Tx) scanKeyRows(own *writeCursor, lower, upper []byte) iter.Seq2[[]byt
 	}
 }
 
-// hasKeyIn says whether the run itself has written a key into a gap.
+// hasKeyIn reports whether the transaction has an uncommitted write of a key inside the span.
 func (tx *Tx) hasKeyIn(g tombstoneSpan) bool {
 	if !tx.writes() {
 		return false

@@ -11,41 +11,51 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Durability is when Commit returns.
+// Durability says how safely a write must be stored before Commit returns.
 type Durability uint8
 
-// The durabilities.
+// The durability levels, from the weakest to the strongest, and two special values.
 const (
-	Async        Durability = iota // written to the kernel; fsynced within a second
-	Local                          // fsynced on this node
-	Replicated                     // every member of the group's in-sync set has it
-	Durable                        // they have fsynced it
-	Durabilities                   // so many
+	Async        Durability = iota // The log entry is written to the kernel, and fsynced within a second.
+	Local                          // The log entry is fsynced on this node.
+	Replicated                     // Every in-sync member of the replication group has the log entry.
+	Durable                        // Every in-sync member has fsynced the log entry.
+	Durabilities                   // The number of durability levels.
 
-	// Later has Commit and Await wait for nothing: their caller has the reply wait for what it RestsOn, by Settled.
+	// Later makes Commit and Await return without waiting for durability. The caller must then pass the index from
+	// Tx.RestsOn to Store.Settled before it replies to the client.
 	Later Durability = 0x40
-	// Seen is added to the durability of an entry that was only read.
+	// Seen is a flag that is combined with a level when the caller waits for a log entry that it has only read from,
+	// and didn't write.
 	Seen Durability = 0x80
 )
 
-// TxOptions says what a transaction will touch.
+// TxOptions describes the keys that a transaction will lock and the resources that it may use.
 type TxOptions struct {
-	Write     bool     // a read-only run takes stripes shared, and must not write
-	Exclusive bool     // takes the namespace's gate exclusively; Hashes is ignored
-	Hashes    []uint64 // HashKey of every key that the commands name; Begin changes the slice
-	Revision  uint64   // of the view by which the run was let in; replicas need it before they show the effects
-	Frees     bool     // it isn't there to add data: a disk that is short of room takes it
-	Gathered  bool     // it holds what many connections have sent: Commit need not wait for more of it
-	Bytes     int      // of the commands
-	Script    bool     // it may keep its locks for as long as scripts may take
-	Walks     bool     // it reads keys that Hashes doesn't have
-	Patient   bool     // it waits for a script's locks as long as that takes; else Begin gives up after a few milliseconds
-	// Waits, if not nil, is called before the run waits for another one or for Pebble, and after a read that took long.
+	Write     bool // Write takes the key locks exclusively. A read-only transaction shares them, and must not write.
+	Exclusive bool // Exclusive locks the whole namespace. Hashes is then ignored.
+	// Hashes has the HashKey of every key to lock. Begin overwrites the slice with the numbers of the lock stripes.
+	Hashes []uint64
+	// Revision is the revision of the cluster metadata under which the commands were authorized. A replica must have
+	// this revision before it applies the transaction's writes.
+	Revision uint64
+	Frees    bool // Frees marks a transaction that isn't meant to add data, so it may commit when disk space is low.
+	// Gathered marks a batch of commands from many connections. Commit doesn't wait for more transactions to join its
+	// group commit.
+	Gathered bool
+	Bytes    int  // Bytes is the total size of the commands.
+	Script   bool // Script marks a transaction that runs a script, and may hold its locks up to the script time limit.
+	Walks    bool // Walks marks a transaction that also reads keys that aren't in Hashes, as SCAN does.
+	// Patient makes Begin wait indefinitely for locks that a script holds. Otherwise Begin gives up after a few
+	// milliseconds.
+	Patient bool
+	// Waits, if not nil, is called before the transaction blocks on another transaction or on Pebble, and after a slow
+	// read.
 	Waits func()
-	// Memory is charged for what the run holds; nil: nothing is charged.
+	// Memory is the account that is charged for the transaction's memory. If it is nil, nothing is charged.
 	Memory *budget.Account
 
-	freed chan struct{} // see Tx.Freed
+	freed chan struct{} // The channel that Tx.Freed returns.
 }
 
 func (r *TxOptions) beforeWait() {
@@ -54,20 +64,20 @@ func (r *TxOptions) beforeWait() {
 	}
 }
 
-// acquire takes one of a bounded number of places.
-func (r *TxOptions) acquire(places chan struct{}) {
+// acquire takes a slot of a semaphore. If it has to block, it calls Waits first.
+func (r *TxOptions) acquire(slots chan struct{}) {
 	select {
-	case places <- struct{}{}:
+	case slots <- struct{}{}:
 	default:
 		r.beforeWait()
-		places <- struct{}{}
+		slots <- struct{}{}
 	}
 }
 
-// Tx is the transaction of one run: one or more commands of one session. The zero value is ready, and
-// one Tx serves one run after another. It is for one goroutine.
+// Tx is a transaction: one or more commands that lock, read, write and commit together. The zero value is ready for
+// Namespace.Begin, and a Tx can be reused after End. It is not safe for concurrent use.
 //
-// Reads and writes have no errors of their own: a row that can't be read panics with a Damage.
+// Reads and writes don't return errors. If a row can't be read, they panic with a Damage.
 type Tx struct {
 	store      *Store
 	ns         *Namespace
@@ -76,12 +86,12 @@ type Tx struct {
 	clock      int64       // When the transaction began, in Unix milliseconds.
 	now        int64       // The time that decides what has expired. It equals clock, except during an import.
 	index      uint64      // The log entry that Commit wrote, or 0.
-	dependsOn  uint64      // The last replicated write that the transaction may have read.
-	durability Durability  // What the namespace promises for writes.
+	dependsOn  uint64      // The log index of the last replicated write that the transaction may have read.
+	durability Durability  // The durability level that the namespace guarantees for writes.
 	isImport   bool        // The transaction may write while an import has locked the namespace.
-	locked     bool        // The transaction holds its stripes or the namespace's gate.
-	// purged makes reads bypass the caches, which may still hold rows of a purged namespace. It can't change during
-	// the transaction, because a purge locks the whole namespace.
+	locked     bool        // The transaction holds its key locks, or the lock of the whole namespace.
+	// purged is set if the namespace was deleted. Reads then bypass the caches, which may still hold its rows. The flag
+	// can't change during the transaction, because a purge locks the whole namespace.
 	purged bool
 
 	// The read and write sets.
@@ -89,7 +99,7 @@ type Tx struct {
 	others  rowSet // All other rows that were written.
 	ranges  []span // Range deletions, which are applied before the other writes.
 	remap   []remap
-	flushID uint64 // Identifies the keyspaces that the current command has detached, or 0.
+	flushID uint64 // Identifies the keyspaces that the current FLUSHDB or FLUSHALL has detached, or is 0.
 
 	key, page     []byte        // Scratch space.
 	prefetchQueue []rowcache.ID // Rows that the next Gather prefetches.
@@ -106,7 +116,7 @@ type Tx struct {
 
 type span struct{ from, to []byte }
 
-// remap is a database that the transaction has given a new keyspace.
+// remap records that the transaction has pointed a database number at another keyspace, as FLUSHDB and SWAPDB do.
 type remap struct {
 	db int
 	ks *keyspace
@@ -121,13 +131,14 @@ type DB struct {
 // Index returns the database's number in its namespace.
 func (db DB) Index() int { return db.i }
 
-// Begin starts a run on the namespace. The caller has entered the store (Store.Enter), and leaves it
-// after End: changes of role, a replica's applier and Close wait for that. It reports false, and has begun nothing, where a script has the locks
-// that the run needs, for which it isn't Patient.
+// Begin starts a transaction on the namespace and takes its locks. The caller must call Store.Enter before Begin, and
+// Leave after End, so that role changes, a replica's applier and Close can wait for the transaction.
+//
+// Begin returns false, and starts nothing, if a script holds a needed lock and r.Patient is not set.
 func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 	tx.store, tx.ns, tx.opts = n.store, n, r
 	if r.Bytes >= heavyBytes {
-		tx.opts.acquire(n.heavySlots) // before any lock
+		tx.opts.acquire(n.heavySlots) // Wait for the slot before taking any lock.
 		tx.mem.heavy = true
 	}
 	if !n.lock(&tx.opts) {
@@ -145,19 +156,19 @@ func (n *Namespace) Begin(tx *Tx, r TxOptions) bool {
 	return true
 }
 
-// Freed is closed once the lock was free for which Begin has given up waiting. Whoever begins again before that leaves one more goroutine in the
-// lock's queue.
+// Freed returns, after Begin has failed, a channel that is closed once the lock that Begin gave up on has become free.
+// Callers should wait for it before they retry, because each failed Begin leaves a goroutine queued on the lock.
 func (tx *Tx) Freed() <-chan struct{} { return tx.opts.freed }
 
-// End releases what Begin took. Without a Commit before it, nothing happened. Slices that the
-// transaction returned are dead.
+// End releases the transaction's locks and memory, and discards uncommitted writes. Slices that the transaction has
+// returned become invalid.
 func (tx *Tx) End() {
 	tx.release()
 	tx.closeSnapshot()
 	tx.store, tx.ns, tx.changes.listener = nil, nil, nil
 }
 
-// release gives back the locks, and then the memory.
+// release releases the locks first, and then the memory.
 func (tx *Tx) release() {
 	tx.reader.close()
 	if tx.locked {
@@ -179,7 +190,7 @@ func (tx *Tx) release() {
 	tx.mem.release(tx.ns)
 }
 
-// Locks reports whether the run has the lock of a key for itself; hash is its HashKey.
+// Locks reports whether the transaction holds the exclusive lock of the key with the given HashKey.
 func (tx *Tx) Locks(hash uint64) bool {
 	if tx.opts.Exclusive || !tx.opts.Write {
 		return tx.opts.Exclusive
@@ -188,7 +199,7 @@ func (tx *Tx) Locks(hash uint64) bool {
 	return held
 }
 
-// Holds reports whether the run has the lock of a key at all: one that only reads shares it.
+// Holds reports whether the transaction holds the lock, shared or exclusive, of the key with the given HashKey.
 func (tx *Tx) Holds(hash uint64) bool {
 	if tx.opts.Exclusive {
 		return true
@@ -197,34 +208,37 @@ func (tx *Tx) Holds(hash uint64) bool {
 	return held
 }
 
-// Bars reports whether another run that takes the lock of a key has to wait for the end of this one. Any goroutine may ask while the run
-// has its locks.
+// Bars reports whether this transaction blocks another that wants to read or write the key with the given HashKey. Any
+// goroutine may call it while the transaction holds its locks.
 func (tx *Tx) Bars(hash uint64, write bool) bool { return tx.Holds(hash) && (write || tx.writes()) }
 
-// Awaited reports whether somebody waits for the run whom it shouldn't keep for long: all who use the store, since that changes its role or closes,
-// or a replica's applier, behind which all namespaces wait.
+// Awaited reports whether the transaction should end soon because it stalls other namespaces. That is the case when the
+// store is changing its role or closing, and when a replica's applier, which serves all namespaces, is waiting for
+// locks in this namespace.
 func (tx *Tx) Awaited() bool { return tx.store.Awaited() || tx.ns.applierWaiting.Load() > 0 }
 
-// Alone reports whether the run has the namespace to itself. Any goroutine may ask while it has its locks.
+// Alone reports whether the transaction has locked the whole namespace. Any goroutine may call it while the transaction
+// holds its locks.
 func (tx *Tx) Alone() bool { return tx.opts.Exclusive }
 
-// Adds notes that the run, which was begun as one that frees space, may take some.
+// Adds clears TxOptions.Frees. Call it when a transaction that was expected only to free disk space may add data.
 func (tx *Tx) Adds() { tx.opts.Frees = false }
 
-// Now is the time of the run in Unix milliseconds, as far as keys and fields run out: see Imports.
+// Now returns the time, in Unix milliseconds, that decides which keys and hash fields have expired. It equals Clock
+// unless an import has suspended expiry (see Imports).
 func (tx *Tx) Now() int64 { return tx.now }
 
-// Clock is the time of the run in Unix milliseconds for all else.
+// Clock returns the time at which the transaction began, in Unix milliseconds. For expiry checks, use Now.
 func (tx *Tx) Clock() int64 { return tx.clock }
 
-// Wrote reports whether Commit had rows for the log, whatever has come of them.
+// Wrote reports whether Commit had rows to write to the log, whether or not it succeeded.
 func (tx *Tx) Wrote() bool { return tx.index > 0 || tx.entry.count > 0 }
 
-// SlowReads is how many reads of the transaction took so long that they have waited for the disk, about.
+// SlowReads returns the number of the transaction's reads that were so slow that they probably waited for the disk.
 func (tx *Tx) SlowReads() int { return tx.reader.slowReads }
 
-// Size is how many bytes of rows the transaction has read and written: what it holds in memory, about. It is
-// more than MaxTxBytes once the run has removed MaxRanges ranges.
+// Size returns the bytes of rows that the transaction has read and written, which approximates its memory use. Once the
+// transaction has MaxRanges range deletions, the result exceeds MaxTxBytes, so that callers treat it as full.
 func (tx *Tx) Size() int {
 	size := tx.keys.Size + tx.others.Size
 	if len(tx.ranges) >= MaxRanges {
@@ -233,24 +247,26 @@ func (tx *Tx) Size() int {
 	return size
 }
 
-// writesScannedMax rows take about as long to look at as a commit takes.
+// writesScannedMax is the number of write set rows that scans can examine in about the time that a commit takes.
 const writesScannedMax = 8 << 10
 
-// Dragging says that the run's walks have looked at too many rows of its own, as each does at all of them.
+// Dragging reports whether committing now would be cheaper than continuing. Every scan examines the transaction's whole
+// write set, so scans get slower as the write set grows.
 func (tx *Tx) Dragging() bool { return tx.DragsAfter(0) }
 
-// DragsAfter reports whether it would be after so many more walks.
+// DragsAfter reports whether Dragging would be true after the given number of additional scans.
 func (tx *Tx) DragsAfter(walks int) bool {
 	return tx.reader.writesScanned+walks*len(tx.others.rows) > writesScannedMax
 }
 
-// Full says that the run had better be committed before it does more: it holds more than so many bytes, or its walks drag.
+// Full reports whether the transaction should be committed before it does more work, because its Size exceeds bytes or
+// it is Dragging.
 func (tx *Tx) Full(bytes int) bool { return tx.Size() > bytes || tx.Dragging() }
 
-// Index is the index of the entry that Commit made, 0 if it wrote nothing.
+// Index returns the index of the log entry that Commit wrote, or 0 if it wrote nothing.
 func (tx *Tx) Index() uint64 { return tx.index }
 
-// DB returns a database of the namespace; i is below Databases.
+// DB returns database i of the namespace. i must be less than Databases.
 func (tx *Tx) DB(i int) DB {
 	for j := range tx.remap {
 		if tx.remap[j].db == i {
@@ -289,7 +305,8 @@ func (c *Counters) add(m rowcache.Meta, sign int64) {
 	}
 }
 
-// currentMeta returns what a row that the run has changed counts for.
+// currentMeta returns the size and expiry times of a key row that the transaction has changed, for updating the
+// counters. userKey is the length of the user's key.
 func (p *txRow) currentMeta(userKey int) rowcache.Meta {
 	if !p.exists {
 		return rowcache.Meta{}
@@ -299,21 +316,22 @@ func (p *txRow) currentMeta(userKey int) rowcache.Meta {
 	return rowcache.Meta{Exists: true, Bytes: rowBytes(userKey, p.value, &r), ExpireMS: r.ExpireMS, NextMS: r.NextMS}
 }
 
-// expired reports whether a key row whose value is known has run out.
+// expired reports whether a key row has expired. The row's value must be loaded.
 func (p *txRow) expired(now int64) bool {
 	var r Row
 	r.mustDecode(p.value)
 	return r.expired(now)
 }
 
-// Get returns the live row of a key; an expired one is absent. Data must not be modified, and is valid
-// until End.
+// Get returns the row of a key, or false if the key is missing or has expired. The row's Data must not be modified, and
+// is valid until End.
 func (tx *Tx) Get(db DB, key []byte) (r Row, ok bool) {
 	ok = tx.Read(db, key, &r)
 	return r, ok
 }
 
-// Read is Get into a zero Row of the caller's, which stays zero if there is no live row.
+// Read is like Get, but decodes into r, which must be a zero Row. It leaves r zero if the key is missing or has
+// expired.
 func (tx *Tx) Read(db DB, key []byte, r *Row) bool {
 	p := tx.load(db, key)
 	if !p.exists {
@@ -328,8 +346,8 @@ func (tx *Tx) Read(db DB, key []byte, r *Row) bool {
 	return true
 }
 
-// Put inserts or replaces a row. It copies key and Data. A spread collection that it replaces by
-// another version, or by a row that isn't spread, is swept behind.
+// Put inserts or replaces the row of a key. It copies key and r.Data. If the old value was stored in sub rows and r
+// doesn't refer to the same version of them, the background sweeper deletes them later.
 func (tx *Tx) Put(db DB, key []byte, r Row) {
 	tx.put(db, key, &r)
 	tx.notify(db, key, Written)
@@ -353,7 +371,8 @@ func (tx *Tx) put(db DB, key []byte, r *Row) {
 	p.exists, p.loaded, p.dirty, p.quiet = true, true, true, false
 }
 
-// PutQuiet is Put for what is no change to those that watch the key: a stream's groups are none in Redis.
+// PutQuiet is like Put, but doesn't invalidate WATCH or notify the listener. It is used for changes to a stream's
+// consumer groups, which Redis doesn't treat as changes to the key.
 func (tx *Tx) PutQuiet(db DB, key []byte, r Row) {
 	p := tx.peek(db, key)
 	quiet := !p.dirty || p.quiet
@@ -361,7 +380,8 @@ func (tx *Tx) PutQuiet(db DB, key []byte, r Row) {
 	tx.peek(db, key).quiet = quiet
 }
 
-// Delete removes a row in constant time, whatever its size, and says whether a live one was there.
+// Delete removes a key in constant time, whatever the size of its value. It reports whether the key existed and had not
+// expired.
 func (tx *Tx) Delete(db DB, key []byte) bool {
 	if db.i == functionsDB {
 		tx.changesFunctions()
@@ -370,19 +390,22 @@ func (tx *Tx) Delete(db DB, key []byte) bool {
 	if !p.exists {
 		return false
 	}
-	over := p.old.ExpireMS != 0 && p.old.ExpireMS <= tx.now
+	expired := p.old.ExpireMS != 0 && p.old.ExpireMS <= tx.now
 	if p.loaded {
 		var r Row
 		r.mustDecode(p.value)
 		tx.discardOld(db, key, p.value, false, 0)
-		over = r.expired(tx.now)
+		expired = r.expired(tx.now)
 	}
-	p.exists, p.loaded, p.value, p.dirty, p.quiet = false, true, nil, true, over
+	p.exists, p.loaded, p.value, p.dirty, p.quiet = false, true, nil, true, expired
 	tx.notify(db, key, Deleted)
-	return !over
+	return !expired
 }
 
-// discardOld counts the fields of a hash that all had run out, and leaves a note for the sweeper if the row's sub rows lose their owner.
+// discardOld is called with the old value of a key row that is being replaced or deleted. spread and version describe
+// the new row. If the old value has sub rows that the new row doesn't refer to, discardOld writes a garbage marker,
+// which tells the sweeper to delete them. If the old value is a hash whose fields have all expired, it counts them as
+// expired fields.
 func (tx *Tx) discardOld(db DB, key, value []byte, spread bool, version uint64) {
 	var old Row
 	old.mustDecode(value)
@@ -393,7 +416,7 @@ func (tx *Tx) discardOld(db DB, key, value []byte, spread bool, version uint64) 
 		return
 	}
 	if m, _ := tx.spill.find(old.Version); m != nil {
-		if m.referenced, m.dropped = false, true; m.spilled { // it has a garbage row
+		if m.referenced, m.dropped = false, true; m.spilled { // Spilling has already written a garbage marker for this version.
 			return
 		}
 	}
@@ -425,7 +448,7 @@ func (tx *Tx) otherRow(key []byte) *txRow {
 	return tx.others.add(h, key)
 }
 
-// delta returns the change of a keyspace's counters that the transaction makes.
+// delta returns the transaction's pending change to a keyspace's counters, and creates it on first use.
 func (tx *Tx) delta(ks *keyspace) *replog.Delta {
 	for i := range tx.entry.deltas {
 		if d := &tx.entry.deltas[i]; d.Keyspace == ks.number {
@@ -436,14 +459,17 @@ func (tx *Tx) delta(ks *keyspace) *replog.Delta {
 	return &tx.entry.deltas[len(tx.entry.deltas)-1]
 }
 
-// Commit makes the run's writes one part of a log entry, and returns once they are applied and as
-// durable as d says; with Local a writing run that changes nothing waits for the fsync of what it has seen. After
-// that the transaction may not be used but for End, Index and RestsOn. Errors are ErrNotPrimary, ErrQuiesced, ErrDiskFull, ErrLost, ErrReadOnly, ErrTooLarge,
-// ErrClosed and a *budget.Error, after which nothing happened, and ErrMaybe.
+// Commit appends the transaction's writes to the log, possibly in one entry with those of other transactions. It
+// returns once they are applied and have reached durability d. With Local, a write transaction that changed nothing
+// still waits until the data that it read is fsynced. After Commit, only End, Index and RestsOn may be called.
+//
+// After ErrMaybe the outcome is unknown. After ErrNotPrimary, ErrPrimaryUnconfirmed, ErrQuiesced, ErrDiskFull, ErrLost,
+// ErrReadOnly, ErrTooLarge, ErrPurged, ErrImporting, ErrClosed or a *budget.Error, the writes have not taken effect.
 func (tx *Tx) Commit(d Durability) error {
 	if len(tx.ranges) == 0 && !anyDirty(&tx.keys) && !anyDirty(&tx.others) {
 		if tx.opts.Write {
-			if err := tx.store.committer.checkPrimary(); err != nil { // what it has found may be old
+			// If this node is no longer the primary, the reads may have been stale.
+			if err := tx.store.committer.checkPrimary(); err != nil {
 				return err
 			}
 		}
@@ -455,7 +481,7 @@ func (tx *Tx) Commit(d Durability) error {
 		return tx.Await(d)
 	}
 	if !tx.opts.Write && !tx.opts.Exclusive {
-		panic("store: a read-only run has written")
+		panic("store: a read-only transaction has written")
 	}
 	if tx.ns.purged.Load() {
 		return ErrPurged
@@ -471,7 +497,7 @@ func (tx *Tx) Commit(d Durability) error {
 	if err := tx.encode(); err != nil {
 		return err
 	}
-	tx.reader.close() // a commit may wait for Pebble to free space
+	tx.reader.close() // Open iterators pin sstables, and the commit may wait for Pebble to free disk space.
 	if err := tx.store.commit(tx); err != nil {
 		return err
 	}

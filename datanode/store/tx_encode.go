@@ -28,15 +28,17 @@ func (e *txEntry) reset() {
 	e.records, e.count, e.deltas = e.records[:0], 0, e.deltas[:0]
 }
 
-// standsAlone says that the run can't share an entry with others.
+// standsAlone reports whether the transaction needs a log entry of its own. Only plain data writes can share an entry.
 func (e *txEntry) standsAlone() bool { return e.kind != replog.KindData }
 
-// encode turns the dirty rows into records of a Pebble batch, and sums up what they change in the counters. The write buffer takes rows in any order, so
-// they are sorted only where the order says something: an exclusive run may give a database a keyspace that was set aside, and that mapping must be
-// applied before the keyspace's note is removed (keyspace_detach.go).
+// encode turns the dirty rows into records of a Pebble batch, and computes the changes to the counters.
+//
+// The write buffer accepts rows in any order, so only an exclusive transaction sorts them. Such a transaction may
+// reattach a detached keyspace to a database, and the new mapping row must be applied before the row that marks the
+// keyspace as detached is deleted (see keyspace_detach.go).
 func (tx *Tx) encode() error {
 	tx.expired.keys = 0
-	var ks *keyspace // of the row before
+	var ks *keyspace // The keyspace of the previous row.
 	for i := range tx.keys.rows {
 		p := &tx.keys.rows[i]
 		if !p.dirty {
@@ -90,7 +92,7 @@ func (p *txRow) appendTo(b []byte) []byte {
 	return appendDelete(b, p.key)
 }
 
-// recordLengths is the most that kind and lengths of a record take.
+// recordLengths is the maximum size, in bytes, of a record's kind and its two length prefixes.
 const recordLengths = 1 + 2*binary.MaxVarintLen32
 
 func appendRecord(b []byte, kind byte, key, value []byte) []byte {
@@ -107,7 +109,7 @@ func appendDelete(b, key []byte) []byte {
 	return append(b, key...)
 }
 
-// accountKeyRow compares a key row before and after the run: counters, and the expiry index.
+// accountKeyRow updates the counters and the expiry index from the difference between a key row's old and new state.
 func (tx *Tx) accountKeyRow(ks *keyspace, p *txRow) {
 	key := p.key[len(ks.prefix)+1:]
 	d := tx.delta(ks)
@@ -133,7 +135,8 @@ func (tx *Tx) accountKeyRow(ks *keyspace, p *txRow) {
 	}
 }
 
-// rowBytes is what a key row counts for.
+// rowBytes returns the bytes that a key adds to Counters.Bytes, including its sub rows. userKey is the length of the
+// user's key.
 func rowBytes(userKey int, value []byte, r *Row) int64 {
 	n := int64(userKey + len(value))
 	if r.Spread {
@@ -142,8 +145,9 @@ func rowBytes(userKey int, value []byte, r *Row) int64 {
 	return n
 }
 
-// Growth is how the namespace's counters would change if the transaction were committed now, databases that it has
-// emptied or adopted included. It walks over the rows that the transaction has read.
+// Growth returns how the namespace's counters would change if the transaction were committed now. This includes
+// databases that it has emptied or pointed at another keyspace. The cost is linear in the number of keys that the
+// transaction has accessed.
 func (tx *Tx) Growth() Counters {
 	var c Counters
 	for i := range tx.keys.rows {
@@ -152,7 +156,7 @@ func (tx *Tx) Growth() Counters {
 			keys := c.Keys
 			c.add(p.old, -1)
 			c.add(p.currentMeta(len(k.rest)), 1)
-			if k.ks == functionsDB { // functions are no keys
+			if k.ks == functionsDB { // Stored functions count as bytes, but not as keys.
 				c.Keys = keys
 			}
 		}

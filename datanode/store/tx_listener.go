@@ -5,21 +5,22 @@ import (
 	"github.com/cockroachdb/pebble/v2/batchrepr"
 )
 
-// Change is what has happened to a key.
+// Change is the kind of change that a Listener is notified of.
 type Change uint8
 
-// The changes.
+// The kinds of changes.
 const (
-	Written Change = iota // it has another value, or another expiry
-	Deleted               // it is gone, and may have run out before
-	// Ended says that a read has found it run out. Its row is still there, so that this may be said again, and Deleted follows.
+	Written Change = iota // The key has a new value or a new expiry time.
+	Deleted               // The key was deleted. It may have expired before that.
+	// Ended means that a read found the key expired. The key's row still exists, so Ended may be reported again, and
+	// Deleted follows when the row is removed.
 	Ended
-	// Everything says that any key of the namespace may have changed; none is named.
+	// Everything means that any key of the namespace may have changed. The listener's key argument is nil.
 	Everything
 )
 
-// Listener is told of keys that change, by their names, whatever their database. It keeps nothing of key. The key's locks are held, and what
-// has changed may not have been committed yet.
+// Listener is called with the name of each key that changes, in any database of the namespace. It must not retain key.
+// It is called with the key's lock held, possibly before the change is committed.
 type Listener func(key []byte, what Change)
 
 // txChanges holds the listener and the watches that are notified of a transaction's changes.
@@ -29,11 +30,12 @@ type txChanges struct {
 	touched  []*watch // Watches to invalidate at commit although their key rows weren't written.
 }
 
-// Listen has l told of what the run does from now on, until End.
+// Listen makes the transaction report its changes to l, from now until End.
 func (tx *Tx) Listen(l Listener) { tx.changes.listener = l }
 
-// ListenForAll has those told of what the run does whom a replica tells of entries, since no session has the run. The caller calls done once the run is
-// committed, before End.
+// ListenForAll makes the transaction report its changes to Options.Listeners, which otherwise hear about the entries
+// that a replica applies. It is for transactions that don't belong to a client session. The caller must call done after
+// Commit and before End.
 func (tx *Tx) ListenForAll() (done func()) {
 	if tx.store.opts.Listeners == nil {
 		return func() {}
@@ -46,13 +48,14 @@ func (tx *Tx) ListenForAll() (done func()) {
 	return done
 }
 
-// changeBytes is the memory that a listener needs for a change beside the key, about.
+// changeBytes is the approximate memory that a listener needs for each change, in addition to the key.
 const changeBytes = 32
 
-// notify tells of a change, if somebody listens. That gets a copy of the name, or every caller's would have to be on the heap.
+// notify reports a change to the listener, if there is one. The listener gets a copy of key, because passing key itself
+// would make it escape to the heap in every caller.
 func (tx *Tx) notify(db DB, key []byte, what Change) {
 	if tx.changes.listener != nil && db.i != functionsDB {
-		if string(key) != string(tx.changes.lastKey) { // listeners note a key once for all of its rows
+		if string(key) != string(tx.changes.lastKey) { // Listeners record a key only once, however many of its rows change.
 			tx.Keep(len(key) + changeBytes)
 		}
 		tx.changes.lastKey = append(tx.changes.lastKey[:0], key...)
@@ -60,7 +63,7 @@ func (tx *Tx) notify(db DB, key []byte, what Change) {
 	}
 }
 
-// notifyIfExpired tells what a read has found to have changed by itself: the key has run out, or fields of a hash have.
+// notifyIfExpired notifies the listener if a row that was just read has expired, or is a hash with expired fields.
 func (tx *Tx) notifyIfExpired(db DB, key []byte, r *Row) {
 	switch {
 	case tx.changes.listener == nil:
@@ -71,8 +74,9 @@ func (tx *Tx) notifyIfExpired(db DB, key []byte, r *Row) {
 	}
 }
 
-// notifyReplicaListeners tells those who listen what an entry is about to change on a replica. Its rows' locks are held: who has begun to listen before
-// reading a key is either told here, or has read the new value.
+// notifyReplicaListeners reports to Options.Listeners the keys that a log entry is about to change on a replica. The
+// applier holds the locks of these keys. So a client that starts listening before it reads a key either is notified
+// here or reads the new value.
 func (s *Store) notifyReplicaListeners(payload []byte) error {
 	if s.opts.Listeners == nil {
 		return nil
@@ -100,7 +104,9 @@ func (s *Store) notifyReplicaListeners(payload []byte) error {
 			of(k.ns)(k.rest, Deleted)
 		case k.kind == kindKey:
 			of(k.ns)(k.rest, Written)
-		case k.kind == kindMember && set: // another value of the same size leaves the key's own row as it is
+		// Overwriting a member with a value of the same size doesn't change the key row, so member rows must be
+		// reported too.
+		case k.kind == kindMember && set:
 			name, version := k.userKey()
 			if _, invisible := s.replica.locks.invisible[version]; !invisible && name != nil {
 				of(k.ns)(name, Written)

@@ -11,12 +11,14 @@ import (
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 )
 
-// largeTxMax is how many runs of one namespace may hold arena.LargeBytes of rows or more at once: enough for every core. Thousands of
-// connections may ask for large values at the same time. With this bound they take turns; without it the memory budget would refuse most of them.
+// largeTxMax returns how many large transactions, which hold at least arena.LargeBytes of rows, may run at once in one
+// namespace. The limit is high enough to use every core. When thousands of connections request large values at the same
+// time, it makes them queue. Without it, the memory budget would reject most of them.
 func largeTxMax() int { return max(4, 2*runtime.GOMAXPROCS(0)) }
 
-// hugeBytes of rows are held by one run of a namespace at a time, beside those that hold less: what all of them take is bounded by that, largeTxMax, and
-// what one may hold. Where Options.RunsBytes says what all may hold, a quarter of that is for those that hold less.
+// hugeBytes is the memory use from which a transaction counts as huge. Only one huge transaction runs in a namespace at
+// a time, so a namespace's large transactions use at most largeTxMax times hugeBytes, plus the limit for a single
+// transaction. If Options.RunsBytes is set, the threshold is lowered so that the first term fits into a quarter of it.
 const hugeBytes = 32 << 20
 
 func (o *Options) hugeBytes() int {
@@ -26,28 +28,32 @@ func (o *Options) hugeBytes() int {
 	return min(hugeBytes, max(o.RunsBytes/4/largeTxMax(), arena.LargeBytes))
 }
 
-// heavyBytes of commands make a run heavy: it takes a processor for milliseconds.
+// heavyBytes is the total size of commands from which a transaction counts as heavy, because it occupies a CPU for
+// milliseconds.
 const heavyBytes = 256 << 10
 
-// heavyTxMax is how many heavy runs of one namespace go on at once, but for what waits for an fsync. One processor is for
-// everybody else's runs.
+// heavyTxMax returns how many heavy transactions may run at once in one namespace, not counting those that are waiting
+// for an fsync. It leaves one CPU for all other transactions.
 func heavyTxMax() int { return max(1, runtime.GOMAXPROCS(0)-1) }
 
-// rowOverhead is the memory that a run needs for each row beside its key and value: the record, spare capacity, and hash table slots.
+// rowOverhead is the memory, in bytes, that a transaction needs for each row in addition to its key and value: the
+// txRow, spare slice capacity and hash table slots.
 const rowOverhead = 2 * int(unsafe.Sizeof(txRow{}))
 
-// txMemory is a transaction's share of the memory budget and of its namespace's slots.
+// txMemory tracks a transaction's share of the memory budget, and the slots that it holds in its namespace's semaphores
+// for heavy, large and huge transactions.
 type txMemory struct {
 	meter    budget.Meter // The transaction's peak usage.
 	working  int          // Bytes announced by Use.
 	retained int          // Bytes announced by Keep.
 
-	heavy, large, huge bool // The slots of the namespace that the transaction holds.
+	heavy, large, huge bool // The semaphore slots that the transaction holds.
 	committing         bool // Commit has begun, and must not panic with a Refusal.
 	peeking            bool // The row that is being read won't be retained.
 }
 
-// reserve is called before n more bytes of rows come into the run's memory. It panics with a Refusal if no run may hold so much, and as charge does.
+// reserve must be called before the transaction takes n more bytes of rows into memory. It panics with a Refusal if
+// that exceeds the limit for one transaction, or the namespace's memory budget.
 func (tx *Tx) reserve(n int) {
 	if most := tx.store.opts.txBytesMax(); most > 0 && tx.keys.Size+tx.others.Size+n > most && tx.mem.refusable() {
 		panic(Refusal{errTxMemory(most)})
@@ -55,20 +61,22 @@ func (tx *Tx) reserve(n int) {
 	tx.charge(n)
 }
 
-// txBytesMax is what one run may hold, 0 if the node's memory is not configured.
+// txBytesMax returns the memory limit for one transaction, or 0 if the node has no configured memory limit.
 func (o *Options) txBytesMax() int { return o.RunsBytes / 4 * 3 }
 
 func errTxMemory(most int) error {
 	return fmt.Errorf("%w: the memory of this node lets one run hold %d bytes", ErrTooLarge, most)
 }
 
-// refusable reports whether the run may be refused memory at this point.
+// refusable reports whether exceeding a memory limit may abort the transaction at this point.
 func (m *txMemory) refusable() bool { return !m.peeking && !m.committing }
 
-// charge charges what the run holds, and n bytes more, to the namespace's memory budget. It panics with a Refusal if that has no room.
+// charge charges the transaction's current memory, plus n bytes, to the namespace's memory budget. It panics with a
+// Refusal if the budget is exhausted.
 //
-// The first call that makes the run a large one waits for a place among largeTxMax, and the first that makes it a huge one until no other run is. It
-// waits with locks held: a huge run needs nothing more to end, and then the next one is.
+// When the transaction first becomes large or huge, charge waits for a slot in the corresponding semaphore, with the
+// transaction's locks held. This can't deadlock: the one huge transaction needs no further slot to finish, and then the
+// next can become huge.
 func (tx *Tx) charge(n int) {
 	size := tx.keys.Size + tx.others.Size + tx.mem.working + tx.mem.retained + n
 	all := size + rowOverhead*(len(tx.keys.rows)+len(tx.others.rows))
@@ -89,11 +97,13 @@ func (tx *Tx) charge(n int) {
 	}
 }
 
-// copiesFree is the size of a commit, in bytes, up to which its copies are not charged: the write buffer has room for those of ordinary runs.
+// copiesFree is the commit size, in bytes, up to which the copies that a commit makes of its rows aren't charged. The
+// write buffer's own memory covers commits of ordinary size.
 const copiesFree = 4 << 20
 
-// chargeCopies is called before a commit copies n bytes of rows twice: into the run's records, and from there into the write buffer. Only a node whose
-// memory is configured charges the copies, and only for runs that have an account. Otherwise one run may write MaxTxBytes.
+// chargeCopies is called before a commit copies n bytes of rows twice: into the transaction's records, and from there
+// into the write buffer. The copies are charged only if the node has a memory limit and the transaction has a memory
+// account. Otherwise the only limit is MaxTxBytes.
 func (tx *Tx) chargeCopies(n int) error {
 	most := tx.store.opts.txBytesMax()
 	if n <= copiesFree || most == 0 || tx.opts.Memory == nil {
@@ -106,33 +116,37 @@ func (tx *Tx) chargeCopies(n int) error {
 	return tx.mem.meter.Reach(size + tx.mem.retained)
 }
 
-// Hold is called before a command makes a buffer of n bytes, such as a string that it grows or a result that it collects. The bytes count for the run's
-// memory as rows do. Calls don't add up: a buffer that grows is announced with its whole size each time.
+// Hold must be called before a command allocates a buffer of n bytes, such as a growing string or a collected result.
+// It checks the same limits as for n bytes of rows, and panics with a Refusal if they are exceeded. Calls are not
+// cumulative, so pass the whole size each time that a buffer grows.
 func (tx *Tx) Hold(n int) { tx.reserve(n) }
 
-// Use is called before a command allocates n more bytes of working memory. Calls add up until EndCommand. It panics with a Refusal if the
-// namespace's memory budget has no room.
+// Use must be called before a command allocates n more bytes of working memory. Calls are cumulative until EndCommand.
+// Use panics with a Refusal if the namespace's memory budget is exhausted.
 func (tx *Tx) Use(n int) {
 	tx.charge(n)
 	tx.mem.working += n
 }
 
-// EndCommand says that the memory announced by Use is garbage, and the next command may take its place.
+// EndCommand marks the working memory that was announced by Use as free, so that the next command can reuse its share
+// of the budget.
 func (tx *Tx) EndCommand() { tx.mem.working = 0 }
 
-// Keep is Use for memory that stays until the run ends, such as messages that wait for the commit.
+// Keep is like Use, but for memory that stays in use until the transaction ends, such as messages that wait for the
+// commit.
 func (tx *Tx) Keep(n int) {
 	tx.charge(n)
 	tx.mem.retained += n
 }
 
-// Count has n bytes count for what the run holds that were made of its rows, and are kept until it ends.
+// Count adds n bytes to the transaction's Size. It is for data that was derived from rows and stays in memory until the
+// transaction ends.
 func (tx *Tx) Count(n int) {
 	tx.reserve(n)
 	tx.others.Size += n
 }
 
-// release gives back the run's places and its part of the memory budget.
+// release returns the transaction's semaphore slots and its share of the memory budget.
 func (m *txMemory) release(ns *Namespace) {
 	m.meter.Reset(nil)
 	m.working, m.retained = 0, 0
@@ -150,17 +164,17 @@ func (m *txMemory) release(ns *Namespace) {
 	}
 }
 
-// Held returns what a transaction that has ended keeps for its next run, in bytes.
+// Held returns the bytes of buffers that an ended Tx retains for reuse by its next transaction.
 func (tx *Tx) Held() int {
-	over := 0
+	extra := 0
 	if tx.reader.writeCursor != nil {
-		over = cap(tx.reader.writeCursor.all) * int(unsafe.Sizeof(txRow{}))
+		extra = cap(tx.reader.writeCursor.all) * int(unsafe.Sizeof(txRow{}))
 	}
 	if tx.spill.step != nil {
-		over += tx.spill.step.Held()
+		extra += tx.spill.step.Held()
 	}
-	over += cap(tx.spill.versions)*int(unsafe.Sizeof(newVersion{})) + cap(tx.prefetchQueue)*int(unsafe.Sizeof(rowcache.ID{}))
-	return over + tx.keys.capacityBytes() + tx.others.capacityBytes() + cap(tx.entry.records) + cap(tx.key) + cap(tx.page) + cap(tx.entry.order)*int(unsafe.Sizeof((*txRow)(nil))) +
+	extra += cap(tx.spill.versions)*int(unsafe.Sizeof(newVersion{})) + cap(tx.prefetchQueue)*int(unsafe.Sizeof(rowcache.ID{}))
+	return extra + tx.keys.capacityBytes() + tx.others.capacityBytes() + cap(tx.entry.records) + cap(tx.key) + cap(tx.page) + cap(tx.entry.order)*int(unsafe.Sizeof((*txRow)(nil))) +
 		cap(tx.entry.deltas)*int(unsafe.Sizeof(replog.Delta{})) + cap(tx.ranges)*int(unsafe.Sizeof(span{}))
 }
 

@@ -8,18 +8,22 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// A run knows its keys before it calls its first command. Finding a row in the row cache takes two waits for memory, one for the slot and one for the
-// value, which together take longer than the rest of a short command. So the run names its next rows first, and the processor fetches all their slots at the
-// same time, and then all their values. None of this changes what a command finds, reads the disk, or can fail.
+// A row cache lookup costs two CPU cache misses, one for the slot and one for the value. Together they take longer than
+// the rest of a short command. A transaction knows its keys before it executes its first command, so it queues the rows
+// that it will need, and the CPU prefetches all their slots in parallel, and then all their values. Prefetching never
+// changes a result, reads the disk or fails.
 
 const (
-	// prefetchRowsMax rows are named at once at most: about so many stay in any of the processor's caches until the run comes to them.
+	// prefetchRowsMax limits the prefetch queue to roughly the number of rows that stay in the CPU caches until the
+	// transaction uses them.
 	prefetchRowsMax = 2048
-	// PrefetchNameMax bounds the names that are worth hashing twice, in bytes.
+	// PrefetchNameMax is the length, in bytes, of the longest key or member name that is prefetched. Prefetching hashes
+	// the name a second time, which doesn't pay off for longer names.
 	PrefetchNameMax = 256
 )
 
-// Expect says that the run is about to read or write a key. Gather follows the last call.
+// Expect queues a key that the transaction is about to read or write for prefetching. Call Gather after the last
+// Expect.
 func (tx *Tx) Expect(db DB, key []byte) {
 	if len(key) <= PrefetchNameMax && len(tx.prefetchQueue) < prefetchRowsMax {
 		tx.key = appendKeyRow(tx.key[:0], db.ks.prefix, key)
@@ -27,7 +31,7 @@ func (tx *Tx) Expect(db DB, key []byte) {
 	}
 }
 
-// ExpectMember is Expect for the row of a member under the version that CachedVersion has returned.
+// ExpectMember is like Expect, but for a member of a collection. version must come from CachedVersion.
 func (tx *Tx) ExpectMember(db DB, key []byte, version uint64, name []byte) {
 	if len(tx.prefetchQueue) < prefetchRowsMax {
 		tx.queuePrefetch(tx.subKey(db, key, version, SubMember, name))
@@ -38,14 +42,15 @@ func (tx *Tx) queuePrefetch(row []byte) {
 	tx.prefetchQueue = append(tx.prefetchQueue, tx.store.rowCache.ID(xxhash.Sum64(row), row))
 }
 
-// Gather asks for the slots and the values of the rows that are expected.
+// Gather prefetches the row cache slots and values of the queued rows into the CPU cache, and empties the queue.
 func (tx *Tx) Gather() {
 	tx.store.rowCache.PrefetchSlots(tx.prefetchQueue)
 	tx.store.prefetchValues(tx.prefetchQueue)
 	tx.prefetchQueue = tx.prefetchQueue[:0]
 }
 
-// CachedVersion returns the version of the spread collection at key, if the row cache knows one. It is good for ExpectMember alone.
+// CachedVersion returns the version of the collection at key, if the collection is stored in sub rows and its key row
+// is in the row cache. The result ignores the transaction's own writes, so use it only for ExpectMember.
 func (tx *Tx) CachedVersion(db DB, key []byte) (version uint64, ok bool) {
 	if len(key) > PrefetchNameMax {
 		return 0, false
@@ -63,8 +68,9 @@ func (tx *Tx) CachedVersion(db DB, key []byte) (version uint64, ok bool) {
 // prefetchAtOnce is roughly the number of memory loads that a CPU keeps in flight.
 const prefetchAtOnce = 32
 
-// prefetchValues asks the processor for the records of those rows that have one, and for the filter's blocks of those that have no slot. It looks for all of them
-// first, since each lock would wait for the memory that was asked for before.
+// prefetchValues prefetches the cached value of each row. For a row that isn't in the row cache, it prefetches the
+// block of the key filter instead. It looks up a group of rows before it issues their prefetches, because taking a
+// shard's lock would stall until earlier prefetches complete.
 func (s *Store) prefetchValues(names []rowcache.ID) {
 	var records [prefetchAtOnce][]byte
 	var known [prefetchAtOnce]bool

@@ -11,12 +11,13 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// slowReadTime is longer than a read takes that finds its blocks in memory.
+// slowReadTime is the duration above which a read is assumed to have gone to the disk. Reads of cached blocks are
+// faster.
 const slowReadTime = 100 * time.Microsecond
 
 // txReader holds the resources that the reads and scans of a transaction share.
 type txReader struct {
-	buffers     writeBuffers     // For point reads. They are pinned before Pebble is read.
+	buffers     writeBuffers     // The write buffers for point reads. They are pinned before Pebble is read.
 	iter        *pebble.Iterator // For point reads.
 	snapshot    *snapshot        // Left by the last scan, for reuse.
 	writeCursor *writeCursor     // Left by the last scan, for reuse.
@@ -28,23 +29,29 @@ type txReader struct {
 	slowReads     int  // Reads that took longer than slowReadTime.
 }
 
-// peek returns the key row with what an overwrite must know of it. Its value may be unknown; then the
-// row is not spread. What peek reads is let go of, so it isn't refused: who has less memory than once can delete every key.
+// peek returns a key row with the metadata that is needed to overwrite or delete it. The value may be left unloaded,
+// but only if the key has no sub rows.
+//
+// A large value that peek has to read is dropped at once, so the read is exempt from the memory limits. This way every
+// key can still be deleted after a memory limit was lowered.
 func (tx *Tx) peek(db DB, key []byte) *txRow {
 	tx.mem.peeking = true
 	p, read := tx.loadMeta(db, key)
 	tx.mem.peeking = false
-	if read && len(p.value) >= arena.LargeBytes && p.old.NextMS == 0 { // a string: a run may look at thousands
+	// Drop large strings, because a transaction may peek at thousands of them.
+	if read && len(p.value) >= arena.LargeBytes && p.old.NextMS == 0 {
 		tx.keys.Size -= len(p.value)
 		p.value, p.loaded = nil, false
 	}
-	if len(tx.keys.rows) > smallSet { // the records of very many keys are refused, a single value never
+	// A single value is exempt from the memory limits, but the txRows of very many keys are not.
+	if len(tx.keys.rows) > smallSet {
 		tx.charge(0)
 	}
 	return p
 }
 
-// loadMeta is peek, and says whether it has read the value just now.
+// loadMeta finds a key row's metadata in the transaction or the row cache, and otherwise reads the row. read reports
+// whether this call has read the value.
 func (tx *Tx) loadMeta(db DB, key []byte) (p *txRow, read bool) {
 	p, fresh := tx.row(db, key)
 	if !fresh {
@@ -59,7 +66,7 @@ func (tx *Tx) loadMeta(db DB, key []byte) (p *txRow, read bool) {
 	return p, false
 }
 
-// row returns the run's record of a key row. Of a fresh one nothing is known yet.
+// row returns the transaction's txRow for a key. fresh reports that the txRow was just added and is not filled in yet.
 func (tx *Tx) row(db DB, key []byte) (p *txRow, fresh bool) {
 	tx.key = appendKeyRow(tx.key[:0], db.ks.prefix, key)
 	h := xxhash.Sum64(tx.key)
@@ -78,7 +85,8 @@ func (tx *Tx) load(db DB, key []byte) *txRow {
 	return p
 }
 
-// readKeyRow reads the value of a row that the run has not changed.
+// readKeyRow loads the value of a key row that the transaction has not changed. userKey is the length of the user's
+// key.
 func (tx *Tx) readKeyRow(p *txRow, userKey int) {
 	p.loaded, p.value, p.exists, p.old = true, nil, false, rowcache.Meta{}
 	if tx.purged {
@@ -111,7 +119,7 @@ func (tx *Tx) readKeyRow(p *txRow, userKey int) {
 	}
 }
 
-// metaOf returns what is kept of a key row.
+// metaOf returns the metadata and the kind under which the row cache stores a key row.
 func metaOf(userKey int, value []byte, r *Row) (rowcache.Meta, rowcache.Kind) {
 	kind := rowcache.KeyRow
 	if r.Spread || r.NextMS != 0 {
@@ -124,7 +132,8 @@ func memberMeta(value []byte, exists bool) rowcache.Meta {
 	return rowcache.Meta{Exists: exists, Bytes: int64(len(value))}
 }
 
-// readMember reads the row of a member of a spread collection. blind says that only its length is wanted.
+// readMember reads the sub row of a collection's member through the row cache. metaOnly means that the caller needs
+// only the length of the value.
 func (tx *Tx) readMember(hash uint64, key []byte, metaOnly bool) ([]byte, bool) {
 	if tx.purged {
 		return nil, false
@@ -143,7 +152,8 @@ func (tx *Tx) readMember(hash uint64, key []byte, metaOnly bool) ([]byte, bool) 
 		return nil, false
 	}
 	value, exists := tx.fetch(&tx.others, key)
-	if !element || !tx.opts.Write { // else it is about to go
+	// A list element that a write transaction reads is usually about to be removed, so it isn't cached.
+	if !element || !tx.opts.Write {
 		tx.store.rowCache.Fill(name, key, rowcache.Read{
 			Value: value, Meta: memberMeta(value, exists), Kind: rowcache.MemberRow, ForWrite: tx.opts.Write, MetaOnly: metaOnly, Seq: found.Seq,
 		})
@@ -151,7 +161,8 @@ func (tx *Tx) readMember(hash uint64, key []byte, metaOnly bool) ([]byte, bool) 
 	return value, exists
 }
 
-// memberSize is member for the length of the value alone.
+// memberSize returns the length of a member's value and whether the member exists. It avoids reading the value if the
+// row cache knows the length.
 func (tx *Tx) memberSize(hash uint64, key []byte) (int, bool) {
 	if m, known := tx.store.rowCache.Meta(tx.store.rowCache.ID(hash, key)); known && !tx.purged && tx.snapshot == nil {
 		return int(m.Bytes), m.Exists
@@ -160,7 +171,7 @@ func (tx *Tx) memberSize(hash uint64, key []byte) (int, bool) {
 	return len(value), exists
 }
 
-// fetch reads one row from Pebble into the arena of s.
+// fetch reads one row from the write buffers or Pebble into the arena of s, bypassing the row cache.
 func (tx *Tx) fetch(s *rowSet, key []byte) ([]byte, bool) {
 	began := time.Now()
 	value, exists := tx.read(s, key)
@@ -168,7 +179,7 @@ func (tx *Tx) fetch(s *rowSet, key []byte) ([]byte, bool) {
 	return value, exists
 }
 
-// noteReadTime notes a read that took long, as those do that wait for the disk.
+// noteReadTime counts a read as slow, and calls TxOptions.Waits, if the read took long enough to suggest disk I/O.
 func (tx *Tx) noteReadTime(began time.Time) {
 	if time.Since(began) > slowReadTime {
 		tx.reader.slowReads++
@@ -176,7 +187,7 @@ func (tx *Tx) noteReadTime(began time.Time) {
 	}
 }
 
-// read is fetch. Runs of several keys share one iterator.
+// read is fetch without the timing. A transaction with several keys uses one Pebble iterator for all its point reads.
 func (tx *Tx) read(s *rowSet, key []byte) ([]byte, bool) {
 	if tx.snapshot != nil {
 		return tx.readSnapshot(s, key)
@@ -196,7 +207,7 @@ func (tx *Tx) read(s *rowSet, key []byte) ([]byte, bool) {
 		if err != nil {
 			panicOnReadError("get row", err)
 		}
-		defer func() { _ = closer.Close() }() // also if the run may not hold the row
+		defer func() { _ = closer.Close() }() // Deferred, because reserve may panic.
 		tx.reserve(len(v))
 		return s.Copy(v), true
 	}
@@ -224,10 +235,10 @@ func (tx *Tx) read(s *rowSet, key []byte) ([]byte, bool) {
 	return s.Copy(v), true
 }
 
-// close lets go of the files and write buffers that the run has read.
+// close releases the iterators and write buffers that the transaction's reads have pinned.
 func (r *txReader) close() {
 	if r.iter != nil {
-		_ = r.iter.Close() // a read error has surfaced at the read
+		_ = r.iter.Close() // Any error was already reported by the read that caused it.
 		r.iter = nil
 	}
 	if r.snapshot != nil {
@@ -238,18 +249,18 @@ func (r *txReader) close() {
 	r.buffers = nil
 }
 
-// State is what there is of a key.
+// State says whether a key exists and whether it has expired.
 type State uint8
 
-// The states.
+// The states of a key.
 const (
 	Missing State = iota
 	Live
-	Expired // its time has run out, and it was not deleted yet
-	Emptied // a hash that is still there, while the time of all its fields has run out
+	Expired // The key has expired, but its row is not deleted yet.
+	Emptied // The key is a hash whose fields have all expired, but its row is not deleted yet.
 )
 
-// State reads no value that an overwrite wouldn't.
+// State returns the state of a key. Like an overwrite, it avoids reading the value if cached metadata is enough.
 func (tx *Tx) State(db DB, key []byte) State {
 	p := tx.peek(db, key)
 	if !p.exists {
@@ -265,5 +276,6 @@ func (tx *Tx) State(db DB, key []byte) State {
 	return r.state(tx.now)
 }
 
-// FieldsEnded counts fields of hashes that the run removes since their time has run out.
+// FieldsEnded records that the transaction has removed n expired hash fields. Commit reports the total to
+// Options.Expired.
 func (tx *Tx) FieldsEnded(n int) { tx.expired.fields += n }

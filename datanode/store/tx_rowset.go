@@ -7,25 +7,26 @@ import (
 	"github.com/atolldb/atoll/datanode/store/internal/rowcache"
 )
 
-// rowSet is a small set of rows by key, made for reuse: a run of a few commands touches a few rows, and
-// none of them should cost an allocation. Keys and values live in one arena.
+// rowSet is a set of rows, indexed by key. It is reused from one transaction to the next, so that a typical
+// transaction, which touches only a few rows, doesn't allocate. Keys and values are stored in one arena.
 type rowSet struct {
 	rows  []txRow
-	table []int32 // open addressing over hashes; entries are row number + 1; used from smallSet rows on
+	table []int32 // An open-addressing hash table of indexes into rows, plus 1. It is used only once there are smallSet rows.
 	arena.Arena
 }
 
-// txRow is one row that a run has read or written.
+// txRow is a row that a transaction has read or written.
 type txRow struct {
-	hash        uint64
-	key         []byte // in the arena
-	value       []byte // now, if known; nil if deleted or absent
-	loaded      bool   // value is; else the row is there as it was before the run
-	exists      bool
-	dirty       bool
-	quiet       bool          // who watches the key sees no change
-	versionSlot uint16        // the number of the version that the run has made and the row is under, from 1 on; 0: none
-	old         rowcache.Meta // key rows: before the run
+	hash   uint64
+	key    []byte // Points into the arena.
+	value  []byte // The current value, if loaded. It is nil if the row doesn't exist.
+	loaded bool   // If false, value has not been read, and the transaction hasn't changed the row.
+	exists bool
+	dirty  bool
+	quiet  bool // The change doesn't invalidate a WATCH on the key.
+	// For a sub row of a version that this transaction created, the index in txSpill.versions plus 1. Otherwise 0.
+	versionSlot uint16
+	old         rowcache.Meta // For a key row, its metadata before the transaction.
 }
 
 const (
@@ -41,11 +42,11 @@ func (s *rowSet) reset() {
 	if len(s.rows) >= smallSet {
 		clear(s.table)
 	}
-	clear(s.rows) // lets go of large values
+	clear(s.rows) // Drop the references to large values.
 	s.rows = s.rows[:0]
 }
 
-// encodeRow is keep for a row that is still to be encoded.
+// encodeRow encodes r into the arena and returns the encoding. A large row gets its own allocation.
 func (s *rowSet) encodeRow(r *Row) []byte {
 	if len(r.Data) >= arena.LargeBytes {
 		b := appendRow(make([]byte, 0, len(r.Data)+rowHeaderMax), r)
@@ -77,7 +78,7 @@ func (s *rowSet) find(hash uint64, key []byte) *txRow {
 	return nil
 }
 
-// add appends a row that find has not found. The pointer is valid until the next add.
+// add appends a row whose key is not in the set yet. The returned pointer is valid until the next add.
 func (s *rowSet) add(hash uint64, key []byte) *txRow {
 	s.rows = append(s.rows, txRow{hash: hash, key: s.Copy(key)})
 	n := len(s.rows)
@@ -91,7 +92,7 @@ func (s *rowSet) add(hash uint64, key []byte) *txRow {
 	return &s.rows[n-1]
 }
 
-// deleteFunc drops the rows that are gone for the run. No pointer to a row holds after it.
+// deleteFunc removes the rows for which gone returns true. It invalidates all pointers to rows.
 func (s *rowSet) deleteFunc(gone func(*txRow) bool) {
 	kept := s.rows[:0]
 	for i := range s.rows {

@@ -7,13 +7,14 @@ import (
 	"time"
 )
 
-// Subs yields name and value of the sub rows in bounds, as they were when the iteration began, the
-// transaction's own writes included; rows that it removes meanwhile may be left out. The slices are valid for one step.
+// Subs yields the name and value of each sub row within the bounds. It sees the rows as they were when the iteration
+// began, including the transaction's own writes, but may omit rows that the transaction deletes during the iteration.
+// The slices are valid only until the next row.
 func (tx *Tx) Subs(db DB, key []byte, version uint64, s Sub, b Bounds) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
 		tx.key = appendSubPrefix(tx.key[:0], db.ks.prefix, s.kind(), key, version)
 		n := len(tx.key)
-		both := slices.Concat(tx.key, b.From, tx.key, b.To) // one allocation
+		both := slices.Concat(tx.key, b.From, tx.key, b.To) // Both bounds share one allocation.
 		prefix, lower, upper := both[:n:n], slices.Clip(both[:n+len(b.From)]), slices.Clip(both[n+len(b.From):])
 		if b.To == nil {
 			upper = prefixEnd(prefix)
@@ -29,16 +30,17 @@ func (tx *Tx) Subs(db DB, key []byte, version uint64, s Sub, b Bounds) iter.Seq2
 	}
 }
 
-// KeyBounds limit a walk over keys: From inclusive, nil is the start; only keys that start with Prefix.
+// KeyBounds limits a scan to the keys that start with Prefix and are not less than From. A nil From starts at the first
+// key.
 type KeyBounds struct {
 	From, Prefix []byte
-	// Loose walks pass over what is known to be removed. They meet every key that is there all the time, and may miss one that others
-	// make meanwhile.
+	// Loose lets the scan skip key ranges that are known to hold only tombstones. The scan still returns every key that
+	// exists for its whole duration, but may miss a key that is created concurrently.
 	Loose bool
 }
 
-// Keys yields the live keys of a database in order, with their rows. Without an exclusive run others
-// may write meanwhile: all walks of the run see the store as it was at the first.
+// Keys yields the unexpired keys of a database in order, with their rows. Unless the transaction is exclusive, other
+// transactions may write concurrently. All scans of the transaction then see the store as it was at its first scan.
 func (tx *Tx) Keys(db DB, b KeyBounds) iter.Seq2[[]byte, Row] {
 	return func(yield func(key []byte, r Row) bool) {
 		prefix := append(append([]byte(nil), db.ks.prefix...), kindKey)
@@ -67,10 +69,10 @@ func (tx *Tx) Keys(db DB, b KeyBounds) iter.Seq2[[]byte, Row] {
 	}
 }
 
-// openWriteCursor copies the dirty rows of s in [lower, upper).
+// openWriteCursor returns a cursor over a copy of the dirty rows of s in [lower, upper).
 func (tx *Tx) openWriteCursor(s *rowSet, lower, upper []byte, reverse bool) *writeCursor {
 	c := tx.reader.writeCursor
-	if tx.reader.writeCursor = nil; c == nil { // or another walk has it
+	if tx.reader.writeCursor = nil; c == nil { // This is the first scan, or an enclosing scan is using the saved cursor.
 		c = new(writeCursor)
 	}
 	*c = writeCursor{reverse: reverse, rows: c.all[:0], highWater: c.highWater}
@@ -84,10 +86,10 @@ func (tx *Tx) openWriteCursor(s *rowSet, lower, upper []byte, reverse bool) *wri
 	return c
 }
 
-// reuseWriteCursor has the next walk of the run use the memory of one that has ended.
+// reuseWriteCursor saves the cursor of a finished scan, so that the next scan can reuse its memory.
 func (r *txReader) reuseWriteCursor(c *writeCursor) { r.writeCursor = c }
 
-// resetWriteCursor lets go of the rows in that memory.
+// resetWriteCursor clears the saved cursor, so that it keeps no rows alive. It drops a cursor that has grown too large.
 func (r *txReader) resetWriteCursor() {
 	if c := r.writeCursor; c != nil && c.highWater > rowsMax {
 		r.writeCursor = nil
@@ -97,8 +99,9 @@ func (r *txReader) resetWriteCursor() {
 	}
 }
 
-// reuseSnapshot has the next walk of the run use a sight: opening one costs more than a short walk. What the run has locked stays
-// as it was, and of the rest it sees one moment.
+// reuseSnapshot saves v for the transaction's next scan, or closes v if it can't be reused. Opening a snapshot costs
+// more than a short scan. Reuse is correct because no other transaction can change the locked keys, and for all other
+// keys one point-in-time view is enough.
 func (tx *Tx) reuseSnapshot(v *snapshot) {
 	if tx.reader.snapshot != nil || v.pebble.err != nil || v.spillCount != tx.spill.count {
 		v.close()
@@ -107,7 +110,8 @@ func (tx *Tx) reuseSnapshot(v *snapshot) {
 	tx.reader.snapshot = v
 }
 
-// newSnapshot looks at the store as it is now, or as it was.
+// newSnapshot opens a snapshot of the store's current state. In a snapshot transaction, it clones the transaction's
+// snapshot instead.
 func (tx *Tx) newSnapshot() *snapshot {
 	if tx.snapshot != nil {
 		v := tx.snapshot.clone()
@@ -122,11 +126,12 @@ func (tx *Tx) newSnapshot() *snapshot {
 	return v
 }
 
-// scan yields the rows in [lower, upper) of the store under those of the run's own.
+// scan yields the rows in [lower, upper), merging the transaction's own writes, which own supplies, over the stored
+// rows.
 func (tx *Tx) scan(own *writeCursor, lower, upper []byte, reverse bool) iter.Seq2[[]byte, []byte] {
 	return func(yield func(k, v []byte) bool) {
 		v := tx.reader.snapshot
-		if tx.reader.snapshot = nil; v == nil { // or another walk is under way
+		if tx.reader.snapshot = nil; v == nil { // This is the first scan, or an enclosing scan is using the saved snapshot.
 			v = tx.newSnapshot()
 		}
 		defer func() { tx.reuseSnapshot(v) }()
@@ -143,8 +148,8 @@ func (tx *Tx) scan(own *writeCursor, lower, upper []byte, reverse bool) iter.Seq
 			r := v.row()
 			tx.reader.skipped += v.pebble.skipped
 			v.pebble.skipped = 0
-			if v.pebble.err != nil { // it may have had a row before this one
-				panicOnReadError("walk rows", v.pebble.err)
+			if v.pebble.err != nil { // Fail even if r is valid, because Pebble may have missed a row that precedes r.
+				panicOnReadError("scan rows", v.pebble.err)
 			}
 			if r == nil {
 				return
@@ -159,13 +164,15 @@ func (tx *Tx) scan(own *writeCursor, lower, upper []byte, reverse bool) iter.Seq
 				v.next()
 				continue
 			}
-			// The run has committed rows ahead meanwhile. To go on with the old sight would keep in memory whatever is written from then on.
+			// The transaction has spilled rows (see tx_spill.go) since the snapshot was opened. Continue on a new
+			// snapshot, because the old one would pin write buffers, and keep row versions in memory, as the spill goes
+			// on.
 			if reverse {
 				upper = bytes.Clone(r.Key)
 			} else {
 				lower = append(bytes.Clone(r.Key), 0)
 			}
-			next := tx.newSnapshot() // if that panics, v is closed once
+			next := tx.newSnapshot() // Open before closing v, so that a panic here doesn't cause v to be closed twice.
 			v.close()
 			v = next
 			start()

@@ -8,17 +8,20 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// txSnapshot is the past that a transaction sees. Nothing is known of it but its rows: the caches, the filter and what ranks go by tell of the present.
+// txSnapshot is the point-in-time view of a snapshot transaction. Such a transaction must not use the row cache, the
+// key filter or the rank cache, because they describe the current state.
 type txSnapshot struct {
 	*snapshot
 	counters [Databases]Counters
 	index    uint64
 }
 
-// Still begins a transaction that sees the namespace as it was at one moment, for as long as it takes, and writes nothing. It has no locks and needs no
-// lease: nobody waits for it. What it costs meanwhile is the memory of the write buffers of that moment, and the room of the files that Pebble has
-// replaced since. So its caller bounds how many there are, and how long each takes, and ends it soon after Over says so. Errors are ErrClosed, and those of
-// the disk.
+// Still begins a snapshot transaction: a read-only transaction that sees the namespace at one point in time, however
+// long it runs. It takes no locks and doesn't need Store.Enter, so it blocks neither writes nor role changes.
+//
+// The snapshot pins the current write buffers in memory, and keeps sstables on disk that compactions have replaced. The
+// caller must therefore limit the number and duration of snapshot transactions, and must end them soon after Over
+// returns true. Still returns ErrClosed or an I/O error.
 func (n *Namespace) Still(tx *Tx) error {
 	s := n.store
 	if !s.life.addUser() {
@@ -43,22 +46,23 @@ func (n *Namespace) Still(tx *Tx) error {
 	return nil
 }
 
-// Over reports whether the store is closing, which waits for a Still transaction.
+// Over reports whether the store is closing. Close waits for all snapshot transactions to end.
 func (tx *Tx) Over() bool { return tx.store.life.ctx.Err() != nil }
 
-// Shown returns what has to be Settled before anyone is told of what a Still transaction sees.
+// Shown returns the log index and durability level to pass to Store.Settled before any data from a snapshot transaction
+// is sent to a client.
 func (tx *Tx) Shown() (index uint64, d Durability) {
 	return tx.snapshot.index, tx.durability | Seen
 }
 
-// Then are the counters of a database as a Still transaction sees it.
+// Then returns the counters of a database as of a snapshot transaction's point in time.
 func (tx *Tx) Then(db int) Counters { return tx.snapshot.counters[db] }
 
-// yieldVisits is after how many keys a Still transaction lets others go first.
+// yieldVisits is the number of keys that Visit processes between two calls of Options.Yield.
 const yieldVisits = 32
 
-// Visit yields the live keys of a database in order, in a Still transaction, with their rows. What the transaction has returned for one key is dead at
-// the next.
+// Visit yields the unexpired keys of a database in order, with their rows. It requires a snapshot transaction. All
+// slices that the transaction returns while the caller handles one key become invalid at the next key.
 func (tx *Tx) Visit(db DB) iter.Seq2[[]byte, Row] {
 	return func(yield func(key []byte, r Row) bool) {
 		if !tx.purged {
@@ -90,31 +94,32 @@ func (tx *Tx) visit(db DB, yield func(key []byte, r Row) bool) {
 	}
 }
 
-// Forget lets go of all that a Still transaction has read, which is dead then.
+// Forget frees all rows that a snapshot transaction has read. Slices that it has returned become invalid.
 func (tx *Tx) Forget() {
 	tx.keys.reset()
 	tx.others.reset()
 	tx.mem.release(tx.ns)
 }
 
-// Rest gives back the places that are for runs that hold much, before a Still transaction waits for somebody.
+// Rest releases the transaction's memory budget and its semaphore slots for large transactions. Call it before a
+// snapshot transaction blocks, so that it doesn't hold up other transactions.
 func (tx *Tx) Rest() { tx.mem.release(tx.ns) }
 
-// clone returns the same past, for another walk.
+// clone returns an independent snapshot of the same point in time, for use by another scan.
 func (v *txSnapshot) clone() *snapshot {
 	w := snapshotPool.Get().(*snapshot)
 	it, err := v.pebble.it.Clone(pebble.CloneOptions{})
 	if err != nil {
 		panicOnReadError("open iterator", err)
 	}
-	v.buffers.pin() // which can't fail, since v holds them
+	v.buffers.pin() // This can't fail, because v has already pinned the buffers.
 	w.buffers, w.views = v.buffers, append(w.views[:0], v.views...)
 	w.pebble.it = it
 	w.initCursors()
 	return w
 }
 
-// readSnapshot is read in the past.
+// readSnapshot reads one row from a snapshot transaction's snapshot into the arena of s.
 func (tx *Tx) readSnapshot(s *rowSet, key []byte) ([]byte, bool) {
 	v := tx.reader.snapshot
 	if tx.reader.snapshot = nil; v == nil {
@@ -133,7 +138,8 @@ func (tx *Tx) readSnapshot(s *rowSet, key []byte) ([]byte, bool) {
 	return s.Copy(r.Value), true
 }
 
-// fenceIndex returns the index by which a transaction ranks rows.
+// fenceIndex returns the index that Ranks uses for the rows with a prefix. A snapshot transaction gets a private, empty
+// index, because the shared one counts the current rows.
 func (tx *Tx) fenceIndex(prefix []byte, rows int64) *fence.Index {
 	if tx.snapshot != nil {
 		return fence.New(rows)
@@ -141,7 +147,7 @@ func (tx *Tx) fenceIndex(prefix []byte, rows int64) *fence.Index {
 	return tx.store.ranks.open(prefix, rows)
 }
 
-// closeSnapshot ends what Still has begun.
+// closeSnapshot closes the snapshot that Still opened, if any.
 func (tx *Tx) closeSnapshot() {
 	if tx.snapshot != nil {
 		tx.snapshot.close()

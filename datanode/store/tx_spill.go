@@ -13,38 +13,48 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Steps go ahead of a run, so that it is in nobody's way for long, and holds little.
+// Spilling lets a transaction write a very large value without holding it all in memory, and without blocking other
+// commits behind one huge log entry.
 //
-// What a run writes under a version that it has made itself nobody sees before the key row that names the version. So such rows are
-// committed while the run goes on, in steps, and the run forgets them: it finds them where it finds all others. Before the first of them goes
-// a garbage row, which the entry that has the key row removes: whatever ends the run in between, the sweeper finds what it has left.
+// Sub rows under a version that the transaction itself created are invisible until a key row refers to that version. So
+// the transaction can commit them early, in small steps, and drop them from its write set. It reads them back from the
+// store like any other rows.
+//
+// The first step for a version also writes a garbage marker, a row that tells the sweeper to delete the version's sub
+// rows. The final log entry, which writes the key row, deletes the marker. If the transaction fails or the process
+// crashes in between, the marker remains and the sweeper cleans up.
 
-// spillStepBytes of rows make a step; a value of less than two is committed with its key row. It is a small part of the write buffer, so
-// that several steps fit into one of its chunks. Other tenants' writes wait for a whole step.
+// spillStepBytes returns the size of one spill step. At commit, a value smaller than two steps is not spilled, but
+// written together with its key row. A step is small because other tenants' writes wait for it, and so that several
+// steps fit into one chunk of the write buffer.
 func (s *Store) spillStepBytes() int { return min(s.opts.WriteBufferBytes/256, 120<<10) }
 
 const (
-	// MaxSpillBytes is what one run may commit ahead. Its rows have the key's name each, so that a short command may ask for any number of them.
+	// MaxSpillBytes is the most that one transaction may spill. A limit is needed because every sub row repeats the
+	// key's name, so even a short command can produce an enormous amount of data.
 	MaxSpillBytes = 8 << 30
-	// spillAbortBytes is what a run that has committed so much ahead has of it with a change of role, or the store's end: everybody waits for it.
+	// spillAbortBytes is the spilled size above which a transaction is aborted if the store is waiting to change its
+	// role or to close. All clients are blocked during that wait.
 	spillAbortBytes = 16 << 20
-	// newVersionsRetained versions are as many as a run remembers for the next one.
+	// newVersionsRetained is the largest capacity of txSpill.versions that is kept for reuse by the next transaction.
 	newVersionsRetained = 128
-	// spillThresholdBytes of rows are committed before the run ends: until then it may replace what they belong to, and they are never written.
+	// spillThresholdBytes is the size of pending rows at which a running transaction spills them. Below it, rows stay
+	// in memory, and are never written if the transaction goes on to replace their value.
 	spillThresholdBytes = 8 << 20
-	// spillThresholdRows is the same bound as a number of rows: the records of short ones take more memory than their bytes.
+	// spillThresholdRows is the same threshold as a number of rows. It matters for short rows, whose txRow takes more
+	// memory than their key and value.
 	spillThresholdRows = 32 << 10
 )
 
-// newVersion is a version that the run has made.
+// newVersion tracks a collection version that this transaction created.
 type newVersion struct {
 	version      uint64
 	ks           *keyspace
 	key          []byte
-	pendingBytes int  // of rows under it that are still to be committed
-	spilled      bool // others are committed, or will be in the step that is being made
-	referenced   bool // a key row names it
-	dropped      bool // the run itself has replaced or deleted what it was made for
+	pendingBytes int  // Bytes of the version's rows that aren't committed yet.
+	spilled      bool // Some of the version's rows are committed, or are in the current spill step.
+	referenced   bool // A key row refers to the version.
+	dropped      bool // The transaction has since replaced or deleted the value that used the version.
 }
 
 // txSpill tracks the rows that a transaction may commit early, because they are under versions that it created.
@@ -57,14 +67,16 @@ type txSpill struct {
 	count        int // Number of spills. A scan reopens its snapshot when this changes.
 }
 
-// NewVersion returns a number that this group has never handed out before.
+// NewVersion returns a version number for the sub rows of a new value. The number is unique within the replication
+// group.
 func (tx *Tx) NewVersion() uint64 {
 	v := tx.store.versions.Add(1)
 	tx.spill.versions = append(tx.spill.versions, newVersion{version: v})
 	return v
 }
 
-// find returns what is known of a version that the run has made, and its number there; nil of any other.
+// find returns the state of a version that this transaction created, and its index in s.versions. For any other version
+// it returns nil.
 func (s *txSpill) find(version uint64) (*newVersion, int) {
 	i, mine := slices.BinarySearchFunc(s.versions, version, func(m newVersion, v uint64) int { return cmp.Compare(m.version, v) })
 	if !mine {
@@ -73,7 +85,8 @@ func (s *txSpill) find(version uint64) (*newVersion, int) {
 	return &s.versions[i], i
 }
 
-// trackSpillable notes a row that was written under a version that the run has made, and commits such rows once they are many.
+// trackSpillable records a written sub row as spillable if this transaction created its version. It spills the pending
+// rows once they reach a threshold.
 func (tx *Tx) trackSpillable(p *txRow, db DB, key []byte, version uint64) {
 	m, i := tx.spill.find(version)
 	if m == nil || i >= math.MaxUint16 {
@@ -92,7 +105,7 @@ func (tx *Tx) trackSpillable(p *txRow, db DB, key []byte, version uint64) {
 	}
 }
 
-// spillBeforeCommit commits the rows of large new values ahead of the run's own entry.
+// spillBeforeCommit spills the remaining rows of large new values, to keep the transaction's final log entry small.
 func (tx *Tx) spillBeforeCommit() (err error) {
 	enough := 2 * tx.store.spillStepBytes()
 	if !slices.ContainsFunc(tx.spill.versions, func(m newVersion) bool { return m.pendingBytes >= enough }) {
@@ -111,8 +124,12 @@ func (tx *Tx) spillBeforeCommit() (err error) {
 	return nil
 }
 
-// spillRows commits the rows of new versions that have so many bytes of them. It panics with a Refusal if the store takes none. It does
-// nothing in a run that changes what databases have, since rows of a new one would be nobody's, or that removes ranges, which its own entry begins with.
+// spillRows commits the pending rows of each new version that has at least the given number of pending bytes. It panics
+// with a Refusal if the store rejects the write.
+//
+// Two kinds of transactions never spill. If the transaction has remapped a database, spilled rows could land in a
+// keyspace that no database owns yet. If it has range deletions, its final entry would apply them after the spilled
+// rows, although they must come first.
 func (tx *Tx) spillRows(least int) {
 	if len(tx.remap) > 0 || len(tx.ranges) > 0 {
 		if tx.Size() > MaxTxBytes {
@@ -162,7 +179,8 @@ func (tx *Tx) spillRows(least int) {
 	}
 }
 
-// writeGarbageMarker puts the garbage row of a version in front of the first rows that are committed under it.
+// writeGarbageMarker adds the version's garbage marker to the current spill step, unless it was written before. The
+// marker must precede the version's first spilled row.
 func (tx *Tx) writeGarbageMarker(m *newVersion) {
 	if m.spilled {
 		return
@@ -175,7 +193,8 @@ func (tx *Tx) writeGarbageMarker(m *newVersion) {
 	s.delta(m.ks).Garbage++
 }
 
-// commitSpillStep commits what a step has. The run may wait for the disk for as long as its bytes are worth.
+// commitSpillStep commits the records of a spill step. Each step extends the deadline for admission control in
+// proportion to its size, so a larger spill may wait longer for the disk.
 func (tx *Tx) commitSpillStep() {
 	now := time.Now()
 	if tx.queue.deadline.Before(now) {
@@ -188,14 +207,15 @@ func (tx *Tx) commitSpillStep() {
 	tx.entry.reset()
 }
 
-// DropVersion says that no key row will have a version that the run has made.
+// DropVersion declares that no key row will refer to a version from NewVersion, so its sub rows can be discarded.
 func (tx *Tx) DropVersion(version uint64) {
 	if m, _ := tx.spill.find(version); m != nil {
 		m.referenced, m.dropped = false, true
 	}
 }
 
-// removeGarbageMarkers has the run's own entry remove the garbage rows of versions that it has key rows for.
+// removeGarbageMarkers makes the final log entry delete the garbage markers of the spilled versions that a key row
+// refers to. It also removes the pending rows of dropped versions from the write set.
 func (tx *Tx) removeGarbageMarkers() {
 	hasOrphans := false
 	for i := range tx.spill.versions {
@@ -211,9 +231,11 @@ func (tx *Tx) removeGarbageMarkers() {
 	}
 }
 
-// beginSpillStep returns the transaction by which the run commits something ahead.
+// beginSpillStep returns the helper transaction that commits spill steps on behalf of tx.
 func (tx *Tx) beginSpillStep() *Tx {
-	tx.reader.close() // a commit may wait for Pebble to free space, and what it commits must be seen
+	// Open iterators wouldn't see the spilled rows. They also pin sstables, and the commit may wait for Pebble to free
+	// disk space.
+	tx.reader.close()
 	tx.spill.count++
 	if tx.spill.step == nil {
 		tx.spill.step = new(Tx)
@@ -228,11 +250,13 @@ func (tx *Tx) beginSpillStep() *Tx {
 	return s
 }
 
-// rangeDeleteStepRows of the write buffer are what one entry takes away of a large range: nobody else commits meanwhile.
+// rangeDeleteStepRows is the approximate number of write buffer rows that one step of a range deletion covers. No other
+// transaction can commit while a step is applied.
 const rangeDeleteStepRows = 1 << 10
 
-// deleteRangesInSteps removes the rows of the run's ranges ahead of it, in steps. It is for rows that nothing refers to, or ever will:
-// whatever ends the run in between, the next one does the rest.
+// deleteRangesInSteps commits the transaction's range deletions early, in small steps, and leaves the last part of each
+// range to the final entry. This isn't atomic, so it is only for rows that nothing will ever refer to again. If it is
+// interrupted, the next sweep deletes the rest.
 func (tx *Tx) deleteRangesInSteps() error {
 	if len(tx.ranges) == 0 {
 		return nil
@@ -259,7 +283,8 @@ func (tx *Tx) deleteRangesInSteps() error {
 	return nil
 }
 
-// reset says that the run has ended: what it has left under its versions is the sweeper's.
+// reset clears the state at the end of a transaction. From then on, the sweeper may delete spilled rows whose garbage
+// marker still exists.
 func (s *txSpill) reset(store *Store) {
 	for i := range s.versions {
 		if s.versions[i].spilled {

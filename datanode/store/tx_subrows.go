@@ -6,22 +6,24 @@ import (
 	"github.com/cespare/xxhash/v2"
 )
 
-// Sub is a kind of sub row.
+// Sub is a kind of sub row. A large value is stored as one key row plus sub rows, for example one for each member. A
+// sub row is identified by its key, the value's version, its Sub and a name.
 type Sub uint8
 
-// The kinds of sub rows.
+// The kinds of sub rows, each with the layout "name -> value". Numbers in parentheses are sizes in bytes.
 const (
-	SubMember Sub = 1 // place and name of a member or field, as datatype makes them, or a list's index (8, big endian) -> value
-	SubScore  Sub = 2 // order-preserving score | member -> nothing
-	SubEntry  Sub = 3 // a stream entry's id (16, big endian) -> its fields
-	SubGroup  Sub = 4 // a row of a stream's consumer groups, as datatype names it
-	SubTime   Sub = 5 // when a field of a hash runs out, in two rows
+	SubMember Sub = 1 // A member or field as package datatype encodes it, or a list index (8, big endian) -> value.
+	SubScore  Sub = 2 // A sorted set's score in an order-preserving encoding, then the member -> empty.
+	SubEntry  Sub = 3 // A stream entry's ID (16, big endian) -> the entry's fields.
+	SubGroup  Sub = 4 // State of a stream's consumer groups. Package datatype defines the names and values.
+	SubTime   Sub = 5 // The expiry time of a hash field. Each such field has two rows: see TimeOf and TimeAt.
 )
 
-// What the names of SubTime's rows start with.
+// The first byte of a SubTime row's name. TimeOf rows give a field's expiry time, and TimeAt rows order the fields by
+// expiry time. Times are Unix milliseconds (8 bytes, big endian).
 const (
-	TimeOf = 0 // and the name of the field's row -> when it runs out, in Unix milliseconds (8, big endian)
-	TimeAt = 1 // and when it runs out (8, big endian), and the name of the field's row -> nothing
+	TimeOf = 0 // TimeOf | name of the field's row -> expiry time.
+	TimeAt = 1 // TimeAt | expiry time | name of the field's row -> empty.
 )
 
 func (s Sub) kind() byte {
@@ -38,7 +40,7 @@ func (s Sub) kind() byte {
 	return kindMember
 }
 
-// Bounds limit a range of sub rows by their names, bytewise: From inclusive, To exclusive, nil is open.
+// Bounds limits a scan of sub rows to the names in [From, To), compared bytewise. A nil bound is unlimited.
 type Bounds struct {
 	From, To []byte
 	Reverse  bool
@@ -49,7 +51,8 @@ func (tx *Tx) subKey(db DB, key []byte, version uint64, s Sub, name []byte) []by
 	return tx.key
 }
 
-// GetSub returns the value of a sub row as the transaction sees it, valid until End.
+// GetSub returns the value of a sub row, taking the transaction's own writes into account. The value is valid until
+// End.
 func (tx *Tx) GetSub(db DB, key []byte, version uint64, s Sub, name []byte) ([]byte, bool) {
 	k := tx.subKey(db, key, version, s, name)
 	h := xxhash.Sum64(k)
@@ -65,8 +68,8 @@ func (tx *Tx) GetSub(db DB, key []byte, version uint64, s Sub, name []byte) ([]b
 	return tx.readMember(h, k, false)
 }
 
-// SizeMember returns how long the value of a member is, if that is there, as the transaction sees it: more of them
-// are in memory than values.
+// SizeMember returns the length of a member's value and whether the member exists. It is often cheaper than GetSub,
+// because the row cache knows the lengths of many more rows than it has values for.
 func (tx *Tx) SizeMember(db DB, key []byte, version uint64, name []byte) (int, bool) {
 	k := tx.subKey(db, key, version, SubMember, name)
 	h := xxhash.Sum64(k)
@@ -76,12 +79,13 @@ func (tx *Tx) SizeMember(db DB, key []byte, version uint64, name []byte) (int, b
 	return tx.memberSize(h, k)
 }
 
-// counted says whether Ranks counts a row: those of scores, and those that have a field at its time.
+// counted reports whether Ranks counts the sub row with this name. It counts SubScore rows and TimeAt rows.
 func (s Sub) counted(name []byte) bool {
 	return s == SubScore || s == SubTime && len(name) > 0 && name[0] == TimeAt
 }
 
-// PutSub sets a sub row; name and value are copied. One that Ranks counts has no value, and may not be there.
+// PutSub writes a sub row, copying name and value. A SubScore or TimeAt row has no value and must not exist yet,
+// because Ranks counts each such write as a new row.
 func (tx *Tx) PutSub(db DB, key []byte, version uint64, s Sub, name, value []byte) {
 	k := tx.subKey(db, key, version, s, name)
 	if len(tx.reader.spans) > 0 {
@@ -101,7 +105,8 @@ func (tx *Tx) PutSub(db DB, key []byte, version uint64, s Sub, name, value []byt
 	}
 }
 
-// LendMember is PutSub for a new member whose value isn't copied: it must stay as it is until the run ends.
+// LendMember is like PutSub for a new member, but doesn't copy value. The caller must not modify value until the
+// transaction ends.
 func (tx *Tx) LendMember(db DB, key []byte, version uint64, name, value []byte) {
 	p := tx.otherRow(tx.subKey(db, key, version, SubMember, name))
 	tx.reserve(len(value))
@@ -110,7 +115,8 @@ func (tx *Tx) LendMember(db DB, key []byte, version uint64, name, value []byte) 
 	tx.trackSpillable(p, db, key, version)
 }
 
-// DeleteSub removes a sub row. One that Ranks counts must be there.
+// DeleteSub deletes a sub row. A SubScore or TimeAt row must exist, because Ranks counts each such deletion as one row
+// less.
 func (tx *Tx) DeleteSub(db DB, key []byte, version uint64, s Sub, name []byte) {
 	k := tx.subKey(db, key, version, s, name)
 	if s.counted(name) {
@@ -120,8 +126,9 @@ func (tx *Tx) DeleteSub(db DB, key []byte, version uint64, s Sub, name []byte) {
 	tx.remove(k)
 }
 
-// toggleCounted writes or removes a row that Ranks counts. One that is as it was before the run is no change, so that whoever sees an entry can
-// count such rows.
+// toggleCounted inserts or deletes a row that Ranks counts. An insertion and a deletion of the same row cancel out and
+// aren't logged. So every such record in a log entry changes the row count by exactly one, and the applier can update
+// the counts without reading.
 func (tx *Tx) toggleCounted(key []byte, exists bool) *txRow {
 	p := tx.otherRow(key)
 	if p.exists != exists || !p.dirty {
@@ -130,12 +137,12 @@ func (tx *Tx) toggleCounted(key []byte, exists bool) *txRow {
 	return p
 }
 
-// DeleteSubs removes all sub rows from a name on to before another, both not nil, in constant time but for what the
-// run has written itself. They must not be of a kind that is kept or counted in memory. A run ends at MaxRanges of
-// them, as Size says.
+// DeleteSubs deletes the sub rows with names in [from, to) with one range deletion. Neither bound may be nil. The cost
+// depends only on the size of the transaction's write set. s must be SubEntry or SubGroup, because the other kinds are
+// cached or counted row by row. After MaxRanges calls, Size reports the transaction as full.
 func (tx *Tx) DeleteSubs(db DB, key []byte, version uint64, s Sub, from, to []byte) {
 	if s == SubMember || s == SubScore || s == SubTime {
-		panic("store: DeleteSubs of members")
+		panic("store: DeleteSubs supports only SubEntry and SubGroup rows")
 	}
 	prefix := appendSubPrefix(nil, db.ks.prefix, s.kind(), key, version)
 	n := len(prefix)
@@ -149,7 +156,8 @@ func (tx *Tx) DeleteSubs(db DB, key []byte, version uint64, s Sub, from, to []by
 	tx.ranges = append(tx.ranges, r)
 }
 
-// inRange says whether the transaction has removed a row as one of a range, and not written it since.
+// inRange reports whether one of the transaction's range deletions covers key. The caller must check the write set
+// first, because the row may have been written again.
 func (tx *Tx) inRange(key []byte) bool {
 	for _, r := range tx.ranges {
 		if bytes.Compare(key, r.from) >= 0 && bytes.Compare(key, r.to) < 0 {

@@ -6,11 +6,11 @@ import (
 	"sync/atomic"
 )
 
-// watches are the stamps of the keys of a namespace that somebody watches. A stamp changes under the key's stripe, or
-// the namespace's gate, and is read under it.
+// watches holds a change counter, the stamp, for each key of a namespace that a session watches with WATCH. A stamp is
+// read and written only under the key's lock or the lock of the whole namespace.
 type watches struct {
-	any  atomic.Bool // false: there are none, which is all that a commit looks at
-	mu   sync.Mutex  // guards keys and refs
+	any  atomic.Bool // Whether any key is watched. Most commits only check that this is false.
+	mu   sync.Mutex  // Guards keys and watch.refs.
 	keys map[watchKey]*watch
 }
 
@@ -24,36 +24,36 @@ type watch struct {
 	stamp uint64
 }
 
-// Watched are the keys that one session watches, in one namespace of one generation, in one epoch. The zero value
-// watches nothing.
+// Watched is the set of keys that one session watches with WATCH. It is tied to one Namespace of one opened Store, and
+// to one replication epoch. The zero value is an empty set.
 type Watched struct {
 	ns    *Namespace
 	epoch uint64
 	keys  []watched
-	there map[watchKey]struct{} // of keys, if they are many
+	index map[watchKey]struct{} // An index of keys, built once there are watchedFew of them.
 	bytes int
 }
 
-// watchedFew is how many keys are looked through to see whether another one is among them.
+// watchedFew is the number of keys from which duplicates are found with a map instead of a linear search.
 const watchedFew = 16
 
 type watched struct {
 	watchKey
 	of       *watch
 	stamp    uint64
-	expireMS int64 // Unix milliseconds; 0: it doesn't run out
+	expireMS int64 // When the key or its next hash field expires, in Unix milliseconds, or 0 for never.
 }
 
-// watchFrame is what a watched key takes in memory beside its bytes, about.
+// watchFrame is the approximate memory, in bytes, that a watched key takes in addition to its name.
 const watchFrame = 240
 
-// touchBytes is what an element of Tx.touched takes, with spare capacity.
+// touchBytes is the memory that an element of txChanges.touched takes, including spare capacity.
 const touchBytes = 16
 
 // Len returns how many keys are watched.
 func (w *Watched) Len() int { return len(w.keys) }
 
-// Bytes returns what they take in memory, about.
+// Bytes returns the approximate memory that the watched keys take.
 func (w *Watched) Bytes() int { return w.bytes }
 
 // Hashes appends the HashKey of every key that is watched to dst.
@@ -64,22 +64,24 @@ func (w *Watched) Hashes(dst []uint64) []uint64 {
 	return dst
 }
 
-// Watch adds a key, whether it is there or not, in a run that has declared it, and has written nothing yet. What is watched in another namespace,
-// generation or epoch must have been released, or Changed says that it has changed. Of a hash fieldMS is when its next field runs out, in Unix
-// milliseconds (0: none does): those that have are no change.
+// Watch adds a key, which need not exist, to the set. tx must have locked the key, and must not have written anything
+// yet. If the set still has keys from another namespace, store or epoch, Changed will return true.
+//
+// For a hash, fieldMS is the time at which its next field expires, in Unix milliseconds, or 0 if none does. Fields that
+// have expired already don't count as a change.
 func (w *Watched) Watch(tx *Tx, db DB, key []byte, fieldMS int64) {
 	ns := tx.ns
 	if len(w.keys) == 0 {
 		w.ns, w.epoch = ns, tx.store.applied.Load().Epoch
 	}
 	if w.ns != ns {
-		return // the others have changed already
+		return // Changed will return true anyway, because the earlier keys belong to another Namespace.
 	}
 	k := watched{watchKey: watchKey{db.i, string(key)}}
 	if w.has(k.watchKey) {
 		return
 	}
-	tx.Keep(len(key) + watchFrame) // after the run it counts for the session's buffers
+	tx.Keep(len(key) + watchFrame) // After the transaction, this memory is charged to the session instead.
 	if r, ok := tx.Get(db, key); ok {
 		k.expireMS = earliest(r.ExpireMS, fieldMS)
 	}
@@ -97,8 +99,8 @@ func (w *Watched) Watch(tx *Tx, db DB, key []byte, fieldMS int64) {
 	all.mu.Unlock()
 	k.stamp = k.of.stamp
 	w.keys = append(w.keys, k)
-	if w.there != nil {
-		w.there[k.watchKey] = struct{}{}
+	if w.index != nil {
+		w.index[k.watchKey] = struct{}{}
 	}
 	w.bytes += len(key) + watchFrame
 }
@@ -107,24 +109,24 @@ func (w *Watched) has(k watchKey) bool {
 	if len(w.keys) < watchedFew {
 		return slices.ContainsFunc(w.keys, func(o watched) bool { return o.watchKey == k })
 	}
-	if w.there == nil {
-		w.there = make(map[watchKey]struct{}, 2*len(w.keys))
+	if w.index == nil {
+		w.index = make(map[watchKey]struct{}, 2*len(w.keys))
 		for i := range w.keys {
-			w.there[w.keys[i].watchKey] = struct{}{}
+			w.index[w.keys[i].watchKey] = struct{}{}
 		}
 	}
-	_, ok := w.there[k]
+	_, ok := w.index[k]
 	return ok
 }
 
-// Changed reports whether one of the keys has been written since it is watched, or has run out. The run has declared
-// them all.
+// Changed reports whether any watched key has been written or has expired since Watch. tx must have locked all watched
+// keys.
 func (w *Watched) Changed(tx *Tx) bool {
 	if len(w.keys) == 0 {
 		return false
 	}
 	if w.ns != tx.ns || w.epoch != tx.store.applied.Load().Epoch {
-		return true // nobody knows what was written elsewhere
+		return true // The stamps don't cover writes that happened in another store or under another primary.
 	}
 	for i := range w.keys {
 		k := &w.keys[i]
@@ -135,7 +137,7 @@ func (w *Watched) Changed(tx *Tx) bool {
 	return false
 }
 
-// Release ends the watching.
+// Release stops watching all keys and empties the set.
 func (w *Watched) Release() {
 	if len(w.keys) == 0 {
 		return
@@ -153,8 +155,9 @@ func (w *Watched) Release() {
 	*w = Watched{}
 }
 
-// bumpWatches gives the watched keys that the transaction has written new stamps, before its locks are released. A row that
-// had run out and was removed is no change: whoever watched it while it was live sees that it has run out.
+// bumpWatches increments the stamps of the watched keys that the transaction has written. It must be called before the
+// locks are released. Deleting an expired key doesn't count as a write, because Changed detects the expiry from the
+// time that Watch saved.
 func (tx *Tx) bumpWatches() {
 	all := &tx.ns.watches
 	if !all.any.Load() {
@@ -170,7 +173,8 @@ func (tx *Tx) bumpWatches() {
 		k, _ := parseRowKey(p.key)
 		all.stamp(tx.ns.databaseOf(k.ks), k.rest)
 	}
-	// A sub row may get another value of the same size: that leaves the key row as it is. One that is removed doesn't.
+	// Overwriting a sub row with a value of the same size doesn't change the key row, so written sub rows must be
+	// checked too. Deleting a sub row always changes the key row.
 	for i := range tx.others.rows {
 		p := &tx.others.rows[i]
 		if k, ok := parseRowKey(p.key); ok && p.dirty && p.exists && k.ns != 0 && (k.kind == kindMember || k.kind == kindScore) {
@@ -183,24 +187,27 @@ func (tx *Tx) bumpWatches() {
 	}
 }
 
-// stamp gives a key that is watched a new stamp. The lock is held.
+// stamp increments a key's stamp if the key is watched. The caller must hold all.mu.
 func (all *watches) stamp(db int, key []byte) {
 	if w := all.keys[watchKey{db, string(key)}]; w != nil {
 		w.stamp++
 	}
 }
 
-// databaseOf returns the database that has a keyspace now, -1 if none has.
+// databaseOf returns the database that is currently mapped to the keyspace with the given number, or -1 if there is
+// none.
 func (n *Namespace) databaseOf(number uint64) int {
 	for i := range n.dbs {
-		if ks := n.dbs[i].Load(); ks != nil && ks.number == number || ks == nil && uint64(i) == number { // nil: nobody has used it yet
+		// A database that hasn't been used yet is nil, and maps to the keyspace with its own number.
+		if ks := n.dbs[i].Load(); ks != nil && ks.number == number || ks == nil && uint64(i) == number {
 			return i
 		}
 	}
 	return -1
 }
 
-// Touch has those that watch a key, or listen, see a write of what it holds already, as Redis does.
+// Touch reports a key as written to WATCH and to the listener, without changing it. Redis does the same when a command
+// writes the value that a key already has.
 func (tx *Tx) Touch(db DB, key []byte) {
 	tx.notify(db, key, Written)
 	all := &tx.ns.watches
@@ -215,7 +222,8 @@ func (tx *Tx) Touch(db DB, key []byte) {
 	}
 }
 
-// touchWatched notes the watched keys of a database that are there, in it or in the one that takes its place.
+// touchWatched makes the commit invalidate each watched key of dbs[0] that exists in any of dbs. A caller that replaces
+// a database's contents passes the old and the new database.
 func (tx *Tx) touchWatched(dbs ...DB) {
 	all := &tx.ns.watches
 	if !all.any.Load() {

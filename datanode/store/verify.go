@@ -14,26 +14,27 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Check is what Verify is to know and to do beside reading files.
+// Check holds the inputs and callbacks of Verify.
 type Check struct {
-	Namespaces []uint64               // ids that have rows, as far as the caller knows
-	Row        func(Row) error        // decodes the data of a row that has any
-	Say        func(f replog.Finding) // takes what is wrong
+	Namespaces []uint64               // The IDs of the namespaces that the caller expects to have rows.
+	Row        func(Row) error        // If not nil, validates the data that is stored inline in a key row.
+	Say        func(f replog.Finding) // Called for each problem that is found.
 }
 
-// Verified sums up what Verify has read.
+// Verified summarizes what Verify has read.
 type Verified struct {
-	Entries    uint64 // of the log
-	Tables     uint64 // sstables
+	Entries    uint64 // The number of log entries.
+	Tables     uint64 // The number of sstables.
 	Rows       uint64
-	Applied    Applied  // after the replay of the log; zero if the store can't be opened
-	Namespaces []uint64 // that have rows, ascending
+	Applied    Applied  // The position after replaying the log, or zero if the store can't be opened.
+	Namespaces []uint64 // The IDs of the namespaces that have rows, in ascending order.
 }
 
-// Verify checks the store of a stopped process, and changes nothing: recovery runs on the files under an
-// overlay that keeps every change in memory, so that what is looked at is what the next start would see. A
-// read-only Pebble wouldn't do: what it holds is some state behind the stored position, and only with
-// the rest of the log do rows and counters agree. An error is one of the check itself.
+// Verify checks the store of a stopped process without modifying it. It runs normal recovery on an overlay filesystem
+// that keeps all changes in memory, so it examines the state that the next start would see. Opening Pebble read-only
+// wouldn't be enough, because rows and counters are only guaranteed to agree after the log is replayed.
+//
+// Problems in the store are passed to check.Say. An error means that the check itself failed.
 func Verify(ctx context.Context, opts Options, check Check) (Verified, error) {
 	opts.FS = pebblecheck.NewOverlayFS(opts.FS)
 	v := &verifier{ctx: ctx, opts: opts, check: check, damaged: make(map[uint64]bool), audited: make(map[*keyspace]bool), clean: make(map[*keyspace]bool)}
@@ -52,14 +53,14 @@ type verifier struct {
 	check Check
 	store *Store
 	sum   Verified
-	// replayed says that the log was replayed, so that counters have to agree with rows.
+	// replayed is set if the log was replayed successfully. Only then must the counters agree with the rows.
 	replayed bool
-	damaged  map[uint64]bool        // namespaces that have rows which can't be read
-	ranges   map[string][]tableSpan // by the tables' file names
-	audited  map[*keyspace]bool     // whose rows were met
-	clean    map[*keyspace]bool     // of the namespace at hand: all rows were met
+	damaged  map[uint64]bool        // The namespaces that have unreadable rows.
+	ranges   map[string][]tableSpan // The namespaces that each sstable covers, by file name.
+	audited  map[*keyspace]bool     // The keyspaces in which the scan has found rows.
+	clean    map[*keyspace]bool     // The keyspaces of the current namespace whose rows were all found.
 
-	mu       sync.Mutex // Pebble's goroutines find things too
+	mu       sync.Mutex // Guards findings, because Pebble's background goroutines report problems too.
 	findings []replog.Finding
 }
 
@@ -69,7 +70,7 @@ func (v *verifier) report(f replog.Finding) {
 	v.findings = append(v.findings, f)
 }
 
-// reportFatal takes an error that would end a process.
+// reportFatal records, as a finding, an error that would make a running node exit.
 func (v *verifier) reportFatal(err error) {
 	v.report(replog.Finding{File: v.opts.Dir, Offset: -1, What: err.Error(), All: true})
 }
@@ -78,7 +79,8 @@ func (v *verifier) path(elem ...string) string {
 	return v.opts.FS.PathJoin(append([]string{v.opts.Dir}, elem...)...)
 }
 
-// tables checks every sstable by itself, also those that recovery won't read.
+// tables verifies the checksums of every sstable, including those that recovery won't read, and reports unknown files
+// in Pebble's directory.
 func (v *verifier) tables() error {
 	fs, dir := v.opts.FS, v.path(pebbleDir)
 	names, err := fs.List(dir)
@@ -109,9 +111,10 @@ func (v *verifier) openAndWalk() (err error) {
 	s.lsm.offline = true
 	v.store = s
 	defer func() { err = errors.Join(err, s.closeFiles()) }()
-	failed := s.openFiles(replog.Open, openOptions{replayAll: true}) // a killed primary shows its last entries once it leads again
+	// Replay uncommitted entries too, because a killed primary applies them when it becomes the primary again.
+	failed := s.openFiles(replog.Open, openOptions{replayAll: true})
 	if failed == nil {
-		failed = s.flushAll(v.ctx) // what follows reads Pebble alone
+		failed = s.flushAll(v.ctx) // The checks below read only Pebble, not the write buffers.
 	}
 	if failed != nil {
 		v.reportRecoveryError(failed)
@@ -121,7 +124,7 @@ func (v *verifier) openAndWalk() (err error) {
 			return err
 		}
 	}
-	if s.db == nil && s.log == nil { // the log is damaged: what Pebble holds by itself can be looked at
+	if s.db == nil && s.log == nil { // The log is damaged, but the rows in Pebble can still be checked.
 		err := s.openPebble(s.newLogFirstFS())
 		if err != nil {
 			v.reportRecoveryError(err)
@@ -141,26 +144,27 @@ func (v *verifier) openAndWalk() (err error) {
 	return v.walk()
 }
 
-// reportRecoveryError takes an error of recovery: nothing of the store can be served.
+// reportRecoveryError records an error that prevents the store from opening, and so affects all namespaces.
 func (v *verifier) reportRecoveryError(err error) {
 	f := replog.FindingOf(v.opts.Dir, err)
 	f.All = true
 	v.report(f)
 }
 
-// emitFindings hands the findings on, each file's with the namespaces that it hits.
+// emitFindings passes the findings to Check.Say, sorted by file and without duplicates. To a finding in an sstable it
+// adds the affected namespaces.
 func (v *verifier) emitFindings() {
 	slices.SortStableFunc(v.findings, func(a, b replog.Finding) int { return strings.Compare(a.File, b.File) })
 	said := make(map[string]bool)
 	for _, f := range v.findings {
 		key := fmt.Sprint(f.File, f.Offset, f.What, f.Namespaces)
 		if said[key] {
-			continue // the check of the log finds again what opening it did
+			continue // Opening the log and verifying it can report the same problem.
 		}
 		said[key] = true
 		if name := v.opts.FS.PathBase(f.File); strings.HasSuffix(name, ".sst") && !f.All {
 			if v.ranges != nil && v.ranges[name] == nil {
-				continue // unfinished or obsolete: the next start removes it
+				continue // The sstable is unfinished or obsolete, and the next start deletes it.
 			}
 			f.Namespaces, f.All = v.damagedNamespaces(name)
 		}
@@ -168,13 +172,14 @@ func (v *verifier) emitFindings() {
 	}
 }
 
-// tableSpan is the range of namespaces that a table has rows of.
+// tableSpan is the inclusive range of namespace IDs that an sstable covers.
 type tableSpan struct{ from, to uint64 }
 
-// damagedNamespaces returns the namespaces that a broken table hits: those in its range whose rows can't be read, or all
-// in its range where every row can be, since a filter or an index is not read by a walk.
+// damagedNamespaces returns the namespaces that a damaged sstable affects: those in its key range that have unreadable
+// rows. If all rows were readable, the damage is in a block that scans don't read, such as a filter block, and it
+// returns every namespace in the range.
 func (v *verifier) damagedNamespaces(name string) (list []uint64, all bool) {
-	if v.ranges == nil { // the store can't be opened
+	if v.ranges == nil { // The store couldn't be opened, so all namespaces are affected.
 		return nil, true
 	}
 	var within []uint64
@@ -197,14 +202,14 @@ func (v *verifier) damagedNamespaces(name string) (list []uint64, all bool) {
 	return list, false
 }
 
-// known returns every namespace that the caller names or that has rows, ascending.
+// known returns the IDs in Check.Namespaces and those that the scan has found so far, in ascending order.
 func (v *verifier) known() []uint64 {
 	list := append(slices.Clone(v.check.Namespaces), v.sum.Namespaces...)
 	slices.Sort(list)
 	return slices.Compact(list)
 }
 
-// recordTableSpans keeps what the tables span, while the store is open.
+// recordTableSpans records the range of namespaces that each sstable covers, for use after the store is closed.
 func (v *verifier) recordTableSpans() error {
 	levels, err := v.store.db.SSTables()
 	if err != nil {
@@ -222,15 +227,15 @@ func (v *verifier) recordTableSpans() error {
 	return nil
 }
 
-// Owns says whether a name in a store's directory is a store's.
+// Owns reports whether a file or directory name in a store's directory belongs to the store.
 func Owns(name string) bool {
 	return name == pebbleDir || name == logDir || strings.TrimSuffix(name, ".tmp") == pebblecheck.SyncFileName
 }
 
 func tableName(t pebble.SSTableInfo) string { return fmt.Sprintf("%s.sst", t.BackingSSTNum) }
 
-// Inspect opens the files of a store that no process uses, as a start would, and calls f with it for runs that read. Every change stays in memory: the
-// disk remains as it is.
+// Inspect opens and recovers a store that no process is using, and calls f, which may run read-only transactions on it.
+// All changes stay in memory, so the files on disk are not modified.
 func Inspect(opts Options, f func(*Store) error) (err error) {
 	opts.FS = pebblecheck.NewOverlayFS(opts.FS)
 	s := newStore(opts)
@@ -239,7 +244,7 @@ func Inspect(opts Options, f func(*Store) error) (err error) {
 	if err := s.openFiles(replog.Open, openOptions{}); err != nil {
 		return err
 	}
-	s.life.ctx, s.life.cancel = context.WithCancel(context.Background()) // what finds damage asks it
+	s.life.ctx, s.life.cancel = context.WithCancel(context.Background()) // The code that handles damaged rows uses this context.
 	defer s.life.cancel()
 	return f(s)
 }

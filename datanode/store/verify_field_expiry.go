@@ -7,8 +7,9 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// addTimes checks the rows that say when fields of a hash run out: two for each such field, which is there, and the key row's
-// own times are those of the first and, if every field has one, of the last.
+// addTimes checks the expiry rows of a hash's fields. Each expiring field must exist, and must have matching TimeOf and
+// TimeAt rows. The key row's NextMS must be the earliest expiry time. Its LastMS must be the latest if every field
+// expires, and otherwise 0.
 func (a *keyspaceAudit) addTimes(key []byte, r Row) {
 	rows, _ := a.sum(kindTime, key, r.Version)
 	if rows != 2*r.Timed {
@@ -23,20 +24,20 @@ func (a *keyspaceAudit) addTimes(key []byte, r Row) {
 	if err != nil {
 		return
 	}
-	defer func() { _ = it.Close() }() // the walk meets what can't be read
+	defer func() { _ = it.Close() }() // The main scan in walkRange reports read errors.
 	var first, last int64
 	for ok := it.First(); ok; ok = it.Next() {
 		name := it.Key()[n+1:]
 		if len(name) < 8 {
-			a.report("%s has a row of a time that can't be read: %x", quote(key), it.Key())
+			a.report("%s has a field expiry row that can't be read: %x", quote(key), it.Key())
 			return
 		}
 		ms, field := name[:8], name[8:]
 		if v, ok := a.get(append(append(prefix[:n:n], TimeOf), field...)); !ok || !bytes.Equal(v, ms) {
-			a.report("%s has %s at %x among the times of its fields, and the field says %x", quote(key), quote(field), ms, v)
+			a.report("%s lists %s as expiring at %x, and the field says %x", quote(key), quote(field), ms, v)
 		}
 		if _, ok := a.get(append(members[:len(members):len(members)], field...)); !ok {
-			a.report("%s knows when %s runs out, and doesn't have it", quote(key), quote(field))
+			a.report("%s has an expiry time for %s, and doesn't have it as a field", quote(key), quote(field))
 		}
 		if last = int64(binary.BigEndian.Uint64(ms)); first == 0 {
 			first = last
@@ -46,6 +47,6 @@ func (a *keyspaceAudit) addTimes(key []byte, r Row) {
 		last = 0
 	}
 	if first != r.NextMS || last != r.LastMS {
-		a.report("%s says that its fields run out from %d on and end at %d, and their times are %d and %d", quote(key), r.NextMS, r.LastMS, first, last)
+		a.report("%s says that its first field expires at %d and its last at %d, and their times are %d and %d", quote(key), r.NextMS, r.LastMS, first, last)
 	}
 }

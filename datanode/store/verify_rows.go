@@ -11,7 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// walk reads every row of an opened store, and recounts what is kept about them.
+// walk reads every row of an opened store, checks that the rows are consistent, and compares them with the stored
+// counters.
 func (v *verifier) walk() error {
 	if err := v.recordTableSpans(); err != nil {
 		return err
@@ -32,7 +33,7 @@ func (v *verifier) walk() error {
 	if !v.replayed {
 		return nil
 	}
-	v.store.namespaces.Range(func(_, n any) bool { // those without rows
+	v.store.namespaces.Range(func(_, n any) bool { // Also check the counters of keyspaces that have no rows.
 		for _, ks := range n.(*Namespace).keyspaces() {
 			if !v.audited[ks] && !v.damaged[ks.ns.id] {
 				(&keyspaceAudit{v: v, ks: ks}).finish()
@@ -43,12 +44,13 @@ func (v *verifier) walk() error {
 	return nil
 }
 
-// reportNamespace says something about a namespace's rows.
+// reportNamespace reports a problem with a namespace's rows.
 func (v *verifier) reportNamespace(id uint64, format string, args ...any) {
 	v.report(replog.Finding{File: v.path(pebbleDir), Offset: -1, What: fmt.Sprintf(format, args...), Namespaces: []uint64{id}})
 }
 
-// systemRows looks at the node's own rows; load has decoded what it needs of them.
+// systemRows checks that the node's own rows are well-formed. loadSystemRows has already decoded those that the store
+// needs.
 func (v *verifier) systemRows() error {
 	it, err := v.store.db.NewIter(&pebble.IterOptions{LowerBound: []byte{0}, UpperBound: []byte{1}})
 	if err != nil {
@@ -83,15 +85,16 @@ func (v *verifier) systemRows() error {
 	return nil
 }
 
-// findKeyspace returns a keyspace that is known, or nil.
+// findKeyspace returns the keyspace with the given number, or nil if there is none. Unlike keyspace, it never creates
+// one.
 func (n *Namespace) findKeyspace(number uint64) *keyspace {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.spaces[number]
 }
 
-// nextNamespace returns the first namespace from id on that has rows. Where that can't be read, it is the
-// first that is known.
+// nextNamespace returns the lowest namespace ID, not less than id, that has rows. After a read error, it falls back to
+// the lowest such ID in verifier.known.
 func (v *verifier) nextNamespace(id uint64) (next uint64, ok bool) {
 	it, err := v.store.db.NewIter(&pebble.IterOptions{LowerBound: appendNumber(nil, id)})
 	if err == nil {
@@ -117,7 +120,8 @@ func (v *verifier) walkNamespace(id uint64) error {
 	v.clean = make(map[*keyspace]bool)
 	prefix := namespacePrefix(id)
 	rows, broken, err := v.walkRange(n, prefix, prefixEnd(prefix))
-	if broken != nil && rows == 0 { // the place before the first row may be in another one's block
+	// The initial seek may have failed on a damaged block of another namespace, so try each keyspace separately.
+	if broken != nil && rows == 0 {
 		broken = nil
 		for _, ks := range n.keyspaces() {
 			more, b, e := v.walkRange(n, ks.prefix, prefixEnd(ks.prefix))
@@ -132,7 +136,8 @@ func (v *verifier) walkNamespace(id uint64) error {
 		v.sum.Namespaces = append(v.sum.Namespaces, id)
 	}
 	switch {
-	case broken != nil && v.replayed && v.fullyRead(n): // it was read, and on into the next one's rows
+	// All rows of this namespace were read, so the error came from the next namespace's rows.
+	case broken != nil && v.replayed && v.fullyRead(n):
 	case broken != nil:
 		v.damaged[id] = true
 		v.reportNamespace(id, "rows can't be read: %v", broken)
@@ -142,7 +147,8 @@ func (v *verifier) walkNamespace(id uint64) error {
 	return nil
 }
 
-// walkRange reads the rows of a namespace in [lower, upper). broken is why it could not read on.
+// walkRange checks the rows of a namespace in [lower, upper). broken is the read error that ended the scan early, and
+// err is a failure of the check itself.
 func (v *verifier) walkRange(n *Namespace, lower, upper []byte) (rows uint64, broken, err error) {
 	it, err := v.store.db.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
 	if err != nil {
@@ -155,7 +161,7 @@ func (v *verifier) walkRange(n *Namespace, lower, upper []byte) (rows uint64, br
 		}
 		value, err := it.ValueAndErr()
 		if err != nil {
-			break // Close says it again
+			break // it.Close returns the same error below.
 		}
 		k, good := parseRowKey(it.Key())
 		if !good {
@@ -176,7 +182,7 @@ func (v *verifier) walkRange(n *Namespace, lower, upper []byte) (rows uint64, br
 	return rows, broken, nil
 }
 
-// fullyRead says whether every keyspace has all that is counted of it.
+// fullyRead reports whether, in every keyspace of the namespace, the scan has found all rows that the counters claim.
 func (v *verifier) fullyRead(n *Namespace) bool {
 	for _, ks := range n.keyspaces() {
 		if !v.clean[ks] && (v.audited[ks] || !(&keyspaceAudit{v: v, ks: ks}).agrees()) {
@@ -186,22 +192,25 @@ func (v *verifier) fullyRead(n *Namespace) bool {
 	return true
 }
 
-// keyspaceAudit is what is counted in one keyspace.
+// keyspaceAudit recounts and cross-checks the rows of one keyspace.
 type keyspaceAudit struct {
 	v        *verifier
 	ks       *keyspace
-	orphaned bool // emptied by FLUSHDB, or no database's: what is left of it counts for nothing
+	orphaned bool // The keyspace was dropped by FLUSHDB or belongs to no database, so its remaining rows don't count.
 	// staged is set while a restore fills the keyspace. Rows arrive in key order, so a key row may lack its sub rows and its index row.
 	staged   bool
 	findings int
 
 	keys, bytes, expires, timed, garbage int64
-	due, indexed                         int64 // keys that change by themselves, and rows of the expiry index
-	spread, groups                       int64 // spread collections, a stream's groups and a hash's times among them, and those that have rows
-	group                                []byte
+	// The number of keys that expire or have expiring fields, and the number of rows in the expiry index.
+	due, indexed int64
+	// The number of sub row groups that the key rows claim, and the number that were found. A collection's members are
+	// one group. A stream's consumer groups, or a hash's field expiry rows, are another.
+	spread, groups int64
+	group          []byte
 }
 
-const findingsMax = 20 // of one keyspace
+const findingsMax = 20 // The most findings that are reported for one keyspace.
 
 func (v *verifier) newAudit(ks *keyspace) *keyspaceAudit {
 	a := &keyspaceAudit{v: v, ks: ks, orphaned: ks.dropped.Load()}
@@ -211,7 +220,7 @@ func (v *verifier) newAudit(ks *keyspace) *keyspaceAudit {
 	}
 	if _, ok := ks.database(); !ok && !a.orphaned && ks.number != functionsDB && ks.detached.Load() == nil {
 		a.orphaned = true
-		a.report("keyspace %d has rows, is no database's, and no sweep removes it", ks.number)
+		a.report("keyspace %d has rows, but is no database's and isn't marked for deletion", ks.number)
 	}
 	return a
 }
@@ -233,7 +242,7 @@ func (a *keyspaceAudit) add(k rowKey, key, value []byte) {
 		a.addExpiry(k)
 	case kindGarbage:
 		if _, w := binary.Uvarint(value); w <= 0 || len(k.rest) != 8 {
-			a.report("row %x of a dead collection can't be read", key)
+			a.report("garbage marker %x can't be read", key)
 		}
 		a.garbage++
 	case kindMember, kindScore, kindEntry, kindGroup, kindTime:
@@ -282,12 +291,13 @@ func (a *keyspaceAudit) addKey(k rowKey, value []byte) {
 			a.spread++
 		}
 		if top := a.v.sum.Applied.Versions; a.v.replayed && r.Version > top {
-			a.report("%s has version %d, and the highest that was given is %d", quote(k.rest), r.Version, top)
+			a.report("%s has version %d, but the highest allocated version is %d", quote(k.rest), r.Version, top)
 		}
 	}
 }
 
-// addExpiry checks that an index row's key has its time. With equal numbers of both, the index is right.
+// addExpiry checks that a row of the expiry index matches the expiry time of its key. finish checks that there are as
+// many index rows as expiring keys. Together, these checks prove the index correct.
 func (a *keyspaceAudit) addExpiry(k rowKey) {
 	a.indexed++
 	if len(k.rest) < 8 || !a.complete() {
@@ -303,13 +313,13 @@ func (a *keyspaceAudit) addExpiry(k rowKey) {
 	}
 }
 
-// addGroup checks the sub rows of one collection against what its key row says.
+// addGroup checks one collection's sub rows of one kind against the collection's key row.
 func (a *keyspaceAudit) addGroup(k rowKey, key []byte, version uint64) {
 	r, ok := a.keyRow(key)
 	if !ok || !r.Spread || r.Version != version {
 		v, ok := a.get(appendGarbageRow(nil, a.ks.prefix, version))
 		if _, w := binary.Uvarint(v); !ok || w <= 0 || !bytes.Equal(v[w:], key) {
-			a.report("sub rows of %s, version %d, have no key row, and no sweep removes them", quote(key), version)
+			a.report("sub rows of %s, version %d, have no key row and no garbage marker", quote(key), version)
 		}
 		return
 	}
@@ -349,7 +359,8 @@ func (a *keyspaceAudit) addGroup(k rowKey, key []byte, version uint64) {
 	}
 }
 
-// addStream checks what the key row of a stream says of its entries, or of its groups.
+// addStream checks the counts and sizes in a stream's key row against its entry rows or its consumer group rows,
+// depending on kind.
 func (a *keyspaceAudit) addStream(kind byte, key []byte, r Row) {
 	rows, size := a.sum(kind, key, r.Version)
 	switch {
@@ -360,7 +371,8 @@ func (a *keyspaceAudit) addStream(kind byte, key []byte, r Row) {
 	}
 }
 
-// addString checks that the pieces of a string lie within it, each in its place.
+// addString checks that each piece of a long string has a valid number and size, and doesn't extend past the end of the
+// string.
 func (a *keyspaceAudit) addString(key []byte, r Row) {
 	most := (r.Length + 1<<r.Piece - 1) >> r.Piece
 	for name, piece := range a.subs(kindMember, key, r.Version) {
@@ -372,7 +384,7 @@ func (a *keyspaceAudit) addString(key []byte, r Row) {
 	}
 }
 
-// addList checks that the elements of a list have the indexes from Head on, one after the other.
+// addList checks that a list's elements have consecutive indexes that start at r.Head.
 func (a *keyspaceAudit) addList(key []byte, r Row) {
 	want := r.Head
 	for name := range a.subs(kindMember, key, r.Version) {
@@ -392,7 +404,8 @@ func (a *keyspaceAudit) sum(kind byte, key []byte, version uint64) (rows, size u
 	return rows, size
 }
 
-// subs yields the names and values of a collection's sub rows. What can't be read it leaves to the walk, which meets it, too.
+// subs yields the names and values of a collection's sub rows. It ignores read errors, because the main scan in
+// walkRange reports them.
 func (a *keyspaceAudit) subs(kind byte, key []byte, version uint64) iter.Seq2[[]byte, []byte] {
 	return func(yield func(name, value []byte) bool) {
 		prefix := appendSubPrefix(nil, a.ks.prefix, kind, key, version)
@@ -426,7 +439,7 @@ func (a *keyspaceAudit) get(key []byte) ([]byte, bool) {
 	return value, true
 }
 
-// finish compares what was counted with what is kept.
+// finish compares the recounted totals with the keyspace's stored counters, and reports any differences.
 func (a *keyspaceAudit) finish() {
 	if a == nil {
 		return
@@ -435,22 +448,22 @@ func (a *keyspaceAudit) finish() {
 	have, want := a.counts()
 	if a.complete() {
 		if a.indexed != a.due {
-			a.report("keyspace %d has %d keys that expire, and its index %d", ks.number, a.due, a.indexed)
+			a.report("keyspace %d has %d keys that expire, and its index %d rows", ks.number, a.due, a.indexed)
 		}
 		if a.spread != a.groups {
-			a.report("keyspace %d has %d collections with rows of their own, and %d that have such rows", ks.number, a.spread, a.groups)
+			a.report("keyspace %d has %d collections that should have sub rows, and %d that have such rows", ks.number, a.spread, a.groups)
 		}
 	}
 	a.v.clean[ks] = a.agrees()
 	if a.v.replayed && have != want {
-		a.report("keyspace %d counts keys, bytes, expiries, hashes whose fields expire, dead collections %v, and has %v", ks.number, have, want)
+		a.report("keyspace %d counts keys, bytes, expiries, hashes with expiring fields and garbage markers as %v, but its rows add up to %v", ks.number, have, want)
 	}
 	if a.findings > findingsMax {
-		a.v.reportNamespace(ks.ns.id, "and %d findings more in keyspace %d", a.findings-findingsMax, ks.number)
+		a.v.reportNamespace(ks.ns.id, "and %d more findings in keyspace %d", a.findings-findingsMax, ks.number)
 	}
 }
 
-// counts returns what is kept about the keyspace, and what was counted.
+// counts returns the keyspace's stored counters (have) and the totals that were recounted from its rows (want).
 func (a *keyspaceAudit) counts() (have, want [5]int64) {
 	have = [...]int64{a.ks.keys.Load(), a.ks.bytes.Load(), a.ks.expires.Load(), a.ks.timed.Load(), a.ks.garbage.Load()}
 	if !a.orphaned {
@@ -459,13 +472,14 @@ func (a *keyspaceAudit) counts() (have, want [5]int64) {
 	return have, want
 }
 
-// agrees says whether all rows of the keyspace were met.
+// agrees reports whether the recounted totals match the stored counters and each other, which means that the scan has
+// found all rows of the keyspace.
 func (a *keyspaceAudit) agrees() bool {
 	have, want := a.counts()
 	return have == want && (!a.complete() || a.indexed == a.due && a.spread == a.groups)
 }
 
-// quote shows the start of a key.
+// quote formats a key for a message, truncating a long key.
 func quote(key []byte) string {
 	const most = 64
 	if len(key) > most {

@@ -1,19 +1,22 @@
 package store
 
 const (
-	// yieldBudgetBytes of rows are passed between two calls of Options.Yield. Where they lie in tables, that takes some 100 µs.
+	// yieldBudgetBytes is the size of the rows that a scan processes between two calls of Options.Yield. Reading that
+	// much from sstables takes about 100 µs.
 	yieldBudgetBytes = 64 << 10
-	// rowCostBytes is what passing a row costs beside its bytes, counted as bytes.
+	// rowCostBytes is the fixed cost of processing a row, expressed as an equivalent number of bytes.
 	rowCostBytes = 128
 )
 
-// yieldBudget lets others have the processor during a long walk. It counts bytes as well as rows: a thousand pieces of a string take milliseconds.
+// yieldBudget makes a long scan yield the CPU at regular intervals. It counts bytes as well as rows, because a thousand
+// large rows can take milliseconds.
 type yieldBudget struct {
 	yield func()
 	bytes int
 }
 
-// add counts a row whose key and value have so many bytes, and reports whether it has yielded.
+// add counts a row whose key and value total size bytes, and yields if the budget is used up. It reports whether it
+// yielded.
 func (s *yieldBudget) add(size int) (yielded bool) {
 	if s.bytes += rowCostBytes + size; s.bytes < yieldBudgetBytes {
 		return false

@@ -1,4 +1,5 @@
-// Package fence counts the rows of a sorted collection without a look at most of them.
+// Package fence provides an index that finds the rank of a row in a sorted collection without scanning most of the
+// rows.
 package fence
 
 import (
@@ -8,73 +9,77 @@ import (
 	"sync/atomic"
 )
 
-// Index counts rows in blocks, which are divided by fences: names of rows, or parts of names. It starts as one block, and whoever
-// walks over rows leaves fences behind (Split). That holds as long as it hears of every row that comes or goes (Add).
+// Index divides a sorted collection into blocks, and counts the rows in each block. The boundary between two blocks is
+// a fence: a row's name, or a prefix of one. An index starts as a single block, and callers add fences with Split as
+// they scan rows. The counts stay correct only if Add is called for every row that is inserted or deleted. An Index is
+// safe for concurrent use.
 type Index struct {
 	mu     sync.Mutex
-	groups []group // in order, none of them empty
+	groups []group // Sorted. Every group has at least one block.
 	rows   int64
 	bytes  int
 	owed   atomic.Int64
 }
 
-// group is some neighbouring blocks, so that neither a sum nor a new fence touches all.
+// group is a sequence of adjacent blocks with their total row count. This second level keeps rank sums and fence
+// insertions from touching all blocks.
 type group struct {
 	rows   int64
 	blocks []block
 }
 
 type block struct {
-	from string // the fence; the first one's is empty
+	from string // The fence at which the block starts. It is empty for the first block.
 	rows int64
 }
 
 const (
 	groupBlocks = 512
-	blockRows   = 128     // a walk over fewer rows costs less than to begin it
-	blocksMax   = 1 << 16 // above, blocks have more rows
-	blockBytes  = 48      // of memory, beside the name, about
+	blockRows   = 128     // The target size of a block. Scanning fewer rows costs less than starting the scan.
+	blocksMax   = 1 << 16 // The target limit on the number of blocks. Larger collections get larger blocks.
+	blockBytes  = 48      // The approximate memory of a block, without its fence's name.
 )
 
-// New returns an index of so many rows, without fences.
+// New returns an index without fences for a collection with the given number of rows.
 func New(rows int64) *Index {
 	return &Index{groups: []group{{rows, []block{{"", rows}}}}, rows: rows, bytes: blockBytes}
 }
 
-// Rows is how many rows there are.
+// Rows returns the total number of rows.
 func (x *Index) Rows() int64 {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.rows
 }
 
-// Bytes is how much memory the index takes, about.
+// Bytes returns the approximate memory that the index takes.
 func (x *Index) Bytes() int {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	return x.bytes
 }
 
-// Step is how many rows there should be between two fences.
+// Step returns the target number of rows between two fences.
 func (x *Index) Step() int64 { return step(x.Rows()) }
 
 func step(rows int64) int64 { return max(blockRows, rows/blocksMax) }
 
-// Owe notes that so many rows were walked over, and no fences could be left there.
+// Owe records that a scan has read the given number of rows without being able to add fences. See Due.
 func (x *Index) Owe(rows int64) { x.owed.Add(rows) }
 
-// Due reports whether as many rows are owed as there are, and forgets them then: to walk from a fence on, however far away
-// it is, at most doubles what all the walks cost.
+// Due reports whether the rows recorded by Owe add up to the size of the collection, and if so resets their count. The
+// caller should then scan from a fence, however distant, in order to add fences. At that point, doing so at most
+// doubles the total cost of the scans.
 func (x *Index) Due() bool {
 	owed := x.owed.Load()
 	return owed >= x.Rows() && x.owed.CompareAndSwap(owed, 0)
 }
 
-// Block is the rows from a fence on to before the next.
+// Block describes the rows in [From, To), where From and To are adjacent fences.
 type Block struct {
 	From, To string
-	Last     bool  // there is no next fence
-	Below    int64 // rows before From
+	Last     bool  // This is the last block, so it has no upper bound and To is empty.
+	Below    int64 // The number of rows before From.
 	Rows     int64
 }
 
@@ -85,7 +90,8 @@ func (x *Index) Find(name []byte) Block {
 	return x.at(x.find(name))
 }
 
-// At returns the block that has the row of a rank, or the one at the end that is nearer.
+// At returns the block that contains the row with the given zero-based rank. For a rank out of range, it returns the
+// first or the last block.
 func (x *Index) At(rank int64) Block {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -126,7 +132,8 @@ func (x *Index) at(g, i int) Block {
 	return b
 }
 
-// Split puts a fence at a name that so many rows lie before, unless it would have too few rows on a side.
+// Split adds a fence at name. below is the number of rows in the collection that sort before name. Split does nothing
+// if one of the two resulting blocks would be too small.
 func (x *Index) Split(name string, below int64) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -150,7 +157,7 @@ func (x *Index) Split(name string, below int64) {
 	}
 }
 
-// Add notes that a row has come, or gone.
+// Add records that the row with this name was inserted, if came is true, or deleted.
 func (x *Index) Add(name []byte, came bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
@@ -173,7 +180,7 @@ func (x *Index) Add(name []byte, came bool) {
 	}
 }
 
-// merge takes the fence behind a block away if both sides have few rows.
+// merge joins block i of group g with the next block if they have few rows together.
 func (x *Index) merge(g, i int) {
 	at := &x.groups[g]
 	if i < 0 || i+1 >= len(at.blocks) || at.blocks[i].rows+at.blocks[i+1].rows > step(x.rows)/2 {

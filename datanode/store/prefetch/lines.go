@@ -2,5 +2,5 @@
 
 package prefetch
 
-// lines asks for each line from one address up to before another. A wrong address does no harm.
+// lines prefetches the cache line at from, and each following line below to. An invalid address is harmless.
 func lines(from, to uintptr)

@@ -1,18 +1,20 @@
-// Package prefetch asks the processor for memory that is about to be used.
+// Package prefetch issues CPU prefetch instructions for memory that is about to be used.
 //
-// A table of millions of rows is far larger than the processor's caches, so each look-up waits for memory, and one look-up after the other waits each
-// time. A processor can wait for many places at once if it is told of them early. A plain read can't tell it: the next lock waits for that read.
+// A table with millions of rows is far larger than the CPU caches, so consecutive lookups each stall on a cache miss.
+// With prefetching, the CPU overlaps many misses. An ordinary load can't replace a prefetch, because the next lock
+// operation would wait for the load to complete.
 //
-// Ask for many places in a loop that does nothing else. A request for a page that the processor has to look up holds up the instructions behind it, so with a
-// hash or a lock between two requests they are served one after the other.
+// Issue prefetches in a loop that does nothing else. A prefetch that misses the TLB delays the instructions after it,
+// so prefetches that are separated by hashing or locking end up being served one at a time.
 package prefetch
 
 import "unsafe"
 
-// lineBytes is what the processor fetches at once.
+// lineBytes is the size of a CPU cache line.
 const lineBytes = 64
 
-// Slice asks for the memory of s and doesn't wait for it. It reads nothing, so the caller needs no lock for the elements.
+// Slice prefetches the memory of s without waiting for it. It doesn't read the elements, so the caller needs no lock
+// for them.
 func Slice[T any](s []T) {
 	if len(s) > 0 {
 		from := uintptr(unsafe.Pointer(&s[0]))
@@ -20,7 +22,7 @@ func Slice[T any](s []T) {
 	}
 }
 
-// Line asks for the line in which p begins.
+// Line prefetches the cache line that contains the first byte of *p.
 func Line[T any](p *T) {
 	at := uintptr(unsafe.Pointer(p))
 	lines(at, at)

@@ -1,8 +1,8 @@
-// Package writebuffer holds the newest rows in memory, in the place of Pebble's memtable: rows are found by a hash, and put in
-// order only where somebody walks over them.
+// Package writebuffer holds the store's newest rows in memory, replacing Pebble's memtable. Rows are indexed by a hash
+// table, and are sorted lazily, only in the key ranges that are scanned.
 //
-// Pebble's own memtable is a skip list, in which a write costs a search whose every step misses the processor's cache. Here it
-// costs two or three such misses, and of a row that is written again only the last version is handed on.
+// Pebble's memtable is a skip list, in which every step of a write's search misses the CPU cache. Here a write costs
+// two or three cache misses. In addition, only the last version of an overwritten row is flushed.
 package writebuffer
 
 import (
@@ -19,43 +19,47 @@ import (
 )
 
 const (
-	// Entries of this share of a chunk and more have memory of their own, so that no large part of a chunk stays empty.
+	// A log entry of at least 1/ownShare of a chunk gets its own allocation instead of starting a new chunk, so that no
+	// large part of a chunk stays unused.
 	ownShare = 4
-	// rowBytes is what a row takes beside its record, about: its place in rows, slots and order.
+	// rowBytes is the approximate memory that a row takes in the indexes (rows, slots and sorted), in addition to its
+	// record.
 	rowBytes = 64
-	// rangeDeletesMax ranges fill a buffer: every row that lies below is held against them.
+	// rangeDeletesMax is the number of range deletions at which a buffer counts as full. Every row that is read from an
+	// older buffer or from Pebble must be checked against them.
 	rangeDeletesMax = 4096
-	// addAtOnce rows are looked up together.
+	// addAtOnce is the number of rows that Add looks up together, so that their cache misses overlap.
 	addAtOnce = 32
-	// readersWait for so many rows at most.
+	// readersWait is the number of rows after which Add briefly releases the lock, so that a large batch doesn't block
+	// readers for long.
 	readersWait = 1024
 )
 
-// Buffer holds the rows of entries, one after the other. One goroutine adds, any number read. What it returns stays as it
-// is for as long as the buffer is held (memory.go).
+// Buffer holds the rows of consecutive log entries. One goroutine may add rows while any number of goroutines read. The
+// slices that a Buffer returns stay valid while the caller holds a reference to it (see Hold).
 type Buffer struct {
 	memory *Memory
 	refs   atomic.Int32
 
 	mu sync.RWMutex
 	index
-	chunks       [][]byte // of records, as they stand in the entries' batches; never written again
-	pooledChunks [][]byte // those among them that go back to memory
-	reserved     []byte   // a chunk of memory's that Room has returned, and that has no entry yet
-	open         int      // the number of the chunk that takes the next ones, +1
-	used         int      // of that
+	chunks       [][]byte // The memory of the log entries, which contains the rows' records. Added bytes never change.
+	pooledChunks [][]byte // The chunks that came from the Memory's pool, and go back to it.
+	reserved     []byte   // A pooled chunk that Room has returned, but that holds no entry yet.
+	open         int      // The index plus 1 of the chunk that new entries are appended to, or 0.
+	used         int      // The number of bytes in use in that chunk.
 	sorted       sortedIndex
 	removed      spans
-	rangesShared bool   // a view has removed
-	entries      uint32 // that were added as a whole
-	newestViewed uint32 // of them the newest that a view shows
+	rangesShared bool   // A View shares removed, so it must be copied before it is modified.
+	entries      uint32 // The number of entries that have been added completely.
+	newestViewed uint32 // The number of the newest entry that a View may see.
 	bytes        int
 
-	next    [addAtOnce]record // rows that are about to be added
+	next    [addAtOnce]record // Scratch space for the rows that putAll adds next.
 	touched uint64
 }
 
-// record is where a row lies that is about to be added.
+// record is a row that is about to be added. at is the address of its record, as in row.at.
 type record struct {
 	key  []byte
 	hash uint32
@@ -64,14 +68,17 @@ type record struct {
 
 // row is one version of a row.
 type row struct {
-	at    uint64 // chunk (32 bits) | offset of the record
-	entry uint32 // by which it was written, from 1 on
-	older uint32 // number in old + 1; the top bit says that the row was removed as one of a range
+	at    uint64 // The record's address: the chunk index in the upper 32 bits, and the offset in the lower 32.
+	entry uint32 // The number of the entry that wrote this version, counting from 1.
+	// The index plus 1 of the previous version in index.old, or 0. The top bit is rangeDeletedBit, which is set if a
+	// range deletion has removed the row.
+	older uint32
 }
 
 const rangeDeletedBit = 1 << 31
 
-// Room returns memory for n bytes, empty, in which an entry may be encoded for this buffer's Add.
+// Room returns an empty slice with a capacity of at least n bytes. The caller can encode a log entry into it and pass
+// that to this buffer's Add, which avoids a copy.
 func (b *Buffer) Room(n int) []byte {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -89,7 +96,7 @@ func (b *Buffer) Room(n int) []byte {
 	return b.reserved[:0]
 }
 
-// adoptEntry notes the memory of an entry, and returns its place.
+// adoptEntry takes ownership of an entry's memory, and returns the entry's address in the format of row.at.
 func (b *Buffer) adoptEntry(entry []byte) uint64 {
 	switch {
 	case b.open > 0 && b.used < len(b.chunks[b.open-1]) && &entry[0] == &b.chunks[b.open-1][b.used]:
@@ -104,8 +111,11 @@ func (b *Buffer) adoptEntry(entry []byte) uint64 {
 	return uint64(len(b.chunks)-1) << 32
 }
 
-// Add takes the rows of a Pebble batch, which lies in entry from an offset on. The buffer owns the memory from then on, which may not be another buffer's
-// Room. A view shows all of the batch or nothing, but for ranges that it removes: nobody may want their rows.
+// Add adds the rows of the Pebble batch that starts at offset batch in entry. The buffer takes ownership of entry,
+// which must not come from another buffer's Room.
+//
+// A View sees either all rows of the batch or none. Range deletions are the exception and may become visible early, so
+// they must cover only rows that no reader needs any more.
 func (b *Buffer) Add(entry []byte, batch int) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -115,7 +125,9 @@ func (b *Buffer) Add(entry []byte, batch int) error {
 	h, _ := batchrepr.ReadHeader(payload)
 	long := h.Count > readersWait
 	if long {
-		b.newestViewed = b.entries // views may be taken between its rows
+		// The lock is released during a long batch, so a View may be opened halfway. Keep the row versions that it
+		// would need.
+		b.newestViewed = b.entries
 	}
 	r := batchrepr.Read(payload)
 	for n, all := 0, 0; ; all++ {
@@ -147,21 +159,21 @@ func (b *Buffer) Add(entry []byte, batch int) error {
 	}
 }
 
-// putAll adds the next n rows. What a look-up reads is seldom in the processor's cache; so it reads for all of them first, which
-// the processor does at the same time, where one look-up after the other would wait each time.
+// putAll adds the first n rows of b.next. The slots, rows and records that their lookups need are seldom in the CPU
+// cache. So putAll first loads them for all n rows, which lets the cache misses overlap.
 func (b *Buffer) putAll(n int) {
 	var numbers [addAtOnce]uint32
 	mask := uint32(len(b.slots) - 1)
 	for i := range b.next[:n] {
 		numbers[i] = uint32(b.slots[b.next[i].hash&mask])
 	}
-	var places [addAtOnce]uint64
+	var addrs [addAtOnce]uint64
 	for i, number := range numbers[:n] {
 		if number != 0 {
-			places[i] = b.rows[number-1].at
+			addrs[i] = b.rows[number-1].at
 		}
 	}
-	for i, at := range places[:n] {
+	for i, at := range addrs[:n] {
 		if numbers[i] != 0 {
 			b.touched += uint64(b.chunks[at>>32][uint32(at)])
 		}
@@ -176,7 +188,8 @@ func (b *Buffer) putAll(n int) {
 	b.sorted.addAll(fresh, first)
 }
 
-// put sets a row to the record at a place, and reports whether the row is new: then the caller gives it to the order.
+// put points the row for key at the record with address at, and reports whether the key is new. The caller must add a
+// new key to the sorted index.
 func (b *Buffer) put(h uint32, key []byte, at uint64) (fresh bool) {
 	slot, i := b.find(h, key)
 	if i < 0 {
@@ -191,7 +204,7 @@ func (b *Buffer) put(h uint32, key []byte, at uint64) (fresh bool) {
 	return false
 }
 
-// rewrite gives a row another version, and keeps the present one if a view shows it.
+// rewrite replaces a row's version with next. It saves the current version in b.old if a View may need it.
 func (b *Buffer) rewrite(r *row, next row) {
 	next.older |= r.older &^ rangeDeletedBit
 	if r.entry != next.entry && r.entry <= b.newestViewed {
@@ -201,7 +214,8 @@ func (b *Buffer) rewrite(r *row, next row) {
 	*r = next
 }
 
-// deleteRange takes the rows of a range away, from here and from what lies below.
+// deleteRange marks this buffer's rows in [from, to) as deleted, and records the range so that it also hides the rows
+// in older buffers and in Pebble.
 func (b *Buffer) deleteRange(from, to []byte) {
 	if b.rangesShared {
 		b.removed, b.rangesShared = slices.Clone(b.removed), false
@@ -214,7 +228,8 @@ func (b *Buffer) deleteRange(from, to []byte) {
 	})
 }
 
-// find returns a row's slot and number, -1 with the slot where it would go.
+// find returns a key's position in b.slots and its index in b.rows. For a missing key, it returns the free slot to
+// insert at, and -1.
 func (b *Buffer) find(h uint32, key []byte) (slot, number int) {
 	mask := len(b.slots) - 1
 	for slot = int(h) & mask; b.slots[slot] != 0; slot = (slot + 1) & mask {
@@ -241,17 +256,18 @@ func (b *Buffer) grow() {
 	}
 }
 
-// key returns the key of a row, which lies in its record.
+// key returns the key of row i. The slice points into the row's record.
 func (b *Buffer) key(i uint32) []byte {
 	k, _, _ := read(b.chunks, b.rows[i].at)
 	return k
 }
 
-// read reads what Add has read before.
+// read decodes the batch record at address at. set is false for a deletion. read does no validation, because Add has
+// already parsed the record.
 func read(chunks [][]byte, at uint64) (key, value []byte, set bool) {
 	r := chunks[at>>32][uint32(at):]
 	set = r[0] == byte(pebble.InternalKeyKindSet)
-	if n := 2 + int(r[1]); set && r[1] < 0x80 && r[n] < 0x80 { // both lengths are one byte
+	if n := 2 + int(r[1]); set && r[1] < 0x80 && r[n] < 0x80 { // Fast path: both lengths are one-byte varints.
 		end := n + 1 + int(r[n])
 		return r[2:n:n], r[n+1 : end : end], true
 	}
@@ -262,7 +278,7 @@ func read(chunks [][]byte, at uint64) (key, value []byte, set bool) {
 	return key, value, set
 }
 
-// field reads bytes behind their length.
+// field decodes a byte string with a varint length prefix, and also returns the bytes after it.
 func field(r []byte) (b, rest []byte) {
 	if n := int(r[0]); n < 0x80 {
 		return r[1 : 1+n : 1+n], r[1+n:]
@@ -272,10 +288,11 @@ func field(r []byte) (b, rest []byte) {
 	return r[w:end:end], r[end:]
 }
 
-// Hash is what Get is asked with.
+// Hash returns the hash of key to pass to Get. It is the same for all buffers of one Memory.
 func (b *Buffer) Hash(key []byte) uint32 { return uint32(maphash.Bytes(b.memory.seed, key)) }
 
-// Get returns the newest version of a row. If it isn't known, what lies below has it.
+// Get returns the newest version of a row. If known is false, the buffer has neither the row nor a deletion of it, and
+// the caller must look in older buffers and in Pebble.
 func (b *Buffer) Get(hash uint32, key []byte) (value []byte, exists, known bool) {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
@@ -290,35 +307,36 @@ func (b *Buffer) Get(hash uint32, key []byte) (value []byte, exists, known bool)
 	return value, exists, true
 }
 
-// Cut returns where to end a range from one key on, so that it has about so many rows; nil if there are fewer before to.
+// Cut returns a key that splits [from, to) so that the first part contains about the given number of the buffer's rows.
+// It returns nil if the whole range has fewer rows.
 func (b *Buffer) Cut(from, to []byte, rows int) []byte {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	return bytes.Clone(b.sorted.cut(from, to, rows))
 }
 
-// Len returns how many rows there are, deleted ones among them.
+// Len returns the number of rows, including deleted rows.
 func (b *Buffer) Len() int {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	return len(b.rows)
 }
 
-// Size returns the memory that the buffer takes, about.
+// Size returns the approximate memory that the buffer takes, in bytes.
 func (b *Buffer) Size() int {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	return b.bytes + rowBytes*len(b.rows)
 }
 
-// Full says that the buffer takes so many bytes, or has removed many ranges.
+// Full reports whether the buffer has reached the given size, or the limit on the number of range deletions.
 func (b *Buffer) Full(bytes int) bool {
 	b.mu.RLock()
 	defer b.mu.RUnlock()
 	return b.bytes+rowBytes*len(b.rows) >= bytes || len(b.removed) >= rangeDeletesMax
 }
 
-// Samples returns keys in order, between two of which lie a few hundred rows.
+// Samples returns sorted keys that divide the buffer's rows into groups of a few hundred.
 func (b *Buffer) Samples() [][]byte {
 	b.mu.RLock()
 	defer b.mu.RUnlock()

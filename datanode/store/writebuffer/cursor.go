@@ -2,19 +2,19 @@ package writebuffer
 
 import "github.com/atolldb/atoll/datanode/store/prefetch"
 
-// Row is one row of a walk; it isn't here if it was deleted.
+// Row is a row that a scan returns. Here is false if the row is a tombstone.
 type Row struct {
 	Key, Value []byte
 	Here       bool
 }
 
-// Bounds limit a walk: From inclusive, To exclusive, nil is open.
+// Bounds limits a scan to the keys in [From, To). A nil bound is unlimited.
 type Bounds struct {
 	From, To []byte
 	Reverse  bool
 }
 
-// View shows a buffer as it was when View was called, while others add to it.
+// View is a point-in-time snapshot of a buffer. It doesn't see rows that are added later.
 type View struct {
 	b       *Buffer
 	entries uint32
@@ -22,7 +22,8 @@ type View struct {
 	removed spans
 }
 
-// View returns what the buffer shows now. It is good for as long as the buffer is held.
+// View returns a snapshot of the buffer's current contents. It is valid while the caller holds a reference to the
+// buffer.
 func (b *Buffer) View() View {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -30,45 +31,48 @@ func (b *Buffer) View() View {
 	return View{b, b.entries, b.chunks, b.removed}
 }
 
-// Removes says that some range was removed.
+// Removes reports whether the view contains any range deletion.
 func (v View) Removes() bool { return len(v.removed) > 0 }
 
-// Removed says that a row which lies below was removed as one of a range.
+// Removed reports whether one of the view's range deletions covers key, which hides the key's row in older buffers and
+// in Pebble.
 func (v View) Removed(key []byte) bool { return v.removed.has(key) }
 
-// Cursor walks over the rows of a view, in order. Walk begins a walk, and the next one.
+// Cursor iterates over the rows of a View in key order. Call Walk to start a scan. A Cursor can be reused for further
+// scans.
 type Cursor struct {
 	v      View
 	bounds Bounds
-	behind []byte          // a key that bounds has
-	addrs  [stepMax]uint64 // of the records of some rows, with rangeDeletedAddr
-	n      int             // of them
-	next   int             // the one that the cursor is on
+	behind []byte          // Backing memory for bounds.From when a forward scan continues.
+	addrs  [stepMax]uint64 // The record addresses of the current batch of rows, possibly marked with rangeDeletedAddr.
+	n      int             // The number of valid elements of addrs.
+	next   int             // The index of the current row in addrs.
 	step   int
-	more   bool // rows may follow those in places
+	more   bool // More rows may follow the current batch.
 	row    Row
 }
 
-// A cursor looks for so many rows at once: few at first, since most walks want no more, and then more and more.
+// A cursor fetches rows in batches that grow from stepMin to stepMax rows. The first batch is small because most scans
+// need only a few rows.
 const (
 	stepMin = 8
 	stepMax = 256
 )
 
-// rangeDeletedAddr marks the place of a row that was removed as one of a range.
+// rangeDeletedAddr is set in the address of a row that a range deletion has removed.
 const rangeDeletedAddr = 1 << 63
 
-// Walk goes to the first row of a view in bounds.
+// Walk starts a scan of v, and moves to the first row within the bounds.
 func (c *Cursor) Walk(v View, bounds Bounds) {
 	c.v, c.bounds, c.step = v, bounds, stepMin
 	c.fill()
 	c.read()
 }
 
-// Forget lets go of what the cursor has walked over.
+// Forget drops the cursor's references to the view and its rows, so that they can be garbage collected.
 func (c *Cursor) Forget() { c.v, c.bounds, c.row = View{}, Bounds{}, Row{} }
 
-// Row returns the row that the cursor is on, good until Next; nil behind the last.
+// Row returns the current row, which is valid until Next, or nil at the end of the scan.
 func (c *Cursor) Row() *Row {
 	if c.next == c.n {
 		return nil
@@ -82,7 +86,7 @@ func (c *Cursor) Next() {
 		if c.bounds.Reverse {
 			c.bounds.To = c.row.Key
 		} else {
-			c.behind = append(append(c.behind[:0], c.row.Key...), 0) // the next possible key
+			c.behind = append(append(c.behind[:0], c.row.Key...), 0) // The smallest key after the current one.
 			c.bounds.From = c.behind
 		}
 		c.fill()
@@ -101,7 +105,7 @@ func (c *Cursor) read() {
 	}
 }
 
-// fill looks for the next rows.
+// fill fetches the next batch of rows into c.addrs.
 func (c *Cursor) fill() {
 	b := c.v.b
 	b.mu.Lock()
@@ -119,7 +123,8 @@ func (c *Cursor) fill() {
 	c.step = min(16*c.step, stepMax)
 }
 
-// add takes a row as the view shows it, if it does; false: no more.
+// add appends to the batch the version of a row that the view sees, if there is one. It returns false if the batch is
+// full.
 func (c *Cursor) add(number uint32) bool {
 	if c.n == c.step {
 		return false
@@ -141,22 +146,23 @@ func (c *Cursor) add(number uint32) bool {
 	return true
 }
 
-// All calls removed with every range that was removed, then set with every row in order, but for those that went with a range.
-// Nothing is added any more. Readers wait for one leaf at a time.
+// All calls removed for every range deletion, and then calls set for every row in key order, except for the rows that a
+// range deletion has removed. No rows may be added to the buffer any more. All holds the lock for only one leaf of the
+// sorted index at a time, so it doesn't block readers for long.
 func (b *Buffer) All(removed func(from, to []byte) error, set func(Row) error) error {
 	for _, s := range b.removed {
 		if err := removed(s.from, s.to); err != nil {
 			return err
 		}
 	}
-	places := make([]uint64, 0, leafRows)
+	addrs := make([]uint64, 0, leafRows)
 	for _, l := range b.sorted.leaves {
-		places = b.recordAddrs(l, places[:0])
-		for _, at := range places { // which lie all over the buffer
+		addrs = b.recordAddrs(l, addrs[:0])
+		for _, at := range addrs { // Prefetch the records, which are scattered over the buffer.
 			r := b.chunks[at>>32][uint32(at):]
 			prefetch.Slice(r[:min(len(r), prefetchRecordBytes)])
 		}
-		for _, at := range places {
+		for _, at := range addrs {
 			var r Row
 			r.Key, r.Value, r.Here = read(b.chunks, at)
 			if err := set(r); err != nil {
@@ -167,18 +173,19 @@ func (b *Buffer) All(removed func(from, to []byte) error, set func(Row) error) e
 	return nil
 }
 
-// prefetchRecordBytes is how much of a record is asked for before it is read, in bytes.
+// prefetchRecordBytes is how much of each record All prefetches.
 const prefetchRecordBytes = 128
 
-// recordAddrs appends where the records of a leaf are, in order, except those that went with a range.
-func (b *Buffer) recordAddrs(l *leaf, places []uint64) []uint64 {
+// recordAddrs appends the record addresses of a leaf's rows in key order, except for the rows that a range deletion has
+// removed.
+func (b *Buffer) recordAddrs(l *leaf, addrs []uint64) []uint64 {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.sorted.sort(l)
 	for _, p := range l.rows {
 		if v := &b.rows[p.row]; v.older&rangeDeletedBit == 0 {
-			places = append(places, v.at)
+			addrs = append(addrs, v.at)
 		}
 	}
-	return places
+	return addrs
 }

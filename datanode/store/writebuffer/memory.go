@@ -7,48 +7,56 @@ import (
 	"sync/atomic"
 )
 
-// Memory is what the buffers of one store hand down to each other.
+// Memory recycles memory between the write buffers of one store.
 //
-// The simple way would be to leave a buffer to the garbage collector. But a busy node fills one or two in a second, so the heap grows to twice what is alive, and
-// each entry is encoded into pages that the kernel has yet to map and the runtime to clear. That took a sixth of a loop's time under pipelined writes, and a new
-// table of slots, which is touched all over at once, made the first turns behind each seal the slowest. Finalizers were tried too: the collector's pace doesn't count
-// what they keep, and the process grew a quarter beyond its limit.
+// The simple approach would be to leave flushed buffers to the garbage collector. But a busy node fills one or two
+// buffers a second, so the heap would grow to twice the live data, and every log entry would be encoded into pages that
+// the kernel must map and the runtime must clear. Under pipelined writes, that costs a sixth of an event loop's time. A
+// newly allocated hash table, whose pages are all touched at once, also causes a latency spike after each buffer
+// switch. Finalizers don't help: the collector's pacer doesn't count the memory that they keep alive, and the process
+// exceeds its memory limit by a quarter.
 //
-// So a buffer counts its holders, and the last one to release it gives its chunks, leaves and index to the next buffers. What must hold:
+// So buffers are reference-counted, and the last Release passes the buffer's chunks, leaves and index on to later
+// buffers. The rules are:
 //
-//   - Whoever uses a buffer's rows, keys or Room holds the buffer until then. Bytes that are to live longer are copied. A holder that forgets to release
-//     costs only the reuse.
-//   - Only chunks that Room has taken from here come back. All other memory that Add is given is the collector's.
+//   - Code that uses a buffer's rows, keys or Room must hold a reference for that whole time, and must copy any bytes
+//     that it needs for longer. A leaked reference only prevents reuse.
+//   - Only chunks that Room took from the pool are recycled. Any other memory that is passed to Add is left to the
+//     garbage collector.
 //
-// A build with the race detector clears each chunk that comes back, so that a test in which somebody reads a released buffer is likely to fail. Chunks and leaves
-// that no buffer has asked for in two cycles of the collector are freed.
+// With the race detector on, recycled chunks are zeroed, so that a test that reads a released buffer is likely to fail.
+// Chunks and leaves that stay unused for two garbage collection cycles are freed.
 type Memory struct {
 	seed       maphash.Seed
 	chunkBytes int
 
 	chunks, leaves sync.Pool
-	spare          atomic.Pointer[index] // a pool would keep a single one for the processor that has put it there
+	// The index of the last released buffer. A sync.Pool would offer a single item only to the CPU that put it there.
+	spare atomic.Pointer[index]
 }
 
-// index is how a buffer finds its rows and their earlier versions.
+// index holds a buffer's rows, the hash table that finds them, and their earlier versions.
 type index struct {
-	rows  []row
-	slots []uint64 // hash (32 bits) | number of the row + 1; open addressing
-	old   []row    // versions that views show
+	rows []row
+	// An open-addressing hash table. A slot has the key's hash in its upper 32 bits, and the row's index plus 1 in the
+	// lower 32.
+	slots []uint64
+	old   []row // Overwritten versions that a View may still need.
 }
 
 const (
-	chunksEach         = 64 // of a buffer, within these sizes:
+	chunksEach         = 64 // The target number of chunks in a buffer. chunkMin and chunkMax bound a chunk's size in bytes.
 	chunkMin, chunkMax = 4 << 10, 1 << 20
 	slotsMin           = 1 << 10
 )
 
-// NewMemory returns the memory for buffers of so many bytes. All of them hash keys alike.
+// NewMemory returns a Memory for buffers of about bufferBytes each. All its buffers use the same hash seed.
 func NewMemory(bufferBytes int) *Memory {
 	return &Memory{seed: maphash.MakeSeed(), chunkBytes: min(max(bufferBytes/chunksEach, chunkMin), chunkMax)}
 }
 
-// New returns an empty buffer with room for about so many rows. The caller holds it.
+// New returns an empty buffer whose index is sized for about the given number of rows. The caller holds one reference
+// to it.
 func (m *Memory) New(rows int) *Buffer {
 	b := &Buffer{memory: m, index: m.index(rows)}
 	b.sorted.key, b.sorted.memory = b.key, m
@@ -80,7 +88,8 @@ func (m *Memory) leaf(prefix []byte) *leaf {
 	return l
 }
 
-// Hold keeps a buffer's rows as they are until Release. It reports false if the last holder has released it before.
+// Hold takes a reference to the buffer, which keeps its rows valid until Release. It returns false if the last
+// reference was already released.
 func (b *Buffer) Hold() bool {
 	for n := b.refs.Load(); n > 0; n = b.refs.Load() {
 		if b.refs.CompareAndSwap(n, n+1) {
@@ -90,7 +99,8 @@ func (b *Buffer) Hold() bool {
 	return false
 }
 
-// Release ends a hold. After the last one the buffer is empty: only Len, Size and Full may be asked.
+// Release drops a reference. Dropping the last one recycles the buffer's memory, after which only Len, Size and Full
+// may be called.
 func (b *Buffer) Release() {
 	switch n := b.refs.Add(-1); {
 	case n < 0:
@@ -116,7 +126,7 @@ func (m *Memory) recycle(chunks [][]byte, leaves []*leaf, x index) {
 		m.leaves.Put(l)
 	}
 	clear(x.slots)
-	if len(x.old) < cap(x.old)/4 { // it has grown under an earlier load, and is mostly unused now
+	if len(x.old) < cap(x.old)/4 { // Don't keep a slice that grew under an earlier workload and is now mostly unused.
 		x.old = nil
 	}
 	m.spare.Store(&index{x.rows[:0], x.slots, x.old[:0]})

@@ -2,5 +2,5 @@
 
 package writebuffer
 
-// clearsChunks: see Memory.
+// clearsChunks is false in normal builds, so Memory recycles chunks without zeroing them.
 const clearsChunks = false

@@ -2,5 +2,5 @@
 
 package writebuffer
 
-// clearsChunks: see Memory.
+// clearsChunks makes Memory zero recycled chunks in race builds, so that tests notice reads of a released buffer.
 const clearsChunks = true

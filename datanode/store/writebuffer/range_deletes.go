@@ -5,13 +5,13 @@ import (
 	"slices"
 )
 
-// span is a range of keys, from one on to before another.
+// span is the key range [from, to).
 type span struct{ from, to []byte }
 
-// spans are ranges in order, of which no two touch.
+// spans is a sorted list of key ranges that neither overlap nor touch.
 type spans []span
 
-// add takes a range in, as one with those that it touches.
+// add inserts the range [from, to), and merges it with the ranges that it overlaps or touches.
 func (s *spans) add(from, to []byte) {
 	if bytes.Compare(from, to) >= 0 {
 		return

@@ -10,15 +10,15 @@ import (
 	"github.com/atolldb/atoll/datanode/store/prefetch"
 )
 
-// sortedIndex keeps rows in the order of their keys, as far as somebody wants to know it: leaves of rows lie in order, and within a
-// leaf rows lie as they came until somebody walks there.
+// sortedIndex orders a buffer's rows by key, lazily. It partitions the key space into a sorted list of leaves. Within a
+// leaf, rows stay in insertion order until a scan reaches the leaf and sorts it.
 type sortedIndex struct {
-	lowerBounds [][]byte // no key of a leaf is below; the first one's is empty
-	heads       []head   // of lows
+	lowerBounds [][]byte // The inclusive lower bound of each leaf's keys. The first leaf's bound is empty.
+	heads       []head   // The head of each lower bound.
 	leaves      []*leaf
-	last        int    // the leaf that has got the last row
-	sequential  bool   // and the row before it
-	keyArena    []byte // memory of lows and prefixes
+	last        int    // The index of the leaf that received the last row.
+	sequential  bool   // Whether the last two rows went to the same leaf.
+	keyArena    []byte // Memory for the copies of lower bounds and leaf prefixes.
 	key         func(row uint32) []byte
 	memory      *Memory
 }
@@ -26,14 +26,15 @@ type sortedIndex struct {
 const leafRows = 512
 
 type leaf struct {
-	prefix []byte // that all keys begin with
+	prefix []byte // A prefix that all keys in the leaf share.
 	rows   []sortKey
-	sorted int  // so many of rows are in order
-	tight  bool // no much longer prefix is that of all keys
+	sorted int  // The number of leading elements of rows that are in key order.
+	tight  bool // The prefix is known to be nearly the longest that the keys share.
 }
 
-// sortKey is a row by the sixteen bytes of its key behind the leaf's prefix: that is enough to compare most rows, without a
-// look at their keys. Eight aren't for fields of hashes and the like, whose keys have a version in the middle.
+// sortKey represents a row by the 16 bytes of its key that follow the leaf's prefix, so that most comparisons don't
+// have to load the key. Eight bytes wouldn't be enough for hash fields and other members, whose keys have an 8-byte
+// version in the middle.
 type sortKey struct {
 	word, next uint64
 	row        uint32
@@ -52,14 +53,16 @@ func word(b []byte) uint64 {
 	return binary.BigEndian.Uint64(w[:])
 }
 
-// head is the first bytes of a key as numbers, with zeros behind a shorter key. Keys whose heads differ are in the order of their heads.
+// head is the first 24 bytes of a key as big-endian integers, padded with zeros. Two keys with different heads sort in
+// the order of their heads.
 type head struct{ a, b, c uint64 }
 
 func headOf(key []byte) head {
 	return head{word(key), word(key[min(8, len(key)):]), word(key[min(16, len(key)):])}
 }
 
-// find returns the leaf that a key belongs to. No branch depends on which of two heads is the lower: the processor would guess half of them wrong.
+// find returns the index of the leaf that a key belongs to. The binary search is branch-free, because the CPU would
+// mispredict half of the comparisons.
 func (o *sortedIndex) find(key []byte) (leaf int) {
 	h := headOf(key)
 	for n := len(o.heads); n > 1; n -= n / 2 {
@@ -81,8 +84,9 @@ func (o *sortedIndex) has(leaf int, key []byte) bool {
 	return bytes.Compare(o.lowerBounds[leaf], key) <= 0 && (leaf+1 == len(o.lowerBounds) || bytes.Compare(key, o.lowerBounds[leaf+1]) < 0)
 }
 
-// copyKey returns a copy of a short key beside other such copies. A new row is compared with its leaf's prefix, and with the lows that have its head. In their
-// records each of these would lie on a page of its own.
+// copyKey copies a short key into keyArena, and returns a long key as it is. Inserts compare keys with leaf prefixes
+// and lower bounds, so these are packed together for locality. In their original records, each would be on a different
+// memory page.
 func (o *sortedIndex) copyKey(key []byte) []byte {
 	const short, block = 128, 16 << 10
 	if len(key) > short {
@@ -96,8 +100,9 @@ func (o *sortedIndex) copyKey(key []byte) []byte {
 	return slices.Clip(o.keyArena[at:])
 }
 
-// addAll takes up to addAtOnce rows that aren't there, whose numbers follow each other from first on. Their keys stay as they are. A leaf and its last row
-// are seldom in the processor's cache, so it asks for those of all rows first.
+// addAll inserts up to addAtOnce new rows, which have consecutive row numbers starting at first. The keys must not be
+// modified afterwards. A leaf and the end of its rows are seldom in the CPU cache, so addAll prefetches them for all
+// keys before it inserts any.
 func (o *sortedIndex) addAll(keys [][]byte, first uint32) {
 	if len(o.leaves) == 0 && len(keys) > 0 {
 		o.lowerBounds, o.heads, o.leaves = [][]byte{nil}, []head{{}}, []*leaf{o.memory.leaf(nil)}
@@ -105,7 +110,7 @@ func (o *sortedIndex) addAll(keys [][]byte, first uint32) {
 	var found [addAtOnce]int
 	for k, key := range keys {
 		i := o.last
-		if !o.sequential || !o.has(i, key) { // rows of a list or a stream come to one place
+		if !o.sequential || !o.has(i, key) { // Appends to a list or a stream go to the same leaf, and can skip the search.
 			i = o.find(key)
 		}
 		found[k], o.last, o.sequential = i, i, i == o.last
@@ -121,14 +126,14 @@ func (o *sortedIndex) addAll(keys [][]byte, first uint32) {
 	leaves := len(o.leaves)
 	for k, key := range keys {
 		i := found[k]
-		if len(o.leaves) != leaves { // a split has moved them
+		if len(o.leaves) != leaves { // A split has shifted the leaves, so the index in found may be stale.
 			i = o.find(key)
 		}
 		o.add(i, key, first+uint32(k))
 	}
 }
 
-// add puts a row into its leaf.
+// add appends a row to leaf i, and splits the leaf if it becomes full.
 func (o *sortedIndex) add(i int, key []byte, row uint32) {
 	l := o.leaves[i]
 	if len(l.rows) == 0 {
@@ -146,7 +151,7 @@ func (o *sortedIndex) add(i int, key []byte, row uint32) {
 	}
 }
 
-// commonPrefix returns what two keys both begin with.
+// commonPrefix returns the longest common prefix of a and b.
 func commonPrefix(a, b []byte) []byte {
 	n := min(len(a), len(b))
 	for i := range n {
@@ -157,7 +162,7 @@ func commonPrefix(a, b []byte) []byte {
 	return a[:n]
 }
 
-// setPrefix gives a leaf another prefix.
+// setPrefix changes a leaf's prefix, and recomputes the sort keys of its rows.
 func (o *sortedIndex) setPrefix(l *leaf, prefix []byte) {
 	l.prefix = o.copyKey(prefix)
 	for i := range l.rows {
@@ -165,13 +170,14 @@ func (o *sortedIndex) setPrefix(l *leaf, prefix []byte) {
 	}
 }
 
-// wordMin is how much longer a prefix must be for all words to be made anew.
+// wordMin is the number of bytes by which a leaf's prefix must grow to justify recomputing its sort keys.
 const wordMin = 4
 
-// samples are how many rows of a leaf are sorted to find one near its middle.
+// samples is the number of rows that split sorts to estimate the median of a leaf.
 const samples = 15
 
-// split makes two leaves of a full one, without sorting it. Where rows come in order, the left one stays full.
+// split divides the full leaf i near its median, without sorting it. If the leaf is already sorted, as with sequential
+// inserts, only its last row moves to the new leaf.
 func (o *sortedIndex) split(i int) {
 	l := o.leaves[i]
 	low := l.rows[len(l.rows)-1]
@@ -202,8 +208,8 @@ func (o *sortedIndex) split(i int) {
 	o.extendPrefix(i + 1)
 }
 
-// extendPrefix gives a leaf a longer prefix if that is worth it. Where others lie on both sides, it is one that later keys will
-// have too.
+// extendPrefix lengthens the prefix of leaf i if it can gain at least wordMin bytes. For an inner leaf, the prefix is
+// derived from the leaf's bounds, so all keys that are inserted later share it too.
 func (o *sortedIndex) extendPrefix(i int) {
 	l := o.leaves[i]
 	var p []byte
@@ -217,8 +223,9 @@ func (o *sortedIndex) extendPrefix(i int) {
 	}
 }
 
-// sort puts the rows of a leaf in order. Few new ones are each put in their place. Where none has come since the last time, others
-// will look there too: it is worth a prefix that lets them compare words.
+// sort sorts the rows of a leaf, using insertion sort if only a few are new. A leaf without new rows since its last
+// sort is likely to be searched again, so sort then lengthens its prefix, which lets more comparisons use the sort keys
+// alone.
 func (o *sortedIndex) sort(l *leaf) {
 	const few = 8
 	if n := len(l.rows); l.sorted == n && !l.tight && n > 0 {
@@ -257,7 +264,8 @@ func (o *sortedIndex) compare(a, b sortKey) int {
 	return bytes.Compare(o.key(a.row), o.key(b.row))
 }
 
-// seek returns the place of the first row at or behind a key.
+// seek returns the leaf index, and the position within that leaf, of the first row whose key is not less than key. It
+// sorts the leaf.
 func (o *sortedIndex) seek(key []byte) (leaf, at int) {
 	if len(o.leaves) == 0 {
 		return 0, 0
@@ -268,9 +276,9 @@ func (o *sortedIndex) seek(key []byte) (leaf, at int) {
 	return leaf, o.rank(l, key)
 }
 
-// rank returns how many rows of a leaf, which are in order, lie before a key.
+// rank returns the number of rows in a sorted leaf whose keys are less than key.
 func (o *sortedIndex) rank(l *leaf, key []byte) int {
-	if !bytes.HasPrefix(key, l.prefix) { // then it is before all of them, or behind
+	if !bytes.HasPrefix(key, l.prefix) { // A key without the leaf's prefix sorts before or after all of the leaf's rows.
 		if bytes.Compare(key, l.prefix) > 0 {
 			return len(l.rows)
 		}
@@ -289,7 +297,8 @@ func (o *sortedIndex) rank(l *leaf, key []byte) int {
 	return at
 }
 
-// forEach calls f with the rows from a key on to before another. It looks at no key of a leaf that lies between the two.
+// forEach calls f for each row in [from, to), in no particular order. It doesn't sort, or load the keys of, the inner
+// leaves of the range.
 func (o *sortedIndex) forEach(from, to []byte, f func(row uint32)) {
 	i, at := o.seek(from)
 	for ; i < len(o.leaves); i, at = i+1, 0 {
@@ -306,7 +315,8 @@ func (o *sortedIndex) forEach(from, to []byte, f func(row uint32)) {
 	}
 }
 
-// cut returns a key behind from, and before to, with about so many rows between them; nil if there are fewer up to to.
+// cut returns a key between from and to, such that about the given number of rows lie between from and that key. It
+// returns nil if the range has fewer rows.
 func (o *sortedIndex) cut(from, to []byte, rows int) []byte {
 	for i := o.find(from); i+1 < len(o.leaves) && bytes.Compare(o.lowerBounds[i+1], to) < 0; i++ {
 		if rows -= len(o.leaves[i].rows); rows <= 0 {
@@ -316,7 +326,8 @@ func (o *sortedIndex) cut(from, to []byte, rows int) []byte {
 	return nil
 }
 
-// ascend calls f with the rows from a key on to before another, nil: to the end, in order, until it returns false.
+// ascend calls f for each row in [from, to) in ascending order, until f returns false. If to is nil, there is no upper
+// bound.
 func (o *sortedIndex) ascend(from, to []byte, f func(row uint32) bool) {
 	i, at := o.seek(from)
 	for ; i < len(o.leaves); i, at = i+1, 0 {
@@ -337,7 +348,8 @@ func (o *sortedIndex) ascend(from, to []byte, f func(row uint32) bool) {
 	}
 }
 
-// descend calls f with the rows before a key, nil: with all, down to another one, the last first, until it returns false.
+// descend calls f for each row in [from, to) in descending order, until f returns false. If to is nil, there is no
+// upper bound.
 func (o *sortedIndex) descend(to, from []byte, f func(row uint32) bool) {
 	i, at := len(o.leaves)-1, -1
 	if to != nil && i >= 0 {

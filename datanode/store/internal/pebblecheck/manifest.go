@@ -12,12 +12,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/atomicfs"
 )
 
-// Pebble takes the first chunk of a MANIFEST that isn't whole for a torn tail, goes on with the older state
-// that stands before it, and removes the sstables that only the rest names. A break below what was noted as
-// fsynced (manifest_sync.go) is damage, which must be found before Pebble opens the directory.
+// Pebble treats the first invalid chunk of a MANIFEST as a torn tail. It continues with the state before that chunk,
+// and deletes the sstables that only later records mention. If the invalid chunk lies within the size that is known to
+// be fsynced (see manifest_sync.go), it is corruption instead, and must be detected before Pebble opens the directory.
 //
-// A MANIFEST is a sequence of blocks, a record one or more chunks. A chunk is: checksum (4, little endian),
-// length (2), type (1), data, and doesn't cross a block's end.
+// A MANIFEST is a sequence of blocks, and each record consists of one or more chunks. A chunk is a checksum (4 bytes,
+// little endian), a length (2 bytes), a type (1 byte) and the data. It never crosses the end of a block.
 const (
 	manifestBlock  = 32 << 10
 	manifestHeader = 7
@@ -25,7 +25,7 @@ const (
 )
 
 // CheckManifest returns a *replog.Damage if the directory's MANIFEST is damaged.
-func CheckManifest(fs vfs.FS, dir string, notes *ManifestSyncs) error {
+func CheckManifest(fs vfs.FS, dir string, syncs *ManifestSyncs) error {
 	if _, err := fs.Stat(dir); err != nil {
 		return fmt.Errorf("open pebble: %w", err)
 	}
@@ -62,16 +62,17 @@ func CheckManifest(fs vfs.FS, dir string, notes *ManifestSyncs) error {
 		at += n
 	}
 	number, _ := ManifestNumber(value)
-	// The marker came after the MANIFEST's first fsync, so its start is never a torn tail.
-	if synced := max(notes.size(number), 1); uint64(at) < synced {
+	// Pebble writes the marker file that names a MANIFEST only after the MANIFEST's first fsync, so an invalid first
+	// chunk is always corruption.
+	if synced := max(syncs.size(number), 1); uint64(at) < synced {
 		return fmt.Errorf("%w: %w", ErrDamage, &replog.Damage{
-			File: name, Offset: int64(at), What: fmt.Sprintf("the manifest is broken below byte %d, up to which it was fsynced", synced),
+			File: name, Offset: int64(at), What: fmt.Sprintf("the manifest is corrupt below byte %d, up to which it was fsynced", synced),
 		})
 	}
 	return nil
 }
 
-// chunkAt returns the length of the whole chunk at a place, zero if there is none.
+// chunkAt returns the length, including the header, of the chunk at offset at, or 0 if there is no valid chunk.
 func chunkAt(b []byte, at int) int {
 	room := min(manifestBlock-at%manifestBlock, len(b)-at)
 	if room < manifestHeader {
@@ -82,7 +83,7 @@ func chunkAt(b []byte, at int) int {
 		return 0
 	}
 	sum := crc32.Checksum(b[at+6:at+n], castagnoli)
-	if binary.LittleEndian.Uint32(b[at:]) != (sum>>15|sum<<17)+0xa282ead8 { // Pebble's mask
+	if binary.LittleEndian.Uint32(b[at:]) != (sum>>15|sum<<17)+0xa282ead8 { // Pebble stores the CRC in this masked form.
 		return 0
 	}
 	return n

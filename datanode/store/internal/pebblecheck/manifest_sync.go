@@ -13,17 +13,18 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// The note says up to which size Pebble's MANIFEST is fsynced: a break below is damage, and one beyond a torn
-// tail. The MANIFEST itself can't tell, since tenants choose some of its bytes, and its last record has no other
-// behind it.
+// manifestSlots is the format of the file that holds the sync record: the number of Pebble's MANIFEST, and the size up
+// to which it is fsynced. An invalid chunk below that size is corruption, and one beyond it is a torn tail. The
+// MANIFEST alone can't distinguish the two, because tenants control some of its bytes, and nothing follows its last
+// record.
 //
-// It is written after the MANIFEST's fsync and before Pebble hears of that. So while an older one stands, Pebble
-// has neither removed a table nor ended a hand-over because of the record beyond it: what is lost if that record
-// breaks is in the log. Where no note can be written, for want of room or of open files, Pebble goes on, and the
-// log is not retired (see CatchUp) until one is.
+// The sync record is written after the MANIFEST's fsync, and before that fsync returns to Pebble. So Pebble has neither
+// deleted an sstable nor completed a flush because of a MANIFEST record beyond the recorded size. If such a record is
+// corrupted, the lost rows are still in the log. If the sync record can't be written, for lack of disk space or file
+// descriptors, Pebble continues, but the log isn't truncated until CatchUp succeeds.
 //
-// The slot with the later note of the MANIFEST in use is not overwritten. The numbers in a slot are the MANIFEST's, which is
-// never reused, since the directory is fsynced before a new one is noted, and the size.
+// The file has two slots, and the slot with the latest record for the current MANIFEST is never overwritten. A recorded
+// MANIFEST number is never reused, because the directory is fsynced before a new number is recorded.
 var manifestSlots = diskfile.Slots{Name: SyncFileName, Magic: "ATOLMNFT", Numbers: 2}
 
 // SyncFileName is the file in the store's directory that records the fsynced size of the MANIFEST.
@@ -33,27 +34,28 @@ const manifestPrefix = "MANIFEST-"
 
 type manifestSync struct{ number, size uint64 }
 
-// ManifestNumber returns the number of a MANIFEST by its file's name.
+// ManifestNumber parses the number in a MANIFEST's file name. It returns false for any other file name.
 func ManifestNumber(base string) (uint64, bool) {
 	digits, ok := strings.CutPrefix(base, manifestPrefix)
 	n, err := strconv.ParseUint(digits, 10, 64)
 	return n, ok && err == nil
 }
 
-// ManifestSyncs are the notes of one store.
+// ManifestSyncs maintains the file in which a store records the fsynced size of its MANIFEST.
 type ManifestSyncs struct {
 	fs  vfs.FS
-	dir string // the store's
+	dir string // The store's directory.
 
-	mu    sync.Mutex
-	slots [2]manifestSync // as far as they are known to be whole
-	there bool            // the file is
-	named uint64          // the MANIFEST whose directory entry is durable
-	last  manifestSync    // of the last fsync
-	noted manifestSync
+	mu       sync.Mutex
+	slots    [2]manifestSync // The contents of the file's slots. A slot that may be torn is zero.
+	exists   bool            // Whether the file exists.
+	named    uint64          // The number of the last MANIFEST whose directory entry was fsynced.
+	last     manifestSync    // The MANIFEST's last fsync, which may not be in the file yet.
+	recorded manifestSync
 }
 
-// ReadManifestSyncs reads the file, if there is one. A file without a whole slot is damage: a power cut tears one.
+// ReadManifestSyncs reads the store's sync records, if the file exists. It returns ErrDamage if neither slot is valid,
+// because a power failure can tear only one of them.
 func ReadManifestSyncs(fs vfs.FS, dir string) (*ManifestSyncs, error) {
 	n := &ManifestSyncs{fs: fs, dir: dir}
 	slots, err := manifestSlots.Read(fs, dir)
@@ -66,34 +68,35 @@ func ReadManifestSyncs(fs vfs.FS, dir string) (*ManifestSyncs, error) {
 	if err != nil {
 		return nil, err
 	}
-	whole := 0
+	valid := 0
 	for i, s := range slots {
 		if s != nil {
-			whole++
+			valid++
 			n.slots[i] = manifestSync{s[0], s[1]}
 		}
 	}
-	if whole == 0 {
-		return nil, fmt.Errorf("%w: %w", ErrDamage, &replog.Damage{File: fs.PathJoin(dir, manifestSlots.Name), What: "no note of the manifest is whole"})
+	if valid == 0 {
+		return nil, fmt.Errorf("%w: %w", ErrDamage, &replog.Damage{File: fs.PathJoin(dir, manifestSlots.Name), What: "no sync record of the manifest is valid"})
 	}
-	n.there = true
+	n.exists = true
 	return n, nil
 }
 
-// size returns up to where a MANIFEST is known to be fsynced, and spares that note until a newer MANIFEST is in
-// use. Zero is none.
+// size returns the size up to which a MANIFEST is known to be fsynced, or 0 if there is no record for it. It also marks
+// that record as the current one, which protects its slot from the next write.
 func (n *ManifestSyncs) size(number uint64) uint64 {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, s := range n.slots {
-		if s.number == number && s.size > n.noted.size {
-			n.noted = s
+		if s.number == number && s.size > n.recorded.size {
+			n.recorded = s
 		}
 	}
-	return n.noted.size
+	return n.recorded.size
 }
 
-// Record notes a size that was fsynced. An error is that of an fsync, after which the process must end.
+// Record records that a MANIFEST was fsynced up to size. If the file can't be written, Record leaves that to CatchUp
+// and returns nil. It returns an error only for a failed fsync, after which the process must exit.
 func (n *ManifestSyncs) Record(number, size uint64) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -104,16 +107,17 @@ func (n *ManifestSyncs) Record(number, size uint64) error {
 	return nil
 }
 
-// CatchUp writes the note that could not be written. Errors are diskfile.ErrNoSync and that of an fsync.
+// CatchUp writes the sync record that Record was unable to write, if there is one. It returns diskfile.ErrNoSync if
+// that still isn't possible, or the error of a failed fsync.
 func (n *ManifestSyncs) CatchUp() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.write()
 }
 
-// write notes the last fsync, unless that is done. The mutex is held.
+// write stores n.last in the file, unless it is already there. The caller must hold n.mu.
 func (n *ManifestSyncs) write() error {
-	if n.last == n.noted || n.last == (manifestSync{}) {
+	if n.last == n.recorded || n.last == (manifestSync{}) {
 		return nil
 	}
 	if n.named != n.last.number {
@@ -122,11 +126,11 @@ func (n *ManifestSyncs) write() error {
 		}
 		n.named = n.last.number
 	}
-	if !n.there {
+	if !n.exists {
 		if err := manifestSlots.Create(n.fs, n.dir, n.last.number, n.last.size); err != nil {
 			return fmt.Errorf("note the manifest: %w", err)
 		}
-		n.there, n.slots, n.noted = true, [2]manifestSync{n.last, n.last}, n.last
+		n.exists, n.slots, n.recorded = true, [2]manifestSync{n.last, n.last}, n.last
 		return nil
 	}
 	slot := n.free()
@@ -134,18 +138,18 @@ func (n *ManifestSyncs) write() error {
 	if err != nil {
 		return diskfile.Before(err)
 	}
-	n.slots[slot] = manifestSync{} // until it is known to be whole
+	n.slots[slot] = manifestSync{} // Treat the slot as torn until the write has succeeded.
 	if err := errors.Join(manifestSlots.Overwrite(f, slot, n.last.number, n.last.size), f.Close()); err != nil {
 		return fmt.Errorf("note the manifest: %w", err)
 	}
-	n.slots[slot], n.noted = n.last, n.last
+	n.slots[slot], n.recorded = n.last, n.last
 	return nil
 }
 
-// free returns the slot to be written: one that isn't whole, so that never both are torn, or else the one that
-// doesn't hold the last note.
+// free returns the slot to write next. It prefers an invalid slot, so that a crash can never leave both slots torn.
+// Otherwise it returns the slot that doesn't hold the latest record.
 func (n *ManifestSyncs) free() int {
-	if n.slots[1] == (manifestSync{}) || n.slots[0] == n.noted && n.slots[0] != (manifestSync{}) {
+	if n.slots[1] == (manifestSync{}) || n.slots[0] == n.recorded && n.slots[0] != (manifestSync{}) {
 		return 1
 	}
 	return 0

@@ -12,14 +12,14 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// overlayFS shows a filesystem with changes that it keeps in memory: recovery runs as it would at a start,
-// and the disk stays as it is. Files of the disk can be read and removed, not written, renamed or linked.
-// What is asked of it is what opening a log and Pebble without compactions asks.
+// overlayFS wraps a filesystem and keeps all changes in memory, so that recovery can run as usual without modifying the
+// disk. Files on disk can be read, and hidden by Remove, but not written, renamed or linked. It supports only the
+// operations that are needed to open the log, and Pebble with compactions disabled.
 type overlayFS struct {
-	vfs.FS // the disk
+	vfs.FS // The underlying filesystem.
 	mem    *vfs.MemFS
 	mu     sync.Mutex
-	gone   map[string]bool // removed files of the disk
+	gone   map[string]bool // The files on disk that are hidden because they were removed.
 }
 
 // NewOverlayFS returns a view of fs that keeps all changes in memory.
@@ -29,7 +29,7 @@ func NewOverlayFS(fs vfs.FS) vfs.FS {
 
 var errOverlay = errors.New("a check must not change the disk")
 
-// changed says that a file is in memory; hidden, that it isn't to be looked for on the disk.
+// changed reports whether a file exists in memory, and whether a file of that name on disk is hidden.
 func (o *overlayFS) changed(name string) (changed, hidden bool) {
 	info, err := o.mem.Stat(name)
 	o.mu.Lock()
@@ -43,7 +43,7 @@ func (o *overlayFS) hide(name string) {
 	o.gone[name] = true
 }
 
-// Create is vfs.FS.
+// Create implements vfs.FS. It creates the file in memory.
 func (o *overlayFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	if err := o.mem.MkdirAll(o.PathDir(name), 0o700); err != nil {
 		return nil, err
@@ -51,7 +51,7 @@ func (o *overlayFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, erro
 	return o.mem.Create(name, c)
 }
 
-// Open is vfs.FS.
+// Open implements vfs.FS. A file in memory takes precedence over a file on disk.
 func (o *overlayFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
 	changed, hidden := o.changed(name)
 	switch {
@@ -67,7 +67,7 @@ func (o *overlayFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) 
 	return readOnlyFile{f}, nil
 }
 
-// OpenReadWrite is vfs.FS.
+// OpenReadWrite implements vfs.FS. A file on disk is opened read-only, and a missing file is created in memory.
 func (o *overlayFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
 	if changed, _ := o.changed(name); changed {
 		return o.mem.OpenReadWrite(name, c, opts...)
@@ -79,7 +79,7 @@ func (o *overlayFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...
 	return f, err
 }
 
-// OpenDir is vfs.FS.
+// OpenDir implements vfs.FS. It opens the directory in memory, so that syncing it doesn't touch the disk.
 func (o *overlayFS) OpenDir(name string) (vfs.File, error) {
 	if err := o.mem.MkdirAll(name, 0o700); err != nil {
 		return nil, err
@@ -87,7 +87,7 @@ func (o *overlayFS) OpenDir(name string) (vfs.File, error) {
 	return o.mem.OpenDir(name)
 }
 
-// Remove is vfs.FS.
+// Remove implements vfs.FS. A file on disk is only hidden.
 func (o *overlayFS) Remove(name string) error {
 	changed, hidden := o.changed(name)
 	_, err := o.FS.Stat(name)
@@ -102,7 +102,7 @@ func (o *overlayFS) Remove(name string) error {
 	return nil
 }
 
-// Rename is vfs.FS.
+// Rename implements vfs.FS. Only files in memory can be renamed.
 func (o *overlayFS) Rename(oldname, newname string) error {
 	if changed, _ := o.changed(oldname); !changed {
 		return fmt.Errorf("rename %s: %w", oldname, errOverlay)
@@ -111,28 +111,28 @@ func (o *overlayFS) Rename(oldname, newname string) error {
 	return o.mem.Rename(oldname, newname)
 }
 
-// RemoveAll is vfs.FS.
+// RemoveAll implements vfs.FS. It always fails.
 func (o *overlayFS) RemoveAll(name string) error {
 	return fmt.Errorf("remove %s: %w", name, errOverlay)
 }
 
-// Link is vfs.FS.
+// Link implements vfs.FS. It always fails.
 func (o *overlayFS) Link(oldname, _ string) error {
 	return fmt.Errorf("link %s: %w", oldname, errOverlay)
 }
 
-// ReuseForWrite is vfs.FS.
+// ReuseForWrite implements vfs.FS. It always fails.
 func (o *overlayFS) ReuseForWrite(oldname, _ string, _ vfs.DiskWriteCategory) (vfs.File, error) {
 	return nil, fmt.Errorf("reuse %s: %w", oldname, errOverlay)
 }
 
-// MkdirAll is vfs.FS.
+// MkdirAll implements vfs.FS. It creates the directories in memory.
 func (o *overlayFS) MkdirAll(dir string, perm os.FileMode) error { return o.mem.MkdirAll(dir, perm) }
 
-// Lock is vfs.FS. Who checks a data directory holds the lock of the whole of it.
+// Lock implements vfs.FS. It does nothing, because the caller already holds the lock of the whole data directory.
 func (o *overlayFS) Lock(string) (io.Closer, error) { return io.NopCloser(nil), nil }
 
-// List is vfs.FS.
+// List implements vfs.FS. It merges the names on disk with those in memory.
 func (o *overlayFS) List(dir string) ([]string, error) {
 	names, err := o.FS.List(dir)
 	if err != nil && !oserror.IsNotExist(err) {
@@ -157,7 +157,7 @@ func (o *overlayFS) List(dir string) ([]string, error) {
 	return list, nil
 }
 
-// Stat is vfs.FS.
+// Stat implements vfs.FS. A file in memory takes precedence over a file on disk.
 func (o *overlayFS) Stat(name string) (vfs.FileInfo, error) {
 	changed, hidden := o.changed(name)
 	switch {
@@ -169,17 +169,18 @@ func (o *overlayFS) Stat(name string) (vfs.FileInfo, error) {
 	return o.FS.Stat(name)
 }
 
-// Unwrap is vfs.FS: nothing may reach the disk past the overlay.
+// Unwrap implements vfs.FS. It returns nil, so that callers can't bypass the overlay.
 func (o *overlayFS) Unwrap() vfs.FS { return nil }
 
-// readOnlyFile is a file of the disk: reading it is all that can be done. What an earlier process has left to
-// the kernel need not be fsynced to be read.
+// readOnlyFile wraps a file on disk and rejects modifications. Its sync methods do nothing, because data that an
+// earlier process left in the page cache can be read without an fsync.
 type readOnlyFile struct{ vfs.File }
 
-// Write is vfs.File.
+// Write implements vfs.File. It always fails.
 func (readOnlyFile) Write([]byte) (int, error) { return 0, errOverlay }
 
-// WriteAt is vfs.File. The log writes again what may not be fsynced: that changes nothing.
+// WriteAt implements vfs.File. It succeeds, without writing, only if the file already contains b at that offset. This
+// is needed because opening the log rewrites the bytes that may not have been fsynced.
 func (f readOnlyFile) WriteAt(b []byte, at int64) (int, error) {
 	there := make([]byte, len(b))
 	if _, err := f.ReadAt(there, at); err != nil || !bytes.Equal(there, b) {
@@ -188,14 +189,14 @@ func (f readOnlyFile) WriteAt(b []byte, at int64) (int, error) {
 	return len(b), nil
 }
 
-// Preallocate is vfs.File.
+// Preallocate implements vfs.File. It always fails.
 func (readOnlyFile) Preallocate(int64, int64) error { return errOverlay }
 
-// Sync is vfs.File.
+// Sync implements vfs.File. It does nothing.
 func (readOnlyFile) Sync() error { return nil }
 
-// SyncTo is vfs.File.
+// SyncTo implements vfs.File. It does nothing.
 func (readOnlyFile) SyncTo(int64) (bool, error) { return false, nil }
 
-// SyncData is vfs.File.
+// SyncData implements vfs.File. It does nothing.
 func (readOnlyFile) SyncData() error { return nil }

@@ -14,11 +14,12 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// blockTrailer is behind each block of an sstable: the compression (1) and a checksum (4).
+// blockTrailer is the size of the trailer after each sstable block: the compression type (1 byte) and a checksum (4
+// bytes).
 const blockTrailer = 5
 
-// CheckTable reads every block of an sstable and hands those that are broken to report. An error is one of
-// opening the file, or of finding its blocks.
+// CheckTable verifies the checksum of every block of an sstable, and calls report for each damaged block. It returns an
+// error if it can't open the file or locate its blocks.
 func CheckTable(ctx context.Context, fs vfs.FS, comparer *pebble.Comparer, path string, report func(replog.Finding)) (err error) {
 	r, readable, err := openTable(ctx, fs, comparer, path)
 	if err != nil {
@@ -86,7 +87,7 @@ func openTable(ctx context.Context, fs vfs.FS, comparer *pebble.Comparer, path s
 	return r, readable, nil
 }
 
-// IsPebbleFile says whether a name is one that Pebble gives its files.
+// IsPebbleFile reports whether name matches one of Pebble's file name patterns.
 func IsPebbleFile(name string) bool {
 	for _, prefix := range [...]string{"MANIFEST-", "OPTIONS-", "marker.", "temporary."} {
 		if strings.HasPrefix(name, prefix) {

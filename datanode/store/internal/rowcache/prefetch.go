@@ -1,11 +1,12 @@
 package rowcache
 
 const (
-	// prefetchRecordBytes is how much of a record is asked for, in bytes. While more than that is copied, the processor fetches ahead by itself.
+	// prefetchRecordBytes is how much of a record is prefetched. When a longer record is copied, the CPU's hardware
+	// prefetcher takes over.
 	prefetchRecordBytes = 192
 )
 
-// PrefetchSlots asks the processor for the slots of rows. It takes no lock.
+// PrefetchSlots prefetches the slots of the given rows into the CPU cache. It takes no lock.
 func (c *Cache) PrefetchSlots(names []ID) {
 	for _, n := range names {
 		if t := c.shard(n).published.Load(); t != nil {
@@ -14,7 +15,8 @@ func (c *Cache) PrefetchSlots(names []ID) {
 	}
 }
 
-// RecordStart returns where the start of a row's record is, which nobody may read; nil if there is none. known says that the row has a slot.
+// RecordStart returns the first bytes of a row's record, or nil if the row has no record. The slice may only be
+// prefetched, never read, because the shard is no longer locked. known reports whether the row has a slot.
 func (c *Cache) RecordStart(n ID) (start []byte, known bool) {
 	s := c.lock(n)
 	defer s.mu.Unlock()
@@ -26,7 +28,8 @@ func (c *Cache) RecordStart(n ID) (start []byte, known bool) {
 	return r[:min(len(r), prefetchRecordBytes)], true
 }
 
-// PeekWholeKeyRow calls f with the value of a cached WholeKeyRow, under the shard's lock. It doesn't count as a use.
+// PeekWholeKeyRow calls f with the value of a cached WholeKeyRow, under the shard's lock. It doesn't mark the row as
+// recently used.
 func (c *Cache) PeekWholeKeyRow(n ID, f func(value []byte)) {
 	s := c.lock(n)
 	defer s.mu.Unlock()

@@ -1,23 +1,30 @@
 package rowcache
 
-// How a shard of the row cache divides its memory.
+// This file divides a shard's memory between slots, which hold row metadata, and slabs, which hold values.
 //
-// A slot spares an overwrite its read, and a value spares a read, but a value of 100 bytes takes the room of four slots. No fixed shares serve both a node that
-// is mostly written and one that is mostly read. So a shard begins with the shares that it was given, and counts its misses. Before its slots overflow it takes
-// twice as many, and gives up slabs for them, unless more of its recent misses have lacked a value than a slot: to wait for misses of slots would lose the rows
-// first. It goes back once misses of values have prevailed for long. Either step may lose rows and values, as any eviction does, and takes some milliseconds.
+// A slot saves an overwrite from reading the old row, and a cached value saves a read. A value of 100 bytes takes as
+// much memory as four slots, so no fixed split suits both write-heavy and read-heavy nodes. A shard therefore starts
+// with the configured split, and counts which of the two its misses lacked.
+//
+// Shortly before the slot table overflows, the shard doubles it and gives up slabs in exchange, unless most recent
+// misses lacked a value. It doesn't wait for slot misses, because by then the rows would already be evicted. It reverts
+// to the configured split once value misses have dominated for a long time. Either step may evict rows and values, and
+// takes a few milliseconds.
 
 const (
-	// tradeAtLoad is the load, in 1,024ths, above growsAt from which slots take room from values: at 50 to 75 %, groups begin to overflow.
+	// tradeAtLoad is added to shard.growsAt to give the load factor, in 1,024ths, at which the slot table takes memory
+	// from the values. The sum is 50 to 75%, where slot groups begin to overflow.
 	tradeAtLoad = 192
-	// slotsPerMiss: a shard remembers one miss for so many slots.
+	// slotsPerMiss bounds shard.missBalance: its magnitude is at most the configured number of slots divided by
+	// slotsPerMiss.
 	slotsPerMiss = 8
 )
 
-// slotsBytes is the memory of so many groups of slots.
+// slotsBytes returns the memory of a slot table with the given number of groups.
 func slotsBytes(groups uint64) int { return int(groups) * ways * (slotBytes + tagBytes) }
 
-// grow doubles the slots if they are loaded enough, and may be more.
+// grow doubles the slot table if its load factor is high enough and the memory is available, or can be taken from the
+// slabs.
 func (s *shard) grow() {
 	groups := s.table.groups()
 	load := s.used << 10 / (groups * ways)
@@ -34,7 +41,8 @@ func (s *shard) grow() {
 
 func (s *shard) missBalanceMax() int { return int(s.limit) * ways / slotsPerMiss }
 
-// countMiss counts a row that had to be read: for want of a slot, or of a value.
+// countMiss records a cache miss. slot is true if a slot alone would have avoided the miss, and false if the value was
+// needed. Once value misses dominate, the shard returns the memory that its slot table took from the slabs.
 func (s *shard) countMiss(slot bool) {
 	if slot {
 		s.missBalance = min(s.missBalance+1, s.missBalanceMax())
@@ -47,7 +55,7 @@ func (s *shard) countMiss(slot bool) {
 	}
 }
 
-// resize gives the shard a table of so many groups, with the rows that it has room for.
+// resize replaces the shard's slot table by one with the given number of groups. Rows that don't fit are evicted.
 func (s *shard) resize(groups uint64) {
 	s.table, s.used = s.table.resized(groups)
 	s.published.Store(s.table)

@@ -12,17 +12,18 @@ import (
 	"github.com/atolldb/atoll/datanode/store/internal/arena"
 )
 
-// Cache keeps in memory what commands ask most often about rows: the values of hot key rows and of hot
-// members of spread collections, and of many more what an overwrite must know of the row that it replaces
-// (Meta), so that a SET, an HSET or a DEL seldom reads. Neither costs the garbage collector anything: slots hold
-// no pointers, and values lie in slabs that are reused. A value of a few bytes, such as a counter or a score, lies
-// in the slot.
+// Cache holds the values of hot key rows and hot collection members. For many more rows it holds only the metadata
+// (Meta) that an overwrite needs, so that SET, HSET and DEL seldom have to read.
 //
-// An entry is always true. Who reads a row and then keeps it here holds the row's stripe, or is refused
-// because the shard has seen a write meanwhile; every applied row passes through update.
+// Each cached row has a fixed-size slot. A value of a few bytes, such as a counter or a score, is stored in the slot,
+// and a longer value in a record in a reusable slab. Neither contains pointers, so the garbage collector doesn't scan
+// them.
 //
-// A row is known by 96 bits of hash, 64 of them under a key that is random in each process, so that nobody
-// can make two rows meet.
+// The cache is never stale. Every applied row passes through Update, and Fill discards the result of a read if the
+// shard has seen a write since the miss.
+//
+// A row is identified by 96 bits of hash. 64 of them use a random seed in each process, so a client can't construct a
+// collision.
 type Cache struct {
 	seed   maphash.Seed
 	shift  uint
@@ -30,42 +31,46 @@ type Cache struct {
 }
 
 const (
-	shardsMax       = 128 // at most
+	shardsMax       = 128
 	slotBytes       = 32
-	InlineBytes     = 8 // bytes of a value that fit into its slot
-	initialGroups   = 4 // of a shard at first
+	InlineBytes     = 8 // The length of the longest value that is stored in the slot itself.
+	initialGroups   = 4 // The number of slot groups that a shard starts with.
 	doorkeeperSlots = 4096
-	WriteThroughMax = 1 << 10 // a longer value is kept when it is read: a few large ones that are written would push out thousands
+	// WriteThroughMax is the length of the longest value that a write adds to the cache. Longer values are added only
+	// by reads, because a few large writes would evict thousands of rows.
+	WriteThroughMax = 1 << 10
 )
 
-// What is known of a slot's row.
+// The flags of a slot. Eviction uses the CLOCK (second chance) algorithm within each group of slots.
 const (
-	rowUsed       = 1 << iota // asked for since the hand last came by
-	rowHot                    // its value was
-	rowNew                    // has got its slot since the hand last came by
-	rowExists                 // the row is there
-	rowAbsent                 // it isn't
-	rowNeedsValue             // known only as long as the value is (WholeKeyRow)
-	rowInline                 // its value is in the slot
+	rowUsed       = 1 << iota // The row was read since eviction last cleared the flags of its group.
+	rowHot                    // The value was read since its slab was last compacted.
+	rowNew                    // The row got its slot since eviction last cleared the flags of its group.
+	rowExists                 // The row is known to exist.
+	rowAbsent                 // The row is known not to exist.
+	rowNeedsValue             // The row is a WholeKeyRow, so its slot is freed when its value is evicted.
+	rowInline                 // The value is stored in the slot.
 )
 
-// Meta is what is kept of a row without its value.
+// Meta is the metadata of a row: what an overwrite or a deletion needs to update the counters and the expiry index.
 type Meta struct {
 	Exists   bool
-	Bytes    int64 // that a key row counts for; of a member, its value's
-	ExpireMS int64 // Unix milliseconds; 0: never
-	NextMS   int64 // when the next field of a hash runs out, whose value is known, then; 0: never. A fifth word would cost every read
+	Bytes    int64 // For a key row, the bytes that the key adds to the store's counters. For a member, the length of its value.
+	ExpireMS int64 // When the key expires, in Unix milliseconds, or 0 for never.
+	// NextMS is when the next field of a hash expires, in Unix milliseconds, or 0 for never. Slots don't store it,
+	// because such a hash is cached with its value. Don't add a fifth word to Meta: it would slow down every read.
+	NextMS int64
 }
 
-// slot is what is known of one row; the zero value is free.
+// slot is the cache entry of one row. The zero value is a free slot.
 type slot struct {
 	seeded uint64
-	word   [InlineBytes]byte // the value (rowInline), else when the row expires
+	word   [InlineBytes]byte // The value if rowInline is set, and otherwise Meta.ExpireMS.
 	hash   uint32
-	record uint32 // where the value's record is, 0: nowhere
+	record uint32 // The address of the value's record in the slabs, or 0 if there is none.
 	bytes  uint32
 	flags  uint16
-	small  uint16 // bytes of word that are the value
+	small  uint16 // The length of the inline value in word.
 }
 
 func (e *slot) meta() Meta {
@@ -76,35 +81,38 @@ func (e *slot) meta() Meta {
 	return m
 }
 
-// fits says whether a row's value goes into its slot.
+// fits reports whether a value can be stored in the slot itself. An inline value and an expiry time share the same
+// bytes, so the row must not expire.
 func (m Meta) fits(value []byte) bool { return len(value) <= InlineBytes && m.ExpireMS == 0 }
 
-// ID is a row's name in the cache.
+// ID identifies a row in the cache by two hashes of its key.
 type ID struct {
 	seeded uint64
-	Hash   uint64 // the xxhash of its key, of which slots keep the lower half
+	Hash   uint64 // The xxhash of the row's key. A slot stores its lower 32 bits.
 }
 
-// shard has slots, and the slabs of their values.
+// shard is an independently locked part of the cache, with its own slot table and slabs.
 type shard struct {
-	mu            sync.Mutex
-	seq           uint64 // writes seen
-	limit         uint64 // of groups, unless they have taken room from values (resize.go)
-	tradableSlabs int    // slabs whose room doubles them once more; 0: too few would be left
-	missBalance   int    // recent misses for want of a slot, less those for want of a value
-	// growsAt is the load, in 1,024ths, at which the slots double. It differs from shard to shard: they fill evenly, and if all doubled within a few runs, the
-	// clients of these runs would wait for all of the new memory.
+	mu    sync.Mutex
+	seq   uint64 // The number of writes so far. Fill uses it to detect a concurrent write.
+	limit uint64 // The most slot groups, unless the table takes memory from the slabs (see resize.go).
+	// The number of slabs to give up for doubling the table beyond limit, or 0 if too few slabs would remain.
+	tradableSlabs int
+	missBalance   int // Recent misses that lacked a slot, minus those that lacked a value.
+	// growsAt is the load factor, in 1,024ths, at which the slot table doubles. It differs between shards because they
+	// fill at the same rate. If all of them doubled at once, a few commands would have to wait for all the allocations.
 	growsAt    uint64
-	used       uint64                    // slots in use
-	table      *slotTable                // nil before the first lock
-	published  atomic.Pointer[slotTable] // table, for those who only need addresses and take no lock
-	doorkeeper []uint32                  // fingerprints of rows that were lately refused
+	used       uint64                    // The number of slots in use.
+	table      *slotTable                // Allocated when the shard is first locked.
+	published  atomic.Pointer[slotTable] // The same table, for prefetching without the lock.
+	doorkeeper []uint32                  // Fingerprints of recently missed rows. See admit.
 	slabs      slabs
 
-	hits, misses uint64 // of get
+	hits, misses uint64 // Counted by Get.
 }
 
-// New makes a cache with so many bytes for values and for slots. The slots' tags take from the values'.
+// New returns a cache with the given numbers of bytes for values and for slots. The slots' tags are paid for out of the
+// bytes for values.
 func New(values, slots int) *Cache {
 	n, shift := 1, uint(64)
 	for n < shardsMax && values/(2*n) >= 4*slabBytes {
@@ -125,14 +133,14 @@ func New(values, slots int) *Cache {
 	return c
 }
 
-// ID returns the name of a row. hash is the xxhash of its key.
+// ID returns the ID of the row with the given key. hash must be the xxhash of key.
 func (c *Cache) ID(hash uint64, key []byte) ID {
 	return ID{seeded: maphash.Bytes(c.seed, key), Hash: hash}
 }
 
 func (c *Cache) shard(n ID) *shard { return &c.shards[n.seeded>>c.shift] }
 
-// lock returns the shard that a row is in, locked.
+// lock locks and returns the shard of a row.
 func (c *Cache) lock(n ID) *shard {
 	s := c.shard(n)
 	s.mu.Lock()
@@ -143,7 +151,7 @@ func (c *Cache) lock(n ID) *shard {
 	return s
 }
 
-// claim returns the row's slot: its own, a free one, or that of a row that nobody asked for lately.
+// claim returns the row's slot. If the row has none, claim takes a free slot or evicts a row that wasn't used recently.
 func (s *shard) claim(n ID) *slot {
 	if e := s.table.find(n); e != nil {
 		return e
@@ -156,13 +164,14 @@ func (s *shard) claim(n ID) *slot {
 	return e
 }
 
-// free takes a slot away from its row.
+// free evicts the row in a slot.
 func (s *shard) free(e *slot) {
 	s.table.free(e)
 	s.used--
 }
 
-// Meta returns what is known of a row, if that is enough for an overwrite.
+// Meta returns a row's cached metadata. It returns false if the row isn't cached, or is a WholeKeyRow, for which
+// metadata isn't enough.
 func (c *Cache) Meta(n ID) (Meta, bool) {
 	s := c.lock(n)
 	defer s.mu.Unlock()
@@ -174,7 +183,7 @@ func (c *Cache) Meta(n ID) (Meta, bool) {
 	return e.meta(), true
 }
 
-// Result is the answer to a read. If it isn't known, seen is what keep wants to know later.
+// Result is the result of Get. After a miss, the caller passes Seq to Fill in Read.Seq.
 type Result struct {
 	Value  []byte
 	Exists bool
@@ -182,7 +191,7 @@ type Result struct {
 	Seq    uint64
 }
 
-// Get copies a row's value into the arena of into.
+// Get looks up a row, and on a hit copies its value into the arena. A hit may also say that the row doesn't exist.
 func (c *Cache) Get(n ID, key []byte, into *arena.Arena) Result {
 	s := c.lock(n)
 	defer s.mu.Unlock()
@@ -208,33 +217,40 @@ func (c *Cache) Get(n ID, key []byte, into *arena.Arena) Result {
 	return Result{Seq: s.seq}
 }
 
-// Kind is what the cache must know of a row.
+// Kind is the kind of a row. It selects the caching policy.
 type Kind uint8
 
 const (
-	KeyRow      Kind = iota
-	WholeKeyRow      // a key row that an overwrite must know whole: of a spread collection, or of a hash with fields that run out
+	KeyRow Kind = iota
+	// WholeKeyRow is a key row that can't be overwritten without reading its value: that of a collection with sub rows,
+	// or of a hash with expiring fields.
+	WholeKeyRow
 	MemberRow
-	ElementRow // a member that pushes out no other row when it is written; to keep, a page
-	PieceRow   // a piece of a long string, which comes in only when it is read: one value has thousands
+	// ElementRow is a list element, which a write adds only if it evicts no other row. In Fill, it is a page of list
+	// elements.
+	ElementRow
+	PieceRow // PieceRow is a piece of a long string. Only reads add it, because one write can have thousands of pieces.
 )
 
-// Read is a row that was read after a get that didn't know it.
+// Read describes a row that the caller has read from storage after a miss in Get.
 type Read struct {
 	Value    []byte
 	Meta     Meta
 	Kind     Kind
-	ForWrite bool // by a run that writes: what it read it is about to replace
-	MetaOnly bool // the run would have done without the value
+	ForWrite bool // The reader is a write transaction, which is likely to replace the row.
+	MetaOnly bool // The reader needed only the metadata, not the value.
 	Seq      uint64
 }
 
-// Fill offers what was read. While there is room it takes every value; then it takes one at its second miss
-// within a while.
+// Fill offers the cache a row that was read after a miss. While the cache has room, it accepts every value. Once it is
+// full, it accepts a value only at its second recent miss. Fill stores nothing if the shard has seen a write since the
+// miss.
 func (c *Cache) Fill(n ID, key []byte, f Read) {
 	s := c.lock(n)
 	defer s.mu.Unlock()
-	if f.Meta.Exists && f.Kind != ElementRow && len(f.Value) < recordMax { // pages miss mostly because of writes, and long values never fit
+	// More memory wouldn't avoid the other misses: list pages mostly miss because writes drop them, and long values
+	// never fit.
+	if f.Meta.Exists && f.Kind != ElementRow && len(f.Value) < recordMax {
 		s.countMiss(f.MetaOnly && f.Kind != WholeKeyRow || f.Meta.fits(f.Value))
 	}
 	if s.seq != f.Seq {
@@ -252,7 +268,8 @@ func (c *Cache) Fill(n ID, key []byte, f Read) {
 	}
 }
 
-// set takes what is known of a row without its value. A record that its slot has is stored over, or is its value still.
+// set stores a row's metadata in its slot. It leaves the record of an existing row in place, so the caller must
+// overwrite or drop the record if the value has changed.
 func (e *slot) set(m Meta, k Kind) {
 	e.flags &= rowUsed | rowNew | rowHot
 	switch {
@@ -268,10 +285,11 @@ func (e *slot) set(m Meta, k Kind) {
 	binary.LittleEndian.PutUint64(e.word[:], uint64(m.ExpireMS))
 }
 
-// hasRoom reports whether a new row would take the place of no other, as a rule.
+// hasRoom reports whether a new row can probably be added without evicting another.
 func (s *shard) hasRoom() bool { return !s.slabs.full() && s.used < s.limit*ways/2 }
 
-// admit says whether a row may push another out.
+// admit reports whether a missed row may evict another, which it may at its second recent miss. At a first miss, admit
+// records the row's fingerprint in the doorkeeper table.
 func (s *shard) admit(n ID) bool {
 	seen := s.doorkeeperSlot(n)
 	if *seen == n.fingerprint() {
@@ -285,18 +303,19 @@ func (s *shard) doorkeeperSlot(n ID) *uint32 {
 	return &s.doorkeeper[n.seeded/shardsMax%doorkeeperSlots]
 }
 
-// fingerprint is a row's fingerprint at the door; it is never 0.
+// fingerprint returns the row's fingerprint for the doorkeeper table. It is never 0.
 func (n ID) fingerprint() uint32 { return uint32(n.Hash) | 1 }
 
-// MissedBefore reports whether a row that a get didn't know was asked for a while ago too.
+// MissedBefore records a miss of a row, and reports whether the row had another recent miss.
 func (c *Cache) MissedBefore(n ID) bool {
 	s := c.lock(n)
 	defer s.mu.Unlock()
 	return s.admit(n)
 }
 
-// Update takes a row that was applied, in whatever state the cache knew it. It says whether the row was known to
-// be there before. That a row is gone is kept of key rows; of others, only if they were known.
+// Update writes an applied row through to the cache, and reports whether the cache knew that the row existed before.
+// The deletion of a key row is always cached. The deletion of any other row is cached only if the row already has a
+// slot.
 func (c *Cache) Update(n ID, key, value []byte, m Meta, k Kind) (was bool) {
 	s := c.lock(n)
 	defer s.mu.Unlock()
@@ -311,7 +330,9 @@ func (c *Cache) Update(n ID, key, value []byte, m Meta, k Kind) (was bool) {
 	case !m.Exists:
 	case len(value) > WriteThroughMax && e.record == 0:
 		s.dropValue(e)
-	case k >= MemberRow && e.record == 0 && !m.fits(value) && s.slabs.full(): // it comes in when it is read, from the write buffer as a rule
+	// The slabs are full, so cache the member's value only when it is read. That read is usually served by the write
+	// buffer.
+	case k >= MemberRow && e.record == 0 && !m.fits(value) && s.slabs.full():
 		s.dropValue(e)
 	default:
 		s.store(e, key, value, m)
@@ -319,7 +340,7 @@ func (c *Cache) Update(n ID, key, value []byte, m Meta, k Kind) (was bool) {
 	return was
 }
 
-// Drop forgets a row that was applied, and that it was missed.
+// Drop invalidates a row after a write. It also forgets the row's recent miss.
 func (c *Cache) Drop(n ID) {
 	s := c.lock(n)
 	defer s.mu.Unlock()
@@ -332,7 +353,8 @@ func (c *Cache) Drop(n ID) {
 	}
 }
 
-// store writes the value of a slot, over the old one if it fits there.
+// store sets a slot's value: in the slot if it fits, otherwise over the old record if it fits there, and otherwise in a
+// new record.
 func (s *shard) store(e *slot, key, value []byte, m Meta) {
 	if m.fits(value) {
 		e.record, e.small = 0, uint16(copy(e.word[:], value))
@@ -340,7 +362,7 @@ func (s *shard) store(e *slot, key, value []byte, m Meta) {
 		return
 	}
 	if e.record == 0 || !s.slabs.overwrite(e.record, key, value) {
-		e.record = 0 // before others move
+		e.record = 0 // Clear the address first, because append may compact a slab and move other records there.
 		e.record = s.slabs.append(e.seeded, key, value, s)
 	}
 	if e.record == 0 {
@@ -348,7 +370,7 @@ func (s *shard) store(e *slot, key, value []byte, m Meta) {
 	}
 }
 
-// dropValue leaves of a slot what is true without the value.
+// dropValue evicts a slot's value and keeps its metadata. For a WholeKeyRow it frees the whole slot.
 func (s *shard) dropValue(e *slot) {
 	e.record = 0
 	e.flags &^= rowHot
@@ -357,14 +379,15 @@ func (s *shard) dropValue(e *slot) {
 	}
 }
 
-// prefetchSlot asks the processor for the slot that turn will look for.
+// prefetchSlot prefetches the slot that relocate will look up for the seeded hash b.
 func (s *shard) prefetchSlot(b uint64) { s.table.prefetch(b) }
 
-// relocate says where a record goes whose slab is about to be written anew: to its new place, if it was read since
-// the last time and there is room, or away.
+// relocate is called for each record of a slab that is being compacted, and reports whether to keep the record. b is
+// the record's seeded hash, and to is its new address, or 0 if there is no room. A record is kept, and its slot
+// updated, only if it was read since the last compaction.
 func (s *shard) relocate(b uint64, from, to uint32) bool {
 	e := s.table.ownerOf(b, from)
-	if e == nil { // overwritten elsewhere
+	if e == nil { // No slot refers to the record any more.
 		return false
 	}
 	if to == 0 || e.flags&rowHot == 0 {

@@ -5,28 +5,28 @@ import (
 	"encoding/binary"
 )
 
-// slabs is a ring of slabs with records one behind the other. The oldest slab is written anew when all are full.
-// A record is
+// slabs stores values in a ring of fixed-size slabs. Records are appended to the head slab. When all slabs are full,
+// the oldest is compacted and reused. A record's layout, with sizes in bytes, is
 //
-//	b (8) | length of key (2) | size of the record in units (2) | length of value (4) | key | value
+//	seeded hash (8) | key length (2) | record size in recordUnits (2) | value length (4) | key | value
 //
-// and its place is its number of units from the first slab's start, plus one.
+// A record's address, called its place, is its offset from the start of the first slab in recordUnits, plus one.
 type slabs struct {
 	limit int
 	slabs [][]byte
-	ends  []int // of what each slab holds
-	head  int   // the slab that is written
+	ends  []int // The number of bytes in use in each slab.
+	head  int   // The index of the slab that new records are appended to.
 }
 
 const (
 	slabBytes     = 128 << 10
 	recordUnit    = 16
 	recordHeader  = 16
-	recordMax     = 32 << 10 // larger rows aren't kept
+	recordMax     = 32 << 10 // Rows that need a larger record aren't cached with their value.
 	survivorBytes = slabBytes / 4 * 3
 )
 
-// full says that the next slab's rows would have to go.
+// full reports whether all slabs are allocated and nearly filled, so that new records evict old ones.
 func (s *slabs) full() bool {
 	return len(s.slabs) == s.limit && s.ends[len(s.slabs)-1] > slabBytes-recordMax
 }
@@ -42,14 +42,14 @@ func (s *slabs) at(place uint32) []byte {
 
 func recordSize(r []byte) int { return int(binary.LittleEndian.Uint16(r[10:])) * recordUnit }
 
-// read returns the parts of a record, as they lie there.
+// read returns a record's key and value without copying them.
 func (s *slabs) read(place uint32) (key, value []byte) {
 	r := s.at(place)
 	k, v := int(binary.LittleEndian.Uint16(r[8:])), int(binary.LittleEndian.Uint32(r[12:]))
 	return r[recordHeader : recordHeader+k], r[recordHeader+k : recordHeader+k+v]
 }
 
-// overwrite replaces the value of a record that has room for it.
+// overwrite replaces a record's value in place. It returns false if the record has another key or is too small.
 func (s *slabs) overwrite(place uint32, key, value []byte) bool {
 	r := s.at(place)
 	k := int(binary.LittleEndian.Uint16(r[8:]))
@@ -61,8 +61,8 @@ func (s *slabs) overwrite(place uint32, key, value []byte) bool {
 	return true
 }
 
-// append writes a record and returns its place, 0 if it is too large. The owner is asked about each record of a slab
-// that is about to be written anew: whether it moves from one place to another, 0 meaning that it can't.
+// append writes a record for the seeded hash b, and returns its address, or 0 if the record is too large. To make room
+// it may compact a slab, which calls owner.relocate for each record there.
 func (s *slabs) append(b uint64, key, value []byte, owner *shard) uint32 {
 	need := (recordHeader + len(key) + len(value) + recordUnit - 1) / recordUnit * recordUnit
 	if need > recordMax {
@@ -82,8 +82,8 @@ func (s *slabs) append(b uint64, key, value []byte, owner *shard) uint32 {
 	return s.place(s.head, at)
 }
 
-// next goes to another slab: a new one while there may be more, else the oldest, whose records that were
-// read lately move to its start.
+// next advances the head to another slab. It allocates a new slab while the limit allows. Otherwise it compacts the
+// oldest slab, keeping only the records that were read recently.
 func (s *slabs) next(owner *shard) {
 	if len(s.slabs) < s.limit {
 		s.slabs, s.ends = append(s.slabs, make([]byte, slabBytes)), append(s.ends, 0)
@@ -94,7 +94,8 @@ func (s *slabs) next(owner *shard) {
 	s.compact(s.head, survivorBytes, owner)
 }
 
-// compact leaves of a slab's records those that the owner wants, up to so many bytes.
+// compact moves the records that owner.relocate wants to keep, up to room bytes, to the start of slab i, and discards
+// the others.
 func (s *slabs) compact(i, room int, owner *shard) {
 	slab, kept := s.slabs[i], 0
 	for at := 0; at < s.ends[i]; at += recordSize(slab[at:]) {
@@ -115,7 +116,7 @@ func (s *slabs) compact(i, room int, owner *shard) {
 	s.ends[i] = kept
 }
 
-// shrink lowers the limit. The owner is told of each record that goes.
+// shrink lowers the limit on the number of slabs, and evicts the records of the slabs that it frees.
 func (s *slabs) shrink(limit int, owner *shard) {
 	s.limit = limit
 	if len(s.slabs) <= limit {

@@ -2,14 +2,16 @@ package rowcache
 
 import "github.com/atolldb/atoll/datanode/store/prefetch"
 
-// slotTable is the slots of one shard of the row cache. A row lies in one group of ways slots, at its home there or as close behind as there was room.
+// slotTable is the set-associative hash table of one shard. A row's hash selects a group of 16 slots, and a home slot
+// within the group. The row is stored in its home slot, or in the nearest one after it that was available.
 //
-// Each slot has a tag of two bytes in an array of its own, so a search reads half a line of the processor's cache and then the one slot that matches. Searching
-// the slots themselves would allow only small groups, and these overflow early: half full, groups of 8 lose one row in a hundred, groups of 16 one in a thousand.
-// A row without a slot costs a read from Pebble, which takes as long as ten commands.
+// Each slot has a two-byte tag in a separate array, so a lookup reads half a CPU cache line of tags and then only the
+// matching slot. Searching the slots directly would require smaller groups, which overflow earlier: at half load,
+// groups of 8 lose one row in a hundred, and groups of 16 one in a thousand. A row without a slot costs a read from
+// Pebble, which takes as long as ten commands.
 type slotTable struct {
-	tags  []uint16 // 0: the slot is free
-	slots []slot   // a power of two
+	tags  []uint16 // One tag for each slot. A tag of 0 marks a free slot.
+	slots []slot   // The length is a power of two.
 }
 
 const (
@@ -23,16 +25,17 @@ func newSlotTable(groups uint64) *slotTable {
 
 func (n ID) tag() uint16 { return uint16(n.Hash) | 1 }
 
-// home returns the number of the first slot that a row may have. The others follow, round within the group.
+// home returns the index of the first slot to probe for the seeded hash b. Probing wraps around within that slot's
+// group.
 func (t *slotTable) home(b uint64) uint64 {
-	const homeShift = 40 // between the bits that choose the group and those that choose the shard
+	const homeShift = 40 // Use hash bits above those that select the group, and below those that select the shard.
 	return b*ways&uint64(len(t.slots)-1) | b>>homeShift%ways
 }
 
-// way returns the number of the slot that lies so many behind a home.
+// way returns the index of the slot that is the given number of positions after home, wrapping around within the group.
 func way(home, behind uint64) uint64 { return home&^(ways-1) | (home+behind)%ways }
 
-// prefetch asks the processor for what a search for a row reads, as a rule.
+// prefetch prefetches the tag and the home slot for the seeded hash b. Most lookups read nothing else.
 func (t *slotTable) prefetch(b uint64) {
 	at := t.home(b)
 	prefetch.Line(&t.tags[at])
@@ -52,7 +55,8 @@ func (t *slotTable) find(n ID) *slot {
 	return nil
 }
 
-// ownerOf returns the slot whose value is the record at a place, or nil. b is that of the record.
+// ownerOf returns the slot that refers to the record at the given address, or nil. b is the seeded hash in the record's
+// header.
 func (t *slotTable) ownerOf(b uint64, record uint32) *slot {
 	home := t.home(b)
 	for i := range uint64(ways) {
@@ -63,8 +67,9 @@ func (t *slotTable) ownerOf(b uint64, record uint32) *slot {
 	return nil
 }
 
-// take gives a row that has no slot an empty one, and reports whether that slot was free. Otherwise another row has lost it. The row is spared like a used one: else
-// the rows of a new load would push out each other, and not those of the load before.
+// take assigns a slot to a row that has none, and reports whether the slot was free. If it wasn't, another row is
+// evicted. The new row is marked rowNew, which protects it from eviction like a recently used row. Otherwise the rows
+// of a new workload would evict each other instead of those of the previous workload.
 func (t *slotTable) take(n ID) (e *slot, free bool) {
 	at := t.victim(t.home(n.seeded))
 	free = t.tags[at] == 0
@@ -72,8 +77,9 @@ func (t *slotTable) take(n ID) (e *slot, free bool) {
 	return &t.slots[at], free
 }
 
-// victim returns a free slot of a group, or else an unused one. The search begins at the row's home. If it always began at the same place, new rows would take
-// one slot from each other, and the old rows in the other slots would stay for good.
+// victim returns the index of a free slot in the group, or else of a slot that wasn't used recently. The search starts
+// at the new row's home slot. If it always started at the same slot, new rows would keep evicting each other there, and
+// old rows in the other slots would stay forever.
 func (t *slotTable) victim(home uint64) uint64 {
 	for i := range uint64(ways) {
 		if at := way(home, i); t.tags[at] == 0 {
@@ -86,7 +92,9 @@ func (t *slotTable) victim(home uint64) uint64 {
 		}
 	}
 	victim := home
-	for i := uint64(ways); i > 0; i-- { // of the rows that were only written, the nearest goes
+	// All rows are new or recently read. Clear their flags, and evict the row nearest to home that was written but not
+	// read.
+	for i := uint64(ways); i > 0; i-- {
 		at := way(home, i-1)
 		if t.slots[at].flags&rowUsed == 0 {
 			victim = at
@@ -96,7 +104,7 @@ func (t *slotTable) victim(home uint64) uint64 {
 	return victim
 }
 
-// free takes a slot away from its row.
+// free marks a slot as free.
 func (t *slotTable) free(e *slot) {
 	at := t.home(e.seeded)
 	for &t.slots[at] != e {
@@ -107,8 +115,9 @@ func (t *slotTable) free(e *slot) {
 
 func (t *slotTable) groups() uint64 { return uint64(len(t.slots) / ways) }
 
-// resized returns a table of so many groups with the same rows, and how many of its slots are taken. A larger table has room for all, since each of its groups takes
-// from one old group alone. Where the cache has 128 MiB for slots, this takes one to two milliseconds.
+// resized returns a copy of the table with the given number of groups, and the number of slots in use. Growing never
+// evicts a row, because each new group receives rows from only one old group. With 128 MiB of slots in the whole cache,
+// resizing one shard takes one to two milliseconds.
 func (t *slotTable) resized(groups uint64) (next *slotTable, taken uint64) {
 	next = newSlotTable(groups)
 	for i, tag := range t.tags {
